@@ -13,7 +13,7 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// maxScratch bounds what is kept between appends, in entries.
+// maxScratch limits the memory that is kept between appends, in entries.
 const maxScratch = 1024
 
 // scratch is memory that appends of all logs take turns with.
@@ -287,7 +287,7 @@ func (l *Log) setEnd(end point) {
 	seg.maxTime, seg.maxTimeOffset = end.maxTime, end.maxTimeOffset
 }
 
-// flushIndex writes what is pending of an index. Only the writer calls it.
+// flushIndex writes the pending entries of an index. Only the writer calls it.
 func (l *Log) flushIndex(idx *index, keep bool) error {
 	if len(idx.pending) == 0 {
 		return nil

@@ -133,7 +133,7 @@ type compactor struct {
 	made    []byte // one that was written anew
 }
 
-// newCompactor takes the segments; there are none where nothing is dirty.
+// newCompactor takes the segments to compact. There are none if nothing is dirty.
 func (l *Log) newCompactor(ctx context.Context, opts CompactOptions) (*compactor, error) {
 	c := &compactor{l: l, ctx: ctx, opts: opts, now: l.cfg.Now().UnixMilli()}
 	l.mu.Lock()
@@ -203,7 +203,7 @@ func (c *compactor) dropped() int {
 	return n
 }
 
-// startAfter is where segment i ends.
+// startAfter returns the offset at which segment i ends.
 func (c *compactor) startAfter(i int) segmentStart {
 	if i+1 < len(c.segs) {
 		return c.segs[i+1].segmentStart
@@ -214,8 +214,8 @@ func (c *compactor) startAfter(i int) segmentStart {
 // errStop ends a walk before its end.
 var errStop = errors.New("stop")
 
-// gather fills the map with the keys from where the last pass came to, as far as
-// there is room.
+// gather fills the map with keys, from the offset that the last pass came to, until the map is
+// full.
 func (c *compactor) gather() error {
 	for i, seg := range c.segs {
 		if seg.endOffset <= c.stats.From {
@@ -362,8 +362,8 @@ func (c *compactor) groupFrom(i int) int {
 	return n
 }
 
-// keepsHeader says whether a batch stays though no record of it does: as the last one
-// of all, so that whoever reads the log comes to its end. Producers' state is not read
+// keepsHeader reports whether a batch stays although it has lost all its records. This is so for
+// the last batch of all, so that readers come to the end of the log. Producers' state is not read
 // from settled batches.
 func (c *compactor) keepsHeader(h *record.Header) bool { return h.NextOffset() == c.next.base }
 
@@ -372,7 +372,7 @@ func (c *compactor) horizon() int64 {
 	return c.now + min(max(c.opts.DeleteRetention, 0), math.MaxInt64-c.now)
 }
 
-// verdict is what becomes of a batch: as it is, another one, or nothing.
+// verdict says what happens to a batch: it stays, is replaced or is removed.
 func (c *compactor) verdict(h *record.Header, b []byte) (out []byte, keep bool, err error) {
 	due := h.HasDeleteHorizon() && c.now >= h.BaseTimestamp
 	switch {
@@ -423,7 +423,7 @@ func (c *compactor) verdict(h *record.Header, b []byte) (out []byte, keep bool, 
 	return c.made, true, nil
 }
 
-// emptied is what stays of a batch that has lost all its records.
+// emptied returns the rest of a batch that has lost all its records.
 func (c *compactor) emptied(h *record.Header) (out []byte, keep bool, err error) {
 	if !c.keepsHeader(h) {
 		return nil, false, nil

@@ -11,12 +11,12 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// syncEvery is after how many bytes a compaction syncs what it writes, so that
-// its last sync does not hold up those of others.
+// syncEvery is the number of bytes after which a compaction syncs what it has written. So its
+// last sync does not hold up others for long.
 const syncEvery = 4 << 20
 
-// rewrite replaces n segments from i on by one with what is to stay of them. A
-// single segment in which nothing changes is left alone.
+// rewrite replaces n segments from i on by one that has what remains of them. A single segment
+// that does not change is left alone.
 func (c *compactor) rewrite(i, n int) error {
 	old := c.segs[i : i+n]
 	w := segmentWriter{c: c, old: old, behind: c.startAfter(i + n - 1)}
@@ -54,7 +54,7 @@ func (c *compactor) rewrite(i, n int) error {
 	return nil
 }
 
-// rewriteSegment gives w what is to stay of one segment.
+// rewriteSegment writes to w what remains of one segment.
 func (c *compactor) rewriteSegment(w *segmentWriter, seg *segment) error {
 	pos := int64(0)
 	return c.walk(seg, func(h *record.Header, b []byte) error {

@@ -11,10 +11,9 @@ import (
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
-// DiskReserve is what the logs of one disk leave free. A node writes little else there
-// (metadata, votes, journals), but without space for it the node does not start, and
-// cannot delete topics or old records to make space. Each disk has its own; a nil
-// DiskReserve has no limit.
+// DiskReserve is the space that the logs of one disk leave free. It is for metadata, votes and
+// journals. They are small, but without space for them the node does not start, and cannot delete
+// topics or old records to make space. Each disk has its own. A nil DiskReserve has no limit.
 type DiskReserve struct {
 	dir   string // on that disk
 	space func(dir string) (total, free int64, err error)
@@ -25,9 +24,9 @@ type DiskReserve struct {
 	others *volumes[*DiskReserve] // of others; nil: there are none
 }
 
-// Producers are refused below twice what is kept, so that logs do not fail while
-// what was accepted before is on its way. What is fetched from other replicas, and
-// what compaction writes, can wait: it gives way before producers have to.
+// Producers are refused when less than twice the reserve is free. So logs do not fail while
+// records that were accepted before are on their way. What is fetched from other replicas, and
+// what compaction writes, can wait. It stops before producers have to.
 const (
 	reserveBytes  = 64 << 20 // or a twentieth of a small disk
 	reserveOfDisk = 20
@@ -40,7 +39,7 @@ const (
 	timesToFetch  = 4 // and are left alone when it is begun
 )
 
-// NewDiskReserve returns that of one disk. space returns the size of the file system, and
+// NewDiskReserve returns the reserve of one disk. space returns the size of the file system, and
 // how much of it is free, in bytes.
 func NewDiskReserve(space func() (total, free int64, err error)) *DiskReserve {
 	r := &DiskReserve{space: func(string) (int64, int64, error) { return space() }}
@@ -50,7 +49,7 @@ func NewDiskReserve(space func() (total, free int64, err error)) *DiskReserve {
 }
 
 // NewDiskReserves is NewDiskReserve for the disk that holds dir, if logs may be on other
-// disks too: On returns theirs.
+// disks too. On returns the reserves of those.
 func NewDiskReserves(fsys vfs.FS, dir string, space func(dir string) (total, free int64, err error)) *DiskReserve {
 	r := &DiskReserve{dir: dir, space: space, others: &volumes[*DiskReserve]{fs: fsys, dir: dir}}
 	r.first = r
@@ -117,9 +116,9 @@ func kept(total int64) int64 { return min(reserveBytes, total/reserveOfDisk) }
 // ShortUrgent is Short for urgent records (Config.Urgent).
 func (r *DiskReserve) ShortUrgent() error { return r.takeUrgent(0) }
 
-// takeUrgent is take for urgent records. Where other records have no room any more, or
-// other programs have filled the disk, they may have what is kept, and half of the
-// disk's reserve: the rest is for votes and metadata.
+// takeUrgent is take for urgent records. If other records have no room any more, or other
+// programs have filled the disk, they may use the reserve of the logs, and half of the disk's own
+// reserve. The rest is for votes and metadata.
 func (r *DiskReserve) takeUrgent(bytes int64) error {
 	refusal := r.take(bytes)
 	if refusal == nil {
@@ -147,7 +146,7 @@ func ReserveBytes(total int64) int64 { return kept(total) / reserveShare }
 // take is asked before that many bytes are written; its error is an ENOSPC.
 func (r *DiskReserve) take(bytes int64) error { return r.look(bytes, 1) }
 
-// takeFetched is take for what can wait: what is fetched, or compacted.
+// takeFetched is take for data that can wait, because it is fetched or compacted.
 func (r *DiskReserve) takeFetched(bytes int64) error { return r.look(bytes, timesFetched) }
 
 func (r *DiskReserve) look(bytes, times int64) error {

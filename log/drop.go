@@ -131,9 +131,9 @@ func (d *deletions) stop() {
 	d.running.Wait()
 }
 
-// compactJournal writes the journal anew where more of it is dead than alive.
-// The new one is complete and synced before it takes the old one's name. The
-// caller holds writeMu and syncMu, and the journal is synced.
+// compactJournal writes the journal anew if more of it is dead than alive. The new one is
+// complete and synced before it takes the old one's name. The caller holds writeMu and syncMu,
+// and the journal is synced.
 func (l *Log) compactJournal() error {
 	live := l.mu.state.liveBytes()
 	if dead := l.mu.journalSize - live; dead <= live || dead <= l.cfg.journalSlack {

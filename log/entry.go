@@ -12,8 +12,8 @@ import (
 // cursorReach is how many entries a cursor is worth stepping over.
 const cursorReach = 64
 
-// cursors remember where the last look-ups by index ended, so that reading
-// entries one after the other searches nothing.
+// cursors remember where the last look-ups by index ended. So reading entries one after the other
+// needs no search.
 type cursors struct {
 	at   [4]place // index is that of the last entry before the place
 	next int
@@ -44,9 +44,9 @@ func (c *cursors) move(from, p place) {
 	c.next++
 }
 
-// Entry describes the entry at index. For an entry that is no batch, it has the payload
-// too, and for a control batch the records. Below First and above Last it returns ErrNotFound, not wrapped. To read
-// entries in order, use Entries: it reads less.
+// Entry describes the entry at index. For an entry that is no batch, it has the payload too, and
+// for a control batch the records. Below First and above Last it returns ErrNotFound, not
+// wrapped. To read entries in order, use Entries: it reads less.
 func (l *Log) Entry(index uint64) (EntryInfo, error) {
 	r := l.Entries()
 	defer r.Close()

@@ -66,8 +66,7 @@ func violation(format string, args ...any) error {
 	return &errViolation{fmt.Errorf(format, args...)}
 }
 
-// violationOf returns what is wrong in the bytes, or nil where err is another
-// failure.
+// violationOf returns what is wrong with the bytes, or nil if err is another failure.
 func violationOf(err error) error {
 	if err == nil {
 		return nil

@@ -88,8 +88,8 @@ func NewImport(dir string, cfg Config, x Export) (*Import, error) {
 
 func (im *Import) path(name string) string { return filepath.Join(im.dir, name) }
 
-// stateBefore is what the journal of an earlier import says; nil where there is
-// no sound one.
+// stateBefore returns what the journal of an earlier import says, or nil if there is no sound
+// one.
 func (im *Import) stateBefore() (*journalState, error) {
 	f, err := im.fs.Open(im.path(journalName))
 	if isNotExist(err) {
@@ -165,7 +165,7 @@ func (im *Import) checkFiles() error {
 // one of its segment, of whatever size.
 const maxSegmentBytes = maxRelative + 64
 
-// clear removes what is not of this log.
+// clear removes everything that does not belong to this log.
 func (im *Import) clear(before *journalState) error {
 	names, err := im.fs.List(im.dir)
 	if err != nil {
@@ -204,10 +204,9 @@ func (im *Import) leftOf(file segmentStart) (int64, error) {
 	return info.Size(), nil
 }
 
-// continues tells whether a file that an earlier import wrote is of a segment of
-// this log: it then holds a part of it, or all. Both are committed, so what
-// begins with the same entry is the same; what a compaction wrote is told by its
-// checksum.
+// continues reports whether a file of an earlier import belongs to a segment of this log. The
+// file then has a part of the segment or all of it. Both are committed, so segments that begin
+// with the same entry are the same. A segment that compaction wrote is known by its checksum.
 func (im *Import) continues(file segmentStart, before *journalState) bool {
 	if !before.knows(file) || !im.state.knows(file) {
 		return false
@@ -216,7 +215,7 @@ func (im *Import) continues(file segmentStart, before *journalState) bool {
 	return was == is
 }
 
-// after is where segment i ends: where the next one starts.
+// after returns where segment i ends, which is where the next one starts.
 func (im *Import) after(i int) segmentStart {
 	if i+1 < len(im.state.segs) {
 		return im.state.segs[i+1]

@@ -11,8 +11,8 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// importSyncBytes is after how many bytes an import syncs a segment: what is
-// dirty holds up the syncs of all others on the same disk.
+// importSyncBytes is the number of bytes after which an import syncs a segment. Unsynced data
+// holds up the syncs of all others on the same disk.
 const importSyncBytes = 4 << 20
 
 // importFile is a segment that is being received.
@@ -30,7 +30,7 @@ type importFile struct {
 	m     merge
 	at    point // behind the batches that were checked
 
-	// The batch that begins at at.pos, as far as it is there.
+	// These describe the batch at at.pos, as far as it is there.
 	head []byte // of its header
 	h    record.Header
 	left int // bytes of its body that are missing
@@ -39,8 +39,8 @@ type importFile struct {
 	doubtful bool // what was checked may not be what belongs there
 }
 
-// openFile opens segment i, or creates it. It is complete where an earlier
-// import has completed it; otherwise what is there is checked and kept.
+// openFile opens segment i, or creates it. The segment is complete if an earlier import has
+// completed it. Otherwise its content is checked and kept.
 func (im *Import) openFile(i int) (f *importFile, complete bool, err error) {
 	start := im.state.segs[i]
 	path := filepath.Join(im.dir, start.name(logSuffix))
@@ -70,7 +70,7 @@ func openOrCreate(fsys vfs.FS, path string) (vfs.File, error) {
 	return f, err
 }
 
-// resume takes what is in the files.
+// resume takes over what is in the files.
 func (f *importFile) resume() (complete bool, err error) {
 	if f.seg.size, err = f.seg.file.Size(); err != nil {
 		return false, err
@@ -162,7 +162,7 @@ func (f *importFile) write(b []byte) (complete bool, err error) {
 	return false, f.syncMuch()
 }
 
-// syncMuch syncs the segment where much was written since the last time.
+// syncMuch syncs the segment if much was written since the last time.
 func (f *importFile) syncMuch() error {
 	if f.unsynced < importSyncBytes {
 		return nil
@@ -174,7 +174,7 @@ func (f *importFile) syncMuch() error {
 	return nil
 }
 
-// damaged takes back what is not sound.
+// damaged removes what is not sound.
 func (f *importFile) damaged(err error) error {
 	cause := violationOf(err)
 	if cause == nil {
@@ -187,8 +187,8 @@ func (f *importFile) damaged(err error) error {
 	return &DamagedPartError{Segment: f.seg.base, Pos: pos, Cause: cause}
 }
 
-// takeBack cuts the file behind the batches that were checked, or empties it
-// where they may be sound and not be the ones that belong there.
+// takeBack cuts the file after the batches that were checked. If they may be sound but not the
+// ones that belong there, it empties the file.
 func (f *importFile) takeBack() error {
 	if f.doubtful {
 		f.doubtful = false
@@ -203,7 +203,7 @@ func (f *importFile) takeBack() error {
 	return truncateFile(f.seg.file, f.written)
 }
 
-// check goes on with the batches in b; what is wrong is a violation.
+// check goes on with the batches in b. If something is wrong, the error is a violation.
 func (f *importFile) check(b []byte) error {
 	for len(b) > 0 {
 		var n int
@@ -240,8 +240,7 @@ func (f *importFile) begin() error {
 		return &errViolation{err}
 	}
 	if err := f.m.check(&h); err != nil {
-		// Where offsets may be missing, the batch before may be the one whose
-		// offset is wrong.
+		// If offsets may be missing, the offset of the batch before may be the wrong one.
 		f.doubtful = f.m.holes
 		return err
 	}

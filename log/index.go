@@ -94,7 +94,7 @@ type index struct {
 // count is the number of entries.
 func (x *index) count() int { return x.flushed + len(x.pending)/indexEntryBytes }
 
-// add appends e to what is pending. The caller holds Log.mu.
+// add appends e to the pending entries. The caller holds Log.mu.
 func (x *index) add(e indexEntry) {
 	if x.pending == nil {
 		x.pending = make([]byte, 0, 8*indexEntryBytes)
@@ -103,8 +103,8 @@ func (x *index) add(e indexEntry) {
 	x.since = 0
 }
 
-// write puts the pending entries into the file; flushDone takes note of it.
-// Only the writer calls it, without Log.mu.
+// write writes the pending entries to the file, and flushDone notes that. Only the writer calls
+// it, without Log.mu.
 func (x *index) write() error {
 	_, err := x.file.WriteAt(x.pending, int64(x.flushed)*indexEntryBytes)
 	return err
@@ -119,7 +119,7 @@ func (x *index) flushDone(keep bool) {
 	}
 }
 
-// probe says of an entry whether it is at or before what is looked for.
+// probe reports whether an entry is at or before the place that is looked for.
 type probe func(e indexEntry) bool
 
 // searchPending finds the last pending entry for which ok holds; ok must hold
@@ -207,7 +207,7 @@ func (e *indexEntry) follows(last *indexEntry, any bool) bool {
 	return !any || e.pos > last.pos && e.offset > last.offset && e.index > last.index && e.maxTime >= last.maxTime
 }
 
-// relative returns v − base where an index entry can hold it.
+// relative returns v − base if an index entry can hold it.
 func relative[T int64 | uint64](v, base T) (uint32, bool) {
 	d := v - base
 	return uint32(d), v >= base && d <= math.MaxUint32

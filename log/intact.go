@@ -7,9 +7,10 @@ import (
 	"slices"
 )
 
-// intact is what of a segment's file this process knows to be good: what it wrote or
-// recovered, and what readers were given already. Bytes can change on the disk at any
-// time; what is asked for twice is checked again (ReadAgain), and all of it by Scrub.
+// intact knows which parts of a segment's file are good: those that this process wrote or
+// recovered, and those that readers have got. Bytes can change on the disk at any time. So if
+// somebody asks for the same part twice, it is checked again (ReadAgain). Scrub checks
+// everything.
 type intact struct {
 	parts []filePart // in order, with bytes between them
 	bad   int64      // where damage was found; 0: nowhere, or at the start, where it is found again
@@ -17,10 +18,11 @@ type intact struct {
 
 type filePart struct{ from, to int64 }
 
-// mostParts bounds what is remembered of a segment: readers go through it in order.
+// mostParts limits how many parts of a segment are remembered. Few are enough, because readers go
+// through it in order.
 const mostParts = 16
 
-// has tells whether the bytes of part are known to be good.
+// has reports whether the bytes of part are known to be good.
 func (i *intact) has(part filePart) bool {
 	if i.bad > 0 && part.to > i.bad {
 		return false
@@ -48,9 +50,9 @@ func (i *intact) add(part filePart) {
 // written notes that all bytes from a position on are this process's own.
 func (i *intact) written(from int64) { i.add(filePart{from, math.MaxInt64}) }
 
-// intactPart checks the batches of r, the first of which is to have the offset base, unless
-// they are known to be good, and cuts r where the first one is that is not. An error says
-// that this is the very first.
+// intactPart checks the batches of r, unless they are known to be good. The first one must have
+// the offset base. It cuts r before the first batch that is not good. If that is the very first
+// one, it returns an error.
 func (f *finder) intactPart(r Range, base int64, again bool) (Range, error) {
 	part := filePart{r.pos, r.pos + int64(r.n)}
 	f.l.mu.Lock()
@@ -93,7 +95,7 @@ func (f *finder) intactPart(r Range, base int64, again bool) (Range, error) {
 	return r, nil
 }
 
-// damaged is err, found at a position, and takes note of the place where it is damage.
+// damaged returns err for a position. If it is damage, its place is remembered.
 func (f *finder) damaged(err error, pos, offset int64) error {
 	err = corruptIf(err, f.seg.path, pos, offset)
 	var damage *CorruptionError

@@ -44,20 +44,20 @@ const (
 type recordType uint8
 
 const (
-	// recordEntry is an entry that is no batch: its kind, index, term and
-	// payload; offset is where it stands.
+	// recordEntry is an entry that is no batch, with its kind, index, term and payload. offset is
+	// the end of the batches before it.
 	recordEntry recordType = 1 + iota
 	// recordRoll begins a segment: base offset, first index, term before it.
 	recordRoll
 	// recordFirst moves the log's start to the start of a segment.
 	recordFirst
-	// recordTruncateBegin says that entries from index on are being removed,
-	// so that the log ends at offset; term is that of the entry before index.
+	// recordTruncateBegin says that the entries from index on are being removed, so that the log
+	// ends at offset. term is that of the entry before index.
 	recordTruncateBegin
 	// recordTruncateDone says that they are.
 	recordTruncateDone
-	// recordTerm says that the batch of that index at that offset is the first
-	// of its term, where no entry of the journal says so.
+	// recordTerm says that the batch with that index, at that offset, is the first of its term.
+	// It is needed if no entry of the journal says so.
 	recordTerm
 	// recordSettle moves the log's first entry to the start of a segment; the
 	// segments before it stay, without indexes.

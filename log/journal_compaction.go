@@ -18,8 +18,8 @@ func (s *journalState) segmentAt(offset int64) int {
 	return sort.Search(len(s.segs), func(i int) bool { return s.segs[i].base > offset }) - 1
 }
 
-// epochAt is the term of a batch at that offset, which is not below the log's
-// start: that of the newest term that began there or before.
+// epochAt returns the term of a batch at that offset, which must not be below the log's start. It
+// is the newest term that began there or before.
 func (s *journalState) epochAt(offset int64) uint64 {
 	i := sort.Search(len(s.terms), func(i int) bool { return s.terms[i].Offset > offset })
 	if i == 0 {

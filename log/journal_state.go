@@ -12,7 +12,7 @@ type TermStart struct {
 	Offset int64
 }
 
-// entryMeta is where the journal holds an entry.
+// entryMeta says where the journal has an entry.
 type entryMeta struct {
 	index  uint64
 	term   uint64
@@ -22,14 +22,14 @@ type entryMeta struct {
 	kind   Kind
 }
 
-// termMeta is a TermStart; own says that a record of its own tells of it, and
-// not an entry of the journal.
+// termMeta is a TermStart. own says that the journal has a record only for the term, and not an
+// entry that begins it.
 type termMeta struct {
 	TermStart
 	own bool
 }
 
-// journalState is what the records of a journal come to: what lives.
+// journalState is the result of a journal's records: everything in them that still counts.
 type journalState struct {
 	header journalHeader
 	segs   []segmentStart // at least one, in order
@@ -38,7 +38,7 @@ type journalState struct {
 	// batches are read by offset alone. At least one segment is not.
 	settled int
 
-	// cleaned is the offset below which the log is compacted; 0 where it is not.
+	// cleaned is the offset below which the log is compacted, or 0 if it never was.
 	cleaned int64
 
 	// entries and terms are appended to in place: readers hold prefixes.
@@ -56,7 +56,7 @@ func newJournalState(h journalHeader) *journalState {
 	return &journalState{header: h, segs: []segmentStart{h.first}, floor: h.first.base}
 }
 
-// first is where the log's offsets begin.
+// first is the offset at which the log begins.
 func (s *journalState) first() segmentStart { return s.segs[0] }
 
 // firstEntries is the segment in which the log's entries begin.
@@ -120,8 +120,8 @@ func (s *journalState) apply(r *journalRecord, pos int64) error {
 	}
 }
 
-// supersede forgets the start of a term whose batch was never written: what
-// comes next has its index. Readers may hold the slice: it is not written to.
+// supersede forgets the start of a term whose batch was never written, because the next entry has
+// its index. It does not change the slice, because readers may have it.
 func (s *journalState) supersede(index uint64) {
 	if n := len(s.terms); n > 0 && s.terms[n-1].own && s.terms[n-1].Index == index {
 		s.terms = s.terms[: n-1 : n-1]
@@ -210,8 +210,7 @@ func (s *journalState) applyFirst(r *journalRecord) error {
 	return nil
 }
 
-// startingAt is the number of the segment that starts where r says, −1 if there
-// is none.
+// startingAt returns the number of the segment that starts where r says, or −1 if there is none.
 func (s *journalState) startingAt(r *journalRecord) int {
 	i := sort.Search(len(s.segs), func(i int) bool { return s.segs[i].base >= r.offset })
 	if i < len(s.segs) && s.segs[i].startsAt(r.offset, r.index, r.term) {
@@ -260,7 +259,7 @@ func (s *journalState) cut(from uint64, offset int64) {
 	s.floor = offset
 }
 
-// liveBytes is what a journal takes that holds what lives, and no more.
+// liveBytes returns the size of a journal that has only what still counts.
 func (s *journalState) liveBytes() int64 {
 	n := int64(journalHeaderBytes) + int64(len(s.segs)-1)*recordFixedBytes
 	for i := range s.entries {

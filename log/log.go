@@ -109,12 +109,12 @@ type Config struct {
 	Reserve *DiskReserve // of the disks; nil means that a log may fill them
 	Limits  Limits
 
-	// Urgent says that the log holds what groups have read and who reads: without it
-	// nobody reads in a group. Its records are small. They are still written where the
-	// disk has no space for other records.
+	// Urgent says that the log has what groups have read, and who reads. Without it no group can
+	// read. Its records are small, and are still written when the disk has no space for other
+	// records.
 	Urgent bool
 
-	// First is where a log begins if Open creates it; zero means entry 1 at offset 0.
+	// First says where a log begins if Open creates it. Zero means entry 1 at offset 0.
 	First Start
 
 	// Founding are the first entries of a log that Open creates. They are no batches.
@@ -138,7 +138,7 @@ type Config struct {
 	Room *DiskReserve
 }
 
-// Start is where a log begins.
+// Start says where a log begins.
 type Start struct {
 	Index      uint64 // of the first entry
 	TermBefore uint64 // of the entry before it
@@ -186,6 +186,7 @@ type Log struct {
 	scheduler    *SyncScheduler // cfg.Syncer, if it is one
 	announcement announcement   // to it: that Sync will be called
 	announced    atomic.Bool    // about what announcement.made is, without a lock
+	more         atomic.Bool    // the next Sync is soon followed by another
 
 	// markMu is held while the mark is written.
 	markMu lock.Mutex
@@ -251,7 +252,7 @@ func (l *Log) findDisk() (err error) {
 	return err
 }
 
-// Reserve is that of the disk which the log is on.
+// Reserve returns the reserve of the disk that has the log.
 func (l *Log) Reserve() *DiskReserve { return l.cfg.Reserve }
 
 // SetLimits changes the limits from the next call on.
@@ -386,7 +387,7 @@ func (l *Log) writable() error {
 // fail makes the log read-only: err came up in doing what.
 func (l *Log) fail(what string, err error) error { return l.failIn(what, err, false) }
 
-// failIn is fail; sound: what was written before is as it was, and can be synced
+// failIn is fail. If sound is true, what was written before is not affected, and can be synced
 // (SyncRest).
 func (l *Log) failIn(what string, err error, sound bool) error {
 	l.mu.Lock()
@@ -507,7 +508,7 @@ func (l *Log) WriteMark() error {
 	return nil
 }
 
-// durableMark is the mark of what is durable now. The caller holds markMu.
+// durableMark returns the mark for what is durable now. The caller holds markMu.
 func (l *Log) durableMark() mark {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -91,8 +91,8 @@ func parseMark(b []byte) (mark, error) {
 	return m, nil
 }
 
-// readMark reads the newest valid slot; problems says why the others are not.
-// ok is false where there is none.
+// readMark reads the newest valid slot. problems says why the others are not valid. ok is false
+// if there is no valid one.
 func readMark(f vfs.File) (m mark, ok bool, problems [2]error, err error) {
 	for i := range problems {
 		var b [markBytes]byte

@@ -107,5 +107,5 @@ func (m *offsetMap) grow() {
 	}
 }
 
-// get is the newest offset of a key, −1 where there is none.
+// get returns the newest offset of a key, or −1 if there is none.
 func (m *offsetMap) get(h keyHash) int64 { return m.find(h).next - 1 }

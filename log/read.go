@@ -89,7 +89,7 @@ func (r Range) Release() {
 	}
 }
 
-// place is where a batch begins.
+// place says where a batch begins.
 type place struct {
 	base   int64 // of its segment
 	offset int64
@@ -97,9 +97,9 @@ type place struct {
 	index  uint64 // 0: not known
 }
 
-// recentPlaces are where batches begin that readers are likely to ask for: the
-// newest ones, and where the last fetches ended. Its zero values are true of
-// any log: offset 0 is at the start of segment 0.
+// recentPlaces remembers batches that readers are likely to ask for: the newest ones, and those
+// at which the last fetches ended. Its zero values are true for any log, because offset 0 is at
+// the start of segment 0.
 type recentPlaces struct {
 	tail      [32]place // in the active segment
 	tailNext  int
@@ -143,10 +143,10 @@ func (r *recentPlaces) findIndex(base int64, index uint64) (place, bool) {
 	return place{}, false
 }
 
-// restart forgets all; the active segment is now that of base.
+// restart forgets everything. The active segment is now the one with that base.
 func (r *recentPlaces) restart(base int64) { *r = recentPlaces{tailBase: base} }
 
-// snapshot is what a reader takes from under mu.
+// snapshot has what a reader takes while it holds mu.
 type snapshot struct {
 	seg       *segment // with a reference
 	size      int64
@@ -219,8 +219,8 @@ func (l *Log) read(offset, maxOffset int64, maxBytes int, minOne, again bool) (R
 	}
 }
 
-// readSegment is Read in the segment that holds offset. Where compaction left
-// nothing in it from there on, next is where the next segment starts.
+// readSegment is Read in the segment that holds offset. If compaction left nothing from there on,
+// next is the start of the next segment.
 func (l *Log) readSegment(offset, maxOffset int64, maxBytes int, minOne, again bool) (r Range, next int64, cuts uint64, err error) {
 	l.mu.Lock()
 	if l.mu.closed {
@@ -283,7 +283,7 @@ func (f *finder) done() {
 	}
 }
 
-// find does the work of Read once it is known what is known.
+// find does the work of Read after the known places were looked up.
 func (f *finder) find(start place, startKnown bool, end place, endKnown bool, maxBytes int, minOne, again bool) (Range, error) {
 	if !startKnown {
 		from, _ := f.search(func(e indexEntry) bool { return f.seg.base+int64(e.offset) <= start.offset })
@@ -398,7 +398,7 @@ func (f *finder) scan(from place, offset, end int64) (place, error) {
 	}
 }
 
-// remember keeps where a fetch ended, for the next one.
+// remember notes where a fetch ended, for the next one.
 func (f *finder) remember(end place) {
 	f.l.mu.Lock()
 	defer f.l.mu.Unlock()

@@ -212,9 +212,9 @@ func (r *recovery) readJournal() error {
 	return f.Sync()
 }
 
-// replayJournal reads a journal as far as it is good. size is how far; damage
-// says what stands there if it is not the end. A header that is wrong is a
-// violation, records that contradict each other are a *CorruptionError.
+// replayJournal reads a journal up to the first record that is not good. size is the length up to
+// there. damage says what is there, or is nil if the file ends. A wrong header is a violation.
+// Records that contradict each other are a *CorruptionError.
 func replayJournal(f vfs.File) (state *journalState, size int64, damage, err error) {
 	jr := journalReader{file: f}
 	h, err := jr.open()
@@ -294,9 +294,9 @@ func (r *recovery) create() error {
 	return nil
 }
 
-// syncNew makes files of a new log and the names in dirs durable: with one sync of
-// the whole file system, for all logs that are created meanwhile, or one by one
-// where there is no such sync, or it fails: that may be for files of others.
+// syncNew makes the files of a new log durable, and the names in dirs. If possible, one sync of
+// the whole file system serves all logs that are created at the time. If there is no such sync,
+// or it fails, each file is synced by itself, because the failure may be that of other files.
 func (r *recovery) syncNew(files []vfs.File, dirs ...string) error {
 	if r.l.scheduler != nil && r.l.scheduler.SyncWhole(len(files)+len(dirs)) == nil {
 		var err error
@@ -476,9 +476,9 @@ func (r *recovery) openSegment(start segmentStart) (seg *segment, fresh bool, er
 	return seg, false, err
 }
 
-// rewrite writes what stands in f from a position to another once more. A sync
-// that failed earlier may have left pages that read well, count as clean, and
-// are not on disk: only what is written again is written by the next sync.
+// rewrite writes a part of f once more. After a sync that failed earlier there may be pages that
+// can be read, count as clean, and are not on disk. The next sync only writes them if they are
+// written again.
 func (r *recovery) rewrite(f vfs.File, from, to int64) error {
 	if from >= to {
 		return nil
@@ -498,8 +498,7 @@ func (r *recovery) rewrite(f vfs.File, from, to int64) error {
 	return nil
 }
 
-// makeDurable makes durable what was found, unless all of it was at a clean
-// stop.
+// makeDurable makes durable what recovery has found, unless a clean stop did so.
 func (r *recovery) makeDurable() error {
 	if r.created || !r.unclean {
 		return nil

@@ -9,8 +9,8 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// openSealed opens all segments but the last. Their data was synced before the
-// next one began; the last entry of their index says where they end.
+// openSealed opens all segments except the last one. Their data was synced before the next one
+// began. The last entry of their index says where they end.
 func (r *recovery) openSealed() error {
 	for i, start := range r.state.segs[:len(r.state.segs)-1] {
 		if err := r.ctx.Err(); err != nil {
@@ -171,8 +171,8 @@ func readFirstTime(seg *segment) error {
 	return nil
 }
 
-// openActive opens the last segment: what the mark covers is known to be good,
-// what is behind it is read and checked, and cut where it is not.
+// openActive opens the last segment. The part that the mark covers is known to be good. The rest
+// is read and checked, and cut at the first error.
 func (r *recovery) openActive() error {
 	start := r.state.segs[len(r.state.segs)-1]
 	seg, fresh, err := r.openSegment(start)
@@ -253,8 +253,8 @@ func (w *activeWalk) loadIndex(fresh bool) error {
 		return err
 	}
 	if size := int64(n) * indexEntryBytes; have != size {
-		// Synced before anything is appended: an entry that came back after a
-		// power loss would be taken for one of what is written from now on.
+		// This is synced before anything is appended. Otherwise an entry could come back after a
+		// power loss, and would be taken for a new one.
 		w.r.unclean = true
 		if err := truncateFile(idx.file, size); err != nil {
 			return err
@@ -395,8 +395,7 @@ func (w *activeWalk) next(br *batchReader) (record.Header, error) {
 	return h, err
 }
 
-// cut cuts the segment at pos, where cause was found, if all that was durable
-// is before it.
+// cut cuts the segment at pos, where cause was found, if everything durable is before it.
 func (w *activeWalk) cut(pos int64, cause error) error {
 	if w.at.offset < w.floor || len(w.m.entries) > 0 {
 		return &CorruptionError{File: w.seg.path, Pos: pos, Offset: w.at.offset, Cause: cause}

@@ -159,13 +159,13 @@ func (s *SyncScheduler) retract(a *announcement) {
 
 // Sync returns once what was written to f before the call is durable. It
 // returns ErrClosed after Close.
-func (s *SyncScheduler) Sync(f vfs.File) error { return s.sync(f, 0, new(announcement)) }
+func (s *SyncScheduler) Sync(f vfs.File) error { return s.sync(f, 0, new(announcement), false) }
 
 // sync is Sync for the log that a is of, which wrote so many bytes, and keeps
-// what it announced. A log has one sync at a time.
-func (s *SyncScheduler) sync(f vfs.File, bytes int64, a *announcement) error {
+// what it announced. again announces the next one. A log has one sync at a time.
+func (s *SyncScheduler) sync(f vfs.File, bytes int64, a *announcement, again bool) error {
 	s.mu.Lock()
-	s.update(a, false, true)
+	s.update(a, again, true)
 	if s.mu.closed {
 		s.update(a, a.made, false)
 		s.mu.Unlock()
@@ -259,7 +259,7 @@ func (s *SyncScheduler) SyncWhole(files int) error {
 	return w.err
 }
 
-// serve syncs what next granted and tells all who wait.
+// serve syncs the files that next has granted, and tells everybody who waits.
 func (s *SyncScheduler) serve(batch []*syncRequest) {
 	if len(batch) == 1 {
 		r := batch[0]
@@ -289,10 +289,10 @@ func (s *SyncScheduler) one(f vfs.File, bytes int64) error {
 	return err
 }
 
-// all makes one sync for the batch. Each file is then asked for errors of its
-// own: a sync of the whole file system tells only of those that came up since
-// it began. Where it fails, that may be for files of others, or for want of a
-// descriptor: then each file is synced, which fails for those that lost data.
+// all makes one sync for the batch. Then it asks each file for its own errors, because a sync of
+// the whole file system only reports errors that came up since it began. If it fails, the reason
+// may be files of others, or a missing descriptor. Then each file is synced by itself, and only
+// those that lost data fail.
 func (s *SyncScheduler) all(batch []*syncRequest) {
 	start := s.cfg.Now()
 	if err := s.cfg.FS.SyncFS(s.cfg.Dir); err != nil {
@@ -385,16 +385,15 @@ const (
 	// longestGather is how long a file waits for others at most.
 	longestGather = 5 * time.Millisecond
 
-	// mostGathered is how many bytes are synced together at most. Of more, the
-	// disk's own time is what a sync takes: gathering saves little, and who wrote
+	// mostGathered limits the bytes that are synced together. If there are more, a sync takes as
+	// long as the disk needs to write them. Then gathering saves little, and those who wrote
 	// little would wait for it.
 	mostGathered = 1 << 20
 )
 
-// gathers tells whether those who wait are left waiting, since the sync that
-// runs will soon be done, or those that are announced will soon be here, and one
-// sync of the whole can follow for all of them. Else they would be synced one by
-// one, each with a commit of the file system's journal. The caller holds mu.
+// gathers reports whether to let callers wait for a common sync. That is so if the sync that runs
+// will soon be done, or if callers that were announced will soon be here. Otherwise files would
+// be synced one by one, each with a commit of the file system's journal. The caller holds mu.
 func (s *SyncScheduler) gathers() bool {
 	if s.mu.noWhole || s.mu.bytes > mostGathered || s.mu.running == 0 && s.mu.coming == 0 {
 		return false
@@ -421,8 +420,8 @@ func (s *SyncScheduler) wake() {
 	s.next(nil)
 }
 
-// wholePays tells whether a sync of the whole file system is made for n files.
-// The caller holds mu.
+// wholePays reports whether one sync of the whole file system is to serve n files. The caller
+// holds mu.
 func (s *SyncScheduler) wholePays(n int) bool {
 	return !s.mu.noWhole && !s.mu.whole && s.mu.bytes <= mostGathered && n >= s.cfg.WholeFrom && s.mu.wholeEach <= s.mu.one
 }

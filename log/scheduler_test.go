@@ -276,7 +276,7 @@ func TestLittleDoesNotWaitForMuch(t *testing.T) {
 		r := newSyncRig(t, 6, SyncConfig{InFlight: 2})
 		sync := func(i int, bytes int64) {
 			r.wg.Go(func() {
-				if err := r.s.sync(r.files[i], bytes, new(announcement)); err != nil {
+				if err := r.s.sync(r.files[i], bytes, new(announcement), false); err != nil {
 					r.errs[i] = err
 				}
 			})
@@ -303,6 +303,32 @@ func TestLittleDoesNotWaitForMuch(t *testing.T) {
 		r.wg.Wait()
 		if files, whole := r.counts(); files != 6 || whole != 1 {
 			t.Fatalf("of little afterwards: %d syncs of files, %d of all", files, whole)
+		}
+		must(t, errors.Join(r.errs...))
+		must(t, r.s.Close())
+	})
+}
+
+// A log that said that more follows is waited for, and shares the next sync with the others.
+func TestNextSyncIsWaitedFor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newSyncRig(t, 2, SyncConfig{WholeFrom: 2})
+		a := new(announcement)
+		sync := func(again bool) {
+			r.wg.Go(func() { r.errs[0] = r.s.sync(r.files[0], 0, a, again) })
+			synctest.Wait()
+		}
+		sync(true)
+		r.sync(1)
+		r.gate.Open()
+		synctest.Wait()
+		if files, whole := r.counts(); files != 1 || whole != 0 {
+			t.Fatalf("before the next one is there: %d syncs of files, %d of all", files, whole)
+		}
+		sync(false)
+		r.wg.Wait()
+		if files, whole := r.counts(); files != 1 || whole != 1 {
+			t.Fatalf("at the end: %d syncs of files, %d of all", files, whole)
 		}
 		must(t, errors.Join(r.errs...))
 		must(t, r.s.Close())

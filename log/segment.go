@@ -51,7 +51,7 @@ func parseName(name, suffix string) (s segmentStart, ok bool) {
 	return s, s.name(suffix) == name
 }
 
-// segmentStart is what the journal knows of a segment.
+// segmentStart is what the journal knows about a segment.
 type segmentStart struct {
 	base       int64  // offset of its first batch, or of one that compaction removed
 	firstIndex uint64 // its batches and the journal entries between have this index or a higher one
@@ -60,8 +60,7 @@ type segmentStart struct {
 	compacted
 }
 
-// compacted is what the journal knows of a segment's file besides where one
-// has it that compaction wrote.
+// compacted is what the journal also knows about a segment's file if compaction wrote it.
 type compacted struct {
 	gen      uint64 // how often it was written; 0 is as it was appended to, and all else is 0
 	modified int64  // when its newest part was, milliseconds
@@ -69,7 +68,7 @@ type compacted struct {
 	sum      uint32 // of its batches, as headSum counts
 }
 
-// name is that of the segment's files.
+// name returns the name of the segment's files, without their endings.
 func (s segmentStart) name(suffix string) string {
 	if s.gen == 0 {
 		return segmentName(s.base, suffix)
@@ -82,8 +81,7 @@ func (s segmentStart) startsAt(base int64, firstIndex, termBefore uint64) bool {
 	return s.base == base && s.firstIndex == firstIndex && s.termBefore == termBefore
 }
 
-// holes says whether there may be offsets between the segment's batches that
-// none of them holds.
+// holes reports whether offsets may be missing between the segment's batches.
 func (s segmentStart) holes() bool { return s.gen > 0 }
 
 // segment is one file of batches and its index. All segments but the last are
@@ -171,8 +169,8 @@ type point struct {
 	index  uint64 // of the entry before it
 	term   uint64 // of the entry before it
 
-	// Largest timestamp of the segment's batches before it, −1 where there is
-	// none, and the base offset of the first batch that has it.
+	// The largest timestamp of the segment's batches before this one, or −1 if there is none, and
+	// the base offset of the first batch that has it.
 	maxTime       int64
 	maxTimeOffset int64
 }

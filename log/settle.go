@@ -80,8 +80,8 @@ func (l *Log) RollAged() error {
 // read: retention was faster.
 var errDropped = errors.New("segments were dropped meanwhile")
 
-// replace puts the segment next, whose files are durable, in the place of old,
-// which are settled and follow each other.
+// replace puts the segment next in the place of old. The files of next are durable. Those in old
+// are settled, and follow each other.
 func (l *Log) replace(old []*segment, next *segment) error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
@@ -117,7 +117,7 @@ func (l *Log) replace(old []*segment, next *segment) error {
 	return l.compactJournal()
 }
 
-// setCleaned notes, durably, up to where the log is compacted.
+// setCleaned notes durably up to which offset the log is compacted.
 func (l *Log) setCleaned(offset int64) error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
@@ -178,7 +178,7 @@ func (s *compactionSlot) enter(ctx context.Context) (_ context.Context, leave fu
 	}, nil
 }
 
-// stop ends the compaction that runs, waits for it, and lets none begin again.
+// stop ends a running compaction, waits for it, and prevents others from beginning.
 func (s *compactionSlot) stop() {
 	s.mu.Lock()
 	s.mu.stopped = true

@@ -44,9 +44,9 @@ func (l *Log) syncAll() error {
 // returns that failure.
 func (l *Log) SyncRest() error { return l.syncAll() }
 
-// syncLocked makes durable what is written. At most one file is dirty: the
-// journal is written only where all data is synced, and data only where the
-// journal is. The caller holds syncMu.
+// syncLocked makes everything durable that was written. At most one file is dirty: the journal is
+// written only when all data is synced, and data only when the journal is synced. The caller
+// holds syncMu.
 func (l *Log) syncLocked() error {
 	l.mu.Lock()
 	err := l.usable()
@@ -85,6 +85,16 @@ func (l *Log) AnnounceSync() {
 	}
 }
 
+// AnnounceMore says that Sync will be called again soon after the call that is under way or comes
+// next, even if nobody calls AnnounceSync until then.
+func (l *Log) AnnounceMore() {
+	l.more.Store(true)
+	l.AnnounceSync()
+}
+
+// MoreAnnounced reports whether AnnounceMore was called since the last time.
+func (l *Log) MoreAnnounced() bool { return l.more.Load() && l.more.Swap(false) }
+
 // RetractSync ends an announcement, if there is one.
 func (l *Log) RetractSync() {
 	if l.announced.Load() && l.announced.Swap(false) {
@@ -95,8 +105,9 @@ func (l *Log) RetractSync() {
 // syncFile syncs a file to which so many bytes were written since the last time.
 func (l *Log) syncFile(f vfs.File, bytes int64) error {
 	if l.scheduler != nil {
-		l.announced.Store(false)
-		return l.scheduler.sync(f, bytes, &l.announcement)
+		again := l.more.Load()
+		l.announced.Store(again)
+		return l.scheduler.sync(f, bytes, &l.announcement, again)
 	}
 	if l.cfg.Syncer != nil {
 		return l.cfg.Syncer.Sync(f)

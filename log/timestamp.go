@@ -86,7 +86,7 @@ func (l *Log) maxTimestamp(ctx context.Context, minOffset, maxOffset int64) (fou
 	return found, ok, gone, err
 }
 
-// placeOf is where the batch that holds offset begins.
+// placeOf returns where the batch begins that holds offset.
 func (f *finder) placeOf(offset int64) (place, error) {
 	from, _ := f.search(func(e indexEntry) bool { return f.seg.base+int64(e.offset) <= offset })
 	return f.scan(from, offset, f.size)
@@ -100,9 +100,9 @@ func (l *Log) largestTime(seg *segment) (offset, ts int64) {
 	return seg.maxTimeOffset, seg.maxTime
 }
 
-// eachSnapshot calls visit for each segment that holds offsets from minOffset
-// on and below maxOffset, in order, until it says that it is done; limit is
-// where to end in it.
+// eachSnapshot calls visit for each segment that has offsets from minOffset on and below
+// maxOffset, in order, until visit returns true. limit is the offset at which to end in the
+// segment.
 func (l *Log) eachSnapshot(ctx context.Context, minOffset, maxOffset int64, visit func(f *finder, limit int64) (done bool, err error)) error {
 	next := minOffset
 	for {
@@ -136,8 +136,8 @@ func (l *Log) eachSnapshot(ctx context.Context, minOffset, maxOffset int64, visi
 	}
 }
 
-// firstRecord finds the first record from a place on, not below minOffset and
-// in batches that end at or below limit, whose time is ts or later.
+// firstRecord finds the first record with the time ts or later. It begins at a place, and looks
+// at records from minOffset on, in batches that end at or below limit.
 func (f *finder) firstRecord(ctx context.Context, from place, minOffset, limit, ts int64) (found TimestampOffset, ok bool, err error) {
 	r := newBatchReader(f.seg.file, from.pos, f.size, f.window())
 	for at := from; f.more(&at, limit); {
@@ -186,9 +186,8 @@ func (f *finder) next(r *batchReader, at *place) (record.Header, error) {
 	return h, nil
 }
 
-// records decodes the batch h at pos, record by record, as long as visit wants
-// more. Of one that does not decode, as a producer may have sent it, the header
-// tells.
+// records decodes the batch h at pos, record by record, as long as visit returns true. If a batch
+// does not decode, because its producer sent it like that, its header is used.
 func (f *finder) records(pos int64, h *record.Header, visit func(offset, ts int64) bool) error {
 	b := make([]byte, h.Bytes())
 	if _, err := readFull(f.seg.file, b, pos); err != nil {

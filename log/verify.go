@@ -29,7 +29,7 @@ type Report struct {
 	// Damage is damage in what was durable: data is lost, or cannot be trusted.
 	Damage []*CorruptionError
 
-	// LeftOvers are what the next start cuts, removes or finishes: the torn tail after a
+	// LeftOvers are things that the next start cuts, removes or finishes: the torn end after a
 	// crash, and steps that the crash interrupted.
 	LeftOvers []*CorruptionError
 
@@ -155,8 +155,7 @@ func (in *inspector) inspectMark() error {
 	}})
 }
 
-// inspectJournal replays the journal; state stays nil where that is not
-// possible.
+// inspectJournal replays the journal. If that is not possible, state stays nil.
 func (in *inspector) inspectJournal() error {
 	f, err := in.fs.Open(in.path(journalName))
 	if isNotExist(err) {
@@ -387,7 +386,7 @@ func (s *segmentScan) batch(r *batchReader, h *record.Header) (stop bool, err er
 	return false, nil
 }
 
-// records decodes a batch where that was asked for.
+// records decodes a batch if VerifyOptions ask for that.
 func (s *segmentScan) records(pos int64, h *record.Header) error {
 	in := s.in
 	if !in.opts.Records && !in.opts.CheckRecords {
@@ -430,7 +429,7 @@ func (s *segmentScan) checkMark() error {
 	return nil
 }
 
-// broken ends the scan where no batch can be made out.
+// broken ends the scan where no batch can be recognized.
 func (s *segmentScan) broken(pos int64, cause error) error {
 	s.note()
 	if s.m.offset < s.floor || s.next != nil || len(s.m.entries) > 0 {
@@ -468,7 +467,7 @@ func (s *segmentScan) ended(pos int64) error {
 	return s.index.ended(s)
 }
 
-// note enters where the log ends so far.
+// note remembers where the log ends so far.
 func (s *segmentScan) note() {
 	s.in.report.Last, s.in.report.EndOffset = s.m.index, s.m.offset
 }

@@ -105,7 +105,7 @@ func (x *indexScan) batch(s *segmentScan, h *record.Header, pos int64, index uin
 	return nil
 }
 
-// ended looks at what is behind the last batch: the entry that seals the index.
+// ended checks the entry after the last batch, which seals the index.
 func (x *indexScan) ended(s *segmentScan) error {
 	if x.file == nil {
 		return nil

@@ -18,9 +18,9 @@ type volumes[T any] struct {
 	others map[string]T
 }
 
-// find returns what belongs to the file system that holds dir, or will: first, or
-// what make returns at the first call for another one. root is a directory of that one
-// which is there for as long as it is mounted.
+// find returns the value for the file system that holds dir, or will hold it. That is first or,
+// for another file system, what make returned at its first call. root is a directory of that file
+// system which exists as long as it is mounted.
 func (v *volumes[T]) find(dir string, first T, make func(root string) T) (T, error) {
 	at, err := v.fs.Volume(dir)
 	if err != nil {
@@ -49,7 +49,7 @@ func (v *volumes[T]) find(dir string, first T, make func(root string) T) (T, err
 	return found, nil
 }
 
-// each calls do for those of the file systems but the first.
+// each calls do for the values of all file systems except the first.
 func (v *volumes[T]) each(do func(T)) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	// headerWindow is read at once where only headers are wanted.
+	// headerWindow is how much is read at once if only headers are needed.
 	headerWindow = 4 << 10
-	// bodyWindow is read at once where every byte is.
+	// bodyWindow is how much is read at once if every byte is needed.
 	bodyWindow = 256 << 10
 
-	// crcCovered is where what a batch's CRC covers begins.
+	// crcCovered is the position in a batch from which on its CRC covers everything.
 	crcCovered = 21
 )
 
@@ -62,8 +62,8 @@ func (r *batchReader) load(pos int64, n int) ([]byte, error) {
 	return r.win[:n], nil
 }
 
-// header reads the header of the batch at pos, which must end by end. io.EOF
-// says that there is none; what is no batch is a violation.
+// header reads the header of the batch at pos, which must end by end. io.EOF says that there is
+// no batch. If the bytes are no batch, the error is a violation.
 func (r *batchReader) header() (record.Header, error) {
 	left := r.end - r.pos
 	if left == 0 {
@@ -86,7 +86,7 @@ func (r *batchReader) header() (record.Header, error) {
 	return h, nil
 }
 
-// checkCRC reads the batch at pos, whose header is h.
+// checkCRC reads the batch at pos, which has the header h, and checks its CRC.
 func (r *batchReader) checkCRC(h *record.Header) error {
 	crc := uint32(0)
 	end := r.pos + int64(h.Bytes())
@@ -124,12 +124,12 @@ func (r *batchReader) control(h *record.Header) ([]byte, error) {
 	return bytes.Clone(b[record.HeaderBytes:]), nil
 }
 
-// skip steps over the batch at pos, whose header is h.
+// skip steps over the batch at pos, which has the header h.
 func (r *batchReader) skip(h *record.Header) { r.pos += int64(h.Bytes()) }
 
-// batchTime is the largest timestamp that a batch's header tells of. Clients in
-// use leave MaxTimestamp at −1: the first record's is better than nothing. No
-// record of a batch that compaction emptied has one.
+// batchTime returns the largest timestamp that a batch's header tells. Some clients leave
+// MaxTimestamp at −1. Then it is the first record's timestamp, which is better than nothing. A
+// batch that compaction emptied has none.
 func batchTime(h *record.Header) int64 {
 	if h.Records == 0 {
 		return -1
@@ -222,8 +222,8 @@ func (m *merge) checkSettled(h *record.Header) error {
 	return nil
 }
 
-// endsAt says whether the walk, which began at the segment's start, may end
-// where the next one starts.
+// endsAt reports whether the walk, which began at the segment's start, may end where the next
+// segment starts.
 func (m *merge) endsAt(next segmentStart) bool {
 	switch {
 	case m.holes:
@@ -234,9 +234,9 @@ func (m *merge) endsAt(next segmentStart) bool {
 	return m.offset == next.base && m.index == next.firstIndex-1
 }
 
-// headSum goes on with a CRC of batches' headers up to their own CRC, which is
-// part of it. It stands for what else tells that no batch is missing and that
-// each is at its offset, where there may be holes.
+// headSum continues a CRC of batches' headers, up to their own CRC, which is part of it. If there
+// may be holes between batches, only this sum shows that no batch is missing and that each is at
+// its offset.
 func headSum(sum uint32, h *record.Header) uint32 {
 	var b [crcCovered]byte
 	be := binary.BigEndian

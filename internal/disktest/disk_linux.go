@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -24,12 +25,12 @@ func Tmpfs(t testing.TB, bytes int64) string {
 	return dir
 }
 
-// Ext4 does the same with an ext4 file system.
-func Ext4(t testing.TB, bytes int64) string {
+// Ext4 does the same with an ext4 file system. options are for mkfs.ext4.
+func Ext4(t testing.TB, bytes int64, options ...string) string {
 	t.Helper()
 	root := t.TempDir()
 	image, dir := filepath.Join(root, "image"), filepath.Join(root, "disk")
-	if err := MakeImage(image, bytes); err != nil {
+	if err := MakeImage(image, bytes, options...); err != nil {
 		t.Skipf("no file system can be made: %v", err)
 	}
 	mountOrSkip(t, dir, func() error { return MountImage(image, dir) })
@@ -53,7 +54,7 @@ func MountTmpfs(at string, bytes int64) error {
 }
 
 // MakeImage makes an ext4 file system of so many bytes in a file.
-func MakeImage(image string, bytes int64) error {
+func MakeImage(image string, bytes int64, options ...string) error {
 	file, err := os.Create(image)
 	if err != nil {
 		return err
@@ -62,7 +63,7 @@ func MakeImage(image string, bytes int64) error {
 	if err := file.Truncate(bytes); err != nil {
 		return err
 	}
-	return tool("mkfs.ext4", "-q", "-F", image)
+	return tool("mkfs.ext4", slices.Concat(options, []string{"-q", "-F", image})...)
 }
 
 // MountImage mounts a file's file system. The loop device goes with the mount.

@@ -115,7 +115,7 @@ func (n *memNode) tellLost() bool {
 	return lost
 }
 
-// surviving is what a crash leaves of the file n, in memory that is not n's.
+// surviving returns what a crash leaves of the file n, in memory of its own.
 func (m *Mem) surviving(n *memNode, mode CrashMode, rng randSource) []byte {
 	if n.gate != nil {
 		return n.gate.surviving(m, n.data, mode, rng)

@@ -130,10 +130,9 @@ func (f *memFile) LostWrites() error {
 	return nil
 }
 
-// FailSync is a Sync that fails as Linux's may: of the unsynced data some is
-// on disk and the rest never will be, since its pages count as clean from now
-// on; reads still show it, until a crash. [Errors] calls it where it makes a
-// Sync fail.
+// FailSync is a Sync that fails as on Linux. Some of the unsynced data is on the disk. The rest
+// never gets there, because its pages count as clean from now on. Reads still show it, until a
+// crash. [Errors] calls this method when it makes a Sync fail.
 func (f *memFile) FailSync() {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()

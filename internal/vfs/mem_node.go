@@ -29,9 +29,9 @@ type memNode struct {
 	gate   *memGate
 }
 
-// memWrite is an unsynced change of a file's bytes or length, as what takes it
-// back: the bytes [off, end) that it changed, of which those below oldSize
-// were undo[undoAt:] before and those above did not exist.
+// memWrite is an unsynced change of a file's bytes or length, and says how to undo it. It changed
+// the bytes [off, end). Those below oldSize were undo[undoAt:] before, and those above did not
+// exist.
 type memWrite struct {
 	off, end int64
 	oldSize  int64
@@ -102,7 +102,7 @@ func (l *dirtyList) remove(n *memNode) {
 	l.nodes = l.nodes[:len(l.nodes)-1]
 }
 
-// change makes a change of names, of which a crash keeps all or nothing.
+// change makes a change of names. After a crash all of it is there, or nothing.
 func (m *Mem) change(changes ...nameChange) {
 	m.seq++
 	op := &nameOp{seq: m.seq, changes: changes}
@@ -138,9 +138,9 @@ func setName(entries map[string]*memNode, name string, n *memNode) {
 	}
 }
 
-// flushDir makes d's changes up to seq durable; before a move from or to
-// another directory that one's earlier changes; and before the removal of a
-// directory what was moved out of it.
+// flushDir makes d's changes up to seq durable. Before a move from or to another directory, that
+// directory's earlier changes become durable too. Before the removal of a directory, so does
+// everything that was moved out of it.
 func (m *Mem) flushDir(d *memNode, seq uint64) {
 	for len(d.pending) > 0 && d.pending[0].seq <= seq {
 		op := d.pending[0]

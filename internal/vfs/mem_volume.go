@@ -13,9 +13,8 @@ type memVolume struct {
 	down bool // shut down after an error
 }
 
-// Mount makes dir, an empty directory, the root of another file system, durably: a
-// crash leaves it mounted. Names cannot be moved between the two, and SyncFS is of
-// one of them.
+// Mount makes dir, which must be empty, the root of another file system. It stays mounted after a
+// crash. Files cannot be renamed from one file system to the other, and SyncFS syncs one of them.
 func (m *Mem) Mount(dir string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -42,9 +41,9 @@ func (m *Mem) Mount(dir string) error {
 	return nil
 }
 
-// ShutDown lets the file system that holds dir fail from now on as ext4 does after
-// an error: each call on it with EIO, but for LostWrites, which does not hear of it. A loss of power ends that, for it is mounted
-// anew; Crash with KeepAll does not.
+// ShutDown makes the file system that holds dir fail from now on, as ext4 does after an error.
+// Each call returns EIO, except LostWrites, which notices nothing. A loss of power ends that,
+// because the file system is then mounted anew. Crash with KeepAll does not end it.
 func (m *Mem) ShutDown(dir string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -100,18 +100,20 @@ func (f *osFile) writeRest(chunk [][]byte, done int, off int64) (int, error) {
 
 // SyncFS calls syncfs, if its result can be trusted.
 func (osFS) SyncFS(dir string) error {
-	d, err := os.Open(dir)
+	fd, err := unix.Open(dir, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0) // an os.File would cost as much again
 	if err != nil {
-		return err
+		return &os.PathError{Op: "open", Path: dir, Err: err}
 	}
-	defer d.Close()
-	fd := int(d.Fd())
+	defer unix.Close(fd)
 	var st unix.Statfs_t
 	if err = unix.Syncfs(fd); err == nil {
 		err = unix.Fstatfs(fd, &st)
 	}
 	if err == nil {
 		err = syncedWhole(uint32(st.Type), int64(st.Flags), func() error { return unix.Fremovexattr(fd, noAttribute) })
+	}
+	if err == nil && st.Type == unix.EXT4_SUPER_MAGIC {
+		err = flushWithoutJournal(fd, st.Fsid)
 	}
 	if err != nil {
 		return &os.PathError{Op: "syncfs", Path: dir, Err: err}

@@ -356,8 +356,8 @@ func (r *snappyReader) release() {
 	snappyPool.Put(r)
 }
 
-// Decompress returns a whole payload that a codec compressed. It is an *Error of the kind
-// TooLarge where that is more than maxBytes, which bounds the memory taken.
+// Decompress returns a whole payload that a codec compressed. If it has more than maxBytes, the
+// error is an *Error of the kind TooLarge. So the memory that it takes is bounded.
 func Decompress(codec Codec, payload []byte, maxBytes int) ([]byte, error) {
 	if !codec.Known() {
 		return nil, unsupported(codec)

@@ -156,8 +156,8 @@ func (p *Partition) Applied() {
 	}
 }
 
-// afterAppend is what a producer that wants enough replicas is told where they
-// have become too few: its batch is committed all the same.
+// afterAppend is the answer for a producer that wants enough replicas if there are too few by
+// now. Its batch is committed all the same.
 func (p *Partition) afterAppend(pd *pending) error {
 	if pd.header.IsControl() {
 		return nil // its transaction has ended
@@ -203,8 +203,8 @@ func (p *Partition) Dropped(request any, err error) {
 	}
 }
 
-// dropError is what a client gets where its request was not carried out: it
-// may try again, here or at another leader.
+// dropError returns the error for a client whose request was not carried out. It may try again,
+// here or at another leader.
 func (p *Partition) dropError(err error) error {
 	if off := p.Offline(); off != nil {
 		err = off

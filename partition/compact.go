@@ -25,8 +25,9 @@ func (c Cleanable) Ratio() float64 {
 }
 
 // Cleanable returns what compaction may do: sealed segments of committed records, in which all
-// transactions are decided, and none younger than min.compaction.lag.ms. A segment that is partly compacted counts as dirty.
-// ok is false if the topic is not compacted, or the replica is offline.
+// transactions are decided, and none younger than min.compaction.lag.ms. A segment that is partly
+// compacted counts as dirty. ok is false if the topic is not compacted, or the replica is
+// offline.
 func (p *Partition) Cleanable() (c Cleanable, ok bool) {
 	cfg, l := p.config.Load(), p.log.Load()
 	if !cfg.Compact || l == nil || p.Offline() != nil {

@@ -5,15 +5,15 @@ import (
 	"slices"
 )
 
-// epochStart is where a leader epoch begins. As in Kafka only the newest of a
-// row of epochs may hold no record, so that restarts do not lengthen the table.
+// epochStart says where a leader epoch begins. If several epochs in a row hold no record, only
+// the newest is kept, as in Kafka. So restarts do not lengthen the table.
 type epochStart struct {
 	epoch  int32
 	offset int64
 }
 
-// appendEpoch adds an epoch. Epochs and offsets only grow in a log; those that
-// begin where this one does hold nothing.
+// appendEpoch adds an epoch. Epochs and offsets only grow in a log. Earlier epochs that begin at
+// the same offset hold nothing, and are removed.
 func appendEpoch(epochs []epochStart, e epochStart) []epochStart {
 	if n := len(epochs); n > 0 && epochs[n-1].epoch >= e.epoch {
 		return epochs

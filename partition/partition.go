@@ -235,7 +235,7 @@ func (p *Partition) checkEpoch(current int32) error {
 	}
 }
 
-// writable is the term to propose in, or why there is none.
+// writable returns the term to propose in, or why nothing can be proposed.
 func (p *Partition) writable() (uint64, error) {
 	if term := p.writing.Load(); term != 0 && p.group.Load() != nil {
 		return term, nil
@@ -256,7 +256,7 @@ func (p *Partition) writableIn(epoch int32) (uint64, error) {
 	return term, err
 }
 
-// storageError is what a client gets for a failed read.
+// storageError returns the error for a client whose read failed.
 func storageError(err error) error {
 	var corrupt *log.CorruptionError
 	if errors.As(err, &corrupt) {

@@ -68,6 +68,14 @@ func (p *Partition) ProduceIn(epoch int32, batch []byte, acks int16, tag int, si
 	}
 }
 
+// AnnounceMore says that another batch will follow as soon as the last one is committed. It only
+// helps to sync several logs together.
+func (p *Partition) AnnounceMore() {
+	if g, ok := (*p.group.Load()).(interface{ AnnounceMore() }); ok {
+		g.AnnounceMore()
+	}
+}
+
 func (p *Partition) failure(err error) ProduceResult {
 	return ProduceResult{
 		BaseOffset: -1, LogAppendTime: -1, LogStartOffset: p.logStart.Load(),
@@ -111,9 +119,9 @@ func (p *Partition) refusal(cfg *Config, acks int16) error {
 	return nil
 }
 
-// tooFewInSync is how many replicas are in sync where that is too few for a
-// request with such acks; 0: they are enough. As in Kafka, all replicas are enough
-// where min.insync.replicas is more than there are.
+// tooFewInSync returns how many replicas are in sync if that is too few for a request with such
+// acks, or 0 if they are enough. If min.insync.replicas is more than there are replicas, all of
+// them are enough, as in Kafka.
 func (p *Partition) tooFewInSync(cfg *Config, acks int16) int {
 	needed := min(cfg.MinInsyncReplicas, int(p.replicas.Load()))
 	if n := int(p.inSync.Load()); acks == AcksAll && n < needed {
@@ -122,8 +130,8 @@ func (p *Partition) tooFewInSync(cfg *Config, acks int16) int {
 	return 0
 }
 
-// prepare checks the batch and makes it final: what is proposed is what is
-// stored, but for base offset and leader epoch.
+// prepare checks the batch and makes it final. After this only base offset and leader epoch
+// change.
 func (p *Partition) prepare(cfg *Config, batch []byte, pd *pending) ([]byte, error) {
 	if len(batch) > cfg.MaxMessageBytes && !cfg.Recompress {
 		return nil, protocol.Errorf(kerr.MessageTooLarge, "the batch has %d bytes, and max.message.bytes is %d", len(batch), cfg.MaxMessageBytes)
@@ -273,7 +281,7 @@ func (p *Partition) admit(epoch int32, batch []byte, pd *pending) (done bool, er
 	return false, producers.checkBeginning(h, p.now().UnixMilli())
 }
 
-// proposeError is what a client gets where its batch was not proposed.
+// proposeError returns the error for a client whose batch was not proposed.
 func proposeError(err error) error {
 	var known *protocol.Error
 	switch {
@@ -285,8 +293,8 @@ func proposeError(err error) error {
 	return protocol.Errorf(kerr.NotLeaderForPartition, "%v", err)
 }
 
-// capProducers forgets the longest silent producers where there are far too
-// many. The caller holds mu.
+// capProducers forgets the producers that were silent for longest, if there are far too many. The
+// caller holds mu.
 func (p *Partition) capProducers() {
 	if cfg := p.config.Load(); cfg.MaxProducers > 0 && len(p.mu.producers.byID) > 2*cfg.MaxProducers {
 		p.mu.producers.expire(p.now().UnixMilli(), cfg.ProducerExpiration, cfg.MaxProducers)
@@ -297,8 +305,9 @@ func (p *Partition) capProducers() {
 // that gave up one request sends another, for as long as that takes.
 const mostDuplicates = 8
 
-// answerDuplicate answers a batch that is in the log already as it was answered the
-// first time, or lets it wait for the one that is under way. Nobody needs its bytes.
+// answerDuplicate answers a batch that is in the log already, in the same way as the first time.
+// If the first one is still on its way, the answer waits for it. Nobody needs the bytes of the
+// second one.
 func (p *Partition) answerDuplicate(known knownBatch, pd *pending) error {
 	if first := known.inFlight; first != nil {
 		if len(first.duplicates) == mostDuplicates {

@@ -23,8 +23,8 @@ type batchMeta struct {
 	timestamp     int64 // its latest, milliseconds; −1: not known, as snapshots hold the last batch's only
 }
 
-// producer is what is known of one producer id in this partition: committed
-// batches, and behind them those that are under way in this term.
+// producer has what is known about one producer id in this partition: first the committed
+// batches, then those that are on their way in this term.
 type producer struct {
 	id       int64
 	epoch    int16 // of the committed batches, or of a later marker
@@ -113,9 +113,9 @@ func epochOver(h *record.Header, epoch int16) error {
 	return protocol.Errorf(kerr.InvalidProducerEpoch, "producer %d has epoch %d, which is over: it is %d now", h.ProducerID, h.ProducerEpoch, epoch)
 }
 
-// check says whether a batch may be appended, was seen before, or comes out of
-// order. A producer of which nothing is known may begin at any sequence, after
-// checkBeginning: its state may have expired.
+// check reports whether a batch may be appended, was seen before, or comes out of order. If
+// nothing is known of its producer, it may begin at any sequence, after checkBeginning, because
+// the producer's state may have expired.
 func (t *producerTable) check(h *record.Header) (knownBatch, error) {
 	pr := t.byID[h.ProducerID]
 	if pr == nil {
@@ -273,6 +273,9 @@ func (p *Partition) Producers() []ProducerState {
 		if n := len(pr.batches); n > 0 {
 			last = pr.batches[n-1]
 		}
+		if pr.first == none && pr.coordinatorEpoch != none {
+			last.timestamp = pr.touched // the marker came last
+		}
 		list = append(list, ProducerState{
 			ProducerID: pr.id, ProducerEpoch: pr.epoch, LastSequence: last.lastSequence, LastTimestamp: last.timestamp,
 			CoordinatorEpoch: pr.coordinatorEpoch, TransactionStart: pr.first,
@@ -281,8 +284,8 @@ func (p *Partition) Producers() []ProducerState {
 	return list
 }
 
-// LastSequence is the sequence number of the last record that a producer has written, -1
-// where nothing is known of it. settled is false while more of it is on its way.
+// LastSequence returns the sequence number of the last record that a producer has written, or -1
+// if nothing is known of it. settled is false while more of its records are on their way.
 func (p *Partition) LastSequence(producer int64) (last int32, settled bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

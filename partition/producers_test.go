@@ -286,6 +286,21 @@ func TestProducersDescribed(t *testing.T) {
 	}
 }
 
+// After a transaction, what a producer did last is its marker.
+func TestTransactionalProducersDescribed(t *testing.T) {
+	d := newDriver(t, defaultConfig(), log.Limits{})
+	for version := range int8(3) {
+		d.wantCode("record", d.write(batchSpec{producer: 9, epoch: int16(version)}), nil)
+		written := d.p.Producers()[0]
+		d.clock.advance(time.Minute)
+		d.wantCode("marker", d.end(9, int16(version)+int16(version/2), true, version), nil)
+		ended := d.p.Producers()[0]
+		if written.TransactionStart < 0 || ended.TransactionStart != -1 || ended.LastTimestamp != d.clock.now.UnixMilli() || written.LastTimestamp >= ended.LastTimestamp {
+			t.Errorf("version %d: %+v in the transaction, %+v after it", version, written, ended)
+		}
+	}
+}
+
 // A snapshot of what was applied here, as at a restart, skips nothing; a newer one does.
 func TestJumps(t *testing.T) {
 	d := newDriver(t, defaultConfig(), log.Limits{})

@@ -66,7 +66,7 @@ func (r *FetchResult) end(req *FetchRequest) int64 {
 }
 
 // readBeside is readLog for records that may belong to aborted transactions. Below the cleaned
-// offset there were none left before the records were read.
+// offset there were no such records any more before this read.
 func (p *Partition) readBeside(aborted []abortedTransaction, l *log.Log, req FetchRequest, r *FetchResult) {
 	cleaned := l.CleanedOffset()
 	p.readLog(l, req, r)
@@ -101,9 +101,8 @@ func (p *Partition) readLog(l *log.Log, req FetchRequest, r *FetchResult) {
 	}
 }
 
-// diverges tells a reader whose last epoch ended earlier here than where it
-// reads on (KIP-595). Only who leads, and has applied all that was committed
-// before, knows that.
+// diverges tells a reader if its last epoch ended here before the offset at which it goes on
+// (KIP-595). Only a leader that has applied everything committed before knows that.
 func (p *Partition) diverges(req FetchRequest, r *FetchResult) bool {
 	epoch, end := p.epochEnd(req.LastFetchedEpoch)
 	if epoch == req.LastFetchedEpoch && end >= req.Offset {
@@ -121,7 +120,7 @@ func (p *Partition) diverges(req FetchRequest, r *FetchResult) bool {
 	return true
 }
 
-// confirmed refuses while a new leader does not know yet what is committed
+// confirmed returns an error as long as a new leader does not know yet what is committed
 // (KIP-207).
 func (p *Partition) confirmed(current int32) error {
 	if err := p.checkEpoch(current); err != nil {
@@ -137,8 +136,8 @@ func (p *Partition) confirmed(current int32) error {
 	return p.unconfirmed()
 }
 
-// unconfirmed is what a client gets that asks for more than is known before the
-// leader of this term has committed an entry: it asks again.
+// unconfirmed is the error for a client that asks for something that this leader only knows after
+// it has committed an entry. The client asks again.
 func (p *Partition) unconfirmed() error {
 	if err := p.Offline(); err != nil {
 		return protocol.Errorf(kerr.KafkaStorageError, "replica is offline: %v", err)

@@ -15,9 +15,9 @@ import (
 // Clients that send the others again learn of the rest.
 const mostRefused = 1000
 
-// refusedRecords is the error of a batch with records that the topic does not take. It
-// names them (KIP-467), so that clients can tell which to mend, and which were only sent
-// with them. It is nil where all are taken.
+// refusedRecords returns an error if a batch has records that the topic does not take. It names
+// them (KIP-467), so that clients know which ones to mend, and which ones were only sent with
+// them. It is nil if all are taken.
 func refusedRecords(cfg *Config, batch []byte, h *record.Header, nowMillis int64, limits record.Limits) error {
 	refused := &protocol.Error{Code: kerr.InvalidRecord}
 	index, count := int32(0), 0

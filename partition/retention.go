@@ -14,21 +14,24 @@ import (
 // that is only compacted refuses it, as in Kafka. done gets the new log start or the
 // error, from any goroutine, and must not block.
 func (p *Partition) DeleteRecords(offset int64, done func(lowWatermark int64, err error)) {
+	if p.config.Load().KeepRecords {
+		done(-1, protocol.Errorf(kerr.PolicyViolation, "records cannot be deleted: cleanup.policy does not include delete"))
+		return
+	}
+	if _, err := p.writable(); err != nil { // its high watermark may be behind
+		done(-1, err)
+		return
+	}
 	hw := p.hw.Load()
 	if offset == -1 {
 		offset = hw
 	}
-	switch {
-	case p.config.Load().KeepRecords:
-		done(-1, protocol.Errorf(kerr.PolicyViolation, "records cannot be deleted: cleanup.policy does not include delete"))
-		return
-	case offset < -1 || offset > hw:
+	if offset < 0 || offset > hw {
 		done(-1, protocol.Errorf(kerr.OffsetOutOfRange, "offset %d is outside of %d–%d", offset, p.logStart.Load(), hw))
 		return
-	case offset <= p.logStart.Load():
-		done(p.logStart.Load(), nil)
-		return
 	}
+	// This is also proposed if the log starts behind offset already. Otherwise a leader that was
+	// followed by another one, and does not know it, would answer with an outdated log start.
 	if err := p.proposeStart(offset, &pendingStart{done: done}); err != nil {
 		done(-1, err)
 	}
@@ -55,8 +58,8 @@ func (p *Partition) Retain() error {
 	return err
 }
 
-// RetainFrom is Retain for a log of which all stays from an offset on. It tells how many
-// bytes of whole segments do so for that reason alone.
+// RetainFrom is Retain, but keeps everything from an offset on. It returns how many bytes of whole
+// segments were kept only for that reason.
 func (p *Partition) RetainFrom(offset int64) (spared int64, err error) {
 	l := p.log.Load()
 	if l == nil || p.writing.Load() == 0 {
@@ -74,8 +77,8 @@ func (p *Partition) RetainFrom(offset int64) (spared int64, err error) {
 
 func (p *Partition) retain(segments []log.SegmentInfo, start int64) error {
 	if logStart := p.logStart.Load(); start <= logStart {
-		// What is below the log start may still be there: after a restart, or
-		// where the snapshot that its removal needs could not be written.
+		// Files below the log start may still be there: after a restart, or if the snapshot that
+		// their removal needs could not be written.
 		if g := p.group.Load(); g != nil && !isEmpty(&segments[0]) && segments[0].EndOffset <= logStart {
 			(*g).DropBefore(logStart)
 		}
@@ -84,8 +87,8 @@ func (p *Partition) retain(segments []log.SegmentInfo, start int64) error {
 	return p.proposeStart(start, &pendingStart{})
 }
 
-// retained is the first offset that stays. As in Kafka the age of a segment is
-// that of its newest record, or of the file where no record has a timestamp.
+// retained returns the first offset that stays. As in Kafka, the age of a segment is that of its
+// newest record. If no record has a timestamp, it is the age of the file.
 func (p *Partition) retained(segments []log.SegmentInfo) int64 {
 	cfg, hw := p.config.Load(), p.hw.Load()
 	oldest := p.now().UnixMilli() - cfg.RetentionMillis

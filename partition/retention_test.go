@@ -52,13 +52,21 @@ func TestDeleteRecords(t *testing.T) {
 		t.Errorf("after a restart the log starts at %d", p.LogStartOffset())
 	}
 	d.produce(batchSpec{}, AcksAll)
-	d.p.SteppedDown()
-	d.p.DeleteRecords(11, func(low int64, err error) {
-		if low != -1 || !errors.Is(err, kerr.NotLeaderForPartition) {
-			t.Errorf("as no leader: %d, %v", low, err)
+	// Who leads no longer tells no log start, whether it knows that or not: it may be an old one.
+	for _, offset := range []int64{3, 10, 11} {
+		notLeader := func(low int64, err error) {
+			if low != -1 || !errors.Is(err, kerr.NotLeaderForPartition) {
+				t.Errorf("to %d, as no leader: %d, %v", offset, low, err)
+			}
 		}
-	})
-	d.lead(4)
+		d.p.DeleteRecords(offset, notLeader)
+		for _, q := range d.take(1) {
+			d.p.Dropped(q.request, errors.New("another one leads"))
+		}
+		d.p.SteppedDown()
+		d.p.DeleteRecords(offset, notLeader)
+		d.lead(4 + uint64(offset))
+	}
 	answered := error(nil)
 	d.p.DeleteRecords(11, func(_ int64, err error) { answered = err })
 	d.fail(errors.New("disk is gone"))

@@ -9,7 +9,7 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// none stands for an offset or an epoch that there is not.
+// none stands for no offset and for no epoch.
 const none = -1
 
 // openTransaction is a transaction whose marker is not committed.
@@ -114,9 +114,9 @@ func (p *Partition) applyMarker(h *record.Header, records []byte, now int64) {
 	p.noteUnstable()
 }
 
-// noteUnstable publishes where the earliest open transaction begins. A log that is applied
-// again after a failure was known further than it is now: until it is there again, what
-// follows counts as undecided. The caller holds mu.
+// noteUnstable publishes where the earliest open transaction begins. If a log is applied again
+// after a failure, more of it was known before than now. Until that is reached, everything behind
+// counts as undecided. The caller holds mu.
 func (p *Partition) noteUnstable() {
 	first := p.mu.transactions.firstOpen()
 	if p.run.hw < p.hw.Load() && p.transactional.Load() {
@@ -136,8 +136,7 @@ func (p *Partition) restoreTransactions(t transactions) {
 	p.noteUnstable()
 }
 
-// appliedAgain publishes anew where the earliest open transaction begins, after more of a log
-// was applied again.
+// appliedAgain publishes that offset again, after more of a log was applied again.
 func (p *Partition) appliedAgain() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

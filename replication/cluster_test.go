@@ -332,7 +332,11 @@ func (c *testCluster) awaitLeaders(most time.Duration, except int32) time.Durati
 // put writes to a group's leader, until it is acknowledged.
 func (c *testCluster) put(id GroupID) {
 	c.t.Helper()
-	for range 1000 {
+	attempts := 1000
+	if c.real != nil {
+		attempts *= 100 // others may use the machine
+	}
+	for range attempts {
 		p := c.nodes[c.leader(id)]
 		if p == nil {
 			time.Sleep(time.Millisecond)

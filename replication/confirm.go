@@ -95,6 +95,19 @@ func (n *Node) HasMajority(id GroupID) bool {
 	return n.judge(id, max(after, 0)).verdict == leading
 }
 
+// LeadsAlone reports whether this node leads a group that has no other replica. Then Confirm
+// would say so at once. This is cheaper, and allocates nothing.
+func (n *Node) LeadsAlone(id GroupID) bool {
+	g := n.group(id)
+	if g == nil || !g.lone.Load() {
+		return false
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.mu.term == g.term.Load() && g.candidate.gaveUp.Load() < g.mu.term &&
+		len(g.mu.servers) == 1 && string(g.mu.servers[0].ID) == g.cfg.ServerID
+}
+
 // Confirm finds out which groups this node led when it was called. A majority has to
 // confirm it after the call. This node then knows everything that was committed before the
 // call.

@@ -42,7 +42,7 @@ func TestClusterPausedLeader(t *testing.T) {
 					synctest.Wait()
 					trusted = trusted || p.node.HasMajority(id)
 					for range 100 {
-						if p.confirm(id) {
+						if p.confirm(id) || p.node.LeadsAlone(id) {
 							t.Fatal("another leader has acknowledged a write, and the one that was paused leads")
 						}
 						time.Sleep(100 * time.Microsecond)

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"slices"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -93,5 +94,107 @@ func TestFlushWhenOneReplicaIsLeft(t *testing.T) {
 		rep.await("another instance runs", func() bool { return rep.restore > 1 })
 		rep.awaitLeading()
 		sameHistory(t, "after the restart", before, rep.requests())
+	})
+}
+
+// flush.ms: what waits unsynced is synced when it is due, once.
+func TestGroupFlushInterval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		rep := openReplica(t, newMem(t), withFlush(FlushPolicy{Messages: 1000, Interval: 300 * time.Millisecond}))
+		rep.awaitLeading()
+		l := rep.recorder.log
+		for range 3 {
+			a := rep.mustPut(10)
+			if durable, _ := l.Durable(); durable >= a.index {
+				t.Fatalf("entry %d was synced at once", a.index)
+			}
+			time.Sleep(299 * time.Millisecond)
+			b := rep.mustPut(10)
+			if durable, _ := l.Durable(); durable >= a.index {
+				t.Fatalf("entry %d was synced before it was due", a.index)
+			}
+			time.Sleep(2 * time.Millisecond)
+			synctest.Wait()
+			if durable, _ := l.Durable(); durable < b.index {
+				t.Fatalf("entry %d is not durable when it is due, only %d", b.index, durable)
+			}
+		}
+		rep.mustPut(10) // a timer is armed when the group closes
+		rep.close()
+	})
+}
+
+func TestGroupFlushMessages(t *testing.T) {
+	rep := openReplica(t, newMem(t), withFlush(FlushPolicy{Messages: 10}))
+	defer rep.close()
+	rep.awaitLeading()
+	l := rep.recorder.log
+	for i := range 30 {
+		a := rep.mustPut(10)
+		if durable, _ := l.Durable(); (durable >= a.index) != (i%10 == 9) {
+			t.Fatalf("after record %d durable is entry %d of %d", i+1, durable, a.index)
+		}
+	}
+	rep.group.SetFlush(FlushPolicy{})
+	a := rep.mustPut(10)
+	if durable, _ := l.Durable(); durable < a.index {
+		t.Error("the stricter policy does not count yet")
+	}
+}
+
+// A new replica gets its first mark when it has records, or after a while.
+func TestNodeWritesFirstMark(t *testing.T) {
+	for _, records := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			mem := newMem(t)
+			rep := openReplica(t, mem)
+			if records {
+				rep.mustPut(10)
+			}
+			has := func() bool {
+				names, err := mem.List("/node/replica")
+				if err != nil {
+					t.Fatal(err)
+				}
+				return slices.Contains(names, "mark")
+			}
+			time.Sleep(firstMark - markInterval)
+			synctest.Wait()
+			if has() != records {
+				t.Errorf("with records: %v; a mark in the first seconds: %v", records, has())
+			}
+			time.Sleep(2*markInterval + time.Millisecond)
+			synctest.Wait()
+			if !has() {
+				t.Error("no mark")
+			}
+			rep.close()
+		})
+	}
+}
+
+// The durable mark is at most a second behind.
+func TestNodeWritesMarks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mem := newMem(t)
+		fsys := vfs.NewErrors(mem, func(vfs.Op) error { return nil })
+		rep := openReplica(t, fsys)
+		rep.mustPut(10)
+		time.Sleep(markInterval + time.Millisecond)
+		synctest.Wait()
+		writes := fsys.Count(vfs.OpWrite)
+		time.Sleep(10 * markInterval)
+		synctest.Wait()
+		if n := fsys.Count(vfs.OpWrite) - writes; n != 0 {
+			t.Errorf("%d writes while idle", n)
+		}
+		rep.mustPut(10)
+		writes = fsys.Count(vfs.OpWrite)
+		time.Sleep(markInterval + time.Millisecond)
+		synctest.Wait()
+		if n := fsys.Count(vfs.OpWrite) - writes; n != 1 {
+			t.Errorf("%d writes of a mark, want 1", n)
+		}
+		rep.close()
 	})
 }

@@ -68,6 +68,9 @@ func (n *Node) appendForced(ctx context.Context, cfg ForceConfig) error {
 	}
 	last, term := l.Last()
 	term = max(term, n.Votes().highestTerm(cfg.ID)) + 1
+	if term <= math.MaxInt32-2*termsOfLost {
+		term += termsOfLost // so that coordinators know that records may be lost (machine.RestoredEpochs)
+	}
 	if last == 0 && incarnation <= math.MaxInt32/termsOfLost {
 		term = max(term, incarnation*termsOfLost)
 	}

@@ -3,9 +3,6 @@ package replication
 import (
 	"context"
 	"errors"
-	"fmt"
-	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -14,9 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/fanfold/fanfold/internal/longtest"
 	"github.com/fanfold/fanfold/internal/vfs"
-	"github.com/fanfold/fanfold/log"
 )
 
 func TestGroupStoresAppliesAndAnswersInOrder(t *testing.T) {
@@ -185,177 +180,6 @@ func TestGroupStartsWithFewReads(t *testing.T) {
 	}
 }
 
-// groupCrash is what a crash left, and what was acknowledged before it.
-type groupCrash struct {
-	at    string
-	fs    *vfs.Mem
-	acked []applied
-}
-
-func (c groupCrash) verify(t *testing.T, configs ...testConfig) {
-	t.Helper()
-	rep := openReplica(t, c.fs, configs...)
-	defer rep.close()
-	rep.awaitLeading()
-	got := rep.requests()
-	byID := map[uint64]applied{}
-	for i, a := range got {
-		if i > 0 && a.index <= got[i-1].index {
-			t.Fatalf("%s: %+v follows %+v", c.at, a, got[i-1])
-		}
-		if _, twice := byID[a.id]; twice {
-			t.Fatalf("%s: request %d is there twice", c.at, a.id)
-		}
-		byID[a.id] = a
-	}
-	for _, a := range c.acked {
-		if byID[a.id] != a {
-			t.Fatalf("%s: acknowledged was %+v, it is %+v now", c.at, a, byID[a.id])
-		}
-	}
-	rep.nextID = 1 << 40
-	a := rep.mustPut(50)
-	if last, _ := rep.recorder.log.Last(); last < a.index || a.index <= uint64(len(got)) {
-		t.Fatalf("%s: a new entry has index %d of %d", c.at, a.index, last)
-	}
-}
-
-// crashRun writes under load and crashes at random operations. It returns how
-// many crashes there were, and how many acknowledged entries were looked for.
-func crashRun(t *testing.T, seed uint64, configs ...testConfig) (count, looked int) {
-	rng := rand.New(rand.NewPCG(seed, 11))
-	mem := newMem(t)
-	var mu sync.Mutex // of what follows
-	var acked []applied
-	var crashes []groupCrash
-	fsys := vfs.NewErrors(mem, func(op vfs.Op) error {
-		mu.Lock()
-		defer mu.Unlock()
-		if op.Kind == vfs.OpRead || len(crashes) >= 12 || rng.IntN(20) != 0 {
-			return nil
-		}
-		mode := crashModes[rng.IntN(len(crashModes))]
-		crashes = append(crashes, groupCrash{
-			at: fmt.Sprintf("seed %d: %v before operation %d (%v %s)", seed, mode, op.Seq, op.Kind, op.Path),
-			fs: mem.CrashClone(mode, rng), acked: append([]applied(nil), acked...),
-		})
-		return nil
-	})
-	rep := openReplica(t, fsys, configs...)
-	term := rep.awaitLeading()
-	var wg sync.WaitGroup
-	for p := range 3 {
-		wg.Go(func() {
-			for i := range 30 {
-				a, err := rep.propose(term, uint64(p*1000+i+1), 40*(i%5)-1)
-				if err != nil {
-					t.Error(err)
-					return
-				}
-				if i%4 != p {
-					continue
-				}
-				<-a.done
-				mu.Lock()
-				acked = append(acked, applied{a.index, a.id, kindFor(a)})
-				mu.Unlock()
-			}
-		})
-	}
-	wg.Wait()
-	rep.close()
-	for _, c := range crashes {
-		c.verify(t, configs...)
-		looked += len(c.acked)
-	}
-	return len(crashes), looked
-}
-
-func kindFor(a *ask) log.Kind {
-	if a.size < 0 {
-		return kindTestCommand
-	}
-	return KindBatch
-}
-
-// seedRange is the seeds of a crash test.
-type seedRange struct{ first, count uint64 }
-
-func (r seedRange) String() string { return fmt.Sprintf("seeds %d to %d", r.first, r.first+r.count-1) }
-
-func (r seedRange) all(yield func(seed uint64) bool) {
-	for i := range r.count {
-		if !yield(r.first + i) {
-			return
-		}
-	}
-}
-
-// crashSeeds are the seeds of a crash test, FANFOLD_REPLICATION_SEED the first of
-// them. FANFOLD_REPLICATION_CRASHES is how many times the usual number there are.
-func crashSeeds(t *testing.T, usual int) seedRange {
-	t.Helper()
-	count := longtest.Times(t, "FANFOLD_REPLICATION_CRASHES", usual)
-	return seedRange{longtest.Seed(t, "FANFOLD_REPLICATION_SEED"), uint64(count)}
-}
-
-func TestGroupCrashes(t *testing.T) {
-	seeds, crashes, looked := crashSeeds(t, 150), 0, 0
-	for seed := range seeds.all {
-		count, acked := crashRun(t, seed, withSegments(1500))
-		crashes, looked = crashes+count, looked+acked
-	}
-	t.Logf("figures: %d crashes, %v; %d times an acknowledged entry was looked for, none lost", crashes, seeds, looked)
-}
-
-// A relaxed topic may lose what it acknowledged, but never its order, and
-// never comes back with state about entries that are gone.
-func TestGroupRelaxedCrashes(t *testing.T) {
-	configs := []testConfig{withSegments(1000), withFlush(FlushPolicy{Messages: 1000})}
-	for seed := range crashSeeds(t, 60).all {
-		rng := rand.New(rand.NewPCG(seed, 13))
-		mem := newMem(t)
-		var mu sync.Mutex // of crashes and rng
-		var crashes []groupCrash
-		rep := openReplica(t, vfs.NewErrors(mem, func(op vfs.Op) error {
-			mu.Lock()
-			defer mu.Unlock()
-			// Snapshots are what may know too much.
-			often := op.Kind == vfs.OpSyncDir || op.Kind == vfs.OpRename
-			if len(crashes) < 20 && (often || rng.IntN(20) == 0) {
-				crashes = append(crashes, groupCrash{
-					at: fmt.Sprintf("seed %d: before operation %d (%v %s)", seed, op.Seq, op.Kind, op.Path),
-					fs: mem.CrashClone(crashModes[rng.IntN(2)*2], rng),
-				})
-			}
-			return nil
-		}), configs...)
-		term := rep.awaitLeading()
-		var last *ask
-		for i := range 120 {
-			a, err := rep.propose(term, uint64(i+1), 60)
-			if err != nil {
-				t.Fatal(err)
-			}
-			last = a
-		}
-		<-last.done
-		rep.close()
-		full := rep.requests()
-		for _, c := range crashes {
-			after := openReplica(t, c.fs, configs...)
-			after.awaitLeading()
-			sameHistory(t, c.at, after.requests(), full)
-			after.nextID = 1 << 40
-			a := after.mustPut(10)
-			if last, _ := after.recorder.log.Last(); a.index != last {
-				t.Fatalf("%s: the new entry has index %d, the log ends at %d", c.at, a.index, last)
-			}
-			after.close()
-		}
-	}
-}
-
 // snapshotting does something before its state is taken.
 type snapshotting struct {
 	*recorder
@@ -429,24 +253,31 @@ func TestGroupSnapshotsAtRolls(t *testing.T) {
 	})
 }
 
+// fullSegments opens a replica with five full segments, which no snapshot covers. It writes none
+// while noManifest is true.
+func fullSegments(t *testing.T, mem *vfs.Mem) (rep *testReplica, noManifest *atomic.Bool) {
+	noManifest = new(atomic.Bool)
+	fsys := vfs.NewErrors(mem, func(op vfs.Op) error {
+		if noManifest.Load() && op.Kind == vfs.OpRename && op.New == "/node/replica/"+manifestName {
+			return errTest
+		}
+		return nil
+	})
+	rep = openReplica(t, fsys, withSegments(1000))
+	noManifest.Store(true)
+	for rep.recorder.log.Rolls() < 5 {
+		rep.mustPut(100)
+	}
+	synctest.Wait()
+	return rep, noManifest
+}
+
 // Files go when the log start moved, never with an entry that no snapshot
 // covers.
 func TestGroupDropsBehindSnapshots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem := newMem(t)
-		var noManifest atomic.Bool
-		fsys := vfs.NewErrors(mem, func(op vfs.Op) error {
-			if noManifest.Load() && op.Kind == vfs.OpRename && op.New == "/node/replica/"+manifestName {
-				return errTest
-			}
-			return nil
-		})
-		rep := openReplica(t, fsys, withSegments(1000))
-		noManifest.Store(true)
-		for rep.recorder.log.Rolls() < 5 {
-			rep.mustPut(100)
-		}
-		synctest.Wait()
+		rep, noManifest := fullSegments(t, mem)
 		l := rep.recorder.log
 		rep.group.DropBefore(l.EndOffset())
 		synctest.Wait()
@@ -577,10 +408,13 @@ func TestGroupStepsDown(t *testing.T) {
 		rep := openReplica(t, newMem(t))
 		rep.mustPut(10)
 		term := rep.awaitLeading()
+		if !rep.node.LeadsAlone(rep.group.cfg.ID) || rep.node.LeadsAlone(testGroup(9)) {
+			t.Error("it does not know what it leads alone")
+		}
 		r, _ := rep.instance()
 		r.AddVoter("2-1", "2-1", 0, 0)
 		rep.await("leadership ends", func() bool { return rep.term == 0 })
-		if rep.group.lone.Load() {
+		if rep.group.lone.Load() || rep.node.LeadsAlone(rep.group.cfg.ID) {
 			t.Fatal("the group has one voter still")
 		}
 		if _, err := rep.propose(term, 8, 10); !errors.Is(err, ErrNotLeader) {
@@ -712,106 +546,4 @@ func TestGroupOpenGivesUpWithItsContext(t *testing.T) {
 	} else if !errors.Is(err, context.Canceled) {
 		t.Errorf("opened with %v", err)
 	}
-}
-
-// flush.ms: what waits unsynced is synced when it is due, once.
-func TestGroupFlushInterval(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		rep := openReplica(t, newMem(t), withFlush(FlushPolicy{Messages: 1000, Interval: 300 * time.Millisecond}))
-		rep.awaitLeading()
-		l := rep.recorder.log
-		for range 3 {
-			a := rep.mustPut(10)
-			if durable, _ := l.Durable(); durable >= a.index {
-				t.Fatalf("entry %d was synced at once", a.index)
-			}
-			time.Sleep(299 * time.Millisecond)
-			b := rep.mustPut(10)
-			if durable, _ := l.Durable(); durable >= a.index {
-				t.Fatalf("entry %d was synced before it was due", a.index)
-			}
-			time.Sleep(2 * time.Millisecond)
-			synctest.Wait()
-			if durable, _ := l.Durable(); durable < b.index {
-				t.Fatalf("entry %d is not durable when it is due, only %d", b.index, durable)
-			}
-		}
-		rep.mustPut(10) // a timer is armed when the group closes
-		rep.close()
-	})
-}
-
-func TestGroupFlushMessages(t *testing.T) {
-	rep := openReplica(t, newMem(t), withFlush(FlushPolicy{Messages: 10}))
-	defer rep.close()
-	rep.awaitLeading()
-	l := rep.recorder.log
-	for i := range 30 {
-		a := rep.mustPut(10)
-		if durable, _ := l.Durable(); (durable >= a.index) != (i%10 == 9) {
-			t.Fatalf("after record %d durable is entry %d of %d", i+1, durable, a.index)
-		}
-	}
-	rep.group.SetFlush(FlushPolicy{})
-	a := rep.mustPut(10)
-	if durable, _ := l.Durable(); durable < a.index {
-		t.Error("the stricter policy does not count yet")
-	}
-}
-
-// A new replica gets its first mark when it has records, or after a while.
-func TestNodeWritesFirstMark(t *testing.T) {
-	for _, records := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			mem := newMem(t)
-			rep := openReplica(t, mem)
-			if records {
-				rep.mustPut(10)
-			}
-			has := func() bool {
-				names, err := mem.List("/node/replica")
-				if err != nil {
-					t.Fatal(err)
-				}
-				return slices.Contains(names, "mark")
-			}
-			time.Sleep(firstMark - markInterval)
-			synctest.Wait()
-			if has() != records {
-				t.Errorf("with records: %v; a mark in the first seconds: %v", records, has())
-			}
-			time.Sleep(2*markInterval + time.Millisecond)
-			synctest.Wait()
-			if !has() {
-				t.Error("no mark")
-			}
-			rep.close()
-		})
-	}
-}
-
-// The durable mark is at most a second behind.
-func TestNodeWritesMarks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		mem := newMem(t)
-		fsys := vfs.NewErrors(mem, func(vfs.Op) error { return nil })
-		rep := openReplica(t, fsys)
-		rep.mustPut(10)
-		time.Sleep(markInterval + time.Millisecond)
-		synctest.Wait()
-		writes := fsys.Count(vfs.OpWrite)
-		time.Sleep(10 * markInterval)
-		synctest.Wait()
-		if n := fsys.Count(vfs.OpWrite) - writes; n != 0 {
-			t.Errorf("%d writes while idle", n)
-		}
-		rep.mustPut(10)
-		writes = fsys.Count(vfs.OpWrite)
-		time.Sleep(markInterval + time.Millisecond)
-		synctest.Wait()
-		if n := fsys.Count(vfs.OpWrite) - writes; n != 1 {
-			t.Errorf("%d writes of a mark, want 1", n)
-		}
-		rep.close()
-	})
 }

@@ -87,7 +87,12 @@ func (c *installCluster) write(n int) {
 // them.
 func (c *installCluster) giveUp() {
 	c.t.Helper()
-	rep, l := c.settle()
+	c.giveUpAt(c.lead())
+}
+
+func (c *installCluster) giveUpAt(rep *testReplica) {
+	c.t.Helper()
+	l := c.settleAt(rep)
 	if err := l.Settle(covered(l, l.EndOffset(), rep.group.snapshotIndex.Load())); err != nil {
 		c.t.Fatal(err)
 	}
@@ -97,6 +102,11 @@ func (c *installCluster) giveUp() {
 func (c *installCluster) settle() (*testReplica, *log.Log) {
 	c.t.Helper()
 	rep := c.lead()
+	return rep, c.settleAt(rep)
+}
+
+func (c *installCluster) settleAt(rep *testReplica) *log.Log {
+	c.t.Helper()
 	l := currentLog(rep)
 	if err := l.Roll(); err != nil {
 		c.t.Fatal(err)
@@ -104,7 +114,7 @@ func (c *installCluster) settle() (*testReplica, *log.Log) {
 	if err := rep.group.Settle(c.t.Context(), l.EndOffset()); err != nil {
 		c.t.Fatal(err)
 	}
-	return rep, l
+	return l
 }
 
 // awaitSame waits until all replicas that run have what the leader has.
@@ -277,12 +287,15 @@ func TestClusterSettlesBehindFetches(t *testing.T) {
 		away := 1 + c.leader(c.id)%3
 		c.stop(away)
 		c.write(300)
-		c.giveUp()
-		lead := c.lead()
-		lead.node.SetCatchupRates(100, 0) // four minutes
+		c.awaitSame(time.Minute, 1+away%3, 1+(away+1)%3)
+		for _, id := range []int32{1 + away%3, 1 + (away+1)%3} { // leadership may move
+			c.giveUpAt(c.replica(id))
+			c.replica(id).node.SetCatchupRates(100, 0) // four minutes
+		}
 		c.run(away, true)
 		c.until(10*time.Minute, "fetching", func() bool { return c.replica(away).group.Progress().Done > 0 })
 		<-time.After(2 * planLife)
+		lead := c.lead()
 		last, _ := currentLog(lead).Last()
 		c.write(60)
 		if _, has := lead.group.matched(away); has >= last {
@@ -291,7 +304,9 @@ func TestClusterSettlesBehindFetches(t *testing.T) {
 		if _, l := c.settle(); l.First() > last+1 {
 			t.Errorf("the log begins at entry %d, what is fetched ends at %d", l.First(), last)
 		}
-		lead.node.SetCatchupRates(0, 0)
+		for id := range c.nodes {
+			c.replica(id).node.SetCatchupRates(0, 0)
+		}
 		c.awaitSame(time.Minute, 1, 2, 3)
 	})
 }

@@ -16,6 +16,7 @@ type RecoverConfig struct {
 	Dir       string // has the metadata of a node that is stopped
 	NodeID    int32
 	Directory [16]byte
+	Command   []byte // the first command of the metadata that go on; nil: none
 }
 
 // RecoverMetadata makes the metadata of one stopped node those of the whole cluster. This
@@ -56,8 +57,11 @@ func RecoverMetadata(cfg RecoverConfig) error {
 	if err := store.SetUint64([]byte(keyCurrentTerm), term); err != nil {
 		return fmt.Errorf("recover metadata: %w", err)
 	}
-	err = store.StoreLog(&raft.Log{Index: last.index + 1, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)})
-	if err != nil {
+	added := []*raft.Log{{Index: last.index + 1, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)}}
+	if cfg.Command != nil {
+		added = append(added, &raft.Log{Index: last.index + 2, Term: term, Type: raft.LogCommand, Data: cfg.Command})
+	}
+	if err := store.StoreLogs(added); err != nil {
 		return fmt.Errorf("recover metadata: %w", err)
 	}
 	return nil

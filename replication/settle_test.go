@@ -21,19 +21,7 @@ import (
 func TestGroupSettlesBehindSnapshots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem := newMem(t)
-		var noManifest atomic.Bool
-		fsys := vfs.NewErrors(mem, func(op vfs.Op) error {
-			if noManifest.Load() && op.Kind == vfs.OpRename && op.New == "/node/replica/"+manifestName {
-				return errTest
-			}
-			return nil
-		})
-		rep := openReplica(t, fsys, withSegments(1000))
-		noManifest.Store(true)
-		for rep.recorder.log.Rolls() < 5 {
-			rep.mustPut(100)
-		}
-		synctest.Wait()
+		rep, noManifest := fullSegments(t, mem)
 		l := rep.recorder.log
 		active := l.Segments()[5].BaseOffset
 		if err := rep.group.Settle(t.Context(), active); err == nil || l.First() != 1 || l.SettledOffset() != 0 {

@@ -63,7 +63,7 @@
 //
 // # Goroutines
 //
-//   - One accepts connections, and one checks all connections (mind).
+//   - One accepts connections, and one checks all connections (keepalive.go).
 //   - Each lane of each peer has one (link.run). It waits for the reader and the writer of its
 //     connection.
 //   - Each accepted connection has one (meet). It is the reader, and waits for the writer.

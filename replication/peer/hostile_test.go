@@ -176,6 +176,7 @@ func TestHostileHandshakes(t *testing.T) {
 		bytes   []byte
 		refused string // part of the reason; empty: none is given
 	}{
+		"a Kafka client":  {[]byte("\x00\x00\x00\x0c\x00\x12\x00\x00\x00\x00\x00\x01\x00\x02me"), ""},
 		"http":            {[]byte("GET / HTTP/1.1\r\nHost: somewhere\r\n\r\n"), ""},
 		"a bit":           {flipped(good, 20), ""},
 		"long":            {append(append([]byte(handshakeMagic), 1, 0, 0, 1, 0, 1, 0xff, 0xff), make([]byte, 5000)...), ""},

@@ -271,7 +271,7 @@ func (m *Mesh) dial(ctx context.Context, address string) (net.Conn, error) {
 }
 
 // tune turns on TCP keep-alive. It finds vanished peers on connections that send nothing.
-// mind finds the others, and sooner. TCP_USER_TIMEOUT is not used, because it would end
+// keepAlive finds the others, and sooner. TCP_USER_TIMEOUT is not used, because it would end
 // connections whose reader is held up.
 func tune(nc net.Conn) {
 	if tcp := tcpOf(nc); tcp != nil {

@@ -216,7 +216,7 @@ func (m *Mesh) Start() {
 		return
 	}
 	m.mu.started = true
-	m.tasks.Go(m.mind)
+	m.tasks.Go(m.keepAlive)
 	if m.cfg.Listener != nil {
 		m.tasks.Go(m.accept)
 	}

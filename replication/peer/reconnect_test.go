@@ -49,7 +49,7 @@ func TestPartitionHeals(t *testing.T) {
 				if err := a.echo(2, Urgent, "in vain"); !errors.Is(err, ErrLost) {
 					t.Errorf("a request into a partition: %v", err)
 				}
-				if took := time.Since(began); took > silentUrgent+2*mindInterval {
+				if took := time.Since(began); took > silentUrgent+2*checkInterval {
 					t.Errorf("the loss was noticed after %v", took)
 				}
 				pass(time.Minute)
@@ -77,7 +77,7 @@ func TestPeerThatLosesItsPower(t *testing.T) {
 		defer a.close()
 		n.net.Host(2).Stop(true)
 		b.close()
-		pass(silentUrgent + 2*mindInterval)
+		pass(silentUrgent + 2*checkInterval)
 		if got := a.takeEvents(); got != "down 2 false" || a.Connected(2) {
 			t.Errorf("callbacks: %q, connected %v", got, a.Connected(2))
 		}

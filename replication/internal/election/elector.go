@@ -117,6 +117,7 @@ type race struct {
 	decided time.Time // since when a majority is known to have no leader; zero: it is not known
 	hold    time.Time // leave other voters alone until then
 	rounds  int       // how often this replica stood
+	others  int       // how often another one was seen to stand
 	reports map[int32]Report
 }
 
@@ -171,6 +172,12 @@ func turnOf(v View) time.Duration {
 		return freshPause
 	}
 	return turnPause
+}
+
+// turn returns how long this replica waits for another one that stands. That grows with
+// every attempt that brought no leader, because votes may take long on a slow disk.
+func (r *race) turn(v View) time.Duration {
+	return min(turnOf(v)<<min(r.rounds+r.others, 8), standPauseMax)
 }
 
 // Add makes a replica take part in elections.
@@ -478,7 +485,8 @@ func (e *Elector) advance(s *seat, now time.Time) {
 	r := s.race
 	if v.Term != r.term {
 		if r.rounds == 0 || v.Term > r.term+1 { // another replica is standing, or has stood
-			r.hold = latest(r.hold, now.Add(jitter(turnOf(v))))
+			r.hold = latest(r.hold, now.Add(jitter(r.turn(v))))
+			r.others++
 		}
 		r.term = v.Term
 	}
@@ -512,115 +520,6 @@ func (e *Elector) ask(s *seat, v View, now time.Time) {
 	}
 }
 
-// ballot is the summary of all reports about a group.
-type ballot struct {
-	complete   bool      // all living voters have answered
-	led        bool      // somebody says that it leads
-	standing   time.Time // when another replica last said that it stands; zero: none did
-	leaderless int       // voters that know no leader, this one included
-	behind     int       // voters whose logs have no more than this one's, this one included
-	rank       int       // how many replicas should stand before this one; −1: it must not stand
-}
-
-func (e *Elector) ballot(s *seat, v View, now time.Time) ballot {
-	r := s.race
-	b := ballot{complete: true, leaderless: 1, behind: 1}
-	self := e.own(s, v, true, now)
-	place := slices.Index(v.Voters, e.self)
-	for i, node := range v.Voters {
-		if node == e.self {
-			continue
-		}
-		rep, ok := r.reports[node]
-		if ok = ok && now.Sub(rep.at) < reportAge; !ok || rep.at.Before(r.asked) {
-			b.complete = b.complete && !e.alive(node)
-		}
-		if !ok || !rep.Flags.Has(ReportHere) {
-			// In a new group, a preferred replica may not have answered yet. It still has
-			// its turn.
-			if v.Fresh && e.alive(node) && i < place {
-				b.rank++
-			}
-			continue
-		}
-		b.led = b.led || rep.Flags.Has(reportLeads) && rep.Term >= v.Term
-		if rep.Flags.Has(reportStands) {
-			b.standing = latest(b.standing, rep.at)
-		}
-		if rep.Flags.Has(ReportLeaderless) {
-			b.leaderless++
-		}
-		if self.lastTerm > rep.lastTerm || self.lastTerm == rep.lastTerm && self.last >= rep.last {
-			b.behind++
-		}
-		if rep.Flags.Has(reportMayStand) && better(rep, i, self, place) {
-			b.rank++
-		}
-	}
-	if !self.Flags.Has(reportMayStand) {
-		b.rank = -1
-	}
-	return b
-}
-
-// better reports whether a replica should stand before another one. i and j are their
-// places in the order of preference.
-func better(a Report, i int, b Report, j int) bool {
-	if a.lastTerm != b.lastTerm {
-		return a.lastTerm > b.lastTerm
-	}
-	if a.last != b.last {
-		return a.last > b.last
-	}
-	if opens := a.Flags.Has(reportOpening); opens != b.Flags.Has(reportOpening) {
-		return !opens
-	}
-	return i < j
-}
-
-// evaluate makes the replica stand, or decides when to go on.
-func (e *Elector) evaluate(s *seat, v View, now time.Time) {
-	r := s.race
-	b := e.ballot(s, v, now)
-	if until := r.asked.Add(e.patience(v)); !b.complete && !r.asked.IsZero() && now.Before(until) {
-		r.next = until
-		return
-	}
-	if b.led || b.leaderless < Majority(len(v.Voters)) {
-		// If somebody leads, this node will hear of it. If a voter has a leader, it is
-		// asked again.
-		r.decided = time.Time{}
-		r.next = now.Add(jitter(r.pause))
-		return
-	}
-	if r.decided.IsZero() {
-		r.decided = now
-	}
-	if !b.standing.IsZero() {
-		r.hold = latest(r.hold, b.standing.Add(jitter(turnOf(v))))
-	}
-	if b.rank < 0 || b.behind < Majority(len(v.Voters)) { // it would not be elected
-		r.next = now.Add(jitter(turnPause))
-		return
-	}
-	turn := r.decided.Add(time.Duration(b.rank) * jitter(turnOf(v)))
-	if turn = latest(turn, r.hold); now.Before(turn) {
-		r.next = turn
-		return
-	}
-	if (v.Last != r.told.last || v.LastTerm != r.told.lastTerm) && len(v.Voters) > 1 && r.retold < 3 {
-		// The others rank this replica by its old state.
-		r.retold++
-		e.ask(s, v, now)
-		return
-	}
-	if r.rounds > 0 || b.rank > 0 {
-		r.cause = causeTimeout
-	}
-	s.queued = true
-	e.queue = append(e.queue, s)
-}
-
 // standUp makes the replicas stand whose turn it is, but not too many at once.
 func (e *Elector) standUp(now time.Time) {
 	e.standing = slices.DeleteFunc(e.standing, func(s *seat) bool {
@@ -646,7 +545,7 @@ func (e *Elector) standUp(now time.Time) {
 		e.stood(r.cause)
 		s.stood = now
 		e.standing = append(e.standing, s)
-		pause := min(turnPause<<min(r.rounds+1, 8), standPauseMax)
+		pause := min(turnPause<<min(r.rounds+r.others+1, 8), standPauseMax)
 		r.rounds++
 		r.decided, r.retold = time.Time{}, 0
 		r.hold = now.Add(jitter(pause))

@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	mindInterval = 250 * time.Millisecond
+	checkInterval = 250 * time.Millisecond
 	// heldUp is how late a check may be. If it is later, this process itself did not run,
 	// and what it did not read says nothing about peers.
 	heldUp = 500 * time.Millisecond
@@ -29,9 +29,9 @@ const (
 
 var errSilent = errors.New("nothing is heard of the peer on this connection")
 
-// mind checks all connections until the Mesh closes.
-func (m *Mesh) mind() {
-	ticker := time.NewTicker(mindInterval)
+// keepAlive checks all connections until the Mesh closes.
+func (m *Mesh) keepAlive() {
+	ticker := time.NewTicker(checkInterval)
 	defer ticker.Stop()
 	last := time.Now()
 	for {
@@ -41,7 +41,7 @@ func (m *Mesh) mind() {
 		case <-ticker.C:
 		}
 		now := time.Now()
-		late := now.Sub(last) > mindInterval+heldUp
+		late := now.Sub(last) > checkInterval+heldUp
 		last = now
 		m.mu.RLock()
 		conns := make([]*conn, 0, len(m.mu.conns))
@@ -53,14 +53,14 @@ func (m *Mesh) mind() {
 			if late {
 				c.lastRead.Store(m.now())
 			}
-			c.mind(m.now())
+			c.keepAlive(m.now())
 		}
 	}
 }
 
-// mind sends a ping if nothing was read for a while. If that does not help, it closes the
+// keepAlive sends a ping if nothing was read for a while. If that does not help, it closes the
 // connection.
-func (c *conn) mind(now int64) {
+func (c *conn) keepAlive(now int64) {
 	if c.away.Load() {
 		return // this node itself is not reading
 	}

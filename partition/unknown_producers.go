@@ -36,7 +36,7 @@ type beginningKey struct {
 	epoch int16
 }
 
-// beginning is what was refused of it.
+// beginning has the batches of such a producer that were refused.
 type beginning struct {
 	sequences []int32 // the first of each batch
 	refused   int64   // the last one, milliseconds

@@ -60,6 +60,7 @@ type Log struct {
 		sync.Mutex
 		file    *os.File
 		size    int64
+		endless bool    // no regular file, such as /dev/stdout: it has no size, and stays in its place
 		room    float64 // so many entries may come now
 		refill  time.Time
 		omitted int
@@ -86,7 +87,7 @@ func (l *Log) open() error {
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
-	l.mu.file, l.mu.size = f, info.Size()
+	l.mu.file, l.mu.size, l.mu.endless = f, info.Size(), !info.Mode().IsRegular()
 	return nil
 }
 
@@ -152,7 +153,7 @@ func (l *Log) line(e Entry) {
 }
 
 func (l *Log) put(b []byte) error {
-	if l.mu.file != nil && l.mu.size > 0 && l.mu.size+int64(len(b)) > l.maxBytes {
+	if l.mu.file != nil && !l.mu.endless && l.mu.size > 0 && l.mu.size+int64(len(b)) > l.maxBytes {
 		err := l.mu.file.Close()
 		l.mu.file = nil
 		if err := errors.Join(err, os.Rename(l.path, l.path+".1")); err != nil && !errors.Is(err, fs.ErrNotExist) {

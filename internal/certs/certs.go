@@ -15,11 +15,14 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/fanfold/fanfold/internal/secretfile"
 )
 
 // Source says where certificates and keys come from. Each is a file or the PEM text itself.
@@ -53,6 +56,7 @@ func Load(source Source, base *tls.Config, log *slog.Logger) (*Server, error) {
 	// A ticket would let a client in whose authority is not trusted any more. Connections to a
 	// broker live long, so tickets would save little.
 	s.base.SessionTicketsDisabled = true
+	s.base.DynamicRecordSizingDisabled = true // small records at the start are for browsers
 	s.mu.seen = source.state()
 	config, err := s.read()
 	if err != nil {
@@ -74,6 +78,14 @@ func (s *Server) Config() *tls.Config {
 
 // Expires returns when the server's certificate ends.
 func (s *Server) Expires() time.Time { return s.Config().Certificates[0].Leaf.NotAfter }
+
+// Register adds a metric that says when the certificate of a listener ends.
+func (s *Server) Register(listener string, to prometheus.Registerer) {
+	to.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "fanfold_certificate_expiry_seconds", Help: "When the listener's certificate ends, in seconds since 1970.",
+		ConstLabels: prometheus.Labels{"listener": listener},
+	}, func() float64 { return float64(s.Expires().Unix()) }))
+}
 
 // soon is how long before its end a certificate is reported.
 const soon = 30 * 24 * time.Hour
@@ -190,21 +202,25 @@ func keyPair(certificates, key []byte, where string) (tls.Certificate, error) {
 	}
 	pair, err := tls.X509KeyPair(certificates, key)
 	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("use the certificate and key of %s: %w", place, err)
+		hint := ""
+		if bytes.Count(certificates, []byte("BEGIN CERTIFICATE")) > 1 {
+			hint = "; of several certificates, that of the key has to come first"
+		}
+		return tls.Certificate{}, fmt.Errorf("use the certificate and key of %s: %w%s", place, err, hint)
 	}
 	return pair, nil
 }
 
 // checkSecret refuses a file that every user of the machine can read.
 func checkSecret(path string) error {
-	if path == "" || runtime.GOOS == "windows" {
+	if path == "" {
 		return nil
 	}
 	info, err := os.Stat(path)
 	if err != nil {
 		return fmt.Errorf("look at the key's file: %w", err)
 	}
-	if info.Mode().Perm()&0o007 != 0 {
+	if secretfile.Shared(info) {
 		return fmt.Errorf("%s has a secret key, and every user of this machine can read it; run: chmod o= %[1]s", path)
 	}
 	return nil

@@ -1,9 +1,9 @@
-// Package offsetsfile reads files of a group's offsets: a line for each partition, as
-// fanfold and Kafka's own tools export them, or as a spreadsheet has saved them since.
+// Package offsetsfile reads files with the offsets of a group, one line for each partition. They
+// are exported by fanfold or Kafka's own tools, and may have been saved by a spreadsheet since.
 //
-// A line is topic,partition,offset or group,topic,partition,offset. Semicolons or tabs
-// may stand for the commas. A first line that names the columns says in which order they
-// are; others than these are left out then.
+// A line is topic,partition,offset or group,topic,partition,offset, with commas, semicolons or
+// tabs. If the first line names the columns, they may be in any order, and other columns are left
+// out.
 //
 // The package has no state and starts no goroutines.
 package offsetsfile

@@ -47,6 +47,22 @@ func (m *Meters) TakeIfAllowed(now time.Time, s Set, k Kind, user, client string
 	return m.take(now, k, limit, shared, amount, true)
 }
 
+// Left returns how much a client can do now without having to wait for much longer than a second
+// afterwards. ok is false if there is no limit.
+func (m *Meters) Left(now time.Time, s Set, k Kind, user, client string) (amount float64, ok bool) {
+	limit, shared := s.find(k, user, client)
+	if limit == 0 {
+		return 0, false
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	used := 0.0
+	if one := m.all[meterKey{k, shared}]; one != nil {
+		used = max(0, one.used-limit*now.Sub(one.at).Seconds())
+	}
+	return max(limit, limit*Window.Seconds()-used), true
+}
+
 // Connect notes a new connection from an address. If the address has to wait, it notes
 // nothing.
 func (m *Meters) Connect(now time.Time, s Set, ip string) time.Duration {

@@ -50,10 +50,25 @@ func TestMeters(t *testing.T) {
 	if wait := m.TakeIfAllowed(now, set, ProducerBytes, "alice", "a", 500); wait != 2*time.Second {
 		t.Errorf("it waits %v", wait)
 	}
+	left := func(user string) float64 {
+		amount, _ := m.Left(now, set, ProducerBytes, user, "a")
+		return amount
+	}
+	if got := left("alice"); got != 100 {
+		t.Errorf("who has used up everything can do %v", got)
+	}
 	now = now.Add(2 * time.Second)
 	if wait := take("alice", "a", 0); wait != 0 {
 		t.Errorf("afterwards it waits %v", wait)
 	}
+	now = now.Add(5 * time.Second)
+	if got := left("alice"); got != 500 {
+		t.Errorf("after 5 s it can do %v", got)
+	}
+	if _, limited := m.Left(now, set, ProducerBytes, "bob", "a"); limited {
+		t.Error("a client without a quota is limited")
+	}
+	now = now.Add(-5 * time.Second)
 	allowed := 0
 	for range 20 {
 		if m.Connect(now, set, "10.0.0.1") == 0 {

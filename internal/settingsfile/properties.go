@@ -11,14 +11,13 @@ import (
 	"unicode/utf8"
 )
 
-// parseProperties reads the format of java.util.Properties: lines of name=value,
-// name: value or name value, comments behind # and !, lines that go on behind a \ at
-// their end, and \u00fc for ü.
+// parseProperties reads the format of java.util.Properties: lines of name=value, name: value or
+// name value, comments behind # and !, lines that go on behind a \ at their end, and \u00fc for
+// ü.
 //
-// It differs where people write paths of Windows: a value such as C:\data or
-// \\server\share keeps its backslashes, and so does any before a letter, such as in
-// data\fanfold. A line that ends in \ does not go on where the next one is blank, a
-// comment, or a setting itself.
+// It differs for paths of Windows. A value such as C:\data or \\server\share keeps its
+// backslashes. So does any value with one before a letter, such as data\fanfold. If a line ends
+// with \, it does not go on if the next one is blank, a comment or a setting itself.
 func parseProperties(text string, known []string) (map[string]string, error) {
 	values := map[string]string{}
 	lines := strings.Split(text, "\n")

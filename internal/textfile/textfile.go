@@ -10,6 +10,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
@@ -22,11 +23,10 @@ var byteOrderMark = []byte("\xef\xbb\xbf")
 // CheckUTF8.
 func Decode(data []byte) (string, error) {
 	if order := utf16Order(data); order != nil {
-		text, err := decodeUTF16(data, order)
-		if err != nil {
-			return "", err
+		if len(data)%2 != 0 {
+			return "", errors.New("it is UTF-16 and has an odd number of bytes: the file is cut off; save it as UTF-8")
 		}
-		data = text
+		data = decodeUTF16(data, order)
 	}
 	data = bytes.TrimPrefix(data, byteOrderMark)
 	if at := bytes.IndexByte(data, 0); at >= 0 {
@@ -52,15 +52,37 @@ func utf16Order(data []byte) binary.ByteOrder {
 	return nil
 }
 
-func decodeUTF16(data []byte, order binary.ByteOrder) ([]byte, error) {
-	if len(data)%2 != 0 {
-		return nil, errors.New("it is UTF-16 and has an odd number of bytes: the file is cut off; save it as UTF-8")
-	}
+// decodeUTF16 returns text in UTF-8. An odd byte at the end is left out.
+func decodeUTF16(data []byte, order binary.ByteOrder) []byte {
 	units := make([]uint16, len(data)/2)
 	for i := range units {
 		units[i] = order.Uint16(data[2*i:])
 	}
-	return []byte(string(utf16.Decode(units))), nil
+	return []byte(string(utf16.Decode(units)))
+}
+
+// ReadEnd returns the last text of a file that has size bytes: at most that many bytes of it in
+// UTF-8, without white space around them. It is for files of which the end matters most, such as
+// logs, and reads no more than it needs. Bytes that are no text are left out.
+func ReadEnd(file io.ReaderAt, size int64, most int) (string, error) {
+	first := make([]byte, 2)
+	n, err := file.ReadAt(first, 0)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return "", err
+	}
+	// White space may follow the text, and UTF-16 needs up to twice the bytes of UTF-8. Its
+	// characters begin at even places.
+	from := max(0, size-int64(4*most)) &^ 1
+	end, err := io.ReadAll(io.NewSectionReader(file, from, size-from))
+	if err != nil {
+		return "", err
+	}
+	if order := utf16Order(first[:n]); order != nil {
+		end = decodeUTF16(end, order)
+	}
+	text := strings.TrimSpace(lineEnds.Replace(string(bytes.TrimPrefix(end, byteOrderMark))))
+	text = text[max(0, len(text)-most):]
+	return strings.TrimSpace(strings.ToValidUTF8(text, "")), nil
 }
 
 // CheckUTF8 refuses text with bytes that are not UTF-8, such as letters with accents

@@ -1,6 +1,7 @@
 package textfile_test
 
 import (
+	"bytes"
 	"encoding/binary"
 	"strings"
 	"testing"
@@ -58,6 +59,29 @@ func TestCheckUTF8(t *testing.T) {
 	}
 }
 
+func TestReadEnd(t *testing.T) {
+	long := strings.Repeat("at line 7\n", 1000) + "für 😀\n \n"
+	for name, file := range map[string]string{
+		"plain":                 long,
+		"Windows":               strings.ReplaceAll(long, "\n", "\r\n"),
+		"UTF-16, little endian": inUTF16(binary.LittleEndian, "\ufeff"+long),
+		"UTF-16, big endian":    inUTF16(binary.BigEndian, "\ufeff"+long),
+		"cut off in UTF-16":     inUTF16(binary.LittleEndian, "\ufeff"+long) + "x",
+		"not all text":          strings.ReplaceAll(long, "7", "\xff7"),
+	} {
+		for most, want := range map[int]string{0: "", 3: "", 4: "😀", 7: "r 😀", 9: "für 😀", 11: "7\nfür 😀"} {
+			if text, err := textfile.ReadEnd(strings.NewReader(file), int64(len(file)), most); err != nil || text != want {
+				t.Errorf("%s, %d bytes: %q, %v; want %q", name, most, text, err, want)
+			}
+		}
+	}
+	for file, want := range map[string]string{"": "", "a": "a", "\ufeffa\n": "a", "a\x00": "a"} {
+		if text, err := textfile.ReadEnd(strings.NewReader(file), int64(len(file)), 100); err != nil || text != want {
+			t.Errorf("%q: %q, %v", file, text, err)
+		}
+	}
+}
+
 func FuzzDecode(f *testing.F) {
 	f.Add([]byte("a = b\r\nc"))
 	f.Add([]byte("\xff\xfea\x00\x3d\xd8"))
@@ -71,6 +95,12 @@ func FuzzDecode(f *testing.F) {
 		}
 		if (textfile.CheckUTF8(text) == nil) != utf8.ValidString(text) {
 			t.Errorf("CheckUTF8 misjudges %q", text)
+		}
+		if !utf8.ValidString(text) {
+			return
+		}
+		if end, err := textfile.ReadEnd(bytes.NewReader(data), int64(len(data)), 2*len(data)); err != nil || end != strings.TrimSpace(text) {
+			t.Errorf("ReadEnd has %q, %v of %q", end, err, text)
 		}
 	})
 }

@@ -35,6 +35,11 @@ func (l *RateLog) Warn(text string, args ...any) bool {
 	omitted := l.mu.omitted
 	l.mu.last, l.mu.omitted = now, 0
 	l.mu.Unlock()
-	l.to.With(args...).LogAttrs(context.Background(), slog.LevelWarn, text, slog.Int("omitted", omitted))
+	if ctx, h := context.Background(), l.to.Handler(); h.Enabled(ctx, slog.LevelWarn) {
+		line := slog.NewRecord(now, slog.LevelWarn, text, 0) // a busy machine may write it later
+		line.Add(args...)
+		line.AddAttrs(slog.Int("omitted", omitted))
+		_ = h.Handle(ctx, line) // as slog does
+	}
 	return true
 }

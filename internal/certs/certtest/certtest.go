@@ -2,6 +2,7 @@
 package certtest
 
 import (
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -19,11 +20,12 @@ import (
 
 // Authority signs certificates.
 type Authority struct {
-	File string // its own certificate, in PEM form
-	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
-	dir  string
-	made int64
+	File     string        // its own certificate, in PEM form
+	Lifetime time.Duration // of certificates that are issued from now on; 0: 12 hours
+	cert     *x509.Certificate
+	key      *ecdsa.PrivateKey
+	dir      string
+	made     int64
 }
 
 // NewAuthority makes an authority whose files are gone after the test.
@@ -75,7 +77,7 @@ func (a *Authority) Write(t testing.TB, file string, subject pkix.Name) {
 	key := newKey(t)
 	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
 		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: subject,
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(12 * time.Hour),
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(cmp.Or(a.Lifetime, 12*time.Hour)),
 		DNSNames: []string{"localhost"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}, a.cert, key.Public(), a.key)

@@ -1,0 +1,80 @@
+// Package javastore reads the key stores that Java programs have: files of PKCS #12, and of JKS,
+// Java's own form from before. It has no state and starts no goroutines.
+package javastore
+
+import (
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+
+	"software.sslmate.com/src/go-pkcs12"
+)
+
+// ErrPassword says that a store has another password.
+var ErrPassword = errors.New("the password of the key store is wrong, or the file is damaged")
+
+// Is reports whether a file has a key store. Its name does not tell: Java's keytool writes PKCS #12
+// into a file that ends with .jks.
+func Is(data []byte) bool {
+	return isJKS(data) || len(data) > 0 && data[0] == 0x30 // a sequence in DER
+}
+
+// PEM returns the certificates and the key of a store as PEM text. The certificate of the key comes
+// first, if there is a key.
+func PEM(data []byte, password string) ([]byte, error) {
+	var found contents
+	var err error
+	if isJKS(data) {
+		found, err = readJKS(data, password)
+	} else {
+		found, err = readPKCS12(data, password)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if len(found.certificates) == 0 {
+		return nil, errors.New("the key store has no certificates")
+	}
+	var text []byte
+	for _, der := range found.certificates {
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
+	}
+	if found.key != nil {
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: found.key})...)
+	}
+	return text, nil
+}
+
+// contents are parts of a store in DER form.
+type contents struct {
+	certificates [][]byte // those of the key first
+	key          []byte   // PKCS #8
+}
+
+// readPKCS12 reads a store with trusted certificates, or with a key and its certificates.
+func readPKCS12(data []byte, password string) (contents, error) {
+	var found contents
+	trusted, err := pkcs12.DecodeTrustStore(data, password)
+	if err == nil {
+		for _, c := range trusted {
+			found.certificates = append(found.certificates, c.Raw)
+		}
+		return found, nil
+	}
+	if errors.Is(err, pkcs12.ErrIncorrectPassword) {
+		return found, ErrPassword
+	}
+	key, own, others, err := pkcs12.DecodeChain(data, password)
+	if err != nil {
+		return found, fmt.Errorf("read a key store of PKCS #12: %w", err)
+	}
+	if found.key, err = x509.MarshalPKCS8PrivateKey(key); err != nil {
+		return found, fmt.Errorf("the key of the key store: %w", err)
+	}
+	found.certificates = append(found.certificates, own.Raw)
+	for _, c := range others {
+		found.certificates = append(found.certificates, c.Raw)
+	}
+	return found, nil
+}

@@ -53,11 +53,12 @@ type produceCall struct {
 	granted  grant
 	deadline time.Time // batches that are still pending then are answered with REQUEST_TIMED_OUT
 
-	answer  protocol.ProduceResponse
-	topics  []*cluster.Topic                     // one for each topic in the answer; nil: unknown
-	results []*protocol.ProduceResponsePartition // by tag
-	claimed []atomic.Bool                        // by tag: the partition has its result
-	failed  atomic.Bool                          // some partition has an error
+	answer    protocol.ProduceResponse
+	topics    []*cluster.Topic                     // one for each topic in the answer; nil: unknown
+	results   []*protocol.ProduceResponsePartition // by tag
+	claimed   []atomic.Bool                        // by tag: the partition has its result
+	failed    atomic.Bool                          // some partition has an error
+	questions []partitionQuestion                  // while batches are handed out
 
 	// pending and read also count the reader, while it hands out batches.
 	pending atomic.Int32 // batches without a result
@@ -94,6 +95,7 @@ func (c *conn) startProduce(k *call, f *wire.Buffer, body []byte) error {
 		c.srv.produces.Add(1)
 	}
 	p.handOut()
+	p.verify()
 	p.doneReading()
 	if p.pending.Add(-1) == 0 {
 		p.complete(byReader)

@@ -1,7 +1,9 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -75,6 +77,7 @@ type fetchCall struct {
 	session  sessionUse
 	code     int16 // of the whole answer
 	items    []fetchItem
+	most     int  // bytes of records to read; the first batch may be larger
 	bytes    int  // of records read
 	more     bool // there are more committed records, or some did not fit
 	failed   bool
@@ -100,6 +103,7 @@ func (c *conn) startFetch(k *call, body *wire.Buffer, request []byte) error {
 		k.finish()
 		return badInputf("%v", err)
 	}
+	f.most = max(0, min(int(f.request.MaxBytes), int(c.srv.settings().FetchMaxBytes), cmp.Or(k.mostBytes, math.MaxInt)))
 	c.push(k)
 	f.openSession()
 	if k.starved {
@@ -128,7 +132,7 @@ func (f *fetchCall) addItem(key sessionKey, params fetchParams, sp *sessionParti
 func (f *fetchCall) read() {
 	image := f.srv.node.Image()
 	f.may = f.conn.access()
-	room := max(0, min(int(f.request.MaxBytes), int(f.srv.settings().FetchMaxBytes)))
+	room := f.most
 	f.bytes, f.more, f.failed = 0, false, false
 	var unknown error // of the topic
 	for i := range f.items {

@@ -19,7 +19,8 @@ import (
 //	4    from brokers: several transactions, which may only be looked at (KIP-890)
 //	5    from brokers: TRANSACTION_ABORTABLE
 //
-// Either all partitions of a transaction are added, or none.
+// Either all partitions of a transaction are added, or none. Clients add no partition of an
+// internal topic: AddOffsetsToTxn does that for them.
 
 const (
 	addPartitionsFencedVersion = 2
@@ -87,28 +88,34 @@ func (s *Server) addToTransaction(ctx context.Context, asked *kmsg.AddPartitions
 	}
 	r := transaction.AddRequest{
 		ID: asked.TransactionalID, Producer: transaction.Producer{ID: asked.ProducerID, Epoch: asked.ProducerEpoch}, Version: protocolVersion,
+		Wait: concurrentShort, // other transactions of the request wait too
 	}
-	unknown := map[transaction.Partition]bool{}
+	refused := map[transaction.Partition]int16{}
 	image := s.node.Image()
 	for _, t := range asked.Topics {
 		for _, number := range t.Partitions {
 			p := transaction.Partition{Topic: t.Topic, Number: number}
 			if topic := image.Topic(t.Topic); topic == nil || number < 0 || int(number) >= len(topic.Partitions) {
-				unknown[p] = true
+				refused[p] = kerr.UnknownTopicOrPartition.Code
+			} else if internalTopics[t.Topic] && version < addPartitionsManyVersion {
+				refused[p] = kerr.TopicAuthorizationFailed.Code
 			}
 			r.Partitions = append(r.Partitions, p)
 		}
 	}
-	if len(unknown) > 0 && !asked.VerifyOnly {
+	if len(refused) > 0 && !asked.VerifyOnly {
 		return func(topic string, partition int32) int16 {
-			if unknown[transaction.Partition{Topic: topic, Number: partition}] {
-				return kerr.UnknownTopicOrPartition.Code
+			if code := refused[transaction.Partition{Topic: topic, Number: partition}]; code != 0 {
+				return code
 			}
 			return kerr.OperationNotAttempted.Code
 		}
 	}
-	if !asked.VerifyOnly {
-		return all(fencedCode(s.transactions.join(ctx, r, true), version >= addPartitionsFencedVersion))
+	switch {
+	case version < addPartitionsManyVersion:
+		return all(fencedCode(s.transactions.joinNext(ctx, r), version >= addPartitionsFencedVersion))
+	case !asked.VerifyOnly:
+		return all(fencedCode(s.transactions.join(ctx, r, true), true))
 	}
 	missing, err := s.transactions.missing(ctx, r)
 	if err != nil {

@@ -36,9 +36,9 @@ func (c *conn) addOffsetsToTxn(ctx context.Context, req *kmsg.AddOffsetsToTxnReq
 		resp.ErrorCode, _ = protocol.ErrorOf(err)
 		return resp
 	}
-	resp.ErrorCode = fencedCode(s.transactions.join(ctx, transaction.AddRequest{
+	resp.ErrorCode = fencedCode(s.transactions.joinNext(ctx, transaction.AddRequest{
 		ID: req.TransactionalID, Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch},
 		Partitions: []transaction.Partition{{Topic: offsetsTopic, Number: int32(shard.PartitionOf(req.Group, len(offsets.Partitions)))}},
-	}, true), req.Version >= addOffsetsFencedVersion)
+	}), req.Version >= addOffsetsFencedVersion)
 	return resp
 }

@@ -94,6 +94,9 @@ func (s *Server) writeMarker(ctx context.Context, m marker) error {
 	if m.topic == offsetsTopic {
 		return s.writeOffsetsMarker(ctx, m)
 	}
+	if m.topic == shareStateTopic {
+		return s.writeShareMarker(ctx, m)
+	}
 	t, r, err := s.markedReplica(&m)
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/coordinator/group"
+	"github.com/fanfold/fanfold/coordinator/transaction"
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/internal/shard"
 	"github.com/fanfold/fanfold/protocol"
@@ -33,6 +34,10 @@ func (c *conn) startTxnOffsetCommit(k *call, req *kmsg.TxnOffsetCommitRequest) s
 	s := c.srv
 	failed := func(err *kerr.Error) kmsg.Response { return txnOffsetCommitFailed(req, err) }
 	return submission{func(t machine.Token) {
+		if req.Group == "" {
+			t.Refused(kerr.InvalidGroupID)
+			return
+		}
 		if err := s.transactions.checkTransactional(req.TransactionalID); err != nil {
 			code, _ := protocol.ErrorOf(err)
 			t.Refused(kerr.TypedErrorForCode(code))
@@ -65,7 +70,10 @@ func (s *Server) verifyOffsetCommit(req *kmsg.TxnOffsetCommitRequest) (*group.Ve
 	}
 	ctx, cancel := context.WithTimeout(s.transactions.markers.ctx, answerWithin)
 	defer cancel()
-	err := s.transactions.verify(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, offsetsTopic, int32(number), req.Version >= txnOffsetCommitAddsVersion)
+	producer, of := transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, []transaction.Partition{{Topic: offsetsTopic, Number: int32(number)}}
+	err := afterPrevious(ctx, func() error {
+		return s.transactions.verify(ctx, req.TransactionalID, producer, of, req.Version >= txnOffsetCommitAddsVersion)
+	})
 	if err == nil {
 		return &v, nil
 	}

@@ -9,6 +9,9 @@ import (
 )
 
 // DescribeProducers (61), version 0 (KIP-664).
+//
+// A replica answers from its own log, whether it leads or follows. So kafka-transactions.sh can
+// look for hanging transactions on one broker, and compare replicas.
 
 func (c *conn) describeProducers(_ context.Context, req *kmsg.DescribeProducersRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeProducersResponse)
@@ -23,17 +26,28 @@ func (c *conn) describeProducers(_ context.Context, req *kmsg.DescribeProducersR
 		for j, number := range asked.Partitions {
 			p := &out.Partitions[j]
 			p.Partition = number
-			r, err := c.srv.leadingReplica(image, asked.Topic, number)
-			if invalid := cluster.ValidateTopicName(asked.Topic); invalid != nil {
-				err = invalid
-			}
-			if err == nil {
-				p.ActiveProducers = activeProducers(r)
-			}
+			producers, err := c.srv.producersOf(image, asked.Topic, number)
+			p.ActiveProducers = producers
 			fillError(&p.ErrorCode, &p.ErrorMessage, err)
 		}
 	}
 	return resp
+}
+
+// producersOf returns the producers that this node's replica of a partition knows.
+func (s *Server) producersOf(image *cluster.Image, topic string, partition int32) ([]kmsg.DescribeProducersResponseTopicPartitionActiveProducer, error) {
+	if err := cluster.ValidateTopicName(topic); err != nil {
+		return nil, err
+	}
+	t, err := topicByName(image, topic)
+	if err != nil {
+		return nil, err
+	}
+	r, err := s.replicaOf(t, partition)
+	if err != nil {
+		return nil, err
+	}
+	return activeProducers(r), nil
 }
 
 func activeProducers(r Replica) []kmsg.DescribeProducersResponseTopicPartitionActiveProducer {

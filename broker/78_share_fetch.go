@@ -1,6 +1,11 @@
 package broker
 
 import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,6 +26,12 @@ import (
 //
 //	1    share groups (KIP-932)
 //	2    acquire modes (KIP-1206), renewed locks (KIP-1222)
+
+// Acquire modes.
+const (
+	acquireBatches = 0
+	acquireRecords = 1
+)
 
 // shareItem is one partition of a share fetch.
 type shareItem struct {
@@ -48,7 +59,6 @@ type shareFetchCall struct {
 	session *shareSession
 	code    *kerr.Error // of the whole answer
 	text    string
-	items   []shareItem
 	fetch   queue.Fetch
 
 	// left is how many things must still happen before the answer is sent: the
@@ -59,9 +69,23 @@ type shareFetchCall struct {
 	timer *time.Timer
 	over  atomic.Bool // the wait is over
 
-	answer  protocol.ShareFetchResponse
-	encoder protocol.ShareFetchEncoder
+	shareFetchMemory
 }
+
+// shareFetchMemory is what one request leaves to the next. Workers that take records one by one
+// send a request for each.
+type shareFetchMemory struct {
+	items    []shareItem
+	keys     []sharePartitionKey
+	acquired []protocol.AcquiredRecords
+	answer   protocol.ShareFetchResponse
+	encoder  protocol.ShareFetchEncoder
+}
+
+// fewPartitions is up to how many partitions are searched one by one, without a map.
+const fewPartitions = 16
+
+var shareFetchPool = sync.Pool{New: func() any { return new(shareFetchCall) }}
 
 // startShareFetch handles the acknowledgements and acquires available records. If there are
 // none, the fetch waits.
@@ -72,15 +96,19 @@ func (c *conn) startShareFetch(k *call, body *wire.Buffer, request []byte) error
 		k.finish()
 		return badInputf("%v", err)
 	}
-	f := &shareFetchCall{srv: c.srv, conn: c, call: k, request: req.(*kmsg.ShareFetchRequest)}
+	f := shareFetchPool.Get().(*shareFetchCall)
+	f.srv, f.conn, f.call, f.request = c.srv, c, k, req.(*kmsg.ShareFetchRequest)
 	k.answer = f
 	c.push(k)
 	f.left.Store(1)
 	opened := f.open()
 	body.Free() // tagged fields are still parts of it
-	if opened {
+	switch {
+	case opened:
 		f.acknowledge()
 		f.acquire()
+	case f.code == kerr.ShareSessionLimitReached && f.request.MaxWaitMillis > 0:
+		f.await() // otherwise the client would ask again at once, and so on
 	}
 	f.done(byReader)
 	return nil
@@ -115,27 +143,15 @@ func (f *shareFetchCall) open() bool {
 	if req.IsRenewAck && (req.MaxBytes != 0 || req.MinBytes != 0 || req.MaxRecords != 0 || req.MaxWaitMillis != 0) {
 		return f.refuse(kerr.InvalidRequest, "a request that renews locks fetches nothing: its sizes and its time to wait have to be 0")
 	}
-	var add, forget []sharePartitionKey
-	acks := map[sharePartitionKey][]share.Acknowledgement{}
-	for _, t := range req.Topics {
-		for _, p := range t.Partitions {
-			key := sharePartitionKey{t.TopicID, p.Partition}
-			add = append(add, key)
-			if len(p.AcknowledgementBatches) == 0 {
-				continue
-			}
-			if req.ShareSessionEpoch == epochInitial {
-				return f.refuse(kerr.InvalidRequest, "a session cannot begin with acknowledgements")
-			}
-			for _, b := range p.AcknowledgementBatches {
-				a, wrong := acknowledgement(b.FirstOffset, b.LastOffset, b.AcknowledgeTypes, &b.UnknownTags)
-				if wrong != "" {
-					return f.refuse(kerr.InvalidRequest, wrong)
-				}
-				acks[key] = append(acks[key], a)
-			}
-		}
+	if req.ShareAcquireMode != acquireBatches && req.ShareAcquireMode != acquireRecords {
+		return f.refuse(kerr.InvalidRequest, fmt.Sprintf("acquire mode %d: there are 0 (whole batches) and 1 (as many records as asked for)", req.ShareAcquireMode))
 	}
+	var few [1]partitionAcks
+	acks, wrong := f.named(few[:0])
+	if wrong != "" {
+		return f.refuse(kerr.InvalidRequest, wrong)
+	}
+	var forget []sharePartitionKey
 	for _, t := range req.ForgottenTopicsData {
 		for _, number := range t.Partitions {
 			forget = append(forget, sharePartitionKey{t.TopicID, number})
@@ -150,36 +166,71 @@ func (f *shareFetchCall) open() bool {
 	if code != nil {
 		return f.refuse(code, "")
 	}
-	if req.ShareSessionEpoch != epochFinal {
-		f.session.update(add, forget)
+	if req.ShareSessionEpoch != epochFinal && !f.session.update(f.srv, f.keys, forget) {
+		f.srv.endShareSession(f.session)
+		return f.refuse(kerr.InvalidRequest, fmt.Sprintf("a session can read up to %d partitions", maxSharePartitions))
 	}
-	f.findItems(add, acks)
+	f.findItems(acks)
 	return true
 }
 
-// findItems lists the partitions: those that the request names, and all others of the
-// session.
-func (f *shareFetchCall) findItems(named []sharePartitionKey, acks map[sharePartitionKey][]share.Acknowledgement) {
+// partitionAcks is what a request says about the records of one partition.
+type partitionAcks struct {
+	sharePartitionKey
+	acks []share.Acknowledgement
+}
+
+// named puts the partitions that the request names into keys, and appends its acknowledgements to
+// all. The text says what is wrong with them, and is empty if nothing is.
+func (f *shareFetchCall) named(all []partitionAcks) (_ []partitionAcks, wrong string) {
+	for _, t := range f.request.Topics {
+		for _, p := range t.Partitions {
+			key := sharePartitionKey{t.TopicID, p.Partition}
+			f.keys = append(f.keys, key)
+			if len(p.AcknowledgementBatches) == 0 {
+				continue
+			}
+			if f.request.ShareSessionEpoch == epochInitial {
+				return nil, "a session cannot begin with acknowledgements"
+			}
+			acks := make([]share.Acknowledgement, len(p.AcknowledgementBatches))
+			for i, b := range p.AcknowledgementBatches {
+				if acks[i], wrong = acknowledgement(b.FirstOffset, b.LastOffset, b.AcknowledgeTypes, &b.UnknownTags); wrong != "" {
+					return nil, wrong
+				}
+				if acks[i].Options.Transaction.ID != "" {
+					return nil, "acknowledgements in a transaction are sent with ShareAcknowledge, not with ShareFetch"
+				}
+			}
+			all = append(all, partitionAcks{key, acks})
+		}
+	}
+	return all, ""
+}
+
+// findItems lists the partitions: those of the session, and others that have acknowledgements.
+func (f *shareFetchCall) findItems(acks []partitionAcks) {
 	at := map[sharePartitionKey]int{}
-	add := func(key sharePartitionKey) int {
-		if i, ok := at[key]; ok {
-			return i
-		}
-		at[key] = len(f.items)
-		f.items = append(f.items, shareItem{sharePartitionKey: key, acks: acks[key], asked: acks[key] != nil})
-		return len(f.items) - 1
-	}
-	if f.request.ShareSessionEpoch != epochFinal {
-		for _, key := range f.session.turn() {
-			f.items[add(key)].read = true
+	if epoch := f.request.ShareSessionEpoch; epoch != epochFinal {
+		f.keys = f.session.turn(f.keys[:0])
+		for _, key := range f.keys {
+			at[key] = len(f.items)
+			f.items = append(f.items, shareItem{sharePartitionKey: key, read: true, asked: epoch == epochInitial})
 		}
 	}
-	for _, key := range named {
-		if _, read := at[key]; !read && acks[key] == nil {
-			continue // forgotten by the same request
+	for _, a := range acks {
+		i, ok := at[a.sharePartitionKey]
+		if !ok {
+			i = len(f.items)
+			at[a.sharePartitionKey] = i
+			f.items = append(f.items, shareItem{sharePartitionKey: a.sharePartitionKey})
 		}
-		i := add(key)
-		f.items[i].asked = f.items[i].asked || f.request.ShareSessionEpoch == epochInitial
+		it := &f.items[i]
+		if it.asked = true; it.acks == nil {
+			it.acks = a.acks
+		} else {
+			it.acks = append(it.acks, a.acks...) // the request names the partition twice
+		}
 	}
 	image, may := f.srv.node.Image(), f.conn.access()
 	for i := range f.items {
@@ -220,8 +271,8 @@ func (f *shareFetchCall) acquire() {
 		return
 	}
 	f.fetch = queue.Fetch{
-		Member: f.key.member, MaxBytes: min(int(req.MaxBytes), int(f.srv.settings().FetchMaxBytes)),
-		Limits: share.Limits{MaxRecords: int(req.MaxRecords), Exact: req.ShareAcquireMode == 1, BatchRecords: int(req.BatchSize)},
+		Member: f.key.member, MaxBytes: min(int(req.MaxBytes), int(f.srv.settings().FetchMaxBytes), cmp.Or(f.call.mostBytes, math.MaxInt)),
+		Limits: share.Limits{MaxRecords: int(req.MaxRecords), Exact: req.ShareAcquireMode == acquireRecords, BatchRecords: int(req.BatchSize)},
 	}
 	next, some := f.fetch, false
 	for i := range f.items {
@@ -286,26 +337,35 @@ func (f *shareFetchCall) disarm() {
 // confirm takes records out of the answer if another node may lead their partition by now,
 // because its workers may have finished them, or if the client may no longer read them.
 func (f *shareFetchCall) confirm() {
-	may := f.conn.access()
 	var of []replication.GroupID
-	var taken []*shareItem
+	var asked []*shareItem
 	for i := range f.items {
-		if it := &f.items[i]; len(it.taken.Deliveries) > 0 {
-			of = append(of, replication.GroupID{Topic: it.sharePartitionKey.topic, Partition: it.number})
-			taken = append(taken, it)
+		it := &f.items[i]
+		switch id := (replication.GroupID{Topic: it.sharePartitionKey.topic, Partition: it.number}); {
+		case len(it.taken.Deliveries) == 0:
+		case f.srv.leadsAlone(id):
+			f.keepIf(it, true)
+		default:
+			of, asked = append(of, id), append(asked, it)
 		}
 	}
 	for i, leads := range f.srv.confirmed(of) {
-		it, err := taken[i], error(errOutdated)
-		if leads && it.partition.Current() {
-			if err = may.check(acl.Read, acl.Topic, it.topic.Name); err == nil {
-				continue
-			}
-		}
-		it.partition.Return(f.key.member, it.taken.Deliveries)
-		it.taken.Records.Release()
-		it.taken, it.err = queue.Taken{}, err
+		f.keepIf(asked[i], leads)
 	}
+}
+
+// keepIf is confirm for one partition, of which it is known whether this node leads it.
+func (f *shareFetchCall) keepIf(it *shareItem, leads bool) {
+	err := error(errOutdated)
+	if leads && it.partition.Current() {
+		may := f.conn.access()
+		if err = may.check(acl.Read, acl.Topic, it.topic.Name); err == nil {
+			return
+		}
+	}
+	it.partition.Return(f.key.member, it.taken.Deliveries)
+	it.taken.Records.Release()
+	it.taken, it.err = queue.Taken{}, err
 }
 
 func (f *shareFetchCall) send(w *answerWriter, k *call) error {
@@ -347,7 +407,8 @@ func (f *shareFetchCall) respond() {
 		if !ok {
 			n = len(f.answer.Topics)
 			at[it.sharePartitionKey.topic] = n
-			f.answer.Topics = append(f.answer.Topics, protocol.ShareFetchTopic{ID: it.sharePartitionKey.topic})
+			f.answer.Topics = slices.Grow(f.answer.Topics, 1)[:n+1]
+			f.answer.Topics[n] = protocol.ShareFetchTopic{ID: it.sharePartitionKey.topic, Partitions: f.answer.Topics[n].Partitions[:0]}
 		}
 		t := &f.answer.Topics[n]
 		t.Partitions = append(t.Partitions, f.respondItem(it, i))
@@ -366,9 +427,11 @@ func (f *shareFetchCall) respondItem(it *shareItem, tag int) protocol.ShareFetch
 			f.answer.Endpoints = f.conn.endpoints(f.answer.Endpoints, l)
 		}
 	}
+	from := len(f.acquired)
 	for _, d := range it.taken.Deliveries {
-		out.Acquired = append(out.Acquired, protocol.AcquiredRecords{First: d.First, Last: d.Last, DeliveryCount: d.Deliveries})
+		f.acquired = append(f.acquired, protocol.AcquiredRecords{First: d.First, Last: d.Last, DeliveryCount: d.Deliveries})
 	}
+	out.Acquired = f.acquired[from:]
 	return out
 }
 
@@ -378,5 +441,15 @@ func (f *shareFetchCall) drop() {
 	for i := range f.items {
 		f.items[i].taken.Records.Release()
 	}
-	f.items = nil
+	// If the fetch has waited, its timer or a partition may still call it.
+	if f.timer != nil || max(cap(f.items), cap(f.keys), cap(f.acquired)) > 4*fewPartitions {
+		f.items = nil
+		return
+	}
+	clear(f.items)
+	*f = shareFetchCall{shareFetchMemory: shareFetchMemory{
+		items: f.items[:0], keys: f.keys[:0], acquired: f.acquired[:0], encoder: f.encoder,
+		answer: protocol.ShareFetchResponse{Topics: f.answer.Topics[:0]},
+	}}
+	shareFetchPool.Put(f)
 }

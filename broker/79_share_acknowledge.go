@@ -95,6 +95,10 @@ func (c *conn) shareAcknowledge(req *kmsg.ShareAcknowledgeRequest, resp *kmsg.Sh
 			if text := cmp.Or(wrong, checkRenew(acks, req.IsRenewAck)); err == nil && text != "" {
 				err = protocol.Errorf(kerr.InvalidRequest, "%s", text)
 			}
+			in := transactionsOf(acks)
+			if err == nil {
+				err = c.srv.checkShareTransactions(&may, in)
+			}
 			answer := func(err error) {
 				c.shareAcknowledged(out, topic, at, err)
 				stored()
@@ -103,7 +107,11 @@ func (c *conn) shareAcknowledge(req *kmsg.ShareAcknowledgeRequest, resp *kmsg.Sh
 				answer(err)
 				continue
 			}
-			partition.Acknowledge(key.member, acks, answer)
+			if len(in) == 0 {
+				partition.Acknowledge(key.member, acks, answer)
+				continue
+			}
+			c.srv.wg.Go(func() { answer(c.srv.acknowledgeIn(in, partition, key.member, acks)) })
 		}
 	}
 	resp.AcquisitionLockTimeoutMillis = c.srv.shareLockMillis(key.group, known)

@@ -11,7 +11,6 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/queuewire"
 	"github.com/fanfold/fanfold/internal/share"
-	"github.com/fanfold/fanfold/internal/sharestate"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -100,28 +99,24 @@ func (s *Server) shareOffsetFailed(p *kmsg.DescribeShareGroupOffsetsResponseGrou
 // describeShareOffset asks for the state of a share partition and for the end of the
 // partition. If the group has not begun to read the partition, there is no offset.
 func (s *Server) describeShareOffset(ctx context.Context, k share.Key, p *kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition) {
-	type result struct {
-		loaded sharestate.Loaded
-		err    error
-	}
-	state, end := make(chan result, 1), make(chan int64, 1)
+	end := make(chan int64, 1)
 	var unreachable error
-	s.shareStates.Peek(ctx, k, func(l sharestate.Loaded, err error) { state <- result{l, err} })
 	s.askLeader(ctx, leaderAsk{kind: leaderEnd, key: k}, func(a leaderAnswer, err error) {
 		unreachable = err
 		end <- a.end
 	})
-	r, last := <-state, <-end
-	if err := errors.Join(r.err, unreachable); err != nil {
+	loaded, err := s.shareStates.Peek(ctx, k)
+	last := <-end
+	if err := errors.Join(err, unreachable); err != nil {
 		s.shareOffsetFailed(p, err)
 		return
 	}
-	if !r.loaded.Known {
+	if !loaded.Known {
 		return
 	}
-	p.StartOffset, p.LeaderEpoch = r.loaded.State.Start, r.loaded.Epoch
+	p.StartOffset, p.LeaderEpoch = loaded.State.Start(), loaded.Epoch
 	p.Lag = max(0, last-p.StartOffset)
-	for _, b := range r.loaded.State.Batches {
+	for b := range loaded.State.Batches {
 		if b.Status == share.Acknowledged || b.Status == share.Archived {
 			p.Lag = max(0, p.Lag-(b.Last-b.First+1))
 		}

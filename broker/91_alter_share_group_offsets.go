@@ -11,7 +11,6 @@ import (
 	"github.com/fanfold/fanfold/coordinator/group"
 	"github.com/fanfold/fanfold/internal/queuewire"
 	"github.com/fanfold/fanfold/internal/share"
-	"github.com/fanfold/fanfold/internal/sharestate"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -115,14 +114,8 @@ func onlySteers(req *kmsg.AlterShareGroupOffsetsRequest) bool {
 // steer makes the leader of a partition give up records for a group, or bring them back. If
 // the group has not begun to read the partition, there is nothing to bring back.
 func (s *Server) steer(ctx context.Context, ask leaderAsk) error {
-	type result struct {
-		loaded sharestate.Loaded
-		err    error
-	}
-	state := make(chan result, 1)
-	s.shareStates.Peek(ctx, ask.key, func(l sharestate.Loaded, err error) { state <- result{l, err} })
-	if r := <-state; r.err != nil || !r.loaded.Known {
-		return r.err
+	if l, err := s.shareStates.Peek(ctx, ask.key); err != nil || !l.Known {
+		return err
 	}
 	done := make(chan error, 1)
 	s.askLeader(ctx, ask, func(a leaderAnswer, err error) {

@@ -78,7 +78,7 @@ var needs = map[int16][]need{
 	76: {onOne("GroupID", acl.Read, acl.Group), onAll("SubscribedTopicNames", acl.Describe, acl.Topic)},
 	77: {onEach("GroupIDs", acl.Describe, acl.Group), typed("DESCRIBE topic", describedShareGroups)},
 	78: {byHandler("READ group; READ topic")},
-	79: {onOne("GroupID", acl.Read, acl.Group), onEach("Topics", acl.Read, acl.Topic)},
+	79: {onOne("GroupID", acl.Read, acl.Group), onEach("Topics", acl.Read, acl.Topic), byHandler("WRITE transactional id, to acknowledge in a transaction")},
 	90: {typed("DESCRIBE group; DESCRIBE topic", describeShareOffsetsNeeds)},
 	91: {onOne("GroupID", acl.Read, acl.Group), onEach("Topics", acl.Read, acl.Topic)},
 	92: {onOne("GroupID", acl.Delete, acl.Group), onEach("Topics", acl.Read, acl.Topic)},

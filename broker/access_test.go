@@ -52,17 +52,20 @@ func aclBroker(t *testing.T, change func(*acl.Policy)) (*Server, *testNode) {
 // allow adds a rule, such as allow(node, "alice", acl.Read, acl.Topic, "t"). A name that ends
 // with * is a prefix.
 func allow(node *testNode, user string, op acl.Operation, kind acl.ResourceType, name string) acl.Rule {
-	r := acl.Rule{Type: kind, Pattern: acl.Literal, Name: name, Principal: principal.User(user), Host: acl.Any, Operation: op, Permission: acl.Allow}
+	return addRule(node, acl.Allow, user, op, kind, name)
+}
+
+func deny(node *testNode, user string, op acl.Operation, kind acl.ResourceType, name string) {
+	addRule(node, acl.Deny, user, op, kind, name)
+}
+
+func addRule(node *testNode, permission acl.Permission, user string, op acl.Operation, kind acl.ResourceType, name string) acl.Rule {
+	r := acl.Rule{Type: kind, Pattern: acl.Literal, Name: name, Principal: principal.User(user), Host: acl.Any, Operation: op, Permission: permission}
 	if prefix, ok := strings.CutSuffix(name, "*"); ok && prefix != "" {
 		r.Name, r.Pattern = prefix, acl.Prefixed
 	}
 	node.mustPropose(&cluster.CreateACLs{Rules: []acl.Rule{r}})
 	return r
-}
-
-func deny(node *testNode, user string, op acl.Operation, kind acl.ResourceType, name string) {
-	r := acl.Rule{Type: kind, Pattern: acl.Literal, Name: name, Principal: principal.User(user), Host: acl.Any, Operation: op, Permission: acl.Deny}
-	node.mustPropose(&cluster.CreateACLs{Rules: []acl.Rule{r}})
 }
 
 // refusedWith is what a client without rights gets for the sample of a key. It is nil if the

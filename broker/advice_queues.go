@@ -57,7 +57,7 @@ func (s *Server) queueReports(coordinator int32) []queueReport {
 			Node: s.node.NodeID(), Done: stats.Accepted + stats.Rejected, Failed: stats.Released + stats.Rejected + stats.TimedOut,
 			Ended: stats.Accepted + stats.Released + stats.Rejected + stats.TimedOut,
 			Work:  advice.Work{Records: stats.Work, Seconds: stats.WorkSeconds},
-			Ready: stats.Ready, Locked: stats.Locked, Delayed: stats.Delayed, Oldest: stats.Oldest,
+			Ready: stats.Ready, Locked: stats.Locked, Delayed: stats.Delayed, Oldest: stats.Oldest, Running: stats.Running,
 		}}
 		for p := range stats.Partitions {
 			r.Partitions = append(r.Partitions, p)
@@ -195,6 +195,7 @@ func addReading(sums map[int32]*advice.LeaderReading, l *advice.LeaderReading) {
 	sum.Ready += l.Ready
 	sum.Locked += l.Locked
 	sum.Delayed += l.Delayed
+	sum.Running += l.Running
 	if sum.Oldest.IsZero() || !l.Oldest.IsZero() && l.Oldest.Before(sum.Oldest) {
 		sum.Oldest = l.Oldest
 	}

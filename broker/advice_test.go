@@ -208,3 +208,17 @@ func TestAdviceGathersLeaders(t *testing.T) {
 		t.Errorf("an older node: %+v, %q", all, missing)
 	}
 }
+
+// Requests of other nodes about advice are told apart from those about transactions.
+func TestAdviceForAnotherNode(t *testing.T) {
+	node := newTestNode(t)
+	node.topic(offsetsTopic, 1, nil)
+	s := testServer(t, node, Config{})
+	for name, request := range map[string][]byte{"queues": encodeQueuesAsk(2), "a group": append([]byte{leaderAdvice}, "g"...)} {
+		done := make(chan error, 1)
+		s.answerPeer(request, func(_ []byte, err error) { done <- err })
+		if err := <-done; err != nil {
+			t.Errorf("a question about %s: %v", name, err)
+		}
+	}
+}

@@ -23,8 +23,10 @@ type call struct {
 	request kmsg.Request // decoded, if it goes through the queue
 	frame   *wire.Buffer // has the bytes that request refers to
 	run     func(ctx context.Context, k *call) answer
-	starved bool                  // it is a fetch that gets no records, because of a quota
 	after   []func(kmsg.Response) // these see the answer before it is sent (authorize)
+
+	starved   bool // it is a fetch that gets no records, because of a quota
+	mostBytes int  // of records that a fetch gets because of a quota; 0: there is none
 
 	throttleMillis int32 // how long the client has to wait after the answer
 

@@ -66,6 +66,9 @@ type Config struct {
 	// SendBufferBytes is the size of a connection's send buffer (socket.send.buffer.bytes).
 	// Zero means 100 KiB. Below zero the operating system decides.
 	SendBufferBytes int
+
+	// TLSSendBufferBytes is the same for connections with TLS. Zero means SendBufferBytes.
+	TLSSendBufferBytes int
 	// MaxOtherRequestBytes limits the size of requests without records. Zero means 16 MiB.
 	// It is never above MaxRequestBytes.
 	MaxOtherRequestBytes int
@@ -118,6 +121,7 @@ func (c Config) withDefaults() Config {
 	c.DrainTimeout = orDefault(c.DrainTimeout, 3*time.Second)
 	c.MaxRequestBytes = orDefault(c.MaxRequestBytes, 100<<20)
 	c.SendBufferBytes = orDefault(c.SendBufferBytes, 100<<10)
+	c.TLSSendBufferBytes = orDefault(c.TLSSendBufferBytes, c.SendBufferBytes)
 	c.MaxOtherRequestBytes = min(orDefault(c.MaxOtherRequestBytes, 16<<20), c.MaxRequestBytes)
 	c.MaxQueuedBytes = orDefault(c.MaxQueuedBytes, 12<<20)
 	c.MaxPipelined = orDefault(c.MaxPipelined, 256)

@@ -22,6 +22,13 @@ func (s *Server) confirmed(of []replication.GroupID) []bool {
 	return <-answer
 }
 
+// leadsAlone reports whether this node leads a partition that has no other replica. Then there
+// is nobody to ask.
+func (s *Server) leadsAlone(id replication.GroupID) bool {
+	n, ok := s.node.(loneLeader)
+	return ok && n.LeadsAlone(id)
+}
+
 // confirm finds out which of the partitions this node leads, and calls done.
 func (s *Server) confirm(of []replication.GroupID, done func(leads []bool)) {
 	if n, ok := s.node.(confirmer); ok {

@@ -60,6 +60,9 @@ type conn struct {
 	// principal is who makes the requests. The reader sets it before it starts the first
 	// request that needs authorization, and never changes it afterwards.
 	principal principal.Principal
+	// certified is when the certificate ends that the client has shown, and the connection with it.
+	// It is zero if the client has shown none.
+	certified time.Time
 
 	// The rest of this group is used by the reader only.
 	login      *login // nil if the listener does not ask who its clients are
@@ -106,12 +109,15 @@ var (
 )
 
 // badInput is a mistake of the client. It is logged, at a limited rate.
-type badInput struct{ cause string }
+type badInput struct {
+	cause string
+	http  bool // the client speaks HTTP, and can show an answer
+}
 
 func (e *badInput) Error() string { return e.cause }
 
 func badInputf(format string, args ...any) error {
-	return &badInput{fmt.Sprintf(format, args...)}
+	return &badInput{cause: fmt.Sprintf(format, args...)}
 }
 
 func newConn(s *Server, nc net.Conn, listener string) *conn {
@@ -122,7 +128,11 @@ func newConn(s *Server, nc net.Conn, listener string) *conn {
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	c.changed.L = &c.mu
 	if tcp, ok := nc.(*net.TCPConn); ok {
-		if n := s.cfg.SendBufferBytes; n > 0 {
+		n := s.cfg.SendBufferBytes
+		if c.listener.TLS() {
+			n = s.cfg.TLSSendBufferBytes
+		}
+		if n > 0 {
 			_ = tcp.SetWriteBuffer(n) // it works without this too
 		}
 		if raw, err := tcp.SyscallConn(); err == nil && !c.listener.TLS() {
@@ -152,13 +162,16 @@ func (c *conn) serve() {
 	case errors.As(err, &bad):
 		c.srv.metrics.hostile.Inc()
 		c.srv.badInput(peer, bad.cause)
+		if bad.http && !c.known {
+			c.answerHTTP()
+		}
 	case errors.As(err, &refused):
 		c.srv.metrics.loginsFailed.Inc()
 		c.srv.loginLog.Warn("login failed", "peer", peer, "listener", c.listener.Name, "cause", refused.cause)
 	case !errors.Is(err, io.EOF):
 		c.srv.log.Debug("connection ends", "peer", peer, "cause", err)
 	}
-	if bad != nil || refused != nil || errors.Is(err, errDraining) || errors.Is(err, errLoginExpired) {
+	if bad != nil || refused != nil || errors.Is(err, errDraining) || errors.Is(err, errExpired) {
 		c.drain()
 		c.farewell()
 	}
@@ -520,10 +533,17 @@ func badFrameSize(head []byte, size, limit int) error {
 	case head[0] == 0x16 && len(head) > 1 && head[1] == 0x03:
 		return badInputf("TLS spoken to a plaintext listener")
 	case isHTTP(head):
-		return badInputf("HTTP spoken to the Kafka listener")
+		return &badInput{cause: "HTTP spoken to the Kafka listener", http: true}
 	default:
 		return badInputf("a request of %d bytes; at most %d are taken (socket.request.max.bytes)", size, limit)
 	}
+}
+
+// answerHTTP tells a browser and the like what this port is for.
+func (c *conn) answerHTTP() {
+	_ = c.nc.SetWriteDeadline(time.Now().Add(time.Second)) // if it fails, so does the next line
+	_, _ = io.WriteString(c.nc, "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n"+
+		"This port is for Kafka clients. Metrics and health are at the address of http.listen.\n")
 }
 
 func isHTTP(head []byte) bool {

@@ -57,7 +57,6 @@ func TestBadInputClosesTheConnection(t *testing.T) {
 		input []byte
 		cause string
 	}{
-		{"HTTP", []byte("GET / HTTP/1.1\r\nHost: kafka\r\n\r\n"), "HTTP spoken"},
 		{"TLS", []byte{0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc, 0x03}, "TLS spoken"},
 		{"a negative length", size(0xffffffff), "cannot have -1 bytes"},
 		{"a length of nothing", size(0), "cannot have 0 bytes"},

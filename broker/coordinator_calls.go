@@ -102,6 +102,14 @@ type coordinatorCall struct {
 	state  atomic.Int32
 }
 
+// responseOf returns a coordinator's answer, which may be an error, as a response.
+func responseOf(answer any, failed func(*kerr.Error) kmsg.Response) kmsg.Response {
+	if err, ok := answer.(*kerr.Error); ok {
+		return failed(err)
+	}
+	return answer.(kmsg.Response)
+}
+
 // States of a coordinatorCall.
 const (
 	callSubmitting int32 = iota // the reader is still submitting it
@@ -110,13 +118,7 @@ const (
 )
 
 // Answered gets the coordinator's answer (machine.Token).
-func (t *coordinatorCall) Answered(answer any) {
-	if err, ok := answer.(*kerr.Error); ok {
-		t.Refused(err)
-		return
-	}
-	t.answer(answer.(kmsg.Response))
-}
+func (t *coordinatorCall) Answered(answer any) { t.answer(responseOf(answer, t.failed)) }
 
 // Refused answers with an error (machine.Token).
 func (t *coordinatorCall) Refused(err *kerr.Error) { t.answer(t.failed(err)) }
@@ -163,13 +165,7 @@ type gathered struct {
 }
 
 // Answered gets the coordinator's answer (machine.Token).
-func (p *gathered) Answered(answer any) {
-	if err, ok := answer.(*kerr.Error); ok {
-		p.Refused(err)
-		return
-	}
-	p.answer(answer.(kmsg.Response))
-}
+func (p *gathered) Answered(answer any) { p.answer(responseOf(answer, p.failed)) }
 
 // Refused answers with an error (machine.Token).
 func (p *gathered) Refused(err *kerr.Error) { p.answer(p.failed(err)) }

@@ -50,6 +50,10 @@ type coordinatorKind[M shard.Machine] struct {
 	// changed, if not nil, is called with new metadata before shards that use it are made.
 	changed func(*cluster.Image)
 
+	// began, if not nil, is called when the machine of a partition begins to take requests.
+	// It must not block, and not call the machine.
+	began func(number int32)
+
 	// call carries out what the machine of a partition asked for with Effects.Call. It
 	// must not block. It may be nil.
 	call func(number int32, replica shard.Replica, call any)
@@ -60,7 +64,13 @@ func newCoordinators[M shard.Machine](s *Server, kind coordinatorKind[M]) *coord
 	c.begun.wake = make(chan struct{})
 	c.shards = shard.NewSet(func(topic [16]byte, number int32, replica shard.Replica) shard.Config[M] {
 		cfg := kind.shard()
-		cfg.Replica, cfg.MaxBatchBytes, cfg.Began = replica, kind.maxBatchBytes, c.began
+		cfg.Replica, cfg.MaxBatchBytes = replica, kind.maxBatchBytes
+		cfg.Began = func() {
+			c.began()
+			if kind.began != nil {
+				kind.began(number)
+			}
+		}
 		cfg.Confirm = func(done func(bool)) {
 			s.confirm([]replication.GroupID{{Topic: topic, Partition: number}}, func(leads []bool) { done(leads[0]) })
 		}
@@ -201,6 +211,9 @@ func (c *coordinators[M]) ensureTopic(ctx context.Context) (*cluster.Topic, erro
 	}
 	spec := c.kind.create(set)
 	spec.Name, spec.Internal = c.kind.topic, true
+	if spec.Partitions < 0 {
+		spec.Partitions = int32(nodes)
+	}
 	spec.ReplicationFactor = int16(min(int(spec.ReplicationFactor), nodes))
 	spec.Configs["max.message.bytes"] = strconv.Itoa(c.kind.maxBatchBytes)
 	t, err := c.srv.createInternal(ctx, spec)

@@ -140,6 +140,9 @@ func (m *groupMachine) tell(e group.Effects, out *machine.Effects) {
 	for _, n := range e.Notes {
 		out.Note(n.Text, "group", clip(n.Group))
 	}
+	for _, b := range e.Begin {
+		out.Call(b)
+	}
 	m.memory.set(int64(m.MemberBytes()))
 }
 

@@ -249,7 +249,7 @@ func TestGroupsOfADamagedLog(t *testing.T) {
 		}
 	}
 	testServer(t, node, Config{})
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	for node.doubts.Load() == 0 && wait.For(ctx, time.Millisecond) {
 	}
@@ -583,8 +583,8 @@ func join(t *testing.T, c *testClient, group, member string) *kmsg.JoinGroupResp
 func TestCloseAnswersJoinsThatWait(t *testing.T) {
 	node := newTestNode(t)
 	node.static["offsets.topic.num.partitions"] = "1"
-	node.static["group.initial.rebalance.delay.ms"] = "60000"
-	s := testServer(t, node, Config{DrainTimeout: 10 * time.Second})
+	node.static["group.initial.rebalance.delay.ms"] = "600000"
+	s := testServer(t, node, Config{DrainTimeout: patience / 2})
 	c := dial(t, s)
 	findGroup(t, c, "g")
 	req := joinOf("g", "")
@@ -596,7 +596,7 @@ func TestCloseAnswersJoinsThatWait(t *testing.T) {
 	})
 	began := time.Now()
 	closeServer(t, s, node)
-	if took := time.Since(began); took > 8*time.Second {
+	if took := time.Since(began); took >= patience/2 {
 		t.Errorf("closing took %v", took)
 	}
 	wantCode(t, "the join", c.receive(req, id).(*kmsg.JoinGroupResponse).ErrorCode, kerr.NotCoordinator)

@@ -27,7 +27,7 @@ type groups struct {
 func newGroups(s *Server) *groups {
 	g := &groups{}
 	g.coordinators = newCoordinators(s, coordinatorKind[*groupMachine]{
-		topic: offsetsTopic, maxBatchBytes: maxGroupRecordBytes, shard: g.shard, changed: g.showTopics,
+		topic: offsetsTopic, maxBatchBytes: maxGroupRecordBytes, shard: g.shard, changed: g.showTopics, call: g.beginAdded,
 		create: func(set *configs.Settings) cluster.TopicSpec {
 			return cluster.TopicSpec{
 				Partitions: set.OffsetsTopicPartitions, ReplicationFactor: set.OffsetsTopicReplicationFactor,

@@ -4,11 +4,14 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"runtime"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/audit"
 	"github.com/fanfold/fanfold/internal/principal"
+	"github.com/fanfold/fanfold/internal/wire"
 )
 
 // computing returns how many clients' keys may be computed with at the same time: half of the
@@ -58,7 +61,7 @@ func (c *conn) handshake() error {
 		return err
 	}
 	gate := &handshakeConn{Conn: c.nc, c: c, done: c.srv.compute(c.ctx)}
-	t := tls.Server(gate, c.listener.certificates.Config())
+	t := wire.EncryptedServer(gate, c.listener.certificates.Config())
 	err := t.Handshake()
 	gate.done()
 	gate.done = nil
@@ -71,19 +74,36 @@ func (c *conn) handshake() error {
 
 // certificateHolder takes the client's certificate for its name, unless there is a login.
 func (c *conn) certificateHolder(state tls.ConnectionState) error {
-	if c.listener.SASL() || len(state.PeerCertificates) == 0 {
+	if len(state.PeerCertificates) == 0 {
+		return nil
+	}
+	c.certified = state.PeerCertificates[0].NotAfter
+	if c.listener.SASL() {
 		return nil
 	}
 	dn, err := principal.DistinguishedName(state.PeerCertificates[0].RawSubject)
 	if err != nil {
-		return badInputf("%v", err)
+		return c.refuseCertificate("%v", err)
 	}
 	name, ok := c.listener.rules.Name(dn)
 	if !ok {
-		return badInputf("no rule of ssl.principal.mapping.rules fits the client's certificate, which is for %q", clip(dn))
+		return c.refuseCertificate("no rule of ssl.principal.mapping.rules fits the client's certificate, which is for %q", clip(dn))
 	}
 	c.principal = principal.User(name)
+	c.srv.metrics.logins.WithLabelValues(byCertificate).Inc()
+	c.audit(audit.Entry{Event: audit.Login, Mechanism: byCertificate})
 	return nil
+}
+
+// byCertificate stands for a mechanism where a client logs in with a certificate.
+const byCertificate = "certificate"
+
+// refuseCertificate returns the error for a client whose certificate is not good for a login.
+func (c *conn) refuseCertificate(format string, args ...any) error {
+	err := badInputf(format, args...)
+	c.srv.metrics.loginsFailed.Inc()
+	c.audit(audit.Entry{Event: audit.LoginFailed, Principal: "somebody unknown", Mechanism: byCertificate, Error: err.Error()})
+	return err
 }
 
 // handshakeError says what a client did wrong. A client without TLS has got no answer so far,
@@ -94,21 +114,26 @@ func (c *conn) handshakeError(err error) error {
 		if c.ctx.Err() != nil || c.draining.Load() {
 			return errDraining
 		}
-		return badInputf("TLS handshake on listener %s: %v", c.listener.Name, err)
+		const text = "TLS handshake on listener %s: %v"
+		if _, shown := errors.AsType[*tls.CertificateVerificationError](err); shown {
+			return c.refuseCertificate(text, c.listener.Name, err)
+		}
+		return badInputf(text, c.listener.Name, err)
 	}
-	what := "something else than TLS"
-	switch head := plain.RecordHeader[:]; {
-	case isHTTP(head):
+	what, http := "something else than TLS", isHTTP(plain.RecordHeader[:])
+	switch {
+	case http:
 		what = "HTTP"
-	case head[0] == 0:
+	case plain.RecordHeader[0] == 0:
 		what = "Kafka without TLS"
 	}
-	return badInputf("%s spoken to listener %s, which has TLS; a client's settings need security.protocol=%s", what, c.listener.Name, c.listener.Protocol)
+	return &badInput{http: http, cause: fmt.Sprintf("%s spoken to listener %s, which has TLS; a client's settings need security.protocol=%s",
+		what, c.listener.Name, c.listener.Protocol)}
 }
 
 // farewell tells a client with TLS that the end of the stream is no accident.
 func (c *conn) farewell() {
-	if t, ok := c.stream.(*tls.Conn); ok {
+	if t, ok := c.stream.(*wire.Encrypted); ok {
 		_ = c.nc.SetWriteDeadline(time.Now().Add(time.Second)) // if it fails, so does the next line
 		_ = t.CloseWrite()
 	}

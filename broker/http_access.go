@@ -27,6 +27,8 @@ type HTTPConfig struct {
 
 	// Keystore is a PEM file with certificate and key. If it is empty, there is no TLS.
 	Keystore string
+	// Key is a PEM file with the key, if Keystore does not have it.
+	Key string
 	// Truststore is a PEM file with authorities. Who shows a certificate of theirs may see
 	// everything.
 	Truststore string
@@ -48,12 +50,20 @@ func newHTTPAccess(cfg *HTTPConfig) (a httpAccess, err error) {
 		}
 		return a, nil
 	}
-	a.certificates, err = certs.Load(certs.Source{Certificates: cfg.Keystore, Authorities: cfg.Truststore},
+	a.certificates, err = certs.Load(certs.Source{Certificates: cfg.Keystore, Key: cfg.Key, Authorities: cfg.Truststore},
 		&tls.Config{MinVersion: tls.VersionTLS12, ClientAuth: tls.VerifyClientCertIfGiven}, cfg.Logger.With("listener", "HTTP"))
 	if err != nil {
 		return a, fmt.Errorf("certificate for HTTP: %w", err)
 	}
+	a.certificates.Register("HTTP", cfg.Registry)
 	return a, nil
+}
+
+// WatchCertificate reports a certificate that is about to end, until ctx ends.
+func (h *HTTPServer) WatchCertificate(ctx context.Context) {
+	if h.access.certificates != nil {
+		h.access.certificates.Watch(ctx)
+	}
 }
 
 // secure encrypts the connections of a listener, if there is a certificate.

@@ -64,7 +64,7 @@ func TestHTTPAccess(t *testing.T) {
 	}{
 		{"/healthz", "", "", "", 200, "ok"},
 		{"/metrics", "", "", "", 401, "needs a login"},
-		{"/metrics", "alice", "secret", "", 200, ""},
+		{"/metrics", "alice", "secret", "", 200, `fanfold_certificate_expiry_seconds{listener="HTTP"}`},
 		{"/metrics", "alice", "wrong", "", 401, "not this password"},
 		{"/metrics", "nobody", "secret", "", 401, "not this password"},
 		{"/metrics", "bob", "other", "", 403, "right to describe the cluster"},

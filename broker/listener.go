@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -153,10 +152,7 @@ func (s *Server) registerCertificates() {
 			continue
 		}
 		seen[l.Name] = true
-		s.cfg.Registerer.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "fanfold_certificate_expiry_seconds", Help: "When the listener's certificate ends, in seconds since 1970.",
-			ConstLabels: prometheus.Labels{"listener": l.Name},
-		}, func() float64 { return float64(l.certificates.Expires().Unix()) }))
+		l.certificates.Register(l.Name, s.cfg.Registerer)
 	}
 }
 

@@ -22,6 +22,10 @@ const (
 	saslAuthenticateKey int16 = 36
 )
 
+// mostLoginRequests is how many requests a client may send until it has logged in. It needs five.
+// Without a limit, one that reads no answers could fill the connection's send buffer.
+const mostLoginRequests = 32
+
 // login is the state of a connection whose listener asks who its clients are. Only the
 // connection's reader uses it.
 //
@@ -31,6 +35,7 @@ const (
 type login struct {
 	by        time.Time // a client that is not in by then is closed
 	in        bool      // the connection's principal has logged in
+	requests  int       // before that
 	mechanism string
 	exchange  exchange  // under way
 	bare      bool      // tokens come without a request around them (SaslHandshake v0)
@@ -46,8 +51,9 @@ type exchange interface {
 	User() string
 }
 
-// errLoginExpired ends a connection whose client did not log in again in time.
-var errLoginExpired = errors.New("the login has expired, and the client did not log in again")
+// errExpired ends a connection whose client did not log in again in time, or whose certificate has
+// ended.
+var errExpired = errors.New("the login or the certificate has expired")
 
 // loginFailed ends a connection after a failed login.
 type loginFailed struct{ cause string }
@@ -60,7 +66,15 @@ func (c *conn) loggedOut() bool { return c.login != nil && !c.login.in }
 // admits returns an error if the client may not send that request now. The connection is then
 // closed without an answer: clients take that for a sign that they have to log in, and say so.
 func (c *conn) admits(key int16) error {
+	if !c.certified.IsZero() && time.Now().After(c.certified) {
+		return errExpired
+	}
 	l := c.login
+	if c.loggedOut() {
+		if l.requests++; l.requests > mostLoginRequests {
+			return badInputf("the client has sent %d requests and has not logged in", mostLoginRequests)
+		}
+	}
 	if l == nil || key == saslHandshakeKey || key == saslAuthenticateKey {
 		return nil
 	}
@@ -69,7 +83,7 @@ func (c *conn) admits(key int16) error {
 			c.listener.Name, c.listener.Protocol, strings.Join(c.listener.Mechanisms, ", "))
 	}
 	if l.in && !l.until.IsZero() && time.Now().After(l.until) {
-		return errLoginExpired
+		return errExpired
 	}
 	return nil
 }

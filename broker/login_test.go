@@ -10,7 +10,9 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -24,6 +26,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/audit"
 	"github.com/fanfold/fanfold/internal/certs/certtest"
 	"github.com/fanfold/fanfold/internal/invariants"
 	"github.com/fanfold/fanfold/internal/longtest"
@@ -179,6 +182,21 @@ func TestPlainClientAtTLSPort(t *testing.T) {
 	}
 }
 
+// TestHTTPAtKafkasPort: a browser shows what the port is for.
+func TestHTTPAtKafkasPort(t *testing.T) {
+	ca := certtest.NewAuthority(t)
+	for _, protocol := range []string{configs.Plaintext, configs.SSL, configs.SASLPlaintext} {
+		s, log := secureServer(t, newTestNode(t), configs.Listener{Protocol: protocol, Keystore: ca.Issue(t, pkix.Name{})})
+		c := dial(t, s)
+		c.write([]byte("GET / HTTP/1.1\r\nHost: kafka.example\r\n\r\n"))
+		answer, err := io.ReadAll(c.nc)
+		if err != nil || !strings.HasPrefix(string(answer), "HTTP/1.1 400 ") || !strings.Contains(string(answer), "http.listen") {
+			t.Errorf("%s: it answers %q, %v", protocol, answer, err)
+		}
+		eventually(t, "the log says what happened", func() bool { return strings.Contains(log.String(), "HTTP spoken to") })
+	}
+}
+
 func TestRequestsBeforeTheLogin(t *testing.T) {
 	node := newTestNode(t)
 	node.addUser("alice", "secret")
@@ -201,6 +219,20 @@ func TestRequestsBeforeTheLogin(t *testing.T) {
 		wantCode(t, "ApiVersions", ask[*kmsg.ApiVersionsResponse](c, 0, kmsg.NewPtrApiVersionsRequest()).ErrorCode, nil)
 		wantCode(t, "login", c.login(scram256("alice", "secret")).ErrorCode, nil)
 		c.wantIn()
+	})
+	t.Run("versions without end", func(t *testing.T) {
+		node := newTestNode(t) // of its own, because the log of bad input is limited in rate
+		node.addUser("alice", "secret")
+		s, log := secureServer(t, node, configs.Listener{Protocol: configs.SASLPlaintext})
+		out, in := dial(t, s), dial(t, s)
+		wantCode(t, "login", in.login(scram256("alice", "secret")).ErrorCode, nil)
+		for range mostLoginRequests {
+			out.ask(kmsg.NewPtrApiVersionsRequest())
+			in.wantIn()
+		}
+		out.send(kmsg.NewPtrApiVersionsRequest())
+		out.closed()
+		eventually(t, "the log says why", func() bool { return strings.Contains(log.String(), "has not logged in") })
 	})
 	t.Run("a token without a handshake", func(t *testing.T) {
 		wantCode(t, "SaslAuthenticate", dial(t, s).token("\x00alice\x00secret").ErrorCode, kerr.IllegalSaslState)
@@ -350,10 +382,14 @@ func TestReauthentication(t *testing.T) {
 func TestCertificatesAreNames(t *testing.T) {
 	node := newTestNode(t)
 	ca := certtest.NewAuthority(t)
-	s, log := secureServer(t, node, configs.Listener{
+	file := filepath.Join(t.TempDir(), "audit.log")
+	audited, err := audit.Open(file, 1<<20, slog.New(slog.DiscardHandler))
+	must(t, err)
+	t.Cleanup(func() { _ = audited.Close() }) // after the server
+	s, log := secureServerWith(t, node, configs.Listener{
 		Protocol: configs.SSL, Keystore: ca.Issue(t, pkix.Name{}), Truststore: ca.File, ClientAuth: "required",
 		PrincipalRules: "RULE:^CN=(.*?),OU=Apps$/$1/L",
-	})
+	}, Config{Audit: audited})
 	who := func() string {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -384,6 +420,78 @@ func TestCertificatesAreNames(t *testing.T) {
 	}
 	if !strings.Contains(log.String(), "ssl.principal.mapping.rules") {
 		t.Errorf("the log does not name the rules:\n%s", log)
+	}
+	eventually(t, "the audit log has one login and two that failed", func() bool {
+		b, err := os.ReadFile(file)
+		must(t, err)
+		return strings.Count(string(b), `"event":"login","principal":"User:alice"`) == 1 && strings.Count(string(b), `"event":"login-failed"`) == 2
+	})
+}
+
+// A connection lasts no longer than the certificate that has let it in.
+func TestCertificateEnds(t *testing.T) {
+	for _, protocol := range []string{configs.SSL, configs.SASLSSL} {
+		synctest.Test(t, func(t *testing.T) {
+			node, ca := newTestNode(t), certtest.NewAuthority(t)
+			node.addUser("alice", "secret")
+			s := pipeServer(t, node, Config{})
+			l, err := newListener(ListenerConfig{Name: "SECURE", Security: configs.Listener{
+				Protocol: protocol, Keystore: ca.Issue(t, pkix.Name{}), Truststore: ca.File, ClientAuth: "required", Mechanisms: []string{"PLAIN"},
+			}}, s.cfg)
+			must(t, err)
+			s.doors = []*listener{l}
+			ca.Lifetime = time.Minute
+			c := dialPipeTo(t, s, "SECURE")
+			c.nc = tls.Client(c.nc, ca.Client(t, ca.Issue(t, pkix.Name{CommonName: "alice"})))
+			if protocol == configs.SASLSSL {
+				wantCode(t, "login", c.login(plain.Auth{User: "alice", Pass: "secret"}.AsMechanism()).ErrorCode, nil)
+			}
+			c.wantIn()
+			time.Sleep(50 * time.Second)
+			c.wantIn()
+			time.Sleep(11 * time.Second)
+			c.send(kmsg.NewPtrMetadataRequest())
+			c.closed()
+			closeServer(t, s, node)
+		})
+	}
+}
+
+func TestTLSVersions(t *testing.T) {
+	ca := certtest.NewAuthority(t)
+	for _, c := range []struct {
+		enabled []string
+		taken   []uint16
+	}{
+		{nil, []uint16{tls.VersionTLS12, tls.VersionTLS13}},
+		{[]string{"TLSv1.2", "TLSv1.3"}, []uint16{tls.VersionTLS12, tls.VersionTLS13}},
+		{[]string{"TLSv1.2"}, []uint16{tls.VersionTLS12}},
+		{[]string{"TLSv1.3"}, []uint16{tls.VersionTLS13}},
+	} {
+		s, _ := secureServer(t, newTestNode(t), configs.Listener{Protocol: configs.SSL, Keystore: ca.Issue(t, pkix.Name{}), TLSVersions: c.enabled})
+		for _, version := range []uint16{tls.VersionTLS11, tls.VersionTLS12, tls.VersionTLS13} {
+			config := ca.Client(t, "")
+			config.MinVersion, config.MaxVersion = version, version
+			err := dialTLS(t, s, config).nc.(*tls.Conn).Handshake()
+			if taken := err == nil; taken != slices.Contains(c.taken, version) {
+				t.Errorf("with %q, %s is taken: %v (%v)", c.enabled, tls.VersionName(version), taken, err)
+			}
+		}
+	}
+}
+
+// TestOpenListeners: those count which other machines can use without a login.
+func TestOpenListeners(t *testing.T) {
+	at := func(address string, l configs.Listener) ListenerConfig {
+		return ListenerConfig{Name: l.Protocol, Address: address, Security: l}
+	}
+	got := Config{Listeners: []ListenerConfig{
+		at("127.0.0.1:1", configs.Listener{Protocol: configs.Plaintext}), at("localhost:2", configs.Listener{Protocol: configs.Plaintext}),
+		at("0.0.0.0:3", configs.Listener{Protocol: configs.Plaintext}), at(":4", configs.Listener{Protocol: configs.SSL, ClientAuth: "requested"}),
+		at("kafka.example:5", configs.Listener{Protocol: configs.SSL, ClientAuth: "required"}), at("10.0.0.1:6", configs.Listener{Protocol: configs.SASLSSL}),
+	}}.OpenListeners()
+	if want := []string{"0.0.0.0:3", ":4"}; !slices.Equal(got, want) {
+		t.Errorf("these are open: %q; want %q", got, want)
 	}
 }
 
@@ -475,6 +583,57 @@ func TestUsersOverKafkasAPI(t *testing.T) {
 	}
 }
 
+// A request that declares 20 million tags takes no memory for them.
+func TestCountsBeforeTheLogin(t *testing.T) {
+	s, _ := secureServer(t, newTestNode(t), configs.Listener{Protocol: configs.SASLPlaintext})
+	allocated := func() uint64 {
+		var m runtime.MemStats
+		runtime.ReadMemStats(&m)
+		return m.TotalAlloc
+	}
+	tags := []byte{0x80, 0xda, 0xc4, 0x09}
+	for _, key := range []int16{saslHandshakeKey, saslAuthenticateKey, 18} {
+		c := dial(t, s)
+		before := allocated()
+		c.write(frameOf(key, apiByKey[key].max, append([]byte{0, 0}, tags...)...))
+		c.closed()
+		if took := allocated() - before; took > 1<<20 {
+			t.Errorf("key %d: %d bytes were allocated", key, took)
+		}
+	}
+}
+
+// A client has a session from before its authority was forgotten. It cannot go on with it.
+func TestForgottenAuthorityIsNotResumed(t *testing.T) {
+	ca, old, next := certtest.NewAuthority(t), certtest.NewAuthority(t), certtest.NewAuthority(t)
+	s, _ := secureServer(t, newTestNode(t), configs.Listener{
+		Protocol: configs.SSL, Keystore: ca.Issue(t, pkix.Name{}), Truststore: old.File, ClientAuth: "required", PrincipalRules: "DEFAULT",
+	})
+	client := ca.Client(t, "")
+	client.Certificates = old.Client(t, old.Issue(t, pkix.Name{CommonName: "alice"})).Certificates
+	client.ClientSessionCache = tls.NewLRUClientSessionCache(10)
+	dialTLS(t, s, client).wantIn()
+	trusted, err := os.ReadFile(next.File)
+	must(t, err)
+	must(t, os.WriteFile(old.File, trusted, 0o600))
+	later := time.Now().Add(time.Second)
+	must(t, os.Chtimes(old.File, later, later))
+	eventually(t, "the old authority is forgotten", func() bool {
+		encrypted := dialTLS(t, s, client).nc.(*tls.Conn)
+		defer encrypted.Close()
+		if encrypted.Handshake() != nil {
+			return true
+		}
+		if encrypted.ConnectionState().DidResume {
+			t.Fatal("the session was resumed")
+		}
+		// With TLS 1.3 the client hears of the refusal at its first read.
+		must(t, encrypted.SetReadDeadline(time.Now().Add(50*time.Millisecond)))
+		_, err := encrypted.Read(make([]byte, 1))
+		return err != nil && strings.Contains(err.Error(), "certificate")
+	})
+}
+
 // FuzzLogin feeds a listener with a login with whatever comes before one.
 func FuzzLogin(f *testing.F) {
 	node := newTestNode(f)
@@ -546,7 +705,7 @@ func TestManyHalfLogins(t *testing.T) {
 			} else {
 				t.Logf("half a login takes %d bytes", used)
 			}
-			_ = good.nc.SetDeadline(time.Now().Add(20 * time.Second)) // that of dial may be over
+			_ = good.nc.SetDeadline(time.Now().Add(patience)) // that of dial may be over
 			good.wantIn()
 			c := connect()
 			wantCode(t, "one more login", c.login(scram256("alice", "secret")).ErrorCode, nil)

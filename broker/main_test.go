@@ -18,6 +18,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
+// patience is how long a test waits for what has to come. It is far more than that takes, since
+// others may use the machine.
+const patience = 2 * time.Minute
+
 // testServer serves a testNode on loopback. When the test ends, it closes the
 // server and looks whether everything was given back.
 func testServer(t testing.TB, node *testNode, cfg Config) *Server {
@@ -43,7 +47,7 @@ func pipeServer(t testing.TB, node Node, cfg Config) *Server {
 
 func closeServer(t testing.TB, s *Server, node *testNode) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	if err := s.Close(ctx); err != nil {
 		t.Error(err)
@@ -81,7 +85,7 @@ func dial(t testing.TB, s *Server) *testClient {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = nc.Close() })
-	_ = nc.SetDeadline(time.Now().Add(20 * time.Second))
+	_ = nc.SetDeadline(time.Now().Add(patience))
 	return &testClient{t: t, nc: nc}
 }
 
@@ -147,7 +151,7 @@ func (c *testClient) ask(req kmsg.Request) kmsg.Response {
 func (c *testClient) hasAnswer() bool {
 	c.t.Helper()
 	_ = c.nc.SetReadDeadline(time.Now().Add(20 * time.Millisecond))
-	defer c.nc.SetReadDeadline(time.Now().Add(20 * time.Second))
+	defer c.nc.SetReadDeadline(time.Now().Add(patience))
 	var one [1]byte
 	n, err := c.nc.Read(one[:])
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -240,14 +244,14 @@ func valuesOf(t testing.TB, raw []byte) []string {
 // eventually polls until ok, or fails the test.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.NewTimer(10 * time.Second)
+	deadline := time.NewTimer(patience)
 	defer deadline.Stop()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for !ok() {
 		select {
 		case <-deadline.C:
-			t.Fatalf("%s: not within 10 seconds", what)
+			t.Fatalf("%s: not within %v", what, patience)
 		case <-tick.C:
 		}
 	}

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"errors"
+	"math"
 	"net"
 	"strings"
 	"time"
@@ -37,6 +38,11 @@ func (c *conn) throttle(k *call, size int, set quota.Set) {
 	case fetchKey, shareFetchKey:
 		if over := c.srv.meters.Take(now, set, quota.ConsumerBytes, c.principal.Name, client, 0); over > 0 {
 			k.starved, wait = true, max(wait, over)
+		}
+		// After a fetch of many seconds' bytes the client would have to wait for as long. Some clients
+		// send the heartbeats of their group over the same connection, and would lose their place.
+		if left, limited := c.srv.meters.Left(now, set, quota.ConsumerBytes, c.principal.Name, client); limited {
+			k.mostBytes = int(max(1, min(left, math.MaxInt32)))
 		}
 	}
 	c.hold(k, wait)

@@ -107,6 +107,38 @@ func TestConsumerQuota(t *testing.T) {
 	})
 }
 
+// A fetch gets no more than what the quota allows soon. Otherwise a client would have to wait for
+// minutes after it, without a heartbeat if it has only this connection.
+func TestFetchesAreAsSmallAsTheirQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := newTestNode(t)
+		node.topic("t", 1, nil)
+		s := pipeServer(t, node, Config{})
+		c := dialPipe(t, s)
+		const batches, batchBytes = 100, 1000
+		for range batches {
+			producedPartition(t, c.ask(produceRequest("t", 0, -1, testBatch(t, strings.Repeat("x", batchBytes)))))
+		}
+		const perSecond = 2000
+		limit(node, quota.ConsumerBytes, perSecond)
+		began, offset, longest := time.Now(), int64(0), int32(0)
+		for offset < batches {
+			req := fetchRequest(12, node, "t", 0)
+			req.Topics[0].Partitions[0].FetchOffset = offset
+			resp := c.ask(req).(*kmsg.FetchResponse)
+			longest = max(longest, resp.ThrottleMillis)
+			for _, topic := range resp.Topics {
+				offset += int64(len(valuesOf(t, topic.Partitions[0].RecordBatches)))
+			}
+		}
+		if took := time.Since(began); longest > 3000 || took < (batches*batchBytes/perSecond-15)*time.Second {
+			t.Errorf("the client had to wait up to %d ms at once, and %v in all", longest, took)
+		}
+		_ = c.nc.Close()
+		closeServer(t, s, node)
+	})
+}
+
 func TestMutationQuota(t *testing.T) {
 	node := newTestNode(t)
 	s := testServer(t, node, Config{})

@@ -61,6 +61,7 @@ type Server struct {
 	mu struct {
 		sync.Mutex
 		conns   map[*conn]struct{}
+		memory  int64 // that conns may take, in bytes
 		perIP   map[netip.Addr]int
 		fresh   *conn // the oldest connection without a valid request yet; a ring
 		closing bool
@@ -253,6 +254,7 @@ func (s *Server) admit(nc net.Conn, listener string) {
 		s.mu.conns[c] = struct{}{}
 		s.mu.perIP[c.ip]++
 		s.pushFresh(c)
+		s.mu.memory += c.memory()
 		s.metrics.connections.Inc()
 		s.wg.Go(c.serve)
 	}
@@ -299,6 +301,27 @@ func (s *Server) Connections() int {
 	return len(s.mu.conns)
 }
 
+// ConnectionMemory returns about how many bytes the open connections take, without their
+// requests.
+func (s *Server) ConnectionMemory() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.memory
+}
+
+// memory returns what the connection counts. crypto/tls keeps what it has read a large request
+// with. The caller holds the server's mu.
+func (c *conn) memory() int64 {
+	switch {
+	case !c.listener.TLS():
+		return 16 << 10
+	case c.freshNext != nil:
+		return 32 << 10
+	default:
+		return 64 << 10
+	}
+}
+
 // QueueMemory returns about how many bytes share groups take for records that they have not
 // finished with.
 func (s *Server) QueueMemory() int64 { return s.shares.Memory() + s.shareStates.memory() }
@@ -319,6 +342,7 @@ func (s *Server) detach(c *conn) {
 		return
 	}
 	delete(s.mu.conns, c)
+	s.mu.memory -= c.memory()
 	if s.mu.perIP[c.ip]--; s.mu.perIP[c.ip] == 0 {
 		delete(s.mu.perIP, c.ip)
 	}
@@ -330,7 +354,11 @@ func (s *Server) detach(c *conn) {
 func (s *Server) proven(c *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.dropFresh(c)
+	if _, ok := s.mu.conns[c]; ok {
+		s.mu.memory -= c.memory()
+		s.dropFresh(c)
+		s.mu.memory += c.memory()
+	}
 }
 
 // pushFresh adds a connection at the end of the ring.

@@ -16,6 +16,7 @@ func ConfigOf(s configs.Settings) Config {
 		IdleTimeout:         time.Duration(s.ConnectionsMaxIdleMillis) * time.Millisecond,
 		MaxRequestBytes:     int(s.SocketRequestMaxBytes),
 		SendBufferBytes:     int(s.SocketSendBufferBytes),
+		TLSSendBufferBytes:  int(s.TLSSendBufferBytes),
 		MaxQueuedBytes:      s.QueuedMaxRequestBytes,
 		MaxFetchSessions:    int(s.FetchSessionCacheSlots),
 		MaxTelemetryBytes:   int(s.TelemetryMaxBytes),

@@ -15,6 +15,7 @@ import (
 	"github.com/fanfold/fanfold/coordinator/group"
 	"github.com/fanfold/fanfold/coordinator/stored"
 	"github.com/fanfold/fanfold/internal/machine"
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queuewire"
 	"github.com/fanfold/fanfold/internal/shard"
 	"github.com/fanfold/fanfold/internal/share"
@@ -41,11 +42,12 @@ const (
 	leaderGiveUp  byte = 70 // the records from an offset to the other number are given up
 	leaderBack    byte = 72 // they are brought back, and held back for a time; the answer has the error, if there is one that is final
 	leaderTend    byte = 68 // the share partition must act without a client's request
+	leaderOutcome byte = 73 // a transaction has ended that accepts records (endAsk)
 
 	leaderPositions byte = 71 // how far the groups are that the node coordinates; the request only has the kind (positions)
 
-	leaderQueues byte = 80 // what the node's share groups do; the request has the kind and who asks (queueReport)
-	leaderAdvice byte = 81 // the advice for a group that the node coordinates; the request has the kind and the group
+	leaderQueues byte = 82 // what the node's share groups do; the request has the kind and who asks (queueReport)
+	leaderAdvice byte = 83 // the advice for a group that the node coordinates; the request has the kind and the group
 
 	leaderLetters byte = 66 // the last sequence number of a producer of dead letters (letterAsk)
 	leaderBury    byte = 67 // dead letters to be written (letterAsk)
@@ -90,31 +92,29 @@ func (s *Server) answerPeer(request []byte, reply func([]byte, error)) {
 		s.shareStates.answerPeer(request, reply)
 		return
 	}
-	if request[0] == leaderMarkers || request[0] == leaderJoins {
+	switch request[0] {
+	case leaderMarkers, leaderJoins:
 		s.answerTransactionPeer(request, reply)
-		return
-	}
-	if request[0] == leaderPositions {
+	case leaderPositions:
 		s.wg.Go(func() { reply(s.positionsHere().encode(), nil) })
-		return
-	}
-	if request[0] == leaderQueues {
+	case leaderQueues:
 		s.answerQueues(request, reply)
-		return
-	}
-	if request[0] == leaderAdvice {
+	case leaderAdvice:
 		s.answerAdvice(request, reply)
-		return
-	}
-	if request[0] == leaderLetters || request[0] == leaderBury {
+	case leaderLetters, leaderBury:
 		ask, err := parseLetterAsk(request)
 		if err != nil {
 			reply(nil, err)
 			return
 		}
 		s.asLetterLeader(ask, func(n int64, err error) { reply(encodeNumber(n, err), nil) })
-		return
+	default:
+		s.answerLeaderAsk(request, reply)
 	}
+}
+
+// answerLeaderAsk answers a request to the leader of a partition.
+func (s *Server) answerLeaderAsk(request []byte, reply func([]byte, error)) {
 	ask, err := parseLeaderAsk(request)
 	if err != nil {
 		reply(nil, err)
@@ -141,7 +141,10 @@ func (s *Server) asLeader(a leaderAsk, done func(leaderAnswer, error)) {
 		err = errors.New("this node does not lead the partition")
 	}
 	if err == nil && a.kind == leaderTend {
-		_, err = s.shares.Partition(a.key, r)
+		var p *queue.Partition
+		if p, err = s.shares.Partition(a.key, r); err == nil {
+			p.CheckTransactions()
+		}
 	}
 	switch {
 	case err != nil:
@@ -173,6 +176,8 @@ func (s *Server) steerShare(ctx context.Context, a leaderAsk, r Replica) ([]byte
 		return nil, err
 	}
 	switch a.kind {
+	case leaderOutcome:
+		return nil, p.EndTransaction(ctx, a.parseEnd())
 	case leaderGiveUp:
 		return nil, p.GiveUp(ctx, a.offset, a.number)
 	case leaderBack:
@@ -210,7 +215,15 @@ func (s *Server) askLeader(ctx context.Context, a leaderAsk, done func(leaderAns
 	s.tryLeader(ctx, a, firstSharePause, done)
 }
 
+// ownSharePause is the longest pause before this node asks itself again. It does so while it
+// is becoming the leader, and a worker may wait for that.
+const ownSharePause = 20 * time.Millisecond
+
 func (s *Server) tryLeader(ctx context.Context, a leaderAsk, pause time.Duration, done func(leaderAnswer, error)) {
+	leader, longest := s.node.Leader(a.key.Topic, a.key.Partition).Node, longestSharePause
+	if leader == s.node.NodeID() {
+		longest = ownSharePause
+	}
 	settle := func(answer leaderAnswer, err error) {
 		switch {
 		case err == nil:
@@ -218,10 +231,9 @@ func (s *Server) tryLeader(ctx context.Context, a leaderAsk, pause time.Duration
 		case ctx.Err() != nil:
 			done(leaderAnswer{}, protocol.Errorf(kerr.LeaderNotAvailable, "the partition's leader does not answer: %v", err))
 		default:
-			time.AfterFunc(pause, func() { s.tryLeader(ctx, a, min(2*pause, longestSharePause), done) })
+			time.AfterFunc(min(pause, longest), func() { s.tryLeader(ctx, a, min(2*pause, longestSharePause), done) })
 		}
 	}
-	leader := s.node.Leader(a.key.Topic, a.key.Partition).Node
 	peers, ok := s.node.(nodePeers)
 	switch {
 	case leader == s.node.NodeID():
@@ -275,21 +287,11 @@ func (s *Server) deleteShares(ctx context.Context, group string, topics []stored
 
 // shareCoordinator asks the coordinator of a group. step returns the answer.
 func (s *Server) shareCoordinator(ctx context.Context, group string, step func(m *groupMachine, now time.Time, out *machine.Effects) any) (any, *kerr.Error) {
-	type result struct {
-		answer any
-		err    *kerr.Error
-	}
-	done := make(chan result, 1)
-	t := &shareToken{func(answer any, err *kerr.Error) { done <- result{answer, err} }}
-	s.groups.shards.Submit(group, shard.Request[*groupMachine]{Token: t, Urgent: true, Step: func(m *groupMachine, now time.Time, out *machine.Effects) {
-		out.Answer(t, step(m, now, out))
-	}})
-	select {
-	case r := <-done:
-		return r.answer, r.err
-	case <-ctx.Done():
-		return nil, kerr.CoordinatorNotAvailable
-	}
+	return await(ctx, func(t machine.Token) {
+		s.groups.shards.Submit(group, shard.Request[*groupMachine]{Token: t, Urgent: true, Step: func(m *groupMachine, now time.Time, out *machine.Effects) {
+			out.Answer(t, step(m, now, out))
+		}})
+	})
 }
 
 // shareStatesChanged tells a group's coordinator which topics have states.

@@ -36,6 +36,12 @@ func acknowledgement(first, last int64, types []int8, tags *kmsg.Tags) (share.Ac
 		case queuewire.TagReason:
 			_, n := binary.Uvarint(value) // the schema has checked this already
 			a.Options.Reason = clipReason(string(value[n:]))
+		case queuewire.TagTransaction:
+			in := &a.Options.Transaction
+			in.ID, in.Producer, in.Epoch, _ = queuewire.TransactionOf(value) // the schema has checked this already
+			if in.ID == "" || len(in.ID) > queuewire.MaxTransactionalIDBytes {
+				wrong = "the id of a transaction that accepts records has from 1 to 255 bytes"
+			}
 		}
 	})
 	return a, wrong

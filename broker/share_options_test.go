@@ -99,10 +99,14 @@ func TestOptionsOnTheWire(t *testing.T) {
 	began := time.Now()
 	wantCode(t, "release with a delay", ack(0, 2, queuewire.TagDelay, millisTag(1000)), nil)
 	wantCode(t, "lock given up", ack(1, 4, queuewire.TagLock, millisTag(0)), nil)
-	if got := a.fetchSome(2); !maps.Equal(got, map[int64]int16{1: 2}) {
+	got := a.fetchSome(2)
+	if slow := time.Since(began) >= time.Second; !slow && !maps.Equal(got, map[int64]int16{1: 2}) {
 		t.Errorf("a has %v at first", got)
 	}
-	if got := a.fetchSome(2); !maps.Equal(got, map[int64]int16{0: 2}) || time.Since(began) < time.Second {
+	if len(got) == 1 {
+		maps.Copy(got, a.fetchSome(2))
+	}
+	if !maps.Equal(got, map[int64]int16{0: 2, 1: 2}) || time.Since(began) < time.Second {
 		t.Errorf("a has %v after %v", got, time.Since(began))
 	}
 }

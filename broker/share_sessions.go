@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"maps"
 	"slices"
 	"sync"
 
@@ -34,8 +35,11 @@ type shareSession struct {
 		sync.Mutex
 		epoch      int32 // the next request has to name it
 		partitions []sharePartitionKey
-		next       int // the partition to read first; this changes, so that each has its turn
-		closed     bool
+		// former are partitions that the member no longer reads, and in which it may still have
+		// records.
+		former map[sharePartitionKey]struct{}
+		next   int // the partition to read first; this changes, so that each has its turn
+		closed bool
 	}
 }
 
@@ -62,13 +66,16 @@ func newShareSessions(srv *Server) *shareSessions {
 func (s *shareSessions) open(c *conn, key shareSessionKey) (*shareSession, *kerr.Error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	n := &shareSession{key: key, conn: c}
+	n.mu.epoch = 1
 	if old := s.mu.byKey[key]; old != nil {
 		s.remove(old)
+		old.mu.Lock()
+		n.leave(s.srv, old.worked())
+		old.mu.Unlock()
 	} else if len(s.mu.byKey) >= int(s.srv.settings().Share.MaxSessions) {
 		return nil, kerr.ShareSessionLimitReached
 	}
-	n := &shareSession{key: key, conn: c}
-	n.mu.epoch = 1
 	s.mu.byKey[key] = n
 	if s.mu.byConn[c] == nil {
 		s.mu.byConn[c] = map[*shareSession]struct{}{}
@@ -119,7 +126,12 @@ func (s *shareSessions) close(n *shareSession) []sharePartitionKey {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.mu.closed = true
-	return n.mu.partitions
+	return n.worked()
+}
+
+// worked returns the partitions in which the member may have records. The caller holds mu.
+func (n *shareSession) worked() []sharePartitionKey {
+	return slices.AppendSeq(slices.Clone(n.mu.partitions), maps.Keys(n.mu.former))
 }
 
 // lost ends the sessions of a connection.
@@ -134,10 +146,15 @@ func (s *shareSessions) lost(c *conn) []*shareSession {
 }
 
 // update adds and removes partitions. One that is in both lists is removed: a client names a
-// partition for a last acknowledgement of what it no longer reads.
-func (n *shareSession) update(add, forget []sharePartitionKey) {
+// partition for a last acknowledgement of what it no longer reads. It returns false if there
+// are too many.
+func (n *shareSession) update(srv *Server, add, forget []sharePartitionKey) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	isNew := func(p sharePartitionKey) bool { return !slices.Contains(n.mu.partitions, p) }
+	if len(forget) == 0 && len(add) <= fewPartitions && !slices.ContainsFunc(add, isNew) {
+		return true
+	}
 	has := make(map[sharePartitionKey]bool, len(n.mu.partitions))
 	for _, p := range n.mu.partitions {
 		has[p] = true
@@ -152,19 +169,34 @@ func (n *shareSession) update(add, forget []sharePartitionKey) {
 	for _, p := range forget {
 		has[p] = false
 	}
+	n.leave(srv, forget)
 	n.mu.partitions = slices.DeleteFunc(all, func(p sharePartitionKey) bool { return !has[p] })
+	return len(n.mu.partitions) <= maxSharePartitions
 }
 
-// turn returns the session's partitions. Each time it begins with another one.
-func (n *shareSession) turn() []sharePartitionKey {
+// leave notes partitions that the member no longer reads. The caller holds mu, if others know the
+// session.
+func (n *shareSession) leave(srv *Server, partitions []sharePartitionKey) {
+	for _, at := range partitions {
+		if srv.shares.Find(share.Key{Group: n.key.group, Topic: at.topic, Partition: at.number}) == nil {
+			continue
+		}
+		if n.mu.former == nil {
+			n.mu.former = map[sharePartitionKey]struct{}{}
+		}
+		n.mu.former[at] = struct{}{}
+	}
+}
+
+// turn appends the session's partitions to out. Each time it begins with another one.
+func (n *shareSession) turn(out []sharePartitionKey) []sharePartitionKey {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	count := len(n.mu.partitions)
 	if count == 0 {
-		return nil
+		return out
 	}
 	n.mu.next = (n.mu.next + 1) % count
-	out := make([]sharePartitionKey, 0, count)
 	return append(append(out, n.mu.partitions[n.mu.next:]...), n.mu.partitions[:n.mu.next]...)
 }
 

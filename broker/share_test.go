@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"fmt"
 	"maps"
 	"testing"
 
@@ -86,10 +87,16 @@ func (s *sharer) fetchSome(records int32, acks ...kmsg.ShareFetchRequestTopicPar
 // beginEarliest has the group begin at the topic's start.
 func beginEarliest(t *testing.T, s *Server) {
 	t.Helper()
+	setGroup(t, s, "share.auto.offset.reset", "earliest")
+}
+
+// setGroup sets a config of the group.
+func setGroup(t *testing.T, s *Server, name, value string) {
+	t.Helper()
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "workers",
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "share.auto.offset.reset", Value: kmsg.StringPtr("earliest")}},
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}},
 	}}
 	wantCode(t, "group config", dial(t, s).ask(req).(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode, nil)
 }
@@ -114,7 +121,11 @@ func TestShareGroup(t *testing.T) {
 	}
 	r := a.fetch(1, accept(0, 1))
 	wantCode(t, "acknowledgement", r.Topics[0].Partitions[0].AcknowledgeErrorCode, nil)
-	if got := acquired(t, r); !maps.Equal(got, map[int64]int16{5: 1}) {
+	got := acquired(t, r)
+	if len(got) == 0 { // a busy broker answers when the time is over
+		got = a.fetchSome(1)
+	}
+	if !maps.Equal(got, map[int64]int16{5: 1}) {
 		t.Fatalf("a has %v, too", got)
 	}
 	r = b.fetch(1, accept(2, 2))
@@ -154,6 +165,33 @@ func TestShareFetchForgetsAndAcknowledges(t *testing.T) {
 	}
 }
 
+// A member works on a record of a partition that it no longer reads, and loses its connection:
+// another one gets the record at once, and not when the lock of an hour ends.
+func TestRecordsOfForgottenPartitionsAreReleased(t *testing.T) {
+	s, topic := shareBroker(t)
+	beginEarliest(t, s)
+	setGroup(t, s, "share.record.lock.duration.ms", "3600000")
+	wantCode(t, "produce", producedPartition(t, dial(t, s).ask(produceRequest("jobs", 0, -1, testBatch(t, "x")))).ErrorCode, nil)
+	for _, again := range []bool{false, true} { // with a new session too
+		a := &sharer{testClient: dial(t, s), topic: topic.ID, member: "a"}
+		if got := a.fetchSome(1); len(got) != 1 {
+			t.Fatalf("a has %v", got)
+		}
+		a.forget = true
+		a.fetch(0)
+		if again {
+			a.epoch, a.topic = 0, [16]byte{}
+			a.fetch(0)
+		}
+		must(t, a.nc.Close())
+		b := &sharer{testClient: dial(t, s), topic: topic.ID, member: "b"}
+		if got := b.fetchSome(1); len(got) != 1 {
+			t.Errorf("b has %v after a has died; with a new session: %v", got, again)
+		}
+		must(t, b.nc.Close())
+	}
+}
+
 // Locks that are renewed by a request that does not say so are refused for their partition
 // alone: the session goes on.
 func TestShareFetchRenewsWithoutSaying(t *testing.T) {
@@ -169,8 +207,18 @@ func TestShareFetchRenewsWithoutSaying(t *testing.T) {
 	r := a.fetch(0, renewal)
 	wantCode(t, "share fetch", r.ErrorCode, nil)
 	wantCode(t, "renewal", r.Topics[0].Partitions[0].AcknowledgeErrorCode, kerr.InvalidRequest)
-	if got := acquired(t, a.fetch(1, accept(0, 0))); !maps.Equal(got, map[int64]int16{1: 1}) {
+	if got := a.fetchSome(1, accept(0, 0)); !maps.Equal(got, map[int64]int16{1: 1}) {
 		t.Errorf("a has %v", got)
+	}
+}
+
+func TestShareFetchOfUnknownMode(t *testing.T) {
+	s, _ := shareBroker(t)
+	group, member := "workers", "a"
+	for mode, want := range map[int8]*kerr.Error{0: nil, 1: nil, 2: kerr.InvalidRequest, -1: kerr.InvalidRequest} {
+		req := kmsg.NewPtrShareFetchRequest()
+		req.GroupID, req.MemberID, req.ShareAcquireMode = &group, &member, mode
+		wantCode(t, fmt.Sprint("mode ", mode), ask[*kmsg.ShareFetchResponse](dial(t, s), 2, req).ErrorCode, want)
 	}
 }
 

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -54,6 +55,7 @@ func newShareStore(s *Server) *shareStore {
 	st.coordinators = newCoordinators(s, coordinatorKind[*sharestate.Machine]{
 		topic: shareStateTopic, maxBatchBytes: maxShareStateBytes, shard: st.shard,
 		changed: func(*cluster.Image) { s.shares.Reconfigure() },
+		began:   func(number int32) { s.wg.Go(func() { s.tendShares(st.shards.At(int(number))) }) },
 		create: func(set *configs.Settings) cluster.TopicSpec {
 			return cluster.TopicSpec{
 				Partitions: set.Share.TopicPartitions, ReplicationFactor: set.Share.TopicReplication,
@@ -76,8 +78,8 @@ func (s *shareStore) shard() shard.Config[*sharestate.Machine] {
 	}
 }
 
-// storedMemory is about what a batch of a state takes.
-const storedMemory = 200
+// storedMemory is about what a batch of a state takes, and as much again for garbage.
+const storedMemory = 130
 
 // memory returns about how many bytes the states on this node take.
 func (s *shareStore) memory() (bytes int64) {
@@ -93,32 +95,47 @@ func (s *shareStore) partitionOf(t *cluster.Topic, k share.Key) int {
 }
 
 // Load returns the stored state of a share partition.
-func (s *shareStore) Load(ctx context.Context, k share.Key, epoch int32, session uint64) (share.State, bool, error) {
-	if _, err := s.ensureTopic(ctx); err != nil {
-		return share.State{}, false, err
+func (s *shareStore) Load(ctx context.Context, k share.Key, epoch int32, session uint64) (*share.Stored, bool, error) {
+	t, err := s.ensureTopic(ctx)
+	if err != nil {
+		return nil, false, err
 	}
+	// After a start the coordinator may just be reading its topic. ask would find out with a
+	// pause, or does that if this fails.
+	_, _ = s.awaitLeader(ctx, t, s.partitionOf(t, k))
+	l, err := s.askState(ctx, sharestate.Ask{Load: true, Save: share.Save{Key: k, Epoch: epoch, Session: session}})
+	return l.State, l.Known, err
+}
+
+// askState returns the answer to a load or a peek.
+func (s *shareStore) askState(ctx context.Context, ask sharestate.Ask) (sharestate.Loaded, error) {
 	type result struct {
 		loaded sharestate.Loaded
 		err    error
 	}
 	done := make(chan result, 1)
-	s.ask(ctx, shareAsk{
-		Ask: sharestate.Ask{Load: true, Save: share.Save{Key: k, Epoch: epoch, Session: session}},
-		answered: func(answer any, err error) {
-			l, _ := answer.(sharestate.Loaded)
-			done <- result{l, err}
-		},
-	})
+	s.ask(ctx, shareAsk{Ask: ask, answered: func(answer any, err error) {
+		l, _ := answer.(sharestate.Loaded)
+		done <- result{l, err}
+	}})
 	r := <-done
-	if r.err == nil {
-		r.err = r.loaded.Err
-	}
-	return r.loaded.State, r.loaded.Known, r.err
+	return r.loaded, cmp.Or(r.err, r.loaded.Err)
 }
 
 // Save stores changes.
 func (s *shareStore) Save(ctx context.Context, save share.Save, done func(error)) {
 	s.ask(ctx, shareAsk{Ask: sharestate.Ask{Save: save}, answered: func(_ any, err error) { done(err) }})
+}
+
+// SaveFollows says that Save will be called again as soon as the last one is done.
+func (s *shareStore) SaveFollows(k share.Key) {
+	t := s.srv.node.Image().Topic(shareStateTopic)
+	if t == nil {
+		return
+	}
+	if one := s.shards.At(s.partitionOf(t, k)); one != nil {
+		one.ExpectStep()
+	}
 }
 
 // Delete removes the stored state of a share partition.
@@ -135,18 +152,11 @@ func (s *shareStore) Delete(ctx context.Context, k share.Key) error {
 }
 
 // Peek returns the stored state of a share partition to a node that does not lead it.
-func (s *shareStore) Peek(ctx context.Context, k share.Key, done func(sharestate.Loaded, error)) {
+func (s *shareStore) Peek(ctx context.Context, k share.Key) (sharestate.Loaded, error) {
 	if s.srv.node.Image().Topic(shareStateTopic) == nil {
-		done(sharestate.Loaded{}, nil) // no group has done anything yet
-		return
+		return sharestate.Loaded{}, nil // no group has done anything yet
 	}
-	s.ask(ctx, shareAsk{
-		Ask: sharestate.Ask{Peek: true, Save: share.Save{Key: k}},
-		answered: func(answer any, err error) {
-			l, _ := answer.(sharestate.Loaded)
-			done(l, err)
-		},
-	})
+	return s.askState(ctx, sharestate.Ask{Peek: true, Save: share.Save{Key: k}})
 }
 
 // shareAsk is a request to the node that has the state of a share partition. It is repeated
@@ -263,6 +273,22 @@ func (t *shareToken) Answered(answer any) { t.done(answer, nil) }
 // Refused says that there is no answer here.
 func (t *shareToken) Refused(err *kerr.Error) { t.done(nil, err) }
 
+// await hands a request's token to submit, and returns the machine's answer.
+func await(ctx context.Context, submit func(machine.Token)) (any, *kerr.Error) {
+	type result struct {
+		answer any
+		err    *kerr.Error
+	}
+	done := make(chan result, 1)
+	submit(&shareToken{func(answer any, err *kerr.Error) { done <- result{answer, err} }})
+	select {
+	case r := <-done:
+		return r.answer, r.err
+	case <-ctx.Done():
+		return nil, kerr.CoordinatorNotAvailable
+	}
+}
+
 // The first byte of an answer to another node. After it comes the answer itself, or a final
 // error: its code (int16, big-endian) and its text.
 const (
@@ -333,14 +359,25 @@ var errPeerMessage = errors.New("its length is wrong")
 func newShares(s *Server) *queue.Hub {
 	return queue.New(queue.Config{
 		Store: s.shareStates, MaxPartitions: maxSharePartitions, Logger: s.log,
-		Group: s.shareConfig, DeadLetters: shareLetters{s},
-		Begin: func(_ context.Context, k share.Key, l queue.Log) (int64, error) {
-			if s.shareGroup(k.Group).Earliest {
-				return l.LogStartOffset(), nil
-			}
-			return l.HighWatermark(), nil
-		},
+		Group: s.shareConfig, DeadLetters: shareLetters{s}, TransactionOpen: s.shareTransactionOpen,
+		Begin: s.beginShare,
 	})
+}
+
+// beginShare returns where a group begins in a partition, by its config
+// share.auto.offset.reset.
+func (s *Server) beginShare(ctx context.Context, k share.Key, l queue.Log) (int64, error) {
+	group := s.shareGroup(k.Group)
+	if group.Earliest {
+		return l.LogStartOffset(), nil
+	}
+	if r, ok := l.(Replica); ok && group.RecentMillis > 0 {
+		since := max(0, time.Now().UnixMilli()-group.RecentMillis)
+		if first, err := r.OffsetForTimestamp(ctx, -1, since); err != nil || first.Offset >= 0 {
+			return first.Offset, err
+		}
+	}
+	return l.HighWatermark(), nil
 }
 
 // runShares runs the coordinators of share groups' state until the server closes.
@@ -355,33 +392,38 @@ func (s *Server) runShares() {
 	if n, ok := s.node.(interface{ SetQueues(*queue.Hub) }); ok {
 		n.SetQueues(s.shares) // a test moves its clock
 	}
-	s.wg.Go(s.tendShares)
+	s.wg.Go(s.tendAllShares)
 	s.wg.Go(s.runPositions)
 	s.shareStates.run()
 }
 
 // tendInterval is how often to look for share partitions that must act without a client's
-// request. After the start it is more often, because they may all have to.
-const (
-	tendInterval      = 5 * time.Second
-	firstTendInterval = 50 * time.Millisecond
-)
+// request.
+const tendInterval = 5 * time.Second
+
+func (s *Server) tendAllShares() {
+	for s.sleep(tendInterval) {
+		for _, one := range s.shareStates.shards.All() {
+			s.tendShares(one)
+		}
+	}
+}
 
 // tendShares tells the leaders of partitions when they must act without a client's request.
-// A new leader does not know that by itself. The node that has the states does.
-func (s *Server) tendShares() {
-	for interval := firstTendInterval; s.sleep(interval); interval = min(2*interval, tendInterval) {
-		ctx, cancel := context.WithTimeout(s.ctx, tendInterval)
-		for _, one := range s.shareStates.shards.All() {
-			var keys []share.Key
-			one.View(func(m *sharestate.Machine) { keys = slices.Collect(m.Waiting) })
-			for _, k := range keys {
-				if s.node.Image().TopicByID(k.Topic) != nil {
-					s.askLeader(ctx, leaderAsk{kind: leaderTend, key: k}, func(leaderAnswer, error) {}) // if this fails, the next round may succeed
-				}
-			}
+// A new leader does not know that by itself. The coordinator that has the states does, and
+// calls this as soon as it has read them.
+func (s *Server) tendShares(of *shard.Shard[*sharestate.Machine]) {
+	if of == nil {
+		return // it was stopped meanwhile
+	}
+	var keys []share.Key
+	of.View(func(m *sharestate.Machine) { keys = slices.Collect(m.Waiting) })
+	ctx, cancel := context.WithCancel(s.ctx)
+	time.AfterFunc(tendInterval, cancel) // then the next round begins
+	for _, k := range keys {
+		if s.node.Image().TopicByID(k.Topic) != nil {
+			s.askLeader(ctx, leaderAsk{kind: leaderTend, key: k}, func(leaderAnswer, error) {})
 		}
-		cancel()
 	}
 }
 

@@ -23,8 +23,14 @@ type tokenLogin struct {
 
 func (l *tokenLogin) User() string { return l.token.User }
 
-// Expires returns when the token ends, and the login with it.
-func (l *tokenLogin) Expires() time.Time { return l.token.Expires }
+// Expires returns when the login ends: when the token would not be taken any more. If it ended
+// earlier, a client with an old token would have to log in again at once, over and over.
+func (l *tokenLogin) Expires() time.Time { return l.token.Expires.Add(l.skew()) }
+
+// skew is by how much clocks may differ.
+func (l *tokenLogin) skew() time.Duration {
+	return time.Duration(l.listener.TokenSkewSeconds) * time.Second
+}
 
 func (l *tokenLogin) Step(message []byte) (answer []byte, done bool, err error) {
 	if l.refused != nil {
@@ -36,7 +42,7 @@ func (l *tokenLogin) Step(message []byte) (answer []byte, done bool, err error) 
 	}
 	l.token, l.refused = l.listener.tokens.Verify(token, jwt.Rules{
 		Issuer: l.listener.TokenIssuer, Audiences: l.listener.TokenAudiences, Subject: l.listener.TokenSubject,
-		Skew: time.Duration(l.listener.TokenSkewSeconds) * time.Second,
+		Skew: l.skew(),
 	})
 	if l.refused == nil && as != "" && as != l.token.User {
 		l.refused = errors.New("the token is somebody else's")

@@ -39,6 +39,7 @@ func TestTokenLogin(t *testing.T) {
 	s, _ := secureServer(t, newTestNode(t), configs.Listener{
 		Protocol: configs.SASLPlaintext, Mechanisms: []string{"OAUTHBEARER"}, MaxReauthMillis: 3_600_000,
 		TokenKeys: "file://" + file, TokenKeysRefreshMillis: 60_000, TokenIssuer: "https://id.example", TokenAudiences: []string{"kafka"},
+		TokenSkewSeconds: 30,
 	})
 	text := func(algorithm string, life time.Duration) string {
 		now := time.Now()
@@ -61,8 +62,8 @@ func TestTokenLogin(t *testing.T) {
 		lifetime = resp.SessionLifetimeMillis
 		return resp.ErrorCode == 0 && len(resp.SASLAuthBytes) == 0
 	})
-	if lifetime < 50_000 || lifetime > 60_000 {
-		t.Errorf("the login lasts %d ms; its token a minute", lifetime)
+	if lifetime < 80_000 || lifetime > 90_000 {
+		t.Errorf("the login lasts %d ms; its token a minute, and clocks may differ by 30 s", lifetime)
 	}
 	c := dial(t, s)
 	wantCode(t, "a good token", c.login(oauth.Auth{Token: signed(time.Hour)}.AsMechanism()).ErrorCode, nil)

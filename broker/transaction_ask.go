@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -53,11 +54,8 @@ func (s *Server) answerTransactionPeer(request []byte, reply func([]byte, error)
 
 // verify asks the coordinator of a transaction whether a partition is in it, or adds the
 // partition (transactionVerifier). While the coordinator moves, it asks again until ctx ends.
-func (t *transactions) verify(ctx context.Context, id string, producerID int64, epoch int16, topic string, partition int32, add bool) error {
-	r := transaction.AddRequest{
-		ID: id, Producer: transaction.Producer{ID: producerID, Epoch: epoch},
-		Partitions: []transaction.Partition{{Topic: topic, Number: partition}}, Version: 2,
-	}
+func (t *transactions) verify(ctx context.Context, id string, producer transaction.Producer, of []transaction.Partition, add bool) error {
+	r := transaction.AddRequest{ID: id, Producer: producer, Partitions: of, Version: 2, Wait: concurrentMost}
 	for pause := firstMarkerPause; ; pause = min(2*pause, longestMarkerPause) {
 		err := t.askCoordinator(ctx, r, add)
 		switch {
@@ -116,7 +114,9 @@ func (t *transactions) askJoins(node int32, list []joinQuestion, done func()) {
 	for _, q := range list {
 		one := kmsg.NewAddPartitionsToTxnRequestTransaction()
 		one.TransactionalID, one.ProducerID, one.ProducerEpoch, one.VerifyOnly = q.ID, q.Producer.ID, q.Producer.Epoch, !q.add
-		one.Topics = append(one.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: q.Partitions[0].Topic, Partitions: []int32{q.Partitions[0].Number}})
+		for _, p := range q.Partitions {
+			one.Topics = append(one.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: p.Topic, Partitions: []int32{p.Number}})
+		}
 		req.Transactions = append(req.Transactions, one)
 	}
 	t.srv.node.(nodePeers).Ask(node, encodePeerRequest(leaderJoins, req), func(b []byte, err error) {
@@ -132,18 +132,28 @@ func (t *transactions) askJoins(node int32, list []joinQuestion, done func()) {
 			if err != nil {
 				q.done <- protocol.Errorf(kerr.CoordinatorLoadInProgress, "the coordinator of the transaction does not answer: %v", err)
 			} else {
-				q.done <- joinResult(&resp.Transactions[i])
+				q.done <- joinResult(&resp.Transactions[i], len(q.Partitions))
 			}
 		}
 		done()
 	})
 }
 
-func joinResult(one *kmsg.AddPartitionsToTxnResponseTransaction) error {
-	if len(one.Topics) != 1 || len(one.Topics[0].Partitions) != 1 {
+// joinResult returns nil if all partitions are in the transaction, or why one is not.
+func joinResult(one *kmsg.AddPartitionsToTxnResponseTransaction, partitions int) (err error) {
+	if len(one.Topics) != partitions {
 		return errPeerMessage
 	}
-	return kerr.ErrorForCode(one.Topics[0].Partitions[0].ErrorCode)
+	for _, t := range one.Topics {
+		if len(t.Partitions) != 1 {
+			return errPeerMessage
+		}
+		// The other partitions are not attempted, which says nothing about the cause.
+		if failure := kerr.ErrorForCode(t.Partitions[0].ErrorCode); err == nil || errors.Is(err, kerr.OperationNotAttempted) {
+			err = cmp.Or(failure, err)
+		}
+	}
+	return err
 }
 
 // join adds partitions to a transaction that this node coordinates, or only looks whether they
@@ -162,16 +172,28 @@ func (t *transactions) join(ctx context.Context, r transaction.AddRequest, add b
 	return err
 }
 
+// joinNext is join for clients that add partitions before they write. It waits until the
+// producer's previous transaction has ended.
+func (t *transactions) joinNext(ctx context.Context, r transaction.AddRequest) *kerr.Error {
+	r.Wait = concurrentMost
+	err, _ := afterPrevious(ctx, func() error { return asError(t.join(ctx, r, true)) }).(*kerr.Error)
+	return err
+}
+
 // missing returns which partitions are not in a transaction that this node coordinates.
 func (t *transactions) missing(ctx context.Context, r transaction.AddRequest) (map[transaction.Partition]bool, *kerr.Error) {
-	answer, err := t.ask(ctx, r.ID, func(m *transaction.Machine, _ time.Time, token machine.Token, _ int64, out *machine.Effects) {
-		m.Verify(token, r, out)
+	// It is a read, so a node that was replaced as the coordinator without knowing does not answer.
+	got, err := await(ctx, func(token machine.Token) {
+		t.shards.Submit(r.ID, shard.Request[*transaction.Machine]{Token: token, Read: func(m *transaction.Machine, out *machine.Effects) { m.Verify(token, r, out) }})
 	})
-	missing := map[transaction.Partition]bool{}
+	if err != nil {
+		return nil, err
+	}
+	answer, missing := got.(transaction.Answer), map[transaction.Partition]bool{}
 	for _, p := range answer.Missing {
 		missing[p] = true
 	}
-	return missing, err
+	return missing, answer.Err
 }
 
 // asError returns nil for a nil *kerr.Error.

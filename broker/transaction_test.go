@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/coordinator/transaction"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
@@ -104,15 +105,16 @@ type coordinatorStub struct {
 	answer error
 	hold   chan struct{} // closed when it may answer; nil: at once
 	asked  []string
+	joined []int // of each question, how many partitions it was about
 }
 
-func (c *coordinatorStub) verify(ctx context.Context, id string, _ int64, _ int16, topic string, _ int32, add bool) error {
+func (c *coordinatorStub) verify(ctx context.Context, id string, _ transaction.Producer, of []transaction.Partition, add bool) error {
 	c.mu.Lock()
 	hold, answer := c.hold, c.answer
 	if add {
 		id += "+"
 	}
-	c.asked = append(c.asked, id+" "+topic)
+	c.asked, c.joined = append(c.asked, id+" "+of[0].Topic), append(c.joined, len(of))
 	c.mu.Unlock()
 	if hold != nil {
 		select {
@@ -195,6 +197,43 @@ func TestProduceToPartitionThatIsNotInTheTransaction(t *testing.T) {
 	req.TransactionID = nil
 	if p := producedPartition(t, client.receive(req, client.send(req))); p.ErrorCode != kerr.InvalidTxnState.Code {
 		t.Errorf("without a transactional id: %+v", p)
+	}
+}
+
+// shelf has a soloReplica for each partition.
+type shelf struct {
+	*testNode
+	replicas []*soloReplica
+}
+
+func (n *shelf) Replica(_ [16]byte, number int32) (Replica, error) { return n.replicas[number], nil }
+
+// All partitions of a request join a transaction with one question. Clients of older versions have
+// added them before, and are told about each.
+func TestPartitionsJoinTogether(t *testing.T) {
+	c := &coordinatorStub{}
+	node := &shelf{testNode: newTestNode(t), replicas: []*soloReplica{newSoloReplica(t), newSoloReplica(t), newSoloReplica(t)}}
+	node.topic("t", 3, nil)
+	s := newServer(Config{}.withDefaults())
+	s.verifier = c
+	s.Serve(node)
+	t.Cleanup(func() { closeServer(t, s, node.testNode) })
+	client := dialPipe(t, s)
+	for version, want := range map[int16][]int{12: {3}, 11: {1, 1, 1}} {
+		c.joined = nil
+		req := transactional(t, version, int64(version), 0, 0, "x")
+		for i := range int32(2) {
+			p := req.Topics[0].Partitions[0]
+			p.Partition = i + 1
+			req.Topics[0].Partitions = append(req.Topics[0].Partitions, p)
+		}
+		resp := client.receive(req, client.send(req)).(*kmsg.ProduceResponse)
+		for _, p := range resp.Topics[0].Partitions {
+			wantCode(t, "produce", p.ErrorCode, nil)
+		}
+		if !slices.Equal(c.joined, want) {
+			t.Errorf("version %d: questions about %v partitions, want %v", version, c.joined, want)
+		}
 	}
 }
 
@@ -333,4 +372,19 @@ func TestWriteTxnMarkers(t *testing.T) {
 	if code, _ := protocol.ErrorOf(s.writeMarker(t.Context(), marker{topic: "t", topicID: other})); code != kerr.UnknownTopicID.Code {
 		t.Errorf("a new topic of that name: code %d", code)
 	}
+}
+
+// Every replica answers from its own log, also one that follows.
+func TestDescribeProducersOfAFollower(t *testing.T) {
+	node := newTestNode(t)
+	node.topic("t", 1, nil)
+	node.replica("t", 0).setEpoch(1, false)
+	node.leader.Store(2)
+	req := kmsg.NewPtrDescribeProducersRequest()
+	req.Topics = []kmsg.DescribeProducersRequestTopic{{Topic: "t", Partitions: []int32{0, 1}}}
+	got := ask[*kmsg.DescribeProducersResponse](dial(t, testServer(t, node, Config{})), 0, req).Topics[0].Partitions
+	if p := got[0]; p.ErrorCode != 0 || len(p.ActiveProducers) != 1 || p.ActiveProducers[0].ProducerID != 7 {
+		t.Errorf("%+v", p)
+	}
+	wantCode(t, "a partition that does not exist", got[1].ErrorCode, kerr.UnknownTopicOrPartition)
 }

@@ -3,10 +3,12 @@ package broker
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/coordinator/transaction"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol"
@@ -32,9 +34,11 @@ import (
 //   - COORDINATOR_NOT_AVAILABLE, COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR, or an ended
 //     ctx: nobody could answer in time.
 //
+// If there are several partitions, all of them are added, or none is.
+//
 // Implementations are safe for concurrent use, and gather what is asked at the same time.
 type transactionVerifier interface {
-	verify(ctx context.Context, transactionalID string, producerID int64, epoch int16, topic string, partition int32, add bool) error
+	verify(ctx context.Context, transactionalID string, producer transaction.Producer, of []transaction.Partition, add bool) error
 }
 
 // transactionsOn reports whether clients may write transactions.
@@ -44,12 +48,11 @@ const (
 	produceAbortableVersion = 11 // the first whose clients know TRANSACTION_ABORTABLE
 	produceAddsVersion      = 12 // the first with which partitions join a transaction by themselves
 
-	// Clients may begin a transaction while the markers of the last one are being written. That
-	// is over soon, so the question is repeated, with pauses that double up to the longest. If
-	// it is answered with CONCURRENT_TRANSACTIONS, some clients wait for seconds.
+	// The pauses of afterPrevious double, up to the longest.
 	firstConcurrentPause   = time.Millisecond
 	longestConcurrentPause = 50 * time.Millisecond
 	concurrentMost         = 2 * time.Second
+	concurrentShort        = 50 * time.Millisecond
 )
 
 // TransactionalID returns the transactional id that the request names
@@ -61,45 +64,81 @@ func (p *produceCall) TransactionalID() string {
 	return ""
 }
 
-// Verify asks the coordinator whether the partition of a batch is in its transaction
+// partitionQuestion is what a partition wants to know before it takes a batch.
+type partitionQuestion struct {
+	*partition.Verification
+	of transaction.Partition
+}
+
+// Verify notes that a partition asks whether it is in the transaction of a batch
 // (partition.TransactionSink).
 func (p *produceCall) Verify(tag int, v *partition.Verification) {
-	q := transactionQuestion{
-		verifier: p.srv.verifier, id: p.TransactionalID(), partition: p.results[tag].Index, version: p.version,
-	}
+	q := partitionQuestion{v, transaction.Partition{Number: p.results[tag].Index}}
 	for i, n := 0, tag; i < len(p.topics); i++ {
 		if n -= len(p.answer.Topics[i].Partitions); n < 0 {
-			q.topic = p.topics[i].Name
+			q.of.Topic = p.topics[i].Name
 			break
 		}
 	}
-	v.FromZero = q.adds()
-	ctx, cancel := context.WithDeadline(p.conn.ctx, p.deadline)
-	p.srv.wg.Go(func() {
-		defer cancel()
-		v.Done(q.ask(ctx, v.ProducerID, v.ProducerEpoch))
-	})
+	v.FromZero = p.version >= produceAddsVersion
+	p.questions = append(p.questions, q)
 }
 
-// transactionQuestion is what a Produce request asks about one partition.
+// verify asks the coordinator what the partitions want to know. All partitions that a producer
+// begins to write to join its transaction together: that is one write instead of one for each.
+func (p *produceCall) verify() {
+	for len(p.questions) > 0 {
+		first := p.questions[0]
+		n := 1
+		for p.version >= produceAddsVersion && n < len(p.questions) && p.questions[n].ProducerID == first.ProducerID && p.questions[n].ProducerEpoch == first.ProducerEpoch {
+			n++
+		}
+		asked := slices.Clone(p.questions[:n])
+		p.questions = p.questions[n:]
+		q := transactionQuestion{verifier: p.srv.verifier, id: p.TransactionalID(), version: p.version}
+		for _, one := range asked {
+			q.of = append(q.of, one.of)
+		}
+		ctx, cancel := context.WithDeadline(p.conn.ctx, p.deadline)
+		p.srv.wg.Go(func() {
+			defer cancel()
+			err := q.ask(ctx, transaction.Producer{ID: first.ProducerID, Epoch: first.ProducerEpoch})
+			for _, one := range asked {
+				one.Done(err)
+			}
+		})
+	}
+	p.questions = nil
+}
+
+// transactionQuestion is what a request asks about partitions.
 type transactionQuestion struct {
-	verifier  transactionVerifier
-	id        string
-	topic     string
-	partition int32
-	version   int16 // of Produce
+	verifier transactionVerifier
+	id       string
+	of       []transaction.Partition
+	version  int16 // of Produce
 }
 
 func (q *transactionQuestion) adds() bool { return q.version >= produceAddsVersion }
 
 // ask returns nil if the partition is in the transaction, or the error for the client.
-func (q *transactionQuestion) ask(ctx context.Context, producerID int64, epoch int16) error {
+func (q *transactionQuestion) ask(ctx context.Context, producer transaction.Producer) error {
+	return q.translate(afterPrevious(ctx, func() error {
+		return q.verifier.verify(ctx, q.id, producer, q.of, q.adds())
+	}))
+}
+
+// afterPrevious asks the coordinator about a producer's transaction. Clients may begin one while
+// the markers of the last one are being written. That is over soon. The question waits for it at the
+// coordinator, and is repeated until then. If clients get CONCURRENT_TRANSACTIONS, they try again
+// after 100 ms or more.
+func afterPrevious(ctx context.Context, ask func() error) error {
 	began := time.Now()
 	for pause := firstConcurrentPause; ; pause = min(2*pause, longestConcurrentPause) {
-		err := q.verifier.verify(ctx, q.id, producerID, epoch, q.topic, q.partition, q.adds())
+		err := ask()
 		again := errors.Is(err, kerr.ConcurrentTransactions) && time.Since(began) < concurrentMost
 		if !again || !wait.For(ctx, pause) {
-			return q.translate(err)
+			return err
 		}
 	}
 }

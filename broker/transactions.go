@@ -101,25 +101,15 @@ type transactionStep func(m *transaction.Machine, now time.Time, t machine.Token
 func (t *transactions) ask(ctx context.Context, id string, step transactionStep) (transaction.Answer, *kerr.Error) {
 	newID := int64(-1)
 	for {
-		type result struct {
-			answer any
-			err    *kerr.Error
-		}
-		done := make(chan result, 1)
-		token := &shareToken{func(answer any, err *kerr.Error) { done <- result{answer, err} }}
-		t.shards.Submit(id, shard.Request[*transaction.Machine]{Token: token, Urgent: true,
-			Step: func(m *transaction.Machine, now time.Time, out *machine.Effects) { step(m, now, token, newID, out) },
+		got, refused := await(ctx, func(token machine.Token) {
+			t.shards.Submit(id, shard.Request[*transaction.Machine]{Token: token, Urgent: true,
+				Step: func(m *transaction.Machine, now time.Time, out *machine.Effects) { step(m, now, token, newID, out) },
+			})
 		})
-		var r result
-		select {
-		case r = <-done:
-		case <-ctx.Done():
-			return transaction.Answer{}, kerr.CoordinatorNotAvailable
+		if refused != nil {
+			return transaction.Answer{}, refused
 		}
-		if r.err != nil {
-			return transaction.Answer{}, r.err
-		}
-		answer := r.answer.(transaction.Answer)
+		answer := got.(transaction.Answer)
 		if !answer.NeedsID {
 			return answer, answer.Err
 		}

@@ -2,9 +2,11 @@ package broker
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/wire"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -120,17 +122,25 @@ func (w *answerWriter) sendRange(r log.Range) error {
 	return w.copyRange(r)
 }
 
-// copyRange reads stored records into the buffer, and writes whenever it is full.
+// copyRange reads stored records into the buffer, and writes whenever it is full. With TLS, it
+// writes more at once, and all writes but the last end with a full record.
 func (w *answerWriter) copyRange(r log.Range) error {
+	full := gatherBytes
+	if w.c.raw == nil {
+		full = wire.EncryptedBytes
+	}
 	for off, rest := int64(0), int64(r.Len()); rest > 0; {
-		n := min(rest, gatherBytes)
-		at := len(w.buf)
-		w.buf = append(w.buf, make([]byte, n)...)
+		at, room := len(w.buf), full
+		if w.c.raw == nil {
+			room -= at % wire.RecordBytes
+		}
+		n := min(rest, int64(room))
+		w.buf = slices.Grow(w.buf, int(n))[:at+int(n)]
 		if _, err := r.ReadAt(w.buf[at:], off); err != nil {
 			return fmt.Errorf("read records: %w", err)
 		}
 		off, rest = off+n, rest-n
-		if len(w.buf) >= gatherBytes {
+		if len(w.buf) >= full {
 			if err := w.flush(); err != nil {
 				return err
 			}

@@ -38,13 +38,8 @@ func (c *Client) SubscribeBatch(ctx context.Context, queue string, handler Batch
 	if err != nil {
 		return fmt.Errorf("subscribe to %s: %w", queue, err)
 	}
-	return c.subscribe(ctx, m, o, func(ctx context.Context, p *pool) bool {
-		first := p.next()
-		if first == nil {
-			return false
-		}
+	return c.subscribe(ctx, m, o, func(ctx context.Context, first *Message) {
 		c.handleBatch(ctx, m.ready.gather(first, &o), handler, &o)
-		return true
 	})
 }
 
@@ -67,32 +62,6 @@ func (b *buffer) gather(first *Message, o *Options) []*Message {
 			return batch
 		}
 	}
-}
-
-// takeFresh adds messages that were not delivered before. It returns nil if the batch ends with
-// that, or else what is closed when others have come.
-func (b *buffer) takeFresh(batch *[]*Message, size int) <-chan struct{} {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for len(*batch) < size {
-		m := b.peek()
-		if m == nil {
-			break
-		}
-		if m.Deliveries() > 1 {
-			return nil
-		}
-		if m = b.next(); m != nil {
-			*batch = append(*batch, m)
-		}
-	}
-	if len(*batch) == size || b.mu.closed {
-		return nil
-	}
-	if b.mu.changed == nil {
-		b.mu.changed = make(chan struct{})
-	}
-	return b.mu.changed
 }
 
 // handleBatch calls the handler, and says what becomes of each message.

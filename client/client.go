@@ -38,10 +38,10 @@ type Client struct {
 	tracer   *tracer
 	producer *kgo.Client
 	dials    dialErrors
-	spare    struct {
-		sync.Mutex
-		all []outgoing
-	}
+	free     stack // of messages to use next
+	used     stack // of messages that are stored; it becomes free when that one is empty
+
+	transactors transactors
 }
 
 // New makes a client. It connects when it is used first.
@@ -81,6 +81,7 @@ func (c *Client) Close() error {
 	defer cancel()
 	err := c.producer.Flush(ctx)
 	c.producer.Close()
+	c.transactors.close()
 	if err != nil {
 		return fmt.Errorf("close client: messages without a result were given up: %w", c.dials.explain(err))
 	}

@@ -221,3 +221,41 @@ func Example_batch() {
 	// stored 21.6
 	// rejected: broken
 }
+
+// An order is done when its invoice is published: both happen, or neither does. So there is one
+// invoice for each order, whatever fails.
+func Example_exactlyOnce() {
+	broker, c, end := startExample("orders", "invoices")
+	defer end()
+	ctx, stop := context.WithCancel(context.Background())
+
+	bill := func(ctx context.Context, order *client.Message) error {
+		invoice := client.Message{Topic: "invoices", Value: append([]byte("invoice for "), order.Value...)}
+		return order.AckWith(ctx, invoice)
+	}
+	var workers sync.WaitGroup
+	workers.Go(func() {
+		if err := c.Subscribe(ctx, "orders", bill, client.Options{}); err != nil {
+			fmt.Println(err)
+		}
+	})
+	workers.Go(func() {
+		err := c.Subscribe(ctx, "invoices", func(_ context.Context, invoice *client.Message) error {
+			fmt.Printf("sent the %s\n", invoice.Value)
+			return nil
+		}, client.Options{})
+		if err != nil {
+			fmt.Println(err)
+		}
+	})
+	if err := c.Publish(ctx, client.Message{Topic: "orders", Value: []byte("a book")}); err != nil {
+		fmt.Println(err)
+	}
+
+	broker.AwaitDone("orders", "orders")
+	broker.AwaitDone("invoices", "invoices")
+	stop()
+	workers.Wait()
+	// Output:
+	// sent the invoice for a book
+}

@@ -21,12 +21,12 @@ import (
 func startCluster(t *testing.T, queue string, partitions int32) (*simtest.Cluster, *client.Client) {
 	t.Helper()
 	cluster := simtest.New(simtest.Config{Seed: 1, Nodes: 3, Static: map[string]string{
-		"group.share.assignment.interval.ms": "0", "group.share.heartbeat.interval.ms": "100", "group.share.record.lock.duration.ms": "2000",
-		"group.share.delivery.count.limit": "1000",
+		"group.share.assignment.interval.ms": "0", "group.share.heartbeat.interval.ms": "100", "group.share.record.lock.duration.ms": "6000",
+		"group.share.delivery.count.limit": "1000", "transaction.state.log.num.partitions": "3",
 	}})
 	must(t, cluster.Start())
 	t.Cleanup(func() { must(t, cluster.Close()) })
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	must(t, cluster.AwaitHealthy(ctx))
 	admin := cluster.NewClient(1)
@@ -62,7 +62,7 @@ func TestWorkGoesOnWhileBrokersFail(t *testing.T) {
 	for p := range 10 {
 		publishers.Go(func() {
 			for i := p; i < count; i += 10 {
-				ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+				ctx, cancel := context.WithTimeout(context.Background(), patience)
 				err := c.Publish(ctx, client.Message{Topic: "jobs", Key: fmt.Append(nil, i), Value: fmt.Append(nil, i)})
 				cancel()
 				if err != nil {
@@ -72,6 +72,17 @@ func TestWorkGoesOnWhileBrokersFail(t *testing.T) {
 			}
 		})
 	}
+	failInTurn(t, cluster, seen, count, count/10)
+	publishers.Wait()
+	seen.await(t, count)
+	stop()
+	t.Logf("%d of %d messages were handled more than once", seen.repeated(), count)
+}
+
+// failInTurn has each of three nodes lose its power, or stop, after another fifth of the messages was
+// handled. It starts again when so many more were handled without it.
+func failInTurn(t *testing.T, cluster *simtest.Cluster, seen *tally, count, without int) {
+	t.Helper()
 	for round := range 3 {
 		node := cluster.Node(int32(round + 1))
 		seen.await(t, (round+1)*count/5)
@@ -80,16 +91,12 @@ func TestWorkGoesOnWhileBrokersFail(t *testing.T) {
 		} else {
 			node.Kill(vfs.DropAll, false)
 		}
-		seen.await(t, (round+1)*count/5+count/10)
+		seen.await(t, (round+1)*count/5+without)
 		must(t, node.Start())
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		must(t, cluster.AwaitHealthy(ctx))
 		cancel()
 	}
-	publishers.Wait()
-	seen.await(t, count)
-	stop()
-	t.Logf("%d of %d messages were handled more than once", seen.repeated(), count)
 }
 
 // cutter dials, and can break all connections that it has made.

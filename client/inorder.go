@@ -31,7 +31,7 @@ func (c *Client) SubscribeInOrder(ctx context.Context, topic string, handler Han
 	r := &reader{client: c, handler: handler, o: &o, running: running, slots: make(chan struct{}, o.Concurrency)}
 	r.mu.lanes = map[int32]*lane{}
 	r.kafka, err = c.connect(kgo.ConsumerGroup(o.Group), kgo.ConsumeTopics(topic), kgo.BlockRebalanceOnPoll(), kgo.AutoCommitMarks(), kgo.AutoCommitInterval(time.Second),
-		kgo.OnPartitionsRevoked(r.revoked), kgo.OnPartitionsLost(r.revoked), kgo.WithHooks(&c.dials))
+		kgo.MetadataMaxAge(lookEvery), kgo.OnPartitionsRevoked(r.revoked), kgo.OnPartitionsLost(r.revoked), kgo.WithHooks(&c.dials))
 	if err != nil {
 		return fmt.Errorf("subscribe to %s: %w", topic, err)
 	}
@@ -80,6 +80,9 @@ type lane struct {
 		paused  bool
 	}
 }
+
+// lookEvery is how often members look whether the topic has more partitions.
+const lookEvery = 10 * time.Second
 
 // mostWaiting is how many messages wait for a lane before its partition is read no further.
 const mostWaiting = 1000
@@ -211,14 +214,16 @@ func (l *lane) handle(r *kgo.Record) bool {
 			return false
 		}
 		in.tries++
+		in.said = nil
 		atomic.StoreUint32(&in.state, held)
 		l.call(&message)
 		<-l.reader.slots
-		if in.verdict.kind != release {
+		said := in.verdict()
+		if said.kind != release {
 			l.reader.kafka.MarkCommitRecords(r)
 			return true
 		}
-		if !sleep(l.ctx, max(in.verdict.delay, 0)) {
+		if !sleep(l.ctx, max(said.delay, 0)) {
 			return false
 		}
 	}

@@ -47,7 +47,7 @@ func TestSubscribeInOrder(t *testing.T) {
 		publish(t, c, "events", values...)
 		select {
 		case <-more:
-		case <-time.After(20 * time.Second):
+		case <-time.After(patience):
 			t.Fatal("not all events were handled")
 		}
 		stop()

@@ -21,6 +21,10 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
+// patience is how long a test waits for what has to come. It is far more than that takes, since
+// others may use the machine.
+const patience = 2 * time.Minute
+
 func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
@@ -61,7 +65,7 @@ func work(t testing.TB, subscribe func(context.Context) error) (stop func()) {
 			if err != nil {
 				t.Errorf("subscribe: %v", err)
 			}
-		case <-time.After(20 * time.Second):
+		case <-time.After(patience):
 			t.Error("the subscription does not end")
 		}
 	})
@@ -92,7 +96,7 @@ func (y *tally) add(m *client.Message) int {
 // await waits until so many different messages were handled.
 func (y *tally) await(t testing.TB, n int) {
 	t.Helper()
-	over := time.After(20 * time.Second)
+	over := time.After(patience)
 	for {
 		y.mu.Lock()
 		got := len(y.count)

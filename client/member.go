@@ -22,6 +22,7 @@ import (
 // broker. close waits for all of them.
 type member struct {
 	queue, group, id string
+	client           *Client
 	kafka            *kgo.Client
 	decompressor     kgo.Decompressor
 	log              *slog.Logger
@@ -43,7 +44,7 @@ type member struct {
 		err      error // why nothing more can be taken
 		fatal    chan struct{}
 	}
-	inflow
+	prefetch
 }
 
 // newMember returns a member that has not joined yet.
@@ -51,7 +52,7 @@ func (c *Client) newMember(queue, group string, concurrency int) (*member, error
 	id := make([]byte, 16)
 	_, _ = rand.Read(id) // it never fails
 	m := &member{
-		queue: queue, group: group, id: base64.RawURLEncoding.EncodeToString(id), log: c.log, decompressor: kgo.DefaultDecompressor(),
+		queue: queue, group: group, client: c, id: base64.RawURLEncoding.EncodeToString(id), log: c.log, decompressor: kgo.DefaultDecompressor(),
 		ended: make(chan struct{}), stale: make(chan struct{}, 1), said: make(chan struct{}, 1), ready: newBuffer(),
 	}
 	m.concurrency = concurrency

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/fanfold/fanfold/internal/queuewire"
 )
 
 // Header is a name and a value that travel with a message.
@@ -20,7 +22,10 @@ type Message struct {
 	Topic string
 	// Key decides on the partition: messages with the same key are in the same one. It may be
 	// nil.
-	Key     []byte
+	Key []byte
+	// Value may be kept after the handler has returned, like the rest of a delivered message. But
+	// it shares its memory with others that came with it, up to some megabytes, and they all stay
+	// in memory. So what is kept for long is better copied.
 	Value   []byte
 	Headers []Header
 
@@ -41,12 +46,12 @@ type Message struct {
 
 // incoming is the state of a delivered message. Copies of a [Message] share it.
 type incoming struct {
-	source  source
-	at      int64 // the offset
-	tries   int32
-	state   uint32    // one of the constants
-	verdict verdict   // set in the state deciding, and read from decided on
-	until   time.Time // the end of a lock that was extended by itself; guarded by the source
+	source source
+	at     int64 // the offset
+	tries  int32
+	state  uint32        // one of the constants
+	said   *verdict      // nil: accept. It is set in the state deciding, and read from decided on
+	kept   time.Duration // the end of a lock that was extended by itself, from when the message came; guarded by the source
 }
 
 // source is where a message was delivered from.
@@ -79,6 +84,8 @@ const (
 	release kind = 2
 	reject  kind = 3
 	renew   kind = 4
+
+	acceptIn = kind(queuewire.AcceptIn) // if a transaction commits
 )
 
 // verdict is what a worker says about a message.
@@ -86,6 +93,7 @@ type verdict struct {
 	kind   kind
 	delay  time.Duration // of release; 0: as the group has it; atOnce: none
 	reason string        // of release and reject
+	in     *transaction  // of acceptIn
 }
 
 // atOnce releases a message without the group's backoff.
@@ -132,13 +140,16 @@ func (m *Message) Deadline() time.Time {
 
 // Ack says that the message is done. It never comes again. Like Nack and Reject it returns at
 // once, and what many messages say is sent together: [Message.Wait] tells when it counts. Only
-// the first of the three calls counts. A handler need not call them: what it returns decides.
+// the first of these calls counts. A handler need not call them: what it returns decides.
 func (m *Message) Ack() { m.decide(verdict{kind: accept}) }
 
 // Nack gives the message back, and it comes again after the delay, for any worker. 0 leaves
 // the delay to the queue: that is at once, unless it has a backoff.
-func (m *Message) Nack(delay time.Duration) {
-	m.decide(verdict{kind: release, delay: max(delay, 0)})
+func (m *Message) Nack(delay time.Duration) { m.Release(delay, "") }
+
+// Release is Nack with a reason. If this was the message's last delivery, the dead letter has it.
+func (m *Message) Release(delay time.Duration, reason string) {
+	m.decide(verdict{kind: release, delay: max(delay, 0), reason: reason})
 }
 
 // Reject gives the message up. It goes to the queue's dead letters, with the reason.
@@ -153,14 +164,27 @@ func (m *incoming) decide(v verdict) bool {
 		if now > given {
 			return false
 		}
-		if atomic.CompareAndSwapUint32(&m.state, now, deciding) {
+		if v.kind == accept {
+			if atomic.CompareAndSwapUint32(&m.state, now, decided) {
+				break
+			}
+		} else if atomic.CompareAndSwapUint32(&m.state, now, deciding) {
+			said := v
+			m.said = &said
+			atomic.StoreUint32(&m.state, decided)
 			break
 		}
 	}
-	m.verdict = v
-	atomic.StoreUint32(&m.state, decided)
 	m.source.report(m)
 	return true
+}
+
+// verdict returns what was said about a message that is decided.
+func (m *incoming) verdict() verdict {
+	if m.said == nil {
+		return verdict{kind: accept}
+	}
+	return *m.said
 }
 
 // ErrLost says that an acknowledgement did not count: the message was no longer this worker's.

@@ -21,6 +21,7 @@ type partition struct {
 		assigned bool        // the group wants the member to read it
 		open     []*delivery // with messages that are not settled
 		dirty    []*delivery // with verdicts to send
+		told     bool        // the session knows that there are some
 		apart    [][]answer  // each is sent by itself: it was refused together with others
 		extends  []*extension
 		handled  map[int64]int32 // messages that are done here, but not for the broker: their deliveries
@@ -33,9 +34,15 @@ type delivery struct {
 	part     *partition
 	session  *session // in which they came
 	life     int32    // of that session
+	came     time.Time
 	messages []Message
-	states   []incoming // of the messages
-	listed   uint32     // atomic: it is among the partition's dirty ones
+	states   []incoming   // of the messages
+	listed   uint32       // atomic: it is among the partition's dirty ones
+	begun    atomic.Int32 // so many messages were taken, from the first on; more than there are: all
+
+	// These are guarded by the mutex of the buffer.
+	claimed bool  // a worker takes its messages
+	seen    int32 // what begun was when another worker looked
 
 	// These are guarded by the partition's mutex.
 	gaps    []answer  // offsets without a message, to be acknowledged
@@ -64,11 +71,50 @@ type extension struct {
 
 func (d *delivery) group() string { return d.part.member.group }
 
+// take returns the next message with which nobody has begun, or nil.
+func (d *delivery) take() *Message {
+	for {
+		i := int(d.begun.Add(1)) - 1
+		if i >= len(d.messages) {
+			return nil
+		}
+		if atomic.CompareAndSwapUint32(&d.states[i].state, held, working) {
+			return &d.messages[i]
+		}
+	}
+}
+
+// takeFresh is take for messages that were not delivered before. again says that the next one was.
+func (d *delivery) takeFresh() (m *Message, again bool) {
+	for {
+		i := d.begun.Load()
+		if int(i) >= len(d.messages) {
+			return nil, false
+		}
+		in := &d.states[i]
+		if in.tries > 1 && atomic.LoadUint32(&in.state) == held {
+			return nil, true
+		}
+		if d.begun.CompareAndSwap(i, i+1) && atomic.CompareAndSwapUint32(&in.state, held, working) {
+			return &d.messages[i], false
+		}
+	}
+}
+
+// fresh returns how many messages can be taken at most.
+func (d *delivery) fresh() int { return len(d.messages) - int(d.begun.Load()) }
+
+// kept returns the end of a message's own lock, and keep sets it. The caller of both holds the
+// partition's mutex.
+func (d *delivery) kept(m *incoming) time.Time { return d.came.Add(m.kept) }
+
+func (d *delivery) keep(m *incoming, until time.Time) { m.kept = until.Sub(d.came) }
+
 func (d *delivery) deadline(m *incoming) time.Time {
 	d.part.mu.Lock()
 	defer d.part.mu.Unlock()
-	if atomic.LoadUint32(&m.state) == given || m.until.After(d.until) {
-		return m.until
+	if own := d.kept(m); atomic.LoadUint32(&m.state) == given || own.After(d.until) {
+		return own
 	}
 	return d.until
 }
@@ -77,9 +123,9 @@ func (d *delivery) deadline(m *incoming) time.Time {
 func (d *delivery) give(m *incoming) bool {
 	d.part.mu.Lock()
 	defer d.part.mu.Unlock()
-	m.until = d.until
-	if m.until.Before(d.renewAt) {
-		d.renewAt = m.until
+	d.keep(m, d.until)
+	if d.until.Before(d.renewAt) {
+		d.renewAt = d.until
 	}
 	return atomic.CompareAndSwapUint32(&m.state, working, given)
 }
@@ -92,13 +138,13 @@ func (d *delivery) expire(now time.Time) {
 		if atomic.LoadUint32(&m.state) != given {
 			continue
 		}
-		if now.Before(m.until) {
-			if m.until.Before(d.renewAt) {
-				d.renewAt = m.until
+		if until := d.kept(m); now.Before(until) {
+			if until.Before(d.renewAt) {
+				d.renewAt = until
 			}
 		} else if atomic.CompareAndSwapUint32(&m.state, given, lost) {
 			d.part.member.finished(1)
-			d.part.settle(m, lost)
+			d.part.settle(m, lost, nil)
 			d.part.close(d, 1)
 		}
 	}
@@ -106,13 +152,16 @@ func (d *delivery) expire(now time.Time) {
 
 // report lists the delivery, so that the verdict is sent.
 func (d *delivery) report(*incoming) {
-	if atomic.SwapUint32(&d.listed, 1) == 0 {
+	if atomic.LoadUint32(&d.listed) == 0 && atomic.SwapUint32(&d.listed, 1) == 0 {
 		p := d.part
 		p.mu.Lock()
 		p.mu.dirty = append(p.mu.dirty, d)
-		s := p.mu.session
+		s, told := p.mu.session, p.mu.told
+		p.mu.told = true
 		p.mu.Unlock()
-		s.poke()
+		if !told {
+			s.poke()
+		}
 	}
 	d.part.member.finished(1)
 }
@@ -183,10 +232,11 @@ func (d *delivery) collect(out []answer) []answer {
 		state := atomic.LoadUint32(&m.state)
 		if state == decided {
 			atomic.StoreUint32(&m.state, sending)
-			if n := len(out); n > mine && out[n-1].last+1 == m.at && out[n-1].verdict == m.verdict {
+			said := m.verdict()
+			if n := len(out); n > mine && out[n-1].last+1 == m.at && out[n-1].verdict == said {
 				out[n-1].last, out[n-1].hi = m.at, i+1
 			} else {
-				out = append(out, answer{verdict: m.verdict, first: m.at, last: m.at, from: d, lo: i, hi: i + 1})
+				out = append(out, answer{verdict: said, first: m.at, last: m.at, from: d, lo: i, hi: i + 1})
 			}
 		}
 		if leading = leading && state >= decided; leading {
@@ -208,7 +258,7 @@ func (d *delivery) renew(out []answer, now time.Time, lock time.Duration) []answ
 	d.renewAt = now.Add(renewAfter(lock))
 	for i := d.next; i < len(d.messages); i++ {
 		m := &d.states[i]
-		if atomic.LoadUint32(&m.state) > working || m.until.After(now.Add(lock)) {
+		if atomic.LoadUint32(&m.state) > working || d.kept(m).After(now.Add(lock)) {
 			continue
 		}
 		if n := len(out); n > mine && out[n-1].last+1 == m.at {
@@ -236,16 +286,21 @@ func (p *partition) gather(now time.Time, lock time.Duration) (out []answer, nex
 		out = d.collect(out)
 	}
 	clear(p.mu.dirty)
-	p.mu.dirty = p.mu.dirty[:0]
+	p.mu.dirty, p.mu.told = p.mu.dirty[:0], false
 	for _, e := range p.mu.extends {
 		out = e.answer(out)
 	}
 	p.mu.extends = nil
-	for _, d := range slices.Clone(p.mu.open) {
-		if !d.renewAt.After(now) {
-			out = d.renew(out, now, lock)
-			d.expire(now)
+	due := func(d *delivery) bool { return !d.renewAt.After(now) }
+	if slices.ContainsFunc(p.mu.open, due) {
+		for _, d := range slices.Clone(p.mu.open) {
+			if due(d) {
+				out = d.renew(out, now, lock)
+				d.expire(now) // it may be closed with that
+			}
 		}
+	}
+	for _, d := range p.mu.open {
 		if next.IsZero() || d.renewAt.Before(next) {
 			next = d.renewAt
 		}
@@ -354,13 +409,13 @@ func (d *delivery) current(s *session) bool {
 func (p *partition) stored(a *answer, sent time.Time, lock time.Duration) {
 	switch {
 	case a.extension != nil:
-		a.extension.message.until = sent.Add(cmp.Or(a.lock, lock))
+		a.from.keep(a.extension.message, sent.Add(cmp.Or(a.lock, lock)))
 		a.extension.done <- nil
 	case a.kind == renew:
 		a.from.until = sent.Add(lock)
 	case a.from != nil:
 		for i := a.lo; i < a.hi; i++ {
-			p.settle(&a.from.states[i], settled)
+			p.settle(&a.from.states[i], settled, nil)
 		}
 		p.close(a.from, a.hi-a.lo)
 	}
@@ -391,7 +446,7 @@ func (p *partition) lose(a *answer, err error) {
 			p.remember(m)
 		}
 		n++
-		p.settle(m, lost)
+		p.settle(m, lost, err)
 	}
 	if a.extension != nil {
 		a.extension.done <- ErrLost
@@ -435,17 +490,21 @@ func (p *partition) handledBefore(d *delivery) (all []*incoming) {
 	return all
 }
 
-// settle sets the final state of a message. The caller holds mu.
-func (p *partition) settle(m *incoming, state uint32) {
+// settle sets the final state of a message. cause is why it was lost, as far as a broker has said.
+// The caller holds mu.
+func (p *partition) settle(m *incoming, state uint32, cause error) {
 	atomic.StoreUint32(&m.state, state)
 	if len(p.mu.waits) == 0 {
 		return
 	}
 	for _, done := range p.mu.waits[m] {
-		if state == lost {
-			done <- ErrLost
-		} else {
+		switch {
+		case state != lost:
 			done <- nil
+		case cause != nil:
+			done <- fmt.Errorf("%w: %w", ErrLost, cause)
+		default:
+			done <- ErrLost
 		}
 	}
 	delete(p.mu.waits, m)
@@ -484,7 +543,7 @@ func (p *partition) doubt() {
 			switch state := atomic.LoadUint32(&m.state); {
 			case state == held:
 				unbegun = append(unbegun, m)
-			case (state == decided || state == sending) && m.verdict.kind == accept:
+			case (state == decided || state == sending) && m.verdict().kind == accept:
 				p.remember(m)
 			}
 		}

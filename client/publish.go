@@ -9,6 +9,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -21,16 +22,44 @@ const (
 // maxDelay is the longest delay that brokers keep to.
 const maxDelay = 365 * 24 * time.Hour
 
-// outgoing is a message on its way, in the form of franz-go. They are made some at a time, and
-// none is used again: after [ErrUncertain] franz-go still has it.
+// outgoing is a message on its way, in the form of franz-go. It is used again when it is stored.
+// After an error franz-go may still have it.
 type outgoing struct {
 	record kgo.Record // the first field: finished finds the rest by it
 	client *Client
-	done   func(error) // of PublishAsync; nil: somebody waits
-	waits  *results
-	index  int         // among the results
-	end    func(error) // of the span; may be nil
+	to     listener
 }
+
+// listener is told the result of a message.
+type listener interface{ result(error) }
+
+// callback is the listener of PublishAsync. It may be nil.
+type callback func(error)
+
+func (f callback) result(err error) {
+	if f != nil {
+		f(err)
+	}
+}
+
+// traced ends the span of a message with its result.
+type traced struct {
+	end func(error)
+	to  listener
+}
+
+func (t *traced) result(err error) {
+	t.end(err)
+	t.to.result(err)
+}
+
+// place is that of a message among results.
+type place struct {
+	results *results
+	index   int
+}
+
+func (p *place) result(err error) { p.results.set(p.index, err) }
 
 // results are those of messages for which somebody waits.
 type results struct {
@@ -46,7 +75,7 @@ type results struct {
 var errPending = errors.New("there is no result yet")
 
 // prepare returns the record of a message.
-func (c *Client) prepare(ctx context.Context, m *Message) (*outgoing, error) {
+func (c *Client) prepare(ctx context.Context, m *Message, to listener) (*outgoing, error) {
 	if m.Topic == "" {
 		return nil, errors.New("publish: the message names no topic")
 	}
@@ -54,7 +83,7 @@ func (c *Client) prepare(ctx context.Context, m *Message) (*outgoing, error) {
 		return nil, fmt.Errorf("publish to %s: a delay of %v: it can be from 0 to 365 days", m.Topic, m.Delay)
 	}
 	o := c.newOutgoing()
-	o.client = c
+	o.client, o.to = c, to
 	o.record.Topic, o.record.Key, o.record.Value = m.Topic, m.Key, m.Value
 	headers := m.Headers[:len(m.Headers):len(m.Headers)] // the message keeps its own
 	if m.ID != "" && m.Header(headerID) != m.ID {
@@ -65,42 +94,70 @@ func (c *Client) prepare(ctx context.Context, m *Message) (*outgoing, error) {
 	}
 	o.record.Headers = headers
 	if c.tracer != nil {
-		o.end = c.tracer.publish(ctx, &o.record)
+		o.to = &traced{c.tracer.publish(ctx, &o.record), to}
 	}
 	return o, nil
 }
 
-// outgoingAtOnce is how many are made at a time.
-const outgoingAtOnce = 32
+const (
+	// outgoingAtOnce is how many are made at a time.
+	outgoingAtOnce = 32
+	// mostUsed is how many are kept to be used again.
+	mostUsed = 10_000
+)
 
+// stack has messages that are not on their way.
+type stack struct {
+	sync.Mutex
+	all []*outgoing
+}
+
+// newOutgoing returns an empty one. Publishers take from one stack, and what is stored comes back to
+// another, so that they seldom wait for each other.
 func (c *Client) newOutgoing() *outgoing {
-	c.spare.Lock()
-	defer c.spare.Unlock()
-	if len(c.spare.all) == 0 {
-		c.spare.all = make([]outgoing, outgoingAtOnce)
+	c.free.Lock()
+	defer c.free.Unlock()
+	if len(c.free.all) == 0 {
+		c.used.Lock()
+		c.free.all, c.used.all = c.used.all, c.free.all
+		c.used.Unlock()
 	}
-	o := &c.spare.all[0]
-	c.spare.all = c.spare.all[1:]
+	if len(c.free.all) == 0 {
+		some := make([]outgoing, outgoingAtOnce)
+		for i := range some {
+			c.free.all = append(c.free.all, &some[i])
+		}
+	}
+	last := len(c.free.all) - 1
+	o := c.free.all[last]
+	c.free.all = c.free.all[:last]
 	return o
+}
+
+// reuse keeps a message that is stored.
+func (c *Client) reuse(o *outgoing) {
+	c.used.Lock()
+	defer c.used.Unlock()
+	if len(c.used.all) < mostUsed {
+		c.used.all = append(c.used.all, o)
+	}
 }
 
 // finished is called by franz-go with the result of a record.
 func finished(r *kgo.Record, err error) {
 	o := (*outgoing)(unsafe.Pointer(r))
-	if o.end != nil {
-		o.end(err)
+	if errors.Is(err, kerr.MessageTooLarge) {
+		err = fmt.Errorf("a message of %d bytes: %w; for larger ones raise max.message.bytes of the topic, and kgo.ProducerBatchMaxBytes in Config.Options", len(r.Key)+len(r.Value), err)
 	}
 	if err != nil {
 		err = fmt.Errorf("publish to %s: %w", r.Topic, o.client.dials.explain(err))
 	}
-	done := o.done
-	if o.waits != nil {
-		o.waits.set(o.index, err)
+	to, c := o.to, o.client
+	*o = outgoing{}
+	if err == nil {
+		c.reuse(o)
 	}
-	r.Key, r.Value, r.Headers, o.done, o.waits, o.end = nil, nil, nil, nil, nil, nil // others keep this memory
-	if done != nil {
-		done(err)
-	}
+	to.result(err)
 }
 
 // set notes the result of one message.
@@ -129,28 +186,32 @@ func (c *Client) Publish(ctx context.Context, m Message) error {
 }
 
 // PublishAsync is like [Client.Publish], but returns at once. It waits only if 50,000 messages
-// are on their way. done is called with the result, and must not block. Until then the message's
-// value must not be changed.
+// are on their way. done is called with the result, and must not block. It may be nil. Until the
+// result is known, the message's value must not be changed.
 func (c *Client) PublishAsync(ctx context.Context, m Message, done func(error)) {
-	o, err := c.prepare(ctx, &m)
+	o, err := c.prepare(ctx, &m, callback(done))
 	if err != nil {
-		done(err)
+		callback(done).result(err)
 		return
 	}
-	o.done = done
 	c.producer.Produce(ctx, &o.record, finished)
 }
 
 // PublishBatch stores messages together, and returns the result of each, in their order. Some may
 // be stored if others are not. errors.Join(results...) is nil if all are.
 func (c *Client) PublishBatch(ctx context.Context, messages []Message) []error {
+	return c.publishWith(ctx, c.producer, messages)
+}
+
+func (c *Client) publishWith(ctx context.Context, producer *kgo.Client, messages []Message) []error {
 	w := &results{over: make(chan struct{})}
 	w.mu.errs = make([]error, len(messages))
-	all := make([]*outgoing, 0, len(messages))
+	places, all := make([]place, len(messages)), make([]*outgoing, 0, len(messages))
 	for i := range messages {
-		o, err := c.prepare(ctx, &messages[i])
+		places[i] = place{w, i}
+		o, err := c.prepare(ctx, &messages[i], &places[i])
 		if w.mu.errs[i] = err; err == nil {
-			w.mu.errs[i], o.waits, o.index = errPending, w, i
+			w.mu.errs[i] = errPending
 			all = append(all, o)
 		}
 	}
@@ -158,7 +219,7 @@ func (c *Client) PublishBatch(ctx context.Context, messages []Message) []error {
 		return w.mu.errs
 	}
 	for _, o := range all {
-		c.producer.Produce(ctx, &o.record, finished)
+		producer.Produce(ctx, &o.record, finished)
 	}
 	select {
 	case <-w.over:

@@ -24,6 +24,7 @@ func TestPublishedMessageArrives(t *testing.T) {
 	if len(sent.Headers) != 1 {
 		t.Errorf("publishing has changed the message to %+v", sent)
 	}
+	began := time.Now()
 	r, err := c.Receive(t.Context(), "jobs", client.Options{})
 	must(t, err)
 	m, err := r.Next(t.Context())
@@ -31,8 +32,8 @@ func TestPublishedMessageArrives(t *testing.T) {
 	if string(m.Key) != "k" || string(m.Value) != "v" || m.ID != "id-1" || m.Header("h") != "x" || m.Deliveries() != 1 {
 		t.Errorf("it came as %+v", m)
 	}
-	if left := time.Until(m.Deadline()); left < 25*time.Second || left > 31*time.Second {
-		t.Errorf("it is this worker's for %v", left)
+	if most := time.Until(m.Deadline()); m.Deadline().Sub(began) < 25*time.Second || most > 31*time.Second {
+		t.Errorf("it is this worker's for %v", most)
 	}
 	m.Ack()
 	must(t, m.Wait(t.Context()))
@@ -118,11 +119,19 @@ func TestPublishWithoutBroker(t *testing.T) {
 	must(t, l.Close()) // nobody listens there
 	c, err := client.New(client.Config{Brokers: []string{l.Addr().String()}})
 	must(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-	defer cancel()
-	err = c.Publish(ctx, client.Message{Topic: "jobs"})
-	if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "connection refused") || !strings.Contains(err.Error(), "publish to jobs") {
-		t.Errorf("the error is %v", err)
+	for wait := 300 * time.Millisecond; ; wait *= 2 { // a busy machine may not get to connect in time
+		ctx, cancel := context.WithTimeout(t.Context(), wait)
+		err = c.Publish(ctx, client.Message{Topic: "jobs"})
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "publish to jobs") {
+			t.Fatalf("the error is %v", err)
+		}
+		if strings.Contains(err.Error(), "connection refused") {
+			break
+		}
+		if wait > patience {
+			t.Fatalf("the error does not say why: %v", err)
+		}
 	}
 	_ = c.Close()
 }

@@ -1,18 +1,12 @@
 package client
 
 import (
-	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/fanfold/fanfold/internal/queuewire"
 )
 
 const (
@@ -22,7 +16,8 @@ const (
 	fetchWait = 500 * time.Millisecond
 	// turnWait is used instead if other brokers may have the messages for a free handler.
 	turnWait = 100 * time.Millisecond
-	// gatherFor is how long acknowledgements are gathered while a fetch waits.
+	// gatherFor is how long acknowledgements are gathered while a fetch waits, and between two
+	// requests that have nothing else to say.
 	gatherFor = 2 * time.Millisecond
 
 	fetchBytes     = 16 << 20
@@ -68,6 +63,7 @@ type session struct {
 	fetching *call
 	telling  *call
 	gatherAt time.Time // when what was decided is sent behind the fetch; zero: nothing is known
+	tellAt   time.Time // not before that a request is sent that has only acknowledgements
 	renewAt  time.Time
 	retryAt  time.Time
 	failures int
@@ -157,7 +153,7 @@ func (s *session) run() {
 		case c := <-s.results:
 			s.finish(c)
 		case <-s.wake:
-			if s.fetching != nil && s.gatherAt.IsZero() {
+			if s.gatherAt.IsZero() {
 				s.gatherAt = time.Now().Add(gatherFor)
 			}
 		case <-timer.C:
@@ -192,20 +188,38 @@ func (s *session) step(now time.Time) bool {
 	case s.epoch == 0:
 		return s.begin(parts)
 	case s.telling != nil:
-		return s.fetch(parts, nil) // right behind it
+		room := s.room(parts)
+		if room > 0 {
+			s.sendFetch(parts, nil, room) // right behind it
+		}
+		return room > 0
 	case s.fetching != nil:
 		return s.follow(now, parts)
 	}
-	urgent := s.takeUrgent()
+	urgent := s.takeUrgent() || due(s.renewAt, now)
+	room := 0
+	if !urgent {
+		room = s.room(parts)
+	}
+	if room == 0 && !urgent && !s.member.closing() && now.Before(s.tellAt) {
+		s.gatherAt = s.tellAt
+		return false
+	}
 	answers, renews := s.gather(now, parts)
+	if room > 0 && (renews || transactional(answers) || slices.ContainsFunc(answers, func(t told) bool { return !t.part.wanted() })) {
+		s.member.returned(room, 0) // a fetch cannot say that
+		room = 0
+	}
 	switch {
-	case !renews && !urgent && s.fetch(parts, answers):
+	case room > 0:
+		s.sendFetch(parts, answers, room)
 		return true
 	case len(answers) > 0:
+		s.tellAt = now.Add(gatherFor)
 		s.tell(answers, renews)
 		return true
 	}
-	return false
+	return urgent // next time there may be room
 }
 
 // follow sends what is to be said behind a waiting fetch. The broker then answers both.
@@ -221,6 +235,13 @@ func (s *session) follow(now time.Time, parts []*partition) bool {
 	s.fetching.pushed = true
 	s.tell(answers, renews)
 	return true
+}
+
+// transactional reports whether answers are part of transactions. They cannot go with a fetch.
+func transactional(all []told) bool {
+	return slices.ContainsFunc(all, func(t told) bool {
+		return slices.ContainsFunc(t.answers, func(a answer) bool { return a.in != nil })
+	})
 }
 
 func due(at, now time.Time) bool { return !at.IsZero() && !at.After(now) }
@@ -269,362 +290,19 @@ func (s *session) begin(parts []*partition) bool {
 		room = s.member.room(s)
 	}
 	s.life.Add(1)
+	s.gatherAt = time.Now().Add(gatherFor) // for what was decided meanwhile
 	s.sendFetch(parts, nil, room)
 	return true
 }
 
-// fetch asks for messages if there is room for some. Answers go with it.
-func (s *session) fetch(parts []*partition, answers []told) bool {
+// room returns how many messages to ask for. With 0 the session is woken when there is room.
+func (s *session) room(parts []*partition) int {
 	if s.fetching != nil {
-		return false
+		return 0
 	}
 	if !slices.ContainsFunc(parts, (*partition).wanted) {
 		s.member.leaveLine(s)
-		return false
+		return 0
 	}
-	for _, t := range answers {
-		if !t.part.wanted() {
-			return false
-		}
-	}
-	room := s.member.room(s)
-	if room == 0 {
-		return false
-	}
-	s.sendFetch(parts, answers, room)
-	return true
-}
-
-// sendFetch sends a ShareFetch request.
-func (s *session) sendFetch(parts []*partition, answers []told, room int) {
-	m := s.member
-	req := kmsg.NewPtrShareFetchRequest()
-	req.GroupID, req.MemberID, req.ShareSessionEpoch = &m.group, &m.id, s.epoch
-	if room > 0 {
-		req.MaxWaitMillis, req.MinBytes = int32(m.fetchWait().Milliseconds()), 1
-	}
-	req.MaxBytes, req.MaxRecords, req.BatchSize = fetchBytes, int32(room), int32(max(room, 1))
-	if room < exactBelow {
-		req.ShareAcquireMode = 1
-	}
-	topic := kmsg.ShareFetchRequestTopic{TopicID: m.topicID()}
-	if topic.TopicID != s.topic { // it was deleted, and made again
-		if len(s.reads) > 0 {
-			req.ForgottenTopicsData = []kmsg.ShareFetchRequestForgottenTopicsData{{TopicID: s.topic, Partitions: s.reads}}
-		}
-		s.topic, s.reads = topic.TopicID, nil
-	}
-	var reads []int32
-	for _, p := range parts {
-		if p.wanted() {
-			reads = append(reads, p.number)
-		}
-	}
-	add := func(number int32) *kmsg.ShareFetchRequestTopicPartition {
-		topic.Partitions = append(topic.Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: number, PartitionMaxBytes: partitionBytes})
-		return &topic.Partitions[len(topic.Partitions)-1]
-	}
-	for _, t := range answers {
-		p := add(t.part.number)
-		for i := range t.answers {
-			a := &t.answers[i]
-			b := kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{FirstOffset: a.first, LastOffset: a.last, AcknowledgeTypes: a.types()}
-			a.steer(&b.UnknownTags)
-			p.AcknowledgementBatches = append(p.AcknowledgementBatches, b)
-		}
-	}
-	for _, number := range reads {
-		if !slices.Contains(s.reads, number) && !slices.ContainsFunc(answers, func(t told) bool { return t.part.number == number }) {
-			add(number)
-		}
-	}
-	if len(topic.Partitions) > 0 {
-		req.Topics = append(req.Topics, topic)
-	}
-	if forget := slices.DeleteFunc(slices.Clone(s.reads), func(n int32) bool { return slices.Contains(reads, n) }); len(forget) > 0 {
-		req.ForgottenTopicsData = append(req.ForgottenTopicsData, kmsg.ShareFetchRequestForgottenTopicsData{TopicID: topic.TopicID, Partitions: forget})
-	}
-	s.reads = reads
-	s.fetching = &call{room: room, answers: answers}
-	s.send(s.fetching, req)
-}
-
-// tell sends a ShareAcknowledge request.
-func (s *session) tell(answers []told, renews bool) {
-	m := s.member
-	req := kmsg.NewPtrShareAcknowledgeRequest()
-	req.GroupID, req.MemberID, req.ShareSessionEpoch, req.IsRenewAck = &m.group, &m.id, s.epoch, renews
-	topic := kmsg.ShareAcknowledgeRequestTopic{TopicID: m.topicID()}
-	for _, t := range answers {
-		p := kmsg.ShareAcknowledgeRequestTopicPartition{Partition: t.part.number}
-		for i := range t.answers {
-			a := &t.answers[i]
-			b := kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch{FirstOffset: a.first, LastOffset: a.last, AcknowledgeTypes: a.types()}
-			a.steer(&b.UnknownTags)
-			p.AcknowledgementBatches = append(p.AcknowledgementBatches, b)
-		}
-		topic.Partitions = append(topic.Partitions, p)
-	}
-	if len(topic.Partitions) > 0 {
-		req.Topics = append(req.Topics, topic)
-	}
-	s.telling = &call{answers: answers}
-	s.send(s.telling, req)
-}
-
-// send sends a request, and returns when it has left. Requests have to arrive in the order of
-// their epochs.
-func (s *session) send(c *call, req kmsg.Request) {
-	c.life, c.sent = s.life.Load(), time.Now()
-	if s.epoch++; s.epoch < 0 {
-		s.epoch = 1 // Kafka's do so, too
-	}
-	select {
-	case <-s.written: // that of an earlier request
-	default:
-	}
-	s.member.wg.Go(func() {
-		c.resp, c.err = s.member.kafka.Broker(int(s.node)).Request(s.member.ctx, req)
-		s.results <- c
-	})
-	for {
-		select {
-		case <-s.written:
-			return
-		case early := <-s.results:
-			s.early = append(s.early, early)
-			if early == c {
-				return
-			}
-		}
-	}
-}
-
-// kinds has the types of acknowledgements as requests have them.
-var kinds = [...][]int8{{0}, {1}, {2}, {3}, {4}}
-
-func (a *answer) types() []int8 { return kinds[a.kind] }
-
-// steer adds what Kafka's protocol cannot express. Other brokers ignore it.
-func (a *answer) steer(tags *kmsg.Tags) {
-	switch {
-	case a.delay == atOnce:
-		queuewire.Delay(tags, 0)
-	case a.delay > 0:
-		queuewire.Delay(tags, min(a.delay, queuewire.MaxDelay))
-	}
-	if a.lock > 0 {
-		queuewire.Lock(tags, a.lock)
-	}
-	if a.reason != "" {
-		queuewire.Reason(tags, a.reason[:min(len(a.reason), queuewire.MaxReasonBytes)])
-	}
-}
-
-// errUnsaid is for what was sent and not carried out, or not as far as known.
-var errUnsaid = errors.New("the request failed")
-
-// finish takes the answer to a request.
-func (s *session) finish(c *call) {
-	if c == s.fetching {
-		s.fetching = nil
-	} else {
-		s.telling = nil
-	}
-	err := c.err
-	if err == nil {
-		err = topError(c.resp)
-	}
-	if err != nil {
-		for _, t := range c.answers {
-			t.part.answered(t.answers, c.sent, s.lock, errUnsaid)
-		}
-		s.member.returned(c.room, 0)
-		s.broken = c.err != nil || s.broken && !c.last
-		if s.epoch != 0 || c.err != nil {
-			s.reset(err)
-		}
-		return
-	}
-	if c.last {
-		s.broken = false
-	}
-	s.failures = 0
-	switch resp := c.resp.(type) {
-	case *kmsg.ShareFetchResponse:
-		s.fetched(c, resp)
-	case *kmsg.ShareAcknowledgeResponse:
-		s.acknowledged(c, resp)
-	}
-}
-
-func topError(resp kmsg.Response) error {
-	code, text := int16(0), (*string)(nil)
-	switch r := resp.(type) {
-	case *kmsg.ShareFetchResponse:
-		code, text = r.ErrorCode, r.ErrorMessage
-	case *kmsg.ShareAcknowledgeResponse:
-		code, text = r.ErrorCode, r.ErrorMessage
-	}
-	return errorOf(code, text)
-}
-
-func errorOf(code int16, text *string) error {
-	err := kerr.ErrorForCode(code)
-	if err != nil && text != nil && *text != "" {
-		return fmt.Errorf("%w: %s", err, *text)
-	}
-	return err
-}
-
-// reset has the next request begin a new session.
-func (s *session) reset(err error) {
-	s.epoch, s.reads, s.gatherAt, s.renewAt = 0, nil, time.Time{}, time.Time{}
-	s.member.leaveLine(s)
-	for _, p := range s.partitions() {
-		p.doubt()
-	}
-	if errors.Is(err, kerr.ShareSessionNotFound) || errors.Is(err, kerr.InvalidShareSessionEpoch) {
-		return
-	}
-	s.retryAt = time.Now().Add(min(retryAfter<<min(s.failures, 10), maxRetryAfter))
-	if s.failures++; s.failures == 3 {
-		s.member.log.Warn("a broker does not answer; its messages wait", "queue", s.member.queue, "broker", s.node, "cause", err)
-	}
-	s.member.failed(err)
-	s.member.look()
-}
-
-// acknowledged takes the results of acknowledgements.
-func (s *session) acknowledged(c *call, resp *kmsg.ShareAcknowledgeResponse) {
-	results := map[int32]error{}
-	for _, t := range resp.Topics {
-		for _, p := range t.Partitions {
-			results[p.Partition] = errorOf(p.ErrorCode, p.ErrorMessage)
-		}
-	}
-	for _, t := range c.answers {
-		err, ok := results[t.part.number]
-		if !ok {
-			err = errUnsaid
-		}
-		s.answered(t, c, err)
-	}
-}
-
-// answered passes on a result. If the broker does not lead the partition any more, the answers
-// wait until the leader is known.
-func (s *session) answered(t told, c *call, err error) {
-	t.part.answered(t.answers, c.sent, s.lock, err)
-	if err != nil && !refused(err) {
-		s.member.astray(t.part, s)
-	}
-}
-
-// refused reports whether a broker has refused an acknowledgement for good.
-func refused(err error) bool {
-	if errors.Is(err, kerr.UnknownTopicID) || errors.Is(err, kerr.UnknownTopicOrPartition) {
-		return true
-	}
-	var k *kerr.Error
-	return errors.As(err, &k) && !k.Retriable
-}
-
-// fetched takes messages, and the results of the acknowledgements that went with the request.
-func (s *session) fetched(c *call, resp *kmsg.ShareFetchResponse) {
-	if d := time.Duration(resp.AcquisitionLockTimeoutMillis) * time.Millisecond; d > 0 {
-		s.lock = d
-	}
-	results := map[int32]error{}
-	var all []*delivery
-	for i := range resp.Topics {
-		for j := range resp.Topics[i].Partitions {
-			p := &resp.Topics[i].Partitions[j]
-			results[p.Partition] = errorOf(p.AcknowledgeErrorCode, p.AcknowledgeErrorMessage)
-			part := s.member.partition(p.Partition)
-			if part == nil {
-				continue // it was never assigned
-			}
-			if err := errorOf(p.ErrorCode, p.ErrorMessage); err != nil {
-				s.member.astray(part, s)
-				continue
-			}
-			if len(p.AcquiredRecords) > 0 {
-				all = append(all, s.decode(part, p, c))
-			}
-		}
-	}
-	for _, t := range c.answers {
-		err, ok := results[t.part.number]
-		if !ok {
-			err = errUnsaid
-		}
-		s.answered(t, c, err)
-	}
-	s.member.deliver(c.room, all)
-}
-
-// decode makes messages of records.
-func (s *session) decode(part *partition, p *kmsg.ShareFetchResponseTopicPartition, c *call) *delivery {
-	raw := kmsg.NewFetchResponseTopicPartition()
-	raw.Partition, raw.RecordBatches = p.Partition, p.Records
-	fetched, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Topic: s.member.queue, Partition: p.Partition}, &raw, s.member.decompressor, nil)
-	now := time.Now()
-	d := &delivery{part: part, session: s, life: c.life, until: now.Add(s.lock), renewAt: now.Add(renewAfter(s.lock))}
-	if s.epoch == 0 {
-		d.renewAt = time.Time{} // the session has ended since
-	}
-	if s.renewAt.IsZero() || d.renewAt.Before(s.renewAt) {
-		s.renewAt = d.renewAt
-	}
-	n := 0
-	for _, a := range p.AcquiredRecords {
-		n += int(a.LastOffset - a.FirstOffset + 1)
-	}
-	n = min(n, len(fetched.Records))
-	d.messages, d.states = make([]Message, 0, n), make([]incoming, 0, n)
-	missing := gap
-	if fetched.Err != nil {
-		missing = release // they may be readable the next time
-		s.member.log.Error("messages cannot be read, and are given back", "queue", s.member.queue, "partition", p.Partition, "cause", fetched.Err)
-	}
-	records := fetched.Records
-	for _, a := range p.AcquiredRecords {
-		next := a.FirstOffset
-		for len(records) > 0 && records[0].Offset <= a.LastOffset {
-			r := records[0]
-			records = records[1:]
-			if r.Offset < a.FirstOffset {
-				continue
-			}
-			d.skip(next, r.Offset-1, missing)
-			next = r.Offset + 1
-			d.add(r, int32(a.DeliveryCount))
-		}
-		d.skip(next, a.LastOffset, missing)
-	}
-	d.left = len(d.messages)
-	return d
-}
-
-// skip acknowledges offsets without a message.
-func (d *delivery) skip(first, last int64, as kind) {
-	if first <= last {
-		d.gaps = append(d.gaps, answer{verdict: verdict{kind: as}, first: first, last: last})
-	}
-}
-
-func (d *delivery) add(r *kgo.Record, tries int32) {
-	d.states = append(d.states, incoming{source: d, at: r.Offset, tries: max(tries, 1)})
-	d.messages = append(d.messages, delivered(r, &d.states[len(d.states)-1]))
-}
-
-func delivered(r *kgo.Record, in *incoming) Message {
-	m := Message{
-		Topic: r.Topic, Key: r.Key, Value: r.Value, Headers: r.Headers, Partition: r.Partition, Offset: r.Offset, Time: r.Timestamp, in: in,
-	}
-	if len(r.Headers) > 0 {
-		m.ID = m.Header(headerID)
-	}
-	return m
+	return s.member.room(s)
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime/debug"
-	"sync"
 	"time"
 )
 
@@ -124,21 +123,14 @@ func (c *Client) Subscribe(ctx context.Context, queue string, handler Handler, o
 	if err != nil {
 		return fmt.Errorf("subscribe to %s: %w", queue, err)
 	}
-	return c.subscribe(ctx, m, o, func(ctx context.Context, p *pool) bool {
-		msg := p.next()
-		if msg != nil {
-			c.handle(ctx, msg, handler, &o)
-		}
-		return msg != nil
-	})
+	return c.subscribe(ctx, m, o, func(ctx context.Context, m *Message) { c.handle(ctx, m, handler, &o) })
 }
 
-// subscribe runs work with the messages of a member until ctx ends.
-func (c *Client) subscribe(ctx context.Context, m *member, o Options, work func(context.Context, *pool) bool) error {
+// subscribe calls work for the messages of a member until ctx ends.
+func (c *Client) subscribe(ctx context.Context, m *member, o Options, work func(context.Context, *Message)) error {
 	running, kill := context.WithCancel(context.WithoutCancel(ctx))
 	defer kill()
-	p := &pool{ready: m.ready, limit: o.Concurrency}
-	p.work = func() bool { return work(running, p) }
+	p := &pool{ready: m.ready, limit: o.Concurrency, work: func(m *Message) { work(running, m) }}
 	m.ready.more = p.more
 	if err := m.join(ctx); err != nil {
 		if ctx.Err() != nil {
@@ -196,67 +188,4 @@ func (c *Client) conclude(m *Message, err error, o *Options) {
 			c.log.Warn("a handler has failed; its message comes again", "cause", err, "message", m)
 		}
 	}
-}
-
-// pool runs workers while there are messages, up to a limit. Each one that finds more messages
-// than its own starts the next. So fast handlers use few goroutines, and slow ones soon have all.
-type pool struct {
-	ready *buffer
-	limit int
-	work  func() bool // works on a message; false: there is none
-	wg    sync.WaitGroup
-
-	mu struct {
-		sync.Mutex
-		running  int
-		starting bool // the last one has not looked for a message yet
-	}
-}
-
-// more says that there are messages.
-func (p *pool) more() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.start()
-}
-
-// start starts a worker if there may be one. The caller holds mu.
-func (p *pool) start() {
-	if !p.mu.starting && p.mu.running < p.limit {
-		p.mu.starting = true
-		p.mu.running++
-		p.wg.Go(p.run)
-	}
-}
-
-// run works until there are no messages.
-func (p *pool) run() {
-	p.mu.Lock()
-	p.mu.starting = false
-	p.mu.Unlock()
-	idle := false
-	defer func() {
-		if !idle { // a handler has ended the goroutine
-			p.mu.Lock()
-			defer p.mu.Unlock()
-			p.mu.running--
-			p.start()
-		}
-	}()
-	for p.work() {
-	}
-	idle = true
-}
-
-// next returns the next message. If there is none, the worker has to end.
-func (p *pool) next() *Message {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	m, more := p.ready.take()
-	if m == nil {
-		p.mu.running--
-	} else if more {
-		p.start()
-	}
-	return m
 }

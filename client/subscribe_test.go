@@ -96,13 +96,13 @@ func awaitDelayed(t *testing.T, b *fanfoldtest.Broker, d time.Duration) {
 func TestLockIsExtended(t *testing.T) {
 	t.Parallel()
 	b := fanfoldtest.Start(t)
-	b.MakeQueue("jobs", "share.record.lock.duration.ms=1000")
+	b.MakeQueue("jobs", "share.record.lock.duration.ms=3000")
 	c, seen := b.Client(), newTally()
 	work(t, func(ctx context.Context) error {
 		return c.Subscribe(ctx, "jobs", func(ctx context.Context, m *client.Message) error {
 			seen.add(m)
 			first := m.Deadline()
-			for over := time.Now().Add(1500 * time.Millisecond); time.Now().Before(over); {
+			for over := time.Now().Add(3500 * time.Millisecond); time.Now().Before(over); {
 				select {
 				case <-ctx.Done():
 				case <-time.After(10 * time.Millisecond):

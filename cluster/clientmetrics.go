@@ -16,22 +16,22 @@ const (
 	maxClientMetricsName = 255
 )
 
-// ClientMetrics returns the configs of a subscription to metrics of clients, nil where
-// there is none of that name.
+// ClientMetrics returns the configs of a subscription to metrics of clients, or nil if there
+// is none with that name.
 func (i *Image) ClientMetrics(subscription string) map[string]string {
 	return i.clientMetrics[subscription]
 }
 
-// AllClientMetrics are the configs of all subscriptions, by name.
+// AllClientMetrics returns the configs of all subscriptions, by name.
 func (i *Image) AllClientMetrics() map[string]map[string]string { return i.clientMetrics }
 
-// ClientMetricsSubscriptions are the names of all subscriptions, in order.
+// ClientMetricsSubscriptions returns the names of all subscriptions, in order.
 func (i *Image) ClientMetricsSubscriptions() []string {
 	return slices.Sorted(maps.Keys(i.clientMetrics))
 }
 
 // NewAlterClientMetrics makes the command that changes a subscription to metrics of
-// clients. INVALID_CONFIG where a name is unknown or a value not taken.
+// clients. An unknown name or a wrong value is INVALID_CONFIG.
 func NewAlterClientMetrics(i *Image, subscription string, replace bool, ops []ConfigOp) (*AlterClientMetrics, error) {
 	c := &AlterClientMetrics{Subscription: subscription, Replace: replace, Ops: slices.Clone(ops)}
 	if err := i.Validate(c); err != nil {

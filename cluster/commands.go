@@ -132,9 +132,10 @@ type AlterGroupConfigs struct {
 	Ops     []ConfigOp
 }
 
-// AlterClientMetrics changes a subscription to metrics of clients (KIP-714), which need
-// not exist and is gone without configs. [NewAlterClientMetrics] makes one of a client's
-// request. It is proposed from feature level 2 on: older nodes do not know it.
+// AlterClientMetrics changes a subscription to metrics of clients (KIP-714). The subscription
+// is created by its first config, and removed with its last one. [NewAlterClientMetrics] makes
+// the command from a client's request. It is proposed from feature level 2 on: older nodes do
+// not know it.
 type AlterClientMetrics struct {
 	Subscription string
 	Replace      bool

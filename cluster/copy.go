@@ -2,10 +2,10 @@ package cluster
 
 import "fmt"
 
-// A copy of a cluster, as one that a backup is tried with, is a cluster of its own. So
-// that each node's copy can be changed by itself, and all come to the same metadata,
-// what is changed follows from each command alone: a machine that applies the changed
-// commands comes to the changed snapshot.
+// A copy of a cluster, for example to try a backup, is a cluster of its own. Each node's copy is
+// changed by itself, and all must come to the same metadata. So each command is changed by the
+// same rule, which needs nothing else. A machine that applies the changed commands comes to the
+// changed snapshot.
 
 // CopiedCommand returns a command as it stands in the log of a copied cluster. There the
 // cluster has another id, and the nodes have no addresses, because those belong to the

@@ -116,7 +116,7 @@ func (i *Image) alterUser(u *UserChange) error {
 	})
 	switch {
 	case u.Credential == nil && !found:
-		return protocol.Errorf(kerr.ResourceNotFound, "the user has no credential for %s", u.Mechanism)
+		return protocol.Errorf(kerr.ResourceNotFound, "the user's credential for %s does not exist", u.Mechanism)
 	case u.Credential == nil && len(have) == 1:
 		i.users = i.users.without(u.Name)
 		return nil

@@ -2,6 +2,7 @@
 // of one partition, which internal/shard runs.
 //
 //   - coordinator/group: consumer groups and share groups, over __consumer_offsets.
+//   - coordinator/transaction: transactions, over __transaction_state.
 //   - coordinator/stored: the formats of their records.
 //   - coordinator/assign: the assignors of KIP-848.
 package coordinator

@@ -41,8 +41,10 @@ type Broker struct {
 var settings = map[string]string{
 	"offsets.topic.num.partitions":                     "1",
 	"share.coordinator.state.topic.num.partitions":     "1",
+	"transaction.state.log.num.partitions":             "1",
 	"offsets.topic.replication.factor":                 "1",
 	"share.coordinator.state.topic.replication.factor": "1",
+	"transaction.state.log.replication.factor":         "1",
 	"num.partitions":                                   "1",
 	"group.initial.rebalance.delay.ms":                 "0",
 	"group.share.assignment.interval.ms":               "0",

@@ -16,7 +16,7 @@ import (
 )
 
 // patience is how long the methods of a Broker wait for what they are asked for.
-const patience = 10 * time.Second
+const patience = 30 * time.Second
 
 // MakeQueue makes a queue with a topic for its dead letters, as `fanfold queue create` does, and
 // allows delays. Configs of its group may follow as name=value, for example

@@ -29,7 +29,8 @@ var clientMatch = Validator{Text: "selector=regular expression (RE2)", Check: fu
 	return err
 }}
 
-// ParseClientMatch reads the config match: what each selector's value must fit, as a whole.
+// ParseClientMatch reads the config match. It returns a pattern for each selector, which has to
+// match the whole value.
 func ParseClientMatch(items []string) (map[string]*regexp.Regexp, error) {
 	match := make(map[string]*regexp.Regexp, len(items))
 	for _, item := range items {
@@ -59,8 +60,8 @@ type ClientMetricsConfig struct {
 	Match          map[string]*regexp.Regexp
 }
 
-// EffectiveClientMetrics computes the configs of a subscription. A value that is not taken
-// counts as not set, but for one that says which clients are meant: then none are.
+// EffectiveClientMetrics computes the configs of a subscription. Values that are not valid
+// count as not set. But if match is not valid, the subscription is for no client.
 func EffectiveClientMetrics(overrides map[string]string) ClientMetricsConfig {
 	v := make(values, len(clientMetricsDefinitions))
 	for i := range clientMetricsDefinitions {

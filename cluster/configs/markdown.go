@@ -14,13 +14,15 @@ This page is generated from the table in ` + "`cluster/configs`" + `.
 
 Names are Kafka's where Kafka has one. A value comes from the first of these places that has one:
 
-1. the topic itself (` + "`fanfold topic alter`" + `, or any Kafka tool);
+1. the topic or group itself (` + "`fanfold topic alter`" + `, or any Kafka tool);
 2. this node, set at run time;
 3. all nodes, set at run time;
 4. what the node was started with: a flag, ` + "`--set name=value`" + `, an environment variable (` + "`FANFOLD_`" + ` and the name in capitals, dots as underscores), the file given to ` + "`--config`" + `, in this order;
 5. the default below.
 
-Flags, environment and file also take sizes and durations with units: ` + "`1GiB`, `500MB`, `7d`, `1h30m`" + `. A value that asks for something that Fanfold cannot do is refused with the reason. An unknown name in the file or in --set is refused too, and the error names the nearest known one.
+Flags, environment and file also take sizes and durations with units: ` + "`1GiB`, `500MB`, `7d`, `1h30m`" + `. A value that asks for something that Fanfold cannot do is refused with the reason. An unknown name in the file or in ` + "`--set`" + ` is refused too, and the error names the nearest known one.
+
+Configs marked * are Fanfold's own.
 
 `)
 	b.WriteString("## Topics\n\nEach can be set for a single topic. The broker configs in the fifth column set its default.\n")
@@ -36,7 +38,7 @@ Flags, environment and file also take sizes and durations with units: ` + "`1GiB
 		writeGroup(&b, ClientMetrics, group)
 	}
 	b.WriteString("\n## Brokers\n\nThe update mode says when a config can change: read-only at a restart, per-broker at run time for one node, cluster-wide at run time for one node or all. " +
-		"Configs marked * are Fanfold's own. Those marked ° can also be set for one listener: " +
+		"Those marked ° can also be set for one listener: " +
 		"`listener.name.internal.ssl.client.auth` is `ssl.client.auth` for the listener INTERNAL.\n")
 	for _, group := range groupOrder {
 		writeGroup(&b, Broker, group)

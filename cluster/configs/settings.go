@@ -24,6 +24,7 @@ type Settings struct {
 
 	SocketRequestMaxBytes      int32
 	SocketSendBufferBytes      int32 // -1: the operating system's choice
+	TLSSendBufferBytes         int32 // the same for connections with TLS
 	QueuedMaxRequestBytes      int64
 	MaxConnections             int32
 	MaxConnectionsPerIP        int32
@@ -90,6 +91,10 @@ func EffectiveBroker(b BrokerConfig) (Settings, error) {
 	}
 	if s.AdvertisedPeer == "" {
 		s.AdvertisedPeer = s.PeerListener
+	}
+	s.TLSSendBufferBytes = -1
+	if _, set := b.Static["socket.send.buffer.bytes"]; set {
+		s.TLSSendBufferBytes = s.SocketSendBufferBytes
 	}
 	errs := []error{ValidateAll(Broker, b.Static), ValidateAll(Broker, b.DynamicDefault), ValidateAll(Broker, b.Dynamic)}
 	var err error

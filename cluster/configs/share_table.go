@@ -39,8 +39,8 @@ var shareDefinitions = []Definition{
 	{Name: "errors.deadletterqueue.auto.create.topics.enable", Type: Boolean, Default: "false", Mode: ClusterWide, Group: groupShare,
 		Doc: "Whether a missing dead-letter topic is created when a share group names it."},
 
-	{Name: "share.coordinator.state.topic.num.partitions", Type: Int, Default: "50", Valid: atLeast(1), Group: groupShare,
-		Doc: "How many partitions __share_group_state gets when it is created."},
+	{Name: "share.coordinator.state.topic.num.partitions", Type: Int, Default: "-1", Valid: atLeastOrNone(1, "one for each node"), Group: groupShare,
+		Doc: "How many partitions __share_group_state gets when it is created. Few partitions need few syncs. The number cannot change later: set it if the cluster will grow much. Kafka's default is 50."},
 	{Name: "share.coordinator.state.topic.replication.factor", Type: Short, Default: "3", Valid: atLeast(1), Group: groupShare,
 		Doc: "How many replicas __share_group_state gets when it is created. If there are fewer nodes, it gets one on each."},
 	{Name: "share.coordinator.state.topic.segment.bytes", Type: Int, Unit: Bytes, Default: "104857600", Valid: atLeast(1 << 20), Group: groupShare,
@@ -67,8 +67,8 @@ var shareGroupDefinitions = []Definition{
 	{Name: "share.partition.max.record.locks", Type: Int, Default: "2000", Valid: between(1, maxAcquiredCount), Group: groupShare,
 		Synonyms: []string{"group.share.partition.max.record.locks"},
 		Doc:      "How many records of one partition this group may work on at a time."},
-	{Name: "share.auto.offset.reset", Type: String, Default: "latest", Valid: oneOf("latest", "earliest"), Group: groupShare,
-		Doc: "Where the group begins in a partition that it has not read yet: at the oldest record (earliest), or with records that come from then on (latest)."},
+	{Name: "share.auto.offset.reset", Type: String, Default: "latest", Valid: offsetReset, Group: groupShare,
+		Doc: "Where the group begins in a partition that it has not read yet: at the oldest record (earliest), with records that come from then on (latest), or with those of the last hour (by_duration:PT1H)."},
 	{Name: "share.isolation.level", Type: String, Default: "read_uncommitted", Valid: oneOf("read_uncommitted", "read_committed"), Group: groupShare,
 		Doc: "Whether records of a transaction are delivered before it is committed (read_uncommitted) or only after that (read_committed)."},
 	{Name: "share.renew.acknowledge.enable", Type: Boolean, Default: "true", Group: groupShare,
@@ -103,7 +103,7 @@ type ShareSettings struct {
 	MaxLockMillis      int32
 	MinDeliveries      int32
 	MaxDeliveries      int32
-	TopicPartitions    int32
+	TopicPartitions    int32 // -1: one for each node
 	TopicReplication   int16
 	TopicSegmentBytes  int32
 	SessionMillis      int32
@@ -147,18 +147,21 @@ type ShareGroupConfig struct {
 	DeliveryCountLimit int32
 	MaxAcquired        int32
 	Earliest           bool // it begins at the start of a partition
-	ReadCommitted      bool
-	Renew              bool
-	DeadLetterTopic    string // empty: none
-	CopyDeadLetters    bool   // with key, value and headers
-	Paused             bool
-	Delays             bool // records may say when they are to be delivered
-	SpareRecords       bool // from retention
-	OrderByKey         bool
-	BackoffMillis      int64
-	BackoffPolicy      string // fixed, linear or exponential
-	MaxBackoffMillis   int64
-	BackoffJitter      float64
+	// RecentMillis is for a group that begins with the records of this last time. 0 means that
+	// it does not.
+	RecentMillis     int64
+	ReadCommitted    bool
+	Renew            bool
+	DeadLetterTopic  string // empty: none
+	CopyDeadLetters  bool   // with key, value and headers
+	Paused           bool
+	Delays           bool // records may say when they are to be delivered
+	SpareRecords     bool // from retention
+	OrderByKey       bool
+	BackoffMillis    int64
+	BackoffPolicy    string // fixed, linear or exponential
+	MaxBackoffMillis int64
+	BackoffJitter    float64
 }
 
 func (v values) shareGroup() ShareGroupConfig {
@@ -170,6 +173,7 @@ func (v values) shareGroup() ShareGroupConfig {
 		DeliveryCountLimit: get[int32](v, "share.delivery.count.limit"),
 		MaxAcquired:        get[int32](v, "share.partition.max.record.locks"),
 		Earliest:           get[string](v, "share.auto.offset.reset") == "earliest",
+		RecentMillis:       recentMillis(get[string](v, "share.auto.offset.reset")),
 		ReadCommitted:      get[string](v, "share.isolation.level") == "read_committed",
 		Renew:              get[bool](v, "share.renew.acknowledge.enable"),
 		DeadLetterTopic:    get[string](v, "errors.deadletterqueue.topic.name"),

@@ -37,8 +37,7 @@ func num(n int64) string { return strconv.FormatInt(n, 10) }
 var topicDefinitions = []Definition{
 	{Name: "cleanup.policy", Type: List, Default: "delete", Valid: cleanupPolicy, Group: groupCleaning,
 		Synonyms: []string{"log.cleanup.policy"},
-		Doc: "What happens to old records. With delete, whole segments are removed when they are past retention.ms or retention.bytes. With compact, only the newest record of each key is kept. Both can be given." +
-			"compact keeps the newest record of each key; both may be given."},
+		Doc:      "What happens to old records. With delete, whole segments are removed when they are past retention.ms or retention.bytes. With compact, only the newest record of each key is kept. Both can be given."},
 	{Name: "retention.ms", Type: Long, Unit: Milliseconds, Default: num(7 * day), Group: groupCleaning,
 		Valid:    atLeastOrNone(0, "no limit"),
 		Synonyms: []string{"log.retention.ms", "log.retention.minutes", "log.retention.hours"},
@@ -85,15 +84,13 @@ var topicDefinitions = []Definition{
 
 	{Name: "flush.messages", Type: Long, Unit: Records, Default: "1", Valid: atLeast(1), Group: groupDurability,
 		Synonyms: []string{"log.flush.interval.messages"},
-		Doc: "The log is synced to disk after so many records. With 1, the default, every acknowledged record is on disk. With more, acknowledgements do not wait for the disk: this is faster, and a power loss may take the newest records. Kafka's default is never." +
-			"a larger value relaxes the topic: acknowledgements no longer wait for the disk. Kafka's default is never."},
+		Doc:      "The log is synced to disk after so many records. With 1, the default, every acknowledged record is on disk. With more, acknowledgements do not wait for the disk: this is faster, and a power loss may take the newest records. Kafka's default is never."},
 	{Name: "flush.ms", Type: Long, Unit: Milliseconds, Default: maxLong, Valid: atLeast(0), Group: groupDurability,
 		Synonyms: []string{"log.flush.interval.ms", "log.flush.scheduler.interval.ms"},
 		Doc:      "If flush.messages is above 1: the longest time until written records are synced to disk."},
 	{Name: "min.insync.replicas", Type: Int, Default: "1", Valid: atLeast(1), Group: groupDurability,
 		Synonyms: []string{"min.insync.replicas"},
-		Doc: "How many replicas must be in sync for a write with acks=all. With fewer it is refused. If a partition has fewer replicas than this, all of them are enough. In any case a write waits for a majority of the replicas." +
-			"A write waits for a majority of the replicas besides."},
+		Doc:      "How many replicas must be in sync for a write with acks=all. With fewer it is refused. If a partition has fewer replicas than this, all of them are enough. In any case a write waits for a majority of the replicas."},
 	{Name: "unclean.leader.election.enable", Type: Boolean, Default: "false", Group: groupDurability,
 		Valid:    only("false", "a replica that lacks acknowledged records never leads by itself; for a majority that is lost for good there is fanfold cluster recover"),
 		Synonyms: []string{"unclean.leader.election.enable"},

@@ -87,10 +87,9 @@ func (s *state) spread(part int, usable []int) bool {
 	return best != nil
 }
 
-// evenReplicas moves replicas from nodes that have more to targets that have
-// fewer, until none of the sources has two more than a target. Each move goes
-// from one that has most to one that has fewest, as far as racks allow, so that
-// there are no more moves than have to be.
+// evenReplicas moves replicas from nodes that have more to targets that have fewer, until no
+// source has two more than a target. Each move goes from a node with most to one with fewest, as
+// far as racks allow. So there are no more moves than needed.
 func (s *state) evenReplicas(sources, targets []int) {
 	blocked := make(map[[2]int]bool)
 	for {
@@ -114,8 +113,8 @@ func (s *state) evenReplicas(sources, targets []int) {
 	}
 }
 
-// nextMove chooses nodes and a partition to move between them, −1 where there
-// is nothing to move. It notes pairs of nodes with nothing between them.
+// nextMove chooses two nodes and a partition to move between them. They are −1 if there is
+// nothing to move. It notes pairs of nodes between which nothing can move.
 func (s *state) nextMove(sources, targets []int, blocked map[[2]int]bool) (a, b, part int) {
 	var pairs [][2]int
 	for _, a := range sources {
@@ -140,9 +139,10 @@ func (s *state) nextMove(sources, targets []int, blocked map[[2]int]bool) (a, b,
 	return -1, -1, -1
 }
 
-// choose picks the partition of which a replica goes from node a to node b, −1
-// where there is none: of the topic that a has most of and b fewest, one whose
-// preferred leader b should become or a stay, and of those the smallest.
+// choose picks the partition of which a replica goes from node a to node b, or −1 if there is
+// none. It prefers the topic of which a has most and b fewest. Among its partitions it prefers
+// one whose preferred leader b should become, or a should stay. Among those it takes the
+// smallest.
 func (s *state) choose(a, b int) int {
 	type choice struct {
 		topic string

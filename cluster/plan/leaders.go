@@ -4,18 +4,18 @@ import (
 	"slices"
 )
 
-// leaderGraph holds, for each pair of nodes, partitions that the one leads and
-// of which the other has a replica: leadership can go that way without a copy.
-// Entries may be out of date.
+// leaderGraph has for each pair of nodes the partitions that the first one leads and of which the
+// second one has a replica. Leadership can go that way without a copy. Entries may be out of
+// date.
 type leaderGraph struct {
 	*state
 	ways map[[2]int][]int
 }
 
-// evenLeaders changes orders of replicas until no node is the preferred leader
-// of two partitions more than a target to which one can be handed, directly or
-// through others on the way. That is as even as it can be (Harvey et al.,
-// "Semi-matchings for bipartite graphs and load balancing", 2003).
+// evenLeaders changes the order of replicas. In the end no node is the preferred leader of two
+// partitions more than a target to which it can hand one, directly or through other nodes. That
+// is as even as possible (Harvey et al., "Semi-matchings for bipartite graphs and load
+// balancing", 2003).
 func (s *state) evenLeaders(targets []int) {
 	g := &leaderGraph{s, make(map[[2]int][]int)}
 	for part := range s.parts {
@@ -39,7 +39,7 @@ func (g *leaderGraph) note(part int) {
 	}
 }
 
-// way is a partition that a leads and b has, −1 if there is none.
+// way returns a partition that a leads and b has, or −1 if there is none.
 func (g *leaderGraph) way(a, b int) int {
 	pair := [2]int{a, b}
 	list := g.ways[pair]
@@ -55,8 +55,8 @@ func (g *leaderGraph) way(a, b int) int {
 	return -1
 }
 
-// handOver takes one leadership from a node that has most to a target that has
-// fewest of those in reach; false where nothing gets more even.
+// handOver takes one leadership from a node with most, and gives it to a target with fewest among
+// those that can be reached. It returns false if nothing gets more even.
 func (g *leaderGraph) handOver(targets []int) bool {
 	sources := make([]int, len(g.nodes))
 	for n := range sources {
@@ -82,8 +82,8 @@ func (g *leaderGraph) handOver(targets []int) bool {
 	return false
 }
 
-// reach finds the shortest ways from node a: for each node the one before it,
-// −1 where there is no way.
+// reach finds the shortest ways from node a. For each node it returns the one before it, or −1 if
+// there is no way.
 func (g *leaderGraph) reach(a int) []int {
 	before := make([]int, len(g.nodes))
 	for n := range before {

@@ -67,7 +67,7 @@ func (s *state) named(parts []int) string {
 	return name
 }
 
-// majority tells whether the partition's group can decide anything.
+// majority reports whether the partition's group can decide anything.
 func (s *state) majority(part int) bool {
 	answer := 0
 	replicas := s.parts[part].Replicas
@@ -101,8 +101,8 @@ func (s *state) evacuate(part, n int, usable []int) {
 	}
 }
 
-// leastLeading is the one of the partition's nodes that should lead it: a
-// usable one where there is one, and the one that leads fewest others.
+// leastLeading returns which of the partition's nodes should lead it: if possible a usable one,
+// and among those the one that leads fewest other partitions.
 func (s *state) leastLeading(part int) int32 {
 	replicas := s.parts[part].Replicas
 	others := func(id int32) int {

@@ -61,26 +61,52 @@ func (a *access) createTopic(topic string, partitions int32, pairs ...string) {
 	for i := 0; i < len(pairs); i += 2 {
 		configs[pairs[i]] = &pairs[i+1]
 	}
-	ctx, cancel := context.WithTimeout(a.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(a.t.Context(), readyWithin)
 	defer cancel()
 	c, err := a.newClient()
 	if err != nil {
 		a.t.Fatal(err)
 	}
 	defer c.Close()
-	if _, err := kadm.NewClient(c).CreateTopic(ctx, partitions, a.replicas, configs, topic); err != nil {
+	err = insist(ctx, func() error {
+		_, err := kadm.NewClient(c).CreateTopic(ctx, partitions, a.replicas, configs, topic)
+		return err
+	})
+	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) { // by an attempt whose answer was lost
 		a.t.Fatalf("create topic %s: %v", topic, err)
 	}
 }
 
+// insist asks again as long as the answer is an error that passes: a leader may be new, or there
+// may be none for a moment. The client itself gives up after half a second.
+func insist(ctx context.Context, ask func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, readyWithin)
+	defer cancel()
+	for {
+		err := ask()
+		var refused *kerr.Error
+		if !errors.As(err, &refused) || !refused.Retriable || !pause(ctx, 20*time.Millisecond) {
+			return err
+		}
+	}
+}
+
 // endOffsets are the ends of a topic's partitions.
-func endOffsets(ctx context.Context, admin *kadm.Client, topic string) (map[int32]int64, error) {
-	return offsetsOf(admin.ListEndOffsets(ctx, topic))
+func endOffsets(ctx context.Context, admin *kadm.Client, topic string) (offsets map[int32]int64, err error) {
+	err = insist(ctx, func() error {
+		offsets, err = offsetsOf(admin.ListEndOffsets(ctx, topic))
+		return err
+	})
+	return offsets, err
 }
 
 // startOffsets are the starts of a topic's partitions.
-func startOffsets(ctx context.Context, admin *kadm.Client, topic string) (map[int32]int64, error) {
-	return offsetsOf(admin.ListStartOffsets(ctx, topic))
+func startOffsets(ctx context.Context, admin *kadm.Client, topic string) (offsets map[int32]int64, err error) {
+	err = insist(ctx, func() error {
+		offsets, err = offsetsOf(admin.ListStartOffsets(ctx, topic))
+		return err
+	})
+	return offsets, err
 }
 
 func offsetsOf(listed kadm.ListedOffsets, err error) (map[int32]int64, error) {
@@ -107,20 +133,10 @@ func (a *access) readAll(ctx context.Context, topic string, each func(*kgo.Recor
 	}
 	defer c.Close()
 	admin := kadm.NewClient(c)
-	// A leader that is new does not know them for a moment, and there may be none.
-	list := func(list func(context.Context, *kadm.Client, string) (map[int32]int64, error)) (offsets map[int32]int64, err error) {
-		for {
-			offsets, err = list(ctx, admin, topic)
-			var refused *kerr.Error
-			if !errors.As(err, &refused) || !refused.Retriable || !pause(ctx, 20*time.Millisecond) {
-				return offsets, err
-			}
-		}
-	}
-	if ends, err = list(endOffsets); err != nil {
+	if ends, err = endOffsets(ctx, admin, topic); err != nil {
 		return nil, nil, fmt.Errorf("list ends: %w", err)
 	}
-	if starts, err = list(startOffsets); err != nil {
+	if starts, err = startOffsets(ctx, admin, topic); err != nil {
 		return nil, nil, fmt.Errorf("list starts: %w", err)
 	}
 	from, waiting := map[int32]kgo.Offset{}, 0

@@ -158,10 +158,8 @@ removes all rules for that user; on a terminal it asks first, and --yes answers.
 		if err != nil {
 			return err
 		}
-		if len(args) == 1 && !yes && a.inTerminal {
-			if sure, err := a.confirm(cmd.Context(), fmt.Sprintf("Remove all rules for %s?", aclUser(args[0]))); err != nil || !sure {
-				return cmp.Or(err, errors.New("nothing was removed"))
-			}
+		if err := a.confirmed(cmd.Context(), yes || len(args) > 1, fmt.Sprintf("Remove all rules for %s?", aclUser(args[0])), "nothing was removed"); err != nil {
+			return err
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
 			rules, err := admin.DeleteACLs(ctx, c, filters)

@@ -8,12 +8,13 @@ import (
 
 // TestACLVerbs adds, lists, checks and removes rules of a running broker.
 func TestACLVerbs(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts a broker")
 	}
 	s := newServer(t, "--set", "authorizer.class.name=StandardAuthorizer", "--set", "super.users=User:ANONYMOUS;User:root")
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 	want(t, succeed(t, "", "acl", "add", "alice", "read,write", "topic", "orders*"),
 		"PRINCIPAL   PERMISSION  OPERATION  RESOURCE       HOST\n", "User:alice  allow       read       topic orders*  *\n", "write ")
 	succeed(t, "", "acl", "add", "User:*", "describe", "cluster")
@@ -46,6 +47,7 @@ func TestACLVerbs(t *testing.T) {
 }
 
 func TestACLWrongUsage(t *testing.T) {
+	t.Parallel()
 	for text, args := range map[string][]string{
 		"there are no rules for \"topics\"":   {"add", "alice", "read", "topics", "t"},
 		"there is no operation \"eat\"":       {"add", "alice", "eat", "topic", "t"},

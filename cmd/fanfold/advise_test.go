@@ -12,9 +12,10 @@ import (
 // TestAdvise asks for advice from the first moment on, for groups of both kinds, and for
 // what does not exist.
 func TestAdvise(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 	fail(t, exitFailed, "fanfold queue create emails", "", "queue", "advise", "emails")
 	fail(t, exitFailed, `group "billing" does not exist`, "", "group", "advise", "billing")
 	want(t, succeed(t, "", "queue", "advise"), "GROUP", "NEEDED")
@@ -40,8 +41,9 @@ func TestAdvise(t *testing.T) {
 
 // Each group has a sentence to act on, and the numbers behind it.
 func TestWriteAdvice(t *testing.T) {
+	t.Parallel()
 	var out strings.Builder
-	a := newApp(strings.NewReader(""), &out, &out)
+	a := newTestApp(t, strings.NewReader(""), &out, &out)
 	takes, slow, atOnce, each := 0.1, 0.25, 4.0, 32.5
 	one := advice.Advice{
 		Group: "emails", Type: "share", Topics: []string{"emails"}, Consumers: 2, Needed: 5, State: advice.Growing, Since: time.Now().Add(-90 * time.Second),

@@ -5,9 +5,11 @@ import (
 	"os"
 	"time"
 
+	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/profile"
 )
 
 // app is what the verbs share: the standard streams and the client flags.
@@ -21,9 +23,12 @@ type app struct {
 	width                                int // of the terminal that standard output is; 0: it is none
 
 	brokers       []string
-	brokersGiven  bool // by a flag or the environment
+	brokersGiven  bool   // by a flag or the environment
+	brokersSet    string // by the environment
 	timeout       time.Duration
+	clientFlags   *pflag.FlagSet // those of the client verbs; nil: there is no command line
 	securityFlags securityFlags
+	profile       profile.Profile // that is used
 	security      *admin.Security // what the flags say; nil: nobody has asked yet
 
 	unexplained error // of --help for a verb that does not exist
@@ -33,6 +38,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *app {
 	a := &app{
 		stdin: stdin, stdout: closableOutput{stdout}, stderr: stderr, stream: streamOutput{stdout},
 		inTerminal: isTerminal(stdin), outTerminal: isTerminal(stdout), errTerminal: isTerminal(stderr),
+		brokersSet: os.Getenv("FANFOLD_BROKERS"),
 	}
 	colour := os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb"
 	a.outStyle = style(colour && a.outTerminal)

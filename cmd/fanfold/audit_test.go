@@ -9,10 +9,11 @@ import (
 
 // The audit log has who was refused and who changed what, and no value of a config.
 func TestAuditLog(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "audit.log")
 	s := newServer(t, "--set", "audit.log.file="+file, "--set", "authorizer.class.name=StandardAuthorizer", "--set", "allow.everyone.if.no.acl.found=true")
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 	succeed(t, "", "topic", "create", "orders", "--config", "retention.ms=86400123")
 	succeed(t, "", "acl", "add", "alice", "write", "topic", "orders")
 	if r := fanfold(t, "one\n", "produce", "orders"); r.status == exitOK {

@@ -56,7 +56,7 @@ func (b *benchRun) make(ctx context.Context, topic string) error {
 	}
 	return b.app.withClient(ctx, func(ctx context.Context, c *admin.Client) error {
 		answer, err := c.Admin.CreateTopic(ctx, b.flags.partitions, b.flags.replicas, configs, topic)
-		// After an interrupt or a time-out it may exist, or soon.
+		// After an interrupt or a time-out the topic may exist, or come into being soon.
 		if !errors.Is(answer.Err, kerr.TopicAlreadyExists) {
 			b.made = append(b.made, topic)
 		}
@@ -298,7 +298,7 @@ type benchReport struct {
 	Error   string        `json:"error,omitempty"`
 }
 
-// report writes the results; a failed run has none, but for JSON.
+// report writes the results. If a run failed, there are none, except in JSON.
 func (b *benchRun) report(failure error, elapsed time.Duration, asJSON bool) error {
 	r := benchReport{
 		Verb: b.verb, Brokers: b.app.brokers, Topic: b.topic, Load: b.flags.describe(b.verb),

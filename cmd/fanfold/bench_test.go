@@ -13,6 +13,7 @@ import (
 )
 
 func TestBench(t *testing.T) {
+	t.Parallel()
 	newBroker(t)
 	quick := []string{"--duration", "200ms", "--warmup", "50ms", "-r", "1", "-p", "2"}
 	out := succeed(t, "", append([]string{"bench", "produce", "--rate", "2000", "--record-bytes", "100", "-z", "lz4", "--text"}, quick...)...)
@@ -40,6 +41,7 @@ func TestBench(t *testing.T) {
 }
 
 func TestBenchOnATopicThatExists(t *testing.T) {
+	t.Parallel()
 	newBroker(t)
 	succeed(t, "", "topic", "create", "mine", "-p", "2", "-r", "1")
 	succeed(t, "", "bench", "produce", "--topic", "mine", "--rate", "1000", "--duration", "100ms", "--warmup", "0s")
@@ -51,6 +53,7 @@ func TestBenchOnATopicThatExists(t *testing.T) {
 }
 
 func TestBenchWhoseTopicCannotBeDeleted(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t)
 	cluster.ControlKey(int16(kmsg.DeleteTopics), func(req kmsg.Request) (kmsg.Response, error, bool) {
 		resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
@@ -66,6 +69,7 @@ func TestBenchWhoseTopicCannotBeDeleted(t *testing.T) {
 
 // TestBenchInterruptedWhileItMakesItsTopic deletes what may have been made.
 func TestBenchInterruptedWhileItMakesItsTopic(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t)
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
@@ -79,7 +83,7 @@ func TestBenchInterruptedWhileItMakesItsTopic(t *testing.T) {
 		return nil, nil, false
 	})
 	var stderr bytes.Buffer
-	status := run(ctx, []string{"bench", "produce"}, strings.NewReader(""), io.Discard, &stderr)
+	status := runFor(t, ctx, []string{"bench", "produce"}, strings.NewReader(""), io.Discard, &stderr)
 	if status != exitFailed || stderr.String() != "fanfold: interrupted\n" || len(deleted) != 1 {
 		t.Errorf("status %d, stderr %q, deleted %q", status, stderr.String(), deleted)
 	}
@@ -94,6 +98,7 @@ func deletedNames(req kmsg.Request) []string {
 }
 
 func TestBenchWrongUsage(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		text string
 		args []string

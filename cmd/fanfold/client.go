@@ -3,11 +3,8 @@ package main
 import (
 	"context"
 	"errors"
-	"slices"
 	"strings"
-	"time"
 
-	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/admin"
@@ -39,7 +36,7 @@ func softwareVersion() string {
 	return strings.Trim(clean, "-.")
 }
 
-// report writes all errors but the last, a line each, and returns that one.
+// report writes each error on a line, except the last one, which it returns.
 func (a *app) report(failures admin.Failures) error {
 	if len(failures) == 0 {
 		return nil
@@ -62,8 +59,7 @@ func (a *app) withClient(ctx context.Context, do func(context.Context, *admin.Cl
 	return do(ctx, c)
 }
 
-// withOpenClient is withClient for work that takes as long as it does: do
-// bounds each of its requests.
+// withOpenClient is withClient without a limit of time. do limits each of its requests.
 func (a *app) withOpenClient(ctx context.Context, do func(context.Context, *admin.Client) error) error {
 	c, err := a.connect(ctx)
 	if err != nil {
@@ -71,28 +67,4 @@ func (a *app) withOpenClient(ctx context.Context, do func(context.Context, *admi
 	}
 	defer c.Close()
 	return do(ctx, c)
-}
-
-// completeTopics offers topic names where a broker answers within a second.
-func (a *app) completeTopics(most int) cobra.CompletionFunc {
-	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-		if most > 0 && len(args) >= most {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
-		quick, cancel := context.WithTimeout(cmd.Context(), time.Second)
-		defer cancel()
-		a.timeout = time.Second
-		var names []string
-		// Completion that fails offers nothing.
-		_ = a.withClient(quick, func(ctx context.Context, c *admin.Client) error {
-			topics, err := c.Admin.ListTopics(ctx)
-			for _, name := range topics.Names() {
-				if !slices.Contains(args, name) {
-					names = append(names, name)
-				}
-			}
-			return err
-		})
-		return names, cobra.ShellCompDirectiveNoFileComp
-	}
 }

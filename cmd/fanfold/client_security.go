@@ -15,27 +15,31 @@ import (
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/certs"
 	"github.com/fanfold/fanfold/internal/clientfile"
+	"github.com/fanfold/fanfold/internal/javastore"
 )
 
 // securityFlags say how the client verbs encrypt and log in.
 type securityFlags struct {
 	file, user, passwordFile string
 	authorities, cert, key   string
+	profile, profileFile     string
 }
 
 // systemAuthorities, as the file of authorities, means those that the operating system trusts.
 const systemAuthorities = "system"
 
 // clientFlagNames are the flags that only client verbs take.
-var clientFlagNames = []string{"brokers", "timeout", "user", "password-file", "tls-ca", "tls-cert", "tls-key", "client-config"}
+var clientFlagNames = []string{"brokers", "timeout", "user", "password-file", "tls-ca", "tls-cert", "tls-key", "client-config", "profile", "profile-file"}
 
 func (s *securityFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&s.user, "user", os.Getenv("FANFOLD_USER"), "`NAME` to log in with (environment: FANFOLD_USER)")
-	flags.StringVar(&s.passwordFile, "password-file", "", "`FILE` with the password; without it, FANFOLD_PASSWORD in the environment counts, or a question")
-	flags.StringVar(&s.authorities, "tls-ca", "", "encrypt, and trust the authorities in this PEM `FILE`; system: those of this machine")
+	flags.StringVar(&s.passwordFile, "password-file", os.Getenv("FANFOLD_PASSWORD_FILE"), "`FILE` with the password (environment: FANFOLD_PASSWORD_FILE); without it, FANFOLD_PASSWORD in the environment counts, or a question")
+	flags.StringVar(&s.authorities, "tls-ca", os.Getenv("FANFOLD_TLS_CA"), "encrypt, and trust the authorities in this PEM `FILE` (environment: FANFOLD_TLS_CA); system: those of this machine")
 	flags.StringVar(&s.cert, "tls-cert", "", "show the certificate in this PEM `FILE`")
 	flags.StringVar(&s.key, "tls-key", "", "`FILE` with its key, if that is another")
 	flags.StringVar(&s.file, "client-config", os.Getenv("FANFOLD_CLIENT_CONFIG"), "`FILE` with the settings of a Kafka client, such as client.properties (environment: FANFOLD_CLIENT_CONFIG)")
+	flags.StringVar(&s.profile, "profile", os.Getenv("FANFOLD_PROFILE"), "`NAME` of a profile that says all this (environment: FANFOLD_PROFILE); none: no profile. See: fanfold profile --help")
+	flags.StringVar(&s.profileFile, "profile-file", os.Getenv("FANFOLD_PROFILE_FILE"), "`FILE` with the profiles, in place of that in your configuration folder (environment: FANFOLD_PROFILE_FILE)")
 }
 
 // clientSecurity returns how the client verbs encrypt and log in. It asks for a password at most
@@ -51,8 +55,7 @@ func (a *app) clientSecurity() (admin.Security, error) {
 	return *a.security, nil
 }
 
-// clientOptions are the same for clients that are not made by connect. It has to be called
-// before them.
+// clientOptions returns the same for clients that are not made by connect. Call it before them.
 func (a *app) clientOptions() []kgo.Opt {
 	if a.security == nil {
 		return nil
@@ -61,6 +64,9 @@ func (a *app) clientOptions() []kgo.Opt {
 }
 
 func (a *app) readSecurity() (admin.Security, error) {
+	if err := a.useProfile(); err != nil {
+		return admin.Security{}, err
+	}
 	f := a.securityFlags
 	var from clientfile.Settings
 	if f.file != "" {
@@ -86,6 +92,11 @@ func (a *app) readSecurity() (admin.Security, error) {
 	if !from.SASL && f.user == "" {
 		s.User = ""
 	}
+	if t := from.Token; t.URL != "" {
+		if s.Mechanism = ""; f.user == "" {
+			s.Tokens = &admin.Tokens{URL: t.URL, ClientID: t.ClientID, ClientSecret: t.ClientSecret, Scope: t.Scope}
+		}
+	}
 	var err error
 	s.TLS, err = f.tls(from)
 	return s, err
@@ -104,6 +115,9 @@ func (f securityFlags) tls(from clientfile.Settings) (*tls.Config, error) {
 	}
 	if f.cert != "" {
 		from.Certificates, from.Key, from.CertificatesPEM, from.KeyPEM = f.cert, f.key, "", ""
+	}
+	if err := openStores(&from); err != nil {
+		return nil, err
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	var err error
@@ -125,6 +139,33 @@ func (f securityFlags) tls(from clientfile.Settings) (*tls.Config, error) {
 	return config, nil
 }
 
+// openStores reads the files that are key stores, as Java's clients have them.
+func openStores(s *clientfile.Settings) error {
+	for _, one := range []struct {
+		file, text *string
+		password   string
+	}{
+		{&s.Authorities, &s.AuthoritiesPEM, s.AuthoritiesPassword}, {&s.Certificates, &s.CertificatesPEM, s.CertificatesPassword},
+	} {
+		if *one.file == "" || *one.file == systemAuthorities {
+			continue
+		}
+		data, err := os.ReadFile(*one.file)
+		if err != nil {
+			return usagef("read certificates: %v", err)
+		}
+		if !javastore.Is(data) {
+			continue
+		}
+		text, err := javastore.PEM(data, one.password)
+		if err != nil {
+			return usagef("%s: %v", *one.file, err)
+		}
+		*one.file, *one.text = "", string(text)
+	}
+	return nil
+}
+
 // trustAnyName checks who signed the server's certificate, and not for which name.
 func trustAnyName(config *tls.Config) {
 	config.InsecureSkipVerify = true
@@ -138,20 +179,32 @@ func trustAnyName(config *tls.Config) {
 	}
 }
 
-// password finds a user's password without having it on the command line, where everybody on
-// the machine could read it.
+// password finds out a user's password. It is no argument, because everybody on the machine can
+// read those.
 func (a *app) password(user string) (string, error) {
 	if file := a.securityFlags.passwordFile; file != "" {
-		data, err := os.ReadFile(file)
-		if err != nil {
-			return "", usagef("--password-file: %v", err)
-		}
-		return onlyLine(string(data))
+		return readPassword(file)
 	}
 	if password := os.Getenv("FANFOLD_PASSWORD"); password != "" {
 		return password, nil
 	}
+	if p := a.profile; p.User == user {
+		switch {
+		case p.Password != "":
+			return p.Password, nil
+		case p.PasswordFile != "":
+			return readPassword(p.PasswordFile)
+		}
+	}
 	return a.askPassword("Password of " + user)
+}
+
+func readPassword(file string) (string, error) {
+	data, err := os.ReadFile(file)
+	if err != nil {
+		return "", usagef("--password-file: %v", err)
+	}
+	return onlyLine(string(data))
 }
 
 // onlyLine takes a password from a file, which usually ends with a line end.

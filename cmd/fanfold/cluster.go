@@ -49,7 +49,7 @@ func parseNodes(texts []string) ([]int32, error) {
 	return ids, nil
 }
 
-// completeNodes offers the ids of nodes where a broker answers within a second.
+// completeNodes offers the ids of nodes, if a broker answers within a second.
 func (a *app) completeNodes(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	quick, cancel := context.WithTimeout(cmd.Context(), time.Second)
 	defer cancel()

@@ -23,7 +23,7 @@ func (f *changeFlags) check() error {
 	return nil
 }
 
-// changeNodes is a verb's RunE that checks its arguments, which are nodes, and flags
+// changeNodes returns a RunE for verbs whose arguments are nodes. It checks arguments and flags
 // before it connects.
 func (a *app) changeNodes(f *changeFlags, do func(ctx context.Context, c *admin.Client, ids []int32) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {

@@ -21,6 +21,7 @@ func (s *scriptedCluster) changes() []kmsg.Key {
 }
 
 func TestAddANode(t *testing.T) {
+	t.Parallel()
 	s := newScripted(t, 4)
 	s.topic("orders", 4<<20, []int32{1, 2, 3}, []int32{2, 3, 1}, []int32{3, 1, 2}, []int32{1, 3, 2})
 	out := succeed(t, "", "cluster", "add", "4")
@@ -46,6 +47,7 @@ func TestAddANode(t *testing.T) {
 
 // A topic that is deleted while others move is no failure, unless it was named.
 func TestMovesOfADeletedTopic(t *testing.T) {
+	t.Parallel()
 	s := newScripted(t, 4)
 	s.topic("gone", 0, []int32{1, 2, 3})
 	s.topic("orders", 0, []int32{1, 2, 3})
@@ -55,6 +57,7 @@ func TestMovesOfADeletedTopic(t *testing.T) {
 }
 
 func TestDecommissionThatNobodyReads(t *testing.T) {
+	t.Parallel()
 	s := newScripted(t, 4)
 	s.topic("orders", 0, []int32{1, 2, 3})
 	if status, stderr := unheard(t, "cluster", "decommission", "2", "--execute"); status != exitOK || stderr != "" {
@@ -66,6 +69,7 @@ func TestDecommissionThatNobodyReads(t *testing.T) {
 }
 
 func TestDecommission(t *testing.T) {
+	t.Parallel()
 	s := newScripted(t, 4)
 	s.topic("orders", 4<<20, []int32{1, 2, 3}, []int32{2, 3, 4}, []int32{3, 4, 1}, []int32{4, 1, 2})
 	out := succeed(t, "", "cluster", "decommission", "2")
@@ -93,7 +97,19 @@ func TestDecommission(t *testing.T) {
 	fail(t, exitFailed, "has 3 replicas, and without node 3 there are 2 nodes", "", "cluster", "decommission", "3")
 }
 
+// Most brokers have not heard yet that the last replica has left the node.
+func TestDecommissionWhileBrokersAreBehind(t *testing.T) {
+	t.Parallel()
+	s := newScripted(t, 4)
+	s.topic("orders", 0, []int32{1, 3, 4})
+	s.partitions[admin.TopicPartition{Topic: "orders"}].late = []int32{1, 2, 3, 4}
+	for range 5 {
+		want(t, succeed(t, "", "cluster", "decommission", "2"), "Node 2 holds nothing, and leaves the cluster.\n")
+	}
+}
+
 func TestDecommissionOfADeadNode(t *testing.T) {
+	t.Parallel()
 	s := newScripted(t, 4)
 	s.topic("orders", 1<<20, []int32{1, 2, 3}, []int32{2, 3, 4})
 	s.kill(2)
@@ -111,6 +127,7 @@ func TestDecommissionOfADeadNode(t *testing.T) {
 }
 
 func TestANodeThatHoldsNothingLeavesAtOnce(t *testing.T) {
+	t.Parallel()
 	s := newScripted(t, 4)
 	s.topic("orders", 1<<20, []int32{1, 2, 3})
 	want(t, succeed(t, "", "cluster", "decommission", "4"), "Node 4 holds nothing, and leaves the cluster.\n", "Nothing was changed")
@@ -121,6 +138,7 @@ func TestANodeThatHoldsNothingLeavesAtOnce(t *testing.T) {
 
 // The node that leaves may end before it answers, and so may any other.
 func TestANodeLeavesWithoutAnAnswer(t *testing.T) {
+	t.Parallel()
 	s := newScripted(t, 4)
 	want(t, succeed(t, "", "cluster", "decommission", "1", "--execute"), "Node 1 has left the cluster")
 	if asked := s.changes(); len(asked) != 1 {
@@ -133,6 +151,7 @@ func TestANodeLeavesWithoutAnAnswer(t *testing.T) {
 }
 
 func TestRebalance(t *testing.T) {
+	t.Parallel()
 	s := newScripted(t, 3)
 	s.topic("orders", 1<<20, []int32{1, 2}, []int32{1, 2}, []int32{1, 3}, []int32{1, 2})
 	out := succeed(t, "", "cluster", "rebalance")
@@ -155,6 +174,7 @@ func TestRebalance(t *testing.T) {
 }
 
 func TestReplicationFactor(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	want(t, succeed(t, "", "cluster", "reassign", "clicks", "--replicas", "3"), "clicks          0  1,2   1,2,3  1.0 MiB\n")
 	want(t, succeed(t, "", "cluster", "reassign", "orders", "clicks", "--replicas", "1", "--execute"), "4 partitions on the move")
@@ -168,6 +188,7 @@ func TestReplicationFactor(t *testing.T) {
 }
 
 func TestRecover(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	want(t, succeed(t, "", "cluster", "recover", "clicks"), "All of these partitions have leaders: there is nothing to recover.\n")
 	if list := decode[[]admin.RecoveredPartition](t, succeed(t, "", "cluster", "recover", "clicks", "-o", "json")); list == nil {
@@ -189,6 +210,7 @@ func TestRecover(t *testing.T) {
 
 // A broker may not have heard yet that a leader lost its majority.
 func TestRecoverRightAfterTheLoss(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	s.kill(2)
 	s.Lock()
@@ -199,6 +221,7 @@ func TestRecoverRightAfterTheLoss(t *testing.T) {
 
 // One command recovers all topics, those first that clients need for others.
 func TestRecoverEverything(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	s.topic("alone", 0, []int32{3}, []int32{1}, []int32{3})
 	s.topic("__consumer_offsets", 0, []int32{2, 1}, []int32{3, 2})
@@ -233,6 +256,7 @@ orders:0-2 would go on with the replica on node 1, without nodes 2 and 3
 // Without a majority of the metadata nothing can be recovered, and what to do first is
 // said before anything is tried.
 func TestRecoverBeginsWithTheMetadata(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	s.kill(2)
 	s.kill(3)
@@ -252,6 +276,7 @@ func TestRecoverBeginsWithTheMetadata(t *testing.T) {
 
 // Where no replica is left it is said what can be done, and it is no success.
 func TestRecoverWhereNothingIsLeft(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	s.topic("alone", 0, []int32{3}, []int32{1})
 	s.kill(3)
@@ -273,6 +298,7 @@ func TestRecoverWhereNothingIsLeft(t *testing.T) {
 
 // A partition whose replicas are up, as far as metadata know, and elect nobody is shown.
 func TestRecoverWhereALeaderStandsIn(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	s.kill(3)
 	s.Lock()
@@ -285,6 +311,7 @@ func TestRecoverWhereALeaderStandsIn(t *testing.T) {
 
 // A partition that has a leader again a moment later does not lose its records.
 func TestRecoverLooksTwiceBeforeAllIsLost(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	s.topic("alone", 0, []int32{3})
 	s.Lock()

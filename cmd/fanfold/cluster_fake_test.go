@@ -58,6 +58,7 @@ type scriptedPartition struct {
 	stillLed      bool // the first that is asked to elect another still knows of a leader
 	adding        []int32
 	removing      []int32
+	late          []int32 // its replicas before a move that only node 1 knows to have ended
 	sizes         map[int32]int64
 	ends          map[int32]int64 // end offsets
 	caught        map[int32]int64 // Unix milliseconds
@@ -83,7 +84,7 @@ func newScripted(t *testing.T, n int) *scriptedCluster {
 		s.done.Go(func() { s.accept(id, node) })
 	}
 	t.Cleanup(s.close)
-	t.Setenv("FANFOLD_BROKERS", strings.Join(addresses, ","))
+	useBrokers(t, strings.Join(addresses, ","))
 	return s
 }
 
@@ -219,7 +220,7 @@ func (s *scriptedCluster) answer(id int32, kreq kmsg.Request) kmsg.Response {
 		}
 		return resp
 	case *kmsg.MetadataRequest:
-		return s.metadata(req)
+		return s.metadata(id, req)
 	case *kmsg.DescribeClusterRequest:
 		return s.describeCluster(req)
 	case *kmsg.DescribeConfigsRequest:
@@ -227,7 +228,7 @@ func (s *scriptedCluster) answer(id int32, kreq kmsg.Request) kmsg.Response {
 	case *kmsg.DescribeLogDirsRequest:
 		return s.logDirs(id, req)
 	case *kmsg.ListPartitionReassignmentsRequest:
-		return s.listMoves(req)
+		return s.listMoves(id, req)
 	case *kmsg.DescribeQuorumRequest:
 		return s.quorum(req)
 	case *kmsg.ListOffsetsRequest:
@@ -255,7 +256,7 @@ func (s *scriptedCluster) answer(id int32, kreq kmsg.Request) kmsg.Response {
 	return nil
 }
 
-func (s *scriptedCluster) metadata(req *kmsg.MetadataRequest) kmsg.Response {
+func (s *scriptedCluster) metadata(asked int32, req *kmsg.MetadataRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	cluster := "a-cluster"
 	resp.ClusterID, resp.ControllerID = &cluster, s.leader
@@ -274,6 +275,9 @@ func (s *scriptedCluster) metadata(req *kmsg.MetadataRequest) kmsg.Response {
 		for at, p := range s.partitions {
 			if at.Topic == name {
 				d := kmsg.MetadataResponseTopicPartition{Partition: at.Partition, Leader: p.leader, Replicas: p.replicas, ISR: p.isr}
+				if p.late != nil && asked != 1 {
+					d.Replicas = p.late
+				}
 				for _, id := range p.replicas {
 					if s.nodes[id].down {
 						d.OfflineReplicas = append(d.OfflineReplicas, id)
@@ -354,12 +358,15 @@ func (s *scriptedCluster) logDirs(id int32, req *kmsg.DescribeLogDirsRequest) km
 	return resp
 }
 
-func (s *scriptedCluster) listMoves(req *kmsg.ListPartitionReassignmentsRequest) kmsg.Response {
+func (s *scriptedCluster) listMoves(id int32, req *kmsg.ListPartitionReassignmentsRequest) kmsg.Response {
 	if s.step != nil {
 		s.step()
 	}
 	resp := req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
 	for at, p := range s.partitions {
+		if p.late != nil && id != 1 {
+			p = &scriptedPartition{replicas: p.late, removing: minus(p.late, p.replicas)}
+		}
 		if len(p.adding)+len(p.removing) > 0 {
 			resp.Topics = append(resp.Topics, kmsg.ListPartitionReassignmentsResponseTopic{Topic: at.Topic,
 				Partitions: []kmsg.ListPartitionReassignmentsResponseTopicPartition{

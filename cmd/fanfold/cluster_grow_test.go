@@ -12,6 +12,7 @@ import (
 // TestClusterGrowsAndShrinks adds a fourth node to three, and takes the second
 // out.
 func TestClusterGrowsAndShrinks(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts four processes")
 	}
@@ -38,14 +39,17 @@ func TestClusterGrowsAndShrinks(t *testing.T) {
 	}
 	awaitStatus(t, exitOK, "all in sync")
 	want(t, succeed(t, "", "cluster", "decommission", "2", "--execute", "--wait"), "Node 2 has left the cluster; if its process runs, it ends by itself.\n")
-	ctx, cancel := context.WithTimeout(t.Context(), readyWithin)
-	defer cancel()
-	if _, err := nodes[1].Wait(ctx); err != nil {
+	end := func() (status int, err error) {
+		ctx, cancel := context.WithTimeout(t.Context(), readyWithin)
+		defer cancel()
+		return nodes[1].Wait(ctx)
+	}
+	if _, err := end(); err != nil {
 		t.Fatalf("a node that was removed goes on: %v", err)
 	}
 	awaitStatus(t, exitOK, "nodes       3 up\n", "18 replicas, all in sync")
 	nodes[1].launch()
-	if status, err := nodes[1].Wait(ctx); status != exitFailed || err != nil {
+	if status, err := end(); status != exitFailed || err != nil {
 		t.Errorf("a node that was removed came back: status %d, %v", status, err)
 	}
 	if len(nodes[1].logged("was removed from the cluster")) == 0 {

@@ -2,6 +2,9 @@ package main
 
 import (
 	"fmt"
+	"net"
+	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,7 +14,7 @@ import (
 )
 
 func newClusterInitTLS(a *app) *cobra.Command {
-	var nodes []string
+	var nodes, hosts []string
 	var days int
 	var renew, newAuthority, forget bool
 	cmd := &cobra.Command{
@@ -22,15 +25,22 @@ node, in DIR/node-1 and so on. Copy each node its own directory, and start it wi
 --peer-tls DIRECTORY. From then on the connections between nodes are encrypted, and
 only nodes with such a certificate take part in the cluster.
 
+With --hosts, the certificates are also for clients that know the nodes by these
+names, and serve --secure shows them. Clients then need DIR/ca.crt. Nodes that all have
+the same files, as pods of Kubernetes do, can share one certificate: --nodes all. They
+know each other by their host names.
+
 Keep DIR itself: its ca.key makes the certificates of later nodes, and whoever has it
 can make a node. Nodes that have certificates already keep them, unless --renew is
-given. Nodes read new files without a restart.
+given or a name is new. Nodes read new files without a restart.
 
 To replace the authority: --new-authority, and give all nodes their new files. Then
 --renew, and give them again. Then --forget-old, and once more.`,
 		Example: `  fanfold cluster init-tls secrets --nodes 1,2,3
   fanfold serve --node-id 1 --peer-tls secrets/node-1 --peer-listen a.example:9093 ...
   fanfold cluster init-tls secrets --nodes 4               # for a node that comes later
+  fanfold cluster init-tls secrets --nodes 1,2,3 --hosts a.example,b.example,c.example
+  fanfold cluster init-tls secrets --nodes all --hosts '*.fanfold-nodes.fanfold.svc.cluster.local'
   fanfold cluster init-tls secrets --nodes 1,2,3,4 --renew # once a year`,
 		Args: withUsage(cobra.ExactArgs(1)),
 		ValidArgsFunction: func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
@@ -38,7 +48,8 @@ To replace the authority: --new-authority, and give all nodes their new files. T
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringSliceVar(&nodes, "nodes", nil, "ids of the nodes, as `ID,...`")
+	flags.StringSliceVar(&nodes, "nodes", nil, "ids of the nodes, as `ID,...`, or all: one certificate for all nodes")
+	flags.StringSliceVar(&hosts, "hosts", nil, "`HOST,...` by which clients reach the nodes; *.example is for all names that end so")
 	flags.IntVar(&days, "days", 365, "how many `DAYS` new certificates are valid")
 	flags.BoolVar(&renew, "renew", false, "make new certificates for nodes that have one")
 	flags.BoolVar(&newAuthority, "new-authority", false, "make a new authority; nodes trust it and the one before")
@@ -46,12 +57,9 @@ To replace the authority: --new-authority, and give all nodes their new files. T
 	cmd.MarkFlagsMutuallyExclusive("new-authority", "forget-old", "renew")
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		ids, err := parseNodes(nodes)
+		ids, err := certifiedNodes(nodes, hosts)
 		if err != nil {
 			return err
-		}
-		if len(ids) == 0 {
-			return usagef("--nodes ID,... is needed: the ids of all nodes that are to get files")
 		}
 		if days < 1 || days > 3650 {
 			return usagef("--days %d: choose 1 to 3650", days)
@@ -59,6 +67,13 @@ To replace the authority: --new-authority, and give all nodes their new files. T
 		authority, made, err := peertls.OpenAuthority(args[0])
 		if err != nil {
 			return err
+		}
+		if authority.Hosts = hosts; len(hosts) > 0 {
+			for _, own := range thisMachine {
+				if !slices.Contains(hosts, own) {
+					authority.Hosts = append(authority.Hosts, own)
+				}
+			}
 		}
 		switch {
 		case newAuthority && !made:
@@ -81,9 +96,32 @@ To replace the authority: --new-authority, and give all nodes their new files. T
 			return a.writeJSON(result)
 		}
 		a.tellCertificates(result)
+		if len(hosts) > 0 {
+			fmt.Fprintf(a.stdout, "\nClients trust the nodes with %s\n", filepath.Join(args[0], peertls.AuthoritiesFile))
+		}
 		return nil
 	}
 	return cmd
+}
+
+// certifiedNodes reads which nodes get certificates.
+func certifiedNodes(nodes, hosts []string) ([]int32, error) {
+	for _, host := range hosts {
+		if _, _, err := net.SplitHostPort(host); host == "" || strings.ContainsAny(host, " /") || err == nil {
+			return nil, usagef("--hosts: %q is not the name or the address of a host; leave out the port", host)
+		}
+	}
+	if slices.Equal(nodes, []string{"all"}) {
+		if len(hosts) == 0 {
+			return nil, usagef("--nodes all needs --hosts: the nodes know each other by their host names")
+		}
+		return []int32{peertls.AllNodes}, nil
+	}
+	ids, err := parseNodes(nodes)
+	if err == nil && len(ids) == 0 {
+		err = usagef("--nodes ID,... is needed: the ids of all nodes that are to get files")
+	}
+	return ids, err
 }
 
 type nodeCertificates struct {
@@ -92,13 +130,17 @@ type nodeCertificates struct {
 }
 
 type nodeCertificate struct {
-	Node      int32  `json:"node"`
+	Node      int32  `json:"node"` // -1: all
 	Directory string `json:"directory"`
 }
 
 func (a *app) tellCertificates(r nodeCertificates) {
 	var b strings.Builder
 	for _, n := range r.Nodes {
+		if n.Node == peertls.AllNodes {
+			fmt.Fprintf(&b, "  all nodes: %s\n", n.Directory)
+			continue
+		}
 		fmt.Fprintf(&b, "  node %d: %s\n", n.Node, n.Directory)
 	}
 	fmt.Fprintf(a.stdout, "Copy each node its directory, and start it with --peer-tls and the directory's path:\n\n%s\n", b.String())

@@ -3,11 +3,16 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
+
+	"github.com/fanfold/fanfold/internal/certs"
+	"github.com/fanfold/fanfold/internal/peertls"
 )
 
 // Certificates are made once, and stay as they are until new ones are asked for.
 func TestClusterInitTLS(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "secrets")
 	want(t, succeed(t, "", "cluster", "init-tls", dir, "--nodes", "1,2"), "node 2: "+filepath.Join(dir, "node-2"))
 	read := func(name string) string {
@@ -30,6 +35,31 @@ func TestClusterInitTLS(t *testing.T) {
 	if read("node-1/tls.crt") == first {
 		t.Error("--renew has changed nothing")
 	}
+	// Names for clients are there from then on, also in later certificates.
+	names := func() []string {
+		list, err := certs.Read(filepath.Join(dir, "node-1", "tls.crt"), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return peertls.Hosts(list[0])
+	}
+	if got := names(); len(got) > 0 {
+		t.Errorf("without --hosts it is for %q", got)
+	}
+	want(t, succeed(t, "", "cluster", "init-tls", dir, "--nodes", "1", "--hosts", "kafka.example,10.0.0.7"), "Clients trust the nodes with "+filepath.Join(dir, "ca.crt"))
+	named := read("node-1/tls.crt")
+	succeed(t, "", "cluster", "init-tls", dir, "--nodes", "1", "--hosts", "10.0.0.7")
+	if read("node-1/tls.crt") != named {
+		t.Error("a certificate that has the names was made again")
+	}
+	succeed(t, "", "cluster", "init-tls", dir, "--nodes", "1", "--renew")
+	if got := names(); read("node-1/tls.crt") == named || !slices.Equal(got, []string{"kafka.example", "localhost", "10.0.0.7", "127.0.0.1", "::1"}) {
+		t.Errorf("after --renew it is for %q", got)
+	}
+	want(t, succeed(t, "", "cluster", "init-tls", dir, "--nodes", "all", "--hosts", "*.nodes.example"), "all nodes: "+filepath.Join(dir, "node-all"))
+	fail(t, exitUsage, "--nodes all needs --hosts", "", "cluster", "init-tls", dir, "--nodes", "all")
+	fail(t, exitUsage, "leave out the port", "", "cluster", "init-tls", dir, "--nodes", "1", "--hosts", "a.example:9092")
+
 	for _, secret := range []string{"ca.key", "node-1/tls.key"} {
 		if info, err := os.Stat(filepath.Join(dir, secret)); err != nil || info.Mode().Perm()&0o077 != 0 {
 			t.Errorf("%s: %v, %v", secret, info.Mode(), err)

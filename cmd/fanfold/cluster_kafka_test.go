@@ -9,6 +9,7 @@ import (
 // TestClusterVerbsOnAnotherBroker runs the verbs against a Kafka that is not
 // Fanfold: it tells less of itself, and takes moves that it does not make.
 func TestClusterVerbsOnAnotherBroker(t *testing.T) {
+	t.Parallel()
 	newBroker(t, kfake.NumBrokers(3), kfake.SeedTopics(6, "orders"))
 	want(t, succeed(t, "", "cluster", "status"), "state       well\n", "nodes       3 up\n", "metadata    -\n")
 	want(t, succeed(t, "", "cluster", "nodes"), "NODE  ADDRESS", "up")

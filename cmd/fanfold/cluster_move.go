@@ -12,8 +12,8 @@ const (
 	sameInterval = time.Minute     // and between lines that are the same
 )
 
-// moveLines shows progress on standard error: as a line that is drawn anew on a
-// terminal, and as a line every few seconds elsewhere.
+// moveLines shows progress on standard error. On a terminal it draws one line again and again.
+// Elsewhere it writes a line every few seconds.
 func (a *app) moveLines() func(admin.MoveStatus) error {
 	var shown time.Time
 	last := ""
@@ -28,7 +28,7 @@ func (a *app) moveLines() func(admin.MoveStatus) error {
 	}
 }
 
-// moveLine writes a line of progress, over the last one on a terminal.
+// moveLine writes a line of progress. On a terminal it replaces the last one.
 func (a *app) moveLine(text string, last bool) {
 	switch {
 	case !a.errTerminal:

@@ -11,7 +11,7 @@ import (
 	"github.com/fanfold/fanfold/internal/units"
 )
 
-// carryOut shows a plan, and does it where it was told to.
+// carryOut shows a plan, and carries it out if --execute says so.
 func (a *app) carryOut(ctx context.Context, c *admin.Client, plan *admin.Plan, f changeFlags, asJSON bool) error {
 	if err := plan.CheckRoom(); err != nil {
 		return err
@@ -46,7 +46,7 @@ func (a *app) carryOut(ctx context.Context, c *admin.Client, plan *admin.Plan, f
 	return err
 }
 
-// tellNext says how to go on where moves were begun and nobody waits.
+// tellNext says how to go on if moves were begun and nobody waits for them.
 func (a *app) tellNext(plan *admin.Plan, begun int) error {
 	text := ""
 	if begun > 0 {

@@ -145,7 +145,7 @@ func (a *app) writeCancelled(results []admin.CancelledMove, execute, asJSON bool
 	return err
 }
 
-// splitList is a comma-separated list, without what is empty.
+// splitList returns the items of a comma-separated list, without empty ones.
 func splitList(text string) []string {
 	var items []string
 	for item := range strings.SplitSeq(text, ",") {

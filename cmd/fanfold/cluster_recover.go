@@ -121,7 +121,7 @@ func (a *app) recoverPartitions(ctx context.Context, c *admin.Client, specs []ad
 	return fmt.Errorf("%d of %d partitions were not recovered", failed, len(l.Partitions))
 }
 
-// nothingLeft says what can be done where no replica is left.
+// nothingLeft says what can be done if no replica is left.
 func nothingLeft(gone []*admin.RecoveredPartition, specs []admin.TopicSpec, of int) error {
 	p := gone[0]
 	topic := ""
@@ -136,7 +136,7 @@ func nothingLeft(gone []*admin.RecoveredPartition, specs []admin.TopicSpec, of i
 	return errors.New(text)
 }
 
-// tellLosses writes what is lost, what was done or would be, and what to do next.
+// tellLosses writes what is lost, what was done or would be done, and what to do next.
 func tellLosses(out io.Writer, l *admin.Losses, anew, executed bool) {
 	if l.Metadata != "" {
 		tellMetadataLost(out, l)
@@ -170,7 +170,7 @@ func tellLosses(out io.Writer, l *admin.Losses, anew, executed bool) {
 	}
 }
 
-// fateOf is what becomes of a partition, as the end of a sentence.
+// fateOf says what happens to a partition, as the end of a sentence.
 func fateOf(p *admin.RecoveredPartition, anew bool) string {
 	with := "the replica on node " + admin.JoinIDs(p.Left)
 	if len(p.Left) > 1 {
@@ -211,8 +211,8 @@ come back:
 	}
 }
 
-// tellAfterRecovery says what to do after partitions were recovered. While others have no leader,
-// the nodes that are gone cannot leave.
+// tellAfterRecovery says what to do after partitions were recovered. The lost nodes can only be
+// removed when all partitions have leaders.
 func tellAfterRecovery(out io.Writer, l *admin.Losses, all bool) {
 	leave, refill := l.NextSteps()
 	if all && len(leave) > 0 {

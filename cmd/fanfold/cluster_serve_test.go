@@ -34,7 +34,7 @@ func clusterOf(t *testing.T, n int) []*server {
 	for _, s := range nodes {
 		s.awaitReady()
 	}
-	t.Setenv("FANFOLD_BROKERS", strings.Join(addresses, ","))
+	useBrokers(t, strings.Join(addresses, ","))
 	return nodes
 }
 
@@ -71,6 +71,7 @@ func awaitStatus(t *testing.T, status int, texts ...string) string {
 }
 
 func TestClusterOfProcesses(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts four processes")
 	}
@@ -86,8 +87,14 @@ func TestClusterOfProcesses(t *testing.T) {
 	t.Run("configs", testRunningConfigs)
 	nodes[1].Kill()
 	awaitStatus(t, exitFailed, "nodes       2 of 3 up\n", "node 2 ("+nodes[1].address+") is down", "under-replicated: orders:0-5: node 2 is down\n")
-	fail(t, exitFailed, "node 2 is down, so its configs are not known", "", "config", "describe", "2")
-	want(t, succeed(t, "", "topic", "describe", "orders"), "the replica on node 2 is not in sync: the node is down\n")
+	// Each node notices that by itself.
+	await(t, "the configs of a node that is down are not known", func() bool {
+		r := fanfold(t, "", "config", "describe", "2")
+		return r.status == exitFailed && strings.Contains(r.stderr, "node 2 is down, so its configs are not known")
+	})
+	await(t, "the replica of a node that is down is not in sync", func() bool {
+		return strings.Contains(fanfold(t, "", "topic", "describe", "orders").stdout, "the replica on node 2 is not in sync: the node is down\n")
+	})
 	succeed(t, strings.Repeat("an order\n", 3000), "produce", "orders")
 	nodes[1].start()
 	awaitStatus(t, exitOK, "nodes       3 up\n", "all in sync")

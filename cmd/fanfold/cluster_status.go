@@ -119,10 +119,10 @@ func partitionLine(s *admin.Status) string {
 	return text + fmt.Sprintf(": %s offline, %s under-replicated", units.FormatCount(int64(len(s.Offline))), units.FormatCount(int64(len(s.UnderReplicated))))
 }
 
-// shownLeaders is of how many nodes a line tells.
+// shownLeaders is the largest number of nodes in the line about leaders.
 const shownLeaders = 12
 
-// leaderLine is how many partitions each node leads.
+// leaderLine says how many partitions each node leads.
 func leaderLine(s *admin.Status) string {
 	var parts []string
 	for _, n := range s.Nodes {

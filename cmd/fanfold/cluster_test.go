@@ -19,6 +19,7 @@ func threeNodes(t *testing.T) *scriptedCluster {
 }
 
 func TestClusterThatIsWell(t *testing.T) {
+	t.Parallel()
 	threeNodes(t)
 	out := succeed(t, "", "cluster", "status")
 	want(t, out, "cluster a-cluster\n", "state       well\n", "nodes       3 up\n", "metadata    node 1 leads, epoch 7, voters 1,2,3\n",
@@ -39,6 +40,7 @@ func TestClusterThatIsWell(t *testing.T) {
 }
 
 func TestClusterWithANodeDown(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	s.kill(2)
 	r := fanfold(t, "", "cluster", "status")
@@ -61,6 +63,7 @@ func TestClusterWithANodeDown(t *testing.T) {
 }
 
 func TestClusterWithoutAMajorityOfTheMetadata(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	s.kill(2)
 	s.kill(3)
@@ -73,6 +76,7 @@ func TestClusterWithoutAMajorityOfTheMetadata(t *testing.T) {
 }
 
 func TestWhyAReplicaIsNotInSync(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	s.Lock()
 	p := s.partitions[admin.TopicPartition{Topic: "orders", Partition: 1}]
@@ -99,6 +103,7 @@ func TestWhyAReplicaIsNotInSync(t *testing.T) {
 // All replicas are enough where min.insync.replicas asks for more, also while others
 // are being filled.
 func TestClusterWithFewerReplicasThanMinInSync(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	s.topic("alone", 1<<10, []int32{3}, []int32{1})
 	want(t, succeed(t, "", "topic", "describe", "alone"), "in sync     at least 1, for writes with acks=all")
@@ -115,6 +120,7 @@ func TestClusterWithFewerReplicasThanMinInSync(t *testing.T) {
 // Where a replica is replaced whose node is down, the others are too few until the new
 // one is filled.
 func TestClusterThatWaitsForANewReplica(t *testing.T) {
+	t.Parallel()
 	s := newScripted(t, 4)
 	s.topic("needy", 1<<10, []int32{1, 2, 3})
 	s.Lock()
@@ -134,6 +140,7 @@ func TestClusterThatWaitsForANewReplica(t *testing.T) {
 
 // A replica that is taken away is missed by nobody.
 func TestAMoveIsNoProblem(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	s.Lock()
 	p := s.partitions[admin.TopicPartition{Topic: "orders", Partition: 0}]
@@ -143,6 +150,7 @@ func TestAMoveIsNoProblem(t *testing.T) {
 }
 
 func TestTopicDescribeTellsWhyAReplicaIsNotInSync(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	out := succeed(t, "", "topic", "describe", "orders")
 	want(t, out, "in sync     at least 2, for writes with acks=all (min.insync.replicas)\n", "0       1      0  1,2,3     1,2,3  -            0  1000  10.0 MiB\n", "1       2      0  2,3,1")
@@ -167,6 +175,7 @@ func TestTopicDescribeTellsWhyAReplicaIsNotInSync(t *testing.T) {
 }
 
 func TestClusterNotes(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	s.Lock()
 	s.nodes[3].draining, s.nodes[1].free, s.nodes[2].silent = true, 2<<30, true
@@ -181,6 +190,7 @@ func TestClusterNotes(t *testing.T) {
 }
 
 func TestClusterOfAnotherKind(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	s.without = []kmsg.Key{kmsg.DescribeQuorum, kmsg.AlterPartitionAssignments, kmsg.ListPartitionReassignments, kmsg.DescribeCluster}
 	want(t, succeed(t, "", "cluster", "status"), "metadata    -\n", "state       well\n")
@@ -188,12 +198,14 @@ func TestClusterOfAnotherKind(t *testing.T) {
 }
 
 func TestClusterCompletion(t *testing.T) {
+	t.Parallel()
 	threeNodes(t)
 	want(t, succeed(t, "", "__complete", "cluster", "reassign", "--to", ""), "1\n2\n3\n")
 	want(t, succeed(t, "", "__complete", "cluster", "reassign", ""), "clicks\norders\n")
 }
 
 func TestReassign(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	out := succeed(t, "", "cluster", "reassign", "orders:0,2", "--to", "3,1")
 	want(t, out, "TOPIC   PARTITION  FROM   TO   TO COPY\norders          0  1,2,3  3,1      0 B\norders          2  3,1,2  1,3      0 B\n",
@@ -230,6 +242,7 @@ func TestReassign(t *testing.T) {
 
 // A move that ended because somebody cancelled it has not arrived.
 func TestWaitingForMovesThatAreCancelled(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	s.step = func() {
 		p := s.partitions[admin.TopicPartition{Topic: "clicks", Partition: 0}]
@@ -245,6 +258,7 @@ func TestWaitingForMovesThatAreCancelled(t *testing.T) {
 }
 
 func TestMovesNeedRoom(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	s.Lock()
 	s.nodes[3].free = 1 << 20
@@ -258,6 +272,7 @@ func TestMovesNeedRoom(t *testing.T) {
 }
 
 func TestReassignIsWatchedAndCancelled(t *testing.T) {
+	t.Parallel()
 	s := threeNodes(t)
 	want(t, succeed(t, "", "cluster", "reassign", "--cancel"), "nothing moves\n")
 	want(t, succeed(t, "", "cluster", "reassign", "clicks", "--to", "1,3", "--execute"), "1 partition on the move; see how far: fanfold cluster reassign --watch\n")

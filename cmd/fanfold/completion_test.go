@@ -14,6 +14,7 @@ import (
 )
 
 func TestCompletion(t *testing.T) {
+	t.Parallel()
 	for shell, text := range map[string]string{"bash": "__start_fanfold", "zsh": "#compdef fanfold", "fish": "complete -c fanfold", "powershell": "Register-ArgumentCompleter"} {
 		want(t, succeed(t, "", "completion", shell), text)
 	}
@@ -42,11 +43,12 @@ __start_fanfold
 printf '%s\n' "${COMPREPLY[@]}"`
 
 func TestCompletionInABareBash(t *testing.T) {
+	t.Parallel()
 	bash, err := exec.LookPath("bash")
 	if err != nil {
 		t.Skip("there is no bash")
 	}
-	newBroker(t, kfake.SeedTopics(1, "orders"))
+	cluster := newBroker(t, kfake.SeedTopics(1, "orders"))
 	dir := t.TempDir()
 	variable, err := proctest.Install(dir, "fanfold", time.Minute)
 	if err != nil {
@@ -71,7 +73,7 @@ func TestCompletionInABareBash(t *testing.T) {
 		args := append([]string{"--norc", "--noprofile", "-c", bashCompletes, "bash", c.line}, strings.Split(c.words, "|")...)
 		cmd := exec.Command(bash, args...)
 		cmd.Dir = dir
-		cmd.Env = append(os.Environ(), variable, "PATH="+dir+string(filepath.ListSeparator)+os.Getenv("PATH"))
+		cmd.Env = append(os.Environ(), variable, "FANFOLD_BROKERS="+cluster.ListenAddrs()[0], "PATH="+dir+string(filepath.ListSeparator)+os.Getenv("PATH"))
 		out, err := cmd.CombinedOutput()
 		if err != nil || !strings.Contains("\n"+string(out), "\n"+c.want) || strings.Contains(string(out), "not found") {
 			t.Errorf("%s: %v, %q; want %q", c.line, err, out, c.want)

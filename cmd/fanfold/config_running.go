@@ -60,7 +60,7 @@ needs a restart.`,
 	return cmd
 }
 
-// rowsByNode gathers the rows that several nodes share.
+// rowsByNode joins rows that are the same on several nodes.
 type rowsByNode struct {
 	rows  [][4]string
 	nodes map[[4]string][]int32
@@ -76,7 +76,7 @@ func (r *rowsByNode) add(node int32, row [4]string) {
 	r.nodes[row] = append(r.nodes[row], node)
 }
 
-// write writes the rows by their first column, with the nodes that each is of.
+// write writes the rows in the order of their first column. Each names its nodes.
 func (r *rowsByNode) write(a *app, of int, columns ...table.Column) error {
 	slices.SortStableFunc(r.rows, func(x, y [4]string) int { return cmp.Compare(x[0], y[0]) })
 	t := a.newTable(append(columns, table.Left("NODES"))...)
@@ -169,7 +169,7 @@ func completeBrokerConfigs(cmd *cobra.Command, flag, suffix string) {
 	_ = cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoSpace|cobra.ShellCompDirectiveNoFileComp))
 }
 
-// brokerValues reads what to set, and with nil what to take back.
+// brokerValues reads which configs to set, and which to remove. Those are nil.
 func brokerValues(set, deletes []string) (map[string]*string, error) {
 	settings, err := parseSettings(set)
 	if err != nil {

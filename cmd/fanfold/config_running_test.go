@@ -37,6 +37,7 @@ func testRunningConfigs(t *testing.T) {
 }
 
 func TestConfigAlterWrongUsage(t *testing.T) {
+	t.Parallel()
 	for text, args := range map[string][]string{
 		"nothing to change":                       nil,
 		`"two" is not the id of a node`:           {"two", "-c", "a=1"},

@@ -264,8 +264,8 @@ func (a *app) readBounds(ctx context.Context, f *consumeFlags, plan *consumePlan
 		return err
 	}
 	defer c.Close()
-	r := &rangeReader{app: a, client: c, plan: plan, ranges: ranges, sink: sink, meter: newMeter()}
-	defer a.showReceived(r.meter, plan, f.quiet)()
+	r := &rangeReader{app: a, client: c, plan: plan, ranges: ranges, sink: &countedSink{sink: sink, meter: newMeter(), most: plan.count}}
+	defer a.showReceived(r.sink.meter, plan, f.quiet)()
 	return r.run(ctx)
 }
 
@@ -284,8 +284,8 @@ func (f *consumeFlags) fetchOptions() []kgo.Opt {
 	}
 }
 
-// showReceived shows what comes until done is called, which sums it up; where
-// nobody looks it does nothing.
+// showReceived shows how much has come, until done is called, which writes the sum. Without a
+// terminal it does nothing.
 func (a *app) showReceived(m *meter, plan *consumePlan, quiet bool) (done func()) {
 	if !a.errTerminal || a.outTerminal || quiet {
 		return func() {}

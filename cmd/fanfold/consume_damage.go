@@ -11,13 +11,13 @@ import (
 	"github.com/fanfold/fanfold/internal/admin"
 )
 
-// damagePatience is how long nothing must have come before the reader looks whether what
-// comes next is damaged: the client tries that again without a word, since another
+// damagePatience is how long the reader waits for a record before it checks whether the next one
+// is damaged. The client library tries damaged records again without an error, because another
 // replica may take over.
 const damagePatience = 5 * time.Second
 
-// damaged says where ranges go on with records that are damaged on their broker. Where
-// that is not known it is nil.
+// damaged returns an error if the next records of a range are damaged on their broker. It is nil
+// if that is not known.
 func damaged(ctx context.Context, c *admin.Client, r *admin.Ranges) error {
 	ends, err := c.Admin.ListEndOffsets(ctx, r.Topics()...)
 	if err != nil {

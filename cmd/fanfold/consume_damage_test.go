@@ -10,9 +10,10 @@ import (
 // Of a partition with a damaged batch all records before it are read, whatever is fetched
 // at once, and an end before the damage is reached without an error.
 func TestConsumeBeforeDamage(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 	s.createTopic("t", 1)
 	for range 3 {
 		succeed(t, strings.Repeat("record\n", 100), "produce", "t")

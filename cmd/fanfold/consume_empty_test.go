@@ -43,6 +43,7 @@ func emptyEnd(t *testing.T, cluster *kfake.Cluster, from, end int64) {
 }
 
 func TestConsumeEndsBehindBatchesThatCompactionEmptied(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	for _, r := range numbered("t", 0, 8) {
 		seed(t, cluster, r) // a batch each
@@ -73,7 +74,7 @@ func TestConsumeEndsBehindBatchesThatCompactionEmptied(t *testing.T) {
 	}
 	succeed(t, "", "group", "reset-offsets", "g", "--topic", "t", "--to-offset", "6", "--execute")
 	start := time.Now()
-	if g := describeOne(t, "g"); g.Lag != 2 || g.LagMillis != nil || time.Since(start) > 5*time.Second {
+	if g := describeOne(t, "g"); g.Lag != 2 || g.LagMillis != nil || time.Since(start) > 8*time.Second { // of 10 that it would search
 		t.Errorf("after %s: %+v", time.Since(start), g)
 	}
 }
@@ -81,6 +82,7 @@ func TestConsumeEndsBehindBatchesThatCompactionEmptied(t *testing.T) {
 // TestConsumeEndsBehindAnAbortedTransaction has its marker come after the first
 // record of an open one, where a reading of what is committed ends.
 func TestConsumeEndsBehindAnAbortedTransaction(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	seed(t, cluster, numbered("t", 0, 1)...)
 	begin := func(id string) *kgo.Client {

@@ -19,12 +19,10 @@ import (
 )
 
 const (
-	assignorAuto = "auto"
-
-	// commitEvery is how often what was written is committed: what a crash
-	// may have read again.
+	// commitEvery is how often records that were written are committed. After a crash, so much
+	// may be read again.
 	commitEvery = time.Second
-	// heartbeatEvery is how soon a classic group's change is noticed.
+	// heartbeatEvery limits how late a change of a classic group is noticed.
 	heartbeatEvery = time.Second
 	// leaveWithin is how long the last commit and the leaving may take.
 	leaveWithin = 5 * time.Second
@@ -32,88 +30,14 @@ const (
 	pollRecords = 10_000
 )
 
-// groupPlan is the group that consume is a member of.
-type groupPlan struct {
-	name      string
-	protocol  string // classic or consumer
-	balancers []kgo.GroupBalancer
-}
-
-// classicBalancers are the assignors of the classic protocol, by name.
-var classicBalancers = map[string]func() kgo.GroupBalancer{
-	"cooperative-sticky": kgo.CooperativeStickyBalancer,
-	"sticky":             kgo.StickyBalancer,
-	"range":              kgo.RangeBalancer,
-	"roundrobin":         kgo.RoundRobinBalancer,
-}
-
-// groupPlan checks the flags of groups; nil means that none is given.
-func (f *consumeFlags) groupPlan(changed func(string) bool) (*groupPlan, error) {
-	if !changed("group") {
-		for _, name := range []string{"group-protocol", "assignor"} {
-			if changed(name) {
-				return nil, usagef("--%s is for --group", name)
-			}
-		}
-		return nil, nil
-	}
-	if f.group == "" {
-		return nil, usagef("--group must not be empty")
-	}
-	plan := &groupPlan{name: f.group, protocol: f.protocol.value}
-	name := f.assignor.value
-	if plan.protocol == "classic" {
-		if name == assignorAuto {
-			// The same in the same order as Java's consumer offers: it fits into
-			// groups of most clients, and does not change what they have chosen.
-			plan.balancers = []kgo.GroupBalancer{kgo.RangeBalancer(), kgo.CooperativeStickyBalancer()}
-			return plan, nil
-		}
-		if classicBalancers[name] == nil {
-			return nil, usagef("--assignor %s is for --group-protocol consumer", name)
-		}
-		plan.balancers = []kgo.GroupBalancer{classicBalancers[name]()}
-		return plan, nil
-	}
-	switch name {
-	case assignorAuto, "uniform":
-		plan.balancers = []kgo.GroupBalancer{kgo.StickyBalancer()} // asks the broker for uniform
-	case "range":
-		plan.balancers = []kgo.GroupBalancer{kgo.RangeBalancer()}
-	default:
-		return nil, usagef("--assignor %s is for --group-protocol classic; consumer has uniform and range", name)
-	}
-	return plan, nil
-}
-
-// served checks that the broker has the protocol: the client library would
-// silently use the classic one.
-func (p *groupPlan) served(ctx context.Context, c *admin.Client) error {
-	if p.protocol != "consumer" {
-		return nil
-	}
-	resp, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, c.Client)
-	if err != nil {
-		return c.Explain(ctx, "ask which requests are served", err)
-	}
-	if slices.ContainsFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool {
-		return k.ApiKey == int16(kmsg.ConsumerGroupHeartbeat) && k.MaxVersion >= 1
-	}) {
-		return nil
-	}
-	return errors.New("the broker does not serve KIP-848's group protocol (Kafka does from 4.0 on); use --group-protocol classic")
-}
-
 // A groupReader reads as a member of a group into a sink. The client calls
 // assigned and revoked on goroutines of its own, which end with it.
 type groupReader struct {
 	app    *app
 	client *admin.Client
 	plan   *consumePlan
-	sink   sink
-	meter  *meter
+	sink   *countedSink
 	bounds *bounds
-	taken  int64
 	warned bool // that no broker can be reached
 	looked bool // for damage, since something came last
 	told   bool // that commits fail
@@ -123,17 +47,17 @@ type groupReader struct {
 		sync.Mutex
 		// pending is what this member has to read, of the partitions it has.
 		pending map[admin.TopicPartition]*admin.OffsetRange
-		// left is where the group has to get to, of the partitions where it is
-		// not known to be yet; nil where the reading has no end.
+		// left has the end of each partition that the group has not reached yet, as far as is
+		// known. It is nil if the reading has no end.
 		left map[admin.TopicPartition]int64
-		// commitErr is why the last commit in between failed, if it did.
+		// commitErr is the error of the last commit, or nil.
 		commitErr error
 	}
 }
 
 // readGroup reads as a member of plan.group.
 func (a *app) readGroup(ctx context.Context, f *consumeFlags, plan *consumePlan, bounds *bounds, sink sink) error {
-	r := &groupReader{app: a, plan: plan, sink: sink, meter: newMeter(), bounds: bounds, heard: time.Now()}
+	r := &groupReader{app: a, plan: plan, sink: &countedSink{sink: sink, meter: newMeter(), most: plan.count}, bounds: bounds, heard: time.Now()}
 	r.mu.pending = make(map[admin.TopicPartition]*admin.OffsetRange)
 	if plan.to != nil {
 		r.mu.left = make(map[admin.TopicPartition]int64)
@@ -174,7 +98,7 @@ func (a *app) readGroup(ctx context.Context, f *consumeFlags, plan *consumePlan,
 		return err
 	}
 	r.client = c
-	done := a.showReceived(r.meter, plan, f.quiet)
+	done := a.showReceived(r.sink.meter, plan, f.quiet)
 	err = r.run(ctx)
 	done()
 	if leaveErr := r.leave(ctx); err == nil {
@@ -183,8 +107,8 @@ func (a *app) readGroup(ctx context.Context, f *consumeFlags, plan *consumePlan,
 	return err
 }
 
-// assigned is called with the partitions that the member got and the offsets
-// that the group has committed for them, and gives where to begin.
+// assigned is called with the partitions that the member got, and the offsets that the group has
+// committed for them. It returns where to begin.
 func (r *groupReader) assigned(_ context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -193,7 +117,7 @@ func (r *groupReader) assigned(_ context.Context, offsets map[string]map[int32]k
 			p := admin.TopicPartition{Topic: topic, Partition: number}
 			at := offset.EpochOffset().Offset
 			if at < 0 {
-				// A partition that came into being meanwhile has no bounds.
+				// A partition that was created after the start has no bounds.
 				if from, err := r.bounds.from(p); err == nil {
 					at = from
 					partitions[number] = kgo.NewOffset().At(from)
@@ -267,8 +191,8 @@ func (r *groupReader) interrupted() error {
 	return nil
 }
 
-// take writes the records of a poll, and marks them to be committed once they
-// are written. Ownership of their partitions does not change meanwhile.
+// take writes the records of a poll. Then it marks them, so that they are committed. Their
+// partitions stay with this member until it returns.
 func (r *groupReader) take(ctx context.Context, fetches kgo.Fetches) error {
 	lost := make(map[admin.TopicPartition]*kgo.ErrDataLoss)
 	var failed error // told once what came before is written
@@ -292,7 +216,7 @@ func (r *groupReader) take(ctx context.Context, fetches kgo.Fetches) error {
 			continue
 		}
 		if !record.Attrs.IsControl() {
-			if err = r.write(record); err != nil && !errors.Is(err, errEnough) {
+			if err = r.sink.write(record); err != nil && !errors.Is(err, errEnough) {
 				break
 			}
 		}
@@ -313,8 +237,8 @@ func (r *groupReader) take(ctx context.Context, fetches kgo.Fetches) error {
 	return err
 }
 
-// goBack goes on where the log of a broker that lost records does. It commits
-// that, as marks only go forward.
+// goBack handles the loss of records on a broker. It goes on where the log does now, and commits
+// that offset by itself, because marks only go forward.
 func (r *groupReader) goBack(ctx context.Context, p admin.TopicPartition, loss *kgo.ErrDataLoss) {
 	r.complainOfLoss(p, loss.ConsumedTo, loss.ResetTo)
 	r.mu.Lock()
@@ -336,9 +260,9 @@ func (r *groupReader) complainOfLoss(p admin.TopicPartition, was, is int64) {
 		p.Topic, p.Partition, r.plan.group.name, was, is))
 }
 
-// wants tells whether a record is within its partition's range, which it moves
-// on. A record before the range comes after a loss that the client could not
-// tell, as what was committed had no leader epoch.
+// wants reports whether a record is in its partition's range, and moves the range on. If a record
+// comes from before the range, the broker has lost records. The client library did not notice
+// that, because the committed offset had no leader epoch.
 func (r *groupReader) wants(record *kgo.Record) bool {
 	p := admin.TopicPartition{Topic: record.Topic, Partition: record.Partition}
 	r.mu.Lock()
@@ -360,25 +284,14 @@ func (r *groupReader) wants(record *kgo.Record) bool {
 	return pending.To < 0 || record.Offset < pending.To
 }
 
-// finishLocked stops to fetch a partition whose range is read.
+// finishLocked stops fetching a partition whose range is read.
 func (r *groupReader) finishLocked(p admin.TopicPartition) {
 	delete(r.mu.left, p)
 	r.client.PauseFetchPartitions(map[string][]int32{p.Topic: {p.Partition}})
 }
 
-func (r *groupReader) write(record *kgo.Record) error {
-	if err := r.sink.write(record); err != nil {
-		return err
-	}
-	r.meter.add(len(record.Key) + len(record.Value))
-	if r.taken++; r.plan.count > 0 && r.taken == r.plan.count {
-		return errEnough
-	}
-	return nil
-}
-
-// done tells whether the group has read up to the ends. What other members had
-// to read is seen in what they have committed, and in what is left to read then.
+// done reports whether the group has read everything up to the ends. What other members have read
+// shows in their commits.
 func (r *groupReader) done(ctx context.Context) (bool, error) {
 	if r.plan.to == nil || !r.mineDone() {
 		return false, nil
@@ -397,8 +310,8 @@ func (r *groupReader) done(ctx context.Context) (bool, error) {
 	if err != nil || unread.Done() || time.Since(r.heard) < admin.IdleAfter {
 		return err == nil && unread.Done(), err
 	}
-	// A member that reads on commits no further than its last record. A failure
-	// is left to the next time.
+	// Members commit no further than their last record, so nothing may be left although the
+	// offset is below the end. After a failure this is tried again later.
 	empty, _ := r.client.EmptyRanges(asking, unread)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -408,8 +321,7 @@ func (r *groupReader) done(ctx context.Context) (bool, error) {
 	return len(r.mu.left) == 0, nil
 }
 
-// unread are the ranges from what the group has committed to where it has to
-// get.
+// unread returns the ranges that the group has not committed yet.
 func (r *groupReader) unread(committed map[admin.TopicPartition]kadm.Offset) (*admin.Ranges, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -432,7 +344,7 @@ func (r *groupReader) unread(committed map[admin.TopicPartition]kadm.Offset) (*a
 	return unread, nil
 }
 
-// mineDone tells whether this member has read all that it has to, as of now.
+// mineDone reports whether this member has read everything that it has to read now.
 func (r *groupReader) mineDone() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -444,7 +356,7 @@ func (r *groupReader) mineDone() bool {
 	return true
 }
 
-// fetchError is nil for errors that the client heals by itself.
+// fetchError returns nil for errors after which the client goes on by itself.
 func (r *groupReader) fetchError(e kgo.FetchError) error {
 	if errors.Is(e.Err, context.DeadlineExceeded) || errors.Is(e.Err, context.Canceled) {
 		return nil // nothing came
@@ -459,8 +371,8 @@ func (r *groupReader) fetchError(e kgo.FetchError) error {
 	return (&rangeReader{}).fetchError(e)
 }
 
-// sessionError is why the member is not in its group. It joins again by itself
-// where that can help.
+// sessionError returns why the member is not in its group, or nil if it will join again by
+// itself.
 func (r *groupReader) sessionError(err error) error {
 	name := r.plan.group.name
 	var answered *kerr.Error
@@ -477,9 +389,9 @@ func (r *groupReader) sessionError(err error) error {
 	return admin.GroupError(name, err, "")
 }
 
-// idle is called when nothing came for a while. Where no broker can be reached,
-// a reading that has an end fails after --timeout, and one that has none says
-// so once and waits on. Else the records that ranges wait for may be gone.
+// idle is called when nothing came for a while. If no broker can be reached, a reading with an
+// end fails after --timeout, and one without an end says so once and goes on waiting. Otherwise
+// it checks whether the records that it waits for are gone.
 func (r *groupReader) idle(ctx context.Context) error {
 	_, dialErr := r.client.DialFailure()
 	if dialErr == nil {
@@ -504,7 +416,7 @@ func (r *groupReader) idle(ctx context.Context) error {
 	return nil
 }
 
-// waiting are the ranges that this member still reads.
+// waiting returns the ranges that this member still reads.
 func (r *groupReader) waiting() *admin.Ranges {
 	waiting := &admin.Ranges{Pending: make(map[admin.TopicPartition]*admin.OffsetRange)}
 	r.mu.Lock()
@@ -517,8 +429,8 @@ func (r *groupReader) waiting() *admin.Ranges {
 	return waiting
 }
 
-// finishEmpty ends the ranges in which no record will come any more. A failure
-// is left to the next time.
+// finishEmpty ends the ranges from which no more records will come. After a failure this is tried
+// again later.
 func (r *groupReader) finishEmpty(ctx context.Context) {
 	waiting := r.waiting()
 	maps.DeleteFunc(waiting.Pending, func(_ admin.TopicPartition, o *admin.OffsetRange) bool { return o.To < 0 })
@@ -554,7 +466,7 @@ func (r *groupReader) tellOfCommits() {
 	r.told = err != nil
 }
 
-// committed takes the outcome of a commit in between.
+// committed notes the result of a commit.
 func (r *groupReader) committed(resp *kmsg.OffsetCommitResponse, err error) {
 	err = cmp.Or(err, commitError(resp))
 	if errors.Is(err, context.Canceled) || errors.Is(err, kerr.StaleMemberEpoch) {
@@ -565,8 +477,8 @@ func (r *groupReader) committed(resp *kmsg.OffsetCommitResponse, err error) {
 	r.mu.commitErr = err
 }
 
-// commitError is the first error of an answer. That the group is changing is
-// none: what was not committed will be.
+// commitError returns the first error of an answer. If the group is changing, that is no error,
+// because the rest will be committed later.
 func commitError(resp *kmsg.OffsetCommitResponse) error {
 	if resp == nil {
 		return nil
@@ -594,8 +506,8 @@ func commitMarked(ctx context.Context, cl *kgo.Client) (err error) {
 	return err
 }
 
-// leave commits what was written, leaves the group and closes the client. It
-// does so too when ctx has ended.
+// leave commits what was written, leaves the group and closes the client, also after ctx has
+// ended.
 func (r *groupReader) leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveWithin)
 	defer cancel()
@@ -603,7 +515,7 @@ func (r *groupReader) leave(ctx context.Context) error {
 	if err != nil {
 		err = fmt.Errorf("commit what was read: %s; it will be read again", admin.ProtocolText(err, ""))
 	}
-	// A broker that does not hear of it takes the member out by its time-out.
+	// If the broker does not get this request, it removes the member after its time-out.
 	_ = r.client.LeaveGroupContext(ctx)
 	r.client.CloseAllowingRebalance()
 	return err

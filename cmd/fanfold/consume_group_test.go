@@ -19,7 +19,7 @@ import (
 )
 
 // awaitWithin is how long a test waits for what must come.
-const awaitWithin = 30 * time.Second
+const awaitWithin = readyWithin
 
 // await polls until a condition holds.
 func await(t *testing.T, what string, holds func() bool) {
@@ -78,7 +78,7 @@ func startProgramInside(t *testing.T, stdout io.Writer, args ...string) (stop fu
 	ctx, cancel := context.WithCancel(context.Background())
 	var stderr output
 	status := make(chan int, 1)
-	go func() { status <- run(ctx, args, strings.NewReader(""), stdout, &stderr) }()
+	go func() { status <- runFor(t, ctx, args, strings.NewReader(""), stdout, &stderr) }()
 	return sync.OnceFunc(func() {
 		cancel()
 		if s := <-status; s != exitOK || stderr.String() != "" {
@@ -94,6 +94,7 @@ func startMember(t *testing.T, args ...string) (stop func()) {
 }
 
 func TestConsumeGroupGoesOnWhereItWas(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	seed(t, cluster, numbered("t", 0, 10)...)
 	for _, protocol := range []string{"classic", "consumer"} {
@@ -129,6 +130,7 @@ func TestConsumeGroupGoesOnWhereItWas(t *testing.T) {
 // Where the records that a group is to read next were deleted, it reads all that are
 // left, and skips none because it once began at the end.
 func TestConsumeGroupAfterRetention(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	seed(t, cluster, numbered("t", 0, 10)...)
 	read := func(args ...string) string {
@@ -212,6 +214,7 @@ func TestConsumeGroupShares(t *testing.T) {
 }
 
 func TestConsumeGroupOfOldBroker(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	cluster.ControlKey(int16(kmsg.ApiVersions), func(req kmsg.Request) (kmsg.Response, error, bool) {
 		cluster.KeepControl()
@@ -228,6 +231,7 @@ func TestConsumeGroupOfOldBroker(t *testing.T) {
 }
 
 func TestConsumeGroupThatDoesNotFit(t *testing.T) {
+	t.Parallel()
 	newBroker(t, kfake.SeedTopics(1, "t"))
 	stop := startMember(t, "consume", "t", "--group", "g", "--assignor", "roundrobin")
 	defer stop()
@@ -240,6 +244,7 @@ func TestConsumeGroupThatDoesNotFit(t *testing.T) {
 // log goes now. The client asks where the log parts from what was read if that
 // was committed with a leader epoch, and begins anew if not.
 func TestConsumeGroupAfterABrokerLostRecords(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		epoch      int32
 		goesOn     string
@@ -256,7 +261,7 @@ func TestConsumeGroupAfterABrokerLostRecords(t *testing.T) {
 			var stdout, stderr output
 			status := make(chan int, 1)
 			go func() {
-				status <- run(ctx, []string{"consume", "t", "--group", "g", "-D", ""}, strings.NewReader(""), &stdout, &stderr)
+				status <- runFor(t, ctx, []string{"consume", "t", "--group", "g", "-D", ""}, strings.NewReader(""), &stdout, &stderr)
 			}()
 			await(t, "the loss is told and committed", func() bool {
 				return stderr.String() != "" && stdout.String() == c.first && *describeOne(t, "g", "--no-time-lag").Partitions[0].Committed == 5
@@ -278,12 +283,13 @@ func TestConsumeGroupAfterABrokerLostRecords(t *testing.T) {
 
 // TestConsumeGroupWhoseOutputCloses does not commit what nobody got.
 func TestConsumeGroupWhoseOutputCloses(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	seed(t, cluster, numbered("t", 0, 5)...)
 	reader, writer := io.Pipe()
 	reader.Close()
 	var stderr bytes.Buffer
-	if status := run(t.Context(), []string{"consume", "t", "--group", "g"}, strings.NewReader(""), writer, &stderr); status != exitOK || stderr.Len() > 0 {
+	if status := runFor(t, t.Context(), []string{"consume", "t", "--group", "g"}, strings.NewReader(""), writer, &stderr); status != exitOK || stderr.Len() > 0 {
 		t.Errorf("status %d, stderr %q", status, stderr.String())
 	}
 	if got := succeed(t, "", "consume", "t", "--group", "g", "-e", "-D", ""); got != "01234" {
@@ -297,6 +303,7 @@ func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
 // TestConsumeGroupWhoseCommitsFail is told of it while records keep coming.
 func TestConsumeGroupWhoseCommitsFail(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	cluster.ControlKey(int16(kmsg.OffsetCommit), func(req kmsg.Request) (kmsg.Response, error, bool) {
 		cluster.KeepControl()
@@ -324,13 +331,14 @@ func TestConsumeGroupWhoseCommitsFail(t *testing.T) {
 		seed(t, cluster, numbered("t", 0, 1)...)
 		return len(p), nil
 	})
-	status := run(ctx, []string{"consume", "t", "--group", "g"}, strings.NewReader(""), endless, &stderr)
+	status := runFor(t, ctx, []string{"consume", "t", "--group", "g"}, strings.NewReader(""), endless, &stderr)
 	if said := strings.Count(stderr.String(), "(GROUP_AUTHORIZATION_FAILED); trying on\n"); status != exitFailed || said != 1 {
 		t.Errorf("status %d, stderr %q", status, stderr.String())
 	}
 }
 
 func TestConsumeGroupFromABrokerThatGoesAway(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	seed(t, cluster, numbered("t", 0, 2)...)
 	reader, writer := io.Pipe()
@@ -341,7 +349,7 @@ func TestConsumeGroupFromABrokerThatGoesAway(t *testing.T) {
 		_, _ = io.Copy(io.Discard, reader)
 	}()
 	var stderr bytes.Buffer
-	status := run(t.Context(), []string{"consume", "t", "--group", "g", "--to", "5", "--timeout", "200ms"}, strings.NewReader(""), writer, &stderr)
+	status := runFor(t, t.Context(), []string{"consume", "t", "--group", "g", "--to", "5", "--timeout", "200ms"}, strings.NewReader(""), writer, &stderr)
 	writer.Close()
 	if status != exitFailed || stderr.Len() == 0 {
 		t.Errorf("status %d, stderr %q", status, stderr.String())

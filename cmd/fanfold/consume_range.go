@@ -35,10 +35,10 @@ func parsePosition(s string, now time.Time) (admin.Position, error) {
 	return admin.Position{Kind: admin.AtTime, N: t.UnixMilli()}, nil
 }
 
-// bounds are where the positions of a plan are in each of its partitions.
+// bounds has the offsets of a plan's positions in each of its partitions.
 type bounds struct {
 	partitions []admin.TopicPartition
-	// from is never before the log's start; to is −1 where there is no end.
+	// from is never below the log's start. to is −1 if there is no end.
 	from, to func(admin.TopicPartition) (int64, error)
 }
 
@@ -101,8 +101,8 @@ func (b *bounds) ranges() (*admin.Ranges, error) {
 	return r, nil
 }
 
-// selectPartitions are the partitions to read; each topic must have those that
-// were asked for.
+// selectPartitions returns the partitions to read. Each topic must have those that were asked
+// for.
 func selectPartitions(ctx context.Context, c *admin.Client, plan *consumePlan) ([]admin.TopicPartition, error) {
 	details, err := c.Admin.ListTopicsWithInternal(ctx, plan.topics...)
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/fanfold/fanfold/internal/admin"
 )
 
-// newPartitionsEvery is how often a reading without an end looks whether its
-// topics have got more partitions.
+// newPartitionsEvery is how often a reading without an end checks whether its topics have more
+// partitions.
 const newPartitionsEvery = 5 * time.Second
 
 // A rangeReader reads ranges of offsets into a sink.
@@ -23,16 +23,14 @@ type rangeReader struct {
 	client  *admin.Client
 	plan    *consumePlan
 	ranges  *admin.Ranges
-	sink    sink
-	meter   *meter
-	taken   int64
+	sink    *countedSink
 	warned  bool
 	looked  bool // for damage, since something came last
 	lastGot time.Time
 	listed  time.Time // the topics' partitions
 }
 
-// errEnough ends the reading: --count records were read.
+// errEnough ends the reading after --count records.
 var errEnough = errors.New("enough records")
 
 // run reads until the ranges or the count are done or ctx ends.
@@ -67,9 +65,9 @@ func (r *rangeReader) run(ctx context.Context) error {
 	return nil
 }
 
-// addPartitions begins to read partitions that the topics have got meanwhile,
-// from their start, if all are read and without an end. A failure is left to the
-// next time.
+// addPartitions begins to read partitions that were added to the topics, from their start. It
+// only does so if all partitions are read and there is no end. After a failure this is tried
+// again later.
 func (r *rangeReader) addPartitions(ctx context.Context) {
 	if r.plan.to != nil || r.plan.partitions != nil || time.Since(r.listed) < newPartitionsEvery {
 		return
@@ -91,7 +89,7 @@ func (r *rangeReader) addPartitions(ctx context.Context) {
 	r.client.AddConsumePartitions(added.Offsets())
 }
 
-// interrupted is no failure where the reading would never have ended.
+// interrupted returns no error if the reading would never have ended.
 func (r *rangeReader) interrupted() error {
 	if r.plan.bounded() {
 		return admin.ErrInterrupted
@@ -99,8 +97,8 @@ func (r *rangeReader) interrupted() error {
 	return nil
 }
 
-// take gives the records of a poll to the sink. Those that came before an error are
-// good; one behind all that is wanted does not matter.
+// take gives the records of a poll to the sink. Records before an error count. An error behind
+// the last record that is wanted does not.
 func (r *rangeReader) take(fetches kgo.Fetches) error {
 	if err := r.takeRecords(fetches); err != nil {
 		return err
@@ -127,8 +125,10 @@ func (r *rangeReader) takeRecords(fetches kgo.Fetches) error {
 		}
 		if pending.To < 0 || record.Offset < pending.To {
 			pending.From = record.Offset + 1
-			if err := r.takeRecord(record); err != nil {
-				return err
+			if !record.Attrs.IsControl() {
+				if err := r.sink.write(record); err != nil {
+					return err
+				}
 			}
 		}
 		if pending.To >= 0 && record.Offset+1 >= pending.To {
@@ -138,21 +138,7 @@ func (r *rangeReader) takeRecords(fetches kgo.Fetches) error {
 	return nil
 }
 
-func (r *rangeReader) takeRecord(record *kgo.Record) error {
-	if record.Attrs.IsControl() {
-		return nil
-	}
-	if err := r.sink.write(record); err != nil {
-		return err
-	}
-	r.meter.add(len(record.Key) + len(record.Value))
-	if r.taken++; r.plan.count > 0 && r.taken == r.plan.count {
-		return errEnough
-	}
-	return nil
-}
-
-// finish stops to fetch a partition.
+// finish stops fetching a partition.
 func (r *rangeReader) finish(p admin.TopicPartition) {
 	delete(r.ranges.Pending, p)
 	r.client.PauseFetchPartitions(map[string][]int32{p.Topic: {p.Partition}})
@@ -167,10 +153,9 @@ func (r *rangeReader) fetchError(e kgo.FetchError) error {
 	return fmt.Errorf("topic %q, partition %d: %s", e.Topic, e.Partition, admin.ProtocolText(e.Err, ""))
 }
 
-// idle is called when nothing came for a while. Records that ranges wait for
-// may be gone (see emptyRanges), or no broker may be there any more: then a
-// reading that has an end fails after --timeout, and one that has none says so
-// once and waits on.
+// idle is called when nothing came for a while. The records that ranges wait for may be gone
+// (EmptyRanges), or no broker may be reached. Then a reading with an end fails after --timeout,
+// and one without an end says so once and goes on waiting.
 func (r *rangeReader) idle(ctx context.Context) error {
 	_, dialErr := r.client.DialFailure()
 	asking, cancel := context.WithTimeout(ctx, r.app.timeout)

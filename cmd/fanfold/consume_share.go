@@ -48,12 +48,12 @@ func (a *app) readShare(ctx context.Context, f *consumeFlags, plan *consumePlan,
 	defer func() {
 		leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveWithin)
 		defer cancel()
-		// A broker that does not hear of it takes the member out by its time-out.
+		// If the broker does not get this request, it removes the member after its time-out.
 		_ = c.LeaveGroupContext(leaving)
 		c.Close()
 	}()
-	r := &shareReader{app: a, client: c, plan: plan, sink: sink, meter: newMeter()}
-	defer a.showReceived(r.meter, plan, f.quiet)()
+	r := &shareReader{app: a, client: c, plan: plan, sink: &countedSink{sink: sink, meter: newMeter(), most: plan.count}}
+	defer a.showReceived(r.sink.meter, plan, f.quiet)()
 	return r.run(ctx)
 }
 
@@ -61,9 +61,7 @@ type shareReader struct {
 	app    *app
 	client *admin.Client
 	plan   *consumePlan
-	sink   sink
-	meter  *meter
-	taken  int64
+	sink   *countedSink
 }
 
 func (r *shareReader) run(ctx context.Context) error {
@@ -100,13 +98,11 @@ func (r *shareReader) take(ctx context.Context, records []*kgo.Record) error {
 	written := 0
 	var err error
 	for _, record := range records {
-		if err = r.sink.write(record); err != nil {
-			break
+		err = r.sink.write(record)
+		if err == nil || errors.Is(err, errEnough) {
+			written++
 		}
-		written++
-		r.meter.add(len(record.Key) + len(record.Value))
-		if r.taken++; r.taken == r.plan.count {
-			err = errEnough
+		if err != nil {
 			break
 		}
 	}
@@ -127,8 +123,8 @@ func (r *shareReader) take(ctx context.Context, records []*kgo.Record) error {
 	return err
 }
 
-// ready tells whether any record of the topics is ready for the group. Brokers that do not
-// tell have had the time to deliver one.
+// ready reports whether any record of the topics is ready for the group. Some brokers do not
+// tell. They have had enough time to deliver one.
 func (r *shareReader) ready(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.app.timeout)
 	defer cancel()

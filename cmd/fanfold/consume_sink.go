@@ -20,6 +20,25 @@ type sink interface {
 	close(complete bool) error
 }
 
+// countedSink is a sink for a limited number of records.
+type countedSink struct {
+	sink
+	meter       *meter
+	most, taken int64 // most is 0 if there is no limit
+}
+
+// write returns errEnough after it has written the last record that is wanted.
+func (s *countedSink) write(r *kgo.Record) error {
+	if err := s.sink.write(r); err != nil {
+		return err
+	}
+	s.meter.add(len(r.Key) + len(r.Value))
+	if s.taken++; s.taken == s.most {
+		return errEnough
+	}
+	return nil
+}
+
 const outputBufferBytes = 64 << 10
 
 func (a *app) newSink(plan *consumePlan, quiet bool) (sink, error) {
@@ -101,7 +120,7 @@ func (s *fileSink) write(r *kgo.Record) error {
 
 func (s *fileSink) flush() error { return nil }
 
-// rebuildSummary is what consume --rebuild -o json tells.
+// rebuildSummary is the output of consume --rebuild -o json.
 type rebuildSummary struct {
 	Files   int   `json:"files"`
 	Bytes   int64 `json:"bytes"`

@@ -39,6 +39,7 @@ func numbered(topic string, partition int32, n int) []*kgo.Record {
 }
 
 func TestConsumePositions(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t", "empty"))
 	seed(t, cluster, numbered("t", 0, 10)...)
 	for _, c := range []struct{ args, want string }{
@@ -76,6 +77,7 @@ func TestConsumePositions(t *testing.T) {
 }
 
 func TestConsumeFormats(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	seed(t, cluster,
 		&kgo.Record{Topic: "t", Key: []byte("k"), Value: []byte("v%"), Timestamp: time.UnixMilli(17), Headers: []kgo.RecordHeader{{Key: "a", Value: []byte("1")}}},
@@ -106,6 +108,7 @@ func TestConsumeFormats(t *testing.T) {
 }
 
 func TestConsumeWhatWasFormattedIsProducedAgain(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "a", "b"))
 	seed(t, cluster,
 		&kgo.Record{Topic: "a", Key: []byte("k\n"), Value: []byte("v\x00\xff\n")},
@@ -121,6 +124,7 @@ func TestConsumeWhatWasFormattedIsProducedAgain(t *testing.T) {
 }
 
 func TestConsumePartitionsAndTopics(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(3, "t", "u"))
 	for p := range int32(3) {
 		seed(t, cluster, numbered("t", p, 2)...)
@@ -142,6 +146,7 @@ func TestConsumePartitionsAndTopics(t *testing.T) {
 }
 
 func TestConsumeEndsAtATransactionsMarker(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	cl, err := kgo.NewClient(kgo.SeedBrokers(cluster.ListenAddrs()...), kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"))
 	if err != nil {
@@ -174,6 +179,7 @@ func TestConsumeEndsAtATransactionsMarker(t *testing.T) {
 // TestConsumeWhereRecordsAreDeletedMeanwhile reads up to an offset that
 // retention passes while it waits.
 func TestConsumeWhereRecordsAreDeletedMeanwhile(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	seed(t, cluster, numbered("t", 0, 5)...)
 	fetched := make(chan struct{}, 1)
@@ -215,13 +221,14 @@ func TestConsumeWhereRecordsAreDeletedMeanwhile(t *testing.T) {
 }
 
 func TestConsumeWaitsForMoreAndEndsAtAnInterrupt(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	ctx, cancel := context.WithCancel(t.Context())
 	reader, writer := io.Pipe()
 	status := make(chan int, 1)
 	var stderr bytes.Buffer
 	go func() {
-		status <- run(ctx, []string{"consume", "t"}, strings.NewReader(""), writer, &stderr)
+		status <- runFor(t, ctx, []string{"consume", "t"}, strings.NewReader(""), writer, &stderr)
 		writer.Close()
 	}()
 	lines := bufio.NewReader(reader)
@@ -241,6 +248,7 @@ func TestConsumeWaitsForMoreAndEndsAtAnInterrupt(t *testing.T) {
 }
 
 func TestConsumeReadsPartitionsThatAreAdded(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	seed(t, cluster, numbered("t", 0, 2)...)
 	out := &output{}
@@ -253,6 +261,7 @@ func TestConsumeReadsPartitionsThatAreAdded(t *testing.T) {
 }
 
 func TestConsumeInterruptedBeforeItsEndFails(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	seed(t, cluster, numbered("t", 0, 2)...)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -263,7 +272,7 @@ func TestConsumeInterruptedBeforeItsEndFails(t *testing.T) {
 		_, _ = io.Copy(io.Discard, reader)
 	}()
 	var stderr bytes.Buffer
-	status := run(ctx, []string{"consume", "t", "--to", "5"}, strings.NewReader(""), writer, &stderr)
+	status := runFor(t, ctx, []string{"consume", "t", "--to", "5"}, strings.NewReader(""), writer, &stderr)
 	writer.Close()
 	if status != exitFailed || stderr.String() != "fanfold: interrupted\n" {
 		t.Errorf("status %d, stderr %q", status, stderr.String())
@@ -271,6 +280,7 @@ func TestConsumeInterruptedBeforeItsEndFails(t *testing.T) {
 }
 
 func TestConsumeFromABrokerThatGoesAway(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	seed(t, cluster, numbered("t", 0, 2)...)
 	reader, writer := io.Pipe()
@@ -280,7 +290,7 @@ func TestConsumeFromABrokerThatGoesAway(t *testing.T) {
 		_, _ = io.Copy(io.Discard, reader)
 	}()
 	var stderr bytes.Buffer
-	status := run(t.Context(), []string{"consume", "t", "--to", "5", "--timeout", "1s"}, strings.NewReader(""), writer, &stderr)
+	status := runFor(t, t.Context(), []string{"consume", "t", "--to", "5", "--timeout", "3s"}, strings.NewReader(""), writer, &stderr)
 	writer.Close()
 	if status != exitFailed || !strings.Contains(stderr.String(), "wait for records: ") {
 		t.Errorf("status %d, stderr %q", status, stderr.String())
@@ -288,6 +298,7 @@ func TestConsumeFromABrokerThatGoesAway(t *testing.T) {
 }
 
 func TestConsumeSaysWhereToReadOnAfterALoss(t *testing.T) {
+	t.Parallel()
 	err := (&rangeReader{}).fetchError(kgo.FetchError{Topic: "t", Partition: 2, Err: &kgo.ErrDataLoss{ConsumedTo: 9, ResetTo: 5}})
 	want(t, err.Error(), `topic "t", partition 2: the broker has lost records: it was read up to offset 9, and its log now goes on at 5; to read on: -p 2 --from 5`)
 }

@@ -20,7 +20,7 @@ import (
 
 // resumeWithin is how long a broker may take to write again on its own once the
 // disk has space.
-const resumeWithin = 30 * time.Second
+const resumeWithin = readyWithin
 
 // diskBytes is the size of a disk that is not to be full: its file has holes.
 const diskBytes = 4 << 30
@@ -70,7 +70,7 @@ func (p *probe) awaitStorageErrors(topics ...string) {
 			if !p.server.Running() {
 				t.Fatalf("the broker ended: %s", p.server.Stderr())
 			}
-			if time.Since(began) > time.Minute {
+			if time.Since(began) > readyWithin {
 				t.Fatalf("%s is still written to; the last answer: %v", topic, err)
 			}
 			pause(t.Context(), 5*time.Millisecond)
@@ -147,7 +147,7 @@ func TestDiskThatIsFull(t *testing.T) {
 // readAgain reads everything once more, after a restart.
 func (l *load) readAgain() {
 	l.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), readyWithin)
 	defer cancel()
 	for _, topic := range l.topics {
 		if err := l.readFinally(ctx, topic, topic); err != nil {
@@ -160,7 +160,7 @@ func (l *load) readAgain() {
 // space: the broker left itself enough for that.
 func (s *server) administerWithoutSpace() {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), readyWithin)
 	defer cancel()
 	admin := s.admin()
 	for n := range 20 {
@@ -241,7 +241,7 @@ func (s *server) freeze() {
 		if stopped == len(threads) && stopped > 0 {
 			return
 		}
-		if time.Since(began) > 20*time.Second {
+		if time.Since(began) > readyWithin {
 			s.t.Fatalf("%d of %d threads have stopped", stopped, len(threads))
 		}
 		pause(context.Background(), time.Millisecond)

@@ -22,6 +22,7 @@ import (
 // from where it was, and it says that the disk is full. Once there is space it takes
 // records again by itself.
 func TestStartOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	health, err := proctest.FreeAddress()
 	if err != nil {
 		t.Fatal(err)
@@ -68,6 +69,7 @@ func TestStartOnAFullDisk(t *testing.T) {
 
 // TestTopicsAreDeletedOnAFullDisk: so somebody gets space who has nothing else to remove.
 func TestTopicsAreDeletedOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	disk := disktest.Tmpfs(t, 96<<20)
 	t.Cleanup(func() { s.Kill() }) // before it is unmounted
@@ -75,10 +77,9 @@ func TestTopicsAreDeletedOnAFullDisk(t *testing.T) {
 	s.start()
 	s.createTopic("plain", 1)
 	s.createTopic("large", 1)
-	l := newLoad(t, s.target(), 1)
-	p := l.newProbe(s)
-	for range 150 { // of 200 KiB
-		if err := p.try(t.Context(), "large"); err != nil {
+	c := s.client(kgo.ProducerBatchCompression(kgo.NoCompression()))
+	for range 150 {
+		if err := c.ProduceSync(t.Context(), &kgo.Record{Topic: "large", Value: make([]byte, 200<<10)}).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -88,6 +89,7 @@ func TestTopicsAreDeletedOnAFullDisk(t *testing.T) {
 	}
 	s.Kill()
 	s.start()
+	p := newLoad(t, s.target(), 1).newProbe(s)
 	p.awaitStorageErrors("plain")
 	if _, err := s.admin().DeleteTopic(t.Context(), "large"); err != nil {
 		t.Fatal(err)
@@ -132,7 +134,7 @@ func (s *server) awaitReserve() {
 		if info, err := os.Stat(filepath.Join(s.dataDir, vfs.ReserveName)); err == nil && info.Size() > 0 {
 			return
 		}
-		if time.Since(began) > 10*time.Second {
+		if time.Since(began) > readyWithin {
 			s.t.Fatal("no space is set aside")
 		}
 	}
@@ -158,7 +160,7 @@ func (s *server) writeRecords(topic string, records int) {
 // commits them, and leaves.
 func (s *server) readInGroup(topic string, read *int, records int) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(s.t.Context(), readyWithin)
 	defer cancel()
 	c, err := s.newClient(kgo.ConsumeTopics(topic), kgo.ConsumerGroup("readers"), kgo.DisableAutoCommit(),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))

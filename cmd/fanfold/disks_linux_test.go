@@ -72,7 +72,7 @@ func TestTopicsOnOtherDisks(t *testing.T) {
 		if _, linkErr := os.Lstat(own); err == nil && len(left) == 0 && errors.Is(linkErr, os.ErrNotExist) {
 			break
 		}
-		if time.Since(began) > 20*time.Second {
+		if time.Since(began) > readyWithin {
 			t.Fatalf("what the deleted topic has left: %v", left)
 		}
 	}
@@ -98,7 +98,7 @@ type shownDir struct {
 // logDir is what the broker says of a directory.
 func (s *server) logDir(path string) (shown shownDir) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), readyWithin)
 	defer cancel()
 	all, err := s.admin().DescribeAllLogDirs(ctx, nil)
 	if err != nil {

@@ -56,7 +56,7 @@ func (a *app) complain(err error) {
 	fmt.Fprintf(a.stderr, "%s %s\n", a.errStyle.alert("fanfold:"), text)
 }
 
-// withUsage makes what args refuses a usage error that shows the right form.
+// withUsage turns errors of args into usage errors that show the right form.
 func withUsage(args cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, given []string) error {
 		if err := args(cmd, given); err != nil {
@@ -73,8 +73,8 @@ func argsProblem(err error, given []string) string {
 	return err.Error()
 }
 
-// streamOutput is standard output for what goes on until its reader goes away:
-// errOutputClosed ends it.
+// streamOutput is standard output for verbs that go on until their reader ends. errOutputClosed
+// then ends them.
 type streamOutput struct{ io.Writer }
 
 func (w streamOutput) Write(p []byte) (int, error) {
@@ -85,8 +85,8 @@ func (w streamOutput) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// closableOutput is standard output for everything else. That its reader has
-// gone changes neither what a verb does nor its exit status.
+// closableOutput is standard output for all other verbs. If its reader has ended, that changes
+// neither what the verb does nor its exit status.
 type closableOutput struct{ io.Writer }
 
 func (w closableOutput) Write(p []byte) (int, error) {

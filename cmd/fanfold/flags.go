@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -80,4 +81,15 @@ func addOutput(cmd *cobra.Command) (isJSON func() bool) {
 	output := choice("table", "json")
 	addChoice(cmd, output, "output", "o", "how to write the result")
 	return func() bool { return output.value == "json" }
+}
+
+// namePattern is the pattern for the names of a list, which may be its only argument.
+func namePattern(args []string) (string, error) {
+	if len(args) == 0 {
+		return "*", nil
+	}
+	if _, err := path.Match(args[0], ""); err != nil {
+		return "", usagef("pattern %q: a [ is not closed", args[0])
+	}
+	return args[0], nil
 }

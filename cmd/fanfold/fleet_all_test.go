@@ -17,6 +17,7 @@ const faultsBetweenChanges = 40
 // back; it checks the history of many clients, and that groups go on and none of
 // their commits goes back. docs/reliability.md has a long run of it.
 func TestAllFaultsTogetherLoseNothing(t *testing.T) {
+	t.Parallel()
 	kills, seed := clusterKills(t, 0)
 	f := newFleet(t, 5, append(groupArgs, "--set", "log.retention.check.interval.ms=100")...)
 	w := f.wireByProxies()

@@ -85,6 +85,7 @@ var damages = []struct {
 // start and names the file. Nothing is lost, and no replica serves what is
 // damaged.
 func TestDamagedFilesLoseNothing(t *testing.T) {
+	t.Parallel()
 	kills, seed := clusterKills(t, 0)
 	f := newFleet(t, 3)
 	f.start()

@@ -67,6 +67,7 @@ func showsOffline(resp *kmsg.MetadataResponse, id int32) bool {
 // two: with one, everything goes on without it; with two, nothing that is
 // acknowledged is lost, and once there is space all go on by themselves.
 func TestClusterNodeWithFullDisk(t *testing.T) {
+	t.Parallel()
 	_, seed := clusterKills(t, 0)
 	for _, full := range []int32{1, 2} {
 		t.Run(fmt.Sprintf("%d of 3", full), func(t *testing.T) {
@@ -112,6 +113,7 @@ func TestClusterNodeWithFullDisk(t *testing.T) {
 // call from one moment on, forgetting what was not synced, or hang: leadership
 // moves, and nothing is lost.
 func TestClusterNodeWithFailingDisk(t *testing.T) {
+	t.Parallel()
 	kills, seed := clusterKills(t, 0)
 	f := newFleet(t, 3)
 	disks := map[int32]*ownDisk{}

@@ -17,6 +17,7 @@ import (
 // TestFormingUnderKills kills nodes again and again while they form a cluster for
 // the first time: there is one cluster in the end, of all of them.
 func TestFormingUnderKills(t *testing.T) {
+	t.Parallel()
 	kills, seed := clusterKills(t, 0)
 	random := rand.New(rand.NewPCG(seed, 0))
 	for kills > 0 {
@@ -45,6 +46,7 @@ func TestFormingUnderKills(t *testing.T) {
 
 // Whoever asks for a node's health learns what its cluster waits for.
 func TestHealthWhileAClusterForms(t *testing.T) {
+	t.Parallel()
 	address, err := proctest.FreeAddress()
 	if err != nil {
 		t.Fatal(err)

@@ -19,6 +19,7 @@ var groupArgs = []string{
 // commit and rebalance: no commit that was acknowledged or shown goes back, no
 // group is stuck, and members go on as those that they were.
 func TestKilledNodesKeepGroups(t *testing.T) {
+	t.Parallel()
 	kills, seed := clusterKills(t, 0)
 	f := newFleet(t, 3, groupArgs...)
 	f.start()
@@ -27,6 +28,7 @@ func TestKilledNodesKeepGroups(t *testing.T) {
 
 // TestPartitionedNodesKeepGroups breaks the network between nodes meanwhile.
 func TestPartitionedNodesKeepGroups(t *testing.T) {
+	t.Parallel()
 	kills, seed := clusterKills(t, 0)
 	eachWiring(t, groupArgs, func(t *testing.T, f *fleet, w wiring) {
 		c := newChaos(f, seed)

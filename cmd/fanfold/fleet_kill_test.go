@@ -25,13 +25,11 @@ func killsWanted(t *testing.T, few int) int {
 
 // clusterKills is the number of faults, and the seed of when they come, whom they
 // hit, and of what clients do. If the short form has none, the test is skipped.
-// It runs beside others of its kind: they mostly wait.
 func clusterKills(t *testing.T, few int) (kills int, seed uint64) {
 	t.Helper()
 	if kills = killsWanted(t, few); kills == 0 {
 		t.Skip("set FANFOLD_CLUSTER_KILLS")
 	}
-	t.Parallel()
 	return kills, longtest.Seed(t, "FANFOLD_SEED")
 }
 
@@ -39,6 +37,7 @@ func clusterKills(t *testing.T, few int) (kills int, seed uint64) {
 // again, one or all, while many clients write, read, list, trim, create and
 // delete, and checks the history that they saw.
 func TestKilledNodesLoseNothing(t *testing.T) {
+	t.Parallel()
 	kills, seed := clusterKills(t, 3)
 	f := newFleet(t, 3, "--set", "log.retention.check.interval.ms=100")
 	f.secure()
@@ -233,7 +232,7 @@ func (c *chaos) stopAny() {
 
 func (c *chaos) terminateLeader() {
 	id := c.leader()
-	c.measure("leader terminated", func() { c.fleet.node(id).terminate(15 * time.Second) })
+	c.measure("leader terminated", func() { c.fleet.node(id).terminate() })
 	c.restart(2*time.Second, id)
 }
 

@@ -22,6 +22,7 @@ import (
 // come back as another, while nodes are killed and stopped, and checks the
 // history of many clients.
 func TestMovesUnderKillsLoseNothing(t *testing.T) {
+	t.Parallel()
 	kills, seed := clusterKills(t, 0)
 	f := newFleet(t, 4, "--set", "log.retention.check.interval.ms=100")
 	f.start()

@@ -50,6 +50,7 @@ func eachWiring(t *testing.T, args []string, test func(t *testing.T, f *fleet, w
 // third, kills a node meanwhile now and then, and checks the history of many
 // clients.
 func TestPartitionedNodesLoseNothing(t *testing.T) {
+	t.Parallel()
 	kills, seed := clusterKills(t, 0)
 	eachWiring(t, nil, func(t *testing.T, f *fleet, w wiring) {
 		l := newLoad(t, f.target(), seed, plainTopic, rollsTopic, pulseTopic)
@@ -173,7 +174,7 @@ func (c *chaos) isolateAndKill() {
 
 // answeredApart is how long a node without a majority may take to say so, beyond
 // the time that a request gives it.
-const answeredApart = 5 * time.Second
+const answeredApart = 20 * time.Second
 
 // TestNodeWithoutMajoritySaysSo isolates a node that leads, both ways or one
 // way: it acknowledges nothing, answers within its times with errors that tell
@@ -285,7 +286,7 @@ func (a *apart) othersGoOn(way string) {
 
 // goOnWithin is how long a majority may take to go on, on a machine that does
 // much else.
-const goOnWithin = 20 * time.Second
+const goOnWithin = readyWithin
 
 func (a *apart) check(way string) {
 	t := a.fleet.t

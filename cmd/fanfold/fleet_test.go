@@ -25,7 +25,7 @@ import (
 // syncWithin is how long nodes may take, once all run and reach each other, until
 // every partition has a leader and all its replicas in sync, on a machine that
 // does much else.
-const syncWithin = time.Minute
+const syncWithin = readyWithin
 
 // A fleet is `fanfold serve` as several processes that form a cluster, each with
 // its data directory.
@@ -262,11 +262,11 @@ func (s *server) signal(sig syscall.Signal) {
 }
 
 // terminate asks a node to stop as Ctrl-C does, and waits for its end.
-func (s *server) terminate(within time.Duration) {
+func (s *server) terminate() {
 	s.t.Helper()
 	began := time.Now()
 	s.signal(syscall.SIGTERM)
-	ctx, cancel := context.WithTimeout(context.Background(), within)
+	ctx, cancel := context.WithTimeout(context.Background(), readyWithin)
 	defer cancel()
 	if status, err := s.Wait(ctx); err != nil {
 		s.t.Errorf("after SIGTERM the node at %s runs for %s more: %v; %s", s.address, time.Since(began), err, s.tail())

@@ -1,12 +1,9 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -36,36 +33,11 @@ To be a member of a group: fanfold consume TOPIC --group GROUP`,
 	return cmd
 }
 
-// completeGroups offers the names of groups where a broker answers within a
-// second.
-func (a *app) completeGroups(most int) cobra.CompletionFunc {
-	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-		if most > 0 && len(args) >= most {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
-		quick, cancel := context.WithTimeout(cmd.Context(), time.Second)
-		defer cancel()
-		a.timeout = time.Second
-		var names []string
-		// Completion that fails offers nothing.
-		_ = a.withClient(quick, func(ctx context.Context, c *admin.Client) error {
-			groups, failures := admin.ListGroups(ctx, c, nil, nil)
-			for _, g := range groups {
-				if !slices.Contains(args, g.Name) {
-					names = append(names, g.Name)
-				}
-			}
-			return errors.Join(failures...)
-		})
-		return names, cobra.ShellCompDirectiveNoFileComp
-	}
-}
-
 // maxSpecPartitions is how many partitions a range of a flag may name.
 const maxSpecPartitions = 1_000_000
 
-// parseTopicSpecs reads topics with partitions: orders, orders:3, orders:0,2-5.
-// what is how messages call them: the flag, or "argument".
+// parseTopicSpecs reads topics with partitions: orders, orders:3, orders:0,2-5. Messages call
+// them what: the flag, or "argument".
 func parseTopicSpecs(what string, texts []string) ([]admin.TopicSpec, error) {
 	var specs []admin.TopicSpec
 	for _, text := range texts {
@@ -89,7 +61,7 @@ func parseTopicSpecs(what string, texts []string) ([]admin.TopicSpec, error) {
 	return specs, nil
 }
 
-// parsePartitions reads "0,2-5", into ascending numbers without doubles.
+// parsePartitions reads numbers such as "0,2-5". It returns each once, in ascending order.
 func parsePartitions(list string) ([]int32, bool) {
 	partitions := []int32{}
 	for part := range strings.SplitSeq(list, ",") {

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"strings"
 
@@ -44,10 +42,8 @@ To keep the offsets before: fanfold group reset-offsets NAME --export --all-topi
 				return a.showDoomedGroups(ctx, c, names, ifExists, isJSON())
 			})
 		}
-		if !yes && a.inTerminal {
-			if sure, err := a.confirm(cmd.Context(), "Delete "+strings.Join(names, ", ")+" and what they have committed?"); err != nil || !sure {
-				return cmp.Or(err, errors.New("nothing was deleted"))
-			}
+		if err := a.confirmed(cmd.Context(), yes, "Delete "+strings.Join(names, ", ")+" and what they have committed?", "nothing was deleted"); err != nil {
+			return err
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
 			return a.deleteGroups(ctx, c, names, ifExists, isJSON())
@@ -125,10 +121,8 @@ latest record). To move offsets instead: fanfold group reset-offsets`,
 		if len(specs) == 0 {
 			return usagef("say which offsets to delete: --topic TOPIC or --topic TOPIC:PARTITIONS")
 		}
-		if !yes && !dryRun && a.inTerminal {
-			if sure, err := a.confirm(cmd.Context(), "Delete what "+args[0]+" has committed for "+strings.Join(topics, ", ")+"?"); err != nil || !sure {
-				return cmp.Or(err, errors.New("nothing was deleted"))
-			}
+		if err := a.confirmed(cmd.Context(), yes || dryRun, "Delete what "+args[0]+" has committed for "+strings.Join(topics, ", ")+"?", "nothing was deleted"); err != nil {
+			return err
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
 			return a.deleteOffsets(ctx, c, args[0], specs, dryRun, isJSON())

@@ -104,7 +104,7 @@ func (a *app) writeGroup(out io.Writer, g *admin.Group) error {
 	return nil
 }
 
-// groupTypeText is a group's type, and its protocol type where that says more.
+// groupTypeText returns a group's type, and also its protocol type if that says more.
 func groupTypeText(g *admin.Group) string {
 	switch {
 	case g.Type == "consumer":

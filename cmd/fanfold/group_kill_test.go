@@ -336,7 +336,7 @@ func (l *groupLoad) lookAt(g *readGroup, admin *kadm.Client, within time.Duratio
 // one that is gone is not waited for longer than its session.
 func (l *groupLoad) awaitProgress(when string) {
 	l.t.Helper()
-	const slack = 5 * time.Second // of a machine that does much else
+	const slack = groupSession * 9 / 10 // of a machine that does much else: less than another session
 	began := time.Now()
 	for _, g := range l.groups {
 		for {
@@ -409,7 +409,7 @@ func (l *groupLoad) awaitStored(ids map[string]string) {
 }
 
 // stuckAfter is how long a group that has more to read may commit nothing.
-const stuckAfter = 30 * time.Second
+const stuckAfter = readyWithin
 
 // end stops writing and churning, and waits until the groups have committed all
 // that was written.

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"path"
 	"slices"
 	"strings"
 
@@ -46,12 +45,9 @@ Types: classic, consumer (KIP-848), share (KIP-932), streams (KIP-1071).`,
 	_ = cmd.RegisterFlagCompletionFunc("type", cobra.FixedCompletions(groupTypes, cobra.ShellCompDirectiveNoFileComp))
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		pattern := "*"
-		if len(args) == 1 {
-			pattern = args[0]
-		}
-		if _, err := path.Match(pattern, ""); err != nil {
-			return usagef("pattern %q: a [ is not closed", pattern)
+		pattern, err := namePattern(args)
+		if err != nil {
+			return err
 		}
 		states, err := canonical("--state", states, groupStates)
 		if err != nil {
@@ -64,8 +60,7 @@ Types: classic, consumer (KIP-848), share (KIP-932), streams (KIP-1071).`,
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
 			groups, failures := admin.ListGroups(ctx, c, states, types)
 			groups = slices.DeleteFunc(groups, func(g admin.ListedGroup) bool {
-				match, _ := path.Match(pattern, g.Name)
-				return !match && pattern != g.Name
+				return !admin.Matches(pattern, g.Name)
 			})
 			if err := a.writeGroups(groups, isJSON()); err != nil {
 				return err

@@ -83,7 +83,7 @@ An offset outside the log is moved to its start or end, which NOTE tells.
 	return cmd
 }
 
-// resetTargets are the flags of which exactly one says where to.
+// resetTargets are the flags that say where to move offsets. Exactly one of them must be given.
 var resetTargets = []string{"to-earliest", "to-latest", "to-current", "to-datetime", "by-duration", "to-offset", "shift-by", "from-file"}
 
 func (f *resetFlags) add(a *app, cmd *cobra.Command) {
@@ -138,7 +138,7 @@ func (f *resetFlags) check(cmd *cobra.Command, group string) (*admin.ResetPlan, 
 	return plan, f.setTarget(plan, given[0])
 }
 
-// setTarget reads the value of the one flag that says where to.
+// setTarget reads the value of that flag.
 func (f *resetFlags) setTarget(plan *admin.ResetPlan, flag string) error {
 	now := time.Now()
 	switch flag {

@@ -12,10 +12,11 @@ import (
 // TestServeGroups works with groups of a broker of our own, over a restart that
 // was not announced.
 func TestServeGroups(t *testing.T) {
+	t.Parallel()
 	const partitions, each = 3, 10
 	s := newServer(t, "--set", "group.initial.rebalance.delay.ms=0", "--set", "group.consumer.heartbeat.interval.ms=100")
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 	s.createTopic("t", partitions)
 	var all []string
 	for p := range partitions {
@@ -75,9 +76,10 @@ func TestServeGroups(t *testing.T) {
 
 // TestServeGroupWithMembers shows a group of our own broker while it is read.
 func TestServeGroupWithMembers(t *testing.T) {
+	t.Parallel()
 	s := newServer(t, "--set", "group.initial.rebalance.delay.ms=0", "--set", "group.consumer.heartbeat.interval.ms=100")
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 	s.createTopic("t", 4)
 	succeed(t, "one\n", "produce", "t", "-p", "0")
 	for _, protocol := range []string{"classic", "consumer"} {

@@ -30,9 +30,10 @@ func beginShareGroup(t *testing.T, address, group, topic string, partitions int3
 // TestShareGroup shows a share group of our own broker while it is read and after, and
 // what its deletion would take.
 func TestShareGroup(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 	s.createTopic("t", 2)
 	succeed(t, "a\nb\nc\nd\n", "produce", "t", "-p", "0")
 

@@ -45,6 +45,7 @@ func describeOne(t *testing.T, group string, flags ...string) admin.Group {
 }
 
 func TestGroupLife(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(2, "t"))
 	seed(t, cluster, numbered("t", 0, 5)...)
 	seed(t, cluster, numbered("t", 1, 3)...)
@@ -91,6 +92,7 @@ func TestGroupLife(t *testing.T) {
 
 // A partition that was empty when the group last committed has no committed offset.
 func TestGroupDescribeCountsWhatWasNeverRead(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(3, "t"))
 	seed(t, cluster, numbered("t", 0, 10)...)
 	commitFor(t, cluster, "g", map[int32]int64{0: 4})
@@ -103,6 +105,7 @@ func TestGroupDescribeCountsWhatWasNeverRead(t *testing.T) {
 }
 
 func TestGroupListFilters(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	commitFor(t, cluster, "idle", map[int32]int64{0: 0})
 	stop := startMember(t, "consume", "t", "--group", "busy")
@@ -132,6 +135,7 @@ func TestGroupListFilters(t *testing.T) {
 
 // TestGroupListOfOldBroker stands for a broker that knows no filters.
 func TestGroupListOfOldBroker(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	cluster.ControlKey(int16(kmsg.ListGroups), func(req kmsg.Request) (kmsg.Response, error, bool) {
 		cluster.KeepControl()
@@ -153,6 +157,7 @@ func TestGroupListOfOldBroker(t *testing.T) {
 }
 
 func TestGroupDescribeNotes(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(4, "t"))
 	seed(t, cluster, numbered("t", 0, 5)...)
 	seed(t, cluster, numbered("t", 1, 5)...)
@@ -185,6 +190,7 @@ func deleteBefore(t *testing.T, cluster *kfake.Cluster, partition int32, offset 
 }
 
 func TestGroupWithMembersIsLeftAlone(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	seed(t, cluster, numbered("t", 0, 5)...)
 	for _, protocol := range []string{"classic", "consumer"} {
@@ -213,6 +219,7 @@ func TestGroupWithMembersIsLeftAlone(t *testing.T) {
 }
 
 func TestResetOffsetsTargets(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(3, "t"))
 	for p := range int32(3) {
 		seed(t, cluster, numbered("t", p, 10)...)
@@ -257,6 +264,7 @@ func TestResetOffsetsTargets(t *testing.T) {
 }
 
 func TestResetOffsetsExecute(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(2, "t"))
 	seed(t, cluster, numbered("t", 0, 10)...)
 	commitFor(t, cluster, "g", map[int32]int64{0: 4})
@@ -292,6 +300,7 @@ func TestResetOffsetsExecute(t *testing.T) {
 }
 
 func TestResetOffsetsByFile(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(3, "t"))
 	for p := range int32(3) {
 		seed(t, cluster, numbered("t", p, 10)...)
@@ -338,6 +347,7 @@ func TestResetOffsetsByFile(t *testing.T) {
 }
 
 func TestGroupWrongUsage(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ args, text string }{
 		{"group bogus", "see: fanfold group --help"},
 		{"group list [a", "a [ is not closed"},
@@ -370,6 +380,7 @@ func TestGroupWrongUsage(t *testing.T) {
 }
 
 func TestGroupVerbsWithoutBroker(t *testing.T) {
+	t.Parallel()
 	for _, args := range [][]string{
 		{"group", "list"},
 		{"group", "describe", "g"},
@@ -383,6 +394,7 @@ func TestGroupVerbsWithoutBroker(t *testing.T) {
 }
 
 func TestNumbersText(t *testing.T) {
+	t.Parallel()
 	for want, numbers := range map[string][]int32{"": nil, "4": {4}, "0-3,7": {0, 1, 2, 3, 7}, "1,3,5-6": {1, 3, 5, 6}} {
 		if got := admin.NumbersText(numbers); got != want {
 			t.Errorf("%v is %q, want %q", numbers, got, want)
@@ -423,6 +435,7 @@ func FuzzParsePeriod(f *testing.F) {
 }
 
 func TestLagText(t *testing.T) {
+	t.Parallel()
 	n := func(n int64) *int64 { return &n }
 	for want, g := range map[string]admin.Group{
 		"-":    {},

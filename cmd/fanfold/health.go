@@ -75,7 +75,7 @@ fanfold cluster status`,
 	return cmd
 }
 
-// localHTTP is where this machine reaches the HTTP server of these settings.
+// localHTTP returns the address at which this machine reaches the HTTP server of these settings.
 func (s settings) localHTTP() (string, error) {
 	effective, err := s.effective()
 	if err != nil {
@@ -112,7 +112,8 @@ func askHealth(ctx context.Context, url string) (string, error) {
 		return "", err
 	}
 	transport := &http.Transport{ // not by way of a proxy
-		// It asks this machine's own broker, by an address that the certificate may not have.
+		// It asks this machine's own broker, perhaps by an address that is not in the
+		// certificate.
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 	}
 	defer transport.CloseIdleConnections()
@@ -129,6 +130,9 @@ func askHealth(ctx context.Context, url string) (string, error) {
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("read the answer of %s: %w", url, err)
+	case resp.StatusCode == http.StatusBadRequest && resp.TLS == nil && strings.Contains(text, "HTTPS server"):
+		// TLS was turned on by a flag of the broker, which this program was not given.
+		return askHealth(ctx, strings.Replace(url, "http://", "https://", 1))
 	case resp.StatusCode == http.StatusServiceUnavailable:
 		return "", fmt.Errorf("not ready: %s", text)
 	case resp.StatusCode != http.StatusOK:

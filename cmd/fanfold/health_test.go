@@ -1,6 +1,7 @@
 package main
 
 import (
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -34,7 +35,18 @@ func TestHealth(t *testing.T) {
 	fail(t, exitFailed, "no broker answers at http://localhost:"+port+"/readyz: connection refused", "", "health")
 }
 
+// A broker that got TLS by a flag is asked over TLS, although the environment says nothing of it.
+func TestHealthOfASecuredBroker(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("ready\n")) }))
+	server.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
+	server.StartTLS()
+	defer server.Close()
+	want(t, succeed(t, "", "health", "--http-listen", strings.TrimPrefix(server.URL, "https://")), "ready\n")
+}
+
 func TestHealthOfABrokerThatHangs(t *testing.T) {
+	t.Parallel()
 	hold := make(chan struct{})
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-hold }))
 	defer server.Close()

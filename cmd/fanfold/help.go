@@ -39,8 +39,8 @@ func newHelp() *cobra.Command {
 	}
 }
 
-// help writes a command's help: what it does, its form, examples, the verbs
-// below it, and its flags. Of a verb that does not exist there is none.
+// help writes a command's help: what it does, its form, examples, the verbs below it, and its
+// flags. A verb that does not exist has none.
 func (a *app) help(cmd *cobra.Command, _ []string) {
 	if a.unexplained = missingVerb(cmd); a.unexplained != nil {
 		return
@@ -102,7 +102,7 @@ func (a *app) helpVerbs(cmd *cobra.Command, section func(string), out *strings.B
 
 func isClientFlag(f *pflag.Flag) bool { return slices.Contains(clientFlagNames, f.Name) }
 
-// flagLines writes the flags that keep keeps, one a line.
+// flagLines writes a line for each flag that keep selects.
 func (a *app) flagLines(flags *pflag.FlagSet, keep func(*pflag.Flag) bool) string {
 	type line struct{ left, right string }
 	var lines []line
@@ -141,5 +141,5 @@ func (a *app) flagLines(flags *pflag.FlagSet, keep func(*pflag.Flag) bool) strin
 	return out.String()
 }
 
-// helpWidth is what a line of help takes at most where there is no terminal.
+// helpWidth is the longest line of help if there is no terminal.
 const helpWidth = 80

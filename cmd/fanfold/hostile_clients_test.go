@@ -35,11 +35,12 @@ func (c *rawConn) endsWithin(d time.Duration) {
 // TestHostileSlowClients has clients that send slowly, not at all, or do not
 // read. FANFOLD_HOSTILE=full waits for the time-outs that no setting changes.
 func TestHostileSlowClients(t *testing.T) {
+	t.Parallel()
 	v := newVictim(t, "--set", "connections.max.idle.ms=1s")
 	t.Run("idle", func(t *testing.T) {
 		c := v.on(t).dial()
 		c.proves()
-		c.endsWithin(5 * time.Second)
+		c.endsWithin(answeredWithin)
 	})
 	t.Run("half of a large frame does not hold others up", func(t *testing.T) {
 		v := v.on(t)
@@ -100,6 +101,7 @@ func (c *rawConn) floodMetadata() {
 
 // TestHostileReaders asks for large answers and reads none of them.
 func TestHostileReaders(t *testing.T) {
+	t.Parallel()
 	v := newVictim(t)
 	v.createTopic("large", 1)
 	v.createTopic("w", 100)
@@ -155,6 +157,7 @@ func (v *victim) descriptors() int {
 // TestHostileConnections opens very many connections that send nothing, or
 // garbage: 1,000, or 10,000 with FANFOLD_HOSTILE=full.
 func TestHostileConnections(t *testing.T) {
+	t.Parallel()
 	n := quickOr(1000, 10_000)
 	v := newVictim(t, "--set", fmt.Sprintf("max.connections=%d", n*8/10), "--set", fmt.Sprintf("max.connections.per.ip=%d", n*4/10))
 	before := v.descriptors()
@@ -220,6 +223,7 @@ func TestHostileConnections(t *testing.T) {
 // TestHostilePipeline sends thousands of requests without reading an answer,
 // then reads all of them.
 func TestHostilePipeline(t *testing.T) {
+	t.Parallel()
 	v := newVictim(t)
 	n := quickOr(5000, 50_000)
 	v.bounded(fmt.Sprintf("%d requests at once", n), 32<<20, func() {
@@ -244,6 +248,7 @@ func TestHostilePipeline(t *testing.T) {
 
 // TestHostileTopics asks for topics beyond all limits.
 func TestHostileTopics(t *testing.T) {
+	t.Parallel()
 	v := newVictim(t, "--set", "max.topics=50", "--set", "max.partitions=200")
 	c := v.dial()
 	create := func(name string, partitions int32, pairs ...string) (message string, code error) {
@@ -367,6 +372,7 @@ func (v *victim) hostileConfigs() {
 // TestHostileTransactions sends what no transactional producer would: each request gets the
 // error that says so, and nothing begins.
 func TestHostileTransactions(t *testing.T) {
+	t.Parallel()
 	v := newVictim(t)
 	c := v.dial()
 	find := kmsg.NewPtrFindCoordinatorRequest()
@@ -414,6 +420,7 @@ func TestHostileTransactions(t *testing.T) {
 
 // TestHostileBudget has many clients send requests of the largest size at once.
 func TestHostileBudget(t *testing.T) {
+	t.Parallel()
 	v := newVictim(t)
 	v.createTopic("wide", 8, "max.message.bytes", "20000000")
 	n := quickOr(12, 60)
@@ -437,6 +444,7 @@ func TestHostileBudget(t *testing.T) {
 
 // A failed produce that wants no answer is told by the connection's end.
 func TestHostileProduceWithoutAnswer(t *testing.T) {
+	t.Parallel()
 	v := newVictim(t)
 	for version := int16(3); version <= 13; version++ {
 		req := filled(0, version).(*kmsg.ProduceRequest)

@@ -121,6 +121,7 @@ func (v *victim) refusedBatch(topic string, bad []byte, want *kerr.Error, text s
 }
 
 func TestHostileBatches(t *testing.T) {
+	t.Parallel()
 	v := newVictim(t)
 	v.createTopic("good", 1)
 	v.createTopic("also-good", 1)
@@ -244,6 +245,7 @@ func compressedBatch(b []byte, codec record.Codec, encoder *zstd.Encoder) []byte
 // TestHostileCompression sends batches that decompress to far more than they
 // are to topics that compress anew, alone and many at once.
 func TestHostileCompression(t *testing.T) {
+	t.Parallel()
 	v := newVictim(t)
 	v.createTopic("good", 1)
 	v.createTopic("also-good", 1)

@@ -69,6 +69,7 @@ func (v *victim) eachVersion(f func(key, version int16)) {
 // TestHostileBodies sends bodies that are cut short, followed by something,
 // and spoiled. FANFOLD_HOSTILE=full does so at every byte of every version.
 func TestHostileBodies(t *testing.T) {
+	t.Parallel()
 	v := newVictim(t)
 	t.Run("whole", func(t *testing.T) {
 		v := v.on(t)
@@ -151,6 +152,7 @@ func positions(length, n int) []int {
 // TestHostileAmplifiers sends well-formed requests of minimal elements whose
 // decoded form or answer is far larger than they are.
 func TestHostileAmplifiers(t *testing.T) {
+	t.Parallel()
 	v := newVictim(t)
 	v.createTopic("w", 100)
 	size := quickOr(256<<10, 15<<20)

@@ -30,12 +30,14 @@ import (
 // sizes and numbers instead of some.
 
 // answeredWithin is how long a hostile client waits for its answer, or for the
-// connection's end. The race detector makes decompressing ten times as slow.
-var answeredWithin = map[bool]time.Duration{false: 8 * time.Second, true: time.Minute}[invariants.Enabled]
+// connection's end. It is less than the broker's time-outs of 30 s, and far more than
+// an answer takes, as others may use the machine. The race detector makes decompressing
+// ten times as slow.
+var answeredWithin = map[bool]time.Duration{false: 25 * time.Second, true: time.Minute}[invariants.Enabled]
 
 // servedWithin is how long a well-behaved client may have to wait for a write
 // and its read while others misbehave.
-const servedWithin = 5 * time.Second
+const servedWithin = 20 * time.Second
 
 func hostileFull() bool { return longtest.Full("FANFOLD_HOSTILE") }
 
@@ -60,11 +62,17 @@ type victim struct {
 // has to be alive and its log in order.
 func newVictim(t *testing.T, args ...string) *victim {
 	t.Helper()
-	v := &victim{server: newServer(t, args...), began: time.Now()}
+	return asVictim(newServer(t, args...))
+}
+
+// asVictim is newVictim for a broker that is not started yet.
+func asVictim(s *server) *victim {
+	s.t.Helper()
+	v := &victim{server: s, began: time.Now()}
 	v.start()
-	v.neighbour = newNeighbour(t, v.server)
+	v.neighbour = newNeighbour(s.t, s)
 	v.guard()
-	t.Cleanup(v.checkAfterwards)
+	s.t.Cleanup(v.checkAfterwards)
 	return v
 }
 
@@ -308,6 +316,13 @@ func (n *neighbour) fail(err error) error {
 	return err
 }
 
+// slowest is how long the longest round took so far.
+func (n *neighbour) slowest() time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.longest
+}
+
 func (n *neighbour) stop() (rounds int, longest time.Duration) {
 	n.cancel()
 	n.done.Wait()
@@ -404,9 +419,12 @@ func (c *rawConn) decode(req kmsg.Request) (kmsg.Response, error) {
 // closed sees that the connection ends without another answer.
 func (c *rawConn) closed() {
 	c.t.Helper()
-	if answer, err := c.receive(); err == nil {
-		c.t.Errorf("an answer of %d bytes instead of the end: %x", len(answer), answer[:min(len(answer), 64)])
-	} else if errors.Is(err, os.ErrDeadlineExceeded) {
+	_ = c.SetReadDeadline(time.Now().Add(answeredWithin))
+	answer, err := io.ReadAll(io.LimitReader(c, 1<<10))
+	if len(answer) > 0 && !bytes.HasPrefix(answer, []byte("HTTP/1.1 400 ")) { // what HTTP is told
+		c.t.Errorf("an answer instead of the end: %x", answer[:min(len(answer), 64)])
+	}
+	if errors.Is(err, os.ErrDeadlineExceeded) {
 		c.t.Errorf("the connection is open after %v", answeredWithin)
 	}
 	c.Close()
@@ -430,6 +448,7 @@ func (v *victim) apiKeys() []kmsg.ApiVersionsResponseApiKey {
 }
 
 func TestHostileFrames(t *testing.T) {
+	t.Parallel()
 	v := newVictim(t)
 	random := bytes.Repeat([]byte{0x5f, 0x91, 0x0c, 0xe3, 0x77, 0xaa, 0x02, 0xd8}, 4<<10)
 	size := func(n int32, rest string) []byte {
@@ -486,6 +505,7 @@ func TestHostileFrames(t *testing.T) {
 }
 
 func TestHostileVersions(t *testing.T) {
+	t.Parallel()
 	v := newVictim(t)
 	t.Run("ApiVersions", func(t *testing.T) {
 		c := v.on(t).dial()

@@ -5,10 +5,9 @@ import (
 	"io"
 )
 
-// input is a reader whose Read returns when ctx ends, though the read of the
-// source beneath it may go on: a terminal or a silent pipe cannot be
-// interrupted. One goroutine reads ahead of Read; it ends with the source, or,
-// after ctx ended, once the source has answered its last read.
+// input is a reader whose Read returns when ctx ends. The source below it may still be reading,
+// because a terminal or a silent pipe cannot be interrupted. One goroutine reads ahead. It ends
+// with the source or, after ctx has ended, with its last read.
 type input struct {
 	ctx    context.Context
 	chunks chan chunk
@@ -23,7 +22,7 @@ type chunk struct {
 
 const inputChunkBytes = 64 << 10
 
-// newInput starts to read. The caller ends ctx when it reads no more.
+// newInput begins to read. The caller ends ctx when it needs no more.
 func newInput(ctx context.Context, source io.Reader) *input {
 	in := &input{ctx: ctx, chunks: make(chan chunk, 1)}
 	go in.pump(source)

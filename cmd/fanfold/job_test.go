@@ -27,6 +27,7 @@ const (
 // a broker process, every line a record, and builds the files again from what
 // is read. FANFOLD_FULL_TREE=1 sends the whole tree, about two million lines.
 func TestGoSourceTreeThroughTheBroker(t *testing.T) {
+	t.Parallel()
 	tree, batch := goSource(t)
 	lines := countRecords(t, tree)
 	t.Run("in one go", func(t *testing.T) {
@@ -72,7 +73,7 @@ func TestGoSourceTreeThroughTheBroker(t *testing.T) {
 func (s *server) followRecords(ctx context.Context, t *testing.T, records int64) {
 	args := []string{"consume", "src", "-n", fmt.Sprint(records), "-q", "-f", `%p %o\n`, "--brokers", s.address}
 	var out, complaints bytes.Buffer
-	if status := run(ctx, args, strings.NewReader(""), &out, &complaints); status != exitOK {
+	if status := runFor(t, ctx, args, strings.NewReader(""), &out, &complaints); status != exitOK {
 		t.Errorf("fanfold %q: status %d: %s", args, status, complaints.String())
 		return
 	}
@@ -118,7 +119,7 @@ func (s *server) produceTree(t *testing.T, tree string, records int64, flags ...
 	var out, complaints bytes.Buffer
 	began := time.Now()
 	args := append([]string{"produce", "src", "--tree", tree, "--brokers", s.address, "-o", "json"}, flags...)
-	if status := run(t.Context(), args, strings.NewReader(""), &out, &complaints); status != exitOK {
+	if status := runFor(t, t.Context(), args, strings.NewReader(""), &out, &complaints); status != exitOK {
 		t.Errorf("fanfold %q: status %d: %s", args, status, complaints.String())
 		return false
 	}

@@ -32,9 +32,8 @@ func writeJSONLine(out io.Writer, v any) error {
 	return err
 }
 
-// marshalJSON encodes v, with a newline behind it. All names are spelled alike,
-// start_offset, and the same thing has the same name everywhere. Where a verb was released
-// with another name, that one stays beside it.
+// marshalJSON encodes v, and ends with a newline. All names have the form start_offset, and the
+// same thing has the same name everywhere. If a verb was released with another name, it has both.
 func marshalJSON(v any) ([]byte, error) {
 	var plain, out bytes.Buffer
 	encoder := json.NewEncoder(&plain)
@@ -49,12 +48,12 @@ func marshalJSON(v any) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// otherNames are released names of what is called otherwise elsewhere.
+// otherNames has names of releases, for things that have another name elsewhere.
 var otherNames = map[string]string{
 	"adding": "adding_replicas", "removing": "removing_replicas", "pos": "position", "origin": "source", "size_bytes": "bytes",
 }
 
-// commonName is what a released name is called now.
+// commonName returns the common name for a name of a release.
 func commonName(name string) string {
 	if other := otherNames[name]; other != "" {
 		return other

@@ -8,6 +8,7 @@ import (
 
 // What was released with another name has both, in the order of the struct.
 func TestNamesInJSONAreSpelledAlike(t *testing.T) {
+	t.Parallel()
 	type flaw struct {
 		Pos  int     `json:"pos"`
 		Text *string `json:"text"`
@@ -30,9 +31,10 @@ func TestNamesInJSONAreSpelledAlike(t *testing.T) {
 var jsonName = regexp.MustCompile(`"([^"\\]*)":`)
 
 func TestJSONOutput(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 	succeed(t, "a\nb\n", "produce", "t")
 	succeed(t, "", "consume", "t", "--group", "g", "-n", "1")
 	check := func(args ...string) {

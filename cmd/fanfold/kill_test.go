@@ -16,6 +16,7 @@ import (
 // FANFOLD_KILLS is the number of kills (3, and 50 in `.ci/run long`; about a second
 // each), FANFOLD_SEED the seed of what clients do and when kills come.
 func TestKilledBrokerLosesNothing(t *testing.T) {
+	t.Parallel()
 	kills, seed := longtest.Count(t, "FANFOLD_KILLS", 3), longtest.Seed(t, "FANFOLD_SEED")
 
 	s := newServer(t, "--set", "log.retention.check.interval.ms=100")

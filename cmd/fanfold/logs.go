@@ -124,7 +124,7 @@ func (a *app) logVerify(ctx context.Context, dirs []string, opts log.VerifyOptio
 	return err
 }
 
-// progressLine shows what is being done, on a terminal; an empty text ends it.
+// progressLine shows on a terminal what is being done. An empty text ends it.
 func (a *app) progressLine(text string) {
 	if a.errTerminal {
 		fmt.Fprintf(a.stderr, "\r\x1b[K%s", text)
@@ -259,8 +259,8 @@ func (l logDir) verify(ctx context.Context, opts log.VerifyOptions) (verified, e
 	return v, nil
 }
 
-// findLogs finds the partitions in directories of any level, and locks the data
-// directories that hold them until release.
+// findLogs finds the partitions in directories of any level. It locks the data directories that
+// hold them, until release is called.
 func findLogs(dirs []string) (found []logDir, release func(), err error) {
 	var locks []io.Closer
 	release = func() {
@@ -327,11 +327,11 @@ func exists(dir, name string) bool {
 	return err == nil
 }
 
-// isLog tells whether a directory has a partition's log. One whose journal is
-// missing has a mark; one without both is where a log was only about to be.
+// isLog reports whether a directory has a partition's log. If the journal is missing, there is
+// still a mark. If both are missing, the log was only about to be created.
 func isLog(dir string) bool { return exists(dir, "journal") || exists(dir, "mark") }
 
-// rootOf is dir where it is a data directory, or "".
+// rootOf returns dir if it is a data directory, or else "".
 func rootOf(dir string) string {
 	if exists(dir, "fanfold.json") {
 		return dir
@@ -356,8 +356,8 @@ func partitionsOf(topic string) []logDir {
 	return found
 }
 
-// partitionNumber is the partition whose replica a directory has: 0 is that of "0", and
-// of "0.2", which is another incarnation; −1: it is none's.
+// partitionNumber returns the number of the partition whose replica a directory has. It is 0 for
+// "0", and for "0.2", which is another incarnation. For other names it is −1.
 func partitionNumber(dir string) int {
 	name, _, _ := strings.Cut(dir, ".")
 	n, err := strconv.Atoi(name)

@@ -10,6 +10,7 @@ import (
 
 // Replicas that were replaced are in directories with their incarnation.
 func TestPartitionsOfATopic(t *testing.T) {
+	t.Parallel()
 	topic := t.TempDir()
 	for _, dir := range []string{"10", "2.3", "0", "0.2", "lost", "1", "3"} {
 		if err := os.Mkdir(filepath.Join(topic, dir), 0o700); err != nil {

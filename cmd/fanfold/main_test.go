@@ -7,18 +7,27 @@ import (
 	"io"
 	"net"
 	"os"
+	"path"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"go.uber.org/goleak"
 
+	"github.com/fanfold/fanfold/internal/longtest"
 	"github.com/fanfold/fanfold/internal/proctest"
 )
 
 func TestMain(m *testing.M) {
+	// The profiles of whoever runs the tests say nothing.
+	if _, given := os.LookupEnv("FANFOLD_PROFILE_FILE"); !given {
+		if err := os.Setenv("FANFOLD_PROFILE_FILE", os.DevNull); err != nil {
+			panic(err)
+		}
+	}
 	proctest.Main(func() {
 		if len(os.Args) > 1 && programs[os.Args[1]] != nil {
 			programs[os.Args[1]]()
@@ -26,6 +35,7 @@ func TestMain(m *testing.M) {
 		}
 		main()
 	})
+	longtest.SideBySide(4)
 	goleak.VerifyTestMain(m)
 }
 
@@ -47,15 +57,42 @@ func newBroker(t *testing.T, opts ...kfake.Opt) *kfake.Cluster {
 		t.Fatal(err)
 	}
 	t.Cleanup(cluster.Close)
-	t.Setenv("FANFOLD_BROKERS", strings.Join(cluster.ListenAddrs(), ","))
+	useBrokers(t, strings.Join(cluster.ListenAddrs(), ","))
 	return cluster
+}
+
+// brokersOf holds what FANFOLD_BROKERS is for a test, by its name. The environment itself is one
+// for all tests, which run side by side.
+var brokersOf sync.Map
+
+// useBrokers makes brokers the default of the program, for a test and those below it.
+func useBrokers(t *testing.T, addresses string) {
+	brokersOf.Store(t.Name(), addresses)
+	t.Cleanup(func() { brokersOf.Delete(t.Name()) })
+}
+
+// newTestApp is the program as a test runs it.
+func newTestApp(t *testing.T, stdin io.Reader, stdout, stderr io.Writer) *app {
+	a := newApp(stdin, stdout, stderr)
+	for name := t.Name(); name != "."; name = path.Dir(name) {
+		if addresses, ok := brokersOf.Load(name); ok {
+			a.brokersSet = addresses.(string)
+			break
+		}
+	}
+	return a
+}
+
+// runFor runs the program inside of a test.
+func runFor(t *testing.T, ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	return newTestApp(t, stdin, stdout, stderr).run(ctx, args)
 }
 
 // fanfold runs the program with an input.
 func fanfold(t *testing.T, stdin string, args ...string) result {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
-	status := run(t.Context(), args, strings.NewReader(stdin), &stdout, &stderr)
+	status := runFor(t, t.Context(), args, strings.NewReader(stdin), &stdout, &stderr)
 	return result{status, stdout.String(), stderr.String()}
 }
 
@@ -101,6 +138,7 @@ func want(t *testing.T, got string, texts ...string) {
 }
 
 func TestWrongUsageExitsWith2AndNamesTheFix(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		args string
 		text string
@@ -137,6 +175,10 @@ func TestWrongUsageExitsWith2AndNamesTheFix(t *testing.T) {
 		{"topic list --timeout 0s", "--timeout must be above 0"},
 		{"topic list --timeout 5x", "is not a duration"},
 		{"topic list --brokers ,", "empty address"},
+		{"profile create x", "add for example: --brokers"},
+		{"profile create none --brokers a:1", `a profile cannot be called "none"`},
+		{"profile list --brokers a:1", "does not take --brokers"},
+		{"topic list --profile x --client-config y", "leave one out"},
 		{"version extra", "fanfold version"},
 		{"version --brokers x:1", "does not take --brokers"},
 		{"completion", "an argument is missing"},
@@ -195,6 +237,7 @@ func TestWrongUsageExitsWith2AndNamesTheFix(t *testing.T) {
 }
 
 func TestBrokerThatIsNotThere(t *testing.T) {
+	t.Parallel()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -212,15 +255,17 @@ func TestBrokerThatIsNotThere(t *testing.T) {
 }
 
 func TestBrokerThatGivesNoAnswer(t *testing.T) {
+	t.Parallel()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	fail(t, exitFailed, "gives no answer within 50ms", "", "topic", "list", "-b", listener.Addr().String(), "--timeout", "50ms")
+	fail(t, exitFailed, "gives no answer within 2s", "", "topic", "list", "-b", listener.Addr().String(), "--timeout", "2s")
 }
 
 func TestPortThatIsNoBroker(t *testing.T) {
+	t.Parallel()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -243,9 +288,11 @@ func TestPortThatIsNoBroker(t *testing.T) {
 }
 
 func TestHelpTeaches(t *testing.T) {
+	t.Parallel()
 	for _, args := range []string{
 		"", "topic", "topic create", "topic list", "topic describe", "topic alter", "topic delete", "produce", "consume",
 		"group", "group list", "group describe", "group delete", "group reset-offsets", "group delete-offsets", "version", "completion",
+		"profile", "profile create",
 		"health", "cluster", "cluster status", "cluster nodes", "cluster add", "cluster decommission", "cluster rebalance", "cluster reassign",
 	} {
 		out := succeed(t, "", append(strings.Fields(args), "--help")...)
@@ -268,6 +315,7 @@ func TestHelpTeaches(t *testing.T) {
 }
 
 func TestVersion(t *testing.T) {
+	t.Parallel()
 	v := decode[versionInfo](t, succeed(t, "", "version", "-o", "json"))
 	if v.Version == "" || !strings.HasPrefix(v.Go, "go1.") || !strings.Contains(v.Platform, "/") {
 		t.Errorf("%+v", v)
@@ -282,11 +330,12 @@ func unheard(t *testing.T, args ...string) (status int, stderr string) {
 	reader, writer := io.Pipe()
 	reader.Close()
 	var out bytes.Buffer
-	status = run(t.Context(), args, strings.NewReader("x\n"), writer, &out)
+	status = runFor(t, t.Context(), args, strings.NewReader("x\n"), writer, &out)
 	return status, out.String()
 }
 
 func TestOutputThatIsClosedEndsQuietly(t *testing.T) {
+	t.Parallel()
 	newBroker(t)
 	succeed(t, strings.Repeat("line\n", 5000), "produce", "t")
 	for _, args := range [][]string{{"consume", "t", "-e"}, {"consume", "t", "-e", "-o", "json"}, {"consume", "t"}, {"topic", "list"}, {"version"}} {
@@ -297,6 +346,7 @@ func TestOutputThatIsClosedEndsQuietly(t *testing.T) {
 }
 
 func TestOutputThatIsClosedHidesNoFailure(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	failProduce(cluster, kerr.TopicAuthorizationFailed.Code)
 	partition := filepath.Join(t.TempDir(), "0")
@@ -321,6 +371,7 @@ func TestOutputThatIsClosedHidesNoFailure(t *testing.T) {
 }
 
 func TestInterruptBeforeTheFirstAnswer(t *testing.T) {
+	t.Parallel()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -334,7 +385,7 @@ func TestInterruptBeforeTheFirstAnswer(t *testing.T) {
 		}
 	}()
 	var stderr bytes.Buffer
-	if status := run(ctx, []string{"topic", "list", "-b", listener.Addr().String()}, strings.NewReader(""), io.Discard, &stderr); status != exitFailed || stderr.String() != "fanfold: interrupted\n" {
+	if status := runFor(t, ctx, []string{"topic", "list", "-b", listener.Addr().String()}, strings.NewReader(""), io.Discard, &stderr); status != exitFailed || stderr.String() != "fanfold: interrupted\n" {
 		t.Errorf("status %d, stderr %q", status, stderr.String())
 	}
 }
@@ -342,6 +393,7 @@ func TestInterruptBeforeTheFirstAnswer(t *testing.T) {
 // TestBrokersThatAreDown: one of those that --brokers names is enough, also for a group's
 // coordinator, which is asked for at random.
 func TestBrokersThatAreDown(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	brokers := "127.0.0.1:1," + cluster.ListenAddrs()[0] + ",127.0.0.1:2"
 	succeed(t, "x\n", "produce", "t", "--brokers", brokers)

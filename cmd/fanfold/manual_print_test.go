@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
 
@@ -20,6 +21,7 @@ type printed struct {
 	line          int
 	text          string
 	inline        bool
+	aside         bool // it is of a block "bash": TestManual does not run it
 }
 
 // manualFiles are the documents whose commands people type, in the order in which they run:
@@ -50,17 +52,18 @@ func readPrinted(t *testing.T, file string) (all []printed) {
 	fence, open := "", false // open: the last command goes on
 	for line := range strings.Lines(string(text)) {
 		at.line++
-		line = strings.TrimRight(line, "\n")
+		line = strings.TrimSpace(line) // blocks in lists are indented
+		shell := fence == "```sh" || fence == "```bash"
 		switch {
 		case strings.HasPrefix(line, "```") && fence == "":
 			fence, open = line, false
 		case strings.HasPrefix(line, "```"):
 			fence = ""
-		case fence == "```sh" && open:
+		case shell && open:
 			all[len(all)-1].text += "\n" + line
 			open = strings.HasSuffix(line, `\`)
-		case fence == "```sh" && line != "":
-			at.text, at.inline = line, false
+		case shell && line != "":
+			at.text, at.inline, at.aside = line, false, fence == "```bash"
 			all, open = append(all, at), strings.HasSuffix(line, `\`)
 		case fence != "":
 		case strings.HasPrefix(line, "###"):
@@ -68,7 +71,7 @@ func readPrinted(t *testing.T, file string) (all []printed) {
 			at.heading = strings.TrimLeft(line, "# ")
 		default:
 			for _, match := range inBackticks.FindAllStringSubmatch(line, -1) {
-				at.text, at.inline = match[1], true
+				at.text, at.inline, at.aside = match[1], true, false
 				all = append(all, at)
 			}
 		}
@@ -119,6 +122,7 @@ func checkArguments(args []string, inline bool) error {
 // Every command of the manual is one that the program takes, also where what runs it
 // cannot run in a test.
 func TestManualNamesCommandsThatExist(t *testing.T) {
+	t.Parallel()
 	checked := 0
 	for _, file := range manualFiles(t) {
 		for _, p := range readPrinted(t, file) {
@@ -148,4 +152,39 @@ func TestManualNamesCommandsThatExist(t *testing.T) {
 			t.Errorf("%s: wrong: %v", text, found)
 		}
 	}
+}
+
+// The page about the command line names every verb.
+func TestManualHasAllVerbs(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "command-line.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	table, _, _ := strings.Cut(string(page), "\n\n`fanfold VERB --help`")
+	var check func(verbs []*cobra.Command, row string)
+	check = func(verbs []*cobra.Command, row string) {
+		for _, c := range verbs {
+			if c.Hidden || c.Name() == "help" {
+				continue
+			}
+			name := regexp.MustCompile("[` ]" + regexp.QuoteMeta(c.Name()) + "[` ]")
+			if rows := rowsWith(row, name); rows == "" {
+				t.Errorf("docs/command-line.md does not name %s", c.CommandPath())
+			} else if c.HasSubCommands() {
+				check(c.Commands(), rows)
+			}
+		}
+	}
+	check(newRoot(newApp(strings.NewReader(""), io.Discard, io.Discard)).Commands(), table)
+}
+
+// rowsWith keeps the rows of a table whose first column has something.
+func rowsWith(table string, name *regexp.Regexp) (rows string) {
+	for row := range strings.Lines(table) {
+		if columns := strings.Split(row, "|"); len(columns) > 1 && name.MatchString(columns[1]) {
+			rows += row
+		}
+	}
+	return rows
 }

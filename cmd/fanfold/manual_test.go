@@ -85,7 +85,7 @@ func TestManual(t *testing.T) {
 	heading := ""
 	for _, file := range manualFiles(t) {
 		for _, p := range readPrinted(t, file) {
-			if p.inline || slices.Contains(drillChapters, p.heading) || slices.Contains(slowChapters, p.heading) && !longtest.Full("FANFOLD_MANUAL") {
+			if p.inline || p.aside || slices.Contains(drillChapters, p.heading) || slices.Contains(slowChapters, p.heading) && !longtest.Full("FANFOLD_MANUAL") {
 				continue
 			}
 			program, _, _ := strings.Cut(strings.TrimPrefix(p.text, "go run ./cmd/"), " ")
@@ -135,6 +135,7 @@ func (m *manual) prepare() {
 		}
 	}
 	m.env = append(m.env, variable, "PATH="+m.dir+string(filepath.ListSeparator)+os.Getenv("PATH"), "GOROOT="+root,
+		"FANFOLD_PROFILE_FILE="+filepath.Join(m.dir, "profiles.toml"),
 		"FANFOLD_HTTP_LISTEN=off", "FANFOLD_GROUP_INITIAL_REBALANCE_DELAY_MS=0")
 }
 

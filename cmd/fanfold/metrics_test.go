@@ -25,13 +25,14 @@ func metricsAt(t *testing.T, url string) map[string]bool {
 
 // Every metric that the alert rules of deploy/prometheus name is one that a broker has.
 func TestAlertRulesNameMetricsThatExist(t *testing.T) {
+	t.Parallel()
 	address, err := proctest.FreeAddress()
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := newServer(t, "--http-listen", address)
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 	succeed(t, "a\nb\n", "produce", "t")
 	succeed(t, "", "consume", "t", "--group", "g", "-n", "1")
 	succeed(t, "", "queue", "create", "jobs")

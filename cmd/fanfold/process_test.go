@@ -14,9 +14,9 @@ import (
 	"github.com/fanfold/fanfold/internal/proctest"
 )
 
-// readyWithin is how long a broker process may take until it serves, on a
-// machine that does much else.
-const readyWithin = 30 * time.Second
+// readyWithin is how long a test waits for a broker process to serve, to end, or to do what it was
+// asked for. It is far more than that takes, since others may use the machine.
+const readyWithin = 2 * time.Minute
 
 // A server is `fanfold serve` as processes of their own, one after the other,
 // on one data directory and address.
@@ -137,7 +137,7 @@ func (s *server) stop() time.Duration {
 	if err := s.Terminate(); err != nil {
 		s.t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), readyWithin)
 	defer cancel()
 	if status, err := s.Wait(ctx); status != exitOK || err != nil {
 		s.t.Fatalf("after SIGTERM: status %d, %v; stderr %s", status, err, s.Stderr())
@@ -180,8 +180,8 @@ func startProgram(t *testing.T, opts proctest.Options) *proctest.Process {
 // runProgram runs the program as a process until it ends.
 func runProgram(t *testing.T, env []string, args ...string) result {
 	t.Helper()
-	p := startProgram(t, proctest.Options{Args: args, Env: env, Limit: time.Minute})
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	p := startProgram(t, proctest.Options{Args: args, Env: env, Limit: processLimit()})
+	ctx, cancel := context.WithTimeout(context.Background(), readyWithin)
 	defer cancel()
 	status, err := p.Wait(ctx)
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 	"github.com/fanfold/fanfold/internal/units"
 )
 
-// flushGrace is how long records that were read before a signal or a failure
-// may still take to be acknowledged.
+// flushGrace is how long records may still take to be acknowledged after a signal or a failure,
+// if they were read before.
 const flushGrace = 5 * time.Second
 
 // A publisher sends records and counts what was acknowledged.
@@ -52,12 +52,12 @@ type sentPartition struct {
 	Last      int64 `json:"last_offset"`
 }
 
-// answers tells for how long nothing was answered while records wait.
+// answers knows how long there was no answer while records waited.
 type answers struct {
 	waiting atomic.Int64 // records sent and not answered
-	// last is when the last answer came, or waiting left 0: ns since 1970. It is
-	// stored before waiting changes and loaded after it, so that no record is
-	// held against the silence before it.
+	// last is the time of the last answer, or when waiting was last 0, in nanoseconds since 1970.
+	// It is stored before waiting changes, and loaded after it. So the silence before a record
+	// was sent does not count.
 	last atomic.Int64
 }
 
@@ -95,7 +95,8 @@ func (p *publisher) run(ctx context.Context, source *recordSource) error {
 	reading, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	p.stop = stop
-	// Sending outlives reading by the grace time, for what is under way.
+	// Sending may go on for the grace time after reading has ended, for records that are on their
+	// way.
 	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(reading, func() {
@@ -137,9 +138,9 @@ func (p *publisher) run(ctx context.Context, source *recordSource) error {
 	return p.outcome(ctx, inputErr)
 }
 
-// watch cancels the sending once nothing was answered for --timeout. (The
-// client's own record timeout counts from a record's timestamp, which may be
-// any.) The function that it returns ends the watching and waits for it.
+// watch cancels the sending if nothing was answered for --timeout. The client library's own
+// time-out counts from a record's timestamp, which may be anything. The function that it returns
+// ends the watching and waits for it.
 func (p *publisher) watch(cancel context.CancelFunc) (stop func()) {
 	quit, done := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -163,19 +164,19 @@ func (p *publisher) watch(cancel context.CancelFunc) (stop func()) {
 	}
 }
 
-// abort fails what is still buffered, so that it is counted. It does not wait
-// for requests under way, as a connection that is being made would hold it up;
-// the client is not used again.
+// abort fails the records that are still buffered, so that they are counted. It does not wait for
+// requests that are on their way, because a connection that is being made would hold it up. The
+// client is not used again.
 func (p *publisher) abort() {
 	ctx, cancel := context.WithTimeout(context.Background(), flushGrace)
 	defer cancel()
 	p.client.UnsafeAbortBufferedRecords()
-	// What cannot be aborted in this time has failed too: see failures.
+	// Records that are not aborted by then have failed too: see failures.
 	_ = p.client.AbortBufferedRecords(ctx)
 }
 
-// failures are how many records were not acknowledged, once none is sent any
-// more, and why the first was not.
+// failures returns how many records were not acknowledged, and why the first of them was not.
+// Call it when nothing is sent any more.
 func (p *publisher) failures() (failed int64, first error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -186,7 +187,7 @@ func (p *publisher) failures() (failed int64, first error) {
 	return failed, first
 }
 
-// outcome is the error to end with: a failed record, else bad input, else an
+// outcome returns the error to end with: that of a record, or else of the input, or else an
 // interrupt.
 func (p *publisher) outcome(ctx context.Context, inputErr error) error {
 	failed, first := p.failures()
@@ -203,8 +204,7 @@ func (p *publisher) outcome(ctx context.Context, inputErr error) error {
 	return inputErr
 }
 
-// limitText says where the limit of a record's size is from, and how to raise
-// it.
+// limitText says which setting limits a record's size, and how to raise it.
 func (p *publisher) limitText() string {
 	if p.flags.batchBytes > 0 {
 		return fmt.Sprintf("--batch-bytes allows %d bytes", p.limit)
@@ -250,7 +250,7 @@ func (p *publisher) fail(r *kgo.Record, err error) {
 	}
 }
 
-// origin is where in the input a record came from.
+// origin is the place of a record in the input.
 func origin(r *kgo.Record) string {
 	if at, ok := r.Context.Value(placeKey{}).(place); ok {
 		return at.String()
@@ -345,6 +345,6 @@ func (p *publisher) summarize(source *recordSource, partitions []sentPartition) 
 	for _, s := range partitions {
 		t.Row(s.Partition, s.Records, units.FormatBytes(s.Bytes), s.First, s.Last)
 	}
-	// Standard error that cannot be written leaves nowhere to say so.
+	// If standard error cannot be written, nobody can be told.
 	_ = t.Write(out)
 }

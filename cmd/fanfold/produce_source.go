@@ -16,7 +16,7 @@ import (
 	"github.com/fanfold/fanfold/internal/recordtext"
 )
 
-// A recordSource says where records come from and what is the same in all.
+// A recordSource says where records come from, and what they have in common.
 type recordSource struct {
 	format       *recordtext.Format // nil: lines
 	delimiter    []byte
@@ -34,7 +34,7 @@ type recordSource struct {
 	skipped []string
 }
 
-// place is where in the input a record came from, for messages.
+// place is where a record came from, for messages.
 type place struct {
 	file string // "" is standard input
 	line int64

@@ -36,6 +36,7 @@ func text(s *string) string {
 }
 
 func TestProduceInput(t *testing.T) {
+	t.Parallel()
 	newBroker(t, kfake.DefaultNumPartitions(1))
 	for i, c := range []struct {
 		stdin string
@@ -69,6 +70,7 @@ func TestProduceInput(t *testing.T) {
 }
 
 func TestProduceHeadersTimestampPartition(t *testing.T) {
+	t.Parallel()
 	newBroker(t)
 	succeed(t, "v\n", "produce", "t", "-H", "a=1", "-H", "b=", "--timestamp", "2026-01-31T12:00:00Z", "-p", "2", "-z", "zstd")
 	r := consumed(t, "t")[0]
@@ -88,6 +90,7 @@ func TestProduceHeadersTimestampPartition(t *testing.T) {
 }
 
 func TestProduceOptionsOfTheProducer(t *testing.T) {
+	t.Parallel()
 	newBroker(t)
 	for _, args := range []string{"--acks all", "--acks -1", "--acks 1", "--acks 0", "--idempotent=false --max-inflight 3", "--linger 0s", "--batch-bytes 10KiB", "-z gzip", "-z snappy", "-z lz4"} {
 		topic := "t" + strings.Map(func(r rune) rune {
@@ -107,6 +110,7 @@ func TestProduceOptionsOfTheProducer(t *testing.T) {
 }
 
 func TestProduceSummary(t *testing.T) {
+	t.Parallel()
 	newBroker(t)
 	s := decode[produceSummary](t, succeed(t, "ab\ncde\n", "produce", "t", "-p", "1", "-o", "json"))
 	if s.Topic != "t" || s.Records != 2 || s.Bytes != 5 || s.Failed != 0 || !s.Acknowledged || s.Files != nil || s.Error != "" ||
@@ -123,11 +127,13 @@ func TestProduceSummary(t *testing.T) {
 }
 
 func TestProduceToATopicThatIsMissing(t *testing.T) {
+	t.Parallel()
 	newBroker(t)
 	fail(t, exitFailed, `topic "t" does not exist; create it with: fanfold topic create t`, "a\n", "produce", "t", "--auto-create=false")
 }
 
 func TestProduceWithLimitsOfGigabytes(t *testing.T) {
+	t.Parallel()
 	newBroker(t)
 	succeed(t, "", "topic", "create", "t", "-p", "1", "-c", "max.message.bytes=2147483647")
 	succeed(t, "a\n", "produce", "t")
@@ -135,6 +141,7 @@ func TestProduceWithLimitsOfGigabytes(t *testing.T) {
 }
 
 func TestProduceLineThatIsTooLong(t *testing.T) {
+	t.Parallel()
 	newBroker(t)
 	succeed(t, "", "topic", "create", "t", "-p", "1", "-c", "max.message.bytes=64KiB")
 	fits, long := strings.Repeat("x", 60<<10), strings.Repeat("y", 70<<10)
@@ -151,6 +158,7 @@ func TestProduceLineThatIsTooLong(t *testing.T) {
 
 // A line without a key for a compacted topic is named, and not the first that was read.
 func TestProduceWithoutAKeyToACompactedTopic(t *testing.T) {
+	t.Parallel()
 	newBroker(t)
 	succeed(t, "", "topic", "create", "t", "-p", "1", "-c", "cleanup.policy=compact")
 	fail(t, exitFailed, `line 3: no key, and topic "t" is compacted`, "a:1\nb:2\nno key\nc:3\n", "produce", "t", "-q", "-K", ":")
@@ -161,6 +169,7 @@ func TestProduceWithoutAKeyToACompactedTopic(t *testing.T) {
 
 // Which record of a batch was refused the client does not say.
 func TestProduceOfWhichSomeRecordIsRefused(t *testing.T) {
+	t.Parallel()
 	failProduce(newBroker(t, kfake.SeedTopics(1, "t")), kerr.InvalidTimestamp.Code)
 	fail(t, exitFailed, "line 1, or a record sent with it: ", "a\nb\nc\n", "produce", "t", "-q")
 }
@@ -185,6 +194,7 @@ func failProduce(cluster *kfake.Cluster, code int16) {
 }
 
 func TestProduceThatIsRefused(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	failProduce(cluster, kerr.TopicAuthorizationFailed.Code)
 	fail(t, exitFailed, "3 records not acknowledged, the first: line 1: ", "a\nb\nc\n", "produce", "t", "-q")
@@ -196,6 +206,7 @@ func TestProduceThatIsRefused(t *testing.T) {
 }
 
 func TestProduceToABrokerThatGoesAway(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	reader, writer := io.Pipe()
 	cluster.ControlKey(int16(kmsg.Produce), func(kmsg.Request) (kmsg.Response, error, bool) {
@@ -207,7 +218,7 @@ func TestProduceToABrokerThatGoesAway(t *testing.T) {
 		writer.Close()
 	}()
 	var stderr bytes.Buffer
-	status := run(t.Context(), []string{"produce", "t", "-q", "--timeout", "300ms"}, reader, io.Discard, &stderr)
+	status := runFor(t, t.Context(), []string{"produce", "t", "-q", "--timeout", "3s"}, reader, io.Discard, &stderr)
 	if status != exitFailed || !strings.Contains(stderr.String(), "2 records not acknowledged, the first: line 1: ") {
 		t.Errorf("status %d, stderr %q", status, stderr.String())
 	}
@@ -216,8 +227,9 @@ func TestProduceToABrokerThatGoesAway(t *testing.T) {
 // TestProduceToALeaderThatDoesNotAnswer has the record's leader take a new
 // connection and say nothing: the handshake waits longer than the verb does.
 func TestProduceToALeaderThatDoesNotAnswer(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
-	a := newApp(strings.NewReader("lost\n"), io.Discard, io.Discard)
+	a := newTestApp(t, strings.NewReader("lost\n"), io.Discard, io.Discard)
 	a.brokers, a.timeout = cluster.ListenAddrs(), time.Minute
 	f, source := &produceFlags{acks: choice("all"), compression: choice("none"), idempotent: true, partition: -1}, &recordSource{delimiter: []byte("\n"), partition: -1}
 	c, err := a.connect(t.Context(), f.options(source, 1<<20)...)
@@ -243,7 +255,8 @@ func TestProduceToALeaderThatDoesNotAnswer(t *testing.T) {
 }
 
 func TestProduceWithoutAnAnswerIsNoSuccess(t *testing.T) {
-	p := newPublisher(newApp(strings.NewReader(""), io.Discard, io.Discard), nil, "t", &produceFlags{})
+	t.Parallel()
+	p := newPublisher(newTestApp(t, strings.NewReader(""), io.Discard, io.Discard), nil, "t", &produceFlags{})
 	p.answers.expect()
 	if err := p.outcome(t.Context(), nil); err == nil || !strings.Contains(err.Error(), "1 record not acknowledged") {
 		t.Errorf("the outcome is %v", err)
@@ -252,6 +265,7 @@ func TestProduceWithoutAnAnswerIsNoSuccess(t *testing.T) {
 
 // TestSilenceBeforeARecord is not held against it, whenever somebody looks.
 func TestSilenceBeforeARecord(t *testing.T) {
+	t.Parallel()
 	for range 2_000 {
 		var a answers // whose last answer came in 1970
 		sent := make(chan struct{})
@@ -271,12 +285,13 @@ func TestSilenceBeforeARecord(t *testing.T) {
 }
 
 func TestProduceInterrupted(t *testing.T) {
+	t.Parallel()
 	newBroker(t, kfake.SeedTopics(1, "t"))
 	ctx, cancel := context.WithCancel(t.Context())
 	reader, writer := io.Pipe()
 	go func() {
 		_, _ = io.WriteString(writer, "a\nb\n") // returns once both were read
-		for len(consumedQuietly("t")) < 2 {
+		for len(consumedQuietly(t, "t")) < 2 {
 			if ctx.Err() != nil {
 				return
 			}
@@ -284,7 +299,7 @@ func TestProduceInterrupted(t *testing.T) {
 		cancel()
 	}()
 	var stderr bytes.Buffer
-	status := run(ctx, []string{"produce", "t"}, reader, io.Discard, &stderr)
+	status := runFor(t, ctx, []string{"produce", "t"}, reader, io.Discard, &stderr)
 	writer.Close()
 	if status != exitFailed || !strings.Contains(stderr.String(), "acknowledged 2 records") || !strings.HasSuffix(stderr.String(), "fanfold: interrupted\n") {
 		t.Errorf("status %d, stderr %q", status, stderr.String())
@@ -292,9 +307,9 @@ func TestProduceInterrupted(t *testing.T) {
 }
 
 // consumedQuietly are the lines of a topic so far.
-func consumedQuietly(topic string) []string {
+func consumedQuietly(t *testing.T, topic string) []string {
 	var out bytes.Buffer
-	run(context.Background(), []string{"consume", topic, "-e"}, strings.NewReader(""), &out, io.Discard)
+	runFor(t, t.Context(), []string{"consume", topic, "-e"}, strings.NewReader(""), &out, io.Discard)
 	return strings.Fields(out.String())
 }
 
@@ -349,6 +364,7 @@ func sameFiles(t *testing.T, dir string, files map[string]string) {
 }
 
 func TestTreeRoundTrip(t *testing.T) {
+	t.Parallel()
 	newBroker(t, kfake.SeedTopics(8, "src"))
 	from, to := t.TempDir(), filepath.Join(t.TempDir(), "new")
 	writeFiles(t, from, treeContents)
@@ -395,6 +411,7 @@ func TestProduceFiles(t *testing.T) {
 }
 
 func TestRebuildRefusesPathsThatLeave(t *testing.T) {
+	t.Parallel()
 	newBroker(t, kfake.SeedTopics(1, "t", "u"))
 	parent := t.TempDir()
 	succeed(t, "evil\n", "produce", "t", "-k", "../outside", "-q")
@@ -407,6 +424,7 @@ func TestRebuildRefusesPathsThatLeave(t *testing.T) {
 }
 
 func TestParseTime(t *testing.T) {
+	t.Parallel()
 	now := time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
 	for in, want := range map[string]time.Time{
 		"2026-01-31T12:00:00Z": time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC),

@@ -20,13 +20,13 @@ const (
 	// defaultMaxMessageBytes is Kafka's default of max.message.bytes, for
 	// brokers that do not tell.
 	defaultMaxMessageBytes = 1_048_588
-	// largestBatch is what is sent to a topic whose max.message.bytes is larger:
-	// Kafka takes no request above 100 MiB by default (socket.request.max.bytes).
+	// largestBatch is the limit for topics with a larger max.message.bytes. By default Kafka
+	// takes no request above 100 MiB (socket.request.max.bytes).
 	largestBatch = 99 << 20
-	// appearing is how long a topic may take to appear after a broker was
-	// told that it may create it; brokers say unknown at first.
+	// appearing is how long a topic may take to appear after a broker was told that it may create
+	// the topic. At first brokers answer that it is unknown.
 	appearing = 3 * time.Second
-	// appearInterval is how often the topic is asked for meanwhile.
+	// appearInterval is how often to ask for the topic in that time.
 	appearInterval = 50 * time.Millisecond
 )
 
@@ -36,8 +36,8 @@ type accepts struct {
 	keyed bool  // only records with a key: it is compacted
 }
 
-// prepareTopic waits until the topic exists and the partition asked for does,
-// and returns what it takes.
+// prepareTopic waits until the topic and the wanted partition exist. It returns what the topic
+// takes.
 func (a *app) prepareTopic(ctx context.Context, f *produceFlags, source *recordSource, topic string) (accepts, error) {
 	takes := accepts{limit: defaultMaxMessageBytes}
 	err := a.withClient(ctx, func(ctx context.Context, c *admin.Client) error {
@@ -90,8 +90,8 @@ func awaitTopic(ctx context.Context, c *admin.Client, topic string, create bool)
 	}
 }
 
-// acceptedBy is what the topic's configs say that it takes; where the broker does
-// not tell, what Kafka's defaults say.
+// acceptedBy returns what the topic takes, by its configs. If the broker does not tell them,
+// Kafka's defaults count.
 func acceptedBy(ctx context.Context, c *admin.Client, topic string) accepts {
 	takes := accepts{limit: defaultMaxMessageBytes}
 	resources, err := c.Admin.DescribeTopicConfigs(ctx, topic)

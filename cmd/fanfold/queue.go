@@ -1,10 +1,7 @@
 package main
 
 import (
-	"context"
 	"fmt"
-	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -47,27 +44,6 @@ func addQueueGroup(a *app, cmd *cobra.Command) func(topic string) admin.Queue {
 		}
 		return admin.Queue{Topic: topic, Group: group}
 	}
-}
-
-// completeQueues offers the topics that share groups work on, where a broker answers within
-// a second.
-func (a *app) completeQueues(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	if len(args) > 0 {
-		return nil, cobra.ShellCompDirectiveNoFileComp
-	}
-	quick, cancel := context.WithTimeout(cmd.Context(), time.Second)
-	defer cancel()
-	a.timeout = time.Second
-	var names []string
-	// Completion that fails offers nothing.
-	_ = a.withClient(quick, func(ctx context.Context, c *admin.Client) error {
-		queues, err := admin.ListQueues(ctx, c)
-		for i := range queues {
-			names = append(names, queues[i].Topic)
-		}
-		return err
-	})
-	return slices.Compact(names), cobra.ShellCompDirectiveNoFileComp
 }
 
 // say writes a line to standard output.

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -40,14 +38,12 @@ does not ask: it deletes at once. --dry-run deletes nothing and shows what would
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q := queue(args[0])
-		if !yes && !dryRun && a.inTerminal {
-			question := fmt.Sprintf("Delete group %s and what it knows of each job?", q.Group)
-			if topics {
-				question = fmt.Sprintf("Delete group %s, topic %s with all its records, and its dead letters?", q.Group, q.Topic)
-			}
-			if sure, err := a.confirm(cmd.Context(), question); err != nil || !sure {
-				return cmp.Or(err, errors.New("nothing was deleted"))
-			}
+		question := fmt.Sprintf("Delete group %s and what it knows of each job?", q.Group)
+		if topics {
+			question = fmt.Sprintf("Delete group %s, topic %s with all its records, and its dead letters?", q.Group, q.Topic)
+		}
+		if err := a.confirmed(cmd.Context(), yes || dryRun, question, "nothing was deleted"); err != nil {
+			return err
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
 			deleted, err := admin.DeleteQueue(ctx, c, q, admin.QueueDeletion{Topics: topics, IfExists: ifExists, DryRun: dryRun})

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/fanfold/fanfold/client"
 )
 
 // Exit statuses of a command that mean something.
@@ -29,19 +31,19 @@ const (
 	environmentBytes = 128 << 10
 )
 
-// runJob runs a command for a job until it ends, or ctx does, which ends all that the
-// command has started. The error is an *exec.ExitError where it has failed, and another where
-// it could not be started.
-func runJob(ctx context.Context, command string, job aJob, group string, stdout, stderr io.Writer) error {
+// runJob runs a command for a job. If ctx ends before the command does, everything that the
+// command has started is ended. The error is an *exec.ExitError if the command has failed, and
+// another one if it could not be started.
+func runJob(ctx context.Context, command string, job *client.Message, variables []string, stdout, stderr io.Writer) error {
 	cmd, err := shellCommand(ctx, command)
 	if err != nil {
 		return err
 	}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(job.Value), stdout, stderr
 	inherited := slices.DeleteFunc(os.Environ(), func(v string) bool { // of a job that this worker is itself
-		return strings.HasPrefix(v, "JOB_KEY") || strings.HasPrefix(v, "JOB_HEADER_") || strings.HasPrefix(v, "JOB_LEFT_OUT")
+		return slices.ContainsFunc([]string{"JOB_KEY", "JOB_HEADER_", "JOB_LEFT_OUT", delayFile, reasonFile}, func(name string) bool { return strings.HasPrefix(v, name) })
 	})
-	cmd.Env = append(inherited, jobVariables(job, group)...)
+	cmd.Env = append(inherited, variables...)
 	cmd.WaitDelay = killAfter
 	err = cmd.Run()
 	if ctx.Err() != nil && cmd.Process != nil {
@@ -53,13 +55,13 @@ func runJob(ctx context.Context, command string, job aJob, group string, stdout,
 	return err
 }
 
-// jobVariables tell a command of its job. Whatever a header says is the value of a variable,
-// and its name keeps only letters, digits and underscores.
-func jobVariables(job aJob, group string) []string {
+// jobVariables returns the variables that tell a command about its job. The value of a header is
+// always a value. Its name keeps only letters, digits and underscores.
+func jobVariables(job *client.Message, group string) []string {
 	left, leftOut := environmentBytes, []string{}
 	variables := []string{
 		"JOB_TOPIC=" + job.Topic, "JOB_PARTITION=" + strconv.Itoa(int(job.Partition)), "JOB_OFFSET=" + strconv.FormatInt(job.Offset, 10),
-		"JOB_TIMESTAMP=" + strconv.FormatInt(job.Timestamp.UnixMilli(), 10), "JOB_GROUP=" + group, "JOB_DELIVERY=" + strconv.Itoa(int(job.deliveries)),
+		"JOB_TIMESTAMP=" + strconv.FormatInt(job.Time.UnixMilli(), 10), "JOB_GROUP=" + group, "JOB_DELIVERY=" + strconv.Itoa(job.Deliveries()),
 	}
 	add := func(name string, value []byte) {
 		text := string(value)

@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// shellCommand has the shell run a command, in a process group of its own: Ctrl-C is for the
-// worker, which lets its jobs finish.
+// shellCommand makes the shell run a command. The process group is its own, because Ctrl-C is for
+// the worker, which lets its jobs finish.
 func shellCommand(ctx context.Context, command string) (*exec.Cmd, error) {
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", command)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// shellCommand runs a command line as it is. A shell would put the text of headers into it
-// where it names their variables, and run what they say. The process group is its own:
-// Ctrl-C is for the worker, which lets its jobs finish.
+// shellCommand runs a command line as it is. A shell would replace the names of variables by the
+// text of headers, and run what that text says. The process group is its own, because Ctrl-C is
+// for the worker, which lets its jobs finish.
 func shellCommand(ctx context.Context, command string) (*exec.Cmd, error) {
 	words, err := windows.DecomposeCommandLine(command)
 	if err != nil {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"path"
 	"slices"
 	"time"
 
@@ -29,12 +28,9 @@ character, [a-c] for one of a few.`,
 	}
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		pattern := "*"
-		if len(args) == 1 {
-			pattern = args[0]
-		}
-		if _, err := path.Match(pattern, ""); err != nil {
-			return usagef("pattern %q: a [ is not closed", pattern)
+		pattern, err := namePattern(args)
+		if err != nil {
+			return err
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
 			queues, err := admin.ListQueues(ctx, c)
@@ -42,8 +38,7 @@ character, [a-c] for one of a few.`,
 				return err
 			}
 			queues = slices.DeleteFunc(queues, func(s admin.QueueState) bool {
-				match, _ := path.Match(pattern, s.Topic)
-				return !match && pattern != s.Topic
+				return !admin.Matches(pattern, s.Topic)
 			})
 			if isJSON() {
 				return a.writeJSON(queues)

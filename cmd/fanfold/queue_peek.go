@@ -77,7 +77,7 @@ func recordState(r *admin.QueuedRecord) string {
 		text += " by " + r.Member
 	}
 	if r.Reason != "" {
-		text += ": " + r.Reason
+		text += ": " + shortText(&r.Reason, 80)
 	}
 	return text
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -23,8 +22,9 @@ func newQueueRedrive(a *app) *cobra.Command {
 group that gave them up, and to no other. Mend what made them fail first; peek tells
 what that was.
 
-A letter whose record the topic does not have any more stays where it is: its copy
-in the dead-letter topic is all that is left.
+A letter whose record the topic does not have any more stays where it is, since its
+copy is all that is left. With --republish the copy is published as a new job, which
+all groups of the topic get.
 
 Ended in the middle, or after a crash, redrive goes on where it was when it is run
 again. No job is lost. None is done twice either, if that is within 10 minutes: up
@@ -43,6 +43,7 @@ to 100 jobs of the last moment are held back for that long.`,
 	cmd.Flags().Float64Var(&r.Rate, "rate", 0, "`number` of jobs a second (default: as fast as it goes)")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().BoolVar(&r.DryRun, "dry-run", false, "change nothing, and show how many jobs would come again")
+	cmd.Flags().BoolVar(&r.Republish, "republish", false, "publish jobs anew that only their letters have, for all groups of the topic")
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if r.Queue = queue(args[0]); cmd.Flags().Changed("key") {
@@ -54,10 +55,8 @@ to 100 jobs of the last moment are held back for that long.`,
 		if cmd.Flags().Changed("rate") && !(r.Rate >= 0.001 && r.Rate <= 1e6) {
 			return usagef("--rate must be from 0.001 to 1000000 jobs a second")
 		}
-		if !yes && !r.DryRun && a.inTerminal {
-			if sure, err := a.confirm(cmd.Context(), fmt.Sprintf("Deliver the dead letters of %s again?", r.Queue)); err != nil || !sure {
-				return cmp.Or(err, errors.New("nothing was redriven"))
-			}
+		if err := a.confirmed(cmd.Context(), yes || r.DryRun, fmt.Sprintf("Deliver the dead letters of %s again?", r.Queue), "nothing was redriven"); err != nil {
+			return err
 		}
 		return a.withOpenClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
 			return a.redrive(ctx, c, &r, isJSON())
@@ -87,7 +86,7 @@ func (a *app) redrive(ctx context.Context, c *admin.Client, r *admin.Redrive, as
 		text += " and more"
 	}
 	if result.Gone > 0 {
-		text += fmt.Sprintf("; of %s the topic does not have the record any more: the letters stay in %s", units.FormatCount(int64(result.Gone)), result.DeadTopic)
+		text += fmt.Sprintf("; of %s the topic does not have the record any more: the letters stay in %s. To publish their copies as new jobs, for all groups of the topic, add --republish", units.FormatCount(int64(result.Gone)), result.DeadTopic)
 	}
 	return cmp.Or(a.say("%s", text), err)
 }

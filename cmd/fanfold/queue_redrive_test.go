@@ -14,9 +14,10 @@ import (
 // TestQueueRedrive has dead letters worked on again: by their own group, once, and also after
 // a redrive that ended between its two steps.
 func TestQueueRedrive(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 	succeed(t, "", "queue", "create", "q", "--max-deliveries", "1")
 	succeed(t, "", "queue", "create", "q", "--group", "audit")
 	succeed(t, "k1:a\nk2:b\nk2:c\nk3:d\n", "produce", "q", "-K", ":")
@@ -39,7 +40,7 @@ func TestQueueRedrive(t *testing.T) {
 
 	// As a redrive leaves it that was killed before its letter was finished with: no worker
 	// gets the job before the next redrive.
-	a := newApp(nil, &output{}, &output{})
+	a := newTestApp(t, nil, &output{}, &output{})
 	a.brokers, a.timeout = []string{s.address}, readyWithin
 	c, err := a.connect(t.Context())
 	if err != nil {
@@ -73,6 +74,10 @@ func TestQueueRedrive(t *testing.T) {
 	want(t, succeed(t, "", "queue", "redrive", "q"), "redriven: 0 jobs; of 1 the topic does not have the record any more")
 	if states, _ := peek(t, "q"); states != "dead:lost" {
 		t.Errorf("a letter without its record: %s", states)
+	}
+	want(t, succeed(t, "", "queue", "redrive", "q", "--republish"), "redriven: 1 job\n")
+	if states, records := peek(t, "q"); states != "ready:lost" || len(records[0].Headers) != 0 || records[0].Deliveries != 0 {
+		t.Errorf("a job that was published anew: %s, %+v", states, records)
 	}
 	fail(t, exitFailed, "keeps no dead letters", "", "queue", "redrive", "dlq.q")
 	fail(t, exitUsage, "--rate", "", "queue", "redrive", "q", "--rate", "0")

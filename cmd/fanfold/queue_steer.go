@@ -1,9 +1,7 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -94,10 +92,8 @@ go.`,
 				return usagef("--partition and --offset must be 0 or more")
 			}
 		}
-		if !yes && !dryRun && a.inTerminal {
-			if sure, err := a.confirm(cmd.Context(), fmt.Sprintf("Give up the jobs of %s that no worker has?", q)); err != nil || !sure {
-				return cmp.Or(err, errors.New("nothing was purged"))
-			}
+		if err := a.confirmed(cmd.Context(), yes || dryRun, fmt.Sprintf("Give up the jobs of %s that no worker has?", q), "nothing was purged"); err != nil {
+			return err
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
 			purged, err := admin.PurgeQueue(ctx, c, q, job, dryRun)
@@ -155,10 +151,8 @@ Positions:
 		if err != nil {
 			return usagef("--to: %s", err)
 		}
-		if !yes && !dryRun && a.inTerminal {
-			if sure, err := a.confirm(cmd.Context(), fmt.Sprintf("Have %s begin anew at %s? It forgets what is finished.", q, to)); err != nil || !sure {
-				return cmp.Or(err, errors.New("nothing was changed"))
-			}
+		if err := a.confirmed(cmd.Context(), yes || dryRun, fmt.Sprintf("Have %s begin anew at %s? It forgets what is finished.", q, to), "nothing was changed"); err != nil {
+			return err
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
 			moved, err := admin.RewindQueue(ctx, c, q, at, dryRun)

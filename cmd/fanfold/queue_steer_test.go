@@ -32,13 +32,14 @@ func peek(t *testing.T, args ...string) (states string, records []admin.QueuedRe
 // TestQueueSteering looks at jobs in each state without changing any, pauses, purges and
 // rewinds.
 func TestQueueSteering(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 	succeed(t, "", "queue", "create", "q", "--max-deliveries", "1", "--visibility", "1h")
 	succeed(t, "bad\n", "produce", "q")
 	fanfold(t, "", "queue", "work", "q", "-e", "--exec", "exit 1")
-	awaitQueue(t, "a dead letter", func(q admin.QueueState) bool { return *q.Dead == 1 }, "q")
+	awaitQueue(t, "a dead letter", func(q admin.QueueState) bool { return *q.Dead == 1 && *q.Dying == 0 }, "q")
 	succeed(t, "a\nb\nc\n", "produce", "q")
 	holdJob(t, s, "q")
 
@@ -79,15 +80,33 @@ func TestQueueSteering(t *testing.T) {
 	if states, _ := peek(t, "q"); states != "locked:a" {
 		t.Errorf("after the dead letters are forgotten: %s", states)
 	}
+
+	succeed(t, "", "queue", "create", "later", "--delays")
+	succeed(t, "x\ny\n", "produce", "later", "--header", "fanfold.deliver.after=1h")
+	succeed(t, "now\n", "produce", "later")
+	want(t, succeed(t, "", "queue", "work", "later", "-e", "--exec", "cat"), "now")
+	if states, _ := peek(t, "later"); states != "delayed:x delayed:y" {
+		t.Errorf("two jobs are for later: %s", states)
+	}
+	want(t, succeed(t, "", "queue", "purge", "later", "--partition", "0", "--offset", "1"), "purged: 1 job\n")
+	if states, _ := peek(t, "later"); states != "delayed:x" {
+		t.Errorf("after one was cancelled: %s", states)
+	}
+	want(t, succeed(t, "", "queue", "purge", "later"), "purged: 1 job\n")
+	if states, _ := peek(t, "later"); states != "" {
+		t.Errorf("after all were purged: %s", states)
+	}
+
 	fail(t, exitUsage, "needs both", "", "queue", "purge", "q", "--offset", "2")
 	fail(t, exitFailed, "has not begun with partition 7", "", "queue", "purge", "q", "--offset", "2", "--partition", "7")
 }
 
 // TestQueueRewind has a queue begin anew, but not under its workers.
 func TestQueueRewind(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 	succeed(t, "", "queue", "create", "q")
 	succeed(t, "a\nb\nc\n", "produce", "q")
 	want(t, succeedQuietly(t, "queue", "work", "q", "-e", "--exec", "true"), "3 done")

@@ -18,9 +18,10 @@ func queueOf(t *testing.T, args ...string) admin.QueueState {
 // TestQueueCreate makes a queue, finds what was published before the first worker came, and
 // is told what there is when it is made again.
 func TestQueueCreate(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 
 	fail(t, exitFailed, "fanfold queue create emails", "", "queue", "describe", "emails")
 	want(t, succeed(t, "", "queue", "create", "emails", "--visibility", "2s", "-p", "2"),
@@ -59,9 +60,10 @@ func TestQueueCreate(t *testing.T) {
 
 // TestQueueCreateRefuses holds what a queue cannot be.
 func TestQueueCreateRefuses(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 	s.createTopic("t", 1)
 	succeed(t, "a\n", "produce", "t")
 	succeed(t, "", "consume", "t", "--group", "readers", "-e")
@@ -84,9 +86,10 @@ func TestQueueCreateRefuses(t *testing.T) {
 // TestQueueDelete deletes a group, and the topics of a queue only where that is asked for
 // and no other group loses its jobs.
 func TestQueueDelete(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 	succeed(t, "", "queue", "create", "q", "--visibility", "9s")
 	succeed(t, "", "queue", "create", "q", "--group", "other")
 	succeed(t, "a\n", "produce", "q")
@@ -117,5 +120,41 @@ func awaitQueue(t *testing.T, what string, ok func(admin.QueueState) bool, args 
 		if time.Since(began) > readyWithin {
 			t.Fatalf("%s: %+v", what, q)
 		}
+	}
+}
+
+// TestNewQueueKeepsOldJobs publishes jobs whose time is long past into a queue that was just
+// made, as when they are taken over from another system. Retention deletes such records of
+// other topics.
+func TestNewQueueKeepsOldJobs(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, "--set", "log.retention.check.interval.ms=1000")
+	s.start()
+	useBrokers(t, s.address)
+	s.createTopic("other", 1)
+	succeed(t, "", "queue", "create", "q", "--max-deliveries", "1")
+	for _, topic := range []string{"q", "other"} {
+		succeed(t, "old\n", "produce", topic, "--timestamp", "2020-01-01T00:00:00Z")
+	}
+	awaitDeletion := func() {
+		t.Helper()
+		for began := time.Now(); succeed(t, "", "consume", "other", "--from", "beginning", "-e") != ""; pause(t.Context(), 100*time.Millisecond) {
+			if time.Since(began) > readyWithin {
+				t.Fatal("retention deletes nothing")
+			}
+		}
+	}
+	awaitDeletion()
+	if states, _ := peek(t, "q"); states != "ready:old" {
+		t.Fatalf("after retention, the queue has %q", states)
+	}
+
+	// It becomes a dead letter, which stays too, whatever the retention of their topic is.
+	succeed(t, "", "topic", "alter", "dlq.q", "--config", "retention.ms=1")
+	fanfold(t, "", "queue", "work", "q", "-e", "--exec", "exit 1")
+	succeed(t, "old\n", "produce", "other", "--timestamp", "2020-01-01T00:00:00Z")
+	awaitDeletion()
+	if states, _ := peek(t, "q"); states != "dead:old" {
+		t.Errorf("after retention, the queue has %q", states)
 	}
 }

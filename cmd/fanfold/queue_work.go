@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"os/signal"
 	"strings"
@@ -13,8 +14,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/internal/admin"
 )
 
@@ -52,6 +53,11 @@ What the command's exit status does to the job:
   126, 127   there is no such command: it is released, and the worker ends
   other      it is released, or rejected with --on-failure reject
 
+A command that fails can say more about this one job. It writes into the files that
+two variables name:
+  JOB_DELAY_FILE   30s, 10m or 2d: the job is released, and comes again after that time
+  JOB_REASON_FILE  why it failed, for the dead letter: 'fanfold queue peek' shows it
+
 After --max-deliveries of the queue (see: fanfold queue create) a job becomes a dead
 letter, and so does one that is rejected. While a command runs, the job stays its
 own, however long that takes. But a worker whose machine dies leaves the job to
@@ -62,6 +68,8 @@ worker ends. A second one ends the running jobs too, which come again.`,
 		Example: `  fanfold queue work emails --exec './send.sh "$JOB_HEADER_TO"'
   fanfold queue work thumbnails --exec 'convert - -resize 200 "out/$JOB_KEY.png"' --concurrency 4
   fanfold queue work reports --exec ./report --time-limit 10m --on-failure reject
+  fanfold queue work emails --exec './send.sh 2> "$JOB_REASON_FILE"'
+  fanfold queue work calls --exec './call.sh || { echo 10m > "$JOB_DELAY_FILE"; exit 75; }'
   fanfold queue work emails --exec 'cat' -e               # until nothing is ready`,
 		Args:              withUsage(cobra.ExactArgs(1)),
 		ValidArgsFunction: a.completeQueues,
@@ -102,29 +110,43 @@ func (f *workFlags) check(cmd *cobra.Command) error {
 
 // work does jobs until it is told to end.
 func (a *app) work(ctx context.Context, q admin.Queue, f *workFlags) error {
-	err := a.withClient(ctx, func(ctx context.Context, c *admin.Client) error {
-		if _, err := admin.FindQueue(ctx, c, q); err != nil {
-			return err
-		}
-		paused, err := admin.QueuePaused(ctx, c, q)
-		if paused {
-			a.note(fmt.Sprintf("%s is paused; go on with: fanfold queue resume %s", q, q.Args()))
-		}
+	c, err := a.connect(ctx)
+	if err != nil {
 		return err
-	})
+	}
+	defer c.Close()
+	if err := a.lookBeforeWork(ctx, c, q); err != nil {
+		return err
+	}
+	security, err := a.clientSecurity()
 	if err != nil {
 		return err
 	}
 	killed, stop := secondSignal(ctx)
 	defer stop()
-	t, err := a.startTaking(ctx, q)
+	w := &worker{app: a, queue: q, flags: f, admin: c, killed: killed, began: time.Now(), stdout: jobOutput(a.stdout), stderr: jobOutput(a.stderr)}
+	a.stderr = w.stderr // commands write there at the same time
+	jobs, err := client.New(client.Config{Brokers: a.brokers, Name: "fanfold", Logger: slog.New(warnings{a}), Options: security.Options()})
 	if err != nil {
 		return err
 	}
-	w := &worker{app: a, queue: q, flags: f, taker: t, killed: killed, slots: make(chan struct{}, f.concurrency), began: time.Now()}
-	w.stdout, w.stderr = jobOutput(a.stdout), jobOutput(a.stderr)
-	err = w.run(ctx)
+	defer jobs.Close()
+	err = w.run(ctx, jobs)
 	a.note(w.summary())
+	return err
+}
+
+// lookBeforeWork returns an error if there is no such queue.
+func (a *app) lookBeforeWork(ctx context.Context, c *admin.Client, q admin.Queue) error {
+	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	defer cancel()
+	if _, err := admin.FindQueue(ctx, c, q); err != nil {
+		return err
+	}
+	paused, err := admin.QueuePaused(ctx, c, q)
+	if paused {
+		a.note(fmt.Sprintf("%s is paused; go on with: fanfold queue resume %s", q, q.Args()))
+	}
 	return err
 }
 
@@ -218,21 +240,21 @@ func (w *prefixLines) close() {
 var errNoCommand = errors.New("the command cannot be run, so the worker ends before it uses up more jobs")
 
 // judge tells what becomes of a job, and why if its command has failed.
-func (f *workFlags) judge(err error, timedOut, killed bool) (status kgo.AckStatus, why string) {
-	failure := kgo.AckRelease
+func (f *workFlags) judge(err error, timedOut, killed bool) verdict {
+	failure := jobReleased
 	if f.onFailure.value == "reject" {
-		failure = kgo.AckReject
+		failure = jobRejected
 	}
 	code, ran := exitCode(err)
 	switch {
 	case err == nil:
-		return kgo.AckAccept, ""
+		return verdict{fate: jobDone}
 	case killed:
-		return kgo.AckRelease, "ended by the second signal"
+		return verdict{fate: jobReleased, why: "ended by the second signal"}
 	case timedOut:
-		return failure, "ran for longer than --time-limit"
+		return verdict{fate: failure, why: "ran for longer than --time-limit"}
 	case !ran, code == exitNotFound, code == exitNotAllowed, code == exitTryLater:
-		return kgo.AckRelease, err.Error()
+		return verdict{fate: jobReleased, why: err.Error()}
 	}
-	return failure, err.Error()
+	return verdict{fate: failure, why: err.Error()}
 }

@@ -19,10 +19,11 @@ import (
 
 // TestQueueWork runs commands that end in every way.
 func TestQueueWork(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
-	succeed(t, "", "queue", "create", "q", "--visibility", "1s", "--max-deliveries", "2")
+	useBrokers(t, s.address)
+	succeed(t, "", "queue", "create", "q", "--max-deliveries", "2")
 	work := func(command string, args ...string) result {
 		t.Helper()
 		r := fanfold(t, "", append([]string{"queue", "work", "q", "-e", "--exec", command}, args...)...)
@@ -36,18 +37,6 @@ func TestQueueWork(t *testing.T) {
 	r := work(`printf '%s %s\n' "$(cat)" "$JOB_DELIVERY"`, "--prefix")
 	want(t, r.stdout, "q:0:0 | a 1\n", "q:0:1 | b 1\n", "q:0:2 | c 1\n")
 	want(t, r.stderr, "3 jobs in ", ": 3 done")
-
-	// Longer than three locks, with a second worker that would get it.
-	succeed(t, "long\n", "produce", "q")
-	long := make(chan result)
-	go func() {
-		long <- fanfold(t, "", "queue", "work", "q", "-n", "1", "--exec", `sleep 3.2; echo "$JOB_DELIVERY"`)
-	}()
-	awaitQueue(t, "the job is locked", func(q admin.QueueState) bool { return *q.Locked == 1 }, "q")
-	want(t, work("echo taken away").stderr, "0 jobs")
-	if r := <-long; r.stdout != "1\n" || !strings.Contains(r.stderr, "1 job in ") || !strings.Contains(r.stderr, ": 1 done") {
-		t.Errorf("a job of 3 s with a lock of 1 s: %+v", r)
-	}
 
 	succeed(t, "later\n", "produce", "q")
 	want(t, work(`test "$JOB_DELIVERY" = 2 || exit 75`).stderr, "exit status 75; released after delivery 1", "2 jobs in ", "1 done, 1 released")
@@ -72,11 +61,32 @@ func TestQueueWork(t *testing.T) {
 	fail(t, exitUsage, "--concurrency", "", "queue", "work", "q", "--exec", "true", "-j", "0")
 }
 
-// TestQueueWorkHeaders holds that the text of a record stays text, whatever it says.
-func TestQueueWorkHeaders(t *testing.T) {
+// TestQueueWorkOnALongJob has a job that takes longer than three locks, with a second worker that
+// would get it.
+func TestQueueWorkOnALongJob(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
+	succeed(t, "", "queue", "create", "q", "--visibility", "3s")
+	succeed(t, "long\n", "produce", "q")
+	long := make(chan result)
+	go func() {
+		long <- fanfold(t, "", "queue", "work", "q", "-n", "1", "--exec", `sleep 9.2; echo "$JOB_DELIVERY"`)
+	}()
+	awaitQueue(t, "the job is locked", func(q admin.QueueState) bool { return *q.Locked == 1 }, "q")
+	want(t, succeedQuietly(t, "queue", "work", "q", "-e", "--exec", "echo taken away"), "0 jobs")
+	if r := <-long; r.stdout != "1\n" || !strings.Contains(r.stderr, "1 job in ") || !strings.Contains(r.stderr, ": 1 done") {
+		t.Errorf("a job of 9 s with a lock of 3 s: %+v", r)
+	}
+}
+
+// TestQueueWorkHeaders holds that the text of a record stays text, whatever it says.
+func TestQueueWorkHeaders(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	s.start()
+	useBrokers(t, s.address)
 	succeed(t, "", "queue", "create", "q")
 	dir := t.TempDir()
 	evil := fmt.Sprintf("$(touch %[1]s/a) `touch %[1]s/b`; touch %[1]s/c\n() { :; }; touch %[1]s/d", dir)
@@ -99,9 +109,10 @@ func TestQueueWorkHeaders(t *testing.T) {
 // TestQueueWorkDrains ends a worker by signals: with the first, running jobs finish, and
 // nothing else is kept from other workers; with the second, they end.
 func TestQueueWorkDrains(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 	succeed(t, "", "queue", "create", "q")
 	succeed(t, "a\nb\nc\n", "produce", "q")
 	dir := t.TempDir()

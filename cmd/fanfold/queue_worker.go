@@ -1,123 +1,182 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os/exec"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
+	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/units"
 )
 
-// worker runs a command for each job that it takes. A goroutine runs each command, and
-// another renews its lock meanwhile; run waits for all of them.
+// worker runs a command for each job. The client library takes the jobs, extends their locks
+// while the commands run, and gives back those for which none has begun.
 type worker struct {
 	app            *app
 	queue          admin.Queue
 	flags          *workFlags
-	taker          *taker
+	admin          *admin.Client
 	killed         context.Context // its end is that of running commands
-	slots          chan struct{}   // one is taken for each running job
 	stdout, stderr io.Writer
 	began          time.Time
 
-	running sync.WaitGroup
-	mu      struct {
+	taken, running atomic.Int64   // jobs
+	answers        sync.WaitGroup // goroutines that wait for what the broker says to an acknowledgement
+	noFiles, late  sync.Once      // what is told once
+	mu             struct {
 		sync.Mutex
 		done, released, rejected, lost int64
 	}
 }
 
 // run takes jobs until ctx ends, there were enough, or the command cannot be run.
-func (w *worker) run(ctx context.Context) error {
-	ctx, end := context.WithCancelCause(ctx)
+func (w *worker) run(ctx context.Context, c *client.Client) error {
+	taking, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	err := w.takeAll(ctx, end)
-	w.taker.stop()
-	if n := len(w.slots); n > 0 && ctx.Err() != nil {
-		w.app.note(fmt.Sprintf("finishing %s; a second signal ends the commands too", units.Plural(int64(n), "running job")))
+	defer context.AfterFunc(ctx, func() {
+		if n := w.running.Load(); n > 0 {
+			w.app.note(fmt.Sprintf("finishing %s; a second signal ends the commands too", units.Plural(n, "running job")))
+		}
+	})()
+	var looking sync.WaitGroup
+	if w.flags.exit {
+		looking.Go(func() { end(w.awaitEmpty(taking)) })
 	}
-	w.running.Wait()
-	w.taker.close()
-	if cause := context.Cause(ctx); errors.Is(cause, errNoCommand) {
+	err := c.Subscribe(taking, w.queue.Topic, func(_ context.Context, job *client.Message) error {
+		w.take(taking, job, end)
+		return nil
+	}, client.Options{Group: w.queue.Group, Concurrency: w.flags.concurrency})
+	cause := context.Cause(taking)
+	end(nil)
+	looking.Wait()
+	w.answers.Wait()
+	if err == nil && ctx.Err() == nil && !errors.Is(cause, context.Canceled) {
 		err = cause
 	}
 	return err
 }
 
-func (w *worker) takeAll(ctx context.Context, end context.CancelCauseFunc) error {
-	for taken := int64(0); w.flags.count == 0 || taken < w.flags.count; {
+// take begins with a job, unless the worker is ending.
+func (w *worker) take(taking context.Context, job *client.Message, end context.CancelCauseFunc) {
+	n := w.taken.Add(1)
+	if taking.Err() != nil || w.flags.count > 0 && n > w.flags.count {
+		job.Nack(time.Millisecond) // it was on its way
+		return
+	}
+	w.running.Add(1)
+	defer w.running.Add(-1)
+	if n == w.flags.count {
+		end(nil)
+	}
+	w.do(job, end)
+}
+
+const (
+	// emptyLook is how often to look whether a queue is empty.
+	emptyLook = 250 * time.Millisecond
+	// emptyLooks is how often it has to be found empty: a job may be on its way. Brokers that do
+	// not tell have the time to deliver one.
+	emptyLooks     = 2
+	emptyLooksMute = 8
+)
+
+// awaitEmpty returns when no job is ready and none is running.
+func (w *worker) awaitEmpty(ctx context.Context) error {
+	ticker := time.NewTicker(emptyLook)
+	defer ticker.Stop()
+	for looks, taken := 0, int64(0); ; {
 		select {
-		case w.slots <- struct{}{}:
+		case <-ticker.C:
 		case <-ctx.Done():
 			return nil
 		}
-		jobs, err := w.taker.take(ctx)
-		for _, job := range jobs { // one, as the taker asks for no more
-			taken++
-			w.running.Go(func() {
-				defer func() { <-w.slots }()
-				w.do(job, end)
-			})
-		}
-		if len(jobs) > 0 {
+		if n := w.taken.Load(); n != taken || w.running.Load() > 0 {
+			looks, taken = 0, n
 			continue
 		}
-		<-w.slots
-		if ctx.Err() != nil {
+		empty, told, err := w.empty(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case err != nil:
+			return err
+		case !empty:
+			looks = 0
+			continue
+		}
+		if looks++; looks == emptyLooksMute || told && looks == emptyLooks {
 			return nil
 		}
-		if err != nil {
-			return err
-		}
-		if w.flags.exit && len(w.slots) == 0 {
-			if empty, err := w.empty(ctx); empty || err != nil {
-				return err
-			}
-		}
 	}
-	return nil
 }
 
-// empty tells whether no job is ready. Brokers that do not tell have had the time to deliver
-// one.
-func (w *worker) empty(ctx context.Context) (bool, error) {
+// empty reports whether no job is ready, as far as the brokers tell.
+func (w *worker) empty(ctx context.Context) (empty, told bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, w.app.timeout)
 	defer cancel()
-	partitions, err := admin.FindQueue(ctx, w.taker.client, w.queue)
+	partitions, err := admin.FindQueue(ctx, w.admin, w.queue)
+	told = true
 	for _, p := range partitions {
-		if p.Ready != nil && *p.Ready > 0 {
-			return false, nil
+		if p.Ready == nil {
+			told = false
+		} else if *p.Ready > 0 {
+			return false, true, nil
 		}
 	}
-	return err == nil, err
+	return err == nil, told, err
 }
 
-// do runs the command for a job, and acknowledges it.
-func (w *worker) do(job aJob, end context.CancelCauseFunc) {
-	stopRenewing := w.renew(job)
+// do runs the command for a job, and says what becomes of the job.
+func (w *worker) do(job *client.Message, end context.CancelCauseFunc) {
+	files, err := newJobFiles()
+	if err != nil {
+		w.noFiles.Do(func() { w.app.complain(err) })
+	}
 	ctx, cancel := w.killed, context.CancelFunc(func() {})
 	if w.flags.limit > 0 {
 		ctx, cancel = context.WithTimeout(ctx, w.flags.limit)
 	}
 	stdout, stderr, close := w.output(job)
-	err := runJob(ctx, w.flags.command, job, w.queue.Group, stdout, stderr)
+	err = runJob(ctx, w.flags.command, job, append(jobVariables(job, w.queue.Group), files.variables()...), stdout, stderr)
 	close()
 	ended := ctx.Err() // before it was done
 	cancel()
-	stopRenewing()
-	status, why := w.flags.judge(err, errors.Is(ended, context.DeadlineExceeded), w.killed.Err() != nil)
+	v := w.flags.judge(err, errors.Is(ended, context.DeadlineExceeded), w.killed.Err() != nil)
 	if code, ran := exitCode(err); err != nil && ended == nil && (!ran || code == exitNotFound || code == exitNotAllowed) {
-		end(fmt.Errorf("%w: %s", errNoCommand, why))
+		end(fmt.Errorf("%w: %s", errNoCommand, v.why))
 	}
-	w.taker.send(job.Record, status, func(err error) { w.acknowledged(job, status, why, err) })
+	says := files.take()
+	if v.fate == jobDone && (says.delay > 0 || says.err != nil) {
+		w.late.Do(func() {
+			w.app.complain(fmt.Errorf("%s: exit status 0: the job is done, and the delay in %s does not count; end with 75 to have the job again (this is told once)", jobName(job), delayFile))
+		})
+	}
+	if w.killed.Err() == nil {
+		v.heed(says)
+	}
+	w.conclude(job, v)
+}
+
+// conclude tells the broker what becomes of a job.
+func (w *worker) conclude(job *client.Message, v verdict) {
+	switch v.fate {
+	case jobDone:
+		job.Ack()
+	case jobRejected:
+		job.Reject(cmp.Or(v.reason, v.why))
+	default:
+		job.Release(v.delay, cmp.Or(v.reason, v.why))
+	}
+	w.answers.Go(func() { w.acknowledged(job, v, job.Wait(context.Background())) })
 }
 
 // exitCode is that of a command, or tells that it has not run.
@@ -130,7 +189,7 @@ func exitCode(err error) (code int, ran bool) {
 }
 
 // output is where a job's command writes, and what ends that.
-func (w *worker) output(job aJob) (stdout, stderr io.Writer, close func()) {
+func (w *worker) output(job *client.Message) (stdout, stderr io.Writer, close func()) {
 	if !w.flags.prefix {
 		return w.stdout, w.stderr, func() {}
 	}
@@ -139,58 +198,29 @@ func (w *worker) output(job aJob) (stdout, stderr io.Writer, close func()) {
 	return out, errors, func() { out.close(); errors.close() }
 }
 
-func jobName(job aJob) string { return fmt.Sprintf("%s:%d:%d", job.Topic, job.Partition, job.Offset) }
-
-// renew keeps a job locked until stop is called, which waits until no more is sent.
-func (w *worker) renew(job aJob) (stop func()) {
-	quit, done := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(done)
-		ticker := time.NewTicker(max(min(job.lock/3, renewAtLeast), 50*time.Millisecond))
-		defer ticker.Stop()
-		var told sync.Once
-		for {
-			select {
-			case <-quit:
-				return
-			case <-ticker.C:
-			}
-			w.taker.send(job.Record, kgo.AckRenew, func(err error) {
-				if err != nil {
-					told.Do(func() {
-						w.app.complain(fmt.Errorf("%s: the lock could not be renewed: %w; another worker may do the job too", jobName(job), err))
-					})
-				}
-			})
-		}
-	}()
-	return func() {
-		close(quit)
-		<-done
-	}
+func jobName(job *client.Message) string {
+	return fmt.Sprintf("%s:%d:%d", job.Topic, job.Partition, job.Offset)
 }
 
-// acknowledged counts a job once the broker has said what its acknowledgement has done.
-func (w *worker) acknowledged(job aJob, status kgo.AckStatus, why string, err error) {
+// acknowledged counts a job once the broker has said whether its acknowledgement counts.
+func (w *worker) acknowledged(job *client.Message, v verdict, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	became := "released"
 	switch {
 	case err != nil:
 		w.mu.lost++
-		w.app.complain(fmt.Errorf("%s: not acknowledged: %w; it comes again", jobName(job), err))
+		w.app.complain(fmt.Errorf("%s: not acknowledged: its lock had run out, or the broker has changed; it comes again", jobName(job)))
 		return
-	case status == kgo.AckAccept:
+	case v.fate == jobDone:
 		w.mu.done++
 		return
-	case status == kgo.AckReject:
+	case v.fate == jobRejected:
 		w.mu.rejected++
-		became = "rejected"
 	default:
 		w.mu.released++
 	}
 	if !w.flags.quiet {
-		w.app.complain(fmt.Errorf("%s: %s; %s after delivery %d", jobName(job), why, became, job.deliveries))
+		w.app.complain(fmt.Errorf("%s: %s after delivery %d", jobName(job), v.text(), job.Deliveries()))
 	}
 }
 
@@ -210,3 +240,21 @@ func (w *worker) summary() string {
 	total := w.mu.done + w.mu.released + w.mu.rejected + w.mu.lost
 	return fmt.Sprintf("%s in %s: %s", units.Plural(total, "job"), units.FormatElapsed(time.Since(w.began)), strings.Join(parts, ", "))
 }
+
+// warnings passes on what the client library has to say, a line each.
+type warnings struct{ app *app }
+
+func (warnings) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelWarn }
+
+func (w warnings) Handle(_ context.Context, r slog.Record) error {
+	text := r.Message
+	r.Attrs(func(a slog.Attr) bool {
+		text += ", " + a.Key + " " + a.Value.String()
+		return true
+	})
+	w.app.complain(errors.New(text))
+	return nil
+}
+
+func (w warnings) WithAttrs([]slog.Attr) slog.Handler { return w }
+func (w warnings) WithGroup(string) slog.Handler      { return w }

@@ -31,6 +31,8 @@ var jsonOutputs = map[string]any{
 	"group reset-offsets":         admin.ResetResult{},
 	"log verify":                  []verified{},
 	"produce":                     produceSummary{},
+	"profile list":                []shownProfile{},
+	"profile show":                shownProfile{},
 	"topic alter":                 admin.AlteredTopic{},
 	"topic create":                []admin.CreatedTopic{},
 	"topic delete":                []admin.DeletedTopic{},

@@ -62,6 +62,7 @@ func holdReleased(t *testing.T, list string, have names) {
 
 // TestReleased finds released names that are gone.
 func TestReleased(t *testing.T) {
+	t.Parallel()
 	t.Run("verbs", releasedVerbs)
 	t.Run("settings", releasedSettings)
 	t.Run("json", releasedJSON)
@@ -179,7 +180,7 @@ func releasedWire(t *testing.T) {
 	}
 	s := newServer(t, "--http-listen", web, "--peer-listen", peer, "--seeds", peer)
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 	succeed(t, "a\nb\n", "produce", "t")
 	succeed(t, "", "consume", "t", "--group", "g", "-n", "1")
 

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"time"
 
@@ -54,6 +53,8 @@ Kafka broker.`,
 	root.SetHelpFunc(a.help)
 	root.SetHelpCommand(newHelp())
 	a.addClientFlags(root.PersistentFlags())
+	// The error is a flag that does not exist, and it was added above.
+	_ = root.RegisterFlagCompletionFunc("profile", a.completeProfiles)
 	root.PersistentPreRunE = a.checkClientFlags
 	register(root, groupBroker, newServe(a))
 	register(root, groupBroker, newConfig(a))
@@ -70,6 +71,7 @@ Kafka broker.`,
 	register(root, groupClient, newQuota(a))
 	register(root, groupClient, newCluster(a))
 	register(root, groupClient, newBench(a))
+	register(root, groupOther, newProfile(a))
 	register(root, groupOther, newVersion(a))
 	register(root, groupOther, newCompletion(a))
 	return root
@@ -98,8 +100,8 @@ func groupOf(cmd *cobra.Command, args []string) error {
 	return usagef("there is no verb %q in %s; %s", args[0], cmd.CommandPath(), fix)
 }
 
-// missingVerb is the error of a verb that cmd, whose flags were parsed, does not have;
-// nil where it was given none, or is a verb itself.
+// missingVerb returns the error for a verb that cmd does not have. It is nil if no verb was
+// given, or if cmd is a verb itself. The flags must be parsed.
 func missingVerb(cmd *cobra.Command) error {
 	if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
 		return groupOf(cmd, args)
@@ -107,9 +109,8 @@ func missingVerb(cmd *cobra.Command) error {
 	return nil
 }
 
-// flagError turns a flag that does not parse into a usage error that names the
-// nearest flag or where the flags are explained. Flags of a verb that does not exist
-// are not what is wrong.
+// flagError turns the error of a flag into a usage error. It names the nearest flag, or where the
+// flags are explained. If the verb does not exist, it says that instead.
 func flagError(cmd *cobra.Command, err error) error {
 	if errors.Is(err, pflag.ErrHelp) {
 		return err
@@ -164,19 +165,19 @@ func isClientVerb(cmd *cobra.Command) bool {
 // addClientFlags adds the flags of the client verbs.
 func (a *app) addClientFlags(flags *pflag.FlagSet) {
 	brokers := []string{"localhost:9092"}
-	if env := os.Getenv("FANFOLD_BROKERS"); env != "" {
-		brokers = strings.Split(env, ",")
+	if a.brokersSet != "" {
+		brokers = strings.Split(a.brokersSet, ",")
 	}
 	flags.StringSliceVarP(&a.brokers, "brokers", "b", brokers, "`HOST:PORT,...` of one or more brokers (environment: FANFOLD_BROKERS)")
 	a.timeout = 30 * time.Second
 	flags.Var((*durationFlag)(&a.timeout), "timeout", "give up on a broker that does not answer for this long")
 	a.securityFlags.add(flags)
+	a.clientFlags = flags
 }
 
-// checkClientFlags refuses the client flags where they have no meaning.
+// checkClientFlags refuses the client flags for verbs that do not use them.
 func (a *app) checkClientFlags(cmd *cobra.Command, _ []string) error {
 	if isClientVerb(cmd) {
-		a.brokersGiven = os.Getenv("FANFOLD_BROKERS") != "" || cmd.Root().PersistentFlags().Changed("brokers")
 		if a.timeout <= 0 {
 			return usagef("--timeout must be above 0, for example 30s")
 		}
@@ -188,6 +189,9 @@ func (a *app) checkClientFlags(cmd *cobra.Command, _ []string) error {
 		return nil
 	}
 	for _, name := range clientFlagNames {
+		if name == "profile-file" && cmd.Parent() != nil && cmd.Parent().Name() == "profile" {
+			continue
+		}
 		if f := cmd.Root().PersistentFlags().Lookup(name); f.Changed && cmd.Name() != "__complete" {
 			text := ""
 			if cmd.CommandPath() == "fanfold config show" {

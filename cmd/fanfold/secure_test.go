@@ -2,19 +2,31 @@ package main
 
 import (
 	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/sha256"
 	"crypto/x509/pkix"
+	"encoding/base64"
+	"encoding/json"
+	"io"
 	"io/fs"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"runtime"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"software.sslmate.com/src/go-pkcs12"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/certs"
 	"github.com/fanfold/fanfold/internal/certs/certtest"
 	"github.com/fanfold/fanfold/internal/proctest"
 )
@@ -51,6 +63,7 @@ func password(t *testing.T, text string) string {
 }
 
 func TestUsersLogIn(t *testing.T) {
+	t.Parallel()
 	s := newSecure(t)
 	open := []string{"--brokers", s.address}
 	as := func(user, file string) []string {
@@ -121,9 +134,13 @@ func checkPrivate(t *testing.T, dir string) {
 
 // TestClientConfig connects by the files that people have for Kafka's clients.
 func TestClientConfig(t *testing.T) {
+	t.Parallel()
 	s := newSecure(t, "--set", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512")
 	succeed(t, "secret\n", "user", "create", "alice", "--brokers", s.address)
+	store := keyStore(t, s.ca.File, "changeit")
 	for name, text := range map[string]string{
+		"with a key store": "bootstrap.servers=" + s.login + "\nsecurity.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nssl.truststore.location=" + store +
+			"\nssl.truststore.password=changeit\nsasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username=\"alice\" password=\"secret\";\n",
 		"client.properties": "bootstrap.servers=" + s.login + "\nsecurity.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\nssl.truststore.type=PEM\nssl.truststore.location=" + s.ca.File +
 			"\nsasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"alice\" password=\"secret\";\n",
 		"librdkafka.config": "bootstrap.servers=" + s.login + "\nsecurity.protocol=sasl_ssl\nsasl.mechanisms=PLAIN\nsasl.username=alice\nsasl.password=secret\nssl.ca.location=" + s.ca.File + "\n",
@@ -136,7 +153,107 @@ func TestClientConfig(t *testing.T) {
 	}
 }
 
+// keyStore makes a file such as Java's clients trust, with the certificate of a PEM file.
+func keyStore(t *testing.T, file, password string) string {
+	t.Helper()
+	trusted, err := certs.Read(file, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	data, err := pkcs12.Modern.EncodeTrustStore(trusted, password)
+	if err != nil {
+		t.Fatal(err)
+	}
+	store := filepath.Join(t.TempDir(), "truststore.jks")
+	if err := os.WriteFile(store, data, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return store
+}
+
+// Who has an identity provider logs in with its tokens, by the settings that Kafka's clients have.
+func TestTokensLogIn(t *testing.T) {
+	t.Parallel()
+	provider := newProvider(t)
+	s := newSecure(t, "--set", "sasl.enabled.mechanisms=OAUTHBEARER", "--set", "sasl.oauthbearer.jwks.endpoint.url="+provider.URL+"/keys",
+		"--set", "sasl.oauthbearer.expected.issuer=https://id.example", "--set", "sasl.oauthbearer.expected.audience=kafka")
+	config := func(more ...string) string {
+		file := filepath.Join(t.TempDir(), "client.properties")
+		writeFile(t, file, strings.Join(append(more, "bootstrap.servers="+s.login, "security.protocol=SASL_SSL", "sasl.mechanism=OAUTHBEARER", "ssl.truststore.location="+s.ca.File), "\n"))
+		return file
+	}
+	module := func(secret string) string {
+		return `sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required clientId="billing" clientSecret="` + secret + `" scope="kafka";`
+	}
+	from := "sasl.oauthbearer.token.endpoint.url=" + provider.URL + "/token"
+	succeed(t, "", "topic", "create", "orders", "--client-config", config(from, module("hush")))
+	token := filepath.Join(t.TempDir(), "token")
+	writeFile(t, token, provider.token()+"\n")
+	want(t, succeed(t, "", "topic", "list", "--client-config", config("sasl.oauthbearer.token.endpoint.url=file://"+token)), "orders")
+	r := fanfold(t, "", "topic", "list", "--client-config", config(from, module("s3cret")))
+	if r.status != exitFailed || !strings.Contains(r.stderr, "401 Unauthorized invalid_client") || strings.Contains(r.stderr, "s3cret") {
+		t.Errorf("with a wrong secret: %+v", r)
+	}
+	writeFile(t, token, "e30.e30.e30")
+	fail(t, exitFailed, "does not accept the token", "", "topic", "list", "--client-config", config("sasl.oauthbearer.token.endpoint.url=file://"+token))
+}
+
+// provider is an identity provider that knows the client billing.
+type provider struct {
+	*httptest.Server
+	t   *testing.T
+	key *ecdsa.PrivateKey
+}
+
+func newProvider(t *testing.T) *provider {
+	t.Helper()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &provider{t: t, key: key}
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /keys", func(w http.ResponseWriter, _ *http.Request) {
+		point, _ := key.PublicKey.Bytes() // the curve is known
+		encode := base64.RawURLEncoding.EncodeToString
+		_ = json.NewEncoder(w).Encode(map[string]any{"keys": []any{map[string]string{"kty": "EC", "crv": "P-256", "x": encode(point[1:33]), "y": encode(point[33:])}}})
+	})
+	mux.HandleFunc("POST /token", func(w http.ResponseWriter, r *http.Request) {
+		if id, secret, _ := r.BasicAuth(); id != "billing" || secret != "hush" || r.PostFormValue("grant_type") != "client_credentials" || r.PostFormValue("scope") != "kafka" {
+			w.WriteHeader(http.StatusUnauthorized)
+			_, _ = io.WriteString(w, `{"error":"invalid_client"}`)
+			return
+		}
+		_ = json.NewEncoder(w).Encode(map[string]any{"access_token": p.token(), "expires_in": 3600})
+	})
+	p.Server = httptest.NewServer(mux)
+	t.Cleanup(p.Close)
+	return p
+}
+
+// token is one of the client billing, for an hour.
+func (p *provider) token() string {
+	encode := base64.RawURLEncoding.EncodeToString
+	part := func(v map[string]any) string {
+		b, err := json.Marshal(v)
+		if err != nil {
+			p.t.Error(err)
+		}
+		return encode(b)
+	}
+	now := time.Now().Unix()
+	text := part(map[string]any{"alg": "ES256"}) + "." + part(map[string]any{"iss": "https://id.example", "aud": "kafka", "sub": "billing", "iat": now, "exp": now + 3600})
+	digest := sha256.Sum256([]byte(text))
+	r, s, err := ecdsa.Sign(rand.Reader, p.key, digest[:])
+	if err != nil {
+		p.t.Error(err)
+		return ""
+	}
+	return text + "." + encode(append(r.FillBytes(make([]byte, 32)), s.FillBytes(make([]byte, 32))...))
+}
+
 func TestServeRefusesHalfASecuredListener(t *testing.T) {
+	t.Parallel()
 	ca := certtest.NewAuthority(t)
 	good := ca.Issue(t, pkix.Name{})
 	secret := "-----BEGIN PRIVATE KEY----- c2VjcmV0"
@@ -169,6 +286,7 @@ func TestServeRefusesHalfASecuredListener(t *testing.T) {
 // TestEachListenerHasItsAddresses: clients are sent to the listener by which they came, on every
 // node.
 func TestEachListenerHasItsAddresses(t *testing.T) {
+	t.Parallel()
 	ca := certtest.NewAuthority(t)
 	var free [4]string
 	for i := range free {

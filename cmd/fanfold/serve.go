@@ -61,15 +61,14 @@ All settings, with units and defaults, are shown by: fanfold config show`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	flags.add(cmd.Flags())
-	cmd.Flags().BoolVar(&secure.on, "secure", false, "TLS, a login and ACLs for all clients, with a certificate and a user admin that are made at the first start")
-	cmd.Flags().BoolVar(&secure.newPassword, "new-admin-password", false, "with --secure: give the user admin another password, and show it")
+	secure.add(cmd.Flags())
 	addChoice(cmd, logLevel, "log-level", "", "how much is logged to standard error")
 	addChoice(cmd, logFormat, "log-format", "", "how it is written")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		began := time.Now()
 		s, err := flags.load(cmd)
 		if err == nil {
-			err = secure.complete(&s)
+			err = secure.complete(&s, a.stderr)
 		}
 		if err != nil {
 			return err
@@ -108,6 +107,7 @@ func (a *app) serve(ctx context.Context, s settings, secure *secureFlags, logger
 		return usagef("%v", err)
 	}
 	slog.SetDefault(logger)
+	setThreads()
 	r := &running{settings: effective, logger: logger}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -123,7 +123,11 @@ func (a *app) serve(ctx context.Context, s settings, secure *secureFlags, logger
 		return errors.Join(err, r.stop())
 	}
 	a.warnOpen(r)
-	a.banner(r, began, password)
+	admin := ""
+	if password != "" {
+		admin = r.adminText(password, secure.passwordFile)
+	}
+	a.banner(r, began, admin)
 	var expelled error
 	select {
 	case <-ctx.Done():
@@ -154,11 +158,12 @@ func (r *running) start(ctx context.Context, s settings) error {
 		access := r.settings.Access
 		r.http, err = broker.NewHTTPServer(ctx, broker.HTTPConfig{
 			Address: r.settings.HTTPListen, Registry: registry, Logger: r.logger,
-			Keystore: access.HTTPKeystore, Truststore: access.HTTPTruststore, Login: access.HTTPLogin,
+			Keystore: access.HTTPKeystore, Key: access.HTTPKey, Truststore: access.HTTPTruststore, Login: access.HTTPLogin,
 		})
 		if err != nil {
 			return listenError(err, "--http-listen")
 		}
+		go r.http.WatchCertificate(ctx)
 	}
 	listeners, err := r.advertised()
 	if err != nil {
@@ -193,7 +198,7 @@ func (r *running) start(ctx context.Context, s settings) error {
 	return r.node.WaitAllReady(ctx)
 }
 
-// listenPeers binds the address for the other nodes, where there is one.
+// listenPeers binds the address for the other nodes, if there is one.
 func (r *running) listenPeers(ctx context.Context, registry *prometheus.Registry) (node.PeerOptions, error) {
 	if r.settings.PeerListener == "" {
 		return node.PeerOptions{}, nil
@@ -222,17 +227,14 @@ func (r *running) listenPeers(ctx context.Context, registry *prometheus.Registry
 	if err := identity.CheckOwn(r.settings.NodeID, advertised); err != nil {
 		return node.PeerOptions{}, errors.Join(usagef("peer.tls.directory: %v", err), l.Close())
 	}
-	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "fanfold_certificate_expiry_seconds", Help: "When the listener's certificate ends, in seconds since 1970.",
-		ConstLabels: prometheus.Labels{"listener": node.PeerListener},
-	}, func() float64 { return float64(identity.Expires().Unix()) }))
+	identity.Register(node.PeerListener, registry)
 	go identity.Watch(ctx)
 	options.Listener, options.Dial, options.Identify = identity.Listen(l), identity.Dial(peertls.TCP), identity.Check
 	return options, nil
 }
 
-// advertisedAddress is an address to tell others, with the port that was really
-// bound and, where it names no host, this host's name.
+// advertisedAddress returns an address for others: with the port that was really bound and, if it
+// names no host, with this host's name.
 func advertisedAddress(address string, bound net.Addr) (string, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -251,24 +253,23 @@ func advertisedAddress(address string, bound net.Addr) (string, error) {
 	return net.JoinHostPort(host, port), nil
 }
 
-// What partitions, connections, compaction and queues need is no garbage, beside
-// memory.limit.bytes.
+// This is what partitions, connections, compaction and queues need. It is no garbage, so it comes
+// on top of memory.limit.bytes.
 const (
 	replicaMemory        = 56 << 10 // of a partition that only this node has
 	clusterReplicaMemory = 64 << 10 // of one that others have, too
-	connectionMemory     = 16 << 10
 )
 
-// limitMemory sets the garbage collector's limit, until ctx ends. It follows the
-// metadata, not what is there: a thousand new partitions would have the collector
-// run all the time. So would a thousand that are deleted and not closed yet: it falls
-// by an eighth a second at most.
+// limitMemory sets the garbage collector's limit until ctx ends. It follows the metadata, and not
+// what is open already. Otherwise the collector would run all the time while a thousand new
+// partitions open. After a thousand were deleted, they still need memory until they are closed,
+// so the limit falls by an eighth a second at most.
 func (r *running) limitMemory(ctx context.Context) {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	for set, least := int64(0), int64(0); ; {
 		changed, image := r.node.Changed(), r.node.Image()
-		limit := r.settings.MemoryLimitBytes + int64(r.server.Connections())*connectionMemory + r.node.CleanerMemory() + r.server.QueueMemory()
+		limit := r.settings.MemoryLimitBytes + r.server.ConnectionMemory() + r.node.CleanerMemory() + r.server.QueueMemory()
 		if n := image.Node(r.node.NodeID()); n != nil && len(image.Nodes()) > 1 {
 			limit += int64(n.Hosted()) * clusterReplicaMemory
 		} else if n != nil {
@@ -290,9 +291,9 @@ func (r *running) limitMemory(ctx context.Context) {
 	}
 }
 
-// advertised are the addresses that clients are told of, with the ports that
-// were really bound: one for each listener, and one for nodes that do not know
-// the names of listeners. Their clients have no encryption and no login.
+// advertised returns the addresses that clients are told, with the ports that were really bound.
+// There is one for each listener, and one for nodes that do not know the names of listeners.
+// Clients of such nodes have no encryption and no login.
 func (r *running) advertised() ([]cluster.Listener, error) {
 	var all []cluster.Listener
 	var plain *cluster.Listener
@@ -347,7 +348,7 @@ func (r *running) stop() error {
 	return errors.Join(errs...)
 }
 
-// listenError says what to do where an address cannot be bound.
+// listenError says what to do if an address cannot be bound.
 func listenError(err error, flag string) error {
 	if _, ofAddress := errors.AsType[*net.OpError](err); !ofAddress {
 		return err // such as a certificate that cannot be read
@@ -375,8 +376,8 @@ func (a *app) warnOpen(r *running) {
 	}
 }
 
-// banner says where everything is, and what to type next.
-func (a *app) banner(r *running, began time.Time, adminPassword string) {
+// banner says where everything is, and what to type next. admin is how to log in as the user admin.
+func (a *app) banner(r *running, began time.Time, admin string) {
 	self := commandName(os.Args[0])
 	dir, err := filepath.Abs(r.settings.DataDir)
 	if err != nil {
@@ -405,9 +406,7 @@ func (a *app) banner(r *running, began time.Time, adminPassword string) {
 	fmt.Fprintf(out, "\nIn another terminal:\n\n")
 	fmt.Fprintf(out, "  echo 'hello, log' | %s produce greetings%s\n", self, brokers)
 	fmt.Fprintf(out, "  %s consume greetings --from beginning%s\n\n", self, brokers)
-	if adminPassword != "" {
-		out.WriteString(r.adminText(adminPassword))
-	}
+	out.WriteString(admin)
 	fmt.Fprintf(out, "Ctrl-C stops it.\n")
 	_, _ = fmt.Fprint(a.stdout, out.String()) // a closed standard output stops no broker
 }
@@ -421,8 +420,8 @@ func (r *running) listenerText(l configs.Listener) string {
 	return address + "  " + l.Protocol
 }
 
-// howToConnect is what the client verbs need to find this broker, by the listener that asks for
-// least.
+// howToConnect returns the flags with which the client verbs find this broker. It takes the
+// listener that asks for least.
 func (r *running) howToConnect() string {
 	all := r.settings.ClientListeners
 	at := max(0, slices.IndexFunc(all, func(l configs.Listener) bool { return l.Protocol == configs.Plaintext }))
@@ -451,7 +450,7 @@ func (r *running) clusterText() string {
 	return fmt.Sprintf("%s: this is node %d; %d of %s up", r.node.ClusterID(), r.node.NodeID(), up, units.Plural(int64(len(nodes)), "node"))
 }
 
-// durability says when topics that set nothing else are synced.
+// durability says when records are synced in topics without settings of their own.
 func (r *running) durability() string {
 	def, err := configs.Find(configs.Topic, "flush.messages")
 	if err != nil {
@@ -473,7 +472,7 @@ func (r *running) durability() string {
 	return text + ")"
 }
 
-// commandName is how this program was started, as one would type it again.
+// commandName returns what to type to start this program again.
 func commandName(arg0 string) string {
 	if strings.Contains(arg0, string(filepath.Separator)+"go-build") {
 		return "go run ./cmd/fanfold"

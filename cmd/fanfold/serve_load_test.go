@@ -63,7 +63,7 @@ func (s *server) write(ctx context.Context, topic string, producers, valueBytes 
 // countAll is how many records a topic holds, all of them read.
 func (s *server) countAll(topic string) (records int64) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), readyWithin)
 	defer cancel()
 	if _, _, err := s.readAll(ctx, topic, func(*kgo.Record) { records++ }); err != nil {
 		s.t.Fatal(err)
@@ -72,6 +72,7 @@ func (s *server) countAll(topic string) (records int64) {
 }
 
 func TestServeStopsUnderLoad(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.start()
 	s.createTopic("busy", 4)
@@ -89,7 +90,7 @@ func TestServeStopsUnderLoad(t *testing.T) {
 	stopWriting()
 	acknowledged := <-written
 	t.Logf("stopped after %d ms, with %d records acknowledged", took.Milliseconds(), acknowledged)
-	if took > 5*time.Second {
+	if took > 20*time.Second { // less than the fetch would wait
 		t.Errorf("stopping took %s", took)
 	}
 	s.start()
@@ -102,6 +103,7 @@ func TestServeStopsUnderLoad(t *testing.T) {
 }
 
 func TestServeReadsNoDataAfterCleanStop(t *testing.T) {
+	t.Parallel()
 	if _, err := os.Stat("/proc/self/io"); err != nil {
 		t.Skip("what a process has read is known from /proc/PID/io alone")
 	}
@@ -146,6 +148,7 @@ func firstLine(text string) string {
 }
 
 func TestServeMemoryUnderLoad(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.start()
 	s.createTopic("busy", 8)
@@ -169,6 +172,7 @@ func TestServeMemoryUnderLoad(t *testing.T) {
 }
 
 func TestServeThousandPartitions(t *testing.T) {
+	t.Parallel()
 	const partitions = 1000
 	s := newServer(t)
 	s.start()

@@ -5,24 +5,70 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
+
+	"github.com/spf13/pflag"
 
 	"github.com/fanfold/fanfold/broker"
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/certs"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peertls"
 	"github.com/fanfold/fanfold/internal/scram"
+	"github.com/fanfold/fanfold/internal/secretfile"
 )
 
 // secureFlags are those of serve that make a node secure.
 type secureFlags struct {
-	on, newPassword bool
+	when         secureWhen
+	newPassword  bool
+	passwordFile string
+}
+
+// secureWhen says which nodes --secure makes secure: none (false), this one (true), or this one
+// unless its data is that of a node without --secure (new).
+type secureWhen string
+
+const (
+	secureNever  secureWhen = "false"
+	secureAlways secureWhen = "true"
+	secureNew    secureWhen = "new"
+)
+
+func (w *secureWhen) Set(text string) error {
+	on, err := strconv.ParseBool(text)
+	switch {
+	case text == string(secureNew):
+		*w = secureNew
+	case err != nil:
+		return errors.New("it must be one of true, false, new")
+	case on:
+		*w = secureAlways
+	default:
+		*w = secureNever
+	}
+	return nil
+}
+
+func (w *secureWhen) String() string { return string(*w) }
+
+// Type is that of a flag that needs no value.
+func (*secureWhen) Type() string { return "bool" }
+
+func (f *secureFlags) add(flags *pflag.FlagSet) {
+	f.when = secureNever
+	flags.VarPF(&f.when, "secure", "", "TLS, a login and ACLs for all clients, with a certificate and a user admin that are made at the first start; --secure=new leaves a node open that was open before").NoOptDefVal = string(secureAlways)
+	flags.BoolVar(&f.newPassword, "new-admin-password", false, "with --secure: give the user admin another password, and show it")
+	flags.StringVar(&f.passwordFile, "admin-password-file", "", "with --secure: `FILE` with the password of the user admin. If there is none, it is made, and the password is not shown")
 }
 
 const (
@@ -33,31 +79,46 @@ const (
 	adminRepeatAfter = 100 * time.Millisecond
 )
 
-// complete adds the settings of a secured node, where they are not set.
-func (f *secureFlags) complete(s *settings) error {
-	if !f.on {
-		if f.newPassword {
-			return usagef("--new-admin-password needs --secure")
-		}
+// complete adds the settings of a secured node, where they are not set. w gets what the operator
+// should know.
+func (f *secureFlags) complete(s *settings, w io.Writer) error {
+	switch {
+	case f.when != secureNever:
+	case f.newPassword:
+		return usagef("--new-admin-password needs --secure")
+	case f.passwordFile != "":
+		return usagef("--admin-password-file needs --secure")
+	default:
 		return nil
 	}
 	effective, err := s.effective()
 	if err != nil {
 		return err
 	}
+	dir := filepath.Join(effective.DataDir, node.SecurityDir)
+	if f.when == secureNew && exists(effective.DataDir, "fanfold.json") && !exists(dir, "") {
+		f.when = secureNever
+		if effective.PeerTLSDirectory != "" {
+			s.preset("peer.tls.required", "false") // its cluster has nodes without TLS
+		}
+		fmt.Fprintf(w, "fanfold: the data in %s is that of a node without security, and --secure=new leaves it so; to change that: docs/security.md\n", effective.DataDir)
+		return nil
+	}
 	if peers := effective.PeerListener; peers != "" && effective.PeerTLSDirectory == "" && broker.IsOpen(peers) {
 		return usagef("with --secure, other nodes need certificates: make them with fanfold cluster init-tls, and add --peer-tls")
 	}
-	dir := filepath.Join(effective.DataDir, node.SecurityDir)
-	ownCertificate := s.static["ssl.keystore.location"] == ""
-	if ownCertificate && effective.PeerListener != "" {
-		return usagef("with --secure, the nodes of a cluster need certificates of one authority for clients: set ssl.keystore.location (docs/security.md)")
+	if err := shareCertificate(s, &effective); err != nil {
+		return err
 	}
+	ownCertificate := s.static["ssl.keystore.location"] == ""
 	s.preset("authorizer.class.name", configs.StandardAuthorizer)
 	s.preset("super.users", "User:"+adminUser)
 	s.preset("audit.log.file", filepath.Join(dir, "audit.log"))
 	s.preset("ssl.keystore.location", filepath.Join(dir, serverFile))
 	if effective.HTTPListen != "" && broker.IsOpen(effective.HTTPListen) {
+		if s.static["http.ssl.keystore.location"] == "" {
+			s.preset("http.ssl.key.location", s.static["ssl.key.location"])
+		}
 		s.preset("http.ssl.keystore.location", s.static["ssl.keystore.location"])
 		s.preset("http.login.required", "true")
 	}
@@ -80,9 +141,31 @@ func (f *secureFlags) complete(s *settings) error {
 	return nil
 }
 
+// shareCertificate has a node of a cluster show clients the certificate that it shows other nodes,
+// if that names hosts and there is no other.
+func shareCertificate(s *settings, effective *configs.Settings) error {
+	if s.static["ssl.keystore.location"] != "" || effective.PeerListener == "" {
+		return nil
+	}
+	if peers := effective.PeerTLSDirectory; peers != "" {
+		file := filepath.Join(peers, peertls.CertificateFile)
+		list, err := certs.Read(file, "")
+		if err != nil {
+			return usagef("peer.tls.directory: %v; fanfold cluster init-tls makes one", err)
+		}
+		if len(peertls.Hosts(list[0])) > 0 {
+			s.preset("ssl.keystore.location", file)
+			s.preset("ssl.key.location", filepath.Join(peers, peertls.KeyFile))
+			return nil
+		}
+	}
+	return usagef("with --secure, the nodes of a cluster need certificates of one authority for clients: " +
+		"make them with fanfold cluster init-tls --hosts NAMES, and add --peer-tls, or set ssl.keystore.location (docs/security.md)")
+}
+
 // preset sets what nobody else has set.
 func (s *settings) preset(name, value string) {
-	if s.static[name] == "" {
+	if s.static[name] == "" && value != "" {
 		s.static[name], s.origin[name] = value, "flag --secure"
 	}
 }
@@ -114,9 +197,12 @@ func secureListeners(s *settings) (configs.Settings, error) {
 	return effective, nil
 }
 
+// thisMachine is by which names a program reaches a node beside it.
+var thisMachine = []string{"localhost", "127.0.0.1", "::1"}
+
 // certificateHosts are the names by which clients may reach this node.
 func certificateHosts(s *configs.Settings) []string {
-	hosts := []string{"localhost", "127.0.0.1", "::1"}
+	hosts := slices.Clone(thisMachine)
 	if name, err := os.Hostname(); err == nil {
 		hosts = append(hosts, name)
 	}
@@ -132,17 +218,20 @@ func certificateHosts(s *configs.Settings) []string {
 	return slices.Compact(hosts)
 }
 
-// admin makes the user admin, if the cluster has none. It returns the password, or an empty text
-// if there is no new one. Of several nodes, the one with the lowest id does it.
+// admin makes the user admin, if the cluster has none, and returns its password. It returns an
+// empty text if there is no new one. Of several nodes, the one with the lowest id does it.
 func (f *secureFlags) admin(ctx context.Context, n *node.Node) (string, error) {
-	if !f.on {
+	if f.when == secureNever {
 		return "", nil
 	}
 	image := n.Image()
 	if !f.newPassword && (len(image.Credentials(adminUser)) > 0 || image.Nodes()[0].ID != n.NodeID()) {
 		return "", nil
 	}
-	password := rand.Text()
+	password, err := f.password()
+	if err != nil {
+		return "", err
+	}
 	cmd := &cluster.AlterUsers{Secret: rand.Text()}
 	for _, m := range scram.Mechanisms {
 		salt := scram.NewSalt()
@@ -167,22 +256,59 @@ func (f *secureFlags) admin(ctx context.Context, n *node.Node) (string, error) {
 	}
 }
 
-// adminText says how to log in as admin. The password is not kept anywhere.
-func (r *running) adminText(password string) string {
+// password is what the file says, or a new one. The file has it before the cluster does: so it is
+// not lost if the node ends in between.
+func (f *secureFlags) password() (string, error) {
+	if f.passwordFile == "" {
+		return rand.Text(), nil
+	}
+	data, err := os.ReadFile(f.passwordFile)
+	if err == nil {
+		password, err := onlyLine(string(data))
+		if err != nil {
+			return "", usagef("--admin-password-file %s: %v", f.passwordFile, err)
+		}
+		return password, nil
+	}
+	password := rand.Text()
+	if errors.Is(err, fs.ErrNotExist) {
+		err = secretfile.Write(f.passwordFile, []byte(password+"\n"))
+	}
+	if err != nil {
+		return "", usagef("--admin-password-file: %v", err)
+	}
+	return password, nil
+}
+
+// adminText says how to log in as admin. If the password is in a file, it is not shown: what a
+// service prints ends in logs.
+func (r *running) adminText(password, passwordFile string) string {
 	l := r.settings.ClientListeners[max(0, slices.IndexFunc(r.settings.ClientListeners, func(l configs.Listener) bool { return l.SASL() }))]
 	address := l.Advertised
 	if host, port, err := net.SplitHostPort(address); err != nil || port == "0" || host == "" || host == "0.0.0.0" {
 		address = r.server.Addr(l.Name).String()
 	}
-	ca, err := filepath.Abs(filepath.Join(r.settings.DataDir, node.SecurityDir, peertls.AuthoritiesFile))
+	ca, err := filepath.Abs(filepath.Join(filepath.Dir(l.Keystore), peertls.AuthoritiesFile))
 	if _, missing := os.Stat(ca); err != nil || missing != nil {
 		ca = "the file of the authority that signed " + l.Keystore
+	}
+	if passwordFile != "" {
+		if path, err := filepath.Abs(passwordFile); err == nil {
+			passwordFile = path
+		}
+		return fmt.Sprintf(`The user %[1]s may do everything. Its password is in %[2]s
+
+For the verbs of fanfold: --brokers %[3]s --user %[1]s --password-file %[2]s --tls-ca %[4]s
+To have them remembered:  fanfold profile create %[1]s --brokers %[3]s --user %[1]s --password-file %[2]s --tls-ca %[4]s
+
+`, adminUser, passwordFile, address, ca)
 	}
 	return fmt.Sprintf(`The user %[1]s may do everything. Its password is shown this once:
 
   %[2]s
 
 For the verbs of fanfold: --brokers %[3]s --user %[1]s --tls-ca %[4]s
+To have them remembered:  fanfold profile create %[1]s --brokers %[3]s --user %[1]s --save-password --tls-ca %[4]s
 
 For Java, in client.properties (fanfold reads it with --client-config):
 

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"testing"
 )
@@ -11,6 +12,7 @@ import (
 // One flag makes a node on which nobody does anything without a login, and what it prints is enough
 // to log in.
 func TestServeSecure(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts a broker")
 	}
@@ -31,6 +33,15 @@ func TestServeSecure(t *testing.T) {
 		return append(append(args, admin...), "--password-file", file)
 	}
 	succeed(t, "", with(first, "topic", "create", "orders")...)
+
+	// The printed command makes a profile with which nothing else has to be said.
+	profiles := []string{"--profile-file", filepath.Join(t.TempDir(), "profiles.toml")}
+	secret, err := os.ReadFile(first)
+	if err != nil {
+		t.Fatal(err)
+	}
+	succeed(t, string(secret), append(strings.Fields(printed(`(?m)^To have them remembered: +fanfold (.*)$`)), profiles...)...)
+	want(t, succeed(t, "", append([]string{"topic", "list"}, profiles...)...), "orders")
 
 	// The properties for Java are enough for the command line too.
 	properties := filepath.Join(t.TempDir(), "client.properties")
@@ -63,6 +74,8 @@ func TestServeSecure(t *testing.T) {
 	}
 	refused(t, exitUsage, []string{"--secure", "--listen", "PLAINTEXT://0.0.0.0:0", "--data-dir", t.TempDir()}, "asks for no login")
 	refused(t, exitUsage, []string{"--new-admin-password"}, "--secure")
+	refused(t, exitUsage, []string{"--admin-password-file", "x"}, "--secure")
+	refused(t, exitUsage, []string{"--secure=sometimes"}, "one of true, false, new")
 
 	// What is wrong is the certificate, not the address.
 	for _, args := range [][]string{{"--listen", "SASL_SSL://127.0.0.1:0"}, {"--http-listen", "127.0.0.1:0"}} {
@@ -71,4 +84,47 @@ func TestServeSecure(t *testing.T) {
 			t.Errorf("%q: status %d, stderr %q", args, r.status, r.stderr)
 		}
 	}
+}
+
+// With --secure=new, what was open stays open, and what is new is secured. A password that is in a
+// file is not printed.
+func TestServeSecuresWhatIsNew(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a broker")
+	}
+	t.Parallel()
+	s := newServer(t)
+	s.start()
+	succeed(t, "", "topic", "create", "orders", "--brokers", s.address)
+	s.stop()
+	file := filepath.Join(t.TempDir(), "password")
+	s.args = append(s.args, "--secure=new", "--admin-password-file", file)
+	s.start()
+	want(t, succeed(t, "", "topic", "list", "--brokers", s.address), "orders")
+	want(t, s.Stderr(), "leaves it so")
+	s.stop()
+
+	n := newServer(t, "--secure=new", "--admin-password-file", file)
+	for range 2 { // at the second start it is not new any more, and stays secured
+		n.start()
+		as := []string{"--brokers", n.address, "--user", "admin", "--password-file", file, "--tls-ca", filepath.Join(n.dataDir, "security", "ca.crt")}
+		succeed(t, "", append([]string{"topic", "list"}, as...)...)
+		if r := fanfold(t, "", "topic", "list", "--brokers", n.address); r.status == exitOK {
+			t.Error("it needs no login")
+		}
+		n.stop()
+	}
+	secret, err := os.ReadFile(file)
+	if info, missing := os.Stat(file); err != nil || missing != nil || runtime.GOOS != "windows" && info.Mode().Perm() != 0o600 {
+		t.Fatalf("the password's file: %v, %v", err, missing)
+	}
+	if strings.Contains(n.Stdout()+n.Stderr(), strings.TrimSpace(string(secret))) {
+		t.Error("the password is printed")
+	}
+
+	// A password that the operator has chosen is that of the user.
+	writeFile(t, file, "my own password\n")
+	own := newServer(t, "--secure", "--admin-password-file", file)
+	own.start()
+	succeed(t, "", "topic", "list", "--brokers", own.address, "--user", "admin", "--password-file", password(t, "my own password"), "--tls-ca", filepath.Join(own.dataDir, "security", "ca.crt"))
 }

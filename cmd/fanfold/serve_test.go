@@ -33,6 +33,7 @@ func refused(t *testing.T, status int, args []string, texts ...string) {
 }
 
 func TestServeSaysWhereEverythingIs(t *testing.T) {
+	t.Parallel()
 	s := newServer(t, "--http-listen", "127.0.0.1:0")
 	s.start()
 	out := s.Stdout()
@@ -53,6 +54,7 @@ func TestServeSaysWhereEverythingIs(t *testing.T) {
 }
 
 func TestServeWarnsWhereOthersCanConnect(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	_, port, err := net.SplitHostPort(s.address)
 	if err != nil {
@@ -66,6 +68,7 @@ func TestServeWarnsWhereOthersCanConnect(t *testing.T) {
 }
 
 func TestServeRefusesSecondProcess(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.start()
 	refused(t, exitFailed, []string{"--data-dir", s.dataDir, "--listen", "127.0.0.1:0"}, s.dataDir, "used by another process", "--data-dir")
@@ -75,6 +78,7 @@ func TestServeRefusesSecondProcess(t *testing.T) {
 }
 
 func TestServeRefusesPortInUse(t *testing.T) {
+	t.Parallel()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -91,6 +95,7 @@ func TestServeRefusesPortInUse(t *testing.T) {
 }
 
 func TestServeRefusesDataDirectory(t *testing.T) {
+	t.Parallel()
 	root := t.TempDir()
 	at := func(name string) []string {
 		return []string{"--listen", "127.0.0.1:0", "--data-dir", filepath.Join(root, name)}
@@ -257,6 +262,7 @@ func TestSettingsComeFromFlagEnvironmentFileDefault(t *testing.T) {
 }
 
 func TestMisspeltEnvironment(t *testing.T) {
+	t.Parallel()
 	var out strings.Builder
 	warnMisspelt(&out, []string{
 		"FANFOLD_MIN_INSYNC_REPLICA=2", "FANFOLD_MIN_INSYNC_REPLICAS=2", "FANFOLD_BROKERS=a:9092", "MIN_INSYNC_REPLICA=2",
@@ -268,6 +274,7 @@ func TestMisspeltEnvironment(t *testing.T) {
 }
 
 func TestSettingsFileFormats(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	for name, content := range map[string]string{
 		"a.properties": "num.partitions=6\nlog.segment.bytes=64MiB\nlisteners=PLAINTEXT://127.0.0.1:7777\nauto.create.topics.enable=false\n",
@@ -298,6 +305,7 @@ func TestSettingsFileFormats(t *testing.T) {
 }
 
 func TestQuotesInPropertiesAreTold(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "server.properties")
 	writeFile(t, file, "broker.rack='east'\nlog.dirs=\"/data\"\n")
 	r := fanfold(t, "", "config", "show", "--changed", "--config", file)
@@ -306,6 +314,7 @@ func TestQuotesInPropertiesAreTold(t *testing.T) {
 }
 
 func TestServeTakesSettingsFromFileAndEnvironment(t *testing.T) {
+	t.Parallel()
 	root := keptDir(t)
 	address, err := proctest.FreeAddress()
 	if err != nil {

@@ -152,14 +152,12 @@ func (s *settings) take(name, value string) error {
 	return nil
 }
 
-// nodeIDFromHost, as a node's id, takes it from the name of the host: the same
-// settings then do for all nodes of a StatefulSet, whose pods have names such as
-// fanfold-2.
+// nodeIDFromHost stands for an id that comes from the name of the host. So all nodes of a
+// StatefulSet can have the same settings: its pods have names such as fanfold-2.
 const nodeIDFromHost = "hostname"
 
-// hostOrdinal is the number behind the last hyphen of a host's name, without
-// its domain. A name that merely ends in a digit has none: so do the random
-// names of containers.
+// hostOrdinal returns the number after the last hyphen of a host's name, without its domain. A
+// name that only ends in a digit has none, because the random names of containers do so too.
 func hostOrdinal(host string) (string, error) {
 	label, _, _ := strings.Cut(host, ".")
 	at := strings.LastIndexByte(label, '-')
@@ -224,8 +222,8 @@ func listenerVariables(environment []string, given map[string]string, s *setting
 	}
 }
 
-// warnMisspelt tells of variables that look like a setting's and are none. Others that
-// begin alike may be of anybody: Kubernetes makes some for a service of that name.
+// warnMisspelt warns of variables that look like misspelt settings. Others with this prefix may
+// belong to somebody else: Kubernetes makes some for a service with that name.
 func warnMisspelt(w io.Writer, environment []string) {
 	for _, pair := range environment {
 		variable, _, _ := strings.Cut(pair, "=")
@@ -237,7 +235,7 @@ func warnMisspelt(w io.Writer, environment []string) {
 	}
 }
 
-// readFlags reads --set and the named flags, which win.
+// readFlags reads --set and the named flags. They win over everything else.
 func (f *settingsFlags) readFlags(cmd *cobra.Command, given map[string]string, s *settings) error {
 	for _, pair := range f.set {
 		name, value, ok := strings.Cut(pair, "=")

@@ -7,6 +7,7 @@ import (
 )
 
 func TestNodeIDFromTheHostsName(t *testing.T) {
+	t.Parallel()
 	for host, want := range map[string]string{
 		"fanfold-2": "2", "fanfold-0": "0", "kafka-east-17": "17", "fanfold-2.fanfold.default.svc.cluster.local": "2", "node-007": "7",
 		"fanfold": "", "fanfold2": "", "3f2a9c81b2d4": "", "10": "", "-3": "", "fanfold-": "", "fanfold-x": "", "fanfold-+1": "", "fanfold-99999999999": "", "": "",
@@ -31,6 +32,7 @@ func TestNodeIDFromTheHostsName(t *testing.T) {
 }
 
 func TestPeerSettings(t *testing.T) {
+	t.Parallel()
 	args := []string{"--peer-listen", "127.0.0.1:9093", "--peer-advertise", "a.example:9093", "--seeds", "a.example:9093,b.example:9093", "--rack", "east"}
 	for name, value := range map[string]string{
 		"peer.listener": "127.0.0.1:9093", "advertised.peer.listener": "a.example:9093", "cluster.seeds": "a.example:9093,b.example:9093", "broker.rack": "east",

@@ -47,8 +47,10 @@ func init() {
 // rejected never comes again, every record is accepted or has a dead letter in the end,
 // and none has two.
 func TestKilledNodesAndWorkersLoseNoJobs(t *testing.T) {
+	t.Parallel()
 	kills, seed := clusterKills(t, 2)
-	f := newFleet(t, 3, "--set", "share.coordinator.state.topic.num.partitions=3")
+	f := newFleet(t, 3, "--set", "share.coordinator.state.topic.num.partitions=3",
+		"--set", "group.share.session.timeout.ms=10000", "--set", "group.share.heartbeat.interval.ms=1000")
 	f.secure()
 	f.start()
 	l := newLoad(t, f.target(), seed, jobsTopic)
@@ -245,7 +247,8 @@ func workShare() {
 	}
 	w := &shareWorker{
 		number: uint32(number), random: rand.New(rand.NewPCG(number, 0)),
-		history: history.NewRecorder(file, history.RecorderOptions{Unbuffered: true}),
+		history:  history.NewRecorder(file, history.RecorderOptions{Unbuffered: true}),
+		answered: map[int32]error{}, // a client that ends gives back what it had not shown yet
 	}
 	for {
 		w.live(strings.Split(os.Args[4], ","))

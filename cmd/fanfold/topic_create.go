@@ -66,8 +66,8 @@ KiB, MiB, GiB, TiB (1024) or KB, MB, GB, TB (1000).`,
 	return cmd
 }
 
-// check validates the flags; what was not given becomes -1, the broker's
-// choice (CreateTopics version 4, KIP-464).
+// check validates the flags. What was not given becomes -1, which leaves the choice to the broker
+// (CreateTopics version 4, KIP-464).
 func (f *createTopicFlags) check(cmd *cobra.Command) (map[string]*string, error) {
 	for _, given := range []struct {
 		name  string

@@ -1,11 +1,7 @@
 package main
 
 import (
-	"bufio"
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -43,31 +39,14 @@ it deletes at once. --dry-run deletes nothing and shows what would go.`,
 				return a.showDoomedTopics(ctx, c, names, ifExists, isJSON())
 			})
 		}
-		if !yes && a.inTerminal {
-			if sure, err := a.confirm(cmd.Context(), "Delete "+strings.Join(names, ", ")+" and all records in it?"); err != nil || !sure {
-				return cmp.Or(err, errors.New("nothing was deleted"))
-			}
+		if err := a.confirmed(cmd.Context(), yes, "Delete "+strings.Join(names, ", ")+" and all records in it?", "nothing was deleted"); err != nil {
+			return err
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
 			return a.deleteTopics(ctx, c, names, ifExists, isJSON())
 		})
 	}
 	return cmd
-}
-
-// confirm asks a question on the terminal. Only y or yes is a yes.
-func (a *app) confirm(ctx context.Context, question string) (bool, error) {
-	fmt.Fprintf(a.stderr, "%s [y/N] ", question)
-	answer, err := bufio.NewReader(newInput(ctx, a.stdin)).ReadString('\n')
-	if ctx.Err() != nil {
-		fmt.Fprintln(a.stderr)
-		return false, admin.ErrInterrupted
-	}
-	if err != nil && answer == "" {
-		return false, nil
-	}
-	answer = strings.ToLower(strings.TrimSpace(answer))
-	return answer == "y" || answer == "yes", nil
 }
 
 func (a *app) deleteTopics(ctx context.Context, c *admin.Client, names []string, ifExists, asJSON bool) error {
@@ -84,21 +63,6 @@ func (a *app) deleteTopics(ctx context.Context, c *admin.Client, names []string,
 		return err
 	}
 	return a.report(failures)
-}
-
-// writeDeleted says of each topic or group what became of it.
-func writeDeleted[T any](a *app, results []T, of func(*T) (name, result string)) error {
-	for i := range results {
-		name, result := of(&results[i])
-		text := "deleted " + name
-		if result == "missing" {
-			text = name + " does not exist"
-		}
-		if err := a.say("%s", text); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func (a *app) showDoomedTopics(ctx context.Context, c *admin.Client, names []string, ifExists, asJSON bool) error {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"path"
 
 	"github.com/spf13/cobra"
 
@@ -29,12 +28,9 @@ STATUS tells of partitions that have no leader or lack replicas in sync.`,
 	cmd.Flags().BoolVar(&internal, "internal", false, "show internal topics too")
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		pattern := "*"
-		if len(args) == 1 {
-			pattern = args[0]
-		}
-		if _, err := path.Match(pattern, ""); err != nil {
-			return usagef("pattern %q: a [ is not closed", pattern)
+		pattern, err := namePattern(args)
+		if err != nil {
+			return err
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
 			topics, err := admin.ListTopics(ctx, c, pattern, internal)
@@ -58,8 +54,8 @@ func (a *app) writeTopics(list []admin.ListedTopic, asJSON bool) error {
 	return t.Write(a.stdout)
 }
 
-// newTable is a table in the style of standard output. It fits a terminal; elsewhere, where
-// programs may read it, each row is a line with all columns.
+// newTable returns a table in the style of standard output. It fits into a terminal. Elsewhere
+// programs may read it, so each row is a line with all columns.
 func (a *app) newTable(columns ...table.Column) *table.Table {
 	t := table.New(columns...)
 	t.Heading, t.Fit = a.outStyle.heading, a.width

@@ -12,6 +12,7 @@ import (
 )
 
 func TestTopicLife(t *testing.T) {
+	t.Parallel()
 	newBroker(t)
 	out := succeed(t, "", "topic", "create", "orders", "clicks", "-p", "4", "-r", "1", "-c", "retention.ms=7d", "-c", "segment.bytes=256MiB")
 	want(t, out, "created orders: 4 partitions, 1 replica\n", "created clicks: 4 partitions")
@@ -64,6 +65,7 @@ func TestTopicLife(t *testing.T) {
 }
 
 func TestSomeTopicsOfSeveralFail(t *testing.T) {
+	t.Parallel()
 	newBroker(t, kfake.SeedTopics(1, "here"))
 	r := fanfold(t, "", "topic", "describe", "here", "gone", "lost")
 	if r.status != exitFailed || strings.Count(r.stderr, "fanfold: topic") != 2 || !strings.HasPrefix(r.stdout, "here\n") {
@@ -77,6 +79,7 @@ func TestSomeTopicsOfSeveralFail(t *testing.T) {
 
 // TestDescribeWithoutLogDirs stands for brokers that lack or refuse a request.
 func TestDescribeWithoutLogDirs(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	cluster.ControlKey(int16(kmsg.DescribeLogDirs), func(req kmsg.Request) (kmsg.Response, error, bool) {
 		cluster.KeepControl()
@@ -92,6 +95,7 @@ func TestDescribeWithoutLogDirs(t *testing.T) {
 }
 
 func TestAlterThatIsRefused(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	message := "unknown config retention.mss; did you mean retention.ms"
 	for _, message := range []*string{nil, &message} {
@@ -113,6 +117,7 @@ func TestAlterThatIsRefused(t *testing.T) {
 
 // Partitions cannot be taken away again: they are added when the configs were judged.
 func TestAlterThatIsRefusedAddsNoPartitions(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	judged := false // configs are refused even so
 	cluster.ControlKey(int16(kmsg.IncrementalAlterConfigs), func(kreq kmsg.Request) (kmsg.Response, error, bool) {
@@ -137,6 +142,7 @@ func TestAlterThatIsRefusedAddsNoPartitions(t *testing.T) {
 }
 
 func TestDeleteDryRun(t *testing.T) {
+	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(2, "t", "u"))
 	seed(t, cluster, numbered("t", 0, 5)...)
 	seed(t, cluster, numbered("t", 1, 3)...)
@@ -164,10 +170,11 @@ func TestDeleteDryRun(t *testing.T) {
 }
 
 func TestDeleteAsksOnATerminal(t *testing.T) {
+	t.Parallel()
 	newBroker(t, kfake.SeedTopics(1, "t"))
 	for answer, deleted := range map[string]bool{"": false, "n\n": false, "Yes\n": true} {
 		var stdout, stderr strings.Builder
-		a := newApp(strings.NewReader(answer), &stdout, &stderr)
+		a := newTestApp(t, strings.NewReader(answer), &stdout, &stderr)
 		a.inTerminal = true
 		root := newRoot(a)
 		root.SetArgs([]string{"topic", "delete", "t"})

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -182,10 +181,8 @@ On a terminal it asks first; --yes answers.`,
 		case topic == "" || partition < 0 || offset < 0:
 			return usagef("name a transactional id, or --topic, --partition and --start-offset")
 		}
-		if !yes && a.inTerminal {
-			if sure, err := a.confirm(cmd.Context(), "Abort "+what+"?"); err != nil || !sure {
-				return cmp.Or(err, errors.New("nothing was aborted"))
-			}
+		if err := a.confirmed(cmd.Context(), yes, "Abort "+what+"?", "nothing was aborted"); err != nil {
+			return err
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
 			if len(args) == 1 {

@@ -18,6 +18,7 @@ import (
 // A coordinator dies after a transaction was committed, and before all partitions know it. The
 // next one tells them.
 func TestCoordinatorKilledBeforeMarkers(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts three processes")
 	}
@@ -40,7 +41,7 @@ func TestCoordinatorKilledBeforeMarkers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), readyWithin)
 	defer cancel()
 	for {
 		r := fanfold(t, "", "consume", "orders", "-e", "--isolation", "read_committed") // it may fail while leadership moves

@@ -49,7 +49,7 @@ func begin(t *testing.T, cl *kgo.Client, topic, value string, partitions int32) 
 // partitions know how the transactions have ended.
 func committed(t *testing.T, topic string) []string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), readyWithin)
 	defer cancel()
 	for succeed(t, "", "transaction", "list", "--open", "-o", "json") != "[]\n" {
 		if !pause(ctx, 20*time.Millisecond) {
@@ -63,9 +63,10 @@ func committed(t *testing.T, topic string) []string {
 
 // TestTransactions looks at transactions of a broker, and aborts one.
 func TestTransactions(t *testing.T) {
+	t.Parallel()
 	s := newServer(t, "--set", "group.initial.rebalance.delay.ms=0")
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 	s.createTopic("orders", 2)
 	want(t, succeed(t, "", "transaction", "find-hanging"), "No transaction hangs.")
 	if out := succeed(t, "", "transaction", "list", "-o", "json"); out != "[]\n" {
@@ -82,15 +83,33 @@ func TestTransactions(t *testing.T) {
 	}
 	succeed(t, "", "consume", "orders", "--group", "billing", "-e")
 
+	// What readers skip does not hide for what they wait.
+	for range 2 {
+		begin(t, cl, "orders", "aborted", 1)
+		if err := cl.EndTransaction(t.Context(), kgo.TryAbort); err != nil {
+			t.Fatal(err)
+		}
+	}
 	begin(t, cl, "orders", "late", 1)
 	want(t, succeed(t, "", "transaction", "list", "--open"), "payments-3", "Ongoing", "30s")
 	want(t, succeed(t, "", "transaction", "describe", "payments-3"), "orders:0\n", "open for")
-	want(t, succeed(t, "", "group", "describe", "billing"), "offset 2 waits for transaction payments-3, open for ")
+	want(t, succeed(t, "", "group", "describe", "billing"), "offset 6 waits for transaction payments-3, open for ")
 	list := decode[[]admin.Transaction](t, succeed(t, "", "transaction", "list", "-o", "json"))
-	if len(list) != 1 || list[0].ID != "payments-3" || list[0].OpenMillis == nil || list[0].ProducerEpoch != 1 {
+	if len(list) != 1 || list[0].ID != "payments-3" || list[0].OpenMillis == nil || list[0].ProducerEpoch != 3 {
 		t.Errorf("%+v", list)
 	}
 	want(t, succeed(t, "", "transaction", "find-hanging", "--silent-for", "0s"), "No transaction hangs.")
+
+	// A group that has got nothing yet waits too.
+	s.createTopic("refunds", 1)
+	if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "refunds", Value: []byte("late")}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	stop := startMember(t, "consume", "refunds", "--group", "new")
+	awaitGroup(t, "new", func(g admin.Group) bool {
+		return len(g.Partitions) == 1 && strings.HasPrefix(g.Partitions[0].Note, "nothing committed; offset 0 waits for transaction payments-3")
+	})
+	stop()
 
 	want(t, succeed(t, "", "transaction", "abort", "payments-3"), "payments-3: aborted its transaction")
 	if err := cl.EndTransaction(t.Context(), kgo.TryCommit); err == nil {
@@ -112,15 +131,15 @@ func TestTransactions(t *testing.T) {
 // A transaction that takes longer than its time-out is aborted, although its producer writes
 // all the time.
 func TestTransactionTimesOut(t *testing.T) {
+	t.Parallel()
 	s := newServer(t, "--set", "transaction.abort.timed.out.transaction.cleanup.interval.ms=100")
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 	s.createTopic("orders", 1)
 	cl := transactional(t, s.address, "slow", kgo.TransactionTimeout(time.Second))
-	begin(t, cl, "orders", "late", 1)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), readyWithin)
 	defer cancel()
-	var err error
+	err := cl.BeginTransaction()
 	for err == nil && pause(ctx, 50*time.Millisecond) {
 		err = cl.ProduceSync(ctx, &kgo.Record{Topic: "orders", Value: []byte("late")}).FirstErr()
 	}
@@ -130,10 +149,19 @@ func TestTransactionTimesOut(t *testing.T) {
 	if err := cl.EndTransaction(t.Context(), kgo.TryAbort); err != nil {
 		t.Errorf("a late abort: %v", err)
 	}
-	begin(t, cl, "orders", "again", 1)
-	if err := cl.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
-		t.Fatal(err)
-	}
+	await(t, "the producer goes on", func() bool { // a busy machine may take longer than a second again
+		err := cl.BeginTransaction()
+		if err == nil {
+			err = cl.ProduceSync(ctx, &kgo.Record{Topic: "orders", Value: []byte("again")}).FirstErr()
+		}
+		if err == nil {
+			err = cl.EndTransaction(ctx, kgo.TryCommit)
+		}
+		if err != nil {
+			t.Logf("the next transaction: %v, %v", err, cl.EndTransaction(ctx, kgo.TryAbort))
+		}
+		return err == nil
+	})
 	if got := fmt.Sprint(committed(t, "orders")); got != "[again]" {
 		t.Errorf("committed: %s", got)
 	}
@@ -142,10 +170,11 @@ func TestTransactionTimesOut(t *testing.T) {
 // A member of a group copies records in transactions, together with its offsets. What it has
 // aborted is read again. A broker that was killed still knows the offsets.
 func TestOffsetsInTransactions(t *testing.T) {
+	t.Parallel()
 	const count = 10
 	s := newServer(t, "--set", "group.initial.rebalance.delay.ms=0")
 	s.start()
-	t.Setenv("FANFOLD_BROKERS", s.address)
+	useBrokers(t, s.address)
 	s.createTopic("from", 1)
 	s.createTopic("to", 1)
 	succeed(t, strings.Repeat("order\n", count), "produce", "from")
@@ -157,7 +186,7 @@ func TestOffsetsInTransactions(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer session.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), readyWithin)
 	defer cancel()
 	for left, round := count, 0; left > 0; round++ {
 		records := session.Client().PollRecords(ctx, count/2).Records()

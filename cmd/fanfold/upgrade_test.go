@@ -14,17 +14,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/longtest"
+	"github.com/fanfold/fanfold/internal/proctest"
 )
 
 // releasedCommit is the release that clusters are upgraded from.
 const releasedCommit = "5d88dabfd094"
 
 // TestRollingUpgrade restarts the nodes of a released cluster one by one with today's
-// program, while clients write, read, list, trim, create and delete. Nothing is lost, and
-// afterwards the cluster serves queues, which the release does not have.
+// program, while clients write, read, list, trim, create and delete. Then users, ACLs and quotas
+// are possible, and two more rounds switch security on. Nothing is lost, and afterwards the
+// cluster serves queues, which the release does not have.
 //
 // FANFOLD_UPGRADE=1 has it run: it builds the release from the repository's history.
 func TestRollingUpgrade(t *testing.T) {
+	t.Parallel()
 	if !longtest.Full("FANFOLD_UPGRADE") {
 		t.Skip("set FANFOLD_UPGRADE")
 	}
@@ -38,19 +41,110 @@ func TestRollingUpgrade(t *testing.T) {
 	l := newLoad(t, f.target(), seed, plainTopic, rollsTopic, relaxedTopic, trimmedTopic)
 	l.pace = 5
 	l.begin()
-	for _, s := range f.nodes {
-		pause(l.life, 2*time.Second)
-		took := s.stop()
+	old := len(f.nodes)
+	f.roll(l, func(s *server) {
 		s.via = nil
-		s.launch()
-		f.awaitInSync()
-		t.Logf("%s runs today's program; the release stopped within %v", s.address, took)
-	}
+		old--
+	}, func(s *server) {
+		if old > 0 {
+			refusesSecurity(t, s.address)
+		}
+	})
+	logins := f.switchSecurityOn(l)
 	pause(l.life, 2*time.Second)
+	f.checkLogins(logins)
 	l.end()
 	l.check()
 	f.checkComplaints()
 	f.servesQueue(l)
+}
+
+// roll restarts one node after the other, each when all are in sync. change comes before a node's
+// start, and check, which may be nil, when it is in sync.
+func (f *fleet) roll(l *load, change, check func(*server)) {
+	f.t.Helper()
+	for i, s := range f.nodes {
+		pause(l.life, 2*time.Second)
+		took := s.stop()
+		change(s)
+		s.launch()
+		f.awaitInSync()
+		f.t.Logf("node %d is back; it stopped within %v", i+1, took)
+		if check != nil {
+			check(s)
+		}
+	}
+}
+
+// changesOfSecurity are what older nodes could not follow in the metadata.
+var changesOfSecurity = []change{
+	{"correct horse\n", "user create alice"},
+	{"", "quota set --user alice produce=100MiB"},
+	{"", "acl add alice read topic " + plainTopic}, // when there is an authorizer
+}
+
+type change struct{ stdin, args string }
+
+// awaitChange makes a change as soon as the cluster takes it: the feature level rises by itself.
+func (f *fleet) awaitChange(c change) {
+	f.t.Helper()
+	for deadline := time.Now().Add(time.Minute); ; pause(f.t.Context(), 100*time.Millisecond) {
+		r := fanfold(f.t, c.stdin, append(strings.Fields(c.args), "--brokers", f.addresses[0])...)
+		if r.status == exitOK {
+			return
+		}
+		if time.Now().After(deadline) {
+			f.t.Fatalf("%s: %s", c.args, r.stderr)
+		}
+	}
+}
+
+// refusesSecurity checks that a cluster with older nodes changes nothing of it, and says why.
+func refusesSecurity(t *testing.T, address string) {
+	t.Helper()
+	for _, c := range changesOfSecurity {
+		fail(t, exitFailed, "when every node runs the new release", c.stdin, append(strings.Fields(c.args), "--brokers", address)...)
+	}
+}
+
+// switchSecurityOn makes a user with rights. Then the nodes get certificates, ACLs, and a second
+// listener, where clients log in; and at last they refuse nodes without certificates. Clients of
+// the first listener, who are super users, notice nothing. It returns the second listeners.
+func (f *fleet) switchSecurityOn(l *load) (logins []string) {
+	f.t.Helper()
+	f.awaitChange(changesOfSecurity[0])
+	f.awaitChange(changesOfSecurity[1])
+	secrets := filepath.Join(f.root, "secrets")
+	succeed(f.t, "", "cluster", "init-tls", secrets, "--nodes", "1,2,3", "--hosts", "localhost")
+	f.roll(l, func(s *server) {
+		address, err := proctest.FreeAddress()
+		if err != nil {
+			f.t.Fatal(err)
+		}
+		logins = append(logins, address)
+		own := filepath.Join(secrets, fmt.Sprintf("node-%d", len(logins)))
+		s.args = append(s.args, "--listen", s.address+",SASL_SSL://"+address, "--peer-tls", own, "--set", "peer.tls.required=false",
+			"--set", "ssl.keystore.location="+filepath.Join(own, "tls.crt"), "--set", "ssl.key.location="+filepath.Join(own, "tls.key"),
+			"--set", "authorizer.class.name=StandardAuthorizer", "--set", "super.users=User:ANONYMOUS")
+	}, nil)
+	f.awaitChange(changesOfSecurity[2])
+	f.roll(l, func(s *server) { s.args = append(s.args, "--set", "peer.tls.required=true") }, nil)
+	return logins
+}
+
+// checkLogins has the user log in at each node, and do what the ACLs allow.
+func (f *fleet) checkLogins(logins []string) {
+	f.t.Helper()
+	file := password(f.t, "correct horse")
+	for _, address := range logins {
+		as := []string{"--brokers", address, "--user", "alice", "--password-file", file, "--tls-ca", filepath.Join(f.root, "secrets", "ca.crt")}
+		if out := succeed(f.t, "", append([]string{"consume", plainTopic, "-n", "10"}, as...)...); out == "" {
+			f.t.Errorf("alice reads nothing at %s", address)
+		}
+		if r := fanfold(f.t, "x\n", append([]string{"produce", plainTopic}, as...)...); !strings.Contains(r.stderr, "AUTHORIZATION_FAILED") {
+			f.t.Errorf("alice writes at %s: %+v", address, r)
+		}
+	}
 }
 
 // buildReleased builds the released program.

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -90,14 +89,7 @@ func (a *app) newPasswordVerb(cmd *cobra.Command, set func(context.Context, *adm
 // newPassword asks for a password twice, or reads it from standard input.
 func (a *app) newPassword(ctx context.Context, user string) (string, error) {
 	if !a.inTerminal {
-		line, err := bufio.NewReader(newInput(ctx, a.stdin)).ReadString('\n')
-		if ctx.Err() != nil {
-			return "", admin.ErrInterrupted
-		}
-		if line = strings.TrimRight(line, "\r\n"); line == "" {
-			return "", usagef("standard input has no password: write it there in one line, or add --generate%s", because(err))
-		}
-		return line, nil
+		return a.passwordLine(ctx, ", or add --generate")
 	}
 	first, err := a.askPassword("New password of " + user)
 	if err != nil {
@@ -108,6 +100,18 @@ func (a *app) newPassword(ctx context.Context, user string) (string, error) {
 		err = errors.New("these are two passwords; nothing was changed")
 	}
 	return first, err
+}
+
+// passwordLine reads a password from standard input. instead is what else the user can do.
+func (a *app) passwordLine(ctx context.Context, instead string) (string, error) {
+	line, err := bufio.NewReader(newInput(ctx, a.stdin)).ReadString('\n')
+	if ctx.Err() != nil {
+		return "", admin.ErrInterrupted
+	}
+	if line = strings.TrimRight(line, "\r\n"); line == "" {
+		return "", usagef("standard input has no password: write it there in one line%s%s", instead, because(err))
+	}
+	return line, nil
 }
 
 func because(err error) string {
@@ -166,10 +170,8 @@ answers.`,
 	cmd.RunE = func(cmd *cobra.Command, names []string) error {
 		slices.Sort(names)
 		names = slices.Compact(names)
-		if !yes && a.inTerminal {
-			if sure, err := a.confirm(cmd.Context(), "Delete "+strings.Join(names, ", ")+"?"); err != nil || !sure {
-				return cmp.Or(err, errors.New("nothing was deleted"))
-			}
+		if err := a.confirmed(cmd.Context(), yes, "Delete "+strings.Join(names, ", ")+"?", "nothing was deleted"); err != nil {
+			return err
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
 			var failures admin.Failures

@@ -14,7 +14,7 @@ import (
 func inTerminal(t *testing.T, columns int, args ...string) string {
 	t.Helper()
 	var stdout, stderr strings.Builder
-	a := newApp(strings.NewReader(""), &stdout, &stderr)
+	a := newTestApp(t, strings.NewReader(""), &stdout, &stderr)
 	a.outTerminal, a.width = true, columns
 	root := newRoot(a)
 	root.SetArgs(args)
@@ -36,6 +36,7 @@ func fits(t *testing.T, args ...string) {
 }
 
 func TestTablesFitATerminal(t *testing.T) {
+	t.Parallel()
 	s := newScripted(t, 4)
 	const long = "com.example.shop.orders.of.the.east.and.of.the.west"
 	s.topic(long, 10<<30, []int32{1, 2, 3}, []int32{2, 3, 4})
@@ -62,6 +63,7 @@ func TestTablesFitATerminal(t *testing.T) {
 }
 
 func TestHelpFitsATerminal(t *testing.T) {
+	t.Parallel()
 	for _, args := range [][]string{{}, {"serve"}, {"consume"}, {"group", "reset-offsets"}, {"config", "alter"}} {
 		_, flags, _ := strings.Cut(succeed(t, "", append(args, "--help")...), "Flags")
 		for line := range strings.Lines(flags) {

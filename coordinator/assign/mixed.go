@@ -7,15 +7,14 @@ import (
 
 // mixed is uniform's general case: members subscribe to different topics.
 //
-// What nobody has goes to the subscriber with the least. Then partitions are
-// moved along the shortest chains of members, each to the next, from one that
-// has much to one that has at least two less, until there is no such chain: the
-// counts cannot be more even then. (It is the unweighted semi-matching of
-// Harvey, Ladner, Lovász and Tamir, where cost-reducing paths do the same.)
+// A partition without an owner goes to the subscriber that has least. Then partitions move along
+// the shortest chains of members, each to the next one, from a member that has much to one that
+// has at least two less. When there is no such chain, the counts cannot be more even. (This is
+// the unweighted semi-matching of Harvey, Ladner, Lovász and Tamir, in which cost-reducing paths
+// do the same.)
 //
-// The work is bounded: where too much of it would be needed, as when the members
-// of a large group are almost all others than before, all is assigned anew, which
-// comes out nearly even at once.
+// The work is bounded. If there would be too much of it, for example because almost all members
+// of a large group are new, everything is assigned anew. The result is then nearly even at once.
 type mixed struct {
 	*table
 	subscribers [][]int32 // by topic
@@ -79,7 +78,7 @@ func (x *mixed) run() {
 	}
 }
 
-// attempt does all, or as much of it as may be: then it returns false.
+// attempt does everything, or returns false when the work reaches its limit.
 func (x *mixed) attempt() bool {
 	x.work = 10_000_000
 	for _, members := range x.subscribers {
@@ -165,11 +164,10 @@ func (x *mixed) queues(topic int) (all *leastFirst, within map[int32]*leastFirst
 	return all, within
 }
 
-// balance moves partitions along chains while that makes the counts more even.
-// It looks from the member with the most. If nothing that can be reached from
-// it has two less, then the same is true of all that was reached: they are
-// settled, and no later chain needs to go through them. It returns false where
-// that would take too long.
+// balance moves partitions along chains as long as that makes the counts more even. It begins
+// with the member that has most. If no member that can be reached from it has two less, the same
+// is true for all that were reached. They are settled, and later chains need not go through them.
+// It returns false if this takes too long.
 func (x *mixed) balance() bool {
 	var queue mostFirst
 	for m := range x.Members {

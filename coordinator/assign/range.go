@@ -122,8 +122,8 @@ func (t *table) holder(c *class, p int, place map[int32]int32) int32 {
 	return best
 }
 
-// commonRacks are, by partition, the racks with a replica of it in each topic
-// of the class.
+// commonRacks has for each partition the racks that have a replica of it in every topic of the
+// class.
 func (t *table) commonRacks(c *class) [][]int32 {
 	out := make([][]int32, c.partitions)
 	for p := range out {

@@ -52,8 +52,8 @@ func (s *spread) run() {
 	s.place(free)
 }
 
-// grant lets members that are eligible have one more than the least, as long
-// as there are units for it: those first that have little besides.
+// grant lets eligible members have one more than the least, as long as there are units for it.
+// Members that have few other partitions come first.
 func (s *spread) grant(eligible func(m int) bool) {
 	if s.odd == 0 {
 		return
@@ -72,8 +72,8 @@ func (s *spread) grant(eligible func(m int) bool) {
 	}
 }
 
-// release takes from members what they have too much: what is far from them
-// first, then of the topic that they have most of.
+// release takes from members what they have too much. Partitions far from them go first, then
+// those of the topic of which they have most.
 func (s *spread) release(least int) {
 	over := make([][]int, s.members)
 	for unit, m := range s.owner {

@@ -31,8 +31,8 @@ func (m *Machine) listGroups(req *Request, body *kmsg.ListGroupsRequest) {
 	m.answer(req.Token, resp)
 }
 
-// listed says whether a value is among those that a client asks for: all, where
-// it names none. Case does not matter.
+// listed reports whether a value is among those that a client asks for. If the client names none,
+// all are. Case does not matter.
 func listed(filter []string, value string) bool {
 	return len(filter) == 0 || slices.ContainsFunc(filter, func(s string) bool { return strings.EqualFold(s, value) })
 }

@@ -35,8 +35,8 @@ type classicGroup struct {
 	assigned     int                 // bytes of all members' assignments
 	memberBytes  *int                // the machine's, which they are part of; nil until it is active
 
-	// subscribed are the topics of all members, where the protocol type is
-	// "consumer" and their metadata can be parsed; else nil.
+	// subscribed returns the topics of all members. It is nil if the protocol type is not
+	// "consumer", or if a member's metadata cannot be parsed.
 	subscribed map[string]struct{}
 
 	// initial says that an empty group waits for its first members; grown,
@@ -142,15 +142,15 @@ func (g *classicGroup) remove(member *classicMember) {
 	}
 }
 
-// ensureLeader makes a member the leader where there is none.
+// ensureLeader makes a member the leader if there is none.
 func (g *classicGroup) ensureLeader() {
 	if g.leader == "" {
 		g.leader = g.first(func(*classicMember) bool { return true })
 	}
 }
 
-// first is the id of the first member by id of which something holds, "" where
-// there is none: a choice that is the same in every run.
+// first returns the id of the first member, by id, for which something is true, or "" if there is
+// none. So the choice is the same in every run.
 func (g *classicGroup) first(holds func(*classicMember) bool) string {
 	first := ""
 	for id, member := range g.members {
@@ -282,7 +282,7 @@ func (g *classicGroup) validate(memberID string, instanceID *string) int16 {
 	return 0
 }
 
-// metadataOf is what a member says with the given protocol.
+// metadataOf returns a member's metadata for the given protocol.
 func (member *classicMember) metadataOf(protocol *string) []byte {
 	if protocol != nil {
 		if i := indexProtocol(member.protocols, *protocol); i >= 0 {
@@ -303,10 +303,10 @@ func indexProtocol(protocols []kmsg.JoinGroupRequestProtocol, name string) int {
 	return slices.IndexFunc(protocols, func(p kmsg.JoinGroupRequestProtocol) bool { return p.Name == name })
 }
 
-// memberBaseBytes is what a member takes beside its metadata, roughly.
+// memberBaseBytes is about what a member takes without its metadata.
 const memberBaseBytes = 256
 
-// bytes is what the member says of itself takes, for limits.
+// bytes returns the size of what the member says of itself, for limits.
 func (member *classicMember) bytes() int {
 	n := memberBaseBytes + len(member.id) + len(member.client.ID) + len(member.client.Host)
 	for _, p := range member.protocols {

@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// JoinGroup 0-9: 4 asks for a member id first (KIP-394), 5 has instance ids
-// (KIP-345), 7 names the protocol type in the response, 8 a reason (KIP-800),
-// 9 tells a leader that its assignment is not wanted (KIP-814).
+// JoinGroup 0-9. Version 4 asks for a member id first (KIP-394), and 5 has instance ids
+// (KIP-345). 7 names the protocol type in the response, and 8 has a reason (KIP-800). 9 tells a
+// leader that its assignment is not wanted (KIP-814).
 const (
 	joinNeedsMemberID   = 4
 	joinSkipsAssignment = 9
@@ -302,8 +302,8 @@ func (m *Machine) updateMember(member *classicMember, g *group, req *Request, bo
 	c.setJoin(member, &waiting{req.Token, body.Version})
 }
 
-// rebalanceTimeout is how long a member takes to join again; its session timeout
-// where it does not say (version 0).
+// rebalanceTimeout returns how long a member may take to join again. If it does not say (version
+// 0), that is its session timeout.
 func (m *Machine) rebalanceTimeout(body *kmsg.JoinGroupRequest) time.Duration {
 	timeout := millis(body.RebalanceTimeoutMillis)
 	if body.Version < 1 || timeout <= 0 {
@@ -437,13 +437,12 @@ func (c *classicGroup) joined(version int16, member *classicMember, leads bool) 
 	return resp
 }
 
-// refuseJoin answers a JoinGroup with an error and the member id as it is in
-// body.
+// refuseJoin answers a JoinGroup with an error, and with the member id in body.
 func (m *Machine) refuseJoin(req *Request, body *kmsg.JoinGroupRequest, err *kerr.Error) {
 	m.answer(req.Token, refusal(&waiting{version: body.Version}, body.MemberID, err))
 }
 
-// refusal is the answer to a JoinGroup that failed; nil where none waits.
+// refusal returns the answer to a JoinGroup that failed, or nil if none waits.
 func refusal(w *waiting, memberID string, err *kerr.Error) *kmsg.JoinGroupResponse {
 	if w == nil {
 		return nil

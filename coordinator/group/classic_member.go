@@ -69,9 +69,9 @@ func (c *classicGroup) checkSync(body *kmsg.SyncGroupRequest) int16 {
 	return 0
 }
 
-// leaderSync takes the leader's assignments and answers all members that wait.
-// Members that the leader does not name get none; strangers that it names are
-// left out. Where there is no room, all wait for the next rebalance: answered at
+// leaderSync takes the leader's assignments, and answers all members that wait. A member that the
+// leader does not name gets no partitions. Ids that are no members are left out. If there is no
+// room for the assignments, everybody waits for the next rebalance. If they were answered at
 // once, they would be back at once.
 func (m *Machine) leaderSync(now time.Time, g *group, leader *classicMember, body *kmsg.SyncGroupRequest) {
 	c := g.classic
@@ -82,7 +82,7 @@ func (m *Machine) leaderSync(now time.Time, g *group, leader *classicMember, bod
 		}
 		assigned += len(a.MemberAssignment)
 		if len(a.MemberAssignment) > m.cfg.MaxMetadataBytes || c.metadata+assigned > m.cfg.MaxGroupBytes {
-			// As where Kafka cannot append the group's record.
+			// This is what Kafka answers if it cannot append the group's record.
 			m.answerSync(leader, kerr.UnknownServerError.Code, c)
 			m.prepareRebalance(now, g, "the assignment is too large")
 			return
@@ -184,8 +184,7 @@ func (m *Machine) classicLeave(now time.Time, req *Request, body *kmsg.LeaveGrou
 	}
 }
 
-// leaveResponse puts the error of the one member where versions before 3 have
-// it.
+// leaveResponse puts the error of the only member where versions before 3 have it.
 func leaveResponse(resp *kmsg.LeaveGroupResponse) *kmsg.LeaveGroupResponse {
 	if resp.Version < 3 && resp.ErrorCode == 0 && len(resp.Members) == 1 {
 		resp.ErrorCode = resp.Members[0].ErrorCode

@@ -99,7 +99,7 @@ func (m *Machine) completeJoin(now time.Time, g *group) {
 	}
 	c.ensureLeader()
 	if len(c.members) > 0 && c.joining == 0 {
-		// Only static members are left, and none is there. Their sessions end.
+		// Only static members are left, and none of them is there. Their sessions end.
 		m.setRebalance(g, now.Add(max(c.rebalanceTimeout(), postponedRebalance)), m.completeJoin)
 		return
 	}

@@ -72,8 +72,7 @@ type topicNames struct {
 	members int
 }
 
-// classicUse is what there is to know of a member that uses the classic
-// protocol in a consumer group.
+// classicUse has what a member of a consumer group needs if it uses the classic protocol.
 type classicUse struct {
 	session   int32 // in milliseconds
 	protocols []stored.ClassicProtocol
@@ -101,7 +100,7 @@ func newConsumerGroup() *consumerGroup {
 	return c
 }
 
-// reset drops what is made of the rest.
+// reset drops everything that can be calculated from the rest.
 func (c *consumerGroup) reset() {
 	c.static = map[string]*consumerMember{}
 	c.subscribed = map[string]int{}
@@ -207,7 +206,7 @@ func count(counts map[string]int, name string, by int) {
 	}
 }
 
-// bytes is what a member says of itself, as for limits.
+// bytes returns the size of what a member says of itself, for limits.
 func (member *consumerMember) bytes() int {
 	n := len(member.id) + len(member.instanceID) + len(member.rack) + len(member.client.ID) +
 		len(member.client.Host) + len(member.regex) + len(member.assignor)
@@ -283,8 +282,8 @@ func (c *consumerGroup) disown(member *consumerMember) {
 	}
 }
 
-// assignor is the one that most members ask for; where as many ask for others,
-// the first of those that the broker prefers.
+// assignor returns the assignor that most members ask for. If several are equal, it is the one
+// that the broker prefers.
 func (c *consumerGroup) assignor(preferred []string) string {
 	best := preferred[0]
 	for _, name := range preferred {
@@ -323,7 +322,7 @@ func (m *Machine) session(g *group, member *consumerMember) time.Duration {
 	return m.cfg.ConsumerSessionTimeout
 }
 
-// heartbeatInterval is what members are told.
+// heartbeatInterval returns the interval that members are told.
 func (m *Machine) heartbeatInterval(g *group) time.Duration {
 	if own := m.cfg.Group(g.id).ConsumerHeartbeatInterval; own > 0 {
 		return own

@@ -225,7 +225,7 @@ func (member *consumerMember) checkEpoch(body *kmsg.ConsumerGroupHeartbeatReques
 		"The member must abandon all its partitions and rejoin.", how, body.MemberEpoch, member.epoch)
 }
 
-// saying is what a member says of itself: as it said, and what it says now.
+// saying has what a member says of itself: until now, and in this heartbeat.
 type saying struct {
 	id               string
 	instanceID       string
@@ -238,8 +238,8 @@ type saying struct {
 	classic          *classicUse
 }
 
-// whatItSays is what a heartbeat says of its member, or what was known where it
-// does not say: nil where it says nothing new.
+// whatItSays returns what a heartbeat says of its member. What it leaves out is as it was known.
+// It is nil if there is nothing new.
 func (m *Machine) whatItSays(g *group, member *consumerMember, req *Request, body *kmsg.ConsumerGroupHeartbeatRequest) (*saying, *denial) {
 	if member != nil && member.id == body.MemberID && member.client == req.Client && member.classic == nil &&
 		body.RackID == nil && body.ServerAssignor == nil && body.RebalanceTimeoutMillis == -1 &&
@@ -274,7 +274,7 @@ func (m *Machine) whatItSays(g *group, member *consumerMember, req *Request, bod
 	return s, m.checkSize(g, member, s)
 }
 
-// checkSize checks what is said against the limits.
+// checkSize checks the member's data against the limits.
 func (m *Machine) checkSize(g *group, member *consumerMember, s *saying) *denial {
 	size := s.bytes()
 	if size > m.cfg.MaxMetadataBytes {

@@ -17,8 +17,8 @@ type partitionSet []topicPartitions
 type topicPartitions struct {
 	id         [16]byte
 	partitions []int32 // ascending
-	// epochs are those of the member as it got each of the partitions (KIP-1251).
-	// nil in a target.
+	// epochs has the member's epoch from when it got each partition (KIP-1251). It is nil in a
+	// target.
 	epochs []int32
 }
 
@@ -38,7 +38,7 @@ func (t topicPartitions) has(partition int32) bool {
 	return ok
 }
 
-// epoch is that of the member as it got the partition.
+// epoch returns the member's epoch from when it got the partition.
 func (t topicPartitions) epoch(partition int32) (int32, bool) {
 	i, ok := slices.BinarySearch(t.partitions, partition)
 	if !ok {
@@ -72,7 +72,7 @@ func (s partitionSet) each(yield func(id [16]byte, partition int32) bool) {
 	}
 }
 
-// samePartitions compares sets, but for epochs.
+// samePartitions compares sets, without their epochs.
 func (s partitionSet) samePartitions(other partitionSet) bool {
 	return slices.EqualFunc(s, other, func(a, b topicPartitions) bool {
 		return a.id == b.id && slices.Equal(a.partitions, b.partitions)
@@ -104,8 +104,7 @@ func (s partitionSet) toStored() []stored.TopicPartitions {
 	return out
 }
 
-// maxPartitions bounds the partitions of a topic in records: what is made of
-// them takes memory for each.
+// maxPartitions limits the partitions of a topic in records, because each takes memory.
 const maxPartitions = 1 << 20
 
 // fromStored reads what a record holds. Partitions whose epochs it does not
@@ -137,8 +136,8 @@ func fromStored(topics []stored.TopicPartitions, memberEpoch int32) partitionSet
 	return out
 }
 
-// sort puts partitions in order, with their epochs, and drops what is there
-// twice: others than this package may write them in any order.
+// sort sorts partitions together with their epochs, and removes doubles. Other programs may have
+// written them in any order.
 func (t *topicPartitions) sort() {
 	ascend := func(i int) bool { return t.partitions[i-1] < t.partitions[i] }
 	sorted := true
@@ -173,11 +172,11 @@ func (s partitionSet) toAssignment() *kmsg.ConsumerGroupHeartbeatResponseAssignm
 	return out
 }
 
-// ownedPartitions are those that a member says it has; nil where it does not say.
+// ownedPartitions returns the partitions that a member says it has, or nil if it does not say.
 type ownedPartitions []kmsg.ConsumerGroupHeartbeatRequestTopic
 
-// anyOf says that the member may have one of the set: so too where it does not
-// say what it has.
+// anyOf reports whether the member may have one of the set. If it does not say what it has, it
+// may.
 func (o ownedPartitions) anyOf(set partitionSet) bool {
 	if o == nil {
 		return true

@@ -7,9 +7,9 @@ import (
 	"github.com/fanfold/fanfold/coordinator/stored"
 )
 
-// reconcile brings a member one step nearer to the target: owned is what it says
-// that it has. changed says that its subscription has just changed: topics that
-// it no longer subscribes to are given up at once, before there is a new target.
+// reconcile brings a member one step nearer to its target. owned is what it says that it has.
+// changed says that its subscription has just changed. Then it gives up topics to which it no
+// longer subscribes at once, before there is a new target.
 func (m *Machine) reconcile(now time.Time, g *group, member *consumerMember, owned ownedPartitions, changed bool) {
 	c := g.consumer
 	if !changed && member.reconciled(c.assignmentEpoch) {
@@ -44,9 +44,9 @@ func (m *Machine) reconcile(now time.Time, g *group, member *consumerMember, own
 	m.setRevocation(now, g, member)
 }
 
-// advance compares what a member has with its target. As long as it is to give
-// up something it stays at its epoch; else it goes to the target's, and gets of
-// the target what nobody else has.
+// advance compares what a member has with its target. As long as it has to give something up, it
+// stays at its epoch. Then it gets the target's epoch, and those partitions of the target that
+// nobody else has.
 func (m *Machine) advance(c *consumerGroup, member *consumerMember, epoch int32, owned ownedPartitions) {
 	var keep, give, gain partitionSet
 	unreleased := false
@@ -111,8 +111,7 @@ func (m *Machine) dropUnsubscribed(c *consumerGroup, member *consumerMember, own
 	}
 }
 
-// union puts two lists of one topic's partitions together, which have none in
-// common.
+// union joins two lists of partitions of one topic. They must have none in common.
 func union(a, b topicPartitions) topicPartitions {
 	all := topicPartitions{
 		id:         b.id,

@@ -216,8 +216,8 @@ func orEmpty(s *string) string {
 	return *s
 }
 
-// consumerActivate makes what is not in records of what is, and starts the
-// members' timers. Topics may have changed since.
+// consumerActivate calculates what the records do not have, and starts the members' timers.
+// Topics may have changed since.
 func (m *Machine) consumerActivate(now time.Time, g *group) {
 	c := g.consumer
 	for _, id := range c.memberIDs() {
@@ -252,8 +252,7 @@ func (m *Machine) consumerActivate(now time.Time, g *group) {
 	m.noteDoubles(g)
 }
 
-// noteDoubles tells of partitions that two members have: what this package
-// records never says so.
+// noteDoubles reports partitions that two members have. Records of this package never say so.
 func (m *Machine) noteDoubles(g *group) {
 	c := g.consumer
 	for _, id := range c.memberIDs() {

@@ -7,15 +7,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The heartbeat by which a member acknowledges partitions is not answered by taking some of
-// them back, although others have joined meanwhile: the next one is.
+// If a member acknowledges partitions in a heartbeat, the answer does not take some of them back,
+// even if others have joined meanwhile. The next answer does.
 //
-// librdkafka (seen with 2.12 to 2.16) stays out of its group for good where its application
-// unsubscribes and subscribes again while the client gives up partitions that the broker
-// takes back: it applies the next subscription only after a revocation of its own.
+// This is for librdkafka (seen with 2.12 to 2.16). If its application unsubscribes and subscribes
+// again while the client gives up partitions that the broker has taken back, it stays out of its
+// group for good: it applies the next subscription only after a revocation of its own.
 // Applications often do so as soon as they have partitions.
 //
-// Nobody waits longer for that. Who is to have the partitions asks again only after a
+// Nobody waits longer for that. The member that is to get the partitions asks again only after a
 // heartbeat interval, and the member that keeps them is told to ask sooner.
 
 // mostSettling is after which time such a member is to ask again at most.

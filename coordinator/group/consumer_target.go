@@ -84,8 +84,8 @@ func (m *Machine) assign(now time.Time, g *group) {
 	m.consumers.rebalances++
 }
 
-// assignmentSpec tells the assignor of the group: with the topics and members in
-// the spec's order.
+// assignmentSpec describes the group to the assignor. It also returns the topics and members in
+// the order of the spec.
 func (m *Machine) assignmentSpec(g *group) (*assign.Spec, []Topic, []*consumerMember) {
 	c := g.consumer
 	spec := &assign.Spec{}

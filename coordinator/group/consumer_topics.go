@@ -11,7 +11,7 @@ import (
 	"github.com/fanfold/fanfold/coordinator/stored"
 )
 
-// consumers is what a machine knows of all its consumer groups together.
+// consumers has what a machine knows about all its consumer groups together.
 type consumers struct {
 	// topics are those that some group subscribes to, by name. So a change of
 	// topics costs the more the more of them changed, not the more groups there are.
@@ -101,8 +101,8 @@ func (m *Machine) topicHash(name string) uint64 {
 	return max(h.Sum64(), 1)
 }
 
-// topicsHash is that of all topics that a group subscribes to and that exist; 0
-// for none.
+// topicsHash returns the hash of all existing topics to which a group subscribes, or 0 if there
+// are none.
 func (m *Machine) topicsHash(g *group) int64 {
 	sum := uint64(0)
 	for name := range g.consumer.subscribed {

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Event is what a step takes: *Request, Tick, TopicsChanged, ShareStates or Marker.
+// Event is what a step takes: *Request, Tick, TopicsChanged, ShareStates, ShareBegun or Marker.
 type Event interface{ event() }
 
 // Request is a client's request, about one group.
@@ -85,6 +85,8 @@ type Effects struct {
 	Answers []Answer
 	// Notes say what happened to groups, for the log.
 	Notes []Note
+	// Begin is to be carried out when all records up to here are committed.
+	Begin []ShareBegin
 }
 
 // Note says in words what happened to a group, for example why it rebalances.

@@ -6,16 +6,15 @@ import (
 	"time"
 )
 
-// expireStep is how many offsets one step takes away, roughly, so that no batch
-// becomes too large; what is left follows after expirePause.
+// expireStep is about how many offsets one step removes, so that no batch becomes too large. The
+// rest follows after expirePause.
 const (
 	expireStep  = 5000
 	expirePause = time.Millisecond
 )
 
-// expireOffsets takes away the offsets that nobody has used for the retention's
-// time, and empty groups without offsets (KIP-211). One round looks at all
-// groups, in as many steps as it needs.
+// expireOffsets removes offsets that nobody has used for the retention time, and empty groups
+// without offsets (KIP-211). One round looks at all groups, in as many steps as it needs.
 func (m *Machine) expireOffsets(now time.Time) {
 	if len(m.expiring) == 0 {
 		m.expiring = m.ids()
@@ -80,7 +79,7 @@ func (g *group) expiresSince() (since int64, may bool) {
 	}
 }
 
-// deletedTopic is a topic of which offsets may be left.
+// deletedTopic is a topic that may still have offsets.
 type deletedTopic struct {
 	name string
 	id   [16]byte

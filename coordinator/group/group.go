@@ -6,9 +6,9 @@ import (
 	"github.com/fanfold/fanfold/coordinator/stored"
 )
 
-// group is what is known under one group id. At most one of classic,
-// consumer and share is set; a group with neither has offsets only, as simple consumers
-// make it. A group that has nothing is forgotten.
+// group has everything under one group id. At most one of classic, consumer and share is set. A
+// group with none of them has only offsets, as simple consumers make it. A group that has nothing
+// is forgotten.
 type group struct {
 	id       string
 	offsets  offsets
@@ -41,8 +41,8 @@ func (m *Machine) isFull() bool {
 	return len(m.groups) >= m.cfg.MaxGroups || m.idBytes/maxIDBytes >= m.cfg.MaxGroups
 }
 
-// open gives the group of that id, and makes it if need be: nil where there
-// would be too many.
+// open returns the group with that id, and creates it if needed. It is nil if there would be too
+// many.
 func (m *Machine) open(id string) *group {
 	g := m.groups[id]
 	if g == nil && !m.isFull() {
@@ -51,8 +51,8 @@ func (m *Machine) open(id string) *group {
 	return g
 }
 
-// replayGroup gives the group of that id, and makes it if need be: what is in
-// the log is not limited.
+// replayGroup returns the group with that id, and creates it if needed. Groups in the log are not
+// limited.
 func (m *Machine) replayGroup(id string) *group {
 	g := m.groups[id]
 	if g == nil {
@@ -106,7 +106,7 @@ func (m *Machine) stateName(g *group) string {
 	}
 }
 
-// isEmpty says that a group has no members, and waits for none to join again.
+// isEmpty reports whether a group has no members and waits for none to join again.
 func (g *group) isEmpty() bool {
 	switch {
 	case g.consumer != nil:
@@ -120,7 +120,8 @@ func (g *group) isEmpty() bool {
 	}
 }
 
-// protocolType is the group's: "" where only offsets were committed ever.
+// protocolType returns the group's protocol type. It is "" if the group has only committed
+// offsets.
 func (g *group) protocolType() string {
 	switch {
 	case g.consumer != nil:
@@ -140,7 +141,7 @@ func millis(n int32) time.Duration { return time.Duration(n) * time.Millisecond 
 // asMillis is a duration in milliseconds.
 func asMillis(d time.Duration) int32 { return int32(d / time.Millisecond) }
 
-// dateMillis is a time in milliseconds since 1970, -1 where it is not known.
+// dateMillis returns a time in milliseconds since 1970, or -1 if it is not known.
 func dateMillis(at time.Time) int64 {
 	if at.IsZero() {
 		return -1

@@ -54,6 +54,8 @@ func (m *Machine) Step(now time.Time, e Event) Effects {
 		m.topicsChanged(now, e.Topics)
 	case ShareStates:
 		m.shareStates(e)
+	case ShareBegun:
+		m.shareBegun(e)
 	case Marker:
 		m.mark(e)
 	case Tick:
@@ -113,7 +115,8 @@ func (m *Machine) begin() {
 	clear(m.out.Records)
 	clear(m.out.Answers)
 	clear(m.out.Notes)
-	m.out = Effects{m.out.Records[:0], m.out.Answers[:0], m.out.Notes[:0]}
+	clear(m.out.Begin)
+	m.out = Effects{m.out.Records[:0], m.out.Answers[:0], m.out.Notes[:0], m.out.Begin[:0]}
 }
 
 // ids are those of all groups, in order.

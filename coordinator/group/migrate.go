@@ -12,11 +12,10 @@ import (
 	"github.com/fanfold/fanfold/coordinator/stored"
 )
 
-// A group changes its protocol while it has members, so that its consumers can be
-// restarted with the other protocol one by one. It becomes one of the consumer
-// protocol with the first member of it that joins: the classic members stay in
-// it, and keep what they have. It becomes a classic one when the last member of
-// the consumer protocol is gone.
+// A group can change its protocol while it has members, so that its consumers can be restarted
+// with the other protocol one by one. A classic group becomes a consumer group when the first
+// member of that protocol joins. The classic members stay in it, and keep what they have. It
+// becomes a classic group when the last member of the consumer protocol is gone.
 
 // checkUpgrade says whether a classic group that has members may become one of
 // the consumer protocol for a member that joins.
@@ -48,9 +47,9 @@ func (m *Machine) checkUpgrade(g *group, body *kmsg.ConsumerGroupHeartbeatReques
 	return nil
 }
 
-// upgrade makes a classic group that has members one of the consumer protocol,
-// or leaves it as it is. What the members have is their target too: the epoch
-// that the member which joins brings about leads to a new one.
+// upgrade turns a classic group with members into a consumer group, or leaves it as it is. What
+// the members have becomes their target too. The member that joins then brings a new epoch, and
+// so a new target.
 func (m *Machine) upgrade(now time.Time, g *group) *denial {
 	old := g.classic
 	c, ok := m.upgraded(old)
@@ -88,9 +87,8 @@ func (m *Machine) upgrade(now time.Time, g *group) *denial {
 	return nil
 }
 
-// upgraded is the consumer group that a classic one becomes; ok is false where
-// its members cannot be understood, or assignments hold more than partitions,
-// which would be lost.
+// upgraded returns the consumer group that a classic one becomes. ok is false if its members
+// cannot be understood, or if their assignments have more than partitions, which would be lost.
 func (m *Machine) upgraded(old *classicGroup) (_ *consumerGroup, ok bool) {
 	c := newConsumerGroup()
 	c.epoch, c.assignmentEpoch = old.generation, old.generation
@@ -190,9 +188,9 @@ func (m *Machine) mayDowngrade(c *consumerGroup) bool {
 		(m.cfg.ConsumerMigration == MigrationDowngrade || m.cfg.ConsumerMigration == MigrationBidirectional)
 }
 
-// downgrade makes a group whose members all use the classic protocol a classic
-// one. They keep what they have until they have joined again, which they are
-// asked to; why says the reason, and is empty where there is none to rebalance.
+// downgrade turns a group into a classic one if all its members use the classic protocol. They
+// are asked to join again, and keep what they have until then. why is the reason. It is empty if
+// nobody has to rebalance.
 func (m *Machine) downgrade(now time.Time, g *group, why string) {
 	old := g.consumer
 	m.consumerTombstones(g)

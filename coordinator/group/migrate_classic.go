@@ -8,12 +8,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Members of the classic protocol in a consumer group. For the coordinator they
-// are members like others; JoinGroup, SyncGroup and Heartbeat are to them what
-// ConsumerGroupHeartbeat is to others. JoinGroup says what a member has, and
-// brings it nearer to its target; SyncGroup tells it what to have; Heartbeat asks
-// it to join again when there is more to do. Nobody waits for the others, and
-// the member epoch is the generation.
+// These are members of the classic protocol in a consumer group. The coordinator treats them like
+// others. They have JoinGroup, SyncGroup and Heartbeat instead of ConsumerGroupHeartbeat.
+// JoinGroup says what a member has, and brings it nearer to its target. SyncGroup tells it what
+// to have. Heartbeat asks it to join again if there is more to do. Nobody waits for the others,
+// and the member epoch is the generation.
 
 // consumerClassicJoin handles JoinGroup for a consumer group that has members.
 func (m *Machine) consumerClassicJoin(now time.Time, g *group, req *Request, body *kmsg.JoinGroupRequest) {
@@ -142,7 +141,7 @@ func (c *consumerGroup) supports(body *kmsg.JoinGroupRequest) bool {
 	return false
 }
 
-// ownedByName is what a classic member says that it has.
+// ownedByName returns what a classic member says that it has.
 func (m *Machine) ownedByName(topics []namedPartitions) ownedPartitions {
 	owned := ownedPartitions{}
 	for _, t := range topics {

@@ -20,7 +20,7 @@ import (
 //	rack       string, may be null             since 3
 const latestEmbedded = 3
 
-// errEmbedded is what is wrong with bytes that are not of the protocol.
+// errEmbedded says what is wrong with bytes that are not of the protocol.
 var errEmbedded = errors.New("it is not of the consumer protocol")
 
 // subscription is what a classic consumer says of itself.
@@ -99,7 +99,8 @@ func (r *embeddedReader) take(n int) []byte {
 	return taken
 }
 
-// version is the lower of what the bytes say and what is known here.
+// version returns the version in the bytes, or the newest one that is known here if that is
+// lower.
 func (r *embeddedReader) version() int16 {
 	b := r.take(2)
 	if r.err != nil {
@@ -147,7 +148,7 @@ func (r *embeddedReader) nullableString() string {
 	return r.string()
 }
 
-// bytes are nil where they are null.
+// bytes returns nil for null.
 func (r *embeddedReader) bytes() []byte {
 	n := r.int32()
 	if n == -1 {

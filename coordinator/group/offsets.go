@@ -28,7 +28,7 @@ type committed struct {
 	topic       [16]byte // the topic's id; zero: not known
 }
 
-// none is what is answered where nothing is committed.
+// none is the answer if nothing is committed.
 var none = committed{leaderEpoch: -1, offset: -1, expires: -1}
 
 // is says whether the offset is of the topic of that id, as far as ids are
@@ -110,7 +110,7 @@ func (m *Machine) putOffset(g *group, topic string, c committed) {
 	g.offsets.count++
 }
 
-// removeOffset forgets an offset, and what is pending for it. It returns whether there was one.
+// removeOffset removes an offset, and what is pending for it. It reports whether there was one.
 func (m *Machine) removeOffset(g *group, topic string, partition int32) bool {
 	cancelled := m.cancelPending(g, topic, partition)
 	t := g.offsets.topics[topic]
@@ -142,8 +142,7 @@ func (m *Machine) dropOffset(g *group, topic string, partition int32) bool {
 // names are the group's topics with offsets, in order.
 func (o *offsets) names() []string { return slices.Sorted(maps.Keys(o.topics)) }
 
-// partitionsOf are the partitions of a topic with offsets of which something
-// holds.
+// partitionsOf returns the partitions of a topic whose offsets fulfil a condition.
 func (o *offsets) partitionsOf(topic string, holds func(*committed) bool) []int32 {
 	t := o.topics[topic]
 	if t == nil {

@@ -23,7 +23,7 @@ const (
 // offsets of a group: each names the group again.
 const maxCommitBytes = 32 << 20
 
-// commitTopic is a topic of an OffsetCommit, as it is known here.
+// commitTopic is a topic of an OffsetCommit, with what is known about it here.
 type commitTopic struct {
 	topic      Topic
 	known      bool
@@ -113,7 +113,7 @@ func (m *Machine) commitGroup(now time.Time, body *kmsg.OffsetCommitRequest, top
 	switch {
 	case len(body.Group) > maxGroupIDBytes:
 		return nil, kerr.InvalidGroupID.Code
-	case g == nil && body.Generation >= 0 && body.Version >= commitNoGroup && !isTxn:
+	case g == nil && body.Generation >= 0 && body.Version >= commitNoGroup && (!isTxn || body.Version >= commitTopicIDs):
 		return nil, kerr.GroupIDNotFound.Code
 	case g == nil && body.Generation >= 0:
 		return nil, kerr.IllegalGeneration.Code
@@ -140,10 +140,10 @@ func (m *Machine) commitGroup(now time.Time, body *kmsg.OffsetCommitRequest, top
 	return g, 0
 }
 
-// checkCommit says whether one with this member id and generation may commit. A
-// generation of -1 is of one that is no member: it may where there are none. Producers of old
-// versions commit in transactions without naming a member, and newer ones also while the group
-// rebalances.
+// checkCommit returns why somebody with this member id and generation may not commit. The
+// generation -1 is that of somebody who is no member. Such clients may commit if the group has no
+// members. Producers of old versions commit in transactions without naming a member. Newer ones
+// may also commit while the group rebalances.
 func (c *classicGroup) checkCommit(memberID string, instanceID *string, generation int32, isTxn bool) int16 {
 	switch {
 	case generation < 0 && c.state == classicEmpty:

@@ -5,9 +5,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// OffsetFetch 1-10: 2 gives all topics where none are named, and has an error of
-// the whole; 5 has leader epochs, 7 asks for offsets that no transaction holds
-// back, 8 is of many groups (one, here), 9 has member epochs, 10 topic ids.
+// OffsetFetch 1-10. From version 2 on, a request that names no topics gets all, and there is an
+// error for the whole response. 5 has leader epochs. 7 can ask for offsets that no transaction
+// holds back. 8 is for many groups (here for one). 9 has member epochs, and 10 topic ids.
 const (
 	fetchGroupError = 2
 	fetchGroups     = 8
@@ -30,7 +30,7 @@ func RefuseOffsetFetch(body *kmsg.OffsetFetchRequest, group, partition int16) *k
 	})
 }
 
-// fetchResponse has the answer for each group where the version has it.
+// fetchResponse returns a response with the answer for each group, in the form of its version.
 func fetchResponse(body *kmsg.OffsetFetchRequest, answer func(*kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup) *kmsg.OffsetFetchResponse {
 	resp := kmsg.NewPtrOffsetFetchResponse()
 	resp.Version = body.Version
@@ -189,7 +189,7 @@ func (m *Machine) allOffsets(known *offsets, version int16) []kmsg.OffsetFetchRe
 	return topics
 }
 
-// response is what is answered for a partition.
+// response returns the answer for a partition.
 func (c *committed) response(partition int32) kmsg.OffsetFetchResponseGroupTopicPartition {
 	metadata := c.metadata
 	return kmsg.OffsetFetchResponseGroupTopicPartition{
@@ -200,9 +200,9 @@ func (c *committed) response(partition int32) kmsg.OffsetFetchResponseGroupTopic
 	}
 }
 
-// deleteOffsets handles OffsetDelete 0. Offsets of topics that members subscribe
-// to are not deleted; where that cannot be known, none are while there are
-// members. Those of a topic that is gone can be.
+// deleteOffsets handles OffsetDelete 0. Offsets of topics to which members subscribe are not
+// deleted. If the subscriptions cannot be known, nothing is deleted while there are members.
+// Offsets of deleted topics can always be deleted.
 func (m *Machine) deleteOffsets(req *Request, body *kmsg.OffsetDeleteRequest) {
 	resp := kmsg.NewPtrOffsetDeleteResponse()
 	resp.Version = body.Version

@@ -176,8 +176,8 @@ func (m *Machine) outdate(g *group, topic string, partition int32) {
 	}
 }
 
-// cancelPending forgets what is pending for an offset, because it was deleted. It returns
-// whether there was something.
+// cancelPending forgets what is pending for an offset that was deleted. It reports whether there
+// was something.
 func (m *Machine) cancelPending(g *group, topic string, partition int32) bool {
 	if g.pendingOffsets == 0 {
 		return false

@@ -48,7 +48,8 @@ func compileRegex(text string) (*topicRegex, error) {
 	if regexSize(parsed) > maxRegexSize {
 		return nil, fmt.Errorf("it is too complex")
 	}
-	// Printed again, no quoting that is left open can take in what is added.
+	// The expression is printed again. So an open quotation cannot include what is added behind
+	// it.
 	re, err := regexp.Compile(`\A(?:` + parsed.String() + `)\z`)
 	if err != nil {
 		return nil, err
@@ -87,8 +88,8 @@ func (m *Machine) compiledRegex(text string) (*topicRegex, error) {
 	return r, nil
 }
 
-// matches are the topics that a regular expression matches now. One that does
-// not compile, as a later version's in a record, matches none.
+// matches returns the topics that a regular expression matches now. One that does not compile
+// matches none. It may be in a record of a later version.
 func (m *Machine) matches(text string) []string {
 	r, err := m.compiledRegex(text)
 	if err != nil {

@@ -88,8 +88,8 @@ func (m *Machine) replayClassic(key stored.GroupMetadataKey, value []byte) error
 	return nil
 }
 
-// classicFrom is the group of a record. What the members said of themselves but
-// for the chosen protocol is not in it: they say it again when they join again.
+// classicFrom returns the group in a record. The record has the members' metadata only for the
+// chosen protocol. They send the rest when they join again.
 func classicFrom(v stored.GroupMetadataValue) (*classicGroup, error) {
 	c := newClassicGroup()
 	c.protocolType = v.ProtocolType

@@ -13,6 +13,16 @@ import (
 func init() {
 	stageVerbs["share"] = (*stage).share
 	stageVerbs["sharers"] = (*stage).sharers
+	stageVerbs["begun"] = (*stage).begun
+}
+
+// begun says that groups have begun with the partitions that topics got.
+func (s *stage) begun(command) {
+	all := s.begins
+	s.begins = nil
+	for _, b := range all {
+		s.apply(s.m.Step(s.now, ShareBegun(b)))
+	}
 }
 
 func (s *stage) share(c command) {
@@ -89,6 +99,9 @@ func shareRecord(key any, value []byte) (what string, show func() string) {
 		return "partitions that " + k.Group + " reads", func() string {
 			v, err := stored.ParseShareGroupStatePartitionMetadataValue(value)
 			out := ""
+			for _, t := range v.Initializing {
+				out += fmt.Sprintf(" (soon %s%v)", t.Name, t.Partitions)
+			}
 			for _, t := range v.Initialized {
 				out += fmt.Sprintf(" %s%v", t.Name, t.Partitions)
 			}

@@ -99,6 +99,7 @@ type stage struct {
 	now     time.Time
 	log     []Record
 	members map[string]*stageMember
+	begins  []ShareBegin // that were asked for, and not carried out yet
 	out     strings.Builder
 }
 
@@ -266,6 +267,10 @@ func (s *stage) apply(out Effects) {
 	for _, r := range out.Records {
 		s.log = append(s.log, Record{bytes.Clone(r.Key), bytes.Clone(r.Value), r.Producer, r.Marker})
 		s.showRecord(r)
+	}
+	for _, b := range out.Begin {
+		s.printf("  (%s is to begin with %s)", b.Group, showPartitions(b.Topic, b.Partitions))
+		s.begins = append(s.begins, b)
 	}
 	for _, a := range slices.Clone(out.Answers) {
 		if a.Refused != nil {
@@ -629,6 +634,7 @@ func (s *stage) setTopics(c command) {
 }
 
 func (s *stage) failover(command) {
+	s.begins = nil
 	s.m = New(s.cfg, s.topics)
 	for _, r := range s.log {
 		if err := replayRecord(s.m, r, s.now); err != nil {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/protocol/record"
@@ -119,6 +120,18 @@ func TestLateCommitAfterMarker(t *testing.T) {
 		mark(m, c.marker, c.version)
 		if out := commit(m, v, c.p); (len(out.Records) == 1) != c.taken {
 			t.Errorf("%s came first: %d records, refused: %v", c.what, len(out.Records), out.Answers[0].Refused)
+		}
+	}
+
+	// An older epoch is refused, whatever the coordinator of the transaction says: a copy of its state
+	// that was restored may be older than this log.
+	older := New(testConfig(), fakeTopics{"t": fakeTopic("t", 4, 0)})
+	older.Activate(time.Now())
+	mark(older, Producer{17, 5}, 2)
+	commit(older, older.BeginVerification(), Producer{18, 5})
+	for _, p := range []Producer{{17, 4}, {18, 4}} {
+		if out := commit(older, older.BeginVerification(), p); len(out.Records) > 0 || out.Answers[0].Refused != kerr.InvalidProducerEpoch {
+			t.Errorf("%v is taken after epoch 5: %+v", p, out.Answers[0])
 		}
 	}
 

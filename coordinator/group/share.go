@@ -24,6 +24,9 @@ type shareGroup struct {
 	members  map[string]*shareMember
 	// read are the partitions of which the group may have a state, by topic.
 	read map[[16]byte]stored.ShareTopicPartitions
+	// added has topics that got more partitions since then, with the number of the first one
+	// with which the group has not begun yet.
+	added map[[16]byte]int
 }
 
 // shareMember is a member of a share group.
@@ -35,10 +38,11 @@ type shareMember struct {
 	epoch, previous int32
 	partitions      partitionSet // it has
 	target          partitionSet // it gets with its next heartbeat
+	silent          bool         // two of its heartbeats are missing
 }
 
 func newShareGroup() *shareGroup {
-	return &shareGroup{members: map[string]*shareMember{}, read: map[[16]byte]stored.ShareTopicPartitions{}}
+	return &shareGroup{members: map[string]*shareMember{}, read: map[[16]byte]stored.ShareTopicPartitions{}, added: map[[16]byte]int{}}
 }
 
 // memberIDs are those of all members, in order.
@@ -92,7 +96,12 @@ func (m *Machine) newShareEpoch(g *group, why string) {
 // shareTopicsChanged looks which groups are concerned by the newest topics.
 func (m *Machine) shareTopicsChanged() {
 	for _, id := range m.ids() {
-		if g := m.groups[id]; g.share != nil && len(g.share.members) > 0 && m.shareHash(g.share) != g.share.hash {
+		g := m.groups[id]
+		if g.share == nil {
+			continue
+		}
+		m.noteAdded(g)
+		if len(g.share.members) > 0 && m.shareHash(g.share) != g.share.hash {
 			m.newShareEpoch(g, "its topics changed")
 		}
 	}
@@ -108,90 +117,45 @@ func (m *Machine) assignShare(now time.Time, g *group) {
 		return
 	}
 	targets := map[string]partitionSet{}
+	heard := s.heardFrom()
 	for _, name := range s.topics() {
 		t, ok := m.topics.Topic(name)
 		if !ok || t.Partitions() == 0 {
 			continue
 		}
 		var readers []*shareMember
-		for _, id := range s.memberIDs() {
-			if _, reads := slices.BinarySearch(s.members[id].names, name); reads {
-				readers = append(readers, s.members[id])
+		for _, member := range heard {
+			if _, reads := slices.BinarySearch(member.names, name); reads {
+				readers = append(readers, member)
 			}
 		}
-		for i, partitions := range shareOut(readers, t.ID, int(t.Partitions())) {
+		m.noteRead(g, t)
+		for i, partitions := range shareOut(readers, t.ID, s.begun(t)) {
 			id := readers[i].id
 			targets[id] = append(targets[id], topicPartitions{id: t.ID, partitions: partitions})
 		}
-		m.noteRead(g, t)
 	}
-	for id, member := range s.members {
-		member.target = targets[id]
+	for _, member := range heard {
+		member.target = targets[member.id]
 		slices.SortFunc(member.target, func(a, b topicPartitions) int { return compareIDs(a.id, b.id) })
 	}
 	s.assigned, s.at = s.epoch, now
 }
 
-// shareOut spreads a topic's partitions: each has as many readers as any other, or one
-// more. Where there are fewer readers than partitions, each partition has one, and readers
-// have as many partitions as any other, or one more. Readers keep what they have as far
-// as that goes.
-func shareOut(readers []*shareMember, topic [16]byte, partitions int) [][]int32 {
-	out := make([][]int32, len(readers))
-	if len(readers) == 0 {
-		return out
-	}
-	count := make([]int, partitions)
-	give := func(i, p int) {
-		out[i] = append(out[i], int32(p))
-		count[p]++
-	}
-	// What each reader has, and each partition, and how many of them have one more.
-	ofReader, moreReaders := partitions/len(readers), partitions%len(readers)
-	ofPartition, morePartitions := len(readers)/partitions, len(readers)%partitions
-	if len(readers) >= partitions {
-		ofReader, moreReaders = 1, 0
-	} else {
-		ofPartition, morePartitions = 1, 0
-	}
-	for i, member := range readers {
-		for _, p := range member.partitions.of(topic).partitions {
-			if int(p) >= partitions || len(out[i]) >= ofReader+min(moreReaders, 1) || count[p] >= ofPartition+min(morePartitions, 1) {
-				continue
-			}
-			if len(out[i]) == ofReader {
-				moreReaders--
-			}
-			if count[p] == ofPartition {
-				morePartitions--
-			}
-			give(i, int(p))
+// heardFrom returns the members that the partitions are for, in order: all but the silent
+// ones. If all are silent, the fault is rather the network's than theirs.
+func (s *shareGroup) heardFrom() []*shareMember {
+	var all, heard []*shareMember
+	for _, id := range s.memberIDs() {
+		member := s.members[id]
+		if all = append(all, member); !member.silent {
+			heard = append(heard, member)
 		}
 	}
-	i, p := 0, 0 // readers and partitions before have what they need
-	for more := range 2 {
-		if len(readers) < partitions {
-			for i := range readers {
-				for ; len(out[i]) < ofReader+more && p < partitions; p++ {
-					if count[p] == 0 {
-						give(i, p)
-					}
-				}
-			}
-			continue
-		}
-		for p := range partitions {
-			for ; count[p] < ofPartition+more && i < len(readers); i++ {
-				if len(out[i]) == 0 {
-					give(i, p)
-				}
-			}
-		}
+	if len(heard) == 0 {
+		return all
 	}
-	for _, has := range out {
-		slices.Sort(has)
-	}
-	return out
+	return heard
 }
 
 // shareInterval is the least time between two assignments of a group. For small groups
@@ -203,23 +167,23 @@ func (m *Machine) shareInterval(g *group) time.Duration {
 // noteRead remembers of which partitions the group may have a state.
 func (m *Machine) noteRead(g *group, t Topic) {
 	s := g.share
-	if have := s.read[t.ID]; len(have.Partitions) == int(t.Partitions()) {
+	before, all := len(s.read[t.ID].Partitions), make([]int32, t.Partitions())
+	if before == len(all) {
 		return
 	}
-	all := make([]int32, t.Partitions())
 	for p := range all {
 		all[p] = int32(p)
 	}
 	s.read[t.ID] = stored.ShareTopicPartitions{ShareTopic: stored.ShareTopic{ID: t.ID, Name: t.Name}, Partitions: all}
+	if _, some := s.added[t.ID]; !some && 0 < before && before < len(all) {
+		s.added[t.ID] = before
+	}
 	m.recordRead(g)
+	m.askToBegin(g, t.ID)
 }
 
 func (m *Machine) recordRead(g *group) {
-	var v stored.ShareGroupStatePartitionMetadataValue
-	for _, id := range slices.SortedFunc(maps.Keys(g.share.read), compareIDs) {
-		v.Initialized = append(v.Initialized, g.share.read[id])
-	}
-	m.record(stored.ShareGroupStatePartitionMetadataKey{Group: g.id}.Append(nil), v.Append(nil))
+	m.record(stored.ShareGroupStatePartitionMetadataKey{Group: g.id}.Append(nil), g.share.storedRead().Append(nil))
 }
 
 // removeShareMember removes a member. Its locks end with its session at the brokers that

@@ -66,6 +66,9 @@ func (m *Machine) shareBeat(now time.Time, req *Request, body *kmsg.ShareGroupHe
 	if member, err = m.updateShareMember(g, member, req, body); err != nil {
 		return err
 	}
+	if member.silent {
+		m.hearShareMember(g, member)
+	}
 	m.assignShare(now, g)
 	// A client that names an earlier epoch has missed an answer.
 	news := body.MemberEpoch == joinEpoch || body.MemberEpoch != member.epoch || body.SubscribedTopicNames != nil
@@ -163,12 +166,44 @@ func (m *Machine) forgetShare(g *group) {
 	}
 }
 
+// sharePatience is how long a member is silent before others get its partitions too: the
+// heartbeat after a late one should have come by then.
+func sharePatience(cfg GroupConfig) time.Duration {
+	return min(cfg.ShareHeartbeatInterval*5/2, cfg.ShareSessionTimeout)
+}
+
 // keepShareAlive starts a member's session anew.
 func (m *Machine) keepShareAlive(now time.Time, g *group, member *shareMember) {
 	key := timerKey{sessionTimer, g.id, member.id}
-	at := now.Add(m.cfg.Group(g.id).ShareSessionTimeout)
+	at := now.Add(sharePatience(m.cfg.Group(g.id)))
 	if !m.timers.move(key, at) {
-		m.timers.set(key, at, func(time.Time) { m.removeShareMember(g, member, "its session timed out") })
+		m.timers.set(key, at, func(now time.Time) { m.missShareMember(now, g, member) })
+	}
+}
+
+// missShareMember gives others the partitions of a member that is silent. It keeps them too,
+// since it may still work. If it is silent for the rest of its session, it is removed.
+func (m *Machine) missShareMember(now time.Time, g *group, member *shareMember) {
+	remove := func(time.Time) { m.removeShareMember(g, member, "its session timed out") }
+	cfg := m.cfg.Group(g.id)
+	rest := cfg.ShareSessionTimeout - sharePatience(cfg)
+	if rest <= 0 {
+		remove(now)
+		return
+	}
+	member.silent = true
+	m.timers.set(timerKey{sessionTimer, g.id, member.id}, now.Add(rest), remove)
+	if len(g.share.members) > 1 {
+		m.newShareEpoch(g, "a member is silent")
+	}
+}
+
+// hearShareMember counts a member in again that was silent.
+func (m *Machine) hearShareMember(g *group, member *shareMember) {
+	member.silent = false
+	m.timers.stop(timerKey{sessionTimer, g.id, member.id})
+	if len(g.share.members) > 1 {
+		m.newShareEpoch(g, "a member is back")
 	}
 }
 

@@ -2,6 +2,7 @@ package group
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -107,6 +108,7 @@ func (m *Machine) replayShareRead(id string, value []byte) error {
 	if value == nil {
 		if s := m.existingShare(id); s != nil {
 			clear(s.read)
+			clear(s.added)
 		}
 		return nil
 	}
@@ -114,11 +116,7 @@ func (m *Machine) replayShareRead(id string, value []byte) error {
 	if err != nil {
 		return err
 	}
-	s := m.replayedShare(id)
-	clear(s.read)
-	for _, t := range append(v.Initializing, v.Initialized...) {
-		s.read[t.ID] = t
-	}
+	m.replayedShare(id).restoreRead(v)
 	return nil
 }
 
@@ -126,6 +124,10 @@ func (m *Machine) replayShareRead(id string, value []byte) error {
 func (m *Machine) shareActivate(now time.Time, g *group) {
 	s := g.share
 	s.assigned = 0
+	for _, topic := range slices.SortedFunc(maps.Keys(s.added), compareIDs) {
+		m.askToBegin(g, topic)
+	}
+	m.noteAdded(g)
 	for _, id := range s.memberIDs() {
 		m.memberBytes += s.members[id].bytes()
 		m.keepShareAlive(now, g, s.members[id])

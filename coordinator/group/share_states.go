@@ -64,6 +64,7 @@ func (m *Machine) shareStates(e ShareStates) {
 	before := len(g.share.read)
 	for _, id := range e.Deleted {
 		delete(g.share.read, id)
+		delete(g.share.added, id)
 	}
 	if len(g.share.read) != before {
 		m.recordRead(g)

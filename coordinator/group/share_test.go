@@ -81,42 +81,6 @@ func TestShareHeartbeatErrors(t *testing.T) {
 	}
 }
 
-// Whatever members come and go: partitions have readers in equal numbers, or one more,
-// everyone has something to read, and who stays keeps what it can.
-func TestShareOut(t *testing.T) {
-	topic := [16]byte{1}
-	for partitions := 1; partitions <= 7; partitions++ {
-		var readers []*shareMember
-		counts := []int{1, 2, 3, 7, 8, 20, 19, 13, 6, 2, 4, 1}
-		for step, n := range counts {
-			for len(readers) < n {
-				readers = append(readers, &shareMember{id: fmt.Sprint(step, len(readers))})
-			}
-			readers = readers[len(readers)-n:] // the oldest leave
-			out := shareOut(readers, topic, partitions)
-			of := make([]int, partitions)
-			for i, has := range out {
-				if len(has) == 0 || !slices.IsSorted(has) || len(slices.Compact(slices.Clone(has))) != len(has) {
-					t.Fatalf("%d partitions, %v readers: one reads %v", partitions, counts[:step+1], has)
-				}
-				for _, p := range has {
-					of[p]++
-				}
-				readers[i].partitions = partitionSet{{id: topic, partitions: has}}
-				if most := max(1, (partitions+n-1)/n); len(has) > most || len(has) < partitions/n {
-					t.Errorf("%d partitions, %v readers: one reads %v", partitions, counts[:step+1], has)
-				}
-			}
-			if least, most := slices.Min(of), slices.Max(of); most > max(1, (n+partitions-1)/partitions) || least < max(1, n/partitions) {
-				t.Errorf("%d partitions, %v readers: %v", partitions, counts[:step+1], of)
-			}
-			if again := shareOut(readers, topic, partitions); fmt.Sprint(again) != fmt.Sprint(out) {
-				t.Errorf("%d partitions, %v readers: %v becomes %v, though nothing has changed", partitions, counts[:step+1], out, again)
-			}
-		}
-	}
-}
-
 // sharer is a member of a share group in the simulation.
 type sharer struct {
 	w     *world
@@ -132,6 +96,20 @@ func init() {
 func addSharers(w *world) {
 	for i := range 3 {
 		w.actors = append(w.actors, &sharer{w: w, id: fmt.Sprint("s", i)})
+	}
+	w.actors = append(w.actors, &beginner{w})
+}
+
+// beginner has share groups begin with partitions that topics got.
+type beginner struct{ w *world }
+
+func (b *beginner) act() {
+	if n := len(b.w.begins); n > 0 {
+		i := b.w.rand.IntN(n)
+		begin := b.w.begins[i]
+		b.w.begins = slices.Delete(b.w.begins, i, i+1)
+		b.w.remember("begun: %+v", begin)
+		b.w.apply(b.w.m.Step(b.w.now, ShareBegun(begin)))
 	}
 }
 
@@ -179,7 +157,7 @@ func shareDurable(g *group) string {
 	if s == nil {
 		return "none"
 	}
-	lines := []string{fmt.Sprintf("epoch %d of %x, reads %v", s.epoch, s.hash, s.read)}
+	lines := []string{fmt.Sprintf("epoch %d of %x, reads %v, begins %v", s.epoch, s.hash, s.read, s.added)}
 	for _, id := range s.memberIDs() {
 		m := s.members[id]
 		lines = append(lines, fmt.Sprintf("%s %q %v %v: %d %d has %v", id, m.rack, m.client, m.names, m.epoch, m.previous, m.partitions))

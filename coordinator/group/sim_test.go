@@ -56,6 +56,7 @@ type world struct {
 	epochs   map[*consumerGroup]int32         // that they were seen at
 	ids      int
 	answered map[string]int // by kind of answer
+	begins   []ShareBegin   // that were asked for, and not carried out yet
 }
 
 // generation is one of a classic group.
@@ -274,6 +275,7 @@ func (w *world) apply(out Effects) {
 	for _, n := range out.Notes {
 		w.remember("  note: %s %s", n.Group, n.Text)
 	}
+	w.begins = append(w.begins, out.Begin...)
 	for _, a := range slices.Clone(out.Answers) {
 		r := a.Token.(*simRequest)
 		if _, ok := w.pending[r]; !ok {
@@ -393,6 +395,7 @@ func (w *world) failover() {
 	}
 	w.remember("failover")
 	clear(w.pending) // their connections are closed
+	w.begins = nil
 	w.m = w.replayed()
 	w.apply(w.m.Activate(w.now))
 	w.check(nil)

@@ -39,8 +39,8 @@ func subscriptionTopics(metadata []byte) (topics []string, ok bool) {
 	return topics, true
 }
 
-// topics are those that the members subscribe to: nil where the coordinator
-// cannot know.
+// topics returns the topics to which the members subscribe, or nil if the coordinator cannot
+// know.
 func (c *classicGroup) topics() map[string]struct{} {
 	if c.protocolType != consumerProtocolType || len(c.members) > 0 && c.protocol == nil {
 		return nil

@@ -107,7 +107,7 @@ func (t *timers) settle() {
 	}
 }
 
-// run does what is due, including what that makes due.
+// run does everything that is due, also what becomes due by that.
 func (t *timers) run(now time.Time) {
 	for {
 		t.settle()

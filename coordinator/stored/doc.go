@@ -1,13 +1,13 @@
 // Package stored has the records of __consumer_offsets, __share_group_state and
-// __transaction_state as Apache Kafka 4.4 writes them. So other tools can read these topics (Burrow, kminion,
-// kafka-console-consumer with its formatters), and Fanfold can read topics that were
-// mirrored from Kafka.
+// __transaction_state as Apache Kafka 4.4 writes them. So other tools can read these topics
+// (Burrow, kminion, kafka-console-consumer with its formatters), and Fanfold can read topics that
+// were mirrored from Kafka.
 //
-// Each key type has Append, which writes its bytes. [ParseKey] parses all of
+// Each key type has Append, which writes its bytes. [ParseKey] parses all keys of
 // __consumer_offsets, [ParseShareStateKey] those of __share_group_state, and
-// [ParseTransactionKey] those of __transaction_state. Each value type has Append, which writes the version that Kafka 4.4 writes, and a function that
-// parses all versions that Kafka 4.4 reads. A nil value is a tombstone and is not
-// parsed: it deletes what its key names.
+// [ParseTransactionKey] those of __transaction_state. Each value type has Append, which writes the
+// version that Kafka 4.4 writes, and a function that parses all versions that Kafka 4.4 reads. A
+// nil value is a tombstone. It is not parsed, and deletes what its key names.
 //
 // Parsers take no more memory than a fixed multiple of their input, and copy what they
 // keep of it. An [*Error] names record, field and byte. They are stricter than Kafka's:

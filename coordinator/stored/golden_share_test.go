@@ -53,7 +53,8 @@ func goldenShares() []record {
 func TestShareStateOfItsOwn(t *testing.T) {
 	batches := []ShareStateBatch{
 		{First: 1, Last: 2, DeliveryCount: 3, NotBeforeMillis: 1790000000123, Owner: "m-1"},
-		{First: 3, Last: 9, State: 3, DeliveryCount: 5, Letter: 7, Cause: 1, Reason: strings.Repeat("no ", 100)},
+		{First: 3, Last: 3, DeliveryCount: 1, Transaction: ShareTransaction{"payments", 4000000017, 300}},
+		{First: 4, Last: 9, State: 3, DeliveryCount: 5, Letter: 7, Cause: 1, Reason: strings.Repeat("no ", 100)},
 	}
 	letters := ShareLetters{Producer: 11, NextLetter: 14, Topic: topic2, Partition: 3, From: 4000000000}
 	for name, v := range map[string]appender{

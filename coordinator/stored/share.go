@@ -1,5 +1,10 @@
 package stored
 
+import (
+	"iter"
+	"slices"
+)
+
 // The types of keys of __share_group_state.
 const (
 	typeShareSnapshot = 0
@@ -91,10 +96,24 @@ type ShareStateBatch struct {
 	Cause           int8  // why the records were given up
 	Reason          string
 	Owner           string // who has records that are stored as available, until NotBeforeMillis
+	Transaction     ShareTransaction
+}
+
+// ShareTransaction is the transaction in which records are acknowledged.
+type ShareTransaction struct {
+	ID       string // empty: none
+	Producer int64
+	Epoch    int16
 }
 
 // shareBatchMinBytes is the least that a batch takes.
 const shareBatchMinBytes = 8 + 8 + 1 + 2 + 1
+
+// What a snapshot and each of its batches take, if they have nothing that is rare.
+const (
+	usualShareSnapshot = 128
+	usualShareBatch    = shareBatchMinBytes + 2 + 1 + 8 // for a later time
+)
 
 // Tags of what is Fanfold's own. Kafka's are counted from 0 on.
 const (
@@ -106,18 +125,25 @@ const (
 	tagShareCause     = 10002
 	tagShareReason    = 10003
 	tagShareOwner     = 10004
+	tagShareIn        = 10005 // a transaction: its id, and the producer's id and epoch
 )
 
 // Append appends the value's bytes to dst.
 func (v ShareSnapshotValue) Append(dst []byte) []byte {
-	w := startValue(dst, 0, true)
+	return v.AppendWith(dst, len(v.Batches), slices.Values(v.Batches))
+}
+
+// AppendWith is Append with that many other batches instead of Batches. There may be too many
+// to have them in memory once more.
+func (v ShareSnapshotValue) AppendWith(dst []byte, n int, batches iter.Seq[ShareStateBatch]) []byte {
+	w := startValue(slices.Grow(dst, usualShareSnapshot+n*usualShareBatch), 0, true)
 	w.int32(v.SnapshotEpoch)
 	w.int32(v.StateEpoch)
 	w.int32(v.LeaderEpoch)
 	w.int64(v.StartOffset)
 	w.int64(v.CreateMillis)
 	w.int64(v.WriteMillis)
-	w.shareBatches(v.Batches)
+	w.shareBatches(n, batches)
 	w.shareTags(v.DeliveryComplete, v.ShareLetters)
 	return w.buf
 }
@@ -128,15 +154,14 @@ func (v ShareUpdateValue) Append(dst []byte) []byte {
 	w.int32(v.SnapshotEpoch)
 	w.int32(v.LeaderEpoch)
 	w.int64(v.StartOffset)
-	w.shareBatches(v.Batches)
+	w.shareBatches(len(v.Batches), slices.Values(v.Batches))
 	w.shareTags(v.DeliveryComplete, v.ShareLetters)
 	return w.buf
 }
 
-func (w *writer) shareBatches(batches []ShareStateBatch) {
-	w.length(len(batches))
-	for i := range batches {
-		b := &batches[i]
+func (w *writer) shareBatches(n int, batches iter.Seq[ShareStateBatch]) {
+	w.length(n)
+	for b := range batches {
 		w.int64(b.First)
 		w.int64(b.Last)
 		w.int8(b.State)
@@ -147,6 +172,7 @@ func (w *writer) shareBatches(batches []ShareStateBatch) {
 			taggedInt8(tagShareCause, b.Cause),
 			taggedString(tagShareReason, b.Reason),
 			taggedString(tagShareOwner, b.Owner),
+			b.Transaction.tagged(),
 		)
 	}
 }
@@ -158,6 +184,17 @@ func (w *writer) shareTags(complete int32, letters ShareLetters) {
 		done.size = 4
 	}
 	w.tagged(done, taggedInt64(tagShareProducer, letters.Producer), taggedInt64(tagShareLetter, letters.NextLetter), letters.place())
+}
+
+func (t *ShareTransaction) tagged() tagged {
+	if t.ID == "" {
+		return tagged{}
+	}
+	return tagged{tagShareIn, uvarintBytes(len(t.ID)+1) + len(t.ID) + 8 + 2, func(w *writer) {
+		w.string(t.ID)
+		w.int64(t.Producer)
+		w.int16(t.Epoch)
+	}}
 }
 
 func (l *ShareLetters) place() tagged {
@@ -218,12 +255,24 @@ func (w *writer) tagged(fields ...tagged) {
 
 // ParseShareSnapshotValue reads version 0. An error is an *Error.
 func ParseShareSnapshotValue(value []byte) (ShareSnapshotValue, error) {
+	batches := []ShareStateBatch{}
+	v, err := ParseShareSnapshotWith(value, func(b *ShareStateBatch) { batches = append(batches, *b) })
+	if err == nil {
+		v.Batches = batches
+	}
+	return v, err
+}
+
+// ParseShareSnapshotWith is ParseShareSnapshotValue, but hands the batches over one by one.
+// There may be too many to have them in memory once more. After an error, what was handed over
+// does not count.
+func ParseShareSnapshotWith(value []byte, each func(*ShareStateBatch)) (ShareSnapshotValue, error) {
 	r, _ := openValue("ShareSnapshot", value, 0, 0)
 	v := ShareSnapshotValue{
 		SnapshotEpoch: r.int32("snapshotEpoch"), StateEpoch: r.int32("stateEpoch"), LeaderEpoch: r.int32("leaderEpoch"),
 		StartOffset: r.int64("startOffset"), CreateMillis: r.int64("createTimestamp"), WriteMillis: r.int64("writeTimestamp"),
 	}
-	v.Batches = r.shareBatches()
+	r.shareBatches(each)
 	v.DeliveryComplete, v.ShareLetters = r.shareTags()
 	if err := r.end(); err != nil {
 		return ShareSnapshotValue{}, err
@@ -233,9 +282,20 @@ func ParseShareSnapshotValue(value []byte) (ShareSnapshotValue, error) {
 
 // ParseShareUpdateValue reads version 0. An error is an *Error.
 func ParseShareUpdateValue(value []byte) (ShareUpdateValue, error) {
+	batches := []ShareStateBatch{}
+	v, err := ParseShareUpdateWith(value, func(b *ShareStateBatch) { batches = append(batches, *b) })
+	if err == nil {
+		v.Batches = batches
+	}
+	return v, err
+}
+
+// ParseShareUpdateWith is to ParseShareUpdateValue what ParseShareSnapshotWith is to
+// ParseShareSnapshotValue.
+func ParseShareUpdateWith(value []byte, each func(*ShareStateBatch)) (ShareUpdateValue, error) {
 	r, _ := openValue("ShareUpdate", value, 0, 0)
 	v := ShareUpdateValue{SnapshotEpoch: r.int32("snapshotEpoch"), LeaderEpoch: r.int32("leaderEpoch"), StartOffset: r.int64("startOffset")}
-	v.Batches = r.shareBatches()
+	r.shareBatches(each)
 	v.DeliveryComplete, v.ShareLetters = r.shareTags()
 	if err := r.end(); err != nil {
 		return ShareUpdateValue{}, err
@@ -243,31 +303,39 @@ func ParseShareUpdateValue(value []byte) (ShareUpdateValue, error) {
 	return v, nil
 }
 
-func (r *reader) shareBatches() []ShareStateBatch {
-	list := make([]ShareStateBatch, r.count("stateBatches", shareBatchMinBytes))
-	for i := range list {
-		b := &list[i]
-		b.First, b.Last = r.int64("firstOffset"), r.int64("lastOffset")
-		b.State, b.DeliveryCount = r.int8("deliveryState"), r.int16("deliveryCount")
-		r.tags(func(tag uint32) bool {
-			switch tag {
-			case tagShareNotBefore:
-				b.NotBeforeMillis = r.int64("notBefore")
-			case tagShareLetter:
-				b.Letter = r.int64("letter")
-			case tagShareCause:
-				b.Cause = r.int8("cause")
-			case tagShareReason:
-				b.Reason = r.string("reason")
-			case tagShareOwner:
-				b.Owner = r.string("owner")
-			default:
-				return false
-			}
-			return true
-		})
+func (r *reader) shareBatches(each func(*ShareStateBatch)) {
+	n := r.count("stateBatches", shareBatchMinBytes)
+	var b ShareStateBatch
+	ownFields := func(tag uint32) bool { return r.shareBatchField(tag, &b) }
+	for range n {
+		b = ShareStateBatch{First: r.int64("firstOffset"), Last: r.int64("lastOffset"), State: r.int8("deliveryState"), DeliveryCount: r.int16("deliveryCount")}
+		r.tags(ownFields)
+		if r.err != nil {
+			return
+		}
+		each(&b)
 	}
-	return list
+}
+
+// shareBatchField reads a field that is Fanfold's own.
+func (r *reader) shareBatchField(tag uint32, b *ShareStateBatch) bool {
+	switch tag {
+	case tagShareNotBefore:
+		b.NotBeforeMillis = r.int64("notBefore")
+	case tagShareLetter:
+		b.Letter = r.int64("letter")
+	case tagShareCause:
+		b.Cause = r.int8("cause")
+	case tagShareReason:
+		b.Reason = r.string("reason")
+	case tagShareOwner:
+		b.Owner = r.string("owner")
+	case tagShareIn:
+		b.Transaction = ShareTransaction{r.string("transactionalId"), r.int64("producerId"), r.int16("producerEpoch")}
+	default:
+		return false
+	}
+	return true
 }
 
 func (r *reader) shareTags() (complete int32, letters ShareLetters) {

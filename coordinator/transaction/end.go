@@ -166,6 +166,9 @@ func (m *Machine) complete(now time.Time, t *transaction, out *machine.Effects) 
 	if t.next >= 0 {
 		t.producer, t.next = Producer{ID: t.next}, -1
 	}
+	if t.retired {
+		t.producer.Epoch, t.retired = maxEpoch, false
+	}
 	t.partitions = nil
 	m.commit(now, t, out)
 	m.resume(now, t, out)

@@ -45,10 +45,10 @@ func (m *Machine) Init(now time.Time, token machine.Token, r InitRequest, out *m
 		refuse(token, kerr.ProducerFenced, out)
 		return
 	case t.state.ending():
-		m.wait(now, t, token, again)
+		m.wait(t, token, now.Add(longestWait), again)
 		return
 	case t.state == Ongoing:
-		m.wait(now, t, token, again)
+		m.wait(t, token, now.Add(longestWait), again)
 		m.fence(now, t, r.Known != NoProducer, out)
 		return
 	}

@@ -67,6 +67,7 @@ func (m *Machine) Replay(batch *record.Header, r *record.Record) error {
 	if err != nil {
 		return fmt.Errorf("replay transaction: %w", err)
 	}
+	t.written = batch.LeaderEpoch
 	m.byID[key.ID] = t
 	return nil
 }
@@ -76,9 +77,30 @@ func (m *Machine) Activate(now time.Time, out *machine.Effects) {
 	set := m.settings()
 	m.abortAt, m.expireAt = now.Add(set.AbortInterval), now.Add(set.ExpirationInterval)
 	for _, id := range m.ids() {
-		if t := m.byID[id]; t.state.ending() {
+		t := m.byID[id]
+		ending := t.state.ending()
+		if out.Epoch-t.written >= machine.RestoredEpochs {
+			m.retire(now, t, out)
+		}
+		if ending {
 			m.mark(now, t, out)
 		}
+	}
+}
+
+// retire is for transactional ids whose newest records may be lost. Other partitions may know later
+// epochs of the producer than this one. If it went on, they would take its records for repeated ones,
+// and drop them. So it has used up its epochs: its transaction is aborted, whoever has the id is
+// refused, and the next owner gets another producer id.
+func (m *Machine) retire(now time.Time, t *transaction, out *machine.Effects) {
+	switch {
+	case t.state.ending():
+		t.retired = true // when the markers are written
+	case t.state == Ongoing:
+		t.producer.Epoch = maxEpoch - 1
+		m.fence(now, t, false, out)
+	default:
+		t.producer.Epoch = maxEpoch
 	}
 }
 
@@ -128,7 +150,7 @@ func (m *Machine) ids() []string { return slices.Sorted(maps.Keys(m.byID)) }
 
 // commit records the state of a transaction.
 func (m *Machine) commit(now time.Time, t *transaction, out *machine.Effects) {
-	t.updated = now.UnixMilli()
+	t.updated, t.written = now.UnixMilli(), out.Epoch
 	v := t.toStored()
 	out.Commit(machine.Record{Key: stored.TransactionKey{ID: t.id}.Append(nil), Value: v.Append(nil)})
 }
@@ -161,9 +183,13 @@ type waiter struct {
 
 // wait postpones a request until t has ended. If that takes too long, the client is told to
 // try again.
-func (m *Machine) wait(now time.Time, t *transaction, token machine.Token, again func(now time.Time, out *machine.Effects)) {
-	w := &waiter{token, now.Add(longestWait), again}
-	m.waiters = append(m.waiters, w)
+func (m *Machine) wait(t *transaction, token machine.Token, until time.Time, again func(now time.Time, out *machine.Effects)) {
+	w := &waiter{token, until, again}
+	at := len(m.waiters)
+	for at > 0 && m.waiters[at-1].until.After(until) {
+		at--
+	}
+	m.waiters = slices.Insert(m.waiters, at, w)
 	t.waiters = append(t.waiters, w)
 }
 

@@ -20,6 +20,7 @@ type desk struct {
 	log   []logRecord
 	calls []Markers
 	ids   int64
+	epoch int32 // of the leader
 }
 
 // mailbox gets the answer to a request (machine.Token).
@@ -38,7 +39,7 @@ func newDesk(t *testing.T, epoch int16) *desk {
 		ProducerID: 17, ProducerEpoch: epoch, PreviousProducerID: -1, NextProducerID: -1, NextProducerEpoch: -1,
 		TimeoutMillis: 1000, StartedMillis: -1, UpdatedMillis: d.now.UnixMilli(),
 	}
-	d.log = append(d.log, logRecord{stored.TransactionKey{ID: "payments"}.Append(nil), v.Append(nil)})
+	d.log = append(d.log, logRecord{stored.TransactionKey{ID: "payments"}.Append(nil), v.Append(nil), 0})
 	d.restart()
 	return d
 }
@@ -49,10 +50,10 @@ func (d *desk) restart() {
 }
 
 func (d *desk) step(f func(out *machine.Effects)) {
-	var out machine.Effects
+	out := machine.Effects{Epoch: d.epoch}
 	f(&out)
 	for _, r := range out.Records {
-		d.log = append(d.log, logRecord{r.Key, r.Value})
+		d.log = append(d.log, logRecord{r.Key, r.Value, d.epoch})
 	}
 	for _, a := range out.Answers {
 		a.Token.Answered(a.Answer)
@@ -141,18 +142,18 @@ func TestLostAnswerToEnd(t *testing.T) {
 		{Producer{17, 4}, Producer{17, 5}},
 		{Producer{17, maxEpoch - 1}, Producer{101, 0}}, // the last epoch: another producer id
 	} {
-		for _, failover := range []bool{false, true} {
+		for _, failovers := range [][2]bool{{false, false}, {true, false}, {false, true}, {true, true}} { // before and after the markers
 			d := newDesk(t, c.p.Epoch)
 			d.add(c.p)
 			want(t, "commit", d.end(c.p, 2, true), nil, c.next)
 			if m := d.calls[0].Producer; m != (Producer{17, c.p.Epoch + 1}) {
 				t.Errorf("the markers have %v", m)
 			}
-			if failover {
+			if failovers[0] {
 				d.restart()
 			}
 			d.mark()
-			if failover {
+			if failovers[1] {
 				d.restart()
 			}
 			want(t, "commit again", d.end(c.p, 2, true), nil, c.next)
@@ -228,6 +229,49 @@ func TestTakeOverOpenTransaction(t *testing.T) {
 	}
 	d.mark()
 	want(t, "init again", d.init(NoProducer).answer, nil, Producer{17, 8})
+}
+
+// While a transaction commits, nobody is told that it has ended: not all partitions know the
+// outcome yet.
+func TestVerifyWhileCommitting(t *testing.T) {
+	d := newDesk(t, 4)
+	d.add(Producer{17, 4})
+	verify := func() Answer {
+		return d.ask(func(box *mailbox, _ int64, out *machine.Effects) {
+			d.m.Verify(box, AddRequest{ID: "payments", Producer: Producer{17, 4}, Partitions: []Partition{{"orders", 0}}}, out)
+		}).answer
+	}
+	want(t, "verify", verify(), nil, Producer{17, 4})
+	d.end(Producer{17, 4}, 2, true)
+	want(t, "verify while it commits", verify(), kerr.ConcurrentTransactions, NoProducer)
+	d.mark()
+	want(t, "verify afterwards", verify(), kerr.ProducerFenced, NoProducer)
+}
+
+// A transaction that begins while the markers of the last one are being written begins when they
+// are: nobody has to ask again.
+func TestBeginWhileMarkersAreWritten(t *testing.T) {
+	d := newDesk(t, 4)
+	d.add(Producer{17, 4})
+	next := d.end(Producer{17, 4}, 2, true).Producer
+	begin := func(wait time.Duration) *mailbox {
+		return d.ask(func(box *mailbox, _ int64, out *machine.Effects) {
+			d.m.Add(d.now, box, AddRequest{ID: "payments", Producer: next, Partitions: []Partition{{"orders", 1}}, Version: 2, Wait: wait}, out)
+		})
+	}
+	want(t, "begin without waiting", begin(0).answer, kerr.ConcurrentTransactions, next)
+	patient, hasty := begin(time.Minute), begin(time.Second)
+	d.tick(time.Second)
+	want(t, "begin after a second", hasty.answer, kerr.ConcurrentTransactions, next)
+	if patient.answers != 0 {
+		t.Errorf("it is answered with %+v before the markers are written", patient.answer)
+	}
+	records := len(d.log)
+	d.mark()
+	want(t, "begin", patient.answer, nil, next)
+	if len(d.log) != records+2 || hasty.answers != 1 {
+		t.Errorf("%d records, %d answers", len(d.log)-records, hasty.answers)
+	}
 }
 
 // What EndTxn gets in each state, in both versions of the protocol.
@@ -340,6 +384,51 @@ func TestVerify(t *testing.T) {
 	d.add(p)
 	if got := fmt.Sprint(verify()); got != "[{orders 1}]" {
 		t.Errorf("missing: %v", got)
+	}
+}
+
+// While the markers are written, the transaction's producer is told to ask again. Producers that
+// lost the transactional id before learn it at once.
+func TestVerifyBeforeTheMarkers(t *testing.T) {
+	d := newDesk(t, 4)
+	d.add(Producer{17, 4})
+	d.end(Producer{17, 4}, 0, true)
+	for p, err := range map[Producer]*kerr.Error{
+		{17, 4}: kerr.ConcurrentTransactions, {17, 3}: kerr.ProducerFenced, {16, 4}: kerr.InvalidProducerIDMapping,
+	} {
+		var out machine.Effects
+		d.m.Verify(&mailbox{}, AddRequest{ID: "payments", Producer: p, Partitions: []Partition{{"orders", 0}}}, &out)
+		want(t, fmt.Sprint("verify for ", p), out.Answers[0].Answer.(Answer), err, p)
+	}
+}
+
+// If the newest records of a transactional id may be lost, its producer has to begin again, with
+// another producer id. A transaction that was committed stays so.
+func TestLostRecords(t *testing.T) {
+	for state, reach := range map[State]func(d *desk, p Producer){
+		Empty:          func(*desk, Producer) {},
+		Ongoing:        func(d *desk, p Producer) { d.add(p) },
+		PrepareCommit:  func(d *desk, p Producer) { d.add(p); d.end(p, 2, true) },
+		CompleteCommit: func(d *desk, p Producer) { d.add(p); d.end(p, 2, true); d.mark() },
+	} {
+		d := newDesk(t, 4)
+		reach(d, Producer{17, 4})
+		i, _ := d.m.Find("payments")
+		d.epoch += machine.RestoredEpochs
+		for range 2 { // the next coordinator has to know too
+			d.restart()
+		}
+		for _, c := range d.calls {
+			if c.Commit != (state == PrepareCommit) || !c.Commit && c.Producer.Epoch != maxEpoch {
+				t.Errorf("%v: %+v", state, c)
+			}
+		}
+		d.mark()
+		d.restart()
+		want(t, fmt.Sprint("add in ", state), d.add(i.Producer), kerr.ProducerFenced, i.Producer)
+		want(t, fmt.Sprint("init in ", state), d.init(NoProducer).answer, nil, Producer{101, 0})
+		d.restart()
+		want(t, fmt.Sprint("add after ", state), d.add(Producer{101, 0}), nil, Producer{101, 0})
 	}
 }
 

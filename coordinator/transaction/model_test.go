@@ -54,7 +54,10 @@ type world struct {
 	nextID  int64
 }
 
-type logRecord struct{ key, value []byte }
+type logRecord struct {
+	key, value []byte
+	epoch      int32 // of the leader
+}
 
 // committing is a step whose records are not committed yet.
 type committing struct{ machine.Effects }
@@ -101,7 +104,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 			ProducerID: int64(i), ProducerEpoch: []int16{0, 32700, 32760}[i], PreviousProducerID: -1, NextProducerID: -1,
 			NextProducerEpoch: -1, TimeoutMillis: 1000, StartedMillis: -1, UpdatedMillis: w.now.UnixMilli(),
 		}
-		w.log = append(w.log, logRecord{stored.TransactionKey{ID: id}.Append(nil), v.Append(nil)})
+		w.log = append(w.log, logRecord{stored.TransactionKey{ID: id}.Append(nil), v.Append(nil), 0})
 		for j := range 3 {
 			w.clients = append(w.clients, &client{w: w, id: id, p: NoProducer, known: NoProducer, version: int8(j % 2 * 2)})
 		}
@@ -136,7 +139,7 @@ func replayed(t *testing.T, log []logRecord) *Machine {
 	t.Helper()
 	m := New(testSettings)
 	for _, r := range log {
-		if err := m.Replay(&record.Header{}, &record.Record{Key: r.key, Value: r.value}); err != nil {
+		if err := m.Replay(&record.Header{LeaderEpoch: r.epoch}, &record.Record{Key: r.key, Value: r.value}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -162,7 +165,7 @@ func (w *world) commit() {
 	s := w.steps[0]
 	w.steps = w.steps[1:]
 	for _, r := range s.Records {
-		w.log = append(w.log, logRecord{r.Key, r.Value})
+		w.log = append(w.log, logRecord{r.Key, r.Value, 0})
 	}
 	for _, c := range s.Calls {
 		m := &markerCall{Markers: c.(Markers), coordinator: w.epoch}

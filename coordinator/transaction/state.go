@@ -83,6 +83,8 @@ type transaction struct {
 
 	// The rest is not stored.
 
+	written int32         // leader epoch of the record that says so
+	retired bool          // the producer's id is not used again (see Machine.retire)
 	last    Producer      // what the owner was before, if it may ask again what it is now
 	grace   time.Duration // more time for this transaction, because the machine stood still
 	waiters []*waiter
@@ -98,7 +100,7 @@ func fromStored(id string, v *stored.TransactionValue) (*transaction, error) {
 		timeout: time.Duration(v.TimeoutMillis) * time.Millisecond, started: v.StartedMillis, updated: v.UpdatedMillis,
 		last: NoProducer,
 	}
-	if t.version == 2 && (t.state == CompleteCommit || t.state == CompleteAbort) {
+	if t.version == 2 && t.state != Empty && t.state != Ongoing {
 		// The end has raised the epoch, and the producer may not know it.
 		switch epoch := t.producer.Epoch; {
 		case epoch > 0:

@@ -37,10 +37,24 @@ func (c *Client) askWithin(ctx context.Context, limit time.Duration, req kmsg.Re
 			return resp, nil
 		}
 		if last = err; ctx.Err() != nil {
-			break
+			return nil, last
+		}
+	}
+	if req.Key() != apiVersionsKey {
+		if keys, err := c.servedKeys(ctx); err == nil && !keys[req.Key()] {
+			return nil, &notServedError{req.Key()}
 		}
 	}
 	return nil, last
+}
+
+const apiVersionsKey = 18
+
+// notServedError says that brokers do not know a request.
+type notServedError struct{ key int16 }
+
+func (e *notServedError) Error() string {
+	return fmt.Sprintf("the brokers do not know the request %s; if the cluster is being upgraded, they do when every node runs the new release", kmsg.NameForKey(e.key))
 }
 
 // ask sends a request to one broker. It does not use up the time that is needed to ask

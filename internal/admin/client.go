@@ -47,7 +47,7 @@ func (c *Client) ping(ctx context.Context, opts []kgo.Opt) error {
 		return &OptionsError{err}
 	}
 	defer cl.Close()
-	pinging, cancel := context.WithTimeout(ctx, min(connectTimeout, c.options.Timeout))
+	pinging, cancel := context.WithTimeout(ctx, firstAnswerTime(c.options.Timeout))
 	defer cancel()
 	stop := context.AfterFunc(pinging, c.giveUp)
 	err = cl.Ping(pinging)
@@ -83,7 +83,7 @@ func (c *Client) dial(ctx context.Context, network, address string) (net.Conn, e
 	if err == nil {
 		conn, err = c.options.Security.encrypt(ctx, conn, address)
 	}
-	if err != nil && ctx.Err() != nil {
+	if err != nil && ended(ctx) {
 		return nil, err // it was given up, which says nothing about the address
 	}
 	c.dialing.Lock()
@@ -98,6 +98,13 @@ func (c *Client) dial(ctx context.Context, network, address string) (net.Conn, e
 		c.dialing.early = append(c.dialing.early, conn)
 	}
 	return conn, err
+}
+
+// ended reports whether ctx is cancelled or its deadline has passed. ctx.Err alone does not
+// tell: a dialer or a connection has a timer of its own, which may fire before that of ctx.
+func ended(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ctx.Err() != nil || ok && !time.Now().Before(deadline)
 }
 
 // Timeout returns how long to wait for an answer.
@@ -120,15 +127,18 @@ func (c *Client) unreachable(pinging context.Context, err error) error {
 	if encryption := (*handshakeError)(nil); errors.As(dialErr, &encryption) {
 		return fmt.Errorf("%s: %w", addresses, encryption)
 	}
-	if dialErr == nil && pinging.Err() != nil && address == "" {
-		dialErr = context.DeadlineExceeded
-	}
+	cause := ""
 	if dialErr != nil {
-		return fmt.Errorf("no broker at %s: %s; is a broker running there? start one with: fanfold serve", addresses, RootCause(dialErr))
+		cause = RootCause(dialErr)
+	} else if ended(pinging) && address == "" {
+		cause = "no connection within " + firstAnswerTime(c.options.Timeout).String()
 	}
-	if pinging.Err() != nil {
+	if cause != "" {
+		return fmt.Errorf("no broker at %s: %s; is a broker running there? start one with: fanfold serve", addresses, cause)
+	}
+	if ended(pinging) {
 		return fmt.Errorf("%s accepts connections but gives no answer within %s; is it a broker that still looks for its cluster, or a port with TLS (--tls-ca)?",
-			addresses, min(connectTimeout, c.options.Timeout))
+			addresses, firstAnswerTime(c.options.Timeout))
 	}
 	return fmt.Errorf("%s does not answer as a Kafka broker does: %w; is it a broker's port?", addresses, err)
 }
@@ -137,6 +147,11 @@ func (c *Client) unreachable(pinging context.Context, err error) error {
 // addresses and says what to do. opts are further options of the client library, such as
 // for TLS. They come after those that Connect sets itself.
 func Connect(ctx context.Context, o Options, opts ...kgo.Opt) (*Client, error) {
+	if tokens := o.Security.Tokens; tokens != nil {
+		if _, err := tokens.Token(ctx); err != nil { // it has nothing to do with the brokers
+			return nil, err
+		}
+	}
 	c := &Client{options: o, more: opts}
 	base := []kgo.Opt{
 		kgo.SeedBrokers(o.Brokers...),
@@ -165,8 +180,14 @@ func Connect(ctx context.Context, o Options, opts ...kgo.Opt) (*Client, error) {
 	return c, nil
 }
 
-// connectTimeout is how long to wait for a broker's first answer.
+// connectTimeout is how long to wait for a connection.
 const connectTimeout = 5 * time.Second
+
+// firstAnswerTime returns how long to wait for a broker's first answer. It is only a part of the
+// time that other answers may take, because a port that is no broker's gives none.
+func firstAnswerTime(timeout time.Duration) time.Duration {
+	return min(timeout, max(connectTimeout, timeout/3))
+}
 
 // answerTime returns how long a broker may try to do what it is asked. It is less than the
 // time that we wait, so that the answer can say why the broker could not do it.

@@ -156,13 +156,13 @@ func gatherCluster(ctx context.Context, c *Client) (*Cluster, error) {
 
 // gatherReplicas asks which replicas there are and which are moving. These are two
 // requests, and moves may begin or end between them. So it asks for the moves before and
-// after.
+// after. All go to the same broker if it answers, because others may be behind it.
 func (v *Cluster) gatherReplicas(ctx context.Context, c *Client) (err error) {
 	if err := v.gatherMoves(ctx, c); err != nil {
 		return err
 	}
 	before := maps.Clone(v.moves)
-	if v.topics, err = c.topicsNow(ctx); err != nil {
+	if v.topics, err = c.topicsOfFirst(ctx); err != nil {
 		return c.Explain(ctx, "list topics", err)
 	}
 	if err := v.gatherMoves(ctx, c); err != nil {
@@ -187,6 +187,29 @@ func (v *Cluster) gatherReplicas(ctx context.Context, c *Client) (err error) {
 // that say what the user may do.
 func (c *Client) topicsNow(ctx context.Context, names ...string) (kadm.TopicDetails, error) {
 	return c.Admin.ListTopicsWithInternal(kadm.WithAuthorizedOps(ctx), names...)
+}
+
+// topicsOfFirst asks the broker for all topics that askAny asks first.
+func (c *Client) topicsOfFirst(ctx context.Context) (kadm.TopicDetails, error) {
+	kresp, err := c.askAny(ctx, kmsg.NewPtrMetadataRequest())
+	if err != nil {
+		return nil, err
+	}
+	topics := kadm.TopicDetails{}
+	for _, t := range kresp.(*kmsg.MetadataResponse).Topics {
+		if t.Topic == nil {
+			continue
+		}
+		d := kadm.TopicDetail{Topic: *t.Topic, ID: t.TopicID, IsInternal: t.IsInternal, Partitions: kadm.PartitionDetails{}, Err: kerr.ErrorForCode(t.ErrorCode)}
+		for _, p := range t.Partitions {
+			d.Partitions[p.Partition] = kadm.PartitionDetail{
+				Topic: d.Topic, Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
+				Replicas: p.Replicas, ISR: p.ISR, OfflineReplicas: p.OfflineReplicas, Err: kerr.ErrorForCode(p.ErrorCode),
+			}
+		}
+		topics[d.Topic] = d
+	}
+	return topics, nil
 }
 
 // count counts replicas and leaders. It adds nodes that only occur there.

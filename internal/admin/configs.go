@@ -199,7 +199,7 @@ func AlterBrokers(ctx context.Context, c *Client, named []int32, values map[stri
 
 // learnWithin is how long a broker may take to learn of a change that another one has made
 // for all.
-const learnWithin = 3 * time.Second
+const learnWithin = 10 * time.Second
 
 // awaitChanges waits until the brokers have their new values, and notes which values they
 // have at the end.

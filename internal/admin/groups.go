@@ -33,6 +33,7 @@ type Group struct {
 	LagMillis       *int64           `json:"time_lag_ms"`
 }
 
+// GroupCoordinator is the broker that keeps a group.
 type GroupCoordinator struct {
 	ID      int32  `json:"id"`
 	Address string `json:"address"`
@@ -52,6 +53,7 @@ type GroupMember struct {
 	Regex      *string            `json:"subscribed_regex,omitempty"`
 }
 
+// MemberPartitions are the partitions of one topic that a member has.
 type MemberPartitions struct {
 	Topic      string  `json:"topic"`
 	Partitions []int32 `json:"partitions"`

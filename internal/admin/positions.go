@@ -13,6 +13,7 @@ type Position struct {
 	N    int64 // an offset, a number of records, or milliseconds since 1970
 }
 
+// PositionKind says what a Position counts from.
 type PositionKind int
 
 const (

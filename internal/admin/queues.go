@@ -71,6 +71,10 @@ type QueuePartition struct {
 	runs []queuewire.Run
 }
 
+// untold reports whether the brokers do not tell what the records do. If the group has not begun
+// with the partition, there is nothing to tell.
+func (p QueuePartition) untold() bool { return p.Ready == nil && p.Note == "" && p.Start >= 0 }
+
 // LookAtGroups asks how share groups are in all partitions that they have begun with, by
 // group and topic.
 func LookAtGroups(ctx context.Context, c *Client, groups ...string) (map[Queue][]QueuePartition, error) {

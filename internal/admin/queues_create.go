@@ -40,8 +40,8 @@ type MadeQueue struct {
 }
 
 // MakeQueue makes a topic, a topic for its dead letters and a share group that begins with
-// the oldest record. What there is already is kept, and changed only where the spec says
-// so: after a failure it can be done again.
+// the oldest record. It keeps what exists already, and changes only what the spec names. So it can
+// be called again after a failure.
 func MakeQueue(ctx context.Context, c *Client, spec QueueSpec) (*MadeQueue, error) {
 	topic, err := spec.topic(ctx, c)
 	if err != nil {
@@ -287,7 +287,15 @@ func (m *MadeQueue) ensureDeadTopic(ctx context.Context, c *Client, partitions, 
 	if err != nil {
 		return c.Explain(ctx, "look for topic "+m.DeadTopic, err)
 	}
-	if err := alterGroupConfigs(ctx, c, letters.Group, map[string]string{configReset: "earliest"}, false); err != nil {
+	configs, err := groupConfigs(ctx, c, letters.Group)
+	if err != nil {
+		return err
+	}
+	changes := map[string]string{configReset: "earliest"}
+	if configs[letters.Group].find(configSpare) != nil { // a job that failed is not dropped either
+		changes[configSpare] = "true"
+	}
+	if err := alterGroupConfigs(ctx, c, letters.Group, changes, false); err != nil {
 		return err
 	}
 	return beginQueue(ctx, c, letters, details[m.DeadTopic].Partitions.Numbers(), nil)

@@ -18,10 +18,11 @@ type DeletedQueue struct {
 	Kept   []string       `json:"kept_topics"`
 }
 
+// QueueDeletion says how to delete a queue: with its topics, without an error if there is no such
+// queue, or only to see what would go.
 type QueueDeletion struct{ Topics, IfExists, DryRun bool }
 
-// DeleteQueue deletes the group of a queue and its configs, and its topics where that is
-// asked for.
+// DeleteQueue deletes the group of a queue and its configs, and the topics too if how says so.
 func DeleteQueue(ctx context.Context, c *Client, q Queue, how QueueDeletion) (*DeletedQueue, error) {
 	found, err := LookAtGroups(ctx, c, q.Group)
 	if err != nil {

@@ -45,7 +45,7 @@ func PeekRecords(ctx context.Context, c *Client, q Queue, states []string, most 
 	}
 	records := []QueuedRecord{}
 	for _, p := range partitions {
-		if p.Ready == nil && p.Note == "" {
+		if p.untold() {
 			return nil, errors.New("these brokers do not tell what the records of a share group do: Fanfold's can")
 		}
 		found, err := peekPartition(ctx, c, q, topic, p, states, most)

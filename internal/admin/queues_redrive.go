@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/queuewire"
@@ -24,6 +25,9 @@ type Redrive struct {
 	Most   int     // letters
 	Rate   float64 // letters a second; 0: as fast as it goes
 	DryRun bool
+	// Republish publishes the copies of records that the topic does not have any more. All groups
+	// of the topic get them.
+	Republish bool
 	// done is told after each step.
 	Done func(redriven int)
 }
@@ -48,8 +52,8 @@ const (
 	redriveHold = 10 * time.Minute
 )
 
-// Run has the group of a queue get the records of its dead letters again: this group alone,
-// as other groups had them long ago. See bringBack for what a crash leaves.
+// Run gives the records of a queue's dead letters back to its group. Other groups of the topic do
+// not get them again. The comment of bringBack says what is left after a crash.
 func (r *Redrive) Run(ctx context.Context, c *Client) (*RedrivenQueue, error) {
 	configs, err := groupConfigs(ctx, c, r.Queue.Group)
 	if err != nil {
@@ -159,11 +163,11 @@ func (r *Redrive) bringBack(ctx context.Context, c *Client, letters Queue, step 
 	if err != nil {
 		return 0, 0, err
 	}
-	failed := map[OffsetSpan]bool{}
+	failed, outOfRange := map[OffsetSpan]bool{}, map[OffsetSpan]bool{}
 	for _, f := range failures {
 		var span *spanError
 		if errors.As(f, &span) {
-			failed[span.span] = true
+			failed[span.span], outOfRange[span.span] = true, errors.Is(f, kerr.OffsetOutOfRange)
 		}
 		if errors.Is(f, kerr.OffsetOutOfRange) {
 			gone++
@@ -171,20 +175,71 @@ func (r *Redrive) bringBack(ctx context.Context, c *Client, letters Queue, step 
 			err = cmp.Or(err, f)
 		}
 	}
+	var lost []letter
 	var finished, ready []OffsetSpan
 	for i, l := range step {
 		if !failed[spans[i]] {
 			finished = append(finished, OffsetSpan{l.record.Partition, l.record.Offset, l.record.Offset})
 			ready = append(ready, spans[i])
+		} else if outOfRange[spans[i]] {
+			lost = append(lost, l)
 		}
 	}
+	if r.Republish && len(lost) > 0 {
+		n, failed := republish(ctx, c, letters, lost)
+		back, gone, err = n, gone-n, cmp.Or(err, failed)
+	}
 	if len(finished) == 0 {
-		return 0, gone, err
+		return back, gone, err
 	}
 	if failures, steerErr := SteerQueue(ctx, c, letters, finished, queuewire.GiveUp); steerErr != nil || len(failures) > 0 {
-		return 0, gone, fmt.Errorf("%s held back for %s, because it is not known whether their letters are finished with; run this again before: %w",
+		return back, gone, fmt.Errorf("%s held back for %s, because it is not known whether their letters are finished with; run this again before: %w",
 			units.Plural(int64(len(ready)), "job"), units.FormatMillis(redriveHold.Milliseconds()), cmp.Or(steerErr, errors.Join(failures...)))
 	}
 	failures, steerErr := SteerQueue(ctx, c, r.Queue, ready, queuewire.BringBack)
-	return len(ready), gone, cmp.Or(err, steerErr, errors.Join(failures...))
+	return back + len(ready), gone, cmp.Or(err, steerErr, errors.Join(failures...))
+}
+
+// republish publishes records anew that only their letters have, and then finishes with these
+// letters. If the program is killed between, the next redrive publishes the records again.
+func republish(ctx context.Context, c *Client, letters Queue, lost []letter) (published int, err error) {
+	var records []*kgo.Record
+	spans := map[*kgo.Record]OffsetSpan{}
+	for i := range lost {
+		if r := lost[i].copied(); r != nil {
+			records = append(records, r)
+			spans[r] = OffsetSpan{lost[i].record.Partition, lost[i].record.Offset, lost[i].record.Offset}
+		}
+	}
+	if len(records) == 0 {
+		return 0, nil
+	}
+	var finished []OffsetSpan
+	for _, p := range c.ProduceSync(ctx, records...) {
+		if p.Err != nil {
+			err = cmp.Or(err, c.Explain(ctx, "publish jobs anew", p.Err))
+			continue
+		}
+		finished = append(finished, spans[p.Record])
+	}
+	if len(finished) == 0 {
+		return 0, err
+	}
+	failures, failed := SteerQueue(ctx, c, letters, finished, queuewire.GiveUp)
+	return len(finished), cmp.Or(err, failed, errors.Join(failures...))
+}
+
+// copied returns the record that a letter is a copy of, without the letter's own headers and
+// without a delay, which is over. It is nil if the letter has no copy.
+func (l *letter) copied() *kgo.Record {
+	r := &kgo.Record{Topic: l.topic, Key: l.record.Key, Value: l.record.Value}
+	for _, h := range l.record.Headers {
+		if !isLetterHeader(h.Key) && !strings.HasPrefix(h.Key, "fanfold.deliver.") {
+			r.Headers = append(r.Headers, h)
+		}
+	}
+	if r.Key == nil && r.Value == nil {
+		return nil
+	}
+	return r
 }

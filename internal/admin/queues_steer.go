@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,16 +20,19 @@ type OffsetSpan struct {
 	First, Last int64
 }
 
-// SteerQueue has the group of a queue do something with records, which how puts into the
-// request. The error of a span that failed is a *spanError. Brokers other than Fanfold's
-// would take the request for another one, and are not asked.
+// SteerQueue makes the group of a queue do something with records. how writes into the request
+// what that is. The error of a span that failed is a *spanError. Brokers of other makers are not
+// asked, because they would do something else.
 func SteerQueue(ctx context.Context, c *Client, q Queue, spans []OffsetSpan, how func(partition *kmsg.Tags, last int64)) (Failures, error) {
 	partitions, err := FindQueue(ctx, c, q)
 	if err != nil {
 		return nil, err
 	}
-	if slices.ContainsFunc(partitions, func(p QueuePartition) bool { return p.Ready == nil && p.Note == "" }) {
+	if slices.ContainsFunc(partitions, QueuePartition.untold) {
 		return nil, errors.New("these brokers cannot do that with the records of a share group: Fanfold's can")
+	}
+	if !slices.ContainsFunc(partitions, func(p QueuePartition) bool { return p.Ready != nil }) {
+		return nil, fmt.Errorf("%s: %s", q, cmp.Or(partitions[0].Note, "the group has not begun to read it"))
 	}
 	t := kmsg.NewAlterShareGroupOffsetsRequestTopic()
 	t.Topic = q.Topic

@@ -103,10 +103,18 @@ func (c *Client) isEmpty(ctx context.Context, topic kadm.TopicDetail, partition 
 // FetchOnce asks a partition's leader for what is at an offset, in the way in which the
 // client library reads. It returns the offset after that.
 func (c *Client) FetchOnce(ctx context.Context, topic kadm.TopicDetail, partition int32, offset int64) (kgo.FetchPartition, int64, error) {
-	req := kmsg.NewPtrFetchRequest()
 	isolation := kgo.ReadUncommitted()
-	if req.IsolationLevel, _ = c.OptValue(kgo.FetchIsolationLevel).(int8); req.IsolationLevel == 1 {
+	if level, _ := c.OptValue(kgo.FetchIsolationLevel).(int8); level == 1 {
 		isolation = kgo.ReadCommitted()
+	}
+	return c.fetch(ctx, topic, partition, offset, isolation)
+}
+
+// fetch is FetchOnce with an isolation level.
+func (c *Client) fetch(ctx context.Context, topic kadm.TopicDetail, partition int32, offset int64, isolation kgo.IsolationLevel) (kgo.FetchPartition, int64, error) {
+	req := kmsg.NewPtrFetchRequest()
+	if isolation == kgo.ReadCommitted() {
+		req.IsolationLevel = 1
 	}
 	at := kmsg.NewFetchRequestTopicPartition()
 	at.Partition, at.FetchOffset, at.PartitionMaxBytes = partition, offset, emptyFetchBytes

@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Record is a record in JSON. An encoding is "base64" where the text
-// beside it is that, and absent where it is the bytes as UTF-8.
+// Record is a record in JSON. Bytes that are not UTF-8 are written in base64, and the encoding
+// beside them is "base64". Otherwise there is no encoding.
 type Record struct {
 	Topic         string   `json:"topic"`
 	Partition     int32    `json:"partition"`
@@ -22,12 +22,14 @@ type Record struct {
 	Headers       []Header `json:"headers,omitempty"`
 }
 
+// Header is a header of a Record.
 type Header struct {
 	Key           string  `json:"key"`
 	Value         *string `json:"value"`
 	ValueEncoding string  `json:"value_encoding,omitempty"`
 }
 
+// RecordOf returns a record as JSON has it.
 func RecordOf(r *kgo.Record) Record {
 	j := Record{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp.UnixMilli(), TimestampType: "create"}
 	if r.Attrs.TimestampType() == 1 {
@@ -43,6 +45,7 @@ func RecordOf(r *kgo.Record) Record {
 	return j
 }
 
+// TextOf returns bytes as text, and their encoding, as in a Record. Null stays nil.
 func TextOf(b []byte) (text *string, encoding string) {
 	if b == nil {
 		return nil, ""

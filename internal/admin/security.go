@@ -22,11 +22,15 @@ type Security struct {
 	// Mechanism is PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512. If it is empty, the client takes what
 	// the broker offers. It then sends the password itself only through TLS.
 	Mechanism string
+	Tokens    *Tokens // not nil: the client logs in with these, by OAUTHBEARER
 }
 
 // Options returns the settings for the client library, but for the encryption, which is a part
 // of how the client dials.
 func (s Security) options() []kgo.Opt {
+	if s.Tokens != nil {
+		return []kgo.Opt{kgo.SASL(tokenLogin{s.Tokens})}
+	}
 	if s.User == "" {
 		return nil
 	}
@@ -94,13 +98,15 @@ func (e *handshakeError) Error() string {
 func (s Security) loginError(addresses string, err error) error {
 	var first *kgo.ErrFirstReadEOF
 	switch {
+	case errors.Is(err, kerr.SaslAuthenticationFailed) && s.Tokens != nil:
+		return fmt.Errorf("%s does not accept the token; its log says why", addresses)
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
 		return fmt.Errorf("%s does not let %s in: wrong user or password", addresses, s.User)
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):
 		return fmt.Errorf("%s offers none of the mechanisms by which this client can log in (sasl.enabled.mechanisms); without TLS it does not send a password as it is", addresses)
 	case errors.Is(err, kerr.IllegalSaslState):
 		return fmt.Errorf("%s has no login at this port; leave --user out, or connect to another", addresses)
-	case errors.As(err, &first) && s.User == "":
+	case errors.As(err, &first) && s.User == "" && s.Tokens == nil:
 		return fmt.Errorf("%s closes the connection at once; does it want a login (--user), or TLS (--tls-ca)?", addresses)
 	}
 	return nil

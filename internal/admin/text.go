@@ -13,6 +13,7 @@ import (
 	"github.com/fanfold/fanfold/internal/units"
 )
 
+// JoinIDs writes the ids of nodes: "1,2,3", or "-" if there are none.
 func JoinIDs(ids []int32) string {
 	if len(ids) == 0 {
 		return "-"

@@ -44,6 +44,12 @@ func (t *ListedTopic) Status() string {
 	return strings.Join(parts, ", ")
 }
 
+// Matches reports whether a name matches a pattern, as those of files do, or is the pattern.
+func Matches(pattern, name string) bool {
+	match, _ := path.Match(pattern, name)
+	return match || name == pattern
+}
+
 // ListTopics finds the topics that match a pattern, sorted by name. An internal topic is
 // found if its full name is given.
 func ListTopics(ctx context.Context, c *Client, pattern string, internal bool) ([]ListedTopic, error) {
@@ -53,7 +59,7 @@ func ListTopics(ctx context.Context, c *Client, pattern string, internal bool) (
 	}
 	list := []ListedTopic{}
 	for _, t := range topics.Sorted() {
-		if match, _ := path.Match(pattern, t.Topic); !match && pattern != t.Topic {
+		if !Matches(pattern, t.Topic) {
 			continue
 		}
 		if t.IsInternal && !internal && pattern != t.Topic {

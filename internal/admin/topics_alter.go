@@ -19,6 +19,7 @@ type AlteredTopic struct {
 	Changes []TopicChanged `json:"changes"`
 }
 
+// TopicChanged is one change of an AlteredTopic.
 type TopicChanged struct {
 	What   string `json:"what"` // "partitions" or a config's name
 	Before string `json:"before"`

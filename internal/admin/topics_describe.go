@@ -30,6 +30,7 @@ type DescribedTopic struct {
 	Configs    []DescribedConfig    `json:"configs"`
 }
 
+// DescribedPartition is a partition of a DescribedTopic.
 type DescribedPartition struct {
 	Partition   int32            `json:"partition"`
 	Leader      int32            `json:"leader"`
@@ -46,6 +47,7 @@ type DescribedPartition struct {
 	Error       string           `json:"error,omitempty"`
 }
 
+// DescribedConfig is a config of a DescribedTopic.
 type DescribedConfig struct {
 	Name   string  `json:"name"`
 	Value  *string `json:"value"`

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -260,9 +261,10 @@ func AbortHanging(ctx context.Context, c *Client, topic string, partition int32,
 }
 
 // explainWaits notes for which transactions the group's readers wait, if they read committed
-// records only and have come to the first open one. Without an answer there is no note.
+// records only and have read all that comes before the first open one. Without an answer there is
+// no note.
 func (s *Group) explainWaits(ctx context.Context, c *Client, topics []string) {
-	if s.Lag == 0 {
+	if !slices.ContainsFunc(s.Partitions, func(p GroupPartition) bool { return p.unread() != nil }) {
 		return
 	}
 	stable, err := c.Admin.ListCommittedOffsets(ctx, topics...)
@@ -273,23 +275,68 @@ func (s *Group) explainWaits(ctx context.Context, c *Client, topics []string) {
 	waits := map[TopicPartition]*GroupPartition{}
 	for i := range s.Partitions {
 		p := &s.Partitions[i]
-		// A reader's offset may lack the marker before the open transaction.
-		if at := offsetOf(stable, p.Topic, p.Partition); at != nil && p.Committed != nil && p.End != nil && *at < *p.End && *p.Committed >= *at-1 {
+		at, from := offsetOf(stable, p.Topic, p.Partition), p.unread()
+		if at != nil && from != nil && *from <= *at && *at < *p.End {
 			waits[TopicPartition{p.Topic, p.Partition}] = p
 			of.Add(p.Topic, p.Partition)
 		}
 	}
 	open, _ := c.openTransactions(ctx, of)
+	open = slices.DeleteFunc(open, func(o OpenTransaction) bool { return o.StartOffset != *offsetOf(stable, o.Topic, o.Partition) })
+	if len(open) == 0 {
+		return
+	}
+	known, err := c.Admin.ListTopicsWithInternal(ctx, of.Topics()...)
+	if err != nil {
+		return
+	}
 	owners, failures := c.transactionsOf(ctx, open)
 	for _, o := range open {
 		p := waits[TopicPartition{o.Topic, o.Partition}]
-		if p == nil || o.StartOffset != *offsetOf(stable, o.Topic, o.Partition) {
-			continue
+		if !c.nothingCommitted(ctx, known[o.Topic], o.Partition, OffsetRange{*p.unread(), o.StartOffset}) {
+			continue // the group has not come so far
 		}
-		if t, ok := owners[o.ProducerID]; ok {
-			p.Note = fmt.Sprintf("offset %d waits for transaction %s, open for %s by producer %d", o.StartOffset, t.ID, AgeText(*t.OpenMillis), o.ProducerID)
+		text := ""
+		if t, ok := owners[o.ProducerID]; ok && t.OpenMillis != nil {
+			text = fmt.Sprintf("offset %d waits for transaction %s, open for %s by producer %d", o.StartOffset, t.ID, AgeText(*t.OpenMillis), o.ProducerID)
 		} else if len(failures) == 0 {
-			p.Note = fmt.Sprintf("offset %d waits for a transaction of producer %d that has just ended or hangs: see fanfold transaction find-hanging", o.StartOffset, o.ProducerID)
+			text = fmt.Sprintf("offset %d waits for a transaction of producer %d that has just ended or hangs: see fanfold transaction find-hanging", o.StartOffset, o.ProducerID)
 		}
+		if p.Note != "" && text != "" {
+			text = p.Note + "; " + text
+		}
+		p.Note = cmp.Or(text, p.Note)
 	}
+}
+
+// unread is where the group reads on, if the log goes on there. A group that has committed nothing
+// may begin at the log's start.
+func (p *GroupPartition) unread() *int64 {
+	if p.Start == nil || p.End == nil {
+		return nil
+	}
+	from := *p.Start
+	if p.Committed != nil {
+		from = max(from, *p.Committed)
+	}
+	if from >= *p.End {
+		return nil
+	}
+	return &from
+}
+
+// nothingCommitted reports whether readers of committed records get nothing from a range. It may
+// have markers, and records of aborted transactions.
+func (c *Client) nothingCommitted(ctx context.Context, topic kadm.TopicDetail, partition int32, r OffsetRange) bool {
+	for r.From < r.To {
+		fetched, next, err := c.fetch(ctx, topic, partition, r.From, kgo.ReadCommitted())
+		if err != nil || fetched.Err != nil || slices.ContainsFunc(fetched.Records, func(r *kgo.Record) bool { return !r.Attrs.IsControl() }) {
+			return false
+		}
+		if next <= r.From {
+			return true // nothing is left before the open transaction
+		}
+		r.From = next
+	}
+	return true
 }

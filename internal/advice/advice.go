@@ -72,6 +72,8 @@ type Sample struct {
 	Ready   int64 // records that wait for a consumer
 	Locked  int64 // records that consumers work on
 	Delayed int64 // records for a later time
+	// Running is how many seconds the Locked records have been worked on so far, all together.
+	Running float64
 	Oldest  time.Duration
 
 	Consumers int

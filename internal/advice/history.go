@@ -20,8 +20,9 @@ type slot struct {
 	worked, work float64 // records whose processing time is known, and the seconds that they took
 	// The sums of what samples have seen: records that were worked on, and busy consumers.
 	locked, busy float64
-	// While records waited all the time: the seconds of all consumers, and what they finished.
-	fullSeconds, fullDone float64
+	// While records waited all the time: the seconds of all consumers, what they finished, and the
+	// seconds that records were worked on, also of those that are not finished.
+	fullSeconds, fullDone, fullWork float64
 }
 
 const (
@@ -31,8 +32,9 @@ const (
 	historySeconds = 3600
 )
 
-// add adds a sample. full is how many consumers had no reason to rest since the one before.
-func (h *history) add(s *Sample, took time.Duration, full int) {
+// add adds a sample. full is how many consumers had no reason to rest since the one before, and spent
+// the seconds that records were worked on.
+func (h *history) add(s *Sample, took time.Duration, full int, spent float64) {
 	if n := len(h.slots); n == 0 || h.slots[n-1].seconds >= slotSeconds {
 		if n == slotsOfHistory {
 			h.condense()
@@ -52,6 +54,7 @@ func (h *history) add(s *Sample, took time.Duration, full int) {
 	if full > 0 {
 		l.fullSeconds += took.Seconds() * float64(full)
 		l.fullDone += float64(s.Done)
+		l.fullWork += spent
 	}
 }
 
@@ -103,22 +106,28 @@ func (s *slot) add(o *slot) {
 	s.busy += o.busy
 	s.fullSeconds += o.fullSeconds
 	s.fullDone += o.fullDone
+	s.fullWork += o.fullWork
 }
 
 // arrivals returns how many records have come since the rate last changed, and in how many
-// seconds. Records that all come at once are no rate: they are a backlog. So of the last
-// minute the slot in the middle counts, by its rate.
+// seconds. Records that all come at once are no rate: they are a backlog. So a slot of the last
+// minute counts no more than chance explains by the one in the middle.
 func (h *history) arrivals() (came, seconds float64) {
-	rates := make([]float64, 0, slotsOfMinute)
-	for _, s := range h.slots[max(0, len(h.slots)-slotsOfMinute):] {
-		rates = append(rates, s.came/max(1, s.seconds))
-	}
-	if len(rates) == 0 {
+	last := h.slots[max(0, len(h.slots)-slotsOfMinute):]
+	if len(last) == 0 {
 		return 0, 0
+	}
+	rates := make([]float64, 0, slotsOfMinute)
+	for _, s := range last {
+		rates = append(rates, s.came/max(1, s.seconds))
 	}
 	slices.Sort(rates)
 	minute := h.last(slotsOfMinute)
-	minute.came = rates[len(rates)/2] * minute.seconds
+	minute.came = 0
+	for _, s := range last {
+		usual := rates[len(rates)/2] * s.seconds
+		minute.came += min(s.came, usual+3*math.Sqrt(max(usual, 1)))
+	}
 	sum := h.settled(minute, func(s *slot) (float64, float64) { return s.came, s.seconds })
 	return sum.came, sum.seconds
 }

@@ -36,6 +36,7 @@ type LeaderReading struct {
 	Work                Work
 
 	Ready, Locked, Delayed int64
+	Running                float64 // seconds that the locked records have been worked on so far, all together
 	Oldest                 time.Time
 	Busy                   []uint64 // the members that have records, as hashes of their ids
 }
@@ -158,6 +159,7 @@ func (m *Meter) readLeaders(r *Reading, s *Sample) {
 		s.Ready += l.Ready
 		s.Locked += l.Locked
 		s.Delayed += l.Delayed
+		s.Running += l.Running
 		if !l.Oldest.IsZero() {
 			s.Oldest = max(s.Oldest, r.At.Sub(l.Oldest))
 		}

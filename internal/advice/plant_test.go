@@ -170,6 +170,7 @@ func (p *plant) read() *Reading {
 		if !j.rests {
 			oldest = min(oldest, j.came)
 			l.Locked++
+			l.Running += p.now - j.began
 		}
 	}
 	if l.Ready+l.Locked > 0 {

@@ -1,7 +1,9 @@
 package advice
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 )
@@ -112,15 +114,13 @@ func (r *result) span() string {
 func (r *run) judge(enough int, until float64) result {
 	var out result
 	began := r.now
-	last, way, backlog, since := 0, 0, 0, 0.0
+	last, way := 0, 0
+	var waited []int // at the readings of the last minutes
 	r.follow(until, func(a *Advice) {
 		// What waits since there were too few consumers needs more of them, until it is gone.
-		if len(r.waiting) > 10*r.consumers*r.atOnce {
-			backlog, since = max(backlog, len(r.waiting)), r.now
-		} else if r.now-since > 120 {
-			backlog = 0
-		}
-		more := float64(backlog) * (r.work + r.pause) / float64(r.atOnce) / DefaultDrain.Seconds()
+		waited = append(waited, len(r.waiting))
+		waited = waited[max(0, len(waited)-int(reachWithin.Seconds()/readEvery)):]
+		more := float64(slices.Max(waited)) * (r.work + r.pause) / float64(r.atOnce) / DefaultDrain.Seconds()
 		if a.Needed < enough || float64(a.Needed) > float64(enough)*1.1+1+more*1.1 {
 			out = result{reached: seconds(r.now - began + readEvery)}
 			last, way = 0, 0
@@ -209,16 +209,35 @@ func TestSimulationDay(t *testing.T) {
 	}
 }
 
-// TestSimulationLongJobs has few records to learn from: the advice comes later, and is less
-// exact.
+// TestSimulationLongJobs has few records to learn from: 12 come in a minute, and take a minute each.
+// So chance decides how soon the advice is right, and how exact it is. Many runs show that.
 func TestSimulationLongJobs(t *testing.T) {
-	r := &run{plant: newPlant(5, 60, 1, constant(0.2))}
-	r.scale(1)
-	r.follow(1800, func(*Advice) {})
-	low, high := r.advice.Needed, r.advice.Needed
-	r.follow(12*3600, func(a *Advice) { low, high = min(low, a.Needed), max(high, a.Needed) })
-	t.Logf("12 records a minute that take a minute each: 12 consumers are busy, and the advice is from %d to %d", low, high)
-	if low < 12 || high > 17 {
-		t.Errorf("the advice is from %d to %d", low, high)
+	const work, rate, runs, hours = 60, 0.2, 20, 3
+	var reached []time.Duration
+	sum, readings, few, turns := 0, 0, 0, 0
+	for seed := range uint64(runs) {
+		r := &run{plant: newPlant(seed, work, 1, constant(rate))}
+		r.scale(1)
+		reached = append(reached, r.judge(least(rate, work, 1, 0), 1800).reached)
+		last, way := r.advice.Needed, 0
+		r.follow(1800+hours*3600, func(a *Advice) {
+			sum, readings = sum+a.Needed, readings+1
+			if a.Needed <= rate*work {
+				few++
+			}
+			if now := cmp.Compare(a.Needed, last); now != 0 {
+				if now == -way {
+					turns++
+				}
+				way, last = now, a.Needed
+			}
+		})
+	}
+	slices.Sort(reached)
+	average, share, often := float64(sum)/float64(readings), float64(few)/float64(readings), float64(turns)/runs/hours
+	t.Logf("least %d; right after %v in half of the runs, and after %v in three of four; later %.1f on average, too few in %.1f%% of the time, and %.1f turns an hour",
+		least(rate, work, 1, 0), reached[runs/2], reached[runs*3/4], average, 100*share, often)
+	if reached[runs/2] > 8*time.Minute || average > 14.5 || share > 0.05 || often > 1 {
+		t.Errorf("right after %v, %.1f on average, too few in %.3f of the time, %.2f turns an hour", reached[runs/2], average, share, often)
 	}
 }

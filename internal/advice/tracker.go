@@ -18,6 +18,12 @@ const (
 	soon = 30 * time.Second
 	// watchFor is how long a group must be watched before there is advice.
 	watchFor = time.Minute
+	// waitByChance is how many records wait now and then if consumers have only headroom left. It
+	// does not depend on how long the records take.
+	waitByChance = 10
+	// unsureRecords is how many records must be finished before their times tell how much times
+	// differ.
+	unsureRecords = 3
 )
 
 // Tracker advises a group. Its zero value has seen nothing yet. It is not safe for
@@ -46,8 +52,8 @@ type Tracker struct {
 
 // want is how many consumers were wanted at some time.
 type want struct {
-	at        time.Time
-	low, high float64 // within chance
+	at              time.Time
+	low, best, high float64 // low and high are within chance
 }
 
 // Add takes a sample and returns the advice.
@@ -70,8 +76,9 @@ func (t *Tracker) Add(s Sample) Advice {
 		if full > 0 || s.Behind > 0 || s.Consumers == 0 || s.Ready > 0 && s.Busy >= s.Consumers {
 			t.behind = s.At
 		}
+		spent := max(0, s.Work.Seconds+s.Running-t.before.Running)
 		t.before = s
-		t.history.add(&s, took, full)
+		t.history.add(&s, took, full, spent)
 		t.recent.add(&s.Work, took)
 		t.measure()
 	}
@@ -121,7 +128,9 @@ func (t *Tracker) rate() float64 {
 
 // measure works out how long a consumer takes for a record. That shows best while records
 // wait all the time: how many a consumer works on at once counts then, and the pauses
-// between them. It is remembered for the time after.
+// between them. It is remembered for the time after. By Little's law it is the time that a
+// record takes, divided by how many a consumer has in hand on average. That is known long
+// before the first ones are finished.
 func (t *Tracker) measure() {
 	minute := t.history.last(slotsOfMinute)
 	worked := t.history.settled(minute, func(s *slot) (float64, float64) { return s.worked, s.work })
@@ -131,11 +140,12 @@ func (t *Tracker) measure() {
 	t.worked = worked.worked
 	t.work, t.atOnce = worked.work/worked.worked, max(1, worked.locked/max(1, worked.busy))
 	t.pace = t.work / t.atOnce
-	if minute.fullDone > 0 {
+	if minute.fullWork > 0 {
 		full := t.history.settled(minute, func(s *slot) (float64, float64) { return s.fullDone, s.fullSeconds })
-		t.full.pace, t.full.work = full.fullSeconds/full.fullDone, t.work
+		tries := max(1, full.ended/max(1, full.done))
+		t.full.pace, t.full.work = t.work*tries*full.fullSeconds/full.fullWork, t.work
 		t.full.pause = max(0, t.full.pace-t.pace)
-		t.pace, t.worked = t.full.pace, full.fullDone
+		t.pace = t.full.pace
 	} else if t.full.pace > 0 {
 		t.pace = min(t.pace+t.full.pause, t.full.pace*max(1, t.work/t.full.work))
 	}
@@ -153,35 +163,44 @@ func (t *Tracker) decide(s *Sample, rate float64) {
 	for len(t.wants) > 1 && s.At.Sub(t.wants[1].at) >= lowerAfter {
 		t.wants = t.wants[1:]
 	}
-	raise, lower := math.Inf(1), 0.0
+	more := want{low: math.Inf(1), best: math.Inf(1)} // the least of raiseAfter
+	var fewer want                                    // the most of lowerAfter
 	for _, w := range t.wants {
 		if s.At.Sub(w.at) <= raiseAfter {
-			raise = min(raise, w.low)
+			more.low, more.best = min(more.low, w.low), min(more.best, w.best)
 		}
-		lower = max(lower, w.high)
+		fewer.high, fewer.best = max(fewer.high, w.high), max(fewer.best, w.best)
 	}
 	drained := float64(s.Ready-s.Blocked)*t.pace <= float64(s.Consumers)*soon.Seconds()
-	up, down := count(raise, s.Partitions), count(lower, s.Partitions)
 	switch {
-	case up > t.needed:
-		t.needed = up
-	case drained && s.At.Sub(t.wants[0].at) >= lowerAfter && down < t.needed:
-		t.needed = down
+	case count(more.low, s.Partitions) > t.needed:
+		t.needed = count(more.best, s.Partitions)
+	case drained && s.At.Sub(t.wants[0].at) >= lowerAfter && count(fewer.high, s.Partitions) < t.needed:
+		t.needed = count((fewer.best+fewer.high)/2, s.Partitions)
 	}
 }
 
 // want returns how many consumers the present work needs.
 func (t *Tracker) want(s *Sample, rate float64) want {
-	chance := 2 * math.Sqrt(1/max(t.came, 1)+1/max(t.worked, 1)) // two standard deviations
-	ready := float64(s.Ready - s.Blocked)                        // more consumers do not help what is blocked
+	spread := 1.0
+	if s.Partitions == 0 { // of few records it is hardly known
+		spread = (t.recent.spread()*t.worked + unsureRecords) / (t.worked + unsureRecords)
+	}
+	chance := 2 * math.Sqrt(1/max(t.came, 1)+spread/max(t.worked, 1)) // two standard deviations
 	steady := rate * t.pace * headroom
+	ready := float64(s.Ready - s.Blocked) // more consumers do not help what is blocked
+	ready -= min(ready, steady, waitByChance)
 	backlog := min(ready*t.pace/s.Drain.Seconds(), ready/max(1, t.atOnce))
 	if s.Partitions > 0 {
 		backlog = min(backlog, float64(s.Behind)) // one consumer for each of them
 	}
-	w := want{s.At, steady*max(0, 1-chance) + backlog, steady*(1+chance) + backlog}
+	w := want{s.At, steady*max(0, 1-chance) + backlog, steady + backlog, steady*(1+chance) + backlog}
+	if ready > 0 {
+		w.low = w.best // the queue itself shows that more are needed
+	}
 	if s.At.Sub(t.behind) >= watchFor { // consumers that keep up are enough
-		w.low, w.high = min(w.low, float64(s.Consumers)), min(w.high, float64(s.Consumers))
+		enough := float64(s.Consumers)
+		w.low, w.best, w.high = min(w.low, enough), min(w.best, enough), min(w.high, enough)
 	}
 	return w
 }

@@ -45,6 +45,24 @@ func (r *recentWork) add(w *Work, took time.Duration) {
 	}
 }
 
+// spread returns the variance of the times, as a part of their squared average. It is 1 for times
+// that are as random as can be, and 0 for those that are all the same.
+func (r *recentWork) spread() float64 {
+	all, sum, squares := 0.0, 0.0, 0.0
+	for i, n := range r {
+		low, high := 0.0, share.WorkBounds[min(i, len(share.WorkBounds)-1)]
+		if i > 0 {
+			low = share.WorkBounds[i-1]
+		}
+		middle, width := (low+high)/2, high-low
+		all, sum, squares = all+n, sum+n*middle, squares+n*(middle*middle+width*width/12)
+	}
+	if sum == 0 {
+		return 1
+	}
+	return squares*all/(sum*sum) - 1
+}
+
 // quantile returns the time in seconds that this share of the records does not exceed.
 // Within a range of the histogram, times are taken to be spread evenly on a logarithmic
 // scale.

@@ -6,6 +6,7 @@
 package clientfile
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -21,12 +22,20 @@ type Settings struct {
 	SASL    bool
 
 	Mechanism, User, Password string // Mechanism is empty if the file does not say
+	Token                     Token  // for OAUTHBEARER, in place of user and password
 
 	Authorities, AuthoritiesPEM   string // a file, or PEM text; both empty: the system's
 	Certificates, CertificatesPEM string // the client's own
 	Key, KeyPEM                   string
 	AnyName                       bool // the server's certificate may have another name
+
+	// Passwords of the files, if they are key stores.
+	AuthoritiesPassword, CertificatesPassword string
 }
+
+// Token says where the client gets its tokens: from a file, or from an identity provider, which wants
+// to know the client's id and secret.
+type Token struct{ URL, ClientID, ClientSecret, Scope string }
 
 // names has the settings that count.
 var names = []string{
@@ -35,6 +44,9 @@ var names = []string{
 	"ssl.keystore.location", "ssl.keystore.type", "ssl.keystore.key", "ssl.keystore.certificate.chain", "ssl.keystore.password", "ssl.key.password",
 	"ssl.certificate.location", "ssl.certificate.pem", "ssl.key.location", "ssl.key.pem",
 	"ssl.endpoint.identification.algorithm",
+	"sasl.oauthbearer.token.endpoint.url", "sasl.oauthbearer.scope",
+	"sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.credentials.client.secret",
+	"sasl.oauthbearer.client.id", "sasl.oauthbearer.client.secret",
 }
 
 // Parse reads a file. The error names the setting that cannot be honoured, and no secret.
@@ -61,6 +73,7 @@ func Parse(file string, data []byte) (Settings, error) {
 		Authorities: first("ssl.truststore.location", "ssl.ca.location"), AuthoritiesPEM: first("ssl.truststore.certificates", "ssl.ca.pem"),
 		Certificates: first("ssl.keystore.location", "ssl.certificate.location"), CertificatesPEM: first("ssl.keystore.certificate.chain", "ssl.certificate.pem"),
 		Key: first("ssl.key.location"), KeyPEM: first("ssl.keystore.key", "ssl.key.pem"),
+		AuthoritiesPassword: v["ssl.truststore.password"], CertificatesPassword: v["ssl.keystore.password"],
 	}
 	for item := range strings.SplitSeq(v["bootstrap.servers"], ",") {
 		if item = strings.TrimSpace(item); item != "" {
@@ -73,18 +86,26 @@ func Parse(file string, data []byte) (Settings, error) {
 	if err := s.protocol(first("security.protocol")); err != nil {
 		return Settings{}, err
 	}
-	if err := checkStores(v, &s); err != nil {
-		return Settings{}, err
-	}
+	var options map[string]string
 	if jaas := first("sasl.jaas.config"); jaas != "" && s.SASL {
-		options, err := parseJAAS(jaas)
-		if err != nil {
+		if options, err = parseJAAS(jaas); err != nil {
 			return Settings{}, fmt.Errorf("sasl.jaas.config: %w", err)
 		}
+	}
+	if s.SASL && s.Mechanism == oauthBearer {
+		s.Token = Token{
+			URL: first("sasl.oauthbearer.token.endpoint.url"), Scope: cmp.Or(first("sasl.oauthbearer.scope"), options["scope"]),
+			ClientID:     cmp.Or(first("sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.id"), options["clientId"]),
+			ClientSecret: cmp.Or(first("sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret"), options["clientSecret"]),
+		}
+	} else if options != nil {
 		s.User, s.Password = options["username"], options["password"]
 	}
 	return s, s.check()
 }
+
+// oauthBearer is the mechanism whose clients show a token.
+const oauthBearer = "OAUTHBEARER"
 
 func (s *Settings) protocol(name string) error {
 	switch strings.ToUpper(name) {
@@ -112,30 +133,18 @@ func (s *Settings) check() error {
 	}
 	switch s.Mechanism {
 	case "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512":
+	case oauthBearer:
+		if s.Token.URL == "" {
+			return errors.New("sasl.mechanism=OAUTHBEARER needs a token; set sasl.oauthbearer.token.endpoint.url to the address of the identity provider, or to file:///PATH")
+		}
+		return nil
 	case "":
-		return errors.New("security.protocol asks for a login, and there is no sasl.mechanism; set one of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512")
+		return errors.New("security.protocol asks for a login, and there is no sasl.mechanism; set one of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER")
 	default:
-		return fmt.Errorf("sasl.mechanism=%s is not supported; these are: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512", s.Mechanism)
+		return fmt.Errorf("sasl.mechanism=%s is not supported; these are: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER", s.Mechanism)
 	}
 	if s.User == "" {
 		return errors.New("there is no user to log in as; set sasl.jaas.config, or sasl.username and sasl.password")
-	}
-	return nil
-}
-
-// checkStores refuses stores that are no PEM files. Java's default is another form.
-func checkStores(v map[string]string, s *Settings) error {
-	if !s.TLS {
-		return nil
-	}
-	for _, store := range []string{"truststore", "keystore"} {
-		location, kind := v["ssl."+store+".location"], strings.ToUpper(strings.TrimSpace(v["ssl."+store+".type"]))
-		ending := strings.ToLower(filepath.Ext(location))
-		if location == "" || kind == "PEM" || kind == "" && ending != ".jks" && ending != ".p12" && ending != ".pfx" && ending != ".pkcs12" {
-			continue
-		}
-		return fmt.Errorf("ssl.%s.location=%s is no PEM file; make one with: "+
-			"keytool -importkeystore -srckeystore %[2]s -destkeystore store.p12 -deststoretype PKCS12 && openssl pkcs12 -in store.p12 -nodes -out store.pem", store, location)
 	}
 	return nil
 }
@@ -168,9 +177,6 @@ func parseJAAS(text string) (map[string]string, error) {
 			return nil, err
 		}
 		options[name] = value
-	}
-	if options["username"] == "" {
-		return nil, errors.New("it has no username")
 	}
 	return options, nil
 }

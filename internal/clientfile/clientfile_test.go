@@ -27,6 +27,28 @@ acks=all
 			Settings{Brokers: []string{"a:1", "b:2"}, SASL: true, Mechanism: "PLAIN", User: "bob", Password: "x y"}},
 		"mutual TLS": {"security.protocol=SSL\nssl.keystore.location=me.pem\nssl.endpoint.identification.algorithm=\n", Settings{TLS: true, Certificates: "me.pem", AnyName: true}},
 		"nothing":    {"acks=all\nsasl.jaas.config=broken", Settings{}},
+		"key store": {"security.protocol=SSL\nssl.truststore.location=trust.jks\nssl.truststore.password=changeit\n",
+			Settings{TLS: true, Authorities: "trust.jks", AuthoritiesPassword: "changeit"}},
+		"token, Java": {`security.protocol=SASL_SSL
+sasl.mechanism=OAUTHBEARER
+sasl.oauthbearer.token.endpoint.url=https://id.example/token
+sasl.jaas.config=x.OAuthBearerLoginModule required clientId="c" clientSecret="s" scope="kafka";`,
+			Settings{TLS: true, SASL: true, Mechanism: "OAUTHBEARER", Token: Token{"https://id.example/token", "c", "s", "kafka"}}},
+		"token, Java since 4.1": {`security.protocol=SASL_SSL
+sasl.mechanism=OAUTHBEARER
+sasl.oauthbearer.token.endpoint.url=https://id.example/token
+sasl.oauthbearer.client.credentials.client.id=c
+sasl.oauthbearer.client.credentials.client.secret=s
+sasl.jaas.config=x.OAuthBearerLoginModule required;`,
+			Settings{TLS: true, SASL: true, Mechanism: "OAUTHBEARER", Token: Token{"https://id.example/token", "c", "s", ""}}},
+		"token, librdkafka": {`security.protocol=sasl_ssl
+sasl.mechanisms=OAUTHBEARER
+sasl.oauthbearer.method=oidc
+sasl.oauthbearer.client.id=c
+sasl.oauthbearer.client.secret=s
+sasl.oauthbearer.scope=kafka
+sasl.oauthbearer.token.endpoint.url=https://id.example/token`,
+			Settings{TLS: true, SASL: true, Mechanism: "OAUTHBEARER", Token: Token{"https://id.example/token", "c", "s", "kafka"}}},
 	} {
 		got, err := Parse("client.conf", []byte(c.text))
 		if err != nil || !reflect.DeepEqual(got, c.want) {
@@ -45,7 +67,7 @@ func TestRefusals(t *testing.T) {
 		"security.protocol=SASL_SSL\nsasl.mechanism=PLAIN":  "no user",
 		"security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.jaas.config=M required username=\"a\" password=\"s3cret": "a quote is not closed",
 		"security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.jaas.config=M required username password=s3cret;":        "an option has no value",
-		"security.protocol=SSL\nssl.truststore.location=trust.jks\nssl.truststore.password=s3cret":                       "is no PEM file",
+		"security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.client.secret=s3cret":                  "sasl.oauthbearer.token.endpoint.url",
 	} {
 		_, err := Parse("client.properties", []byte(text))
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "s3cret") {
@@ -57,7 +79,7 @@ func TestRefusals(t *testing.T) {
 func FuzzParse(f *testing.F) {
 	f.Add([]byte("security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.jaas.config=M required username='a\\'' password=\"\";"))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if s, err := Parse("client.properties", data); err == nil && s.SASL && s.User == "" {
+		if s, err := Parse("client.properties", data); err == nil && s.SASL && s.User == "" && s.Token.URL == "" {
 			t.Errorf("%q logs in as nobody", data)
 		}
 	})

@@ -59,6 +59,8 @@ type Effects struct {
 	// Offset is the offset that the first record of this step will get. The following
 	// records get the next ones. The shard sets it.
 	Offset int64
+	// Epoch is the leader epoch in which they are written. The shard sets it too.
+	Epoch int32
 
 	Records []Record
 	Answers []Answer
@@ -66,6 +68,11 @@ type Effects struct {
 	Notes   []Note
 	Drop    int64 // see DropBefore; 0: nothing
 }
+
+// RestoredEpochs is the least by which leader epochs rise when a partition goes on without some of
+// its committed records: in a cluster that was restored from copies of different moments, and after
+// a majority of the replicas was lost. Elections never raise them that much.
+const RestoredEpochs = 1 << 16
 
 // Answer is the answer to the request with that token.
 type Answer struct {

@@ -82,10 +82,13 @@ func TestClusterGroupLag(t *testing.T) {
 	})
 
 	far := Position{replication.GroupID{Topic: c.node(other).Image().Topic("far").ID}, 4}
-	many := c.node(own).Backlogs(t.Context(), other, slices.Repeat([]Position{far}, maxPositions+1))
-	if len(many) != maxPositions+1 || many[maxPositions] != many[0] || many[0].Lag(4) != 6 {
-		t.Errorf("of %d positions %d are answered", maxPositions+1, len(many))
-	}
+	c.eventually("many positions are answered", func() error { // a busy node may leave out some ages
+		many := c.node(own).Backlogs(t.Context(), other, slices.Repeat([]Position{far}, maxPositions+1))
+		if len(many) != maxPositions+1 || many[maxPositions] != many[0] || many[0].Lag(4) != 6 {
+			return fmt.Errorf("of %d positions %d are answered", maxPositions+1, len(many))
+		}
+		return nil
+	})
 
 	c.stop(other)
 	c.eventually("what is not known is left out", func() error { return hasMetrics(metricValues(t, reg), known, asked) })

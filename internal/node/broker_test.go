@@ -162,7 +162,7 @@ func (c *testCluster) start(id int32) {
 }
 
 func (c *testCluster) tryStart(ctx context.Context, id int32) error {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	peers, err := net.Listen("tcp", c.peers[id])
 	if err != nil {
@@ -184,7 +184,7 @@ func (c *testCluster) tryStart(ctx context.Context, id int32) error {
 	n, err := Open(ctx, Options{
 		DataDir: c.dirs[id], FS: c.disks[id], NodeID: id, Rack: c.racks[id], Version: "test",
 		Static: map[string]string{
-			"offsets.topic.num.partitions": "4", "default.replication.factor": "3",
+			"offsets.topic.num.partitions": "4", "transaction.state.log.num.partitions": "4", "default.replication.factor": "3",
 			"group.initial.rebalance.delay.ms": "0", "leader.imbalance.check.interval.seconds": "1",
 		},
 		Logger:    slog.New(slog.NewTextHandler(c, &slog.HandlerOptions{Level: slog.LevelInfo})).With("node", id),
@@ -216,7 +216,7 @@ func (c *testCluster) stop(id int32) {
 	b := c.nodes[id]
 	delete(c.nodes, id)
 	c.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	if err := b.node.Resign(ctx); err != nil {
 		c.t.Logf("node %d: %v", id, err)
@@ -258,7 +258,7 @@ func (c *testCluster) eventually(what string, done func() error) {
 	c.t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	deadline := time.After(20 * time.Second)
+	deadline := time.After(patience)
 	for {
 		err := done()
 		if err == nil {
@@ -290,7 +290,7 @@ func (c *testCluster) inSync() error {
 
 func (c *testCluster) publish(cl *kgo.Client, topic string, from, to int) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
 	defer cancel()
 	for i := from; i < to; i++ {
 		cl.Produce(ctx, &kgo.Record{Topic: topic, Value: []byte(strconv.Itoa(i))}, func(r *kgo.Record, err error) {
@@ -306,7 +306,7 @@ func (c *testCluster) publish(cl *kgo.Client, topic string, from, to int) {
 // once.
 func (c *testCluster) readAll(topic string, count int, opts ...kgo.Opt) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
 	defer cancel()
 	cl := c.client(append(opts, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
 	defer cl.Close()

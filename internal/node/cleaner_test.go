@@ -89,7 +89,7 @@ func consumeAll(t *testing.T, ctx context.Context, b *testBroker, topic string) 
 // value of each key is there at its offset, deleted ones are gone, and most of
 // the log too; a restart changes nothing.
 func TestCompactedTopicOfAClient(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	dir := t.TempDir()
 	b := startBroker(t, dir, cleanerConfigs)
@@ -158,7 +158,7 @@ func TestCompactedTopicOfAClient(t *testing.T) {
 // The dirtiest goes first, and what is due before it; a log whose compaction
 // fails rests, and the others are compacted.
 func TestCleanerChooses(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	b := startBroker(t, t.TempDir(), map[string]string{"log.cleaner.enable": "false"})
 	defer b.stop(t)
@@ -265,7 +265,7 @@ func TestCleanerPace(t *testing.T) {
 
 // Compaction goes on beside writers and readers, and loses nothing.
 func TestCompactionBesideClients(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	b := startBroker(t, t.TempDir(), cleanerConfigs)
 	defer b.stop(t)
@@ -385,7 +385,7 @@ func TestCleanerKeepsUp(t *testing.T) {
 // What is known of an idempotent producer outlives its last batch, which compaction
 // removes, and a restart.
 func TestCompactionLeavesProducersKnown(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	dir := t.TempDir()
 	b := startBroker(t, dir, cleanerConfigs)

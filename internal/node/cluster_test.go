@@ -67,17 +67,41 @@ func TestClusterOutlivesItsFirstNode(t *testing.T) {
 	if len(only) != 1 {
 		t.Fatalf("voters %v, want one", only)
 	}
-	req := kmsg.NewPtrUnregisterBrokerRequest()
-	req.BrokerID = only[0]
-	resp, err := req.RequestWith(t.Context(), cl)
-	must(t, err)
-	must(t, kerr.ErrorForCode(resp.ErrorCode))
+	c.unregister(cl, only[0])
 	c.stop(only[0])
 	left := 3 - only[0]
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	_, err = c.node(left).Propose(ctx, &cluster.CreateTopic{Name: "after", ID: newTopicID(), Assignment: [][]int32{{left}}})
+	_, err := c.node(left).Propose(ctx, &cluster.CreateTopic{Name: "after", ID: newTopicID(), Assignment: [][]int32{{left}}})
 	must(t, err)
+}
+
+// unregister takes a node out of the cluster.
+func (c *testCluster) unregister(cl *kgo.Client, id int32) {
+	c.t.Helper()
+	req := kmsg.NewPtrUnregisterBrokerRequest()
+	req.BrokerID = id
+	c.eventually(fmt.Sprintf("node %d is removed", id), func() error {
+		resp, err := req.RequestWith(c.t.Context(), cl)
+		if err != nil {
+			return err
+		}
+		if err = kerr.ErrorForCode(resp.ErrorCode); errors.Is(err, kerr.BrokerIDNotRegistered) {
+			return nil // the node was asked before, and ended instead of answering
+		}
+		return err
+	})
+}
+
+// awaitRemoved waits until a node that runs learns that it is none of the cluster any more, and
+// returns how it is told.
+func (c *testCluster) awaitRemoved(n *Node) error {
+	select {
+	case <-n.Membership().Done():
+		return context.Cause(n.Membership())
+	case <-time.After(patience):
+		return nil
+	}
 }
 
 // A node that is a cluster of its own does not go on beside the one that its
@@ -199,6 +223,7 @@ func TestClusterAfterItsMajorityIsLost(t *testing.T) {
 	must(t, err)
 	c.publish(c.client(), "left", 0, 200)
 	c.eventually("all in sync", c.inSync)
+	ids := c.node(3).Image().NextProducerID()
 	c.stop(1)
 	c.stop(2)
 	c.stop(3)
@@ -207,6 +232,9 @@ func TestClusterAfterItsMajorityIsLost(t *testing.T) {
 	}
 	c.start(3)
 	n := c.node(3)
+	if next := n.Image().NextProducerID(); next < ids+leftOutIDs {
+		t.Errorf("the next producer gets id %d after %d: another one may have it", next, ids)
+	}
 	topic := n.Image().Topic("left")
 	for number := range topic.Partitions {
 		c.eventually("partition is made of its survivor", func() error { return n.Force(t.Context(), topic.ID, int32(number)) })
@@ -246,12 +274,7 @@ func TestClusterOfThoseGivenUp(t *testing.T) {
 		wg.Go(func() {
 			err := c.tryStart(t.Context(), id)
 			if err == nil {
-				n := c.node(id)
-				select {
-				case <-n.Membership().Done():
-					err = context.Cause(n.Membership())
-				case <-time.After(20 * time.Second):
-				}
+				err = c.awaitRemoved(c.node(id))
 			}
 			if err == nil || !strings.Contains(err.Error(), "removed from the cluster") {
 				t.Errorf("node %d goes on: %v", id, err)
@@ -295,7 +318,13 @@ func TestClusterLeaderWithoutItsMajority(t *testing.T) {
 	if err := elect(kadm.ElectPreferredReplica); !errors.Is(err, kerr.EligibleLeadersNotAvailable) {
 		t.Errorf("preferred election: %v", err)
 	}
-	must(t, elect(kadm.ElectLiveReplica))
+	c.eventually("it goes on alone", func() error {
+		err := elect(kadm.ElectLiveReplica)
+		if errors.Is(err, kerr.ElectionNotNeeded) {
+			return nil // the election before was answered too late
+		}
+		return err
+	})
 	c.eventually("all in sync", c.inSync)
 	c.publish(cl, "pair", 100, 200)
 	c.readAll("pair", 200)
@@ -347,26 +376,10 @@ func TestClusterGrowsAndShrinks(t *testing.T) {
 	c.publish(cl, "moving", 500, 1000)
 	c.eventually("replicas have moved", c.inSync)
 	c.readAll("moving", 1000)
-	unregister := kmsg.NewPtrUnregisterBrokerRequest()
-	unregister.BrokerID = 1
 	removed := c.node(1)
-	c.eventually("node 1 is removed", func() error {
-		kresp, err := unregister.RequestWith(t.Context(), cl)
-		if err != nil {
-			return err
-		}
-		if err = kerr.ErrorForCode(kresp.ErrorCode); errors.Is(err, kerr.BrokerIDNotRegistered) {
-			return nil // node 1 was asked before, and ended instead of answering
-		}
-		return err
-	})
-	select {
-	case <-removed.Membership().Done():
-		if err := context.Cause(removed.Membership()); !strings.Contains(err.Error(), "removed from the cluster") {
-			t.Errorf("a node that was removed hears: %v", err)
-		}
-	case <-time.After(20 * time.Second):
-		t.Error("a node that was removed does not learn of it")
+	c.unregister(cl, 1)
+	if err := c.awaitRemoved(removed); err == nil || !strings.Contains(err.Error(), "removed from the cluster") {
+		t.Errorf("a node that was removed hears: %v", err)
 	}
 	c.stop(1)
 	if err := c.tryStart(t.Context(), 1); err == nil {
@@ -435,10 +448,14 @@ func TestClusterWithoutRoom(t *testing.T) {
 		}
 		return fmt.Errorf("answered with %v", err)
 	})
-	ends, err := adm.ListEndOffsets(t.Context(), "t")
-	must(t, err)
-	deleted, err := adm.DeleteRecords(t.Context(), ends.Offsets())
-	must(t, errors.Join(err, deleted.Error()))
+	c.eventually("records are deleted", func() error {
+		ends, err := adm.ListEndOffsets(t.Context(), "t")
+		if err = errors.Join(err, ends.Error()); err != nil {
+			return err
+		}
+		deleted, err := adm.DeleteRecords(t.Context(), ends.Offsets())
+		return errors.Join(err, deleted.Error())
+	})
 	for id := int32(1); id <= 3; id++ {
 		c.seems(id, ample)
 	}
@@ -496,7 +513,7 @@ func TestClusterCreatesManyTopicsAtOnce(t *testing.T) {
 	const count = 60
 	create := kmsg.NewPtrCreateTopicsRequest()
 	remove := kmsg.NewPtrDeleteTopicsRequest()
-	create.TimeoutMillis, remove.TimeoutMillis = 30_000, 30_000
+	create.TimeoutMillis, remove.TimeoutMillis = int32(patience.Milliseconds()), int32(patience.Milliseconds())
 	for i := range count {
 		topic := kmsg.NewCreateTopicsRequestTopic()
 		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = fmt.Sprintf("t%d", i), 1, 1
@@ -510,12 +527,15 @@ func TestClusterCreatesManyTopicsAtOnce(t *testing.T) {
 			t.Errorf("created: %+v", topic)
 		}
 	}
-	image := c.node(1).Image()
-	for id := range c.nodes {
-		if hosted := image.Node(id).Hosted(); hosted != count/3 {
-			t.Errorf("node %d has %d of %d partitions", id, hosted, count)
+	c.eventually("they are spread evenly", func() error {
+		image := c.node(1).Image() // another node may have answered
+		for _, id := range c.running() {
+			if hosted := image.Node(id).Hosted(); hosted != count/3 {
+				return fmt.Errorf("node %d has %d of %d partitions", id, hosted, count)
+			}
 		}
-	}
+		return nil
+	})
 	removed, err := remove.RequestWith(t.Context(), cl)
 	must(t, err)
 	for _, topic := range removed.Topics {
@@ -540,7 +560,7 @@ func TestClusterLargeBatch(t *testing.T) {
 	limit := "67108864"
 	_, err := kadm.NewClient(cl).AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "max.message.bytes", Value: &limit}}, "large")
 	must(t, err)
-	soon, stop := context.WithTimeout(t.Context(), 30*time.Second)
+	soon, stop := context.WithTimeout(t.Context(), patience)
 	defer stop()
 	for _, size := range []int{20 << 20, 10} {
 		must(t, cl.ProduceSync(soon, &kgo.Record{Topic: "large", Value: make([]byte, size)}).FirstErr())

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -53,10 +52,9 @@ func TestClusterReplacesADamagedReplica(t *testing.T) {
 	c.readAll("at-start", 100, kgo.Rack("r2"))
 
 	for topic, leads := range map[string]bool{"follows": false, "leads": true} {
-		leader := c.node(1).Leader(c.node(1).Image().Topic(topic).ID, 0).Node
-		id := leader
+		id := c.awaitPreferred(topic)
 		if !leads {
-			id = 1 + leader%3
+			id = 1 + id%3
 		}
 		c.flip(topic, id)
 		c.scrub(topic, id)
@@ -76,7 +74,7 @@ func TestClusterReplacesAReplicaThatLacksAnEntry(t *testing.T) {
 	cl := c.client()
 	c.publish(cl, "gap", 0, 100)
 	c.awaitEverywhere("gap", 100)
-	id := 1 + c.node(1).Leader(c.node(1).Image().Topic("gap").ID, 0).Node%3 // a follower
+	id := 1 + c.awaitPreferred("gap")%3 // a follower
 	c.stop(id)
 	dir := c.partitionDir("gap", id)
 	c.flipIn(filepath.Join(dir, "journal"), -1)
@@ -154,12 +152,7 @@ func TestClusterKeepsADamagedReplicaWhileAnotherIsLost(t *testing.T) {
 	cl := c.client()
 	c.publish(cl, "t", 0, 100)
 	c.awaitEverywhere("t", 100)
-	c.eventually("node 1 leads", func() error {
-		if l := c.node(1).Leader(id, 0).Node; l != 1 {
-			return fmt.Errorf("node %d does", l)
-		}
-		return nil
-	})
+	c.awaitPreferred("t")
 
 	c.stop(2)
 	c.flip("t", 3)
@@ -181,17 +174,28 @@ func TestClusterMovesADamagedLeader(t *testing.T) {
 	c.publish(cl, "t", 0, 100)
 	c.awaitEverywhere("t", 100)
 	id := c.node(1).Image().Topic("t").ID
-	c.eventually("node 1 leads", func() error {
-		if l := c.node(1).Leader(id, 0).Node; l != 1 {
-			return fmt.Errorf("node %d does", l)
-		}
-		return nil
-	})
+	c.awaitPreferred("t")
 	c.flip("t", 1)
 	_, err := c.node(1).Propose(t.Context(), &cluster.ReassignPartitions{Items: []cluster.Reassignment{{Topic: id, Nodes: []int32{4, 2, 3}}}})
 	must(t, err)
 	c.awaitEverywhere("t", 100)
 	c.readAll("t", 100)
+}
+
+// awaitPreferred waits until partition 0 is led by the node that is to lead it, and returns that
+// one. Before, leadership may still move.
+func (c *testCluster) awaitPreferred(topic string) (leader int32) {
+	c.t.Helper()
+	n := c.node(1)
+	meta := n.Image().Topic(topic)
+	leader = meta.Partitions[0].PreferredLeader()
+	c.eventually(fmt.Sprintf("node %d leads", leader), func() error {
+		if l := n.Leader(meta.ID, 0).Node; l != leader {
+			return fmt.Errorf("node %d does", l)
+		}
+		return nil
+	})
+	return leader
 }
 
 // awaitEverywhere waits until all replicas of partition 0 have so many records.
@@ -259,7 +263,7 @@ func (c *testCluster) anyLocked() int32 {
 func (c *testCluster) scrub(topic string, id int32) {
 	c.t.Helper()
 	n := c.node(id)
-	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
 	defer cancel()
 	r := n.replicas.Load().topics[n.Image().Topic(topic).ID].replicas[0]
 	n.scrub(ctx, r, 1<<40)
@@ -279,13 +283,12 @@ func TestClusterFindsDamageWhenAReplicaIsFilled(t *testing.T) {
 	must(t, err)
 	c.publish(cl, "filled", 0, 100)
 	c.awaitEverywhere("filled", 100)
-	meta := c.node(1).Image().Topic("filled")
-	leader := c.node(1).Leader(meta.ID, 0).Node
+	leader := c.awaitPreferred("filled")
 	empty := 1 + leader%3
 
 	c.stop(empty)
-	must(t, os.RemoveAll(filepath.Join(c.dirs[empty], "topics", fmt.Sprintf("%x", meta.ID[:]), "0")))
-	c.flip("filled", c.node(leader).Leader(meta.ID, 0).Node)
+	must(t, os.RemoveAll(c.partitionDir("filled", empty)))
+	c.flip("filled", leader)
 	c.start(empty)
 	c.awaitReplaced("filled", empty)
 	c.awaitReplaced("filled", leader)

@@ -125,6 +125,9 @@ type seedAnswer struct {
 // look asks all seeds once.
 func (f *forming) look(ctx context.Context) (done, found bool, err error) {
 	answers := f.node.discover(ctx, f.seeds, "")
+	if ctx.Err() != nil && f.waits != "" {
+		return false, false, nil // answers that were cut off say less than what is known
+	}
 	if joined, err := f.join(ctx, answers); joined || err != nil {
 		return joined, false, err
 	}

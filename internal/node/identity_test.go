@@ -1,16 +1,18 @@
 package node
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/vfs"
@@ -54,9 +56,11 @@ func (c *testCluster) startAll() {
 // refuses checks that a node does not start, and why.
 func (c *testCluster) refuses(id int32, texts ...string) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), 10*time.Second)
-	defer cancel()
-	err := c.tryStart(ctx, id)
+	err := c.tryStart(c.t.Context(), id)
+	if err == nil { // on a busy machine nobody may have answered in time: then it is refused later
+		err = c.awaitRemoved(c.node(id))
+		c.stop(id)
+	}
 	if err == nil {
 		c.t.Fatalf("node %d runs", id)
 	}
@@ -181,9 +185,12 @@ func TestNodeThatRunsStaysWhereItIs(t *testing.T) {
 		t.Errorf("the node itself: %v", err)
 	}
 	h.Incarnation, h.Address = h.Incarnation+1, "127.0.0.1:1"
-	if err := n.rivalOf(t.Context(), h); err == nil || !strings.Contains(err.Error(), c.peers[1]) {
-		t.Errorf("another process: %v", err)
-	}
+	c.eventually("another process is refused", func() error { // the node may not answer in time
+		if err := n.rivalOf(t.Context(), h); err == nil || !strings.Contains(err.Error(), c.peers[1]) {
+			return fmt.Errorf("it hears %v", err)
+		}
+		return nil
+	})
 	register, err := c.node(1).registration()
 	must(t, err)
 	if err := n.takeIn(t.Context(), h, joinRequest{Register: cluster.Encode(register)}); !isFinal(err) {
@@ -247,6 +254,56 @@ func TestRestoredCluster(t *testing.T) {
 	if made, err = MakeCopy(CopyConfig{DataDir: other.dirs[1], Seeds: seeds, Name: "next"}); err != nil || made.Before || made.Of != id {
 		t.Errorf("a copy of the copy: %+v, %v", made, err)
 	}
+}
+
+// The copies of a backup are of different moments. A partition may know producers of which the
+// metadata and the coordinators have not heard yet. New producers must not be taken for these: their
+// first records would be acknowledged, and not written.
+func TestRestoredClusterHasNewProducers(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3)
+	c.awaitVoters(3)
+	c.assigned(c.client(), "t", 3) // on the node that is copied last
+	const producers = 10
+	publish := func(c *testCluster, from int) (payments int64) {
+		for i := range producers {
+			cl := c.client()
+			c.publish(cl, "t", from+i, from+i+1)
+			cl.Close()
+		}
+		cl := c.client(kgo.TransactionalID("payments"))
+		defer cl.Close()
+		must(t, transact(t.Context(), cl, true, &kgo.Record{Topic: "t", Value: []byte(strconv.Itoa(from + producers))}))
+		id, _, err := cl.ProducerID(t.Context())
+		must(t, err)
+		return id
+	}
+	before := publish(c, 0)
+	stopAll := func() {
+		var wg sync.WaitGroup
+		for id := range c.dirs {
+			wg.Go(func() { c.stop(id) })
+		}
+		wg.Wait()
+	}
+	stopAll()
+	dirs := c.copyDirs()
+	c.startAll()
+	publish(c, producers+1)
+	stopAll()
+	dirs[3] = c.copyDirs()[3]
+
+	other := c.beside(dirs)
+	for _, dir := range dirs {
+		_, err := MakeCopy(CopyConfig{DataDir: dir, Seeds: other.seeds})
+		must(t, err)
+	}
+	other.startSome(1, 2) // so the metadata and the coordinators are older than the partition
+	other.start(3)
+	if after := publish(other, 2*(producers+1)); after == before {
+		t.Errorf("the transactional id goes on with producer %d", after)
+	}
+	other.readAll("t", 3*(producers+1))
 }
 
 // A copy that is half done does not run, and is finished by doing it again.

@@ -34,6 +34,9 @@ func (n *Node) Confirm(of []replication.GroupID, done func(leads []bool)) {
 	n.raft.Confirm(of, done)
 }
 
+// LeadsAlone reports whether this node leads a partition that has no other replica.
+func (n *Node) LeadsAlone(id replication.GroupID) bool { return n.raft.LeadsAlone(id) }
+
 // Reaches reports whether another node's replica of a partition that is led here has
 // everything below offset.
 func (n *Node) Reaches(topic [16]byte, number, node int32, offset int64) bool {

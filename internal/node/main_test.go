@@ -9,22 +9,30 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/longtest"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	longtest.SideBySide(6)
+	goleak.VerifyTestMain(m)
+}
+
+// patience is how long a test waits for what has to come. It is far more than that takes, since
+// others may use the machine, and the race detector makes everything ten times as slow.
+const patience = 2 * time.Minute
 
 // eventually polls until ok, or fails the test.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.NewTimer(10 * time.Second)
+	deadline := time.NewTimer(patience)
 	defer deadline.Stop()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for !ok() {
 		select {
 		case <-deadline.C:
-			t.Fatalf("%s: not within 10 seconds", what)
+			t.Fatalf("%s: not within %v", what, patience)
 		case <-tick.C:
 		}
 	}

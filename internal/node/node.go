@@ -261,7 +261,7 @@ func (n *Node) register(ctx context.Context) error {
 	if _, err := n.Propose(ctx, cmd); err != nil {
 		return fmt.Errorf("register this node: %w", err)
 	}
-	return nil
+	return n.leaveOutIDs(ctx)
 }
 
 // awaitMetadata waits until this node has the current metadata. If it does not find the
@@ -337,7 +337,7 @@ func (n *Node) registration() (*cluster.RegisterNode, error) {
 // docs/upgrades.md says what each of them begins.
 const (
 	LowestFeatureLevel = 1
-	FeatureLevel       = 3
+	FeatureLevel       = 4
 
 	ShareGroupsLevel   = 2
 	ClientMetricsLevel = 2
@@ -345,6 +345,9 @@ const (
 	ACLsLevel          = 3
 	UsersLevel         = 3
 	QuotasLevel        = 3
+
+	// QueueTransactionsLevel begins acknowledgements of share groups in transactions.
+	QueueTransactionsLevel = 4
 )
 
 // newClusterID returns 16 random bytes in the form that Kafka uses.

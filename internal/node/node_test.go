@@ -27,7 +27,7 @@ import (
 
 // Files of deleted topics that take long to remove do not hold up new topics.
 func TestDeletingHoldsUpNothing(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	gate := vfs.NewGate(func(op vfs.Op) bool { return op.Kind == vfs.OpRemoveAll && strings.Contains(op.Path, "topics") })
 	n, err := Open(ctx, Options{
@@ -58,7 +58,7 @@ func TestDeletingHoldsUpNothing(t *testing.T) {
 func TestDeletedAfterAMove(t *testing.T) {
 	for name, purged := range map[string]bool{"others remove it": false, "others have removed it": true} {
 		t.Run(name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
 			id, busy := newTopicID(), newTopicID()
 			gate := vfs.NewGate(func(op vfs.Op) bool { return strings.Contains(op.Path, fmt.Sprintf("%x", busy[:])) })
@@ -97,7 +97,7 @@ func TestDeletedAfterAMove(t *testing.T) {
 
 // A replica that leaves is not replaced, whatever became of it.
 func TestLostReplicaThatLeaves(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	b := startBroker(t, t.TempDir(), nil)
 	defer b.stop(t)
@@ -120,7 +120,7 @@ func TestLostReplicaThatLeaves(t *testing.T) {
 
 // Replicas of a deleted topic write nothing more for a start that never comes.
 func TestDeletedReplicasSyncNothing(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	id := newTopicID()
 	var deleted atomic.Bool
@@ -149,7 +149,7 @@ func TestMinInsyncReplicasOfASingleNode(t *testing.T) {
 	defer b.stop(t)
 	c := b.client(t, kgo.AllowAutoTopicCreation())
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	must(t, c.ProduceSync(ctx, &kgo.Record{Topic: "t", Value: []byte("x")}).FirstErr())
 	adm := kadm.NewClient(c)
@@ -166,7 +166,7 @@ func TestMinInsyncReplicasOfASingleNode(t *testing.T) {
 // The only replica of the topic of committed offsets is damaged. The topic can be deleted,
 // and groups work again; while it is sound it cannot.
 func TestDamagedOffsetsTopicIsDeleted(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	dir, static := t.TempDir(), map[string]string{"offsets.topic.num.partitions": "1"}
 	commit := func(b *testBroker, group string) {
@@ -215,7 +215,7 @@ func TestDamagedOffsetsTopicIsDeleted(t *testing.T) {
 
 // New partitions are answered when they serve, whatever the old ones do.
 func TestNewPartitionsDoNotWaitForOldOnes(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	b := startBroker(t, t.TempDir(), nil)
 	defer b.stop(t)
@@ -245,7 +245,7 @@ func TestNewPartitionsDoNotWaitForOldOnes(t *testing.T) {
 // A client that knows nothing of Fanfold creates topics, produces with
 // idempotence, reads, administrates; a restart keeps all of it.
 func TestFranzGoOnAWholeNode(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	dir := t.TempDir()
 	b := startBroker(t, dir, map[string]string{"num.partitions": "2"})

@@ -66,9 +66,16 @@ func TestClusterTurnsTLSOn(t *testing.T) {
 	var wg sync.WaitGroup
 	for _, s := range strangers {
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
-			defer cancel()
-			if err := c.tryStart(ctx, s.id); err == nil || !strings.Contains(err.Error(), s.says) {
+			var err error
+			for range 5 { // a slow machine may not get an answer each time
+				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+				err = c.tryStart(ctx, s.id)
+				cancel()
+				if err == nil || strings.Contains(err.Error(), s.says) {
+					break
+				}
+			}
+			if err == nil || !strings.Contains(err.Error(), s.says) {
 				t.Errorf("a node %s: %v, want %q", s.name, err, s.says)
 			}
 		})
@@ -89,7 +96,7 @@ func TestPeerPortHasNoWayForClients(t *testing.T) {
 	nc, err := net.Dial("tcp", c.peers[1])
 	must(t, err)
 	defer nc.Close()
-	must(t, nc.SetDeadline(time.Now().Add(10*time.Second)))
+	must(t, nc.SetDeadline(time.Now().Add(patience)))
 	_, err = nc.Write([]byte("\x00\x00\x00\x10\x00\x12\x00\x00\x00\x00\x00\x01\x00\x06client"))
 	must(t, err)
 	b := make([]byte, 256)

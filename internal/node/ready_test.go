@@ -102,9 +102,13 @@ func TestClusterLeadsNothingWhileItOpens(t *testing.T) {
 		}
 		return nil
 	})
-	if err := c.node(c.node(1).Leader(id, 0).Node).handOver(t.Context(), replication.GroupID{Topic: id}, -1); err != nil {
-		t.Errorf("the third node does not take over instead: %v", err)
-	}
+	c.eventually("the third node takes over instead", func() error {
+		leader := c.node(1).Leader(id, 0).Node
+		if leader != 1 && leader != 2 {
+			return fmt.Errorf("node %d leads", leader)
+		}
+		return c.node(leader).handOver(t.Context(), replication.GroupID{Topic: id}, -1)
+	})
 	gate.Open()
 	<-started
 	c.eventually("it leads", func() error {

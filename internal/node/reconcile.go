@@ -410,6 +410,9 @@ func (n *Node) tellFull() {
 
 // Retainer says what retention has to keep of a partition that this node leads.
 type Retainer interface {
+	// Refresh finds out anew what From has to return. It is called before each round, and may
+	// take seconds.
+	Refresh()
 	// From returns the first record that must be kept, or math.MaxInt64 if there is none.
 	From(topic [16]byte, partition int32) int64
 	// Spared is told how many bytes are only kept for this reason.
@@ -420,8 +423,12 @@ type Retainer interface {
 func (n *Node) SetRetainer(r Retainer) { n.retainer.Store(&r) }
 
 func (n *Node) retain() {
+	keep := n.retainer.Load()
+	if keep != nil {
+		(*keep).Refresh()
+	}
 	n.eachReplica(func(r *localReplica) {
-		keep, from := n.retainer.Load(), int64(math.MaxInt64)
+		from := int64(math.MaxInt64)
 		if keep != nil {
 			from = (*keep).From(r.topic, r.number)
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/replication"
 )
@@ -36,5 +37,7 @@ func LookAtMetadata(dataDir string, recover bool) (m StoppedMetadata, err error)
 	if m.Index, m.Term, err = replication.MetadataIndex(vfs.OS, dir); err != nil || !recover {
 		return m, err
 	}
-	return m, replication.RecoverMetadata(replication.RecoverConfig{Dir: dir, NodeID: d.NodeID, Directory: d.ID})
+	return m, replication.RecoverMetadata(replication.RecoverConfig{
+		Dir: dir, NodeID: d.NodeID, Directory: d.ID, Command: cluster.Encode(leftOut(d.NodeID)),
+	})
 }

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -19,7 +18,7 @@ import (
 
 // The scrubber reads what nobody else does, and names what is damaged in it.
 func TestScrubberFindsAFlippedBit(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	b := startBroker(t, t.TempDir(), nil)
 	defer b.stop(t)

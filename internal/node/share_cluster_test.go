@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -120,7 +119,7 @@ func TestClusterShareGroup(t *testing.T) {
 	must(t, late.ProduceSync(t.Context(), &kgo.Record{Topic: "jobs", Partition: 0, Value: []byte("last")}).FirstErr())
 	again := 0
 	for last := false; !last; {
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		late.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
 			last = last || string(r.Value) == "last"
 			if all.done[string(r.Value)] {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"strconv"
 	"sync"
@@ -30,7 +31,7 @@ func groupConfigs(t *testing.T, cl *kgo.Client, group string, pairs ...string) {
 // readTopic reads as many records of a topic as there should be.
 func readTopic(t *testing.T, cl *kgo.Client, count int) []*kgo.Record {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	var all []*kgo.Record
 	for len(all) < count {
@@ -144,8 +145,11 @@ func TestClusterDeadLetters(t *testing.T) {
 		c.eventually("all in sync", c.inSync)
 	}
 	must(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "dlq.jobs", Partition: 0, Value: []byte("end")}).FirstErr())
-	ends, err := admin.ListEndOffsets(t.Context(), "dlq.jobs")
-	must(t, err)
+	var ends kadm.ListedOffsets
+	c.eventually("the ends are known", func() (err error) {
+		ends, err = admin.ListEndOffsets(t.Context(), "dlq.jobs")
+		return errors.Join(err, ends.Error())
+	})
 	total := int64(0)
 	ends.Each(func(o kadm.ListedOffset) { total += o.Offset })
 	if len(seen) != count || total != count+1 {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -110,15 +111,15 @@ func TestClusterQueueSteering(t *testing.T) {
 		}
 		return n, nil
 	}
-	first, err := ready(1)
-	must(t, err)
-	if first < more || first > more+count/2 {
-		t.Errorf("%d records are left of %d", first, count+more)
+	left := map[int32]int64{}
+	for _, id := range []int32{1, 2, 3} {
+		c.eventually(fmt.Sprintf("node %d answers", id), func() (err error) {
+			left[id], err = ready(id)
+			return err
+		})
 	}
-	for _, id := range []int32{2, 3} {
-		if n, err := ready(id); n != first || err != nil {
-			t.Errorf("node %d says that %d records are left, node 1 %d: %v", id, n, first, err)
-		}
+	if first := left[1]; first < more || first > more+count/2 || left[2] != first || left[3] != first {
+		t.Errorf("the nodes say that so many records are left of %d: %v", count+more, left)
 	}
 	req := kmsg.NewPtrAlterShareGroupOffsetsRequest()
 	topic := kmsg.AlterShareGroupOffsetsRequestTopic{Topic: "jobs"}
@@ -128,9 +129,21 @@ func TestClusterQueueSteering(t *testing.T) {
 		topic.Partitions = append(topic.Partitions, p)
 	}
 	req.GroupID, req.Topics = "workers", append(req.Topics, topic)
-	_, err = cl.Broker(3).Request(t.Context(), req)
-	must(t, err)
-	c.eventually("all records were given up, and are deleted", func() error {
+	c.eventually("all records are given up", func() error {
+		resp, err := cl.Broker(3).Request(t.Context(), req)
+		if err != nil {
+			return err
+		}
+		given := resp.(*kmsg.AlterShareGroupOffsetsResponse)
+		err = kerr.ErrorForCode(given.ErrorCode)
+		for _, topic := range given.Topics {
+			for _, p := range topic.Partitions {
+				err = errors.Join(err, kerr.ErrorForCode(p.ErrorCode))
+			}
+		}
+		return err
+	})
+	c.eventually("what all groups have finished with is deleted", func() error {
 		starts, err := admin.ListStartOffsets(t.Context(), "jobs")
 		if err != nil {
 			return err

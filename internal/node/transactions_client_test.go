@@ -34,7 +34,7 @@ func transact(ctx context.Context, cl *kgo.Client, commit bool, records ...*kgo.
 // After compaction no record of an aborted transaction is there, whoever reads, and the log
 // shrinks although all of it was written in transactions.
 func TestCompactedTopicOfTransactions(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	b := startBroker(t, t.TempDir(), cleanerConfigs)
 	defer b.stop(t)
@@ -80,7 +80,7 @@ func TestClusterTransactionsOfClients(t *testing.T) {
 	admin := kadm.NewClient(c.client())
 	_, err := admin.CreateTopic(t.Context(), 3, 3, nil, "t")
 	must(t, err)
-	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	ctx, stop := context.WithTimeout(t.Context(), patience)
 	defer stop()
 	var mu sync.Mutex
 	committed := map[string]bool{} // false: the client does not know
@@ -120,17 +120,22 @@ func TestClusterTransactionsOfClients(t *testing.T) {
 		c.start(id)
 		c.eventually("all in sync", c.inSync)
 	}
+	c.eventually("there is enough to check", func() error {
+		mu.Lock()
+		defer mu.Unlock()
+		known := 0
+		for _, certain := range committed {
+			if certain {
+				known++
+			}
+		}
+		if known < 5 {
+			return fmt.Errorf("only %d transactions are committed", known)
+		}
+		return nil
+	})
 	close(restarted)
 	producers.Wait()
-	known := 0
-	for _, certain := range committed {
-		if certain {
-			known++
-		}
-	}
-	if known < 5 {
-		t.Errorf("only %d transactions are committed", known)
-	}
 	id := c.node(1).Image().Topic("t").ID
 	for node := int32(1); node <= 3; node++ {
 		c.eventually(fmt.Sprintf("node %d has all", node), func() error {
@@ -169,7 +174,7 @@ func TestClusterTransactionsOfClients(t *testing.T) {
 // A partition that was never added to a transaction takes nothing of it. If a topic of a
 // transaction is deleted, the others are committed.
 func TestTransactionOfADeletedTopic(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	b := startBroker(t, t.TempDir(), nil)
 	defer b.stop(t)

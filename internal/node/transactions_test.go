@@ -42,7 +42,7 @@ func (w transactionWrite) within(d time.Duration) error {
 	}
 }
 
-const writeWithin = 10 * time.Second
+const writeWithin = patience
 
 // transactionalBatch is one record of a producer's transaction.
 func transactionalBatch(t testing.TB, producer int64, epoch int16, sequence int32, value string) []byte {
@@ -150,15 +150,16 @@ func TestClusterTransactions(t *testing.T) {
 	c.assigned(cl, "t", 1, 2, 3)
 	id := c.node(1).Image().Topic("t").ID
 	c.eventually("all in sync", c.inSync)
+	// leader returns one that stays: leadership goes back to node 1 when that is in sync.
 	leader := func() (node int32, r Replica) {
 		c.eventually("a leader serves", func() error {
 			for _, node = range c.running() {
 				var err error
-				if r, err = c.node(node).Replica(id, 0); err == nil && r.Serving() {
+				if r, err = c.node(node).Replica(id, 0); err == nil && r.Serving() && (node == 1 || !slices.Contains(c.running(), 1)) {
 					return nil
 				}
 			}
-			return errors.New("nobody does")
+			return errors.New("nobody does, or node 1 is about to")
 		})
 		return node, r
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -41,6 +40,7 @@ func TestClusterPartitionThatCannotCommit(t *testing.T) {
 	stuck := c.client(kgo.DisableIdempotentWrite(), plain, kgo.MaxProduceRequestsInflightPerBroker(100))
 	c.publish(stuck, "pair", 0, 10)
 	c.eventually("all in sync", c.inSync)
+	c.awaitPreferred("pair")
 
 	gate.Shut()
 	defer gate.Open()
@@ -59,7 +59,7 @@ func TestClusterPartitionThatCannotCommit(t *testing.T) {
 		}
 		return err
 	})
-	soon, stop := context.WithTimeout(t.Context(), 5*time.Second)
+	soon, stop := context.WithTimeout(t.Context(), patience)
 	defer stop()
 	if err := c.client(plain).ProduceSync(soon, &kgo.Record{Topic: "alone", Value: make([]byte, large)}).FirstErr(); err != nil {
 		t.Errorf("another partition takes nothing: %v", err)

@@ -17,19 +17,25 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/certs"
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/secretfile"
 )
 
 // Authority makes the certificates of a cluster's nodes. Its directory has
 //
-//	ca.key    the authority's key: only whoever makes certificates needs it
-//	ca.crt    the authority, and the one before it as long as that is trusted
-//	node-3/   what node 3 needs
+//	ca.key     the authority's key: only whoever makes certificates needs it
+//	ca.crt     the authority, and the one before it as long as that is trusted
+//	node-3/    what node 3 needs
+//	node-all/  what any node can use: see AllNodes
 type Authority struct {
+	// Hosts are names and addresses that the certificates of nodes have, beside the node's id:
+	// nodes then show them to clients, too. Without any, a certificate keeps those that it has.
+	Hosts []string
+
 	dir     string
 	key     crypto.Signer
 	trusted []*x509.Certificate // the one that signs first
@@ -136,35 +142,82 @@ func (a *Authority) Forget() error {
 // Trusted returns how many authorities the nodes trust.
 func (a *Authority) Trusted() int { return len(a.trusted) }
 
+// AllNodes, as an id, is for a certificate that all nodes share. It names no node, so they know
+// each other by their host names, which have to be among Hosts.
+const AllNodes int32 = -1
+
 // Node writes the files of a node, and returns their directory. A certificate is made if renew
-// is set, or if there is none.
+// is set, or if there is none with all Hosts.
 func (a *Authority) Node(id int32, lifetime time.Duration, renew bool) (string, error) {
-	dir := filepath.Join(a.dir, "node-"+strconv.Itoa(int(id)))
+	name, uris := "all", []*url.URL(nil)
+	if id != AllNodes {
+		name, uris = strconv.Itoa(int(id)), []*url.URL{URI(id)}
+	}
+	dir := filepath.Join(a.dir, "node-"+name)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", err
 	}
 	if err := a.writeTrusted(dir); err != nil {
 		return "", err
 	}
-	if _, err := os.Stat(filepath.Join(dir, CertificateFile)); err == nil && !renew {
-		return dir, nil
+	hosts, fits, err := a.hosts(filepath.Join(dir, CertificateFile))
+	if err != nil || fits && !renew {
+		return dir, err
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return "", err
 	}
-	c, err := sign(&x509.Certificate{
-		Subject: pkix.Name{CommonName: "Fanfold node " + strconv.Itoa(int(id))}, URIs: []*url.URL{URI(id)},
+	template := &x509.Certificate{
+		Subject: pkix.Name{CommonName: "Fanfold node " + name}, URIs: uris,
 		NotAfter: time.Now().Add(lifetime), KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-	}, a.trusted[0], key.Public(), a.key)
+	}
+	nameHosts(template, hosts)
+	c, err := sign(template, a.trusted[0], key.Public(), a.key)
 	if err != nil {
 		return "", err
 	}
 	if err := writeKey(dir, KeyFile, key); err != nil {
 		return "", err
 	}
-	return dir, write(dir, CertificateFile, encode(c))
+	return dir, secretfile.Write(filepath.Join(dir, CertificateFile), encode(c))
+}
+
+// hosts returns which names a node's certificate should have, and whether the one that is there
+// has them.
+func (a *Authority) hosts(path string) (hosts []string, fits bool, err error) {
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		return a.Hosts, false, nil
+	}
+	list, err := certs.Read(path, "")
+	if err != nil {
+		return nil, false, err
+	}
+	if len(a.Hosts) == 0 {
+		return Hosts(list[0]), true, nil
+	}
+	lacks := func(host string) bool { return list[0].VerifyHostname(host) != nil }
+	return a.Hosts, !slices.ContainsFunc(a.Hosts, lacks), nil
+}
+
+// Hosts returns the names and addresses of hosts that a certificate is for.
+func Hosts(c *x509.Certificate) []string {
+	hosts := slices.Clone(c.DNSNames)
+	for _, ip := range c.IPAddresses {
+		hosts = append(hosts, ip.String())
+	}
+	return hosts
+}
+
+func nameHosts(c *x509.Certificate, hosts []string) {
+	for _, host := range hosts {
+		if ip := net.ParseIP(host); ip != nil {
+			c.IPAddresses = append(c.IPAddresses, ip)
+		} else {
+			c.DNSNames = append(c.DNSNames, host)
+		}
+	}
 }
 
 // Server writes a certificate for clients, together with its key. It is for these host names and
@@ -178,13 +231,7 @@ func (a *Authority) Server(name string, hosts []string, lifetime time.Duration) 
 		Subject: pkix.Name{CommonName: hosts[0]}, NotAfter: time.Now().Add(lifetime),
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}
-	for _, host := range hosts {
-		if ip := net.ParseIP(host); ip != nil {
-			template.IPAddresses = append(template.IPAddresses, ip)
-		} else {
-			template.DNSNames = append(template.DNSNames, host)
-		}
-	}
+	nameHosts(template, hosts)
 	c, err := sign(template, a.trusted[0], key.Public(), a.key)
 	if err != nil {
 		return err
@@ -193,11 +240,11 @@ func (a *Authority) Server(name string, hosts []string, lifetime time.Duration) 
 	if err != nil {
 		return err
 	}
-	return write(a.dir, name, append(encode(c), secret...))
+	return secretfile.Write(filepath.Join(a.dir, name), append(encode(c), secret...))
 }
 
 func (a *Authority) writeTrusted(dir string) error {
-	return write(dir, AuthoritiesFile, encode(a.trusted...))
+	return secretfile.Write(filepath.Join(dir, AuthoritiesFile), encode(a.trusted...))
 }
 
 func encode(list ...*x509.Certificate) []byte {
@@ -213,7 +260,7 @@ func writeKey(dir, name string, key crypto.Signer) error {
 	if err != nil {
 		return err
 	}
-	return write(dir, name, b)
+	return secretfile.Write(filepath.Join(dir, name), b)
 }
 
 func encodeKey(key crypto.Signer) ([]byte, error) {
@@ -222,21 +269,4 @@ func encodeKey(key crypto.Signer) ([]byte, error) {
 		return nil, err
 	}
 	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), nil
-}
-
-// write replaces a file, which only its owner can read.
-func write(dir, name string, b []byte) error {
-	f, err := os.CreateTemp(dir, name+".*")
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(b)
-	err = errors.Join(err, f.Sync(), f.Close())
-	if err == nil {
-		err = os.Rename(f.Name(), filepath.Join(dir, name))
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	return vfs.OS.SyncDir(dir)
 }

@@ -5,6 +5,8 @@ import (
 	"io"
 	"net"
 	"sync/atomic"
+
+	"github.com/fanfold/fanfold/internal/wire"
 )
 
 // either is an accepted connection that may be encrypted or not. Its first byte tells. It is
@@ -33,7 +35,7 @@ func (e *either) Read(p []byte) (int, error) {
 		}
 		var found net.Conn = &begun{Conn: e.Conn, first: first[:]}
 		if first[0] == tlsHandshake {
-			found = &conn{tls.Server(found, e.config)}
+			found = &conn{wire.EncryptedServer(found, e.config)}
 		}
 		e.found.Store(&found)
 	}

@@ -29,7 +29,10 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/fanfold/fanfold/internal/certs"
+	"github.com/fanfold/fanfold/internal/wire"
 )
 
 // Names of the files in a node's directory.
@@ -62,6 +65,11 @@ func (i *Identity) Expires() time.Time {
 	return i.files.Expires()
 }
 
+// Register adds a metric that says when the certificate ends.
+func (i *Identity) Register(listener string, to prometheus.Registerer) {
+	i.files.Register(listener, to)
+}
+
 // Watch reports when the certificate is about to end, until ctx ends.
 func (i *Identity) Watch(ctx context.Context) { i.files.Watch(ctx) }
 
@@ -70,7 +78,7 @@ func (i *Identity) Watch(ctx context.Context) { i.files.Watch(ctx) }
 func (i *Identity) client() *tls.Config {
 	own := i.files.Config()
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, Certificates: own.Certificates,
+		MinVersion: tls.VersionTLS13, Certificates: own.Certificates, DynamicRecordSizingDisabled: true,
 		InsecureSkipVerify: true, // the certificate is verified here, and its names in Check
 		VerifyConnection: func(state tls.ConnectionState) error {
 			options := x509.VerifyOptions{Roots: own.ClientCAs, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
@@ -98,7 +106,7 @@ func (i *Identity) Dial(dial Dial) Dial {
 		if err != nil {
 			return nil, err
 		}
-		secured := &conn{tls.Client(nc, i.client())}
+		secured := &conn{wire.EncryptedClient(nc, i.client())}
 		if err := secured.HandshakeContext(ctx); err == nil {
 			return secured, nil
 		} else if _ = nc.Close(); i.required || ctx.Err() != nil {
@@ -128,12 +136,12 @@ func (l *listener) Accept() (net.Conn, error) {
 	if !l.identity.required {
 		return &either{Conn: nc, config: l.identity.files.Config()}, nil
 	}
-	return &conn{tls.Server(nc, l.identity.files.Config())}, nil
+	return &conn{wire.EncryptedServer(nc, l.identity.files.Config())}, nil
 }
 
 // conn is an encrypted connection. It ends at once, without telling the other side so in TLS: that
 // could wait for a node that does not read. Frames have lengths and checksums of their own.
-type conn struct{ *tls.Conn }
+type conn struct{ *wire.Encrypted }
 
 func (c *conn) Close() error { return c.NetConn().Close() }
 

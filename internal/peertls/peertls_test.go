@@ -45,7 +45,7 @@ func meet(t *testing.T, dialer, acceptor *Identity, dialerID, acceptorID int32) 
 			return
 		}
 		defer nc.Close()
-		_ = nc.SetDeadline(time.Now().Add(10 * time.Second))
+		_ = nc.SetDeadline(time.Now().Add(time.Minute))
 		var hello [5]byte
 		if _, err := io.ReadFull(nc, hello[:]); err != nil {
 			accepted <- err
@@ -66,7 +66,7 @@ func meet(t *testing.T, dialer, acceptor *Identity, dialerID, acceptorID int32) 
 		return err, <-accepted
 	}
 	defer nc.Close()
-	must(t, nc.SetDeadline(time.Now().Add(10*time.Second)))
+	must(t, nc.SetDeadline(time.Now().Add(time.Minute)))
 	_, err = nc.Write([]byte("hello"))
 	if err == nil {
 		_, err = io.ReadFull(nc, make([]byte, 5))
@@ -125,7 +125,7 @@ func TestFilesAreReadAgain(t *testing.T) {
 	before := i.Expires()
 	_, err = a.Node(1, 2*time.Hour, true)
 	must(t, err)
-	deadline := time.Now().Add(10 * time.Second)
+	deadline := time.Now().Add(time.Minute)
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
 	for i.Expires().Equal(before) {
@@ -147,6 +147,15 @@ func TestWhoMayMeet(t *testing.T) {
 		return load(t, files, required)
 	}
 	one, two := node(a, 1, true), node(a, 2, true)
+	ofAll := func(host string) *Identity {
+		a.Hosts = []string{host}
+		files, err := a.Node(AllNodes, time.Hour, true)
+		must(t, err)
+		own := t.TempDir()
+		must(t, os.CopyFS(own, os.DirFS(files)))
+		must(t, os.Chmod(filepath.Join(own, KeyFile), 0o600))
+		return load(t, own, true)
+	}
 	for _, test := range []struct {
 		name             string
 		dialer, acceptor *Identity
@@ -155,6 +164,8 @@ func TestWhoMayMeet(t *testing.T) {
 	}{
 		{"node 1", one, two, 1, ""},
 		{"node 1 as node 3", one, two, 3, "that of node 1, and not of node 3"},
+		{"a node with the certificate of all", ofAll("127.0.0.1"), two, 1, ""},
+		{"a node with the certificate of all, elsewhere", ofAll("*.nodes.example"), two, 1, "or that of the host"},
 		{"a node of another authority", node(other, 1, true), two, 1, "tls"},
 		{"a node without TLS", nil, two, 1, "tls"},
 		{"a node without TLS, while some have none", nil, node(a, 2, false), 1, ""},
@@ -193,7 +204,7 @@ func TestDialWithoutTLS(t *testing.T) {
 			_ = nc.Close()
 		}
 	}()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if _, err := load(t, files, true).Dial(TCP)(ctx, l.Addr().String()); err == nil || !strings.Contains(err.Error(), "--peer-tls") {
 		t.Errorf("with TLS required: %v", err)

@@ -20,8 +20,8 @@
 // # Goroutines and locks
 //
 // There is one goroutine for each state that is being loaded, and one for each partition
-// that is writing dead letters. Close waits for them. The log, the store and timers call this
-// package from their own goroutines, and are not blocked for long.
+// that is writing its state or dead letters. Close waits for them. The log, the store and timers
+// call this package from their own goroutines, and are not blocked for long.
 //
 // Lock order: Partition.mu, then that of the line. Neither is held while callbacks of a
 // client's request run.

@@ -17,11 +17,14 @@ import (
 type Store interface {
 	// Load returns what is stored, and begins a session with a new number. known is false
 	// if nothing is stored. Later saves of earlier leaders and sessions are refused.
-	Load(ctx context.Context, k share.Key, epoch int32, session uint64) (s share.State, known bool, err error)
+	Load(ctx context.Context, k share.Key, epoch int32, session uint64) (s *share.Stored, known bool, err error)
 	// Save stores changes, after those of earlier calls, and tries until ctx ends. done is
 	// called once, perhaps during the call, and does not block. After an error nothing more
 	// can be saved in this epoch.
 	Save(ctx context.Context, s share.Save, done func(error))
+	// SaveFollows says that Save will be called again as soon as the last one is done. Together with
+	// other partitions' this then takes less.
+	SaveFollows(k share.Key)
 }
 
 // Config is what a Hub needs. All fields must be set.
@@ -33,6 +36,9 @@ type Config struct {
 	Group func(group string) share.Config
 	// Begin returns the offset at which a group begins if it has no state of a partition.
 	Begin func(ctx context.Context, k share.Key, l Log) (int64, error)
+	// TransactionOpen finds out whether a transaction that acknowledges records is still open,
+	// and tries until ctx ends. If it is not, all share partitions have been told how it ended.
+	TransactionOpen func(ctx context.Context, k share.Key, t share.Transaction) (bool, error)
 	// MaxPartitions is how many share partitions a node may have.
 	MaxPartitions int
 	Logger        *slog.Logger
@@ -145,7 +151,7 @@ func (h *Hub) Partition(k share.Key, l Log) (*Partition, error) {
 	if len(h.mu.partitions) >= h.cfg.MaxPartitions {
 		return nil, protocol.Errorf(kerr.PolicyViolation, "this node has %d share partitions, and may not have more", len(h.mu.partitions))
 	}
-	p := &Partition{hub: h, key: k, log: l, epoch: epoch, session: rand.Uint64() | 1, loaded: make(chan struct{})}
+	p := &Partition{hub: h, key: k, log: l, epoch: epoch, session: rand.Uint64() | 1, loaded: make(chan struct{}), saved: make(chan error, 1)}
 	p.ctx, p.cancel = context.WithCancel(h.ctx)
 	p.counters = h.countersOf(k)
 	h.mu.partitions[k] = p

@@ -119,12 +119,14 @@ type testStore struct {
 	state   share.Stored
 }
 
-func (s *testStore) Load(_ context.Context, _ share.Key, _ int32, session uint64) (share.State, bool, error) {
+func (s *testStore) Load(_ context.Context, _ share.Key, _ int32, session uint64) (*share.Stored, bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.session = session
-	return s.state.State(), s.known, nil
+	return s.state.Snapshot(), s.known, nil
 }
+
+func (s *testStore) SaveFollows(share.Key) {}
 
 func (s *testStore) Save(_ context.Context, save share.Save, done func(error)) {
 	s.mu.Lock()

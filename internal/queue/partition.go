@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"errors"
@@ -37,6 +38,7 @@ type Partition struct {
 	session uint64 // with the store
 
 	counters *counters
+	saved    chan error    // capacity 1: the result of the write to the store that is under way
 	loaded   chan struct{} // closed when the state is loaded, or when it never will be
 
 	ctx    context.Context // ends when the partition is thrown away
@@ -44,13 +46,16 @@ type Partition struct {
 
 	mu struct {
 		sync.Mutex
-		share *share.Partition // nil: its state is not loaded yet
-		gone  error            // why this Partition is no longer used
-		line  list.List        // of *Wait; the first in line is served first
-		timer *time.Timer
-		armed time.Time // when the timer fires; zero: it is not set
-		saves uint64    // writes to the store
-		calls []func()  // to be called without mu
+		share   *share.Partition // nil: its state is not loaded yet
+		gone    error            // why this Partition is no longer used
+		line    list.List        // of *Wait; the first in line is served first
+		timer   *time.Timer
+		armed   time.Time // when the timer fires; zero: it is not set
+		saves   uint64    // writes to the store
+		writing bool      // awaitWrites runs
+		// follows says that the store knows that another write will follow the one under way.
+		follows bool
+		calls   []func() // to be called without mu
 
 		burial   burial
 		contents *contents // nil: the group does not need them
@@ -61,12 +66,9 @@ type Partition struct {
 		runs     int  // all of them, as the hub counts them
 	}
 	poked atomic.Bool  // a call of turn is on its way
+	asks  atomic.Bool  // a call of checkTransactions is on its way
 	lock  atomic.Int64 // LockDuration
-	saved atomic.Pointer[outcome]
 }
-
-// outcome is the result of a write to the store.
-type outcome struct{ err error }
 
 // Taken is what a member gets from one partition.
 type Taken struct {
@@ -84,6 +86,9 @@ type Fetch struct {
 // errLoading says that the state is not loaded yet. Fetches wait for it. Records that were
 // acquired before are no longer acquired.
 var errLoading = protocol.Errorf(kerr.InvalidRecordState, "the partition has a new leader: what was acquired before is available again")
+
+// Key names the share partition.
+func (p *Partition) Key() share.Key { return p.key }
 
 // usable returns why the partition cannot be used, or nil. The caller holds mu.
 func (p *Partition) usable() error {
@@ -161,10 +166,8 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 // find chooses batches for a fetch: from those that were found before, or else from the log.
 // few says that little of what follows may be for the group. The caller holds mu.
 func (p *Partition) find(k *look, first, last int64, f *Fetch, few bool) (log.Range, error) {
-	if first >= p.log.LogStartOffset() && k.choose(&p.mu.places, first, last, f.Limits.MaxRecords, f.MaxBytes) {
-		if records, ok := p.mu.places.records.Hold(); ok {
-			return records, nil
-		}
+	if records, ok := p.found(k, first, last, f); ok {
+		return records, nil
 	}
 	maxBytes := min(f.MaxBytes, max(fewBytes, min(f.Limits.MaxRecords, 1000)*recordBytes))
 	if few {
@@ -186,6 +189,27 @@ func (p *Partition) find(k *look, first, last int64, f *Fetch, few bool) (log.Ra
 	return r.Records, nil
 }
 
+// found is find for batches in the part of the log that was read last. The caller holds mu.
+func (p *Partition) found(k *look, first, last int64, f *Fetch) (log.Range, bool) {
+	s := &p.mu.places
+	if first < p.log.LogStartOffset() || first < s.from || s.records.Len() == 0 {
+		return log.Range{}, false
+	}
+	records, ok := s.records.Hold()
+	if !ok {
+		return log.Range{}, false
+	}
+	for {
+		if k.choose(s, first, last, f.Limits.MaxRecords, f.MaxBytes) {
+			return records, true
+		}
+		if s.looked >= records.Len() || s.findMore(records, k.buf, first, last, f.Limits.MaxRecords) != nil {
+			records.Release()
+			return log.Range{}, false
+		}
+	}
+}
+
 // Acknowledge takes what a member says about its records. done is called once, perhaps
 // during the call: when that is stored, or with the reason why it was refused.
 func (p *Partition) Acknowledge(member string, acks []share.Acknowledgement, done func(error)) {
@@ -198,7 +222,7 @@ func (p *Partition) Acknowledge(member string, acks []share.Acknowledgement, don
 			return
 		}
 	}
-	p.mu.calls = append(p.mu.calls, func() { done(err) })
+	p.answer([]any{done}, err)
 }
 
 // acknowledge is Acknowledge for callers that hold mu.
@@ -217,8 +241,12 @@ func (p *Partition) acknowledge(member string, acks []share.Acknowledgement, don
 // Current reports whether this node has led the partition since its state was loaded.
 func (p *Partition) Current() bool {
 	p.mu.Lock()
-	defer p.unlock()
-	return p.usable() == nil
+	if p.usable() != nil {
+		p.unlock()
+		return false
+	}
+	p.mu.Unlock() // nothing has changed
+	return true
 }
 
 // Return releases records that a member was given, but did not get.
@@ -277,7 +305,7 @@ func (p *Partition) holds(past, runs int) {
 // arm sets the timer. The caller holds mu.
 func (p *Partition) arm() {
 	at, ok := p.mu.share.Deadline()
-	if b := &p.mu.burial; !b.busy && b.retry.After(p.hub.now()) && (!ok || b.retry.Before(at)) {
+	if b := &p.mu.burial; !b.busy && !b.retry.IsZero() && b.retry.After(p.hub.now()) && (!ok || b.retry.Before(at)) {
 		at, ok = b.retry, true
 	}
 	if !ok || !p.mu.armed.IsZero() && !at.Before(p.mu.armed) {
@@ -311,23 +339,49 @@ func (p *Partition) poke() {
 	}
 }
 
-// turn handles the result of a write, and serves those who wait.
+// turn serves those who wait.
 func (p *Partition) turn() {
 	p.poked.Store(false)
 	p.mu.Lock()
 	defer p.unlock()
-	o := p.saved.Swap(nil)
-	if p.usable() != nil || o == nil {
-		return
+	_ = p.usable() // it throws the partition away if another node leads
+}
+
+// awaitWrites handles the results of writes to the store, as long as one follows the other. A new
+// goroutine for each would have to grow its stack while workers wait.
+func (p *Partition) awaitWrites() {
+	for more := true; more; {
+		select {
+		case err := <-p.saved:
+			more = p.written(err)
+		case <-p.ctx.Done():
+			more = p.written(errClosed)
+		}
 	}
-	if o.err != nil {
-		p.discard(o.err)
-		return
+}
+
+// written handles the result of a write, and reports whether it has begun the next one.
+func (p *Partition) written(err error) (more bool) {
+	p.mu.Lock()
+	defer p.unlock()
+	if err = cmp.Or(p.usable(), err); err != nil {
+		p.discard(err)
+		return false
 	}
-	for _, token := range p.mu.share.Written(p.hub.now()) {
-		done := token.(func(error))
-		p.mu.calls = append(p.mu.calls, func() { done(nil) })
-	}
+	p.answer(p.mu.share.Written(p.hub.now()), nil)
+	before := p.mu.saves
+	p.save()
+	p.mu.writing = p.mu.saves > before
+	return p.mu.writing
+}
+
+// answer gives acknowledgements their result when mu is released. The caller holds mu.
+func (p *Partition) answer(tokens []any, err error) {
+	p.mu.calls = append(p.mu.calls, func() {
+		for _, done := range tokens {
+			done.(func(error))(err)
+		}
+	})
 }
 
 // save sends what has changed to the store, unless a write is under way. The caller holds
@@ -336,10 +390,15 @@ func (p *Partition) save() {
 	if changes, ok := p.mu.share.Flush(); ok {
 		p.mu.saves++
 		s := share.Save{Key: p.key, Epoch: p.epoch, Session: p.session, Number: p.mu.saves, Changes: changes}
-		p.hub.cfg.Store.Save(p.ctx, s, func(err error) {
-			p.saved.Store(&outcome{err})
-			p.poke()
-		})
+		p.hub.cfg.Store.Save(p.ctx, s, func(err error) { p.saved <- err })
+		p.mu.follows = false
+		if !p.mu.writing {
+			p.mu.writing = true
+			p.hub.wg.Go(p.awaitWrites)
+		}
+	} else if !p.mu.follows && p.mu.share.Gathers() {
+		p.mu.follows = true
+		p.hub.cfg.Store.SaveFollows(p.key)
 	}
 }
 
@@ -347,7 +406,9 @@ func (p *Partition) save() {
 func (p *Partition) load() {
 	state, known, err := p.hub.cfg.Store.Load(p.ctx, p.key, p.epoch, p.session)
 	if err == nil && !known {
-		state.Start, err = p.hub.cfg.Begin(p.ctx, p.key, p.log)
+		start, failed := p.hub.cfg.Begin(p.ctx, p.key, p.log)
+		state, err = &share.Stored{}, failed
+		state.Apply(share.State{Start: start})
 	}
 	defer close(p.loaded)
 	p.mu.Lock()
@@ -359,13 +420,16 @@ func (p *Partition) load() {
 		p.discard(protocol.Errorf(kerr.KafkaStorageError, "the state of the share group cannot be read: %v", err))
 	default:
 		cfg := p.hub.cfg.Group(p.key.Group)
-		p.holds(0, len(state.Batches)) // before they take memory
-		p.mu.share = share.New(p.hub.now(), cfg, state)
+		p.holds(0, state.Len()) // before they take memory
+		p.mu.share = share.Restore(p.hub.now(), cfg, state)
 		p.configure(cfg)
 		if !known {
 			p.mu.share.Begin()
 		}
 		p.mu.share.LogStarts(p.log.LogStartOffset())
+		if len(p.mu.share.Transactions()) > 0 {
+			p.CheckTransactions()
+		}
 	}
 }
 
@@ -402,10 +466,7 @@ func (p *Partition) discard(why error) {
 	}
 	p.hub.forget(p)
 	if p.mu.share != nil {
-		for _, token := range p.mu.share.Unanswered() {
-			done := token.(func(error))
-			p.mu.calls = append(p.mu.calls, func() { done(why) })
-		}
+		p.answer(p.mu.share.Unanswered(), why)
 	}
 	for e := p.mu.line.Front(); e != nil; e = e.Next() {
 		if w := e.Value.(*Wait); w.end(p, Taken{}, why) {

@@ -58,7 +58,9 @@ func (k *look) batch(bytes int) []byte {
 type places struct {
 	from    int64     // the part has all batches from this offset on
 	records log.Range // released
+	aborted []protocol.AbortedTransaction
 	batches []batchPlace
+	looked  int // so many bytes of the part were looked at
 }
 
 type batchPlace struct {
@@ -70,12 +72,18 @@ type batchPlace struct {
 // find looks for batches in r, a part of the log that begins at offset. It goes on until
 // they have enough records from there on, or go beyond last.
 func (s *places) find(r log.Range, aborted []protocol.AbortedTransaction, buf []byte, offset, last int64, records int) error {
-	s.from, s.records, s.batches = offset, r, s.batches[:0]
-	return headers(r, buf, func(h *record.Header, pos int) (more bool) {
-		none := h.IsControl() || isAborted(h, aborted)
-		s.batches = append(s.batches, batchPlace{h.BaseOffset, h.LastOffset(), pos, pos + h.Bytes(), none})
+	*s = places{from: offset, records: r, aborted: aborted, batches: s.batches[:0]}
+	return s.findMore(r, buf, offset, last, records)
+}
+
+// findMore goes on where find ended, in the same part. The caller holds its records.
+func (s *places) findMore(r log.Range, buf []byte, offset, last int64, records int) error {
+	return headers(r, s.looked, buf, func(h *record.Header, pos int) (more bool) {
+		none := h.IsControl() || isAborted(h, s.aborted)
+		s.looked = pos + h.Bytes()
+		s.batches = append(s.batches, batchPlace{h.BaseOffset, h.LastOffset(), pos, s.looked, none})
 		if !none {
-			records -= int(h.NextOffset() - max(h.BaseOffset, offset))
+			records -= int(max(0, h.NextOffset()-max(h.BaseOffset, offset)))
 		}
 		return records > 0 && h.NextOffset() <= last
 	})
@@ -122,11 +130,11 @@ func (k *look) bytes() int {
 	return k.ends[len(k.ends)-1] - k.begins[0]
 }
 
-// headers calls f with the header of each batch and its position, until f returns false and
-// buf has no further header.
-func headers(r log.Range, buf []byte, f func(h *record.Header, pos int) (more bool)) error {
+// headers calls f with the header of each batch from a position on, and with its position, until f
+// returns false and buf has no further header.
+func headers(r log.Range, pos int, buf []byte, f func(h *record.Header, pos int) (more bool)) error {
 	var have []byte // of buf, from byte pos on
-	for pos, more := 0, true; pos < r.Len(); {
+	for more := true; pos < r.Len(); {
 		if len(have) < record.HeaderBytes {
 			if !more {
 				return nil
@@ -175,7 +183,7 @@ func LastSequence(ctx context.Context, l Log, p share.Producer) (int32, error) {
 		if r.Err != nil {
 			return -1, r.Err
 		}
-		err := headers(r.Records, k.buf, func(h *record.Header, _ int) (more bool) {
+		err := headers(r.Records, 0, k.buf, func(h *record.Header, _ int) (more bool) {
 			if h.ProducerID == p.ID {
 				last = h.LastSequence()
 			}

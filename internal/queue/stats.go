@@ -27,6 +27,7 @@ type Stats struct {
 	queuewire.Counts                // Oldest is that of the oldest partition
 	share.Counters                  // since the node was started
 	Partitions       map[int32]bool // the ones that are led here
+	Running          float64        // seconds that the locked records have been worked on so far, all together
 	// Busy has a hash of the id of each member that has records. Only StatsOf fills it.
 	Busy map[uint64]bool
 }
@@ -77,10 +78,11 @@ func (h *Hub) stats(ages bool, wanted func(Queue) bool) map[Queue]*Stats {
 		if s == nil {
 			continue
 		}
-		counts, start, ok := p.stats(s.Busy)
+		counts, running, start, ok := p.stats(s.Busy)
 		if !ok {
 			continue
 		}
+		s.Running += running
 		s.Partitions[p.key.Partition] = true
 		s.Ready += counts.Ready
 		s.Locked += counts.Locked
@@ -96,12 +98,13 @@ func (h *Hub) stats(ages bool, wanted func(Queue) bool) map[Queue]*Stats {
 }
 
 // stats also adds the members that have records to busy, if that is not nil.
-func (p *Partition) stats(busy map[uint64]bool) (c queuewire.Counts, start int64, ok bool) {
+func (p *Partition) stats(busy map[uint64]bool) (c queuewire.Counts, running float64, start int64, ok bool) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.mu.share == nil || p.mu.gone != nil {
-		return c, 0, false
+	defer p.unlock()
+	if p.usable() != nil {
+		return c, 0, 0, false
 	}
+	p.mu.share.LogStarts(p.log.LogStartOffset()) // nobody may have read since then
 	if busy != nil {
 		for member := range p.mu.share.Owners {
 			h := fnv.New64a()
@@ -109,7 +112,7 @@ func (p *Partition) stats(busy map[uint64]bool) (c queuewire.Counts, start int64
 			busy[h.Sum64()] = true
 		}
 	}
-	return p.counts(), p.mu.share.Start(), true
+	return p.counts(), p.mu.share.Running(p.hub.now()), p.mu.share.Start(), true
 }
 
 // Age returns the age of the oldest record that is not finished.

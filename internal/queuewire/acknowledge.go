@@ -12,13 +12,23 @@ const (
 	TagDelay  = 10000 // int64, milliseconds: how long released records are held back
 	TagLock   = 10001 // int64, milliseconds: how long renewed locks last from now on
 	TagReason = 10002 // string: why records are rejected, or released after their last delivery
+
+	// TagTransaction says in which transaction records are accepted: its id (string), and the
+	// producer's id (int64) and epoch (int16). The acknowledgement's type is AcceptIn.
+	TagTransaction = 10003
 )
+
+// AcceptIn is the type of acknowledgements that count if a transaction commits. Brokers that do not
+// know it refuse it. If they ignored the tag instead, they would accept the records at once.
+const AcceptIn int8 = 100
 
 // Limits of these fields.
 const (
 	MaxDelay       = 365 * 24 * time.Hour
 	MaxLock        = 12 * time.Hour
 	MaxReasonBytes = 1000 // the rest is cut off
+
+	MaxTransactionalIDBytes = 255 // of TagTransaction
 )
 
 // Delay makes an acknowledgement hold back the records that it releases.
@@ -29,6 +39,26 @@ func Lock(batch *kmsg.Tags, d time.Duration) { batch.Set(TagLock, duration(d)) }
 
 // Reason says why an acknowledgement rejects or releases its records.
 func Reason(batch *kmsg.Tags, text string) { batch.Set(TagReason, appendText(nil, text)) }
+
+// In says in which transaction an acknowledgement of type [AcceptIn] counts. The transaction must be
+// open, and end with EndTxn of version 5 or later.
+func In(batch *kmsg.Tags, transactionalID string, producerID int64, epoch int16) {
+	b := binary.BigEndian.AppendUint64(appendText(nil, transactionalID), uint64(producerID))
+	batch.Set(TagTransaction, append(binary.BigEndian.AppendUint16(b, uint16(epoch)), 0)) // it has no tags of its own
+}
+
+// TransactionOf reads the value of TagTransaction. ok is false if it is not complete.
+func TransactionOf(value []byte) (transactionalID string, producerID int64, epoch int16, ok bool) {
+	size, n := binary.Uvarint(value)
+	if n <= 0 || size == 0 || size-1 > uint64(len(value)-n) {
+		return "", 0, 0, false
+	}
+	end := n + int(size-1)
+	if len(value)-end < 8+2 {
+		return "", 0, 0, false
+	}
+	return string(value[n:end]), int64(binary.BigEndian.Uint64(value[end:])), int16(binary.BigEndian.Uint16(value[end+8:])), true
+}
 
 func duration(d time.Duration) []byte {
 	return binary.BigEndian.AppendUint64(nil, uint64(d.Milliseconds()))

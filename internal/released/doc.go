@@ -1,10 +1,9 @@
-// Package released uses every exported Go name that a release had, in tests: functions,
-// types with their fields and methods, constants and variables, with their types. Programs
-// of others use the same names. One that moves leaves a `Deprecated:` alias; otherwise
-// `go vet` fails here.
+// Package released keeps the exported Go names of releases, because programs of others use them.
+// Its tests use each one: functions, constants, variables, and types with their fields and
+// methods. If a name is gone, `go vet` fails here. A name that moves leaves a `Deprecated:` alias.
 //
-// Interfaces that others may implement are implemented here as released: a method that is
-// added to one breaks their programs, too.
+// The tests also implement the interfaces that others may implement. If a method is added to such
+// an interface, the programs of others no longer compile, and neither do the tests.
 //
 // The tests are written by internal/released/generate, once for each release:
 //

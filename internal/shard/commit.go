@@ -3,6 +3,7 @@ package shard
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -146,6 +147,15 @@ func (s *Shard[M]) end() int64 {
 	return end
 }
 
+// ExpectStep says that a Submit with a Step will follow as soon as the last one is answered. It only
+// helps to share syncs.
+func (s *Shard[M]) ExpectStep() {
+	s.expected.Store(true)
+	if r, ok := s.cfg.Replica.(interface{ AnnounceMore() }); ok {
+		r.AnnounceMore()
+	}
+}
+
 // propose sends gathered batches to the log. Large ones go one by one. Small ones go together:
 // each transaction needs a batch of its own, and they must not all wait for a sync of their
 // own. The caller holds mu.
@@ -233,7 +243,21 @@ func (s *Shard[M]) finish() {
 		s.follows(b.then)
 	}
 	s.mu.inFlight = nil
+	if s.expected.Swap(false) {
+		s.yield()
+	}
 	s.propose()
+}
+
+// yield lets those run who were just answered, so that their next steps are in one batch.
+// Otherwise the first would be proposed alone, and the others would wait for two syncs. The caller
+// holds mu, which is released meanwhile.
+func (s *Shard[M]) yield() {
+	s.mu.yields = true
+	s.mu.Unlock()
+	runtime.Gosched()
+	s.mu.Lock()
+	s.mu.yields = false
 }
 
 // refusalOf returns the error for those who wait after a batch was not committed.

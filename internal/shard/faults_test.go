@@ -35,6 +35,9 @@ func testFaults(t *testing.T, c *cluster, rng *rand.Rand) {
 		for i := range names {
 			names[i] = strconv.Itoa(rng.IntN(5))
 			adds = append(adds, n.add(names[i], 1))
+			if i%8 == 7 {
+				n.shard.ExpectStep() // also if none follows
+			}
 			if i == len(names)/2 {
 				c.fault(n, rng)
 			}

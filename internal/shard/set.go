@@ -46,6 +46,7 @@ func (s *Set[M]) Place(topic [16]byte, replicas []Replica) {
 	old := s.table.Load()
 	next := &table[M]{topic: topic, shards: make([]*running[M], len(replicas))}
 	changed := topic != old.topic || len(replicas) != len(old.shards)
+	var started []func()
 	for i, replica := range replicas {
 		var have *running[M]
 		if topic == old.topic && i < len(old.shards) {
@@ -56,7 +57,9 @@ func (s *Set[M]) Place(topic [16]byte, replicas []Replica) {
 		case have != nil && have.cfg.Replica == replica:
 			next.shards[i] = have
 		default:
-			next.shards[i] = s.start(s.config(topic, int32(i), replica))
+			ctx, stop := context.WithCancel(s.ctx)
+			r := &running[M]{New(s.config(topic, int32(i), replica)), stop}
+			next.shards[i], started = r, append(started, func() { r.Run(ctx) })
 		}
 		changed = changed || next.shards[i] != have
 	}
@@ -64,18 +67,14 @@ func (s *Set[M]) Place(topic [16]byte, replicas []Replica) {
 		return
 	}
 	s.table.Store(next)
+	for _, run := range started { // now that they can be found: Config.Began may look for them
+		s.wg.Go(run)
+	}
 	for i, r := range old.shards {
 		if r != nil && (i >= len(next.shards) || next.shards[i] != r) {
 			r.stop()
 		}
 	}
-}
-
-func (s *Set[M]) start(cfg Config[M]) *running[M] {
-	ctx, stop := context.WithCancel(s.ctx)
-	r := &running[M]{New(cfg), stop}
-	s.wg.Go(func() { r.Run(ctx) })
-	return r
 }
 
 // Close stops all shards and waits for them.

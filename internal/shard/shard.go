@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -104,8 +105,11 @@ type Shard[M Machine] struct {
 	cfg  Config[M]
 	wake waker
 
+	expected atomic.Bool // see ExpectStep
+
 	mu struct {
 		sync.Mutex
+		yields   bool // nothing is proposed for a moment
 		machine  M
 		next     int64 // offset of the first record that has not been replayed
 		jumps    int64 // the replica's Jumps when next was 0

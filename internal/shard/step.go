@@ -182,7 +182,7 @@ func (s *Shard[M]) step(now time.Time, f func(m M, now time.Time, out *machine.E
 func (s *Shard[M]) carryOut(now time.Time, f func(out *machine.Effects)) {
 	out := &s.mu.out
 	out.Reset()
-	out.Offset = s.end()
+	out.Offset, out.Epoch = s.end(), s.mu.epoch
 	f(out)
 	if len(out.Records) > 0 {
 		s.gather(out.Records)
@@ -191,7 +191,7 @@ func (s *Shard[M]) carryOut(now time.Time, f func(out *machine.Effects)) {
 	for _, n := range out.Notes {
 		s.cfg.Logger.Info(n.Text, n.Args...)
 	}
-	if len(s.mu.inFlight) == 0 {
+	if len(s.mu.inFlight) == 0 && !s.mu.yields {
 		s.propose()
 	}
 	s.rearm(now)

@@ -17,6 +17,10 @@ const (
 	Release Type = 2
 	Reject  Type = 3
 	Renew   Type = 4 // the lock begins again
+
+	// AcceptIn accepts the record when a transaction commits (Options.Transaction). Kafka does
+	// not have it.
+	AcceptIn Type = 100
 )
 
 // Acknowledgement is what a member says about neighbouring records.
@@ -31,6 +35,8 @@ type Options struct {
 	Delay  time.Duration // for Release: how long the record is held back; 0: the group's backoff
 	Lock   time.Duration // for Renew: the new duration of the lock; 0: the group's
 	Reason string        // for Reject, and for Release after the last delivery: why, for the dead letter
+	// Transaction is for AcceptIn, and only for that.
+	Transaction Transaction
 }
 
 // None as an option means that there is no delay or lock. 0 leaves it to the group.
@@ -140,8 +146,11 @@ func (p *Partition) check(member string, acks []Acknowledgement) *Error {
 			return &Error{InvalidRecordState, fmt.Sprintf("offset %d is not acquired by this member: deliveries end before %d", a.Last, p.end)}
 		}
 		for _, t := range a.Types {
-			if t < Gap || t > Renew {
-				return invalid("acknowledgement type %d: there are 0 (gap), 1 (accept), 2 (release), 3 (reject) and 4 (renew)", t)
+			if t < Gap || t > Renew && t != AcceptIn {
+				return invalid("acknowledgement type %d: there are 0 (gap), 1 (accept), 2 (release), 3 (reject), 4 (renew) and 100 (accept in a transaction)", t)
+			}
+			if (t == AcceptIn) != (a.Options.Transaction.ID != "") {
+				return invalid("acknowledgement type 100, and no other, needs a transaction")
 			}
 		}
 		next = a.Last + 1
@@ -150,8 +159,12 @@ func (p *Partition) check(member string, acks []Acknowledgement) *Error {
 		if p.cfg.NoRenewal && slices.Contains(a.Types, Renew) {
 			return &Error{InvalidRecordState, "the group does not let its members extend locks (share.renew.acknowledge.enable)"}
 		}
+		in := a.Options.Transaction
+		if in.ID != "" && a.First < p.start { // others may do without an error, but results must not be published twice
+			return &Error{InvalidRecordState, fmt.Sprintf("offset %d is finished: its lock ran out, and another member has accepted it", a.First)}
+		}
 		for r := range p.runs.overlapping(max(a.First, p.start), a.Last) {
-			if r.status != Acquired || r.owner.id != member {
+			if r.status != Acquired || r.owner.holder != (holder{member: member}) && (in.ID == "" || r.owner.in != in) {
 				return &Error{InvalidRecordState, fmt.Sprintf(
 					"offset %d is not acquired by this member: its lock ran out, or it was acknowledged before", max(a.First, r.first))}
 			}
@@ -171,6 +184,8 @@ func (p *Partition) acknowledge(now time.Time, first, last int64, t Type, o *Opt
 		p.change(first, last, func(r *run) { r.end(Acknowledged) })
 	case Gap:
 		p.change(first, last, func(r *run) { r.end(Archived) })
+	case AcceptIn:
+		p.acceptIn(first, last, o.Transaction)
 	case Renew:
 		p.renew(now, first, last, o.Lock)
 	case Reject:
@@ -263,17 +278,21 @@ func (p *Partition) giveUp(first, last int64, cause Cause, reason string) {
 // counts as a failed delivery of each record.
 func (p *Partition) Leave(now time.Time, member string) {
 	p.runTimers(now)
-	o := p.owners[member]
+	for _, s := range p.owners[holder{member: member}].spans() {
+		p.counters.Left += s.last - s.first + 1
+		p.release(now, s.first, s.last, 0, "")
+	}
+}
+
+// spans returns what an owner has, in the order of the offsets. The owner may be nil.
+func (o *owner) spans() []span {
 	if o == nil {
-		return
+		return nil
 	}
 	held := make([]span, 0, len(o.runs))
 	for r := range o.runs {
 		held = append(held, span{r.first, r.last})
 	}
 	slices.SortFunc(held, func(a, b span) int { return cmp.Compare(a.first, b.first) })
-	for _, s := range held {
-		p.counters.Left += s.last - s.first + 1
-		p.release(now, s.first, s.last, 0, "")
-	}
+	return held
 }

@@ -99,7 +99,7 @@ func (p *Partition) Acquire(now time.Time, member string, read Reading, l Limits
 	}
 	a := acquisition{
 		p: p, limits: l, now: p.instant(now), lock: p.instant(now.Add(p.cfg.LockDuration)),
-		owner: p.owner(member), room: int64(p.cfg.MaxAcquired) - p.counts[Acquired],
+		owner: p.owner(holder{member: member}), room: int64(p.cfg.MaxAcquired) - p.counts[Acquired],
 	}
 	next := read.From
 	for _, b := range read.Batches {
@@ -117,11 +117,14 @@ func (p *Partition) Acquire(now time.Time, member string, read Reading, l Limits
 	return a.out
 }
 
-func (p *Partition) owner(member string) *owner {
-	if o := p.owners[member]; o != nil {
+func (p *Partition) owner(h holder) *owner {
+	if o := p.owners[h]; o != nil {
 		return o
 	}
-	return &owner{id: member, runs: map[*run]struct{}{}}
+	if p.idle != nil && p.idle.holder == h {
+		return p.idle
+	}
+	return &owner{holder: h, runs: map[*run]struct{}{}}
 }
 
 // acquisition is one call of Acquire.

@@ -43,6 +43,27 @@ func (p *Partition) TakeCounters() Counters {
 	return c
 }
 
+// begun adds up when the acquired records were acquired.
+type begun struct {
+	records int64 // those of which it is known
+	millis  int64 // of their instants
+}
+
+// add adds a run, or takes it away with -1.
+func (b *begun) add(r *run, times int64) {
+	if r.since != 0 {
+		b.records += times * r.size()
+		b.millis += times * r.size() * r.since.millis()
+	}
+}
+
+func (i instant) millis() int64 { return int64(i) / int64(time.Millisecond) }
+
+// Running returns how many seconds the acquired records have been worked on so far, all together.
+func (p *Partition) Running(now time.Time) float64 {
+	return float64(max(0, p.begun.records*p.instant(now).millis()-p.begun.millis)) / 1000
+}
+
 // count counts what a member says about its records.
 func (p *Partition) count(now time.Time, first, last int64, t Type) {
 	records := last - first + 1

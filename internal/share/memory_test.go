@@ -86,9 +86,10 @@ func benchState(now time.Time) (s State) {
 
 func BenchmarkRestoreDelayedRecords(b *testing.B) {
 	now := time.Unix(1_700_000_000, 0)
-	s := benchState(now)
+	var s Stored
+	s.Apply(benchState(now))
 	for b.Loop() {
-		if p := New(now, Config{LockDuration: time.Minute, MaxAcquired: 2000}, s); p.Held() != 100_000 {
+		if p := Restore(now, Config{LockDuration: time.Minute, MaxAcquired: 2000}, &s); p.Held() != 100_000 {
 			b.Fatalf("%d records are held back", p.Held())
 		}
 	}

@@ -1,6 +1,7 @@
 package share
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -13,8 +14,10 @@ type modelRecord struct {
 	deliveries int
 	member     string
 	at         time.Time // the lock's end, or when it is available again
+	since      time.Time // when it was acquired; zero: before the leader began
 	stored     bool      // its state is durable
 	kept       bool      // its lock is stored
+	in         Transaction
 	exists     bool      // the log has a record at this offset
 	later      time.Time // its producer asked for a later delivery
 	key        uint64    // 0: none
@@ -87,13 +90,13 @@ func (m *model) fetch() {
 	first, last, ok := m.p.Next(m.now)
 	acquired := 0
 	for _, r := range m.records {
-		if r.status == Acquired && r.at.After(m.now) {
+		if r.status == Acquired && (r.at.After(m.now) || r.in.ID != "") {
 			acquired++
 		}
 	}
 	m.time()
-	if ok != (acquired < m.cfg.MaxAcquired) {
-		m.t.Fatalf("Next says %v with %d records acquired of %d", ok, acquired, m.cfg.MaxAcquired)
+	if ok != (acquired < m.cfg.MaxAcquired && !m.cfg.Paused) {
+		m.t.Fatalf("Next says %v with %d records acquired of %d; paused: %v", ok, acquired, m.cfg.MaxAcquired, m.cfg.Paused)
 	}
 	if !ok {
 		return
@@ -128,7 +131,7 @@ func (m *model) fetch() {
 			if r.deliveries++; int(d.Deliveries) != r.deliveries {
 				m.t.Fatalf("offset %d is delivered with count %d, want %d", offset, d.Deliveries, r.deliveries)
 			}
-			r.status, r.member, r.at = Acquired, member, m.now.Add(m.cfg.LockDuration)
+			r.status, r.member, r.at, r.since = Acquired, member, m.now.Add(m.cfg.LockDuration), m.now
 			acquired++
 			total++
 		}
@@ -161,7 +164,7 @@ func (m *model) inOrder(offset int64) {
 // time lets locks run out.
 func (m *model) time() {
 	for offset := range m.records {
-		if r := &m.records[offset]; r.status == Acquired && !r.at.After(m.now) {
+		if r := &m.records[offset]; r.status == Acquired && r.in.ID == "" && !r.at.After(m.now) {
 			m.release(int64(offset), 0)
 		}
 	}
@@ -169,7 +172,7 @@ func (m *model) time() {
 
 func (m *model) release(offset int64, delay time.Duration) {
 	r := &m.records[offset]
-	r.stored, r.kept = false, false
+	r.stored, r.kept, r.in = false, false, Transaction{}
 	m.round = append(m.round, offset)
 	switch {
 	case offset < m.log:
@@ -210,7 +213,7 @@ func (m *model) acknowledge() {
 			types = append(types, Type(rapid.IntRange(0, 4).Draw(m.t, "type")))
 		}
 	}
-	mine := last < m.p.End()
+	mine := last < m.p.End() && !(m.cfg.NoRenewal && slices.Contains(types, Renew))
 	for offset := first; offset <= last && mine; offset++ {
 		mine = m.records[offset].status == Acquired && m.records[offset].member == member
 	}
@@ -415,6 +418,9 @@ func (m *model) fail() {
 			if b.Owner != "" {
 				r.status, r.member, r.kept = Acquired, b.Owner, true
 			}
+			if b.Transaction.ID != "" {
+				r.status, r.member, r.in = Acquired, "transaction "+b.Transaction.ID, b.Transaction
+			}
 			r.through = r.status != Available // nobody has to wait for what was delivered before
 		}
 	}
@@ -444,6 +450,11 @@ func (m *model) dropLog() {
 
 // drain has one member accept everything: nothing may be left.
 func (m *model) drain() {
+	for _, producer := range []int64{1, 2} {
+		m.p.EndTransaction(m.now, End{Producer: producer, Epoch: 9}, 0)
+	}
+	m.cfg.Paused = false
+	m.p.SetConfig(m.cfg)
 	m.now = m.now.Add(time.Hour)
 	end := int64(len(m.records))
 	for range 3*end + 10 {
@@ -479,12 +490,19 @@ func (m *model) check() {
 	m.p.Tick(m.now)
 	m.time()
 	var counts [Archived + 1]int64
+	running := 0.0
 	for offset := m.p.Start(); offset < m.p.End(); offset++ {
 		r, want := m.p.runs.at(offset), m.records[offset]
 		if r == nil || r.status != want.status || !r.status.finished() && int(r.deliveries) != want.deliveries {
 			m.t.Fatalf("offset %d is %+v, want %+v", offset, r, want)
 		}
 		counts[r.status]++
+		if want.status == Acquired && !want.since.IsZero() {
+			running += m.now.Sub(want.since).Seconds()
+		}
+	}
+	if got := m.p.Running(m.now); got != running {
+		m.t.Fatalf("acquired records have been worked on for %v seconds, want %v", got, running)
 	}
 	for offset := range m.p.Start() {
 		if r := m.records[offset]; !r.status.finished() {
@@ -547,11 +565,13 @@ func TestPartitionAgainstModel(t *testing.T) {
 		t.Repeat(map[string]func(*rapid.T){
 			"publish": func(*rapid.T) { m.publish() }, "fetch": func(*rapid.T) { m.fetch() },
 			"fetch again": func(*rapid.T) { m.fetch() }, "acknowledge": func(*rapid.T) { m.acknowledge() },
-			"acknowledge again": func(*rapid.T) { m.acknowledge() },
-			"leave":             func(*rapid.T) { m.leave() }, "flush": func(*rapid.T) { m.flush() },
+			"acknowledge again":       func(*rapid.T) { m.acknowledge() },
+			"accept in a transaction": func(*rapid.T) { m.acceptIn() }, "end a transaction": func(*rapid.T) { m.endTransaction() },
+			"leave": func(*rapid.T) { m.leave() }, "flush": func(*rapid.T) { m.flush() },
 			"written": func(*rapid.T) { m.written() }, "bury": func(*rapid.T) { m.bury() }, "bury again": func(*rapid.T) { m.bury() },
 			"move the dead letters": func(*rapid.T) { m.moveLetters() }, "set a letter aside": func(*rapid.T) { m.setAside() },
 			"discard": func(*rapid.T) { m.discard() }, "bring back": func(*rapid.T) { m.bringBack() },
+			"configure": func(*rapid.T) { m.configure() },
 			"order or not": func(t *rapid.T) {
 				if rapid.IntRange(0, 5).Draw(t, "seldom") == 0 {
 					m.cfg.Ordered = !m.cfg.Ordered

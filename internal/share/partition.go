@@ -1,6 +1,8 @@
 package share
 
 import (
+	"iter"
+	"slices"
 	"time"
 
 	"github.com/tidwall/btree"
@@ -41,10 +43,12 @@ type Partition struct {
 	runs       runs
 	ready      btree.Set[int64] // first offsets of runs that can be acquired
 	timers     *btree.BTreeG[timer]
-	owners     map[string]*owner
+	owners     map[holder]*owner
+	idle       *owner              // the last one that was left without records: mostly it is the next to acquire some
 	counts     [Archived + 1]int64 // records between start and end, by status
 	held       int64               // available records that are held back
-	mostHeld   int                 // see LimitHeld
+	begun      begun
+	mostHeld   int // see LimitHeld
 
 	round   uint64 // number of the round that gets the current changes, from 1 on
 	writing uint64 // the round that is being stored; 0: none
@@ -68,9 +72,16 @@ type Partition struct {
 	producer   Producer
 }
 
-// owner is a member of the group that has acquired records.
+// holder is a member of the group, or the transaction in which a member has acknowledged
+// records.
+type holder struct {
+	member string
+	in     Transaction
+}
+
+// owner has acquired records.
 type owner struct {
-	id   string
+	holder
 	runs map[*run]struct{}
 }
 
@@ -89,15 +100,24 @@ type timer struct {
 // New makes a partition from its stored state. Records between the batches of the state,
 // and after them, are available.
 func New(now time.Time, cfg Config, s State) *Partition {
+	return newPartition(now, cfg, s, slices.Values(s.Batches))
+}
+
+// Restore is New for a state that may have hundreds of thousands of batches.
+func Restore(now time.Time, cfg Config, s *Stored) *Partition {
+	return newPartition(now, cfg, State{Start: s.start, NextLetter: s.nextLetter, Producer: s.producer}, s.Batches)
+}
+
+func newPartition(now time.Time, cfg Config, s State, batches iter.Seq[Batch]) *Partition {
 	p := &Partition{
 		cfg: cfg, born: now.Add(-1), start: s.Start, end: s.Start, stored: s.Start, round: 1, mostHeld: MostHeld,
 		nextLetter: max(s.NextLetter, 1), producer: s.Producer,
-		owners: map[string]*owner{},
+		owners: map[holder]*owner{},
 		timers: btree.NewBTreeGOptions(func(a, b timer) bool {
 			return a.at < b.at || a.at == b.at && a.first < b.first
 		}, btree.Options{NoLocks: true}),
 	}
-	p.restore(s.Batches)
+	p.restore(batches)
 	if p.advance(); p.start != s.Start {
 		p.Begin()
 	}
@@ -107,7 +127,7 @@ func New(now time.Time, cfg Config, s State) *Partition {
 
 // restore adds the runs of the stored batches. There can be hundreds of thousands, and the
 // first record waits for them. So neighbours are merged before they are in any index.
-func (p *Partition) restore(batches []Batch) {
+func (p *Partition) restore(batches iter.Seq[Batch]) {
 	var last *run
 	var some []run // allocated together
 	add := func(r run) {
@@ -120,12 +140,12 @@ func (p *Partition) restore(batches []Batch) {
 			p.link(last)
 		}
 		if len(some) == cap(some) {
-			some = make([]run, 0, min(len(batches)+1, 64))
+			some = make([]run, 0, min(2*cap(some)+1, 64))
 		}
 		some = append(some, r)
 		last = &some[len(some)-1]
 	}
-	for _, b := range batches {
+	for b := range batches {
 		if b.Last < p.end {
 			continue
 		}
@@ -147,10 +167,21 @@ func (p *Partition) restored(b Batch) run {
 	if !b.NotBefore.IsZero() && b.Status == Available {
 		r.at = p.instant(b.NotBefore)
 		if b.Owner != "" {
-			r.status, r.owner, r.kept = Acquired, p.owner(b.Owner), true
+			r.status, r.owner, r.kept = Acquired, p.knownOwner(holder{member: b.Owner}), true
 		}
 	}
+	if b.Transaction.ID != "" {
+		r.status, r.owner = Acquired, p.knownOwner(holder{in: b.Transaction})
+	}
 	return r
+}
+
+// knownOwner returns an owner before what it has is in the indexes, so that neighbouring runs get
+// the same one.
+func (p *Partition) knownOwner(h holder) *owner {
+	o := p.owner(h)
+	p.owners[h] = o
+	return o
 }
 
 // SetConfig changes how records are treated from now on. Current locks keep their end.
@@ -176,10 +207,21 @@ func (p *Partition) instant(t time.Time) instant { return max(1, instant(t.Sub(p
 
 func (p *Partition) time(at instant) time.Time { return p.born.Add(time.Duration(at)) }
 
-// link adds a run to all indexes. While a run is in them, it must not be changed. Load is the
-// btrees' way to add what mostly comes at the end.
+// link adds a new run.
 func (p *Partition) link(r *run) {
 	p.runs.put(r)
+	p.index(r)
+}
+
+// unlink removes a run.
+func (p *Partition) unlink(r *run) {
+	p.runs.remove(r)
+	p.unindex(r)
+}
+
+// index adds a run to all indexes. While a run is in them, it must not be changed. Load is the
+// btrees' way to add what mostly comes at the end.
+func (p *Partition) index(r *run) {
 	p.counts[r.status] += r.size()
 	if r.ready() {
 		p.ready.Load(r.first)
@@ -187,6 +229,7 @@ func (p *Partition) link(r *run) {
 	if r.held() {
 		p.held += r.size()
 	}
+	p.begun.add(r, 1)
 	if r.unseen {
 		p.unseen.Insert(r.first)
 	}
@@ -200,14 +243,15 @@ func (p *Partition) link(r *run) {
 		p.letters.Set(r.letter, r)
 	}
 	if r.owner != nil {
-		p.owners[r.owner.id] = r.owner
+		if len(r.owner.runs) == 0 {
+			p.owners[r.owner.holder] = r.owner
+		}
 		r.owner.runs[r] = struct{}{}
 	}
 }
 
-// unlink removes a run from all indexes, so that it can be changed.
-func (p *Partition) unlink(r *run) {
-	p.runs.remove(r)
+// unindex removes a run from all indexes, so that all but its first offset can be changed.
+func (p *Partition) unindex(r *run) {
 	p.counts[r.status] -= r.size()
 	if r.ready() {
 		p.ready.Delete(r.first)
@@ -215,6 +259,7 @@ func (p *Partition) unlink(r *run) {
 	if r.held() {
 		p.held -= r.size()
 	}
+	p.begun.add(r, -1)
 	if r.unseen {
 		p.unseen.Delete(r.first)
 	}
@@ -230,7 +275,8 @@ func (p *Partition) unlink(r *run) {
 	if r.owner != nil {
 		delete(r.owner.runs, r)
 		if len(r.owner.runs) == 0 {
-			delete(p.owners, r.owner.id)
+			delete(p.owners, r.owner.holder)
+			p.idle = r.owner
 		}
 	}
 }
@@ -241,14 +287,14 @@ func (p *Partition) split(offset int64) {
 	if r == nil || r.first == offset {
 		return
 	}
-	p.unlink(r)
+	p.unindex(r)
 	rest := *r
 	rest.first = offset
 	if r.letter != 0 {
 		rest.letter += offset - r.first
 	}
 	r.last = offset - 1
-	p.link(r)
+	p.index(r)
 	p.link(&rest)
 }
 
@@ -257,9 +303,9 @@ func (p *Partition) alter(first, last int64, to func(r *run)) {
 	p.split(first)
 	p.split(last + 1)
 	for r := range p.runs.overlapping(first, last) {
-		p.unlink(r)
+		p.unindex(r)
 		to(r)
-		p.link(r)
+		p.index(r)
 	}
 	p.join(first, last)
 }
@@ -289,10 +335,10 @@ func (p *Partition) join(first, last int64) {
 			r = next
 			continue
 		}
-		p.unlink(r)
+		p.unindex(r)
 		p.unlink(next)
 		r.last = next.last
-		p.link(r)
+		p.index(r)
 	}
 }
 

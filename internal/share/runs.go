@@ -57,10 +57,16 @@ func (r *run) follows(before *run) bool {
 }
 
 // runs has all runs of a partition, by their first offset. They leave no gap.
-type runs struct{ tree btree.Map[int64, *run] }
+type runs struct {
+	tree   btree.Map[int64, *run]
+	recent *run // found or added last; one change looks for the same run many times
+}
 
 // at returns the run that has an offset, or nil.
 func (s *runs) at(offset int64) *run {
+	if r := s.recent; r != nil && r.first <= offset && offset <= r.last {
+		return r
+	}
 	var found *run
 	s.tree.Descend(offset, func(_ int64, r *run) bool {
 		found = r
@@ -69,11 +75,19 @@ func (s *runs) at(offset int64) *run {
 	if found == nil || found.last < offset {
 		return nil
 	}
+	s.recent = found
 	return found
 }
 
-func (s *runs) put(r *run)    { s.tree.Load(r.first, r) }
-func (s *runs) remove(r *run) { s.tree.Delete(r.first) }
+func (s *runs) put(r *run) {
+	s.tree.Load(r.first, r)
+	s.recent = r
+}
+
+func (s *runs) remove(r *run) {
+	s.tree.Delete(r.first)
+	s.recent = nil
+}
 
 // first returns the run with the lowest offsets, or nil.
 func (s *runs) first() *run {

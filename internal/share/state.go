@@ -64,6 +64,9 @@ type Batch struct {
 	// Owner is the member that has the records until then, although they are stored as
 	// available. Empty means that nobody has them.
 	Owner string
+	// Transaction acknowledges the records when it commits. Until it ends nobody else gets
+	// them, although they are stored as available. The zero value means none.
+	Transaction Transaction
 	// Letter is the number of the dead letter for First. Numbers begin at 1. It is 0 if the
 	// status is not Archiving, or if the letters are set aside.
 	Letter int64
@@ -71,6 +74,13 @@ type Batch struct {
 	Cause Cause
 	// Reason is what the client said about it.
 	Reason string
+}
+
+// Transaction names a transaction of a producer.
+type Transaction struct {
+	ID       string // the transactional id; empty: no transaction
+	Producer int64
+	Epoch    int16
 }
 
 // Cause says why a record was given up.

@@ -33,9 +33,12 @@ func (p *Partition) Flush() (changes State, ok bool) {
 	}
 	p.changed, p.urgent, p.due = p.changed[:0], false, false
 	p.writing, p.round = p.round, p.round+1
-	p.waiting, p.answers = p.answers, nil
+	p.waiting, p.answers = p.answers, make([]any, 0, len(p.answers))
 	return *w, true
 }
+
+// Gathers reports whether changes wait for the write that is under way.
+func (p *Partition) Gathers() bool { return p.writing != 0 && p.urgent && len(p.changed) > 0 }
 
 // Written says that the changes of the last Flush are stored. It returns the tokens of the
 // acknowledgements that can be answered now.
@@ -48,9 +51,9 @@ func (p *Partition) Written(now time.Time) (tokens []any) {
 			if r.round != p.writing {
 				continue
 			}
-			p.unlink(r)
+			p.unindex(r)
 			r.round = 0
-			p.link(r)
+			p.index(r)
 		}
 		p.join(max(b.First, p.start), b.Last)
 	}
@@ -86,8 +89,8 @@ func (p *Partition) batch(r *run) Batch {
 		b.NotBefore = p.time(r.at)
 	}
 	if r.status == Acquired {
-		b.Status = Available
-		if b.Owner = r.owner.id; !r.kept {
+		b.Status, b.Transaction = Available, r.owner.in
+		if b.Owner = r.owner.member; !r.kept {
 			b.Owner, b.NotBefore = "", time.Time{}
 		}
 	}

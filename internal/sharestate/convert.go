@@ -1,6 +1,7 @@
 package sharestate
 
 import (
+	"iter"
 	"time"
 
 	"github.com/fanfold/fanfold/coordinator/stored"
@@ -9,35 +10,39 @@ import (
 
 func toStored(batches []share.Batch) []stored.ShareStateBatch {
 	out := make([]stored.ShareStateBatch, len(batches))
-	for i, b := range batches {
-		out[i] = stored.ShareStateBatch{
-			First: b.First, Last: b.Last, State: int8(b.Status), DeliveryCount: b.Deliveries,
-			Letter: b.Letter, Cause: int8(b.Cause), Reason: b.Reason, Owner: b.Owner,
-		}
-		if !b.NotBefore.IsZero() {
-			out[i].NotBeforeMillis = b.NotBefore.UnixMilli()
-		}
+	for i := range batches {
+		out[i] = storedBatch(batches[i])
 	}
 	return out
 }
 
-func fromStored(batches []stored.ShareStateBatch) []share.Batch {
-	out := make([]share.Batch, len(batches))
-	for i, b := range batches {
-		out[i] = share.Batch{
-			First: b.First, Last: b.Last, Status: share.Status(b.State), Deliveries: b.DeliveryCount,
-			Letter: b.Letter, Cause: share.Cause(b.Cause), Reason: b.Reason, Owner: b.Owner,
-		}
-		if b.NotBeforeMillis != 0 {
-			out[i].NotBefore = time.UnixMilli(b.NotBeforeMillis)
-		}
+func storedBatch(b share.Batch) stored.ShareStateBatch {
+	out := stored.ShareStateBatch{
+		First: b.First, Last: b.Last, State: int8(b.Status), DeliveryCount: b.Deliveries,
+		Letter: b.Letter, Cause: int8(b.Cause), Reason: b.Reason, Owner: b.Owner,
+		Transaction: stored.ShareTransaction(b.Transaction),
+	}
+	if !b.NotBefore.IsZero() {
+		out.NotBeforeMillis = b.NotBefore.UnixMilli()
 	}
 	return out
 }
 
-func finished(batches []share.Batch) int32 {
+func fromStored(b *stored.ShareStateBatch) share.Batch {
+	out := share.Batch{
+		First: b.First, Last: b.Last, Status: share.Status(b.State), Deliveries: b.DeliveryCount,
+		Letter: b.Letter, Cause: share.Cause(b.Cause), Reason: b.Reason, Owner: b.Owner,
+		Transaction: share.Transaction(b.Transaction),
+	}
+	if b.NotBeforeMillis != 0 {
+		out.NotBefore = time.UnixMilli(b.NotBeforeMillis)
+	}
+	return out
+}
+
+func finished(batches iter.Seq[share.Batch]) int32 {
 	n := int64(0)
-	for _, b := range batches {
+	for b := range batches {
 		if b.Status == share.Acknowledged || b.Status == share.Archived {
 			n += b.Last - b.First + 1
 		}
@@ -49,9 +54,9 @@ func storedLetters(p share.Producer, next int64) stored.ShareLetters {
 	return stored.ShareLetters{Producer: p.ID, NextLetter: next, Topic: p.Topic, Partition: p.Partition, From: p.From}
 }
 
-func stateOf(start int64, batches []stored.ShareStateBatch, l *stored.ShareLetters) share.State {
+func stateOf(start int64, batches []share.Batch, l *stored.ShareLetters) share.State {
 	return share.State{
-		Start: start, Batches: fromStored(batches), NextLetter: l.NextLetter,
+		Start: start, Batches: batches, NextLetter: l.NextLetter,
 		Producer: share.Producer{ID: l.Producer, Topic: l.Topic, Partition: l.Partition, From: l.From},
 	}
 }

@@ -19,8 +19,14 @@ type Machine struct {
 	partitions map[share.Key]*partition
 	// bySnapshot has the partitions in the order of their newest snapshots.
 	bySnapshot list.List
-	pruned     int64 // records below this offset were already asked to be deleted
-	batches    int   // of all states
+	batches    int // of all states
+
+	// written is how much there was to replay since this machine began: each record counts
+	// as one, and so does each of its batches. Whatever came before pruned was already asked
+	// to be deleted.
+	written, pruned int64
+
+	changes []share.Batch // memory for those of one record
 }
 
 // Batches returns how many batches all states have together.
@@ -46,6 +52,7 @@ type partition struct {
 	created     int64 // Unix milliseconds
 
 	snapshot int64 // offset of the newest one
+	before   int64 // what was written before it
 	updates  int   // batches in updates since
 	at       *list.Element
 
@@ -73,30 +80,32 @@ func (m *Machine) Replay(batch *record.Header, r *record.Record) error {
 		m.forget(key)
 		return nil
 	case k.Update:
-		v, err := stored.ParseShareUpdateValue(r.Value)
+		changes := m.changes[:0]
+		v, err := stored.ParseShareUpdateWith(r.Value, func(b *stored.ShareStateBatch) { changes = append(changes, fromStored(b)) })
+		m.changes = changes
 		if err != nil {
 			return err
 		}
+		m.written += int64(1 + len(changes))
 		if p := m.partitions[key]; p != nil && p.snapshots == v.SnapshotEpoch {
-			m.update(p, &v)
+			p.leaderEpoch = v.LeaderEpoch
+			p.updates += 1 + len(changes)
+			m.apply(p, stateOf(v.StartOffset, changes, &v.ShareLetters), false)
 		}
 		return nil
 	}
-	v, err := stored.ParseShareSnapshotValue(r.Value)
+	var state share.Stored
+	v, err := stored.ParseShareSnapshotWith(r.Value, func(b *stored.ShareStateBatch) { state.Add(fromStored(b)) })
 	if err != nil {
 		return err
 	}
+	state.Apply(stateOf(v.StartOffset, nil, &v.ShareLetters))
 	p := m.begin(key)
-	m.apply(p, stateOf(v.StartOffset, v.Batches, &v.ShareLetters), true)
+	m.batches += state.Len() - p.state.Len()
+	p.state = state
 	p.snapshots, p.resets, p.leaderEpoch, p.created = v.SnapshotEpoch, v.StateEpoch, v.LeaderEpoch, v.CreateMillis
 	m.noteSnapshot(p, batch.RecordOffset(r))
 	return nil
-}
-
-func (m *Machine) update(p *partition, v *stored.ShareUpdateValue) {
-	p.leaderEpoch = v.LeaderEpoch
-	p.updates += 1 + len(v.Batches)
-	m.apply(p, stateOf(v.StartOffset, v.Batches, &v.ShareLetters), false)
 }
 
 // begin returns the partition with that key. If it is missing, it is created.
@@ -119,7 +128,8 @@ func (m *Machine) forget(key share.Key) {
 }
 
 func (m *Machine) noteSnapshot(p *partition, offset int64) {
-	p.snapshot, p.updates = offset, 0
+	p.snapshot, p.before, p.updates = offset, m.written, 0
+	m.written += int64(1 + p.state.Len())
 	m.bySnapshot.MoveToBack(p.at)
 }
 
@@ -138,8 +148,8 @@ func (m *Machine) Delay(time.Duration) {}
 
 // Loaded is the answer to Load.
 type Loaded struct {
-	State share.State
-	Known bool  // false: the group has done nothing with the partition yet
+	State *share.Stored
+	Known bool  // false: the group has done nothing with the partition yet, and State may be nil
 	Epoch int32 // of the partition's leader that has loaded or saved the state last
 	Err   error
 }
@@ -164,7 +174,7 @@ func (m *Machine) Load(now time.Time, t machine.Token, key share.Key, epoch int3
 		// outdated state, does not answer.
 		m.write(now, p, share.State{}, out)
 	}
-	out.Answer(t, Loaded{State: p.state.State(), Known: p.state.Start() != notBegun, Epoch: p.leaderEpoch})
+	out.Answer(t, Loaded{State: p.state.Snapshot(), Known: p.state.Start() != notBegun, Epoch: p.leaderEpoch})
 }
 
 // Peek answers with the state of a share partition, like Load, but does not begin a
@@ -175,7 +185,7 @@ func (m *Machine) Peek(t machine.Token, key share.Key, out *machine.Effects) {
 		out.Answer(t, Loaded{})
 		return
 	}
-	out.Answer(t, Loaded{State: p.state.State(), Known: true, Epoch: p.leaderEpoch})
+	out.Answer(t, Loaded{State: p.state.Snapshot(), Known: true, Epoch: p.leaderEpoch})
 }
 
 // notBegun is the start of a share partition for which its leader has not chosen a start
@@ -240,13 +250,28 @@ func (m *Machine) Partitions(t machine.Token, group string, out *machine.Effects
 const manyBatches = 5000
 
 // Waiting yields the share partitions whose leader must act without a client's request:
-// because dead letters wait to be written, or because the state takes long to load.
+// because dead letters wait to be written, because the state takes long to load, or to find out
+// whether transactions have ended that acknowledge records.
 func (m *Machine) Waiting(yield func(share.Key) bool) {
 	for k, p := range m.partitions {
-		if (p.state.HasLetters() || p.state.Len() >= manyBatches) && !yield(k) {
+		if (p.state.HasLetters() || p.state.Len() >= manyBatches || p.state.Has(anyTransaction)) && !yield(k) {
 			return
 		}
 	}
+}
+
+func anyTransaction(share.Transaction) bool { return true }
+
+// Ending answers with the share partitions that have records of transactions which have ended
+// with e, and whose leaders have not stored that yet.
+func (m *Machine) Ending(t machine.Token, e share.End, out *machine.Effects) {
+	var keys []share.Key
+	for k, p := range m.partitions {
+		if p.state.Has(e.Ends) {
+			keys = append(keys, k)
+		}
+	}
+	out.Answer(t, keys)
 }
 
 // Starts yields all share partitions, each with the first record that its group has not
@@ -271,6 +296,7 @@ func (m *Machine) write(now time.Time, p *partition, changes share.State, out *m
 		return
 	}
 	p.updates += 1 + len(changes.Batches)
+	m.written += int64(1 + len(changes.Batches))
 	v := stored.ShareUpdateValue{
 		SnapshotEpoch: p.snapshots, LeaderEpoch: p.leaderEpoch, StartOffset: p.state.Start(), DeliveryComplete: -1,
 		Batches: toStored(changes.Batches), ShareLetters: p.letters(),
@@ -281,13 +307,15 @@ func (m *Machine) write(now time.Time, p *partition, changes share.State, out *m
 func (m *Machine) writeSnapshot(now time.Time, p *partition, out *machine.Effects) {
 	m.noteSnapshot(p, out.Offset+int64(len(out.Records)))
 	p.snapshots++
-	s := p.state.State()
 	v := stored.ShareSnapshotValue{
-		SnapshotEpoch: p.snapshots, StateEpoch: p.resets, LeaderEpoch: p.leaderEpoch, StartOffset: s.Start,
-		CreateMillis: p.created, WriteMillis: now.UnixMilli(), DeliveryComplete: finished(s.Batches),
-		Batches: toStored(s.Batches), ShareLetters: p.letters(),
+		SnapshotEpoch: p.snapshots, StateEpoch: p.resets, LeaderEpoch: p.leaderEpoch, StartOffset: p.state.Start(),
+		CreateMillis: p.created, WriteMillis: now.UnixMilli(), DeliveryComplete: finished(p.state.Batches),
+		ShareLetters: p.letters(),
 	}
-	out.Commit(machine.Record{Key: p.storedKey(false), Value: v.Append(nil)})
+	batches := func(yield func(stored.ShareStateBatch) bool) {
+		p.state.Batches(func(b share.Batch) bool { return yield(storedBatch(b)) })
+	}
+	out.Commit(machine.Record{Key: p.storedKey(false), Value: v.AppendWith(nil, p.state.Len(), batches)})
 }
 
 func (p *partition) letters() stored.ShareLetters {
@@ -299,21 +327,19 @@ func (p *partition) storedKey(update bool) []byte {
 	return stored.ShareStateKey{Group: p.key.Group, Topic: p.key.Topic, Partition: p.key.Partition, Update: update}.Append(nil)
 }
 
-// spareRecords is how many records, besides two for each share partition, may follow the
-// oldest snapshot in use before that snapshot is written again.
+// spareRecords is how much the topic may hold besides three times what the states take, counted as
+// in written, before the oldest snapshot in use is written again.
 const spareRecords = 10_000
 
-// prune deletes old records, so that the topic's partition does not grow for ever.
+// prune deletes old records. So the topic's partition does not grow for ever, and its next leader
+// has little to replay.
 func (m *Machine) prune(now time.Time, out *machine.Effects) {
-	first := m.bySnapshot.Front().Value.(*partition)
-	end := out.Offset + int64(len(out.Records))
-	if end-first.snapshot <= spareRecords+2*int64(len(m.partitions)) {
-		return
+	oldest := func() *partition { return m.bySnapshot.Front().Value.(*partition) }
+	if first := oldest(); m.written-first.before > spareRecords+3*int64(len(m.partitions)+m.batches) {
+		m.writeSnapshot(now, first, out)
 	}
-	m.writeSnapshot(now, first, out)
-	oldest := m.bySnapshot.Front().Value.(*partition).snapshot
-	if oldest-m.pruned >= spareRecords/2 {
-		m.pruned = oldest
-		out.DropBefore(oldest)
+	if first := oldest(); first.before-m.pruned >= spareRecords/2 {
+		m.pruned = first.before
+		out.DropBefore(first.snapshot)
 	}
 }

@@ -140,7 +140,7 @@ func TestStatesOutlastReplays(t *testing.T) {
 		l.replay()
 		for _, k := range slices.SortedFunc(maps.Keys(want), func(a, b share.Key) int { return int(a.Partition - b.Partition) }) {
 			got, state := l.load(k, 2), want[k].State()
-			if !got.Known || !same(got.State, state) {
+			if !got.Known || !same(got.State.State(), state) {
 				t.Fatalf("%v is %+v, want %+v", k, got, state)
 			}
 		}
@@ -181,7 +181,7 @@ func TestOldLeadersAreRefused(t *testing.T) {
 	if got := l.load(k, 4); !errors.Is(got.Err, kerr.FencedLeaderEpoch) {
 		t.Errorf("an old leader reads %+v", got)
 	}
-	if got := l.load(k, 6); !got.Known || got.State.Start != 7 {
+	if got := l.load(k, 6); !got.Known || got.State.Start() != 7 {
 		t.Errorf("%+v", got)
 	}
 }
@@ -204,10 +204,10 @@ func TestOldSessionsAreRefused(t *testing.T) {
 	if err := save(2, 1, 12); err != nil {
 		t.Error(err)
 	}
-	if got := l.loadAs(k, 5, 2); got.State.Start != 12 {
+	if got := l.loadAs(k, 5, 2); got.State.Start() != 12 {
 		t.Errorf("%+v", got)
 	}
-	if err := save(2, 1, 13); err != nil || l.loadAs(k, 5, 2).State.Start != 12 {
+	if err := save(2, 1, 13); err != nil || l.loadAs(k, 5, 2).State.Start() != 12 {
 		t.Errorf("a write that comes twice: %v, %+v", err, l.loadAs(k, 5, 2))
 	}
 }
@@ -227,9 +227,46 @@ func TestTopicIsCut(t *testing.T) {
 		t.Errorf("%d records are kept", kept)
 	}
 	l.replay()
-	if got := l.load(cold, 1); !got.Known || got.State.Start != 3 {
+	if got := l.load(cold, 1); !got.Known || got.State.Start() != 3 {
 		t.Errorf("%+v", got)
 	}
+}
+
+// A new leader has little more to replay than the state itself, though the state grew slowly and
+// was written as a whole many times.
+func TestLittleIsReplayed(t *testing.T) {
+	l := newTopic(t)
+	for n := range int64(50_000) {
+		s := share.Save{Key: key(1), Number: uint64(n + 1), Changes: share.State{Batches: []share.Batch{
+			{First: 10 * n, Last: 10 * n, NotBefore: l.now.Add(time.Hour)}, {First: 10*n + 1, Last: 10*n + 9, Status: share.Acknowledged},
+		}}}
+		if err := l.save(s); err != nil {
+			t.Fatal(err)
+		}
+	}
+	l.replay()
+	if has := int64(l.m.Batches()); has != 100_000 || l.m.written > 3*has {
+		t.Errorf("a state of %d batches is replayed from %d", has, l.m.written)
+	}
+}
+
+// BenchmarkReplay is what a new leader does first, for a queue with 100,000 delayed records.
+func BenchmarkReplay(b *testing.B) {
+	l := newTopic(b)
+	for n := range int64(6667) {
+		s := share.Save{Key: key(1), Number: uint64(n + 1)}
+		for i := n * 15; i < (n+1)*15; i++ {
+			s.Changes.Batches = append(s.Changes.Batches, share.Batch{First: 100 * i, Last: 100 * i, NotBefore: l.now.Add(time.Hour)},
+				share.Batch{First: 100*i + 1, Last: 100*i + 99, Status: share.Acknowledged})
+		}
+		if err := l.save(s); err != nil {
+			b.Fatal(err)
+		}
+	}
+	for b.Loop() {
+		l.replay()
+	}
+	b.ReportMetric(float64(l.m.written)/float64(l.m.Batches()), "replayed/batch")
 }
 
 func TestAsksBetweenNodes(t *testing.T) {
@@ -239,8 +276,10 @@ func TestAsksBetweenNodes(t *testing.T) {
 		if err != nil || got.Load || got.Delete || got.Key != s.Key || got.Epoch != s.Epoch || got.Session != s.Session || got.Number != s.Number || got.Reset != s.Reset || !same(got.Changes, s.Changes) {
 			t.Fatalf("%+v, %v, want %+v", got, err, s)
 		}
-		loaded, err := ParseLoaded(AppendLoaded(nil, Loaded{State: s.Changes, Known: true}))
-		if err != nil || !loaded.Known || !same(loaded.State, s.Changes) {
+		var state share.Stored
+		state.Apply(s.Changes)
+		loaded, err := ParseLoaded(AppendLoaded(nil, Loaded{State: &state, Known: true}))
+		if err != nil || !loaded.Known || !same(loaded.State.State(), state.State()) {
 			t.Fatalf("%+v, %v", loaded, err)
 		}
 	})

@@ -97,11 +97,11 @@ func ParseAsk(b []byte) (a Ask, err error) {
 
 // AppendLoaded encodes the answer of [Machine.Load].
 func AppendLoaded(b []byte, l Loaded) []byte {
-	known := byte(0)
+	known, s := byte(0), share.State{}
 	if l.Known {
-		known = 1
+		known, s = 1, l.State.State()
 	}
-	return appendState(append(b, known), l.State, l.Epoch)
+	return appendState(append(b, known), s, l.Epoch)
 }
 
 // ParseLoaded reads what AppendLoaded has written.
@@ -110,7 +110,9 @@ func ParseLoaded(b []byte) (l Loaded, err error) {
 		return l, errShort
 	}
 	l.Known = b[0] != 0
-	l.State, l.Epoch, _, err = parseState(b[1:])
+	s, epoch, _, err := parseState(b[1:])
+	l.State, l.Epoch = &share.Stored{}, epoch
+	l.State.Apply(s)
 	return l, err
 }
 
@@ -156,6 +158,7 @@ func parseState(b []byte) (s share.State, epoch int32, rest []byte, err error) {
 	if err != nil {
 		return s, 0, nil, err
 	}
-	v, err := stored.ParseShareUpdateValue(content)
-	return stateOf(v.StartOffset, v.Batches, &v.ShareLetters), v.LeaderEpoch, rest, err
+	var batches []share.Batch
+	v, err := stored.ParseShareUpdateWith(content, func(b *stored.ShareStateBatch) { batches = append(batches, fromStored(b)) })
+	return stateOf(v.StartOffset, batches, &v.ShareLetters), v.LeaderEpoch, rest, err
 }

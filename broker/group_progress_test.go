@@ -42,7 +42,7 @@ func TestRetentionSparesQueues(t *testing.T) {
 		t.Errorf("nobody has asked for it, and retention leaves what is from %d on", from)
 	}
 	setConfigs(t, s, kmsg.ConfigResourceTypeGroupConfig, "workers", "fanfold.retention.spare", "true")
-	s.followPositions()
+	s.retention.Refresh()
 	if from := s.retention.From(topic.ID, 0); from != 2 {
 		t.Errorf("retention leaves what is from %d on, want 2", from)
 	}

@@ -35,6 +35,7 @@ func (p *Partition) View(ctx context.Context, from int64, runs int) (queuewire.V
 	if err := p.usable(); err != nil {
 		return queuewire.View{}, err
 	}
+	p.mu.share.LogStarts(p.log.LogStartOffset())
 	v := queuewire.View{Counts: p.counts()}
 	if runs > 0 {
 		for _, i := range p.mu.share.Look(p.hub.now(), from, runs) {
@@ -80,7 +81,7 @@ func runOf(i share.Info) queuewire.Run {
 // timeAt returns the first timestamp of the batch that has an offset, or of the next one.
 // It is zero if that is not known.
 func timeAt(l Log, offset int64) time.Time {
-	r := l.Read(partition.FetchRequest{Offset: offset, MaxBytes: 1, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1})
+	r := l.Read(partition.FetchRequest{Offset: max(offset, l.LogStartOffset()), MaxBytes: 1, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1})
 	defer r.Records.Release()
 	b := make([]byte, record.HeaderBytes)
 	if r.Err != nil || r.Records.Len() < len(b) {
@@ -104,8 +105,9 @@ func (p *Partition) GiveUp(ctx context.Context, first, last int64) error {
 	})
 }
 
-// BringBack makes finished records from first to last available again, after they were held
-// back for that long (share.Partition.BringBack). It returns when that is stored. If the log does not have all of them, the error is OFFSET_OUT_OF_RANGE.
+// BringBack makes finished records from first to last available again, after they were held back
+// for that long (share.Partition.BringBack). It returns when that is stored. If the log does not
+// have all of them, the error is OFFSET_OUT_OF_RANGE.
 func (p *Partition) BringBack(ctx context.Context, first, last int64, hold time.Duration) error {
 	if start, end := p.log.LogStartOffset(), p.log.HighWatermark(); first < start || last >= end || first > last {
 		return protocol.Errorf(kerr.OffsetOutOfRange, "the log has the offsets %d to %d, not all from %d to %d", start, end-1, first, last)

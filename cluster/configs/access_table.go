@@ -21,6 +21,8 @@ var accessDefinitions = []Definition{
 		Doc: "Whether everyone may use a topic, a group or the cluster as long as no ACL covers it, whoever that is for."},
 	{Name: "http.ssl.keystore.location", Type: String, NoDefault: true, Group: groupSecurity, Own: true,
 		Doc: "A PEM file with the certificate and key for http.listen. With it, that address speaks HTTPS only. It is read again when it changes."},
+	{Name: "http.ssl.key.location", Type: String, NoDefault: true, Group: groupSecurity, Own: true,
+		Doc: "A PEM file with the key, if it is not in http.ssl.keystore.location."},
 	{Name: "http.ssl.truststore.location", Type: String, NoDefault: true, Group: groupSecurity, Own: true,
 		Doc: "A PEM file with authorities. At http.listen, only clients with a certificate of theirs see more than the health, or those who log in."},
 	{Name: "http.login.required", Type: Boolean, Default: "false", Group: groupSecurity, Own: true,
@@ -73,6 +75,7 @@ type AccessSettings struct {
 	AllowUncovered bool // everyone may use what no ACL covers
 
 	HTTPKeystore   string // empty: no TLS
+	HTTPKey        string // empty: it is in the keystore
 	HTTPTruststore string
 	HTTPLogin      bool
 
@@ -87,6 +90,7 @@ func (v values) accessSettings() AccessSettings {
 		SuperUsers:     users,
 		AllowUncovered: get[bool](v, "allow.everyone.if.no.acl.found"),
 		HTTPKeystore:   get[string](v, "http.ssl.keystore.location"),
+		HTTPKey:        get[string](v, "http.ssl.key.location"),
 		HTTPTruststore: get[string](v, "http.ssl.truststore.location"),
 		HTTPLogin:      get[bool](v, "http.login.required"),
 		AuditFile:      get[string](v, "audit.log.file"),

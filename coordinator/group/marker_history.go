@@ -69,6 +69,10 @@ func (v *Verification) check(m *Machine, of Producer) *kerr.Error {
 		return kerr.CoordinatorLoadInProgress // nobody knows; the client tries again
 	}
 	last, ok := m.marked.last(of.ID)
+	open := m.transactions.byProducer[of.ID]
+	if ok && of.Epoch < last.epoch || open != nil && of.Epoch < open.epoch {
+		return kerr.InvalidProducerEpoch // the log would refuse it too, and with it what others commit
+	}
 	if !ok || last.number <= v.count || last.raised && last.epoch == of.Epoch {
 		return nil // a raised marker of the same epoch ended the transaction before
 	}

@@ -241,6 +241,8 @@ func (s *Server) runPositions() {
 }
 
 func (s *Server) followPositions() {
+	s.retention.following.Lock() // the last result is then the newest
+	defer s.retention.following.Unlock()
 	image := s.node.Image()
 	w := s.wantedPositions(image)
 	if image.FeatureLevel() < node.ShareGroupsLevel || len(w.spare)+len(w.finished) == 0 {
@@ -273,6 +275,8 @@ type retention struct {
 	srv   *Server
 	known atomic.Pointer[sparing] // nil: nothing is known yet
 
+	following sync.Mutex // held while it finds that out
+
 	mu    sync.Mutex
 	bytes map[replication.GroupID]int64     // bytes that retention would delete otherwise
 	told  map[replication.GroupID]time.Time // when the log last reported it
@@ -283,6 +287,10 @@ type sparing struct {
 	asked     bool       // some group asks for it
 	positions *positions // nil: not known
 }
+
+// Refresh finds out what groups have not finished with. Otherwise retention could delete the
+// records of a queue that was made a moment ago.
+func (r *retention) Refresh() { r.srv.followPositions() }
 
 // From returns the first record that retention must keep. While that is not known, nothing
 // may be deleted.

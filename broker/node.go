@@ -80,6 +80,11 @@ type Node interface {
 	Configs() configs.BrokerConfig
 }
 
+// loneLeader is a Node that knows when Confirm would have nobody to ask.
+type loneLeader interface {
+	LeadsAlone(id replication.GroupID) bool
+}
+
 // confirmer is a Node that can ask the other replicas whether it still leads. For a Node
 // that cannot, the answer of Confirmed counts.
 type confirmer interface {

@@ -8,7 +8,7 @@ type Info struct {
 	Status      Status
 	Deliveries  int16     // so far
 	Until       time.Time // when a lock ends, or when a record may be acquired; zero: now
-	Member      string    // the member that has acquired them
+	Member      string    // the member that has acquired them, or "transaction " and the id of the one that acknowledges them
 	Cause       Cause
 	Reason      string
 }
@@ -18,8 +18,8 @@ func (p *Partition) Held() int64 { return p.held }
 
 // Owners yields the members that have acquired records.
 func (p *Partition) Owners(yield func(member string) bool) {
-	for id := range p.owners {
-		if !yield(id) {
+	for h := range p.owners {
+		if h.in.ID == "" && !yield(h.member) {
 			return
 		}
 	}
@@ -44,7 +44,9 @@ func (p *Partition) Look(now time.Time, from int64, most int) []Info {
 			i.Until = p.time(r.at)
 		}
 		if r.owner != nil {
-			i.Member = r.owner.id
+			if i.Member = r.owner.member; r.owner.in.ID != "" {
+				i.Member = "transaction " + r.owner.in.ID
+			}
 		}
 		all = append(all, i)
 	}

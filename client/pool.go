@@ -1,0 +1,69 @@
+package client
+
+import "sync"
+
+// pool runs workers while there are messages, up to a limit. Each one that finds more messages
+// than its own starts the next. So fast handlers use few goroutines, and slow ones soon have all.
+type pool struct {
+	ready *buffer
+	limit int
+	work  func(*Message)
+	wg    sync.WaitGroup
+
+	mu struct {
+		sync.Mutex
+		running  int
+		starting bool // the last one has not looked for messages yet
+	}
+}
+
+// more says that there are messages.
+func (p *pool) more() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.start()
+}
+
+// start starts a worker if there may be one. The caller holds mu.
+func (p *pool) start() {
+	if !p.mu.starting && p.mu.running < p.limit {
+		p.mu.starting = true
+		p.mu.running++
+		p.wg.Go(p.run)
+	}
+}
+
+// run works until there are no messages.
+func (p *pool) run() {
+	idle := false
+	defer func() {
+		if !idle { // a handler has ended the goroutine
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.mu.running--
+			p.start()
+		}
+	}()
+	for d := p.claim(true); d != nil; d = p.claim(false) {
+		for m := d.take(); m != nil; m = d.take() {
+			p.work(m)
+		}
+	}
+	idle = true
+}
+
+// claim returns messages for a worker. If there are none, the worker has to end.
+func (p *pool) claim(first bool) *delivery {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if first {
+		p.mu.starting = false
+	}
+	d, more := p.ready.claim()
+	if d == nil {
+		p.mu.running--
+	} else if more {
+		p.start()
+	}
+	return d
+}

@@ -1,0 +1,174 @@
+package client
+
+import (
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// aheadFor is for how long messages may wait in this process until a handler is free.
+	aheadFor = 100 * time.Millisecond
+	// mostAhead limits their number.
+	mostAhead = 1000
+	// nobody is more messages than there can be.
+	nobody = math.MaxInt64
+)
+
+// prefetch decides how many messages a member asks for: as many as there are free handlers, and
+// some more if the handlers are fast. So no message waits here for long while others could
+// work on it.
+type prefetch struct {
+	concurrency int
+	done        atomic.Int64 // decided messages, since the beginning
+	roomAt      atomic.Int64 // there is room for the first session in line when done is as high; nobody: none waits
+
+	flow struct {
+		sync.Mutex
+		halted    bool
+		delivered int64      // messages, since the beginning
+		asked     int        // for, by fetches on their way
+		line      []*session // wait for room; the first comes first
+		ahead     int
+		rate      float64 // messages a second
+		at        time.Time
+		doneAt    int64 // done at that time
+	}
+}
+
+// room returns how many messages a session may ask for now. With 0 it is woken when there is
+// room.
+func (m *member) room(s *session) int {
+	sessions := m.leading()
+	f := &m.flow
+	f.Lock()
+	defer f.Unlock()
+	if f.halted {
+		return 0
+	}
+	m.measure(time.Now())
+	if !slices.Contains(f.line, s) {
+		f.line = append(f.line, s)
+	}
+	free := m.free()
+	if free == 0 || f.line[0] != s {
+		return 0
+	}
+	f.line = f.line[1:]
+	n := min(free, max(1, (m.concurrency+f.ahead)/max(1, sessions)))
+	f.asked += n
+	if m.free() > 0 {
+		f.line[0].poke()
+	}
+	return n
+}
+
+// free returns how many more messages there may be. It is 0 if they are few, and if nobody waits for
+// room. The caller holds flow.
+func (m *member) free() int {
+	f := &m.flow
+	if len(f.line) == 0 {
+		m.roomAt.Store(nobody)
+		return 0
+	}
+	at := f.delivered + int64(f.asked+max(1, f.ahead/2)-f.ahead-m.concurrency)
+	m.roomAt.Store(at) // before the look at done
+	if done := m.done.Load(); done >= at {
+		return int(done-at) + max(1, f.ahead/2)
+	}
+	return 0
+}
+
+// leading returns how many brokers have partitions for the member.
+func (m *member) leading() (n int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, s := range m.mu.sessions {
+		if len(s.partitions()) > 0 {
+			n++
+		}
+	}
+	return n
+}
+
+// measure finds out how fast messages are handled. In a shorter time than aheadFor, a single
+// message would look like hundreds a second. So only many messages count then, some for each
+// handler. The caller holds flow.
+func (m *member) measure(now time.Time) {
+	f := &m.flow
+	since, done := now.Sub(f.at), m.done.Load()
+	if since < time.Millisecond || since < aheadFor && done-f.doneAt < int64(4*max(m.concurrency, 50)) {
+		return
+	}
+	rate := float64(done-f.doneAt) / since.Seconds()
+	f.rate = (f.rate + rate) / 2
+	f.at, f.doneAt = now, done
+	f.ahead = min(int(f.rate*aheadFor.Seconds()), mostAhead)
+}
+
+// finished says that so many messages are decided.
+func (m *member) finished(n int) {
+	if m.done.Add(int64(n)) >= m.roomAt.Load() {
+		m.feed()
+	}
+}
+
+// feed wakes the first session that waits for room, if there is some.
+func (m *member) feed() {
+	m.flow.Lock()
+	defer m.flow.Unlock()
+	if m.free() > 0 {
+		m.flow.line[0].poke()
+	}
+}
+
+// returned says that a fetch which asked for so many messages got that many.
+func (m *member) returned(asked, got int) {
+	m.flow.Lock()
+	m.flow.asked -= asked
+	m.flow.delivered += int64(got)
+	m.flow.Unlock()
+	m.feed()
+}
+
+// leaveLine is for a session that cannot ask at the moment.
+func (m *member) leaveLine(s *session) {
+	m.flow.Lock()
+	m.flow.line = slices.DeleteFunc(m.flow.line, func(o *session) bool { return o == s })
+	m.flow.Unlock()
+	m.feed()
+}
+
+// halt takes no more messages.
+func (m *member) halt() {
+	m.flow.Lock()
+	defer m.flow.Unlock()
+	m.flow.halted, m.flow.line = true, nil
+	m.free()
+}
+
+// fetchWait is how long a broker may wait for messages.
+func (m *member) fetchWait() time.Duration {
+	m.flow.Lock()
+	defer m.flow.Unlock()
+	if len(m.flow.line) > 0 {
+		return turnWait
+	}
+	return fetchWait
+}
+
+// deliver takes the messages of a fetch.
+func (m *member) deliver(asked int, all []*delivery) {
+	got := 0
+	for _, d := range all {
+		got += len(d.messages)
+		d.part.add(d)
+		for _, m := range d.part.handledBefore(d) {
+			m.decide(verdict{kind: accept})
+		}
+	}
+	m.returned(asked, got)
+	giveBack(m.ready.add(all))
+}

@@ -1,0 +1,180 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// errUnsaid is for what was sent and not carried out, or not as far as known.
+var errUnsaid = errors.New("the request failed")
+
+// finish takes the answer to a request.
+func (s *session) finish(c *call) {
+	if c == s.fetching {
+		s.fetching = nil
+	} else {
+		s.telling = nil
+	}
+	err := c.err
+	if err == nil {
+		err = topError(c.resp)
+	}
+	if err != nil {
+		for _, t := range c.answers {
+			t.part.answered(t.answers, c.sent, s.lock, errUnsaid)
+		}
+		s.member.returned(c.room, 0)
+		s.broken = c.err != nil || s.broken && !c.last
+		if s.epoch != 0 || c.err != nil {
+			s.reset(err)
+		}
+		return
+	}
+	if c.last {
+		s.broken = false
+	}
+	s.failures = 0
+	switch resp := c.resp.(type) {
+	case *kmsg.ShareFetchResponse:
+		s.fetched(c, resp)
+	case *kmsg.ShareAcknowledgeResponse:
+		s.acknowledged(c, resp)
+	}
+}
+
+func topError(resp kmsg.Response) error {
+	code, text := int16(0), (*string)(nil)
+	switch r := resp.(type) {
+	case *kmsg.ShareFetchResponse:
+		code, text = r.ErrorCode, r.ErrorMessage
+	case *kmsg.ShareAcknowledgeResponse:
+		code, text = r.ErrorCode, r.ErrorMessage
+	}
+	return errorOf(code, text)
+}
+
+func errorOf(code int16, text *string) error {
+	err := kerr.ErrorForCode(code)
+	if err != nil && text != nil && *text != "" {
+		return fmt.Errorf("%w: %s", err, *text)
+	}
+	return err
+}
+
+// reset has the next request begin a new session.
+func (s *session) reset(err error) {
+	s.epoch, s.reads, s.gatherAt, s.renewAt = 0, nil, time.Time{}, time.Time{}
+	s.member.leaveLine(s)
+	for _, p := range s.partitions() {
+		p.doubt()
+	}
+	if errors.Is(err, kerr.ShareSessionNotFound) || errors.Is(err, kerr.InvalidShareSessionEpoch) {
+		return
+	}
+	s.retryAt = time.Now().Add(min(retryAfter<<min(s.failures, 10), maxRetryAfter))
+	if s.failures++; s.failures == 3 {
+		s.member.log.Warn("a broker does not answer; its messages wait", "queue", s.member.queue, "broker", s.node, "cause", err)
+	}
+	s.member.failed(err)
+	s.member.look()
+}
+
+// acknowledged takes the results of acknowledgements.
+func (s *session) acknowledged(c *call, resp *kmsg.ShareAcknowledgeResponse) {
+	results := map[int32]error{}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			results[p.Partition] = errorOf(p.ErrorCode, p.ErrorMessage)
+		}
+	}
+	for _, t := range c.answers {
+		err, ok := results[t.part.number]
+		if !ok {
+			err = errUnsaid
+		}
+		s.answered(t, c, err)
+	}
+}
+
+// answered passes on a result. If the broker does not lead the partition any more, the answers
+// wait until the leader is known.
+func (s *session) answered(t told, c *call, err error) {
+	t.part.answered(t.answers, c.sent, s.lock, err)
+	if err != nil && !refused(err) {
+		s.member.astray(t.part, s)
+	}
+}
+
+// refused reports whether a broker has refused an acknowledgement for good.
+func refused(err error) bool {
+	if errors.Is(err, kerr.UnknownTopicID) || errors.Is(err, kerr.UnknownTopicOrPartition) {
+		return true
+	}
+	var k *kerr.Error
+	return errors.As(err, &k) && !k.Retriable
+}
+
+// fetched takes messages, and the results of the acknowledgements that went with the request.
+func (s *session) fetched(c *call, resp *kmsg.ShareFetchResponse) {
+	if d := time.Duration(resp.AcquisitionLockTimeoutMillis) * time.Millisecond; d > 0 {
+		s.lock = d
+	}
+	results := map[int32]error{}
+	var all []*delivery
+	for i := range resp.Topics {
+		for j := range resp.Topics[i].Partitions {
+			p := &resp.Topics[i].Partitions[j]
+			results[p.Partition] = errorOf(p.AcknowledgeErrorCode, p.AcknowledgeErrorMessage)
+			part := s.member.partition(p.Partition)
+			if part == nil {
+				continue // it was never assigned
+			}
+			if err := errorOf(p.ErrorCode, p.ErrorMessage); err != nil {
+				s.member.astray(part, s)
+				continue
+			}
+			if len(p.AcquiredRecords) > 0 {
+				all = append(all, s.decode(part, p, c)...)
+			}
+		}
+	}
+	for _, t := range c.answers {
+		err, ok := results[t.part.number]
+		if !ok {
+			err = errUnsaid
+		}
+		s.answered(t, c, err)
+	}
+	s.member.deliver(c.room, all)
+}
+
+// decode makes messages of records.
+func (s *session) decode(part *partition, p *kmsg.ShareFetchResponseTopicPartition, c *call) []*delivery {
+	now := time.Now()
+	renewAt := now.Add(renewAfter(s.lock))
+	if s.epoch == 0 {
+		renewAt = time.Time{} // the session has ended since
+	}
+	if s.renewAt.IsZero() || renewAt.Before(s.renewAt) {
+		s.renewAt = renewAt
+	}
+	d := decoder{topic: s.member.queue, partition: p.Partition, decompressor: s.member.decompressor}
+	d.open = func(messages int) *delivery {
+		return &delivery{
+			part: part, session: s, life: c.life, came: now, until: now.Add(s.lock), renewAt: renewAt,
+			messages: make([]Message, 0, messages), states: make([]incoming, 0, messages),
+		}
+	}
+	all, err := d.decode(p.Records, p.AcquiredRecords)
+	if err != nil { // they may be readable the next time
+		s.member.log.Error("messages cannot be read, and are given back", "queue", s.member.queue, "partition", p.Partition, "cause", err)
+	}
+	for _, d := range all {
+		d.left = len(d.messages)
+	}
+	return all
+}

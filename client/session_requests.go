@@ -1,0 +1,154 @@
+package client
+
+import (
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/queuewire"
+)
+
+// sendFetch sends a ShareFetch request.
+func (s *session) sendFetch(parts []*partition, answers []told, room int) {
+	m := s.member
+	req := kmsg.NewPtrShareFetchRequest()
+	req.GroupID, req.MemberID, req.ShareSessionEpoch = &m.group, &m.id, s.epoch
+	if room > 0 {
+		req.MaxWaitMillis, req.MinBytes = int32(m.fetchWait().Milliseconds()), 1
+	}
+	req.MaxBytes, req.MaxRecords, req.BatchSize = fetchBytes, int32(room), int32(max(room, 1))
+	if room < exactBelow {
+		req.ShareAcquireMode = 1
+	}
+	topic := kmsg.ShareFetchRequestTopic{TopicID: m.topicID()}
+	if topic.TopicID != s.topic { // it was deleted, and made again
+		if len(s.reads) > 0 {
+			req.ForgottenTopicsData = []kmsg.ShareFetchRequestForgottenTopicsData{{TopicID: s.topic, Partitions: s.reads}}
+		}
+		s.topic, s.reads = topic.TopicID, nil
+	}
+	var reads []int32
+	for _, p := range parts {
+		if p.wanted() {
+			reads = append(reads, p.number)
+		}
+	}
+	add := func(number int32) *kmsg.ShareFetchRequestTopicPartition {
+		topic.Partitions = append(topic.Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: number, PartitionMaxBytes: partitionBytes})
+		return &topic.Partitions[len(topic.Partitions)-1]
+	}
+	for _, t := range answers {
+		add(t.part.number).AcknowledgementBatches = joined(t.answers)
+	}
+	for _, number := range reads {
+		if !slices.Contains(s.reads, number) && !slices.ContainsFunc(answers, func(t told) bool { return t.part.number == number }) {
+			add(number)
+		}
+	}
+	if len(topic.Partitions) > 0 {
+		req.Topics = append(req.Topics, topic)
+	}
+	if forget := slices.DeleteFunc(slices.Clone(s.reads), func(n int32) bool { return slices.Contains(reads, n) }); len(forget) > 0 {
+		req.ForgottenTopicsData = append(req.ForgottenTopicsData, kmsg.ShareFetchRequestForgottenTopicsData{TopicID: topic.TopicID, Partitions: forget})
+	}
+	s.reads = reads
+	s.fetching = &call{room: room, answers: answers}
+	s.send(s.fetching, req)
+}
+
+// tell sends a ShareAcknowledge request.
+func (s *session) tell(answers []told, renews bool) {
+	m := s.member
+	req := kmsg.NewPtrShareAcknowledgeRequest()
+	req.GroupID, req.MemberID, req.ShareSessionEpoch, req.IsRenewAck = &m.group, &m.id, s.epoch, renews
+	topic := kmsg.ShareAcknowledgeRequestTopic{TopicID: m.topicID()}
+	for _, t := range answers {
+		p := kmsg.ShareAcknowledgeRequestTopicPartition{Partition: t.part.number}
+		for _, b := range joined(t.answers) {
+			p.AcknowledgementBatches = append(p.AcknowledgementBatches, kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch(b))
+		}
+		topic.Partitions = append(topic.Partitions, p)
+	}
+	if len(topic.Partitions) > 0 {
+		req.Topics = append(req.Topics, topic)
+	}
+	s.telling = &call{answers: answers}
+	s.send(s.telling, req)
+}
+
+// send sends a request, and returns when it has left. Requests have to arrive in the order of
+// their epochs.
+func (s *session) send(c *call, req kmsg.Request) {
+	c.life, c.sent = s.life.Load(), time.Now()
+	if s.epoch++; s.epoch < 0 {
+		s.epoch = 1 // Kafka's do so, too
+	}
+	select {
+	case <-s.written: // that of an earlier request
+	default:
+	}
+	s.member.wg.Go(func() {
+		c.resp, c.err = s.member.kafka.Broker(int(s.node)).Request(s.member.ctx, req)
+		s.results <- c
+	})
+	for {
+		select {
+		case <-s.written:
+			return
+		case early := <-s.results:
+			s.early = append(s.early, early)
+			if early == c {
+				return
+			}
+		}
+	}
+}
+
+// joined returns answers in the form of requests. Neighbours about which the same is said are one.
+func joined(all []answer) (out []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch) {
+	for i := range all {
+		a := &all[i]
+		if i > 0 {
+			if b := &all[i-1]; b.last+1 == a.first && b.verdict == a.verdict && b.lock == a.lock {
+				out[len(out)-1].LastOffset = a.last
+				continue
+			}
+		}
+		next := kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{FirstOffset: a.first, LastOffset: a.last, AcknowledgeTypes: a.types()}
+		a.steer(&next.UnknownTags)
+		out = append(out, next)
+	}
+	return out
+}
+
+// kinds has the types of acknowledgements as requests have them.
+var kinds = [...][]int8{{0}, {1}, {2}, {3}, {4}}
+
+var acceptsIn = []int8{int8(acceptIn)}
+
+func (a *answer) types() []int8 {
+	if a.kind == acceptIn {
+		return acceptsIn
+	}
+	return kinds[a.kind]
+}
+
+// steer adds what Kafka's protocol cannot express. Other brokers ignore it.
+func (a *answer) steer(tags *kmsg.Tags) {
+	switch {
+	case a.delay == atOnce:
+		queuewire.Delay(tags, 0)
+	case a.delay > 0:
+		queuewire.Delay(tags, min(a.delay, queuewire.MaxDelay))
+	}
+	if a.lock > 0 {
+		queuewire.Lock(tags, a.lock)
+	}
+	if a.in != nil {
+		queuewire.In(tags, a.in.id, a.in.producer, a.in.epoch)
+	}
+	if a.reason != "" {
+		queuewire.Reason(tags, a.reason[:min(len(a.reason), queuewire.MaxReasonBytes)])
+	}
+}

@@ -1,0 +1,191 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// AckWith acknowledges the message and publishes others, its results, as one unit: both happen, or
+// neither does. It returns when that is certain.
+//
+//	func(ctx context.Context, order *client.Message) error {
+//		return order.AckWith(ctx, client.Message{Topic: "invoices", Value: invoice(order)})
+//	}
+//
+// If the worker or a broker fails, the message comes again and none of the results is seen. So each
+// message has its results once, if their readers only read what is committed. Fanfold's queues do
+// that with the group config share.isolation.level=read_committed, and other consumers with
+// isolation.level=read_committed.
+//
+// After an error nothing was published, and the message comes again. Only after [ErrUncertain] may
+// both have happened; if not, the message comes again.
+func (m *Message) AckWith(ctx context.Context, results ...Message) error {
+	return AckAllWith(ctx, []*Message{m}, results...)
+}
+
+// AckAllWith is [Message.AckWith] for several messages that have results together. They may be from
+// several queues, but must be of one [Client].
+func AckAllWith(ctx context.Context, done []*Message, results ...Message) error {
+	var c *Client
+	for _, m := range done {
+		if m.in == nil {
+			return errNotDelivered
+		}
+		d, ok := m.in.source.(*delivery)
+		if !ok {
+			return errors.New("a message can be acknowledged with its results if a queue has delivered it, and not a consumer group (SubscribeInOrder)")
+		}
+		if c != nil && c != d.part.member.client {
+			return errors.New("the messages were delivered to several clients, and cannot be acknowledged together")
+		}
+		c = d.part.member.client
+	}
+	if c == nil {
+		return errors.New("there is no message to acknowledge")
+	}
+	if len(results) == 0 {
+		for _, m := range done {
+			m.Ack()
+		}
+		return waitAll(ctx, done)
+	}
+	t, err := c.transactors.take(c)
+	if err != nil {
+		return fmt.Errorf("begin a transaction: %w", err)
+	}
+	err = t.run(ctx, c, done, results)
+	c.transactors.giveBack(t)
+	return err
+}
+
+func waitAll(ctx context.Context, all []*Message) error {
+	for _, m := range all {
+		if err := m.Wait(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+const (
+	// transactionTime is after how long brokers abort a transaction whose client is gone. A
+	// transaction begins when the work is done, so it is short.
+	transactionTime = 10 * time.Second
+	// endWithin is how long to wait for the answer to its end.
+	endWithin = 15 * time.Second
+)
+
+// transaction is what brokers have to know of one to accept messages in it.
+type transaction struct {
+	id       string
+	producer int64
+	epoch    int16
+}
+
+// transactor is a producer of transactions. It has one at a time.
+type transactor struct {
+	id     string
+	kafka  *kgo.Client
+	broken bool // it is not known whether its last transaction has ended
+}
+
+// transactors are those of a client. There are as many as had a transaction at the same time.
+type transactors struct {
+	mu   sync.Mutex
+	free []*transactor
+	name string // random, so that no other client has the ids
+	made int
+}
+
+// take returns a free one, or makes one.
+func (all *transactors) take(c *Client) (*transactor, error) {
+	all.mu.Lock()
+	if n := len(all.free); n > 0 {
+		t := all.free[n-1]
+		all.free = all.free[:n-1]
+		all.mu.Unlock()
+		return t, nil
+	}
+	if all.name == "" {
+		all.name = "fanfold-" + rand.Text()
+	}
+	all.made++
+	t := &transactor{id: fmt.Sprintf("%s-%d", all.name, all.made)}
+	all.mu.Unlock()
+	var err error
+	t.kafka, err = c.connect(kgo.ProducerLinger(0), kgo.AllowAutoTopicCreation(), kgo.WithHooks(&c.dials),
+		kgo.TransactionalID(t.id), kgo.TransactionTimeout(transactionTime))
+	return t, err
+}
+
+func (all *transactors) giveBack(t *transactor) {
+	if t.broken {
+		t.kafka.Close()
+		return
+	}
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	all.free = append(all.free, t)
+}
+
+func (all *transactors) close() {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	for _, t := range all.free {
+		t.kafka.Close()
+	}
+	all.free = nil
+}
+
+// run publishes results and accepts messages in a transaction.
+func (t *transactor) run(ctx context.Context, c *Client, done []*Message, results []Message) error {
+	if err := t.kafka.BeginTransaction(); err != nil {
+		t.broken = true
+		return fmt.Errorf("begin a transaction: %w", c.dials.explain(err))
+	}
+	err := errors.Join(c.publishWith(ctx, t.kafka, results)...)
+	if err == nil {
+		err = t.accept(ctx, done)
+	}
+	// The end is waited for even if ctx ends, so that it is known.
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), endWithin)
+	defer cancel()
+	if err != nil {
+		_ = t.kafka.AbortBufferedRecords(last)
+		t.broken = t.kafka.EndTransaction(last, kgo.TryAbort) != nil
+		return fmt.Errorf("nothing is published, and the message comes again: %w", err)
+	}
+	if err = t.kafka.EndTransaction(last, kgo.TryCommit); err == nil {
+		return nil
+	}
+	// If the commit did not arrive, this ends the transaction now, and not after its time-out.
+	again, cancel := context.WithTimeout(context.WithoutCancel(ctx), endWithin)
+	defer cancel()
+	t.broken = t.kafka.EndTransaction(again, kgo.TryAbort) != nil
+	if k := (*kerr.Error)(nil); errors.As(err, &k) && !k.Retriable && k != kerr.UnknownServerError {
+		return fmt.Errorf("nothing is published, and the message comes again: commit: %w", err)
+	}
+	return fmt.Errorf("commit a message with its results: %w: %w", ErrUncertain, c.dials.explain(err))
+}
+
+// accept has the brokers accept messages if the transaction commits.
+func (t *transactor) accept(ctx context.Context, done []*Message) error {
+	id, epoch, err := t.kafka.ProducerID(ctx)
+	if err != nil {
+		return err
+	}
+	in := &transaction{t.id, id, epoch}
+	for _, m := range done {
+		if !m.decide(verdict{kind: acceptIn, in: in}) {
+			return fmt.Errorf("message %d of partition %d was acknowledged before, or is lost", m.Offset, m.Partition)
+		}
+	}
+	return waitAll(ctx, done)
+}

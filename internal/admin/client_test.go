@@ -1,0 +1,46 @@
+package admin
+
+import (
+	"context"
+	"os"
+	"strings"
+	"testing"
+	"time"
+)
+
+// A port that is no broker's is found out early, and who is patient with brokers is so from the
+// first answer on.
+func TestFirstAnswerTime(t *testing.T) {
+	for timeout, want := range map[time.Duration]time.Duration{
+		50 * time.Millisecond: 50 * time.Millisecond, 6 * time.Second: 5 * time.Second, 30 * time.Second: 10 * time.Second, 3 * time.Minute: time.Minute,
+	} {
+		if got := firstAnswerTime(timeout); got != want {
+			t.Errorf("with --timeout %v it is waited for %v, want %v", timeout, got, want)
+		}
+	}
+}
+
+// Who gives little time is told that it was little.
+func TestNoConnectionInTime(t *testing.T) {
+	c := &Client{options: Options{Brokers: []string{"broker:9092"}, Timeout: 50 * time.Millisecond}}
+	ctx, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	if err := c.unreachable(ctx, ctx.Err()); !strings.HasPrefix(err.Error(), "no broker at broker:9092: no connection within 50ms;") {
+		t.Error(err)
+	}
+}
+
+// lateTimer is a context whose deadline has passed, and whose timer has not fired yet.
+type lateTimer struct{ context.Context }
+
+func (lateTimer) Deadline() (time.Time, bool) { return time.Unix(1, 0), true }
+
+func TestConnectionNoticesTheDeadlineFirst(t *testing.T) {
+	for connected, want := range map[string]string{"": "no connection within 2s", "broker:9092": "gives no answer within 2s"} {
+		c := &Client{options: Options{Brokers: []string{"broker:9092"}, Timeout: 2 * time.Second}}
+		c.dialing.address = connected
+		if err := c.unreachable(lateTimer{t.Context()}, os.ErrDeadlineExceeded); !strings.Contains(err.Error(), want) {
+			t.Errorf("%v; want %q", err, want)
+		}
+	}
+}

@@ -1,0 +1,90 @@
+package share
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// A member can acknowledge records in a transaction of a producer. From then on the records are
+// the transaction's. Their locks do not run out, and it does not matter whether the member
+// lives. If the transaction commits, the records are accepted. If it is aborted, they are
+// released, and the delivery has failed.
+
+// End says how a transaction has ended. All earlier ones of the producer have ended too. If they
+// still have records, these were acknowledged too late.
+type End struct {
+	Producer int64
+	Epoch    int16 // of the marker
+	// Raised says that the marker's epoch is one above that of the transaction (KIP-890).
+	Raised bool
+	Commit bool
+}
+
+// Ends reports whether t has ended by then.
+func (e End) Ends(t Transaction) bool { return t.Producer == e.Producer && t.Epoch <= e.last() }
+
+// last returns the epoch of the transaction that has ended last.
+func (e End) last() int16 {
+	if e.Raised {
+		return e.Epoch - 1
+	}
+	return e.Epoch
+}
+
+// commits reports whether t, which has ended, was committed. It may be an earlier one.
+func (e End) commits(t Transaction) bool { return e.Commit && t.Epoch == e.last() }
+
+// Abort returns the end of a transaction that was aborted.
+func (t Transaction) Abort() End { return End{Producer: t.Producer, Epoch: t.Epoch} }
+
+// acceptIn gives records of a member to a transaction. They may be the transaction's already: then
+// the acknowledgement came twice, and the first one may not be stored yet.
+func (p *Partition) acceptIn(first, last int64, in Transaction) {
+	o := p.owner(holder{in: in})
+	p.change(first, last, func(r *run) { r.owner, r.at, r.kept = o, 0, false })
+}
+
+// Transactions returns the transactions in which records are acknowledged.
+func (p *Partition) Transactions() []Transaction {
+	var all []Transaction
+	for h := range p.owners {
+		if h.in.ID != "" {
+			all = append(all, h.in)
+		}
+	}
+	slices.SortFunc(all, func(a, b Transaction) int {
+		return cmp.Or(cmp.Compare(a.Producer, b.Producer), cmp.Compare(a.Epoch, b.Epoch), cmp.Compare(a.ID, b.ID))
+	})
+	return all
+}
+
+// reasonAborted is for dead letters.
+const reasonAborted = "the transaction that acknowledged it was aborted"
+
+// EndTransaction accepts or releases the records that were acknowledged in a transaction. It may
+// be called again. Written returns the token as for Acknowledge.
+func (p *Partition) EndTransaction(now time.Time, e End, token any) (done bool) {
+	p.runTimers(now)
+	before := p.changes
+	for _, in := range p.Transactions() {
+		if !e.Ends(in) {
+			continue
+		}
+		for _, s := range p.owners[holder{in: in}].spans() {
+			if e.commits(in) {
+				p.count(now, s.first, s.last, Accept)
+				p.change(s.first, s.last, func(r *run) { r.end(Acknowledged) })
+			} else {
+				p.count(now, s.first, s.last, Release)
+				p.release(now, s.first, s.last, 0, reasonAborted)
+			}
+		}
+	}
+	p.advance()
+	if p.changes == before && p.writing == 0 && !p.urgent {
+		return true
+	}
+	p.await(token)
+	return false
+}

@@ -133,8 +133,8 @@ func (j *job) checkEnd(found found) {
 	}
 }
 
-// checkNumbers checks that deliveries are counted. One that was cut off by the end of its
-// leader may go uncounted, but none that its worker was told to have ended.
+// checkNumbers checks that deliveries are counted. A delivery that ended with its leader may not
+// be counted. One whose end its worker was told must be.
 func (j *job) checkNumbers(found found) {
 	for _, d := range j.deliveries {
 		for _, before := range j.deliveries {
@@ -175,8 +175,9 @@ func (j *job) othersFinish(v *verdict) bool {
 	})
 }
 
-// checkHolder checks that nobody else got the record while a worker had it: from its
-// delivery until its word was taken, and, if it accepted, ever after.
+// checkHolder checks that nobody else got the record while a worker had it. That is from its
+// delivery until the broker took the worker's answer. If the worker accepted it, nobody may get
+// it ever after.
 func (j *job) checkHolder(v *verdict, found found) {
 	own := j.own(v)
 	if own == nil {
@@ -219,7 +220,9 @@ func (c *checker) checkKeys(p *partition, keyOf func(Value) []byte) {
 				f = first{offset, d.end}
 			}
 		}
-		later[string(key)] = f
+		if f.end != 0 { // a record that has a dead letter may have been delivered unseen
+			later[string(key)] = f
+		}
 	}
 }
 

@@ -94,12 +94,14 @@ func TestOrderByKey(t *testing.T) {
 	keys := map[string]func(history.Value) []byte{topic: func(v history.Value) []byte { return []byte{byte(v.Seq() % 2)} }}
 	for name, c := range map[string]struct {
 		order []int64 // offsets as they are delivered
+		dead  bool    // offset 2 has a dead letter
 		want  int64
 	}{
 		"in order":           {order: []int64{0, 0, 1, 2, 3}},
 		"other keys go on":   {order: []int64{1, 0, 3, 2}},
 		"the first is later": {order: []int64{2, 0, 1, 3}, want: 1},
 		"it comes again":     {order: []int64{0, 2, 0, 1, 3}, want: 1},
+		"delivered unseen":   {order: []int64{0, 1, 3}, dead: true},
 	} {
 		s := newScript()
 		for offset := range int64(4) {
@@ -107,6 +109,9 @@ func TestOrderByKey(t *testing.T) {
 		}
 		for i, offset := range c.order {
 			s.since(s.now(), history.Op{Kind: history.Deliver, Client: 1, Offset: offset, Value: val(1, uint64(offset)+1), To: int64(i) + 1})
+		}
+		if c.dead {
+			s.op(history.Op{Kind: history.Letter, Client: 9, Offset: 2, Value: val(1, 3)})
 		}
 		if r := s.check(t, history.Options{Keys: keys}); r.Counts[history.KeyOrder] != c.want || r.Total() != c.want {
 			t.Errorf("%s: %v\n%v", name, r, r.Anomalies)

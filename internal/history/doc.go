@@ -1,58 +1,52 @@
-// Package history records what the clients of a fault test sent, got and when,
-// and checks afterwards that a log could have answered so.
+// Package history records what the clients of a fault test sent and got, and when. Afterwards it
+// checks whether a correct log could have answered so.
 //
-// A [Recorder] takes [Op]s from many clients and writes them to a file, at
-// once or in frames; [Check] reads one or several such files (of several
-// processes on one machine), in time linear in the operations and with memory
-// of about ten bytes a record: 10⁸ operations are feasible. What it holds a
-// log to:
+// A [Recorder] takes [Op]s from many clients and writes them to a file, at once or in frames.
+// [Check] reads one such file, or those of several processes on one machine. It takes time that
+// grows with the number of operations, and about ten bytes of memory for each record, so it can
+// check 10⁸ operations. These rules must hold for a log:
 //
-//   - an offset has one value, for all readers and for the writer that it was
-//     acknowledged to ([Disagreement]);
-//   - what was acknowledged is read in the end ([Lost]), and no reader passes
-//     it by ([Skipped]);
-//   - what an idempotent producer sent is there once at most, whatever became
-//     of the request ([Duplicate]), and in the order that it was sent in
-//     ([Reordered]);
-//   - what is read was sent ([Phantom]), and was not refused ([RefusedRead]);
-//   - a reader gets ascending offsets ([ReaderBack]);
-//   - once an end offset was seen or a record acknowledged, no later answer
-//     shows a lower end and no later record gets a lower offset ([EndBack],
-//     [OffsetReused]); a log's start does not fall ([StartBack]);
-//   - a record is in one leader epoch for all readers, and epochs ascend along
-//     the log ([EpochChanged]);
-//   - what a group has committed, or was told of, is not lower later
-//     ([CommitBack]), and is something that it sent ([CommitPhantom]).
+//   - An offset has one value, for all readers and for the writer that was told of it
+//     ([Disagreement]).
+//   - What was acknowledged is read in the end ([Lost]), and no reader skips it ([Skipped]).
+//   - What an idempotent producer sent is there once at most, whatever happened to the request
+//     ([Duplicate]), and in the order in which it was sent ([Reordered]).
+//   - What is read was sent ([Phantom]), and was not refused ([RefusedRead]).
+//   - A reader gets ascending offsets ([ReaderBack]).
+//   - After an end offset was seen or a record acknowledged, no later answer shows a lower end, and
+//     no later record gets a lower offset ([EndBack], [OffsetReused]). A log's start does not fall
+//     ([StartBack]).
+//   - A record is in the same leader epoch for all readers, and epochs ascend along the log
+//     ([EpochChanged]).
+//   - What a group has committed, or was told of, is not lower later ([CommitBack]), and the group
+//     has sent it ([CommitPhantom]).
 //
-// And a share group that works on a topic, of which there is one at most:
+// At most one share group may work on a topic. These rules must hold for it:
 //
-//   - what a worker accepted or rejected, and was told so, is not delivered again
-//     ([Redelivered]);
-//   - a record has one worker at a time ([TwoWorkers]);
-//   - the number of its deliveries does not fall ([CountBack]);
-//   - where records with one key have an order, none is delivered after a later one
-//     ([KeyOrder]);
-//   - in the end each record is accepted, or has a dead letter ([Unfinished],
-//     [LetterMissing]), not both ([LetterOfAccepted]), and never two of them
-//     ([LetterTwice]).
+//   - If a worker accepted or rejected a record, and was told so, the record is not delivered again
+//     ([Redelivered]).
+//   - A record has one worker at a time ([TwoWorkers]).
+//   - The number of its deliveries does not fall ([CountBack]).
+//   - If records with one key have an order, none is delivered after a later one ([KeyOrder]).
+//   - In the end each record is accepted or has a dead letter ([Unfinished], [LetterMissing]). It
+//     never has both ([LetterOfAccepted]), and never two dead letters ([LetterTwice]).
 //
 // # What to record
 //
-// Each record sent has a [Value] of its own; a producer's values ascend in the
-// order that it sends them in. [AppendPayload] makes a record's bytes from it and
-// [ParsePayload] tells it from them.
+// Each record that is sent has a [Value] of its own. The values of a producer ascend in the order in
+// which it sends them. [AppendPayload] makes a record's bytes from its value, and [ParsePayload]
+// finds the value in the bytes.
 //
-// A client that may be killed records a Produce with the outcome [Sent] before
-// it sends, to an unbuffered Recorder, and the outcome after. An
-// acknowledgement that promises nothing (acks=0) is [Unknown]. A reader
-// records a Fetch for each record, and a Seek before it starts anywhere but
-// where it was; its first read needs none. When all is over, one reader reads
-// everything and records Final with the log's start and end.
+// A client that may be killed needs a Recorder without a buffer. It records a Produce with the
+// outcome [Sent] before it sends, and once more with the outcome. With acks=0, which promises
+// nothing, the outcome is [Unknown]. A reader records a Fetch for each record. If it begins
+// elsewhere than where it was, it records a Seek before, except for its first read. When all is over,
+// one reader reads everything, and records Final with the start and the end of the log.
 //
-// A worker records a Deliver for each record that it gets, and a Settle for each that
-// it says something of. Where it does not know what became of a request, it says
-// nothing more of the records that it had: it may have got them a second time. The
-// dead letters are recorded once, when no worker has anything left.
+// A worker records a Deliver for each record that it gets, and a Settle for each record that it
+// decides about. If it does not know what happened to a request, it decides no more about the records
+// that it had, because it may have got them a second time. The dead letters are recorded once, when no
+// worker has anything left.
 //
 // # File
 //

@@ -30,6 +30,16 @@ const (
 	listGroupsVersion      = 4
 	alterConfigsVersion    = 1
 
+	// Clients that know KIP-890 speak the newer ones. Partitions and groups then join a
+	// transaction by themselves, and each transaction has an epoch of its own.
+	produceAddsVersion   = 12
+	txnOffsetAddsVersion = 5
+	endTxnRaisesVersion  = 5
+	txnOffsetOldVersion  = 3
+	endTxnOldVersion     = 3
+	addPartitionsVersion = 3
+	addOffsetsVersion    = 3
+
 	shareFetchVersion           = 2
 	shareAcknowledgeVersion     = 2
 	describeShareOffsetsVersion = 1

@@ -130,6 +130,11 @@ func (c *Cluster) static() map[string]string {
 		"share.coordinator.state.topic.num.partitions":     "1",
 		"share.coordinator.state.topic.replication.factor": factor,
 
+		"transaction.state.log.num.partitions":                        "2",
+		"transaction.state.log.replication.factor":                    factor,
+		"transaction.state.log.min.isr":                               "1", // replicas are moved, and there may be one
+		"transaction.abort.timed.out.transaction.cleanup.interval.ms": "1000",
+
 		// The offsets of groups are compacted all the time.
 		"log.roll.ms":                     "2000",
 		"log.cleaner.backoff.ms":          "500",

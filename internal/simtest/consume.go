@@ -13,6 +13,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/history"
 	"github.com/fanfold/fanfold/internal/wait"
+	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -29,6 +30,9 @@ type consumer struct {
 	// leaders. nearest are the nodes that the leaders named (KIP-392).
 	rack    string
 	nearest map[int32]int32
+
+	// committed is set if it gets committed records only.
+	committed *committedReader
 }
 
 // position says where a consumer is in a partition.
@@ -101,6 +105,9 @@ func (c *consumer) fetch(ctx context.Context, node int32, numbers []int32) bool 
 	req.SetVersion(fetchVersion)
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = c.maxMs, 1, 1<<20
 	req.SessionEpoch, req.Rack = -1, c.rack
+	if c.committed != nil {
+		req.IsolationLevel = partition.ReadCommitted
+	}
 	t := kmsg.NewFetchRequestTopic()
 	t.TopicID = view.id
 	for _, number := range numbers {
@@ -149,7 +156,7 @@ func (c *consumer) take(p *kmsg.FetchResponseTopicPartition) bool {
 	}
 	switch err := kerr.ErrorForCode(p.ErrorCode); {
 	case err == nil:
-	case errors.Is(err, kerr.OffsetOutOfRange) && c.topic.Trimmed && p.LogStartOffset > at.offset:
+	case errors.Is(err, kerr.OffsetOutOfRange) && (c.topic.Trimmed || c.topic.Shortened) && p.LogStartOffset > at.offset:
 		c.seek(p.Partition, p.LogStartOffset)
 		return true
 	case errors.Is(err, kerr.OffsetOutOfRange):
@@ -174,7 +181,11 @@ func (c *consumer) take(p *kmsg.FetchResponseTopicPartition) bool {
 		c.nearest[p.Partition] = p.PreferredReadReplica
 		return true
 	}
-	if err := c.records(p, at); err != nil {
+	read := c.records
+	if c.committed != nil {
+		read = c.committedRecords
+	}
+	if err := read(p, at); err != nil {
 		c.w.complain("client %d reads %s-%d at %d: %v", c.client.Number, c.topic.Name, p.Partition, at.offset, err)
 		return false
 	}
@@ -189,6 +200,30 @@ func (c *consumer) take(p *kmsg.FetchResponseTopicPartition) bool {
 
 // records handles the records in an answer.
 func (c *consumer) records(p *kmsg.FetchResponseTopicPartition, at *position) error {
+	return c.batches(p, at, func(h *record.Header, batch []byte) error {
+		if h.IsControl() {
+			return nil
+		}
+		for r, err := range record.Records(batch, record.Limits{}) {
+			if err != nil {
+				return err
+			}
+			offset := h.RecordOffset(r)
+			if offset < at.offset {
+				continue
+			}
+			c.w.history.Append(history.Op{
+				Kind: history.Fetch, Client: c.client.Number, Topic: c.topic.Name, Partition: p.Partition,
+				Offset: offset, Value: history.ParsePayload(r.Value),
+			})
+		}
+		c.w.made("records read", place{c.topic, p.Partition})
+		return nil
+	})
+}
+
+// batches calls visit with each batch in an answer, and moves the position behind it.
+func (c *consumer) batches(p *kmsg.FetchResponseTopicPartition, at *position, visit func(h *record.Header, batch []byte) error) error {
 	for rest := p.RecordBatches; len(rest) > 0; {
 		h, err := record.ParseHeader(rest)
 		if err != nil {
@@ -205,18 +240,8 @@ func (c *consumer) records(p *kmsg.FetchResponseTopicPartition, at *position) er
 		if h.NextOffset() > p.HighWatermark {
 			return fmt.Errorf("a batch ends at %d, and the high watermark is %d", h.NextOffset(), p.HighWatermark)
 		}
-		for r, err := range record.Records(batch, record.Limits{}) {
-			if err != nil {
-				return err
-			}
-			offset := h.RecordOffset(r)
-			if offset < at.offset {
-				continue
-			}
-			c.w.history.Append(history.Op{
-				Kind: history.Fetch, Client: c.client.Number, Topic: c.topic.Name, Partition: p.Partition,
-				Offset: offset, Value: history.ParsePayload(r.Value),
-			})
+		if err := visit(&h, batch); err != nil {
+			return err
 		}
 		if at.epoch != h.LeaderEpoch || c.rng.IntN(8) == 0 {
 			c.w.history.Append(history.Op{
@@ -224,7 +249,6 @@ func (c *consumer) records(p *kmsg.FetchResponseTopicPartition, at *position) er
 				Offset: h.BaseOffset, To: int64(h.LeaderEpoch),
 			})
 		}
-		c.w.made("records read", place{c.topic, p.Partition})
 		at.offset = max(at.offset, h.NextOffset())
 		at.epoch = h.LeaderEpoch
 	}

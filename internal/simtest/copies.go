@@ -1,27 +1,69 @@
 package simtest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"maps"
+	"slices"
+	"strings"
 
+	"github.com/fanfold/fanfold/broker"
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
+	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
 // copies has the replicas of a partition. All of them say that the records from start to
-// end are on their disks.
+// end are on their disks, and know the same of transactions.
 type copies struct {
 	partition  string
 	topic      cluster.TopicID
 	number     int
 	replicas   []cluster.Replica
 	start, end int64
+	decided    []decided // of each replica
+}
+
+// decided is what a replica knows of transactions.
+type decided struct {
+	stable  int64 // the last stable offset
+	aborted []protocol.AbortedTransaction
+}
+
+// hides reports whether a batch is of an aborted transaction.
+func (d *decided) hides(h *record.Header) bool {
+	return h.IsTransactional() && slices.ContainsFunc(d.aborted, func(a protocol.AbortedTransaction) bool {
+		return a.ProducerID == h.ProducerID && a.FirstOffset <= h.BaseOffset && h.BaseOffset < a.LastOffset
+	})
+}
+
+// decidedOf reads a whole replica as a reader of committed records, and returns which aborted
+// transactions it was told of.
+func decidedOf(r broker.Replica) (d decided, err error) {
+	for from := r.LogStartOffset(); ; {
+		got := r.Read(partition.FetchRequest{
+			Offset: from, MaxBytes: 1 << 20, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, Committed: true,
+		})
+		end := got.Records.EndOffset()
+		got.Records.Release()
+		d.stable = got.LastStableOffset
+		if got.Err != nil || got.Records.Len() == 0 {
+			slices.SortFunc(d.aborted, func(a, b protocol.AbortedTransaction) int { return cmp.Compare(a.LastOffset, b.LastOffset) })
+			return d, got.Err
+		}
+		for _, a := range got.Aborted {
+			if !slices.Contains(d.aborted, a) {
+				d.aborted = append(d.aborted, a)
+			}
+		}
+		from = end
+	}
 }
 
 // checkCopies complains if a disk would not have what its replica says, or not the same as
@@ -64,6 +106,15 @@ func (c *Cluster) copies() ([]copies, error) {
 					return nil, fmt.Errorf("%s on node %d ends at %d and is synced up to %d, another ends at %d", p.partition, r.Node, end, synced, p.end)
 				}
 				p.start, p.end = max(p.start, replica.LogStartOffset()), synced
+				d, err := decidedOf(replica)
+				if err != nil {
+					return nil, fmt.Errorf("read %s on node %d: %w", p.partition, r.Node, err)
+				}
+				p.decided = append(p.decided, d)
+				compacted := strings.HasPrefix(t.Name, "__") // it forgets transactions when it is compacted
+				if first := p.decided[0]; d.stable != first.stable || !compacted && !slices.Equal(d.aborted, first.aborted) {
+					return nil, fmt.Errorf("%s on node %d knows other transactions than on another: %+v and %+v", p.partition, r.Node, d, first)
+				}
 			}
 			all = append(all, p)
 		}
@@ -78,8 +129,8 @@ func (w *workload) compare(ctx context.Context, all []copies) {
 	}
 	for _, p := range all {
 		var first map[string]newest
-		for _, r := range p.replicas {
-			found, err := p.read(ctx, disks[r.Node], r)
+		for i, r := range p.replicas {
+			found, err := p.read(ctx, disks[r.Node], r, &p.decided[i])
 			switch {
 			case err != nil:
 				w.complain("%s on node %d would not survive a loss of power: %v", p.partition, r.Node, err)
@@ -93,7 +144,7 @@ func (w *workload) compare(ctx context.Context, all []copies) {
 }
 
 // read reads a replica from a disk that nobody else uses.
-func (p *copies) read(ctx context.Context, disk *vfs.Mem, r cluster.Replica) (map[string]newest, error) {
+func (p *copies) read(ctx context.Context, disk *vfs.Mem, r cluster.Replica, known *decided) (map[string]newest, error) {
 	l, err := log.Open(ctx, replicaDir(p.topic, p.number, r.Incarnation), log.Config{FS: disk})
 	if err != nil {
 		return nil, err
@@ -105,7 +156,7 @@ func (p *copies) read(ctx context.Context, disk *vfs.Mem, r cluster.Replica) (ma
 	if err := l.Scrub(ctx, nil); err != nil {
 		return nil, err
 	}
-	return newestOf(l, p.start, p.end)
+	return newestOf(l, p.start, p.end, known)
 }
 
 // newest is the newest record of a key.
@@ -115,8 +166,8 @@ type newest struct {
 }
 
 // newestOf returns the newest record of each key, which compaction keeps, and all records
-// without a key.
-func newestOf(l *log.Log, from, to int64) (map[string]newest, error) {
+// without a key. It leaves out markers and what was aborted, which compaction removes.
+func newestOf(l *log.Log, from, to int64, known *decided) (map[string]newest, error) {
 	found := map[string]newest{}
 	for from < to {
 		r, err := l.Read(from, to, 1<<20, true)
@@ -134,7 +185,12 @@ func newestOf(l *log.Log, from, to int64) (map[string]newest, error) {
 			if err != nil {
 				return nil, err
 			}
-			for r, err := range record.Records(batches[:h.Bytes()], record.Limits{}) {
+			batch := batches[:h.Bytes()]
+			batches, from = batches[h.Bytes():], h.NextOffset()
+			if h.IsControl() || known.hides(&h) {
+				continue
+			}
+			for r, err := range record.Records(batch, record.Limits{}) {
 				if err != nil {
 					return nil, err
 				}
@@ -148,7 +204,6 @@ func newestOf(l *log.Log, from, to int64) (map[string]newest, error) {
 					found[string(r.Key)] = at
 				}
 			}
-			batches, from = batches[h.Bytes():], h.NextOffset()
 		}
 	}
 	return found, nil

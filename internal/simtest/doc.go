@@ -10,6 +10,9 @@
 //     the clients must be able to go on.
 //   - Share groups work on some of the records. They have to finish with all of them, and then
 //     get nothing more.
+//   - Clients write transactions over several partitions and groups. They abort some, die within
+//     others, and take transactional ids from each other. Package listappend checks what readers
+//     of committed records saw. In the end no transaction may be open.
 //   - At the end everything is read, and what the disks of all replicas would keep is compared.
 //     Then all nodes lose their power, and everything is read again.
 //   - The history checker looks for mistakes in what the clients saw. Answers that no client may

@@ -10,6 +10,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/history"
 	"github.com/fanfold/fanfold/internal/wait"
+	"github.com/fanfold/fanfold/partition"
 )
 
 // What to ask ListOffsets for.
@@ -48,13 +49,40 @@ func (o *observer) run(ctx context.Context, think time.Duration) {
 
 // listOffset asks the leader for the partition's start or end, and records the answer.
 func (w *workload) listOffset(ctx context.Context, client *Client, at place, what int64) (int64, error) {
+	got, err := w.askOffset(ctx, client, at, what, partition.ReadUncommitted)
+	if err != nil {
+		return 0, err
+	}
+	op := history.Op{
+		Kind: history.End, Client: client.Number, Topic: at.topic.Name, Partition: at.partition, Offset: got.offset, Start: got.start,
+	}
+	if what == earliest {
+		op.Kind = history.Start
+		w.started(at, got.offset)
+	} else {
+		w.ended(at, got.leader, got.offset, got.epoch)
+	}
+	w.history.Append(op)
+	return got.offset, nil
+}
+
+// toldOffset is an offset that a leader has told.
+type toldOffset struct {
+	offset        int64
+	leader, epoch int32
+	start         int64 // when it was asked
+}
+
+// askOffset asks the leader for an offset of the partition.
+func (w *workload) askOffset(ctx context.Context, client *Client, at place, what int64, isolation int8) (told toldOffset, err error) {
 	view, err := client.leader(ctx, at.topic.Name, at.partition)
 	if err != nil {
 		w.count(&w.failedAsks)
-		return 0, err
+		return told, err
 	}
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.SetVersion(listOffsetsVersion)
+	req.IsolationLevel = isolation
 	t := kmsg.NewListOffsetsRequestTopic()
 	t.Topic = at.topic.Name
 	p := kmsg.NewListOffsetsRequestTopicPartition()
@@ -62,30 +90,21 @@ func (w *workload) listOffset(ctx context.Context, client *Client, at place, wha
 	t.Partitions = append(t.Partitions, p)
 	req.Topics = append(req.Topics, t)
 	w.count(&w.requests)
-	start := w.history.Now()
+	told.start = w.history.Now()
 	resp, err := client.Ask(ctx, view.leader, req, askTimeout)
 	if err != nil {
 		w.count(&w.failedAsks)
 		client.moved(at.topic.Name, at.partition, -1, -1)
-		return 0, err
+		return told, err
 	}
 	got := resp.(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
 	if err := kerr.ErrorForCode(got.ErrorCode); err != nil {
 		w.refused(err)
 		client.moved(at.topic.Name, at.partition, -1, -1)
-		return 0, err
+		return told, err
 	}
-	op := history.Op{
-		Kind: history.End, Client: client.Number, Topic: at.topic.Name, Partition: at.partition, Offset: got.Offset, Start: start,
-	}
-	if what == earliest {
-		op.Kind = history.Start
-		w.started(at, got.Offset)
-	} else {
-		w.ended(at, view.leader, got.Offset, got.LeaderEpoch)
-	}
-	w.history.Append(op)
-	return got.Offset, nil
+	told.offset, told.epoch, told.leader = got.Offset, got.LeaderEpoch, view.leader
+	return told, nil
 }
 
 // ended adds a line to the trace if an end is below an earlier one, because the history

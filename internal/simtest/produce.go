@@ -28,6 +28,12 @@ type producer struct {
 	idempotent bool
 	think      time.Duration // on average, between requests
 
+	// transactionalID is set if its records are parts of transactions. refused is why the
+	// present one takes no more of them, or nil.
+	transactionalID string
+	oldProtocol     bool // from before KIP-890
+	refused         error
+
 	history uint32 // the number of its records' values
 	seq     uint64 // of the last value
 	id      int64  // -1: none yet
@@ -54,6 +60,7 @@ type sent struct {
 	start int64 // when it was sent first
 	maybe bool  // an attempt may have been carried out
 	done  bool
+	acked bool
 }
 
 // giveUp is how long a producer tries with one batch.
@@ -119,12 +126,17 @@ func (p *producer) batches() []*sent {
 }
 
 // batch builds a batch of new records.
-func (p *producer) batch(at place) *sent {
-	s := &sent{place: at, count: 1 + p.rng.IntN(4), base: p.next[at]}
+func (p *producer) batch(at place) *sent { return p.batchOf(at, 1+p.rng.IntN(4)) }
+
+func (p *producer) batchOf(at place, records int) *sent {
+	s := &sent{place: at, count: records, base: p.next[at]}
 	s.first = history.ValueOf(p.history, p.seq+1)
 	p.builder.Reset()
 	if p.idempotent {
 		p.builder.SetProducer(p.id, p.epoch, s.base)
+	}
+	if p.transactionalID != "" {
+		p.builder.SetTransactional()
 	}
 	now := time.Now().UnixMilli()
 	for i := range s.count {
@@ -213,6 +225,12 @@ func (p *producer) attempt(ctx context.Context, left []*sent) bool {
 	req := kmsg.NewPtrProduceRequest()
 	req.SetVersion(produceVersion)
 	req.Acks, req.TimeoutMillis = p.acks, int32(askTimeout/time.Millisecond)
+	if p.transactionalID != "" {
+		req.TransactionID = &p.transactionalID
+		if !p.oldProtocol {
+			req.SetVersion(produceAddsVersion)
+		}
+	}
 	t := kmsg.NewProduceRequestTopic()
 	t.Topic = left[0].topic.Name
 	for _, s := range left {
@@ -265,6 +283,10 @@ func (p *producer) exchange(ctx context.Context, node int32, req *kmsg.ProduceRe
 // take takes one partition's answer.
 func (p *producer) take(s *sent, part kmsg.ProduceResponseTopicPartition) bool {
 	switch err := kerr.ErrorForCode(part.ErrorCode); {
+	case p.transactionalID != "" && endsTransaction(err):
+		p.refused = err
+		p.finish(s, p.outcomeOf(s), -1)
+		return true
 	case err == nil && p.acks == 1:
 		p.finish(s, history.Unknown, -1) // it is on one disk
 		return true
@@ -279,9 +301,9 @@ func (p *producer) take(s *sent, part kmsg.ProduceResponseTopicPartition) bool {
 		p.finish(s, p.outcomeOf(s), -1)
 		p.renew()
 		return false
-	case kerr.IsRetriable(err):
+	case kerr.IsRetriable(err), errors.Is(err, kerr.ConcurrentTransactions):
 		p.w.refused(err)
-		s.maybe = s.maybe || !errors.Is(err, kerr.NotEnoughReplicas)
+		s.maybe = s.maybe || !errors.Is(err, kerr.NotEnoughReplicas) && !errors.Is(err, kerr.ConcurrentTransactions)
 		p.client.moved(s.topic.Name, s.partition, part.CurrentLeader.LeaderID, part.CurrentLeader.LeaderEpoch)
 		return false
 	default:
@@ -309,7 +331,7 @@ func (p *producer) sendOnly(ctx context.Context, node int32, req *kmsg.ProduceRe
 
 // finish records a batch's outcome.
 func (p *producer) finish(s *sent, outcome history.Outcome, base int64) {
-	s.done = true
+	s.done, s.acked = true, outcome == history.OK
 	for i := range s.count {
 		op := history.Op{
 			Kind: history.Produce, Outcome: outcome, Idempotent: p.idempotent, Client: p.client.Number,

@@ -15,6 +15,7 @@ import (
 
 	"github.com/fanfold/fanfold/broker"
 	"github.com/fanfold/fanfold/internal/history"
+	"github.com/fanfold/fanfold/internal/listappend"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/simnet"
 	"github.com/fanfold/fanfold/internal/vfs"
@@ -41,6 +42,9 @@ type Simulation struct {
 	// Queues has share groups work on two more topics.
 	Queues bool
 
+	// Transactions has clients write transactions to two more topics.
+	Transactions bool
+
 	// TLS has the nodes encrypt what they say to each other.
 	TLS bool
 
@@ -66,6 +70,8 @@ type Result struct {
 	Faults   map[string]int
 	Report   *history.Report
 
+	Transactions *listappend.Report
+
 	// Complaints are answers that no client may get.
 	Complaints []string
 
@@ -75,7 +81,7 @@ type Result struct {
 
 // OK tells whether nothing was wrong.
 func (r *Result) OK() bool {
-	return r.Err == nil && len(r.Complaints) == 0 && r.Report != nil && r.Report.Total() == 0
+	return r.Err == nil && len(r.Complaints) == 0 && r.Report != nil && r.Report.Total() == 0 && r.Transactions.Total() == 0
 }
 
 // FaultCount is how many faults were made.
@@ -100,6 +106,12 @@ func (r *Result) String() string {
 	if r.Report != nil {
 		fmt.Fprintf(&b, "\n%v", r.Report)
 		for _, a := range r.Report.Anomalies {
+			fmt.Fprintf(&b, "\n%v", a)
+		}
+	}
+	if r.Transactions != nil && r.Transactions.Transactions > 0 {
+		fmt.Fprintf(&b, "\n%v", r.Transactions)
+		for _, a := range r.Transactions.Anomalies {
 			fmt.Fprintf(&b, "\n%v", a)
 		}
 	}
@@ -152,17 +164,18 @@ func (s Simulation) create() (f runFiles, err error) {
 
 // topics are the workload's.
 func (s Simulation) topics() []*Topic {
-	plain := &Topic{Name: "plain", Partitions: 2, Factor: 5, Configs: map[string]string{"segment.ms": "3600000"}}
-	if s.OneTopic {
-		return []*Topic{plain}
-	}
-	all := []*Topic{
-		plain,
-		{Name: "rolling", Partitions: 1, Configs: map[string]string{"segment.ms": "2000"}},
-		{Name: "trimmed", Partitions: 1, Trimmed: true, Configs: map[string]string{"segment.ms": "3000"}},
+	all := []*Topic{{Name: "plain", Partitions: 2, Factor: 5, Configs: map[string]string{"segment.ms": "3600000"}}}
+	if !s.OneTopic {
+		all = append(all,
+			&Topic{Name: "rolling", Partitions: 1, Configs: map[string]string{"segment.ms": "2000"}},
+			&Topic{Name: "trimmed", Partitions: 1, Trimmed: true, Configs: map[string]string{"segment.ms": "3000"}},
+		)
 	}
 	if s.Queues {
 		all = append(all, queues(s.Seed)...)
+	}
+	if s.Transactions {
+		all = append(all, transactionTopics()...)
 	}
 	return all
 }
@@ -191,6 +204,9 @@ func (s Simulation) run(r *Result, files runFiles) (err error) {
 		r.Requests, r.Refused, r.Failed = w.requests.Load(), w.refusals.Load(), w.failedAsks.Load()
 		r.Moves = w.moves.Load()
 		r.Complaints = w.mu.complaints
+		if r.Transactions = (&listappend.Report{}); err == nil {
+			err = s.judgeTransactions(r, w)
+		}
 		trace.Add("refusals: %v", w.mu.codes)
 	}()
 	if err := c.Start(); err != nil {
@@ -218,6 +234,7 @@ func (s Simulation) phases(c *Cluster, w *workload, f *faults) error {
 	defer clients.Wait()
 	defer cancel()
 	w.start(ctx, &clients)
+	w.startTransactions(ctx, clients.Go)
 	w.startWorkers(working, &workers)
 	if s.Kafka {
 		if err := w.startKafka(ctx, clients.Go); err != nil {
@@ -266,7 +283,7 @@ func (s Simulation) heal(c *Cluster) error {
 func (s Simulation) readAll(c *Cluster, w *workload) error {
 	ctx, cancel := context.WithTimeout(context.Background(), readWithin)
 	defer cancel()
-	if err := errors.Join(w.readAll(ctx), w.checkCopies(ctx)); err != nil {
+	if err := errors.Join(w.readLists(ctx), w.readAll(ctx), w.checkCopies(ctx)); err != nil {
 		return err
 	}
 	for _, n := range c.nodes {
@@ -275,7 +292,21 @@ func (s Simulation) readAll(c *Cluster, w *workload) error {
 	if err := s.heal(c); err != nil {
 		return err
 	}
-	return errors.Join(w.readAll(ctx), w.checkGroups(ctx), w.checkQueues(ctx))
+	return errors.Join(w.readAll(ctx), w.checkGroups(ctx), w.checkQueues(ctx), w.readLists(ctx), w.readTakenOffsets(ctx))
+}
+
+// judgeTransactions checks what clients saw of transactions. If that is wrong, it writes all of
+// it to a file. A run that did not come to its end has no final reading to compare with.
+func (s Simulation) judgeTransactions(r *Result, w *workload) error {
+	r.Transactions = listappend.Check(&w.transactions.history)
+	if r.Transactions.Total() == 0 {
+		return nil
+	}
+	f, err := os.Create(filepath.Join(s.Dir, "transactions"))
+	if err != nil {
+		return err
+	}
+	return errors.Join(w.transactions.write(f), f.Close())
 }
 
 // judge checks the history.
@@ -290,7 +321,7 @@ func (s Simulation) judge(r *Result, files runFiles) error {
 	}
 	opts := history.Options{KeepsAll: true, MaxAnomalies: 20, Lock: lockTime}
 	for _, t := range s.topics() {
-		if t.Trimmed {
+		if t.Trimmed || t.Shortened {
 			opts.Trimmed = append(opts.Trimmed, t.Name)
 		}
 		if t.keyed() {

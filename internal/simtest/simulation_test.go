@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"runtime"
 	"runtime/pprof"
 	"slices"
@@ -16,14 +17,15 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/fanfold/fanfold/internal/invariants"
 	"github.com/fanfold/fanfold/internal/longtest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// stuckAfter is how long a run may take in real time. Where one goroutine of a
-// bubble waits for what another holds while that one sleeps, time stands still:
-// then only somebody outside can tell.
+// stuckAfter is for how long in real time a run may add nothing to its trace. Where one
+// goroutine of a bubble waits for what another holds while that one sleeps, time stands
+// still: then only somebody outside can tell. A run on a busy machine is slow, and goes on.
 const stuckAfter = 10 * time.Minute
 
 // simulate runs a simulation in a bubble of its own. Its files are kept where it
@@ -52,14 +54,31 @@ func simulate(t *testing.T, s Simulation) (r *Result) {
 }
 
 // watch ends the program with all its goroutines' stacks where a run does not
-// end.
+// go on.
 func watch(s Simulation) (stop func()) {
-	timer := time.AfterFunc(stuckAfter, func() {
-		fmt.Fprintf(os.Stderr, "seed %d with %d nodes does not end within %v: time stands still in its bubble; its files are in %s\n", s.Seed, s.Nodes, stuckAfter, s.Dir)
-		_ = pprof.Lookup("goroutine").WriteTo(os.Stderr, 2)
-		os.Exit(1)
-	})
-	return func() { timer.Stop() }
+	over, ended := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(ended)
+		for before := int64(-1); ; {
+			select {
+			case <-over:
+				return
+			case <-time.After(stuckAfter):
+			}
+			trace, err := os.Stat(filepath.Join(s.Dir, "trace"))
+			if err == nil && trace.Size() > before {
+				before = trace.Size()
+				continue
+			}
+			fmt.Fprintf(os.Stderr, "seed %d with %d nodes has done nothing for %v: time stands still in its bubble; its files are in %s\n", s.Seed, s.Nodes, stuckAfter, s.Dir)
+			_ = pprof.Lookup("goroutine").WriteTo(os.Stderr, 2)
+			os.Exit(1)
+		}
+	}()
+	return func() {
+		close(over)
+		<-ended
+	}
 }
 
 // TestSimulation lets clusters, their clients and their faults run in virtual
@@ -73,7 +92,11 @@ func TestSimulation(t *testing.T) {
 	minutes, nodes := longtest.Count(t, "FANFOLD_SIM_MINUTES", 0), longtest.Count(t, "FANFOLD_SIM_NODES", 0)
 	total, began, busy := &ledger{faults: map[string]int{}}, time.Now(), cpuSeconds()
 	if minutes == 0 {
-		total.add(t, simulate(t, simulationOf(seed, cmp.Or(nodes, 3))))
+		s := simulationOf(seed, cmp.Or(nodes, 3))
+		if invariants.Enabled { // the race detector is slow, and looks for something else
+			s.Phases = 1
+		}
+		total.add(t, simulate(t, s))
 	} else {
 		many(t, total, seed, nodes, began.Add(time.Duration(minutes)*time.Minute))
 	}
@@ -99,7 +122,9 @@ func many(t *testing.T, total *ledger, seed uint64, nodes int, until time.Time) 
 
 // simulationOf is the simulation of a seed.
 func simulationOf(seed uint64, nodes int) Simulation {
-	return Simulation{Seed: seed, Nodes: nodes, Phases: 3, Kafka: seed%4 == 0, Queues: true, TLS: seed%8 == 2 || seed%8 == 7}
+	return Simulation{
+		Seed: seed, Nodes: nodes, Phases: 3, Kafka: seed%4 == 0, Queues: true, Transactions: true, TLS: seed%8 == 2 || seed%8 == 7,
+	}
 }
 
 // ledger adds up what several runs did.

@@ -23,7 +23,16 @@ type Topic struct {
 	Trimmed    bool // clients delete some of its records
 	Configs    map[string]string
 	Group      map[string]string // configs of the share group that works on its records; nil: none does
+
+	Transactions bool // clients write transactions there
+
+	// Shortened has the first segment of each partition deleted before the clients begin. Whoever
+	// needs the log from its beginning then gets whole segments instead of entries.
+	Shortened bool
 }
+
+// shortenedBy is how many records are deleted then.
+const shortenedBy = 2
 
 // workload is what clients do with a cluster, and the history of what they saw.
 type workload struct {
@@ -32,6 +41,8 @@ type workload struct {
 	topics  []*Topic
 	moving  bool // replicas are being moved
 	rng     *rand.Rand
+
+	transactions *transactionLog
 
 	requests   atomic.Int64 // sent
 	failedAsks atomic.Int64 // requests without an answer
@@ -57,7 +68,7 @@ type workload struct {
 const complaintsKept = 50
 
 func newWorkload(c *Cluster, seed uint64, h *history.Recorder, topics []*Topic) *workload {
-	w := &workload{cluster: c, history: h, topics: topics, rng: randOf(seed, "workload")}
+	w := &workload{cluster: c, history: h, topics: topics, rng: randOf(seed, "workload"), transactions: newTransactionLog()}
 	w.mu.owners = map[int64]uint32{}
 	w.mu.codes = map[string]int64{}
 	w.mu.ends = map[place]int64{}
@@ -111,6 +122,10 @@ func (w *workload) goesOn(ctx context.Context) error {
 			awaited[progress{"records read", place{t, number}}] = true
 			if t.Group != nil {
 				awaited[progress{"records worked on", place{t, number}}] = true
+			}
+			if t.Transactions {
+				awaited[progress{"committed records read", place{t, number}}] = true
+				awaited[progress{"transactions committed", place{}}] = true
 			}
 		}
 	}
@@ -194,6 +209,11 @@ func (w *workload) create(ctx context.Context) error {
 				return err
 			}
 		}
+		if t.Shortened {
+			if err := w.shorten(ctx, client, t); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }
@@ -224,11 +244,7 @@ func (w *workload) start(ctx context.Context, wg *sync.WaitGroup) {
 		wg.Go(func() { p.run(ctx) })
 	}
 	for _, t := range w.topics {
-		var all []int32
-		for number := range t.Partitions {
-			all = append(all, number)
-		}
-		c := w.newConsumer(w.newClient(), w.derive(), t, all...)
+		c := w.newConsumer(w.newClient(), w.derive(), t, t.numbers()...)
 		if t == w.topics[0] {
 			c.rack = rackOf(1)
 		}
@@ -274,11 +290,7 @@ func (w *workload) derive() *rand.Rand { return rand.New(rand.NewPCG(w.rng.Uint6
 // readAll reads all topics to their ends.
 func (w *workload) readAll(ctx context.Context) error {
 	for _, t := range w.topics {
-		var all []int32
-		for number := range t.Partitions {
-			all = append(all, number)
-		}
-		c := w.newConsumer(w.newClient(), w.derive(), t, all...)
+		c := w.newConsumer(w.newClient(), w.derive(), t, t.numbers()...)
 		err := c.readAll(ctx)
 		c.client.Close()
 		if err != nil {

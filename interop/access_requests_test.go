@@ -47,9 +47,8 @@ func accessRequests(s *side, topic string) []kmsg.Request {
 	add(9, &everyOffset)
 	for kind := int8(0); kind <= 1; kind++ {
 		find := kmsg.NewPtrFindCoordinatorRequest()
-		if find.CoordinatorType, find.CoordinatorKeys = kind, []string{"g"}; kind == 0 {
-			add(4, find)
-		}
+		find.CoordinatorType, find.CoordinatorKeys = kind, []string{"g"}
+		add(4, find)
 	}
 	join := kmsg.NewPtrJoinGroupRequest()
 	join.Group, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis, join.ProtocolType = "g", 1, 1, "consumer" // too short
@@ -140,6 +139,21 @@ func accessRequests(s *side, topic string) []kmsg.Request {
 	page.Topics = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: topic}}
 	add(0, &page)
 
+	// A producer that there is not has a transaction.
+	nobody := owner{"g", 987_654_321, 5}
+	add(5, initRequest(nobody, 0)) // the time-out is too short
+	add(3, addPartitionsRequest(nobody, 3, topic, 0))
+	add(5, addPartitionsRequest(nobody, 5, topic, 0))
+	add(4, addOffsetsRequest(nobody, "g"))
+	add(5, endRequest(nobody, true))
+	add(9, s.transactionalRequest(nobody, topic, 7, 0, "x"))
+	add(1, markersRequest(nobody, 0, false, 0, topic, 7))
+	offset := s.txnOffsetCommitRequest(nobody, 5, "g", 7, 1)
+	offset.Topics[0].Topic = topic
+	add(5, offset)
+	add(0, describeTransactionsRequest("g"))
+	add(2, kmsg.NewPtrListTransactionsRequest())
+
 	consumer := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	consumer.Group, consumer.MemberID, consumer.MemberEpoch, consumer.RebalanceTimeoutMillis = none, "m", 5, 5000
 	consumer.SubscribedTopicNames = []string{topic}
@@ -169,5 +183,32 @@ func accessRequests(s *side, topic string) []kmsg.Request {
 	deleteShares := kmsg.NewPtrDeleteShareGroupOffsetsRequest()
 	deleteShares.GroupID, deleteShares.Topics = "g", []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: topic}}
 	add(0, deleteShares)
-	return all
+	return append(all, settingRequests(describe, topic)...)
+}
+
+// settingRequests are about configs, disks, quotas and users.
+func settingRequests(configs *kmsg.DescribeConfigsRequest, topic string) []kmsg.Request {
+	text := kmsg.StringPtr
+	replace := kmsg.NewPtrAlterConfigsRequest()
+	replace.Version, replace.ValidateOnly = 2, true
+	for _, r := range configs.Resources[:2] {
+		replace.Resources = append(replace.Resources, kmsg.AlterConfigsRequestResource{ResourceType: r.ResourceType, ResourceName: r.ResourceName,
+			Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: "no.such.config", Value: text("1")}}})
+	}
+	disks := kmsg.NewPtrAlterReplicaLogDirsRequest()
+	disks.Version = 2
+	disks.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{{Dir: "/no/such/disk", Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: topic, Partitions: []int32{0}}}}}
+	quotas := kmsg.NewPtrDescribeClientQuotasRequest()
+	quotas.Version = 1
+	quota := kmsg.NewPtrAlterClientQuotasRequest()
+	quota.Version, quota.ValidateOnly = 1, true
+	quota.Entries = []kmsg.AlterClientQuotasRequestEntry{{
+		Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: text("somebody")}},
+		Ops:    []kmsg.AlterClientQuotasRequestEntryOp{{Key: "producer_byte_rate", Value: 1e9}},
+	}}
+	user := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
+	user.Deletions = []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "somebody", Mechanism: 1}}
+	users := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest() // Kafka never refuses a request for all users: it gives no answer
+	users.Users = []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "somebody"}}
+	return []kmsg.Request{replace, disks, quotas, quota, users, user}
 }

@@ -120,6 +120,7 @@ func (r rule) from(host string) kmsg.CreateACLsRequestCreation {
 const (
 	onTopic   = kmsg.ACLResourceTypeTopic
 	onGroup   = kmsg.ACLResourceTypeGroup
+	onID      = kmsg.ACLResourceTypeTransactionalId
 	onCluster = kmsg.ACLResourceTypeCluster
 	ofCluster = "kafka-cluster"
 )
@@ -140,13 +141,19 @@ var people = map[string][]rule{
 	"cluster alterer":   {{onCluster, ofCluster, kmsg.ACLOperationAlter, false}, {onCluster, ofCluster, kmsg.ACLOperationAlterConfigs, false}},
 	"cluster creator":   {{onCluster, ofCluster, kmsg.ACLOperationCreate, false}},
 	"a broker":          {{onCluster, ofCluster, kmsg.ACLOperationClusterAction, false}},
-	"idempotent":        {{onCluster, ofCluster, kmsg.ACLOperationIdempotentWrite, false}},
-	"owner":             {{onTopic, "*", kmsg.ACLOperationAll, false}, {onGroup, "*", kmsg.ACLOperationAll, false}, {onCluster, ofCluster, kmsg.ACLOperationAll, false}},
+	"transactor": {
+		{onID, "g", kmsg.ACLOperationWrite, false}, {onTopic, "seen", kmsg.ACLOperationWrite, false}, {onGroup, "g", kmsg.ACLOperationRead, false},
+	},
+	"transaction reader":     {{onID, "g", kmsg.ACLOperationDescribe, false}, {onTopic, "seen", kmsg.ACLOperationDescribe, false}},
+	"transactions, no topic": {{onID, "*", kmsg.ACLOperationAll, false}},
+	"idempotent":             {{onCluster, ofCluster, kmsg.ACLOperationIdempotentWrite, false}},
+	"owner":                  {{onTopic, "*", kmsg.ACLOperationAll, false}, {onGroup, "*", kmsg.ACLOperationAll, false}, {onID, "*", kmsg.ACLOperationAll, false}, {onCluster, ofCluster, kmsg.ACLOperationAll, false}},
 }
 
 // TestAccess sends each request as people with different rights, for a topic that exists and
 // for one that does not, to Fanfold and to Apache Kafka with the same rules. Both must refuse
-// and show the same. Like TestDifferential it needs Apache Kafka, and runs in full runs only.
+// and show the same. Like TestDifferential it needs Apache Kafka, and runs in full runs only. What
+// Kafka answers is stored, so that the tests of package broker can do without it: see accessTable.
 func TestAccess(t *testing.T) {
 	if !suite.full {
 		t.Skip("compares with Apache Kafka: in full runs only (run.sh --full)")
@@ -154,6 +161,7 @@ func TestAccess(t *testing.T) {
 	p := startPairWith(t, withACLs)
 	p.area = "Access"
 	p.topic("seen", 1)
+	p.awaitTransactions()
 	var creations []kmsg.CreateACLsRequestCreation
 	hosts := map[string]string{}
 	for i, name := range slices.Sorted(maps.Keys(people)) {
@@ -162,24 +170,31 @@ func TestAccess(t *testing.T) {
 			creations = append(creations, r.from(hosts[name]))
 		}
 	}
-	for _, kind := range []kmsg.ACLResourceType{onTopic, onGroup, kmsg.ACLResourceTypeTransactionalId} {
+	for _, kind := range []kmsg.ACLResourceType{onTopic, onGroup, onID} {
 		creations = append([]kmsg.CreateACLsRequestCreation{rule{kind, "*", kmsg.ACLOperationAll, false}.from("127.0.0.1")}, creations...)
 	}
 	creations = append([]kmsg.CreateACLsRequestCreation{rule{onCluster, ofCluster, kmsg.ACLOperationAll, false}.from("127.0.0.1")}, creations...)
 	for _, s := range []*side{p.kafka, p.fanfold} {
 		s.wire.mustCommit(t, "g", "seen")
+		if _, err := s.begin("g", "seen", 600_000); err != nil { // a transaction to look at
+			t.Fatalf("%s: %v", s.name, err)
+		}
 		s.wire.mustCreate(t, creations)
 	}
+	table := newAccessTable()
 	for _, name := range slices.Sorted(maps.Keys(people)) {
 		t.Run(name, func(t *testing.T) {
 			for _, topic := range []string{"seen", "absent"} {
-				comparePerson(t, p, hosts[name], topic)
+				comparePerson(t, p, hosts[name], topic, func(at int, req kmsg.Request, answer []string) { table.add(at, req, topic, name, answer) })
 			}
 		})
 	}
+	if !t.Failed() {
+		table.hold(t)
+	}
 }
 
-func comparePerson(t *testing.T, p *pair, host, topic string) {
+func comparePerson(t *testing.T, p *pair, host, topic string, kafka func(at int, req kmsg.Request, answer []string)) {
 	t.Helper()
 	wires := map[*side]*wire{}
 	for _, s := range []*side{p.kafka, p.fanfold} {
@@ -196,6 +211,7 @@ func comparePerson(t *testing.T, p *pair, host, topic string) {
 			t.Errorf("%s %s: Kafka %v, Fanfold %v", name, topic, kafkaErr, fanfoldErr)
 			continue
 		}
+		kafka(i, fanfolds[i], verdicts(k))
 		if a, b := verdicts(k), verdicts(f); !slices.Equal(a, b) {
 			t.Errorf("%s, topic %s:\n Kafka   %v\n Fanfold %v", name, topic, a, b)
 		}
@@ -224,7 +240,7 @@ func verdicts(resp kmsg.Response) []string {
 }
 
 func verdictsIn(v reflect.Value, at string, found map[string]bool) {
-	for _, name := range []string{"Topic", "Group", "GroupID", "ResourceName", "Key"} {
+	for _, name := range []string{"Topic", "Group", "GroupID", "ResourceName", "Key", "TransactionalID"} {
 		if f := reflect.Indirect(v.FieldByName(name)); f.IsValid() && f.String() != "" {
 			at += " " + f.String()
 		}
@@ -288,7 +304,7 @@ func (w *wire) mustCommit(t *testing.T, group, topic string) {
 		}
 		return kerr.ErrorForCode(resp.(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
 	}
-	deadline := time.Now().Add(20 * time.Second) // the broker has to make its topic of offsets first
+	deadline := time.Now().Add(2 * time.Minute) // the broker has to make its topic of offsets first
 	for err := commit(); err != nil; err = commit() {
 		if time.Now().After(deadline) {
 			t.Fatalf("commit an offset: %v", err)
@@ -309,6 +325,34 @@ func testACLTool(t *testing.T) {
 	if left := k.run("", aclTool, "--list"); regexp.MustCompile(`User:(alice|bob)`).MatchString(left) {
 		t.Errorf("these are left:\n%s", left)
 	}
+}
+
+// configTool is the class of Kafka's kafka-configs.sh.
+const configTool = "kafka.admin.ConfigCommand"
+
+// testConfigTool changes and shows configs, users and quotas with Kafka's tool.
+func testConfigTool(t *testing.T) {
+	k := toolsOf(t)
+	topic := newTopic(t, k.b, "of-configs", 1)
+	change := func(kind, name, configs string) {
+		t.Helper()
+		k.want(k.run("", configTool, "--alter", "--entity-type", kind, "--entity-name", name, "--add-config", configs), "Completed updating")
+	}
+	show := func(kind, name string) string {
+		t.Helper()
+		return k.run("", configTool, "--describe", "--entity-type", kind, "--entity-name", name)
+	}
+	change("topics", topic, "retention.ms=3600000,cleanup.policy=[compact,delete]")
+	k.want(show("topics", topic), `(?s)cleanup\.policy=compact,delete.*retention\.ms=3600000`)
+	change("users", "alice", "SCRAM-SHA-256=[iterations=8192,password=secret]")
+	change("users", "alice", "SCRAM-SHA-512=[password=secret]")
+	change("users", "alice", "producer_byte_rate=1048576,request_percentage=50")
+	k.want(show("users", "alice"), `(?s)producer_byte_rate=1048576.*SCRAM-SHA-256=iterations=8192.*SCRAM-SHA-512=iterations=4096`)
+	k.run("", configTool, "--alter", "--entity-type", "users", "--entity-name", "alice", "--delete-config", "SCRAM-SHA-256")
+	if left := show("users", "alice"); strings.Contains(left, "SHA-256") {
+		t.Errorf("these are left:\n%s", left)
+	}
+	k.want(k.run("", configTool, "--describe", "--entity-type", "brokers", "--all", "--entity-name", "1"), "num.partitions=")
 }
 
 // localAddress returns the address that a connection comes from.

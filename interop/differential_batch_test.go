@@ -148,8 +148,16 @@ func (s *side) describeBatches(topic string, partition int32, b []byte) any {
 }
 
 // contentName is the records' bytes. Those that brokers compress themselves
-// differ with the library: only their values are compared.
+// differ with the library: only their values are compared. A marker has its outcome, and the
+// epoch of its coordinator, which is a broker's own.
 func contentName(rb *kmsg.RecordBatch) string {
+	if rb.Attributes&(1<<5) != 0 {
+		var r kmsg.Record
+		if err := r.ReadFrom(rb.Records); err != nil || len(r.Value) != 6 {
+			return fmt.Sprintf("a bad marker: %v, % x", err, rb.Records)
+		}
+		return fmt.Sprintf("marker %x, %x and an epoch", r.Key, r.Value[:2])
+	}
 	if rb.Attributes&7 == 0 {
 		return fmt.Sprintf("%d bytes %08x", len(rb.Records), crc32.ChecksumIEEE(rb.Records))
 	}

@@ -125,8 +125,14 @@ func (s *side) field(name string, f reflect.Value, at where) any {
 			break
 		}
 		return s.memberName(f.String())
-	case "Timestamp", "LogAppendTime", "LastTimestamp":
+	case "CoordinatorEpoch": // a leader epoch of the coordinator's partition
+		return coordinatorName(int32(f.Int()))
+	case "Timestamp", "LogAppendTime", "LastTimestamp", "StartTimestamp":
 		return timeName(f.Int())
+	case "Partitions": // numbers alone have no order
+		if numbers, ok := f.Interface().([]int32); ok {
+			return fmt.Sprint(slices.Sorted(slices.Values(numbers)))
+		}
 	case "RecordBatches", "Records":
 		return s.describeBatches(at.topic, at.partition, f.Bytes())
 	}
@@ -134,7 +140,7 @@ func (s *side) field(name string, f reflect.Value, at where) any {
 }
 
 // keyFields are what elements of a list are recognised by, first come.
-var keyFields = []string{"Topic", "Name", "ResourceName", "ApiKey", "Partition", "NodeID", "Dir", "Feature", "ProducerID", "TopicID", "BatchIndex", "RelativeOffset", "Key", "Group", "MemberID"}
+var keyFields = []string{"TransactionalID", "Topic", "Name", "ResourceName", "ApiKey", "Partition", "NodeID", "Dir", "Feature", "ProducerID", "TopicID", "BatchIndex", "RelativeOffset", "Key", "Group", "MemberID", "User", "Mechanism"}
 
 // sliceTree turns a list into a map by its elements' names: their order says
 // nothing. The second of one name is another element.
@@ -145,7 +151,7 @@ func (s *side) sliceTree(v reflect.Value, at where) map[string]any {
 		key := fmt.Sprint(i)
 		for _, name := range keyFields {
 			f := reflect.Indirect(e).FieldByName(name)
-			if !f.IsValid() || (f.Kind() == reflect.Pointer && f.IsNil()) || (f.IsZero() && f.Kind() != reflect.Int32 && f.Kind() != reflect.Int16) {
+			if !f.IsValid() || (f.Kind() == reflect.Pointer && f.IsNil()) || (f.IsZero() && f.Kind() != reflect.Int32 && f.Kind() != reflect.Int16 && name != "TransactionalID") {
 				continue
 			}
 			key = fmt.Sprint(s.field(name, reflect.Indirect(f), at))
@@ -217,6 +223,15 @@ func (s *side) sessionName(id int32) string {
 		return "the session"
 	}
 	return "a new session"
+}
+
+// coordinatorName hides in which epoch a coordinator leads. One from a test's request is small
+// with both brokers, or far above all others.
+func coordinatorName(epoch int32) string {
+	if epoch < 0 {
+		return fmt.Sprint(epoch)
+	}
+	return "an epoch"
 }
 
 // epochName is a leader epoch, counted from the one in which its partition

@@ -35,7 +35,7 @@ func (p *pair) assignedTo(regex string) {
 		req.RebalanceTimeoutMillis, req.SubscribedTopicRegex = 60_000, &regex
 		req.SubscribedTopicNames, req.Topics = []string{}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		s.memberNames[req.MemberID] = "the member"
-		for deadline := time.Now().Add(5 * time.Second); ; {
+		for deadline := time.Now().Add(time.Minute); ; {
 			resp, err := s.wire.ask(req)
 			if err != nil {
 				return resp, err

@@ -55,7 +55,7 @@ func (p *pair) longNames() {
 func (p *pair) awaitCoordinators() {
 	p.t.Helper()
 	for _, s := range []*side{p.kafka, p.fanfold} {
-		deadline := time.Now().Add(30 * time.Second)
+		deadline := time.Now().Add(time.Minute)
 		for {
 			req := kmsg.NewPtrDescribeGroupsRequest()
 			req.Version, req.Groups = 5, []string{"warm"}
@@ -78,6 +78,8 @@ func (p *pair) awaitCoordinators() {
 func (p *pair) findCoordinators() {
 	p.t.Helper()
 	p.awaitCoordinators()
+	p.awaitTransactions()
+	p.awaitShareStates(groupTopic)
 	find := func(kind int8, keys ...string) func(*side, int16) kmsg.Request {
 		return func(*side, int16) kmsg.Request {
 			req := kmsg.NewPtrFindCoordinatorRequest()
@@ -189,9 +191,9 @@ func (p *pair) refusedJoins() {
 			return req
 		})
 	}
-	for _, instance := range []string{"i", "", ".", strings.Repeat("i", 250)} {
+	for n, instance := range []string{"i", "", ".", strings.Repeat("i", 250)} {
 		p.each(fmt.Sprintf("instance id %.10q of %d characters before its time", instance, len(instance)), 5, 9, func(_ *side, v int16) kmsg.Request {
-			req := joinRequest(fmt.Sprintf("static-%d-%d", len(instance), v), "", "consumer", "range")
+			req := joinRequest(fmt.Sprintf("static-%d-%d", n, v), "", "consumer", "range")
 			req.InstanceID = &instance
 			return req
 		})

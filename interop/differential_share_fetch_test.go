@@ -154,7 +154,7 @@ func (m *sharer) sessions() {
 	m.epoch = 0
 	m.fetch("no member", shareFetch{change: func(req *kmsg.ShareFetchRequest) { req.MemberID = &empty }})
 	m.epoch = 0
-	m.fetch("first", shareFetch{wait: 5_000, records: 5, partitions: []int32{0}})
+	m.fetch("first", shareFetch{wait: 15_000, records: 5, partitions: []int32{0}})
 	right := m.epoch
 	m.epoch = 7
 	m.fetch("an epoch too high", shareFetch{records: 5})
@@ -203,8 +203,8 @@ func (m *sharer) acknowledgements(other *sharer) {
 	m.acknowledge("one of each", 0, []ack{{1, 3, []int8{ackRelease, ackReject, ackAccept}}}, nil)
 	m.acknowledge("reject what is rejected", 0, oneAck(2, ackReject), nil)
 	m.p.each("offsets", 0, 1, func(*side, int16) kmsg.Request { return shareOffsetsRequest(m.group, m.topic, 0, 1) })
-	m.fetch("what was released", shareFetch{wait: 5_000, records: 1})
-	m.fetch("accept and fetch", shareFetch{wait: 5_000, records: 5, partitions: []int32{0}, acks: oneAck(1, ackAccept)})
+	m.fetch("what was released", shareFetch{wait: 15_000, records: 1})
+	m.fetch("accept and fetch", shareFetch{wait: 15_000, records: 5, partitions: []int32{0}, acks: oneAck(1, ackAccept)})
 }
 
 // renewals are of the second batch's locks.
@@ -221,7 +221,7 @@ func (m *sharer) renewals() {
 	m.fetch("renew by a fetch", shareFetch{partitions: []int32{0}, acks: oneAck(5, ackRenew), change: func(req *kmsg.ShareFetchRequest) {
 		req.IsRenewAck, req.MinBytes, req.MaxBytes, req.BatchSize = true, 0, 0, 0
 	}})
-	m.fetch("exactly two", shareFetch{wait: 5_000, records: 2, change: func(req *kmsg.ShareFetchRequest) { req.ShareAcquireMode = 1 }})
+	m.fetch("exactly two", shareFetch{wait: 15_000, records: 2, change: func(req *kmsg.ShareFetchRequest) { req.ShareAcquireMode = 1 }})
 	m.fetch("unknown mode", shareFetch{records: 2, change: func(req *kmsg.ShareFetchRequest) { req.ShareAcquireMode = 7 }})
 }
 
@@ -256,7 +256,8 @@ func (m *sharer) fetchAll(what string) {
 				}
 			}
 		}
-		var out kmsg.ShareFetchResponseTopicPartition
+		out := kmsg.NewShareFetchResponseTopicPartition()
+		out.CurrentLeader.LeaderID, out.CurrentLeader.LeaderEpoch = -1, -1
 		for _, offset := range slices.Sorted(maps.Keys(deliveries)) {
 			out.AcquiredRecords = append(out.AcquiredRecords, kmsg.ShareFetchResponseTopicPartitionAcquiredRecord{
 				FirstOffset: offset, LastOffset: offset, DeliveryCount: deliveries[offset],

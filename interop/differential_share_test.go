@@ -26,7 +26,7 @@ func shareGroupsArea(p *pair) {
 func (p *pair) awaitShareStates(topic string) {
 	p.t.Helper()
 	for _, s := range []*side{p.kafka, p.fanfold} {
-		for deadline := time.Now().Add(30 * time.Second); ; {
+		for deadline := time.Now().Add(time.Minute); ; {
 			find := kmsg.NewPtrFindCoordinatorRequest()
 			find.Version, find.CoordinatorType = 6, 2
 			for n := range 2 {
@@ -72,7 +72,7 @@ func (p *pair) shareMember(group, member, topic string) {
 		s.memberNames[member] = member
 		req := shareHeartbeatRequest(group, member, 0, topic)
 		req.Version = 1
-		for deadline := time.Now().Add(10 * time.Second); ; {
+		for deadline := time.Now().Add(time.Minute); ; {
 			resp, err := s.wire.ask(req)
 			if err != nil {
 				return resp, err

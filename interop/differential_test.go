@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -44,6 +45,8 @@ var areas = []struct {
 	{"ConsumerGroups", consumerGroupsArea},
 	{"ShareGroups", shareGroupsArea},
 	{"ShareFetch", shareFetchArea},
+	{"Transactions", transactionsArea},
+	{"Logins", loginsArea},
 	{"ACLs", aclsArea},
 	{"Quotas", quotasArea},
 }
@@ -82,7 +85,9 @@ func TestDifferential(t *testing.T) {
 // be had.
 func startPair(t *testing.T) *pair {
 	t.Helper()
-	return startPairWith(t, withoutDelay)
+	settings := maps.Clone(withoutDelay)
+	settings["transaction.abort.timed.out.transaction.cleanup.interval.ms"] = "100"
+	return startPairWith(t, settings)
 }
 
 func startPairWith(t *testing.T, settings map[string]string) *pair {
@@ -187,6 +192,7 @@ type side struct {
 	joinedAt      int32             // the epoch that the first member of the group got; 0: not known
 	session       int32             // that Fetch is in
 	messages      []string
+	late          []string // requests that took too long, and may have been carried out all the same
 }
 
 func newSide(name string, b *broker.Broker) *side {
@@ -202,7 +208,7 @@ func (s *side) stop(t *testing.T) func() {
 	return func() {
 		s.wire.close()
 		if t.Failed() {
-			t.Logf("%s's log ends:\n%s", s.name, s.broker.LogTail())
+			t.Logf("%s answered these too late, so that epochs may differ: %q; its log ends:\n%s", s.name, s.late, s.broker.LogTail())
 		}
 		if err := s.broker.Stop(); err != nil {
 			t.Errorf("%s: %v", s.name, err)
@@ -325,7 +331,8 @@ func readsOnly(req kmsg.Request) bool {
 		*kmsg.DescribeTopicPartitionsRequest, *kmsg.DescribeProducersRequest, *kmsg.DescribeLogDirsRequest,
 		*kmsg.OffsetForLeaderEpochRequest, *kmsg.ListConfigResourcesRequest, *kmsg.FindCoordinatorRequest,
 		*kmsg.ListGroupsRequest, *kmsg.DescribeGroupsRequest, *kmsg.ConsumerGroupDescribeRequest, *kmsg.OffsetFetchRequest,
-		*kmsg.ShareGroupDescribeRequest, *kmsg.DescribeShareGroupOffsetsRequest, *kmsg.DescribeClientQuotasRequest:
+		*kmsg.ShareGroupDescribeRequest, *kmsg.DescribeShareGroupOffsetsRequest, *kmsg.DescribeClientQuotasRequest,
+		*kmsg.DescribeTransactionsRequest, *kmsg.ListTransactionsRequest, *kmsg.DescribeUserSCRAMCredentialsRequest:
 		return true
 	}
 	return false

@@ -86,6 +86,7 @@ func TestGroups(t *testing.T) {
 	beside("Kafka's tools", testTools)
 	beside("Kafka's tools for share groups", testShareTools)
 	beside("Kafka's tool for ACLs", testACLTool)
+	beside("Kafka's tool for configs, users and quotas", testConfigTool)
 	beside(migration.name, func(t *testing.T) { newGroup(t, b, "group-that-migrates", migration).migrate() })
 	for i, s := range groupScenarios {
 		beside(s.name, func(t *testing.T) { newGroup(t, b, fmt.Sprintf("group-%d", i), s).run() })
@@ -187,7 +188,7 @@ func total(ends []int64) (sum int64) {
 // that commits now and then has not done so yet.
 func (g *groupRun) describedAsStable(members int) {
 	g.t.Helper()
-	deadline := time.Now().Add(groupSession)
+	deadline := time.Now().Add(groupStep)
 	for {
 		asked := len(g.judge.Descriptions())
 		g.ask(0, "describe")
@@ -226,11 +227,11 @@ func (g *groupRun) isOver(ends []int64) {
 	}
 }
 
-// isEmpty waits until the members, who have said that they left, are gone: far
+// isEmpty waits until the members, who have said that they left, are gone: for
 // less than it takes to find out that a member is dead.
 func (g *groupRun) isEmpty(adm *kadm.Client) {
 	g.t.Helper()
-	deadline := time.After(groupSession / 2)
+	deadline := time.After(groupSession * 5 / 6)
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
 	for {

@@ -76,6 +76,14 @@ func toolsOf(t *testing.T) *kafkaTools {
 // toolsWith are the tools, for a broker with these settings.
 func toolsWith(t *testing.T, settings map[string]string) *kafkaTools {
 	t.Helper()
+	k := toolsAlone(t)
+	k.b = ownBrokerOf(t, suite.kind.With(settings))
+	return k
+}
+
+// toolsAlone are the tools, and the caller says for which broker.
+func toolsAlone(t *testing.T) *kafkaTools {
+	t.Helper()
 	if !suite.full {
 		t.Skip("needs Apache Kafka's tools: in full runs only (run.sh --full)")
 	}
@@ -87,7 +95,7 @@ func toolsWith(t *testing.T, settings map[string]string) *kafkaTools {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &kafkaTools{t: t, b: ownBrokerOf(t, suite.kind.With(settings)), java: []string{
+	return &kafkaTools{t: t, java: []string{
 		kafka.Java, "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(lib, "*"),
 		"-Dlog4j2.configurationFile=" + kafka.Log4j2,
 	}}

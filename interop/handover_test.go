@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -94,46 +93,10 @@ type couple struct {
 
 func startCouple(t *testing.T) *couple {
 	t.Helper()
-	bin, err := fanfoldBinary()
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &couple{}
-	var peers [2]string
-	for i := range peers {
-		c.gates[i] = newGate(t)
-		if peers[i], err = broker.FreeAddress(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	started := make(chan error, len(peers))
-	for i, peer := range peers {
-		kind := broker.Fanfold{Binary: bin, Flags: []string{
-			"--node-id", fmt.Sprint(i + 1), "--peer-listen", peer, "--seeds", strings.Join(peers[:], ","), "--advertise", c.gates[i].address(),
-			"--set", "default.replication.factor=2",
-		}}
-		dir := t.TempDir()
-		go func() {
-			b, err := broker.Start(context.Background(), kind, dir)
-			if err == nil {
-				c.nodes[i] = b
-				c.gates[i].to.Store(&b.Addr)
-			}
-			started <- err
-		}()
-	}
-	err = errors.Join(<-started, <-started)
-	for _, b := range c.nodes {
-		if b != nil {
-			t.Cleanup(func() {
-				if err := b.Stop(); err != nil {
-					t.Error(err)
-				}
-			})
-		}
-	}
-	if err != nil {
-		t.Fatal(err)
+	c := &couple{gates: [2]*gate{newGate(t), newGate(t)}}
+	c.nodes = [2]*broker.Broker(startNodes(t, 2, nil, c.gates[0].address(), c.gates[1].address()))
+	for i, b := range c.nodes {
+		c.gates[i].to.Store(&b.Addr)
 	}
 	c.admin = admin(t, c.nodes[1])
 	return c

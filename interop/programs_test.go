@@ -123,16 +123,20 @@ type process struct {
 // start runs a verb of a program; the process does not outlive the test.
 func (p program) start(t *testing.T, b *broker.Broker, verb string, args ...string) *process {
 	t.Helper()
+	return startProcess(t, p.name+" "+verb, p.command(b, verb, args))
+}
+
+func startProcess(t *testing.T, name string, argv []string) *process {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), programTime)
-	argv := p.command(b, verb, args)
-	r := &process{name: p.name + " " + verb, cmd: exec.CommandContext(ctx, argv[0], argv[1:]...), done: make(chan error, 1)}
+	r := &process{name: name, cmd: exec.CommandContext(ctx, argv[0], argv[1:]...), done: make(chan error, 1)}
 	r.cmd.Stdout, r.cmd.Stderr = &r.out, &r.out
 	// One that takes too long prints its stacks (Go, Java and Python do).
 	r.cmd.Cancel = func() error { return r.cmd.Process.Signal(syscall.SIGQUIT) }
 	r.cmd.WaitDelay = 3 * time.Second
 	if err := r.cmd.Start(); err != nil {
 		cancel()
-		t.Fatalf("start %s: %v", p.name, err)
+		t.Fatalf("start %s: %v", name, err)
 	}
 	ended := make(chan struct{})
 	go func() {
@@ -152,6 +156,30 @@ func (r *process) wait() (string, error) {
 		return r.out.String(), fmt.Errorf("%s: %w\n%s", r.name, err, r.out.String())
 	}
 	return r.out.String(), nil
+}
+
+// end ends a program and waits for that. What it then returns does not matter.
+func (r *process) end(t *testing.T, signal syscall.Signal) {
+	t.Helper()
+	if err := r.cmd.Process.Signal(signal); err != nil {
+		t.Fatalf("end %s: %v\n%s", r.name, err, r.out.String())
+	}
+	select {
+	case <-r.done:
+	case <-time.After(time.Minute):
+		t.Fatalf("%s does not end", r.name)
+	}
+}
+
+// hasEnded reports whether a program has ended by itself.
+func (r *process) hasEnded() bool {
+	select {
+	case err := <-r.done:
+		r.done <- err
+		return true
+	default:
+		return false
+	}
 }
 
 // run runs a verb to its end.

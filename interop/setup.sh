@@ -72,6 +72,13 @@ java_classes() {
   "$jdk/bin/javac" --release 17 -d "$work/java-classes" -cp "$work/java-lib/*" clients/java/*.java
 }
 
+connect_classes() {
+  rm -rf "$work/connect-classes"
+  "$jdk/bin/javac" --release 17 -d "$work/connect-classes" -cp "$kafka/kafka-connect-4.4.0/lib/*" clients/connect/*.java
+  mkdir -p "$work/connect-classes/META-INF/services"
+  echo LineSource >"$work/connect-classes/META-INF/services/org.apache.kafka.connect.source.SourceConnector"
+}
+
 echo "$jdk" >"$work/jdk"
 once python clients/python/requirements.txt -- python_client
 once js clients/js/package.json clients/js/package-lock.json -- js_client
@@ -85,13 +92,24 @@ cached() {
   local wanted
   wanted=$(cksum <"$1")
   if [ "$(cat "$2/done" 2>/dev/null)" = "$wanted" ]; then return; fi
-  echo "setup: Apache Kafka into $2"
+  echo "setup: ${2##*/} into the cache"
   mkdir -p "$2"
   rm -f "$2/done"
   jars "$1" "$2/lib"
   echo "$wanted" >"$2/done"
 }
 
+flink_classes() {
+  rm -rf "$work/flink-classes"
+  "$jdk/bin/javac" --release 17 -d "$work/flink-classes" -cp "$kafka/flink-2.2.1/lib/*" clients/flink/*.java
+}
+
+cached clients/connect/pom.xml "$kafka/kafka-connect-4.4.0"
+once connect clients/connect/* -- connect_classes
+if [ "${FANFOLD_INTEROP:-}" = full ]; then
+  cached clients/flink/pom.xml "$kafka/flink-2.2.1"
+  once flink clients/flink/* -- flink_classes
+fi
 if [ "${1:-}" = --kafka ]; then
   cached broker/kafka/pom.xml "$kafka/kafka-4.4.0"
   cached broker/tools/pom.xml "$kafka/kafka-tools-4.3.1"

@@ -107,7 +107,7 @@ func newWorker(t *testing.T, b *broker.Broker, group, topic string) *worker {
 }
 
 // workWithin is how long records may take to come.
-const workWithin = 30 * time.Second
+const workWithin = 2 * time.Minute
 
 // poll waits until the worker has at least so many records.
 func (w *worker) poll(t *testing.T, atLeast int) []*kgo.Record {

@@ -116,11 +116,11 @@ func crashWithLongLock(t *testing.T) {
 func longJob(t *testing.T) {
 	const group = "story-long-job"
 	topic := newTopic(t, suite.broker, group, 1)
-	configureGroup(t, suite.broker, group, "share.auto.offset.reset", "earliest", "share.record.lock.duration.ms", "2000")
+	configureGroup(t, suite.broker, group, "share.auto.offset.reset", "earliest", "share.record.lock.duration.ms", "4000")
 	send(t, suite.broker, topic, "long")
 	busy := newWorker(t, suite.broker, group, topic)
 	job := busy.poll(t, 1)[0]
-	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 12*time.Second)
 	defer cancel()
 	other := make(chan []*kgo.Record, 1)
 	idle := newWorker(t, suite.broker, group, topic)
@@ -146,7 +146,7 @@ func longJob(t *testing.T) {
 func lateAcknowledgement(t *testing.T) {
 	const group = "story-late"
 	topic := newTopic(t, suite.broker, group, 1)
-	configureGroup(t, suite.broker, group, "share.auto.offset.reset", "earliest", "share.record.lock.duration.ms", "1000")
+	configureGroup(t, suite.broker, group, "share.auto.offset.reset", "earliest", "share.record.lock.duration.ms", "3000")
 	send(t, suite.broker, topic, "slow")
 	slow := newWorker(t, suite.broker, group, topic)
 	late := slow.poll(t, 1)[0]

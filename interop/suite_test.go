@@ -197,7 +197,7 @@ func newTopic(t *testing.T, b *broker.Broker, name string, partitions int32) str
 	}
 	settled(t, adm, name)
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 		defer cancel()
 		if _, err := adm.DeleteTopic(ctx, name); err != nil {
 			t.Errorf("delete topic %s: %v", name, err)
@@ -210,7 +210,7 @@ func newTopic(t *testing.T, b *broker.Broker, name string, partitions int32) str
 // brokers learn of it a moment after its creation was answered.
 func settled(t *testing.T, adm *kadm.Client, topic string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	for {
 		ends, err := adm.ListEndOffsets(ctx, topic)

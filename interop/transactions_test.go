@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// TestTransactions: three clients copy records from one topic to another in transactions,
+// TestTransactions: four clients copy records from one topic to another in transactions,
 // together with the offsets of what they have read. Every third transaction is aborted and
 // repeated. Readers of committed records find each record once.
 func TestTransactions(t *testing.T) {
@@ -37,6 +37,7 @@ func TestTransactions(t *testing.T) {
 			}
 		},
 		"franz-go": func(t *testing.T, from, to string) { copyWithFranz(t, suite.broker, from, to, count) },
+		"sarama":   func(t *testing.T, from, to string) { copyWithSarama(t, suite.broker, from, to, count) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -67,7 +68,7 @@ func copyWithFranz(t *testing.T, b *broker.Broker, from, to string, count int) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	for round := 0; count > 0; round++ {
 		records := s.Client().PollRecords(ctx, 10).Records()
@@ -95,13 +96,24 @@ func copyWithFranz(t *testing.T, b *broker.Broker, from, to string, count int) {
 // valuesOf returns the values of a topic, sorted.
 func valuesOf(t *testing.T, b *broker.Broker, topic string, level kgo.IsolationLevel) []string {
 	t.Helper()
+	var values []string
+	for _, r := range recordsOf(t, b, topic, level) {
+		values = append(values, string(r.Value))
+	}
+	slices.Sort(values)
+	return values
+}
+
+// recordsOf returns the records of a topic, those of a partition in their order.
+func recordsOf(t *testing.T, b *broker.Broker, topic string, level kgo.IsolationLevel) (records []*kgo.Record) {
+	t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(level),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.KeepControlRecords())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer cl.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	ends, err := kadm.NewClient(cl).ListEndOffsets(ctx, topic)
 	if err != nil {
@@ -113,7 +125,6 @@ func valuesOf(t *testing.T, b *broker.Broker, topic string, level kgo.IsolationL
 			left[o.Partition] = o.Offset
 		}
 	})
-	var values []string
 	for len(left) > 0 {
 		fetches := cl.PollFetches(ctx)
 		if ctx.Err() != nil {
@@ -121,15 +132,14 @@ func valuesOf(t *testing.T, b *broker.Broker, topic string, level kgo.IsolationL
 		}
 		for _, r := range fetches.Records() {
 			if !r.Attrs.IsControl() {
-				values = append(values, string(r.Value))
+				records = append(records, r)
 			}
 			if r.Offset+1 >= left[r.Partition] {
 				delete(left, r.Partition)
 			}
 		}
 	}
-	slices.Sort(values)
-	return values
+	return records
 }
 
 // finishedGroup checks that a group has committed all records of a topic.

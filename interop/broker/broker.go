@@ -7,11 +7,13 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"sync"
 	"syscall"
 	"time"
 
@@ -42,8 +44,9 @@ type Broker struct {
 	err  error
 }
 
-// readyWithin is how long a broker may take from start to its first answers.
-const readyWithin = time.Minute
+// readyWithin is how long a broker may take from start to its first answers. On a busy machine
+// Apache Kafka has taken a minute and a half.
+const readyWithin = 4 * time.Minute
 
 // Start prepares dir, which must exist, and starts a broker that answers
 // clients on a free port of the loopback address.
@@ -115,6 +118,14 @@ func (b *Broker) Kill() error {
 	return nil
 }
 
+// Signal sends the broker a signal that does not end it.
+func (b *Broker) Signal(s os.Signal) error {
+	if err := b.cmd.Process.Signal(s); err != nil {
+		return fmt.Errorf("signal the broker: %w", err)
+	}
+	return nil
+}
+
 // Stop ends the broker in an orderly way; one that does not end within half a
 // minute is killed, and that is an error.
 func (b *Broker) Stop() error {
@@ -146,13 +157,34 @@ func (b *Broker) LogTail() string {
 	return string(bytes.Join(lines[max(0, len(lines)-30):], []byte{'\n'}))
 }
 
-func freePort() (int, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return 0, err
+// The ports of brokers are below the ones that systems use for outgoing connections. Otherwise
+// one of these could take a port while its broker is restarted.
+const lowestPort, highestPort = 10_000, 19_999
+
+// lastPort is the one that was given out last.
+var lastPort struct {
+	sync.Mutex
+	number int
+}
+
+// freePort returns a port that nobody listens on. It is not given out again.
+func freePort() (port int, err error) {
+	lastPort.Lock()
+	defer lastPort.Unlock()
+	if lastPort.number == 0 { // other processes begin elsewhere
+		lastPort.number = lowestPort + rand.IntN(highestPort-lowestPort)
 	}
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port, nil
+	for range 1000 {
+		if lastPort.number++; lastPort.number > highestPort {
+			lastPort.number = lowestPort
+		}
+		l, listenErr := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(lastPort.number)))
+		if listenErr == nil {
+			return lastPort.number, l.Close()
+		}
+		err = listenErr
+	}
+	return 0, fmt.Errorf("no port is free: %w", err)
 }
 
 // FreeAddress is a host:port of the loopback address that nobody listens on.

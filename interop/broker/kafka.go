@@ -20,7 +20,9 @@ type Kafka struct {
 	Settings map[string]string
 }
 
-// kafkaProperties has Kafka's defaults but for what one node needs.
+// kafkaProperties has Kafka's defaults but for what one node needs. On a busy machine its
+// controller would else take the broker for dead. One that was killed has to wait for the end of its
+// session when it is started again.
 const kafkaProperties = `process.roles=broker,controller
 node.id=1
 controller.quorum.voters=1@127.0.0.1:%[2]d
@@ -35,6 +37,8 @@ share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
 group.consumer.min.session.timeout.ms=1000
 group.consumer.min.heartbeat.interval.ms=100
+broker.session.timeout.ms=120000
+initial.broker.registration.timeout.ms=240000
 `
 
 func (k Kafka) With(settings map[string]string) Kind {

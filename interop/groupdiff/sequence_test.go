@@ -114,7 +114,7 @@ func (q *sequence) waits(client string) bool {
 // How long answers are waited for. Where both brokers are as one thinks, none of
 // this passes but now and then the last.
 const (
-	otherWithin = 2 * time.Second      // the other has answered
+	otherWithin = answerWithin         // the other has answered
 	bothWithin  = 5 * time.Millisecond // neither has, and neither needs to
 )
 

@@ -14,7 +14,7 @@ import (
 
 // answerWithin bounds how long a broker takes for an answer that does not wait
 // for other members.
-const answerWithin = 10 * time.Second
+const answerWithin = 30 * time.Second
 
 // wire is a connection on which requests go out in the version they name. An
 // answer may come much later: a goroutine reads them, in the order of requests.

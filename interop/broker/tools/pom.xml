@@ -10,6 +10,11 @@
       <artifactId>kafka-tools</artifactId>
       <version>4.3.1</version>
     </dependency>
+    <dependency> <!-- kafka-configs.sh -->
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka_2.13</artifactId>
+      <version>4.3.1</version>
+    </dependency>
     <dependency>
       <groupId>org.apache.logging.log4j</groupId>
       <artifactId>log4j-slf4j-impl</artifactId>

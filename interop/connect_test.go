@@ -1,0 +1,172 @@
+package interop
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/fanfold/fanfold/interop/broker"
+)
+
+// connectWorker is a worker of Kafka Connect.
+type connectWorker struct {
+	*process
+	t       *testing.T
+	address string // of its REST interface
+}
+
+// connectSettings are a worker's, in distributed mode. The sessions are short, so that a new
+// worker soon takes over from one that was killed.
+const connectSettings = `bootstrap.servers=%s
+listeners=http://%s
+group.id=connect
+exactly.once.source.support=enabled
+session.timeout.ms=2000
+heartbeat.interval.ms=500
+scheduled.rebalance.max.delay.ms=0
+config.storage.topic=connect-configs
+offset.storage.topic=connect-offsets
+status.storage.topic=connect-status
+config.storage.replication.factor=-1
+offset.storage.replication.factor=-1
+status.storage.replication.factor=-1
+offset.storage.partitions=1
+status.storage.partitions=1
+key.converter=org.apache.kafka.connect.storage.StringConverter
+value.converter=org.apache.kafka.connect.storage.StringConverter
+plugin.discovery=service_load
+`
+
+// connectBroker is the broker's settings for such sessions.
+var connectBroker = map[string]string{"group.initial.rebalance.delay.ms": "0", "group.min.session.timeout.ms": "1000"}
+
+// lineSource is the connector of clients/connect. It has a transaction for each time that it
+// reads some lines.
+const lineSource = `{
+	"connector.class": "LineSource", "tasks.max": "1", "file": %q, "topic": %q,
+	"exactly.once.support": "required", "transaction.boundary": "poll"
+}`
+
+func startConnect(t *testing.T, b *broker.Broker) *connectWorker {
+	t.Helper()
+	home, err := jdk()
+	if err != nil {
+		t.Fatal(err)
+	}
+	lib, err := kafkaJars("kafka-connect-4.4.0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := &connectWorker{t: t}
+	if w.address, err = broker.FreeAddress(); err != nil {
+		t.Fatal(err)
+	}
+	file := filepath.Join(t.TempDir(), "worker.properties")
+	if err := os.WriteFile(file, fmt.Appendf(nil, connectSettings, b.Addr, w.address), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	w.process = startProcess(t, "connect", []string{
+		filepath.Join(home, "bin", "java"), "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(suite.work, "connect-classes") + ":" + filepath.Join(lib, "*"),
+		"-Dlog4j2.configurationFile=" + abs(t, "broker/kafka/log4j2.properties"), "org.apache.kafka.connect.cli.ConnectDistributed", file,
+	})
+	return w
+}
+
+// put sends the worker a connector's configuration, until it takes it.
+func (w *connectWorker) put(connector, config string) {
+	w.t.Helper()
+	ctx, cancel := context.WithTimeout(w.t.Context(), 4*time.Minute)
+	defer cancel()
+	for {
+		err := w.tryPut(ctx, connector, config)
+		if err == nil {
+			return
+		}
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case err := <-w.done:
+			w.t.Fatalf("the worker has ended: %v\n%s", err, w.out.String())
+		case <-ctx.Done():
+			w.t.Fatalf("the worker does not take the connector: %v", err)
+		}
+	}
+}
+
+func (w *connectWorker) tryPut(ctx context.Context, connector, config string) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://"+w.address+"/connectors/"+connector+"/config", strings.NewReader(config))
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Content-Type", "application/json")
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	said, err := io.ReadAll(resp.Body)
+	if err == nil && resp.StatusCode >= 300 {
+		err = fmt.Errorf("%s: %s", resp.Status, said)
+	}
+	return err
+}
+
+// TestConnect: a worker of Kafka Connect copies a file, exactly once. It is killed in the middle,
+// and another one goes on. Readers of committed records get every line once, and in order.
+func TestConnect(t *testing.T) {
+	lines, kills := 10_000, 1
+	if suite.full {
+		lines, kills = 200_000, 3
+	}
+	b := ownBrokerOf(t, suite.kind.With(connectBroker))
+	topic := newTopic(t, b, "lines", 1)
+	file := filepath.Join(t.TempDir(), "lines")
+	var text strings.Builder
+	for i := range lines {
+		fmt.Fprintf(&text, "line %d\n", i)
+	}
+	if err := os.WriteFile(file, []byte(text.String()), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	began := time.Now()
+	worker := startConnect(t, b)
+	worker.put("file", fmt.Sprintf(lineSource, file, topic))
+	reader := client(t, b, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	next := 0
+	read := func(until int) {
+		t.Helper()
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		for next < until {
+			for _, r := range reader.PollFetches(ctx).Records() {
+				if want := fmt.Sprintf("line %d", next); string(r.Value) != want {
+					t.Fatalf("%q comes at offset %d, and not %q", r.Value, r.Offset, want)
+				}
+				next++
+			}
+			if ctx.Err() != nil {
+				worker.end(t, syscall.SIGKILL)
+				t.Fatalf("%d of %d lines have come\n%s\nthe broker's log ends:\n%s", next, lines, worker.out.String(), b.LogTail())
+			}
+		}
+	}
+	for kill := range kills {
+		read(lines * (kill + 1) / (kills + 2))
+		worker.end(t, syscall.SIGKILL)
+		t.Logf("%v: a worker was killed after %d of %d lines", time.Since(began).Round(time.Millisecond), next, lines)
+		worker = startConnect(t, b)
+	}
+	read(lines)
+	worker.end(t, syscall.SIGTERM)
+	if all := recordsOf(t, b, topic, kgo.ReadCommitted()); len(all) != lines {
+		t.Errorf("%d lines are committed, not %d", len(all), lines)
+	}
+}

@@ -114,6 +114,13 @@ func TestExchange(t *testing.T) {
 	if r.Acked.Records < 7 || r.Ack == nil {
 		t.Errorf("%+v", r)
 	}
+	conn, err := net.Dial("tcp", brokers[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := ConsumeOver(t.Context(), conn, Reading{Brokers: brokers, Topic: "t"}); err != nil || *got.Read != *r.Acked {
+		t.Errorf("over one connection: read %v, acknowledged were %v: %v", got.Read, r.Acked, err)
+	}
 	if err := Verify(t.Context(), brokers, "t", *r.Acked); err != nil {
 		t.Error(err)
 	}
@@ -308,5 +315,17 @@ func TestShareWorkers(t *testing.T) {
 		if err != nil || *got.Read != *r.Acked {
 			t.Errorf("polls of %d: got %v, acknowledged were %v: %v", poll, got.Read, r.Acked, err)
 		}
+	}
+}
+
+func TestTransactions(t *testing.T) {
+	r, err := Transactions(t.Context(), Load{
+		Brokers: fakeBroker(t), Topic: "t", RecordBytes: 100, Clients: 2, Duration: 300 * time.Millisecond,
+	}, 10)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r.Records == 0 || r.Commit.Count == 0 || r.Acked.Records < 10*r.Records || r.Acked.Records%10 != 0 {
+		t.Errorf("%+v, acknowledged %v", r, r.Acked)
 	}
 }

@@ -1,18 +1,16 @@
-// Package bench puts load on brokers that speak Kafka's protocol and measures
-// what comes of it: [Produce] writes, [Consume] reads, [Latency] follows each
-// record from the moment it was due to the moment a reader has it, alone or
-// while others write, and [Exchange] has many connections wait for each
-// record's acknowledgement.
+// Package bench puts load on brokers that speak Kafka's protocol, and measures what happens.
 //
-// Times are counted from when a record was due by the schedule, not from when
-// the client came to send it: a broker that stalls is charged for all that had
-// to wait meanwhile (no coordinated omission). Every record carries the time it
-// was due and a number of its own, and every run adds up a checksum over what
-// was acknowledged and what was read ([Sum]), so that a fast broker that loses
-// or changes records is found out.
+//   - [Produce] writes, and [Consume] reads.
+//   - [Latency] measures how long each record takes from the moment when it is due until a reader
+//     has it, alone or while others write.
+//   - [Exchange] has many connections, each of which waits until its record is acknowledged.
 //
-// Each call owns its clients and goroutines and has ended them when it
-// returns. Clients are franz-go's, with its defaults but for what a [Load]
-// sets; [Exchange] writes its requests itself, because a client library's own
-// work would outweigh the broker's there.
+// A record is due when the schedule says so, and not when the client gets to send it. So if a broker
+// stalls, all that had to wait meanwhile counts (no coordinated omission). Each record has a number
+// of its own and the time at which it was due. Each run compares a checksum of what was acknowledged
+// with one of what was read ([Sum]). So a fast broker that loses or changes records is found out.
+//
+// Each call owns its clients and goroutines, and has ended them when it returns. The clients are
+// franz-go's, with its defaults except for what a [Load] sets. [Exchange] writes its requests
+// itself, because a client library would do more work there than the broker.
 package bench

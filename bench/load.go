@@ -31,6 +31,8 @@ type Load struct {
 	Warmup   time.Duration // load that is not counted, before what is
 	Duration time.Duration // counted
 	Watch    Watch
+
+	transactionalID string // empty: no transactions
 }
 
 // Watch is told how a run goes. Its functions may be nil; they are called from
@@ -72,6 +74,7 @@ type Result struct {
 
 	Ack      *Distribution `json:"ack,omitempty"`        // due until acknowledged
 	EndToEnd *Distribution `json:"end_to_end,omitempty"` // due until read
+	Commit   *Distribution `json:"commit,omitempty"`     // of transactions
 
 	Acked *Sum `json:"acked,omitempty"`
 	Read  *Sum `json:"read,omitempty"`
@@ -143,8 +146,15 @@ func (l *Load) newProducer() (*kgo.Client, error) {
 		kgo.MaxBufferedBytes(max(mostBufferedBytes, 4*l.RecordBytes)),
 		kgo.DisableClientMetrics(),
 		kgo.RecordDeliveryTimeout(drainWithin),
-		kgo.AllowIdempotentProduceCancellation(), // the run has failed then
 	}, l.Options...)
+	if l.transactionalID != "" {
+		// Apache Kafka refuses a transaction that begins while the markers of the last one are being
+		// written. By default the client then waits for new metadata, which takes seconds.
+		opts = append(opts, kgo.TransactionalID(l.transactionalID), kgo.MetadataMinAge(10*time.Millisecond),
+			kgo.RetryBackoffFn(func(int) time.Duration { return 5 * time.Millisecond }))
+	} else {
+		opts = append(opts, kgo.AllowIdempotentProduceCancellation()) // the run has failed then
+	}
 	if l.Linger >= 0 {
 		opts = append(opts, kgo.ProducerLinger(l.Linger))
 	}

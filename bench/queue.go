@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/base64"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -220,32 +219,16 @@ var accepted = []int8{1}
 // read keeps the values of the records that were acquired. An answer has whole batches,
 // with others' records too.
 func (w *shareWorker) read(batches []byte, acquired []kmsg.ShareFetchResponseTopicPartitionAcquiredRecord) error {
-	for len(batches) > 0 && len(acquired) > 0 {
-		var b kmsg.RecordBatch
-		if err := b.ReadFrom(batches); err != nil {
-			return fmt.Errorf("read a record batch: %w", err)
+	_, err := eachRecord(batches, func(offset int64, value []byte) (more bool) {
+		for len(acquired) > 0 && acquired[0].LastOffset < offset {
+			acquired = acquired[1:]
 		}
-		batches = batches[12+b.Length:]
-		for rest := b.Records; len(rest) > 0; {
-			n, size := binary.Varint(rest)
-			if size <= 0 || n < 0 || n > int64(len(rest)-size) {
-				return errors.New("a record goes on behind its batch")
-			}
-			var r kmsg.Record
-			if err := r.ReadFrom(rest[:size+int(n)]); err != nil {
-				return fmt.Errorf("read a record: %w", err)
-			}
-			rest = rest[size+int(n):]
-			offset := b.FirstOffset + int64(r.OffsetDelta)
-			for len(acquired) > 0 && acquired[0].LastOffset < offset {
-				acquired = acquired[1:]
-			}
-			if len(acquired) > 0 && acquired[0].FirstOffset <= offset {
-				w.values = append(w.values, r.Value)
-			}
+		if len(acquired) > 0 && acquired[0].FirstOffset <= offset {
+			w.values = append(w.values, value)
 		}
-	}
-	return nil
+		return len(acquired) > 0
+	})
+	return err
 }
 
 // Close ends the worker. What it has is released.

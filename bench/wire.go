@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strconv"
 	"time"
 
@@ -21,6 +22,7 @@ type wire struct {
 	in     *bufio.Reader
 	format *kmsg.RequestFormatter
 	out    []byte
+	body   []byte // of the last answer
 }
 
 func dialWire(ctx context.Context, address string) (*wire, error) {
@@ -42,17 +44,25 @@ const mostAnswerBytes = 64 << 20
 
 // ask sends a request, whose version is set, and returns its answer.
 func (w *wire) ask(req kmsg.Request) (kmsg.Response, error) {
-	if err := w.conn.SetDeadline(time.Now().Add(answerWithin)); err != nil {
+	if err := w.send(req); err != nil {
 		return nil, err
-	}
-	w.out = w.format.AppendRequest(w.out[:0], req, 0)
-	if _, err := w.conn.Write(w.out); err != nil {
-		return nil, fmt.Errorf("write request: %w", err)
 	}
 	return w.answer(req)
 }
 
-// answer reads the answer to a request that was sent.
+func (w *wire) send(req kmsg.Request) error {
+	if err := w.conn.SetDeadline(time.Now().Add(answerWithin)); err != nil {
+		return err
+	}
+	w.out = w.format.AppendRequest(w.out[:0], req, 0)
+	if _, err := w.conn.Write(w.out); err != nil {
+		return fmt.Errorf("write request: %w", err)
+	}
+	return nil
+}
+
+// answer reads the answer to a request that was sent. Its bytes are valid until the next one
+// is read.
 func (w *wire) answer(req kmsg.Request) (kmsg.Response, error) {
 	var head [8]byte
 	if _, err := io.ReadFull(w.in, head[:]); err != nil {
@@ -62,7 +72,8 @@ func (w *wire) answer(req kmsg.Request) (kmsg.Response, error) {
 	if n < 5 || n > mostAnswerBytes {
 		return nil, fmt.Errorf("an answer of %d bytes", n)
 	}
-	body := make([]byte, n-4)
+	w.body = slices.Grow(w.body[:0], int(n-4))[:n-4]
+	body := w.body
 	if _, err := io.ReadFull(w.in, body); err != nil {
 		return nil, fmt.Errorf("read answer: %w", err)
 	}

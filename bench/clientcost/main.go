@@ -7,7 +7,8 @@
 //	go run ./bench/clientcost --brokers localhost:9092
 //
 // It publishes messages of 100 bytes, and then works on them with 64 handlers that do nothing. The
-// last line of each part has the median of the rounds' ratios.
+// last line of each part has the median of the rounds' ratios. With --cpuprofile only the library
+// works, and its profile is written.
 package main
 
 import (
@@ -15,6 +16,8 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"runtime"
+	"runtime/pprof"
 	"slices"
 	"strings"
 	"sync"
@@ -39,18 +42,36 @@ type bench struct {
 	value    []byte
 	library  *client.Client
 	bare     *kgo.Client
+	alone    bool // the library works without franz-go beside it
 }
 
 func main() {
 	brokers := flag.String("brokers", "localhost:9092", "`ADDRESSES` of brokers")
-	messages := flag.Int("messages", 300_000, "`number` of messages in each round")
-	rounds := flag.Int("rounds", 5, "`number` of rounds")
+	messages := flag.Int("messages", 100_000, "`number` of messages in each round")
+	rounds := flag.Int("rounds", 15, "`number` of rounds")
+	profile := flag.String("cpuprofile", "", "`file` for a profile of the library alone")
 	flag.Parse()
-	b := &bench{brokers: strings.Split(*brokers, ","), messages: *messages, value: make([]byte, 100)}
-	if err := b.run(context.Background(), *rounds); err != nil {
+	b := &bench{brokers: strings.Split(*brokers, ","), messages: *messages, value: make([]byte, 100), alone: *profile != ""}
+	if err := b.profiled(*profile, *rounds); err != nil {
 		fmt.Fprintln(os.Stderr, "clientcost:", err)
 		os.Exit(1)
 	}
+}
+
+// profiled runs the bench, and writes a profile if a file is named.
+func (b *bench) profiled(file string, rounds int) error {
+	if file != "" {
+		f, err := os.Create(file)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		if err := pprof.StartCPUProfile(f); err != nil {
+			return err
+		}
+		defer pprof.StopCPUProfile()
+	}
+	return b.run(context.Background(), rounds)
 }
 
 // part is work that both do.
@@ -78,29 +99,44 @@ func (b *bench) run(ctx context.Context, rounds int) error {
 	for _, p := range []part{{"publish", b.publish, b.produce}, {"subscribe", b.subscribe, b.share}} {
 		var ratios []float64
 		for round := range rounds + 1 {
-			bare, err := cost(ctx, round, p.bare)
+			library, bare, err := b.compare(ctx, &p, round)
 			if err != nil {
-				return fmt.Errorf("%s with franz-go: %w", p.name, err)
+				return err
 			}
-			library, err := cost(ctx, round, p.library)
-			if err != nil {
-				return fmt.Errorf("%s with the library: %w", p.name, err)
-			}
-			if round == 0 {
+			if round == 0 || b.alone {
 				continue // both warm up
 			}
-			each := func(d time.Duration) time.Duration { return d / time.Duration(b.messages) }
+			fmt.Printf("%-9s  franz-go %6v  library %6v  %.2f\n", p.name, bare, library, float64(library)/float64(bare))
 			ratios = append(ratios, float64(library)/float64(bare))
-			fmt.Printf("%-9s  franz-go %6v  library %6v  %.2f\n", p.name, each(bare), each(library), ratios[round-1])
 		}
-		slices.Sort(ratios)
-		fmt.Printf("%-9s  median %.2f\n", p.name, ratios[len(ratios)/2])
+		if slices.Sort(ratios); len(ratios) > 0 {
+			fmt.Printf("%-9s  median %.2f\n", p.name, ratios[len(ratios)/2])
+		}
 	}
 	return nil
 }
 
-// cost returns the processor time of this process.
+// compare returns what both take for a message. They take turns in being the first.
+func (b *bench) compare(ctx context.Context, p *part, round int) (library, bare time.Duration, err error) {
+	for i := range 2 {
+		took, work, name := &library, p.library, "the library"
+		if (i+round)%2 == 0 {
+			took, work, name = &bare, p.bare, "franz-go"
+			if b.alone {
+				continue
+			}
+		}
+		if *took, err = cost(ctx, round, work); err != nil {
+			return 0, 0, fmt.Errorf("%s with %s: %w", p.name, name, err)
+		}
+		*took /= time.Duration(b.messages)
+	}
+	return library, bare, nil
+}
+
+// cost returns the processor time that work takes. The garbage of what was before is none of it.
 func cost(ctx context.Context, round int, work func(context.Context, int) error) (time.Duration, error) {
+	runtime.GC()
 	before := used()
 	err := work(ctx, round)
 	return used() - before, err

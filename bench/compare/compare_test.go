@@ -53,6 +53,29 @@ func TestRatioIsOfTheSameRound(t *testing.T) {
 	}
 }
 
+// A system is warm when a run is no better than the best one before it, within 3 %.
+func TestWarmUp(t *testing.T) {
+	for _, c := range []struct {
+		metric string
+		values []float64
+		runs   int
+	}{
+		{mbPerSecond, []float64{100, 150, 180, 184, 300}, 4},
+		{mbPerSecond, []float64{100, 90, 200}, 2},
+		{p99, []float64{100, 50, 20, 19.8, 1}, 4},
+		{mbPerSecond, []float64{1, 2, 4, 8, 16, 32, 64, 128, 256}, mostWarmRuns},
+	} {
+		next := 0
+		runs, err := warmUp(metricNamed(c.metric), func() (measured, error) {
+			next++
+			return measured{Values: sample{c.metric: c.values[next-1]}}, nil
+		})
+		if err != nil || runs != c.runs || next != c.runs {
+			t.Errorf("%s of %v: warm after %d runs (%d made, %v), want %d", c.metric, c.values, runs, next, err, c.runs)
+		}
+	}
+}
+
 func TestTargets(t *testing.T) {
 	fast := map[string][]float64{fanfold: {190}, kafka: {200}, floor: {200}}
 	slow := map[string][]float64{fanfold: {170}, kafka: {200}, floor: {200}}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -45,8 +46,11 @@ func (c *comparison) open(ctx context.Context) error {
 		}
 	}
 	c.versions, c.leftOut = map[string]string{}, map[string]string{}
-	for _, s := range allSystems(tree, c.work) {
-		if c.options.systems != "all" && !slices.Contains(strings.Split(c.options.systems, ","), s.name()) {
+	for _, s := range allSystems(tree, c.before, c.work) {
+		if s.name() == fanfoldBefore && c.before == "" {
+			continue
+		}
+		if c.options.systems != "all" && !slices.Contains(strings.Split(c.options.systems, ","), s.name()) && s.name() != fanfoldBefore {
 			c.leftOut[s.name()] = "not asked for"
 			continue
 		}
@@ -99,11 +103,11 @@ func (c *comparison) workload(ctx context.Context, w *workload) (err error) {
 		}
 	}()
 	for _, s := range c.systems {
-		if !slices.Contains(w.systems, s.name()) {
+		if !slices.Contains(w.systems, s.name()) && s.name() != fanfoldBefore {
 			continue
 		}
 		r.Versions[s.name()] = c.versions[s.name()]
-		one, err := newServer(ctx, s, filepath.Join(dir, s.name()), max(1, w.nodes))
+		one, err := newServer(ctx, s, filepath.Join(dir, s.name()), max(1, w.nodes), w.encrypted)
 		if err != nil {
 			return err
 		}
@@ -158,11 +162,15 @@ func (c *comparison) rounds(ctx context.Context, w *workload, contenders []*cont
 	}
 	if w.warm && c.warmRun > 0 {
 		for _, s := range contenders {
-			t := turnOf(s, 0)
-			t.settings.duration = c.warmRun
-			if _, err := c.take(w, t); err != nil {
+			runs, err := warmUp(metricNamed(w.plots[0]), func() (measured, error) {
+				t := turnOf(s, 0)
+				t.settings.duration = c.warmRun
+				return c.take(w, t)
+			})
+			if err != nil {
 				return err
 			}
+			fmt.Fprintf(c.out, "  warm after %d runs  %s\n", runs, s.title())
 		}
 	}
 	for round := 1; round <= settings.runs; round++ {
@@ -178,6 +186,34 @@ func (c *comparison) rounds(ctx context.Context, w *workload, contenders []*cont
 		}
 	}
 	return nil
+}
+
+// What a system that warms up may still gain from one run to the next, and how many runs it gets.
+const (
+	warmGain     = 0.03
+	mostWarmRuns = 8
+)
+
+// warmUp has a system run until it no longer gets better: Java compiles what it runs often, and
+// a short warm-up would be unfair to Kafka.
+func warmUp(by metric, run func() (measured, error)) (runs int, err error) {
+	best := math.NaN()
+	for runs = 1; runs <= mostWarmRuns; runs++ {
+		m, err := run()
+		if err != nil {
+			return runs, err
+		}
+		value := m.Values[by.name]
+		gain := value/best - 1
+		if !by.higher {
+			gain = best/value - 1
+		}
+		if gain <= warmGain {
+			return runs, nil
+		}
+		best = value
+	}
+	return mostWarmRuns, nil
 }
 
 // settle keeps one system's unwritten pages, and the memory that it freed, from

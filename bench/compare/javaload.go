@@ -26,24 +26,39 @@ const javaWarmup = 5 * time.Second
 
 // produceJava has Java's own client write with its defaults.
 func produceJava(t *turn) (measured, error) {
-	source := filepath.Join(t.server.dir, "ProduceLoad.java")
-	if err := os.WriteFile(source, javaLoad, 0o644); err != nil {
+	kafka := &kafkaServer{cache: cacheDir()}
+	if _, err := kafka.install(t.ctx); err != nil {
 		return measured{}, err
 	}
-	lib := &kafkaServer{cache: cacheDir()}
-	if _, err := lib.install(t.ctx); err != nil {
-		return measured{}, err
-	}
-	cmd := exec.CommandContext(t.ctx, lib.java, "-Xmx512m", "-cp", filepath.Join(lib.lib(), "*"), source,
+	r, s, err := t.runJava(kafka.java, kafka.lib(), "ProduceLoad.java", javaLoad,
 		strings.Join(t.server.seeds(), ","), t.topic, "1024", fmt.Sprint(max(t.settings.warmup, javaWarmup).Milliseconds()), fmt.Sprint(t.settings.duration.Milliseconds()))
+	if err != nil {
+		return measured{}, err
+	}
+	if r.Acked == nil {
+		return measured{}, errors.New("no checksum from Java's client")
+	}
+	m, err := t.produced(r, s)
+	delete(m.Values, clientCores) // they are another process's
+	return m, err
+}
+
+// runJava runs a program of one source file with the jars of a folder. It prints "begin" and
+// "end" around what counts, and its result in the last line.
+func (t *turn) runJava(java, lib, name string, program []byte, args ...string) (r bench.Result, s *span, err error) {
+	source := filepath.Join(t.server.dir, name)
+	if err := os.WriteFile(source, program, 0o644); err != nil {
+		return r, nil, err
+	}
+	cmd := exec.CommandContext(t.ctx, java, append([]string{"-Xmx512m", "-cp", filepath.Join(lib, "*"), source}, args...)...)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {
-		return measured{}, err
+		return r, nil, err
 	}
 	if err := cmd.Start(); err != nil {
-		return measured{}, err
+		return r, nil, err
 	}
 	s, w := watch(t.server.pids()...)
 	var last string
@@ -56,16 +71,10 @@ func produceJava(t *turn) (measured, error) {
 		}
 	}
 	if err := cmd.Wait(); err != nil {
-		return measured{}, fmt.Errorf("run Java's client: %w\n%s", err, stderr.String())
+		return r, nil, fmt.Errorf("run %s: %w\n%s", name, err, stderr.String())
 	}
-	var r bench.Result
 	if err := json.Unmarshal([]byte(last), &r); err != nil {
-		return measured{}, fmt.Errorf("read Java's client's result %q: %w", last, err)
+		return r, nil, fmt.Errorf("read the result %q of %s: %w", last, name, err)
 	}
-	if r.Acked == nil {
-		return measured{}, errors.New("no checksum from Java's client")
-	}
-	m, err := t.produced(r, s)
-	delete(m.Values, clientCores) // they are another process's
-	return m, err
+	return r, s, nil
 }

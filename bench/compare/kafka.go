@@ -64,24 +64,30 @@ func (k *kafkaServer) install(ctx context.Context) (string, error) {
 		return "", err
 	}
 	k.java = filepath.Join(home, "bin", "java")
-	done := filepath.Join(filepath.Dir(k.lib()), "done")
-	if _, err := os.Stat(done); err != nil {
-		if err := os.MkdirAll(k.lib(), 0o755); err != nil {
-			return "", err
-		}
-		pom := filepath.Join(filepath.Dir(k.lib()), "pom.xml")
-		if err := os.WriteFile(pom, kafkaPOM, 0o644); err != nil {
-			return "", err
-		}
-		if err := quietly(exec.CommandContext(ctx, "mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies",
-			"-DincludeScope=runtime", "-DoutputDirectory="+k.lib())); err != nil {
-			return "", fmt.Errorf("fetch Apache Kafka: %w", err)
-		}
-		if err := os.WriteFile(done, nil, 0o644); err != nil {
-			return "", err
-		}
+	if err := fetchJars(ctx, k.lib(), kafkaPOM); err != nil {
+		return "", fmt.Errorf("fetch Apache Kafka: %w", err)
 	}
 	return kafkaVersion + " on Java " + version, nil
+}
+
+// fetchJars has Maven copy the jars of a POM to a folder, unless they are there.
+func fetchJars(ctx context.Context, lib string, pom []byte) error {
+	done := filepath.Join(filepath.Dir(lib), "done")
+	if _, err := os.Stat(done); err == nil {
+		return nil
+	}
+	if err := os.MkdirAll(lib, 0o755); err != nil {
+		return err
+	}
+	file := filepath.Join(filepath.Dir(lib), "pom.xml")
+	if err := os.WriteFile(file, pom, 0o644); err != nil {
+		return err
+	}
+	if err := quietly(exec.CommandContext(ctx, "mvn", "-q", "-B", "-f", file, "dependency:copy-dependencies",
+		"-DincludeScope=runtime", "-DoutputDirectory="+lib)); err != nil {
+		return err
+	}
+	return os.WriteFile(done, nil, 0o644)
 }
 
 var javaVersion = regexp.MustCompile(`version "((\d+)[^"]*)"`)
@@ -120,10 +126,13 @@ func (k *kafkaServer) prepare(ctx context.Context, at *place) error {
 		voters = append(voters, fmt.Sprintf("%d@%s", other.number, other.innerAddress()))
 	}
 	replicas := min(3, len(at.all))
-	properties := fmt.Sprintf(kafkaProperties, at.number, strings.Join(voters, ","), at.address(), at.innerAddress(),
+	properties := fmt.Sprintf(kafkaProperties, at.number, strings.Join(voters, ","), at.listeners(), at.innerAddress(),
 		at.data(), replicas, max(1, replicas-1))
 	if k.synced {
 		properties += "log.flush.interval.messages=1\n"
+	}
+	if at.tlsPort != 0 {
+		properties += at.kafkaTLS()
 	}
 	file := filepath.Join(at.dir, "server.properties")
 	if err := errors.Join(

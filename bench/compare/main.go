@@ -35,7 +35,7 @@ func main() {
 type options struct {
 	settings
 	workloads, systems string
-	out, dir           string
+	out, dir, before   string
 	fillCache          bool
 	list, report, keep bool
 	quick, short       bool
@@ -52,7 +52,7 @@ func parse(args []string) (options, error) {
 	flags.IntVar(&o.runs, "runs", 0, "rounds that count; each system has its turn in each (default: 5, of failovers 30, of catching up 3)")
 	flags.DurationVar(&o.duration, "duration", 2*time.Second, "what counts of a run")
 	flags.DurationVar(&o.warmup, "warmup", 500*time.Millisecond, "load before that, in each run")
-	flags.DurationVar(&o.warmRun, "warm-run", 6*time.Second, "the run that warms each system up, before the first round")
+	flags.DurationVar(&o.warmRun, "warm-run", 6*time.Second, "a run that warms a system up, before the first round; there are more until it gets no faster")
 	flags.StringVar(&fill, "fill", fill, "`SIZE` of the data for start and recovery")
 	flags.StringVar(&read, "read", read, "`SIZE` of the data for reading")
 	flags.StringVar(&catchUp, "catch-up", catchUp, "`SIZE` of the data that empty replicas catch up on; beside a live load a tenth of it")
@@ -61,6 +61,7 @@ func parse(args []string) (options, error) {
 	flags.BoolVar(&o.short, "short", false, "Fanfold and Apache Kafka with its defaults alone, runs of a second, and the page cache as it is: produce-1k takes a minute")
 	flags.StringVar(&o.out, "out", "bench/results", "`DIRECTORY` of the results")
 	flags.StringVar(&o.dir, "dir", "", "`DIRECTORY` for the servers' data, on the disk to measure (default: a new one under the system's for temporary files)")
+	flags.StringVar(&o.before, "before", "", "another source `TREE`, whose Fanfold takes part in every workload: did a change make anything slower?")
 	flags.BoolVar(&o.keep, "keep", false, "keep the servers' data and output")
 	flags.BoolVar(&o.list, "list", false, "list workloads, their systems and targets")
 	flags.BoolVar(&o.report, "report", false, "write plots and RESULTS.md from the results that are there")

@@ -23,6 +23,7 @@ const (
 	allAcks          = "all_acks_ms"
 	firstRecord      = "first_record_ms"
 	firstOfGroup     = "first_of_group_ms"
+	firstOfStart     = "first_of_start_ms"
 	rebalance        = "rebalance_ms"
 	joinAll          = "join_all_ms"
 	gap              = "gap_ms"
@@ -36,6 +37,10 @@ const (
 	commitsPerSecond = "commits_s"
 	cpuPerCommit     = "cpu_us_commit"
 	cpuPerRecord     = "cpu_us_record"
+	transactionsRate = "transactions_s"
+	transactionP99   = "transaction_p99_ms"
+	commitP50        = "commit_p50_ms"
+	commitP99        = "commit_p99_ms"
 	records1         = "records_s_1"
 	records4         = "records_s_4"
 	records16        = "records_s_16"
@@ -71,6 +76,7 @@ var metrics = []metric{
 	{allAcks, "ack of all partitions", "ms", 0, false},
 	{firstRecord, "first record", "ms", 1, false},
 	{firstOfGroup, "first record of a new group", "ms", 1, false},
+	{firstOfStart, "first record right after a start", "ms", 1, false},
 	{rebalance, "rebalance", "ms", 1, false},
 	{joinAll, "all joined", "ms", 0, false},
 	{gap, "longest without an ack", "ms", 0, false},
@@ -84,6 +90,10 @@ var metrics = []metric{
 	{commitsPerSecond, "commits", "1/s", 0, true},
 	{cpuPerCommit, "broker CPU", "µs/commit", 1, false},
 	{cpuPerRecord, "broker CPU", "µs/record", 2, false},
+	{transactionsRate, "transactions", "1/s", 0, true},
+	{transactionP99, "transaction p99", "ms", 2, false},
+	{commitP50, "commit p50", "ms", 2, false},
+	{commitP99, "commit p99", "ms", 2, false},
 	{records1, "1 worker", "1/s", 0, true},
 	{records4, "4 workers", "1/s", 0, true},
 	{records16, "16 workers", "1/s", 0, true},

@@ -20,11 +20,13 @@ import (
 
 // place is where one node of a system runs.
 type place struct {
-	number int // from 1, which is also the node's id
-	dir    string
-	port   int      // of its clients
-	inner  int      // of what nodes have among themselves
-	all    []*place // of the cluster, this one included
+	number  int // from 1, which is also the node's id
+	dir     string
+	port    int      // of its clients
+	inner   int      // of what nodes have among themselves
+	mapper  int      // of what says where nodes are, if the system has that
+	tlsPort int      // of clients with TLS; 0: there is none
+	all     []*place // of the cluster, this one included
 }
 
 func (p *place) data() string         { return filepath.Join(p.dir, "data") }
@@ -41,10 +43,11 @@ func newPlaces(dir string, nodes int) ([]*place, error) {
 		if nodes > 1 {
 			p.dir = filepath.Join(dir, strconv.Itoa(p.number))
 		}
-		var err1, err2 error
+		var err1, err2, err3 error
 		p.port, err1 = freePort()
 		p.inner, err2 = freePort()
-		if err := errors.Join(err1, err2, os.MkdirAll(p.dir, 0o755)); err != nil {
+		p.mapper, err3 = freePort()
+		if err := errors.Join(err1, err2, err3, os.MkdirAll(p.dir, 0o755)); err != nil {
 			return nil, err
 		}
 		all[i] = p
@@ -59,6 +62,12 @@ type node struct {
 	cmd    *exec.Cmd
 	gone   chan struct{} // closed when the process has ended, by exit
 	exit   error
+	beside *exec.Cmd // a process that the system needs beside each node; nil: none, or it does not run
+}
+
+// accompanied is a system whose nodes need another process beside them.
+type accompanied interface {
+	beside(at *place) *exec.Cmd
 }
 
 // launch starts the process and does not wait for anything.
@@ -68,6 +77,13 @@ func (n *node) launch() error {
 		return err
 	}
 	defer log.Close()
+	if s, ok := n.system.(accompanied); ok && n.beside == nil {
+		beside := s.beside(n.place)
+		if err := beside.Start(); err != nil {
+			return fmt.Errorf("start what %s needs: %w", n.system.name(), err)
+		}
+		n.beside = beside
+	}
 	n.cmd = n.system.command(n.place)
 	n.cmd.Stdout, n.cmd.Stderr = log, log
 	if err := n.cmd.Start(); err != nil {
@@ -97,8 +113,18 @@ func (n *node) running() bool {
 	}
 }
 
+// leave ends the process beside the node.
+func (n *node) leave() {
+	if n.beside != nil {
+		_ = n.beside.Process.Kill()
+		_ = n.beside.Wait() // it says that it was killed
+		n.beside = nil
+	}
+}
+
 // stop ends the process in an orderly way.
 func (n *node) stop() error {
+	defer n.leave()
 	if !n.running() {
 		return nil
 	}
@@ -115,6 +141,7 @@ func (n *node) stop() error {
 
 // kill ends the process as kill -9 does.
 func (n *node) kill() error {
+	defer n.leave()
 	if !n.running() {
 		return nil
 	}

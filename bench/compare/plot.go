@@ -22,6 +22,7 @@ const (
 
 var plotColours = map[string]string{
 	fanfold: "#c2410c", fanfoldUnsynced: "#e58a5c", floor: "#a8a29e", kafka: "#1e3a5f", kafkaSynced: "#5b7ea6", jetstream: "#4d7c0f", jetstreamSynced: "#84a83f",
+	rabbitmq: "#7e22ce",
 }
 
 func plotFile(w *workload, m metric) string { return w.name + "-" + m.name + ".svg" }
@@ -35,7 +36,7 @@ func writePlot(dir string, w *workload, r *results, m metric) error {
 	}
 	var bars []bar
 	most := 0.0
-	for _, s := range allSystems("", "") {
+	for _, s := range allSystems("", "", "") {
 		v := r.values(s.name(), m.name)
 		if len(v) == 0 {
 			continue

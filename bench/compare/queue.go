@@ -26,7 +26,7 @@ var queueWorkloads = []workload{
 	{
 		name: "queue-single", title: "64 workers take and acknowledge records of 1 KiB one by one from a queue of 4 partitions",
 		systems: queueSystems, warm: true,
-		targets: []target{against(recordsPerSecond, kafka, 3), against(recordsPerSecond, jetstreamSynced, 2)},
+		targets: []target{against(recordsPerSecond, kafka, 3), against(recordsPerSecond, jetstreamSynced, 2), against(recordsPerSecond, rabbitmq, 2)},
 		plots:   []string{recordsPerSecond, cpuPerRecord}, run: workOff(64, 1, singleRecords), bare: true,
 	},
 	{
@@ -34,7 +34,7 @@ var queueWorkloads = []workload{
 		systems: queueSystems, warm: true, targets: []target{against(p99, kafka, 0.5)}, plots: []string{p50, p99}, run: queueLatency, bare: true,
 	},
 	{
-		name: "queue-delayed", title: "Start with a queue of 2 million records, 100,000 of them delayed: until a worker has a new record",
+		name: "queue-delayed", title: "A queue of 10 million records, 100,000 of them delayed: until a worker has a new record",
 		systems: []string{fanfold}, cold: true, targets: []target{limit(firstRecord, 50), limit(firstOfGroup, 50), limit(peakMiB, 150)},
 		plots: []string{firstRecord}, setUp: fillDelayed, run: startDelayed,
 	},
@@ -45,7 +45,7 @@ var queueWorkloads = []workload{
 }
 
 var (
-	queueSystems = []string{fanfold, kafka, jetstreamSynced}
+	queueSystems = []string{fanfold, kafka, jetstreamSynced, rabbitmq}
 	pollTargets  = []target{against(recordsPerSecond, kafka, 1.5), against(cpuPerRecord, kafka, 0.4)}
 )
 
@@ -139,8 +139,8 @@ func queueLatency(t *turn) (measured, error) {
 
 // A queue with delayed records: every so many of all.
 const (
-	delayedAmong = 2_000_000
-	delayedEvery = 20
+	delayedAmong = 10_000_000
+	delayedEvery = 100
 )
 
 // delayedPoll is how many records the worker takes at a time that fills such a queue.
@@ -167,14 +167,16 @@ func fillDelayed(t *turn) error {
 	return errors.Join(err, t.server.stop())
 }
 
-// startDelayed has the first worker after a start take a new record, and then the first one
-// of a new group.
+// startDelayed has a worker take a new record right after a start, then another worker, and then
+// the first one of a new group.
 func startDelayed(t *turn) (measured, error) {
 	m := measured{Values: sample{}}
 	if err := t.server.start(t.ctx); err != nil {
 		return m, err
 	}
-	for _, first := range []struct{ group, metric string }{{"workers", firstRecord}, {fmt.Sprintf("group-%d", t.round), firstOfGroup}} {
+	for _, first := range []struct{ group, metric string }{
+		{"workers", firstOfStart}, {"workers", firstRecord}, {fmt.Sprintf("group-%d", t.round), firstOfGroup},
+	} {
 		took, err := bench.FirstDelivery(t.ctx, t.delayedQueue(first.group))
 		if err != nil {
 			return m, errors.Join(fmt.Errorf("take the first record of %s: %w", first.group, err), t.server.stop())

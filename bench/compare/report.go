@@ -53,7 +53,7 @@ func (r measured) text(w *workload) string {
 }
 
 func titleOf(system string) string {
-	for _, s := range allSystems("", "") {
+	for _, s := range allSystems("", "", "") {
 		if s.name() == system {
 			return s.title()
 		}
@@ -179,7 +179,7 @@ func reportHead(b *strings.Builder, all []*results) {
 			}
 		}
 	}
-	for _, s := range allSystems("", "") {
+	for _, s := range allSystems("", "", "") {
 		if v := versions[s.name()]; v != "" {
 			fmt.Fprintf(b, "- %s: %s\n", s.title(), v)
 		}
@@ -240,7 +240,7 @@ func reportWorkload(b *strings.Builder, dir string, w *workload, r *results) {
 		fmt.Fprintf(b, " %s |", m.heading())
 	}
 	fmt.Fprint(b, "\n|---|", strings.Repeat("---:|", len(columns)), "\n")
-	for _, s := range allSystems("", "") {
+	for _, s := range allSystems("", "", "") {
 		if !slices.ContainsFunc(r.Runs, func(run measured) bool { return run.System == s.name() }) {
 			continue
 		}

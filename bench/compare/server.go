@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"os/exec"
@@ -29,24 +30,33 @@ type server struct {
 	dir     string
 	address string // of the first node
 	nodes   []*node
+	tls     *tls.Config // of the clients of loads; nil: they use none
 }
 
 // readyWithin is how long a server may take to answer; a JVM that recovers
 // 10 GiB needs some.
 const readyWithin = 5 * time.Minute
 
-// newServer prepares directories and ports.
-func newServer(ctx context.Context, s system, dir string, nodes int) (*server, error) {
+// newServer prepares directories and ports. If it is encrypted, loads use TLS.
+func newServer(ctx context.Context, s system, dir string, nodes int, encrypted bool) (*server, error) {
 	places, err := newPlaces(dir, nodes)
 	if err != nil {
 		return nil, err
 	}
 	one := &server{system: s, dir: dir, address: places[0].address()}
 	for _, p := range places {
-		if err := s.prepare(ctx, p); err != nil {
-			return nil, fmt.Errorf("prepare %s: %w", s.name(), err)
-		}
 		one.nodes = append(one.nodes, &node{place: p, system: s})
+	}
+	if encrypted {
+		err = one.encrypt()
+	}
+	for _, p := range places {
+		if err == nil {
+			err = s.prepare(ctx, p)
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("prepare %s: %w", s.name(), err)
 	}
 	return one, nil
 }

@@ -16,27 +16,32 @@ import (
 const (
 	fanfold         = "fanfold"
 	fanfoldUnsynced = "fanfold-unsynced"
+	fanfoldBefore   = "fanfold-before"
 	kafka           = "kafka"
 	kafkaSynced     = "kafka-synced"
 	jetstream       = "jetstream"
 	jetstreamSynced = "jetstream-synced"
 	floor           = "floor"
+	rabbitmq        = "rabbitmq"
 )
 
-// allSystems are in the order that results show them in.
-func allSystems(tree, work string) []system {
+// allSystems are in the order that results show them in. before is another source tree.
+func allSystems(tree, before, work string) []system {
 	cache := cacheDir()
 	return []system{
 		&goProgram{id: fanfold, text: "Fanfold", tree: tree, path: "./cmd/fanfold", binary: filepath.Join(work, "fanfold"),
 			args: fanfoldArgs},
 		&goProgram{id: fanfoldUnsynced, text: "Fanfold unsynced", tree: tree, path: "./cmd/fanfold", binary: filepath.Join(work, "fanfold"),
 			args: func(at *place) []string { return append(fanfoldArgs(at), "--set", neverSynced) }},
+		&goProgram{id: fanfoldBefore, text: "Fanfold before", tree: before, path: "./cmd/fanfold", binary: filepath.Join(work, "fanfold-before"),
+			args: fanfoldArgs},
 		&goProgram{id: floor, text: "the floor", tree: tree, path: "./bench/floor", binary: filepath.Join(work, "floor"),
 			args: floorArgs},
 		&kafkaServer{id: kafka, text: "Kafka unsynced", cache: cache},
 		&kafkaServer{id: kafkaSynced, text: "Kafka synced", cache: cache, synced: true},
 		&natsServer{id: jetstreamSynced, text: "JetStream synced", cache: cache, synced: true, streams: map[string]int{}},
 		&natsServer{id: jetstream, text: "JetStream unsynced", cache: cache, streams: map[string]int{}},
+		&rabbitServer{cache: cache, queues: map[string]int{}},
 	}
 }
 
@@ -44,8 +49,11 @@ func allSystems(tree, work string) []system {
 const neverSynced = "log.flush.interval.messages=9223372036854775807"
 
 func fanfoldArgs(at *place) []string {
-	args := []string{"serve", "--data-dir", at.data(), "--listen", at.address(), "--http-listen", "127.0.0.1:0",
+	args := []string{"serve", "--data-dir", at.data(), "--listen", at.listeners(), "--http-listen", "127.0.0.1:0",
 		"--set", "group.initial.rebalance.delay.ms=0"}
+	if at.tlsPort != 0 {
+		args = append(args, "--set", at.keystore())
+	}
 	if len(at.all) == 1 {
 		return args
 	}

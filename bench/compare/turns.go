@@ -16,7 +16,8 @@ import (
 
 // load is a workload's load on the turn's topic.
 func (t *turn) load(l bench.Load) bench.Load {
-	l.Brokers, l.Topic = t.server.seeds(), t.topic
+	l.Topic = t.topic
+	l.Brokers, l.Options = t.server.clients()
 	l.Warmup, l.Duration = t.settings.warmup, t.settings.duration
 	return l
 }
@@ -243,22 +244,27 @@ func consumeWith(readers int, fromDisk bool) func(t *turn) (measured, error) {
 				return measured{}, fmt.Errorf("drop files from the page cache: %w", err)
 			}
 		}
-		s, w := watch(t.server.pids()...)
-		r, err := t.server.consume(t.ctx, bench.Reading{
-			Brokers: t.server.seeds(), Topic: t.kept.topic, Readers: readers, Watch: w,
+		return t.consumed(func(w bench.Watch) (bench.Result, error) {
+			return t.server.consume(t.ctx, bench.Reading{Brokers: t.server.seeds(), Topic: t.kept.topic, Readers: readers, Watch: w})
 		})
-		if err != nil {
-			return measured{}, err
-		}
-		if *r.Read != t.kept.sum {
-			return measured{}, fmt.Errorf("read %v, but acknowledged were %v", r.Read, t.kept.sum)
-		}
-		m := measured{Values: sample{}, Verified: r.Read}
-		s.into(m.Values, r.Bytes)
-		delete(m.Values, writtenRatio)
-		m.Values[mbPerSecond] = r.MBPerSecond
-		return m, s.err
 	}
+}
+
+// consumed is what reading everything that was filled in came to.
+func (t *turn) consumed(read func(w bench.Watch) (bench.Result, error)) (measured, error) {
+	s, w := watch(t.server.pids()...)
+	r, err := read(w)
+	if err != nil {
+		return measured{}, err
+	}
+	if *r.Read != t.kept.sum {
+		return measured{}, fmt.Errorf("read %v, but acknowledged were %v", r.Read, t.kept.sum)
+	}
+	m := measured{Values: sample{}, Verified: r.Read}
+	s.into(m.Values, r.Bytes)
+	delete(m.Values, writtenRatio)
+	m.Values[mbPerSecond] = r.MBPerSecond
+	return m, s.err
 }
 
 const (
@@ -370,7 +376,7 @@ func (t *turn) startTo(topic string, create bool) (measured, error) {
 
 // startEmpty has a new directory, formatted where the system needs that.
 func startEmpty(t *turn) (measured, error) {
-	fresh, err := newServer(t.ctx, t.server.system, fmt.Sprintf("%s-%d", t.server.dir, t.round), 1)
+	fresh, err := newServer(t.ctx, t.server.system, fmt.Sprintf("%s-%d", t.server.dir, t.round), 1, false)
 	if err != nil {
 		return measured{}, err
 	}

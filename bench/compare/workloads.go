@@ -21,6 +21,7 @@ type workload struct {
 	run         func(t *turn) (measured, error)
 	cold        bool // run starts the server itself
 	bare        bool // run makes its topics itself
+	encrypted   bool // the loads' clients use TLS; of one node alone
 	partitions  int  // of the turn's topic; zero is 8
 	nodes       int  // of each system; zero is 1
 	runs        int  // rounds, unless the command line says another number; zero is 5
@@ -85,13 +86,15 @@ var (
 	everyone        = append(slices.Clone(brokers), jetstream, jetstreamSynced)
 	// What is read does not depend on how it was synced.
 	readers = append(slices.Clone(contenders), jetstream)
+	// pairs are both brokers, synced and not.
+	pairs = []string{fanfold, kafka, kafkaSynced, fanfoldUnsynced}
 )
 
 // lesserOf is the target of the plain produce workloads.
 var lesserOf = target{metric: mbPerSecond, bounds: []bound{{kafka, 1.2}, {floor, 0.9}}}
 
 // workloads are all, in the order of the results.
-var workloads = slices.Concat(singleWorkloads, queueWorkloads, clusterWorkloads)
+var workloads = slices.Concat(singleWorkloads, queueWorkloads, streamsWorkloads, clusterWorkloads)
 
 // singleWorkloads are of one node each.
 var singleWorkloads = []workload{
@@ -152,6 +155,16 @@ var singleWorkloads = []workload{
 		setUp: fillForReaders, run: consumeWith(8, false),
 	},
 	{
+		name: "produce-tls", title: "Write 1 KiB records, TLS 1.3 with TLS_AES_128_GCM_SHA256, 8 partitions, 1 client", systems: pairs, warm: true,
+		targets: with(memoryTargets(120), against(mbPerSecond, kafka, 1.2), against(mbPerSecond, kafkaSynced, 1.2)), plots: []string{mbPerSecond, cpuPerGB},
+		run: produceWith(bench.Load{RecordBytes: 1024, Linger: -1}), encrypted: true,
+	},
+	{
+		name: "consume-tls", title: "Read 1 KiB records, TLS 1.3 with TLS_AES_128_GCM_SHA256, 8 partitions, 1 connection", systems: []string{fanfold, kafka}, warm: true,
+		targets: with(memoryTargets(120), against(mbPerSecond, kafka, 2)), plots: []string{mbPerSecond, cpuPerGB},
+		setUp: fillForReaders, run: consumeTLS, encrypted: true,
+	},
+	{
 		name: "latency-1k", title: "1,000 records a second of 1 KiB, from due to read", systems: everyone, warm: true,
 		targets: latencyTargets, plots: []string{p50, p99, p999}, run: latencyAt(1_000),
 	},
@@ -208,6 +221,14 @@ var singleWorkloads = []workload{
 		name: "groups-many", title: "10,000 groups with an offset, and a group of 5,000 members (KIP-848) on 1,000 partitions that send heartbeats every 5 s",
 		systems: []string{fanfold, kafka}, targets: []target{limit(peakMiB, 300), limit(cpuCores, 0.05)}, plots: []string{cpuCores, peakMiB},
 		run: groupsMany, partitions: groupPartitions,
+	},
+	{
+		name: "transactions", title: "Transactions of 100 records of 1 KiB over 8 partitions, 1 producer", systems: pairs, warm: true,
+		targets: transactionTargets, plots: []string{transactionsRate, commitP99}, run: transactions(1),
+	},
+	{
+		name: "transactions-16", title: "Transactions of 100 records of 1 KiB over 8 partitions, 16 producers", systems: pairs, warm: true,
+		targets: transactionTargets, plots: []string{transactionsRate, commitP99}, run: transactions(16),
 	},
 	{
 		name: "start-empty", title: "Start on an empty directory, to the first acknowledgement", systems: readers, cold: true,

@@ -10,23 +10,20 @@ const clusterSize = 3
 // failoverRuns is how often a node fails in each failover workload.
 const failoverRuns = 30
 
-var (
-	clusterBrokers = []string{fanfold, kafka, kafkaSynced, fanfoldUnsynced}
-	// What takes a node away says nothing of syncs.
-	clusterPair = []string{fanfold, kafka}
-)
+// clusterPair takes part where a node goes away, which says nothing of syncs.
+var clusterPair = []string{fanfold, kafka}
 
 // clusterWorkloads are of three nodes each, all on this machine, and topics of
 // three replicas. What the nodes use is added up.
 var clusterWorkloads = []workload{
 	{
-		name: "cluster-produce", title: "Three nodes: write 1 KiB records, 8 partitions, 1 client", systems: with(clusterBrokers, floor), warm: true,
+		name: "cluster-produce", title: "Three nodes: write 1 KiB records, 8 partitions, 1 client", systems: with(pairs, floor), warm: true,
 		targets: []target{against(mbPerSecond, kafka, 2), against(cpuPerGB, kafka, 0.35), against(peakMiB, kafka, 0.12)},
 		plots:   []string{mbPerSecond, cpuPerGB, peakMiB}, nodes: clusterSize,
 		run: produceWith(bench.Load{RecordBytes: 1024, Linger: -1}),
 	},
 	{
-		name: "cluster-latency", title: "Three nodes: 1,000 records a second of 1 KiB, from due to read", systems: clusterBrokers, warm: true,
+		name: "cluster-latency", title: "Three nodes: 1,000 records a second of 1 KiB, from due to read", systems: pairs, warm: true,
 		targets: []target{against(p50, kafka, 0.1), against(p99, kafka, 0.15), against(peakMiB, kafka, 0.12)},
 		plots:   []string{p50, p99}, nodes: clusterSize, run: latencyAt(1_000),
 	},

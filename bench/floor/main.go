@@ -1,20 +1,19 @@
 //go:build linux
 
-// Command floor is the least that a broker which syncs what it acknowledges
-// can do on this kernel and disk, to measure real ones against: it reads
-// Kafka's Produce requests, takes the CRC-32C of each batch, writes it to its
-// partition's file, syncs that file together with what else came meanwhile,
-// and answers; Fetch is answered by bare sendfile. It checks and keeps nothing
-// else: no producers' sequences, no configuration, no recovery, no limits. It
-// trusts its clients and must listen on loopback only.
+// Command floor shows the least work that a broker has to do on this kernel and disk if it syncs
+// what it acknowledges. Real brokers are compared with it. It reads Kafka's Produce requests,
+// takes the CRC-32C of each batch, writes the batch to its partition's file, syncs that file
+// together with what else came meanwhile, and answers. It answers Fetch with sendfile alone. It
+// checks and keeps nothing else: no producers' sequences, no configuration, no recovery and no
+// limits. It trusts its clients, so it must only listen on loopback.
 //
-// Of several nodes each leads its share of the partitions and sends what it stores to
-// the others, which take the CRC, write and sync it, too. What a majority has synced is
-// acknowledged. There are no elections, and a node that ends is missed for good.
+// With several nodes, each leads its share of the partitions, and sends what it stores to the
+// others. They take the CRC, write and sync it, too. What a majority has synced is acknowledged.
+// There are no elections, and a node that ends does not come back.
 //
-// Goroutines: one for each connection reads and writes to files, one for each
-// connection sends its answers in order, one for each partition syncs, one for each
-// other node reads its answers. All of them end with the process.
+// Goroutines: one for each connection reads and writes to files, one for each connection sends its
+// answers in order, one for each partition syncs, and one for each other node reads its answers. All
+// of them end with the process.
 package main
 
 import (

@@ -2,6 +2,9 @@
 #
 #   docker build -f deploy/Dockerfile -t fanfold:local .
 #
+# `serve --secure` makes a secured broker: README.md beside this file has the
+# whole command. It is not the default, which containers rely on.
+#
 # It runs as user 65532, needs no capability, writes only below /data, and works
 # with a read-only root file system.
 
@@ -13,11 +16,12 @@ COPY . .
 ARG VERSION=
 RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w -X main.version=${VERSION}" -o /out/fanfold ./cmd/fanfold
 # A volume that is new takes its owner from the directory that it covers.
-RUN mkdir -m 0750 /out/data
+RUN mkdir -m 0750 /out/data /out/secrets
 
 FROM scratch
 COPY --from=build /out/fanfold /fanfold
 COPY --from=build --chown=65532:65532 /out/data /data
+COPY --from=build --chown=65532:65532 /out/secrets /secrets
 USER 65532:65532
 # In a container only its own network reaches these addresses; publish what
 # clients need, and 9093 (peers) to no one but the other nodes.

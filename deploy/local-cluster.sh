@@ -6,6 +6,9 @@
 # CLUSTER_PORT another first port.
 #
 #   deploy/local-cluster.sh BINARY [FLAG...]     flags go to each `fanfold serve`
+#
+# With --secure, clients log in over TLS, and the nodes know each other by
+# certificates. All that is secret is in ./fanfold-data/secrets.
 set -euo pipefail
 if [ ! -x "${1:-}" ]; then
   echo "usage: $0 BINARY [FLAG of fanfold serve...]" >&2
@@ -33,6 +36,16 @@ prefixed() {
   printf 'node %s | (has ended)\n' "$1"
 }
 
+secrets=
+for flag in "$@"; do
+  case $flag in
+    --secure | --secure=true | --secure=new) secrets=$data/secrets ;;
+  esac
+done
+if [ -n "$secrets" ]; then
+  "$binary" cluster init-tls "$secrets" --nodes 1,2,3 --hosts localhost --days 3650 >/dev/null
+fi
+
 seeds=127.0.0.1:$((first + 1)),127.0.0.1:$((first + 101)),127.0.0.1:$((first + 201))
 # Each node is a process group of its own: Ctrl-C at the terminal does not reach
 # it, and it hears of the end once, by stop. A second signal would cut it short.
@@ -41,7 +54,8 @@ for node in 1 2 3; do
   port=$((first + 100 * (node - 1)))
   "$binary" serve --node-id "$node" --data-dir "$data/$node" \
     --listen "127.0.0.1:$port" --peer-listen "127.0.0.1:$((port + 1))" --http-listen "127.0.0.1:$((port + 2))" \
-    --seeds "$seeds" --set default.replication.factor=3 --set min.insync.replicas=2 "$@" \
+    --seeds "$seeds" --set default.replication.factor=3 --set min.insync.replicas=2 \
+    ${secrets:+"--peer-tls=$secrets/node-$node" "--admin-password-file=$secrets/admin-password"} "$@" \
     </dev/null > >(prefixed "$node") 2>&1 &
   pids+=($!)
 done

@@ -27,10 +27,18 @@ func project(t *testing.T, environment ...string) *types.Project {
 }
 
 func TestCompose(t *testing.T) {
-	p := project(t)
-	if len(p.Services) != 3 {
+	p := project(t, "ADVERTISED_HOST=kafka.example")
+	if len(p.Services) != 4 {
 		t.Fatalf("%d services", len(p.Services))
 	}
+	secrets := t.TempDir()
+	inSecrets := func(args []string) []string {
+		return strings.Split(strings.ReplaceAll(strings.Join(args, "\n"), "/secrets", secrets), "\n")
+	}
+	if _, err := tell(t.Context(), nil, inSecrets(p.Services["certificates"].Command)...); err != nil {
+		t.Fatal(err)
+	}
+	delete(p.Services, "certificates")
 	_, image := image(t)
 	var ids, advertised, peers, volumes, published []string
 	seeds := ""
@@ -40,7 +48,8 @@ func TestCompose(t *testing.T) {
 		for key, value := range service.Environment {
 			environment[key] = *value
 		}
-		values := settings(t, environment)
+		values := serveSettings(t, environment, inSecrets(service.Command)...)
+		certified(t, values["peer.tls.directory"], "kafka.example", "localhost", name)
 		ids = append(ids, values["node.id"])
 		advertised = append(advertised, values["advertised.listeners"])
 		peers = append(peers, values["advertised.peer.listener"])
@@ -49,6 +58,10 @@ func TestCompose(t *testing.T) {
 		}
 		seeds = values["cluster.seeds"]
 		for _, v := range service.Volumes {
+			if v.Source == "secrets" {
+				equal(t, "where secrets are", v.Target, "/secrets")
+				continue
+			}
 			equal(t, "the target of a volume", v.Target, values["log.dirs"])
 			volumes = append(volumes, v.Source)
 		}
@@ -63,7 +76,7 @@ func TestCompose(t *testing.T) {
 		if !strings.HasPrefix(values["advertised.peer.listener"], name+":") {
 			t.Errorf("%s tells the others of %s", name, values["advertised.peer.listener"])
 		}
-		if !service.ReadOnly || len(service.DependsOn) > 0 {
+		if !service.ReadOnly || len(service.DependsOn) != 1 || service.DependsOn["certificates"].Condition != types.ServiceConditionCompletedSuccessfully {
 			t.Errorf("%s: read-only %v, waits for %v", name, service.ReadOnly, service.DependsOn)
 		}
 	}
@@ -79,6 +92,6 @@ func TestCompose(t *testing.T) {
 			t.Errorf("%s is published to other machines", address)
 		}
 	}
-	other := project(t, "ADVERTISED_HOST=kafka.example", "PUBLISH_ON=0.0.0.0")
-	equal(t, "the address told to others", *other.Services["node2"].Environment["FANFOLD_ADVERTISED_LISTENERS"], "kafka.example:9192")
+	equal(t, "the address told to others", *p.Services["node2"].Environment["FANFOLD_ADVERTISED_LISTENERS"], "kafka.example:9192")
+	equal(t, "the address told to this machine", *project(t).Services["node2"].Environment["FANFOLD_ADVERTISED_LISTENERS"], "localhost:9192")
 }

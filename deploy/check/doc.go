@@ -1,7 +1,5 @@
-// Package check is the tests of what stands in deploy, as far as they can go
-// without a container engine, a Kubernetes cluster or a machine to install on:
-// README.md beside this folder says what was not run.
+// Package check tests the files in deploy, as far as that is possible without a container engine, a
+// Kubernetes cluster or a machine to install on. The README.md in deploy says what was not run.
 //
-// It is a module of its own: what it needs to read manifests with is no part of
-// the broker.
+// It is a module of its own, because the broker does not need the libraries that read manifests.
 package check

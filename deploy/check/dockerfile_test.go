@@ -73,8 +73,9 @@ func TestDockerfile(t *testing.T) {
 	}
 }
 
-// TestBinaryAloneServes runs the program as the image does: in a root directory
-// that holds nothing else, as a user that has no name.
+// TestBinaryAloneServes runs the program as README.md runs the image: in a root directory
+// that holds nothing else, as a user that has no name. Its health check is not told that
+// the node has TLS.
 func TestBinaryAloneServes(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("changing the root directory needs root")
@@ -99,7 +100,10 @@ func TestBinaryAloneServes(t *testing.T) {
 	}
 	// The ports are the machine's own, and may be in use.
 	environment["FANFOLD_LISTENERS"], environment["FANFOLD_HTTP_LISTEN"] = "127.0.0.1:0", "127.0.0.1:0"
-	node := contained(t, root, environment, "serve")
+	_, command, _ := strings.Cut(read(t, "../README.md"), "fanfold:local \\\n  serve ")
+	command, _, _ = strings.Cut(command, "\n")
+	environment["FANFOLD_HTTP_SSL_KEYSTORE_LOCATION"] = "/data/security/server.pem" // as at an open address
+	node := contained(t, root, environment, append([]string{"serve"}, strings.Fields(command)...)...)
 	out, err := node.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -108,10 +112,14 @@ func TestBinaryAloneServes(t *testing.T) {
 		t.Fatal(err)
 	}
 	said := awaitText(t, out, "Ctrl-C stops it.")
-	_, http, _ := strings.Cut(said, "http://")
+	_, http, _ := strings.Cut(said, "https://")
 	http, _, _ = strings.Cut(http, "/")
 	if out, err := contained(t, root, map[string]string{"FANFOLD_HTTP_LISTEN": http}, "health").CombinedOutput(); err != nil || string(out) != "ready\n" {
 		t.Errorf("health: %v, %s", err, out)
+	}
+	password := read(t, filepath.Join(root, "data", "security", "admin-password"))
+	if strings.Contains(said, strings.TrimSpace(password)) {
+		t.Error("the password is in the container's log")
 	}
 	if err := node.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)

@@ -2,7 +2,11 @@ package check
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -11,7 +15,7 @@ import (
 	"github.com/kedacore/keda/v2/pkg/scalers/externalscaler"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 	"sigs.k8s.io/yaml"
 )
@@ -23,8 +27,9 @@ type scaledObject struct {
 		ScaleTargetRef                   struct{ Name string }
 		MinReplicaCount, MaxReplicaCount int
 		Triggers                         []struct {
-			Type     string
-			Metadata map[string]string
+			Type              string
+			Metadata          map[string]string
+			AuthenticationRef struct{ Name string }
 		}
 		Advanced struct {
 			HorizontalPodAutoscalerConfig struct {
@@ -38,9 +43,9 @@ type scaledObject struct {
 }
 
 // startBroker runs the program, and returns its addresses for Kafka clients and for HTTP.
-func startBroker(t *testing.T) (kafka, http string) {
+func startBroker(t *testing.T, flags ...string) (kafka, http string) {
 	t.Helper()
-	node := exec.CommandContext(t.Context(), binary, "serve", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--data-dir", t.TempDir())
+	node := exec.CommandContext(t.Context(), binary, append([]string{"serve", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--data-dir", t.TempDir()}, flags...)...)
 	node.Env = []string{}
 	out, err := node.StdoutPipe()
 	if err != nil {
@@ -58,25 +63,55 @@ func startBroker(t *testing.T) (kafka, http string) {
 		_, rest, _ := strings.Cut(said, text)
 		return strings.FieldsFunc(rest, func(r rune) bool { return r == ' ' || r == '/' || r == '\n' })[0]
 	}
-	return after("Kafka clients"), after("http://")
+	return after("Kafka clients"), after("https://")
 }
 
-// TestKEDA asks the broker as KEDA does, with KEDA's own client and the metadata of the
-// example.
+// authentication is how KEDA gets its certificate.
+type authentication struct {
+	Metadata struct{ Name string }
+	Spec     struct {
+		SecretTargetRef []struct{ Parameter, Name, Key string }
+	}
+	APIVersion, Kind string
+}
+
+// TestKEDA asks the broker as KEDA does, with KEDA's own client, the metadata of the example
+// and a certificate, where HTTP needs a login.
 func TestKEDA(t *testing.T) {
 	var example scaledObject
-	if err := yaml.UnmarshalStrict([]byte(read(t, "../kubernetes/scaledobject.yaml")), &example); err != nil {
+	var login authentication
+	object, credentialsOf, _ := strings.Cut(read(t, "../kubernetes/scaledobject.yaml"), "\n---\n")
+	if err := errors.Join(yaml.UnmarshalStrict([]byte(object), &example), yaml.UnmarshalStrict([]byte(credentialsOf), &login)); err != nil {
 		t.Fatal(err)
 	}
 	trigger := example.Spec.Triggers[0]
 	equal(t, "the trigger", trigger.Type, "external-push")
-	kafka, http := startBroker(t)
+	equal(t, "its login", trigger.AuthenticationRef.Name, login.Metadata.Name)
+	secrets, monitoring := initTLS(t, "Kubernetes"), filepath.Join(t.TempDir(), "monitoring")
+	if _, err := tell(t.Context(), nil, "cluster", "init-tls", monitoring, "--nodes", "all", "--hosts", "keda"); err != nil {
+		t.Fatal(err)
+	}
+	own := filepath.Join(secrets, "node-all")
+	kafka, http := startBroker(t, "--set", "http.login.required=true", "--set", "http.ssl.keystore.location="+filepath.Join(own, "tls.crt"),
+		"--set", "http.ssl.key.location="+filepath.Join(own, "tls.key"), "--set", "http.ssl.truststore.location="+filepath.Join(monitoring, "ca.crt"))
+	files := map[string]string{"ca.crt": filepath.Join(secrets, "ca.crt"), "tls.crt": filepath.Join(monitoring, "node-all", "tls.crt"), "tls.key": filepath.Join(monitoring, "node-all", "tls.key")}
+	given := map[string]string{}
+	for _, ref := range login.Spec.SecretTargetRef {
+		given[ref.Parameter] = read(t, files[ref.Key])
+	}
+	certificate, err := tls.X509KeyPair([]byte(given["tlsClientCert"]), []byte(given["tlsClientKey"]))
+	if err != nil {
+		t.Fatal(err)
+	}
+	config := &tls.Config{Certificates: []tls.Certificate{certificate}, RootCAs: x509.NewCertPool()}
+	config.RootCAs.AppendCertsFromPEM([]byte(given["caCert"]))
+	config.ServerName, _, _ = strings.Cut(trigger.Metadata["scalerAddress"], ":")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if _, err := tell(ctx, nil, "queue", "create", trigger.Metadata["group"], "--brokers", kafka); err != nil {
 		t.Fatal(err)
 	}
-	conn, err := grpc.NewClient(http, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient(http, grpc.WithTransportCredentials(credentials.NewTLS(config)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,6 +2,7 @@ package check
 
 import (
 	"fmt"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -103,10 +104,8 @@ func TestKubernetesObjectsBelongTogether(t *testing.T) {
 			t.Error("the network policy lets everybody reach the peer port")
 		}
 	}
-	equal(t, "the liveness probe's path", container.LivenessProbe.HTTPGet.Path, "/healthz")
-	equal(t, "the readiness probe's path", container.ReadinessProbe.HTTPGet.Path, "/readyz")
-	known("the liveness probe", container.LivenessProbe.HTTPGet.Port)
-	known("the readiness probe", container.ReadinessProbe.HTTPGet.Port)
+	equal(t, "the liveness probe", strings.Join(container.LivenessProbe.Exec.Command, " "), "/fanfold health --live")
+	equal(t, "the readiness probe", strings.Join(container.ReadinessProbe.Exec.Command, " "), "/fanfold health")
 	equal(t, "the volume that is mounted", container.VolumeMounts[0].Name, m.set.Spec.VolumeClaimTemplates[0].Name)
 	headless, ok := m.services[m.set.Spec.ServiceName]
 	if !ok || headless.Spec.ClusterIP != corev1.ClusterIPNone || !headless.Spec.PublishNotReadyAddresses {
@@ -126,20 +125,17 @@ func TestKubernetesArguments(t *testing.T) {
 		name := m.set.Name + "-" + strconv.Itoa(ordinal)
 		seeds = append(seeds, name+"."+m.set.Spec.ServiceName+":9093")
 		var args []string
-		for _, arg := range container.Args[1:] {
+		for _, arg := range container.Args {
 			arg = strings.ReplaceAll(strings.ReplaceAll(arg, "$(POD_NAME)", name), "$(POD_NAMESPACE)", "apart")
 			if strings.Contains(arg, "$(") {
 				t.Errorf("%s is not replaced by the pod's", arg)
 			}
-			switch {
-			case arg == "--node-id=hostname": // of the host that this test runs on
+			if arg == "--node-id=hostname" { // of the host that this test runs on
 				arg = "--node-id=" + strconv.Itoa(ordinal)
-			case strings.HasPrefix(arg, "--log-"): // of serve alone
-				continue
 			}
 			args = append(args, arg)
 		}
-		values := settings(t, image, args...)
+		values := serveSettings(t, image, args...)
 		host := name + "." + m.set.Spec.ServiceName + ".apart.svc.cluster.local"
 		equal(t, "the address told to clients", strings.TrimPrefix(values["advertised.listeners"], "PLAINTEXT://"), host+":9092")
 		equal(t, "the address told to nodes", values["advertised.peer.listener"], host+":9093")
@@ -159,6 +155,41 @@ func TestKubernetesArguments(t *testing.T) {
 	if !strings.Contains(strings.Join(container.Args, " "), "--node-id=hostname") {
 		t.Error("the nodes' ids are not their ordinals")
 	}
+}
+
+// README.md tells how to make the secrets. Pods have them where their arguments and variables
+// say, and the certificate is for the names that other nodes and clients use.
+func TestKubernetesSecrets(t *testing.T) {
+	m := readManifests(t)
+	pod := m.set.Spec.Template.Spec
+	container, readme := pod.Containers[0], read(t, "../README.md")
+	files := map[string]string{} // by path, the secret
+	for _, volume := range pod.Volumes {
+		if !strings.Contains(readme, "create secret generic "+volume.Secret.SecretName+" ") {
+			t.Errorf("README.md does not make the secret %s", volume.Secret.SecretName)
+		}
+		equal(t, "the mode of a secret", *volume.Secret.DefaultMode, 0o440)
+		for _, mount := range container.VolumeMounts {
+			if mount.Name == volume.Name {
+				files[mount.MountPath] = volume.Secret.SecretName
+			}
+		}
+	}
+	equal(t, "certificates", files["/secrets/tls"], "fanfold-tls")
+	equal(t, "the password", files["/secrets/admin"], "fanfold-admin")
+	args := strings.Join(container.Args, " ")
+	for _, arg := range []string{"--peer-tls=/secrets/tls", "--admin-password-file=/secrets/admin/password"} {
+		if !strings.Contains(args, arg) {
+			t.Errorf("no %s in %s", arg, args)
+		}
+	}
+	for _, variable := range container.Env {
+		if directory, _, _ := strings.Cut(strings.TrimPrefix(variable.Value, "/secrets/"), "/"); strings.HasPrefix(variable.Value, "/secrets/") && files["/secrets/"+directory] == "" {
+			t.Errorf("%s=%s is in no secret", variable.Name, variable.Value)
+		}
+	}
+	certified(t, filepath.Join(initTLS(t, "Kubernetes"), "node-all"), "fanfold.fanfold", "fanfold.fanfold.svc.cluster.local", "localhost",
+		"fanfold-0.fanfold-nodes.fanfold.svc.cluster.local", "fanfold-7.fanfold-nodes.fanfold.svc.cluster.local")
 }
 
 // The pod that recovers metadata has the data of a node, and gives the program what

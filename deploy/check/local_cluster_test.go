@@ -36,7 +36,7 @@ func awaitText(t *testing.T, out io.Reader, text string) string {
 			t.Fatalf("it ended without saying %q:\n%s", text, said)
 		}
 		return said
-	case <-time.After(30 * time.Second):
+	case <-time.After(2 * time.Minute):
 		t.Fatalf("it does not say %q", text)
 	}
 	return ""
@@ -65,17 +65,32 @@ func freePorts(t *testing.T) int {
 }
 
 // TestLocalCluster runs what `make cluster` runs, until all is well, and stops
-// it as Ctrl-C does.
+// it as Ctrl-C does. With --secure, clients need a login.
 func TestLocalCluster(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	t.Run("open", func(t *testing.T) { runLocalCluster(t, t.TempDir()) })
+	t.Run("secured", func(t *testing.T) {
+		data := t.TempDir()
+		secrets := filepath.Join(data, "secrets")
+		runLocalCluster(t, data, "--user", "admin", "--password-file", filepath.Join(secrets, "admin-password"), "--tls-ca", filepath.Join(secrets, "ca.crt"))
+	})
+}
+
+// runLocalCluster takes the flags with which clients log in, if they have to.
+func runLocalCluster(t *testing.T, data string, login ...string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	first := strconv.Itoa(freePorts(t))
 	script, err := filepath.Abs("../local-cluster.sh")
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(ctx, "bash", script, binary)
-	cmd.Env = append(cmd.Environ(), "CLUSTER_DATA="+t.TempDir(), "CLUSTER_PORT="+first)
+	args := []string{script, binary}
+	if len(login) > 0 {
+		args = append(args, "--secure")
+	}
+	cmd := exec.CommandContext(ctx, "bash", args...)
+	cmd.Env = append(cmd.Environ(), "CLUSTER_DATA="+data, "CLUSTER_PORT="+first)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // as a shell's job
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	out, err := cmd.StdoutPipe()
@@ -91,10 +106,13 @@ func TestLocalCluster(t *testing.T) {
 		if ctx.Err() != nil {
 			t.Fatalf("no cluster of three nodes: %s", said)
 		}
-		status, err := tell(ctx, nil, "cluster", "status", "--brokers", "127.0.0.1:"+first)
+		status, err := tell(ctx, nil, append([]string{"cluster", "status", "--brokers", "127.0.0.1:" + first}, login...)...)
 		if said = string(status); err != nil {
 			said = err.Error()
 		}
+	}
+	if _, err := tell(ctx, nil, "topic", "list", "--brokers", "127.0.0.1:"+first); (err != nil) != (len(login) > 0) {
+		t.Errorf("without a login: %v", err)
 	}
 	if err := syscall.Kill(-cmd.Process.Pid, syscall.SIGINT); err != nil {
 		t.Fatal(err)

@@ -2,11 +2,15 @@ package check
 
 import (
 	"context"
+	"crypto/x509"
 	"encoding/json"
+	"encoding/pem"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -57,6 +61,59 @@ func settings(t *testing.T, environment map[string]string, flags ...string) map[
 		}
 	}
 	return values
+}
+
+// serveSettings are the settings of `fanfold serve`, which the program must take with these
+// arguments.
+func serveSettings(t *testing.T, environment map[string]string, args ...string) map[string]string {
+	t.Helper()
+	if _, err := tell(t.Context(), environment, append(slices.Clone(args), "--help")...); err != nil || args[0] != "serve" {
+		t.Errorf("%q: %v", args, err)
+	}
+	var flags []string
+	for _, arg := range args[1:] {
+		if !regexp.MustCompile("^--(log-|secure|admin-password-file)").MatchString(arg) { // of serve alone
+			flags = append(flags, arg)
+		}
+	}
+	return settings(t, environment, flags...)
+}
+
+// certified checks that a node's certificate in a directory is for hosts.
+func certified(t *testing.T, dir string, hosts ...string) {
+	t.Helper()
+	block, _ := pem.Decode([]byte(read(t, filepath.Join(dir, "tls.crt"))))
+	if block == nil {
+		t.Fatalf("%s has no certificate", dir)
+	}
+	certificate, err := x509.ParseCertificate(block.Bytes)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, host := range hosts {
+		if err := certificate.VerifyHostname(host); err != nil {
+			t.Errorf("%s: %v", dir, err)
+		}
+	}
+}
+
+// initTLS makes the certificates that README.md tells to make for a chapter, and returns their
+// directory.
+func initTLS(t *testing.T, chapter string) string {
+	t.Helper()
+	_, text, _ := strings.Cut(read(t, "../README.md"), "\n## "+chapter+"\n")
+	text, _, _ = strings.Cut(text, "\n## ")
+	_, args, found := strings.Cut(strings.ReplaceAll(text, "\\\n", ""), "\nfanfold cluster init-tls secrets ")
+	if !found {
+		t.Fatalf("%s: no certificates are made", chapter)
+	}
+	args, _, _ = strings.Cut(args, "\n")
+	args, _, _ = strings.Cut(args, " #")
+	dir := filepath.Join(t.TempDir(), "secrets")
+	if _, err := tell(t.Context(), nil, append([]string{"cluster", "init-tls", dir}, strings.Fields(strings.ReplaceAll(args, "'", ""))...)...); err != nil {
+		t.Fatal(err)
+	}
+	return dir
 }
 
 // tell runs the program with this environment alone, and returns its output.

@@ -62,6 +62,14 @@ func TestSystemdEnvironment(t *testing.T) {
 	_, state, _ := strings.Cut(text, "StateDirectory=")
 	state, _, _ = strings.Cut(state, "\n")
 	equal(t, "the data directory", values["log.dirs"], "/var/lib/"+state)
+	_, command, _ := strings.Cut(text, "ExecStart=/usr/local/bin/fanfold ")
+	command, _, _ = strings.Cut(command, "\n")
+	serveSettings(t, environment, strings.Fields(command)...)
+	if !strings.Contains(command, "--admin-password-file="+values["log.dirs"]+"/") {
+		t.Errorf("the password goes to the journal, or where the service cannot write: %s", command)
+	}
+	host, _, _ := strings.Cut(values["advertised.peer.listener"], ":")
+	certified(t, filepath.Join(initTLS(t, "systemd"), "node-"+values["node.id"]), host)
 	if !strings.Contains(values["cluster.seeds"], values["advertised.peer.listener"]) {
 		t.Errorf("the node's own address %s is not among the seeds %s", values["advertised.peer.listener"], values["cluster.seeds"])
 	}

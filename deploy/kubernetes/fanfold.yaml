@@ -1,7 +1,7 @@
-# A cluster of three nodes on Kubernetes 1.27 or newer. README.md beside this
-# file's folder tells how to try it, to grow it and to shrink it.
+# A secured cluster of three nodes on Kubernetes 1.27 or newer. README.md beside
+# this file's folder tells how to make the two secrets that it needs, fanfold-tls
+# and fanfold-admin, and how to grow the cluster and to shrink it.
 #
-#   kubectl create namespace fanfold
 #   kubectl --namespace fanfold apply -f deploy/kubernetes/fanfold.yaml
 #
 # Each pod is a node, with the pod's ordinal as its id (--node-id hostname), a
@@ -99,6 +99,12 @@ spec:
             - --seeds=fanfold-0.fanfold-nodes:9093,fanfold-1.fanfold-nodes:9093,fanfold-2.fanfold-nodes:9093
             - --set=default.replication.factor=3
             - --set=min.insync.replicas=2
+            # Volumes of a cluster that was made without logins go on without them.
+            - --secure=new
+            - --peer-tls=/secrets/tls
+            - --admin-password-file=/secrets/admin/password
+            # For KEDA, see README.md:
+            # - --set=http.ssl.truststore.location=/secrets/tls/monitoring.crt
             - --log-level=info
             - --log-format=json
           env:
@@ -106,23 +112,28 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            # With these, `kubectl exec` runs the verbs of fanfold as the user admin.
+            - {name: FANFOLD_USER, value: admin}
+            - {name: FANFOLD_PASSWORD_FILE, value: /secrets/admin/password}
+            - {name: FANFOLD_TLS_CA, value: /secrets/tls/ca.crt}
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: peers, containerPort: 9093}
             - {name: http, containerPort: 9094}
           # Alive is a process that answers. One that waits for its cluster, or
-          # has a broken disk, is alive: a restart would not help it.
+          # has a broken disk, is alive: a restart would not help it. The program
+          # finds out whether its node speaks HTTP or HTTPS.
           livenessProbe:
-            httpGet: {path: /healthz, port: http}
+            exec: {command: [/fanfold, health, --live]}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           # Ready is a node that has its metadata and its replicas, caught up: the next
           # one may be taken down.
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
-            periodSeconds: 2
-            timeoutSeconds: 2
+            exec: {command: [/fanfold, health]}
+            periodSeconds: 5
+            timeoutSeconds: 5
             failureThreshold: 2
           resources:
             requests: {cpu: 500m, memory: 512Mi}
@@ -133,6 +144,13 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: tls, mountPath: /secrets/tls, readOnly: true}
+            - {name: admin, mountPath: /secrets/admin, readOnly: true}
+      volumes:
+        - name: tls
+          secret: {secretName: fanfold-tls, defaultMode: 0440}
+        - name: admin
+          secret: {secretName: fanfold-admin, defaultMode: 0440}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -155,8 +173,8 @@ spec:
   selector:
     matchLabels: {app.kubernetes.io/name: fanfold}
 ---
-# Only nodes reach the peer port, which has no authentication yet. It holds where
-# the cluster's network enforces policies.
+# Only nodes reach the peer port. It holds where the cluster's network enforces
+# policies.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

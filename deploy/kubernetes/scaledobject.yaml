@@ -1,4 +1,6 @@
-# KEDA runs as many consumers as Fanfold advises. docs/scaling.md explains it.
+# KEDA runs as many consumers as Fanfold advises. docs/scaling.md explains it, and
+# ../README.md how KEDA gets its certificate. Nodes without logins need none: leave out
+# authenticationRef and the TriggerAuthentication then.
 #
 #   kubectl apply -f deploy/kubernetes/scaledobject.yaml
 apiVersion: keda.sh/v1alpha1
@@ -15,8 +17,19 @@ spec:
       metadata:
         scalerAddress: fanfold.fanfold:9094 # service and namespace of the brokers
         group: emails # a share group or a consumer group
+      authenticationRef: {name: fanfold}
   advanced:
     horizontalPodAutoscalerConfig:
       behavior:
         # The advice is steady already: more smoothing would only make it late.
         scaleDown: {stabilizationWindowSeconds: 0}
+---
+apiVersion: keda.sh/v1alpha1
+kind: TriggerAuthentication
+metadata:
+  name: fanfold
+spec:
+  secretTargetRef:
+    - {parameter: caCert, name: fanfold-keda, key: ca.crt}
+    - {parameter: tlsClientCert, name: fanfold-keda, key: tls.crt}
+    - {parameter: tlsClientKey, name: fanfold-keda, key: tls.key}

@@ -9,13 +9,18 @@ rule_files:
 
 scrape_configs:
   - job_name: fanfold # the alert rules look for this name
+    # For nodes with logins; README.md tells how to make the user and the files:
+    # scheme: https
+    # tls_config: {ca_file: ca.crt}
+    # basic_auth: {username: monitoring, password_file: monitoring-password}
     static_configs:
       - targets: # all nodes, at their http.listen
           - a.example.com:9094
           - b.example.com:9094
           - c.example.com:9094
 
-  # On Kubernetes the service of the pods names them all. Use this instead:
+  # On Kubernetes the service of the pods names them all. Use this instead, also with the
+  # lines for logins, and tls_config: {ca_file: ca.crt, server_name: fanfold.fanfold}
   # - job_name: fanfold
   #   dns_sd_configs:
   #     - names: [fanfold-nodes.fanfold.svc.cluster.local]

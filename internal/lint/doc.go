@@ -6,7 +6,7 @@
 //   - how packages are named and documented, and how long a file may be;
 //   - that no comment has a note to do something later, or names a page that
 //     is not in the repository;
-//   - that links, commands, settings, metrics and tests in documents exist.
+//   - that links, files, commands, settings, metrics and tests in documents exist.
 //
 // A new package gets its row in [rules] together with its reason to exist.
 package lint

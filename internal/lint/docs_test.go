@@ -53,7 +53,7 @@ func found(text, pattern string) map[string]bool {
 // TestMetricsAreDocumented holds the list in docs/monitoring.md against the
 // names in the code, both ways.
 func TestMetricsAreDocumented(t *testing.T) {
-	code := found(sources(t, "broker")+sources(t, "internal/node")+sources(t, "internal/telemetry")+sources(t, "replication"), `"(fanfold_[a-z0-9_]+)"`)
+	code := found(sources(t, "broker")+sources(t, "internal/certs")+sources(t, "internal/node")+sources(t, "internal/telemetry")+sources(t, "replication"), `"(fanfold_[a-z0-9_]+)"`)
 	documented := found(readText(t, "docs/monitoring.md"), "`(fanfold_[a-z0-9_]+)`")
 	if len(code) == 0 {
 		t.Fatal("no metric found in the code")
@@ -134,6 +134,54 @@ func TestDocumentedCommandsExist(t *testing.T) {
 	}
 }
 
+// notFiles look like paths of this repository, and are none.
+var notFiles = []string{"broker/NN_name.go", "log/slog"}
+
+// TestNamedFilesExist checks paths in backticks, such as those in the map of docs/architecture.md.
+// They may have wildcards.
+func TestNamedFilesExist(t *testing.T) {
+	checked := 0
+	for _, document := range documents {
+		if document == "CHANGELOG.md" {
+			continue // it tells of former releases, too
+		}
+		for text := range found(readText(t, document), "`([^`\n]+)`") {
+			for _, name := range strings.Fields(text) {
+				top, _, below := strings.Cut(name, "/")
+				if info, err := os.Stat(filepath.Join(repository, top)); !below || top == "" || strings.HasPrefix(top, ".") || err != nil || !info.IsDir() {
+					continue
+				}
+				checked++
+				files, err := filepath.Glob(filepath.Join(repository, filepath.FromSlash(strings.TrimRight(name, "/,;:"))))
+				if err != nil || len(files) == 0 && !slices.Contains(notFiles, name) {
+					t.Errorf("%s: there is no %s", document, name)
+				}
+			}
+		}
+	}
+	if checked < 100 {
+		t.Errorf("%d paths found", checked)
+	}
+}
+
+// TestPackagesAreInTheMap checks that docs/architecture.md names every package below internal.
+func TestPackagesAreInTheMap(t *testing.T) {
+	page := readText(t, "docs/architecture.md")
+	packages, err := os.ReadDir(filepath.Join(repository, "internal"))
+	if err != nil || len(packages) == 0 {
+		t.Fatalf("%d packages, %v", len(packages), err)
+	}
+	for _, p := range packages {
+		files, err := filepath.Glob(filepath.Join(repository, "internal", p.Name(), "*.go"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(files) > 0 && !strings.Contains(page, "`internal/"+p.Name()+"`") && !strings.Contains(page, "`"+p.Name()+"`") {
+			t.Errorf("docs/architecture.md does not name internal/%s: add it to the tables of packages", p.Name())
+		}
+	}
+}
+
 // codeOf keeps of a document what stands in code blocks, and what stands in
 // backticks elsewhere, each on a line of its own.
 func codeOf(text string) string {
@@ -158,7 +206,7 @@ func codeOf(text string) string {
 // notOurs are names with dots that are no settings of a broker: settings of clients, mostly.
 var notOurs = []string{
 	"batch.size", "cluster.local", "group.instance.id", "group.protocol", "group.version", "linger.ms", "max.poll.interval.ms", "session.timeout.ms",
-	"share.version", "transaction.version", "transactional.id", "transaction.timeout.ms", "isolation.level", "sasl.mechanism", "security.protocol", "fanfold.deliver.after", "fanfold.deliver.at",
+	"share.version", "transaction.version", "transactional.id", "transaction.timeout.ms", "processing.guarantee", "exactly.once.source.support", "isolation.level", "sasl.mechanism", "security.protocol", "fanfold.deliver.after", "fanfold.deliver.at",
 }
 
 // TestDocumentedSettingsExist checks names of settings in backticks against

@@ -47,12 +47,32 @@ func (o *observer) run(ctx context.Context, think time.Duration) {
 	}
 }
 
+// insist asks one node for the ends of partitions, whoever leads them. So does a client that has
+// not heard of a new leader. Other clients turn away from an old leader too soon to hear what it
+// says then.
+func (o *observer) insist(ctx context.Context, node int32, think time.Duration) {
+	defer o.client.Close()
+	topic := o.w.topics[0]
+	for wait.For(ctx, time.Duration(o.rng.ExpFloat64()*float64(think))) {
+		at := place{topic, o.rng.Int32N(topic.Partitions)}
+		if got, err := o.w.askOffsetOf(ctx, o.client, node, at, latest, partition.ReadUncommitted); err == nil {
+			o.w.recordOffset(o.client, at, latest, got)
+		}
+	}
+}
+
 // listOffset asks the leader for the partition's start or end, and records the answer.
 func (w *workload) listOffset(ctx context.Context, client *Client, at place, what int64) (int64, error) {
 	got, err := w.askOffset(ctx, client, at, what, partition.ReadUncommitted)
 	if err != nil {
 		return 0, err
 	}
+	w.recordOffset(client, at, what, got)
+	return got.offset, nil
+}
+
+// recordOffset adds a partition's start or end to the history.
+func (w *workload) recordOffset(client *Client, at place, what int64, got toldOffset) {
 	op := history.Op{
 		Kind: history.End, Client: client.Number, Topic: at.topic.Name, Partition: at.partition, Offset: got.offset, Start: got.start,
 	}
@@ -63,7 +83,6 @@ func (w *workload) listOffset(ctx context.Context, client *Client, at place, wha
 		w.ended(at, got.leader, got.offset, got.epoch)
 	}
 	w.history.Append(op)
-	return got.offset, nil
 }
 
 // toldOffset is an offset that a leader has told.
@@ -74,12 +93,17 @@ type toldOffset struct {
 }
 
 // askOffset asks the leader for an offset of the partition.
-func (w *workload) askOffset(ctx context.Context, client *Client, at place, what int64, isolation int8) (told toldOffset, err error) {
+func (w *workload) askOffset(ctx context.Context, client *Client, at place, what int64, isolation int8) (toldOffset, error) {
 	view, err := client.leader(ctx, at.topic.Name, at.partition)
 	if err != nil {
 		w.count(&w.failedAsks)
-		return told, err
+		return toldOffset{}, err
 	}
+	return w.askOffsetOf(ctx, client, view.leader, at, what, isolation)
+}
+
+// askOffsetOf asks a node for an offset of the partition.
+func (w *workload) askOffsetOf(ctx context.Context, client *Client, node int32, at place, what int64, isolation int8) (told toldOffset, err error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.SetVersion(listOffsetsVersion)
 	req.IsolationLevel = isolation
@@ -91,7 +115,7 @@ func (w *workload) askOffset(ctx context.Context, client *Client, at place, what
 	req.Topics = append(req.Topics, t)
 	w.count(&w.requests)
 	told.start = w.history.Now()
-	resp, err := client.Ask(ctx, view.leader, req, askTimeout)
+	resp, err := client.Ask(ctx, node, req, askTimeout)
 	if err != nil {
 		w.count(&w.failedAsks)
 		client.moved(at.topic.Name, at.partition, -1, -1)
@@ -103,7 +127,7 @@ func (w *workload) askOffset(ctx context.Context, client *Client, at place, what
 		client.moved(at.topic.Name, at.partition, -1, -1)
 		return told, err
 	}
-	told.offset, told.epoch, told.leader = got.Offset, got.LeaderEpoch, view.leader
+	told.offset, told.epoch, told.leader = got.Offset, got.LeaderEpoch, node
 	return told, nil
 }
 

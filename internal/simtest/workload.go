@@ -263,6 +263,10 @@ func (w *workload) start(ctx context.Context, wg *sync.WaitGroup) {
 		o := &observer{w: w, client: w.newClient(), rng: w.derive()}
 		wg.Go(func() { o.run(ctx, 20*time.Millisecond) })
 	}
+	for _, n := range w.cluster.nodes {
+		o := &observer{w: w, client: w.newClient(), rng: w.derive()}
+		wg.Go(func() { o.insist(ctx, n.ID, 100*time.Millisecond) })
+	}
 	if nodes := len(w.cluster.nodes); w.moving && nodes > 1 {
 		m := &mover{w: w, client: w.newClient(), rng: w.derive(), least: leastReplicas(w.cluster.cfg.Seed, nodes)}
 		wg.Go(func() { m.run(ctx, time.Second) })

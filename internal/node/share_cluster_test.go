@@ -102,11 +102,12 @@ func TestClusterShareGroup(t *testing.T) {
 		restart(int32(id))
 		c.publish(cl, "jobs", count/2+(id-1)*count/6, count/2+id*count/6)
 	}
-	c.eventually("all records were worked on", func() error {
+	// Acknowledgements that a restart has refused are made again when their records come again.
+	c.eventually("all records were worked on, and most are acknowledged", func() error {
 		all.Lock()
 		defer all.Unlock()
-		if len(all.tried) < count {
-			return fmt.Errorf("%d of %d were", len(all.tried), count)
+		if len(all.tried) < count || len(all.done) < count/2 {
+			return fmt.Errorf("of %d, %d were worked on and %d are acknowledged", count, len(all.tried), len(all.done))
 		}
 		return nil
 	})
@@ -131,7 +132,7 @@ func TestClusterShareGroup(t *testing.T) {
 		}
 		cancel()
 	}
-	if again > 0 || len(all.done) < count/2 {
+	if again > 0 {
 		t.Errorf("%d of %d acknowledged records come again", again, len(all.done))
 	}
 }

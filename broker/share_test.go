@@ -16,6 +16,7 @@ func shareBroker(t *testing.T) (*Server, *cluster.Topic) {
 	t.Helper()
 	node := newTestNode(t)
 	node.static["share.coordinator.state.topic.num.partitions"] = "2"
+	node.static["transaction.abort.timed.out.transaction.cleanup.interval.ms"] = "100"
 	topic := node.topic("jobs", 1, nil)
 	return testServer(t, node, Config{}), topic
 }

@@ -89,6 +89,7 @@ func consumeAll(t *testing.T, ctx context.Context, b *testBroker, topic string) 
 // value of each key is there at its offset, deleted ones are gone, and most of
 // the log too; a restart changes nothing.
 func TestCompactedTopicOfAClient(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	dir := t.TempDir()

@@ -55,6 +55,7 @@ func headersOf(r *kgo.Record) map[string]string {
 // A rejected record waits until there is a topic for it, over a restart too, and is then
 // written there once, with where it comes from.
 func TestDeadLetters(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	b := startBroker(t, dir, nil)
 	cl := b.client(t)

@@ -19,6 +19,7 @@ import (
 // A queue with delays and order by key, on disk and with a client that knows of neither:
 // what is for a later time comes then, over a restart too, and each key is in order.
 func TestQueueWithDelaysAndOrder(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	b := startBroker(t, dir, nil)
 	cl := b.client(t)

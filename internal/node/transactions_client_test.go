@@ -34,6 +34,7 @@ func transact(ctx context.Context, cl *kgo.Client, commit bool, records ...*kgo.
 // After compaction no record of an aborted transaction is there, whoever reads, and the log
 // shrinks although all of it was written in transactions.
 func TestCompactedTopicOfTransactions(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	b := startBroker(t, t.TempDir(), cleanerConfigs)
@@ -76,6 +77,7 @@ func TestCompactedTopicOfTransactions(t *testing.T) {
 // Producers write transactions while the nodes are restarted one after the other. Readers of
 // committed records see each transaction as a whole or not at all, on every replica.
 func TestClusterTransactionsOfClients(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	admin := kadm.NewClient(c.client())
 	_, err := admin.CreateTopic(t.Context(), 3, 3, nil, "t")
@@ -174,6 +176,7 @@ func TestClusterTransactionsOfClients(t *testing.T) {
 // A partition that was never added to a transaction takes nothing of it. If a topic of a
 // transaction is deleted, the others are committed.
 func TestTransactionOfADeletedTopic(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	b := startBroker(t, t.TempDir(), nil)

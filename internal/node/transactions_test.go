@@ -145,6 +145,7 @@ func eachBatch(r Replica, committed bool, f func(h *record.Header, data []byte, 
 
 // Every replica knows the same of transactions, whoever leads and whoever was away.
 func TestClusterTransactions(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	cl := c.client()
 	c.assigned(cl, "t", 1, 2, 3)

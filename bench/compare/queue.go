@@ -55,8 +55,8 @@ const queuePartitions = 4
 // Records that workers find when they begin.
 const (
 	polledRecords = 250_000
-	singleRecords = 20_000
-	quickRecords  = 2000 // only to see that it works
+	singleRecords = 60_000 // some seconds of work: a run of one second differs too much from the next
+	quickRecords  = 2000   // only to see that it works
 )
 
 // queueBatch is how large the record batches of a queue are whose workers take many
@@ -84,7 +84,7 @@ func workOff(workers, poll int, records int64) func(t *turn) (measured, error) {
 // workOff fills a new queue, and has workers take all of it.
 func (t *turn) workOff(q bench.Queue, partitions int, records int64) (r bench.Result, s *span, err error) {
 	if q.Poll == 1 && t.server.name() == kafka {
-		records /= 20 // it may give out only some hundred a second
+		records /= 30 // it may give out only some hundred a second
 	}
 	if t.settings.warmRun == 0 {
 		records = min(records, quickRecords)
@@ -200,7 +200,7 @@ func queueWorkers(t *turn) (measured, error) {
 	before, topic := 0.0, t.topic
 	for _, step := range queueSteps {
 		t.topic = fmt.Sprintf("%s-%d", topic, step.workers)
-		r, _, err := t.workOff(bench.Queue{Workers: step.workers, Poll: 1}, 1, min(int64(step.workers)*500, singleRecords))
+		r, _, err := t.workOff(bench.Queue{Workers: step.workers, Poll: 1}, 1, min(int64(step.workers)*2000, singleRecords))
 		if err != nil {
 			return m, err
 		}

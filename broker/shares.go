@@ -127,15 +127,15 @@ func (s *shareStore) Save(ctx context.Context, save share.Save, done func(error)
 	s.ask(ctx, shareAsk{Ask: sharestate.Ask{Save: save}, answered: func(_ any, err error) { done(err) }})
 }
 
-// SaveFollows says that Save will be called again as soon as the last one is done.
-func (s *shareStore) SaveFollows(k share.Key) {
+// Postpone reports whether the state's partition is led here, and is just being written. Then it
+// calls ready when that is over.
+func (s *shareStore) Postpone(k share.Key, ready func()) bool {
 	t := s.srv.node.Image().Topic(shareStateTopic)
 	if t == nil {
-		return
+		return false
 	}
-	if one := s.shards.At(s.partitionOf(t, k)); one != nil {
-		one.ExpectStep()
-	}
+	one := s.shards.At(s.partitionOf(t, k))
+	return one != nil && one.BeforeNext(ready)
 }
 
 // Delete removes the stored state of a share partition.

@@ -23,6 +23,6 @@
 // that is writing its state or dead letters. Close waits for them. The log, the store and timers
 // call this package from their own goroutines, and are not blocked for long.
 //
-// Lock order: Partition.mu, then that of the line. Neither is held while callbacks of a
-// client's request run.
+// Lock order: Partition.mu, then that of the line or the store. None of them is held while
+// callbacks of a client's request run.
 package queue

@@ -22,9 +22,9 @@ type Store interface {
 	// called once, perhaps during the call, and does not block. After an error nothing more
 	// can be saved in this epoch.
 	Save(ctx context.Context, s share.Save, done func(error))
-	// SaveFollows says that Save will be called again as soon as the last one is done. Together with
-	// other partitions' this then takes less.
-	SaveFollows(k share.Key)
+	// Postpone reports whether a Save would only wait now, because the store is busy. Then it calls
+	// ready once, when it is time to save. ready does not block.
+	Postpone(k share.Key, ready func()) bool
 }
 
 // Config is what a Hub needs. All fields must be set.

@@ -126,7 +126,7 @@ func (s *testStore) Load(_ context.Context, _ share.Key, _ int32, session uint64
 	return s.state.Snapshot(), s.known, nil
 }
 
-func (s *testStore) SaveFollows(share.Key) {}
+func (s *testStore) Postpone(share.Key, func()) bool { return false }
 
 func (s *testStore) Save(_ context.Context, save share.Save, done func(error)) {
 	s.mu.Lock()

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"container/list"
 	"context"
 	"errors"
@@ -53,9 +52,7 @@ type Partition struct {
 		armed   time.Time // when the timer fires; zero: it is not set
 		saves   uint64    // writes to the store
 		writing bool      // awaitWrites runs
-		// follows says that the store knows that another write will follow the one under way.
-		follows bool
-		calls   []func() // to be called without mu
+		calls   []func()  // to be called without mu
 
 		burial   burial
 		contents *contents // nil: the group does not need them
@@ -65,6 +62,7 @@ type Partition struct {
 		held     int  // runs that it has read past, as the hub counts them
 		runs     int  // all of them, as the hub counts them
 	}
+	next  atomic.Int32 // whether the next write may begin: unasked, postponed or allowed
 	poked atomic.Bool  // a call of turn is on its way
 	asks  atomic.Bool  // a call of checkTransactions is on its way
 	lock  atomic.Int64 // LockDuration
@@ -347,34 +345,6 @@ func (p *Partition) turn() {
 	_ = p.usable() // it throws the partition away if another node leads
 }
 
-// awaitWrites handles the results of writes to the store, as long as one follows the other. A new
-// goroutine for each would have to grow its stack while workers wait.
-func (p *Partition) awaitWrites() {
-	for more := true; more; {
-		select {
-		case err := <-p.saved:
-			more = p.written(err)
-		case <-p.ctx.Done():
-			more = p.written(errClosed)
-		}
-	}
-}
-
-// written handles the result of a write, and reports whether it has begun the next one.
-func (p *Partition) written(err error) (more bool) {
-	p.mu.Lock()
-	defer p.unlock()
-	if err = cmp.Or(p.usable(), err); err != nil {
-		p.discard(err)
-		return false
-	}
-	p.answer(p.mu.share.Written(p.hub.now()), nil)
-	before := p.mu.saves
-	p.save()
-	p.mu.writing = p.mu.saves > before
-	return p.mu.writing
-}
-
 // answer gives acknowledgements their result when mu is released. The caller holds mu.
 func (p *Partition) answer(tokens []any, err error) {
 	p.mu.calls = append(p.mu.calls, func() {
@@ -382,24 +352,6 @@ func (p *Partition) answer(tokens []any, err error) {
 			done.(func(error))(err)
 		}
 	})
-}
-
-// save sends what has changed to the store, unless a write is under way. The caller holds
-// mu.
-func (p *Partition) save() {
-	if changes, ok := p.mu.share.Flush(); ok {
-		p.mu.saves++
-		s := share.Save{Key: p.key, Epoch: p.epoch, Session: p.session, Number: p.mu.saves, Changes: changes}
-		p.hub.cfg.Store.Save(p.ctx, s, func(err error) { p.saved <- err })
-		p.mu.follows = false
-		if !p.mu.writing {
-			p.mu.writing = true
-			p.hub.wg.Go(p.awaitWrites)
-		}
-	} else if !p.mu.follows && p.mu.share.Gathers() {
-		p.mu.follows = true
-		p.hub.cfg.Store.SaveFollows(p.key)
-	}
 }
 
 // load reads the stored state.

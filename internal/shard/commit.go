@@ -147,13 +147,20 @@ func (s *Shard[M]) end() int64 {
 	return end
 }
 
-// ExpectStep says that a Submit with a Step will follow as soon as the last one is answered. It only
-// helps to share syncs.
-func (s *Shard[M]) ExpectStep() {
-	s.expected.Store(true)
-	if r, ok := s.cfg.Replica.(interface{ AnnounceMore() }); ok {
-		r.AnnounceMore()
+// BeforeNext reports whether a batch is on its way to the log. Then it calls f once, when that is
+// over and before the next batch is proposed. So a caller that gathers changes of its own can submit
+// them in the last moment. f may call the shard, and must not block.
+func (s *Shard[M]) BeforeNext(f func()) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.mu.inFlight) == 0 {
+		return false
 	}
+	s.mu.beforeNext = append(s.mu.beforeNext, f)
+	if r, ok := s.cfg.Replica.(interface{ AnnounceMore() }); ok {
+		r.AnnounceMore() // it helps to share syncs
+	}
+	return true
 }
 
 // propose sends gathered batches to the log. Large ones go one by one. Small ones go together:
@@ -243,19 +250,24 @@ func (s *Shard[M]) finish() {
 		s.follows(b.then)
 	}
 	s.mu.inFlight = nil
-	if s.expected.Swap(false) {
-		s.yield()
-	}
+	s.yield()
 	s.propose()
 }
 
-// yield lets those run who were just answered, so that their next steps are in one batch.
-// Otherwise the first would be proposed alone, and the others would wait for two syncs. The caller
-// holds mu, which is released meanwhile.
+// yield calls the functions of BeforeNext, so that their steps are in one batch. Otherwise the first
+// would be proposed alone, and the others would wait for two syncs. Before that, it lets those run
+// who were just answered. The caller holds mu, which is released meanwhile.
 func (s *Shard[M]) yield() {
-	s.mu.yields = true
+	calls := s.mu.beforeNext
+	if len(calls) == 0 {
+		return
+	}
+	s.mu.yields, s.mu.beforeNext = true, nil
 	s.mu.Unlock()
 	runtime.Gosched()
+	for _, f := range calls {
+		f()
+	}
 	s.mu.Lock()
 	s.mu.yields = false
 }

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,6 +29,8 @@ func TestFaults(t *testing.T) {
 
 func testFaults(t *testing.T, c *cluster, rng *rand.Rand) {
 	answered, asked := map[string]int64{}, map[string]int64{}
+	var promised int64
+	var called atomic.Int64
 	for range 30 {
 		n := c.leader()
 		var adds []*reply
@@ -36,7 +39,9 @@ func testFaults(t *testing.T, c *cluster, rng *rand.Rand) {
 			names[i] = strconv.Itoa(rng.IntN(5))
 			adds = append(adds, n.add(names[i], 1))
 			if i%8 == 7 {
-				n.shard.ExpectStep() // also if none follows
+				if n.shard.BeforeNext(func() { called.Add(1) }) { // no step follows
+					promised++
+				}
 			}
 			if i == len(names)/2 {
 				c.fault(n, rng)
@@ -57,6 +62,9 @@ func testFaults(t *testing.T, c *cluster, rng *rand.Rand) {
 	}
 	c.net.HealAll()
 	sums := c.settled()
+	if promised == 0 || called.Load() != promised {
+		t.Errorf("BeforeNext has promised %d calls, and made %d", promised, called.Load())
+	}
 	for name, sum := range sums {
 		if sum < answered[name] || sum > asked[name] {
 			t.Errorf("%s is %d: %d were answered, %d asked for", name, sum, answered[name], asked[name])

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -105,11 +104,11 @@ type Shard[M Machine] struct {
 	cfg  Config[M]
 	wake waker
 
-	expected atomic.Bool // see ExpectStep
-
 	mu struct {
 		sync.Mutex
-		yields   bool // nothing is proposed for a moment
+		yields     bool     // nothing is proposed for a moment
+		beforeNext []func() // they outlive the machine
+
 		machine  M
 		next     int64 // offset of the first record that has not been replayed
 		jumps    int64 // the replica's Jumps when next was 0
@@ -254,4 +253,5 @@ func (s *Shard[M]) close() {
 	defer s.mu.Unlock()
 	s.mu.closed = true
 	s.refuseAll(kerr.NotCoordinator)
+	s.yield()
 }

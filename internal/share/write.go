@@ -37,8 +37,9 @@ func (p *Partition) Flush() (changes State, ok bool) {
 	return *w, true
 }
 
-// Gathers reports whether changes wait for the write that is under way.
-func (p *Partition) Gathers() bool { return p.writing != 0 && p.urgent && len(p.changed) > 0 }
+// Urgent reports whether there are changes that must be stored soon, and that Flush has not returned
+// yet.
+func (p *Partition) Urgent() bool { return p.urgent && len(p.changed) > 0 }
 
 // Written says that the changes of the last Flush are stored. It returns the tokens of the
 // acknowledgements that can be answered now.

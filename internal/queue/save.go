@@ -1,0 +1,85 @@
+package queue
+
+import (
+	"cmp"
+
+	"github.com/fanfold/fanfold/internal/share"
+)
+
+// A partition has one write of its state under way at a time. What is acknowledged meanwhile waits
+// for the next one. So a write should begin as late as it can: if it first waited in a busy store,
+// acknowledgements that come during that wait would need a sync more.
+
+// What the store has said about the next write.
+const (
+	unasked int32 = iota
+	postponed
+	allowed
+)
+
+// save sends what has changed to the store, unless a write is under way or the store is busy. The
+// caller holds mu.
+func (p *Partition) save() {
+	store := p.hub.cfg.Store
+	if p.mu.share.Urgent() && p.next.CompareAndSwap(unasked, postponed) && !store.Postpone(p.key, p.resume) {
+		p.next.Store(allowed)
+	}
+	if p.next.Load() == postponed {
+		return
+	}
+	changes, ok := p.mu.share.Flush()
+	if !ok {
+		return
+	}
+	p.next.Store(unasked)
+	p.mu.saves++
+	s := share.Save{Key: p.key, Epoch: p.epoch, Session: p.session, Number: p.mu.saves, Changes: changes}
+	store.Save(p.ctx, s, func(err error) { p.saved <- err })
+	if !p.mu.writing {
+		p.mu.writing = true
+		p.hub.wg.Go(p.awaitWrites)
+	}
+}
+
+// resume begins the write that was postponed. It does not wait for mu, because its holder may be
+// reading a slow disk, and the store has other partitions to serve.
+func (p *Partition) resume() {
+	p.next.Store(allowed)
+	if !p.mu.TryLock() {
+		p.poke()
+		return
+	}
+	defer p.mu.Unlock()
+	if p.mu.gone == nil {
+		p.save()
+	}
+}
+
+// awaitWrites handles the results of writes to the store, as long as one follows the other. A new
+// goroutine for each would have to grow its stack while workers wait.
+func (p *Partition) awaitWrites() {
+	for more := true; more; {
+		select {
+		case err := <-p.saved:
+			more = p.written(err)
+		case <-p.ctx.Done():
+			more = p.written(errClosed)
+		}
+	}
+}
+
+// written handles the result of a write, and reports whether another one follows.
+func (p *Partition) written(err error) (more bool) {
+	p.mu.Lock()
+	defer p.unlock()
+	if err = cmp.Or(p.usable(), err); err != nil {
+		p.discard(err)
+		return false
+	}
+	p.answer(p.mu.share.Written(p.hub.now()), nil)
+	p.next.CompareAndSwap(allowed, unasked) // the store may be busy again
+	before := p.mu.saves
+	p.save()
+	p.mu.writing = p.mu.saves > before || p.mu.share.Urgent()
+	return p.mu.writing
+}

@@ -214,6 +214,42 @@ func TestClusterInSyncAgain(t *testing.T) {
 	})
 }
 
+// A node starts again, and nothing was written meanwhile. Its replica is in sync only if it runs:
+// its files may be damaged by now, and who trusted it would stop the next node.
+func TestClusterInSyncAfterARestart(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		id := c.oneGroup(3)
+		p := c.nodes[c.leader(id)]
+		all := func() bool {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			return len(p.inSync[id]) == 3
+		}
+		c.put(id)
+		c.awaitSynced(time.Second)
+		c.until(time.Second, "all in sync", all)
+		away, groups := 1+p.id%3, c.groups
+		for _, pause := range []time.Duration{0, 5 * time.Second} { // suspected or not
+			c.stop(away)
+			time.Sleep(pause)
+			c.groups = nil // the replica does not open
+			c.start(away)
+			c.groups = groups
+			c.until(2*time.Second, "it is heard again", func() bool { return p.node.Alive(away) })
+			for range 100 {
+				time.Sleep(20 * time.Millisecond)
+				if all() {
+					t.Fatal("a replica is in sync that does not run")
+				}
+			}
+			c.open(c.nodes[away], groups[0])
+			if took := c.until(10*time.Second, "all in sync", all); took > 200*time.Millisecond {
+				t.Errorf("it is in sync %s after it was opened", took)
+			}
+		}
+	})
+}
+
 // Nodes without peers know themselves.
 func TestNodeAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

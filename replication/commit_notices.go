@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"time"
@@ -51,11 +52,17 @@ func (g *Group) tellFollowers() {
 
 // tellAgain makes sure that a follower is told once more what is committed, if it has a new
 // connection since. What it was told before may be lost, with the connection or with its
-// process. The same is done if another Raft instance may run there.
+// process. The same is done if another Raft instance may run there. The caller has just
+// had an answer of that follower.
 func (g *Group) tellAgain(id raft.ServerID, another bool) {
-	connection := g.node.cfg.Router.mesh.Connection(nodeOf(id))
+	mesh := g.node.cfg.Router.mesh
+	connection := mesh.Connection(nodeOf(id))
+	process, _ := mesh.Process(nodeOf(id))
 	g.mu.Lock()
 	p := g.mu.progress[id]
+	if p != nil {
+		p.process = cmp.Or(process, p.process)
+	}
 	again := p != nil && (another || p.told != connection)
 	if again {
 		p.commit = 0

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -21,6 +22,7 @@ type progress struct {
 	answered time.Time // when the last question was sent that it has answered
 	caughtUp time.Time // the latest time at which it is known to have had everything
 	inSync   bool      // as InSync was last told
+	process  uint64    // incarnation of the process in which it last answered
 
 	// The end of the log at some moment, until the follower has reached it. Under load the
 	// log grows all the time, so a follower never reaches its current end.
@@ -96,6 +98,7 @@ func (g *Group) Leader() (node int32, term uint64) {
 func (g *Group) contacted(from raft.ServerID, term uint64) { g.setLeader(nodeOf(from), term) }
 
 func (g *Group) acknowledged(id raft.ServerID, index, commit, end uint64, asked time.Time) {
+	process, _ := g.node.cfg.Router.mesh.Process(nodeOf(id))
 	g.mu.Lock()
 	p := g.mu.progress[id]
 	if p == nil {
@@ -104,7 +107,7 @@ func (g *Group) acknowledged(id raft.ServerID, index, commit, end uint64, asked 
 	}
 	p.match = max(p.match, index)
 	p.commit = max(p.commit, commit)
-	p.answered = asked
+	p.answered, p.process = asked, cmp.Or(process, p.process)
 	moving, joins := g.mu.moving, p.reached(end, asked) && !p.inSync
 	// It was not told what others had committed before it answered.
 	untold := p.commit < min(p.match, g.shownIndex.Load())
@@ -388,8 +391,9 @@ const syncGrace = time.Second
 
 // inSync returns the nodes whose voters are alive and have caught up within lag, in the
 // configuration's order. term is 0 if this replica does not lead. A replica that was away
-// has to catch up first, however short its absence was. complete says that all voters are
-// in sync.
+// has to catch up first, however short its absence was. If its node has started again, it has to
+// answer first even if it lacks nothing, because it may not open any more. complete says that all
+// voters are in sync.
 func (g *Group) inSync(now time.Time, lag time.Duration) (nodes []int32, term uint64, complete bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -403,7 +407,8 @@ func (g *Group) inSync(now time.Time, lag time.Duration) (nodes []int32, term ui
 			continue
 		}
 		node, p, ok := nodeOf(s.ID), g.mu.progress[s.ID], true
-		since := g.node.liveness.aliveSince(node)
+		state := g.node.liveness.state(node)
+		since := state.since
 		switch {
 		case string(s.ID) == g.cfg.ServerID:
 		case since.IsZero():
@@ -411,7 +416,7 @@ func (g *Group) inSync(now time.Time, lag time.Duration) (nodes []int32, term ui
 		case p == nil:
 			ok = now.Sub(g.mu.ledSince) < min(syncGrace, lag) && !since.After(g.mu.ledSince)
 			complete = false // look again
-		case p.match >= last:
+		case p.match >= last && p.process == state.process:
 			p.caughtUp = now
 		default:
 			ok = now.Sub(p.caughtUp) < lag && !p.caughtUp.Before(since)

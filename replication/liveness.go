@@ -49,7 +49,8 @@ type liveness struct {
 
 // peerState says how a peer is.
 type peerState struct {
-	since time.Time // when it was first heard, or heard again; zero: it is suspected
+	since   time.Time // when it was first heard, or heard again; zero: it is suspected
+	process uint64    // incarnation of the process that was heard
 
 	// era gets a new and higher number each time it becomes unknown what the peer's
 	// replicas follow: another process answers, or the peer has suspected this node.
@@ -105,7 +106,7 @@ func (l *liveness) publish() {
 	l.mu.changes = append(l.mu.changes, changes...)
 	states := make(map[int32]peerState, len(l.mu.peers))
 	for node, h := range l.mu.detector.Nodes {
-		s := peerState{since: h.Since}
+		s := peerState{since: h.Since, process: h.Incarnation}
 		if h.Suspected {
 			s.since = time.Time{}
 		}
@@ -165,11 +166,7 @@ func (l *liveness) take() []detector.Change {
 }
 
 // isAlive reports whether a peer is not suspected.
-func (l *liveness) isAlive(node int32) bool { return !l.aliveSince(node).IsZero() }
-
-// aliveSince returns since when a peer's process was heard without being suspected. It is
-// zero if the peer is suspected.
-func (l *liveness) aliveSince(node int32) time.Time { return l.state(node).since }
+func (l *liveness) isAlive(node int32) bool { return !l.state(node).since.IsZero() }
 
 // state returns how a peer is, and zero if the node is no peer.
 func (l *liveness) state(node int32) peerState { return (*l.states.Load())[node] }

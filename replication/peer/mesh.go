@@ -424,7 +424,7 @@ func (m *Mesh) Process(node int32) (incarnation uint64, connected bool) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	if n := m.mu.nodes[node]; n != nil && n.known {
-		return n.incarnation, len(n.conns()) > 0
+		return n.incarnation, n.connected()
 	}
 	return 0, false
 }

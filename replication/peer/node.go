@@ -59,6 +59,9 @@ func (n *node) conns() []*conn {
 	return list
 }
 
+// connected reports whether there is a connection to or from the node. The caller holds mu.
+func (n *node) connected() bool { return n.out != [lanes]*conn{} || n.in != [lanes]*conn{} }
+
 func (n *node) wakeLinks() {
 	for _, l := range n.links {
 		signal(l.wake)
@@ -82,7 +85,7 @@ func (n *node) mayBe(incarnation uint64) error {
 	switch {
 	case !n.known || incarnation == n.incarnation:
 		return nil
-	case slices.Contains(n.retired, incarnation), incarnation < n.incarnation && len(n.conns()) > 0:
+	case slices.Contains(n.retired, incarnation), incarnation < n.incarnation && n.connected():
 		return &processError{n.id, incarnation, n.incarnation}
 	}
 	return nil
@@ -180,7 +183,7 @@ func (m *Mesh) unregister(c *conn) {
 
 // forget removes a node that is no peer and has no connections. The caller holds mu.
 func (m *Mesh) forget(n *node) {
-	if n.wanted || len(n.conns()) > 0 || n.last != [lanes]*conn{} {
+	if n.wanted || n.connected() || n.last != [lanes]*conn{} {
 		return
 	}
 	if n.linksDone != nil {

@@ -136,6 +136,8 @@ func (s *QueueSpec) deadTopic(ctx context.Context, c *Client, own configList) (s
 		return "", nil
 	case s.DeadLetters == "" && has != nil && has.Source == kmsg.ConfigSourceGroupConfig:
 		return has.MaybeValue(), nil
+	case s.DeadLetters == s.Topic:
+		return "", fmt.Errorf("topic %s cannot have its own dead letters: the workers would get them again; choose another with --dead-letters", s.Topic)
 	case has == nil && s.DeadLetters != "":
 		return "", errors.New("these brokers keep no dead letters of share groups (KIP-1191)")
 	case has == nil:

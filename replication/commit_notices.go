@@ -12,11 +12,11 @@ import (
 	"github.com/fanfold/fanfold/replication/peer"
 )
 
-// newsPause is how long commits are gathered before followers are told.
-const newsPause = 5 * time.Millisecond
+// noticePause is how long commits are gathered before followers are told.
+const noticePause = 5 * time.Millisecond
 
-// newsMost is the largest number of groups in one frame.
-const newsMost = 4096
+// noticeMost is the largest number of groups in one frame.
+const noticeMost = 4096
 
 // Raft's heartbeats carry no commit index. If no new data follows a commit, Raft sends
 // nothing, and a follower would learn of it only with the next write. So leaders send
@@ -28,26 +28,26 @@ const newsMost = 4096
 // The follower hands this to its raft as an append request without entries. The entry
 // before them is the one at that index. Its term is the leader's, because a leader only
 // commits entries of its own term by itself.
-const newsBytes = codec.GroupIDBytes + 8 + 8
+const noticeBytes = codec.GroupIDBytes + 8 + 8
 
 // tellFollowers marks the group, if this replica leads others, so that its followers are
 // told what was just applied.
 func (g *Group) tellFollowers() {
-	if g.node.cfg.Router == nil || g.lone.Load() || g.news.Swap(true) {
+	if g.node.cfg.Router == nil || g.lone.Load() || g.noticeDue.Swap(true) {
 		return
 	}
 	g.mu.Lock()
 	leads := g.mu.term != 0
 	g.mu.Unlock()
 	if !leads {
-		g.news.Store(false)
+		g.noticeDue.Store(false)
 		return
 	}
 	n := g.node
 	n.mu.Lock()
-	n.mu.news = append(n.mu.news, g)
+	n.mu.notices = append(n.mu.notices, g)
 	n.mu.Unlock()
-	signal(n.newsDue)
+	signal(n.noticesDue)
 }
 
 // tellAgain makes sure that a follower is told once more what is committed, if it has a new
@@ -73,36 +73,36 @@ func (g *Group) tellAgain(id raft.ServerID, another bool) {
 	}
 }
 
-func (n *Node) runNews(ctx context.Context) {
+func (n *Node) runNotices(ctx context.Context) {
 	t := time.NewTimer(never)
 	defer t.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.newsDue:
+		case <-n.noticesDue:
 		}
-		t.Reset(newsPause)
+		t.Reset(noticePause)
 		select {
 		case <-ctx.Done():
 			return
 		case <-t.C:
 		}
 		n.mu.Lock()
-		due := n.mu.news
-		n.mu.news = nil
+		due := n.mu.notices
+		n.mu.notices = nil
 		n.mu.Unlock()
-		n.sendNews(due)
+		n.sendNotices(due)
 	}
 }
 
-// sendNews tells followers what is committed, unless an append request has told them
+// sendNotices tells followers what is committed, unless an append request has told them
 // already.
-func (n *Node) sendNews(due []*Group) {
+func (n *Node) sendNotices(due []*Group) {
 	frames := map[int32][]byte{}
 	for _, g := range due {
-		g.news.Store(false)
-		index, term := g.shownIndex.Load(), g.newsTerm.Load()
+		g.noticeDue.Store(false)
+		index, term := g.shownIndex.Load(), g.noticeTerm.Load()
 		g.mu.Lock()
 		if g.mu.term == term {
 			for _, s := range g.mu.servers {
@@ -119,8 +119,8 @@ func (n *Node) sendNews(due []*Group) {
 	}
 	for node, body := range frames {
 		for len(body) > 0 {
-			part := body[:min(len(body), newsMost*newsBytes)]
-			head := binary.BigEndian.AppendUint32(make([]byte, 0, 4+len(part)), uint32(len(part)/newsBytes))
+			part := body[:min(len(body), noticeMost*noticeBytes)]
+			head := binary.BigEndian.AppendUint32(make([]byte, 0, 4+len(part)), uint32(len(part)/noticeBytes))
 			// A follower that is missed here is told after a heartbeat on the next
 			// connection.
 			_ = n.cfg.Router.mesh.Notify(node, peer.Urgent, peer.Frame{Kind: peer.CommitNews, Head: append(head, part...)})
@@ -129,61 +129,61 @@ func (n *Node) sendNews(due []*Group) {
 	}
 }
 
-// commitNews is what a leader tells about one group.
-type commitNews struct {
+// commitNotice is what a leader tells about one group.
+type commitNotice struct {
 	group       GroupID
 	term, index uint64
 }
 
-func decodeNews(b []byte) ([]commitNews, error) {
+func decodeNotices(b []byte) ([]commitNotice, error) {
 	r := codec.Reader{Rest: b}
 	count := int(r.Uint32())
-	if r.Err == nil && count != len(r.Rest)/newsBytes {
+	if r.Err == nil && count != len(r.Rest)/noticeBytes {
 		r.Err = codec.ErrShort
 	}
 	if r.Err != nil {
 		return nil, r.Err
 	}
-	list := make([]commitNews, count)
+	list := make([]commitNotice, count)
 	for i := range list {
-		list[i] = commitNews{group: r.GroupID(), term: r.Uint64(), index: r.Uint64()}
+		list[i] = commitNotice{group: r.GroupID(), term: r.Uint64(), index: r.Uint64()}
 	}
 	return list, r.End()
 }
 
-// receiveNews hands news to the groups that follow the sender in that same term.
-func (n *Node) receiveNews(m *peer.Message) {
-	list, err := decodeNews(m.Payload)
+// receiveNotices hands notices to the groups that follow the sender in that same term.
+func (n *Node) receiveNotices(m *peer.Message) {
+	list, err := decodeNotices(m.Payload)
 	m.Release()
 	if err != nil {
 		return
 	}
-	for _, news := range list {
+	for _, notice := range list {
 		n.mu.Lock()
-		g := n.mu.groups[news.group]
+		g := n.mu.groups[notice.group]
 		n.mu.Unlock()
 		if g != nil {
-			g.takeNews(news)
+			g.takeNotice(notice)
 		}
 	}
 }
 
-func (g *Group) takeNews(news commitNews) {
+func (g *Group) takeNotice(notice commitNotice) {
 	g.mu.Lock()
 	trans, leader, l := g.mu.transport, g.mu.leader, g.mu.log
 	g.mu.Unlock()
-	if trans == nil || leader.term != news.term || trans.seenTerm.Load() != news.term || g.appliedIndex.Load() >= news.index {
+	if trans == nil || leader.term != notice.term || trans.seenTerm.Load() != notice.term || g.appliedIndex.Load() >= notice.index {
 		return
 	}
-	if last, _ := l.Last(); last < news.index || !trans.begin() {
+	if last, _ := l.Last(); last < notice.index || !trans.begin() {
 		return
 	}
 	go func() {
 		defer trans.end()
 		head := rpcHead{from: serverOn(g, leader.node)}
 		_, _ = trans.carry(raft.RPC{Command: &raft.AppendEntriesRequest{
-			RPCHeader: head.header(), Term: news.term,
-			PrevLogEntry: news.index, PrevLogTerm: news.term, LeaderCommitIndex: news.index,
+			RPCHeader: head.header(), Term: notice.term,
+			PrevLogEntry: notice.index, PrevLogTerm: notice.term, LeaderCommitIndex: notice.index,
 		}})
 	}()
 }

@@ -17,7 +17,7 @@ func TestClusterCommitNewsLost(t *testing.T) {
 		},
 		"connection": func(c *testCluster, leader, follower int32) {
 			c.net.Block(c.host(leader), c.host(follower))
-			time.Sleep(2 * newsPause)
+			time.Sleep(2 * noticePause)
 			synctest.Wait() // the news is on its way
 			c.net.Cut(c.host(leader), c.host(follower), 1)
 			c.net.HealAll()
@@ -31,7 +31,7 @@ func TestClusterCommitNewsLost(t *testing.T) {
 				leader := c.leader(id)
 				follower := 1 + leader%3
 				group := c.nodes[leader].parts[id].group
-				c.until(newsPause/2, "stored by the follower", func() bool {
+				c.until(noticePause/2, "stored by the follower", func() bool {
 					last, _, _ := group.Last()
 					_, match := group.matched(follower)
 					return match == last
@@ -75,7 +75,7 @@ func TestClusterFollowerNotAhead(t *testing.T) {
 		if err := snapshot.Error(); err != nil {
 			t.Fatal(err)
 		}
-		c.awaitSynced(2 * newsPause)
+		c.awaitSynced(2 * noticePause)
 	})
 }
 

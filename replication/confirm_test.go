@@ -141,14 +141,14 @@ func TestFollowedByAReplacedReplica(t *testing.T) {
 // told as much as if it had been suspected.
 func TestDoubtsOutliveWatching(t *testing.T) {
 	l := newLiveness(time.Now)
-	doubts := func() uint32 {
-		return l.beats(time.Now(), func(int32) bool { return true })[2].doubts
+	suspicions := func() uint32 {
+		return l.beats(time.Now(), func(int32) bool { return true })[2].suspicions
 	}
 	l.watch([]int32{2}, time.Now())
-	before := doubts()
+	before := suspicions()
 	l.watch(nil, time.Now())
 	l.watch([]int32{2}, time.Now())
-	if doubts() == before {
+	if suspicions() == before {
 		t.Error("nothing tells that it was not watched")
 	}
 }

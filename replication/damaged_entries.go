@@ -17,9 +17,9 @@ import (
 // can find damage. It takes nothing of such a request and tells the sender, which then
 // reads its own log.
 
-// doubtPause delays the refusal of a request whose entries are damaged or unreadable. The
+// damagePause delays the refusal of a request whose entries are damaged or unreadable. The
 // request is large, and would come again at once.
-const doubtPause = time.Second
+const damagePause = time.Second
 
 // intact checks a batch of an append request that came from the sender's file.
 func intact(l *raft.Log) error {
@@ -53,19 +53,19 @@ func (g *Group) needsDamaged(from raft.ServerID, batches []*raft.Log) error {
 			continue
 		}
 		if !g.holds(l.Index, l.Term) {
-			g.doubts(nodeOf(from), err)
+			g.reportDamage(nodeOf(from), err)
 			return err
 		}
 		damage = err
 	}
 	if damage != nil {
-		g.doubts(nodeOf(from), damage)
+		g.reportDamage(nodeOf(from), damage)
 	}
 	return nil
 }
 
-// doubts tells a node that what it sent of its log is damaged.
-func (g *Group) doubts(node int32, cause error) {
+// reportDamage tells a node that what it sent of its log is damaged.
+func (g *Group) reportDamage(node int32, cause error) {
 	router := g.node.cfg.Router
 	if router == nil {
 		return
@@ -74,29 +74,29 @@ func (g *Group) doubts(node int32, cause error) {
 	_ = router.mesh.Notify(node, peer.Urgent, peer.Frame{Kind: peer.Doubt, Head: codec.AppendGroupID(nil, g.cfg.ID)}) // it is sent again
 }
 
-// doubtsFetched tells a node that whole segments were damaged that this one fetched from
+// reportFetchedDamage tells a node that whole segments were damaged that this one fetched from
 // it, or that it could not read them. Other errors are ignored.
-func (g *Group) doubtsFetched(node int32, err error) {
+func (g *Group) reportFetchedDamage(node int32, err error) {
 	var damaged *log.DamagedPartError
 	if errors.As(err, &damaged) || errors.Is(err, peer.ErrUnreadable) {
-		g.doubts(node, err)
+		g.reportDamage(node, err)
 	}
 }
 
-// receiveDoubt notes that something that this node sent was damaged.
-func (n *Node) receiveDoubt(m *peer.Message) {
+// receiveDamageReport notes that something that this node sent was damaged.
+func (n *Node) receiveDamageReport(m *peer.Message) {
 	r := codec.Reader{Rest: m.Payload}
 	id := r.GroupID()
 	err := r.End()
 	m.Release()
 	if err == nil {
-		n.doubted(id)
+		n.damageReported(id)
 	}
 }
 
-func (g *Group) unreadable() { g.node.doubted(g.cfg.ID) }
+func (g *Group) unreadable() { g.node.damageReported(g.cfg.ID) }
 
-func (n *Node) doubted(id GroupID) {
+func (n *Node) damageReported(id GroupID) {
 	if n.cfg.Doubted != nil {
 		n.cfg.Doubted(id)
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 func TestFramesOfNodes(t *testing.T) {
-	h := heartbeat{answer: true, hears: true, sent: 7 * time.Second, doubts: 3}
+	h := heartbeat{answer: true, hears: true, sent: 7 * time.Second, suspicions: 3}
 	if got, err := decodeHeartbeat(h.encode()); err != nil || got != h {
 		t.Errorf("%+v, %v", got, err)
 	}

@@ -112,7 +112,7 @@ func (g *Group) apply(info log.EntryInfo, request any) {
 		return
 	}
 	g.cfg.Machine.Apply(info, request)
-	g.newsTerm.Store(info.Term)
+	g.noticeTerm.Store(info.Term)
 	g.appliedIndex.Store(info.Index)
 }
 

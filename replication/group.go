@@ -102,8 +102,8 @@ type Group struct {
 	discarded     atomic.Bool                     // it is stopped for good
 	reserve       atomic.Pointer[log.DiskReserve] // of the disk that has the log; nil: not known yet, or no limit
 	term          atomic.Uint64                   // the highest in which this replica is known to have voted or led
-	newsTerm      atomic.Uint64                   // of the newest applied entry
-	news          atomic.Bool                     // is in the node's list for the next commit notices
+	noticeTerm    atomic.Uint64                   // of the newest applied entry
+	noticeDue     atomic.Bool                     // is in the node's list for the next commit notices
 	candidate     candidate                       // this replica as elections see it
 	fsmSeen       atomic.Uint64                   // newest index that raft's FSM goroutine has handled
 

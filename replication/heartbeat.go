@@ -12,17 +12,17 @@ const heartbeatInterval = 100 * time.Millisecond
 
 // heartbeat is what nodes send each other, and answer with, to show that they are alive:
 //
-//	flags    uint8    1: an answer; 2: the sender hears the receiver
-//	sent     uint64   when the heartbeat was sent, by its sender's clock (nanoseconds), and
-//	                  higher than in any before; an answer repeats it
-//	doubts   uint32   how often the sender has suspected the receiver
+//	flags        uint8    1: an answer; 2: the sender hears the receiver
+//	sent         uint64   when the heartbeat was sent, by its sender's clock (nanoseconds), and
+//	                      higher than in any before; an answer repeats it
+//	suspicions   uint32   how often the sender has suspected the receiver
 //
 // The handshake of the connection says which process sent it.
 type heartbeat struct {
-	answer bool
-	hears  bool
-	sent   time.Duration
-	doubts uint32
+	answer     bool
+	hears      bool
+	sent       time.Duration
+	suspicions uint32
 }
 
 const heartbeatBytes = 1 + 8 + 4
@@ -36,12 +36,12 @@ func (h heartbeat) encode() []byte {
 		b[0] |= 2
 	}
 	b = binary.BigEndian.AppendUint64(b, uint64(h.sent))
-	return binary.BigEndian.AppendUint32(b, h.doubts)
+	return binary.BigEndian.AppendUint32(b, h.suspicions)
 }
 
 func decodeHeartbeat(b []byte) (heartbeat, error) {
 	r := codec.Reader{Rest: b}
 	flags := r.Uint8()
-	h := heartbeat{answer: flags&1 != 0, hears: flags&2 != 0, sent: time.Duration(r.Uint64()), doubts: r.Uint32()}
+	h := heartbeat{answer: flags&1 != 0, hears: flags&2 != 0, sent: time.Duration(r.Uint64()), suspicions: r.Uint32()}
 	return h, r.End()
 }

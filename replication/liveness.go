@@ -38,12 +38,12 @@ type liveness struct {
 
 	mu struct {
 		sync.Mutex
-		detector *detector.Detector
-		peers    map[int32]*peerHealth
-		changes  []detector.Change
-		sent     time.Duration // time in our newest heartbeats; each round has a later one
-		doubts   uint32        // first value for the next new peer: more than any peer had that was forgotten
-		eras     uint64        // newest era of any peer, so that no two peers share one, even if one was forgotten
+		detector   *detector.Detector
+		peers      map[int32]*peerHealth
+		changes    []detector.Change
+		sent       time.Duration // time in our newest heartbeats; each round has a later one
+		suspicions uint32        // first value for the next new peer: more than any peer had that was forgotten
+		eras       uint64        // newest era of any peer, so that no two peers share one, even if one was forgotten
 	}
 }
 
@@ -61,11 +61,11 @@ type peerState struct {
 
 // peerHealth is what heartbeats told about one peer.
 type peerHealth struct {
-	process  uint64        // its incarnation, as of its last answer
-	answered time.Duration // when the newest heartbeat was sent that it has answered; 0: none
-	doubts   uint32        // how often this node has suspected it
-	doubted  uint32        // how often it has suspected this node, as far as it has said
-	era      uint64        // see peerState
+	process    uint64        // its incarnation, as of its last answer
+	answered   time.Duration // when the newest heartbeat was sent that it has answered; 0: none
+	suspicions uint32        // how often this node has suspected it
+	suspected  uint32        // how often it has suspected this node, as far as it has said
+	era        uint64        // see peerState
 }
 
 func newLiveness(now func() time.Time) *liveness {
@@ -83,13 +83,13 @@ func (l *liveness) watch(nodes []int32, now time.Time) {
 	l.mu.detector.Watch(nodes, now)
 	for node, p := range l.mu.peers {
 		if !slices.Contains(nodes, node) {
-			l.mu.doubts = max(l.mu.doubts, p.doubts+1) // it was not told of votes meanwhile
+			l.mu.suspicions = max(l.mu.suspicions, p.suspicions+1) // it was not told of votes meanwhile
 			delete(l.mu.peers, node)
 		}
 	}
 	for _, node := range nodes {
 		if l.mu.peers[node] == nil {
-			l.mu.peers[node] = &peerHealth{doubts: l.mu.doubts}
+			l.mu.peers[node] = &peerHealth{suspicions: l.mu.suspicions}
 		}
 	}
 	l.publish()
@@ -100,7 +100,7 @@ func (l *liveness) publish() {
 	changes := l.mu.detector.Take()
 	for _, c := range changes {
 		if p := l.mu.peers[c.Node]; p != nil && c.Kind == detector.Suspected {
-			p.doubts++
+			p.suspicions++
 		}
 	}
 	l.mu.changes = append(l.mu.changes, changes...)
@@ -198,7 +198,7 @@ func (l *liveness) beats(now time.Time, to func(node int32) bool) map[int32]hear
 	list := make(map[int32]heartbeat, len(l.mu.peers))
 	for node, p := range l.mu.peers {
 		if to(node) {
-			list[node] = heartbeat{hears: l.isAlive(node) && l.hasHeard(node), sent: l.mu.sent, doubts: p.doubts}
+			list[node] = heartbeat{hears: l.isAlive(node) && l.hasHeard(node), sent: l.mu.sent, suspicions: p.suspicions}
 		}
 	}
 	return list
@@ -216,7 +216,7 @@ func (l *liveness) hasHeard(node int32) bool {
 //
 // A heartbeat of a peer that does not hear this node is no sign of life. If only one side
 // hears the other, groups on both nodes cannot work.
-func (l *liveness) received(node int32, process uint64, h heartbeat, now time.Time) (answer heartbeat, due, doubted bool) {
+func (l *liveness) received(node int32, process uint64, h heartbeat, now time.Time) (answer heartbeat, due, suspected bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	p := l.mu.peers[node]
@@ -227,20 +227,20 @@ func (l *liveness) received(node int32, process uint64, h heartbeat, now time.Ti
 		l.hear(node, process, now)
 	}
 	if !h.answer {
-		return heartbeat{answer: true, sent: h.sent, doubts: p.doubts}, true, false
+		return heartbeat{answer: true, sent: h.sent, suspicions: p.suspicions}, true, false
 	}
 	if h.sent <= 0 || h.sent > l.mu.sent {
 		return heartbeat{}, false, false // it answers none of our heartbeats
 	}
-	if p.process != process || p.doubted != h.doubts || p.era == 0 {
-		p.process, p.doubted = process, h.doubts
+	if p.process != process || p.suspected != h.suspicions || p.era == 0 {
+		p.process, p.suspected = process, h.suspicions
 		l.mu.eras++
 		p.era = l.mu.eras
 		l.publish()
-		doubted = true
+		suspected = true
 	}
 	p.answered = max(p.answered, h.sent)
-	return heartbeat{}, false, doubted
+	return heartbeat{}, false, suspected
 }
 
 // answered reports whether a peer has answered a heartbeat with a time above after, and
@@ -359,8 +359,8 @@ func (n *Node) receiveHeartbeat(m *peer.Message) {
 	if err != nil {
 		return
 	}
-	answer, due, doubted := n.liveness.received(m.From.NodeID, m.From.Incarnation, h, n.liveness.now())
-	if doubted {
+	answer, due, suspected := n.liveness.received(m.From.NodeID, m.From.Incarnation, h, n.liveness.now())
+	if suspected {
 		n.cfg.Router.askAgain(m.From.NodeID)
 	}
 	if h.answer {

@@ -169,7 +169,7 @@ func (g *MetadataGroup) acknowledged(id raft.ServerID, index, commit, _ uint64, 
 		p.caughtUp = asked
 	}
 	g.mu.Unlock()
-	g.newsFor(id)
+	g.noticeFor(id)
 }
 
 // tellFollowers makes sure that the followers are told that an entry was committed. Raft
@@ -185,13 +185,13 @@ func (g *MetadataGroup) tellFollowers(index, term uint64) {
 	}
 	g.mu.Unlock()
 	for _, id := range ids {
-		g.newsFor(id)
+		g.noticeFor(id)
 	}
 }
 
-// newsFor tells a follower that has the newest committed entry that this entry is
+// noticeFor tells a follower that has the newest committed entry that this entry is
 // committed. It sends an append request without entries after that one.
-func (g *MetadataGroup) newsFor(id raft.ServerID) {
+func (g *MetadataGroup) noticeFor(id raft.ServerID) {
 	g.mu.Lock()
 	p, at, term, trans := g.mu.progress[id], g.mu.newest, g.mu.term, g.mu.transport
 	if p == nil || trans == nil || term == 0 || p.match < at.index || p.commit >= at.index {

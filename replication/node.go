@@ -93,16 +93,16 @@ type Node struct {
 	stats      *stats
 	installs   *installs
 	awaited    atomic.Int64  // requests of all groups that are stored and not committed yet
-	newsDue    chan struct{} // capacity 1: mu.news is not empty
+	noticesDue chan struct{} // capacity 1: mu.notices is not empty
 	reviving   lock.Mutex    // held while the vote file is opened again; taken before mu
 
 	mu struct {
 		sync.Mutex
-		votes  *VoteFile
-		groups map[GroupID]*Group
-		seats  map[GroupID]*candidate
-		news   []*Group // groups whose followers must be told what is committed
-		marks  []*Group // groups whose marks are due at the next tick
+		votes   *VoteFile
+		groups  map[GroupID]*Group
+		seats   map[GroupID]*candidate
+		notices []*Group // groups whose followers must be told what is committed
+		marks   []*Group // groups whose marks are due at the next tick
 	}
 }
 
@@ -142,7 +142,7 @@ func OpenNode(cfg NodeConfig) (*Node, error) {
 	n.liveness = newLiveness(cfg.Now)
 	n.leaders = newLeaders(n)
 	n.confirms = newConfirms(n)
-	n.newsDue = make(chan struct{}, 1)
+	n.noticesDue = make(chan struct{}, 1)
 	n.installs = newInstalls(n, cfg.CatchupBytesPerSecond)
 	ctx, stop := context.WithCancel(context.Background())
 	n.stop = stop
@@ -152,10 +152,10 @@ func OpenNode(cfg NodeConfig) (*Node, error) {
 	if cfg.Router != nil {
 		n.elections = newElections(n)
 		cfg.Router.liveness.Store(n.liveness)
-		cfg.Router.mesh.Handle(peer.CommitNews, n.receiveNews)
+		cfg.Router.mesh.Handle(peer.CommitNews, n.receiveNotices)
 		cfg.Router.mesh.Handle(peer.Heartbeat, n.receiveHeartbeat)
-		cfg.Router.mesh.Handle(peer.Doubt, n.receiveDoubt)
-		n.done.Go(func() { n.runNews(ctx) })
+		cfg.Router.mesh.Handle(peer.Doubt, n.receiveDamageReport)
+		n.done.Go(func() { n.runNotices(ctx) })
 		n.done.Go(func() { n.runLiveness(ctx) })
 		n.done.Go(func() { n.runChanges(ctx) })
 		n.done.Go(func() { n.elections.run(ctx) })

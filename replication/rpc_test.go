@@ -54,6 +54,6 @@ func FuzzAppendRequest(f *testing.F) {
 		if len(a.Entries) > len(b)/entryMinBytes || slices.ContainsFunc(a.Entries, verified) {
 			t.Errorf("%d bytes gave %d entries", len(b), len(a.Entries))
 		}
-		_, _ = decodeNews(b)
+		_, _ = decodeNotices(b)
 	})
 }

@@ -143,7 +143,7 @@ func (g *Group) fetch(ctx context.Context) {
 	if errors.Is(err, syscall.ENOSPC) && ctx.Err() == nil {
 		g.putOff(from, err)
 	} else if err != nil && ctx.Err() == nil {
-		g.doubtsFetched(from, err)
+		g.reportFetchedDamage(from, err)
 		g.fetchPause = min(max(2*g.fetchPause, retryPause), retryMax)
 		g.cfg.Logger.Warn("segments could not be fetched; it will be tried again", "group", g.cfg.ID, "from", from, "pause", g.fetchPause, "error", err)
 		if !wait.For(ctx, g.fetchPause) {

@@ -424,7 +424,7 @@ func (t *transport) sendAppend(ctx context.Context, id raft.ServerID, a *raft.Ap
 	})
 	if errors.Is(err, peer.ErrUnreadable) && t.segments != nil {
 		t.segments.unreadable()
-		wait.For(ctx, doubtPause)
+		wait.For(ctx, damagePause)
 	}
 	if err != nil {
 		return err

@@ -210,7 +210,7 @@ func (t *transport) receiveAppend(m *peer.Message, h rpcHead, r *codec.Reader) e
 		}
 		if err := t.segments.needsDamaged(h.from, stored); err != nil {
 			m.Release()
-			wait.For(t.ctx, doubtPause)
+			wait.For(t.ctx, damagePause)
 			return fmt.Errorf("append request: %w", err)
 		}
 		t.segments.rebase(a)

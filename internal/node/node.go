@@ -165,7 +165,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 	n.raft, err = replication.OpenNode(replication.NodeConfig{
 		NodeID: n.opts.NodeID, Router: n.router, Changed: n.groupChanged,
 		AliveChanged: func(int32, bool) { n.replicaChanged() },
-		Doubted:      n.doubted,
+		Doubted:      n.damageReported,
 		ReplicaLag:   units.Millis(settings.ReplicaLagMillis),
 		FS:           n.opts.FS, Dir: n.opts.DataDir, Syncer: n.syncer, Now: n.opts.Now,
 		Logger: n.opts.Logger, Registerer: n.opts.Registerer, Reserve: n.disks,

@@ -49,7 +49,7 @@ type localReplica struct {
 	group       *replication.Group    // nil: it could not be opened
 	failed      atomic.Pointer[error] // why the replica could not be opened
 	damaged     atomic.Pointer[error] // damage that was found since it was opened
-	doubted     atomic.Int64          // when another node last said that data from this replica was damaged, in Unix nanoseconds
+	reported    atomic.Int64          // when another node last said that data from this replica was damaged, in Unix nanoseconds
 }
 
 // isOf reports whether the metadata places exactly this replica on the node.

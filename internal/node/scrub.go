@@ -93,24 +93,24 @@ func (n *Node) foundDamage(r *localReplica, err error) {
 // If another node says that a log is damaged, it is read faster than by the scrubber. If
 // nothing is found, it is not read again and again.
 const (
-	doubtInterval = time.Minute
-	doubtRate     = 256 << 20 // bytes a second
+	recheckInterval = time.Minute
+	recheckRate     = 256 << 20 // bytes a second
 )
 
 // Doubt makes this node read the log of a replica, because part of it was damaged.
 func (n *Node) Doubt(topic [16]byte, number int32) {
-	n.doubted(replication.GroupID{Topic: topic, Partition: number})
+	n.damageReported(replication.GroupID{Topic: topic, Partition: number})
 }
 
-// doubted reads a log from which another node got damaged data.
-func (n *Node) doubted(id replication.GroupID) {
+// damageReported reads a log from which another node got damaged data.
+func (n *Node) damageReported(id replication.GroupID) {
 	r := n.replica(id)
 	if r == nil || r.group == nil || r.damaged.Load() != nil {
 		return
 	}
-	now, last := n.opts.Now().UnixNano(), r.doubted.Load()
-	if last != 0 && now-last < int64(doubtInterval) || !r.doubted.CompareAndSwap(last, now) {
+	now, last := n.opts.Now().UnixNano(), r.reported.Load()
+	if last != 0 && now-last < int64(recheckInterval) || !r.reported.CompareAndSwap(last, now) {
 		return
 	}
-	n.forPeers.Go(func() { n.scrub(n.running, r, doubtRate) })
+	n.forPeers.Go(func() { n.scrub(n.running, r, recheckRate) })
 }

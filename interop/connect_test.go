@@ -87,7 +87,7 @@ func (w *connectWorker) put(connector, config string) {
 	ctx, cancel := context.WithTimeout(w.t.Context(), 4*time.Minute)
 	defer cancel()
 	for {
-		err := w.tryPut(ctx, connector, config)
+		_, err := w.ask(ctx, http.MethodPut, connector+"/config", config)
 		if err == nil {
 			return
 		}
@@ -101,22 +101,39 @@ func (w *connectWorker) put(connector, config string) {
 	}
 }
 
-func (w *connectWorker) tryPut(ctx context.Context, connector, config string) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://"+w.address+"/connectors/"+connector+"/config", strings.NewReader(config))
+// ask sends a request about connectors to the REST interface.
+func (w *connectWorker) ask(ctx context.Context, method, path, body string) (string, error) {
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+w.address+"/connectors/"+path, strings.NewReader(body))
 	if err != nil {
-		return err
+		return "", err
 	}
 	req.Header.Set("Content-Type", "application/json")
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
-		return err
+		return "", err
 	}
 	defer resp.Body.Close()
 	said, err := io.ReadAll(resp.Body)
 	if err == nil && resp.StatusCode >= 300 {
 		err = fmt.Errorf("%s: %s", resp.Status, said)
 	}
-	return err
+	return string(said), err
+}
+
+// earlyCommit is the error of Java's producer when it has sent a commit before the records, which
+// it does now and then (docs/transactions.md). Errors of Produce have other texts.
+const earlyCommit = "InvalidTxnStateException: The producer attempted a transactional operation in an invalid state"
+
+// restartAfterEarlyCommit does what an operator does if a task has ended with that error, and
+// reports whether it had.
+func (w *connectWorker) restartAfterEarlyCommit(ctx context.Context, connector string) bool {
+	status, _ := w.ask(ctx, http.MethodGet, connector+"/tasks/0/status", "") // a new worker does not answer yet
+	if !strings.Contains(status, earlyCommit) {
+		return false
+	}
+	_, err := w.ask(ctx, http.MethodPost, connector+"/tasks/0/restart", "")
+	w.t.Logf("the producer has sent a commit too early; the restart of its task says: %v", err)
+	return err == nil
 }
 
 // TestConnect: a worker of Kafka Connect copies a file, exactly once. It is killed in the middle,
@@ -140,13 +157,20 @@ func TestConnect(t *testing.T) {
 	worker := startConnect(t, b)
 	worker.put("file", fmt.Sprintf(lineSource, file, topic))
 	reader := client(t, b, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
-	next := 0
+	next, restarts := 0, 0
 	read := func(until int) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
 		for next < until {
-			for _, r := range reader.PollFetches(ctx).Records() {
+			soon, cancel := context.WithTimeout(ctx, 5*time.Second)
+			records := reader.PollFetches(soon).Records()
+			cancel()
+			// That is rare. If it happens more often, the broker is to blame.
+			if len(records) == 0 && restarts < kills && worker.restartAfterEarlyCommit(ctx, "file") {
+				restarts++
+			}
+			for _, r := range records {
 				if want := fmt.Sprintf("line %d", next); string(r.Value) != want {
 					t.Fatalf("%q comes at offset %d, and not %q", r.Value, r.Offset, want)
 				}

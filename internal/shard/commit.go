@@ -225,6 +225,11 @@ func (b *batch) Produced(_ int, r partition.ProduceResult) {
 // Released says that the batch's bytes are no longer read.
 func (b *batch) Released(int) {}
 
+// steppingDownPause is how long a shard does not lead again in an epoch in which its replica has said
+// that it is not the leader. A leader that steps down refuses batches a moment before it stops serving.
+// Without the pause, a machine that writes when it begins would be made and thrown away all that time.
+const steppingDownPause = 10 * time.Millisecond
+
 // finish handles the results of the batches in flight that have come.
 func (s *Shard[M]) finish() {
 	s.mu.Lock()
@@ -237,6 +242,9 @@ func (s *Shard[M]) finish() {
 		}
 		switch {
 		case r.Err != nil:
+			if errors.Is(r.Err, kerr.NotLeaderForPartition) {
+				s.mu.pausedUntil = time.Now().Add(steppingDownPause)
+			}
 			s.abandon(fmt.Sprintf("a batch was not committed: %v", r.Err), refusalOf(r.Err))
 			return
 		case r.BaseOffset < 0 && b.records[0].Marker != nil:

@@ -3,6 +3,7 @@ package shard
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol/record"
@@ -25,7 +26,11 @@ func (s *Shard[M]) follow(ctx context.Context) error {
 		s.mu.next = max(s.mu.next, start)
 		next := s.mu.next
 		if next >= replica.HighWatermark() {
-			if serving {
+			switch now := time.Now(); {
+			case !serving:
+			case epoch == s.mu.epoch && now.Before(s.mu.pausedUntil):
+				s.arm(now, s.mu.pausedUntil)
+			default:
 				s.lead(epoch)
 			}
 			s.mu.Unlock()

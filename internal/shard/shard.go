@@ -124,6 +124,8 @@ type Shard[M Machine] struct {
 		timer    *time.Timer
 		armed    time.Time // when timer runs out
 		halted   time.Time // since when the log takes no records; zero: it takes them
+
+		pausedUntil time.Time // see steppingDownPause
 	}
 }
 

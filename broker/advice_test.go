@@ -116,6 +116,7 @@ func TestAdviceOverHTTP(t *testing.T) {
 	if err := json.Unmarshal([]byte(body), &now); err != nil || code != 200 || now.State != advice.Nobody || now.Waiting != 2 || now.Partitions != 2 || now.Group != "a/b c" {
 		t.Errorf("%d %s, %v", code, body, err)
 	}
+	eventually(t, "the coordinator of another group has begun", func() bool { code, _ := get("/v1/groups/none/advice"); return code != 503 })
 	if code, body := get("/v1/groups/none/advice"); code != 404 || !strings.Contains(body, `"error":"there is no group`) {
 		t.Errorf("a group that does not exist: %d %s", code, body)
 	}

@@ -201,6 +201,9 @@ func (l *Log) appendBatches(entries []Entry, headers []record.Header) (int, erro
 	want := pos - l.mu.end.pos
 	wrote, err := 0, l.takeRoom(want)
 	if err == nil {
+		err = l.fillAhead(seg, pos)
+	}
+	if err == nil {
 		wrote, err = l.recordsFile(seg).WritevAt(iov, l.mu.end.pos)
 	}
 	clear(iov)
@@ -440,6 +443,9 @@ func (l *Log) roll() error {
 
 func (l *Log) rollLocked() error {
 	if err := l.syncLocked(); err != nil {
+		return err
+	}
+	if err := l.cutZeros(); err != nil {
 		return err
 	}
 	end, old := l.mu.end, l.active()

@@ -17,8 +17,9 @@
 //   - A term begins with a record of the journal: an entry, or a record of its
 //     own before the first batch. So the journal says which leader epoch, which
 //     no CRC covers, each batch must have.
-//   - Roll: sync the old segment and its index; create the new files; sync the
-//     directory; write and sync the journal's roll record; write the mark.
+//   - Roll: sync the old segment, without its zeros (zero_fill.go), and its index;
+//     create the new files; sync the directory; write and sync the journal's roll
+//     record; write the mark.
 //   - Truncate: sync what is written; lower the mark, both slots, synced; write
 //     and sync truncate-begin; remove and cut segments and index, synced; sync
 //     the directory; write and sync truncate-done. If batches were cut without

@@ -132,6 +132,9 @@ type Config struct {
 	// indexFlushBytes.
 	indexFlush int
 
+	// fillRule is for SyncConfig.ZeroFill; zero means defaultFillRule.
+	fillRule fillRule
+
 	// Room is Reserve if that is nil.
 	//
 	// Deprecated: use Reserve.
@@ -162,6 +165,7 @@ func (c Config) withDefaults() Config {
 	if c.indexFlush == 0 {
 		c.indexFlush = indexFlushBytes
 	}
+	c.fillRule = cmp.Or(c.fillRule, defaultFillRule)
 	c.First.Index = max(c.First.Index, 1)
 	c.Limits = c.Limits.withDefaults()
 	return c
@@ -205,6 +209,8 @@ type Log struct {
 		segs    []*segment    // parallel to state.segs; the first state.settled have no entries; replaced, not changed
 		end     point         // of what is written
 		durable point
+
+		syncSizes syncSizes
 
 		journal       *journalFile
 		journalSize   int64 // written
@@ -421,6 +427,9 @@ func (l *Log) Close() error {
 // stopCleanly syncs everything and writes a clean mark.
 func (l *Log) stopCleanly() error {
 	if err := l.syncLocked(); err != nil {
+		return err
+	}
+	if err := l.cutZeros(); err != nil {
 		return err
 	}
 	l.markMu.Lock()

@@ -98,6 +98,9 @@ func newWorld(t testing.TB, seed uint64) *world {
 	w.mem = vfs.NewMem(vfs.MemOptions{SectorBytes: sector, Seed: seed, Now: w.now})
 	w.m.first, w.scheduled = 1, seed%2 == 1
 	w.cfg = Config{Now: w.now, Limits: w.limits(), journalSlack: 150, indexFlush: 32 << w.rng.IntN(4)}
+	if seed%4 == 1 { // in the others, logs are not open long enough for zeros
+		w.cfg.fillRule = fillRule{syncs: 1, small: 1000, block: 16, leastStep: 50, mostStep: 400}
+	}
 	if testing.Verbose() {
 		w.cfg.Logger = slog.New(slog.NewTextHandler(&w.text, nil))
 	}
@@ -193,7 +196,7 @@ func (w *world) open() {
 func (w *world) newFS() {
 	w.cfg.FS = vfs.NewErrors(w.mem, w.inject)
 	if w.scheduled {
-		w.cfg.Syncer = NewSyncScheduler(SyncConfig{FS: w.cfg.FS, Dir: "/", WholeFrom: 2})
+		w.cfg.Syncer = NewSyncScheduler(SyncConfig{FS: w.cfg.FS, Dir: "/", WholeFrom: 2, ZeroFill: true})
 	}
 }
 

@@ -369,7 +369,7 @@ func (w *activeWalk) batchesToEnd() error {
 			return w.endWalk()
 		}
 		if cause := violationOf(err); cause != nil {
-			return w.cut(br.pos, cause)
+			return w.cut(br, cause)
 		}
 		if err != nil {
 			return err
@@ -395,14 +395,21 @@ func (w *activeWalk) next(br *batchReader) (record.Header, error) {
 	return h, err
 }
 
-// cut cuts the segment at pos, where cause was found, if everything durable is before it.
-func (w *activeWalk) cut(pos int64, cause error) error {
+// cut cuts the segment where br has found cause, if everything durable is before it.
+func (w *activeWalk) cut(br *batchReader, cause error) error {
+	pos := br.pos
 	if w.at.offset < w.floor || len(w.m.entries) > 0 {
 		return &CorruptionError{File: w.seg.path, Pos: pos, Offset: w.at.offset, Cause: cause}
 	}
 	w.r.unclean = true
-	w.r.l.cfg.Logger.Info("torn tail is cut", "file", w.seg.path, "position", pos, "offset", w.at.offset,
-		"bytes", w.seg.size-pos, "cause", cause)
+	filled, err := br.onlyZeros(pos)
+	if err != nil {
+		return err
+	}
+	if !filled {
+		w.r.l.cfg.Logger.Info("torn tail is cut", "file", w.seg.path, "position", pos, "offset", w.at.offset,
+			"bytes", w.seg.size-pos, "cause", cause)
+	}
 	if err := w.seg.file.Truncate(pos); err != nil {
 		return err
 	}

@@ -24,6 +24,10 @@ type SyncConfig struct {
 	// example because others write much to the same file system.
 	WholeFrom int
 
+	// ZeroFill lets logs that are synced often, with little each time, write zeros ahead of their
+	// end. Then most of their syncs need not store that the file has grown. It needs FS.
+	ZeroFill bool
+
 	// Observe, if not nil, is told of each sync: how long it took and for how
 	// many files it was. It must not block.
 	Observe func(d time.Duration, files int)
@@ -41,6 +45,8 @@ type SyncScheduler struct {
 	cfg    SyncConfig
 	first  *SyncScheduler           // of the file system of SyncConfig.Dir
 	others *volumes[*SyncScheduler] // of others
+
+	inPlace func() bool // writesInPlace, asked once
 
 	mu struct {
 		sync.Mutex
@@ -65,6 +71,8 @@ type SyncScheduler struct {
 		// Averages of how long a sync takes: of one file, of the whole, and of
 		// the whole for each file it was for.
 		one, wholeTook, wholeEach time.Duration
+
+		load diskLoad
 	}
 }
 
@@ -91,6 +99,7 @@ func NewSyncScheduler(cfg SyncConfig) *SyncScheduler {
 	}
 	s := &SyncScheduler{cfg: cfg}
 	s.first, s.others = s, &volumes[*SyncScheduler]{fs: cfg.FS, dir: cfg.Dir}
+	s.inPlace = sync.OnceValue(s.writesInPlace)
 	s.mu.active = map[vfs.File]struct{}{}
 	s.mu.waiting = map[vfs.File]*syncRequest{}
 	s.mu.noWhole = cfg.FS == nil || cfg.WholeFrom < 0
@@ -318,6 +327,7 @@ func (s *SyncScheduler) observe(start time.Time, files int, bytes int64) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.mu.load.add(s.mu.bytes, d)
 	switch {
 	case files == 1 && bytes > mostGathered:
 	case files == 1:

@@ -98,6 +98,8 @@ type segment struct {
 	created time.Time // or opened
 	jitter  float64   // of SegmentJitterMillis, 0 to 1
 
+	filled int64 // zeros were written up to here (zero_fill.go); guarded by Log.writeMu
+
 	// Guarded by Log.mu.
 	size          int64
 	endOffset     int64

@@ -73,6 +73,8 @@ func (l *Log) syncLocked() error {
 	if journal {
 		l.mu.journalSynced = size
 		l.mu.journalDirty = l.mu.journalSize > size
+	} else {
+		l.mu.syncSizes.add(bytes)
 	}
 	return nil
 }

@@ -168,10 +168,7 @@ func (l *Log) removeSegments(segs []*segment) error {
 // cutActive cuts the active segment and its index at cut, durably.
 func (l *Log) cutActive(cut point) error {
 	seg := l.active()
-	if err := truncateFile(seg.file, cut.pos); err != nil {
-		return err
-	}
-	if err := l.syncFile(seg.file, 0); err != nil {
+	if err := l.cutFile(seg, cut.pos); err != nil {
 		return err
 	}
 	n, last, err := l.indexBelow(seg, cut.pos)

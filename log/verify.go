@@ -337,7 +337,7 @@ func (s *segmentScan) run() error {
 			err = s.m.check(&h)
 		}
 		if violationOf(err) != nil {
-			return s.broken(r.pos, err)
+			return s.broken(r, err)
 		}
 		if err != nil {
 			return err
@@ -355,7 +355,7 @@ func (s *segmentScan) batch(r *batchReader, h *record.Header) (stop bool, err er
 	pos := r.pos
 	if err := r.checkCRC(h); violationOf(err) != nil {
 		if s.m.offset >= s.floor {
-			return true, s.broken(pos, err)
+			return true, s.broken(r, err)
 		}
 		if err := in.damage(s.name, pos, h.BaseOffset, err); err != nil {
 			return true, err
@@ -430,11 +430,19 @@ func (s *segmentScan) checkMark() error {
 }
 
 // broken ends the scan where no batch can be recognized.
-func (s *segmentScan) broken(pos int64, cause error) error {
+func (s *segmentScan) broken(r *batchReader, cause error) error {
+	pos := r.pos
 	s.note()
 	if s.m.offset < s.floor || s.next != nil || len(s.m.entries) > 0 {
 		s.in.seen = s.in.seen || s.in.mark.at.base == s.start.base // named here
 		return s.in.damage(s.name, pos, s.m.offset, cause)
+	}
+	filled, err := r.onlyZeros(pos)
+	if err != nil {
+		return err
+	}
+	if filled {
+		return s.in.leftOver(s.name, pos, s.m.offset, fmt.Errorf("%d zeros follow the last batch; cut at the next start", s.size-pos))
 	}
 	return s.in.leftOver(s.name, pos, s.m.offset, fmt.Errorf("torn tail of %d bytes: %w", s.size-pos, cause))
 }

@@ -82,6 +82,8 @@ var nodeDefinitions = []Definition{
 		Doc: "How often the broker looks for segments that are past their retention, and removes them."},
 	{Name: "log.scrub.days", Type: Int, Unit: Days, Default: "14", Valid: between(0, 3650), Group: groupUpkeep, Own: true,
 		Doc: "The scrubber reads every log once in so many days and checks its checksums. More days cost less reading, but damage is found later. 0 turns it off."},
+	{Name: "log.zero.fill.enable", Type: Boolean, Default: "true", Group: groupUpkeep, Own: true,
+		Doc: "Whether a partition that is synced often, with little each time, writes zeros ahead of its end. Its syncs become shorter, and the disk writes those bytes twice. Only on ext4 and XFS."},
 	{Name: "remote.log.storage.system.enable", Type: Boolean, Default: "false", Group: groupTiering,
 		Valid: only("false", "there is no tiered storage"),
 		Doc:   "Whether old segments can move to a remote store."},

@@ -71,6 +71,7 @@ type Settings struct {
 
 	RetentionCheckIntervalMillis int64
 	ScrubDays                    int32 // 0: never
+	ZeroFill                     bool
 	Cleaner                      CleanerSettings
 
 	Access AccessSettings
@@ -167,6 +168,7 @@ func (v values) settings() Settings {
 
 		RetentionCheckIntervalMillis: get[int64](v, "log.retention.check.interval.ms"),
 		ScrubDays:                    get[int32](v, "log.scrub.days"),
+		ZeroFill:                     get[bool](v, "log.zero.fill.enable"),
 		Cleaner:                      v.cleanerSettings(),
 
 		Access: v.accessSettings(),

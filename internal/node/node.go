@@ -151,12 +151,14 @@ func (n *Node) open(ctx context.Context) (err error) {
 	if err := n.findReserve(); err != nil {
 		return err
 	}
-	n.syncer = log.NewSyncScheduler(log.SyncConfig{FS: n.opts.FS, Dir: n.opts.DataDir, WholeFrom: n.opts.SyncWholeFrom, Observe: n.stats.synced})
-	if err := n.startMesh(); err != nil {
-		return err
-	}
 	settings, err := configs.EffectiveBroker(configs.BrokerConfig{Static: n.opts.Static})
 	if err != nil {
+		return err
+	}
+	n.syncer = log.NewSyncScheduler(log.SyncConfig{
+		FS: n.opts.FS, Dir: n.opts.DataDir, WholeFrom: n.opts.SyncWholeFrom, ZeroFill: settings.ZeroFill, Observe: n.stats.synced,
+	})
+	if err := n.startMesh(); err != nil {
 		return err
 	}
 	if n.opts.Space != nil {

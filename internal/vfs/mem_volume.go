@@ -58,7 +58,7 @@ func (m *Mem) Volume(name string) (Volume, error) {
 		return Volume{}, pathError("stat", name, ErrCrashed)
 	}
 	v := m.volumeOf(name)
-	return Volume{ID: strconv.Itoa(v), Root: m.volumes[v].root}, nil
+	return Volume{ID: strconv.Itoa(v), Root: m.volumes[v].root, InPlace: true}, nil
 }
 
 // volumeOf is the number of the file system that holds name, or would.

@@ -162,3 +162,9 @@ func allocate(f File, from, to int64) error {
 	_, err := own.call("fallocate", func(fd int) (int, error) { return 0, unix.Fallocate(fd, 0, from, to-from) })
 	return err
 }
+
+// inPlace is Volume.InPlace for the file system of path.
+func inPlace(path string) bool {
+	var st unix.Statfs_t
+	return unix.Statfs(path, &st) == nil && (st.Type == unix.EXT4_SUPER_MAGIC || st.Type == unix.XFS_SUPER_MAGIC)
+}

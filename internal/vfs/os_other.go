@@ -35,3 +35,5 @@ func writevLoop(f io.WriterAt, bufs [][]byte, off int64) (int, error) {
 }
 
 func allocate(File, int64, int64) error { return errors.ErrUnsupported }
+
+func inPlace(string) bool { return false }

@@ -99,6 +99,9 @@ type FS interface {
 type Volume struct {
 	ID   string // the same wherever it is mounted
 	Root string // the topmost directory on the way to the given name that this process may write to
+
+	// InPlace says that it is known to overwrite a file's blocks where they are, unlike btrfs or ZFS.
+	InPlace bool
 }
 
 // SyncParents makes all names in the path dir durable, as far as they are on its file

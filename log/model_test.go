@@ -100,6 +100,7 @@ func newWorld(t testing.TB, seed uint64) *world {
 	w.cfg = Config{Now: w.now, Limits: w.limits(), journalSlack: 150, indexFlush: 32 << w.rng.IntN(4)}
 	if seed%4 == 1 { // in the others, logs are not open long enough for zeros
 		w.cfg.fillRule = fillRule{syncs: 1, small: 1000, block: 16, leastStep: 50, mostStep: 400}
+		w.cfg.SyncAlone = seed%8 == 1
 	}
 	if testing.Verbose() {
 		w.cfg.Logger = slog.New(slog.NewTextHandler(&w.text, nil))

@@ -55,6 +55,7 @@ type SyncScheduler struct {
 		waiting map[vfs.File]*syncRequest
 		queue   []*syncRequest // waiting, in order
 		whole   bool           // a sync of the whole file system runs
+		alone   bool           // syncAlone runs; it is not counted in running
 		noWhole bool           // there is no such sync here
 		closed  bool
 		idle    *sync.Cond
@@ -212,6 +213,35 @@ func (s *SyncScheduler) sync(f vfs.File, bytes int64, a *announcement, again boo
 	case <-r.done:
 	}
 	return r.err
+}
+
+// beginAlone reports whether the caller may call syncAlone, which it then must. One file at a time
+// may, because each such sync flushes the disk once more.
+func (s *SyncScheduler) beginAlone() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.alone || s.mu.closed {
+		return false
+	}
+	s.mu.alone = true
+	return true
+}
+
+// syncAlone syncs a file at once, beside whatever runs, and nobody waits for it. It is for a few bytes
+// that overwrite others. That takes less time than the rest of a shared sync, and no commit of the
+// file system's journal.
+func (s *SyncScheduler) syncAlone(f vfs.File) error {
+	start := s.cfg.Now()
+	err := f.Sync()
+	d := s.cfg.Now().Sub(start)
+	if s.cfg.Observe != nil {
+		s.cfg.Observe(d, 1)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.alone, s.mu.load.filled = false, false
+	s.mu.idle.Broadcast()
+	return err
 }
 
 // wholeSync is one sync of the whole file system, for all who asked before it
@@ -459,7 +489,7 @@ func (s *SyncScheduler) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.closed = true
-	for s.mu.running > 0 || len(s.mu.queue) > 0 {
+	for s.mu.running > 0 || s.mu.alone || len(s.mu.queue) > 0 {
 		s.mu.idle.Wait()
 	}
 	return nil

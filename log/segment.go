@@ -98,7 +98,7 @@ type segment struct {
 	created time.Time // or opened
 	jitter  float64   // of SegmentJitterMillis, 0 to 1
 
-	filled int64 // zeros were written up to here (zero_fill.go); guarded by Log.writeMu
+	filled atomic.Int64 // zeros were written up to here (zero_fill.go)
 
 	// Guarded by Log.mu.
 	size          int64

@@ -57,6 +57,7 @@ func (l *Log) syncLocked() error {
 	clean := l.mu.durable.index >= end.index
 	file, bytes := l.active().file, end.pos-l.mu.durable.pos
 	journal := l.mu.journalDirty
+	alone := l.cfg.SyncAlone && !journal && bytes <= fewBytes && end.pos <= l.active().filled.Load()
 	if journal {
 		file, bytes = l.mu.journal.file, 0
 	}
@@ -64,7 +65,15 @@ func (l *Log) syncLocked() error {
 	if err != nil || clean {
 		return err
 	}
-	if err := l.syncFile(file, bytes); err != nil {
+	if alone && l.scheduler.beginAlone() {
+		l.alone.Store(true)
+		l.RetractSync()
+		err = l.scheduler.syncAlone(file)
+	} else {
+		l.alone.Store(false)
+		err = l.syncFile(file, bytes)
+	}
+	if err != nil {
 		return l.fail("sync", err)
 	}
 	l.mu.Lock()
@@ -82,7 +91,7 @@ func (l *Log) syncLocked() error {
 // AnnounceSync says that Sync will be called soon, when the call under way has returned.
 // So one sync can serve this log and others. RetractSync takes it back.
 func (l *Log) AnnounceSync() {
-	if l.scheduler != nil && !l.announced.Swap(true) {
+	if l.scheduler != nil && !l.alone.Load() && !l.announced.Swap(true) {
 		l.scheduler.announce(&l.announcement)
 	}
 }

@@ -51,7 +51,7 @@ func (l *Log) fillAhead(seg *segment, end int64) error {
 	l.mu.Unlock()
 	rule := &l.cfg.fillRule
 	step := min(max(rule.syncs*sizes.average, rule.leastStep), rule.mostStep)
-	from := max(seg.filled, end)
+	from := max(seg.filled.Load(), end)
 	to := min((from+step)/rule.block*rule.block, most)
 	// The next step is due when half of one is left, because the log may have to wait for its turn.
 	if sizes.count < rule.syncs || sizes.average > rule.small || unsynced > 2*rule.small || from-end > step/2 || to <= from {
@@ -66,7 +66,7 @@ func (l *Log) fillAhead(seg *segment, end int64) error {
 		l.mu.Unlock()
 		return nil
 	}
-	seg.filled = to
+	seg.filled.Store(to)
 	for from < to {
 		piece := zeros[:min(to-from, int64(len(zeros))-from%int64(len(zeros)))]
 		n, err := l.recordsFile(seg).WriteAt(piece, from)
@@ -85,7 +85,7 @@ func (l *Log) fillAhead(seg *segment, end int64) error {
 // writeMu and syncMu, and has synced the log.
 func (l *Log) cutZeros() error {
 	seg, end := l.active(), l.mu.end.pos
-	if seg.filled <= end {
+	if seg.filled.Load() <= end {
 		return nil
 	}
 	if err := l.cutFile(seg, end); err != nil {
@@ -99,7 +99,7 @@ func (l *Log) cutFile(seg *segment, pos int64) error {
 	if err := truncateFile(seg.file, pos); err != nil {
 		return err
 	}
-	seg.filled = 0
+	seg.filled.Store(0)
 	return l.syncFile(seg.file, 0)
 }
 

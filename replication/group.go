@@ -63,6 +63,8 @@ type GroupConfig struct {
 	Flush    FlushPolicy
 	Logger   *slog.Logger // nil: slog.Default()
 
+	SyncAlone bool // see log.Config
+
 	// InSync, if not nil, is called on the leader with the nodes that are in sync, itself
 	// included: they are alive and have caught up within NodeConfig.ReplicaLag. It is
 	// called at the beginning of a term and whenever that changes. It must not block, and

@@ -20,6 +20,10 @@ import (
 	"github.com/fanfold/fanfold/replication"
 )
 
+// transactionsTopic has the state of transactions. Each waits for two syncs of it, and for two of its own
+// partitions, one after the other.
+const transactionsTopic = "__transaction_state"
+
 // Limits for what one partition keeps and decodes.
 const (
 	maxProducersPerPartition = 50_000
@@ -132,6 +136,8 @@ func (n *Node) openReplica(ctx context.Context, t *cluster.Topic, number int32, 
 		Urgent:   t.Internal, // without groups nobody reads an internal topic
 		Flush:    s.flush,
 		Logger:   n.opts.Logger.With("topic", t.Name, "partition", number),
+
+		SyncAlone: t.Name == transactionsTopic,
 	})
 	if err != nil {
 		cannot(err)

@@ -3,8 +3,8 @@
 package main
 
 import (
+	"bytes"
 	"context"
-	"io"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -28,7 +28,7 @@ var (
 			return err
 		}
 		defer f.Close()
-		size, err := f.Seek(0, io.SeekEnd)
+		size, err := usedBytes(file)
 		if err != nil {
 			return err
 		}
@@ -42,14 +42,23 @@ var (
 		return err
 	}}
 	shortened = harm{"shortened", func(file string, random *rand.Rand) error {
-		info, err := os.Stat(file)
+		size, err := usedBytes(file)
 		if err != nil {
 			return err
 		}
-		return os.Truncate(file, random.Int64N(info.Size()))
+		return os.Truncate(file, random.Int64N(size))
 	}}
 	gone = harm{"gone", func(file string, _ *rand.Rand) error { return os.RemoveAll(file) }}
 )
+
+// usedBytes returns the length of a file, and of a segment that without the zeros behind its batches.
+func usedBytes(file string) (int64, error) {
+	raw, err := os.ReadFile(file)
+	if filepath.Ext(file) == ".log" {
+		raw = bytes.TrimRight(raw, "\x00")
+	}
+	return max(1, int64(len(raw))), err
+}
 
 // damages are the files and directories of a node that come to harm.
 var damages = []struct {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -45,7 +46,7 @@ func TestScrubberFindsAFlippedBit(t *testing.T) {
 	}
 }
 
-// flipInSegment flips a bit in the middle of the one segment below dir.
+// flipInSegment flips a bit in the middle of the batches of the one segment below dir.
 func flipInSegment(t *testing.T, dir string) string {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(dir, "topics", "*", "0", "*.log"))
@@ -56,13 +57,10 @@ func flipInSegment(t *testing.T, dir string) string {
 	f, err := os.OpenFile(names[0], os.O_RDWR, 0)
 	must(t, err)
 	defer f.Close()
-	info, err := f.Stat()
+	raw, err := io.ReadAll(f)
 	must(t, err)
-	var one [1]byte
-	_, err = f.ReadAt(one[:], info.Size()/2)
-	must(t, err)
-	one[0] ^= 4
-	_, err = f.WriteAt(one[:], info.Size()/2)
+	middle := len(bytes.TrimRight(raw, "\x00")) / 2 // zeros may follow the batches
+	_, err = f.WriteAt([]byte{raw[middle] ^ 4}, int64(middle))
 	must(t, err)
 	return names[0]
 }

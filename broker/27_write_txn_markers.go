@@ -97,24 +97,52 @@ func (s *Server) writeMarker(ctx context.Context, m marker) error {
 	if m.topic == shareStateTopic {
 		return s.writeShareMarker(ctx, m)
 	}
-	t, r, err := s.markedReplica(&m)
-	if err != nil {
-		return err
-	}
-	written := make(markerWritten, 1)
-	r.EndTransaction(partition.AnyEpoch, record.Marker{
-		ProducerID: m.producerID, ProducerEpoch: m.producerEpoch, Commit: m.commit, CoordinatorEpoch: m.coordinatorEpoch,
-	}, m.version, 0, written)
-	select {
-	case err = <-written:
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	if errors.Is(err, kerr.InvalidProducerEpoch) || errors.Is(err, kerr.TransactionCoordinatorFenced) {
-		// The coordinator gives up after these errors. A node that no longer leads may be wrong.
-		if !s.confirmed([]replication.GroupID{{Topic: t.ID, Partition: m.partition}})[0] {
-			return errOutdated
+	var result error
+	s.writeRecordMarkers(ctx, []marker{m}, func(_ int, err error) { result = err })
+	return result
+}
+
+// writeRecordMarkers is writeMarker for partitions that have no coordinator over them. It writes all
+// markers at once, so that they can share a sync, and calls done for each as its result comes.
+func (s *Server) writeRecordMarkers(ctx context.Context, markers []marker, done func(i int, err error)) {
+	written := make(markersWritten, len(markers))
+	awaited := make([]*cluster.Topic, len(markers)) // nil: it has its result
+	left := 0
+	for i := range markers {
+		m := &markers[i]
+		t, r, err := s.markedReplica(m)
+		if err != nil {
+			done(i, err)
+			continue
 		}
+		awaited[i], left = t, left+1
+		r.EndTransaction(partition.AnyEpoch, record.Marker{
+			ProducerID: m.producerID, ProducerEpoch: m.producerEpoch, Commit: m.commit, CoordinatorEpoch: m.coordinatorEpoch,
+		}, m.version, i, written)
+	}
+	for ; left > 0; left-- {
+		select {
+		case w := <-written:
+			id := replication.GroupID{Topic: awaited[w.tag].ID, Partition: markers[w.tag].partition}
+			awaited[w.tag] = nil
+			done(w.tag, s.markerOutcome(id, w.err))
+		case <-ctx.Done():
+			for i, t := range awaited {
+				if t != nil {
+					done(i, ctx.Err())
+				}
+			}
+			return
+		}
+	}
+}
+
+// markerOutcome returns the result of a marker, from what the replica has said.
+func (s *Server) markerOutcome(id replication.GroupID, err error) error {
+	// The coordinator gives up after these errors. A node that no longer leads may be wrong.
+	final := errors.Is(err, kerr.InvalidProducerEpoch) || errors.Is(err, kerr.TransactionCoordinatorFenced)
+	if final && !s.confirmed([]replication.GroupID{id})[0] {
+		return errOutdated
 	}
 	return err
 }
@@ -140,8 +168,13 @@ func (s *Server) markedReplica(m *marker) (*cluster.Topic, node.TransactionalRep
 	return t, transactional, s.followerError(t, m.partition, r)
 }
 
-// markerWritten gets the outcome of a marker (partition.ProduceSink).
-type markerWritten chan error
+// markersWritten gets the outcomes of markers (partition.ProduceSink). It has room for all.
+type markersWritten chan writtenMarker
 
-func (w markerWritten) Produced(_ int, r partition.ProduceResult) { w <- r.Err }
-func (markerWritten) Released(int)                                {}
+type writtenMarker struct {
+	tag int
+	err error
+}
+
+func (w markersWritten) Produced(tag int, r partition.ProduceResult) { w <- writtenMarker{tag, r.Err} }
+func (markersWritten) Released(int)                                  {}

@@ -95,10 +95,11 @@ func newMarkerSender(s *Server) *markerSender {
 	return m
 }
 
-// send passes markers on to the partitions' leaders.
+// send passes markers on to the partitions' leaders. It may wait for those of this node.
 func (s *markerSender) send(all []*markerWrite) {
 	image := s.srv.node.Image()
 	remote := map[int32][]*markerWrite{}
+	var own []*markerWrite
 	for _, w := range all {
 		t := image.Topic(w.topic)
 		if t == nil || int(w.partition) >= len(t.Partitions) {
@@ -111,6 +112,10 @@ func (s *markerSender) send(all []*markerWrite) {
 		}
 		switch leader := s.srv.node.Leader(t.ID, w.partition).Node; leader {
 		case s.srv.node.NodeID():
+			if w.topic != offsetsTopic && w.topic != shareStateTopic {
+				own = append(own, w)
+				continue
+			}
 			s.srv.wg.Go(func() {
 				ctx, cancel := context.WithTimeout(s.ctx, markerTime)
 				defer cancel()
@@ -125,6 +130,20 @@ func (s *markerSender) send(all []*markerWrite) {
 	for node, list := range remote {
 		s.remote.add(node, list...)
 	}
+	if len(own) > 0 {
+		s.writeOwn(own)
+	}
+}
+
+// writeOwn writes markers to partitions that this node leads, and waits for their results.
+func (s *markerSender) writeOwn(list []*markerWrite) {
+	ctx, cancel := context.WithTimeout(s.ctx, markerTime)
+	defer cancel()
+	markers := make([]marker, len(list))
+	for i, w := range list {
+		markers[i] = w.marker
+	}
+	s.srv.writeRecordMarkers(ctx, markers, func(i int, err error) { s.settle(list[i], err) })
 }
 
 // request sends markers to another node, in one request.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -54,7 +55,6 @@ type shareFetchCall struct {
 	srv     *Server
 	conn    *conn
 	call    *call
-	request *kmsg.ShareFetchRequest
 	key     shareSessionKey
 	session *shareSession
 	code    *kerr.Error // of the whole answer
@@ -75,6 +75,7 @@ type shareFetchCall struct {
 // shareFetchMemory is what one request leaves to the next. Workers that take records one by one
 // send a request for each.
 type shareFetchMemory struct {
+	request  kmsg.ShareFetchRequest
 	items    []shareItem
 	keys     []sharePartitionKey
 	acquired []protocol.AcquiredRecords
@@ -90,14 +91,16 @@ var shareFetchPool = sync.Pool{New: func() any { return new(shareFetchCall) }}
 // startShareFetch handles the acknowledgements and acquires available records. If there are
 // none, the fetch waits.
 func (c *conn) startShareFetch(k *call, body *wire.Buffer, request []byte) error {
-	req, err := protocol.Decode(k.header.Key, k.header.Version, request)
-	if err != nil {
+	f := shareFetchPool.Get().(*shareFetchCall)
+	f.request.SetVersion(k.header.Version)
+	if err := protocol.DecodeInto(&f.request, request); err != nil {
 		body.Free()
 		k.finish()
 		return badInputf("%v", err)
 	}
-	f := shareFetchPool.Get().(*shareFetchCall)
-	f.srv, f.conn, f.call, f.request = c.srv, c, k, req.(*kmsg.ShareFetchRequest)
+	ownString(f.request.GroupID, &c.sharer.group)
+	ownString(f.request.MemberID, &c.sharer.member)
+	f.srv, f.conn, f.call = c.srv, c, k
 	k.answer = f
 	c.push(k)
 	f.left.Store(1)
@@ -112,6 +115,20 @@ func (c *conn) startShareFetch(k *call, body *wire.Buffer, request []byte) error
 	}
 	f.done(byReader)
 	return nil
+}
+
+// ownString makes a string of a request independent of the request's bytes. last is the one that
+// the connection had before, and most often the same.
+func ownString(s, last *string) {
+	if s == nil {
+		return
+	}
+	if *s == *last {
+		*s = *last // the same text in other memory
+		return
+	}
+	*s = strings.Clone(*s)
+	*last = keptName(*s)
 }
 
 // done says that one of the things in left has happened.
@@ -129,7 +146,7 @@ func (f *shareFetchCall) refuse(code *kerr.Error, text string) bool {
 
 // open checks the request, and finds its session and partitions.
 func (f *shareFetchCall) open() bool {
-	req, may := f.request, f.conn.access()
+	req, may := &f.request, f.conn.access()
 	if req.GroupID != nil {
 		if err := may.check(acl.Read, acl.Group, *req.GroupID); err != nil {
 			_, text := protocol.ErrorOf(err)
@@ -266,7 +283,7 @@ func (f *shareFetchCall) acknowledge() {
 
 // acquire takes available records, or waits for some.
 func (f *shareFetchCall) acquire() {
-	req := f.request
+	req := &f.request
 	if req.ShareSessionEpoch == epochFinal || req.MaxRecords <= 0 || req.MaxBytes <= 0 || f.call.starved {
 		return
 	}
@@ -442,13 +459,15 @@ func (f *shareFetchCall) drop() {
 		f.items[i].taken.Records.Release()
 	}
 	// If the fetch has waited, its timer or a partition may still call it.
-	if f.timer != nil || max(cap(f.items), cap(f.keys), cap(f.acquired)) > 4*fewPartitions {
+	if f.timer != nil || max(cap(f.items), cap(f.keys), cap(f.acquired), cap(f.request.Topics)) > 4*fewPartitions {
 		f.items = nil
 		return
 	}
 	clear(f.items)
+	clear(f.request.Topics)
 	*f = shareFetchCall{shareFetchMemory: shareFetchMemory{
-		items: f.items[:0], keys: f.keys[:0], acquired: f.acquired[:0], encoder: f.encoder,
+		request: kmsg.ShareFetchRequest{Topics: f.request.Topics[:0]},
+		items:   f.items[:0], keys: f.keys[:0], acquired: f.acquired[:0], encoder: f.encoder,
 		answer: protocol.ShareFetchResponse{Topics: f.answer.Topics[:0]},
 	}}
 	shareFetchPool.Put(f)

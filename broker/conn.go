@@ -72,6 +72,8 @@ type conn struct {
 	asked      bool                // a request for more than the versions was read
 	inVain     time.Time           // when it last waited in vain for a leader
 	fetched    [2]map[uint64]int64 // offsets of the last full fetch, by hashes of the partitions; and memory for the next one
+	sharer     shareSessionKey     // as the last ShareFetch named it
+	clientID   string              // of the last request
 
 	draining   atomic.Bool              // read no more requests
 	held       atomic.Int64             // read none before this time, in Unix nanoseconds; 0: at once
@@ -228,6 +230,9 @@ func (c *conn) nextFrame() (int, error) {
 		return 0, badFrameSize(c.ahead[c.start:c.end], size, c.srv.cfg.MaxRequestBytes)
 	}
 	c.start += 4
+	if c.end-c.start >= headerBytes {
+		return size, nil // without a look at the clock
+	}
 	if err := c.fill(headerBytes, c.frameDeadline(0)); err != nil {
 		return 0, fmt.Errorf("read request header: %w", err)
 	}

@@ -34,7 +34,8 @@ func (s *Server) frameLimit(key, version int16) int {
 // dispatch starts the request in the frame. It takes over the frame and the room that was
 // granted for it. After an error the connection ends.
 func (c *conn) dispatch(f *wire.Buffer, granted grant) error {
-	h, body, err := protocol.ParseRequestHeader(f.Data)
+	h, body, err := protocol.ParseNextRequestHeader(f.Data, c.clientID)
+	c.clientID = keptName(h.ClientID)
 	if refusal := c.admits(h.Key); refusal != nil {
 		f.Free()
 		c.srv.release(&granted)
@@ -61,6 +62,17 @@ func (c *conn) dispatch(f *wire.Buffer, granted grant) error {
 		return c.startLimited(k, f, body, set)
 	}
 	return a.start(c, k, f, body)
+}
+
+// longestKeptName limits the names that a connection remembers from one request to the next.
+const longestKeptName = 256
+
+// keptName returns what a connection remembers of a name, so that it need not copy it again.
+func keptName(name string) string {
+	if len(name) > longestKeptName {
+		return ""
+	}
+	return name
 }
 
 // If a request has at least countedBytes, its elements are counted. Each takes about

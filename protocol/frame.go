@@ -36,6 +36,12 @@ var clientID = field{name: "client_id", nullable: true}
 // correlation id is missing: it must be answered (KIP-511), and nobody knows what
 // follows.
 func ParseRequestHeader(frame []byte) (h Header, body []byte, err error) {
+	return ParseNextRequestHeader(frame, "")
+}
+
+// ParseNextRequestHeader is ParseRequestHeader for a connection whose last request had that client
+// id. If this one has the same, it allocates nothing.
+func ParseNextRequestHeader(frame []byte, lastClientID string) (h Header, body []byte, err error) {
 	if len(frame) < 8 {
 		return h, nil, Errorf(kerr.InvalidRequest, "request of %d bytes is too small for a header", len(frame))
 	}
@@ -52,7 +58,9 @@ func ParseRequestHeader(frame []byte) (h Header, body []byte, err error) {
 	w := walker{body: frame, pos: 8}
 	at := w.pos + 2
 	if ok := w.blob(&clientID, 2); ok && w.pos > at {
-		h.ClientID = string(frame[at:w.pos])
+		if h.ClientID = lastClientID; string(frame[at:w.pos]) != lastClientID {
+			h.ClientID = string(frame[at:w.pos])
+		}
 	}
 	if w.err == nil && h.Version >= flexibleFrom {
 		w.flexible = true

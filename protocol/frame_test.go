@@ -136,3 +136,15 @@ func FuzzParseRequestHeader(f *testing.F) {
 		}
 	})
 }
+
+func TestParseNextRequestHeader(t *testing.T) {
+	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID("worker")).AppendRequest(nil, kmsg.NewPtrMetadataRequest(), 7)[4:]
+	for _, last := range []string{"", "worker", "worked", "workers"} {
+		if h, _, err := ParseNextRequestHeader(frame, last); err != nil || h.ClientID != "worker" {
+			t.Errorf("after %q the client id is %q: %v", last, h.ClientID, err)
+		}
+	}
+	if n := testing.AllocsPerRun(10, func() { _, _, _ = ParseNextRequestHeader(frame, "worker") }); n != 0 {
+		t.Errorf("the same client id again takes %v allocations", n)
+	}
+}

@@ -29,7 +29,7 @@ const answerWithin = 8 * time.Second
 
 // internalTopics are names that belong to the broker.
 var internalTopics = map[string]bool{
-	"__consumer_offsets": true, "__transaction_state": true,
+	offsetsTopic: true, transactionsTopic: true,
 	"__share_group_state": true, "__cluster_metadata": true,
 }
 

@@ -19,7 +19,7 @@ import (
 )
 
 // transactionsTopic is the topic that has the state of transactions.
-const transactionsTopic = "__transaction_state"
+const transactionsTopic = node.TransactionsTopic
 
 // maxTransactionBytes limits a batch of that topic. A record has all partitions of a
 // transaction.

@@ -402,7 +402,7 @@ func (w *activeWalk) cut(br *batchReader, cause error) error {
 		return &CorruptionError{File: w.seg.path, Pos: pos, Offset: w.at.offset, Cause: cause}
 	}
 	w.r.unclean = true
-	filled, err := br.onlyZeros(pos)
+	filled, err := br.onlyZeros()
 	if err != nil {
 		return err
 	}

@@ -57,10 +57,10 @@ func (l *Log) syncLocked() error {
 	clean := l.mu.durable.index >= end.index
 	file, bytes := l.active().file, end.pos-l.mu.durable.pos
 	journal := l.mu.journalDirty
-	alone := l.cfg.SyncAlone && bytes > 0 && bytes <= fewBytes && end.pos <= l.active().filled.Load()
 	if journal {
 		file, bytes = l.mu.journal.file, 0
 	}
+	alone := l.cfg.SyncAlone && bytes > 0 && bytes <= fewBytes && end.pos <= l.active().filled.Load()
 	l.mu.Unlock()
 	if err != nil || clean {
 		return err

@@ -437,7 +437,7 @@ func (s *segmentScan) broken(r *batchReader, cause error) error {
 		s.in.seen = s.in.seen || s.in.mark.at.base == s.start.base // named here
 		return s.in.damage(s.name, pos, s.m.offset, cause)
 	}
-	filled, err := r.onlyZeros(pos)
+	filled, err := r.onlyZeros()
 	if err != nil {
 		return err
 	}

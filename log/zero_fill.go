@@ -103,9 +103,9 @@ func (l *Log) cutFile(seg *segment, pos int64) error {
 	return l.syncFile(seg.file, 0)
 }
 
-// onlyZeros reports whether the reader has nothing but zeros from pos on.
-func (r *batchReader) onlyZeros(pos int64) (bool, error) {
-	for pos < r.end {
+// onlyZeros reports whether the reader has nothing but zeros from its position on.
+func (r *batchReader) onlyZeros() (bool, error) {
+	for pos := r.pos; pos < r.end; {
 		b, err := r.load(pos, int(min(r.end-pos, int64(len(r.win)), int64(len(zeros)))))
 		if err != nil {
 			return false, err

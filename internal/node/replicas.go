@@ -20,9 +20,9 @@ import (
 	"github.com/fanfold/fanfold/replication"
 )
 
-// transactionsTopic has the state of transactions. Each waits for two syncs of it, and for two of its own
+// TransactionsTopic has the state of transactions. Each waits for two syncs of it, and for two of its own
 // partitions, one after the other.
-const transactionsTopic = "__transaction_state"
+const TransactionsTopic = "__transaction_state"
 
 // Limits for what one partition keeps and decodes.
 const (
@@ -137,7 +137,7 @@ func (n *Node) openReplica(ctx context.Context, t *cluster.Topic, number int32, 
 		Flush:    s.flush,
 		Logger:   n.opts.Logger.With("topic", t.Name, "partition", number),
 
-		SyncAlone: t.Name == transactionsTopic,
+		SyncAlone: t.Name == TransactionsTopic,
 	})
 	if err != nil {
 		cannot(err)

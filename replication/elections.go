@@ -41,6 +41,9 @@ type elections struct {
 
 func newElections(n *Node) *elections {
 	e := &elections{node: n, wake: make(chan struct{}, 1)}
+	for _, cause := range election.Causes {
+		n.stats.elections.WithLabelValues(string(cause)) // the metric is there before the first election
+	}
 	e.elector = election.New(n.cfg.NodeID, n.Alive, func(cause election.Cause) {
 		n.stats.elections.WithLabelValues(string(cause)).Inc()
 	})

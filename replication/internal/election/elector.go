@@ -68,6 +68,9 @@ const (
 	causeTimeout   Cause = "timeout"   // an earlier attempt brought no leader
 )
 
+// Causes has all of them.
+var Causes = []Cause{causeSuspected, causeRestarted, causeResigned, causeFresh, CauseNoLeader, causeTimeout}
+
 // Replica is a replica that takes part in elections. It is a partition's or the metadata's.
 type Replica interface {
 	// View returns the group as the replica sees it, and false if the replica does not run.

@@ -161,3 +161,20 @@ func TestTransactionsWaitForAllNodes(t *testing.T) {
 	}
 	findTransaction(t, c, id)
 }
+
+// A node that was replaced as the coordinator without knowing has not heard of the newest transaction.
+// If it refused the commit, the producer would end for good.
+func TestOutdatedCoordinatorRefusesNoCommit(t *testing.T) {
+	node := newTestNode(t)
+	c := dial(t, testServer(t, node, Config{}))
+	findTransaction(t, c, "payments")
+	init := kmsg.NewPtrInitProducerIDRequest()
+	init.TransactionalID, init.TransactionTimeoutMillis = ptr("payments"), 60_000
+	producer := ask[*kmsg.InitProducerIDResponse](c, 4, init)
+	end := kmsg.NewPtrEndTxnRequest()
+	end.TransactionalID, end.ProducerID, end.ProducerEpoch, end.Commit = "payments", producer.ProducerID, producer.ProducerEpoch, true
+	node.unsure.Store(true)
+	wantCode(t, "another node may lead", ask[*kmsg.EndTxnResponse](c, 3, end).ErrorCode, kerr.CoordinatorLoadInProgress)
+	node.unsure.Store(false)
+	wantCode(t, "this node leads", ask[*kmsg.EndTxnResponse](c, 3, end).ErrorCode, kerr.InvalidTxnState)
+}

@@ -110,6 +110,12 @@ func (t *transactions) ask(ctx context.Context, id string, step transactionStep)
 			return transaction.Answer{}, refused
 		}
 		answer := got.(transaction.Answer)
+		if answer.Err != nil && answer.Err != kerr.ConcurrentTransactions {
+			// A refusal writes nothing. So it may come from a node that was replaced without knowing.
+			if outdated := t.confirm(ctx, id); outdated != nil {
+				return transaction.Answer{}, outdated
+			}
+		}
 		if !answer.NeedsID {
 			return answer, answer.Err
 		}
@@ -119,6 +125,16 @@ func (t *transactions) ask(ctx context.Context, id string, step transactionStep)
 			return transaction.Answer{}, kerr.CoordinatorLoadInProgress // clients try again
 		}
 	}
+}
+
+// confirm returns nil if this node is still the coordinator of a transactional id.
+func (t *transactions) confirm(ctx context.Context, id string) *kerr.Error {
+	_, err := await(ctx, func(token machine.Token) {
+		t.shards.Submit(id, shard.Request[*transaction.Machine]{Token: token,
+			Read: func(_ *transaction.Machine, out *machine.Effects) { out.Answer(token, nil) },
+		})
+	})
+	return err
 }
 
 // checkTransactional returns why a request with this transactional id is not served, or nil.

@@ -182,11 +182,27 @@ func (c *checker) committed(t *Transaction) bool {
 	return t.Outcome == Committed || t.Outcome == Unknown && c.seen[t] > 0
 }
 
+// openUntil returns a time at which a transaction was open in a list for certain. It is 0 for a
+// record without a transaction.
+//
+// No list can know of a commit before the client asks for it. But the coordinator may abort at any
+// time, and its markers reach the lists one by one. So one list may still take appends long after
+// another one has its marker.
+func (c *checker) openUntil(t *Transaction, l List) int64 {
+	switch {
+	case t == nil:
+		return 0
+	case c.committed(t):
+		return t.AskedToCommit
+	}
+	return t.LastAppend[l]
+}
+
 // checkReads compares what readers got with what is there in the end.
 func (c *checker) checkReads() {
 	spans := map[List]*spans{}
 	for _, l := range c.lists {
-		spans[l] = c.newSpans(c.h.Final[l].Spans)
+		spans[l] = c.newSpans(l)
 	}
 	for i := range c.h.Reads {
 		r := &c.h.Reads[i]
@@ -214,7 +230,7 @@ func (c *checker) checkRead(r *Read, f *Final) {
 	want := f.Records[from:max(from, to)]
 	for _, got := range r.Records {
 		t := c.owner[got.Value]
-		if t != nil && r.At < t.OpenUntil {
+		if r.At < c.openUntil(t, r.List) {
 			c.add(IntermediateRead, "%s got %v of %v in %v at %d while it was open", r.Reader, got.Value, t, r.List, got.Offset)
 		}
 		for len(want) > 0 && want[0].Offset < got.Offset {
@@ -244,14 +260,12 @@ type spans struct {
 	latest []int   // for each, which of it and those before was open the longest
 }
 
-func (c *checker) newSpans(all []Span) *spans {
+func (c *checker) newSpans(l List) *spans {
+	all := c.h.Final[l].Spans
 	s := &spans{sorted: slices.SortedFunc(slices.Values(all), func(a, b Span) int { return cmp.Compare(a.First, b.First) })}
 	latest := 0
 	for i, one := range s.sorted {
-		s.until = append(s.until, 0)
-		if t := c.owner[one.Value]; t != nil {
-			s.until[i] = t.OpenUntil
-		}
+		s.until = append(s.until, c.openUntil(c.owner[one.Value], l))
 		if s.until[i] > s.until[latest] {
 			latest = i
 		}

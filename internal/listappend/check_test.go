@@ -24,12 +24,12 @@ func v(transaction uint32, seq uint64) history.Value { return history.ValueOf(tr
 func sound() *History {
 	return &History{
 		Transactions: []*Transaction{
-			{Name: "first", Outcome: Committed, OpenUntil: 10, Appends: []Append{{a, v(1, 1)}, {a, v(1, 2)}, {b, v(1, 3)}}},
+			{Name: "first", Outcome: Committed, AskedToCommit: 10, Appends: []Append{{a, v(1, 1)}, {a, v(1, 2)}, {b, v(1, 3)}}},
 			{
-				Name: "second", Outcome: Unknown, OpenUntil: 20, Appends: []Append{{a, v(2, 1)}, {b, v(2, 2)}},
+				Name: "second", Outcome: Unknown, AskedToCommit: 20, Appends: []Append{{a, v(2, 1)}, {b, v(2, 2)}},
 				Taken: []Taken{{Group: "g", List: a, From: 0, To: 3, Values: []history.Value{v(1, 1), v(1, 2)}}},
 			},
-			{Name: "third", OpenUntil: 22, Appends: []Append{{a, v(3, 1)}, {b, v(3, 2)}}},
+			{Name: "third", LastAppend: map[List]int64{a: 22, b: 22}, Appends: []Append{{a, v(3, 1)}, {b, v(3, 2)}}},
 		},
 		Reads: []Read{
 			{List: a, Reader: "reader", From: 0, To: 3, Stable: 3, At: 12, Records: []Record{{0, v(1, 1)}, {1, v(1, 2)}}},
@@ -83,6 +83,9 @@ func TestWrongHistories(t *testing.T) {
 		"a reader was told that an open transaction is decided": {func(h *History) {
 			h.Reads[3].Stable = 2
 		}, []Kind{IntermediateRead}},
+		"an aborted transaction was over in a partition that took more of it later": {func(h *History) {
+			h.Transactions[2].LastAppend[a] = 26
+		}, []Kind{IntermediateRead}},
 		"a reader went over a record": {func(h *History) {
 			h.Reads[0].Records = h.Reads[0].Records[1:]
 		}, []Kind{Disagreement}},
@@ -129,6 +132,15 @@ func TestWrongHistories(t *testing.T) {
 		if !slices.Equal(got, test.want) || r.Total() != len(got) {
 			t.Errorf("%s: found %v", name, r.Anomalies)
 		}
+	}
+}
+
+// An abort reaches the partitions one by one. Until then they take appends.
+func TestAbortReachesOnePartitionLate(t *testing.T) {
+	h := sound()
+	h.Transactions[2].LastAppend[b] = 26 // the reader has seen the marker in a at 25
+	if r := Check(h); r.Total() != 0 {
+		t.Error(r.Anomalies)
 	}
 }
 

@@ -17,7 +17,8 @@
 //   - Write cycles (G0) are allowed. Appends take no locks. Two transactions may write to two
 //     partitions at once, and be in another order in each.
 //   - Partitions show a transaction one after the other. So a reader may see its records in one
-//     partition before those in another, and several reads are no snapshot.
+//     partition before those in another, and several reads are no snapshot. An aborted
+//     transaction may be over in one partition while another one still takes its records.
 //   - What a transaction reads is not a part of it. Only the offsets that it commits are.
 //
 // So an order of two transactions counts only if one of them was decided before the other:

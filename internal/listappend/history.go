@@ -42,10 +42,9 @@ type Transaction struct {
 	Taken   []Taken
 	Outcome Outcome
 
-	// OpenUntil is a time at which the transaction was open for certain: when its client first
-	// asked to end it, or sent the last request that was carried out. Times only have to be of
-	// one clock.
-	OpenUntil int64
+	// Times only have to be of one clock.
+	AskedToCommit int64          // when the client first asked; 0: never
+	LastAppend    map[List]int64 // when it sent the last append to each list that was acknowledged
 }
 
 // String is the transaction's name and outcome.

@@ -100,7 +100,7 @@ func (x *transactor) goOn(id int64, epoch int16) {
 // again.
 func (x *transactor) transact(ctx context.Context) bool {
 	x.count++
-	t := &listappend.Transaction{Name: fmt.Sprintf("%s %d of client %d", x.id, x.count, x.client.Number)}
+	t := &listappend.Transaction{Name: fmt.Sprintf("%s %d of client %d", x.id, x.count, x.client.Number), LastAppend: map[listappend.List]int64{}}
 	x.began, x.added, x.died, x.producer.refused = time.Now(), false, false, nil
 	if x.group != "" && !x.take(ctx, t) {
 		return true
@@ -153,7 +153,7 @@ func (x *transactor) append(ctx context.Context, t *listappend.Transaction) bool
 	for _, s := range batches {
 		x.doubt = x.doubt || s.maybe
 		if all = all && s.acked; s.acked {
-			t.OpenUntil = max(t.OpenUntil, s.start)
+			t.LastAppend[listOf(s.place)] = s.start
 		}
 	}
 	if err := x.producer.refused; err != nil {
@@ -217,9 +217,8 @@ func (x *transactor) end(ctx context.Context, t *listappend.Transaction, commit 
 		req.SetVersion(endTxnOldVersion)
 	}
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = x.id, x.producer.id, x.producer.epoch, commit
-	asked := x.w.history.Now()
 	if commit {
-		t.Outcome = listappend.Unknown
+		t.Outcome, t.AskedToCommit = listappend.Unknown, x.w.history.Now()
 	}
 	a := x.ask(ctx, transactionCoordinator, x.id, req, func(r kmsg.Response) int16 { return r.(*kmsg.EndTxnResponse).ErrorCode })
 	if !x.well("EndTxn", a) {
@@ -229,7 +228,7 @@ func (x *transactor) end(ctx context.Context, t *listappend.Transaction, commit 
 		return false
 	}
 	if commit {
-		t.Outcome, t.OpenUntil = listappend.Committed, asked
+		t.Outcome = listappend.Committed
 		for _, taken := range t.Taken {
 			x.taken = taken.To
 		}

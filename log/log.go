@@ -115,7 +115,7 @@ type Config struct {
 	Urgent bool
 
 	// SyncAlone says that the log's records are few, and that much else waits for them. While it has
-	// zeros ahead (SyncConfig.ZeroFill), its syncs do not wait to be shared.
+	// zeros ahead (SyncConfig.ZeroFill), its syncs do not wait to be shared, even if the disk is busy.
 	SyncAlone bool
 
 	// First says where a log begins if Open creates it. Zero means entry 1 at offset 0.
@@ -195,7 +195,7 @@ type Log struct {
 	announcement announcement   // to it: that Sync will be called
 	announced    atomic.Bool    // about what announcement.made is, without a lock
 	more         atomic.Bool    // the next Sync is soon followed by another
-	alone        atomic.Bool    // the last Sync did not wait for others, so none is announced
+	alone        atomic.Bool    // Config.SyncAlone was in effect for the last Sync, so none is announced
 
 	// markMu is held while the mark is written.
 	markMu lock.Mutex

@@ -38,7 +38,8 @@ type SyncConfig struct {
 // SyncScheduler makes files durable for all logs of a file system. Callers that ask for
 // the same file share a sync. Files that wait while another sync runs share one sync of
 // the whole file system. If much was written, or if that sync takes long, files are
-// synced by themselves, a bounded number at a time.
+// synced by themselves, a bounded number at a time. So are logs that have overwritten
+// a few bytes, while few others want a sync.
 //
 // The goroutines of the callers do the work. It starts none.
 type SyncScheduler struct {
@@ -54,8 +55,8 @@ type SyncScheduler struct {
 		active  map[vfs.File]struct{} // being synced one by one
 		waiting map[vfs.File]*syncRequest
 		queue   []*syncRequest // waiting, in order
-		whole   bool           // a sync of the whole file system runs
-		alone   bool           // syncAlone runs; it is not counted in running
+		whole   int            // files for which a sync of the whole file system runs
+		alone   int            // calls of syncAlone; they are not counted in running
 		noWhole bool           // there is no such sync here
 		closed  bool
 		idle    *sync.Cond
@@ -73,7 +74,8 @@ type SyncScheduler struct {
 		// the whole for each file it was for.
 		one, wholeTook, wholeEach time.Duration
 
-		load diskLoad
+		load  diskLoad
+		crowd float64 // see smallCrowd
 	}
 }
 
@@ -215,35 +217,6 @@ func (s *SyncScheduler) sync(f vfs.File, bytes int64, a *announcement, again boo
 	return r.err
 }
 
-// beginAlone reports whether the caller may call syncAlone, which it then must. One file at a time
-// may, because each such sync flushes the disk once more.
-func (s *SyncScheduler) beginAlone() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.mu.alone || s.mu.closed {
-		return false
-	}
-	s.mu.alone = true
-	return true
-}
-
-// syncAlone syncs a file at once, beside whatever runs, and nobody waits for it. It is for a few bytes
-// that overwrite others. That takes less time than the rest of a shared sync, and no commit of the
-// file system's journal.
-func (s *SyncScheduler) syncAlone(f vfs.File) error {
-	start := s.cfg.Now()
-	err := f.Sync()
-	d := s.cfg.Now().Sub(start)
-	if s.cfg.Observe != nil {
-		s.cfg.Observe(d, 1)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.mu.alone, s.mu.load.filled = false, false
-	s.mu.idle.Broadcast()
-	return err
-}
-
 // wholeSync is one sync of the whole file system, for all who asked before it
 // began.
 type wholeSync struct {
@@ -310,7 +283,7 @@ func (s *SyncScheduler) serve(batch []*syncRequest) {
 	s.all(batch)
 	s.mu.Lock()
 	s.mu.running--
-	s.mu.whole = false
+	s.mu.whole = 0
 	for _, r := range batch {
 		s.ended(r.bytes, r.of)
 	}
@@ -396,7 +369,7 @@ func (s *SyncScheduler) next(own *syncRequest) {
 		return
 	}
 	if s.wholePays(len(s.mu.queue)) {
-		s.mu.whole = true
+		s.mu.whole = len(s.mu.queue)
 		if i := slices.Index(s.mu.queue, own); i > 0 {
 			s.mu.queue[0], s.mu.queue[i] = s.mu.queue[i], s.mu.queue[0]
 		}
@@ -463,7 +436,7 @@ func (s *SyncScheduler) wake() {
 // wholePays reports whether one sync of the whole file system is to serve n files. The caller
 // holds mu.
 func (s *SyncScheduler) wholePays(n int) bool {
-	return !s.mu.noWhole && !s.mu.whole && s.mu.bytes <= mostGathered && n >= s.cfg.WholeFrom && s.mu.wholeEach <= s.mu.one
+	return !s.mu.noWhole && s.mu.whole == 0 && s.mu.bytes <= mostGathered && n >= s.cfg.WholeFrom && s.mu.wholeEach <= s.mu.one
 }
 
 func (s *SyncScheduler) busy(f vfs.File) bool {
@@ -489,7 +462,7 @@ func (s *SyncScheduler) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.closed = true
-	for s.mu.running > 0 || s.mu.alone || len(s.mu.queue) > 0 {
+	for s.mu.running > 0 || s.mu.alone > 0 || len(s.mu.queue) > 0 {
 		s.mu.idle.Wait()
 	}
 	return nil

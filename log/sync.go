@@ -60,15 +60,16 @@ func (l *Log) syncLocked() error {
 	if journal {
 		file, bytes = l.mu.journal.file, 0
 	}
-	alone := l.cfg.SyncAlone && bytes > 0 && bytes <= fewBytes && end.pos <= l.active().filled.Load()
+	entries := int(end.index - l.mu.durable.index)
+	overwrote := l.scheduler != nil && bytes > 0 && bytes <= fewBytes && end.pos <= l.active().filled.Load()
 	l.mu.Unlock()
 	if err != nil || clean {
 		return err
 	}
-	if alone && l.scheduler.beginAlone() {
-		l.alone.Store(true)
-		l.RetractSync()
-		err = l.scheduler.syncAlone(file)
+	if overwrote && l.scheduler.beginAlone(&l.announcement, entries, l.cfg.SyncAlone) {
+		l.alone.Store(l.cfg.SyncAlone)
+		l.RetractSync() // others may wait for this one
+		err = l.scheduler.syncAlone(file, &l.announcement)
 	} else {
 		l.alone.Store(false)
 		err = l.syncFile(file, bytes)

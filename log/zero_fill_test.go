@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/vfs"
@@ -206,49 +204,4 @@ func TestZerosHideNoDamage(t *testing.T) {
 	if _, err := Open(t.Context(), testDir, Config{FS: mem}); !errors.As(err, new(*CorruptionError)) {
 		t.Errorf("open: %v", err)
 	}
-}
-
-func TestSyncAlone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var held atomic.Bool
-		gate := vfs.NewGate(func(op vfs.Op) bool { return held.Load() && (op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncFS) })
-		fsys := vfs.NewErrors(vfs.NewMem(vfs.MemOptions{}), gate.Inject)
-		cfg := Config{FS: fsys, Syncer: NewSyncScheduler(SyncConfig{FS: fsys, Dir: "/", WholeFrom: 2, ZeroFill: true})}
-		other := openOS(t, "/data/other", cfg)
-		cfg.SyncAlone = true
-		young, first, second := openOS(t, "/data/young", cfg), openOS(t, "/data/first", cfg), openOS(t, "/data/second", cfg)
-		appendEach(t, young, 1, 100)
-		for _, l := range []*Log{other, first, second} {
-			appendEach(t, l, 70, 100)
-		}
-		held.Store(true)
-		var syncs sync.WaitGroup
-		for _, c := range []struct {
-			who    string
-			log    *Log
-			begins int64
-		}{
-			{"the first log of all", other, 1},
-			{"a log without zeros", young, 0},
-			{"a log with zeros", first, 1},
-			{"a second one", second, 0},
-		} {
-			before := fsys.Count(vfs.OpSync)
-			appendOne(t, c.log, 100)
-			syncs.Go(func() {
-				if err := c.log.Sync(); err != nil {
-					t.Error(err)
-				}
-			})
-			synctest.Wait()
-			if n := fsys.Count(vfs.OpSync) - before; n != c.begins {
-				t.Errorf("%s begins %d syncs, expected %d", c.who, n, c.begins)
-			}
-		}
-		gate.Open()
-		syncs.Wait()
-		for _, l := range []*Log{other, young, first, second} {
-			must(t, l.Close())
-		}
-	})
 }

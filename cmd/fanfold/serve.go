@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -251,44 +250,6 @@ func advertisedAddress(address string, bound net.Addr) (string, error) {
 		}
 	}
 	return net.JoinHostPort(host, port), nil
-}
-
-// This is what partitions, connections, compaction and queues need. It is no garbage, so it comes
-// on top of memory.limit.bytes.
-const (
-	replicaMemory        = 56 << 10 // of a partition that only this node has
-	clusterReplicaMemory = 64 << 10 // of one that others have, too
-)
-
-// limitMemory sets the garbage collector's limit until ctx ends. It follows the metadata, and not
-// what is open already. Otherwise the collector would run all the time while a thousand new
-// partitions open. After a thousand were deleted, they still need memory until they are closed,
-// so the limit falls by an eighth a second at most.
-func (r *running) limitMemory(ctx context.Context) {
-	ticker := time.NewTicker(time.Second)
-	defer ticker.Stop()
-	for set, least := int64(0), int64(0); ; {
-		changed, image := r.node.Changed(), r.node.Image()
-		limit := r.settings.MemoryLimitBytes + r.server.ConnectionMemory() + r.node.CleanerMemory() + r.server.QueueMemory()
-		if n := image.Node(r.node.NodeID()); n != nil && len(image.Nodes()) > 1 {
-			limit += int64(n.Hosted()) * clusterReplicaMemory
-		} else if n != nil {
-			limit += int64(n.Hosted()) * replicaMemory
-		}
-		if limit = max(limit, least); limit != set { // it stops the world
-			debug.SetMemoryLimit(limit)
-			set = limit
-		}
-		least = set
-		select {
-		case <-ticker.C:
-			least -= set / 8
-		case <-changed:
-		case <-r.server.QueueMemoryChanged():
-		case <-ctx.Done():
-			return
-		}
-	}
 }
 
 // advertised returns the addresses that clients are told, with the ports that were really bound.

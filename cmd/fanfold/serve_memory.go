@@ -1,0 +1,75 @@
+package main
+
+import (
+	"context"
+	"os"
+	"runtime/debug"
+	"runtime/metrics"
+	"time"
+)
+
+// This is what partitions, connections, compaction and queues need. It is no garbage, so it comes
+// on top of memory.limit.bytes.
+const (
+	replicaMemory        = 56 << 10 // of a partition that only this node has
+	clusterReplicaMemory = 64 << 10 // of one that others have, too
+)
+
+// limitMemory sets the garbage collector's limit and pace until ctx ends. The limit follows the metadata,
+// and not what is open already. Otherwise the collector would run all the time while a thousand new
+// partitions open. After a thousand were deleted, they still need memory until they are closed,
+// so the limit falls by an eighth a second at most.
+func (r *running) limitMemory(ctx context.Context) {
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
+	for set, least := int64(0), int64(0); ; {
+		changed, image := r.node.Changed(), r.node.Image()
+		limit := r.settings.MemoryLimitBytes + r.server.ConnectionMemory() + r.node.CleanerMemory() + r.server.QueueMemory()
+		if n := image.Node(r.node.NodeID()); n != nil && len(image.Nodes()) > 1 {
+			limit += int64(n.Hosted()) * clusterReplicaMemory
+		} else if n != nil {
+			limit += int64(n.Hosted()) * replicaMemory
+		}
+		if limit = max(limit, least); limit != set { // it stops the world
+			debug.SetMemoryLimit(limit)
+			set = limit
+		}
+		least = set
+		select {
+		case <-ticker.C:
+			least -= set / 8
+			paceCollector()
+		case <-changed:
+		case <-r.server.QueueMemoryChanged():
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// A small heap may grow to about smallHeap before it is collected. Go's default is twice what is in
+// use. A broker with a few partitions uses 3 MiB, and would be collected three times a second at
+// 1,000 jobs a second. More than one request in a hundred would meet a collection.
+const (
+	smallHeap        = 20 << 20
+	defaultGCPercent = 100
+	largestGCPercent = 400 // Go also lets an empty heap grow to 4 MiB for each 100
+)
+
+// gcPercentFor returns by how many percent a heap may grow of which that many bytes are in use. It has
+// few steps, because each change stops the world.
+func gcPercentFor(live uint64) int {
+	return min(max(100*int(smallHeap/max(live, 1<<20))-100, defaultGCPercent), largestGCPercent)
+}
+
+// paceCollector applies gcPercentFor, unless the environment has set the pace.
+func paceCollector() {
+	if os.Getenv("GOGC") != "" {
+		return
+	}
+	now := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/gogc:percent"}}
+	metrics.Read(now)
+	if percent := gcPercentFor(now[0].Value.Uint64()); uint64(percent) != now[1].Value.Uint64() {
+		debug.SetGCPercent(percent)
+	}
+}

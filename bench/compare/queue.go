@@ -31,7 +31,8 @@ var queueWorkloads = []workload{
 	},
 	{
 		name: "queue-latency", title: "1,000 records a second of 1 KiB to a queue of 4 partitions, from due until one of 16 workers has it",
-		systems: queueSystems, warm: true, targets: []target{against(p99, kafka, 0.5)}, plots: []string{p50, p99}, run: queueLatency, bare: true,
+		systems: with(queueSystems, fanfoldUnsynced), warm: true,
+		targets: []target{against(p99, kafka, 0.5)}, plots: []string{p50, p99}, run: queueLatency, bare: true,
 	},
 	{
 		name: "queue-delayed", title: "A queue of 10 million records, 100,000 of them delayed: until a worker has a new record",

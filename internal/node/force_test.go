@@ -194,6 +194,8 @@ func TestClusterTakesBackWhatDidNotBeginAnew(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { done <- n.ForceEmpty(ctx, n.Image().Topic(topic).ID, 0) }()
 		wanted(topic, 1)
+		// Node 2 may see its change before the leader's answer to it. A later question gets its answer later.
+		c.eventually("the leader has answered", func() error { return n.metadata.AwaitLeader(t.Context()) })
 		cancel()
 		if err := <-done; !errors.Is(err, kerr.RequestTimedOut) {
 			t.Errorf("%s: %v", topic, err)

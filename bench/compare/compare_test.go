@@ -53,29 +53,6 @@ func TestRatioIsOfTheSameRound(t *testing.T) {
 	}
 }
 
-// A system is warm when a run is no better than the best one before it, within 3 %.
-func TestWarmUp(t *testing.T) {
-	for _, c := range []struct {
-		metric string
-		values []float64
-		runs   int
-	}{
-		{mbPerSecond, []float64{100, 150, 180, 184, 300}, 4},
-		{mbPerSecond, []float64{100, 90, 200}, 2},
-		{p99, []float64{100, 50, 20, 19.8, 1}, 4},
-		{mbPerSecond, []float64{1, 2, 4, 8, 16, 32, 64, 128, 256}, mostWarmRuns},
-	} {
-		next := 0
-		runs, err := warmUp(metricNamed(c.metric), func() (measured, error) {
-			next++
-			return measured{Values: sample{c.metric: c.values[next-1]}}, nil
-		})
-		if err != nil || runs != c.runs || next != c.runs {
-			t.Errorf("%s of %v: warm after %d runs (%d made, %v), want %d", c.metric, c.values, runs, next, err, c.runs)
-		}
-	}
-}
-
 func TestTargets(t *testing.T) {
 	fast := map[string][]float64{fanfold: {190}, kafka: {200}, floor: {200}}
 	slow := map[string][]float64{fanfold: {170}, kafka: {200}, floor: {200}}
@@ -110,6 +87,9 @@ func TestWorkloadsAreWhole(t *testing.T) {
 			t.Errorf("%s: twice, or not whole", w.name)
 		}
 		seen[w.name] = true
+		if w.warm && w.cold {
+			t.Errorf("%s: it is warmed up, but no server runs", w.name)
+		}
 		for _, target := range w.targets {
 			_ = target.text() // panics for a metric that does not exist
 			for _, b := range target.bounds {
@@ -147,6 +127,7 @@ func TestReport(t *testing.T) {
 	}
 	r := rounds(mbPerSecond, map[string][]float64{fanfold: {100, 120, 110}, kafka: {200, 210, 190}, floor: {1300, 1400, 1500}})
 	r.LeftOut = map[string]string{kafkaSynced: "no Java"}
+	r.Warmups = map[string]warmup{fanfold: {2, true}, kafka: {60, false}}
 	if err := r.save(out); err != nil {
 		t.Fatal(err)
 	}
@@ -161,6 +142,7 @@ func TestReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"**missed**", "Where Fanfold loses", "110 (100–120)", "1400 (1300–1500)", "Left out: Kafka synced (no Java)", "results/produce-1k-mb_s.svg", "## Reasons",
+		"Fanfold was warm after 2 runs. Kafka unsynced was not warm after 60 runs.",
 		"| [Write, large batches: MB/s](#produce-1k) | 110 | not measured | not measured | 200 |"} {
 		if !strings.Contains(string(text), want) {
 			t.Errorf("the report lacks %q:\n%s", want, text)

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -91,6 +90,7 @@ func (c *comparison) workload(ctx context.Context, w *workload) (err error) {
 	r := &results{
 		Workload: w.name, Title: w.title, Started: time.Now().Truncate(time.Second), Command: c.command,
 		Machine: describeMachine(c.work), Versions: map[string]string{}, LeftOut: map[string]string{},
+		Warmups: map[string]warmup{},
 	}
 	dir := filepath.Join(c.work, w.name)
 	var contenders []*contender
@@ -162,21 +162,18 @@ func (c *comparison) rounds(ctx context.Context, w *workload, contenders []*cont
 	}
 	if w.warm && c.warmRun > 0 {
 		for _, s := range contenders {
-			runs, err := warmUp(metricNamed(w.plots[0]), func() (measured, error) {
-				t := turnOf(s, 0)
-				t.settings.duration = c.warmRun
-				return c.take(w, t)
-			})
+			done, err := c.warm(w, func() *turn { return turnOf(s, 0) })
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(c.out, "  warm after %d runs  %s\n", runs, s.title())
+			r.Warmups[s.name()] = done
+			fmt.Fprintf(c.out, "  %s  %s\n", done, s.title())
 		}
 	}
 	for round := 1; round <= settings.runs; round++ {
 		for i := range contenders {
 			s := contenders[(i+round-1)%len(contenders)]
-			m, err := c.take(w, turnOf(s, round))
+			m, err := c.takeCompiling(w, turnOf(s, round))
 			if err != nil {
 				return err
 			}
@@ -186,34 +183,6 @@ func (c *comparison) rounds(ctx context.Context, w *workload, contenders []*cont
 		}
 	}
 	return nil
-}
-
-// What a system that warms up may still gain from one run to the next, and how many runs it gets.
-const (
-	warmGain     = 0.03
-	mostWarmRuns = 8
-)
-
-// warmUp has a system run until it no longer gets better: Java compiles what it runs often, and
-// a short warm-up would be unfair to Kafka.
-func warmUp(by metric, run func() (measured, error)) (runs int, err error) {
-	best := math.NaN()
-	for runs = 1; runs <= mostWarmRuns; runs++ {
-		m, err := run()
-		if err != nil {
-			return runs, err
-		}
-		value := m.Values[by.name]
-		gain := value/best - 1
-		if !by.higher {
-			gain = best/value - 1
-		}
-		if gain <= warmGain {
-			return runs, nil
-		}
-		best = value
-	}
-	return mostWarmRuns, nil
 }
 
 // settle keeps one system's unwritten pages, and the memory that it freed, from

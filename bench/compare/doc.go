@@ -4,7 +4,7 @@
 // (bench/floor), on one machine and in one run. If others use the machine too, a figure says little
 // without the figure of another system from the same minutes.
 //
-//	go run ./bench/compare                                    everything, in some two hours
+//	go run ./bench/compare                                    everything, in several hours
 //	go run ./bench/compare -short -workloads single           those of one node, briefly, beside Kafka alone
 //	go run ./bench/compare -short -workloads produce-1k       one of them, in a minute
 //	go run ./bench/compare -quick -systems fanfold,floor -out /tmp/quick   does everything work? two minutes
@@ -18,12 +18,13 @@
 //	go run ./bench/compare -report                            only writes RESULTS.md again
 //
 // For each workload, every system is started on the loopback address. It is warmed up with the
-// workload itself until it gets no faster, except where the start is what is measured. Then the
-// systems take turns, in another order each round. Between turns the topic is deleted and the file
-// systems are synced, so that no system pays for unwritten pages of another one. CPU time, memory
-// and bytes written are those of the server's process, from /proc, in the time that counts. Every
-// run is verified: what was acknowledged is read back, and compared by count and checksum. If a run
-// fails this, it fails as a whole.
+// workload itself until it gets no faster and Java's compilers have little to do, except where the
+// start is what is measured. For Kafka that takes minutes. Then the systems take turns, in another
+// order each round. Between turns the topic is deleted and the file systems are synced, so that no
+// system pays for unwritten pages of another one. CPU time, memory and bytes written are those of
+// the server's process, from /proc, in the time that counts. Every run is verified: what was
+// acknowledged is read back, and compared by count and checksum. If a run fails this, it fails as a
+// whole.
 //
 // In workloads of three nodes, every system is a cluster of three processes on this machine, and
 // topics have three replicas. CPU time, memory and bytes written are the sums of all nodes. If a node

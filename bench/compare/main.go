@@ -36,6 +36,7 @@ type options struct {
 	settings
 	workloads, systems string
 	out, dir, before   string
+	warmRuns           int
 	fillCache          bool
 	list, report, keep bool
 	quick, short       bool
@@ -52,7 +53,8 @@ func parse(args []string) (options, error) {
 	flags.IntVar(&o.runs, "runs", 0, "rounds that count; each system has its turn in each (default: 5, of failovers 30, of catching up 3)")
 	flags.DurationVar(&o.duration, "duration", 2*time.Second, "what counts of a run")
 	flags.DurationVar(&o.warmup, "warmup", 500*time.Millisecond, "load before that, in each run")
-	flags.DurationVar(&o.warmRun, "warm-run", 6*time.Second, "a run that warms a system up, before the first round; there are more until it gets no faster")
+	flags.DurationVar(&o.warmRun, "warm-run", 6*time.Second, "a run that warms a system up, before the first round; there are more until it gets no faster and Java has compiled what it runs")
+	flags.IntVar(&o.warmRuns, "warm-runs", 60, "the most runs that warm a system up")
 	flags.StringVar(&fill, "fill", fill, "`SIZE` of the data for start and recovery")
 	flags.StringVar(&read, "read", read, "`SIZE` of the data for reading")
 	flags.StringVar(&catchUp, "catch-up", catchUp, "`SIZE` of the data that empty replicas catch up on; beside a live load a tenth of it")
@@ -73,7 +75,7 @@ func parse(args []string) (options, error) {
 		fill, read, catchUp, o.fillCache = "32MiB", "32MiB", "32MiB", false
 	}
 	if o.short {
-		o.duration, o.warmup, o.warmRun = time.Second, 250*time.Millisecond, 2*time.Second
+		o.duration, o.warmup, o.warmRun, o.warmRuns = time.Second, 250*time.Millisecond, 2*time.Second, 8
 		fill, read, o.fillCache = "1GiB", "512MiB", false
 		if o.systems == "all" {
 			o.systems = fanfold + "," + kafka
@@ -90,8 +92,8 @@ func parse(args []string) (options, error) {
 			}
 		}
 	}
-	if o.runs < 0 || o.duration <= 0 {
-		return o, errors.New("-runs must not be negative, and -duration above 0")
+	if o.runs < 0 || o.duration <= 0 || o.warmRuns <= 0 {
+		return o, errors.New("-runs must not be negative, and -duration and -warm-runs must be above 0")
 	}
 	if flags.NArg() > 0 {
 		return o, fmt.Errorf("%q is no flag", flags.Arg(0))

@@ -19,6 +19,8 @@ const (
 	p50              = "p50_ms"
 	p99              = "p99_ms"
 	p999             = "p999_ms"
+	diskP50          = "disk_p50_ms"
+	diskP99          = "disk_p99_ms"
 	firstAck         = "first_ack_ms"
 	allAcks          = "all_acks_ms"
 	firstRecord      = "first_record_ms"
@@ -51,6 +53,7 @@ const (
 	residentMiB      = "resident_mib"
 	writtenRatio     = "written_ratio"
 	clientCores      = "client_cores"
+	compilerCores    = "compiler_cores"
 )
 
 // metric says what a measured number is.
@@ -72,6 +75,8 @@ var metrics = []metric{
 	{p50, "p50", "ms", 2, false},
 	{p99, "p99", "ms", 2, false},
 	{p999, "p99.9", "ms", 2, false},
+	{diskP50, "the disk alone, p50", "ms", 2, false},
+	{diskP99, "the disk alone, p99", "ms", 2, false},
 	{firstAck, "first ack", "ms", 0, false},
 	{allAcks, "ack of all partitions", "ms", 0, false},
 	{firstRecord, "first record", "ms", 1, false},
@@ -104,6 +109,7 @@ var metrics = []metric{
 	{residentMiB, "memory", "MiB", 0, false},
 	{writtenRatio, "written / payload", "", 2, false},
 	{clientCores, "clients' CPU", "cores", 2, false},
+	{compilerCores, "Java's compilers", "cores", 2, false},
 }
 
 func metricNamed(name string) metric {

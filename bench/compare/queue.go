@@ -135,6 +135,9 @@ func queueLatency(t *turn) (measured, error) {
 		return measured{}, err
 	}
 	m, err := t.followed(r, s)
+	if err == nil && t.server.name() == fanfold {
+		err = m.diskAlone(t.ctx, t.server.dir, l)
+	}
 	return m, errors.Join(err, t.deleteTopic(t.topic))
 }
 

@@ -262,6 +262,13 @@ func reportWorkload(b *strings.Builder, dir string, w *workload, r *results) {
 	for _, name := range slices.Sorted(maps.Keys(r.LeftOut)) {
 		fmt.Fprintf(b, "\nLeft out: %s (%s).\n", titleOf(name), r.LeftOut[name])
 	}
+	if len(r.Warmups) > 0 {
+		var each []string
+		for _, name := range slices.Sorted(maps.Keys(r.Warmups)) {
+			each = append(each, titleOf(name)+" was "+r.Warmups[name].String()+".")
+		}
+		fmt.Fprintf(b, "\n%s\n", strings.Join(each, " "))
+	}
 	fmt.Fprintln(b)
 	_, plots := reportPath(dir)
 	for _, name := range w.plots {

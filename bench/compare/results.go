@@ -29,6 +29,7 @@ type results struct {
 	Machine  machine           `json:"machine"`
 	Versions map[string]string `json:"versions"`
 	LeftOut  map[string]string `json:"left_out,omitempty"` // systems, and why
+	Warmups  map[string]warmup `json:"warmups,omitempty"`
 	Runs     []measured        `json:"runs"`
 }
 

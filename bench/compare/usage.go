@@ -51,24 +51,32 @@ func usageOf(pids ...int) (usage, error) {
 // usageOfOne reads /proc.
 func usageOfOne(pid int) (usage, error) {
 	u := usage{at: time.Now()}
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
+	var err error
+	if _, u.cpu, err = readStat(fmt.Sprintf("/proc/%d/stat", pid)); err != nil {
 		return u, err
 	}
-	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
-	if len(fields) < 13 {
-		return u, fmt.Errorf("/proc/%d/stat is %q", pid, stat)
+	var err1, err2, err3 error
+	u.resident, err1 = procField(pid, "status", "VmRSS:")
+	u.peak, err2 = procField(pid, "status", "VmHWM:")
+	u.resident, u.peak = u.resident<<10, u.peak<<10
+	u.writtenBytes, err3 = procField(pid, "io", "write_bytes:")
+	return u, errors.Join(err1, err2, err3)
+}
+
+// readStat returns the name of a process or thread, and the CPU time that it has used.
+func readStat(path string) (name string, cpu time.Duration, err error) {
+	stat, err := os.ReadFile(path)
+	if err != nil {
+		return "", 0, err
+	}
+	begin, end := bytes.IndexByte(stat, '('), bytes.LastIndexByte(stat, ')')
+	fields := strings.Fields(string(stat[end+1:]))
+	if begin < 0 || end < begin || len(fields) < 13 {
+		return "", 0, fmt.Errorf("%s is %q", path, stat)
 	}
 	user, err1 := strconv.ParseInt(fields[11], 10, 64)
 	system, err2 := strconv.ParseInt(fields[12], 10, 64)
-	u.cpu = time.Duration(user+system) * tick
-	var err3, err4 error
-	u.resident, err3 = procField(pid, "status", "VmRSS:")
-	u.peak, err4 = procField(pid, "status", "VmHWM:")
-	u.resident, u.peak = u.resident<<10, u.peak<<10
-	var err5 error
-	u.writtenBytes, err5 = procField(pid, "io", "write_bytes:")
-	return u, errors.Join(err1, err2, err3, err4, err5)
+	return string(stat[begin+1 : end]), time.Duration(user+system) * tick, errors.Join(err1, err2)
 }
 
 func procField(pid int, file, name string) (int64, error) {

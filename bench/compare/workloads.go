@@ -16,7 +16,7 @@ type workload struct {
 	systems     []string
 	targets     []target
 	plots       []string // metrics that get a plot
-	warm        bool     // each system runs it once before what counts
+	warm        bool     // each system runs it until it is warm, before what counts
 	setUp       func(t *turn) error
 	run         func(t *turn) (measured, error)
 	cold        bool // run starts the server itself

@@ -135,7 +135,7 @@ func queueLatency(t *turn) (measured, error) {
 		return measured{}, err
 	}
 	m, err := t.followed(r, s)
-	if err == nil && t.server.name() == fanfold {
+	if err == nil && t.server.name() == fanfold && t.round > 0 { // not while it warms up
 		err = m.diskAlone(t.ctx, t.server.dir, l)
 	}
 	return m, errors.Join(err, t.deleteTopic(t.topic))

@@ -15,7 +15,7 @@ import (
 )
 
 // Java compiles what it runs often. Under a light load that takes minutes, and meanwhile the
-// compilers take a core from the server. So a short warm-up would be unfair to Kafka. The results of
+// compilers take up to half a core. So a short warm-up would be unfair to Kafka. The results of
 // runs differ too much to show when it is over. The CPU time of the compilers shows it.
 
 const (

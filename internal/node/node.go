@@ -339,7 +339,7 @@ func (n *Node) registration() (*cluster.RegisterNode, error) {
 // docs/upgrades.md says what each of them begins.
 const (
 	LowestFeatureLevel = 1
-	FeatureLevel       = 4
+	FeatureLevel       = 5
 
 	ShareGroupsLevel   = 2
 	ClientMetricsLevel = 2
@@ -350,6 +350,9 @@ const (
 
 	// QueueTransactionsLevel begins acknowledgements of share groups in transactions.
 	QueueTransactionsLevel = 4
+	// QueueStateLevel begins the stored forms and the calls between nodes that docs/upgrades.md
+	// lists for level 5.
+	QueueStateLevel = 5
 )
 
 // newClusterID returns 16 random bytes in the form that Kafka uses.

@@ -23,6 +23,13 @@ func setConfigs(t *testing.T, s *Server, kind kmsg.ConfigResourceType, name stri
 	wantCode(t, "configs", dial(t, s).ask(req).(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode, nil)
 }
 
+// awaitCoordinators waits until the coordinators of all partitions have read their logs. A
+// request waits only for its own coordinator, but positions are known only if all answer.
+func awaitCoordinators(t *testing.T, s *Server) {
+	t.Helper()
+	eventually(t, "all coordinators answer", func() bool { return s.positionsHere().complete(s.node.Image()) })
+}
+
 // Retention spares what a share group has not finished with, if it asks for that; while
 // that is not known everything stays.
 func TestRetentionSparesQueues(t *testing.T) {
@@ -42,6 +49,7 @@ func TestRetentionSparesQueues(t *testing.T) {
 		t.Errorf("nobody has asked for it, and retention leaves what is from %d on", from)
 	}
 	setConfigs(t, s, kmsg.ConfigResourceTypeGroupConfig, "workers", "fanfold.retention.spare", "true")
+	awaitCoordinators(t, s)
 	s.retention.Refresh()
 	if from := s.retention.From(topic.ID, 0); from != 2 {
 		t.Errorf("retention leaves what is from %d on, want 2", from)
@@ -68,6 +76,7 @@ func TestFinishedRecordsAreDeleted(t *testing.T) {
 	r := s.node.(*testNode).replica("jobs", 0)
 	want := func(start int64) {
 		t.Helper()
+		awaitCoordinators(t, s)
 		s.followPositions()
 		if got := r.LogStartOffset(); got != start {
 			t.Errorf("the log starts at %d, want %d", got, start)

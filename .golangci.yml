@@ -1,6 +1,10 @@
-# golangci-lint 2.x; the settings are for developers and editors. .ci/run uses
-# vet and staticcheck alone, which need no minutes of compiling.
+# golangci-lint 2.x. `bash .ci/run lint` runs it on new code, tests too.
 version: "2"
+run:
+  tests: true
+issues: # report all findings, not the first few of a kind
+  max-issues-per-linter: 0
+  max-same-issues: 0
 linters:
   default: standard # errcheck, govet, ineffassign, staticcheck, unused
   enable:

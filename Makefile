@@ -16,7 +16,7 @@ test: ## all tests
 race: ## all tests under the race detector
 	go test -race ./...
 
-lint: ## formatting, vet, staticcheck
+lint: ## formatting, vet, staticcheck, golangci-lint
 	bash .ci/run build lint
 
 fuzz: ## every fuzz target for two seconds

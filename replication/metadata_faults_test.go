@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/lock"
+	"github.com/fanfold/fanfold/internal/longtest"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -25,7 +26,7 @@ type proposed struct {
 // acknowledged is there once, at the place that was told; what was refused for
 // sure is not.
 func TestMetadataClusterFaults(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
+	seed := longtest.Seed(t, "FANFOLD_REPLICATION_SEED")
 	synctest.Test(t, func(t *testing.T) {
 		c := newMetaCluster(t, 5)
 		c.rng = rand.New(rand.NewPCG(seed, 0))

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/fanfold/fanfold/internal/longtest"
 )
 
 func TestVotersFor(t *testing.T) {
@@ -74,7 +76,7 @@ func (v *memberView) take(s memberStep) {
 // live are less than a majority, and in the end the configuration is what it
 // should be, as far as enough nodes live.
 func TestNextMemberStep(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
+	seed := longtest.Seed(t, "FANFOLD_REPLICATION_SEED")
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 5_000 {
 		v := randomView(rng)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/longtest"
 	"github.com/fanfold/fanfold/internal/principal"
 )
 
@@ -178,8 +179,7 @@ func TestValidate(t *testing.T) {
 // TestAgainstModel compares the image with Explain, which looks at each rule by itself, on
 // random rules whose names, hosts and principals often meet.
 func TestAgainstModel(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := longtest.Seed(t, "FANFOLD_SEED")
 	random := rand.New(rand.NewPCG(seed, 0))
 	pick := func(of ...string) string { return of[random.IntN(len(of))] }
 	name := func() string {

@@ -1,13 +1,15 @@
 // Package longtest says how much the tests with a long variant do. In `go test ./...` each
-// does a little, with another seed every time. An environment variable asks for more.
+// does a little, with the same seed every time. An environment variable asks for more.
 // CONTRIBUTING.md lists these variables, and .ci/run sets them for its long variants.
 package longtest
 
 import (
+	"cmp"
+	_ "embed"
 	"hash/fnv"
-	"math/rand/v2"
 	"os"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/fanfold/fanfold/internal/invariants"
@@ -16,6 +18,12 @@ import (
 // runSeed is the variable from which all seeds are made that are not set themselves.
 // .ci/run prints it, so that a whole run can be repeated.
 const runSeed = "FANFOLD_RUN_SEED"
+
+// usualSeed is the run's seed if that variable is not set. It is fixed, so that a check of
+// a change does not fail because a new seed has found an old fault.
+//
+//go:embed seed.txt
+var usualSeed string
 
 // Count returns how much the test does: the number in the variable, or short if it is not
 // set.
@@ -50,24 +58,24 @@ func inShort(short int) int {
 // set.
 func Full(variable string) bool { return os.Getenv(variable) != "" }
 
-// Seed returns the test's seed: the number in the variable, or a new one. A failed test
-// prints it.
+// Seed returns the test's seed: the number in the variable, or one that follows from the
+// run's seed and the test's name. A failed test prints it.
 func Seed(t testing.TB, variable string) uint64 {
 	t.Helper()
 	seed, ok := number(t, variable, parseSeed)
 	if !ok {
-		seed = newSeed(t)
+		seed = seedOfRun(t)
 	}
 	t.Logf("to repeat it: %s=%d", variable, seed)
 	return seed
 }
 
-// newSeed returns 32 bits. That is easier to copy, and leaves room for counting on.
-func newSeed(t testing.TB) uint64 {
+// seedOfRun returns 32 bits. That is easier to copy, and leaves room for counting on.
+func seedOfRun(t testing.TB) uint64 {
 	t.Helper()
-	run, ok := number(t, runSeed, parseSeed)
-	if !ok {
-		return uint64(rand.Uint32())
+	run, err := parseSeed(cmp.Or(os.Getenv(runSeed), strings.TrimSpace(usualSeed)))
+	if err != nil {
+		t.Fatalf("%s, or else internal/longtest/seed.txt: %v", runSeed, err)
 	}
 	hash := fnv.New32a()
 	_, _ = hash.Write([]byte(t.Name() + strconv.FormatUint(run, 10)))

@@ -33,8 +33,8 @@ func TestHowMuch(t *testing.T) {
 func TestSeed(t *testing.T) {
 	t.Setenv("FANFOLD_SEED", "")
 	t.Setenv(runSeed, "")
-	if a, b, c := Seed(t, "FANFOLD_SEED"), Seed(t, "FANFOLD_SEED"), Seed(t, "FANFOLD_SEED"); a == b && b == c {
-		t.Errorf("three times the seed %d", a)
+	if a, b := Seed(t, "FANFOLD_SEED"), Seed(t, "FANFOLD_SEED"); a != b {
+		t.Errorf("the seeds %d and %d without a variable, want the same each time", a, b)
 	}
 	t.Setenv(runSeed, "7")
 	first := Seed(t, "FANFOLD_SEED")

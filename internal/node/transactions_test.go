@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/fanfold/fanfold/internal/longtest"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
@@ -258,8 +259,7 @@ func (n *loneNode) serves() bool {
 // After a power loss at any moment, what is known of transactions agrees with the log, and no
 // acknowledged marker is missing.
 func TestTransactionsSurviveCrashes(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := longtest.Seed(t, "FANFOLD_SEED")
 	points := int64(0)
 	for crashed := true; crashed && !t.Failed(); points++ {
 		synctest.Test(t, func(t *testing.T) {

@@ -51,6 +51,9 @@ func (p *pair) runAll(t *testing.T, list []handWritten) {
 // runRandom runs sequences of random requests until the first that fails.
 func (p *pair) runRandom(t *testing.T, kind groupKind, run func(q *sequence, random *rand.Rand)) {
 	count, seed := 40, rand.Uint64()>>1
+	if run, err := strconv.ParseUint(os.Getenv("FANFOLD_RUN_SEED"), 10, 63); err == nil {
+		seed = run // .ci/run sets it
+	}
 	if os.Getenv("FANFOLD_INTEROP") == "full" {
 		count = 1000
 	}

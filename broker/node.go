@@ -94,6 +94,14 @@ type confirmer interface {
 	Confirm(of []replication.GroupID, done func(leads []bool))
 }
 
+// follower is a Node whose metadata may lag behind that of other nodes.
+type follower interface {
+	// CatchUp waits until Image has all changes that any node had confirmed before the call.
+	CatchUp(ctx context.Context) error
+}
+
+var _ follower = (*node.Node)(nil)
+
 // nodePeers is a Node whose server can ask the servers of other nodes.
 type nodePeers interface {
 	// Ask sends a request to another node's server. done is called once and must not block.

@@ -260,7 +260,11 @@ func (s *Server) restartShares(ctx context.Context, keys []share.Key, offset fun
 	errs := make([]error, len(keys))
 	var wg sync.WaitGroup
 	for i, k := range keys {
-		if s.node.Image().TopicByID(k.Topic) == nil { // nobody leads a deleted topic any more
+		var deleted bool
+		if deleted, errs[i] = s.topicDeleted(ctx, k.Topic); errs[i] != nil {
+			continue
+		}
+		if deleted { // nobody leads a deleted topic any more
 			wg.Go(func() { errs[i] = s.shareStates.Delete(ctx, k) })
 			continue
 		}

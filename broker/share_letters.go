@@ -127,7 +127,11 @@ func parseLetterAsk(b []byte) (a letterAsk, err error) {
 // ask makes one attempt. For a deleted topic the answer is that there is nothing.
 func (l shareLetters) ask(ctx context.Context, a letterAsk) (int64, error) {
 	s := l.srv
-	if s.node.Image().TopicByID(a.producer.Topic) == nil {
+	deleted, err := s.topicDeleted(ctx, a.producer.Topic)
+	if err != nil {
+		return 0, err
+	}
+	if deleted {
 		if a.kind == leaderLetters {
 			return -1, nil
 		}

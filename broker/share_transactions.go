@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -103,9 +102,6 @@ func (s *shareStore) stateOf(k share.Key) ([]transaction.Partition, error) {
 func (s *Server) shareTransactionOpen(ctx context.Context, k share.Key, t share.Transaction) (bool, error) {
 	for pause := firstConcurrentPause; ; pause = min(2*pause, longestMarkerPause) {
 		number, err := s.shareStates.stateOf(k)
-		if err == nil && s.node.Image().Topic(transactionsTopic) == nil {
-			err = kerr.CoordinatorNotAvailable // this node does not know yet that there are transactions
-		}
 		if err == nil {
 			err = s.transactions.verify(ctx, t.ID, transaction.Producer{ID: t.Producer, Epoch: t.Epoch}, number, false)
 			if err == nil {
@@ -125,7 +121,6 @@ func (s *Server) shareTransactionOpen(ctx context.Context, k share.Key, t share.
 // but has all share partitions store how the transaction has ended.
 func (s *Server) writeShareMarker(ctx context.Context, m marker) error {
 	e := share.End{Producer: m.producerID, Epoch: m.producerEpoch, Raised: m.version >= 2, Commit: m.commit}
-	began := time.Now()
 	for pause := firstMarkerPause; ; pause = min(2*pause, longestMarkerPause) {
 		keys, err := s.shareStates.ending(ctx, int(m.partition), e)
 		if err != nil {
@@ -134,18 +129,18 @@ func (s *Server) writeShareMarker(ctx context.Context, m marker) error {
 		gone := 0
 		var asked sync.WaitGroup
 		for _, k := range keys {
-			if s.node.Image().TopicByID(k.Topic) == nil {
-				gone++ // or this node does not know it yet
+			if deleted, _ := s.topicDeleted(ctx, k.Topic); deleted { // after an error it is found again
+				gone++
 				continue
 			}
 			asked.Add(1)
 			s.askLeader(ctx, endAsk(k, e), func(leaderAnswer, error) { asked.Done() }) // after an error it is found again
 		}
 		asked.Wait()
-		if len(keys) == 0 || gone == len(keys) && time.Since(began) > goneAfter {
+		if gone == len(keys) {
 			return nil
 		}
-		if gone > 0 || pause > firstMarkerPause {
+		if pause > firstMarkerPause {
 			wait.For(ctx, pause)
 		}
 		if ctx.Err() != nil {

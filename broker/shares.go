@@ -140,8 +140,8 @@ func (s *shareStore) Postpone(k share.Key, ready func()) bool {
 
 // Delete removes the stored state of a share partition.
 func (s *shareStore) Delete(ctx context.Context, k share.Key) error {
-	if s.srv.node.Image().Topic(shareStateTopic) == nil {
-		return nil
+	if exists, err := s.srv.topicExists(ctx, shareStateTopic); !exists {
+		return err
 	}
 	done := make(chan error, 1)
 	s.ask(ctx, shareAsk{
@@ -153,8 +153,8 @@ func (s *shareStore) Delete(ctx context.Context, k share.Key) error {
 
 // Peek returns the stored state of a share partition to a node that does not lead it.
 func (s *shareStore) Peek(ctx context.Context, k share.Key) (sharestate.Loaded, error) {
-	if s.srv.node.Image().Topic(shareStateTopic) == nil {
-		return sharestate.Loaded{}, nil // no group has done anything yet
+	if exists, err := s.srv.topicExists(ctx, shareStateTopic); !exists {
+		return sharestate.Loaded{}, err // no group has done anything yet
 	}
 	return s.askState(ctx, sharestate.Ask{Peek: true, Save: share.Save{Key: k}})
 }
@@ -365,8 +365,12 @@ func newShares(s *Server) *queue.Hub {
 }
 
 // beginShare returns where a group begins in a partition, by its config
-// share.auto.offset.reset.
+// share.auto.offset.reset. Another node may have confirmed a change of it a moment ago.
 func (s *Server) beginShare(ctx context.Context, k share.Key, l queue.Log) (int64, error) {
+	end := l.HighWatermark() // records that arrive during the wait are the group's
+	if _, err := s.currentImage(ctx); err != nil {
+		return 0, err
+	}
 	group := s.shareGroup(k.Group)
 	if group.Earliest {
 		return l.LogStartOffset(), nil
@@ -377,7 +381,7 @@ func (s *Server) beginShare(ctx context.Context, k share.Key, l queue.Log) (int6
 			return first.Offset, err
 		}
 	}
-	return l.HighWatermark(), nil
+	return end, nil
 }
 
 // runShares runs the coordinators of share groups' state until the server closes.

@@ -75,6 +75,9 @@ func (t *transactions) verify(ctx context.Context, id string, producer transacti
 // askCoordinator asks the node that coordinates the transaction, once.
 func (t *transactions) askCoordinator(ctx context.Context, r transaction.AddRequest, add bool) error {
 	s := t.srv
+	if _, err := s.topicExists(ctx, transactionsTopic); err != nil {
+		return kerr.CoordinatorNotAvailable
+	}
 	topic := s.node.Image().Topic(transactionsTopic)
 	if topic == nil {
 		return kerr.InvalidProducerIDMapping // nobody has a transactional id

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/coordinator/transaction"
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/internal/shard"
@@ -27,7 +28,7 @@ func (t *transactions) mark(number int32, replica shard.Replica, call any) {
 	var all []*markerWrite
 	for _, p := range m.Partitions {
 		for _, number := range p.Partitions {
-			all = append(all, &markerWrite{of: e, began: time.Now(), marker: marker{
+			all = append(all, &markerWrite{of: e, marker: marker{
 				topic: p.Topic, partition: number, producerID: m.Producer.ID, producerEpoch: m.Producer.Epoch,
 				commit: m.Commit, coordinatorEpoch: epoch, version: m.Version,
 			}})
@@ -65,7 +66,6 @@ type ending struct {
 type markerWrite struct {
 	marker
 	of       *ending
-	began    time.Time
 	attempts int
 }
 
@@ -80,9 +80,6 @@ type markerSender struct {
 const (
 	// markerTime is how long one attempt may take.
 	markerTime = 5 * time.Second
-	// goneAfter is for how long a partition must be unknown before it counts as deleted. This
-	// node may hear of a new topic later than others.
-	goneAfter = 2 * time.Second
 	// The pause between attempts doubles each time, from the first to the longest.
 	firstMarkerPause   = 10 * time.Millisecond
 	longestMarkerPause = time.Second
@@ -99,15 +96,11 @@ func newMarkerSender(s *Server) *markerSender {
 func (s *markerSender) send(all []*markerWrite) {
 	image := s.srv.node.Image()
 	remote := map[int32][]*markerWrite{}
-	var own []*markerWrite
+	var own, unknown []*markerWrite
 	for _, w := range all {
-		t := image.Topic(w.topic)
-		if t == nil || int(w.partition) >= len(t.Partitions) {
-			if time.Since(w.began) > goneAfter {
-				s.written(w)
-			} else {
-				s.again(w)
-			}
+		t := w.topicIn(image)
+		if t == nil {
+			unknown = append(unknown, w)
 			continue
 		}
 		switch leader := s.srv.node.Leader(t.ID, w.partition).Node; leader {
@@ -132,6 +125,32 @@ func (s *markerSender) send(all []*markerWrite) {
 	}
 	if len(own) > 0 {
 		s.writeOwn(own)
+	}
+	if len(unknown) > 0 {
+		s.skipDeleted(unknown)
+	}
+}
+
+// topicIn returns the marker's topic, or nil if the image does not have its partition.
+func (w *markerWrite) topicIn(image *cluster.Image) *cluster.Topic {
+	if t := image.Topic(w.topic); t != nil && int(w.partition) < len(t.Partitions) {
+		return t
+	}
+	return nil
+}
+
+// skipDeleted handles markers for partitions that this node does not know. Deleted partitions
+// need none. But this node may hear of a new partition later than others.
+func (s *markerSender) skipDeleted(list []*markerWrite) {
+	ctx, cancel := context.WithTimeout(s.ctx, markerTime)
+	defer cancel()
+	image, err := s.srv.currentImage(ctx)
+	for _, w := range list {
+		if err == nil && w.topicIn(image) != nil {
+			s.again(w)
+		} else {
+			s.settle(w, err)
+		}
 	}
 }
 

@@ -67,6 +67,7 @@ type Node struct {
 	dir      dataDir
 	machine  *cluster.Machine
 	metadata *replication.MetadataGroup
+	barriers *barriers // of CatchUp
 	raft     *replication.Node
 	syncer   *log.SyncScheduler
 	reserve  *vfs.Reserve     // of all disks; nil like disks
@@ -129,6 +130,7 @@ func Open(ctx context.Context, opts Options) (*Node, error) {
 		opts.Space = diskSpace
 	}
 	n := &Node{opts: opts, machine: cluster.NewMachine(), changed: make(chan struct{}, 1), closed: make(chan *cluster.Image, 1), patience: goneAfter}
+	n.barriers = newBarriers()
 	n.refused, n.told, n.confirmed = make(chan int32, 1), map[int32]peer.Hello{}, make(chan struct{})
 	n.membership, n.expel = context.WithCancelCause(context.Background())
 	n.ready.wake = make(chan struct{})

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
@@ -22,7 +23,7 @@ func (c *conn) alterConfigs(ctx context.Context, req *kmsg.AlterConfigsRequest) 
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
-	change := newConfigChange(c.srv, true, req.ValidateOnly)
+	change := newConfigChange(c, true, req.ValidateOnly)
 	for i := range req.Resources {
 		change.name(req.Resources[i].ResourceType, req.Resources[i].ResourceName)
 	}
@@ -62,6 +63,7 @@ func wholeOps(asked []kmsg.AlterConfigsRequestResourceConfig) ([]cluster.ConfigO
 // configChange carries out the parts of a request that changes configs.
 type configChange struct {
 	srv          *Server
+	client       access
 	replace      bool
 	validateOnly bool
 	times        map[configResource]int // how often the request names each; below zero: it is answered
@@ -73,8 +75,8 @@ type configResource struct {
 	name string
 }
 
-func newConfigChange(s *Server, replace, validateOnly bool) *configChange {
-	return &configChange{srv: s, replace: replace, validateOnly: validateOnly, times: map[configResource]int{}}
+func newConfigChange(c *conn, replace, validateOnly bool) *configChange {
+	return &configChange{srv: c.srv, client: c.access(), replace: replace, validateOnly: validateOnly, times: map[configResource]int{}}
 }
 
 // name counts a resource that the request names.
@@ -113,6 +115,14 @@ func (cc *configChange) apply(ctx context.Context, kind kmsg.ConfigResourceType,
 			return protocol.Errorf(kerr.InvalidRequest, "config %q is named twice", clip(op.Name))
 		}
 		named[op.Name] = true
+	}
+	if kind == kmsg.ConfigResourceTypeGroupConfig {
+		if err := cc.client.checkDeadLetterTopic(ctx, name, ops); err != nil {
+			return err
+		}
+	}
+	if named[configs.PurgeRequiresDelete] && cc.srv.node.Image().FeatureLevel() < node.QueueRightsLevel {
+		return protocol.Errorf(kerr.InvalidConfig, "%s can be changed when all nodes run a release that supports it", configs.PurgeRequiresDelete)
 	}
 	cmd, err := cc.command(kind, name, ops)
 	if err != nil || cc.validateOnly {

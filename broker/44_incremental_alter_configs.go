@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/queuewire"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -15,12 +16,14 @@ import (
 // name stay as they are.
 //
 //	1    flexible
+//
+// A tagged field of Fanfold's own has a new group begin with the oldest record (internal/queuewire).
 
 func (c *conn) incrementalAlterConfigs(ctx context.Context, req *kmsg.IncrementalAlterConfigsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
-	change := newConfigChange(c.srv, false, req.ValidateOnly)
+	change := newConfigChange(c, false, req.ValidateOnly)
 	for i := range req.Resources {
 		change.name(req.Resources[i].ResourceType, req.Resources[i].ResourceName)
 	}
@@ -34,6 +37,13 @@ func (c *conn) incrementalAlterConfigs(ctx context.Context, req *kmsg.Incrementa
 		out.ResourceType, out.ResourceName = asked.ResourceType, asked.ResourceName
 		resp.Resources = append(resp.Resources, out)
 		answer := &resp.Resources[len(resp.Resources)-1]
+		if onlyBeginsOldest(asked) {
+			queuewire.BeginOldest(&answer.UnknownTags)
+			if _, own := c.srv.node.Image().GroupConfigs(asked.ResourceName)[queuewire.ConfigReset]; own {
+				continue
+			}
+			asked.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: queuewire.ConfigReset, Value: kmsg.StringPtr("earliest")}}
+		}
 		change.add(asked.ResourceType, func() {
 			ops, err := incrementalOps(asked.Configs)
 			if err == nil {

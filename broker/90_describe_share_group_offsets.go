@@ -53,6 +53,9 @@ func (s *Server) describeShareOffsets(ctx context.Context, g kmsg.DescribeShareG
 		}
 	}
 	from, runs, looks := queuewire.Looks(&g.UnknownTags)
+	if looks {
+		queuewire.SetPaused(&out.UnknownTags, s.shareGroup(g.GroupID).Paused)
+	}
 	var wg sync.WaitGroup
 	out.Topics = make([]kmsg.DescribeShareGroupOffsetsResponseGroupTopic, len(g.Topics))
 	for i, asked := range g.Topics {

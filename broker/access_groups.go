@@ -160,14 +160,13 @@ func fetchOffsetsNeeds(a *asking, req *kmsg.OffsetFetchRequest) kmsg.Response {
 	then(a, func(resp *kmsg.OffsetFetchResponse) {
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
-			if part := parts[g.Group]; part != nil {
-				g.Topics = append(g.Topics, group.RefuseOffsetFetch(part, 0, hidden).Groups[0].Topics...)
-				continue
-			}
 			g.Topics = slices.DeleteFunc(g.Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool {
 				name, known := a.nameOf(reflect.ValueOf(t))
 				return known && !a.may(acl.Describe, acl.Topic, name)
 			})
+			if part := parts[g.Group]; part != nil {
+				g.Topics = append(g.Topics, group.RefuseOffsetFetch(part, 0, hidden).Groups[0].Topics...)
+			}
 		}
 		resp.Groups = append(resp.Groups, group.RefuseOffsetFetch(&refused, denied, denied).Groups...)
 	})
@@ -197,10 +196,8 @@ func describeShareOffsetsNeeds(a *asking, req *kmsg.DescribeShareGroupOffsetsReq
 	})
 	type topics = []kmsg.DescribeShareGroupOffsetsRequestGroupTopic
 	refused := map[string]topics{}
-	all := map[string]bool{}
 	for i := range req.Groups {
 		g := &req.Groups[i]
-		all[g.GroupID] = g.Topics == nil
 		g.Topics, refused[g.GroupID] = splitAllowed(g.Topics, func(t *kmsg.DescribeShareGroupOffsetsRequestGroupTopic) bool {
 			return a.may(acl.Describe, acl.Topic, t.Topic)
 		})
@@ -208,11 +205,10 @@ func describeShareOffsetsNeeds(a *asking, req *kmsg.DescribeShareGroupOffsetsReq
 	then(a, func(resp *kmsg.DescribeShareGroupOffsetsResponse) {
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
-			if all[g.GroupID] {
-				g.Topics = slices.DeleteFunc(g.Topics, func(t kmsg.DescribeShareGroupOffsetsResponseGroupTopic) bool {
-					return !a.may(acl.Describe, acl.Topic, t.Topic)
-				})
-			}
+			a.hideAdvice(g)
+			g.Topics = slices.DeleteFunc(g.Topics, func(t kmsg.DescribeShareGroupOffsetsResponseGroupTopic) bool {
+				return !a.may(acl.Describe, acl.Topic, t.Topic)
+			})
 			for _, t := range refused[g.GroupID] {
 				failElement(reflect.ValueOf(g).Elem(), "Topics", reflect.ValueOf(t), a.refuse(acl.Describe, acl.Topic, t.Topic))
 			}

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/acl"
 )
 
@@ -47,14 +48,14 @@ var needs = map[int16][]need{
 	30: {onCluster(acl.Alter)},
 	31: {onCluster(acl.Alter)},
 	32: {onConfigs(acl.DescribeConfigs)},
-	33: {onConfigs(acl.AlterConfigs)},
+	33: {onConfigs(acl.AlterConfigs), byHandler("to name a dead-letter topic, WRITE it and READ the group's topics")},
 	34: {typed("ALTER cluster", alterReplicaLogDirsNeeds)},
 	35: {onCluster(acl.Describe)},
 	36: nothing, // SaslAuthenticate
 	37: {onEach("Topics", acl.Alter, acl.Topic)},
 	42: {onEach("Groups", acl.Delete, acl.Group)},
 	43: {onCluster(acl.Alter)},
-	44: {onConfigs(acl.AlterConfigs)},
+	44: {onConfigs(acl.AlterConfigs), byHandler("to name a dead-letter topic, WRITE it and READ the group's topics")},
 	45: {onCluster(acl.Alter)},
 	46: {onCluster(acl.Describe)},
 	47: {onOne("Group", acl.Delete, acl.Group), onEach("Topics", acl.Read, acl.Topic)},
@@ -80,7 +81,7 @@ var needs = map[int16][]need{
 	78: {byHandler("READ group; READ topic")},
 	79: {onOne("GroupID", acl.Read, acl.Group), onEach("Topics", acl.Read, acl.Topic), byHandler("WRITE transactional id, to acknowledge in a transaction")},
 	90: {typed("DESCRIBE group; DESCRIBE topic", describeShareOffsetsNeeds)},
-	91: {onOne("GroupID", acl.Read, acl.Group), onEach("Topics", acl.Read, acl.Topic)},
+	91: {onOne("GroupID", acl.Read, acl.Group), typed("with "+configs.PurgeRequiresDelete+", DELETE group", purgeNeeds), onEach("Topics", acl.Read, acl.Topic)},
 	92: {onOne("GroupID", acl.Delete, acl.Group), onEach("Topics", acl.Read, acl.Topic)},
 }
 

@@ -31,6 +31,9 @@ func onConfigs(op acl.Operation) need {
 	return need{op.String() + " topic, group or cluster", func(a *asking, req kmsg.Request) kmsg.Response {
 		a.takeOut(reflect.ValueOf(req).Elem().FieldByName("Resources"), "Resources", func(r reflect.Value) error {
 			name := r.FieldByName("ResourceName").String()
+			if one, ok := r.Addr().Interface().(*kmsg.IncrementalAlterConfigsRequestResource); ok && onlyBeginsOldest(one) && !a.may(op, acl.Group, name) {
+				return a.check(acl.Read, acl.Group, name)
+			}
 			switch r.FieldByName("ResourceType").Interface().(kmsg.ConfigResourceType) {
 			case kmsg.ConfigResourceTypeTopic:
 				return a.check(op, acl.Topic, name)

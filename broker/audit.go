@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/acl"
 	"github.com/fanfold/fanfold/internal/audit"
+	"github.com/fanfold/fanfold/internal/queuewire"
 )
 
 // audit writes an entry about the client of this connection.
@@ -30,17 +32,25 @@ func (c *conn) audit(e audit.Entry) {
 func (c *conn) audited(run func(context.Context, *call) answer) func(context.Context, *call) answer {
 	return func(ctx context.Context, k *call) answer {
 		a := run(ctx, k)
-		changes := changesOf[k.header.Key]
-		if m, ok := a.(message); ok && changes != nil {
-			for _, one := range changes(k.request, m.resp) {
-				e := audit.Entry{Event: audit.Change, Request: k.api.name, Resource: one.resource, Detail: one.detail, Client: k.header.ClientID}
-				if err := kerr.ErrorForCode(one.code); err != nil {
-					e.Error = err.(*kerr.Error).Message
-				}
-				c.audit(e)
-			}
+		if m, ok := a.(message); ok {
+			c.auditChanges(k, k.request, m.resp)
 		}
 		return a
+	}
+}
+
+// auditChanges writes a line for each thing that a request has changed, or tried to.
+func (c *conn) auditChanges(k *call, req kmsg.Request, resp kmsg.Response) {
+	changes := changesOf[k.header.Key]
+	if changes == nil {
+		return
+	}
+	for _, one := range changes(req, resp) {
+		e := audit.Entry{Event: audit.Change, Request: k.api.name, Resource: one.resource, Detail: one.detail, Client: k.header.ClientID}
+		if err := kerr.TypedErrorForCode(one.code); err != nil {
+			e.Error = err.Message
+		}
+		c.audit(e)
 	}
 }
 
@@ -51,7 +61,7 @@ type changed struct {
 	code     int16
 }
 
-// changesOf says for each API key that changes users, ACLs, configs or topics what
+// changesOf says for each API key that changes users, ACLs, configs, topics or groups what
 // a request did.
 var changesOf = map[int16]func(kmsg.Request, kmsg.Response) []changed{
 	19: changes(func(_ *kmsg.CreateTopicsRequest, r *kmsg.CreateTopicsResponse) (all []changed) {
@@ -108,12 +118,25 @@ var changesOf = map[int16]func(kmsg.Request, kmsg.Response) []changed{
 		}
 		return all
 	}),
+	42: changes(func(_ *kmsg.DeleteGroupsRequest, r *kmsg.DeleteGroupsResponse) (all []changed) {
+		for i := range r.Groups {
+			all = append(all, changed{"group " + r.Groups[i].Group, "", r.Groups[i].ErrorCode})
+		}
+		return all
+	}),
 	44: changes(func(q *kmsg.IncrementalAlterConfigsRequest, r *kmsg.IncrementalAlterConfigsResponse) (all []changed) {
 		for i := range r.Resources {
+			if onlyBeginsOldest(&q.Resources[i]) {
+				continue // a worker has started, and the group had its config already
+			}
 			names := namesOf(q.Resources[i].Configs, func(c *kmsg.IncrementalAlterConfigsRequestResourceConfig) string { return c.Name })
 			all = append(all, changed{configured(r.Resources[i].ResourceType, r.Resources[i].ResourceName), names, r.Resources[i].ErrorCode})
 		}
 		return all
+	}),
+	47: changes(func(q *kmsg.OffsetDeleteRequest, r *kmsg.OffsetDeleteResponse) []changed {
+		topics := namesOf(q.Topics, func(t *kmsg.OffsetDeleteRequestTopic) string { return topic(t.Topic) })
+		return []changed{{"group " + q.Group, topics, r.ErrorCode}}
 	}),
 	49: changes(func(q *kmsg.AlterClientQuotasRequest, r *kmsg.AlterClientQuotasResponse) (all []changed) {
 		for i := range r.Entries {
@@ -132,6 +155,51 @@ var changesOf = map[int16]func(kmsg.Request, kmsg.Response) []changed{
 		}
 		return all
 	}),
+	91: changes(func(q *kmsg.AlterShareGroupOffsetsRequest, r *kmsg.AlterShareGroupOffsetsResponse) (all []changed) {
+		for i := range q.Topics {
+			code := r.ErrorCode
+			if i < len(r.Topics) {
+				for _, p := range r.Topics[i].Partitions {
+					code = cmp.Or(code, p.ErrorCode)
+				}
+			}
+			all = append(all, changed{"group " + q.GroupID, shareChangeText(&q.Topics[i]), code})
+		}
+		return all
+	}),
+	92: changes(func(q *kmsg.DeleteShareGroupOffsetsRequest, r *kmsg.DeleteShareGroupOffsetsResponse) (all []changed) {
+		for i := range r.Topics {
+			all = append(all, changed{"group " + q.GroupID, topic(r.Topics[i].Topic), r.Topics[i].ErrorCode})
+		}
+		return all
+	}),
+}
+
+// shareChangeText says what a request does to the records of a topic, such as
+// "topic jobs: purge partition 0 from offset 17 to 17".
+func shareChangeText(t *kmsg.AlterShareGroupOffsetsRequestTopic) string {
+	const mostListed = 20
+	listed := t.Partitions[:min(len(t.Partitions), mostListed)]
+	text := topic(t.Topic) + ": " + namesOf(listed, func(p *kmsg.AlterShareGroupOffsetsRequestTopicPartition) string {
+		verb, end := "rewind", ""
+		how, last := queuewire.Steers(&p.UnknownTags)
+		switch how {
+		case queuewire.BeginAnew:
+			return fmt.Sprintf("%s partition %d to offset %d", verb, p.Partition, p.StartOffset)
+		case queuewire.GivesUp:
+			verb = "purge"
+		default:
+			verb = "redrive"
+		}
+		if last < math.MaxInt64 {
+			end = fmt.Sprintf(" to %d", last)
+		}
+		return fmt.Sprintf("%s partition %d from offset %d%s", verb, p.Partition, p.StartOffset, end)
+	})
+	if more := len(t.Partitions) - len(listed); more > 0 {
+		text += fmt.Sprintf(", and %d more", more)
+	}
+	return text
 }
 
 func changes[Q kmsg.Request, R kmsg.Response](of func(Q, R) []changed) func(kmsg.Request, kmsg.Response) []changed {

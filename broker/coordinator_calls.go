@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bytes"
+	"slices"
 	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -74,6 +75,9 @@ func toCoordinators[R kmsg.Request](split func(*conn, *call, R) []submission, jo
 func (c *conn) refuses(k *call, req kmsg.Request) bool {
 	refused := c.authorize(k, req)
 	if refused == nil {
+		if c.srv.cfg.Audit != nil && changesOf[k.header.Key] != nil {
+			k.after = slices.Insert(k.after, 0, func(resp kmsg.Response) { c.auditChanges(k, req, resp) })
+		}
 		return false
 	}
 	k.answer = message{refused}

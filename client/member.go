@@ -92,7 +92,7 @@ func (m *member) findQueue(ctx context.Context) error {
 			return fmt.Errorf("there is no topic %q; make the queue with: fanfold queue create %s", m.queue, m.queue)
 		}
 		if k := (*kerr.Error)(nil); errors.As(err, &k) && !k.Retriable {
-			return fmt.Errorf("look for queue %s: %w", m.queue, err)
+			return fmt.Errorf("look for queue %s: %w", m.queue, withRight(err, "read", m.queue, m.group))
 		}
 		if try == 1 {
 			m.log.Warn("no broker answers; waiting for one", "queue", m.queue, "cause", err)
@@ -312,7 +312,7 @@ func (m *member) failed(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.mu.err == nil {
-		m.mu.err = fmt.Errorf("work on queue %s as group %s: %w", m.queue, m.group, err)
+		m.mu.err = fmt.Errorf("work on queue %s as group %s: %w", m.queue, m.group, withRight(err, "read", m.queue, m.group))
 		close(m.mu.fatal)
 	}
 }

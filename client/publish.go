@@ -150,7 +150,7 @@ func finished(r *kgo.Record, err error) {
 		err = fmt.Errorf("a message of %d bytes: %w; for larger ones raise max.message.bytes of the topic, and kgo.ProducerBatchMaxBytes in Config.Options", len(r.Key)+len(r.Value), err)
 	}
 	if err != nil {
-		err = fmt.Errorf("publish to %s: %w", r.Topic, o.client.dials.explain(err))
+		err = fmt.Errorf("publish to %s: %w", r.Topic, withRight(o.client.dials.explain(err), "write", r.Topic, ""))
 	}
 	to, c := o.to, o.client
 	*o = outgoing{}

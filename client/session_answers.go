@@ -134,6 +134,9 @@ func (s *session) fetched(c *call, resp *kmsg.ShareFetchResponse) {
 				continue // it was never assigned
 			}
 			if err := errorOf(p.ErrorCode, p.ErrorMessage); err != nil {
+				if errors.Is(err, kerr.TopicAuthorizationFailed) {
+					s.member.failed(err)
+				}
 				s.member.astray(part, s)
 				continue
 			}

@@ -5,11 +5,15 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/fanfold/fanfold/internal/queuewire"
 )
 
 // AckWith acknowledges the message and publishes others, its results, as one unit: both happen, or
@@ -34,6 +38,7 @@ func (m *Message) AckWith(ctx context.Context, results ...Message) error {
 // several queues, but must be of one [Client].
 func AckAllWith(ctx context.Context, done []*Message, results ...Message) error {
 	var c *Client
+	var group string
 	for _, m := range done {
 		if m.in == nil {
 			return errNotDelivered
@@ -45,7 +50,7 @@ func AckAllWith(ctx context.Context, done []*Message, results ...Message) error 
 		if c != nil && c != d.part.member.client {
 			return errors.New("the messages were delivered to several clients, and cannot be acknowledged together")
 		}
-		c = d.part.member.client
+		c, group = d.part.member.client, d.part.member.group
 	}
 	if c == nil {
 		return errors.New("there is no message to acknowledge")
@@ -56,11 +61,14 @@ func AckAllWith(ctx context.Context, done []*Message, results ...Message) error 
 		}
 		return waitAll(ctx, done)
 	}
-	t, err := c.transactors.take(c)
+	t, err := c.transactors.take(c, group)
 	if err != nil {
 		return fmt.Errorf("begin a transaction: %w", err)
 	}
 	err = t.run(ctx, c, done, results)
+	if errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
+		err = fmt.Errorf("%w; the user needs the right to write transactional-id %s*", err, strings.TrimSuffix(t.id, t.unique))
+	}
 	c.transactors.giveBack(t)
 	return err
 }
@@ -92,6 +100,8 @@ type transaction struct {
 // transactor is a producer of transactions. It has one at a time.
 type transactor struct {
 	id     string
+	group  string // whose messages it accepts; the right to read the group covers the id
+	unique string // the end of id
 	kafka  *kgo.Client
 	broken bool // it is not known whether its last transaction has ended
 }
@@ -105,19 +115,20 @@ type transactors struct {
 }
 
 // take returns a free one, or makes one.
-func (all *transactors) take(c *Client) (*transactor, error) {
+func (all *transactors) take(c *Client, group string) (*transactor, error) {
 	all.mu.Lock()
-	if n := len(all.free); n > 0 {
-		t := all.free[n-1]
-		all.free = all.free[:n-1]
+	if at := slices.IndexFunc(all.free, func(t *transactor) bool { return t.group == group }); at >= 0 {
+		t := all.free[at]
+		all.free = slices.Delete(all.free, at, at+1)
 		all.mu.Unlock()
 		return t, nil
 	}
 	if all.name == "" {
-		all.name = "fanfold-" + rand.Text()
+		all.name = rand.Text()
 	}
 	all.made++
-	t := &transactor{id: fmt.Sprintf("%s-%d", all.name, all.made)}
+	t := &transactor{group: group, unique: fmt.Sprintf("%s-%d", all.name, all.made)}
+	t.id = queuewire.WorkerID(group, t.unique)
 	all.mu.Unlock()
 	var err error
 	t.kafka, err = c.connect(kgo.ProducerLinger(0), kgo.AllowAutoTopicCreation(), kgo.WithHooks(&c.dials),

@@ -216,3 +216,6 @@ func (r *reader) users(i *Image) {
 	}
 	i.users = treeOf(i.users.compare, nodes)
 }
+
+// EverHadUsers reports whether a user was ever made in this cluster, also if all are deleted.
+func (i *Image) EverHadUsers() bool { return i.userSecret != "" }

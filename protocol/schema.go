@@ -101,7 +101,7 @@ var requestSchemas = []requestSchema{
 	{42, 0, 3, 2, "DeleteGroups", `groups_names:[string]`},
 	{43, 0, 2, 2, "ElectLeaders", `election_type:int8@1+ topics:[name:string partitions:[int32]] timeout_ms:int32`},
 	{44, 0, 1, 1, "IncrementalAlterConfigs", `resources:[type:int8 name:string
-		configs:[name:string operation:int8 value:?string]] validate_only:bool`},
+		configs:[name:string operation:int8 value:?string] #10000:begin_oldest:int8] validate_only:bool`},
 	{45, 0, 1, 0, "AlterPartitionReassignments", `timeout_ms:int32 allow_replication_factor_change:bool@1+
 		topics:[name:string partitions:[index:int32 replicas:[int32]]]`},
 	{46, 0, 0, 0, "ListPartitionReassignments", `timeout_ms:int32 topics:[name:string partitions:[int32]]`},

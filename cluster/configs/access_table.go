@@ -11,6 +11,16 @@ import (
 // StandardAuthorizer is the name of Kafka's authorizer, whose rules Fanfold follows.
 const StandardAuthorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
+// PurgeRequiresDelete is the name of the config that [BrokerConfig.PurgeRequiresDelete] reads.
+const PurgeRequiresDelete = "group.share.purge.requires.delete"
+
+// PurgeRequiresDelete reports whether a client needs the right to delete a share group to purge,
+// rewind or redrive it.
+func (b BrokerConfig) PurgeRequiresDelete() bool {
+	required, _ := b.governingValue(brokerByName[PurgeRequiresDelete]).(bool)
+	return required
+}
+
 // accessDefinitions say who may do what, beside the ACLs.
 var accessDefinitions = []Definition{
 	{Name: "authorizer.class.name", Type: String, Default: "", Valid: authorizerClass, Group: groupSecurity,
@@ -19,6 +29,8 @@ var accessDefinitions = []Definition{
 		Doc: "Who may do everything, whatever the ACLs say: principals separated by semicolons, such as User:admin;User:ops."},
 	{Name: "allow.everyone.if.no.acl.found", Type: Boolean, Default: "false", Group: groupSecurity,
 		Doc: "Whether everyone may use a topic, a group or the cluster as long as no ACL covers it, whoever that is for."},
+	{Name: PurgeRequiresDelete, Type: Boolean, Default: "false", Mode: ClusterWide, Group: groupSecurity, Own: true,
+		Doc: "Whether purging, rewinding and redriving a queue need the right to delete its group. If false, the right to read the group is enough, as in Kafka. serve --secure sets it for a new cluster."},
 	{Name: "http.ssl.keystore.location", Type: String, NoDefault: true, Group: groupSecurity, Own: true,
 		Doc: "A PEM file with the certificate and key for http.listen. With it, that address speaks HTTPS only. It is read again when it changes."},
 	{Name: "http.ssl.key.location", Type: String, NoDefault: true, Group: groupSecurity, Own: true,

@@ -45,41 +45,49 @@ groups. They count on brokers that have an authorizer and super users:
 
 // aclFlags are the parts of rules that have defaults.
 type aclFlags struct {
-	host string
-	deny bool
+	host  string
+	deny  bool
+	roles roleFlags
 }
 
 func (f *aclFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.host, "host", acl.Any, "the `address` from which it counts (default: all)")
 	cmd.Flags().BoolVar(&f.deny, "deny", false, "a rule that denies: it wins over all that allow")
+	f.roles.add(cmd)
 }
 
 func newACLAdd(a *app) *cobra.Command {
 	var f aclFlags
 	cmd := &cobra.Command{
-		Use:   "add USER OPERATION RESOURCE [NAME]",
+		Use:   "add USER [OPERATION RESOURCE [NAME]]",
 		Short: "Allow something to a user, or deny it",
 		Long: `Adds a rule for each operation. USER is a name, or '*' for everybody.
 ` + aclWords + `
 
 Read, write, delete and alter include describe. Members of a group need read on the
-group and on its topics. What one rule denies, no other one allows.`,
-		Example: `  fanfold acl add alice write topic orders
+group and on its topics. What one rule denies, no other one allows.
+` + roleWords,
+		Example: `  fanfold acl add shop --producer emails
+  fanfold acl add mailer --worker emails
+  fanfold acl add alice write topic orders
   fanfold acl add bob read topic 'orders-*'
   fanfold acl add bob read group billing
   fanfold acl add ops describe,alter cluster
   fanfold acl add '*' all topic secret --deny --host 10.1.2.3`,
-		Args:              withUsage(cobra.RangeArgs(3, 4)),
+		Args:              withUsage(cobra.RangeArgs(1, 4)),
 		ValidArgsFunction: completeACL,
 	}
 	f.add(cmd)
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		rules, err := f.rules(args)
-		if err != nil {
+		if _, err := f.allRules(cmd.Context(), nil, args); err != nil {
 			return err
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
+			rules, err := f.allRules(ctx, c, args)
+			if err != nil {
+				return err
+			}
 			if err := admin.CreateACLs(ctx, c, rules); err != nil {
 				var several admin.Failures
 				if errors.As(err, &several) {
@@ -94,7 +102,6 @@ group and on its topics. What one rule denies, no other one allows.`,
 }
 
 func newACLList(a *app) *cobra.Command {
-	var user string
 	cmd := &cobra.Command{
 		Use:     "list [RESOURCE [NAME]]",
 		Aliases: []string{"ls"},
@@ -107,12 +114,12 @@ it, also if they are for a prefix of its name or for all.`,
 		Args:              withUsage(cobra.MaximumNArgs(2)),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.Flags().StringVar(&user, "user", "", "only rules for this `user`")
+	cmd.Flags().StringVar(&a.subjectUser, "user", "", "only rules for this `user`; to log in, use --login")
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		filter := admin.EveryACL()
-		if user != "" {
-			text := aclUser(user).String()
+		if a.subjectUser != "" {
+			text := aclUser(a.subjectUser).String()
 			filter.Principal = &text
 		}
 		if len(args) > 0 {
@@ -154,14 +161,17 @@ removes all rules for that user; on a terminal it asks first, and --yes answers.
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		filters, err := f.filters(cmd, args)
-		if err != nil {
+		if _, err := f.filters(cmd.Context(), nil, cmd, args); err != nil {
 			return err
 		}
-		if err := a.confirmed(cmd.Context(), yes || len(args) > 1, fmt.Sprintf("Remove all rules for %s?", aclUser(args[0])), "nothing was removed"); err != nil {
+		if err := a.confirmed(cmd.Context(), yes || len(args) > 1 || f.roles.given(), fmt.Sprintf("Remove all rules for %s?", aclUser(args[0])), "nothing was removed"); err != nil {
 			return err
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
+			filters, err := f.filters(ctx, c, cmd, args)
+			if err != nil {
+				return err
+			}
 			rules, err := admin.DeleteACLs(ctx, c, filters)
 			if err != nil {
 				return err
@@ -321,11 +331,11 @@ func operationNames(ops acl.Operations) string {
 	return strings.Join(names, ", ")
 }
 
-// filters selects the rules that rules returns. With a user alone, it selects all for that
+// filters selects the rules that allRules returns. With a user alone, it selects all for that
 // user.
-func (f *aclFlags) filters(cmd *cobra.Command, args []string) ([]acl.Filter, error) {
+func (f *aclFlags) filters(ctx context.Context, c *admin.Client, cmd *cobra.Command, args []string) ([]acl.Filter, error) {
 	who := aclUser(args[0]).String()
-	if len(args) == 1 {
+	if len(args) == 1 && !f.roles.given() {
 		if cmd.Flags().Changed("host") || f.deny {
 			return nil, usagef("--host and --deny need an operation and a resource")
 		}
@@ -336,7 +346,7 @@ func (f *aclFlags) filters(cmd *cobra.Command, args []string) ([]acl.Filter, err
 	if len(args) == 2 {
 		return nil, usagef("on which resource? write: %s", cmd.UseLine())
 	}
-	rules, err := f.rules(args)
+	rules, err := f.allRules(ctx, c, args)
 	if err != nil {
 		return nil, err
 	}

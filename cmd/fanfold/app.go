@@ -27,6 +27,7 @@ type app struct {
 	brokersSet    string // by the environment
 	timeout       time.Duration
 	clientFlags   *pflag.FlagSet // those of the client verbs; nil: there is no command line
+	subjectUser   string         // a verb's own --user, which says whom it is about
 	securityFlags securityFlags
 	profile       profile.Profile // that is used
 	security      *admin.Security // what the flags say; nil: nobody has asked yet

@@ -29,10 +29,11 @@ type securityFlags struct {
 const systemAuthorities = "system"
 
 // clientFlagNames are the flags that only client verbs take.
-var clientFlagNames = []string{"brokers", "timeout", "user", "password-file", "tls-ca", "tls-cert", "tls-key", "client-config", "profile", "profile-file"}
+var clientFlagNames = []string{"brokers", "timeout", "user", "login", "password-file", "tls-ca", "tls-cert", "tls-key", "client-config", "profile", "profile-file"}
 
 func (s *securityFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&s.user, "user", os.Getenv("FANFOLD_USER"), "`NAME` to log in with (environment: FANFOLD_USER)")
+	flags.StringVar(&s.user, "login", s.user, "the same `NAME`, also for verbs whose --user means something else")
 	flags.StringVar(&s.passwordFile, "password-file", os.Getenv("FANFOLD_PASSWORD_FILE"), "`FILE` with the password (environment: FANFOLD_PASSWORD_FILE); without it, FANFOLD_PASSWORD in the environment counts, or a question")
 	flags.StringVar(&s.authorities, "tls-ca", os.Getenv("FANFOLD_TLS_CA"), "encrypt, and trust the authorities in this PEM `FILE` (environment: FANFOLD_TLS_CA); system: those of this machine")
 	flags.StringVar(&s.cert, "tls-cert", "", "show the certificate in this PEM `FILE`")
@@ -82,6 +83,10 @@ func (a *app) readSecurity() (admin.Security, error) {
 		}
 	}
 	s := admin.Security{User: from.User, Password: from.Password, Mechanism: from.Mechanism}
+	if f.user == "" && from.User == "" && a.subjectUser != "" && a.given("password-file", "") {
+		f.user = a.subjectUser
+		fmt.Fprintf(a.stderr, "fanfold: here --user says whom the command is about. It logs in as %s too, because there is no --login NAME\n", f.user)
+	}
 	if f.user != "" && (f.user != from.User || f.passwordFile != "") {
 		password, err := a.password(f.user)
 		if err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -274,7 +275,7 @@ func (p *publisher) reason(r *kgo.Record, err error) error {
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		return admin.TopicError(p.topic, err, "")
 	}
-	return fmt.Errorf("%s: %s", where, admin.ProtocolText(err, ""))
+	return cmp.Or(admin.Denied(err, "write topic "+p.topic), fmt.Errorf("%s: %s", where, admin.ProtocolText(err, "")))
 }
 
 // produceSummary is what produce tells at its end.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,7 +81,7 @@ func awaitTopic(ctx context.Context, c *admin.Client, topic string, create bool)
 		}
 		missing := errors.Is(err, kerr.UnknownTopicOrPartition)
 		if !missing && !kerr.IsRetriable(err) || missing && !create || time.Now().After(deadline) {
-			return 0, admin.TopicError(topic, err, "")
+			return 0, cmp.Or(admin.Denied(err, "write topic "+topic), admin.TopicError(topic, err, ""))
 		}
 		select {
 		case <-time.After(appearInterval):

@@ -135,7 +135,7 @@ func (a *app) profileOfFlags() (p profile.Profile, err error) {
 	if a.clientFlags.Changed("brokers") {
 		p.Brokers = strings.Join(a.brokers, ",")
 	}
-	if a.clientFlags.Changed("user") {
+	if a.clientFlags.Changed("user") || a.clientFlags.Changed("login") {
 		p.User = f.user
 	}
 	for _, file := range []struct {

@@ -34,7 +34,7 @@ func (a *app) useProfile() error {
 	}
 	f := &a.securityFlags
 	f.file = p.ClientConfig
-	if !a.given("user", "FANFOLD_USER") {
+	if !a.given("user", "FANFOLD_USER") && !a.given("login", "") {
 		f.user = p.User
 	}
 	if !a.given("tls-ca", "FANFOLD_TLS_CA") {

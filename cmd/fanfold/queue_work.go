@@ -140,9 +140,6 @@ func (a *app) work(ctx context.Context, q admin.Queue, f *workFlags) error {
 func (a *app) lookBeforeWork(ctx context.Context, c *admin.Client, q admin.Queue) error {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
-	if _, err := admin.FindQueue(ctx, c, q); err != nil {
-		return err
-	}
 	paused, err := admin.QueuePaused(ctx, c, q)
 	if paused {
 		a.note(fmt.Sprintf("%s is paused; go on with: fanfold queue resume %s", q, q.Args()))

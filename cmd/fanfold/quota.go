@@ -41,10 +41,10 @@ times as much. Who exceeds a quota is slowed, and gets no errors.`,
 }
 
 // addQuotaEntity adds the flags for what a quota is for.
-func addQuotaEntity(cmd *cobra.Command) func() (admin.QuotaEntity, error) {
-	var user, client, address string
+func addQuotaEntity(a *app, cmd *cobra.Command) func() (admin.QuotaEntity, error) {
+	var client, address string
 	flags := cmd.Flags()
-	flags.StringVar(&user, "user", "", "the `user`, or '*' for all others")
+	flags.StringVar(&a.subjectUser, "user", "", "the `user` that the quota is for, or '*' for all others; to log in, use --login")
 	flags.StringVar(&client, "client-id", "", "the client `id`, or '*' for all others")
 	flags.StringVar(&address, "address", "", "the IP `address`, or '*' for all others")
 	return func() (of admin.QuotaEntity, err error) {
@@ -52,7 +52,7 @@ func addQuotaEntity(cmd *cobra.Command) func() (admin.QuotaEntity, error) {
 			flag  string
 			value string
 			to    **string
-		}{{"user", user, &of.User}, {"client-id", client, &of.ClientID}, {"address", address, &of.Address}} {
+		}{{"user", a.subjectUser, &of.User}, {"client-id", client, &of.ClientID}, {"address", address, &of.Address}} {
 			if !flags.Changed(part.flag) {
 				continue
 			}
@@ -82,7 +82,7 @@ func newQuotaSet(a *app) *cobra.Command {
   fanfold quota set --user alice --client-id reports consume=1MiB
   fanfold quota set --address '*' connections=20`,
 	}
-	entity := addQuotaEntity(cmd)
+	entity := addQuotaEntity(a, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		of, err := entity()
 		if err != nil {
@@ -110,7 +110,7 @@ func newQuotaRemove(a *app) *cobra.Command {
 		ValidArgsFunction: cobra.NoFileCompletions,
 		Example:           `  fanfold quota remove --user alice`,
 	}
-	entity := addQuotaEntity(cmd)
+	entity := addQuotaEntity(a, cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		of, err := entity()
 		if err != nil {

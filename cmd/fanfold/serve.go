@@ -391,7 +391,7 @@ func (r *running) howToConnect() string {
 		flags = " --brokers " + address
 	}
 	if all[at].SASL() {
-		flags += " --user NAME"
+		flags += " --login NAME"
 	}
 	if all[at].TLS() {
 		flags += " --tls-ca FILE"

@@ -23,6 +23,7 @@ import (
 	"github.com/fanfold/fanfold/internal/certs"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peertls"
+	"github.com/fanfold/fanfold/internal/principal"
 	"github.com/fanfold/fanfold/internal/scram"
 	"github.com/fanfold/fanfold/internal/secretfile"
 )
@@ -32,6 +33,7 @@ type secureFlags struct {
 	when         secureWhen
 	newPassword  bool
 	passwordFile string
+	wasOpen      bool // the data is that of a node that ran without --secure until now
 }
 
 // secureWhen says which nodes --secure makes secure: none (false), this one (true), or this one
@@ -88,15 +90,21 @@ func (f *secureFlags) complete(s *settings, w io.Writer) error {
 		return usagef("--new-admin-password needs --secure")
 	case f.passwordFile != "":
 		return usagef("--admin-password-file needs --secure")
-	default:
-		return nil
 	}
 	effective, err := s.effective()
 	if err != nil {
 		return err
 	}
 	dir := filepath.Join(effective.DataDir, node.SecurityDir)
-	if f.when == secureNew && exists(effective.DataDir, "fanfold.json") && !exists(dir, "") {
+	if f.when == secureNever {
+		if exists(dir, "") && !effective.Access.Authorizer {
+			fmt.Fprintf(w, "fanfold: warning: the data in %s was secured with --secure, and this start is without it: ACLs do not count, "+
+				"and whoever connects may do everything; add --secure, or remove %s if you mean that\n", effective.DataDir, dir)
+		}
+		return nil
+	}
+	f.wasOpen = exists(effective.DataDir, "fanfold.json") && !exists(dir, "")
+	if f.when == secureNew && f.wasOpen {
 		f.when = secureNever
 		if effective.PeerTLSDirectory != "" {
 			s.preset("peer.tls.required", "false") // its cluster has nodes without TLS
@@ -218,14 +226,16 @@ func certificateHosts(s *configs.Settings) []string {
 	return slices.Compact(hosts)
 }
 
-// admin makes the user admin, if the cluster has none, and returns its password. It returns an
-// empty text if there is no new one. Of several nodes, the one with the lowest id does it.
+// admin makes the user admin when a cluster is secured, and returns its password. It returns an
+// empty text if there is no new one. Of several nodes, the one with the lowest id does it. An admin
+// that was deleted stays so.
 func (f *secureFlags) admin(ctx context.Context, n *node.Node) (string, error) {
 	if f.when == secureNever {
 		return "", nil
 	}
 	image := n.Image()
-	if !f.newPassword && (len(image.Credentials(adminUser)) > 0 || image.Nodes()[0].ID != n.NodeID()) {
+	first := (f.wasOpen || !image.EverHadUsers()) && len(image.Credentials(adminUser)) == 0 && image.Nodes()[0].ID == n.NodeID()
+	if !first && !f.newPassword {
 		return "", nil
 	}
 	password, err := f.password()
@@ -245,6 +255,9 @@ func (f *secureFlags) admin(ctx context.Context, n *node.Node) (string, error) {
 		if err == nil {
 			err = errors.Join(result.Items...)
 		}
+		if err == nil && first {
+			err = protectQueues(ctx, n)
+		}
 		if err == nil {
 			return password, nil
 		}
@@ -254,6 +267,22 @@ func (f *secureFlags) admin(ctx context.Context, n *node.Node) (string, error) {
 			return "", fmt.Errorf("make the user %s: %w", adminUser, err)
 		}
 	}
+}
+
+// protectQueues has a cluster that was just secured ask for the right to delete a group before it is
+// purged. It is a config of the cluster, so that nodes which join later have it too. If there are
+// ACLs already, their users keep what they may do.
+func protectQueues(ctx context.Context, n *node.Node) error {
+	image := n.Image()
+	_, given := n.Configs().Static[configs.PurgeRequiresDelete]
+	if given || image.ACLs().Len() > 0 || image.FeatureLevel() < node.QueueRightsLevel {
+		return nil
+	}
+	cmd, err := cluster.NewAlterBrokerConfigs(image, cluster.AllNodes, false, []cluster.ConfigOp{{Kind: cluster.ConfigSet, Name: configs.PurgeRequiresDelete, Value: "true"}})
+	if err == nil {
+		_, err = n.Propose(ctx, cmd)
+	}
+	return err
 }
 
 // password is what the file says, or a new one. The file has it before the cluster does: so it is
@@ -292,23 +321,27 @@ func (r *running) adminText(password, passwordFile string) string {
 	if _, missing := os.Stat(ca); err != nil || missing != nil {
 		ca = "the file of the authority that signed " + l.Keystore
 	}
+	rights := "may do everything"
+	if !slices.Contains(r.settings.Access.SuperUsers, principal.User(adminUser)) {
+		rights = "is not in super.users, and may do only what ACLs allow"
+	}
 	if passwordFile != "" {
 		if path, err := filepath.Abs(passwordFile); err == nil {
 			passwordFile = path
 		}
-		return fmt.Sprintf(`The user %[1]s may do everything. Its password is in %[2]s
+		return fmt.Sprintf(`The user %[1]s %[5]s. Its password is in %[2]s
 
-For the verbs of fanfold: --brokers %[3]s --user %[1]s --password-file %[2]s --tls-ca %[4]s
-To have them remembered:  fanfold profile create %[1]s --brokers %[3]s --user %[1]s --password-file %[2]s --tls-ca %[4]s
+For the verbs of fanfold: --brokers %[3]s --login %[1]s --password-file %[2]s --tls-ca %[4]s
+To have them remembered:  fanfold profile create %[1]s --brokers %[3]s --login %[1]s --password-file %[2]s --tls-ca %[4]s
 
-`, adminUser, passwordFile, address, ca)
+`, adminUser, passwordFile, address, ca, rights)
 	}
-	return fmt.Sprintf(`The user %[1]s may do everything. Its password is shown this once:
+	return fmt.Sprintf(`The user %[1]s %[5]s. Its password is shown this once:
 
   %[2]s
 
-For the verbs of fanfold: --brokers %[3]s --user %[1]s --tls-ca %[4]s
-To have them remembered:  fanfold profile create %[1]s --brokers %[3]s --user %[1]s --save-password --tls-ca %[4]s
+For the verbs of fanfold: --brokers %[3]s --login %[1]s --tls-ca %[4]s
+To have them remembered:  fanfold profile create %[1]s --brokers %[3]s --login %[1]s --save-password --tls-ca %[4]s
 
 For Java, in client.properties (fanfold reads it with --client-config):
 
@@ -333,5 +366,5 @@ For Go (franz-go), with a tls.Config whose RootCAs has that file:
   kgo.NewClient(kgo.SeedBrokers("%[3]s"), kgo.DialTLSConfig(config),
     kgo.SASL(scram.Auth{User: "%[1]s", Pass: "%[2]s"}.AsSha512Mechanism()))
 
-`, adminUser, password, address, ca)
+`, adminUser, password, address, ca, rights)
 }

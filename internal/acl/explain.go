@@ -41,6 +41,11 @@ func Explain(rules iter.Seq[Rule], p *Policy, who Asker, op Operation, kind Reso
 	case !covered && p.AllowUncovered:
 		return Decision{Allowed: true, Reason: fmt.Sprintf("no rule covers %s, and allow.everyone.if.no.acl.found is true", ResourceName(kind, Literal, name))}
 	}
+	if group, ok := workerGroup(kind, name); ok && implies(Write, op) {
+		if read := Explain(rules, p, who, Read, Group, group); read.Allowed {
+			return Decision{Allowed: true, Rule: read.Rule, Reason: fmt.Sprintf("the id is for workers of %s, which the user may read", ResourceName(Group, Literal, group))}
+		}
+	}
 	return Decision{Reason: "no rule allows it"}
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/internal/principal"
+	"github.com/fanfold/fanfold/internal/queuewire"
 )
 
 // Asker is who wants to do something.
@@ -78,7 +79,19 @@ func (i *Image) Allowed(p *Policy, who Asker, kind ResourceType, name string) Op
 	if i.everyone != nil {
 		i.everyone[kind].match(&e, who.Host, name)
 	}
+	if group, ok := workerGroup(kind, name); ok && i.Allowed(p, who, Group, group).Has(Read) {
+		e.allow |= 1 << Write
+	}
 	return e.allowed()
+}
+
+// workerGroup returns the group whose workers use a transactional id. Whoever may read that group
+// may write the id, unless a rule denies it.
+func workerGroup(kind ResourceType, name string) (group string, ok bool) {
+	if kind != TransactionalID {
+		return "", false
+	}
+	return queuewire.GroupOfWorkerID(name)
 }
 
 // covers reports whether there is any rule for the resource.

@@ -108,6 +108,17 @@ func (r *refusal) Error() string { return r.text }
 
 func (r *refusal) Unwrap() error { return r.err }
 
+// Denied returns an error that names the missing right, if err is a broker's refusal by the ACLs.
+// Otherwise it returns nil. It is for answers that have no text. The right is written as for
+// "acl add", such as "read topic orders".
+func Denied(err error, right string) error {
+	code, ok := errors.AsType[*kerr.Error](err)
+	if !ok || code != kerr.TopicAuthorizationFailed && code != kerr.GroupAuthorizationFailed && code != kerr.ClusterAuthorizationFailed {
+		return nil
+	}
+	return &refusal{text: fmt.Sprintf("you may not do this: it needs the right to %s (%s)", right, code.Message), err: err}
+}
+
 // ErrNoSuchTopic is used if an answer does not mention a topic.
 var ErrNoSuchTopic error = kerr.UnknownTopicOrPartition
 
@@ -120,6 +131,8 @@ func TopicError(name string, err error, message string) error {
 		return fmt.Errorf("topic %q exists already; --if-not-exists ignores that, and fanfold topic alter %s changes it", name, name)
 	case errors.Is(err, kerr.InvalidTopicException) && message == "":
 		return fmt.Errorf("topic name %q is not valid: letters, digits, '.', '_' and '-', at most 249 of them", name)
+	case errors.Is(err, kerr.TopicAuthorizationFailed) && message == "":
+		return Denied(err, "describe topic "+name)
 	}
 	return fmt.Errorf("topic %q: %s", name, ProtocolText(err, message))
 }
@@ -144,10 +157,10 @@ func GroupError(name string, err error, message string) error {
 		return &NoSuchGroupError{name}
 	case errors.Is(err, kerr.NonEmptyGroup), errors.Is(err, kerr.UnknownMemberID):
 		return fmt.Errorf("group %q has active members; stop them first (who they are: fanfold group describe %s)", name, name)
-	case errors.Is(err, kerr.GroupAuthorizationFailed):
-		return fmt.Errorf("group %q: you are not allowed to do that (GROUP_AUTHORIZATION_FAILED)", name)
+	case errors.Is(err, kerr.GroupAuthorizationFailed) && message == "":
+		return Denied(err, "describe group "+name)
 	}
-	return fmt.Errorf("group %q: %s", name, ProtocolText(err, message))
+	return &refusal{text: fmt.Sprintf("group %q: %s", name, ProtocolText(err, message)), err: err}
 }
 
 func missingGroup(name string) error {

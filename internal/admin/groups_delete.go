@@ -36,7 +36,7 @@ func DeleteGroups(ctx context.Context, c *Client, names []string, ifExists bool)
 		case errors.Is(r.Err, kerr.GroupIDNotFound):
 			failures.add(missingGroup(name))
 		case r.Err != nil:
-			failures.add(GroupError(name, r.Err, r.ErrMessage))
+			failures.add(cmp.Or(Denied(r.Err, "delete group "+name), GroupError(name, r.Err, r.ErrMessage)))
 		default:
 			results = append(results, DeletedGroup{Name: name, Result: "deleted"})
 		}

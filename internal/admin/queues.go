@@ -68,7 +68,8 @@ type QueuePartition struct {
 	Oldest    *int64 `json:"oldest_timestamp"`
 	Note      string `json:"note,omitempty"`
 
-	runs []queuewire.Run
+	runs   []queuewire.Run
+	paused *bool // the group; nil: the broker does not tell
 }
 
 // untold reports whether the brokers do not tell what the records do. If the group has not begun
@@ -112,6 +113,9 @@ func lookAtPartition(ctx context.Context, c *Client, q Queue, partition int32, f
 func look(ctx context.Context, c *Client, req *kmsg.DescribeShareGroupOffsetsRequest) (map[Queue][]QueuePartition, error) {
 	const doing = "look at share groups"
 	resp, err := req.RequestWith(ctx, c.Client)
+	if errors.Is(err, kerr.GroupAuthorizationFailed) && len(req.Groups) == 1 {
+		return nil, GroupError(req.Groups[0].GroupID, err, "")
+	}
 	if err != nil {
 		return nil, c.Explain(ctx, doing, err)
 	}
@@ -128,6 +132,9 @@ func look(ctx context.Context, c *Client, req *kmsg.DescribeShareGroupOffsetsReq
 				p, err := queuePartitionOf(&t.Partitions[k])
 				if err != nil {
 					return nil, fmt.Errorf("%s: %s: %w", doing, q, err)
+				}
+				if paused, told := queuewire.Paused(&g.UnknownTags); told {
+					p.paused = &paused
 				}
 				found[q] = append(found[q], p)
 			}
@@ -170,6 +177,9 @@ func FindQueue(ctx context.Context, c *Client, q Queue) ([]QueuePartition, error
 
 // missingQueue says what there is instead of a queue.
 func missingQueue(ctx context.Context, c *Client, q Queue, groupHas map[Queue][]QueuePartition) error {
+	if _, err := topicDetail(ctx, c, q.Topic); errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return err // brokers leave out what the user may not describe
+	}
 	var others []string
 	for other := range groupHas {
 		others = append(others, other.Args())
@@ -300,7 +310,7 @@ func (s *QueueState) countDead(ctx context.Context, c *Client) error {
 	}
 	details, err := c.Admin.ListTopics(ctx, s.DeadTopic)
 	if err != nil {
-		return c.Explain(ctx, "look for topic "+s.DeadTopic, err)
+		return cmp.Or(Denied(err, "describe topic "+s.DeadTopic), c.Explain(ctx, "look for topic "+s.DeadTopic, err))
 	}
 	if t, ok := details[s.DeadTopic]; !ok || errors.Is(t.Err, kerr.UnknownTopicOrPartition) {
 		s.deadMissing = true

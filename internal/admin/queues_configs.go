@@ -104,6 +104,13 @@ func changeGroupConfigs(ctx context.Context, c *Client, group string, r kmsg.Inc
 
 // QueuePaused tells whether the group of a queue delivers nothing for now.
 func QueuePaused(ctx context.Context, c *Client, q Queue) (bool, error) {
+	partitions, err := FindQueue(ctx, c, q)
+	if err != nil {
+		return false, err
+	}
+	if paused := partitions[0].paused; paused != nil {
+		return *paused, nil // a worker has no right to the configs
+	}
 	configs, err := groupConfigs(ctx, c, q.Group)
 	return err == nil && configs[q.Group].value(configPaused) == "true", err
 }
@@ -125,4 +132,17 @@ func PauseQueue(ctx context.Context, c *Client, q Queue, pause bool) (changed bo
 		return false, nil
 	}
 	return true, alterGroupConfigs(ctx, c, q.Group, map[string]string{configPaused: text}, false)
+}
+
+// DeadLetterTopic returns the topic that has a queue's dead letters. If the queue has none, it is
+// the one that `queue create` would make.
+func DeadLetterTopic(ctx context.Context, c *Client, q Queue) (string, error) {
+	configs, err := groupConfigs(ctx, c, q.Group)
+	if err != nil {
+		return "", err
+	}
+	if name := configs[q.Group].value(configDeadTopic); name != "" {
+		return name, nil
+	}
+	return deadPrefix(ctx, c) + q.Topic, nil
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -90,7 +91,7 @@ func MakeQueue(ctx context.Context, c *Client, spec QueueSpec) (*MadeQueue, erro
 func (s *QueueSpec) topic(ctx context.Context, c *Client) (*kadm.TopicDetail, error) {
 	details, err := c.Admin.ListTopics(ctx, s.Topic)
 	if err != nil {
-		return nil, c.Explain(ctx, "look for topic "+s.Topic, err)
+		return nil, cmp.Or(Denied(err, "describe topic "+s.Topic), c.Explain(ctx, "look for topic "+s.Topic, err))
 	}
 	if t, ok := details[s.Topic]; ok && t.Err == nil {
 		return &t, nil
@@ -331,21 +332,27 @@ func moveQueue(ctx context.Context, c *Client, q Queue, at map[int32]int64) erro
 	if len(at) == 0 {
 		return nil
 	}
-	var offsets kadm.Offsets
-	for p, offset := range at {
-		offsets.AddOffset(q.Topic, p, offset, -1)
+	t := kmsg.NewAlterShareGroupOffsetsRequestTopic()
+	t.Topic = q.Topic
+	for _, p := range slices.Sorted(maps.Keys(at)) {
+		t.Partitions = append(t.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p, StartOffset: at[p]})
 	}
-	answers, err := c.Admin.AlterShareGroupOffsets(ctx, q.Group, offsets)
-	if errors.Is(err, kerr.NonEmptyGroup) {
+	req := kmsg.NewPtrAlterShareGroupOffsetsRequest()
+	req.GroupID, req.Topics = q.Group, append(req.Topics, t)
+	doing := fmt.Sprintf("set where %s begins", q)
+	resp, err := req.RequestWith(ctx, c.Client)
+	if err != nil {
+		return c.Explain(ctx, doing, err)
+	}
+	if err := answerError(doing, resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return err
 	}
-	if err != nil {
-		return c.Explain(ctx, fmt.Sprintf("set where %s begins", q), err)
-	}
 	var failures Failures
-	answers.EachError(func(topic string, p int32, err error) {
-		failures.add(fmt.Errorf("%s, partition %d: %s", q, p, ProtocolText(err, "")))
-	})
+	for i := range resp.Topics {
+		for _, p := range resp.Topics[i].Partitions {
+			failures.add(answerError(fmt.Sprintf("%s, partition %d", q, p.Partition), p.ErrorCode, p.ErrorMessage))
+		}
+	}
 	if len(failures) > 0 {
 		return failures
 	}

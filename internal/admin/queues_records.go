@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -70,7 +71,7 @@ func PeekRecords(ctx context.Context, c *Client, q Queue, states []string, most 
 func topicDetail(ctx context.Context, c *Client, name string) (kadm.TopicDetail, error) {
 	details, err := c.Admin.ListTopics(ctx, name)
 	if err != nil {
-		return kadm.TopicDetail{}, c.Explain(ctx, "look for topic "+name, err)
+		return kadm.TopicDetail{}, cmp.Or(Denied(err, "describe topic "+name), c.Explain(ctx, "look for topic "+name, err))
 	}
 	t, ok := details[name]
 	if !ok {
@@ -125,7 +126,7 @@ func readRun(ctx context.Context, c *Client, topic kadm.TopicDetail, partition i
 			err = fetched.Err
 		}
 		if err != nil {
-			return c.Explain(ctx, fmt.Sprintf("read topic %s, partition %d, at offset %d", topic.Topic, partition, first), err)
+			return cmp.Or(Denied(err, "read topic "+topic.Topic), c.Explain(ctx, fmt.Sprintf("read topic %s, partition %d, at offset %d", topic.Topic, partition, first), err))
 		}
 		for _, r := range fetched.Records {
 			if r.Offset > last {

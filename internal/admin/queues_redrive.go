@@ -64,7 +64,9 @@ func (r *Redrive) Run(ctx context.Context, c *Client) (*RedrivenQueue, error) {
 		return nil, fmt.Errorf("%s keeps no dead letters", r.Queue)
 	}
 	letters := Queue{result.DeadTopic, result.DeadTopic}
-	if _, err := FindQueue(ctx, c, letters); err != nil {
+	if _, err := FindQueue(ctx, c, letters); errors.Is(err, kerr.GroupAuthorizationFailed) || errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return nil, err
+	} else if err != nil {
 		return nil, fmt.Errorf("it is not known which dead letters in %s are new; have that noted from now on with: fanfold queue create %s", result.DeadTopic, r.Queue.Args())
 	}
 	seen := map[recordPlace]bool{} // whatever becomes of a letter, it goes back once
@@ -217,7 +219,7 @@ func republish(ctx context.Context, c *Client, letters Queue, lost []letter) (pu
 	var finished []OffsetSpan
 	for _, p := range c.ProduceSync(ctx, records...) {
 		if p.Err != nil {
-			err = cmp.Or(err, c.Explain(ctx, "publish jobs anew", p.Err))
+			err = cmp.Or(err, Denied(p.Err, "write topic "+p.Record.Topic), c.Explain(ctx, "publish jobs anew", p.Err))
 			continue
 		}
 		finished = append(finished, spans[p.Record])

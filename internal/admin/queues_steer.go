@@ -185,8 +185,10 @@ func RewindQueue(ctx context.Context, c *Client, q Queue, to Position, dryRun bo
 	if dryRun {
 		return moved, nil
 	}
-	if err := moveQueue(ctx, c, q, at); err != nil {
+	if err := moveQueue(ctx, c, q, at); errors.Is(err, kerr.NonEmptyGroup) {
 		return nil, GroupError(q.Group, err, "")
+	} else if err != nil {
+		return nil, err
 	}
 	return moved, nil
 }

@@ -355,6 +355,8 @@ const (
 	// QueueStateLevel begins the stored forms and the calls between nodes that docs/upgrades.md
 	// lists for level 5.
 	QueueStateLevel = 5
+	// QueueRightsLevel has the cluster's config group.share.purge.requires.delete.
+	QueueRightsLevel = 5
 )
 
 // newClusterID returns 16 random bytes in the form that Kafka uses.

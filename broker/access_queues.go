@@ -1,0 +1,91 @@
+package broker
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/acl"
+	"github.com/fanfold/fanfold/internal/advice"
+	"github.com/fanfold/fanfold/internal/queuewire"
+	"github.com/fanfold/fanfold/protocol"
+)
+
+// The rights that queues need beyond Kafka's.
+
+// purgeNeeds asks for the right to delete a share group before its records are purged, rewound or
+// redriven, if the cluster is set to.
+func purgeNeeds(a *asking, req *kmsg.AlterShareGroupOffsetsRequest) kmsg.Response {
+	if !a.conn.srv.node.Configs().PurgeRequiresDelete() {
+		return nil
+	}
+	return onOne("GroupID", acl.Delete, acl.Group).check(a, req)
+}
+
+// onlyBeginsOldest reports whether a resource asks for nothing but that a group without a config
+// of its own begins with the oldest record. Whoever may read the group may ask for that.
+func onlyBeginsOldest(r *kmsg.IncrementalAlterConfigsRequestResource) bool {
+	return r.ResourceType == kmsg.ConfigResourceTypeGroupConfig && len(r.Configs) == 0 && queuewire.BeginsOldest(&r.UnknownTags)
+}
+
+const configDeadLetterTopic = "errors.deadletterqueue.topic.name"
+
+// checkDeadLetterTopic refuses to give a group another dead-letter topic, unless the client could
+// copy the records itself: the broker writes dead letters without asking for rights.
+func (a *access) checkDeadLetterTopic(ctx context.Context, group string, ops []cluster.ConfigOp) error {
+	at := slices.IndexFunc(ops, func(op cluster.ConfigOp) bool {
+		return op.Kind == cluster.ConfigSet && op.Name == configDeadLetterTopic
+	})
+	if a.open || at < 0 {
+		return nil
+	}
+	s := a.conn.srv
+	value, err := configs.Parse(configs.Lookup(configs.Group, configDeadLetterTopic), ops[at].Value)
+	target, _ := value.(string)
+	if err != nil || target == "" || target == s.shareGroup(group).DeadLetterTopic {
+		return nil // the command reports a value that is not valid
+	}
+	if err := a.check(acl.Write, acl.Topic, target); err != nil || s.cfg.Authorizer.SuperUsers[a.who.Principal] {
+		return err
+	}
+	if s.node.Image().Topic(offsetsTopic) == nil {
+		return nil // there is no group yet
+	}
+	sources, refused := s.shareTopics(ctx, group)
+	if refused != nil && refused != kerr.GroupIDNotFound {
+		return refused
+	}
+	for _, source := range sources {
+		t := s.node.Image().TopicByID(source.ID)
+		if t == nil {
+			continue
+		}
+		if err := a.check(acl.Read, acl.Topic, t.Name); err != nil && a.may(acl.Describe, acl.Topic, t.Name) {
+			return err
+		} else if err != nil {
+			return protocol.Errorf(kerr.TopicAuthorizationFailed, "to name a dead-letter topic, %s needs the right to read all topics of group %s", clip(a.who.Principal.String()), clip(group))
+		}
+	}
+	return nil
+}
+
+// hideAdvice takes the advice out of an answer if the group reads a topic that the client may not
+// know of. Its texts name topics too, and its numbers are sums over all of them.
+func (a *access) hideAdvice(g *kmsg.DescribeShareGroupOffsetsResponseGroup) {
+	text := queuewire.AdviceOf(&g.UnknownTags)
+	if text == nil {
+		return
+	}
+	var given advice.Advice
+	if json.Unmarshal(text, &given) == nil && !slices.ContainsFunc(given.Topics, func(t string) bool { return !a.may(acl.Describe, acl.Topic, t) }) {
+		return
+	}
+	g.UnknownTags = kmsg.Tags{}
+	fillError(&g.ErrorCode, &g.ErrorMessage, protocol.Errorf(kerr.TopicAuthorizationFailed,
+		"for advice, %s needs the right to describe all topics of the group", clip(a.who.Principal.String())))
+}

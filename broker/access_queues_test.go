@@ -1,0 +1,78 @@
+package broker
+
+import (
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/acl"
+	"github.com/fanfold/fanfold/internal/queuewire"
+)
+
+// setGroupConfig sets a config of the group "sample". Without a name it asks for BeginOldest.
+func setGroupConfig(c *testClient, name, value string) int16 {
+	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "sample"}
+	if name == "" {
+		queuewire.BeginOldest(&r.UnknownTags)
+	} else {
+		r.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}}
+	}
+	req := &kmsg.IncrementalAlterConfigsRequest{Version: 1, Resources: []kmsg.IncrementalAlterConfigsRequestResource{r}}
+	return c.receive(req, c.send(req)).(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode
+}
+
+func TestDeadLetterTopicNeedsRights(t *testing.T) {
+	s, node := aclBroker(t, nil)
+	admin, bob := dialAs(t, s, "admin"), dialAs(t, s, "bob")
+	begin := &kmsg.AlterShareGroupOffsetsRequest{GroupID: "sample", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
+		{Topic: "orders", Partitions: make([]kmsg.AlterShareGroupOffsetsRequestTopicPartition, 1)},
+	}}
+	wantCode(t, "begin", admin.receive(begin, admin.send(begin)).(*kmsg.AlterShareGroupOffsetsResponse).ErrorCode, nil)
+	allow(node, "bob", acl.AlterConfigs, acl.Group, "sample")
+	allow(node, "bob", acl.Write, acl.Topic, "dlq.bob")
+	wantCode(t, "another's topic", setGroupConfig(bob, configDeadLetterTopic, "dlq.payroll"), kerr.TopicAuthorizationFailed)
+	wantCode(t, "records that he may not read", setGroupConfig(bob, configDeadLetterTopic, "dlq.bob"), kerr.TopicAuthorizationFailed)
+	wantCode(t, "admin", setGroupConfig(admin, configDeadLetterTopic, "dlq.payroll"), nil)
+	wantCode(t, "what is set already", setGroupConfig(bob, configDeadLetterTopic, "dlq.payroll"), nil)
+	allow(node, "bob", acl.Read, acl.Topic, "orders")
+	wantCode(t, "with the rights", setGroupConfig(bob, configDeadLetterTopic, "dlq.bob"), nil)
+	wantCode(t, "with blanks", setGroupConfig(bob, configDeadLetterTopic, " dlq.payroll"), kerr.TopicAuthorizationFailed)
+}
+
+func TestReaderHasNewGroupBeginOldest(t *testing.T) {
+	s, node := aclBroker(t, nil)
+	bob := dialAs(t, s, "bob")
+	wantCode(t, "without rights", setGroupConfig(bob, "", ""), kerr.GroupAuthorizationFailed)
+	allow(node, "bob", acl.Read, acl.Group, "sample")
+	wantCode(t, "the config itself", setGroupConfig(bob, queuewire.ConfigReset, "earliest"), kerr.GroupAuthorizationFailed)
+	for _, earliest := range []bool{true, false} {
+		wantCode(t, "as a reader", setGroupConfig(bob, "", ""), nil)
+		if got := s.shareGroup("sample").Earliest; got != earliest {
+			t.Errorf("earliest is %v", got)
+		}
+		wantCode(t, "admin", setGroupConfig(dialAs(t, s, "admin"), queuewire.ConfigReset, "latest"), nil)
+	}
+}
+
+func TestAdviceHidesTopics(t *testing.T) {
+	s, node := aclBroker(t, nil)
+	s.advice.looking.Lock() // or it would forget the group
+	defer s.advice.looking.Unlock()
+	g := s.advice.group("sample")
+	s.advice.mu.Lock()
+	g.now.State, g.now.Topics = "ok", []string{"orders"}
+	s.advice.mu.Unlock()
+	allow(node, "carol", acl.Describe, acl.Group, "sample")
+	carol := dialAs(t, s, "carol")
+	req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "sample"}}}
+	queuewire.Advise(&req.Groups[0].UnknownTags)
+	for _, refused := range []*kerr.Error{kerr.TopicAuthorizationFailed, nil} {
+		answer := carol.receive(req, carol.send(req)).(*kmsg.DescribeShareGroupOffsetsResponse).Groups[0]
+		wantCode(t, "advice", answer.ErrorCode, refused)
+		if given := queuewire.AdviceOf(&answer.UnknownTags) != nil; given != (refused == nil) {
+			t.Errorf("refused with %v, and advice is given: %v", refused, given)
+		}
+		allow(node, "carol", acl.Describe, acl.Topic, "orders")
+	}
+}

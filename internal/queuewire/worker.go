@@ -1,0 +1,69 @@
+package queuewire
+
+import (
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// A worker has the rights to read its topic and its group, and no others. This file has what it
+// needs so that these are enough.
+
+const (
+	tagBeginOldest = 10000 // int8 of a resource in IncrementalAlterConfigs, and in its response: 0
+	tagPaused      = 10000 // int8 of a group in a DescribeShareGroupOffsets response: 0 or 1
+)
+
+// ConfigReset is the config of a group that says where it begins.
+const ConfigReset = "share.auto.offset.reset"
+
+// BeginOldest marks a group in an IncrementalAlterConfigs request that has no configs for it. The
+// broker sets [ConfigReset] to earliest, unless the group has a value of its own, and marks the
+// group in its response. Other brokers change nothing.
+func BeginOldest(resource *kmsg.Tags) { resource.Set(tagBeginOldest, []byte{0}) }
+
+// BeginsOldest reports whether BeginOldest was called.
+func BeginsOldest(resource *kmsg.Tags) (marked bool) {
+	resource.Each(func(tag uint32, _ []byte) { marked = marked || tag == tagBeginOldest })
+	return marked
+}
+
+// SetPaused tells in the answer to [Look] whether the group is paused.
+func SetPaused(group *kmsg.Tags, paused bool) {
+	value := []byte{0}
+	if paused {
+		value[0] = 1
+	}
+	group.Set(tagPaused, value)
+}
+
+// Paused reads what SetPaused has set. told is false if the broker does not tell.
+func Paused(group *kmsg.Tags) (paused, told bool) {
+	group.Each(func(tag uint32, value []byte) {
+		if tag == tagPaused && len(value) == 1 {
+			paused, told = value[0] == 1, true
+		}
+	})
+	return paused, told
+}
+
+const workerIDPrefix = "fanfold-"
+
+// WorkerID returns a transactional id for a worker of a group. Whoever may read the group may use
+// it. unique must have no colon.
+func WorkerID(group, unique string) string {
+	if id := workerIDPrefix + group + ":" + unique; len(id) <= MaxTransactionalIDBytes {
+		return id
+	}
+	return workerIDPrefix + unique // it needs a rule of its own
+}
+
+// GroupOfWorkerID returns the group that WorkerID was called with.
+func GroupOfWorkerID(id string) (group string, ok bool) {
+	rest, ok := strings.CutPrefix(id, workerIDPrefix)
+	end := strings.LastIndexByte(rest, ':')
+	if !ok || end < 1 {
+		return "", false
+	}
+	return rest[:end], true
+}

@@ -56,7 +56,16 @@ func (m *Machine) Init(now time.Time, token machine.Token, r InitRequest, out *m
 	switch {
 	case isLast && t.producer.Epoch < maxEpoch:
 		// The producer did not hear of its new epoch.
-	case t.producer == NoProducer || exhausted(t.producer.Epoch):
+	case t.producer == NoProducer:
+		// What the client names was never this id's producer. Some clients always name producer
+		// 0 and epoch 0. A second one must pass neither for a repeated request of the first,
+		// nor for the first itself.
+		if r.NewID < 0 || r.NewID == r.Known.ID {
+			out.Answer(token, Answer{NeedsID: true, Producer: NoProducer})
+			return
+		}
+		t.rotate(r.NewID, NoProducer)
+	case exhausted(t.producer.Epoch):
 		if r.NewID < 0 {
 			out.Answer(token, Answer{NeedsID: true, Producer: NoProducer})
 			return

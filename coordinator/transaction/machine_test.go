@@ -474,3 +474,27 @@ func TestReplayOfBrokenRecords(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// kafka-go names producer 0 and epoch 0 when it has none. If two such clients got the same id and
+// epoch, partitions would drop the records of the second as repeated ones.
+func TestTwoClientsNameTheSameProducerOfANewID(t *testing.T) {
+	for _, firstFree := range []int64{0, 17} {
+		d := newDesk(t, 4)
+		next := firstFree
+		init := func() Answer {
+			for newID := int64(-1); ; newID, next = next, next+1 {
+				var out machine.Effects
+				d.m.Init(d.now, &mailbox{}, InitRequest{ID: "new", Timeout: time.Minute, NewID: newID}, &out)
+				if a := out.Answers[0].Answer.(Answer); !a.NeedsID {
+					return a
+				}
+			}
+		}
+		if first := init(); first.Err != nil {
+			t.Fatalf("the first client: %v", first.Err)
+		}
+		if second := init(); second.Err != kerr.ProducerFenced {
+			t.Errorf("with ids from %d on, the second client gets %+v, want PRODUCER_FENCED", firstFree, second)
+		}
+	}
+}

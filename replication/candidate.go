@@ -45,6 +45,9 @@ func (c *candidate) Stand(above uint64, cause string) bool {
 	if r == nil || t == nil || r.State() == raft.Leader && c.gaveUp.Load() < r.CurrentTerm() {
 		return false
 	}
+	if v, ok := c.View(); ok && len(v.Voters) == 1 && c.gaveUp.Load() < r.CurrentTerm() {
+		return t.standAlone(r)
+	}
 	c.logger.Debug("stand for election", "group", c.name, "cause", cause)
 	return t.standAbove(above)
 }

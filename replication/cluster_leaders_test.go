@@ -3,6 +3,7 @@ package replication
 import (
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -320,6 +321,59 @@ func TestClusterVotersLeaveTheirLeader(t *testing.T) {
 		c.until(100*time.Millisecond, "a second leader", next.isLed)
 		if old.HasMajority(id) {
 			t.Error("node 1 goes on as if it led")
+		}
+	})
+}
+
+// A follower that fails is not in sync, even if it lacks nothing and its node is alive.
+func TestClusterOfflineReplicaIsNotInSync(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		id := c.oneGroup(3)
+		p := c.nodes[c.leader(id)]
+		inSync := func(n int) func() bool {
+			return func() bool { l, _ := p.node.LeaderOf(id); return len(l.InSync) == n }
+		}
+		c.put(id)
+		c.awaitSynced(time.Second)
+		c.until(time.Second, "all in sync", inSync(3))
+		away := c.nodes[1+p.id%3]
+		away.disk.set(func(vfs.Op) error { return syscall.EIO })
+		g := away.node.group(id)
+		g.mu.Lock()
+		s := g.mu.store
+		g.mu.Unlock()
+		g.fail(s, syscall.EIO)
+		c.until(200*time.Millisecond, "two in sync", inSync(2))
+		for range 100 {
+			time.Sleep(200 * time.Millisecond)
+			if !inSync(2)() {
+				t.Fatal("a replica is in sync that is offline")
+			}
+		}
+		away.disk.clear()
+		c.until(2*retryMax, "all in sync again", inSync(3))
+	})
+}
+
+// The only voter of a group is elected once, however long its disk takes to store the vote.
+func TestLoneReplicaIsElectedOnce(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *testCluster) {
+		c.addGroups(1, 1)
+		groups := c.groups
+		c.groups = nil
+		c.startAll()
+		c.groups = groups
+		n := c.nodes[1]
+		n.disk.set(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync && strings.Contains(op.Path, "votes") {
+				time.Sleep(time.Second)
+			}
+			return nil
+		})
+		c.open(n, groups[0])
+		time.Sleep(time.Minute)
+		if term := n.parts[groups[0].id].awaitLeading(); term != firstTerm+1 {
+			t.Errorf("it leads in term %d, want %d", term, firstTerm+1)
 		}
 	})
 }

@@ -61,7 +61,7 @@ func (g *Group) tellAgain(id raft.ServerID, another bool) {
 	g.mu.Lock()
 	p := g.mu.progress[id]
 	if p != nil {
-		p.process = cmp.Or(process, p.process)
+		p.process, p.offline = cmp.Or(process, p.process), false
 	}
 	again := p != nil && (another || p.told != connection)
 	if again {

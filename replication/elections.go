@@ -88,13 +88,21 @@ func (e *elections) offer(f func(*election.Elector, time.Time)) {
 	}
 }
 
+// tellOffline tells a group's leader that this node's replica does not run. The leader checks
+// that with a heartbeat. Otherwise it would notice only with its next one, after seconds.
+func (e *elections) tellOffline(id GroupID, leader int32) {
+	e.post(func(el *election.Elector, _ time.Time) {
+		el.Asks[leader] = append(el.Asks[leader], election.Report{Group: id})
+	})
+}
+
 func (e *elections) receiveSurvey(m *peer.Message) {
 	s, err := election.DecodeSurvey(m.Payload)
 	m.Release()
 	if err == nil {
 		from := m.From.NodeID
 		for _, r := range s.Reports {
-			if s.Asks && r.Flags.Has(election.ReportHere) && r.Flags.Has(election.ReportLeaderless) {
+			if s.Asks && (!r.Flags.Has(election.ReportHere) || r.Flags.Has(election.ReportLeaderless)) {
 				e.node.cfg.Router.greet(r.Group, from)
 			}
 		}

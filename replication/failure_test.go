@@ -513,7 +513,6 @@ func TestGroupErrorsDisturbNoOther(t *testing.T) {
 			c.addGroups(4, 1)
 			c.startAll()
 			c.awaitLeaders(time.Second, -1)
-			synctest.Wait() // a replica that has just started may stand twice, before any error
 			node := c.nodes[1]
 			terms := map[GroupID]uint64{}
 			for _, g := range c.groups {

@@ -22,6 +22,7 @@ type progress struct {
 	answered time.Time // when the last question was sent that it has answered
 	caughtUp time.Time // the latest time at which it is known to have had everything
 	inSync   bool      // as InSync was last told
+	offline  bool      // its node said that the replica does not run, and it has not answered since
 	process  uint64    // incarnation of the process in which it last answered
 
 	// The end of the log at some moment, until the follower has reached it. Under load the
@@ -107,7 +108,7 @@ func (g *Group) acknowledged(id raft.ServerID, index, commit, end uint64, asked 
 	}
 	p.match = max(p.match, index)
 	p.commit = max(p.commit, commit)
-	p.answered, p.process = asked, cmp.Or(process, p.process)
+	p.answered, p.process, p.offline = asked, cmp.Or(process, p.process), false
 	moving, joins := g.mu.moving, p.reached(end, asked) && !p.inSync
 	// It was not told what others had committed before it answered.
 	untold := p.commit < min(p.match, g.shownIndex.Load())
@@ -120,6 +121,19 @@ func (g *Group) acknowledged(id raft.ServerID, index, commit, end uint64, asked 
 	}
 	if moving {
 		signal(g.wake)
+	}
+}
+
+func (g *Group) refused(id raft.ServerID, asked time.Time) {
+	g.mu.Lock()
+	p := g.mu.progress[id]
+	news := p != nil && !p.offline && !asked.Before(p.answered)
+	if news {
+		p.offline = true
+	}
+	g.mu.Unlock()
+	if news {
+		g.node.leaders.due(g)
 	}
 }
 
@@ -265,7 +279,7 @@ func (g *Group) matches() (l *log.Log, list []Replica, leads bool) {
 			r.Answered, r.CaughtUp = time.Now(), time.Now()
 		case leads && p != nil:
 			r.Index, r.Answered, r.CaughtUp = p.match, p.answered, p.caughtUp
-			if p.match >= last && !g.node.suspected(r.Node) {
+			if p.match >= last && !p.offline && !g.node.suspected(r.Node) {
 				r.CaughtUp = time.Now()
 			}
 		}
@@ -392,8 +406,8 @@ const syncGrace = time.Second
 // inSync returns the nodes whose voters are alive and have caught up within lag, in the
 // configuration's order. term is 0 if this replica does not lead. A replica that was away
 // has to catch up first, however short its absence was. If its node has started again, it has to
-// answer first even if it lacks nothing, because it may not open any more. complete says that all
-// voters are in sync.
+// answer first even if it lacks nothing, because it may not open any more. The same holds if its
+// node has said that it does not run. complete says that all voters are in sync.
 func (g *Group) inSync(now time.Time, lag time.Duration) (nodes []int32, term uint64, complete bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -411,7 +425,7 @@ func (g *Group) inSync(now time.Time, lag time.Duration) (nodes []int32, term ui
 		since := state.since
 		switch {
 		case string(s.ID) == g.cfg.ServerID:
-		case since.IsZero():
+		case since.IsZero(), p != nil && p.offline:
 			ok = false
 		case p == nil:
 			ok = now.Sub(g.mu.ledSince) < min(syncGrace, lag) && !since.After(g.mu.ledSince)

@@ -184,7 +184,7 @@ func (g *Group) startRaft(l *log.Log) error {
 	g.mu.Unlock()
 	g.observeLatest(r.GetConfiguration())
 	if g.soleVoter() {
-		trans.stand()
+		trans.standAlone(r)
 	}
 	return nil
 }

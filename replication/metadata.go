@@ -227,7 +227,7 @@ func (g *MetadataGroup) start() error {
 	servers := configurationOf(r)
 	g.setServers(servers)
 	if soleVoter(servers, g.serverID()) {
-		trans.stand()
+		trans.standAlone(r)
 	}
 	return nil
 }

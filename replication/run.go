@@ -345,6 +345,9 @@ func (g *Group) offline(err error) {
 	g.mu.failure = err
 	g.mu.Unlock()
 	g.cfg.Logger.Error("replica is offline; it will be tried again", "group", g.cfg.ID, "dir", g.cfg.Dir, "error", err)
+	if leader, _ := g.Leader(); leader >= 0 && leader != g.node.cfg.NodeID && g.node.elections != nil {
+		g.node.elections.tellOffline(g.cfg.ID, leader)
+	}
 	g.cfg.Machine.Failed(err)
 	g.dropProposals(err)
 	g.dropAwaited(err)

@@ -67,6 +67,7 @@ type transport struct {
 	payloads payloads // nil: the entries have their data
 
 	consumer  chan raft.RPC
+	standsIn  atomic.Uint64             // the term for which standAlone last made this replica stand
 	raft      atomic.Pointer[raft.Raft] // nil while it starts
 	heartbeat atomic.Pointer[func(raft.RPC)]
 	seenTerm  atomic.Uint64             // term of the last append request that raft accepted
@@ -137,6 +138,8 @@ type segmentTaker interface {
 	// shown returns the newest entry that this replica's readers see. Followers are not
 	// told of more, so nobody can read from a follower what the leader does not show.
 	shown() uint64
+	// refused says that a follower's node has refused a heartbeat, so the replica does not run.
+	refused(id raft.ServerID, asked time.Time)
 	// tellAgain says that a follower has answered a heartbeat. Heartbeats have no commit
 	// index, so it may have to be told. another says that it may be another instance than
 	// the one that was told before.

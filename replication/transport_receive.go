@@ -111,6 +111,9 @@ func (t *transport) beat(ctx context.Context, id raft.ServerID, a *raft.AppendEn
 	err := t.router.call(ctx, nodeOf(id), peer.Urgent, peer.Frame{Kind: peer.Append, Head: head}, func(b []byte) error {
 		return decodeAppendResponse(b, h, got)
 	})
+	if refused := (*peer.RefusedError)(nil); t.segments != nil && errors.As(err, &refused) {
+		t.segments.refused(id, asked.at)
+	}
 	if err != nil {
 		return err
 	}

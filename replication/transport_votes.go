@@ -117,6 +117,21 @@ func (t *transport) stand() bool {
 	}
 }
 
+// standAlone is like stand for the only voter of a group. That wins each election, however long
+// its disk takes, and a second one would only end its term. So it does nothing if the replica
+// leads, stands, or was told to stand in this term.
+func (t *transport) standAlone(r *raft.Raft) bool {
+	next := r.CurrentTerm() + 1 // read first: the state changes before the term does
+	if r.State() != raft.Follower || t.standsIn.Swap(next) == next {
+		return false
+	}
+	if !t.stand() {
+		t.standsIn.Store(0)
+		return false
+	}
+	return true
+}
+
 // standAbove is like stand, in a term above the given one. It does not wait. If this
 // replica must not vote yet, not even for itself, it returns false.
 func (t *transport) standAbove(above uint64) bool {

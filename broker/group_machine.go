@@ -18,6 +18,7 @@ import (
 type groupMachine struct {
 	*group.Machine
 	memory *groupMemory
+	logs   *groupLogs
 	topics group.Topics // new topics for its next step; nil: none
 }
 
@@ -27,7 +28,9 @@ func (g *groups) shard() shard.Config[*groupMachine] {
 	return shard.Config[*groupMachine]{
 		New: func() *groupMachine {
 			memory.set(0)
-			return &groupMachine{Machine: group.New(g.config(memory), g.view.Load()), memory: memory}
+			cfg, logs := g.config(memory), &groupLogs{groups: g}
+			cfg.Logs = logs
+			return &groupMachine{Machine: group.New(cfg, g.view.Load()), memory: memory, logs: logs}
 		},
 		Holds:   "groups and their offsets",
 		Batches: g.metrics.batches,
@@ -85,6 +88,7 @@ func markerOf(batch *record.Header, r *record.Record) (m record.Marker, ok bool)
 
 // Activate starts the members' timers.
 func (m *groupMachine) Activate(now time.Time, out *machine.Effects) {
+	m.logs.activated(now, out.Epoch)
 	m.noteTopics(now, out)
 	m.tell(m.Machine.Activate(now), out)
 }

@@ -127,6 +127,9 @@ func (p *positions) addOffsets(m *groupMachine, image *cluster.Image, w *wanted)
 		if t == nil || w.finished[t.ID] == nil {
 			continue
 		}
+		if o.Unchecked {
+			o.Offset = 0 // the records below it may be new ones
+		}
 		p.add(t.ID, o.Partition, position{math.MaxInt64, o.Offset})
 		r := reader{o.Group, t.ID}
 		if committed[r] == nil {

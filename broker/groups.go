@@ -22,10 +22,11 @@ type groups struct {
 	metrics     *groupMetrics
 	view        atomic.Pointer[topicView] // the newest
 	memberBytes atomic.Int64              // bytes of metadata and assignments of all members
+	checkWanted chan struct{}             // capacity 1: somebody needs an offset that is unchecked
 }
 
 func newGroups(s *Server) *groups {
-	g := &groups{}
+	g := &groups{checkWanted: make(chan struct{}, 1)}
 	g.coordinators = newCoordinators(s, coordinatorKind[*groupMachine]{
 		topic: offsetsTopic, maxBatchBytes: maxGroupRecordBytes, shard: g.shard, changed: g.showTopics, call: g.beginAdded,
 		create: func(set *configs.Settings) cluster.TopicSpec {

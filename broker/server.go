@@ -161,6 +161,7 @@ func (s *Server) Serve(node Node) {
 	}
 	s.wg.Go(s.runExpire)
 	s.wg.Go(s.groups.run)
+	s.wg.Go(s.groups.runChecks)
 	s.wg.Go(s.transactions.run)
 	s.wg.Go(s.advice.run)
 	s.wg.Go(s.runShares)

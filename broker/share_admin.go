@@ -44,6 +44,9 @@ const (
 	leaderTend    byte = 68 // the share partition must act without a client's request
 	leaderOutcome byte = 73 // a transaction has ended that accepts records (endAsk)
 
+	leaderEpochEnd    byte = 90 // the answer has, in place of the high watermark, where the first leader epoch above the number begins
+	leaderTransaction byte = 91 // whether a coordinator has a producer's transaction open (openAsk)
+
 	leaderPositions byte = 71 // how far the groups are that the node coordinates; the request only has the kind (positions)
 
 	leaderQueues byte = 82 // what the node's share groups do; the request has the kind and who asks (queueReport)
@@ -149,6 +152,12 @@ func (s *Server) asLeader(a leaderAsk, done func(leaderAnswer, error)) {
 	switch {
 	case err != nil:
 		done(leaderAnswer{}, err)
+		return
+	case a.kind == leaderEpochEnd:
+		done(epochEnd(r, int32(a.number)))
+		return
+	case a.kind == leaderTransaction:
+		s.transactions.answerOpen(a, done)
 		return
 	case a.kind == leaderEnd, a.kind == leaderTend:
 		done(leaderAnswer{end: r.HighWatermark()}, nil)

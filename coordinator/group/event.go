@@ -148,6 +148,8 @@ type Config struct {
 	// Group returns the configs of a group as IncrementalAlterConfigs set them (resource
 	// type GROUP). nil and zero values mean the broker's.
 	Group func(id string) GroupConfig
+	// Logs tells about the logs that offsets belong to. nil: offsets are not checked.
+	Logs Logs
 	// NewID returns text that makes a member id unique.
 	NewID func() string
 }

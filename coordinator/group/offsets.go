@@ -26,6 +26,7 @@ type committed struct {
 	at          int64    // ms
 	expires     int64    // ms; -1: by the broker's retention
 	topic       [16]byte // the topic's id; zero: not known
+	logEpoch    int32    // the partition's leader epoch at the commit, or at the last check; 0: not known
 }
 
 // none is the answer if nothing is committed.
@@ -160,6 +161,9 @@ func (o *offsets) partitionsOf(topic string, holds func(*committed) bool) []int3
 // offsetRecordBytes is at least what the record of an offset takes beside its texts.
 const offsetRecordBytes = 64
 
+// logEpochBytes is what the tagged field with the partition's leader epoch takes.
+const logEpochBytes = 7
+
 // recordOffset records what a group has committed. Key and value are one
 // allocation: this is the coordinator's most frequent record by far.
 func (m *Machine) recordOffset(g *group, topic string, c committed, of *Producer) {
@@ -171,8 +175,9 @@ func (m *Machine) recordOffset(g *group, topic string, c committed, of *Producer
 		CommitMillis: c.at,
 		ExpireMillis: c.expires,
 		TopicID:      c.topic,
+		LogEpoch:     c.logEpoch,
 	}
-	buf := make([]byte, 0, offsetRecordBytes+len(g.id)+len(topic)+len(c.metadata))
+	buf := make([]byte, 0, offsetRecordBytes+logEpochBytes+len(g.id)+len(topic)+len(c.metadata))
 	k := key.Append(buf)
 	v := value.Append(k[len(k):])
 	m.out.Records = append(m.out.Records, Record{Key: k[:len(k):len(k)], Value: v, Producer: of})

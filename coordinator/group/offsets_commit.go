@@ -175,6 +175,7 @@ func (m *Machine) commitPartition(now time.Time, g *group, topic Topic, p *kmsg.
 		at:          now.UnixMilli(),
 		expires:     -1,
 		topic:       topic.ID,
+		logEpoch:    m.logEpochAtCommit(g, topic, p.Partition),
 	}
 	if p.Metadata != nil {
 		c.metadata = *p.Metadata
@@ -192,7 +193,7 @@ func (m *Machine) commitPartition(now time.Time, g *group, topic Topic, p *kmsg.
 	}
 	if body.Version <= commitLastRetention && body.RetentionTimeMillis != -1 {
 		c.expires = c.at + body.RetentionTimeMillis
-		c.leaderEpoch, c.topic = -1, [16]byte{} // such a record has no room for them
+		c.leaderEpoch, c.topic, c.logEpoch = -1, [16]byte{}, 0 // such a record has no room for them
 	}
 	if of != nil {
 		m.setPending(g, topic.Name, c, *of)

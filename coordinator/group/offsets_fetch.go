@@ -17,9 +17,17 @@ const (
 // fetchOffsets handles OffsetFetch. If the client asks for stable offsets, those that an open
 // transaction may change have an error, after which it asks again.
 func (m *Machine) fetchOffsets(req *Request, body *kmsg.OffsetFetchRequest) {
-	m.answer(req.Token, fetchResponse(body, func(want *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
-		return m.fetchGroup(want, body.Version, body.RequireStable)
-	}))
+	unchecked := false
+	resp := fetchResponse(body, func(want *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
+		answer := m.fetchGroup(want, body.Version, body.RequireStable)
+		unchecked = unchecked || m.hasUnchecked(&answer)
+		return answer
+	})
+	if unchecked {
+		m.out.Answers = append(m.out.Answers, Answer{Token: req.Token, Refused: kerr.CoordinatorLoadInProgress})
+		return
+	}
+	m.answer(req.Token, resp)
 }
 
 // RefuseOffsetFetch answers an OffsetFetch with an error for each group, and one for each

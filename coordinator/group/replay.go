@@ -65,6 +65,7 @@ func committedFrom(partition int32, value []byte) (committed, error) {
 		at:          v.CommitMillis,
 		expires:     v.ExpireMillis,
 		topic:       v.TopicID,
+		logEpoch:    v.LogEpoch,
 	}, err
 }
 

@@ -42,6 +42,9 @@ type OffsetInfo struct {
 	Partition int32
 	Offset    int64
 	Committed time.Time
+	// Unchecked says that the log may have lost records below the offset, and has other
+	// records there now. See [Machine.CheckOffsets].
+	Unchecked bool
 }
 
 // Offsets yields all committed offsets of topics that exist, in no order.
@@ -54,7 +57,7 @@ func (m *Machine) Offsets(yield func(OffsetInfo) bool) {
 			}
 			for i := range t.partitions {
 				c := &t.partitions[i]
-				if c.is(topic.ID) && !yield(OffsetInfo{id, name, c.partition, c.offset, time.UnixMilli(c.at)}) {
+				if c.is(topic.ID) && !yield(OffsetInfo{id, name, c.partition, c.offset, time.UnixMilli(c.at), m.awaitsCheck(topic.ID, c)}) {
 					return
 				}
 			}

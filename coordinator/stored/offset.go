@@ -6,9 +6,15 @@ type OffsetCommitValue struct {
 	LeaderEpoch  int32 // -1: not known
 	Metadata     string
 	CommitMillis int64
-	ExpireMillis int64    // -1: none; else the value is written as version 1, without LeaderEpoch and TopicID
+	ExpireMillis int64    // -1: none; else the value is written as version 1, without LeaderEpoch, TopicID and LogEpoch
 	TopicID      [16]byte // zero: not known
+	// LogEpoch is the leader epoch that the partition had at the commit, as the coordinator knew
+	// it. 0: not known. Kafka does not have it.
+	LogEpoch int32
 }
+
+// tagLogEpoch is far above the tags that Kafka uses.
+const tagLogEpoch = 10000
 
 // Append appends the value's bytes to dst.
 func (v OffsetCommitValue) Append(dst []byte) []byte {
@@ -20,11 +26,23 @@ func (v OffsetCommitValue) Append(dst []byte) []byte {
 	w.int32(v.LeaderEpoch)
 	w.string(v.Metadata)
 	w.int64(v.CommitMillis)
-	if v.TopicID == [16]byte{} {
-		w.noTags()
-	} else {
-		w.tag0(len(v.TopicID))
+	// It does without writer.tagged, which allocates: this is the most frequent record by far.
+	hasID, tags := v.TopicID != [16]byte{}, 0
+	for _, has := range [...]bool{hasID, v.LogEpoch != 0} {
+		if has {
+			tags++
+		}
+	}
+	w.uvarint(tags)
+	if hasID {
+		w.uvarint(0)
+		w.uvarint(len(v.TopicID))
 		w.uuid(v.TopicID)
+	}
+	if v.LogEpoch != 0 {
+		w.uvarint(tagLogEpoch)
+		w.uvarint(4)
+		w.int32(v.LogEpoch)
 	}
 	return w.buf
 }
@@ -52,10 +70,15 @@ func ParseOffsetCommitValue(value []byte) (OffsetCommitValue, error) {
 		v.ExpireMillis = r.int64("expireTimestamp")
 	}
 	r.tags(func(tag uint32) bool {
-		if tag == 0 {
+		switch tag {
+		case 0:
 			v.TopicID = r.uuid("topicId")
+		case tagLogEpoch:
+			v.LogEpoch = r.int32("logEpoch")
+		default:
+			return false
 		}
-		return tag == 0
+		return true
 	})
 	if err := r.end(); err != nil {
 		return OffsetCommitValue{}, err

@@ -355,6 +355,11 @@ const (
 	// QueueStateLevel begins the stored forms and the calls between nodes that docs/upgrades.md
 	// lists for level 5.
 	QueueStateLevel = 5
+	// CheckedOffsetsLevel stores committed offsets with the leader epoch of their partition, and
+	// checks them after a restore or a recovery.
+	CheckedOffsetsLevel = 5
+	// CheckedAbortsLevel has the coordinators asked before a client's marker is written.
+	CheckedAbortsLevel = 5
 	// QueueRightsLevel has the cluster's config group.share.purge.requires.delete.
 	QueueRightsLevel = 5
 )

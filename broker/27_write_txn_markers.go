@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/lock"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol"
@@ -23,18 +24,29 @@ import (
 //
 // A marker is the record that ends a transaction in one partition. Only the transaction's
 // coordinator knows the outcome, so it asks for markers. An administrator does too, to end a
-// transaction that nobody else ends (kafka-transactions.sh abort).
+// transaction that nobody else ends (kafka-transactions.sh abort). That is refused with
+// INVALID_TXN_STATE while a coordinator has the transaction open.
 
 // mostMarkers is how many markers one request may have.
 const mostMarkers = 5000
 
 func (c *conn) writeTxnMarkers(ctx context.Context, req *kmsg.WriteTxnMarkersRequest) kmsg.Response {
-	return c.srv.writeMarkers(ctx, req)
+	var turn lock.Mutex // one marker at a time, because each has all coordinators asked
+	return c.srv.writeMarkers(ctx, req, func(ctx context.Context, m marker) error {
+		turn.Lock()
+		err := c.srv.transactions.checkNotOpen(ctx, m)
+		turn.Unlock()
+		if err != nil {
+			c.srv.log.Warn("a client's marker is refused", "topic", clip(m.topic), "partition", m.partition, "producer", m.producerID, "cause", err)
+			return err
+		}
+		return c.srv.writeMarker(ctx, m)
+	})
 }
 
 // writeMarkers writes the markers for partitions that this node leads. The answer has them in
 // the request's order.
-func (s *Server) writeMarkers(ctx context.Context, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
+func (s *Server) writeMarkers(ctx context.Context, req *kmsg.WriteTxnMarkersRequest, write func(context.Context, marker) error) *kmsg.WriteTxnMarkersResponse {
 	resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
 	resp.Markers = make([]kmsg.WriteTxnMarkersResponseMarker, len(req.Markers))
 	var calls sync.WaitGroup
@@ -55,7 +67,7 @@ func (s *Server) writeMarkers(ctx context.Context, req *kmsg.WriteTxnMarkersRequ
 					continue
 				}
 				calls.Go(func() {
-					p.ErrorCode, _ = protocol.ErrorOf(s.writeMarker(ctx, marker{
+					p.ErrorCode, _ = protocol.ErrorOf(write(ctx, marker{
 						topic: t.Topic, partition: number, producerID: asked.ProducerID, producerEpoch: asked.ProducerEpoch,
 						commit: asked.Committed, coordinatorEpoch: asked.CoordinatorEpoch, version: asked.TransactionVersion,
 					}))

@@ -396,3 +396,46 @@ func TestNeedsCoverEveryKey(t *testing.T) {
 		}
 	}
 }
+
+// A user who may not describe a transactional id must not take its transaction for a hanging one,
+// and cannot end it in one of its partitions.
+func TestHiddenTransactionDoesNotHang(t *testing.T) {
+	s, node := aclBroker(t, nil)
+	node.topic("t", 2, nil)
+	allow(node, "ops", acl.Alter, acl.Cluster, "kafka-cluster")
+	admin, ops := dialAs(t, s, "admin"), dialAs(t, s, "ops")
+	findTransaction(t, admin, "payments")
+	eventually(t, "all coordinators take requests", func() bool { return !s.transactions.loading() })
+	init := kmsg.NewPtrInitProducerIDRequest()
+	init.TransactionalID, init.TransactionTimeoutMillis = ptr("payments"), 60_000
+	p := ask[*kmsg.InitProducerIDResponse](admin, 4, init)
+	added := admin.ask(requestsIn(p.ProducerID, p.ProducerEpoch)["AddPartitionsToTxn"]).(*kmsg.AddPartitionsToTxnResponse)
+	wantCode(t, "AddPartitionsToTxn", added.Topics[0].Partitions[0].ErrorCode, nil)
+
+	for _, c := range []struct {
+		what      string
+		producers []int64
+		pattern   *string
+		want      *kerr.Error
+	}{
+		{"all", nil, nil, nil},
+		{"its producer", []int64{p.ProducerID}, nil, kerr.TransactionalIDAuthorizationFailed},
+		{"another producer", []int64{p.ProducerID + 1}, nil, nil},
+		{"its producer and a guess of its name", []int64{p.ProducerID}, ptr("pay.*"), nil},
+	} {
+		list := kmsg.NewPtrListTransactionsRequest()
+		list.ProducerIDFilters, list.TransactionalIDPattern = c.producers, c.pattern
+		resp := ask[*kmsg.ListTransactionsResponse](ops, 2, list)
+		if wantCode(t, "a list of "+c.what, resp.ErrorCode, c.want); len(resp.TransactionStates) > 0 {
+			t.Errorf("a list of %s shows %+v", c.what, resp.TransactionStates)
+		}
+	}
+	abort := func(producer int64, partition int32) int16 {
+		req := markersRequest([]*markerWrite{{marker: marker{topic: "t", partition: partition, producerID: producer, producerEpoch: p.ProducerEpoch}}})
+		return ops.ask(req).(*kmsg.WriteTxnMarkersResponse).Markers[0].Topics[0].Partitions[0].ErrorCode
+	}
+	wantCode(t, "a marker for the open transaction", abort(p.ProducerID, 0), kerr.InvalidTxnState)
+	// These reach the test's replicas, which take no markers.
+	wantCode(t, "a marker for another partition", abort(p.ProducerID, 1), kerr.UnsupportedVersion)
+	wantCode(t, "a marker for another producer", abort(p.ProducerID+1, 0), kerr.UnsupportedVersion)
+}

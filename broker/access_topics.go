@@ -141,10 +141,18 @@ func describedTransactions(a *asking, _ *kmsg.DescribeTransactionsRequest) kmsg.
 	return nil
 }
 
-func listTransactionsNeeds(a *asking, _ *kmsg.ListTransactionsRequest) kmsg.Response {
+// listTransactionsNeeds hides transactional ids that the client may not know of. Tools that ask by
+// producer id take a missing transaction for a hanging one, so they are told that one is hidden.
+// That is not done for a request with a pattern, which could find out the hidden name.
+func listTransactionsNeeds(a *asking, req *kmsg.ListTransactionsRequest) kmsg.Response {
+	byProducer := len(req.ProducerIDFilters) > 0 && (req.TransactionalIDPattern == nil || *req.TransactionalIDPattern == "")
 	then(a, func(resp *kmsg.ListTransactionsResponse) {
 		resp.TransactionStates = slices.DeleteFunc(resp.TransactionStates, func(t kmsg.ListTransactionsResponseTransactionState) bool {
-			return !a.may(acl.Describe, acl.TransactionalID, t.TransactionalID)
+			hidden := !a.may(acl.Describe, acl.TransactionalID, t.TransactionalID)
+			if hidden && byProducer {
+				resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
+			}
+			return hidden
 		})
 	})
 	return nil

@@ -44,7 +44,7 @@ func (s *Server) answerTransactionPeer(request []byte, reply func([]byte, error)
 		var resp kmsg.Response
 		switch req := req.(type) {
 		case *kmsg.WriteTxnMarkersRequest:
-			resp = s.writeMarkers(ctx, req)
+			resp = s.writeMarkers(ctx, req, s.writeMarker)
 		case *kmsg.AddPartitionsToTxnRequest:
 			resp = s.addToTransactions(ctx, req)
 		}

@@ -326,7 +326,7 @@ func TestWriteTxnMarkers(t *testing.T) {
 	}}
 	wantCodes := func(want ...*kerr.Error) {
 		t.Helper()
-		resp := s.writeMarkers(t.Context(), markers)
+		resp := s.writeMarkers(t.Context(), markers, s.writeMarker)
 		var got []*kerr.Error
 		for _, topic := range resp.Markers[0].Topics {
 			for _, p := range topic.Partitions {

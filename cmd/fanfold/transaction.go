@@ -235,6 +235,9 @@ should be none. It prints how to abort each.`,
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
 			list, failures := admin.FindHanging(ctx, c, topics, silent)
+			if len(list) == 0 && len(failures) > 0 && !isJSON() {
+				return a.report(failures) // it is not known that none hangs
+			}
 			if err := a.writeHanging(list, isJSON()); err != nil {
 				return err
 			}

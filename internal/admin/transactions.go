@@ -38,7 +38,11 @@ func (t *Transaction) IsOpen() bool {
 func ListTransactions(ctx context.Context, c *Client, producers []int64, states []string) ([]Transaction, Failures) {
 	var failures Failures
 	listed, err := c.Admin.ListTransactions(ctx, producers, states)
-	failures.add(c.explainTransactions(ctx, "list transactions", err))
+	if refused := (*kadm.AuthError)(nil); errors.As(err, &refused) && errors.Is(refused.Err, kerr.TransactionalIDAuthorizationFailed) {
+		failures.add(errors.New("a producer has a transactional id that you may not describe; that needs the right DESCRIBE on the transactional id"))
+	} else {
+		failures.add(c.explainTransactions(ctx, "list transactions", err))
+	}
 	ids := listed.TransactionalIDs()
 	if len(ids) == 0 {
 		return []Transaction{}, failures
@@ -185,6 +189,29 @@ func (c *Client) transactionsOf(ctx context.Context, open []OpenTransaction) (ma
 	return owners, failures
 }
 
+// allTransactionsOf is transactionsOf for callers that take a missing transaction for a hanging
+// one. It fails if some coordinator could not tell all that it knows.
+func (c *Client) allTransactionsOf(ctx context.Context, open []OpenTransaction) (map[int64]Transaction, error) {
+	const cannotTell = "cannot tell whether a transaction hangs"
+	owners, failures := c.transactionsOf(ctx, open)
+	if len(failures) > 0 {
+		return nil, fmt.Errorf("%s: %w", cannotTell, failures[0])
+	}
+	if len(open) == 0 {
+		return owners, nil
+	}
+	topics, err := c.Admin.ListTopicsWithInternal(ctx) // without a name, so that none is created
+	if err != nil {
+		return nil, c.Explain(ctx, cannotTell, err)
+	}
+	for _, p := range topics["__transaction_state"].Partitions.Sorted() {
+		if p.Leader < 0 {
+			return nil, fmt.Errorf("%s: partition %d of __transaction_state has no leader, and its coordinator may know the transaction; start its nodes, or see fanfold cluster recover", cannotTell, p.Partition)
+		}
+	}
+	return owners, nil
+}
+
 // FindHanging returns the transactions that are open in a partition, and that no coordinator
 // will end: it does not know them. Readers of committed records wait for them for ever. If
 // topics is empty, it looks at all. Transactions whose producers have written within the time
@@ -207,10 +234,10 @@ func FindHanging(ctx context.Context, c *Client, topics []string, silent time.Du
 	}
 	open, more := c.openTransactions(ctx, all)
 	open = slices.DeleteFunc(open, func(o OpenTransaction) bool { return o.SilentMillis < silent.Milliseconds() })
-	owners, evenMore := c.transactionsOf(ctx, open)
-	failures = append(append(failures, more...), evenMore...)
-	if len(evenMore) > 0 {
-		return []OpenTransaction{}, failures // some coordinator may know them
+	failures = append(failures, more...)
+	owners, err := c.allTransactionsOf(ctx, open)
+	if err != nil {
+		return []OpenTransaction{}, append(failures, err)
 	}
 	hanging := []OpenTransaction{}
 	for _, o := range open {
@@ -241,9 +268,9 @@ func AbortHanging(ctx context.Context, c *Client, topic string, partition int32,
 		return OpenTransaction{}, fmt.Errorf("no transaction is open from offset %d on in partition %d of %q (all: fanfold transaction find-hanging --topic %s)", start, partition, topic, topic)
 	}
 	o := open[i]
-	owners, failures := c.transactionsOf(ctx, open[i:i+1])
-	if len(failures) > 0 {
-		return OpenTransaction{}, failures[0]
+	owners, err := c.allTransactionsOf(ctx, open[i:i+1])
+	if err != nil {
+		return OpenTransaction{}, err
 	}
 	if t, ok := owners[o.ProducerID]; ok && t.has(topic, partition) {
 		return OpenTransaction{}, fmt.Errorf("this transaction belongs to transactional id %q, whose coordinator will end it; to abort it now: fanfold transaction abort %s", t.ID, t.ID)
@@ -253,6 +280,9 @@ func AbortHanging(ctx context.Context, c *Client, topic string, partition int32,
 	})
 	if err == nil {
 		results.EachPartition(func(r kadm.TxnMarkersPartitionResponse) { err = cmp.Or(err, r.Err) })
+	}
+	if errors.Is(err, kerr.InvalidTxnState) {
+		return OpenTransaction{}, errors.New("this transaction does not hang: its coordinator has it open, and will end it (all: fanfold transaction list)")
 	}
 	if err != nil {
 		return OpenTransaction{}, c.Explain(ctx, fmt.Sprintf("end the transaction in partition %d of %q", partition, topic), err)

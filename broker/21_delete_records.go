@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/protocol"
@@ -42,6 +43,9 @@ func (c *conn) deleteRecords(ctx context.Context, req *kmsg.DeleteRecordsRequest
 			p := &out.Partitions[j]
 			p.Partition, p.LowWatermark = asked.Partitions[j].Partition, -1
 			r, err := c.srv.leadingReplica(image, asked.Topic, p.Partition)
+			if err == nil && image.Topic(asked.Topic).Internal {
+				err = kerr.PolicyViolation // only its coordinator knows which records it still needs
+			}
 			if err != nil {
 				p.ErrorCode, _ = protocol.ErrorOf(err)
 				continue

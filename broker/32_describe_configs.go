@@ -10,6 +10,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -53,7 +54,7 @@ func (s *Server) describedConfigs(asked *kmsg.DescribeConfigsRequestResource) ([
 		if err != nil {
 			return nil, err
 		}
-		return configs.DescribeTopic(layers, t.Configs), nil
+		return configs.DescribeTopic(layers, node.TopicConfigs(t)), nil
 	case kmsg.ConfigResourceTypeBroker:
 		if asked.ResourceName == "" {
 			return configs.DescribeBrokerDefaults(layers.DynamicDefault), nil

@@ -144,6 +144,9 @@ func (cc *configChange) command(kind kmsg.ConfigResourceType, name string, ops [
 			return nil, err
 		}
 		t, err := topicByName(image, name)
+		if err == nil {
+			err = checkFixedConfigs(t, ops)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -166,6 +169,19 @@ func (cc *configChange) command(kind kmsg.ConfigResourceType, name string, ops [
 		return orNone(cluster.NewAlterClientMetrics(image, name, cc.replace, ops))
 	}
 	return nil, protocol.Errorf(kerr.InvalidRequest, "resources of type %d have no configs here", kind)
+}
+
+// checkFixedConfigs refuses other values for the configs that one of the broker's topics must have.
+func checkFixedConfigs(t *cluster.Topic, ops []cluster.ConfigOp) error {
+	fixed := node.FixedConfigs(t)
+	for _, op := range ops {
+		value, ok := fixed[op.Name]
+		if ok && op.Kind != cluster.ConfigDelete && (op.Kind != cluster.ConfigSet || op.Value != value) {
+			return protocol.Errorf(kerr.InvalidConfig, "topic %q belongs to the broker, and its %s is always %s: with another value it could lose the state of groups or transactions",
+				t.Name, op.Name, value)
+		}
+	}
+	return nil
 }
 
 // orNone returns the command as an interface, and a true nil if there is an error.

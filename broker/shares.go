@@ -25,7 +25,7 @@ import (
 )
 
 // shareStateTopic is the topic that has the state of share groups.
-const shareStateTopic = "__share_group_state"
+const shareStateTopic = node.ShareStateTopic
 
 // maxShareStateBytes limits a batch of that topic. A snapshot is a single record.
 const maxShareStateBytes = 64 << 20

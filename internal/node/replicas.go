@@ -178,7 +178,7 @@ type topicSettings struct {
 // that and uses the default.
 func (n *Node) settings(t *cluster.Topic) topicSettings {
 	layers := n.Configs()
-	c, err := configs.EffectiveTopic(layers, t.Configs)
+	c, err := configs.EffectiveTopic(layers, TopicConfigs(t))
 	if err != nil {
 		n.opts.Logger.Warn("a topic has invalid configs; their defaults are used", "topic", t.Name, "error", err)
 	}

@@ -27,9 +27,9 @@ func (c *conn) deleteShareGroupOffsets(ctx context.Context, req *kmsg.DeleteShar
 		return resp
 	}
 	image := c.srv.node.Image()
-	byID := map[[16]byte]stored.ShareTopicPartitions{}
+	byName := map[string][]stored.ShareTopicPartitions{} // several, if a topic was created again
 	for _, t := range read {
-		byID[t.ID] = t
+		byName[t.Name] = append(byName[t.Name], t)
 	}
 	for _, asked := range firstOf(req.Topics, func(t *kmsg.DeleteShareGroupOffsetsRequestTopic) string { return t.Topic }) {
 		out := kmsg.NewDeleteShareGroupOffsetsResponseTopic()
@@ -37,8 +37,8 @@ func (c *conn) deleteShareGroupOffsets(ctx context.Context, req *kmsg.DeleteShar
 		t, err := topicByName(image, asked.Topic)
 		if err == nil {
 			out.TopicID = t.ID
-			if topic, ok := byID[t.ID]; ok {
-				err = c.srv.deleteShares(ctx, req.GroupID, []stored.ShareTopicPartitions{topic})
+			if topics, ok := byName[t.Name]; ok {
+				err = c.srv.deleteShares(ctx, req.GroupID, topics)
 			} else {
 				err = protocol.Errorf(kerr.UnknownTopicOrPartition, "group %q has not read topic %q: there is nothing to delete", req.GroupID, t.Name)
 			}
@@ -46,7 +46,7 @@ func (c *conn) deleteShareGroupOffsets(ctx context.Context, req *kmsg.DeleteShar
 		if err == nil {
 			// The check is needed because a nil *kerr.Error in an error variable is not
 			// nil.
-			if failed := c.srv.shareStatesChanged(ctx, group.ShareStates{Group: req.GroupID, Deleted: [][16]byte{t.ID}}); failed != nil {
+			if failed := c.srv.shareStatesChanged(ctx, group.ShareStates{Group: req.GroupID, Deleted: shareTopicIDs(byName[t.Name])}); failed != nil {
 				err = failed
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/share"
 	"github.com/fanfold/fanfold/internal/sharestate"
 	"github.com/fanfold/fanfold/replication"
 )
@@ -40,10 +41,13 @@ var noPosition = position{math.MaxInt64, math.MaxInt64}
 type positions struct {
 	offsets, states map[int32]bool // partitions of the coordinators' topics whose coordinators have answered
 	of              map[replication.GroupID]position
+
+	readers map[topicReader]bool // of share groups for which positions are wanted
+	begun   map[share.Key]bool   // their states that count in of
 }
 
 func newPositions() *positions {
-	return &positions{map[int32]bool{}, map[int32]bool{}, map[replication.GroupID]position{}}
+	return &positions{map[int32]bool{}, map[int32]bool{}, map[replication.GroupID]position{}, map[topicReader]bool{}, map[share.Key]bool{}}
 }
 
 func (p *positions) add(topic cluster.TopicID, partition int32, at position) {
@@ -68,7 +72,7 @@ func (s *Server) wantedPositions(image *cluster.Image) wanted {
 		}
 	}
 	for t := range image.Topics() {
-		if t.Configs["fanfold.delete.finished"] == "" {
+		if t.Configs["fanfold.delete.finished"] == "" || t.Internal {
 			continue
 		}
 		if c, _ := configs.EffectiveTopic(s.node.Configs(), t.Configs); c.DeleteFinished { // an invalid value counts as not set
@@ -96,6 +100,7 @@ func (s *Server) positionsHere() *positions {
 					}
 					if at != noPosition {
 						p.add(k.Topic, k.Partition, at)
+						p.begun[k] = true
 					}
 				}
 			})
@@ -104,7 +109,10 @@ func (s *Server) positionsHere() *positions {
 	if t := image.Topic(offsetsTopic); t != nil {
 		for i := range t.Partitions {
 			one := s.groups.shards.At(i)
-			p.offsets[int32(i)] = one != nil && one.View(func(m *groupMachine) { p.addOffsets(m, image, &w) })
+			p.offsets[int32(i)] = one != nil && one.View(func(m *groupMachine) {
+				p.addOffsets(m, image, &w)
+				p.addReaders(m, image, &w)
+			})
 		}
 	}
 	return p
@@ -194,21 +202,27 @@ func (p *positions) merge(b []byte) error {
 
 // complete reports whether all coordinators have answered.
 func (p *positions) complete(image *cluster.Image) bool {
-	for topic, of := range map[string]map[int32]bool{offsetsTopic: p.offsets, shareStateTopic: p.states} {
-		t := image.Topic(topic)
-		for i := 0; t != nil && i < len(t.Partitions); i++ {
-			if !of[int32(i)] {
-				return false
-			}
+	return answered(image.Topic(offsetsTopic), p.offsets) && answered(image.Topic(shareStateTopic), p.states)
+}
+
+// answered reports whether the coordinators of all partitions of a topic have answered. t may be nil.
+func answered(t *cluster.Topic, of map[int32]bool) bool {
+	for i := 0; t != nil && i < len(t.Partitions); i++ {
+		if !of[int32(i)] {
+			return false
 		}
 	}
 	return true
 }
 
-// askPositions asks all nodes. It returns nil if some coordinator has not answered.
-func (s *Server) askPositions(ctx context.Context) *positions {
+// askPositions asks all nodes. Before QueueStateLevel they do not say which topics groups read. Then
+// it returns nil if some coordinator has not answered.
+func (s *Server) askPositions(ctx context.Context, image *cluster.Image, w *wanted) *positions {
 	all := s.positionsHere()
-	image := s.node.Image()
+	kind, merge := leaderReaders, all.mergeWithReaders
+	if image.FeatureLevel() < node.QueueStateLevel {
+		kind, merge = leaderPositions, all.merge
+	}
 	peers, ok := s.node.(nodePeers)
 	nodes := image.Nodes()
 	answers := make(chan []byte, len(nodes))
@@ -218,17 +232,18 @@ func (s *Server) askPositions(ctx context.Context) *positions {
 			continue
 		}
 		asked++
-		peers.Ask(n.ID, []byte{leaderPositions}, func(b []byte, _ error) { answers <- bytes.Clone(b) }) // nil after an error
+		peers.Ask(n.ID, []byte{kind}, func(b []byte, _ error) { answers <- bytes.Clone(b) }) // nil after an error
 	}
 	for range asked {
 		select {
 		case b := <-answers:
-			_ = all.merge(b) // if something is missing, that is noticed below
+			_ = merge(b) // then its coordinators have not answered
 		case <-ctx.Done():
-			return nil
 		}
 	}
-	if !all.complete(image) {
+	if kind == leaderReaders {
+		s.keepUnread(all, image, w)
+	} else if !all.complete(image) {
 		return nil
 	}
 	return all
@@ -240,6 +255,7 @@ func (s *Server) runPositions() {
 	s.followPositions()
 	for s.sleep(positionsInterval) {
 		s.followPositions()
+		s.deleteOrphanStates()
 	}
 }
 
@@ -254,10 +270,11 @@ func (s *Server) followPositions() {
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, positionsInterval)
 	defer cancel()
-	p := s.askPositions(ctx)
-	s.retention.known.Store(&sparing{len(w.spare) > 0, p})
-	if p == nil {
-		return
+	p := s.askPositions(ctx, image, &w)
+	complete := p != nil && p.complete(image)
+	s.retention.known.Store(&sparing{asked: len(w.spare) > 0, complete: complete, positions: p, image: image})
+	if !complete {
+		return // any group may read a topic whose finished records are deleted
 	}
 	for id, at := range p.of {
 		if w.finished[id.Topic] == nil || at.done == math.MaxInt64 {
@@ -287,8 +304,10 @@ type retention struct {
 
 // sparing says what retention must keep for groups.
 type sparing struct {
-	asked     bool       // some group asks for it
-	positions *positions // nil: not known
+	asked     bool           // some group asks for it
+	complete  bool           // all coordinators have answered
+	positions *positions     // nil: not known
+	image     *cluster.Image // whose partitions the positions are for
 }
 
 // Refresh finds out what groups have not finished with. Otherwise retention could delete the
@@ -305,10 +324,7 @@ func (r *retention) From(topic [16]byte, partition int32) int64 {
 	case !k.asked:
 		return math.MaxInt64
 	}
-	if at, ok := k.positions.of[replication.GroupID{Topic: topic, Partition: partition}]; ok {
-		return at.spare
-	}
-	return math.MaxInt64
+	return k.from(replication.GroupID{Topic: topic, Partition: partition})
 }
 
 // sparedAgain is how often the log reports that a partition grows beyond its retention.
@@ -325,12 +341,12 @@ func (r *retention) Spared(topic [16]byte, partition int32, bytes int64) {
 		return
 	}
 	r.bytes[id] = bytes
-	if k := r.known.Load(); k == nil || k.positions == nil || time.Since(r.told[id]) < sparedAgain {
+	if k := r.known.Load(); k == nil || !k.complete || time.Since(r.told[id]) < sparedAgain {
 		return // this will pass, or was reported already
 	}
 	r.told[id] = time.Now()
 	if t := r.srv.node.Image().TopicByID(topic); t != nil {
-		r.srv.log.Warn("retention keeps records because a share group has not finished with them: process them, purge the queue, or set the group's config fanfold.retention.spare to false",
+		r.srv.log.Warn("retention or compaction keeps records because a share group has not finished with them: process them, purge the queue, or set the group's config fanfold.retention.spare to false",
 			"topic", t.Name, "partition", partition, "bytes", bytes)
 	}
 }

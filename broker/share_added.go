@@ -20,6 +20,10 @@ const beginPause = time.Second
 func (g *groups) beginAdded(_ int32, replica shard.Replica, call any) {
 	b, epoch := call.(group.ShareBegin), replica.LeaderEpoch()
 	g.srv.wg.Go(func() {
+		if t := g.srv.node.Image().TopicByID(b.Topic); t != nil && g.srv.shareGroup(b.Group).OrderByKey {
+			g.srv.log.Warn("a queue with order by key got more partitions: new jobs of a key may go to another partition, and run before the older ones that still wait",
+				"group", clip(b.Group), "topic", t.Name, "partitions", len(t.Partitions))
+		}
 		for replica.Serving() && replica.LeaderEpoch() == epoch {
 			err := g.srv.beginOldest(b)
 			if err == nil {

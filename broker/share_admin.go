@@ -48,12 +48,14 @@ const (
 	leaderTransaction byte = 91 // whether a coordinator has a producer's transaction open (openAsk)
 
 	leaderPositions byte = 71 // how far the groups are that the node coordinates; the request only has the kind (positions)
+	leaderReaders   byte = 91 // the same, and which queues read which topics
 
 	leaderQueues byte = 82 // what the node's share groups do; the request has the kind and who asks (queueReport)
 	leaderAdvice byte = 83 // the advice for a group that the node coordinates; the request has the kind and the group
 
 	leaderLetters byte = 66 // the last sequence number of a producer of dead letters (letterAsk)
 	leaderBury    byte = 67 // dead letters to be written (letterAsk)
+	leaderOrigins byte = 90 // which records the dead letters of a producer are of (letterAsk)
 )
 
 // restartNever makes a group begin where its configs say, when it comes.
@@ -100,17 +102,19 @@ func (s *Server) answerPeer(request []byte, reply func([]byte, error)) {
 		s.answerTransactionPeer(request, reply)
 	case leaderPositions:
 		s.wg.Go(func() { reply(s.positionsHere().encode(), nil) })
+	case leaderReaders:
+		s.wg.Go(func() { reply(s.positionsHere().encodeWithReaders(), nil) })
 	case leaderQueues:
 		s.answerQueues(request, reply)
 	case leaderAdvice:
 		s.answerAdvice(request, reply)
-	case leaderLetters, leaderBury:
+	case leaderLetters, leaderBury, leaderOrigins:
 		ask, err := parseLetterAsk(request)
 		if err != nil {
 			reply(nil, err)
 			return
 		}
-		s.asLetterLeader(ask, func(n int64, err error) { reply(encodeNumber(n, err), nil) })
+		s.asLetterLeader(ask, func(b []byte) { reply(b, nil) })
 	default:
 		s.answerLeaderAsk(request, reply)
 	}

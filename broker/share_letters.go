@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -11,10 +13,12 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/share"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol"
+	"github.com/fanfold/fanfold/protocol/record"
 	"github.com/fanfold/fanfold/replication"
 )
 
@@ -55,13 +59,13 @@ func (l shareLetters) Place(ctx context.Context, k share.Key) (queue.Place, erro
 	}
 	return queue.Place{
 		Topic: t.ID, Partition: k.Partition % int32(len(t.Partitions)), Name: t.Name, Source: source.Name,
-		Copy: group.CopyDeadLetters, Takes: fmt.Sprint(t.ID, t.Configs),
+		Copy: group.CopyDeadLetters, Takes: fmt.Sprint(t.ID, t.Configs, image.FeatureLevel()),
 	}, nil
 }
 
 func (l shareLetters) takes(t *cluster.Topic) bool {
 	c, _ := configs.EffectiveTopic(l.srv.node.Configs(), t.Configs) // an invalid value counts as not set
-	return c.DeadLetters
+	return c.DeadLetters && !t.Internal
 }
 
 // NewProducer returns a producer that has written nothing yet.
@@ -84,33 +88,57 @@ func (l shareLetters) NewProducer(ctx context.Context, p queue.Place) (share.Pro
 
 // Last asks for the last record that a producer has written.
 func (l shareLetters) Last(ctx context.Context, p share.Producer) (int32, error) {
-	last, err := l.ask(ctx, letterAsk{kind: leaderLetters, producer: p})
+	if deleted, err := l.srv.topicDeleted(ctx, p.Topic); deleted || err != nil {
+		return -1, err
+	}
+	b, err := l.ask(ctx, letterAsk{kind: leaderLetters, producer: p})
+	if err != nil {
+		return 0, err
+	}
+	last, err := decodeNumber(b)
 	return int32(last), err
+}
+
+// Origins asks which records the dead letters of a producer are of.
+func (l shareLetters) Origins(ctx context.Context, p share.Producer, sequence int32) ([]queue.Origin, error) {
+	if l.srv.node.Image().FeatureLevel() < node.QueueStateLevel {
+		return nil, errors.ErrUnsupported
+	}
+	b, err := l.ask(ctx, letterAsk{kind: leaderOrigins, producer: p, body: binary.BigEndian.AppendUint32(nil, uint32(sequence))})
+	if err != nil {
+		return nil, err
+	}
+	return decodeOrigins(b)
 }
 
 // Write appends a batch.
 func (l shareLetters) Write(ctx context.Context, p share.Producer, batch []byte) (int64, error) {
-	return l.ask(ctx, letterAsk{kind: leaderBury, producer: p, batch: batch})
+	b, err := l.ask(ctx, letterAsk{kind: leaderBury, producer: p, body: batch})
+	if err != nil {
+		return 0, err
+	}
+	return decodeNumber(b)
 }
 
 // letterAsk is a request to the leader of a partition for dead letters. It has the kind
 // (uint8), the producer's id (int64), topic id, partition (int32) and first offset (int64),
-// all big-endian, and a record batch. The answer has the form of answers about states, with
-// an int64: the last sequence number, or the batch's offset.
+// all big-endian, and a body: a record batch, or for leaderOrigins a sequence number (int32). The
+// answer has the form of answers about states. It has an int64, the last sequence number or the
+// batch's offset; or two for each origin, its offset and its timestamp.
 type letterAsk struct {
 	kind     byte
 	producer share.Producer
-	batch    []byte
+	body     []byte
 }
 
 const letterAskBytes = 1 + 8 + 16 + 4 + 8
 
 func (a *letterAsk) encode() []byte {
-	b := make([]byte, 0, letterAskBytes+len(a.batch))
+	b := make([]byte, 0, letterAskBytes+len(a.body))
 	b = binary.BigEndian.AppendUint64(append(b, a.kind), uint64(a.producer.ID))
 	b = binary.BigEndian.AppendUint32(append(b, a.producer.Topic[:]...), uint32(a.producer.Partition))
 	b = binary.BigEndian.AppendUint64(b, uint64(a.producer.From))
-	return append(b, a.batch...)
+	return append(b, a.body...)
 }
 
 func parseLetterAsk(b []byte) (a letterAsk, err error) {
@@ -120,53 +148,60 @@ func parseLetterAsk(b []byte) (a letterAsk, err error) {
 	a.kind, a.producer.ID = b[0], int64(binary.BigEndian.Uint64(b[1:]))
 	copy(a.producer.Topic[:], b[9:])
 	a.producer.Partition, a.producer.From = int32(binary.BigEndian.Uint32(b[25:])), int64(binary.BigEndian.Uint64(b[29:]))
-	a.batch = b[letterAskBytes:]
+	a.body = b[letterAskBytes:]
 	return a, nil
 }
 
-// ask makes one attempt. For a deleted topic the answer is that there is nothing.
-func (l shareLetters) ask(ctx context.Context, a letterAsk) (int64, error) {
+// ask makes one attempt, and returns the encoded answer.
+func (l shareLetters) ask(ctx context.Context, a letterAsk) ([]byte, error) {
 	s := l.srv
-	deleted, err := s.topicDeleted(ctx, a.producer.Topic)
-	if err != nil {
-		return 0, err
-	}
-	if deleted {
-		if a.kind == leaderLetters {
-			return -1, nil
-		}
-		return 0, protocol.Errorf(kerr.UnknownTopicID, "the dead-letter topic is deleted")
+	if s.node.Image().TopicByID(a.producer.Topic) == nil {
+		return nil, protocol.Errorf(kerr.UnknownTopicID, "the dead-letter topic is deleted, or not known here yet")
 	}
 	type result struct {
-		n   int64
-		err error
+		answer []byte
+		err    error
 	}
 	done := make(chan result, 1)
-	answered := func(n int64, err error) { done <- result{n, err} }
 	leader := s.node.Leader(a.producer.Topic, a.producer.Partition).Node
 	peers, ok := s.node.(nodePeers)
 	switch {
 	case leader == s.node.NodeID():
-		s.asLetterLeader(a, answered)
+		s.asLetterLeader(a, func(b []byte) { done <- result{b, nil} })
 	case leader < 0 || !ok:
-		return 0, protocol.Errorf(kerr.LeaderNotAvailable, "no node leads partition %d of the dead-letter topic", a.producer.Partition)
+		return nil, protocol.Errorf(kerr.LeaderNotAvailable, "no node leads partition %d of the dead-letter topic", a.producer.Partition)
 	default:
-		peers.Ask(leader, a.encode(), func(b []byte, err error) {
-			if err == nil {
-				var n int64
-				n, err = decodeNumber(b)
-				answered(n, err)
-				return
-			}
-			answered(0, err)
-		})
+		peers.Ask(leader, a.encode(), func(b []byte, err error) { done <- result{bytes.Clone(b), err} })
 	}
 	select {
 	case r := <-done:
-		return r.n, r.err
+		return r.answer, r.err
 	case <-ctx.Done():
-		return 0, protocol.Errorf(kerr.RequestTimedOut, "the leader of partition %d of the dead-letter topic does not answer", a.producer.Partition)
+		return nil, protocol.Errorf(kerr.RequestTimedOut, "the leader of partition %d of the dead-letter topic does not answer", a.producer.Partition)
 	}
+}
+
+func encodeOrigins(origins []queue.Origin, err error) []byte {
+	if err != nil {
+		return encodeShareAnswer(err)
+	}
+	b := []byte{shareAnswered}
+	for _, o := range origins {
+		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(o.Offset)), uint64(o.Timestamp))
+	}
+	return b
+}
+
+func decodeOrigins(b []byte) ([]queue.Origin, error) {
+	if len(b)%16 != 1 || b[0] != shareAnswered {
+		_, err := decodeNumber(b)
+		return nil, cmp.Or(err, errPeerMessage)
+	}
+	var origins []queue.Origin
+	for b = b[1:]; len(b) > 0; b = b[16:] {
+		origins = append(origins, queue.Origin{Offset: int64(binary.BigEndian.Uint64(b)), Timestamp: int64(binary.BigEndian.Uint64(b[8:]))})
+	}
+	return origins, nil
 }
 
 func encodeNumber(n int64, err error) []byte {
@@ -187,22 +222,45 @@ func decodeNumber(b []byte) (int64, error) {
 }
 
 // asLetterLeader carries out a request to the leader of a partition for dead letters.
-func (s *Server) asLetterLeader(a letterAsk, done func(n int64, err error)) {
+func (s *Server) asLetterLeader(a letterAsk, answer func([]byte)) {
 	t, err := topicByID(s.node.Image(), a.producer.Topic)
-	if err != nil {
-		done(0, err)
+	var r Replica
+	if err == nil {
+		r, err = s.replicaOf(t, a.producer.Partition)
+	}
+	switch {
+	case err != nil:
+		answer(encodeShareAnswer(err))
+	case a.kind == leaderBury:
+		writeLetters(r, a.body, func(offset int64, err error) { answer(encodeNumber(offset, err)) })
+	case a.kind == leaderLetters:
+		s.wg.Go(func() { answer(encodeNumber(s.lastLetter(r, a.producer))) })
+	case len(a.body) != 4:
+		answer(encodeShareAnswer(errPeerMessage))
+	default:
+		s.wg.Go(func() { answer(encodeOrigins(s.letterOrigins(r, a.producer, int32(binary.BigEndian.Uint32(a.body))))) })
+	}
+}
+
+// writeLetters appends a batch. max.message.bytes does not hold for a single dead letter: its
+// record was accepted once, and there is no other place for it.
+func writeLetters(r Replica, batch []byte, done letterSink) {
+	large, ok := r.(interface {
+		ProduceAnySize(batch []byte, acks int16, tag int, sink partition.ProduceSink)
+	})
+	if h, err := record.ParseHeader(batch); ok && err == nil && h.Records == 1 {
+		large.ProduceAnySize(batch, partition.AcksAll, 0, done)
 		return
 	}
-	r, err := s.replicaOf(t, a.producer.Partition)
-	if err != nil {
-		done(0, err)
-		return
+	r.Produce(batch, partition.AcksAll, 0, done)
+}
+
+// letterOrigins is queue.Origins at a replica that is sure to have all dead letters.
+func (s *Server) letterOrigins(r Replica, p share.Producer, sequence int32) ([]queue.Origin, error) {
+	if _, err := s.lastLetter(r, p); err != nil {
+		return nil, err
 	}
-	if a.kind == leaderBury {
-		r.Produce(a.batch, partition.AcksAll, 0, letterSink(done))
-		return
-	}
-	s.wg.Go(func() { done(s.lastLetter(r, a.producer)) })
+	return queue.Origins(s.ctx, r, p, sequence)
 }
 
 // letterSink waits for a batch of dead letters (partition.ProduceSink).

@@ -3,6 +3,7 @@ package partition
 import (
 	"context"
 	"errors"
+	"math"
 
 	"github.com/fanfold/fanfold/log"
 )
@@ -28,14 +29,17 @@ func (c Cleanable) Ratio() float64 {
 // transactions are decided, and none younger than min.compaction.lag.ms. A segment that is partly
 // compacted counts as dirty. ok is false if the topic is not compacted, or the replica is
 // offline.
-func (p *Partition) Cleanable() (c Cleanable, ok bool) {
+func (p *Partition) Cleanable() (c Cleanable, ok bool) { return p.CleanableBelow(math.MaxInt64) }
+
+// CleanableBelow is Cleanable, but leaves out the segments that have records from an offset on.
+func (p *Partition) CleanableBelow(offset int64) (c Cleanable, ok bool) {
 	cfg, l := p.config.Load(), p.log.Load()
 	if !cfg.Compact || l == nil || p.Offline() != nil {
 		return c, false
 	}
 	now, stable, cleaned := p.now().UnixMilli(), p.LastStableOffset(), l.CleanedOffset()
 	for _, s := range l.Segments() {
-		if s.Active || s.EndOffset > stable {
+		if s.Active || s.EndOffset > min(stable, offset) {
 			break
 		}
 		if s.EndOffset <= cleaned {

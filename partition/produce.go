@@ -62,7 +62,19 @@ const AnyEpoch int32 = -1
 // part of transactions, and are then taken as they are: at any sequence, without asking
 // whether the partition is in the transaction.
 func (p *Partition) ProduceIn(epoch int32, batch []byte, acks int16, tag int, sink ProduceSink) {
-	if err := p.produce(epoch, batch, acks, tag, sink); err != nil {
+	p.produceWith(p.config.Load(), epoch, batch, acks, tag, sink)
+}
+
+// ProduceAnySize is Produce without the limit of max.message.bytes. It is for the broker's copies of
+// records that another topic has accepted.
+func (p *Partition) ProduceAnySize(batch []byte, acks int16, tag int, sink ProduceSink) {
+	cfg := *p.config.Load()
+	cfg.MaxMessageBytes, cfg.MaxDecompressedBytes = record.MaxBytes, record.MaxBytes
+	p.produceWith(&cfg, AnyEpoch, batch, acks, tag, sink)
+}
+
+func (p *Partition) produceWith(cfg *Config, epoch int32, batch []byte, acks int16, tag int, sink ProduceSink) {
+	if err := p.produce(cfg, epoch, batch, acks, tag, sink); err != nil {
 		sink.Produced(tag, p.failure(err))
 		sink.Released(tag)
 	}
@@ -83,8 +95,7 @@ func (p *Partition) failure(err error) ProduceResult {
 	}
 }
 
-func (p *Partition) produce(epoch int32, batch []byte, acks int16, tag int, sink ProduceSink) error {
-	cfg := p.config.Load()
+func (p *Partition) produce(cfg *Config, epoch int32, batch []byte, acks int16, tag int, sink ProduceSink) error {
 	// Cheap refusals come before the checksum.
 	if err := p.refusal(cfg, acks); err != nil {
 		return err

@@ -26,6 +26,21 @@ func (m *Machine) ShareTopics(id string) ([]stored.ShareTopicPartitions, *kerr.E
 	return topics, nil
 }
 
+// ShareReaders yields each share group with the names of the topics that it has read. A topic of
+// that name may have been deleted since, or created again.
+func (m *Machine) ShareReaders(yield func(group, topic string) bool) {
+	for id, g := range m.groups {
+		if g.share == nil {
+			continue
+		}
+		for _, t := range g.share.read {
+			if !yield(id, t.Name) {
+				return
+			}
+		}
+	}
+}
+
 // ChangeableShare returns why the states of a share group cannot be changed: it has
 // members, or the group is of another kind. It is nil if they can. A group that does not
 // exist can have states, and get its members later.

@@ -93,6 +93,13 @@ func (c *cleaner) cleanNext(ctx context.Context, s configs.CleanerSettings) bool
 	if next.localReplica == nil {
 		return false
 	}
+	if t := c.node.Image().TopicByID(next.topic); t != nil && !t.Internal {
+		// A queue may have been created or rewound a moment ago.
+		c.node.refreshRetainer()
+		if next.Cleanable, _ = next.part.CleanableBelow(c.node.keepFrom(next.localReplica)); !next.Wanted {
+			return true
+		}
+	}
 	c.clean(ctx, next, s)
 	return true
 }
@@ -111,7 +118,7 @@ func (c *cleaner) choose() candidate {
 			c.node.opts.Logger.Warn("a segment could not be sealed for compaction; it will be tried again", "dir", r.dir, "error", err)
 		}
 		it := candidate{localReplica: r}
-		it.Cleanable, _ = r.part.Cleanable()
+		it.Cleanable, _ = r.part.CleanableBelow(c.node.keepFrom(r))
 		dirtiest = max(dirtiest, it.Ratio())
 		if still := c.resting[r]; now.Before(still.until) {
 			resting[r] = still

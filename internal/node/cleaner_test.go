@@ -421,3 +421,36 @@ func TestCompactionLeavesProducersKnown(t *testing.T) {
 		t.Errorf("producers %+v after the restart, %+v before", got, want)
 	}
 }
+
+// Compaction leaves the records that a queue has not finished with.
+func TestCompactionKeepsJobs(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	b := startBroker(t, t.TempDir(), map[string]string{"log.cleaner.enable": "false"})
+	defer b.stop(t)
+	c := b.client(t)
+	defer c.Close()
+	createCompacted(t, ctx, c, "jobs")
+	for i := range 6 { // each in a segment of its own
+		must(t, c.ProduceSync(ctx, &kgo.Record{Topic: "jobs", Key: []byte("k"), Value: []byte("v"), Timestamp: time.UnixMilli(int64(1000 + 10*i))}).FirstErr())
+	}
+	groupConfigs(t, c, "workers", "fanfold.retention.spare", "true")
+	for _, start := range []int64{0, 3} {
+		var at kadm.Offsets
+		at.AddOffset("jobs", 0, start, -1)
+		_, err := kadm.NewClient(c).AlterShareGroupOffsets(ctx, "workers", at)
+		must(t, err)
+		want := map[int64]int{0: 6, 3: 4}[start] // of the finished ones the newest stays
+		for records := 7; records > want; {
+			if start > 0 {
+				b.node.refreshRetainer()
+			}
+			for b.node.cleaner.cleanNext(ctx, b.node.cleaner.settings()) {
+			}
+			if _, _, records = consumeAll(t, ctx, b, "jobs"); records < want {
+				t.Fatalf("the queue is at offset %d, and %d records are left, want %d", start, records, want)
+			}
+		}
+	}
+}

@@ -408,7 +408,7 @@ func (n *Node) tellFull() {
 	}
 }
 
-// Retainer says what retention has to keep of a partition that this node leads.
+// Retainer says what retention and compaction have to keep of a partition.
 type Retainer interface {
 	// Refresh finds out anew what From has to return. It is called before each round, and may
 	// take seconds.
@@ -422,21 +422,40 @@ type Retainer interface {
 // SetRetainer sets the Retainer that retention asks.
 func (n *Node) SetRetainer(r Retainer) { n.retainer.Store(&r) }
 
-func (n *Node) retain() {
-	keep := n.retainer.Load()
-	if keep != nil {
+func (n *Node) refreshRetainer() {
+	if keep := n.retainer.Load(); keep != nil {
 		(*keep).Refresh()
 	}
+}
+
+// keepFrom returns the first record of a replica that must be kept, or math.MaxInt64.
+func (n *Node) keepFrom(r *localReplica) int64 {
+	image := n.machine.Image()
+	if t := image.TopicByID(r.topic); t != nil && t.Internal {
+		return math.MaxInt64
+	}
+	if keep := n.retainer.Load(); keep != nil {
+		return (*keep).From(r.topic, r.number)
+	}
+	if len(image.GroupsWithConfigs()) > 0 {
+		return 0 // the server does not run yet, and a group may ask to keep records
+	}
+	return math.MaxInt64
+}
+
+func (n *Node) retain() {
+	n.refreshRetainer()
 	n.eachReplica(func(r *localReplica) {
-		from := int64(math.MaxInt64)
-		if keep != nil {
-			from = (*keep).From(r.topic, r.number)
-		}
+		from := n.keepFrom(r)
 		spared, err := r.part.RetainFrom(from)
 		if err != nil {
 			n.opts.Logger.Warn("retention failed; it will be tried again", "dir", r.dir, "error", err)
 		}
-		if keep != nil {
+		if all, _ := r.part.Cleanable(); all.Wanted && r.part.Serving() {
+			allowed, _ := r.part.CleanableBelow(from)
+			spared = max(spared, all.DirtyBytes-allowed.DirtyBytes)
+		}
+		if keep := n.retainer.Load(); keep != nil {
 			(*keep).Spared(r.topic, r.number, spared)
 		}
 	})

@@ -63,8 +63,9 @@ func TestDeadLetters(t *testing.T) {
 	_, err := admin.CreateTopic(t.Context(), 1, 1, nil, "jobs")
 	must(t, err)
 	groupConfigs(t, cl, "workers", "share.auto.offset.reset", "earliest", "errors.deadletterqueue.topic.name", "dlq.jobs")
+	at := time.Now()
 	for _, v := range []string{"good", "bad"} {
-		r := &kgo.Record{Topic: "jobs", Key: []byte("k"), Value: []byte(v), Headers: []kgo.RecordHeader{{Key: "own", Value: []byte("h")}}}
+		r := &kgo.Record{Topic: "jobs", Timestamp: at, Key: []byte("k"), Value: []byte(v), Headers: []kgo.RecordHeader{{Key: "own", Value: []byte("h")}}}
 		must(t, cl.ProduceSync(t.Context(), r).FirstErr())
 	}
 	work := b.client(t, kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"))
@@ -90,6 +91,7 @@ func TestDeadLetters(t *testing.T) {
 	want := map[string]string{
 		"own": "h", "__dlq.errors.topic": "jobs", "__dlq.errors.partition": "0", "__dlq.errors.offset": "1", "__dlq.errors.group": "workers",
 		"__dlq.errors.delivery.count": "1", "__dlq.errors.message": "Offset rejected by client.",
+		"__dlq.errors.topic.id": b.node.Image().Topic("jobs").ID.String(), "__dlq.errors.timestamp": strconv.FormatInt(at.UnixMilli(), 10),
 	}
 	if got := letters[0]; string(got.Key) != "k" || string(got.Value) != "bad" || !maps.Equal(headersOf(got), want) {
 		t.Errorf("the dead letter is %s: %s, with %v", got.Key, got.Value, headersOf(got))
@@ -159,6 +161,35 @@ func TestClusterDeadLetters(t *testing.T) {
 	for at, n := range seen {
 		if n > 1 {
 			t.Errorf("%s has %d dead letters", at, n)
+		}
+	}
+}
+
+// A job that its topic took fits into the dead-letter topic, whatever the limit of that is.
+func TestLargeDeadLetters(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, t.TempDir(), nil)
+	defer b.stop(t)
+	cl := b.client(t, kgo.ConsumeTopics("dlq.jobs"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	defer cl.Close()
+	admin := kadm.NewClient(cl)
+	_, err := admin.CreateTopic(t.Context(), 1, 1, nil, "jobs")
+	must(t, err)
+	small := map[string]*string{"errors.deadletterqueue.group.enable": kmsg.StringPtr("true"), "max.message.bytes": kmsg.StringPtr("1000")}
+	_, err = admin.CreateTopic(t.Context(), 1, 1, small, "dlq.jobs")
+	must(t, err)
+	groupConfigs(t, cl, "workers", "share.auto.offset.reset", "earliest", "errors.deadletterqueue.topic.name", "dlq.jobs")
+	sizes := []int{900, 500_000, 10}
+	for _, size := range sizes {
+		must(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "jobs", Value: make([]byte, size)}).FirstErr())
+	}
+	work := b.client(t, kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"))
+	defer work.Close()
+	work.MarkAcks(kgo.AckReject, readTopic(t, work, len(sizes))...)
+	must(t, work.FlushAcks(t.Context()))
+	for i, r := range readTopic(t, cl, len(sizes)) {
+		if len(r.Value) != sizes[i] {
+			t.Errorf("dead letter %d has %d bytes, want %d", i, len(r.Value), sizes[i])
 		}
 	}
 }

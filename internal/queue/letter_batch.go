@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -11,14 +12,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/internal/queuewire"
 	"github.com/fanfold/fanfold/internal/share"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol/record"
 )
-
-// LetterHeaders is the prefix of the headers that say where a dead letter comes from
-// (KIP-1191).
-const LetterHeaders = "__dlq.errors."
 
 // maxDecompressedBytes is the largest size of a decompressed batch.
 const maxDecompressedBytes = 64 << 20
@@ -29,25 +27,37 @@ var causes = map[share.Cause]string{
 	share.WornOut:  "Offset delivery count exceeded the threshold.",
 }
 
+// maxCopyBytes is the largest batch whose records are copied. It leaves room for the other dead
+// letters of a batch, and for headers.
+const maxCopyBytes = record.MaxBytes - 4*letterBytes
+
 // letterBatch makes a batch of the first letters, as many as fit.
 func (p *Partition) letterBatch(place Place, pr share.Producer, letters []share.Letter) (batch []byte, n int, err error) {
 	var source letterSource
 	defer source.close()
 	var out *record.Builder
+	reported := int64(-1) // the last batch that could not be copied
 	for n < len(letters) && (out == nil || out.Bytes() < letterBytes) {
 		l := letters[n]
-		r, err := source.record(p.log, l.Offset, place.Copy)
+		r, err := source.record(p.log, l.Offset)
 		if err != nil {
 			return nil, 0, err
 		}
+		if r.unreadable != nil && source.head.BaseOffset != reported {
+			reported = source.head.BaseOffset
+			p.hub.cfg.Logger.Warn("a record cannot be copied: its dead letter has no key and no value", "group", p.key.Group,
+				"topic", place.Source, "partition", p.key.Partition, "offset", l.Offset, "error", r.unreadable)
+		}
+		if !place.Copy {
+			r.Record = record.Record{}
+		}
 		if out == nil {
-			// Records that came compressed may not fit into the topic's limit without
-			// compression.
+			// Records that came compressed stay small that way.
 			if out, err = record.NewBuilder(source.codec, 0); err != nil {
 				return nil, 0, err
 			}
 		}
-		out.Append(time.Now().UnixMilli(), r.Key, r.Value, p.letterHeaders(place, l, r.Headers))
+		out.Append(time.Now().UnixMilli(), r.Key, r.Value, p.letterHeaders(place, l, &r))
 		n++
 	}
 	out.SetProducer(pr.ID, 0, sequenceOf(letters[0].Number))
@@ -57,24 +67,37 @@ func (p *Partition) letterBatch(place Place, pr share.Producer, letters []share.
 
 // letterHeaders returns the headers of a dead letter: those of the record, and those that
 // say where it comes from.
-func (p *Partition) letterHeaders(place Place, l share.Letter, own []record.RecordHeader) []record.RecordHeader {
+func (p *Partition) letterHeaders(place Place, l share.Letter, r *sourceRecord) []record.RecordHeader {
 	var all []record.RecordHeader
-	for _, h := range own {
-		if !strings.HasPrefix(string(h.Key), LetterHeaders) { // these are left from an earlier dead letter
+	for _, h := range r.Headers {
+		if !strings.HasPrefix(string(h.Key), queuewire.DeadPrefix) { // these are left from an earlier dead letter
 			all = append(all, h)
 		}
 	}
-	reason := l.Reason
-	if reason == "" {
-		reason = causes[l.Cause]
+	add := func(name, value string) {
+		all = append(all, record.RecordHeader{Key: []byte(name), Value: []byte(value)})
 	}
-	for _, h := range [][2]string{
-		{"topic", place.Source}, {"partition", strconv.Itoa(int(p.key.Partition))}, {"offset", strconv.FormatInt(l.Offset, 10)},
-		{"group", p.key.Group}, {"delivery.count", strconv.Itoa(int(l.Deliveries))}, {"message", reason},
-	} {
-		all = append(all, record.RecordHeader{Key: []byte(LetterHeaders + h[0]), Value: []byte(h[1])})
+	add(queuewire.DeadTopic, place.Source)
+	add(queuewire.DeadPartition, strconv.Itoa(int(p.key.Partition)))
+	add(queuewire.DeadOffset, strconv.FormatInt(l.Offset, 10))
+	add(queuewire.DeadGroup, p.key.Group)
+	add(queuewire.DeadDeliveries, strconv.Itoa(int(l.Deliveries)))
+	add(queuewire.DeadMessage, cmp.Or(l.Reason, causes[l.Cause]))
+	add(queuewire.DeadTopicID, queuewire.TopicIDText(p.key.Topic))
+	if r.timestamp != NoTimestamp {
+		add(queuewire.DeadTimestamp, strconv.FormatInt(r.timestamp, 10))
+	}
+	if r.unreadable != nil {
+		add(queuewire.DeadNoCopy, r.unreadable.Error())
 	}
 	return all
+}
+
+// sourceRecord is what the log has at an offset.
+type sourceRecord struct {
+	record.Record
+	timestamp  int64 // NoTimestamp: there is no record, or it is unreadable
+	unreadable error // why the record's batch cannot be decoded
 }
 
 // letterSource reads records one by one. It remembers its place in a batch, because letters
@@ -85,43 +108,50 @@ type letterSource struct {
 	stop  func()
 	head  record.Header
 	ahead *record.Record // read, but not asked for yet
+
+	// The batch cannot be decoded from the offset brokenAt on. That is as its producer sent it,
+	// so another attempt would not help.
+	broken   error
+	brokenAt int64
 }
 
 func (s *letterSource) close() {
 	if s.stop != nil {
 		s.stop()
 	}
-	s.stop, s.next, s.ahead = nil, nil, nil
+	s.stop, s.next, s.ahead, s.broken = nil, nil, nil, nil
 }
 
-// record returns the record at an offset, or an empty one if the log no longer has it.
-func (s *letterSource) record(from Log, offset int64, wanted bool) (record.Record, error) {
-	if !wanted {
-		return record.Record{}, nil
-	}
-	if s.ahead == nil || offset < s.head.RecordOffset(s.ahead) || offset > s.head.LastOffset() {
+// record returns the record at an offset, or an empty one if the log no longer has it or it cannot
+// be decoded. An error means that the log cannot be read now.
+func (s *letterSource) record(from Log, offset int64) (sourceRecord, error) {
+	comes := s.ahead != nil && offset >= s.head.RecordOffset(s.ahead) || s.broken != nil && offset >= s.brokenAt
+	if !comes || offset > s.head.LastOffset() {
 		s.close()
-		if err := s.open(from, offset); err != nil || s.next == nil {
-			return record.Record{}, err
+		if err := s.open(from, offset); err != nil {
+			return sourceRecord{}, err
 		}
 	}
 	for s.ahead != nil && s.head.RecordOffset(s.ahead) < offset {
-		if err := s.step(); err != nil {
-			return record.Record{}, err
-		}
+		s.step()
 	}
-	if s.ahead == nil || s.head.RecordOffset(s.ahead) > offset {
-		return record.Record{}, nil
+	switch {
+	case s.broken != nil && offset >= s.brokenAt:
+		return sourceRecord{timestamp: NoTimestamp, unreadable: s.broken}, nil
+	case s.ahead == nil || s.head.RecordOffset(s.ahead) > offset:
+		return sourceRecord{timestamp: NoTimestamp}, nil
 	}
-	return *s.ahead, nil
+	return sourceRecord{Record: *s.ahead, timestamp: s.head.RecordTimestamp(s.ahead)}, nil
 }
 
-func (s *letterSource) step() error {
+func (s *letterSource) step() {
+	if s.ahead != nil {
+		s.brokenAt = s.head.RecordOffset(s.ahead) + 1
+	}
 	r, err, ok := s.next()
-	if s.ahead = r; !ok {
+	if s.ahead, s.broken = r, err; !ok || err != nil {
 		s.ahead = nil
 	}
-	return err
 }
 
 // open reads the batch that has an offset, if there is one.
@@ -142,7 +172,14 @@ func (s *letterSource) open(from Log, offset int64) error {
 	if err != nil {
 		return fmt.Errorf("read the record of a dead letter: %w", err)
 	}
-	s.head, s.codec = head, head.Codec()
+	s.head, s.brokenAt = head, head.BaseOffset
+	if len(b) > maxCopyBytes {
+		s.broken = fmt.Errorf("its batch has %d bytes, too many for a copy", len(b))
+		return nil
+	}
 	s.next, s.stop = iter.Pull2(record.Records(b, record.Limits{MaxDecompressedBytes: maxDecompressedBytes}))
-	return s.step()
+	if s.step(); s.broken == nil {
+		s.codec = head.Codec()
+	}
+	return nil
 }

@@ -21,9 +21,12 @@ type DeadLetters interface {
 	// −1 if it has written none. If the producer's state has expired, it reads the log
 	// itself. Records of a deleted topic do not count.
 	Last(ctx context.Context, p share.Producer) (int32, error)
+	// Origins returns which records a producer's dead letters are of, from a sequence number on
+	// (the function Origins). The error is errors.ErrUnsupported if the cluster cannot tell yet.
+	Origins(ctx context.Context, p share.Producer, sequence int32) ([]Origin, error)
 	// Write appends a batch of a producer. It returns the offset when a majority has the
 	// batch. After an error the batch may still be there, except after MESSAGE_TOO_LARGE
-	// and INVALID_RECORD.
+	// and INVALID_RECORD. A batch of one record may be larger than the topic's limit.
 	Write(ctx context.Context, p share.Producer, batch []byte) (int64, error)
 }
 
@@ -120,14 +123,24 @@ func (p *Partition) buryNext(ctx context.Context) (more bool, err error) {
 	ended := p.withShare(func(s *share.Partition) {
 		b := &p.mu.burial
 		producer, known = s.Producer(), b.known
-		letters = s.Letters(max(1, min(b.most, mostLetters)))
+		most := mostLetters
+		if known {
+			most = max(1, min(b.most, mostLetters))
+		}
+		letters = s.Letters(most)
 		again = s.Aside() && b.takes != place.Takes
 	})
 	switch {
 	case ended:
 		return false, nil
-	case producer.ID != 0 && !known:
-		return true, p.learn(ctx, producer, letters)
+	case producer.ID != 0 && !known && len(letters) > 0:
+		renew, err := p.learn(ctx, producer, letters)
+		if err != nil || !renew {
+			return true, err
+		}
+		again = true
+	}
+	switch {
 	case noPlace != nil:
 		return false, noPlace
 	case len(letters) == 0 && !again:
@@ -159,18 +172,53 @@ func (p *Partition) withShare(f func(*share.Partition)) (gone bool) {
 }
 
 // learn finds out which letters are written. Others may only follow after that.
-func (p *Partition) learn(ctx context.Context, pr share.Producer, letters []share.Letter) error {
+//
+// After a restore or a recovery the state and the dead-letter partition can be of different
+// moments. Then the same numbers stand for other records there, or numbers are missing. renew
+// says so: the letters need another producer.
+func (p *Partition) learn(ctx context.Context, pr share.Producer, letters []share.Letter) (renew bool, err error) {
 	last, err := p.hub.cfg.DeadLetters.Last(ctx, pr)
 	if err != nil {
-		return err
+		return false, err
 	}
-	p.withShare(func(s *share.Partition) {
-		if len(letters) > 0 && last >= 0 {
-			s.Buried(letterOf(last, letters[0].Number), 0)
+	first := letters[0].Number
+	written := letterOf(last, first)
+	switch {
+	case last < 0 || written == first-1:
+		p.withShare(func(*share.Partition) { p.mu.burial.known = true })
+		return false, nil
+	case written < first:
+		p.hub.cfg.Logger.Warn("the dead-letter topic has lost dead letters, as after a restore from an older copy: to run their jobs again, use fanfold queue rewind",
+			"group", p.key.Group, "partition", p.key.Partition, "records", first-1-written)
+		return true, nil
+	}
+	n, err := p.countWritten(ctx, pr, letters[:min(int64(len(letters)), written-first+1)])
+	if n > 0 {
+		p.withShare(func(s *share.Partition) { s.Buried(letters[n-1].Number, 0) })
+	}
+	return n == 0, err
+}
+
+// countWritten returns how many of the letters, from the first on, the dead-letter partition has
+// under their numbers.
+func (p *Partition) countWritten(ctx context.Context, pr share.Producer, letters []share.Letter) (int, error) {
+	origins, err := p.hub.cfg.DeadLetters.Origins(ctx, pr, sequenceOf(letters[0].Number))
+	if errors.Is(err, errors.ErrUnsupported) {
+		return len(letters), nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	var source letterSource
+	defer source.close()
+	letters = letters[:min(len(letters), len(origins))]
+	for i, l := range letters {
+		r, err := source.record(p.log, l.Offset)
+		if err != nil || !origins[i].matches(Origin{l.Offset, r.timestamp}) {
+			return i, err
 		}
-		p.mu.burial.known = true
-	})
-	return nil
+	}
+	return len(letters), nil
 }
 
 // A letter's sequence number is its number less one, because numbers begin at 1. After the

@@ -193,6 +193,15 @@ func (g *testGraves) Last(ctx context.Context, p share.Producer) (int32, error) 
 	return LastSequence(ctx, g.logs[p.Partition], p)
 }
 
+func (g *testGraves) Origins(ctx context.Context, p share.Producer, sequence int32) ([]Origin, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.lost() {
+		return nil, errLost
+	}
+	return Origins(ctx, g.logs[p.Partition], p, sequence)
+}
+
 func (g *testGraves) Write(_ context.Context, p share.Producer, batch []byte) (int64, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

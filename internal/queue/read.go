@@ -2,18 +2,13 @@ package queue
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"sync"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-
 	"github.com/fanfold/fanfold/internal/share"
 	"github.com/fanfold/fanfold/log"
-	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -166,34 +161,4 @@ func (k *look) part(r log.Range, deliveries []share.Delivery) log.Range {
 		}
 	}
 	return r.Part(from, to-from)
-}
-
-// LastSequence reads a partition to find the last record of a producer, if nothing else
-// knows it any more. It returns the record's sequence number, or -1.
-func LastSequence(ctx context.Context, l Log, p share.Producer) (int32, error) {
-	last := int32(-1)
-	k := lookPool.Get().(*look)
-	defer lookPool.Put(k)
-	for from, end := max(p.From, l.LogStartOffset()), l.HighWatermark(); from < end && ctx.Err() == nil; {
-		r := l.Read(partition.FetchRequest{Offset: from, MaxBytes: scanBytes, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1})
-		if errors.Is(r.Err, kerr.OffsetOutOfRange) && from < r.LogStartOffset {
-			from = r.LogStartOffset
-			continue
-		}
-		if r.Err != nil {
-			return -1, r.Err
-		}
-		err := headers(r.Records, 0, k.buf, func(h *record.Header, _ int) (more bool) {
-			if h.ProducerID == p.ID {
-				last = h.LastSequence()
-			}
-			from = h.NextOffset()
-			return true
-		})
-		r.Records.Release()
-		if err != nil {
-			return -1, err
-		}
-	}
-	return last, ctx.Err()
 }

@@ -77,7 +77,9 @@ func (p *Partition) number(pr Producer, inLine func(*run) bool) {
 // Buried says that the letters up to that number are stored, so that their records are
 // finished. Later letters come after offset from in the producer's partition.
 func (p *Partition) Buried(number, from int64) {
-	p.producer.From = max(p.producer.From, from)
+	if from > 0 { // it can be lower than before, if that partition was restored
+		p.producer.From = from
+	}
 	for _, r := range slices.Clone(p.letters.Values()) {
 		if r.letter > number {
 			break

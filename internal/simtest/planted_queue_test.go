@@ -52,6 +52,10 @@ func (r droppingReplica) Produce(_ []byte, _ int16, tag int, sink partition.Prod
 	sink.Released(tag)
 }
 
+func (r droppingReplica) ProduceAnySize(batch []byte, acks int16, tag int, sink partition.ProduceSink) {
+	r.Produce(batch, acks, tag, sink)
+}
+
 func TestPlantedLostDeadLetters(t *testing.T) {
 	s := Simulation{Nodes: 1, Phases: 1, Queues: true, Faults: []string{"cut"}}
 	s.Serve = replacingIn(func(p *partition.Partition) broker.Replica { return droppingReplica{p} }, "dlq.jobs")
@@ -71,6 +75,10 @@ func (r repeatingReplica) Produce(batch []byte, acks int16, tag int, sink partit
 	binary.BigEndian.PutUint32(again[checksum:], crc32.Checksum(again[attributes:], crc32.MakeTable(crc32.Castagnoli)))
 	r.Partition.Produce(again, partition.AcksNone, 0, ignoring{})
 	r.Partition.Produce(batch, acks, tag, sink)
+}
+
+func (r repeatingReplica) ProduceAnySize(batch []byte, acks int16, tag int, sink partition.ProduceSink) {
+	r.Produce(batch, acks, tag, sink)
 }
 
 // ignoring does not want to know what became of a batch.

@@ -22,8 +22,12 @@ func newQueueRedrive(a *app) *cobra.Command {
 group that gave them up, and to no other. Mend what made them fail first; peek tells
 what that was.
 
-A letter whose record the topic does not have any more stays where it is, since its
-copy is all that is left. With --republish the copy is published as a new job, which
+It takes the dead letters that are there when it begins. A job that fails again stays
+a dead letter until the next redrive.
+
+A dead letter whose record the topic does not have any more stays where it is, since
+its copy is all that is left: after retention or compaction, or if the topic was
+created again or restored. With --republish the copy is published as a new job, which
 all groups of the topic get.
 
 Ended in the middle, or after a crash, redrive goes on where it was when it is run

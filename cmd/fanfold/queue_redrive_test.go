@@ -1,10 +1,12 @@
 package main
 
 import (
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/admin"
@@ -81,4 +83,106 @@ func TestQueueRedrive(t *testing.T) {
 	}
 	fail(t, exitFailed, "keeps no dead letters", "", "queue", "redrive", "dlq.q")
 	fail(t, exitUsage, "--rate", "", "queue", "redrive", "q", "--rate", "0")
+}
+
+// rejectAll makes dead letters of all jobs of a queue, and waits until it has so many.
+func rejectAll(t *testing.T, dead int64, queue ...string) {
+	t.Helper()
+	succeedQuietly(t, append([]string{"queue", "work", "-e", "--exec", "exit 1", "--on-failure", "reject"}, queue...)...)
+	awaitQueue(t, "dead letters", func(q admin.QueueState) bool { return *q.Dead == dead && *q.Dying == 0 }, queue...)
+}
+
+// After a topic was created again, another job has the offset of a dead letter.
+func TestRedriveAfterTopicIsCreatedAgain(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	s.start()
+	useBrokers(t, s.address)
+	succeed(t, "", "queue", "create", "q")
+	succeed(t, "old\n", "produce", "q")
+	rejectAll(t, 1, "q")
+	succeed(t, "", "topic", "delete", "q", "--yes")
+	succeed(t, "", "queue", "create", "q")
+	succeed(t, "new\n", "produce", "q")
+	succeed(t, "", "queue", "purge", "q")
+	want(t, succeed(t, "", "queue", "redrive", "q", "--dry-run"), "would be redriven: 0 jobs; of 1 the topic does not have")
+	want(t, succeed(t, "", "queue", "redrive", "q"), "redriven: 0 jobs; of 1 the topic does not have")
+	want(t, succeed(t, "", "queue", "redrive", "q", "--republish"), "redriven: 1 job\n")
+	if states, _ := peek(t, "q"); states != "ready:old" {
+		t.Errorf("the queue has %s", states)
+	}
+}
+
+// A redrive does not take the dead letters that are written while it runs.
+func TestRedriveEnds(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	s.start()
+	useBrokers(t, s.address)
+	succeed(t, "", "queue", "create", "q")
+	a := newTestApp(t, nil, &output{}, &output{})
+	a.brokers, a.timeout = []string{s.address}, readyWithin
+	c, err := a.connect(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	const jobs = 1000 // as many as a redrive reads at a time
+	addLetters := func(count int) {
+		var letters []*kgo.Record
+		for range count {
+			r := &kgo.Record{Topic: "dlq.q", Value: []byte("job")}
+			for name, value := range map[string]string{queuewire.DeadTopic: "q", queuewire.DeadGroup: "q", queuewire.DeadPartition: "0", queuewire.DeadOffset: "0", queuewire.DeadTopicID: "other"} {
+				r.Headers = append(r.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
+			}
+			letters = append(letters, r)
+		}
+		if err := c.ProduceSync(t.Context(), letters...).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	addLetters(jobs)
+	r := admin.Redrive{Queue: admin.Queue{Topic: "q", Group: "q"}, Republish: true, Done: func(int) { addLetters(1) }}
+	if result, err := r.Run(t.Context(), c); err != nil || result.Jobs != jobs || !result.Complete {
+		t.Errorf("%+v, %v", result, err)
+	}
+}
+
+// Groups of one topic have one dead-letter topic, and each has only its own dead letters there.
+func TestDeadLettersOfOtherGroups(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	s.start()
+	useBrokers(t, s.address)
+	succeed(t, "", "queue", "create", "q", "-g", "charging")
+	succeed(t, "", "queue", "create", "q", "-g", "shipping")
+	succeed(t, "a\nb\n", "produce", "q")
+	rejectAll(t, 2, "q", "-g", "charging")
+	if q := queueOf(t, "q", "-g", "shipping"); *q.Dead != 0 || strings.Contains(strings.Join(q.Advice, ""), "dead letters") {
+		t.Errorf("a group where nothing failed has %d dead letters: %v", *q.Dead, q.Advice)
+	}
+	rejectAll(t, 2, "q", "-g", "shipping")
+	want(t, succeed(t, "", "queue", "purge", "q", "-g", "shipping", "--dead-letters", "--dry-run"), "would be purged: 2 jobs")
+	want(t, succeed(t, "", "queue", "purge", "q", "-g", "shipping", "--dead-letters"), "purged: 2 jobs")
+	for group, left := range map[string]string{"charging": "dead:a dead:b", "shipping": ""} {
+		if states, _ := peek(t, "q", "-g", group); states != left {
+			t.Errorf("%s has %q, want %q", group, states, left)
+		}
+	}
+	succeed(t, "", "queue", "create", "other", "--dead-letters", "dlq.q")
+	fail(t, exitFailed, "has its dead letters in topic dlq.q", "", "queue", "delete", "other", "--topics")
+}
+
+// More partitions break order by key, so they need a yes.
+func TestPartitionsOfOrderedQueue(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	s.start()
+	useBrokers(t, s.address)
+	succeed(t, "", "queue", "create", "q")
+	succeed(t, "", "topic", "alter", "q", "-p", "2")
+	want(t, succeed(t, "", "queue", "create", "q", "--order-by-key", "-p", "3"), "break the order by key")
+	fail(t, exitFailed, "again with --yes; nothing was changed", "", "topic", "alter", "q", "-p", "3")
+	succeed(t, "", "topic", "alter", "q", "-p", "2")
+	want(t, succeedQuietly(t, "topic", "alter", "q", "-p", "3", "--yes"), `warning: queue "q" delivers in order by key`)
 }

@@ -57,7 +57,7 @@ func newQueueSwitch(a *app, pause bool, cmd *cobra.Command) *cobra.Command {
 }
 
 func newQueuePurge(a *app) *cobra.Command {
-	var yes, dryRun bool
+	var yes, dryRun, dead bool
 	only := admin.OffsetSpan{}
 	cmd := &cobra.Command{
 		Use:   "purge NAME",
@@ -67,18 +67,23 @@ they become no dead letters. What a worker has stays with it. With --partition a
 --offset, which peek shows, it gives up that one job. The records stay in the topic,
 for other groups, and can be worked on again after: fanfold queue rewind
 
+With --dead-letters it gives up the dead letters of the queue instead. Those of other
+groups in the same dead-letter topic stay.
+
 On a terminal it asks first; --yes answers. Without a terminal, as in a script, it
 does not ask: it purges at once. --dry-run gives up nothing and shows how much would
 go.`,
 		Example: `  fanfold queue purge emails --dry-run
   fanfold queue purge emails --yes
   fanfold queue purge emails --partition 0 --offset 17
-  fanfold queue purge dlq.emails                     # forget the dead letters`,
+  fanfold queue purge emails --dead-letters
+  fanfold queue purge dlq.emails                     # the dead letters of all groups`,
 		Args:              withUsage(cobra.ExactArgs(1)),
 		ValidArgsFunction: a.completeQueues,
 	}
 	queue := addQueueGroup(a, cmd)
 	cmd.Flags().Int32VarP(&only.Partition, "partition", "p", 0, "`number` of the partition of a single job")
+	cmd.Flags().BoolVar(&dead, "dead-letters", false, "give up the dead letters of this queue, and no jobs")
 	cmd.Flags().Int64Var(&only.First, "offset", 0, "`offset` of a single job")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "give up nothing, and show how much would go")
@@ -92,11 +97,24 @@ go.`,
 				return usagef("--partition and --offset must be 0 or more")
 			}
 		}
-		if err := a.confirmed(cmd.Context(), yes || dryRun, fmt.Sprintf("Give up the jobs of %s that no worker has?", q), "nothing was purged"); err != nil {
+		question := fmt.Sprintf("Give up the jobs of %s that no worker has?", q)
+		purge := func(ctx context.Context, c *admin.Client) (*admin.PurgedQueue, error) {
+			return admin.PurgeQueue(ctx, c, q, job, dryRun)
+		}
+		if dead {
+			if job != nil {
+				return usagef("--dead-letters cannot be used with --partition and --offset")
+			}
+			question = fmt.Sprintf("Give up the dead letters of %s?", q)
+			purge = func(ctx context.Context, c *admin.Client) (*admin.PurgedQueue, error) {
+				return admin.PurgeDeadLetters(ctx, c, q, dryRun)
+			}
+		}
+		if err := a.confirmed(cmd.Context(), yes || dryRun, question, "nothing was purged"); err != nil {
 			return err
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
-			purged, err := admin.PurgeQueue(ctx, c, q, job, dryRun)
+			purged, err := purge(ctx, c)
 			if err != nil {
 				return err
 			}

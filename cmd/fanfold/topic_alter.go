@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -15,6 +16,7 @@ type alterTopicFlags struct {
 	configs      []string
 	deletes      []string
 	validateOnly bool
+	yes          bool
 }
 
 func newTopicAlter(a *app) *cobra.Command {
@@ -25,7 +27,10 @@ func newTopicAlter(a *app) *cobra.Command {
 		Long: `Changes configs of a topic, takes them back to what the broker has set, and adds
 partitions; then shows what each was before and is now. Configs that are not
 named stay as they are. The number of partitions can only grow, and records with
-a key may then go to another partition than those sent before.`,
+a key may then go to another partition than those sent before.
+
+That breaks the order of a queue with order by key. For such a topic it asks first,
+and without a terminal it needs --yes.`,
 		Example: `  fanfold topic alter orders -c retention.ms=30d -c max.message.bytes=4MiB
   fanfold topic alter orders --delete-config retention.ms
   fanfold topic alter orders --partitions 16
@@ -38,6 +43,7 @@ a key may then go to another partition than those sent before.`,
 	flags.StringArrayVarP(&f.configs, "config", "c", nil, "`name=value` of a config; repeat it for more")
 	flags.StringArrayVar(&f.deletes, "delete-config", nil, "`name` of a config that the broker's value shall hold for again")
 	flags.BoolVar(&f.validateOnly, "validate-only", false, "ask the broker whether it would do it, and change nothing")
+	flags.BoolVarP(&f.yes, "yes", "y", false, "add partitions even if that breaks a queue's order by key")
 	completeConfigs(cmd, "config", "=")
 	completeConfigs(cmd, "delete-config", "")
 	isJSON := addOutput(cmd)
@@ -45,6 +51,11 @@ a key may then go to another partition than those sent before.`,
 		settings, err := f.check(cmd)
 		if err != nil {
 			return err
+		}
+		if f.partitions > 0 {
+			if err := a.confirmGrowth(cmd.Context(), args[0], &f); err != nil {
+				return err
+			}
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
 			altered, err := admin.AlterTopic(ctx, c, args[0], admin.TopicChanges{Partitions: f.partitions, Set: settings, Deletes: f.deletes, ValidateOnly: f.validateOnly})
@@ -55,6 +66,24 @@ a key may then go to another partition than those sent before.`,
 		})
 	}
 	return cmd
+}
+
+// confirmGrowth warns if more partitions would break a queue's order by key, and wants a yes.
+func (a *app) confirmGrowth(ctx context.Context, topic string, f *alterTopicFlags) error {
+	var warning string
+	err := a.withClient(ctx, func(ctx context.Context, c *admin.Client) error {
+		warning = admin.OrderWarning(ctx, c, topic, f.partitions)
+		return nil
+	})
+	sure := f.yes || f.validateOnly
+	switch {
+	case err != nil || warning == "":
+		return err
+	case !sure && !a.inTerminal:
+		return fmt.Errorf("%s; stop the publishers, let the workers finish, and run this again with --yes; nothing was changed", warning)
+	}
+	fmt.Fprintf(a.stderr, "warning: %s\n", warning)
+	return a.confirmed(ctx, sure, "Add the partitions?", "nothing was changed")
 }
 
 func (f *alterTopicFlags) check(cmd *cobra.Command) ([]admin.Setting, error) {

@@ -46,15 +46,17 @@ type QueueState struct {
 	Delayed    *int64            `json:"delayed"`
 	Dying      *int64            `json:"dying"` // given up, and not among the dead letters yet
 	DeadTopic  string            `json:"dead_letter_topic,omitempty"`
-	Dead       *int64            `json:"dead_letters,omitempty"` // records of that topic
+	Dead       *int64            `json:"dead_letters,omitempty"` // of this queue in that topic
 	Oldest     *int64            `json:"oldest_timestamp"`       // of what is not finished, in ms since 1970
 	Members    []GroupMember     `json:"members"`
 	Partitions []QueuePartition  `json:"partitions"`
 	Configs    []DescribedConfig `json:"configs"`
 	Advice     []string          `json:"advice"`
 
-	deadMissing bool // the dead-letter topic does not exist
-	ofDead      bool // it has the dead letters of another queue
+	deadMissing bool       // the dead-letter topic does not exist
+	ofDead      bool       // it has the dead letters of another queue
+	deadUnread  int64      // records of the dead-letter topic that count in Dead, and may be of other queues
+	configs     configList // of the group, in a list of queues
 }
 
 // QueuePartition is how a queue is in a partition.
@@ -228,7 +230,7 @@ func ListQueues(ctx context.Context, c *Client) ([]QueueState, error) {
 		deadTopics[list.value(configDeadTopic)] = true
 	}
 	for q, partitions := range found {
-		s := QueueState{ofDead: deadTopics[q.Topic], Topic: q.Topic, Group: q.Group, State: states[q.Group], Partitions: partitions, Paused: configs[q.Group].value(configPaused) == "true"}
+		s := QueueState{configs: configs[q.Group], ofDead: deadTopics[q.Topic], Topic: q.Topic, Group: q.Group, State: states[q.Group], Partitions: partitions, Paused: configs[q.Group].value(configPaused) == "true"}
 		s.sum()
 		queues = append(queues, s)
 	}
@@ -267,6 +269,9 @@ func DescribeQueue(ctx context.Context, c *Client, q Queue, allConfigs bool) (*Q
 		if err := s.countDead(ctx, c); err != nil {
 			return nil, err
 		}
+	}
+	if s.Dead != nil && *s.Dead > 0 {
+		s.countOwnDead(ctx, c)
 	}
 	s.advise(own, time.Now())
 	return s, nil
@@ -356,11 +361,14 @@ func (s *QueueState) advise(configs configList, now time.Time) {
 	if s.Dead != nil && *s.Dead > 0 {
 		add("there are dead letters; see why with: fanfold queue peek %[1]s --state dead; have them worked on again with: fanfold queue redrive %[1]s", q.Args())
 	}
+	if s.deadUnread > 0 {
+		add("%s of %s were not read, because they are too many or cannot be read: if other queues use that topic too, some may be theirs", units.Plural(s.deadUnread, "dead letter"), s.DeadTopic)
+	}
 	if s.DeadTopic == "" {
 		add("it has no dead-letter topic: what is rejected, or delivered too often, is lost; give it one with: fanfold queue create %s --dead-letters dlq.%s", q.Args(), s.Topic)
 	}
 	if own := configs.find(configSpare); own != nil && own.MaybeValue() != "true" {
-		add("the retention of the topic removes records that nobody has worked on yet; keep them with: fanfold queue create %s", q.Args())
+		add("the retention or compaction of the topic removes records that nobody has worked on yet; keep them with: fanfold queue create %s", q.Args())
 	}
 }
 
@@ -388,4 +396,35 @@ func (s *QueueState) Status() string {
 		return "ok"
 	}
 	return strings.Join(parts, ", ")
+}
+
+// OrderedQueues returns the queues of a topic that deliver in order by key. It finds those that the
+// client may describe.
+func OrderedQueues(ctx context.Context, c *Client, topic string) ([]Queue, error) {
+	groups, _ := ListGroups(ctx, c, nil, []string{TypeShare}) // brokers without share groups refuse this
+	var names []string
+	for _, g := range groups {
+		if g.Type == TypeShare {
+			names = append(names, g.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil, nil
+	}
+	found, err := LookAtGroups(ctx, c, names...)
+	if err != nil {
+		return nil, err
+	}
+	names = slices.DeleteFunc(names, func(group string) bool { return len(found[Queue{topic, group}]) == 0 })
+	if len(names) == 0 {
+		return nil, nil
+	}
+	configs, err := groupConfigs(ctx, c, names...)
+	var ordered []Queue
+	for _, group := range names {
+		if configs[group].value(configOrder) == "key" {
+			ordered = append(ordered, Queue{topic, group})
+		}
+	}
+	return ordered, err
 }

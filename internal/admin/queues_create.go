@@ -68,7 +68,7 @@ func MakeQueue(ctx context.Context, c *Client, spec QueueSpec) (*MadeQueue, erro
 	if err != nil {
 		return nil, err
 	}
-	partitions, err := made.ensureTopic(ctx, c, spec, topic)
+	partitions, err := made.ensureTopic(ctx, c, spec, topic, cmp.Or(changes[configOrder], own.value(configOrder)) == "key")
 	if err != nil {
 		return nil, err
 	}
@@ -215,10 +215,13 @@ func (s *QueueSpec) changes(own configList, deadTopic string) (map[string]string
 }
 
 // ensureTopic makes the topic where there is none, and returns its partitions.
-func (m *MadeQueue) ensureTopic(ctx context.Context, c *Client, spec QueueSpec, t *kadm.TopicDetail) ([]int32, error) {
+func (m *MadeQueue) ensureTopic(ctx context.Context, c *Client, spec QueueSpec, t *kadm.TopicDetail, ordered bool) ([]int32, error) {
 	if t != nil {
 		if have := len(t.Partitions); spec.Partitions > 0 && have != int(spec.Partitions) {
 			m.note("topic %s has %s, not %d; add some with: fanfold topic alter %s --partitions NUMBER", spec.Topic, units.Plural(int64(have), "partition"), spec.Partitions, spec.Topic)
+			if ordered {
+				m.Notes[len(m.Notes)-1] += "; do that while the queue is empty, because more partitions break the order by key of jobs that wait"
+			}
 		}
 		if have := t.Partitions.NumReplicas(); spec.Replicas > 0 && have != int(spec.Replicas) {
 			m.note("topic %s has %s of each partition, not %d", spec.Topic, units.Plural(int64(have), "replica"), spec.Replicas)

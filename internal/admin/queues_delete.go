@@ -94,6 +94,9 @@ func onlyGroupOf(ctx context.Context, c *Client, q Queue, topics []string) error
 			if queues[i].Topic == topic && queues[i].Group != q.Group && !ofLetters {
 				return fmt.Errorf("share group %q works on topic %s too, so that --topics would take its jobs; nothing was deleted", queues[i].Group, topic)
 			}
+			if other := (Queue{queues[i].Topic, queues[i].Group}); other != q && queues[i].configs.value(configDeadTopic) == topic {
+				return fmt.Errorf("%s has its dead letters in topic %s, so that --topics would take them; nothing was deleted", other, topic)
+			}
 		}
 	}
 	return nil

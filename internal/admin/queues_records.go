@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -95,12 +94,13 @@ func peekPartition(ctx context.Context, c *Client, q Queue, topic kadm.TopicDeta
 		return nil, nil
 	}
 	var records []QueuedRecord
+	reader := partitionReader{c: c, topic: topic, partition: p.Partition}
 	err := eachRun(ctx, c, q, p, func(run queuewire.Run) (goOn bool, err error) {
 		if !slices.Contains(states, run.State.String()) {
 			return true, nil
 		}
 		left -= run.Last - run.First + 1
-		err = readRun(ctx, c, topic, p.Partition, run.First, run.Last, func(r *kgo.Record) (goOn bool) {
+		err = reader.read(ctx, run.First, run.Last, func(r *kgo.Record) (goOn bool) {
 			records = append(records, queuedOf(r, run))
 			return len(records) < most
 		})
@@ -118,140 +118,50 @@ func queuedOf(r *kgo.Record, run queuewire.Run) QueuedRecord {
 	return out
 }
 
-// readRun reads the records from first to last, until got says that it is enough.
-func readRun(ctx context.Context, c *Client, topic kadm.TopicDetail, partition int32, first, last int64, got func(*kgo.Record) (goOn bool)) error {
+// partitionReader reads records of a partition. It keeps its last fetch, because the next records
+// that are asked for are often in it.
+type partitionReader struct {
+	c         *Client
+	topic     kadm.TopicDetail
+	partition int32
+
+	records    []*kgo.Record
+	from, next int64 // the offsets that the last fetch covers
+}
+
+// readerBytes is how much a partitionReader fetches at a time.
+const readerBytes = 512 << 10
+
+// read reads the records from first to last, until got says that it is enough.
+func (p *partitionReader) read(ctx context.Context, first, last int64, got func(*kgo.Record) (goOn bool)) error {
 	for first <= last {
-		fetched, next, err := c.FetchOnce(ctx, topic, partition, first)
-		if err == nil {
-			err = fetched.Err
+		if first < p.from || first >= p.next {
+			fetched, next, err := p.c.fetch(ctx, p.topic, p.partition, first, kgo.ReadUncommitted(), readerBytes)
+			if err = cmp.Or(err, fetched.Err); err != nil {
+				doing := fmt.Sprintf("read topic %s, partition %d, at offset %d", p.topic.Topic, p.partition, first)
+				return &readError{cmp.Or(Denied(err, "read topic "+p.topic.Topic), p.c.Explain(ctx, doing, err)), err}
+			}
+			if next <= first {
+				return nil // the log's end
+			}
+			p.records, p.from, p.next = fetched.Records, first, next
 		}
-		if err != nil {
-			return cmp.Or(Denied(err, "read topic "+topic.Topic), c.Explain(ctx, fmt.Sprintf("read topic %s, partition %d, at offset %d", topic.Topic, partition, first), err))
-		}
-		for _, r := range fetched.Records {
-			if r.Offset > last {
+		i, _ := slices.BinarySearchFunc(p.records, first, func(r *kgo.Record, offset int64) int { return cmp.Compare(r.Offset, offset) })
+		for _, r := range p.records[i:] {
+			if r.Offset > last || !r.Attrs.IsControl() && !got(r) {
 				return nil
 			}
-			if r.Offset >= first && !r.Attrs.IsControl() && !got(r) {
-				return nil
-			}
 		}
-		if next <= first {
-			return nil // the log's end
-		}
-		first = next
+		first = p.next
 	}
 	return nil
 }
 
-// letter is a dead letter.
-type letter struct {
-	record     *kgo.Record
-	state      queuewire.State // of the letter itself, in the queue of dead letters
-	topic      string          // of the record that is dead
-	partition  int32
-	offset     int64
-	deliveries int16
-	reason     string
-}
+// readError is an explained error that keeps its cause.
+type readError struct{ explained, cause error }
 
-// letterOf reads where a dead letter is from; ok is false where it is none of the queue's.
-func letterOf(r *kgo.Record, q Queue) (l letter, ok bool) {
-	header := map[string]string{}
-	for _, h := range r.Headers {
-		header[h.Key] = string(h.Value)
-	}
-	if header["__dlq.errors.group"] != q.Group || header["__dlq.errors.topic"] != q.Topic {
-		return l, false
-	}
-	partition, err := strconv.ParseInt(header["__dlq.errors.partition"], 10, 32)
-	if err != nil {
-		return l, false
-	}
-	offset, err := strconv.ParseInt(header["__dlq.errors.offset"], 10, 64)
-	deliveries, _ := strconv.ParseInt(header["__dlq.errors.delivery.count"], 10, 16) // 0: not known
-	return letter{
-		record: r, topic: q.Topic, partition: int32(partition), offset: offset,
-		deliveries: int16(deliveries), reason: header["__dlq.errors.message"],
-	}, err == nil
-}
-
-// queued is the record that is dead, as its letter tells of it.
-func (l *letter) queued() QueuedRecord {
-	out := QueuedRecord{
-		State: DeadState, Deliveries: l.deliveries, Reason: l.reason, Record: RecordOf(l.record),
-		DeadTopic: l.record.Topic, DeadPart: &l.record.Partition, DeadOffset: &l.record.Offset,
-	}
-	out.Headers = slices.DeleteFunc(out.Headers, func(h Header) bool { return isLetterHeader(h.Key) })
-	out.Topic, out.Partition, out.Offset = l.topic, l.partition, l.offset
-	return out
-}
-
-func isLetterHeader(name string) bool { return len(name) > 13 && name[:13] == "__dlq.errors." }
-
-// readLetters reads the dead letters of a queue that nobody has finished with: the first of
-// each partition that keep keeps, at most so many.
-func readLetters(ctx context.Context, c *Client, q Queue, most int, keep func(*letter) bool) ([]letter, error) {
-	configs, err := groupConfigs(ctx, c, q.Group)
-	if err != nil {
-		return nil, err
-	}
-	name := configs[q.Group].value(configDeadTopic)
-	if name == "" {
-		return nil, nil
-	}
-	topic, err := topicDetail(ctx, c, name)
-	if err != nil {
-		return nil, err
-	}
-	letters := Queue{name, name}
-	found, err := LookAtGroups(ctx, c, letters.Group)
-	if err != nil {
-		return nil, err
-	}
-	partitions := found[letters]
-	if len(partitions) == 0 { // where nobody notes what is finished, nothing is
-		if partitions, err = wholeTopic(ctx, c, topic); err != nil {
-			return nil, err
-		}
-	}
-	var all []letter
-	for _, p := range partitions {
-		var some []letter
-		err := eachRun(ctx, c, letters, p, func(run queuewire.Run) (goOn bool, err error) {
-			err = readRun(ctx, c, topic, p.Partition, run.First, run.Last, func(r *kgo.Record) (goOn bool) {
-				l, ok := letterOf(r, q)
-				if l.state = run.State; ok && keep(&l) {
-					some = append(some, l)
-				}
-				return len(some) < most
-			})
-			return len(some) < most, err
-		})
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, some...)
-	}
-	return all, nil
-}
-
-// wholeTopic are the partitions of a topic as if a group had begun with them and finished
-// nothing.
-func wholeTopic(ctx context.Context, c *Client, topic kadm.TopicDetail) ([]QueuePartition, error) {
-	starts, ends, err := listLogs(ctx, c, []string{topic.Topic})
-	if err != nil {
-		return nil, err
-	}
-	var partitions []QueuePartition
-	for _, p := range topic.Partitions.Numbers() {
-		start, end := offsetOf(starts, topic.Topic, p), offsetOf(ends, topic.Topic, p)
-		if start != nil && end != nil && *start < *end {
-			partitions = append(partitions, QueuePartition{Partition: p, runs: []queuewire.Run{{First: *start, Last: *end - 1}}})
-		}
-	}
-	return partitions, nil
-}
+func (e *readError) Error() string   { return e.explained.Error() }
+func (e *readError) Unwrap() []error { return []error{e.explained, e.cause} }
 
 // eachRun gives the runs of a partition that are not finished, those that it has or else all
 // that there are, until do ends that.

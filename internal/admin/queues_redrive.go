@@ -53,37 +53,39 @@ const (
 )
 
 // Run gives the records of a queue's dead letters back to its group. Other groups of the topic do
-// not get them again. The comment of bringBack says what is left after a crash.
+// not get them again. Dead letters that are written meanwhile stay, since they may be of the same
+// jobs. The comment of bringBack says what is left after a crash.
 func (r *Redrive) Run(ctx context.Context, c *Client) (*RedrivenQueue, error) {
-	configs, err := groupConfigs(ctx, c, r.Queue.Group)
+	letters, err := deadQueue(ctx, c, r.Queue)
 	if err != nil {
 		return nil, err
 	}
-	result := &RedrivenQueue{Topic: r.Queue.Topic, Group: r.Queue.Group, DeadTopic: configs[r.Queue.Group].value(configDeadTopic), Result: "redriven"}
-	if result.DeadTopic == "" {
-		return nil, fmt.Errorf("%s keeps no dead letters", r.Queue)
+	result := &RedrivenQueue{Topic: r.Queue.Topic, Group: r.Queue.Group, DeadTopic: letters.Topic, Result: "redriven"}
+	ends, err := c.Admin.ListEndOffsets(ctx, letters.Topic)
+	if err == nil {
+		err = ends.Error()
 	}
-	letters := Queue{result.DeadTopic, result.DeadTopic}
-	if _, err := FindQueue(ctx, c, letters); errors.Is(err, kerr.GroupAuthorizationFailed) || errors.Is(err, kerr.TopicAuthorizationFailed) {
-		return nil, err
-	} else if err != nil {
-		return nil, fmt.Errorf("it is not known which dead letters in %s are new; have that noted from now on with: fanfold queue create %s", result.DeadTopic, r.Queue.Args())
+	if err != nil {
+		return nil, c.Explain(ctx, "list offsets of "+letters.Topic, err)
 	}
-	seen := map[recordPlace]bool{} // whatever becomes of a letter, it goes back once
+	seen := map[OffsetSpan]bool{} // whatever becomes of a letter, it goes back once
+	wanted := func(l *letter) bool {
+		end := offsetOf(ends, letters.Topic, l.record.Partition)
+		return end != nil && l.record.Offset < *end && r.wants(l) && !seen[l.span()]
+	}
 	for !result.Complete && (r.Most == 0 || result.Jobs < r.Most) {
 		most := lettersAtOnce
 		if r.Most > 0 {
 			most = min(most, r.Most-result.Jobs)
 		}
-		found, err := readLetters(ctx, c, r.Queue, most, func(l *letter) bool { return r.wants(l) && !seen[l.place()] })
+		found, err := readLetters(ctx, c, r.Queue, most, wanted)
 		if err != nil {
 			return result, err
 		}
 		result.Complete = len(found) < most
 		found = found[:min(len(found), most)]
 		if r.DryRun {
-			result.Result, result.Jobs = "would be redriven", len(found)
-			return result, nil
+			return result, r.count(ctx, c, found, result)
 		}
 		for step := range slices.Chunk(found, r.step()) {
 			began := time.Now()
@@ -93,7 +95,7 @@ func (r *Redrive) Run(ctx context.Context, c *Client) (*RedrivenQueue, error) {
 				return result, err
 			}
 			for i := range step {
-				seen[step[i].place()] = true
+				seen[step[i].span()] = true
 			}
 			r.Done(result.Jobs)
 			if err := r.wait(ctx, began, len(step)); err != nil {
@@ -104,13 +106,19 @@ func (r *Redrive) Run(ctx context.Context, c *Client) (*RedrivenQueue, error) {
 	return result, nil
 }
 
-// recordPlace is where a letter is.
-type recordPlace struct {
-	partition int32
-	offset    int64
+// count says in result what a redrive would do with dead letters.
+func (r *Redrive) count(ctx context.Context, c *Client, letters []letter, result *RedrivenQueue) error {
+	present, lost, err := splitLetters(ctx, c, r.Queue, letters)
+	result.Result, result.Jobs = "would be redriven", len(present)
+	for i := range lost {
+		if r.Republish && lost[i].copied() != nil {
+			result.Jobs++
+		} else {
+			result.Gone++
+		}
+	}
+	return err
 }
-
-func (l *letter) place() recordPlace { return recordPlace{l.record.Partition, l.record.Offset} }
 
 // wants tells whether a letter goes back. One that somebody works on is theirs.
 func (r *Redrive) wants(l *letter) bool {
@@ -151,42 +159,45 @@ func (r *Redrive) wait(ctx context.Context, began time.Time, letters int) error 
 // the steps again. No worker had their records in the meantime, so none is done twice, if
 // that is within redriveHold. Without another redrive the records are ready after that time.
 //
-// Letters whose records the topic does not have any more stay. A step is not interrupted.
+// Letters whose records the topic does not have any more stay, also if it has another record at
+// their offset. A step is not interrupted.
 func (r *Redrive) bringBack(ctx context.Context, c *Client, letters Queue, step []letter) (back, gone int, err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*c.Timeout())
 	defer cancel()
+	step, lost, err := splitLetters(ctx, c, r.Queue, step)
+	if err != nil {
+		return 0, 0, err
+	}
 	spans := make([]OffsetSpan, len(step))
 	for i, l := range step {
 		spans[i] = OffsetSpan{l.partition, l.offset, l.offset}
 	}
-	failures, err := SteerQueue(ctx, c, r.Queue, spans, func(partition *kmsg.Tags, last int64) {
-		queuewire.BringBackLater(partition, last, redriveHold)
-	})
-	if err != nil {
-		return 0, 0, err
+	var failures Failures
+	if len(spans) > 0 {
+		hold := func(partition *kmsg.Tags, last int64) { queuewire.BringBackLater(partition, last, redriveHold) }
+		if failures, err = SteerQueue(ctx, c, r.Queue, spans, hold); err != nil {
+			return 0, 0, err
+		}
 	}
-	failed, outOfRange := map[OffsetSpan]bool{}, map[OffsetSpan]bool{}
+	failed := map[OffsetSpan]error{}
 	for _, f := range failures {
 		var span *spanError
 		if errors.As(f, &span) {
-			failed[span.span], outOfRange[span.span] = true, errors.Is(f, kerr.OffsetOutOfRange)
+			failed[span.span] = f
 		}
-		if errors.Is(f, kerr.OffsetOutOfRange) {
-			gone++
-		} else {
+	}
+	var finished, ready []OffsetSpan
+	for i, l := range step {
+		switch f := failed[spans[i]]; {
+		case f == nil:
+			finished, ready = append(finished, l.span()), append(ready, spans[i])
+		case errors.Is(f, kerr.OffsetOutOfRange):
+			lost = append(lost, l)
+		default:
 			err = cmp.Or(err, f)
 		}
 	}
-	var lost []letter
-	var finished, ready []OffsetSpan
-	for i, l := range step {
-		if !failed[spans[i]] {
-			finished = append(finished, OffsetSpan{l.record.Partition, l.record.Offset, l.record.Offset})
-			ready = append(ready, spans[i])
-		} else if outOfRange[spans[i]] {
-			lost = append(lost, l)
-		}
-	}
+	gone = len(lost)
 	if r.Republish && len(lost) > 0 {
 		n, failed := republish(ctx, c, letters, lost)
 		back, gone, err = n, gone-n, cmp.Or(err, failed)
@@ -210,7 +221,7 @@ func republish(ctx context.Context, c *Client, letters Queue, lost []letter) (pu
 	for i := range lost {
 		if r := lost[i].copied(); r != nil {
 			records = append(records, r)
-			spans[r] = OffsetSpan{lost[i].record.Partition, lost[i].record.Offset, lost[i].record.Offset}
+			spans[r] = lost[i].span()
 		}
 	}
 	if len(records) == 0 {

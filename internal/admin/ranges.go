@@ -107,17 +107,17 @@ func (c *Client) FetchOnce(ctx context.Context, topic kadm.TopicDetail, partitio
 	if level, _ := c.OptValue(kgo.FetchIsolationLevel).(int8); level == 1 {
 		isolation = kgo.ReadCommitted()
 	}
-	return c.fetch(ctx, topic, partition, offset, isolation)
+	return c.fetch(ctx, topic, partition, offset, isolation, emptyFetchBytes)
 }
 
-// fetch is FetchOnce with an isolation level.
-func (c *Client) fetch(ctx context.Context, topic kadm.TopicDetail, partition int32, offset int64, isolation kgo.IsolationLevel) (kgo.FetchPartition, int64, error) {
+// fetch is FetchOnce with an isolation level and a size.
+func (c *Client) fetch(ctx context.Context, topic kadm.TopicDetail, partition int32, offset int64, isolation kgo.IsolationLevel, bytes int32) (kgo.FetchPartition, int64, error) {
 	req := kmsg.NewPtrFetchRequest()
 	if isolation == kgo.ReadCommitted() {
 		req.IsolationLevel = 1
 	}
 	at := kmsg.NewFetchRequestTopicPartition()
-	at.Partition, at.FetchOffset, at.PartitionMaxBytes = partition, offset, emptyFetchBytes
+	at.Partition, at.FetchOffset, at.PartitionMaxBytes = partition, offset, bytes
 	of := kmsg.NewFetchRequestTopic()
 	of.Topic, of.TopicID = topic.Topic, topic.ID // the id from version 13 on
 	of.Partitions = append(of.Partitions, at)

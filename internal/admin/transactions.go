@@ -359,7 +359,7 @@ func (p *GroupPartition) unread() *int64 {
 // have markers, and records of aborted transactions.
 func (c *Client) nothingCommitted(ctx context.Context, topic kadm.TopicDetail, partition int32, r OffsetRange) bool {
 	for r.From < r.To {
-		fetched, next, err := c.fetch(ctx, topic, partition, r.From, kgo.ReadCommitted())
+		fetched, next, err := c.fetch(ctx, topic, partition, r.From, kgo.ReadCommitted(), emptyFetchBytes)
 		if err != nil || fetched.Err != nil || slices.ContainsFunc(fetched.Records, func(r *kgo.Record) bool { return !r.Attrs.IsControl() }) {
 			return false
 		}

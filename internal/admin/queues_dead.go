@@ -1,0 +1,283 @@
+package admin
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/fanfold/fanfold/internal/queuewire"
+)
+
+// Several queues can have one dead-letter topic, as the groups of a topic do by default. Only the
+// headers of a dead letter say whose it is.
+
+// letter is a dead letter.
+type letter struct {
+	record     *kgo.Record
+	state      queuewire.State // of the letter itself, in the queue of dead letters
+	topic      string          // of the record that is dead
+	partition  int32
+	offset     int64
+	deliveries int16
+	reason     string
+
+	// These are empty in dead letters of Kafka and of earlier releases.
+	topicID, timestamp string
+	noCopy             string // why the record could not be copied
+}
+
+// letterOf reads where a dead letter is from; ok is false where it is none of the queue's.
+func letterOf(r *kgo.Record, q Queue) (l letter, ok bool) {
+	header := map[string]string{}
+	for _, h := range r.Headers {
+		header[h.Key] = string(h.Value)
+	}
+	if header[queuewire.DeadGroup] != q.Group || header[queuewire.DeadTopic] != q.Topic {
+		return l, false
+	}
+	partition, err := strconv.ParseInt(header[queuewire.DeadPartition], 10, 32)
+	if err != nil {
+		return l, false
+	}
+	offset, err := strconv.ParseInt(header[queuewire.DeadOffset], 10, 64)
+	deliveries, _ := strconv.ParseInt(header[queuewire.DeadDeliveries], 10, 16) // 0: not known
+	return letter{
+		record: r, topic: q.Topic, partition: int32(partition), offset: offset,
+		deliveries: int16(deliveries), reason: header[queuewire.DeadMessage],
+		topicID: header[queuewire.DeadTopicID], timestamp: header[queuewire.DeadTimestamp], noCopy: header[queuewire.DeadNoCopy],
+	}, err == nil
+}
+
+// span is where the dead letter itself is.
+func (l *letter) span() OffsetSpan {
+	return OffsetSpan{l.record.Partition, l.record.Offset, l.record.Offset}
+}
+
+// queued is the record that is dead, as its letter tells of it.
+func (l *letter) queued() QueuedRecord {
+	out := QueuedRecord{
+		State: DeadState, Deliveries: l.deliveries, Reason: l.reason, Record: RecordOf(l.record),
+		DeadTopic: l.record.Topic, DeadPart: &l.record.Partition, DeadOffset: &l.record.Offset,
+	}
+	if l.noCopy != "" {
+		out.Reason = fmt.Sprintf("no copy (%s): %s", l.noCopy, l.reason)
+	}
+	out.Headers = slices.DeleteFunc(out.Headers, func(h Header) bool { return isLetterHeader(h.Key) })
+	out.Topic, out.Partition, out.Offset = l.topic, l.partition, l.offset
+	return out
+}
+
+func isLetterHeader(name string) bool { return strings.HasPrefix(name, queuewire.DeadPrefix) }
+
+// ownHeaders returns the headers of a record without those that dead letters get.
+func ownHeaders(r *kgo.Record) []kgo.RecordHeader {
+	return slices.DeleteFunc(slices.Clone(r.Headers), func(h kgo.RecordHeader) bool { return isLetterHeader(h.Key) })
+}
+
+// isOf reports whether the record that is now at the dead letter's offset is the one that was given
+// up. It may be another one, if the topic was created again or restored.
+func (l *letter) isOf(r *kgo.Record) bool {
+	headers := ownHeaders(l.record)
+	copied := l.record.Key != nil || l.record.Value != nil || len(headers) > 0
+	sameHeader := func(x, y kgo.RecordHeader) bool { return x.Key == y.Key && bytes.Equal(x.Value, y.Value) }
+	switch {
+	case copied && (!bytes.Equal(l.record.Key, r.Key) || !bytes.Equal(l.record.Value, r.Value) || !slices.EqualFunc(headers, ownHeaders(r), sameHeader)):
+		return false
+	case l.topicID != "":
+		return l.timestamp == strconv.FormatInt(r.Timestamp.UnixMilli(), 10)
+	}
+	return copied || !r.Timestamp.After(l.record.Timestamp)
+}
+
+// splitLetters returns the dead letters whose records the queue's topic still has, and the others.
+func splitLetters(ctx context.Context, c *Client, q Queue, letters []letter) (present, lost []letter, err error) {
+	topic, err := topicDetail(ctx, c, q.Topic)
+	if err != nil {
+		return nil, nil, err
+	}
+	var reader partitionReader
+	for _, l := range letters {
+		_, there := topic.Partitions[l.partition]
+		there = there && (l.topicID == "" || l.topicID == queuewire.TopicIDText(topic.ID))
+		if there && l.noCopy == "" { // a record that could not be decoded cannot be compared
+			if reader.c == nil || reader.partition != l.partition {
+				reader = partitionReader{c: c, topic: topic, partition: l.partition}
+			}
+			there = false
+			err := reader.read(ctx, l.offset, l.offset, func(r *kgo.Record) bool {
+				there = l.isOf(r)
+				return false
+			})
+			if err != nil && !errors.Is(err, kerr.OffsetOutOfRange) {
+				return nil, nil, err
+			}
+		}
+		if there {
+			present = append(present, l)
+		} else {
+			lost = append(lost, l)
+		}
+	}
+	return present, lost, nil
+}
+
+// readLetters reads the dead letters of a queue that nobody has finished with: the first of
+// each partition that keep keeps, at most so many.
+func readLetters(ctx context.Context, c *Client, q Queue, most int, keep func(*letter) bool) ([]letter, error) {
+	configs, err := groupConfigs(ctx, c, q.Group)
+	name := configs[q.Group].value(configDeadTopic)
+	if err != nil || name == "" {
+		return nil, err
+	}
+	var all []letter
+	found := map[int32]int{}
+	err = eachDeadRecord(ctx, c, name, func(r *kgo.Record, state queuewire.State) (goOn bool) {
+		l, ok := letterOf(r, q)
+		if l.state = state; ok && keep(&l) {
+			all = append(all, l)
+			found[r.Partition]++
+		}
+		return found[r.Partition] < most
+	})
+	return all, err
+}
+
+// eachDeadRecord reads the records of a dead-letter topic that nobody has finished with. If got
+// returns false, it goes on with the next partition.
+func eachDeadRecord(ctx context.Context, c *Client, name string, got func(*kgo.Record, queuewire.State) (goOn bool)) error {
+	topic, err := topicDetail(ctx, c, name)
+	if err != nil {
+		return err
+	}
+	letters := Queue{name, name}
+	found, err := LookAtGroups(ctx, c, letters.Group)
+	if err != nil {
+		return err
+	}
+	partitions := found[letters]
+	if len(partitions) == 0 { // where nobody notes what is finished, nothing is
+		if partitions, err = wholeTopic(ctx, c, topic); err != nil {
+			return err
+		}
+	}
+	for _, p := range partitions {
+		reader, goOn := partitionReader{c: c, topic: topic, partition: p.Partition}, true
+		err := eachRun(ctx, c, letters, p, func(run queuewire.Run) (bool, error) {
+			err := reader.read(ctx, run.First, run.Last, func(r *kgo.Record) bool {
+				goOn = got(r, run.State)
+				return goOn
+			})
+			return goOn, err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// wholeTopic are the partitions of a topic as if a group had begun with them and finished
+// nothing.
+func wholeTopic(ctx context.Context, c *Client, topic kadm.TopicDetail) ([]QueuePartition, error) {
+	starts, ends, err := listLogs(ctx, c, []string{topic.Topic})
+	if err != nil {
+		return nil, err
+	}
+	var partitions []QueuePartition
+	for _, p := range topic.Partitions.Numbers() {
+		start, end := offsetOf(starts, topic.Topic, p), offsetOf(ends, topic.Topic, p)
+		if start != nil && end != nil && *start < *end {
+			partitions = append(partitions, QueuePartition{Partition: p, runs: []queuewire.Run{{First: *start, Last: *end - 1}}})
+		}
+	}
+	return partitions, nil
+}
+
+// How much of a dead-letter topic is read to count the dead letters of one queue.
+const (
+	countedLetters = 100_000
+	countedBytes   = 64 << 20
+)
+
+// countOwnDead turns the number of all dead letters in the topic into that of the queue's own. Those
+// that it cannot read, or that are beyond its limits, count as the queue's.
+func (s *QueueState) countOwnDead(ctx context.Context, c *Client) {
+	var read, own, size int64
+	err := eachDeadRecord(ctx, c, s.DeadTopic, func(r *kgo.Record, _ queuewire.State) (goOn bool) {
+		if _, ok := letterOf(r, Queue{s.Topic, s.Group}); ok {
+			own++
+		}
+		read, size = read+1, size+int64(len(r.Key)+len(r.Value))
+		return read < countedLetters && size < countedBytes
+	})
+	if err != nil || read >= countedLetters || size >= countedBytes {
+		s.deadUnread = max(0, *s.Dead-read)
+	}
+	*s.Dead = own + s.deadUnread
+}
+
+// PurgeDeadLetters gives up the dead letters of one queue. Those of other queues in the same topic
+// stay, and so do those that somebody works on.
+func PurgeDeadLetters(ctx context.Context, c *Client, q Queue, dryRun bool) (*PurgedQueue, error) {
+	letters, err := deadQueue(ctx, c, q)
+	if err != nil {
+		return nil, err
+	}
+	purged := &PurgedQueue{Topic: q.Topic, Group: q.Group, Result: "purged"}
+	var spans []OffsetSpan
+	err = eachDeadRecord(ctx, c, letters.Topic, func(r *kgo.Record, state queuewire.State) (goOn bool) {
+		l, ok := letterOf(r, q)
+		switch last := len(spans) - 1; {
+		case !ok:
+			return true
+		case state == queuewire.Locked:
+			purged.Locked++
+			return true
+		case last >= 0 && spans[last].Partition == r.Partition && spans[last].Last == r.Offset-1:
+			spans[last].Last++
+		default:
+			spans = append(spans, l.span())
+		}
+		purged.Jobs++
+		return true
+	})
+	if err != nil {
+		return nil, err
+	}
+	if dryRun {
+		purged.Result = "would be purged"
+		return purged, nil
+	}
+	for step := range slices.Chunk(spans, redriveStep) {
+		if failures, err := SteerQueue(ctx, c, letters, step, queuewire.GiveUp); err != nil || len(failures) > 0 {
+			return nil, errors.Join(err, errors.Join(failures...))
+		}
+	}
+	return purged, nil
+}
+
+// deadQueue returns the queue that has the dead letters of q, and knows which of them are finished.
+func deadQueue(ctx context.Context, c *Client, q Queue) (Queue, error) {
+	configs, err := groupConfigs(ctx, c, q.Group)
+	if err != nil {
+		return Queue{}, err
+	}
+	name := configs[q.Group].value(configDeadTopic)
+	if name == "" {
+		return Queue{}, fmt.Errorf("%s keeps no dead letters", q)
+	}
+	if _, err := FindQueue(ctx, c, Queue{name, name}); errors.Is(err, kerr.GroupAuthorizationFailed) || errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return Queue{}, err
+	} else if err != nil {
+		return Queue{}, fmt.Errorf("it is not known which dead letters in %s are new; have that noted from now on with: fanfold queue create %s", name, q.Args())
+	}
+	return Queue{name, name}, nil
+}

@@ -53,9 +53,9 @@ const (
 	leaderQueues byte = 82 // what the node's share groups do; the request has the kind and who asks (queueReport)
 	leaderAdvice byte = 83 // the advice for a group that the node coordinates; the request has the kind and the group
 
-	leaderLetters byte = 66 // the last sequence number of a producer of dead letters (letterAsk)
-	leaderBury    byte = 67 // dead letters to be written (letterAsk)
-	leaderOrigins byte = 90 // which records the dead letters of a producer are of (letterAsk)
+	leaderLetters byte = 66  // the last sequence number of a producer of dead letters (letterAsk)
+	leaderBury    byte = 67  // dead letters to be written (letterAsk)
+	leaderOrigins byte = 110 // which records the dead letters of a producer are of (letterAsk)
 )
 
 // restartNever makes a group begin where its configs say, when it comes.

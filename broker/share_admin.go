@@ -47,8 +47,8 @@ const (
 	leaderEpochEnd    byte = 90 // the answer has, in place of the high watermark, where the first leader epoch above the number begins
 	leaderTransaction byte = 91 // whether a coordinator has a producer's transaction open (openAsk)
 
-	leaderPositions byte = 71 // how far the groups are that the node coordinates; the request only has the kind (positions)
-	leaderReaders   byte = 91 // the same, and which queues read which topics
+	leaderPositions byte = 71  // how far the groups are that the node coordinates; the request only has the kind (positions)
+	leaderReaders   byte = 111 // the same, and which queues read which topics
 
 	leaderQueues byte = 82 // what the node's share groups do; the request has the kind and who asks (queueReport)
 	leaderAdvice byte = 83 // the advice for a group that the node coordinates; the request has the kind and the group

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -48,4 +49,23 @@ func TestHangingTransaction(t *testing.T) {
 	if got := committed(t, "orders"); !slices.Equal(got, []string{"again"}) {
 		t.Errorf("committed: %q", got)
 	}
+}
+
+// An operator who may not describe a transactional id is not told that its transaction hangs, and
+// cannot abort a part of it.
+func TestHiddenTransactionIsNotHanging(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, "--set", "transaction.state.log.num.partitions=1",
+		"--set", "authorizer.class.name=StandardAuthorizer", "--set", "allow.everyone.if.no.acl.found=true")
+	s.start()
+	useBrokers(t, s.address)
+	s.createTopic("orders", 1)
+	begin(t, transactional(t, s.address, "payments"), "orders", "healthy", 1)
+	find := []string{"transaction", "find-hanging", "--silent-for", "0s"}
+	want(t, succeed(t, "", find...), "No transaction hangs.")
+	succeed(t, "", "acl", "add", "alice", "all", "transactional-id", "payments") // and nobody else
+	if r := fanfold(t, "", find...); r.status != exitFailed || r.stdout != "" || !strings.Contains(r.stderr, "cannot tell") {
+		t.Errorf("find-hanging: status %d, stdout %q, stderr %q", r.status, r.stdout, r.stderr)
+	}
+	fail(t, 1, "cannot tell", "", "transaction", "abort", "--topic", "orders", "--partition", "0", "--start-offset", "0")
 }

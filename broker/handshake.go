@@ -118,6 +118,10 @@ func (c *conn) handshakeError(err error) error {
 		if _, shown := errors.AsType[*tls.CertificateVerificationError](err); shown {
 			return c.refuseCertificate(text, c.listener.Name, err)
 		}
+		if distrusts(err) {
+			return badInputf("TLS handshake on listener %s: the client does not seem to trust the broker's certificate; "+
+				"give it the broker's authority, and connect by a name that the certificate has (%v)", c.listener.Name, err)
+		}
 		return badInputf(text, c.listener.Name, err)
 	}
 	what, http := "something else than TLS", isHTTP(plain.RecordHeader[:])
@@ -129,6 +133,26 @@ func (c *conn) handshakeError(err error) error {
 	}
 	return &badInput{http: http, cause: fmt.Sprintf("%s spoken to listener %s, which has TLS; a client's settings need security.protocol=%s",
 		what, c.listener.Name, c.listener.Protocol)}
+}
+
+// Alerts of TLS (RFC 8446, section 6).
+const (
+	alertBadRecordMAC       tls.AlertError = 20
+	alertBadCertificate     tls.AlertError = 42
+	alertCertificateUnknown tls.AlertError = 46
+	alertUnknownAuthority   tls.AlertError = 48
+)
+
+// distrusts reports whether a handshake has failed in a way that it does if the client refuses the
+// broker's certificate. With TLS 1.3, OpenSSL sends its alert without encryption, which Go reads as
+// a damaged record. Go's type of these alerts is not exported, so only their texts can be compared.
+func distrusts(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	if !ok {
+		return false
+	}
+	is := func(alert tls.AlertError) bool { return op.Err.Error() == alert.Error() }
+	return is(alertBadRecordMAC) || op.Op == "remote error" && (is(alertBadCertificate) || is(alertCertificateUnknown) || is(alertUnknownAuthority))
 }
 
 // farewell tells a client with TLS that the end of the stream is no accident.

@@ -106,7 +106,11 @@ func (h *HTTPServer) ready(w http.ResponseWriter, _ *http.Request) {
 		sayStatus(w, http.StatusServiceUnavailable, text)
 		return
 	}
-	if err := (*node).Ready(); err != nil {
+	err := (*node).Ready()
+	if s := h.groups.Load(); s != nil && err == nil {
+		err = s.tokenKeysMissing()
+	}
+	if err != nil {
 		sayStatus(w, http.StatusServiceUnavailable, err.Error())
 		return
 	}

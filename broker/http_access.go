@@ -34,6 +34,9 @@ type HTTPConfig struct {
 	Truststore string
 	// Login asks for the name and password of one of the cluster's users.
 	Login bool
+
+	// The passwords of these files, if they are key stores, and of an encrypted key.
+	KeystorePassword, KeyPassword, TruststorePassword string
 }
 
 // httpAccess says who may see more than the health.
@@ -50,7 +53,10 @@ func newHTTPAccess(cfg *HTTPConfig) (a httpAccess, err error) {
 		}
 		return a, nil
 	}
-	a.certificates, err = certs.Load(certs.Source{Certificates: cfg.Keystore, Key: cfg.Key, Authorities: cfg.Truststore},
+	a.certificates, err = certs.Load(certs.Source{
+		Certificates: cfg.Keystore, Key: cfg.Key, Authorities: cfg.Truststore,
+		CertificatesPassword: cfg.KeystorePassword, KeyPassword: cfg.KeyPassword, AuthoritiesPassword: cfg.TruststorePassword,
+	},
 		&tls.Config{MinVersion: tls.VersionTLS12, ClientAuth: tls.VerifyClientCertIfGiven}, cfg.Logger.With("listener", "HTTP"))
 	if err != nil {
 		return a, fmt.Errorf("certificate for HTTP: %w", err)

@@ -49,6 +49,7 @@ func newListener(cfg ListenerConfig, base Config) (*listener, error) {
 	l.certificates, err = certs.Load(certs.Source{
 		Certificates: l.Keystore, CertificatesPEM: l.KeystoreCertificates, Key: l.Key, KeyPEM: l.KeystoreKey,
 		Authorities: l.Truststore, AuthoritiesPEM: l.TruststoreCertificates,
+		CertificatesPassword: l.KeystorePassword, KeyPassword: l.KeyPassword, AuthoritiesPassword: l.TruststorePassword,
 	}, l.tlsConfig(), base.Logger.With("listener", l.Name))
 	if err != nil {
 		return nil, fmt.Errorf("listener %s: %w", l.Name, err)

@@ -142,7 +142,7 @@ func (c *conn) stepLogin(token []byte) (answer []byte, lifetime time.Duration, e
 	if !done {
 		return answer, 0, nil
 	}
-	lifetime = c.lifetime(l.exchange)
+	lifetime = c.lifetime(l.mechanism, l.exchange)
 	if l.until = (time.Time{}); lifetime > 0 {
 		l.until = time.Now().Add(lifetime)
 	}
@@ -159,8 +159,8 @@ func (c *conn) stepLogin(token []byte) (answer []byte, lifetime time.Duration, e
 
 // lifetime returns how long a login counts: as long as its token, and no longer than
 // connections.max.reauth.ms. 0 means as long as the connection.
-func (c *conn) lifetime(e exchange) time.Duration {
-	most := time.Duration(c.listener.MaxReauthMillis) * time.Millisecond
+func (c *conn) lifetime(mechanism string, e exchange) time.Duration {
+	most := time.Duration(c.listener.ReauthMillis(mechanism)) * time.Millisecond
 	if t, ok := e.(interface{ Expires() time.Time }); ok {
 		left := max(time.Until(t.Expires()), time.Millisecond)
 		if most == 0 || left < most {

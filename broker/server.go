@@ -90,6 +90,7 @@ func Listen(ctx context.Context, cfg Config) (*Server, error) {
 		s.listeners, s.doors = append(s.listeners, ln), append(s.doors, door)
 	}
 	s.registerCertificates()
+	s.readTokenKeys(ctx)
 	return s, nil
 }
 

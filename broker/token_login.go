@@ -2,11 +2,14 @@ package broker
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/certs"
 	"github.com/fanfold/fanfold/internal/jwt"
 )
 
@@ -42,7 +45,7 @@ func (l *tokenLogin) Step(message []byte) (answer []byte, done bool, err error) 
 	}
 	l.token, l.refused = l.listener.tokens.Verify(token, jwt.Rules{
 		Issuer: l.listener.TokenIssuer, Audiences: l.listener.TokenAudiences, Subject: l.listener.TokenSubject,
-		Skew: l.skew(),
+		AudienceClaim: l.listener.TokenAudienceClaim, Skew: l.skew(),
 	})
 	if l.refused == nil && as != "" && as != l.token.User {
 		l.refused = errors.New("the token is somebody else's")
@@ -78,7 +81,14 @@ func (l *listener) newTokenSource(base Config) (*jwt.Source, error) {
 	if !l.offers(oauthBearer) {
 		return nil, nil
 	}
-	s, err := jwt.NewSource(l.TokenKeys, time.Duration(l.TokenKeysRefreshMillis)*time.Millisecond, base.Logger.With("listener", l.Name))
+	var authorities *x509.CertPool
+	if l.TokenKeysTruststore != "" {
+		var err error
+		if authorities, err = certs.Pool(l.TokenKeysTruststore, ""); err != nil {
+			return nil, fmt.Errorf("sasl.oauthbearer.jwks.truststore.location: %w", err)
+		}
+	}
+	s, err := jwt.NewSource(l.TokenKeys, authorities, time.Duration(l.TokenKeysRefreshMillis)*time.Millisecond, base.Logger.With("listener", l.Name))
 	if err != nil {
 		return nil, fmt.Errorf("listener %s: %w", l.Name, err)
 	}
@@ -94,4 +104,42 @@ func (s *Server) runTokens(l *listener) {
 		cancel()
 	})
 	l.tokens.Run(ctx)
+}
+
+// readTokenKeys tries once to read the keys of all identity providers. Clients that come meanwhile
+// wait. If they were refused, many would give up.
+func (s *Server) readTokenKeys(ctx context.Context) {
+	var reading sync.WaitGroup
+	for _, l := range s.doors {
+		if l.tokens != nil {
+			reading.Go(func() { l.tokens.Read(ctx) })
+		}
+	}
+	reading.Wait()
+}
+
+// tokenKeysMissing returns which listener cannot check tokens yet, or nil.
+func (s *Server) tokenKeysMissing() error {
+	for _, l := range s.doors {
+		if l.tokens != nil && l.tokens.Ready() != nil {
+			return fmt.Errorf("listener %s: %w", l.Name, l.tokens.Ready())
+		}
+	}
+	return nil
+}
+
+// WaitTokenKeys returns when all listeners have the keys of their identity providers, or with the
+// error of ctx. Call it after Serve.
+func (s *Server) WaitTokenKeys(ctx context.Context) error {
+	for _, l := range s.doors {
+		if l.tokens == nil {
+			continue
+		}
+		select {
+		case <-l.tokens.Loaded():
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
 }

@@ -1,4 +1,4 @@
-# The image of a node: one static binary, and nothing else. From the tree's root:
+# The image of a node: one static binary and root certificates. From the tree's root:
 #
 #   docker build -f deploy/Dockerfile -t fanfold:local .
 #
@@ -20,6 +20,8 @@ RUN mkdir -m 0750 /out/data /out/secrets
 
 FROM scratch
 COPY --from=build /out/fanfold /fanfold
+# For the keys of an identity provider at an https address.
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build --chown=65532:65532 /out/data /data
 COPY --from=build --chown=65532:65532 /out/secrets /secrets
 USER 65532:65532

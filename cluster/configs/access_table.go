@@ -32,11 +32,17 @@ var accessDefinitions = []Definition{
 	{Name: PurgeRequiresDelete, Type: Boolean, Default: "false", Mode: ClusterWide, Group: groupSecurity, Own: true,
 		Doc: "Whether purging, rewinding and redriving a queue need the right to delete its group. If false, the right to read the group is enough, as in Kafka. serve --secure sets it for a new cluster."},
 	{Name: "http.ssl.keystore.location", Type: String, NoDefault: true, Group: groupSecurity, Own: true,
-		Doc: "A PEM file with the certificate and key for http.listen. With it, that address speaks HTTPS only. It is read again when it changes."},
+		Doc: "A PEM file or key store with the certificate and key for http.listen. With it, that address speaks HTTPS only. It is read again when it changes."},
 	{Name: "http.ssl.key.location", Type: String, NoDefault: true, Group: groupSecurity, Own: true,
 		Doc: "A PEM file with the key, if it is not in http.ssl.keystore.location."},
 	{Name: "http.ssl.truststore.location", Type: String, NoDefault: true, Group: groupSecurity, Own: true,
-		Doc: "A PEM file with authorities. At http.listen, only clients with a certificate of theirs see more than the health, or those who log in."},
+		Doc: "A PEM file or key store with authorities. At http.listen, only clients with a certificate of theirs see more than the health, or those who log in."},
+	{Name: "http.ssl.keystore.password", Type: Password, NoDefault: true, Sensitive: true, Group: groupSecurity, Own: true,
+		Doc: "Like ssl.keystore.password, for http.listen."},
+	{Name: "http.ssl.key.password", Type: Password, NoDefault: true, Sensitive: true, Group: groupSecurity, Own: true,
+		Doc: "Like ssl.key.password, for http.listen."},
+	{Name: "http.ssl.truststore.password", Type: Password, NoDefault: true, Sensitive: true, Group: groupSecurity, Own: true,
+		Doc: "Like ssl.truststore.password, for http.listen."},
 	{Name: "http.login.required", Type: Boolean, Default: "false", Group: groupSecurity, Own: true,
 		Doc: "Whether http.listen asks for the name and password of a user (HTTP Basic) before it shows more than the health. With an authorizer, the user needs the right to describe the cluster. Use it with TLS."},
 	{Name: "audit.log.file", Type: String, NoDefault: true, Group: groupSecurity, Own: true,
@@ -91,6 +97,8 @@ type AccessSettings struct {
 	HTTPTruststore string
 	HTTPLogin      bool
 
+	HTTPKeystorePassword, HTTPKeyPassword, HTTPTruststorePassword string
+
 	AuditFile     string // empty: there is no audit log
 	AuditMaxBytes int64
 }
@@ -98,14 +106,17 @@ type AccessSettings struct {
 func (v values) accessSettings() AccessSettings {
 	users, _ := parsePrincipals(get[string](v, "super.users")) // an invalid value counts as not set
 	return AccessSettings{
-		Authorizer:     get[string](v, "authorizer.class.name") != "",
-		SuperUsers:     users,
-		AllowUncovered: get[bool](v, "allow.everyone.if.no.acl.found"),
-		HTTPKeystore:   get[string](v, "http.ssl.keystore.location"),
-		HTTPKey:        get[string](v, "http.ssl.key.location"),
-		HTTPTruststore: get[string](v, "http.ssl.truststore.location"),
-		HTTPLogin:      get[bool](v, "http.login.required"),
-		AuditFile:      get[string](v, "audit.log.file"),
-		AuditMaxBytes:  get[int64](v, "audit.log.max.bytes"),
+		Authorizer:             get[string](v, "authorizer.class.name") != "",
+		SuperUsers:             users,
+		AllowUncovered:         get[bool](v, "allow.everyone.if.no.acl.found"),
+		HTTPKeystore:           get[string](v, "http.ssl.keystore.location"),
+		HTTPKey:                get[string](v, "http.ssl.key.location"),
+		HTTPTruststore:         get[string](v, "http.ssl.truststore.location"),
+		HTTPLogin:              get[bool](v, "http.login.required"),
+		HTTPKeystorePassword:   get[string](v, "http.ssl.keystore.password"),
+		HTTPKeyPassword:        get[string](v, "http.ssl.key.password"),
+		HTTPTruststorePassword: get[string](v, "http.ssl.truststore.password"),
+		AuditFile:              get[string](v, "audit.log.file"),
+		AuditMaxBytes:          get[int64](v, "audit.log.max.bytes"),
 	}
 }

@@ -29,6 +29,20 @@ type Listener struct {
 	TokenAudiences                       []string
 	TokenKeysRefreshMillis               int64
 	TokenSkewSeconds                     int32
+	TokenAudienceClaim                   string // empty: aud; none: the audience is not checked
+	TokenKeysTruststore                  string // empty: the system's authorities
+
+	KeystorePassword, KeyPassword, TruststorePassword string
+	// MechanismReauthMillis replaces MaxReauthMillis for some mechanisms.
+	MechanismReauthMillis map[string]int64
+}
+
+// ReauthMillis returns after how long a client of that mechanism has to log in again. 0 is never.
+func (l *Listener) ReauthMillis(mechanism string) int64 {
+	if own, ok := l.MechanismReauthMillis[mechanism]; ok {
+		return own
+	}
+	return l.MaxReauthMillis
 }
 
 // TLS reports whether connections are encrypted.
@@ -81,14 +95,80 @@ func (b BrokerConfig) valueFor(listener, name string) any {
 	return b.governingValue(brokerByName[name])
 }
 
-// ownOf returns the definition under which a config is set for one listener, or nil.
+// ownOf returns the definition under which a config is set for one listener, or nil. Configs of
+// tokens may name their mechanism too, as in Kafka.
 func (b BrokerConfig) ownOf(listener, name string) *Definition {
+	if strings.HasPrefix(name, tokenPrefix) {
+		if own := b.ownOfMechanism(listener, "OAUTHBEARER", name); own != nil {
+			return own
+		}
+	}
+	return b.ownOfMechanism(listener, "", name)
+}
+
+const (
+	tokenPrefix  = "sasl.oauthbearer."
+	reauthConfig = "connections.max.reauth.ms"
+)
+
+// ownOfMechanism is ownOf for one mechanism of the listener, or for all if mechanism is empty.
+func (b BrokerConfig) ownOfMechanism(listener, mechanism, name string) *Definition {
 	for _, own := range b.setForListeners() {
-		if _, of := ofListener(own.Name); of == listener && strings.HasSuffix(own.Name, "."+name) {
+		if l, m := b.scopeOf(own.Name); l == listener && m == mechanism && strings.HasSuffix(own.Name, "."+name) {
 			return own
 		}
 	}
 	return nil
+}
+
+// scopeOf returns for which of the node's listeners a config is set, and for which mechanism if it
+// names one. listener is empty if there is no such listener.
+func (b BrokerConfig) scopeOf(config string) (listener, mechanism string) {
+	_, scope := ofListener(config)
+	named, _ := b.governingValue(brokerByName["listeners"]).([]string)
+	if slices.ContainsFunc(named, func(item string) bool { return listenerName(item) == scope }) {
+		return scope, ""
+	}
+	spelt := strings.NewReplacer("-", "_").Replace // environment variables have no hyphens
+	for _, mechanism := range append([]string{""}, Mechanisms...) {
+		for _, item := range named {
+			if spelt(strings.TrimSuffix(listenerName(item)+"_"+mechanism, "_")) == spelt(scope) {
+				return listenerName(item), mechanism
+			}
+		}
+	}
+	return "", ""
+}
+
+// UnusedForListeners returns an error for each config of one listener that would have no effect:
+// there is no such listener, or it cannot do what the config asks for.
+func (b BrokerConfig) UnusedForListeners() (problems []error) {
+	all, _ := b.listeners()
+	named, _ := b.governingValue(brokerByName["listeners"]).([]string)
+	for _, own := range b.setForListeners() {
+		listener, mechanism := b.scopeOf(own.Name)
+		is := func(name string) bool { return strings.HasSuffix(own.Name, "."+name) }
+		at, value, why := slices.IndexFunc(all, func(l Listener) bool { return l.Name == listener }), strings.TrimSpace(b.Static[own.Name]), ""
+		switch {
+		case listener == "":
+			names := make([]string, len(named))
+			for i, item := range named {
+				names[i] = strings.ToLower(listenerName(item))
+			}
+			why = "no listener has that name; after listener.name. write one of: " + strings.Join(slices.Compact(names), ", ")
+		case mechanism != "" && !is(reauthConfig) && (mechanism != "OAUTHBEARER" || !strings.Contains(own.Name, "."+tokenPrefix)):
+			why = "it cannot be set for one mechanism; leave " + strings.ToLower(mechanism) + " out of its name"
+		case at < 0: // EffectiveBroker reports what is wrong with the listeners
+		case is("ssl.client.auth") && value != "none" && !all[at].TLS():
+			why = fmt.Sprintf("the listener %s is %s, which has no TLS", listener, all[at].Protocol)
+		case (is("sasl.enabled.mechanisms") || is(reauthConfig) && value != "0") && !all[at].SASL():
+			why = fmt.Sprintf("the listener %s is %s, which has no login", listener, all[at].Protocol)
+		}
+		if why != "" {
+			problems = append(problems, fmt.Errorf("%s would have no effect: %s", own.Name, why))
+		}
+	}
+	return problems
 }
 
 // listeners returns the node's listeners. The error says which settings do not go together.
@@ -145,6 +225,20 @@ func (b BrokerConfig) secure(l *Listener) {
 	l.TokenAudiences, _ = b.valueFor(l.Name, "sasl.oauthbearer.expected.audience").([]string)
 	l.TokenKeysRefreshMillis, _ = b.valueFor(l.Name, "sasl.oauthbearer.jwks.endpoint.refresh.ms").(int64)
 	l.TokenSkewSeconds, _ = b.valueFor(l.Name, "sasl.oauthbearer.clock.skew.seconds").(int32)
+	l.TokenAudienceClaim, l.TokenKeysTruststore = text("sasl.oauthbearer.audience.claim.name"), text("sasl.oauthbearer.jwks.truststore.location")
+	l.KeystorePassword, l.KeyPassword, l.TruststorePassword = text("ssl.keystore.password"), text("ssl.key.password"), text("ssl.truststore.password")
+	for _, mechanism := range Mechanisms {
+		own := b.ownOfMechanism(l.Name, mechanism, reauthConfig)
+		if own == nil {
+			continue
+		}
+		if v, err := Parse(own, b.Static[own.Name]); err == nil {
+			if l.MechanismReauthMillis == nil {
+				l.MechanismReauthMillis = map[string]int64{}
+			}
+			l.MechanismReauthMillis[mechanism] = v.(int64)
+		}
+	}
 	if l.SASL() && b.ownOf(l.Name, "ssl.client.auth") == nil {
 		l.ClientAuth = "none" // as in Kafka: who the client is, its login says
 	}
@@ -152,7 +246,11 @@ func (b BrokerConfig) secure(l *Listener) {
 
 // check returns which setting the listener lacks.
 func (l *Listener) check() error {
-	if l.SASL() && slices.Contains(l.Mechanisms, "OAUTHBEARER") && (l.TokenKeys == "" || l.TokenIssuer == "" || len(l.TokenAudiences) == 0) {
+	tokens, anyAudience := l.SASL() && slices.Contains(l.Mechanisms, "OAUTHBEARER"), l.TokenAudienceClaim == "none"
+	if tokens && anyAudience && len(l.TokenAudiences) > 0 {
+		return fmt.Errorf("the listener %s has sasl.oauthbearer.expected.audience, which is not checked with sasl.oauthbearer.audience.claim.name=none: leave one out", l.Name)
+	}
+	if tokens && (l.TokenKeys == "" || l.TokenIssuer == "" || len(l.TokenAudiences) == 0 && !anyAudience) {
 		return fmt.Errorf("the listener %s takes tokens (OAUTHBEARER) and does not know whose; "+
 			"set sasl.oauthbearer.jwks.endpoint.url, sasl.oauthbearer.expected.issuer and sasl.oauthbearer.expected.audience", l.Name)
 	}

@@ -91,3 +91,34 @@ func TestSettingsOfOneListener(t *testing.T) {
 		t.Errorf("what is set is %q", shown)
 	}
 }
+
+func TestSettingsOfOneListenerCountOrAreRefused(t *testing.T) {
+	with := func(name, value string) BrokerConfig {
+		return BrokerConfig{Static: map[string]string{
+			"listeners": "SASL_PLAINTEXT://a:1,MY-TLS://a:2", "listener.security.protocol.map": "MY-TLS:SSL",
+			"ssl.keystore.location": "a.pem", "ssl.truststore.location": "ca.pem", "listener.name." + name: value,
+		}}
+	}
+	for _, c := range []struct {
+		name, value string
+		counts      func([]Listener) bool
+	}{
+		{"sasl_plaintext.scram-sha-512.connections.max.reauth.ms", "5", func(l []Listener) bool {
+			return l[0].ReauthMillis("SCRAM-SHA-512") == 5 && l[0].ReauthMillis("PLAIN") == 0
+		}},
+		{"sasl.plaintext.scram.sha.256.connections.max.reauth.ms", "5", func(l []Listener) bool { return l[0].ReauthMillis("SCRAM-SHA-256") == 5 }},
+		{"sasl_plaintext.oauthbearer.sasl.oauthbearer.sub.claim.name", "email", func(l []Listener) bool { return l[0].TokenSubject == "email" }},
+		{"my.tls.ssl.client.auth", "required", func(l []Listener) bool { return l[1].ClientAuth == "required" }},
+		{"ssl.ssl.client.auth", "required", nil},
+		{"sasl_plaintext.ssl.client.auth", "required", nil},
+		{"sasl_plaintext.plain.sasl.enabled.mechanisms", "PLAIN", nil},
+		{"sasl_plaintext.scram-sha-1.connections.max.reauth.ms", "5", nil},
+		{"my-tls.connections.max.reauth.ms", "5", nil},
+	} {
+		b := with(c.name, c.value)
+		s, err := EffectiveBroker(b)
+		if unused := b.UnusedForListeners(); err != nil || (len(unused) == 1) != (c.counts == nil) || c.counts != nil && !c.counts(s.ClientListeners) {
+			t.Errorf("%s: %v, %v", c.name, unused, err)
+		}
+	}
+}

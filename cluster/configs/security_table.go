@@ -15,27 +15,27 @@ var securityDefinitions = []Definition{
 	{Name: "listener.security.protocol.map", Type: List, NoDefault: true, Valid: protocolMap, Group: groupSecurity,
 		Doc: "Which security a listener has whose name does not say it: PLAINTEXT (none), SSL (TLS), SASL_PLAINTEXT (a login) or SASL_SSL (both)."},
 	{Name: "ssl.keystore.location", Type: String, NoDefault: true, PerListener: true, Group: groupSecurity,
-		Doc: "A PEM file with the server's certificate, the certificates between it and its authority, and its key (unless ssl.key.location has it). It is read again when it changes."},
+		Doc: "A PEM file with the server's certificate, the certificates between it and its authority, and its key (unless ssl.key.location has it); or a key store of JKS or PKCS #12. It is read again when it changes."},
 	{Name: "ssl.key.location", Type: String, NoDefault: true, PerListener: true, Group: groupSecurity, Own: true,
 		Doc: "A PEM file with the key, if it is not in ssl.keystore.location. Other users of the machine must not be able to read it."},
 	{Name: "ssl.keystore.certificate.chain", Type: String, NoDefault: true, PerListener: true, Group: groupSecurity,
 		Doc: "The certificates themselves, in PEM form, instead of a file."},
 	{Name: "ssl.keystore.key", Type: Password, NoDefault: true, Sensitive: true, PerListener: true, Group: groupSecurity,
 		Doc: "The key itself, in PEM form, instead of a file."},
-	{Name: "ssl.keystore.type", Type: String, Default: "PEM", Valid: pemStore, PerListener: true, Group: groupSecurity,
-		Doc: "The form of the keystore."},
-	{Name: "ssl.keystore.password", Type: Password, NoDefault: true, Valid: noPassword, Sensitive: true, PerListener: true, Group: groupSecurity,
-		Doc: "PEM files have no password."},
-	{Name: "ssl.key.password", Type: Password, NoDefault: true, Valid: noPassword, Sensitive: true, PerListener: true, Group: groupSecurity,
-		Doc: "Keys have to be in the file without encryption."},
+	{Name: "ssl.keystore.type", Type: String, Default: "PEM", Valid: storeType, PerListener: true, Group: groupSecurity,
+		Doc: "The form of the keystore. The broker recognizes each of them whatever this says."},
+	{Name: "ssl.keystore.password", Type: Password, NoDefault: true, Sensitive: true, PerListener: true, Group: groupSecurity,
+		Doc: "The password of the keystore, if it is JKS or PKCS #12."},
+	{Name: "ssl.key.password", Type: Password, NoDefault: true, Sensitive: true, PerListener: true, Group: groupSecurity,
+		Doc: "The password of an encrypted key in PEM form, or of a key in JKS that has its own."},
 	{Name: "ssl.truststore.location", Type: String, NoDefault: true, PerListener: true, Group: groupSecurity,
-		Doc: "A PEM file with the authorities whose certificates clients may log in with. It is read again when it changes."},
+		Doc: "A PEM file or key store with the authorities whose certificates clients may log in with. It is read again when it changes."},
 	{Name: "ssl.truststore.certificates", Type: String, NoDefault: true, PerListener: true, Group: groupSecurity,
 		Doc: "These authorities themselves, in PEM form, instead of a file."},
-	{Name: "ssl.truststore.type", Type: String, Default: "PEM", Valid: pemStore, PerListener: true, Group: groupSecurity,
-		Doc: "The form of the truststore."},
-	{Name: "ssl.truststore.password", Type: Password, NoDefault: true, Valid: noPassword, Sensitive: true, PerListener: true, Group: groupSecurity,
-		Doc: "PEM files have no password."},
+	{Name: "ssl.truststore.type", Type: String, Default: "PEM", Valid: storeType, PerListener: true, Group: groupSecurity,
+		Doc: "The same for the truststore."},
+	{Name: "ssl.truststore.password", Type: Password, NoDefault: true, Sensitive: true, PerListener: true, Group: groupSecurity,
+		Doc: "The password of the truststore. JKS can be read without it."},
 	{Name: "ssl.client.auth", Type: String, Default: "none", Valid: oneOf("none", "requested", "required"), PerListener: true, Group: groupSecurity,
 		Doc: "Whether clients show a certificate. On listeners of type SSL it says who they are. With requested, those without one are User:ANONYMOUS."},
 	{Name: "ssl.principal.mapping.rules", Type: String, Default: principal.DefaultRule, Valid: mappingRules, PerListener: true, Group: groupSecurity,
@@ -49,7 +49,11 @@ var securityDefinitions = []Definition{
 	{Name: "sasl.oauthbearer.expected.issuer", Type: String, NoDefault: true, PerListener: true, Group: groupSecurity,
 		Doc: "Whose tokens count (the claim iss). OAUTHBEARER needs it."},
 	{Name: "sasl.oauthbearer.expected.audience", Type: List, NoDefault: true, PerListener: true, Group: groupSecurity,
-		Doc: "For whom a token has to be (the claim aud): one of these. OAUTHBEARER needs it."},
+		Doc: "For whom a token has to be (the claim aud): one of these. OAUTHBEARER needs it, unless sasl.oauthbearer.audience.claim.name is none."},
+	{Name: "sasl.oauthbearer.audience.claim.name", Type: String, Default: "aud", PerListener: true, Group: groupSecurity, Own: true,
+		Doc: "The claim of a token that says for whom it is. Access tokens of Amazon Cognito have no aud: use client_id. With none, every token of the issuer counts, also one that is meant for another service."},
+	{Name: "sasl.oauthbearer.jwks.truststore.location", Type: String, NoDefault: true, PerListener: true, Group: groupSecurity, Own: true,
+		Doc: "A PEM or JKS file with the authority of the identity provider's https address. Without it, the authorities of the system count."},
 	{Name: "sasl.oauthbearer.sub.claim.name", Type: String, Default: "sub", PerListener: true, Group: groupSecurity,
 		Doc: "The claim of a token that has the user's name."},
 	{Name: "sasl.oauthbearer.clock.skew.seconds", Type: Int, Unit: Seconds, Default: "30", Valid: between(0, 3600), PerListener: true, Group: groupSecurity,
@@ -61,7 +65,7 @@ var securityDefinitions = []Definition{
 	{Name: "connection.failed.authentication.delay.ms", Type: Int, Unit: Milliseconds, Default: "100", Valid: between(0, 30000), Group: groupSecurity,
 		Doc: "How long a client waits for the answer to a failed login. It makes guessing slow."},
 	{Name: "connections.max.reauth.ms", Type: Long, Unit: Milliseconds, Default: "0", Valid: atLeast(0), PerListener: true, Group: groupSecurity,
-		Doc: "After this time a client has to log in again, on the same connection (KIP-368). Clients do that by themselves. 0: never. Set it so that changed passwords and removed users take effect on open connections."},
+		Doc: "After this time a client has to log in again, on the same connection (KIP-368). Clients do that by themselves. 0: never. Set it so that changed passwords and removed users take effect on open connections. For one mechanism of a listener: listener.name.NAME.scram-sha-512.connections.max.reauth.ms."},
 }
 
 // Mechanisms are the ways to log in that a listener can offer (SASL).
@@ -102,14 +106,12 @@ func checkListenerName(name string) error {
 	return nil
 }
 
-var pemStore = Validator{Text: "PEM", Check: func(v any) error {
-	if !strings.EqualFold(v.(string), "PEM") {
-		return errors.New("only PEM files are read; this makes one of another keystore: openssl pkcs12 -in STORE -nodes -out server.pem")
+var storeType = Validator{Text: "PEM, JKS or PKCS12", Check: func(v any) error {
+	if !slices.Contains([]string{"PEM", "JKS", "PKCS12"}, strings.ToUpper(v.(string))) {
+		return errors.New("this form is not read; keytool -importkeystore -deststoretype PKCS12 converts it")
 	}
 	return nil
 }}
-
-var noPassword = only("", "keys have to be in PEM files without encryption, which protects them no better than the file's permissions; openssl pkey -in KEY -out PLAIN decrypts one")
 
 var mappingRules = Validator{Text: "a list of rules", Check: func(v any) error {
 	_, err := principal.ParseRules(v.(string))

@@ -15,7 +15,6 @@ import (
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/certs"
 	"github.com/fanfold/fanfold/internal/clientfile"
-	"github.com/fanfold/fanfold/internal/javastore"
 )
 
 // securityFlags say how the client verbs encrypt and log in.
@@ -103,6 +102,12 @@ func (a *app) readSecurity() (admin.Security, error) {
 		}
 	}
 	var err error
+	if s.Tokens != nil && from.TokenAuthorities+from.TokenAuthoritiesPEM != "" {
+		source := certs.Source{Authorities: from.TokenAuthorities, AuthoritiesPEM: from.TokenAuthoritiesPEM, AuthoritiesPassword: from.TokenAuthoritiesPassword}
+		if s.Tokens.Authorities, err = certs.Trusted(source); err != nil {
+			return s, usagef("the authority of the identity provider: %v", err)
+		}
+	}
 	s.TLS, err = f.tls(from)
 	return s, err
 }
@@ -121,18 +126,20 @@ func (f securityFlags) tls(from clientfile.Settings) (*tls.Config, error) {
 	if f.cert != "" {
 		from.Certificates, from.Key, from.CertificatesPEM, from.KeyPEM = f.cert, f.key, "", ""
 	}
-	if err := openStores(&from); err != nil {
-		return nil, err
+	source := certs.Source{
+		Certificates: from.Certificates, CertificatesPEM: from.CertificatesPEM, CertificatesPassword: from.CertificatesPassword,
+		Key: from.Key, KeyPEM: from.KeyPEM, KeyPassword: from.KeyPassword,
+		Authorities: from.Authorities, AuthoritiesPEM: from.AuthoritiesPEM, AuthoritiesPassword: from.AuthoritiesPassword,
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	var err error
 	if from.Authorities != systemAuthorities && from.Authorities+from.AuthoritiesPEM != "" {
-		if config.RootCAs, err = certs.Pool(from.Authorities, from.AuthoritiesPEM); err != nil {
+		if config.RootCAs, err = certs.Trusted(source); err != nil {
 			return nil, usagef("%v", err)
 		}
 	}
 	if from.Certificates+from.CertificatesPEM != "" {
-		pair, err := certs.Pair(certs.Source{Certificates: from.Certificates, CertificatesPEM: from.CertificatesPEM, Key: from.Key, KeyPEM: from.KeyPEM})
+		pair, err := certs.Pair(source)
 		if err != nil {
 			return nil, usagef("%v", err)
 		}
@@ -142,33 +149,6 @@ func (f securityFlags) tls(from clientfile.Settings) (*tls.Config, error) {
 		trustAnyName(config)
 	}
 	return config, nil
-}
-
-// openStores reads the files that are key stores, as Java's clients have them.
-func openStores(s *clientfile.Settings) error {
-	for _, one := range []struct {
-		file, text *string
-		password   string
-	}{
-		{&s.Authorities, &s.AuthoritiesPEM, s.AuthoritiesPassword}, {&s.Certificates, &s.CertificatesPEM, s.CertificatesPassword},
-	} {
-		if *one.file == "" || *one.file == systemAuthorities {
-			continue
-		}
-		data, err := os.ReadFile(*one.file)
-		if err != nil {
-			return usagef("read certificates: %v", err)
-		}
-		if !javastore.Is(data) {
-			continue
-		}
-		text, err := javastore.PEM(data, one.password)
-		if err != nil {
-			return usagef("%s: %v", *one.file, err)
-		}
-		*one.file, *one.text = "", string(text)
-	}
-	return nil
 }
 
 // trustAnyName checks who signed the server's certificate, and not for which name.

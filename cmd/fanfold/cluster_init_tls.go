@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/fanfold/fanfold/internal/certs"
 	"github.com/fanfold/fanfold/internal/peertls"
 )
 
@@ -34,8 +35,11 @@ Keep DIR itself: its ca.key makes the certificates of later nodes, and whoever h
 can make a node. Nodes that have certificates already keep them, unless --renew is
 given or a name is new. Nodes read new files without a restart.
 
-To replace the authority: --new-authority, and give all nodes their new files. Then
---renew, and give them again. Then --forget-old, and once more.`,
+A new node also gets the host names that all others have. Add its own with --hosts.
+
+To replace the authority: --new-authority, give all nodes their new files, and all
+clients the new DIR/ca.crt. Then --renew, and give the nodes their files again.
+Then --forget-old, and once more.`,
 		Example: `  fanfold cluster init-tls secrets --nodes 1,2,3
   fanfold serve --node-id 1 --peer-tls secrets/node-1 --peer-listen a.example:9093 ...
   fanfold cluster init-tls secrets --nodes 4               # for a node that comes later
@@ -96,10 +100,7 @@ To replace the authority: --new-authority, and give all nodes their new files. T
 			return a.writeJSON(result)
 		}
 		a.tellCertificates(result)
-		if len(hosts) > 0 {
-			fmt.Fprintf(a.stdout, "\nClients trust the nodes with %s\n", filepath.Join(args[0], peertls.AuthoritiesFile))
-		}
-		return nil
+		return a.tellClients(result, filepath.Join(args[0], peertls.AuthoritiesFile), newAuthority && !made)
 	}
 	return cmd
 }
@@ -148,4 +149,24 @@ func (a *app) tellCertificates(r nodeCertificates) {
 	if r.Authorities > 1 {
 		fmt.Fprint(a.stdout, "\nTwo authorities are trusted. When all nodes have these files, run this again with --renew,\nand when they have those, with --forget-old.\n")
 	}
+}
+
+// tellClients says what clients need, if the certificates are for them too.
+func (a *app) tellClients(r nodeCertificates, authorities string, newAuthority bool) error {
+	var hosts []string
+	for _, n := range r.Nodes {
+		list, err := certs.Read(filepath.Join(n.Directory, peertls.CertificateFile), "")
+		if err != nil {
+			return err
+		}
+		hosts = append(hosts, peertls.Hosts(list[0])...)
+	}
+	if len(hosts) == 0 {
+		return nil
+	}
+	text := "Clients trust the nodes with " + authorities
+	if newAuthority {
+		text = "Before --renew, give all clients the new " + authorities + ", which has both authorities.\nClients with the old file cannot connect after --renew."
+	}
+	return a.say("\n%s\nClients can reach these nodes as %s. For other names, give --hosts.", text, strings.Join(slices.Compact(slices.Sorted(slices.Values(hosts))), ", "))
 }

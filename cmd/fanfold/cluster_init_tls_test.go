@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/fanfold/fanfold/internal/certs"
@@ -70,4 +71,16 @@ func TestClusterInitTLS(t *testing.T) {
 	fail(t, exitUsage, "choose 1 to 3650", "", "cluster", "init-tls", dir, "--nodes", "1", "--days", "0")
 	refused(t, exitUsage, []string{"--peer-listen", "127.0.0.1:0", "--peer-tls", filepath.Join(dir, "node-2"), "--node-id", "1"}, "that of node 2, and not of node 1")
 	refused(t, exitUsage, []string{"--peer-listen", "127.0.0.1:0", "--peer-tls", t.TempDir()}, "fanfold cluster init-tls makes one")
+}
+
+func TestClusterInitTLSRemembersClients(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	succeed(t, "", "cluster", "init-tls", dir, "--nodes", "1,2", "--hosts", "kafka.example")
+	want(t, succeed(t, "", "cluster", "init-tls", dir, "--nodes", "3"), "kafka.example")
+	want(t, succeed(t, "", "cluster", "init-tls", dir, "--nodes", "4", "--hosts", "d.example"), "d.example, kafka.example")
+	if out := succeed(t, "", "cluster", "init-tls", dir, "--nodes", "5"); strings.Contains(out, "d.example") {
+		t.Errorf("a new node has the name of another one:\n%s", out)
+	}
+	want(t, succeed(t, "", "cluster", "init-tls", dir, "--nodes", "1,2,3,4,5", "--new-authority"), "Before --renew, give all clients the new")
 }

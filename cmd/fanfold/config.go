@@ -1,6 +1,8 @@
 package main
 
 import (
+	"fmt"
+
 	"github.com/spf13/cobra"
 
 	"github.com/fanfold/fanfold/cluster/configs"
@@ -59,6 +61,9 @@ What a running broker has is shown by: fanfold config describe`,
 		s, err := flags.load(cmd)
 		if err != nil {
 			return err
+		}
+		for _, problem := range s.checkSecurity(a.stderr) { // with --secure, listeners may have other names
+			a.complain(fmt.Errorf("warning: serve may refuse this: %w", problem))
 		}
 		shown := s.show(changed)
 		if isJSON() {

@@ -257,6 +257,10 @@ func TestServeRefusesHalfASecuredListener(t *testing.T) {
 	ca := certtest.NewAuthority(t)
 	good := ca.Issue(t, pkix.Name{})
 	secret := "-----BEGIN PRIVATE KEY----- c2VjcmV0"
+	encrypted, err := filepath.Abs("../../internal/certs/testdata/aes.key")
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, c := range []struct {
 		args []string
 		text string
@@ -267,7 +271,7 @@ func TestServeRefusesHalfASecuredListener(t *testing.T) {
 		{[]string{"--listen", "SSL://127.0.0.1:0", "--set", "ssl.keystore.certificate.chain=x", "--set", "ssl.keystore.key=" + secret}, "certificate"},
 		{[]string{"--listen", "SSL://127.0.0.1:0,PLAINTEXT://127.0.0.1:0", "--set", "ssl.keystore.location=" + good, "--advertise", "SSL://a.example:1"}, "PLAINTEXT://HOST:PORT"},
 		{[]string{"--listen", "127.0.0.1:0", "--advertise", "SSL://a.example:1"}, "PLAINTEXT://HOST:PORT"},
-		{[]string{"--listen", "127.0.0.1:0", "--set", "ssl.key.password=" + secret}, "openssl pkey"},
+		{[]string{"--listen", "SSL://127.0.0.1:0", "--set", "ssl.keystore.location=" + good, "--set", "ssl.key.location=" + encrypted, "--set", "ssl.key.password=" + secret}, "the password is wrong"},
 		{[]string{"--listen", "SASL_PLAINTEXT://127.0.0.1:0", "--set", "sasl.enabled.mechanisms=OAUTHBEARER"}, "sasl.oauthbearer.jwks.endpoint.url"},
 		{[]string{"--listen", "127.0.0.1:0", "--set", "listener.name.public.ssl.client.auht=none"}, "unknown broker config"},
 	} {

@@ -65,9 +65,13 @@ All settings, with units and defaults, are shown by: fanfold config show`,
 	addChoice(cmd, logFormat, "log-format", "", "how it is written")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		began := time.Now()
+		flags.secure = secure.when != secureNever
 		s, err := flags.load(cmd)
 		if err == nil {
 			err = secure.complete(&s, a.stderr)
+		}
+		if err == nil {
+			err = refuseSettings(a.stderr, s.checkSecurity(a.stderr))
 		}
 		if err != nil {
 			return err
@@ -158,6 +162,7 @@ func (r *running) start(ctx context.Context, s settings) error {
 		r.http, err = broker.NewHTTPServer(ctx, broker.HTTPConfig{
 			Address: r.settings.HTTPListen, Registry: registry, Logger: r.logger,
 			Keystore: access.HTTPKeystore, Key: access.HTTPKey, Truststore: access.HTTPTruststore, Login: access.HTTPLogin,
+			KeystorePassword: access.HTTPKeystorePassword, KeyPassword: access.HTTPKeyPassword, TruststorePassword: access.HTTPTruststorePassword,
 		})
 		if err != nil {
 			return listenError(err, "--http-listen")
@@ -191,8 +196,11 @@ func (r *running) start(ctx context.Context, s settings) error {
 	go r.server.WatchCertificates(ctx)
 	r.server.Serve(r.node)
 	if r.http != nil {
-		r.http.Serve(r.node)
 		r.http.ServeGroups(r.server)
+		r.http.Serve(r.node)
+	}
+	if err := r.server.WaitTokenKeys(ctx); err != nil {
+		return err
 	}
 	return r.node.WaitAllReady(ctx)
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"crypto/rand"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -125,7 +126,9 @@ func (f *secureFlags) complete(s *settings, w io.Writer) error {
 	s.preset("ssl.keystore.location", filepath.Join(dir, serverFile))
 	if effective.HTTPListen != "" && broker.IsOpen(effective.HTTPListen) {
 		if s.static["http.ssl.keystore.location"] == "" {
-			s.preset("http.ssl.key.location", s.static["ssl.key.location"])
+			for _, name := range []string{"ssl.key.location", "ssl.keystore.password", "ssl.key.password"} {
+				s.preset("http."+name, s.static[name])
+			}
 		}
 		s.preset("http.ssl.keystore.location", s.static["ssl.keystore.location"])
 		s.preset("http.login.required", "true")
@@ -161,7 +164,7 @@ func shareCertificate(s *settings, effective *configs.Settings) error {
 		if err != nil {
 			return usagef("peer.tls.directory: %v; fanfold cluster init-tls makes one", err)
 		}
-		if len(peertls.Hosts(list[0])) > 0 {
+		if slices.ContainsFunc(list, func(c *x509.Certificate) bool { return len(peertls.Hosts(c)) > 0 }) {
 			s.preset("ssl.keystore.location", file)
 			s.preset("ssl.key.location", filepath.Join(peers, peertls.KeyFile))
 			return nil

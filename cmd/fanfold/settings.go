@@ -1,10 +1,9 @@
 package main
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
 	"io"
-	"io/fs"
 	"maps"
 	"os"
 	"slices"
@@ -15,8 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/internal/settingsfile"
-	"github.com/fanfold/fanfold/internal/spelling"
+	"github.com/fanfold/fanfold/internal/node"
 )
 
 // envPrefix leads the environment variables of configs: log.retention.ms is
@@ -32,9 +30,10 @@ type settings struct {
 
 // settingsFlags are the flags of the verbs that start or show a node.
 type settingsFlags struct {
-	file  string
-	set   []string
-	named map[string]string // flag → config
+	file   string
+	set    []string
+	named  map[string]string // flag → config
+	secure bool              // --secure will give listeners other names
 }
 
 // namedSettings are the configs that have a flag of their own.
@@ -78,29 +77,96 @@ func presetOf(def *configs.Definition) string {
 	return fmt.Sprintf(" (default %s)", strings.TrimPrefix(def.Default, "PLAINTEXT://"))
 }
 
-// load gathers the settings: flag over environment over file over default.
+// load gathers the settings: flag over environment over file over default. It reports all problems
+// at once.
 func (f *settingsFlags) load(cmd *cobra.Command) (settings, error) {
-	s := settings{static: map[string]string{}, origin: map[string]string{}}
-	given := map[string]string{} // as written
-	if err := f.readFile(cmd.ErrOrStderr(), given, &s); err != nil {
-		return s, err
+	stderr := cmd.ErrOrStderr()
+	l, err := f.layers(cmd)
+	if err != nil {
+		return settings{}, err
 	}
-	f.readEnvironment(given, &s)
-	listenerVariables(os.Environ(), given, &s)
-	warnMisspelt(cmd.ErrOrStderr(), os.Environ())
-	if err := f.readFlags(cmd, given, &s); err != nil {
-		return s, err
+	s := settings{static: map[string]string{}, origin: l.origin}
+	var problems []error
+	var ignored []string
+	listenersKnown := true
+	for _, name := range slices.Sorted(maps.Keys(l.origin)) {
+		value := l.values.GetString(name)
+		advice, ofKafka := kafkaSetting(name, value)
+		switch {
+		case ofKafka && advice == "":
+			ignored = append(ignored, name)
+			delete(s.origin, name)
+			continue
+		case ofKafka:
+			problems = append(problems, usagef("%s: %s is a setting of Apache Kafka: %s", s.origin[name], name, advice))
+		default:
+			err := s.take(name, value)
+			if typed, differs := l.typed(name); err == nil || differs && s.take(name, typed) == nil { // such as 1_000_000
+				continue
+			}
+			problems = append(problems, err)
+		}
+		listenersKnown = listenersKnown && !shapesListeners(name)
 	}
-	for _, name := range slices.Sorted(maps.Keys(given)) {
-		if err := s.take(name, given[name]); err != nil {
-			return s, err
+	if len(ignored) > 0 {
+		fmt.Fprintf(stderr, "fanfold: these settings of Apache Kafka have no meaning here, and are ignored: %s\n", strings.Join(ignored, ", "))
+	}
+	s.keepStored(l, stderr)
+	if listenersKnown {
+		effective, err := s.effective()
+		if err = cmp.Or(err, checkPeers(effective)); err != nil {
+			problems = append(problems, err)
+		}
+		if len(problems) > 0 && !f.secure {
+			problems = append(problems, configs.BrokerConfig{Static: s.static}.UnusedForListeners()...)
 		}
 	}
-	effective, err := s.effective()
-	if err != nil {
-		return s, err
+	return s, refuseSettings(stderr, problems)
+}
+
+// shapesListeners reports whether other settings of listeners would seem wrong without this one.
+func shapesListeners(name string) bool {
+	prefixes := []string{"listener", "advertised.listeners", "peer.listener", "ssl.key", "ssl.trust", "sasl.oauthbearer."}
+	return name == "controller.listener.names" ||
+		configs.Lookup(configs.Broker, name) != nil && slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(name, p) })
+}
+
+// refuseSettings returns the error for some problems, or nil. Several are written, a line each.
+func refuseSettings(stderr io.Writer, problems []error) error {
+	switch len(problems) {
+	case 0:
+		return nil
+	case 1:
+		return usagef("%v", problems[0])
 	}
-	return s, checkPeers(effective)
+	for _, err := range problems {
+		fmt.Fprintf(stderr, "fanfold: %v\n", err)
+	}
+	return usagef("the settings have these %d problems", len(problems))
+}
+
+// keepStored keeps the data directory and the id of a node whose file has them as numbers that
+// earlier releases read differently, such as 010 for 8.
+func (s *settings) keepStored(l *layers, stderr io.Writer) {
+	keep := func(name, typed string) {
+		fmt.Fprintf(stderr, "fanfold: warning: %s: an earlier release has read %s: %s as %s, and the node's data has that, so it stays %[4]s; write %[4]s in the file\n", s.origin[name], name, s.static[name], typed)
+		s.static[name] = typed
+	}
+	for _, name := range []string{"log.dirs", "log.dir"} {
+		if typed, differs := l.typed(name); differs && exists(typed, "fanfold.json") && !exists(s.static[name], "fanfold.json") {
+			keep(name, typed)
+		}
+	}
+	for _, name := range []string{"node.id", "broker.id"} {
+		typed, differs := l.typed(name)
+		if !differs {
+			continue
+		}
+		effective, _ := s.effective() // load reports the error
+		if id, ok := node.StoredID(effective.DataDir); ok && id != effective.NodeID && strconv.Itoa(int(id)) == typed {
+			keep(name, typed)
+		}
+	}
 }
 
 // effective are all settings, typed.
@@ -166,89 +232,4 @@ func hostOrdinal(host string) (string, error) {
 		return "", fmt.Errorf("the host's name %q does not end in a hyphen and a number, as fanfold-2 does; give the node's id as a number", host)
 	}
 	return strconv.FormatInt(id, 10), nil
-}
-
-// readFile reads the configuration file, if one was named.
-func (f *settingsFlags) readFile(stderr io.Writer, given map[string]string, s *settings) error {
-	if f.file == "" {
-		return nil
-	}
-	data, err := os.ReadFile(f.file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return usagef("configuration file %s does not exist; write it, or leave --config out", f.file)
-	}
-	var known []string
-	for _, def := range configs.All(configs.Broker) {
-		known = append(known, def.Name)
-	}
-	var values map[string]string
-	if err == nil {
-		values, err = settingsfile.Parse(f.file, data, known)
-	}
-	if err != nil {
-		return usagef("configuration file %s cannot be read: %v", f.file, err)
-	}
-	for name, value := range values {
-		if n := len(value); n > 1 && (value[0] == '"' || value[0] == '\'') && value[n-1] == value[0] {
-			fmt.Fprintf(stderr, "fanfold: %s: the quotes around the value of %s count as part of it; leave them out\n", f.file, name)
-		}
-		given[name], s.origin[name] = value, "file "+f.file
-	}
-	return nil
-}
-
-// readEnvironment reads the variable of each config that has one set.
-func (f *settingsFlags) readEnvironment(given map[string]string, s *settings) {
-	for _, def := range configs.All(configs.Broker) {
-		variable := settingsfile.Variable(def.Name)
-		if value, ok := os.LookupEnv(variable); ok {
-			given[def.Name], s.origin[def.Name] = value, "environment "+variable
-		}
-	}
-}
-
-// listenerVariables read the settings of one listener, such as
-// FANFOLD_LISTENER_NAME_PUBLIC_SSL_CLIENT_AUTH.
-func listenerVariables(environment []string, given map[string]string, s *settings) {
-	for _, pair := range environment {
-		variable, value, _ := strings.Cut(pair, "=")
-		if !strings.HasPrefix(variable, envPrefix+"LISTENER_NAME_") {
-			continue
-		}
-		name := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(variable, envPrefix), "_", "."))
-		if configs.Lookup(configs.Broker, name) != nil {
-			given[name], s.origin[name] = value, "environment "+variable
-		}
-	}
-}
-
-// warnMisspelt warns of variables that look like misspelt settings. Others with this prefix may
-// belong to somebody else: Kubernetes makes some for a service with that name.
-func warnMisspelt(w io.Writer, environment []string) {
-	for _, pair := range environment {
-		variable, _, _ := strings.Cut(pair, "=")
-		name, ours := strings.CutPrefix(variable, envPrefix)
-		near := settingsfile.Variable(configs.Nearest(configs.Broker, name))
-		if d := spelling.Distance(variable, near); ours && d > 0 && d <= 2 {
-			fmt.Fprintf(w, "fanfold: the environment's %s is ignored: there is no such setting; did you mean %s?\n", variable, near)
-		}
-	}
-}
-
-// readFlags reads --set and the named flags. They win over everything else.
-func (f *settingsFlags) readFlags(cmd *cobra.Command, given map[string]string, s *settings) error {
-	for _, pair := range f.set {
-		name, value, ok := strings.Cut(pair, "=")
-		if !ok {
-			return usagef("--set %s: write it as NAME=VALUE, for example --set num.partitions=8", pair)
-		}
-		name = strings.TrimSpace(name)
-		given[name], s.origin[name] = strings.TrimSpace(value), "flag --set"
-	}
-	for flag, config := range f.named {
-		if set := cmd.Flags().Lookup(flag); set.Changed {
-			given[config], s.origin[config] = set.Value.String(), "flag --"+flag
-		}
-	}
-	return nil
 }

@@ -53,6 +53,9 @@ func TestDockerfile(t *testing.T) {
 	equal(t, "the image's base", last.BaseName, "scratch")
 	values := settings(t, environment)
 	equal(t, "the data directory", values["log.dirs"], "/data")
+	if !strings.Contains(read(t, "../Dockerfile"), "ca-certificates.crt /etc/ssl/certs/\n") {
+		t.Error("the image has no root certificates where Go looks for them")
+	}
 	user, entry, args := "", []string(nil), []string(nil)
 	for _, c := range last.Commands {
 		switch c := c.(type) {

@@ -1,7 +1,10 @@
 package admin
 
 import (
+	"bytes"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,12 +12,15 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
+	"golang.org/x/oauth2"
+	"golang.org/x/oauth2/clientcredentials"
 )
 
 // Tokens gets the tokens with which a client logs in by OAUTHBEARER: from a file, or from an identity
@@ -22,6 +28,7 @@ import (
 type Tokens struct {
 	URL                           string // http, https or file
 	ClientID, ClientSecret, Scope string
+	Authorities                   *x509.CertPool // that are trusted for https; nil: those of the system
 
 	mu struct {
 		sync.Mutex
@@ -55,53 +62,62 @@ func (t *Tokens) Token(ctx context.Context) (string, error) {
 		}
 		return strings.TrimSpace(string(b)), nil
 	}
-	token, lasts, err := t.ask(ctx)
+	token, err := t.ask(ctx)
 	if err != nil {
 		return "", fmt.Errorf("ask %s for a token: %w", t.URL, err)
 	}
-	t.mu.token, t.mu.until = token, time.Now().Add(lasts-tokenRest)
+	t.mu.token, t.mu.until = token.AccessToken, token.Expiry.Add(-tokenRest)
+	return token.AccessToken, nil
+}
+
+// ask gets a token from the identity provider.
+func (t *Tokens) ask(ctx context.Context) (*oauth2.Token, error) {
+	ctx, cancel := context.WithTimeout(ctx, tokenWithin)
+	defer cancel()
+	ctx = context.WithValue(ctx, oauth2.HTTPClient, &http.Client{Transport: providerTransport{t}})
+	config := clientcredentials.Config{ClientID: t.ClientID, ClientSecret: t.ClientSecret, TokenURL: t.URL, Scopes: strings.Fields(t.Scope)}
+	token, err := config.Token(ctx)
+	if refused, ok := errors.AsType[*oauth2.RetrieveError](err); ok { // its own text may have the whole body
+		return nil, errors.New(strings.Join(strings.Fields("it answers "+refused.Response.Status+" "+refused.ErrorCode+" "+refused.ErrorDescription), " "))
+	}
+	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
+		return nil, fmt.Errorf("%s; name the provider's authority with https.ca.location, or with ssl.truststore.location inside sasl.jaas.config", RootCause(err))
+	}
+	if err != nil {
+		return nil, errors.New(RootCause(err))
+	}
 	return token, nil
 }
 
-// ask gets a token from the identity provider, and how long it lasts.
-func (t *Tokens) ask(ctx context.Context) (token string, lasts time.Duration, err error) {
-	form := url.Values{"grant_type": {"client_credentials"}}
-	if t.Scope != "" {
-		form.Set("scope", t.Scope)
+// providerTransport makes package oauth2 work with all providers that Kafka's clients work with.
+type providerTransport struct{ *Tokens }
+
+// RoundTrip sends id and secret without URL encoding, as Kafka's clients do. If the provider
+// refuses that, oauth2 sends them in the form instead. An answer in JSON counts whatever its
+// Content-Type says, and its expires_in may have a fraction.
+func (t providerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	if _, _, basic := req.BasicAuth(); basic {
+		req = req.Clone(req.Context())
+		req.SetBasicAuth(t.ClientID, t.ClientSecret)
 	}
-	ctx, cancel := context.WithTimeout(ctx, tokenWithin)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, t.URL, strings.NewReader(form.Encode()))
+	transport := http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: t.Authorities, MinVersion: tls.VersionTLS12}}
+	resp, err := transport.RoundTrip(req)
 	if err != nil {
-		return "", 0, err
+		return nil, err
 	}
-	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	req.SetBasicAuth(t.ClientID, t.ClientSecret)
-	client := http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}}
-	resp, err := client.Do(req)
-	if err != nil {
-		return "", 0, errors.New(RootCause(err))
-	}
-	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxTokenBytes))
-	if err != nil {
-		return "", 0, err
+	if err := errors.Join(err, resp.Body.Close()); err != nil {
+		return nil, err
 	}
-	var answer struct {
-		Token   string  `json:"access_token"`
-		Expires float64 `json:"expires_in"` // seconds
-		Error   string  `json:"error"`
-		Text    string  `json:"error_description"`
+	if json.Valid(body) {
+		resp.Header.Set("Content-Type", "application/json")
+		body = fractionOfExpiry.ReplaceAll(body, []byte("$1"))
 	}
-	err = json.Unmarshal(body, &answer)
-	switch {
-	case resp.StatusCode != http.StatusOK || answer.Error != "":
-		return "", 0, errors.New(strings.Join(strings.Fields("it answers "+resp.Status+" "+answer.Error+" "+answer.Text), " "))
-	case err != nil || answer.Token == "":
-		return "", 0, errors.New("its answer has no access_token")
-	}
-	return answer.Token, time.Duration(answer.Expires * float64(time.Second)), nil
+	resp.Body = io.NopCloser(bytes.NewReader(body))
+	return resp, nil
 }
+
+var fractionOfExpiry = regexp.MustCompile(`("expires_in"\s*:\s*"?\d+)\.\d+`)
 
 // tokenLogin is OAUTHBEARER with the tokens of a source.
 type tokenLogin struct{ *Tokens }

@@ -1,5 +1,5 @@
-// Package certs has what a TLS listener shows and trusts. It reads PEM files, and reads them
-// again when they change, so that a certificate can be replaced without a restart. It starts no
+// Package certs has what a TLS listener shows and trusts. It reads PEM files and key stores,
+// and reads them again when they change, so that a certificate can be replaced without a restart. It starts no
 // goroutines: whoever accepts a connection looks at the files, once a second at most.
 //
 // New files that cannot be used are reported, and the old ones stay in use. So it does no harm
@@ -7,11 +7,8 @@
 package certs
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
-	"encoding/pem"
 	"fmt"
 	"log/slog"
 	"os"
@@ -21,15 +18,16 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/fanfold/fanfold/internal/secretfile"
 )
 
 // Source says where certificates and keys come from. Each is a file or the PEM text itself.
 type Source struct {
-	Certificates, CertificatesPEM string // the server's certificate first
+	Certificates, CertificatesPEM string // the server's, and those between it and its authority
 	Key, KeyPEM                   string // both empty: the key is with the certificates
 	Authorities, AuthoritiesPEM   string // of clients; both empty: none is trusted
+
+	// Passwords of the files, if they are key stores, and of an encrypted key.
+	CertificatesPassword, KeyPassword, AuthoritiesPassword string
 }
 
 // Server is the TLS side of a listener.
@@ -42,7 +40,8 @@ type Server struct {
 
 	mu struct {
 		sync.Mutex
-		seen string // the state of the files that were read last, usable or not
+		seen    string // the state of the files that were read last, usable or not
+		failure string // why they cannot be used
 	}
 }
 
@@ -106,20 +105,24 @@ func (s *Server) Watch(ctx context.Context) {
 	}
 }
 
-// refresh reads the files if they have changed.
+// refresh reads the files if they have changed. Files that could not be used are tried again: what
+// repairs them may be another mode or owner.
 func (s *Server) refresh() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	state := s.source.state()
-	if state == s.mu.seen {
+	if state == s.mu.seen && s.mu.failure == "" {
 		return
 	}
-	s.mu.seen = state
 	config, err := s.read()
 	if err != nil {
-		s.log.Error("the new certificate cannot be used; the old one stays in use", "error", err)
+		if state != s.mu.seen || err.Error() != s.mu.failure {
+			s.log.Error("the new certificate cannot be used; the old one stays in use", "error", err)
+		}
+		s.mu.seen, s.mu.failure = state, err.Error()
 		return
 	}
+	s.mu.seen, s.mu.failure = state, ""
 	s.current.Store(config)
 	s.log.Warn("certificates were read again", "expires", config.Certificates[0].Leaf.NotAfter.Format(time.DateOnly))
 }
@@ -152,111 +155,9 @@ func (s *Server) read() (*tls.Config, error) {
 	config := s.base.Clone()
 	config.Certificates = []tls.Certificate{pair}
 	if s.source.Authorities != "" || s.source.AuthoritiesPEM != "" {
-		if config.ClientCAs, err = Pool(s.source.Authorities, s.source.AuthoritiesPEM); err != nil {
+		if config.ClientCAs, err = Trusted(s.source); err != nil {
 			return nil, err
 		}
 	}
 	return config, nil
-}
-
-// text returns a file's content, or the text itself.
-func text(path, inline string) ([]byte, error) {
-	if path == "" {
-		// A properties file has the text in one line, with or without \n.
-		return []byte(strings.ReplaceAll(inline, `\n`, "\n")), nil
-	}
-	b, err := os.ReadFile(path)
-	if err != nil {
-		return nil, fmt.Errorf("read a PEM file: %w", err)
-	}
-	return b, nil
-}
-
-// Pair reads the source's certificate and its key.
-func Pair(source Source) (tls.Certificate, error) {
-	certificates, err := text(source.Certificates, source.CertificatesPEM)
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-	if source.Key == "" && source.KeyPEM == "" {
-		return keyPair(certificates, certificates, source.Certificates)
-	}
-	key, err := text(source.Key, source.KeyPEM)
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-	return keyPair(certificates, key, source.Key)
-}
-
-// keyPair joins a certificate with its key, which is in the file where (empty: in a setting).
-func keyPair(certificates, key []byte, where string) (tls.Certificate, error) {
-	if err := checkSecret(where); err != nil {
-		return tls.Certificate{}, err
-	}
-	place := where
-	if place == "" {
-		place = "the setting"
-	}
-	if bytes.Contains(key, []byte("ENCRYPTED")) {
-		return tls.Certificate{}, fmt.Errorf("the key in %s is encrypted, and the broker cannot ask for its password; decrypt it with: openssl pkey -in KEY -out PLAIN", place)
-	}
-	pair, err := tls.X509KeyPair(certificates, key)
-	if err != nil {
-		hint := ""
-		if bytes.Count(certificates, []byte("BEGIN CERTIFICATE")) > 1 {
-			hint = "; of several certificates, that of the key has to come first"
-		}
-		return tls.Certificate{}, fmt.Errorf("use the certificate and key of %s: %w%s", place, err, hint)
-	}
-	return pair, nil
-}
-
-// checkSecret refuses a file that every user of the machine can read.
-func checkSecret(path string) error {
-	if path == "" {
-		return nil
-	}
-	info, err := os.Stat(path)
-	if err != nil {
-		return fmt.Errorf("look at the key's file: %w", err)
-	}
-	if secretfile.Shared(info) {
-		return fmt.Errorf("%s has a secret key, and every user of this machine can read it; run: chmod o= %[1]s", path)
-	}
-	return nil
-}
-
-// Pool reads the certificates of authorities, from a file or a text.
-func Pool(path, inline string) (*x509.CertPool, error) {
-	list, err := Read(path, inline)
-	if err != nil {
-		return nil, err
-	}
-	pool := x509.NewCertPool()
-	for _, c := range list {
-		pool.AddCert(c)
-	}
-	return pool, nil
-}
-
-// Read returns the certificates in a file or a text. There is at least one.
-func Read(path, inline string) (list []*x509.Certificate, err error) {
-	b, err := text(path, inline)
-	if err != nil {
-		return nil, err
-	}
-	for block, rest := pem.Decode(b); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != "CERTIFICATE" {
-			continue
-		}
-		c, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return nil, fmt.Errorf("read certificate %d of %s: %w", len(list)+1, path, err)
-		}
-		list = append(list, c)
-	}
-	if len(list) == 0 {
-		return nil, fmt.Errorf("%s has no certificate in PEM form", path)
-	}
-	return list, nil
 }

@@ -76,17 +76,12 @@ func TestRefusals(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	authority, err := os.ReadFile(ca.File)
-	if err != nil {
-		t.Fatal(err)
-	}
 	cases := map[string]struct {
 		source Source
 		want   string
 	}{
 		"no file":           {Source{Certificates: filepath.Join(t.TempDir(), "none.pem")}, "none.pem"},
 		"another key":       {Source{Certificates: good, Key: ca.Issue(t, pkix.Name{})}, "does not match"},
-		"the wrong order":   {Source{Certificates: write(string(authority)+string(content), 0o600)}, "has to come first"},
 		"no key":            {Source{Certificates: ca.File}, "private key"},
 		"an encrypted key":  {Source{Certificates: good, Key: write("-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n", 0o600)}, "openssl pkey"},
 		"no authority":      {Source{Certificates: good, Authorities: write("nothing", 0o644)}, "has no certificate"},

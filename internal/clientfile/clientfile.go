@@ -31,6 +31,10 @@ type Settings struct {
 
 	// Passwords of the files, if they are key stores.
 	AuthoritiesPassword, CertificatesPassword string
+	KeyPassword                               string
+
+	// The authority of the identity provider's https address: a file and its password, or PEM text.
+	TokenAuthorities, TokenAuthoritiesPassword, TokenAuthoritiesPEM string
 }
 
 // Token says where the client gets its tokens: from a file, or from an identity provider, which wants
@@ -46,17 +50,42 @@ var names = []string{
 	"ssl.endpoint.identification.algorithm",
 	"sasl.oauthbearer.token.endpoint.url", "sasl.oauthbearer.scope",
 	"sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.credentials.client.secret",
-	"sasl.oauthbearer.client.id", "sasl.oauthbearer.client.secret",
+	"sasl.oauthbearer.client.id", "sasl.oauthbearer.client.secret", "https.ca.location", "https.ca.pem",
 }
 
-// Parse reads a file. The error names the setting that cannot be honoured, and no secret.
-func Parse(file string, data []byte) (Settings, error) {
+// readValues returns the settings of a file, with what its config providers have.
+func readValues(file string, data []byte) (map[string]string, error) {
 	switch ending := strings.ToLower(filepath.Ext(file)); ending {
 	case ".yaml", ".yml", ".toml", ".json":
 	default:
 		file = "client.properties" // whatever people call it
 	}
 	v, err := settingsfile.Parse(file, data, names)
+	if err != nil {
+		return nil, err
+	}
+	// Java reads \" in a properties file as a quote, and many examples are written so. If the first
+	// quote has no backslash, a later \" is a quote inside a password.
+	jaas := v[jaasConfig]
+	if at := strings.IndexAny(jaas, `"'`); at > 0 && jaas[at-1] == '\\' {
+		v[jaasConfig] = strings.ReplaceAll(jaas, jaas[at-1:at+1], jaas[at:at+1])
+	}
+	providers := settingsfile.TakeProviders(v)
+	for _, name := range names {
+		if value, set := v[name]; set {
+			if v[name], err = providers.Expand(value); err != nil {
+				return nil, fmt.Errorf("%s: %w", name, err)
+			}
+		}
+	}
+	return v, nil
+}
+
+const jaasConfig = "sasl.jaas.config"
+
+// Parse reads a file. The error names the setting that cannot be honoured, and no secret.
+func Parse(file string, data []byte) (Settings, error) {
+	v, err := readValues(file, data)
 	if err != nil {
 		return Settings{}, err
 	}
@@ -73,9 +102,12 @@ func Parse(file string, data []byte) (Settings, error) {
 		Authorities: first("ssl.truststore.location", "ssl.ca.location"), AuthoritiesPEM: first("ssl.truststore.certificates", "ssl.ca.pem"),
 		Certificates: first("ssl.keystore.location", "ssl.certificate.location"), CertificatesPEM: first("ssl.keystore.certificate.chain", "ssl.certificate.pem"),
 		Key: first("ssl.key.location"), KeyPEM: first("ssl.keystore.key", "ssl.key.pem"),
-		AuthoritiesPassword: v["ssl.truststore.password"], CertificatesPassword: v["ssl.keystore.password"],
+		AuthoritiesPassword: v["ssl.truststore.password"], CertificatesPassword: v["ssl.keystore.password"], KeyPassword: v["ssl.key.password"],
 	}
 	for item := range strings.SplitSeq(v["bootstrap.servers"], ",") {
+		if _, address, named := strings.Cut(item, "://"); named {
+			item = address // Kafka's clients ignore the name: security.protocol counts
+		}
 		if item = strings.TrimSpace(item); item != "" {
 			s.Brokers = append(s.Brokers, item)
 		}
@@ -87,7 +119,7 @@ func Parse(file string, data []byte) (Settings, error) {
 		return Settings{}, err
 	}
 	var options map[string]string
-	if jaas := first("sasl.jaas.config"); jaas != "" && s.SASL {
+	if jaas := first(jaasConfig); jaas != "" && s.SASL {
 		if options, err = parseJAAS(jaas); err != nil {
 			return Settings{}, fmt.Errorf("sasl.jaas.config: %w", err)
 		}
@@ -97,6 +129,11 @@ func Parse(file string, data []byte) (Settings, error) {
 			URL: first("sasl.oauthbearer.token.endpoint.url"), Scope: cmp.Or(first("sasl.oauthbearer.scope"), options["scope"]),
 			ClientID:     cmp.Or(first("sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.id"), options["clientId"]),
 			ClientSecret: cmp.Or(first("sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret"), options["clientSecret"]),
+		}
+		s.TokenAuthorities, s.TokenAuthoritiesPassword = cmp.Or(first("https.ca.location"), options["ssl.truststore.location"]), options["ssl.truststore.password"]
+		s.TokenAuthoritiesPEM = cmp.Or(first("https.ca.pem"), options["ssl.truststore.certificates"])
+		if s.TokenAuthorities == "probe" { // librdkafka's word for the system's authorities
+			s.TokenAuthorities = ""
 		}
 	} else if options != nil {
 		s.User, s.Password = options["username"], options["password"]

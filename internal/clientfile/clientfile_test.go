@@ -1,6 +1,8 @@
 package clientfile
 
 import (
+	"os"
+	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
@@ -83,4 +85,41 @@ func FuzzParse(f *testing.F) {
 			t.Errorf("%q logs in as nobody", data)
 		}
 	})
+}
+
+func TestFilesThatJavaReads(t *testing.T) {
+	dir := t.TempDir()
+	for name, text := range map[string]string{"secrets": `Password=a"b`, "user": "alice"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	t.Setenv("KEY_PASSWORD", "k")
+	common := strings.ReplaceAll(`bootstrap.servers=SASL_SSL://a:1, sasl_ssl://b:2
+security.protocol=SASL_SSL
+sasl.mechanism=PLAIN
+ssl.key.password=${env:KEY_PASSWORD}
+ssl.keystore.password=${other:x}
+config.providers=file, env, dir
+config.providers.file.class=KAFKA.FileConfigProvider
+config.providers.env.class=KAFKA.EnvVarConfigProvider
+config.providers.dir.class=KAFKA.DirectoryConfigProvider
+sasl.jaas.config=M required `, "KAFKA", "org.apache.kafka.common.config.provider")
+	parse := func(login string) (Settings, error) {
+		return Parse("client.properties", []byte(common+strings.ReplaceAll(login, "DIR", filepath.ToSlash(dir))))
+	}
+	want := Settings{Brokers: []string{"a:1", "b:2"}, TLS: true, SASL: true, Mechanism: "PLAIN", User: "alice", Password: `a"b`, KeyPassword: "k", CertificatesPassword: "${other:x}"}
+	for _, login := range []string{
+		`username=\"alice\" password=\"a\\\"b\";`,
+		`username\=\'alice\' password\=\'a"b\';`,
+		`username="alice" password="a\"b";`,
+		`username="${dir:DIR:user}" password='${file:DIR/secrets:Password}';`,
+	} {
+		if got, err := parse(login); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: %+v, %v", login, got, err)
+		}
+	}
+	if _, err := parse(`username="alice" password="${file:DIR/secrets:other}";`); err == nil || !strings.Contains(err.Error(), "the file has no other") {
+		t.Errorf("a reference to nothing: %v", err)
+	}
 }

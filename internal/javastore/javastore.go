@@ -3,6 +3,7 @@
 package javastore
 
 import (
+	"cmp"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -17,16 +18,25 @@ var ErrPassword = errors.New("the password of the key store is wrong, or the fil
 // Is reports whether a file has a key store. Its name does not tell: Java's keytool writes PKCS #12
 // into a file that ends with .jks.
 func Is(data []byte) bool {
-	return isJKS(data) || len(data) > 0 && data[0] == 0x30 // a sequence in DER
+	return isJKS(data) || len(data) > 1 && data[0] == 0x30 && data[1] >= 0x80 // a long sequence in DER, which is no text
 }
 
 // PEM returns the certificates and the key of a store as PEM text. The certificate of the key comes
-// first, if there is a key.
-func PEM(data []byte, password string) ([]byte, error) {
+// first, if there is a key. keyPassword is for a key of JKS; empty means that of the store.
+func PEM(data []byte, password, keyPassword string) ([]byte, error) {
+	keyPassword = cmp.Or(keyPassword, password)
+	return toPEM(data, password, &keyPassword)
+}
+
+// Certificates is PEM without the key. As in Java, a store of JKS needs no password for that.
+func Certificates(data []byte, password string) ([]byte, error) { return toPEM(data, password, nil) }
+
+// toPEM leaves the key out if keyPassword is nil.
+func toPEM(data []byte, password string, keyPassword *string) ([]byte, error) {
 	var found contents
 	var err error
 	if isJKS(data) {
-		found, err = readJKS(data, password)
+		found, err = readJKS(data, password, keyPassword)
 	} else {
 		found, err = readPKCS12(data, password)
 	}
@@ -40,7 +50,7 @@ func PEM(data []byte, password string) ([]byte, error) {
 	for _, der := range found.certificates {
 		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
 	}
-	if found.key != nil {
+	if found.key != nil && keyPassword != nil {
 		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: found.key})...)
 	}
 	return text, nil
@@ -61,6 +71,9 @@ func readPKCS12(data []byte, password string) (contents, error) {
 			found.certificates = append(found.certificates, c.Raw)
 		}
 		return found, nil
+	}
+	if errors.Is(err, pkcs12.ErrIncorrectPassword) && password == "" {
+		return found, errors.New("a key store of PKCS #12 is encrypted, and needs its password: set ssl.keystore.password or ssl.truststore.password")
 	}
 	if errors.Is(err, pkcs12.ErrIncorrectPassword) {
 		return found, ErrPassword

@@ -1,6 +1,7 @@
 package javastore
 
 import (
+	"bytes"
 	"crypto/tls"
 	"encoding/pem"
 	"errors"
@@ -32,7 +33,7 @@ func TestStores(t *testing.T) {
 		{"key.jks", 2, true}, {"key.p12", 2, true}, {"key-old.p12", 2, true},
 	} {
 		data := read(t, c.name)
-		text, err := PEM(data, "changeit")
+		text, err := PEM(data, "changeit", "")
 		if err != nil {
 			t.Errorf("%s: %v", c.name, err)
 			continue
@@ -47,13 +48,29 @@ func TestStores(t *testing.T) {
 		if certificates != c.certificates || c.key != (err == nil) {
 			t.Errorf("%s has %d certificates, and for its key: %v", c.name, certificates, err)
 		}
-		if _, err := PEM(data, "wrong"); !errors.Is(err, ErrPassword) {
+		if _, err := PEM(data, "wrong", ""); !errors.Is(err, ErrPassword) {
 			t.Errorf("%s with a wrong password: %v", c.name, err)
 		}
 	}
 	for _, text := range []string{"", "-----BEGIN CERTIFICATE-----"} {
 		if Is([]byte(text)) {
 			t.Errorf("%q is taken for a key store", text)
+		}
+	}
+}
+
+func TestPasswordsOfJKS(t *testing.T) {
+	for _, name := range []string{"trust.jks", "key.jks"} {
+		if text, err := Certificates(read(t, name), ""); err != nil || bytes.Contains(text, []byte("KEY-----")) {
+			t.Errorf("%s without its password: %v", name, err)
+		}
+	}
+	// The store gets another password, and its key keeps the old one.
+	data := read(t, "key.jks")
+	copy(data[len(data)-digestBytes:], jksDigest(data[:len(data)-digestBytes], "store"))
+	for keyPassword, opens := range map[string]bool{"": false, "changeit": true} {
+		if _, err := PEM(data, "store", keyPassword); (err == nil) != opens {
+			t.Errorf("with the key's password %q: %v", keyPassword, err)
 		}
 	}
 }
@@ -68,7 +85,7 @@ func FuzzPEM(f *testing.F) {
 			body := data[:len(data)-digestBytes]
 			data = append(body[:len(body):len(body)], jksDigest(body, "changeit")...)
 		}
-		text, err := PEM(data, "changeit")
+		text, err := PEM(data, "changeit", "")
 		if (err == nil) != (len(text) > 0) {
 			t.Errorf("%d bytes, %v", len(text), err)
 		}

@@ -34,14 +34,15 @@ var errJKS = errors.New("the key store (JKS) is damaged")
 
 func isJKS(data []byte) bool { return len(data) >= 4 && binary.BigEndian.Uint32(data) == jksMagic }
 
-// readJKS reads all trusted certificates, and the first key with its certificates.
-func readJKS(data []byte, password string) (contents, error) {
+// readJKS reads all trusted certificates, and the first key with its certificates. The password
+// only shows that the file is unchanged, so it may be empty. Without keyPassword no key is read.
+func readJKS(data []byte, password string, keyPassword *string) (contents, error) {
 	var found contents
 	if len(data) < 12+digestBytes {
 		return found, errJKS
 	}
 	body, digest := data[:len(data)-digestBytes], data[len(data)-digestBytes:]
-	if !bytes.Equal(jksDigest(body, password), digest) {
+	if password != "" && !bytes.Equal(jksDigest(body, password), digest) {
 		return found, ErrPassword
 	}
 	r := jksReader{rest: body[4:], version: binary.BigEndian.Uint32(body[4:])}
@@ -62,9 +63,11 @@ func readJKS(data []byte, password string) (contents, error) {
 		for n := r.number(); n > 0 && !r.failed; n-- {
 			chain = append(chain, r.certificate())
 		}
-		if found.key == nil && !r.failed {
+		if keyPassword == nil {
+			found.certificates = append(found.certificates, chain...)
+		} else if found.key == nil && !r.failed {
 			var err error
-			if found.key, err = decryptKey(encrypted, password); err != nil {
+			if found.key, err = decryptKey(encrypted, *keyPassword); err != nil {
 				return found, err
 			}
 			found.certificates = append(chain, found.certificates...)
@@ -148,7 +151,7 @@ func decryptKey(encrypted []byte, password string) ([]byte, error) {
 		last = next[:]
 	}
 	if want := sha1.Sum(append(secret, key...)); !bytes.Equal(want[:], check) {
-		return nil, ErrPassword // a key can have one of its own
+		return nil, errors.New("the key in the key store has another password: set ssl.key.password")
 	}
 	return key, nil
 }

@@ -113,6 +113,9 @@ func (p *provider) set() []byte {
 		{"kty": "OKP", "kid": "o", "crv": "Ed25519", "x": encode(p.ed.Public().(ed25519.PublicKey))},
 		{"kty": "RSA", "kid": "x", "use": "enc", "n": "AQAB", "e": "AQAB"},
 		{"kty": "oct", "kid": "r", "k": "AAAA"},
+		{"kty": "RSA", "kid": "short", "n": encode(p.rsa.N.Bytes()[:128]), "e": "AQAB"},
+		{"kty": "EC", "kid": "odd", "crv": "P-256", "x": "?"},
+		{"kty": "RSA", "kid": "padded", "n": base64.StdEncoding.EncodeToString(p.rsa.N.Bytes()), "e": "AQAB", "x5t": "?"},
 	}})
 	if err != nil {
 		panic(err)
@@ -153,6 +156,9 @@ func TestVerify(t *testing.T) {
 		"PS512":            {sign(t, p.rsa, "PS512", "r", good(now)), ""},
 		"ES384":            {sign(t, p.ec, "ES384", "e", good(now)), ""},
 		"EdDSA":            {sign(t, p.ed, "EdDSA", "o", good(now)), ""},
+		"a padded key":     {sign(t, p.rsa, "RS256", "padded", good(now)), ""},
+		"nbf is no time":   {sign(t, p.rsa, "RS256", "r", with("nbf", "tomorrow")), "nbf"},
+		"no audience":      {sign(t, p.rsa, "RS256", "r", with("aud", nil)), "audience.claim.name"},
 		"no key id":        {sign(t, p.rsa, "RS384", "", good(now)), ""},
 		"two audiences":    {sign(t, p.rsa, "RS256", "r", with("aud", []string{"x", "fanfold"})), ""},
 		"clocks differ":    {sign(t, p.rsa, "RS256", "r", with("exp", now.Unix()-20)), ""},
@@ -201,7 +207,7 @@ func TestSourceFollowsItsProvider(t *testing.T) {
 		old, young := newProvider(t), newProvider(t)
 		var current atomic.Pointer[provider]
 		asked := 0
-		s, err := NewSource("http://id.example/keys", time.Hour, slog.New(slog.DiscardHandler))
+		s, err := NewSource("http://id.example/keys", nil, time.Hour, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -267,6 +273,28 @@ func FuzzVerify(f *testing.F) {
 	f.Fuzz(func(t *testing.T, token string) {
 		if got, err := keys.Verify(token, Rules{}, time.Now()); err == nil {
 			t.Errorf("%q logs %+v in", token, got)
+		}
+	})
+}
+
+// Tokens of Cognito have client_id, and no aud.
+func TestAudienceInAnotherClaim(t *testing.T) {
+	now := time.Now()
+	c := map[string]any{"iss": rules.Issuer, "sub": "alice", "client_id": "kafka", "iat": float64(now.Unix()), "exp": float64(now.Unix() + 60)}
+	for claim, counts := range map[string]bool{"": false, "client_id": true, "sub": false, NoClaim: true} {
+		r := rules
+		r.AudienceClaim = claim
+		if _, err := r.check(c, now); (err == nil) != counts {
+			t.Errorf("by the claim %q: %v", claim, err)
+		}
+	}
+}
+
+func FuzzParseKeys(f *testing.F) {
+	f.Add(newProvider(f).set())
+	f.Fuzz(func(t *testing.T, data []byte) {
+		if keys, err := ParseKeys(data); err == nil && len(keys.list) == 0 {
+			t.Error("a set without keys")
 		}
 	})
 }

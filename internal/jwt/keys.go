@@ -6,120 +6,112 @@
 package jwt
 
 import (
-	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
-	"crypto/elliptic"
 	"crypto/rsa"
-	_ "crypto/sha256" // the hash functions of algorithms
-	_ "crypto/sha512"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/big"
+	"strings"
+
+	"github.com/go-jose/go-jose/v4"
 )
 
 // Keys are a provider's public keys.
-type Keys struct{ list []key }
-
-type key struct {
-	id, algorithm string // either may be empty
-	public        crypto.PublicKey
+type Keys struct {
+	list    []jose.JSONWebKey
+	skipped []string // why keys for signatures cannot be used
 }
 
-// maxKeys limits the keys that are tried for a token.
-const maxKeys = 100
+const (
+	// maxKeys limits the keys that are tried for a token.
+	maxKeys = 100
 
-// ParseKeys reads a JSON Web Key Set. Keys that cannot check signatures are left out.
+	minRSABits, maxRSABits = 2048, 16384
+)
+
+// ParseKeys reads a JSON Web Key Set. Keys that cannot check signatures are left out (RFC 7517,
+// section 5).
 func ParseKeys(data []byte) (*Keys, error) {
-	var set struct {
-		Keys []struct{ Kty, Kid, Use, Alg, N, E, Crv, X, Y string }
-	}
+	var set struct{ Keys []json.RawMessage }
 	if err := json.Unmarshal(data, &set); err != nil {
 		return nil, fmt.Errorf("read a JSON Web Key Set: %w", err)
 	}
 	keys := &Keys{}
-	for _, k := range set.Keys {
+	for _, text := range set.Keys {
+		var k publicFields
+		err := json.Unmarshal(text, &k)
 		if k.Use != "" && k.Use != "sig" {
 			continue
 		}
-		var public crypto.PublicKey
-		var err error
-		switch k.Kty {
-		case "RSA":
-			public, err = rsaKey(k.N, k.E)
-		case "EC":
-			public, err = ecKey(k.Crv, k.X, k.Y)
-		case "OKP":
-			public, err = edKey(k.Crv, k.X)
+		var key jose.JSONWebKey
+		if err == nil {
+			key, err = k.parse()
 		}
-		if err != nil {
-			return nil, fmt.Errorf("key %q of a JSON Web Key Set: %w", k.Kid, err)
-		}
-		if public != nil {
-			keys.list = append(keys.list, key{k.Kid, k.Alg, public})
+		if err == nil {
+			keys.list = append(keys.list, key)
+		} else if len(keys.skipped) < maxKeys {
+			keys.skipped = append(keys.skipped, fmt.Sprintf("key %q: %s", clip(k.Kid), clip(err.Error())))
 		}
 	}
 	if n := len(keys.list); n == 0 || n > maxKeys {
-		return nil, fmt.Errorf("a JSON Web Key Set has %d keys for signatures; it needs 1 to %d", n, maxKeys)
+		problem := fmt.Sprintf("a JSON Web Key Set has %d keys for signatures; it needs 1 to %d", n, maxKeys)
+		return nil, errors.New(strings.Join(append([]string{problem}, keys.skipped...), "; "))
 	}
 	return keys, nil
 }
 
-func number(text string) (*big.Int, error) {
-	b, err := base64.RawURLEncoding.DecodeString(text)
-	if err != nil || len(b) == 0 || len(b) > 2048 {
-		return nil, errors.New("a number is missing, or not in Base64")
-	}
-	return new(big.Int).SetBytes(b), nil
+// publicFields are the fields of a key that matter. go-jose would refuse a key for a flaw in one
+// of the others, such as the thumbprint of its certificate.
+type publicFields struct {
+	Kty string `json:"kty"`
+	Kid string `json:"kid,omitempty"`
+	Use string `json:"use,omitempty"`
+	Alg string `json:"alg,omitempty"`
+	N   string `json:"n,omitempty"`
+	E   string `json:"e,omitempty"`
+	Crv string `json:"crv,omitempty"`
+	X   string `json:"x,omitempty"`
+	Y   string `json:"y,omitempty"`
 }
 
-func rsaKey(n, e string) (crypto.PublicKey, error) {
-	modulus, err := number(n)
+func (k publicFields) parse() (key jose.JSONWebKey, err error) {
+	size := map[string]int{"P-256": 32, "P-384": 48, "P-521": 66}[k.Crv]
+	k.N, k.E, k.X, k.Y = strictNumber(k.N, 0), strictNumber(k.E, 0), strictNumber(k.X, size), strictNumber(k.Y, size)
+	text, err := json.Marshal(k)
+	if err == nil {
+		err = key.UnmarshalJSON(text)
+	}
 	if err != nil {
-		return nil, err
+		return key, err
 	}
-	exponent, err := number(e)
-	if err != nil {
-		return nil, err
-	}
-	if modulus.BitLen() < 2048 || !exponent.IsInt64() || exponent.Int64() < 3 || exponent.Int64() > 1<<31-1 {
-		return nil, errors.New("it is no RSA key of 2048 bits or more")
-	}
-	return &rsa.PublicKey{N: modulus, E: int(exponent.Int64())}, nil
-}
-
-func ecKey(curve, x, y string) (crypto.PublicKey, error) {
-	curves := map[string]elliptic.Curve{"P-256": elliptic.P256(), "P-384": elliptic.P384(), "P-521": elliptic.P521()}
-	c := curves[curve]
-	if c == nil {
-		return nil, nil // such as secp256k1
-	}
-	size := (c.Params().BitSize + 7) / 8
-	point := make([]byte, 1+2*size)
-	point[0] = 4 // not compressed
-	for i, text := range []string{x, y} {
-		n, err := number(text)
-		if err != nil || n.BitLen() > 8*size {
-			return nil, errors.New("a coordinate is missing or too large")
+	switch public := key.Key.(type) {
+	case *rsa.PublicKey:
+		if bits := public.N.BitLen(); bits < minRSABits || bits > maxRSABits || public.E < 3 {
+			return key, fmt.Errorf("it is no RSA key of %d to %d bits", minRSABits, maxRSABits)
 		}
-		n.FillBytes(point[1+i*size : 1+(i+1)*size])
+	case *ecdsa.PublicKey:
+	case ed25519.PublicKey:
+		if len(k.X) != base64.RawURLEncoding.EncodedLen(ed25519.PublicKeySize) {
+			return key, errors.New("it is no Ed25519 key")
+		}
+	default:
+		return key, errors.New("it is no public key")
 	}
-	public, err := ecdsa.ParseUncompressedPublicKey(c, point)
-	if err != nil {
-		return nil, err
-	}
-	return public, nil
+	return key, nil
 }
 
-func edKey(curve, x string) (crypto.PublicKey, error) {
-	if curve != "Ed25519" {
-		return nil, nil
+// strictNumber writes a number as RFC 7518 wants it: in Base64 for URLs, without padding, and
+// with size bytes unless that is 0. Some providers write it in other ways.
+func strictNumber(text string, size int) string {
+	text = strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(text)
+	b, err := base64.RawURLEncoding.DecodeString(text)
+	if err != nil || size == 0 || len(b) == 0 {
+		return text
 	}
-	b, err := base64.RawURLEncoding.DecodeString(x)
-	if err != nil || len(b) != ed25519.PublicKeySize {
-		return nil, errors.New("it is no Ed25519 key")
+	for len(b) > size && b[0] == 0 {
+		b = b[1:]
 	}
-	return ed25519.PublicKey(b), nil
+	return base64.RawURLEncoding.EncodeToString(append(make([]byte, max(0, size-len(b))), b...))
 }

@@ -2,6 +2,8 @@ package jwt
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +11,8 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -20,6 +24,8 @@ type Source struct {
 	log     *slog.Logger
 	client  http.Client
 	keys    atomic.Pointer[Keys]
+	loaded  chan struct{} // closed when there are keys
+	failure string        // of the last reading
 	unknown chan struct{} // somebody came with a signature by an unknown key
 }
 
@@ -29,11 +35,13 @@ const (
 	// notBefore is how long the last reading has to be ago. So wrong tokens cause little
 	// traffic, and a failure is soon over.
 	notBefore = 10 * time.Second
+	// firstRetry is the pause between readings while there are no keys at all.
+	firstRetry = time.Second
 )
 
 // NewSource returns the keys at an http, https or file URL, or in a file. They are there as soon
-// as Run has read them.
-func NewSource(address string, every time.Duration, log *slog.Logger) (*Source, error) {
+// as Read or Run has read them. authorities are trusted for https; nil means those of the system.
+func NewSource(address string, authorities *x509.CertPool, every time.Duration, log *slog.Logger) (*Source, error) {
 	u, err := url.Parse(address)
 	switch {
 	case err != nil:
@@ -43,18 +51,53 @@ func NewSource(address string, every time.Duration, log *slog.Logger) (*Source, 
 	case u.Scheme != "" && u.Scheme != "http" && u.Scheme != "https" && len(u.Scheme) > 1: // C: is a drive
 		return nil, fmt.Errorf("address of a provider's keys: %s is none of http, https and file", u.Scheme)
 	}
-	return &Source{address: address, every: every, log: log, client: http.Client{Timeout: readWithin}, unknown: make(chan struct{}, 1)}, nil
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: authorities, MinVersion: tls.VersionTLS12}}
+	return &Source{
+		address: address, every: every, log: log, client: http.Client{Timeout: readWithin, Transport: transport},
+		loaded: make(chan struct{}), unknown: make(chan struct{}, 1),
+	}, nil
+}
+
+// Loaded is closed when there are keys.
+func (s *Source) Loaded() <-chan struct{} { return s.loaded }
+
+// Ready returns why there are no keys yet, or nil.
+func (s *Source) Ready() error {
+	if s.keys.Load() != nil {
+		return nil
+	}
+	return errors.New("the keys of the identity provider are not there yet")
+}
+
+// Read reads the keys once, and logs a failure that is new. It must not be called while Run runs.
+func (s *Source) Read(ctx context.Context) (ok bool) {
+	err := s.read(ctx)
+	if err == nil || ctx.Err() != nil {
+		s.failure = ""
+		return err == nil
+	}
+	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
+		err = fmt.Errorf("%w; if the provider has an authority of its own, set sasl.oauthbearer.jwks.truststore.location", err)
+	}
+	if s.failure != err.Error() {
+		s.failure = err.Error()
+		effect := "clients with new keys cannot log in"
+		if s.Ready() != nil {
+			effect = "the node is not ready until they can"
+		}
+		s.log.Error("the keys of the identity provider cannot be read; "+effect, "address", s.address, "error", err)
+	}
+	return false
 }
 
 // Run keeps the keys up to date until ctx ends.
 func (s *Source) Run(ctx context.Context) {
-	defer s.client.CloseIdleConnections()
-	for {
-		wait := s.every
-		if err := s.read(ctx); err != nil && ctx.Err() == nil {
-			s.log.Error("the keys of the identity provider cannot be read; clients with new keys cannot log in", "address", s.address, "error", err)
-			wait = notBefore
+	for s.Ready() != nil && !s.Read(ctx) {
+		if !s.sleep(ctx, firstRetry) {
+			return
 		}
+	}
+	for wait := s.every; ; {
 		if !s.sleep(ctx, min(wait, notBefore)) {
 			return
 		}
@@ -65,6 +108,9 @@ func (s *Source) Run(ctx context.Context) {
 		case <-ctx.Done():
 		}
 		timer.Stop()
+		if wait = s.every; !s.Read(ctx) {
+			wait = notBefore
+		}
 	}
 }
 
@@ -88,7 +134,13 @@ func (s *Source) read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.keys.Store(keys)
+	before := s.keys.Swap(keys)
+	if before == nil {
+		close(s.loaded)
+	}
+	if len(keys.skipped) > 0 && (before == nil || !slices.Equal(before.skipped, keys.skipped)) {
+		s.log.Warn("some keys of the identity provider are skipped; the others count", "address", s.address, "keys", strings.Join(keys.skipped, "; "))
+	}
 	return nil
 }
 
@@ -119,11 +171,10 @@ func (s *Source) fetch(ctx context.Context) ([]byte, error) {
 // Verify checks a token by the keys. If it is signed by an unknown one, the keys are read again
 // soon.
 func (s *Source) Verify(token string, rules Rules) (Token, error) {
-	keys := s.keys.Load()
-	if keys == nil {
-		return Token{}, errors.New("the keys of the identity provider are not there yet")
+	if err := s.Ready(); err != nil {
+		return Token{}, err
 	}
-	t, err := keys.Verify(token, rules, time.Now())
+	t, err := s.keys.Load().Verify(token, rules, time.Now())
 	if errors.Is(err, errSignature) {
 		select {
 		case s.unknown <- struct{}{}:

@@ -1,28 +1,31 @@
 package jwt
 
 import (
-	"crypto"
-	"crypto/ecdsa"
-	"crypto/ed25519"
-	"crypto/rsa"
-	"encoding/base64"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
-	"math/big"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/go-jose/go-jose/v4"
 )
 
 // Rules say which tokens count.
 type Rules struct {
 	Issuer    string
-	Audiences []string      // a token has to be for one of them
-	Subject   string        // the claim with the user's name; empty: sub
-	Skew      time.Duration // how much clocks may differ
+	Audiences []string // a token has to be for one of them
+	// AudienceClaim is the claim that says for whom a token is. Empty means aud, and NoClaim that
+	// it is not checked.
+	AudienceClaim string
+	Subject       string        // the claim with the user's name; empty: sub
+	Skew          time.Duration // how much clocks may differ
 }
+
+// NoClaim is for [Rules.AudienceClaim].
+const NoClaim = "none"
 
 // Token is what a token says.
 type Token struct {
@@ -32,98 +35,40 @@ type Token struct {
 
 var errSignature = errors.New("the token's signature is wrong, or by a key that the provider does not publish")
 
-// Verify checks a token, and returns what it says.
-func (k *Keys) Verify(token string, rules Rules, now time.Time) (Token, error) {
-	signed, signature, ok := cutLast(token, '.')
-	encodedHeader, encodedClaims, two := strings.Cut(signed, ".")
-	if !ok || !two || strings.Contains(encodedClaims, ".") {
-		return Token{}, errors.New("this is no signed token")
-	}
-	var header struct {
-		Alg, Kid string
-		Crit     []string
-	}
-	if err := decode(encodedHeader, &header); err != nil {
-		return Token{}, err
-	}
-	if len(header.Crit) > 0 {
-		return Token{}, fmt.Errorf("the token asks for %q, which is not known", clip(header.Crit[0]))
-	}
-	s, err := base64.RawURLEncoding.DecodeString(signature)
-	if err != nil {
-		return Token{}, errSignature
-	}
-	if !k.signed(header.Alg, header.Kid, signed, s) {
-		return Token{}, errSignature
-	}
-	claims := map[string]any{}
-	if err := decode(encodedClaims, &claims); err != nil {
-		return Token{}, err
-	}
-	return rules.check(claims, now)
+// algorithms are those that need a private key. With HMAC, a token could choose to have a public
+// key taken for a password.
+var algorithms = []jose.SignatureAlgorithm{
+	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
 }
 
-func cutLast(text string, at byte) (before, after string, ok bool) {
-	i := strings.LastIndexByte(text, at)
-	if i < 0 {
-		return text, "", false
+// Verify checks a token, and returns what it says.
+func (k *Keys) Verify(token string, rules Rules, now time.Time) (Token, error) {
+	if strings.Count(token, ".") != 2 {
+		return Token{}, errors.New("this is no signed token")
 	}
-	return text[:i], text[i+1:], true
+	signed, err := jose.ParseSignedCompact(token, algorithms)
+	if err != nil {
+		return Token{}, fmt.Errorf("the token's signature cannot be checked: %s", clip(err.Error()))
+	}
+	header := signed.Signatures[0].Header
+	for _, key := range k.list {
+		if key.Algorithm != "" && key.Algorithm != header.Algorithm || key.KeyID != "" && header.KeyID != "" && key.KeyID != header.KeyID {
+			continue
+		}
+		payload, err := signed.Verify(key.Key)
+		if err != nil {
+			continue
+		}
+		var claims map[string]any
+		if json.Unmarshal(payload, &claims) != nil {
+			return Token{}, errors.New("the claims of the token are no JSON object")
+		}
+		return rules.check(claims, now)
+	}
+	return Token{}, errSignature
 }
 
 func clip(s string) string { return s[:min(len(s), 100)] }
-
-func decode(part string, into any) error {
-	b, err := base64.RawURLEncoding.DecodeString(part)
-	if err == nil {
-		err = json.Unmarshal(b, into)
-	}
-	if err != nil {
-		return errors.New("a part of the token is no JSON in Base64")
-	}
-	return nil
-}
-
-// signed reports whether one of the keys made the signature. What is public decides how it is
-// checked: a token cannot choose to have an RSA key taken for a password.
-func (k *Keys) signed(algorithm, id, text string, signature []byte) bool {
-	hashes := map[string]crypto.Hash{"256": crypto.SHA256, "384": crypto.SHA384, "512": crypto.SHA512}
-	var digest []byte
-	family, hash := algorithm, crypto.Hash(0)
-	if len(algorithm) == 5 {
-		family, hash = algorithm[:2], hashes[algorithm[2:]]
-	}
-	if hash != 0 {
-		h := hash.New()
-		h.Write([]byte(text))
-		digest = h.Sum(nil)
-	}
-	return slices.ContainsFunc(k.list, func(key key) bool {
-		if key.algorithm != "" && key.algorithm != algorithm || key.id != "" && id != "" && key.id != id {
-			return false
-		}
-		switch public := key.public.(type) {
-		case *rsa.PublicKey:
-			return hash != 0 && (family == "RS" && rsa.VerifyPKCS1v15(public, hash, digest, signature) == nil ||
-				family == "PS" && rsa.VerifyPSS(public, hash, digest, signature, &rsa.PSSOptions{SaltLength: rsa.PSSSaltLengthEqualsHash}) == nil)
-		case *ecdsa.PublicKey:
-			return hash != 0 && family == "ES" && verifyEC(public, hash, digest, signature)
-		case ed25519.PublicKey:
-			return algorithm == "EdDSA" && ed25519.Verify(public, []byte(text), signature)
-		}
-		return false
-	})
-}
-
-// verifyEC checks a signature that is two numbers of the curve's size. Each curve has its hash.
-func verifyEC(public *ecdsa.PublicKey, hash crypto.Hash, digest, signature []byte) bool {
-	bits := public.Curve.Params().BitSize
-	size := (bits + 7) / 8
-	if len(signature) != 2*size || map[int]crypto.Hash{256: crypto.SHA256, 384: crypto.SHA384, 521: crypto.SHA512}[bits] != hash {
-		return false
-	}
-	return ecdsa.Verify(public, digest, new(big.Int).SetBytes(signature[:size]), new(big.Int).SetBytes(signature[size:]))
-}
 
 // check returns what the claims say, if they are for this broker and this moment.
 func (r Rules) check(claims map[string]any, now time.Time) (Token, error) {
@@ -136,6 +81,8 @@ func (r Rules) check(claims map[string]any, now time.Time) (Token, error) {
 	switch {
 	case !ok:
 		return Token{}, errors.New("the token does not say when it was made (iat)")
+	case !late && claims["nbf"] != nil:
+		return Token{}, errors.New("the token says when it begins (nbf), and that is no time")
 	case !now.Add(-r.Skew).Before(expires):
 		return Token{}, fmt.Errorf("the token has expired at %s", expires.UTC().Format(time.DateTime))
 	case issued.After(now.Add(r.Skew)), late && begins.After(now.Add(r.Skew)):
@@ -144,13 +91,14 @@ func (r Rules) check(claims map[string]any, now time.Time) (Token, error) {
 	if issuer, _ := claims["iss"].(string); issuer != r.Issuer {
 		return Token{}, fmt.Errorf("the token is by %q, and not by %q (sasl.oauthbearer.expected.issuer)", clip(issuer), r.Issuer)
 	}
-	if !r.isFor(claims["aud"]) {
-		return Token{}, errors.New("the token is for somebody else (aud; sasl.oauthbearer.expected.audience)")
+	switch name := cmp.Or(r.AudienceClaim, "aud"); {
+	case name == NoClaim:
+	case claims[name] == nil:
+		return Token{}, fmt.Errorf("the token does not say for whom it is (%s); sasl.oauthbearer.audience.claim.name can name another claim", name)
+	case !r.isFor(claims[name]):
+		return Token{}, fmt.Errorf("the token is for somebody else (%s; sasl.oauthbearer.expected.audience)", name)
 	}
-	name := r.Subject
-	if name == "" {
-		name = "sub"
-	}
+	name := cmp.Or(r.Subject, "sub")
 	user, _ := claims[name].(string)
 	if strings.TrimSpace(user) == "" {
 		return Token{}, fmt.Errorf("the token does not say who the client is (%s)", name)

@@ -130,3 +130,10 @@ func makeDataDir(fsys vfs.FS, dir string, nodeID int32) (dataDir, error) {
 	}
 	return d, nil
 }
+
+// StoredID returns the id of the node that a data directory belongs to. ok is false if it cannot
+// be read.
+func StoredID(dir string) (id int32, ok bool) {
+	d, err := readDataDir(vfs.OS, dir)
+	return d.NodeID, err == nil
+}

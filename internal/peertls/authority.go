@@ -19,6 +19,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/certs"
@@ -34,6 +35,7 @@ import (
 type Authority struct {
 	// Hosts are names and addresses that the certificates of nodes have, beside the node's id:
 	// nodes then show them to clients, too. Without any, a certificate keeps those that it has.
+	// That of a new node also gets those that all other nodes have.
 	Hosts []string
 
 	dir     string
@@ -188,7 +190,13 @@ func (a *Authority) Node(id int32, lifetime time.Duration, renew bool) (string, 
 // has them.
 func (a *Authority) hosts(path string) (hosts []string, fits bool, err error) {
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-		return a.Hosts, false, nil
+		hosts, err := a.SharedHosts()
+		for _, host := range a.Hosts {
+			if !slices.Contains(hosts, host) {
+				hosts = append(hosts, host)
+			}
+		}
+		return hosts, false, err
 	}
 	list, err := certs.Read(path, "")
 	if err != nil {
@@ -199,6 +207,33 @@ func (a *Authority) hosts(path string) (hosts []string, fits bool, err error) {
 	}
 	lacks := func(host string) bool { return list[0].VerifyHostname(host) != nil }
 	return a.Hosts, !slices.ContainsFunc(a.Hosts, lacks), nil
+}
+
+// SharedHosts returns the names that the certificates of all nodes have. A new node gets them too.
+func (a *Authority) SharedHosts() (shared []string, err error) {
+	entries, err := os.ReadDir(a.dir)
+	if err != nil {
+		return nil, err
+	}
+	first := true
+	for _, e := range entries {
+		if !e.IsDir() || !strings.HasPrefix(e.Name(), "node-") {
+			continue
+		}
+		list, err := certs.Read(filepath.Join(a.dir, e.Name(), CertificateFile), "")
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		own := Hosts(list[0])
+		if first {
+			shared, first = own, false
+		}
+		shared = slices.DeleteFunc(slices.Clone(shared), func(host string) bool { return !slices.Contains(own, host) })
+	}
+	return shared, nil
 }
 
 // Hosts returns the names and addresses of hosts that a certificate is for.

@@ -5,20 +5,34 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
+	"github.com/pelletier/go-toml/v2/unstable"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/fanfold/fanfold/internal/textfile"
 )
 
 // Parse returns the settings in a file, by name. Names are in lower case. known has the
-// names of all settings. If the file has other names, they are returned too.
+// names of all settings. If the file has other names, they are returned too. Values are as
+// they are written: 010 is not 8, and 1.10 is not 1.1.
 func Parse(file string, data []byte, known []string) (map[string]string, error) {
+	return parse(file, data, known, true)
+}
+
+// ParseTyped is Parse with numbers and dates as YAML and TOML define them: 010 is 8 in YAML, and
+// 1_000 is 1000. Earlier releases read all values so.
+func ParseTyped(file string, data []byte, known []string) (map[string]string, error) {
+	return parse(file, data, known, false)
+}
+
+func parse(file string, data []byte, known []string, asWritten bool) (map[string]string, error) {
 	ending := strings.ToLower(strings.TrimPrefix(filepath.Ext(file), "."))
-	var decode func(string) (map[string]any, error)
+	var decode func(text string, asWritten bool) (map[string]any, error)
 	switch ending {
 	case "properties", "conf", "", "env":
 	case "yaml", "yml":
@@ -43,21 +57,67 @@ func Parse(file string, data []byte, known []string) (map[string]string, error) 
 	if err := textfile.CheckUTF8(text); err != nil {
 		return nil, err
 	}
-	tree, err := decode(text)
+	tree, err := decode(text, asWritten)
 	if err != nil {
 		return nil, errors.Join(err, findInvisible(text, ending))
 	}
 	values := map[string]string{}
-	flatten(values, "", tree)
+	if err := flatten(values, "", tree); err != nil {
+		return nil, err
+	}
 	return values, nil
 }
 
-func decodeYAML(text string) (tree map[string]any, err error) {
-	return tree, yaml.Unmarshal([]byte(text), &tree)
+func decodeYAML(text string, asWritten bool) (tree map[string]any, err error) {
+	var document yaml.Node
+	if err := yaml.Unmarshal([]byte(text), &document); err != nil || document.IsZero() {
+		return nil, err
+	}
+	if asWritten {
+		keepText(&document)
+	}
+	err = document.Decode(&tree)
+	return tree, err
 }
 
-func decodeTOML(text string) (tree map[string]any, err error) {
+// keepText marks the numbers, dates and booleans below a node as strings.
+func keepText(n *yaml.Node) {
+	if n.Kind == yaml.ScalarNode && slices.Contains([]string{"!!int", "!!float", "!!timestamp", "!!bool"}, n.ShortTag()) {
+		n.Tag = "!!str"
+	}
+	for _, child := range n.Content {
+		keepText(child)
+	}
+}
+
+// quoteFloats puts the numbers with a fraction of a valid TOML text in quotes.
+func quoteFloats(text string) []byte {
+	var p unstable.Parser
+	p.Reset([]byte(text))
+	var out []byte
+	copied := 0
+	var walk func(n *unstable.Node)
+	walk = func(n *unstable.Node) {
+		if n.Kind == unstable.Float {
+			at := int(p.Range(n.Data).Offset)
+			out, copied = fmt.Appendf(out, "%s'%s'", text[copied:at], n.Data), at+len(n.Data)
+		}
+		for children := n.Children(); children.Next(); {
+			walk(children.Node())
+		}
+	}
+	for p.NextExpression() {
+		walk(p.Expression())
+	}
+	return append(out, text[copied:]...)
+}
+
+func decodeTOML(text string, asWritten bool) (tree map[string]any, err error) {
 	err = toml.Unmarshal([]byte(text), &tree)
+	if err == nil && asWritten {
+		tree = nil
+		err = toml.Unmarshal(quoteFloats(text), &tree)
+	}
 	var place *toml.DecodeError
 	if errors.As(err, &place) {
 		line, _ := place.Position()
@@ -68,7 +128,7 @@ func decodeTOML(text string) (tree map[string]any, err error) {
 
 // decodeJSON keeps numbers as they are written. As floats, large ones would become
 // 6.7108864e+07, or another number.
-func decodeJSON(text string) (tree map[string]any, err error) {
+func decodeJSON(text string, _ bool) (tree map[string]any, err error) {
 	decoder := json.NewDecoder(strings.NewReader(text))
 	decoder.UseNumber()
 	err = decoder.Decode(&tree)
@@ -101,22 +161,31 @@ func findInvisible(text, ending string) error {
 }
 
 // flatten joins the keys of nested tables with dots: `log: {dirs: x}` is log.dirs. A key
-// without a value is left out.
-func flatten(values map[string]string, prefix string, tree map[string]any) {
-	for key, value := range tree {
-		name := prefix + strings.ToLower(key)
-		switch value := value.(type) {
+// without a value is left out. A name that comes twice must have the same value.
+func flatten(values map[string]string, prefix string, tree map[string]any) error {
+	for _, key := range slices.Sorted(maps.Keys(tree)) {
+		name, text := prefix+strings.ToLower(key), ""
+		switch value := tree[key].(type) {
 		case nil:
+			continue
 		case map[string]any:
-			flatten(values, name+".", value)
+			if err := flatten(values, name+".", value); err != nil {
+				return err
+			}
+			continue
 		case []any:
 			items := make([]string, len(value))
 			for i, item := range value {
 				items[i] = fmt.Sprint(item)
 			}
-			values[name] = strings.Join(items, ",")
+			text = strings.Join(items, ",")
 		default:
-			values[name] = fmt.Sprint(value)
+			text = fmt.Sprint(value)
 		}
+		if before, twice := values[name]; twice && before != text {
+			return fmt.Errorf("%s is set twice with different values, for example once with dots and once in a nested table; remove one", name)
+		}
+		values[name] = text
 	}
+	return nil
 }

@@ -107,6 +107,13 @@ func TestTables(t *testing.T) {
 	}
 }
 
+func TestValuesStayAsWritten(t *testing.T) {
+	expect(t, "a.yaml", "node.id: 010\nbroker.rack: &r 1.10\nlog: {<<: {dirs: 2026-01-02}}\nlisteners: [*r, True]", "node.id=010", "broker.rack=1.10", "log.dirs=2026-01-02", "listeners=1.10,True")
+	expect(t, "a.toml", "broker.rack = 1.10 # 2.0\nlog = {dirs = 2.50}\nlisteners = [1.0, 'a']", "broker.rack=1.10", "log.dirs=2.50", "listeners=1.0,a")
+	expect(t, "a.yaml", "log.dirs: a\nlog: {dirs: a}", "log.dirs=a")
+	expect(t, "a.yaml", "# nothing")
+}
+
 func TestRefusalsNameTheCause(t *testing.T) {
 	for _, c := range []struct{ file, content, want string }{
 		{"a.properties", "# c\n\nlisteners\n", `line 3 is not name=value: "listeners"`},
@@ -117,6 +124,9 @@ func TestRefusalsNameTheCause(t *testing.T) {
 		{"a.toml", "listeners = 'a'\nx = y", "line 2: "},
 		{"a.json", "{\n\"a\": 1,\n}", "line 3: "},
 		{"a.json", "{} {}", "more than one JSON value"},
+		{"a.yaml", "log.dirs: a\nlog: {dirs: b}", "log.dirs is set twice"},
+		{"a.toml", "'log.dirs' = 'a'\n[log]\ndirs = 'b'", "log.dirs is set twice"},
+		{"a.json", `{"log.dirs": "a", "Log.Dirs": "b"}`, "log.dirs is set twice"},
 		{"a.json", "", "it is empty"},
 		{"a.env", "FANFOLD_NODE_ID=1\nexport FANFOLD_LOG_DIRS=x", `line 2: "export FANFOLD_LOG_DIRS" is no variable's name`},
 		{"a.env", "A='\n\n'\nnothing\nB=c", `line 4 is not NAME=value: "nothing"`},

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/mattn/go-runewidth"
 )
 
 // A Column is a heading and the side its cells keep to.
@@ -123,48 +125,10 @@ func (t *Table) line(out *bufio.Writer, cells []string, columns, widths []int, d
 	out.WriteByte('\n')
 }
 
+// measure ignores the locale, so that a table is the same everywhere.
+var measure = &runewidth.Condition{StrictEmojiNeutral: true}
+
 // Width is the number of terminal cells that s takes: none for combining marks
 // and format characters, two for East Asian wide characters and emoji (Unicode
 // annex 11), one for all else.
-func Width(s string) int {
-	width := 0
-	for _, r := range s {
-		switch {
-		case r < 0x300:
-			width++
-		case unicode.In(r, unicode.Mn, unicode.Me, unicode.Cf):
-		case unicode.Is(wide, r):
-			width += 2
-		default:
-			width++
-		}
-	}
-	return width
-}
-
-// wide holds the blocks that annex 11 calls wide or fullwidth, coarsely.
-var wide = &unicode.RangeTable{
-	R16: []unicode.Range16{
-		{Lo: 0x1100, Hi: 0x115f, Stride: 1},
-		{Lo: 0x231a, Hi: 0x231b, Stride: 1},
-		{Lo: 0x2e80, Hi: 0x303e, Stride: 1},
-		{Lo: 0x3041, Hi: 0x33ff, Stride: 1},
-		{Lo: 0x3400, Hi: 0x4dbf, Stride: 1},
-		{Lo: 0x4e00, Hi: 0x9fff, Stride: 1},
-		{Lo: 0xa000, Hi: 0xa4cf, Stride: 1},
-		{Lo: 0xa960, Hi: 0xa97f, Stride: 1},
-		{Lo: 0xac00, Hi: 0xd7a3, Stride: 1},
-		{Lo: 0xf900, Hi: 0xfaff, Stride: 1},
-		{Lo: 0xfe30, Hi: 0xfe6f, Stride: 1},
-		{Lo: 0xff00, Hi: 0xff60, Stride: 1},
-		{Lo: 0xffe0, Hi: 0xffe6, Stride: 1},
-	},
-	R32: []unicode.Range32{
-		{Lo: 0x16fe0, Hi: 0x18aff, Stride: 1},
-		{Lo: 0x1b000, Hi: 0x1b2ff, Stride: 1},
-		{Lo: 0x1f300, Hi: 0x1f64f, Stride: 1},
-		{Lo: 0x1f680, Hi: 0x1f6ff, Stride: 1},
-		{Lo: 0x1f900, Hi: 0x1faff, Stride: 1},
-		{Lo: 0x20000, Hi: 0x3fffd, Stride: 1},
-	},
-}
+func Width(s string) int { return measure.StringWidth(s) }

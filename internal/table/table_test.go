@@ -41,7 +41,7 @@ func TestTableDecoratesHeadingsWithoutMovingColumns(t *testing.T) {
 }
 
 func TestWidth(t *testing.T) {
-	for s, want := range map[string]int{"": 0, "abc": 3, "é": 1, "日本": 4, "e\u0301": 1, "🎉": 2, "\u200b": 0, "ＡＢ": 4} {
+	for s, want := range map[string]int{"": 0, "abc": 3, "é": 1, "日本": 4, "e\u0301": 1, "🎉": 2, "\u200b": 0, "ＡＢ": 4, "✅": 2, "👩\u200d💻": 2} {
 		if got := Width(s); got != want {
 			t.Errorf("Width(%q) = %d, want %d", s, got, want)
 		}

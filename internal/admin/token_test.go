@@ -1,0 +1,46 @@
+package admin
+
+import (
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+)
+
+func TestTokensOfAProviderWithItsOwnAuthority(t *testing.T) {
+	var asked atomic.Int32
+	provider := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, secret, _ := r.BasicAuth(); secret != "a+b/c" {
+			http.Error(w, `{"error":"invalid_client"}`, http.StatusUnauthorized)
+			return
+		}
+		asked.Add(1)
+		_, _ = fmt.Fprintf(w, `{"access_token":"good","expires_in":%s}`, r.FormValue("scope"))
+	}))
+	provider.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
+	provider.StartTLS()
+	defer provider.Close()
+	pool := x509.NewCertPool()
+	pool.AddCert(provider.Certificate())
+	for _, lasts := range []string{`3599`, `"3599"`, `3599.5`} {
+		asked.Store(0)
+		tokens := &Tokens{URL: provider.URL, ClientID: "c", ClientSecret: "a+b/c", Scope: lasts, Authorities: pool}
+		for range 2 {
+			if token, err := tokens.Token(t.Context()); token != "good" || asked.Load() != 1 {
+				t.Errorf("expires_in %s: %q after %d requests, %v", lasts, token, asked.Load(), err)
+			}
+		}
+	}
+	for want, tokens := range map[string]*Tokens{
+		"401 Unauthorized invalid_client": {URL: provider.URL, ClientSecret: "wrong", Authorities: pool},
+		"https.ca.location":               {URL: provider.URL},
+	} {
+		if _, err := tokens.Token(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v; want %q", err, want)
+		}
+	}
+}

@@ -16,6 +16,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/acl"
 	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queuewire"
 	"github.com/fanfold/fanfold/internal/share"
 	"github.com/fanfold/fanfold/internal/wire"
 	"github.com/fanfold/fanfold/log"
@@ -60,6 +61,7 @@ type shareFetchCall struct {
 	code    *kerr.Error // of the whole answer
 	text    string
 	fetch   queue.Fetch
+	paced   bool // the member has not said that it paces itself
 
 	// left is how many things must still happen before the answer is sent: the
 	// acknowledgements of each partition are stored, and there are records or the wait is
@@ -104,6 +106,7 @@ func (c *conn) startShareFetch(k *call, body *wire.Buffer, request []byte) error
 	k.answer = f
 	c.push(k)
 	f.left.Store(1)
+	f.paced = !queuewire.IsSelfPaced(&f.request.UnknownTags)
 	opened := f.open()
 	body.Free() // tagged fields are still parts of it
 	switch {
@@ -111,7 +114,7 @@ func (c *conn) startShareFetch(k *call, body *wire.Buffer, request []byte) error
 		f.acknowledge()
 		f.acquire()
 	case f.code == kerr.ShareSessionLimitReached && f.request.MaxWaitMillis > 0:
-		f.await() // otherwise the client would ask again at once, and so on
+		f.await(longestWait) // otherwise the client would ask again at once, and so on
 	}
 	f.done(byReader)
 	return nil
@@ -291,6 +294,14 @@ func (f *shareFetchCall) acquire() {
 		Member: f.key.member, MaxBytes: min(int(req.MaxBytes), int(f.srv.settings().FetchMaxBytes), cmp.Or(f.call.mostBytes, math.MaxInt)),
 		Limits: share.Limits{MaxRecords: int(req.MaxRecords), Exact: req.ShareAcquireMode == acquireRecords, BatchRecords: int(req.BatchSize)},
 	}
+	wait := longestWait
+	if f.paced {
+		var pause time.Duration
+		f.fetch.Pace = f.session.pace
+		if f.fetch.Allowance, pause = f.fetch.Pace.Allowance(f.srv.shares, f.fetch.Limits.Exact); f.fetch.Allowance == 0 {
+			wait = pause
+		}
+	}
 	next, some := f.fetch, false
 	for i := range f.items {
 		it := &f.items[i]
@@ -299,22 +310,23 @@ func (f *shareFetchCall) acquire() {
 			next.MaxBytes -= it.taken.Records.Len()
 			for _, d := range it.taken.Deliveries {
 				next.Limits.MaxRecords -= int(d.Last - d.First + 1)
+				next.Allowance -= d.Last - d.First + 1
 			}
 		}
 		some = some || it.err != nil || len(it.taken.Deliveries) > 0
 	}
 	if !some && req.MaxWaitMillis > 0 && len(f.items) > 0 {
-		f.await()
+		f.await(wait)
 	}
 }
 
-// await puts the fetch into the line of each partition.
-func (f *shareFetchCall) await() {
+// await puts the fetch into the line of each partition, for that long at most.
+func (f *shareFetchCall) await(longest time.Duration) {
 	f.left.Add(1)
 	f.srv.metrics.waiting.Inc()
 	f.srv.release(&f.call.granted)
 	f.wait = queue.NewWait(f.fetch, func() { f.waited(byCallback) })
-	f.timer = time.AfterFunc(min(time.Duration(f.request.MaxWaitMillis)*time.Millisecond, longestWait), func() { f.waited(byWorker) })
+	f.timer = time.AfterFunc(min(time.Duration(f.request.MaxWaitMillis)*time.Millisecond, longest), func() { f.waited(byWorker) })
 	for i := range f.items {
 		if f.items[i].read && f.items[i].partition != nil {
 			f.wait.Enter(f.items[i].partition)

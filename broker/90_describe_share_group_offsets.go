@@ -118,12 +118,7 @@ func (s *Server) describeShareOffset(ctx context.Context, k share.Key, p *kmsg.D
 		return
 	}
 	p.StartOffset, p.LeaderEpoch = loaded.State.Start(), loaded.Epoch
-	p.Lag = max(0, last-p.StartOffset)
-	for b := range loaded.State.Batches {
-		if b.Status == share.Acknowledged || b.Status == share.Archived {
-			p.Lag = max(0, p.Lag-(b.Last-b.First+1))
-		}
-	}
+	p.Lag = max(0, last-p.StartOffset-loaded.Finished)
 }
 
 // lookIntoShare adds what a request with queuewire.Look asks for.

@@ -91,6 +91,9 @@ func (s *Server) positionsHere() *positions {
 			one := s.shareStates.shards.At(i)
 			p.states[int32(i)] = one != nil && one.View(func(m *sharestate.Machine) {
 				for k, start := range m.Starts {
+					if !s.stateChecked(m, k) {
+						start = 0
+					}
 					at := noPosition
 					if w.spare[k.Group] {
 						at.spare = start

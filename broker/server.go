@@ -181,6 +181,7 @@ func (s *Server) Serve(node Node) {
 // fetches are answered at once. When the drain timeout is over or ctx ends, it closes all
 // connections.
 func (s *Server) Close(ctx context.Context) error {
+	s.shares.Stop(ctx)
 	s.mu.Lock()
 	s.mu.closing = true
 	s.stop.Do(func() { close(s.stopped) })

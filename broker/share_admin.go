@@ -151,6 +151,7 @@ func (s *Server) asLeader(a leaderAsk, done func(leaderAnswer, error)) {
 		var p *queue.Partition
 		if p, err = s.shares.Partition(a.key, r); err == nil {
 			p.CheckTransactions()
+			p.ReadAhead()
 		}
 	}
 	switch {

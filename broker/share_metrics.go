@@ -32,7 +32,7 @@ func registerShareMetrics(reg prometheus.Registerer, s *Server) {
 	}
 	reg.MustRegister(&shareMetrics{
 		srv: s,
-		records: desc("fanfold_share_records", "Records of a topic that a share group has not finished with, in partitions that this node leads: ready, locked, delayed, or dead and not in the dead-letter topic yet.",
+		records: desc("fanfold_share_records", "Records of a topic that a share group has not finished with, in partitions that this node leads: ready, locked, delayed, blocked by their key or an open transaction, or dead and not in the dead-letter topic yet.",
 			"group", "topic", "state"),
 		oldest:    desc("fanfold_share_oldest_seconds", "Age of the oldest record that a share group has not finished with, by its batch's timestamp; 0 where there is none.", "group", "topic"),
 		delivered: desc("fanfold_share_deliveries_total", "Deliveries of records to members of a share group.", "group", "topic"),
@@ -63,6 +63,7 @@ func (m *shareMetrics) Collect(ch chan<- prometheus.Metric) {
 			sum.Ready += s.Ready
 			sum.Locked += s.Locked
 			sum.Delayed += s.Delayed
+			sum.Blocked += s.Blocked
 			sum.Dead += s.Dead
 			sum.Add(&s.Counters)
 		}
@@ -83,13 +84,14 @@ func (m *shareMetrics) Collect(ch chan<- prometheus.Metric) {
 }
 
 func (m *shareMetrics) collect(ch chan<- prometheus.Metric, group, topic string, s *queue.Stats) {
-	for state, n := range map[string]int64{"ready": s.Ready, "locked": s.Locked, "delayed": s.Delayed, "dead": s.Dead} {
+	for state, n := range map[string]int64{"ready": s.Ready, "locked": s.Locked, "delayed": s.Delayed, "blocked": s.Blocked, "dead": s.Dead} {
 		ch <- prometheus.MustNewConstMetric(m.records, prometheus.GaugeValue, float64(n), group, topic, state)
 	}
 	ch <- prometheus.MustNewConstMetric(m.oldest, prometheus.GaugeValue, s.Age(time.Now()).Seconds(), group, topic)
 	ch <- prometheus.MustNewConstMetric(m.delivered, prometheus.CounterValue, float64(s.Delivered), group, topic)
 	for how, n := range map[string]int64{
 		"accepted": s.Accepted, "released": s.Released, "rejected": s.Rejected, "timed out": s.TimedOut, "member left": s.Left,
+		"not started": s.Returned,
 	} {
 		ch <- prometheus.MustNewConstMetric(m.ended, prometheus.CounterValue, float64(n), group, topic, how)
 	}

@@ -36,6 +36,8 @@ func acknowledgement(first, last int64, types []int8, tags *kmsg.Tags) (share.Ac
 		case queuewire.TagReason:
 			_, n := binary.Uvarint(value) // the schema has checked this already
 			a.Options.Reason = clipReason(string(value[n:]))
+		case queuewire.TagNotStarted:
+			a.Options.NotStarted = true
 		case queuewire.TagTransaction:
 			in := &a.Options.Transaction
 			in.ID, in.Producer, in.Epoch, _ = queuewire.TransactionOf(value) // the schema has checked this already

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/share"
 )
 
@@ -30,6 +31,7 @@ type sharePartitionKey struct {
 type shareSession struct {
 	key  shareSessionKey
 	conn *conn
+	pace *queue.Pace
 
 	mu struct {
 		sync.Mutex
@@ -66,10 +68,11 @@ func newShareSessions(srv *Server) *shareSessions {
 func (s *shareSessions) open(c *conn, key shareSessionKey) (*shareSession, *kerr.Error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n := &shareSession{key: key, conn: c}
+	n := &shareSession{key: key, conn: c, pace: new(queue.Pace)}
 	n.mu.epoch = 1
 	if old := s.mu.byKey[key]; old != nil {
 		s.remove(old)
+		n.pace = old.pace
 		old.mu.Lock()
 		n.leave(s.srv, old.worked())
 		old.mu.Unlock()

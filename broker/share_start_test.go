@@ -3,11 +3,13 @@ package broker
 import (
 	"context"
 	"maps"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/share"
+	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -19,6 +21,12 @@ func TestLargeStatesAreLoadedAtTheStart(t *testing.T) {
 		node.static["share.coordinator.state.topic.num.partitions"] = "2"
 		k := share.Key{Group: "workers", Topic: node.topic("jobs", 1, nil).ID}
 		s := pipeServer(t, node, Config{})
+		jobs := testBatch(t, slices.Repeat([]string{"x"}, delayed)...)
+		r, err := node.Replica(k.Topic, 0)
+		must(t, err)
+		produced := make(chan error, 1)
+		r.Produce(jobs, partition.AcksAll, 0, letterSink(func(_ int64, err error) { produced <- err }))
+		must(t, <-produced)
 		state, later := share.State{}, time.Now().Add(time.Hour)
 		for i := range int64(delayed) {
 			state.Batches = append(state.Batches, share.Batch{First: i, Last: i, NotBefore: later.Add(time.Duration(i) * time.Second)})

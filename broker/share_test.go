@@ -256,7 +256,7 @@ func TestShareFetchAtADeposedLeader(t *testing.T) {
 		t.Errorf("it delivers %+v", got.AcquiredRecords)
 	}
 	node.unsure.Store(false)
-	if got := a.fetchSome(1); !maps.Equal(got, map[int64]int16{0: 2}) {
+	if got := a.fetchSome(1); !maps.Equal(got, map[int64]int16{0: 1}) { // the member never had it
 		t.Errorf("afterwards a has %v", got)
 	}
 }

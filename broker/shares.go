@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -20,15 +21,14 @@ import (
 	"github.com/fanfold/fanfold/internal/shard"
 	"github.com/fanfold/fanfold/internal/share"
 	"github.com/fanfold/fanfold/internal/sharestate"
+	"github.com/fanfold/fanfold/internal/spill"
 	"github.com/fanfold/fanfold/internal/units"
+	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/protocol"
 )
 
 // shareStateTopic is the topic that has the state of share groups.
 const shareStateTopic = node.ShareStateTopic
-
-// maxShareStateBytes limits a batch of that topic. A snapshot is a single record.
-const maxShareStateBytes = 64 << 20
 
 // maxSharePartitions is the largest number of share partitions of a node.
 const maxSharePartitions = 100_000
@@ -38,10 +38,31 @@ const maxSharePartitions = 100_000
 type shareStore struct {
 	*coordinators[*sharestate.Machine]
 	batches, records prometheus.Counter
+	pages            *spill.Store // of large states, and of the share partitions that run them
+}
+
+// pageMemory is how many bytes of such pages stay in memory. The others go to a scratch file.
+const pageMemory = 16 << 20
+
+func (s *Server) newPages() *spill.Store {
+	return spill.New(spill.Config{
+		MemoryBytes: pageMemory,
+		Create: func() (spill.File, error) {
+			n, ok := s.node.(interface{ ScratchFile() (vfs.File, error) })
+			if !ok {
+				return nil, errors.New("the node has no data directory")
+			}
+			return n.ScratchFile()
+		},
+		Failed: func(err error) {
+			s.log.Warn("the index of waiting jobs cannot be written to disk, and stays in memory", "error", err)
+		},
+	})
 }
 
 func newShareStore(s *Server) *shareStore {
 	st := &shareStore{
+		pages: s.newPages(),
 		batches: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "fanfold_share_state_batches_total", Help: "Batches of states of share groups that were written.",
 		}),
@@ -53,7 +74,7 @@ func newShareStore(s *Server) *shareStore {
 		s.cfg.Registerer.MustRegister(st.batches, st.records)
 	}
 	st.coordinators = newCoordinators(s, coordinatorKind[*sharestate.Machine]{
-		topic: shareStateTopic, maxBatchBytes: maxShareStateBytes, shard: st.shard,
+		topic: shareStateTopic, maxBatchBytes: sharestate.MaxBatchBytes, shard: st.shard,
 		changed: func(*cluster.Image) { s.shares.Reconfigure() },
 		began:   func(number int32) { s.wg.Go(func() { s.tendShares(st.shards.At(int(number))) }) },
 		create: func(set *configs.Settings) cluster.TopicSpec {
@@ -73,18 +94,16 @@ func newShareStore(s *Server) *shareStore {
 
 func (s *shareStore) shard() shard.Config[*sharestate.Machine] {
 	return shard.Config[*sharestate.Machine]{
-		New: sharestate.New, Holds: "states of share groups",
+		New: func() *sharestate.Machine { return sharestate.New(s.pages) }, Holds: "states of share groups",
 		Batches: s.batches, Records: s.records,
 	}
 }
 
-// storedMemory is about what a batch of a state takes, and as much again for garbage.
-const storedMemory = 130
-
 // memory returns about how many bytes the states on this node take.
 func (s *shareStore) memory() (bytes int64) {
+	bytes, _ = s.pages.Size()
 	for _, one := range s.shards.All() {
-		one.View(func(m *sharestate.Machine) { bytes += int64(m.Batches()) * storedMemory })
+		one.View(func(m *sharestate.Machine) { bytes += m.Memory() })
 	}
 	return bytes
 }
@@ -107,19 +126,34 @@ func (s *shareStore) Load(ctx context.Context, k share.Key, epoch int32, session
 	return l.State, l.Known, err
 }
 
-// askState returns the answer to a load or a peek.
+// extended reports whether the feature level allows states in parts.
+func (s *shareStore) extended() bool {
+	return s.srv.node.Image().FeatureLevel() >= node.QueueStateLevel
+}
+
+// askState returns the answer to a load or a peek. Another node sends a large state in parts. It
+// does not change between them, because only the session that loads it may save.
 func (s *shareStore) askState(ctx context.Context, ask sharestate.Ask) (sharestate.Loaded, error) {
 	type result struct {
-		loaded sharestate.Loaded
+		answer any
 		err    error
 	}
-	done := make(chan result, 1)
-	s.ask(ctx, shareAsk{Ask: ask, answered: func(answer any, err error) {
-		l, _ := answer.(sharestate.Loaded)
-		done <- result{l, err}
-	}})
-	r := <-done
-	return r.loaded, cmp.Or(r.err, r.loaded.Err)
+	ask.Partial = s.extended()
+	state, done := &share.Stored{Pages: s.pages}, make(chan result, 1)
+	for {
+		s.ask(ctx, shareAsk{Ask: ask, answered: func(answer any, err error) { done <- result{answer, err} }})
+		r := <-done
+		encoded, ok := r.answer.([]byte)
+		if !ok {
+			l, _ := r.answer.(sharestate.Loaded)
+			return l, cmp.Or(r.err, l.Err)
+		}
+		l, next, err := sharestate.ParseLoaded(encoded, state)
+		if err != nil || next == 0 {
+			return l, err
+		}
+		ask.From = next
+	}
 }
 
 // Save stores changes.
@@ -235,6 +269,10 @@ func (a *shareAsk) settle(answer any) {
 // encode returns the request in the form for another node.
 func (a *shareAsk) encode() []byte {
 	switch {
+	case a.Load && a.Partial:
+		return sharestate.AppendPart(nil, a.Key, a.Epoch, a.Session, a.From)
+	case a.Peek && a.Partial:
+		return sharestate.AppendSummary(nil, a.Key)
 	case a.Load:
 		return sharestate.AppendLoad(nil, a.Key, a.Epoch, a.Session)
 	case a.Delete:
@@ -249,6 +287,7 @@ func (a *shareAsk) encode() []byte {
 func (s *shareStore) submit(to *shard.Shard[*sharestate.Machine], ask sharestate.Ask, done func(answer any, err *kerr.Error)) {
 	t := &shareToken{done}
 	to.Submit(shard.Request[*sharestate.Machine]{Token: t, Urgent: true, Step: func(m *sharestate.Machine, now time.Time, out *machine.Effects) {
+		m.Extended = m.Extended || s.extended()
 		switch {
 		case ask.Load:
 			m.Load(now, t, ask.Key, ask.Epoch, ask.Session, out)
@@ -319,6 +358,10 @@ func (s *shareStore) answerPeer(request []byte, reply func([]byte, error)) {
 			reply(nil, refused)
 			return
 		}
+		if l, ok := answer.(sharestate.Loaded); ok && l.Err == nil && ask.Partial {
+			reply(sharestate.AppendPartial([]byte{shareAnswered}, l, &ask))
+			return
+		}
 		reply(encodeShareAnswer(answer), nil)
 	})
 }
@@ -347,7 +390,7 @@ func decodeShareAnswer(ask sharestate.Ask, b []byte) (any, error) {
 	case len(b) == 0 || b[0] != shareAnswered:
 		return nil, errPeerMessage
 	case ask.Load, ask.Peek:
-		return sharestate.ParseLoaded(b[1:])
+		return bytes.Clone(b[1:]), nil // askState reads it
 	}
 	return nil, nil
 }
@@ -360,7 +403,13 @@ func newShares(s *Server) *queue.Hub {
 	return queue.New(queue.Config{
 		Store: s.shareStates, MaxPartitions: maxSharePartitions, Logger: s.log,
 		Group: s.shareConfig, DeadLetters: shareLetters{s}, TransactionOpen: s.shareTransactionOpen,
-		Begin: s.beginShare,
+		Begin: s.beginShare, Pages: s.shareStates.pages,
+		TopicName: func(id [16]byte) string {
+			if t := s.node.Image().TopicByID(id); t != nil {
+				return t.Name
+			}
+			return cluster.TopicID(id).String()
+		},
 	})
 }
 
@@ -386,7 +435,11 @@ func (s *Server) beginShare(ctx context.Context, k share.Key, l queue.Log) (int6
 
 // runShares runs the coordinators of share groups' state until the server closes.
 func (s *Server) runShares() {
+	defer s.shareStates.pages.Close()
 	defer s.shares.Close()
+	if n, ok := s.node.(interface{ SetLeases(node.Leases) }); ok {
+		n.SetLeases(s.shares)
+	}
 	if peers, ok := s.node.(nodePeers); ok {
 		peers.AnswerPeers(s.answerPeer)
 	}
@@ -407,6 +460,7 @@ const tendInterval = 5 * time.Second
 
 func (s *Server) tendAllShares() {
 	for s.sleep(tendInterval) {
+		s.shareStates.pages.Trim()
 		for _, one := range s.shareStates.shards.All() {
 			s.tendShares(one)
 		}
@@ -421,7 +475,14 @@ func (s *Server) tendShares(of *shard.Shard[*sharestate.Machine]) {
 		return // it was stopped meanwhile
 	}
 	var keys []share.Key
-	of.View(func(m *sharestate.Machine) { keys = slices.Collect(m.Waiting) })
+	of.View(func(m *sharestate.Machine) {
+		keys = slices.Collect(m.Waiting)
+		for k := range m.Starts {
+			if s.node.Leader(k.Topic, k.Partition).Epoch-m.Epoch(k) >= machine.RestoredEpochs {
+				keys = append(keys, k) // its leader has to check it against the log
+			}
+		}
+	})
 	ctx, cancel := context.WithCancel(s.ctx)
 	time.AfterFunc(tendInterval, cancel) // then the next round begins
 	for _, k := range keys {
@@ -429,6 +490,13 @@ func (s *Server) tendShares(of *shard.Shard[*sharestate.Machine]) {
 			s.askLeader(ctx, leaderAsk{kind: leaderTend, key: k}, func(leaderAnswer, error) {})
 		}
 	}
+}
+
+// stateChecked reports whether the state of a share partition is known to fit its log. After a restore
+// it may be ahead until its leader has loaded it, and does not say what may be deleted.
+func (s *Server) stateChecked(m *sharestate.Machine, k share.Key) bool {
+	epoch := s.node.Leader(k.Topic, k.Partition).Epoch
+	return epoch >= 0 && epoch-m.Epoch(k) < machine.RestoredEpochs
 }
 
 // shareGroup returns the configs of a share group.
@@ -450,5 +518,6 @@ func (s *Server) shareConfig(id string) share.Config {
 		LockDuration: units.Millis(int64(c.LockMillis)), DeliveryLimit: int(c.DeliveryCountLimit), MaxAcquired: int(c.MaxAcquired),
 		NoRenewal: !c.Renew, DeadLetters: c.DeadLetterTopic != "", Backoff: backoffOf(&c),
 		Paused: c.Paused, Later: c.Delays, Ordered: c.OrderByKey, Committed: c.ReadCommitted,
+		Paced: c.Paced, StrictDelays: c.RejectInvalidDelays,
 	}
 }

@@ -85,6 +85,10 @@ var shareGroupDefinitions = []Definition{
 		Doc: "With key, records with the same key are delivered in their order, one at a time. The broker then has to read all records, compressed ones too."},
 	{Name: "fanfold.delivery.delays", Type: Boolean, Default: "false", Group: groupShare, Own: true,
 		Doc: "Whether the broker obeys the headers fanfold.deliver.at and fanfold.deliver.after, which say when a record is to be delivered. It then has to read all records, compressed ones too."},
+	{Name: "fanfold.delivery.delays.invalid", Type: String, Default: "deliver", Valid: oneOf("deliver", "reject"), Group: groupShare, Own: true,
+		Doc: "What becomes of a record whose delay cannot be read: it is delivered at once, and the log says so (deliver), or it becomes a dead letter, if the group has a topic for them (reject)."},
+	{Name: "fanfold.delivery.paced", Type: Boolean, Default: "false", Group: groupShare, Own: true,
+		Doc: "Whether the broker paces the members. A member then has no more records than it has shown that it can finish in half a lock time, beginning with one, and gets no more than its share of those that are ready."},
 	{Name: "fanfold.retry.backoff.ms", Type: Long, Unit: Milliseconds, Default: "0", Valid: between(0, maxBackoffMillis), Group: groupShare, Own: true,
 		Doc: "How long a record waits after its first delivery has failed. With 0 it is delivered again at once."},
 	{Name: "fanfold.retry.backoff.policy", Type: String, Default: "exponential", Valid: oneOf("fixed", "linear", "exponential"), Group: groupShare, Own: true,
@@ -162,6 +166,9 @@ type ShareGroupConfig struct {
 	BackoffPolicy    string // fixed, linear or exponential
 	MaxBackoffMillis int64
 	BackoffJitter    float64
+
+	Paced               bool // members get no more than they can finish in time
+	RejectInvalidDelays bool // a record whose delay cannot be read becomes a dead letter
 }
 
 func (v values) shareGroup() ShareGroupConfig {
@@ -186,5 +193,8 @@ func (v values) shareGroup() ShareGroupConfig {
 		BackoffPolicy:      get[string](v, "fanfold.retry.backoff.policy"),
 		MaxBackoffMillis:   get[int64](v, "fanfold.retry.backoff.max.ms"),
 		BackoffJitter:      get[float64](v, "fanfold.retry.backoff.jitter"),
+
+		Paced:               get[bool](v, "fanfold.delivery.paced"),
+		RejectInvalidDelays: get[string](v, "fanfold.delivery.delays.invalid") == "reject",
 	}
 }

@@ -60,6 +60,7 @@ type ShareSnapshotValue struct {
 	DeliveryComplete int32
 	Batches          []ShareStateBatch
 	ShareLetters
+	ShareExtension
 }
 
 // ShareUpdateValue is what has changed since the snapshot of the same epoch, or since
@@ -71,7 +72,32 @@ type ShareUpdateValue struct {
 	DeliveryComplete int32 // as in ShareSnapshotValue
 	Batches          []ShareStateBatch
 	ShareLetters
+	ShareExtension
 }
+
+// ShareExtension is Fanfold's own. It is written from feature level 5 on.
+type ShareExtension struct {
+	// EpochsBehind is LeaderEpoch less the epoch of the leader that has changed the state last. It is
+	// not 0 after a new leader has only loaded the state.
+	EpochsBehind int32
+	Part         SharePart
+	// Packed has more batches, in the form that docs/format.md describes. After parsing, it is a
+	// part of the value's bytes.
+	Packed []byte
+}
+
+// SharePart says what a record has to do with the snapshot of a large state. Such a snapshot is a
+// snapshot record without batches, and updates that together have all of them. Ordinary updates may
+// come in between.
+type SharePart int8
+
+// The parts.
+const (
+	ShareWhole     SharePart = iota // nothing: it is an ordinary snapshot or update
+	ShareFirstPart                  // the snapshot record; the earlier state still holds
+	ShareNextPart
+	ShareLastPart // after it, the records before the first part are not needed
+)
 
 // ShareLetters is Fanfold's own. It says which producer writes dead letters, where to, and
 // which number the next one gets.
@@ -121,6 +147,9 @@ const (
 	tagShareProducer  = 10000
 	tagShareLetter    = 10001
 	tagSharePlace     = 10002 // of letters: topic id, partition, offset
+	tagShareBehind    = 10003
+	tagSharePart      = 10004
+	tagSharePacked    = 10005
 	tagShareNotBefore = 10000
 	tagShareCause     = 10002
 	tagShareReason    = 10003
@@ -144,7 +173,7 @@ func (v ShareSnapshotValue) AppendWith(dst []byte, n int, batches iter.Seq[Share
 	w.int64(v.CreateMillis)
 	w.int64(v.WriteMillis)
 	w.shareBatches(n, batches)
-	w.shareTags(v.DeliveryComplete, v.ShareLetters)
+	w.shareTags(v.DeliveryComplete, v.ShareLetters, v.ShareExtension)
 	return w.buf
 }
 
@@ -155,7 +184,7 @@ func (v ShareUpdateValue) Append(dst []byte) []byte {
 	w.int32(v.LeaderEpoch)
 	w.int64(v.StartOffset)
 	w.shareBatches(len(v.Batches), slices.Values(v.Batches))
-	w.shareTags(v.DeliveryComplete, v.ShareLetters)
+	w.shareTags(v.DeliveryComplete, v.ShareLetters, v.ShareExtension)
 	return w.buf
 }
 
@@ -177,13 +206,21 @@ func (w *writer) shareBatches(n int, batches iter.Seq[ShareStateBatch]) {
 	}
 }
 
-func (w *writer) shareTags(complete int32, letters ShareLetters) {
+func (w *writer) shareTags(complete int32, letters ShareLetters, ext ShareExtension) {
 	done := tagged{tag: tagShareComplete}
 	if complete != -1 {
 		done.put = func(w *writer) { w.int32(complete) }
 		done.size = 4
 	}
-	w.tagged(done, taggedInt64(tagShareProducer, letters.Producer), taggedInt64(tagShareLetter, letters.NextLetter), letters.place())
+	var behind, packed tagged
+	if ext.EpochsBehind != 0 {
+		behind = tagged{tagShareBehind, 4, func(w *writer) { w.int32(ext.EpochsBehind) }}
+	}
+	if n := len(ext.Packed); n > 0 {
+		packed = tagged{tagSharePacked, uvarintBytes(n+1) + n, func(w *writer) { w.bytes(ext.Packed) }}
+	}
+	w.tagged(done, taggedInt64(tagShareProducer, letters.Producer), taggedInt64(tagShareLetter, letters.NextLetter), letters.place(),
+		behind, taggedInt8(tagSharePart, int8(ext.Part)), packed)
 }
 
 func (t *ShareTransaction) tagged() tagged {
@@ -273,7 +310,7 @@ func ParseShareSnapshotWith(value []byte, each func(*ShareStateBatch)) (ShareSna
 		StartOffset: r.int64("startOffset"), CreateMillis: r.int64("createTimestamp"), WriteMillis: r.int64("writeTimestamp"),
 	}
 	r.shareBatches(each)
-	v.DeliveryComplete, v.ShareLetters = r.shareTags()
+	v.DeliveryComplete, v.ShareLetters, v.ShareExtension = r.shareTags()
 	if err := r.end(); err != nil {
 		return ShareSnapshotValue{}, err
 	}
@@ -296,7 +333,7 @@ func ParseShareUpdateWith(value []byte, each func(*ShareStateBatch)) (ShareUpdat
 	r, _ := openValue("ShareUpdate", value, 0, 0)
 	v := ShareUpdateValue{SnapshotEpoch: r.int32("snapshotEpoch"), LeaderEpoch: r.int32("leaderEpoch"), StartOffset: r.int64("startOffset")}
 	r.shareBatches(each)
-	v.DeliveryComplete, v.ShareLetters = r.shareTags()
+	v.DeliveryComplete, v.ShareLetters, v.ShareExtension = r.shareTags()
 	if err := r.end(); err != nil {
 		return ShareUpdateValue{}, err
 	}
@@ -338,7 +375,7 @@ func (r *reader) shareBatchField(tag uint32, b *ShareStateBatch) bool {
 	return true
 }
 
-func (r *reader) shareTags() (complete int32, letters ShareLetters) {
+func (r *reader) shareTags() (complete int32, letters ShareLetters, ext ShareExtension) {
 	complete = -1
 	r.tags(func(tag uint32) bool {
 		switch tag {
@@ -350,10 +387,18 @@ func (r *reader) shareTags() (complete int32, letters ShareLetters) {
 			letters.NextLetter = r.int64("nextLetter")
 		case tagSharePlace:
 			letters.Topic, letters.Partition, letters.From = r.uuid("letterTopic"), r.int32("letterPartition"), r.int64("letterOffset")
+		case tagShareBehind:
+			ext.EpochsBehind = r.int32("epochsBehind")
+		case tagSharePart:
+			ext.Part = SharePart(r.int8("part"))
+		case tagSharePacked:
+			if n := r.count("packed", 1); n > 0 {
+				ext.Packed = r.take("packed", n)
+			}
 		default:
 			return false
 		}
 		return true
 	})
-	return complete, letters
+	return complete, letters, ext
 }

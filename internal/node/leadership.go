@@ -117,6 +117,9 @@ func (n *Node) handOver(ctx context.Context, id replication.GroupID, to int32) e
 	if r == nil || r.group == nil {
 		return protocol.Errorf(kerr.NotLeaderForPartition, "this node has no replica of it")
 	}
+	if l := n.leases.Load(); l != nil {
+		defer (*l).HandOver(ctx, id.Topic, id.Partition)()
+	}
 	if err := r.group.TransferTo(ctx, to); err != nil {
 		return protocol.Errorf(kerr.PreferredLeaderNotAvailable, "%v", err)
 	}

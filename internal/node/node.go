@@ -93,6 +93,8 @@ type Node struct {
 	refused     chan int32                                                      // capacity 1: the peer that has refused this node
 	peerAnswers atomic.Pointer[func(request []byte, reply func([]byte, error))] // set by the server
 	retainer    atomic.Pointer[Retainer]                                        // says what retention has to keep
+	leases      atomic.Pointer[Leases]                                          // is told before the leader changes
+	scratchFS   vfs.FS                                                          // FS without the reserve: a scratch file must not use that up
 	membership  context.Context                                                 // ends when the cluster no longer accepts this node
 	expel       context.CancelCauseFunc                                         // ends membership
 
@@ -137,7 +139,7 @@ func Open(ctx context.Context, opts Options) (*Node, error) {
 	n.replicas.Store(&replicaTable{})
 	n.moving.Store(&moveTable{})
 	n.running, n.stop = context.WithCancel(context.Background())
-	n.ids.node = n
+	n.ids.node, n.scratchFS = n, opts.FS
 	n.stats = newNodeStats(opts.Registerer, n)
 	n.cleaner = newCleaner(n, opts.Registerer)
 	if err := n.open(ctx); err != nil {
@@ -524,6 +526,9 @@ const farewell = 250 * time.Millisecond
 // until then. If another node took something over, Resign returns a little later
 // (farewell).
 func (n *Node) Resign(ctx context.Context) error {
+	if l := n.leases.Load(); l != nil {
+		(*l).Stop(ctx)
+	}
 	if n.raft == nil || n.mesh == nil {
 		return nil
 	}

@@ -1,9 +1,12 @@
 package queue
 
 import (
+	"errors"
+	"fmt"
 	"strconv"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/units"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -21,32 +24,44 @@ const maxLater = 365 * 24 * time.Hour
 // time, and are one run.
 const laterStep = 100 * time.Millisecond
 
-// deliveryTime returns when a record may be delivered. It is zero if that is at once, or if
-// the header cannot be read.
-func deliveryTime(headers []record.RecordHeader, published time.Time) (at time.Time) {
+var errTooLate = errors.New("its delay is longer than 365 days, and counts as 365 days")
+
+// deliveryTime returns when a record may be delivered. It is zero if that is at once, or if a
+// header cannot be read. With errTooLate it is the latest time.
+func deliveryTime(headers []record.RecordHeader, published time.Time) (at time.Time, err error) {
 	for _, h := range headers {
-		switch text := string(h.Value); string(h.Key) {
-		case deliverAt:
-			if ms, err := strconv.ParseInt(text, 10, 64); err == nil {
-				at = time.UnixMilli(ms)
-			} else if t, err := time.Parse(time.RFC3339, text); err == nil {
-				at = t
-			}
-		case deliverAfter:
-			d, err := time.ParseDuration(text)
-			if ms, isNumber := strconv.ParseInt(text, 10, 64); isNumber == nil {
-				d, err = time.Duration(min(ms, maxLater.Milliseconds()))*time.Millisecond, nil
-			}
-			if err == nil {
-				at = published.Add(min(d, maxLater))
-			}
+		if string(h.Key) != deliverAt && string(h.Key) != deliverAfter {
+			continue
+		}
+		if at, err = headerTime(string(h.Key), string(h.Value), published); err != nil {
+			return time.Time{}, fmt.Errorf("header %s: %w", h.Key, err)
 		}
 	}
 	if !at.After(published) {
-		return time.Time{}
+		return time.Time{}, nil
 	}
 	if latest := published.Add(maxLater); at.After(latest) {
-		at = latest
+		at, err = latest, errTooLate
 	}
-	return at.Add(laterStep - time.Nanosecond).Truncate(laterStep)
+	return at.Add(laterStep - time.Nanosecond).Truncate(laterStep), err
+}
+
+// longestTime is the most bytes of a header with a time. Errors quote it.
+const longestTime = 100
+
+func headerTime(key, text string, published time.Time) (time.Time, error) {
+	if len(text) > longestTime {
+		return time.Time{}, fmt.Errorf("%d bytes are too many for a time", len(text))
+	}
+	ms, notNumber := strconv.ParseInt(text, 10, 64)
+	switch {
+	case key == deliverAt && notNumber == nil:
+		return time.UnixMilli(ms), nil
+	case key == deliverAt:
+		return time.Parse(time.RFC3339, text)
+	case notNumber == nil:
+		return published.Add(units.Millis(ms)), nil
+	}
+	d, err := units.ParseDuration(text)
+	return published.Add(d), err
 }

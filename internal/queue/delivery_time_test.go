@@ -29,7 +29,7 @@ func TestDeliveryTimes(t *testing.T) {
 		{"fanfold.deliver.at", "9223372036854775807", 365 * 24 * time.Hour},
 		{"fanfold.deliver", "1500", 0},
 	} {
-		at := deliveryTime([]record.RecordHeader{{Key: []byte(c.key), Value: []byte(c.value)}}, published)
+		at, _ := deliveryTime([]record.RecordHeader{{Key: []byte(c.key), Value: []byte(c.value)}}, published)
 		if c.want == 0 && !at.IsZero() || c.want != 0 && at.Sub(published) != c.want {
 			t.Errorf("%s: %s: %v after", c.key, c.value, at.Sub(published))
 		}
@@ -98,10 +98,10 @@ func workOnce(t *testing.T, jobs *testLog, store *testStore) (got []int64, held 
 			}
 		}
 	}
-	held = hub.held.Load()
+	p.withShare(func(s *share.Partition) { held = s.Held() })
 	hub.Close()
-	if held := hub.held.Load(); held != 0 {
-		t.Errorf("without partitions, %d runs are held back", held)
+	if bytes := hub.Memory(); bytes != 0 {
+		t.Errorf("without partitions, %d bytes are counted", bytes)
 	}
 	return got, held
 }

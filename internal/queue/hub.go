@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"hash/maphash"
 	"log/slog"
 	"math/rand/v2"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/share"
+	"github.com/fanfold/fanfold/internal/spill"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -27,9 +29,13 @@ type Store interface {
 	Postpone(k share.Key, ready func()) bool
 }
 
-// Config is what a Hub needs. All fields must be set.
+// Config is what a Hub needs. All fields must be set, but for those that may be nil.
 type Config struct {
-	Store Store
+	// Pages keeps large states. If it is nil, they stay in memory.
+	Pages *spill.Store
+	// TopicName returns the name of a topic, for the log. It may be nil.
+	TopicName func(id [16]byte) string
+	Store     Store
 	// DeadLetters stores the records that groups give up, if their configs ask for that.
 	DeadLetters DeadLetters
 	// Group returns how a group treats records.
@@ -44,13 +50,6 @@ type Config struct {
 	Logger        *slog.Logger
 }
 
-// A node remembers up to mostHeld runs of records that its partitions have read past. If
-// there are more, each partition may still have fewHeld.
-const (
-	mostHeld = 2 * share.MostHeld
-	fewHeld  = 1000
-)
-
 // Hub has the share partitions of a node.
 type Hub struct {
 	cfg    Config
@@ -58,12 +57,14 @@ type Hub struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	held    atomic.Int64  // runs that all partitions have read past
-	runs    atomic.Int64  // runs that all partitions remember
-	ahead   atomic.Int64  // by how much Advance has moved the clock, in nanoseconds
-	told    atomic.Int64  // runs when Changed was signalled last
-	changed chan struct{} // see Changed
-	burials chan struct{} // has one entry for each partition that is writing dead letters
+	seed     maphash.Seed  // for the keys of records
+	stopping atomic.Bool   // see Stop
+	memory   atomic.Int64  // bytes that all partitions take
+	told     atomic.Int64  // memory when Changed was signalled last
+	ahead    atomic.Int64  // by how much Advance has moved the clock, in nanoseconds
+	step     atomic.Int64  // by how much StepClock has moved the wall clock
+	changed  chan struct{} // see Changed
+	burials  chan struct{} // has one entry for each partition that is writing dead letters
 
 	mu struct {
 		sync.Mutex
@@ -75,29 +76,36 @@ type Hub struct {
 
 // New makes a Hub. Close it at the end.
 func New(cfg Config) *Hub {
-	h := &Hub{cfg: cfg, burials: make(chan struct{}, mostBurials), changed: make(chan struct{}, 1)}
+	h := &Hub{cfg: cfg, seed: maphash.MakeSeed(), burials: make(chan struct{}, mostBurials), changed: make(chan struct{}, 1)}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.mu.partitions = map[share.Key]*Partition{}
 	h.mu.counters = map[Queue]*counters{}
 	return h
 }
 
-// runMemory is about what a run takes, with its places in the indexes.
-const runMemory = 300
+func (h *Hub) topicName(k share.Key) string {
+	if h.cfg.TopicName == nil {
+		return ""
+	}
+	return h.cfg.TopicName(k.Topic)
+}
 
-// Memory returns about how many bytes the states of all share partitions take.
-func (h *Hub) Memory() int64 { return h.runs.Load() * runMemory }
+// Memory returns about how many bytes all share partitions take, without those of their pages.
+func (h *Hub) Memory() int64 { return h.memory.Load() }
 
 // Changed gets a signal when Memory has changed much.
 func (h *Hub) Changed() <-chan struct{} { return h.changed }
 
-// manyRuns is a change that is worth a signal.
-const manyRuns = 20_000
+// muchMemory is a change that is worth a signal.
+const muchMemory = 6 << 20
 
-// remember counts runs that partitions remember.
-func (h *Hub) remember(more int) {
-	n, told := h.runs.Add(int64(more)), h.told.Load()
-	if n-told < manyRuns && told-n < manyRuns {
+// remember counts bytes that partitions take.
+func (h *Hub) remember(more int64) {
+	if more == 0 {
+		return
+	}
+	n, told := h.memory.Add(more), h.told.Load()
+	if n-told < muchMemory && told-n < muchMemory {
 		return
 	}
 	h.told.Store(n)

@@ -23,6 +23,7 @@ type Log interface {
 	Unwatch(w partition.Waiter)
 	Serving() bool
 	LeaderEpoch() int32
+	EpochEndOffset(currentLeaderEpoch, leaderEpoch int32) (epoch int32, endOffset int64, err error)
 	HighWatermark() int64
 	LogStartOffset() int64
 }
@@ -54,18 +55,28 @@ type Partition struct {
 		writing bool      // awaitWrites runs
 		calls   []func()  // to be called without mu
 
-		burial   burial
-		contents *contents // nil: the group does not need them
-		places   places
-		further  bool // there is more to read for those who wait
-		stable   bool // the group gets only records of committed transactions
-		held     int  // runs that it has read past, as the hub counts them
-		runs     int  // all of them, as the hub counts them
+		burial  burial
+		config  share.Config
+		places  places
+		further bool              // there is more to read for those who wait
+		memory  int64             // bytes that it takes, as the hub counts them
+		early   []acknowledgement // came before the state was loaded
+
+		members map[string]member // of a paced group
+		counted time.Time         // when those were dropped that have gone
+
+		aheadTo int64         // the offset up to which it reads ahead; 0: it does not
+		ahead   chan struct{} // closed when that is over; nil: nobody waits for it
+
+		sampled time.Time // no batch is sampled before
+		warning string    // the last one about a record
+		warned  time.Time // when one was logged last
 	}
-	next  atomic.Int32 // whether the next write may begin: unasked, postponed or allowed
-	poked atomic.Bool  // a call of turn is on its way
-	asks  atomic.Bool  // a call of checkTransactions is on its way
-	lock  atomic.Int64 // LockDuration
+	next    atomic.Int32 // whether the next write may begin: unasked, postponed or allowed
+	poked   atomic.Bool  // a call of turn is on its way
+	asks    atomic.Bool  // a call of checkTransactions is on its way
+	lock    atomic.Int64 // LockDuration
+	leaving atomic.Int32 // handovers that are under way; it delivers nothing meanwhile
 }
 
 // Taken is what a member gets from one partition.
@@ -79,11 +90,14 @@ type Fetch struct {
 	Member   string
 	Limits   share.Limits
 	MaxBytes int
+	// Pace is the member's, and Allowance what is left of Pace.Allowance. They count in a paced
+	// group. Pace is nil for a member that asks for no more than it can start.
+	Pace      *Pace
+	Allowance int64
 }
 
-// errLoading says that the state is not loaded yet. Fetches wait for it. Records that were
-// acquired before are no longer acquired.
-var errLoading = protocol.Errorf(kerr.InvalidRecordState, "the partition has a new leader: what was acquired before is available again")
+// errLoading says that the state is not loaded yet. Fetches and acknowledgements wait for it.
+var errLoading = protocol.Errorf(kerr.LeaderNotAvailable, "the partition has a new leader, which is loading the state of the group")
 
 // Key names the share partition.
 func (p *Partition) Key() share.Key { return p.key }
@@ -118,47 +132,61 @@ func (p *Partition) Take(f *Fetch) (Taken, error) {
 
 // take is Take for callers that hold mu.
 func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
+	limits := p.limits(now, f)
+	if limits.MaxRecords <= 0 || p.mu.config.Paced && limits.Most <= 0 || p.leaving.Load() > 0 || p.hub.stopping.Load() {
+		return Taken{}, nil
+	}
 	k := lookPool.Get().(*look)
 	defer lookPool.Put(k)
-	limit := share.MostHeld
-	if p.hub.held.Load() >= mostHeld {
-		limit = fewHeld
-	}
-	p.mu.share.LimitHeld(limit)
 	// A part of the log may have nothing for the group. Then reading goes on from where
 	// that became known.
-	seen := 0
+	cost := 0
 	for from := int64(-1); ; {
 		first, last, ok := p.mu.share.Next(now)
-		if !ok || first == from || first >= p.log.HighWatermark() || f.Limits.MaxRecords <= 0 {
+		if !ok || first == from || first >= p.log.HighWatermark() {
 			return Taken{}, nil
 		}
-		few := from >= 0 || last-first < int64(f.Limits.MaxRecords)
+		few := from >= 0 || last-first < int64(limits.MaxRecords)
 		from = first
-		records, err := p.find(k, first, last, f, few)
-		if start := p.log.LogStartOffset(); errors.Is(err, kerr.OffsetOutOfRange) && first < start {
-			p.mu.share.LogStarts(start)
+		records, err := p.read(k, first, last, f, few)
+		if err == errLogStart {
 			continue
 		}
 		if err != nil {
 			return Taken{}, err
 		}
-		if p.mu.contents != nil {
-			if err := p.mu.contents.fill(k, records); err != nil {
-				records.Release()
-				return Taken{}, protocol.Errorf(kerr.CorruptMessage, "%v", err)
-			}
-		}
-		d := p.mu.share.Acquire(now, f.Member, k.reading, f.Limits)
-		if len(d) > 0 {
+		if d := p.mu.share.Acquire(now, f.Member, k.reading, limits); len(d) > 0 {
+			p.measure(now, f.Member, 0)
+			p.sample(now, k, records, d[0])
 			return Taken{Deliveries: d, Records: k.part(records, d)}, nil
 		}
 		records.Release()
-		if seen += k.bytes(); seen > scanBytes {
+		if cost += k.bytes() + seeBytes*(len(k.keys)+len(k.later)); cost > scanBytes {
 			p.mu.further = true
 			return Taken{}, nil
 		}
 	}
+}
+
+// errLogStart says that the log no longer has what was to be read. The state knows that now.
+var errLogStart = errors.New("the log begins later")
+
+// read finds batches from first on, and adds their contents if the group needs them. The caller
+// holds mu.
+func (p *Partition) read(k *look, first, last int64, f *Fetch, few bool) (log.Range, error) {
+	records, err := p.find(k, first, last, f, few)
+	if start := p.log.LogStartOffset(); errors.Is(err, kerr.OffsetOutOfRange) && first < start {
+		p.mu.share.LogStarts(start)
+		return log.Range{}, errLogStart
+	}
+	if err != nil {
+		return log.Range{}, err
+	}
+	if err := p.fill(k, records); err != nil {
+		records.Release()
+		return log.Range{}, protocol.Errorf(kerr.KafkaStorageError, "%v", err)
+	}
+	return records, nil
 }
 
 // find chooses batches for a fetch: from those that were found before, or else from the log.
@@ -173,7 +201,7 @@ func (p *Partition) find(k *look, first, last int64, f *Fetch, few bool) (log.Ra
 	}
 	r := p.log.Read(partition.FetchRequest{
 		Offset: first, MaxBytes: maxBytes, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1,
-		Committed: p.mu.stable,
+		Committed: p.mu.config.Committed,
 	})
 	if r.Err != nil {
 		return log.Range{}, r.Err
@@ -213,27 +241,41 @@ func (p *Partition) found(k *look, first, last int64, f *Fetch) (log.Range, bool
 func (p *Partition) Acknowledge(member string, acks []share.Acknowledgement, done func(error)) {
 	p.mu.Lock()
 	defer p.unlock()
-	err := p.usable()
-	if err == nil {
-		var now bool
-		if now, err = p.acknowledge(member, acks, done); !now {
-			return
-		}
+	switch err := p.usable(); err {
+	case nil:
+		p.acknowledge(acknowledgement{member, acks, done})
+	case errLoading: // the state may have the member's lock
+		p.mu.early = append(p.mu.early, acknowledgement{member, acks, done})
+	default:
+		p.answer([]any{done}, err)
 	}
-	p.answer([]any{done}, err)
+}
+
+// acknowledgement is a call of Acknowledge.
+type acknowledgement struct {
+	member string
+	acks   []share.Acknowledgement
+	done   func(error)
 }
 
 // acknowledge is Acknowledge for callers that hold mu.
-func (p *Partition) acknowledge(member string, acks []share.Acknowledgement, done func(error)) (now bool, err error) {
-	now, refused := p.mu.share.Acknowledge(p.hub.now(), member, acks, done)
-	if refused == nil {
-		return now, nil
+func (p *Partition) acknowledge(a acknowledgement) {
+	now := p.hub.now()
+	done, refused := p.mu.share.Acknowledge(now, a.member, a.acks, a.done)
+	switch {
+	case refused == nil:
+		if p.mu.members != nil {
+			p.measure(now, a.member, worked(a.acks))
+		}
+		if done {
+			p.answer([]any{a.done}, nil)
+		}
+	case refused.Kind == share.InvalidRecordState:
+		p.tooLate(now, a.member)
+		p.answer([]any{a.done}, protocol.Errorf(kerr.InvalidRecordState, "%s", refused.Text))
+	default:
+		p.answer([]any{a.done}, protocol.Errorf(kerr.InvalidRequest, "%s", refused.Text))
 	}
-	code := kerr.InvalidRequest
-	if refused.Kind == share.InvalidRecordState {
-		code = kerr.InvalidRecordState
-	}
-	return true, protocol.Errorf(code, "%s", refused.Text)
 }
 
 // Current reports whether this node has led the partition since its state was loaded.
@@ -251,33 +293,41 @@ func (p *Partition) Current() bool {
 func (p *Partition) Return(member string, deliveries []share.Delivery) {
 	acks := make([]share.Acknowledgement, len(deliveries))
 	for i, d := range deliveries {
-		acks[i] = share.Acknowledgement{First: d.First, Last: d.Last, Types: []share.Type{share.Release}}
+		acks[i] = share.Acknowledgement{First: d.First, Last: d.Last, Types: []share.Type{share.Release}, Options: share.Options{NotStarted: true}}
 	}
 	p.Acknowledge(member, acks, func(error) {}) // after an error they are not the member's
 }
 
-// Leave releases what a member has acquired, because its session ended.
+// Leave releases what a member has acquired, because its session ended. If the node is stopping,
+// that is not the member's doing, and it keeps its records.
 func (p *Partition) Leave(member string) {
 	p.mu.Lock()
 	defer p.unlock()
-	if p.usable() == nil {
+	if p.usable() == nil && !p.hub.stopping.Load() {
 		p.mu.share.Leave(p.hub.now(), member)
+		delete(p.mu.members, member)
 	}
 }
 
 // unlock does what a change has made possible, and then releases mu. It stores the change,
 // serves those who wait, and sets the timer.
 func (p *Partition) unlock() {
+	if p.mu.gone == nil && p.mu.share != nil && p.mu.share.Err() != nil {
+		p.fail(protocol.Errorf(kerr.KafkaStorageError, "%v", p.mu.share.Err()))
+	}
 	if p.mu.gone == nil && p.mu.share != nil {
 		p.save()
 		p.serve()
 		p.letters()
 		p.arm()
-		if p.mu.further && p.mu.line.Len() > 0 {
+		if p.mu.line.Len() > 0 {
+			p.save() // serving may have changed something, too
+		}
+		if p.mu.further && p.mu.line.Len() > 0 || p.mu.aheadTo != 0 && !p.mu.share.Full() {
 			p.poke() // let others have their turn first
 		}
 		p.mu.further = false
-		p.holds(p.mu.share.ReadPast(), p.mu.share.Runs())
+		p.takes(p.mu.share.Memory())
 		if c := p.mu.share.TakeCounters(); c != (share.Counters{}) {
 			p.counters.Lock()
 			p.counters.Add(&c)
@@ -292,12 +342,10 @@ func (p *Partition) unlock() {
 	}
 }
 
-// holds tells the hub how many runs the partition remembers, and how many of them it has
-// read past. The caller holds mu.
-func (p *Partition) holds(past, runs int) {
-	p.hub.held.Add(int64(past - p.mu.held))
-	p.hub.remember(runs - p.mu.runs)
-	p.mu.held, p.mu.runs = past, runs
+// takes tells the hub how many bytes the partition takes. The caller holds mu.
+func (p *Partition) takes(bytes int64) {
+	p.hub.remember(bytes - p.mu.memory)
+	p.mu.memory = bytes
 }
 
 // arm sets the timer. The caller holds mu.
@@ -323,6 +371,7 @@ func (p *Partition) tick() {
 	defer p.unlock()
 	p.mu.armed = time.Time{}
 	if p.usable() == nil {
+		p.mu.share.StepClock(p.hub.clockStep())
 		p.mu.share.Tick(p.hub.now())
 	}
 }
@@ -337,12 +386,14 @@ func (p *Partition) poke() {
 	}
 }
 
-// turn serves those who wait.
+// turn serves those who wait, and reads ahead.
 func (p *Partition) turn() {
 	p.poked.Store(false)
 	p.mu.Lock()
 	defer p.unlock()
-	_ = p.usable() // it throws the partition away if another node leads
+	if p.usable() == nil { // it throws the partition away if another node leads
+		p.readOn()
+	}
 }
 
 // answer gives acknowledgements their result when mu is released. The caller holds mu.
@@ -354,51 +405,28 @@ func (p *Partition) answer(tokens []any, err error) {
 	})
 }
 
-// load reads the stored state.
-func (p *Partition) load() {
-	state, known, err := p.hub.cfg.Store.Load(p.ctx, p.key, p.epoch, p.session)
-	if err == nil && !known {
-		start, failed := p.hub.cfg.Begin(p.ctx, p.key, p.log)
-		state, err = &share.Stored{}, failed
-		state.Apply(share.State{Start: start})
-	}
-	defer close(p.loaded)
-	p.mu.Lock()
-	defer p.unlock()
-	switch {
-	case p.mu.gone != nil:
-	case err != nil:
-		// After this error clients look for the leader again, and come back.
-		p.discard(protocol.Errorf(kerr.KafkaStorageError, "the state of the share group cannot be read: %v", err))
-	default:
-		cfg := p.hub.cfg.Group(p.key.Group)
-		p.holds(0, state.Len()) // before they take memory
-		p.mu.share = share.Restore(p.hub.now(), cfg, state)
-		p.configure(cfg)
-		if !known {
-			p.mu.share.Begin()
-		}
-		p.mu.share.LogStarts(p.log.LogStartOffset())
-		if len(p.mu.share.Transactions()) > 0 {
-			p.CheckTransactions()
-		}
-	}
-}
-
 // LockDuration is how long a delivery is its member's; 0: that is not known yet.
 func (p *Partition) LockDuration() time.Duration { return time.Duration(p.lock.Load()) }
 
 // configure applies configs of the group. The caller holds mu.
 func (p *Partition) configure(cfg share.Config) {
 	p.mu.share.SetConfig(cfg)
-	if p.mu.stable != cfg.Committed {
-		p.mu.stable, p.mu.places = cfg.Committed, places{} // others may count
+	if p.mu.config.Committed != cfg.Committed {
+		p.mu.places = places{} // others may count
 	}
+	if cfg.Later && !p.mu.config.Later {
+		p.mu.warning = ""
+	}
+	p.mu.config = cfg
 	p.lock.Store(int64(cfg.LockDuration))
 	p.mu.burial.reconfigured()
-	if c := p.mu.contents; c == nil || c.later != cfg.Later || c.ordered != cfg.Ordered {
-		p.mu.contents = newContents(cfg)
-	}
+}
+
+// fail is discard for an error that is not the usual change of the leader. The caller holds mu.
+func (p *Partition) fail(why error) {
+	p.hub.cfg.Logger.Error("the state of a share group cannot be read or stored; it is loaded again",
+		"group", p.key.Group, "topic", p.hub.topicName(p.key), "partition", p.key.Partition, "error", why)
+	p.discard(why)
 }
 
 // discard throws the partition away, because its state may be wrong, or because another
@@ -408,7 +436,8 @@ func (p *Partition) discard(why error) {
 		return
 	}
 	p.mu.gone = why
-	p.holds(0, 0)
+	p.takes(0)
+	p.endAhead()
 	p.cancel()
 	if p.mu.timer != nil {
 		p.mu.timer.Stop()
@@ -419,6 +448,9 @@ func (p *Partition) discard(why error) {
 	p.hub.forget(p)
 	if p.mu.share != nil {
 		p.answer(p.mu.share.Unanswered(), why)
+	}
+	for _, early := range p.mu.early {
+		p.answer([]any{early.done}, why)
 	}
 	for e := p.mu.line.Front(); e != nil; e = e.Next() {
 		if w := e.Value.(*Wait); w.end(p, Taken{}, why) {

@@ -26,7 +26,11 @@ const (
 )
 
 // scanBytes is how much of a log may be read in vain before others have their turn.
-const scanBytes = 8 << 20
+// A record whose key or time is noted counts as seeBytes more.
+const (
+	scanBytes = 8 << 20
+	seeBytes  = 500
+)
 
 var lookPool = sync.Pool{New: func() any { return &look{buf: make([]byte, lookBytes)} }}
 
@@ -36,7 +40,9 @@ type look struct {
 	reading share.Reading
 	begins  []int // of each batch of reading, in bytes
 	ends    []int
-	raw     []byte // see batch
+	raw     []byte        // see batch
+	later   []share.Later // memory for those of the batches
+	keys    []share.Keyed
 }
 
 // batch returns room for a batch of that size, until the next call.

@@ -2,6 +2,9 @@ package queue
 
 import (
 	"cmp"
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/share"
 )
@@ -72,6 +75,9 @@ func (p *Partition) awaitWrites() {
 func (p *Partition) written(err error) (more bool) {
 	p.mu.Lock()
 	defer p.unlock()
+	if errors.Is(err, kerr.KafkaStorageError) || errors.Is(err, kerr.MessageTooLarge) {
+		p.fail(err)
+	}
 	if err = cmp.Or(p.usable(), err); err != nil {
 		p.discard(err)
 		return false

@@ -87,6 +87,8 @@ func (h *Hub) stats(ages bool, wanted func(Queue) bool) map[Queue]*Stats {
 		s.Ready += counts.Ready
 		s.Locked += counts.Locked
 		s.Delayed += counts.Delayed
+		s.Blocked += counts.Blocked
+		s.Unread += counts.Unread
 		s.Dead += counts.Dead
 		if ages && start < p.log.HighWatermark() {
 			if at := timeAt(p.log, start); !at.IsZero() && (s.Oldest.IsZero() || at.Before(s.Oldest)) {
@@ -105,6 +107,10 @@ func (p *Partition) stats(busy map[uint64]bool) (c queuewire.Counts, running flo
 		return c, 0, 0, false
 	}
 	p.mu.share.LogStarts(p.log.LogStartOffset()) // nobody may have read since then
+	p.mu.share.Tick(p.hub.now())
+	p.readAhead()
+	c = p.counts()
+	c.Unread = p.unread()
 	if busy != nil {
 		for member := range p.mu.share.Owners {
 			h := fnv.New64a()
@@ -112,7 +118,7 @@ func (p *Partition) stats(busy map[uint64]bool) (c queuewire.Counts, running flo
 			busy[h.Sum64()] = true
 		}
 	}
-	return p.counts(), p.mu.share.Running(p.hub.now()), p.mu.share.Start(), true
+	return c, p.mu.share.Running(p.hub.now()), p.mu.share.Start(), true
 }
 
 // Age returns the age of the oldest record that is not finished.

@@ -30,21 +30,27 @@ func (p *Partition) View(ctx context.Context, from int64, runs int) (queuewire.V
 	if err := p.await(ctx); err != nil {
 		return queuewire.View{}, err
 	}
+	p.awaitAhead(ctx)
 	p.mu.Lock()
 	defer p.unlock()
 	if err := p.usable(); err != nil {
 		return queuewire.View{}, err
 	}
 	p.mu.share.LogStarts(p.log.LogStartOffset())
-	v := queuewire.View{Counts: p.counts()}
+	p.mu.share.Tick(p.hub.now())
+	v := queuewire.View{Counts: p.counts(), Warning: p.mu.warning}
+	v.Unread = p.unread()
 	if runs > 0 {
 		for _, i := range p.mu.share.Look(p.hub.now(), from, runs) {
 			v.Runs = append(v.Runs, runOf(i))
 		}
 	}
-	// Records that the group has not looked at yet are ready.
-	if first, last := max(p.mu.share.End(), from), p.log.HighWatermark()-1; first <= last && len(v.Runs) < runs {
-		v.Runs = append(v.Runs, queuewire.Run{First: first, Last: last})
+	// Records that the group has not looked at yet are ready, unless an open transaction holds them up.
+	next, stable := max(p.mu.share.End(), from), p.stableEnd()
+	for _, r := range []queuewire.Run{{First: next, Last: stable - 1}, {First: max(next, stable), Last: p.log.HighWatermark() - 1, State: queuewire.Blocked}} {
+		if r.First <= r.Last && len(v.Runs) < runs {
+			v.Runs = append(v.Runs, r)
+		}
 	}
 	start := p.mu.share.Start()
 	if start < p.log.HighWatermark() {
@@ -56,10 +62,20 @@ func (p *Partition) View(ctx context.Context, from int64, runs int) (queuewire.V
 // counts returns how many records are in each state. The caller holds mu.
 func (p *Partition) counts() queuewire.Counts {
 	s := p.mu.share
+	stable := max(p.stableEnd(), s.End())
 	return queuewire.Counts{
-		Ready:  s.Count(share.Available) - s.Held() + max(0, p.log.HighWatermark()-s.End()),
+		Ready: s.Ready() + stable - s.End(), Blocked: s.Blocked() + max(0, p.log.HighWatermark()-stable),
 		Locked: s.Count(share.Acquired), Delayed: s.Held(), Dead: s.Count(share.Archiving),
 	}
+}
+
+// unread returns over how many offsets reading ahead has not got yet. The caller holds mu.
+func (p *Partition) unread() int64 {
+	if p.mu.aheadTo == 0 {
+		return 0
+	}
+	first, _, _ := p.mu.share.NextUnseen()
+	return max(0, p.mu.aheadTo-first)
 }
 
 func runOf(i share.Info) queuewire.Run {
@@ -74,6 +90,8 @@ func runOf(i share.Info) queuewire.Run {
 		}
 	case !i.Until.IsZero():
 		r.State = queuewire.Delayed
+	case i.Blocked:
+		r.State = queuewire.Blocked
 	}
 	return r
 }

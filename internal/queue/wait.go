@@ -40,6 +40,9 @@ func (w *Wait) Enter(p *Partition) {
 		}
 		return
 	}
+	if p.mu.config.Paced && w.fetch.Pace != nil && w.fetch.Allowance <= 0 {
+		return // it may have nothing, and would hold up those behind it
+	}
 	if p.mu.line.Len() == 0 {
 		p.log.Watch(p, p.log.HighWatermark())
 	}

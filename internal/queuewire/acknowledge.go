@@ -16,6 +16,8 @@ const (
 	// TagTransaction says in which transaction records are accepted: its id (string), and the
 	// producer's id (int64) and epoch (int16). The acknowledgement's type is AcceptIn.
 	TagTransaction = 10003
+
+	TagNotStarted = 10004 // int8, 0: the work on released records has not begun
 )
 
 // AcceptIn is the type of acknowledgements that count if a transaction commits. Brokers that do not
@@ -36,6 +38,23 @@ func Delay(batch *kmsg.Tags, d time.Duration) { batch.Set(TagDelay, duration(d))
 
 // Lock sets how long the locks last that an acknowledgement renews. 0 ends them.
 func Lock(batch *kmsg.Tags, d time.Duration) { batch.Set(TagLock, duration(d)) }
+
+// NotStarted says that the member has not begun the work on the records that an acknowledgement
+// releases. Their delivery does not count, and they are available again at once.
+func NotStarted(batch *kmsg.Tags) { batch.Set(TagNotStarted, []byte{0}) }
+
+// tagSelfPaced is a tag of a ShareFetch request: int8, 0.
+const tagSelfPaced = 10000
+
+// SelfPaced says that a member asks for no more records than it can start soon, and extends their
+// locks. A paced group then does not limit it to what it finishes within a lock time.
+func SelfPaced(request *kmsg.Tags) { request.Set(tagSelfPaced, []byte{0}) }
+
+// IsSelfPaced reports whether SelfPaced was called.
+func IsSelfPaced(request *kmsg.Tags) (marked bool) {
+	request.Each(func(tag uint32, _ []byte) { marked = marked || tag == tagSelfPaced })
+	return marked
+}
 
 // Reason says why an acknowledgement rejects or releases its records.
 func Reason(batch *kmsg.Tags, text string) { batch.Set(TagReason, appendText(nil, text)) }

@@ -17,7 +17,7 @@ const (
 // Tags of a partition in its response.
 const (
 	tagCounts = 10000 // five int64
-	tagRuns   = 10001 // an array of structs
+	tagRuns   = 10001 // an array of structs, and from newer brokers two int64 and a string
 )
 
 // MostRuns is the most runs that a partition returns at a time.
@@ -27,17 +27,24 @@ const MostRuns = 10_000
 type View struct {
 	Counts
 	Runs []Run
+	// Warning names the last record that was not delivered as its producer asked, and says why.
+	Warning string
 }
 
 // Counts says how many records are in each state.
 type Counts struct {
-	Ready   int64 // for the next worker; offsets without a record count until a worker has read past them
+	Ready   int64 // a worker could take them now
 	Locked  int64 // by workers
 	Delayed int64 // for a later time
 	Dead    int64 // given up, but not in the dead-letter topic yet
 	// Oldest is the timestamp of the first unfinished record, as its batch says. It is zero
 	// if there is none.
 	Oldest time.Time
+
+	Blocked int64 // behind a record with their key, or behind an open transaction
+	// Unread is how many offsets the broker is still reading ahead. Until it has, their records
+	// count as ready, though they may be delayed or blocked.
+	Unread int64
 }
 
 // State is the state of a record.
@@ -50,13 +57,14 @@ const (
 	Delayed
 	Dead
 	Finished
+	Blocked
 )
 
 func (s State) String() string {
-	if s < Ready || s > Finished {
+	if s < Ready || s > Blocked {
 		return "unknown"
 	}
-	return [...]string{"ready", "locked", "delayed", "dead", "finished"}[s]
+	return [...]string{"ready", "locked", "delayed", "dead", "finished", "blocked"}[s]
 }
 
 // Run is neighbouring records in the same state.
@@ -118,7 +126,9 @@ func Encode(v View) []byte {
 		b = appendText(appendText(b, r.Member), r.Reason)
 		b = append(b, 0) // tagged fields
 	}
-	return b
+	// The rest comes after the runs, where older nodes pass it on and older clients do not look.
+	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(v.Blocked)), uint64(v.Unread))
+	return appendText(b, v.Warning)
 }
 
 // ViewOf reads the View of a partition. ok is false if the broker sent none: it does not
@@ -129,7 +139,7 @@ func ViewOf(partition *kmsg.Tags) (v View, ok bool, err error) {
 		switch tag {
 		case tagCounts:
 			ok = true
-			v.Counts = Counts{r.int64(), r.int64(), r.int64(), r.int64(), r.time()}
+			v.Ready, v.Locked, v.Delayed, v.Dead, v.Oldest = r.int64(), r.int64(), r.int64(), r.int64(), r.time()
 		case tagRuns:
 			const least = 8 + 8 + 1 + 2 + 8 + 1 + 1 + 1
 			n := r.uvarint() - 1
@@ -141,6 +151,9 @@ func ViewOf(partition *kmsg.Tags) (v View, ok bool, err error) {
 			for i := range v.Runs {
 				v.Runs[i] = Run{r.int64(), r.int64(), State(r.int(1)), int16(r.int(2)), r.time(), r.text(), r.text()}
 				r.tags()
+			}
+			if len(r.b) > 0 {
+				v.Blocked, v.Unread, v.Warning = r.int64(), r.int64(), r.text()
 			}
 		default:
 			return

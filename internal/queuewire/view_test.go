@@ -10,11 +10,11 @@ import (
 
 func testView() View {
 	at := time.UnixMilli(1_790_000_000_123)
-	return View{Counts{1, 2, 3, 1 << 40, at}, []Run{
+	return View{Counts{Ready: 1, Locked: 2, Delayed: 3, Dead: 1 << 40, Blocked: 5, Unread: 6, Oldest: at}, []Run{
 		{First: 1 << 40, Last: 1<<40 + 5, State: Locked, Deliveries: 2, Until: at, Member: "m-1"},
 		{First: 1<<40 + 6, Last: 1<<40 + 6, State: Dead, Deliveries: 5, Reason: "no such customer"},
 		{First: 1<<40 + 7, Last: 1<<40 + 7, State: Delayed, Until: at.Add(time.Hour)},
-	}}
+	}, "the job at offset 7 is not delivered as its producer asked"}
 }
 
 func TestViewComesBack(t *testing.T) {

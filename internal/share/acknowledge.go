@@ -35,6 +35,9 @@ type Options struct {
 	Delay  time.Duration // for Release: how long the record is held back; 0: the group's backoff
 	Lock   time.Duration // for Renew: the new duration of the lock; 0: the group's
 	Reason string        // for Reject, and for Release after the last delivery: why, for the dead letter
+	// NotStarted is for Release: the member has not begun the work. The delivery does not count,
+	// and the record is not held back.
+	NotStarted bool
 	// Transaction is for AcceptIn, and only for that.
 	Transaction Transaction
 }
@@ -67,7 +70,7 @@ func invalid(format string, args ...any) *Error {
 // after an error, nothing. done is true if nothing has to be stored for that. Otherwise
 // Written returns the token when it is stored.
 func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledgement, token any) (done bool, err *Error) {
-	p.runTimers(now)
+	p.Tick(now)
 	if err := p.check(member, acks); err != nil {
 		return false, err
 	}
@@ -75,7 +78,7 @@ func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledge
 	for i := range acks {
 		a := &acks[i]
 		for first, last := range a.sameType() {
-			p.acknowledge(now, max(first, p.start), last, a.Types[a.index(first)], &a.Options)
+			p.acknowledge(max(first, p.start), last, a.Types[a.index(first)], &a.Options)
 		}
 	}
 	p.advance()
@@ -163,7 +166,7 @@ func (p *Partition) check(member string, acks []Acknowledgement) *Error {
 		if in.ID != "" && a.First < p.start { // others may do without an error, but results must not be published twice
 			return &Error{InvalidRecordState, fmt.Sprintf("offset %d is finished: its lock ran out, and another member has accepted it", a.First)}
 		}
-		for r := range p.runs.overlapping(max(a.First, p.start), a.Last) {
+		for r := range overlapping(p.runs.at, max(a.First, p.start), a.Last) {
 			if r.status != Acquired || r.owner.holder != (holder{member: member}) && (in.ID == "" || r.owner.in != in) {
 				return &Error{InvalidRecordState, fmt.Sprintf(
 					"offset %d is not acquired by this member: its lock ran out, or it was acknowledged before", max(a.First, r.first))}
@@ -174,113 +177,102 @@ func (p *Partition) check(member string, acks []Acknowledgement) *Error {
 }
 
 // acknowledge applies one type to records of a member.
-func (p *Partition) acknowledge(now time.Time, first, last int64, t Type, o *Options) {
+func (p *Partition) acknowledge(first, last int64, t Type, o *Options) {
 	if first > last {
 		return // finished long ago
 	}
-	p.count(now, first, last, t)
+	if t == Renew && o.Lock == None {
+		t, o = Release, &Options{Delay: None}
+	}
+	if t == Release && o.NotStarted {
+		p.counters.Returned += last - first + 1
+	} else {
+		p.count(first, last, t)
+	}
 	switch t {
-	case Accept:
-		p.change(first, last, func(r *run) { r.end(Acknowledged) })
-	case Gap:
-		p.change(first, last, func(r *run) { r.end(Archived) })
+	case Accept, Gap:
+		p.change(first, last, (*run).finish)
 	case AcceptIn:
 		p.acceptIn(first, last, o.Transaction)
 	case Renew:
-		p.renew(now, first, last, o.Lock)
+		// The lock is stored, so that it survives a change of the leader.
+		lock := p.after(cmp.Or(o.Lock, p.cfg.LockDuration))
+		p.change(first, last, func(r *run) { r.lock, r.kept, r.renewed = lock, true, true })
 	case Reject:
 		p.giveUp(first, last, Rejected, o.Reason)
 	case Release:
-		p.release(now, first, last, o.Delay, o.Reason)
+		p.release(first, last, o)
 	}
 }
 
-// renew starts locks again. A lock that is longer than the group's must survive a change of
-// leader. So it is stored, and so is what follows it.
-func (p *Partition) renew(now time.Time, first, last int64, d time.Duration) {
-	if d == None {
-		p.count(now, first, last, Release)
-		p.release(now, first, last, None, "")
-		return
-	}
-	if d == 0 {
-		d = p.cfg.LockDuration
-	}
-	lock, long := p.instant(now.Add(d)), d > p.cfg.LockDuration
-	for offset := first; offset <= last; {
-		r := p.runs.at(offset)
-		end := min(r.last, last)
-		if long || r.kept {
-			p.change(offset, end, func(r *run) { r.at, r.kept = lock, long })
-		} else {
-			p.alter(offset, end, func(r *run) { r.at = lock })
+// keep stores the locks of acquired records.
+func (p *Partition) keep(first, last int64) { p.change(first, last, func(r *run) { r.kept = true }) }
+
+// KeepLocks stores all locks, because another node is about to lead. Written returns the token as
+// for Acknowledge.
+func (p *Partition) KeepLocks(now time.Time, token any) (done bool) {
+	p.Tick(now)
+	var young []span
+	p.locks.Scan(func(t timer) bool {
+		if r := p.runs.at(t.first); !r.kept {
+			young = append(young, span{r.first, r.last})
 		}
-		offset = end + 1
+		return true
+	})
+	for _, s := range young {
+		p.keep(s.first, s.last)
 	}
+	return p.awaitAll(token)
 }
 
-// end gives the run the status that it has when nobody holds it any more.
-func (r *run) end(s Status) {
-	r.status, r.owner, r.at, r.kept, r.since = s, nil, 0, false, 0
-	if s != Available {
-		r.unseen, r.blocked = false, false
+// awaitAll reports whether all changes for which somebody waits are stored. If not, Written returns
+// the token when they are.
+func (p *Partition) awaitAll(token any) (done bool) {
+	if p.writing == 0 && !p.urgent {
+		return true
 	}
+	p.await(token)
+	return false
 }
 
 // release makes acquired records available again. Records that were delivered too often are
 // given up.
-func (p *Partition) release(now time.Time, first, last int64, delay time.Duration, reason string) {
+func (p *Partition) release(first, last int64, o *Options) {
 	for offset := first; offset <= last; {
 		r := p.runs.at(offset)
 		end := min(r.last, last)
-		if offset < p.logStart {
+		switch limit := p.cfg.DeliveryLimit; {
+		case offset < p.logStart:
 			end = min(end, p.logStart-1)
-			p.change(offset, end, func(r *run) { r.end(Archived) })
-			offset = end + 1
-			continue
+			p.change(offset, end, (*run).finish)
+		case o.NotStarted:
+			p.change(offset, end, func(r *run) {
+				r.end(Available)
+				r.deliveries--
+			})
+		case limit > 0 && int(r.deliveries) >= limit:
+			p.giveUp(offset, end, WornOut, o.Reason)
+		default:
+			wait := o.Delay
+			if wait == 0 && p.cfg.Backoff != nil {
+				wait = p.cfg.Backoff(int(r.deliveries))
+			}
+			p.change(offset, end, func(r *run) {
+				r.end(Available)
+				r.notBefore = p.heldFor(wait)
+			})
 		}
-		if limit := p.cfg.DeliveryLimit; limit > 0 && int(r.deliveries) >= limit {
-			p.giveUp(offset, end, WornOut, reason)
-			offset = end + 1
-			continue
-		}
-		wait := delay
-		if wait == 0 && p.cfg.Backoff != nil {
-			wait = p.cfg.Backoff(int(r.deliveries))
-		}
-		at := instant(0)
-		if wait > 0 {
-			at = p.instant(now.Add(wait))
-		}
-		p.change(offset, end, func(r *run) {
-			r.end(Available)
-			r.at = at
-		})
 		offset = end + 1
 	}
-}
-
-// giveUp ends records on which the group cannot work.
-func (p *Partition) giveUp(first, last int64, cause Cause, reason string) {
-	if !p.cfg.DeadLetters {
-		p.change(first, last, func(r *run) { r.end(Archived) })
-		return
-	}
-	p.change(first, last, func(r *run) {
-		r.end(Archiving)
-		r.cause, r.reason = cause, reason
-		r.letter = p.nextLetter
-		p.nextLetter += r.size()
-	})
 }
 
 // Leave releases everything that a member has acquired, because its session ended. This
 // counts as a failed delivery of each record.
 func (p *Partition) Leave(now time.Time, member string) {
-	p.runTimers(now)
+	p.Tick(now)
 	for _, s := range p.owners[holder{member: member}].spans() {
 		p.counters.Left += s.last - s.first + 1
-		p.release(now, s.first, s.last, 0, "")
+		p.release(s.first, s.last, &Options{})
 	}
 }
 

@@ -1,9 +1,7 @@
 package share
 
 import (
-	"cmp"
 	"math"
-	"slices"
 	"time"
 )
 
@@ -18,18 +16,16 @@ type Reading struct {
 // Read is a record batch.
 type Read struct {
 	First, Last int64
+
+	// What follows is needed if Unseen says so.
+
 	// Later has the records of the batch that are for a later time, in the order of their
 	// offsets. It counts only until the records were delivered once.
 	Later []Later
-	// Keys has the records with a key, in the order of their offsets. It is needed if
-	// records with the same key are delivered in order.
+	// Keys has the records with a key, in the order of their offsets.
 	Keys []Keyed
-}
-
-// Later is a record that must not be delivered before a time.
-type Later struct {
-	Offset    int64
-	NotBefore time.Time
+	// Unreadable says why the records cannot be decoded. It is empty if they can.
+	Unreadable string
 }
 
 // Limits says how much one member takes at a time.
@@ -42,6 +38,8 @@ type Limits struct {
 	// Delivery then ends at the end of a record batch. Clients acknowledge a Delivery as
 	// one.
 	BatchRecords int
+	// Most is a limit that also holds within a record batch. 0 means none.
+	Most int64
 }
 
 // Delivery is a range of neighbouring records that a member has acquired.
@@ -53,67 +51,72 @@ type Delivery struct {
 // Next returns where to read for a member. first is the first record that can be acquired,
 // and more of them follow up to last. last is math.MaxInt64 if nobody has looked at them
 // yet. ok is false if as many records are acquired as allowed, if the group is paused, or
-// if too much is held back.
+// if too many changes wait to be stored.
 func (p *Partition) Next(now time.Time) (first, last int64, ok bool) {
-	p.runTimers(now)
-	if p.cfg.Paused || p.counts[Acquired] >= int64(p.cfg.MaxAcquired) {
+	p.Tick(now)
+	if p.cfg.Paused || p.counts[Acquired] >= int64(p.cfg.MaxAcquired) || p.Full() {
 		return 0, 0, false
 	}
-	first, found := p.ready.Min()
-	if !found {
-		if first, found = p.unseen.Min(); !found {
-			first = p.end
-		}
-		return first, math.MaxInt64, p.ReadPast() < p.mostHeld
+	seen := p.seenBelow()
+	r := p.firstReady()
+	if r == nil || r.first >= seen {
+		return p.NextUnseen()
 	}
-	r := p.runs.at(first)
+	first = r.first
 	for next := p.runs.after(r); next != nil && next.ready(); next = p.runs.after(r) {
 		r = next
 	}
 	if r.last+1 == p.end {
-		return first, math.MaxInt64, true
+		return first, math.MaxInt64, p.Err() == nil
 	}
-	return first, r.last, true
+	return first, r.last, p.Err() == nil
 }
 
-// ReadPast returns how many runs the partition remembers because it has read past them.
-func (p *Partition) ReadPast() int {
-	n := max(0, p.timers.Len()-int(p.counts[Acquired]))
-	if p.order != nil {
-		n += p.order.waits
+// firstReady returns the first run that can be acquired, or nil.
+func (p *Partition) firstReady() *run {
+	for {
+		first, ok := p.ready.Min()
+		if !ok {
+			return nil
+		}
+		r := p.runs.at(first)
+		if r.page == nil {
+			return r
+		}
+		p.unfold(r, firstReadyRecord)
 	}
-	return n
 }
-
-// Runs returns how many runs of records the partition remembers.
-func (p *Partition) Runs() int { return p.runs.tree.Len() }
-
-// LimitHeld sets the largest number of such runs, instead of MostHeld.
-func (p *Partition) LimitHeld(most int) { p.mostHeld = most }
 
 // Acquire gives a member what it can have of the records that were read for it.
 func (p *Partition) Acquire(now time.Time, member string, read Reading, l Limits) []Delivery {
-	p.runTimers(now)
+	p.Tick(now)
 	if read.From > p.end {
 		return nil // nobody has looked at the records between
 	}
 	a := acquisition{
-		p: p, limits: l, now: p.instant(now), lock: p.instant(now.Add(p.cfg.LockDuration)),
+		p: p, limits: l, seen: math.MaxInt64,
 		owner: p.owner(holder{member: member}), room: int64(p.cfg.MaxAcquired) - p.counts[Acquired],
 	}
+	if l.Most > 0 {
+		a.room = min(a.room, l.Most)
+	}
+	if p.cfg.needsContents() {
+		p.see(read)
+		a.seen = p.seenBelow()
+	}
 	next := read.From
-	for _, b := range read.Batches {
-		if a.full() {
-			break
-		}
-		a.skip(next, b.First-1)
+	for i := 0; i < len(read.Batches) && !a.full(); i++ {
+		b := &read.Batches[i]
+		p.finishAvailable(next, b.First-1)
 		a.batch(b)
 		next = b.Last + 1
 	}
 	if !a.full() {
-		a.skip(next, read.To-1)
+		p.finishAvailable(next, read.To-1)
 	}
-	p.advance()
+	if p.advance(); p.Err() != nil {
+		return nil
+	}
 	return a.out
 }
 
@@ -132,9 +135,8 @@ type acquisition struct {
 	p      *Partition
 	limits Limits
 	owner  *owner
-	now    instant
-	lock   instant // when the locks end
-	room   int64   // how many more records all members may acquire
+	seen   int64 // records from this offset on must not be taken
+	room   int64 // how many more records may be acquired
 
 	taken int64
 	alone bool // what was taken must be delivered alone
@@ -152,27 +154,18 @@ func (a *acquisition) more() bool {
 }
 
 // batch takes what is available in one record batch.
-func (a *acquisition) batch(b Read) {
-	for offset := max(b.First, a.p.start); offset <= b.Last && a.more(); {
-		a.know(offset, b.Last)
+func (a *acquisition) batch(b *Read) {
+	for offset, end := max(b.First, a.p.start), min(b.Last, a.seen-1); offset <= end && a.more(); {
+		a.know(offset, end)
 		r := a.p.runs.at(offset)
-		last := min(r.last, b.Last)
-		if r.unseen {
-			a.p.see(b.Keys, offset, last)
-			continue
+		if r.page != nil && r.page.ready() {
+			r = a.p.at(offset)
 		}
-		if !r.ready() {
+		if last := min(r.last, end); r.ready() {
+			offset += a.take(r, offset, last)
+		} else {
 			offset = last + 1
-			continue
 		}
-		if r.deliveries == 0 {
-			var held bool
-			if last, held = a.postpone(b.Later, offset, last); held {
-				offset = last + 1
-				continue
-			}
-		}
-		offset += a.take(r, offset, last)
 	}
 	if n := len(a.out); n > 0 && a.out[n-1].Last-a.out[n-1].First+1 >= int64(a.limits.BatchRecords) {
 		a.ended = true
@@ -193,51 +186,6 @@ func (a *acquisition) know(offset, last int64) {
 	p.know(last)
 }
 
-// skip finishes offsets that have no records.
-func (a *acquisition) skip(first, last int64) {
-	p := a.p
-	first = max(first, p.start)
-	p.know(last)
-	for offset := first; offset <= last; {
-		r := p.runs.at(offset)
-		end := min(r.last, last)
-		if r.ready() || r.unseen && r.status == Available && r.round == 0 {
-			p.change(offset, end, func(r *run) { r.end(Archived) })
-		}
-		offset = end + 1
-	}
-}
-
-// postpone looks for records from offset to last that are for a later time. If the record
-// at offset is one, it is held back. Otherwise until says how far the records before the
-// next such one go.
-func (a *acquisition) postpone(later []Later, offset, last int64) (until int64, held bool) {
-	i, _ := slices.BinarySearchFunc(later, offset, func(l Later, offset int64) int { return cmp.Compare(l.Offset, offset) })
-	for _, l := range later[i:] {
-		at := a.p.instant(l.NotBefore)
-		switch {
-		case l.Offset > last:
-			return last, false
-		case at <= a.now:
-			continue
-		case l.Offset > offset:
-			return l.Offset - 1, false
-		}
-		a.p.postpone(offset, at)
-		return offset, true
-	}
-	return last, false
-}
-
-// postpone holds back a record that was never delivered. That is stored, so that the next
-// leader does not have to read the record to know it. Nobody waits for that: if it is lost,
-// the record is read again.
-func (p *Partition) postpone(offset int64, at instant) {
-	urgent := p.urgent
-	p.change(offset, offset, func(r *run) { r.at = at })
-	p.urgent = urgent
-}
-
 // take acquires the records of r from first to last, as far as the limits allow.
 func (a *acquisition) take(r *run, first, last int64) int64 {
 	n := min(last-first+1, a.room)
@@ -252,9 +200,9 @@ func (a *acquisition) take(r *run, first, last int64) int64 {
 		n = min(n, most)
 	}
 	last = first + n - 1
-	count := min(r.deliveries+1, maxDeliveries)
+	count := min(r.deliveries, maxDeliveries-1) + 1
 	a.p.alter(first, last, func(r *run) {
-		r.status, r.deliveries, r.owner, r.at, r.since = Acquired, count, a.owner, a.lock, a.now
+		r.status, r.deliveries, r.owner, r.lock, r.since = Acquired, count, a.owner, a.p.after(a.p.cfg.LockDuration), a.p.now
 	})
 	a.taken += n
 	a.p.counters.Delivered += n

@@ -7,6 +7,7 @@ type Counters struct {
 	Delivered int64 // records
 	Accepted  int64
 	Released  int64
+	Returned  int64 // released before the work began
 	Rejected  int64
 	TimedOut  int64 // locks ran out
 	Left      int64 // the member's session ended
@@ -27,6 +28,7 @@ func (c *Counters) Add(d *Counters) {
 	c.Delivered += d.Delivered
 	c.Accepted += d.Accepted
 	c.Released += d.Released
+	c.Returned += d.Returned
 	c.Rejected += d.Rejected
 	c.TimedOut += d.TimedOut
 	c.Left += d.Left
@@ -61,11 +63,11 @@ func (i instant) millis() int64 { return int64(i) / int64(time.Millisecond) }
 
 // Running returns how many seconds the acquired records have been worked on so far, all together.
 func (p *Partition) Running(now time.Time) float64 {
-	return float64(max(0, p.begun.records*p.instant(now).millis()-p.begun.millis)) / 1000
+	return float64(max(0, p.begun.records*instant(now.Sub(p.born)).millis()-p.begun.millis)) / 1000
 }
 
 // count counts what a member says about its records.
-func (p *Partition) count(now time.Time, first, last int64, t Type) {
+func (p *Partition) count(first, last int64, t Type) {
 	records := last - first + 1
 	switch t {
 	case Accept, Gap:
@@ -77,12 +79,12 @@ func (p *Partition) count(now time.Time, first, last int64, t Type) {
 	default:
 		return
 	}
-	for r := range p.runs.overlapping(first, last) {
+	for r := range overlapping(p.runs.at, first, last) {
 		if r.since == 0 {
 			continue // acquired before this node became the leader
 		}
 		records := min(r.last, last) - max(r.first, first) + 1
-		seconds := time.Duration(p.instant(now) - r.since).Seconds()
+		seconds := time.Duration(p.now - r.since).Seconds()
 		i := 0
 		for i < len(WorkBounds) && seconds > WorkBounds[i] {
 			i++

@@ -38,7 +38,7 @@ func (m *model) buried(number int64) {
 			if !m.graves.records[l.Offset] {
 				m.t.Fatalf("offset %d is buried without a dead letter", l.Offset)
 			}
-			m.records[l.Offset].status, m.records[l.Offset].stored = Archived, false
+			m.records[l.Offset].status, m.records[l.Offset].stored = Acknowledged, false
 			m.round = append(m.round, l.Offset)
 		}
 	}
@@ -61,7 +61,7 @@ func (m *model) renumbered(before []int64) {
 // inLine are the offsets of all records that wait for their dead letter, and of those that
 // do so in line.
 func (m *model) inLine() (all, line []int64) {
-	for r := range m.p.runs.overlapping(m.p.start, m.p.end) {
+	for r := range overlapping(m.p.at, m.p.start, m.p.end) {
 		for offset := r.first; offset <= r.last && r.status == Archiving; offset++ {
 			all = append(all, offset)
 			if r.letter != 0 {

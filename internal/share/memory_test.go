@@ -17,13 +17,13 @@ func TestMemoryOfDelayedRecords(t *testing.T) {
 		return m.HeapAlloc
 	}
 	before := heap()
-	p := New(now, Config{LockDuration: time.Minute, DeliveryLimit: 5, MaxAcquired: 2000}, State{})
+	p := New(now, Config{LockDuration: time.Minute, DeliveryLimit: 5, MaxAcquired: 2000, Later: true}, State{})
 	const batches, size, delayed = 10_000, 1000, 10 // ten million records, 100,000 of them delayed
 	for i := range int64(batches) {
 		b := Read{First: i * size, Last: (i+1)*size - 1}
 		for j := range int64(delayed) {
 			offset := b.First + j*size/delayed
-			b.Later = append(b.Later, Later{offset, now.Add(time.Hour + time.Duration(offset)*time.Millisecond)})
+			b.Later = append(b.Later, Later{Offset: offset, NotBefore: now.Add(time.Hour + time.Duration(offset)*time.Millisecond)})
 		}
 		for p.End() <= b.Last || p.Count(Available) > p.Held() {
 			first, _, ok := p.Next(now)
@@ -41,37 +41,10 @@ func TestMemoryOfDelayedRecords(t *testing.T) {
 	}
 	used := heap() - before
 	t.Logf("%d MiB for %d delayed records of %d", used>>20, p.Held(), p.End())
-	if p.Held() != batches*delayed || used > 60<<20 {
+	if p.Held() != batches*delayed || used > 4<<20 {
 		t.Errorf("%d records are held back, in %d bytes", p.Held(), used)
 	}
 	runtime.KeepAlive(p)
-}
-
-// Reading past records ends where too many are held back, and goes on when some are due.
-func TestReadingPastIsBounded(t *testing.T) {
-	began := time.Unix(1_700_000_000, 0)
-	now := began
-	p := New(now, Config{LockDuration: time.Minute, MaxAcquired: 100}, State{})
-	p.LimitHeld(5)
-	read := func() int64 {
-		for {
-			first, _, ok := p.Next(now)
-			if !ok {
-				return p.End()
-			}
-			b := Read{First: first, Last: first, Later: []Later{{first, began.Add(time.Duration(first+1) * time.Minute)}}}
-			if d := p.Acquire(now, "a", Reading{first, first + 1, []Read{b}}, Limits{MaxRecords: 1}); len(d) > 0 && d[0].First >= 3 {
-				t.Fatalf("%+v is delivered", d)
-			}
-		}
-	}
-	if end := read(); end != 5 {
-		t.Errorf("%d records are read past, want 5", end)
-	}
-	now = now.Add(3 * time.Minute)
-	if end := read(); end != 8 {
-		t.Errorf("when three are due, %d records are read past, want 8", end)
-	}
 }
 
 // benchState is that of a partition with two million records, of which 100,000 are delayed.
@@ -89,7 +62,7 @@ func BenchmarkRestoreDelayedRecords(b *testing.B) {
 	var s Stored
 	s.Apply(benchState(now))
 	for b.Loop() {
-		if p := Restore(now, Config{LockDuration: time.Minute, MaxAcquired: 2000}, &s); p.Held() != 100_000 {
+		if p := Restore(now, 0, Config{LockDuration: time.Minute, MaxAcquired: 2000}, &s); p.Held() != 100_000 {
 			b.Fatalf("%d records are held back", p.Held())
 		}
 	}

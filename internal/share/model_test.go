@@ -40,6 +40,7 @@ type model struct {
 	flying  State
 	answers map[int]bool // tokens that wait; true: their write is on its way
 	token   int
+	folds   bool // pages are tiny, so that most runs are in one
 	graves  graves
 	open    int64 // deliveries that have not ended, by the counters
 }
@@ -55,6 +56,7 @@ func newModel(t *rapid.T) *model {
 			DeliveryLimit: rapid.SampledFrom([]int{1, 2, 3, 5}).Draw(t, "limit"),
 			MaxAcquired:   rapid.SampledFrom([]int{3, 20, 1000}).Draw(t, "max acquired"),
 			DeadLetters:   rapid.Bool().Draw(t, "dead letters"),
+			Later:         true,
 			Ordered:       rapid.Bool().Draw(t, "ordered"),
 		},
 	}
@@ -75,7 +77,7 @@ func (m *model) publish() {
 		r := modelRecord{exists: true}
 		if rapid.IntRange(0, 7).Draw(m.t, "delay") == 0 {
 			r.later = m.now.Add(time.Duration(rapid.IntRange(1, 90).Draw(m.t, "seconds")) * time.Second)
-			b.Later = append(b.Later, Later{int64(len(m.records)), r.later})
+			b.Later = append(b.Later, Later{Offset: int64(len(m.records)), NotBefore: r.later})
 		}
 		if r.key = uint64(rapid.IntRange(0, 3).Draw(m.t, "key")); r.key != 0 {
 			b.Keys = append(b.Keys, Keyed{int64(len(m.records)), r.key})
@@ -101,18 +103,13 @@ func (m *model) fetch() {
 	if !ok {
 		return
 	}
-	read := Reading{From: first, To: first}
-	for _, b := range m.batches {
-		if b.Last >= first && read.To <= last && len(read.Batches) < 3 && b.Last >= m.log {
-			read.Batches = append(read.Batches, b)
-			read.To = b.Last + 1
-		}
-	}
+	read := m.reading(first, last, 3)
 	member := rapid.SampledFrom(modelMembers).Draw(m.t, "member")
 	limits := Limits{
 		MaxRecords:   rapid.IntRange(0, 15).Draw(m.t, "max records"),
 		Exact:        rapid.Bool().Draw(m.t, "exact"),
 		BatchRecords: rapid.IntRange(1, 10).Draw(m.t, "batch records"),
+		Most:         rapid.Int64Range(0, 12).Draw(m.t, "most"),
 	}
 	total := 0
 	for _, d := range m.p.Acquire(m.now, member, read, limits) {
@@ -136,36 +133,84 @@ func (m *model) fetch() {
 			total++
 		}
 	}
-	if acquired > m.cfg.MaxAcquired || limits.Exact && total > limits.MaxRecords {
+	if acquired > m.cfg.MaxAcquired || limits.Exact && total > limits.MaxRecords || limits.Most > 0 && int64(total) > limits.Most {
 		m.t.Fatalf("%d records acquired, %d of them by this fetch with limits %+v of %d", acquired, total, limits, m.cfg.MaxAcquired)
 	}
-	// Holes that were read over are finished; at the end none may be left.
-	for offset := range m.p.End() {
-		if r := &m.records[offset]; !r.exists && r.status == Available && (offset < m.p.Start() || m.p.runs.at(offset).status == Archived) {
-			r.status, r.stored = Archived, false
-			m.round = append(m.round, offset)
-		}
-	}
+	m.holes()
 }
 
-// inOrder checks that a record is delivered after all earlier ones with its key are done.
+// inOrder checks that a record is delivered after all earlier ones with its key are done, and
+// while nobody has a later one.
 func (m *model) inOrder(offset int64) {
-	if m.records[offset].through {
-		return // it was brought back
-	}
-	for earlier := m.log; earlier < offset; earlier++ {
-		r := &m.records[earlier]
-		if m.cfg.Ordered && r.exists && !r.through && r.key != 0 && r.key == m.records[offset].key {
-			m.t.Fatalf("offset %d is delivered before %d, which has the same key and is %+v", offset, earlier, *r)
+	key := m.records[offset].key
+	for other := m.log; other < int64(len(m.records)) && m.cfg.Ordered && key != 0; other++ {
+		r := &m.records[other]
+		if r.exists && r.key == key && (other < offset && !r.through || other != offset && r.status == Acquired) {
+			m.t.Fatalf("offset %d is delivered, though %d has the same key and is %+v", offset, other, *r)
 		}
 	}
 }
 
-// time lets locks run out.
+// time lets locks run out, or be stored.
 func (m *model) time() {
 	for offset := range m.records {
-		if r := &m.records[offset]; r.status == Acquired && r.in.ID == "" && !r.at.After(m.now) {
+		switch r := &m.records[offset]; {
+		case r.status != Acquired || r.in.ID != "":
+		case !r.at.After(m.now):
 			m.release(int64(offset), 0)
+		case m.now.Sub(r.since) >= keepAfter:
+			m.keep(int64(offset))
+		}
+	}
+}
+
+func (m *model) keep(offset int64) {
+	if r := &m.records[offset]; !r.kept {
+		r.stored, r.kept = false, true
+		m.round = append(m.round, offset)
+	}
+}
+
+// handOver has all locks stored.
+func (m *model) handOver() {
+	m.time()
+	for offset, r := range m.records {
+		if r.status == Acquired && r.in.ID == "" {
+			m.keep(int64(offset))
+		}
+	}
+	if m.token++; !m.p.KeepLocks(m.now, m.token) {
+		m.await()
+	}
+}
+
+// see has records read that nobody has asked for.
+func (m *model) see() {
+	m.p.Tick(m.now)
+	m.time()
+	if first, last, ok := m.p.NextUnseen(); ok {
+		m.p.See(m.now, m.reading(first, last, 3))
+		m.holes()
+	}
+}
+
+// reading returns at most that many batches of the log.
+func (m *model) reading(first, last int64, batches int) Reading {
+	read := Reading{From: first, To: first}
+	for _, b := range m.batches {
+		if b.Last >= first && read.To <= last && len(read.Batches) < batches && b.Last >= m.log {
+			read.Batches, read.To = append(read.Batches, b), b.Last+1
+		}
+	}
+	return read
+}
+
+// holes notes that holes which were read over are finished. At the end none may be left.
+func (m *model) holes() {
+	for offset := range m.p.End() {
+		if r := &m.records[offset]; !r.exists && r.status == Available && (offset < m.p.Start() || m.p.at(offset).status == Acknowledged) {
+			r.status, r.stored = Acknowledged, false
+			m.round = append(m.round, offset)
 		}
 	}
 }
@@ -176,7 +221,7 @@ func (m *model) release(offset int64, delay time.Duration) {
 	m.round = append(m.round, offset)
 	switch {
 	case offset < m.log:
-		r.status, r.at = Archived, time.Time{}
+		r.status, r.at = Acknowledged, time.Time{}
 	case r.deliveries >= m.cfg.DeliveryLimit:
 		m.giveUp(offset)
 	default:
@@ -192,7 +237,7 @@ func (m *model) release(offset int64, delay time.Duration) {
 
 func (m *model) giveUp(offset int64) {
 	r := &m.records[offset]
-	r.status, r.at, r.kept = Archived, time.Time{}, false
+	r.status, r.at, r.kept = Acknowledged, time.Time{}, false
 	if m.cfg.DeadLetters {
 		r.status = Archiving
 	}
@@ -221,6 +266,8 @@ func (m *model) acknowledge() {
 	options := Options{
 		Delay: rapid.SampledFrom([]time.Duration{0, 0, None, 45 * time.Second}).Draw(m.t, "delay"),
 		Lock:  rapid.SampledFrom([]time.Duration{0, None, 10 * time.Second, 2 * time.Minute}).Draw(m.t, "lock"),
+
+		NotStarted: rapid.IntRange(0, 3).Draw(m.t, "not started") == 0,
 	}
 	done, err := m.p.Acknowledge(m.now, member, []Acknowledgement{{First: first, Last: last, Types: types, Options: options}}, m.token)
 	if (err == nil) != mine {
@@ -229,12 +276,10 @@ func (m *model) acknowledge() {
 	if err != nil {
 		return
 	}
-	renewed := true
 	for i := range last - first + 1 {
 		r := &m.records[first+i]
 		t := types[min(i, int64(len(types)-1))]
 		if t == Renew && options.Lock == None {
-			renewed = false
 			m.release(first+i, None)
 			continue
 		}
@@ -244,34 +289,34 @@ func (m *model) acknowledge() {
 				lock = m.cfg.LockDuration
 			}
 			r.at = m.now.Add(lock)
-			if long := lock > m.cfg.LockDuration; long || r.kept {
-				renewed = false
-				r.stored, r.kept = false, long
-				m.round = append(m.round, first+i)
-			}
+			r.kept = false
+			m.keep(first + i)
 			continue
 		}
-		renewed, r.kept = false, false
+		r.kept = false
 		switch t {
 		case Accept:
 			r.status, r.stored = Acknowledged, false
 		case Gap:
-			r.status, r.stored = Archived, false
+			r.status, r.stored = Acknowledged, false
 		case Reject:
 			r.stored = false
 			m.giveUp(first + i)
 		case Release:
+			if options.NotStarted && first+i >= m.log {
+				r.status, r.stored, r.at = Available, false, time.Time{}
+				r.deliveries--
+				break
+			}
 			m.release(first+i, options.Delay)
 			continue
 		}
 		m.round = append(m.round, first+i)
 	}
-	if done != renewed {
-		m.t.Fatalf("an acknowledgement with types %v is done at once: %v", types, done)
+	if done {
+		m.t.Fatalf("an acknowledgement with types %v is done before it is stored", types)
 	}
-	if !done {
-		m.answers[m.token] = false
-	}
+	m.answers[m.token] = false
 }
 
 func (m *model) discard() {
@@ -287,7 +332,7 @@ func (m *model) discard() {
 	done := m.p.Discard(m.now, first, last, m.token)
 	for offset := max(first, start); offset <= last; offset++ {
 		if r := &m.records[offset]; r.status == Available {
-			r.status, r.stored, r.at, r.through = Archived, false, time.Time{}, true
+			r.status, r.stored, r.at, r.through = Acknowledged, false, time.Time{}, true
 			m.round = append(m.round, offset)
 		}
 	}
@@ -312,7 +357,7 @@ func (m *model) bringBack() {
 	start := m.p.Start()
 	hold := rapid.SampledFrom([]time.Duration{0, 0, 20 * time.Second}).Draw(m.t, "hold")
 	for offset := max(first, start, m.log); offset <= last && hold == 0; offset++ {
-		if r := m.p.runs.at(offset); r.held() && r.deliveries == 0 {
+		if r := m.p.at(offset); r.held() && r.deliveries == 0 {
 			m.records[offset].at, m.records[offset].stored = time.Time{}, false
 			m.round = append(m.round, offset)
 		}
@@ -325,7 +370,7 @@ func (m *model) bringBack() {
 		case last < first || !r.status.finished():
 			continue
 		case offset <= last:
-			*r = modelRecord{exists: r.exists, later: r.later, key: r.key, through: true}
+			*r = modelRecord{exists: r.exists, later: r.later, key: r.key}
 			if hold > 0 {
 				r.at = m.now.Add(hold)
 			}
@@ -398,7 +443,7 @@ func (m *model) fail() {
 		m.stored.Apply(m.flying)
 	}
 	stored := m.stored.State()
-	m.p = New(m.now, m.cfg, stored)
+	m.p = Restore(m.now, 0, m.cfg, m.stored.Snapshot())
 	m.p.LogStarts(m.log)
 	m.writing, m.round = nil, nil
 	m.graves.known = false
@@ -417,16 +462,19 @@ func (m *model) fail() {
 			r.status, r.deliveries, r.at = b.Status, int(b.Deliveries), b.NotBefore
 			if b.Owner != "" {
 				r.status, r.member, r.kept = Acquired, b.Owner, true
+				if grace := m.now.Add(min(m.cfg.LockDuration, failoverGrace)); r.at.Before(grace) {
+					r.at = grace
+				}
 			}
 			if b.Transaction.ID != "" {
 				r.status, r.member, r.in = Acquired, "transaction "+b.Transaction.ID, b.Transaction
 			}
-			r.through = r.status != Available // nobody has to wait for what was delivered before
+			r.through = r.status != Available && r.status != Acquired
 		}
 	}
 	for offset := range min(m.log, int64(len(m.records))) {
 		if r := &m.records[offset]; r.status == Available {
-			r.status, r.stored, r.through = Archived, false, true
+			r.status, r.stored, r.through = Acknowledged, false, true
 			m.round = append(m.round, offset)
 		}
 	}
@@ -442,7 +490,7 @@ func (m *model) dropLog() {
 	m.p.LogStarts(m.log)
 	for offset := range m.log {
 		if r := &m.records[offset]; r.status == Available {
-			r.status, r.stored, r.at, r.through = Archived, false, time.Time{}, true
+			r.status, r.stored, r.at, r.through = Acknowledged, false, time.Time{}, true
 			m.round = append(m.round, offset)
 		}
 	}
@@ -470,29 +518,24 @@ func (m *model) drain() {
 		if !ok {
 			m.t.Fatalf("nothing can be acquired with %d records acquired", m.p.Count(Acquired))
 		}
-		read := Reading{From: first, To: first}
-		for _, b := range m.batches {
-			if b.Last >= first && read.To <= last && b.Last >= m.log {
-				read.Batches, read.To = append(read.Batches, b), b.Last+1
-			}
-		}
+		read := m.reading(first, last, len(m.batches))
 		for _, d := range m.p.Acquire(m.now, "d", read, Limits{MaxRecords: 10}) {
 			if _, err := m.p.Acknowledge(m.now, "d", []Acknowledgement{{First: d.First, Last: d.Last, Types: []Type{Accept}}}, 0); err != nil {
 				m.t.Fatalf("a delivery cannot be accepted: %v", err)
 			}
 		}
 	}
-	m.t.Fatalf("start %d, stored %d of %d records; first run %+v", m.p.Start(), m.p.StoredStart(), end, m.p.runs.first())
+	m.t.Fatalf("start %d, stored %d of %d records; first run %+v", m.p.Start(), m.p.StoredStart(), end, m.p.runs.at(m.p.start))
 }
 
 // check compares all that is known.
 func (m *model) check() {
 	m.p.Tick(m.now)
 	m.time()
-	var counts [Archived + 1]int64
+	var counts [Archiving + 1]int64
 	running := 0.0
 	for offset := m.p.Start(); offset < m.p.End(); offset++ {
-		r, want := m.p.runs.at(offset), m.records[offset]
+		r, want := m.p.at(offset), m.records[offset]
 		if r == nil || r.status != want.status || !r.status.finished() && int(r.deliveries) != want.deliveries {
 			m.t.Fatalf("offset %d is %+v, want %+v", offset, r, want)
 		}
@@ -513,11 +556,11 @@ func (m *model) check() {
 		m.t.Fatalf("counts are %v, want %v", m.p.counts, counts)
 	}
 	c := m.p.TakeCounters()
-	if m.open += c.Delivered - c.Accepted - c.Released - c.Rejected - c.TimedOut - c.Left; m.open != counts[Acquired] {
+	if m.open += c.Delivered - c.Accepted - c.Released - c.Returned - c.Rejected - c.TimedOut - c.Left; m.open != counts[Acquired] {
 		m.t.Fatalf("counters say that %d deliveries have not ended, of which there are %d: %+v", m.open, counts[Acquired], c)
 	}
-	var seen [Archived + 1]int64
-	held := int64(0)
+	var seen [Archiving + 1]int64
+	held, blocked := int64(0), int64(0)
 	for _, i := range m.p.Look(m.now, m.p.Start(), 1<<20) {
 		seen[i.Status] += i.Last - i.First + 1
 		if r := m.records[i.First]; i.Status == Acquired && (i.Member != r.member || !i.Until.Equal(r.at)) {
@@ -526,16 +569,45 @@ func (m *model) check() {
 		if i.Status == Available && !i.Until.IsZero() {
 			held += i.Last - i.First + 1
 		}
+		if i.Blocked {
+			blocked += i.Last - i.First + 1
+		}
 	}
-	if counts[Acknowledged], counts[Archived] = 0, 0; seen != counts || held != m.p.Held() {
+	if counts[Acknowledged] = 0; seen != counts || held != m.p.Held() || blocked != m.p.Blocked() {
 		m.t.Fatalf("who looks sees %v, %d held back; there are %v, %d", seen, held, counts, m.p.Held())
 	}
+	m.checkReady()
+	if m.folds {
+		m.p.foldAt = 0
+		m.p.tidy()
+		return
+	}
 	var before *run
-	for r := m.p.runs.first(); r != nil; r = m.p.runs.after(r) {
+	for r := range overlapping(m.p.runs.at, m.p.start, m.p.end) {
 		if before != nil && r.follows(before) {
 			m.t.Fatalf("neighbours in the same state are two runs: %+v, %+v", before, r)
 		}
 		before = r
+	}
+}
+
+// checkReady checks that no record is blocked without a reason, once all were seen.
+func (m *model) checkReady() {
+	if m.p.seenBelow() < m.p.End() {
+		return
+	}
+	for offset := max(m.p.Start(), m.log); offset < m.p.End(); offset++ {
+		if r := m.p.at(offset); r.status != Available || !r.blocked {
+			continue
+		}
+		key, reason := m.records[offset].key, false
+		for other, r := range m.records {
+			leaving := !r.stored || int64(other) >= m.p.StoredStart() && int64(other) < m.p.Start()
+			reason = reason || int64(other) != offset && r.key == key && (leaving || int64(other) < offset && !r.through || r.status == Acquired)
+		}
+		if !reason || !m.cfg.Ordered || key == 0 {
+			m.t.Fatalf("offset %d is blocked, and nothing comes before it", offset)
+		}
 	}
 }
 
@@ -549,7 +621,7 @@ func TestRenewal(t *testing.T) {
 		}
 		now = now.Add(20 * time.Second)
 		done, err := p.Acknowledge(now, "a", []Acknowledgement{{Last: 2, Types: []Type{Renew}}}, nil)
-		if (err != nil) != refused || done == refused {
+		if (err != nil) != refused || done {
 			t.Errorf("renewal with %v: %v, %v", refused, done, err)
 		}
 		p.Tick(now.Add(20 * time.Second))
@@ -559,9 +631,24 @@ func TestRenewal(t *testing.T) {
 	}
 }
 
-func TestPartitionAgainstModel(t *testing.T) {
+// tinyPages makes pages so small that a few records fill them.
+func tinyPages(t *testing.T) {
+	usual := sizes
+	t.Cleanup(func() { sizes = usual })
+	sizes.pageBatches, sizes.openLeaves, sizes.liveRuns, sizes.fewestRuns, sizes.window = 8, 1, 1, 2, 1
+}
+
+func TestPartitionAgainstModel(t *testing.T) { againstModel(t, false) }
+
+func TestFoldedPartitionAgainstModel(t *testing.T) {
+	tinyPages(t)
+	againstModel(t, true)
+}
+
+func againstModel(t *testing.T, folds bool) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := newModel(t)
+		m.folds = folds
 		t.Repeat(map[string]func(*rapid.T){
 			"publish": func(*rapid.T) { m.publish() }, "fetch": func(*rapid.T) { m.fetch() },
 			"fetch again": func(*rapid.T) { m.fetch() }, "acknowledge": func(*rapid.T) { m.acknowledge() },
@@ -571,14 +658,14 @@ func TestPartitionAgainstModel(t *testing.T) {
 			"written": func(*rapid.T) { m.written() }, "bury": func(*rapid.T) { m.bury() }, "bury again": func(*rapid.T) { m.bury() },
 			"move the dead letters": func(*rapid.T) { m.moveLetters() }, "set a letter aside": func(*rapid.T) { m.setAside() },
 			"discard": func(*rapid.T) { m.discard() }, "bring back": func(*rapid.T) { m.bringBack() },
-			"configure": func(*rapid.T) { m.configure() },
+			"configure": func(*rapid.T) { m.configure() }, "see": func(*rapid.T) { m.see() }, "hand over": func(*rapid.T) { m.handOver() },
 			"order or not": func(t *rapid.T) {
 				if rapid.IntRange(0, 5).Draw(t, "seldom") == 0 {
 					m.cfg.Ordered = !m.cfg.Ordered
 					m.p.SetConfig(m.cfg)
-					for i := range m.records { // nobody has to wait for what was delivered before
+					for i := range m.records { // nobody has to wait for what was finished before
 						r := &m.records[i]
-						r.through = r.through || r.status != Available
+						r.through = r.through || r.status != Available && r.status != Acquired
 					}
 				}
 			},

@@ -2,61 +2,71 @@ package share
 
 import "github.com/tidwall/btree"
 
-// run is a range of neighbouring records in the same state. There can be many, so the order
-// of the fields saves memory.
+// run is a range of neighbouring records in the same state. Or it is folded: then it stands for the
+// many runs in its page, and has nothing else but first and last. There can be many, so the order of
+// the fields saves memory.
 type run struct {
 	first, last int64
-	// at is when the lock of an acquired run ends, or when an available run may be
-	// acquired.
-	at    instant
-	since instant // when it was acquired; 0: not known
+	page        *page
+
+	notBefore int64   // when an available run may be acquired, in Unix milliseconds; 0: now
+	lock      instant // when the lock of an acquired run ends; 0: it has none
+	since     instant // when it was acquired; 0: not known
 	// round is the round of writes that stores this state. 0 means that it is stored.
 	round      uint64
-	letter     int64  // for Archiving: number of the first record's dead letter; 0: set aside
+	letter     int64  // for Archiving: number of the first record's dead letter; 0: it has none yet
 	owner      *owner // of an acquired run
 	reason     string
 	deliveries int16
 	status     Status
 	cause      Cause
 	kept       bool // the lock is stored
-	// These two are used if records with the same key are delivered in order.
-	unseen  bool // the records' keys are not known
-	blocked bool // an earlier record with the same key is not finished
+	renewed    bool // the member has extended the lock
+	blocked    bool // another record with the same key comes first
 }
 
 func (r *run) size() int64 { return r.last - r.first + 1 }
 
-// aside reports whether the run's letters are set aside.
-func (r *run) aside() bool { return r.status == Archiving && r.letter == 0 }
+// available reports whether the run is not folded, and can be acquired now or later.
+func (r *run) available() bool { return r.page == nil && r.status == Available }
 
 // held reports whether the run is held back for a later time.
-func (r *run) held() bool { return r.status == Available && r.at != 0 }
+func (r *run) held() bool { return r.notBefore != 0 }
 
 // ready reports whether the run can be acquired.
-func (r *run) ready() bool {
-	return r.status == Available && r.round == 0 && r.at == 0 && !r.unseen && !r.blocked
-}
+func (r *run) ready() bool { return r.available() && r.round == 0 && !r.held() && !r.blocked }
 
 // follows reports whether r continues the run before in the same state, so that one run can
 // replace both.
 func (r *run) follows(before *run) bool {
-	if before.last+1 != r.first || r.owner != before.owner || r.round != before.round || r.at != before.at ||
-		r.unseen != before.unseen || r.blocked != before.blocked {
+	if before.last+1 != r.first || r.status != before.status || r.round != before.round || r.page != nil || before.page != nil {
 		return false
 	}
 	switch r.status {
 	case Acquired:
 		return false // each delivery has a lock of its own
-	case Acknowledged, Archived:
-		return r.status == before.status
+	case Acknowledged:
+		return true
 	case Archiving:
-		return before.status == Archiving && r.deliveries == before.deliveries && r.cause == before.cause &&
-			r.reason == before.reason && (r.letter == 0 && before.letter == 0 || before.letter != 0 && r.letter == before.letter+before.size())
+		return r.deliveries == before.deliveries && r.cause == before.cause && r.reason == before.reason &&
+			(r.letter == 0 && before.letter == 0 || before.letter != 0 && r.letter == before.letter+before.size())
 	}
-	return before.status == Available && r.deliveries == before.deliveries
+	return r.deliveries == before.deliveries && r.notBefore == before.notBefore && r.blocked == before.blocked && r.cause == before.cause
 }
 
-// runs has all runs of a partition, by their first offset. They leave no gap.
+// end gives the run the status that it has when nobody holds it any more.
+func (r *run) end(s Status) {
+	r.status, r.owner, r.notBefore, r.lock, r.since, r.kept, r.renewed = s, nil, 0, 0, 0, false, false
+	if s != Available {
+		r.blocked = false
+	}
+}
+
+// finish forgets all about a run but that it is finished, so that it merges with its neighbours.
+func (r *run) finish() { *r = run{first: r.first, last: r.last, round: r.round, status: Acknowledged} }
+
+// runs has all runs of a partition, by their first offset. They leave no gap. It returns folded
+// runs as they are.
 type runs struct {
 	tree   btree.Map[int64, *run]
 	recent *run // found or added last; one change looks for the same run many times
@@ -89,25 +99,16 @@ func (s *runs) remove(r *run) {
 	s.recent = nil
 }
 
-// first returns the run with the lowest offsets, or nil.
-func (s *runs) first() *run {
-	_, r, ok := s.tree.Min()
-	if !ok {
-		return nil
-	}
-	return r
-}
-
 // after returns the run after r, or nil.
 func (s *runs) after(r *run) *run { return s.at(r.last + 1) }
 
-// overlapping yields the runs with offsets from first to last, in their order. The caller
-// may change the run that it gets. It may only change where other runs begin if it then
+// overlapping yields the runs with offsets from first to last, in their order, as at finds them.
+// The caller may change the run that it gets. It may only change where other runs begin if it then
 // stops.
-func (s *runs) overlapping(first, last int64) func(yield func(*run) bool) {
+func overlapping(at func(int64) *run, first, last int64) func(yield func(*run) bool) {
 	return func(yield func(*run) bool) {
 		for offset := first; offset <= last; {
-			r := s.at(offset)
+			r := at(offset)
 			if r == nil {
 				return
 			}
@@ -116,5 +117,160 @@ func (s *runs) overlapping(first, last int64) func(yield func(*run) bool) {
 				return
 			}
 		}
+	}
+}
+
+// link adds a new run.
+func (p *Partition) link(r *run) {
+	p.runs.put(r)
+	p.index(r)
+}
+
+// unlink removes a run.
+func (p *Partition) unlink(r *run) {
+	p.runs.remove(r)
+	p.unindex(r)
+}
+
+// index adds a run to all indexes. While a run is in them, it must not be changed. Load is the
+// btrees' way to add what mostly comes at the end.
+func (p *Partition) index(r *run) {
+	p.sum(r, 1)
+	if r.ready() || r.page != nil && r.page.ready() {
+		p.ready.Load(r.first)
+	}
+	if timers, t := p.timerOf(r); timers != nil {
+		timers.Load(t)
+	}
+	if r.letter != 0 && r.round == 0 {
+		p.letters.Set(r.letter, r)
+	}
+	if r.owner != nil {
+		if len(r.owner.runs) == 0 {
+			p.owners[r.owner.holder] = r.owner
+		}
+		r.owner.runs[r] = struct{}{}
+	}
+}
+
+// unindex removes a run from all indexes, so that all but its first offset can be changed.
+func (p *Partition) unindex(r *run) {
+	p.sum(r, -1)
+	if r.ready() || r.page != nil && r.page.ready() {
+		p.ready.Delete(r.first)
+	}
+	if timers, t := p.timerOf(r); timers != nil {
+		timers.Delete(t)
+	}
+	if r.letter != 0 && r.round == 0 {
+		p.letters.Delete(r.letter)
+	}
+	if r.owner != nil {
+		delete(r.owner.runs, r)
+		if len(r.owner.runs) == 0 {
+			delete(p.owners, r.owner.holder)
+			p.idle = r.owner
+		}
+	}
+}
+
+// sum adds a run to the partition's sums, or takes it away with -1.
+func (p *Partition) sum(r *run, times int64) {
+	if g := r.page; g != nil {
+		p.folded += int(times)
+		p.counts[Available] += times * g.available()
+		p.counts[Acknowledged] += times * g.finished
+		p.counts[Archiving] += times * g.archiving
+		p.aside += times * g.archiving
+		p.held += times * g.held
+		p.blocked += times * g.blocked
+		return
+	}
+	records := times * r.size()
+	p.counts[r.status] += records
+	switch {
+	case r.status == Acquired:
+		p.begun.add(r, times)
+		if r.owner.records += records; !r.renewed {
+			r.owner.unrenewed += records
+		}
+	case r.letter != 0:
+		p.numbered += int(times)
+	case r.status == Archiving:
+		p.aside += records
+	case r.held():
+		p.held += records
+	case r.blocked:
+		p.blocked += records
+	}
+}
+
+// split divides the run that has offset, so that a run begins there.
+func (p *Partition) split(offset int64) {
+	if r := p.runs.at(offset); r == nil || r.first == offset {
+		return
+	}
+	r := p.at(offset)
+	if r.first == offset {
+		return
+	}
+	p.unindex(r)
+	rest := *r
+	rest.first = offset
+	if r.letter != 0 {
+		rest.letter += offset - r.first
+	}
+	r.last = offset - 1
+	p.index(r)
+	p.link(&rest)
+}
+
+// alter changes the records from first to last.
+func (p *Partition) alter(first, last int64, to func(r *run)) {
+	p.split(first)
+	p.split(last + 1)
+	for r := range overlapping(p.at, first, last) {
+		p.unindex(r)
+		to(r)
+		p.index(r)
+	}
+	p.join(first, last)
+}
+
+// change changes the records from first to last, and includes them in the next write.
+func (p *Partition) change(first, last int64, to func(r *run)) {
+	p.alter(first, last, func(r *run) {
+		to(r)
+		r.round = p.round
+	})
+	p.urgent = true
+	p.note(first, last)
+}
+
+// note includes records in the next write. Their runs have its round.
+func (p *Partition) note(first, last int64) {
+	p.changes++
+	p.pending++
+	if n := len(p.changed); n > 0 && p.changed[n-1].last+1 == first {
+		p.changed[n-1].last = last
+	} else {
+		p.changed = append(p.changed, span{first, last})
+	}
+}
+
+// join merges neighbouring runs with the same state, from first to last and one more on
+// both sides.
+func (p *Partition) join(first, last int64) {
+	r := p.runs.at(max(first-1, p.start))
+	for r != nil && r.first <= last {
+		next := p.runs.after(r)
+		if next == nil || !next.follows(r) {
+			r = next
+			continue
+		}
+		p.unindex(r)
+		p.unlink(next)
+		r.last = next.last
+		p.index(r)
 	}
 }

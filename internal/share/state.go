@@ -5,7 +5,8 @@ import "time"
 // Status is the state of a record, with the number that Kafka stores.
 type Status int8
 
-// The states. Acquired is never stored.
+// The states. Acquired is never stored. Nothing depends on how a record was finished, so Archived is
+// only read from earlier versions, and counts as Acknowledged.
 const (
 	Available    Status = 0
 	Acquired     Status = 1
@@ -68,12 +69,14 @@ type Batch struct {
 	// them, although they are stored as available. The zero value means none.
 	Transaction Transaction
 	// Letter is the number of the dead letter for First. Numbers begin at 1. It is 0 if the
-	// status is not Archiving, or if the letters are set aside.
+	// status is not Archiving, or if the dead letters have no numbers yet.
 	Letter int64
 	// Cause is why the records became dead letters.
 	Cause Cause
 	// Reason is what the client said about it.
 	Reason string
+
+	blocked bool // see run; it is never stored
 }
 
 // Transaction names a transaction of a producer.
@@ -88,9 +91,13 @@ type Cause int8
 
 // The causes.
 const (
-	NoCause  Cause = iota
-	Rejected       // a client rejected it
-	WornOut        // its last delivery failed
+	NoCause    Cause = iota
+	Rejected         // a client rejected it
+	WornOut          // its last delivery failed
+	Unreadable       // the broker cannot read its key or its delay
+
+	// broughtBack marks a record that a person has made available again.
+	broughtBack
 )
 
 // from returns the part of the batch from offset on.

@@ -1,32 +1,143 @@
 package share
 
-import "time"
+import (
+	"math"
+	"time"
+
+	"github.com/tidwall/btree"
+)
+
+// Two clocks are in use. Locks go by the monotonic clock, so a step of the machine's clock neither
+// ends nor extends them. Delays go by the wall clock, because a producer names a time of day, and
+// another node has to go on with them. The difference between the two is taken anew with each call.
+
+// instant is a time in nanoseconds since this partition was made, by the monotonic clock if
+// there is one. 0 means no time.
+type instant int64
+
+// timer says when something happens to the run that begins at first: an instant for a lock, and
+// Unix milliseconds for a delay.
+type timer struct{ at, first int64 }
+
+type timers = btree.BTreeG[timer]
+
+func newTimers() *timers {
+	return btree.NewBTreeGOptions(func(a, b timer) bool {
+		return a.at < b.at || a.at == b.at && a.first < b.first
+	}, btree.Options{NoLocks: true})
+}
+
+// keepAfter is the age at which a lock is stored, so that it survives a crash of its leader. Shorter
+// deliveries cost no write, and little is lost if they are repeated.
+const keepAfter = 2 * time.Second
+
+// timerOf returns the timer of a run and the index that has it, or nil.
+func (p *Partition) timerOf(r *run) (*timers, timer) {
+	switch {
+	case r.lock != 0 && !r.kept:
+		return p.locks, timer{int64(min(r.lock, r.since+instant(keepAfter))), r.first}
+	case r.lock != 0:
+		return p.locks, timer{int64(r.lock), r.first}
+	case r.held():
+		return p.delays, timer{r.notBefore, r.first}
+	case r.page != nil && r.page.due != 0:
+		return p.delays, timer{r.page.due, r.first}
+	}
+	return nil, timer{}
+}
+
+// after returns the instant that is d from now.
+func (p *Partition) after(d time.Duration) instant { return p.now + instant(d) }
+
+// wall returns the time of an instant by the wall clock.
+func (p *Partition) wall(at instant) time.Time { return time.Unix(0, p.wallZero+int64(at)) }
+
+// heldFor returns the notBefore of a run that is held back for that long.
+func (p *Partition) heldFor(d time.Duration) int64 {
+	if d <= 0 {
+		return 0
+	}
+	return p.wall(p.after(d + time.Millisecond - 1)).UnixMilli()
+}
+
+// StepClock makes the wall clock differ by that much from that of the times that the partition is
+// given. It is for tests, which cannot set the machine's clock.
+func (p *Partition) StepClock(by time.Duration) { p.step = by }
+
+// longestSleep limits a Deadline, because the wall clock may step meanwhile.
+const longestSleep = time.Hour
 
 // Deadline returns when something happens by itself. ok is false if nothing does.
 func (p *Partition) Deadline() (at time.Time, ok bool) {
-	first, ok := p.timers.Min()
-	if !ok {
-		return time.Time{}, false
+	next := instant(math.MaxInt64)
+	if t, ok := p.locks.Min(); ok {
+		next = instant(t.at)
 	}
-	return p.time(first.at), true
+	if t, ok := p.delays.Min(); ok {
+		next = min(next, p.after(min(time.UnixMilli(t.at).Sub(p.wall(p.now)), longestSleep)))
+	}
+	return p.born.Add(time.Duration(next)), next != math.MaxInt64
 }
 
-// Tick does what is due. Locks end, and records that were held back become available.
-func (p *Partition) Tick(now time.Time) { p.runTimers(now) }
-
-func (p *Partition) runTimers(now time.Time) {
-	for {
-		t, ok := p.timers.Min()
-		if !ok || t.at > p.instant(now) {
-			return
-		}
-		r := p.runs.at(t.first)
-		if r.status == Acquired {
-			p.counters.TimedOut += r.size()
-			p.release(now, r.first, r.last, 0, "")
+// Tick does what is due. Locks are stored or end, and records that were held back become available.
+func (p *Partition) Tick(now time.Time) {
+	p.setClock(now)
+	for t, ok := p.locks.Min(); ok && instant(t.at) <= p.now; t, ok = p.locks.Min() {
+		if r := p.runs.at(t.first); r.lock > p.now {
+			p.keep(r.first, r.last)
 		} else {
-			p.due = p.due || r.round == p.round
-			p.alter(r.first, r.last, func(r *run) { r.at = 0 })
+			p.counters.TimedOut += r.size()
+			p.release(r.first, r.last, &Options{})
+		}
+	}
+	for t, ok := p.delays.Min(); ok; t, ok = p.delays.Min() {
+		wall := p.wall(p.now).UnixMilli()
+		if t.at > wall {
+			break
+		}
+		p.endDelay(p.runs.at(t.first), wall)
+	}
+	p.tidy()
+}
+
+// endDelay makes those records of a run available whose time has come.
+func (p *Partition) endDelay(r *run, wall int64) {
+	if r.page == nil {
+		p.due = p.due || r.round == p.round
+		p.alter(r.first, r.last, func(r *run) { r.notBefore = 0 })
+		return
+	}
+	p.rewrite(r, func(b *Batch) {
+		if b.NotBefore.UnixMilli() <= wall {
+			b.NotBefore = time.Time{}
+		}
+	})
+}
+
+func (p *Partition) setClock(now time.Time) {
+	before := p.wallZero
+	p.now = max(1, instant(now.Sub(p.born)))
+	p.wallZero = now.UnixNano() + int64(p.step) - int64(p.now)
+	if back := time.Duration(before - p.wallZero); back > time.Second {
+		p.shortenRetries(back)
+	}
+}
+
+// shortenRetries follows a wall clock that was set back. A retry waits for a duration, not for a
+// time of day, so it must not wait that much longer.
+func (p *Partition) shortenRetries(by time.Duration) {
+	for r := range overlapping(p.runs.at, p.start, p.end-1) {
+		switch {
+		case r.page != nil && r.page.retries > 0:
+			p.rewrite(r, func(b *Batch) {
+				if !b.NotBefore.IsZero() && b.Deliveries > 0 {
+					b.NotBefore = time.UnixMilli(b.NotBefore.UnixMilli() - by.Milliseconds())
+				}
+			})
+		case r.held() && r.deliveries > 0:
+			p.unindex(r)
+			r.notBefore -= by.Milliseconds()
+			p.index(r)
 		}
 	}
 }

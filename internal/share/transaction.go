@@ -42,7 +42,7 @@ func (t Transaction) Abort() End { return End{Producer: t.Producer, Epoch: t.Epo
 // the acknowledgement came twice, and the first one may not be stored yet.
 func (p *Partition) acceptIn(first, last int64, in Transaction) {
 	o := p.owner(holder{in: in})
-	p.change(first, last, func(r *run) { r.owner, r.at, r.kept = o, 0, false })
+	p.change(first, last, func(r *run) { r.owner, r.lock, r.kept = o, 0, false })
 }
 
 // Transactions returns the transactions in which records are acknowledged.
@@ -65,26 +65,21 @@ const reasonAborted = "the transaction that acknowledged it was aborted"
 // EndTransaction accepts or releases the records that were acknowledged in a transaction. It may
 // be called again. Written returns the token as for Acknowledge.
 func (p *Partition) EndTransaction(now time.Time, e End, token any) (done bool) {
-	p.runTimers(now)
-	before := p.changes
+	p.Tick(now)
 	for _, in := range p.Transactions() {
 		if !e.Ends(in) {
 			continue
 		}
 		for _, s := range p.owners[holder{in: in}].spans() {
 			if e.commits(in) {
-				p.count(now, s.first, s.last, Accept)
-				p.change(s.first, s.last, func(r *run) { r.end(Acknowledged) })
+				p.count(s.first, s.last, Accept)
+				p.change(s.first, s.last, (*run).finish)
 			} else {
-				p.count(now, s.first, s.last, Release)
-				p.release(now, s.first, s.last, 0, reasonAborted)
+				p.count(s.first, s.last, Release)
+				p.release(s.first, s.last, &Options{Reason: reasonAborted})
 			}
 		}
 	}
 	p.advance()
-	if p.changes == before && p.writing == 0 && !p.urgent {
-		return true
-	}
-	p.await(token)
-	return false
+	return p.awaitAll(token)
 }

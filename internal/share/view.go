@@ -8,6 +8,7 @@ type Info struct {
 	Status      Status
 	Deliveries  int16     // so far
 	Until       time.Time // when a lock ends, or when a record may be acquired; zero: now
+	Blocked     bool      // they are available, but another record with their key comes first
 	Member      string    // the member that has acquired them, or "transaction " and the id of the one that acknowledges them
 	Cause       Cause
 	Reason      string
@@ -15,6 +16,20 @@ type Info struct {
 
 // Held returns how many available records are held back for a later time.
 func (p *Partition) Held() int64 { return p.held }
+
+// Blocked returns how many other available records wait for a record with the same key.
+func (p *Partition) Blocked() int64 { return p.blocked }
+
+// Ready returns how many records between Start and End are available now.
+func (p *Partition) Ready() int64 { return p.counts[Available] - p.held - p.blocked }
+
+// Has returns how many records a member has, and of how many it has not extended the locks.
+func (p *Partition) Has(member string) (all, unrenewed int64) {
+	if o := p.owners[holder{member: member}]; o != nil {
+		return o.records, o.unrenewed
+	}
+	return 0, 0
+}
 
 // Owners yields the members that have acquired records.
 func (p *Partition) Owners(yield func(member string) bool) {
@@ -28,9 +43,9 @@ func (p *Partition) Owners(yield func(member string) bool) {
 // Look describes unfinished records from an offset on, up to End, in at most that many
 // runs.
 func (p *Partition) Look(now time.Time, from int64, most int) []Info {
-	p.runTimers(now)
+	p.Tick(now)
 	var all []Info
-	for r := range p.runs.overlapping(max(from, p.start), p.end-1) {
+	for r := range overlapping(p.at, max(from, p.start), p.end-1) {
 		if len(all) == most {
 			break
 		}
@@ -40,8 +55,13 @@ func (p *Partition) Look(now time.Time, from int64, most int) []Info {
 		i := Info{
 			First: max(r.first, from), Last: r.last, Status: r.status, Deliveries: r.deliveries, Cause: r.cause, Reason: r.reason,
 		}
-		if r.at != 0 {
-			i.Until = p.time(r.at)
+		switch {
+		case r.lock != 0:
+			i.Until = p.wall(r.lock)
+		case r.held():
+			i.Until = time.UnixMilli(r.notBefore)
+		default:
+			i.Blocked = r.blocked && r.status == Available
 		}
 		if r.owner != nil {
 			if i.Member = r.owner.member; r.owner.in.ID != "" {
@@ -56,36 +76,19 @@ func (p *Partition) Look(now time.Time, from int64, most int) []Info {
 // Discard finishes the available records from first to last, including those that are held
 // back or were never looked at. Written returns the token as for Acknowledge.
 func (p *Partition) Discard(now time.Time, first, last int64, token any) (done bool) {
-	p.runTimers(now)
-	before := p.changes
-	first = max(first, p.start)
-	p.know(last)
-	for offset := first; offset <= last; {
-		r := p.runs.at(offset)
-		end := min(r.last, last)
-		if r.status == Available {
-			p.change(offset, end, func(r *run) { r.end(Archived) })
-		}
-		offset = end + 1
-	}
+	p.Tick(now)
+	p.finishAvailable(first, last)
 	p.advance()
-	if p.changes == before && p.writing == 0 && !p.urgent {
-		return true
-	}
-	p.await(token)
-	return false
+	return p.awaitAll(token)
 }
 
 // BringBack makes finished records from first to last available again, as if they had never
-// been delivered. So the start may move back. Records with a key no longer keep their order
-// then. The records are held back for that long. With 0, those that were held back before
-// their first delivery become available too. Written returns the token as for Acknowledge.
+// been delivered. So the start may move back. They come before the later records with their key,
+// but wait for one that a worker has. The records are held back for that long. With 0, those that
+// were held back before their first delivery become available too. Written returns the token as
+// for Acknowledge.
 func (p *Partition) BringBack(now time.Time, first, last int64, hold time.Duration, token any) (done bool) {
-	p.runTimers(now)
-	at := instant(0)
-	if hold > 0 {
-		at = p.instant(now.Add(hold))
-	}
+	p.Tick(now)
 	first, last = max(first, p.logStart), min(last, p.end-1)
 	if first > last {
 		return true
@@ -97,21 +100,20 @@ func (p *Partition) BringBack(now time.Time, first, last int64, hold time.Durati
 		p.change(first, old-1, func(*run) {})
 	}
 	for offset := first; offset <= last; {
-		r := p.runs.at(offset)
+		r := p.at(offset)
 		end := min(r.last, last)
 		if r.status.finished() {
-			from, some := p.unseen.Min()
-			p.change(offset, end, func(r *run) {
-				r.end(Available)
-				r.deliveries, r.unseen, r.at = 0, some && offset > from, at
-			})
+			p.change(offset, end, func(r *run) { r.status, r.cause, r.notBefore = Available, broughtBack, p.heldFor(hold) })
 		} else if hold == 0 && r.held() && r.deliveries == 0 {
-			p.change(offset, end, func(r *run) { r.at = 0 })
+			p.change(offset, end, func(r *run) { r.notBefore = 0 })
 		}
 		offset = end + 1
 	}
 	if p.changes == before {
 		return true
+	}
+	if p.cfg.needsContents() {
+		p.unseen.add(first, last)
 	}
 	p.answers = append(p.answers, token)
 	return false

@@ -14,7 +14,7 @@ const mostPatient = 1000
 // nothing that must be stored now, or if a write is under way. When the changes are stored,
 // call Written. They are valid until then.
 func (p *Partition) Flush() (changes State, ok bool) {
-	if p.writing != 0 || len(p.changed) == 0 || !p.urgent && !p.due && len(p.changed) < mostPatient {
+	if p.writing != 0 || len(p.changed) == 0 || !p.urgent && !p.due && p.pending < mostPatient || p.Err() != nil {
 		return State{}, false
 	}
 	p.advance()
@@ -24,14 +24,14 @@ func (p *Partition) Flush() (changes State, ok bool) {
 	slices.SortFunc(p.changed, func(a, b span) int { return cmp.Compare(a.first, b.first) })
 	next := p.start
 	for _, s := range p.changed {
-		for r := range p.runs.overlapping(max(s.first, next), s.last) {
+		for r := range overlapping(p.runs.at, max(s.first, next), s.last) {
 			if r.round == p.round {
 				w.Batches = append(w.Batches, p.batch(r))
 			}
 			next = r.last + 1
 		}
 	}
-	p.changed, p.urgent, p.due = p.changed[:0], false, false
+	p.changed, p.pending, p.reasons, p.urgent, p.due = p.changed[:0], 0, 0, false, false
 	p.writing, p.round = p.round, p.round+1
 	p.waiting, p.answers = p.answers, make([]any, 0, len(p.answers))
 	return *w, true
@@ -48,7 +48,7 @@ func (p *Partition) Written(now time.Time) (tokens []any) {
 		return nil
 	}
 	for _, b := range p.write.Batches {
-		for r := range p.runs.overlapping(max(b.First, p.start), b.Last) {
+		for r := range overlapping(p.runs.at, max(b.First, p.start), b.Last) {
 			if r.round != p.writing {
 				continue
 			}
@@ -59,14 +59,17 @@ func (p *Partition) Written(now time.Time) (tokens []any) {
 		p.join(max(b.First, p.start), b.Last)
 	}
 	before := p.stored
-	p.writing, p.stored = 0, p.write.Start
+	p.writing, p.written, p.stored = 0, p.writing, p.write.Start
 	if p.order != nil {
 		p.passOn(before, p.stored-1)
 		for _, b := range p.write.Batches {
 			p.passOn(b.First, b.Last)
 		}
 	}
-	p.runTimers(now)
+	if cap(p.write.Batches) > mostPatient {
+		p.write.Batches = nil // such a large write is rare
+	}
+	p.Tick(now)
 	tokens = p.waiting
 	p.waiting = nil
 	return tokens
@@ -86,13 +89,12 @@ func (p *Partition) batch(r *run) Batch {
 		First: r.first, Last: r.last, Status: r.status, Deliveries: r.deliveries,
 		Letter: r.letter, Cause: r.cause, Reason: r.reason,
 	}
-	if r.at != 0 {
-		b.NotBefore = p.time(r.at)
+	if r.held() {
+		b.NotBefore = time.UnixMilli(r.notBefore)
 	}
 	if r.status == Acquired {
-		b.Status, b.Transaction = Available, r.owner.in
-		if b.Owner = r.owner.member; !r.kept {
-			b.Owner, b.NotBefore = "", time.Time{}
+		if b.Status, b.Transaction = Available, r.owner.in; r.kept {
+			b.Owner, b.NotBefore = r.owner.member, p.wall(r.lock)
 		}
 	}
 	return b

@@ -1,7 +1,6 @@
 package sharestate
 
 import (
-	"iter"
 	"time"
 
 	"github.com/fanfold/fanfold/coordinator/stored"
@@ -38,16 +37,6 @@ func fromStored(b *stored.ShareStateBatch) share.Batch {
 		out.NotBefore = time.UnixMilli(b.NotBeforeMillis)
 	}
 	return out
-}
-
-func finished(batches iter.Seq[share.Batch]) int32 {
-	n := int64(0)
-	for b := range batches {
-		if b.Status == share.Acknowledged || b.Status == share.Archived {
-			n += b.Last - b.First + 1
-		}
-	}
-	return int32(min(n, 1<<31-1))
 }
 
 func storedLetters(p share.Producer, next int64) stored.ShareLetters {

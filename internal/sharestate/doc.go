@@ -11,4 +11,7 @@
 // update with what has changed since. The topic is not compacted, because updates build on
 // each other. Instead, all records before the oldest snapshot in use are deleted. So that
 // this goes on, a share partition with an old snapshot gets a new one.
+//
+// The snapshot of a large state is written in parts, one with each save, so that neither a record
+// nor a step grows with the state. Until its last part is there, the snapshot before it is in use.
 package sharestate

@@ -9,6 +9,7 @@ import (
 	"github.com/fanfold/fanfold/coordinator/stored"
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/internal/share"
+	"github.com/fanfold/fanfold/internal/spill"
 	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -16,6 +17,10 @@ import (
 // Machine is the state of one partition of __share_group_state. It is not safe for
 // concurrent use.
 type Machine struct {
+	// Extended says that the cluster's feature level allows stored.ShareExtension.
+	Extended bool
+
+	pages      *spill.Store
 	partitions map[share.Key]*partition
 	// bySnapshot has the partitions in the order of their newest snapshots.
 	bySnapshot list.List
@@ -32,11 +37,19 @@ type Machine struct {
 // Batches returns how many batches all states have together.
 func (m *Machine) Batches() int { return m.batches }
 
+// Memory returns about how many bytes the states take, without those of their pages.
+func (m *Machine) Memory() (bytes int64) {
+	for _, p := range m.partitions {
+		bytes += p.state.Memory()
+	}
+	return bytes
+}
+
 // apply changes a state, or begins it anew.
 func (m *Machine) apply(p *partition, changes share.State, reset bool) {
 	m.batches -= p.state.Len()
 	if reset {
-		p.state = share.Stored{}
+		p.state = share.Stored{Pages: m.pages}
 	}
 	p.state.Apply(changes)
 	m.batches += p.state.Len()
@@ -51,10 +64,14 @@ type partition struct {
 	leaderEpoch int32
 	created     int64 // Unix milliseconds
 
-	snapshot int64 // offset of the newest one
-	before   int64 // what was written before it
-	updates  int   // batches in updates since
+	snapshot mark // of the newest one that is complete
+	complete bool // there is one; if not, the rest of a snapshot in parts is still to be replayed
+	updates  int  // batches in updates since
 	at       *list.Element
+
+	begun   mark  // of the newest snapshot, complete or not
+	copying bool  // this machine is writing its parts
+	copied  int64 // the offset at which the next part begins
 
 	// session is the last one that has loaded the state, and saved the number of its last
 	// write. They are not stored, because requests that were sent to the topic's last
@@ -62,8 +79,16 @@ type partition struct {
 	session, saved uint64
 }
 
-// New makes a machine for an empty partition.
-func New() *Machine { return &Machine{partitions: map[share.Key]*partition{}} }
+// mark is a place in the topic.
+type mark struct {
+	offset  int64
+	written int64 // Machine.written before it
+}
+
+// New makes a machine for an empty partition. Large states are kept in pages, which may be nil.
+func New(pages *spill.Store) *Machine {
+	return &Machine{pages: pages, partitions: map[share.Key]*partition{}}
+}
 
 // Replay takes a committed record.
 func (m *Machine) Replay(batch *record.Header, r *record.Record) error {
@@ -80,31 +105,55 @@ func (m *Machine) Replay(batch *record.Header, r *record.Record) error {
 		m.forget(key)
 		return nil
 	case k.Update:
-		changes := m.changes[:0]
-		v, err := stored.ParseShareUpdateWith(r.Value, func(b *stored.ShareStateBatch) { changes = append(changes, fromStored(b)) })
-		m.changes = changes
-		if err != nil {
-			return err
-		}
-		m.written += int64(1 + len(changes))
-		if p := m.partitions[key]; p != nil && p.snapshots == v.SnapshotEpoch {
-			p.leaderEpoch = v.LeaderEpoch
-			p.updates += 1 + len(changes)
-			m.apply(p, stateOf(v.StartOffset, changes, &v.ShareLetters), false)
-		}
+		return m.replayUpdate(key, r.Value)
+	}
+	return m.replaySnapshot(key, r.Value, batch.RecordOffset(r))
+}
+
+func (m *Machine) replayUpdate(key share.Key, value []byte) error {
+	changes := m.changes[:0]
+	v, err := stored.ParseShareUpdateWith(value, func(b *stored.ShareStateBatch) { changes = append(changes, fromStored(b)) })
+	if err == nil {
+		changes, err = share.Unpack(changes, v.Packed)
+	}
+	if m.changes = changes; err != nil {
+		return err
+	}
+	m.written += int64(1 + len(changes))
+	p := m.partitions[key]
+	if p == nil || p.snapshots != v.SnapshotEpoch {
 		return nil
 	}
-	var state share.Stored
-	v, err := stored.ParseShareSnapshotWith(r.Value, func(b *stored.ShareStateBatch) { state.Add(fromStored(b)) })
+	if v.Part == stored.ShareWhole {
+		p.updates += 1 + len(changes)
+	} else if p.complete {
+		changes = nil // the state has them
+	}
+	m.apply(p, stateOf(v.StartOffset, changes, &v.ShareLetters), false)
+	p.leaderEpoch, p.state.Epoch = v.LeaderEpoch, v.LeaderEpoch-v.EpochsBehind
+	if v.Part == stored.ShareLastPart {
+		m.endSnapshot(p)
+	}
+	return nil
+}
+
+func (m *Machine) replaySnapshot(key share.Key, value []byte, offset int64) error {
+	state := share.Stored{Pages: m.pages}
+	v, err := stored.ParseShareSnapshotWith(value, func(b *stored.ShareStateBatch) { state.Add(fromStored(b)) })
 	if err != nil {
 		return err
 	}
-	state.Apply(stateOf(v.StartOffset, nil, &v.ShareLetters))
 	p := m.begin(key)
-	m.batches += state.Len() - p.state.Len()
-	p.state = state
+	p.begun = mark{offset, m.written}
+	m.written += int64(1 + state.Len())
+	if v.Part == stored.ShareWhole {
+		m.batches += state.Len() - p.state.Len()
+		p.state = state
+		m.endSnapshot(p)
+	}
+	m.apply(p, stateOf(v.StartOffset, nil, &v.ShareLetters), false)
 	p.snapshots, p.resets, p.leaderEpoch, p.created = v.SnapshotEpoch, v.StateEpoch, v.LeaderEpoch, v.CreateMillis
-	m.noteSnapshot(p, batch.RecordOffset(r))
+	p.state.Epoch = v.LeaderEpoch - v.EpochsBehind
 	return nil
 }
 
@@ -112,7 +161,7 @@ func (m *Machine) Replay(batch *record.Header, r *record.Record) error {
 func (m *Machine) begin(key share.Key) *partition {
 	p := m.partitions[key]
 	if p == nil {
-		p = &partition{key: key}
+		p = &partition{key: key, state: share.Stored{Pages: m.pages}}
 		p.at = m.bySnapshot.PushBack(p)
 		m.partitions[key] = p
 	}
@@ -125,12 +174,6 @@ func (m *Machine) forget(key share.Key) {
 		m.bySnapshot.Remove(p.at)
 		delete(m.partitions, key)
 	}
-}
-
-func (m *Machine) noteSnapshot(p *partition, offset int64) {
-	p.snapshot, p.before, p.updates = offset, m.written, 0
-	m.written += int64(1 + p.state.Len())
-	m.bySnapshot.MoveToBack(p.at)
 }
 
 // Activate does nothing. Like Tick, Deadline and Delay it is only there for the interface,
@@ -146,12 +189,28 @@ func (m *Machine) Deadline() (time.Time, bool) { return time.Time{}, false }
 // Delay does nothing.
 func (m *Machine) Delay(time.Duration) {}
 
-// Loaded is the answer to Load.
+// Loaded is the answer to Load and Peek.
 type Loaded struct {
-	State *share.Stored
-	Known bool  // false: the group has done nothing with the partition yet, and State may be nil
-	Epoch int32 // of the partition's leader that has loaded or saved the state last
-	Err   error
+	// State may be nil if nothing is known. After a Peek of another node it may have no batches.
+	State    *share.Stored
+	Known    bool  // false: the group has done nothing with the partition yet
+	Epoch    int32 // of the partition's leader that has loaded or saved the state last
+	Finished int64 // records after the start
+	Err      error
+}
+
+func (p *partition) loaded() Loaded {
+	return Loaded{
+		State: p.state.Snapshot(), Known: p.state.Start() != notBegun, Epoch: p.leaderEpoch, Finished: p.state.Finished(), Err: p.damage(),
+	}
+}
+
+// damage returns why the state can neither be used nor changed, or nil.
+func (p *partition) damage() error {
+	if err := p.state.Err(); err != nil {
+		return protocol.Errorf(kerr.KafkaStorageError, "%v; nothing is lost: restart the node that leads __share_group_state", err)
+	}
+	return nil
 }
 
 // Load answers with the state of a share partition, for its new leader. From now on, saves
@@ -174,7 +233,7 @@ func (m *Machine) Load(now time.Time, t machine.Token, key share.Key, epoch int3
 		// outdated state, does not answer.
 		m.write(now, p, share.State{}, out)
 	}
-	out.Answer(t, Loaded{State: p.state.Snapshot(), Known: p.state.Start() != notBegun, Epoch: p.leaderEpoch})
+	out.Answer(t, p.loaded())
 }
 
 // Peek answers with the state of a share partition, like Load, but does not begin a
@@ -185,7 +244,7 @@ func (m *Machine) Peek(t machine.Token, key share.Key, out *machine.Effects) {
 		out.Answer(t, Loaded{})
 		return
 	}
-	out.Answer(t, Loaded{State: p.state.Snapshot(), Known: true, Epoch: p.leaderEpoch})
+	out.Answer(t, p.loaded())
 }
 
 // notBegun is the start of a share partition for which its leader has not chosen a start
@@ -197,6 +256,9 @@ const notBegun = -1
 func (m *Machine) Save(now time.Time, t machine.Token, s share.Save, out *machine.Effects) {
 	p := m.partitions[s.Key]
 	switch {
+	case changeBytes(&s.Changes) > maxRecordBytes:
+		out.Answer(t, protocol.Errorf(kerr.MessageTooLarge, "%d changes of a share partition are too many for one write", len(s.Changes.Batches)))
+		return
 	case p == nil:
 	case s.Epoch < p.leaderEpoch:
 		out.Answer(t, p.fenced(s.Epoch))
@@ -215,13 +277,20 @@ func (m *Machine) Save(now time.Time, t machine.Token, s share.Save, out *machin
 		return
 	}
 	p.leaderEpoch, p.session, p.saved = s.Epoch, s.Session, s.Number
+	m.apply(p, s.Changes, s.Reset)
+	p.state.Epoch = s.Epoch
 	if s.Reset {
 		p.resets++
-		p.updates = 1 << 30 // a snapshot is due
+		m.writeSnapshot(now, p, out)
+	} else if p.damage() == nil {
+		m.write(now, p, s.Changes, out)
 	}
-	m.apply(p, s.Changes, s.Reset)
-	m.write(now, p, s.Changes, out)
 	m.prune(now, out)
+	if err := p.damage(); err != nil {
+		p.saved = 0 // so that it is refused again
+		out.Answer(t, err)
+		return
+	}
 	out.Answer(t, nil)
 }
 
@@ -274,6 +343,10 @@ func (m *Machine) Ending(t machine.Token, e share.End, out *machine.Effects) {
 	out.Answer(t, keys)
 }
 
+// Epoch returns the leader epoch in which the state of a share partition was last changed, or checked
+// against the log. The machine has that share partition.
+func (m *Machine) Epoch(k share.Key) int32 { return m.partitions[k].state.Epoch }
+
 // Starts yields all share partitions, each with the first record that its group has not
 // finished with. That is 0 if it is not known yet.
 func (m *Machine) Starts(yield func(share.Key, int64) bool) {
@@ -286,60 +359,4 @@ func (m *Machine) Starts(yield func(share.Key, int64) bool) {
 
 func (p *partition) fenced(epoch int32) error {
 	return protocol.Errorf(kerr.FencedLeaderEpoch, "the partition has a leader of epoch %d, later than %d", p.leaderEpoch, epoch)
-}
-
-// write appends what has changed. If the whole state is not larger than the changes since
-// the last snapshot, it writes a snapshot instead.
-func (m *Machine) write(now time.Time, p *partition, changes share.State, out *machine.Effects) {
-	if p.updates+len(changes.Batches) >= p.state.Len() {
-		m.writeSnapshot(now, p, out)
-		return
-	}
-	p.updates += 1 + len(changes.Batches)
-	m.written += int64(1 + len(changes.Batches))
-	v := stored.ShareUpdateValue{
-		SnapshotEpoch: p.snapshots, LeaderEpoch: p.leaderEpoch, StartOffset: p.state.Start(), DeliveryComplete: -1,
-		Batches: toStored(changes.Batches), ShareLetters: p.letters(),
-	}
-	out.Commit(machine.Record{Key: p.storedKey(true), Value: v.Append(nil)})
-}
-
-func (m *Machine) writeSnapshot(now time.Time, p *partition, out *machine.Effects) {
-	m.noteSnapshot(p, out.Offset+int64(len(out.Records)))
-	p.snapshots++
-	v := stored.ShareSnapshotValue{
-		SnapshotEpoch: p.snapshots, StateEpoch: p.resets, LeaderEpoch: p.leaderEpoch, StartOffset: p.state.Start(),
-		CreateMillis: p.created, WriteMillis: now.UnixMilli(), DeliveryComplete: finished(p.state.Batches),
-		ShareLetters: p.letters(),
-	}
-	batches := func(yield func(stored.ShareStateBatch) bool) {
-		p.state.Batches(func(b share.Batch) bool { return yield(storedBatch(b)) })
-	}
-	out.Commit(machine.Record{Key: p.storedKey(false), Value: v.AppendWith(nil, p.state.Len(), batches)})
-}
-
-func (p *partition) letters() stored.ShareLetters {
-	producer, next := p.state.Letters()
-	return storedLetters(producer, next)
-}
-
-func (p *partition) storedKey(update bool) []byte {
-	return stored.ShareStateKey{Group: p.key.Group, Topic: p.key.Topic, Partition: p.key.Partition, Update: update}.Append(nil)
-}
-
-// spareRecords is how much the topic may hold besides three times what the states take, counted as
-// in written, before the oldest snapshot in use is written again.
-const spareRecords = 10_000
-
-// prune deletes old records. So the topic's partition does not grow for ever, and its next leader
-// has little to replay.
-func (m *Machine) prune(now time.Time, out *machine.Effects) {
-	oldest := func() *partition { return m.bySnapshot.Front().Value.(*partition) }
-	if first := oldest(); m.written-first.before > spareRecords+3*int64(len(m.partitions)+m.batches) {
-		m.writeSnapshot(now, first, out)
-	}
-	if first := oldest(); first.before-m.pruned >= spareRecords/2 {
-		m.pruned = first.before
-		out.DropBefore(first.snapshot)
-	}
 }

@@ -33,7 +33,7 @@ type topic struct {
 }
 
 func newTopic(t rapid.TB) *topic {
-	return &topic{t: t, now: time.UnixMilli(1_790_000_000_000), m: New()}
+	return &topic{t: t, now: time.UnixMilli(1_790_000_000_000), m: New(nil)}
 }
 
 // step makes a step, has its records committed, and returns its answer.
@@ -61,7 +61,9 @@ func (l *topic) save(s share.Save) error {
 
 // replay makes the machine anew from what is left of the topic.
 func (l *topic) replay() {
-	l.m = New()
+	extended := l.m.Extended
+	l.m = New(nil)
+	l.m.Extended = extended
 	for offset := l.start; offset < int64(len(l.records)); offset++ {
 		r := l.records[offset]
 		if err := l.m.Replay(&record.Header{BaseOffset: offset}, &record.Record{Key: r.Key, Value: r.Value}); err != nil {
@@ -278,7 +280,7 @@ func TestAsksBetweenNodes(t *testing.T) {
 		}
 		var state share.Stored
 		state.Apply(s.Changes)
-		loaded, err := ParseLoaded(AppendLoaded(nil, Loaded{State: &state, Known: true}))
+		loaded, _, err := ParseLoaded(AppendLoaded(nil, Loaded{State: &state, Known: true}), &share.Stored{})
 		if err != nil || !loaded.Known || !same(loaded.State.State(), state.State()) {
 			t.Fatalf("%+v, %v", loaded, err)
 		}
@@ -300,7 +302,7 @@ func FuzzParseAsk(f *testing.F) {
 	f.Add(AppendSave(nil, share.Save{Key: key(1), Changes: share.State{Start: 5, Batches: []share.Batch{{First: 7, Last: 9, Status: share.Archiving, Letter: 3, Reason: "r"}}}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		a, err := ParseAsk(b)
-		if err != nil || a.Load || a.Delete {
+		if err != nil || a.Load || a.Delete || a.Peek {
 			return
 		}
 		again, err := ParseAsk(AppendSave(nil, a.Save))

@@ -62,7 +62,7 @@ func (w *exactlyOnce) load() {
 	if !l.Known {
 		l.State = &share.Stored{}
 	}
-	w.leader = share.Restore(w.now, share.Config{LockDuration: 10 * time.Second, MaxAcquired: 100}, l.State)
+	w.leader = share.Restore(w.now, 0, share.Config{LockDuration: 10 * time.Second, MaxAcquired: 100}, l.State)
 	w.leader.Begin()
 	w.saves, w.flying, w.arrived = 0, nil, false
 	for _, one := range w.workers {

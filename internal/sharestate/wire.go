@@ -15,15 +15,21 @@ import (
 //	           key, changes
 //	delete  3  uint8, key
 //	peek    4  uint8, key
+//	load a part  5  uint8, leader epoch int32, session uint64, first offset int64, key
+//	summary      6  uint8, key
 //
 // Key and changes have the form that they have in the topic (coordinator/stored), each after
 // its length (uint32). The answer to a load or a peek says whether something is known (uint8),
-// and has the state and its leader epoch as changes. The other answers are empty.
+// and has the state and its leader epoch as changes. The last two take their place from feature
+// level 5 on. Their answers have packed batches, or none, and then two int64: how many records are
+// finished, and where the next part begins, or 0. The other answers are empty.
 const (
 	opLoad byte = iota + 1
 	opSave
 	opDelete
 	opPeek
+	opPart
+	opSummary
 )
 
 var errShort = errors.New("a request about the state of a share group ends early")
@@ -54,11 +60,22 @@ func AppendDelete(b []byte, k share.Key) []byte { return appendKey(append(b, opD
 // AppendPeek encodes the arguments of [Machine.Peek].
 func AppendPeek(b []byte, k share.Key) []byte { return appendKey(append(b, opPeek), k) }
 
+// AppendPart is AppendLoad for the part of the state that begins at an offset.
+func AppendPart(b []byte, k share.Key, epoch int32, session uint64, from int64) []byte {
+	return appendKey(binary.BigEndian.AppendUint64(appendSession(append(b, opPart), epoch, session), uint64(from)), k)
+}
+
+// AppendSummary is AppendPeek for the state without its batches.
+func AppendSummary(b []byte, k share.Key) []byte { return appendKey(append(b, opSummary), k) }
+
 // Ask is a request of another node. It is Save, or it asks to load, delete or look at the
 // share partition in Key.
 type Ask struct {
 	share.Save
 	Load, Delete, Peek bool
+	// Partial asks a load for the batches from an offset on, and a peek for none.
+	Partial bool
+	From    int64
 }
 
 // ParseAsk reads what the functions above have written.
@@ -68,7 +85,7 @@ func ParseAsk(b []byte) (a Ask, err error) {
 	}
 	op := b[0]
 	b = b[1:]
-	if op != opDelete && op != opPeek {
+	if op != opDelete && op != opPeek && op != opSummary {
 		if len(b) < 12 {
 			return a, errShort
 		}
@@ -78,6 +95,15 @@ func ParseAsk(b []byte) (a Ask, err error) {
 	case opLoad, opDelete, opPeek:
 		a.Load, a.Delete, a.Peek = op == opLoad, op == opDelete, op == opPeek
 		a.Key, b, err = parseKey(b)
+	case opSummary:
+		a.Peek, a.Partial = true, true
+		a.Key, b, err = parseKey(b)
+	case opPart:
+		if len(b) < 8 {
+			return a, errShort
+		}
+		a.Load, a.Partial, a.From = true, true, int64(binary.BigEndian.Uint64(b))
+		a.Key, b, err = parseKey(b[8:])
 	case opSave:
 		if len(b) < 9 {
 			return a, errShort
@@ -104,28 +130,61 @@ func AppendLoaded(b []byte, l Loaded) []byte {
 	return appendState(append(b, known), s, l.Epoch)
 }
 
-// ParseLoaded reads what AppendLoaded has written.
-func ParseLoaded(b []byte) (l Loaded, err error) {
-	if len(b) == 0 {
-		return l, errShort
+// loadBytes is about how much of a state one answer has.
+const loadBytes = 256 << 10
+
+// AppendPartial encodes the answer to a request that is Partial.
+func AppendPartial(b []byte, l Loaded, ask *Ask) ([]byte, error) {
+	known, v, next := byte(0), stateValue(share.State{}, l.Epoch), int64(0)
+	if l.Known {
+		known, v = 1, stateValue(l.State.Head(), l.Epoch)
+		v.EpochsBehind = l.Epoch - l.State.Epoch
 	}
-	l.Known = b[0] != 0
-	s, epoch, _, err := parseState(b[1:])
-	l.State, l.Epoch = &share.Stored{}, epoch
-	l.State.Apply(s)
-	return l, err
+	if l.Known && ask.Load {
+		part := l.State.Part(ask.From, loadBytes)
+		if err := l.State.Err(); err != nil {
+			return nil, err
+		}
+		if v.Packed = share.Pack(nil, part); len(part) > 0 && part[len(part)-1].Last+1 < l.State.End() {
+			next = part[len(part)-1].Last + 1
+		}
+	}
+	b = appendSized(append(b, known), v.Append)
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(l.Finished)), uint64(next)), nil
+}
+
+// ParseLoaded reads what AppendLoaded or AppendPartial has written, and adds it to a state. next is
+// where the next part begins, or 0.
+func ParseLoaded(b []byte, into *share.Stored) (l Loaded, next int64, err error) {
+	if len(b) == 0 {
+		return l, 0, errShort
+	}
+	s, v, rest, err := parseState(b[1:])
+	if err != nil {
+		return l, 0, err
+	}
+	into.Apply(s)
+	into.Epoch = v.LeaderEpoch - v.EpochsBehind
+	l = Loaded{State: into, Known: b[0] != 0, Epoch: v.LeaderEpoch, Finished: into.Finished()}
+	if len(rest) == 16 {
+		l.Finished, next = int64(binary.BigEndian.Uint64(rest)), int64(binary.BigEndian.Uint64(rest[8:]))
+	}
+	return l, next, nil
 }
 
 func appendKey(b []byte, k share.Key) []byte {
 	return appendSized(b, stored.ShareStateKey{Group: k.Group, Topic: k.Topic, Partition: k.Partition}.Append)
 }
 
-func appendState(b []byte, s share.State, epoch int32) []byte {
-	v := stored.ShareUpdateValue{
+func stateValue(s share.State, epoch int32) stored.ShareUpdateValue {
+	return stored.ShareUpdateValue{
 		LeaderEpoch: epoch, StartOffset: s.Start, DeliveryComplete: -1, Batches: toStored(s.Batches),
 		ShareLetters: storedLetters(s.Producer, s.NextLetter),
 	}
-	return appendSized(b, v.Append)
+}
+
+func appendState(b []byte, s share.State, epoch int32) []byte {
+	return appendSized(b, stateValue(s, epoch).Append)
 }
 
 // appendSized appends content after its length.
@@ -153,12 +212,15 @@ func parseKey(b []byte) (k share.Key, rest []byte, err error) {
 	return share.Key{Group: s.Group, Topic: s.Topic, Partition: s.Partition}, rest, err
 }
 
-func parseState(b []byte) (s share.State, epoch int32, rest []byte, err error) {
+func parseState(b []byte) (s share.State, v stored.ShareUpdateValue, rest []byte, err error) {
 	content, rest, err := parseSized(b)
 	if err != nil {
-		return s, 0, nil, err
+		return s, v, nil, err
 	}
 	var batches []share.Batch
-	v, err := stored.ParseShareUpdateWith(content, func(b *stored.ShareStateBatch) { batches = append(batches, fromStored(b)) })
-	return stateOf(v.StartOffset, batches, &v.ShareLetters), v.LeaderEpoch, rest, err
+	v, err = stored.ParseShareUpdateWith(content, func(b *stored.ShareStateBatch) { batches = append(batches, fromStored(b)) })
+	if err == nil {
+		batches, err = share.Unpack(batches, v.Packed)
+	}
+	return stateOf(v.StartOffset, batches, &v.ShareLetters), v, rest, err
 }

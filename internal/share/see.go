@@ -1,0 +1,198 @@
+package share
+
+import (
+	"math"
+	"time"
+)
+
+// A group with delays or with order by key has to see a record before it can deliver it: it must
+// know the record's time and key. Records are seen in the order of their offsets, and none is
+// delivered while an earlier one is unseen. Keys are not stored. So a new leader sees the unfinished
+// records again, and so does one whose configs have changed.
+
+// Later is a record that must not be delivered before a time.
+type Later struct {
+	Offset    int64
+	NotBefore time.Time
+	// Invalid says why the time cannot be read. It is empty if it can.
+	Invalid string
+}
+
+// Keyed is a record with a key.
+type Keyed struct {
+	Offset int64
+	Key    uint64 // a hash; records whose keys have the same hash wait for each other too
+}
+
+// needsContents reports whether the group has to see records.
+func (c *Config) needsContents() bool { return c.Later || c.Ordered }
+
+// Unseen returns the first record from first to last of which the group needs Later and Keys.
+func (p *Partition) Unseen(first, last int64) (offset int64, ok bool) {
+	if !p.cfg.needsContents() {
+		return 0, false
+	}
+	if s, ok := p.unseen.within(first, last); ok {
+		return s.first, true
+	}
+	return max(first, p.end), last >= p.end
+}
+
+// mostPending is how many changes may wait for the next write. If there are more, nothing is read
+// until they are on their way. That bounds the size of a write, and the runs that cannot be folded.
+const mostPending = 10_000
+
+// Full reports whether nothing is read until the next write begins.
+func (p *Partition) Full() bool { return p.pending >= mostPending }
+
+// NextUnseen returns where to read for See. Records that the group has not seen follow up to last,
+// which is math.MaxInt64 at the end of the log. ok is false if reading has to wait for a write.
+func (p *Partition) NextUnseen() (first, last int64, ok bool) {
+	s, running := p.unseenRunning()
+	if !running {
+		s = p.firstUnseen()
+	}
+	if s.last+1 >= p.end {
+		s.last = math.MaxInt64
+	}
+	return s.first, s.last, !p.Full() && p.Err() == nil
+}
+
+// seenBelow returns the offset below which records may be delivered.
+func (p *Partition) seenBelow() int64 {
+	if _, running := p.unseenRunning(); running || p.order != nil && p.order.after > p.written {
+		return p.start
+	}
+	return p.firstUnseen().first
+}
+
+// unseenRunning returns acquired records whose keys are not known. They are seen first, because
+// no other record with their key may be delivered beside them, not even an earlier one.
+func (p *Partition) unseenRunning() (span, bool) {
+	for o := p.order; o != nil && len(o.running) > 0; o.running = o.running[1:] {
+		if s, ok := p.unseen.within(max(o.running[0].first, p.start, p.logStart), o.running[0].last); ok {
+			return s, true
+		}
+		if o.after = p.writing; p.urgent {
+			o.after = p.round
+		}
+	}
+	return span{}, false
+}
+
+// firstUnseen returns the first records that have to be seen. On its way it passes those about
+// which there is nothing to learn. If there are none, the span is empty and begins at End.
+func (p *Partition) firstUnseen() span {
+	for p.unseen.lasts.Len() > 0 {
+		p.unseen.remove(math.MinInt64, max(p.start, p.logStart)-1)
+		first, last, ok := p.unseen.lasts.Min()
+		if !ok {
+			break
+		}
+		switch r := p.runs.at(first); {
+		case !p.mustSee(r):
+			last = min(last, r.last)
+			p.unblock(r)
+			p.unseen.remove(first, last)
+		case r.page == nil:
+			return span{first, last}
+		default:
+			p.tidy()
+			p.at(first)
+		}
+	}
+	return span{p.end, p.end - 1}
+}
+
+// mustSee reports whether the contents of an unseen run can change what happens to it.
+func (p *Partition) mustSee(r *run) bool {
+	if g := r.page; g != nil {
+		return p.cfg.Ordered && g.available() > 0 || p.cfg.Later && g.available() > g.held+g.tried
+	}
+	return p.cfg.Ordered && (r.status == Available || r.status == Acquired) || p.cfg.Later && r.fresh()
+}
+
+// fresh reports whether a run is available, has never been delivered, and is not held back.
+func (r *run) fresh() bool { return r.available() && r.deliveries == 0 && !r.held() }
+
+// See takes what was read from the log, without delivering any of it. Afterwards the counts say
+// which of these records are ready.
+func (p *Partition) See(now time.Time, read Reading) {
+	p.Tick(now)
+	if read.From <= p.end {
+		p.see(read)
+		p.advance()
+	}
+}
+
+func (p *Partition) see(read Reading) {
+	p.know(read.To - 1)
+	next := read.From
+	for i := range read.Batches {
+		b := &read.Batches[i]
+		p.finishAvailable(next, b.First-1)
+		for first := max(b.First, read.From); ; {
+			s, ok := p.unseen.within(max(first, p.start), b.Last)
+			if !ok || !p.cfg.needsContents() {
+				break
+			}
+			p.seeTimes(b, s)
+			p.seeKeys(b.Keys, s)
+			first = s.last + 1
+		}
+		next = b.Last + 1
+	}
+	p.finishAvailable(next, read.To-1)
+	if p.cfg.needsContents() {
+		p.unseen.remove(read.From, read.To-1)
+	}
+}
+
+// seeTimes holds back the records of a span that are for a later time.
+func (p *Partition) seeTimes(b *Read, s span) {
+	if b.Unreadable != "" {
+		p.refuse(s, b.Unreadable)
+	}
+	if !p.cfg.Later {
+		return
+	}
+	now := p.wall(p.now)
+	for i := 0; i < len(b.Later); i++ {
+		l := &b.Later[i]
+		if l.Offset < s.first || l.Offset > s.last {
+			continue
+		}
+		if l.Invalid != "" && p.cfg.StrictDelays {
+			p.refuse(span{l.Offset, l.Offset}, l.Invalid)
+		}
+		if !l.NotBefore.After(now) {
+			continue
+		}
+		r := p.at(l.Offset)
+		if !r.fresh() {
+			continue
+		}
+		last := l.Offset
+		for ; i+1 < len(b.Later) && b.Later[i+1].Offset == last+1 && last < min(r.last, s.last) && b.Later[i+1].NotBefore.Equal(l.NotBefore); i++ {
+			last++
+		}
+		// That is stored, so that the next leader does not have to read the record to know it.
+		// Nobody waits for that: if it is lost, the record is read again.
+		p.alter(l.Offset, last, func(r *run) { r.notBefore, r.round = l.NotBefore.UnixMilli(), p.round })
+		p.note(l.Offset, last)
+	}
+}
+
+// refuse makes dead letters of records that cannot be delivered as their producer has asked. They
+// are delivered anyway if the group has no dead letters, because they would be lost, and if a person
+// has brought them back.
+func (p *Partition) refuse(s span, reason string) {
+	for offset := s.first; offset <= s.last && p.cfg.DeadLetters; {
+		r := p.at(offset)
+		last := min(r.last, s.last)
+		if r.fresh() && r.cause != broughtBack {
+			p.giveUp(offset, last, Unreadable, reason)
+		}
+		offset = last + 1
+	}
+}

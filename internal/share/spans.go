@@ -1,0 +1,62 @@
+package share
+
+import "github.com/tidwall/btree"
+
+// span is the offsets from first to last.
+type span struct{ first, last int64 }
+
+// spans is a set of offsets.
+type spans struct {
+	lasts btree.Map[int64, int64] // of the spans, by their first offsets; they do not touch
+}
+
+// within returns the first span of the set that lies between first and last, cut to them.
+func (s *spans) within(first, last int64) (found span, ok bool) {
+	if s.lasts.Len() == 0 || first > last {
+		return span{}, false
+	}
+	s.lasts.Descend(first, func(_, end int64) bool {
+		found, ok = span{first, min(end, last)}, end >= first
+		return false
+	})
+	if !ok {
+		s.lasts.Ascend(first, func(begin, end int64) bool {
+			found, ok = span{begin, min(end, last)}, begin <= last
+			return false
+		})
+	}
+	return found, ok
+}
+
+func (s *spans) add(first, last int64) {
+	if first > last {
+		return
+	}
+	for touching, ok := s.take(first-1, last+1); ok; touching, ok = s.take(first-1, last+1) {
+		first, last = min(first, touching.first), max(last, touching.last)
+	}
+	s.lasts.Set(first, last)
+}
+
+func (s *spans) remove(first, last int64) {
+	for whole, ok := s.take(first, last); ok; whole, ok = s.take(first, last) {
+		if whole.first < first {
+			s.lasts.Set(whole.first, first-1)
+		}
+		if whole.last > last {
+			s.lasts.Set(last+1, whole.last)
+		}
+	}
+}
+
+// take removes the last span that has an offset from first to last, and returns all of it.
+func (s *spans) take(first, last int64) (whole span, ok bool) {
+	s.lasts.Descend(last, func(begin, end int64) bool {
+		whole, ok = span{begin, end}, end >= first
+		return false
+	})
+	if ok {
+		s.lasts.Delete(whole.first)
+	}
+	return whole, ok
+}

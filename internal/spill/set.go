@@ -1,0 +1,193 @@
+package spill
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+
+	"github.com/tidwall/btree"
+)
+
+// Pair is a member of a Set. Pairs are sorted by A, and then by B.
+type Pair struct{ A, B int64 }
+
+func (p Pair) compare(q Pair) int {
+	if p.A != q.A {
+		return cmp.Compare(p.A, q.A)
+	}
+	return cmp.Compare(p.B, q.B)
+}
+
+// Set is a sorted set of pairs, such as a key and an offset. It is divided into leaves. Only the
+// last few that were used are open; the others are pages. It is not safe for concurrent use.
+type Set struct {
+	store  *Store
+	leaves *btree.BTreeG[*leaf] // by from
+	open   []*leaf              // the one that was opened first comes first
+	probe  leaf                 // for searches in leaves
+	len    int
+	unused []Pair // memory for the next leaf that is opened
+	buf    []byte
+	err    error
+}
+
+// leaf has the pairs from its from on, up to the from of the next leaf.
+type leaf struct {
+	from  Pair
+	len   int
+	pairs []Pair // nil: the leaf is closed
+	page  *Page  // nil: the leaf has changed since it was opened
+}
+
+// The sizes of a Set. Tests make them smaller.
+var (
+	leafPairs  = 512
+	openLeaves = 8
+)
+
+const pairBytes = 16
+
+// NewSet makes an empty Set.
+func NewSet(store *Store) *Set {
+	less := func(a, b *leaf) bool { return a.from.compare(b.from) < 0 }
+	return &Set{store: store, leaves: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
+}
+
+// Len returns how many pairs there are.
+func (s *Set) Len() int { return s.len }
+
+// Err returns the first error of reading a page. After it the Set lacks pairs, and must not be
+// relied on.
+func (s *Set) Err() error { return s.err }
+
+// Add adds a pair, if it is not there.
+func (s *Set) Add(p Pair) {
+	l := s.leafOf(p)
+	if l == nil {
+		if l, _ = s.leaves.Min(); l == nil {
+			l = &leaf{pairs: []Pair{}}
+			s.opened(l)
+		}
+		s.leaves.Delete(l)
+		l.from = p
+		s.leaves.Set(l)
+	}
+	i, found := slices.BinarySearchFunc(s.read(l), p, Pair.compare)
+	if found {
+		return
+	}
+	s.len++
+	if l.set(slices.Insert(l.pairs, i, p)); l.len <= leafPairs {
+		return
+	}
+	half := l.len / 2
+	if i == l.len-1 {
+		half = i // pairs that come in order fill their leaves
+	}
+	rest := &leaf{from: l.pairs[half]}
+	rest.set(slices.Clone(l.pairs[half:]))
+	l.set(l.pairs[:half])
+	s.leaves.Set(rest)
+	s.opened(rest)
+}
+
+// Remove removes a pair, if it is there.
+func (s *Set) Remove(p Pair) {
+	l := s.leafOf(p)
+	if l == nil {
+		return
+	}
+	i, found := slices.BinarySearchFunc(s.read(l), p, Pair.compare)
+	if !found {
+		return
+	}
+	s.len--
+	l.set(slices.Delete(l.pairs, i, i+1))
+	if l.len >= leafPairs/4 || s.leaves.Len() == 1 {
+		return
+	}
+	if l.len == 0 {
+		s.drop(l)
+	} else if next := s.after(l); next != nil && l.len+next.len <= leafPairs {
+		pairs := slices.Clone(l.pairs) // reading next may close l
+		pairs = append(pairs, s.read(next)...)
+		s.drop(next)
+		s.read(l)
+		l.set(pairs)
+	}
+}
+
+// From returns the first pair that is not below p.
+func (s *Set) From(p Pair) (_ Pair, ok bool) {
+	l := s.leafOf(p)
+	if l == nil {
+		l, _ = s.leaves.Min()
+	}
+	for ; l != nil; l = s.after(l) {
+		pairs := s.read(l)
+		if i, _ := slices.BinarySearchFunc(pairs, p, Pair.compare); i < len(pairs) {
+			return pairs[i], true
+		}
+	}
+	return Pair{}, false
+}
+
+func (l *leaf) set(pairs []Pair) { l.pairs, l.len, l.page = pairs, len(pairs), nil }
+
+// leafOf returns the leaf to which a pair belongs. It is nil if the pair is below all of them.
+func (s *Set) leafOf(p Pair) (found *leaf) {
+	s.probe.from = p
+	s.leaves.Descend(&s.probe, func(l *leaf) bool {
+		found = l
+		return false
+	})
+	return found
+}
+
+func (s *Set) after(l *leaf) (next *leaf) {
+	s.leaves.Ascend(l, func(other *leaf) bool {
+		if other != l {
+			next = other
+		}
+		return next == nil
+	})
+	return next
+}
+
+// drop removes a leaf that is open.
+func (s *Set) drop(l *leaf) {
+	s.leaves.Delete(l)
+	s.open = slices.DeleteFunc(s.open, func(other *leaf) bool { return other == l })
+}
+
+// read opens a leaf, and returns its pairs. They are valid until another leaf is opened.
+func (s *Set) read(l *leaf) []Pair {
+	if l.pairs != nil {
+		return l.pairs
+	}
+	b, err := l.page.Read(&s.buf)
+	s.err = cmp.Or(s.err, err)
+	l.pairs, s.unused = slices.Grow(s.unused[:0], l.len+1), nil
+	for ; len(b) >= pairBytes; b = b[pairBytes:] {
+		l.pairs = append(l.pairs, Pair{int64(binary.LittleEndian.Uint64(b)), int64(binary.LittleEndian.Uint64(b[8:]))})
+	}
+	s.opened(l)
+	return l.pairs
+}
+
+// opened notes that a leaf is open, and closes the oldest one if there are too many.
+func (s *Set) opened(l *leaf) {
+	if s.open = append(s.open, l); len(s.open) <= openLeaves {
+		return
+	}
+	oldest := s.open[0]
+	s.open = slices.Delete(s.open, 0, 1)
+	if oldest.page == nil {
+		s.buf = s.buf[:0]
+		for _, p := range oldest.pairs {
+			s.buf = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(s.buf, uint64(p.A)), uint64(p.B))
+		}
+		oldest.page = s.store.Put(s.buf)
+	}
+	s.unused, oldest.pairs = oldest.pairs, nil
+}

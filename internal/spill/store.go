@@ -1,0 +1,211 @@
+package spill
+
+import (
+	"bytes"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"runtime"
+	"slices"
+	"sync"
+)
+
+// File is the scratch file of a Store.
+type File interface {
+	io.ReaderAt
+	io.WriterAt
+	io.Closer
+	Truncate(size int64) error
+}
+
+// Config configures a Store.
+type Config struct {
+	// MemoryBytes is how much the pages in memory may take together.
+	MemoryBytes int64
+	// Create makes the scratch file, when the first page does not fit into memory.
+	Create func() (File, error)
+	// Failed is told when pages begin to stay in memory because the file cannot be written.
+	Failed func(error)
+}
+
+// Store has the pages of a node. It is safe for concurrent use. A nil Store keeps all pages in
+// memory.
+type Store struct {
+	cfg Config
+
+	mu struct {
+		sync.Mutex
+		memory  int64 // bytes of the pages in memory
+		file    File
+		end     int64           // of the last slot in the file
+		used    int64           // bytes of the slots that have a page
+		free    map[int][]int64 // positions of the other slots, by their size
+		failing bool
+		closed  bool
+	}
+}
+
+// New makes a Store. Close it at the end.
+func New(cfg Config) *Store {
+	s := &Store{cfg: cfg}
+	s.mu.free = map[int][]int64{}
+	return s
+}
+
+// Page is a byte string in a Store.
+type Page struct {
+	data []byte // nil: it is in the file
+	file File
+	at   int64
+	size int32
+	crc  uint32
+}
+
+// slot is the room that a page takes.
+type slot struct {
+	store *Store
+	at    int64 // in the file, or inMemory
+	size  int
+}
+
+const inMemory = -1
+
+// slotStep is the unit of the slots in the file. With few sizes, a free slot soon fits a page.
+const slotStep = 512
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// Put stores a copy of b, which is not empty. If the file cannot be written, the page stays in
+// memory beyond the limit.
+func (s *Store) Put(b []byte) *Page {
+	if s == nil {
+		return &Page{data: bytes.Clone(b)}
+	}
+	page, room := &Page{}, slot{s, inMemory, len(b)}
+	if file, inFile, ok := s.reserve(len(b)); ok {
+		_, err := file.WriteAt(b, inFile.at)
+		if s.wrote(inFile, err, len(b)); err == nil {
+			*page, room = Page{file: file, at: inFile.at, size: int32(len(b)), crc: crc32.Checksum(b, castagnoli)}, inFile
+		}
+	}
+	if page.file == nil {
+		page.data = bytes.Clone(b)
+	}
+	runtime.AddCleanup(page, slot.release, room)
+	return page
+}
+
+// reserve finds a slot in the file. If ok is false, it has counted the bytes as memory instead.
+func (s *Store) reserve(bytes int) (_ File, room slot, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.memory+int64(bytes) <= s.cfg.MemoryBytes || s.mu.closed || !s.open() {
+		s.mu.memory += int64(bytes)
+		return nil, slot{}, false
+	}
+	room = slot{s, s.mu.end, (bytes + slotStep - 1) / slotStep * slotStep}
+	if free := s.mu.free[room.size]; len(free) > 0 {
+		room.at, s.mu.free[room.size] = free[len(free)-1], free[:len(free)-1]
+	} else {
+		s.mu.end += int64(room.size)
+	}
+	s.mu.used += int64(room.size)
+	return s.mu.file, room, true
+}
+
+// open reports whether there is a file, and tries to create it. The caller holds mu.
+func (s *Store) open() bool {
+	if s.mu.file == nil {
+		file, err := s.cfg.Create()
+		if err != nil {
+			s.fail(err)
+			return false
+		}
+		s.mu.file = file
+	}
+	return true
+}
+
+// wrote notes the result of a write. After an error the page takes memory instead of its slot.
+func (s *Store) wrote(room slot, err error, bytes int) {
+	if err != nil {
+		room.release()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil {
+		s.mu.failing = false
+		return
+	}
+	s.mu.memory += int64(bytes)
+	s.fail(err)
+}
+
+// fail reports an error, unless the last attempt has failed too. The caller holds mu.
+func (s *Store) fail(err error) {
+	if !s.mu.failing && !s.mu.closed {
+		s.cfg.Failed(err)
+	}
+	s.mu.failing = true
+}
+
+func (room slot) release() {
+	s := room.store
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if room.at == inMemory {
+		s.mu.memory -= int64(room.size)
+		return
+	}
+	s.mu.used -= int64(room.size)
+	s.mu.free[room.size] = append(s.mu.free[room.size], room.at)
+}
+
+// Read returns the bytes of the page. They may be in *buf, which grows if it has to. The caller
+// must not change them.
+func (p *Page) Read(buf *[]byte) ([]byte, error) {
+	if p.file == nil {
+		return p.data, nil
+	}
+	*buf = slices.Grow((*buf)[:0], int(p.size))[:p.size]
+	n, err := p.file.ReadAt(*buf, p.at)
+	if n < len(*buf) {
+		return nil, fmt.Errorf("read the scratch file of queues: %w", err)
+	}
+	if crc32.Checksum(*buf, castagnoli) != p.crc {
+		return nil, fmt.Errorf("the scratch file of queues is damaged at byte %d", p.at)
+	}
+	runtime.KeepAlive(p) // until here its slot must not be given to another page
+	return *buf, nil
+}
+
+// Size returns how many bytes the pages take in memory, and how large the scratch file is.
+func (s *Store) Size() (memory, file int64) {
+	if s == nil {
+		return 0, 0
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.memory, s.mu.end
+}
+
+// Trim empties the scratch file if no page is in it.
+func (s *Store) Trim() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.mu.closed && s.mu.used == 0 && s.mu.end > 0 && s.mu.file.Truncate(0) == nil {
+		s.mu.end = 0
+		clear(s.mu.free)
+	}
+}
+
+// Close closes the scratch file. Its pages can no longer be read.
+func (s *Store) Close() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.closed = true
+	if s.mu.file == nil {
+		return nil
+	}
+	return s.mu.file.Close()
+}

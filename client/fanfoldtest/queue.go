@@ -9,18 +9,16 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queuemake"
 )
 
 // patience is how long the methods of a Broker wait for what they are asked for.
 const patience = 30 * time.Second
 
-// MakeQueue makes a queue with a topic for its dead letters, as `fanfold queue create` does, and
-// allows delays. Configs of its group may follow as name=value, for example
-// "share.delivery.count.limit=2".
+// MakeQueue makes a queue exactly as `fanfold queue create` does. Configs of its group may follow
+// as name=value, for example "share.delivery.count.limit=2".
 func (b *Broker) MakeQueue(name string, configs ...string) {
 	b.t.Helper()
 	b.MakeGroup(name, name, configs...)
@@ -29,28 +27,14 @@ func (b *Broker) MakeQueue(name string, configs ...string) {
 // MakeGroup makes another group that works on a topic, from its oldest message on.
 func (b *Broker) MakeGroup(topic, group string, configs ...string) {
 	b.t.Helper()
+	spec := queuemake.Spec{Topic: topic, Group: group, Configs: map[string]string{}}
+	for _, config := range configs {
+		name, value, _ := strings.Cut(config, "=")
+		spec.Configs[name] = value
+	}
 	b.ask(func(ctx context.Context, c *admin.Client) error {
-		if _, err := admin.MakeQueue(ctx, c, admin.QueueSpec{Queue: admin.Queue{Topic: topic, Group: group}}); err != nil {
-			return err
-		}
-		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-		resource := kmsg.NewIncrementalAlterConfigsRequestResource()
-		resource.ResourceType, resource.ResourceName = kmsg.ConfigResourceTypeGroupConfig, group
-		for _, config := range append([]string{"fanfold.delivery.delays=true"}, configs...) {
-			name, value, _ := strings.Cut(config, "=")
-			one := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-			one.Name, one.Value = name, &value
-			resource.Configs = append(resource.Configs, one)
-		}
-		req.Resources = append(req.Resources, resource)
-		resp, err := req.RequestWith(ctx, c.Client)
-		if err != nil {
-			return err
-		}
-		if r := resp.Resources[0]; r.ErrorCode != 0 {
-			return fmt.Errorf("%w: %s", kerr.ErrorForCode(r.ErrorCode), deref(r.ErrorMessage))
-		}
-		return nil
+		_, err := queuemake.Make(ctx, c.Client, spec)
+		return err
 	})
 }
 

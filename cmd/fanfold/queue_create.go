@@ -39,7 +39,6 @@ Run again, it tells what is there, changes what its flags say, and leaves the re
   fanfold queue create emails --visibility 30s --max-deliveries 5
   fanfold queue create emails --backoff 10s --max-backoff 10m    # 10s, 20s, 40s ...
   fanfold queue create accounts --order-by-key                   # one job of a customer at a time
-  fanfold queue create reminders --delays                        # jobs say when they are due
   fanfold queue create orders --group billing                    # work on a topic that exists
   fanfold queue create pings --no-dead-letters`,
 		Args:              withUsage(cobra.ExactArgs(1)),
@@ -48,14 +47,14 @@ Run again, it tells what is there, changes what its flags say, and leaves the re
 	f.queue = addQueueGroup(a, cmd)
 	flags := cmd.Flags()
 	flags.Int32VarP(&f.partitions, "partitions", "p", 0, "`number` of partitions of a new topic (default: the broker's num.partitions)")
-	flags.Int32VarP(&f.replicas, "replicas", "r", 0, "`number` of replicas of each partition of a new topic (default: the broker's)")
+	flags.Int32VarP(&f.replicas, "replicas", "r", 0, "`number` of replicas of each partition of a new topic (default: the broker's if it is set; else 3 with three or more nodes)")
 	flags.Int32Var(&f.replicas, "replication-factor", 0, "the same as --replicas")
 	flags.Var((*durationFlag)(&f.visibility), "visibility", "how long a job is its worker's; after that it is delivered again (default: the broker's, 30s)")
 	flags.IntVar(&f.deliveries, "max-deliveries", 0, "`number` of deliveries that may fail before a job becomes a dead letter (default: the broker's, 5)")
-	flags.Var((*durationFlag)(&f.backoff), "backoff", "how long a job waits after its first failure; twice as long after each further one (default: not at all)")
+	flags.Var((*durationFlag)(&f.backoff), "backoff", "how long a job waits after its first failure; twice as long after each further one (default: 1s)")
 	flags.Var((*durationFlag)(&f.maxBackoff), "max-backoff", "the longest that a job waits after a failure (default: 1h)")
 	flags.BoolVar(&f.ordered, "order-by-key", false, "jobs with the same key are done one after the other, in their order")
-	flags.BoolVar(&f.delays, "delays", false, "jobs may be for a later time: the header fanfold.deliver.after or fanfold.deliver.at says when")
+	flags.BoolVar(&f.delays, "delays", false, "jobs may be for a later time: the header fanfold.deliver.after or fanfold.deliver.at says when (default: on for a new queue)")
 	flags.StringVar(&f.deadLetters, "dead-letters", "", "`topic` for jobs that are given up (default: dlq.NAME)")
 	flags.BoolVar(&f.noDeadLetters, "no-dead-letters", false, "forget jobs that are given up")
 	_ = flags.MarkHidden("replication-factor")

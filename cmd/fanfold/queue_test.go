@@ -26,6 +26,7 @@ func TestQueueCreate(t *testing.T) {
 	fail(t, exitFailed, "fanfold queue create emails", "", "queue", "describe", "emails")
 	want(t, succeed(t, "", "queue", "create", "emails", "--visibility", "2s", "-p", "2"),
 		`created queue "emails"`, "emails: created, 2 partitions", "dlq.emails: created", "share.record.lock.duration.ms = 2000 (2s)", "share.auto.offset.reset = earliest",
+		"fanfold.delivery.delays = true", "share.isolation.level = read_committed", "fanfold.retry.backoff.ms = 1000",
 		"fanfold produce emails", "fanfold queue work emails --exec")
 	succeed(t, "a\nb\nc\n", "produce", "emails")
 	q := queueOf(t, "emails")
@@ -45,7 +46,7 @@ func TestQueueCreate(t *testing.T) {
 	if !slices.Equal(again.Changes, []admin.TopicChanged{{What: admin.ConfigDeliveries, Before: "5", After: "3"}}) || len(again.Notes) != 1 {
 		t.Errorf("made again otherwise: %+v", again)
 	}
-	want(t, succeed(t, "", "queue", "create", "emails", "--order-by-key", "--delays"), "fanfold.delivery.delays = true (was false)", "fanfold.delivery.order = key (was none)")
+	want(t, succeed(t, "", "queue", "create", "emails", "--order-by-key", "--delays=false"), "fanfold.delivery.delays = false (was true)", "fanfold.delivery.order = key (was none)")
 	want(t, succeed(t, "", "queue", "create", "emails", "--order-by-key=false"), "fanfold.delivery.order = none (was key)")
 	if q := queueOf(t, "emails"); *q.Ready != 3 {
 		t.Errorf("made again, it has %d of 3 records", *q.Ready)

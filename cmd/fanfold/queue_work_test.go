@@ -23,7 +23,7 @@ func TestQueueWork(t *testing.T) {
 	s := newServer(t)
 	s.start()
 	useBrokers(t, s.address)
-	succeed(t, "", "queue", "create", "q", "--max-deliveries", "2")
+	succeed(t, "", "queue", "create", "q", "--max-deliveries", "2", "--backoff", "0")
 	work := func(command string, args ...string) result {
 		t.Helper()
 		r := fanfold(t, "", append([]string{"queue", "work", "q", "-e", "--exec", command}, args...)...)
@@ -113,7 +113,7 @@ func TestQueueWorkDrains(t *testing.T) {
 	s := newServer(t)
 	s.start()
 	useBrokers(t, s.address)
-	succeed(t, "", "queue", "create", "q")
+	succeed(t, "", "queue", "create", "q", "--backoff", "0")
 	succeed(t, "a\nb\nc\n", "produce", "q")
 	dir := t.TempDir()
 	start := func() *proctest.Process {

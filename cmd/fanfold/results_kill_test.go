@@ -30,7 +30,7 @@ func TestKilledBrokerAndWorkersPublishEachResultOnce(t *testing.T) {
 		"--set", "transaction.abort.timed.out.transaction.cleanup.interval.ms=500")
 	s.start()
 	on := []string{"--brokers", s.address}
-	succeed(t, "", append([]string{"queue", "create", "jobs", "--partitions", "2", "--max-deliveries", "100"}, on...)...)
+	succeed(t, "", append([]string{"queue", "create", "jobs", "--partitions", "2", "--max-deliveries", "100", "--backoff", "0"}, on...)...)
 	succeed(t, "", append([]string{"topic", "create", "results", "--partitions", "2"}, on...)...)
 	jobs := 150 * kills
 	var text strings.Builder

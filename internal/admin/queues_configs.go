@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/queuemake"
 )
 
 // Configs of a share group that the verbs of queues set and read.
@@ -24,9 +26,6 @@ const (
 	configMaxBackoff = "fanfold.retry.backoff.max.ms"
 	configOrder      = "fanfold.delivery.order"
 	configDelays     = "fanfold.delivery.delays"
-
-	// configTakesDead is of a topic.
-	configTakesDead = "errors.deadletterqueue.group.enable"
 )
 
 // configList are a resource's configs.
@@ -144,5 +143,5 @@ func DeadLetterTopic(ctx context.Context, c *Client, q Queue) (string, error) {
 	if name := configs[q.Group].value(configDeadTopic); name != "" {
 		return name, nil
 	}
-	return deadPrefix(ctx, c) + q.Topic, nil
+	return queuemake.DeadPrefix(ctx, c.Client) + q.Topic, nil
 }

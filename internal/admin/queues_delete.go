@@ -7,6 +7,8 @@ import (
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/queuemake"
 )
 
 // DeletedQueue is what `queue delete` tells.
@@ -64,6 +66,11 @@ func DeleteQueue(ctx context.Context, c *Client, q Queue, how QueueDeletion) (*D
 	if !how.DryRun {
 		if err := deleteWithConfigs(ctx, c, groups); err != nil {
 			return nil, err
+		}
+		if !how.Topics { // the finished jobs stay, and a worker that starts later must not run them again
+			if err := alterGroupConfigs(ctx, c, q.Group, map[string]string{configReset: queuemake.ResetDeleted}, false); err != nil {
+				return nil, err
+			}
 		}
 	} else {
 		d.Result = WouldDelete

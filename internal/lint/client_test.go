@@ -8,7 +8,7 @@ import (
 )
 
 // Programs built with the client library hold none of the broker: of this module they have the
-// library and the fields that it shares with brokers.
+// library, the fields that it shares with brokers, and the requests that make a queue.
 func TestClientHoldsNoBroker(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "./client")
 	cmd.Dir = repository
@@ -22,7 +22,7 @@ func TestClientHoldsNoBroker(t *testing.T) {
 	}
 	for _, path := range deps {
 		inner, ours := strings.CutPrefix(path, "github.com/fanfold/fanfold/")
-		if ours && inner != "client" && inner != "internal/queuewire" || strings.Contains(path, "hashicorp") || strings.Contains(path, "prometheus") {
+		if ours && inner != "client" && inner != "internal/queuewire" && inner != "internal/queuemake" || strings.Contains(path, "hashicorp") || strings.Contains(path, "prometheus") {
 			t.Errorf("package client depends on %s", path)
 		}
 	}

@@ -34,7 +34,7 @@ var rules = []rule{
 	{tree: "partition", imports: []string{"log", "protocol", "internal"}},
 	{tree: "log", imports: []string{"protocol/record", "internal"}},
 	{tree: "protocol", imports: []string{"internal"}},
-	{tree: "client", outside: []string{"internal/simtest", "internal/vfs"}, imports: []string{"internal/queuewire"}},
+	{tree: "client", outside: []string{"internal/simtest", "internal/vfs"}, imports: []string{"internal/queuemake", "internal/queuewire"}},
 	{tree: "client/fanfoldtest", any: true},
 	{tree: "bench", imports: []string{"client", "internal"}},
 	{tree: "internal", imports: []string{}},

@@ -1,0 +1,278 @@
+package queuemake
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Refusal is a broker's error about a topic or a group.
+type Refusal struct {
+	Topic, Group string // one of them
+	Doing        string // such as "create topic orders"
+	Err          error  // a *kerr.Error
+	Message      string // the broker's own, if any
+}
+
+func (r *Refusal) Error() string {
+	if r.Message != "" {
+		return fmt.Sprintf("%s: %s: %v", r.Doing, strings.TrimSuffix(r.Message, "."), r.Err)
+	}
+	return fmt.Sprintf("%s: %v", r.Doing, r.Err)
+}
+
+func (r *Refusal) Unwrap() error { return r.Err }
+
+// refusal is nil for code 0.
+func refusal(verb string, kind kmsg.ConfigResourceType, name string, code int16, message *string) error {
+	if code == 0 {
+		return nil
+	}
+	r := &Refusal{Group: name, Doing: fmt.Sprintf("%s group %q", verb, name), Err: kerr.ErrorForCode(code)}
+	if kind == kmsg.ConfigResourceTypeTopic {
+		r.Topic, r.Group, r.Doing = name, "", fmt.Sprintf("%s topic %q", verb, name)
+	}
+	if message != nil {
+		r.Message = *message
+	}
+	return r
+}
+
+// Topic describes a topic. In a request, zero leaves a number to the brokers.
+type Topic struct {
+	Name                 string
+	ID                   [16]byte
+	Partitions, Replicas int32
+}
+
+// brokers sends the requests that make a queue.
+type brokers struct{ to kmsg.Requestor }
+
+// topic returns nil if there is no such topic.
+func (b brokers) topic(ctx context.Context, name string) (*Topic, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
+	resp, err := req.RequestWith(ctx, b.to)
+	if err != nil {
+		return nil, fmt.Errorf("look for topic %s: %w", name, err)
+	}
+	for _, t := range resp.Topics {
+		if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
+			return nil, refusal("describe", kmsg.ConfigResourceTypeTopic, name, t.ErrorCode, nil)
+		}
+		if t.ErrorCode == 0 && len(t.Partitions) > 0 {
+			return &Topic{name, t.TopicID, int32(len(t.Partitions)), int32(len(t.Partitions[0].Replicas))}, nil
+		}
+	}
+	return nil, nil
+}
+
+// createTopic returns nil if the topic exists already.
+func (b brokers) createTopic(ctx context.Context, t Topic, configs map[string]string, validateOnly bool) (*Topic, error) {
+	asked := kmsg.NewCreateTopicsRequestTopic()
+	asked.Topic, asked.NumPartitions, asked.ReplicationFactor = t.Name, -1, -1
+	if t.Partitions != 0 {
+		asked.NumPartitions = t.Partitions
+	}
+	if t.Replicas != 0 {
+		asked.ReplicationFactor = int16(t.Replicas)
+	}
+	for name, value := range configs {
+		asked.Configs = append(asked.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
+	}
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics, req.ValidateOnly, req.TimeoutMillis = append(req.Topics, asked), validateOnly, 15_000
+	resp, err := req.RequestWith(ctx, b.to)
+	if err != nil {
+		return nil, fmt.Errorf("create topic %s: %w", t.Name, err)
+	}
+	if len(resp.Topics) != 1 {
+		return nil, fmt.Errorf("create topic %s: the broker's answer does not mention it", t.Name)
+	}
+	r := &resp.Topics[0]
+	if r.ErrorCode == kerr.TopicAlreadyExists.Code {
+		return nil, nil
+	}
+	if err := refusal("create", kmsg.ConfigResourceTypeTopic, t.Name, r.ErrorCode, r.ErrorMessage); err != nil {
+		return nil, err
+	}
+	// The answer has the numbers only for users who may describe the topic's configs.
+	return &Topic{t.Name, r.TopicID, max(r.NumPartitions, t.Partitions), max(int32(r.ReplicationFactor), t.Replicas)}, nil
+}
+
+// config is the value of a config, and whether somebody has set it for this resource.
+type config struct {
+	value string
+	own   bool
+}
+
+// configs returns all configs that the brokers know for a resource.
+func (b brokers) configs(ctx context.Context, kind kmsg.ConfigResourceType, name string, only ...string) (map[string]config, error) {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name, ConfigNames: only}}
+	resp, err := req.RequestWith(ctx, b.to)
+	if err != nil {
+		return nil, fmt.Errorf("describe the configs of %s: %w", name, err)
+	}
+	found := map[string]config{}
+	for _, r := range resp.Resources {
+		if err := refusal("describe the configs of", kind, name, r.ErrorCode, r.ErrorMessage); err != nil {
+			return nil, err
+		}
+		for _, c := range r.Configs {
+			one := config{own: c.Source == kmsg.ConfigSourceGroupConfig || kind == kmsg.ConfigResourceTypeBroker && c.Source != kmsg.ConfigSourceDefaultConfig}
+			if c.Value != nil {
+				one.value = *c.Value
+			}
+			found[c.Name] = one
+		}
+	}
+	return found, nil
+}
+
+// setting returns a config of the first broker that answers. The user may have no right to it.
+func (b brokers) setting(ctx context.Context, name string) (c config, told bool) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{}
+	resp, err := req.RequestWith(ctx, b.to)
+	if err != nil {
+		return c, false
+	}
+	for _, broker := range resp.Brokers {
+		if found, err := b.configs(ctx, kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(broker.NodeID)), name); err == nil {
+			c, told = found[name]
+			break
+		}
+	}
+	return c, told
+}
+
+func (b brokers) setConfigs(ctx context.Context, kind kmsg.ConfigResourceType, name string, values map[string]string, validateOnly bool) error {
+	if len(values) == 0 {
+		return nil
+	}
+	asked := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kind, ResourceName: name}
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		asked.Configs = append(asked.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Value: kmsg.StringPtr(values[key])})
+	}
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	req.Resources, req.ValidateOnly = append(req.Resources, asked), validateOnly
+	resp, err := req.RequestWith(ctx, b.to)
+	if err != nil {
+		return fmt.Errorf("set configs of %s: %w", name, err)
+	}
+	for _, r := range resp.Resources {
+		if err := refusal("set configs of", kind, name, r.ErrorCode, r.ErrorMessage); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// NotShareError says that a group has the name of a group of another type.
+type NotShareError struct{ Group, Type string }
+
+func (e *NotShareError) Error() string {
+	return fmt.Sprintf("group %q exists and is no share group, but of the type %s", e.Group, e.Type)
+}
+
+// begun returns the partitions that a share group has begun with, by topic.
+func (b brokers) begun(ctx context.Context, group string) (map[string][]int32, error) {
+	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
+	req.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: group}}
+	resp, err := req.RequestWith(ctx, b.to)
+	if errors.Is(err, kerr.GroupAuthorizationFailed) { // from the search for its coordinator
+		return nil, refusal("describe", kmsg.ConfigResourceTypeGroupConfig, group, kerr.GroupAuthorizationFailed.Code, nil)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("look at group %s: %w", group, err)
+	}
+	found := map[string][]int32{}
+	for i := range resp.Groups {
+		g := &resp.Groups[i]
+		if g.ErrorCode != 0 && g.ErrorCode != kerr.GroupIDNotFound.Code {
+			return nil, refusal("describe", kmsg.ConfigResourceTypeGroupConfig, group, g.ErrorCode, g.ErrorMessage)
+		}
+		for _, t := range g.Topics {
+			for _, p := range t.Partitions {
+				found[t.Topic] = append(found[t.Topic], p.Partition)
+			}
+		}
+	}
+	if len(found) > 0 {
+		return found, nil
+	}
+	return nil, b.refuseOtherType(ctx, group)
+}
+
+// refuseOtherType returns a [*NotShareError] if there is such a group that is no share group.
+func (b brokers) refuseOtherType(ctx context.Context, group string) error {
+	resp, err := kmsg.NewPtrListGroupsRequest().RequestWith(ctx, b.to)
+	if resp == nil { // with an error, it may have the groups of the other brokers
+		return fmt.Errorf("list groups: %w", err)
+	}
+	for _, g := range resp.Groups {
+		if g.Group == group && g.GroupType != "" && !strings.EqualFold(g.GroupType, "share") {
+			return &NotShareError{group, strings.ToLower(g.GroupType)}
+		}
+	}
+	return nil
+}
+
+// begin has a group begin with the oldest record of the partitions that are not in begun. If the
+// group has members, they do that.
+func (b brokers) begin(ctx context.Context, t *Topic, group string, begun []int32) error {
+	list := kmsg.NewListOffsetsRequestTopic()
+	list.Topic = t.Name
+	for p := range t.Partitions {
+		if !slices.Contains(begun, p) {
+			one := kmsg.NewListOffsetsRequestTopicPartition()
+			one.Partition, one.Timestamp = p, -2 // the oldest
+			list.Partitions = append(list.Partitions, one)
+		}
+	}
+	if len(list.Partitions) == 0 {
+		return nil
+	}
+	ask := kmsg.NewPtrListOffsetsRequest()
+	ask.Topics = append(ask.Topics, list)
+	starts := map[int32]int64{}
+	// Where no leader answers, as for a topic that is just being made, offset 0 means the same.
+	if listed, _ := ask.RequestWith(ctx, b.to); listed != nil {
+		for _, topic := range listed.Topics {
+			for _, p := range topic.Partitions {
+				starts[p.Partition] = max(p.Offset, 0)
+			}
+		}
+	}
+	moved := kmsg.AlterShareGroupOffsetsRequestTopic{Topic: t.Name}
+	for _, p := range list.Partitions {
+		moved.Partitions = append(moved.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p.Partition, StartOffset: starts[p.Partition]})
+	}
+	req := kmsg.NewPtrAlterShareGroupOffsetsRequest()
+	req.GroupID, req.Topics = group, append(req.Topics, moved)
+	resp, err := req.RequestWith(ctx, b.to)
+	if err != nil {
+		return fmt.Errorf("set where group %s begins: %w", group, err)
+	}
+	const verb = "set the first offsets of"
+	err = refusal(verb, kmsg.ConfigResourceTypeGroupConfig, group, resp.ErrorCode, resp.ErrorMessage)
+	for _, topic := range resp.Topics {
+		for _, p := range topic.Partitions {
+			if err == nil {
+				err = refusal(verb, kmsg.ConfigResourceTypeGroupConfig, group, p.ErrorCode, p.ErrorMessage)
+			}
+		}
+	}
+	if errors.Is(err, kerr.NonEmptyGroup) {
+		return nil
+	}
+	return err
+}

@@ -159,7 +159,12 @@ func (a *acquisition) batch(b *Read) {
 		a.know(offset, end)
 		r := a.p.runs.at(offset)
 		if r.page != nil && r.page.ready() {
-			r = a.p.at(offset)
+			if r.first == offset {
+				a.p.unfold(r, firstReadyRecord)
+			} else {
+				a.p.unfold(r, offset)
+			}
+			continue
 		}
 		if last := min(r.last, end); r.ready() {
 			offset += a.take(r, offset, last)

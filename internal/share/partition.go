@@ -171,10 +171,18 @@ func (p *Partition) knownOwner(h holder) *owner {
 
 // SetConfig changes how records are treated from now on. Current locks keep their end.
 func (p *Partition) SetConfig(cfg Config) {
-	if cfg.Ordered != p.cfg.Ordered || cfg.Later && !p.cfg.Later {
+	before := p.cfg
+	if p.cfg = cfg; cfg.Ordered != before.Ordered {
 		p.unseen.add(p.start, p.end-1)
+	} else if cfg.Later && !before.Later {
+		// That is decided now, because a record whose time has come looks as if it had none.
+		for r := range overlapping(p.runs.at, p.start, p.end-1) {
+			if p.mustSee(r) {
+				p.unseen.add(r.first, r.last)
+			}
+		}
 	}
-	if p.cfg = cfg; !cfg.Ordered {
+	if !cfg.Ordered {
 		p.order = nil
 	} else if p.order == nil {
 		p.order, p.wasOrdered = p.newOrder(), true

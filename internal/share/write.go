@@ -66,6 +66,9 @@ func (p *Partition) Written(now time.Time) (tokens []any) {
 			p.passOn(b.First, b.Last)
 		}
 	}
+	if n := len(p.write.Batches); n > sizes.liveRuns/4 {
+		p.foldAt -= n // they could not be folded before
+	}
 	if cap(p.write.Batches) > mostPatient {
 		p.write.Batches = nil // such a large write is rare
 	}

@@ -30,11 +30,11 @@ func changeBytes(changes *share.State) int {
 }
 
 // A state that takes more than partBytes when it is packed is written in parts of about that size.
-// Changes with more than packFrom batches are packed. Tests make both smaller.
-var (
-	partBytes = 64 << 10
-	packFrom  = 256
-)
+// Tests make it smaller.
+var partBytes = 64 << 10
+
+// packFrom is the number of batches above which a change is packed.
+const packFrom = 256
 
 // write appends what has changed. If the whole state is not larger than the changes since
 // the last snapshot, it writes a snapshot instead, or begins one.

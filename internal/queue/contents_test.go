@@ -1,0 +1,133 @@
+package queue
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/fanfold/fanfold/internal/queuewire"
+	"github.com/fanfold/fanfold/internal/share"
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+func (r *rig) view() queuewire.View {
+	r.t.Helper()
+	synctest.Wait()
+	v, err := r.View(r.t.Context(), 0, 10)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return v
+}
+
+func TestOrderHoldsWhenOtherSettingsChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		jobs := newTestLog(t)
+		jobs.publish(record.None, "same", "same")
+		r := newRig(t, &testStore{}, jobs, share.Config{Ordered: true})
+		r.want("a", 0)
+		for _, change := range []func(){
+			func() { r.cfg.Later = true }, func() { r.cfg.Committed = true }, func() { r.cfg.Later = false },
+		} {
+			change()
+			r.hub.Reconfigure()
+			jobs.publish(record.None, "same")
+			r.want("b")
+		}
+		r.mustAccept("a", 0)
+		r.want("b", 1)
+	})
+}
+
+// notGzip is a batch of one record that claims to be compressed, and is not.
+func notGzip(t *testing.T) []byte {
+	b, err := record.NewBuilder(record.None, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b.Append(1, []byte("key"), []byte("value"), nil)
+	raw, err := b.Build(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	raw[22] |= byte(record.Gzip) // the attributes
+	binary.BigEndian.PutUint32(raw[17:], crc32.Checksum(raw[21:], crc32.MakeTable(crc32.Castagnoli)))
+	return raw
+}
+
+// A batch that cannot be decoded becomes a dead letter, or is delivered if there are none. It holds
+// up nothing.
+func TestUndecodableBatchHoldsUpNothing(t *testing.T) {
+	for _, deadLetters := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			jobs := newTestLog(t)
+			jobs.publish(record.None, "before")
+			jobs.append(notGzip(t))
+			jobs.publish(record.None, "after")
+			r := newRig(t, &testStore{}, jobs, share.Config{Ordered: true, DeadLetters: deadLetters})
+			if !deadLetters {
+				if r.want("a", 0, 1, 2); !strings.Contains(r.view().Warning, "offset 1") {
+					t.Errorf("the warning is %q", r.view().Warning)
+				}
+				return
+			}
+			r.want("a", 0, 2)
+			synctest.Wait()
+			if letters := r.hub.cfg.DeadLetters.(*testGraves).logs[0].HighWatermark(); letters != 1 {
+				t.Errorf("there are %d dead letters", letters)
+			}
+		})
+	}
+}
+
+func TestDelaysThatAreNotHonouredAreReported(t *testing.T) {
+	for name, c := range map[string]struct {
+		cfg           share.Config
+		delay, warned string
+		delivered     bool
+	}{
+		"no delays":       {share.Config{}, "2d", "fanfold.delivery.delays", true},
+		"invalid":         {share.Config{Later: true, DeadLetters: true}, "soon", `"soon"`, true},
+		"no dead letters": {share.Config{Later: true, StrictDelays: true}, "soon", `"soon"`, true},
+		"too long":        {share.Config{Later: true}, "100w", "365 days", false},
+		"rejected":        {share.Config{Later: true, StrictDelays: true, DeadLetters: true}, "soon", "", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				jobs := newTestLog(t)
+				delayedJobs(t, jobs, record.Gzip, 1, func(int) string { return c.delay })
+				r := newRig(t, &testStore{}, jobs, c.cfg)
+				got, v := r.fetch(Fetch{Member: "a"}), r.view()
+				if (len(got) == 1) != c.delivered || !strings.Contains(v.Warning, c.warned) || (v.Warning == "") != (c.warned == "") {
+					t.Fatalf("%v are delivered, with the warning %q", got, v.Warning)
+				}
+				if c.warned != "" {
+					return
+				}
+				if why := r.hub.cfg.DeadLetters.(*testGraves).letters()["job"][0]["__dlq.errors.message"]; !strings.Contains(why, `"soon"`) {
+					t.Errorf("the dead letter says %q", why)
+				}
+				if err := r.BringBack(t.Context(), 0, 0, 0); err != nil {
+					t.Fatal(err)
+				}
+				r.want("a", 0) // a person has decided that it is to run
+			})
+		})
+	}
+}
+
+// Without any worker, ready is what one could take now.
+func TestCountsBeforeAnyWorkerAsks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		jobs := newTestLog(t)
+		delayedJobs(t, jobs, record.None, 3*mostSeen, func(i int) string { return []string{"1d", "2d"}[i%2] })
+		jobs.publish(record.None, "hot", "hot", "hot", "other")
+		r := newRig(t, &testStore{}, jobs, share.Config{Later: true, Ordered: true})
+		if v := r.view(); v.Ready != 2 || v.Blocked != 2 || v.Delayed != 3*mostSeen || v.Unread != 0 {
+			t.Errorf("%+v", v.Counts)
+		}
+		r.want("a", 3*mostSeen, 3*mostSeen+3)
+	})
+}

@@ -4,12 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/acl"
 	"github.com/fanfold/fanfold/internal/advice"
 	"github.com/fanfold/fanfold/internal/queuewire"
@@ -45,10 +45,9 @@ func (a *access) checkDeadLetterTopic(ctx context.Context, group string, ops []c
 		return nil
 	}
 	s := a.conn.srv
-	value, err := configs.Parse(configs.Lookup(configs.Group, configDeadLetterTopic), ops[at].Value)
-	target, _ := value.(string)
-	if err != nil || target == "" || target == s.shareGroup(group).DeadLetterTopic {
-		return nil // the command reports a value that is not valid
+	target := strings.TrimSpace(ops[at].Value) // as the config is read
+	if target == "" || target == s.shareGroup(group).DeadLetterTopic {
+		return nil
 	}
 	if err := a.check(acl.Write, acl.Topic, target); err != nil || s.cfg.Authorizer.SuperUsers[a.who.Principal] {
 		return err

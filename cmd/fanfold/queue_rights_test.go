@@ -169,3 +169,36 @@ func TestDeletedAdminStaysDeleted(t *testing.T) {
 	s.start()
 	want(t, s.Stderr(), "was secured with --secure, and this start is without it")
 }
+
+// Each row has the rights that the table in docs/security.md names.
+func TestRightsOfTheManualAreEnough(t *testing.T) {
+	t.Parallel()
+	s := newSecuredServer(t, []string{"bob"})
+	const changes = "read,delete,alter-configs"
+	for _, row := range [][5]string{
+		{"create jobs", "create,read", changes, "create,read,write,describe-configs", changes},
+		{"work jobs --exec false --on-failure reject --count 1", "read", "read"},
+		{"advise jobs", "describe", "describe"},
+		{"list", "describe", "describe,describe-configs"},
+		{"describe jobs", "describe", "describe,describe-configs", "describe", "describe"},
+		{"peek jobs", "read", "describe,describe-configs", "read", "describe"},
+		{"pause jobs", "describe", "describe,alter-configs"},
+		{"redrive jobs", "read", "read,delete,describe-configs", "read", "read,delete"},
+		{"purge jobs", "read", "read,delete"},
+		{"rewind jobs --to beginning", "read", "read,delete"},
+		{"delete jobs", "describe", "delete,alter-configs"},
+		{"create jobs", "create,read", changes, "create,read,write,describe-configs", changes},
+		{"delete jobs --topics", "delete", "delete,alter-configs", "delete", "delete,alter-configs"},
+	} {
+		for i, resource := range []string{"topic jobs", "group jobs", "topic dlq.jobs", "group dlq.jobs"} {
+			if row[1+i] != "" {
+				s.may("admin", "acl add bob "+row[1+i]+" "+resource)
+			}
+		}
+		s.may("bob", "queue "+row[0])
+		if row[0] == "create jobs" {
+			s.may("admin", "produce jobs")
+		}
+		s.may("admin", "acl remove bob")
+	}
+}

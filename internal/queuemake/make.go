@@ -274,6 +274,11 @@ func (m *maker) create(ctx context.Context, name string, partitions int32, confi
 		return nil, false, err
 	}
 	if t != nil {
+		if t.Partitions <= 0 || t.Replicas <= 0 {
+			if t, err = m.awaitTopic(ctx, name); err != nil {
+				return nil, false, err
+			}
+		}
 		m.made.Created = append(m.made.Created, *t)
 		return t, true, nil
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -72,6 +73,22 @@ func (b brokers) topic(ctx context.Context, name string) (*Topic, error) {
 		}
 	}
 	return nil, nil
+}
+
+// awaitTopic is topic for one that was just created. The broker that is asked may not know it yet.
+func (b brokers) awaitTopic(ctx context.Context, name string) (*Topic, error) {
+	again := time.NewTicker(50 * time.Millisecond)
+	defer again.Stop()
+	for {
+		if t, err := b.topic(ctx, name); t != nil || err != nil {
+			return t, err
+		}
+		select {
+		case <-again.C:
+		case <-ctx.Done():
+			return nil, fmt.Errorf("look for the new topic %s: %w", name, ctx.Err())
+		}
+	}
 }
 
 // createTopic returns nil if the topic exists already.

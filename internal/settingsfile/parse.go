@@ -164,7 +164,8 @@ func findInvisible(text, ending string) error {
 // without a value is left out. A name that comes twice must have the same value.
 func flatten(values map[string]string, prefix string, tree map[string]any) error {
 	for _, key := range slices.Sorted(maps.Keys(tree)) {
-		name, text := prefix+strings.ToLower(key), ""
+		name := prefix + strings.ToLower(key)
+		var text string
 		switch value := tree[key].(type) {
 		case nil:
 			continue

@@ -11,6 +11,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/lock"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/share"
 	"github.com/fanfold/fanfold/internal/sharestate"
@@ -265,6 +266,7 @@ func (s *Server) runPositions() {
 func (s *Server) followPositions() {
 	s.retention.following.Lock() // the last result is then the newest
 	defer s.retention.following.Unlock()
+	defer s.retention.release(s.retention.storedHolds())
 	image := s.node.Image()
 	w := s.wantedPositions(image)
 	if image.FeatureLevel() < node.ShareGroupsLevel || len(w.spare)+len(w.finished) == 0 {
@@ -287,7 +289,7 @@ func (s *Server) followPositions() {
 		if err != nil || !r.Serving() {
 			continue
 		}
-		if to := min(at.done, r.HighWatermark()); to > r.LogStartOffset() {
+		if to := min(at.done, r.HighWatermark(), s.retention.heldFrom(id)); to > r.LogStartOffset() {
 			r.DeleteRecords(to, func(int64, error) {}) // the next round may succeed
 		}
 	}
@@ -298,11 +300,12 @@ type retention struct {
 	srv   *Server
 	known atomic.Pointer[sparing] // nil: nothing is known yet
 
-	following sync.Mutex // held while it finds that out
+	following lock.Mutex // held while it finds that out
 
 	mu    sync.Mutex
 	bytes map[replication.GroupID]int64     // bytes that retention would delete otherwise
 	told  map[replication.GroupID]time.Time // when the log last reported it
+	holds []*hold
 }
 
 // sparing says what retention must keep for groups.
@@ -320,6 +323,8 @@ func (r *retention) Refresh() { r.srv.followPositions() }
 // From returns the first record that retention must keep. While that is not known, nothing
 // may be deleted.
 func (r *retention) From(topic [16]byte, partition int32) int64 {
+	id := replication.GroupID{Topic: topic, Partition: partition}
+	held := r.heldFrom(id) // first, because a hold ends after newer positions are known
 	k := r.known.Load()
 	switch {
 	case k == nil, k.asked && k.positions == nil:
@@ -327,7 +332,7 @@ func (r *retention) From(topic [16]byte, partition int32) int64 {
 	case !k.asked:
 		return math.MaxInt64
 	}
-	return k.from(replication.GroupID{Topic: topic, Partition: partition})
+	return min(held, k.from(id))
 }
 
 // sparedAgain is how often the log reports that a partition grows beyond its retention.

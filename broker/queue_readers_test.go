@@ -142,3 +142,20 @@ func FuzzQueueAnswers(f *testing.F) {
 		}
 	})
 }
+
+// Records that are brought back are kept at once, before retention asks how far the groups are.
+func TestRetentionKeepsWhatIsBroughtBack(t *testing.T) {
+	s, topic := keptQueue(t)
+	s.retention.Refresh()
+	must(t, s.steer(t.Context(), leaderAsk{kind: leaderBack, key: share.Key{Group: "workers", Topic: topic.ID}, offset: 1, number: 1}))
+	for range 2 {
+		if from := s.retention.From(topic.ID, 0); from != 1 {
+			t.Errorf("retention keeps what is from %d on, want 1", from)
+		}
+		s.retention.Refresh()
+	}
+	eventually(t, "the hold ends", func() bool {
+		s.retention.Refresh()
+		return s.retention.heldFrom(replication.GroupID{Topic: topic.ID}) == math.MaxInt64
+	})
+}

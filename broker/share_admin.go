@@ -22,6 +22,7 @@ import (
 	"github.com/fanfold/fanfold/internal/sharestate"
 	"github.com/fanfold/fanfold/internal/units"
 	"github.com/fanfold/fanfold/protocol"
+	"github.com/fanfold/fanfold/replication"
 )
 
 // Three places know about a share group. The group's coordinator knows the members and
@@ -171,6 +172,9 @@ func (s *Server) asLeader(a leaderAsk, done func(leaderAnswer, error)) {
 	s.wg.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), shareAdminWait)
 		defer cancel()
+		if a.kind == leaderBack || a.kind == leaderRestart && a.offset != restartNever {
+			defer s.retention.hold(replication.GroupID{Topic: a.key.Topic, Partition: a.key.Partition}, a.offset)()
+		}
 		var view []byte
 		var err error
 		if a.kind == leaderRestart {

@@ -274,9 +274,11 @@ func deadQueue(ctx context.Context, c *Client, q Queue) (Queue, error) {
 	if name == "" {
 		return Queue{}, fmt.Errorf("%s keeps no dead letters", q)
 	}
-	if _, err := FindQueue(ctx, c, Queue{name, name}); errors.Is(err, kerr.GroupAuthorizationFailed) || errors.Is(err, kerr.TopicAuthorizationFailed) {
+	found, err := LookAtGroups(ctx, c, name)
+	if err != nil {
 		return Queue{}, err
-	} else if err != nil {
+	}
+	if len(found[Queue{name, name}]) == 0 {
 		return Queue{}, fmt.Errorf("it is not known which dead letters in %s are new; have that noted from now on with: fanfold queue create %s", name, q.Args())
 	}
 	return Queue{name, name}, nil

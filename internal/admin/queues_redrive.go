@@ -210,7 +210,20 @@ func (r *Redrive) bringBack(ctx context.Context, c *Client, letters Queue, step 
 			units.Plural(int64(len(ready)), "job"), units.FormatMillis(redriveHold.Milliseconds()), cmp.Or(steerErr, errors.Join(failures...)))
 	}
 	failures, steerErr := SteerQueue(ctx, c, r.Queue, ready, queuewire.BringBack)
-	return back + len(ready), gone, cmp.Or(err, steerErr, errors.Join(failures...))
+	var again []OffsetSpan // dead letters whose records retention has removed at the last moment
+	for _, f := range failures {
+		var span *spanError
+		if errors.As(f, &span) && errors.Is(f, kerr.OffsetOutOfRange) {
+			again = append(again, finished[slices.Index(ready, span.span)])
+		} else {
+			steerErr = cmp.Or(steerErr, f)
+		}
+	}
+	if len(again) > 0 {
+		failures, failed := SteerQueue(ctx, c, letters, again, queuewire.BringBack)
+		steerErr = cmp.Or(steerErr, failed, errors.Join(failures...))
+	}
+	return back + len(ready) - len(again), gone + len(again), cmp.Or(err, steerErr)
 }
 
 // republish publishes records anew that only their letters have, and then finishes with these

@@ -21,6 +21,9 @@ type Options struct {
 	Version string        // of this program, as brokers are told
 
 	Security Security
+
+	// Dial opens connections; nil: over TCP.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // A Client is a connection to brokers. It remembers why its last attempt to connect failed,
@@ -79,7 +82,11 @@ func (c *Client) giveUp() {
 
 // dial connects and remembers why it could not.
 func (c *Client) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	conn, err := (&net.Dialer{Timeout: connectTimeout}).DialContext(ctx, network, address)
+	dial := c.options.Dial
+	if dial == nil {
+		dial = (&net.Dialer{Timeout: connectTimeout}).DialContext
+	}
+	conn, err := dial(ctx, network, address)
 	if err == nil {
 		conn, err = c.options.Security.encrypt(ctx, conn, address)
 	}

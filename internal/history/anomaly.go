@@ -87,6 +87,15 @@ const (
 	// KeyOrder: a record was delivered after a later one with its key.
 	KeyOrder
 
+	// Vanished: a confirmed job is not waiting, done or a dead letter, and nobody removed it.
+	Vanished
+
+	// Stalled: a queue delivers nothing or does not finish, though it has workers and there is no fault.
+	Stalled
+
+	// StateGrows: the state of a queue is larger than its open jobs explain.
+	StateGrows
+
 	anomalyKinds
 )
 
@@ -102,6 +111,7 @@ func (k AnomalyKind) String() string {
 		"epoch changed", "commit went back", "commit that nobody made",
 		"redelivered", "two workers", "delivery count went back", "unfinished",
 		"dead letter missing", "two dead letters", "dead letter of an accepted record", "key out of order",
+		"vanished", "stalled", "state grows",
 	}[k]
 }
 
@@ -109,7 +119,7 @@ func (k AnomalyKind) String() string {
 type Anomaly struct {
 	Kind      AnomalyKind
 	Topic     string
-	Partition int32
+	Partition int32 // -1: it is about a queue, whose name is in Topic
 	Offset    int64 // -1 if unknown
 	Value     Value
 	Client    uint32 // who saw it, where one client did
@@ -119,6 +129,9 @@ type Anomaly struct {
 // String is the finding on one line.
 func (a Anomaly) String() string {
 	s := fmt.Sprintf("%s: %s-%d offset %d", a.Kind, a.Topic, a.Partition, a.Offset)
+	if a.Partition < 0 {
+		s = fmt.Sprintf("%s: %s", a.Kind, a.Topic)
+	}
 	if a.Value != 0 {
 		s += " value " + a.Value.String()
 	}

@@ -31,6 +31,15 @@
 //   - In the end each record is accepted or has a dead letter ([Unfinished], [LetterMissing]). It
 //     never has both ([LetterOfAccepted]), and never two dead letters ([LetterTwice]).
 //
+// [CheckPromises] checks queues where operators act too, on [Events] that know a job only by its value:
+//
+//   - A confirmed job is waiting, done or a dead letter in the end, unless a person purged it, deleted its
+//     topic, or restored a backup that need not have it ([Vanished]). A job that is done does not come
+//     again, except after a restore ([Redelivered]).
+//   - Jobs with one key are delivered in their order and one at a time, also after a redrive ([KeyOrder]).
+//   - Without faults each queue goes on, whatever is wrong with single jobs ([Stalled]). Its state grows
+//     only with the jobs that are open ([StateGrows]).
+//
 // # What to record
 //
 // Each record that is sent has a [Value] of its own. The values of a producer ascend in the order in

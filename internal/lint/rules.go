@@ -72,7 +72,7 @@ var confined = []struct {
 	},
 	{
 		path:     module + "/internal/admin",
-		trees:    []string{"cmd", "console", "internal/admin", "client/fanfoldtest"},
+		trees:    []string{"cmd", "console", "internal/admin", "client/fanfoldtest", "internal/simtest"},
 		testsToo: true,
 		why:      "it asks a cluster from outside: a broker knows by itself",
 	},

@@ -26,6 +26,8 @@ const (
 	createTopicsVersion    = 7
 	initProducerIDVersion  = 4
 	deleteRecordsVersion   = 2
+	deleteTopicsVersion    = 6
+	produceByIDVersion     = 13
 	deleteGroupsVersion    = 2
 	listGroupsVersion      = 4
 	alterConfigsVersion    = 1

@@ -11,6 +11,7 @@ import (
 
 	"github.com/fanfold/fanfold/broker"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/simnet"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -47,6 +48,9 @@ type Config struct {
 	// Serve, if not nil, is put between a node and its server.
 	Serve func(n *node.Node) broker.Node
 
+	// ServeQueues is the same for a node that the cluster has wrapped already. Serve comes first.
+	ServeQueues func(n *Served) broker.Node
+
 	// Secrets, if not empty, is a directory for certificates: the nodes use TLS.
 	Secrets string
 
@@ -59,14 +63,16 @@ type Config struct {
 type Cluster struct {
 	Net *simnet.Network
 
-	cfg   Config
-	nodes []*Node
+	cfg    Config
+	nodes  []*Node
+	clocks queueClocks
 }
 
 // New returns a cluster whose nodes are not started.
 func New(cfg Config) *Cluster {
 	cfg.Network.Seed = cfg.Seed
 	c := &Cluster{Net: simnet.New(cfg.Network), cfg: cfg}
+	c.clocks.hubs = map[int32]*queue.Hub{}
 	for i := range cfg.Nodes {
 		c.addNode(int32(i + 1))
 	}

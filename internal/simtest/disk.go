@@ -26,6 +26,7 @@ type Disk struct {
 		failOneIn int // one in so many writes and syncs fails; zero: none
 		full      bool
 		hang      chan struct{} // not nil: syncs wait until it is closed
+		lagUntil  time.Time     // syncs of the metadata wait until then
 	}
 }
 
@@ -65,6 +66,20 @@ func (d *Disk) afterPowerLoss() *vfs.Mem {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.mu.mem.CrashClone(vfs.DropAll, d.mu.rng)
+}
+
+// snapshot returns a copy of the disk at this moment.
+func (d *Disk) snapshot() *vfs.Mem {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.mu.mem.CrashClone(vfs.KeepAll, d.mu.rng)
+}
+
+// replace puts a snapshot in the place of the disk's files. No process may run.
+func (d *Disk) replace(files *vfs.Mem) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.mu.mem = files
 }
 
 func topicDir(topic [16]byte) string { return fmt.Sprintf("/data/topics/%x", topic) }
@@ -119,6 +134,13 @@ func (d *Disk) Hang() {
 	}
 }
 
+// Lag makes the syncs of the metadata wait for that long. Partitions go on.
+func (d *Disk) Lag(last time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.mu.lagUntil = time.Now().Add(last)
+}
+
 func (d *Disk) hangs() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -147,6 +169,9 @@ func (d *Disk) inject(op vfs.Op) error {
 	d.mu.Lock()
 	hang, failOneIn := d.mu.hang, d.mu.failOneIn
 	took := time.Duration(d.mu.rng.Int64N(int64(longestSync)))
+	if strings.HasPrefix(op.Path, "/data/metadata") {
+		took = max(took, time.Until(d.mu.lagUntil))
+	}
 	var err error
 	if failOneIn > 0 && d.mu.rng.IntN(failOneIn) == 0 {
 		err = syscall.EIO

@@ -19,6 +19,11 @@
 //     get, such as that a record was taken back after it was read, are complaints. They fail a
 //     run too.
 //
+// With [Simulation.Operator] a run has only queues, and an operator who uses the code of the command
+// line between the faults: it changes settings, redrives, purges, creates topics again, adds a group, and
+// restores the cluster from copies of different moments. history.CheckPromises judges that run. A
+// further promise needs a method there, and perhaps a kind of history.Event.
+//
 // A seed does not decide in which order goroutines run. So a failing run keeps its history and
 // its trace.
 //

@@ -36,6 +36,7 @@ func faultKinds() []faultKind {
 		{"disk errors", 2, 1, (*faults).diskErrors},
 		{"disk full", 1, 1, (*faults).diskFull},
 		{"disk hang", 1, 1, (*faults).diskHang},
+		{"lagging metadata", 3, 3, (*faults).lagMetadata},
 		{"isolation", 4, 2, (*faults).isolate},
 		{"split", 3, 3, (*faults).split},
 		{"one-way", 4, 2, (*faults).oneWay},
@@ -55,6 +56,9 @@ type faults struct {
 	later      []undo // sorted by time
 	lost       bool   // a replica lost its files in this phase
 	succeeding bool   // a succession is under way
+
+	operator *operator // nil: there is none
+	restores bool      // the operator restores the cluster between phases
 }
 
 // undo is the end of a fault.
@@ -70,7 +74,18 @@ func newFaults(c *Cluster, seed uint64) *faults {
 // choose takes the faults for which the cluster has enough nodes. If names are given, it
 // takes only those.
 func (f *faults) choose(names []string) {
-	for _, k := range faultKinds() {
+	all := faultKinds()
+	if f.operator != nil {
+		// What a purge or a restore may remove hides other losses. So a run has only some actions.
+		some := func() bool { return len(names) > 0 || f.rng.IntN(3) > 0 }
+		for _, k := range f.operator.faultKinds() {
+			if some() {
+				all = append(all, k)
+			}
+		}
+		f.restores = len(f.cluster.nodes) == 3 && some() && (len(names) == 0 || slices.Contains(names, restoreFault))
+	}
+	for _, k := range all {
 		if len(f.cluster.nodes) >= k.nodes && (len(names) == 0 || slices.Contains(names, k.name)) {
 			f.kinds = append(f.kinds, k)
 		}
@@ -384,6 +399,14 @@ func (f *faults) diskHang(last time.Duration) bool {
 	f.cluster.trace("the disk of node %d hangs", n.ID)
 	n.disk.Hang()
 	f.healDisk(n, last)
+	return true
+}
+
+// lagMetadata keeps changes of the metadata from one node, whose partitions go on.
+func (f *faults) lagMetadata(last time.Duration) bool {
+	n, d := f.node(false), f.about(2*last)
+	f.cluster.trace("the metadata of node %d lags for %v", n.ID, d)
+	n.disk.Lag(d)
 	return true
 }
 

@@ -182,11 +182,16 @@ func (p *process) open(ctx context.Context, opts node.Options) {
 		p.local = nil
 		return
 	}
-	served := broker.Node(p.local)
-	if wrap := p.node.cluster.cfg.Serve; wrap != nil {
-		served = wrap(p.local)
+	c := p.node.cluster
+	served := &Served{p.local, &c.clocks, p.node.ID}
+	switch {
+	case c.cfg.Serve != nil:
+		p.server.Serve(c.cfg.Serve(p.local))
+	case c.cfg.ServeQueues != nil:
+		p.server.Serve(c.cfg.ServeQueues(served))
+	default:
+		p.server.Serve(served)
 	}
-	p.server.Serve(served)
 }
 
 // Stop ends the process like SIGTERM.

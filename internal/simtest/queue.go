@@ -1,6 +1,7 @@
 package simtest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/history"
+	"github.com/fanfold/fanfold/internal/queuewire"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -54,7 +56,7 @@ func queues(seed uint64) []*Topic {
 	}
 }
 
-func (t *Topic) group() string   { return "workers-" + t.Name }
+func (t *Topic) group() string   { return cmp.Or(t.GroupName, "workers-"+t.Name) }
 func (t *Topic) letters() string { return "dlq." + t.Name }
 
 // delays tells whether records of the topic may be for a later time.
@@ -87,6 +89,11 @@ func (w *workload) createQueue(ctx context.Context, client *Client, t *Topic, fa
 	if err := client.CreateTopic(ctx, t.letters(), t.Partitions, factor, takes); err != nil {
 		return err
 	}
+	return configureGroup(ctx, client, t, t.Group)
+}
+
+// configureGroup gives the group of a topic its dead-letter topic, and these configs.
+func configureGroup(ctx context.Context, client *Client, t *Topic, configs map[string]string) error {
 	resource := kmsg.NewIncrementalAlterConfigsRequestResource()
 	resource.ResourceType, resource.ResourceName = kmsg.ConfigResourceTypeGroupConfig, t.group()
 	set := func(name, value string) {
@@ -95,7 +102,7 @@ func (w *workload) createQueue(ctx context.Context, client *Client, t *Topic, fa
 		resource.Configs = append(resource.Configs, c)
 	}
 	set("errors.deadletterqueue.topic.name", t.letters())
-	for name, value := range t.Group {
+	for name, value := range configs {
 		set(name, value)
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
@@ -135,6 +142,15 @@ func (w *workload) drain(ctx context.Context) error {
 
 // left is how many records a group has not finished with.
 func (w *workload) left(ctx context.Context, client *Client, t *Topic) (left int64, err error) {
+	partitions, err := describeShare(ctx, client, t, func(*kmsg.Tags) {})
+	for i := range partitions {
+		left += partitions[i].Lag
+	}
+	return left, err
+}
+
+// describeShare asks how far a group is in each partition. more adds tagged fields to the request.
+func describeShare(ctx context.Context, client *Client, t *Topic, more func(*kmsg.Tags)) ([]kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition, error) {
 	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
 	req.SetVersion(describeShareOffsetsVersion)
 	g := kmsg.NewDescribeShareGroupOffsetsRequestGroup()
@@ -145,25 +161,25 @@ func (w *workload) left(ctx context.Context, client *Client, t *Topic) (left int
 		asked.Partitions = append(asked.Partitions, number)
 	}
 	g.Topics = append(g.Topics, asked)
+	more(&g.UnknownTags)
 	req.Groups = append(req.Groups, g)
 	resp, err := client.Ask(ctx, client.anyNode(), req, 2*askTimeout)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	got := resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups[0]
 	if err := kerr.ErrorForCode(got.ErrorCode); err != nil {
-		return 0, err
+		return nil, err
 	}
 	for _, p := range got.Topics[0].Partitions {
 		if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
-			return 0, err
+			return nil, err
 		}
 		if p.StartOffset < 0 {
-			return 0, fmt.Errorf("the group has not begun with partition %d", p.Partition)
+			return nil, fmt.Errorf("the group has not begun with partition %d", p.Partition)
 		}
-		left += p.Lag
 	}
-	return left, nil
+	return got.Topics[0].Partitions, nil
 }
 
 // checkQueues lets workers ask once more, when all is finished, and records the dead
@@ -186,23 +202,58 @@ func (w *workload) checkQueues(ctx context.Context) error {
 func (w *workload) readLetters(ctx context.Context, t *Topic) error {
 	client := w.newClient()
 	defer client.Close()
-	letters := &Topic{Name: t.letters(), Partitions: t.Partitions}
-	for number := range letters.Partitions {
+	return w.readTopic(ctx, client, &Topic{Name: t.letters(), Partitions: t.Partitions}, func(_ int32, _ *record.Header, r *record.Record) error {
+		headers := headersOf(r)
+		number, err := strconv.ParseInt(headers[queuewire.DeadPartition], 10, 32)
+		if err != nil {
+			return err
+		}
+		offset, err := strconv.ParseInt(headers[queuewire.DeadOffset], 10, 64)
+		if err != nil {
+			return err
+		}
+		w.history.Append(history.Op{
+			Kind: history.Letter, Client: client.Number, Topic: t.Name, Partition: int32(number), Offset: offset,
+			Value: history.ParsePayload(r.Value),
+		})
+		return nil
+	})
+}
+
+func headersOf(r *record.Record) map[string]string {
+	headers := map[string]string{}
+	for _, h := range r.Headers {
+		headers[string(h.Key)] = string(h.Value)
+	}
+	return headers
+}
+
+// readTopic calls visit once with each record of a topic.
+func (w *workload) readTopic(ctx context.Context, client *Client, t *Topic, visit func(partition int32, h *record.Header, r *record.Record) error) error {
+	for number := range t.Partitions {
 		for offset, end := int64(0), int64(-1); end < 0 || offset < end; {
-			p, err := w.fetchLetters(ctx, client, letters, number, offset)
+			p, err := w.fetchOnce(ctx, client, t, number, offset)
 			if err == nil {
 				end = p.HighWatermark
-				offset, err = w.takeLetters(client, t, p.RecordBatches, offset)
+				err = eachRecord(p.RecordBatches, func(h *record.Header, r *record.Record) error {
+					if h.RecordOffset(r) < offset {
+						return nil
+					}
+					offset = h.RecordOffset(r) + 1
+					return visit(number, h, r)
+				})
+			} else if p != nil && p.LogStartOffset > offset {
+				offset = p.LogStartOffset
 			}
 			if err != nil && !wait.For(ctx, 50*time.Millisecond) {
-				return fmt.Errorf("read %s-%d at %d: %w", letters.Name, number, offset, err)
+				return fmt.Errorf("read %s-%d at %d: %w", t.Name, number, offset, err)
 			}
 		}
 	}
 	return nil
 }
 
-func (w *workload) fetchLetters(ctx context.Context, client *Client, t *Topic, number int32, offset int64) (*kmsg.FetchResponseTopicPartition, error) {
+func (w *workload) fetchOnce(ctx context.Context, client *Client, t *Topic, number int32, offset int64) (*kmsg.FetchResponseTopicPartition, error) {
 	view, err := client.leader(ctx, t.Name, number)
 	if err != nil {
 		return nil, err
@@ -227,37 +278,9 @@ func (w *workload) fetchLetters(ctx context.Context, client *Client, t *Topic, n
 	answer := &got.Topics[0].Partitions[0]
 	if err := kerr.ErrorForCode(answer.ErrorCode); err != nil {
 		client.moved(t.Name, number, -1, -1)
-		return nil, err
+		return answer, err
 	}
 	return answer, nil
-}
-
-// takeLetters records dead letters, and returns where the next one is.
-func (w *workload) takeLetters(client *Client, t *Topic, batches []byte, next int64) (int64, error) {
-	err := eachRecord(batches, func(h *record.Header, r *record.Record) error {
-		if h.RecordOffset(r) < next {
-			return nil
-		}
-		next = h.RecordOffset(r) + 1
-		headers := map[string]string{}
-		for _, x := range r.Headers {
-			headers[string(x.Key)] = string(x.Value)
-		}
-		number, err := strconv.ParseInt(headers["__dlq.errors.partition"], 10, 32)
-		if err != nil {
-			return err
-		}
-		offset, err := strconv.ParseInt(headers["__dlq.errors.offset"], 10, 64)
-		if err != nil {
-			return err
-		}
-		w.history.Append(history.Op{
-			Kind: history.Letter, Client: client.Number, Topic: t.Name, Partition: int32(number), Offset: offset,
-			Value: history.ParsePayload(r.Value),
-		})
-		return nil
-	})
-	return next, err
 }
 
 // eachRecord calls visit with the records of whole batches.

@@ -45,12 +45,17 @@ type Simulation struct {
 	// Transactions has clients write transactions to two more topics.
 	Transactions bool
 
+	// Operator makes it a run of other queues and nothing else, with an operator whose actions
+	// count as faults.
+	Operator bool
+
 	// TLS has the nodes encrypt what they say to each other.
 	TLS bool
 
-	// FS and Serve are Config's.
-	FS    func(node int32, disk vfs.FS) vfs.FS
-	Serve func(n *node.Node) broker.Node
+	// FS, Serve and ServeQueues are Config's.
+	FS          func(node int32, disk vfs.FS) vfs.FS
+	Serve       func(n *node.Node) broker.Node
+	ServeQueues func(n *Served) broker.Node
 
 	// Dir is where history and trace are written; it must exist.
 	Dir string
@@ -188,8 +193,12 @@ func (s Simulation) run(r *Result, files runFiles) (err error) {
 	if s.TLS {
 		secrets = filepath.Join(s.Dir, "certificates")
 	}
+	var static map[string]string
+	if s.Operator {
+		static = map[string]string{"log.retention.check.interval.ms": "1000"}
+	}
 	c := New(Config{
-		Seed: s.Seed, Nodes: s.Nodes, FS: s.FS, Serve: s.Serve, Trace: trace, Secrets: secrets,
+		Seed: s.Seed, Nodes: s.Nodes, FS: s.FS, Serve: s.Serve, ServeQueues: s.ServeQueues, Static: static, Trace: trace, Secrets: secrets,
 		Network: simnet.Config{SlowOneIn: 500, SlowDelay: 30 * time.Millisecond, KeepBytes: 16 << 10},
 	})
 	defer func() {
@@ -198,6 +207,9 @@ func (s Simulation) run(r *Result, files runFiles) (err error) {
 	w := newWorkload(c, s.Seed, files.recorder, s.topics())
 	w.moving = len(s.Faults) == 0
 	f := newFaults(c, s.Seed)
+	if s.Operator {
+		f.operator = newOperator(w)
+	}
 	f.choose(s.Faults)
 	defer func() {
 		r.Faults = f.counts
@@ -206,6 +218,9 @@ func (s Simulation) run(r *Result, files runFiles) (err error) {
 		r.Complaints = w.mu.complaints
 		if r.Transactions = (&listappend.Report{}); err == nil {
 			err = s.judgeTransactions(r, w)
+		}
+		if s.Operator {
+			err = errors.Join(err, s.judgeOperated(r, w))
 		}
 		trace.Add("refusals: %v", w.mu.codes)
 	}()
@@ -216,6 +231,9 @@ func (s Simulation) run(r *Result, files runFiles) (err error) {
 	defer cancel()
 	if err := c.AwaitHealthy(ctx); err != nil {
 		return err
+	}
+	if s.Operator {
+		return s.runOperated(ctx, w, f)
 	}
 	if err := w.create(ctx); err != nil {
 		return err
@@ -311,9 +329,9 @@ func (s Simulation) judgeTransactions(r *Result, w *workload) error {
 
 // judge checks the history.
 func (s Simulation) judge(r *Result, files runFiles) error {
-	r.Ops = files.recorder.Ops()
+	r.Ops += files.recorder.Ops()
 	err := errors.Join(files.recorder.Flush(), files.trace.Close())
-	if err != nil {
+	if err != nil || s.Operator {
 		return errors.Join(err, files.history.Close())
 	}
 	if _, err := files.history.Seek(0, 0); err != nil {

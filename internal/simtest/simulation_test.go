@@ -87,7 +87,17 @@ func watch(s Simulation) (stop func()) {
 // FANFOLD_SIM_SEED is the first seed, and FANFOLD_SIM_NODES the number of nodes,
 // which otherwise depends on the seed. Without any of them there is one run of a
 // cluster of three.
-func TestSimulation(t *testing.T) {
+func TestSimulation(t *testing.T) { simulateSeeds(t, simulationOf) }
+
+// TestOperatedQueues is the same with queues and an operator.
+func TestOperatedQueues(t *testing.T) {
+	simulateSeeds(t, func(seed uint64, nodes int) Simulation {
+		return Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 2, Operator: true}
+	})
+}
+
+func simulateSeeds(t *testing.T, simulationOf func(seed uint64, nodes int) Simulation) {
+	t.Helper()
 	seed := longtest.Seed(t, "FANFOLD_SIM_SEED")
 	minutes, nodes := longtest.Count(t, "FANFOLD_SIM_MINUTES", 0), longtest.Count(t, "FANFOLD_SIM_NODES", 0)
 	total, began, busy := &ledger{faults: map[string]int{}}, time.Now(), cpuSeconds()
@@ -98,13 +108,13 @@ func TestSimulation(t *testing.T) {
 		}
 		total.add(t, simulate(t, s))
 	} else {
-		many(t, total, seed, nodes, began.Add(time.Duration(minutes)*time.Minute))
+		many(t, simulationOf, total, seed, nodes, began.Add(time.Duration(minutes)*time.Minute))
 	}
 	t.Log(total.figures(time.Since(began), cpuSeconds()-busy))
 }
 
 // many runs seeds side by side until then, or until one has failed.
-func many(t *testing.T, total *ledger, seed uint64, nodes int, until time.Time) {
+func many(t *testing.T, simulationOf func(uint64, int) Simulation, total *ledger, seed uint64, nodes int, until time.Time) {
 	t.Helper()
 	var next atomic.Uint64
 	next.Store(seed)

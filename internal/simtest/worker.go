@@ -33,6 +33,7 @@ type worker struct {
 // shareSession is a worker's share session with a node.
 type shareSession struct {
 	node       int32
+	topic      [16]byte
 	conn       *conn // it ends with it
 	epoch      int32
 	partitions []int32
@@ -43,6 +44,7 @@ type shareSession struct {
 type job struct {
 	partition int32
 	offset    int64
+	value     history.Value // zero: it cannot be decoded
 }
 
 // said is what a worker says of a record.
@@ -104,10 +106,10 @@ func (k *worker) round(ctx context.Context) bool {
 
 // session is the one that reads these partitions of a node.
 func (k *worker) session(node int32, partitions []int32) *shareSession {
-	s := k.shares[node]
-	if s == nil || s.conn != k.client.conns[node] || !slices.Equal(s.partitions, partitions) {
+	s, topic := k.shares[node], k.client.topics[k.topic.Name].id
+	if s == nil || s.topic != topic || s.conn != k.client.conns[node] || !slices.Equal(s.partitions, partitions) {
 		k.client.drop(node)
-		s = &shareSession{node: node, partitions: partitions}
+		s = &shareSession{node: node, topic: topic, partitions: partitions}
 		k.shares[node] = s
 	}
 	return s
@@ -138,7 +140,7 @@ func (k *worker) fetch(ctx context.Context, s *shareSession) bool {
 	req.MaxWaitMillis, req.MaxBytes, req.MaxRecords = 200, 1<<20, 1+k.rng.Int32N(60)
 	req.BatchSize, req.ShareAcquireMode = req.MaxRecords, int8(k.rng.IntN(2))
 	t := kmsg.NewShareFetchRequestTopic()
-	t.TopicID = k.client.topics[k.topic.Name].id
+	t.TopicID = s.topic
 	var saying []said
 	if req.ShareSessionEpoch > 0 {
 		saying = k.say(s, false)
@@ -216,18 +218,37 @@ func (k *worker) deliver(s *shareSession, p *kmsg.ShareFetchResponseTopicPartiti
 			counts[offset] = a.DeliveryCount
 		}
 	}
-	err := eachRecord(p.Records, func(h *record.Header, r *record.Record) error {
+	records := p.Records
+	if k.topic.Poisoned {
+		var bad []int64
+		records, bad = withoutPoison(records)
+		for _, offset := range bad {
+			if _, ok := counts[offset]; ok {
+				s.hand = append(s.hand, job{p.Partition, offset, 0})
+			}
+			delete(counts, offset)
+		}
+	}
+	err := eachRecord(records, func(h *record.Header, r *record.Record) error {
 		offset := h.RecordOffset(r)
 		count, ok := counts[offset]
 		if !ok {
 			return nil
 		}
 		delete(counts, offset)
+		j := job{p.Partition, offset, history.ParsePayload(r.Value)}
+		s.hand = append(s.hand, j)
+		if k.w.events != nil {
+			k.w.events.Add(history.Event{
+				Kind: history.Delivered, Queue: k.topic.group(), Client: k.client.Number, Job: j.value,
+				TopicID: s.topic, Stamp: h.RecordTimestamp(r), Start: start, End: k.w.history.Now(),
+			})
+			return nil
+		}
 		k.w.history.Append(history.Op{
 			Kind: history.Deliver, Client: k.client.Number, Topic: k.topic.Name, Partition: p.Partition,
-			Offset: offset, To: int64(count), Value: history.ParsePayload(r.Value), Start: start,
+			Offset: offset, To: int64(count), Value: j.value, Start: start,
 		})
-		s.hand = append(s.hand, job{p.Partition, offset})
 		return k.checkTime(h, r)
 	})
 	if err == nil && len(counts) > 0 {
@@ -280,6 +301,8 @@ func (k *worker) say(s *shareSession, renew bool) (all []said) {
 	var kept []job
 	for _, j := range s.hand {
 		switch pick := k.rng.IntN(100); {
+		case j.value == 0 && k.topic.Poisoned:
+			all = append(all, said{j, history.Reject})
 		case renew && pick < 50:
 			all, kept = append(all, said{j, history.Renew}), append(kept, j)
 		case pick < 80:
@@ -320,7 +343,7 @@ func (k *worker) acknowledge(ctx context.Context, s *shareSession, saying []said
 	req.GroupID, req.MemberID, req.ShareSessionEpoch = &group, &k.id, s.next()
 	req.IsRenewAck = slices.ContainsFunc(saying, func(a said) bool { return a.verdict == history.Renew })
 	t := kmsg.NewShareAcknowledgeRequestTopic()
-	t.TopicID = k.client.topics[k.topic.Name].id
+	t.TopicID = s.topic
 	batches := ackBatches(saying)
 	for _, number := range s.partitions {
 		if len(batches[number]) == 0 {
@@ -378,7 +401,14 @@ func (k *worker) settled(all []said, start int64, answer func(partition int32) e
 		default:
 			op.Outcome = history.Unknown
 		}
-		k.w.history.Append(op)
+		if k.w.events != nil {
+			k.w.events.Add(history.Event{
+				Kind: history.Settled, Queue: k.topic.group(), Client: op.Client, Job: a.value, Verdict: a.verdict,
+				Outcome: op.Outcome, Start: start, End: k.w.history.Now(),
+			})
+		} else {
+			k.w.history.Append(op)
+		}
 		if _, isCode := errors.AsType[*kerr.Error](err); isCode && !told[a.partition] {
 			told[a.partition] = true
 			k.heed(err)

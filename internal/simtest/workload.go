@@ -23,6 +23,8 @@ type Topic struct {
 	Trimmed    bool // clients delete some of its records
 	Configs    map[string]string
 	Group      map[string]string // configs of the share group that works on its records; nil: none does
+	GroupName  string            // of that group; "": after the topic
+	Poisoned   bool              // some of its batches cannot be decoded
 
 	Transactions bool // clients write transactions there
 
@@ -38,6 +40,7 @@ const shortenedBy = 2
 type workload struct {
 	cluster *Cluster
 	history *history.Recorder
+	events  *history.Events // in a run with an operator, in the place of the history
 	topics  []*Topic
 	moving  bool // replicas are being moved
 	rng     *rand.Rand

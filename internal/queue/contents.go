@@ -74,8 +74,11 @@ func (p *Partition) decode(k *look, b *share.Read, raw []byte, from int64) error
 			return err
 		}
 		offset := h.RecordOffset(r)
-		if offset < from || offset > b.Last || offset <= k.last(later, keys) {
-			continue // a producer's offsets may be out of order, or beyond its batch
+		if offset > b.Last {
+			break
+		}
+		if offset < from || offset <= k.last(later, keys) { // a producer's offsets may be out of order
+			continue
 		}
 		if cfg.Ordered && r.Key != nil {
 			k.keys = append(k.keys, share.Keyed{Offset: offset, Key: maphash.Bytes(p.hub.seed, r.Key)})

@@ -192,5 +192,5 @@ func (p *Partition) fold(group []*run) {
 // Memory returns about how many bytes the partition takes, without those of its pages.
 func (p *Partition) Memory() int64 {
 	const runMemory = 300 // with its places in the indexes
-	return int64(p.runs.tree.Len()) * runMemory
+	return int64(p.runs.tree.Len()*runMemory + cap(p.write.Batches)*batchMemory)
 }

@@ -116,7 +116,7 @@ func TestManyDelayedRecordsHoldUpNothing(t *testing.T) {
 	l.want("a")
 	l.wantSmall(3 << 20)
 	l.Discard(l.now, 0, delayed, nil)
-	if l.store(); l.state.Start() != delayed+1 || l.state.Len() != 0 || l.Memory() != 0 {
+	if l.store(); l.state.Start() != delayed+1 || l.state.Len() != 0 || l.runs.tree.Len() != 0 {
 		t.Errorf("after a purge the state begins at %d and has %d batches", l.state.Start(), l.state.Len())
 	}
 }

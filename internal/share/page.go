@@ -42,8 +42,11 @@ type tally struct {
 	retries      int // held after a failed delivery
 }
 
-// batchBytes is about what a packed batch takes without its texts.
-const batchBytes = 8
+// About what a batch takes without its texts: packed, and as a Batch.
+const (
+	batchBytes  = 8
+	batchMemory = 160
+)
 
 func (b *Batch) bytes() int { return batchBytes + len(b.Reason) + len(b.Owner) + len(b.Transaction.ID) }
 

@@ -25,6 +25,7 @@ type Stored struct {
 	producer          Producer
 	leaves            btree.Map[int64, *leaf] // by their first offset
 	open              []*leaf                 // the one that was opened first comes first
+	unused            []Batch                 // memory for the next leaf that is opened
 	total             tally
 	err               error
 }
@@ -120,7 +121,7 @@ func (s *Stored) gather(before, after int64) *leaf {
 	l := s.leafAt(before)
 	if l == nil {
 		if _, l, _ = s.leaves.Min(); l == nil {
-			l = &leaf{}
+			l = &leaf{batches: s.room(1)}
 			s.open = append(s.open, l)
 			s.leaves.Set(l.first, l)
 			return l
@@ -160,7 +161,7 @@ func (s *Stored) opened(l *leaf) *leaf {
 	if l.page == nil {
 		return l
 	}
-	open := &leaf{first: l.first, bytes: l.page.bytes, batches: s.read(make([]Batch, 0, l.page.batches+4), l)}
+	open := &leaf{first: l.first, bytes: l.page.bytes, batches: s.read(s.room(l.page.batches+4), l)}
 	s.leaves.Set(open.first, open)
 	s.open = append(s.open, open)
 	return open
@@ -188,13 +189,16 @@ func (s *Stored) join(l, next *leaf) {
 func (s *Stored) drop(l *leaf) {
 	s.leaves.Delete(l.first)
 	s.open = slices.DeleteFunc(s.open, func(other *leaf) bool { return other == l })
+	s.release(l)
 }
 
 // balance keeps leaves neither too large nor too small after l has changed, and closes the oldest
 // open ones. atEnd says that the change was at the end of l, where the next one will be too.
 func (s *Stored) balance(l *leaf, atEnd bool) {
 	if len(l.batches) == 0 {
-		s.drop(l)
+		if s.drop(l); s.leaves.Len() == 0 && cap(s.unused) > sizes.pageBatches/4 {
+			s.unused = nil
+		}
 		return
 	}
 	if first := l.batches[0].First; first != l.first {
@@ -223,11 +227,27 @@ func (s *Stored) balance(l *leaf, atEnd bool) {
 			s.leaves.Set(oldest.first, &leaf{first: oldest.first, page: k.pack(s.Pages, oldest.batches)})
 		}
 		scratches.Put(k)
+		s.release(oldest)
 	}
 }
 
+// release takes the memory of a leaf that is no longer in the tree. The tree's nodes may still point
+// to the leaf from slots that they do not use.
+func (s *Stored) release(l *leaf) {
+	if l.page == nil {
+		s.unused, l.batches = l.batches[:0], nil
+	}
+}
+
+// room returns an empty slice with room for that many batches.
+func (s *Stored) room(batches int) []Batch {
+	room := slices.Grow(s.unused, batches)
+	s.unused = nil
+	return room
+}
+
 func (s *Stored) split(l *leaf, at int) {
-	rest := &leaf{first: l.batches[at].First, batches: append(make([]Batch, 0, len(l.batches)), l.batches[at:]...)}
+	rest := &leaf{first: l.batches[at].First, batches: append(s.room(len(l.batches)), l.batches[at:]...)}
 	for i := range rest.batches {
 		rest.bytes += rest.batches[i].bytes()
 	}
@@ -280,8 +300,8 @@ func (s *Stored) Finished() int64 { return s.total.finished }
 
 // Memory returns about how many bytes the state takes, without those of its pages.
 func (s *Stored) Memory() int64 {
-	const leafMemory, batchMemory = 300, 160
-	bytes := s.leaves.Len() * leafMemory
+	const leafMemory = 300
+	bytes := s.leaves.Len()*leafMemory + cap(s.unused)*batchMemory
 	for _, l := range s.open {
 		bytes += cap(l.batches)*batchMemory + l.bytes
 	}
@@ -319,7 +339,7 @@ func (s *Stored) Batches(yield func(Batch) bool) {
 // Snapshot returns the state as it is now. The two share their pages.
 func (s *Stored) Snapshot() *Stored {
 	c := *s
-	c.leaves, c.open = *s.leaves.IsoCopy(), nil
+	c.leaves, c.open, c.unused = *s.leaves.IsoCopy(), nil, nil
 	for _, l := range s.open {
 		own := &leaf{first: l.first, batches: slices.Clone(l.batches), bytes: l.bytes}
 		c.leaves.Set(own.first, own)

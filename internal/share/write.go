@@ -52,6 +52,10 @@ func (p *Partition) Written(now time.Time) (tokens []any) {
 			if r.round != p.writing {
 				continue
 			}
+			if r.held() { // no index depends on its round
+				r.round = 0
+				continue
+			}
 			p.unindex(r)
 			r.round = 0
 			p.index(r)
@@ -69,8 +73,8 @@ func (p *Partition) Written(now time.Time) (tokens []any) {
 	if n := len(p.write.Batches); n > sizes.liveRuns/4 {
 		p.foldAt -= n // they could not be folded before
 	}
-	if cap(p.write.Batches) > mostPatient {
-		p.write.Batches = nil // such a large write is rare
+	if cap(p.write.Batches) > mostPatient && p.pending < mostPatient {
+		p.write.Batches = nil // such large writes are rare
 	}
 	p.Tick(now)
 	tokens = p.waiting

@@ -54,7 +54,11 @@ func (s *Server) describeShareOffsets(ctx context.Context, g kmsg.DescribeShareG
 	}
 	from, runs, looks := queuewire.Looks(&g.UnknownTags)
 	if looks {
-		queuewire.SetPaused(&out.UnknownTags, s.shareGroup(g.GroupID).Paused)
+		configs := s.shareGroup(g.GroupID)
+		queuewire.SetPaused(&out.UnknownTags, configs.Paused)
+		if configs.BackoffMillis > 0 {
+			queuewire.SetHasBackoff(&out.UnknownTags)
+		}
 	}
 	var wg sync.WaitGroup
 	out.Topics = make([]kmsg.DescribeShareGroupOffsetsResponseGroupTopic, len(g.Topics))

@@ -28,7 +28,8 @@ type BatchHandler func(ctx context.Context, batch []*Message) Failed
 // SubscribeBatch is like [Client.Subscribe] for a handler that works on several messages together.
 //
 // A message that comes again is handed over alone. So if one bad message makes its whole batch
-// fail, the others are done the next time, and only the bad one becomes a dead letter.
+// fail, the others are done the next time, and only the bad one becomes a dead letter. The
+// handler's context ends if any message of its batch is lost.
 func (c *Client) SubscribeBatch(ctx context.Context, queue string, handler BatchHandler, options Options) error {
 	o, err := options.withDefaults(queue)
 	if err != nil {
@@ -38,8 +39,21 @@ func (c *Client) SubscribeBatch(ctx context.Context, queue string, handler Batch
 	if err != nil {
 		return fmt.Errorf("subscribe to %s: %w", queue, err)
 	}
-	return c.subscribe(ctx, m, o, func(ctx context.Context, first *Message) {
-		c.handleBatch(ctx, m.ready.gather(first, &o), handler, &o)
+	return c.subscribe(ctx, m, &o, func(running context.Context, w *worker, first *Message) {
+		var batch []*Message
+		for _, m := range m.ready.gather(first, &o) {
+			if !w.enter(m.in, ctx.Done()) {
+				m.decide(verdict{kind: release, delay: notStarted})
+				continue
+			}
+			defer m.in.leave()
+			batch = append(batch, m)
+		}
+		if running.Err() != nil {
+			giveBack(batch, notStarted)
+		} else if len(batch) > 0 {
+			c.handleBatch(running, batch, handler, &o)
+		}
 	})
 }
 
@@ -66,6 +80,12 @@ func (b *buffer) gather(first *Message, o *Options) []*Message {
 
 // handleBatch calls the handler, and says what becomes of each message.
 func (c *Client) handleBatch(ctx context.Context, batch []*Message, handler BatchHandler, o *Options) {
+	ctx, cancel := o.limit(ctx)
+	defer cancel()
+	end := noSpan
+	if c.tracer != nil {
+		ctx, end = c.tracer.handle(ctx, o.Group, batch...)
+	}
 	returned := false
 	defer func() {
 		if returned {
@@ -73,13 +93,10 @@ func (c *Client) handleBatch(ctx context.Context, batch []*Message, handler Batc
 		}
 		c.log.Error("a handler has panicked; its batch comes again, one by one", "cause", recover(), "stack", string(debug.Stack()), "messages", len(batch), "first", batch[0])
 		for _, m := range batch {
-			m.decide(verdict{kind: release, delay: o.Backoff(m.Deliveries()), reason: "the handler has panicked"})
+			m.decide(verdict{kind: release, delay: o.Backoff(m.Deliveries()), reason: errPanic.Error()})
 		}
+		end(errPanic)
 	}()
-	end := noSpan
-	if c.tracer != nil {
-		ctx, end = c.tracer.handle(ctx, batch[0], o.Group)
-	}
 	failed := handler(ctx, batch)
 	returned = true
 	known := 0

@@ -1,15 +1,23 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 	"go.opentelemetry.io/otel/trace"
 )
 
@@ -26,8 +34,42 @@ type Config struct {
 	// Tracer makes OpenTelemetry spans for publishing and handling, and links them. Nil
 	// means no spans.
 	Tracer trace.TracerProvider
-	// Options are for what has no field here, such as kgo.DialTLSConfig and kgo.SASL.
+	// Options are for what has no field here, such as kgo.SASL for a login with tokens.
 	Options []kgo.Opt
+
+	// TLS encrypts the connections. Nil means none. An empty tls.Config trusts the system's
+	// authorities.
+	TLS *tls.Config
+	// User and Password are the login. Empty means none.
+	User, Password string
+	// Mechanism is SCRAM-SHA-512, SCRAM-SHA-256 or PLAIN. Empty means the first of these that the
+	// brokers offer, and PLAIN only with TLS.
+	Mechanism string
+}
+
+// security returns franz-go's options for TLS and the login.
+func (cfg *Config) security() (opts []kgo.Opt, err error) {
+	if cfg.TLS != nil {
+		opts = append(opts, kgo.DialTLSConfig(cfg.TLS))
+	}
+	if cfg.User == "" && cfg.Password == "" && cfg.Mechanism == "" {
+		return opts, nil
+	}
+	if cfg.User == "" || cfg.Password == "" {
+		return nil, errors.New("a login needs both Config.User and Config.Password")
+	}
+	auth := scram.Auth{User: cfg.User, Pass: cfg.Password}
+	all := []sasl.Mechanism{auth.AsSha512Mechanism(), auth.AsSha256Mechanism(), plain.Auth{User: cfg.User, Pass: cfg.Password}.AsMechanism()}
+	all = slices.DeleteFunc(all, func(m sasl.Mechanism) bool {
+		if cfg.Mechanism != "" {
+			return !strings.EqualFold(m.Name(), cfg.Mechanism)
+		}
+		return m.Name() == "PLAIN" && cfg.TLS == nil
+	})
+	if len(all) == 0 {
+		return nil, fmt.Errorf("the mechanism %q is none of SCRAM-SHA-512, SCRAM-SHA-256 and PLAIN", cfg.Mechanism)
+	}
+	return append(opts, kgo.SASL(all...)), nil
 }
 
 // Client publishes messages and takes them from queues. It is safe for concurrent use. Make
@@ -41,6 +83,10 @@ type Client struct {
 	free     stack // of messages to use next
 	used     stack // of messages that are stored; it becomes free when that one is empty
 
+	security    []kgo.Opt
+	room        room
+	givenUp     atomic.Int64 // messages on their way whose callers have got ErrUncertain
+	remade      remade
 	transactors transactors
 }
 
@@ -53,11 +99,15 @@ func New(cfg Config) (*Client, error) {
 	if c.log == nil {
 		c.log = slog.Default()
 	}
-	producer, err := c.connect(kgo.ProducerLinger(0), kgo.AllowAutoTopicCreation(), kgo.WithHooks(&c.dials))
+	var err error
+	if c.security, err = cfg.security(); err == nil {
+		c.producer, err = c.newProducer()
+	}
 	if err != nil {
 		return nil, fmt.Errorf("make client: %w", err)
 	}
-	c.producer = producer
+	c.room.mostRecords, _ = c.producer.OptValue(kgo.MaxBufferedRecords).(int64)
+	c.room.mostBytes, _ = c.producer.OptValue(kgo.MaxBufferedBytes).(int64)
 	return c, nil
 }
 
@@ -67,7 +117,7 @@ func (c *Client) connect(more ...kgo.Opt) (*kgo.Client, error) {
 	if c.cfg.Name != "" {
 		opts = append(opts, kgo.ClientID(c.cfg.Name))
 	}
-	return kgo.NewClient(append(append(opts, more...), c.cfg.Options...)...)
+	return kgo.NewClient(slices.Concat(opts, c.security, more, c.cfg.Options)...)
 }
 
 // Kafka returns the franz-go client that publishes, for what this package does not do. It is
@@ -77,9 +127,16 @@ func (c *Client) Kafka() *kgo.Client { return c.producer }
 // Close ends the client. What was published with a callback and has no result yet is sent
 // first, for up to ten seconds. Subscriptions end by their own contexts: end them before.
 func (c *Client) Close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), closeWithin)
 	defer cancel()
-	err := c.producer.Flush(ctx)
+	var err error
+	if n := c.givenUp.Load(); n == 0 || max(c.room.records.Load(), c.producer.BufferedProduceRecords()) > n {
+		err = c.producer.Flush(ctx)
+		for _, p := range c.remade.all() {
+			err = cmp.Or(err, p.Flush(ctx))
+		}
+	}
+	c.remade.close()
 	c.producer.Close()
 	c.transactors.close()
 	if err != nil {

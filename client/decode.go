@@ -241,7 +241,7 @@ func (d *decoder) message(r *fields, offset, at int64) bool {
 	m.Topic, m.Partition, m.Offset, m.Time = d.topic, d.partition, offset, time.UnixMilli(at)
 	m.Key, m.Value, m.Headers = key, value, headers
 	if count > 0 {
-		m.ID = m.Header(headerID)
+		m.noteHeaders()
 	}
 	return true
 }
@@ -353,7 +353,7 @@ func delivered(r *kgo.Record, in *incoming) Message {
 		Topic: r.Topic, Key: r.Key, Value: r.Value, Headers: r.Headers, Partition: r.Partition, Offset: r.Offset, Time: r.Timestamp, in: in,
 	}
 	if len(r.Headers) > 0 {
-		m.ID = m.Header(headerID)
+		m.noteHeaders()
 	}
 	return m
 }

@@ -33,8 +33,13 @@ type Envelope struct {
 	Correlation, Causation string
 }
 
-// Envelope returns what the headers of a message say. Fields without a header are empty.
+// Envelope returns what the headers of a message say, or its value if it is an event in CloudEvents'
+// structured mode. Fields that are not there are empty.
 func (m *Message) Envelope() Envelope {
+	if m.structured() {
+		event, _ := m.structuredEvent() // one that cannot be read has no attributes
+		return event.envelope(m.ID)
+	}
 	e := Envelope{
 		ID: m.ID, Type: m.Header(headerType), Source: m.Header(headerSource),
 		Correlation: m.Header(headerCorrelation), Causation: m.Header(headerCausation),
@@ -63,8 +68,9 @@ func Event(ctx context.Context, topic string, e Envelope, value any) (Message, e
 		return m, err
 	}
 	if cause, _ := ctx.Value(handledKey{}).(*Message); cause != nil {
-		e.Causation = cmp.Or(e.Causation, cause.ID)
-		e.Correlation = cmp.Or(e.Correlation, cause.Header(headerCorrelation), cause.ID)
+		from := cause.Envelope()
+		e.Causation = cmp.Or(e.Causation, from.ID)
+		e.Correlation = cmp.Or(e.Correlation, from.Correlation, from.ID)
 	}
 	if e.Time.IsZero() {
 		e.Time = time.Now()
@@ -83,11 +89,12 @@ func Event(ctx context.Context, topic string, e Envelope, value any) (Message, e
 }
 
 // Handle returns a handler for messages in JSON. A value that is none of that type is rejected,
-// since it would fail each time.
+// since it would fail each time. Of an event in CloudEvents' structured mode the handler gets the
+// data, unless T is a struct for the whole event, with a field for its data or its specversion.
 func Handle[T any](handler func(ctx context.Context, value T, m *Message) error) Handler {
 	return func(ctx context.Context, m *Message) error {
 		var value T
-		if err := json.Unmarshal(m.Value, &value); err != nil {
+		if err := m.decodeJSON(&value); err != nil {
 			return Reject(fmt.Errorf("the message is no %T in JSON: %w", value, err))
 		}
 		return handler(ctx, value, m)
@@ -101,11 +108,11 @@ func noSpan(error) {}
 
 // begin returns the context for a handler, and what to call when it has returned.
 func (c *Client) begin(ctx context.Context, m *Message, group string) (context.Context, func(error)) {
-	if m.ID != "" {
+	if m.ID != "" || m.structured() {
 		ctx = context.WithValue(ctx, handledKey{}, m)
 	}
 	if c.tracer == nil {
 		return ctx, noSpan
 	}
-	return c.tracer.handle(ctx, m, group)
+	return c.tracer.handle(ctx, group, m)
 }

@@ -156,18 +156,21 @@ func TestBrokenConnections(t *testing.T) {
 	t.Logf("%d of %d messages were handled more than once", seen.repeated(), count)
 }
 
-// A handler is cut off for longer than its lock lasts. Another one does the work, and what the
-// first one returns changes nothing.
+// A handler is cut off for longer than its lock lasts. Its context ends. Another one does the work
+// when it has returned, and what it returns changes nothing.
 func TestHandlerOutlivesItsLock(t *testing.T) {
 	t.Parallel()
 	b := fanfoldtest.Start(t)
 	b.MakeQueue("jobs")
 	c := b.Client()
 	deliveries, finish := make(chan int, 10), make(chan struct{})
+	causes := make(chan error, 1)
 	work(t, func(ctx context.Context) error {
-		return c.Subscribe(ctx, "jobs", func(_ context.Context, m *client.Message) error {
+		return c.Subscribe(ctx, "jobs", func(ctx context.Context, m *client.Message) error {
 			deliveries <- m.Deliveries()
-			if m.Deliveries() == 1 {
+			if string(m.Value) == "one" && m.Deliveries() == 1 {
+				<-ctx.Done()
+				causes <- context.Cause(ctx)
 				<-finish
 				return errors.New("it could not finish")
 			}
@@ -179,11 +182,19 @@ func TestHandlerOutlivesItsLock(t *testing.T) {
 		t.Errorf("it is delivery %d", n)
 	}
 	b.Advance(31 * time.Second)
+	if cause := <-causes; !errors.Is(cause, client.ErrLost) {
+		t.Errorf("the context has ended with %v", cause)
+	}
+	select {
+	case <-deliveries:
+		t.Fatal("the message is in two handlers")
+	case <-time.After(50 * time.Millisecond):
+	}
+	close(finish)
 	if n := <-deliveries; n != 2 {
 		t.Errorf("it is delivery %d", n)
 	}
 	b.AwaitDone("jobs", "jobs")
-	close(finish)
 	publish(t, c, "jobs", "two")
 	if n := <-deliveries; n != 1 {
 		t.Errorf("after the late answer comes delivery %d", n)

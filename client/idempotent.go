@@ -2,8 +2,11 @@ package client
 
 import (
 	"context"
+	"crypto/sha256"
+	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -15,12 +18,76 @@ type Store interface {
 }
 
 // Idempotent returns a handler that runs once for each message, even if the message comes again
-// or was published twice with the same ID. Messages without an ID are told apart by their place in
-// the topic. Groups do not disturb each other. A handler that fails runs again.
+// or was published twice with the same ID. An ID counts within its topic, and within the source of
+// an event. Messages without an ID are told apart by their place in the topic. Groups do not disturb
+// each other. A handler that fails runs again, and so does one that has called Nack or Reject.
 func Idempotent(store Store, handler Handler) Handler {
+	_, inMemory := store.(*MemoryStore)
 	return func(ctx context.Context, m *Message) error {
-		return store.Once(ctx, m.identity(), func(ctx context.Context) error { return handler(ctx, m) })
+		id, earlier := m.identity()
+		if !inMemory {
+			if handled, err := marked(ctx, store, earlier); handled || err != nil {
+				return err
+			}
+		}
+		givenBack := false
+		err := store.Once(ctx, id, func(ctx context.Context) error {
+			err := handler(ctx, m)
+			if givenBack = err == nil && m.givenBack(); givenBack {
+				return errNoMark
+			}
+			return err
+		})
+		if givenBack {
+			return nil
+		}
+		return err
 	}
+}
+
+// errNoMark keeps a store from noting an id.
+var errNoMark = errors.New("the message is not done")
+
+// marked reports whether a store has noted an id.
+func marked(ctx context.Context, store Store, id string) (bool, error) {
+	unknown := false
+	err := store.Once(ctx, id, func(context.Context) error {
+		unknown = true
+		return errNoMark
+	})
+	if unknown {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// givenBack reports whether the message was released or rejected.
+func (m *Message) givenBack() bool {
+	if m.in == nil || atomic.LoadUint32(&m.in.state) < decided {
+		return false
+	}
+	said := m.in.verdict().kind
+	return said == release || said == reject
+}
+
+// identity returns the id of a message in a store: its group, and a hash, so that it fits into any
+// column. earlier is the id that earlier releases of the library have stored for it.
+func (m *Message) identity() (id, earlier string) {
+	group, topicID := "", [16]byte{}
+	if m.in != nil {
+		group, topicID = m.in.source.group()+"/", m.in.source.topicID()
+	}
+	var name []byte
+	if e := m.Envelope(); e.ID != "" {
+		name = fmt.Appendf(nil, "id %q %q %q", m.Topic, e.Source, e.ID)
+	} else { // after a restore from a backup, only the timestamp tells two messages apart
+		name = fmt.Appendf(nil, "place %q %x %d %d %d", m.Topic, topicID, m.Partition, m.Offset, m.Time.UnixMilli())
+	}
+	sum := sha256.Sum256(name)
+	if earlier = group + m.ID; m.ID == "" {
+		earlier = fmt.Sprintf("%s%s/%d/%d", group, m.Topic, m.Partition, m.Offset)
+	}
+	return fmt.Sprintf("%s#%x", group, sum[:16]), earlier
 }
 
 // MemoryStore remembers messages in this process. It knows nothing about those that were handled

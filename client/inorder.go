@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,23 +21,46 @@ import (
 //
 // A message whose handler fails is tried again here, and the rest of its partition waits. One that
 // is rejected is logged and left out: consumer groups have no dead letters. Otherwise it is like
-// [Client.Subscribe]. A new group begins with the oldest message.
+// [Client.Subscribe]. A new group begins with the oldest message. A topic that is missing is an
+// error after ten seconds.
 func (c *Client) SubscribeInOrder(ctx context.Context, topic string, handler Handler, options Options) error {
 	o, err := options.withDefaults(topic)
 	if err != nil {
 		return fmt.Errorf("subscribe: %w", err)
 	}
+	if o.Backoff == nil {
+		o.Backoff = growing
+	}
+	for {
+		if err := c.readInOrder(ctx, topic, handler, o); !errors.Is(err, errMadeAgain) {
+			return err
+		}
+	}
+}
+
+// errMadeAgain ends a reader whose topic was deleted and made again: franz-go does not follow.
+var errMadeAgain = errors.New("the topic was made again")
+
+func (c *Client) readInOrder(ctx context.Context, topic string, handler Handler, o Options) (err error) {
 	running, kill := context.WithCancel(context.WithoutCancel(ctx))
 	defer kill()
 	r := &reader{client: c, handler: handler, o: &o, running: running, slots: make(chan struct{}, o.Concurrency)}
 	r.mu.lanes = map[int32]*lane{}
 	r.kafka, err = c.connect(kgo.ConsumerGroup(o.Group), kgo.ConsumeTopics(topic), kgo.BlockRebalanceOnPoll(), kgo.AutoCommitMarks(), kgo.AutoCommitInterval(time.Second),
-		kgo.MetadataMaxAge(lookEvery), kgo.OnPartitionsRevoked(r.revoked), kgo.OnPartitionsLost(r.revoked), kgo.WithHooks(&c.dials))
+		kgo.MetadataMaxAge(lookEvery), kgo.OnPartitionsRevoked(r.revoked), kgo.OnPartitionsLost(r.lost), kgo.WithHooks(&c.dials))
 	if err != nil {
 		return fmt.Errorf("subscribe to %s: %w", topic, err)
 	}
 	defer r.kafka.CloseAllowingRebalance()
-	err = r.read(ctx)
+	reading, stop := context.WithCancel(ctx)
+	watched := make(chan error, 1)
+	go func() {
+		defer stop()
+		watched <- r.watchTopic(reading, topic)
+	}()
+	err = r.read(reading)
+	stop()
+	err = cmp.Or(<-watched, err)
 	if o.Grace > 0 {
 		defer time.AfterFunc(o.Grace, kill).Stop()
 	}
@@ -66,13 +90,16 @@ type reader struct {
 
 // lane works on the messages of a partition, in their order.
 type lane struct {
-	reader *reader
-	topic  string
-	number int32
-	ctx    context.Context // its end ends the lane after the message that it works on
-	cancel context.CancelFunc
-	over   chan struct{}
-	more   chan struct{}
+	reader    *reader
+	topic     string
+	idOfTopic [16]byte
+	number    int32
+	handling  context.Context // of its handlers
+	lose      context.CancelCauseFunc
+	ctx       context.Context // its end ends the lane after the message that it works on
+	cancel    context.CancelFunc
+	over      chan struct{}
+	more      chan struct{}
 
 	mu struct {
 		sync.Mutex
@@ -87,6 +114,33 @@ const lookEvery = 10 * time.Second
 // mostWaiting is how many messages wait for a lane before its partition is read no further.
 const mostWaiting = 1000
 
+// watchTopic returns why the topic cannot be read, or nil when ctx ends.
+func (r *reader) watchTopic(ctx context.Context, topic string) error {
+	o := outage{topic: topic, group: r.o.Group}
+	var id [16]byte
+	for failures := 0; ; {
+		t, err := describeTopic(ctx, r.kafka, topic)
+		if ctx.Err() != nil {
+			return nil
+		}
+		if hopeless := o.hopeless(err, time.Now()); hopeless != nil {
+			return fmt.Errorf("subscribe: %w", hopeless)
+		}
+		if err != nil {
+			if failures++; failures == 2 {
+				r.client.log.Warn("a topic cannot be read; waiting for it", "topic", topic, "cause", err)
+			}
+		} else if id != [16]byte{} && id != t.TopicID {
+			return errMadeAgain
+		} else {
+			id, failures = t.TopicID, 0
+		}
+		if !sleep(ctx, time.Second) {
+			return nil
+		}
+	}
+}
+
 // read passes on what comes until ctx ends, or the brokers refuse it.
 func (r *reader) read(ctx context.Context) error {
 	for {
@@ -97,13 +151,16 @@ func (r *reader) read(ctx context.Context) error {
 		}
 		for _, e := range fetches.Errors() {
 			if k := (*kerr.Error)(nil); errors.As(e.Err, &k) && !k.Retriable {
-				return fmt.Errorf("read topic %s as group %s: %w", e.Topic, r.o.Group, e.Err)
+				r.kafka.AllowRebalance()
+				return fmt.Errorf("read as consumer group %s: %w", r.o.Group, withRight(e.Err, "read", e.Topic, r.o.Group))
 			}
 			r.client.log.Warn("a partition cannot be read now", "topic", e.Topic, "partition", e.Partition, "cause", e.Err)
 		}
-		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
-			if len(p.Records) > 0 {
-				r.lane(p.Topic, p.Partition).put(p.Records)
+		fetches.EachTopic(func(t kgo.FetchTopic) {
+			for _, p := range t.Partitions {
+				if len(p.Records) > 0 {
+					r.lane(t.Topic, t.TopicID, p.Partition).put(p.Records)
+				}
 			}
 		})
 		r.kafka.AllowRebalance() // no partition is taken away between the poll and its lane
@@ -111,13 +168,14 @@ func (r *reader) read(ctx context.Context) error {
 }
 
 // lane returns that of a partition.
-func (r *reader) lane(topic string, number int32) *lane {
+func (r *reader) lane(topic string, id [16]byte, number int32) *lane {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	l := r.mu.lanes[number]
 	if l == nil {
-		l = &lane{reader: r, topic: topic, number: number, over: make(chan struct{}), more: make(chan struct{}, 1)}
+		l = &lane{reader: r, topic: topic, idOfTopic: id, number: number, over: make(chan struct{}), more: make(chan struct{}, 1)}
 		l.ctx, l.cancel = context.WithCancel(context.Background())
+		l.handling, l.lose = context.WithCancelCause(r.running)
 		r.mu.lanes[number] = l
 		go l.run()
 	}
@@ -134,6 +192,19 @@ func (r *reader) revoked(ctx context.Context, kafka *kgo.Client, lost map[string
 	}
 }
 
+// lost is revoked for partitions that others may have already. It tells their handlers.
+func (r *reader) lost(ctx context.Context, kafka *kgo.Client, lost map[string][]int32) {
+	r.mu.Lock()
+	for n, l := range r.mu.lanes {
+		if slices.Contains(lost[l.topic], n) {
+			l.cancel()
+			l.lose(ErrLost)
+		}
+	}
+	r.mu.Unlock()
+	r.revoked(ctx, kafka, lost)
+}
+
 // end ends some lanes, or all of them, and waits for their handlers.
 func (r *reader) end(numbers []int32) {
 	r.mu.Lock()
@@ -148,6 +219,9 @@ func (r *reader) end(numbers []int32) {
 	r.mu.Unlock()
 	for _, l := range all {
 		<-l.over
+		l.lose(nil)
+		// A pause outlasts the assignment, and the partition may come back.
+		r.kafka.ResumeFetchPartitions(map[string][]int32{l.topic: {l.number}})
 	}
 }
 
@@ -223,7 +297,14 @@ func (l *lane) handle(r *kgo.Record) bool {
 			l.reader.kafka.MarkCommitRecords(r)
 			return true
 		}
-		if !sleep(l.ctx, max(said.delay, 0)) {
+		delay := said.delay
+		if delay <= 0 { // a consumer group has no backoff to leave it to
+			delay = l.reader.o.Backoff(int(in.tries))
+		}
+		if delay <= 0 {
+			delay = growing(int(in.tries))
+		}
+		if !sleep(l.ctx, delay) {
 			return false
 		}
 	}
@@ -234,12 +315,14 @@ func (l *lane) call(m *Message) {
 	over := make(chan struct{})
 	go func() {
 		defer close(over)
-		l.reader.client.handle(l.reader.running, m, l.reader.handler, l.reader.o)
+		l.reader.client.handle(l.handling, m, l.reader.handler, l.reader.o)
 	}()
 	<-over
 }
 
 func (l *lane) group() string { return l.reader.o.Group }
+
+func (l *lane) topicID() [16]byte { return l.idOfTopic }
 
 // deadline is zero: a message is this member's as long as its partition is.
 func (l *lane) deadline(*incoming) time.Time { return time.Time{} }

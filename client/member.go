@@ -18,8 +18,8 @@ import (
 )
 
 // member is one member of a share group that works on one queue. It has a goroutine for its
-// heartbeats, one that looks for the leaders of partitions, and one for the session with each
-// broker. close waits for all of them.
+// heartbeats, one that looks for the leaders of partitions, one that watches its messages, and one
+// for the session with each broker. close waits for all of them.
 type member struct {
 	queue, group, id string
 	client           *Client
@@ -27,6 +27,7 @@ type member struct {
 	decompressor     kgo.Decompressor
 	log              *slog.Logger
 	ready            *buffer
+	outage           outage // of join, and then of followLeaders
 
 	ctx    context.Context // its end ends everything at once
 	cancel context.CancelFunc
@@ -55,7 +56,7 @@ func (c *Client) newMember(queue, group string, concurrency int) (*member, error
 		queue: queue, group: group, client: c, id: base64.RawURLEncoding.EncodeToString(id), log: c.log, decompressor: kgo.DefaultDecompressor(),
 		ended: make(chan struct{}), stale: make(chan struct{}, 1), said: make(chan struct{}, 1), ready: newBuffer(),
 	}
-	m.concurrency = concurrency
+	m.concurrency, m.outage = concurrency, outage{topic: queue, group: group}
 	m.mu.parts, m.mu.sessions, m.mu.fatal = map[int32]*partition{}, map[int32]*session{}, make(chan struct{})
 	var err error
 	m.kafka, err = c.connect(kgo.ConnIdleTimeout(5*time.Minute), kgo.WithHooks(m, &c.dials))
@@ -68,14 +69,16 @@ func (c *Client) newMember(queue, group string, concurrency int) (*member, error
 
 // join looks for the queue, and begins to take messages.
 func (m *member) join(ctx context.Context) error {
-	if err := m.findQueue(ctx); err != nil {
+	err := m.findQueue(ctx)
+	if err == nil {
+		err = m.makeGroup(ctx)
+	}
+	if err != nil {
 		m.cancel()
 		m.kafka.Close()
 		return err
 	}
-	if err := m.beginOldest(ctx); err != nil && ctx.Err() == nil {
-		m.log.Warn("if the group is new, it may miss the messages that are published before it begins", "queue", m.queue, "group", m.group, "cause", err)
-	}
+	m.wg.Go(m.watch)
 	m.wg.Go(m.heartbeats)
 	m.wg.Go(m.followLeaders)
 	return nil
@@ -85,14 +88,14 @@ func (m *member) join(ctx context.Context) error {
 func (m *member) findQueue(ctx context.Context) error {
 	for try := 0; ; try++ {
 		leaders, err := m.leaders(ctx)
-		if err == nil || errors.Is(err, kerr.UnknownTopicOrPartition) {
-			if err == nil && len(leaders) > 0 {
-				return nil
-			}
-			return fmt.Errorf("there is no topic %q; make the queue with: fanfold queue create %s", m.queue, m.queue)
+		switch {
+		case err == nil && len(leaders) > 0:
+			return m.outage.hopeless(nil, time.Now())
+		case err == nil, errors.Is(err, kerr.UnknownTopicOrPartition):
+			return noTopic(m.queue)
 		}
-		if k := (*kerr.Error)(nil); errors.As(err, &k) && !k.Retriable {
-			return fmt.Errorf("look for queue %s: %w", m.queue, withRight(err, "read", m.queue, m.group))
+		if hopeless := m.outage.hopeless(err, time.Now()); hopeless != nil {
+			return hopeless
 		}
 		if try == 1 {
 			m.log.Warn("no broker answers; waiting for one", "queue", m.queue, "cause", err)
@@ -117,27 +120,28 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 // leaders asks which broker leads each partition.
 func (m *member) leaders(ctx context.Context) (map[int32]int32, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	topic := kmsg.NewMetadataRequestTopic()
-	topic.Topic = &m.queue
-	req.Topics = append(req.Topics, topic)
-	resp, err := m.kafka.Request(ctx, req)
+	t, err := describeTopic(ctx, m.kafka, m.queue)
 	if err != nil {
 		return nil, err
 	}
-	leaders := map[int32]int32{}
-	for _, t := range resp.(*kmsg.MetadataResponse).Topics {
-		if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
-			return nil, err
-		}
+	if m.topicID() != t.TopicID {
+		m.dropAll()
 		m.mu.Lock()
 		m.mu.topic = t.TopicID
 		m.mu.Unlock()
-		for _, p := range t.Partitions {
-			leaders[p.Partition] = p.Leader
-		}
+	}
+	leaders := map[int32]int32{}
+	for _, p := range t.Partitions {
+		leaders[p.Partition] = p.Leader
 	}
 	return leaders, nil
+}
+
+func (m *member) dropAll() {
+	for _, p := range m.partitions() {
+		p.dropAll()
+	}
+	m.calm()
 }
 
 func (m *member) topicID() [16]byte {
@@ -174,6 +178,12 @@ func (m *member) followLeaders() {
 		}
 		leaders, err := m.leaders(m.ctx)
 		last = time.Now()
+		if hopeless := m.outage.hopeless(err, last); hopeless != nil {
+			if errors.Is(err, kerr.UnknownTopicOrPartition) {
+				m.dropAll()
+			}
+			m.end(hopeless)
+		}
 		if err != nil || !m.place(leaders) {
 			m.look()
 		}
@@ -266,6 +276,9 @@ func (m *member) heartbeats() {
 			if resp.Assignment != nil {
 				m.assign(resp.Assignment)
 			}
+		case epoch == 0 && errors.Is(err, kerr.GroupIDNotFound): // joining would have made a share group
+			m.end(fmt.Errorf("it is no share group; choose another with Options.Group: %w", err))
+			return
 		case errors.Is(err, kerr.UnknownMemberID), errors.Is(err, kerr.FencedMemberEpoch), errors.Is(err, kerr.GroupIDNotFound):
 			epoch = 0 // join again
 			pause = retryAfter
@@ -309,10 +322,15 @@ func (m *member) failed(err error) {
 	if !errors.As(err, &k) || k.Retriable || errors.Is(err, kerr.UnknownMemberID) || errors.Is(err, kerr.FencedMemberEpoch) {
 		return
 	}
+	m.end(withRight(err, "read", m.queue, m.group))
+}
+
+// end ends the subscription with an error.
+func (m *member) end(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.mu.err == nil {
-		m.mu.err = fmt.Errorf("work on queue %s as group %s: %w", m.queue, m.group, withRight(err, "read", m.queue, m.group))
+		m.mu.err = fmt.Errorf("work on queue %s as group %s: %w", m.queue, m.group, err)
 		close(m.mu.fatal)
 	}
 }
@@ -377,12 +395,13 @@ func (m *member) quiet() bool {
 // stop takes no more messages. Those that nobody has begun with are given back.
 func (m *member) stop() {
 	m.halt()
-	giveBack(m.ready.close())
+	giveBack(m.ready.close(), notStarted)
 }
 
-func giveBack(all []*Message) {
+// giveBack releases messages. how is atOnce or notStarted.
+func giveBack(all []*Message, how time.Duration) {
 	for _, m := range all {
-		m.decide(verdict{kind: release, delay: atOnce})
+		m.decide(verdict{kind: release, delay: how})
 	}
 }
 

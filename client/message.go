@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -32,8 +31,9 @@ type Message struct {
 	// ID names the message. If a message is published twice with the same ID, [Idempotent]
 	// handles it once. It travels as the header ce_id.
 	ID string
-	// Delay holds a message back for so long after it was published. The queue must allow it
-	// with its config fanfold.delivery.delays. Delivered messages do not have it.
+	// Delay holds a message back for so long after it was published. New queues allow that,
+	// others with the config fanfold.delivery.delays. Delivered messages do not have it, and are
+	// not delayed again if they are published again.
 	Delay time.Duration
 
 	// Partition, Offset and Time say where a delivered message is stored, and its timestamp.
@@ -52,11 +52,13 @@ type incoming struct {
 	state  uint32        // one of the constants
 	said   *verdict      // nil: accept. It is set in the state deciding, and read from decided on
 	kept   time.Duration // the end of a lock that was extended by itself, from when the message came; guarded by the source
+	delay  *byte         // where the value of its header fanfold.deliver.after begins; nil: it came without
 }
 
 // source is where a message was delivered from.
 type source interface {
 	group() string
+	topicID() [16]byte
 	deadline(m *incoming) time.Time
 	report(m *incoming) // it is decided
 	extend(ctx context.Context, m *incoming, d time.Duration) error
@@ -91,13 +93,27 @@ const (
 // verdict is what a worker says about a message.
 type verdict struct {
 	kind   kind
-	delay  time.Duration // of release; 0: as the group has it; atOnce: none
+	delay  time.Duration // of release; 0: as the group has it; atOnce, notStarted: none
 	reason string        // of release and reject
 	in     *transaction  // of acceptIn
 }
 
-// atOnce releases a message without the group's backoff.
-const atOnce time.Duration = -1
+const (
+	atOnce     time.Duration = -1 // releases a message without the group's backoff
+	notStarted time.Duration = -2 // the same, and its delivery does not count
+)
+
+// noteHeaders takes what the headers of a delivered message say about it.
+func (m *Message) noteHeaders() {
+	for i := len(m.Headers) - 1; i >= 0; i-- {
+		switch h := &m.Headers[i]; {
+		case h.Key == headerID:
+			m.ID = string(h.Value)
+		case h.Key == headerAfter && len(h.Value) > 0:
+			m.in.delay = &h.Value[0]
+		}
+	}
+}
 
 // Header returns the value of the first header with that name, or "".
 func (m *Message) Header(name string) string {
@@ -118,6 +134,9 @@ func (m *Message) SetHeader(name, value string) {
 		}
 	}
 	m.Headers = append(kept, Header{Key: name, Value: []byte(value)})
+	if name == headerID {
+		m.ID = value
+	}
 }
 
 // Deliveries returns how often the message was delivered, this time included. In a consumer
@@ -144,7 +163,8 @@ func (m *Message) Deadline() time.Time {
 func (m *Message) Ack() { m.decide(verdict{kind: accept}) }
 
 // Nack gives the message back, and it comes again after the delay, for any worker. 0 leaves
-// the delay to the queue: that is at once, unless it has a backoff.
+// the delay to the queue: that is at once, unless it has a backoff. In a consumer group, 0
+// means [Options.Backoff].
 func (m *Message) Nack(delay time.Duration) { m.Release(delay, "") }
 
 // Release is Nack with a reason. If this was the message's last delivery, the dead letter has it.
@@ -188,8 +208,8 @@ func (m *incoming) verdict() verdict {
 }
 
 // ErrLost says that an acknowledgement did not count: the message was no longer this worker's.
-// Its lock had run out, or the connection or the partition's leader was lost. It comes again,
-// unless another worker has finished it.
+// Its lock had run out, or the connection to a running broker had closed. It comes again, unless
+// another worker has finished it. It is also the [context.Cause] of a handler whose message is lost.
 var ErrLost = errors.New("the message is no longer this worker's")
 
 // errNotDelivered is for messages that no queue has delivered.
@@ -212,18 +232,6 @@ func (m *Message) Wait(ctx context.Context) error {
 		return errNotDelivered
 	}
 	return m.in.source.wait(ctx, m.in)
-}
-
-// identity names the message for [Idempotent]: by its ID, or else by its place.
-func (m *Message) identity() string {
-	group := ""
-	if m.in != nil {
-		group = m.in.source.group() + "/"
-	}
-	if m.ID != "" {
-		return group + m.ID
-	}
-	return group + m.Topic + "/" + strconv.Itoa(int(m.Partition)) + "/" + strconv.FormatInt(m.Offset, 10)
 }
 
 // LogValue lets slog name the message.

@@ -3,11 +3,15 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 )
 
 // partition is what a member of the group has in hand of one partition of its queue.
@@ -34,6 +38,7 @@ type delivery struct {
 	part     *partition
 	session  *session // in which they came
 	life     int32    // of that session
+	topic    [16]byte
 	came     time.Time
 	messages []Message
 	states   []incoming   // of the messages
@@ -47,6 +52,8 @@ type delivery struct {
 	// These are guarded by the partition's mutex.
 	gaps    []answer  // offsets without a message, to be acknowledged
 	until   time.Time // the end of the locks
+	renewed time.Time // when they were last given or extended
+	dropped bool      // its topic is gone
 	renewAt time.Time // when they are to be extended
 	left    int       // messages that are not settled
 	next    int       // those before it have their verdicts on the way, or are settled
@@ -70,6 +77,8 @@ type extension struct {
 }
 
 func (d *delivery) group() string { return d.part.member.group }
+
+func (d *delivery) topicID() [16]byte { return d.topic }
 
 // take returns the next message with which nobody has begun, or nil.
 func (d *delivery) take() *Message {
@@ -283,7 +292,9 @@ func (p *partition) gather(now time.Time, lock time.Duration) (out []answer, nex
 	}
 	for _, d := range p.mu.dirty {
 		atomic.StoreUint32(&d.listed, 0)
-		out = d.collect(out)
+		if !d.dropped {
+			out = d.collect(out)
+		}
 	}
 	clear(p.mu.dirty)
 	p.mu.dirty, p.mu.told = p.mu.dirty[:0], false
@@ -308,10 +319,17 @@ func (p *partition) gather(now time.Time, lock time.Duration) (out []answer, nex
 	return p.sorted(out), next
 }
 
-// stillTrue leaves out extensions of locks whose messages were decided since.
+// stillTrue leaves out extensions of locks whose messages were decided since, and answers
+// about a topic that is gone.
 func stillTrue(all []answer) []answer {
 	var out []answer
 	for _, a := range all {
+		if a.from != nil && a.from.dropped {
+			if a.extension != nil {
+				a.extension.done <- ErrLost
+			}
+			continue
+		}
 		if a.kind != renew || a.extension != nil {
 			out = append(out, a)
 			continue
@@ -382,7 +400,7 @@ func (p *partition) answered(all []answer, sent time.Time, lock time.Duration, e
 		// One of them was wrong, and none counted.
 		half := len(all) / 2
 		p.mu.apart = append(p.mu.apart, all[:half:half], all[half:])
-	case all[0].hi-all[0].lo > 1 && all[0].from.current(p.mu.session):
+	case all[0].hi-all[0].lo > 1 && (all[0].kind == renew || all[0].from.current(p.mu.session)):
 		a, b := all[0].halves()
 		p.mu.apart = append(p.mu.apart, []answer{a}, []answer{b})
 	default:
@@ -399,8 +417,8 @@ func (a answer) halves() (answer, answer) {
 	return a, b
 }
 
-// current reports whether the delivery came in the life of a session that goes on. When a
-// session has ended, the messages are others', as a rule all of them.
+// current reports whether the delivery came in the life of a session that goes on. If a later
+// session refuses a verdict, then as a rule all messages of the delivery are others'.
 func (d *delivery) current(s *session) bool {
 	return d != nil && d.session == s && d.life == s.life.Load()
 }
@@ -412,7 +430,7 @@ func (p *partition) stored(a *answer, sent time.Time, lock time.Duration) {
 		a.from.keep(a.extension.message, sent.Add(cmp.Or(a.lock, lock)))
 		a.extension.done <- nil
 	case a.kind == renew:
-		a.from.until = sent.Add(lock)
+		a.from.renewed, a.from.until = sent, sent.Add(lock)
 	case a.from != nil:
 		for i := a.lo; i < a.hi; i++ {
 			p.settle(&a.from.states[i], settled, nil)
@@ -426,8 +444,7 @@ func (p *partition) lose(a *answer, err error) {
 	if a.from == nil {
 		return
 	}
-	if a.kind == renew && a.from.current(p.mu.session) && time.Now().Before(a.from.until) {
-		// The group does not let its members extend locks.
+	if a.kind == renew && !saysLost(err) && time.Now().Before(a.from.until) {
 		if a.extension != nil {
 			a.extension.done <- fmt.Errorf("extend the lock: %w", err)
 		}
@@ -442,7 +459,7 @@ func (p *partition) lose(a *answer, err error) {
 			}
 			p.member.finished(1)
 		}
-		if a.kind == accept {
+		if a.kind == accept && !a.from.dropped {
 			p.remember(m)
 		}
 		n++
@@ -451,11 +468,22 @@ func (p *partition) lose(a *answer, err error) {
 	if a.extension != nil {
 		a.extension.done <- ErrLost
 	}
-	if n > 0 && a.delay != atOnce {
-		p.member.log.Warn("messages are no longer this worker's, and come again", "queue", p.member.queue, "group", p.member.group,
-			"partition", p.number, "offset", a.first, "count", n, "cause", err)
+	if n > 0 && a.delay >= 0 {
+		p.warnLost(a.first, n, err)
 	}
 	p.close(a.from, n)
+}
+
+// saysLost reports whether a refused renewal means that the message is lost. A group that does not
+// allow renewals answers with the same code, and only the text tells.
+func saysLost(err error) bool {
+	text := strings.ToLower(err.Error())
+	return errors.Is(err, kerr.InvalidRecordState) && !strings.Contains(text, "share.renew.acknowledge.enable") && !strings.Contains(text, "not enabled")
+}
+
+func (p *partition) warnLost(offset int64, count int, cause error) {
+	p.member.log.Warn("messages are no longer this worker's, and come again", "queue", p.member.queue, "group", p.member.group,
+		"partition", p.number, "offset", offset, "count", count, "cause", cause)
 }
 
 // mostHandled limits what a partition remembers.
@@ -520,17 +548,18 @@ func (p *partition) close(d *delivery, n int) {
 	}
 }
 
-// lose returns false if there is a verdict.
+// lose ends the context of the message's handler. It returns false if there is a verdict.
 func (m *incoming) lose() bool {
 	for _, state := range []uint32{held, working, given} {
 		if atomic.CompareAndSwapUint32(&m.state, state, lost) {
+			m.interrupt()
 			return true
 		}
 	}
 	return false
 }
 
-// doubt is called when the session has ended in which messages came. As a rule they are others' by
+// doubt is called when the session has ended in which messages came. They may be others' by
 // then. Those with which nobody has begun are given back. What was done is remembered. For the
 // rest the locks are extended soon, which tells whether they are still this member's.
 func (p *partition) doubt() {
@@ -550,9 +579,7 @@ func (p *partition) doubt() {
 	}
 	p.mu.Unlock()
 	for _, m := range unbegun {
-		if atomic.CompareAndSwapUint32(&m.state, held, working) { // nobody else begins with it
-			m.decide(verdict{kind: release, delay: atOnce})
-		}
+		m.giveBackUnbegun()
 	}
 }
 

@@ -7,13 +7,14 @@ import "sync"
 type pool struct {
 	ready *buffer
 	limit int
-	work  func(*Message)
+	work  func(*worker, *Message)
 	wg    sync.WaitGroup
 
 	mu struct {
 		sync.Mutex
 		running  int
-		starting bool // the last one has not looked for messages yet
+		resting  []*worker // of goroutines that have ended
+		starting bool      // the last one has not looked for messages yet
 	}
 }
 
@@ -29,31 +30,37 @@ func (p *pool) start() {
 	if !p.mu.starting && p.mu.running < p.limit {
 		p.mu.starting = true
 		p.mu.running++
-		p.wg.Go(p.run)
+		var w *worker
+		if n := len(p.mu.resting); n > 0 {
+			w, p.mu.resting = p.mu.resting[n-1], p.mu.resting[:n-1]
+		} else {
+			w = new(worker)
+		}
+		p.wg.Go(func() { p.run(w) })
 	}
 }
 
 // run works until there are no messages.
-func (p *pool) run() {
+func (p *pool) run(w *worker) {
 	idle := false
 	defer func() {
 		if !idle { // a handler has ended the goroutine
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			p.mu.running--
+			p.rest(w)
 			p.start()
 		}
 	}()
-	for d := p.claim(true); d != nil; d = p.claim(false) {
+	for d := p.claim(w, true); d != nil; d = p.claim(w, false) {
 		for m := d.take(); m != nil; m = d.take() {
-			p.work(m)
+			p.work(w, m)
 		}
 	}
 	idle = true
 }
 
 // claim returns messages for a worker. If there are none, the worker has to end.
-func (p *pool) claim(first bool) *delivery {
+func (p *pool) claim(w *worker, first bool) *delivery {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if first {
@@ -61,9 +68,15 @@ func (p *pool) claim(first bool) *delivery {
 	}
 	d, more := p.ready.claim()
 	if d == nil {
-		p.mu.running--
+		p.rest(w)
 	} else if more {
 		p.start()
 	}
 	return d
+}
+
+// rest notes that a worker has ended. The caller holds mu.
+func (p *pool) rest(w *worker) {
+	p.mu.running--
+	p.mu.resting = append(p.mu.resting, w)
 }

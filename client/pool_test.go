@@ -27,7 +27,7 @@ func TestPoolLeavesNothingLying(t *testing.T) {
 			var taken, busy atomic.Int64
 			finish := make(chan struct{})
 			ready := newBuffer()
-			p := &pool{ready: ready, limit: limit, work: func(m *Message) {
+			p := &pool{ready: ready, limit: limit, work: func(_ *worker, m *Message) {
 				taken.Add(1)
 				switch m.Offset {
 				case 0:

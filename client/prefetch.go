@@ -102,9 +102,9 @@ func (m *member) measure(now time.Time) {
 	if since < time.Millisecond || since < aheadFor && done-f.doneAt < int64(4*max(m.concurrency, 50)) {
 		return
 	}
-	rate := float64(done-f.doneAt) / since.Seconds()
+	rate := float64(max(done-f.doneAt, 0)) / since.Seconds()
 	f.rate = (f.rate + rate) / 2
-	f.at, f.doneAt = now, done
+	f.at, f.doneAt = now, max(done, f.doneAt)
 	f.ahead = min(int(f.rate*aheadFor.Seconds()), mostAhead)
 }
 
@@ -170,5 +170,5 @@ func (m *member) deliver(asked int, all []*delivery) {
 		}
 	}
 	m.returned(asked, got)
-	giveBack(m.ready.add(all))
+	giveBack(m.ready.add(all), notStarted)
 }

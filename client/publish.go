@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -11,11 +13,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"go.opentelemetry.io/otel/trace"
 )
 
 // Names of headers.
 const (
 	headerAfter = "fanfold.deliver.after"
+	headerAt    = "fanfold.deliver.at"
 	headerID    = "ce_id"
 )
 
@@ -28,28 +32,36 @@ type outgoing struct {
 	record kgo.Record // the first field: finished finds the rest by it
 	client *Client
 	to     listener
+	via    *kgo.Client // the producer, if another one may try again
+	size   int64
+	copied []byte // memory for a copy of the message
 }
 
 // listener is told the result of a message.
 type listener interface{ result(error) }
 
-// callback is the listener of PublishAsync. It may be nil.
+// callback is the listener of PublishAsync.
 type callback func(error)
 
-func (f callback) result(err error) {
-	if f != nil {
-		f(err)
+func (f callback) result(err error) { f(err) }
+
+// unheard is the listener of PublishAsync without a callback.
+type unheard struct{ log *slog.Logger }
+
+func (u unheard) result(err error) {
+	if err != nil {
+		u.log.Error("a message is not published", "cause", err)
 	}
 }
 
 // traced ends the span of a message with its result.
 type traced struct {
-	end func(error)
-	to  listener
+	span trace.Span
+	to   listener
 }
 
 func (t *traced) result(err error) {
-	t.end(err)
+	finish(t.span, err)
 	t.to.result(err)
 }
 
@@ -63,8 +75,9 @@ func (p *place) result(err error) { p.results.set(p.index, err) }
 
 // results are those of messages for which somebody waits.
 type results struct {
-	over chan struct{} // closed when there are all
-	mu   struct {
+	client *Client
+	over   chan struct{} // closed when there are all
+	mu     struct {
 		sync.Mutex
 		errs    []error // errPending: there is none yet
 		left    int
@@ -74,29 +87,84 @@ type results struct {
 
 var errPending = errors.New("there is no result yet")
 
-// prepare returns the record of a message.
-func (c *Client) prepare(ctx context.Context, m *Message, to listener) (*outgoing, error) {
+// send hands a message to a producer; nil: to the client's own. Unless it returns an error, the
+// listener gets the result. With ownCopy, the caller may change the message before that.
+func (c *Client) send(ctx context.Context, producer *kgo.Client, m *Message, to listener, ownCopy bool) error {
 	if m.Topic == "" {
-		return nil, errors.New("publish: the message names no topic")
+		return errors.New("publish: the message names no topic")
 	}
 	if m.Delay < 0 || m.Delay > maxDelay {
-		return nil, fmt.Errorf("publish to %s: a delay of %v: it can be from 0 to 365 days", m.Topic, m.Delay)
+		return fmt.Errorf("publish to %s: a delay of %v: it can be from 0 to 365 days", m.Topic, m.Delay)
+	}
+	if err := ctx.Err(); err != nil {
+		return fmt.Errorf("publish to %s: %w", m.Topic, c.dials.explain(err))
 	}
 	o := c.newOutgoing()
 	o.client, o.to = c, to
-	o.record.Topic, o.record.Key, o.record.Value = m.Topic, m.Key, m.Value
-	headers := m.Headers[:len(m.Headers):len(m.Headers)] // the message keeps its own
-	if m.ID != "" && m.Header(headerID) != m.ID {
+	r := &o.record
+	r.Topic, r.Key, r.Value, r.Headers = m.Topic, m.Key, m.Value, m.outgoingHeaders()
+	if c.tracer != nil {
+		o.to = &traced{c.tracer.publish(ctx, m, r), to}
+	}
+	o.size = int64(len(r.Key) + len(r.Value))
+	for _, h := range r.Headers {
+		o.size += int64(len(h.Key) + len(h.Value))
+	}
+	if err := c.room.take(ctx, o.size); err != nil {
+		o.to.result(fmt.Errorf("publish to %s: too many messages are on their way: %w", m.Topic, c.dials.explain(err)))
+		return nil
+	}
+	if ownCopy {
+		o.copyMessage()
+	}
+	if producer == nil {
+		producer = c.producerOf(m.Topic)
+		o.via = producer
+	}
+	// When the context of a partition's first record ends, franz-go fails all records behind it.
+	if ctx.Done() != nil {
+		ctx = context.WithoutCancel(ctx)
+	}
+	producer.Produce(ctx, r, finished)
+	return nil
+}
+
+// outgoingHeaders returns the headers with the message's ID and delay in place of earlier ones. The
+// message keeps its own.
+func (m *Message) outgoingHeaders() []Header {
+	headers := slices.Clip(m.Headers)
+	newID := m.ID != "" && m.Header(headerID) != m.ID
+	outdated := func(h Header) bool {
+		return newID && h.Key == headerID || m.Delay > 0 && (h.Key == headerAfter || h.Key == headerAt) ||
+			m.in != nil && len(h.Value) > 0 && &h.Value[0] == m.in.delay
+	}
+	if slices.ContainsFunc(headers, outdated) {
+		headers = slices.DeleteFunc(slices.Clone(headers), outdated)
+	}
+	if newID {
 		headers = append(headers, Header{Key: headerID, Value: []byte(m.ID)})
 	}
 	if m.Delay > 0 {
 		headers = append(headers, Header{Key: headerAfter, Value: strconv.AppendInt(nil, max(m.Delay.Milliseconds(), 1), 10)})
 	}
-	o.record.Headers = headers
-	if c.tracer != nil {
-		o.to = &traced{c.tracer.publish(ctx, &o.record), to}
+	return headers
+}
+
+// copyMessage makes the record independent of the caller's memory.
+func (o *outgoing) copyMessage() {
+	o.copied = slices.Grow(o.copied[:0], int(o.size))
+	own := func(b []byte) []byte {
+		if len(b) == 0 {
+			return b // null stays null
+		}
+		o.copied = append(o.copied, b...)
+		return slices.Clip(o.copied[len(o.copied)-len(b):])
 	}
-	return o, nil
+	r := &o.record
+	r.Key, r.Value, r.Headers = own(r.Key), own(r.Value), slices.Clone(r.Headers)
+	for i := range r.Headers {
+		r.Headers[i].Value = own(r.Headers[i].Value)
+	}
 }
 
 const (
@@ -104,6 +172,8 @@ const (
 	outgoingAtOnce = 32
 	// mostUsed is how many are kept to be used again.
 	mostUsed = 10_000
+	// mostCopied is how many bytes for a copy each of them keeps.
+	mostCopied = 512
 )
 
 // stack has messages that are not on their way.
@@ -146,18 +216,44 @@ func (c *Client) reuse(o *outgoing) {
 // finished is called by franz-go with the result of a record.
 func finished(r *kgo.Record, err error) {
 	o := (*outgoing)(unsafe.Pointer(r))
+	if err != nil && o.via != nil && o.sendAgain(err) {
+		return
+	}
 	if errors.Is(err, kerr.MessageTooLarge) {
 		err = fmt.Errorf("a message of %d bytes: %w; for larger ones raise max.message.bytes of the topic, and kgo.ProducerBatchMaxBytes in Config.Options", len(r.Key)+len(r.Value), err)
 	}
 	if err != nil {
 		err = fmt.Errorf("publish to %s: %w", r.Topic, withRight(o.client.dials.explain(err), "write", r.Topic, ""))
 	}
-	to, c := o.to, o.client
+	if t, ok := o.to.(*traced); ok && err == nil {
+		t.span.SetAttributes(placeAttributes(r.Partition, r.Offset)...)
+	}
+	to, c, copied := o.to, o.client, o.copied
+	c.room.free(o.size)
 	*o = outgoing{}
 	if err == nil {
+		if cap(copied) <= mostCopied {
+			o.copied = copied
+		}
 		c.reuse(o)
 	}
 	to.result(err)
+}
+
+// sendAgain gives a message to a new producer, once, if its topic was deleted since the last one.
+func (o *outgoing) sendAgain(err error) bool {
+	c, r := o.client, &o.record
+	replaced := errors.Is(err, kgo.ErrClientClosed) && c.producerOf(r.Topic) != o.via
+	if !replaced && !errors.Is(err, kerr.UnknownTopicID) {
+		return false
+	}
+	producer := c.replaceProducer(r.Topic, o.via)
+	if producer == nil {
+		return false
+	}
+	again := &outgoing{record: kgo.Record{Topic: r.Topic, Key: r.Key, Value: r.Value, Headers: r.Headers}, client: c, to: o.to, size: o.size}
+	producer.TryProduce(r.Context, &again.record, finished)
+	return true
 }
 
 // set notes the result of one message.
@@ -165,6 +261,7 @@ func (w *results) set(index int, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mu.givenUp {
+		w.client.givenUp.Add(-1)
 		return
 	}
 	w.mu.errs[index] = err
@@ -180,46 +277,43 @@ var ErrUncertain = errors.New("no broker has answered in time; the message may a
 
 // Publish stores a message, and returns when it is on the disks of a majority. Until ctx ends it
 // tries again after each failure, without ever storing the message twice. If no broker can be
-// reached, the error says why.
+// reached, the error says why. When it has returned, the message's memory is the caller's again.
 func (c *Client) Publish(ctx context.Context, m Message) error {
 	return c.PublishBatch(ctx, []Message{m})[0]
 }
 
 // PublishAsync is like [Client.Publish], but returns at once. It waits only if 50,000 messages
-// are on their way. done is called with the result, and must not block. It may be nil. Until the
-// result is known, the message's value must not be changed.
+// are on their way, and ctx limits only that wait: the message is still sent if ctx ends later.
+// done is called with the result, and must not block. Until then the message must not be changed.
+// If done is nil, the message is copied, and a failure is logged.
 func (c *Client) PublishAsync(ctx context.Context, m Message, done func(error)) {
-	o, err := c.prepare(ctx, &m, callback(done))
-	if err != nil {
-		callback(done).result(err)
-		return
+	var to listener = callback(done)
+	if done == nil {
+		to = unheard{c.log}
 	}
-	c.producer.Produce(ctx, &o.record, finished)
+	if err := c.send(ctx, nil, &m, to, done == nil); err != nil {
+		to.result(err)
+	}
 }
 
 // PublishBatch stores messages together, and returns the result of each, in their order. Some may
 // be stored if others are not. errors.Join(results...) is nil if all are.
 func (c *Client) PublishBatch(ctx context.Context, messages []Message) []error {
-	return c.publishWith(ctx, c.producer, messages)
+	return c.publishWith(ctx, nil, messages)
 }
 
 func (c *Client) publishWith(ctx context.Context, producer *kgo.Client, messages []Message) []error {
-	w := &results{over: make(chan struct{})}
-	w.mu.errs = make([]error, len(messages))
-	places, all := make([]place, len(messages)), make([]*outgoing, 0, len(messages))
-	for i := range messages {
-		places[i] = place{w, i}
-		o, err := c.prepare(ctx, &messages[i], &places[i])
-		if w.mu.errs[i] = err; err == nil {
-			w.mu.errs[i] = errPending
-			all = append(all, o)
-		}
-	}
-	if w.mu.left = len(all); len(all) == 0 {
+	w := &results{client: c, over: make(chan struct{})}
+	w.mu.errs, w.mu.left = slices.Repeat([]error{errPending}, len(messages)), len(messages)
+	if len(messages) == 0 {
 		return w.mu.errs
 	}
-	for _, o := range all {
-		producer.Produce(ctx, &o.record, finished)
+	places := make([]place, len(messages))
+	for i := range messages {
+		places[i] = place{w, i}
+		if err := c.send(ctx, producer, &messages[i], &places[i], ctx.Done() != nil); err != nil {
+			w.set(i, err)
+		}
 	}
 	select {
 	case <-w.over:
@@ -228,6 +322,9 @@ func (c *Client) publishWith(ctx context.Context, producer *kgo.Client, messages
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.givenUp = true
+	if w.mu.left > 0 {
+		c.givenUp.Add(int64(w.mu.left))
+	}
 	for i, err := range w.mu.errs {
 		if err == errPending {
 			w.mu.errs[i] = fmt.Errorf("publish to %s: %w", messages[i].Topic, c.dials.explain(fmt.Errorf("%w: %w", ErrUncertain, ctx.Err())))

@@ -88,5 +88,5 @@ func (m *member) giveBackAll() {
 		p.mu.Unlock()
 	}
 	m.mu.Unlock()
-	giveBack(all)
+	giveBack(all, atOnce)
 }

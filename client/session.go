@@ -36,8 +36,9 @@ const (
 // fetch at a time, and acknowledgements with it. What is decided while the fetch waits is sent
 // behind it, on the same connection.
 //
-// A session ends with its connection, and the broker then gives the messages to others. The
-// next session says again what got no answer.
+// A session ends with its connection. A broker that keeps running then gives the messages to others,
+// and one that stops leaves them to this member. The next session says again what got no answer,
+// and so finds out.
 type session struct {
 	member *member
 	node   int32
@@ -73,6 +74,7 @@ type session struct {
 // call is a request on its way.
 type call struct {
 	life    int32
+	topic   [16]byte // of a fetch
 	sent    time.Time
 	room    int // messages that a fetch asks for
 	answers []told

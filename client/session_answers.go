@@ -109,11 +109,9 @@ func (s *session) answered(t told, c *call, err error) {
 	}
 }
 
-// refused reports whether a broker has refused an acknowledgement for good.
+// refused reports whether a broker has refused an acknowledgement for good. One that does not know
+// the topic may just have started.
 func refused(err error) bool {
-	if errors.Is(err, kerr.UnknownTopicID) || errors.Is(err, kerr.UnknownTopicOrPartition) {
-		return true
-	}
 	var k *kerr.Error
 	return errors.As(err, &k) && !k.Retriable
 }
@@ -140,7 +138,7 @@ func (s *session) fetched(c *call, resp *kmsg.ShareFetchResponse) {
 				s.member.astray(part, s)
 				continue
 			}
-			if len(p.AcquiredRecords) > 0 {
+			if len(p.AcquiredRecords) > 0 && resp.Topics[i].TopicID == s.member.topicID() {
 				all = append(all, s.decode(part, p, c)...)
 			}
 		}
@@ -168,7 +166,7 @@ func (s *session) decode(part *partition, p *kmsg.ShareFetchResponseTopicPartiti
 	d := decoder{topic: s.member.queue, partition: p.Partition, decompressor: s.member.decompressor}
 	d.open = func(messages int) *delivery {
 		return &delivery{
-			part: part, session: s, life: c.life, came: now, until: now.Add(s.lock), renewAt: renewAt,
+			part: part, session: s, life: c.life, topic: c.topic, came: now, renewed: now, until: now.Add(s.lock), renewAt: renewAt,
 			messages: make([]Message, 0, messages), states: make([]incoming, 0, messages),
 		}
 	}

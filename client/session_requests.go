@@ -14,6 +14,7 @@ func (s *session) sendFetch(parts []*partition, answers []told, room int) {
 	m := s.member
 	req := kmsg.NewPtrShareFetchRequest()
 	req.GroupID, req.MemberID, req.ShareSessionEpoch = &m.group, &m.id, s.epoch
+	queuewire.SelfPaced(&req.UnknownTags)
 	if room > 0 {
 		req.MaxWaitMillis, req.MinBytes = int32(m.fetchWait().Milliseconds()), 1
 	}
@@ -53,7 +54,7 @@ func (s *session) sendFetch(parts []*partition, answers []told, room int) {
 		req.ForgottenTopicsData = append(req.ForgottenTopicsData, kmsg.ShareFetchRequestForgottenTopicsData{TopicID: topic.TopicID, Partitions: forget})
 	}
 	s.reads = reads
-	s.fetching = &call{room: room, answers: answers}
+	s.fetching = &call{topic: topic.TopicID, room: room, answers: answers}
 	s.send(s.fetching, req)
 }
 
@@ -137,6 +138,9 @@ func (a *answer) types() []int8 {
 // steer adds what Kafka's protocol cannot express. Other brokers ignore it.
 func (a *answer) steer(tags *kmsg.Tags) {
 	switch {
+	case a.delay == notStarted:
+		queuewire.NotStarted(tags)
+		queuewire.Delay(tags, 0) // for earlier releases
 	case a.delay == atOnce:
 		queuewire.Delay(tags, 0)
 	case a.delay > 0:

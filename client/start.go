@@ -2,14 +2,51 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/queuemake"
 	"github.com/fanfold/fanfold/internal/queuewire"
 )
 
 const configReset = queuewire.ConfigReset
+
+// makeGroup makes the member's group a whole queue, if it is new. If the user may not do that, or
+// the brokers cannot, it logs what the group lacks.
+func (m *member) makeGroup(ctx context.Context) error {
+	for try := 0; ; try++ {
+		err := m.client.makeQueue(ctx, m.kafka, queuemake.Spec{Topic: m.queue, Group: m.group, ForWorker: true})
+		code, _ := errors.AsType[*kerr.Error](err)
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case errors.Is(err, queuemake.ErrDeleted):
+			return fmt.Errorf("group %s of topic %s: %w; to work on the topic again, make the queue with: %s", m.group, m.queue, err, m.createCommand())
+		case errors.As(err, new(*queuemake.NotShareError)):
+			return fmt.Errorf("%w; choose another with Options.Group", err)
+		case err != nil && try < 5 && (code == nil || code.Retriable):
+			sleep(ctx, retryAfter<<try)
+			continue
+		case err != nil:
+			m.log.Warn("if the group is new, it is no whole queue: it has no dead letters, ignores delays, and retention may delete its jobs",
+				"queue", m.queue, "group", m.group, "cause", err, "remedy", m.createCommand())
+		}
+		if err := m.beginOldest(ctx); err != nil && ctx.Err() == nil {
+			m.log.Warn("if the group is new, it may miss the messages that are published before it begins", "queue", m.queue, "group", m.group, "cause", err)
+		}
+		return nil
+	}
+}
+
+func (m *member) createCommand() string {
+	if m.group == m.queue {
+		return "fanfold queue create " + m.queue
+	}
+	return "fanfold queue create " + m.queue + " --group " + m.group
+}
 
 // beginOldest has a new group begin with the oldest message. By default it would miss all that is
 // published before its first member has joined. A group that has its own config keeps it.

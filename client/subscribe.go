@@ -4,29 +4,31 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"runtime/debug"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // Handler works on a message. If it returns nil, the message is done. After an error it comes
 // again, later each time. After an error of [Reject] it becomes a dead letter.
 //
 // The context has the values of the one that Subscribe was called with. It does not end with
-// that one, but when [Options.Grace] is over.
+// that one, but when [Options.Grace] or [Options.Timeout] is over, or when the message is lost:
+// then its [context.Cause] is [ErrLost], and another worker may have the message.
 type Handler func(ctx context.Context, m *Message) error
 
 // Options say how to work on a queue. The zero value is ready to use.
 type Options struct {
 	// Group is the share group that works on the queue. Each group gets all messages of a
 	// topic, and its members share them. Empty means a group with the name of the queue, as
-	// `fanfold queue create` makes it.
+	// `fanfold queue create` makes it. A group that is new is made as by [Client.CreateQueue].
 	Group string
 	// Concurrency is how many handlers run at a time. Zero means 1.
 	Concurrency int
 	// Backoff says how long a message waits after a failed delivery. It is told which one that
-	// was, from 1 on. Nil means 1 s, 4 s, 16 s and so on, up to 10 minutes. [QueueBackoff]
-	// leaves it to the queue.
+	// was, from 1 on. Nil means the queue's backoff. If the queue has none, it means 1 s, 4 s,
+	// 16 s and so on, up to 10 minutes.
 	Backoff func(delivery int) time.Duration
 	// Grace is how long handlers may go on after the context of Subscribe has ended. Then their
 	// own context ends. Zero means that it never does.
@@ -35,37 +37,32 @@ type Options struct {
 	// to wait for more after the first one. Zero means 100 messages and 100 ms.
 	BatchSize int
 	BatchWait time.Duration
+	// Timeout is how long a handler may take. Then its context ends. Zero means no limit.
+	Timeout time.Duration
 }
 
-const (
-	firstBackoff = time.Second
-	mostBackoff  = 10 * time.Minute
-	// closeWithin is how long to wait for the broker's answer to the last acknowledgements.
-	closeWithin = 10 * time.Second
-)
+// closeWithin is how long to wait for the broker's answer to the last acknowledgements.
+const closeWithin = 10 * time.Second
 
-// QueueBackoff leaves the delay of failed messages to the queue's own settings.
-func QueueBackoff(int) time.Duration { return 0 }
+var errPanic = errors.New("the handler has panicked")
 
-// growing is the usual backoff. A part is taken off at random, so that messages that failed
-// together do not come again together.
-func growing(delivery int) time.Duration {
-	d := min(firstBackoff<<min(2*(delivery-1), 20), mostBackoff)
-	return d - time.Duration(rand.Int64N(int64(d/5)))
+// limit applies the time-out to the context of a handler.
+func (o *Options) limit(ctx context.Context) (context.Context, context.CancelFunc) {
+	if o.Timeout == 0 {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, o.Timeout)
 }
 
 func (o Options) withDefaults(queue string) (Options, error) {
 	switch {
 	case queue == "":
 		return o, errors.New("the name of the queue is empty")
-	case o.Concurrency < 0 || o.BatchSize < 0 || o.BatchWait < 0 || o.Grace < 0:
+	case o.Concurrency < 0 || o.BatchSize < 0 || o.BatchWait < 0 || o.Grace < 0 || o.Timeout < 0:
 		return o, errors.New("an option is below zero")
 	}
 	if o.Group == "" {
 		o.Group = queue
-	}
-	if o.Backoff == nil {
-		o.Backoff = growing
 	}
 	o.Concurrency = max(o.Concurrency, 1)
 	if o.BatchSize == 0 {
@@ -112,8 +109,9 @@ func RetryAfter(d time.Duration, err error) error {
 // messages, waits for the handlers that run, and returns nil when the broker knows what they
 // have done. While a handler runs, its message stays its own, however long that takes.
 //
-// If no broker can be reached, Subscribe waits until there is one. It returns an error if the
-// queue does not exist, or if the brokers refuse it.
+// If no broker can be reached, Subscribe waits until there is one. It returns the errors that
+// waiting cannot cure: a wrong login, wrong TLS, missing rights, a group that is no share group, a
+// queue that was deleted, and a topic that is missing or has been gone for ten seconds.
 func (c *Client) Subscribe(ctx context.Context, queue string, handler Handler, options Options) error {
 	o, err := options.withDefaults(queue)
 	if err != nil {
@@ -123,17 +121,27 @@ func (c *Client) Subscribe(ctx context.Context, queue string, handler Handler, o
 	if err != nil {
 		return fmt.Errorf("subscribe to %s: %w", queue, err)
 	}
-	return c.subscribe(ctx, m, o, func(ctx context.Context, m *Message) { c.handle(ctx, m, handler, &o) })
+	return c.subscribe(ctx, m, &o, func(running context.Context, w *worker, m *Message) {
+		if !w.enter(m.in, ctx.Done()) {
+			m.decide(verdict{kind: release, delay: notStarted})
+			return
+		}
+		defer m.in.leave()
+		c.handle(running, m, handler, &o)
+	})
 }
 
 // subscribe calls work for the messages of a member until ctx ends.
-func (c *Client) subscribe(ctx context.Context, m *member, o Options, work func(context.Context, *Message)) error {
+func (c *Client) subscribe(ctx context.Context, m *member, o *Options, work func(context.Context, *worker, *Message)) error {
+	if o.Backoff == nil {
+		o.Backoff = m.usualBackoff()
+	}
 	running, kill := context.WithCancel(context.WithoutCancel(ctx))
 	defer kill()
-	p := &pool{ready: m.ready, limit: o.Concurrency, work: func(m *Message) { work(running, m) }}
+	p := &pool{ready: m.ready, limit: o.Concurrency, work: func(w *worker, m *Message) { work(w.context(running), w, m) }}
 	m.ready.more = p.more
 	if err := m.join(ctx); err != nil {
-		if ctx.Err() != nil {
+		if ctx.Err() != nil && !errors.As(err, new(*kgo.ErrFirstReadEOF)) {
 			return nil
 		}
 		return fmt.Errorf("subscribe: %w", err)
@@ -155,6 +163,9 @@ func (c *Client) subscribe(ctx context.Context, m *member, o Options, work func(
 
 // handle calls the handler for a message, and says what becomes of the message.
 func (c *Client) handle(ctx context.Context, m *Message, handler Handler, o *Options) {
+	ctx, cancel := o.limit(ctx)
+	defer cancel()
+	ctx, end := c.begin(ctx, m, o.Group)
 	returned := false
 	defer func() {
 		if returned {
@@ -162,9 +173,9 @@ func (c *Client) handle(ctx context.Context, m *Message, handler Handler, o *Opt
 		}
 		// The handler has panicked, or has ended its goroutine.
 		c.log.Error("a handler has panicked; its message comes again", "cause", recover(), "stack", string(debug.Stack()), "message", m)
-		m.decide(verdict{kind: release, delay: o.Backoff(m.Deliveries()), reason: "the handler has panicked"})
+		m.decide(verdict{kind: release, delay: o.Backoff(m.Deliveries()), reason: errPanic.Error()})
+		end(errPanic)
 	}()
-	ctx, end := c.begin(ctx, m, o.Group)
 	err := handler(ctx, m)
 	returned = true
 	end(err)

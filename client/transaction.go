@@ -24,8 +24,8 @@ import (
 //	}
 //
 // If the worker or a broker fails, the message comes again and none of the results is seen. So each
-// message has its results once, if their readers only read what is committed. Fanfold's queues do
-// that with the group config share.isolation.level=read_committed, and other consumers with
+// message has its results once, if their readers only read what is committed. New queues do that,
+// older ones with the group config share.isolation.level=read_committed, and other consumers with
 // isolation.level=read_committed.
 //
 // After an error nothing was published, and the message comes again. Only after [ErrUncertain] may
@@ -131,8 +131,7 @@ func (all *transactors) take(c *Client, group string) (*transactor, error) {
 	t.id = queuewire.WorkerID(group, t.unique)
 	all.mu.Unlock()
 	var err error
-	t.kafka, err = c.connect(kgo.ProducerLinger(0), kgo.AllowAutoTopicCreation(), kgo.WithHooks(&c.dials),
-		kgo.TransactionalID(t.id), kgo.TransactionTimeout(transactionTime))
+	t.kafka, err = c.newProducer(kgo.TransactionalID(t.id), kgo.TransactionTimeout(transactionTime))
 	return t, err
 }
 
@@ -170,7 +169,7 @@ func (t *transactor) run(ctx context.Context, c *Client, done []*Message, result
 	defer cancel()
 	if err != nil {
 		_ = t.kafka.AbortBufferedRecords(last)
-		t.broken = t.kafka.EndTransaction(last, kgo.TryAbort) != nil
+		t.broken = t.kafka.EndTransaction(last, kgo.TryAbort) != nil || errors.Is(err, kerr.UnknownTopicID) // see remade
 		return fmt.Errorf("nothing is published, and the message comes again: %w", err)
 	}
 	if err = t.kafka.EndTransaction(last, kgo.TryCommit); err == nil {

@@ -49,10 +49,16 @@ type DeadLetter struct {
 // first.
 func (b *Broker) DeadLetters(queue string, count int) []DeadLetter {
 	b.t.Helper()
+	return b.GroupDeadLetters(queue, queue, count)
+}
+
+// GroupDeadLetters is [Broker.DeadLetters] for any group that works on a topic.
+func (b *Broker) GroupDeadLetters(topic, group string, count int) []DeadLetter {
+	b.t.Helper()
 	var letters []DeadLetter
 	b.ask(func(ctx context.Context, c *admin.Client) error {
 		return until(ctx, func() (bool, error) {
-			all, err := admin.PeekRecords(ctx, c, admin.Queue{Topic: queue, Group: queue}, []string{admin.DeadState}, count)
+			all, err := admin.PeekRecords(ctx, c, admin.Queue{Topic: topic, Group: group}, []string{admin.DeadState}, count)
 			letters = letters[:0]
 			for _, r := range all {
 				if r.DeadTopic != "" { // its letter is written
@@ -60,7 +66,7 @@ func (b *Broker) DeadLetters(queue string, count int) []DeadLetter {
 				}
 			}
 			return len(letters) >= count, err
-		}, func() string { return fmt.Sprintf("%s has given up %d messages, not %d", queue, len(letters), count) })
+		}, func() string { return fmt.Sprintf("%s has given up %d messages, not %d", group, len(letters), count) })
 	})
 	return letters
 }
@@ -69,9 +75,15 @@ func (b *Broker) DeadLetters(queue string, count int) []DeadLetter {
 // returns how many there were.
 func (b *Broker) Redrive(queue string) int {
 	b.t.Helper()
+	return b.RedriveGroup(queue, queue)
+}
+
+// RedriveGroup is [Broker.Redrive] for any group that works on a topic.
+func (b *Broker) RedriveGroup(topic, group string) int {
+	b.t.Helper()
 	redriven := 0
 	b.ask(func(ctx context.Context, c *admin.Client) error {
-		r := admin.Redrive{Queue: admin.Queue{Topic: queue, Group: queue}, Done: func(int) {}}
+		r := admin.Redrive{Queue: admin.Queue{Topic: topic, Group: group}, Done: func(int) {}}
 		result, err := r.Run(ctx, c)
 		if err == nil {
 			redriven = result.Jobs

@@ -12,6 +12,7 @@ import (
 const (
 	tagBeginOldest = 10000 // int8 of a resource in IncrementalAlterConfigs, and in its response: 0
 	tagPaused      = 10000 // int8 of a group in a DescribeShareGroupOffsets response: 0 or 1
+	tagBackoff     = 10001 // int8 of the same: 0
 )
 
 // ConfigReset is the config of a group that says where it begins.
@@ -45,6 +46,15 @@ func Paused(group *kmsg.Tags) (paused, told bool) {
 		}
 	})
 	return paused, told
+}
+
+// SetHasBackoff tells in the answer to [Look] that the group delays records that are released.
+func SetHasBackoff(group *kmsg.Tags) { group.Set(tagBackoff, []byte{0}) }
+
+// HasBackoff reports whether SetHasBackoff was called.
+func HasBackoff(group *kmsg.Tags) (marked bool) {
+	group.Each(func(tag uint32, _ []byte) { marked = marked || tag == tagBackoff })
+	return marked
 }
 
 const workerIDPrefix = "fanfold-"

@@ -1,0 +1,54 @@
+package client
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/queuewire"
+)
+
+const (
+	firstBackoff = time.Second
+	mostBackoff  = 10 * time.Minute
+	// backoffKnownFor is how long a member remembers whether its queue has a backoff.
+	backoffKnownFor = 10 * time.Second
+)
+
+// QueueBackoff leaves the delay of failed messages to the queue's own settings, even if it has none.
+func QueueBackoff(int) time.Duration { return 0 }
+
+// growing is the backoff if neither the program nor the queue has one. A part is taken off at
+// random, so that messages that failed together do not come again together.
+func growing(delivery int) time.Duration {
+	d := min(firstBackoff<<min(2*(delivery-1), 20), mostBackoff)
+	return d - time.Duration(rand.Int64N(int64(d/5)))
+}
+
+// usualBackoff returns the backoff for a program that has none: the queue's, or else [growing].
+func (m *member) usualBackoff() func(delivery int) time.Duration {
+	var mu sync.Mutex
+	var asked time.Time
+	queueHasOne := false
+	return func(delivery int) time.Duration {
+		mu.Lock()
+		defer mu.Unlock()
+		if time.Since(asked) > backoffKnownFor {
+			ctx, cancel := context.WithTimeout(m.ctx, maxRetryAfter)
+			defer cancel()
+			group := kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: m.group, Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{}}
+			queuewire.Look(&group.UnknownTags, 0, 0)
+			if g, err := m.client.describeGroup(ctx, m.kafka, group); err == nil { // otherwise the last answer holds
+				queueHasOne = queuewire.HasBackoff(&g.UnknownTags)
+			}
+			asked = time.Now()
+		}
+		if queueHasOne {
+			return 0
+		}
+		return growing(delivery)
+	}
+}

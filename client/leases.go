@@ -1,0 +1,138 @@
+package client
+
+import (
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+// A message stays a member's when a connection or a leader goes: the next leader knows the lease. So
+// the member keeps trying, and this file has the cases in which it stops without a broker's word.
+
+const (
+	// watchEvery is how often a member looks at the messages that it has.
+	watchEvery = 200 * time.Millisecond
+	// heldTooLong is how long a prefetched message waits for a handler before it goes back.
+	heldTooLong = 5 * aheadFor
+	// leastLease is how long a new leader keeps a lease, however short the queue's lock time is.
+	leastLease = 10 * time.Second
+)
+
+var (
+	errLockRanOut = errors.New("their locks have run out, and no broker has extended them")
+	errCameAgain  = errors.New("it was delivered again")
+	errTopicGone  = errors.New("their topic was deleted")
+)
+
+// watch runs until the member ends. Sessions cannot do this: they may be waiting for a broker.
+func (m *member) watch() {
+	for sleep(m.ctx, watchEvery) {
+		now := time.Now()
+		var waiting []*incoming
+		for _, p := range m.partitions() {
+			p.loseExpired(now)
+			waiting = p.heldSince(now.Add(-heldTooLong), waiting)
+		}
+		m.shed(waiting)
+	}
+}
+
+func (m *member) partitions() []*partition {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	all := make([]*partition, 0, len(m.mu.parts))
+	for _, p := range m.mu.parts {
+		all = append(all, p)
+	}
+	return all
+}
+
+// loseExpired gives up messages whose locks have run out.
+func (p *partition) loseExpired(now time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, d := range slices.Clone(p.mu.open) {
+		if now.After(d.until) && now.Sub(d.renewed) > leastLease {
+			d.loseOpen(errLockRanOut, func(m *incoming) bool { return now.After(d.kept(m)) })
+		}
+	}
+}
+
+// superseded gives up a message because it has come again. What its handler says later would count
+// for the new delivery.
+func (d *delivery) superseded(m *incoming) {
+	d.part.mu.Lock()
+	defer d.part.mu.Unlock()
+	d.loseOpen(errCameAgain, func(other *incoming) bool { return other == m })
+}
+
+// loseOpen gives up some of the messages that have no verdict. The caller holds the partition's mutex.
+func (d *delivery) loseOpen(cause error, which func(*incoming) bool) {
+	n, first := 0, int64(0)
+	for i := len(d.states) - 1; i >= 0; i-- {
+		if m := &d.states[i]; which(m) && m.lose() {
+			d.part.settle(m, lost, cause)
+			n, first = n+1, m.at
+		}
+	}
+	if n > 0 {
+		d.part.member.finished(n)
+		d.part.warnLost(first, n, cause)
+		d.part.close(d, n)
+	}
+}
+
+// dropAll gives up all messages because their topic is gone. A new topic of that name has other
+// messages at their offsets, so nothing more may be said about them.
+func (p *partition) dropAll() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, d := range slices.Clone(p.mu.open) {
+		d.dropped = true
+		d.loseOpen(errTopicGone, func(*incoming) bool { return true })
+		for i := range d.states {
+			if state := atomic.LoadUint32(&d.states[i].state); state == decided || state == sending {
+				p.settle(&d.states[i], lost, errTopicGone)
+			}
+		}
+	}
+	p.mu.open, p.mu.handled = nil, nil
+}
+
+// heldSince appends the messages that came before a time, and that no handler has begun with.
+func (p *partition) heldSince(before time.Time, all []*incoming) []*incoming {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, d := range p.mu.open {
+		for i := int(d.begun.Load()); d.came.Before(before) && i < len(d.states); i++ {
+			if atomic.LoadUint32(&d.states[i].state) == held {
+				all = append(all, &d.states[i])
+			}
+		}
+	}
+	return all
+}
+
+// shed gives back waiting messages for which there is no handler: the handlers were fast when they
+// were fetched, and have become slow.
+func (m *member) shed(waiting []*incoming) {
+	f := &m.flow
+	f.Lock()
+	done := m.done.Load()
+	n := min(len(waiting), int(f.delivered-done)-m.concurrency)
+	if n > 0 { // these do not count as work that was done
+		f.ahead, f.rate, f.at, f.doneAt = 0, 0, time.Now(), done+int64(n)
+	}
+	f.Unlock()
+	for _, in := range waiting[len(waiting)-max(n, 0):] {
+		in.giveBackUnbegun()
+	}
+}
+
+// giveBackUnbegun releases a message unless a handler has begun with it.
+func (m *incoming) giveBackUnbegun() {
+	if atomic.CompareAndSwapUint32(&m.state, held, working) { // nobody else begins with it
+		m.decide(verdict{kind: release, delay: notStarted})
+	}
+}

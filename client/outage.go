@@ -1,0 +1,82 @@
+package client
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	// goneFor is how long a topic may be missing: it may be made again, and a broker may lag.
+	goneFor = 10 * time.Second
+	// hungUpFor is how long brokers may close each new connection without an answer. They do that if
+	// TLS or a login is missing, but so does a proxy in front of a broker that is starting.
+	hungUpFor = 5 * time.Second
+)
+
+// describeTopic asks a broker about a topic.
+func describeTopic(ctx context.Context, kafka *kgo.Client, name string) (*kmsg.MetadataResponseTopic, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
+	resp, err := req.RequestWith(ctx, kafka)
+	if err != nil {
+		return nil, err
+	}
+	if len(resp.Topics) != 1 {
+		return nil, kerr.UnknownTopicOrPartition
+	}
+	return &resp.Topics[0], kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+}
+
+// outage tells the errors that waiting can cure from the others. One goroutine at a time uses it.
+type outage struct {
+	topic, group    string
+	answered        bool      // a broker has answered at some time
+	missing, hungUp time.Time // since when; zero: it is not so
+}
+
+// hopeless takes each result of describeTopic. It returns an error if waiting is of no use.
+func (o *outage) hopeless(err error, now time.Time) error {
+	lasts := func(since *time.Time, is bool, d time.Duration) bool {
+		if !is {
+			*since = time.Time{}
+		} else if since.IsZero() {
+			*since = now
+		}
+		return is && now.Sub(*since) >= d
+	}
+	code, fromBroker := errors.AsType[*kerr.Error](err)
+	o.answered = o.answered || err == nil || fromBroker
+	switch {
+	case lasts(&o.missing, code == kerr.UnknownTopicOrPartition, goneFor):
+		return noTopic(o.topic)
+	case lasts(&o.hungUp, !o.answered && errors.As(err, new(*kgo.ErrFirstReadEOF)), hungUpFor), wrongTLS(err):
+		return fmt.Errorf("connect to the brokers: %w; check Config.TLS, User and Password", err)
+	case fromBroker && !code.Retriable:
+		return fmt.Errorf("look for topic %s: %w", o.topic, withRight(err, "read", o.topic, o.group))
+	}
+	return nil
+}
+
+func noTopic(name string) error {
+	return fmt.Errorf("there is no topic %q; make the queue with: fanfold queue create %s", name, name)
+}
+
+// wrongTLS reports whether the client and a broker do not agree on TLS.
+func wrongTLS(err error) bool {
+	if err == nil {
+		return false
+	}
+	alert, _ := errors.AsType[*net.OpError](err)
+	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.RecordHeaderError)) ||
+		alert != nil && alert.Op == "remote error" ||
+		strings.Contains(err.Error(), "tls alert") // franz-go has no type for an answer in TLS to plain text
+}

@@ -1,0 +1,150 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/queuemake"
+	"github.com/fanfold/fanfold/internal/queuewire"
+)
+
+// QueueOptions describe a queue to create. The zero value is the queue of `fanfold queue create`.
+type QueueOptions struct {
+	// Group is the share group. Empty means the name of the queue.
+	Group string
+	// Partitions and Replicas are for a topic that is new. Zero leaves them to the brokers. If
+	// these have no replication factor set, three or more nodes keep three replicas.
+	Partitions, Replicas int
+	// Configs are configs of the group, such as "share.delivery.count.limit": "3".
+	Configs map[string]string
+	// NoDeadLetters drops the messages that are given up.
+	NoDeadLetters bool
+}
+
+// CreateQueue makes a queue as `fanfold queue create` does: a topic, a share group that begins with
+// its oldest message, and a topic for dead letters. It keeps what exists, and changes only what the
+// options name, so a program can call it at each start. It logs where the queue differs from the
+// options, and which defaults the brokers do not know.
+func (c *Client) CreateQueue(ctx context.Context, queue string, options QueueOptions) error {
+	if options.Partitions < 0 || options.Partitions >= 1<<31-1 || options.Replicas < 0 || options.Replicas >= 1<<15 {
+		return fmt.Errorf("create queue %s: there cannot be %d partitions with %d replicas", queue, options.Partitions, options.Replicas)
+	}
+	err := c.makeQueue(ctx, c.producer, queuemake.Spec{
+		Topic: queue, Group: cmp.Or(options.Group, queue), Partitions: int32(options.Partitions), Replicas: int32(options.Replicas),
+		Configs: options.Configs, NoDeadLetters: options.NoDeadLetters,
+	})
+	if err != nil {
+		return fmt.Errorf("create queue %s: %w", queue, c.dials.explain(err))
+	}
+	return nil
+}
+
+func (c *Client) makeQueue(ctx context.Context, to kmsg.Requestor, spec queuemake.Spec) error {
+	made, err := queuemake.Make(ctx, to, spec)
+	if err != nil {
+		return err
+	}
+	for _, note := range made.Notes {
+		c.log.Warn("a queue is not quite as it was asked for", "queue", spec.Topic, "group", spec.Group, "cause", note)
+	}
+	return nil
+}
+
+// Depth counts the messages of a queue that are not finished.
+type Depth struct {
+	Ready   int64     // a worker could take them now
+	Locked  int64     // workers have them
+	Delayed int64     // they are for a later time, or wait for a retry
+	Blocked int64     // they wait behind a message with their key, or behind an open transaction
+	Oldest  time.Time // the timestamp of the oldest one; zero: there is none
+}
+
+// Depth returns how many messages of a queue are not finished. An empty group means the name of the
+// queue. The rights of a worker are enough. Apache Kafka does not tell.
+func (c *Client) Depth(ctx context.Context, queue, group string) (Depth, error) {
+	d, err := c.depth(ctx, queue, cmp.Or(group, queue))
+	if err != nil {
+		return Depth{}, fmt.Errorf("count the messages of queue %s: %w", queue, err)
+	}
+	return d, nil
+}
+
+func (c *Client) depth(ctx context.Context, queue, group string) (d Depth, err error) {
+	asked := kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: group}
+	queuewire.Look(&asked.UnknownTags, 0, 0)
+	g, err := c.describeGroup(ctx, c.producer, asked)
+	if err != nil {
+		return d, err
+	}
+	found := false
+	for _, t := range g.Topics {
+		for i := 0; t.Topic == queue && i < len(t.Partitions); i++ {
+			p := &t.Partitions[i]
+			v, told, err := queuewire.ViewOf(&p.UnknownTags)
+			if err = cmp.Or(errorOf(p.ErrorCode, p.ErrorMessage), err); err != nil {
+				return d, fmt.Errorf("partition %d: %w", p.Partition, err)
+			}
+			if !told && p.StartOffset >= 0 {
+				return d, errors.New("these brokers do not tell")
+			}
+			found = true
+			d.Ready, d.Locked, d.Delayed, d.Blocked = d.Ready+v.Ready, d.Locked+v.Locked, d.Delayed+v.Delayed, d.Blocked+v.Blocked
+			if !v.Oldest.IsZero() && (d.Oldest.IsZero() || v.Oldest.Before(d.Oldest)) {
+				d.Oldest = v.Oldest
+			}
+		}
+	}
+	if !found {
+		return d, fmt.Errorf("group %s does not work on it; make the queue with CreateQueue", group)
+	}
+	return d, nil
+}
+
+// Advice says how many consumers a group needs, as `fanfold queue advise` does.
+type Advice struct {
+	Consumers int    `json:"consumers"`        // how many there are
+	Needed    int    `json:"consumers_needed"` // how many there should be
+	State     string `json:"state"`            // one word, such as growing, idle or stuck
+	Text      string `json:"advice"`           // the advice as a sentence
+
+	Arriving  float64 `json:"arriving_per_second"`  // messages a second
+	Processed float64 `json:"processed_per_second"` // messages a second
+}
+
+// Advice returns the brokers' advice for a share group or a consumer group. The group of a queue has
+// the queue's name, unless it was given another. Apache Kafka gives no advice.
+func (c *Client) Advice(ctx context.Context, group string) (Advice, error) {
+	asked := kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: group, Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{}}
+	queuewire.Advise(&asked.UnknownTags)
+	var a Advice
+	g, err := c.describeGroup(ctx, c.producer, asked)
+	if err == nil {
+		err = errors.New("these brokers give none")
+		if text := queuewire.AdviceOf(&g.UnknownTags); text != nil {
+			err = json.Unmarshal(text, &a)
+		}
+	}
+	if err != nil {
+		return Advice{}, fmt.Errorf("ask for advice for group %s: %w", group, err)
+	}
+	return a, nil
+}
+
+func (c *Client) describeGroup(ctx context.Context, to kmsg.Requestor, asked kmsg.DescribeShareGroupOffsetsRequestGroup) (*kmsg.DescribeShareGroupOffsetsResponseGroup, error) {
+	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
+	req.Groups = append(req.Groups, asked)
+	resp, err := req.RequestWith(ctx, to)
+	if err != nil {
+		return nil, c.dials.explain(err)
+	}
+	if len(resp.Groups) != 1 {
+		return nil, errors.New("the broker's answer does not mention the group")
+	}
+	return &resp.Groups[0], errorOf(resp.Groups[0].ErrorCode, resp.Groups[0].ErrorMessage)
+}

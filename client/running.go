@@ -1,0 +1,110 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+)
+
+// worker has the context for the handlers that one goroutine calls. They share it until a message is
+// lost, so that a message costs no context of its own.
+type worker struct {
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+}
+
+// context returns the context for the next handler.
+func (w *worker) context(parent context.Context) context.Context {
+	if w.ctx == nil || w.ctx.Err() != nil {
+		w.ctx, w.cancel = context.WithCancelCause(parent)
+	}
+	return w.ctx
+}
+
+// inHandlers has the messages of queues that are in a handler, in all clients of this process. It is
+// spread over many locks by offset.
+var inHandlers [1024]runs
+
+type runs struct {
+	sync.Mutex
+	all []run
+}
+
+// run is a message in a handler.
+type run struct {
+	message *incoming
+	cancel  context.CancelCauseFunc
+	over    chan struct{} // closed when the handler has returned; nil: nobody waits for that
+}
+
+func runsOf(m *incoming) *runs { return &inHandlers[uint64(m.at)%uint64(len(inHandlers))] }
+
+// sameAs reports whether two deliveries are of one message to one group.
+func (m *incoming) sameAs(other *incoming) bool {
+	if m.at != other.at {
+		return false
+	}
+	a, b := m.source.(*delivery), other.source.(*delivery)
+	return a.topic == b.topic && a.part.number == b.part.number && a.group() == b.group()
+}
+
+// enter notes that a handler begins with a message. If an earlier delivery of it is still in a
+// handler, that one is lost: enter ends its context and waits for it. It returns false if the message
+// is lost itself, or if the worker's context or stop ends first.
+func (w *worker) enter(m *incoming, stop <-chan struct{}) bool {
+	r := runsOf(m)
+	for {
+		r.Lock()
+		if atomic.LoadUint32(&m.state) == lost {
+			r.Unlock()
+			return false
+		}
+		i := slices.IndexFunc(r.all, func(o run) bool { return m.sameAs(o.message) })
+		if i < 0 {
+			r.all = append(r.all, run{message: m, cancel: w.cancel})
+			r.Unlock()
+			return true
+		}
+		if r.all[i].over == nil {
+			r.all[i].over = make(chan struct{})
+		}
+		other := r.all[i]
+		r.Unlock()
+		mine, theirs := m.source.(*delivery), other.message.source.(*delivery)
+		if mine.came.Before(theirs.came) {
+			mine.superseded(m)
+			return false
+		}
+		theirs.superseded(other.message)
+		select {
+		case <-other.over:
+		case <-w.ctx.Done():
+			return false
+		case <-stop:
+			return false
+		}
+	}
+}
+
+// leave notes that the handler of a message has returned.
+func (m *incoming) leave() {
+	r := runsOf(m)
+	r.Lock()
+	defer r.Unlock()
+	i := slices.IndexFunc(r.all, func(o run) bool { return o.message == m })
+	if over := r.all[i].over; over != nil {
+		close(over)
+	}
+	r.all = slices.Delete(r.all, i, i+1)
+}
+
+// interrupt ends the context of the handler that has a lost message, if there is one.
+func (m *incoming) interrupt() {
+	r := runsOf(m)
+	r.Lock()
+	defer r.Unlock()
+	if i := slices.IndexFunc(r.all, func(o run) bool { return o.message == m }); i >= 0 {
+		r.all[i].cancel(ErrLost)
+	}
+}

@@ -2,10 +2,13 @@ package client_test
 
 import (
 	"context"
+	"io"
 	"sync"
 	"testing"
 	"time"
 
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/baggage"
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/embedded"
 	"go.opentelemetry.io/otel/trace/noop"
@@ -74,6 +77,14 @@ type span struct {
 	self   trace.SpanContext
 	parent trace.SpanContext
 	links  []trace.Link
+	noop.Span
+	attributes map[attribute.Key]attribute.Value
+}
+
+func (s span) SetAttributes(all ...attribute.KeyValue) {
+	for _, a := range all {
+		s.attributes[a.Key] = a.Value
+	}
 }
 
 func (s *spans) Tracer(string, ...trace.TracerOption) trace.Tracer { return spanMaker{spans: s} }
@@ -92,9 +103,11 @@ func (s spanMaker) Start(ctx context.Context, name string, opts ...trace.SpanSta
 		of = trace.TraceID{15: byte(len(s.all) + 1)}
 	}
 	self := trace.NewSpanContext(trace.SpanContextConfig{TraceID: of, SpanID: trace.SpanID{7: byte(len(s.all) + 1)}, TraceFlags: trace.FlagsSampled})
-	s.all = append(s.all, span{name, self, parent, cfg.Links()})
+	made := span{name, self, parent, cfg.Links(), noop.Span{}, map[attribute.Key]attribute.Value{}}
+	made.SetAttributes(cfg.Attributes()...)
+	s.all = append(s.all, made)
 	ctx = trace.ContextWithSpanContext(ctx, self)
-	return ctx, noop.Span{}
+	return ctx, made
 }
 
 // The span of handling is linked to that of publishing.
@@ -109,19 +122,69 @@ func TestSpansAreLinked(t *testing.T) {
 	inside := make(chan trace.SpanContext, 1)
 	stop := work(t, func(ctx context.Context) error {
 		return c.Subscribe(ctx, "jobs", func(ctx context.Context, _ *client.Message) error {
+			if tenant := baggage.FromContext(ctx).Member("tenant").Value(); tenant != "ada" {
+				t.Errorf("the baggage has the tenant %q", tenant)
+			}
 			inside <- trace.SpanContextFromContext(ctx)
-			return nil
+			return client.Reject(io.EOF)
 		}, client.Options{})
 	})
-	publish(t, c, "jobs", "one")
+	bag, err := baggage.Parse("tenant=ada")
+	must(t, err)
+	must(t, c.Publish(baggage.ContextWithBaggage(t.Context(), bag), client.Message{Topic: "jobs"}))
 	current := <-inside
 	stop()
 	if len(provider.all) != 2 {
 		t.Fatalf("the spans are %+v", provider.all)
 	}
 	send, process := provider.all[0], provider.all[1]
+	const partition = "messaging.destination.partition.id"
+	if send.attributes[partition].AsString() != "0" || process.attributes[partition].AsString() != "0" || process.attributes["error.type"].AsString() != "*errors.errorString" {
+		t.Errorf("the attributes are %v and %v", send.attributes, process.attributes)
+	}
 	if send.name != "send jobs" || process.name != "process jobs" || process.parent.SpanID() != send.self.SpanID() ||
 		len(process.links) != 1 || process.links[0].SpanContext.SpanID() != send.self.SpanID() || current.SpanID() != process.self.SpanID() {
 		t.Errorf("publishing has the span %+v, and handling %+v", send, process)
 	}
+}
+
+func structured(event string) *client.Message {
+	m := &client.Message{Value: []byte(event)}
+	m.SetHeader("content-type", "application/cloudevents+json; charset=UTF-8")
+	return m
+}
+
+func decoded[T any](m *client.Message) (got T, err error) {
+	err = client.Handle(func(_ context.Context, v T, _ *client.Message) error { got = v; return nil })(context.Background(), m)
+	return got, err
+}
+
+func TestStructuredEvents(t *testing.T) {
+	type order struct{ Item string }
+	m := structured(`{"specversion":"1.0","id":"7","source":"/shop","type":"placed","data":{"Item":"hat"}}`)
+	if e := m.Envelope(); e.ID != "7" || e.Source != "/shop" || e.Type != "placed" {
+		t.Errorf("the envelope is %+v", e)
+	}
+	for _, m := range []*client.Message{m, structured(`{"data_base64":"eyJJdGVtIjoiaGF0In0="}`)} {
+		if got, err := decoded[order](m); err != nil || got.Item != "hat" {
+			t.Errorf("%s is %+v, %v", m.Value, got, err)
+		}
+	}
+	if got, err := decoded[struct{ Data order }](m); err != nil || got.Data.Item != "hat" {
+		t.Errorf("the whole event is %+v, %v", got, err)
+	}
+	for _, bad := range []string{`{"id":"7"}`, `{"data":"text"}`, `[]`} {
+		if _, err := decoded[order](structured(bad)); err == nil {
+			t.Errorf("%s is accepted", bad)
+		}
+	}
+}
+
+func FuzzStructuredEvent(f *testing.F) {
+	f.Add(`{"id":"7","time":"2030-01-01T00:00:00Z","data":{"data":1},"data_base64":"e30="}`)
+	f.Fuzz(func(_ *testing.T, event string) {
+		m := structured(event)
+		m.Envelope()
+		_, _ = decoded[struct{ Data any }](m) // it must not panic
+	})
 }

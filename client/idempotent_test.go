@@ -4,9 +4,12 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"maps"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/client/fanfoldtest"
@@ -144,4 +147,57 @@ func rows(t *testing.T, db *sql.DB, table string) (n int) {
 	t.Helper()
 	must(t, db.QueryRowContext(t.Context(), "SELECT COUNT FROM "+table).Scan(&n))
 	return n
+}
+
+// Only a message that was done is skipped, and only if it is the same one.
+func TestIdempotentSkipsOnlyWhatWasDone(t *testing.T) {
+	t.Parallel()
+	for name, store := range stores(t) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := fanfoldtest.Start(t)
+			b.MakeQueue("a", "fanfold.retry.backoff.ms=0")
+			b.MakeGroup("b", "a")
+			c, seen := b.Client(), newTally()
+			handler := client.Idempotent(store, func(_ context.Context, m *client.Message) error {
+				if seen.add(m) == 1 && string(m.Value) == "given back" {
+					m.Nack(0)
+				}
+				return nil
+			})
+			drain := func(topic string) {
+				stop := work(t, func(ctx context.Context) error { return c.Subscribe(ctx, topic, handler, client.Options{Group: "a"}) })
+				b.AwaitDone(topic, "a")
+				stop()
+			}
+			send := func(topic, id, source, value string) {
+				m := client.Message{Topic: topic, ID: id, Value: []byte(value)}
+				m.SetHeader("ce_source", source)
+				must(t, b.Client().Publish(t.Context(), m))
+			}
+			want := map[string]int{"given back": 2, "first": 1, "other source": 1, "other topic": 1, "made again": 1}
+			send("a", "", "", "given back")
+			send("a", "1", "/x", "first")
+			send("a", "1", "/x", "duplicate")
+			send("a", "1", "/y", "other source")
+			send("b", "1", "/x", "other topic")
+			if name != "memory" { // marks of the earlier release
+				for _, id := range []string{"a/2", "a/a/0/5"} {
+					must(t, store.Once(t.Context(), id, func(context.Context) error { return nil }))
+				}
+				send("a", "2", "", "marked by id")
+				send("a", "", "", "marked by place")
+			}
+			drain("a")
+			drain("b")
+			_, err := kadm.NewClient(c.Kafka()).DeleteTopic(t.Context(), "a")
+			must(t, err)
+			b.MakeQueue("a")
+			send("a", "", "", "made again")
+			drain("a")
+			if !maps.Equal(seen.count, want) {
+				t.Errorf("handled were %v", seen.count)
+			}
+		})
+	}
 }

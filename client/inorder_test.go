@@ -6,8 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/client/fanfoldtest"
@@ -55,4 +59,73 @@ func TestSubscribeInOrder(t *testing.T) {
 	if len(got) != 200 || !slices.IsSorted(got) {
 		t.Errorf("the events came as %v", got)
 	}
+}
+
+// A partition with a backlog is paused. It goes to another member, comes back, and is read on.
+func TestInOrderPartitionComesBack(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	c, open := gatedClient(t, b, kgo.HeartbeatInterval(50*time.Millisecond), kgo.Balancers(kgo.RangeBalancer()), kgo.FetchMaxWait(50*time.Millisecond))
+	open()
+	b.MakeQueue("events")
+	const count = 3000
+	publish(t, c, "events", numbered(count)...)
+	seen := newTally()
+	var slow atomic.Bool
+	slow.Store(true)
+	read := func(ctx context.Context) error {
+		return c.SubscribeInOrder(ctx, "events", func(_ context.Context, m *client.Message) error {
+			if seen.add(m); slow.Load() {
+				<-time.After(50 * time.Millisecond)
+			}
+			return nil
+		}, client.Options{Group: "readers"})
+	}
+	work(t, read)
+	seen.await(t, 1)
+	stop := work(t, read)
+	eventually(t, "the second member joins", func() bool {
+		groups, err := kadm.NewClient(c.Kafka()).DescribeGroups(t.Context(), "readers")
+		return err == nil && len(groups["readers"].Members) == 2 && groups["readers"].State == "Stable"
+	})
+	stop()
+	slow.Store(false)
+	seen.await(t, count)
+}
+
+func TestInOrderNackWaitsForTheBackoff(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	b.MakeQueue("events")
+	c, tries := b.Client(), make(chan time.Time, 2)
+	publish(t, c, "events", "one")
+	const backoff = 100 * time.Millisecond
+	work(t, func(ctx context.Context) error {
+		return c.SubscribeInOrder(ctx, "events", func(_ context.Context, m *client.Message) error {
+			if tries <- time.Now(); m.Deliveries() == 1 {
+				m.Nack(0)
+			}
+			return nil
+		}, client.Options{Group: "readers", Backoff: func(int) time.Duration { return backoff }})
+	})
+	if first, second := <-tries, <-tries; second.Sub(first) < backoff {
+		t.Errorf("it came again after %v", second.Sub(first))
+	}
+}
+
+func TestInOrderTopicIsMadeAgain(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	b.MakeQueue("events")
+	c, seen := b.Client(), newTally()
+	publish(t, c, "events", "old")
+	work(t, func(ctx context.Context) error {
+		return c.SubscribeInOrder(ctx, "events", seen.handler, client.Options{Group: "readers"})
+	})
+	seen.await(t, 1)
+	_, err := kadm.NewClient(c.Kafka()).DeleteTopic(t.Context(), "events")
+	must(t, err)
+	b.MakeQueue("events")
+	publish(t, b.Client(), "events", "new")
+	seen.await(t, 2)
 }

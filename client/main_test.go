@@ -32,6 +32,16 @@ func must(t testing.TB, err error) {
 	}
 }
 
+// eventually polls until a condition holds.
+func eventually(t testing.TB, what string, holds func() bool) {
+	t.Helper()
+	for over := time.Now().Add(patience); !holds(); <-time.After(5 * time.Millisecond) {
+		if time.Now().After(over) {
+			t.Fatalf("it does not happen: %s", what)
+		}
+	}
+}
+
 // publish stores messages with these values.
 func publish(t testing.TB, c *client.Client, topic string, values ...string) {
 	t.Helper()
@@ -91,6 +101,11 @@ func (y *tally) add(m *client.Message) int {
 	default:
 	}
 	return y.count[string(m.Value)]
+}
+
+func (y *tally) handler(_ context.Context, m *client.Message) error {
+	y.add(m)
+	return nil
 }
 
 // await waits until so many different messages were handled.

@@ -4,10 +4,14 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/client/fanfoldtest"
@@ -134,4 +138,130 @@ func TestPublishWithoutBroker(t *testing.T) {
 		}
 	}
 	_ = c.Close()
+}
+
+// A delay begins at the test broker's own time.
+func TestDelayAfterAdvance(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	b.MakeQueue("jobs")
+	c, seen := b.Client(), newTally()
+	b.Advance(24 * time.Hour)
+	must(t, c.Publish(t.Context(), client.Message{Topic: "jobs", Value: []byte("later"), Delay: time.Hour}))
+	publish(t, c, "jobs", "now")
+	work(t, func(ctx context.Context) error { return c.Subscribe(ctx, "jobs", seen.handler, client.Options{}) })
+	b.AwaitIdle("jobs", "jobs")
+	if d, err := c.Depth(t.Context(), "jobs", ""); err != nil || d.Delayed != 1 || d.Ready+d.Locked != 0 {
+		t.Fatalf("the depth is %+v, %v", d, err)
+	}
+	b.Advance(time.Hour + time.Second)
+	seen.await(t, 2)
+}
+
+// gatedClient returns a client that cannot connect before open is called.
+func gatedClient(t *testing.T, b *fanfoldtest.Broker, more ...kgo.Opt) (c *client.Client, open func()) {
+	t.Helper()
+	gate := make(chan struct{})
+	c, err := client.New(client.Config{Brokers: []string{b.Addr()}, Options: append(more, kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
+		select {
+		case <-gate:
+		case <-ctx.Done():
+		}
+		return (&net.Dialer{}).DialContext(ctx, network, addr)
+	}))})
+	must(t, err)
+	t.Cleanup(func() { must(t, c.Close()) })
+	return c, sync.OnceFunc(func() { close(gate) })
+}
+
+// values returns the first values of a queue.
+func values(t *testing.T, c *client.Client, queue string, n int) (all []string) {
+	t.Helper()
+	r, err := c.Receive(t.Context(), queue, client.Options{})
+	must(t, err)
+	for range n {
+		all = append(all, string(take(t, r).Value))
+	}
+	must(t, r.Close(t.Context()))
+	return all
+}
+
+// take returns the next message, and acknowledges it.
+func take(t *testing.T, r *client.Receiver) *client.Message {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	m, err := r.Next(ctx)
+	must(t, err)
+	m.Ack()
+	return m
+}
+
+// The end of a context fails no message, neither the caller's nor others', and the caller may use
+// its buffer again.
+func TestContextEndsWhileMessagesWait(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	b.MakeQueue("jobs")
+	c, open := gatedClient(t, b, kgo.MaxBufferedRecords(3))
+	short, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	defer cancel()
+	c.PublishAsync(short, client.Message{Topic: "jobs", Value: []byte("async")}, nil)
+	buffer := []byte("first")
+	if err := c.Publish(short, client.Message{Topic: "jobs", Value: buffer}); !errors.Is(err, client.ErrUncertain) {
+		t.Fatalf("the error is %v", err)
+	}
+	copy(buffer, "wrong")
+	results := make(chan error, 2)
+	c.PublishAsync(t.Context(), client.Message{Topic: "jobs", Value: []byte("other")}, func(err error) { results <- err })
+
+	full, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+	defer cancel()
+	if err := c.Publish(full, client.Message{Topic: "jobs"}); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, client.ErrUncertain) {
+		t.Errorf("without room, the error is %v", err)
+	}
+	go func() { results <- c.Publish(t.Context(), client.Message{Topic: "jobs", Value: []byte("waits")}) }()
+	open()
+	must(t, errors.Join(<-results, <-results))
+	if got := values(t, c, "jobs", 4); !slices.Equal(got, []string{"async", "first", "other", "waits"}) {
+		t.Errorf("the topic has %q", got)
+	}
+}
+
+func TestPublishToTopicThatIsMadeAgain(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	c, open := gatedClient(t, b, kgo.MetadataMinAge(10*time.Millisecond))
+	open()
+	for round := range 3 {
+		b.MakeQueue("jobs")
+		publish(t, c, "jobs", numbered(5)...)
+		if n := b.Len("jobs"); n != 5 {
+			t.Errorf("topic %d has %d messages", round, n)
+		}
+		_, err := kadm.NewClient(c.Kafka()).DeleteTopic(t.Context(), "jobs")
+		must(t, err)
+	}
+}
+
+// A delivered message that is published again has the ID and the delay of its fields.
+func TestPublishAgain(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	b.MakeQueue("jobs", "fanfold.delivery.delays=false")
+	c := b.Client()
+	must(t, c.Publish(t.Context(), client.Message{Topic: "jobs", ID: "old", Delay: time.Hour}))
+	r, err := c.Receive(t.Context(), "jobs", client.Options{})
+	must(t, err)
+	m := take(t, r)
+	m.ID, m.Delay = "new", time.Second
+	must(t, c.Publish(t.Context(), *m))
+	if m = take(t, r); m.ID != "new" || m.Header("fanfold.deliver.after") != "1000" || len(m.Headers) != 2 {
+		t.Errorf("it came as %+v", m)
+	}
+	must(t, c.Publish(t.Context(), *m))
+	if m = take(t, r); m.ID != "new" || len(m.Headers) != 1 {
+		t.Errorf("without a delay it came as %+v", m)
+	}
+	must(t, r.Close(t.Context()))
 }

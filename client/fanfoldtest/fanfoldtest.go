@@ -131,5 +131,6 @@ func (b *Broker) Client() *client.Client {
 }
 
 // Advance moves the clock of the queues on. Locks run out as if their workers had hung for so
-// long, and messages come that were delayed. Everything else keeps the time of the machine.
+// long, and messages come that were delayed. The delay of a message that is published afterwards
+// begins at the new time. Everything else keeps the time of the machine.
 func (b *Broker) Advance(d time.Duration) { b.queues.Advance(d) }

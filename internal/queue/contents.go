@@ -109,7 +109,7 @@ func mayHaveDelays(h *record.Header, raw []byte) bool {
 
 // readDelay notes when a record is to be delivered. The caller holds mu.
 func (p *Partition) readDelay(k *look, offset int64, headers []record.RecordHeader, published time.Time) {
-	at, err := deliveryTime(headers, published)
+	at, err := deliveryTime(headers, p.hub.onClock(published))
 	switch {
 	case err == nil:
 	case errors.Is(err, errTooLate):

@@ -57,11 +57,12 @@ type Hub struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	seed     maphash.Seed  // for the keys of records
-	stopping atomic.Bool   // see Stop
-	memory   atomic.Int64  // bytes that all partitions take
-	told     atomic.Int64  // memory when Changed was signalled last
-	ahead    atomic.Int64  // by how much Advance has moved the clock, in nanoseconds
+	seed     maphash.Seed // for the keys of records
+	stopping atomic.Bool  // see Stop
+	memory   atomic.Int64 // bytes that all partitions take
+	told     atomic.Int64 // memory when Changed was signalled last
+	ahead    atomic.Int64 // by how much Advance has moved the clock, in nanoseconds
+	advances atomic.Pointer[[]advance]
 	step     atomic.Int64  // by how much StepClock has moved the wall clock
 	changed  chan struct{} // see Changed
 	burials  chan struct{} // has one entry for each partition that is writing dead letters

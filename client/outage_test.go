@@ -1,0 +1,56 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+func TestWhatWaitingCannotCure(t *testing.T) {
+	missing, hungUp := error(kerr.UnknownTopicOrPartition), error(&kgo.ErrFirstReadEOF{})
+	for name, c := range map[string]struct {
+		results []error // six seconds apart
+		ends    bool    // with the last one
+	}{
+		"wrong password":      {[]error{kerr.SaslAuthenticationFailed}, true},
+		"no broker":           {[]error{io.EOF, io.EOF, io.EOF}, false},
+		"topic is gone":       {[]error{nil, missing, missing, missing}, true},
+		"topic is made again": {[]error{missing, missing, nil, missing, missing}, false},
+		"no login":            {[]error{hungUp, hungUp}, true},
+		"a broker restarts":   {[]error{nil, hungUp, hungUp, hungUp}, false},
+	} {
+		o, now := outage{}, time.Now()
+		for i, result := range c.results {
+			err := o.hopeless(result, now.Add(time.Duration(i)*6*time.Second))
+			if (err != nil) != (c.ends && i == len(c.results)-1) {
+				t.Errorf("%s, result %d: %v", name, i, err)
+			}
+		}
+	}
+}
+
+// With no broker answering, a message is lost when its lock has run out, and not before.
+func TestLockRunsOutWithoutBroker(t *testing.T) {
+	for lock, lostAfter := range map[time.Duration]time.Duration{30 * time.Second: 30 * time.Second, time.Second: leastLease} {
+		now, p := time.Now(), &partition{member: &member{log: slog.Default()}}
+		d := &delivery{part: p, came: now, renewed: now, until: now.Add(lock), left: 1, states: make([]incoming, 1)}
+		in, w := &d.states[0], new(worker)
+		in.source, in.state = d, working
+		p.add(d)
+		ctx := w.context(t.Context())
+		w.enter(in, nil)
+		if p.loseExpired(now.Add(lostAfter - time.Millisecond)); ctx.Err() != nil {
+			t.Errorf("a lock of %v is lost early", lock)
+		}
+		if p.loseExpired(now.Add(lostAfter + time.Millisecond)); !errors.Is(context.Cause(ctx), ErrLost) || p.busy() {
+			t.Errorf("a lock of %v is not lost", lock)
+		}
+		in.leave()
+	}
+}

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"math"
@@ -45,10 +46,11 @@ type positions struct {
 
 	readers map[topicReader]bool // of share groups for which positions are wanted
 	begun   map[share.Key]bool   // their states that count in of
+	heard   map[string]bool      // groups whose coordinator has answered, now or in an earlier round
 }
 
 func newPositions() *positions {
-	return &positions{map[int32]bool{}, map[int32]bool{}, map[replication.GroupID]position{}, map[topicReader]bool{}, map[share.Key]bool{}}
+	return &positions{map[int32]bool{}, map[int32]bool{}, map[replication.GroupID]position{}, map[topicReader]bool{}, map[share.Key]bool{}, map[string]bool{}}
 }
 
 func (p *positions) add(topic cluster.TopicID, partition int32, at position) {
@@ -246,7 +248,7 @@ func (s *Server) askPositions(ctx context.Context, image *cluster.Image, w *want
 		}
 	}
 	if kind == leaderReaders {
-		s.keepUnread(all, image, w)
+		s.keepUnread(all, cmp.Or(s.retention.known.Load(), &sparing{}).positions, image, w)
 	} else if !all.complete(image) {
 		return nil
 	}

@@ -1,8 +1,10 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
+	"maps"
 	"math"
 
 	"github.com/fanfold/fanfold/cluster"
@@ -30,9 +32,9 @@ func (p *positions) addReaders(m *groupMachine, image *cluster.Image, w *wanted)
 }
 
 // keepUnread lowers the positions to 0 where a group may have records to read and its state is not
-// known. It is called when all answers are merged.
-func (s *Server) keepUnread(p *positions, image *cluster.Image, w *wanted) {
-	s.guessReaders(p, image, w)
+// known. It is called when all answers are merged. last are the positions of the round before, or nil.
+func (s *Server) keepUnread(p, last *positions, image *cluster.Image, w *wanted) {
+	s.guessReaders(p, cmp.Or(last, newPositions()), image, w)
 	for r := range p.readers {
 		t := image.Topic(r.topic)
 		for i := 0; t != nil && i < len(t.Partitions); i++ {
@@ -49,34 +51,39 @@ func (s *Server) keepUnread(p *positions, image *cluster.Image, w *wanted) {
 }
 
 // guessReaders stands in for the groups' coordinators that have not answered. Such a group counts as
-// a reader of the topics where it has a state, and of the topic with its own name. It may also read
-// any partition whose state would be out of reach.
-func (s *Server) guessReaders(p *positions, image *cluster.Image, w *wanted) {
+// a reader of the topics that it read in the last round, and of those where it has a state. It may also
+// read any partition whose state would be out of reach. If nothing is known of it, it may read any topic.
+func (s *Server) guessReaders(p, last *positions, image *cluster.Image, w *wanted) {
 	offsets, states := image.Topic(offsetsTopic), image.Topic(shareStateTopic)
-	if offsets == nil {
-		return
-	}
-	unknown := map[string]bool{}
+	unanswered := map[string]bool{}
 	for group := range w.spare {
-		if !p.offsets[int32(shard.PartitionOf(group, len(offsets.Partitions)))] {
-			unknown[group], p.readers[topicReader{group, group}] = true, true
+		if offsets == nil || p.offsets[int32(shard.PartitionOf(group, len(offsets.Partitions)))] {
+			p.heard[group] = true
+		} else {
+			unanswered[group], p.heard[group] = true, last.heard[group]
 		}
 	}
-	if len(unknown) == 0 {
+	if len(unanswered) == 0 {
 		return
 	}
+	known := maps.Clone(p.heard)
+	for r := range last.readers {
+		if unanswered[r.group] {
+			p.readers[r], known[r.group] = true, true
+		}
+	}
 	for k := range p.begun {
-		if t := image.TopicByID(k.Topic); t != nil && unknown[k.Group] {
-			p.readers[topicReader{k.Group, t.Name}] = true
+		if t := image.TopicByID(k.Topic); t != nil && unanswered[k.Group] {
+			p.readers[topicReader{k.Group, t.Name}], known[k.Group] = true, true
 		}
 	}
 	if answered(states, p.states) {
-		return
+		maps.DeleteFunc(unanswered, func(group string, _ bool) bool { return known[group] })
 	}
 	for t := range image.Topics() {
 		for i := range int32(len(t.Partitions)) {
-			for group := range unknown {
-				if !p.states[int32(s.shareStates.partitionOf(states, share.Key{Group: group, Topic: t.ID, Partition: i}))] {
+			for group := range unanswered {
+				if !known[group] || !p.states[int32(s.shareStates.partitionOf(states, share.Key{Group: group, Topic: t.ID, Partition: i}))] {
 					p.add(t.ID, i, position{0, 0})
 					break
 				}

@@ -86,10 +86,31 @@ func TestRetentionWithoutSomeCoordinators(t *testing.T) {
 			clear(p.begun)
 			clear(p.of)
 		}
-		s.keepUnread(p, image, &w)
+		s.keepUnread(p, nil, image, &w)
 		k := sparing{positions: p, image: image}
 		if jobs, logs := k.from(replication.GroupID{Topic: jobs.ID}), k.from(replication.GroupID{Topic: logs.ID}); jobs != c.jobs || logs != c.logs {
 			t.Errorf("%+v: jobs are kept from %d on, logs from %d", c, jobs, logs)
+		}
+	}
+}
+
+// A topic is created again while its queue's coordinator does not answer.
+func TestRetentionOfNewTopicWithoutCoordinator(t *testing.T) {
+	s, old := keptQueue(t)
+	node := s.node.(*testNode)
+	s.retention.Refresh()
+	before := s.retention.known.Load().positions
+	node.mustPropose(&cluster.DeleteTopic{ID: old.ID})
+	jobs, logs := node.topic("jobs", 1, nil), node.topic("logs", 1, nil)
+	for last, wantLogs := range map[*positions]int64{before: math.MaxInt64, nil: 0} {
+		image := s.node.Image()
+		p, w := s.positionsHere(), s.wantedPositions(image)
+		clear(p.offsets)
+		clear(p.readers)
+		s.keepUnread(p, last, image, &w)
+		k := sparing{positions: p, image: image}
+		if jobs, logs := k.from(replication.GroupID{Topic: jobs.ID}), k.from(replication.GroupID{Topic: logs.ID}); jobs != 0 || logs != wantLogs {
+			t.Errorf("it has answered before: %v; jobs are kept from %d on, logs from %d", last != nil, jobs, logs)
 		}
 	}
 }

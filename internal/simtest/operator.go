@@ -313,7 +313,7 @@ func (o *operator) restore(nodes []*Node) error {
 	var errs []error
 	for _, n := range nodes {
 		n.Kill(vfs.DropAll, false)
-		_, err := node.MakeCopy(node.CopyConfig{DataDir: "/data", Seeds: c.seeds(), FS: copies[n]})
+		_, err := node.MakeCopy(node.CopyConfig{DataDir: "/data", Seeds: c.seeds(), Name: strconv.FormatInt(start, 10), FS: copies[n]})
 		n.disk.replace(copies[n])
 		errs = append(errs, err)
 	}

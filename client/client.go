@@ -87,6 +87,7 @@ type Client struct {
 	room        room
 	givenUp     atomic.Int64 // messages on their way whose callers have got ErrUncertain
 	remade      remade
+	contact     firstContact
 	transactors transactors
 }
 
@@ -138,6 +139,8 @@ func (c *Client) Close() error {
 	}
 	c.remade.close()
 	c.producer.Close()
+	c.contact.once.Do(func() {}) // it does not begin any more
+	c.contact.over.Wait()
 	c.transactors.close()
 	if err != nil {
 		return fmt.Errorf("close client: messages without a result were given up: %w", c.dials.explain(err))

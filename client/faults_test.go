@@ -129,7 +129,7 @@ func (c *cutter) cut() {
 func TestBrokenConnections(t *testing.T) {
 	t.Parallel()
 	b := fanfoldtest.Start(t)
-	b.MakeQueue("jobs", "share.delivery.count.limit=1000")
+	b.MakeQueue("jobs", "share.delivery.count.limit=1000", "fanfold.retry.backoff.ms=0")
 	network := &cutter{}
 	c, err := client.New(client.Config{Brokers: []string{b.Addr()}, Options: []kgo.Opt{kgo.Dialer(network.dial)}})
 	must(t, err)

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -58,12 +60,43 @@ func (o *outage) hopeless(err error, now time.Time) error {
 	switch {
 	case lasts(&o.missing, code == kerr.UnknownTopicOrPartition, goneFor):
 		return noTopic(o.topic)
-	case lasts(&o.hungUp, !o.answered && errors.As(err, new(*kgo.ErrFirstReadEOF)), hungUpFor), wrongTLS(err):
-		return fmt.Errorf("connect to the brokers: %w; check Config.TLS, User and Password", err)
+	case lasts(&o.hungUp, !o.answered && errors.As(err, new(*kgo.ErrFirstReadEOF)), hungUpFor), wrongTLS(err),
+		code == kerr.SaslAuthenticationFailed, code == kerr.UnsupportedSaslMechanism, code == kerr.IllegalSaslState:
+		return fmt.Errorf("connect to the brokers (check Config.TLS, User and Password): %w", err)
 	case fromBroker && !code.Retriable:
 		return fmt.Errorf("look for topic %s: %w", o.topic, withRight(err, "read", o.topic, o.group))
 	}
 	return nil
+}
+
+// firstContact watches a client's producer until a broker has answered it. franz-go would keep the
+// messages and try for ever, even with a wrong password.
+type firstContact struct {
+	once    sync.Once
+	over    sync.WaitGroup
+	made    atomic.Bool           // a message was stored
+	refusal atomic.Pointer[error] // why the messages were last given up
+}
+
+// awaitContact fails the waiting messages whenever waiting is of no use. None of them was sent.
+func (c *Client) awaitContact() {
+	ctx := c.producer.Context() // it ends with Close
+	var o outage
+	for sleep(ctx, watchEvery) && !c.contact.made.Load() {
+		if c.room.records.Load() == 0 {
+			continue
+		}
+		req := kmsg.NewPtrMetadataRequest()
+		req.Topics = []kmsg.MetadataRequestTopic{}
+		_, err := req.RequestWith(ctx, c.producer)
+		if err == nil {
+			return
+		}
+		if hopeless := o.hopeless(err, time.Now()); hopeless != nil && !c.contact.made.Load() {
+			c.contact.refusal.Store(&hopeless)
+			_ = c.producer.AbortBufferedRecords(ctx) // it fails only if the client is closed
+		}
+	}
 }
 
 func noTopic(name string) error {

@@ -120,6 +120,7 @@ func (c *Client) send(ctx context.Context, producer *kgo.Client, m *Message, to 
 	if producer == nil {
 		producer = c.producerOf(m.Topic)
 		o.via = producer
+		c.contact.once.Do(func() { c.contact.over.Go(c.awaitContact) })
 	}
 	// When the context of a partition's first record ends, franz-go fails all records behind it.
 	if ctx.Done() != nil {
@@ -218,6 +219,11 @@ func finished(r *kgo.Record, err error) {
 	o := (*outgoing)(unsafe.Pointer(r))
 	if err != nil && o.via != nil && o.sendAgain(err) {
 		return
+	}
+	if contact := &o.client.contact; err == nil && !contact.made.Load() {
+		contact.made.Store(true)
+	} else if refusal := contact.refusal.Load(); refusal != nil && errors.Is(err, kgo.ErrAborting) {
+		err = *refusal
 	}
 	if errors.Is(err, kerr.MessageTooLarge) {
 		err = fmt.Errorf("a message of %d bytes: %w; for larger ones raise max.message.bytes of the topic, and kgo.ProducerBatchMaxBytes in Config.Options", len(r.Key)+len(r.Value), err)

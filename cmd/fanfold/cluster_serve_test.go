@@ -14,6 +14,12 @@ import (
 // them the default of the program.
 func clusterOf(t *testing.T, n int) []*server {
 	t.Helper()
+	return clusterWith(t, n, replicatedArgs...)
+}
+
+// clusterWith is clusterOf for nodes that have only these arguments.
+func clusterWith(t *testing.T, n int, args ...string) []*server {
+	t.Helper()
 	peers := make([]string, n)
 	for i := range peers {
 		address, err := proctest.FreeAddress()
@@ -24,7 +30,7 @@ func clusterOf(t *testing.T, n int) []*server {
 	}
 	var nodes []*server
 	for i := range n {
-		nodes = append(nodes, newServer(t, nodeArgs(i+1, peers[i], peers)...))
+		nodes = append(nodes, newServer(t, append(peerArgs(i+1, peers[i], peers), args...)...))
 	}
 	var addresses []string
 	for _, s := range nodes {
@@ -38,9 +44,14 @@ func clusterOf(t *testing.T, n int) []*server {
 	return nodes
 }
 
+var replicatedArgs = []string{"--set", "default.replication.factor=3", "--set", "min.insync.replicas=2", "--set", "auto.leader.rebalance.enable=false"}
+
 func nodeArgs(id int, peer string, seeds []string) []string {
-	return []string{"--node-id", fmt.Sprint(id), "--peer-listen", peer, "--seeds", strings.Join(seeds, ","),
-		"--set", "default.replication.factor=3", "--set", "min.insync.replicas=2", "--set", "auto.leader.rebalance.enable=false"}
+	return append(peerArgs(id, peer, seeds), replicatedArgs...)
+}
+
+func peerArgs(id int, peer string, seeds []string) []string {
+	return []string{"--node-id", fmt.Sprint(id), "--peer-listen", peer, "--seeds", strings.Join(seeds, ",")}
 }
 
 // awaitStatus calls `cluster status` until it exits so, and returns what it

@@ -142,21 +142,19 @@ func poisonBatch() []byte {
 	return batch
 }
 
-// withoutPoison returns the batches that can be decoded, and the offsets of the others.
-func withoutPoison(batches []byte) (good []byte, bad []int64) {
+// withoutPoison returns the batches that can be decoded.
+func withoutPoison(batches []byte) (good []byte) {
 	for len(batches) > 0 {
 		h, err := record.ParseHeader(batches)
 		if err != nil || len(batches) < h.Bytes() {
 			break
 		}
-		if h.Codec() == record.Gzip {
-			bad = append(bad, h.BaseOffset)
-		} else {
+		if h.Codec() != record.Gzip {
 			good = append(good, batches[:h.Bytes()]...)
 		}
 		batches = batches[h.Bytes():]
 	}
-	return append(good, batches...), bad
+	return append(good, batches...)
 }
 
 // send names the topic by its id, so that it is known which topic of that name has the jobs.

@@ -44,7 +44,7 @@ type shareSession struct {
 type job struct {
 	partition int32
 	offset    int64
-	value     history.Value // zero: it cannot be decoded
+	value     history.Value // zero: it cannot be read
 }
 
 // said is what a worker says of a record.
@@ -220,14 +220,7 @@ func (k *worker) deliver(s *shareSession, p *kmsg.ShareFetchResponseTopicPartiti
 	}
 	records := p.Records
 	if k.topic.Poisoned {
-		var bad []int64
-		records, bad = withoutPoison(records)
-		for _, offset := range bad {
-			if _, ok := counts[offset]; ok {
-				s.hand = append(s.hand, job{p.Partition, offset, 0})
-			}
-			delete(counts, offset)
-		}
+		records = withoutPoison(records)
 	}
 	err := eachRecord(records, func(h *record.Header, r *record.Record) error {
 		offset := h.RecordOffset(r)
@@ -251,7 +244,13 @@ func (k *worker) deliver(s *shareSession, p *kmsg.ShareFetchResponseTopicPartiti
 		})
 		return k.checkTime(h, r)
 	})
-	if err == nil && len(counts) > 0 {
+	if k.w.events != nil {
+		// These cannot be decoded, or were compacted before a restore took the queue back. If one was
+		// needed, the checker misses it.
+		for offset := range counts {
+			s.hand = append(s.hand, job{p.Partition, offset, 0})
+		}
+	} else if err == nil && len(counts) > 0 {
 		err = fmt.Errorf("%d of the records that it gives are not in its answer", len(counts))
 	}
 	if err != nil {
@@ -301,7 +300,7 @@ func (k *worker) say(s *shareSession, renew bool) (all []said) {
 	var kept []job
 	for _, j := range s.hand {
 		switch pick := k.rng.IntN(100); {
-		case j.value == 0 && k.topic.Poisoned:
+		case j.value == 0 && k.w.events != nil:
 			all = append(all, said{j, history.Reject})
 		case renew && pick < 50:
 			all, kept = append(all, said{j, history.Renew}), append(kept, j)

@@ -153,7 +153,9 @@ func TestBrokenConnections(t *testing.T) {
 	seen.await(t, count)
 	b.AwaitDone("jobs", "jobs")
 	stop()
-	t.Logf("%d of %d messages were handled more than once", seen.repeated(), count)
+	if n := seen.repeated(); n > count/3 { // only those that were in a handler have to be
+		t.Errorf("%d of %d messages were handled more than once", n, count)
+	}
 }
 
 // A handler is cut off for longer than its lock lasts. Its context ends. Another one does the work

@@ -172,6 +172,10 @@ func (m *Message) Release(delay time.Duration, reason string) {
 	m.decide(verdict{kind: release, delay: max(delay, 0), reason: reason})
 }
 
+// GiveBack returns a message on which no work has begun. It is available again at once, and this
+// delivery does not count. Apache Kafka counts it.
+func (m *Message) GiveBack() { m.decide(verdict{kind: release, delay: notStarted}) }
+
 // Reject gives the message up. It goes to the queue's dead letters, with the reason.
 func (m *Message) Reject(reason string) { m.decide(verdict{kind: reject, reason: reason}) }
 

@@ -4,15 +4,19 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/client/fanfoldtest"
+	"github.com/fanfold/fanfold/internal/queuemake"
 )
 
 // ownConfigs returns the configs that are set for a group.
@@ -182,5 +186,80 @@ func TestPrefetchedMessagesGoBack(t *testing.T) {
 	seen.await(t, count)
 	if n := seen.repeated(); n > 0 {
 		t.Errorf("%d messages were handled twice", n)
+	}
+}
+
+func TestGiveBackUsesNoDelivery(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	b.MakeQueue("jobs", "share.delivery.count.limit=1")
+	c := b.Client()
+	publish(t, c, "jobs", "one")
+	r, err := c.Receive(t.Context(), "jobs", client.Options{})
+	must(t, err)
+	m, err := r.Next(t.Context())
+	must(t, err)
+	m.GiveBack()
+	if n := take(t, r).Deliveries(); n != 1 {
+		t.Errorf("it is delivery %d", n)
+	}
+	must(t, r.Close(t.Context()))
+}
+
+// Nobody waits for ever for a topic that is gone.
+func TestTopicIsGone(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	b.MakeQueue("jobs")
+	c, seen, ended := b.Client(), newTally(), make(chan error, 2)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	publish(t, c, "jobs", "one")
+	go func() { ended <- c.SubscribeInOrder(ctx, "typo", seen.handler, client.Options{}) }()
+	go func() {
+		ended <- c.Subscribe(ctx, "jobs", func(ctx context.Context, m *client.Message) error {
+			seen.add(m)
+			<-ctx.Done()
+			return nil
+		}, client.Options{})
+	}()
+	seen.await(t, 1)
+	_, err := kadm.NewClient(c.Kafka()).DeleteTopic(ctx, "jobs")
+	must(t, err)
+	for range 2 {
+		if err := <-ended; err == nil || !strings.Contains(err.Error(), "there is no topic") {
+			t.Errorf("the error is %v", err)
+		}
+	}
+}
+
+// olderBrokers do not list one config, and refuse another, as during an upgrade.
+type olderBrokers struct{ kmsg.Requestor }
+
+func (o olderBrokers) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	if alter, ok := req.(*kmsg.IncrementalAlterConfigsRequest); ok {
+		for _, config := range alter.Resources[0].Configs {
+			if config.Name == "fanfold.delivery.paced" {
+				return &kmsg.IncrementalAlterConfigsResponse{Resources: []kmsg.IncrementalAlterConfigsResponseResource{{ErrorCode: kerr.InvalidConfig.Code}}}, nil
+			}
+		}
+	}
+	resp, err := o.Requestor.Request(ctx, req)
+	if described, ok := resp.(*kmsg.DescribeConfigsResponse); ok {
+		r := &described.Resources[0]
+		r.Configs = slices.DeleteFunc(r.Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool {
+			return c.Name == "fanfold.delivery.delays.invalid"
+		})
+	}
+	return resp, err
+}
+
+func TestDefaultsThatBrokersDoNotKnow(t *testing.T) {
+	t.Parallel()
+	c := fanfoldtest.Start(t).Client()
+	made, err := queuemake.Make(t.Context(), olderBrokers{c.Kafka()}, queuemake.Spec{Topic: "jobs", Group: "jobs"})
+	must(t, err)
+	if len(made.Notes) != 1 || !strings.Contains(made.Notes[0], "fanfold.delivery.delays.invalid=reject, fanfold.delivery.paced=true") || len(ownConfigs(t, c, "jobs")) != 6 {
+		t.Errorf("it has made %+v", made)
 	}
 }

@@ -302,9 +302,24 @@ func (s *session) room(parts []*partition) int {
 	if s.fetching != nil {
 		return 0
 	}
-	if !slices.ContainsFunc(parts, (*partition).wanted) {
+	if !slices.ContainsFunc(parts, (*partition).wanted) || slices.ContainsFunc(parts, s.owes) {
 		s.member.leaveLine(s)
 		return 0
 	}
 	return s.member.room(s)
+}
+
+// owes reports whether verdicts on messages of an earlier session are not answered yet. Until they
+// are, a fetch could bring the same messages again, and the verdicts would count for those.
+func (s *session) owes(p *partition) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, d := range p.mu.open {
+		for i := 0; !d.current(s) && i < len(d.states); i++ {
+			if state := atomic.LoadUint32(&d.states[i].state); state == decided || state == sending {
+				return true
+			}
+		}
+	}
+	return false
 }

@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -121,6 +122,13 @@ func checkStored(t *testing.T, root, brokers string, start, stop func(), dataDir
 	if _, err := os.Stat(filepath.Join(root, "jobs.txt")); err == nil {
 		compareLines(t, "dead letters", sortedLines(ask("consume", "dlq.jobs", "-q", "-e")), sortedLines(listed("dead.txt")))
 		compareLines(t, "jobs that are left", sortedLines(ask("queue", "work", "jobs", "--exec", "cat; echo", "--exit")), sortedLines(listed("jobs.txt")))
+	}
+	if _, err := os.Stat(filepath.Join(root, "large.txt")); err == nil {
+		var large struct{ Ready, Delayed int }
+		err := json.Unmarshal([]byte(ask("queue", "describe", "large", "-o", "json")), &large)
+		if want := strings.TrimSpace(listed("large.txt")); err != nil || strconv.Itoa(large.Ready+large.Delayed) != want {
+			t.Errorf("the large queue has %+v, want %s jobs; %v", large, want, err)
+		}
 	}
 }
 

@@ -4,7 +4,8 @@
 #   go build -o /tmp/fanfold ./cmd/fanfold
 #   bash cmd/fanfold/testdata/stored/make-level-3.sh /tmp/fanfold level-3.tar.gz
 #
-# It needs a free port 19592.
+# With a number as third argument it also has a queue whose state is large: of twice that many
+# jobs, every other one was delayed, and the others are done. It needs a free port 19592.
 set -euo pipefail
 
 fanfold=$(realpath "$1") archive=$(realpath "$2") here=$(cd "$(dirname "$0")" && pwd) work=$(mktemp -d)
@@ -37,6 +38,13 @@ for i in $(seq 60); do echo "customer-$i:order $i"; done | "$fanfold" produce or
 for i in $(seq 8); do echo "job $i"; done | "$fanfold" produce jobs -q
 echo 'a late job' | "$fanfold" produce jobs -q -H fanfold.deliver.at=4102444800000
 "$fanfold" queue work jobs --exec 'grep -v 3' -n 5 -q >/dev/null || true
+
+if [ -n "${3:-}" ]; then
+  "$fanfold" queue create large --delays
+  for i in $(seq "$3"); do printf 'fanfold.deliver.after=%d later\nnow=1 now\n' $((3600000 + 100 * i)); done | "$fanfold" produce large -q -f '%h %s\n'
+  "$fanfold" queue work large --exec true -n "$3" -q
+  echo "$3" >large.txt
+fi
 
 # Who may do what, and how much.
 echo 'correct horse' | "$fanfold" user create alice

@@ -28,7 +28,7 @@ func parsePosition(s string, now time.Time) (admin.Position, error) {
 		}
 		return admin.Position{Kind: admin.AtOffset, N: n}, nil
 	}
-	t, err := parseTime(s, now)
+	t, err := units.ParseTime(s, now)
 	if err != nil {
 		return admin.Position{}, fmt.Errorf("%q is not a position; write beginning, end, an offset, -N for the last N, or a time such as 2026-01-31T12:00:00Z or -1h", s)
 	}

@@ -91,6 +91,12 @@ func (a *app) writeGroup(out io.Writer, g *admin.Group) error {
 	}
 	fmt.Fprintf(out, "  coordinator  %d (%s)\n  members      %d\n", g.Coordinator.ID, g.Coordinator.Address, len(g.Members))
 	fmt.Fprintf(out, "  lag          %s\n", lagText(g))
+	if j := g.Jobs; j != nil {
+		fmt.Fprintf(out, "  jobs         %d ready%s, %d locked, %d delayed, %d blocked\n", j.Ready, unreadText(&j.Unread), j.Locked, j.Delayed, j.Blocked)
+		for _, warning := range j.Warnings {
+			fmt.Fprintf(out, "  warning      %s\n", warning)
+		}
+	}
 	if len(g.Members) > 0 {
 		fmt.Fprintln(out)
 		if err := a.writeMembers(out, g); err != nil {

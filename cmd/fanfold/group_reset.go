@@ -11,6 +11,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/table"
+	"github.com/fanfold/fanfold/internal/units"
 )
 
 // resetFlags are the flags of group reset-offsets, as given.
@@ -149,7 +150,7 @@ func (f *resetFlags) setTarget(plan *admin.ResetPlan, flag string) error {
 	case "to-current":
 		plan.Target = admin.ToCurrent
 	case "to-datetime":
-		t, err := parseTime(f.toDatetime, now)
+		t, err := units.ParseTime(f.toDatetime, now)
 		if err != nil {
 			return usagef("--to-datetime: %s", err)
 		}

@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/admin"
@@ -60,18 +59,9 @@ func (a *app) writeOffsets(rows []admin.ResetPartition) error {
 	return out.Error()
 }
 
-// parsePeriod reads a duration as units has them, 90m or 1d12h, or as ISO 8601
-// does, PT1H30M or P1DT12H, which Kafka's tools take.
+// parsePeriod reads a duration that is not negative.
 func parsePeriod(s string) (time.Duration, error) {
-	text := s
-	if rest, iso := strings.CutPrefix(strings.ToUpper(s), "P"); iso {
-		days, clock, timed := strings.Cut(rest, "T")
-		if timed && clock == "" || rest == "" || strings.Trim(days, "0123456789WD") != "" || strings.Trim(clock, "0123456789.HMS") != "" {
-			return 0, fmt.Errorf("%q is not a duration; write for example 90m, 1d, or PT1H30M", s)
-		}
-		text = strings.ToLower(days + clock)
-	}
-	d, err := units.ParseDuration(text)
+	d, err := units.ParseDuration(s)
 	if err != nil || d < 0 {
 		return 0, fmt.Errorf("%q is not a duration; write for example 90m, 1d, or PT1H30M", s)
 	}

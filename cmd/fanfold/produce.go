@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/recordtext"
+	"github.com/fanfold/fanfold/internal/units"
 )
 
 // produceFlags are the flags of produce, as given.
@@ -20,6 +21,7 @@ type produceFlags struct {
 	partition    int32
 	null         bool
 	timestamp    string
+	delay        time.Duration
 
 	files []string
 	tree  string
@@ -64,6 +66,7 @@ the exit status is 1.`,
 		Example: `  echo hello | fanfold produce greetings
   fanfold produce orders -K : <<< 'customer-7:{"item":"paper"}'
   fanfold produce orders -k customer-7 -H source=shop -z zstd < orders.jsonl
+  echo 'call ada' | fanfold produce reminders --delay 2d
   fanfold produce src --tree "$(go env GOROOT)/src" -v
   fanfold consume a -e --format '%K,%k%R%s' | fanfold produce b --format '%K,%k%R%s'`,
 		Args:              withUsage(cobra.MinimumNArgs(1)),
@@ -91,6 +94,7 @@ func (f *produceFlags) add(cmd *cobra.Command) {
 	flags.Int32VarP(&f.partition, "partition", "p", -1, "`number` of the partition (default: by the key, or spread)")
 	flags.BoolVarP(&f.null, "null", "Z", false, "send empty keys and values as null")
 	flags.StringVar(&f.timestamp, "timestamp", "", "`time` of every record: 2026-01-31T12:00:00Z, -1h, @1700000000000 (default: now)")
+	flags.Var((*durationFlag)(&f.delay), "delay", "have queues deliver each record that long after its timestamp: 90s, 2d")
 	flags.StringArrayVar(&f.files, "files", nil, "send the lines of this `file`, and of those named behind the topic")
 	flags.StringVar(&f.tree, "tree", "", "send the lines of every file below this `directory`")
 	addChoice(cmd, f.acks, "acks", "", "who must have a record before it counts: all replicas in sync, the leader (1), nobody (0)")
@@ -157,8 +161,11 @@ func (f *produceFlags) parse(source *recordSource) (err error) {
 		}
 		source.headers = append(source.headers, header)
 	}
+	if err := addDelay(source, f.delay); err != nil {
+		return err
+	}
 	if f.timestamp != "" {
-		if source.timestamp, err = parseTime(f.timestamp, time.Now()); err != nil {
+		if source.timestamp, err = units.ParseTime(f.timestamp, time.Now()); err != nil {
 			return usagef("--timestamp: %s", err)
 		}
 	}
@@ -241,6 +248,7 @@ func (a *app) produce(ctx context.Context, f *produceFlags, source *recordSource
 		return err
 	}
 	defer c.Close()
+	a.warnOfIgnoredDelay(ctx, c, source, topic)
 	p := newPublisher(a, c, topic, f)
 	p.accepts = takes
 	failure := p.run(ctx, source)

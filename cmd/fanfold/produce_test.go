@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/units"
 )
 
 // consumed are the records of a topic of one partition.
@@ -438,13 +439,13 @@ func TestParseTime(t *testing.T) {
 		"now":                  now,
 		"@2026-01-31":          time.Date(2026, 1, 31, 0, 0, 0, 0, time.UTC),
 	} {
-		if got, err := parseTime(in, now); err != nil || !got.Equal(want) {
-			t.Errorf("parseTime(%q) = %v, %v; want %v", in, got, err, want)
+		if got, err := units.ParseTime(in, now); err != nil || !got.Equal(want) {
+			t.Errorf("units.ParseTime(%q) = %v, %v; want %v", in, got, err, want)
 		}
 	}
 	for _, in := range []string{"", "@", "-", "1700000000", "2026-02-30", "-1x", "yesterday"} {
-		if got, err := parseTime(in, now); err == nil {
-			t.Errorf("parseTime(%q) = %v, want an error", in, got)
+		if got, err := units.ParseTime(in, now); err == nil {
+			t.Errorf("units.ParseTime(%q) = %v, want an error", in, got)
 		}
 	}
 }

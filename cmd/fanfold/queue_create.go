@@ -22,6 +22,8 @@ type createQueueFlags struct {
 	ordered, delays      bool
 	deadLetters          string
 	noDeadLetters        bool
+	configs              []string
+	from                 string
 }
 
 func newQueueCreate(a *app) *cobra.Command {
@@ -31,8 +33,11 @@ func newQueueCreate(a *app) *cobra.Command {
 		Short: "Create a queue: topic, group and dead letters",
 		Long: `Creates a topic, or takes one that exists; a share group that works on it,
 beginning with the oldest record; and a topic for dead letters, dlq.NAME. Jobs may
-be published before the first worker comes, and the retention of the topic spares
+be published before the first worker comes, and the retention of the topic keeps
 those that are not finished.
+
+The records that a topic has already become jobs. --from chooses which: beginning,
+end, an offset, -100 for the last 100 of each partition, or a time such as -1h.
 
 Run again, it tells what is there, changes what its flags say, and leaves the rest.`,
 		Example: `  fanfold queue create emails
@@ -40,6 +45,8 @@ Run again, it tells what is there, changes what its flags say, and leaves the re
   fanfold queue create emails --backoff 10s --max-backoff 10m    # 10s, 20s, 40s ...
   fanfold queue create accounts --order-by-key                   # one job of a customer at a time
   fanfold queue create orders --group billing                    # work on a topic that exists
+  fanfold queue create orders --group audit --from end           # only its new records
+  fanfold queue create reports -c fanfold.drain.ms=8h            # any config of the group
   fanfold queue create pings --no-dead-letters`,
 		Args:              withUsage(cobra.ExactArgs(1)),
 		ValidArgsFunction: a.completeTopics(1),
@@ -52,11 +59,13 @@ Run again, it tells what is there, changes what its flags say, and leaves the re
 	flags.Var((*durationFlag)(&f.visibility), "visibility", "how long a job is its worker's; after that it is delivered again (default: the broker's, 30s)")
 	flags.IntVar(&f.deliveries, "max-deliveries", 0, "`number` of deliveries that may fail before a job becomes a dead letter (default: the broker's, 5)")
 	flags.Var((*durationFlag)(&f.backoff), "backoff", "how long a job waits after its first failure; twice as long after each further one (default: 1s)")
-	flags.Var((*durationFlag)(&f.maxBackoff), "max-backoff", "the longest that a job waits after a failure (default: 1h)")
+	flags.Var((*durationFlag)(&f.maxBackoff), "max-backoff", "the longest that a job waits after a failure (default: 1h, or --backoff if that is longer)")
 	flags.BoolVar(&f.ordered, "order-by-key", false, "jobs with the same key are done one after the other, in their order")
 	flags.BoolVar(&f.delays, "delays", false, "jobs may be for a later time: the header fanfold.deliver.after or fanfold.deliver.at says when (default: on for a new queue)")
 	flags.StringVar(&f.deadLetters, "dead-letters", "", "`topic` for jobs that are given up (default: dlq.NAME)")
 	flags.BoolVar(&f.noDeadLetters, "no-dead-letters", false, "forget jobs that are given up")
+	flags.StringArrayVarP(&f.configs, "config", "c", nil, "`name=value` of a config of the group; repeat it for more")
+	flags.StringVar(&f.from, "from", "", "`position` at which a new queue begins in a topic that has records (default: beginning)")
 	_ = flags.MarkHidden("replication-factor")
 	_ = cmd.RegisterFlagCompletionFunc("dead-letters", a.completeTopics(0))
 	isJSON := addOutput(cmd)
@@ -114,7 +123,29 @@ func (f *createQueueFlags) check(cmd *cobra.Command, topic string) (admin.QueueS
 	if changed("delays") {
 		spec.Delays = &f.delays
 	}
-	return spec, nil
+	return spec, f.parse(&spec)
+}
+
+// parse reads --config and --from. Without --from, a config that says where the group begins counts.
+func (f *createQueueFlags) parse(spec *admin.QueueSpec) (err error) {
+	if spec.Configs, err = parseSettings(f.configs); err != nil {
+		return err
+	}
+	from := f.from
+	for _, c := range spec.Configs {
+		if c.Name == queuewire.ConfigReset && from == "" {
+			from = strings.Replace(c.Value, "by_duration:", "-", 1)
+		}
+	}
+	if from == "" {
+		return nil
+	}
+	at, err := parsePosition(from, time.Now())
+	if err != nil {
+		return usagef("%s", err)
+	}
+	spec.From = &at
+	return nil
 }
 
 func (a *app) writeMadeQueue(m *admin.MadeQueue, asJSON bool) error {
@@ -144,6 +175,9 @@ func (a *app) writeMadeQueue(m *admin.MadeQueue, asJSON bool) error {
 		fmt.Fprintln(&out, "  dead letters  none: jobs that are given up are lost")
 	} else {
 		fmt.Fprintf(&out, "  dead letters  %s\n", state(m.DeadTopic))
+	}
+	if m.Jobs != nil && *m.Jobs > 0 {
+		fmt.Fprintf(&out, "  jobs          %s, from the records of the topic; to begin without them: fanfold queue rewind %s --to end\n", units.FormatCount(*m.Jobs), q.Args())
 	}
 	for _, change := range m.Changes {
 		fmt.Fprintf(&out, "  %s = %s", change.What, orNone(admin.ReadableValue(change.What, change.After)))

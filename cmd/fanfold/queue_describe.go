@@ -22,6 +22,7 @@ func newQueueDescribe(a *app) *cobra.Command {
   ready    for the next worker
   locked   by a worker who has not finished yet
   delayed  until a later time
+  blocked  behind a job with the same key, or behind an open transaction
   dead     given up: rejected, or delivered too often
 
 who works on it, its settings, and advice where something is in its way.`,
@@ -59,8 +60,8 @@ func (a *app) writeQueue(s *admin.QueueState) error {
 	if s.Dying != nil && *s.Dying > 0 {
 		dead += fmt.Sprintf(", and %d on the way", *s.Dying)
 	}
-	fmt.Fprintf(&out, "  group    %s\n  ready    %s\n  locked   %s\n  delayed  %s\n  dead     %s\n  oldest   %s\n  workers  %d\n",
-		s.Group, orDash(s.Ready), orDash(s.Locked), orDash(s.Delayed), dead, ageSince(s.Oldest), len(s.Members))
+	fmt.Fprintf(&out, "  group    %s\n  ready    %s\n  locked   %s\n  delayed  %s\n  blocked  %s\n  dead     %s\n  oldest   %s\n  workers  %d\n",
+		s.Group, orDash(s.Ready)+unreadText(s.Unread), orDash(s.Locked), orDash(s.Delayed), orDash(s.Blocked), dead, ageSince(s.Oldest), len(s.Members))
 	for _, advice := range s.Advice {
 		fmt.Fprintf(&out, "\n  %s %s\n", a.outStyle.alert("!"), advice)
 	}
@@ -69,6 +70,14 @@ func (a *app) writeQueue(s *admin.QueueState) error {
 	}
 	_, err := a.stdout.Write([]byte(out.String()))
 	return err
+}
+
+// unreadText is what to add to a number of ready jobs while the brokers are reading ahead.
+func unreadText(unread *int64) string {
+	if unread == nil || *unread == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" (%d not read yet)", *unread)
 }
 
 func (a *app) writeQueueParts(out io.Writer, s *admin.QueueState) error {
@@ -84,10 +93,10 @@ func (a *app) writeQueueParts(out io.Writer, s *admin.QueueState) error {
 			return err
 		}
 	}
-	t := a.newTable(table.Right("PARTITION"), table.Right("FIRST OPEN"), table.Right("READY"), table.Right("LOCKED"), table.Right("DELAYED"), table.Right("OLDEST"), table.Left(""))
+	t := a.newTable(table.Right("PARTITION"), table.Right("FIRST OPEN"), table.Right("READY"), table.Right("LOCKED"), table.Right("DELAYED"), table.Right("BLOCKED"), table.Right("OLDEST"), table.Left(""))
 	t.Indent = "  "
 	for _, p := range s.Partitions {
-		t.Row(p.Partition, p.Start, orDash(p.Ready), orDash(p.Locked), orDash(p.Delayed), ageSince(p.Oldest), p.Note)
+		t.Row(p.Partition, p.Start, orDash(p.Ready), orDash(p.Locked), orDash(p.Delayed), orDash(p.Blocked), ageSince(p.Oldest), p.Note)
 	}
 	fmt.Fprintln(out)
 	if err := t.Write(out); err != nil {

@@ -17,8 +17,9 @@ func newQueueList(a *app) *cobra.Command {
 		Aliases: []string{"ls"},
 		Short:   "List queues, and what waits in them",
 		Long: `Lists the topics that share groups work on, with how many jobs are ready for a
-worker, locked by one, or delayed for later, and how old the oldest is that is not
-finished. A pattern keeps the names that match it: * stands for any text, ? for one
+worker, locked by one, delayed for later, or blocked by an earlier job with their key
+or by an open transaction, and how old the oldest is that is not finished.
+A pattern keeps the names that match it: * stands for any text, ? for one
 character, [a-c] for one of a few.`,
 		Example: `  fanfold queue list
   fanfold queue list 'mail-*'
@@ -50,10 +51,10 @@ character, [a-c] for one of a few.`,
 }
 
 func (a *app) writeQueues(queues []admin.QueueState) error {
-	t := a.newTable(table.Left("QUEUE"), table.Left("GROUP"), table.Right("READY"), table.Right("LOCKED"), table.Right("DELAYED"), table.Right("OLDEST"), table.Left("STATUS"))
+	t := a.newTable(table.Left("QUEUE"), table.Left("GROUP"), table.Right("READY"), table.Right("LOCKED"), table.Right("DELAYED"), table.Right("BLOCKED"), table.Right("OLDEST"), table.Left("STATUS"))
 	for i := range queues {
 		s := &queues[i]
-		t.Row(s.Topic, s.Group, orDash(s.Ready), orDash(s.Locked), orDash(s.Delayed), ageSince(s.Oldest), s.Status())
+		t.Row(s.Topic, s.Group, orDash(s.Ready), orDash(s.Locked), orDash(s.Delayed), orDash(s.Blocked), ageSince(s.Oldest), s.Status())
 	}
 	return t.Write(a.stdout)
 }

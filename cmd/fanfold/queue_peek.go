@@ -12,7 +12,7 @@ import (
 	"github.com/fanfold/fanfold/internal/table"
 )
 
-var peekStates = []string{"ready", "locked", "delayed", admin.DeadState}
+var peekStates = []string{"ready", "locked", "delayed", "blocked", admin.DeadState}
 
 func newQueuePeek(a *app) *cobra.Command {
 	var states []string
@@ -21,8 +21,9 @@ func newQueuePeek(a *app) *cobra.Command {
 		Use:   "peek NAME",
 		Short: "Look at the jobs of a queue without taking any",
 		Long: `Shows the oldest jobs of a queue, and what each is doing: whether it is ready for a
-worker, locked by one and until when, delayed and until when, or dead and why; and
-how often it was delivered. It takes none, and counts as no delivery.`,
+worker, locked by one and until when, delayed and until when, blocked by an earlier
+job with its key or by an open transaction, or dead and why; and how often it was
+delivered. It takes none, and counts as no delivery.`,
 		Example: `  fanfold queue peek emails
   fanfold queue peek emails --state dead              # what failed, and why
   fanfold queue peek emails --state locked,delayed -n 100
@@ -31,7 +32,7 @@ how often it was delivered. It takes none, and counts as no delivery.`,
 		ValidArgsFunction: a.completeQueues,
 	}
 	queue := addQueueGroup(a, cmd)
-	cmd.Flags().StringSliceVar(&states, "state", peekStates, "keep jobs in this `state`: ready, locked, delayed or dead; repeat it for more")
+	cmd.Flags().StringSliceVar(&states, "state", peekStates, "keep jobs in this `state`: ready, locked, delayed, blocked or dead; repeat it for more")
 	cmd.Flags().IntVarP(&most, "count", "n", most, "`number` of jobs to show at most")
 	// The error is a flag that does not exist, and it was just added.
 	_ = cmd.RegisterFlagCompletionFunc("state", cobra.FixedCompletions(peekStates, cobra.ShellCompDirectiveNoFileComp))

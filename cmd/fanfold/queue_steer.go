@@ -62,8 +62,8 @@ func newQueuePurge(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "purge NAME",
 		Short: "Give up all jobs that no worker has",
-		Long: `Has a queue give up all jobs that are ready or delayed: no worker gets them, and
-they become no dead letters. What a worker has stays with it. With --partition and
+		Long: `Has a queue give up all jobs that are ready, delayed or blocked: no worker gets them,
+and they become no dead letters. What a worker has stays with it. With --partition and
 --offset, which peek shows, it gives up that one job. The records stay in the topic,
 for other groups, and can be worked on again after: fanfold queue rewind
 

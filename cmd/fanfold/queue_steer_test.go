@@ -57,7 +57,7 @@ func TestQueueSteering(t *testing.T) {
 		t.Errorf("the first that is ready: %s", states)
 	}
 	want(t, succeed(t, "", "queue", "peek", "q", "--state", "locked"), "locked for ", "by ")
-	fail(t, exitUsage, "must be one of ready, locked, delayed, dead", "", "queue", "peek", "q", "--state", "lost")
+	fail(t, exitUsage, "must be one of ready, locked, delayed, blocked, dead", "", "queue", "peek", "q", "--state", "lost")
 
 	want(t, succeed(t, "", "queue", "pause", "q"), "go on with: fanfold queue resume q")
 	want(t, succeed(t, "", "queue", "pause", "q"), "pauses already")

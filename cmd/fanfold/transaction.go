@@ -229,7 +229,7 @@ should be none. It prints how to abort each.`,
 		Args: withUsage(cobra.NoArgs),
 	}
 	cmd.Flags().StringSliceVar(&topics, "topic", nil, "look at this `topic` only; repeat it for more")
-	cmd.Flags().DurationVar(&silent, "silent-for", silent, "leave out those whose producers have written within this time")
+	cmd.Flags().Var((*durationFlag)(&silent), "silent-for", "leave out those whose producers have written within this time")
 	_ = cmd.RegisterFlagCompletionFunc("topic", a.completeTopics(0))
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

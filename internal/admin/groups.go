@@ -31,6 +31,7 @@ type Group struct {
 	Partitions      []GroupPartition `json:"partitions"`
 	Lag             int64            `json:"lag"` // of all partitions whose lag is known
 	LagMillis       *int64           `json:"time_lag_ms"`
+	Jobs            *GroupJobs       `json:"jobs,omitempty"` // of a share group
 }
 
 // GroupCoordinator is the broker that keeps a group.
@@ -278,7 +279,7 @@ func CommittedOffsets(ctx context.Context, c *Client, group string) (map[TopicPa
 // should have.
 func (s *Group) fillPartitions(ctx context.Context, c *Client) error {
 	if s.Type == TypeShare {
-		return s.fillSharePartitions(ctx, c)
+		return cmp.Or(s.fillSharePartitions(ctx, c), s.countJobs(ctx, c))
 	}
 	committed, err := CommittedOffsets(ctx, c, s.Name)
 	if err != nil {

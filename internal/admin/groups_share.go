@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -82,4 +83,34 @@ func (s *Group) fillSharePartitions(ctx context.Context, c *Client) error {
 		return cmp.Or(cmp.Compare(x.Topic, y.Topic), cmp.Compare(x.Partition, y.Partition))
 	})
 	return nil
+}
+
+// GroupJobs says in which states the records are that a share group has not finished with.
+type GroupJobs struct {
+	Ready    int64    `json:"ready"`
+	Locked   int64    `json:"locked"`
+	Delayed  int64    `json:"delayed"`
+	Blocked  int64    `json:"blocked"`
+	Unread   int64    `json:"unread"`
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// countJobs fills Jobs, if the brokers tell.
+func (s *Group) countJobs(ctx context.Context, c *Client) error {
+	found, err := LookAtGroups(ctx, c, s.Name)
+	var all QueueState
+	var warnings []string
+	for q, partitions := range found {
+		all.Partitions = append(all.Partitions, partitions...)
+		for _, p := range partitions {
+			if p.Warning != "" {
+				warnings = append(warnings, fmt.Sprintf("%s, partition %d: %s", q.Topic, p.Partition, p.Warning))
+			}
+		}
+	}
+	if all.sum(); all.Ready != nil {
+		slices.Sort(warnings)
+		s.Jobs = &GroupJobs{*all.Ready, *all.Locked, *all.Delayed, *all.Blocked, *all.Unread, warnings}
+	}
+	return err
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/queuewire"
-	"github.com/fanfold/fanfold/internal/units"
 )
 
 // Queue is a topic and the share group that works on it.
@@ -44,7 +43,9 @@ type QueueState struct {
 	Ready      *int64            `json:"ready"`
 	Locked     *int64            `json:"locked"`
 	Delayed    *int64            `json:"delayed"`
-	Dying      *int64            `json:"dying"` // given up, and not among the dead letters yet
+	Blocked    *int64            `json:"blocked"` // behind a job with their key, or behind an open transaction
+	Unread     *int64            `json:"unread"`  // count as ready until the brokers have read them
+	Dying      *int64            `json:"dying"`   // given up, and not among the dead letters yet
 	DeadTopic  string            `json:"dead_letter_topic,omitempty"`
 	Dead       *int64            `json:"dead_letters,omitempty"` // of this queue in that topic
 	Oldest     *int64            `json:"oldest_timestamp"`       // of what is not finished, in ms since 1970
@@ -53,10 +54,11 @@ type QueueState struct {
 	Configs    []DescribedConfig `json:"configs"`
 	Advice     []string          `json:"advice"`
 
-	deadMissing bool       // the dead-letter topic does not exist
-	ofDead      bool       // it has the dead letters of another queue
-	deadUnread  int64      // records of the dead-letter topic that count in Dead, and may be of other queues
-	configs     configList // of the group, in a list of queues
+	deadMissing   bool       // the dead-letter topic does not exist
+	ofDead        bool       // it has the dead letters of another queue
+	deadUnread    int64      // records of the dead-letter topic that count in Dead, and may be of other queues
+	configs       configList // of the group
+	inTransaction int64      // jobs of Blocked that are behind an open transaction
 }
 
 // QueuePartition is how a queue is in a partition.
@@ -66,9 +68,12 @@ type QueuePartition struct {
 	Ready     *int64 `json:"ready"`
 	Locked    *int64 `json:"locked"`
 	Delayed   *int64 `json:"delayed"`
+	Blocked   *int64 `json:"blocked"`
+	Unread    *int64 `json:"unread"`
 	Dying     *int64 `json:"dying"`
 	Oldest    *int64 `json:"oldest_timestamp"`
 	Note      string `json:"note,omitempty"`
+	Warning   string `json:"warning,omitempty"` // about dead letters that cannot be written, or a delay that does not count
 
 	runs   []queuewire.Run
 	paused *bool // the group; nil: the broker does not tell
@@ -157,7 +162,7 @@ func queuePartitionOf(p *kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartiti
 		return out, err
 	}
 	out.Ready, out.Locked, out.Delayed, out.Dying = &v.Ready, &v.Locked, &v.Delayed, &v.Dead
-	out.runs = v.Runs
+	out.Blocked, out.Unread, out.Warning, out.runs = &v.Blocked, &v.Unread, v.Warning, v.Runs
 	if !v.Oldest.IsZero() {
 		ms := v.Oldest.UnixMilli()
 		out.Oldest = &ms
@@ -273,7 +278,9 @@ func DescribeQueue(ctx context.Context, c *Client, q Queue, allConfigs bool) (*Q
 	if s.Dead != nil && *s.Dead > 0 {
 		s.countOwnDead(ctx, c)
 	}
-	s.advise(own, time.Now())
+	s.configs = own
+	s.countInTransaction(ctx, c)
+	s.advise(time.Now())
 	return s, nil
 }
 
@@ -292,11 +299,26 @@ func (s *QueueState) sum() {
 		add(&s.Ready, p.Ready)
 		add(&s.Locked, p.Locked)
 		add(&s.Delayed, p.Delayed)
+		add(&s.Blocked, p.Blocked)
+		add(&s.Unread, p.Unread)
 		add(&s.Dying, p.Dying)
 		if p.Oldest != nil && (s.Oldest == nil || *p.Oldest < *s.Oldest) {
 			s.Oldest = p.Oldest
 		}
 	}
+}
+
+// count is a number that the brokers have told, or 0.
+func count(n *int64) int64 {
+	if n == nil {
+		return 0
+	}
+	return *n
+}
+
+// unfinished returns how many jobs a worker has or is still to get.
+func (s *QueueState) unfinished() int64 {
+	return count(s.Ready) + count(s.Locked) + count(s.Delayed) + count(s.Blocked)
 }
 
 // countDead counts the dead letters that nobody has finished with: their topic is a queue of
@@ -309,7 +331,7 @@ func (s *QueueState) countDead(ctx context.Context, c *Client) error {
 	}
 	dead := QueueState{Partitions: found[letters]}
 	if dead.sum(); dead.Ready != nil {
-		left := *dead.Ready + *dead.Locked + *dead.Delayed
+		left := dead.unfinished()
 		s.Dead = &left
 		return nil
 	}
@@ -337,70 +359,8 @@ func (s *QueueState) countDead(ctx context.Context, c *Client) error {
 	return nil
 }
 
-// advise says what is in the way of the queue, and what helps.
-func (s *QueueState) advise(configs configList, now time.Time) {
-	q, waits := Queue{s.Topic, s.Group}, s.Ready != nil && *s.Ready > 0
-	s.Advice = []string{}
-	add := func(format string, args ...any) { s.Advice = append(s.Advice, fmt.Sprintf(format, args...)) }
-	if s.Paused {
-		add("it is paused, and delivers nothing; go on with: fanfold queue resume %s", q.Args())
-	}
-	if waits && len(s.Members) == 0 {
-		text := ""
-		if s.Oldest != nil {
-			text = ", the oldest for " + AgeText(now.UnixMilli()-*s.Oldest)
-		}
-		add("%s, and there are no workers%s; work with: fanfold queue work %s --exec COMMAND", units.Plural(*s.Ready, "record")+" ready", text, q.Args())
-	}
-	if s.deadMissing {
-		add("its dead-letter topic %s does not exist, and records that are given up wait for it; create it with: fanfold queue create %s", s.DeadTopic, q.Args())
-	}
-	if s.Dying != nil && *s.Dying > 0 && !s.deadMissing {
-		add("%s given up and not among the dead letters yet; if that lasts, the log of the brokers says why", units.Plural(*s.Dying, "record"))
-	}
-	if s.Dead != nil && *s.Dead > 0 {
-		add("there are dead letters; see why with: fanfold queue peek %[1]s --state dead; have them worked on again with: fanfold queue redrive %[1]s", q.Args())
-	}
-	if s.deadUnread > 0 {
-		add("%s of %s were not read, because they are too many or cannot be read: if other queues use that topic too, some may be theirs", units.Plural(s.deadUnread, "dead letter"), s.DeadTopic)
-	}
-	if s.DeadTopic == "" {
-		add("it has no dead-letter topic: what is rejected, or delivered too often, is lost; give it one with: fanfold queue create %s --dead-letters dlq.%s", q.Args(), s.Topic)
-	}
-	if own := configs.find(configSpare); own != nil && own.MaybeValue() != "true" {
-		add("the retention or compaction of the topic removes records that nobody has worked on yet; keep them with: fanfold queue create %s", q.Args())
-	}
-}
-
-// Status is a queue's state in a few words.
-func (s *QueueState) Status() string {
-	var parts []string
-	if s.Paused {
-		parts = append(parts, "paused")
-	}
-	if s.ofDead {
-		parts = append(parts, "dead letters")
-	} else if s.State == "Empty" && s.Ready != nil && *s.Ready > 0 {
-		parts = append(parts, "no workers")
-	}
-	if s.Dying != nil && *s.Dying > 0 {
-		parts = append(parts, "dead letters wait")
-	}
-	for _, p := range s.Partitions {
-		if p.Note != "" {
-			parts = append(parts, p.Note)
-			break
-		}
-	}
-	if len(parts) == 0 {
-		return "ok"
-	}
-	return strings.Join(parts, ", ")
-}
-
-// OrderedQueues returns the queues of a topic that deliver in order by key. It finds those that the
-// client may describe.
-func OrderedQueues(ctx context.Context, c *Client, topic string) ([]Queue, error) {
+// queuesOf returns the queues of a topic that the client may describe, with their configs.
+func queuesOf(ctx context.Context, c *Client, topic string) (map[Queue]configList, error) {
 	groups, _ := ListGroups(ctx, c, nil, []string{TypeShare}) // brokers without share groups refuse this
 	var names []string
 	for _, g := range groups {
@@ -420,11 +380,41 @@ func OrderedQueues(ctx context.Context, c *Client, topic string) ([]Queue, error
 		return nil, nil
 	}
 	configs, err := groupConfigs(ctx, c, names...)
+	queues := map[Queue]configList{}
+	for group, list := range configs {
+		queues[Queue{topic, group}] = list
+	}
+	return queues, err
+}
+
+// OrderedQueues returns the queues of a topic that deliver in order by key. It finds those that the
+// client may describe.
+func OrderedQueues(ctx context.Context, c *Client, topic string) ([]Queue, error) {
+	queues, err := queuesOf(ctx, c, topic)
 	var ordered []Queue
-	for _, group := range names {
-		if configs[group].value(configOrder) == "key" {
-			ordered = append(ordered, Queue{topic, group})
+	for q, configs := range queues {
+		if configs.value(configOrder) == "key" {
+			ordered = append(ordered, q)
 		}
 	}
+	slices.SortFunc(ordered, func(x, y Queue) int { return cmp.Compare(x.Group, y.Group) })
 	return ordered, err
+}
+
+// IgnoresDelays reports whether it is known that no queue of a topic honours delays.
+func IgnoresDelays(ctx context.Context, c *Client, topic string) bool {
+	queues, err := queuesOf(ctx, c, topic)
+	for _, configs := range queues {
+		if configs.value(configDelays) == "true" {
+			return false
+		}
+	}
+	if err != nil || len(queues) > 0 {
+		return err == nil
+	}
+	// Only a user who may describe the cluster is shown all groups.
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeClusterAuthorizedOperations = true
+	resp, err := req.RequestWith(ctx, c.Client)
+	return err == nil && resp.ClusterAuthorizedOperations&(1<<kmsg.ACLOperationDescribe) != 0
 }

@@ -25,6 +25,8 @@ const (
 	configBackoff    = "fanfold.retry.backoff.ms"
 	configMaxBackoff = "fanfold.retry.backoff.max.ms"
 	configOrder      = "fanfold.delivery.order"
+	configMaxLocks   = "share.partition.max.record.locks"
+	configIsolation  = "share.isolation.level"
 	configDelays     = "fanfold.delivery.delays"
 )
 

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/queuemake"
+	"github.com/fanfold/fanfold/internal/units"
 )
 
 // QueueSpec is a queue to make. Nil and "" leave it to what there is, or to the broker.
@@ -24,6 +26,8 @@ type QueueSpec struct {
 	OrderByKey, Delays   *bool
 	DeadLetters          string // the topic for them; "": the usual one
 	NoDeadLetters        bool
+	Configs              []Setting // of the group
+	From                 *Position // where a new queue begins on a topic that has records; nil: with the oldest
 }
 
 // MadeQueue is what `queue create` tells.
@@ -32,23 +36,36 @@ type MadeQueue struct {
 	Group     string         `json:"group"`
 	DeadTopic string         `json:"dead_letter_topic"` // "": none
 	Created   []CreatedTopic `json:"created_topics"`
-	Existed   bool           `json:"existed"` // the group had begun with the topic before
-	Changes   []TopicChanged `json:"changes"` // configs of the group
-	Notes     []string       `json:"notes"`   // where it differs from what was asked for
+	Existed   bool           `json:"existed"`        // the group had begun with the topic before
+	Jobs      *int64         `json:"jobs,omitempty"` // that a new queue has from the records of its topic
+	Changes   []TopicChanged `json:"changes"`        // configs of the group
+	Notes     []string       `json:"notes"`          // where it differs from what was asked for
 }
 
 // MakeQueue makes a queue, or changes what the spec names in one that exists.
 func MakeQueue(ctx context.Context, c *Client, spec QueueSpec) (*MadeQueue, error) {
+	configs, err := spec.configs()
+	if err != nil {
+		return nil, err
+	}
+	first, err := spec.firstOffsets(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	notes, err := fitBackoff(ctx, c, spec.Group, configs)
+	if err != nil {
+		return nil, err
+	}
 	made, err := queuemake.Make(ctx, explaining{c}, queuemake.Spec{
 		Topic: spec.Topic, Group: spec.Group, Partitions: spec.Partitions, Replicas: spec.Replicas,
-		Configs: spec.configs(), DeadLetters: spec.DeadLetters, NoDeadLetters: spec.NoDeadLetters,
+		Configs: configs, First: first, DeadLetters: spec.DeadLetters, NoDeadLetters: spec.NoDeadLetters,
 	})
 	if err != nil {
 		return nil, explainMaking(err)
 	}
 	m := &MadeQueue{
 		Topic: spec.Topic, Group: spec.Group, DeadTopic: made.DeadTopic, Existed: made.Existed,
-		Created: []CreatedTopic{}, Changes: []TopicChanged{}, Notes: append([]string{}, made.Notes...),
+		Created: []CreatedTopic{}, Changes: []TopicChanged{}, Notes: append(notes, made.Notes...),
 	}
 	for _, t := range made.Created {
 		m.Created = append(m.Created, CreatedTopic{Name: t.Name, Result: "created", Partitions: t.Partitions, Replicas: int16(t.Replicas), ID: topicID(t.ID)})
@@ -56,11 +73,56 @@ func MakeQueue(ctx context.Context, c *Client, spec QueueSpec) (*MadeQueue, erro
 	for _, change := range made.Changes {
 		m.Changes = append(m.Changes, TopicChanged{change.Name, change.Before, change.After})
 	}
+	switch {
+	case m.Existed && spec.From != nil:
+		m.Notes = append(m.Notes, fmt.Sprintf("the queue has begun before, so --from does not count; move it with: fanfold queue rewind %s --to POSITION", spec.Args()))
+	case !m.Existed && !slices.ContainsFunc(m.Created, func(t CreatedTopic) bool { return t.Name == spec.Topic }):
+		partitions, _ := FindQueue(ctx, c, spec.Queue) // the queue is made, whether its jobs can be counted or not
+		s := QueueState{Partitions: partitions}
+		if s.sum(); s.Ready != nil {
+			m.Jobs = new(s.unfinished())
+		}
+	}
 	return m, nil
 }
 
+// firstOffsets returns the offsets that From stands for.
+func (s *QueueSpec) firstOffsets(ctx context.Context, c *Client) (map[int32]int64, error) {
+	if s.From == nil {
+		return nil, nil
+	}
+	topics, err := c.Admin.ListTopics(ctx, s.Topic)
+	if err != nil || topics[s.Topic].Err != nil { // a new topic has no records; making the queue tells of other errors
+		return nil, c.Explain(ctx, "look for topic "+s.Topic, err)
+	}
+	return offsetsAt(ctx, c, s.Topic, topics[s.Topic].Partitions.Numbers(), *s.From)
+}
+
+// fitBackoff raises the longest backoff in configs if it would cut the first one, unless both were
+// asked for.
+func fitBackoff(ctx context.Context, c *Client, group string, configs map[string]string) (notes []string, err error) {
+	notes = []string{}
+	first, _ := strconv.ParseInt(configs[configBackoff], 10, 64) // the brokers refuse what is no number
+	most, _ := strconv.ParseInt(configs[configMaxBackoff], 10, 64)
+	if first == 0 && most == 0 {
+		return notes, nil
+	}
+	has, _ := groupConfigs(ctx, c, group) // making the queue tells of an error
+	if _, named := configs[configBackoff]; !named {
+		first = has[group].number(configBackoff)
+	}
+	if most > 0 && first > most {
+		return nil, fmt.Errorf("the backoff of %s is longer than the longest backoff of %s; change --backoff or --max-backoff", units.FormatMillis(first), units.FormatMillis(most))
+	}
+	if now := has[group].number(configMaxBackoff); most == 0 && now > 0 && first > now {
+		configs[configMaxBackoff] = configs[configBackoff]
+		notes = append(notes, fmt.Sprintf("the longest backoff is raised to %s, so each wait is that long; for waits that grow, set --max-backoff", units.FormatMillis(first)))
+	}
+	return notes, nil
+}
+
 // configs returns the configs of the group that the spec names.
-func (s *QueueSpec) configs() map[string]string {
+func (s *QueueSpec) configs() (map[string]string, error) {
 	asked := map[string]string{}
 	for name, d := range map[string]*time.Duration{ConfigLock: s.Lock, configBackoff: s.Backoff, configMaxBackoff: s.MaxBackoff} {
 		if d != nil {
@@ -76,7 +138,13 @@ func (s *QueueSpec) configs() map[string]string {
 	if s.Deliveries != nil {
 		asked[ConfigDeliveries] = fmt.Sprint(*s.Deliveries)
 	}
-	return asked
+	for _, c := range s.Configs {
+		if _, twice := asked[c.Name]; twice || c.Name == configDeadTopic && (s.DeadLetters != "" || s.NoDeadLetters) {
+			return nil, fmt.Errorf("the config %s is given twice: by its own flag and by --config", c.Name)
+		}
+		asked[c.Name] = c.Value
+	}
+	return asked, nil
 }
 
 // explaining sends requests, and says in readable form why one got no answer.

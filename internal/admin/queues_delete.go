@@ -40,7 +40,7 @@ func DeleteQueue(ctx context.Context, c *Client, q Queue, how QueueDeletion) (*D
 	s := QueueState{Partitions: found[q]}
 	s.sum()
 	if s.Ready != nil {
-		left := *s.Ready + *s.Locked + *s.Delayed
+		left := s.unfinished()
 		d.Ready = &left
 	}
 	configs, err := groupConfigs(ctx, c, q.Group)

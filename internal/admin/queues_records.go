@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -15,7 +16,7 @@ import (
 
 // QueuedRecord is a record of a queue, and what it is doing there.
 type QueuedRecord struct {
-	State      string `json:"state"` // ready, locked, delayed or dead
+	State      string `json:"state"` // ready, locked, delayed, blocked or dead
 	Deliveries int16  `json:"deliveries"`
 	Until      *int64 `json:"until,omitempty"`      // when a lock or a delay ends, in ms since 1970
 	Member     string `json:"member_id,omitempty"`  // who has it
@@ -85,7 +86,7 @@ func topicDetail(ctx context.Context, c *Client, name string) (kadm.TopicDetail,
 // peekPartition reads records of one partition.
 func peekPartition(ctx context.Context, c *Client, q Queue, topic kadm.TopicDetail, p QueuePartition, states []string, most int) ([]QueuedRecord, error) {
 	left := int64(0) // records in those states
-	for state, n := range map[string]*int64{"ready": p.Ready, "locked": p.Locked, "delayed": p.Delayed, DeadState: p.Dying} {
+	for state, n := range map[string]*int64{"ready": p.Ready, "locked": p.Locked, "delayed": p.Delayed, "blocked": p.Blocked, DeadState: p.Dying} {
 		if n != nil && slices.Contains(states, state) {
 			left += *n
 		}
@@ -116,6 +117,17 @@ func queuedOf(r *kgo.Record, run queuewire.Run) QueuedRecord {
 		out.Until = &ms
 	}
 	return out
+}
+
+// DueAt returns from when a worker can get a job. ok is false if the job is finished or a worker has
+// it, or if it waits for another job.
+func DueAt(ctx context.Context, c *Client, q Queue, partition int32, offset int64) (at time.Time, ok bool, err error) {
+	p, err := lookAtPartition(ctx, c, q, partition, offset, 1)
+	if err != nil || len(p.runs) == 0 || p.runs[0].First != offset {
+		return at, false, err
+	}
+	run := p.runs[0]
+	return run.Until, run.State == queuewire.Ready || run.State == queuewire.Delayed, nil
 }
 
 // partitionReader reads records of a partition. It keeps its last fetch, because the next records

@@ -83,7 +83,7 @@ type PurgedQueue struct {
 	Topic  string `json:"topic"`
 	Group  string `json:"group"`
 	Result string `json:"result"` // purged, or would be purged
-	Jobs   int64  `json:"jobs"`   // that were ready or delayed before
+	Jobs   int64  `json:"jobs"`   // that were ready, delayed or blocked before
 	Locked int64  `json:"locked"` // by workers, and left to them
 }
 
@@ -108,7 +108,7 @@ func PurgeQueue(ctx context.Context, c *Client, q Queue, only *OffsetSpan, dryRu
 		}
 		spans = append(spans, s)
 		if p.Ready != nil {
-			purged.Jobs += *p.Ready + *p.Delayed
+			purged.Jobs += *p.Ready + *p.Delayed + *p.Blocked
 			purged.Locked += *p.Locked
 		}
 	}
@@ -132,13 +132,14 @@ func waiting(ctx context.Context, c *Client, q Queue, s OffsetSpan) (QueuePartit
 	if err != nil {
 		return p, err
 	}
-	var counts [queuewire.Finished + 1]int64
+	counts := map[queuewire.State]int64{}
 	for _, run := range p.runs {
 		if run.First <= s.First && s.Last <= run.Last {
 			counts[run.State] = s.Last - s.First + 1
 		}
 	}
-	p.Ready, p.Delayed, p.Locked = &counts[queuewire.Ready], &counts[queuewire.Delayed], &counts[queuewire.Locked]
+	p.Ready, p.Delayed = new(counts[queuewire.Ready]), new(counts[queuewire.Delayed])
+	p.Locked, p.Blocked = new(counts[queuewire.Locked]), new(counts[queuewire.Blocked])
 	return p, nil
 }
 
@@ -161,26 +162,17 @@ func RewindQueue(ctx context.Context, c *Client, q Queue, to Position, dryRun bo
 	} else if len(g.Members) > 0 {
 		return nil, GroupError(q.Group, kerr.NonEmptyGroup, "")
 	}
-	starts, ends, err := listLogs(ctx, c, []string{q.Topic})
-	if err != nil {
-		return nil, err
-	}
-	resolve, err := Resolve(ctx, c, []string{q.Topic}, to, starts, ends)
-	if err != nil {
-		return nil, err
-	}
-	moved, at := []RewoundPartition{}, map[int32]int64{}
+	var numbers []int32
 	for _, p := range partitions {
-		offset, err := resolve(TopicPartition{q.Topic, p.Partition})
-		if err != nil {
-			return nil, err
-		}
-		start, end := offsetOf(starts, q.Topic, p.Partition), offsetOf(ends, q.Topic, p.Partition)
-		if start != nil && end != nil {
-			offset = min(max(offset, *start), *end)
-		}
-		at[p.Partition] = offset
-		moved = append(moved, RewoundPartition{p.Partition, p.Start, offset})
+		numbers = append(numbers, p.Partition)
+	}
+	at, err := offsetsAt(ctx, c, q.Topic, numbers, to)
+	if err != nil {
+		return nil, err
+	}
+	moved := []RewoundPartition{}
+	for _, p := range partitions {
+		moved = append(moved, RewoundPartition{p.Partition, p.Start, at[p.Partition]})
 	}
 	if dryRun {
 		return moved, nil
@@ -191,4 +183,28 @@ func RewindQueue(ctx context.Context, c *Client, q Queue, to Position, dryRun bo
 		return nil, err
 	}
 	return moved, nil
+}
+
+// offsetsAt returns the offsets of a position in partitions of a topic, within their logs.
+func offsetsAt(ctx context.Context, c *Client, topic string, partitions []int32, to Position) (map[int32]int64, error) {
+	starts, ends, err := listLogs(ctx, c, []string{topic})
+	if err != nil {
+		return nil, err
+	}
+	resolve, err := Resolve(ctx, c, []string{topic}, to, starts, ends)
+	if err != nil {
+		return nil, err
+	}
+	at := map[int32]int64{}
+	for _, p := range partitions {
+		offset, err := resolve(TopicPartition{topic, p})
+		if err != nil {
+			return nil, err
+		}
+		if start, end := offsetOf(starts, topic, p), offsetOf(ends, topic, p); start != nil && end != nil {
+			offset = min(max(offset, *start), *end)
+		}
+		at[p] = offset
+	}
+	return at, nil
 }

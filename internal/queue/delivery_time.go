@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/units"
@@ -12,7 +13,7 @@ import (
 
 // Headers of a record that is to be delivered later. Their values are text.
 const (
-	deliverAt    = "fanfold.deliver.at"    // milliseconds since 1970, or a time as in RFC 3339
+	deliverAt    = "fanfold.deliver.at"    // milliseconds since 1970, or a time; without a zone it is UTC
 	deliverAfter = "fanfold.deliver.after" // after the record's timestamp: milliseconds, or a duration such as 90m
 	deliver      = "fanfold.deliver."
 )
@@ -53,12 +54,12 @@ func headerTime(key, text string, published time.Time) (time.Time, error) {
 	if len(text) > longestTime {
 		return time.Time{}, fmt.Errorf("%d bytes are too many for a time", len(text))
 	}
-	ms, notNumber := strconv.ParseInt(text, 10, 64)
+	ms, notNumber := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
 	switch {
 	case key == deliverAt && notNumber == nil:
 		return time.UnixMilli(ms), nil
 	case key == deliverAt:
-		return time.Parse(time.RFC3339, text)
+		return units.ParseTime(text, published.UTC()) // all nodes must agree
 	case notNumber == nil:
 		return published.Add(units.Millis(ms)), nil
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 func TestDeliveryTimes(t *testing.T) {
-	published := time.UnixMilli(1_700_000_000_000)
+	published := time.UnixMilli(1_700_000_000_000).In(time.FixedZone("east", 5*3600))
 	for _, c := range []struct {
 		key, value string
 		want       time.Duration // after published; 0: at once
@@ -27,6 +27,14 @@ func TestDeliveryTimes(t *testing.T) {
 		{"fanfold.deliver.at", published.Add(time.Hour).UTC().Format(time.RFC3339), time.Hour},
 		{"fanfold.deliver.at", "1600000000000", 0},
 		{"fanfold.deliver.at", "9223372036854775807", 365 * 24 * time.Hour},
+		{"fanfold.deliver.after", "2d", 48 * time.Hour},
+		{"fanfold.deliver.after", "1d12h", 36 * time.Hour},
+		{"fanfold.deliver.after", "PT1H", time.Hour},
+		{"fanfold.deliver.at", "2099-01-31T08:00Z", 365 * 24 * time.Hour},
+		{"fanfold.deliver.at", "2023-11-14T22:14Z", 40 * time.Second},
+		{"fanfold.deliver.at", "2023-11-14 22:14", 40 * time.Second},
+		{"fanfold.deliver.at", "2023-11-14 23:14:00.000+01:00", 40 * time.Second},
+		{"fanfold.deliver.at", "2023-11-14T23:14:00+0100", 40 * time.Second},
 		{"fanfold.deliver", "1500", 0},
 	} {
 		at, _ := deliveryTime([]record.RecordHeader{{Key: []byte(c.key), Value: []byte(c.value)}}, published)

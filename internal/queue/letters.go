@@ -51,6 +51,7 @@ type burial struct {
 	retry time.Time // write nothing before this time
 	pause time.Duration
 	said  string // the last error that was logged
+	why   string // the last reason why a dead letter was not written
 }
 
 // Limits for writing dead letters.
@@ -98,12 +99,15 @@ func (p *Partition) bury() {
 	b.busy = false
 	if err == nil {
 		b.pause, b.retry, b.said, b.idle = 0, time.Time{}, "", true
+		if !p.mu.share.Aside() {
+			b.why = ""
+		}
 		return
 	}
 	if p.ctx.Err() != nil {
 		return
 	}
-	b.known = false
+	b.known, b.why = false, err.Error()
 	b.pause = min(max(2*b.pause, firstBuryPause), longestBuryWait)
 	b.retry = p.hub.now().Add(b.pause)
 	if text := err.Error(); text != b.said && b.pause > time.Second {
@@ -271,7 +275,7 @@ func (p *Partition) setAside(ctx context.Context, place Place, l share.Letter, w
 		"group", p.key.Group, "topic", place.Source, "partition", p.key.Partition, "offset", l.Offset, "dead_letter_topic", place.Name, "error", why)
 	p.withShare(func(s *share.Partition) {
 		s.SetAside(l.Number, next)
-		p.mu.burial.takes = place.Takes
+		p.mu.burial.takes, p.mu.burial.why = place.Takes, why.Error()
 	})
 	return nil
 }

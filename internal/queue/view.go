@@ -40,6 +40,9 @@ func (p *Partition) View(ctx context.Context, from int64, runs int) (queuewire.V
 	p.mu.share.Tick(p.hub.now())
 	v := queuewire.View{Counts: p.counts(), Warning: p.mu.warning}
 	v.Unread = p.unread()
+	if why := p.mu.burial.why; v.Dead > 0 && why != "" {
+		v.Warning = "dead letters cannot be written, so their jobs stay in the queue: " + why
+	}
 	if runs > 0 {
 		for _, i := range p.mu.share.Look(p.hub.now(), from, runs) {
 			v.Runs = append(v.Runs, runOf(i))

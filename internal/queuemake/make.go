@@ -51,6 +51,7 @@ type Spec struct {
 	Configs              map[string]string // of the group
 	DeadLetters          string            // the topic for them
 	NoDeadLetters        bool
+	First                map[int32]int64 // where the group begins in partitions that it has not begun with; missing: at the oldest record
 	// ForWorker is for a worker that is about to join. A group that exists is left as it is, a new
 	// one begins where its config says, and a deleted queue is [ErrDeleted].
 	ForWorker bool
@@ -128,7 +129,7 @@ func Make(ctx context.Context, to kmsg.Requestor, spec Spec) (*Made, error) {
 	if spec.ForWorker {
 		return &m.made, nil
 	}
-	return &m.made, m.begin(ctx, topic, spec.Group, begun[spec.Topic])
+	return &m.made, m.begin(ctx, topic, spec.Group, begun[spec.Topic], spec.First)
 }
 
 func (m *maker) note(format string, args ...any) {
@@ -322,5 +323,5 @@ func (m *maker) ensureDeadTopic(ctx context.Context, partitions int32) error {
 	if err := m.setConfigs(ctx, kmsg.ConfigResourceTypeGroupConfig, name, changes, false); err != nil {
 		return err
 	}
-	return m.begin(ctx, t, name, nil)
+	return m.begin(ctx, t, name, nil, nil)
 }

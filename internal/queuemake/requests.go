@@ -243,9 +243,9 @@ func (b brokers) refuseOtherType(ctx context.Context, group string) error {
 	return nil
 }
 
-// begin has a group begin with the oldest record of the partitions that are not in begun. If the
-// group has members, they do that.
-func (b brokers) begin(ctx context.Context, t *Topic, group string, begun []int32) error {
+// begin has a group begin with the oldest record of the partitions that are not in begun, or at the
+// offsets in first. If the group has members, they do that.
+func (b brokers) begin(ctx context.Context, t *Topic, group string, begun []int32, first map[int32]int64) error {
 	list := kmsg.NewListOffsetsRequestTopic()
 	list.Topic = t.Name
 	for p := range t.Partitions {
@@ -271,7 +271,7 @@ func (b brokers) begin(ctx context.Context, t *Topic, group string, begun []int3
 	}
 	moved := kmsg.AlterShareGroupOffsetsRequestTopic{Topic: t.Name}
 	for _, p := range list.Partitions {
-		moved.Partitions = append(moved.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p.Partition, StartOffset: starts[p.Partition]})
+		moved.Partitions = append(moved.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p.Partition, StartOffset: max(starts[p.Partition], first[p.Partition])})
 	}
 	req := kmsg.NewPtrAlterShareGroupOffsetsRequest()
 	req.GroupID, req.Topics = group, append(req.Topics, moved)

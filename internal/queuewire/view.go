@@ -27,7 +27,8 @@ const MostRuns = 10_000
 type View struct {
 	Counts
 	Runs []Run
-	// Warning names the last record that was not delivered as its producer asked, and says why.
+	// Warning says why dead letters cannot be written. Otherwise it names the last record that was not
+	// delivered as its producer asked, and says why.
 	Warning string
 }
 

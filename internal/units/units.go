@@ -84,14 +84,24 @@ func FormatBytesExact(bytes int64) string {
 }
 
 // ParseDuration reads what time.ParseDuration reads and also days and weeks,
-// which are 24 and 168 hours: "7d", "1w2d", "1d12h", "-2d".
+// which are 24 and 168 hours: "7d", "1w2d", "1d12h", "-2d". It also reads the form of ISO 8601,
+// which Kafka's tools have: "PT1H30M", "P1DT12H".
 func ParseDuration(s string) (time.Duration, error) {
 	rest := strings.TrimSpace(s)
-	bad := fmt.Errorf("%q is not a duration; write for example 500ms, 30s, 1h30m, 7d or 2w", s)
+	bad := func() error {
+		return fmt.Errorf("%q is not a duration; write for example 500ms, 30s, 1h30m, 7d or 2w", s)
+	}
+	if period, iso := strings.CutPrefix(strings.ToUpper(rest), "P"); iso {
+		days, clock, timed := strings.Cut(period, "T")
+		if timed && clock == "" || strings.Trim(days, "0123456789WD") != "" || strings.Trim(clock, "0123456789.HMS") != "" {
+			return 0, bad()
+		}
+		rest = strings.ToLower(days + clock)
+	}
 	negative := strings.HasPrefix(rest, "-")
 	rest = strings.TrimPrefix(rest, "-")
 	if rest == "" || strings.ContainsAny(rest, "+- ") {
-		return 0, bad
+		return 0, bad()
 	}
 	var days float64
 	for _, u := range []struct {
@@ -103,8 +113,8 @@ func ParseDuration(s string) (time.Duration, error) {
 			continue
 		}
 		n, err := strconv.ParseFloat(number, 64)
-		if err != nil || n < 0 {
-			return 0, bad
+		if err != nil || strings.Trim(number, "0123456789.") != "" { // not NaN or Inf
+			return 0, bad()
 		}
 		days, rest = days+n*u.days, after
 	}
@@ -112,7 +122,7 @@ func ParseDuration(s string) (time.Duration, error) {
 	if rest != "" {
 		d, err := time.ParseDuration(rest)
 		if err != nil {
-			return 0, bad
+			return 0, bad()
 		}
 		total += float64(d)
 		if days == 0 { // exact: no detour by floating point

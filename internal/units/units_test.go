@@ -26,12 +26,13 @@ func TestParseDuration(t *testing.T) {
 	for in, want := range map[string]time.Duration{
 		"7d": 7 * day, "1w": 7 * day, "1w2d": 9 * day, "1d12h": 36 * time.Hour, "250ms": 250 * time.Millisecond,
 		"-2d": -2 * day, "-1h": -time.Hour, "1.5d": 36 * time.Hour, "0": 0, "1h30m": 90 * time.Minute,
+		"PT1H30M": 90 * time.Minute, "P1DT12H": 36 * time.Hour, "364d23h": 365*day - time.Hour,
 	} {
 		if got, err := ParseDuration(in); err != nil || got != want {
 			t.Errorf("ParseDuration(%q) = %v, %v; want %v", in, got, err, want)
 		}
 	}
-	for _, in := range []string{"", "-", "7", "d", "1d2w", "--1h", "1x", "999999w", "1d-1h"} {
+	for _, in := range []string{"", "-", "7", "d", "1d2w", "--1h", "1x", "999999w", "1d-1h", "NaNd", "P", "PT", "P1M"} {
 		if got, err := ParseDuration(in); err == nil {
 			t.Errorf("ParseDuration(%q) = %v, want an error", in, got)
 		}
@@ -53,7 +54,7 @@ func TestFormats(t *testing.T) {
 }
 
 func FuzzParse(f *testing.F) {
-	for _, s := range []string{"1GiB", "7d", "1w2d3h", "-1", "1.5MB", "9e99d", "1e3k"} {
+	for _, s := range []string{"1GiB", "7d", "1w2d3h", "-1", "1.5MB", "9e99d", "1e3k", "P1DT12H", "2099-01-31 08:00Z"} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
@@ -62,6 +63,7 @@ func FuzzParse(f *testing.F) {
 				t.Fatalf("%q = %d, written as %q, read as %d, %v", s, n, FormatBytesExact(n), back, err)
 			}
 		}
+		_, _ = ParseTime(s, time.Unix(0, 0)) // must not panic
 		if d, err := ParseDuration(s); err == nil && d >= time.Millisecond {
 			ms := d.Milliseconds()
 			if back, err := ParseDuration(FormatMillis(ms)); err != nil || back.Milliseconds() != ms {

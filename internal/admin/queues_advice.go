@@ -1,0 +1,156 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/units"
+)
+
+// advise says what is in the way of the queue, and what helps.
+func (s *QueueState) advise(now time.Time) {
+	q := Queue{s.Topic, s.Group}
+	s.Advice = []string{}
+	if s.Paused {
+		s.add("it is paused, and delivers nothing; go on with: fanfold queue resume %s", q.Args())
+	}
+	if count(s.Ready) > 0 && len(s.Members) == 0 {
+		text := ""
+		if s.Oldest != nil && count(s.Delayed) == 0 {
+			text = ", the oldest for " + AgeText(now.UnixMilli()-*s.Oldest)
+		}
+		s.add("%s, and there are no workers%s; work with: fanfold queue work %s --exec COMMAND", units.Plural(*s.Ready, "record")+" ready", text, q.Args())
+	}
+	s.adviseOnWaiting()
+	s.adviseOnDeadLetters()
+	if own := s.configs.find(configSpare); own != nil && own.MaybeValue() != "true" {
+		s.add("the retention or compaction of the topic removes records that nobody has worked on yet; keep them with: fanfold queue create %s", q.Args())
+	}
+	if first, most := s.configs.number(configBackoff), s.configs.number(configMaxBackoff); first > most {
+		s.add("its backoff of %s is cut to %s by %s; raise that with: fanfold queue create %s --max-backoff %[1]s", units.FormatMillis(first), units.FormatMillis(most), configMaxBackoff, q.Args())
+	}
+}
+
+func (s *QueueState) add(format string, args ...any) {
+	s.Advice = append(s.Advice, fmt.Sprintf(format, args...))
+}
+
+// adviseOnWaiting says why jobs are not delivered although there may be idle workers.
+func (s *QueueState) adviseOnWaiting() {
+	q := Queue{s.Topic, s.Group}
+	if full := s.atLockLimit(); len(full) > 0 {
+		s.add("partition %s: workers have the %s jobs that may be locked at a time, so they get no more; raise that with: fanfold queue create %s -c %s=NUMBER",
+			NumbersText(full), units.FormatCount(s.configs.number(configMaxLocks)), q.Args(), configMaxLocks)
+	}
+	if s.inTransaction > 0 {
+		s.add("an open transaction holds up %s; find it with: fanfold transaction list", units.Plural(s.inTransaction, "job"))
+	}
+	if byKey := count(s.Blocked) - s.inTransaction; byKey > 0 && s.configs.value(configOrder) == "key" {
+		s.add("earlier jobs with the same key hold up %s, and more workers do not help with those; see which with: fanfold queue peek %s", units.Plural(byKey, "job"), q.Args())
+	}
+	if count(s.Unread) > 0 {
+		s.add("the brokers are still reading %s; these count as ready until then, though some may be delayed or blocked", units.Plural(*s.Unread, "record"))
+	}
+	for _, p := range s.Partitions {
+		if p.Warning != "" {
+			s.add("partition %d: %s", p.Partition, p.Warning)
+		}
+	}
+}
+
+func (s *QueueState) adviseOnDeadLetters() {
+	q := Queue{s.Topic, s.Group}
+	if s.deadMissing {
+		s.add("its dead-letter topic %s does not exist, and records that are given up wait for it; create it with: fanfold queue create %s", s.DeadTopic, q.Args())
+	}
+	if count(s.Dying) > 0 && !s.deadMissing {
+		s.add("%s given up and not among the dead letters yet", units.Plural(*s.Dying, "record"))
+	}
+	if count(s.Dead) > 0 {
+		s.add("there are dead letters; see why with: fanfold queue peek %[1]s --state dead; have them worked on again with: fanfold queue redrive %[1]s", q.Args())
+	}
+	if s.deadUnread > 0 {
+		s.add("%s of %s were not read, because they are too many or cannot be read: if other queues use that topic too, some may be theirs", units.Plural(s.deadUnread, "dead letter"), s.DeadTopic)
+	}
+	if s.DeadTopic == "" {
+		s.add("it has no dead-letter topic: what is rejected, or delivered too often, is lost; give it one with: fanfold queue create %s --dead-letters dlq.%s", q.Args(), s.Topic)
+	}
+}
+
+// atLockLimit returns the partitions in which jobs are ready and no more may be locked.
+func (s *QueueState) atLockLimit() (partitions []int32) {
+	most := s.configs.number(configMaxLocks)
+	for _, p := range s.Partitions {
+		if most > 0 && count(p.Locked) >= most && count(p.Ready) > 0 {
+			partitions = append(partitions, p.Partition)
+		}
+	}
+	return partitions
+}
+
+// countInTransaction finds out how many of the blocked jobs are behind an open transaction.
+func (s *QueueState) countInTransaction(ctx context.Context, c *Client) {
+	if count(s.Blocked) == 0 || s.configs.value(configIsolation) != "read_committed" {
+		return
+	}
+	if s.configs.value(configOrder) != "key" {
+		s.inTransaction = *s.Blocked
+		return
+	}
+	// In this order, records that come in between do not count. Partitions that fail are left out.
+	ends, _ := c.Admin.ListEndOffsets(ctx, s.Topic)
+	stable, _ := c.Admin.ListCommittedOffsets(ctx, s.Topic)
+	for _, p := range s.Partitions {
+		if end, open := offsetOf(ends, s.Topic, p.Partition), offsetOf(stable, s.Topic, p.Partition); end != nil && open != nil {
+			s.inTransaction += min(max(0, *end-*open), count(p.Blocked))
+		}
+	}
+}
+
+// number is the value of a config that is a number, or 0.
+func (l configList) number(name string) int64 {
+	n, _ := strconv.ParseInt(l.value(name), 10, 64)
+	return n
+}
+
+// Status is a queue's state in a few words.
+func (s *QueueState) Status() string {
+	var parts []string
+	if s.Paused {
+		parts = append(parts, "paused")
+	}
+	if s.ofDead {
+		parts = append(parts, "dead letters")
+	} else if s.State == "Empty" && s.Ready != nil && *s.Ready > 0 {
+		parts = append(parts, "no workers")
+	}
+	if s.Dying != nil && *s.Dying > 0 {
+		parts = append(parts, "dead letters wait")
+	}
+	if len(s.atLockLimit()) > 0 {
+		parts = append(parts, "lock limit reached")
+	}
+	if count(s.Blocked) > 0 && count(s.Ready)+count(s.Locked) == 0 {
+		parts = append(parts, "blocked")
+	}
+	if count(s.Unread) > 0 {
+		parts = append(parts, "still counting")
+	}
+	if slices.ContainsFunc(s.Partitions, func(p QueuePartition) bool { return p.Warning != "" }) {
+		parts = append(parts, "warning")
+	}
+	for _, p := range s.Partitions {
+		if p.Note != "" {
+			parts = append(parts, p.Note)
+			break
+		}
+	}
+	if len(parts) == 0 {
+		return "ok"
+	}
+	return strings.Join(parts, ", ")
+}

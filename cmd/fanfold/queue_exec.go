@@ -34,7 +34,7 @@ const (
 // runJob runs a command for a job. If ctx ends before the command does, everything that the
 // command has started is ended. The error is an *exec.ExitError if the command has failed, and
 // another one if it could not be started.
-func runJob(ctx context.Context, command string, job *client.Message, variables []string, stdout, stderr io.Writer) error {
+func runJob(ctx context.Context, g *guard, command string, job *client.Message, variables []string, stdout, stderr io.Writer) error {
 	cmd, err := shellCommand(ctx, command)
 	if err != nil {
 		return err
@@ -45,8 +45,12 @@ func runJob(ctx context.Context, command string, job *client.Message, variables 
 	})
 	cmd.Env = append(inherited, variables...)
 	cmd.WaitDelay = killAfter
-	err = cmd.Run()
-	if ctx.Err() != nil && cmd.Process != nil {
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	defer g.watch(cmd.Process.Pid)()
+	err = cmd.Wait()
+	if ctx.Err() != nil {
 		killGroup(cmd.Process.Pid) // what the command has left behind
 	}
 	if errors.Is(err, exec.ErrWaitDelay) && ctx.Err() == nil {

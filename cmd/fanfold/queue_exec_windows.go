@@ -3,8 +3,10 @@ package main
 import (
 	"context"
 	"errors"
+	"os"
 	"os/exec"
 	"syscall"
+	"unsafe"
 
 	"golang.org/x/sys/windows"
 )
@@ -27,3 +29,37 @@ func shellCommand(ctx context.Context, command string) (*exec.Cmd, error) {
 
 // killGroup does nothing: what a command has started ends by itself.
 func killGroup(int) {}
+
+// guard is a job object. Windows ends the processes in it when the worker ends, however that happens.
+type guard struct{ job windows.Handle }
+
+func startGuard() (*guard, error) {
+	job, err := windows.CreateJobObject(nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	var limits windows.JOBOBJECT_EXTENDED_LIMIT_INFORMATION
+	limits.BasicLimitInformation.LimitFlags = windows.JOB_OBJECT_LIMIT_KILL_ON_JOB_CLOSE
+	_, err = windows.SetInformationJobObject(job, windows.JobObjectExtendedLimitInformation, uintptr(unsafe.Pointer(&limits)), uint32(unsafe.Sizeof(limits)))
+	return &guard{job}, err
+}
+
+// watch has a command end with the worker. That fails if the command has ended already.
+func (g *guard) watch(pid int) (done func()) {
+	if p, err := windows.OpenProcess(windows.PROCESS_SET_QUOTA|windows.PROCESS_TERMINATE, false, uint32(pid)); err == nil {
+		_ = windows.AssignProcessToJobObject(g.job, p)
+		_ = windows.CloseHandle(p)
+	}
+	return func() {}
+}
+
+func (g *guard) close() { _ = windows.CloseHandle(g.job) }
+
+// readerGone reports whether a file is a pipe whose other end is closed.
+func readerGone(f *os.File) bool {
+	if kind, _ := windows.GetFileType(windows.Handle(f.Fd())); kind != windows.FILE_TYPE_PIPE {
+		return false
+	}
+	var written uint32
+	return isClosedPipe(windows.WriteFile(windows.Handle(f.Fd()), nil, &written, nil))
+}

@@ -61,7 +61,8 @@ two variables name:
 After --max-deliveries of the queue (see: fanfold queue create) a job becomes a dead
 letter, and so does one that is rejected. While a command runs, the job stays its
 own, however long that takes. But a worker whose machine dies leaves the job to
-others, who may do it a second time.
+others, who may do it a second time. A command is ended if its worker is killed or
+has lost the job. If the worker's output is closed, it ends with an error.
 
 SIGTERM or Ctrl-C: running jobs finish, others go to other workers at once, and the
 worker ends. A second one ends the running jobs too, which come again.`,
@@ -81,7 +82,7 @@ worker ends. A second one ends the running jobs too, which come again.`,
 	flags.Var((*durationFlag)(&f.limit), "time-limit", "end a command that runs longer, which is a failure (default: no limit)")
 	addChoice(cmd, f.onFailure, "on-failure", "", "what becomes of a job whose command fails")
 	flags.Int64VarP(&f.count, "count", "n", 0, "end after this `number` of jobs")
-	flags.BoolVarP(&f.exit, "exit", "e", false, "end when no job is ready")
+	flags.BoolVarP(&f.exit, "exit", "e", false, "end when no job is ready, running, or due for a retry within 10s")
 	flags.BoolVar(&f.prefix, "prefix", false, "write the job's topic, partition and offset before each line that its command writes")
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "do not tell of each failure")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -131,6 +132,10 @@ func (a *app) work(ctx context.Context, q admin.Queue, f *workFlags) error {
 		return err
 	}
 	defer jobs.Close()
+	if w.guard, err = startGuard(); err != nil {
+		return fmt.Errorf("arrange that commands end with their worker: %w", err)
+	}
+	defer w.guard.close()
 	err = w.run(ctx, jobs)
 	a.note(w.summary())
 	return err
@@ -235,6 +240,9 @@ func (w *prefixLines) close() {
 
 // errNoCommand ends a worker whose command cannot be run: it would use up all jobs.
 var errNoCommand = errors.New("the command cannot be run, so the worker ends before it uses up more jobs")
+
+// errNoOutput ends a worker whose commands would all fail when they write.
+var errNoOutput = errors.New("the worker's output is closed, so it ends before its commands fail for that")
 
 // judge tells what becomes of a job, and why if its command has failed.
 func (f *workFlags) judge(err error, timedOut, killed bool) verdict {

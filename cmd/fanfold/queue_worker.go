@@ -7,7 +7,10 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
+	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -28,13 +31,16 @@ type worker struct {
 	killed         context.Context // its end is that of running commands
 	stdout, stderr io.Writer
 	began          time.Time
+	guard          *guard
 
 	taken, running atomic.Int64   // jobs
+	unanswered     atomic.Int64   // acknowledgements
 	answers        sync.WaitGroup // goroutines that wait for what the broker says to an acknowledgement
 	noFiles, late  sync.Once      // what is told once
 	mu             struct {
 		sync.Mutex
 		done, released, rejected, lost int64
+		retries                        map[jobPlace]bool // with --exit: jobs that were released here
 	}
 }
 
@@ -49,10 +55,11 @@ func (w *worker) run(ctx context.Context, c *client.Client) error {
 	})()
 	var looking sync.WaitGroup
 	if w.flags.exit {
+		w.mu.retries = map[jobPlace]bool{}
 		looking.Go(func() { end(w.awaitEmpty(taking)) })
 	}
-	err := c.Subscribe(taking, w.queue.Topic, func(_ context.Context, job *client.Message) error {
-		w.take(taking, job, end)
+	err := c.Subscribe(taking, w.queue.Topic, func(owned context.Context, job *client.Message) error {
+		w.take(taking, owned, job, end)
 		return nil
 	}, client.Options{Group: w.queue.Group, Concurrency: w.flags.concurrency})
 	cause := context.Cause(taking)
@@ -65,11 +72,14 @@ func (w *worker) run(ctx context.Context, c *client.Client) error {
 	return err
 }
 
-// take begins with a job, unless the worker is ending.
-func (w *worker) take(taking context.Context, job *client.Message, end context.CancelCauseFunc) {
+// take begins with a job, unless the worker is ending. owned ends if the job is lost.
+func (w *worker) take(taking, owned context.Context, job *client.Message, end context.CancelCauseFunc) {
+	if w.outputClosed() {
+		end(errNoOutput)
+	}
 	n := w.taken.Add(1)
 	if taking.Err() != nil || w.flags.count > 0 && n > w.flags.count {
-		job.Nack(time.Millisecond) // it was on its way
+		job.GiveBack() // it was on its way
 		return
 	}
 	w.running.Add(1)
@@ -77,84 +87,46 @@ func (w *worker) take(taking context.Context, job *client.Message, end context.C
 	if n == w.flags.count {
 		end(nil)
 	}
-	w.do(job, end)
+	w.do(owned, job, end)
 }
 
-const (
-	// emptyLook is how often to look whether a queue is empty.
-	emptyLook = 250 * time.Millisecond
-	// emptyLooks is how often it has to be found empty: a job may be on its way. Brokers that do
-	// not tell have the time to deliver one.
-	emptyLooks     = 2
-	emptyLooksMute = 8
-)
-
-// awaitEmpty returns when no job is ready and none is running.
-func (w *worker) awaitEmpty(ctx context.Context) error {
-	ticker := time.NewTicker(emptyLook)
-	defer ticker.Stop()
-	for looks, taken := 0, int64(0); ; {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return nil
-		}
-		if n := w.taken.Load(); n != taken || w.running.Load() > 0 {
-			looks, taken = 0, n
-			continue
-		}
-		empty, told, err := w.empty(ctx)
-		switch {
-		case ctx.Err() != nil:
-			return nil
-		case err != nil:
-			return err
-		case !empty:
-			looks = 0
-			continue
-		}
-		if looks++; looks == emptyLooksMute || told && looks == emptyLooks {
-			return nil
-		}
-	}
-}
-
-// empty reports whether no job is ready, as far as the brokers tell.
-func (w *worker) empty(ctx context.Context) (empty, told bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, w.app.timeout)
-	defer cancel()
-	partitions, err := admin.FindQueue(ctx, w.admin, w.queue)
-	told = true
-	for _, p := range partitions {
-		if p.Ready == nil {
-			told = false
-		} else if *p.Ready > 0 {
-			return false, true, nil
-		}
-	}
-	return err == nil, told, err
+// outputClosed reports whether nobody reads what commands write. They would fail for that, whatever
+// their job is.
+func (w *worker) outputClosed() bool {
+	return slices.ContainsFunc([]io.Writer{w.stdout, w.stderr}, func(out io.Writer) bool {
+		f, ok := out.(*os.File)
+		return ok && readerGone(f)
+	})
 }
 
 // do runs the command for a job, and says what becomes of the job.
-func (w *worker) do(job *client.Message, end context.CancelCauseFunc) {
+func (w *worker) do(owned context.Context, job *client.Message, end context.CancelCauseFunc) {
 	files, err := newJobFiles()
 	if err != nil {
 		w.noFiles.Do(func() { w.app.complain(err) })
 	}
-	ctx, cancel := w.killed, context.CancelFunc(func() {})
-	if w.flags.limit > 0 {
-		ctx, cancel = context.WithTimeout(ctx, w.flags.limit)
-	}
+	ctx, cancel := context.WithTimeout(w.killed, cmp.Or(w.flags.limit, math.MaxInt64))
+	defer context.AfterFunc(owned, cancel)()
 	stdout, stderr, close := w.output(job)
-	err = runJob(ctx, w.flags.command, job, append(jobVariables(job, w.queue.Group), files.variables()...), stdout, stderr)
+	err = runJob(ctx, w.guard, w.flags.command, job, append(jobVariables(job, w.queue.Group), files.variables()...), stdout, stderr)
 	close()
 	ended := ctx.Err() // before it was done
 	cancel()
 	v := w.flags.judge(err, errors.Is(ended, context.DeadlineExceeded), w.killed.Err() != nil)
-	if code, ran := exitCode(err); err != nil && ended == nil && (!ran || code == exitNotFound || code == exitNotAllowed) {
+	says := files.take()
+	switch code, ran := exitCode(err); {
+	case err == nil || ended != nil:
+	case w.outputClosed():
+		end(errNoOutput)
+		job.GiveBack()
+		return
+	case !ran:
+		end(fmt.Errorf("%w: %s", errNoCommand, v.why))
+		job.GiveBack()
+		return
+	case code == exitNotFound || code == exitNotAllowed:
 		end(fmt.Errorf("%w: %s", errNoCommand, v.why))
 	}
-	says := files.take()
 	if v.fate == jobDone && (says.delay > 0 || says.err != nil) {
 		w.late.Do(func() {
 			w.app.complain(fmt.Errorf("%s: exit status 0: the job is done, and the delay in %s does not count; end with 75 to have the job again (this is told once)", jobName(job), delayFile))
@@ -176,7 +148,11 @@ func (w *worker) conclude(job *client.Message, v verdict) {
 	default:
 		job.Release(v.delay, cmp.Or(v.reason, v.why))
 	}
-	w.answers.Go(func() { w.acknowledged(job, v, job.Wait(context.Background())) })
+	w.unanswered.Add(1)
+	w.answers.Go(func() {
+		defer w.unanswered.Add(-1)
+		w.acknowledged(job, v, job.Wait(context.Background()))
+	})
 }
 
 // exitCode is that of a command, or tells that it has not run.
@@ -209,7 +185,7 @@ func (w *worker) acknowledged(job *client.Message, v verdict, err error) {
 	switch {
 	case err != nil:
 		w.mu.lost++
-		w.app.complain(fmt.Errorf("%s: not acknowledged: its lock had run out, or the broker has changed; it comes again", jobName(job)))
+		w.app.complain(fmt.Errorf("%s: not acknowledged: it is no longer this worker's, because its lock ran out or the connection closed; it comes again", jobName(job)))
 		return
 	case v.fate == jobDone:
 		w.mu.done++
@@ -218,6 +194,9 @@ func (w *worker) acknowledged(job *client.Message, v verdict, err error) {
 		w.mu.rejected++
 	default:
 		w.mu.released++
+		if w.flags.exit {
+			w.mu.retries[jobPlace{job.Partition, job.Offset}] = true
+		}
 	}
 	if !w.flags.quiet {
 		w.app.complain(fmt.Errorf("%s: %s after delivery %d", jobName(job), v.text(), job.Deliveries()))

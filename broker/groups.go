@@ -196,5 +196,6 @@ func (g *groups) groupConfig(id string) group.GroupConfig {
 		ShareSessionTimeout:        units.Millis(int64(c.Share.SessionMillis)),
 		ShareHeartbeatInterval:     units.Millis(int64(c.Share.HeartbeatMillis)),
 		ShareAssignmentInterval:    units.Millis(int64(c.Share.AssignmentMillis)),
+		SharePaced:                 c.Share.Paced,
 	}
 }

@@ -167,6 +167,7 @@ type GroupConfig struct {
 	ShareSessionTimeout     time.Duration // share.session.timeout.ms
 	ShareHeartbeatInterval  time.Duration // share.heartbeat.interval.ms
 	ShareAssignmentInterval time.Duration // share.assignment.interval.ms
+	SharePaced              bool          // fanfold.delivery.paced
 }
 
 // Migration is group.consumer.migration.policy. It says in which direction a group with

@@ -117,7 +117,10 @@ func (m *Machine) assignShare(now time.Time, g *group) {
 		return
 	}
 	targets := map[string]partitionSet{}
-	heard := s.heardFrom()
+	heard, spread := s.heardFrom(), shareOut
+	if m.cfg.Group(g.id).SharePaced {
+		spread = shareOutPaced
+	}
 	for _, name := range s.topics() {
 		t, ok := m.topics.Topic(name)
 		if !ok || t.Partitions() == 0 {
@@ -130,7 +133,7 @@ func (m *Machine) assignShare(now time.Time, g *group) {
 			}
 		}
 		m.noteRead(g, t)
-		for i, partitions := range shareOut(readers, t.ID, s.begun(t)) {
+		for i, partitions := range spread(readers, t.ID, s.begun(t)) {
 			id := readers[i].id
 			targets[id] = append(targets[id], topicPartitions{id: t.ID, partitions: partitions})
 		}

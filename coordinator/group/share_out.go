@@ -15,6 +15,26 @@ const leastReaders = 2
 // one until heartbeats are missing.
 const mostOfReader = 1000
 
+// In a paced group each member reads all partitions, so that none is idle while jobs wait in a
+// partition of others. That holds up to these numbers: each fetch looks at all partitions of its
+// member, and the coordinator stores each pair of a member and a partition.
+const (
+	mostPacedPartitions = 256
+	mostPacedPairs      = 50_000
+)
+
+// shareOutPaced is shareOut for a paced group.
+func shareOutPaced(readers []*shareMember, topic [16]byte, partitions int) [][]int32 {
+	if partitions > mostPacedPartitions || partitions*len(readers) > mostPacedPairs {
+		return shareOut(readers, topic, partitions)
+	}
+	all := make([]int32, partitions)
+	for p := range all {
+		all[p] = int32(p)
+	}
+	return slices.Repeat([][]int32{all}, len(readers))
+}
+
 // sharing spreads the partitions of a topic over the members of a share group that read it.
 type sharing struct {
 	ofReader    [][]int32 // the partitions of each reader

@@ -113,3 +113,14 @@ func BenchmarkShareOut(b *testing.B) {
 		})
 	}
 }
+
+// In a paced group no member is idle while jobs wait in a partition of others.
+func TestShareOutPaced(t *testing.T) {
+	readers := []*shareMember{{id: "a"}, {id: "b"}, {id: "c"}}
+	if got := fmt.Sprint(shareOutPaced(readers, [16]byte{1}, 4)); got != "[[0 1 2 3] [0 1 2 3] [0 1 2 3]]" {
+		t.Errorf("three members read %s", got)
+	}
+	if got := len(shareOutPaced(readers, [16]byte{1}, 300)[0]); got != 200 {
+		t.Errorf("a member reads %d of 300 partitions", got)
+	}
+}

@@ -58,6 +58,7 @@ func (s *Server) queueReports(coordinator int32) []queueReport {
 			Ended: stats.Accepted + stats.Released + stats.Rejected + stats.TimedOut,
 			Work:  advice.Work{Records: stats.Work, Seconds: stats.WorkSeconds},
 			Ready: stats.Ready, Locked: stats.Locked, Delayed: stats.Delayed, Oldest: stats.Oldest, Running: stats.Running,
+			Blocked: stats.Blocked, Unread: stats.Unread, Renewed: stats.Renewed,
 		}}
 		for p := range stats.Partitions {
 			r.Partitions = append(r.Partitions, p)
@@ -195,6 +196,9 @@ func addReading(sums map[int32]*advice.LeaderReading, l *advice.LeaderReading) {
 	sum.Ready += l.Ready
 	sum.Locked += l.Locked
 	sum.Delayed += l.Delayed
+	sum.Blocked += l.Blocked
+	sum.Unread += l.Unread
+	sum.Renewed += l.Renewed
 	sum.Running += l.Running
 	if sum.Oldest.IsZero() || !l.Oldest.IsZero() && l.Oldest.Before(sum.Oldest) {
 		sum.Oldest = l.Oldest

@@ -30,6 +30,9 @@ func (h *HTTPServer) routeGroups(mux *http.ServeMux) {
 	mux.Handle("GET /v1/groups/{group}/advice", h.guard(http.HandlerFunc(h.groupAdvice)))
 	mux.Handle("POST "+keda.Path, h.guard(&keda.Scaler{Done: h.closing, Advice: func(ctx context.Context, group string) (*advice.Advice, error) {
 		b, err := h.advice(ctx, group)
+		if errors.Is(err, kerr.GroupIDNotFound) {
+			return nil, keda.ErrNoGroup
+		}
 		if err != nil {
 			_, text := protocol.ErrorOf(err)
 			return nil, errors.New(text)

@@ -208,6 +208,9 @@ func writeNumbers(out io.Writer, g *advice.Advice) {
 	if g.Delayed > 0 {
 		line("delayed", "%s", units.FormatCount(g.Delayed))
 	}
+	if g.Blocked > 0 {
+		line("blocked", "%s", units.FormatCount(g.Blocked))
+	}
 	line("oldest", "%s", adviceAge(g.Oldest))
 	if g.Processing == nil {
 		line("takes", "not known yet")

@@ -25,6 +25,7 @@ type Advice struct {
 	Waiting   int64   `json:"waiting"`
 	InFlight  int64   `json:"in_flight"`
 	Delayed   int64   `json:"delayed"`
+	Blocked   int64   `json:"blocked"`        // behind a record with their key, or behind an open transaction
 	Oldest    float64 `json:"oldest_seconds"` // age of the oldest record that is not finished
 
 	// Processing and Processing95 are the average processing time of a record and the time
@@ -64,7 +65,7 @@ var States = []State{Unknown, Paused, Nobody, Stuck, Poison, Growing, Old, Idle,
 type Sample struct {
 	At time.Time
 
-	Came    int64 // records that were published
+	Came    int64 // records that were published for now, or whose time has come
 	Done    int64 // records that are finished for good
 	Failed  int64 // deliveries that failed: released, rejected or not acknowledged in time
 	Ended   int64 // all deliveries that ended
@@ -72,6 +73,8 @@ type Sample struct {
 	Ready   int64 // records that wait for a consumer
 	Locked  int64 // records that consumers work on
 	Delayed int64 // records for a later time
+	Blocked int64 // records behind another with their key, or behind an open transaction
+	Renewed int64 // records of Locked whose consumers extend their locks
 	// Running is how many seconds the Locked records have been worked on so far, all together.
 	Running float64
 	Oldest  time.Duration
@@ -82,7 +85,7 @@ type Sample struct {
 	// at a time. 0 means that the group is a share group, which has no such limit.
 	Partitions int
 	Behind     int   // partitions that the group is behind in
-	Blocked    int64 // records of Ready in partitions that do not move
+	Standing   int64 // records of Ready in partitions that do not move
 
 	Paused bool
 	Drain  time.Duration // in which a backlog should be gone; 0: DefaultDrain

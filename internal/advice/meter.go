@@ -36,6 +36,9 @@ type LeaderReading struct {
 	Work                Work
 
 	Ready, Locked, Delayed int64
+	Blocked                int64   // behind a record with their key, or behind an open transaction
+	Unread                 int64   // of Ready: they may turn out to be delayed or blocked
+	Renewed                int64   // of Locked: their locks were extended
 	Running                float64 // seconds that the locked records have been worked on so far, all together
 	Oldest                 time.Time
 	Busy                   []uint64 // the members that have records, as hashes of their ids
@@ -47,6 +50,8 @@ type Meter struct {
 	last       time.Time
 	partitions map[place]*progress
 	leaders    map[int32]LeaderReading
+	notDue     int64 // records that no consumer could help with at the last reading
+	overcount  int64 // by how many these had grown more than records had come
 }
 
 type place struct {
@@ -95,7 +100,7 @@ func (m *Meter) Read(r *Reading) Sample {
 		}
 	}
 	if s.Done > 0 {
-		s.Stalled, s.Blocked = w.stalled, w.blocked
+		s.Stalled, s.Standing = w.stalled, w.blocked
 	}
 	return s
 }
@@ -154,11 +159,15 @@ func (w *walk) partition(p *PartitionReading, last *progress) *progress {
 // was started anew begins at 0.
 func (m *Meter) readLeaders(r *Reading, s *Sample) {
 	busy, leaders := map[uint64]bool{}, make(map[int32]LeaderReading, len(r.Leaders))
+	unread := int64(0)
 	for _, l := range r.Leaders {
 		leaders[l.Node] = l
 		s.Ready += l.Ready
 		s.Locked += l.Locked
 		s.Delayed += l.Delayed
+		s.Blocked += l.Blocked
+		s.Renewed += l.Renewed
+		unread += min(l.Unread, l.Ready)
 		s.Running += l.Running
 		if !l.Oldest.IsZero() {
 			s.Oldest = max(s.Oldest, r.At.Sub(l.Oldest))
@@ -189,5 +198,23 @@ func (m *Meter) readLeaders(r *Reading, s *Sample) {
 			leaders[node] = l
 		}
 	}
+	m.leaveOutLater(s, unread)
 	m.leaders, s.Busy = leaders, len(busy)
+}
+
+// leaveOutLater makes records count when a consumer can get them, and not when they are published.
+func (m *Meter) leaveOutLater(s *Sample, unread int64) {
+	s.Ready -= unread
+	notDue := s.Delayed + unread
+	if s.Ready+s.Locked == 0 {
+		notDue += s.Blocked // they wait for a later time or a transaction
+		s.Oldest = 0
+	}
+	if m.leaders != nil {
+		// The ends of the partitions were read a moment earlier. So the next reading may have records
+		// that are counted here already.
+		came := s.Came - (notDue - m.notDue)
+		s.Came, m.overcount = max(0, came-m.overcount), max(0, -came)
+	}
+	m.notDue = notDue
 }

@@ -25,26 +25,26 @@ const (
 
 // verdict is a state that may follow the present one.
 type verdict struct {
-	state  State
-	reason string
-	since  time.Time
+	state State
+	since time.Time
 }
 
-// judge finds the state. Something wrong must last before it counts.
+// judge finds the state. Something wrong must last before it counts. The reason is always that of
+// this moment, as the figures are.
 func (t *Tracker) judge(a *Advice, s *Sample) {
-	if s.Done > 0 || s.Ready+s.Locked == 0 || s.Consumers == 0 || s.Paused || t.moved.IsZero() {
+	if s.Done > 0 || s.Renewed > 0 || s.Ready+s.Locked == 0 || s.Consumers == 0 || s.Paused || t.moved.IsZero() {
 		t.moved = s.At
 	}
 	state, reason := t.assess(a, s)
 	if state != t.next.state {
 		t.next.since = s.At
 	}
-	t.next.state, t.next.reason = state, reason
+	t.next.state = state
 	switch {
 	case state == t.now.state, t.now.state == "", t.now.state == Watching, state == OK, state == Idle, s.At.Sub(t.next.since) >= stateAfter:
 		t.now = t.next
 	}
-	a.State, a.Reason, a.Since = t.now.state, t.now.reason, t.now.since
+	a.State, a.Reason, a.Since = t.now.state, reason, t.now.since
 }
 
 // assess says what is the case at this moment.
@@ -68,10 +68,15 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 		return Watching, "it has been watched for less than a minute"
 	case t.needed > s.Consumers && s.Ready > 0:
 		return Growing, t.tooFew(a, s)
-	case s.Oldest >= oldAfter*s.Drain && s.Ready > 0 && s.Delayed == 0:
+	case s.Oldest >= oldAfter*s.Drain && s.Ready > 0 && s.Delayed+s.Renewed == 0:
 		return Old, fmt.Sprintf("the oldest record that is not finished is %s old", age(s.Oldest))
 	case a.Needed < s.Consumers && s.At.Sub(t.behind) >= emptyFor:
+		if s.Blocked > 0 {
+			return Idle, fmt.Sprintf("no record has had to wait for a consumer for %s", age(s.At.Sub(t.behind)))
+		}
 		return Idle, fmt.Sprintf("nothing has had to wait for %s", age(s.At.Sub(t.behind)))
+	case s.Blocked > s.Ready+s.Locked:
+		return OK, waits(s.Blocked) + " for earlier ones with the same key, or for an open transaction"
 	case s.Ready+s.Locked == 0 && a.Arriving == 0:
 		return OK, "nothing comes, and nothing waits"
 	}
@@ -84,9 +89,9 @@ func (t *Tracker) tooFew(a *Advice, s *Sample) string {
 	if a.Arriving >= can {
 		return fmt.Sprintf("%s, and %s can do %s", comes(a.Arriving), consumers(s.Consumers), often(can))
 	}
-	left := seconds(float64(s.Ready) / (can - a.Arriving))
+	left := seconds(float64(s.Ready+s.Blocked) / (can - a.Arriving))
 	if left > s.Drain {
-		return fmt.Sprintf("%s, which takes %s another %s", waits(s.Ready), consumers(s.Consumers), age(left))
+		return fmt.Sprintf("%s, which takes %s another %s", waits(s.Ready+s.Blocked), consumers(s.Consumers), age(left))
 	}
 	return fmt.Sprintf("%s, and %s have little left for more", comes(a.Arriving), consumers(s.Consumers))
 }
@@ -105,21 +110,21 @@ func (t *Tracker) limit(a *Advice, s *Sample) {
 	}
 }
 
-// sentence is the advice for people.
-func sentence(a *Advice) string {
+// sentence is the advice for people. now is what is the case at this moment.
+func sentence(a *Advice, now State) string {
 	var lead string
 	switch {
-	case a.State == Unknown:
+	case now == Unknown:
 		return "There is no advice yet: " + a.Reason + "."
-	case a.State == Watching:
+	case now == Watching:
 		return "There is no advice yet: " + a.Reason + "."
-	case a.State == Paused:
+	case now == Paused:
 		return "It does not matter how many consumers there are: " + a.Reason + "."
-	case a.State == Stuck:
+	case now == Stuck:
 		return "See what the consumers do before you start more: " + a.Reason + "."
-	case a.State == Poison:
+	case now == Poison:
 		return "See to the records that fail before you start more consumers: " + a.Reason + "."
-	case a.Consumers == 0 && a.State == Nobody:
+	case a.Consumers == 0 && now == Nobody:
 		lead = "Start " + consumers(a.Needed)
 	case a.Consumers == 0:
 		return "No consumer is needed at the moment: " + a.Reason + "."
@@ -127,7 +132,7 @@ func sentence(a *Advice) string {
 		lead = fmt.Sprintf("Run %s instead of %d", consumers(a.Needed), a.Consumers)
 	case a.Needed < a.Consumers:
 		lead = fmt.Sprintf("%s would do instead of %d", consumers(a.Needed), a.Consumers)
-	case a.State == Growing:
+	case now == Growing:
 		lead = "More consumers would not help"
 	default:
 		lead = "Keep " + consumers(a.Needed)

@@ -64,6 +64,7 @@ func (t *Tracker) Add(s Sample) Advice {
 	if s.Missing != "" { // the numbers of before are better than none
 		before := t.before
 		s.Ready, s.Locked, s.Delayed, s.Oldest, s.Partitions = before.Ready, before.Locked, before.Delayed, before.Oldest, before.Partitions
+		s.Blocked, s.Renewed = before.Blocked, before.Renewed
 	}
 	first := t.began.IsZero()
 	if first {
@@ -88,7 +89,7 @@ func (t *Tracker) Add(s Sample) Advice {
 	}
 	a := Advice{
 		Consumers: s.Consumers, Needed: t.needed, Partitions: s.Partitions, Drain: s.Drain.Seconds(),
-		Arriving: rate, Waiting: s.Ready, InFlight: s.Locked, Delayed: s.Delayed, Oldest: s.Oldest.Seconds(),
+		Arriving: rate, Waiting: s.Ready, InFlight: s.Locked, Delayed: s.Delayed, Blocked: s.Blocked, Oldest: s.Oldest.Seconds(),
 	}
 	if s.Consumers == 0 && s.Ready+s.Locked == 0 && rate == 0 && s.Missing == "" {
 		a.Needed = 0 // nobody is there, and nobody has to come
@@ -103,7 +104,7 @@ func (t *Tracker) Add(s Sample) Advice {
 	}
 	t.limit(&a, &s)
 	t.judge(&a, &s)
-	a.Text = sentence(&a)
+	a.Text = sentence(&a, t.next.state)
 	return a
 }
 
@@ -171,7 +172,7 @@ func (t *Tracker) decide(s *Sample, rate float64) {
 		}
 		fewer.high, fewer.best = max(fewer.high, w.high), max(fewer.best, w.best)
 	}
-	drained := float64(s.Ready-s.Blocked)*t.pace <= float64(s.Consumers)*soon.Seconds()
+	drained := float64(s.Ready-s.Standing)*t.pace <= float64(s.Consumers)*soon.Seconds()
 	switch {
 	case count(more.low, s.Partitions) > t.needed:
 		t.needed = count(more.best, s.Partitions)
@@ -188,7 +189,7 @@ func (t *Tracker) want(s *Sample, rate float64) want {
 	}
 	chance := 2 * math.Sqrt(1/max(t.came, 1)+spread/max(t.worked, 1)) // two standard deviations
 	steady := rate * t.pace * headroom
-	ready := float64(s.Ready - s.Blocked) // more consumers do not help what is blocked
+	ready := float64(s.Ready + s.Blocked - s.Standing) // more consumers do not help a partition that stands still
 	ready -= min(ready, steady, waitByChance)
 	backlog := min(ready*t.pace/s.Drain.Seconds(), ready/max(1, t.atOnce))
 	if s.Partitions > 0 {
@@ -198,10 +199,14 @@ func (t *Tracker) want(s *Sample, rate float64) want {
 	if ready > 0 {
 		w.low = w.best // the queue itself shows that more are needed
 	}
+	enough := math.Inf(1)
 	if s.At.Sub(t.behind) >= watchFor { // consumers that keep up are enough
-		enough := float64(s.Consumers)
-		w.low, w.best, w.high = min(w.low, enough), min(w.best, enough), min(w.high, enough)
+		enough = float64(s.Consumers)
 	}
+	if s.Blocked > 0 { // of each key only one record can be worked on
+		enough = min(enough, float64(s.Ready+s.Locked)/max(1, t.atOnce))
+	}
+	w.low, w.best, w.high = min(w.low, enough), min(w.best, enough), min(w.high, enough)
 	return w
 }
 

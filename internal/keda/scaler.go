@@ -1,6 +1,7 @@
 package keda
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -26,6 +27,9 @@ const (
 	// streamInterval is how often such a trigger is looked at.
 	streamInterval = 5 * time.Second
 )
+
+// ErrNoGroup is the error of [Scaler.Advice] for a group that does not exist.
+var ErrNoGroup = errors.New("there is no such group")
 
 // Scaler answers KEDA (http.Handler).
 type Scaler struct {
@@ -98,14 +102,19 @@ func (s *Scaler) call(w http.ResponseWriter, r *http.Request) error {
 	}
 	switch method {
 	case "GetMetricSpec":
-		return writeMessage(w, metric(metricName, 1))
+		// Kubernetes divides the metric by this target, and rounds up.
+		each, err := strconv.Atoi(cmp.Or(metadata["consumersPerPod"], "1"))
+		if err != nil || each < 1 {
+			return &status{invalidArgument, fmt.Sprintf("consumersPerPod is %q; it must be a whole number from 1 on", metadata["consumersPerPod"])}
+		}
+		return writeMessage(w, metric(metricName, each))
 	case "StreamIsActive":
 		return s.stream(w, r, group)
 	case "IsActive", "GetMetrics":
 	default:
 		return &status{unimplemented, fmt.Sprintf("there is no method %q", method)}
 	}
-	a, err := s.Advice(r.Context(), group)
+	a, err := s.advice(r.Context(), group)
 	if err != nil {
 		return err
 	}
@@ -116,6 +125,16 @@ func (s *Scaler) call(w http.ResponseWriter, r *http.Request) error {
 		return &status{unavailable, a.Reason}
 	}
 	return writeMessage(w, metric(name, a.Needed))
+}
+
+// advice asks for one consumer if the group does not exist. A group without members expires, and
+// then only a new member can find out whether records wait.
+func (s *Scaler) advice(ctx context.Context, group string) (*advice.Advice, error) {
+	a, err := s.Advice(ctx, group)
+	if errors.Is(err, ErrNoGroup) {
+		return &advice.Advice{State: advice.Nobody, Needed: 1, Waiting: 1}, nil
+	}
+	return a, err
 }
 
 // active reports whether a workload should have at least one replica. While that is not
@@ -140,7 +159,7 @@ func (s *Scaler) stream(w http.ResponseWriter, r *http.Request, group string) er
 	tick := time.NewTicker(streamInterval)
 	defer tick.Stop()
 	for told, last := false, false; ; {
-		a, err := s.Advice(r.Context(), group)
+		a, err := s.advice(r.Context(), group)
 		if err != nil {
 			return err
 		}

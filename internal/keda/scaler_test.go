@@ -56,6 +56,9 @@ func (recorder) SetWriteDeadline(time.Time) error { return nil }
 func TestScaler(t *testing.T) {
 	now := advice.Advice{State: advice.Growing, Consumers: 2, Needed: 7, Waiting: 5}
 	s := &Scaler{Advice: func(_ context.Context, group string) (*advice.Advice, error) {
+		if group == "expired" {
+			return nil, ErrNoGroup
+		}
 		if group != "workers" {
 			return nil, errors.New("100 % unknown")
 		}
@@ -78,6 +81,9 @@ func TestScaler(t *testing.T) {
 		{"GetMetrics", metrics, advice.Unknown, nil, "14"},
 		{"GetMetrics", workers, advice.Growing, nil, "3"},
 		{"IsActive", ref("group", "none"), advice.Growing, nil, "14"},
+		{"IsActive", ref("group", "expired"), advice.Growing, []byte{8, 1}, "0"},
+		{"GetMetricSpec", ref("group", "workers", "consumersPerPod", "4"), advice.Growing, metric("consumers", 4), "0"},
+		{"GetMetricSpec", ref("group", "workers", "consumersPerPod", "0"), advice.Growing, nil, "3"},
 		{"IsActive", ref(), advice.Growing, nil, "3"},
 		{"IsActive", []byte{255}, advice.Growing, nil, "3"},
 		{"Elsewhere", workers, advice.Growing, nil, "12"},

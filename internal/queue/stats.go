@@ -28,6 +28,7 @@ type Stats struct {
 	share.Counters                  // since the node was started
 	Partitions       map[int32]bool // the ones that are led here
 	Running          float64        // seconds that the locked records have been worked on so far, all together
+	Renewed          int64          // locked records whose locks were extended. Only StatsOf fills it
 	// Busy has a hash of the id of each member that has records. Only StatsOf fills it.
 	Busy map[uint64]bool
 }
@@ -78,11 +79,10 @@ func (h *Hub) stats(ages bool, wanted func(Queue) bool) map[Queue]*Stats {
 		if s == nil {
 			continue
 		}
-		counts, running, start, ok := p.stats(s.Busy)
+		counts, start, ok := p.stats(s)
 		if !ok {
 			continue
 		}
-		s.Running += running
 		s.Partitions[p.key.Partition] = true
 		s.Ready += counts.Ready
 		s.Locked += counts.Locked
@@ -99,26 +99,28 @@ func (h *Hub) stats(ages bool, wanted func(Queue) bool) map[Queue]*Stats {
 	return all
 }
 
-// stats also adds the members that have records to busy, if that is not nil.
-func (p *Partition) stats(busy map[uint64]bool) (c queuewire.Counts, running float64, start int64, ok bool) {
+// stats also adds what it knows of the locked records to s.
+func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
 	p.mu.Lock()
 	defer p.unlock()
 	if p.usable() != nil {
-		return c, 0, 0, false
+		return c, 0, false
 	}
 	p.mu.share.LogStarts(p.log.LogStartOffset()) // nobody may have read since then
 	p.mu.share.Tick(p.hub.now())
 	p.readAhead()
 	c = p.counts()
 	c.Unread = p.unread()
-	if busy != nil {
+	s.Running += p.mu.share.Running(p.hub.now())
+	if s.Busy != nil {
+		s.Renewed += p.mu.share.Renewed()
 		for member := range p.mu.share.Owners {
 			h := fnv.New64a()
 			_, _ = h.Write([]byte(member)) // never fails
-			busy[h.Sum64()] = true
+			s.Busy[h.Sum64()] = true
 		}
 	}
-	return c, p.mu.share.Running(p.hub.now()), p.mu.share.Start(), true
+	return c, p.mu.share.Start(), true
 }
 
 // Age returns the age of the oldest record that is not finished.

@@ -31,6 +31,16 @@ func (p *Partition) Has(member string) (all, unrenewed int64) {
 	return 0, 0
 }
 
+// Renewed returns how many acquired records have locks that their members have extended.
+func (p *Partition) Renewed() (records int64) {
+	for h, o := range p.owners {
+		if h.in.ID == "" {
+			records += o.records - o.unrenewed
+		}
+	}
+	return records
+}
+
 // Owners yields the members that have acquired records.
 func (p *Partition) Owners(yield func(member string) bool) {
 	for h := range p.owners {

@@ -25,9 +25,7 @@ func TestQueueManual(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for language, prepare := range map[string]func(t *testing.T, program string) (command []string){
-		"java": javaWorker, "python": pythonWorker, "c": cWorker,
-	} {
+	for language, prepare := range workerLanguages {
 		t.Run(language, func(t *testing.T) {
 			queue := "numbers-" + language
 			b := suite.broker
@@ -61,6 +59,11 @@ func TestQueueManual(t *testing.T) {
 			}
 		})
 	}
+}
+
+// workerLanguages make a program ready to run, and return its command.
+var workerLanguages = map[string]func(t *testing.T, program string) (command []string){
+	"java": javaWorker, "python": pythonWorker, "c": cWorker,
 }
 
 // written writes a program to a file of that name.

@@ -36,3 +36,4 @@ rd_kafka_message_t *rd_kafka_messages_get(rd_kafka_messages_t *, size_t index);
 void rd_kafka_messages_destroy(rd_kafka_messages_t *);
 int rd_kafka_share_acknowledge_type(rd_kafka_share_t *, const rd_kafka_message_t *, int type);
 rd_kafka_error_t *rd_kafka_share_commit_async(rd_kafka_share_t *);
+rd_kafka_error_t *rd_kafka_share_consumer_close(rd_kafka_share_t *);

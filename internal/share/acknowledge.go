@@ -163,7 +163,9 @@ func (p *Partition) check(member string, acks []Acknowledgement) *Error {
 			return &Error{InvalidRecordState, "the group does not let its members extend locks (share.renew.acknowledge.enable)"}
 		}
 		in := a.Options.Transaction
-		if in.ID != "" && a.First < p.start { // others may do without an error, but results must not be published twice
+		// Kafka gives no error for finished records. But results must not be published twice, and a
+		// member that renews must learn that it has to stop.
+		if a.First < p.start && (in.ID != "" || slices.Contains(a.Types[:a.index(min(a.Last, p.start-1))+1], Renew)) {
 			return &Error{InvalidRecordState, fmt.Sprintf("offset %d is finished: its lock ran out, and another member has accepted it", a.First)}
 		}
 		for r := range overlapping(p.runs.at, max(a.First, p.start), a.Last) {

@@ -631,6 +631,22 @@ func TestRenewal(t *testing.T) {
 	}
 }
 
+// A member that renews a record which another member has finished learns that it has lost it.
+func TestRenewalOfAFinishedRecord(t *testing.T) {
+	now := time.Unix(1_700_000_000, 0)
+	p := New(now, Config{LockDuration: 30 * time.Second, DeliveryLimit: 5, MaxAcquired: 10}, State{})
+	p.Acquire(now, "other", Reading{To: 1, Batches: []Read{{}}}, Limits{MaxRecords: 1})
+	for _, c := range []struct {
+		member  string
+		says    Type
+		refused bool
+	}{{"other", Accept, false}, {"late", Renew, true}, {"late", Accept, false}} {
+		if _, err := p.Acknowledge(now, c.member, []Acknowledgement{{Types: []Type{c.says}}}, nil); (err != nil) != c.refused {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
 // tinyPages makes pages so small that a few records fill them.
 func tinyPages(t *testing.T) {
 	usual := sizes

@@ -120,6 +120,11 @@ func (cc *configChange) apply(ctx context.Context, kind kmsg.ConfigResourceType,
 		if err := cc.client.checkDeadLetterTopic(ctx, name, ops); err != nil {
 			return err
 		}
+		for _, config := range []string{"fanfold.delivery.paced", "fanfold.delivery.delays.invalid"} {
+			if named[config] && cc.srv.node.Image().FeatureLevel() < node.QueueStateLevel {
+				return protocol.Errorf(kerr.InvalidConfig, "%s can be changed when all nodes run a release that supports it", config)
+			}
+		}
 	}
 	if named[configs.PurgeRequiresDelete] && cc.srv.node.Image().FeatureLevel() < node.QueueRightsLevel {
 		return protocol.Errorf(kerr.InvalidConfig, "%s can be changed when all nodes run a release that supports it", configs.PurgeRequiresDelete)

@@ -171,3 +171,19 @@ func TestAcceptInTransactionIsRefused(t *testing.T) {
 	a.epoch--
 	wantCode(t, "long id", a.acceptIn(&payer{id: strings.Repeat("x", 256)}, 0), kerr.InvalidRequest)
 }
+
+// A node of an earlier release could not honour these configs.
+func TestNewGroupConfigsWaitForAllNodes(t *testing.T) {
+	n := newTestNode(t)
+	n.mu.machine = cluster.NewMachine()
+	n.mustPropose(&cluster.BootstrapCluster{ClusterID: testClusterID, FeatureLevel: node.QueueStateLevel - 1, TimeMs: 1})
+	n.mustPropose(&cluster.RegisterNode{Node: cluster.Node{
+		ID: 1, Directory: [16]byte{1}, MinFeatureLevel: lowestFeatureLevel, MaxFeatureLevel: node.QueueStateLevel,
+		Listeners: []cluster.Listener{{Name: DefaultListener, Host: "kafka.example", Port: 9092}},
+	}})
+	c := dial(t, testServer(t, n, Config{}))
+	wantCode(t, "paced", setGroupConfig(c, "fanfold.delivery.paced", "true"), kerr.InvalidConfig)
+	wantCode(t, "invalid delays", setGroupConfig(c, "fanfold.delivery.delays.invalid", "reject"), kerr.InvalidConfig)
+	n.mustPropose(&cluster.RaiseFeatureLevel{Level: node.QueueStateLevel})
+	wantCode(t, "paced", setGroupConfig(c, "fanfold.delivery.paced", "true"), nil)
+}

@@ -120,14 +120,11 @@ func (r *reader) watchTopic(ctx context.Context, topic string) error {
 	var id [16]byte
 	for failures := 0; ; {
 		t, err := describeTopic(ctx, r.kafka, topic)
-		if ctx.Err() != nil {
-			return nil
-		}
 		if hopeless := o.hopeless(err, time.Now()); hopeless != nil {
 			return fmt.Errorf("subscribe: %w", hopeless)
 		}
 		if err != nil {
-			if failures++; failures == 2 {
+			if failures++; failures == 2 && ctx.Err() == nil {
 				r.client.log.Warn("a topic cannot be read; waiting for it", "topic", topic, "cause", err)
 			}
 		} else if id != [16]byte{} && id != t.TopicID {

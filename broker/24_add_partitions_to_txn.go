@@ -91,7 +91,10 @@ func (s *Server) addToTransaction(ctx context.Context, asked *kmsg.AddPartitions
 		Wait: concurrentShort, // other transactions of the request wait too
 	}
 	refused := map[transaction.Partition]int16{}
-	image := s.node.Image()
+	image, lags := s.imageFor(ctx, asked)
+	if lags != nil {
+		return all(kerr.CoordinatorLoadInProgress.Code)
+	}
 	for _, t := range asked.Topics {
 		for _, number := range t.Partitions {
 			p := transaction.Partition{Topic: t.Topic, Number: number}

@@ -74,6 +74,25 @@ func TestMarkerOfUnknownTopicWaitsForMetadata(t *testing.T) {
 	})
 }
 
+// A coordinator that knows an earlier topic of the same name catches up before a partition of the new
+// one joins a transaction. Otherwise it would write the marker to the old topic.
+func TestJoinOfATopicThatWasMadeAgain(t *testing.T) {
+	s, n, old := laggingBroker(t)
+	n.old.Store(n.testNode.Image())
+	n.mustPropose(&cluster.DeleteTopic{ID: old.ID})
+	again := n.topic("jobs", 1, nil)
+	asked := kmsg.AddPartitionsToTxnRequestTransaction{
+		TransactionalID: "t", Topics: []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: "jobs", Partitions: []int32{0}}},
+	}
+	asked.Topics[0].UnknownTags.Set(tagJoinTopicID, again.ID[:])
+	n.cutOff.Store(true)
+	wantCode(t, "join", s.addToTransaction(t.Context(), &asked, 2, joinsVersion)("jobs", 0), kerr.CoordinatorLoadInProgress)
+	n.cutOff.Store(false)
+	if s.addToTransaction(t.Context(), &asked, 2, joinsVersion); n.Image().Topic("jobs").ID != again.ID {
+		t.Error("the coordinator still knows the old topic")
+	}
+}
+
 func TestShareGroupBeginsByCurrentConfig(t *testing.T) {
 	s, n, topic := laggingBroker(t)
 	must(t, n.CatchUp(t.Context()))

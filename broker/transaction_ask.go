@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/coordinator/transaction"
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/internal/shard"
@@ -107,6 +109,26 @@ type joinQuestion struct {
 	done chan error
 }
 
+// tagJoinTopicID is a tag of a topic in AddPartitionsToTxn between nodes: its id. Transactions name
+// topics by name. A coordinator that knew an earlier topic of that name would write the marker there.
+const tagJoinTopicID = 10000
+
+// imageFor returns metadata that is not older than that of the node which asks about a transaction,
+// as far as its topics go.
+func (s *Server) imageFor(ctx context.Context, asked *kmsg.AddPartitionsToTxnRequestTransaction) (*cluster.Image, error) {
+	image, lags := s.node.Image(), false
+	for i := range asked.Topics {
+		known := image.Topic(asked.Topics[i].Topic)
+		asked.Topics[i].UnknownTags.Each(func(tag uint32, id []byte) {
+			lags = lags || tag == tagJoinTopicID && (known == nil || !bytes.Equal(known.ID[:], id))
+		})
+	}
+	if lags {
+		return s.currentImage(ctx)
+	}
+	return image, nil
+}
+
 // mostJoins is how many questions one request has at most.
 const mostJoins = 1000
 
@@ -114,11 +136,16 @@ const mostJoins = 1000
 func (t *transactions) askJoins(node int32, list []joinQuestion, done func()) {
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
 	req.Version = joinsVersion
+	image := t.srv.node.Image()
 	for _, q := range list {
 		one := kmsg.NewAddPartitionsToTxnRequestTransaction()
 		one.TransactionalID, one.ProducerID, one.ProducerEpoch, one.VerifyOnly = q.ID, q.Producer.ID, q.Producer.Epoch, !q.add
 		for _, p := range q.Partitions {
-			one.Topics = append(one.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: p.Topic, Partitions: []int32{p.Number}})
+			topic := kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: p.Topic, Partitions: []int32{p.Number}}
+			if known := image.Topic(p.Topic); known != nil {
+				topic.UnknownTags.Set(tagJoinTopicID, known.ID[:])
+			}
+			one.Topics = append(one.Topics, topic)
 		}
 		req.Transactions = append(req.Transactions, one)
 	}

@@ -26,6 +26,7 @@ type Queue struct {
 	Workers int  // each with a connection of its own, to one partition
 	Poll    int  // records that a worker takes at a time, about; 1: exactly one
 	Delays  bool // records may be for a later time, which only Fanfold knows
+	Paced   bool // the broker paces the workers, which only Fanfold does
 }
 
 // ShareWorkers connects the workers of a queue. Each accepts what it has with its next
@@ -73,6 +74,9 @@ func (q *Queue) begin(ctx context.Context) ([]queuePartition, error) {
 	set("share.auto.offset.reset", "earliest")
 	if q.Delays {
 		set("fanfold.delivery.delays", "true")
+	}
+	if q.Paced {
+		set("fanfold.delivery.paced", "true")
 	}
 	alter := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	alter.Resources = append(alter.Resources, resource)

@@ -49,6 +49,8 @@ const (
 	records64        = "records_s_64"
 	records256       = "records_s_256"
 	queueGrowth      = "growth"
+	pacedRatio       = "paced_ratio"
+	delaysRatio      = "paced_delays_ratio"
 	peakMiB          = "peak_mib"
 	residentMiB      = "resident_mib"
 	writtenRatio     = "written_ratio"
@@ -105,6 +107,8 @@ var metrics = []metric{
 	{records64, "64 workers", "1/s", 0, true},
 	{records256, "256 workers", "1/s", 0, true},
 	{queueGrowth, "least growth from one number of workers to the next", "", 2, true},
+	{pacedRatio, "paced / plain", "", 2, true},
+	{delaysRatio, "paced with delays, as a new queue / plain", "", 2, true},
 	{peakMiB, "peak memory", "MiB", 0, false},
 	{residentMiB, "memory", "MiB", 0, false},
 	{writtenRatio, "written / payload", "", 2, false},

@@ -43,6 +43,10 @@ var queueWorkloads = []workload{
 		name: "queue-workers", title: "1 to 256 workers take records of 1 KiB one by one from one partition", systems: []string{fanfold}, warm: true,
 		targets: []target{limit(queueGrowth, 0.95)}, plots: []string{queueGrowth}, run: queueWorkers, bare: true,
 	},
+	{
+		name: "queue-paced", title: "16 workers take 500 records of 1 KiB at a time: what pacing and delays cost", systems: []string{fanfold}, warm: true,
+		targets: []target{limit(pacedRatio, 0.8)}, plots: []string{pacedRatio}, run: queuePaced, bare: true,
+	},
 }
 
 var (
@@ -197,6 +201,22 @@ var queueSteps = []struct {
 	workers int
 	metric  string
 }{{1, records1}, {4, records4}, {16, records16}, {64, records64}, {256, records256}}
+
+// queuePaced compares a plain group with a paced one, and with one that also reads each record for
+// its delay.
+func queuePaced(t *turn) (measured, error) {
+	var rates [3]float64
+	topic := t.topic
+	for i := range rates {
+		t.topic = fmt.Sprintf("%s-%d", topic, i)
+		r, _, err := t.workOff(bench.Queue{Workers: 16, Poll: 500, Paced: i > 0, Delays: i > 1}, queuePartitions, 2*polledRecords)
+		if err != nil {
+			return measured{}, err
+		}
+		rates[i] = r.RecordsPerSecond
+	}
+	return measured{Values: sample{recordsPerSecond: rates[0], pacedRatio: rates[1] / rates[0], delaysRatio: rates[2] / rates[0]}}, nil
+}
 
 // queueWorkers is whether more workers are ever slower than fewer.
 func queueWorkers(t *turn) (measured, error) {

@@ -96,6 +96,15 @@ const (
 	// StateGrows: the state of a queue is larger than its open jobs explain.
 	StateGrows
 
+	// TakenAway: a worker has lost a job whose lock it had renewed.
+	TakenAway
+
+	// DeliveryUsedUp: a delivery counts although its worker gave the job back without starting it.
+	DeliveryUsedUp
+
+	// Hoarded: a worker got more jobs than it can start before their locks run out.
+	Hoarded
+
 	anomalyKinds
 )
 
@@ -111,7 +120,7 @@ func (k AnomalyKind) String() string {
 		"epoch changed", "commit went back", "commit that nobody made",
 		"redelivered", "two workers", "delivery count went back", "unfinished",
 		"dead letter missing", "two dead letters", "dead letter of an accepted record", "key out of order",
-		"vanished", "stalled", "state grows",
+		"vanished", "stalled", "state grows", "taken away", "delivery used up", "hoarded",
 	}[k]
 }
 

@@ -11,6 +11,7 @@ import (
 type PromiseOptions struct {
 	Ordered      []string      // queues with order by key
 	Lock         time.Duration // the shortest time for which a job is its worker's
+	JobTime      time.Duration // the least that a job takes, if workers do one at a time; 0: not known
 	MaxAnomalies int           // how many are kept; all are counted
 }
 
@@ -39,6 +40,11 @@ func CheckPromises(opts PromiseOptions, events []Event) *Report {
 			c.orderByKeyHolds()
 		}
 		c.troubleStaysLocal()
+		c.jobBelongsToItsWorker()
+		c.onlyStartedJobsCount()
+		if opts.JobTime > 0 {
+			c.nobodyHoardsJobs()
+		}
 	}
 	return r
 }

@@ -22,6 +22,13 @@ func TestPromises(t *testing.T) {
 		return e
 	}
 	end, purge, redrive, restore := Event{Kind: Left}, Event{Kind: Purged}, Event{Kind: Redriven}, Event{Kind: Restored}
+	with := func(e Event, number int64) Event {
+		e.Number = number
+		return e
+	}
+	renew1, release1, failed := with(said(Renew, 1), 100), said(Release, 1), Event{Kind: FetchFailed}
+	refused1 := renew1
+	refused1.Outcome = Refused
 	const nothing = anomalyKinds
 	for name, c := range map[string]struct {
 		want   AnomalyKind
@@ -46,6 +53,13 @@ func TestPromises(t *testing.T) {
 		"two at a time":           {KeyOrder, []Event{put1, put2, get1, get2, done1, done2, end}},
 		"redriven later":          {nothing, []Event{put1, put2, get1, reject1, letter1, get2, done2, redrive, get1, done1, end}},
 		"passed after a redrive":  {KeyOrder, []Event{put1, get1, reject1, letter1, redrive, put2, get2, done2, get1, done1, end}},
+		"renewed and delivered":   {TakenAway, []Event{put1, get1, renew1, get1, done1, end}},
+		"renewed and refused":     {TakenAway, []Event{put1, get1, renew1, refused1, done1, end}},
+		"renewed long before":     {nothing, []Event{put1, get1, with(renew1, 10), get1, done1, end}},
+		"renewed and released":    {nothing, []Event{put1, get1, renew1, release1, get1, done1, end}},
+		"given back":              {nothing, []Event{put1, with(get1, 1), open(release1), with(get1, 1), done1, end}},
+		"given back and counted":  {DeliveryUsedUp, []Event{put1, with(get1, 1), open(release1), with(get1, 2), done1, end}},
+		"given back and lost":     {nothing, []Event{put1, with(get1, 1), open(release1), failed, with(get1, 2), done1, end}},
 		"does not finish":         {Stalled, []Event{put1, {Kind: Left, Number: 1}}},
 		"stands still":            {Stalled, []Event{put1, {Kind: Calm, Start: 1}, get1, done1, end}},
 		"finished jobs take room": {StateGrows, []Event{end, {Kind: StateSize, Number: 1 << 20}}},

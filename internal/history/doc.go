@@ -39,6 +39,8 @@
 //   - Jobs with one key are delivered in their order and one at a time, also after a redrive ([KeyOrder]).
 //   - Without faults each queue goes on, whatever is wrong with single jobs ([Stalled]). Its state grows
 //     only with the jobs that are open ([StateGrows]).
+//   - A job stays its worker's for as long as it was renewed ([TakenAway]). A job that was given back
+//     keeps its deliveries ([DeliveryUsedUp]). No worker gets more than it can start in time ([Hoarded]).
 //
 // # What to record
 //

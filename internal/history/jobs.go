@@ -19,10 +19,13 @@ const (
 	// time after the end of the test. Such a job must be confirmed, and nobody may remove it.
 	Published EventKind = iota + 1
 
-	// Delivered gave Job, from a record with Stamp in the topic TopicID, to the worker Client.
+	// Delivered gave Job, from a record with Stamp in the topic TopicID, to the worker Client. Number
+	// is its delivery count, or 0.
 	Delivered
 
-	// Settled is the Verdict of the worker Client about Job.
+	// Settled is the Verdict of the worker Client about Job. With Open it has not started the job.
+	// Number is how long a renewed lock lasts, or 0. Such a worker also records a release when it closes
+	// its connection.
 	Settled
 
 	// DeadLetter is a dead letter of Job that was written at End. With Open, nobody has finished
@@ -52,11 +55,14 @@ const (
 
 	// StateSize is the Number of bytes that the state of one partition of the queue has then.
 	StateSize
+
+	// FetchFailed is a fetch of a worker whose answer may have had jobs, and was lost.
+	FetchFailed
 )
 
 // String is the kind's name.
 func (k EventKind) String() string {
-	return [...]string{"", "published", "delivered", "settled", "dead letter", "purged", "deleted", "rewound", "redriven", "restored", "calm", "left", "state size"}[k]
+	return [...]string{"", "published", "delivered", "settled", "dead letter", "purged", "deleted", "rewound", "redriven", "restored", "calm", "left", "state size", "fetch failed"}[k]
 }
 
 // Event is something that a publisher, a worker or an operator did or saw. Its kind says which fields

@@ -124,6 +124,13 @@ func (o *operator) startClients() {
 func (o *operator) startWorkers(q *operatedQueue) {
 	c := newClients()
 	o.workers[q] = c
+	if o.steady != nil {
+		for range 7 {
+			k := &steadyWorker{Steady: *o.steady, w: o.w, client: o.w.newClient(), rng: o.w.derive(), topic: &q.Topic}
+			c.wg.Go(func() { k.run(c.ctx) })
+		}
+		return
+	}
 	for range 2 {
 		k := o.w.newWorker(&q.Topic)
 		c.wg.Go(func() { k.run(c.ctx) })
@@ -174,6 +181,9 @@ func (o *operator) calm() {
 // judgeOperated checks the promises, and writes the events as text.
 func (s Simulation) judgeOperated(r *Result, w *workload) error {
 	opts := history.PromiseOptions{Lock: lockTime, MaxAnomalies: 20}
+	if s.Steady != nil {
+		opts.Lock, opts.JobTime = steadyLock, steadyJob
+	}
 	for _, q := range operatedQueues() {
 		if q.ordered {
 			opts.Ordered = append(opts.Ordered, q.group())

@@ -28,6 +28,7 @@ type operator struct {
 	w      *workload
 	rng    *rand.Rand
 	queues []*operatedQueue
+	steady *Steady // nil: the workers are of the usual kind
 
 	busy   atomic.Bool
 	acting sync.WaitGroup
@@ -42,9 +43,13 @@ type operator struct {
 	held       bool // a redrive has failed
 }
 
-func newOperator(w *workload) *operator {
+func newOperator(w *workload, steady *Steady) *operator {
 	w.events = &history.Events{}
-	return &operator{w: w, rng: w.derive(), queues: operatedQueues(), workers: map[*operatedQueue]*clients{}}
+	o := &operator{w: w, rng: w.derive(), queues: operatedQueues(), steady: steady, workers: map[*operatedQueue]*clients{}}
+	if steady != nil {
+		o.queues = []*operatedQueue{{Topic: Topic{Name: "slow", Partitions: 1}}}
+	}
+	return o
 }
 
 // restoreFault is the name of the one action that happens between the phases.
@@ -144,7 +149,9 @@ func (o *operator) createQueues(ctx context.Context) error {
 		if err == nil && q.troubled {
 			err = client.CreateTopic(ctx, q.letters(), q.Partitions, -1, map[string]string{"max.message.bytes": strconv.Itoa(deadLetterBytes)})
 		}
-		if err == nil && !q.late {
+		if err == nil && o.steady != nil {
+			_, err = o.insist(q.create(admin.QueueSpec{Lock: new(steadyLock), Deliveries: new(100)}))
+		} else if err == nil && !q.late {
 			_, err = o.insist(q.create(admin.QueueSpec{Lock: new(lockTime), Deliveries: new(4), OrderByKey: &q.ordered, Delays: &q.troubled}))
 		}
 		if err == nil && q.troubled {

@@ -77,6 +77,9 @@ func TestPlantedBrokenPromises(t *testing.T) {
 			Nodes: 1, Faults: []string{"poison batch"},
 			Serve: replacingIn(func(p *partition.Partition) broker.Replica { return poisonedReplica{p} }, "troubled"),
 		}, history.Stalled, true},
+		{"a worker loses its job", Simulation{Nodes: 1, Faults: []string{"cut"}, Steady: &Steady{}}, history.TakenAway, false},
+		{"a job that is given back uses a delivery", Simulation{Nodes: 1, Faults: []string{"clock step"}, Steady: &Steady{Silent: true}}, history.DeliveryUsedUp, false},
+		{"workers are not paced", Simulation{Nodes: 1, Faults: []string{"restart"}, Steady: &Steady{Unpaced: true}}, history.Hoarded, false},
 	} {
 		if p.slow && !longtest.Full("FANFOLD_SIM_PLANTED") {
 			continue

@@ -38,10 +38,17 @@ func (o *operator) newPublisher(q *operatedQueue) *publisher {
 
 func (p *publisher) run(ctx context.Context) {
 	defer p.client.Close()
-	for wait.For(ctx, time.Duration(p.rng.ExpFloat64()*float64(150*time.Millisecond))) {
+	for wait.For(ctx, p.pause()) {
 		jobs, err := p.publish(ctx, false)
 		p.note(jobs, outcomeOf(err == nil))
 	}
+}
+
+func (p *publisher) pause() time.Duration {
+	if p.o.steady != nil {
+		return steadyBurst
+	}
+	return time.Duration(p.rng.ExpFloat64() * float64(150*time.Millisecond))
 }
 
 // publishLater publishes the one job that is for a time after the run. There is no fault yet, so an
@@ -98,7 +105,11 @@ func (p *publisher) batch(partition int32, later bool) ([]byte, []history.Event)
 		panic(fmt.Sprintf("simtest: %v", err))
 	}
 	var jobs []history.Event
-	for range 1 + p.rng.IntN(4) {
+	count := 1 + p.rng.IntN(4)
+	if p.o.steady != nil {
+		count += 3
+	}
+	for range count {
 		p.jobs++
 		e := history.Event{Kind: history.Published, Job: history.ValueOf(p.number, p.jobs), Stamp: time.Now().UnixMilli()}
 		e.Key = fmt.Sprintf("customer-%d-%d", partition, p.rng.IntN(12))

@@ -48,6 +48,9 @@ type Simulation struct {
 	// Operator makes it a run of other queues and nothing else, with an operator whose actions
 	// count as faults.
 	Operator bool
+	// Steady, with Operator, makes it a run of one queue with slow jobs, whose workers never die.
+	// The operator's actions must not be among the Faults.
+	Steady *Steady
 
 	// TLS has the nodes encrypt what they say to each other.
 	TLS bool
@@ -208,7 +211,7 @@ func (s Simulation) run(r *Result, files runFiles) (err error) {
 	w.moving = len(s.Faults) == 0
 	f := newFaults(c, s.Seed)
 	if s.Operator {
-		f.operator = newOperator(w)
+		f.operator = newOperator(w, s.Steady)
 	}
 	f.choose(s.Faults)
 	defer func() {

@@ -96,6 +96,17 @@ func TestOperatedQueues(t *testing.T) {
 	})
 }
 
+// TestSlowJobs is the same with workers that keep their jobs while brokers restart and fail. Connections
+// are not cut: a broker that sees a worker's connection end takes its jobs back.
+func TestSlowJobs(t *testing.T) {
+	simulateSeeds(t, func(seed uint64, nodes int) Simulation {
+		return Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 2, Operator: true, Steady: &Steady{}, Faults: []string{
+			"kill", "blackout", "power loss of all", "restart", "pause", "disk errors", "lagging metadata", "isolation", "split",
+			"succession", "lost replica", "clock step",
+		}}
+	})
+}
+
 func simulateSeeds(t *testing.T, simulationOf func(seed uint64, nodes int) Simulation) {
 	t.Helper()
 	seed := longtest.Seed(t, "FANFOLD_SIM_SEED")

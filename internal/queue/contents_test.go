@@ -1,11 +1,14 @@
 package queue
 
 import (
+	"context"
 	"encoding/binary"
 	"hash/crc32"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/fanfold/fanfold/internal/queuewire"
 	"github.com/fanfold/fanfold/internal/share"
@@ -129,5 +132,46 @@ func TestCountsBeforeAnyWorkerAsks(t *testing.T) {
 			t.Errorf("%+v", v.Counts)
 		}
 		r.want("a", 3*mostSeen, 3*mostSeen+3)
+	})
+}
+
+// unanswered stores dead letters, and loses its answers until it is mended.
+type unanswered struct {
+	DeadLetters
+	mended atomic.Bool
+}
+
+func (u *unanswered) Write(ctx context.Context, p share.Producer, batch []byte) (int64, error) {
+	_, _ = u.DeadLetters.Write(ctx, p, batch)
+	return 0, errLost
+}
+
+func (u *unanswered) Last(ctx context.Context, p share.Producer) (int32, error) {
+	if last, err := u.DeadLetters.Last(ctx, p); last < 0 || u.mended.Load() {
+		return last, err
+	}
+	return 0, errLost
+}
+
+// A redrive can read a dead letter before the queue knows that it is stored.
+func TestRedriveBeforeTheDeadLetterIsConfirmed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		jobs := newTestLog(t)
+		jobs.publish(record.None, "job")
+		r := newRig(t, &testStore{}, jobs, share.Config{DeadLetters: true})
+		letters := &unanswered{DeadLetters: r.hub.cfg.DeadLetters}
+		r.hub.cfg.DeadLetters = letters
+		r.want("a", 0)
+		r.Acknowledge("a", []share.Acknowledgement{{Types: []share.Type{share.Reject}}}, func(error) {})
+		time.Sleep(time.Minute) // the pauses between attempts are long by then
+		letters.mended.Store(true)
+		if r.BringBack(t.Context(), 0, 0, 0) != nil {
+			synctest.Wait()
+			if err := r.BringBack(t.Context(), 0, 0, 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(time.Minute)
+		r.want("b", 0)
 	})
 }

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -133,10 +134,20 @@ func (p *Partition) BringBack(ctx context.Context, first, last int64, hold time.
 	if start, end := p.log.LogStartOffset(), p.log.HighWatermark(); first < start || last >= end || first > last {
 		return protocol.Errorf(kerr.OffsetOutOfRange, "the log has the offsets %d to %d, not all from %d to %d", start, end-1, first, last)
 	}
-	return p.steer(ctx, func(s *share.Partition, token any) (done bool) {
+	var refused error
+	err := p.steer(ctx, func(s *share.Partition, token any) (done bool) {
+		if s.InLine(first, last) {
+			refused, p.mu.burial.retry = errUnconfirmed, time.Time{}
+			return true
+		}
 		return s.BringBack(p.hub.now(), first, last, hold, token)
 	})
+	return cmp.Or(err, refused)
 }
+
+// errUnconfirmed refuses to bring back a record that is finished only when its dead letter is confirmed.
+// A redrive would remove the dead letter, and the confirmation would then finish the record.
+var errUnconfirmed = errors.New("the job's dead letter is still being written: try again")
 
 // steer makes a change, and returns when it is stored.
 func (p *Partition) steer(ctx context.Context, change func(s *share.Partition, token any) (done bool)) error {

@@ -87,6 +87,12 @@ func (p *Partition) Letters(most int) []Letter {
 // HasLetters reports whether Letters returns any.
 func (p *Partition) HasLetters() bool { return p.letters.Len() > 0 }
 
+// InLine reports whether Letters returns any of the records from first to last, now or later. Their
+// dead letters may be stored already.
+func (p *Partition) InLine(first, last int64) bool {
+	return slices.ContainsFunc(p.letters.Values(), func(r *run) bool { return r.first <= last && r.last >= first })
+}
+
 // Aside reports whether there are dead letters without a number. Those that were set aside get one
 // only from SetProducer.
 func (p *Partition) Aside() bool { return p.aside > 0 }

@@ -70,6 +70,10 @@ type GroupConfig struct {
 	// called at the beginning of a term and whenever that changes. It must not block, and
 	// must not change the slice.
 	InSync func(nodes []int32)
+	// Yielding, if not nil, is called before the group ends its term by itself: because the replicas
+	// change, or because the disk is full. It must return within about a second. resume is called when
+	// the attempt is over.
+	Yielding func(ctx context.Context) (resume func())
 }
 
 // FlushPolicy says when written records are synced (Kafka's flush.messages and flush.ms).

@@ -214,8 +214,17 @@ func (g *Group) moveOn(ctx context.Context, r *raft.Raft) {
 	})
 }
 
+// yield is GroupConfig.Yielding, if there is one.
+func (g *Group) yield(ctx context.Context) (resume func()) {
+	if g.cfg.Yielding == nil {
+		return func() {}
+	}
+	return g.cfg.Yielding(ctx)
+}
+
 // makeWay hands over leadership if this replica has to go.
 func (g *Group) makeWay(ctx context.Context, to int32) {
+	defer g.yield(ctx)()
 	if err := g.node.handOff(ctx, &g.candidate, to); err != nil {
 		g.cfg.Logger.Warn("this replica has to leave, and no other one takes over the leadership yet; it will be tried again", "group", g.cfg.ID, "error", err)
 	}
@@ -233,6 +242,7 @@ func (g *Group) cede(ctx context.Context) {
 	}
 	g.ceded = time.Now()
 	g.flushes.Go(func() {
+		defer g.yield(ctx)()
 		if err := g.TransferTo(ctx, -1); err != nil && !errors.Is(err, ErrNotLeader) {
 			g.cfg.Logger.Warn("the disk has no room for records, and no other replica takes over the leadership; it will be tried again", "group", g.cfg.ID, "error", err)
 		}

@@ -74,8 +74,10 @@ func (g *Group) serve(ctx context.Context) {
 		}
 		if g.timersOff() {
 			// The group went from one voter to several, or back.
+			resume := g.yield(ctx)
 			g.stopInstance()
 			g.standDown(ErrNotLeader)
+			resume()
 			if err := g.restart(ctx); err != nil {
 				g.offline(err)
 			}

@@ -117,9 +117,7 @@ func (n *Node) handOver(ctx context.Context, id replication.GroupID, to int32) e
 	if r == nil || r.group == nil {
 		return protocol.Errorf(kerr.NotLeaderForPartition, "this node has no replica of it")
 	}
-	if l := n.leases.Load(); l != nil {
-		defer (*l).HandOver(ctx, id.Topic, id.Partition)()
-	}
+	defer n.keepLeases(ctx, id.Topic, id.Partition)()
 	if err := r.group.TransferTo(ctx, to); err != nil {
 		return protocol.Errorf(kerr.PreferredLeaderNotAvailable, "%v", err)
 	}

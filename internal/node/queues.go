@@ -21,6 +21,14 @@ type Leases interface {
 // SetLeases sets the Leases that are told.
 func (n *Node) SetLeases(l Leases) { n.leases.Store(&l) }
 
+// keepLeases is Leases.HandOver, if there are Leases.
+func (n *Node) keepLeases(ctx context.Context, topic [16]byte, partition int32) (resume func()) {
+	if l := n.leases.Load(); l != nil {
+		return (*l).HandOver(ctx, topic, partition)
+	}
+	return func() {}
+}
+
 // scratchName is the name of the scratch file in the data directory.
 const scratchName = "scratch"
 

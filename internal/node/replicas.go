@@ -138,6 +138,7 @@ func (n *Node) openReplica(ctx context.Context, t *cluster.Topic, number int32, 
 		Logger:   n.opts.Logger.With("topic", t.Name, "partition", number),
 
 		SyncAlone: t.Name == TransactionsTopic,
+		Yielding:  func(ctx context.Context) func() { return n.keepLeases(ctx, t.ID, number) },
 	})
 	if err != nil {
 		cannot(err)

@@ -24,7 +24,7 @@ import (
 // Config says how to reach the brokers. The zero value is for a broker on this machine.
 type Config struct {
 	// Brokers are addresses of one or more brokers. The others are found through them.
-	// Empty means localhost:9092.
+	// An entry may list several, with commas. Empty means localhost:9092.
 	Brokers []string
 	// Name is the name of this program. Brokers see it in their logs and metrics.
 	Name string
@@ -96,6 +96,7 @@ func New(cfg Config) (*Client, error) {
 	if len(cfg.Brokers) == 0 {
 		cfg.Brokers = []string{"localhost:9092"}
 	}
+	cfg.Brokers = addresses(cfg.Brokers)
 	c := &Client{cfg: cfg, log: cfg.Logger, tracer: newTracer(cfg.Tracer)}
 	if c.log == nil {
 		c.log = slog.Default()
@@ -110,6 +111,22 @@ func New(cfg Config) (*Client, error) {
 	c.room.mostRecords, _ = c.producer.OptValue(kgo.MaxBufferedRecords).(int64)
 	c.room.mostBytes, _ = c.producer.OptValue(kgo.MaxBufferedBytes).(int64)
 	return c, nil
+}
+
+// addresses takes lists apart as people have them in bootstrap.servers: "SSL://a:9092, b:9092".
+func addresses(lists []string) (all []string) {
+	for address := range strings.SplitSeq(strings.Join(lists, ","), ",") {
+		if _, rest, named := strings.Cut(address, "://"); named {
+			address = rest
+		}
+		if address = strings.TrimSpace(address); address != "" {
+			all = append(all, address)
+		}
+	}
+	if all == nil {
+		return lists
+	}
+	return all
 }
 
 // connect returns franz-go's client with the options of this one.

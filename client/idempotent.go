@@ -61,13 +61,14 @@ func marked(ctx context.Context, store Store, id string) (bool, error) {
 	return err == nil, err
 }
 
-// givenBack reports whether the message was released or rejected.
+// givenBack reports whether the message was released or rejected, also if that came too late
+// because it was lost.
 func (m *Message) givenBack() bool {
 	if m.in == nil || atomic.LoadUint32(&m.in.state) < decided {
 		return false
 	}
 	said := m.in.verdict().kind
-	return said == release || said == reject
+	return said == release || said == reject || atomic.LoadUint32(&m.in.undone) == 1
 }
 
 // identity returns the id of a message in a store: its group, and a hash, so that it fits into any

@@ -201,3 +201,29 @@ func TestIdempotentSkipsOnlyWhatWasDone(t *testing.T) {
 		})
 	}
 }
+
+// A handler that stops because its message is lost has not done the work.
+func TestIdempotentAfterNackOfALostMessage(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	b.MakeQueue("jobs")
+	c, seen := b.Client(), newTally()
+	handler := client.Idempotent(client.NewMemoryStore(10), func(ctx context.Context, m *client.Message) error {
+		if seen.add(m) == 1 {
+			<-ctx.Done()
+			m.Nack(0)
+		}
+		return nil
+	})
+	publish(t, c, "jobs", "one")
+	stop := work(t, func(ctx context.Context) error {
+		return c.Subscribe(ctx, "jobs", handler, client.Options{Concurrency: 2})
+	})
+	seen.await(t, 1)
+	b.Advance(31 * time.Second)
+	b.AwaitDone("jobs", "jobs")
+	stop()
+	if n := seen.count["one"]; n != 2 {
+		t.Errorf("the handler has run %d times", n)
+	}
+}

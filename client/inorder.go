@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // SubscribeInOrder calls handler for each message of a topic, those of a partition one after the
@@ -24,6 +25,9 @@ import (
 // [Client.Subscribe]. A new group begins with the oldest message. A topic that is missing is an
 // error after ten seconds.
 func (c *Client) SubscribeInOrder(ctx context.Context, topic string, handler Handler, options Options) error {
+	if handler == nil {
+		return errNoHandler
+	}
 	o, err := options.withDefaults(topic)
 	if err != nil {
 		return fmt.Errorf("subscribe: %w", err)
@@ -119,7 +123,11 @@ func (r *reader) watchTopic(ctx context.Context, topic string) error {
 	o := outage{topic: topic, group: r.o.Group}
 	var id [16]byte
 	for failures := 0; ; {
-		t, err := describeTopic(ctx, r.kafka, topic)
+		var t *kmsg.MetadataResponseTopic
+		err := o.ask(ctx, &r.client.dials, func(ctx context.Context) (err error) {
+			t, err = describeTopic(ctx, r.kafka, topic)
+			return err
+		})
 		if hopeless := o.hopeless(err, time.Now()); hopeless != nil {
 			return fmt.Errorf("subscribe: %w", hopeless)
 		}
@@ -149,6 +157,9 @@ func (r *reader) read(ctx context.Context) error {
 		for _, e := range fetches.Errors() {
 			if k := (*kerr.Error)(nil); errors.As(e.Err, &k) && !k.Retriable {
 				r.kafka.AllowRebalance()
+				if k == kerr.InconsistentGroupProtocol {
+					return fmt.Errorf("read as consumer group %s: a queue or another kind of group has that name; choose another with Options.Group: %w", r.o.Group, e.Err)
+				}
 				return fmt.Errorf("read as consumer group %s: %w", r.o.Group, withRight(e.Err, "read", e.Topic, r.o.Group))
 			}
 			r.client.log.Warn("a partition cannot be read now", "topic", e.Topic, "partition", e.Partition, "cause", e.Err)

@@ -87,7 +87,11 @@ func (m *member) join(ctx context.Context) error {
 // findQueue waits until a broker tells about the queue. That there is none is an error.
 func (m *member) findQueue(ctx context.Context) error {
 	for try := 0; ; try++ {
-		leaders, err := m.leaders(ctx)
+		var leaders map[int32]int32
+		err := m.outage.ask(ctx, &m.client.dials, func(ctx context.Context) (err error) {
+			leaders, err = m.leaders(ctx)
+			return err
+		})
 		switch {
 		case err == nil && len(leaders) > 0:
 			return m.outage.hopeless(nil, time.Now())

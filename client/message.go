@@ -53,6 +53,8 @@ type incoming struct {
 	said   *verdict      // nil: accept. It is set in the state deciding, and read from decided on
 	kept   time.Duration // the end of a lock that was extended by itself, from when the message came; guarded by the source
 	delay  *byte         // where the value of its header fanfold.deliver.after begins; nil: it came without
+	undone uint32        // atomic: 1 if it was released or rejected after it was lost
+	hadID  bool          // it came with an ID
 }
 
 // source is where a message was delivered from.
@@ -108,7 +110,7 @@ func (m *Message) noteHeaders() {
 	for i := len(m.Headers) - 1; i >= 0; i-- {
 		switch h := &m.Headers[i]; {
 		case h.Key == headerID:
-			m.ID = string(h.Value)
+			m.ID, m.in.hadID = string(h.Value), true
 		case h.Key == headerAfter && len(h.Value) > 0:
 			m.in.delay = &h.Value[0]
 		}
@@ -186,6 +188,9 @@ func (m *incoming) decide(v verdict) bool {
 	for {
 		now := atomic.LoadUint32(&m.state)
 		if now > given {
+			if now == lost && (v.kind == release || v.kind == reject) {
+				atomic.StoreUint32(&m.undone, 1)
+			}
 			return false
 		}
 		if v.kind == accept {
@@ -230,7 +235,7 @@ func (m *Message) Extend(ctx context.Context, d time.Duration) error {
 }
 
 // Wait waits until the broker has stored what was said about the message. It returns [ErrLost]
-// if that did not count.
+// if that did not count. In a handler, call Ack, Nack or Reject first.
 func (m *Message) Wait(ctx context.Context) error {
 	if m.in == nil {
 		return errNotDelivered

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"sync"
@@ -45,6 +46,42 @@ type outage struct {
 	missing, hungUp time.Time // since when; zero: it is not so
 }
 
+// errNoHandshake says that a broker has closed the connection in answer to TLS.
+var errNoHandshake = errors.New("the broker closes the connection during the TLS handshake; its listener may have no TLS")
+
+// ask sends a request. Until a broker has answered, it gives up if the TLS handshake is cut off:
+// franz-go would try again for half a minute, and tell nothing.
+func (o *outage) ask(ctx context.Context, dials *dialErrors, request func(context.Context) error) error {
+	if o.answered {
+		return request(ctx)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		for sleep(ctx, hungUpFor/4) {
+			if dials.cutOff() {
+				cancel(errNoHandshake)
+			}
+		}
+	})
+	err := request(ctx)
+	cancel(nil)
+	watching.Wait()
+	if err != nil && errors.Is(context.Cause(ctx), errNoHandshake) {
+		return errNoHandshake
+	}
+	return err
+}
+
+// cutOff reports whether the last connection was closed during its TLS handshake. Nothing else is
+// read while dialing.
+func (d *dialErrors) cutOff() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	op, _ := errors.AsType[*net.OpError](d.last)
+	return errors.Is(d.last, io.EOF) || op != nil && op.Op == "read" && !op.Timeout()
+}
+
 // hopeless takes each result of describeTopic. It returns an error if waiting is of no use.
 func (o *outage) hopeless(err error, now time.Time) error {
 	lasts := func(since *time.Time, is bool, d time.Duration) bool {
@@ -60,7 +97,7 @@ func (o *outage) hopeless(err error, now time.Time) error {
 	switch {
 	case lasts(&o.missing, code == kerr.UnknownTopicOrPartition, goneFor):
 		return noTopic(o.topic)
-	case lasts(&o.hungUp, !o.answered && errors.As(err, new(*kgo.ErrFirstReadEOF)), hungUpFor), wrongTLS(err),
+	case lasts(&o.hungUp, !o.answered && (errors.As(err, new(*kgo.ErrFirstReadEOF)) || errors.Is(err, errNoHandshake)), hungUpFor), wrongTLS(err),
 		code == kerr.SaslAuthenticationFailed, code == kerr.UnsupportedSaslMechanism, code == kerr.IllegalSaslState:
 		return fmt.Errorf("connect to the brokers (check Config.TLS, User and Password): %w", err)
 	case fromBroker && !code.Retriable:
@@ -82,19 +119,24 @@ type firstContact struct {
 func (c *Client) awaitContact() {
 	ctx := c.producer.Context() // it ends with Close
 	var o outage
-	for sleep(ctx, watchEvery) && !c.contact.made.Load() {
+	for failures := 0; sleep(ctx, watchEvery) && !c.contact.made.Load(); {
 		if c.room.records.Load() == 0 {
 			continue
 		}
 		req := kmsg.NewPtrMetadataRequest()
 		req.Topics = []kmsg.MetadataRequestTopic{}
-		_, err := req.RequestWith(ctx, c.producer)
+		err := o.ask(ctx, &c.dials, func(ctx context.Context) error {
+			_, err := req.RequestWith(ctx, c.producer)
+			return err
+		})
 		if err == nil {
 			return
 		}
 		if hopeless := o.hopeless(err, time.Now()); hopeless != nil && !c.contact.made.Load() {
 			c.contact.refusal.Store(&hopeless)
 			_ = c.producer.AbortBufferedRecords(ctx) // it fails only if the client is closed
+		} else if failures++; failures == 2 && ctx.Err() == nil {
+			c.log.Warn("no broker answers; published messages wait for one", "cause", err)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -23,6 +24,7 @@ func TestWhatWaitingCannotCure(t *testing.T) {
 		"topic is gone":       {[]error{nil, missing, missing, missing}, true},
 		"topic is made again": {[]error{missing, missing, nil, missing, missing}, false},
 		"no login":            {[]error{hungUp, hungUp}, true},
+		"listener has no TLS": {[]error{errNoHandshake, errNoHandshake}, true},
 		"a broker restarts":   {[]error{nil, hungUp, hungUp, hungUp}, false},
 	} {
 		o, now := outage{}, time.Now()
@@ -33,6 +35,18 @@ func TestWhatWaitingCannotCure(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestHandshakeThatIsCutOffEndsTheRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for last, want := range map[error]error{io.EOF: errNoHandshake, nil: context.DeadlineExceeded} {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			err := new(outage).ask(ctx, &dialErrors{last: last}, func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() })
+			if cancel(); !errors.Is(err, want) {
+				t.Errorf("after %v, the error is %v", last, err)
+			}
+		}
+	})
 }
 
 // With no broker answering, a message is lost when its lock has run out, and not before.

@@ -135,8 +135,9 @@ func (c *Client) send(ctx context.Context, producer *kgo.Client, m *Message, to 
 func (m *Message) outgoingHeaders() []Header {
 	headers := slices.Clip(m.Headers)
 	newID := m.ID != "" && m.Header(headerID) != m.ID
+	otherID := newID || m.ID == "" && m.in != nil && m.in.hadID
 	outdated := func(h Header) bool {
-		return newID && h.Key == headerID || m.Delay > 0 && (h.Key == headerAfter || h.Key == headerAt) ||
+		return otherID && h.Key == headerID || m.Delay > 0 && (h.Key == headerAfter || h.Key == headerAt) ||
 			m.in != nil && len(h.Value) > 0 && &h.Value[0] == m.in.delay
 	}
 	if slices.ContainsFunc(headers, outdated) {

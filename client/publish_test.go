@@ -263,5 +263,11 @@ func TestPublishAgain(t *testing.T) {
 	if m = take(t, r); m.ID != "new" || len(m.Headers) != 1 {
 		t.Errorf("without a delay it came as %+v", m)
 	}
+	m.ID = ""
+	must(t, c.Publish(t.Context(), *m))
+	if m = take(t, r); m.ID != "" {
+		t.Errorf("without an ID it came as %+v", m)
+	}
 	must(t, r.Close(t.Context()))
+	must(t, r.Close(t.Context())) // as by a defer
 }

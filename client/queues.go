@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/queuemake"
@@ -21,7 +22,8 @@ type QueueOptions struct {
 	// Partitions and Replicas are for a topic that is new. Zero leaves them to the brokers. If
 	// these have no replication factor set, three or more nodes keep three replicas.
 	Partitions, Replicas int
-	// Configs are configs of the group, such as "share.delivery.count.limit": "3".
+	// Configs are configs of the group, such as "share.delivery.count.limit": "3". On a topic that
+	// has messages, "share.auto.offset.reset": "latest" makes a new queue without them.
 	Configs map[string]string
 	// NoDeadLetters drops the messages that are given up.
 	NoDeadLetters bool
@@ -31,14 +33,21 @@ type QueueOptions struct {
 // its oldest message, and a topic for dead letters. It keeps what exists, and changes only what the
 // options name, so a program can call it at each start. It logs where the queue differs from the
 // options, and which defaults the brokers do not know.
+//
+// If the queue was deleted and its topic kept, it returns an error, because all finished messages
+// would run again. Say where it begins then, with the config share.auto.offset.reset.
 func (c *Client) CreateQueue(ctx context.Context, queue string, options QueueOptions) error {
 	if options.Partitions < 0 || options.Partitions >= 1<<31-1 || options.Replicas < 0 || options.Replicas >= 1<<15 {
 		return fmt.Errorf("create queue %s: there cannot be %d partitions with %d replicas", queue, options.Partitions, options.Replicas)
 	}
 	err := c.makeQueue(ctx, c.producer, queuemake.Spec{
 		Topic: queue, Group: cmp.Or(options.Group, queue), Partitions: int32(options.Partitions), Replicas: int32(options.Replicas),
-		Configs: options.Configs, NoDeadLetters: options.NoDeadLetters,
+		Configs: options.Configs, NoDeadLetters: options.NoDeadLetters, KeepDeleted: true,
 	})
+	if errors.Is(err, queuemake.ErrDeleted) {
+		return fmt.Errorf("create queue %s: %w, and its finished messages would run again; say where it begins, "+
+			"with share.auto.offset.reset (earliest or latest) in QueueOptions.Configs, or with: fanfold queue create --from", queue, err)
+	}
 	if err != nil {
 		return fmt.Errorf("create queue %s: %w", queue, c.dials.explain(err))
 	}
@@ -79,6 +88,9 @@ func (c *Client) depth(ctx context.Context, queue, group string) (d Depth, err e
 	asked := kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: group}
 	queuewire.Look(&asked.UnknownTags, 0, 0)
 	g, err := c.describeGroup(ctx, c.producer, asked)
+	if errors.Is(err, kerr.GroupIDNotFound) {
+		return d, fmt.Errorf("there is no share group %q; make the queue with CreateQueue: %w", group, kerr.GroupIDNotFound)
+	}
 	if err != nil {
 		return d, err
 	}

@@ -82,6 +82,46 @@ func TestExistingQueueKeepsItsSettings(t *testing.T) {
 	}
 }
 
+// A program that makes its queue at each start does not run the messages of a deleted one again.
+func TestWhereACreatedQueueBegins(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	c := b.Client()
+	publish(t, c, "jobs", "finished")
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "jobs",
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "share.auto.offset.reset", Value: new(queuemake.ResetDeleted)}},
+	}}
+	_, err := req.RequestWith(t.Context(), c.Kafka())
+	must(t, err)
+	if err := c.CreateQueue(t.Context(), "jobs", client.QueueOptions{}); !errors.Is(err, queuemake.ErrDeleted) {
+		t.Errorf("for a deleted queue, the error is %v", err)
+	}
+	must(t, c.CreateQueue(t.Context(), "jobs", client.QueueOptions{Configs: map[string]string{"share.auto.offset.reset": "latest"}}))
+	publish(t, c, "jobs", "new")
+	if d, err := c.Depth(t.Context(), "jobs", ""); err != nil || d.Ready != 1 {
+		t.Errorf("the depth is %+v, %v", d, err)
+	}
+}
+
+func TestUsualMistakes(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	b.MakeQueue("jobs")
+	c, err := client.New(client.Config{Brokers: []string{"PLAINTEXT://" + b.Addr() + ", " + b.Addr() + ","}})
+	must(t, err)
+	defer func() { must(t, c.Close()) }()
+	if _, err := c.Depth(t.Context(), "jbos", ""); err == nil || !strings.Contains(err.Error(), "CreateQueue") {
+		t.Errorf("for a wrong name, the error is %v", err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	if c.Subscribe(ctx, "jobs", nil, client.Options{}) == nil {
+		t.Error("a nil handler is accepted")
+	}
+}
+
 func TestGroupOfTheOtherKind(t *testing.T) {
 	t.Parallel()
 	b := fanfoldtest.Start(t)
@@ -97,7 +137,7 @@ func TestGroupOfTheOtherKind(t *testing.T) {
 	if err := c.Subscribe(ctx, "jobs", seen.handler, client.Options{Group: "readers"}); err == nil || !strings.Contains(err.Error(), "no share group") {
 		t.Errorf("with a consumer group, the error is %v", err)
 	}
-	if err := c.SubscribeInOrder(ctx, "jobs", seen.handler, client.Options{}); err == nil || !strings.Contains(err.Error(), "consumer group jobs") {
+	if err := c.SubscribeInOrder(ctx, "jobs", seen.handler, client.Options{}); err == nil || !strings.Contains(err.Error(), "Options.Group") {
 		t.Errorf("with a share group, the error is %v", err)
 	}
 }

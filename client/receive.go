@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 )
 
@@ -11,6 +12,7 @@ import (
 type Receiver struct {
 	member *member
 	more   chan struct{}
+	closed sync.Once
 }
 
 // Receive begins to take messages of a queue. [Options.Concurrency] is how many messages the
@@ -64,11 +66,14 @@ func (r *Receiver) Next(ctx context.Context) (*Message, error) {
 }
 
 // Close says what is left to say, and gives messages back that the program has said nothing
-// about. It returns the context's error if the brokers have not answered until then.
+// about. It returns the context's error if the brokers have not answered until then. Further calls
+// do nothing.
 func (r *Receiver) Close(ctx context.Context) error {
-	r.member.stop()
-	r.member.giveBackAll()
-	r.member.close(ctx)
+	r.closed.Do(func() {
+		r.member.stop()
+		r.member.giveBackAll()
+		r.member.close(ctx)
+	})
 	return ctx.Err()
 }
 

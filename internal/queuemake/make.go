@@ -29,7 +29,7 @@ const (
 // topic stays. It means "begin now", so a worker that comes later does not run finished jobs again.
 const ResetDeleted = "by_duration:PT0S"
 
-// ErrDeleted says that a worker has found [ResetDeleted].
+// ErrDeleted says that the group has [ResetDeleted].
 var ErrDeleted = errors.New("the queue was deleted")
 
 // keepJobs are the configs that every queue gets, unless its group has values of its own.
@@ -51,10 +51,12 @@ type Spec struct {
 	Configs              map[string]string // of the group
 	DeadLetters          string            // the topic for them
 	NoDeadLetters        bool
-	First                map[int32]int64 // where the group begins in partitions that it has not begun with; missing: at the oldest record
+	First                map[int32]int64 // where the group begins in partitions that it has not begun with; missing: at the oldest record; nil: as Configs say
 	// ForWorker is for a worker that is about to join. A group that exists is left as it is, a new
 	// one begins where its config says, and a deleted queue is [ErrDeleted].
 	ForWorker bool
+	// KeepDeleted makes a deleted queue [ErrDeleted] if its topic is there, unless Configs say where it begins.
+	KeepDeleted bool
 }
 
 // Made is what [Make] has done.
@@ -100,7 +102,7 @@ func Make(ctx context.Context, to kmsg.Requestor, spec Spec) (*Made, error) {
 		return nil, err
 	}
 	if has[configReset].value == ResetDeleted {
-		if spec.ForWorker {
+		if spec.ForWorker || spec.KeepDeleted && topic != nil && !m.made.Existed && spec.Configs[configReset] == "" {
 			return nil, ErrDeleted
 		}
 		has[configReset] = config{value: "latest"} // as if it were not set
@@ -112,6 +114,7 @@ func Make(ctx context.Context, to kmsg.Requestor, spec Spec) (*Made, error) {
 	if err != nil {
 		return nil, err
 	}
+	topicIsNew := topic == nil
 	if topic, err = m.ensureTopic(ctx, topic, cmp.Or(changes[configOrder], has[configOrder].value) == "key"); err != nil {
 		return nil, err
 	}
@@ -129,7 +132,17 @@ func Make(ctx context.Context, to kmsg.Requestor, spec Spec) (*Made, error) {
 	if spec.ForWorker {
 		return &m.made, nil
 	}
-	return &m.made, m.begin(ctx, topic, spec.Group, begun[spec.Topic], spec.First)
+	first := spec.First
+	switch reset := strings.ToLower(spec.Configs[configReset]); {
+	case first != nil || topicIsNew || m.made.Existed:
+	case reset == "latest":
+		if first, err = m.offsets(ctx, topic, atEnd); err != nil {
+			return nil, fmt.Errorf("look for the end of topic %s: %w", spec.Topic, err)
+		}
+	case strings.HasPrefix(reset, "by_duration:"): // the brokers find that place when a worker comes
+		return &m.made, nil
+	}
+	return &m.made, m.begin(ctx, topic, spec.Group, begun[spec.Topic], first)
 }
 
 func (m *maker) note(format string, args ...any) {

@@ -1,6 +1,7 @@
 package queuemake
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -243,35 +244,52 @@ func (b brokers) refuseOtherType(ctx context.Context, group string) error {
 	return nil
 }
 
-// begin has a group begin with the oldest record of the partitions that are not in begun, or at the
-// offsets in first. If the group has members, they do that.
-func (b brokers) begin(ctx context.Context, t *Topic, group string, begun []int32, first map[int32]int64) error {
+// Timestamps with which ListOffsets asks for the ends of a partition.
+const (
+	atEnd    = -1
+	atOldest = -2
+)
+
+// offsets returns one end of each partition. With an error, it has those that are known.
+func (b brokers) offsets(ctx context.Context, t *Topic, at int64) (map[int32]int64, error) {
 	list := kmsg.NewListOffsetsRequestTopic()
 	list.Topic = t.Name
 	for p := range t.Partitions {
-		if !slices.Contains(begun, p) {
-			one := kmsg.NewListOffsetsRequestTopicPartition()
-			one.Partition, one.Timestamp = p, -2 // the oldest
-			list.Partitions = append(list.Partitions, one)
-		}
-	}
-	if len(list.Partitions) == 0 {
-		return nil
+		one := kmsg.NewListOffsetsRequestTopicPartition()
+		one.Partition, one.Timestamp = p, at
+		list.Partitions = append(list.Partitions, one)
 	}
 	ask := kmsg.NewPtrListOffsetsRequest()
 	ask.Topics = append(ask.Topics, list)
-	starts := map[int32]int64{}
-	// Where no leader answers, as for a topic that is just being made, offset 0 means the same.
-	if listed, _ := ask.RequestWith(ctx, b.to); listed != nil {
+	found := map[int32]int64{}
+	listed, err := ask.RequestWith(ctx, b.to)
+	if listed != nil {
 		for _, topic := range listed.Topics {
 			for _, p := range topic.Partitions {
-				starts[p.Partition] = max(p.Offset, 0)
+				found[p.Partition], err = max(p.Offset, 0), cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
 			}
 		}
 	}
+	return found, err
+}
+
+// begin has a group begin with the oldest record of the partitions that are not in begun, or at the
+// offsets in first. If the group has members, they do that.
+func (b brokers) begin(ctx context.Context, t *Topic, group string, begun []int32, first map[int32]int64) error {
 	moved := kmsg.AlterShareGroupOffsetsRequestTopic{Topic: t.Name}
-	for _, p := range list.Partitions {
-		moved.Partitions = append(moved.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p.Partition, StartOffset: max(starts[p.Partition], first[p.Partition])})
+	for p := range t.Partitions {
+		if !slices.Contains(begun, p) {
+			moved.Partitions = append(moved.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p})
+		}
+	}
+	if len(moved.Partitions) == 0 {
+		return nil
+	}
+	// Where no leader answers, as for a topic that is just being made, offset 0 means the same.
+	starts, _ := b.offsets(ctx, t, atOldest)
+	for i := range moved.Partitions {
+		p := &moved.Partitions[i]
+		p.StartOffset = max(starts[p.Partition], first[p.Partition])
 	}
 	req := kmsg.NewPtrAlterShareGroupOffsetsRequest()
 	req.GroupID, req.Topics = group, append(req.Topics, moved)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -57,6 +58,8 @@ func (f *aclFlags) allRules(ctx context.Context, c *admin.Client, args []string)
 		return f.rules(args)
 	case r.group != "" && r.worker+r.operator == "":
 		return nil, usagef("--group needs --worker or --operator")
+	case strings.ContainsAny(r.producer+r.worker+r.operator, ", "):
+		return nil, usagef("a role is for one queue, or for all whose names begin alike, such as 'mail*'")
 	case len(args) > 1:
 		return nil, usagef("a role has its own operations and resources: name only the user")
 	}

@@ -77,6 +77,9 @@ func (a *app) readSecurity() (admin.Security, error) {
 		if err != nil {
 			return admin.Security{}, usagef("--client-config %s: %v", f.file, err)
 		}
+		for _, warning := range from.Warnings {
+			fmt.Fprintf(a.stderr, "fanfold: warning: --client-config %s: %s\n", f.file, warning)
+		}
 		if len(from.Brokers) > 0 && !a.brokersGiven {
 			a.brokers = from.Brokers
 		}

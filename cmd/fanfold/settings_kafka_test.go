@@ -61,6 +61,16 @@ func TestSecuritySettingsWithoutEffect(t *testing.T) {
 	}
 }
 
+func TestSettingsThatSeemToCount(t *testing.T) {
+	t.Setenv("FANFOLD_DATA_DIR", "x")
+	file := settingsFile(t, "a.properties", "super.users=User:a\nssl.keystore.location=${env:STORE}\nsasl.enabled.mechanisms=PLAIN\n")
+	want(t, fanfold(t, "", "config", "show", "--config", file).stderr,
+		"ACLs are off", "no listener is encrypted", "no listener asks for a login", "config.providers=env", "FANFOLD_LOG_DIRS")
+	file = settingsFile(t, "client.properties", "ssl.truststore.location=${env:STORE}\n")
+	want(t, fanfold(t, "", "topic", "list", "-b", "127.0.0.1:1", "--client-config", file, "--tls-key", "k").stderr, "without security.protocol", "config.providers=env")
+	fail(t, exitUsage, "one queue", "", "acl", "add", "a", "--worker", "b,c", "-b", "127.0.0.1:1")
+}
+
 func TestEnvFileMayHaveVariablesOfTheCommandLine(t *testing.T) {
 	t.Parallel()
 	text := ""

@@ -84,6 +84,9 @@ func (l *layers) addFile(file string, known []string, stderr io.Writer) error {
 		if other, ok := typed[name]; ok && other != value {
 			l.otherTyped[name] = other
 		}
+		if advice := providers.Undeclared(value); advice != "" {
+			fmt.Fprintf(stderr, "fanfold: warning: %s: %s: %s\n", file, name, advice)
+		}
 		if value, err = providers.Expand(value); err != nil {
 			problems = append(problems, fmt.Errorf("%s: %s: %w", l.file, name, err))
 		}
@@ -143,6 +146,11 @@ func warnMisspelt(w io.Writer, environment []string) {
 		}
 		near := settingsfile.Variable(configs.Nearest(configs.Broker, name))
 		advice, _ := kafkaSetting(settingOf(variable), value)
+		for _, n := range namedSettings { // FANFOLD_DATA_DIR, as if the flag were the setting
+			if variableOf(n.flag) == variable {
+				advice = "the variable for --" + n.flag + " is " + variableOf(n.config)
+			}
+		}
 		switch d := spelling.Distance(variable, near); {
 		case d > 0 && d <= 2:
 			fmt.Fprintf(w, "fanfold: the environment's %s is ignored: there is no such setting; did you mean %s?\n", variable, near)

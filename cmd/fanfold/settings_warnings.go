@@ -30,7 +30,35 @@ func (s settings) checkSecurity(stderr io.Writer) []error {
 		warn("ssl.client.auth=%s has no effect, and no client is asked for a certificate: as in Kafka it counts for listeners of the type SSL; "+
 			"for one of SASL_SSL, set listener.name.NAME.ssl.client.auth", auth)
 	}
+	for _, text := range s.withoutEffect(&effective) {
+		warn("%s", text)
+	}
 	return configs.BrokerConfig{Static: s.static}.UnusedForListeners()
+}
+
+// withoutEffect describes settings that are for something which is not turned on. Whoever wrote them
+// may believe that the node is protected.
+func (s settings) withoutEffect(effective *configs.Settings) (all []string) {
+	some := func(is func(*configs.Listener) bool) bool {
+		return slices.ContainsFunc(effective.ClientListeners, func(l configs.Listener) bool { return is(&l) })
+	}
+	logins := some((*configs.Listener).SASL)
+	tokens := some(func(l *configs.Listener) bool { return l.SASL() && slices.Contains(l.Mechanisms, "OAUTHBEARER") })
+	for _, c := range []struct {
+		name   string
+		counts bool
+		why    string
+	}{
+		{"super.users", effective.Access.Authorizer, "ACLs are off, and every client may do everything; set authorizer.class.name=StandardAuthorizer, or start with --secure"},
+		{"ssl.keystore.location", some((*configs.Listener).TLS), "no listener is encrypted; write SSL:// or SASL_SSL:// in listeners, or start with --secure"},
+		{"sasl.enabled.mechanisms", logins, "no listener asks for a login; write SASL_SSL:// in listeners, or start with --secure"},
+		{"sasl.oauthbearer.jwks.endpoint.url", tokens, "no listener takes tokens; that needs SASL_SSL:// in listeners, and OAUTHBEARER in sasl.enabled.mechanisms"},
+	} {
+		if s.static[c.name] != "" && !c.counts {
+			all = append(all, c.name+" has no effect: "+c.why)
+		}
+	}
+	return all
 }
 
 // anotherUser finds a second principal in a name. Commas alone are no flaw: subjects of certificates

@@ -35,6 +35,8 @@ type Settings struct {
 
 	// The authority of the identity provider's https address: a file and its password, or PEM text.
 	TokenAuthorities, TokenAuthoritiesPassword, TokenAuthoritiesPEM string
+
+	Warnings []string // about settings that do not do what they seem to
 }
 
 // Token says where the client gets its tokens: from a file, or from an identity provider, which wants
@@ -54,15 +56,15 @@ var names = []string{
 }
 
 // readValues returns the settings of a file, with what its config providers have.
-func readValues(file string, data []byte) (map[string]string, error) {
+func readValues(file string, data []byte) (v map[string]string, warnings []string, err error) {
 	switch ending := strings.ToLower(filepath.Ext(file)); ending {
 	case ".yaml", ".yml", ".toml", ".json":
 	default:
 		file = "client.properties" // whatever people call it
 	}
-	v, err := settingsfile.Parse(file, data, names)
+	v, err = settingsfile.Parse(file, data, names)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	// Java reads \" in a properties file as a quote, and many examples are written so. If the first
 	// quote has no backslash, a later \" is a quote inside a password.
@@ -73,19 +75,25 @@ func readValues(file string, data []byte) (map[string]string, error) {
 	providers := settingsfile.TakeProviders(v)
 	for _, name := range names {
 		if value, set := v[name]; set {
+			if advice := providers.Undeclared(value); advice != "" {
+				warnings = append(warnings, name+": "+advice)
+			}
 			if v[name], err = providers.Expand(value); err != nil {
-				return nil, fmt.Errorf("%s: %w", name, err)
+				return nil, nil, fmt.Errorf("%s: %w", name, err)
 			}
 		}
 	}
-	return v, nil
+	return v, warnings, nil
 }
 
-const jaasConfig = "sasl.jaas.config"
+const (
+	jaasConfig = "sasl.jaas.config"
+	noProtocol = "without security.protocol, its settings for TLS and the login do not count; add for example security.protocol=SASL_SSL"
+)
 
 // Parse reads a file. The error names the setting that cannot be honoured, and no secret.
 func Parse(file string, data []byte) (Settings, error) {
-	v, err := readValues(file, data)
+	v, warnings, err := readValues(file, data)
 	if err != nil {
 		return Settings{}, err
 	}
@@ -117,6 +125,10 @@ func Parse(file string, data []byte) (Settings, error) {
 	}
 	if err := s.protocol(first("security.protocol")); err != nil {
 		return Settings{}, err
+	}
+	s.Warnings = warnings
+	if first("security.protocol") == "" && first(jaasConfig)+s.User+s.Authorities+s.AuthoritiesPEM != "" {
+		s.Warnings = append(s.Warnings, noProtocol)
 	}
 	var options map[string]string
 	if jaas := first(jaasConfig); jaas != "" && s.SASL {

@@ -28,7 +28,7 @@ acks=all
 		"single quotes": {"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=x.PlainLoginModule required username='bob' password='x y';\nbootstrap.servers=a:1, b:2",
 			Settings{Brokers: []string{"a:1", "b:2"}, SASL: true, Mechanism: "PLAIN", User: "bob", Password: "x y"}},
 		"mutual TLS": {"security.protocol=SSL\nssl.keystore.location=me.pem\nssl.endpoint.identification.algorithm=\n", Settings{TLS: true, Certificates: "me.pem", AnyName: true}},
-		"nothing":    {"acks=all\nsasl.jaas.config=broken", Settings{}},
+		"nothing":    {"acks=all\nsasl.jaas.config=broken", Settings{Warnings: []string{noProtocol}}},
 		"key store": {"security.protocol=SSL\nssl.truststore.location=trust.jks\nssl.truststore.password=changeit\n",
 			Settings{TLS: true, Authorities: "trust.jks", AuthoritiesPassword: "changeit"}},
 		"token, Java": {`security.protocol=SASL_SSL

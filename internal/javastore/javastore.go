@@ -8,6 +8,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"strings"
 
 	"software.sslmate.com/src/go-pkcs12"
 )
@@ -79,6 +80,9 @@ func readPKCS12(data []byte, password string) (contents, error) {
 		return found, ErrPassword
 	}
 	key, own, others, err := pkcs12.DecodeChain(data, password)
+	if err != nil && strings.Contains(err.Error(), "private key missing") { // the library has no value for this error
+		return found, errors.New("the key store has no key, and no certificate that is marked as trusted; name the PEM file of the certificates, or make the store with keytool -importcert")
+	}
 	if err != nil {
 		return found, fmt.Errorf("read a key store of PKCS #12: %w", err)
 	}

@@ -54,6 +54,19 @@ func (p Providers) Expand(value string) (string, error) {
 	return value, errors.Join(errs...)
 }
 
+// Undeclared returns what to tell about a value that refers to one of the usual providers, if the file
+// does not declare it, and else "". Such a value counts as it is written.
+func (p Providers) Undeclared(value string) string {
+	classes := map[string]string{"env": "EnvVar", "file": "File", "dir": "Directory"}
+	for _, parts := range reference.FindAllStringSubmatch(value, -1) {
+		name := parts[1]
+		if _, declared := p[name]; !declared && classes[name] != "" {
+			return fmt.Sprintf("${%s:…} is not replaced; add config.providers=%[1]s and config.providers.%[1]s.class=org.apache.kafka.common.config.provider.%sConfigProvider", name, classes[name])
+		}
+	}
+	return ""
+}
+
 // provide returns what one of Kafka's own providers has under PATH:KEY, or under KEY.
 func provide(class, where string) (string, error) {
 	at := strings.LastIndexByte(where, ':')

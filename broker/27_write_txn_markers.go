@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -37,7 +38,7 @@ func (c *conn) writeTxnMarkers(ctx context.Context, req *kmsg.WriteTxnMarkersReq
 		err := c.srv.transactions.checkNotOpen(ctx, m)
 		turn.Unlock()
 		if err != nil {
-			c.srv.log.Warn("a client's marker is refused", "topic", clip(m.topic), "partition", m.partition, "producer", m.producerID, "cause", err)
+			c.srv.badInput(c.nc.RemoteAddr().String(), fmt.Sprintf("a marker of producer %d for %s-%d is refused: %v", m.producerID, clip(m.topic), m.partition, err))
 			return err
 		}
 		return c.srv.writeMarker(ctx, m)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -275,7 +274,10 @@ func (p *publisher) reason(r *kgo.Record, err error) error {
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		return admin.TopicError(p.topic, err, "")
 	}
-	return cmp.Or(admin.Denied(err, "write topic "+p.topic), fmt.Errorf("%s: %s", where, admin.ProtocolText(err, "")))
+	if denied := admin.Denied(err, "write topic "+p.topic); denied != nil {
+		return fmt.Errorf("%s: %w", where, denied)
+	}
+	return fmt.Errorf("%s: %s", where, admin.ProtocolText(err, ""))
 }
 
 // produceSummary is what produce tells at its end.

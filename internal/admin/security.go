@@ -107,7 +107,7 @@ func (s Security) loginError(addresses string, err error) error {
 	case errors.Is(err, kerr.IllegalSaslState):
 		return fmt.Errorf("%s has no login at this port; leave --login and --user out, or connect to another", addresses)
 	case errors.As(err, &first) && s.User == "" && s.Tokens == nil:
-		return fmt.Errorf("%s closes the connection at once; does it want a login (--login NAME), or TLS (--tls-ca)?", addresses)
+		return fmt.Errorf("%s closes the connection at once; does it want a login (--user or --login), or TLS (--tls-ca)?", addresses)
 	}
 	return nil
 }

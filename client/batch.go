@@ -31,9 +31,6 @@ type BatchHandler func(ctx context.Context, batch []*Message) Failed
 // fail, the others are done the next time, and only the bad one becomes a dead letter. The
 // handler's context ends if any message of its batch is lost.
 func (c *Client) SubscribeBatch(ctx context.Context, queue string, handler BatchHandler, options Options) error {
-	if handler == nil {
-		return errNoHandler
-	}
 	o, err := options.withDefaults(queue)
 	if err != nil {
 		return fmt.Errorf("subscribe: %w", err)

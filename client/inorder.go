@@ -25,9 +25,6 @@ import (
 // [Client.Subscribe]. A new group begins with the oldest message. A topic that is missing is an
 // error after ten seconds.
 func (c *Client) SubscribeInOrder(ctx context.Context, topic string, handler Handler, options Options) error {
-	if handler == nil {
-		return errNoHandler
-	}
 	o, err := options.withDefaults(topic)
 	if err != nil {
 		return fmt.Errorf("subscribe: %w", err)

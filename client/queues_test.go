@@ -115,11 +115,6 @@ func TestUsualMistakes(t *testing.T) {
 	if _, err := c.Depth(t.Context(), "jbos", ""); err == nil || !strings.Contains(err.Error(), "CreateQueue") {
 		t.Errorf("for a wrong name, the error is %v", err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	if c.Subscribe(ctx, "jobs", nil, client.Options{}) == nil {
-		t.Error("a nil handler is accepted")
-	}
 }
 
 func TestGroupOfTheOtherKind(t *testing.T) {

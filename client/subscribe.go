@@ -44,10 +44,7 @@ type Options struct {
 // closeWithin is how long to wait for the broker's answer to the last acknowledgements.
 const closeWithin = 10 * time.Second
 
-var (
-	errPanic     = errors.New("the handler has panicked")
-	errNoHandler = errors.New("subscribe: the handler is nil")
-)
+var errPanic = errors.New("the handler has panicked")
 
 // limit applies the time-out to the context of a handler.
 func (o *Options) limit(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -116,9 +113,6 @@ func RetryAfter(d time.Duration, err error) error {
 // waiting cannot cure: a wrong login, wrong TLS, missing rights, a group that is no share group, a
 // queue that was deleted, and a topic that is missing or has been gone for ten seconds.
 func (c *Client) Subscribe(ctx context.Context, queue string, handler Handler, options Options) error {
-	if handler == nil {
-		return errNoHandler
-	}
 	o, err := options.withDefaults(queue)
 	if err != nil {
 		return fmt.Errorf("subscribe: %w", err)

@@ -144,6 +144,9 @@ func (f *createQueueFlags) parse(spec *admin.QueueSpec) (err error) {
 	if err != nil {
 		return usagef("%s", err)
 	}
+	if at.Kind == admin.AtTime && at.N > time.Now().UnixMilli() {
+		return usagef("--from %s is in the future, and a queue gets all records from now on; write end, or a time that has passed, such as -1h", from)
+	}
 	spec.From = &at
 	return nil
 }

@@ -82,6 +82,7 @@ func TestQueueRedrive(t *testing.T) {
 		t.Errorf("a job that was published anew: %s, %+v", states, records)
 	}
 	fail(t, exitFailed, "keeps no dead letters", "", "queue", "redrive", "dlq.q")
+	fail(t, exitFailed, "there is no queue", "", "queue", "redrive", "typo")
 	fail(t, exitUsage, "--rate", "", "queue", "redrive", "q", "--rate", "0")
 }
 

@@ -36,6 +36,7 @@ func TestQueueCreateOnRecords(t *testing.T) {
 	want(t, succeed(t, "", "queue", "create", "t", "--backoff", "1d"), "fanfold.retry.backoff.max.ms = 86400000", "is raised to 1d")
 	fail(t, exitFailed, "longer than the longest", "", "queue", "create", "t", "--max-backoff", "1h")
 	fail(t, exitFailed, "do not know the config fanfold.colour", "", "queue", "create", "t", "-c", "fanfold.colour=red")
+	fail(t, exitUsage, "in the future", "", "queue", "create", "t", "--from", "+1h")
 	fail(t, exitFailed, "given twice", "", "queue", "create", "t", "--backoff", "1s", "-c", "fanfold.retry.backoff.ms=2s")
 	if r := fanfold(t, "d\n", "produce", "t", "--delay", "2d"); r.status != exitOK || strings.Contains(r.stderr, "warning") {
 		t.Errorf("a delay for a queue that honours it: %+v", r)

@@ -272,6 +272,9 @@ func deadQueue(ctx context.Context, c *Client, q Queue) (Queue, error) {
 	}
 	name := configs[q.Group].value(configDeadTopic)
 	if name == "" {
+		if _, err := FindQueue(ctx, c, q); err != nil {
+			return Queue{}, err
+		}
 		return Queue{}, fmt.Errorf("%s keeps no dead letters", q)
 	}
 	found, err := LookAtGroups(ctx, c, name)

@@ -56,6 +56,8 @@ func headerTime(key, text string, published time.Time) (time.Time, error) {
 	}
 	ms, notNumber := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
 	switch {
+	case key == deliverAt && notNumber == nil && ms >= 1e9 && ms < 1e10: // as milliseconds, a day in 1970
+		return time.Time{}, fmt.Errorf("%d looks like seconds since 1970; write milliseconds", ms)
 	case key == deliverAt && notNumber == nil:
 		return time.UnixMilli(ms), nil
 	case key == deliverAt:

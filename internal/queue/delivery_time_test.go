@@ -44,6 +44,12 @@ func TestDeliveryTimes(t *testing.T) {
 	}
 }
 
+func TestDeliveryTimeInSeconds(t *testing.T) {
+	if _, err := headerTime(deliverAt, "1800000000", time.Now()); err == nil {
+		t.Error("a time in seconds counts as one in 1970")
+	}
+}
+
 // Later records pass those that are for a later time, which come when it is there, also
 // after the leader has changed.
 func TestDelayedRecords(t *testing.T) {

@@ -201,7 +201,7 @@ func (m *maker) changes(ctx context.Context, has map[string]config, isNew bool) 
 	for _, name := range slices.Sorted(maps.Keys(asked)) {
 		now, known := has[name]
 		if !known {
-			return nil, fmt.Errorf("these brokers do not know the config %s of share groups", name)
+			return nil, fmt.Errorf("these brokers do not know the config %s of share groups; check its spelling, and that it is no config of topics", name)
 		}
 		if now.value != asked[name] {
 			changes[name] = asked[name]

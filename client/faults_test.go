@@ -79,6 +79,38 @@ func TestWorkGoesOnWhileBrokersFail(t *testing.T) {
 	t.Logf("%d of %d messages were handled more than once", seen.repeated(), count)
 }
 
+// A broker that loses its power closes no connection. The worker finds the next leader without waiting
+// for its requests to time out, and keeps its message.
+func TestLeaderGoesSilent(t *testing.T) {
+	t.Parallel()
+	cluster, publisher := startCluster(t, "jobs", 1)
+	c, err := client.New(client.Config{Brokers: cluster.Addresses(), Options: []kgo.Opt{
+		kgo.Dialer(cluster.ClientHost(3).Dialer()), kgo.RequestTimeoutOverhead(2 * patience),
+	}})
+	must(t, err)
+	t.Cleanup(func() { must(t, c.Close()) })
+	publish(t, publisher, "jobs", "long")
+	local := cluster.Node(1).Local()
+	var leader *simtest.Node
+	result := make(chan error, 1)
+	work(t, func(ctx context.Context) error {
+		return c.Subscribe(ctx, "jobs", func(ctx context.Context, m *client.Message) error {
+			ctx, cancel := context.WithTimeout(ctx, patience)
+			defer cancel()
+			err := m.Extend(ctx, time.Hour)
+			if err == nil && leader == nil {
+				leader = cluster.Node(local.Leader(local.Image().Topic("jobs").ID, 0).Node)
+				leader.Kill(vfs.DropAll, true)
+				err = m.Extend(ctx, time.Hour)
+			}
+			result <- err
+			return nil
+		}, client.Options{Concurrency: 1})
+	})
+	must(t, <-result)
+	must(t, leader.Start())
+}
+
 // failInTurn has each of three nodes lose its power, or stop, after another fifth of the messages was
 // handled. It starts again when so many more were handled without it.
 func failInTurn(t *testing.T, cluster *simtest.Cluster, seen *tally, count, without int) {

@@ -15,6 +15,8 @@ const (
 	watchEvery = 200 * time.Millisecond
 	// heldTooLong is how long a prefetched message waits for a handler before it goes back.
 	heldTooLong = 5 * aheadFor
+	// silentFor is how long a broker may leave a request unanswered before the member asks who leads.
+	silentFor = fetchWait + time.Second
 	// leastLease is how long a new leader keeps a lease, however short the queue's lock time is.
 	leastLease = 10 * time.Second
 )
@@ -35,6 +37,27 @@ func (m *member) watch() {
 			waiting = p.heldSince(now.Add(-heldTooLong), waiting)
 		}
 		m.shed(waiting)
+		m.passSilentBrokers(now)
+	}
+}
+
+// passSilentBrokers looks for new leaders while a broker does not answer. One that has lost its power
+// or its network closes no connection, and locks would run out before its requests time out.
+func (m *member) passSilentBrokers(now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	placed := true
+	for _, p := range m.mu.parts {
+		placed = placed && p.leader() != nil
+	}
+	for _, s := range m.mu.sessions {
+		switch c := s.asked.Load(); {
+		case c == nil || now.Sub(c.sent) < silentFor:
+		case len(s.partitions()) > 0:
+			m.look()
+		case placed && (len(c.answers) > 0 || !c.last):
+			c.abandon() // the new leaders get what it had to say
+		}
 	}
 }
 

@@ -171,6 +171,7 @@ func (m *member) look() {
 // followLeaders gives each partition to the session with its leader.
 func (m *member) followLeaders() {
 	var last time.Time
+	wait := silentFor
 	for often := 0; ; often++ {
 		select {
 		case <-m.stale:
@@ -180,7 +181,12 @@ func (m *member) followLeaders() {
 		if time.Since(last) > 2*maxRetryAfter {
 			often = 0
 		}
-		leaders, err := m.leaders(m.ctx)
+		ctx, cancel := context.WithTimeout(m.ctx, wait) // the next attempt asks another broker
+		leaders, err := m.leaders(ctx)
+		if wait = min(2*wait, time.Minute); ctx.Err() == nil {
+			wait = silentFor
+		}
+		cancel()
 		last = time.Now()
 		if hopeless := m.outage.hopeless(err, last); hopeless != nil {
 			if errors.Is(err, kerr.UnknownTopicOrPartition) {
@@ -243,14 +249,18 @@ func (p *partition) move(to *session) {
 	}
 }
 
+// leader returns the session that has the partition, or nil.
+func (p *partition) leader() *session {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.session
+}
+
 // astray says that a broker does not lead a partition. Its messages wait until the leader is
 // known.
 func (m *member) astray(p *partition, s *session) {
 	m.mu.Lock()
-	p.mu.Lock()
-	mine := p.mu.session == s
-	p.mu.Unlock()
-	if mine {
+	if p.leader() == s {
 		p.move(nil)
 	}
 	m.mu.Unlock()

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -46,8 +47,9 @@ type session struct {
 	wake    chan struct{} // something has changed
 	written chan struct{} // a request has left
 	results chan *call
-	early   []*call     // results that came while another request was sent
-	idle    atomic.Bool // no request is on its way
+	early   []*call              // results that came while another request was sent
+	idle    atomic.Bool          // no request is on its way
+	asked   atomic.Pointer[call] // the oldest request without an answer, or nil
 
 	mu struct {
 		sync.Mutex
@@ -80,6 +82,7 @@ type call struct {
 	answers []told
 	last    bool // it ends the session
 	pushed  bool // another request was sent behind a fetch, so that it is answered
+	abandon context.CancelFunc
 	resp    kmsg.Response
 	err     error
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -19,6 +20,7 @@ func (s *session) finish(c *call) {
 	} else {
 		s.telling = nil
 	}
+	s.asked.Store(cmp.Or(s.fetching, s.telling))
 	err := c.err
 	if err == nil {
 		err = topError(c.resp)
@@ -26,6 +28,7 @@ func (s *session) finish(c *call) {
 	if err != nil {
 		for _, t := range c.answers {
 			t.part.answered(t.answers, c.sent, s.lock, errUnsaid)
+			t.part.leader().hurry() // it may be another one by now
 		}
 		s.member.returned(c.room, 0)
 		s.broken = c.err != nil || s.broken && !c.last

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -89,8 +90,12 @@ func (s *session) send(c *call, req kmsg.Request) {
 	case <-s.written: // that of an earlier request
 	default:
 	}
+	ctx, abandon := context.WithCancel(s.member.ctx)
+	c.abandon = abandon
+	s.asked.CompareAndSwap(nil, c)
 	s.member.wg.Go(func() {
-		c.resp, c.err = s.member.kafka.Broker(int(s.node)).Request(s.member.ctx, req)
+		defer abandon()
+		c.resp, c.err = s.member.kafka.Broker(int(s.node)).Request(ctx, req)
 		s.results <- c
 	})
 	for {

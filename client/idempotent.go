@@ -33,7 +33,7 @@ func Idempotent(store Store, handler Handler) Handler {
 		givenBack := false
 		err := store.Once(ctx, id, func(ctx context.Context) error {
 			err := handler(ctx, m)
-			if givenBack = err == nil && m.givenBack(); givenBack {
+			if givenBack = err == nil && (m.givenBack() || m.isUndone()); givenBack {
 				return errNoMark
 			}
 			return err
@@ -61,14 +61,13 @@ func marked(ctx context.Context, store Store, id string) (bool, error) {
 	return err == nil, err
 }
 
-// givenBack reports whether the message was released or rejected, also if that came too late
-// because it was lost.
+// givenBack reports whether the message was released or rejected.
 func (m *Message) givenBack() bool {
 	if m.in == nil || atomic.LoadUint32(&m.in.state) < decided {
 		return false
 	}
 	said := m.in.verdict().kind
-	return said == release || said == reject || atomic.LoadUint32(&m.in.undone) == 1
+	return said == release || said == reject
 }
 
 // identity returns the id of a message in a store: its group, and a hash, so that it fits into any

@@ -227,3 +227,27 @@ func TestIdempotentAfterNackOfALostMessage(t *testing.T) {
 		t.Errorf("the handler has run %d times", n)
 	}
 }
+
+// A handler that ignores the error of AckWith does not finish its message without the results.
+func TestFailedAckWithIsNotDone(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	b.MakeQueue("jobs", "fanfold.retry.backoff.ms=1")
+	b.MakeQueue("results")
+	c, seen := b.Client(), newTally()
+	handler := client.Idempotent(client.NewMemoryStore(10), func(ctx context.Context, m *client.Message) error {
+		result := client.Message{Topic: "results"}
+		if seen.add(m) == 1 {
+			result.Topic = ""
+		}
+		_ = m.AckWith(ctx, result) // the mistake under test
+		return nil
+	})
+	publish(t, c, "jobs", "one")
+	stop := work(t, func(ctx context.Context) error { return c.Subscribe(ctx, "jobs", handler, client.Options{}) })
+	b.AwaitDone("jobs", "jobs")
+	stop()
+	if n := seen.count["one"]; n != 2 {
+		t.Errorf("the handler has run %d times", n)
+	}
+}

@@ -53,7 +53,7 @@ type incoming struct {
 	said   *verdict      // nil: accept. It is set in the state deciding, and read from decided on
 	kept   time.Duration // the end of a lock that was extended by itself, from when the message came; guarded by the source
 	delay  *byte         // where the value of its header fanfold.deliver.after begins; nil: it came without
-	undone uint32        // atomic: 1 if it was released or rejected after it was lost
+	undone uint32        // atomic: 1 after AckWith has failed, or if it was released or rejected after it was lost
 	hadID  bool          // it came with an ID
 }
 
@@ -180,6 +180,9 @@ func (m *Message) GiveBack() { m.decide(verdict{kind: release, delay: notStarted
 
 // Reject gives the message up. It goes to the queue's dead letters, with the reason.
 func (m *Message) Reject(reason string) { m.decide(verdict{kind: reject, reason: reason}) }
+
+// isUndone reports whether the work on a message does not count, whatever its handler returns.
+func (m *Message) isUndone() bool { return m.in != nil && atomic.LoadUint32(&m.in.undone) == 1 }
 
 // decide sets what becomes of the message. It returns false if that was known already.
 func (m *Message) decide(v verdict) bool { return m.in != nil && m.in.decide(v) }

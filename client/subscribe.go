@@ -44,7 +44,10 @@ type Options struct {
 // closeWithin is how long to wait for the broker's answer to the last acknowledgements.
 const closeWithin = 10 * time.Second
 
-var errPanic = errors.New("the handler has panicked")
+var (
+	errPanic     = errors.New("the handler has panicked")
+	errNoResults = errors.New("its results were not published by AckWith")
+)
 
 // limit applies the time-out to the context of a handler.
 func (o *Options) limit(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -185,6 +188,9 @@ func (c *Client) handle(ctx context.Context, m *Message, handler Handler, o *Opt
 // conclude does what the result of a handler says.
 func (c *Client) conclude(m *Message, err error, o *Options) {
 	var later postponed
+	if err == nil && m.isUndone() {
+		err = errNoResults
+	}
 	switch {
 	case err == nil:
 		m.decide(verdict{kind: accept})

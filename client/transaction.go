@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -28,15 +29,15 @@ import (
 // older ones with the group config share.isolation.level=read_committed, and other consumers with
 // isolation.level=read_committed.
 //
-// After an error nothing was published, and the message comes again. Only after [ErrUncertain] may
-// both have happened; if not, the message comes again.
+// After an error nothing was published, and the message comes again, even if its handler returns
+// nil. Only after [ErrUncertain] may both have happened; if not, the message comes again.
 func (m *Message) AckWith(ctx context.Context, results ...Message) error {
 	return AckAllWith(ctx, []*Message{m}, results...)
 }
 
 // AckAllWith is [Message.AckWith] for several messages that have results together. They may be from
 // several queues, but must be of one [Client].
-func AckAllWith(ctx context.Context, done []*Message, results ...Message) error {
+func AckAllWith(ctx context.Context, done []*Message, results ...Message) (err error) {
 	var c *Client
 	var group string
 	for _, m := range done {
@@ -61,6 +62,15 @@ func AckAllWith(ctx context.Context, done []*Message, results ...Message) error 
 		}
 		return waitAll(ctx, done)
 	}
+	defer func() {
+		var undone uint32
+		if err != nil {
+			undone = 1
+		}
+		for _, m := range done {
+			atomic.StoreUint32(&m.in.undone, undone)
+		}
+	}()
 	t, err := c.transactors.take(c, group)
 	if err != nil {
 		return fmt.Errorf("begin a transaction: %w", err)

@@ -97,18 +97,27 @@ func (b *Broker) RedriveGroup(topic, group string) int {
 // For a queue both have the same name.
 func (b *Broker) AwaitDone(topic, group string) {
 	b.t.Helper()
-	b.await(topic, group, "has not finished with", func(p *admin.QueuePartition) []*int64 {
-		return []*int64{p.Ready, p.Locked, p.Delayed, p.Dying}
-	})
+	b.await(topic, group, "has not finished with", unfinished)
+}
+
+// unfinished returns the counts that AwaitDone waits for.
+func unfinished(p *admin.QueuePartition) []*int64 {
+	return []*int64{p.Ready, p.Locked, p.Delayed, p.Blocked, p.Dying}
 }
 
 // AwaitIdle waits until no worker of a group has a message, or can have one before [Broker.Advance]
-// is called: all others are finished, or delayed.
+// is called: all others are finished, delayed, or wait behind a delayed one with their key.
 func (b *Broker) AwaitIdle(topic, group string) {
 	b.t.Helper()
-	b.await(topic, group, "is still at work on", func(p *admin.QueuePartition) []*int64 {
+	b.await(topic, group, "is still at work on", active)
+}
+
+// active returns the counts that AwaitIdle waits for.
+func active(p *admin.QueuePartition) []*int64 {
+	if p.Delayed != nil && *p.Delayed > 0 { // blocked messages may wait for a delayed one
 		return []*int64{p.Ready, p.Locked, p.Dying}
-	})
+	}
+	return []*int64{p.Ready, p.Locked, p.Blocked, p.Dying}
 }
 
 func (b *Broker) await(topic, group, is string, counts func(*admin.QueuePartition) []*int64) {

@@ -32,7 +32,7 @@ func (o *operator) finish() error {
 		busy := false
 		for q := range o.workers {
 			counts, err := o.counts(ctx, client, q)
-			if left[q] = counts.Ready + counts.Locked + counts.Delayed + counts.Dead; err != nil && time.Now().After(end) {
+			if left[q] = counts.Ready + counts.Locked + counts.Delayed + counts.Blocked + counts.Dead; err != nil && time.Now().After(end) {
 				return fmt.Errorf("count the jobs of %s: %w", q.group(), err)
 			}
 			busy = busy || err != nil || counts.Locked+counts.Dead > 0 || left[q] > 1 || left[q] == 1 && !q.troubled
@@ -56,6 +56,7 @@ func (o *operator) counts(ctx context.Context, client *Client, q *operatedQueue)
 	for i := range partitions {
 		v, _, bad := queuewire.ViewOf(&partitions[i].UnknownTags)
 		sum.Ready, sum.Locked, sum.Delayed, sum.Dead = sum.Ready+v.Ready, sum.Locked+v.Locked, sum.Delayed+v.Delayed, sum.Dead+v.Dead
+		sum.Blocked += v.Blocked
 		err = errors.Join(err, bad)
 	}
 	return sum, err

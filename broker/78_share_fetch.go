@@ -297,7 +297,7 @@ func (f *shareFetchCall) acquire() {
 	wait := longestWait
 	if f.paced {
 		var pause time.Duration
-		f.fetch.Pace = f.session.pace
+		f.fetch.Pace, f.fetch.Nodes = f.session.pace, f.leaders()
 		if f.fetch.Allowance, pause = f.fetch.Pace.Allowance(f.srv.shares, f.fetch.Limits.Exact); f.fetch.Allowance == 0 {
 			wait = pause
 		}
@@ -318,6 +318,17 @@ func (f *shareFetchCall) acquire() {
 	if !some && req.MaxWaitMillis > 0 && len(f.items) > 0 {
 		f.await(wait)
 	}
+}
+
+// leaders returns how many nodes may lead partitions of a topic that the fetch reads.
+func (f *shareFetchCall) leaders() int {
+	partitions := 1
+	for i := range f.items {
+		if t := f.items[i].topic; t != nil {
+			partitions = max(partitions, len(t.Partitions))
+		}
+	}
+	return min(partitions, len(f.srv.node.Image().Nodes()))
 }
 
 // await puts the fetch into the line of each partition, for that long at most.

@@ -13,6 +13,10 @@ import (
 // If jobs are slow, the locks of most records run out before their turn, while other workers have
 // nothing. So a paced group has two more limits: a member has no more records than it has shown that
 // it can finish in half a lock time, and a fetch takes no more than its share of those that are ready.
+//
+// Each node paces by itself, and gives a member at least one record. Java's client and franz-go fetch
+// from all nodes at once, so a record may wait for one of each other node before its work begins.
+// Therefore such a member's lock lasts one lock time for each node.
 
 // Pace measures how fast one member works, over all partitions of this node. The zero value is a
 // member that has shown nothing yet. It is safe for concurrent use.
@@ -92,6 +96,7 @@ func (c *Pace) note(now time.Time, lock time.Duration, has holding, finished int
 // member is a member of a paced group that reads a partition.
 type member struct {
 	pace  *Pace // nil: it paces itself
+	nodes int   // see Fetch.Nodes; at least 1
 	asked time.Time
 }
 
@@ -107,7 +112,8 @@ func (p *Partition) limits(now time.Time, f *Fetch) share.Limits {
 	if p.mu.members == nil {
 		p.mu.members = map[string]member{}
 	}
-	p.mu.members[f.Member] = member{f.Pace, now}
+	asking := member{f.Pace, max(1, f.Nodes), now}
+	p.mu.members[f.Member] = asking
 	if now.Sub(p.mu.counted) > time.Second {
 		p.mu.counted = now
 		for name, m := range p.mu.members {
@@ -121,17 +127,21 @@ func (p *Partition) limits(now time.Time, f *Fetch) share.Limits {
 		l.Most = max(1, (p.counts().Ready+members-1)/members)
 	}
 	if f.Pace != nil {
-		l.Most = min(l.Most, f.Allowance)
+		l.Most, l.Lock = min(l.Most, f.Allowance), p.lockOf(asking)
 	}
 	return l
+}
+
+// lockOf returns how long the locks of a member with a Pace last. The caller holds mu.
+func (p *Partition) lockOf(m member) time.Duration {
+	return p.mu.config.LockDuration * time.Duration(m.nodes)
 }
 
 // measure tells a member's Pace that it has got, renewed or finished records. The caller holds mu.
 func (p *Partition) measure(now time.Time, name string, finished int64) {
 	if m := p.mu.members[name]; m.pace != nil {
-		lock := p.mu.config.LockDuration
 		all, unrenewed := p.mu.share.Has(name)
-		m.pace.note(now, lock, holding{p, all, unrenewed, now.Add(lock)}, finished)
+		m.pace.note(now, p.mu.config.LockDuration, holding{p, all, unrenewed, now.Add(p.lockOf(m))}, finished)
 	}
 }
 

@@ -94,3 +94,30 @@ func TestPaceGrowsWithFastJobs(t *testing.T) {
 		}
 	})
 }
+
+// A client that fetches from three nodes at once may work on the jobs of the other two first.
+func TestLockCoversTheJobsOfOtherNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		jobs, pace := newTestLog(t), new(Pace)
+		jobs.publish(record.None, "job")
+		r := newRig(t, &testStore{}, jobs, share.Config{Paced: true})
+		if got := r.fetch(Fetch{Member: "a", Pace: pace, Allowance: 1, Nodes: 3}); len(got) != 1 {
+			t.Fatalf("the first fetch gets %v", got)
+		}
+		<-time.After(3*r.LockDuration() - time.Second)
+		if more, _ := pace.Allowance(r.hub, false); more != 0 {
+			t.Errorf("the member may have %d more while its job is not finished", more)
+		}
+		if got := r.fetch(Fetch{Member: "paces itself", Nodes: 3}); len(got) != 0 {
+			t.Fatalf("another member gets %v before the third lock time is over", got)
+		}
+		<-time.After(2 * time.Second)
+		if got := r.fetch(Fetch{Member: "paces itself", Nodes: 3}); len(got) != 1 {
+			t.Fatalf("after three lock times another member gets %v", got)
+		}
+		<-time.After(r.LockDuration() + time.Second)
+		if got := r.fetch(Fetch{Member: "b"}); len(got) != 1 {
+			t.Errorf("a member that paces itself has one lock time, but then another gets %v", got)
+		}
+	})
+}

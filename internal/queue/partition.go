@@ -94,6 +94,8 @@ type Fetch struct {
 	// group. Pace is nil for a member that asks for no more than it can start.
 	Pace      *Pace
 	Allowance int64
+	// Nodes is from how many nodes a member with a Pace may have records at a time. 0 means one.
+	Nodes int
 }
 
 // errLoading says that the state is not loaded yet. Fetches and acknowledgements wait for it.

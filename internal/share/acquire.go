@@ -1,6 +1,7 @@
 package share
 
 import (
+	"cmp"
 	"math"
 	"time"
 )
@@ -40,6 +41,8 @@ type Limits struct {
 	BatchRecords int
 	// Most is a limit that also holds within a record batch. 0 means none.
 	Most int64
+	// Lock is how long the records are the member's. 0 means the group's lock time.
+	Lock time.Duration
 }
 
 // Delivery is a range of neighbouring records that a member has acquired.
@@ -207,7 +210,7 @@ func (a *acquisition) take(r *run, first, last int64) int64 {
 	last = first + n - 1
 	count := min(r.deliveries, maxDeliveries-1) + 1
 	a.p.alter(first, last, func(r *run) {
-		r.status, r.deliveries, r.owner, r.lock, r.since = Acquired, count, a.owner, a.p.after(a.p.cfg.LockDuration), a.p.now
+		r.status, r.deliveries, r.owner, r.lock, r.since = Acquired, count, a.owner, a.p.after(cmp.Or(a.limits.Lock, a.p.cfg.LockDuration)), a.p.now
 	})
 	a.taken += n
 	a.p.counters.Delivered += n

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -128,6 +129,7 @@ func (s *Server) refresh() {
 }
 
 // state changes when a file does. Symbolic links are followed: Kubernetes replaces those.
+// Their target counts too, because some stores, such as that of Nix, give all files the same time.
 func (s *Source) state() string {
 	var b strings.Builder
 	for _, path := range []string{s.Certificates, s.Key, s.Authorities} {
@@ -139,7 +141,8 @@ func (s *Source) state() string {
 			b.WriteString("none;")
 			continue
 		}
-		fmt.Fprintf(&b, "%d %d;", info.ModTime().UnixNano(), info.Size())
+		target, _ := filepath.EvalSymlinks(path) // after an error, time and size still count
+		fmt.Fprintf(&b, "%q %d %d;", target, info.ModTime().UnixNano(), info.Size())
 	}
 	return b.String()
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509/pkix"
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -130,4 +131,27 @@ func TestWatchReportsTheEnd(t *testing.T) {
 	}
 	stop()
 	<-ended
+}
+
+func TestLinkToFileOfSameTimeAndSize(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("symbolic links need a privilege there")
+	}
+	ca, link := certtest.NewAuthority(t), filepath.Join(t.TempDir(), "server.pem")
+	point := func(name string) {
+		file, same := ca.Issue(t, pkix.Name{CommonName: name}), time.Unix(1, 0)
+		text := readText(t, file)
+		text += strings.Repeat("\n", 8192-len(text))
+		if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), os.Chtimes(file, same, same), os.RemoveAll(link), os.Symlink(file, link)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	point("first")
+	s, err := Load(Source{Certificates: link}, &tls.Config{}, quiet())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if point("second"); shown(s) != "second" {
+		t.Errorf("after the link has changed it shows %q", shown(s))
+	}
 }

@@ -80,7 +80,7 @@ func (s *session) reset(err error) {
 	}
 	s.retryAt = time.Now().Add(min(retryAfter<<min(s.failures, 10), maxRetryAfter))
 	if s.failures++; s.failures == 3 {
-		s.member.log.Warn("a broker does not answer; its messages wait", "queue", s.member.queue, "broker", s.node, "cause", err)
+		s.member.log.Warn("requests to a broker fail; its messages wait", "queue", s.member.queue, "broker", s.node, "cause", err)
 	}
 	s.member.failed(err)
 	s.member.look()

@@ -73,7 +73,7 @@ type QueuePartition struct {
 	Dying     *int64 `json:"dying"`
 	Oldest    *int64 `json:"oldest_timestamp"`
 	Note      string `json:"note,omitempty"`
-	Warning   string `json:"warning,omitempty"` // about dead letters that cannot be written, or a delay that does not count
+	Warning   string `json:"warning,omitempty"` // about dead letters that cannot be written, a delay that does not count, or a lock that ran out
 
 	runs   []queuewire.Run
 	paused *bool // the group; nil: the broker does not tell

@@ -175,3 +175,21 @@ func TestRedriveBeforeTheDeadLetterIsConfirmed(t *testing.T) {
 		r.want("b", 0)
 	})
 }
+
+// A job that takes longer than its lock runs again and again. Whoever looks at the queue is told why.
+func TestViewWarnsOfLocksThatRanOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		jobs := newTestLog(t)
+		jobs.publish(record.None, "job")
+		r := newRig(t, &testStore{}, jobs, share.Config{})
+		if r.want("a", 0); r.view().Warning != "" {
+			t.Errorf("while the job is locked the warning is %q", r.view().Warning)
+		}
+		if <-time.After(r.LockDuration() + time.Second); !strings.Contains(r.view().Warning, "a lock has run out") {
+			t.Errorf("after the lock time the warning is %q", r.view().Warning)
+		}
+		if <-time.After(timeoutShown); r.view().Warning != "" {
+			t.Errorf("much later the warning is %q", r.view().Warning)
+		}
+	})
+}

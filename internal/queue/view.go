@@ -25,6 +25,9 @@ func (p *Partition) await(ctx context.Context) error {
 	}
 }
 
+// timeoutShown is how long View warns of a lock that has run out.
+const timeoutShown = 10 * time.Minute
+
 // View returns the state of the group in the partition, with at most that many runs from an
 // offset on.
 func (p *Partition) View(ctx context.Context, from int64, runs int) (queuewire.View, error) {
@@ -41,6 +44,10 @@ func (p *Partition) View(ctx context.Context, from int64, runs int) (queuewire.V
 	p.mu.share.Tick(p.hub.now())
 	v := queuewire.View{Counts: p.counts(), Warning: p.mu.warning}
 	v.Unread = p.unread()
+	if v.Warning == "" && p.mu.share.TimedOutWithin(timeoutShown) {
+		v.Warning = "a lock has run out in the last 10 minutes, so its job may run twice; " +
+			"if jobs take longer than the lock time, raise it with --visibility of: fanfold queue create"
+	}
 	if why := p.mu.burial.why; v.Dead > 0 && why != "" {
 		v.Warning = "dead letters cannot be written, so their jobs stay in the queue: " + why
 	}

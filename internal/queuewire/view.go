@@ -28,7 +28,7 @@ type View struct {
 	Counts
 	Runs []Run
 	// Warning says why dead letters cannot be written. Otherwise it names the last record that was not
-	// delivered as its producer asked, and says why.
+	// delivered as its producer asked, and says why. Otherwise it says if a lock has just run out.
 	Warning string
 }
 

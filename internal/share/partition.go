@@ -76,6 +76,7 @@ type Partition struct {
 	wasOrdered bool   // there has been an order, so records may be blocked
 
 	counters Counters
+	timedOut instant // when a lock last ran out; 0: none has with this lock time
 
 	letters    btree.Map[int64, *run] // runs whose dead letters have numbers that are stored, by the first of these
 	numbered   int                    // runs whose dead letters have numbers, stored or not
@@ -172,6 +173,9 @@ func (p *Partition) knownOwner(h holder) *owner {
 // SetConfig changes how records are treated from now on. Current locks keep their end.
 func (p *Partition) SetConfig(cfg Config) {
 	before := p.cfg
+	if cfg.LockDuration != before.LockDuration {
+		p.timedOut = 0
+	}
 	if p.cfg = cfg; cfg.Ordered != before.Ordered {
 		p.unseen.add(p.start, p.end-1)
 	} else if cfg.Later && !before.Later {

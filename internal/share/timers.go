@@ -87,6 +87,7 @@ func (p *Partition) Tick(now time.Time) {
 			p.keep(r.first, r.last)
 		} else {
 			p.counters.TimedOut += r.size()
+			p.timedOut = p.now
 			p.release(r.first, r.last, &Options{})
 		}
 	}
@@ -98,6 +99,11 @@ func (p *Partition) Tick(now time.Time) {
 		p.endDelay(p.runs.at(t.first), wall)
 	}
 	p.tidy()
+}
+
+// TimedOutWithin reports whether a lock has run out within d before the last Tick.
+func (p *Partition) TimedOutWithin(d time.Duration) bool {
+	return p.timedOut != 0 && p.now-p.timedOut <= instant(d)
 }
 
 // endDelay makes those records of a run available whose time has come.

@@ -161,7 +161,9 @@ func (c *cutter) cut() {
 func TestBrokenConnections(t *testing.T) {
 	t.Parallel()
 	b := fanfoldtest.Start(t)
-	b.MakeQueue("jobs", "share.delivery.count.limit=1000", "fanfold.retry.backoff.ms=0")
+	// If the new session is there before the broker sees the old connection end, the messages of an
+	// answer that was cut off come again when their locks run out.
+	b.MakeQueue("jobs", "share.delivery.count.limit=1000", "fanfold.retry.backoff.ms=0", "share.record.lock.duration.ms=5000")
 	network := &cutter{}
 	c, err := client.New(client.Config{Brokers: []string{b.Addr()}, Options: []kgo.Opt{kgo.Dialer(network.dial)}})
 	must(t, err)

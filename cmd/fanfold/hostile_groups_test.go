@@ -37,7 +37,9 @@ const (
 func newHostileGroups(t *testing.T, args ...string) *hostileGroups {
 	t.Helper()
 	h := &hostileGroups{victim: newVictim(t, append([]string{
-		"--set", "group.initial.rebalance.delay.ms=0", "--set", "offsets.topic.num.partitions=1"}, args...)...)}
+		"--set", "group.initial.rebalance.delay.ms=0", "--set", "offsets.topic.num.partitions=1",
+		// The well-behaved members send no heartbeats during an attack, however long it takes.
+		"--set", "group.consumer.session.timeout.ms=300000"}, args...)...)}
 	h.createTopic(attackedTopic, 4)
 	c := h.dial()
 	meta := kmsg.NewPtrMetadataRequest()

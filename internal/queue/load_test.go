@@ -150,6 +150,31 @@ func TestLocksAreHandedOver(t *testing.T) {
 	})
 }
 
+// A worker that waits for a write cannot renew, and does not lose its job by that.
+func TestLocksLastWhileAWriteIsSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		jobs, store := newTestLog(t), &testStore{}
+		jobs.publish(record.None, "short", "long")
+		r := newRig(t, store, jobs, share.Config{})
+		r.want("a", 0, 1)
+		synctest.Wait()
+		r.hub.cfg.Store = lateStore{store, time.Minute}
+		r.mustAccept("a", 0)
+		r.want("b")
+		r.mustAccept("a", 1)
+	})
+}
+
+// lateStore answers a save after a time.
+type lateStore struct {
+	*testStore
+	after time.Duration
+}
+
+func (s lateStore) Save(ctx context.Context, save share.Save, done func(error)) {
+	time.AfterFunc(s.after, func() { s.testStore.Save(ctx, save, done) })
+}
+
 // slowStore loads when a channel is closed.
 type slowStore struct {
 	*testStore

@@ -3,6 +3,7 @@ package queue
 import (
 	"cmp"
 	"errors"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -61,15 +62,24 @@ func (p *Partition) resume() {
 // awaitWrites handles the results of writes to the store, as long as one follows the other. A new
 // goroutine for each would have to grow its stack while workers wait.
 func (p *Partition) awaitWrites() {
-	for more := true; more; {
+	slow := time.NewTimer(slowWrite)
+	defer slow.Stop()
+	for more := true; more; slow.Reset(slowWrite) {
 		select {
 		case err := <-p.saved:
 			more = p.written(err)
 		case <-p.ctx.Done():
 			more = p.written(errClosed)
+		case <-slow.C:
+			p.withShare(func(s *share.Partition) { s.ExtendLocks(slowWrite) })
 		}
 	}
 }
+
+// slowWrite is the time after which locks stand still until a write is over. A member sends one request
+// at a time, so it cannot renew them while it waits for the write, as when the node with the states
+// restarts.
+const slowWrite = 500 * time.Millisecond
 
 // written handles the result of a write, and reports whether another one follows.
 func (p *Partition) written(err error) (more bool) {

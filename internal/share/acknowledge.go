@@ -227,6 +227,16 @@ func (p *Partition) KeepLocks(now time.Time, token any) (done bool) {
 	return p.awaitAll(token)
 }
 
+// ExtendLocks makes all locks last that much longer. That is not stored.
+func (p *Partition) ExtendLocks(by time.Duration) {
+	for _, t := range p.locks.Items() {
+		r := p.runs.at(t.first)
+		p.unindex(r)
+		r.lock += instant(by)
+		p.index(r)
+	}
+}
+
 // awaitAll reports whether all changes for which somebody waits are stored. If not, Written returns
 // the token when they are.
 func (p *Partition) awaitAll(token any) (done bool) {

@@ -462,7 +462,7 @@ func (m *model) fail() {
 			r.status, r.deliveries, r.at = b.Status, int(b.Deliveries), b.NotBefore
 			if b.Owner != "" {
 				r.status, r.member, r.kept = Acquired, b.Owner, true
-				if grace := m.now.Add(min(m.cfg.LockDuration, failoverGrace)); r.at.Before(grace) {
+				if grace := m.now.Add(failoverGrace); r.at.Before(grace) {
 					r.at = grace
 				}
 			}

@@ -113,7 +113,7 @@ func New(now time.Time, cfg Config, s State) *Partition {
 // the state, and does not read them yet. step is that of StepClock.
 func Restore(now time.Time, step time.Duration, cfg Config, s *Stored) *Partition {
 	p := &Partition{
-		cfg: Config{LockDuration: cfg.LockDuration}, pages: s.Pages, born: now.Add(-1), step: step,
+		pages: s.Pages, born: now.Add(-1), step: step,
 		start: s.start, stored: s.start, round: 1, foldAt: sizes.liveRuns,
 		nextLetter: max(s.nextLetter, 1), producer: s.producer, backlog: noBacklog,
 		owners: map[holder]*owner{}, locks: newTimers(), delays: newTimers(),
@@ -139,8 +139,8 @@ func Restore(now time.Time, step time.Duration, cfg Config, s *Stored) *Partitio
 	return p
 }
 
-// failoverGrace is how long a stored lock lasts at least at a new leader, if the group's locks last
-// that long. Its member could not extend it while there was no leader, and has to find the new one.
+// failoverGrace is how long a stored lock lasts at least at a new leader. Its member could not extend
+// it while there was none, and has to find the new one, which takes no less with a short lock time.
 const failoverGrace = 10 * time.Second
 
 // runOf returns the run of a stored batch.
@@ -155,7 +155,7 @@ func (p *Partition) runOf(b Batch) run {
 	case b.NotBefore.IsZero() || b.Status != Available:
 	case b.Owner != "":
 		r.status, r.owner, r.kept, r.renewed = Acquired, p.knownOwner(holder{member: b.Owner}), true, true
-		r.lock = p.after(max(b.NotBefore.Sub(p.wall(p.now)), min(p.cfg.LockDuration, failoverGrace)))
+		r.lock = p.after(max(b.NotBefore.Sub(p.wall(p.now)), failoverGrace))
 	default:
 		r.notBefore = b.NotBefore.UnixMilli()
 	}

@@ -168,10 +168,18 @@ func (m *member) look() {
 	}
 }
 
+// No lock is extended while its partition has no session. So the first question for the leaders gets
+// little time, and a member that has messages soon asks again.
+const (
+	leadersWait    = 500 * time.Millisecond
+	busyRetryAfter = 200 * time.Millisecond
+)
+
 // followLeaders gives each partition to the session with its leader.
 func (m *member) followLeaders() {
 	var last time.Time
-	wait := silentFor
+	var known map[int32]int32
+	wait := leadersWait
 	for often := 0; ; often++ {
 		select {
 		case <-m.stale:
@@ -184,7 +192,7 @@ func (m *member) followLeaders() {
 		ctx, cancel := context.WithTimeout(m.ctx, wait) // the next attempt asks another broker
 		leaders, err := m.leaders(ctx)
 		if wait = min(2*wait, time.Minute); ctx.Err() == nil {
-			wait = silentFor
+			wait = leadersWait
 		}
 		cancel()
 		last = time.Now()
@@ -194,10 +202,17 @@ func (m *member) followLeaders() {
 			}
 			m.end(hopeless)
 		}
-		if err != nil || !m.place(leaders) {
+		if err == nil {
+			known = leaders
+		}
+		if placed := m.place(known); err != nil || !placed { // without an answer, the last leaders may still lead
 			m.look()
 		}
-		if !sleep(m.ctx, min(retryAfter<<min(often, 10), maxRetryAfter)) {
+		pause := min(retryAfter<<min(often, 10), maxRetryAfter)
+		if slices.ContainsFunc(m.partitions(), (*partition).busy) {
+			pause = min(pause, busyRetryAfter)
+		}
+		if !sleep(m.ctx, pause) {
 			return
 		}
 	}

@@ -58,7 +58,8 @@ func decrypt(key *pem.Block, password string) (*pem.Block, error) {
 		return nil, errors.New("there is no password")
 	}
 	if key.Headers["DEK-Info"] != "" { // OpenSSL's form from before PKCS #8
-		der, err := x509.DecryptPEMBlock(key, []byte(password)) //nolint:staticcheck // people have such files, and only the operator supplies them
+		//lint:ignore SA1019 people have such files, and only the operator supplies them
+		der, err := x509.DecryptPEMBlock(key, []byte(password)) //nolint:staticcheck // as above
 		return &pem.Block{Type: key.Type, Bytes: der}, err
 	}
 	var info struct {

@@ -146,8 +146,13 @@ func TestKEDA(t *testing.T) {
 	if err != nil || len(values.MetricValues) != 1 || values.MetricValues[0].MetricName != name || values.MetricValues[0].MetricValue != 1 {
 		t.Errorf("%v, %v", values, err)
 	}
-	_, err = client.IsActive(ctx, &externalscaler.ScaledObjectRef{ScalerMetadata: map[string]string{"group": "none"}})
-	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), `there is no group "none"`) {
-		t.Errorf("a group that does not exist: %v", err)
+	// A group without members expires. Only a new member can find out whether records wait.
+	expired, err := client.IsActive(ctx, &externalscaler.ScaledObjectRef{ScalerMetadata: map[string]string{"group": "none"}})
+	if err != nil || !expired.Result {
+		t.Errorf("a group that does not exist: %v, %v", expired, err)
+	}
+	_, err = client.GetMetricSpec(ctx, &externalscaler.ScaledObjectRef{ScalerMetadata: map[string]string{"group": "none", "consumersPerPod": "0"}})
+	if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "consumersPerPod") {
+		t.Errorf("no consumers in a pod: %v", err)
 	}
 }

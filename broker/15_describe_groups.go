@@ -3,7 +3,7 @@ package broker
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/internal/acl"
+	"github.com/fanfold/fanfold/internal/auth/acl"
 )
 
 // DescribeGroups (15), versions 0–6.

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/internal/scram"
+	"github.com/fanfold/fanfold/internal/auth/scram"
 	"github.com/fanfold/fanfold/protocol"
 )
 

@@ -14,10 +14,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/acl"
-	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/queuewire"
-	"github.com/fanfold/fanfold/internal/share"
+	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/wire"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol"
@@ -45,8 +45,8 @@ type shareItem struct {
 	asked bool
 
 	topic     *cluster.Topic
-	partition *queue.Partition
-	taken     queue.Taken
+	partition *sharehub.Partition
+	taken     sharehub.Taken
 	err       error // of the fetch
 	ackErr    error // of the acknowledgements
 }
@@ -60,14 +60,14 @@ type shareFetchCall struct {
 	session *shareSession
 	code    *kerr.Error // of the whole answer
 	text    string
-	fetch   queue.Fetch
+	fetch   sharehub.Fetch
 	paced   bool // the member has not said that it paces itself
 
 	// left is how many things must still happen before the answer is sent: the
 	// acknowledgements of each partition are stored, and there are records or the wait is
 	// over.
 	left  atomic.Int32
-	wait  *queue.Wait
+	wait  *sharehub.Wait
 	timer *time.Timer
 	over  atomic.Bool // the wait is over
 
@@ -290,7 +290,7 @@ func (f *shareFetchCall) acquire() {
 	if req.ShareSessionEpoch == epochFinal || req.MaxRecords <= 0 || req.MaxBytes <= 0 || f.call.starved {
 		return
 	}
-	f.fetch = queue.Fetch{
+	f.fetch = sharehub.Fetch{
 		Member: f.key.member, MaxBytes: min(int(req.MaxBytes), int(f.srv.settings().FetchMaxBytes), cmp.Or(f.call.mostBytes, math.MaxInt)),
 		Limits: share.Limits{MaxRecords: int(req.MaxRecords), Exact: req.ShareAcquireMode == acquireRecords, BatchRecords: int(req.BatchSize)},
 	}
@@ -336,7 +336,7 @@ func (f *shareFetchCall) await(longest time.Duration) {
 	f.left.Add(1)
 	f.srv.metrics.waiting.Inc()
 	f.srv.release(&f.call.granted)
-	f.wait = queue.NewWait(f.fetch, func() { f.waited(byCallback) })
+	f.wait = sharehub.NewWait(f.fetch, func() { f.waited(byCallback) })
 	f.timer = time.AfterFunc(min(time.Duration(f.request.MaxWaitMillis)*time.Millisecond, longest), func() { f.waited(byWorker) })
 	for i := range f.items {
 		if f.items[i].read && f.items[i].partition != nil {
@@ -405,7 +405,7 @@ func (f *shareFetchCall) keepIf(it *shareItem, leads bool) {
 	}
 	it.partition.Return(f.key.member, it.taken.Deliveries)
 	it.taken.Records.Release()
-	it.taken, it.err = queue.Taken{}, err
+	it.taken, it.err = sharehub.Taken{}, err
 }
 
 func (f *shareFetchCall) send(w *answerWriter, k *call) error {
@@ -432,7 +432,7 @@ func (f *shareFetchCall) respond() {
 		f.answer.Code, f.answer.Message = f.code.Code, f.text
 		return
 	}
-	var one *queue.Partition
+	var one *sharehub.Partition
 	if len(f.items) > 0 {
 		one = f.items[0].partition
 	}

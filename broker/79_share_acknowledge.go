@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/share"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/wire"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -75,7 +75,7 @@ func (c *conn) shareAcknowledge(req *kmsg.ShareAcknowledgeRequest, resp *kmsg.Sh
 		refuse(code, "")
 		return
 	}
-	var known *queue.Partition
+	var known *sharehub.Partition
 	image, may := c.srv.node.Image(), c.access()
 	resp.Topics = make([]kmsg.ShareAcknowledgeResponseTopic, len(req.Topics))
 	for i, t := range req.Topics {

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/queuewire"
-	"github.com/fanfold/fanfold/internal/share"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -19,7 +19,7 @@ import (
 //	0    share groups (KIP-932)
 //	1    lag (KIP-1226)
 //
-// Fanfold's own tagged fields tell more (internal/queuewire).
+// Fanfold's own tagged fields tell more (internal/queue/queuewire).
 
 func (c *conn) describeShareGroupOffsets(ctx context.Context, req *kmsg.DescribeShareGroupOffsetsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, shareAdminWait)

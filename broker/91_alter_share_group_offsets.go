@@ -9,14 +9,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/coordinator/group"
-	"github.com/fanfold/fanfold/internal/queuewire"
-	"github.com/fanfold/fanfold/internal/share"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/protocol"
 )
 
 // AlterShareGroupOffsets (91), version 0 (KIP-932). A group without members, or one that
 // does not exist yet, begins anew at other offsets. With Fanfold's own tagged fields a
-// group gives up records instead, or gets them again (internal/queuewire). Then it may have
+// group gives up records instead, or gets them again (internal/queue/queuewire). Then it may have
 // members.
 
 func (c *conn) alterShareGroupOffsets(ctx context.Context, req *kmsg.AlterShareGroupOffsetsRequest) kmsg.Response {

@@ -2,7 +2,7 @@ package broker
 
 import (
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/internal/acl"
+	"github.com/fanfold/fanfold/internal/auth/acl"
 )
 
 // needs has the rights that each API key needs, for a client that is no super user. A key

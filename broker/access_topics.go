@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/internal/acl"
+	"github.com/fanfold/fanfold/internal/auth/acl"
 )
 
 // orCluster is a right to the cluster that replaces the others.

@@ -12,9 +12,9 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/coordinator/group"
-	"github.com/fanfold/fanfold/internal/advice"
 	"github.com/fanfold/fanfold/internal/lock"
-	"github.com/fanfold/fanfold/internal/units"
+	"github.com/fanfold/fanfold/internal/queue/advice"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // Each node advises the groups that it coordinates how many consumers they need. Every few

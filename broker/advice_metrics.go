@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/fanfold/fanfold/internal/advice"
+	"github.com/fanfold/fanfold/internal/queue/advice"
 )
 
 // adviceMetrics shows the advice for the groups that this node coordinates. maxAdvised

@@ -12,10 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/coordinator/group"
-	"github.com/fanfold/fanfold/internal/advice"
-	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/queuewire"
-	"github.com/fanfold/fanfold/internal/shard"
+	"github.com/fanfold/fanfold/internal/coordinators/shard"
+	"github.com/fanfold/fanfold/internal/queue/advice"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 )
 
 // What share groups do is known to the leaders of partitions. The coordinator of a group
@@ -32,7 +32,7 @@ type queueReport struct {
 
 // queueOfNode names a report.
 type queueOfNode struct {
-	queue.Queue
+	sharehub.Queue
 	node int32
 }
 
@@ -43,7 +43,7 @@ func (s *Server) queueReports(coordinator int32) []queueReport {
 		return nil
 	}
 	of := map[string]bool{}
-	wanted := func(q queue.Queue) bool {
+	wanted := func(q sharehub.Queue) bool {
 		here, known := of[q.Group]
 		if !known {
 			here = s.node.Leader(t.ID, int32(shard.PartitionOf(q.Group, len(t.Partitions)))).Node == coordinator
@@ -137,7 +137,7 @@ func (r *adviceRound) addReports(node int32, reports []queueReport) {
 			continue // another node's mistake
 		}
 		report.Node = node
-		r.queues[queueOfNode{queue.Queue{Group: string(report.Group), Topic: [16]byte(report.Topic)}, node}] = report
+		r.queues[queueOfNode{sharehub.Queue{Group: string(report.Group), Topic: [16]byte(report.Topic)}, node}] = report
 	}
 }
 
@@ -151,7 +151,7 @@ func (r *adviceRound) leaders(u *group.Usage, g *advised) (readings []advice.Lea
 		seen := map[int32]bool{}
 		for _, p := range t.Partitions {
 			leader := r.srv.node.Leader(t.ID, p).Node
-			report := r.queues[queueOfNode{queue.Queue{Group: u.ID, Topic: t.ID}, leader}]
+			report := r.queues[queueOfNode{sharehub.Queue{Group: u.ID, Topic: t.ID}, leader}]
 			switch {
 			case leader < 0:
 				missing = fmt.Sprintf("partition %d of %s has no leader", p, t.Name)

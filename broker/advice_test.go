@@ -16,8 +16,8 @@ import (
 
 	"github.com/fanfold/fanfold/coordinator/group"
 	"github.com/fanfold/fanfold/coordinator/stored"
-	"github.com/fanfold/fanfold/internal/advice"
-	"github.com/fanfold/fanfold/internal/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/advice"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // adviceOf asks for advice over Kafka's protocol.

@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/internal/acl"
-	"github.com/fanfold/fanfold/internal/audit"
-	"github.com/fanfold/fanfold/internal/queuewire"
+	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/auth/audit"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // audit writes an entry about the client of this connection.

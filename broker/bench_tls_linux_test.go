@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/internal/certs/certtest"
+	"github.com/fanfold/fanfold/internal/testing/certtest"
 	"github.com/fanfold/fanfold/internal/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/internal/acl"
+	"github.com/fanfold/fanfold/internal/auth/acl"
 )
 
 // clusterSample is a request about the cluster's nodes and replicas; nil: the

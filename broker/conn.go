@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/principal"
+	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/wire"
 )
 

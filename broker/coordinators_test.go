@@ -9,8 +9,8 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/coordinators/shard"
 	"github.com/fanfold/fanfold/internal/machine"
-	"github.com/fanfold/fanfold/internal/shard"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 

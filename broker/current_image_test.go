@@ -13,7 +13,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/coordinator/transaction"
-	"github.com/fanfold/fanfold/internal/share"
+	"github.com/fanfold/fanfold/internal/queue/share"
 )
 
 // laggingNode shows old metadata until it is asked to catch up.

@@ -9,8 +9,8 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/audit"
-	"github.com/fanfold/fanfold/internal/principal"
+	"github.com/fanfold/fanfold/internal/auth/audit"
+	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/wire"
 )
 

@@ -7,7 +7,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/fanfold/fanfold/internal/certs/certtest"
+	"github.com/fanfold/fanfold/internal/testing/certtest"
 )
 
 // plainAlert sends unknown_ca without encryption in place of all encrypted records, as OpenSSL does.

@@ -11,10 +11,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/fanfold/fanfold/internal/acl"
-	"github.com/fanfold/fanfold/internal/audit"
-	"github.com/fanfold/fanfold/internal/certs/certtest"
-	"github.com/fanfold/fanfold/internal/principal"
+	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/auth/audit"
+	"github.com/fanfold/fanfold/internal/auth/principal"
+	"github.com/fanfold/fanfold/internal/testing/certtest"
 )
 
 // Health is open to everybody; all else needs a user with the right to describe the cluster, or a

@@ -10,8 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/fanfold/fanfold/internal/advice"
-	"github.com/fanfold/fanfold/internal/keda"
+	"github.com/fanfold/fanfold/internal/queue/advice"
+	"github.com/fanfold/fanfold/internal/web/keda"
 	"github.com/fanfold/fanfold/protocol"
 )
 

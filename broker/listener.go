@@ -15,9 +15,9 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/internal/certs"
-	"github.com/fanfold/fanfold/internal/jwt"
-	"github.com/fanfold/fanfold/internal/principal"
+	"github.com/fanfold/fanfold/internal/auth/certs"
+	"github.com/fanfold/fanfold/internal/auth/jwt"
+	"github.com/fanfold/fanfold/internal/auth/principal"
 )
 
 // listener has what holds for all connections of a listener. Several addresses may have the

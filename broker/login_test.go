@@ -26,11 +26,11 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/internal/audit"
-	"github.com/fanfold/fanfold/internal/certs/certtest"
+	"github.com/fanfold/fanfold/internal/auth/audit"
+	"github.com/fanfold/fanfold/internal/auth/scram"
 	"github.com/fanfold/fanfold/internal/invariants"
-	"github.com/fanfold/fanfold/internal/longtest"
-	"github.com/fanfold/fanfold/internal/scram"
+	"github.com/fanfold/fanfold/internal/testing/certtest"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // secureServer serves a node at one listener, with a log of everything.

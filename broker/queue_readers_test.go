@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/share"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/replication"
 )
 
@@ -151,7 +151,7 @@ func FuzzQueueAnswers(f *testing.F) {
 		f.Fatalf("%+v, want %+v", got, p)
 	}
 	f.Add(p.encodeWithReaders())
-	f.Add(encodeOrigins([]queue.Origin{{Offset: 1, Timestamp: 2}}, nil))
+	f.Add(encodeOrigins([]sharehub.Origin{{Offset: 1, Timestamp: 2}}, nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if p, again := newPositions(), newPositions(); p.mergeWithReaders(b) == nil {
 			if err := again.mergeWithReaders(p.encodeWithReaders()); err != nil || !reflect.DeepEqual(p, again) {

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/quota"
+	"github.com/fanfold/fanfold/internal/auth/quota"
 	"github.com/fanfold/fanfold/internal/wire"
 	"github.com/fanfold/fanfold/protocol"
 )

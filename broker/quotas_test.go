@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/quota"
+	"github.com/fanfold/fanfold/internal/auth/quota"
 )
 
 // quotaRequest sets a quota of a user.

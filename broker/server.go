@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/quota"
+	"github.com/fanfold/fanfold/internal/auth/quota"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/wire"
 	"github.com/fanfold/fanfold/replication"
 )
@@ -39,7 +39,7 @@ type Server struct {
 	telemetry     *telemetryState
 	shareStates   *shareStore
 	retention     *retention
-	shares        *queue.Hub // runs the share groups of the partitions that this node leads
+	shares        *sharehub.Hub // runs the share groups of the partitions that this node leads
 	verifier      transactionVerifier
 	formed        time.Time // until this time some nodes at the seeds may not have joined yet
 	listeners     []net.Listener

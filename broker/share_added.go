@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/coordinator/group"
+	"github.com/fanfold/fanfold/internal/coordinators/shard"
 	"github.com/fanfold/fanfold/internal/machine"
-	"github.com/fanfold/fanfold/internal/shard"
-	"github.com/fanfold/fanfold/internal/share"
+	"github.com/fanfold/fanfold/internal/queue/share"
 )
 
 // beginPause is how long to wait before another attempt, if leaders did not answer.

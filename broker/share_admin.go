@@ -14,13 +14,13 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/coordinator/group"
 	"github.com/fanfold/fanfold/coordinator/stored"
+	"github.com/fanfold/fanfold/internal/coordinators/shard"
 	"github.com/fanfold/fanfold/internal/machine"
-	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/queuewire"
-	"github.com/fanfold/fanfold/internal/shard"
-	"github.com/fanfold/fanfold/internal/share"
-	"github.com/fanfold/fanfold/internal/sharestate"
-	"github.com/fanfold/fanfold/internal/units"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/internal/queue/sharestate"
+	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/replication"
 )
@@ -149,7 +149,7 @@ func (s *Server) asLeader(a leaderAsk, done func(leaderAnswer, error)) {
 		err = errors.New("this node does not lead the partition")
 	}
 	if err == nil && a.kind == leaderTend {
-		var p *queue.Partition
+		var p *sharehub.Partition
 		if p, err = s.shares.Partition(a.key, r); err == nil {
 			p.CheckTransactions()
 			p.ReadAhead()

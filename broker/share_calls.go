@@ -4,9 +4,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/acl"
-	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/share"
+	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -45,7 +45,7 @@ func checkRenew(acks []share.Acknowledgement, allowed bool) string {
 
 // sharePartition returns a share partition, if the client may read the topic and this node
 // leads the partition.
-func (s *Server) sharePartition(image *cluster.Image, may *access, group string, at sharePartitionKey) (*cluster.Topic, *queue.Partition, error) {
+func (s *Server) sharePartition(image *cluster.Image, may *access, group string, at sharePartitionKey) (*cluster.Topic, *sharehub.Partition, error) {
 	t, err := topicByID(image, at.topic)
 	if err != nil {
 		return nil, nil, err
@@ -82,7 +82,7 @@ func movedLeader(code int16) bool {
 // shareLockMillis is how long a group's deliveries are their members'. One of its
 // partitions knows that; nil: there is none. To work it out takes longer than all else of a
 // small request.
-func (s *Server) shareLockMillis(group string, p *queue.Partition) int32 {
+func (s *Server) shareLockMillis(group string, p *sharehub.Partition) int32 {
 	if p != nil {
 		if d := p.LockDuration(); d > 0 {
 			return int32(d.Milliseconds())

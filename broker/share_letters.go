@@ -14,8 +14,8 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/node"
-	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/share"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/protocol/record"
@@ -23,41 +23,41 @@ import (
 )
 
 // shareLetters writes the dead letters of share groups to the leaders of their partitions
-// (queue.DeadLetters, KIP-1191).
+// (sharehub.DeadLetters, KIP-1191).
 type shareLetters struct{ srv *Server }
 
 // Place finds the group's dead-letter topic. If it is missing, it is created, if that is
 // allowed. The checks have the same order as Kafka's.
-func (l shareLetters) Place(ctx context.Context, k share.Key) (queue.Place, error) {
+func (l shareLetters) Place(ctx context.Context, k share.Key) (sharehub.Place, error) {
 	s, image := l.srv, l.srv.node.Image()
 	source, err := topicByID(image, k.Topic)
 	if err != nil {
-		return queue.Place{}, err
+		return sharehub.Place{}, err
 	}
 	group, set := s.shareGroup(k.Group), s.settings().Share
 	name := group.DeadLetterTopic
 	t := image.Topic(name)
 	switch {
 	case name == "":
-		return queue.Place{}, errors.New("the group has no dead-letter topic any more: set its config errors.deadletterqueue.topic.name")
+		return sharehub.Place{}, errors.New("the group has no dead-letter topic any more: set its config errors.deadletterqueue.topic.name")
 	case name == source.Name:
-		return queue.Place{}, fmt.Errorf("topic %q cannot have its own dead letters: the group would read them again", name)
+		return sharehub.Place{}, fmt.Errorf("topic %q cannot have its own dead letters: the group would read them again", name)
 	case t != nil && !l.takes(t):
-		return queue.Place{}, fmt.Errorf("topic %q takes no dead letters: set its config errors.deadletterqueue.group.enable to true", name)
+		return sharehub.Place{}, fmt.Errorf("topic %q takes no dead letters: set its config errors.deadletterqueue.group.enable to true", name)
 	case !strings.HasPrefix(name, set.DeadLetterPrefix):
-		return queue.Place{}, fmt.Errorf("topic %q does not begin with %q, as the brokers' errors.deadletterqueue.topic.name.prefix asks", name, set.DeadLetterPrefix)
+		return sharehub.Place{}, fmt.Errorf("topic %q does not begin with %q, as the brokers' errors.deadletterqueue.topic.name.prefix asks", name, set.DeadLetterPrefix)
 	case t == nil && !set.CreateDeadLetters:
-		return queue.Place{}, fmt.Errorf("topic %q does not exist: create it with the config errors.deadletterqueue.group.enable=true", name)
+		return sharehub.Place{}, fmt.Errorf("topic %q does not exist: create it with the config errors.deadletterqueue.group.enable=true", name)
 	case t == nil:
 		spec := cluster.TopicSpec{
 			Name: name, Partitions: -1, ReplicationFactor: -1,
 			Configs: map[string]string{"errors.deadletterqueue.group.enable": "true"},
 		}
 		if t, err = s.createTopic(ctx, spec); err != nil {
-			return queue.Place{}, fmt.Errorf("create topic %q: %w", name, err)
+			return sharehub.Place{}, fmt.Errorf("create topic %q: %w", name, err)
 		}
 	}
-	return queue.Place{
+	return sharehub.Place{
 		Topic: t.ID, Partition: k.Partition % int32(len(t.Partitions)), Name: t.Name, Source: source.Name,
 		Copy: group.CopyDeadLetters, Takes: fmt.Sprint(t.ID, t.Configs, image.FeatureLevel()),
 	}, nil
@@ -69,7 +69,7 @@ func (l shareLetters) takes(t *cluster.Topic) bool {
 }
 
 // NewProducer returns a producer that has written nothing yet.
-func (l shareLetters) NewProducer(ctx context.Context, p queue.Place) (share.Producer, error) {
+func (l shareLetters) NewProducer(ctx context.Context, p sharehub.Place) (share.Producer, error) {
 	type result struct {
 		end int64
 		err error
@@ -100,7 +100,7 @@ func (l shareLetters) Last(ctx context.Context, p share.Producer) (int32, error)
 }
 
 // Origins asks which records the dead letters of a producer are of.
-func (l shareLetters) Origins(ctx context.Context, p share.Producer, sequence int32) ([]queue.Origin, error) {
+func (l shareLetters) Origins(ctx context.Context, p share.Producer, sequence int32) ([]sharehub.Origin, error) {
 	if l.srv.node.Image().FeatureLevel() < node.QueueStateLevel {
 		return nil, errors.ErrUnsupported
 	}
@@ -181,7 +181,7 @@ func (l shareLetters) ask(ctx context.Context, a letterAsk) ([]byte, error) {
 	}
 }
 
-func encodeOrigins(origins []queue.Origin, err error) []byte {
+func encodeOrigins(origins []sharehub.Origin, err error) []byte {
 	if err != nil {
 		return encodeShareAnswer(err)
 	}
@@ -192,14 +192,14 @@ func encodeOrigins(origins []queue.Origin, err error) []byte {
 	return b
 }
 
-func decodeOrigins(b []byte) ([]queue.Origin, error) {
+func decodeOrigins(b []byte) ([]sharehub.Origin, error) {
 	if len(b)%16 != 1 || b[0] != shareAnswered {
 		_, err := decodeNumber(b)
 		return nil, cmp.Or(err, errPeerMessage)
 	}
-	var origins []queue.Origin
+	var origins []sharehub.Origin
 	for b = b[1:]; len(b) > 0; b = b[16:] {
-		origins = append(origins, queue.Origin{Offset: int64(binary.BigEndian.Uint64(b)), Timestamp: int64(binary.BigEndian.Uint64(b[8:]))})
+		origins = append(origins, sharehub.Origin{Offset: int64(binary.BigEndian.Uint64(b)), Timestamp: int64(binary.BigEndian.Uint64(b[8:]))})
 	}
 	return origins, nil
 }
@@ -255,12 +255,12 @@ func writeLetters(r Replica, batch []byte, done letterSink) {
 	r.Produce(batch, partition.AcksAll, 0, done)
 }
 
-// letterOrigins is queue.Origins at a replica that is sure to have all dead letters.
-func (s *Server) letterOrigins(r Replica, p share.Producer, sequence int32) ([]queue.Origin, error) {
+// letterOrigins is sharehub.Origins at a replica that is sure to have all dead letters.
+func (s *Server) letterOrigins(r Replica, p share.Producer, sequence int32) ([]sharehub.Origin, error) {
 	if _, err := s.lastLetter(r, p); err != nil {
 		return nil, err
 	}
-	return queue.Origins(s.ctx, r, p, sequence)
+	return sharehub.Origins(s.ctx, r, p, sequence)
 }
 
 // letterSink waits for a batch of dead letters (partition.ProduceSink).
@@ -290,7 +290,7 @@ func (s *Server) lastLetter(r Replica, p share.Producer) (int64, error) {
 	}
 	if last < 0 {
 		var err error
-		if last, err = queue.LastSequence(s.ctx, r, p); err != nil {
+		if last, err = sharehub.LastSequence(s.ctx, r, p); err != nil {
 			return 0, err
 		}
 	}

@@ -7,8 +7,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/share"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 )
 
 // shareMetrics has the metrics of share groups, for the partitions that this node leads.
@@ -58,7 +58,7 @@ func (m *shareMetrics) Collect(ch chan<- prometheus.Metric) {
 	each := m.srv.shares.Len() <= maxShareMetrics
 	all := m.srv.shares.Stats(each)
 	if !each || len(all) > maxShareMetrics {
-		var sum queue.Stats
+		var sum sharehub.Stats
 		for _, s := range all {
 			sum.Ready += s.Ready
 			sum.Locked += s.Locked
@@ -83,7 +83,7 @@ func (m *shareMetrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-func (m *shareMetrics) collect(ch chan<- prometheus.Metric, group, topic string, s *queue.Stats) {
+func (m *shareMetrics) collect(ch chan<- prometheus.Metric, group, topic string, s *sharehub.Stats) {
 	for state, n := range map[string]int64{"ready": s.Ready, "locked": s.Locked, "delayed": s.Delayed, "blocked": s.Blocked, "dead": s.Dead} {
 		ch <- prometheus.MustNewConstMetric(m.records, prometheus.GaugeValue, float64(n), group, topic, state)
 	}

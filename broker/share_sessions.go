@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/share"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 )
 
 // Share sessions (KIP-932). The broker remembers which partitions a member of a share group
@@ -31,7 +31,7 @@ type sharePartitionKey struct {
 type shareSession struct {
 	key  shareSessionKey
 	conn *conn
-	pace *queue.Pace
+	pace *sharehub.Pace
 
 	mu struct {
 		sync.Mutex
@@ -68,7 +68,7 @@ func newShareSessions(srv *Server) *shareSessions {
 func (s *shareSessions) open(c *conn, key shareSessionKey) (*shareSession, *kerr.Error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n := &shareSession{key: key, conn: c, pace: new(queue.Pace)}
+	n := &shareSession{key: key, conn: c, pace: new(sharehub.Pace)}
 	n.mu.epoch = 1
 	if old := s.mu.byKey[key]; old != nil {
 		s.remove(old)

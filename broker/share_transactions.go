@@ -9,13 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/coordinator/transaction"
-	"github.com/fanfold/fanfold/internal/acl"
+	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/coordinators/shard"
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/internal/node"
-	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/shard"
-	"github.com/fanfold/fanfold/internal/share"
-	"github.com/fanfold/fanfold/internal/sharestate"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/internal/queue/sharestate"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -60,7 +60,7 @@ func (s *Server) checkShareTransactions(may *access, in []share.Transaction) err
 }
 
 // acknowledgeIn stores acknowledgements, some of which are part of transactions.
-func (s *Server) acknowledgeIn(in []share.Transaction, p *queue.Partition, member string, acks []share.Acknowledgement) error {
+func (s *Server) acknowledgeIn(in []share.Transaction, p *sharehub.Partition, member string, acks []share.Acknowledgement) error {
 	ctx, cancel := context.WithTimeout(s.transactions.markers.ctx, answerWithin)
 	defer cancel()
 	number, err := s.shareStates.stateOf(p.Key())
@@ -97,7 +97,7 @@ func (s *shareStore) stateOf(k share.Key) ([]transaction.Partition, error) {
 	return []transaction.Partition{{Topic: shareStateTopic, Number: int32(s.partitionOf(t, k))}}, nil
 }
 
-// shareTransactionOpen asks the coordinator of a transaction whether it is open (queue.Config).
+// shareTransactionOpen asks the coordinator of a transaction whether it is open (sharehub.Config).
 // While markers are being written, it waits.
 func (s *Server) shareTransactionOpen(ctx context.Context, k share.Key, t share.Transaction) (bool, error) {
 	for pause := firstConcurrentPause; ; pause = min(2*pause, longestMarkerPause) {

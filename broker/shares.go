@@ -15,14 +15,14 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/coordinators/shard"
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/internal/node"
-	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/shard"
-	"github.com/fanfold/fanfold/internal/share"
-	"github.com/fanfold/fanfold/internal/sharestate"
-	"github.com/fanfold/fanfold/internal/spill"
-	"github.com/fanfold/fanfold/internal/units"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/internal/queue/sharestate"
+	"github.com/fanfold/fanfold/internal/queue/spill"
+	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -34,7 +34,7 @@ const shareStateTopic = node.ShareStateTopic
 const maxSharePartitions = 100_000
 
 // shareStore keeps the state of share partitions in __share_group_state. It finds the node
-// that leads the right partition of that topic (queue.Store).
+// that leads the right partition of that topic (sharehub.Store).
 type shareStore struct {
 	*coordinators[*sharestate.Machine]
 	batches, records prometheus.Counter
@@ -399,8 +399,8 @@ func decodeShareAnswer(ask sharestate.Ask, b []byte) (any, error) {
 var errPeerMessage = errors.New("its length is wrong")
 
 // newShares returns the Hub that runs the share partitions of the node.
-func newShares(s *Server) *queue.Hub {
-	return queue.New(queue.Config{
+func newShares(s *Server) *sharehub.Hub {
+	return sharehub.New(sharehub.Config{
 		Store: s.shareStates, MaxPartitions: maxSharePartitions, Logger: s.log,
 		Group: s.shareConfig, DeadLetters: shareLetters{s}, TransactionOpen: s.shareTransactionOpen,
 		Begin: s.beginShare, Pages: s.shareStates.pages,
@@ -415,7 +415,7 @@ func newShares(s *Server) *queue.Hub {
 
 // beginShare returns where a group begins in a partition, by its config
 // share.auto.offset.reset. Another node may have confirmed a change of it a moment ago.
-func (s *Server) beginShare(ctx context.Context, k share.Key, l queue.Log) (int64, error) {
+func (s *Server) beginShare(ctx context.Context, k share.Key, l sharehub.Log) (int64, error) {
 	end := l.HighWatermark() // records that arrive during the wait are the group's
 	if _, err := s.currentImage(ctx); err != nil {
 		return 0, err
@@ -446,7 +446,7 @@ func (s *Server) runShares() {
 	if n, ok := s.node.(interface{ SetRetainer(node.Retainer) }); ok {
 		n.SetRetainer(s.retention)
 	}
-	if n, ok := s.node.(interface{ SetQueues(*queue.Hub) }); ok {
+	if n, ok := s.node.(interface{ SetQueues(*sharehub.Hub) }); ok {
 		n.SetQueues(s.shares) // a test moves its clock
 	}
 	s.wg.Go(s.tendAllShares)

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/certs"
-	"github.com/fanfold/fanfold/internal/jwt"
+	"github.com/fanfold/fanfold/internal/auth/certs"
+	"github.com/fanfold/fanfold/internal/auth/jwt"
 )
 
 // oauthBearer is the mechanism whose clients show a token of an identity provider.

@@ -9,10 +9,10 @@ import (
 
 	"github.com/fanfold/fanfold/coordinator/stored"
 	"github.com/fanfold/fanfold/coordinator/transaction"
+	"github.com/fanfold/fanfold/internal/coordinators/shard"
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/internal/node"
-	"github.com/fanfold/fanfold/internal/shard"
-	"github.com/fanfold/fanfold/internal/share"
+	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/protocol"
 )
 

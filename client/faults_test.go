@@ -13,7 +13,7 @@ import (
 
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/client/fanfoldtest"
-	"github.com/fanfold/fanfold/internal/simtest"
+	"github.com/fanfold/fanfold/internal/testing/simtest"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 

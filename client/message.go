@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/fanfold/fanfold/internal/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // Header is a name and a value that travel with a message.

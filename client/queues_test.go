@@ -16,7 +16,7 @@ import (
 
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/client/fanfoldtest"
-	"github.com/fanfold/fanfold/internal/queuemake"
+	"github.com/fanfold/fanfold/internal/queue/queuemake"
 )
 
 // ownConfigs returns the configs that are set for a group.

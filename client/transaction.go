@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/fanfold/fanfold/internal/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // AckWith acknowledges the message and publishes others, its results, as one unit: both happen, or

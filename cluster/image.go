@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/internal/quota"
-	"github.com/fanfold/fanfold/internal/scram"
+	"github.com/fanfold/fanfold/internal/auth/quota"
+	"github.com/fanfold/fanfold/internal/auth/scram"
 )
 
 // Image is one immutable state of the cluster's metadata. Images share what no command

@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/fanfold/fanfold/internal/quota"
+	"github.com/fanfold/fanfold/internal/auth/quota"
 )
 
 func testQuotas() []QuotaChange {

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/fanfold/fanfold/internal/acl"
+	"github.com/fanfold/fanfold/internal/auth/acl"
 )
 
 // section is a part of a snapshot that is only written if it has something. What clusters can

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/fanfold/fanfold/internal/scram"
+	"github.com/fanfold/fanfold/internal/auth/scram"
 )
 
 // setUser gives a user a credential whose bytes are all n.

@@ -1,5 +1,5 @@
 // Package coordinator is the home of the coordinators: pure state machines over the records
-// of one partition, which internal/shard runs.
+// of one partition, which internal/coordinators/shard runs.
 //
 //   - coordinator/group: consumer groups and share groups, over __consumer_offsets.
 //   - coordinator/transaction: transactions, over __transaction_state.

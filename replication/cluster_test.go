@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/proctest"
-	"github.com/fanfold/fanfold/internal/simnet"
+	"github.com/fanfold/fanfold/internal/testing/proctest"
+	"github.com/fanfold/fanfold/internal/testing/simnet"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/replication/peer"
 )

@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/units"
+	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/log"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/fanfold/fanfold/internal/disktest"
+	"github.com/fanfold/fanfold/internal/testing/disktest"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 

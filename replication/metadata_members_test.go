@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/fanfold/fanfold/internal/longtest"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 func TestVotersFor(t *testing.T) {

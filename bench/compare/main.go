@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/units"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 func main() {

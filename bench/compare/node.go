@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/proctest"
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 // place is where one node of a system runs.

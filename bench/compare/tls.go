@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/bench"
-	"github.com/fanfold/fanfold/internal/certs"
-	"github.com/fanfold/fanfold/internal/peertls"
+	"github.com/fanfold/fanfold/internal/auth/certs"
+	"github.com/fanfold/fanfold/internal/auth/peertls"
 	"github.com/fanfold/fanfold/internal/wire"
 )
 

@@ -26,7 +26,7 @@ import (
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/node"
-	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
@@ -34,7 +34,7 @@ import (
 type Broker struct {
 	t      testing.TB
 	addr   string
-	queues *queue.Hub
+	queues *sharehub.Hub
 }
 
 // settings are for a broker that begins anew each time and holds little.
@@ -90,7 +90,7 @@ func start(t testing.TB) (*Broker, error) {
 	if err != nil {
 		return nil, errors.Join(err, server.Close(ctx))
 	}
-	served := &served{Node: local, queues: make(chan *queue.Hub, 1)}
+	served := &served{Node: local, queues: make(chan *sharehub.Hub, 1)}
 	server.Serve(served)
 	t.Cleanup(func() {
 		closing, cancel := context.WithTimeout(ctx, 10*time.Second)
@@ -106,11 +106,11 @@ func start(t testing.TB) (*Broker, error) {
 // moves.
 type served struct {
 	*node.Node
-	queues chan *queue.Hub
+	queues chan *sharehub.Hub
 }
 
 // SetQueues is called by the server once.
-func (s *served) SetQueues(h *queue.Hub) { s.queues <- h }
+func (s *served) SetQueues(h *sharehub.Hub) { s.queues <- h }
 
 // Addr returns the address for Kafka clients.
 func (b *Broker) Addr() string { return b.addr }

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/queuemake"
+	"github.com/fanfold/fanfold/internal/queue/queuemake"
 )
 
 // patience is how long the methods of a Broker wait for what they are asked for.

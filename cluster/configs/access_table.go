@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/fanfold/fanfold/internal/principal"
+	"github.com/fanfold/fanfold/internal/auth/principal"
 )
 
 // StandardAuthorizer is the name of Kafka's authorizer, whose rules Fanfold follows.

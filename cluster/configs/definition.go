@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/fanfold/fanfold/internal/spelling"
+	"github.com/fanfold/fanfold/internal/text/spelling"
 )
 
 // Kind is what a config belongs to.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/fanfold/fanfold/internal/principal"
+	"github.com/fanfold/fanfold/internal/auth/principal"
 )
 
 // securityDefinitions say how listeners are secured. Those marked PerListener can also be set

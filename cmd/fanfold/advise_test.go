@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/advice"
+	"github.com/fanfold/fanfold/internal/queue/advice"
 )
 
 // TestAdvise asks for advice from the first moment on, for groups of both kinds, and for

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/profile"
+	"github.com/fanfold/fanfold/internal/files/profile"
 )
 
 // app is what the verbs share: the standard streams and the client flags.

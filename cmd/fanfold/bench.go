@@ -10,7 +10,7 @@ import (
 
 	"github.com/fanfold/fanfold/bench"
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/units"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // benchFlags are the flags of the bench verbs, as given.

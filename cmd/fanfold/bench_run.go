@@ -13,8 +13,8 @@ import (
 
 	"github.com/fanfold/fanfold/bench"
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/table"
-	"github.com/fanfold/fanfold/internal/units"
+	"github.com/fanfold/fanfold/internal/text/table"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // benchRun is one measurement and the topics made for it.

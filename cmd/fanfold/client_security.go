@@ -13,8 +13,8 @@ import (
 	"golang.org/x/term"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/certs"
-	"github.com/fanfold/fanfold/internal/clientfile"
+	"github.com/fanfold/fanfold/internal/auth/certs"
+	"github.com/fanfold/fanfold/internal/files/clientfile"
 )
 
 // securityFlags say how the client verbs encrypt and log in.

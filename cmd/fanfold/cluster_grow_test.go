@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/proctest"
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 // TestClusterGrowsAndShrinks adds a fourth node to three, and takes the second

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/fanfold/fanfold/internal/certs"
-	"github.com/fanfold/fanfold/internal/peertls"
+	"github.com/fanfold/fanfold/internal/auth/certs"
+	"github.com/fanfold/fanfold/internal/auth/peertls"
 )
 
 // Certificates are made once, and stay as they are until new ones are asked for.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/table"
+	"github.com/fanfold/fanfold/internal/text/table"
 )
 
 func (a *app) leadByPreferred(ctx context.Context, c *admin.Client, execute, asJSON bool) error {

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/table"
-	"github.com/fanfold/fanfold/internal/units"
+	"github.com/fanfold/fanfold/internal/text/table"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // carryOut shows a plan, and carries it out if --execute says so.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"github.com/fanfold/fanfold/internal/proctest"
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 func TestCompletion(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/recordtext"
+	"github.com/fanfold/fanfold/internal/text/recordtext"
 )
 
 // consumeFlags are the flags of consume, as given.

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/recordtext"
-	"github.com/fanfold/fanfold/internal/units"
+	"github.com/fanfold/fanfold/internal/text/recordtext"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // A sink is where records go.

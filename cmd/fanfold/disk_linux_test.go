@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"golang.org/x/sys/unix"
 
-	"github.com/fanfold/fanfold/internal/disktest"
-	"github.com/fanfold/fanfold/internal/longtest"
+	"github.com/fanfold/fanfold/internal/testing/disktest"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // resumeWithin is how long a broker may take to write again on its own once the

@@ -12,8 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/fanfold/fanfold/internal/disktest"
-	"github.com/fanfold/fanfold/internal/proctest"
+	"github.com/fanfold/fanfold/internal/testing/disktest"
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/fanfold/fanfold/internal/disktest"
+	"github.com/fanfold/fanfold/internal/testing/disktest"
 )
 
 // TestTopicsOnOtherDisks has all topics on one disk and one of them on another, by links,

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sys/unix"
 
-	"github.com/fanfold/fanfold/internal/disktest"
+	"github.com/fanfold/fanfold/internal/testing/disktest"
 )
 
 // smallDisk puts a node's data on a disk of its own that is nearly full, or skips

@@ -13,7 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/fanfold/fanfold/internal/longtest"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // killsWanted is FANFOLD_CLUSTER_KILLS, the number of faults in each of the tests

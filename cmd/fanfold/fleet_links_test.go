@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/fanfold/fanfold/internal/proctest"
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 // A wiring is what connects the nodes of a fleet, so that it can be broken.

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/internal/longtest"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // wirings are the ways to connect a fleet, and from how many faults on each is

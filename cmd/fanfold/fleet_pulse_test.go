@@ -14,7 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/fanfold/fanfold/internal/history"
+	"github.com/fanfold/fanfold/internal/testing/history"
 )
 
 // settled is how long acknowledgements must have come without a longer pause

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/table"
+	"github.com/fanfold/fanfold/internal/text/table"
 )
 
 func newGroupDelete(a *app) *cobra.Command {

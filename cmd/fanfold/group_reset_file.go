@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/offsetsfile"
-	"github.com/fanfold/fanfold/internal/units"
+	"github.com/fanfold/fanfold/internal/files/offsetsfile"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // readOffsets reads what a file has of a group's offsets.

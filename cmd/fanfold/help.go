@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/fanfold/fanfold/internal/table"
+	"github.com/fanfold/fanfold/internal/text/table"
 )
 
 // newHelp is `fanfold help VERB`, the same as `fanfold VERB --help`.

@@ -19,7 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/internal/history"
+	"github.com/fanfold/fanfold/internal/testing/history"
 )
 
 // The topics that a load may have from its beginning to its end.

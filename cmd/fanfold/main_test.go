@@ -17,8 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"go.uber.org/goleak"
 
-	"github.com/fanfold/fanfold/internal/longtest"
-	"github.com/fanfold/fanfold/internal/proctest"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 func TestMain(m *testing.M) {

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/longtest"
-	"github.com/fanfold/fanfold/internal/proctest"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 // elsewhere are programs that do not run in a test. What they are told of fanfold is

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/proctest"
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 func metricsAt(t *testing.T, url string) map[string]bool {

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/internal/history"
+	"github.com/fanfold/fanfold/internal/testing/history"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 

@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/fanfold/fanfold/internal/recordtext"
-	"github.com/fanfold/fanfold/internal/units"
+	"github.com/fanfold/fanfold/internal/text/recordtext"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // produceFlags are the flags of produce, as given.

@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/table"
-	"github.com/fanfold/fanfold/internal/units"
+	"github.com/fanfold/fanfold/internal/text/table"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // flushGrace is how long records may still take to be acknowledged after a signal or a failure,

@@ -13,7 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/fanfold/fanfold/internal/recordtext"
+	"github.com/fanfold/fanfold/internal/text/recordtext"
 )
 
 // A recordSource says where records come from, and what they have in common.

@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/fanfold/fanfold/internal/certs"
-	"github.com/fanfold/fanfold/internal/profile"
-	"github.com/fanfold/fanfold/internal/spelling"
-	"github.com/fanfold/fanfold/internal/table"
+	"github.com/fanfold/fanfold/internal/auth/certs"
+	"github.com/fanfold/fanfold/internal/files/profile"
+	"github.com/fanfold/fanfold/internal/text/spelling"
+	"github.com/fanfold/fanfold/internal/text/table"
 )
 
 func newProfile(a *app) *cobra.Command {

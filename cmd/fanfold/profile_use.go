@@ -7,7 +7,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/fanfold/fanfold/internal/profile"
+	"github.com/fanfold/fanfold/internal/files/profile"
 )
 
 // given reports whether a flag of the client verbs was set, by itself or by a variable of the

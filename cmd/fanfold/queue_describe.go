@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/table"
+	"github.com/fanfold/fanfold/internal/text/table"
 )
 
 func newQueueDescribe(a *app) *cobra.Command {

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queuewire"
-	"github.com/fanfold/fanfold/internal/textfile"
-	"github.com/fanfold/fanfold/internal/units"
+	"github.com/fanfold/fanfold/internal/files/textfile"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // Variables with the names of files. Into them a command may write more than its exit status

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/proctest"
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 // queueServer starts a broker with the queue q.

@@ -2,8 +2,8 @@ package main
 
 import (
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/advice"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue/advice"
 )
 
 // jsonOutputs is what each verb writes with -o json.

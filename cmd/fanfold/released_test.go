@@ -20,8 +20,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/internal/proctest"
-	"github.com/fanfold/fanfold/internal/settingsfile"
+	"github.com/fanfold/fanfold/internal/files/settingsfile"
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 // names is a set of names that people and their programs may rely on.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/client"
-	"github.com/fanfold/fanfold/internal/longtest"
-	"github.com/fanfold/fanfold/internal/proctest"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 const resultsCommand = "test-results-worker"

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/fanfold/fanfold/internal/spelling"
+	"github.com/fanfold/fanfold/internal/text/spelling"
 )
 
 // The groups of verbs, in the order of the help text.

@@ -26,9 +26,9 @@ import (
 	"software.sslmate.com/src/go-pkcs12"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/certs"
-	"github.com/fanfold/fanfold/internal/certs/certtest"
-	"github.com/fanfold/fanfold/internal/proctest"
+	"github.com/fanfold/fanfold/internal/auth/certs"
+	"github.com/fanfold/fanfold/internal/testing/certtest"
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 // secure is a server with an open listener, and one with a login and TLS.
@@ -257,7 +257,7 @@ func TestServeRefusesHalfASecuredListener(t *testing.T) {
 	ca := certtest.NewAuthority(t)
 	good := ca.Issue(t, pkix.Name{})
 	secret := "-----BEGIN PRIVATE KEY----- c2VjcmV0"
-	encrypted, err := filepath.Abs("../../internal/certs/testdata/aes.key")
+	encrypted, err := filepath.Abs("../../internal/auth/certs/testdata/aes.key")
 	if err != nil {
 		t.Fatal(err)
 	}

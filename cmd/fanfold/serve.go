@@ -21,10 +21,10 @@ import (
 	"github.com/fanfold/fanfold/broker"
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/internal/audit"
+	"github.com/fanfold/fanfold/internal/auth/audit"
+	"github.com/fanfold/fanfold/internal/auth/peertls"
 	"github.com/fanfold/fanfold/internal/node"
-	"github.com/fanfold/fanfold/internal/peertls"
-	"github.com/fanfold/fanfold/internal/units"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // stopWithin is how long a clean stop may take before connections are cut.

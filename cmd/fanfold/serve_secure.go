@@ -21,12 +21,12 @@ import (
 	"github.com/fanfold/fanfold/broker"
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/internal/certs"
+	"github.com/fanfold/fanfold/internal/auth/certs"
+	"github.com/fanfold/fanfold/internal/auth/peertls"
+	"github.com/fanfold/fanfold/internal/auth/principal"
+	"github.com/fanfold/fanfold/internal/auth/scram"
+	"github.com/fanfold/fanfold/internal/files/secretfile"
 	"github.com/fanfold/fanfold/internal/node"
-	"github.com/fanfold/fanfold/internal/peertls"
-	"github.com/fanfold/fanfold/internal/principal"
-	"github.com/fanfold/fanfold/internal/scram"
-	"github.com/fanfold/fanfold/internal/secretfile"
 )
 
 // secureFlags are those of serve that make a node secure.

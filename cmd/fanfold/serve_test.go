@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/fanfold/fanfold/internal/proctest"
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 // refused runs `fanfold serve`, which must exit with a status and say each text

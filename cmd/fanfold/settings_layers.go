@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/viper"
 
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/internal/settingsfile"
-	"github.com/fanfold/fanfold/internal/spelling"
+	"github.com/fanfold/fanfold/internal/files/settingsfile"
+	"github.com/fanfold/fanfold/internal/text/spelling"
 )
 
 // layers are the settings as they were given. Viper decides which layer wins: flags, environment,

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/internal/principal"
+	"github.com/fanfold/fanfold/internal/auth/principal"
 )
 
 // checkSecurity warns of security settings that do not do what they seem to, and returns the

@@ -19,8 +19,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/internal/history"
-	"github.com/fanfold/fanfold/internal/proctest"
+	"github.com/fanfold/fanfold/internal/testing/history"
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 // The queue of the test, and how many processes work on it.

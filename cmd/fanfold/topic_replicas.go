@@ -5,7 +5,7 @@ import (
 	"io"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/units"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // shownNotes is how many lines about replicas a topic gets.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/fanfold/fanfold/internal/longtest"
-	"github.com/fanfold/fanfold/internal/proctest"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 // releasedCommit is the release that clusters are upgraded from.

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/table"
+	"github.com/fanfold/fanfold/internal/text/table"
 )
 
 // inTerminal runs the program with a terminal of so many columns as its output.

@@ -53,7 +53,7 @@ func (m *Machine) Add(now time.Time, token machine.Token, r AddRequest, out *mac
 // Verify answers which of the partitions are not in the transaction. It changes nothing. While
 // a transaction is being ended, its producer asks again, also with the epoch before that was raised.
 // If it were refused, a queue would take that for the end and undo what is committed
-// (internal/queue). Others are refused at once.
+// (internal/queue/sharehub). Others are refused at once.
 func (m *Machine) Verify(token machine.Token, r AddRequest, out *machine.Effects) {
 	t := m.byID[r.ID]
 	err := t.refusal(r.Producer)

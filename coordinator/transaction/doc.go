@@ -1,6 +1,6 @@
 // Package transaction is the transaction coordinator of one partition of __transaction_state,
 // as a pure state machine. [Machine] reads no clock, starts no goroutine and does no I/O.
-// Package internal/shard runs it, and package broker writes the markers that it asks for.
+// Package internal/coordinators/shard runs it, and package broker writes the markers that it asks for.
 //
 // # A transaction's life
 //

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/units"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // advise says what is in the way of the queue, and what helps.

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/internal/queuemake"
+	"github.com/fanfold/fanfold/internal/queue/queuemake"
 )
 
 // Configs of a share group that the verbs of queues set and read.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/internal/queuemake"
+	"github.com/fanfold/fanfold/internal/queue/queuemake"
 )
 
 // DeletedQueue is what `queue delete` tells.

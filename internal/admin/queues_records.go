@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/fanfold/fanfold/internal/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // QueuedRecord is a record of a queue, and what it is doing there.

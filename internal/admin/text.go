@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/fanfold/fanfold/internal/units"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // JoinIDs writes the ids of nodes: "1,2,3", or "-" if there are none.

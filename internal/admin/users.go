@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/internal/scram"
+	"github.com/fanfold/fanfold/internal/auth/scram"
 )
 
 // ListedUser is somebody who can log in with a password.

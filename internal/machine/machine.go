@@ -1,7 +1,7 @@
 // Package machine has the types for state machines whose state is the records of one
 // partition: requests that wait for an answer, and the effects of a step.
 //
-// Such a machine reads no clock, starts no goroutine and does no I/O. Package internal/shard
+// Such a machine reads no clock, starts no goroutine and does no I/O. Package internal/coordinators/shard
 // runs it over a replica of the partition. Its comment says how to write a machine. A machine
 // only imports this package, so its own package knows neither disks nor partitions.
 package machine

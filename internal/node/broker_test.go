@@ -18,8 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/peertls"
-	"github.com/fanfold/fanfold/internal/proctest"
+	"github.com/fanfold/fanfold/internal/auth/peertls"
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 

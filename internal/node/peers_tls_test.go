@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/fanfold/fanfold/internal/peertls"
+	"github.com/fanfold/fanfold/internal/auth/peertls"
 )
 
 // identity makes the files of a node, and reads them.

@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/starts"
+	"github.com/fanfold/fanfold/internal/node/starts"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/replication/peer"
 )

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/fanfold/fanfold/internal/disktest"
+	"github.com/fanfold/fanfold/internal/testing/disktest"
 )
 
 // flushesOf returns how often a device's cache was flushed.

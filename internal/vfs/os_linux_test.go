@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/fanfold/fanfold/internal/disktest"
+	"github.com/fanfold/fanfold/internal/testing/disktest"
 )
 
 // What a link leads to, and what is mounted, is on another disk than what is beside it.

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/fanfold/fanfold/internal/certs/certtest"
+	"github.com/fanfold/fanfold/internal/testing/certtest"
 	"github.com/fanfold/fanfold/internal/wire"
 )
 

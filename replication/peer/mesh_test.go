@@ -14,7 +14,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/fanfold/fanfold/internal/simnet"
+	"github.com/fanfold/fanfold/internal/testing/simnet"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

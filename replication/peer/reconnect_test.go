@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/simnet"
+	"github.com/fanfold/fanfold/internal/testing/simnet"
 )
 
 // pair is two nodes that are connected.

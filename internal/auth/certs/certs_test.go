@@ -1,0 +1,157 @@
+package certs
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509/pkix"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/testing/certtest"
+)
+
+func quiet() *slog.Logger { return slog.New(slog.DiscardHandler) }
+
+func shown(s *Server) string {
+	s.looked.Store(0) // as if a second had passed
+	return s.Config().Certificates[0].Leaf.Subject.CommonName
+}
+
+func TestReload(t *testing.T) {
+	ca := certtest.NewAuthority(t)
+	file := ca.Issue(t, pkix.Name{CommonName: "first"})
+	s, err := Load(Source{Certificates: file, Authorities: ca.File}, &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert}, quiet())
+	if err != nil {
+		t.Fatal(err)
+	}
+	old := s.Config()
+	if got := shown(s); got != "first" || old.ClientCAs == nil || old.ClientAuth != tls.RequireAndVerifyClientCert || !old.SessionTicketsDisabled {
+		t.Errorf("it shows %q with %+v", got, old)
+	}
+	later := time.Now()
+	change := func(do func()) { // file systems may give two changes the same time
+		do()
+		later = later.Add(time.Second)
+		if err := os.Chtimes(file, later, later); err != nil && !os.IsNotExist(err) {
+			t.Fatal(err)
+		}
+	}
+	change(func() { ca.Write(t, file, pkix.Name{CommonName: "second"}) })
+	if got := s.Config().Certificates[0].Leaf.Subject.CommonName; got != "first" {
+		t.Errorf("the files are looked at all the time: it shows %q", got)
+	}
+	if got := shown(s); got != "second" {
+		t.Errorf("after a change it shows %q", got)
+	}
+	change(func() { _ = os.WriteFile(file, []byte("half a fi"), 0o600) })
+	if got := shown(s); got != "second" {
+		t.Errorf("with a broken file it shows %q", got)
+	}
+	change(func() { _ = os.Remove(file) })
+	if got := shown(s); got != "second" {
+		t.Errorf("without a file it shows %q", got)
+	}
+	change(func() { ca.Write(t, file, pkix.Name{CommonName: "third"}) })
+	if got := shown(s); got != "third" {
+		t.Errorf("when the file is back it shows %q", got)
+	}
+}
+
+func TestRefusals(t *testing.T) {
+	ca := certtest.NewAuthority(t)
+	good := ca.Issue(t, pkix.Name{CommonName: "a"})
+	write := func(content string, mode os.FileMode) string {
+		file := filepath.Join(t.TempDir(), "x.pem")
+		if err := os.WriteFile(file, []byte(content), mode); err != nil {
+			t.Fatal(err)
+		}
+		return file
+	}
+	content, err := os.ReadFile(good)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cases := map[string]struct {
+		source Source
+		want   string
+	}{
+		"no file":           {Source{Certificates: filepath.Join(t.TempDir(), "none.pem")}, "none.pem"},
+		"another key":       {Source{Certificates: good, Key: ca.Issue(t, pkix.Name{})}, "does not match"},
+		"no key":            {Source{Certificates: ca.File}, "private key"},
+		"an encrypted key":  {Source{Certificates: good, Key: write("-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n", 0o600)}, "openssl pkey"},
+		"no authority":      {Source{Certificates: good, Authorities: write("nothing", 0o644)}, "has no certificate"},
+		"text, another key": {Source{CertificatesPEM: string(content), Key: ca.Issue(t, pkix.Name{})}, "does not match"},
+	}
+	if runtime.GOOS != "windows" {
+		cases["everybody reads the key"] = struct {
+			source Source
+			want   string
+		}{Source{Certificates: write(string(content), 0o644)}, "chmod o="}
+	}
+	for name, c := range cases {
+		if _, err := Load(c.source, &tls.Config{}, quiet()); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v; want %q", name, err, c.want)
+		}
+	}
+	inOneLine := strings.ReplaceAll(string(content), "\n", `\n`)
+	for _, text := range []string{string(content), inOneLine} {
+		if _, err := Load(Source{CertificatesPEM: text}, &tls.Config{}, quiet()); err != nil {
+			t.Errorf("PEM as text: %v", err)
+		}
+	}
+}
+
+// lines gets what is logged.
+type lines chan string
+
+func (l lines) Write(b []byte) (int, error) { l <- string(b); return len(b), nil }
+
+// A certificate that ends within 30 days is reported at once.
+func TestWatchReportsTheEnd(t *testing.T) {
+	said := make(lines, 1)
+	ca := certtest.NewAuthority(t)
+	s, err := Load(Source{Certificates: ca.Issue(t, pkix.Name{CommonName: "short"})}, &tls.Config{}, slog.New(slog.NewTextHandler(said, nil)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		s.Watch(ctx)
+	}()
+	if line := <-said; !strings.Contains(line, "ends soon") || !strings.Contains(line, s.Expires().Format(time.DateOnly)) {
+		t.Errorf("it says %q", line)
+	}
+	stop()
+	<-ended
+}
+
+func TestLinkToFileOfSameTimeAndSize(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("symbolic links need a privilege there")
+	}
+	ca, link := certtest.NewAuthority(t), filepath.Join(t.TempDir(), "server.pem")
+	point := func(name string) {
+		file, same := ca.Issue(t, pkix.Name{CommonName: name}), time.Unix(1, 0)
+		text := readText(t, file)
+		text += strings.Repeat("\n", 8192-len(text))
+		if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), os.Chtimes(file, same, same), os.RemoveAll(link), os.Symlink(file, link)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	point("first")
+	s, err := Load(Source{Certificates: link}, &tls.Config{}, quiet())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if point("second"); shown(s) != "second" {
+		t.Errorf("after the link has changed it shows %q", shown(s))
+	}
+}

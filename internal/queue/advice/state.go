@@ -1,0 +1,199 @@
+package advice
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+const (
+	// stateAfter is how long something must be the case before it becomes the state.
+	stateAfter = 30 * time.Second
+	// emptyFor is how long nothing has to wait before consumers count as too many.
+	emptyFor = 10 * time.Minute
+	// stuckFor is how long nothing is finished before consumers count as stuck, unless
+	// records always take longer.
+	stuckFor = 5 * time.Minute
+	// oldAfter is how many times the time for a backlog a record must be old to count as old.
+	oldAfter = 2
+	// Records count as poison if deliveries have failed in most of the last failureMinutes,
+	// and if so many have, and that share of all. Consumers that are stopped give records
+	// back too, but not for minutes.
+	failureMinutes, manyFailures, failureShare = 5, 5, 0.1
+)
+
+// verdict is a state that may follow the present one.
+type verdict struct {
+	state State
+	since time.Time
+}
+
+// judge finds the state. Something wrong must last before it counts. The reason is always that of
+// this moment, as the figures are.
+func (t *Tracker) judge(a *Advice, s *Sample) {
+	if s.Done > 0 || s.Renewed > 0 || s.Ready+s.Locked == 0 || s.Consumers == 0 || s.Paused || t.moved.IsZero() {
+		t.moved = s.At
+	}
+	state, reason := t.assess(a, s)
+	if state != t.next.state {
+		t.next.since = s.At
+	}
+	t.next.state = state
+	switch {
+	case state == t.now.state, t.now.state == "", t.now.state == Watching, state == OK, state == Idle, s.At.Sub(t.next.since) >= stateAfter:
+		t.now = t.next
+	}
+	a.State, a.Reason, a.Since = t.now.state, reason, t.now.since
+}
+
+// assess says what is the case at this moment.
+func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
+	minutes := t.history.last(failureMinutes * slotsOfMinute)
+	still := s.At.Sub(t.moved)
+	switch {
+	case s.Missing != "" && s.At.Sub(t.began) >= stateAfter:
+		return Unknown, s.Missing
+	case s.Paused:
+		return Paused, fmt.Sprintf("the queue is paused, and %s", waits(s.Ready))
+	case s.Consumers == 0 && s.Ready+s.Locked > 0:
+		return Nobody, waits(s.Ready+s.Locked) + ", and there are no consumers"
+	case still >= max(stuckFor, seconds(10*t.work)):
+		return Stuck, fmt.Sprintf("%s, and no record was finished for %s", waits(s.Ready+s.Locked), age(still))
+	case s.Stalled != "":
+		return Poison, s.Stalled
+	case minutes.failed >= manyFailures && minutes.failed >= failureShare*minutes.ended && t.history.failing(failureMinutes) > failureMinutes/2:
+		return Poison, fmt.Sprintf("%.0f of the last %.0f deliveries failed", minutes.failed, minutes.ended)
+	case s.At.Sub(t.began) < watchFor:
+		return Watching, "it has been watched for less than a minute"
+	case t.needed > s.Consumers && s.Ready > 0:
+		return Growing, t.tooFew(a, s)
+	case s.Oldest >= oldAfter*s.Drain && s.Ready > 0 && s.Delayed+s.Renewed == 0:
+		return Old, fmt.Sprintf("the oldest record that is not finished is %s old", age(s.Oldest))
+	case a.Needed < s.Consumers && s.At.Sub(t.behind) >= emptyFor:
+		if s.Blocked > 0 {
+			return Idle, fmt.Sprintf("no record has had to wait for a consumer for %s", age(s.At.Sub(t.behind)))
+		}
+		return Idle, fmt.Sprintf("nothing has had to wait for %s", age(s.At.Sub(t.behind)))
+	case s.Blocked > s.Ready+s.Locked:
+		return OK, waits(s.Blocked) + " for earlier ones with the same key, or for an open transaction"
+	case s.Ready+s.Locked == 0 && a.Arriving == 0:
+		return OK, "nothing comes, and nothing waits"
+	}
+	return OK, fmt.Sprintf("%s, and the consumers keep up", comes(a.Arriving))
+}
+
+// tooFew says why there are too few consumers.
+func (t *Tracker) tooFew(a *Advice, s *Sample) string {
+	can := float64(s.Consumers) / t.pace
+	if a.Arriving >= can {
+		return fmt.Sprintf("%s, and %s can do %s", comes(a.Arriving), consumers(s.Consumers), often(can))
+	}
+	left := seconds(float64(s.Ready+s.Blocked) / (can - a.Arriving))
+	if left > s.Drain {
+		return fmt.Sprintf("%s, which takes %s another %s", waits(s.Ready+s.Blocked), consumers(s.Consumers), age(left))
+	}
+	return fmt.Sprintf("%s, and %s have little left for more", comes(a.Arriving), consumers(s.Consumers))
+}
+
+// limit says what keeps more consumers from helping.
+func (t *Tracker) limit(a *Advice, s *Sample) {
+	switch {
+	case s.Partitions == 0:
+	case t.needed > s.Partitions && t.pace > 0:
+		a.Limit = fmt.Sprintf("%s needed, %s: add partitions", consumers(t.needed), partitions(s.Partitions))
+	case s.Consumers > s.Partitions:
+		a.Limit = fmt.Sprintf("%s, %s: %d idle", consumers(s.Consumers), partitions(s.Partitions), s.Consumers-s.Partitions)
+	}
+	if s.Partitions > 0 {
+		a.Needed = min(a.Needed, s.Partitions)
+	}
+}
+
+// sentence is the advice for people. now is what is the case at this moment.
+func sentence(a *Advice, now State) string {
+	var lead string
+	switch {
+	case now == Unknown:
+		return "There is no advice yet: " + a.Reason + "."
+	case now == Watching:
+		return "There is no advice yet: " + a.Reason + "."
+	case now == Paused:
+		return "It does not matter how many consumers there are: " + a.Reason + "."
+	case now == Stuck:
+		return "See what the consumers do before you start more: " + a.Reason + "."
+	case now == Poison:
+		return "See to the records that fail before you start more consumers: " + a.Reason + "."
+	case a.Consumers == 0 && now == Nobody:
+		lead = "Start " + consumers(a.Needed)
+	case a.Consumers == 0:
+		return "No consumer is needed at the moment: " + a.Reason + "."
+	case a.Needed > a.Consumers:
+		lead = fmt.Sprintf("Run %s instead of %d", consumers(a.Needed), a.Consumers)
+	case a.Needed < a.Consumers:
+		lead = fmt.Sprintf("%s would do instead of %d", consumers(a.Needed), a.Consumers)
+	case now == Growing:
+		lead = "More consumers would not help"
+	default:
+		lead = "Keep " + consumers(a.Needed)
+	}
+	text := lead + ": " + a.Reason
+	if a.Limit != "" {
+		text += ". " + a.Limit
+	}
+	return text + "."
+}
+
+func consumers(n int) string  { return units.Plural(int64(n), "consumer") }
+func partitions(n int) string { return units.Plural(int64(n), "partition") }
+
+func waits(n int64) string {
+	switch n {
+	case 0:
+		return "nothing waits"
+	case 1:
+		return "1 record waits"
+	}
+	return units.Plural(n, "record") + " wait"
+}
+
+func comes(rate float64) string {
+	if rate == 0 {
+		return "nothing comes"
+	}
+	return often(rate) + " come"
+}
+
+// often is a rate in words.
+func often(rate float64) string {
+	unit := "second"
+	switch {
+	case rate >= 1:
+	case rate*60 >= 1:
+		rate, unit = rate*60, "minute"
+	default:
+		rate, unit = rate*3600, "hour"
+	}
+	if tenths := int64(rate*10 + 0.5); tenths < 100 && tenths%10 != 0 {
+		return fmt.Sprintf("%d.%d records a %s", tenths/10, tenths%10, unit)
+	}
+	return units.Plural(int64(rate+0.5), "record") + " a " + unit
+}
+
+func seconds(s float64) time.Duration {
+	return time.Duration(min(s, 1e9) * float64(time.Second))
+}
+
+// age is a time in words, with one or two units.
+func age(d time.Duration) string {
+	const day = 24 * time.Hour
+	switch {
+	case d < time.Minute:
+		return fmt.Sprintf("%ds", d/time.Second)
+	case d < time.Hour:
+		return fmt.Sprintf("%dm", d/time.Minute)
+	case d < day:
+		return fmt.Sprintf("%dh%dm", d/time.Hour, d%time.Hour/time.Minute)
+	}
+	return fmt.Sprintf("%dd%dh", d/day, d%day/time.Hour)
+}

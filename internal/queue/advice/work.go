@@ -1,0 +1,91 @@
+package advice
+
+import (
+	"math"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/share"
+)
+
+// Work is how long records took, as share groups count it.
+type Work struct {
+	Records [len(share.WorkBounds) + 1]int64 // by share.WorkBounds
+	Seconds float64                          // of all of them
+}
+
+// Add adds records that took this long each.
+func (w *Work) Add(records int64, each time.Duration) {
+	i := 0
+	for i < len(share.WorkBounds) && each.Seconds() > share.WorkBounds[i] {
+		i++
+	}
+	w.Records[i] += records
+	w.Seconds += each.Seconds() * float64(records)
+}
+
+func (w *Work) total() (n int64) {
+	for _, count := range w.Records {
+		n += count
+	}
+	return n
+}
+
+// recentWork forgets half of what it knows in each half-life, as long as new records come.
+type recentWork [len(share.WorkBounds) + 1]float64
+
+const workHalfLife = 2 * time.Minute
+
+func (r *recentWork) add(w *Work, took time.Duration) {
+	if w.total() == 0 {
+		return
+	}
+	keep := math.Exp2(-took.Seconds() / workHalfLife.Seconds())
+	for i := range r {
+		r[i] = r[i]*keep + float64(w.Records[i])
+	}
+}
+
+// spread returns the variance of the times, as a part of their squared average. It is 1 for times
+// that are as random as can be, and 0 for those that are all the same.
+func (r *recentWork) spread() float64 {
+	all, sum, squares := 0.0, 0.0, 0.0
+	for i, n := range r {
+		low, high := 0.0, share.WorkBounds[min(i, len(share.WorkBounds)-1)]
+		if i > 0 {
+			low = share.WorkBounds[i-1]
+		}
+		middle, width := (low+high)/2, high-low
+		all, sum, squares = all+n, sum+n*middle, squares+n*(middle*middle+width*width/12)
+	}
+	if sum == 0 {
+		return 1
+	}
+	return squares*all/(sum*sum) - 1
+}
+
+// quantile returns the time in seconds that this share of the records does not exceed.
+// Within a range of the histogram, times are taken to be spread evenly on a logarithmic
+// scale.
+func (r *recentWork) quantile(q float64) float64 {
+	all := 0.0
+	for _, n := range r {
+		all += n
+	}
+	rank := q * all
+	for i, n := range r {
+		if rank > n {
+			rank -= n
+			continue
+		}
+		if i == len(share.WorkBounds) {
+			break
+		}
+		high := share.WorkBounds[i]
+		low := high / 10
+		if i > 0 {
+			low = share.WorkBounds[i-1]
+		}
+		return low * math.Pow(high/low, rank/n)
+	}
+	return share.WorkBounds[len(share.WorkBounds)-1]
+}

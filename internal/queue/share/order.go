@@ -1,0 +1,168 @@
+package share
+
+import (
+	"math"
+
+	"github.com/fanfold/fanfold/internal/queue/spill"
+)
+
+// order keeps records with the same key in order. The unfinished records of a key stand in a line,
+// and all but the first are blocked. It has the records that were seen.
+type order struct {
+	lines *spill.Set // key and rank of each record
+	keys  *spill.Set // offset and key of the same records
+	// ahead has the records that stand before all others of their line, although they may have a
+	// higher offset. A worker had them when an earlier record joined the line.
+	ahead map[int64]bool
+	// running has records that were acquired when the order began (see unseenRunning).
+	running []span
+	// after is the round that must be stored before any record is delivered. It may finish some of
+	// these, whose keys are then never seen.
+	after uint64
+}
+
+func (p *Partition) newOrder() *order {
+	o := &order{lines: spill.NewSet(p.pages), keys: spill.NewSet(p.pages), ahead: map[int64]bool{}}
+	for r := range overlapping(p.runs.at, p.start, p.end-1) {
+		if r.status == Acquired {
+			o.running = append(o.running, span{r.first, r.last})
+		}
+	}
+	return o
+}
+
+// place returns a record's pair in lines. The rank is its offset, or a negative number if it is ahead.
+func (o *order) place(key, offset int64) spill.Pair {
+	if o.ahead[offset] {
+		offset += math.MinInt64
+	}
+	return spill.Pair{A: key, B: offset}
+}
+
+// first returns the first record in the line of a key.
+func (o *order) first(key int64) (offset int64, ok bool) {
+	at, ok := o.lines.From(spill.Pair{A: key, B: math.MinInt64})
+	return at.B & math.MaxInt64, ok && at.A == key
+}
+
+// move puts a record into the line of its key, or at another place in it.
+func (o *order) move(key, offset int64, ahead bool) {
+	if ahead != o.ahead[offset] {
+		o.lines.Remove(o.place(key, offset))
+		if delete(o.ahead, offset); ahead {
+			o.ahead[offset] = true
+		}
+	}
+	o.lines.Add(o.place(key, offset))
+}
+
+// seeKeys puts the unfinished records of a span into their lines, if the group has an order.
+func (p *Partition) seeKeys(keys []Keyed, s span) {
+	for offset := s.first; offset <= s.last && p.wasOrdered; { // an earlier order may have blocked them
+		r := p.at(offset)
+		last := min(r.last, s.last)
+		if r.blocked {
+			p.block(offset, last, false)
+		}
+		offset = last + 1
+	}
+	if p.order == nil {
+		return
+	}
+	waiting := span{0, -1} // neighbours are blocked together
+	for _, k := range keys {
+		if k.Offset < s.first || k.Offset > s.last || !p.lineUp(int64(k.Key), k.Offset) {
+			continue
+		}
+		if k.Offset != waiting.last+1 {
+			p.block(waiting.first, waiting.last, true)
+			waiting.first = k.Offset
+		}
+		waiting.last = k.Offset
+	}
+	p.block(waiting.first, waiting.last, true)
+}
+
+// lineUp puts a record into the line of its key, and reports whether it has to wait there.
+func (p *Partition) lineUp(key, offset int64) (waits bool) {
+	o, status := p.order, p.at(offset).status
+	if status != Available && status != Acquired {
+		return false
+	}
+	before, some := o.first(key)
+	if some = some && before != offset; some && before > offset && !p.isAvailable(before) {
+		o.move(key, before, true)
+	}
+	o.keys.Add(spill.Pair{A: offset, B: key})
+	o.move(key, offset, status == Acquired)
+	if !some {
+		return false
+	}
+	if first, _ := o.first(key); first != offset {
+		return true
+	}
+	p.setBlocked(before, true)
+	return false
+}
+
+func (p *Partition) isAvailable(offset int64) bool {
+	return offset >= p.start && p.at(offset).status == Available
+}
+
+// block sets whether the records from first to last are blocked. None of them is finished.
+func (p *Partition) block(first, last int64, blocked bool) {
+	if first <= last {
+		p.alter(first, last, func(r *run) { r.blocked = blocked })
+	}
+}
+
+// setBlocked is block for a record that may be finished.
+func (p *Partition) setBlocked(offset int64, blocked bool) {
+	if r := p.at(offset); r != nil && (r.status == Available || r.status == Acquired) && r.blocked != blocked {
+		p.block(offset, offset, blocked)
+	}
+}
+
+// unblock frees the records of a run that were blocked while the group had order by key.
+func (p *Partition) unblock(r *run) {
+	switch {
+	case p.order != nil:
+	case r.page != nil && r.page.blocked+r.page.held > 0 && p.wasOrdered:
+		p.rewrite(r, func(b *Batch) { b.blocked = false })
+	case r.blocked:
+		p.block(r.first, r.last, false)
+	}
+}
+
+// passOn handles records from first to last whose changes are stored. Those that are finished leave
+// their lines. Those that were ahead and were released go back to their place.
+func (p *Partition) passOn(first, last int64) {
+	o := p.order
+	for at, ok := o.keys.From(spill.Pair{A: first, B: math.MinInt64}); ok && at.A <= last; at, ok = o.keys.From(spill.Pair{A: at.A + 1, B: math.MinInt64}) {
+		offset, key := at.A, at.B
+		switch {
+		case p.through(offset):
+			o.lines.Remove(o.place(key, offset))
+			o.keys.Remove(at)
+			delete(o.ahead, offset)
+		case o.ahead[offset] && p.isAvailable(offset):
+			o.move(key, offset, false)
+			p.setBlocked(offset, true)
+		default:
+			continue
+		}
+		if next, ok := o.first(key); ok {
+			p.setBlocked(next, false)
+			p.tidy()
+		}
+	}
+}
+
+// through reports whether the group has finished with a record and that is stored.
+func (p *Partition) through(offset int64) bool {
+	if offset < p.start {
+		return offset < p.stored
+	}
+	r := p.at(offset)
+	return r.round == 0 && (r.status.finished() || r.status == Archiving)
+}

@@ -1,0 +1,65 @@
+package sharehub
+
+import (
+	"slices"
+	"time"
+)
+
+// now is the time by which locks and delays end. It is the machine's, unless Advance was
+// called.
+func (h *Hub) now() time.Time { return time.Now().Add(time.Duration(h.ahead.Load())) }
+
+// Advance makes locks and delays end so much earlier. Tests use it, so that they need not
+// wait. The delay of a record that is published afterwards begins at the new time.
+func (h *Hub) Advance(d time.Duration) {
+	// Timestamps are whole milliseconds. So the step is made between two of them.
+	at := time.Now().Truncate(time.Millisecond).Add(time.Millisecond)
+	time.Sleep(time.Until(at))
+	h.mu.Lock()
+	var all []advance
+	if before := h.advances.Load(); before != nil {
+		all = slices.Clone(*before)
+	}
+	all = append(all, advance{at, d})
+	h.advances.Store(&all)
+	h.mu.Unlock()
+	h.ahead.Add(int64(d))
+	h.tickAll()
+}
+
+// advance is a call of Advance, at the machine's time.
+type advance struct {
+	at time.Time
+	by time.Duration
+}
+
+// onClock returns what now returned at a time of the machine, such as a record's timestamp.
+func (h *Hub) onClock(machine time.Time) time.Time {
+	t := machine
+	if all := h.advances.Load(); all != nil {
+		for _, a := range *all {
+			if !machine.Before(a.at) {
+				t = t.Add(a.by)
+			}
+		}
+	}
+	return t
+}
+
+// StepClock moves the wall clock and not the monotonic one, as when a machine has slept or its
+// clock was set. Tests use it.
+func (h *Hub) StepClock(d time.Duration) {
+	h.step.Add(int64(d))
+	h.tickAll()
+}
+
+func (h *Hub) clockStep() time.Duration { return time.Duration(h.step.Load()) }
+
+func (h *Hub) tickAll() {
+	h.mu.Lock()
+	all := h.all()
+	h.mu.Unlock()
+	for _, p := range all {
+		p.tick()
+	}
+}

@@ -1,0 +1,70 @@
+package sharehub
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+// Headers of a record that is to be delivered later. Their values are text.
+const (
+	deliverAt    = "fanfold.deliver.at"    // milliseconds since 1970, or a time; without a zone it is UTC
+	deliverAfter = "fanfold.deliver.after" // after the record's timestamp: milliseconds, or a duration such as 90m
+	deliver      = "fanfold.deliver."
+)
+
+// maxLater is the longest time after its timestamp that a record can be held back.
+const maxLater = 365 * 24 * time.Hour
+
+// laterStep is the unit to which times are rounded up. So neighbours often get the same
+// time, and are one run.
+const laterStep = 100 * time.Millisecond
+
+var errTooLate = errors.New("its delay is longer than 365 days, and counts as 365 days")
+
+// deliveryTime returns when a record may be delivered. It is zero if that is at once, or if a
+// header cannot be read. With errTooLate it is the latest time.
+func deliveryTime(headers []record.RecordHeader, published time.Time) (at time.Time, err error) {
+	for _, h := range headers {
+		if string(h.Key) != deliverAt && string(h.Key) != deliverAfter {
+			continue
+		}
+		if at, err = headerTime(string(h.Key), string(h.Value), published); err != nil {
+			return time.Time{}, fmt.Errorf("header %s: %w", h.Key, err)
+		}
+	}
+	if !at.After(published) {
+		return time.Time{}, nil
+	}
+	if latest := published.Add(maxLater); at.After(latest) {
+		at, err = latest, errTooLate
+	}
+	return at.Add(laterStep - time.Nanosecond).Truncate(laterStep), err
+}
+
+// longestTime is the most bytes of a header with a time. Errors quote it.
+const longestTime = 100
+
+func headerTime(key, text string, published time.Time) (time.Time, error) {
+	if len(text) > longestTime {
+		return time.Time{}, fmt.Errorf("%d bytes are too many for a time", len(text))
+	}
+	ms, notNumber := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
+	switch {
+	case key == deliverAt && notNumber == nil && ms >= 1e9 && ms < 1e10: // as milliseconds, a day in 1970
+		return time.Time{}, fmt.Errorf("%d looks like seconds since 1970; write milliseconds", ms)
+	case key == deliverAt && notNumber == nil:
+		return time.UnixMilli(ms), nil
+	case key == deliverAt:
+		return units.ParseTime(text, published.UTC()) // all nodes must agree
+	case notNumber == nil:
+		return published.Add(units.Millis(ms)), nil
+	}
+	d, err := units.ParseDuration(text)
+	return published.Add(d), err
+}

@@ -1,0 +1,224 @@
+package sharehub
+
+import (
+	"context"
+	"hash/maphash"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/spill"
+	"github.com/fanfold/fanfold/protocol"
+)
+
+// Store keeps the state of share partitions.
+type Store interface {
+	// Load returns what is stored, and begins a session with a new number. known is false
+	// if nothing is stored. Later saves of earlier leaders and sessions are refused.
+	Load(ctx context.Context, k share.Key, epoch int32, session uint64) (s *share.Stored, known bool, err error)
+	// Save stores changes, after those of earlier calls, and tries until ctx ends. done is
+	// called once, perhaps during the call, and does not block. After an error nothing more
+	// can be saved in this epoch.
+	Save(ctx context.Context, s share.Save, done func(error))
+	// Postpone reports whether a Save would only wait now, because the store is busy. Then it calls
+	// ready once, when it is time to save. ready does not block.
+	Postpone(k share.Key, ready func()) bool
+}
+
+// Config is what a Hub needs. All fields must be set, but for those that may be nil.
+type Config struct {
+	// Pages keeps large states. If it is nil, they stay in memory.
+	Pages *spill.Store
+	// TopicName returns the name of a topic, for the log. It may be nil.
+	TopicName func(id [16]byte) string
+	Store     Store
+	// DeadLetters stores the records that groups give up, if their configs ask for that.
+	DeadLetters DeadLetters
+	// Group returns how a group treats records.
+	Group func(group string) share.Config
+	// Begin returns the offset at which a group begins if it has no state of a partition.
+	Begin func(ctx context.Context, k share.Key, l Log) (int64, error)
+	// TransactionOpen finds out whether a transaction that acknowledges records is still open,
+	// and tries until ctx ends. If it is not, all share partitions have been told how it ended.
+	TransactionOpen func(ctx context.Context, k share.Key, t share.Transaction) (bool, error)
+	// MaxPartitions is how many share partitions a node may have.
+	MaxPartitions int
+	Logger        *slog.Logger
+}
+
+// Hub has the share partitions of a node.
+type Hub struct {
+	cfg    Config
+	ctx    context.Context
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
+
+	seed     maphash.Seed // for the keys of records
+	stopping atomic.Bool  // see Stop
+	memory   atomic.Int64 // bytes that all partitions take
+	told     atomic.Int64 // memory when Changed was signalled last
+	ahead    atomic.Int64 // by how much Advance has moved the clock, in nanoseconds
+	advances atomic.Pointer[[]advance]
+	step     atomic.Int64  // by how much StepClock has moved the wall clock
+	changed  chan struct{} // see Changed
+	burials  chan struct{} // has one entry for each partition that is writing dead letters
+
+	mu struct {
+		sync.Mutex
+		partitions map[share.Key]*Partition
+		counters   map[Queue]*counters
+		closed     bool
+	}
+}
+
+// New makes a Hub. Close it at the end.
+func New(cfg Config) *Hub {
+	h := &Hub{cfg: cfg, seed: maphash.MakeSeed(), burials: make(chan struct{}, mostBurials), changed: make(chan struct{}, 1)}
+	h.ctx, h.cancel = context.WithCancel(context.Background())
+	h.mu.partitions = map[share.Key]*Partition{}
+	h.mu.counters = map[Queue]*counters{}
+	return h
+}
+
+func (h *Hub) topicName(k share.Key) string {
+	if h.cfg.TopicName == nil {
+		return ""
+	}
+	return h.cfg.TopicName(k.Topic)
+}
+
+// Memory returns about how many bytes all share partitions take, without those of their pages.
+func (h *Hub) Memory() int64 { return h.memory.Load() }
+
+// Changed gets a signal when Memory has changed much.
+func (h *Hub) Changed() <-chan struct{} { return h.changed }
+
+// muchMemory is a change that is worth a signal.
+const muchMemory = 6 << 20
+
+// remember counts bytes that partitions take.
+func (h *Hub) remember(more int64) {
+	if more == 0 {
+		return
+	}
+	n, told := h.memory.Add(more), h.told.Load()
+	if n-told < muchMemory && told-n < muchMemory {
+		return
+	}
+	h.told.Store(n)
+	select {
+	case h.changed <- struct{}{}:
+	default: // nobody has taken the last one yet
+	}
+}
+
+var errClosed = protocol.Errorf(kerr.NotLeaderForPartition, "the broker is stopping")
+
+// Close throws all partitions away.
+func (h *Hub) Close() {
+	h.mu.Lock()
+	h.mu.closed = true
+	all := h.all()
+	h.mu.Unlock()
+	h.cancel()
+	for _, p := range all {
+		p.mu.Lock()
+		p.discard(errClosed)
+		p.unlock()
+	}
+	h.wg.Wait()
+}
+
+// all returns all partitions. The caller holds mu.
+func (h *Hub) all() []*Partition {
+	all := make([]*Partition, 0, len(h.mu.partitions))
+	for _, p := range h.mu.partitions {
+		all = append(all, p)
+	}
+	return all
+}
+
+// Partition returns a share partition. The node must lead the log l. If the partition does
+// not exist yet, it is created, and its state is loaded.
+func (h *Hub) Partition(k share.Key, l Log) (*Partition, error) {
+	epoch := l.LeaderEpoch()
+	if !l.Serving() {
+		return nil, protocol.Errorf(kerr.NotLeaderForPartition, "this node does not lead the partition")
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if p := h.mu.partitions[k]; p != nil && p.epoch == epoch {
+		return p, nil
+	}
+	if h.mu.closed {
+		return nil, errClosed
+	}
+	if len(h.mu.partitions) >= h.cfg.MaxPartitions {
+		return nil, protocol.Errorf(kerr.PolicyViolation, "this node has %d share partitions, and may not have more", len(h.mu.partitions))
+	}
+	p := &Partition{hub: h, key: k, log: l, epoch: epoch, session: rand.Uint64() | 1, loaded: make(chan struct{}), saved: make(chan error, 1)}
+	p.ctx, p.cancel = context.WithCancel(h.ctx)
+	p.counters = h.countersOf(k)
+	h.mu.partitions[k] = p
+	h.wg.Go(p.load)
+	return p, nil
+}
+
+// Len returns how many share partitions there are.
+func (h *Hub) Len() int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.mu.partitions)
+}
+
+// Find returns a share partition if it exists, or else nil.
+func (h *Hub) Find(k share.Key) *Partition {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.mu.partitions[k]
+}
+
+var errReset = protocol.Errorf(kerr.LeaderNotAvailable, "an administrator has changed the state of the group in the partition")
+
+// Reset throws a share partition away, because its state was changed in the store. The next
+// request loads it again.
+func (h *Hub) Reset(k share.Key) {
+	if p := h.Find(k); p != nil {
+		p.mu.Lock()
+		p.discard(errReset)
+		p.unlock()
+	}
+}
+
+// forget removes p, which is no longer used.
+func (h *Hub) forget(p *Partition) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.mu.partitions[p.key] == p {
+		delete(h.mu.partitions, p.key)
+	}
+}
+
+// Reconfigure tells all partitions that configs of groups have changed.
+func (h *Hub) Reconfigure() {
+	h.mu.Lock()
+	all := h.all()
+	h.mu.Unlock()
+	of := map[string]share.Config{}
+	for _, p := range all {
+		cfg, known := of[p.key.Group]
+		if !known {
+			cfg = h.cfg.Group(p.key.Group)
+			of[p.key.Group] = cfg
+		}
+		p.mu.Lock()
+		if p.mu.share != nil {
+			p.configure(cfg)
+		}
+		p.unlock()
+	}
+}

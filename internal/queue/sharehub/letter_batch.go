@@ -1,0 +1,185 @@
+package sharehub
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/partition"
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+// maxDecompressedBytes is the largest size of a decompressed batch.
+const maxDecompressedBytes = 64 << 20
+
+// causes has Kafka's messages. They are used if the client gave no reason.
+var causes = map[share.Cause]string{
+	share.Rejected: "Offset rejected by client.",
+	share.WornOut:  "Offset delivery count exceeded the threshold.",
+}
+
+// maxCopyBytes is the largest batch whose records are copied. It leaves room for the other dead
+// letters of a batch, and for headers.
+const maxCopyBytes = record.MaxBytes - 4*letterBytes
+
+// letterBatch makes a batch of the first letters, as many as fit.
+func (p *Partition) letterBatch(place Place, pr share.Producer, letters []share.Letter) (batch []byte, n int, err error) {
+	var source letterSource
+	defer source.close()
+	var out *record.Builder
+	reported := int64(-1) // the last batch that could not be copied
+	for n < len(letters) && (out == nil || out.Bytes() < letterBytes) {
+		l := letters[n]
+		r, err := source.record(p.log, l.Offset)
+		if err != nil {
+			return nil, 0, err
+		}
+		if r.unreadable != nil && source.head.BaseOffset != reported {
+			reported = source.head.BaseOffset
+			p.hub.cfg.Logger.Warn("a record cannot be copied: its dead letter has no key and no value", "group", p.key.Group,
+				"topic", place.Source, "partition", p.key.Partition, "offset", l.Offset, "error", r.unreadable)
+		}
+		if !place.Copy {
+			r.Record = record.Record{}
+		}
+		if out == nil {
+			// Records that came compressed stay small that way.
+			if out, err = record.NewBuilder(source.codec, 0); err != nil {
+				return nil, 0, err
+			}
+		}
+		out.Append(time.Now().UnixMilli(), r.Key, r.Value, p.letterHeaders(place, l, &r))
+		n++
+	}
+	out.SetProducer(pr.ID, 0, sequenceOf(letters[0].Number))
+	batch, err = out.Build(nil)
+	return batch, n, err
+}
+
+// letterHeaders returns the headers of a dead letter: those of the record, and those that
+// say where it comes from.
+func (p *Partition) letterHeaders(place Place, l share.Letter, r *sourceRecord) []record.RecordHeader {
+	var all []record.RecordHeader
+	for _, h := range r.Headers {
+		if !strings.HasPrefix(string(h.Key), queuewire.DeadPrefix) { // these are left from an earlier dead letter
+			all = append(all, h)
+		}
+	}
+	add := func(name, value string) {
+		all = append(all, record.RecordHeader{Key: []byte(name), Value: []byte(value)})
+	}
+	add(queuewire.DeadTopic, place.Source)
+	add(queuewire.DeadPartition, strconv.Itoa(int(p.key.Partition)))
+	add(queuewire.DeadOffset, strconv.FormatInt(l.Offset, 10))
+	add(queuewire.DeadGroup, p.key.Group)
+	add(queuewire.DeadDeliveries, strconv.Itoa(int(l.Deliveries)))
+	add(queuewire.DeadMessage, cmp.Or(l.Reason, causes[l.Cause]))
+	add(queuewire.DeadTopicID, queuewire.TopicIDText(p.key.Topic))
+	if r.timestamp != NoTimestamp {
+		add(queuewire.DeadTimestamp, strconv.FormatInt(r.timestamp, 10))
+	}
+	if r.unreadable != nil {
+		add(queuewire.DeadNoCopy, r.unreadable.Error())
+	}
+	return all
+}
+
+// sourceRecord is what the log has at an offset.
+type sourceRecord struct {
+	record.Record
+	timestamp  int64 // NoTimestamp: there is no record, or it is unreadable
+	unreadable error // why the record's batch cannot be decoded
+}
+
+// letterSource reads records one by one. It remembers its place in a batch, because letters
+// are often neighbours.
+type letterSource struct {
+	codec record.Codec
+	next  func() (*record.Record, error, bool)
+	stop  func()
+	head  record.Header
+	ahead *record.Record // read, but not asked for yet
+
+	// The batch cannot be decoded from the offset brokenAt on. That is as its producer sent it,
+	// so another attempt would not help.
+	broken   error
+	brokenAt int64
+}
+
+func (s *letterSource) close() {
+	if s.stop != nil {
+		s.stop()
+	}
+	s.stop, s.next, s.ahead, s.broken = nil, nil, nil, nil
+}
+
+// record returns the record at an offset, or an empty one if the log no longer has it or it cannot
+// be decoded. An error means that the log cannot be read now.
+func (s *letterSource) record(from Log, offset int64) (sourceRecord, error) {
+	comes := s.ahead != nil && offset >= s.head.RecordOffset(s.ahead) || s.broken != nil && offset >= s.brokenAt
+	if !comes || offset > s.head.LastOffset() {
+		s.close()
+		if err := s.open(from, offset); err != nil {
+			return sourceRecord{}, err
+		}
+	}
+	for s.ahead != nil && s.head.RecordOffset(s.ahead) < offset {
+		s.step()
+	}
+	switch {
+	case s.broken != nil && offset >= s.brokenAt:
+		return sourceRecord{timestamp: NoTimestamp, unreadable: s.broken}, nil
+	case s.ahead == nil || s.head.RecordOffset(s.ahead) > offset:
+		return sourceRecord{timestamp: NoTimestamp}, nil
+	}
+	return sourceRecord{Record: *s.ahead, timestamp: s.head.RecordTimestamp(s.ahead)}, nil
+}
+
+func (s *letterSource) step() {
+	if s.ahead != nil {
+		s.brokenAt = s.head.RecordOffset(s.ahead) + 1
+	}
+	r, err, ok := s.next()
+	if s.ahead, s.broken = r, err; !ok || err != nil {
+		s.ahead = nil
+	}
+}
+
+// open reads the batch that has an offset, if there is one.
+func (s *letterSource) open(from Log, offset int64) error {
+	r := from.Read(partition.FetchRequest{Offset: offset, AtLeastOne: true, MaxBytes: 1, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1})
+	defer r.Records.Release()
+	if errors.Is(r.Err, kerr.OffsetOutOfRange) && offset < r.LogStartOffset || r.Err == nil && r.Records.Len() == 0 {
+		return nil
+	}
+	if r.Err != nil {
+		return r.Err
+	}
+	b := make([]byte, r.Records.Len())
+	if _, err := r.Records.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) {
+		return fmt.Errorf("read the record of a dead letter: %w", err)
+	}
+	head, err := record.Verify(b)
+	if err != nil {
+		return fmt.Errorf("read the record of a dead letter: %w", err)
+	}
+	s.head, s.brokenAt = head, head.BaseOffset
+	if len(b) > maxCopyBytes {
+		s.broken = fmt.Errorf("its batch has %d bytes, too many for a copy", len(b))
+		return nil
+	}
+	s.next, s.stop = iter.Pull2(record.Records(b, record.Limits{MaxDecompressedBytes: maxDecompressedBytes}))
+	if s.step(); s.broken == nil {
+		s.codec = head.Codec()
+	}
+	return nil
+}

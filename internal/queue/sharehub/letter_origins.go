@@ -1,0 +1,105 @@
+package sharehub
+
+import (
+	"context"
+	"errors"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/partition"
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+// Origin identifies the record of a dead letter within its partition.
+type Origin struct {
+	Offset    int64
+	Timestamp int64 // NoTimestamp: the dead letter does not say
+}
+
+// NoTimestamp stands for the timestamp of a record that was not read.
+const NoTimestamp = -1 << 63
+
+// matches reports whether both may be the same record.
+func (o Origin) matches(other Origin) bool {
+	return o.Offset == other.Offset && (o.Timestamp == other.Timestamp || o.Timestamp == NoTimestamp || other.Timestamp == NoTimestamp)
+}
+
+// Origins reads the dead letters that a producer has written from a sequence number on, without a
+// gap, and returns which records they are of. It stops after about one batch of mostLetters.
+func Origins(ctx context.Context, l Log, p share.Producer, sequence int32) ([]Origin, error) {
+	var origins []Origin
+	var failed error
+	err := eachBatchOf(ctx, l, p, func(h *record.Header) (more bool) {
+		var batch letterSource
+		defer batch.close()
+		for i := range h.Records {
+			if record.AddSequence(h.BaseSequence, i) != sequence {
+				continue
+			}
+			var r sourceRecord
+			if r, failed = batch.record(l, h.BaseOffset+int64(i)); failed != nil || r.timestamp == NoTimestamp {
+				return false
+			}
+			origins, sequence = append(origins, originOf(r.Headers)), record.AddSequence(sequence, 1)
+		}
+		return len(origins) < mostLetters
+	})
+	return origins, errors.Join(err, failed)
+}
+
+func originOf(headers []record.RecordHeader) Origin {
+	o := Origin{Offset: -1, Timestamp: NoTimestamp}
+	for _, h := range headers {
+		switch string(h.Key) {
+		case queuewire.DeadOffset:
+			o.Offset, _ = strconv.ParseInt(string(h.Value), 10, 64) // a broker wrote it
+		case queuewire.DeadTimestamp:
+			o.Timestamp, _ = strconv.ParseInt(string(h.Value), 10, 64)
+		}
+	}
+	return o
+}
+
+// LastSequence reads a partition to find the last record of a producer, if nothing else
+// knows it any more. It returns the record's sequence number, or -1.
+func LastSequence(ctx context.Context, l Log, p share.Producer) (int32, error) {
+	last := int32(-1)
+	err := eachBatchOf(ctx, l, p, func(h *record.Header) (more bool) {
+		last = h.LastSequence()
+		return true
+	})
+	return last, err
+}
+
+// eachBatchOf calls f with the header of each batch of a producer from p.From on, until f returns
+// false.
+func eachBatchOf(ctx context.Context, l Log, p share.Producer, f func(*record.Header) (more bool)) error {
+	k := lookPool.Get().(*look)
+	defer lookPool.Put(k)
+	more := true
+	for from, end := max(p.From, l.LogStartOffset()), l.HighWatermark(); more && from < end && ctx.Err() == nil; {
+		r := l.Read(partition.FetchRequest{Offset: from, MaxBytes: scanBytes, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1})
+		if errors.Is(r.Err, kerr.OffsetOutOfRange) && from < r.LogStartOffset {
+			from = r.LogStartOffset
+			continue
+		}
+		if r.Err != nil {
+			return r.Err
+		}
+		err := headers(r.Records, 0, k.buf, func(h *record.Header, _ int) bool {
+			if more && h.ProducerID == p.ID {
+				more = f(h)
+			}
+			from = h.NextOffset()
+			return more
+		})
+		r.Records.Release()
+		if err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}

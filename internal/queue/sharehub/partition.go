@@ -1,0 +1,463 @@
+package sharehub
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/log"
+	"github.com/fanfold/fanfold/partition"
+	"github.com/fanfold/fanfold/protocol"
+)
+
+// Log is what a share partition needs from the partition's replica.
+type Log interface {
+	Read(req partition.FetchRequest) partition.FetchResult
+	Watch(w partition.Waiter, sinceHighWatermark int64)
+	Unwatch(w partition.Waiter)
+	Serving() bool
+	LeaderEpoch() int32
+	EpochEndOffset(currentLeaderEpoch, leaderEpoch int32) (epoch int32, endOffset int64, err error)
+	HighWatermark() int64
+	LogStartOffset() int64
+}
+
+// Partition runs what a share group does with a partition that this node leads.
+type Partition struct {
+	hub   *Hub
+	key   share.Key
+	log   Log
+	epoch int32 // in which this node leads
+
+	session uint64 // with the store
+
+	counters *counters
+	saved    chan error    // capacity 1: the result of the write to the store that is under way
+	loaded   chan struct{} // closed when the state is loaded, or when it never will be
+
+	ctx    context.Context // ends when the partition is thrown away
+	cancel context.CancelFunc
+
+	mu struct {
+		sync.Mutex
+		share   *share.Partition // nil: its state is not loaded yet
+		gone    error            // why this Partition is no longer used
+		line    list.List        // of *Wait; the first in line is served first
+		timer   *time.Timer
+		armed   time.Time // when the timer fires; zero: it is not set
+		saves   uint64    // writes to the store
+		writing bool      // awaitWrites runs
+		calls   []func()  // to be called without mu
+
+		burial  burial
+		config  share.Config
+		places  places
+		further bool              // there is more to read for those who wait
+		memory  int64             // bytes that it takes, as the hub counts them
+		early   []acknowledgement // came before the state was loaded
+
+		members map[string]member // of a paced group
+		counted time.Time         // when those were dropped that have gone
+
+		aheadTo int64         // the offset up to which it reads ahead; 0: it does not
+		ahead   chan struct{} // closed when that is over; nil: nobody waits for it
+
+		sampled time.Time // no batch is sampled before
+		warning string    // the last one about a record
+		warned  time.Time // when one was logged last
+	}
+	next    atomic.Int32 // whether the next write may begin: unasked, postponed or allowed
+	poked   atomic.Bool  // a call of turn is on its way
+	asks    atomic.Bool  // a call of checkTransactions is on its way
+	lock    atomic.Int64 // LockDuration
+	leaving atomic.Int32 // handovers that are under way; it delivers nothing meanwhile
+}
+
+// Taken is what a member gets from one partition.
+type Taken struct {
+	Deliveries []share.Delivery
+	Records    log.Range // must be released; the batches with the deliveries, and perhaps others
+}
+
+// Fetch is what a member asks for.
+type Fetch struct {
+	Member   string
+	Limits   share.Limits
+	MaxBytes int
+	// Pace is the member's, and Allowance what is left of Pace.Allowance. They count in a paced
+	// group. Pace is nil for a member that asks for no more than it can start.
+	Pace      *Pace
+	Allowance int64
+	// Nodes is from how many nodes a member with a Pace may have records at a time. 0 means one.
+	Nodes int
+}
+
+// errLoading says that the state is not loaded yet. Fetches and acknowledgements wait for it.
+var errLoading = protocol.Errorf(kerr.LeaderNotAvailable, "the partition has a new leader, which is loading the state of the group")
+
+// Key names the share partition.
+func (p *Partition) Key() share.Key { return p.key }
+
+// usable returns why the partition cannot be used, or nil. The caller holds mu.
+func (p *Partition) usable() error {
+	if p.mu.gone == nil && (!p.log.Serving() || p.log.LeaderEpoch() != p.epoch) {
+		p.discard(protocol.Errorf(kerr.NotLeaderForPartition, "this node does not lead the partition any more"))
+	}
+	if p.mu.gone != nil {
+		return p.mu.gone
+	}
+	if p.mu.share == nil {
+		return errLoading
+	}
+	return nil
+}
+
+// Take acquires records for a member, if there are any.
+func (p *Partition) Take(f *Fetch) (Taken, error) {
+	p.mu.Lock()
+	defer p.unlock()
+	switch err := p.usable(); err {
+	case nil:
+	case errLoading:
+		return Taken{}, nil
+	default:
+		return Taken{}, err
+	}
+	return p.take(p.hub.now(), f)
+}
+
+// take is Take for callers that hold mu.
+func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
+	limits := p.limits(now, f)
+	if limits.MaxRecords <= 0 || p.mu.config.Paced && limits.Most <= 0 || p.leaving.Load() > 0 || p.hub.stopping.Load() {
+		return Taken{}, nil
+	}
+	k := lookPool.Get().(*look)
+	defer lookPool.Put(k)
+	// A part of the log may have nothing for the group. Then reading goes on from where
+	// that became known.
+	cost := 0
+	for from := int64(-1); ; {
+		first, last, ok := p.mu.share.Next(now)
+		if !ok || first == from || first >= p.log.HighWatermark() {
+			return Taken{}, nil
+		}
+		few := from >= 0 || last-first < int64(limits.MaxRecords)
+		from = first
+		records, err := p.read(k, first, last, f, few)
+		if err == errLogStart {
+			continue
+		}
+		if err != nil {
+			return Taken{}, err
+		}
+		if d := p.mu.share.Acquire(now, f.Member, k.reading, limits); len(d) > 0 {
+			p.measure(now, f.Member, 0)
+			p.sample(now, k, records, d[0])
+			return Taken{Deliveries: d, Records: k.part(records, d)}, nil
+		}
+		records.Release()
+		if cost += k.bytes() + seeBytes*(len(k.keys)+len(k.later)); cost > scanBytes {
+			p.mu.further = true
+			return Taken{}, nil
+		}
+	}
+}
+
+// errLogStart says that the log no longer has what was to be read. The state knows that now.
+var errLogStart = errors.New("the log begins later")
+
+// read finds batches from first on, and adds their contents if the group needs them. The caller
+// holds mu.
+func (p *Partition) read(k *look, first, last int64, f *Fetch, few bool) (log.Range, error) {
+	records, err := p.find(k, first, last, f, few)
+	if start := p.log.LogStartOffset(); errors.Is(err, kerr.OffsetOutOfRange) && first < start {
+		p.mu.share.LogStarts(start)
+		return log.Range{}, errLogStart
+	}
+	if err != nil {
+		return log.Range{}, err
+	}
+	if err := p.fill(k, records); err != nil {
+		records.Release()
+		return log.Range{}, protocol.Errorf(kerr.KafkaStorageError, "%v", err)
+	}
+	return records, nil
+}
+
+// find chooses batches for a fetch: from those that were found before, or else from the log.
+// few says that little of what follows may be for the group. The caller holds mu.
+func (p *Partition) find(k *look, first, last int64, f *Fetch, few bool) (log.Range, error) {
+	if records, ok := p.found(k, first, last, f); ok {
+		return records, nil
+	}
+	maxBytes := min(f.MaxBytes, max(fewBytes, min(f.Limits.MaxRecords, 1000)*recordBytes))
+	if few {
+		maxBytes = min(maxBytes, fewBytes)
+	}
+	r := p.log.Read(partition.FetchRequest{
+		Offset: first, MaxBytes: maxBytes, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1,
+		Committed: p.mu.config.Committed,
+	})
+	if r.Err != nil {
+		return log.Range{}, r.Err
+	}
+	if err := p.mu.places.find(r.Records, r.Aborted, k.buf, first, last, f.Limits.MaxRecords); err != nil {
+		r.Records.Release()
+		p.mu.places = places{}
+		return log.Range{}, protocol.Errorf(kerr.CorruptMessage, "%v", err)
+	}
+	k.choose(&p.mu.places, first, last, f.Limits.MaxRecords, f.MaxBytes)
+	return r.Records, nil
+}
+
+// found is find for batches in the part of the log that was read last. The caller holds mu.
+func (p *Partition) found(k *look, first, last int64, f *Fetch) (log.Range, bool) {
+	s := &p.mu.places
+	if first < p.log.LogStartOffset() || first < s.from || s.records.Len() == 0 {
+		return log.Range{}, false
+	}
+	records, ok := s.records.Hold()
+	if !ok {
+		return log.Range{}, false
+	}
+	for {
+		if k.choose(s, first, last, f.Limits.MaxRecords, f.MaxBytes) {
+			return records, true
+		}
+		if s.looked >= records.Len() || s.findMore(records, k.buf, first, last, f.Limits.MaxRecords) != nil {
+			records.Release()
+			return log.Range{}, false
+		}
+	}
+}
+
+// Acknowledge takes what a member says about its records. done is called once, perhaps
+// during the call: when that is stored, or with the reason why it was refused.
+func (p *Partition) Acknowledge(member string, acks []share.Acknowledgement, done func(error)) {
+	p.mu.Lock()
+	defer p.unlock()
+	switch err := p.usable(); err {
+	case nil:
+		p.acknowledge(acknowledgement{member, acks, done})
+	case errLoading: // the state may have the member's lock
+		p.mu.early = append(p.mu.early, acknowledgement{member, acks, done})
+	default:
+		p.answer([]any{done}, err)
+	}
+}
+
+// acknowledgement is a call of Acknowledge.
+type acknowledgement struct {
+	member string
+	acks   []share.Acknowledgement
+	done   func(error)
+}
+
+// acknowledge is Acknowledge for callers that hold mu.
+func (p *Partition) acknowledge(a acknowledgement) {
+	now := p.hub.now()
+	done, refused := p.mu.share.Acknowledge(now, a.member, a.acks, a.done)
+	switch {
+	case refused == nil:
+		if p.mu.members != nil {
+			p.measure(now, a.member, worked(a.acks))
+		}
+		if done {
+			p.answer([]any{a.done}, nil)
+		}
+	case refused.Kind == share.InvalidRecordState:
+		p.tooLate(now, a.member)
+		p.answer([]any{a.done}, protocol.Errorf(kerr.InvalidRecordState, "%s", refused.Text))
+	default:
+		p.answer([]any{a.done}, protocol.Errorf(kerr.InvalidRequest, "%s", refused.Text))
+	}
+}
+
+// Current reports whether this node has led the partition since its state was loaded.
+func (p *Partition) Current() bool {
+	p.mu.Lock()
+	if p.usable() != nil {
+		p.unlock()
+		return false
+	}
+	p.mu.Unlock() // nothing has changed
+	return true
+}
+
+// Return releases records that a member was given, but did not get.
+func (p *Partition) Return(member string, deliveries []share.Delivery) {
+	acks := make([]share.Acknowledgement, len(deliveries))
+	for i, d := range deliveries {
+		acks[i] = share.Acknowledgement{First: d.First, Last: d.Last, Types: []share.Type{share.Release}, Options: share.Options{NotStarted: true}}
+	}
+	p.Acknowledge(member, acks, func(error) {}) // after an error they are not the member's
+}
+
+// Leave releases what a member has acquired, because its session ended. If the node is stopping,
+// that is not the member's doing, and it keeps its records.
+func (p *Partition) Leave(member string) {
+	p.mu.Lock()
+	defer p.unlock()
+	if p.usable() == nil && !p.hub.stopping.Load() {
+		p.mu.share.Leave(p.hub.now(), member)
+		delete(p.mu.members, member)
+	}
+}
+
+// unlock does what a change has made possible, and then releases mu. It stores the change,
+// serves those who wait, and sets the timer.
+func (p *Partition) unlock() {
+	if p.mu.gone == nil && p.mu.share != nil && p.mu.share.Err() != nil {
+		p.fail(protocol.Errorf(kerr.KafkaStorageError, "%v", p.mu.share.Err()))
+	}
+	if p.mu.gone == nil && p.mu.share != nil {
+		p.save()
+		p.serve()
+		p.letters()
+		p.arm()
+		if p.mu.line.Len() > 0 {
+			p.save() // serving may have changed something, too
+		}
+		if p.mu.further && p.mu.line.Len() > 0 || p.mu.aheadTo != 0 && !p.mu.share.Full() {
+			p.poke() // let others have their turn first
+		}
+		p.mu.further = false
+		p.takes(p.mu.share.Memory())
+		if c := p.mu.share.TakeCounters(); c != (share.Counters{}) {
+			p.counters.Lock()
+			p.counters.Add(&c)
+			p.counters.Unlock()
+		}
+	}
+	calls := p.mu.calls
+	p.mu.calls = nil
+	p.mu.Unlock()
+	for _, call := range calls {
+		call()
+	}
+}
+
+// takes tells the hub how many bytes the partition takes. The caller holds mu.
+func (p *Partition) takes(bytes int64) {
+	p.hub.remember(bytes - p.mu.memory)
+	p.mu.memory = bytes
+}
+
+// arm sets the timer. The caller holds mu.
+func (p *Partition) arm() {
+	at, ok := p.mu.share.Deadline()
+	if b := &p.mu.burial; !b.busy && !b.retry.IsZero() && b.retry.After(p.hub.now()) && (!ok || b.retry.Before(at)) {
+		at, ok = b.retry, true
+	}
+	if !ok || !p.mu.armed.IsZero() && !at.Before(p.mu.armed) {
+		return
+	}
+	p.mu.armed = at
+	if p.mu.timer == nil {
+		p.mu.timer = time.AfterFunc(at.Sub(p.hub.now()), p.tick)
+		return
+	}
+	p.mu.timer.Reset(at.Sub(p.hub.now()))
+}
+
+// tick does what is due.
+func (p *Partition) tick() {
+	p.mu.Lock()
+	defer p.unlock()
+	p.mu.armed = time.Time{}
+	if p.usable() == nil {
+		p.mu.share.StepClock(p.hub.clockStep())
+		p.mu.share.Tick(p.hub.now())
+	}
+}
+
+// Advanced says that records were committed (partition.Waiter).
+func (p *Partition) Advanced(int) { p.poke() }
+
+// poke makes sure that turn is called soon, because the caller must not wait for mu.
+func (p *Partition) poke() {
+	if p.poked.CompareAndSwap(false, true) {
+		p.hub.wg.Go(p.turn)
+	}
+}
+
+// turn serves those who wait, and reads ahead.
+func (p *Partition) turn() {
+	p.poked.Store(false)
+	p.mu.Lock()
+	defer p.unlock()
+	if p.usable() == nil { // it throws the partition away if another node leads
+		p.readOn()
+	}
+}
+
+// answer gives acknowledgements their result when mu is released. The caller holds mu.
+func (p *Partition) answer(tokens []any, err error) {
+	p.mu.calls = append(p.mu.calls, func() {
+		for _, done := range tokens {
+			done.(func(error))(err)
+		}
+	})
+}
+
+// LockDuration is how long a delivery is its member's; 0: that is not known yet.
+func (p *Partition) LockDuration() time.Duration { return time.Duration(p.lock.Load()) }
+
+// configure applies configs of the group. The caller holds mu.
+func (p *Partition) configure(cfg share.Config) {
+	p.mu.share.SetConfig(cfg)
+	if p.mu.config.Committed != cfg.Committed {
+		p.mu.places = places{} // others may count
+	}
+	if cfg.Later && !p.mu.config.Later {
+		p.mu.warning = ""
+	}
+	p.mu.config = cfg
+	p.lock.Store(int64(cfg.LockDuration))
+	p.mu.burial.reconfigured()
+}
+
+// fail is discard for an error that is not the usual change of the leader. The caller holds mu.
+func (p *Partition) fail(why error) {
+	p.hub.cfg.Logger.Error("the state of a share group cannot be read or stored; it is loaded again",
+		"group", p.key.Group, "topic", p.hub.topicName(p.key), "partition", p.key.Partition, "error", why)
+	p.discard(why)
+}
+
+// discard throws the partition away, because its state may be wrong, or because another
+// node leads it now. The caller holds mu.
+func (p *Partition) discard(why error) {
+	if p.mu.gone != nil {
+		return
+	}
+	p.mu.gone = why
+	p.takes(0)
+	p.endAhead()
+	p.cancel()
+	if p.mu.timer != nil {
+		p.mu.timer.Stop()
+	}
+	if p.mu.line.Len() > 0 {
+		p.log.Unwatch(p)
+	}
+	p.hub.forget(p)
+	if p.mu.share != nil {
+		p.answer(p.mu.share.Unanswered(), why)
+	}
+	for _, early := range p.mu.early {
+		p.answer([]any{early.done}, why)
+	}
+	for e := p.mu.line.Front(); e != nil; e = e.Next() {
+		if w := e.Value.(*Wait); w.end(p, Taken{}, why) {
+			p.mu.calls = append(p.mu.calls, w.wake)
+		}
+	}
+	p.mu.line.Init()
+}

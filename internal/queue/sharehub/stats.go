@@ -1,0 +1,132 @@
+package sharehub
+
+import (
+	"hash/fnv"
+	"sync"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
+)
+
+// Queue names a share group on a topic.
+type Queue struct {
+	Group string
+	Topic [16]byte
+}
+
+// counters counts what happens to a queue on this node. They live longer than its
+// partitions.
+type counters struct {
+	sync.Mutex
+	share.Counters
+}
+
+// Stats describes a queue, as far as this node leads its partitions.
+type Stats struct {
+	queuewire.Counts                // Oldest is that of the oldest partition
+	share.Counters                  // since the node was started
+	Partitions       map[int32]bool // the ones that are led here
+	Running          float64        // seconds that the locked records have been worked on so far, all together
+	Renewed          int64          // locked records whose locks were extended. Only StatsOf fills it
+	// Busy has a hash of the id of each member that has records. Only StatsOf fills it.
+	Busy map[uint64]bool
+}
+
+// countersOf returns the counters of a queue. The caller holds mu.
+func (h *Hub) countersOf(k share.Key) *counters {
+	q := Queue{k.Group, k.Topic}
+	c := h.mu.counters[q]
+	if c == nil {
+		if len(h.mu.counters) >= h.cfg.MaxPartitions {
+			return &counters{} // nobody sees them
+		}
+		c = &counters{}
+		h.mu.counters[q] = c
+	}
+	return c
+}
+
+// Stats returns all queues of the node. With ages it also looks for the oldest records,
+// which reads the log of each partition.
+func (h *Hub) Stats(ages bool) map[Queue]*Stats { return h.stats(ages, nil) }
+
+// StatsOf is like Stats for some queues, and also finds out which members are busy.
+func (h *Hub) StatsOf(ages bool, wanted func(Queue) bool) map[Queue]*Stats {
+	return h.stats(ages, wanted)
+}
+
+func (h *Hub) stats(ages bool, wanted func(Queue) bool) map[Queue]*Stats {
+	h.mu.Lock()
+	partitions := h.all()
+	all := make(map[Queue]*Stats, len(h.mu.counters))
+	for q, c := range h.mu.counters {
+		s := &Stats{Partitions: map[int32]bool{}}
+		if wanted != nil {
+			if !wanted(q) {
+				continue
+			}
+			s.Busy = map[uint64]bool{}
+		}
+		c.Lock()
+		s.Counters = c.Counters
+		c.Unlock()
+		all[q] = s
+	}
+	h.mu.Unlock()
+	for _, p := range partitions {
+		s := all[Queue{p.key.Group, p.key.Topic}]
+		if s == nil {
+			continue
+		}
+		counts, start, ok := p.stats(s)
+		if !ok {
+			continue
+		}
+		s.Partitions[p.key.Partition] = true
+		s.Ready += counts.Ready
+		s.Locked += counts.Locked
+		s.Delayed += counts.Delayed
+		s.Blocked += counts.Blocked
+		s.Unread += counts.Unread
+		s.Dead += counts.Dead
+		if ages && start < p.log.HighWatermark() {
+			if at := timeAt(p.log, start); !at.IsZero() && (s.Oldest.IsZero() || at.Before(s.Oldest)) {
+				s.Oldest = at
+			}
+		}
+	}
+	return all
+}
+
+// stats also adds what it knows of the locked records to s.
+func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
+	p.mu.Lock()
+	defer p.unlock()
+	if p.usable() != nil {
+		return c, 0, false
+	}
+	p.mu.share.LogStarts(p.log.LogStartOffset()) // nobody may have read since then
+	p.mu.share.Tick(p.hub.now())
+	p.readAhead()
+	c = p.counts()
+	c.Unread = p.unread()
+	s.Running += p.mu.share.Running(p.hub.now())
+	if s.Busy != nil {
+		s.Renewed += p.mu.share.Renewed()
+		for member := range p.mu.share.Owners {
+			h := fnv.New64a()
+			_, _ = h.Write([]byte(member)) // never fails
+			s.Busy[h.Sum64()] = true
+		}
+	}
+	return c, p.mu.share.Start(), true
+}
+
+// Age returns the age of the oldest record that is not finished.
+func (s *Stats) Age(now time.Time) time.Duration {
+	if s.Oldest.IsZero() {
+		return 0
+	}
+	return max(0, now.Sub(s.Oldest))
+}

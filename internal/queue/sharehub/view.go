@@ -1,0 +1,180 @@
+package sharehub
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/partition"
+	"github.com/fanfold/fanfold/protocol"
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+// await waits until the state is loaded, or until the partition is thrown away.
+func (p *Partition) await(ctx context.Context) error {
+	select {
+	case <-p.loaded:
+		return nil
+	case <-ctx.Done():
+		return errLoading
+	}
+}
+
+// timeoutShown is how long View warns of a lock that has run out.
+const timeoutShown = 10 * time.Minute
+
+// View returns the state of the group in the partition, with at most that many runs from an
+// offset on.
+func (p *Partition) View(ctx context.Context, from int64, runs int) (queuewire.View, error) {
+	if err := p.await(ctx); err != nil {
+		return queuewire.View{}, err
+	}
+	p.awaitAhead(ctx)
+	p.mu.Lock()
+	defer p.unlock()
+	if err := p.usable(); err != nil {
+		return queuewire.View{}, err
+	}
+	p.mu.share.LogStarts(p.log.LogStartOffset())
+	p.mu.share.Tick(p.hub.now())
+	v := queuewire.View{Counts: p.counts(), Warning: p.mu.warning}
+	v.Unread = p.unread()
+	if v.Warning == "" && p.mu.share.TimedOutWithin(timeoutShown) {
+		v.Warning = "a lock has run out in the last 10 minutes, so its job may run twice; " +
+			"if jobs take longer than the lock time, raise it with --visibility of: fanfold queue create"
+	}
+	if why := p.mu.burial.why; v.Dead > 0 && why != "" {
+		v.Warning = "dead letters cannot be written, so their jobs stay in the queue: " + why
+	}
+	if runs > 0 {
+		for _, i := range p.mu.share.Look(p.hub.now(), from, runs) {
+			v.Runs = append(v.Runs, runOf(i))
+		}
+	}
+	// Records that the group has not looked at yet are ready, unless an open transaction holds them up.
+	next, stable := max(p.mu.share.End(), from), p.stableEnd()
+	for _, r := range []queuewire.Run{{First: next, Last: stable - 1}, {First: max(next, stable), Last: p.log.HighWatermark() - 1, State: queuewire.Blocked}} {
+		if r.First <= r.Last && len(v.Runs) < runs {
+			v.Runs = append(v.Runs, r)
+		}
+	}
+	start := p.mu.share.Start()
+	if start < p.log.HighWatermark() {
+		v.Oldest = timeAt(p.log, start)
+	}
+	return v, nil
+}
+
+// counts returns how many records are in each state. The caller holds mu.
+func (p *Partition) counts() queuewire.Counts {
+	s := p.mu.share
+	stable := max(p.stableEnd(), s.End())
+	return queuewire.Counts{
+		Ready: s.Ready() + stable - s.End(), Blocked: s.Blocked() + max(0, p.log.HighWatermark()-stable),
+		Locked: s.Count(share.Acquired), Delayed: s.Held(), Dead: s.Count(share.Archiving),
+	}
+}
+
+// unread returns over how many offsets reading ahead has not got yet. The caller holds mu.
+func (p *Partition) unread() int64 {
+	if p.mu.aheadTo == 0 {
+		return 0
+	}
+	first, _, _ := p.mu.share.NextUnseen()
+	return max(0, p.mu.aheadTo-first)
+}
+
+func runOf(i share.Info) queuewire.Run {
+	r := queuewire.Run{First: i.First, Last: i.Last, Deliveries: i.Deliveries, Until: i.Until, Member: i.Member, Reason: i.Reason}
+	switch {
+	case i.Status == share.Acquired:
+		r.State = queuewire.Locked
+	case i.Status == share.Archiving:
+		r.State = queuewire.Dead
+		if r.Reason == "" {
+			r.Reason = causes[i.Cause]
+		}
+	case !i.Until.IsZero():
+		r.State = queuewire.Delayed
+	case i.Blocked:
+		r.State = queuewire.Blocked
+	}
+	return r
+}
+
+// timeAt returns the first timestamp of the batch that has an offset, or of the next one.
+// It is zero if that is not known.
+func timeAt(l Log, offset int64) time.Time {
+	r := l.Read(partition.FetchRequest{Offset: max(offset, l.LogStartOffset()), MaxBytes: 1, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1})
+	defer r.Records.Release()
+	b := make([]byte, record.HeaderBytes)
+	if r.Err != nil || r.Records.Len() < len(b) {
+		return time.Time{}
+	}
+	if _, err := r.Records.ReadAt(b, 0); err != nil {
+		return time.Time{}
+	}
+	h, err := record.ParseHeader(b)
+	if err != nil || h.BaseTimestamp < 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(h.RecordTimestamp(&record.Record{}))
+}
+
+// GiveUp finishes the records from first to last that nobody has, delayed ones included. It
+// returns when that is stored.
+func (p *Partition) GiveUp(ctx context.Context, first, last int64) error {
+	return p.steer(ctx, func(s *share.Partition, token any) (done bool) {
+		return s.Discard(p.hub.now(), first, min(last, p.log.HighWatermark()-1), token)
+	})
+}
+
+// BringBack makes finished records from first to last available again, after they were held back
+// for that long (share.Partition.BringBack). It returns when that is stored. If the log does not
+// have all of them, the error is OFFSET_OUT_OF_RANGE.
+func (p *Partition) BringBack(ctx context.Context, first, last int64, hold time.Duration) error {
+	if start, end := p.log.LogStartOffset(), p.log.HighWatermark(); first < start || last >= end || first > last {
+		return protocol.Errorf(kerr.OffsetOutOfRange, "the log has the offsets %d to %d, not all from %d to %d", start, end-1, first, last)
+	}
+	var refused error
+	err := p.steer(ctx, func(s *share.Partition, token any) (done bool) {
+		if s.InLine(first, last) {
+			refused, p.mu.burial.retry = errUnconfirmed, time.Time{}
+			return true
+		}
+		return s.BringBack(p.hub.now(), first, last, hold, token)
+	})
+	return cmp.Or(err, refused)
+}
+
+// errUnconfirmed refuses to bring back a record that is finished only when its dead letter is confirmed.
+// A redrive would remove the dead letter, and the confirmation would then finish the record.
+var errUnconfirmed = errors.New("the job's dead letter is still being written: try again")
+
+// steer makes a change, and returns when it is stored.
+func (p *Partition) steer(ctx context.Context, change func(s *share.Partition, token any) (done bool)) error {
+	if err := p.await(ctx); err != nil {
+		return err
+	}
+	stored := make(chan error, 1)
+	p.mu.Lock()
+	err := p.usable()
+	if err == nil && change(p.mu.share, func(err error) { stored <- err }) {
+		stored <- nil
+	}
+	p.unlock()
+	if err != nil {
+		return err
+	}
+	select {
+	case err := <-stored:
+		return err
+	case <-ctx.Done():
+		return errors.New("the change is not stored yet")
+	}
+}

@@ -1,0 +1,104 @@
+package sharehub
+
+import (
+	"container/list"
+	"sync"
+)
+
+// Wait is a fetch that waits for records of several partitions. It is used once.
+type Wait struct {
+	fetch  Fetch
+	wake   func() // called when the wait is over; it must not block
+	places []place
+
+	mu struct {
+		sync.Mutex
+		over  bool
+		by    *Partition // the partition that ended it; nil: the time is over, or the caller ended it
+		taken Taken
+		err   error
+	}
+}
+
+// place is the place of a Wait in the line of a partition.
+type place struct {
+	p *Partition
+	e *list.Element // guarded by p.mu
+}
+
+// NewWait makes a wait for records of the partitions that Enter adds. wake is called once
+// if the wait ends by itself.
+func NewWait(f Fetch, wake func()) *Wait { return &Wait{fetch: f, wake: wake} }
+
+// Enter puts the wait in a partition's line.
+func (w *Wait) Enter(p *Partition) {
+	p.mu.Lock()
+	defer p.unlock()
+	if err := p.usable(); err != nil && err != errLoading {
+		if w.end(p, Taken{}, err) {
+			p.mu.calls = append(p.mu.calls, w.wake)
+		}
+		return
+	}
+	if p.mu.config.Paced && w.fetch.Pace != nil && w.fetch.Allowance <= 0 {
+		return // it may have nothing, and would hold up those behind it
+	}
+	if p.mu.line.Len() == 0 {
+		p.log.Watch(p, p.log.HighWatermark())
+	}
+	w.places = append(w.places, place{p, p.mu.line.PushBack(w)})
+}
+
+// End ends the wait, if it has not ended by itself. It returns which partition ended it,
+// and with what.
+func (w *Wait) End() (by *Partition, taken Taken, err error) {
+	w.end(nil, Taken{}, nil)
+	for _, at := range w.places {
+		at.p.mu.Lock()
+		at.p.leaveLine(at.e)
+		at.p.unlock()
+	}
+	return w.mu.by, w.mu.taken, w.mu.err // they no longer change
+}
+
+// end ends the wait, and reports whether it was still going on.
+func (w *Wait) end(by *Partition, taken Taken, err error) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.mu.over {
+		return false
+	}
+	w.mu.over, w.mu.by, w.mu.taken, w.mu.err = true, by, taken, err
+	return true
+}
+
+// leaveLine removes an element from the line. The caller holds mu.
+func (p *Partition) leaveLine(e *list.Element) {
+	if p.mu.gone != nil {
+		return
+	}
+	before := p.mu.line.Len()
+	p.mu.line.Remove(e) // does nothing if it was removed already
+	if before == 1 && p.mu.line.Len() == 0 {
+		p.log.Unwatch(p)
+	}
+}
+
+// serve gives what is available to those who wait, in their order. The caller holds mu.
+func (p *Partition) serve() {
+	for e := p.mu.line.Front(); e != nil; e = p.mu.line.Front() {
+		w := e.Value.(*Wait)
+		w.mu.Lock()
+		if !w.mu.over {
+			taken, err := p.take(p.hub.now(), &w.fetch)
+			if err == nil && len(taken.Deliveries) == 0 {
+				w.mu.Unlock()
+				return
+			}
+			w.mu.over, w.mu.by, w.mu.taken, w.mu.err = true, p, taken, err
+			p.mu.calls = append(p.mu.calls, w.wake)
+		}
+		w.mu.Unlock()
+		p.leaveLine(e)
+	}
+}

@@ -1,0 +1,51 @@
+package sharestate
+
+import (
+	"time"
+
+	"github.com/fanfold/fanfold/coordinator/stored"
+	"github.com/fanfold/fanfold/internal/queue/share"
+)
+
+func toStored(batches []share.Batch) []stored.ShareStateBatch {
+	out := make([]stored.ShareStateBatch, len(batches))
+	for i := range batches {
+		out[i] = storedBatch(batches[i])
+	}
+	return out
+}
+
+func storedBatch(b share.Batch) stored.ShareStateBatch {
+	out := stored.ShareStateBatch{
+		First: b.First, Last: b.Last, State: int8(b.Status), DeliveryCount: b.Deliveries,
+		Letter: b.Letter, Cause: int8(b.Cause), Reason: b.Reason, Owner: b.Owner,
+		Transaction: stored.ShareTransaction(b.Transaction),
+	}
+	if !b.NotBefore.IsZero() {
+		out.NotBeforeMillis = b.NotBefore.UnixMilli()
+	}
+	return out
+}
+
+func fromStored(b *stored.ShareStateBatch) share.Batch {
+	out := share.Batch{
+		First: b.First, Last: b.Last, Status: share.Status(b.State), Deliveries: b.DeliveryCount,
+		Letter: b.Letter, Cause: share.Cause(b.Cause), Reason: b.Reason, Owner: b.Owner,
+		Transaction: share.Transaction(b.Transaction),
+	}
+	if b.NotBeforeMillis != 0 {
+		out.NotBefore = time.UnixMilli(b.NotBeforeMillis)
+	}
+	return out
+}
+
+func storedLetters(p share.Producer, next int64) stored.ShareLetters {
+	return stored.ShareLetters{Producer: p.ID, NextLetter: next, Topic: p.Topic, Partition: p.Partition, From: p.From}
+}
+
+func stateOf(start int64, batches []share.Batch, l *stored.ShareLetters) share.State {
+	return share.State{
+		Start: start, Batches: batches, NextLetter: l.NextLetter,
+		Producer: share.Producer{ID: l.Producer, Topic: l.Topic, Partition: l.Partition, From: l.From},
+	}
+}

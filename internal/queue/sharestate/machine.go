@@ -1,0 +1,362 @@
+package sharestate
+
+import (
+	"container/list"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/coordinator/stored"
+	"github.com/fanfold/fanfold/internal/machine"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/spill"
+	"github.com/fanfold/fanfold/protocol"
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+// Machine is the state of one partition of __share_group_state. It is not safe for
+// concurrent use.
+type Machine struct {
+	// Extended says that the cluster's feature level allows stored.ShareExtension.
+	Extended bool
+
+	pages      *spill.Store
+	partitions map[share.Key]*partition
+	// bySnapshot has the partitions in the order of their newest snapshots.
+	bySnapshot list.List
+	batches    int // of all states
+
+	// written is how much there was to replay since this machine began: each record counts
+	// as one, and so does each of its batches. Whatever came before pruned was already asked
+	// to be deleted.
+	written, pruned int64
+
+	changes []share.Batch // memory for those of one record
+}
+
+// Batches returns how many batches all states have together.
+func (m *Machine) Batches() int { return m.batches }
+
+// Memory returns about how many bytes the states take, without those of their pages.
+func (m *Machine) Memory() (bytes int64) {
+	for _, p := range m.partitions {
+		bytes += p.state.Memory()
+	}
+	return bytes
+}
+
+// apply changes a state, or begins it anew.
+func (m *Machine) apply(p *partition, changes share.State, reset bool) {
+	m.batches -= p.state.Len()
+	if reset {
+		p.state = share.Stored{Pages: m.pages}
+	}
+	p.state.Apply(changes)
+	m.batches += p.state.Len()
+}
+
+// partition is a share partition.
+type partition struct {
+	key         share.Key
+	state       share.Stored
+	snapshots   int32 // written so far
+	resets      int32 // how often the state began again
+	leaderEpoch int32
+	created     int64 // Unix milliseconds
+
+	snapshot mark // of the newest one that is complete
+	complete bool // there is one; if not, the rest of a snapshot in parts is still to be replayed
+	updates  int  // batches in updates since
+	at       *list.Element
+
+	begun   mark  // of the newest snapshot, complete or not
+	copying bool  // this machine is writing its parts
+	copied  int64 // the offset at which the next part begins
+
+	// session is the last one that has loaded the state, and saved the number of its last
+	// write. They are not stored, because requests that were sent to the topic's last
+	// leader can no longer arrive. The next leader accepts the first session that writes.
+	session, saved uint64
+}
+
+// mark is a place in the topic.
+type mark struct {
+	offset  int64
+	written int64 // Machine.written before it
+}
+
+// New makes a machine for an empty partition. Large states are kept in pages, which may be nil.
+func New(pages *spill.Store) *Machine {
+	return &Machine{pages: pages, partitions: map[share.Key]*partition{}}
+}
+
+// Replay takes a committed record.
+func (m *Machine) Replay(batch *record.Header, r *record.Record) error {
+	if batch.IsControl() {
+		return nil
+	}
+	k, err := stored.ParseShareStateKey(r.Key)
+	if err != nil {
+		return err
+	}
+	key := share.Key{Group: k.Group, Topic: k.Topic, Partition: k.Partition}
+	switch {
+	case r.Value == nil:
+		m.forget(key)
+		return nil
+	case k.Update:
+		return m.replayUpdate(key, r.Value)
+	}
+	return m.replaySnapshot(key, r.Value, batch.RecordOffset(r))
+}
+
+func (m *Machine) replayUpdate(key share.Key, value []byte) error {
+	changes := m.changes[:0]
+	v, err := stored.ParseShareUpdateWith(value, func(b *stored.ShareStateBatch) { changes = append(changes, fromStored(b)) })
+	if err == nil {
+		changes, err = share.Unpack(changes, v.Packed)
+	}
+	if m.changes = changes; err != nil {
+		return err
+	}
+	m.written += int64(1 + len(changes))
+	p := m.partitions[key]
+	if p == nil || p.snapshots != v.SnapshotEpoch {
+		return nil
+	}
+	if v.Part == stored.ShareWhole {
+		p.updates += 1 + len(changes)
+	} else if p.complete {
+		changes = nil // the state has them
+	}
+	m.apply(p, stateOf(v.StartOffset, changes, &v.ShareLetters), false)
+	p.leaderEpoch, p.state.Epoch = v.LeaderEpoch, v.LeaderEpoch-v.EpochsBehind
+	if v.Part == stored.ShareLastPart {
+		m.endSnapshot(p)
+	}
+	return nil
+}
+
+func (m *Machine) replaySnapshot(key share.Key, value []byte, offset int64) error {
+	state := share.Stored{Pages: m.pages}
+	v, err := stored.ParseShareSnapshotWith(value, func(b *stored.ShareStateBatch) { state.Add(fromStored(b)) })
+	if err != nil {
+		return err
+	}
+	p := m.begin(key)
+	p.begun = mark{offset, m.written}
+	m.written += int64(1 + state.Len())
+	if v.Part == stored.ShareWhole {
+		m.batches += state.Len() - p.state.Len()
+		p.state = state
+		m.endSnapshot(p)
+	}
+	m.apply(p, stateOf(v.StartOffset, nil, &v.ShareLetters), false)
+	p.snapshots, p.resets, p.leaderEpoch, p.created = v.SnapshotEpoch, v.StateEpoch, v.LeaderEpoch, v.CreateMillis
+	p.state.Epoch = v.LeaderEpoch - v.EpochsBehind
+	return nil
+}
+
+// begin returns the partition with that key. If it is missing, it is created.
+func (m *Machine) begin(key share.Key) *partition {
+	p := m.partitions[key]
+	if p == nil {
+		p = &partition{key: key, state: share.Stored{Pages: m.pages}}
+		p.at = m.bySnapshot.PushBack(p)
+		m.partitions[key] = p
+	}
+	return p
+}
+
+func (m *Machine) forget(key share.Key) {
+	if p := m.partitions[key]; p != nil {
+		m.batches -= p.state.Len()
+		m.bySnapshot.Remove(p.at)
+		delete(m.partitions, key)
+	}
+}
+
+// Activate does nothing. Like Tick, Deadline and Delay it is only there for the interface,
+// because nothing happens by itself.
+func (m *Machine) Activate(time.Time, *machine.Effects) {}
+
+// Tick does nothing.
+func (m *Machine) Tick(time.Time, *machine.Effects) {}
+
+// Deadline returns false, because nothing is ever due.
+func (m *Machine) Deadline() (time.Time, bool) { return time.Time{}, false }
+
+// Delay does nothing.
+func (m *Machine) Delay(time.Duration) {}
+
+// Loaded is the answer to Load and Peek.
+type Loaded struct {
+	// State may be nil if nothing is known. After a Peek of another node it may have no batches.
+	State    *share.Stored
+	Known    bool  // false: the group has done nothing with the partition yet
+	Epoch    int32 // of the partition's leader that has loaded or saved the state last
+	Finished int64 // records after the start
+	Err      error
+}
+
+func (p *partition) loaded() Loaded {
+	return Loaded{
+		State: p.state.Snapshot(), Known: p.state.Start() != notBegun, Epoch: p.leaderEpoch, Finished: p.state.Finished(), Err: p.damage(),
+	}
+}
+
+// damage returns why the state can neither be used nor changed, or nil.
+func (p *partition) damage() error {
+	if err := p.state.Err(); err != nil {
+		return protocol.Errorf(kerr.KafkaStorageError, "%v; nothing is lost: restart the node that leads __share_group_state", err)
+	}
+	return nil
+}
+
+// Load answers with the state of a share partition, for its new leader. From now on, saves
+// of earlier leaders are refused. So are saves of earlier sessions of this leader, which
+// has thrown away what it knew then.
+func (m *Machine) Load(now time.Time, t machine.Token, key share.Key, epoch int32, session uint64, out *machine.Effects) {
+	p := m.partitions[key]
+	if p == nil {
+		p = m.begin(key)
+		p.created, p.leaderEpoch = now.UnixMilli(), -1
+		p.state.Apply(share.State{Start: notBegun})
+	}
+	if epoch < p.leaderEpoch {
+		out.Answer(t, Loaded{Err: p.fenced(epoch)})
+		return
+	}
+	if session != p.session || epoch > p.leaderEpoch {
+		p.session, p.saved, p.leaderEpoch = session, 0, epoch
+		// The answer waits for this write. So a machine that no longer leads, and has an
+		// outdated state, does not answer.
+		m.write(now, p, share.State{}, out)
+	}
+	out.Answer(t, p.loaded())
+}
+
+// Peek answers with the state of a share partition, like Load, but does not begin a
+// session. It is for readers that only look.
+func (m *Machine) Peek(t machine.Token, key share.Key, out *machine.Effects) {
+	p := m.partitions[key]
+	if p == nil || p.state.Start() == notBegun {
+		out.Answer(t, Loaded{})
+		return
+	}
+	out.Answer(t, p.loaded())
+}
+
+// notBegun is the start of a share partition for which its leader has not chosen a start
+// yet.
+const notBegun = -1
+
+// Save stores changes, and answers with nil or an error. A repeated save is answered and
+// not applied again, because later ones may have been applied meanwhile.
+func (m *Machine) Save(now time.Time, t machine.Token, s share.Save, out *machine.Effects) {
+	p := m.partitions[s.Key]
+	switch {
+	case changeBytes(&s.Changes) > maxRecordBytes:
+		out.Answer(t, protocol.Errorf(kerr.MessageTooLarge, "%d changes of a share partition are too many for one write", len(s.Changes.Batches)))
+		return
+	case p == nil:
+	case s.Epoch < p.leaderEpoch:
+		out.Answer(t, p.fenced(s.Epoch))
+		return
+	case s.Epoch == p.leaderEpoch && p.session != 0 && s.Session != p.session:
+		out.Answer(t, protocol.Errorf(kerr.FencedStateEpoch, "the partition's leader has loaded the state anew since"))
+		return
+	}
+	if p == nil {
+		p = m.begin(s.Key)
+		p.created = now.UnixMilli()
+		s.Reset = true
+	}
+	if s.Epoch == p.leaderEpoch && s.Number <= p.saved {
+		out.Answer(t, nil)
+		return
+	}
+	p.leaderEpoch, p.session, p.saved = s.Epoch, s.Session, s.Number
+	m.apply(p, s.Changes, s.Reset)
+	p.state.Epoch = s.Epoch
+	if s.Reset {
+		p.resets++
+		m.writeSnapshot(now, p, out)
+	} else if p.damage() == nil {
+		m.write(now, p, s.Changes, out)
+	}
+	m.prune(now, out)
+	if err := p.damage(); err != nil {
+		p.saved = 0 // so that it is refused again
+		out.Answer(t, err)
+		return
+	}
+	out.Answer(t, nil)
+}
+
+// Delete removes the stored state of a share partition.
+func (m *Machine) Delete(t machine.Token, key share.Key, out *machine.Effects) {
+	if m.partitions[key] != nil {
+		m.forget(key)
+		out.Commit(machine.Record{Key: stored.ShareStateKey{Group: key.Group, Topic: key.Topic, Partition: key.Partition}.Append(nil)})
+	}
+	out.Answer(t, nil)
+}
+
+// Partitions answers with the keys of a group's share partitions. If group is empty, it
+// answers with those of all groups.
+func (m *Machine) Partitions(t machine.Token, group string, out *machine.Effects) {
+	var keys []share.Key
+	for k := range m.partitions {
+		if group == "" || k.Group == group {
+			keys = append(keys, k)
+		}
+	}
+	out.Answer(t, keys)
+}
+
+// manyBatches is how large a state is that its leader loads before a client asks.
+const manyBatches = 5000
+
+// Waiting yields the share partitions whose leader must act without a client's request:
+// because dead letters wait to be written, because the state takes long to load, or to find out
+// whether transactions have ended that acknowledge records.
+func (m *Machine) Waiting(yield func(share.Key) bool) {
+	for k, p := range m.partitions {
+		if (p.state.HasLetters() || p.state.Len() >= manyBatches || p.state.Has(anyTransaction)) && !yield(k) {
+			return
+		}
+	}
+}
+
+func anyTransaction(share.Transaction) bool { return true }
+
+// Ending answers with the share partitions that have records of transactions which have ended
+// with e, and whose leaders have not stored that yet.
+func (m *Machine) Ending(t machine.Token, e share.End, out *machine.Effects) {
+	var keys []share.Key
+	for k, p := range m.partitions {
+		if p.state.Has(e.Ends) {
+			keys = append(keys, k)
+		}
+	}
+	out.Answer(t, keys)
+}
+
+// Epoch returns the leader epoch in which the state of a share partition was last changed, or checked
+// against the log. The machine has that share partition.
+func (m *Machine) Epoch(k share.Key) int32 { return m.partitions[k].state.Epoch }
+
+// Starts yields all share partitions, each with the first record that its group has not
+// finished with. That is 0 if it is not known yet.
+func (m *Machine) Starts(yield func(share.Key, int64) bool) {
+	for k, p := range m.partitions {
+		if !yield(k, max(p.state.Start(), 0)) {
+			return
+		}
+	}
+}
+
+func (p *partition) fenced(epoch int32) error {
+	return protocol.Errorf(kerr.FencedLeaderEpoch, "the partition has a leader of epoch %d, later than %d", p.leaderEpoch, epoch)
+}

@@ -1,0 +1,226 @@
+package sharestate
+
+import (
+	"encoding/binary"
+	"errors"
+
+	"github.com/fanfold/fanfold/coordinator/stored"
+	"github.com/fanfold/fanfold/internal/queue/share"
+)
+
+// What nodes ask of the machines of other nodes, big-endian:
+//
+//	load    1  uint8, leader epoch int32, session uint64, key
+//	save    2  uint8, leader epoch int32, session uint64, number uint64, whole state uint8,
+//	           key, changes
+//	delete  3  uint8, key
+//	peek    4  uint8, key
+//	load a part  5  uint8, leader epoch int32, session uint64, first offset int64, key
+//	summary      6  uint8, key
+//
+// Key and changes have the form that they have in the topic (coordinator/stored), each after
+// its length (uint32). The answer to a load or a peek says whether something is known (uint8),
+// and has the state and its leader epoch as changes. The last two take their place from feature
+// level 5 on. Their answers have packed batches, or none, and then two int64: how many records are
+// finished, and where the next part begins, or 0. The other answers are empty.
+const (
+	opLoad byte = iota + 1
+	opSave
+	opDelete
+	opPeek
+	opPart
+	opSummary
+)
+
+var errShort = errors.New("a request about the state of a share group ends early")
+
+// AppendLoad encodes the arguments of [Machine.Load].
+func AppendLoad(b []byte, k share.Key, epoch int32, session uint64) []byte {
+	return appendKey(appendSession(append(b, opLoad), epoch, session), k)
+}
+
+func appendSession(b []byte, epoch int32, session uint64) []byte {
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(b, uint32(epoch)), session)
+}
+
+// AppendSave encodes the arguments of [Machine.Save].
+func AppendSave(b []byte, s share.Save) []byte {
+	b = appendSession(append(b, opSave), s.Epoch, s.Session)
+	b = binary.BigEndian.AppendUint64(b, s.Number)
+	reset := byte(0)
+	if s.Reset {
+		reset = 1
+	}
+	return appendState(appendKey(append(b, reset), s.Key), s.Changes, 0)
+}
+
+// AppendDelete encodes the arguments of [Machine.Delete].
+func AppendDelete(b []byte, k share.Key) []byte { return appendKey(append(b, opDelete), k) }
+
+// AppendPeek encodes the arguments of [Machine.Peek].
+func AppendPeek(b []byte, k share.Key) []byte { return appendKey(append(b, opPeek), k) }
+
+// AppendPart is AppendLoad for the part of the state that begins at an offset.
+func AppendPart(b []byte, k share.Key, epoch int32, session uint64, from int64) []byte {
+	return appendKey(binary.BigEndian.AppendUint64(appendSession(append(b, opPart), epoch, session), uint64(from)), k)
+}
+
+// AppendSummary is AppendPeek for the state without its batches.
+func AppendSummary(b []byte, k share.Key) []byte { return appendKey(append(b, opSummary), k) }
+
+// Ask is a request of another node. It is Save, or it asks to load, delete or look at the
+// share partition in Key.
+type Ask struct {
+	share.Save
+	Load, Delete, Peek bool
+	// Partial asks a load for the batches from an offset on, and a peek for none.
+	Partial bool
+	From    int64
+}
+
+// ParseAsk reads what the functions above have written.
+func ParseAsk(b []byte) (a Ask, err error) {
+	if len(b) == 0 {
+		return a, errShort
+	}
+	op := b[0]
+	b = b[1:]
+	if op != opDelete && op != opPeek && op != opSummary {
+		if len(b) < 12 {
+			return a, errShort
+		}
+		a.Epoch, a.Session, b = int32(binary.BigEndian.Uint32(b)), binary.BigEndian.Uint64(b[4:]), b[12:]
+	}
+	switch op {
+	case opLoad, opDelete, opPeek:
+		a.Load, a.Delete, a.Peek = op == opLoad, op == opDelete, op == opPeek
+		a.Key, b, err = parseKey(b)
+	case opSummary:
+		a.Peek, a.Partial = true, true
+		a.Key, b, err = parseKey(b)
+	case opPart:
+		if len(b) < 8 {
+			return a, errShort
+		}
+		a.Load, a.Partial, a.From = true, true, int64(binary.BigEndian.Uint64(b))
+		a.Key, b, err = parseKey(b[8:])
+	case opSave:
+		if len(b) < 9 {
+			return a, errShort
+		}
+		a.Number, a.Reset, b = binary.BigEndian.Uint64(b), b[8] != 0, b[9:]
+		if a.Key, b, err = parseKey(b); err == nil {
+			a.Changes, _, b, err = parseState(b)
+		}
+	default:
+		return a, errors.New("a request about the state of a share group is not known here")
+	}
+	if err == nil && len(b) > 0 {
+		err = errors.New("a request about the state of a share group goes on behind its end")
+	}
+	return a, err
+}
+
+// AppendLoaded encodes the answer of [Machine.Load].
+func AppendLoaded(b []byte, l Loaded) []byte {
+	known, s := byte(0), share.State{}
+	if l.Known {
+		known, s = 1, l.State.State()
+	}
+	return appendState(append(b, known), s, l.Epoch)
+}
+
+// loadBytes is about how much of a state one answer has.
+const loadBytes = 256 << 10
+
+// AppendPartial encodes the answer to a request that is Partial.
+func AppendPartial(b []byte, l Loaded, ask *Ask) ([]byte, error) {
+	known, v, next := byte(0), stateValue(share.State{}, l.Epoch), int64(0)
+	if l.Known {
+		known, v = 1, stateValue(l.State.Head(), l.Epoch)
+		v.EpochsBehind = l.Epoch - l.State.Epoch
+	}
+	if l.Known && ask.Load {
+		part := l.State.Part(ask.From, loadBytes)
+		if err := l.State.Err(); err != nil {
+			return nil, err
+		}
+		if v.Packed = share.Pack(nil, part); len(part) > 0 && part[len(part)-1].Last+1 < l.State.End() {
+			next = part[len(part)-1].Last + 1
+		}
+	}
+	b = appendSized(append(b, known), v.Append)
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(l.Finished)), uint64(next)), nil
+}
+
+// ParseLoaded reads what AppendLoaded or AppendPartial has written, and adds it to a state. next is
+// where the next part begins, or 0.
+func ParseLoaded(b []byte, into *share.Stored) (l Loaded, next int64, err error) {
+	if len(b) == 0 {
+		return l, 0, errShort
+	}
+	s, v, rest, err := parseState(b[1:])
+	if err != nil {
+		return l, 0, err
+	}
+	into.Apply(s)
+	into.Epoch = v.LeaderEpoch - v.EpochsBehind
+	l = Loaded{State: into, Known: b[0] != 0, Epoch: v.LeaderEpoch, Finished: into.Finished()}
+	if len(rest) == 16 {
+		l.Finished, next = int64(binary.BigEndian.Uint64(rest)), int64(binary.BigEndian.Uint64(rest[8:]))
+	}
+	return l, next, nil
+}
+
+func appendKey(b []byte, k share.Key) []byte {
+	return appendSized(b, stored.ShareStateKey{Group: k.Group, Topic: k.Topic, Partition: k.Partition}.Append)
+}
+
+func stateValue(s share.State, epoch int32) stored.ShareUpdateValue {
+	return stored.ShareUpdateValue{
+		LeaderEpoch: epoch, StartOffset: s.Start, DeliveryComplete: -1, Batches: toStored(s.Batches),
+		ShareLetters: storedLetters(s.Producer, s.NextLetter),
+	}
+}
+
+func appendState(b []byte, s share.State, epoch int32) []byte {
+	return appendSized(b, stateValue(s, epoch).Append)
+}
+
+// appendSized appends content after its length.
+func appendSized(b []byte, content func([]byte) []byte) []byte {
+	at := len(b)
+	b = content(append(b, 0, 0, 0, 0))
+	binary.BigEndian.PutUint32(b[at:], uint32(len(b)-at-4))
+	return b
+}
+
+func parseSized(b []byte) (content, rest []byte, err error) {
+	if len(b) < 4 || uint64(binary.BigEndian.Uint32(b)) > uint64(len(b)-4) {
+		return nil, nil, errShort
+	}
+	n := int(binary.BigEndian.Uint32(b))
+	return b[4 : 4+n], b[4+n:], nil
+}
+
+func parseKey(b []byte) (k share.Key, rest []byte, err error) {
+	content, rest, err := parseSized(b)
+	if err != nil {
+		return k, nil, err
+	}
+	s, err := stored.ParseShareStateKey(content)
+	return share.Key{Group: s.Group, Topic: s.Topic, Partition: s.Partition}, rest, err
+}
+
+func parseState(b []byte) (s share.State, v stored.ShareUpdateValue, rest []byte, err error) {
+	content, rest, err := parseSized(b)
+	if err != nil {
+		return s, v, nil, err
+	}
+	var batches []share.Batch
+	v, err = stored.ParseShareUpdateWith(content, func(b *stored.ShareStateBatch) { batches = append(batches, fromStored(b)) })
+	if err == nil {
+		batches, err = share.Unpack(batches, v.Packed)
+	}
+	return stateOf(v.StartOffset, batches, &v.ShareLetters), v, rest, err
+}

@@ -1,0 +1,173 @@
+package sharestate
+
+import (
+	"math"
+	"time"
+
+	"github.com/fanfold/fanfold/coordinator/stored"
+	"github.com/fanfold/fanfold/internal/machine"
+	"github.com/fanfold/fanfold/internal/queue/share"
+)
+
+// MaxBatchBytes limits a record batch of the topic. A record must stay below maxRecordBytes,
+// because a batch that is refused makes the machine begin again, with all its share partitions.
+const (
+	MaxBatchBytes  = 64 << 20
+	maxRecordBytes = MaxBatchBytes - 1<<20
+)
+
+// recordBytes returns at most how large a record is with that many batches, which have that many
+// bytes of texts, in Kafka's format.
+func recordBytes(batches, texts int) int { return 64*batches + texts }
+
+func changeBytes(changes *share.State) int {
+	texts := 0
+	for i := range changes.Batches {
+		b := &changes.Batches[i]
+		texts += len(b.Reason) + len(b.Owner) + len(b.Transaction.ID)
+	}
+	return recordBytes(len(changes.Batches), texts)
+}
+
+// A state that takes more than partBytes when it is packed is written in parts of about that size.
+// Tests make it smaller.
+var partBytes = 64 << 10
+
+// packFrom is the number of batches above which a change is packed.
+const packFrom = 256
+
+// write appends what has changed. If the whole state is not larger than the changes since
+// the last snapshot, it writes a snapshot instead, or begins one.
+func (m *Machine) write(now time.Time, p *partition, changes share.State, out *machine.Effects) {
+	due := p.updates+len(changes.Batches) >= p.state.Len()
+	if due && m.fitsOneRecord(p) {
+		m.writeSnapshot(now, p, out)
+		return
+	}
+	p.updates += 1 + len(changes.Batches)
+	m.writeUpdate(p, changes.Batches, stored.ShareWhole, out)
+	if due || p.copying {
+		// The snapshot has to go on faster than the state can grow.
+		m.writePart(now, p, partBytes+changeBytes(&changes)/4, out)
+	}
+}
+
+func (m *Machine) fitsOneRecord(p *partition) bool {
+	if m.Extended {
+		return p.state.Bytes() <= partBytes
+	}
+	return recordBytes(p.state.Len(), p.state.Bytes()) <= maxRecordBytes
+}
+
+func (m *Machine) writeUpdate(p *partition, batches []share.Batch, part stored.SharePart, out *machine.Effects) {
+	m.written += int64(1 + len(batches))
+	v := stored.ShareUpdateValue{
+		SnapshotEpoch: p.snapshots, LeaderEpoch: p.leaderEpoch, StartOffset: p.state.Start(), DeliveryComplete: -1,
+		ShareLetters: p.letters(), ShareExtension: m.extension(p, part),
+	}
+	if m.Extended && (part != stored.ShareWhole || len(batches) > packFrom) {
+		v.Packed = share.Pack(nil, batches)
+	} else {
+		v.Batches = toStored(batches)
+	}
+	out.Commit(machine.Record{Key: p.storedKey(true), Value: v.Append(nil)})
+}
+
+func (m *Machine) writeSnapshot(now time.Time, p *partition, out *machine.Effects) {
+	v := m.snapshotValue(now, p, stored.ShareWhole)
+	batches := func(yield func(stored.ShareStateBatch) bool) {
+		p.state.Batches(func(b share.Batch) bool { return yield(storedBatch(b)) })
+	}
+	value := v.AppendWith(nil, p.state.Len(), batches)
+	if p.state.Err() != nil {
+		return // Save refuses the change
+	}
+	p.snapshots++
+	p.begun = mark{out.Offset + int64(len(out.Records)), m.written}
+	m.written += int64(1 + p.state.Len())
+	m.endSnapshot(p)
+	out.Commit(machine.Record{Key: p.storedKey(false), Value: value})
+}
+
+func (m *Machine) snapshotValue(now time.Time, p *partition, part stored.SharePart) stored.ShareSnapshotValue {
+	return stored.ShareSnapshotValue{
+		SnapshotEpoch: p.snapshots + 1, StateEpoch: p.resets, LeaderEpoch: p.leaderEpoch, StartOffset: p.state.Start(),
+		CreateMillis: p.created, WriteMillis: now.UnixMilli(), DeliveryComplete: int32(min(p.state.Finished(), math.MaxInt32)),
+		ShareLetters: p.letters(), ShareExtension: m.extension(p, part),
+	}
+}
+
+// writePart writes the next part of a large state's snapshot. Before the feature level allows
+// that, such a state gets no snapshot, and the topic grows.
+func (m *Machine) writePart(now time.Time, p *partition, bytes int, out *machine.Effects) {
+	if !m.Extended || p.state.Err() != nil {
+		return
+	}
+	if !p.copying {
+		v := m.snapshotValue(now, p, stored.ShareFirstPart)
+		p.snapshots++
+		p.begun, p.copying, p.copied = mark{out.Offset + int64(len(out.Records)), m.written}, true, 0
+		m.written++
+		out.Commit(machine.Record{Key: p.storedKey(false), Value: v.Append(nil)})
+	}
+	batches := p.state.Part(p.copied, bytes)
+	if p.state.Err() != nil {
+		return
+	}
+	if n := len(batches); n > 0 && batches[n-1].Last+1 < p.state.End() {
+		p.copied = batches[n-1].Last + 1
+		m.writeUpdate(p, batches, stored.ShareNextPart, out)
+		return
+	}
+	m.writeUpdate(p, batches, stored.ShareLastPart, out)
+	m.endSnapshot(p)
+}
+
+// endSnapshot notes that the snapshot which was begun last is complete.
+func (m *Machine) endSnapshot(p *partition) {
+	p.snapshot, p.updates, p.copying, p.complete = p.begun, 0, false, true
+	for at := m.bySnapshot.Back(); at != nil; at = at.Prev() {
+		if at != p.at && at.Value.(*partition).snapshot.offset <= p.snapshot.offset {
+			m.bySnapshot.MoveAfter(p.at, at)
+			return
+		}
+	}
+	m.bySnapshot.MoveToFront(p.at)
+}
+
+func (m *Machine) extension(p *partition, part stored.SharePart) stored.ShareExtension {
+	if !m.Extended || p.state.Start() == notBegun {
+		return stored.ShareExtension{}
+	}
+	return stored.ShareExtension{EpochsBehind: p.leaderEpoch - p.state.Epoch, Part: part}
+}
+
+func (p *partition) letters() stored.ShareLetters {
+	producer, next := p.state.Letters()
+	return storedLetters(producer, next)
+}
+
+func (p *partition) storedKey(update bool) []byte {
+	return stored.ShareStateKey{Group: p.key.Group, Topic: p.key.Topic, Partition: p.key.Partition, Update: update}.Append(nil)
+}
+
+// spareRecords is how much the topic may hold besides three times what the states take, counted as
+// in written, before the oldest snapshot in use is written again.
+const spareRecords = 10_000
+
+// prune deletes old records. So the topic's partition does not grow for ever, and its next leader
+// has little to replay.
+func (m *Machine) prune(now time.Time, out *machine.Effects) {
+	oldest := func() *partition { return m.bySnapshot.Front().Value.(*partition) }
+	if first := oldest(); m.written-first.snapshot.written > spareRecords+3*int64(len(m.partitions)+m.batches) {
+		if m.fitsOneRecord(first) {
+			m.writeSnapshot(now, first, out)
+		} else {
+			m.writePart(now, first, partBytes, out)
+		}
+	}
+	if first := oldest(); first.snapshot.written-m.pruned >= spareRecords/2 {
+		m.pruned = first.snapshot.written
+		out.DropBefore(first.snapshot.offset)
+	}
+}

@@ -1,0 +1,29 @@
+package lint_test
+
+import (
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// Programs built with the client library hold none of the broker: of this module they have the
+// library, the fields that it shares with brokers, and the requests that make a queue.
+func TestClientHoldsNoBroker(t *testing.T) {
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "./client")
+	cmd.Dir = repository
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	deps := strings.Fields(string(out))
+	if !slices.Contains(deps, "github.com/twmb/franz-go/pkg/kgo") {
+		t.Fatalf("the list of packages is wrong: %q", deps)
+	}
+	for _, path := range deps {
+		inner, ours := strings.CutPrefix(path, "github.com/fanfold/fanfold/")
+		if ours && inner != "client" && inner != "internal/queue/queuewire" && inner != "internal/queue/queuemake" || strings.Contains(path, "hashicorp") || strings.Contains(path, "prometheus") {
+			t.Errorf("package client depends on %s", path)
+		}
+	}
+}

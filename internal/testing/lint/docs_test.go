@@ -1,0 +1,281 @@
+package lint_test
+
+import (
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const repository = "../../.."
+
+func readText(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(repository, filepath.FromSlash(path)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// sources is the text of the Go files below a directory that are no tests.
+func sources(t *testing.T, dir string) string {
+	t.Helper()
+	var all strings.Builder
+	err := filepath.WalkDir(filepath.Join(repository, dir), func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
+			return err
+		}
+		text, err := os.ReadFile(path)
+		all.Write(text)
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all.String()
+}
+
+// found is the set of what a pattern's first group matches.
+func found(text, pattern string) map[string]bool {
+	set := map[string]bool{}
+	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
+		set[match[1]] = true
+	}
+	return set
+}
+
+// TestMetricsAreDocumented holds the list in docs/monitoring.md against the
+// names in the code, both ways.
+func TestMetricsAreDocumented(t *testing.T) {
+	code := found(sources(t, "broker")+sources(t, "internal/auth/certs")+sources(t, "internal/node")+sources(t, "internal/telemetry")+sources(t, "replication"), `"(fanfold_[a-z0-9_]+)"`)
+	documented := found(readText(t, "docs/monitoring.md"), "`(fanfold_[a-z0-9_]+)`")
+	if len(code) == 0 {
+		t.Fatal("no metric found in the code")
+	}
+	for name := range code {
+		if !documented[name] {
+			t.Errorf("docs/monitoring.md does not name the metric %s", name)
+		}
+	}
+	for name := range documented {
+		if !code[name] {
+			t.Errorf("docs/monitoring.md names %s, which is no metric in the code", name)
+		}
+	}
+}
+
+// documents are the pages that people read, from the root.
+var documents = func() []string {
+	all := []string{"README.md", "CONTRIBUTING.md", "CHANGELOG.md", "deploy/README.md", "bench/RESULTS.md"}
+	pages, err := filepath.Glob(filepath.Join(repository, "docs", "*.md"))
+	if err != nil || len(pages) == 0 {
+		panic(fmt.Sprintf("%d pages in docs, %v", len(pages), err))
+	}
+	for _, page := range pages {
+		all = append(all, "docs/"+filepath.Base(page))
+	}
+	return all
+}()
+
+// TestNamedTestsExist checks the tests and their variables that documents tell
+// to run.
+func TestNamedTestsExist(t *testing.T) {
+	all := testSources(t)
+	tests, variables := found(all, `(?m)^func (Test\w+)\(`), found(all, `"(FANFOLD_[A-Z_]+)"`)
+	for _, document := range documents {
+		text := codeOf(readText(t, document))
+		for name := range found(text, `\b(Test[A-Z]\w+)`) {
+			if !tests[name] {
+				t.Errorf("%s: there is no test %s", document, name)
+			}
+		}
+		if document != "docs/reliability.md" {
+			continue // variables of the program are settings
+		}
+		for name := range found(text, `\b(FANFOLD_[A-Z_]+)=`) {
+			if !variables[name] {
+				t.Errorf("%s: no test reads %s", document, name)
+			}
+		}
+	}
+}
+
+// TestDocumentedCommandsExist checks each `fanfold VERB --flag` of the
+// documents: verbs are commands, flags are flags of some verb.
+func TestDocumentedCommandsExist(t *testing.T) {
+	code := sources(t, "cmd/fanfold")
+	verbs := found(code, `Use:\s+"([a-z]+)`)
+	verbs["help"] = true
+	flags := found(code, `"([a-z][a-z-]+)"`) // among other texts
+	flags["help"] = true
+	// What comes behind a pipe or a comment sign is another command's.
+	command := regexp.MustCompile("(?:^|[` |(])(?:fanfold|go run \\./cmd/fanfold) ([a-z][^`\n|#]*)")
+	for _, document := range documents {
+		if document == "deploy/README.md" {
+			continue // its commands stand behind other programs: a test of cmd/fanfold parses them
+		}
+		for _, match := range command.FindAllStringSubmatch(codeOf(readText(t, document)), -1) {
+			words := strings.Fields(match[1])
+			if !verbs[words[0]] {
+				t.Errorf("%s: %q: there is no verb %q", document, match[0], words[0])
+			}
+			for flag := range found(match[1], `(?:^|\s)--([a-z-]+)`) {
+				if !flags[flag] {
+					t.Errorf("%s: %q: there is no flag --%s", document, match[0], flag)
+				}
+			}
+		}
+	}
+}
+
+// notFiles look like paths of this repository, and are none.
+var notFiles = []string{"broker/NN_name.go", "log/slog"}
+
+// TestNamedFilesExist checks paths in backticks, such as those in the map of docs/architecture.md.
+// They may have wildcards.
+func TestNamedFilesExist(t *testing.T) {
+	checked := 0
+	for _, document := range documents {
+		if document == "CHANGELOG.md" {
+			continue // it tells of former releases, too
+		}
+		for text := range found(readText(t, document), "`([^`\n]+)`") {
+			for _, name := range strings.Fields(text) {
+				top, _, below := strings.Cut(name, "/")
+				if info, err := os.Stat(filepath.Join(repository, top)); !below || top == "" || strings.HasPrefix(top, ".") || err != nil || !info.IsDir() {
+					continue
+				}
+				checked++
+				files, err := filepath.Glob(filepath.Join(repository, filepath.FromSlash(strings.TrimRight(name, "/,;:"))))
+				if err != nil || len(files) == 0 && !slices.Contains(notFiles, name) {
+					t.Errorf("%s: there is no %s", document, name)
+				}
+			}
+		}
+	}
+	if checked < 100 {
+		t.Errorf("%d paths found", checked)
+	}
+}
+
+// TestPackagesAreInTheMap checks that docs/architecture.md names every package below internal.
+func TestPackagesAreInTheMap(t *testing.T) {
+	page := readText(t, "docs/architecture.md")
+	packages, err := os.ReadDir(filepath.Join(repository, "internal"))
+	if err != nil || len(packages) == 0 {
+		t.Fatalf("%d packages, %v", len(packages), err)
+	}
+	for _, p := range packages {
+		files, err := filepath.Glob(filepath.Join(repository, "internal", p.Name(), "*.go"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(files) > 0 && !strings.Contains(page, "`internal/"+p.Name()+"`") && !strings.Contains(page, "`"+p.Name()+"`") {
+			t.Errorf("docs/architecture.md does not name internal/%s: add it to the tables of packages", p.Name())
+		}
+	}
+}
+
+// codeOf keeps of a document what stands in code blocks, and what stands in
+// backticks elsewhere, each on a line of its own.
+func codeOf(text string) string {
+	var kept strings.Builder
+	inBlock := false
+	inline := regexp.MustCompile("`([^`\n]+)`")
+	for line := range strings.Lines(text) {
+		switch {
+		case strings.HasPrefix(line, "```"):
+			inBlock = !inBlock
+		case inBlock:
+			kept.WriteString(line)
+		default:
+			for _, match := range inline.FindAllStringSubmatch(line, -1) {
+				kept.WriteString("`" + match[1] + "`\n")
+			}
+		}
+	}
+	return kept.String()
+}
+
+// notOurs are names with dots that are no settings of a broker: settings of clients, mostly.
+var notOurs = []string{
+	"batch.size", "cluster.local", "group.instance.id", "group.protocol", "group.version", "linger.ms", "max.poll.interval.ms", "session.timeout.ms",
+	"share.version", "transaction.version", "transactional.id", "transaction.timeout.ms", "processing.guarantee", "exactly.once.source.support", "isolation.level", "sasl.mechanism", "security.protocol", "fanfold.deliver.after", "fanfold.deliver.at",
+	"controller.quorum.voters", "https.ca.location", "num.io.threads", "max.poll.records", "share.acquire.mode",
+}
+
+// TestDocumentedSettingsExist checks names of settings in backticks against
+// the generated page of all of them.
+func TestDocumentedSettingsExist(t *testing.T) {
+	page := readText(t, "docs/configuration.md")
+	known := found(page, "`([a-z]+(?:\\.[a-z]+)+)`")
+	for _, document := range documents {
+		if document == "docs/format.md" {
+			continue // its dotted names are files and fields
+		}
+		for name := range found(readText(t, document), "`([a-z]+(?:\\.[a-z]+)+)(?:=[^`]*)?`") {
+			last := name[strings.LastIndex(name, ".")+1:]
+			if known[name] || slices.Contains([]string{"go", "md", "mod", "log", "json", "sh", "db", "properties", "yaml", "yml", "crt", "key", "pem"}, last) {
+				continue
+			}
+			if !slices.Contains(notOurs, name) {
+				t.Errorf("%s: there is no setting %s", document, name)
+			}
+		}
+	}
+}
+
+// TestLinksOfDocuments checks that relative links lead to files that exist and
+// to headings that they have.
+func TestLinksOfDocuments(t *testing.T) {
+	link := regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	for _, document := range documents {
+		for _, match := range link.FindAllStringSubmatch(readText(t, document), -1) {
+			if strings.Contains(match[1], "://") {
+				continue
+			}
+			path, fragment, _ := strings.Cut(match[1], "#")
+			target := document
+			if path != "" {
+				target = filepath.ToSlash(filepath.Join(filepath.Dir(document), path))
+			}
+			if _, err := os.Stat(filepath.Join(repository, target)); err != nil {
+				t.Errorf("%s: link %s: %v", document, match[1], err)
+				continue
+			}
+			if fragment != "" && !headings(readText(t, target))[fragment] {
+				t.Errorf("%s: link %s: no such heading; there are %q", document, match[1], slices.Sorted(maps.Keys(headings(readText(t, target)))))
+			}
+		}
+	}
+}
+
+// TestReleasedAnchors holds docs/operations.md to the chapters that it had when it was one
+// page: links and messages of older versions lead there.
+func TestReleasedAnchors(t *testing.T) {
+	anchors := headings(readText(t, "docs/operations.md"))
+	for anchor := range strings.FieldsSeq(`starting settings the-data-directory stopping health metrics consumer-groups
+		clusters how-large forming how-many-replicas-acknowledge reading-the-status growing shrinking a-node-that-died
+		racks-and-reading-nearby planned-restarts a-disk-that-fails-or-hangs catching-up losing-a-majority logs compaction
+		full-disk damaged-files backup restoring-a-cluster moving-records-to-another-cluster upgrading sizing`) {
+		if !anchors[anchor] {
+			t.Errorf("docs/operations.md has no #%s: name the page that has this chapter", anchor)
+		}
+	}
+}
+
+// headings are the anchors of a document: those of its headings, and those that it names.
+func headings(text string) map[string]bool {
+	anchors := found(text, `<a id="([^"]+)">`)
+	for title := range found(text, `(?m)^#+ (.*)$`) {
+		title = strings.ToLower(strings.ReplaceAll(title, " ", "-"))
+		anchors[regexp.MustCompile(`[^a-z0-9_-]`).ReplaceAllString(title, "")] = true
+	}
+	return anchors
+}

@@ -1,0 +1,54 @@
+package simtest
+
+import (
+	"sync"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+)
+
+// Served is a node as its server sees it. Through it the cluster reaches the clock of the node's queues.
+type Served struct {
+	*node.Node
+	clocks *queueClocks
+	id     int32
+}
+
+// SetQueues is called by the server once.
+func (s *Served) SetQueues(h *sharehub.Hub) {
+	s.clocks.mu.Lock()
+	defer s.clocks.mu.Unlock()
+	s.clocks.hubs[s.id] = h
+	h.StepClock(s.clocks.stepped)
+}
+
+// queueClocks are the clocks of all nodes' queues. They show the same time.
+type queueClocks struct {
+	mu      sync.Mutex
+	hubs    map[int32]*sharehub.Hub // of each node's newest process
+	stepped time.Duration
+}
+
+// stepClocks moves the wall clocks of all queues forward by hours, and leaves the monotonic ones, as if
+// the machines had slept.
+func (f *faults) stepClocks(time.Duration) bool {
+	c, d := &f.cluster.clocks, time.Duration(1+f.rng.IntN(8))*time.Hour
+	f.cluster.trace("the clocks step by %v", d)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.stepped += d
+	for _, h := range c.hubs {
+		h.StepClock(d)
+	}
+	return true
+}
+
+// advanceQueues makes locks and delays end so much earlier, until a node starts again.
+func (c *Cluster) advanceQueues(d time.Duration) {
+	c.clocks.mu.Lock()
+	defer c.clocks.mu.Unlock()
+	for _, h := range c.clocks.hubs {
+		h.Advance(d)
+	}
+}

@@ -1,0 +1,357 @@
+package simtest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/fanfold/fanfold/broker"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/testing/history"
+	"github.com/fanfold/fanfold/internal/testing/listappend"
+	"github.com/fanfold/fanfold/internal/testing/simnet"
+	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+// Simulation is one run: a cluster, clients, faults, and the judgement.
+type Simulation struct {
+	Seed   uint64
+	Nodes  int
+	Phases int // each with its faults, which end before the next
+
+	// Faults, where not nil, are the only ones to make, by name, and no replicas are
+	// moved; one about every FaultEvery (zero: 600 ms).
+	Faults     []string
+	FaultEvery time.Duration
+
+	// Kafka lets clients of franz-go take part, which cost more than the others.
+	Kafka bool
+
+	// OneTopic is for runs that are after what happens seldom: they cost less.
+	OneTopic bool
+
+	// Queues has share groups work on two more topics.
+	Queues bool
+
+	// Transactions has clients write transactions to two more topics.
+	Transactions bool
+
+	// Operator makes it a run of other queues and nothing else, with an operator whose actions
+	// count as faults.
+	Operator bool
+	// Steady, with Operator, makes it a run of one queue with slow jobs, whose workers never die.
+	// The operator's actions must not be among the Faults.
+	Steady *Steady
+
+	// TLS has the nodes encrypt what they say to each other.
+	TLS bool
+
+	// FS, Serve and ServeQueues are Config's.
+	FS          func(node int32, disk vfs.FS) vfs.FS
+	Serve       func(n *node.Node) broker.Node
+	ServeQueues func(n *Served) broker.Node
+
+	// Dir is where history and trace are written; it must exist.
+	Dir string
+}
+
+// Result is what came of a Simulation.
+type Result struct {
+	Seed     uint64
+	Dir      string // of history and trace
+	Nodes    int
+	Virtual  time.Duration
+	Ops      int64 // of the history
+	Requests int64 // that clients sent
+	Refused  int64 // answers that say to try again
+	Failed   int64 // requests without an answer
+	Moves    int64 // of replicas, that were begun or taken back
+	Faults   map[string]int
+	Report   *history.Report
+
+	Transactions *listappend.Report
+
+	// Complaints are answers that no client may get.
+	Complaints []string
+
+	// Err is why the run did not come to its end.
+	Err error
+}
+
+// OK tells whether nothing was wrong.
+func (r *Result) OK() bool {
+	return r.Err == nil && len(r.Complaints) == 0 && r.Report != nil && r.Report.Total() == 0 && r.Transactions.Total() == 0
+}
+
+// FaultCount is how many faults were made.
+func (r *Result) FaultCount() (total int) {
+	for _, n := range r.Faults {
+		total += n
+	}
+	return total
+}
+
+// String is what was wrong, or the figures.
+func (r *Result) String() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "seed %d, %d nodes, %v: %d operations, %d requests (%d refused, %d unanswered), %d moves of replicas, %d faults",
+		r.Seed, r.Nodes, r.Virtual.Round(time.Second), r.Ops, r.Requests, r.Refused, r.Failed, r.Moves, r.FaultCount())
+	for _, name := range slices.Sorted(maps.Keys(r.Faults)) {
+		fmt.Fprintf(&b, ", %s %d", name, r.Faults[name])
+	}
+	if r.Err != nil {
+		fmt.Fprintf(&b, "\n%v", r.Err)
+	}
+	if r.Report != nil {
+		fmt.Fprintf(&b, "\n%v", r.Report)
+		for _, a := range r.Report.Anomalies {
+			fmt.Fprintf(&b, "\n%v", a)
+		}
+	}
+	if r.Transactions != nil && r.Transactions.Transactions > 0 {
+		fmt.Fprintf(&b, "\n%v", r.Transactions)
+		for _, a := range r.Transactions.Anomalies {
+			fmt.Fprintf(&b, "\n%v", a)
+		}
+	}
+	for _, c := range r.Complaints {
+		fmt.Fprintf(&b, "\n%s", c)
+	}
+	return b.String()
+}
+
+// Times of a run, virtual.
+const (
+	healthyWithin = 2 * time.Minute
+	goesOnWithin  = 10 * time.Second // once it is healthy
+	readWithin    = 5 * time.Minute
+	phaseLasts    = 12 * time.Second
+	faultEvery    = 600 * time.Millisecond // unless a Simulation says otherwise
+)
+
+// Run runs the simulation. It is called in a bubble.
+func (s Simulation) Run() *Result {
+	r := &Result{Seed: s.Seed, Dir: s.Dir, Nodes: s.Nodes}
+	files, err := s.create()
+	if err != nil {
+		r.Err = err
+		return r
+	}
+	began := time.Now()
+	r.Err = s.run(r, files)
+	r.Virtual = time.Since(began)
+	r.Err = errors.Join(r.Err, s.judge(r, files))
+	return r
+}
+
+// runFiles are what a run writes.
+type runFiles struct {
+	history, trace *os.File
+	recorder       *history.Recorder
+}
+
+func (s Simulation) create() (f runFiles, err error) {
+	if f.history, err = os.Create(filepath.Join(s.Dir, "history")); err != nil {
+		return f, err
+	}
+	if f.trace, err = os.Create(filepath.Join(s.Dir, "trace")); err != nil {
+		return f, errors.Join(err, f.history.Close())
+	}
+	f.recorder = history.NewRecorder(f.history, history.RecorderOptions{})
+	return f, nil
+}
+
+// topics are the workload's.
+func (s Simulation) topics() []*Topic {
+	all := []*Topic{{Name: "plain", Partitions: 2, Factor: 5, Configs: map[string]string{"segment.ms": "3600000"}}}
+	if !s.OneTopic {
+		all = append(all,
+			&Topic{Name: "rolling", Partitions: 1, Configs: map[string]string{"segment.ms": "2000"}},
+			&Topic{Name: "trimmed", Partitions: 1, Trimmed: true, Configs: map[string]string{"segment.ms": "3000"}},
+		)
+	}
+	if s.Queues {
+		all = append(all, queues(s.Seed)...)
+	}
+	if s.Transactions {
+		all = append(all, transactionTopics()...)
+	}
+	return all
+}
+
+// run is the run itself.
+func (s Simulation) run(r *Result, files runFiles) (err error) {
+	trace := NewTrace(files.trace)
+	trace.Add("seed %d, %d nodes, %d phases", s.Seed, s.Nodes, s.Phases)
+	var secrets string
+	if s.TLS {
+		secrets = filepath.Join(s.Dir, "certificates")
+	}
+	var static map[string]string
+	if s.Operator {
+		static = map[string]string{"log.retention.check.interval.ms": "1000"}
+	}
+	c := New(Config{
+		Seed: s.Seed, Nodes: s.Nodes, FS: s.FS, Serve: s.Serve, ServeQueues: s.ServeQueues, Static: static, Trace: trace, Secrets: secrets,
+		Network: simnet.Config{SlowOneIn: 500, SlowDelay: 30 * time.Millisecond, KeepBytes: 16 << 10},
+	})
+	defer func() {
+		err = errors.Join(err, c.Heal(), c.Close())
+	}()
+	w := newWorkload(c, s.Seed, files.recorder, s.topics())
+	w.moving = len(s.Faults) == 0
+	f := newFaults(c, s.Seed)
+	if s.Operator {
+		f.operator = newOperator(w, s.Steady)
+	}
+	f.choose(s.Faults)
+	defer func() {
+		r.Faults = f.counts
+		r.Requests, r.Refused, r.Failed = w.requests.Load(), w.refusals.Load(), w.failedAsks.Load()
+		r.Moves = w.moves.Load()
+		r.Complaints = w.mu.complaints
+		if r.Transactions = (&listappend.Report{}); err == nil {
+			err = s.judgeTransactions(r, w)
+		}
+		if s.Operator {
+			err = errors.Join(err, s.judgeOperated(r, w))
+		}
+		trace.Add("refusals: %v", w.mu.codes)
+	}()
+	if err := c.Start(); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), healthyWithin)
+	defer cancel()
+	if err := c.AwaitHealthy(ctx); err != nil {
+		return err
+	}
+	if s.Operator {
+		return s.runOperated(ctx, w, f)
+	}
+	if err := w.create(ctx); err != nil {
+		return err
+	}
+	return s.phases(c, w, f)
+}
+
+// phases lets clients work and faults happen, heals, and reads all.
+func (s Simulation) phases(c *Cluster, w *workload, f *faults) error {
+	ctx, cancel := context.WithCancel(context.Background())
+	var clients sync.WaitGroup
+	working, stop := context.WithCancel(context.Background())
+	var workers sync.WaitGroup
+	defer workers.Wait()
+	defer stop()
+	defer clients.Wait()
+	defer cancel()
+	w.start(ctx, &clients)
+	w.startTransactions(ctx, clients.Go)
+	w.startWorkers(working, &workers)
+	if s.Kafka {
+		if err := w.startKafka(ctx, clients.Go); err != nil {
+			return err
+		}
+	}
+	for phase := range s.Phases {
+		c.trace("phase %d", phase)
+		wait.For(ctx, time.Second)
+		f.run(ctx, phaseLasts, cmp.Or(s.FaultEvery, faultEvery))
+		if err := s.heal(c); err != nil {
+			return err
+		}
+		if err := w.goesOn(ctx); err != nil {
+			return err
+		}
+	}
+	cancel()
+	clients.Wait()
+	c.trace("all clients are done")
+	draining, end := context.WithTimeout(working, readWithin)
+	defer end()
+	if err := w.drain(draining); err != nil {
+		return err
+	}
+	stop()
+	workers.Wait()
+	return s.readAll(c, w)
+}
+
+// heal ends all faults and waits until the cluster is well.
+func (s Simulation) heal(c *Cluster) error {
+	if err := c.Heal(); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), healthyWithin)
+	defer cancel()
+	if err := c.AwaitHealthy(ctx); err != nil {
+		return err
+	}
+	c.trace("the cluster is healthy")
+	return nil
+}
+
+// readAll reads everything, and once more after all nodes lost their power.
+func (s Simulation) readAll(c *Cluster, w *workload) error {
+	ctx, cancel := context.WithTimeout(context.Background(), readWithin)
+	defer cancel()
+	if err := errors.Join(w.readLists(ctx), w.readAll(ctx), w.checkCopies(ctx)); err != nil {
+		return err
+	}
+	for _, n := range c.nodes {
+		n.Kill(vfs.DropAll, true)
+	}
+	if err := s.heal(c); err != nil {
+		return err
+	}
+	return errors.Join(w.readAll(ctx), w.checkGroups(ctx), w.checkQueues(ctx), w.readLists(ctx), w.readTakenOffsets(ctx))
+}
+
+// judgeTransactions checks what clients saw of transactions. If that is wrong, it writes all of
+// it to a file. A run that did not come to its end has no final reading to compare with.
+func (s Simulation) judgeTransactions(r *Result, w *workload) error {
+	r.Transactions = listappend.Check(&w.transactions.history)
+	if r.Transactions.Total() == 0 {
+		return nil
+	}
+	f, err := os.Create(filepath.Join(s.Dir, "transactions"))
+	if err != nil {
+		return err
+	}
+	return errors.Join(w.transactions.write(f), f.Close())
+}
+
+// judge checks the history.
+func (s Simulation) judge(r *Result, files runFiles) error {
+	r.Ops += files.recorder.Ops()
+	err := errors.Join(files.recorder.Flush(), files.trace.Close())
+	if err != nil || s.Operator {
+		return errors.Join(err, files.history.Close())
+	}
+	if _, err := files.history.Seek(0, 0); err != nil {
+		return errors.Join(err, files.history.Close())
+	}
+	opts := history.Options{KeepsAll: true, MaxAnomalies: 20, Lock: lockTime}
+	for _, t := range s.topics() {
+		if t.Trimmed || t.Shortened {
+			opts.Trimmed = append(opts.Trimmed, t.Name)
+		}
+		if t.keyed() {
+			opts.Keys = map[string]func(history.Value) []byte{t.Name: t.keyOf}
+		}
+		if t.Group != nil && r.Err == nil {
+			opts.Queues = append(opts.Queues, t.Name)
+		}
+	}
+	r.Report, err = history.Check(opts, files.history)
+	return errors.Join(err, files.history.Close())
+}

@@ -1,4 +1,3 @@
-// Package wait is for goroutines that wait: for a while, or for each other.
 package wait
 
 import (
@@ -7,16 +6,35 @@ import (
 	"time"
 )
 
-// For waits for that long. It returns false if ctx ended earlier.
-func For(ctx context.Context, d time.Duration) bool {
+// For sleeps for d. It returns false if ctx ends first.
+func For(ctx context.Context, d time.Duration) bool { return sleep(d, ctx.Done(), nil) }
+
+// Unless is For with a channel in place of a context: it returns false if stop is closed first.
+func Unless(stop <-chan struct{}, d time.Duration) bool { return sleep(d, stop, nil) }
+
+// OrWake is For, but it also returns true as soon as it receives from wake.
+func OrWake(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
+	return sleep(d, ctx.Done(), wake)
+}
+
+func sleep(d time.Duration, stop, wake <-chan struct{}) bool {
+	if d <= 0 { // a timer that is due at once may crash Go 1.26's race detector in virtual time
+		select {
+		case <-stop:
+			return false
+		default:
+			return true
+		}
+	}
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
 	case <-t.C:
-		return true
-	case <-ctx.Done():
+	case <-wake:
+	case <-stop:
 		return false
 	}
+	return true
 }
 
 // Parallel runs all jobs, that many at a time, and waits for the last of them.

@@ -22,6 +22,32 @@ func TestFor(t *testing.T) {
 	})
 }
 
+func TestSleepEndsEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began, closed := time.Now(), make(chan struct{})
+		time.AfterFunc(time.Minute, func() { close(closed) })
+		if !Unless(closed, 0) || !OrWake(t.Context(), time.Hour, closed) || Unless(closed, time.Hour) || Unless(closed, 0) {
+			t.Error("a sleep must return true when it is woken, and false when it is stopped")
+		}
+		if took := time.Since(began); took != time.Minute {
+			t.Errorf("it took %v, want a minute", took)
+		}
+	})
+}
+
+func TestBackoff(t *testing.T) {
+	b := Backoff{First: 3 * time.Second, Max: 20 * time.Second}
+	var last time.Duration
+	for n, want := range []time.Duration{3, 6, 12, 20, 20} {
+		if last = b.Next(last); last != want*time.Second || b.Pause(n) != last {
+			t.Errorf("pause %d: Next gives %v and Pause %v, want %v", n, last, b.Pause(n), want*time.Second)
+		}
+	}
+	if b.Pause(-1) != b.First || b.Pause(62) != b.Max || b.Pause(1000) != b.Max {
+		t.Errorf("pauses -1, 62 and 1000 are %v, %v and %v", b.Pause(-1), b.Pause(62), b.Pause(1000))
+	}
+}
+
 func TestParallel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var running, most, done atomic.Int32

@@ -25,6 +25,7 @@ import (
 	"github.com/fanfold/fanfold/internal/auth/peertls"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/internal/web"
 )
 
 // stopWithin is how long a clean stop may take before connections are cut.
@@ -97,7 +98,7 @@ type running struct {
 	settings configs.Settings
 	server   *broker.Server
 	node     *node.Node
-	http     *broker.HTTPServer
+	http     *web.Server
 	audit    *audit.Log
 	peers    string // where the other nodes connect; empty: there are none
 	logger   *slog.Logger
@@ -159,7 +160,7 @@ func (r *running) start(ctx context.Context, s settings) error {
 	}
 	if r.settings.HTTPListen != "" {
 		access := r.settings.Access
-		r.http, err = broker.NewHTTPServer(ctx, broker.HTTPConfig{
+		r.http, err = web.Listen(ctx, web.Config{
 			Address: r.settings.HTTPListen, Registry: registry, Logger: r.logger,
 			Keystore: access.HTTPKeystore, Key: access.HTTPKey, Truststore: access.HTTPTruststore, Login: access.HTTPLogin,
 			KeystorePassword: access.HTTPKeystorePassword, KeyPassword: access.HTTPKeyPassword, TruststorePassword: access.HTTPTruststorePassword,
@@ -196,8 +197,8 @@ func (r *running) start(ctx context.Context, s settings) error {
 	go r.server.WatchCertificates(ctx)
 	r.server.Serve(r.node)
 	if r.http != nil {
-		r.http.ServeGroups(r.server)
-		r.http.Serve(r.node)
+		r.http.SetBroker(r.server.ForWeb())
+		r.http.SetNode(r.node, broker.NewPartitionCollector(r.node, 0))
 	}
 	if err := r.server.WaitTokenKeys(ctx); err != nil {
 		return err

@@ -1,0 +1,26 @@
+package web
+
+import (
+	"net/http"
+
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/fanfold/fanfold/internal/web/keda"
+)
+
+// routes returns everything that the port serves.
+func (s *Server) routes() http.Handler {
+	mux := http.NewServeMux()
+
+	// Open to everybody, because the probes of an orchestrator have no credentials.
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, "ok") })
+	mux.HandleFunc("GET /readyz", s.ready)
+
+	// For those who may describe the cluster.
+	mux.Handle("GET /metrics", s.guard(promhttp.HandlerFor(s.registry, promhttp.HandlerOpts{
+		MaxRequestsInFlight: 4, ErrorHandling: promhttp.ContinueOnError, // if one metric fails, the others are still shown
+	})))
+	mux.Handle("GET /v1/groups/{group}/advice", s.guard(http.HandlerFunc(s.groupAdvice)))
+	mux.Handle("POST "+keda.Path, s.guard(&keda.Scaler{Done: s.closing, Advice: s.adviceForKEDA}))
+	return mux
+}

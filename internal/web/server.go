@@ -1,0 +1,119 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// Node is the node whose state /readyz shows. If it also has a method Full() error, /readyz
+// mentions a full disk.
+type Node interface {
+	// Ready returns why clients should not come to the node, or nil.
+	Ready() error
+}
+
+// Broker is what the port needs from the server for Kafka's clients.
+type Broker interface {
+	// Ready returns why the broker cannot serve clients yet, or nil.
+	Ready() error
+	// Login checks a user's password, and that the user may describe the cluster. address is
+	// the client's. The error is ErrWrongPassword or ErrForbidden.
+	Login(ctx context.Context, user, password, address string) error
+	// Advice returns the advice for a group as JSON, whichever node coordinates the group. The
+	// error is a *protocol.Error.
+	Advice(ctx context.Context, group string) ([]byte, error)
+}
+
+// Server is the HTTP port.
+type Server struct {
+	listener net.Listener
+	server   *http.Server
+	registry *prometheus.Registry
+	log      *slog.Logger
+	access   access
+	waitsFor atomic.Pointer[string] // what the process waits for until there is a node
+	node     atomic.Pointer[Node]   // nil until SetNode
+	broker   atomic.Pointer[Broker] // nil until SetBroker
+	closing  chan struct{}          // closed when Close begins; it ends KEDA's streams
+	done     sync.WaitGroup
+}
+
+// maxHeaderBytes limits the header of a request, which is read before any login.
+const maxHeaderBytes = 16 << 10
+
+// Listen opens the address and begins to answer. /healthz gets 200, and /readyz gets 503 until
+// SetNode is called.
+func Listen(ctx context.Context, cfg Config) (*Server, error) {
+	access, err := newAccess(&cfg)
+	if err != nil {
+		return nil, err
+	}
+	var lc net.ListenConfig
+	ln, err := lc.Listen(ctx, "tcp", cfg.Address)
+	if err != nil {
+		return nil, fmt.Errorf("listen for HTTP: %w", err)
+	}
+	logger := cfg.Logger
+	s := &Server{listener: ln, registry: cfg.Registry, log: logger, access: access, closing: make(chan struct{})}
+	protocols := &http.Protocols{}
+	protocols.SetHTTP1(true)
+	protocols.SetHTTP2(true)
+	protocols.SetUnencryptedHTTP2(true) // for gRPC
+	s.server = &http.Server{
+		Protocols: protocols,
+		Handler:   s.routes(), ReadTimeout: 10 * time.Second, WriteTimeout: time.Minute,
+		IdleTimeout: 2 * time.Minute, MaxHeaderBytes: maxHeaderBytes,
+		ErrorLog: slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
+	}
+	s.server.RegisterOnShutdown(sync.OnceFunc(func() { close(s.closing) }))
+	s.done.Go(func() {
+		if err := s.server.Serve(access.secure(ln)); !errors.Is(err, http.ErrServerClosed) {
+			logger.Error("the HTTP server has stopped: /metrics and /readyz do not answer until the broker is restarted", "cause", err)
+		}
+	})
+	return s, nil
+}
+
+// Addr returns the address that was opened.
+func (s *Server) Addr() net.Addr { return s.listener.Addr() }
+
+// SetNode lets /readyz answer with the node's state, and adds the metrics of its partitions to
+// /metrics.
+func (s *Server) SetNode(node Node, partitions prometheus.Collector) {
+	s.node.Store(&node)
+	if err := s.registry.Register(partitions); err != nil {
+		s.log.Error("partitions have no metrics", "cause", err)
+	}
+}
+
+// SetBroker makes logins and the advice for groups available.
+func (s *Server) SetBroker(broker Broker) { s.broker.Store(&broker) }
+
+func writeText(w http.ResponseWriter, code int, text string) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	w.WriteHeader(code)
+	_, _ = io.WriteString(w, text+"\n") // it does not matter if the client has left
+}
+
+// Close stops answering. Requests that have begun may finish until ctx ends.
+func (s *Server) Close(ctx context.Context) error {
+	err := s.server.Shutdown(ctx)
+	if err != nil {
+		err = errors.Join(err, s.server.Close())
+	}
+	s.done.Wait()
+	if err != nil {
+		return fmt.Errorf("close HTTP server: %w", err)
+	}
+	return nil
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
@@ -60,7 +61,7 @@ type testNode struct {
 var _ Node = (*testNode)(nil)
 
 func newTestNode(t testing.TB) *testNode {
-	return newTestNodeOn(t, vfs.NewMem(vfs.MemOptions{}), "/data")
+	return newTestNodeOn(t, crashfs.NewMem(crashfs.MemOptions{}), "/data")
 }
 
 // newFileNode keeps its partitions in files of the operating system.

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/coordinator/transaction"
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol"
@@ -35,7 +35,7 @@ type soloEntry struct {
 
 func newSoloReplica(t testing.TB) *soloReplica {
 	t.Helper()
-	l, err := log.Open(t.Context(), "/solo", log.Config{FS: vfs.NewMem(vfs.MemOptions{})})
+	l, err := log.Open(t.Context(), "/solo", log.Config{FS: crashfs.NewMem(crashfs.MemOptions{})})
 	must(t, err)
 	r := &soloReplica{log: l, entries: make(chan soloEntry, 1000)}
 	r.Partition = partition.New("1-1", partition.Config{

@@ -13,8 +13,8 @@ import (
 
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/client/fanfoldtest"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/simtest"
-	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // startCluster starts three nodes with a queue, and returns a client.
@@ -100,7 +100,7 @@ func TestLeaderGoesSilent(t *testing.T) {
 			err := m.Extend(ctx, time.Hour)
 			if err == nil && leader == nil {
 				leader = cluster.Node(local.Leader(local.Image().Topic("jobs").ID, 0).Node)
-				leader.Kill(vfs.DropAll, true)
+				leader.Kill(crashfs.DropAll, true)
 				err = m.Extend(ctx, time.Hour)
 			}
 			result <- err
@@ -121,7 +121,7 @@ func failInTurn(t *testing.T, cluster *simtest.Cluster, seen *tally, count, with
 		if round == 1 {
 			must(t, node.Stop())
 		} else {
-			node.Kill(vfs.DropAll, false)
+			node.Kill(crashfs.DropAll, false)
 		}
 		seen.await(t, (round+1)*count/5+without)
 		must(t, node.Start())

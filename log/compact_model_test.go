@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -338,7 +339,7 @@ func TestCompactionCrashes(t *testing.T) { runCrashes(t, keyedWorld) }
 // TestEveryCallOfACompactionFails lets each call on the file system fail once
 // while a log is written and compacted.
 func TestEveryCallOfACompactionFails(t *testing.T) {
-	for i, way := range []error{syscall.EIO, &vfs.ShortWrite{N: 37, Err: syscall.ENOSPC}} {
+	for i, way := range []error{syscall.EIO, &crashfs.ShortWrite{N: 37, Err: syscall.ENOSPC}} {
 		for seed := range uint64(3) {
 			for call := 1; ; call++ {
 				w := keyedWorld(t, seed)
@@ -389,7 +390,7 @@ func isData(name string) bool { return strings.HasSuffix(name, logSuffix) || nam
 // compacted log: Verify names it, and no start takes less for all.
 func TestDamageOfACompactedLog(t *testing.T) {
 	d := compactedLog(t)
-	check := func(mem *vfs.Mem, name string, pos int64, mustName bool) {
+	check := func(mem *crashfs.Mem, name string, pos int64, mustName bool) {
 		t.Helper()
 		report, err := Verify(context.Background(), mem, testDir, VerifyOptions{Records: true})
 		must(t, err)
@@ -434,7 +435,7 @@ func TestDamageOfACompactedLog(t *testing.T) {
 			check(d.with(t, name, flip(t, pos, int(pos)%8)), name, pos, true)
 			check(d.with(t, name, func(f vfs.File, _ int64) { must(t, f.Truncate(pos)) }), name, pos, isData(name))
 		}
-		mem := d.mem.CrashClone(vfs.KeepAll, nil)
+		mem := d.mem.CrashClone(crashfs.KeepAll, nil)
 		must(t, mem.Remove(testDir+"/"+name))
 		check(mem, name, -1, name != last) // that segment may have no index yet
 	}

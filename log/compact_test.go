@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -48,7 +48,7 @@ func wantRecords(t testing.TB, l *Log, want ...string) {
 func clockLog(t testing.TB, limits Limits) (l *Log, clock *int64) {
 	clock = new(int64)
 	*clock = 1_700_000_000_000
-	cfg := testConfig(vfs.NewMem(vfs.MemOptions{}))
+	cfg := testConfig(crashfs.NewMem(crashfs.MemOptions{}))
 	cfg.Limits = limits
 	cfg.Now = func() time.Time { return time.UnixMilli(*clock) }
 	l, err := Open(context.Background(), testDir, cfg)
@@ -314,7 +314,7 @@ func crcBytes(b []byte) (_, _, _, _ byte) {
 
 // Compaction stops at damage and leaves everything as it is.
 func TestCompactFindsDamage(t *testing.T) {
-	mem := vfs.NewMem(vfs.MemOptions{})
+	mem := crashfs.NewMem(crashfs.MemOptions{})
 	l := openTest(t, mem)
 	for i := range 9 {
 		appendKeys(t, l, nil, keyValue{fmt.Sprint(i % 3), []byte("value")})
@@ -430,7 +430,7 @@ func TestCompactGoesOnBehindRetention(t *testing.T) {
 }
 
 func TestCloseEndsACompaction(t *testing.T) {
-	mem := vfs.NewMem(vfs.MemOptions{})
+	mem := crashfs.NewMem(crashfs.MemOptions{})
 	l := openTest(t, mem)
 	for i := range 20 {
 		appendKeys(t, l, nil, keyValue{fmt.Sprint(i % 4), []byte("value")})

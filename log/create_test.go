@@ -5,17 +5,17 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 // What a log begins with is durable with it, and nothing that one gets that is there.
 func TestFounding(t *testing.T) {
-	fsys := vfs.NewMem(vfs.MemOptions{})
+	fsys := crashfs.NewMem(crashfs.MemOptions{})
 	conf := testConfig(fsys)
 	conf.Founding = []Entry{{Index: 1, Term: 1, Kind: 5, Data: []byte("first")}, {Index: 2, Term: 1, Kind: 6}}
 	l, err := Open(context.Background(), testDir, conf)
 	must(t, err)
-	fsys = fsys.CrashClone(vfs.DropAll, nil)
+	fsys = fsys.CrashClone(crashfs.DropAll, nil)
 	must(t, l.Abort())
 	conf.FS, conf.Founding = fsys, []Entry{{Index: 1, Term: 3, Kind: 7}}
 	l, err = Open(context.Background(), testDir, conf)
@@ -32,7 +32,7 @@ func TestFounding(t *testing.T) {
 // A log has an index file from the first entry on that goes into it: one with little
 // in it has none, written, closed or opened again.
 func TestSmallLogHasNoIndex(t *testing.T) {
-	fsys := vfs.NewMem(vfs.MemOptions{})
+	fsys := crashfs.NewMem(crashfs.MemOptions{})
 	has := func() bool {
 		names, err := fsys.List(testDir)
 		must(t, err)

@@ -9,13 +9,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // damaged is a small log with every kind of file, and what is in it.
 type damaged struct {
-	mem     *vfs.Mem
+	mem     *crashfs.Mem
 	names   []string
 	entries []modelEntry
 	all     []byte // of all batches
@@ -63,8 +64,8 @@ func smallLog(t *testing.T, clean bool) *damaged {
 }
 
 // with changes one file of a copy.
-func (d *damaged) with(t *testing.T, name string, change func(f vfs.File, size int64)) *vfs.Mem {
-	mem := d.mem.CrashClone(vfs.KeepAll, nil)
+func (d *damaged) with(t *testing.T, name string, change func(f vfs.File, size int64)) *crashfs.Mem {
+	mem := d.mem.CrashClone(crashfs.KeepAll, nil)
 	f, err := mem.OpenReadWrite(filepath.Join(testDir, name))
 	must(t, err)
 	size, err := f.Size()
@@ -104,7 +105,7 @@ func names(problems []*CorruptionError, name string, pos int64) bool {
 }
 
 // check looks at a log with damage in one file, in every way there is to look.
-func (d *damaged) check(t *testing.T, mem *vfs.Mem, name string, pos int64, mustName bool) {
+func (d *damaged) check(t *testing.T, mem *crashfs.Mem, name string, pos int64, mustName bool) {
 	t.Helper()
 	report, err := Verify(context.Background(), mem, testDir, VerifyOptions{Records: true})
 	must(t, err)
@@ -227,7 +228,7 @@ func TestTruncatedFiles(t *testing.T) {
 func TestMissingFiles(t *testing.T) {
 	d := smallLog(t, true)
 	for _, name := range d.names {
-		mem := d.mem.CrashClone(vfs.KeepAll, nil)
+		mem := d.mem.CrashClone(crashfs.KeepAll, nil)
 		must(t, mem.Remove(filepath.Join(testDir, name)))
 		d.check(t, mem, name, -1, true)
 	}
@@ -246,7 +247,7 @@ func TestTornTail(t *testing.T) {
 	size := d.size(t, name)
 	cuts := 0
 	for pos := range size {
-		for _, mem := range []*vfs.Mem{
+		for _, mem := range []*crashfs.Mem{
 			d.with(t, name, flip(t, pos, int(pos)%8)),
 			d.with(t, name, func(f vfs.File, _ int64) { must(t, f.Truncate(pos)) }),
 		} {

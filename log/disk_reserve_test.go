@@ -7,15 +7,15 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 // TestCompactionGivesWay: it ends while there is room for producers, and leaves
 // it to them.
 func TestCompactionGivesWay(t *testing.T) {
 	const total, kept = 1000 << 10, 50 << 10
-	disk := vfs.NewDiskBudget(total)
-	cfg := testConfig(vfs.NewErrors(vfs.NewMem(vfs.MemOptions{}), disk.Inject))
+	disk := crashfs.NewDiskBudget(total)
+	cfg := testConfig(crashfs.NewErrors(crashfs.NewMem(crashfs.MemOptions{}), disk.Inject))
 	cfg.Limits.SegmentBytes = total
 	cfg.Reserve = NewDiskReserve(func() (int64, int64, error) { return total, disk.Left(), nil })
 	l := openOS(t, testDir, cfg)
@@ -48,7 +48,7 @@ func TestCompactionGivesWay(t *testing.T) {
 func TestRoomIsKept(t *testing.T) {
 	const total, kept = 1000 << 10, 50 << 10
 	free := int64(60 << 10)
-	cfg := testConfig(vfs.NewMem(vfs.MemOptions{}))
+	cfg := testConfig(crashfs.NewMem(crashfs.MemOptions{}))
 	cfg.Reserve = NewDiskReserve(func() (int64, int64, error) { return total, free, nil })
 	l := openOS(t, testDir, cfg)
 	fill := func(l *Log) (wrote int64) {

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
@@ -20,7 +21,7 @@ import (
 // not, what was durable stays readable, and opening the log again makes all
 // good.
 func TestEveryCallFails(t *testing.T) {
-	ways := []error{syscall.EIO, syscall.ENOSPC, &vfs.ShortWrite{N: 37, Err: syscall.ENOSPC}}
+	ways := []error{syscall.EIO, syscall.ENOSPC, &crashfs.ShortWrite{N: 37, Err: syscall.ENOSPC}}
 	for seed := range uint64(4) {
 		for i, way := range ways {
 			for call := 1; ; call++ {
@@ -65,7 +66,7 @@ func (w *world) runFailing(steps int) bool {
 	// What recovery calls durable is, even if an earlier sync failed.
 	w.say("power loss")
 	_ = w.l.Abort()
-	w.mem = w.mem.Crash(vfs.DropAll, nil)
+	w.mem = w.mem.Crash(crashfs.DropAll, nil)
 	w.open()
 	for range 5 {
 		w.step()
@@ -81,7 +82,7 @@ func (w *world) tryOpen() {
 	l, err := Open(context.Background(), testDir, w.cfg)
 	w.isOpening = false
 	if !w.check("open", err) {
-		lost := w.failedOp.Kind == vfs.OpSyncFS && errors.Is(err, syscall.EIO) // told by the file whose data that lost
+		lost := w.failedOp.Kind == crashfs.OpSyncFS && errors.Is(err, syscall.EIO) // told by the file whose data that lost
 		if !lost && !errors.Is(err, w.failWith) && !errors.Is(err, errors.Unwrap(w.failWith)) {
 			w.fatal("open failed with %v", err)
 		}
@@ -98,7 +99,7 @@ func (w *world) mustHaveFailed() {
 	if w.harmless {
 		return
 	}
-	if kind := w.failedOp.Kind; w.l.Failed() == nil && !w.opening && (kind == vfs.OpWrite || kind == vfs.OpSync || kind == vfs.OpSyncDir) {
+	if kind := w.failedOp.Kind; w.l.Failed() == nil && !w.opening && (kind == crashfs.OpWrite || kind == crashfs.OpSync || kind == crashfs.OpSyncDir) {
 		w.fatal("a failed %v of %s goes unnoticed", kind, w.failedOp.Path)
 	}
 }
@@ -138,11 +139,11 @@ func (w *world) checkFailed() {
 // what they called durable is there when that is mounted again.
 func TestFileSystemIsShutDownAtEveryCall(t *testing.T) {
 	for call := int64(1); ; call++ {
-		mem := vfs.NewMem(vfs.MemOptions{})
+		mem := crashfs.NewMem(crashfs.MemOptions{})
 		must(t, mem.MkdirAll("/data"))
 		must(t, mem.SyncDir("/"))
 		var down atomic.Bool
-		fsys := vfs.NewErrors(mem, func(op vfs.Op) error {
+		fsys := crashfs.NewErrors(mem, func(op crashfs.Op) error {
 			if op.Seq == call {
 				mem.ShutDown("/")
 				down.Store(true)
@@ -151,7 +152,7 @@ func TestFileSystemIsShutDownAtEveryCall(t *testing.T) {
 		})
 		var durable []uint64
 		synctest.Test(t, func(t *testing.T) { durable = writeSideBySide(t, fsys, 3) })
-		after := mem.Crash(vfs.DropAll, nil)
+		after := mem.Crash(crashfs.DropAll, nil)
 		for i, want := range durable {
 			l := openOS(t, fmt.Sprint("/data/", i), testConfig(after))
 			if last, _ := l.Last(); last < want {
@@ -160,8 +161,8 @@ func TestFileSystemIsShutDownAtEveryCall(t *testing.T) {
 			must(t, l.Close())
 		}
 		if !down.Load() {
-			if call < 50 || durable[0] != sideBySide || fsys.Count(vfs.OpSyncFS) < 5 {
-				t.Errorf("%d calls were made, %d of them shared syncs, and %d entries written", call, fsys.Count(vfs.OpSyncFS), durable)
+			if call < 50 || durable[0] != sideBySide || fsys.Count(crashfs.OpSyncFS) < 5 {
+				t.Errorf("%d calls were made, %d of them shared syncs, and %d entries written", call, fsys.Count(crashfs.OpSyncFS), durable)
 			}
 			return
 		}
@@ -213,11 +214,11 @@ func writeSideBySide(t *testing.T, fsys vfs.FS, count int) []uint64 {
 // TestCleanStopBeforeALossOfPower: the mark of a clean stop has a durable name. Without it
 // damage in the last segment would pass for a torn tail, and be cut.
 func TestCleanStopBeforeALossOfPower(t *testing.T) {
-	mem := vfs.NewMem(vfs.MemOptions{})
+	mem := crashfs.NewMem(crashfs.MemOptions{})
 	l := openTest(t, mem)
 	must(t, l.AppendLeader([]Entry{{Index: 1, Term: 1, Data: testBatch(t, 5, 0, "value")}}))
 	must(t, l.Close())
-	mem = mem.Crash(vfs.DropAll, nil)
+	mem = mem.Crash(crashfs.DropAll, nil)
 	f, err := mem.Open(testDir + "/" + markName)
 	must(t, err)
 	if m, ok, _, err := readMark(f); !ok || err != nil || !m.clean {
@@ -232,7 +233,7 @@ func (noSyncFS) SyncFS(string) error { return syscall.EMFILE }
 
 // TestNewLogWithoutSyncOfAll: a new log is made durable all the same.
 func TestNewLogWithoutSyncOfAll(t *testing.T) {
-	mem := vfs.NewMem(vfs.MemOptions{})
+	mem := crashfs.NewMem(crashfs.MemOptions{})
 	must(t, mem.MkdirAll("/data"))
 	must(t, mem.SyncDir("/"))
 	cfg := testConfig(mem)
@@ -242,7 +243,7 @@ func TestNewLogWithoutSyncOfAll(t *testing.T) {
 	must(t, err)
 	must(t, l.Abort())
 	must(t, s.Close())
-	if _, err := mem.Crash(vfs.DropAll, nil).Stat(testDir + "/" + journalName); err != nil {
+	if _, err := mem.Crash(crashfs.DropAll, nil).Stat(testDir + "/" + journalName); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -250,7 +251,7 @@ func TestNewLogWithoutSyncOfAll(t *testing.T) {
 // TestEverySyncOfAnImportFails lets each sync of an import fail once: what the
 // next import finds in the files and keeps is on disk when it is done.
 func TestEverySyncOfAnImportFails(t *testing.T) {
-	from := openTest(t, vfs.NewMem(vfs.MemOptions{}))
+	from := openTest(t, crashfs.NewMem(crashfs.MemOptions{}))
 	fill(t, from, 20, 400)
 	must(t, from.Sync())
 	last, _ := from.Last()
@@ -259,15 +260,15 @@ func TestEverySyncOfAnImportFails(t *testing.T) {
 	want := readAll(t, from, 0, x.EndOffset)
 	for seed := range uint64(10) {
 		for n, failed := int64(1), true; failed; n++ {
-			mem := vfs.NewMem(vfs.MemOptions{SectorBytes: 64, Seed: seed})
-			err := importFrom(t, from, x, vfs.NewErrors(mem, vfs.Fail(vfs.OpSync, n, syscall.EIO)))
+			mem := crashfs.NewMem(crashfs.MemOptions{SectorBytes: 64, Seed: seed})
+			err := importFrom(t, from, x, crashfs.NewErrors(mem, crashfs.Fail(crashfs.OpSync, n, syscall.EIO)))
 			if failed = err != nil; failed {
 				if !errors.Is(err, syscall.EIO) {
 					t.Fatal(err)
 				}
 				must(t, importFrom(t, from, x, mem))
 			}
-			l, err := Open(t.Context(), testDir, testConfig(mem.Crash(vfs.DropAll, nil)))
+			l, err := Open(t.Context(), testDir, testConfig(mem.Crash(crashfs.DropAll, nil)))
 			if err != nil {
 				t.Fatalf("seed %d, sync %d: %v", seed, n, err)
 			}
@@ -305,8 +306,8 @@ func importFrom(t *testing.T, l *Log, x Export, fsys vfs.FS) error {
 // TestFullDisk fills a disk, sees the log fail and the reads go on, and opens
 // it again with room.
 func TestFullDisk(t *testing.T) {
-	disk := vfs.NewDiskBudget(40 << 10)
-	fsys := vfs.NewErrors(vfs.NewMem(vfs.MemOptions{}), disk.Inject)
+	disk := crashfs.NewDiskBudget(40 << 10)
+	fsys := crashfs.NewErrors(crashfs.NewMem(crashfs.MemOptions{}), disk.Inject)
 	l := openTest(t, fsys)
 	var err error
 	var n uint64
@@ -337,9 +338,9 @@ func TestFullDisk(t *testing.T) {
 // TestHangingSyncBlocksNoReader shows that a hanging sync blocks neither readers nor
 // appends of batches.
 func TestHangingSyncBlocksNoReader(t *testing.T) {
-	gate := vfs.NewGate(func(op vfs.Op) bool { return op.Kind == vfs.OpSync })
+	gate := crashfs.NewGate(func(op crashfs.Op) bool { return op.Kind == crashfs.OpSync })
 	gate.Open()
-	l := openTest(t, vfs.NewErrors(vfs.NewMem(vfs.MemOptions{}), gate.Inject))
+	l := openTest(t, crashfs.NewErrors(crashfs.NewMem(crashfs.MemOptions{}), gate.Inject))
 	add := func(n uint64) {
 		must(t, l.AppendLeader([]Entry{{Index: n, Term: 1, Data: testBatch(t, 1, 0, "v")}}))
 	}

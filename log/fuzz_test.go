@@ -9,12 +9,13 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // seedFiles are the files of a log with one segment.
 func seedFiles(f *testing.F, clean bool) map[string][]byte {
-	mem := vfs.NewMem(vfs.MemOptions{})
+	mem := crashfs.NewMem(crashfs.MemOptions{})
 	cfg := testConfig(mem)
 	cfg.indexFlush = 32
 	l := openOS(f, testDir, cfg)
@@ -56,7 +57,7 @@ func FuzzRecovery(f *testing.F) {
 		if len(mark) > markBytes { // the slots come without the gap between them
 			mark = append(append(mark[:markBytes:markBytes], make([]byte, markSlotBytes-markBytes)...), mark[markBytes:]...)
 		}
-		mem := vfs.NewMem(vfs.MemOptions{})
+		mem := crashfs.NewMem(crashfs.MemOptions{})
 		must(t, mem.MkdirAll(testDir))
 		for name, b := range map[string][]byte{
 			segmentName(0, logSuffix): seg, segmentName(0, indexSuffix): idx, journalName: journal, markName: mark,
@@ -150,7 +151,7 @@ func FuzzJournal(f *testing.F) {
 		fixCRCs(b)
 		h := journalHeader{generation: 3, first: segmentStart{firstIndex: 1}, bytes: journalHeaderBytes}
 		replay := func(b []byte) (*journalState, error) {
-			mem := vfs.NewMem(vfs.MemOptions{})
+			mem := crashfs.NewMem(crashfs.MemOptions{})
 			must(t, vfs.WriteFileAtomic(mem, "/", "/journal", b))
 			file, err := mem.Open("/journal")
 			must(t, err)
@@ -222,7 +223,7 @@ func FuzzIndex(f *testing.F) {
 	f.Add(b, uint32(250))
 	f.Add(b[:100], uint32(1))
 	f.Fuzz(func(t *testing.T, b []byte, pos uint32) {
-		mem := vfs.NewMem(vfs.MemOptions{})
+		mem := crashfs.NewMem(crashfs.MemOptions{})
 		must(t, vfs.WriteFileAtomic(mem, "/", "/x", b))
 		file, err := mem.Open("/x")
 		must(t, err)

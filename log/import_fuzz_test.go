@@ -5,13 +5,14 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // importedBytes gives what an export and the segments' bytes are as the arguments
 // of FuzzImport.
 func importedBytes(f *testing.F, upTo uint64, settle, compact bool) (journal, sizes, data []byte) {
-	l := openOS(f, testDir, testConfig(vfs.NewMem(vfs.MemOptions{})))
+	l := openOS(f, testDir, testConfig(crashfs.NewMem(crashfs.MemOptions{})))
 	defer l.Abort()
 	must(f, l.AppendLeader([]Entry{{Index: 1, Term: 1, Kind: 5, Data: []byte("begin")}}))
 	fill(f, l, 12, 300)
@@ -53,7 +54,7 @@ func FuzzImport(f *testing.F) {
 		fixCRCs(journal)
 		h := journalHeader{generation: 1, first: segmentStart{firstIndex: 1}, bytes: journalHeaderBytes + int64(len(journal))}
 		x := Export{Index: index, Term: term, EndOffset: end, Journal: append(h.append(nil), journal...)}
-		mem := vfs.NewMem(vfs.MemOptions{})
+		mem := crashfs.NewMem(crashfs.MemOptions{})
 		must(t, vfs.WriteFileAtomic(mem, "/", "/journal", x.Journal))
 		file, err := mem.Open("/journal")
 		must(t, err)

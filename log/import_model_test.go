@@ -6,14 +6,14 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
-	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // transfer is a copy of a world's log that is being made, and survives crashes
 // of where it is made.
 type transfer struct {
-	mem  *vfs.Mem
+	mem  *crashfs.Mem
 	upTo uint64 // the newest entry of what was exported
 
 	// flips is how many bits were flipped on the way, found how many of them
@@ -32,7 +32,7 @@ func (w *world) copyElsewhere() {
 	defer func(crash int) { w.crashIn = crash }(w.crashIn)
 	w.crashIn = 0
 	if w.copy == nil {
-		w.copy = &transfer{mem: vfs.NewMem(vfs.MemOptions{SectorBytes: 64, Seed: w.rng.Uint64(), Now: w.now})}
+		w.copy = &transfer{mem: crashfs.NewMem(crashfs.MemOptions{SectorBytes: 64, Seed: w.rng.Uint64(), Now: w.now})}
 		parent := filepath.Dir(testDir)
 		must(w.t, w.copy.mem.MkdirAll(parent))
 		must(w.t, w.copy.mem.SyncDir(filepath.Dir(parent)))
@@ -78,10 +78,10 @@ func (w *world) copyElsewhere() {
 // importAll goes on with an import until it is done, or a crash.
 func (w *world) importAll(x Export) (done bool, err error) {
 	crashIn := w.rng.IntN(200)
-	var after *vfs.Mem
-	fsys := vfs.NewErrors(w.copy.mem, func(vfs.Op) error {
+	var after *crashfs.Mem
+	fsys := crashfs.NewErrors(w.copy.mem, func(crashfs.Op) error {
 		if crashIn--; crashIn == 0 {
-			mode := []vfs.CrashMode{vfs.DropAll, vfs.KeepAll, vfs.Random, vfs.Random}[w.rng.IntN(4)]
+			mode := []crashfs.CrashMode{crashfs.DropAll, crashfs.KeepAll, crashfs.Random, crashfs.Random}[w.rng.IntN(4)]
 			after = w.copy.mem.CrashClone(mode, w.rng)
 			w.say("crash %v of the import", mode)
 		}

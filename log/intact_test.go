@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -23,7 +24,7 @@ func TestReadsEndBeforeDamage(t *testing.T) {
 		for _, mine := range []bool{false, true} {
 			for _, interval := range []int32{1, 1 << 20} { // with an index, and without
 				t.Run(fmt.Sprintf("%s/own=%v/interval=%d", field, mine, interval), func(t *testing.T) {
-					cfg := testConfig(vfs.NewMem(vfs.MemOptions{}))
+					cfg := testConfig(crashfs.NewMem(crashfs.MemOptions{}))
 					cfg.Limits = Limits{SegmentBytes: 1 << 20, IndexIntervalBytes: interval}
 					l := openOS(t, testDir, cfg)
 					size := int64(len(testBatch(t, 3, 0, "value")))
@@ -78,12 +79,12 @@ func flipByte(t *testing.T, fsys vfs.FS, name string, at int64) {
 
 // TestReadsEndBeforeABadSector: what the disk cannot read holds up nothing before it.
 func TestReadsEndBeforeABadSector(t *testing.T) {
-	mem := vfs.NewMem(vfs.MemOptions{})
+	mem := crashfs.NewMem(crashfs.MemOptions{})
 	must(t, openTest(t, mem).Close())
 	size := int64(len(testBatch(t, 3, 0, "value")))
 	broken := false
-	cfg := testConfig(vfs.NewErrors(mem, func(op vfs.Op) error {
-		if at := 5*size + 70; broken && op.Kind == vfs.OpRead && strings.HasSuffix(op.Path, logSuffix) && op.Off <= at && op.Off+int64(op.Len) > at {
+	cfg := testConfig(crashfs.NewErrors(mem, func(op crashfs.Op) error {
+		if at := 5*size + 70; broken && op.Kind == crashfs.OpRead && strings.HasSuffix(op.Path, logSuffix) && op.Off <= at && op.Off+int64(op.Len) > at {
 			return syscall.EIO
 		}
 		return nil

@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -70,7 +71,7 @@ func readRange(t testing.TB, r Range) []byte {
 }
 
 func TestAppendSyncReadReopen(t *testing.T) {
-	fsys := vfs.NewMem(vfs.MemOptions{})
+	fsys := crashfs.NewMem(crashfs.MemOptions{})
 	l := openTest(t, fsys)
 	if first := l.First(); first != 1 {
 		t.Fatalf("First of an empty log is %d", first)

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
-	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -51,7 +51,7 @@ func (m *model) term() uint64 {
 type world struct {
 	t    testing.TB
 	rng  *rand.Rand
-	mem  *vfs.Mem
+	mem  *crashfs.Mem
 	l    *Log
 	m    model
 	cfg  Config
@@ -60,14 +60,14 @@ type world struct {
 
 	// An armed crash happens before the crashIn-th call on the file system.
 	crashIn int
-	after   *vfs.Mem
+	after   *crashfs.Mem
 	dead    bool
 
 	// An armed failure lets one call fail with failWith.
 	failIn    int
 	failWith  error
 	failed    bool
-	failedOp  vfs.Op
+	failedOp  crashfs.Op
 	opening   bool // it failed while the log was opened
 	isOpening bool
 
@@ -95,7 +95,7 @@ func newWorld(t testing.TB, seed uint64) *world {
 	if w.rng.IntN(2) == 0 {
 		sector = 64
 	}
-	w.mem = vfs.NewMem(vfs.MemOptions{SectorBytes: sector, Seed: seed, Now: w.now})
+	w.mem = crashfs.NewMem(crashfs.MemOptions{SectorBytes: sector, Seed: seed, Now: w.now})
 	w.m.first, w.scheduled = 1, seed%2 == 1
 	w.cfg = Config{Now: w.now, Limits: w.limits(), journalSlack: 150, indexFlush: 32 << w.rng.IntN(4)}
 	if seed%4 == 1 { // in the others, logs are not open long enough for zeros
@@ -116,7 +116,7 @@ func (w *world) limits() Limits {
 }
 
 // inject is the hook of the file system.
-func (w *world) inject(op vfs.Op) error {
+func (w *world) inject(op crashfs.Op) error {
 	if w.dead {
 		return errCrash
 	}
@@ -129,7 +129,7 @@ func (w *world) inject(op vfs.Op) error {
 	}
 	if w.crashIn > 0 {
 		if w.crashIn--; w.crashIn == 0 {
-			mode := []vfs.CrashMode{vfs.DropAll, vfs.KeepAll, vfs.Random, vfs.Random}[w.rng.IntN(4)]
+			mode := []crashfs.CrashMode{crashfs.DropAll, crashfs.KeepAll, crashfs.Random, crashfs.Random}[w.rng.IntN(4)]
 			w.after, w.dead = w.mem.CrashClone(mode, w.rng), true
 			w.say("crash %v", mode)
 			return errCrash
@@ -195,7 +195,7 @@ func (w *world) open() {
 // newFS gives the log that is opened next its file system, and in every other
 // world a scheduler for it.
 func (w *world) newFS() {
-	w.cfg.FS = vfs.NewErrors(w.mem, w.inject)
+	w.cfg.FS = crashfs.NewErrors(w.mem, w.inject)
 	if w.scheduled {
 		w.cfg.Syncer = NewSyncScheduler(SyncConfig{FS: w.cfg.FS, Dir: "/", WholeFrom: 2, ZeroFill: true})
 	}
@@ -555,7 +555,7 @@ func (w *world) run(crashes int) (operations int) {
 		}
 		if !w.dead && w.crashIn > 0 {
 			w.crashIn = 1
-			_ = w.inject(vfs.Op{}) // between two operations
+			_ = w.inject(crashfs.Op{}) // between two operations
 		}
 		if w.dead {
 			n++

@@ -11,13 +11,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // syncRig is a scheduler over files whose syncs can be held and fail.
 type syncRig struct {
-	fsys  *vfs.Errors
-	gate  *vfs.Gate
+	fsys  *crashfs.Errors
+	gate  *crashfs.Gate
 	s     *SyncScheduler
 	files []vfs.File
 	fail  atomic.Pointer[[]string] // paths whose syncs fail, and "syncfs"
@@ -27,11 +28,11 @@ type syncRig struct {
 
 func newSyncRig(t *testing.T, files int, cfg SyncConfig) *syncRig {
 	r := &syncRig{errs: make([]error, files)}
-	isSync := func(op vfs.Op) bool { return op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncFS }
-	r.gate = vfs.NewGate(isSync)
-	fails := func(op vfs.Op) error {
+	isSync := func(op crashfs.Op) bool { return op.Kind == crashfs.OpSync || op.Kind == crashfs.OpSyncFS }
+	r.gate = crashfs.NewGate(isSync)
+	fails := func(op crashfs.Op) error {
 		what := op.Path
-		if op.Kind == vfs.OpSyncFS {
+		if op.Kind == crashfs.OpSyncFS {
 			what = "syncfs"
 		}
 		if p := r.fail.Load(); isSync(op) && p != nil && slices.Contains(*p, what) {
@@ -39,7 +40,7 @@ func newSyncRig(t *testing.T, files int, cfg SyncConfig) *syncRig {
 		}
 		return nil
 	}
-	r.fsys = vfs.NewErrors(vfs.NewMem(vfs.MemOptions{}), vfs.FirstOf(r.gate.Inject, fails))
+	r.fsys = crashfs.NewErrors(crashfs.NewMem(crashfs.MemOptions{}), crashfs.FirstOf(r.gate.Inject, fails))
 	cfg.FS, cfg.Dir = r.fsys, "/"
 	r.s = NewSyncScheduler(cfg)
 	for i := range files {
@@ -76,7 +77,7 @@ func (r *syncRig) close(t *testing.T) (closed chan struct{}) {
 }
 
 func (r *syncRig) counts() (files, whole int64) {
-	return r.fsys.Count(vfs.OpSync), r.fsys.Count(vfs.OpSyncFS)
+	return r.fsys.Count(crashfs.OpSync), r.fsys.Count(crashfs.OpSyncFS)
 }
 
 func TestSyncsOfOneFileAreGathered(t *testing.T) {
@@ -337,7 +338,7 @@ func TestNextSyncIsWaitedFor(t *testing.T) {
 
 // A sync that ends while the next one is announced leaves nothing behind.
 func TestAnnouncedSyncEndsWithTheLog(t *testing.T) {
-	mem := vfs.NewMem(vfs.MemOptions{})
+	mem := crashfs.NewMem(crashfs.MemOptions{})
 	cfg := testConfig(mem)
 	cfg.Syncer = NewSyncScheduler(SyncConfig{FS: mem, Dir: "/"})
 	l, err := Open(t.Context(), testDir, cfg)

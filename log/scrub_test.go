@@ -6,12 +6,12 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 // largeLog has sealed segments of several windows, and what appends a batch to it.
 func largeLog(t *testing.T) (l *Log, add func()) {
-	cfg := testConfig(vfs.NewMem(vfs.MemOptions{}))
+	cfg := testConfig(crashfs.NewMem(crashfs.MemOptions{}))
 	cfg.Limits = Limits{SegmentBytes: 4 * bodyWindow, IndexIntervalBytes: 4096}
 	l, err := Open(t.Context(), testDir, cfg)
 	must(t, err)
@@ -66,7 +66,7 @@ func TestScrubLetsGoOfWhatIsDropped(t *testing.T) {
 // A log that is closed, since its topic was deleted, lets go of its files at once, however
 // slowly it is being read.
 func TestScrubEndsWithTheLog(t *testing.T) {
-	l := openOS(t, testDir, testConfig(vfs.NewMem(vfs.MemOptions{})))
+	l := openOS(t, testDir, testConfig(crashfs.NewMem(crashfs.MemOptions{})))
 	must(t, l.AppendLeader([]Entry{{Index: 1, Term: 1, Kind: KindBatch, Data: testBatch(t, 1, 1, "value")}}))
 	must(t, l.Sync())
 	seg := l.active()

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/invariants"
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 func TestHotPathAllocatesNothing(t *testing.T) {
@@ -53,19 +53,19 @@ func TestHotPathAllocatesNothing(t *testing.T) {
 // bytes that it reads.
 func TestOpenAfterACleanStopReadsLittle(t *testing.T) {
 	var read int64
-	counting := func(op vfs.Op) error {
-		if op.Kind == vfs.OpRead {
+	counting := func(op crashfs.Op) error {
+		if op.Kind == crashfs.OpRead {
 			read += int64(op.Len)
 		}
 		return nil
 	}
-	mem := vfs.NewMem(vfs.MemOptions{})
-	cfg := Config{FS: vfs.NewErrors(mem, counting), Limits: Limits{SegmentBytes: 1 << 20}}
+	mem := crashfs.NewMem(crashfs.MemOptions{})
+	cfg := Config{FS: crashfs.NewErrors(mem, counting), Limits: Limits{SegmentBytes: 1 << 20}}
 	l := openOS(t, testDir, cfg)
 	fill(t, l, 5000, 1000)
 	must(t, l.Close())
 	read = 0
-	syncs := func() int64 { return cfg.FS.(*vfs.Errors).Count(vfs.OpSync) }
+	syncs := func() int64 { return cfg.FS.(*crashfs.Errors).Count(crashfs.OpSync) }
 	before := syncs()
 	l = openOS(t, testDir, cfg)
 	if read > 32<<10 || syncs() != before {
@@ -162,7 +162,7 @@ func TestReadersRace(t *testing.T) {
 // stays readable, and sees its file go in time.
 func TestDroppedFilesGoAfterTheDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		mem := vfs.NewMem(vfs.MemOptions{})
+		mem := crashfs.NewMem(crashfs.MemOptions{})
 		cfg := testConfig(mem)
 		cfg.Limits.FileDeleteDelay = time.Minute
 		l := openOS(t, testDir, cfg)
@@ -205,7 +205,7 @@ func TestDroppedFilesGoAfterTheDelay(t *testing.T) {
 // TestRoll rolls by size, by time and by hand.
 func TestRoll(t *testing.T) {
 	now := time.UnixMilli(1_000_000)
-	cfg := testConfig(vfs.NewMem(vfs.MemOptions{}))
+	cfg := testConfig(crashfs.NewMem(crashfs.MemOptions{}))
 	cfg.Now = func() time.Time { return now }
 	cfg.Limits = Limits{SegmentMillis: 1000}
 	l := openOS(t, testDir, cfg)
@@ -251,7 +251,7 @@ func TestRoll(t *testing.T) {
 // A jitter above segment.ms leaves each segment some time: batches of the same
 // moment stay together.
 func TestRollJitterAboveTime(t *testing.T) {
-	cfg := testConfig(vfs.NewMem(vfs.MemOptions{}))
+	cfg := testConfig(crashfs.NewMem(crashfs.MemOptions{}))
 	cfg.Limits = Limits{SegmentMillis: time.Hour.Milliseconds(), SegmentJitterMillis: 24 * time.Hour.Milliseconds()}
 	l := openOS(t, testDir, cfg)
 	const segments = 100
@@ -270,7 +270,7 @@ func TestRollJitterAboveTime(t *testing.T) {
 
 // TestStartElsewhere creates a log that begins behind a snapshot.
 func TestStartElsewhere(t *testing.T) {
-	cfg := testConfig(vfs.NewMem(vfs.MemOptions{}))
+	cfg := testConfig(crashfs.NewMem(crashfs.MemOptions{}))
 	cfg.First = Start{Index: 100, TermBefore: 7, Offset: 5000}
 	l := openOS(t, testDir, cfg)
 	if last, term := l.Last(); l.First() != 100 || last != 99 || term != 7 || l.StartOffset() != 5000 || l.EndOffset() != 5000 {
@@ -288,7 +288,7 @@ func TestStartElsewhere(t *testing.T) {
 
 // TestAppendRefuses what does not continue the log, and writes nothing of it.
 func TestAppendRefuses(t *testing.T) {
-	l := openTest(t, vfs.NewMem(vfs.MemOptions{}))
+	l := openTest(t, crashfs.NewMem(crashfs.MemOptions{}))
 	defer l.Abort()
 	must(t, l.AppendLeader([]Entry{{Index: 1, Term: 3, Data: testBatch(t, 2, 0, "v")}}))
 	good := Entry{Index: 2, Term: 3, Kind: 1}

@@ -11,15 +11,15 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 // sharedDisk is a disk in virtual time whose logs may share syncs. Each takes a millisecond.
 type sharedDisk struct {
 	t       *testing.T
-	fsys    *vfs.Errors
+	fsys    *crashfs.Errors
 	cfg     Config
-	gate    *vfs.Gate // holds back syncs while it is shut
+	gate    *crashfs.Gate // holds back syncs while it is shut
 	failing atomic.Bool
 	logs    []*Log
 	syncs   sync.WaitGroup
@@ -27,10 +27,10 @@ type sharedDisk struct {
 
 func onSharedDisk(t *testing.T, f func(t *testing.T, d *sharedDisk)) {
 	synctest.Test(t, func(t *testing.T) {
-		isSync := func(op vfs.Op) bool { return op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncFS }
-		d := &sharedDisk{t: t, gate: vfs.NewGate(isSync)}
+		isSync := func(op crashfs.Op) bool { return op.Kind == crashfs.OpSync || op.Kind == crashfs.OpSyncFS }
+		d := &sharedDisk{t: t, gate: crashfs.NewGate(isSync)}
 		d.gate.Open()
-		d.fsys = vfs.NewErrors(vfs.NewMem(vfs.MemOptions{}), func(op vfs.Op) error {
+		d.fsys = crashfs.NewErrors(crashfs.NewMem(crashfs.MemOptions{}), func(op crashfs.Op) error {
 			if !isSync(op) {
 				return nil
 			}
@@ -81,7 +81,7 @@ func (d *sharedDisk) sync(l *Log) {
 // rounds has all logs sync that many entries at the same time, again and again. It returns how many
 // syncs were shared.
 func (d *sharedDisk) rounds(rounds int, logs []*Log, entries int) (shared int) {
-	before := d.fsys.Count(vfs.OpSyncFS)
+	before := d.fsys.Count(crashfs.OpSyncFS)
 	for range rounds {
 		for _, l := range logs {
 			l.AnnounceSync()
@@ -94,17 +94,17 @@ func (d *sharedDisk) rounds(rounds int, logs []*Log, entries int) (shared int) {
 		}
 		d.syncs.Wait()
 	}
-	return int(d.fsys.Count(vfs.OpSyncFS) - before)
+	return int(d.fsys.Count(crashfs.OpSyncFS) - before)
 }
 
 // expect checks whether a sync of the log begins at once. The gate must be shut.
 func (d *sharedDisk) expect(who string, l *Log, atOnce bool) {
 	d.t.Helper()
-	before := d.fsys.Count(vfs.OpSync)
+	before := d.fsys.Count(crashfs.OpSync)
 	appendOne(d.t, l, 100)
 	d.sync(l)
 	synctest.Wait()
-	if began := d.fsys.Count(vfs.OpSync) > before; began != atOnce {
+	if began := d.fsys.Count(crashfs.OpSync) > before; began != atOnce {
 		d.t.Errorf("%s is synced at once: %v, expected %v", who, began, atOnce)
 	}
 }
@@ -163,9 +163,9 @@ func TestSyncAloneEndsTheWaitOfOthers(t *testing.T) {
 		d.gate.Shut()
 		old.AnnounceSync()
 		d.expect("a log without zeros", young, false)
-		before := d.fsys.Count(vfs.OpSync)
+		before := d.fsys.Count(crashfs.OpSync)
 		d.expect("the one that was announced", old, true)
-		if n := d.fsys.Count(vfs.OpSync) - before; n != 2 {
+		if n := d.fsys.Count(crashfs.OpSync) - before; n != 2 {
 			t.Errorf("%d syncs have begun, expected 2", n)
 		}
 	})

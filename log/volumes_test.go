@@ -8,24 +8,24 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 // TestLogsOnOtherDisks: logs of a node share syncs with those on their own disk alone,
 // and what was synced is there after a loss of power.
 func TestLogsOnOtherDisks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		mem := vfs.NewMem(vfs.MemOptions{})
+		mem := crashfs.NewMem(crashfs.MemOptions{})
 		must(t, mem.MkdirAll("/data/topics"))
 		must(t, mem.Mount("/data/topics"))
 		must(t, mem.MkdirAll("/data/topics/own"))
 		must(t, mem.Mount("/data/topics/own"))
-		gate := vfs.NewGate(func(op vfs.Op) bool { return op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncFS })
+		gate := crashfs.NewGate(func(op crashfs.Op) bool { return op.Kind == crashfs.OpSync || op.Kind == crashfs.OpSyncFS })
 		gate.Open()
 		var mu sync.Mutex
 		whole := map[string]int{}
-		fsys := vfs.NewErrors(mem, vfs.FirstOf(gate.Inject, func(op vfs.Op) error {
-			if op.Kind == vfs.OpSyncFS {
+		fsys := crashfs.NewErrors(mem, crashfs.FirstOf(gate.Inject, func(op crashfs.Op) error {
+			if op.Kind == crashfs.OpSyncFS {
 				mu.Lock()
 				defer mu.Unlock()
 				whole[op.Path]++
@@ -66,7 +66,7 @@ func TestLogsOnOtherDisks(t *testing.T) {
 			must(t, l.Abort())
 		}
 		must(t, s.Close())
-		cfg.FS, cfg.Syncer = mem.Crash(vfs.DropAll, nil), nil
+		cfg.FS, cfg.Syncer = mem.Crash(crashfs.DropAll, nil), nil
 		for dir, want := range durable {
 			l := openOS(t, dir, cfg)
 			if last, _ := l.Last(); last < want || want == 0 {
@@ -79,7 +79,7 @@ func TestLogsOnOtherDisks(t *testing.T) {
 
 // TestRoomOfOtherDisks: a log stops where its own disk is full, and no other one does.
 func TestRoomOfOtherDisks(t *testing.T) {
-	mem := vfs.NewMem(vfs.MemOptions{})
+	mem := crashfs.NewMem(crashfs.MemOptions{})
 	must(t, mem.MkdirAll("/data/topics"))
 	must(t, mem.Mount("/data/topics"))
 	free := map[string]int64{"/data": 1 << 30, "/data/topics": 1 << 30}
@@ -119,8 +119,8 @@ func TestRoomOfOtherDisks(t *testing.T) {
 
 // TestDiskThatIsNotFound: without it nobody knows who syncs the log.
 func TestDiskThatIsNotFound(t *testing.T) {
-	mem := vfs.NewMem(vfs.MemOptions{})
-	fsys := vfs.NewErrors(mem, vfs.Fail(vfs.OpStat, 1, syscall.EIO))
+	mem := crashfs.NewMem(crashfs.MemOptions{})
+	fsys := crashfs.NewErrors(mem, crashfs.Fail(crashfs.OpStat, 1, syscall.EIO))
 	cfg := testConfig(fsys)
 	cfg.Syncer = NewSyncScheduler(SyncConfig{FS: fsys, Dir: "/"})
 	if _, err := Open(t.Context(), testDir, cfg); err == nil {

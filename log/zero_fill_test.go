@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
@@ -85,7 +86,7 @@ func TestZerosOnlyWhereTheyPay(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			cfg := fillingConfig(vfs.NewMem(vfs.MemOptions{}), c.takes)
+			cfg := fillingConfig(crashfs.NewMem(crashfs.MemOptions{}), c.takes)
 			if c.change != nil {
 				c.change(&cfg)
 			}
@@ -103,7 +104,7 @@ func TestZerosOnlyWhereTheyPay(t *testing.T) {
 }
 
 func TestLogsTakeTurnsWithZeros(t *testing.T) {
-	cfg := fillingConfig(vfs.NewMem(vfs.MemOptions{}), time.Microsecond)
+	cfg := fillingConfig(crashfs.NewMem(crashfs.MemOptions{}), time.Microsecond)
 	a, b := openOS(t, "/data/a", cfg), openOS(t, "/data/b", cfg)
 	appendEach(t, a, 64, 100)
 	appendEach(t, b, 64, 100)
@@ -123,7 +124,7 @@ func TestLogsTakeTurnsWithZeros(t *testing.T) {
 // TestFilesAtRestHaveNoZeros: sealed segments and those of a closed log end with their last batch,
 // also after a power loss. Earlier versions rely on that.
 func TestFilesAtRestHaveNoZeros(t *testing.T) {
-	mem := vfs.NewMem(vfs.MemOptions{})
+	mem := crashfs.NewMem(crashfs.MemOptions{})
 	cfg := fillingConfig(mem, time.Microsecond)
 	cfg.Limits.SegmentBytes = 100 << 10
 	l := openOS(t, testDir, cfg)
@@ -140,7 +141,7 @@ func TestFilesAtRestHaveNoZeros(t *testing.T) {
 		t.Fatalf("%d segments, and %d zeros in the last", len(segments), zerosOf(t, l))
 	}
 	must(t, l.Close())
-	after := mem.CrashClone(vfs.DropAll, nil)
+	after := mem.CrashClone(crashfs.DropAll, nil)
 	for _, s := range segments {
 		info, err := after.Stat(testDir + "/" + segmentName(s.BaseOffset, logSuffix))
 		must(t, err)
@@ -157,7 +158,7 @@ func TestZerosAfterACrash(t *testing.T) {
 		says  string
 	}{{"only zeros", false, "zeros follow the last batch"}, {"bytes among them", true, "torn tail"}} {
 		t.Run(c.name, func(t *testing.T) {
-			mem := vfs.NewMem(vfs.MemOptions{})
+			mem := crashfs.NewMem(crashfs.MemOptions{})
 			l := openOS(t, testDir, fillingConfig(mem, time.Microsecond))
 			appendEach(t, l, 100, 300)
 			want := readAll(t, l, 0, 100)
@@ -165,7 +166,7 @@ func TestZerosAfterACrash(t *testing.T) {
 				_, err := l.active().file.WriteAt([]byte("stray"), activeFileBytes(t, l)-10)
 				must(t, err)
 			}
-			after := mem.CrashClone(vfs.KeepAll, nil)
+			after := mem.CrashClone(crashfs.KeepAll, nil)
 			must(t, l.Abort())
 
 			r, err := Verify(t.Context(), after, testDir, VerifyOptions{Records: true})
@@ -188,7 +189,7 @@ func TestZerosAfterACrash(t *testing.T) {
 
 // TestZerosHideNoDamage: zeros in the place of what the mark calls synced are damage.
 func TestZerosHideNoDamage(t *testing.T) {
-	mem := vfs.NewMem(vfs.MemOptions{})
+	mem := crashfs.NewMem(crashfs.MemOptions{})
 	l := openOS(t, testDir, fillingConfig(mem, time.Microsecond))
 	appendEach(t, l, 100, 300)
 	must(t, l.WriteMark())

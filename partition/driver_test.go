@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol/record"
@@ -106,7 +107,7 @@ func newDriver(t tester, cfg Config, limits log.Limits) *driver {
 	t.Helper()
 	c := newClock()
 	d := &driver{t: t, clock: c, more: make(chan struct{}, 1)}
-	d.log = openLog(t, vfs.NewMem(vfs.MemOptions{Now: c.Now}), c, limits)
+	d.log = openLog(t, crashfs.NewMem(crashfs.MemOptions{Now: c.Now}), c, limits)
 	t.Cleanup(func() { d.log.Abort() })
 	d.p = New(testIdentity, cfg, c.Now, nil)
 	d.p.Attach(d.log)

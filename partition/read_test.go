@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -145,7 +145,7 @@ func TestReadBesideRestart(t *testing.T) {
 	d := newDriver(t, defaultConfig(), log.Limits{})
 	d.produce(batchSpec{}, AcksAll)
 	old := d.log
-	d.log = openLog(t, vfs.NewMem(vfs.MemOptions{}), d.clock, log.Limits{})
+	d.log = openLog(t, crashfs.NewMem(crashfs.MemOptions{}), d.clock, log.Limits{})
 	b := batchSpec{}.build(t)
 	if err := d.log.AppendLeader([]log.Entry{{Index: 1, Term: 1, Kind: log.KindBatch, Data: b}}); err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 // quantiles are the middle and the largest of some times.
@@ -228,7 +228,7 @@ func TestClusterMajorityOfFailedReplica(t *testing.T) {
 		c.startAll()
 		c.awaitLeaders(time.Second, -1)
 		alone, together := c.nodes[1].parts[c.groups[0].id], c.nodes[1].parts[c.groups[1].id]
-		c.nodes[1].disk.set(failing(vfs.OpWrite, ".log", errTest))
+		c.nodes[1].disk.set(failing(crashfs.OpWrite, ".log", errTest))
 		for _, rep := range []*testReplica{alone, together} {
 			if _, err := rep.propose(rep.awaitLeading(), 1, 10); err != nil {
 				t.Fatal(err)
@@ -341,8 +341,8 @@ func TestClusterCommitsUnthrottled(t *testing.T) {
 func TestClusterDiskHangs(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.addGroups(3, 3)
-		gate := vfs.NewGate(func(op vfs.Op) bool {
-			return op.Kind == vfs.OpSync && strings.Contains(op.Path, ".log")
+		gate := crashfs.NewGate(func(op crashfs.Op) bool {
+			return op.Kind == crashfs.OpSync && strings.Contains(op.Path, ".log")
 		})
 		gate.Open()
 		c.startAll()
@@ -395,7 +395,7 @@ func TestClusterReplicasOnAHangingDisk(t *testing.T) {
 		c.put(id)
 		c.put(id)
 		synctest.Wait()
-		gate := vfs.NewGate(func(op vfs.Op) bool { return op.Kind == vfs.OpRead && strings.HasSuffix(op.Path, ".log") })
+		gate := crashfs.NewGate(func(op crashfs.Op) bool { return op.Kind == crashfs.OpRead && strings.HasSuffix(op.Path, ".log") })
 		defer gate.Open()
 		c.nodes[1].disk.set(gate.Inject)
 		group := c.nodes[1].parts[id].group
@@ -616,7 +616,7 @@ func TestClusterReplicaFails(t *testing.T) {
 		id := c.groups[0].id
 		c.put(id)
 		p := c.nodes[1]
-		p.disk.set(failing(vfs.OpWrite, ".log", errTest))
+		p.disk.set(failing(crashfs.OpWrite, ".log", errTest))
 		rep := p.parts[id]
 		a, err := rep.propose(rep.awaitLeading(), 500, 10)
 		if err != nil {

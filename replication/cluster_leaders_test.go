@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 // A leader knows which of the others have all below an offset.
@@ -145,7 +145,7 @@ func TestClusterInSync(t *testing.T) {
 			return len(p.inSync[id])
 		}
 		c.until(time.Second, "all in sync", func() bool { return inSync() == 3 })
-		gate := vfs.NewGate(func(op vfs.Op) bool { return op.Kind == vfs.OpSync && strings.Contains(op.Path, ".log") })
+		gate := crashfs.NewGate(func(op crashfs.Op) bool { return op.Kind == crashfs.OpSync && strings.Contains(op.Path, ".log") })
 		c.nodes[3].disk.set(gate.Inject)
 		gate.Shut()
 		c.put(id)
@@ -195,7 +195,7 @@ func TestClusterInSyncAgain(t *testing.T) {
 			c.put(id)
 			time.Sleep(pause)
 			c.start(away)
-			gate := vfs.NewGate(func(op vfs.Op) bool { return op.Kind == vfs.OpWrite && strings.Contains(op.Path, ".log") })
+			gate := crashfs.NewGate(func(op crashfs.Op) bool { return op.Kind == crashfs.OpWrite && strings.Contains(op.Path, ".log") })
 			c.nodes[away].disk.set(gate.Inject)
 			gate.Shut()
 			c.until(2*time.Second, "it is heard again", heard)
@@ -337,7 +337,7 @@ func TestClusterOfflineReplicaIsNotInSync(t *testing.T) {
 		c.awaitSynced(time.Second)
 		c.until(time.Second, "all in sync", inSync(3))
 		away := c.nodes[1+p.id%3]
-		away.disk.set(func(vfs.Op) error { return syscall.EIO })
+		away.disk.set(func(crashfs.Op) error { return syscall.EIO })
 		g := away.node.group(id)
 		g.mu.Lock()
 		s := g.mu.store
@@ -364,8 +364,8 @@ func TestLoneReplicaIsElectedOnce(t *testing.T) {
 		c.startAll()
 		c.groups = groups
 		n := c.nodes[1]
-		n.disk.set(func(op vfs.Op) error {
-			if op.Kind == vfs.OpSync && strings.Contains(op.Path, "votes") {
+		n.disk.set(func(op crashfs.Op) error {
+			if op.Kind == crashfs.OpSync && strings.Contains(op.Path, "votes") {
 				time.Sleep(time.Second)
 			}
 			return nil

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 	"github.com/fanfold/fanfold/internal/testing/simnet"
 	"github.com/fanfold/fanfold/internal/vfs"
@@ -23,7 +24,7 @@ import (
 type testCluster struct {
 	t       testing.TB
 	net     *simnet.Network
-	disks   map[int32]*vfs.Mem
+	disks   map[int32]*crashfs.Mem
 	nodes   map[int32]*clusterNode // those that run
 	started map[int32]uint64
 	groups  []clusterGroup
@@ -62,7 +63,7 @@ const clusterPort = 9093
 func newTestCluster(t testing.TB, nodes int) *testCluster {
 	c := &testCluster{
 		t: t, net: simnet.New(simnet.Config{Seed: 3}),
-		disks: map[int32]*vfs.Mem{}, nodes: map[int32]*clusterNode{}, started: map[int32]uint64{},
+		disks: map[int32]*crashfs.Mem{}, nodes: map[int32]*clusterNode{}, started: map[int32]uint64{},
 	}
 	for id := int32(1); id <= int32(nodes); id++ {
 		c.disks[id] = newMem(t)
@@ -170,7 +171,7 @@ func (c *testCluster) start(id int32) *clusterNode {
 	})
 	var err error
 	p.node, err = OpenNode(NodeConfig{
-		NodeID: id, Router: NewRouter(p.mesh), FS: vfs.NewErrors(disk, p.disk.inject), Dir: dir,
+		NodeID: id, Router: NewRouter(p.mesh), FS: crashfs.NewErrors(disk, p.disk.inject), Dir: dir,
 		ReplicaLag: c.lag, Logger: quiet, Now: p.host.Now,
 		AliveChanged: func(node int32, alive bool) {
 			p.mu.Lock()
@@ -233,8 +234,8 @@ var errKilled = errors.New("the process is dead")
 func (c *testCluster) kill(id int32, power bool) {
 	p := c.nodes[id]
 	p.host.Stop(power)
-	p.disk.set(func(op vfs.Op) error {
-		if op.Kind == vfs.OpRead || op.Kind == vfs.OpOpen {
+	p.disk.set(func(op crashfs.Op) error {
+		if op.Kind == crashfs.OpRead || op.Kind == crashfs.OpOpen {
 			return nil
 		}
 		return errKilled
@@ -428,8 +429,8 @@ func TestClusterLatencyUnderLoad(t *testing.T) {
 			id := c.oneGroup(nodes)
 			c.put(id)
 			for _, n := range c.nodes {
-				n.disk.set(func(op vfs.Op) error {
-					if op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncFS {
+				n.disk.set(func(op crashfs.Op) error {
+					if op.Kind == crashfs.OpSync || op.Kind == crashfs.OpSyncFS {
 						time.Sleep(sync)
 					}
 					return nil

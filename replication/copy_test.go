@@ -11,12 +11,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // stoppedNode is a data directory with votes, and metadata of a snapshot and two commands
 // behind it.
-func stoppedNode(t *testing.T) *vfs.Mem {
+func stoppedNode(t *testing.T) *crashfs.Mem {
 	t.Helper()
 	mem := newMem(t)
 	votes := openVotes(t, mem)
@@ -96,7 +97,7 @@ func TestCopyCrashes(t *testing.T) {
 	for n := int64(1); ; n++ {
 		mem := stoppedNode(t)
 		crash := errors.New("crash")
-		err := copyOn(vfs.NewErrors(mem, func(op vfs.Op) error {
+		err := copyOn(crashfs.NewErrors(mem, func(op crashfs.Op) error {
 			if op.Seq >= n {
 				return crash
 			}

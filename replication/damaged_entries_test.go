@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -31,8 +31,8 @@ func TestClusterUnreadableBatch(t *testing.T) {
 			<-a.done
 		}
 		const sector = 100 << 10
-		leader.disk.set(func(op vfs.Op) error {
-			if op.Kind == vfs.OpRead && strings.HasSuffix(op.Path, ".log") && op.Off <= sector && op.Off+int64(op.Len) > sector {
+		leader.disk.set(func(op crashfs.Op) error {
+			if op.Kind == crashfs.OpRead && strings.HasSuffix(op.Path, ".log") && op.Off <= sector && op.Off+int64(op.Len) > sector {
 				return syscall.EIO
 			}
 			return nil
@@ -54,7 +54,7 @@ func TestClusterUnreadableSegment(t *testing.T) {
 		c.stop(away)
 		c.write(60)
 		c.giveUp()
-		leader.disk.set(failing(vfs.OpRead, "/00000000000000000000.log", syscall.EIO))
+		leader.disk.set(failing(crashfs.OpRead, "/00000000000000000000.log", syscall.EIO))
 		c.run(away, true)
 		c.until(time.Minute, "doubted", leader.isDoubted)
 	})

@@ -12,27 +12,27 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/log"
 )
 
 // breaker fails the operations that it is told to.
 type breaker struct {
-	match atomic.Pointer[func(vfs.Op) error]
+	match atomic.Pointer[func(crashfs.Op) error]
 }
 
-func (b *breaker) inject(op vfs.Op) error {
+func (b *breaker) inject(op crashfs.Op) error {
 	if match := b.match.Load(); match != nil {
 		return (*match)(op)
 	}
 	return nil
 }
 
-func (b *breaker) set(match func(vfs.Op) error) { b.match.Store(&match) }
-func (b *breaker) clear()                       { b.match.Store(nil) }
+func (b *breaker) set(match func(crashfs.Op) error) { b.match.Store(&match) }
+func (b *breaker) clear()                           { b.match.Store(nil) }
 
-func failing(kind vfs.OpKind, suffix string, err error) func(vfs.Op) error {
-	return func(op vfs.Op) error {
+func failing(kind crashfs.OpKind, suffix string, err error) func(crashfs.Op) error {
+	return func(op crashfs.Op) error {
 		if op.Kind == kind && strings.HasSuffix(op.Path, suffix) {
 			return err
 		}
@@ -45,13 +45,13 @@ func failing(kind vfs.OpKind, suffix string, err error) func(vfs.Op) error {
 func TestGroupFailsAndComesBack(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		fail func(vfs.Op) error
+		fail func(crashfs.Op) error
 	}{
-		{"write", failing(vfs.OpWrite, ".log", syscall.ENOSPC)},
-		{"short write", failing(vfs.OpWrite, ".log", &vfs.ShortWrite{N: 30, Err: syscall.ENOSPC})},
-		{"sync", failing(vfs.OpSync, ".log", syscall.EIO)},
-		{"everything", func(op vfs.Op) error {
-			if op.Kind != vfs.OpRead && op.Kind != vfs.OpClose {
+		{"write", failing(crashfs.OpWrite, ".log", syscall.ENOSPC)},
+		{"short write", failing(crashfs.OpWrite, ".log", &crashfs.ShortWrite{N: 30, Err: syscall.ENOSPC})},
+		{"sync", failing(crashfs.OpSync, ".log", syscall.EIO)},
+		{"everything", func(op crashfs.Op) error {
+			if op.Kind != crashfs.OpRead && op.Kind != crashfs.OpClose {
 				return syscall.EIO
 			}
 			return nil
@@ -61,7 +61,7 @@ func TestGroupFailsAndComesBack(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var b breaker
 				mem := newMem(t)
-				rep := openReplica(t, vfs.NewErrors(mem, b.inject), withSegments(3000))
+				rep := openReplica(t, crashfs.NewErrors(mem, b.inject), withSegments(3000))
 				for range 20 {
 					rep.mustPut(100)
 				}
@@ -114,9 +114,9 @@ func TestGroupFailsAndComesBack(t *testing.T) {
 // each time, and is back soon after there is room.
 func TestGroupFullDiskBurnsNoTerms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		budget := vfs.NewDiskBudget(40 << 10)
+		budget := crashfs.NewDiskBudget(40 << 10)
 		mem := newMem(t)
-		rep := openReplica(t, vfs.NewErrors(mem, budget.Inject), withSegments(4<<10))
+		rep := openReplica(t, crashfs.NewErrors(mem, budget.Inject), withSegments(4<<10))
 		term := rep.awaitLeading()
 		acked := 0
 		for {
@@ -166,10 +166,10 @@ func TestGroupFullDiskBurnsNoTerms(t *testing.T) {
 func TestGroupBacksOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b breaker
-		rep := openReplica(t, vfs.NewErrors(newMem(t), b.inject))
+		rep := openReplica(t, crashfs.NewErrors(newMem(t), b.inject))
 		term := rep.awaitLeading()
-		b.set(func(op vfs.Op) error {
-			if op.Kind == vfs.OpWrite && strings.HasSuffix(op.Path, "journal") {
+		b.set(func(op crashfs.Op) error {
+			if op.Kind == crashfs.OpWrite && strings.HasSuffix(op.Path, "journal") {
 				if _, running := rep.group.view(); running { // or it would not stand for election
 					return syscall.EIO
 				}
@@ -195,12 +195,12 @@ func TestGroupBacksOff(t *testing.T) {
 func TestGroupFailsDuringSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b breaker
-		rep := openReplica(t, vfs.NewErrors(newMem(t), b.inject))
+		rep := openReplica(t, crashfs.NewErrors(newMem(t), b.inject))
 		rep.mustPut(10)
 		synctest.Wait()
 		release := make(chan struct{})
-		b.set(func(op vfs.Op) error {
-			if op.Kind == vfs.OpWrite && strings.HasSuffix(op.Path, ".log") {
+		b.set(func(op crashfs.Op) error {
+			if op.Kind == crashfs.OpWrite && strings.HasSuffix(op.Path, ".log") {
 				<-release
 				return syscall.EIO
 			}
@@ -226,12 +226,12 @@ func TestGroupFailsDuringSnapshot(t *testing.T) {
 func TestGroupFailureIsNotLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b breaker
-		rep := openReplica(t, vfs.NewErrors(newMem(t), b.inject))
+		rep := openReplica(t, crashfs.NewErrors(newMem(t), b.inject))
 		for range 3 {
 			rep.mustPut(10)
 			release := make(chan struct{})
-			b.set(func(op vfs.Op) error {
-				if op.Kind == vfs.OpRename && op.New == "/node/replica/"+manifestName {
+			b.set(func(op crashfs.Op) error {
+				if op.Kind == crashfs.OpRename && op.New == "/node/replica/"+manifestName {
 					<-release
 				}
 				return nil
@@ -263,17 +263,17 @@ func TestGroupCannotReadAtStart(t *testing.T) {
 		for range 10 {
 			rep.mustPut(10)
 		}
-		killed := mem.CrashClone(vfs.KeepAll, nil)
+		killed := mem.CrashClone(crashfs.KeepAll, nil)
 		rep.close()
 
 		var b breaker
-		fsys := vfs.NewErrors(killed, b.inject)
+		fsys := crashfs.NewErrors(killed, b.inject)
 		for _, kind := range []string{".log", "journal"} {
 			node, err := OpenNode(NodeConfig{FS: fsys, Dir: "/node", Logger: quiet})
 			if err != nil {
 				t.Fatal(err)
 			}
-			m := &breakAtRestore{recorder: newRecorder(t), then: func() { b.set(failing(vfs.OpRead, kind, syscall.EIO)) }}
+			m := &breakAtRestore{recorder: newRecorder(t), then: func() { b.set(failing(crashfs.OpRead, kind, syscall.EIO)) }}
 			g, err := node.OpenGroup(context.Background(), GroupConfig{
 				ID: testGroup(1), Dir: "/node/replica", ServerID: "1-1", Machine: m, Logger: quiet,
 			})
@@ -338,9 +338,9 @@ func (refusing) Restore([]byte) (uint64, error) { return 0, errTest }
 
 // A replica that took part in votes and has lost what it knew is not started.
 func TestGroupLost(t *testing.T) {
-	for name, lose := range map[string]func(*vfs.Mem) error{
-		"directory": func(m *vfs.Mem) error { return m.RemoveAll("/node/replica") },
-		"log": func(m *vfs.Mem) error {
+	for name, lose := range map[string]func(*crashfs.Mem) error{
+		"directory": func(m *crashfs.Mem) error { return m.RemoveAll("/node/replica") },
+		"log": func(m *crashfs.Mem) error {
 			names, err := m.List("/node/replica")
 			for _, n := range names {
 				if n != manifestName {
@@ -349,7 +349,7 @@ func TestGroupLost(t *testing.T) {
 			}
 			return err
 		},
-		"all in it": func(m *vfs.Mem) error {
+		"all in it": func(m *crashfs.Mem) error {
 			return errors.Join(m.RemoveAll("/node/replica"), m.MkdirAll("/node/replica"))
 		},
 	} {
@@ -436,9 +436,9 @@ func TestGroupVotesFail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b breaker
 		mem := newMem(t)
-		rep := openReplica(t, vfs.NewErrors(mem, b.inject))
+		rep := openReplica(t, crashfs.NewErrors(mem, b.inject))
 		rep.mustPut(10)
-		b.set(failing(vfs.OpSync, "votes", syscall.EIO))
+		b.set(failing(crashfs.OpSync, "votes", syscall.EIO))
 		if err := rep.node.Votes().set(voteKey{testGroup(2), 1}, testVote(2)); !errors.Is(err, syscall.EIO) {
 			t.Fatal(err)
 		}
@@ -446,8 +446,8 @@ func TestGroupVotesFail(t *testing.T) {
 		_, s := rep.instance()
 		rep.group.fail(s, errTest)
 		rep.awaitOffline()
-		b.set(func(op vfs.Op) error {
-			if strings.Contains(op.Path, "votes") && op.Kind != vfs.OpRead {
+		b.set(func(op crashfs.Op) error {
+			if strings.Contains(op.Path, "votes") && op.Kind != crashfs.OpRead {
 				return syscall.EIO
 			}
 			return nil
@@ -473,8 +473,8 @@ func TestGroupErrorAtAnyOperation(t *testing.T) {
 			at, cause := int64(rng.IntN(400)), []error{syscall.EIO, syscall.ENOSPC}[rng.IntN(2)]
 			var count atomic.Int64
 			var open atomic.Bool
-			fsys := vfs.NewErrors(mem, func(op vfs.Op) error {
-				if !open.Load() || op.Kind == vfs.OpClose || count.Add(1) != at {
+			fsys := crashfs.NewErrors(mem, func(op crashfs.Op) error {
+				if !open.Load() || op.Kind == crashfs.OpClose || count.Add(1) != at {
 					return nil
 				}
 				return cause
@@ -519,8 +519,8 @@ func TestGroupErrorsDisturbNoOther(t *testing.T) {
 				terms[g.id] = node.parts[g.id].awaitLeading()
 			}
 			dir := fmt.Sprintf("-%d/", c.groups[0].id.Partition)
-			kind := []vfs.OpKind{vfs.OpWrite, vfs.OpSync, vfs.OpCreate, vfs.OpRename}[rng.IntN(4)]
-			node.disk.set(func(op vfs.Op) error {
+			kind := []crashfs.OpKind{crashfs.OpWrite, crashfs.OpSync, crashfs.OpCreate, crashfs.OpRename}[rng.IntN(4)]
+			node.disk.set(func(op crashfs.Op) error {
 				if op.Kind == kind && strings.Contains(op.Path+"/", dir) {
 					return syscall.EIO
 				}
@@ -570,10 +570,10 @@ func TestGroupErrorsDisturbNoOther(t *testing.T) {
 func TestGroupCloseOffline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b breaker
-		rep := openReplica(t, vfs.NewErrors(newMem(t), b.inject))
+		rep := openReplica(t, crashfs.NewErrors(newMem(t), b.inject))
 		rep.mustPut(10)
-		b.set(func(op vfs.Op) error {
-			if op.Kind == vfs.OpWrite {
+		b.set(func(op crashfs.Op) error {
+			if op.Kind == crashfs.OpWrite {
 				return syscall.EIO
 			}
 			return nil

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 // What a relaxed topic has acknowledged stays when its instance starts anew
@@ -25,12 +25,12 @@ func TestFlushBeforeARestart(t *testing.T) {
 			rep.group.fail(s, errTest)
 		},
 		"after a failed mark": func(rep *testReplica, b *breaker) {
-			b.set(failing(vfs.OpWrite, "mark", syscall.EIO))
+			b.set(failing(crashfs.OpWrite, "mark", syscall.EIO))
 			time.Sleep(2 * time.Second)
 			b.clear()
 		},
 		"after a failed write": func(rep *testReplica, b *breaker) {
-			b.set(failing(vfs.OpWrite, ".log", syscall.ENOSPC))
+			b.set(failing(crashfs.OpWrite, ".log", syscall.ENOSPC))
 			if _, err := rep.put(10); err == nil {
 				rep.t.Error("a write that failed is acknowledged")
 			}
@@ -40,7 +40,7 @@ func TestFlushBeforeARestart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var b breaker
-				rep := openReplica(t, vfs.NewErrors(newMem(t), b.inject), withFlush(FlushPolicy{Messages: 1000}))
+				rep := openReplica(t, crashfs.NewErrors(newMem(t), b.inject), withFlush(FlushPolicy{Messages: 1000}))
 				defer rep.close()
 				for range 20 {
 					rep.mustPut(10)
@@ -70,8 +70,8 @@ func TestFlushWhenOneReplicaIsLeft(t *testing.T) {
 		p := c.nodes[c.leader(id)]
 		rep := p.parts[id]
 		written := make(chan struct{})
-		p.disk.set(func(op vfs.Op) error {
-			if op.Kind == vfs.OpRename && op.New == rep.group.cfg.Dir+"/"+manifestName {
+		p.disk.set(func(op crashfs.Op) error {
+			if op.Kind == crashfs.OpRename && op.New == rep.group.cfg.Dir+"/"+manifestName {
 				<-written
 			}
 			return nil
@@ -177,22 +177,22 @@ func TestNodeWritesFirstMark(t *testing.T) {
 func TestNodeWritesMarks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem := newMem(t)
-		fsys := vfs.NewErrors(mem, func(vfs.Op) error { return nil })
+		fsys := crashfs.NewErrors(mem, func(crashfs.Op) error { return nil })
 		rep := openReplica(t, fsys)
 		rep.mustPut(10)
 		time.Sleep(markInterval + time.Millisecond)
 		synctest.Wait()
-		writes := fsys.Count(vfs.OpWrite)
+		writes := fsys.Count(crashfs.OpWrite)
 		time.Sleep(10 * markInterval)
 		synctest.Wait()
-		if n := fsys.Count(vfs.OpWrite) - writes; n != 0 {
+		if n := fsys.Count(crashfs.OpWrite) - writes; n != 0 {
 			t.Errorf("%d writes while idle", n)
 		}
 		rep.mustPut(10)
-		writes = fsys.Count(vfs.OpWrite)
+		writes = fsys.Count(crashfs.OpWrite)
 		time.Sleep(markInterval + time.Millisecond)
 		synctest.Wait()
-		if n := fsys.Count(vfs.OpWrite) - writes; n != 1 {
+		if n := fsys.Count(crashfs.OpWrite) - writes; n != 1 {
 			t.Errorf("%d writes of a mark, want 1", n)
 		}
 		rep.close()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
@@ -27,7 +28,7 @@ func TestForceReplica(t *testing.T) {
 		want := rep.requests()
 		rep.close()
 		calls := 0
-		fsys := vfs.NewErrors(mem, func(op vfs.Op) error {
+		fsys := crashfs.NewErrors(mem, func(op crashfs.Op) error {
 			if calls++; calls == fail {
 				return errInjected
 			}
@@ -42,7 +43,7 @@ func TestForceReplica(t *testing.T) {
 		if done && err != nil {
 			t.Fatalf("nothing was injected: %v", err)
 		}
-		after := mem.CrashClone(vfs.DropAll, nil)
+		after := mem.CrashClone(crashfs.DropAll, nil)
 		if node, err = OpenNode(NodeConfig{FS: after, Dir: "/node", Logger: quiet}); err != nil {
 			t.Fatalf("call %d: %v", fail, err)
 		}

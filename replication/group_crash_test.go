@@ -6,15 +6,15 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
-	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
 )
 
 // groupCrash is what a crash left, and what was acknowledged before it.
 type groupCrash struct {
 	at    string
-	fs    *vfs.Mem
+	fs    *crashfs.Mem
 	acked []applied
 }
 
@@ -54,10 +54,10 @@ func crashRun(t *testing.T, seed uint64, configs ...testConfig) (count, looked i
 	var mu sync.Mutex // of what follows
 	var acked []applied
 	var crashes []groupCrash
-	fsys := vfs.NewErrors(mem, func(op vfs.Op) error {
+	fsys := crashfs.NewErrors(mem, func(op crashfs.Op) error {
 		mu.Lock()
 		defer mu.Unlock()
-		if op.Kind == vfs.OpRead || len(crashes) >= 12 || rng.IntN(20) != 0 {
+		if op.Kind == crashfs.OpRead || len(crashes) >= 12 || rng.IntN(20) != 0 {
 			return nil
 		}
 		mode := crashModes[rng.IntN(len(crashModes))]
@@ -143,11 +143,11 @@ func TestGroupRelaxedCrashes(t *testing.T) {
 		mem := newMem(t)
 		var mu sync.Mutex // of crashes and rng
 		var crashes []groupCrash
-		rep := openReplica(t, vfs.NewErrors(mem, func(op vfs.Op) error {
+		rep := openReplica(t, crashfs.NewErrors(mem, func(op crashfs.Op) error {
 			mu.Lock()
 			defer mu.Unlock()
 			// Snapshots are what may know too much.
-			often := op.Kind == vfs.OpSyncDir || op.Kind == vfs.OpRename
+			often := op.Kind == crashfs.OpSyncDir || op.Kind == crashfs.OpRename
 			if len(crashes) < 20 && (often || rng.IntN(20) == 0) {
 				crashes = append(crashes, groupCrash{
 					at: fmt.Sprintf("seed %d: before operation %d (%v %s)", seed, op.Seq, op.Kind, op.Path),

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 func TestGroupStoresAppliesAndAnswersInOrder(t *testing.T) {
@@ -45,11 +45,11 @@ func TestGroupStoresAppliesAndAnswersInOrder(t *testing.T) {
 // at once.
 func TestGroupConcurrentProposers(t *testing.T) {
 	const proposers, each = 16, 200
-	fsys := vfs.NewErrors(newMem(t), func(vfs.Op) error { return nil })
+	fsys := crashfs.NewErrors(newMem(t), func(crashfs.Op) error { return nil })
 	rep := openReplica(t, fsys)
 	defer rep.close()
 	term := rep.awaitLeading()
-	syncs := fsys.Count(vfs.OpSync)
+	syncs := fsys.Count(crashfs.OpSync)
 	var wg sync.WaitGroup
 	for p := range proposers {
 		wg.Go(func() {
@@ -78,7 +78,7 @@ func TestGroupConcurrentProposers(t *testing.T) {
 		}
 		last[p] = a.id
 	}
-	if n := fsys.Count(vfs.OpSync) - syncs; n >= proposers*each/4 {
+	if n := fsys.Count(crashfs.OpSync) - syncs; n >= proposers*each/4 {
 		t.Errorf("%d entries cost %d syncs", proposers*each, n)
 	}
 }
@@ -86,13 +86,13 @@ func TestGroupConcurrentProposers(t *testing.T) {
 // While one sync runs everything gathers, and goes with few more.
 func TestGroupCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		gate := vfs.NewGate(func(op vfs.Op) bool { return op.Kind == vfs.OpSync })
+		gate := crashfs.NewGate(func(op crashfs.Op) bool { return op.Kind == crashfs.OpSync })
 		gate.Open()
-		fsys := vfs.NewErrors(newMem(t), gate.Inject)
+		fsys := crashfs.NewErrors(newMem(t), gate.Inject)
 		rep := openReplica(t, fsys)
 		rep.mustPut(10)
 		synctest.Wait()
-		syncs := fsys.Count(vfs.OpSync)
+		syncs := fsys.Count(crashfs.OpSync)
 		gate.Shut()
 		term := rep.awaitLeading()
 		var asks []*ask
@@ -113,7 +113,7 @@ func TestGroupCommit(t *testing.T) {
 		for _, a := range asks {
 			<-a.done
 		}
-		if n := fsys.Count(vfs.OpSync) - syncs; n > 3 {
+		if n := fsys.Count(crashfs.OpSync) - syncs; n > 3 {
 			t.Errorf("%d syncs for 100 entries", n)
 		}
 		rep.close()
@@ -166,14 +166,14 @@ func TestGroupStartsWithFewReads(t *testing.T) {
 		}
 		<-last.done
 		rep.group.writeMark() // the log itself checks what is behind it
-		fsys := vfs.NewErrors(mem.CrashClone(vfs.KeepAll, nil), func(vfs.Op) error { return nil })
+		fsys := crashfs.NewErrors(mem.CrashClone(crashfs.KeepAll, nil), func(crashfs.Op) error { return nil })
 		rep.close()
 		rep = openReplica(t, fsys)
 		rep.awaitLeading()
 		if n := len(rep.requests()); n != c.entries {
 			t.Fatalf("%d entries are there, want %d", n, c.entries)
 		}
-		if n := fsys.Count(vfs.OpRead); n > c.most {
+		if n := fsys.Count(crashfs.OpRead); n > c.most {
 			t.Errorf("%d reads for %d entries of %d bytes", n, c.entries, c.bytes)
 		}
 		rep.close()
@@ -216,7 +216,7 @@ func TestGroupRelaxedSnapshotIsDurable(t *testing.T) {
 		if rep.group.snapshotIndex.Load() == 0 || rep.nextID != 11 {
 			t.Fatal("there was no snapshot")
 		}
-		crashed := mem.CrashClone(vfs.DropAll, nil)
+		crashed := mem.CrashClone(crashfs.DropAll, nil)
 		rep.close()
 		after := openReplica(t, crashed)
 		after.awaitLeading()
@@ -255,10 +255,10 @@ func TestGroupSnapshotsAtRolls(t *testing.T) {
 
 // fullSegments opens a replica with five full segments, which no snapshot covers. It writes none
 // while noManifest is true.
-func fullSegments(t *testing.T, mem *vfs.Mem) (rep *testReplica, noManifest *atomic.Bool) {
+func fullSegments(t *testing.T, mem *crashfs.Mem) (rep *testReplica, noManifest *atomic.Bool) {
 	noManifest = new(atomic.Bool)
-	fsys := vfs.NewErrors(mem, func(op vfs.Op) error {
-		if noManifest.Load() && op.Kind == vfs.OpRename && op.New == "/node/replica/"+manifestName {
+	fsys := crashfs.NewErrors(mem, func(op crashfs.Op) error {
+		if noManifest.Load() && op.Kind == crashfs.OpRename && op.New == "/node/replica/"+manifestName {
 			return errTest
 		}
 		return nil
@@ -457,9 +457,9 @@ func TestGroupVoidsStaleProposals(t *testing.T) {
 // void entries, and nothing blocks.
 func TestGroupStaleChannel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		gate := vfs.NewGate(func(op vfs.Op) bool { return op.Kind == vfs.OpSync })
+		gate := crashfs.NewGate(func(op crashfs.Op) bool { return op.Kind == crashfs.OpSync })
 		gate.Open()
-		rep := openReplica(t, vfs.NewErrors(newMem(t), gate.Inject))
+		rep := openReplica(t, crashfs.NewErrors(newMem(t), gate.Inject))
 		term := rep.awaitLeading()
 		synctest.Wait()
 		gate.Shut()

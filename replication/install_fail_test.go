@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/log"
 )
 
@@ -83,7 +83,7 @@ func TestInstallGoesOnAfterARestart(t *testing.T) {
 			}
 			p.follower.close()
 			if restarts%2 == 1 {
-				p.mem = p.mem.Crash(vfs.DropAll, nil)
+				p.mem = p.mem.Crash(crashfs.DropAll, nil)
 			}
 			p.follower = openFollower(t, p.mem, p.src)
 		}
@@ -184,16 +184,16 @@ func TestInstallOverADivergedLog(t *testing.T) {
 // stepFS crashes a file system before its call number n below a directory, and
 // says how many there were.
 type stepFS struct {
-	mem   *vfs.Mem
+	mem   *crashfs.Mem
 	n     int64
-	mode  vfs.CrashMode
+	mode  crashfs.CrashMode
 	rng   *rand.Rand
 	calls atomic.Int64
-	after *vfs.Mem
+	after *crashfs.Mem
 }
 
-func (s *stepFS) inject(op vfs.Op) error {
-	if op.Kind == vfs.OpRead || op.Kind == vfs.OpStat || op.Kind == vfs.OpOpen || op.Kind == vfs.OpSize || op.Kind == vfs.OpList {
+func (s *stepFS) inject(op crashfs.Op) error {
+	if op.Kind == crashfs.OpRead || op.Kind == crashfs.OpStat || op.Kind == crashfs.OpOpen || op.Kind == crashfs.OpSize || op.Kind == crashfs.OpList {
 		return nil
 	}
 	if s.calls.Add(1) == s.n {
@@ -205,7 +205,7 @@ func (s *stepFS) inject(op vfs.Op) error {
 // A crash at any call, while segments are fetched and put in place, leaves the
 // old replica or the new one.
 func TestInstallCrashes(t *testing.T) {
-	for mode, seed := range map[vfs.CrashMode]uint64{vfs.DropAll: 1, vfs.KeepAll: 2, vfs.Random: 3} {
+	for mode, seed := range map[crashfs.CrashMode]uint64{crashfs.DropAll: 1, crashfs.KeepAll: 2, crashfs.Random: 3} {
 		for n, more := int64(1), true; more; n++ {
 			synctest.Test(t, func(t *testing.T) { more = installCrash(t, mode, seed, n) })
 		}
@@ -213,7 +213,7 @@ func TestInstallCrashes(t *testing.T) {
 }
 
 // installCrash crashes before call n of a second install; false: there was none.
-func installCrash(t *testing.T, mode vfs.CrashMode, seed uint64, n int64) bool {
+func installCrash(t *testing.T, mode crashfs.CrashMode, seed uint64, n int64) bool {
 	p := newInstallPair(t, rand.New(rand.NewPCG(seed, 6)), 30)
 	p.install(t)
 	old, oldTerm := currentLog(p.follower).Last()
@@ -221,7 +221,7 @@ func installCrash(t *testing.T, mode vfs.CrashMode, seed uint64, n int64) bool {
 	p.leader.write(rand.New(rand.NewPCG(seed, 7)), 20)
 	p.leader.drop(p.leader.recorder.log.EndOffset() / 2)
 	steps := &stepFS{mem: p.mem, mode: mode, rng: rand.New(rand.NewPCG(seed, uint64(n)))}
-	p.follower = openFollower(t, vfs.NewErrors(p.mem, steps.inject), p.src)
+	p.follower = openFollower(t, crashfs.NewErrors(p.mem, steps.inject), p.src)
 	synctest.Wait()
 	steps.n = steps.calls.Load() + n
 	p.install(t)
@@ -260,8 +260,8 @@ func TestInstallOnAFailingDisk(t *testing.T) {
 		defer p.close()
 		p.follower.close()
 		var fail atomic.Int64
-		fsys := vfs.NewErrors(p.mem, func(op vfs.Op) error {
-			moved := op.Kind == vfs.OpRename && filepath.Base(filepath.Dir(op.Path)) == installDir && filepath.Dir(op.New) == "/node/replica"
+		fsys := crashfs.NewErrors(p.mem, func(op crashfs.Op) error {
+			moved := op.Kind == crashfs.OpRename && filepath.Base(filepath.Dir(op.Path)) == installDir && filepath.Dir(op.New) == "/node/replica"
 			if moved && fail.Add(-1) >= 0 {
 				return errTest
 			}

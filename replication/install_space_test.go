@@ -10,20 +10,20 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/log"
 )
 
 // smallDisk is a disk of 10 MB, of which the node keeps half a megabyte.
 type smallDisk struct {
-	*vfs.DiskBudget
+	*crashfs.DiskBudget
 	room *log.DiskReserve
 }
 
 const smallDiskKept = 500_000
 
 func newSmallDisk(free int64) *smallDisk {
-	d := &smallDisk{DiskBudget: vfs.NewDiskBudget(free)}
+	d := &smallDisk{DiskBudget: crashfs.NewDiskBudget(free)}
 	d.room = log.NewDiskReserve(func() (int64, int64, error) { return 20 * smallDiskKept, d.Left(), nil })
 	return d
 }
@@ -40,7 +40,7 @@ func newRoomyPair(t *testing.T, d *smallDisk) *installPair {
 	}
 	p.leader.drop(p.leader.recorder.log.EndOffset() / 20)
 	p.src.fetched.Store(0)
-	p.follower = openFollowerOn(t, vfs.NewErrors(p.mem, d.Inject), d.room, p.src)
+	p.follower = openFollowerOn(t, crashfs.NewErrors(p.mem, d.Inject), d.room, p.src)
 	return p
 }
 
@@ -200,7 +200,7 @@ func TestInstallGoesOnWithLittleRoom(t *testing.T) {
 		p.src.onPart = nil
 		fetched := p.src.fetched.Load()
 		d.Add(4*smallDiskKept + 1<<20 - d.Left()) // too little for all of it
-		p.follower = openFollowerOn(t, vfs.NewErrors(p.mem, d.Inject), d.room, p.src)
+		p.follower = openFollowerOn(t, crashfs.NewErrors(p.mem, d.Inject), d.room, p.src)
 		if !p.ask(time.Minute) {
 			t.Fatal("it is not fetched, and there is room for the rest")
 		}

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol/record"
@@ -218,7 +219,7 @@ func readBatches(t testing.TB, l *log.Log, from, end int64) []byte {
 type installPair struct {
 	leader, follower *testReplica
 	src              *directSource
-	mem              *vfs.Mem // the follower's
+	mem              *crashfs.Mem // the follower's
 }
 
 func newInstallPair(t testing.TB, rng *rand.Rand, entries int) *installPair {

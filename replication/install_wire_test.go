@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/log"
 )
 
@@ -67,7 +67,7 @@ func FuzzPlan(f *testing.F) {
 		if err != nil || !reflect.DeepEqual(again, p) {
 			t.Fatalf("%+v comes back as %+v, %v", p, again, err)
 		}
-		mem := vfs.NewMem(vfs.MemOptions{})
+		mem := crashfs.NewMem(crashfs.MemOptions{})
 		im, err := log.NewImport("/log/install", log.Config{FS: mem}, p.log)
 		if err != nil {
 			return

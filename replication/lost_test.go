@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 // A replica counts for what it has acknowledged, also where it never voted. When
@@ -80,7 +80,7 @@ func TestClusterSnapshotOfWhatOthersLost(t *testing.T) {
 		last, _, _ := kept.Last()
 		c.until(time.Second, "a snapshot", func() bool { return kept.snapshotIndex.Load() == last })
 		for node := range int32(3) {
-			disk := c.disks[node+1].Crash(vfs.DropAll, rand.New(rand.NewPCG(1, 1)))
+			disk := c.disks[node+1].Crash(crashfs.DropAll, rand.New(rand.NewPCG(1, 1)))
 			c.kill(node+1, true)
 			c.disks[node+1] = disk
 		}

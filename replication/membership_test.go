@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 // aim has all replicas of a group work towards others.
@@ -44,7 +44,7 @@ func TestClusterMovesAwayFromItsLeader(t *testing.T) {
 		id := c.oneGroup(5)
 		c.put(id)
 		c.awaitSynced(time.Second)
-		c.nodes[2].disk.set(failing(vfs.OpWrite, ".log", errTest))
+		c.nodes[2].disk.set(failing(crashfs.OpWrite, ".log", errTest))
 		group := c.nodes[1].parts[id].group
 		c.until(5*time.Second, "node 2 is behind", func() bool {
 			c.put(id)

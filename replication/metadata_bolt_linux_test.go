@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/disktest"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
@@ -35,7 +36,7 @@ func TestMetadataFileOnADiskThatFails(t *testing.T) {
 			defer b.Close()
 			return b.StoreLog(&raft.Log{Index: 1, Term: 1, Data: []byte("x")})
 		}
-		err := makeBolt(vfs.NewErrors(vfs.OS, func(op vfs.Op) error {
+		err := makeBolt(crashfs.NewErrors(vfs.OS, func(op crashfs.Op) error {
 			if op.Seq != call {
 				return nil
 			}

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
@@ -25,8 +26,8 @@ func TestMetadataFileHasADurableName(t *testing.T) {
 			}
 		}
 		var calls []string
-		err := makeBolt(vfs.NewErrors(vfs.OS, func(op vfs.Op) error {
-			if op.Kind != vfs.OpStat {
+		err := makeBolt(crashfs.NewErrors(vfs.OS, func(op crashfs.Op) error {
+			if op.Kind != crashfs.OpStat {
 				calls = append(calls, op.Kind.String()+" "+filepath.Base(op.Path))
 			}
 			return nil
@@ -49,7 +50,7 @@ func TestMetadataFileHasADurableName(t *testing.T) {
 			t.Errorf("it ends with entry %d: %v", last, err)
 		}
 		b.Close()
-		if err := makeBolt(vfs.NewErrors(vfs.OS, vfs.Fail(vfs.OpSyncDir, 1, syscall.EIO)), path); !errors.Is(err, syscall.EIO) {
+		if err := makeBolt(crashfs.NewErrors(vfs.OS, crashfs.Fail(crashfs.OpSyncDir, 1, syscall.EIO)), path); !errors.Is(err, syscall.EIO) {
 			t.Errorf("a name that is not durable: %v", err)
 		}
 	}

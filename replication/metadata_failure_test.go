@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 // A majority is gone for good: one node goes on with what it has, as one of the
@@ -29,7 +29,7 @@ func TestMetadataRecover(t *testing.T) {
 		}
 		c.nodes[1].kill()
 		c.nodes[2].stop()
-		survivor.fs = survivor.fs.Crash(vfs.DropAll, nil)
+		survivor.fs = survivor.fs.Crash(crashfs.DropAll, nil)
 		if err := RecoverMetadata(RecoverConfig{FS: survivor.fs, Dir: "/node/metadata", NodeID: 3}); err != nil {
 			t.Fatal(err)
 		}
@@ -75,8 +75,8 @@ func TestMetadataClusterDisksFail(t *testing.T) {
 			failing := c.nodes[(leader.id+int32(round))%3+1]
 			failing.stop()
 			var broken atomic.Bool
-			failing.faults = func(op vfs.Op) error {
-				if broken.Load() && (op.Kind == vfs.OpWrite || op.Kind == vfs.OpSync) {
+			failing.faults = func(op crashfs.Op) error {
+				if broken.Load() && (op.Kind == crashfs.OpWrite || op.Kind == crashfs.OpSync) {
 					return syscall.ENOSPC
 				}
 				return nil
@@ -120,7 +120,7 @@ func TestMetadataLeadersDiskHangs(t *testing.T) {
 	inMetaCluster(t, 3, func(t *testing.T, c *metaCluster) {
 		leader := c.leader(c.all()...)
 		leader.stop()
-		gate := vfs.NewGate(func(op vfs.Op) bool { return op.Kind == vfs.OpSync })
+		gate := crashfs.NewGate(func(op crashfs.Op) bool { return op.Kind == crashfs.OpSync })
 		gate.Open()
 		leader.faults = gate.Inject
 		leader.start(false)

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/simnet"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -98,11 +99,11 @@ type metaCluster struct {
 type metaNode struct {
 	c       *metaCluster
 	id      int32
-	fs      *vfs.Mem
+	fs      *crashfs.Mem
 	osDir   string // not empty: of the operating system, in place of fs
 	running bool
 	logger  *safeLog // nil: nobody listens
-	faults  func(vfs.Op) error
+	faults  func(crashfs.Op) error
 
 	mesh    *peer.Mesh
 	node    *Node
@@ -172,7 +173,7 @@ func (n *metaNode) start(bootstrap bool) {
 		logger = slog.New(slog.NewTextHandler(n.logger, nil))
 	}
 	if n.faults != nil {
-		fsys = vfs.NewErrors(n.fs, n.faults)
+		fsys = crashfs.NewErrors(n.fs, n.faults)
 	}
 	if n.osDir != "" {
 		fsys, dir = vfs.OS, n.osDir
@@ -216,7 +217,7 @@ func (n *metaNode) stop() {
 // kill ends the process as a loss of power does.
 func (n *metaNode) kill() {
 	old := n.fs
-	n.fs = old.Crash(vfs.Random, n.c.rng)
+	n.fs = old.Crash(crashfs.Random, n.c.rng)
 	n.c.net.Host(int(n.id)).Stop(false)
 	n.stop()
 }

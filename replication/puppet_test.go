@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/protocol/record"
 	"github.com/fanfold/fanfold/replication/internal/codec"
 	"github.com/fanfold/fanfold/replication/internal/election"
@@ -145,7 +145,7 @@ func TestContactOnAFailingDisk(t *testing.T) {
 		if rpc := <-p.trans.consumer; rpc.Command.(*raft.RequestPreVoteRequest).Term != term+1 {
 			t.Fatalf("it asks for %+v", rpc.Command)
 		}
-		disk.set(failing(vfs.OpSync, "votes", syscall.EIO))
+		disk.set(failing(crashfs.OpSync, "votes", syscall.EIO))
 		if err := rep.node.Votes().set(voteKey{GroupID: testGroup(2)}, vote{term: 2}); err == nil {
 			t.Fatal("another group's vote is written")
 		}
@@ -166,7 +166,7 @@ func TestHeartbeatLowersNoTerm(t *testing.T) {
 		if !p.append(raft.AppendEntriesRequest{Term: term, PrevLogEntry: 1, PrevLogTerm: 1, Entries: commands(term, 2, 2)}) {
 			t.Fatal("the leader is not followed")
 		}
-		gate := vfs.NewGate(func(op vfs.Op) bool { return op.Kind == vfs.OpSync && strings.Contains(op.Path, "votes") })
+		gate := crashfs.NewGate(func(op crashfs.Op) bool { return op.Kind == crashfs.OpSync && strings.Contains(op.Path, "votes") })
 		gate.Shut()
 		disk.set(gate.Inject)
 		// Nothing is heard of the leader, and others would vote for this replica.
@@ -197,10 +197,10 @@ func TestHeartbeatLowersNoTerm(t *testing.T) {
 // that is its leader's. raft would panic over the error, or go on with a last entry
 // that is not its log's.
 func TestFollowersDiskFails(t *testing.T) {
-	for name, fail := range map[string]func(vfs.Op) error{
-		"when it cuts another leader's tail":  failing(vfs.OpSync, "journal", errTest),
-		"when it writes behind what it kept":  failing(vfs.OpWrite, ".log", errTest),
-		"when it notes the new leader's term": failing(vfs.OpSync, "votes", errTest),
+	for name, fail := range map[string]func(crashfs.Op) error{
+		"when it cuts another leader's tail":  failing(crashfs.OpSync, "journal", errTest),
+		"when it writes behind what it kept":  failing(crashfs.OpWrite, ".log", errTest),
+		"when it notes the new leader's term": failing(crashfs.OpSync, "votes", errTest),
 	} {
 		t.Run(name, func(t *testing.T) {
 			withPuppet(t, func(t *testing.T, p *puppet, rep *testReplica, disk *breaker) {

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 // restart has a replica fail once, and waits until it is back.
@@ -112,8 +112,8 @@ func TestClusterFirstMarkWhileStartedAnew(t *testing.T) {
 		p := c.nodes[c.leader(id)]
 		group := p.parts[id].group
 		time.Sleep(800*time.Millisecond - time.Since(began))
-		p.disk.set(func(op vfs.Op) error {
-			if op.Kind == vfs.OpOpen && filepath.Base(op.Path) == "journal" {
+		p.disk.set(func(op crashfs.Op) error {
+			if op.Kind == crashfs.OpOpen && filepath.Base(op.Path) == "journal" {
 				time.Sleep(300 * time.Millisecond)
 			}
 			return nil

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/log"
 )
 
@@ -79,8 +79,8 @@ func TestSettledGroupCrashes(t *testing.T) {
 			rng, crashes := rand.New(rand.NewPCG(seed, 5)), rand.New(rand.NewPCG(seed, 6))
 			mem := newMem(t)
 			var crashIn atomic.Int64
-			var after *vfs.Mem
-			fsys := vfs.NewErrors(mem, func(op vfs.Op) error {
+			var after *crashfs.Mem
+			fsys := crashfs.NewErrors(mem, func(op crashfs.Op) error {
 				if crashIn.Load() > 0 && crashIn.Add(-1) == 0 {
 					after = mem.CrashClone(crashModes[crashes.IntN(len(crashModes))], crashes)
 				}
@@ -175,8 +175,8 @@ func TestRestartWithoutEntries(t *testing.T) {
 func TestCompactionThatFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var broken atomic.Pointer[string]
-		fsys := vfs.NewErrors(newMem(t), func(op vfs.Op) error {
-			if suffix := broken.Load(); suffix != nil && op.Kind == vfs.OpWrite && strings.HasSuffix(op.Path, *suffix) {
+		fsys := crashfs.NewErrors(newMem(t), func(op crashfs.Op) error {
+			if suffix := broken.Load(); suffix != nil && op.Kind == crashfs.OpWrite && strings.HasSuffix(op.Path, *suffix) {
 				return syscall.ENOSPC
 			}
 			return nil
@@ -219,8 +219,8 @@ func TestCompactionThatFails(t *testing.T) {
 func TestRestartEndsACompaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var broken atomic.Bool
-		fsys := vfs.NewErrors(newMem(t), func(op vfs.Op) error {
-			if broken.Load() && op.Kind == vfs.OpWrite && strings.HasSuffix(op.Path, ".log") {
+		fsys := crashfs.NewErrors(newMem(t), func(op crashfs.Op) error {
+			if broken.Load() && op.Kind == crashfs.OpWrite && strings.HasSuffix(op.Path, ".log") {
 				return syscall.EIO
 			}
 			return nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
 )
@@ -91,11 +92,11 @@ func TestManifestCrash(t *testing.T) {
 	mem := newMem(t)
 	saved := uint64(0)
 	type crash struct {
-		fs    *vfs.Mem
+		fs    *crashfs.Mem
 		saved uint64
 	}
 	var crashes []crash
-	fsys := vfs.NewErrors(mem, func(op vfs.Op) error {
+	fsys := crashfs.NewErrors(mem, func(op crashfs.Op) error {
 		for i, mode := range crashModes {
 			crashes = append(crashes, crash{mem.CrashClone(mode, rand.New(rand.NewPCG(uint64(op.Seq), uint64(i)))), saved})
 		}

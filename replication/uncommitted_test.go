@@ -11,16 +11,16 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/protocol"
 )
 
 // withoutCommits runs f with a group of nodes 1 and 2 that node 1 leads, and can
 // not commit while the gate is shut: the other one's disk hangs. Another group is
 // on node 1 alone.
-func withoutCommits(t *testing.T, f func(c *testCluster, rep *testReplica, gate *vfs.Gate)) {
+func withoutCommits(t *testing.T, f func(c *testCluster, rep *testReplica, gate *crashfs.Gate)) {
 	inCluster(t, 2, func(t *testing.T, c *testCluster) {
-		gate := vfs.NewGate(func(op vfs.Op) bool { return op.Kind == vfs.OpSync && strings.Contains(op.Path, ".log") })
+		gate := crashfs.NewGate(func(op crashfs.Op) bool { return op.Kind == crashfs.OpSync && strings.Contains(op.Path, ".log") })
 		gate.Open()
 		defer gate.Open()
 		id := c.oneGroup(2)
@@ -36,7 +36,7 @@ func withoutCommits(t *testing.T, f func(c *testCluster, rep *testReplica, gate 
 
 // Raft keeps what a leader proposed until it is committed, but not its bytes.
 func TestClusterUncommittedTakesNoMemory(t *testing.T) {
-	withoutCommits(t, func(c *testCluster, rep *testReplica, gate *vfs.Gate) {
+	withoutCommits(t, func(c *testCluster, rep *testReplica, gate *crashfs.Gate) {
 		gate.Shut()
 		term := rep.awaitLeading()
 		data := batch(t, 500, 1<<20)
@@ -66,7 +66,7 @@ func TestClusterUncommittedTakesNoMemory(t *testing.T) {
 
 // A group that can not commit takes records up to a bound, and those that can go on.
 func TestClusterUncommittedIsBounded(t *testing.T) {
-	withoutCommits(t, func(c *testCluster, rep *testReplica, gate *vfs.Gate) {
+	withoutCommits(t, func(c *testCluster, rep *testReplica, gate *crashfs.Gate) {
 		gate.Shut()
 		term := rep.awaitLeading()
 		var asks []*ask

@@ -13,15 +13,16 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // crashModes are all that a crash may leave.
-var crashModes = []vfs.CrashMode{vfs.DropAll, vfs.KeepAll, vfs.Random}
+var crashModes = []crashfs.CrashMode{crashfs.DropAll, crashfs.KeepAll, crashfs.Random}
 
-func newMem(t testing.TB) *vfs.Mem {
+func newMem(t testing.TB) *crashfs.Mem {
 	t.Helper()
-	mem := vfs.NewMem(vfs.MemOptions{SectorBytes: 64})
+	mem := crashfs.NewMem(crashfs.MemOptions{SectorBytes: 64})
 	if err := mem.MkdirAll("/node"); err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +58,7 @@ func testVote(term uint64) vote {
 // before.
 type voteCrash struct {
 	at    string
-	fs    *vfs.Mem
+	fs    *crashfs.Mem
 	acked map[voteKey]uint64
 }
 
@@ -93,7 +94,7 @@ func TestVotesCrashAtEveryOperation(t *testing.T) {
 	mem := newMem(t)
 	acked, asked := map[voteKey]uint64{}, map[voteKey]uint64{}
 	var crashes []voteCrash
-	watched := vfs.NewErrors(mem, func(op vfs.Op) error {
+	watched := crashfs.NewErrors(mem, func(op crashfs.Op) error {
 		for i, mode := range crashModes {
 			rng := rand.New(rand.NewPCG(uint64(op.Seq), uint64(i)))
 			crashes = append(crashes, voteCrash{
@@ -116,7 +117,7 @@ func TestVotesCrashAtEveryOperation(t *testing.T) {
 	if err := v.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if renames := watched.Count(vfs.OpRename); renames < 3 {
+	if renames := watched.Count(crashfs.OpRename); renames < 3 {
 		t.Fatalf("%d renames: the file was not rewritten under way", renames)
 	}
 	for _, c := range crashes {
@@ -131,8 +132,8 @@ func TestVotesCrashUnderLoad(t *testing.T) {
 	var mu sync.Mutex // of what follows
 	acked, asked := map[voteKey]uint64{}, map[voteKey]uint64{}
 	var crashes []voteCrash
-	watched := vfs.NewErrors(mem, func(op vfs.Op) error {
-		if op.Kind != vfs.OpSync && op.Kind != vfs.OpSyncDir {
+	watched := crashfs.NewErrors(mem, func(op crashfs.Op) error {
+		if op.Kind != crashfs.OpSync && op.Kind != crashfs.OpSyncDir {
 			return nil
 		}
 		mu.Lock()
@@ -141,7 +142,7 @@ func TestVotesCrashUnderLoad(t *testing.T) {
 			rng := rand.New(rand.NewPCG(uint64(op.Seq), 5))
 			crashes = append(crashes, voteCrash{
 				at: fmt.Sprintf("before operation %d (%v %s)", op.Seq, op.Kind, op.Path),
-				fs: mem.CrashClone(vfs.Random, rng), acked: maps.Clone(acked),
+				fs: mem.CrashClone(crashfs.Random, rng), acked: maps.Clone(acked),
 			})
 		}
 		return nil
@@ -179,11 +180,11 @@ func TestVotesCrashUnderLoad(t *testing.T) {
 // again what it has set pays nothing.
 func TestVotesGroupCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		gate := vfs.NewGate(func(op vfs.Op) bool { return op.Kind == vfs.OpSync })
+		gate := crashfs.NewGate(func(op crashfs.Op) bool { return op.Kind == crashfs.OpSync })
 		gate.Open()
-		fsys := vfs.NewErrors(newMem(t), gate.Inject)
+		fsys := crashfs.NewErrors(newMem(t), gate.Inject)
 		v := openVotes(t, fsys)
-		before := fsys.Count(vfs.OpSync)
+		before := fsys.Count(crashfs.OpSync)
 		gate.Shut()
 		const groups = 64
 		var wg sync.WaitGroup
@@ -211,7 +212,7 @@ func TestVotesGroupCommit(t *testing.T) {
 		if err := <-same; err != nil {
 			t.Fatal(err)
 		}
-		if syncs := fsys.Count(vfs.OpSync) - before; syncs != 2 {
+		if syncs := fsys.Count(crashfs.OpSync) - before; syncs != 2 {
 			t.Errorf("%d groups cost %d syncs, want 2", groups, syncs)
 		}
 		for g := range groups {
@@ -219,7 +220,7 @@ func TestVotesGroupCommit(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if syncs := fsys.Count(vfs.OpSync) - before; syncs != 2 {
+		if syncs := fsys.Count(crashfs.OpSync) - before; syncs != 2 {
 			t.Errorf("equal values cost %d syncs", syncs-2)
 		}
 		if err := v.Close(); err != nil {
@@ -323,7 +324,7 @@ func TestVotesRefuses(t *testing.T) {
 
 func TestVotesForget(t *testing.T) {
 	mem := newMem(t)
-	fsys := vfs.NewErrors(mem, func(vfs.Op) error { return nil })
+	fsys := crashfs.NewErrors(mem, func(crashfs.Op) error { return nil })
 	v := openVotes(t, fsys)
 	topic := [16]byte{9}
 	for g := range 3 {
@@ -338,16 +339,16 @@ func TestVotesForget(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if n := fsys.Count(vfs.OpSync); n != syncs {
+		if n := fsys.Count(crashfs.OpSync); n != syncs {
 			t.Errorf("%d syncs, want %d", n, syncs)
 		}
 	}
-	syncs := fsys.Count(vfs.OpSync)
+	syncs := fsys.Count(crashfs.OpSync)
 	forget(syncs, v.Forget(testGroup(2), 2))
 	forget(syncs+1, v.Forget(testGroup(1), 2))
 	forget(syncs+2, v.ForgetTopic(topic))
 	forget(syncs+2, v.ForgetTopic(topic))
-	v = openVotes(t, mem.Crash(vfs.DropAll, nil))
+	v = openVotes(t, mem.Crash(crashfs.DropAll, nil))
 	defer v.Close()
 	want := map[voteKey]vote{testKey(0): testVote(4), testKey(2): testVote(4)}
 	if !maps.Equal(v.mu.votes, want) {
@@ -358,13 +359,13 @@ func TestVotesForget(t *testing.T) {
 // Each operation of a run fails in turn: what was acknowledged is on disk, the
 // file takes nothing more, and works again once it is opened anew.
 func TestVotesErrors(t *testing.T) {
-	for _, cause := range []error{syscall.ENOSPC, syscall.EIO, &vfs.ShortWrite{N: 11, Err: syscall.ENOSPC}} {
+	for _, cause := range []error{syscall.ENOSPC, syscall.EIO, &crashfs.ShortWrite{N: 11, Err: syscall.ENOSPC}} {
 		for n := int64(1); ; n++ {
 			mem := newMem(t)
 			failed := false
-			fsys := vfs.NewErrors(mem, func(op vfs.Op) error {
-				_, short := cause.(*vfs.ShortWrite)
-				if op.Seq != n || op.Kind == vfs.OpClose || (short && op.Kind != vfs.OpWrite) {
+			fsys := crashfs.NewErrors(mem, func(op crashfs.Op) error {
+				_, short := cause.(*crashfs.ShortWrite)
+				if op.Seq != n || op.Kind == crashfs.OpClose || (short && op.Kind != crashfs.OpWrite) {
 					return nil
 				}
 				failed = true
@@ -408,8 +409,8 @@ func TestVotesErrors(t *testing.T) {
 func TestNodeRevivesVotes(t *testing.T) {
 	full := false
 	mem := newMem(t)
-	fsys := vfs.NewErrors(mem, func(op vfs.Op) error {
-		if full && (op.Kind == vfs.OpWrite || op.Kind == vfs.OpSync) {
+	fsys := crashfs.NewErrors(mem, func(op crashfs.Op) error {
+		if full && (op.Kind == crashfs.OpWrite || op.Kind == crashfs.OpSync) {
 			return syscall.ENOSPC
 		}
 		return nil
@@ -443,7 +444,7 @@ func TestNodeRevivesVotes(t *testing.T) {
 	if err := n.Votes().set(id, testVote(6)); err != nil {
 		t.Fatal(err)
 	}
-	after := openVotes(t, mem.CrashClone(vfs.DropAll, nil))
+	after := openVotes(t, mem.CrashClone(crashfs.DropAll, nil))
 	defer after.Close()
 	if vt, _ := after.get(id); vt != testVote(6) {
 		t.Errorf("vote %+v after a crash", vt)
@@ -529,16 +530,16 @@ func FuzzDecodeVote(f *testing.F) {
 func TestReviveOnAHangingDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b breaker
-		n, err := OpenNode(NodeConfig{FS: vfs.NewErrors(newMem(t), b.inject), Dir: "/node", Logger: quiet})
+		n, err := OpenNode(NodeConfig{FS: crashfs.NewErrors(newMem(t), b.inject), Dir: "/node", Logger: quiet})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer n.Close()
-		b.set(failing(vfs.OpSync, "votes", syscall.EIO))
+		b.set(failing(crashfs.OpSync, "votes", syscall.EIO))
 		if err := n.Votes().set(testKey(1), testVote(1)); err == nil {
 			t.Fatal("a vote is written on a failing disk")
 		}
-		gate := vfs.NewGate(func(op vfs.Op) bool { return op.Kind == vfs.OpSync })
+		gate := crashfs.NewGate(func(op crashfs.Op) bool { return op.Kind == crashfs.OpSync })
 		gate.Shut()
 		b.set(gate.Inject)
 		revived := make(chan error, 2)

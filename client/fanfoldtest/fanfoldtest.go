@@ -27,7 +27,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 // Broker is a broker that runs until its test ends.
@@ -79,7 +79,7 @@ func start(t testing.TB) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	fs := vfs.NewMem(vfs.MemOptions{})
+	fs := crashfs.NewMem(crashfs.MemOptions{})
 	if err := fs.MkdirAll("/data"); err != nil {
 		return nil, err
 	}

@@ -22,7 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
@@ -327,7 +327,7 @@ func (loneGroup) CheckLog()                                      {}
 func TestCleanerKeepsUp(t *testing.T) {
 	const keys, valueBytes = 500, 1000
 	synctest.Test(t, func(t *testing.T) {
-		l, err := log.Open(t.Context(), "/log", log.Config{FS: vfs.NewMem(vfs.MemOptions{}), Limits: log.Limits{SegmentBytes: 25 * valueBytes}})
+		l, err := log.Open(t.Context(), "/log", log.Config{FS: crashfs.NewMem(crashfs.MemOptions{}), Limits: log.Limits{SegmentBytes: 25 * valueBytes}})
 		must(t, err)
 		defer l.Abort()
 		p := partition.New("1-1", partition.Config{Compact: true, MinCleanableDirtyRatio: 0.5, MaxCompactionLagMillis: math.MaxInt64}, time.Now, nil)

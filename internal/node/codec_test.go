@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/replication"
 )
 
@@ -96,7 +96,7 @@ func FuzzDecodeBacklogs(f *testing.F) {
 }
 
 func TestClusterFile(t *testing.T) {
-	fs := vfs.NewMem(vfs.MemOptions{})
+	fs := crashfs.NewMem(crashfs.MemOptions{})
 	must(t, fs.MkdirAll("/data"))
 	none, err := readCluster(fs, "/data")
 	must(t, err)

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/replication"
 )
@@ -89,9 +90,9 @@ func TestClusterReplacesAReplicaThatLacksAnEntry(t *testing.T) {
 func TestClusterReplacesAnUnreadableReplica(t *testing.T) {
 	const sector = 32 << 10 // within the first batch
 	var unreadable, away atomic.Bool
-	disk := vfs.NewErrors(vfs.OS, func(op vfs.Op) error {
-		reads := op.Kind == vfs.OpRead && strings.HasSuffix(op.Path, "/0/00000000000000000000.log") && op.Off <= sector && op.Off+int64(op.Len) > sector
-		if reads && unreadable.Load() || op.Kind == vfs.OpWrite && strings.HasSuffix(op.Path, "/probe.tmp") && away.Load() {
+	disk := crashfs.NewErrors(vfs.OS, func(op crashfs.Op) error {
+		reads := op.Kind == crashfs.OpRead && strings.HasSuffix(op.Path, "/0/00000000000000000000.log") && op.Off <= sector && op.Off+int64(op.Len) > sector
+		if reads && unreadable.Load() || op.Kind == crashfs.OpWrite && strings.HasSuffix(op.Path, "/probe.tmp") && away.Load() {
 			return syscall.EIO
 		}
 		return nil

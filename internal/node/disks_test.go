@@ -7,13 +7,13 @@ import (
 	"testing"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/replication"
 )
 
 // openOnDisks is a node on file systems in memory.
-func openOnDisks(t *testing.T, mem *vfs.Mem) *Node {
+func openOnDisks(t *testing.T, mem *crashfs.Mem) *Node {
 	t.Helper()
 	n, err := Open(t.Context(), Options{
 		DataDir: "/data", NodeID: 1, Version: "test", Logger: slog.New(slog.DiscardHandler), FS: mem, SyncWholeFrom: 2,
@@ -26,9 +26,9 @@ func openOnDisks(t *testing.T, mem *vfs.Mem) *Node {
 }
 
 // withTopicsDisk is a disk for the data directory, and another for its topics.
-func withTopicsDisk(t *testing.T) *vfs.Mem {
+func withTopicsDisk(t *testing.T) *crashfs.Mem {
 	t.Helper()
-	mem := vfs.NewMem(vfs.MemOptions{})
+	mem := crashfs.NewMem(crashfs.MemOptions{})
 	must(t, mem.MkdirAll("/data/topics"))
 	must(t, mem.Mount("/data/topics"))
 	return mem
@@ -64,7 +64,7 @@ func TestPowerLossOfTopicsOnTheirOwnDisk(t *testing.T) {
 			must(t, <-sink)
 		}
 	}
-	after := mem.CrashClone(vfs.DropAll, nil)
+	after := mem.CrashClone(crashfs.DropAll, nil)
 	must(t, n.Close())
 	n = openOnDisks(t, after)
 	must(t, n.WaitReady(t.Context(), id, 0))
@@ -122,13 +122,13 @@ func TestDirectoriesOnOtherDisks(t *testing.T) {
 // The directories that a data directory was made with outlive a loss of power, also where
 // the process that made them was killed before it had anything durable.
 func TestDataDirectoryThatWasJustMade(t *testing.T) {
-	mem := vfs.NewMem(vfs.MemOptions{})
+	mem := crashfs.NewMem(crashfs.MemOptions{})
 	must(t, mem.MkdirAll("/srv/fanfold/node-1"))
-	mem = mem.Crash(vfs.KeepAll, nil)
+	mem = mem.Crash(crashfs.KeepAll, nil)
 	lock, made, err := openDataDir(mem, "/srv/fanfold/node-1", 1)
 	must(t, err)
 	must(t, lock.Close())
-	mem = mem.Crash(vfs.DropAll, nil)
+	mem = mem.Crash(crashfs.DropAll, nil)
 	lock, found, err := openDataDir(mem, "/srv/fanfold/node-1", 1)
 	must(t, err)
 	if found.ID != made.ID {

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/replication"
 )
@@ -165,10 +166,12 @@ func TestClusterWaitsBeforeItBeginsAnew(t *testing.T) {
 // Partitions are to begin anew on node 1, which does not get to it in time. One is tried
 // again; the other stays where it was, with all that it has, when its node is back.
 func TestClusterTakesBackWhatDidNotBeginAnew(t *testing.T) {
-	gate := vfs.NewGate(func(op vfs.Op) bool { return op.Kind == vfs.OpMkdirAll && !strings.Contains(op.Path, "metadata") })
+	gate := crashfs.NewGate(func(op crashfs.Op) bool {
+		return op.Kind == crashfs.OpMkdirAll && !strings.Contains(op.Path, "metadata")
+	})
 	gate.Open()
 	t.Parallel()
-	c := newTestClusterOn(t, 3, map[int32]vfs.FS{1: vfs.NewErrors(vfs.OS, gate.Inject)})
+	c := newTestClusterOn(t, 3, map[int32]vfs.FS{1: crashfs.NewErrors(vfs.OS, gate.Inject)})
 	cl := c.client()
 	for _, topic := range []string{"anew", "kept"} {
 		c.assigned(cl, topic, 3)

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
@@ -308,8 +309,8 @@ func TestRestoredClusterHasNewProducers(t *testing.T) {
 
 // A copy that is half done does not run, and is finished by doing it again.
 func TestRestoreCrashes(t *testing.T) {
-	prepare := func() *vfs.Mem {
-		mem := vfs.NewMem(vfs.MemOptions{})
+	prepare := func() *crashfs.Mem {
+		mem := crashfs.NewMem(crashfs.MemOptions{})
 		lock, _, err := openDataDir(mem, "/data", 1)
 		must(t, err)
 		must(t, lock.Close())
@@ -325,8 +326,8 @@ func TestRestoreCrashes(t *testing.T) {
 	crash, half := fmt.Errorf("crash"), 0
 	for n := int64(1); ; n++ {
 		mem := prepare()
-		_, err := restore(vfs.NewErrors(mem, func(op vfs.Op) error {
-			if op.Seq >= n && op.Kind != vfs.OpLock && op.Kind != vfs.OpClose {
+		_, err := restore(crashfs.NewErrors(mem, func(op crashfs.Op) error {
+			if op.Seq >= n && op.Kind != crashfs.OpLock && op.Kind != crashfs.OpClose {
 				return crash
 			}
 			return nil
@@ -334,7 +335,7 @@ func TestRestoreCrashes(t *testing.T) {
 		if err == nil {
 			break
 		}
-		mem = mem.CrashClone(vfs.KeepAll, nil)
+		mem = mem.CrashClone(crashfs.KeepAll, nil)
 		known, err := readCluster(mem, "/data")
 		must(t, err)
 		if known.Copy.state() == copyUnfinished {
@@ -360,7 +361,7 @@ func TestRestoreCrashes(t *testing.T) {
 }
 
 func TestRestoreRefuses(t *testing.T) {
-	mem := vfs.NewMem(vfs.MemOptions{})
+	mem := crashfs.NewMem(crashfs.MemOptions{})
 	lock, _, err := openDataDir(mem, "/alone", 1)
 	must(t, err)
 	must(t, lock.Close())
@@ -384,7 +385,7 @@ func TestRestoreRefuses(t *testing.T) {
 
 func FuzzParseStarts(f *testing.F) {
 	c := startsLog{}
-	mem := vfs.NewMem(vfs.MemOptions{})
+	mem := crashfs.NewMem(crashfs.MemOptions{})
 	must(f, mem.MkdirAll("/data"))
 	must(f, c.read(mem, "/data"))
 	c.told[2] = toldStart{directory: [16]byte{2}}

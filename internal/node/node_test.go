@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/replication"
 )
@@ -29,9 +30,9 @@ import (
 func TestDeletingHoldsUpNothing(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	gate := vfs.NewGate(func(op vfs.Op) bool { return op.Kind == vfs.OpRemoveAll && strings.Contains(op.Path, "topics") })
+	gate := crashfs.NewGate(func(op crashfs.Op) bool { return op.Kind == crashfs.OpRemoveAll && strings.Contains(op.Path, "topics") })
 	n, err := Open(ctx, Options{
-		DataDir: t.TempDir(), NodeID: 1, Version: "test", Logger: slog.New(slog.DiscardHandler), FS: vfs.NewErrors(vfs.OS, gate.Inject),
+		DataDir: t.TempDir(), NodeID: 1, Version: "test", Logger: slog.New(slog.DiscardHandler), FS: crashfs.NewErrors(vfs.OS, gate.Inject),
 	})
 	must(t, err)
 	defer func() { must(t, n.Close()) }()
@@ -61,9 +62,9 @@ func TestDeletedAfterAMove(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
 			id, busy := newTopicID(), newTopicID()
-			gate := vfs.NewGate(func(op vfs.Op) bool { return strings.Contains(op.Path, fmt.Sprintf("%x", busy[:])) })
+			gate := crashfs.NewGate(func(op crashfs.Op) bool { return strings.Contains(op.Path, fmt.Sprintf("%x", busy[:])) })
 			n, err := Open(ctx, Options{
-				DataDir: t.TempDir(), NodeID: 1, Version: "test", Logger: slog.New(slog.DiscardHandler), FS: vfs.NewErrors(vfs.OS, gate.Inject),
+				DataDir: t.TempDir(), NodeID: 1, Version: "test", Logger: slog.New(slog.DiscardHandler), FS: crashfs.NewErrors(vfs.OS, gate.Inject),
 			})
 			must(t, err)
 			defer func() { must(t, n.Close()) }()
@@ -124,8 +125,8 @@ func TestDeletedReplicasSyncNothing(t *testing.T) {
 	defer cancel()
 	id := newTopicID()
 	var deleted atomic.Bool
-	fsys := vfs.NewErrors(vfs.OS, func(op vfs.Op) error {
-		if (op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir) && deleted.Load() && strings.Contains(op.Path, fmt.Sprintf("%x", id[:])) {
+	fsys := crashfs.NewErrors(vfs.OS, func(op crashfs.Op) error {
+		if (op.Kind == crashfs.OpSync || op.Kind == crashfs.OpSyncDir) && deleted.Load() && strings.Contains(op.Path, fmt.Sprintf("%x", id[:])) {
 			t.Errorf("%v %s", op.Kind, op.Path)
 		}
 		return nil

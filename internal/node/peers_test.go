@@ -7,13 +7,14 @@ import (
 	"testing"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // What could not be written is written the next time, though nothing has changed since.
 func TestClusterFileIsWrittenAgain(t *testing.T) {
 	var full atomic.Bool
-	disk := vfs.NewErrors(vfs.OS, func(op vfs.Op) error {
+	disk := crashfs.NewErrors(vfs.OS, func(op crashfs.Op) error {
 		if full.Load() && strings.Contains(op.Path, clusterFile) {
 			return errors.New("no space")
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/replication"
 )
@@ -27,12 +28,12 @@ func (c *testCluster) awaitUnready(id int32, why string) {
 // another node: this one is not ready. What concerns no other node does not matter, and
 // a partition without a leader does for a while only.
 func TestClusterReady(t *testing.T) {
-	gate := vfs.NewGate(func(op vfs.Op) bool {
-		return op.Kind == vfs.OpWrite && strings.HasSuffix(op.Path, ".log") && strings.Contains(op.Path, "topics")
+	gate := crashfs.NewGate(func(op crashfs.Op) bool {
+		return op.Kind == crashfs.OpWrite && strings.HasSuffix(op.Path, ".log") && strings.Contains(op.Path, "topics")
 	})
 	gate.Open()
 	t.Parallel()
-	c := newTestClusterOn(t, 3, map[int32]vfs.FS{3: vfs.NewErrors(vfs.OS, gate.Inject)})
+	c := newTestClusterOn(t, 3, map[int32]vfs.FS{3: crashfs.NewErrors(vfs.OS, gate.Inject)})
 	cl := c.client()
 	c.assigned(cl, "three", 1, 2, 3)
 	c.assigned(cl, "pair", 1, 3)
@@ -74,10 +75,10 @@ func TestClusterReady(t *testing.T) {
 func TestClusterLeadsNothingWhileItOpens(t *testing.T) {
 	hangs := newTopicID()
 	dir := filepath.Join("topics", fmt.Sprintf("%x", hangs[:]), "0")
-	gate := vfs.NewGate(func(op vfs.Op) bool { return strings.Contains(op.Path, dir) })
+	gate := crashfs.NewGate(func(op crashfs.Op) bool { return strings.Contains(op.Path, dir) })
 	gate.Open()
 	t.Parallel()
-	c := newTestClusterOn(t, 3, map[int32]vfs.FS{3: vfs.NewErrors(vfs.OS, gate.Inject)})
+	c := newTestClusterOn(t, 3, map[int32]vfs.FS{3: crashfs.NewErrors(vfs.OS, gate.Inject)})
 	c.assigned(c.client(), "t", 3, 1, 2)
 	_, err := c.node(1).Propose(t.Context(), &cluster.CreateTopic{Name: "hangs", ID: hangs, Assignment: [][]int32{{3, 1, 2}}})
 	must(t, err)

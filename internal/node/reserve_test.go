@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/replication"
 )
@@ -17,12 +17,12 @@ const fullDiskBytes = 64 << 20
 
 // openOnBudget opens a node on a disk with so many bytes left. before is called before
 // each call on the disk.
-func openOnBudget(t *testing.T, mem *vfs.Mem, disk *vfs.DiskBudget, before func(n int64)) *Node {
+func openOnBudget(t *testing.T, mem *crashfs.Mem, disk *crashfs.DiskBudget, before func(n int64)) *Node {
 	t.Helper()
 	n, err := Open(t.Context(), Options{
 		DataDir: "/data", NodeID: 1, Version: "test", Logger: slog.New(slog.DiscardHandler),
 		Static: map[string]string{"log.message.timestamp.after.max.ms": "9223372036854775807"}, // a bubble begins in 2000
-		FS: vfs.NewErrors(mem, func(op vfs.Op) error {
+		FS: crashfs.NewErrors(mem, func(op crashfs.Op) error {
 			before(op.Seq)
 			return disk.Inject(op)
 		}),
@@ -36,20 +36,20 @@ func openOnBudget(t *testing.T, mem *vfs.Mem, disk *vfs.DiskBudget, before func(
 // also where the power went at any moment of an earlier start there.
 func TestCrashesOfAStartOnAFullDisk(t *testing.T) {
 	const records, crashes = 5, 40
-	var full *vfs.Mem // as a killed node left it
+	var full *crashfs.Mem // as a killed node left it
 	var id cluster.TopicID
 	idle := func(int64) {}
 	synctest.Test(t, func(t *testing.T) {
-		mem := vfs.NewMem(vfs.MemOptions{})
-		n := openOnBudget(t, mem, vfs.NewDiskBudget(fullDiskBytes), idle)
+		mem := crashfs.NewMem(crashfs.MemOptions{})
+		n := openOnBudget(t, mem, crashfs.NewDiskBudget(fullDiskBytes), idle)
 		id = n.createTopic(t, "t", 1)
 		n.write(t, id, records)
 		eventually(t, "space is set aside", func() bool { return n.reserve.Left("/data") == log.ReserveBytes(fullDiskBytes) })
-		full = mem.CrashClone(vfs.KeepAll, nil)
+		full = mem.CrashClone(crashfs.KeepAll, nil)
 		must(t, n.Close())
 	})
-	check := func(t *testing.T, mem *vfs.Mem, before func(int64)) {
-		disk := vfs.NewDiskBudget(0)
+	check := func(t *testing.T, mem *crashfs.Mem, before func(int64)) {
+		disk := crashfs.NewDiskBudget(0)
 		n := openOnBudget(t, mem, disk, before)
 		must(t, n.WaitReady(t.Context(), id, 0))
 		r := n.replica(replication.GroupID{Topic: id, Partition: 0})
@@ -63,16 +63,16 @@ func TestCrashesOfAStartOnAFullDisk(t *testing.T) {
 	}
 	var calls atomic.Int64
 	synctest.Test(t, func(t *testing.T) {
-		check(t, full.CrashClone(vfs.KeepAll, nil), func(n int64) { calls.Store(max(calls.Load(), n)) })
+		check(t, full.CrashClone(crashfs.KeepAll, nil), func(n int64) { calls.Store(max(calls.Load(), n)) })
 	})
 	for at := int64(1); at <= calls.Load(); at += max(1, calls.Load()/crashes) {
 		rng := rand.New(rand.NewPCG(uint64(at), 0))
-		var after *vfs.Mem
+		var after *crashfs.Mem
 		synctest.Test(t, func(t *testing.T) {
-			mem := full.CrashClone(vfs.KeepAll, nil)
+			mem := full.CrashClone(crashfs.KeepAll, nil)
 			check(t, mem, func(n int64) {
 				if n == at {
-					after = mem.CrashClone(vfs.Random, rng)
+					after = mem.CrashClone(crashfs.Random, rng)
 				}
 			})
 		})

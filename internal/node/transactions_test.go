@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
@@ -274,13 +275,13 @@ const crashedWrites = 30
 // crashTransactions cuts the power at the disk's call of that number. It returns false if there
 // were not that many.
 func crashTransactions(t *testing.T, at int64, rng *rand.Rand) bool {
-	disk := vfs.NewMem(vfs.MemOptions{})
+	disk := crashfs.NewMem(crashfs.MemOptions{})
 	must(t, disk.MkdirAll("/node"))
 	must(t, disk.SyncDir("/"))
-	var after atomic.Pointer[vfs.Mem]
-	n, err := openLone(vfs.NewErrors(disk, func(op vfs.Op) error {
+	var after atomic.Pointer[crashfs.Mem]
+	n, err := openLone(crashfs.NewErrors(disk, func(op crashfs.Op) error {
 		if op.Seq == at {
-			after.Store(disk.Crash(vfs.Random, rng))
+			after.Store(disk.Crash(crashfs.Random, rng))
 		}
 		return nil
 	}))

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
@@ -27,12 +28,12 @@ func (c *testCluster) assigned(cl *kgo.Client, topic string, nodes ...int32) {
 // A partition that can not commit, since its follower's disk hangs, holds up
 // nobody else, however much was sent to it.
 func TestClusterPartitionThatCannotCommit(t *testing.T) {
-	gate := vfs.NewGate(func(op vfs.Op) bool {
-		return op.Kind == vfs.OpSync && strings.HasSuffix(op.Path, ".log") && !strings.HasSuffix(op.Path, "raft.log") // the metadata's
+	gate := crashfs.NewGate(func(op crashfs.Op) bool {
+		return op.Kind == crashfs.OpSync && strings.HasSuffix(op.Path, ".log") && !strings.HasSuffix(op.Path, "raft.log") // the metadata's
 	})
 	gate.Open()
 	t.Parallel()
-	c := newTestClusterOn(t, 3, map[int32]vfs.FS{2: vfs.NewErrors(vfs.OS, gate.Inject)})
+	c := newTestClusterOn(t, 3, map[int32]vfs.FS{2: crashfs.NewErrors(vfs.OS, gate.Inject)})
 	cl := c.client()
 	c.assigned(cl, "pair", 1, 2)
 	c.assigned(cl, "alone", 1)

@@ -1,9 +1,8 @@
 // Package vfs is the file system that the log, the vote file and the snapshot stores use.
-// There are three: the operating system's ([OS]), one in memory that can crash and then loses
-// what was not synced ([Mem]), and one that injects errors ([Errors]). [Reserve] adds to any of
-// them some space that is kept for the time when the disk is full.
+// [OS] is the operating system's. [Reserve] adds some space that is kept for the time when the
+// disk is full. Tests use those of internal/testing/crashfs, which crash and inject errors.
 //
-// All three keep this contract, and callers rely on it:
+// All of them keep this contract, and callers rely on it:
 //
 //   - A write is durable only after Sync of its file returned nil.
 //   - A created, renamed or removed name is durable only after SyncDir of its

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
@@ -17,8 +18,8 @@ func TestReserve(t *testing.T) {
 	mem := newMem(t)
 	must(t, mem.MkdirAll("/d/other"))
 	must(t, mem.Mount("/d/other"))
-	disk := vfs.NewDiskBudget(2 * kept)
-	limited := vfs.NewErrors(mem, disk.Inject)
+	disk := crashfs.NewDiskBudget(2 * kept)
+	limited := crashfs.NewErrors(mem, disk.Inject)
 	r := vfs.NewReserve(limited)
 	must(t, r.Find("/d"))
 	must(t, r.Keep("/d", kept))
@@ -68,7 +69,7 @@ func TestReserve(t *testing.T) {
 
 // A sync that found no space is not done again: what it was to write may be lost.
 func TestReserveRepeatsNoSync(t *testing.T) {
-	e := vfs.NewErrors(newMem(t), vfs.Fail(vfs.OpSync, 2, syscall.ENOSPC))
+	e := crashfs.NewErrors(newMem(t), crashfs.Fail(crashfs.OpSync, 2, syscall.ENOSPC))
 	r := vfs.NewReserve(e)
 	must(t, r.Keep("/d", 1<<20))
 	f, err := r.Create("/d/f")
@@ -91,5 +92,25 @@ func TestReserveOfTheSystem(t *testing.T) {
 	must(t, r.Close())
 	if info, err := os.Stat(filepath.Join(dir, vfs.ReserveName)); err != nil || info.Size() != 1<<20 {
 		t.Errorf("%v, %v", info, err)
+	}
+}
+
+// newMem returns a file system with the directory /d.
+func newMem(t *testing.T) *crashfs.Mem {
+	t.Helper()
+	m := crashfs.NewMem(crashfs.MemOptions{})
+	must(t, m.MkdirAll("/d"))
+	return m
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	wantErr(t, err, nil)
+}
+
+func wantErr(t *testing.T, err, want error) {
+	t.Helper()
+	if !errors.Is(err, want) {
+		t.Fatalf("error is %v, want %v", err, want)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol/record"
@@ -33,16 +34,16 @@ func newTestLog(t testing.TB, fsys vfs.FS, dir string, count, size int, countHan
 	t.Helper()
 	l := &testLog{}
 	if countHandles {
-		fsys = vfs.NewErrors(fsys, func(op vfs.Op) error {
+		fsys = crashfs.NewErrors(fsys, func(op crashfs.Op) error {
 			if !strings.HasSuffix(op.Path, ".log") {
 				return nil
 			}
 			switch op.Kind {
-			case vfs.OpCreate, vfs.OpOpen:
+			case crashfs.OpCreate, crashfs.OpOpen:
 				l.opened.Add(1)
-			case vfs.OpClose:
+			case crashfs.OpClose:
 				l.closed.Add(1)
-			case vfs.OpRead:
+			case crashfs.OpRead:
 				if l.fail.Load() {
 					return syscall.EIO
 				}
@@ -123,7 +124,7 @@ func (l *testLog) finish(t *testing.T) {
 // TestFilesAreReleasedOnce sends files in every way that a frame can end.
 func TestFilesAreReleasedOnce(t *testing.T) {
 	simulate(t, func(t *testing.T, n *testNet) {
-		l := newTestLog(t, vfs.NewMem(vfs.MemOptions{}), "/l", 4, 70_000, true)
+		l := newTestLog(t, crashfs.NewMem(crashfs.MemOptions{}), "/l", 4, 70_000, true)
 		defer l.finish(t)
 		a, b := n.pair(func(c *Config) { c.QueueBytes = 800_000 })
 		defer a.close()
@@ -186,7 +187,7 @@ func TestFilesAreReleasedOnce(t *testing.T) {
 // connection goes on.
 func TestUnreadableFile(t *testing.T) {
 	simulate(t, func(t *testing.T, n *testNet) {
-		l := newTestLog(t, vfs.NewMem(vfs.MemOptions{}), "/l", 3, 200_000, true)
+		l := newTestLog(t, crashfs.NewMem(crashfs.MemOptions{}), "/l", 3, 200_000, true)
 		defer l.finish(t)
 		a, b := n.pair(nil)
 		defer a.close()

@@ -20,8 +20,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/fanfold/fanfold/internal/machine"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/simnet"
-	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/replication"
@@ -42,10 +42,10 @@ type cluster struct {
 type node struct {
 	c       *cluster
 	id      int32
-	disk    *vfs.Mem
+	disk    *crashfs.Mem
 	full    atomic.Bool // the disk: see setFull
 	room    *log.DiskReserve
-	gate    *vfs.Gate // holds back what is synced of the replica, where it is shut
+	gate    *crashfs.Gate // holds back what is synced of the replica, where it is shut
 	starts  uint64
 	mesh    *peer.Mesh // nil: it is alone
 	raft    *replication.Node
@@ -78,7 +78,7 @@ func inCluster(t *testing.T, nodes int, test func(t *testing.T, c *cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t, net: simnet.New(simnet.Config{Seed: 1})}
 		for id := range int32(nodes) {
-			c.nodes = append(c.nodes, &node{c: c, id: id + 1, disk: vfs.NewMem(vfs.MemOptions{})})
+			c.nodes = append(c.nodes, &node{c: c, id: id + 1, disk: crashfs.NewMem(crashfs.MemOptions{})})
 		}
 		for _, n := range c.nodes {
 			n.start()
@@ -107,7 +107,9 @@ func (n *node) start() {
 	t.Helper()
 	n.starts++
 	n.notes = &notes{}
-	n.gate = vfs.NewGate(func(op vfs.Op) bool { return op.Kind == vfs.OpSync && strings.HasPrefix(op.Path, "/node/replica") })
+	n.gate = crashfs.NewGate(func(op crashfs.Op) bool {
+		return op.Kind == crashfs.OpSync && strings.HasPrefix(op.Path, "/node/replica")
+	})
 	n.gate.Open()
 	n.room = log.NewDiskReserve(func() (total, free int64, err error) {
 		if n.full.Load() {
@@ -120,7 +122,7 @@ func (n *node) start() {
 		t.Fatal(err)
 	}
 	cfg := replication.NodeConfig{
-		NodeID: n.id, FS: vfs.NewErrors(n.disk, n.gate.Inject), Dir: "/node", Logger: slog.New(slog.DiscardHandler),
+		NodeID: n.id, FS: crashfs.NewErrors(n.disk, n.gate.Inject), Dir: "/node", Logger: slog.New(slog.DiscardHandler),
 		Reserve: n.room,
 	}
 	if len(n.c.nodes) > 1 {
@@ -238,7 +240,7 @@ func (n *node) setFull(full bool) {
 
 // crash ends the process, and the power of its machine, at once, and starts it again.
 func (n *node) crash() {
-	disk := n.disk.Crash(vfs.DropAll, nil)
+	disk := n.disk.Crash(crashfs.DropAll, nil)
 	n.close()
 	n.disk = disk
 	n.start()

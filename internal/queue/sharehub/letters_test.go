@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
@@ -38,7 +39,7 @@ func (noSync) Sync(vfs.File) error { return nil }
 
 func newTestLog(t testing.TB) *testLog {
 	t.Helper()
-	fs := vfs.NewMem(vfs.MemOptions{})
+	fs := crashfs.NewMem(crashfs.MemOptions{})
 	if err := fs.MkdirAll("/log"); err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/internal/wait"
 )
@@ -51,8 +52,8 @@ func TestReplicaIsOpenedAnotherTime(t *testing.T) {
 			if node != 1 {
 				return disk
 			}
-			return vfs.NewErrors(disk, func(op vfs.Op) error {
-				if fails.Load() && op.Kind == vfs.OpWrite && strings.HasSuffix(op.Path, "/votes") {
+			return crashfs.NewErrors(disk, func(op crashfs.Op) error {
+				if fails.Load() && op.Kind == crashfs.OpWrite && strings.HasSuffix(op.Path, "/votes") {
 					return syscall.EIO
 				}
 				return nil
@@ -70,7 +71,7 @@ func TestReplicaIsOpenedAnotherTime(t *testing.T) {
 		}
 		n := c.Node(1)
 		id := n.Local().Image().Topic("t").ID
-		n.Kill(vfs.DropAll, true)
+		n.Kill(crashfs.DropAll, true)
 		if removed, err := n.disk.loseReplica(id, 0); err != nil || len(removed) != 1 {
 			t.Fatalf("removed %v: %v", removed, err)
 		}

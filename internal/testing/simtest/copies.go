@@ -11,7 +11,7 @@ import (
 
 	"github.com/fanfold/fanfold/broker"
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
@@ -123,7 +123,7 @@ func (c *Cluster) copies() ([]copies, error) {
 }
 
 func (w *workload) compare(ctx context.Context, all []copies) {
-	disks := map[int32]*vfs.Mem{}
+	disks := map[int32]*crashfs.Mem{}
 	for _, n := range w.cluster.nodes {
 		disks[n.ID] = n.disk.afterPowerLoss()
 	}
@@ -144,7 +144,7 @@ func (w *workload) compare(ctx context.Context, all []copies) {
 }
 
 // read reads a replica from a disk that nobody else uses.
-func (p *copies) read(ctx context.Context, disk *vfs.Mem, r cluster.Replica, known *decided) (map[string]newest, error) {
+func (p *copies) read(ctx context.Context, disk *crashfs.Mem, r cluster.Replica, known *decided) (map[string]newest, error) {
 	l, err := log.Open(ctx, replicaDir(p.topic, p.number, r.Incarnation), log.Config{FS: disk})
 	if err != nil {
 		return nil, err

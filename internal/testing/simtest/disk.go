@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/internal/wait"
 )
@@ -20,7 +21,7 @@ import (
 type Disk struct {
 	mu struct {
 		sync.Mutex
-		mem *vfs.Mem
+		mem *crashfs.Mem
 		rng *rand.Rand
 
 		failOneIn int // one in so many writes and syncs fails; zero: none
@@ -32,7 +33,7 @@ type Disk struct {
 
 func newDisk(seed uint64) *Disk {
 	d := &Disk{}
-	d.mu.mem = vfs.NewMem(vfs.MemOptions{Seed: seed})
+	d.mu.mem = crashfs.NewMem(crashfs.MemOptions{Seed: seed})
 	d.mu.rng = rand.New(rand.NewPCG(seed, 0x6469736b))
 	return d
 }
@@ -41,12 +42,12 @@ func newDisk(seed uint64) *Disk {
 func (d *Disk) open() vfs.FS {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return vfs.NewErrors(d.mu.mem, d.inject)
+	return crashfs.NewErrors(d.mu.mem, d.inject)
 }
 
 // crash ends the process that uses the disk. mode says what is found afterwards. Calls that
 // hang go on, and fail.
-func (d *Disk) crash(mode vfs.CrashMode) {
+func (d *Disk) crash(mode crashfs.CrashMode) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mu.mem = d.mu.mem.Crash(mode, d.mu.rng)
@@ -62,21 +63,21 @@ func (d *Disk) release() {
 }
 
 // afterPowerLoss returns what would be found if the power was lost now.
-func (d *Disk) afterPowerLoss() *vfs.Mem {
+func (d *Disk) afterPowerLoss() *crashfs.Mem {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.mu.mem.CrashClone(vfs.DropAll, d.mu.rng)
+	return d.mu.mem.CrashClone(crashfs.DropAll, d.mu.rng)
 }
 
 // snapshot returns a copy of the disk at this moment.
-func (d *Disk) snapshot() *vfs.Mem {
+func (d *Disk) snapshot() *crashfs.Mem {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.mu.mem.CrashClone(vfs.KeepAll, d.mu.rng)
+	return d.mu.mem.CrashClone(crashfs.KeepAll, d.mu.rng)
 }
 
 // replace puts a snapshot in the place of the disk's files. No process may run.
-func (d *Disk) replace(files *vfs.Mem) {
+func (d *Disk) replace(files *crashfs.Mem) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mu.mem = files
@@ -160,9 +161,9 @@ func (d *Disk) heal() {
 const longestSync = 4 * time.Millisecond
 
 // inject is the hook that is called before each call.
-func (d *Disk) inject(op vfs.Op) error {
+func (d *Disk) inject(op crashfs.Op) error {
 	switch op.Kind {
-	case vfs.OpWrite, vfs.OpSync, vfs.OpSyncFS, vfs.OpSyncDir, vfs.OpCreate, vfs.OpTruncate, vfs.OpRename:
+	case crashfs.OpWrite, crashfs.OpSync, crashfs.OpSyncFS, crashfs.OpSyncDir, crashfs.OpCreate, crashfs.OpTruncate, crashfs.OpRename:
 	default:
 		return nil
 	}
@@ -176,11 +177,11 @@ func (d *Disk) inject(op vfs.Op) error {
 	if failOneIn > 0 && d.mu.rng.IntN(failOneIn) == 0 {
 		err = syscall.EIO
 	}
-	if d.mu.full && (op.Grow > 0 || op.Kind == vfs.OpCreate) {
+	if d.mu.full && (op.Grow > 0 || op.Kind == crashfs.OpCreate) {
 		err = syscall.ENOSPC
 	}
 	d.mu.Unlock()
-	if op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncFS {
+	if op.Kind == crashfs.OpSync || op.Kind == crashfs.OpSyncFS {
 		wait.For(context.Background(), took)
 		if hang != nil {
 			<-hang

@@ -1,6 +1,6 @@
 // Package simtest runs a whole cluster in one process under testing/synctest:
 // the broker's and hashicorp/raft's own code over a network in memory (simnet)
-// and disks in memory that lose what was not synced (vfs.Mem), with clients that
+// and disks in memory that lose what was not synced (crashfs.Mem), with clients that
 // speak the real protocol. An hour of it takes minutes.
 //
 // A [Cluster] is for any test. It has nodes to start, stop, kill and heal, and a cheap

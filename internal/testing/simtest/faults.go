@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/simnet"
-	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -178,14 +178,14 @@ func (f *faults) revive(n *Node) func() {
 }
 
 // crashMode chooses how a node dies: only the process, or its machine.
-func (f *faults) crashMode() (mode vfs.CrashMode, power bool) {
+func (f *faults) crashMode() (mode crashfs.CrashMode, power bool) {
 	switch f.rng.IntN(3) {
 	case 0:
-		return vfs.KeepAll, false
+		return crashfs.KeepAll, false
 	case 1:
-		return vfs.DropAll, true
+		return crashfs.DropAll, true
 	default:
-		return vfs.Random, true
+		return crashfs.Random, true
 	}
 }
 
@@ -206,14 +206,14 @@ func (f *faults) blackout(time.Duration) bool {
 	if n == nil {
 		return false
 	}
-	n.Kill(vfs.DropAll, true)
+	n.Kill(crashfs.DropAll, true)
 	f.after(100*time.Millisecond, f.revive(n))
 	return true
 }
 
 // powerLoss is a loss of power of the whole cluster at once.
 func (f *faults) powerLoss(last time.Duration) bool {
-	mode := []vfs.CrashMode{vfs.DropAll, vfs.Random}[f.rng.IntN(2)]
+	mode := []crashfs.CrashMode{crashfs.DropAll, crashfs.Random}[f.rng.IntN(2)]
 	for _, n := range f.cluster.nodes {
 		n.Kill(mode, true)
 		f.after(last, f.revive(n))

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 // Faults that depend on who leads a partition.
@@ -118,7 +118,7 @@ func (s *succession) swap() {
 	for _, n := range s.cluster.nodes {
 		if n != s.first && n != s.second && n.Running() {
 			s.electors = append(s.electors, n)
-			n.Kill(vfs.DropAll, true)
+			n.Kill(crashfs.DropAll, true)
 			s.at(50*time.Millisecond, s.revive(n))
 		}
 	}
@@ -130,7 +130,7 @@ func (s *succession) end() {
 	s.cluster.trace("succession: node %d is back", s.second.ID)
 	s.apart(s.second, false)
 	for _, n := range s.electors {
-		n.Kill(vfs.DropAll, true)
+		n.Kill(crashfs.DropAll, true)
 		s.after(s.last, s.revive(n))
 	}
 	s.succeeding = false

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -90,7 +90,7 @@ func loseAnswer(t *testing.T, change func(context.Context, *Client, *Node) error
 			t.Fatal("the change is not made")
 		}
 	}
-	leads.Kill(vfs.DropAll, false)
+	leads.Kill(crashfs.DropAll, false)
 	c.Net.HealAll()
 	if err := <-answer; err != nil {
 		t.Error(err)

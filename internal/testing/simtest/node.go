@@ -13,8 +13,8 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/auth/peertls"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/simnet"
-	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // Node is a machine: a host on the network, a disk, and perhaps a running process. Only one
@@ -221,7 +221,7 @@ func (n *Node) Stop() error {
 // Kill ends the process at once. With power, the machine is off too: others hear nothing,
 // and their connections are not reset. mode says which unsynced changes are found
 // afterwards.
-func (n *Node) Kill(mode vfs.CrashMode, power bool) {
+func (n *Node) Kill(mode crashfs.CrashMode, power bool) {
 	p := n.current()
 	if p == nil {
 		return

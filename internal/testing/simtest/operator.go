@@ -17,8 +17,8 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/history"
-	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -310,7 +310,7 @@ func (o *operator) addGroup() error {
 // is lost, and the snapshots become the disks of a restored one. The caller starts it.
 func (o *operator) restore(nodes []*Node) error {
 	c := o.w.cluster
-	start, copies := o.w.history.Now(), map[*Node]*vfs.Mem{}
+	start, copies := o.w.history.Now(), map[*Node]*crashfs.Mem{}
 	for _, n := range nodes {
 		c.trace("node %d is copied", n.ID)
 		copies[n] = n.disk.snapshot()
@@ -319,7 +319,7 @@ func (o *operator) restore(nodes []*Node) error {
 	o.stopClients()
 	var errs []error
 	for _, n := range nodes {
-		n.Kill(vfs.DropAll, false)
+		n.Kill(crashfs.DropAll, false)
 		_, err := node.MakeCopy(node.CopyConfig{DataDir: "/data", Seeds: c.seeds(), Name: strconv.FormatInt(start, 10), FS: copies[n]})
 		n.disk.replace(copies[n])
 		errs = append(errs, err)

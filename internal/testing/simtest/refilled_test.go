@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/history"
-	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -55,7 +55,7 @@ func TestRefilledReplicaKnowsTransactions(t *testing.T) {
 				w.startTransactions(working, clients.Go)
 				wait.For(ctx, 2*time.Second)
 				n, at := c.Node(2), place{topics[0], 0}
-				n.Kill(vfs.DropAll, true)
+				n.Kill(crashfs.DropAll, true)
 				wait.For(ctx, 5*time.Second)
 				if err := refill(ctx, w, n, at); err != nil {
 					t.Error(err)

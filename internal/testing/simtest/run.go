@@ -15,6 +15,7 @@ import (
 
 	"github.com/fanfold/fanfold/broker"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/history"
 	"github.com/fanfold/fanfold/internal/testing/listappend"
 	"github.com/fanfold/fanfold/internal/testing/simnet"
@@ -308,7 +309,7 @@ func (s Simulation) readAll(c *Cluster, w *workload) error {
 		return err
 	}
 	for _, n := range c.nodes {
-		n.Kill(vfs.DropAll, true)
+		n.Kill(crashfs.DropAll, true)
 	}
 	if err := s.heal(c); err != nil {
 		return err

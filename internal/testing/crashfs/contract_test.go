@@ -1,4 +1,4 @@
-package vfs_test
+package crashfs_test
 
 import (
 	"bytes"
@@ -11,25 +11,26 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // eachFS runs the test on every implementation, in a directory of its own.
 func eachFS(t *testing.T, test func(t *testing.T, fsys vfs.FS, dir string)) {
-	noErrors := func(vfs.Op) error { return nil }
+	noErrors := func(crashfs.Op) error { return nil }
 	t.Run("fs=os", func(t *testing.T) { test(t, vfs.OS, t.TempDir()) })
 	t.Run("fs=mem", func(t *testing.T) {
-		m := vfs.NewMem(vfs.MemOptions{})
+		m := crashfs.NewMem(crashfs.MemOptions{})
 		must(t, m.MkdirAll("/data"))
 		test(t, m, "/data")
 	})
 	t.Run("fs=errors", func(t *testing.T) {
-		m := vfs.NewMem(vfs.MemOptions{})
+		m := crashfs.NewMem(crashfs.MemOptions{})
 		must(t, m.MkdirAll("/data"))
-		test(t, vfs.NewErrors(m, noErrors), "/data")
+		test(t, crashfs.NewErrors(m, noErrors), "/data")
 	})
 	t.Run("fs=errors-os", func(t *testing.T) {
-		test(t, vfs.NewErrors(vfs.OS, noErrors), t.TempDir())
+		test(t, crashfs.NewErrors(vfs.OS, noErrors), t.TempDir())
 	})
 }
 

@@ -1,10 +1,12 @@
-package vfs
+package crashfs
 
 import (
 	"slices"
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // memVolume is a file system that is mounted in a [Mem]. Number 0 is the root's.
@@ -50,15 +52,15 @@ func (m *Mem) ShutDown(dir string) {
 	m.volumes[m.volumeOf(dir)].down = true
 }
 
-// Volume implements [FS].
-func (m *Mem) Volume(name string) (Volume, error) {
+// Volume implements [vfs.FS].
+func (m *Mem) Volume(name string) (vfs.Volume, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	if m.dead {
-		return Volume{}, pathError("stat", name, ErrCrashed)
+		return vfs.Volume{}, pathError("stat", name, ErrCrashed)
 	}
 	v := m.volumeOf(name)
-	return Volume{ID: strconv.Itoa(v), Root: m.volumes[v].root, InPlace: true}, nil
+	return vfs.Volume{ID: strconv.Itoa(v), Root: m.volumes[v].root, InPlace: true}, nil
 }
 
 // volumeOf is the number of the file system that holds name, or would.

@@ -1,4 +1,4 @@
-package vfs_test
+package crashfs_test
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
@@ -155,7 +156,7 @@ func adopt(t *rapid.T, fsys vfs.FS, path string) *modelNode {
 
 // machine drives a Mem and the model with the same operations.
 type machine struct {
-	mem  *vfs.Mem
+	mem  *crashfs.Mem
 	root *modelNode
 }
 
@@ -291,7 +292,7 @@ func (s *machine) syncFS(t *rapid.T) {
 }
 
 func (s *machine) crash(t *rapid.T) {
-	mode := rapid.SampledFrom([]vfs.CrashMode{vfs.DropAll, vfs.KeepAll, vfs.Random}).Draw(t, "mode")
+	mode := rapid.SampledFrom([]crashfs.CrashMode{crashfs.DropAll, crashfs.KeepAll, crashfs.Random}).Draw(t, "mode")
 	rng := seeded(rapid.Uint64().Draw(t, "seed"))
 	after := s.mem.CrashClone(mode, rng)
 	if rapid.Bool().Draw(t, "clone") {
@@ -301,14 +302,14 @@ func (s *machine) crash(t *rapid.T) {
 		s.mem = s.mem.Crash(mode, rng)
 	}
 	switch mode {
-	case vfs.DropAll:
+	case crashfs.DropAll:
 		s.root.dropUnsynced()
-	case vfs.Random:
+	case crashfs.Random:
 		if !s.root.allows(t, s.mem, "") {
 			t.Fatalf("the crash left what it cannot: %s", describe(t, s.mem, ""))
 		}
 		s.root = adopt(t, s.mem, "")
-	case vfs.KeepAll:
+	case crashfs.KeepAll:
 	}
 }
 
@@ -337,7 +338,7 @@ func describeModel(n *modelNode, path string) string {
 func TestMemAgainstModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := &machine{
-			mem:  vfs.NewMem(vfs.MemOptions{SectorBytes: modelSector}),
+			mem:  crashfs.NewMem(crashfs.MemOptions{SectorBytes: modelSector}),
 			root: newModelDir(),
 		}
 		t.Repeat(map[string]func(*rapid.T){

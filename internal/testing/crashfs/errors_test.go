@@ -1,4 +1,4 @@
-package vfs_test
+package crashfs_test
 
 import (
 	"context"
@@ -8,13 +8,14 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 func TestErrorsFailsTheNthCall(t *testing.T) {
-	e := vfs.NewErrors(newMem(t), vfs.FirstOf(
-		vfs.Fail(vfs.OpSync, 2, syscall.EIO),
-		vfs.FailFrom(vfs.OpRead, 3, syscall.EIO),
+	e := crashfs.NewErrors(newMem(t), crashfs.FirstOf(
+		crashfs.Fail(crashfs.OpSync, 2, syscall.EIO),
+		crashfs.FailFrom(crashfs.OpRead, 3, syscall.EIO),
 	))
 	f := create(t, e, "/d/f", "abc")
 	must(t, f.Sync())
@@ -34,22 +35,22 @@ func TestErrorsFailsTheNthCall(t *testing.T) {
 			wantErr(t, err, syscall.EIO)
 		}
 	}
-	if n := e.Count(vfs.OpSync); n != 3 {
+	if n := e.Count(crashfs.OpSync); n != 3 {
 		t.Errorf("counted %d syncs", n)
 	}
 }
 
 func TestErrorsShowsEveryCall(t *testing.T) {
-	var ops []vfs.Op
+	var ops []crashfs.Op
 	m := newMem(t)
-	e := vfs.NewErrors(m, func(op vfs.Op) error {
+	e := crashfs.NewErrors(m, func(op crashfs.Op) error {
 		ops = append(ops, op)
 		return syscall.EIO
 	})
 	file := func(do func(f vfs.File) error) func() error {
 		return func() error {
-			quiet := vfs.NewErrors(m, func(op vfs.Op) error {
-				if op.Kind == vfs.OpOpen {
+			quiet := crashfs.NewErrors(m, func(op crashfs.Op) error {
+				if op.Kind == crashfs.OpOpen {
 					return nil
 				}
 				ops = append(ops, op)
@@ -62,40 +63,40 @@ func TestErrorsShowsEveryCall(t *testing.T) {
 	}
 	create(t, m, "/d/f", "0123456789")
 	for _, call := range []struct {
-		op vfs.Op
+		op crashfs.Op
 		do func() error
 	}{
-		{vfs.Op{Kind: vfs.OpCreate, Path: "/d/g"}, func() error { _, err := e.Create("/d/g"); return err }},
-		{vfs.Op{Kind: vfs.OpOpen, Path: "/d/f"}, func() error { _, err := e.Open("/d/f"); return err }},
-		{vfs.Op{Kind: vfs.OpOpen, Path: "/d/f"}, func() error { _, err := e.OpenReadWrite("/d/f"); return err }},
-		{vfs.Op{Kind: vfs.OpRemove, Path: "/d/f", Grow: -10}, func() error { return e.Remove("/d/f") }},
-		{vfs.Op{Kind: vfs.OpRemoveAll, Path: "/d", Grow: -10}, func() error { return e.RemoveAll("/d") }},
-		{vfs.Op{Kind: vfs.OpRename, Path: "/d/g", New: "/d/f", Grow: -10}, func() error { return e.Rename("/d/g", "/d/f") }},
-		{vfs.Op{Kind: vfs.OpMkdirAll, Path: "/e"}, func() error { return e.MkdirAll("/e") }},
-		{vfs.Op{Kind: vfs.OpSyncDir, Path: "/d"}, func() error { return e.SyncDir("/d") }},
-		{vfs.Op{Kind: vfs.OpSyncFS, Path: "/d"}, func() error { return e.SyncFS("/d") }},
-		{vfs.Op{Kind: vfs.OpList, Path: "/d"}, func() error { _, err := e.List("/d"); return err }},
-		{vfs.Op{Kind: vfs.OpStat, Path: "/d"}, func() error { _, err := e.Stat("/d"); return err }},
-		{vfs.Op{Kind: vfs.OpLock, Path: "/d/L"}, func() error { _, err := e.Lock("/d/L"); return err }},
+		{crashfs.Op{Kind: crashfs.OpCreate, Path: "/d/g"}, func() error { _, err := e.Create("/d/g"); return err }},
+		{crashfs.Op{Kind: crashfs.OpOpen, Path: "/d/f"}, func() error { _, err := e.Open("/d/f"); return err }},
+		{crashfs.Op{Kind: crashfs.OpOpen, Path: "/d/f"}, func() error { _, err := e.OpenReadWrite("/d/f"); return err }},
+		{crashfs.Op{Kind: crashfs.OpRemove, Path: "/d/f", Grow: -10}, func() error { return e.Remove("/d/f") }},
+		{crashfs.Op{Kind: crashfs.OpRemoveAll, Path: "/d", Grow: -10}, func() error { return e.RemoveAll("/d") }},
+		{crashfs.Op{Kind: crashfs.OpRename, Path: "/d/g", New: "/d/f", Grow: -10}, func() error { return e.Rename("/d/g", "/d/f") }},
+		{crashfs.Op{Kind: crashfs.OpMkdirAll, Path: "/e"}, func() error { return e.MkdirAll("/e") }},
+		{crashfs.Op{Kind: crashfs.OpSyncDir, Path: "/d"}, func() error { return e.SyncDir("/d") }},
+		{crashfs.Op{Kind: crashfs.OpSyncFS, Path: "/d"}, func() error { return e.SyncFS("/d") }},
+		{crashfs.Op{Kind: crashfs.OpList, Path: "/d"}, func() error { _, err := e.List("/d"); return err }},
+		{crashfs.Op{Kind: crashfs.OpStat, Path: "/d"}, func() error { _, err := e.Stat("/d"); return err }},
+		{crashfs.Op{Kind: crashfs.OpLock, Path: "/d/L"}, func() error { _, err := e.Lock("/d/L"); return err }},
 		{
-			vfs.Op{Kind: vfs.OpRead, Path: "/d/f", Off: 2, Len: 3},
+			crashfs.Op{Kind: crashfs.OpRead, Path: "/d/f", Off: 2, Len: 3},
 			file(func(f vfs.File) error { _, err := f.ReadAt(make([]byte, 3), 2); return err }),
 		},
 		{
-			vfs.Op{Kind: vfs.OpWrite, Path: "/d/f", Off: 8, Len: 3, Grow: 1},
+			crashfs.Op{Kind: crashfs.OpWrite, Path: "/d/f", Off: 8, Len: 3, Grow: 1},
 			file(func(f vfs.File) error { _, err := f.WriteAt(make([]byte, 3), 8); return err }),
 		},
 		{
-			vfs.Op{Kind: vfs.OpWrite, Path: "/d/f", Off: 0, Len: 3},
+			crashfs.Op{Kind: crashfs.OpWrite, Path: "/d/f", Off: 0, Len: 3},
 			file(func(f vfs.File) error { _, err := f.WritevAt([][]byte{{1}, {2, 3}}, 0); return err }),
 		},
 		{
-			vfs.Op{Kind: vfs.OpTruncate, Path: "/d/f", Off: 4, Grow: -6},
+			crashfs.Op{Kind: crashfs.OpTruncate, Path: "/d/f", Off: 4, Grow: -6},
 			file(func(f vfs.File) error { return f.Truncate(4) }),
 		},
-		{vfs.Op{Kind: vfs.OpSync, Path: "/d/f"}, file(vfs.File.Sync)},
-		{vfs.Op{Kind: vfs.OpSize, Path: "/d/f"}, file(func(f vfs.File) error { _, err := f.Size(); return err })},
-		{vfs.Op{Kind: vfs.OpClose, Path: "/d/f"}, file(vfs.File.Close)},
+		{crashfs.Op{Kind: crashfs.OpSync, Path: "/d/f"}, file(vfs.File.Sync)},
+		{crashfs.Op{Kind: crashfs.OpSize, Path: "/d/f"}, file(func(f vfs.File) error { _, err := f.Size(); return err })},
+		{crashfs.Op{Kind: crashfs.OpClose, Path: "/d/f"}, file(vfs.File.Close)},
 	} {
 		ops = nil
 		wantErr(t, call.do(), syscall.EIO)
@@ -114,13 +115,13 @@ func TestErrorsShowsEveryCall(t *testing.T) {
 }
 
 func TestShortWrites(t *testing.T) {
-	short := func(op vfs.Op) error {
-		if op.Kind == vfs.OpWrite {
-			return &vfs.ShortWrite{N: 4, Err: syscall.EIO}
+	short := func(op crashfs.Op) error {
+		if op.Kind == crashfs.OpWrite {
+			return &crashfs.ShortWrite{N: 4, Err: syscall.EIO}
 		}
 		return nil
 	}
-	e := vfs.NewErrors(newMem(t), short)
+	e := crashfs.NewErrors(newMem(t), short)
 	f := create(t, e, "/d/f", "")
 	n, err := f.WriteAt([]byte("abcdef"), 0)
 	wantErr(t, err, syscall.EIO)
@@ -133,8 +134,8 @@ func TestShortWrites(t *testing.T) {
 }
 
 func TestDiskBudget(t *testing.T) {
-	budget := vfs.NewDiskBudget(10)
-	e := vfs.NewErrors(newMem(t), budget.Inject)
+	budget := crashfs.NewDiskBudget(10)
+	e := crashfs.NewErrors(newMem(t), budget.Inject)
 	f := create(t, e, "/d/f", "12345678")
 	writeAt(t, f, "overwritten"[:8], 0)
 	n, err := f.WriteAt([]byte("abcd"), 6)
@@ -172,8 +173,8 @@ func TestDiskBudget(t *testing.T) {
 
 func TestGateHoldsASync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		gate := vfs.NewGate(func(op vfs.Op) bool { return op.Kind == vfs.OpSync })
-		e := vfs.NewErrors(newMem(t), gate.Inject)
+		gate := crashfs.NewGate(func(op crashfs.Op) bool { return op.Kind == crashfs.OpSync })
+		e := crashfs.NewErrors(newMem(t), gate.Inject)
 		f := create(t, e, "/d/f", "x")
 		done := make(chan error, 2)
 		go func() { done <- f.Sync() }()

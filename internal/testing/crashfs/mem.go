@@ -1,4 +1,4 @@
-package vfs
+package crashfs
 
 import (
 	"bytes"
@@ -15,6 +15,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // ErrCrashed is what every call on a [Mem], its files and its locks returns
@@ -133,8 +135,8 @@ func (m *Mem) findParent(name string) (*memNode, string, error) {
 	return dir, parts[last], m.works(dir)
 }
 
-// Create implements [FS].
-func (m *Mem) Create(name string) (File, error) {
+// Create implements [vfs.FS].
+func (m *Mem) Create(name string) (vfs.File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	dir, base, err := m.findParent(name)
@@ -153,13 +155,13 @@ func (m *Mem) addFile(dir *memNode, base string) *memNode {
 	return n
 }
 
-// Open implements [FS]; unlike the operating system's it opens no directory.
-func (m *Mem) Open(name string) (File, error) { return m.open(name, false) }
+// Open implements [vfs.FS]; unlike the operating system's it opens no directory.
+func (m *Mem) Open(name string) (vfs.File, error) { return m.open(name, false) }
 
-// OpenReadWrite implements [FS].
-func (m *Mem) OpenReadWrite(name string) (File, error) { return m.open(name, true) }
+// OpenReadWrite implements [vfs.FS].
+func (m *Mem) OpenReadWrite(name string) (vfs.File, error) { return m.open(name, true) }
 
-func (m *Mem) open(name string, writable bool) (File, error) {
+func (m *Mem) open(name string, writable bool) (vfs.File, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	n, err := m.find(name)
@@ -174,7 +176,7 @@ func (m *Mem) open(name string, writable bool) (File, error) {
 	return &memFile{fs: m, node: n, name: name, writable: writable}, nil
 }
 
-// Remove implements [FS].
+// Remove implements [vfs.FS].
 func (m *Mem) Remove(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -196,7 +198,7 @@ func (m *Mem) Remove(name string) error {
 	return nil
 }
 
-// RemoveAll implements [FS]. Each name in the tree goes by itself, the deepest
+// RemoveAll implements [vfs.FS]. Each name in the tree goes by itself, the deepest
 // first, as the operating system does it.
 func (m *Mem) RemoveAll(name string) error {
 	m.mu.Lock()
@@ -233,7 +235,7 @@ func (m *Mem) removeTree(dir *memNode, name string) (err error) {
 	return err
 }
 
-// Rename implements [FS]. A rename survives a crash as a whole or not at all.
+// Rename implements [vfs.FS]. A rename survives a crash as a whole or not at all.
 func (m *Mem) Rename(oldName, newName string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -276,7 +278,7 @@ func (m *Mem) rename(oldName, newName string) error {
 	return nil
 }
 
-// MkdirAll implements [FS].
+// MkdirAll implements [vfs.FS].
 func (m *Mem) MkdirAll(dir string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -302,7 +304,7 @@ func (m *Mem) MkdirAll(dir string) error {
 	return nil
 }
 
-// SyncDir implements [FS]. If a file was moved here from another directory, the earlier
+// SyncDir implements [vfs.FS]. If a file was moved here from another directory, the earlier
 // changes of that directory become durable too, because the move is a single change.
 func (m *Mem) SyncDir(dir string) error {
 	m.mu.Lock()
@@ -320,7 +322,7 @@ func (m *Mem) SyncDir(dir string) error {
 	return nil
 }
 
-// SyncFS implements [FS].
+// SyncFS implements [vfs.FS].
 func (m *Mem) SyncFS(dir string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -355,7 +357,7 @@ func (m *Mem) FailSyncFS(dir string) {
 	}
 }
 
-// List implements [FS].
+// List implements [vfs.FS].
 func (m *Mem) List(dir string) ([]string, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -369,7 +371,7 @@ func (m *Mem) List(dir string) ([]string, error) {
 	return n.names(), nil
 }
 
-// Stat implements [FS].
+// Stat implements [vfs.FS].
 func (m *Mem) Stat(name string) (fs.FileInfo, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -387,7 +389,7 @@ func (m *Mem) Stat(name string) (fs.FileInfo, error) {
 	return info, nil
 }
 
-// Lock implements [FS]. A crash frees all locks.
+// Lock implements [vfs.FS]. A crash frees all locks.
 func (m *Mem) Lock(name string) (io.Closer, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -402,7 +404,7 @@ func (m *Mem) Lock(name string) (io.Closer, error) {
 	case n.isDir():
 		return nil, pathError("lock", name, syscall.EISDIR)
 	case n.locked:
-		return nil, pathError("lock", name, ErrLocked)
+		return nil, pathError("lock", name, vfs.ErrLocked)
 	}
 	n.locked = true
 	m.locked = append(m.locked, n)

@@ -1,4 +1,4 @@
-package vfs_test
+package crashfs_test
 
 import (
 	"errors"
@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
@@ -19,7 +20,7 @@ func volume(t *testing.T, fsys vfs.FS, name string) vfs.Volume {
 // A sync of a whole file system is of the one that is named, and what is mounted stays
 // so over a crash.
 func TestMountedFileSystems(t *testing.T) {
-	m := vfs.NewMem(vfs.MemOptions{})
+	m := crashfs.NewMem(crashfs.MemOptions{})
 	must(t, m.MkdirAll("/d/disk"))
 	must(t, m.Mount("/d/disk"))
 	if home, disk := volume(t, m, "/d"), volume(t, m, "/d/disk/x/y"); home.ID == disk.ID || home.Root != "/" || disk.Root != "/d/disk" {
@@ -37,11 +38,11 @@ func TestMountedFileSystems(t *testing.T) {
 	wantErr(t, m.Mount("/d"), syscall.ENOTEMPTY)
 
 	must(t, m.SyncFS("/d"))
-	after := m.CrashClone(vfs.DropAll, nil)
+	after := m.CrashClone(crashfs.DropAll, nil)
 	wantContent(t, after, "/d/f", "here")
 	wantList(t, after, "/d/disk")
 	must(t, m.SyncFS("/d/disk"))
-	after = m.CrashClone(vfs.DropAll, nil)
+	after = m.CrashClone(crashfs.DropAll, nil)
 	wantContent(t, after, "/d/disk/f", "there")
 	if volume(t, after, "/d/disk").ID == volume(t, after, "/d").ID {
 		t.Error("a crash has unmounted it")
@@ -57,7 +58,7 @@ func TestMountedFileSystems(t *testing.T) {
 	if err := f.LostWrites(); err != nil { // some is, by chance
 		wantErr(t, err, syscall.EIO)
 	}
-	wantContent(t, m.CrashClone(vfs.DropAll, nil), "/d/disk/g", "there too")
+	wantContent(t, m.CrashClone(crashfs.DropAll, nil), "/d/disk/g", "there too")
 
 	wantErr(t, m.RemoveAll("/d"), syscall.EBUSY)
 	wantList(t, m, "/d", "disk")
@@ -66,7 +67,7 @@ func TestMountedFileSystems(t *testing.T) {
 
 // A file system that was shut down does nothing any more.
 func TestFileSystemThatIsShutDown(t *testing.T) {
-	m := vfs.NewMem(vfs.MemOptions{})
+	m := crashfs.NewMem(crashfs.MemOptions{})
 	must(t, m.MkdirAll("/d/disk"))
 	must(t, m.Mount("/d/disk"))
 	f := create(t, m, "/d/disk/f", "old")
@@ -95,12 +96,12 @@ func TestFileSystemThatIsShutDown(t *testing.T) {
 	must(t, f.Close())
 	create(t, m, "/d/f", "the other one works")
 
-	killed := m.CrashClone(vfs.KeepAll, nil)
+	killed := m.CrashClone(crashfs.KeepAll, nil)
 	_, err := killed.Open("/d/disk/f")
 	wantErr(t, err, syscall.EIO)
-	wantContent(t, m.Crash(vfs.DropAll, nil), "/d/disk/f", "old")
+	wantContent(t, m.Crash(crashfs.DropAll, nil), "/d/disk/f", "old")
 	_, err = m.Volume("/d")
-	wantErr(t, err, vfs.ErrCrashed)
+	wantErr(t, err, crashfs.ErrCrashed)
 }
 
 func TestVolumeOfTheOperatingSystem(t *testing.T) {
@@ -112,21 +113,21 @@ func TestVolumeOfTheOperatingSystem(t *testing.T) {
 	if info, err := vfs.OS.Stat(home.Root); err != nil || !info.IsDir() {
 		t.Errorf("its root is %s: %v", home.Root, err)
 	}
-	_, err := vfs.NewErrors(vfs.OS, vfs.Fail(vfs.OpStat, 1, fs.ErrPermission)).Volume(dir)
+	_, err := crashfs.NewErrors(vfs.OS, crashfs.Fail(crashfs.OpStat, 1, fs.ErrPermission)).Volume(dir)
 	wantErr(t, err, fs.ErrPermission)
 }
 
 func TestSyncParents(t *testing.T) {
-	m := vfs.NewMem(vfs.MemOptions{})
+	m := crashfs.NewMem(crashfs.MemOptions{})
 	must(t, m.MkdirAll("/a/disk"))
 	must(t, m.Mount("/a/disk"))
 	must(t, m.MkdirAll("/a/disk/b/c/d"))
 	must(t, m.MkdirAll("/a/disk/b/c/other"))
 	must(t, m.MkdirAll("/e"))
-	wantErr(t, vfs.SyncParents(vfs.NewErrors(m, vfs.Fail(vfs.OpSyncDir, 2, syscall.EIO)), "/a/disk/b/c/d"), syscall.EIO)
-	must(t, vfs.SyncParents(vfs.NewErrors(m, vfs.Fail(vfs.OpSyncDir, 4, syscall.EIO)), "/a/disk/b/c/d"))
-	after := m.CrashClone(vfs.DropAll, nil)
+	wantErr(t, vfs.SyncParents(crashfs.NewErrors(m, crashfs.Fail(crashfs.OpSyncDir, 2, syscall.EIO)), "/a/disk/b/c/d"), syscall.EIO)
+	must(t, vfs.SyncParents(crashfs.NewErrors(m, crashfs.Fail(crashfs.OpSyncDir, 4, syscall.EIO)), "/a/disk/b/c/d"))
+	after := m.CrashClone(crashfs.DropAll, nil)
 	wantList(t, after, "/a/disk/b/c", "d", "other")
 	wantList(t, after, "/", "a")
-	must(t, vfs.SyncParents(vfs.NewErrors(m, vfs.Fail(vfs.OpSyncDir, 1, fs.ErrPermission)), "/e"))
+	must(t, vfs.SyncParents(crashfs.NewErrors(m, crashfs.Fail(crashfs.OpSyncDir, 1, fs.ErrPermission)), "/e"))
 }

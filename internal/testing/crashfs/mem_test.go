@@ -1,4 +1,4 @@
-package vfs_test
+package crashfs_test
 
 import (
 	"bytes"
@@ -9,11 +9,12 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
-func newMem(t testing.TB) *vfs.Mem {
-	m := vfs.NewMem(vfs.MemOptions{})
+func newMem(t testing.TB) *crashfs.Mem {
+	m := crashfs.NewMem(crashfs.MemOptions{})
 	must(t, m.MkdirAll("/d"))
 	must(t, m.SyncFS("/"))
 	return m
@@ -22,7 +23,7 @@ func newMem(t testing.TB) *vfs.Mem {
 func seeded(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0)) }
 
 // durableFile is an open file that a power loss leaves as it is.
-func durableFile(t testing.TB, m *vfs.Mem, name, content string) vfs.File {
+func durableFile(t testing.TB, m *crashfs.Mem, name, content string) vfs.File {
 	f := create(t, m, name, content)
 	must(t, f.Sync())
 	must(t, m.SyncFS("/"))
@@ -37,7 +38,7 @@ func TestDropAllKeepsWhatWasSynced(t *testing.T) {
 	writeAt(t, f, "lost and longer", 0)
 	must(t, f.Truncate(2))
 	must(t, create(t, m, "/d/noDirSync", "x").Sync())
-	m = m.Crash(vfs.DropAll, nil)
+	m = m.Crash(crashfs.DropAll, nil)
 	wantList(t, m, "/d", "synced")
 	wantContent(t, m, "/d/synced", "kept")
 }
@@ -46,7 +47,7 @@ func TestDropAllOfANameWithoutData(t *testing.T) {
 	m := newMem(t)
 	create(t, m, "/d/f", "lost")
 	must(t, m.SyncDir("/d"))
-	m = m.Crash(vfs.DropAll, nil)
+	m = m.Crash(crashfs.DropAll, nil)
 	wantContent(t, m, "/d/f", "")
 }
 
@@ -55,22 +56,22 @@ func TestDropAllTakesBackNames(t *testing.T) {
 	durableFile(t, m, "/d/a", "a")
 	durableFile(t, m, "/d/b", "b")
 	must(t, m.Rename("/d/a", "/d/b"))
-	c := m.CrashClone(vfs.DropAll, nil)
+	c := m.CrashClone(crashfs.DropAll, nil)
 	wantContent(t, c, "/d/a", "a")
 	wantContent(t, c, "/d/b", "b")
 
 	must(t, m.SyncDir("/d"))
 	must(t, m.Remove("/d/b"))
-	c = m.CrashClone(vfs.DropAll, nil)
+	c = m.CrashClone(crashfs.DropAll, nil)
 	wantList(t, c, "/d", "b")
 	wantContent(t, c, "/d/b", "a")
 
 	must(t, m.MkdirAll("/d/e/f"))
 	must(t, m.SyncDir("/d/e"))
-	c = m.CrashClone(vfs.DropAll, nil)
+	c = m.CrashClone(crashfs.DropAll, nil)
 	wantList(t, c, "/d", "b") // e's own name was not synced
 	must(t, m.SyncDir("/d"))
-	m = m.Crash(vfs.DropAll, nil)
+	m = m.Crash(crashfs.DropAll, nil)
 	wantList(t, m, "/d", "e")
 	wantList(t, m, "/d/e", "f")
 }
@@ -80,14 +81,14 @@ func TestKeepAllStillKnowsWhatIsNotDurable(t *testing.T) {
 	f := durableFile(t, m, "/d/f", "old")
 	writeAt(t, f, "new", 0)
 	create(t, m, "/d/g", "g")
-	m = m.Crash(vfs.KeepAll, nil)
+	m = m.Crash(crashfs.KeepAll, nil)
 	wantContent(t, m, "/d/f", "new")
 	wantContent(t, m, "/d/g", "g")
-	c := m.CrashClone(vfs.DropAll, nil)
+	c := m.CrashClone(crashfs.DropAll, nil)
 	wantContent(t, c, "/d/f", "old")
 	wantList(t, c, "/d", "f")
 	must(t, m.SyncFS("/"))
-	m = m.Crash(vfs.DropAll, nil)
+	m = m.Crash(crashfs.DropAll, nil)
 	wantContent(t, m, "/d/f", "new")
 	wantContent(t, m, "/d/g", "g")
 }
@@ -97,22 +98,22 @@ func TestCrashEndsTheOldFileSystem(t *testing.T) {
 	f := create(t, m, "/d/f", "x")
 	l, err := m.Lock("/d/LOCK")
 	must(t, err)
-	after := m.Crash(vfs.KeepAll, nil)
+	after := m.Crash(crashfs.KeepAll, nil)
 	_, err = f.ReadAt(make([]byte, 1), 0)
-	wantErr(t, err, vfs.ErrCrashed)
+	wantErr(t, err, crashfs.ErrCrashed)
 	_, err = f.WriteAt([]byte("y"), 0)
-	wantErr(t, err, vfs.ErrCrashed)
-	wantErr(t, f.Sync(), vfs.ErrCrashed)
-	wantErr(t, f.Truncate(0), vfs.ErrCrashed)
-	wantErr(t, f.Close(), vfs.ErrCrashed)
-	wantErr(t, l.Close(), vfs.ErrCrashed)
+	wantErr(t, err, crashfs.ErrCrashed)
+	wantErr(t, f.Sync(), crashfs.ErrCrashed)
+	wantErr(t, f.Truncate(0), crashfs.ErrCrashed)
+	wantErr(t, f.Close(), crashfs.ErrCrashed)
+	wantErr(t, l.Close(), crashfs.ErrCrashed)
 	_, err = m.Create("/d/g")
-	wantErr(t, err, vfs.ErrCrashed)
+	wantErr(t, err, crashfs.ErrCrashed)
 	_, err = m.Open("/d/f")
-	wantErr(t, err, vfs.ErrCrashed)
-	wantErr(t, m.MkdirAll("/e"), vfs.ErrCrashed)
-	wantErr(t, m.RemoveAll("/d"), vfs.ErrCrashed)
-	wantErr(t, m.SyncFS("/"), vfs.ErrCrashed)
+	wantErr(t, err, crashfs.ErrCrashed)
+	wantErr(t, m.MkdirAll("/e"), crashfs.ErrCrashed)
+	wantErr(t, m.RemoveAll("/d"), crashfs.ErrCrashed)
+	wantErr(t, m.SyncFS("/"), crashfs.ErrCrashed)
 
 	l, err = after.Lock("/d/LOCK")
 	must(t, err)
@@ -124,7 +125,7 @@ func TestCrashCloneLeavesTheOriginalAlone(t *testing.T) {
 	m := newMem(t)
 	f := durableFile(t, m, "/d/f", "original")
 	writeAt(t, f, "O", 0)
-	c := m.CrashClone(vfs.KeepAll, nil)
+	c := m.CrashClone(crashfs.KeepAll, nil)
 	g, err := c.OpenReadWrite("/d/f")
 	must(t, err)
 	writeAt(t, g, "clone", 0)
@@ -133,13 +134,13 @@ func TestCrashCloneLeavesTheOriginalAlone(t *testing.T) {
 	writeAt(t, f, "AL", 6)
 	must(t, m.Remove("/d/f"))
 	wantContent(t, c, "/d/f", "clone grew longer")
-	wantContent(t, m.CrashClone(vfs.DropAll, nil), "/d/f", "original")
-	wantContent(t, c.CrashClone(vfs.DropAll, nil), "/d/f", "original")
+	wantContent(t, m.CrashClone(crashfs.DropAll, nil), "/d/f", "original")
+	wantContent(t, c.CrashClone(crashfs.DropAll, nil), "/d/f", "original")
 	wantList(t, m, "/d")
 }
 
 func TestRandomIsReproducible(t *testing.T) {
-	build := func() *vfs.Mem {
+	build := func() *crashfs.Mem {
 		m := newMem(t)
 		for i := range 20 {
 			f := create(t, m, fmt.Sprintf("/d/%d", i), strings.Repeat("x", 3000))
@@ -149,7 +150,7 @@ func TestRandomIsReproducible(t *testing.T) {
 		}
 		return m
 	}
-	dump := func(m *vfs.Mem) string {
+	dump := func(m *crashfs.Mem) string {
 		var b strings.Builder
 		names, err := m.List("/d")
 		must(t, err)
@@ -160,8 +161,8 @@ func TestRandomIsReproducible(t *testing.T) {
 	}
 	one, two := build(), build()
 	for seed := range uint64(20) {
-		a := dump(one.CrashClone(vfs.Random, seeded(seed)))
-		b := dump(two.CrashClone(vfs.Random, seeded(seed)))
+		a := dump(one.CrashClone(crashfs.Random, seeded(seed)))
+		b := dump(two.CrashClone(crashfs.Random, seeded(seed)))
 		if a != b {
 			t.Fatalf("seed %d gives two results", seed)
 		}
@@ -169,10 +170,10 @@ func TestRandomIsReproducible(t *testing.T) {
 }
 
 // outcomes counts the results of many random crashes.
-func outcomes(m *vfs.Mem, describe func(*vfs.Mem) string) map[string]int {
+func outcomes(m *crashfs.Mem, describe func(*crashfs.Mem) string) map[string]int {
 	seen := map[string]int{}
 	for seed := range uint64(2000) {
-		seen[describe(m.CrashClone(vfs.Random, seeded(seed)))]++
+		seen[describe(m.CrashClone(crashfs.Random, seeded(seed)))]++
 	}
 	return seen
 }
@@ -191,8 +192,8 @@ func wantOutcomes(t *testing.T, got map[string]int, want ...string) {
 }
 
 // sectors describes a file by the first byte of each sector, "." for zero.
-func sectors(t *testing.T, name string) func(*vfs.Mem) string {
-	return func(m *vfs.Mem) string {
+func sectors(t *testing.T, name string) func(*crashfs.Mem) string {
+	return func(m *crashfs.Mem) string {
 		b := []byte(content(t, m, name))
 		var s []byte
 		for ; len(b) > 0; b = b[min(512, len(b)):] {
@@ -262,12 +263,12 @@ func TestRandomTruncationWithinASector(t *testing.T) {
 	f := durableFile(t, m, "/d/f", "abcdef")
 	must(t, f.Truncate(3))
 	must(t, f.Truncate(6))
-	wantOutcomes(t, outcomes(m, func(m *vfs.Mem) string { return content(t, m, "/d/f") }),
+	wantOutcomes(t, outcomes(m, func(m *crashfs.Mem) string { return content(t, m, "/d/f") }),
 		"abcdef", "abc", "abc\x00\x00\x00")
 }
 
-func listing(t *testing.T, dirs ...string) func(*vfs.Mem) string {
-	return func(m *vfs.Mem) string {
+func listing(t *testing.T, dirs ...string) func(*crashfs.Mem) string {
+	return func(m *crashfs.Mem) string {
 		var parts []string
 		for _, dir := range dirs {
 			names, err := m.List(dir)
@@ -322,17 +323,17 @@ func TestRemoveAllSyncedByItsParent(t *testing.T) {
 	wantOutcomes(t, outcomes(m, listing(t, "/d", "/d/x", "/d/x/y")),
 		"x y f", "x y ", "x  -", " - -")
 	must(t, m.SyncDir("/d"))
-	m = m.Crash(vfs.DropAll, nil)
+	m = m.Crash(crashfs.DropAll, nil)
 	wantList(t, m, "/d")
 }
 
 func TestFailedSyncLosesDataThatReadsStillShow(t *testing.T) {
 	lost := 0
 	for seed := range uint64(100) {
-		m := vfs.NewMem(vfs.MemOptions{Seed: seed})
+		m := crashfs.NewMem(crashfs.MemOptions{Seed: seed})
 		must(t, m.MkdirAll("/d"))
 		durableFile(t, m, "/d/f", fill("aaaa"))
-		e := vfs.NewErrors(m, vfs.Fail(vfs.OpSync, 1, fs.ErrInvalid))
+		e := crashfs.NewErrors(m, crashfs.Fail(crashfs.OpSync, 1, fs.ErrInvalid))
 		f, err := e.OpenReadWrite("/d/f")
 		must(t, err)
 		writeAt(t, f, fill("bbbb"), 0)
@@ -342,18 +343,18 @@ func TestFailedSyncLosesDataThatReadsStillShow(t *testing.T) {
 		writeAt(t, f, fill("c"), 512)
 		must(t, f.Sync())
 		wantContent(t, e, "/d/f", fill("bcbb"))
-		after := sectors(t, "/d/f")(m.CrashClone(vfs.DropAll, nil))
+		after := sectors(t, "/d/f")(m.CrashClone(crashfs.DropAll, nil))
 		if after[1] != 'c' || strings.Trim(after, "abc") != "" || len(after) != 4 {
 			t.Fatalf("seed %d: %q", seed, after)
 		}
 		if strings.Contains(after, "a") {
 			lost++
 		}
-		wantContent(t, m.CrashClone(vfs.KeepAll, nil), "/d/f", fill("bcbb"))
+		wantContent(t, m.CrashClone(crashfs.KeepAll, nil), "/d/f", fill("bcbb"))
 
 		writeAt(t, f, fill("dddd"), 0)
 		must(t, f.Sync())
-		wantContent(t, m.Crash(vfs.DropAll, nil), "/d/f", fill("dddd"))
+		wantContent(t, m.Crash(crashfs.DropAll, nil), "/d/f", fill("dddd"))
 	}
 	if lost == 0 || lost == 100 {
 		t.Errorf("the failed sync lost data in %d of 100 runs", lost)
@@ -365,19 +366,19 @@ func TestFailedSyncOfAllIsToldByFiles(t *testing.T) {
 	for how, tell := range []func(vfs.File) error{vfs.File.Sync, vfs.File.LostWrites} {
 		lost := 0
 		for seed := range uint64(100) {
-			m := vfs.NewMem(vfs.MemOptions{Seed: seed})
+			m := crashfs.NewMem(crashfs.MemOptions{Seed: seed})
 			must(t, m.MkdirAll("/d"))
 			clean := durableFile(t, m, "/d/clean", fill("a"))
 			f := durableFile(t, m, "/d/f", fill("a"))
 			writeAt(t, f, fill("b"), 0)
-			e := vfs.NewErrors(m, vfs.Fail(vfs.OpSyncFS, 1, fs.ErrInvalid))
+			e := crashfs.NewErrors(m, crashfs.Fail(crashfs.OpSyncFS, 1, fs.ErrInvalid))
 			wantErr(t, e.SyncFS("/"), fs.ErrInvalid)
 			must(t, e.SyncFS("/"))
 			must(t, tell(clean))
-			m = m.CrashClone(vfs.KeepAll, nil)
-			f, err := vfs.NewErrors(m, func(vfs.Op) error { return nil }).Open("/d/f")
+			m = m.CrashClone(crashfs.KeepAll, nil)
+			f, err := crashfs.NewErrors(m, func(crashfs.Op) error { return nil }).Open("/d/f")
 			must(t, err)
-			if sectors(t, "/d/f")(m.CrashClone(vfs.DropAll, nil)) == "a" {
+			if sectors(t, "/d/f")(m.CrashClone(crashfs.DropAll, nil)) == "a" {
 				lost++
 				wantErr(t, tell(f), syscall.EIO)
 			}
@@ -391,9 +392,9 @@ func TestFailedSyncOfAllIsToldByFiles(t *testing.T) {
 
 func TestFailedSyncThenResizedAndCrashed(t *testing.T) {
 	for seed := range uint64(200) {
-		m := vfs.NewMem(vfs.MemOptions{Seed: seed})
+		m := crashfs.NewMem(crashfs.MemOptions{Seed: seed})
 		must(t, m.MkdirAll("/d"))
-		e := vfs.NewErrors(m, vfs.Fail(vfs.OpSyncFS, 1, fs.ErrInvalid))
+		e := crashfs.NewErrors(m, crashfs.Fail(crashfs.OpSyncFS, 1, fs.ErrInvalid))
 		f := create(t, e, "/d/f", fill("aa"))
 		must(t, m.SyncDir("/d"))
 		must(t, m.SyncDir("/"))
@@ -402,12 +403,12 @@ func TestFailedSyncThenResizedAndCrashed(t *testing.T) {
 		writeAt(t, f, fill("bb"), 1024)
 		must(t, f.Truncate(3*512))
 		must(t, f.Truncate(5*512))
-		got := sectors(t, "/d/f")(m.CrashClone(vfs.Random, seeded(seed)))
+		got := sectors(t, "/d/f")(m.CrashClone(crashfs.Random, seeded(seed)))
 		if strings.Trim(got, "ab.") != "" || len(got) > 5 {
 			t.Fatalf("seed %d: %q", seed, got)
 		}
 		must(t, f.Sync())
-		got = sectors(t, "/d/f")(m.Crash(vfs.DropAll, nil))
+		got = sectors(t, "/d/f")(m.Crash(crashfs.DropAll, nil))
 		if len(got) != 5 || got[2:] != "b.." || strings.Trim(got[:2], "a.") != "" {
 			t.Fatalf("seed %d: %q", seed, got)
 		}
@@ -420,7 +421,7 @@ func TestDirtyFilesThatWereRemovedAreForgotten(t *testing.T) {
 	must(t, m.Remove("/d/f"))
 	must(t, m.SyncDir("/d"))
 	writeAt(t, f, "y", 0)
-	wantList(t, m.Crash(vfs.Random, seeded(1)), "/d")
+	wantList(t, m.Crash(crashfs.Random, seeded(1)), "/d")
 }
 
 func BenchmarkMemAppendSync(b *testing.B) {
@@ -443,7 +444,7 @@ func BenchmarkMemAppendSync(b *testing.B) {
 }
 
 func BenchmarkMemCrash(b *testing.B) {
-	for _, mode := range []vfs.CrashMode{vfs.DropAll, vfs.KeepAll, vfs.Random} {
+	for _, mode := range []crashfs.CrashMode{crashfs.DropAll, crashfs.KeepAll, crashfs.Random} {
 		b.Run("mode="+mode.String(), func(b *testing.B) {
 			b.ReportAllocs()
 			rng := seeded(1)

@@ -1,4 +1,4 @@
-package vfs
+package crashfs
 
 import (
 	"fmt"
@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
+
+	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // OpKind is what a call on a file system or a file does.
@@ -76,7 +78,7 @@ func (e *ShortWrite) Unwrap() error { return e.Err }
 // fail. If it makes a Sync fail on a file of a [Mem], data is lost there as after a failed
 // fsync (see the package's comment). It is safe for concurrent use.
 type Errors struct {
-	inner  FS
+	inner  vfs.FS
 	inject func(Op) error
 	seq    atomic.Int64
 	counts [opKinds]atomic.Int64
@@ -85,7 +87,7 @@ type Errors struct {
 // NewErrors returns inner with the hook inject. The hook is called before each call,
 // perhaps by several goroutines. If it returns nil, the call goes to inner. Otherwise the
 // call fails with the hook's error, wrapped in a *fs.PathError.
-func NewErrors(inner FS, inject func(Op) error) *Errors {
+func NewErrors(inner vfs.FS, inject func(Op) error) *Errors {
 	return &Errors{inner: inner, inject: inject}
 }
 
@@ -125,38 +127,38 @@ func (e *Errors) treeSize(name string) int64 {
 	return total
 }
 
-func (e *Errors) file(f File, err error) (File, error) {
+func (e *Errors) file(f vfs.File, err error) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
 	return &errorsFile{fs: e, inner: f}, nil
 }
 
-// Create implements [FS].
-func (e *Errors) Create(name string) (File, error) {
+// Create implements [vfs.FS].
+func (e *Errors) Create(name string) (vfs.File, error) {
 	if err := e.ask(Op{Kind: OpCreate, Path: name}); err != nil {
 		return nil, err
 	}
 	return e.file(e.inner.Create(name))
 }
 
-// Open implements [FS].
-func (e *Errors) Open(name string) (File, error) {
+// Open implements [vfs.FS].
+func (e *Errors) Open(name string) (vfs.File, error) {
 	if err := e.ask(Op{Kind: OpOpen, Path: name}); err != nil {
 		return nil, err
 	}
 	return e.file(e.inner.Open(name))
 }
 
-// OpenReadWrite implements [FS].
-func (e *Errors) OpenReadWrite(name string) (File, error) {
+// OpenReadWrite implements [vfs.FS].
+func (e *Errors) OpenReadWrite(name string) (vfs.File, error) {
 	if err := e.ask(Op{Kind: OpOpen, Path: name}); err != nil {
 		return nil, err
 	}
 	return e.file(e.inner.OpenReadWrite(name))
 }
 
-// Remove implements [FS].
+// Remove implements [vfs.FS].
 func (e *Errors) Remove(name string) error {
 	if err := e.ask(Op{Kind: OpRemove, Path: name, Grow: -e.size(name)}); err != nil {
 		return err
@@ -164,7 +166,7 @@ func (e *Errors) Remove(name string) error {
 	return e.inner.Remove(name)
 }
 
-// RemoveAll implements [FS].
+// RemoveAll implements [vfs.FS].
 func (e *Errors) RemoveAll(name string) error {
 	if err := e.ask(Op{Kind: OpRemoveAll, Path: name, Grow: -e.treeSize(name)}); err != nil {
 		return err
@@ -172,7 +174,7 @@ func (e *Errors) RemoveAll(name string) error {
 	return e.inner.RemoveAll(name)
 }
 
-// Rename implements [FS].
+// Rename implements [vfs.FS].
 func (e *Errors) Rename(oldName, newName string) error {
 	op := Op{Kind: OpRename, Path: oldName, New: newName, Grow: -e.size(newName)}
 	if err := e.ask(op); err != nil {
@@ -181,7 +183,7 @@ func (e *Errors) Rename(oldName, newName string) error {
 	return e.inner.Rename(oldName, newName)
 }
 
-// MkdirAll implements [FS].
+// MkdirAll implements [vfs.FS].
 func (e *Errors) MkdirAll(dir string) error {
 	if err := e.ask(Op{Kind: OpMkdirAll, Path: dir}); err != nil {
 		return err
@@ -189,7 +191,7 @@ func (e *Errors) MkdirAll(dir string) error {
 	return e.inner.MkdirAll(dir)
 }
 
-// SyncDir implements [FS].
+// SyncDir implements [vfs.FS].
 func (e *Errors) SyncDir(dir string) error {
 	if err := e.ask(Op{Kind: OpSyncDir, Path: dir}); err != nil {
 		return err
@@ -197,7 +199,7 @@ func (e *Errors) SyncDir(dir string) error {
 	return e.inner.SyncDir(dir)
 }
 
-// SyncFS implements [FS].
+// SyncFS implements [vfs.FS].
 func (e *Errors) SyncFS(dir string) error {
 	if err := e.ask(Op{Kind: OpSyncFS, Path: dir}); err != nil {
 		if inner, ok := e.inner.(interface{ FailSyncFS(dir string) }); ok {
@@ -208,15 +210,15 @@ func (e *Errors) SyncFS(dir string) error {
 	return e.inner.SyncFS(dir)
 }
 
-// Volume implements [FS]. The hook gets an OpStat.
-func (e *Errors) Volume(name string) (Volume, error) {
+// Volume implements [vfs.FS]. The hook gets an OpStat.
+func (e *Errors) Volume(name string) (vfs.Volume, error) {
 	if err := e.ask(Op{Kind: OpStat, Path: name}); err != nil {
-		return Volume{}, err
+		return vfs.Volume{}, err
 	}
 	return e.inner.Volume(name)
 }
 
-// List implements [FS].
+// List implements [vfs.FS].
 func (e *Errors) List(dir string) ([]string, error) {
 	if err := e.ask(Op{Kind: OpList, Path: dir}); err != nil {
 		return nil, err
@@ -224,7 +226,7 @@ func (e *Errors) List(dir string) ([]string, error) {
 	return e.inner.List(dir)
 }
 
-// Stat implements [FS].
+// Stat implements [vfs.FS].
 func (e *Errors) Stat(name string) (fs.FileInfo, error) {
 	if err := e.ask(Op{Kind: OpStat, Path: name}); err != nil {
 		return nil, err
@@ -232,7 +234,7 @@ func (e *Errors) Stat(name string) (fs.FileInfo, error) {
 	return e.inner.Stat(name)
 }
 
-// Lock implements [FS].
+// Lock implements [vfs.FS].
 func (e *Errors) Lock(name string) (io.Closer, error) {
 	if err := e.ask(Op{Kind: OpLock, Path: name}); err != nil {
 		return nil, err
@@ -243,7 +245,7 @@ func (e *Errors) Lock(name string) (io.Closer, error) {
 // errorsFile is an open file of an [Errors] file system.
 type errorsFile struct {
 	fs    *Errors
-	inner File
+	inner vfs.File
 }
 
 func (f *errorsFile) Name() string { return f.inner.Name() }

@@ -1,0 +1,25 @@
+package lint_test
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+// What only tests use is below internal/testing, or has a name that ends in "test". None of it may
+// be linked into the program.
+func TestProgramHasNoTestCode(t *testing.T) {
+	const module = "github.com/fanfold/fanfold/"
+	list := exec.CommandContext(t.Context(), "go", "list", "-deps", module+"cmd/fanfold")
+	list.Stderr = t.Output()
+	out, err := list.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for path := range strings.FieldsSeq(string(out)) {
+		own, ok := strings.CutPrefix(path, module)
+		if ok && (strings.HasPrefix(own, "internal/testing/") || strings.HasSuffix(own, "test")) {
+			t.Errorf("the program links %s, which is for tests only", own)
+		}
+	}
+}

@@ -130,6 +130,10 @@ func (f *file) useType(o *types.TypeName, name string) {
 	fmt.Fprintf(&f.values, "_ = (*%s)(nil)\n", name)
 	switch under := o.Type().Underlying().(type) {
 	case *types.Struct:
+		if types.Comparable(under) {
+			// Only a type with == can be a map's key. A new slice, map or function field takes == away.
+			fmt.Fprintf(&f.values, "_ map[%s]bool\n", name)
+		}
 		for i := range under.NumFields() {
 			if field := under.Field(i); field.Exported() {
 				fmt.Fprintf(&f.values, "_ %s = &new(%s).%s\n", f.typed(types.NewPointer(field.Type())), name, field.Name())

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // Load is what is written, and how.
@@ -190,18 +192,8 @@ func (l *Load) newProducer() (*kgo.Client, error) {
 
 // pause waits until a time, or the end of the context, which is an error.
 func pause(ctx context.Context, until time.Time, early <-chan struct{}) error {
-	wait := time.Until(until)
-	if wait <= 0 {
+	if !wait.OrWake(ctx, time.Until(until), early) {
 		return ctx.Err()
 	}
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-early:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return nil
 }

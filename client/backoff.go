@@ -9,14 +9,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
-const (
-	firstBackoff = time.Second
-	mostBackoff  = 10 * time.Minute
-	// backoffKnownFor is how long a member remembers whether its queue has a backoff.
-	backoffKnownFor = 10 * time.Second
-)
+// backoffKnownFor is how long a member remembers whether its queue has a backoff.
+const backoffKnownFor = 10 * time.Second
 
 // QueueBackoff leaves the delay of failed messages to the queue's own settings, even if it has none.
 func QueueBackoff(int) time.Duration { return 0 }
@@ -24,7 +21,7 @@ func QueueBackoff(int) time.Duration { return 0 }
 // growing is the backoff if neither the program nor the queue has one. A part is taken off at
 // random, so that messages that failed together do not come again together.
 func growing(delivery int) time.Duration {
-	d := min(firstBackoff<<min(2*(delivery-1), 20), mostBackoff)
+	d := wait.Backoff{First: time.Second, Max: 10 * time.Minute}.Pause(2 * (delivery - 1)) // four times as long each
 	return d - time.Duration(rand.Int64N(int64(d/5)))
 }
 
@@ -37,7 +34,7 @@ func (m *member) usualBackoff() func(delivery int) time.Duration {
 		mu.Lock()
 		defer mu.Unlock()
 		if time.Since(asked) > backoffKnownFor {
-			ctx, cancel := context.WithTimeout(m.ctx, maxRetryAfter)
+			ctx, cancel := context.WithTimeout(m.ctx, retries.Max)
 			defer cancel()
 			group := kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: m.group, Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{}}
 			queuewire.Look(&group.UnknownTags, 0, 0)

@@ -2,16 +2,16 @@ package client
 
 import (
 	"cmp"
-	"encoding/binary"
-	"errors"
 	"fmt"
-	"hash/crc32"
 	"math"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/binread"
+	"github.com/fanfold/fanfold/protocol/record"
 )
 
 // perDelivery is how many messages are in a delivery. It is also what stays in memory, with the
@@ -36,27 +36,6 @@ type decoder struct {
 
 // acquired is a range of offsets whose messages are this member's.
 type acquired = kmsg.ShareFetchResponseTopicPartitionAcquiredRecord
-
-// Positions in a record batch of format 2, and the only one of them in older formats.
-const (
-	atLength      = 8
-	atMagic       = 16
-	atCRC         = 17
-	atAttributes  = 21
-	atLastDelta   = 23
-	atFirstTime   = 27
-	atMaxTime     = 35
-	atRecordCount = 57
-	atRecords     = 61
-
-	attributeCodec      = 7
-	attributeAppendTime = 8 // all records have the largest timestamp
-	attributeControl    = 32
-)
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-var errShort = errors.New("it ends early")
 
 // decode returns the messages. Offsets without one are in the gaps of the first delivery. An error
 // says why some messages cannot be read. Those are given back.
@@ -137,73 +116,53 @@ func (d *decoder) advance(next int64) {
 
 // batch takes the messages of the first batch of b, and returns its first offset and its length.
 func (d *decoder) batch(b []byte) (first int64, length int, err error) {
-	if len(b) <= atMagic {
-		return d.next, 0, errShort
+	// All formats begin with the offset, the length, four more bytes, and the format's number.
+	const beforeLength, leastLength = 8 + 4, 4 + 1
+	r := binread.Reader{Rest: b}
+	first, length = int64(r.Uint64()), int(int32(r.Uint32()))
+	if len(r.Rest) < leastLength {
+		return d.next, 0, binread.ErrShort
 	}
-	first = int64(binary.BigEndian.Uint64(b))
-	n := int64(int32(binary.BigEndian.Uint32(b[atLength:]))) + atLength + 4
-	if n <= atMagic || n > int64(len(b)) {
-		return first, 0, errShort
+	if length < leastLength || length > len(r.Rest) {
+		return first, 0, binread.ErrShort
 	}
-	b = b[:n:n]
-	switch magic := b[atMagic]; {
-	case magic < 2:
-		err = d.old(b)
-	case magic > 2 || n < atRecords:
-		err = fmt.Errorf("its format %d is not known", magic)
-	case first+int64(int32(binary.BigEndian.Uint32(b[atLastDelta:]))) >= d.next: // some of it was acquired
-		err = d.current(first, b)
+	length += beforeLength
+	if b = b[:length:length]; r.Rest[leastLength-1] < record.Magic {
+		return first, length, d.old(b)
 	}
-	return first, int(n), err
+	h, err := record.ParseHeader(b)
+	if err == nil && h.LastOffset() >= d.next { // some of it was acquired
+		err = d.current(&h, b)
+	}
+	return first, length, err
 }
 
 // current takes the messages of a batch of format 2, which is all of b.
-func (d *decoder) current(first int64, b []byte) error {
-	if want, got := binary.BigEndian.Uint32(b[atCRC:]), crc32.Checksum(b[atAttributes:], castagnoli); got != want {
-		return fmt.Errorf("its checksum is %08x, and should be %08x", got, want)
+func (d *decoder) current(h *record.Header, b []byte) (err error) {
+	if err := record.CheckCRC(b); err != nil || h.IsControl() {
+		return err
 	}
-	attributes := binary.BigEndian.Uint16(b[atAttributes:])
-	if attributes&attributeControl != 0 {
-		return nil
-	}
-	count := int32(binary.BigEndian.Uint32(b[atRecordCount:]))
-	times := stamps{base: int64(binary.BigEndian.Uint64(b[atFirstTime:])), all: attributes&attributeAppendTime != 0}
-	if times.all {
-		times.base = int64(binary.BigEndian.Uint64(b[atMaxTime:]))
-	}
-	if count < 0 {
-		return fmt.Errorf("it has %d records", count)
-	}
-	records := b[atRecords:]
-	if codec := attributes & attributeCodec; codec != 0 {
-		var err error
-		if records, err = d.decompressor.Decompress(records, kgo.CompressionCodecType(codec)); err != nil {
+	records := b[record.HeaderBytes:]
+	if h.Codec() != record.None {
+		if records, err = d.decompressor.Decompress(records, kgo.CompressionCodecType(h.Codec())); err != nil {
 			return fmt.Errorf("decompress: %w", err)
 		}
 	}
-	return d.records(first, times, int(count), records)
+	return d.records(h, records)
 }
 
-// stamps are the timestamps of a batch, in milliseconds.
-type stamps struct {
-	base int64
-	all  bool // it is that of all records
-}
-
-// records takes the messages among the records of a batch.
-func (d *decoder) records(first int64, times stamps, count int, b []byte) error {
-	in := fields{b: b}
-	for range count {
-		size := in.varint()
-		if in.bad || size <= 0 || size > int64(len(in.b)) {
-			return errShort
-		}
-		r := fields{b: in.b[1:size:size]} // without its attributes, which have no meaning
-		in.b = in.b[size:]
-		later, delta := r.varint(), r.varint()
-		offset := first + delta
-		if r.bad || delta != int64(int32(delta)) {
-			return errShort
+// records takes the messages among the records of a batch. It does not use record.Records, which
+// parses every record and reuses its buffer. Here a record that was not acquired is skipped by
+// its length, and keys and values stay valid without a copy.
+func (d *decoder) records(h *record.Header, b []byte) error {
+	in := binread.Reader{Rest: b}
+	for range h.Records {
+		r := binread.Reader{Rest: in.Take(in.Bound(uint64(in.Varint()), 1))}
+		r.Take(1) // its attributes have no meaning
+		later, delta := r.Varint(), r.Varint()
+		offset := h.BaseOffset + delta
+		if r.Err != nil || delta != int64(int32(delta)) {
+			return binread.ErrShort
 		}
 		if offset < d.next {
 			continue
@@ -214,26 +173,23 @@ func (d *decoder) records(first int64, times stamps, count int, b []byte) error 
 		if offset < d.next {
 			continue
 		}
-		if times.all {
-			later = 0
-		}
-		if !d.message(&r, offset, times.base+later) {
-			return errShort
+		if !d.message(&r, offset, h.RecordTimestamp(&record.Record{TimestampDelta: later})) {
+			return binread.ErrShort
 		}
 	}
 	return nil
 }
 
 // message takes a message. It returns false if its record is damaged.
-func (d *decoder) message(r *fields, offset, at int64) bool {
-	key, value := r.bytes(), r.bytes()
-	count := r.varint()
-	if r.bad || count > int64(len(r.b)/2) {
+func (d *decoder) message(r *binread.Reader, offset, at int64) bool {
+	key, value := nullableBytes(r), nullableBytes(r)
+	count := r.Varint()
+	if r.Err != nil || count > int64(len(r.Rest)/2) {
 		return false
 	}
 	var headers []Header
 	if count > 0 {
-		if headers = d.readHeaders(r, int(count)); r.bad {
+		if headers = d.readHeaders(r, int(count)); r.Err != nil {
 			return false
 		}
 	}
@@ -263,15 +219,15 @@ func (d *decoder) place(offset int64) *Message {
 }
 
 // readHeaders returns the headers of a message.
-func (d *decoder) readHeaders(r *fields, count int) []Header {
+func (d *decoder) readHeaders(r *binread.Reader, count int) []Header {
 	if count > len(d.headers) {
 		d.headers = make([]Header, max(count, min(count*perDelivery, 256)))
 	}
 	headers := d.headers[:count:count]
 	d.headers = d.headers[count:]
 	for i := range headers {
-		name := r.bytes()
-		headers[i] = Header{Key: d.name(i, name), Value: r.bytes()}
+		name := nullableBytes(r)
+		headers[i] = Header{Key: d.name(i, name), Value: nullableBytes(r)}
 	}
 	return headers
 }
@@ -307,44 +263,12 @@ func (d *decoder) old(b []byte) error {
 	return fetched.Err
 }
 
-// fields takes fields off the front of b. bad says that one was not there.
-type fields struct {
-	b   []byte
-	bad bool
-}
-
-func (f *fields) varint() int64 {
-	if len(f.b) > 0 && f.b[0] < 0x80 {
-		v := int64(f.b[0]>>1) ^ -int64(f.b[0]&1)
-		f.b = f.b[1:]
-		return v
+// nullableBytes reads a key or a value. It returns nil for null.
+func nullableBytes(r *binread.Reader) []byte {
+	if n := r.Varint(); n >= 0 {
+		return r.Take(r.Bound(uint64(n), 1))
 	}
-	return f.longVarint()
-}
-
-func (f *fields) longVarint() int64 {
-	v, n := binary.Varint(f.b)
-	if n <= 0 {
-		f.bad, f.b = true, nil
-		return 0
-	}
-	f.b = f.b[n:]
-	return v
-}
-
-// bytes returns nil for null.
-func (f *fields) bytes() []byte {
-	n := f.varint()
-	if n < 0 {
-		return nil
-	}
-	if n > int64(len(f.b)) {
-		f.bad, f.b = true, nil
-		return nil
-	}
-	v := f.b[:n:n]
-	f.b = f.b[n:]
-	return v
+	return nil
 }
 
 // delivered makes a message of a record.

@@ -14,6 +14,17 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+// Parts of a batch's header.
+const (
+	atCRC = 17
+
+	attributeCodec      = 7
+	attributeAppendTime = 8
+	attributeControl    = 32
 )
 
 // appendBytes appends a field of a record; nil is null.
@@ -24,8 +35,8 @@ func appendBytes(b, field []byte) []byte {
 	return append(binary.AppendVarint(b, int64(len(field))), field...)
 }
 
-// record returns a record with a header, at an offset of its batch.
-func record(delta int64, value string) []byte {
+// encodeRecord returns a record with a header, at an offset of its batch.
+func encodeRecord(delta int64, value string) []byte {
 	b := []byte{0}
 	b = binary.AppendVarint(b, 7*delta) // milliseconds
 	b = binary.AppendVarint(b, delta)
@@ -38,11 +49,11 @@ func record(delta int64, value string) []byte {
 // batch returns a record batch.
 func batch(first int64, attributes int16, last, count int32, records []byte) []byte {
 	b := kmsg.RecordBatch{
-		FirstOffset: first, Length: int32(len(records)) + atRecords - atLength - 4, Magic: 2, Attributes: attributes, LastOffsetDelta: last,
+		FirstOffset: first, Length: int32(len(records)) + record.HeaderBytes - 12, Magic: 2, Attributes: attributes, LastOffsetDelta: last,
 		FirstTimestamp: 1_790_000_000_000, MaxTimestamp: 1_790_000_099_000, ProducerID: -1, NumRecords: count, Records: records,
 	}
 	out := b.AppendTo(nil)
-	binary.BigEndian.PutUint32(out[atCRC:], crc32.Checksum(out[atAttributes:], castagnoli))
+	binary.BigEndian.PutUint32(out[atCRC:], record.ComputeCRC(out))
 	return out
 }
 
@@ -50,7 +61,7 @@ func batch(first int64, attributes int16, last, count int32, records []byte) []b
 func numbered(attributes int16, offsets ...int64) []byte {
 	var records []byte
 	for _, o := range offsets {
-		records = append(records, record(o-offsets[0], fmt.Sprint(o))...)
+		records = append(records, encodeRecord(o-offsets[0], fmt.Sprint(o))...)
 	}
 	if codec := attributes & attributeCodec; codec != 0 {
 		compressor, err := kgo.DefaultCompressor(kgo.GzipCompression())
@@ -96,7 +107,7 @@ func TestDecode(t *testing.T) {
 		"a damaged batch of others":    {slices.Concat(numbered(0, 10), damaged), []acquired{{FirstOffset: 10, LastOffset: 15}}, "[10] [11-15] []", false},
 		"a batch that ends early":      {slices.Concat(numbered(0, 10), damaged[:70]), []acquired{{FirstOffset: 10, LastOffset: 21}}, "[10] [11-19] [20-21]", true},
 		"a header that ends early":     {slices.Concat(numbered(0, 10), damaged[:9]), []acquired{{FirstOffset: 10, LastOffset: 11}}, "[10] [] [11-11]", true},
-		"fewer records than there are": {batch(10, 0, 1, 2, record(0, "10")), []acquired{{FirstOffset: 10, LastOffset: 11}}, "[10] [] [11-11]", true},
+		"fewer records than there are": {batch(10, 0, 1, 2, encodeRecord(0, "10")), []acquired{{FirstOffset: 10, LastOffset: 11}}, "[10] [] [11-11]", true},
 		"no records":                   {nil, []acquired{{FirstOffset: 10, LastOffset: 11}}, "[] [10-11] []", false},
 		"an old format":                {oldBatch(10), []acquired{{FirstOffset: 10, LastOffset: 11}}, "[10] [11-11] []", false},
 	} {
@@ -147,10 +158,10 @@ func TestMessagesShareNoBytes(t *testing.T) {
 // FuzzDecode compares the messages with what franz-go reads, and makes sure that each acquired offset
 // gets an answer.
 func FuzzDecode(f *testing.F) {
-	f.Add(slices.Concat(record(0, "a"), record(1, "b"), record(5, "c")), int16(0), int32(3), int64(0), int64(9))
-	f.Add(slices.Concat(record(0, "a"), record(1, "b")), int16(attributeAppendTime), int32(2), int64(1), int64(1))
+	f.Add(slices.Concat(encodeRecord(0, "a"), encodeRecord(1, "b"), encodeRecord(5, "c")), int16(0), int32(3), int64(0), int64(9))
+	f.Add(slices.Concat(encodeRecord(0, "a"), encodeRecord(1, "b")), int16(attributeAppendTime), int32(2), int64(1), int64(1))
 	f.Add([]byte("$00\x00111000000000000$00\x021\x020100000000000"), int16(0), int32(2), int64(1), int64(1)) // fewer than no headers
-	f.Add(record(0, "a")[:5], int16(0), int32(1), int64(0), int64(3))
+	f.Add(encodeRecord(0, "a")[:5], int16(0), int32(1), int64(0), int64(3))
 	f.Fuzz(func(t *testing.T, records []byte, attributes int16, count int32, first, last int64) {
 		attributes &= attributeAppendTime | attributeControl // the decompressors are franz-go's
 		b := batch(0, attributes, math.MaxInt32, count, records)
@@ -203,7 +214,7 @@ func BenchmarkDecode(b *testing.B) {
 	var records []byte
 	value := string(make([]byte, 100))
 	for i := range int64(count) {
-		records = append(records, record(i, value)...)
+		records = append(records, encodeRecord(i, value)...)
 	}
 	records = batch(0, 0, count-1, count, records)
 	b.ReportAllocs()

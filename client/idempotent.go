@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // Store remembers which messages were handled.
@@ -237,7 +239,7 @@ func (s KeyStore) keep(ctx context.Context, key string) (stop func()) {
 	over := make(chan struct{})
 	go func() {
 		defer close(over)
-		for sleep(ctx, runningFor/3) {
+		for wait.For(ctx, runningFor/3) {
 			_ = s.Keys.Set(ctx, key, keyRunning, runningFor) // it is tried again
 		}
 	}()

@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // SubscribeInOrder calls handler for each message of a topic, those of a partition one after the
@@ -137,7 +139,7 @@ func (r *reader) watchTopic(ctx context.Context, topic string) error {
 		} else {
 			id, failures = t.TopicID, 0
 		}
-		if !sleep(ctx, time.Second) {
+		if !wait.For(ctx, time.Second) {
 			return nil
 		}
 	}
@@ -309,7 +311,7 @@ func (l *lane) handle(r *kgo.Record) bool {
 		if delay <= 0 {
 			delay = growing(int(in.tries))
 		}
-		if !sleep(l.ctx, delay) {
+		if !wait.For(l.ctx, delay) {
 			return false
 		}
 	}

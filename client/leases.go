@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // A message stays a member's when a connection or a leader goes: the next leader knows the lease. So
@@ -29,7 +31,7 @@ var (
 
 // watch runs until the member ends. Sessions cannot do this: they may be waiting for a broker.
 func (m *member) watch() {
-	for sleep(m.ctx, watchEvery) {
+	for wait.For(m.ctx, watchEvery) {
 		now := time.Now()
 		var waiting []*incoming
 		for _, p := range m.partitions() {

@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // member is one member of a share group that works on one queue. It has a goroutine for its
@@ -104,21 +106,9 @@ func (m *member) findQueue(ctx context.Context) error {
 		if try == 1 {
 			m.log.Warn("no broker answers; waiting for one", "queue", m.queue, "cause", err)
 		}
-		if !sleep(ctx, min(retryAfter<<min(try, 10), maxRetryAfter)) {
+		if !wait.For(ctx, retries.Pause(try)) {
 			return fmt.Errorf("look for queue %s: %w", m.queue, err)
 		}
-	}
-}
-
-// sleep returns false if the context ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 
@@ -170,29 +160,28 @@ func (m *member) look() {
 
 // No lock is extended while its partition has no session. So the first question for the leaders gets
 // little time, and a member that has messages soon asks again.
-const (
-	leadersWait    = 500 * time.Millisecond
-	busyRetryAfter = 200 * time.Millisecond
-)
+var leadersTimeout = wait.Backoff{First: 500 * time.Millisecond, Max: time.Minute}
+
+const busyRetryAfter = 200 * time.Millisecond
 
 // followLeaders gives each partition to the session with its leader.
 func (m *member) followLeaders() {
 	var last time.Time
 	var known map[int32]int32
-	wait := leadersWait
+	timeout := leadersTimeout.First
 	for often := 0; ; often++ {
 		select {
 		case <-m.stale:
 		case <-m.ctx.Done():
 			return
 		}
-		if time.Since(last) > 2*maxRetryAfter {
+		if time.Since(last) > 2*retries.Max {
 			often = 0
 		}
-		ctx, cancel := context.WithTimeout(m.ctx, wait) // the next attempt asks another broker
+		ctx, cancel := context.WithTimeout(m.ctx, timeout) // the next attempt asks another broker
 		leaders, err := m.leaders(ctx)
-		if wait = min(2*wait, time.Minute); ctx.Err() == nil {
-			wait = leadersWait
+		if timeout = leadersTimeout.Next(timeout); ctx.Err() == nil {
+			timeout = leadersTimeout.First
 		}
 		cancel()
 		last = time.Now()
@@ -208,11 +197,11 @@ func (m *member) followLeaders() {
 		if placed := m.place(known); err != nil || !placed { // without an answer, the last leaders may still lead
 			m.look()
 		}
-		pause := min(retryAfter<<min(often, 10), maxRetryAfter)
+		pause := retries.Pause(often)
 		if slices.ContainsFunc(m.partitions(), (*partition).busy) {
 			pause = min(pause, busyRetryAfter)
 		}
-		if !sleep(m.ctx, pause) {
+		if !wait.For(m.ctx, pause) {
 			return
 		}
 	}
@@ -310,13 +299,13 @@ func (m *member) heartbeats() {
 			return
 		case errors.Is(err, kerr.UnknownMemberID), errors.Is(err, kerr.FencedMemberEpoch), errors.Is(err, kerr.GroupIDNotFound):
 			epoch = 0 // join again
-			pause = retryAfter
+			pause = retries.First
 		default:
 			failures++
 			m.failed(err)
-			pause = min(retryAfter<<min(failures, 10), maxRetryAfter)
+			pause = retries.Pause(failures)
 		}
-		if !sleep(m.ctx, pause) {
+		if !wait.For(m.ctx, pause) {
 			return
 		}
 	}

@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 const (
@@ -58,7 +60,7 @@ func (o *outage) ask(ctx context.Context, dials *dialErrors, request func(contex
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		for sleep(ctx, hungUpFor/4) {
+		for wait.For(ctx, hungUpFor/4) {
 			if dials.cutOff() {
 				cancel(errNoHandshake)
 			}
@@ -119,7 +121,7 @@ type firstContact struct {
 func (c *Client) awaitContact() {
 	ctx := c.producer.Context() // it ends with Close
 	var o outage
-	for failures := 0; sleep(ctx, watchEvery) && !c.contact.made.Load(); {
+	for failures := 0; wait.For(ctx, watchEvery) && !c.contact.made.Load(); {
 		if c.room.records.Load() == 0 {
 			continue
 		}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 const (
@@ -28,10 +30,10 @@ const (
 	exactBelow = 200
 
 	lastEpoch = -1 // of the request that ends a session
-
-	retryAfter    = 20 * time.Millisecond
-	maxRetryAfter = 2 * time.Second
 )
+
+// retries are the pauses after a request has failed.
+var retries = wait.Backoff{First: 20 * time.Millisecond, Max: 2 * time.Second}
 
 // session is the share session (KIP-932) of a member with one broker. Its goroutine sends one
 // fetch at a time, and acknowledgements with it. What is decided while the fetch waits is sent

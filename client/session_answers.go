@@ -78,7 +78,7 @@ func (s *session) reset(err error) {
 	if errors.Is(err, kerr.ShareSessionNotFound) || errors.Is(err, kerr.InvalidShareSessionEpoch) {
 		return
 	}
-	s.retryAt = time.Now().Add(min(retryAfter<<min(s.failures, 10), maxRetryAfter))
+	s.retryAt = time.Now().Add(retries.Pause(s.failures))
 	if s.failures++; s.failures == 3 {
 		s.member.log.Warn("requests to a broker fail; its messages wait", "queue", s.member.queue, "broker", s.node, "cause", err)
 	}

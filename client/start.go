@@ -10,6 +10,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/queue/queuemake"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 const configReset = queuewire.ConfigReset
@@ -28,7 +29,7 @@ func (m *member) makeGroup(ctx context.Context) error {
 		case errors.As(err, new(*queuemake.NotShareError)):
 			return fmt.Errorf("%w; choose another with Options.Group", err)
 		case err != nil && try < 5 && (code == nil || code.Retriable):
-			sleep(ctx, retryAfter<<try)
+			wait.For(ctx, retries.Pause(try))
 			continue
 		case err != nil:
 			m.log.Warn("if the group is new, it is no whole queue: it has no dead letters, ignores delays, and retention may delete its jobs",

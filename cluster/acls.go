@@ -125,8 +125,8 @@ func (r *reader) aclRules() []acl.Rule {
 
 func (r *reader) aclRule() acl.Rule {
 	return acl.Rule{
-		Type: acl.ResourceType(r.byte()), Pattern: acl.PatternType(r.byte()), Name: r.string(),
+		Type: acl.ResourceType(r.Uint8()), Pattern: acl.PatternType(r.Uint8()), Name: r.string(),
 		Principal: principal.Principal{Type: r.string(), Name: r.string()}, Host: r.string(),
-		Operation: acl.Operation(r.byte()), Permission: acl.Permission(r.byte()),
+		Operation: acl.Operation(r.Uint8()), Permission: acl.Permission(r.Uint8()),
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/fanfold/fanfold/internal/binread"
 )
 
 // writer appends the primitives that doc.go names.
@@ -51,100 +53,42 @@ func (w *writer) assignment(a [][]int32) {
 // reader takes them back. The first error stays: what is read after it is
 // zero. No list is taken to be longer than the bytes left could hold, so that
 // memory is bounded by the input.
-type reader struct {
-	buf []byte
-	err error
-}
+type reader struct{ binread.Reader }
 
-var errShort = errors.New("it ends early")
-
-func (r *reader) fail(err error) {
-	if r.err == nil {
-		r.err, r.buf = err, nil
-	}
-}
-
-func (r *reader) take(n int) []byte {
-	if n > len(r.buf) {
-		r.fail(errShort)
-		return nil
-	}
-	b := r.buf[:n]
-	r.buf = r.buf[n:]
-	return b
-}
-
-func (r *reader) byte() byte {
-	if b := r.take(1); b != nil {
-		return b[0]
-	}
-	return 0
-}
+func newReader(b []byte) *reader { return &reader{binread.Reader{Rest: b}} }
 
 func (r *reader) bool() bool {
-	b := r.byte()
+	b := r.Uint8()
 	if b > 1 {
-		r.fail(fmt.Errorf("a boolean is %d", b))
+		r.Fail(fmt.Errorf("a boolean is %d", b))
 	}
 	return b == 1
 }
 
-func (r *reader) uint() uint64 {
-	n, size := binary.Uvarint(r.buf)
-	if size <= 0 {
-		r.fail(errShort)
-		return 0
-	}
-	r.buf = r.buf[size:]
-	return n
-}
-
-func (r *reader) int() int64 {
-	n, size := binary.Varint(r.buf)
-	if size <= 0 {
-		r.fail(errShort)
-		return 0
-	}
-	r.buf = r.buf[size:]
-	return n
-}
-
 func (r *reader) int32() int32 {
-	n := r.int()
+	n := r.Varint()
 	if n != int64(int32(n)) {
-		r.fail(fmt.Errorf("%d does not fit 32 bits", n))
+		r.Fail(fmt.Errorf("%d does not fit 32 bits", n))
 		return 0
 	}
 	return int32(n)
 }
 
 func (r *reader) uint16() uint16 {
-	n := r.uint()
+	n := r.Uvarint()
 	if n != uint64(uint16(n)) {
-		r.fail(fmt.Errorf("%d does not fit 16 bits", n))
+		r.Fail(fmt.Errorf("%d does not fit 16 bits", n))
 		return 0
 	}
 	return uint16(n)
 }
 
 // count reads the length of a list whose elements take at least size bytes.
-func (r *reader) count(size int) int {
-	n := r.uint()
-	if n > uint64(len(r.buf)/size) {
-		r.fail(errShort)
-		return 0
-	}
-	return int(n)
-}
+func (r *reader) count(size int) int { return r.Bound(r.Uvarint(), size) }
 
-func (r *reader) id() (id [16]byte) {
-	copy(id[:], r.take(len(id)))
-	return id
-}
+func (r *reader) string() string { return string(r.Prefixed()) }
 
-func (r *reader) string() string { return string(r.take(r.count(1))) }
-
-func (r *reader) limits() Limits { return Limits{Topics: r.int(), Partitions: r.int()} }
+func (r *reader) limits() Limits { return Limits{Topics: r.Varint(), Partitions: r.Varint()} }
 
 func (r *reader) nodes() []int32 {
 	ids := make([]int32, r.count(1))
@@ -163,11 +107,11 @@ func (r *reader) stringMap() map[string]string {
 	m, last := make(map[string]string), ""
 	for i := range n {
 		k, v := r.string(), r.string()
-		if r.err != nil {
+		if r.Err != nil {
 			return nil
 		}
 		if i > 0 && k <= last {
-			r.fail(fmt.Errorf("key %q is out of order", k))
+			r.Fail(fmt.Errorf("key %q is out of order", k))
 			return nil
 		}
 		m[k], last = v, k
@@ -179,10 +123,10 @@ func (r *reader) assignment() [][]int32 {
 	a := make([][]int32, r.count(2))
 	for i := range a {
 		a[i] = r.nodes()
-		if len(a[i]) == 0 && r.err == nil {
-			r.fail(errors.New("a partition has no replica"))
+		if len(a[i]) == 0 && r.Err == nil {
+			r.Fail(errors.New("a partition has no replica"))
 		}
-		if r.err != nil {
+		if r.Err != nil {
 			return nil
 		}
 	}
@@ -191,10 +135,10 @@ func (r *reader) assignment() [][]int32 {
 
 // end fails if anything is left.
 func (r *reader) end() error {
-	if r.err == nil && len(r.buf) > 0 {
-		r.fail(fmt.Errorf("%d bytes are left over", len(r.buf)))
+	if r.Err == nil && len(r.Rest) > 0 {
+		r.Fail(fmt.Errorf("%d bytes are left over", len(r.Rest)))
 	}
-	return r.err
+	return r.Err
 }
 
 // commandVersion is the version of the bodies that this release writes, and the
@@ -232,7 +176,7 @@ func Decode(b []byte) (Command, error) {
 	case c == nil || version > commandVersion:
 		return nil, fmt.Errorf("%w: kind %d, version %d", ErrUnknownCommand, kind, version)
 	}
-	r := &reader{buf: b[2:]}
+	r := newReader(b[2:])
 	c.decodeBody(r, version)
 	if err := r.end(); err != nil {
 		return nil, fmt.Errorf("%w: kind %d: %w", ErrCorruptCommand, kind, err)
@@ -247,7 +191,7 @@ func (c *BootstrapCluster) encodeBody(w *writer) {
 }
 
 func (c *BootstrapCluster) decodeBody(r *reader, _ byte) {
-	c.ClusterID, c.FeatureLevel, c.TimeMs = r.string(), r.uint16(), r.int()
+	c.ClusterID, c.FeatureLevel, c.TimeMs = r.string(), r.uint16(), r.Varint()
 }
 
 func (c *RegisterNode) encodeBody(w *writer)         { w.node(&c.Node) }
@@ -271,13 +215,13 @@ func (w *writer) node(n *Node) {
 }
 
 func (r *reader) node() Node {
-	n := Node{ID: r.int32(), Directory: r.id(), Incarnation: r.uint(), Rack: r.string()}
+	n := Node{ID: r.int32(), Directory: r.UUID(), Incarnation: r.Uvarint(), Rack: r.string()}
 	n.Listeners = make([]Listener, r.count(3))
 	for i := range n.Listeners {
 		n.Listeners[i] = Listener{Name: r.string(), Host: r.string(), Port: r.int32()}
 	}
 	n.MinFeatureLevel, n.MaxFeatureLevel = r.uint16(), r.uint16()
-	n.Version, n.RegisteredMs = r.string(), r.int()
+	n.Version, n.RegisteredMs = r.string(), r.Varint()
 	return n
 }
 
@@ -292,16 +236,16 @@ func (c *CreateTopic) encodeBody(w *writer) {
 }
 
 func (c *CreateTopic) decodeBody(r *reader, _ byte) {
-	c.Name, c.ID = r.string(), r.id()
+	c.Name, c.ID = r.string(), r.UUID()
 	c.Assignment, c.Configs = r.assignment(), r.stringMap()
-	c.Internal, c.TimeMs, c.Limits = r.bool(), r.int(), r.limits()
+	c.Internal, c.TimeMs, c.Limits = r.bool(), r.Varint(), r.limits()
 }
 
 func (c *DeleteTopic) encodeBody(w *writer)         { w.id(c.ID); w.int(c.TimeMs) }
-func (c *DeleteTopic) decodeBody(r *reader, _ byte) { c.ID, c.TimeMs = r.id(), r.int() }
+func (c *DeleteTopic) decodeBody(r *reader, _ byte) { c.ID, c.TimeMs = r.UUID(), r.Varint() }
 
 func (c *TopicPurged) encodeBody(w *writer)         { w.id(c.ID); w.int(int64(c.Node)) }
-func (c *TopicPurged) decodeBody(r *reader, _ byte) { c.ID, c.Node = r.id(), r.int32() }
+func (c *TopicPurged) decodeBody(r *reader, _ byte) { c.ID, c.Node = r.UUID(), r.int32() }
 
 func (c *CreatePartitions) encodeBody(w *writer) {
 	w.id(c.ID)
@@ -311,7 +255,7 @@ func (c *CreatePartitions) encodeBody(w *writer) {
 }
 
 func (c *CreatePartitions) decodeBody(r *reader, _ byte) {
-	c.ID, c.From, c.Assignment, c.Limits = r.id(), r.int32(), r.assignment(), r.limits()
+	c.ID, c.From, c.Assignment, c.Limits = r.UUID(), r.int32(), r.assignment(), r.limits()
 }
 
 func (c *AlterTopicConfigs) encodeBody(w *writer) {
@@ -321,7 +265,7 @@ func (c *AlterTopicConfigs) encodeBody(w *writer) {
 }
 
 func (c *AlterTopicConfigs) decodeBody(r *reader, _ byte) {
-	c.ID, c.Replace, c.Ops = r.id(), r.bool(), r.ops()
+	c.ID, c.Replace, c.Ops = r.UUID(), r.bool(), r.ops()
 }
 
 func (c *AlterBrokerConfigs) encodeBody(w *writer) {
@@ -357,9 +301,9 @@ func (w *writer) ops(ops []ConfigOp) {
 func (r *reader) ops() []ConfigOp {
 	ops := make([]ConfigOp, r.count(4))
 	for i := range ops {
-		ops[i] = ConfigOp{Kind: ConfigOpKind(r.byte()), Name: r.string(), Value: r.string(), Default: r.string()}
+		ops[i] = ConfigOp{Kind: ConfigOpKind(r.Uint8()), Name: r.string(), Value: r.string(), Default: r.string()}
 		if ops[i].Kind > ConfigSubtract || ops[i].Kind < ConfigSet {
-			r.fail(fmt.Errorf("config operation %d", ops[i].Kind))
+			r.Fail(fmt.Errorf("config operation %d", ops[i].Kind))
 		}
 	}
 	return ops
@@ -387,7 +331,7 @@ func (c *ReassignPartitions) decodeBody(r *reader, _ byte) {
 	c.KeepFactor = r.bool()
 	c.Items = make([]Reassignment, r.count(18))
 	for i := range c.Items {
-		c.Items[i] = Reassignment{Topic: r.id(), Partition: r.int32()}
+		c.Items[i] = Reassignment{Topic: r.UUID(), Partition: r.int32()}
 		if r.bool() {
 			c.Items[i].Nodes = r.nodes()
 		}
@@ -401,7 +345,7 @@ func (c *ReassignmentDone) encodeBody(w *writer) {
 }
 
 func (c *ReassignmentDone) decodeBody(r *reader, _ byte) {
-	c.Topic, c.Partition, c.Target = r.id(), r.int32(), r.replicas()
+	c.Topic, c.Partition, c.Target = r.UUID(), r.int32(), r.replicas()
 }
 
 func (c *ReplaceReplica) encodeBody(w *writer) {
@@ -411,7 +355,7 @@ func (c *ReplaceReplica) encodeBody(w *writer) {
 }
 
 func (c *ReplaceReplica) decodeBody(r *reader, _ byte) {
-	c.Topic, c.Partition, c.Replica = r.id(), r.int32(), r.replica()
+	c.Topic, c.Partition, c.Replica = r.UUID(), r.int32(), r.replica()
 }
 
 func (c *ForceReplica) encodeBody(w *writer) {
@@ -421,11 +365,11 @@ func (c *ForceReplica) encodeBody(w *writer) {
 }
 
 func (c *ForceReplica) decodeBody(r *reader, _ byte) {
-	c.Topic, c.Partition, c.Survivor = r.id(), r.int32(), r.replica()
+	c.Topic, c.Partition, c.Survivor = r.UUID(), r.int32(), r.replica()
 }
 
 func (w *writer) replica(r Replica) { w.int(int64(r.Node)); w.uint(r.Incarnation) }
-func (r *reader) replica() Replica  { return Replica{Node: r.int32(), Incarnation: r.uint()} }
+func (r *reader) replica() Replica  { return Replica{Node: r.int32(), Incarnation: r.Uvarint()} }
 
 func (w *writer) replicas(replicas []Replica) {
 	w.count(len(replicas))
@@ -448,7 +392,7 @@ func (r *reader) replicas() []Replica {
 }
 
 func (c *RemoveNode) encodeBody(w *writer)         { w.int(int64(c.ID)); w.int(c.TimeMs) }
-func (c *RemoveNode) decodeBody(r *reader, _ byte) { c.ID, c.TimeMs = r.int32(), r.int() }
+func (c *RemoveNode) decodeBody(r *reader, _ byte) { c.ID, c.TimeMs = r.int32(), r.Varint() }
 
 func (c *RaiseFeatureLevel) encodeBody(w *writer)         { w.uint(uint64(c.Level)) }
 func (c *RaiseFeatureLevel) decodeBody(r *reader, _ byte) { c.Level = r.uint16() }

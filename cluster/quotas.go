@@ -94,9 +94,9 @@ func (w *writer) quotas(changes []QuotaChange) {
 
 func (r *reader) quotas() []QuotaChange {
 	changes := make([]QuotaChange, r.count(8))
-	part := func() quota.Part { return quota.Part{Match: quota.Match(r.byte()), Name: r.string()} }
+	part := func() quota.Part { return quota.Part{Match: quota.Match(r.Uint8()), Name: r.string()} }
 	for at := range changes {
-		changes[at] = QuotaChange{Of: quota.Entity{User: part(), Client: part(), IP: part()}, Kind: quota.Kind(r.byte()), Value: math.Float64frombits(r.uint())}
+		changes[at] = QuotaChange{Of: quota.Entity{User: part(), Client: part(), IP: part()}, Kind: quota.Kind(r.Uint8()), Value: math.Float64frombits(r.Uvarint())}
 	}
 	return changes
 }

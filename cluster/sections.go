@@ -50,13 +50,13 @@ func (i *Image) sections() (all []section) {
 func (r *reader) sections(i *Image) {
 	last := byte(0)
 	for range r.count(2) {
-		tag := r.byte()
-		part := &reader{buf: r.take(r.count(1))}
-		if r.err != nil {
+		tag := r.Uint8()
+		part := newReader(r.Prefixed())
+		if r.Err != nil {
 			return
 		}
 		if tag <= last {
-			r.fail(fmt.Errorf("section %d is out of order", tag))
+			r.Fail(fmt.Errorf("section %d is out of order", tag))
 			return
 		}
 		last = tag
@@ -68,11 +68,11 @@ func (r *reader) sections(i *Image) {
 		case sectionQuotas:
 			(&AlterQuotas{Changes: part.quotas()}).apply(i)
 		default:
-			r.fail(fmt.Errorf("%w: section %d", ErrUnknownSnapshot, tag))
+			r.Fail(fmt.Errorf("%w: section %d", ErrUnknownSnapshot, tag))
 			return
 		}
 		if err := part.end(); err != nil {
-			r.fail(fmt.Errorf("section %d: %w", tag, err))
+			r.Fail(fmt.Errorf("section %d: %w", tag, err))
 		}
 	}
 }
@@ -82,7 +82,7 @@ func (r *reader) aclSet() *aclSet {
 	nodes := make([]*treeNode[acl.Rule, struct{}], len(rules))
 	for at := range rules {
 		if at > 0 && acl.Compare(rules[at-1], rules[at]) >= 0 {
-			r.fail(errors.New("an ACL is out of order"))
+			r.Fail(errors.New("an ACL is out of order"))
 			return noACLs
 		}
 		nodes[at] = &treeNode[acl.Rule, struct{}]{key: rules[at]}

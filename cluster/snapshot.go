@@ -128,18 +128,18 @@ func (w *writer) partition(p PartitionMeta) {
 }
 
 func (r *reader) topic(version byte) *Topic {
-	t := &Topic{Name: r.string(), ID: r.id(), Internal: r.bool(), CreatedMs: r.int(), ConfigVersion: r.uint()}
+	t := &Topic{Name: r.string(), ID: r.UUID(), Internal: r.bool(), CreatedMs: r.Varint(), ConfigVersion: r.Uvarint()}
 	t.Configs = r.stringMap()
 	t.Partitions = make([]PartitionMeta, r.count(3))
 	for p := range t.Partitions {
 		t.Partitions[p] = r.partition(version)
-		if r.err != nil {
-			r.err = fmt.Errorf("partition %d of topic %q: %w", p, t.Name, r.err)
+		if r.Err != nil {
+			r.Err = fmt.Errorf("partition %d of topic %q: %w", p, t.Name, r.Err)
 			return t
 		}
 	}
 	if len(t.Partitions) == 0 {
-		r.fail(fmt.Errorf("topic %q has no partitions", t.Name))
+		r.Fail(fmt.Errorf("topic %q has no partitions", t.Name))
 	}
 	return t
 }
@@ -147,10 +147,10 @@ func (r *reader) topic(version byte) *Topic {
 func (r *reader) partition(version byte) PartitionMeta {
 	p := PartitionMeta{Replicas: r.replicas()}
 	if len(p.Replicas) == 0 {
-		r.fail(errors.New("it has no replica"))
+		r.Fail(errors.New("it has no replica"))
 	}
 	if version >= 3 {
-		p.Target, p.Leaving, p.Founders, p.Incarnations = r.replicas(), r.replicas(), r.replicas(), r.uint()
+		p.Target, p.Leaving, p.Founders, p.Incarnations = r.replicas(), r.replicas(), r.replicas(), r.Uvarint()
 		p.Survivor = r.replica()
 	}
 	if p.Founders == nil {
@@ -176,7 +176,7 @@ func decodeSnapshot(b []byte) (*Image, error) {
 	if version == 0 || version > snapshotVersion {
 		return nil, fmt.Errorf("%w: version %d, known is %d", ErrUnknownSnapshot, version, snapshotVersion)
 	}
-	r := &reader{buf: body[len(snapshotMagic)+1:]}
+	r := newReader(body[len(snapshotMagic)+1:])
 	i := r.image(version)
 	switch err := r.end(); {
 	case errors.Is(err, ErrUnknownSnapshot):
@@ -189,12 +189,12 @@ func decodeSnapshot(b []byte) (*Image, error) {
 
 func (r *reader) image(version byte) *Image {
 	i := emptyImage()
-	i.clusterID, i.createdMs, i.index = r.string(), r.int(), r.uint()
-	i.featureLevel, i.nextProducerID = r.uint16(), r.int()
+	i.clusterID, i.createdMs, i.index = r.string(), r.Varint(), r.Uvarint()
+	i.featureLevel, i.nextProducerID = r.uint16(), r.Varint()
 	for range r.count(25) {
 		n := r.node()
 		if len(i.nodes) > 0 && n.ID <= i.nodes[len(i.nodes)-1].ID {
-			r.fail(fmt.Errorf("node %d is out of order", n.ID))
+			r.Fail(fmt.Errorf("node %d is out of order", n.ID))
 		}
 		i.nodes = append(i.nodes, &n)
 	}
@@ -208,8 +208,8 @@ func (r *reader) image(version byte) *Image {
 	}
 	r.topics(i, version)
 	for range r.count(20) {
-		t := &DeletedTopic{Name: r.string(), ID: r.id(), Partitions: r.int32(), Pending: r.nodes(), DeletedMs: r.int()}
-		if r.err == nil {
+		t := &DeletedTopic{Name: r.string(), ID: r.UUID(), Partitions: r.int32(), Pending: r.nodes(), DeletedMs: r.Varint()}
+		if r.Err == nil {
 			i.deleted = i.deleted.with(t.ID, t)
 		}
 	}
@@ -230,9 +230,9 @@ func (r *reader) image(version byte) *Image {
 
 func (r *reader) removed(i *Image) {
 	for range r.count(19) {
-		n := RemovedNode{ID: r.int32(), Directory: r.id(), Incarnation: r.uint(), RemovedMs: r.int()}
+		n := RemovedNode{ID: r.int32(), Directory: r.UUID(), Incarnation: r.Uvarint(), RemovedMs: r.Varint()}
 		if at := len(i.removed); at > 0 && bytes.Compare(n.Directory[:], i.removed[at-1].Directory[:]) <= 0 {
-			r.fail(fmt.Errorf("removed node %d is out of order", n.ID))
+			r.Fail(fmt.Errorf("removed node %d is out of order", n.ID))
 		}
 		i.removed = append(i.removed, n)
 	}
@@ -256,10 +256,10 @@ func (r *reader) topics(i *Image, version byte) {
 	var ids []*treeNode[TopicID, *Topic]
 	for range r.count(21) {
 		t := r.topic(version)
-		if r.err == nil && len(names) > 0 && t.Name <= names[len(names)-1].key {
-			r.fail(fmt.Errorf("topic %q is out of order", t.Name))
+		if r.Err == nil && len(names) > 0 && t.Name <= names[len(names)-1].key {
+			r.Fail(fmt.Errorf("topic %q is out of order", t.Name))
 		}
-		if r.err != nil {
+		if r.Err != nil {
 			return
 		}
 		names = append(names, &treeNode[string, *Topic]{key: t.Name, value: t})
@@ -279,7 +279,7 @@ func sortedTree[K any](r *reader, compare func(K, K) int, entries []*treeNode[K,
 	slices.SortFunc(entries, func(a, b *treeNode[K, *Topic]) int { return compare(a.key, b.key) })
 	for at := 1; at < len(entries); at++ {
 		if compare(entries[at-1].key, entries[at].key) == 0 {
-			r.fail(fmt.Errorf("topics %q and %q collide", entries[at-1].value.Name, entries[at].value.Name))
+			r.Fail(fmt.Errorf("topics %q and %q collide", entries[at-1].value.Name, entries[at].value.Name))
 		}
 	}
 	return treeOf(compare, entries)

@@ -152,12 +152,12 @@ func (c *AlterUsers) decodeBody(r *reader, _ byte) {
 	c.Secret = r.string()
 	c.Items = make([]UserChange, r.count(3))
 	for at := range c.Items {
-		u := UserChange{Name: r.string(), Mechanism: scram.Mechanism(r.byte())}
+		u := UserChange{Name: r.string(), Mechanism: scram.Mechanism(r.Uint8())}
 		if r.bool() {
 			credential := r.credential(u.Mechanism)
 			u.Credential = &credential
 		}
-		if r.err != nil {
+		if r.Err != nil {
 			return
 		}
 		c.Items[at] = u
@@ -198,18 +198,18 @@ func (r *reader) users(i *Image) {
 		name := r.string()
 		credentials := make([]scram.Credential, r.count(4))
 		for at := range credentials {
-			credentials[at] = r.credential(scram.Mechanism(r.byte()))
-			if r.err == nil && at > 0 && credentials[at].Mechanism <= credentials[at-1].Mechanism {
-				r.fail(errors.New("the credentials of a user are out of order"))
+			credentials[at] = r.credential(scram.Mechanism(r.Uint8()))
+			if r.Err == nil && at > 0 && credentials[at].Mechanism <= credentials[at-1].Mechanism {
+				r.Fail(errors.New("the credentials of a user are out of order"))
 			}
-			if r.err != nil {
+			if r.Err != nil {
 				return
 			}
 		}
-		if r.err == nil && (len(nodes) > 0 && name <= nodes[len(nodes)-1].key || len(credentials) == 0) {
-			r.fail(errors.New("a user is out of order or has no credential"))
+		if r.Err == nil && (len(nodes) > 0 && name <= nodes[len(nodes)-1].key || len(credentials) == 0) {
+			r.Fail(errors.New("a user is out of order or has no credential"))
 		}
-		if r.err != nil {
+		if r.Err != nil {
 			return
 		}
 		nodes = append(nodes, &treeNode[string, []scram.Credential]{key: name, value: credentials})

@@ -2,6 +2,8 @@ package partition
 
 import (
 	"encoding/binary"
+
+	"github.com/fanfold/fanfold/internal/binread"
 )
 
 // Transactions in a snapshot, behind the producers. Fixed numbers are big-endian:
@@ -51,45 +53,17 @@ func (t *transactions) encode(b []byte) []byte {
 	return b
 }
 
-// stateReader takes numbers off the front of b. After an error it returns zeros.
-type stateReader struct {
-	b   []byte
-	err error
-}
-
-// take returns n bytes, or zeros if there are fewer.
-func (r *stateReader) take(n int) []byte {
-	if r.err != nil || len(r.b) < n {
-		r.err = errStateShort
-		return make([]byte, n)
-	}
-	b := r.b[:n]
-	r.b = r.b[n:]
-	return b
-}
-
-func (r *stateReader) uint64() uint64 { return binary.BigEndian.Uint64(r.take(8)) }
+// stateReader reads the numbers of a stored state.
+type stateReader struct{ binread.Reader }
 
 // count reads how many elements of at least that size follow.
-func (r *stateReader) count(size int) int {
-	n := int(binary.BigEndian.Uint32(r.take(4)))
-	if n > len(r.b)/size {
-		r.err = errStateShort
-		return 0
-	}
-	return n
-}
+func (r *stateReader) count(size int) int { return r.Bound(uint64(r.Uint32()), size) }
 
 // offset reads a uvarint that is not above most.
 func (r *stateReader) offset(most int64) int64 {
-	v, n := binary.Uvarint(r.b)
-	if r.err != nil || n <= 0 {
-		r.err = errStateShort
-		return 0
-	}
-	r.b = r.b[n:]
+	v := r.Uvarint()
 	if most < 0 || v > uint64(most) {
-		r.err = errStateWrong
+		r.Fail(errStateWrong)
 		return 0
 	}
 	return int64(v)
@@ -97,11 +71,11 @@ func (r *stateReader) offset(most int64) int64 {
 
 // decodeTransactions returns what follows the transactions.
 func (s *state) decodeTransactions(b []byte) ([]byte, error) {
-	r := &stateReader{b: b}
+	r := &stateReader{binread.Reader{Rest: b, Short: errStateShort}}
 	for range r.count(markedBytes) {
-		pr := newProducer(int64(r.uint64()), int16(binary.BigEndian.Uint16(r.take(2))))
-		pr.coordinatorEpoch = int32(binary.BigEndian.Uint32(r.take(4)))
-		pr.touched = int64(r.uint64())
+		pr := newProducer(int64(r.Uint64()), int16(r.Uint16()))
+		pr.coordinatorEpoch = int32(r.Uint32())
+		pr.touched = int64(r.Uint64())
 		if known := s.producers.byID[pr.id]; known != nil {
 			if known.epoch != pr.epoch || known.touched != pr.touched || known.coordinatorEpoch != none {
 				return nil, errStateWrong
@@ -115,13 +89,13 @@ func (s *state) decodeTransactions(b []byte) ([]byte, error) {
 		}
 	}
 	for range r.count(openBytes) {
-		o := openTransaction{int64(r.uint64()), int64(r.uint64()), int64(r.uint64())}
+		o := openTransaction{int64(r.Uint64()), int64(r.Uint64()), int64(r.Uint64())}
 		pr, n := s.producers.byID[o.producerID], len(s.transactions.open)
-		if r.err == nil && (pr == nil || pr.first != none || o.first < 0 || o.first >= s.hw || n > 0 && s.transactions.open[n-1].first >= o.first) {
+		if r.Err == nil && (pr == nil || pr.first != none || o.first < 0 || o.first >= s.hw || n > 0 && s.transactions.open[n-1].first >= o.first) {
 			return nil, errStateWrong
 		}
-		if r.err != nil {
-			return nil, r.err
+		if r.Err != nil {
+			return nil, r.Err
 		}
 		pr.first = o.first
 		s.transactions.open = append(s.transactions.open, o)
@@ -131,14 +105,14 @@ func (s *state) decodeTransactions(b []byte) ([]byte, error) {
 		a := abortedTransaction{producerID: r.offset(1<<63 - 1), marker: before + r.offset(s.hw-1-before)}
 		a.first = a.marker - r.offset(a.marker)
 		a.stable = a.marker + 1 - r.offset(a.marker+1)
-		if r.err == nil && (a.first == a.marker || len(s.transactions.aborted) > 0 && a.marker == before) {
-			r.err = errStateWrong
+		if r.Err == nil && (a.first == a.marker || len(s.transactions.aborted) > 0 && a.marker == before) {
+			r.Err = errStateWrong
 		}
-		if r.err != nil {
-			return nil, r.err
+		if r.Err != nil {
+			return nil, r.Err
 		}
 		s.transactions.aborted = append(s.transactions.aborted, a)
 		before = a.marker
 	}
-	return r.b, r.err
+	return r.Rest, r.Err
 }

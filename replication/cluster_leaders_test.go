@@ -351,7 +351,7 @@ func TestClusterOfflineReplicaIsNotInSync(t *testing.T) {
 			}
 		}
 		away.disk.clear()
-		c.until(2*retryMax, "all in sync again", inSync(3))
+		c.until(2*restartBackoff.Max, "all in sync again", inSync(3))
 	})
 }
 

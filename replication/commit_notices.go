@@ -136,7 +136,7 @@ type commitNotice struct {
 }
 
 func decodeNotices(b []byte) ([]commitNotice, error) {
-	r := codec.Reader{Rest: b}
+	r := codec.NewReader(b)
 	count := int(r.Uint32())
 	if r.Err == nil && count != len(r.Rest)/noticeBytes {
 		r.Err = codec.ErrShort

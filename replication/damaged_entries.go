@@ -85,7 +85,7 @@ func (g *Group) reportFetchedDamage(node int32, err error) {
 
 // receiveDamageReport notes that something that this node sent was damaged.
 func (n *Node) receiveDamageReport(m *peer.Message) {
-	r := codec.Reader{Rest: m.Payload}
+	r := codec.NewReader(m.Payload)
 	id := r.GroupID()
 	err := r.End()
 	m.Release()

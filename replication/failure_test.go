@@ -151,7 +151,7 @@ func TestGroupFullDiskBurnsNoTerms(t *testing.T) {
 		if now := rep.awaitLeading(); now > term+4 {
 			t.Errorf("term %d after the day, %d before", now, term)
 		}
-		if d := time.Since(full); d > 2*retryMax {
+		if d := time.Since(full); d > 2*restartBackoff.Max {
 			t.Errorf("back after %v", d)
 		}
 		if n := len(rep.requests()); n != acked {

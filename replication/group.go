@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/log"
 )
 
@@ -32,11 +33,8 @@ const (
 	commitTimeout = time.Minute
 )
 
-// Waits between attempts to bring a failed replica back.
-const (
-	retryMin = time.Second
-	retryMax = 30 * time.Second
-)
+// restartBackoff are the pauses between attempts to bring a failed replica back.
+var restartBackoff = wait.Backoff{First: time.Second, Max: 30 * time.Second}
 
 // never is longer than any process lives.
 const never = 100 * 365 * 24 * time.Hour

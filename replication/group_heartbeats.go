@@ -180,7 +180,7 @@ func (s *Router) sendContacts(node int32, r *contactRound) {
 // receiveContacts answers the questions that can be answered at once.
 func (s *Router) receiveContacts(m *peer.Message) {
 	var heads []rpcHead
-	r := &codec.Reader{Rest: m.Payload}
+	r := new(codec.NewReader(m.Payload))
 	for r.Err == nil && len(r.Rest) > 0 {
 		heads = append(heads, readHead(r))
 	}

@@ -40,7 +40,7 @@ func (h heartbeat) encode() []byte {
 }
 
 func decodeHeartbeat(b []byte) (heartbeat, error) {
-	r := codec.Reader{Rest: b}
+	r := codec.NewReader(b)
 	flags := r.Uint8()
 	h := heartbeat{answer: flags&1 != 0, hears: flags&2 != 0, sent: time.Duration(r.Uint64()), suspicions: r.Uint32()}
 	return h, r.End()

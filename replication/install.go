@@ -35,13 +35,14 @@ const (
 	// fetchTries is how many attempts in a row may bring nothing of a plan. After that the
 	// replica asks its leader again, which may be another one by then.
 	fetchTries = 12
-	fetchPause = 100 * time.Millisecond // before the second try, then twice as long each
-	fetchMost  = 2 * time.Second        // the longest
 
 	// plansInARow is how many plans are tried if their segments are removed while they are
 	// fetched, or if there is no room until another replica gives up.
 	plansInARow = 5
 )
+
+// fetchBackoff are the pauses between the tries of a fetch.
+var fetchBackoff = wait.Backoff{First: 100 * time.Millisecond, Max: 2 * time.Second}
 
 // source is a replica that another one fetches from.
 type source interface {
@@ -90,7 +91,7 @@ func (g *Group) install(ctx context.Context, from int32) error {
 		g.setProgress(Progress{Fetching: true, Total: p.log.Bytes(), Since: began})
 		err = g.fetchLog(ctx, src, p, began)
 		full := errors.Is(err, syscall.ENOSPC)
-		again := errors.Is(err, errGone) || full && !in.givesWay(g.cfg.ID) && wait.For(ctx, fetchMost)
+		again := errors.Is(err, errGone) || full && !in.givesWay(g.cfg.ID) && wait.For(ctx, fetchBackoff.Max)
 		if again && i+1 < plansInARow {
 			continue
 		}
@@ -225,13 +226,13 @@ type fetcher struct {
 // run fetches until nothing is missing. It goes on after broken connections and damaged
 // parts.
 func (f *fetcher) run(ctx context.Context) error {
-	pause, tries := fetchPause, 0
+	tries := 0
 	for !f.im.Complete() {
 		before, _ := f.im.Progress()
 		err := f.pass(ctx)
 		done, _ := f.im.Progress()
 		if done > before {
-			pause, tries = fetchPause, 0
+			tries = 0
 		}
 		var remote *sourceError
 		var damaged *log.DamagedPartError
@@ -246,10 +247,9 @@ func (f *fetcher) run(ctx context.Context) error {
 		if tries++; tries >= fetchTries {
 			return err
 		}
-		if !wait.For(ctx, pause) {
+		if !wait.For(ctx, fetchBackoff.Pause(tries-1)) {
 			return ctx.Err()
 		}
-		pause = min(2*pause, fetchMost)
 	}
 	return nil
 }
@@ -356,7 +356,7 @@ func (s meshSource) part(ctx context.Context, q partRequest, take func([]byte)) 
 
 // decodePart reads the answer to a request for n bytes.
 func decodePart(b []byte, n int, take func([]byte)) error {
-	r := codec.Reader{Rest: b}
+	r := codec.NewReader(b)
 	if kind := r.Uint8(); r.Err == nil && kind == partGone {
 		return errGone
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/log"
 )
 
@@ -16,10 +17,8 @@ import (
 // would fail anyway. The old log always stays, because the replica has acknowledged its
 // records and votes by it.
 
-const (
-	roomPauseMin = time.Minute // pause before a fetch is tried again that had no room; each further pause is twice as long
-	roomPauseMax = 10 * time.Minute
-)
+// roomBackoff are the pauses before a fetch that had no room is tried again.
+var roomBackoff = wait.Backoff{First: time.Minute, Max: 10 * time.Minute}
 
 // claim says how many bytes a replica still needs, and on which disk.
 type claim struct {
@@ -78,7 +77,7 @@ func (in *installs) unclaim(id GroupID) {
 // putOff delays fetching segments for which there was no room. Meanwhile the replica goes
 // on with what it has.
 func (g *Group) putOff(from int32, err error) {
-	g.fetchPause = min(max(2*g.fetchPause, roomPauseMin), roomPauseMax)
+	g.fetchPause = roomBackoff.Next(g.fetchPause)
 	g.mu.Lock()
 	g.mu.putOffUntil = time.Now().Add(g.fetchPause)
 	g.mu.Unlock()

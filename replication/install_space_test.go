@@ -91,7 +91,7 @@ func TestInstallWaitsForRoom(t *testing.T) {
 			t.Errorf("the log ends at %d, it was %d; %d bytes are free, there were %d: %v", last, old, d.Left(), free, p.follower.group.Err())
 		}
 		d.Add(4 << 20)
-		if !p.ask(roomPauseMax + time.Minute) {
+		if !p.ask(roomBackoff.Max + time.Minute) {
 			t.Fatal("it is not fetched, and there is room")
 		}
 		synctest.Wait()
@@ -127,7 +127,7 @@ func TestInstallGivesWay(t *testing.T) {
 		}
 		noSideDirectory(t, p)
 		d.Add(others)
-		if !p.ask(roomPauseMax + time.Minute) {
+		if !p.ask(roomBackoff.Max + time.Minute) {
 			t.Fatal("it is not fetched, and there is room")
 		}
 		synctest.Wait()

@@ -58,7 +58,7 @@ func (q manifestRequest) encode() []byte {
 }
 
 func decodeManifestRequest(b []byte) (q manifestRequest, err error) {
-	r := codec.Reader{Rest: b}
+	r := codec.NewReader(b)
 	q.group, q.blank = r.GroupID(), r.Uint8() != 0
 	return q, r.End()
 }
@@ -79,7 +79,7 @@ func (p planRef) encode() []byte {
 }
 
 func decodePlanRef(b []byte) (p planRef, err error) {
-	r := codec.Reader{Rest: b}
+	r := codec.NewReader(b)
 	if r.Uint8() == fetchEntries {
 		return planRef{}, r.End()
 	}
@@ -107,7 +107,7 @@ func (q partRequest) encode() []byte {
 }
 
 func decodePartRequest(b []byte) (q partRequest, err error) {
-	r := codec.Reader{Rest: b}
+	r := codec.NewReader(b)
 	q.group, q.plan = r.GroupID(), r.Uint64()
 	q.part.File.BaseOffset, q.part.File.Generation = int64(r.Uint64()), r.Uint64()
 	q.part.Pos, q.part.Bytes = int64(r.Uint64()), int(r.Uint32())
@@ -145,7 +145,7 @@ func (p installPlan) ref(id uint64, encoded []byte) planRef {
 
 // decodePlan reads a plan. Its bytes stay in b.
 func decodePlan(b []byte) (p installPlan, m manifest, err error) {
-	r := codec.Reader{Rest: b}
+	r := codec.NewReader(b)
 	x := &p.log
 	x.Index, x.Term, x.EndOffset = r.Uint64(), r.Uint64(), int64(r.Uint64())
 	x.First, p.term = r.Uint64(), r.Uint64()

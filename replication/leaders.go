@@ -380,7 +380,7 @@ func appendLeads(b []byte, l leads) []byte {
 }
 
 func decodeLeads(b []byte) ([]leads, error) {
-	r := codec.Reader{Rest: b}
+	r := codec.NewReader(b)
 	n := int(r.Uint32())
 	if r.Err == nil && (n > codec.MaxItems || n > len(r.Rest)/leadsMinBytes) {
 		r.Err = codec.ErrShort

@@ -309,13 +309,13 @@ func (g *MetadataGroup) run(ctx context.Context) {
 		if !g.serve(ctx) {
 			return
 		}
-		for backoff := retryMin; ; backoff = min(2*backoff, retryMax) {
+		for try := 0; ; try++ {
 			err := g.start()
 			if err == nil {
 				break
 			}
 			g.offline(err)
-			if !wait.For(ctx, backoff) {
+			if !wait.For(ctx, restartBackoff.Pause(try)) {
 				return
 			}
 		}
@@ -342,7 +342,7 @@ func (g *MetadataGroup) serve(ctx context.Context) bool {
 		case err := <-g.failed:
 			g.offline(err)
 			g.stopInstance()
-			return wait.For(ctx, retryMin)
+			return wait.For(ctx, restartBackoff.First)
 		}
 	}
 }

@@ -59,7 +59,7 @@ func (q metadataRequest) encode(b []byte) []byte {
 }
 
 func decodeMetadataRequest(b []byte) (metadataRequest, error) {
-	r := codec.Reader{Rest: b}
+	r := codec.NewReader(b)
 	q := metadataRequest{op: metadataOp(r.Uint8()), timeout: min(time.Duration(r.Uint32())*time.Millisecond, mostWaits)}
 	switch q.op {
 	case opPropose:
@@ -88,7 +88,7 @@ func (a metadataAnswer) encode(b []byte) []byte {
 }
 
 func decodeMetadataAnswer(b []byte) (metadataAnswer, error) {
-	r := codec.Reader{Rest: b}
+	r := codec.NewReader(b)
 	a := metadataAnswer{result: r.Uint8()}
 	if a.result == answerDone {
 		a.index = r.Uint64()

@@ -121,7 +121,7 @@ func (s MetadataStatus) encode(b []byte) []byte {
 }
 
 func decodeMetadataStatus(b []byte) (MetadataStatus, error) {
-	r := codec.Reader{Rest: b}
+	r := codec.NewReader(b)
 	s := MetadataStatus{Leader: int32(r.Uint32()), Term: r.Uint64(), Commit: r.Uint64()}
 	n := int(r.Uint32())
 	if r.Err == nil && n != len(r.Rest)/statusReplicaBytes {

@@ -31,7 +31,7 @@ var metadataPayloads = []struct {
 		return s, func() []byte { return s.encode(nil) }, err
 	}},
 	{"snapshot part", func(b []byte) (any, func() []byte, error) {
-		q, err := decodeSnapshotRequest(&codec.Reader{Rest: b})
+		q, err := decodeSnapshotRequest(new(codec.NewReader(b)))
 		return q, func() []byte { return q.encode(nil) }, err
 	}},
 }

@@ -144,7 +144,7 @@ var errNoReplica = errors.New("replica does not run here now")
 // is closed.
 func (s *Router) received(carryOut func(*transport, *peer.Message, rpcHead, *codec.Reader) error) func(*peer.Message) {
 	return func(m *peer.Message) {
-		r := &codec.Reader{Rest: m.Payload}
+		r := new(codec.NewReader(m.Payload))
 		h := readHead(r)
 		if r.Err != nil {
 			m.Refuse(r.Err)

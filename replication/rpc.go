@@ -183,7 +183,7 @@ func encodeAppendResponse(resp *raft.AppendEntriesResponse) []byte {
 }
 
 func decodeAppendResponse(b []byte, h rpcHead, resp *raft.AppendEntriesResponse) error {
-	r := codec.Reader{Rest: b}
+	r := codec.NewReader(b)
 	resp.RPCHeader = answerHeader(h)
 	resp.Term, resp.LastLog = r.Term(), r.Uint64()
 	flags := r.Uint8()
@@ -205,7 +205,7 @@ func encodeVerdict(term uint64, yes bool) []byte {
 }
 
 func decodeVerdict(b []byte) (term uint64, yes bool, err error) {
-	r := codec.Reader{Rest: b}
+	r := codec.NewReader(b)
 	term, yes = r.Term(), r.Uint8() != 0
 	return term, yes, r.End()
 }

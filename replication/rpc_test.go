@@ -25,7 +25,7 @@ func sentAppend(extensions []byte) (rpcHead, []byte) {
 
 func TestAppendRequests(t *testing.T) {
 	h, b := sentAppend([]byte{byte(KindBatch)})
-	a, stored, err := decodeAppend(&codec.Reader{Rest: b}, h)
+	a, stored, err := decodeAppend(new(codec.NewReader(b)), h)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func TestAppendRequests(t *testing.T) {
 	kind := slices.Index(b, byte(raft.LogCommand))
 	for i := kind; i < len(b)-1; i++ {
 		bad := slices.Concat(b[:i], []byte{2, byte(KindBatch), 1}, b[min(i+2, len(b)):])
-		if a, _, err := decodeAppend(&codec.Reader{Rest: bad}, h); err == nil && slices.ContainsFunc(a.Entries, verified) {
+		if a, _, err := decodeAppend(new(codec.NewReader(bad)), h); err == nil && slices.ContainsFunc(a.Entries, verified) {
 			t.Errorf("a peer's entry counts as verified where byte %d says so", i)
 		}
 	}
@@ -47,7 +47,7 @@ func FuzzAppendRequest(f *testing.F) {
 	f.Add(b)
 	f.Add([]byte(strings.Repeat("\xff", 60)))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		a, _, err := decodeAppend(&codec.Reader{Rest: b}, h)
+		a, _, err := decodeAppend(new(codec.NewReader(b)), h)
 		if err != nil {
 			return
 		}

@@ -24,7 +24,7 @@ func (g *Group) run(ctx context.Context) {
 	defer close(g.done)
 	defer g.notWanted()
 	defer g.shutdown()
-	backoff := retryMin
+	backoff := restartBackoff.First
 	for ctx.Err() == nil {
 		if g.installDue.Swap(false) {
 			g.fetch(ctx)
@@ -33,15 +33,15 @@ func (g *Group) run(ctx context.Context) {
 		if g.Err() == nil || g.hasInstance() {
 			began := time.Now()
 			g.serve(ctx) // if it has failed already, this stops it
-			if time.Since(began) >= retryMax {
-				backoff = retryMin
+			if time.Since(began) >= restartBackoff.Max {
+				backoff = restartBackoff.First
 			}
 			continue
 		}
 		if !wait.For(ctx, backoff) {
 			return
 		}
-		backoff = min(2*backoff, retryMax)
+		backoff = restartBackoff.Next(backoff)
 		if err := g.restart(ctx); err != nil && ctx.Err() == nil {
 			g.offline(err)
 		}
@@ -146,7 +146,7 @@ func (g *Group) fetch(ctx context.Context) {
 		g.putOff(from, err)
 	} else if err != nil && ctx.Err() == nil {
 		g.reportFetchedDamage(from, err)
-		g.fetchPause = min(max(2*g.fetchPause, retryPause), retryMax)
+		g.fetchPause = wait.Backoff{First: resendBackoff.First, Max: restartBackoff.Max}.Next(g.fetchPause)
 		g.cfg.Logger.Warn("segments could not be fetched; it will be tried again", "group", g.cfg.ID, "from", from, "pause", g.fetchPause, "error", err)
 		if !wait.For(ctx, g.fetchPause) {
 			return

@@ -86,7 +86,7 @@ func encodeSnapshotAnswer(term uint64, done bool, next uint32) []byte {
 }
 
 func decodeSnapshotAnswer(b []byte) (term uint64, done bool, next uint32, err error) {
-	r := codec.Reader{Rest: b}
+	r := codec.NewReader(b)
 	term, done, next = r.Term(), r.Uint8() != 0, r.Uint32()
 	return term, done, next, r.End()
 }

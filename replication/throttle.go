@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // throttleBurst says for how long an unused part of the rate can still be used.
@@ -65,15 +67,7 @@ func (t *throttle) takeWithin(ctx context.Context, n int, most time.Duration) er
 	t.mu.free = t.mu.free.Add(time.Duration(float64(n) / float64(t.mu.rate) * float64(time.Second)))
 	changed := t.mu.changed
 	t.mu.Unlock()
-	if pause <= 0 {
-		return ctx.Err()
-	}
-	timer := time.NewTimer(pause)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-changed:
-	case <-ctx.Done():
+	if !wait.OrWake(ctx, pause, changed) {
 		return ctx.Err()
 	}
 	return nil

@@ -23,12 +23,11 @@ const (
 
 	// heartbeatTimeout is how long to wait for the answer to one of raft's own heartbeats.
 	heartbeatTimeout = time.Second
-
-	// retryPause is how long to wait before a refused request is sent again, unless
-	// something happens earlier. It grows up to retryMost.
-	retryPause = 50 * time.Millisecond
-	retryMost  = time.Second
 )
+
+// resendBackoff are the pauses before a refused request is sent again, unless something
+// happens earlier.
+var resendBackoff = wait.Backoff{First: 50 * time.Millisecond, Max: time.Second}
 
 var (
 	errTransportClosed = errors.New("transport is closed")
@@ -353,17 +352,11 @@ func (t *transport) insist(id raft.ServerID, term uint64, send func(ctx context.
 			return context.Cause(ctx)
 		}
 		// A replica that is fetching segments refuses for a long time.
-		pause := min(retryPause<<max(0, min(try/10-1, 10)), retryMost)
+		pause := resendBackoff.Pause(try/10 - 1)
 		if errors.Is(err, peer.ErrNotConnected) || errors.Is(err, peer.ErrTooLarge) {
 			pause = time.Second // unless it is connected earlier, perhaps with a newer version
 		}
-		timer := time.NewTimer(pause)
-		select {
-		case <-up:
-		case <-timer.C:
-		case <-ctx.Done():
-		}
-		timer.Stop()
+		wait.OrWake(ctx, pause, up)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/replication/internal/codec"
 	"github.com/fanfold/fanfold/replication/peer"
 )
@@ -156,16 +157,8 @@ func (t *transport) standAbove(above uint64) bool {
 
 // keepPromises waits until this replica may vote.
 func (t *transport) keepPromises() error {
-	left := time.Until(t.bound)
-	if left <= 0 {
-		return nil
-	}
-	timer := time.NewTimer(left)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-t.ctx.Done():
+	if left := time.Until(t.bound); left > 0 && !wait.For(t.ctx, left) {
 		return errTransportClosed
 	}
+	return nil
 }

@@ -231,7 +231,7 @@ func decodeVote(b []byte, version byte) (id voteKey, vt vote, n int, err error) 
 	if len(b) < fixed {
 		return id, vt, 0, errors.New("record is cut short")
 	}
-	r := codec.Reader{Rest: b[:fixed]}
+	r := codec.NewReader(b[:fixed])
 	id = voteKey{GroupID: r.GroupID(), Incarnation: 1}
 	if version > 1 {
 		id.Incarnation = r.Uint64()

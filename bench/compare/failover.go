@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/fanfold/fanfold/bench"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // Rates and times of the load that a failover is measured with.
@@ -33,8 +34,8 @@ type writer struct {
 // javaBackoff is how Java's client waits before it tries again, by default:
 // retry.backoff.ms and retry.backoff.max.ms.
 func javaBackoff(tries int) time.Duration {
-	wait := min(100*time.Millisecond<<min(max(tries-1, 0), 10), time.Second)
-	return time.Duration(float64(wait) * (0.8 + 0.4*rand.Float64()))
+	pause := wait.Backoff{First: 100 * time.Millisecond, Max: time.Second}.Pause(tries - 1)
+	return time.Duration(float64(pause) * (0.8 + 0.4*rand.Float64()))
 }
 
 // patient is what the clients have that measure a cluster, rather than a

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/bench"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // natsWindow is how many messages of a connection wait for their
@@ -223,9 +224,7 @@ func (n *natsServer) firstAck(ctx context.Context, address, topic string, partit
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-time.After(2 * time.Millisecond):
-		case <-ctx.Done():
+		if !wait.For(ctx, 2*time.Millisecond) {
 			return fmt.Errorf("no acknowledgement: %w; the last attempt: %w", ctx.Err(), err)
 		}
 	}

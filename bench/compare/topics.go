@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // answers asks for the metadata.
@@ -254,10 +256,8 @@ func (p *panel) until(ctx context.Context, failure string, pause time.Duration, 
 		if ctx.Err() == nil || last == nil {
 			last = err
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, pause) {
 			return fmt.Errorf("%s: %w: %w", failure, ctx.Err(), last)
-		case <-time.After(pause):
 		}
 	}
 }

@@ -16,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sys/unix"
+
+	"github.com/fanfold/fanfold/internal/binread"
 )
 
 // The versions served are the last before flexible ones: their bytes are the
@@ -163,66 +165,43 @@ func (c *connection) next() (*answer, error) {
 	if _, err := io.ReadFull(c.in, c.frame); err != nil {
 		return nil, err
 	}
-	r := &fields{b: c.frame}
-	key, version, correlation := int16(r.int(2)), int16(r.int(2)), uint32(r.int(4))
-	c.peer = string(r.string()) == peerID
-	if r.short {
+	r := &binread.Reader{Rest: c.frame}
+	key, version, correlation := int16(r.Uint16()), int16(r.Uint16()), r.Uint32()
+	c.peer = string(readString(r)) == peerID
+	if r.Err != nil {
 		return nil, io.ErrUnexpectedEOF
 	}
 	switch key {
 	case 0:
 		return c.produce(r, correlation)
 	case 1:
-		return c.fetch(r.b, version, correlation)
+		return c.fetch(r.Rest, version, correlation)
 	}
-	return c.other(key, version, correlation, r.b)
+	return c.other(key, version, correlation, r.Rest)
 }
 
-// fields reads big-endian fields one after the other.
-type fields struct {
-	b     []byte
-	short bool
-}
-
-func (f *fields) take(n int) []byte {
-	if n < 0 || n > len(f.b) {
-		f.short = true
-		return nil
-	}
-	b := f.b[:n]
-	f.b = f.b[n:]
-	return b
-}
-
-func (f *fields) int(n int) int {
-	v := 0
-	for _, b := range f.take(n) {
-		v = v<<8 | int(b)
-	}
-	return v
-}
-
-func (f *fields) string() []byte { return f.take(max(0, int(int16(f.int(2))))) }
+// readString reads a string of Kafka's protocol. Null is empty.
+func readString(r *binread.Reader) []byte { return r.Take(max(0, int(int16(r.Uint16())))) }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // produce handles version 8.
-func (c *connection) produce(r *fields, correlation uint32) (*answer, error) {
+func (c *connection) produce(r *binread.Reader, correlation uint32) (*answer, error) {
 	a := &answer{}
 	out := binary.BigEndian.AppendUint32(make([]byte, 4, 256), correlation)
-	r.string()
-	acks, topics := int16(r.int(2)), 0
-	r.int(4)
-	topics = r.int(4)
+	readString(r)
+	acks, topics := int16(r.Uint16()), 0
+	r.Uint32()
+	topics = int(r.Uint32())
 	out = binary.BigEndian.AppendUint32(out, uint32(topics))
-	for ; topics > 0 && !r.short; topics-- {
-		name := r.string()
+	for ; topics > 0 && r.Err == nil; topics-- {
+		name := readString(r)
 		out = binary.BigEndian.AppendUint16(out, uint16(len(name)))
 		out = append(out, name...)
-		parts := r.int(4)
+		parts := int(r.Uint32())
 		out = binary.BigEndian.AppendUint32(out, uint32(parts))
-		for ; parts > 0 && !r.short; parts-- {
-			index, records := r.int(4), r.take(r.int(4))
+		for ; parts > 0 && r.Err == nil; parts-- {
+			index, records := int(r.Uint32()), r.Take(int(r.Uint32()))
 			base, code := int64(-1), kerr.CorruptMessage.Code
 			if p := c.partition(string(name), index); p == nil {
 				code = kerr.UnknownTopicOrPartition.Code
@@ -241,7 +220,7 @@ func (c *connection) produce(r *fields, correlation uint32) (*answer, error) {
 			out = append(out, "\xff\xff\xff\xff\xff\xff\xff\xff\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\xff\xff"...)
 		}
 	}
-	if r.short {
+	if r.Err != nil {
 		return nil, io.ErrUnexpectedEOF
 	}
 	out = append(out, 0, 0, 0, 0)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/queue/queuemake"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // patience is how long the methods of a Broker wait for what they are asked for.
@@ -162,9 +163,7 @@ func until(ctx context.Context, done func() (bool, error), missing func() string
 		if ok || err != nil && ctx.Err() == nil {
 			return err
 		}
-		select {
-		case <-time.After(2 * time.Millisecond):
-		case <-ctx.Done():
+		if !wait.For(ctx, 2*time.Millisecond) {
 			return errors.New(missing())
 		}
 	}

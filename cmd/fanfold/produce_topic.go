@@ -15,6 +15,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 const (
@@ -83,9 +84,7 @@ func awaitTopic(ctx context.Context, c *admin.Client, topic string, create bool)
 		if !missing && !kerr.IsRetriable(err) || missing && !create || time.Now().After(deadline) {
 			return 0, cmp.Or(admin.Denied(err, "write topic "+topic), admin.TopicError(topic, err, ""))
 		}
-		select {
-		case <-time.After(appearInterval):
-		case <-ctx.Done():
+		if !wait.For(ctx, appearInterval) {
 			return 0, c.Explain(ctx, "look for topic "+topic, ctx.Err())
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"unicode/utf8"
+
+	"github.com/fanfold/fanfold/internal/binread"
 )
 
 // What classic consumers say to each other, and the coordinator has to
@@ -39,7 +41,7 @@ type namedPartitions struct {
 
 // parseSubscription reads a subscription.
 func parseSubscription(data []byte) (subscription, error) {
-	r := embeddedReader{data: data}
+	r := newEmbeddedReader(data)
 	s := subscription{version: r.version()}
 	for range r.count(2) {
 		s.topics = append(s.topics, r.string())
@@ -56,16 +58,16 @@ func parseSubscription(data []byte) (subscription, error) {
 	}
 	slices.Sort(s.topics)
 	s.topics = slices.Compact(s.topics)
-	return s, r.err
+	return s, r.Err
 }
 
 // parseAssignment reads an assignment: userData says whether it has some.
 func parseAssignment(data []byte) (topics []namedPartitions, userData bool, err error) {
-	r := embeddedReader{data: data}
+	r := newEmbeddedReader(data)
 	r.version()
 	topics = r.partitions()
 	userData = len(r.bytes()) > 0
-	return topics, userData, r.err
+	return topics, userData, r.Err
 }
 
 // appendAssignment writes an assignment.
@@ -83,66 +85,40 @@ func appendAssignment(dst []byte, version int16, topics []namedPartitions) []byt
 	return append(dst, 0xff, 0xff, 0xff, 0xff) // no user data
 }
 
-// embeddedReader reads fields one by one; after an error, nothing more.
-type embeddedReader struct {
-	data []byte
-	err  error
-}
+// embeddedReader reads the types of the consumer protocol.
+type embeddedReader struct{ binread.Reader }
 
-func (r *embeddedReader) take(n int) []byte {
-	if r.err != nil || n < 0 || n > len(r.data) {
-		r.err = errEmbedded
-		return nil
-	}
-	taken := r.data[:n]
-	r.data = r.data[n:]
-	return taken
+func newEmbeddedReader(data []byte) embeddedReader {
+	return embeddedReader{binread.Reader{Rest: data, Short: errEmbedded}}
 }
 
 // version returns the version in the bytes, or the newest one that is known here if that is
 // lower.
 func (r *embeddedReader) version() int16 {
-	b := r.take(2)
-	if r.err != nil {
-		return 0
-	}
-	v := int16(binary.BigEndian.Uint16(b))
+	v := int16(r.Uint16())
 	if v < 0 {
-		r.err = errEmbedded
+		r.Fail(errEmbedded)
 	}
 	return min(v, latestEmbedded)
 }
 
-func (r *embeddedReader) int32() int32 {
-	if b := r.take(4); r.err == nil {
-		return int32(binary.BigEndian.Uint32(b))
-	}
-	return 0
-}
+func (r *embeddedReader) int32() int32 { return int32(r.Uint32()) }
 
-// count is the count of an array whose elements take some bytes at least.
-func (r *embeddedReader) count(bytes int) int {
-	n := int(r.int32())
-	if n < 0 || n > len(r.data)/bytes {
-		r.err = errEmbedded
-		return 0
-	}
-	return n
-}
+// count reads the length of an array whose elements take at least size bytes each.
+func (r *embeddedReader) count(size int) int { return r.Bound(uint64(r.Uint32()), size) }
 
 func (r *embeddedReader) string() string {
-	if b := r.take(2); r.err == nil {
-		if s := r.take(int(int16(binary.BigEndian.Uint16(b)))); utf8.Valid(s) {
-			return string(s)
-		}
-		r.err = errEmbedded
+	s := r.Take(int(int16(r.Uint16())))
+	if !utf8.Valid(s) {
+		r.Fail(errEmbedded)
+		return ""
 	}
-	return ""
+	return string(s)
 }
 
 func (r *embeddedReader) nullableString() string {
-	if len(r.data) >= 2 && r.data[0] == 0xff && r.data[1] == 0xff {
-		r.take(2)
+	if len(r.Rest) >= 2 && r.Rest[0] == 0xff && r.Rest[1] == 0xff {
+		r.Take(2)
 		return ""
 	}
 	return r.string()
@@ -154,7 +130,7 @@ func (r *embeddedReader) bytes() []byte {
 	if n == -1 {
 		return nil
 	}
-	return r.take(int(n))
+	return r.Take(int(n))
 }
 
 func (r *embeddedReader) partitions() []namedPartitions {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // Redrive says which dead letters go back to their queue, and how fast.
@@ -138,14 +139,10 @@ func (r *Redrive) wait(ctx context.Context, began time.Time, letters int) error 
 	if r.Rate == 0 {
 		return ctx.Err()
 	}
-	timer := time.NewTimer(time.Until(began.Add(time.Duration(float64(letters) / r.Rate * float64(time.Second)))))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
+	if !wait.For(ctx, time.Until(began.Add(time.Duration(float64(letters)/r.Rate*float64(time.Second))))) {
 		return ErrInterrupted
 	}
+	return nil
 }
 
 // bringBack brings the records of letters back to their queue in three steps, each of which

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // Types of ElectLeaders that can lose records: Kafka's (KIP-460), and Fanfold's own for
@@ -82,9 +84,7 @@ func findLosses(ctx context.Context, c *Client, specs []TopicSpec, losing bool) 
 	if err != nil || len(l.Partitions) == 0 || l.Metadata != "" || !unsure && !losing {
 		return l, err
 	}
-	select {
-	case <-time.After(electionTime):
-	case <-ctx.Done():
+	if !wait.For(ctx, electionTime) {
 		return nil, ctx.Err()
 	}
 	l, _, err = lookForLosses(ctx, c, specs)
@@ -187,9 +187,7 @@ func (l *Losses) recover(ctx context.Context, c *Client, anew bool) error {
 	}
 	// For a moment some brokers still name a leader that has lost its majority.
 	if led := l.where(func(p *RecoveredPartition) bool { return errors.Is(p.refused, kerr.ElectionNotNeeded) }); len(led) > 0 {
-		select {
-		case <-time.After(electionTime):
-		case <-ctx.Done():
+		if !wait.For(ctx, electionTime) {
 			return ctx.Err()
 		}
 		if err := c.forceLeaders(ctx, uncleanElection, led); err != nil {

@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // Transaction is what the coordinator of a transactional id tells about it.
@@ -119,9 +121,7 @@ func AbortTransaction(ctx context.Context, c *Client, id string) (Transaction, e
 		if !errors.Is(err, kerr.ConcurrentTransactions) {
 			return Transaction{}, c.Explain(ctx, fmt.Sprintf("abort the transaction of %q", id), err)
 		}
-		select { // its markers are being written
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		if !wait.For(ctx, 100*time.Millisecond) { // its markers are being written
 			return Transaction{}, c.Explain(ctx, fmt.Sprintf("abort the transaction of %q", id), ctx.Err())
 		}
 	}

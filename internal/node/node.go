@@ -23,6 +23,7 @@ import (
 	"github.com/fanfold/fanfold/internal/lock"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/replication"
@@ -540,12 +541,7 @@ func (n *Node) Resign(ctx context.Context) error {
 	if err := n.raft.Resign(ctx); err != nil || !shared {
 		return err
 	}
-	t := time.NewTimer(farewell)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
+	wait.For(ctx, farewell)
 	return nil
 }
 

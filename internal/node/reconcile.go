@@ -21,30 +21,26 @@ import (
 // openersInParallel is how many replicas are opened at a time.
 const openersInParallel = 128
 
-// Replicas that could not be opened are tried again after reopenMin. Each further pause is
-// twice as long, up to reopenMost.
-const (
-	reopenMin  = time.Second
-	reopenMost = time.Minute
-)
+// reopenBackoff are the pauses before replicas that could not be opened are tried again.
+var reopenBackoff = wait.Backoff{First: time.Second, Max: time.Minute}
 
 // runReconcile brings this node in line with the metadata, each time that the metadata
 // changes.
 func (n *Node) runReconcile(ctx context.Context) {
-	pause := reopenMin
+	pause := reopenBackoff.First
 	for {
 		var again <-chan time.Time
 		if n.unopened() {
 			again = time.After(pause)
 		} else {
-			pause = reopenMin
+			pause = reopenBackoff.First
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-n.changed:
 		case <-again:
-			pause = min(2*pause, reopenMost)
+			pause = reopenBackoff.Next(pause)
 		}
 		n.reconcile(ctx)
 	}

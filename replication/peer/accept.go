@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/internal/wire"
 )
 
@@ -46,12 +47,7 @@ func (m *Mesh) accept() {
 		}
 		if err != nil {
 			failing.Warn("a connection of another node could not be accepted", "error", err)
-			t := time.NewTimer(acceptPause)
-			select {
-			case <-m.ctx.Done():
-			case <-t.C:
-			}
-			t.Stop()
+			wait.For(m.ctx, acceptPause)
 			continue
 		}
 		s := m.addStranger(nc)

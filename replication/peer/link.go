@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 const (
@@ -16,8 +18,6 @@ const (
 	// greetTimeout is how long the dialer waits for the handshake.
 	greetTimeout = 3 * time.Second
 
-	minPause = 50 * time.Millisecond // after a failed attempt
-	maxPause = time.Second           // after several failed attempts
 	// leastPause is the shortest pause between two attempts, even if the peer has just
 	// shown that it is there.
 	leastPause = 10 * time.Millisecond
@@ -32,6 +32,9 @@ const (
 	// repeatFailure is the time after which the same failure is logged again.
 	repeatFailure = 30 * time.Second
 )
+
+// dialBackoff are the pauses after attempts to connect that failed.
+var dialBackoff = wait.Backoff{First: 50 * time.Millisecond, Max: time.Second}
 
 // link keeps one lane to a peer connected.
 type link struct {
@@ -71,7 +74,7 @@ func (m *Mesh) dialLinks(n *node) {
 }
 
 func (l *link) run(ctx context.Context) {
-	pause := minPause
+	pause := dialBackoff.First
 	for l.awaitUrgent(ctx) {
 		began := time.Now()
 		c, err := l.connect(ctx)
@@ -83,13 +86,13 @@ func (l *link) run(ctx context.Context) {
 			return
 		}
 		l.lost(c != nil, err)
-		wait := rand.N(pause/2) + pause/2
+		jittered := rand.N(pause/2) + pause/2
 		if c != nil && time.Since(began) >= longLived {
-			pause, wait = minPause, 0
+			pause, jittered = dialBackoff.First, 0
 		} else {
-			pause = min(2*pause, maxPause)
+			pause = dialBackoff.Next(pause)
 		}
-		if !l.pause(ctx, began, wait) {
+		if !l.pause(ctx, began, jittered) {
 			return
 		}
 	}
@@ -129,25 +132,8 @@ func (l *link) lost(wasUp bool, err error) {
 }
 
 // pause waits before the next attempt. It waits less if the peer shows that it is there.
-func (l *link) pause(ctx context.Context, began time.Time, wait time.Duration) bool {
-	return rest(ctx, leastPause-time.Since(began), nil) && rest(ctx, wait-time.Since(began), l.wake)
-}
-
-// rest waits until the time is over or it is woken. It returns false if the context has
-// ended.
-func rest(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
-	if d <= 0 { // such a timer may crash Go 1.26's race detector under virtual time
-		return ctx.Err() == nil
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-	case <-wake:
-	}
-	return true
+func (l *link) pause(ctx context.Context, began time.Time, d time.Duration) bool {
+	return wait.For(ctx, leastPause-time.Since(began)) && wait.OrWake(ctx, d-time.Since(began), l.wake)
 }
 
 // awaitUrgent makes other lanes wait until the urgent one is connected. Before that they

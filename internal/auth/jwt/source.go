@@ -15,6 +15,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // Source has the keys at an address, and reads them again now and then.
@@ -93,35 +95,18 @@ func (s *Source) Read(ctx context.Context) (ok bool) {
 // Run keeps the keys up to date until ctx ends.
 func (s *Source) Run(ctx context.Context) {
 	for s.Ready() != nil && !s.Read(ctx) {
-		if !s.sleep(ctx, firstRetry) {
+		if !wait.For(ctx, firstRetry) {
 			return
 		}
 	}
-	for wait := s.every; ; {
-		if !s.sleep(ctx, min(wait, notBefore)) {
+	for pause := s.every; ; {
+		if !wait.For(ctx, min(pause, notBefore)) {
 			return
 		}
-		timer := time.NewTimer(max(wait-notBefore, 0))
-		select {
-		case <-timer.C:
-		case <-s.unknown:
-		case <-ctx.Done():
+		wait.OrWake(ctx, pause-notBefore, s.unknown)
+		if pause = s.every; !s.Read(ctx) {
+			pause = notBefore
 		}
-		timer.Stop()
-		if wait = s.every; !s.Read(ctx) {
-			wait = notBefore
-		}
-	}
-}
-
-func (s *Source) sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"unicode/utf16"
+
+	"github.com/fanfold/fanfold/internal/binread"
 )
 
 // A JKS file. Numbers are big endian, a text is behind its length in two bytes, and a block behind
@@ -45,12 +47,12 @@ func readJKS(data []byte, password string, keyPassword *string) (contents, error
 	if password != "" && !bytes.Equal(jksDigest(body, password), digest) {
 		return found, ErrPassword
 	}
-	r := jksReader{rest: body[4:], version: binary.BigEndian.Uint32(body[4:])}
-	r.number() // the version
-	for count := r.number(); count > 0 && !r.failed; count-- {
-		kind := r.number()
+	r := jksReader{Reader: binread.Reader{Rest: body[4:]}, version: binary.BigEndian.Uint32(body[4:])}
+	r.Uint32() // the version
+	for count := r.Uint32(); count > 0 && r.Err == nil; count-- {
+		kind := r.Uint32()
 		r.text() // its alias
-		r.take(8)
+		r.Take(8)
 		if kind == jksTrusted {
 			found.certificates = append(found.certificates, r.certificate())
 			continue
@@ -60,12 +62,12 @@ func readJKS(data []byte, password string, keyPassword *string) (contents, error
 		}
 		encrypted := r.block()
 		var chain [][]byte
-		for n := r.number(); n > 0 && !r.failed; n-- {
+		for n := r.Uint32(); n > 0 && r.Err == nil; n-- {
 			chain = append(chain, r.certificate())
 		}
 		if keyPassword == nil {
 			found.certificates = append(found.certificates, chain...)
-		} else if found.key == nil && !r.failed {
+		} else if found.key == nil && r.Err == nil {
 			var err error
 			if found.key, err = decryptKey(encrypted, *keyPassword); err != nil {
 				return found, err
@@ -73,7 +75,7 @@ func readJKS(data []byte, password string, keyPassword *string) (contents, error
 			found.certificates = append(chain, found.certificates...)
 		}
 	}
-	if r.failed {
+	if r.Err != nil {
 		return found, errJKS
 	}
 	return found, nil
@@ -81,35 +83,13 @@ func readJKS(data []byte, password string, keyPassword *string) (contents, error
 
 // jksReader reads parts of a file. After the end of the data, all are empty.
 type jksReader struct {
-	rest    []byte
+	binread.Reader
 	version uint32
-	failed  bool
 }
 
-func (r *jksReader) take(n uint32) []byte {
-	if r.failed || uint64(n) > uint64(len(r.rest)) {
-		r.failed = true
-		return nil
-	}
-	taken := r.rest[:n]
-	r.rest = r.rest[n:]
-	return taken
-}
+func (r *jksReader) block() []byte { return r.Take(int(r.Uint32())) }
 
-func (r *jksReader) number() uint32 {
-	if b := r.take(4); b != nil {
-		return binary.BigEndian.Uint32(b)
-	}
-	return 0
-}
-
-func (r *jksReader) block() []byte { return r.take(r.number()) }
-
-func (r *jksReader) text() {
-	if b := r.take(2); b != nil {
-		r.take(uint32(binary.BigEndian.Uint16(b)))
-	}
-}
+func (r *jksReader) text() { r.Take(int(r.Uint16())) }
 
 func (r *jksReader) certificate() []byte {
 	if r.version > 1 {

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/binread"
 )
 
 // Tags of a group in a DescribeShareGroupOffsets request.
@@ -136,7 +138,7 @@ func Encode(v View) []byte {
 // support this, or knows nothing about the group.
 func ViewOf(partition *kmsg.Tags) (v View, ok bool, err error) {
 	partition.Each(func(tag uint32, value []byte) {
-		r := reader{b: value}
+		r := reader{binread.Reader{Rest: value}}
 		switch tag {
 		case tagCounts:
 			ok = true
@@ -144,22 +146,22 @@ func ViewOf(partition *kmsg.Tags) (v View, ok bool, err error) {
 		case tagRuns:
 			const least = 8 + 8 + 1 + 2 + 8 + 1 + 1 + 1
 			n := r.uvarint() - 1
-			if n < 0 || n > len(r.b)/least {
-				r.bad = true
+			if n < 0 || n > len(r.Rest)/least {
+				r.FailShort()
 				break
 			}
 			v.Runs = make([]Run, n)
 			for i := range v.Runs {
-				v.Runs[i] = Run{r.int64(), r.int64(), State(r.int(1)), int16(r.int(2)), r.time(), r.text(), r.text()}
+				v.Runs[i] = Run{r.int64(), r.int64(), State(r.Uint8()), int16(r.Uint16()), r.time(), r.text(), r.text()}
 				r.tags()
 			}
-			if len(r.b) > 0 {
+			if len(r.Rest) > 0 {
 				v.Blocked, v.Unread, v.Warning = r.int64(), r.int64(), r.text()
 			}
 		default:
 			return
 		}
-		if r.bad {
+		if r.Err != nil {
 			err = errShort
 		}
 	})
@@ -179,31 +181,10 @@ func appendText(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s)+1)), s...)
 }
 
-// reader reads fields, and remembers if there were too few bytes.
-type reader struct {
-	b   []byte
-	bad bool
-}
+// reader reads the types of Kafka's flexible versions.
+type reader struct{ binread.Reader }
 
-func (r *reader) take(n int) []byte {
-	if n < 0 || n > len(r.b) {
-		r.bad, r.b = true, nil
-		return nil
-	}
-	b := r.b[:n]
-	r.b = r.b[n:]
-	return b
-}
-
-// int reads a big-endian number with that many bytes.
-func (r *reader) int(bytes int) (n int64) {
-	for _, c := range r.take(bytes) {
-		n = n<<8 | int64(c)
-	}
-	return n
-}
-
-func (r *reader) int64() int64 { return r.int(8) }
+func (r *reader) int64() int64 { return int64(r.Uint64()) }
 
 func (r *reader) time() time.Time {
 	if ms := r.int64(); ms != 0 {
@@ -213,24 +194,23 @@ func (r *reader) time() time.Time {
 }
 
 func (r *reader) uvarint() int {
-	n, size := binary.Uvarint(r.b)
-	if size <= 0 || n > 1<<31 {
-		r.bad, r.b = true, nil
+	n := r.Uvarint()
+	if n > 1<<31 {
+		r.FailShort()
 		return 0
 	}
-	r.b = r.b[size:]
 	return int(n)
 }
 
-func (r *reader) text() string { return string(r.take(max(r.uvarint()-1, 0))) }
+func (r *reader) text() string { return string(r.Take(max(r.uvarint()-1, 0))) }
 
 // tags skips tagged fields.
 func (r *reader) tags() {
 	for range r.uvarint() {
-		if r.bad {
+		if r.Err != nil {
 			return
 		}
 		r.uvarint()
-		r.take(r.uvarint())
+		r.Take(r.uvarint())
 	}
 }

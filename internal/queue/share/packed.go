@@ -5,6 +5,8 @@ import (
 	"errors"
 	"math"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/binread"
 )
 
 // Batches are packed if there are many: in pages, in __share_group_state and between nodes. A
@@ -81,10 +83,10 @@ var errPacked = errors.New("the packed state of a share group is damaged")
 
 // Unpack appends the batches that Pack has packed.
 func Unpack(dst []Batch, packed []byte) ([]Batch, error) {
-	r := unpacker{rest: packed}
+	r := unpacker{binread.Reader{Rest: packed}}
 	var next, millis int64
-	for len(r.rest) > 0 {
-		flags := r.byte()
+	for len(r.Rest) > 0 {
+		flags := r.Uint8()
 		dst = append(dst, Batch{First: next, blocked: flags&packedBlocked != 0})
 		b := &dst[len(dst)-1]
 		if flags&packedFinished != 0 {
@@ -102,13 +104,13 @@ func Unpack(dst []Batch, packed []byte) ([]Batch, error) {
 			b.Deliveries = int16(r.uint(math.MaxUint16))
 		}
 		if flags&packedTime != 0 {
-			millis += r.int()
+			millis += r.Varint()
 			b.NotBefore = time.UnixMilli(millis)
 		}
 		if flags&packedDetails != 0 {
 			r.details(b)
 		}
-		if r.bad || b.Last == math.MaxInt64 {
+		if r.Err != nil || b.Last == math.MaxInt64 {
 			return dst[:len(dst)-1], errPacked
 		}
 		next = b.Last + 1
@@ -116,51 +118,26 @@ func Unpack(dst []Batch, packed []byte) ([]Batch, error) {
 	return dst, nil
 }
 
-// unpacker reads fields, and remembers if one was wrong.
-type unpacker struct {
-	rest []byte
-	bad  bool
-}
+// unpacker reads the fields of packed batches.
+type unpacker struct{ binread.Reader }
 
 func (r *unpacker) details(b *Batch) {
-	b.Cause, b.Letter = Cause(r.byte()), r.uint(math.MaxInt64)
+	b.Cause, b.Letter = Cause(r.Uint8()), r.uint(math.MaxInt64)
 	b.Reason, b.Owner, b.Transaction.ID = r.text(), r.text(), r.text()
 	if b.Transaction.ID != "" {
-		b.Transaction.Producer, b.Transaction.Epoch = r.int(), int16(r.int())
+		b.Transaction.Producer, b.Transaction.Epoch = r.Varint(), int16(r.Varint())
 	}
 }
 
-func (r *unpacker) take(n int) []byte {
-	if n <= 0 || n > len(r.rest) {
-		r.bad = true
-		return []byte{0}
-	}
-	b := r.rest[:n]
-	r.rest = r.rest[n:]
-	return b
-}
-
-func (r *unpacker) byte() byte { return r.take(1)[0] }
-
+// uint reads a uvarint that is not above most.
 func (r *unpacker) uint(most int64) int64 {
-	n, size := binary.Uvarint(r.rest)
-	if r.take(size); most < 0 || n > uint64(most) {
-		r.bad = true
+	n := r.Uvarint()
+	if most < 0 || n > uint64(most) {
+		r.Fail(errPacked)
 		return 0
 	}
 	return int64(n)
 }
 
-func (r *unpacker) int() int64 {
-	n, size := binary.Varint(r.rest)
-	r.take(size)
-	return n
-}
-
 // text is at most as long as the strings of Kafka's format, in which it may be written again.
-func (r *unpacker) text() string {
-	if n := r.uint(math.MaxInt16); n > 0 {
-		return string(r.take(int(n)))
-	}
-	return ""
-}
+func (r *unpacker) text() string { return string(r.Take(int(r.uint(math.MaxInt16)))) }

@@ -9,6 +9,8 @@ import (
 	"io"
 	"sync"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/binread"
 )
 
 const (
@@ -286,80 +288,59 @@ func (r *Reader) readPayload(size int) error {
 	return nil
 }
 
-// fields reads varints from a frame. bad is set at the first that is not valid.
-type fields struct {
-	b   []byte
-	bad bool
-}
-
-func (f *fields) uvarint() uint64 {
-	v, n := binary.Uvarint(f.b)
-	if n <= 0 {
-		f.bad, f.b = true, nil
-		return 0
-	}
-	f.b = f.b[n:]
-	return v
-}
-
-func (f *fields) varint() int64 {
-	v := f.uvarint()
-	return int64(v>>1) ^ -int64(v&1)
-}
-
 func (r *Reader) decode(op *Op) error {
 	flags := r.rest[0]
-	f := fields{b: r.rest[1:]}
+	f := binread.Reader{Rest: r.rest[1:]}
 	op.Kind = Kind(flags & (1<<outcomeShift - 1))
 	op.Outcome = Outcome(flags >> outcomeShift & 3)
 	op.Idempotent = flags&idempotentFlag != 0
-	r.last.end += f.varint()
+	r.last.end += f.Varint()
 	op.End = r.last.end
 	if flags&timedFlag != 0 {
-		op.Start = op.End - int64(f.uvarint())
+		op.Start = op.End - int64(f.Uvarint())
 	}
-	client := f.uvarint()
+	client := f.Uvarint()
 	topic, ok := r.decodeTopic(&f)
-	partition := f.uvarint()
-	if f.bad || !ok || client > 1<<32-1 || partition > 1<<31-1 {
+	partition := f.Uvarint()
+	if f.Err != nil || !ok || client > 1<<32-1 || partition > 1<<31-1 {
 		return r.corrupt("impossible field")
 	}
 	op.Client, op.Partition, op.Topic = uint32(client), int32(partition), topic
 	slot := op.Partition % offsetsKept
-	r.last.offsets[slot] += f.varint()
+	r.last.offsets[slot] += f.Varint()
 	op.Offset = r.last.offsets[slot]
 	if op.Kind.hasValue() {
-		r.last.values[slot] += uint64(f.varint())
+		r.last.values[slot] += uint64(f.Varint())
 		op.Value = Value(r.last.values[slot])
 	}
 	if op.Kind.hasTo() {
-		op.To = op.Offset + f.varint()
+		op.To = op.Offset + f.Varint()
 	}
-	if f.bad || op.Start > op.End {
+	if f.Err != nil || op.Start > op.End {
 		return r.corrupt("impossible field")
 	}
-	r.rest = f.b
+	r.rest = f.Rest
 	return nil
 }
 
-func (r *Reader) decodeTopic(f *fields) (string, bool) {
-	n := f.uvarint()
+func (r *Reader) decodeTopic(f *binread.Reader) (string, bool) {
+	n := f.Uvarint()
 	switch {
 	case n < uint64(len(r.topics)):
 		return r.topics[n], true
 	case n > uint64(len(r.topics)):
 		return "", false
 	}
-	size := f.uvarint()
-	if size > maxTopicBytes || size > uint64(len(f.b)) {
+	size := f.Uvarint()
+	if size > maxTopicBytes || size > uint64(len(f.Rest)) {
 		return "", false
 	}
-	name, known := r.names[string(f.b[:size])]
+	name, known := r.names[string(f.Rest[:size])]
 	if !known {
-		name = string(f.b[:size])
+		name = string(f.Rest[:size])
 		r.names[name] = name
 	}
-	f.b = f.b[size:]
+	f.Rest = f.Rest[size:]
 	r.topics = append(r.topics, name)
 	return name, true
 }

@@ -7,6 +7,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // Rule says what happens to the bytes from one process to another.
@@ -259,14 +261,8 @@ func (l *Links) read(d direction, src net.Conn, first []byte, chunks chan<- chun
 
 // deliver writes a chunk when it is due and allowed to pass.
 func (l *Links) deliver(d direction, dst net.Conn, c chunk) bool {
-	if wait := time.Until(c.due); wait > 0 {
-		timer := time.NewTimer(wait)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-l.ctx.Done():
-			return false
-		}
+	if left := time.Until(c.due); left > 0 && !wait.For(l.ctx, left) {
+		return false
 	}
 	if !l.await(d) {
 		return false

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // Config says how a Network behaves without faults.
@@ -140,18 +142,14 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 		return nil, fmt.Errorf("dial %q: %w", address, err)
 	}
 	for {
-		c, wait, err := h.net.connect(h, to)
+		c, pause, err := h.net.connect(h, to)
 		if c != nil {
 			return c, nil
 		}
 		if err != nil {
 			return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: net.TCPAddrFromAddrPort(to), Err: err}
 		}
-		t := time.NewTimer(wait)
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			t.Stop()
+		if !wait.For(ctx, pause) {
 			err := ctx.Err()
 			if errors.Is(err, context.DeadlineExceeded) {
 				err = os.ErrDeadlineExceeded

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+
+	"github.com/fanfold/fanfold/internal/binread"
 )
 
 // GroupID names a partition's Raft group.
@@ -30,10 +32,10 @@ const (
 var ErrShort = errors.New("request is cut short")
 
 // Reader reads the parts of a payload. After the first error it returns zeros.
-type Reader struct {
-	Rest []byte
-	Err  error
-}
+type Reader struct{ binread.Reader }
+
+// NewReader returns a Reader that begins at the start of a payload.
+func NewReader(payload []byte) Reader { return Reader{binread.Reader{Rest: payload, Short: ErrShort}} }
 
 // AppendText writes a text of up to 255 bytes.
 func AppendText[T ~string | ~[]byte](b []byte, s T) []byte {
@@ -47,41 +49,6 @@ func AppendGroupID(b []byte, id GroupID) []byte {
 	return binary.BigEndian.AppendUint32(b, uint32(id.Partition))
 }
 
-// Take reads n bytes, which stay parts of the payload.
-func (r *Reader) Take(n int) []byte {
-	if r.Err != nil || n < 0 || n > len(r.Rest) {
-		r.Err = ErrShort
-		return nil
-	}
-	p := r.Rest[:n:n]
-	r.Rest = r.Rest[n:]
-	return p
-}
-
-// Uint8 reads one byte.
-func (r *Reader) Uint8() uint8 {
-	if p := r.Take(1); p != nil {
-		return p[0]
-	}
-	return 0
-}
-
-// Uint32 reads four bytes.
-func (r *Reader) Uint32() uint32 {
-	if p := r.Take(4); p != nil {
-		return binary.BigEndian.Uint32(p)
-	}
-	return 0
-}
-
-// Uint64 reads eight bytes.
-func (r *Reader) Uint64() uint64 {
-	if p := r.Take(8); p != nil {
-		return binary.BigEndian.Uint64(p)
-	}
-	return 0
-}
-
 // Term reads a replica's term. A term that does not fit into a leader epoch is refused,
 // because a replica that entered it could never lead or follow again.
 func (r *Reader) Term() uint64 {
@@ -93,11 +60,7 @@ func (r *Reader) Term() uint64 {
 }
 
 // GroupID reads a group's id.
-func (r *Reader) GroupID() (id GroupID) {
-	copy(id.Topic[:], r.Take(16))
-	id.Partition = int32(r.Uint32())
-	return id
-}
+func (r *Reader) GroupID() GroupID { return GroupID{r.UUID(), int32(r.Uint32())} }
 
 // End returns the reader's error, or an error if there are bytes left.
 func (r *Reader) End() error {

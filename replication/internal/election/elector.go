@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/replication/internal/codec"
 	"github.com/fanfold/fanfold/replication/internal/detector"
 )
@@ -38,10 +39,6 @@ const (
 	// may be created at once.
 	freshPause = time.Second
 
-	// Pauses between surveys that showed that nobody should stand.
-	surveyPauseMin = 50 * time.Millisecond
-	surveyPauseMax = 500 * time.Millisecond
-
 	// leaderlessWarning is how long a group may have no leader before the log reports it,
 	// and the time between two reports.
 	leaderlessWarning = 10 * time.Second
@@ -51,6 +48,9 @@ const (
 	// grow up to it.
 	standPauseMax = 3 * time.Second
 )
+
+// surveyBackoff are the pauses between surveys that showed that nobody should stand.
+var surveyBackoff = wait.Backoff{First: 50 * time.Millisecond, Max: 500 * time.Millisecond}
 
 // maxStanding is how many replicas of a node may stand for election at a time.
 const maxStanding = 32
@@ -180,7 +180,7 @@ func turnOf(v View) time.Duration {
 // turn returns how long this replica waits for another one that stands. That grows with
 // every attempt that brought no leader, because votes may take long on a slow disk.
 func (r *race) turn(v View) time.Duration {
-	return min(turnOf(v)<<min(r.rounds+r.others, 8), standPauseMax)
+	return wait.Backoff{First: turnOf(v), Max: standPauseMax}.Pause(r.rounds + r.others)
 }
 
 // Add makes a replica take part in elections.
@@ -497,7 +497,7 @@ func (e *Elector) advance(s *seat, now time.Time) {
 	switch {
 	case reachable < Majority(len(v.Voters)):
 		r.asked, r.decided = time.Time{}, time.Time{}
-		r.next = now.Add(surveyPauseMax) // or earlier, when one of them is heard
+		r.next = now.Add(surveyBackoff.Max) // or earlier, when one of them is heard
 	case reachable > 1 && now.Sub(r.asked) > max(surveyAge, e.patience(v)):
 		e.ask(s, v, now)
 	default:
@@ -515,7 +515,7 @@ func (e *Elector) ask(s *seat, v View, now time.Time) {
 	r := s.race
 	r.told = e.own(s, v, true, now)
 	r.asked, r.next = now, now.Add(answerWait)
-	r.pause = min(max(2*r.pause, surveyPauseMin), surveyPauseMax)
+	r.pause = surveyBackoff.Next(r.pause)
 	for _, node := range v.Voters {
 		if node != e.self && e.alive(node) {
 			e.Asks[node] = append(e.Asks[node], r.told)
@@ -548,7 +548,7 @@ func (e *Elector) standUp(now time.Time) {
 		e.stood(r.cause)
 		s.stood = now
 		e.standing = append(e.standing, s)
-		pause := min(turnPause<<min(r.rounds+r.others+1, 8), standPauseMax)
+		pause := wait.Backoff{First: turnPause, Max: standPauseMax}.Pause(r.rounds + r.others + 1)
 		r.rounds++
 		r.decided, r.retold = time.Time{}, 0
 		r.hold = now.Add(jitter(pause))

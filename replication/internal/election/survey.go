@@ -64,7 +64,7 @@ func (s Survey) Encode() []byte {
 
 // DecodeSurvey reads what Encode wrote.
 func DecodeSurvey(b []byte) (Survey, error) {
-	r := codec.Reader{Rest: b}
+	r := codec.NewReader(b)
 	s := Survey{Asks: r.Uint8() == 1}
 	n := r.Count(reportBytes)
 	if r.Err != nil {
@@ -98,7 +98,7 @@ func EncodeResigned(list []Resigned) []byte {
 
 // DecodeResigned reads what EncodeResigned wrote.
 func DecodeResigned(b []byte) ([]Resigned, error) {
-	r := codec.Reader{Rest: b}
+	r := codec.NewReader(b)
 	n := r.Count(codec.GroupIDBytes + 8)
 	if r.Err != nil {
 		return nil, r.Err

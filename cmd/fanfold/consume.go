@@ -1,15 +1,19 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/admin/records"
 	"github.com/fanfold/fanfold/internal/text/recordtext"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // consumeFlags are the flags of consume, as given.
@@ -97,7 +101,7 @@ directory that is not empty, and checks order, size and CRC of every file.`,
 		if err != nil {
 			return err
 		}
-		return a.consume(cmd.Context(), &f, plan)
+		return a.consume(cmd.Context(), plan, f.quiet)
 	}
 	return cmd
 }
@@ -133,20 +137,11 @@ func (f *consumeFlags) add(a *app, cmd *cobra.Command) {
 
 // A consumePlan is what consume was told to do, checked.
 type consumePlan struct {
-	topics     []string
-	partitions []int32 // nil: all
-	from       admin.Position
-	to         *admin.Position // nil: no end
-	count      int64           // 0: no limit
-	format     *recordtext.Format
-	asJSON     bool
-	rebuild    string
-	group      *groupPlan // nil: of no group
-	share      *sharePlan // nil: of no share group
+	records.Reading
+	format  *recordtext.Format
+	asJSON  bool
+	rebuild string
 }
-
-// bounded tells whether the reading ends by itself.
-func (p *consumePlan) bounded() bool { return p.to != nil || p.count > 0 }
 
 func (f *consumeFlags) check(cmd *cobra.Command, topics []string) (*consumePlan, error) {
 	changed := cmd.Flags().Changed
@@ -165,7 +160,10 @@ func (f *consumeFlags) check(cmd *cobra.Command, topics []string) (*consumePlan,
 	if changed("rebuild") && len(topics) > 1 {
 		return nil, usagef("--rebuild takes one topic")
 	}
-	plan := &consumePlan{topics: topics, partitions: f.partitions, count: f.count, asJSON: f.output.value == "json", rebuild: f.rebuild}
+	plan := &consumePlan{asJSON: f.output.value == "json", rebuild: f.rebuild, Reading: records.Reading{
+		Topics: topics, Partitions: f.partitions, Count: f.count,
+		Committed: f.isolation.value == "read_committed", FetchMaxBytes: int32(f.fetchMaxBytes), MaxWait: f.maxWait,
+	}}
 	for _, p := range f.partitions {
 		if p < 0 {
 			return nil, usagef("--partition must be 0 or more")
@@ -173,7 +171,7 @@ func (f *consumeFlags) check(cmd *cobra.Command, topics []string) (*consumePlan,
 	}
 	now := time.Now()
 	var err error
-	if plan.from, err = parsePosition(f.from, now); err != nil {
+	if plan.From, err = parsePosition(f.from, now); err != nil {
 		return nil, usagef("--from: %s", err)
 	}
 	to := f.to
@@ -185,16 +183,37 @@ func (f *consumeFlags) check(cmd *cobra.Command, topics []string) (*consumePlan,
 		if err != nil {
 			return nil, usagef("--to: %s", err)
 		}
-		plan.to = &end
+		plan.To = &end
 	}
-	if plan.group, err = f.groupPlan(changed); err != nil {
+	if plan.Group, err = f.groupPlan(changed); err != nil {
 		return nil, err
 	}
-	if plan.share, err = f.sharePlan(changed); err != nil {
+	if plan.Share, err = f.sharePlan(changed); err != nil {
 		return nil, err
 	}
 	plan.format, err = f.outputFormat()
 	return plan, err
+}
+
+// parsePosition reads a position (see the help of consume).
+func parsePosition(s string, now time.Time) (admin.Position, error) {
+	switch s {
+	case "beginning", "earliest", "start":
+		return admin.Position{Kind: admin.AtBeginning}, nil
+	case "end", "latest":
+		return admin.Position{Kind: admin.AtEnd}, nil
+	}
+	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
+		if n < 0 {
+			return admin.Position{Kind: admin.BeforeEnd, N: -n}, nil
+		}
+		return admin.Position{Kind: admin.AtOffset, N: n}, nil
+	}
+	t, err := units.ParseTime(s, now)
+	if err != nil {
+		return admin.Position{}, fmt.Errorf("%q is not a position; write beginning, end, an offset, -N for the last N, or a time such as 2026-01-31T12:00:00Z or -1h", s)
+	}
+	return admin.Position{Kind: admin.AtTime, N: t.UnixMilli()}, nil
 }
 
 // outputFormat is the format given, or one made of the delimiters.
@@ -217,84 +236,24 @@ func (f *consumeFlags) outputFormat() (*recordtext.Format, error) {
 	return format, nil
 }
 
-// consume finds the offsets to read and reads them.
-func (a *app) consume(ctx context.Context, f *consumeFlags, plan *consumePlan) error {
-	sink, err := a.newSink(plan, f.quiet)
+// consume reads into standard output or into files.
+func (a *app) consume(ctx context.Context, plan *consumePlan, quiet bool) error {
+	sink, err := a.newSink(plan, quiet)
 	if err != nil {
 		return err
 	}
-	if plan.share != nil {
-		err = a.readShare(ctx, f, plan, sink)
-		if closeErr := sink.close(err == nil); err == nil {
-			err = closeErr
-		}
-		return err
-	}
-	var bounds *bounds
-	err = a.withClient(ctx, func(ctx context.Context, c *admin.Client) (err error) {
-		if plan.group != nil {
-			if err := plan.group.served(ctx, c); err != nil {
-				return err
+	plan.Warn = a.complain
+	if a.errTerminal && !a.outTerminal && !quiet {
+		plan.Progress = func(m *records.Meter) (done func()) {
+			stop := showProgress(a.stderr, func() string { return m.Line("received") })
+			return func() {
+				stop()
+				if plan.rebuild == "" {
+					a.note(m.Line("received"))
+				}
 			}
 		}
-		bounds, err = findBounds(ctx, c, plan, f.isolation.value == "read_committed")
-		return err
-	})
-	switch {
-	case err != nil:
-	case plan.group != nil:
-		err = a.readGroup(ctx, f, plan, bounds, sink)
-	default:
-		err = a.readBounds(ctx, f, plan, bounds, sink)
 	}
-	if closeErr := sink.close(err == nil); err == nil {
-		err = closeErr
-	}
-	return err
-}
-
-// readBounds reads what lies between the bounds, on its own.
-func (a *app) readBounds(ctx context.Context, f *consumeFlags, plan *consumePlan, bounds *bounds, sink sink) error {
-	ranges, err := bounds.ranges()
-	if err != nil || ranges.Done() {
-		return err
-	}
-	c, err := a.connect(ctx, append(f.fetchOptions(), kgo.ConsumePartitions(ranges.Offsets()))...)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	r := &rangeReader{app: a, client: c, plan: plan, ranges: ranges, sink: &countedSink{sink: sink, meter: newMeter(), most: plan.count}}
-	defer a.showReceived(r.sink.meter, plan, f.quiet)()
-	return r.run(ctx)
-}
-
-// fetchOptions are how records are fetched, in a group or not.
-func (f *consumeFlags) fetchOptions() []kgo.Opt {
-	isolation := kgo.ReadUncommitted()
-	if f.isolation.value == "read_committed" {
-		isolation = kgo.ReadCommitted()
-	}
-	return []kgo.Opt{
-		kgo.FetchIsolationLevel(isolation),
-		kgo.FetchMaxBytes(int32(f.fetchMaxBytes)),
-		kgo.FetchMaxPartitionBytes(max(int32(f.fetchMaxBytes)/4, 1)),
-		kgo.FetchMaxWait(max(f.maxWait, 10*time.Millisecond)),
-		kgo.KeepControlRecords(), // the last offset of a transaction is its marker's
-	}
-}
-
-// showReceived shows how much has come, until done is called, which writes the sum. Without a
-// terminal it does nothing.
-func (a *app) showReceived(m *meter, plan *consumePlan, quiet bool) (done func()) {
-	if !a.errTerminal || a.outTerminal || quiet {
-		return func() {}
-	}
-	stop := showProgress(a.stderr, func() string { return m.line("received") })
-	return func() {
-		stop()
-		if plan.rebuild == "" {
-			a.note(m.line("received"))
-		}
-	}
+	err = plan.Run(ctx, a.connect, sink)
+	return cmp.Or(err, sink.close(err == nil))
 }

@@ -8,35 +8,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/admin/records"
 	"github.com/fanfold/fanfold/internal/text/recordtext"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
-// A sink is where records go.
+// A sink is where consume writes records.
 type sink interface {
-	write(*kgo.Record) error
-	flush() error
+	records.Sink
 	// close ends the sink. complete tells whether all records came.
 	close(complete bool) error
-}
-
-// countedSink is a sink for a limited number of records.
-type countedSink struct {
-	sink
-	meter       *meter
-	most, taken int64 // most is 0 if there is no limit
-}
-
-// write returns errEnough after it has written the last record that is wanted.
-func (s *countedSink) write(r *kgo.Record) error {
-	if err := s.sink.write(r); err != nil {
-		return err
-	}
-	s.meter.add(len(r.Key) + len(r.Value))
-	if s.taken++; s.taken == s.most {
-		return errEnough
-	}
-	return nil
 }
 
 const outputBufferBytes = 64 << 10
@@ -69,14 +50,14 @@ type textSink struct {
 	record recordtext.Record
 }
 
-func (s *textSink) write(r *kgo.Record) error {
+func (s *textSink) Write(r *kgo.Record) error {
 	textRecord(&s.record, r)
 	s.line = s.format.Append(s.line[:0], &s.record)
 	_, err := s.out.Write(s.line)
 	return err
 }
 
-func (s *textSink) flush() error     { return s.out.Flush() }
+func (s *textSink) Flush() error     { return s.out.Flush() }
 func (s *textSink) close(bool) error { return s.out.Flush() }
 
 // textRecord sets t to r.
@@ -94,12 +75,12 @@ type jsonSink struct {
 	encoder *json.Encoder
 }
 
-func (s *jsonSink) write(r *kgo.Record) error {
+func (s *jsonSink) Write(r *kgo.Record) error {
 	j := admin.RecordOf(r)
 	return s.encoder.Encode(&j)
 }
 
-func (s *jsonSink) flush() error     { return s.out.Flush() }
+func (s *jsonSink) Flush() error     { return s.out.Flush() }
 func (s *jsonSink) close(bool) error { return s.out.Flush() }
 
 // fileSink writes files.
@@ -112,13 +93,13 @@ type fileSink struct {
 	record  recordtext.Record
 }
 
-func (s *fileSink) write(r *kgo.Record) error {
+func (s *fileSink) Write(r *kgo.Record) error {
 	textRecord(&s.record, r)
 	s.records++
 	return s.builder.Add(&s.record)
 }
 
-func (s *fileSink) flush() error { return nil }
+func (s *fileSink) Flush() error { return nil }
 
 // rebuildSummary is the output of consume --rebuild -o json.
 type rebuildSummary struct {

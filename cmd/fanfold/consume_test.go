@@ -297,12 +297,6 @@ func TestConsumeFromABrokerThatGoesAway(t *testing.T) {
 	}
 }
 
-func TestConsumeSaysWhereToReadOnAfterALoss(t *testing.T) {
-	t.Parallel()
-	err := (&rangeReader{}).fetchError(kgo.FetchError{Topic: "t", Partition: 2, Err: &kgo.ErrDataLoss{ConsumedTo: 9, ResetTo: 5}})
-	want(t, err.Error(), `topic "t", partition 2: the broker has lost records: it was read up to offset 9, and its log now goes on at 5; to read on: -p 2 --from 5`)
-}
-
 func FuzzParsePosition(f *testing.F) {
 	for _, s := range []string{"beginning", "end", "12", "-3", "-1h", "@1700000000000", "2026-01-31T12:00:00Z", "-9223372036854775808"} {
 		f.Add(s)

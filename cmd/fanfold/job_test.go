@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/fanfold/fanfold/internal/admin/records"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
@@ -123,7 +124,7 @@ func (s *server) produceTree(t *testing.T, tree string, records int64, flags ...
 		t.Errorf("fanfold %q: status %d: %s", args, status, complaints.String())
 		return false
 	}
-	summary := decode[produceSummary](t, out.String())
+	summary := decode[records.Summary](t, out.String())
 	if summary.Records != records || summary.Failed != 0 {
 		t.Errorf("%d records of %d were acknowledged, %d failed", summary.Records, records, summary.Failed)
 	}

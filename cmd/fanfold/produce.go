@@ -1,13 +1,20 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"fmt"
+	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/fanfold/fanfold/internal/admin/records"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/recordtext"
+	"github.com/fanfold/fanfold/internal/text/table"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -111,7 +118,7 @@ func (f *produceFlags) add(cmd *cobra.Command) {
 }
 
 // check validates the flags and returns where the records come from.
-func (f *produceFlags) check(cmd *cobra.Command, args []string) (*recordSource, error) {
+func (f *produceFlags) check(cmd *cobra.Command, args []string) (*records.Source, error) {
 	changed := cmd.Flags().Changed
 	fromFiles := len(f.files) > 0 || f.tree != ""
 	for _, pair := range [][2]string{
@@ -133,7 +140,7 @@ func (f *produceFlags) check(cmd *cobra.Command, args []string) (*recordSource, 
 	if f.maxInflight < 1 {
 		return nil, usagef("--max-inflight must be at least 1")
 	}
-	if f.acks.value != "all" && f.acks.value != "-1" {
+	if acksByName[f.acks.value] != records.AcksAll {
 		if changed("idempotent") && f.idempotent {
 			return nil, usagef("--idempotent needs --acks all")
 		}
@@ -142,92 +149,73 @@ func (f *produceFlags) check(cmd *cobra.Command, args []string) (*recordSource, 
 	if changed("max-inflight") && f.idempotent {
 		return nil, usagef("--max-inflight is for --idempotent=false; an idempotent producer has up to 5 requests in flight")
 	}
-	source := &recordSource{null: f.null, partition: f.partition}
+	source := &records.Source{Null: f.null, Partition: f.partition}
 	if fromFiles {
-		source.tree, source.files = f.tree, append(f.files, args[1:]...)
+		source.Tree, source.Files = f.tree, append(f.files, args[1:]...)
 	}
 	if changed("key") {
-		source.key = []byte(f.key)
+		source.Key = []byte(f.key)
 	}
 	return source, f.parse(source)
 }
 
 // parse reads the flags that have a language of their own.
-func (f *produceFlags) parse(source *recordSource) (err error) {
+func (f *produceFlags) parse(source *records.Source) (err error) {
 	for _, h := range f.headers {
 		header, err := parseHeader(h)
 		if err != nil {
 			return err
 		}
-		source.headers = append(source.headers, header)
+		source.Headers = append(source.Headers, header)
 	}
-	if err := addDelay(source, f.delay); err != nil {
-		return err
+	switch {
+	case f.delay == 0:
+	case f.delay > queuewire.MaxDelay:
+		return usagef("--delay can be %s at most", units.FormatMillis(queuewire.MaxDelay.Milliseconds()))
+	case source.HasDelay():
+		return usagef("--delay cannot be used with the header fanfold.deliver.after or fanfold.deliver.at")
+	default:
+		source.Delay(f.delay)
 	}
 	if f.timestamp != "" {
-		if source.timestamp, err = units.ParseTime(f.timestamp, time.Now()); err != nil {
+		if source.Timestamp, err = units.ParseTime(f.timestamp, time.Now()); err != nil {
 			return usagef("--timestamp: %s", err)
 		}
 	}
-	if source.delimiter, err = recordtext.Unescape(f.delimiter); err != nil {
+	if source.Delimiter, err = recordtext.Unescape(f.delimiter); err != nil {
 		return usagef("--delimiter: %s", err)
 	}
-	if len(source.delimiter) == 0 {
+	if len(source.Delimiter) == 0 {
 		return usagef("--delimiter must not be empty")
 	}
-	if source.keyDelimiter, err = recordtext.Unescape(f.keyDelimiter); err != nil {
+	if source.KeyDelimiter, err = recordtext.Unescape(f.keyDelimiter); err != nil {
 		return usagef("--key-delimiter: %s", err)
 	}
 	if f.layout == "" {
 		return nil
 	}
-	if source.format, err = recordtext.Parse(f.layout); err != nil {
+	if source.Format, err = recordtext.Parse(f.layout); err != nil {
 		return usagef("--format: %s", err)
 	}
-	if source.format.Uses('t') {
+	if source.Format.Uses('t') {
 		return usagef("--format: %%t cannot be read, the topic is an argument")
 	}
-	if _, err := source.format.NewReader(nil, source.delimiter, 1); err != nil {
+	if _, err := source.Format.NewReader(nil, source.Delimiter, 1); err != nil {
 		return usagef("--format: %s", err)
 	}
 	return nil
 }
 
-func (f *produceFlags) partitionsByHand(source *recordSource) bool {
-	return f.partition >= 0 || source.format != nil && source.format.Uses('p')
+// parseHeader reads name=value.
+func parseHeader(s string) (kgo.RecordHeader, error) {
+	name, value, found := strings.Cut(s, "=")
+	if !found || name == "" {
+		return kgo.RecordHeader{}, usagef("header %q is not of the form name=value", s)
+	}
+	return kgo.RecordHeader{Key: name, Value: []byte(value)}, nil
 }
 
-// maxBufferedBytes bounds what is read but not yet acknowledged.
-const maxBufferedBytes = 32 << 20
-
-// options are the producer's options for a topic whose largest message is
-// limit bytes.
-func (f *produceFlags) options(source *recordSource, limit int32) []kgo.Opt {
-	opts := []kgo.Opt{
-		kgo.ProducerLinger(f.linger),
-		kgo.ProducerBatchMaxBytes(limit),
-		kgo.MaxBufferedRecords(100_000),
-		kgo.MaxBufferedBytes(max(maxBufferedBytes, 2*int(limit))),
-		kgo.BrokerMaxWriteBytes(max(100<<20, min(limit, 1<<30-1<<20)+1<<20)),
-		kgo.AllowIdempotentProduceCancellation(), // the end of --timeout or a signal ends the program
-		kgo.ProducerBatchCompression(codecs[f.compression.value]),
-	}
-	switch f.acks.value {
-	case "0":
-		opts = append(opts, kgo.RequiredAcks(kgo.NoAck()))
-	case "1":
-		opts = append(opts, kgo.RequiredAcks(kgo.LeaderAck()))
-	default:
-		opts = append(opts, kgo.RequiredAcks(kgo.AllISRAcks()))
-	}
-	if !f.idempotent {
-		opts = append(opts, kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(f.maxInflight))
-	}
-	if f.partitionsByHand(source) {
-		opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	}
-	return opts
-}
+var acksByName = map[string]records.Acks{"all": records.AcksAll, "-1": records.AcksAll, "1": records.AcksLeader, "0": records.AcksNone}
 
 var codecs = map[string]kgo.CompressionCodec{
 	"none":   kgo.NoCompression(),
@@ -237,23 +225,60 @@ var codecs = map[string]kgo.CompressionCodec{
 	"zstd":   kgo.ZstdCompression(),
 }
 
-// produce prepares the topic and runs the pipeline.
-func (a *app) produce(ctx context.Context, f *produceFlags, source *recordSource, topic string, asJSON bool) error {
-	takes, err := a.prepareTopic(ctx, f, source, topic)
+// produce publishes, and writes the summary: JSON to standard output, text to standard error.
+func (a *app) produce(ctx context.Context, f *produceFlags, source *records.Source, topic string, asJSON bool) error {
+	source.Input = func(ctx context.Context) io.Reader { return newInput(ctx, a.stdin) }
+	p, err := records.NewPublisher(ctx, a.connect, records.PublishConfig{
+		Topic: topic, AutoCreate: f.autoCreate, Acks: acksByName[f.acks.value], Compression: codecs[f.compression.value],
+		Linger: f.linger, BatchBytes: int32(f.batchBytes), Idempotent: f.idempotent, MaxInflight: f.maxInflight,
+	}, source)
 	if err != nil {
 		return err
 	}
-	c, err := a.connect(ctx, f.options(source, takes.limit)...)
-	if err != nil {
-		return err
+	defer p.Close()
+	if p.DelayIgnored {
+		a.note(fmt.Sprintf("warning: no queue of topic %[1]s honours delays, so its readers get the records at once; change that with: fanfold queue create %[1]s --delays", topic))
 	}
-	defer c.Close()
-	a.warnOfIgnoredDelay(ctx, c, source, topic)
-	p := newPublisher(a, c, topic, f)
-	p.accepts = takes
-	failure := p.run(ctx, source)
-	if err := p.report(source, failure, asJSON); err != nil {
-		return err
+	stop := func() {}
+	switch {
+	case f.quiet:
+	case a.inTerminal && !source.FromDisk():
+		a.note("type records, one a line; Ctrl-D ends")
+	case a.errTerminal:
+		stop = showProgress(a.stderr, func() string { return p.Meter.Line("sent") })
+	}
+	failure := p.Run(ctx)
+	stop()
+	if asJSON {
+		return cmp.Or(a.writeJSON(p.Summary(failure)), failure)
+	}
+	if !f.quiet {
+		a.noteSent(p.Summary(failure), p.Meter, f.verbose)
 	}
 	return failure
+}
+
+func (a *app) noteSent(s records.Summary, m *records.Meter, verbose bool) {
+	verb := "acknowledged"
+	if !s.Acknowledged {
+		verb = "sent, without acknowledgement,"
+	}
+	line := m.Line(verb)
+	if s.Files != nil {
+		line += ", from " + units.Plural(int64(*s.Files), "file")
+	}
+	a.note(line)
+	if n := len(s.Skipped); n > 0 {
+		a.note(fmt.Sprintf("skipped what is no regular file: %s of them, the first: %s", units.FormatCount(int64(n)), s.Skipped[0]))
+	}
+	if !verbose || len(s.Partitions) == 0 {
+		return
+	}
+	t := table.New(table.Right("PARTITION"), table.Right("RECORDS"), table.Right("BYTES"), table.Right("FIRST OFFSET"), table.Right("LAST OFFSET"))
+	t.Heading = a.errStyle.heading
+	for _, p := range s.Partitions {
+		t.Row(p.Partition, p.Records, units.FormatBytes(p.Bytes), p.First, p.Last)
+	}
+	// If standard error cannot be written, nobody can be told.
+	_ = t.Write(a.stderr)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/admin/records"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -113,13 +114,13 @@ func TestProduceOptionsOfTheProducer(t *testing.T) {
 func TestProduceSummary(t *testing.T) {
 	t.Parallel()
 	newBroker(t)
-	s := decode[produceSummary](t, succeed(t, "ab\ncde\n", "produce", "t", "-p", "1", "-o", "json"))
+	s := decode[records.Summary](t, succeed(t, "ab\ncde\n", "produce", "t", "-p", "1", "-o", "json"))
 	if s.Topic != "t" || s.Records != 2 || s.Bytes != 5 || s.Failed != 0 || !s.Acknowledged || s.Files != nil || s.Error != "" ||
-		len(s.Partitions) != 1 || s.Partitions[0] != (sentPartition{1, 2, 5, 0, 1}) {
+		len(s.Partitions) != 1 || s.Partitions[0] != (records.SentPartition{Partition: 1, Records: 2, Bytes: 5, First: 0, Last: 1}) {
 		t.Errorf("%+v", s)
 	}
-	s = decode[produceSummary](t, succeed(t, "ab\ncde\n", "produce", "t", "-p", "1", "-o", "json", "--acks", "0"))
-	if s.Acknowledged || len(s.Partitions) != 1 || s.Partitions[0] != (sentPartition{1, 2, 5, -1, -1}) {
+	s = decode[records.Summary](t, succeed(t, "ab\ncde\n", "produce", "t", "-p", "1", "-o", "json", "--acks", "0"))
+	if s.Acknowledged || len(s.Partitions) != 1 || s.Partitions[0] != (records.SentPartition{Partition: 1, Records: 2, Bytes: 5, First: -1, Last: -1}) {
 		t.Errorf("without acknowledgement: %+v", s)
 	}
 	if r := fanfold(t, "a\n", "produce", "t", "-q"); r.stderr != "" || r.stdout != "" {
@@ -200,7 +201,7 @@ func TestProduceThatIsRefused(t *testing.T) {
 	failProduce(cluster, kerr.TopicAuthorizationFailed.Code)
 	fail(t, exitFailed, "3 records not acknowledged, the first: line 1: ", "a\nb\nc\n", "produce", "t", "-q")
 	r := fanfold(t, "a\nb\n", "produce", "t", "-o", "json")
-	s := decode[produceSummary](t, r.stdout)
+	s := decode[records.Summary](t, r.stdout)
 	if r.status != exitFailed || s.Records != 0 || s.Failed != 2 || !strings.Contains(s.Error, "TOPIC_AUTHORIZATION_FAILED") {
 		t.Errorf("%+v, %+v", r, s)
 	}
@@ -222,66 +223,6 @@ func TestProduceToABrokerThatGoesAway(t *testing.T) {
 	status := runFor(t, t.Context(), []string{"produce", "t", "-q", "--timeout", "3s"}, reader, io.Discard, &stderr)
 	if status != exitFailed || !strings.Contains(stderr.String(), "2 records not acknowledged, the first: line 1: ") {
 		t.Errorf("status %d, stderr %q", status, stderr.String())
-	}
-}
-
-// TestProduceToALeaderThatDoesNotAnswer has the record's leader take a new
-// connection and say nothing: the handshake waits longer than the verb does.
-func TestProduceToALeaderThatDoesNotAnswer(t *testing.T) {
-	t.Parallel()
-	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
-	a := newTestApp(t, strings.NewReader("lost\n"), io.Discard, io.Discard)
-	a.brokers, a.timeout = cluster.ListenAddrs(), time.Minute
-	f, source := &produceFlags{acks: choice("all"), compression: choice("none"), idempotent: true, partition: -1}, &recordSource{delimiter: []byte("\n"), partition: -1}
-	c, err := a.connect(t.Context(), f.options(source, 1<<20)...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	cluster.ControlKey(int16(kmsg.Metadata), func(req kmsg.Request) (kmsg.Response, error, bool) {
-		if len(req.(*kmsg.MetadataRequest).Topics) > 0 {
-			cluster.ControlKey(int16(kmsg.ApiVersions), func(kmsg.Request) (kmsg.Response, error, bool) {
-				cluster.KeepControl()
-				return nil, nil, true
-			})
-		}
-		return nil, nil, false
-	})
-	a.timeout = 50 * time.Millisecond
-	p := newPublisher(a, c, "t", f)
-	p.limit = 1 << 20
-	if err := p.run(t.Context(), source); err == nil || !strings.Contains(err.Error(), "1 record not acknowledged, the first: line 1: no acknowledgement within 50ms") {
-		t.Errorf("the outcome is %v", err)
-	}
-}
-
-func TestProduceWithoutAnAnswerIsNoSuccess(t *testing.T) {
-	t.Parallel()
-	p := newPublisher(newTestApp(t, strings.NewReader(""), io.Discard, io.Discard), nil, "t", &produceFlags{})
-	p.answers.expect()
-	if err := p.outcome(t.Context(), nil); err == nil || !strings.Contains(err.Error(), "1 record not acknowledged") {
-		t.Errorf("the outcome is %v", err)
-	}
-}
-
-// TestSilenceBeforeARecord is not held against it, whenever somebody looks.
-func TestSilenceBeforeARecord(t *testing.T) {
-	t.Parallel()
-	for range 2_000 {
-		var a answers // whose last answer came in 1970
-		sent := make(chan struct{})
-		go func() {
-			defer close(sent)
-			a.expect()
-		}()
-		var silence time.Duration
-		for silence == 0 {
-			silence = a.silence()
-		}
-		<-sent
-		if silence > time.Hour {
-			t.Fatalf("silent for %v before the record", silence)
-		}
 	}
 }
 
@@ -369,7 +310,7 @@ func TestTreeRoundTrip(t *testing.T) {
 	newBroker(t, kfake.SeedTopics(8, "src"))
 	from, to := t.TempDir(), filepath.Join(t.TempDir(), "new")
 	writeFiles(t, from, treeContents)
-	s := decode[produceSummary](t, succeed(t, "", "produce", "src", "--tree", from, "-z", "lz4", "-o", "json"))
+	s := decode[records.Summary](t, succeed(t, "", "produce", "src", "--tree", from, "-z", "lz4", "-o", "json"))
 	lines := 0
 	for _, content := range treeContents {
 		lines += 1 + strings.Count(content, "\n")

@@ -17,24 +17,19 @@ import (
 
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/worker"
 )
 
 // maxConcurrency is how many jobs one worker does at a time at most.
 const maxConcurrency = 1000
 
 type workFlags struct {
-	command     string
-	concurrency int
-	limit       time.Duration
-	onFailure   *choiceFlag
-	count       int64
-	exit        bool
-	prefix      bool
-	quiet       bool
+	worker.Config
+	onFailure *choiceFlag
 }
 
 func newQueueWork(a *app) *cobra.Command {
-	f := workFlags{concurrency: 1, onFailure: choice("release", "reject")}
+	f := workFlags{Config: worker.Config{Concurrency: 1}, onFailure: choice("release", "reject")}
 	cmd := &cobra.Command{
 		Use:   "work NAME --exec COMMAND",
 		Short: "Run a command for each job of a queue",
@@ -77,14 +72,14 @@ worker ends. A second one ends the running jobs too, which come again.`,
 	}
 	queue := addQueueGroup(a, cmd)
 	flags := cmd.Flags()
-	flags.StringVarP(&f.command, "exec", "x", "", "`command` to run for each job")
-	flags.IntVarP(&f.concurrency, "concurrency", "j", f.concurrency, "`number` of jobs at a time")
-	flags.Var((*durationFlag)(&f.limit), "time-limit", "end a command that runs longer, which is a failure (default: no limit)")
+	flags.StringVarP(&f.Command, "exec", "x", "", "`command` to run for each job")
+	flags.IntVarP(&f.Concurrency, "concurrency", "j", f.Concurrency, "`number` of jobs at a time")
+	flags.Var((*durationFlag)(&f.TimeLimit), "time-limit", "end a command that runs longer, which is a failure (default: no limit)")
 	addChoice(cmd, f.onFailure, "on-failure", "", "what becomes of a job whose command fails")
-	flags.Int64VarP(&f.count, "count", "n", 0, "end after this `number` of jobs")
-	flags.BoolVarP(&f.exit, "exit", "e", false, "end when no job is ready, running, or due for a retry within 10s")
-	flags.BoolVar(&f.prefix, "prefix", false, "write the job's topic, partition and offset before each line that its command writes")
-	flags.BoolVarP(&f.quiet, "quiet", "q", false, "do not tell of each failure")
+	flags.Int64VarP(&f.Count, "count", "n", 0, "end after this `number` of jobs")
+	flags.BoolVarP(&f.ExitWhenEmpty, "exit", "e", false, "end when no job is ready, running, or due for a retry within 10s")
+	flags.BoolVar(&f.Prefix, "prefix", false, "write the job's topic, partition and offset before each line that its command writes")
+	flags.BoolVarP(&f.Quiet, "quiet", "q", false, "do not tell of each failure")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := f.check(cmd); err != nil {
 			return err
@@ -97,13 +92,13 @@ worker ends. A second one ends the running jobs too, which come again.`,
 func (f *workFlags) check(cmd *cobra.Command) error {
 	changed := cmd.Flags().Changed
 	switch {
-	case strings.TrimSpace(f.command) == "":
+	case strings.TrimSpace(f.Command) == "":
 		return usagef("say what to run for each job: --exec 'COMMAND'")
-	case f.concurrency < 1 || f.concurrency > maxConcurrency:
+	case f.Concurrency < 1 || f.Concurrency > maxConcurrency:
 		return usagef("--concurrency must be from 1 to %d", maxConcurrency)
-	case changed("time-limit") && f.limit < time.Millisecond:
+	case changed("time-limit") && f.TimeLimit < time.Millisecond:
 		return usagef("--time-limit must be above 0")
-	case changed("count") && f.count < 1:
+	case changed("count") && f.Count < 1:
 		return usagef("--count must be at least 1")
 	}
 	return nil
@@ -125,20 +120,15 @@ func (a *app) work(ctx context.Context, q admin.Queue, f *workFlags) error {
 	}
 	killed, stop := secondSignal(ctx)
 	defer stop()
-	w := &worker{app: a, queue: q, flags: f, admin: c, killed: killed, began: time.Now(), stdout: jobOutput(a.stdout), stderr: jobOutput(a.stderr)}
-	a.stderr = w.stderr // commands write there at the same time
+	a.stderr = jobOutput(a.stderr) // commands write there at the same time
 	jobs, err := client.New(client.Config{Brokers: a.brokers, Name: "fanfold", Logger: slog.New(warnings{a}), Options: security.Options()})
 	if err != nil {
 		return err
 	}
 	defer jobs.Close()
-	if w.guard, err = startGuard(); err != nil {
-		return fmt.Errorf("arrange that commands end with their worker: %w", err)
-	}
-	defer w.guard.close()
-	err = w.run(ctx, jobs)
-	a.note(w.summary())
-	return err
+	f.Queue, f.RejectOnFailure = q, f.onFailure.value == "reject"
+	f.Stdout, f.Stderr, f.Note, f.Warn = jobOutput(a.stdout), a.stderr, a.note, a.complain
+	return worker.Run(ctx, killed, f.Config, jobs, c)
 }
 
 // lookBeforeWork returns an error if there is no such queue.
@@ -204,62 +194,20 @@ func (w *sharedWriter) Write(p []byte) (int, error) {
 	return w.out.Write(p)
 }
 
-// prefixLines writes whole lines with a prefix. Without an end, a line is written once it is
-// this long.
-type prefixLines struct {
-	out    io.Writer
-	prefix string
-	line   []byte
+// warnings passes on what the client library has to say, a line each.
+type warnings struct{ app *app }
+
+func (warnings) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelWarn }
+
+func (w warnings) Handle(_ context.Context, r slog.Record) error {
+	text := r.Message
+	r.Attrs(func(a slog.Attr) bool {
+		text += ", " + a.Key + " " + a.Value.String()
+		return true
+	})
+	w.app.complain(errors.New(text))
+	return nil
 }
 
-const maxPrefixedLine = 64 << 10
-
-func (w *prefixLines) Write(p []byte) (int, error) {
-	for _, c := range p {
-		if c != '\n' {
-			w.line = append(w.line, c)
-		}
-		if c == '\n' || len(w.line) >= maxPrefixedLine {
-			w.flush()
-		}
-	}
-	return len(p), nil
-}
-
-// flush writes what there is of a line. That nobody reads it does not fail the job.
-func (w *prefixLines) flush() {
-	_, _ = w.out.Write([]byte(w.prefix + string(w.line) + "\n"))
-	w.line = w.line[:0]
-}
-
-func (w *prefixLines) close() {
-	if len(w.line) > 0 {
-		w.flush()
-	}
-}
-
-// errNoCommand ends a worker whose command cannot be run: it would use up all jobs.
-var errNoCommand = errors.New("the command cannot be run, so the worker ends before it uses up more jobs")
-
-// errNoOutput ends a worker whose commands would all fail when they write.
-var errNoOutput = errors.New("the worker's output is closed, so it ends before its commands fail for that")
-
-// judge tells what becomes of a job, and why if its command has failed.
-func (f *workFlags) judge(err error, timedOut, killed bool) verdict {
-	failure := jobReleased
-	if f.onFailure.value == "reject" {
-		failure = jobRejected
-	}
-	code, ran := exitCode(err)
-	switch {
-	case err == nil:
-		return verdict{fate: jobDone}
-	case killed:
-		return verdict{fate: jobReleased, why: "ended by the second signal"}
-	case timedOut:
-		return verdict{fate: failure, why: "ran for longer than --time-limit"}
-	case !ran, code == exitNotFound, code == exitNotAllowed, code == exitTryLater:
-		return verdict{fate: jobReleased, why: err.Error()}
-	}
-	return verdict{fate: failure, why: err.Error()}
-}
+func (w warnings) WithAttrs([]slog.Attr) slog.Handler { return w }
+func (w warnings) WithGroup(string) slog.Handler      { return w }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -168,4 +169,47 @@ func awaitEnd(t *testing.T, p *proctest.Process) {
 	if status, err := p.Wait(ctx); err != nil || status != exitOK {
 		t.Fatalf("status %d, %v, stderr %q", status, err, p.Stderr())
 	}
+}
+
+// TestQueueWorkSays has commands say more about a job than their exit status does.
+func TestQueueWorkSays(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	s.start()
+	on := func(args ...string) []string { return append(args, "--brokers", s.address) }
+	work := func(command string, args ...string) string {
+		t.Helper()
+		r := fanfold(t, "", on(append([]string{"queue", "work", "q", "--exec", command}, args...)...)...)
+		if r.status != exitOK {
+			t.Errorf("worker: status %d, stderr %q", r.status, r.stderr)
+		}
+		return r.stderr
+	}
+	succeed(t, "", on("queue", "create", "q")...)
+
+	succeed(t, "call\n", on("produce", "q")...)
+	began := time.Now()
+	want(t, work(`test "$JOB_DELIVERY" = 2 || { echo 700ms > "$JOB_DELAY_FILE"; echo busy > "$JOB_REASON_FILE"; exit 1; }`, "-n", "2", "--on-failure", "reject"),
+		"q:0:0: exit status 1: busy; released for 700ms after delivery 1", "1 done, 1 released")
+	if took := time.Since(began); took < 700*time.Millisecond {
+		t.Errorf("the job came again after %v", took)
+	}
+
+	succeed(t, "bad\n", on("produce", "q")...)
+	want(t, work(`echo 'no such user' > "$JOB_REASON_FILE"; exit 3`, "-n", "1", "--on-failure", "reject"), "exit status 3: no such user; rejected after delivery 1")
+	succeed(t, "bad\n", on("produce", "q")...)
+	want(t, work(`exit 4`, "-n", "1", "--on-failure", "reject"), "exit status 4; rejected after delivery 1")
+	var reasons []string
+	for _, r := range decode[[]admin.QueuedRecord](t, succeed(t, "", on("queue", "peek", "q", "--state", "dead", "-o", "json")...)) {
+		reasons = append(reasons, r.Reason)
+	}
+	// A dead letter that is just being written may be there twice.
+	if got := strings.Join(slices.Compact(reasons), ", "); got != "no such user, exit status 4" {
+		t.Errorf("the dead letters say: %s", got)
+	}
+
+	// What cannot be read loses no job.
+	succeed(t, "unclear\n", on("produce", "q")...)
+	want(t, work(`echo soon > "$JOB_DELAY_FILE"; exit 3`, "-n", "1", "--on-failure", "reject"), `"soon" is not a duration`, "released after delivery 1")
+	want(t, work(`echo 1h > "$JOB_DELAY_FILE"`, "-n", "1"), "the job is done, and the delay in JOB_DELAY_FILE does not count; end with 75", "1 done")
 }

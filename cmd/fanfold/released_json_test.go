@@ -2,6 +2,7 @@ package main
 
 import (
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/admin/records"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/advice"
 )
@@ -30,7 +31,7 @@ var jsonOutputs = map[string]any{
 	"group list":                  []admin.ListedGroup{},
 	"group reset-offsets":         admin.ResetResult{},
 	"log verify":                  []verified{},
-	"produce":                     produceSummary{},
+	"produce":                     records.Summary{},
 	"profile list":                []shownProfile{},
 	"profile show":                shownProfile{},
 	"topic alter":                 admin.AlteredTopic{},

@@ -1,4 +1,4 @@
-package main
+package records
 
 import (
 	"cmp"
@@ -33,15 +33,14 @@ const (
 // A groupReader reads as a member of a group into a sink. The client calls
 // assigned and revoked on goroutines of its own, which end with it.
 type groupReader struct {
-	app    *app
 	client *admin.Client
-	plan   *consumePlan
+	plan   *Reading
 	sink   *countedSink
 	bounds *bounds
-	warned bool // that no broker can be reached
-	looked bool // for damage, since something came last
-	told   bool // that commits fail
-	heard  time.Time
+	warned bool      // that no broker can be reached
+	looked bool      // for damage, since the last record came
+	told   bool      // that commits fail
+	heard  time.Time // when the last record came
 
 	mu struct {
 		sync.Mutex
@@ -55,11 +54,11 @@ type groupReader struct {
 	}
 }
 
-// readGroup reads as a member of plan.group.
-func (a *app) readGroup(ctx context.Context, f *consumeFlags, plan *consumePlan, bounds *bounds, sink sink) error {
-	r := &groupReader{app: a, plan: plan, sink: &countedSink{sink: sink, meter: newMeter(), most: plan.count}, bounds: bounds, heard: time.Now()}
+// readGroup reads as a member of plan.Group.
+func (plan *Reading) readGroup(ctx context.Context, connect Connect, bounds *bounds, sink Sink) error {
+	r := &groupReader{plan: plan, bounds: bounds, heard: time.Now()}
 	r.mu.pending = make(map[admin.TopicPartition]*admin.OffsetRange)
-	if plan.to != nil {
+	if plan.To != nil {
 		r.mu.left = make(map[admin.TopicPartition]int64)
 		for _, p := range bounds.partitions {
 			to, err := bounds.to(p)
@@ -70,13 +69,13 @@ func (a *app) readGroup(ctx context.Context, f *consumeFlags, plan *consumePlan,
 		}
 	}
 	start := kgo.NewOffset().AtStart()
-	if plan.from.Kind == admin.AtEnd {
+	if plan.From.Kind == admin.AtEnd {
 		start = kgo.NewOffset().AtEnd()
 	}
-	opts := append(f.fetchOptions(),
-		kgo.ConsumeTopics(plan.topics...),
-		kgo.ConsumerGroup(plan.group.name),
-		kgo.Balancers(plan.group.balancers...),
+	opts := append(plan.fetchOptions(),
+		kgo.ConsumeTopics(plan.Topics...),
+		kgo.ConsumerGroup(plan.Group.Name),
+		kgo.Balancers(plan.Group.Balancers...),
 		kgo.ConsumeStartOffset(start),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), // where what was committed is deleted
 		kgo.HeartbeatInterval(heartbeatEvery),
@@ -90,15 +89,15 @@ func (a *app) readGroup(ctx context.Context, f *consumeFlags, plan *consumePlan,
 		kgo.OnPartitionsRevoked(r.revoked),
 		kgo.OnPartitionsLost(r.drop),
 	)
-	if plan.group.protocol == "consumer" {
+	if plan.Group.ServerSide {
 		opts = append(opts, kgo.ServerSideBalancer())
 	}
-	c, err := a.connect(ctx, opts...)
+	c, err := connect(ctx, opts...)
 	if err != nil {
 		return err
 	}
-	r.client = c
-	done := a.showReceived(r.sink.meter, plan, f.quiet)
+	counted, done := plan.counted(sink)
+	r.client, r.sink = c, counted
 	err = r.run(ctx)
 	done()
 	if leaveErr := r.leave(ctx); err == nil {
@@ -166,14 +165,14 @@ func (r *groupReader) run(ctx context.Context) error {
 		cancel()
 		err := r.take(ctx, fetches)
 		r.client.AllowRebalance()
-		r.tellOfCommits()
+		r.warnOfCommits()
 		switch {
 		case errors.Is(err, errEnough):
 			return nil
 		case err != nil:
 			return err
 		case ctx.Err() != nil:
-			return r.interrupted()
+			return r.plan.interrupted()
 		case fetches.NumRecords() > 0:
 			r.heard, r.warned, r.looked = time.Now(), false, false
 			continue
@@ -182,13 +181,6 @@ func (r *groupReader) run(ctx context.Context) error {
 			return err
 		}
 	}
-}
-
-func (r *groupReader) interrupted() error {
-	if r.plan.bounded() {
-		return admin.ErrInterrupted
-	}
-	return nil
 }
 
 // take writes the records of a poll. Then it marks them, so that they are committed. Their
@@ -216,13 +208,13 @@ func (r *groupReader) take(ctx context.Context, fetches kgo.Fetches) error {
 			continue
 		}
 		if !record.Attrs.IsControl() {
-			if err = r.sink.write(record); err != nil && !errors.Is(err, errEnough) {
+			if err = r.sink.Write(record); err != nil && !errors.Is(err, errEnough) {
 				break
 			}
 		}
 		written[p] = record
 	}
-	if flushErr := r.sink.flush(); flushErr != nil {
+	if flushErr := r.sink.Flush(); flushErr != nil {
 		return flushErr
 	}
 	for _, record := range written {
@@ -240,7 +232,7 @@ func (r *groupReader) take(ctx context.Context, fetches kgo.Fetches) error {
 // goBack handles the loss of records on a broker. It goes on where the log does now, and commits
 // that offset by itself, because marks only go forward.
 func (r *groupReader) goBack(ctx context.Context, p admin.TopicPartition, loss *kgo.ErrDataLoss) {
-	r.complainOfLoss(p, loss.ConsumedTo, loss.ResetTo)
+	r.warnOfLoss(p, loss.ConsumedTo, loss.ResetTo)
 	r.mu.Lock()
 	if pending := r.mu.pending[p]; pending != nil && (pending.To < 0 || pending.From < pending.To) {
 		pending.From = loss.ResetTo
@@ -255,9 +247,9 @@ func (r *groupReader) goBack(ctx context.Context, p admin.TopicPartition, loss *
 	})
 }
 
-func (r *groupReader) complainOfLoss(p admin.TopicPartition, was, is int64) {
-	r.app.complain(fmt.Errorf("topic %q, partition %d: the broker has lost records: group %q had read up to offset %d, and goes on at %d",
-		p.Topic, p.Partition, r.plan.group.name, was, is))
+func (r *groupReader) warnOfLoss(p admin.TopicPartition, was, is int64) {
+	r.plan.Warn(fmt.Errorf("topic %q, partition %d: the broker has lost records: group %q had read up to offset %d, and goes on at %d",
+		p.Topic, p.Partition, r.plan.Group.Name, was, is))
 }
 
 // wants reports whether a record is in its partition's range, and moves the range on. If a record
@@ -276,7 +268,7 @@ func (r *groupReader) wants(record *kgo.Record) bool {
 		return false
 	}
 	if record.Offset < pending.From {
-		r.complainOfLoss(p, pending.From, record.Offset)
+		r.warnOfLoss(p, pending.From, record.Offset)
 	}
 	if pending.From = record.Offset + 1; pending.To >= 0 && pending.From >= pending.To {
 		r.finishLocked(p)
@@ -293,14 +285,14 @@ func (r *groupReader) finishLocked(p admin.TopicPartition) {
 // done reports whether the group has read everything up to the ends. What other members have read
 // shows in their commits.
 func (r *groupReader) done(ctx context.Context) (bool, error) {
-	if r.plan.to == nil || !r.mineDone() {
+	if r.plan.To == nil || !r.mineDone() {
 		return false, nil
 	}
-	asking, cancel := context.WithTimeout(ctx, r.app.timeout)
+	asking, cancel := context.WithTimeout(ctx, r.client.Timeout())
 	defer cancel()
-	committed, err := admin.CommittedOffsets(asking, r.client, r.plan.group.name)
+	committed, err := admin.CommittedOffsets(asking, r.client, r.plan.Group.Name)
 	if ctx.Err() != nil {
-		return false, r.interrupted()
+		return false, r.plan.interrupted()
 	}
 	var none *admin.NoSuchGroupError // nobody has joined yet
 	if err != nil && !errors.As(err, &none) {
@@ -366,15 +358,15 @@ func (r *groupReader) fetchError(e kgo.FetchError) error {
 		return r.sessionError(session.Err)
 	}
 	if e.Topic == "" {
-		return fmt.Errorf("group %q: %s", r.plan.group.name, admin.ProtocolText(e.Err, ""))
+		return fmt.Errorf("group %q: %s", r.plan.Group.Name, admin.ProtocolText(e.Err, ""))
 	}
-	return (&rangeReader{}).fetchError(e)
+	return partitionError(e)
 }
 
 // sessionError returns why the member is not in its group, or nil if it will join again by
 // itself.
 func (r *groupReader) sessionError(err error) error {
-	name := r.plan.group.name
+	name := r.plan.Group.Name
 	var answered *kerr.Error
 	switch {
 	case !errors.As(err, &answered), answered.Retriable:
@@ -401,17 +393,17 @@ func (r *groupReader) idle(ctx context.Context) error {
 			return nil
 		}
 		r.looked = true
-		asking, cancel := context.WithTimeout(ctx, r.app.timeout)
+		asking, cancel := context.WithTimeout(ctx, r.client.Timeout())
 		defer cancel()
 		return damaged(asking, r.client, r.waiting())
 	}
 	err := r.client.Explain(ctx, "wait for records", dialErr)
-	if r.plan.bounded() && time.Since(r.heard) > r.app.timeout {
+	if r.plan.bounded() && time.Since(r.heard) > r.client.Timeout() {
 		return err
 	}
 	if !r.warned {
 		r.warned = true
-		r.app.complain(fmt.Errorf("%w; trying on", err))
+		r.plan.Warn(fmt.Errorf("%w; trying on", err))
 	}
 	return nil
 }
@@ -437,7 +429,7 @@ func (r *groupReader) finishEmpty(ctx context.Context) {
 	if waiting.Done() {
 		return
 	}
-	asking, cancel := context.WithTimeout(ctx, r.app.timeout)
+	asking, cancel := context.WithTimeout(ctx, r.client.Timeout())
 	defer cancel()
 	empty, err := r.client.EmptyRanges(asking, waiting)
 	if err != nil {
@@ -455,13 +447,13 @@ func (r *groupReader) finishEmpty(ctx context.Context) {
 	}
 }
 
-// tellOfCommits says once that commits fail, until one succeeds.
-func (r *groupReader) tellOfCommits() {
+// warnOfCommits warns once that commits fail, until one succeeds.
+func (r *groupReader) warnOfCommits() {
 	r.mu.Lock()
 	err := r.mu.commitErr
 	r.mu.Unlock()
 	if err != nil && !r.told {
-		r.app.complain(fmt.Errorf("commit what was read: %s; trying on", admin.ProtocolText(err, "")))
+		r.plan.Warn(fmt.Errorf("commit what was read: %s; trying on", admin.ProtocolText(err, "")))
 	}
 	r.told = err != nil
 }

@@ -1,4 +1,4 @@
-package main
+package records
 
 import (
 	"cmp"
@@ -40,21 +40,21 @@ type accepts struct {
 
 // prepareTopic waits until the topic and the wanted partition exist. It returns what the topic
 // takes.
-func (a *app) prepareTopic(ctx context.Context, f *produceFlags, source *recordSource, topic string) (accepts, error) {
-	takes := accepts{limit: defaultMaxMessageBytes}
-	err := a.withClient(ctx, func(ctx context.Context, c *admin.Client) error {
-		partitions, err := awaitTopic(ctx, c, topic, f.autoCreate)
+func (cfg *PublishConfig) prepareTopic(ctx context.Context, connect Connect, partition int32) (accepts, error) {
+	topic, takes := cfg.Topic, accepts{limit: defaultMaxMessageBytes}
+	err := connect.ask(ctx, func(ctx context.Context, c *admin.Client) error {
+		partitions, err := awaitTopic(ctx, c, topic, cfg.AutoCreate)
 		if err != nil {
 			return err
 		}
-		if int(source.partition) >= partitions {
-			return fmt.Errorf("topic %q has %s, numbered from 0, and no partition %d", topic, units.Plural(int64(partitions), "partition"), source.partition)
+		if int(partition) >= partitions {
+			return fmt.Errorf("topic %q has %s, numbered from 0, and no partition %d", topic, units.Plural(int64(partitions), "partition"), partition)
 		}
 		takes = acceptedBy(ctx, c, topic)
 		return nil
 	})
-	if f.batchBytes > 0 {
-		takes.limit = int32(f.batchBytes)
+	if cfg.BatchBytes > 0 {
+		takes.limit = cfg.BatchBytes
 	}
 	return takes, err
 }

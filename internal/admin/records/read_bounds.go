@@ -1,39 +1,16 @@
-package main
+package records
 
 import (
 	"cmp"
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
-
-// parsePosition reads a position (see the help of consume).
-func parsePosition(s string, now time.Time) (admin.Position, error) {
-	switch s {
-	case "beginning", "earliest", "start":
-		return admin.Position{Kind: admin.AtBeginning}, nil
-	case "end", "latest":
-		return admin.Position{Kind: admin.AtEnd}, nil
-	}
-	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
-		if n < 0 {
-			return admin.Position{Kind: admin.BeforeEnd, N: -n}, nil
-		}
-		return admin.Position{Kind: admin.AtOffset, N: n}, nil
-	}
-	t, err := units.ParseTime(s, now)
-	if err != nil {
-		return admin.Position{}, fmt.Errorf("%q is not a position; write beginning, end, an offset, -N for the last N, or a time such as 2026-01-31T12:00:00Z or -1h", s)
-	}
-	return admin.Position{Kind: admin.AtTime, N: t.UnixMilli()}, nil
-}
 
 // bounds has the offsets of a plan's positions in each of its partitions.
 type bounds struct {
@@ -43,13 +20,13 @@ type bounds struct {
 }
 
 // findBounds turns positions into offsets.
-func findBounds(ctx context.Context, c *admin.Client, plan *consumePlan, committed bool) (*bounds, error) {
+func findBounds(ctx context.Context, c *admin.Client, plan *Reading) (*bounds, error) {
 	partitions, err := selectPartitions(ctx, c, plan)
 	if err != nil {
 		return nil, err
 	}
 	look := func(list func(context.Context, ...string) (kadm.ListedOffsets, error)) (kadm.ListedOffsets, error) {
-		listed, err := list(ctx, plan.topics...)
+		listed, err := list(ctx, plan.Topics...)
 		return listed, c.Explain(ctx, "list offsets", err)
 	}
 	starts, err := look(c.Admin.ListStartOffsets)
@@ -57,14 +34,14 @@ func findBounds(ctx context.Context, c *admin.Client, plan *consumePlan, committ
 		return nil, err
 	}
 	listEnds := c.Admin.ListEndOffsets
-	if committed {
+	if plan.Committed {
 		listEnds = c.Admin.ListCommittedOffsets
 	}
 	ends, err := look(listEnds)
 	if err != nil {
 		return nil, err
 	}
-	from, err := admin.Resolve(ctx, c, plan.topics, plan.from, starts, ends)
+	from, err := admin.Resolve(ctx, c, plan.Topics, plan.From, starts, ends)
 	if err != nil {
 		return nil, err
 	}
@@ -76,8 +53,8 @@ func findBounds(ctx context.Context, c *admin.Client, plan *consumePlan, committ
 		}
 		return offset, err
 	}
-	if plan.to != nil {
-		b.to, err = admin.Resolve(ctx, c, plan.topics, *plan.to, starts, ends)
+	if plan.To != nil {
+		b.to, err = admin.Resolve(ctx, c, plan.Topics, *plan.To, starts, ends)
 	}
 	return b, err
 }
@@ -103,24 +80,24 @@ func (b *bounds) ranges() (*admin.Ranges, error) {
 
 // selectPartitions returns the partitions to read. Each topic must have those that were asked
 // for.
-func selectPartitions(ctx context.Context, c *admin.Client, plan *consumePlan) ([]admin.TopicPartition, error) {
-	details, err := c.Admin.ListTopicsWithInternal(ctx, plan.topics...)
+func selectPartitions(ctx context.Context, c *admin.Client, plan *Reading) ([]admin.TopicPartition, error) {
+	details, err := c.Admin.ListTopicsWithInternal(ctx, plan.Topics...)
 	if err != nil {
 		return nil, c.Explain(ctx, "look for topics", err)
 	}
 	var selected []admin.TopicPartition
-	for _, name := range plan.topics {
+	for _, name := range plan.Topics {
 		t, ok := details[name]
 		if !ok || t.Err != nil {
 			return nil, admin.TopicError(name, cmp.Or(t.Err, admin.ErrNoSuchTopic), "")
 		}
-		for _, p := range plan.partitions {
+		for _, p := range plan.Partitions {
 			if _, ok := t.Partitions[p]; !ok {
 				return nil, fmt.Errorf("topic %q has %s, numbered from 0, and no partition %d", name, units.Plural(int64(len(t.Partitions)), "partition"), p)
 			}
 		}
 		for p := range t.Partitions {
-			if plan.partitions == nil || slices.Contains(plan.partitions, p) {
+			if plan.Partitions == nil || slices.Contains(plan.Partitions, p) {
 				selected = append(selected, admin.TopicPartition{Topic: name, Partition: p})
 			}
 		}

@@ -1,4 +1,4 @@
-package main
+package worker
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 )
 
 // shellCommand runs a command line as it is. A shell would replace the names of variables by the
-// text of headers, and run what that text says. The process group is its own, because Ctrl-C is
+// text of headers, and run what that text report. The process group is its own, because Ctrl-C is
 // for the worker, which lets its jobs finish.
 func shellCommand(ctx context.Context, command string) (*exec.Cmd, error) {
 	words, err := windows.DecomposeCommandLine(command)
@@ -61,5 +61,6 @@ func readerGone(f *os.File) bool {
 		return false
 	}
 	var written uint32
-	return isClosedPipe(windows.WriteFile(windows.Handle(f.Fd()), nil, &written, nil))
+	err := windows.WriteFile(windows.Handle(f.Fd()), nil, &written, nil)
+	return errors.Is(err, windows.ERROR_BROKEN_PIPE) || errors.Is(err, windows.ERROR_NO_DATA)
 }

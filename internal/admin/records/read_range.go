@@ -1,4 +1,4 @@
-package main
+package records
 
 import (
 	"cmp"
@@ -20,19 +20,31 @@ const newPartitionsEvery = 5 * time.Second
 
 // A rangeReader reads ranges of offsets into a sink.
 type rangeReader struct {
-	app     *app
 	client  *admin.Client
-	plan    *consumePlan
+	plan    *Reading
 	ranges  *admin.Ranges
 	sink    *countedSink
-	warned  bool
-	looked  bool // for damage, since something came last
-	lastGot time.Time
-	listed  time.Time // the topics' partitions
+	warned  bool      // that no broker can be reached
+	looked  bool      // for damage, since the last record came
+	lastGot time.Time // when the last record came
+	listed  time.Time // when the topics' partitions were listed
 }
 
-// errEnough ends the reading after --count records.
-var errEnough = errors.New("enough records")
+// readRanges reads what lies between the bounds, without a group.
+func (plan *Reading) readRanges(ctx context.Context, connect Connect, bounds *bounds, sink Sink) error {
+	ranges, err := bounds.ranges()
+	if err != nil || ranges.Done() {
+		return err
+	}
+	c, err := connect(ctx, append(plan.fetchOptions(), kgo.ConsumePartitions(ranges.Offsets()))...)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	counted, done := plan.counted(sink)
+	defer done()
+	return (&rangeReader{client: c, plan: plan, ranges: ranges, sink: counted}).run(ctx)
+}
 
 // run reads until the ranges or the count are done or ctx ends.
 func (r *rangeReader) run(ctx context.Context) error {
@@ -43,13 +55,11 @@ func (r *rangeReader) run(ctx context.Context) error {
 		fetches := r.client.PollFetches(polling)
 		cancel()
 		if ctx.Err() != nil {
-			return r.interrupted()
+			return r.plan.interrupted()
 		}
 		err := r.take(fetches)
-		if flushErr := r.sink.flush(); err == nil || errors.Is(err, errEnough) {
-			if flushErr != nil {
-				return flushErr
-			}
+		if flushErr := r.sink.Flush(); flushErr != nil && (err == nil || errors.Is(err, errEnough)) {
+			return flushErr
 		}
 		if errors.Is(err, errEnough) {
 			return nil
@@ -70,13 +80,13 @@ func (r *rangeReader) run(ctx context.Context) error {
 // only does so if all partitions are read and there is no end. After a failure this is tried
 // again later.
 func (r *rangeReader) addPartitions(ctx context.Context) {
-	if r.plan.to != nil || r.plan.partitions != nil || time.Since(r.listed) < newPartitionsEvery {
+	if r.plan.To != nil || r.plan.Partitions != nil || time.Since(r.listed) < newPartitionsEvery {
 		return
 	}
 	r.listed = time.Now()
-	asking, cancel := context.WithTimeout(ctx, r.app.timeout)
+	asking, cancel := context.WithTimeout(ctx, r.client.Timeout())
 	defer cancel()
-	topics, err := r.client.Admin.ListTopicsWithInternal(asking, r.plan.topics...)
+	topics, err := r.client.Admin.ListTopicsWithInternal(asking, r.plan.Topics...)
 	if err != nil {
 		return
 	}
@@ -88,14 +98,6 @@ func (r *rangeReader) addPartitions(ctx context.Context) {
 	})
 	maps.Copy(r.ranges.Pending, added.Pending)
 	r.client.AddConsumePartitions(added.Offsets())
-}
-
-// interrupted returns no error if the reading would never have ended.
-func (r *rangeReader) interrupted() error {
-	if r.plan.bounded() {
-		return admin.ErrInterrupted
-	}
-	return nil
 }
 
 // take gives the records of a poll to the sink. Records before an error count. An error behind
@@ -111,7 +113,7 @@ func (r *rangeReader) take(fetches kgo.Fetches) error {
 		if e.Topic != "" && r.ranges.Pending[admin.TopicPartition{Topic: e.Topic, Partition: e.Partition}] == nil {
 			continue
 		}
-		return r.fetchError(e)
+		return partitionError(e)
 	}
 	return nil
 }
@@ -127,7 +129,7 @@ func (r *rangeReader) takeRecords(fetches kgo.Fetches) error {
 		if pending.To < 0 || record.Offset < pending.To {
 			pending.From = record.Offset + 1
 			if !record.Attrs.IsControl() {
-				if err := r.sink.write(record); err != nil {
+				if err := r.sink.Write(record); err != nil {
 					return err
 				}
 			}
@@ -145,7 +147,8 @@ func (r *rangeReader) finish(p admin.TopicPartition) {
 	r.client.PauseFetchPartitions(map[string][]int32{p.Topic: {p.Partition}})
 }
 
-func (r *rangeReader) fetchError(e kgo.FetchError) error {
+// partitionError explains why a partition cannot be read.
+func partitionError(e kgo.FetchError) error {
 	var lost *kgo.ErrDataLoss
 	if errors.As(e.Err, &lost) {
 		return fmt.Errorf("topic %q, partition %d: the broker has lost records: it was read up to offset %d, and its log now goes on at %d; to read on: -p %d --from %d",
@@ -159,7 +162,7 @@ func (r *rangeReader) fetchError(e kgo.FetchError) error {
 // and one without an end says so once and goes on waiting.
 func (r *rangeReader) idle(ctx context.Context) error {
 	_, dialErr := r.client.DialFailure()
-	asking, cancel := context.WithTimeout(ctx, r.app.timeout)
+	asking, cancel := context.WithTimeout(ctx, r.client.Timeout())
 	defer cancel()
 	if dialErr == nil && !r.looked && time.Since(r.lastGot) > damagePatience {
 		r.looked = true
@@ -167,21 +170,21 @@ func (r *rangeReader) idle(ctx context.Context) error {
 			return err
 		}
 	}
-	if r.plan.to == nil && dialErr == nil {
+	if r.plan.To == nil && dialErr == nil {
 		return nil
 	}
 	empty, err := r.client.EmptyRanges(asking, r.ranges)
 	if ctx.Err() != nil {
-		return r.interrupted()
+		return r.plan.interrupted()
 	}
 	if err != nil {
 		err = r.client.Explain(asking, "wait for records", err)
-		if r.plan.bounded() && time.Since(r.lastGot) > r.app.timeout {
+		if r.plan.bounded() && time.Since(r.lastGot) > r.client.Timeout() {
 			return err
 		}
 		if !r.warned {
 			r.warned = true
-			r.app.complain(fmt.Errorf("%w; trying on", err))
+			r.plan.Warn(fmt.Errorf("%w; trying on", err))
 		}
 		return nil
 	}

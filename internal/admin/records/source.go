@@ -1,14 +1,12 @@
-package main
+package records
 
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"iter"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -16,19 +14,23 @@ import (
 	"github.com/fanfold/fanfold/internal/text/recordtext"
 )
 
-// A recordSource says where records come from, and what they have in common.
-type recordSource struct {
-	format       *recordtext.Format // nil: lines
-	delimiter    []byte
-	keyDelimiter []byte
-	key          []byte // nil: none given
-	headers      []kgo.RecordHeader
-	partition    int32
-	null         bool
-	timestamp    time.Time // zero: now
+// A Source says where records come from, and what they have in common.
+type Source struct {
+	// Input opens the text to read, unless Tree or Files is set. Its Read has to return when ctx
+	// ends, or a silent input holds up the end of the publisher.
+	Input        func(ctx context.Context) io.Reader
+	Format       *recordtext.Format // of the input; nil: lines
+	Delimiter    []byte             // ends a line
+	KeyDelimiter []byte             // parts the key from the value in a line; empty: nothing does
 
-	tree  string
-	files []string
+	Tree  string   // send the lines of all files below this directory
+	Files []string // send the lines of these files
+
+	Key       []byte // nil: none
+	Headers   []kgo.RecordHeader
+	Partition int32     // −1: by the key, or spread
+	Null      bool      // send empty keys and values as null
+	Timestamp time.Time // zero: now
 
 	sent    int // files read to their ends
 	skipped []string
@@ -36,7 +38,7 @@ type recordSource struct {
 
 // place is where a record came from, for messages.
 type place struct {
-	file string // "" is standard input
+	file string // "" is the Input
 	line int64
 	unit string // line or record
 }
@@ -48,37 +50,28 @@ func (p place) String() string {
 	return fmt.Sprintf("%s, line %d", p.file, p.line)
 }
 
-// parseHeader reads name=value.
-func parseHeader(s string) (kgo.RecordHeader, error) {
-	name, value, found := strings.Cut(s, "=")
-	if !found || name == "" {
-		return kgo.RecordHeader{}, usagef("header %q is not of the form name=value", s)
-	}
-	return kgo.RecordHeader{Key: name, Value: []byte(value)}, nil
-}
-
-// fromDisk tells whether the records are the lines of files.
-func (s *recordSource) fromDisk() bool { return s.tree != "" || len(s.files) > 0 }
+// FromDisk tells whether the records are the lines of files.
+func (s *Source) FromDisk() bool { return s.Tree != "" || len(s.Files) > 0 }
 
 // records yields every record with its place. An error is the last thing.
-func (s *recordSource) records(ctx context.Context, stdin io.Reader, limit int) iter.Seq2[*kgo.Record, error] {
+func (s *Source) records(ctx context.Context, limit int) iter.Seq2[*kgo.Record, error] {
 	return func(yield func(*kgo.Record, error) bool) {
 		switch {
-		case s.fromDisk():
+		case s.FromDisk():
 			s.fromFiles(limit, yield)
-		case s.format != nil:
-			s.fromFormat(newInput(ctx, stdin), limit, yield)
+		case s.Format != nil:
+			s.fromFormat(s.Input(ctx), limit, yield)
 		default:
-			s.fromLines(newInput(ctx, stdin), limit, yield)
+			s.fromLines(s.Input(ctx), limit, yield)
 		}
 	}
 }
 
 // fromLines reads a record a line.
-func (s *recordSource) fromLines(r io.Reader, limit int, yield func(*kgo.Record, error) bool) {
+func (s *Source) fromLines(r io.Reader, limit int, yield func(*kgo.Record, error) bool) {
 	scanner := recordtext.NewScanner(r, limit)
 	for line := int64(1); ; line++ {
-		value, found, err := scanner.Until(s.delimiter)
+		value, found, err := scanner.Until(s.Delimiter)
 		at := place{line: line, unit: "line"}
 		if err != nil {
 			yield(nil, &inputError{at, err})
@@ -87,9 +80,9 @@ func (s *recordSource) fromLines(r io.Reader, limit int, yield func(*kgo.Record,
 		if !found && len(value) == 0 {
 			return
 		}
-		key := s.key
-		if len(s.keyDelimiter) > 0 {
-			if before, after, split := bytes.Cut(value, s.keyDelimiter); split {
+		key := s.Key
+		if len(s.KeyDelimiter) > 0 {
+			if before, after, split := bytes.Cut(value, s.KeyDelimiter); split {
 				key, value = before[:len(before):len(before)], after
 			}
 		}
@@ -100,8 +93,8 @@ func (s *recordSource) fromLines(r io.Reader, limit int, yield func(*kgo.Record,
 }
 
 // fromFormat reads records in a format.
-func (s *recordSource) fromFormat(r io.Reader, limit int, yield func(*kgo.Record, error) bool) {
-	reader, err := s.format.NewReader(r, s.delimiter, limit)
+func (s *Source) fromFormat(r io.Reader, limit int, yield func(*kgo.Record, error) bool) {
+	reader, err := s.Format.NewReader(r, s.Delimiter, limit)
 	if err != nil {
 		yield(nil, err)
 		return
@@ -118,14 +111,14 @@ func (s *recordSource) fromFormat(r io.Reader, limit int, yield func(*kgo.Record
 			return
 		}
 		record := s.record(at, text.Key, text.Value)
-		if s.format.Uses('p') {
+		if s.Format.Uses('p') {
 			record.Partition = text.Partition
 		}
-		if s.format.Uses('T') {
+		if s.Format.Uses('T') {
 			record.Timestamp = time.UnixMilli(text.Timestamp)
 		}
 		if len(text.Headers) > 0 {
-			record.Headers = append(clientHeaders(text.Headers), s.headers...)
+			record.Headers = append(clientHeaders(text.Headers), s.Headers...)
 		}
 		if !yield(record, nil) {
 			return
@@ -134,7 +127,7 @@ func (s *recordSource) fromFormat(r io.Reader, limit int, yield func(*kgo.Record
 }
 
 // fromFiles reads the lines of files.
-func (s *recordSource) fromFiles(limit int, yield func(*kgo.Record, error) bool) {
+func (s *Source) fromFiles(limit int, yield func(*kgo.Record, error) bool) {
 	reader := recordtext.NewFileReader(limit)
 	for file, err := range s.list() {
 		if err != nil {
@@ -154,12 +147,12 @@ func (s *recordSource) fromFiles(limit int, yield func(*kgo.Record, error) bool)
 }
 
 // list yields the files to send.
-func (s *recordSource) list() iter.Seq2[recordtext.File, error] {
-	if s.tree != "" {
-		return recordtext.Tree(s.tree, func(path string) { s.skipped = append(s.skipped, path) })
+func (s *Source) list() iter.Seq2[recordtext.File, error] {
+	if s.Tree != "" {
+		return recordtext.Tree(s.Tree, func(path string) { s.skipped = append(s.skipped, path) })
 	}
 	return func(yield func(recordtext.File, error) bool) {
-		for _, path := range s.files {
+		for _, path := range s.Files {
 			key, err := recordtext.FileKey(path)
 			if !yield(recordtext.File{Path: path, Key: key}, err) || err != nil {
 				return
@@ -169,7 +162,7 @@ func (s *recordSource) list() iter.Seq2[recordtext.File, error] {
 }
 
 // fromFile yields the records of one file, and returns whether to go on.
-func (s *recordSource) fromFile(reader *recordtext.FileReader, file recordtext.File, yield func(*kgo.Record, error) bool) (more bool, err error) {
+func (s *Source) fromFile(reader *recordtext.FileReader, file recordtext.File, yield func(*kgo.Record, error) bool) (more bool, err error) {
 	content, err := os.Open(file.Path)
 	if err != nil {
 		return false, err
@@ -182,7 +175,7 @@ func (s *recordSource) fromFile(reader *recordtext.FileReader, file recordtext.F
 		}
 		record := s.record(at, text.Key, text.Value)
 		if len(text.Headers) > 0 {
-			record.Headers = append(clientHeaders(text.Headers), s.headers...)
+			record.Headers = append(clientHeaders(text.Headers), s.Headers...)
 		}
 		if !yield(record, nil) {
 			return false, nil
@@ -215,8 +208,8 @@ func (p *placed) Value(key any) any {
 }
 
 // record makes a record of a key and a value.
-func (s *recordSource) record(at place, key, value []byte) *kgo.Record {
-	if s.null {
+func (s *Source) record(at place, key, value []byte) *kgo.Record {
+	if s.Null {
 		if len(key) == 0 {
 			key = nil
 		}
@@ -225,7 +218,7 @@ func (s *recordSource) record(at place, key, value []byte) *kgo.Record {
 		}
 	}
 	return &kgo.Record{
-		Key: key, Value: value, Headers: s.headers, Partition: max(0, s.partition), Timestamp: s.timestamp,
+		Key: key, Value: value, Headers: s.Headers, Partition: max(0, s.Partition), Timestamp: s.Timestamp,
 		Context: &placed{context.Background(), at},
 	}
 }
@@ -238,6 +231,3 @@ type inputError struct {
 
 func (e *inputError) Error() string { return e.place.String() + ": " + e.err.Error() }
 func (e *inputError) Unwrap() error { return e.err }
-
-// isTooLong tells whether input was longer than a record may be.
-func isTooLong(err error) bool { return errors.Is(err, recordtext.ErrTooLong) }

@@ -1,10 +1,9 @@
-package main
+package records
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,21 +12,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/text/table"
+	"github.com/fanfold/fanfold/internal/text/recordtext"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
-// flushGrace is how long records may still take to be acknowledged after a signal or a failure,
+// flushGrace is how long records may still take to be acknowledged after an interrupt or a failure,
 // if they were read before.
 const flushGrace = 5 * time.Second
 
-// A publisher sends records and counts what was acknowledged.
-type publisher struct {
-	app    *app
-	client *admin.Client
-	topic  string
-	flags  *produceFlags
-	meter  *meter
+// A Publisher sends the records of one Source, and counts what was acknowledged.
+type Publisher struct {
+	Meter *Meter // counts acknowledged records
+	// DelayIgnored says that the records have a delay which no group of the topic honours.
+	DelayIgnored bool
+
+	client  *admin.Client
+	cfg     PublishConfig
+	source  *Source
+	timeout time.Duration // how long brokers may be silent while records wait
 	accepts
 
 	// stop ends the reading of input at the first failure.
@@ -37,19 +39,10 @@ type publisher struct {
 
 	mu struct {
 		sync.Mutex
-		partitions map[int32]*sentPartition
+		partitions map[int32]*SentPartition
 		failed     int64
 		first      error // why the first record failed
 	}
-}
-
-// sentPartition is what was acknowledged in one partition.
-type sentPartition struct {
-	Partition int32 `json:"partition"`
-	Records   int64 `json:"records"`
-	Bytes     int64 `json:"bytes"`
-	First     int64 `json:"first_offset"` // −1 with --acks 0: brokers do not tell
-	Last      int64 `json:"last_offset"`
 }
 
 // answers knows how long there was no answer while records waited.
@@ -80,18 +73,32 @@ func (a *answers) silence() time.Duration {
 	return time.Since(time.Unix(0, a.last.Load()))
 }
 
-func newPublisher(a *app, c *admin.Client, topic string, f *produceFlags) *publisher {
-	p := &publisher{app: a, client: c, topic: topic, flags: f, meter: newMeter()}
-	p.mu.partitions = make(map[int32]*sentPartition)
-	return p
+// NewPublisher waits until the topic exists, and connects. Close the publisher after Run.
+func NewPublisher(ctx context.Context, connect Connect, cfg PublishConfig, source *Source) (*Publisher, error) {
+	takes, err := cfg.prepareTopic(ctx, connect, source.Partition)
+	if err != nil {
+		return nil, err
+	}
+	c, err := connect(ctx, cfg.options(source, takes.limit)...)
+	if err != nil {
+		return nil, err
+	}
+	p := &Publisher{client: c, cfg: cfg, source: source, timeout: c.Timeout(), accepts: takes}
+	p.mu.partitions = make(map[int32]*SentPartition)
+	p.DelayIgnored = source.delayIgnored(ctx, c, cfg.Topic)
+	p.Meter = newMeter()
+	return p, nil
 }
 
-// errRecordFailed ends the reading of input; the reason is in publisher.mu.
+// Close closes the connections.
+func (p *Publisher) Close() { p.client.Close() }
+
+// errRecordFailed ends the reading of input; the reason is in Publisher.mu.
 var errRecordFailed = errors.New("a record failed")
 
-// run sends all records of the source, waits for their acknowledgements, and
+// Run sends all records of the source, waits for their acknowledgements, and
 // returns what went wrong first.
-func (p *publisher) run(ctx context.Context, source *recordSource) error {
+func (p *Publisher) Run(ctx context.Context) error {
 	reading, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	p.stop = stop
@@ -104,15 +111,8 @@ func (p *publisher) run(ctx context.Context, source *recordSource) error {
 		context.AfterFunc(sending, func() { timer.Stop() })
 	})()
 	defer p.watch(cancel)()
-	typing := p.app.inTerminal && !source.fromDisk() && !p.flags.quiet
-	if typing {
-		p.app.note("type records, one a line; Ctrl-D ends")
-	}
-	if p.app.errTerminal && !p.flags.quiet && !typing {
-		defer showProgress(p.app.stderr, func() string { return p.meter.line("sent") })()
-	}
 	var inputErr error
-	for record, err := range source.records(reading, p.app.stdin, int(p.limit)) {
+	for record, err := range p.source.records(reading, int(p.limit)) {
 		if err != nil {
 			inputErr = err
 			break
@@ -121,10 +121,10 @@ func (p *publisher) run(ctx context.Context, source *recordSource) error {
 			break
 		}
 		if p.keyed && record.Key == nil {
-			inputErr = fmt.Errorf("%s: no key, and topic %q is compacted: it keeps the newest record of each key; give keys with --key-delimiter or --key", origin(record), p.topic)
+			inputErr = fmt.Errorf("%s: no key, and topic %q is compacted: it keeps the newest record of each key; give keys with --key-delimiter or --key", origin(record), p.cfg.Topic)
 			break
 		}
-		record.Topic = p.topic
+		record.Topic = p.cfg.Topic
 		if at, ok := record.Context.(*placed); ok {
 			at.Context = sending
 		}
@@ -138,19 +138,19 @@ func (p *publisher) run(ctx context.Context, source *recordSource) error {
 	return p.outcome(ctx, inputErr)
 }
 
-// watch cancels the sending if nothing was answered for --timeout. The client library's own
+// watch cancels the sending if nothing was answered for the time-out. The client library's own
 // time-out counts from a record's timestamp, which may be anything. The function that it returns
 // ends the watching and waits for it.
-func (p *publisher) watch(cancel context.CancelFunc) (stop func()) {
+func (p *Publisher) watch(cancel context.CancelFunc) (stop func()) {
 	quit, done := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
-		ticker := time.NewTicker(min(max(p.app.timeout/10, time.Millisecond), 250*time.Millisecond))
+		ticker := time.NewTicker(min(max(p.timeout/10, time.Millisecond), 250*time.Millisecond))
 		defer ticker.Stop()
 		for {
 			select {
 			case <-ticker.C:
-				if p.answers.silence() > p.app.timeout+p.flags.linger {
+				if p.answers.silence() > p.timeout+p.cfg.Linger {
 					cancel()
 				}
 			case <-quit:
@@ -167,7 +167,7 @@ func (p *publisher) watch(cancel context.CancelFunc) (stop func()) {
 // abort fails the records that are still buffered, so that they are counted. It does not wait for
 // requests that are on their way, because a connection that is being made would hold it up. The
 // client is not used again.
-func (p *publisher) abort() {
+func (p *Publisher) abort() {
 	ctx, cancel := context.WithTimeout(context.Background(), flushGrace)
 	defer cancel()
 	p.client.UnsafeAbortBufferedRecords()
@@ -177,7 +177,7 @@ func (p *publisher) abort() {
 
 // failures returns how many records were not acknowledged, and why the first of them was not.
 // Call it when nothing is sent any more.
-func (p *publisher) failures() (failed int64, first error) {
+func (p *Publisher) failures() (failed int64, first error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	failed, first = p.mu.failed+p.answers.waiting.Load(), p.mu.first
@@ -189,7 +189,7 @@ func (p *publisher) failures() (failed int64, first error) {
 
 // outcome returns the error to end with: that of a record, or else of the input, or else an
 // interrupt.
-func (p *publisher) outcome(ctx context.Context, inputErr error) error {
+func (p *Publisher) outcome(ctx context.Context, inputErr error) error {
 	failed, first := p.failures()
 	switch {
 	case first != nil && ctx.Err() != nil:
@@ -198,41 +198,41 @@ func (p *publisher) outcome(ctx context.Context, inputErr error) error {
 		return fmt.Errorf("%s not acknowledged, the first: %w", units.Plural(failed, "record"), first)
 	case ctx.Err() != nil:
 		return admin.ErrInterrupted
-	case isTooLong(inputErr):
+	case errors.Is(inputErr, recordtext.ErrTooLong):
 		return fmt.Errorf("%w; %s", inputErr, p.limitText())
 	}
 	return inputErr
 }
 
 // limitText says which setting limits a record's size, and how to raise it.
-func (p *publisher) limitText() string {
-	if p.flags.batchBytes > 0 {
+func (p *Publisher) limitText() string {
+	if p.cfg.BatchBytes > 0 {
 		return fmt.Sprintf("--batch-bytes allows %d bytes", p.limit)
 	}
 	if p.limit == largestBatch {
 		return "brokers take no larger requests by default; where they do, raise it with --batch-bytes"
 	}
-	return fmt.Sprintf("topic %q takes %d bytes at most; raise it with: fanfold topic alter %s -c max.message.bytes=SIZE", p.topic, p.limit, p.topic)
+	return fmt.Sprintf("topic %q takes %d bytes at most; raise it with: fanfold topic alter %s -c max.message.bytes=SIZE", p.cfg.Topic, p.limit, p.cfg.Topic)
 }
 
 // acknowledged is called for each record in the order of its partition, one at
 // a time.
-func (p *publisher) acknowledged(r *kgo.Record, err error) {
+func (p *Publisher) acknowledged(r *kgo.Record, err error) {
 	defer p.answers.came() // once it is counted
 	if err != nil {
 		p.fail(r, err)
 		return
 	}
 	bytes, offset := len(r.Key)+len(r.Value), r.Offset
-	if p.flags.acks.value == "0" {
+	if p.cfg.Acks == AcksNone {
 		offset = -1
 	}
-	p.meter.add(bytes)
+	p.Meter.add(bytes)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	sent := p.mu.partitions[r.Partition]
 	if sent == nil {
-		sent = &sentPartition{Partition: r.Partition, First: offset}
+		sent = &SentPartition{Partition: r.Partition, First: offset}
 		p.mu.partitions[r.Partition] = sent
 	}
 	sent.Records++
@@ -240,7 +240,7 @@ func (p *publisher) acknowledged(r *kgo.Record, err error) {
 	sent.Last = offset
 }
 
-func (p *publisher) fail(r *kgo.Record, err error) {
+func (p *Publisher) fail(r *kgo.Record, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.failed++
@@ -259,7 +259,7 @@ func origin(r *kgo.Record) string {
 }
 
 // reason explains why a record failed, and where it came from.
-func (p *publisher) reason(r *kgo.Record, err error) error {
+func (p *Publisher) reason(r *kgo.Record, err error) error {
 	where := origin(r)
 	switch {
 	case errors.Is(err, kerr.InvalidRecord), errors.Is(err, kerr.InvalidTimestamp):
@@ -270,84 +270,12 @@ func (p *publisher) reason(r *kgo.Record, err error) error {
 		if address, dialErr := p.client.DialFailure(); dialErr != nil {
 			return fmt.Errorf("%s: the broker at %s cannot be reached: %s", where, address, admin.RootCause(dialErr))
 		}
-		return fmt.Errorf("%s: no acknowledgement within %s (--timeout); leaders and replicas in sync: fanfold topic describe %s", where, units.FormatElapsed(p.app.timeout), p.topic)
+		return fmt.Errorf("%s: no acknowledgement within %s (--timeout); leaders and replicas in sync: fanfold topic describe %s", where, units.FormatElapsed(p.timeout), p.cfg.Topic)
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
-		return admin.TopicError(p.topic, err, "")
+		return admin.TopicError(p.cfg.Topic, err, "")
 	}
-	if denied := admin.Denied(err, "write topic "+p.topic); denied != nil {
+	if denied := admin.Denied(err, "write topic "+p.cfg.Topic); denied != nil {
 		return fmt.Errorf("%s: %w", where, denied)
 	}
 	return fmt.Errorf("%s: %s", where, admin.ProtocolText(err, ""))
-}
-
-// produceSummary is what produce tells at its end.
-type produceSummary struct {
-	Topic            string          `json:"topic"`
-	Records          int64           `json:"records"`
-	Bytes            int64           `json:"bytes"`
-	Failed           int64           `json:"failed"`
-	Files            *int            `json:"files,omitempty"`
-	Acknowledged     bool            `json:"acknowledged"` // false with --acks 0
-	Seconds          float64         `json:"seconds"`
-	RecordsPerSecond float64         `json:"records_per_second"`
-	BytesPerSecond   float64         `json:"bytes_per_second"`
-	Partitions       []sentPartition `json:"partitions"`
-	Error            string          `json:"error,omitempty"`
-}
-
-// report writes the summary: JSON to standard output, text to standard error.
-func (p *publisher) report(source *recordSource, failure error, asJSON bool) error {
-	p.mu.Lock()
-	partitions := make([]sentPartition, 0, len(p.mu.partitions))
-	for _, sent := range p.mu.partitions {
-		partitions = append(partitions, *sent)
-	}
-	p.mu.Unlock()
-	failed, _ := p.failures()
-	slices.SortFunc(partitions, func(x, y sentPartition) int { return int(x.Partition) - int(y.Partition) })
-	if asJSON {
-		s := produceSummary{
-			Topic: p.topic, Records: p.meter.records.Load(), Bytes: p.meter.bytes.Load(), Failed: failed,
-			Acknowledged: p.flags.acks.value != "0", Seconds: time.Since(p.meter.started).Seconds(), Partitions: partitions,
-		}
-		s.RecordsPerSecond, s.BytesPerSecond = p.meter.pace()
-		if source.fromDisk() {
-			s.Files = &source.sent
-		}
-		if failure != nil {
-			s.Error = failure.Error()
-		}
-		return p.app.writeJSON(s)
-	}
-	if p.flags.quiet {
-		return nil
-	}
-	p.summarize(source, partitions)
-	return nil
-}
-
-func (p *publisher) summarize(source *recordSource, partitions []sentPartition) {
-	verb := "acknowledged"
-	if p.flags.acks.value == "0" {
-		verb = "sent, without acknowledgement,"
-	}
-	line := p.meter.line(verb)
-	if source.fromDisk() {
-		line += ", from " + units.Plural(int64(source.sent), "file")
-	}
-	out := p.app.stderr
-	fmt.Fprintln(out, line)
-	if n := len(source.skipped); n > 0 {
-		fmt.Fprintf(out, "skipped what is no regular file: %s of them, the first: %s\n", units.FormatCount(int64(n)), source.skipped[0])
-	}
-	if !p.flags.verbose || len(partitions) == 0 {
-		return
-	}
-	t := table.New(table.Right("PARTITION"), table.Right("RECORDS"), table.Right("BYTES"), table.Right("FIRST OFFSET"), table.Right("LAST OFFSET"))
-	t.Heading = p.app.errStyle.heading
-	for _, s := range partitions {
-		t.Row(s.Partition, s.Records, units.FormatBytes(s.Bytes), s.First, s.Last)
-	}
-	// If standard error cannot be written, nobody can be told.
-	_ = t.Write(out)
 }

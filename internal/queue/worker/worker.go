@@ -1,4 +1,4 @@
-package main
+package worker
 
 import (
 	"cmp"
@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"math"
 	"os"
 	"os/exec"
@@ -21,26 +20,64 @@ import (
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
+// Config says what a worker does.
+type Config struct {
+	Queue           admin.Queue
+	Command         string        // for /bin/sh; on Windows a command line without a shell
+	Concurrency     int           // jobs at a time
+	TimeLimit       time.Duration // of one command; 0: no limit
+	RejectOnFailure bool          // reject a job whose command fails; false: release it
+	Count           int64         // end after so many jobs; 0: no limit
+	ExitWhenEmpty   bool          // end when no job is ready, running, or soon tried again
+	Prefix          bool          // write the job's name before each line of its command
+	Quiet           bool          // do not report each failed job
+
+	// Stdout and Stderr are where commands write, several at a time.
+	Stdout, Stderr io.Writer
+	// Note gets lines about the worker's state, and Warn the problems after which it goes on.
+	// Both must be set, and are called from several goroutines.
+	Note func(string)
+	Warn func(error)
+}
+
+// errNoCommand ends a worker whose command cannot be run: it would use up all jobs.
+var errNoCommand = errors.New("the command cannot be run, so the worker ends before it uses up more jobs")
+
+// errNoOutput ends a worker whose commands would all fail when they write.
+var errNoOutput = errors.New("the worker's output is closed, so it ends before its commands fail for that")
+
+// Run takes jobs with the library's client, and asks c about the queue. When ctx ends, it takes no
+// more and lets the running commands finish. When killed ends, it ends them too. Its last Note
+// counts the jobs.
+func Run(ctx, killed context.Context, cfg Config, jobs *client.Client, c *admin.Client) error {
+	g, err := startGuard()
+	if err != nil {
+		return fmt.Errorf("arrange that commands end with their worker: %w", err)
+	}
+	defer g.close()
+	w := &worker{Config: cfg, admin: c, killed: killed, began: time.Now(), guard: g}
+	err = w.run(ctx, jobs)
+	w.Note(w.summary())
+	return err
+}
+
 // worker runs a command for each job. The client library takes the jobs, extends their locks
 // while the commands run, and gives back those for which none has begun.
 type worker struct {
-	app            *app
-	queue          admin.Queue
-	flags          *workFlags
-	admin          *admin.Client
-	killed         context.Context // its end is that of running commands
-	stdout, stderr io.Writer
-	began          time.Time
-	guard          *guard
+	Config
+	admin  *admin.Client
+	killed context.Context // running commands are ended when it ends
+	began  time.Time
+	guard  *guard
 
 	taken, running atomic.Int64   // jobs
 	unanswered     atomic.Int64   // acknowledgements
 	answers        sync.WaitGroup // goroutines that wait for what the broker says to an acknowledgement
-	noFiles, late  sync.Once      // what is told once
+	noFiles, late  sync.Once      // warnings that are given only once
 	mu             struct {
 		sync.Mutex
 		done, released, rejected, lost int64
-		retries                        map[jobPlace]bool // with --exit: jobs that were released here
+		retries                        map[jobPlace]bool // with ExitWhenEmpty: jobs that were released here
 	}
 }
 
@@ -50,18 +87,18 @@ func (w *worker) run(ctx context.Context, c *client.Client) error {
 	defer end(nil)
 	defer context.AfterFunc(ctx, func() {
 		if n := w.running.Load(); n > 0 {
-			w.app.note(fmt.Sprintf("finishing %s; a second signal ends the commands too", units.Plural(n, "running job")))
+			w.Note(fmt.Sprintf("finishing %s; a second signal ends the commands too", units.Plural(n, "running job")))
 		}
 	})()
 	var looking sync.WaitGroup
-	if w.flags.exit {
+	if w.ExitWhenEmpty {
 		w.mu.retries = map[jobPlace]bool{}
 		looking.Go(func() { end(w.awaitEmpty(taking)) })
 	}
-	err := c.Subscribe(taking, w.queue.Topic, func(owned context.Context, job *client.Message) error {
+	err := c.Subscribe(taking, w.Queue.Topic, func(owned context.Context, job *client.Message) error {
 		w.take(taking, owned, job, end)
 		return nil
-	}, client.Options{Group: w.queue.Group, Concurrency: w.flags.concurrency})
+	}, client.Options{Group: w.Queue.Group, Concurrency: w.Concurrency})
 	cause := context.Cause(taking)
 	end(nil)
 	looking.Wait()
@@ -78,13 +115,13 @@ func (w *worker) take(taking, owned context.Context, job *client.Message, end co
 		end(errNoOutput)
 	}
 	n := w.taken.Add(1)
-	if taking.Err() != nil || w.flags.count > 0 && n > w.flags.count {
+	if taking.Err() != nil || w.Count > 0 && n > w.Count {
 		job.GiveBack() // it was on its way
 		return
 	}
 	w.running.Add(1)
 	defer w.running.Add(-1)
-	if n == w.flags.count {
+	if n == w.Count {
 		end(nil)
 	}
 	w.do(owned, job, end)
@@ -93,7 +130,7 @@ func (w *worker) take(taking, owned context.Context, job *client.Message, end co
 // outputClosed reports whether nobody reads what commands write. They would fail for that, whatever
 // their job is.
 func (w *worker) outputClosed() bool {
-	return slices.ContainsFunc([]io.Writer{w.stdout, w.stderr}, func(out io.Writer) bool {
+	return slices.ContainsFunc([]io.Writer{w.Stdout, w.Stderr}, func(out io.Writer) bool {
 		f, ok := out.(*os.File)
 		return ok && readerGone(f)
 	})
@@ -103,17 +140,17 @@ func (w *worker) outputClosed() bool {
 func (w *worker) do(owned context.Context, job *client.Message, end context.CancelCauseFunc) {
 	files, err := newJobFiles()
 	if err != nil {
-		w.noFiles.Do(func() { w.app.complain(err) })
+		w.noFiles.Do(func() { w.Warn(err) })
 	}
-	ctx, cancel := context.WithTimeout(w.killed, cmp.Or(w.flags.limit, math.MaxInt64))
+	ctx, cancel := context.WithTimeout(w.killed, cmp.Or(w.TimeLimit, math.MaxInt64))
 	defer context.AfterFunc(owned, cancel)()
 	stdout, stderr, close := w.output(job)
-	err = runJob(ctx, w.guard, w.flags.command, job, append(jobVariables(job, w.queue.Group), files.variables()...), stdout, stderr)
+	err = runJob(ctx, w.guard, w.Command, job, append(jobVariables(job, w.Queue.Group), files.variables()...), stdout, stderr)
 	close()
 	ended := ctx.Err() // before it was done
 	cancel()
-	v := w.flags.judge(err, errors.Is(ended, context.DeadlineExceeded), w.killed.Err() != nil)
-	says := files.take()
+	v := w.outcomeOf(err, errors.Is(ended, context.DeadlineExceeded), w.killed.Err() != nil)
+	wrote := files.take()
 	switch code, ran := exitCode(err); {
 	case err == nil || ended != nil:
 	case w.outputClosed():
@@ -127,20 +164,20 @@ func (w *worker) do(owned context.Context, job *client.Message, end context.Canc
 	case code == exitNotFound || code == exitNotAllowed:
 		end(fmt.Errorf("%w: %s", errNoCommand, v.why))
 	}
-	if v.fate == jobDone && (says.delay > 0 || says.err != nil) {
+	if v.action == jobDone && (wrote.delay > 0 || wrote.err != nil) {
 		w.late.Do(func() {
-			w.app.complain(fmt.Errorf("%s: exit status 0: the job is done, and the delay in %s does not count; end with 75 to have the job again (this is told once)", jobName(job), delayFile))
+			w.Warn(fmt.Errorf("%s: exit status 0: the job is done, and the delay in %s does not count; end with 75 to have the job again (this is told once)", jobName(job), delayFile))
 		})
 	}
 	if w.killed.Err() == nil {
-		v.heed(says)
+		v.add(wrote)
 	}
-	w.conclude(job, v)
+	w.acknowledge(job, v)
 }
 
-// conclude tells the broker what becomes of a job.
-func (w *worker) conclude(job *client.Message, v verdict) {
-	switch v.fate {
+// acknowledge tells the broker what becomes of a job.
+func (w *worker) acknowledge(job *client.Message, v outcome) {
+	switch v.action {
 	case jobDone:
 		job.Ack()
 	case jobRejected:
@@ -151,7 +188,7 @@ func (w *worker) conclude(job *client.Message, v verdict) {
 	w.unanswered.Add(1)
 	w.answers.Go(func() {
 		defer w.unanswered.Add(-1)
-		w.acknowledged(job, v, job.Wait(context.Background()))
+		w.record(job, v, job.Wait(context.Background()))
 	})
 }
 
@@ -166,11 +203,11 @@ func exitCode(err error) (code int, ran bool) {
 
 // output is where a job's command writes, and what ends that.
 func (w *worker) output(job *client.Message) (stdout, stderr io.Writer, close func()) {
-	if !w.flags.prefix {
-		return w.stdout, w.stderr, func() {}
+	if !w.Prefix {
+		return w.Stdout, w.Stderr, func() {}
 	}
 	name := jobName(job) + " | "
-	out, errors := &prefixLines{out: w.stdout, prefix: name}, &prefixLines{out: w.stderr, prefix: name}
+	out, errors := &prefixLines{out: w.Stdout, prefix: name}, &prefixLines{out: w.Stderr, prefix: name}
 	return out, errors, func() { out.close(); errors.close() }
 }
 
@@ -178,28 +215,28 @@ func jobName(job *client.Message) string {
 	return fmt.Sprintf("%s:%d:%d", job.Topic, job.Partition, job.Offset)
 }
 
-// acknowledged counts a job once the broker has said whether its acknowledgement counts.
-func (w *worker) acknowledged(job *client.Message, v verdict, err error) {
+// record counts a job once the broker has said whether its acknowledgement counts.
+func (w *worker) record(job *client.Message, v outcome, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
 	case err != nil:
 		w.mu.lost++
-		w.app.complain(fmt.Errorf("%s: not acknowledged: it is no longer this worker's, because its lock ran out or the connection closed; it comes again", jobName(job)))
+		w.Warn(fmt.Errorf("%s: not acknowledged: it is no longer this worker's, because its lock ran out or the connection closed; it comes again", jobName(job)))
 		return
-	case v.fate == jobDone:
+	case v.action == jobDone:
 		w.mu.done++
 		return
-	case v.fate == jobRejected:
+	case v.action == jobRejected:
 		w.mu.rejected++
 	default:
 		w.mu.released++
-		if w.flags.exit {
+		if w.ExitWhenEmpty {
 			w.mu.retries[jobPlace{job.Partition, job.Offset}] = true
 		}
 	}
-	if !w.flags.quiet {
-		w.app.complain(fmt.Errorf("%s: %s after delivery %d", jobName(job), v.text(), job.Deliveries()))
+	if !w.Quiet {
+		w.Warn(fmt.Errorf("%s: %s after delivery %d", jobName(job), v.text(), job.Deliveries()))
 	}
 }
 
@@ -219,21 +256,3 @@ func (w *worker) summary() string {
 	total := w.mu.done + w.mu.released + w.mu.rejected + w.mu.lost
 	return fmt.Sprintf("%s in %s: %s", units.Plural(total, "job"), units.FormatElapsed(time.Since(w.began)), strings.Join(parts, ", "))
 }
-
-// warnings passes on what the client library has to say, a line each.
-type warnings struct{ app *app }
-
-func (warnings) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelWarn }
-
-func (w warnings) Handle(_ context.Context, r slog.Record) error {
-	text := r.Message
-	r.Attrs(func(a slog.Attr) bool {
-		text += ", " + a.Key + " " + a.Value.String()
-		return true
-	})
-	w.app.complain(errors.New(text))
-	return nil
-}
-
-func (w warnings) WithAttrs([]slog.Attr) slog.Handler { return w }
-func (w warnings) WithGroup(string) slog.Handler      { return w }

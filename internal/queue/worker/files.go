@@ -1,4 +1,4 @@
-package main
+package worker
 
 import (
 	"errors"
@@ -15,7 +15,7 @@ import (
 )
 
 // Variables with the names of files. Into them a command may write more than its exit status
-// says.
+// report.
 const (
 	delayFile  = "JOB_DELAY_FILE"
 	reasonFile = "JOB_REASON_FILE"
@@ -45,30 +45,30 @@ func (f jobFiles) path(variable string) string {
 	return filepath.Join(f.dir, strings.ToLower(strings.TrimSuffix(variable, "_FILE")))
 }
 
-// jobSays is what a command has written.
-type jobSays struct {
+// jobReport is what a command has written into its files.
+type jobReport struct {
 	delay  time.Duration // 0: nothing
 	reason string
 	err    error // why some of it cannot be read
 }
 
 // take reads the files and removes them.
-func (f jobFiles) take() (says jobSays) {
+func (f jobFiles) take() (report jobReport) {
 	if f.dir == "" {
-		return says
+		return report
 	}
 	defer os.RemoveAll(f.dir)
 	text, err := readText(f.path(delayFile), queuewire.MaxReasonBytes)
 	if err == nil && text != "" {
-		says.delay, err = parseJobDelay(text)
+		report.delay, err = parseJobDelay(text)
 	}
 	if err != nil {
-		says.err = fmt.Errorf("what it has written to %s does not count: %w", delayFile, err)
+		report.err = fmt.Errorf("what it has written to %s does not count: %w", delayFile, err)
 	}
-	if says.reason, err = readText(f.path(reasonFile), queuewire.MaxReasonBytes); err != nil {
-		says.err = errors.Join(says.err, fmt.Errorf("what it has written to %s does not count: %w", reasonFile, err))
+	if report.reason, err = readText(f.path(reasonFile), queuewire.MaxReasonBytes); err != nil {
+		report.err = errors.Join(report.err, fmt.Errorf("what it has written to %s does not count: %w", reasonFile, err))
 	}
-	return says
+	return report
 }
 
 func parseJobDelay(text string) (time.Duration, error) {
@@ -100,48 +100,4 @@ func readText(name string, most int) (string, error) {
 		return "", err
 	}
 	return textfile.ReadEnd(f, info.Size(), most)
-}
-
-// fate is what becomes of a job.
-type fate string
-
-const (
-	jobDone     fate = "done"
-	jobReleased fate = "released"
-	jobRejected fate = "rejected"
-)
-
-// verdict is what becomes of a job whose command has ended, and why.
-type verdict struct {
-	fate   fate
-	why    string
-	delay  time.Duration // of a released job; 0: the queue's own
-	reason string        // in the command's words; empty: it has written none
-}
-
-// heed adds what the command has written. If that has to do with a delay, the job is not
-// rejected, even if it cannot be read.
-func (v *verdict) heed(says jobSays) {
-	if v.fate == jobDone {
-		return
-	}
-	v.delay, v.reason = says.delay, says.reason
-	if says.err != nil {
-		v.why += "; " + says.err.Error()
-	}
-	if says.delay > 0 || says.err != nil {
-		v.fate = jobReleased
-	}
-}
-
-func (v *verdict) text() string {
-	text := v.why
-	if v.reason != "" {
-		text += ": " + v.reason
-	}
-	text += "; " + string(v.fate)
-	if v.delay > 0 {
-		text += " for " + units.FormatMillis(v.delay.Milliseconds())
-	}
-	return text
 }

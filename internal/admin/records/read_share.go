@@ -1,4 +1,4 @@
-package main
+package records
 
 import (
 	"context"
@@ -11,37 +11,15 @@ import (
 	"github.com/fanfold/fanfold/internal/admin"
 )
 
-// sharePlan is the share group that consume is a member of.
-type sharePlan struct {
-	group string
-	exit  bool // end when no record is ready
-}
-
-// sharePlan checks the flags of share groups; nil means that none is given.
-func (f *consumeFlags) sharePlan(changed func(string) bool) (*sharePlan, error) {
-	if !changed("share-group") {
-		return nil, nil
-	}
-	if f.shareGroup == "" {
-		return nil, usagef("--share-group must not be empty")
-	}
-	for _, name := range []string{"group", "group-protocol", "assignor", "partition", "from", "to", "rebuild", "isolation"} {
-		if changed(name) {
-			return nil, usagef("--share-group and --%s cannot be used together", name)
-		}
-	}
-	return &sharePlan{f.shareGroup, f.exit}, nil
-}
-
 // readShare reads as a member of a share group: it accepts what it has written, and releases
 // the rest.
-func (a *app) readShare(ctx context.Context, f *consumeFlags, plan *consumePlan, sink sink) error {
+func (plan *Reading) readShare(ctx context.Context, connect Connect, sink Sink) error {
 	atOnce := int32(500)
-	if plan.count > 0 && plan.count <= 1000 {
+	if plan.Count > 0 && plan.Count <= 1000 {
 		atOnce = 1 // what is taken beyond the count would come later to others
 	}
-	c, err := a.connect(ctx, kgo.ConsumeTopics(plan.topics...), kgo.ShareGroup(plan.share.group), kgo.ShareMaxRecords(atOnce), kgo.ShareMaxRecordsStrict(),
-		kgo.FetchMaxBytes(int32(f.fetchMaxBytes)), kgo.FetchMaxWait(min(max(f.maxWait, 10*time.Millisecond), 500*time.Millisecond)))
+	c, err := connect(ctx, kgo.ConsumeTopics(plan.Topics...), kgo.ShareGroup(plan.Share.Name), kgo.ShareMaxRecords(atOnce), kgo.ShareMaxRecordsStrict(),
+		kgo.FetchMaxBytes(plan.FetchMaxBytes), kgo.FetchMaxWait(min(max(plan.MaxWait, 10*time.Millisecond), 500*time.Millisecond)))
 	if err != nil {
 		return err
 	}
@@ -52,15 +30,15 @@ func (a *app) readShare(ctx context.Context, f *consumeFlags, plan *consumePlan,
 		_ = c.LeaveGroupContext(leaving)
 		c.Close()
 	}()
-	r := &shareReader{app: a, client: c, plan: plan, sink: &countedSink{sink: sink, meter: newMeter(), most: plan.count}}
-	defer a.showReceived(r.sink.meter, plan, f.quiet)()
-	return r.run(ctx)
+	counted, done := plan.counted(sink)
+	defer done()
+	return (&shareReader{client: c, plan: plan, sink: counted}).run(ctx)
 }
 
+// A shareReader reads as a member of a share group into a sink.
 type shareReader struct {
-	app    *app
 	client *admin.Client
-	plan   *consumePlan
+	plan   *Reading
 	sink   *countedSink
 }
 
@@ -75,17 +53,17 @@ func (r *shareReader) run(ctx context.Context) error {
 			return nil
 		case err != nil:
 			return err
-		case ctx.Err() != nil && (r.plan.count > 0 || r.plan.share.exit):
+		case ctx.Err() != nil && (r.plan.Count > 0 || r.plan.Share.ExitWhenEmpty):
 			return admin.ErrInterrupted
 		case ctx.Err() != nil:
 			return nil
 		}
 		for _, e := range fetches.Errors() {
 			if !errors.Is(e.Err, context.DeadlineExceeded) && !errors.Is(e.Err, context.Canceled) {
-				return fmt.Errorf("share group %q: %s", r.plan.share.group, admin.ProtocolText(e.Err, ""))
+				return fmt.Errorf("share group %q: %s", r.plan.Share.Name, admin.ProtocolText(e.Err, ""))
 			}
 		}
-		if fetches.NumRecords() == 0 && r.plan.share.exit {
+		if fetches.NumRecords() == 0 && r.plan.Share.ExitWhenEmpty {
 			if ready, err := r.ready(ctx); err != nil || !ready {
 				return err
 			}
@@ -98,7 +76,7 @@ func (r *shareReader) take(ctx context.Context, records []*kgo.Record) error {
 	written := 0
 	var err error
 	for _, record := range records {
-		err = r.sink.write(record)
+		err = r.sink.Write(record)
 		if err == nil || errors.Is(err, errEnough) {
 			written++
 		}
@@ -106,7 +84,7 @@ func (r *shareReader) take(ctx context.Context, records []*kgo.Record) error {
 			break
 		}
 	}
-	if flushErr := r.sink.flush(); flushErr != nil {
+	if flushErr := r.sink.Flush(); flushErr != nil {
 		err, written = flushErr, 0
 	}
 	if written > 0 {
@@ -115,7 +93,7 @@ func (r *shareReader) take(ctx context.Context, records []*kgo.Record) error {
 	if written < len(records) {
 		r.client.MarkAcks(kgo.AckRelease, records[written:]...)
 	}
-	acknowledging, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.app.timeout)
+	acknowledging, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.client.Timeout())
 	defer cancel()
 	if ackErr := r.client.FlushAcks(acknowledging); err == nil && ackErr != nil {
 		err = fmt.Errorf("acknowledge what was read: %w; it may come again", ackErr)
@@ -126,11 +104,11 @@ func (r *shareReader) take(ctx context.Context, records []*kgo.Record) error {
 // ready reports whether any record of the topics is ready for the group. Some brokers do not
 // tell. They have had enough time to deliver one.
 func (r *shareReader) ready(ctx context.Context) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, r.app.timeout)
+	ctx, cancel := context.WithTimeout(ctx, r.client.Timeout())
 	defer cancel()
-	found, err := admin.LookAtGroups(ctx, r.client, r.plan.share.group)
-	for _, topic := range r.plan.topics {
-		for _, p := range found[admin.Queue{Topic: topic, Group: r.plan.share.group}] {
+	found, err := admin.LookAtGroups(ctx, r.client, r.plan.Share.Name)
+	for _, topic := range r.plan.Topics {
+		for _, p := range found[admin.Queue{Topic: topic, Group: r.plan.Share.Name}] {
 			if p.Ready != nil && *p.Ready > 0 {
 				return true, nil
 			}

@@ -1,4 +1,4 @@
-package main
+package worker
 
 import (
 	"context"
@@ -8,29 +8,30 @@ import (
 )
 
 const (
-	// emptyLook is how often to look whether a queue is empty.
-	emptyLook = 250 * time.Millisecond
-	// emptyLooks is how often it has to be found empty: a job may be on its way. Brokers that do
-	// not tell have the time to deliver one.
-	emptyLooks     = 2
-	emptyLooksMute = 8
-	// soonRetry is how long --exit waits for a job that has failed here. With the default backoff a job
+	// checkEvery is how often to look whether a queue is empty.
+	checkEvery = 250 * time.Millisecond
+	// emptyChecks is how often in a row it has to be found empty, because a job may be on its way.
+	emptyChecks = 2
+	// emptyChecksBlind is the same for brokers that do not report how many jobs are ready. They get
+	// the time to deliver one.
+	emptyChecksBlind = 8
+	// soonRetry is how long ExitWhenEmpty waits for a job that has failed here. With the default backoff a job
 	// waits 8 seconds at most, so it has all of its deliveries.
 	soonRetry = 10 * time.Second
 )
 
 // awaitEmpty returns when no job is ready, running here, or soon tried again.
 func (w *worker) awaitEmpty(ctx context.Context) error {
-	ticker := time.NewTicker(emptyLook)
+	ticker := time.NewTicker(checkEvery)
 	defer ticker.Stop()
-	for looks, taken := 0, int64(0); ; {
+	for checks, taken := 0, int64(0); ; {
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
 			return nil
 		}
 		if n := w.taken.Load(); n != taken || w.running.Load()+w.unanswered.Load() > 0 {
-			looks, taken = 0, n
+			checks, taken = 0, n
 			continue
 		}
 		empty, told, err := w.empty(ctx)
@@ -45,10 +46,10 @@ func (w *worker) awaitEmpty(ctx context.Context) error {
 		case err != nil:
 			return err
 		case !empty:
-			looks = 0
+			checks = 0
 			continue
 		}
-		if looks++; looks == emptyLooksMute || told && looks == emptyLooks {
+		if checks++; checks == emptyChecksBlind || told && checks == emptyChecks {
 			return nil
 		}
 	}
@@ -56,9 +57,9 @@ func (w *worker) awaitEmpty(ctx context.Context) error {
 
 // empty reports whether no job is ready, as far as the brokers tell.
 func (w *worker) empty(ctx context.Context) (empty, told bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, w.app.timeout)
+	ctx, cancel := context.WithTimeout(ctx, w.admin.Timeout())
 	defer cancel()
-	partitions, err := admin.FindQueue(ctx, w.admin, w.queue)
+	partitions, err := admin.FindQueue(ctx, w.admin, w.Queue)
 	told = true
 	for _, p := range partitions {
 		if p.Ready == nil {
@@ -84,8 +85,8 @@ func (w *worker) retriesSoon(ctx context.Context) (bool, error) {
 		if !ok {
 			return false, nil
 		}
-		asking, cancel := context.WithTimeout(ctx, w.app.timeout)
-		at, waits, err := admin.DueAt(asking, w.admin, w.queue, job.partition, job.offset)
+		asking, cancel := context.WithTimeout(ctx, w.admin.Timeout())
+		at, waits, err := admin.DueAt(asking, w.admin, w.Queue, job.partition, job.offset)
 		cancel()
 		if err != nil || waits && time.Until(at) <= soonRetry {
 			w.mu.Lock()

@@ -28,18 +28,3 @@ func (a *app) confirmed(ctx context.Context, sure bool, question, nothing string
 	}
 	return errors.New(nothing)
 }
-
-// writeDeleted writes for each topic or group whether it was deleted.
-func writeDeleted[T any](a *app, results []T, of func(*T) (name, result string)) error {
-	for i := range results {
-		name, result := of(&results[i])
-		text := "deleted " + name
-		if result == "missing" {
-			text = name + " does not exist"
-		}
-		if err := a.say("%s", text); err != nil {
-			return err
-		}
-	}
-	return nil
-}

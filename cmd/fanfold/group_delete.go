@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,7 +11,6 @@ import (
 )
 
 func newGroupDelete(a *app) *cobra.Command {
-	var ifExists, yes, dryRun bool
 	cmd := &cobra.Command{
 		Use:     "delete NAME...",
 		Aliases: []string{"rm"},
@@ -30,67 +28,16 @@ To keep the offsets before: fanfold group reset-offsets NAME --export --all-topi
 		Args:              withUsage(cobra.MinimumNArgs(1)),
 		ValidArgsFunction: a.completeGroups(0),
 	}
-	cmd.Flags().BoolVar(&ifExists, "if-exists", false, "a group that does not exist is no failure")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "delete nothing, and show what would go")
-	isJSON := addOutput(cmd)
-	cmd.RunE = func(cmd *cobra.Command, names []string) error {
-		slices.Sort(names)
-		names = slices.Compact(names)
-		if dryRun {
-			return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
-				return a.showDoomedGroups(ctx, c, names, ifExists, isJSON())
-			})
-		}
-		if err := a.confirmed(cmd.Context(), yes, "Delete "+strings.Join(names, ", ")+" and what they have committed?", "nothing was deleted"); err != nil {
-			return err
-		}
-		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
-			return a.deleteGroups(ctx, c, names, ifExists, isJSON())
-		})
-	}
-	return cmd
-}
-
-func (a *app) deleteGroups(ctx context.Context, c *admin.Client, names []string, ifExists, asJSON bool) error {
-	results, failures, err := admin.DeleteGroups(ctx, c, names, ifExists)
-	if err != nil {
-		return err
-	}
-	if asJSON {
-		err = a.writeJSON(results)
-	} else {
-		err = writeDeleted(a, results, func(g *admin.DeletedGroup) (name, result string) { return g.Name, g.Result })
-	}
-	if err != nil {
-		return err
-	}
-	return a.report(failures)
-}
-
-func (a *app) showDoomedGroups(ctx context.Context, c *admin.Client, names []string, ifExists, asJSON bool) error {
-	doomed, failures, err := admin.DoomedGroups(ctx, c, names, ifExists)
-	if err != nil {
-		return err
-	}
-	if asJSON {
-		err = a.writeJSON(append([]admin.DeletedGroup{}, doomed...))
-	} else if len(doomed) > 0 {
-		t := a.newTable(table.Left("WOULD BE DELETED"), table.Right("COMMITTED OFFSETS"))
-		for _, d := range doomed {
-			t.Row(d.Name, *d.Offsets)
-		}
-		err = t.Write(a.stdout)
-	}
-	if err != nil {
-		return err
-	}
-	return a.report(failures)
+	return deleteByName[admin.DeletedGroup]{
+		noun: "group", contents: "what they have committed", delete: admin.DeleteGroups, preview: admin.PreviewDeleteGroups,
+		result:  func(g admin.DeletedGroup) (name, result string) { return g.Name, g.Result },
+		columns: []table.Column{table.Left("WOULD BE DELETED"), table.Right("COMMITTED OFFSETS")},
+		row:     func(g admin.DeletedGroup) []any { return []any{g.Name, *g.Offsets} },
+	}.addTo(a, cmd)
 }
 
 func newGroupDeleteOffsets(a *app) *cobra.Command {
 	var topics []string
-	var yes, dryRun bool
 	cmd := &cobra.Command{
 		Use:   "delete-offsets NAME --topic TOPIC[:PARTITIONS]...",
 		Short: "Delete what a group has committed for topics that it no longer reads",
@@ -109,10 +56,8 @@ latest record). To move offsets instead: fanfold group reset-offsets`,
 		ValidArgsFunction: a.completeGroups(1),
 	}
 	cmd.Flags().StringArrayVar(&topics, "topic", nil, "`TOPIC[:PARTITIONS]` to forget, such as orders or orders:0,2-5; repeat it for more")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "delete nothing, and show what would go")
 	_ = cmd.RegisterFlagCompletionFunc("topic", a.completeTopics(0))
-	isJSON := addOutput(cmd)
+	f := addDeleteFlags(cmd, "")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		specs, err := parseTopicSpecs("--topic", topics)
 		if err != nil {
@@ -121,11 +66,9 @@ latest record). To move offsets instead: fanfold group reset-offsets`,
 		if len(specs) == 0 {
 			return usagef("say which offsets to delete: --topic TOPIC or --topic TOPIC:PARTITIONS")
 		}
-		if err := a.confirmed(cmd.Context(), yes || dryRun, "Delete what "+args[0]+" has committed for "+strings.Join(topics, ", ")+"?", "nothing was deleted"); err != nil {
-			return err
-		}
-		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
-			return a.deleteOffsets(ctx, c, args[0], specs, dryRun, isJSON())
+		question := "Delete what " + args[0] + " has committed for " + strings.Join(topics, ", ") + "?"
+		return a.confirmDelete(cmd.Context(), f, question, func(ctx context.Context, c *admin.Client) error {
+			return a.deleteOffsets(ctx, c, args[0], specs, f.dryRun, f.isJSON())
 		})
 	}
 	return cmd

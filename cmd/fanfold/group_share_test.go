@@ -66,9 +66,9 @@ func TestShareGroup(t *testing.T) {
 	if p := g.Partitions; *p[0].Lag != 2 || *p[0].End != 4 || *p[1].Lag != 0 || g.Lag != 2 || p[0].LagMillis == nil || g.LagMillis == nil {
 		t.Errorf("%+v", g)
 	}
-	doomed := decode[[]admin.DeletedGroup](t, succeed(t, "", "group", "delete", "workers", "--dry-run", "-o", "json"))
-	if len(doomed) != 1 || doomed[0].Result != admin.WouldDelete || *doomed[0].Offsets != 2 {
-		t.Errorf("%+v", doomed)
+	affected := decode[[]admin.DeletedGroup](t, succeed(t, "", "group", "delete", "workers", "--dry-run", "-o", "json"))
+	if len(affected) != 1 || affected[0].Result != admin.WouldDelete || *affected[0].Offsets != 2 {
+		t.Errorf("%+v", affected)
 	}
 	names := decode[[]admin.ListedGroup](t, succeed(t, "", "group", "list", "-o", "json"))
 	if !slices.ContainsFunc(names, func(l admin.ListedGroup) bool { return l.Name == "workers" && l.Type == "share" }) {

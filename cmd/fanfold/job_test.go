@@ -116,7 +116,7 @@ func goSource(t *testing.T) (tree, batchBytes string) {
 }
 
 // produceTree sends a tree by the program's own verb, which must succeed.
-func (s *server) produceTree(t *testing.T, tree string, records int64, flags ...string) bool {
+func (s *server) produceTree(t *testing.T, tree string, count int64, flags ...string) bool {
 	var out, complaints bytes.Buffer
 	began := time.Now()
 	args := append([]string{"produce", "src", "--tree", tree, "--brokers", s.address, "-o", "json"}, flags...)
@@ -125,8 +125,8 @@ func (s *server) produceTree(t *testing.T, tree string, records int64, flags ...
 		return false
 	}
 	summary := decode[records.Summary](t, out.String())
-	if summary.Records != records || summary.Failed != 0 {
-		t.Errorf("%d records of %d were acknowledged, %d failed", summary.Records, records, summary.Failed)
+	if summary.Records != count || summary.Failed != 0 {
+		t.Errorf("%d records of %d were acknowledged, %d failed", summary.Records, count, summary.Failed)
 	}
 	t.Logf("%d records, %d bytes, %d files in %d ms", summary.Records, summary.Bytes, *summary.Files, time.Since(began).Milliseconds())
 	return !t.Failed()

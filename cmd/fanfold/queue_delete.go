@@ -12,7 +12,7 @@ import (
 )
 
 func newQueueDelete(a *app) *cobra.Command {
-	var topics, ifExists, yes, dryRun bool
+	var topics bool
 	cmd := &cobra.Command{
 		Use:     "delete NAME",
 		Aliases: []string{"rm"},
@@ -32,25 +32,19 @@ does not ask: it deletes at once. --dry-run deletes nothing and shows what would
 	}
 	queue := addQueueGroup(a, cmd)
 	cmd.Flags().BoolVar(&topics, "topics", false, "delete the topic and its dead letters too")
-	cmd.Flags().BoolVar(&ifExists, "if-exists", false, "a queue that does not exist is no failure")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "delete nothing, and show what would go")
-	isJSON := addOutput(cmd)
+	f := addDeleteFlags(cmd, "queue")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q := queue(args[0])
 		question := fmt.Sprintf("Delete group %s and what it knows of each job?", q.Group)
 		if topics {
 			question = fmt.Sprintf("Delete group %s, topic %s with all its records, and its dead letters?", q.Group, q.Topic)
 		}
-		if err := a.confirmed(cmd.Context(), yes || dryRun, question, "nothing was deleted"); err != nil {
-			return err
-		}
-		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
-			deleted, err := admin.DeleteQueue(ctx, c, q, admin.QueueDeletion{Topics: topics, IfExists: ifExists, DryRun: dryRun})
+		return a.confirmDelete(cmd.Context(), f, question, func(ctx context.Context, c *admin.Client) error {
+			deleted, err := admin.DeleteQueue(ctx, c, q, admin.QueueDeletion{Topics: topics, IfExists: f.ifExists, DryRun: f.dryRun})
 			if err != nil {
 				return err
 			}
-			return a.writeDeletedQueue(deleted, isJSON())
+			return a.writeDeletedQueue(deleted, f.isJSON())
 		})
 	}
 	return cmd

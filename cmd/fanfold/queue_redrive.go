@@ -41,13 +41,13 @@ to 100 jobs of the last moment are held back for that long.`,
 		ValidArgsFunction: a.completeQueues,
 	}
 	queue := addQueueGroup(a, cmd)
-	cmd.Flags().StringVar(&r.Reason, "reason", "", "keep letters whose reason holds this `text`")
-	cmd.Flags().StringVar(&key, "key", "", "keep letters with this `key`")
+	cmd.Flags().StringVar(&r.Reason, "reason", "", "keep dead letters whose reason holds this `text`")
+	cmd.Flags().StringVar(&key, "key", "", "keep dead letters with this `key`")
 	cmd.Flags().IntVarP(&r.Most, "count", "n", 0, "`number` of jobs at most (default: all)")
 	cmd.Flags().Float64Var(&r.Rate, "rate", 0, "`number` of jobs a second (default: as fast as it goes)")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().BoolVar(&r.DryRun, "dry-run", false, "change nothing, and show how many jobs would come again")
-	cmd.Flags().BoolVar(&r.Republish, "republish", false, "publish jobs anew that only their letters have, for all groups of the topic")
+	cmd.Flags().BoolVar(&r.Republish, "republish", false, "publish jobs anew that only their dead letters have, for all groups of the topic")
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if r.Queue = queue(args[0]); cmd.Flags().Changed("key") {
@@ -90,7 +90,7 @@ func (a *app) redrive(ctx context.Context, c *admin.Client, r *admin.Redrive, as
 		text += " and more"
 	}
 	if result.Gone > 0 {
-		text += fmt.Sprintf("; of %s the topic does not have the record any more: the letters stay in %s. To publish their copies as new jobs, for all groups of the topic, add --republish", units.FormatCount(int64(result.Gone)), result.DeadTopic)
+		text += fmt.Sprintf("; of %s the topic does not have the record any more: the dead letters stay in %s. To publish their copies as new jobs, for all groups of the topic, add --republish", units.FormatCount(int64(result.Gone)), result.DeadTopic)
 	}
 	return cmp.Or(a.say("%s", text), err)
 }

@@ -40,7 +40,7 @@ func TestQueueRedrive(t *testing.T) {
 	}
 	want(t, work("true"), "2 jobs in", "2 done")
 
-	// As a redrive leaves it that was killed before its letter was finished with: no worker
+	// As a redrive leaves it that was killed before its dead letter was finished with: no worker
 	// gets the job before the next redrive.
 	a := newTestApp(t, nil, &output{}, &output{})
 	a.brokers, a.timeout = []string{s.address}, readyWithin
@@ -50,7 +50,7 @@ func TestQueueRedrive(t *testing.T) {
 	}
 	defer c.Close()
 	hold := func(partition *kmsg.Tags, last int64) { queuewire.BringBackLater(partition, last, time.Minute) }
-	if failures, err := admin.SteerQueue(t.Context(), c, admin.Queue{Topic: "q", Group: "q"}, []admin.OffsetSpan{{Partition: 0, First: 0, Last: 0}}, hold); err != nil || len(failures) > 0 {
+	if failures, err := admin.ChangeRecords(t.Context(), c, admin.Queue{Topic: "q", Group: "q"}, []admin.OffsetSpan{{Partition: 0, First: 0, Last: 0}}, hold); err != nil || len(failures) > 0 {
 		t.Fatal(err, failures)
 	}
 	want(t, work("true"), "0 jobs")
@@ -75,7 +75,7 @@ func TestQueueRedrive(t *testing.T) {
 	}
 	want(t, succeed(t, "", "queue", "redrive", "q"), "redriven: 0 jobs; of 1 the topic does not have the record any more")
 	if states, _ := peek(t, "q"); states != "dead:lost" {
-		t.Errorf("a letter without its record: %s", states)
+		t.Errorf("a dead letter without its record: %s", states)
 	}
 	want(t, succeed(t, "", "queue", "redrive", "q", "--republish"), "redriven: 1 job\n")
 	if states, records := peek(t, "q"); states != "ready:lost" || len(records[0].Headers) != 0 || records[0].Deliveries != 0 {
@@ -129,21 +129,21 @@ func TestRedriveEnds(t *testing.T) {
 	}
 	defer c.Close()
 	const jobs = 1000 // as many as a redrive reads at a time
-	addLetters := func(count int) {
-		var letters []*kgo.Record
+	addDeadLetters := func(count int) {
+		var deadLetters []*kgo.Record
 		for range count {
 			r := &kgo.Record{Topic: "dlq.q", Value: []byte("job")}
 			for name, value := range map[string]string{queuewire.DeadTopic: "q", queuewire.DeadGroup: "q", queuewire.DeadPartition: "0", queuewire.DeadOffset: "0", queuewire.DeadTopicID: "other"} {
 				r.Headers = append(r.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
 			}
-			letters = append(letters, r)
+			deadLetters = append(deadLetters, r)
 		}
-		if err := c.ProduceSync(t.Context(), letters...).FirstErr(); err != nil {
+		if err := c.ProduceSync(t.Context(), deadLetters...).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	addLetters(jobs)
-	r := admin.Redrive{Queue: admin.Queue{Topic: "q", Group: "q"}, Republish: true, Done: func(int) { addLetters(1) }}
+	addDeadLetters(jobs)
+	r := admin.Redrive{Queue: admin.Queue{Topic: "q", Group: "q"}, Republish: true, Done: func(int) { addDeadLetters(1) }}
 	if result, err := r.Run(t.Context(), c); err != nil || result.Jobs != jobs || !result.Complete {
 		t.Errorf("%+v, %v", result, err)
 	}

@@ -44,9 +44,9 @@ func DeleteGroups(ctx context.Context, c *Client, names []string, ifExists bool)
 	return results, failures, nil
 }
 
-// DoomedGroups returns the groups that a deletion would remove. A group with members is
+// PreviewDeleteGroups returns the groups that a deletion would remove. A group with members is
 // refused, as it would be by the deletion.
-func DoomedGroups(ctx context.Context, c *Client, names []string, ifExists bool) (doomed []DeletedGroup, failures Failures, err error) {
+func PreviewDeleteGroups(ctx context.Context, c *Client, names []string, ifExists bool) (affected []DeletedGroup, failures Failures, err error) {
 	groups, failed := findGroups(ctx, c, names)
 	for _, name := range names {
 		var none *NoSuchGroupError
@@ -68,9 +68,9 @@ func DoomedGroups(ctx context.Context, c *Client, names []string, ifExists bool)
 		if err != nil {
 			return nil, failures, err
 		}
-		doomed = append(doomed, DeletedGroup{Name: name, Result: WouldDelete, Offsets: &offsets})
+		affected = append(affected, DeletedGroup{Name: name, Result: WouldDelete, Offsets: &offsets})
 	}
-	return doomed, failures, nil
+	return affected, failures, nil
 }
 
 // countOffsets returns for how many partitions a group has committed an offset.
@@ -97,13 +97,13 @@ func DeleteOffsets(ctx context.Context, c *Client, group string, specs []TopicSp
 	if err != nil {
 		return nil, nil, err
 	}
-	doomed, err := matchCommitted(ctx, c, group, committed, specs)
+	affected, err := matchCommitted(ctx, c, group, committed, specs)
 	if err != nil {
 		return nil, nil, err
 	}
 	var set kadm.TopicsSet
 	results := []DeletedOffset{}
-	for _, p := range doomed {
+	for _, p := range affected {
 		set.Add(p.Topic, p.Partition)
 		results = append(results, DeletedOffset{p.Topic, p.Partition, committed[p].At})
 	}

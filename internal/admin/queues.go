@@ -324,12 +324,12 @@ func (s *QueueState) unfinished() int64 {
 // countDead counts the dead letters that nobody has finished with: their topic is a queue of
 // its own. Where it is none, all of its records count.
 func (s *QueueState) countDead(ctx context.Context, c *Client) error {
-	letters := Queue{s.DeadTopic, s.DeadTopic}
-	found, err := LookAtGroups(ctx, c, letters.Group)
+	deadLetters := Queue{s.DeadTopic, s.DeadTopic}
+	found, err := LookAtGroups(ctx, c, deadLetters.Group)
 	if err != nil {
 		return err
 	}
-	dead := QueueState{Partitions: found[letters]}
+	dead := QueueState{Partitions: found[deadLetters]}
 	if dead.sum(); dead.Ready != nil {
 		left := dead.unfinished()
 		s.Dead = &left

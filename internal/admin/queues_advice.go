@@ -27,7 +27,7 @@ func (s *QueueState) advise(now time.Time) {
 	}
 	s.adviseOnWaiting()
 	s.adviseOnDeadLetters()
-	if own := s.configs.find(configSpare); own != nil && own.MaybeValue() != "true" {
+	if own := s.configs.find(configKeep); own != nil && own.MaybeValue() != "true" {
 		s.add("the retention or compaction of the topic removes records that nobody has worked on yet; keep them with: fanfold queue create %s", q.Args())
 	}
 	if first, most := s.configs.number(configBackoff), s.configs.number(configMaxBackoff); first > most {

@@ -21,7 +21,7 @@ const (
 	ConfigDeliveries = "share.delivery.count.limit"
 	configDeadTopic  = "errors.deadletterqueue.topic.name"
 	configPaused     = "fanfold.paused"
-	configSpare      = "fanfold.retention.spare"
+	configKeep       = "fanfold.retention.spare"
 	configBackoff    = "fanfold.retry.backoff.ms"
 	configMaxBackoff = "fanfold.retry.backoff.max.ms"
 	configOrder      = "fanfold.delivery.order"

@@ -19,10 +19,11 @@ import (
 // Several queues can have one dead-letter topic, as the groups of a topic do by default. Only the
 // headers of a dead letter say whose it is.
 
-// letter is a dead letter.
-type letter struct {
+// deadLetter is a record of a dead-letter topic, with what its headers say about the job that
+// was given up.
+type deadLetter struct {
 	record     *kgo.Record
-	state      queuewire.State // of the letter itself, in the queue of dead letters
+	state      queuewire.State // of the dead letter itself, in the queue of dead letters
 	topic      string          // of the record that is dead
 	partition  int32
 	offset     int64
@@ -34,8 +35,8 @@ type letter struct {
 	noCopy             string // why the record could not be copied
 }
 
-// letterOf reads where a dead letter is from; ok is false where it is none of the queue's.
-func letterOf(r *kgo.Record, q Queue) (l letter, ok bool) {
+// deadLetterOf reads where a dead letter is from; ok is false where it is none of the queue's.
+func deadLetterOf(r *kgo.Record, q Queue) (l deadLetter, ok bool) {
 	header := map[string]string{}
 	for _, h := range r.Headers {
 		header[h.Key] = string(h.Value)
@@ -49,7 +50,7 @@ func letterOf(r *kgo.Record, q Queue) (l letter, ok bool) {
 	}
 	offset, err := strconv.ParseInt(header[queuewire.DeadOffset], 10, 64)
 	deliveries, _ := strconv.ParseInt(header[queuewire.DeadDeliveries], 10, 16) // 0: not known
-	return letter{
+	return deadLetter{
 		record: r, topic: q.Topic, partition: int32(partition), offset: offset,
 		deliveries: int16(deliveries), reason: header[queuewire.DeadMessage],
 		topicID: header[queuewire.DeadTopicID], timestamp: header[queuewire.DeadTimestamp], noCopy: header[queuewire.DeadNoCopy],
@@ -57,12 +58,12 @@ func letterOf(r *kgo.Record, q Queue) (l letter, ok bool) {
 }
 
 // span is where the dead letter itself is.
-func (l *letter) span() OffsetSpan {
+func (l *deadLetter) span() OffsetSpan {
 	return OffsetSpan{l.record.Partition, l.record.Offset, l.record.Offset}
 }
 
-// queued is the record that is dead, as its letter tells of it.
-func (l *letter) queued() QueuedRecord {
+// queued returns the job as its dead letter describes it.
+func (l *deadLetter) queued() QueuedRecord {
 	out := QueuedRecord{
 		State: DeadState, Deliveries: l.deliveries, Reason: l.reason, Record: RecordOf(l.record),
 		DeadTopic: l.record.Topic, DeadPart: &l.record.Partition, DeadOffset: &l.record.Offset,
@@ -70,21 +71,21 @@ func (l *letter) queued() QueuedRecord {
 	if l.noCopy != "" {
 		out.Reason = fmt.Sprintf("no copy (%s): %s", l.noCopy, l.reason)
 	}
-	out.Headers = slices.DeleteFunc(out.Headers, func(h Header) bool { return isLetterHeader(h.Key) })
+	out.Headers = slices.DeleteFunc(out.Headers, func(h Header) bool { return isDeadLetterHeader(h.Key) })
 	out.Topic, out.Partition, out.Offset = l.topic, l.partition, l.offset
 	return out
 }
 
-func isLetterHeader(name string) bool { return strings.HasPrefix(name, queuewire.DeadPrefix) }
+func isDeadLetterHeader(name string) bool { return strings.HasPrefix(name, queuewire.DeadPrefix) }
 
 // ownHeaders returns the headers of a record without those that dead letters get.
 func ownHeaders(r *kgo.Record) []kgo.RecordHeader {
-	return slices.DeleteFunc(slices.Clone(r.Headers), func(h kgo.RecordHeader) bool { return isLetterHeader(h.Key) })
+	return slices.DeleteFunc(slices.Clone(r.Headers), func(h kgo.RecordHeader) bool { return isDeadLetterHeader(h.Key) })
 }
 
 // isOf reports whether the record that is now at the dead letter's offset is the one that was given
 // up. It may be another one, if the topic was created again or restored.
-func (l *letter) isOf(r *kgo.Record) bool {
+func (l *deadLetter) isOf(r *kgo.Record) bool {
 	headers := ownHeaders(l.record)
 	copied := l.record.Key != nil || l.record.Value != nil || len(headers) > 0
 	sameHeader := func(x, y kgo.RecordHeader) bool { return x.Key == y.Key && bytes.Equal(x.Value, y.Value) }
@@ -97,14 +98,14 @@ func (l *letter) isOf(r *kgo.Record) bool {
 	return copied || !r.Timestamp.After(l.record.Timestamp)
 }
 
-// splitLetters returns the dead letters whose records the queue's topic still has, and the others.
-func splitLetters(ctx context.Context, c *Client, q Queue, letters []letter) (present, lost []letter, err error) {
+// splitDeadLetters returns the dead letters whose records the queue's topic still has, and the others.
+func splitDeadLetters(ctx context.Context, c *Client, q Queue, deadLetters []deadLetter) (present, lost []deadLetter, err error) {
 	topic, err := topicDetail(ctx, c, q.Topic)
 	if err != nil {
 		return nil, nil, err
 	}
 	var reader partitionReader
-	for _, l := range letters {
+	for _, l := range deadLetters {
 		_, there := topic.Partitions[l.partition]
 		there = there && (l.topicID == "" || l.topicID == queuewire.TopicIDText(topic.ID))
 		if there && l.noCopy == "" { // a record that could not be decoded cannot be compared
@@ -129,18 +130,18 @@ func splitLetters(ctx context.Context, c *Client, q Queue, letters []letter) (pr
 	return present, lost, nil
 }
 
-// readLetters reads the dead letters of a queue that nobody has finished with: the first of
-// each partition that keep keeps, at most so many.
-func readLetters(ctx context.Context, c *Client, q Queue, most int, keep func(*letter) bool) ([]letter, error) {
+// readDeadLetters reads the dead letters of a queue that nobody has finished with: of each
+// partition the first ones for which keep returns true, at most so many.
+func readDeadLetters(ctx context.Context, c *Client, q Queue, most int, keep func(*deadLetter) bool) ([]deadLetter, error) {
 	configs, err := groupConfigs(ctx, c, q.Group)
 	name := configs[q.Group].value(configDeadTopic)
 	if err != nil || name == "" {
 		return nil, err
 	}
-	var all []letter
+	var all []deadLetter
 	found := map[int32]int{}
 	err = eachDeadRecord(ctx, c, name, func(r *kgo.Record, state queuewire.State) (goOn bool) {
-		l, ok := letterOf(r, q)
+		l, ok := deadLetterOf(r, q)
 		if l.state = state; ok && keep(&l) {
 			all = append(all, l)
 			found[r.Partition]++
@@ -157,12 +158,12 @@ func eachDeadRecord(ctx context.Context, c *Client, name string, got func(*kgo.R
 	if err != nil {
 		return err
 	}
-	letters := Queue{name, name}
-	found, err := LookAtGroups(ctx, c, letters.Group)
+	deadLetters := Queue{name, name}
+	found, err := LookAtGroups(ctx, c, deadLetters.Group)
 	if err != nil {
 		return err
 	}
-	partitions := found[letters]
+	partitions := found[deadLetters]
 	if len(partitions) == 0 { // where nobody notes what is finished, nothing is
 		if partitions, err = wholeTopic(ctx, c, topic); err != nil {
 			return err
@@ -170,7 +171,7 @@ func eachDeadRecord(ctx context.Context, c *Client, name string, got func(*kgo.R
 	}
 	for _, p := range partitions {
 		reader, goOn := partitionReader{c: c, topic: topic, partition: p.Partition}, true
-		err := eachRun(ctx, c, letters, p, func(run queuewire.Run) (bool, error) {
+		err := eachRun(ctx, c, deadLetters, p, func(run queuewire.Run) (bool, error) {
 			err := reader.read(ctx, run.First, run.Last, func(r *kgo.Record) bool {
 				goOn = got(r, run.State)
 				return goOn
@@ -203,8 +204,8 @@ func wholeTopic(ctx context.Context, c *Client, topic kadm.TopicDetail) ([]Queue
 
 // How much of a dead-letter topic is read to count the dead letters of one queue.
 const (
-	countedLetters = 100_000
-	countedBytes   = 64 << 20
+	countedDeadLetters = 100_000
+	countedBytes       = 64 << 20
 )
 
 // countOwnDead turns the number of all dead letters in the topic into that of the queue's own. Those
@@ -212,13 +213,13 @@ const (
 func (s *QueueState) countOwnDead(ctx context.Context, c *Client) {
 	var read, own, size int64
 	err := eachDeadRecord(ctx, c, s.DeadTopic, func(r *kgo.Record, _ queuewire.State) (goOn bool) {
-		if _, ok := letterOf(r, Queue{s.Topic, s.Group}); ok {
+		if _, ok := deadLetterOf(r, Queue{s.Topic, s.Group}); ok {
 			own++
 		}
 		read, size = read+1, size+int64(len(r.Key)+len(r.Value))
-		return read < countedLetters && size < countedBytes
+		return read < countedDeadLetters && size < countedBytes
 	})
-	if err != nil || read >= countedLetters || size >= countedBytes {
+	if err != nil || read >= countedDeadLetters || size >= countedBytes {
 		s.deadUnread = max(0, *s.Dead-read)
 	}
 	*s.Dead = own + s.deadUnread
@@ -227,14 +228,14 @@ func (s *QueueState) countOwnDead(ctx context.Context, c *Client) {
 // PurgeDeadLetters gives up the dead letters of one queue. Those of other queues in the same topic
 // stay, and so do those that somebody works on.
 func PurgeDeadLetters(ctx context.Context, c *Client, q Queue, dryRun bool) (*PurgedQueue, error) {
-	letters, err := deadQueue(ctx, c, q)
+	deadLetters, err := deadQueue(ctx, c, q)
 	if err != nil {
 		return nil, err
 	}
 	purged := &PurgedQueue{Topic: q.Topic, Group: q.Group, Result: "purged"}
 	var spans []OffsetSpan
-	err = eachDeadRecord(ctx, c, letters.Topic, func(r *kgo.Record, state queuewire.State) (goOn bool) {
-		l, ok := letterOf(r, q)
+	err = eachDeadRecord(ctx, c, deadLetters.Topic, func(r *kgo.Record, state queuewire.State) (goOn bool) {
+		l, ok := deadLetterOf(r, q)
 		switch last := len(spans) - 1; {
 		case !ok:
 			return true
@@ -257,7 +258,7 @@ func PurgeDeadLetters(ctx context.Context, c *Client, q Queue, dryRun bool) (*Pu
 		return purged, nil
 	}
 	for step := range slices.Chunk(spans, redriveStep) {
-		if failures, err := SteerQueue(ctx, c, letters, step, queuewire.GiveUp); err != nil || len(failures) > 0 {
+		if failures, err := ChangeRecords(ctx, c, deadLetters, step, queuewire.GiveUp); err != nil || len(failures) > 0 {
 			return nil, errors.Join(err, errors.Join(failures...))
 		}
 	}

@@ -17,22 +17,22 @@ func TestDeadLetterKnowsItsRecord(t *testing.T) {
 		return r
 	}
 	for name, c := range map[string]struct {
-		letter letter
-		now    *kgo.Record
-		want   bool
+		deadLetter deadLetter
+		now        *kgo.Record
+		want       bool
 	}{
-		"the same":                  {letter{record: record("a", 9), topicID: "x", timestamp: "5"}, record("a", 5), true},
-		"restored, another value":   {letter{record: record("a", 9), topicID: "x", timestamp: "5"}, record("b", 5), false},
-		"restored, the same value":  {letter{record: record("a", 9), topicID: "x", timestamp: "5"}, record("a", 7), false},
-		"no copy":                   {letter{record: record("", 9), topicID: "x", timestamp: "5"}, record("a", 5), true},
-		"no copy, restored":         {letter{record: record("", 9), topicID: "x", timestamp: "5"}, record("a", 7), false},
-		"its record was gone":       {letter{record: record("", 9), topicID: "x"}, record("a", 5), false},
-		"earlier release":           {letter{record: record("a", 9)}, record("a", 5), true},
-		"earlier release, another":  {letter{record: record("a", 9)}, record("b", 5), false},
-		"earlier release, no copy":  {letter{record: record("", 9)}, record("a", 5), true},
-		"earlier release, too late": {letter{record: record("", 9)}, record("a", 10), false},
+		"the same":                  {deadLetter{record: record("a", 9), topicID: "x", timestamp: "5"}, record("a", 5), true},
+		"restored, another value":   {deadLetter{record: record("a", 9), topicID: "x", timestamp: "5"}, record("b", 5), false},
+		"restored, the same value":  {deadLetter{record: record("a", 9), topicID: "x", timestamp: "5"}, record("a", 7), false},
+		"no copy":                   {deadLetter{record: record("", 9), topicID: "x", timestamp: "5"}, record("a", 5), true},
+		"no copy, restored":         {deadLetter{record: record("", 9), topicID: "x", timestamp: "5"}, record("a", 7), false},
+		"its record was gone":       {deadLetter{record: record("", 9), topicID: "x"}, record("a", 5), false},
+		"earlier release":           {deadLetter{record: record("a", 9)}, record("a", 5), true},
+		"earlier release, another":  {deadLetter{record: record("a", 9)}, record("b", 5), false},
+		"earlier release, no copy":  {deadLetter{record: record("", 9)}, record("a", 5), true},
+		"earlier release, too late": {deadLetter{record: record("", 9)}, record("a", 10), false},
 	} {
-		if got := c.letter.isOf(c.now); got != c.want {
+		if got := c.deadLetter.isOf(c.now); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

@@ -60,7 +60,7 @@ func DeleteQueue(ctx context.Context, c *Client, q Queue, how QueueDeletion) (*D
 		}
 	}
 	// What would refuse the deletion does so before anything is gone.
-	if _, failures, err := DoomedGroups(ctx, c, groups, true); err != nil || len(failures) > 0 {
+	if _, failures, err := PreviewDeleteGroups(ctx, c, groups, true); err != nil || len(failures) > 0 {
 		return nil, cmp.Or(err, errors.Join(failures...))
 	}
 	if !how.DryRun {
@@ -80,8 +80,8 @@ func DeleteQueue(ctx context.Context, c *Client, q Queue, how QueueDeletion) (*D
 		d.Kept = topics
 		return d, nil
 	case how.DryRun:
-		doomed, failures, err := DoomedTopics(ctx, c, topics, true)
-		d.Topics = append(d.Topics, doomed...)
+		affected, failures, err := PreviewDeleteTopics(ctx, c, topics, true)
+		d.Topics = append(d.Topics, affected...)
 		return d, cmp.Or(err, errors.Join(failures...))
 	}
 	deleted, failures, err := DeleteTopics(ctx, c, topics, true)
@@ -97,8 +97,8 @@ func onlyGroupOf(ctx context.Context, c *Client, q Queue, topics []string) error
 	}
 	for i := range queues {
 		for _, topic := range topics {
-			ofLetters := topic != q.Topic && queues[i].Group == topic
-			if queues[i].Topic == topic && queues[i].Group != q.Group && !ofLetters {
+			ofDeadLetters := topic != q.Topic && queues[i].Group == topic
+			if queues[i].Topic == topic && queues[i].Group != q.Group && !ofDeadLetters {
 				return fmt.Errorf("share group %q works on topic %s too, so that --topics would take its jobs; nothing was deleted", queues[i].Group, topic)
 			}
 			if other := (Queue{queues[i].Topic, queues[i].Group}); other != q && queues[i].configs.value(configDeadTopic) == topic {

@@ -56,11 +56,11 @@ func PeekRecords(ctx context.Context, c *Client, q Queue, states []string, most 
 		records = append(records, found...)
 	}
 	if slices.Contains(states, DeadState) {
-		letters, err := readLetters(ctx, c, q, most, func(*letter) bool { return true })
+		deadLetters, err := readDeadLetters(ctx, c, q, most, func(*deadLetter) bool { return true })
 		if err != nil {
 			return nil, err
 		}
-		for _, l := range letters {
+		for _, l := range deadLetters {
 			records = append(records, l.queued())
 		}
 	}

@@ -40,16 +40,16 @@ type RedrivenQueue struct {
 	DeadTopic string `json:"dead_letter_topic"`
 	Result    string `json:"result"`   // redriven, or would be redriven
 	Jobs      int    `json:"jobs"`     // that were, or would be
-	Gone      int    `json:"gone"`     // whose records the topic does not have any more: their letters stay
+	Gone      int    `json:"gone"`     // whose records the topic does not have any more: their dead letters stay
 	Complete  bool   `json:"complete"` // false: there may be more
 }
 
 const (
-	// lettersAtOnce is how many letters are read at a time.
-	lettersAtOnce = 1000
+	// deadLettersAtOnce is how many dead letters are read at a time.
+	deadLettersAtOnce = 1000
 	// redriveStep is how many go back with one request.
 	redriveStep = 100
-	// redriveHold is how long jobs are held back until their letters are finished with.
+	// redriveHold is how long jobs are held back until their dead letters are removed.
 	redriveHold = 10 * time.Minute
 )
 
@@ -57,29 +57,29 @@ const (
 // not get them again. Dead letters that are written meanwhile stay, since they may be of the same
 // jobs. The comment of bringBack says what is left after a crash.
 func (r *Redrive) Run(ctx context.Context, c *Client) (*RedrivenQueue, error) {
-	letters, err := deadQueue(ctx, c, r.Queue)
+	deadLetters, err := deadQueue(ctx, c, r.Queue)
 	if err != nil {
 		return nil, err
 	}
-	result := &RedrivenQueue{Topic: r.Queue.Topic, Group: r.Queue.Group, DeadTopic: letters.Topic, Result: "redriven"}
-	ends, err := c.Admin.ListEndOffsets(ctx, letters.Topic)
+	result := &RedrivenQueue{Topic: r.Queue.Topic, Group: r.Queue.Group, DeadTopic: deadLetters.Topic, Result: "redriven"}
+	ends, err := c.Admin.ListEndOffsets(ctx, deadLetters.Topic)
 	if err == nil {
 		err = ends.Error()
 	}
 	if err != nil {
-		return nil, c.Explain(ctx, "list offsets of "+letters.Topic, err)
+		return nil, c.Explain(ctx, "list offsets of "+deadLetters.Topic, err)
 	}
-	seen := map[OffsetSpan]bool{} // whatever becomes of a letter, it goes back once
-	wanted := func(l *letter) bool {
-		end := offsetOf(ends, letters.Topic, l.record.Partition)
+	seen := map[OffsetSpan]bool{} // whatever becomes of a dead letter, it goes back once
+	wanted := func(l *deadLetter) bool {
+		end := offsetOf(ends, deadLetters.Topic, l.record.Partition)
 		return end != nil && l.record.Offset < *end && r.wants(l) && !seen[l.span()]
 	}
 	for !result.Complete && (r.Most == 0 || result.Jobs < r.Most) {
-		most := lettersAtOnce
+		most := deadLettersAtOnce
 		if r.Most > 0 {
 			most = min(most, r.Most-result.Jobs)
 		}
-		found, err := readLetters(ctx, c, r.Queue, most, wanted)
+		found, err := readDeadLetters(ctx, c, r.Queue, most, wanted)
 		if err != nil {
 			return result, err
 		}
@@ -90,7 +90,7 @@ func (r *Redrive) Run(ctx context.Context, c *Client) (*RedrivenQueue, error) {
 		}
 		for step := range slices.Chunk(found, r.step()) {
 			began := time.Now()
-			back, gone, err := r.bringBack(ctx, c, letters, step)
+			back, gone, err := r.bringBack(ctx, c, deadLetters, step)
 			result.Jobs, result.Gone = result.Jobs+back, result.Gone+gone
 			if err != nil {
 				return result, err
@@ -108,8 +108,8 @@ func (r *Redrive) Run(ctx context.Context, c *Client) (*RedrivenQueue, error) {
 }
 
 // count says in result what a redrive would do with dead letters.
-func (r *Redrive) count(ctx context.Context, c *Client, letters []letter, result *RedrivenQueue) error {
-	present, lost, err := splitLetters(ctx, c, r.Queue, letters)
+func (r *Redrive) count(ctx context.Context, c *Client, deadLetters []deadLetter, result *RedrivenQueue) error {
+	present, lost, err := splitDeadLetters(ctx, c, r.Queue, deadLetters)
 	result.Result, result.Jobs = "would be redriven", len(present)
 	for i := range lost {
 		if r.Republish && lost[i].copied() != nil {
@@ -121,12 +121,12 @@ func (r *Redrive) count(ctx context.Context, c *Client, letters []letter, result
 	return err
 }
 
-// wants tells whether a letter goes back. One that somebody works on is theirs.
-func (r *Redrive) wants(l *letter) bool {
+// wants tells whether a dead letter goes back. One that somebody works on is theirs.
+func (r *Redrive) wants(l *deadLetter) bool {
 	return l.state != queuewire.Locked && strings.Contains(strings.ToLower(l.reason), strings.ToLower(r.Reason)) && (r.Key == nil || l.record.Key != nil && string(l.record.Key) == *r.Key)
 }
 
-// step is how many letters go back at a time, so that a second has several steps.
+// step is how many dead letters go back at a time, so that a second has several steps.
 func (r *Redrive) step() int {
 	if r.Rate == 0 {
 		return redriveStep
@@ -135,33 +135,33 @@ func (r *Redrive) step() int {
 }
 
 // wait keeps the rate.
-func (r *Redrive) wait(ctx context.Context, began time.Time, letters int) error {
+func (r *Redrive) wait(ctx context.Context, began time.Time, count int) error {
 	if r.Rate == 0 {
 		return ctx.Err()
 	}
-	if !wait.For(ctx, time.Until(began.Add(time.Duration(float64(letters)/r.Rate*float64(time.Second))))) {
+	if !wait.For(ctx, time.Until(began.Add(time.Duration(float64(count)/r.Rate*float64(time.Second))))) {
 		return ErrInterrupted
 	}
 	return nil
 }
 
-// bringBack brings the records of letters back to their queue in three steps, each of which
+// bringBack brings the records of dead letters back to their queue in three steps, each of which
 // is stored:
 //
 //  1. the records are in the queue again, but held back for redriveHold;
-//  2. the letters are finished with;
+//  2. the dead letters are removed from their queue;
 //  3. the records are ready.
 //
-// After a crash the next redrive finds the letters with which nobody has finished, and does
+// After a crash the next redrive finds the dead letters that were not removed, and does
 // the steps again. No worker had their records in the meantime, so none is done twice, if
 // that is within redriveHold. Without another redrive the records are ready after that time.
 //
-// Letters whose records the topic does not have any more stay, also if it has another record at
-// their offset. A step is not interrupted.
-func (r *Redrive) bringBack(ctx context.Context, c *Client, letters Queue, step []letter) (back, gone int, err error) {
+// A dead letter stays if the topic does not have its record any more, also if it has another
+// record at that offset. A step is not interrupted.
+func (r *Redrive) bringBack(ctx context.Context, c *Client, deadLetters Queue, step []deadLetter) (back, gone int, err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*c.Timeout())
 	defer cancel()
-	step, lost, err := splitLetters(ctx, c, r.Queue, step)
+	step, lost, err := splitDeadLetters(ctx, c, r.Queue, step)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -172,7 +172,7 @@ func (r *Redrive) bringBack(ctx context.Context, c *Client, letters Queue, step 
 	var failures Failures
 	if len(spans) > 0 {
 		hold := func(partition *kmsg.Tags, last int64) { queuewire.BringBackLater(partition, last, redriveHold) }
-		if failures, err = SteerQueue(ctx, c, r.Queue, spans, hold); err != nil {
+		if failures, err = ChangeRecords(ctx, c, r.Queue, spans, hold); err != nil {
 			return 0, 0, err
 		}
 	}
@@ -196,36 +196,37 @@ func (r *Redrive) bringBack(ctx context.Context, c *Client, letters Queue, step 
 	}
 	gone = len(lost)
 	if r.Republish && len(lost) > 0 {
-		n, failed := republish(ctx, c, letters, lost)
+		n, failed := republish(ctx, c, deadLetters, lost)
 		back, gone, err = n, gone-n, cmp.Or(err, failed)
 	}
 	if len(finished) == 0 {
 		return back, gone, err
 	}
-	if failures, steerErr := SteerQueue(ctx, c, letters, finished, queuewire.GiveUp); steerErr != nil || len(failures) > 0 {
-		return back, gone, fmt.Errorf("%s held back for %s, because it is not known whether their letters are finished with; run this again before: %w",
-			units.Plural(int64(len(ready)), "job"), units.FormatMillis(redriveHold.Milliseconds()), cmp.Or(steerErr, errors.Join(failures...)))
+	if failures, changeErr := ChangeRecords(ctx, c, deadLetters, finished, queuewire.GiveUp); changeErr != nil || len(failures) > 0 {
+		return back, gone, fmt.Errorf("%s held back for %s, because it is not known whether their dead letters are finished with; run this again before: %w",
+			units.Plural(int64(len(ready)), "job"), units.FormatMillis(redriveHold.Milliseconds()), cmp.Or(changeErr, errors.Join(failures...)))
 	}
-	failures, steerErr := SteerQueue(ctx, c, r.Queue, ready, queuewire.BringBack)
+	failures, changeErr := ChangeRecords(ctx, c, r.Queue, ready, queuewire.BringBack)
 	var again []OffsetSpan // dead letters whose records retention has removed at the last moment
 	for _, f := range failures {
 		var span *spanError
 		if errors.As(f, &span) && errors.Is(f, kerr.OffsetOutOfRange) {
 			again = append(again, finished[slices.Index(ready, span.span)])
 		} else {
-			steerErr = cmp.Or(steerErr, f)
+			changeErr = cmp.Or(changeErr, f)
 		}
 	}
 	if len(again) > 0 {
-		failures, failed := SteerQueue(ctx, c, letters, again, queuewire.BringBack)
-		steerErr = cmp.Or(steerErr, failed, errors.Join(failures...))
+		failures, failed := ChangeRecords(ctx, c, deadLetters, again, queuewire.BringBack)
+		changeErr = cmp.Or(changeErr, failed, errors.Join(failures...))
 	}
-	return back + len(ready) - len(again), gone + len(again), cmp.Or(err, steerErr)
+	return back + len(ready) - len(again), gone + len(again), cmp.Or(err, changeErr)
 }
 
-// republish publishes records anew that only their letters have, and then finishes with these
-// letters. If the program is killed between, the next redrive publishes the records again.
-func republish(ctx context.Context, c *Client, letters Queue, lost []letter) (published int, err error) {
+// republish publishes the copies in dead letters whose records are gone, and then removes these
+// dead letters from their queue. If the program is killed between, the next redrive publishes the
+// copies again.
+func republish(ctx context.Context, c *Client, deadLetters Queue, lost []deadLetter) (published int, err error) {
 	var records []*kgo.Record
 	spans := map[*kgo.Record]OffsetSpan{}
 	for i := range lost {
@@ -248,16 +249,16 @@ func republish(ctx context.Context, c *Client, letters Queue, lost []letter) (pu
 	if len(finished) == 0 {
 		return 0, err
 	}
-	failures, failed := SteerQueue(ctx, c, letters, finished, queuewire.GiveUp)
+	failures, failed := ChangeRecords(ctx, c, deadLetters, finished, queuewire.GiveUp)
 	return len(finished), cmp.Or(err, failed, errors.Join(failures...))
 }
 
-// copied returns the record that a letter is a copy of, without the letter's own headers and
-// without a delay, which is over. It is nil if the letter has no copy.
-func (l *letter) copied() *kgo.Record {
+// copied returns the record that a dead letter is a copy of, without the dead letter's own headers and
+// without a delay, which is over. It is nil if the dead letter has no copy.
+func (l *deadLetter) copied() *kgo.Record {
 	r := &kgo.Record{Topic: l.topic, Key: l.record.Key, Value: l.record.Value}
 	for _, h := range l.record.Headers {
-		if !isLetterHeader(h.Key) && !strings.HasPrefix(h.Key, "fanfold.deliver.") {
+		if !isDeadLetterHeader(h.Key) && !strings.HasPrefix(h.Key, "fanfold.deliver.") {
 			r.Headers = append(r.Headers, h)
 		}
 	}

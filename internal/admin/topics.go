@@ -176,8 +176,8 @@ func DeleteTopics(ctx context.Context, c *Client, names []string, ifExists bool)
 	return results, failures, nil
 }
 
-// DoomedTopics returns the topics that a deletion would remove, with their contents.
-func DoomedTopics(ctx context.Context, c *Client, names []string, ifExists bool) (doomed []DeletedTopic, failures Failures, err error) {
+// PreviewDeleteTopics returns the topics that a deletion would remove, with their contents.
+func PreviewDeleteTopics(ctx context.Context, c *Client, names []string, ifExists bool) (affected []DeletedTopic, failures Failures, err error) {
 	details, err := c.Admin.ListTopicsWithInternal(ctx, names...)
 	if err != nil {
 		return nil, failures, c.Explain(ctx, "look at the topics", err)
@@ -217,7 +217,7 @@ func DoomedTopics(ctx context.Context, c *Client, names []string, ifExists bool)
 				t.Records = nil
 			}
 		}
-		doomed = append(doomed, t)
+		affected = append(affected, t)
 	}
-	return doomed, failures, nil
+	return affected, failures, nil
 }

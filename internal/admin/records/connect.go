@@ -3,6 +3,8 @@ package records
 import (
 	"context"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/fanfold/fanfold/internal/admin"
 )
 

@@ -29,9 +29,9 @@ func peek(t *testing.T, args ...string) (states string, records []admin.QueuedRe
 	return strings.TrimSpace(states), records
 }
 
-// TestQueueSteering looks at jobs in each state without changing any, pauses, purges and
+// TestQueueManagement looks at jobs in each state without changing any, pauses, purges and
 // rewinds.
-func TestQueueSteering(t *testing.T) {
+func TestQueueManagement(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	s.start()

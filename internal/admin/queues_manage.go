@@ -20,10 +20,10 @@ type OffsetSpan struct {
 	First, Last int64
 }
 
-// SteerQueue makes the group of a queue do something with records. how writes into the request
-// what that is. The error of a span that failed is a *spanError. Brokers of other makers are not
-// asked, because they would do something else.
-func SteerQueue(ctx context.Context, c *Client, q Queue, spans []OffsetSpan, how func(partition *kmsg.Tags, last int64)) (Failures, error) {
+// ChangeRecords changes the state of records in the group of a queue: it gives them up, or makes
+// them ready again. how writes the tagged field that says which. The error of a span that failed is
+// a *spanError. Brokers of other makers are not asked, because they would do something else.
+func ChangeRecords(ctx context.Context, c *Client, q Queue, spans []OffsetSpan, how func(partition *kmsg.Tags, last int64)) (Failures, error) {
 	partitions, err := FindQueue(ctx, c, q)
 	if err != nil {
 		return nil, err
@@ -119,7 +119,7 @@ func PurgeQueue(ctx context.Context, c *Client, q Queue, only *OffsetSpan, dryRu
 		purged.Result = "would be purged"
 		return purged, nil
 	}
-	failures, err := SteerQueue(ctx, c, q, spans, queuewire.GiveUp)
+	failures, err := ChangeRecords(ctx, c, q, spans, queuewire.GiveUp)
 	if err == nil && len(failures) > 0 {
 		err = failures
 	}

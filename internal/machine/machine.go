@@ -12,12 +12,11 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// Token stands for a request that waits. Exactly one of its methods is called, once.
-// Neither may block or call the shard. Tokens are compared with ==, so most of them are
-// pointers.
+// Token identifies a request that waits for its answer. Exactly one of its methods is called, once.
+// Neither may block or call the shard. Tokens are compared with ==, so most of them are pointers.
 type Token interface {
-	// Answered gets what the machine passed to Effects.Answer. Everything that the answer
-	// can be based on is committed.
+	// Answered gets what the machine passed to Effects.Answer. All records on which the answer may
+	// depend are committed.
 	Answered(answer any)
 
 	// Refused says that there is no answer here:
@@ -35,10 +34,10 @@ type Record struct {
 	Key, Value []byte
 	Headers    []record.RecordHeader
 
-	// Producer is set if the record is part of a transaction. What it says counts only after
-	// the marker of the transaction.
+	// Producer is set if the record is part of a transaction. It takes effect only when the
+	// transaction's marker commits it.
 	Producer *Producer
-	// Marker is set if the record is the marker of a transaction. It has nothing else then.
+	// Marker is set if the record is a transaction marker. The other fields are then empty.
 	Marker *Marker
 }
 
@@ -54,7 +53,8 @@ type Producer struct {
 	Epoch int16
 }
 
-// Effects is what a step asks for. The zero value asks for nothing.
+// Effects collects the output of a step: records, answers and calls. The shard carries them out
+// after the step, so the machine itself does no I/O. The zero value is empty.
 type Effects struct {
 	// Offset is the offset that the first record of this step will get. The following
 	// records get the next ones. The shard sets it.
@@ -69,9 +69,9 @@ type Effects struct {
 	Drop    int64 // see DropBefore; 0: nothing
 }
 
-// RestoredEpochs is the least by which leader epochs rise when a partition goes on without some of
-// its committed records: in a cluster that was restored from copies of different moments, and after
-// a majority of the replicas was lost. Elections never raise them that much.
+// RestoredEpochs is the smallest jump of the leader epoch when a partition continues without some
+// of its committed records: after a restore from copies of different moments, or after the loss of
+// a majority. Elections never raise the epoch that much, so a machine can recognize the loss.
 const RestoredEpochs = 1 << 16
 
 // Answer is the answer to the request with that token.
@@ -80,25 +80,24 @@ type Answer struct {
 	Answer any
 }
 
-// Note says in words what happened, for the program's log.
+// Note is a message for the node's log.
 type Note struct {
 	Text string
 	Args []any // as package log/slog takes them
 }
 
-// Commit adds a record that has to be committed. Its bytes must not change any more. All
-// records of a step are in one batch, and so are committed together, unless the topic does
-// not take that many in one batch, or they differ in their transactions.
+// Commit adds a record to write. The caller must not change its bytes afterwards. The records of a
+// step form one batch and are committed atomically, unless they exceed the topic's batch size or
+// belong to different transactions.
 func (e *Effects) Commit(r Record) { e.Records = append(e.Records, r) }
 
 // Answer answers a request of this step or an earlier one. The answer is sent when all
 // records up to this step are committed.
 func (e *Effects) Answer(t Token, answer any) { e.Answers = append(e.Answers, Answer{t, answer}) }
 
-// Call asks for something outside this partition, such as a write to another one. It begins
-// at the moment when an answer would be sent. If the machine is thrown away, the call is
-// forgotten, and the next machine has to ask again when it is activated. The result comes
-// back as a request.
+// Call requests work outside this partition, such as a write to another one. The work starts when
+// all records up to this step are committed, and its result comes back as a request. If the machine
+// is discarded, the call is lost, so the next machine must request it again in Activate.
 //
 // The argument has a type of the machine's own, so that tests can compare it.
 func (e *Effects) Call(call any) { e.Calls = append(e.Calls, call) }
@@ -108,7 +107,7 @@ func (e *Effects) Call(call any) { e.Calls = append(e.Calls, call) }
 // compacted.
 func (e *Effects) DropBefore(offset int64) { e.Drop = max(e.Drop, offset) }
 
-// Note writes to the program's log what happened.
+// Note adds a message for the node's log.
 func (e *Effects) Note(text string, args ...any) { e.Notes = append(e.Notes, Note{text, args}) }
 
 // Reset removes all effects, and keeps the memory for the next step.

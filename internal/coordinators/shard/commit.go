@@ -14,28 +14,28 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// batch is a batch of records, and what happens when it is committed.
+// batch holds records that are proposed together, and what to do when they are committed.
 type batch struct {
 	wake    waker
 	records []machine.Record // all of the same transaction, or of none
 	bytes   int              // approximate size of the records
-	then    consequences
+	then    afterCommit
 	outcome atomic.Pointer[partition.ProduceResult]
 }
 
-// consequences is what happens when records are committed.
-type consequences struct {
+// afterCommit is the work that waits for a batch to be committed.
+type afterCommit struct {
 	answers []machine.Answer
 	calls   []any
 	drop    int64 // records below this offset may be deleted
 }
 
-// batchBytes is how much gathers in one batch, unless a single step makes more.
+// batchBytes is the size limit of a batch. Only a single large step can exceed it.
 const batchBytes = 512 << 10
 
-// MaxGatheredBytes is the limit of gathered bytes above which only urgent requests are
-// taken. It is needed because records can take hundreds of times the bytes of their
-// requests.
+// MaxGatheredBytes limits the records that wait to be proposed. Above it, only urgent requests are
+// accepted. Limiting the requests would not be enough, because a request can produce records of
+// hundreds of times its size.
 const MaxGatheredBytes = 32 << 20
 
 // recordOverhead is the approximate size of a record, or of one of its headers, without key
@@ -64,7 +64,7 @@ func (s *Shard[M]) gather(records []machine.Record) {
 		bytes += n
 	}
 	var b *batch
-	if n := len(s.mu.gathered); n > 0 && s.mu.gathered[n-1].takes(&records[0], bytes) {
+	if n := len(s.mu.gathered); n > 0 && s.mu.gathered[n-1].canAdd(&records[0], bytes) {
 		b = s.mu.gathered[n-1]
 	} else {
 		b = &batch{wake: s.wake}
@@ -74,8 +74,8 @@ func (s *Shard[M]) gather(records []machine.Record) {
 	b.bytes += bytes
 }
 
-// takes reports whether records that begin with r can be added to a batch.
-func (b *batch) takes(r *machine.Record, bytes int) bool {
+// canAdd reports whether records of that size, the first of which is r, fit into the batch.
+func (b *batch) canAdd(r *machine.Record, bytes int) bool {
 	return b.bytes+bytes <= batchBytes && together(&b.records[0], r)
 }
 
@@ -88,8 +88,8 @@ func together(a, b *machine.Record) bool {
 	return a.Producer == nil || *a.Producer == *b.Producer
 }
 
-// await delays the consequences of a step until everything so far is committed, because a
-// step or a read may depend on any of it. The caller holds mu.
+// await holds back a step's answers and calls until all records so far are committed, because the
+// step may have depended on any of them. The caller holds mu.
 func (s *Shard[M]) await(out *machine.Effects) {
 	for _, a := range out.Answers {
 		delete(s.mu.parked, a.Token)
@@ -100,7 +100,7 @@ func (s *Shard[M]) await(out *machine.Effects) {
 	} else if n := len(s.mu.inFlight); n > 0 {
 		last = s.mu.inFlight[n-1]
 	} else {
-		s.follows(consequences{out.Answers, out.Calls, out.Drop})
+		s.runAfterCommit(afterCommit{out.Answers, out.Calls, out.Drop})
 		return
 	}
 	last.then.answers = append(last.then.answers, out.Answers...)
@@ -108,8 +108,9 @@ func (s *Shard[M]) await(out *machine.Effects) {
 	last.then.drop = max(last.then.drop, out.Drop)
 }
 
-// follows carries out the consequences of records that are committed.
-func (s *Shard[M]) follows(c consequences) {
+// runAfterCommit sends the answers, starts the calls and deletes the old records that waited for a
+// commit.
+func (s *Shard[M]) runAfterCommit(c afterCommit) {
 	for _, a := range c.answers {
 		a.Token.Answered(a.Answer)
 	}
@@ -147,9 +148,9 @@ func (s *Shard[M]) end() int64 {
 	return end
 }
 
-// BeforeNext reports whether a batch is on its way to the log. Then it calls f once, when that is
-// over and before the next batch is proposed. So a caller that gathers changes of its own can submit
-// them in the last moment. f may call the shard, and must not block.
+// BeforeNext reports whether a batch is in flight. If so, it calls f once, after that batch and
+// before the next is proposed. A caller that collects changes of its own can thus submit them at
+// the last moment. f may call the shard, and must not block.
 func (s *Shard[M]) BeforeNext(f func()) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -158,14 +159,14 @@ func (s *Shard[M]) BeforeNext(f func()) bool {
 	}
 	s.mu.beforeNext = append(s.mu.beforeNext, f)
 	if r, ok := s.cfg.Replica.(interface{ AnnounceMore() }); ok {
-		r.AnnounceMore() // it helps to share syncs
+		r.AnnounceMore() // lets the replica share a sync with the batch that follows
 	}
 	return true
 }
 
-// propose sends gathered batches to the log. Large ones go one by one. Small ones go together:
-// each transaction needs a batch of its own, and they must not all wait for a sync of their
-// own. The caller holds mu.
+// propose sends gathered batches to the log, up to batchBytes at a time. Several small batches go
+// together: each transaction needs its own batch, and they should share a sync. The caller holds
+// mu.
 func (s *Shard[M]) propose() {
 	bytes := 0
 	for len(s.mu.gathered) > 0 {
@@ -183,8 +184,8 @@ func (s *Shard[M]) propose() {
 	}
 }
 
-// send proposes a batch. The result may come at once. It is passed to another goroutine, which
-// runs Run. The caller holds mu.
+// send proposes a batch. Its result may arrive during the call, and is always handled by the
+// goroutine of Run. The caller holds mu.
 func (s *Shard[M]) send(b *batch) {
 	if m := b.records[0].Marker; m != nil {
 		s.cfg.Replica.(Transactional).EndTransaction(s.mu.epoch, m.Marker, m.Version, 0, b)
@@ -225,12 +226,13 @@ func (b *batch) Produced(_ int, r partition.ProduceResult) {
 // Released says that the batch's bytes are no longer read.
 func (b *batch) Released(int) {}
 
-// steppingDownPause is how long a shard does not lead again in an epoch in which its replica has said
-// that it is not the leader. A leader that steps down refuses batches a moment before it stops serving.
-// Without the pause, a machine that writes when it begins would be made and thrown away all that time.
+// steppingDownPause is how long a shard waits before it leads again in an epoch in which a batch
+// failed with "not the leader". A leader that steps down refuses batches shortly before it stops
+// serving. Without the pause, a machine that writes in Activate would be rebuilt and discarded in a
+// busy loop during that time.
 const steppingDownPause = 10 * time.Millisecond
 
-// finish handles the results of the batches in flight that have come.
+// finish handles the results that have arrived for batches in flight, in their order.
 func (s *Shard[M]) finish() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -255,16 +257,17 @@ func (s *Shard[M]) finish() {
 		}
 		s.mu.inFlight = s.mu.inFlight[1:]
 		s.mu.next += int64(len(b.records))
-		s.follows(b.then)
+		s.runAfterCommit(b.then)
 	}
 	s.mu.inFlight = nil
 	s.yield()
 	s.propose()
 }
 
-// yield calls the functions of BeforeNext, so that their steps are in one batch. Otherwise the first
-// would be proposed alone, and the others would wait for two syncs. Before that, it lets those run
-// who were just answered. The caller holds mu, which is released meanwhile.
+// yield calls the functions of BeforeNext and pauses proposing meanwhile, so that their steps share
+// one batch. Otherwise the first would be proposed alone, and the others would wait for two syncs.
+// It first yields the processor, so that callers that were just answered can add their next
+// changes. The caller holds mu, which is released meanwhile.
 func (s *Shard[M]) yield() {
 	calls := s.mu.beforeNext
 	if len(calls) == 0 {
@@ -280,7 +283,7 @@ func (s *Shard[M]) yield() {
 	s.mu.yields = false
 }
 
-// refusalOf returns the error for those who wait after a batch was not committed.
+// refusalOf returns the error for the requests that waited for a batch that failed with err.
 func refusalOf(err error) *kerr.Error {
 	if errors.Is(err, kerr.NotLeaderForPartition) {
 		return kerr.NotCoordinator
@@ -288,7 +291,7 @@ func refusalOf(err error) *kerr.Error {
 	return kerr.CoordinatorNotAvailable
 }
 
-// Stats says how much a shard has to do.
+// Stats describes a shard's pending work.
 type Stats struct {
 	Next     int64 // offset of the first record that the machine does not know from the log
 	Held     int   // requests that the machine has not answered

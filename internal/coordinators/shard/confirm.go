@@ -8,8 +8,8 @@ import (
 	"github.com/fanfold/fanfold/internal/machine"
 )
 
-// confirmed is the token of a read whose answer must not be outdated. It waits for two
-// things: the answer, and the confirmation that no other replica led when the request came.
+// confirmed wraps the token of a read that must not be stale. It answers when it has both the
+// machine's answer and the confirmation that no other replica led when the request arrived.
 type confirmed struct {
 	machine.Token
 	left   atomic.Int32 // how many of the two are missing
@@ -51,6 +51,7 @@ func (c *confirmed) Refused(err *kerr.Error) {
 	}
 }
 
+// one notes that the answer or the confirmation has arrived, and answers after the second.
 func (c *confirmed) one() {
 	if c.left.Add(-1) == 0 && !c.told.Swap(true) {
 		c.Token.Answered(c.answer)

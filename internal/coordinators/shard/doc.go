@@ -1,9 +1,10 @@
-// Package shard runs a state machine over the records of one partition. Kafka's coordinators
-// are such machines. It promises that nobody is told anything that a crash or a new leader
-// could take back.
+// Package shard runs a state machine over the records of one partition. Kafka's coordinators are
+// such machines. A client gets an answer only when a crash or a change of the leader can no longer
+// undo it.
 //
-// Each replica of the partition has a [Shard] with a [Machine]. If the replica follows, the
-// machine replays what is committed. If it leads, the machine steps:
+// Each replica of the partition has a [Shard] with a [Machine]. If the replica follows, the machine
+// replays what is committed. If it leads, the machine handles requests. Handling one request or
+// timer is called a step:
 //
 //	Submit ─► Machine: a step ─► records ─┐ gather while a batch is being synced
 //	                    │                 ▼
@@ -19,13 +20,13 @@
 //     serves all steps that came during the last one. The records of a transaction need a batch
 //     of their own, so several small batches can be on their way together.
 //   - If a batch is not committed, the machine knows more than the log. It is thrown away,
-//     everybody who waits is refused, and a new machine replays the log from its start.
+//     all waiting requests are refused, and a new machine replays the log from its start.
 //   - Each token is answered or refused, once.
 //   - Nobody else writes to the partition. If a batch gets another offset than expected, the
 //     machine is thrown away too.
 //   - While the log takes no records (a full disk, too few replicas in sync), the machine does
 //     not step, and its time stands still. Reads go on.
-//   - If a replica's log has jumped, or begins after what was replayed, the machine begins
+//   - If a replica's log was replaced, or starts above the replayed offset, the machine starts
 //     again. It has not seen what was deleted in between.
 //
 // # Goroutines and locks
@@ -44,7 +45,7 @@
 // them and wait for them, and a sum is removed when nobody has added to it for long. The package
 // of a machine imports package machine, not this one.
 //
-//  1. Choose records that each tell the whole truth: "the sum is 7", not "4 more". Then the
+//  1. Choose records that hold values, not differences: "the sum is 7", not "4 more". Then the
 //     topic can be compacted, and replaying a record twice does no harm. If records build on
 //     others, the topic must not be compacted. Effects.Offset and Replay then say where each
 //     record is, and Effects.DropBefore deletes the records before a snapshot.
@@ -57,7 +58,7 @@
 //     comes back as a request. Like any other request it may be refused; then submit it again,
 //     except after NOT_COORDINATOR. The next leader does not know what was begun, so its
 //     Activate has to ask for everything that is still to be done.
-//  5. Limit what clients can make the machine keep.
+//  5. Limit how much state clients can create.
 //  6. Give it a topic: package broker's coordinatorKind names one, and says how it is created.
 //
 // Test that replaying the records of all steps gives the same state as the steps.

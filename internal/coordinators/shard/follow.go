@@ -88,8 +88,8 @@ func (s *Shard[M]) replayFrom(offset int64, buf []byte) ([]byte, error) {
 }
 
 // replay passes the records of a batch to the machine. A record that the machine does not
-// understand is skipped and logged, because one broken record must not take all others
-// away. The caller holds mu.
+// understand is skipped and logged, so that one broken record does not make the whole partition
+// unavailable. The caller holds mu.
 func (s *Shard[M]) replay(h *record.Header, data []byte) {
 	for r, err := range record.Records(data, record.Limits{}) {
 		if err == nil {

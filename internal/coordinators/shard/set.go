@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// Set has the shards of one topic on this node. Only one owner may call Place and Close.
+// Set holds the shards of one topic on this node. Place and Close must not be called concurrently.
 // Everything else is safe for concurrent use.
 type Set[M Machine] struct {
 	config func(topic [16]byte, number int32, replica Replica) Config[M]
@@ -20,7 +20,8 @@ type Set[M Machine] struct {
 	table  atomic.Pointer[table[M]]
 }
 
-// table is never modified.
+// table maps partitions to shards. It is immutable, so that Submit needs no lock; Place replaces
+// it.
 type table[M Machine] struct {
 	topic  [16]byte
 	shards []*running[M] // by partition; nil if this node has no replica
@@ -67,7 +68,7 @@ func (s *Set[M]) Place(topic [16]byte, replicas []Replica) {
 		return
 	}
 	s.table.Store(next)
-	for _, run := range started { // now that they can be found: Config.Began may look for them
+	for _, run := range started { // only after the table is stored, because Config.Began may look them up
 		s.wg.Go(run)
 	}
 	for i, r := range old.shards {

@@ -16,7 +16,8 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// Machine is the state of one partition. The shard calls one method at a time.
+// Machine is a state machine whose state is the records of one partition. The shard calls one
+// method at a time.
 type Machine interface {
 	// Replay takes a committed record, in the order of the log. The bytes are valid only
 	// during the call. An error says that the machine does not understand the record, and
@@ -28,15 +29,14 @@ type Machine interface {
 	// there are steps and ticks, and no more Replay.
 	Activate(now time.Time, out *machine.Effects)
 
-	// Tick does what is due.
+	// Tick handles the deadlines that have passed.
 	Tick(now time.Time, out *machine.Effects)
 
 	// Deadline returns when Tick must be called at the latest. ok is false if nothing is
 	// due.
 	Deadline() (at time.Time, ok bool)
 
-	// Delay postpones everything that is due by d, because the machine could not step for
-	// that long.
+	// Delay moves all deadlines later by d, because the machine could not step for that long.
 	Delay(d time.Duration)
 }
 
@@ -74,10 +74,9 @@ type Config[M Machine] struct {
 	// MaxBatchBytes is the topic's max.message.bytes.
 	MaxBatchBytes int
 
-	// Confirm finds out whether this replica knew as much as any other when Confirm was
-	// called, and calls done soon. This is needed because a process that was stopped for a
-	// while does not know that another replica leads. If it is nil, the answer is always
-	// yes.
+	// Confirm checks that no other replica had taken over when Confirm was called, and calls done
+	// soon. A process that was paused may not know yet that it has lost the leadership, and would
+	// answer reads from a stale state. If Confirm is nil, reads are not checked.
 	Confirm func(done func(leads bool))
 
 	// Damaged is called if the replica's log is damaged. It may be nil.
@@ -106,13 +105,13 @@ type Shard[M Machine] struct {
 
 	mu struct {
 		sync.Mutex
-		yields     bool     // nothing is proposed for a moment
-		beforeNext []func() // they outlive the machine
+		yields     bool     // yield is running, so nothing is proposed
+		beforeNext []func() // see BeforeNext; reset keeps them
 
 		machine  M
 		next     int64 // offset of the first record that has not been replayed
 		jumps    int64 // the replica's Jumps when next was 0
-		leads    bool  // in epoch, and everything is replayed
+		leads    bool  // the replica leads in epoch, and all records are replayed
 		active   bool  // the machine was activated
 		closed   bool
 		broken   bool // the log cannot be read
@@ -123,7 +122,7 @@ type Shard[M Machine] struct {
 		parked   map[machine.Token]struct{} // requests that the machine has not answered
 		timer    *time.Timer
 		armed    time.Time // when timer runs out
-		halted   time.Time // since when the log takes no records; zero: it takes them
+		halted   time.Time // since when the log refuses writes; zero: it accepts them
 
 		pausedUntil time.Time // see steppingDownPause
 	}
@@ -160,8 +159,8 @@ func (s *Shard[M]) reset() {
 // Wake makes the shard look at its replica, which may have started or stopped leading.
 func (s *Shard[M]) Wake() { s.wake.Advanced(0) }
 
-// Run follows the log, proposes what has gathered, and calls the machine when something is
-// due. When ctx ends, it refuses everything that waits and everything that still comes.
+// Run replays the log, proposes gathered records and calls the machine's Tick. When ctx ends, it
+// refuses all waiting and future requests.
 func (s *Shard[M]) Run(ctx context.Context) {
 	s.cfg.Replica.Watch(s.wake, s.cfg.Replica.HighWatermark())
 	defer s.cfg.Replica.Unwatch(s.wake)
@@ -183,7 +182,7 @@ func (s *Shard[M]) Run(ctx context.Context) {
 	}
 }
 
-// turn does everything that there is to do.
+// turn is one iteration of Run: it handles the results of batches, replays new records, and ticks.
 func (s *Shard[M]) turn(ctx context.Context) {
 	s.finish()
 	if !s.leads() {
@@ -232,7 +231,7 @@ func (s *Shard[M]) abandon(why string, code *kerr.Error) {
 	s.refuseAll(code)
 }
 
-// refuseAll begins again with an empty machine, and refuses everybody who waits. The caller
+// refuseAll replaces the machine by an empty one, and refuses all waiting requests. The caller
 // holds mu.
 func (s *Shard[M]) refuseAll(code *kerr.Error) {
 	batches := slices.Concat(s.mu.inFlight, s.mu.gathered)
@@ -249,7 +248,7 @@ func (s *Shard[M]) refuseAll(code *kerr.Error) {
 	s.Wake()
 }
 
-// close refuses what waits.
+// close refuses all waiting and future requests.
 func (s *Shard[M]) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

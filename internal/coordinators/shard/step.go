@@ -20,9 +20,8 @@ type Request[M Machine] struct {
 	// so it also works while the log takes no records.
 	Read func(m M, out *machine.Effects)
 
-	// Unconfirmed allows Read to answer even if another replica may lead and know more.
-	// Otherwise the answer waits for Config.Confirm. If another replica leads, the request
-	// is refused.
+	// Unconfirmed lets Read answer from a state that may be stale. Otherwise the answer waits for
+	// Config.Confirm, and the request is refused if another replica leads.
 	Unconfirmed bool
 
 	// Urgent calls Step even if much is waiting to be committed. Other requests are refused
@@ -95,10 +94,9 @@ func (s *Shard[M]) park(t machine.Token) {
 	}
 }
 
-// Tell gives the machine something that is not in its log, such as new settings, whether or
-// not this replica leads. If the machine has to act on it, it does so in its next Tick, so
-// it must return a Deadline that is due. A machine that is made later gets it from
-// Config.New.
+// Tell passes the machine data that is not in its log, such as new settings, on leaders and
+// followers alike. If the machine has to act on it, it must return a Deadline in the past and act
+// in Tick. A machine that is created later must get the data from Config.New.
 func (s *Shard[M]) Tell(f func(m M)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -130,10 +128,10 @@ func (s *Shard[M]) lead(epoch int32) {
 // haltedPause is how long to wait before asking again whether a log takes records.
 const haltedPause = time.Second
 
-// halt returns why the machine must not step now, or nil. If the log refuses records, a
-// step would only cause the machine to be thrown away. Meanwhile the machine's time stands
-// still. Otherwise it would later give up everybody whom it could not hear. What is
-// committed can still be read. The caller holds mu.
+// halt returns why the machine must not step now, or nil. While the log refuses writes, a step
+// would only fail and discard the machine. The machine's deadlines are postponed by that time.
+// Otherwise it would expire members whose heartbeats it had refused. Reads still work. When the log
+// accepts writes, halt activates or resumes the machine. The caller holds mu.
 func (s *Shard[M]) halt(now time.Time) error {
 	if err := s.cfg.Replica.Refusal(); err != nil {
 		if s.mu.halted.IsZero() {
@@ -155,7 +153,7 @@ func (s *Shard[M]) halt(now time.Time) error {
 	return nil
 }
 
-// tick tells the machine the time, if it is due.
+// tick calls the machine's Tick if its deadline has passed.
 func (s *Shard[M]) tick() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -173,12 +171,12 @@ func (s *Shard[M]) tick() {
 	s.rearm(now)
 }
 
-// step calls a function that makes the machine step. The caller holds mu.
+// step runs f as one step of the machine. The caller holds mu.
 func (s *Shard[M]) step(now time.Time, f func(m M, now time.Time, out *machine.Effects)) {
 	s.carryOut(now, func(out *machine.Effects) { f(s.mu.machine, now, out) })
 }
 
-// carryOut calls f, and does what the machine asks for in it. The caller holds mu.
+// carryOut calls f, and carries out the effects that f has collected in out. The caller holds mu.
 func (s *Shard[M]) carryOut(now time.Time, f func(out *machine.Effects)) {
 	out := &s.mu.out
 	out.Reset()

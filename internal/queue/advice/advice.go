@@ -2,16 +2,17 @@ package advice
 
 import "time"
 
-// Advice is what a [Tracker] says about a group. Its JSON is what users get.
+// Advice says how many consumers a group needs and why. Users get it as JSON.
 type Advice struct {
 	Group string `json:"group"`
 	Type  string `json:"type"` // share, consumer or classic
 	// Topics are the topics that the group reads.
 	Topics []string `json:"topics"`
 
-	Consumers int `json:"consumers"`        // that are there
-	Needed    int `json:"consumers_needed"` // the advice
-	// Limit says what keeps more consumers from helping. It is empty if nothing does.
+	Consumers int `json:"consumers"`        // the current number
+	Needed    int `json:"consumers_needed"` // the advised number
+	// Limit says why more consumers would not help, such as too few partitions. It is empty if
+	// there is no such limit.
 	Limit string `json:"limit,omitempty"`
 
 	State  State     `json:"state"`
@@ -38,21 +39,21 @@ type Advice struct {
 	Each *float64 `json:"per_consumer_per_second"`
 
 	Partitions int     `json:"partitions"`
-	Drain      float64 `json:"drain_seconds"` // the time in which a backlog should be gone
+	Drain      float64 `json:"drain_seconds"` // the target time to clear a backlog
 }
 
-// State is how a group is, in one word.
+// State is the health of a group, in one word.
 type State string
 
 // The states. If several fit, the first one counts.
 const (
-	Unknown  State = "unknown"  // some node does not tell what it knows
+	Unknown  State = "unknown"  // a node did not report its numbers
 	Paused   State = "paused"   // somebody has paused the queue
 	Nobody   State = "nobody"   // records wait, and there is no consumer
 	Stuck    State = "stuck"    // there are consumers, and none finishes anything
 	Poison   State = "poison"   // records fail again and again
 	Growing  State = "growing"  // too few consumers
-	Old      State = "old"      // some record waits for very long
+	Old      State = "old"      // a record has waited for very long
 	Idle     State = "idle"     // too many consumers
 	Watching State = "watching" // it is too early to say
 	OK       State = "ok"
@@ -61,11 +62,11 @@ const (
 // States are all states.
 var States = []State{Unknown, Paused, Nobody, Stuck, Poison, Growing, Old, Idle, Watching, OK}
 
-// Sample is how a group is at a moment, and what has happened since the sample before.
+// Sample has a group's counts at one moment, and its events since the previous sample.
 type Sample struct {
 	At time.Time
 
-	Came    int64 // records that were published for now, or whose time has come
+	Came    int64 // arrivals: records published without a delay, and records whose delay has ended
 	Done    int64 // records that are finished for good
 	Failed  int64 // deliveries that failed: released, rejected or not acknowledged in time
 	Ended   int64 // all deliveries that ended
@@ -75,7 +76,7 @@ type Sample struct {
 	Delayed int64 // records for a later time
 	Blocked int64 // records behind another with their key, or behind an open transaction
 	Renewed int64 // records of Locked whose consumers extend their locks
-	// Running is how many seconds the Locked records have been worked on so far, all together.
+	// Running is the total time, in seconds, for which the Locked records have been locked.
 	Running float64
 	Oldest  time.Duration
 
@@ -85,12 +86,12 @@ type Sample struct {
 	// at a time. 0 means that the group is a share group, which has no such limit.
 	Partitions int
 	Behind     int   // partitions that the group is behind in
-	Standing   int64 // records of Ready in partitions that do not move
+	Standing   int64 // the part of Ready that is in stalled partitions
 
 	Paused bool
-	Drain  time.Duration // in which a backlog should be gone; 0: DefaultDrain
-	// Stalled names a partition that does not move while others do.
+	Drain  time.Duration // the target time to clear a backlog; 0: DefaultDrain
+	// Stalled describes a partition whose committed offset stands still while others advance.
 	Stalled string
-	// Missing says what is not known. Then only Consumers counts.
+	// Missing says which data could not be collected. If it is set, only Consumers is valid.
 	Missing string
 }

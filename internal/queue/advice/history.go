@@ -6,22 +6,24 @@ import (
 	"time"
 )
 
-// history has what happened in the last hour, the last minutes in more detail.
+// history holds the samples of the last hour, summed into slots. Older slots cover more time.
 type history struct {
 	slots []slot // the newest is the last
 }
 
-// slot is what happened in a part of a minute.
+// slot is the sum of the samples of a short period.
 type slot struct {
 	seconds      float64
 	came, done   float64
 	failed       float64
 	ended        float64
 	worked, work float64 // records whose processing time is known, and the seconds that they took
-	// The sums of what samples have seen: records that were worked on, and busy consumers.
+	// The sums of Sample.Locked and Sample.Busy. Their ratio is how many records a consumer
+	// processes at once.
 	locked, busy float64
-	// While records waited all the time: the seconds of all consumers, what they finished, and the
-	// seconds that records were worked on, also of those that are not finished.
+	// These count only while the consumers were saturated, that is, records waited all the time:
+	// the elapsed seconds times the number of consumers, the finished records, and the processing
+	// seconds, including those of unfinished records.
 	fullSeconds, fullDone, fullWork float64
 }
 
@@ -32,8 +34,8 @@ const (
 	historySeconds = 3600
 )
 
-// add adds a sample. full is how many consumers had no reason to rest since the one before, and spent
-// the seconds that records were worked on.
+// add adds a sample. took is the time since the previous one. full is the number of consumers if
+// they were saturated during that time, or else 0. spent is the processing time in it, in seconds.
 func (h *history) add(s *Sample, took time.Duration, full int, spent float64) {
 	if n := len(h.slots); n == 0 || h.slots[n-1].seconds >= slotSeconds {
 		if n == slotsOfHistory {
@@ -73,7 +75,7 @@ func (h *history) condense() {
 	h.slots = kept
 }
 
-// last returns the sum of the slots of the last minute or so.
+// last returns the sum of the newest slots.
 func (h *history) last(slots int) (sum slot) {
 	for _, s := range h.slots[max(0, len(h.slots)-slots):] {
 		sum.add(&s)
@@ -109,9 +111,9 @@ func (s *slot) add(o *slot) {
 	s.fullWork += o.fullWork
 }
 
-// arrivals returns how many records have come since the rate last changed, and in how many
-// seconds. Records that all come at once are no rate: they are a backlog. So a slot of the last
-// minute counts no more than chance explains by the one in the middle.
+// arrivals returns how many records have arrived since the arrival rate last changed, and in how
+// many seconds. A burst is a backlog, not a higher rate. So each slot of the last minute is capped
+// at the median of these slots plus three standard deviations.
 func (h *history) arrivals() (came, seconds float64) {
 	last := h.slots[max(0, len(h.slots)-slotsOfMinute):]
 	if len(last) == 0 {
@@ -128,16 +130,15 @@ func (h *history) arrivals() (came, seconds float64) {
 		usual := rates[len(rates)/2] * s.seconds
 		minute.came += min(s.came, usual+3*math.Sqrt(max(usual, 1)))
 	}
-	sum := h.settled(minute, func(s *slot) (float64, float64) { return s.came, s.seconds })
+	sum := h.sinceChange(minute, func(s *slot) (float64, float64) { return s.came, s.seconds })
 	return sum.came, sum.seconds
 }
 
-// settled returns the sum of the newest slots, back to the last change of a rate. The rate
-// is that of events in a number of units. sum is the last minute. The time before it is
-// added, in parts as long as the sum, while their rates differ by no more than chance
-// explains. So the rate is exact while nothing changes, and new within a minute after a
-// change.
-func (h *history) settled(sum slot, rate func(*slot) (events, units float64)) slot {
+// sinceChange returns the sum of the newest slots, back to the last change of a rate. The function
+// rate selects the rate's numerator and denominator. sum starts as the last minute, and doubles its
+// time span for as long as the older part has a similar rate. So the estimate is precise while the
+// rate is steady, and follows a change within a minute.
+func (h *history) sinceChange(sum slot, rate func(*slot) (events, units float64)) slot {
 	for end := len(h.slots) - slotsOfMinute; end > 0; {
 		var part slot
 		for ; end > 0 && part.seconds < sum.seconds; end-- {
@@ -152,8 +153,8 @@ func (h *history) settled(sum slot, rate func(*slot) (events, units float64)) sl
 	return sum
 }
 
-// alike reports whether chance may explain the difference of two rates. A twentieth does not
-// matter.
+// alike reports whether two rates differ by no more than random variation: three standard
+// deviations of a Poisson process, plus 5 %.
 func alike(events, units, older, olderUnits float64) bool {
 	if units == 0 || olderUnits == 0 {
 		return true

@@ -14,8 +14,8 @@ type Reading struct {
 	// consumer group.
 	Leaders []LeaderReading
 	Paused  bool
-	Drain   time.Duration // in which a backlog should be gone; 0: DefaultDrain
-	Missing string        // what is not known; empty: nothing
+	Drain   time.Duration // the target time to clear a backlog; 0: DefaultDrain
+	Missing string        // the data that could not be collected; empty: none is missing
 }
 
 // PartitionReading is a partition that the group reads.
@@ -25,33 +25,33 @@ type PartitionReading struct {
 	End       int64 // after the last record; −1: not known
 	// Committed and Lag are those of a consumer group; −1: there are none.
 	Committed, Lag int64
-	Oldest         time.Time // of the records that are not committed; zero: there are none, or it is not known
+	Oldest         time.Time // the timestamp of the first uncommitted record; zero: there is none, or it is not known
 }
 
 // LeaderReading is what a node knows of a share group in the partitions that it leads.
 type LeaderReading struct {
 	Node int32
-	// What has happened since the node was started.
+	// Totals since the node started.
 	Done, Failed, Ended int64
 	Work                Work
 
 	Ready, Locked, Delayed int64
 	Blocked                int64   // behind a record with their key, or behind an open transaction
-	Unread                 int64   // of Ready: they may turn out to be delayed or blocked
-	Renewed                int64   // of Locked: their locks were extended
-	Running                float64 // seconds that the locked records have been worked on so far, all together
+	Unread                 int64   // the part of Ready that may turn out to be delayed or blocked
+	Renewed                int64   // the part of Locked whose locks were renewed
+	Running                float64 // total seconds for which the locked records have been locked
 	Oldest                 time.Time
 	Busy                   []uint64 // the members that have records, as hashes of their ids
 }
 
-// Meter works out what happens between two readings of a group. Its zero value has seen
-// nothing yet. It is not safe for concurrent use.
+// Meter turns the totals of consecutive readings into samples. The zero value is ready to use. It
+// is not safe for concurrent use.
 type Meter struct {
 	last       time.Time
 	partitions map[place]*progress
 	leaders    map[int32]LeaderReading
-	notDue     int64 // records that no consumer could help with at the last reading
-	overcount  int64 // by how many these had grown more than records had come
+	notDue     int64 // records that could not be delivered yet at the last reading
+	overcount  int64 // how much more notDue grew than records arrived; subtracted from the next arrivals
 }
 
 type place struct {
@@ -59,14 +59,14 @@ type place struct {
 	partition int32
 }
 
-// progress is how far a partition was at the last reading.
+// progress holds a partition's offsets at the last reading.
 type progress struct {
 	end, committed int64
-	behind         bool      // the group had not reached the end of the reading before
+	behind         bool      // the committed offset was below the end offset of the previous reading
 	moved          time.Time // when the committed offset last changed, or the group was not behind
 }
 
-// Read takes a reading. What has happened counts from the one before.
+// Read returns the sample for the time from the previous reading to r.
 func (m *Meter) Read(r *Reading) Sample {
 	s := Sample{At: r.At, Consumers: r.Consumers, Paused: r.Paused, Drain: r.Drain, Missing: r.Missing}
 	if r.Missing != "" {
@@ -93,7 +93,9 @@ func (m *Meter) Read(r *Reading) Sample {
 	s.Busy, s.Behind = min(w.behind, r.Consumers), w.behind
 	s.Locked = int64(s.Busy) // each consumer works on one record after the other
 	if s.Busy > 0 {
-		// Busy consumers also have their share of the partitions that are not behind.
+		// A consumer group reports no processing times, so estimate them from the throughput of the
+		// busy consumers. These also did their share of the work in the partitions that are not
+		// behind.
 		moved := w.moved + (s.Done-w.moved)*int64(s.Busy)/int64(r.Consumers)
 		if moved > 0 {
 			s.Work.Add(moved, took*time.Duration(s.Busy)/time.Duration(moved))
@@ -105,14 +107,14 @@ func (m *Meter) Read(r *Reading) Sample {
 	return s
 }
 
-// walk adds up what happens in the partitions of a group.
+// walk sums the progress of a group's partitions during one call of Read.
 type walk struct {
 	sample  *Sample
 	now     time.Time
 	behind  int    // partitions that the group was behind in all the time
 	moved   int64  // the records that it has finished there
-	blocked int64  // records in those that do not move any more
-	stalled string // one of these
+	blocked int64  // the lag of the stalled partitions
+	stalled string // describes one stalled partition
 }
 
 func (w *walk) partition(p *PartitionReading, last *progress) *progress {
@@ -155,8 +157,8 @@ func (w *walk) partition(p *PartitionReading, last *progress) *progress {
 	return next
 }
 
-// readLeaders adds what the leaders of a share group's partitions have counted. A node that
-// was started anew begins at 0.
+// readLeaders adds what the leaders of a share group's partitions have counted. If a node's totals
+// have fallen, it has restarted, and its events are left out of this sample.
 func (m *Meter) readLeaders(r *Reading, s *Sample) {
 	busy, leaders := map[uint64]bool{}, make(map[int32]LeaderReading, len(r.Leaders))
 	unread := int64(0)
@@ -176,7 +178,7 @@ func (m *Meter) readLeaders(r *Reading, s *Sample) {
 			busy[member] = true
 		}
 		last, known := m.leaders[l.Node]
-		if m.leaders == nil { // how long records took before is better than nothing
+		if m.leaders == nil { // first reading: start with the processing times since the node started
 			for i, n := range l.Work.Records {
 				s.Work.Records[i] += n
 			}
@@ -193,7 +195,7 @@ func (m *Meter) readLeaders(r *Reading, s *Sample) {
 		}
 		s.Work.Seconds += l.Work.Seconds - last.Work.Seconds
 	}
-	for node, l := range m.leaders { // it may lead some of them again
+	for node, l := range m.leaders { // keep the totals of former leaders, which may lead again
 		if _, still := leaders[node]; !still {
 			leaders[node] = l
 		}
@@ -202,7 +204,8 @@ func (m *Meter) readLeaders(r *Reading, s *Sample) {
 	m.leaders, s.Busy = leaders, len(busy)
 }
 
-// leaveOutLater makes records count when a consumer can get them, and not when they are published.
+// leaveOutLater corrects s so that a delayed record arrives when it becomes deliverable, not when
+// it is published.
 func (m *Meter) leaveOutLater(s *Sample, unread int64) {
 	s.Ready -= unread
 	notDue := s.Delayed + unread
@@ -211,8 +214,8 @@ func (m *Meter) leaveOutLater(s *Sample, unread int64) {
 		s.Oldest = 0
 	}
 	if m.leaders != nil {
-		// The ends of the partitions were read a moment earlier. So the next reading may have records
-		// that are counted here already.
+		// The end offsets were read a moment before the leaders' counts. So a record may be in
+		// notDue now, and in Came only at the next reading. overcount carries that difference over.
 		came := s.Came - (notDue - m.notDue)
 		s.Came, m.overcount = max(0, came-m.overcount), max(0, -came)
 	}

@@ -8,29 +8,30 @@ import (
 )
 
 const (
-	// stateAfter is how long something must be the case before it becomes the state.
+	// stateAfter is how long a problem must last before it is reported as the state.
 	stateAfter = 30 * time.Second
-	// emptyFor is how long nothing has to wait before consumers count as too many.
+	// emptyFor is how long no record must have waited for a consumer before the state is Idle.
 	emptyFor = 10 * time.Minute
-	// stuckFor is how long nothing is finished before consumers count as stuck, unless
-	// records always take longer.
+	// stuckFor is how long no record must have been finished before the state is Stuck. For slow
+	// jobs, ten processing times are used instead.
 	stuckFor = 5 * time.Minute
-	// oldAfter is how many times the time for a backlog a record must be old to count as old.
+	// oldAfter times the drain time is the age at which a record makes the state Old.
 	oldAfter = 2
-	// Records count as poison if deliveries have failed in most of the last failureMinutes,
-	// and if so many have, and that share of all. Consumers that are stopped give records
-	// back too, but not for minutes.
+	// The state is Poison if deliveries failed in most of the last failureMinutes, and the failures
+	// are at least manyFailures and at least failureShare of all deliveries. Consumers that stop
+	// also release records, but not for several minutes.
 	failureMinutes, manyFailures, failureShare = 5, 5, 0.1
 )
 
-// verdict is a state that may follow the present one.
+// verdict is a state, and since when it holds.
 type verdict struct {
 	state State
 	since time.Time
 }
 
-// judge finds the state. Something wrong must last before it counts. The reason is always that of
-// this moment, as the figures are.
+// judge sets the state of the advice. A problem must last for stateAfter before it is reported, so
+// that the state does not flap. The reason always describes the current sample, so that it agrees
+// with the numbers.
 func (t *Tracker) judge(a *Advice, s *Sample) {
 	if s.Done > 0 || s.Renewed > 0 || s.Ready+s.Locked == 0 || s.Consumers == 0 || s.Paused || t.moved.IsZero() {
 		t.moved = s.At
@@ -47,7 +48,8 @@ func (t *Tracker) judge(a *Advice, s *Sample) {
 	a.State, a.Reason, a.Since = t.now.state, reason, t.now.since
 }
 
-// assess says what is the case at this moment.
+// assess returns the state and the reason for the current sample alone, without the delay that
+// judge adds.
 func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 	minutes := t.history.last(failureMinutes * slotsOfMinute)
 	still := s.At.Sub(t.moved)
@@ -96,7 +98,8 @@ func (t *Tracker) tooFew(a *Advice, s *Sample) string {
 	return fmt.Sprintf("%s, and %s have little left for more", comes(a.Arriving), consumers(s.Consumers))
 }
 
-// limit says what keeps more consumers from helping.
+// limit caps the advice for a consumer group at its number of partitions, and explains that in
+// a.Limit.
 func (t *Tracker) limit(a *Advice, s *Sample) {
 	switch {
 	case s.Partitions == 0:
@@ -110,7 +113,7 @@ func (t *Tracker) limit(a *Advice, s *Sample) {
 	}
 }
 
-// sentence is the advice for people. now is what is the case at this moment.
+// sentence returns the advice as text. now is the result of assess.
 func sentence(a *Advice, now State) string {
 	var lead string
 	switch {
@@ -164,7 +167,7 @@ func comes(rate float64) string {
 	return often(rate) + " come"
 }
 
-// often is a rate in words.
+// often formats a rate per second, in a unit that suits its size.
 func often(rate float64) string {
 	unit := "second"
 	switch {
@@ -184,7 +187,7 @@ func seconds(s float64) time.Duration {
 	return time.Duration(min(s, 1e9) * float64(time.Second))
 }
 
-// age is a time in words, with one or two units.
+// age formats a duration with one or two units.
 func age(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch {

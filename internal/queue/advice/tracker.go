@@ -6,27 +6,28 @@ import (
 )
 
 const (
-	// DefaultDrain is the time in which a backlog should be gone.
+	// DefaultDrain is the default target time to clear a backlog.
 	DefaultDrain = 5 * time.Minute
-	// headroom is what consumers are to have left for chance.
+	// headroom is the factor of extra capacity for random variation.
 	headroom = 1.05
-	// More consumers are advised after they were needed for raiseAfter, and fewer after
-	// that was enough for lowerAfter.
+	// The advice rises after more consumers were needed for raiseAfter. It falls after fewer were
+	// enough for lowerAfter.
 	raiseAfter = 30 * time.Second
 	lowerAfter = 90 * time.Second
-	// soon is the time in which consumers finish what counts as no backlog.
+	// soon is the time within which the consumers must be able to clear the backlog before the
+	// advice may fall.
 	soon = 30 * time.Second
 	// watchFor is how long a group must be watched before there is advice.
 	watchFor = time.Minute
-	// waitByChance is how many records wait now and then if consumers have only headroom left. It
-	// does not depend on how long the records take.
+	// waitByChance is the queue length that random arrivals cause when consumers run close to their
+	// capacity. It is not counted as a backlog. It does not depend on the processing time.
 	waitByChance = 10
-	// unsureRecords is how many records must be finished before their times tell how much times
-	// differ.
+	// unsureRecords is the weight, in records, of the initial guess for the variance of processing
+	// times. The measured variance takes over as more records finish.
 	unsureRecords = 3
 )
 
-// Tracker advises a group. Its zero value has seen nothing yet. It is not safe for
+// Tracker turns a group's samples into advice. The zero value is ready to use. It is not safe for
 // concurrent use.
 type Tracker struct {
 	history history
@@ -39,9 +40,9 @@ type Tracker struct {
 	pace         float64 // seconds that a consumer takes for a record; 0: not known
 	work         float64 // average processing time
 	atOnce       float64
-	came, worked float64 // records from which the rate and the pace are known
+	came, worked float64 // the sample sizes, in records, of the arrival rate and of pace
 	full         struct {
-		pace, work, pause float64 // when records waited all the time
+		pace, work, pause float64 // as last measured while the consumers were saturated
 	}
 
 	before    Sample
@@ -50,10 +51,10 @@ type Tracker struct {
 	now, next verdict
 }
 
-// want is how many consumers were wanted at some time.
+// want is one estimate of how many consumers are needed.
 type want struct {
 	at              time.Time
-	low, best, high float64 // low and high are within chance
+	low, best, high float64 // low and high are the error margin of best
 }
 
 // Add takes a sample and returns the advice.
@@ -61,7 +62,7 @@ func (t *Tracker) Add(s Sample) Advice {
 	if s.Drain == 0 {
 		s.Drain = DefaultDrain
 	}
-	if s.Missing != "" { // the numbers of before are better than none
+	if s.Missing != "" { // keep showing the last known counts
 		before := t.before
 		s.Ready, s.Locked, s.Delayed, s.Oldest, s.Partitions = before.Ready, before.Locked, before.Delayed, before.Oldest, before.Partitions
 		s.Blocked, s.Renewed = before.Blocked, before.Renewed
@@ -73,7 +74,7 @@ func (t *Tracker) Add(s Sample) Advice {
 	}
 	if took := s.At.Sub(t.last); s.Missing == "" && (took > 0 || first) {
 		t.last = s.At
-		full := t.restless(&s)
+		full := t.saturated(&s)
 		if full > 0 || s.Behind > 0 || s.Consumers == 0 || s.Ready > 0 && s.Busy >= s.Consumers {
 			t.behind = s.At
 		}
@@ -92,7 +93,7 @@ func (t *Tracker) Add(s Sample) Advice {
 		Arriving: rate, Waiting: s.Ready, InFlight: s.Locked, Delayed: s.Delayed, Blocked: s.Blocked, Oldest: s.Oldest.Seconds(),
 	}
 	if s.Consumers == 0 && s.Ready+s.Locked == 0 && rate == 0 && s.Missing == "" {
-		a.Needed = 0 // nobody is there, and nobody has to come
+		a.Needed = 0 // no consumers and no work
 	}
 	if minute := t.history.last(slotsOfMinute); minute.seconds > 0 {
 		a.Processed = minute.done / minute.seconds
@@ -108,10 +109,10 @@ func (t *Tracker) Add(s Sample) Advice {
 	return a
 }
 
-// restless returns how many consumers of a share group had no reason to rest since the
-// sample before: more records waited then than were begun. Consumer groups show that by
-// their partitions.
-func (t *Tracker) restless(s *Sample) int {
+// saturated returns the number of a share group's consumers if they had work all the time since the
+// previous sample, or else 0. They had if more records waited then than were started since. For
+// consumer groups, Sample.Behind serves this purpose.
+func (t *Tracker) saturated(s *Sample) int {
 	consumers := min(t.before.Consumers, s.Consumers)
 	begun := s.Done + s.Failed + max(0, s.Locked-t.before.Locked)
 	if s.Partitions > 0 || t.before.Ready <= begun || min(t.before.Ready, s.Ready) < int64(consumers) {
@@ -127,22 +128,22 @@ func (t *Tracker) rate() float64 {
 	return came / max(1, seconds)
 }
 
-// measure works out how long a consumer takes for a record. That shows best while records
-// wait all the time: how many a consumer works on at once counts then, and the pauses
-// between them. It is remembered for the time after. By Little's law it is the time that a
-// record takes, divided by how many a consumer has in hand on average. That is known long
-// before the first ones are finished.
+// measure estimates pace, the seconds that one consumer needs per record. The best estimate comes
+// from saturated consumers, because it includes their parallelism and their pauses between records.
+// It is kept for the times when they are not saturated. By Little's law, pace is the processing
+// time divided by the average number of records that a consumer holds. That average is known long
+// before the first records finish.
 func (t *Tracker) measure() {
 	minute := t.history.last(slotsOfMinute)
-	worked := t.history.settled(minute, func(s *slot) (float64, float64) { return s.worked, s.work })
+	worked := t.history.sinceChange(minute, func(s *slot) (float64, float64) { return s.worked, s.work })
 	if worked.worked == 0 {
-		return // what was known before still counts
+		return // keep the previous estimate
 	}
 	t.worked = worked.worked
 	t.work, t.atOnce = worked.work/worked.worked, max(1, worked.locked/max(1, worked.busy))
 	t.pace = t.work / t.atOnce
 	if minute.fullWork > 0 {
-		full := t.history.settled(minute, func(s *slot) (float64, float64) { return s.fullDone, s.fullSeconds })
+		full := t.history.sinceChange(minute, func(s *slot) (float64, float64) { return s.fullDone, s.fullSeconds })
 		tries := max(1, full.ended/max(1, full.done))
 		t.full.pace, t.full.work = t.work*tries*full.fullSeconds/full.fullWork, t.work
 		t.full.pause = max(0, t.full.pace-t.pace)
@@ -152,11 +153,11 @@ func (t *Tracker) measure() {
 	}
 }
 
-// decide works out how many consumers are needed. It only changes its mind if chance does
-// not explain the difference, and if the difference lasts.
+// decide updates the advised number of consumers. The number changes only if it is outside the
+// error margin of the estimates, and has been for raiseAfter or lowerAfter.
 func (t *Tracker) decide(s *Sample, rate float64) {
 	if s.At.Sub(t.began) < watchFor || t.pace == 0 && (rate > 0 || s.Ready+s.Locked > 0) {
-		t.needed = max(1, s.Consumers) // nothing is known that speaks against it
+		t.needed = max(1, s.Consumers) // too little data to advise a change
 		t.wants = t.wants[:0]
 		return
 	}
@@ -164,8 +165,8 @@ func (t *Tracker) decide(s *Sample, rate float64) {
 	for len(t.wants) > 1 && s.At.Sub(t.wants[1].at) >= lowerAfter {
 		t.wants = t.wants[1:]
 	}
-	more := want{low: math.Inf(1), best: math.Inf(1)} // the least of raiseAfter
-	var fewer want                                    // the most of lowerAfter
+	more := want{low: math.Inf(1), best: math.Inf(1)} // the lowest estimates of the last raiseAfter
+	var fewer want                                    // the highest estimates of the last lowerAfter
 	for _, w := range t.wants {
 		if s.At.Sub(w.at) <= raiseAfter {
 			more.low, more.best = min(more.low, w.low), min(more.best, w.best)
@@ -184,7 +185,7 @@ func (t *Tracker) decide(s *Sample, rate float64) {
 // want returns how many consumers the present work needs.
 func (t *Tracker) want(s *Sample, rate float64) want {
 	spread := 1.0
-	if s.Partitions == 0 { // of few records it is hardly known
+	if s.Partitions == 0 { // with few records, the measured variance is unreliable
 		spread = (t.recent.spread()*t.worked + unsureRecords) / (t.worked + unsureRecords)
 	}
 	chance := 2 * math.Sqrt(1/max(t.came, 1)+spread/max(t.worked, 1)) // two standard deviations
@@ -193,7 +194,7 @@ func (t *Tracker) want(s *Sample, rate float64) want {
 	ready -= min(ready, steady, waitByChance)
 	backlog := min(ready*t.pace/s.Drain.Seconds(), ready/max(1, t.atOnce))
 	if s.Partitions > 0 {
-		backlog = min(backlog, float64(s.Behind)) // one consumer for each of them
+		backlog = min(backlog, float64(s.Behind)) // at most one consumer for each partition that is behind
 	}
 	w := want{s.At, steady*max(0, 1-chance) + backlog, steady + backlog, steady*(1+chance) + backlog}
 	if ready > 0 {
@@ -210,8 +211,8 @@ func (t *Tracker) want(s *Sample, rate float64) want {
 	return w
 }
 
-// count returns how many consumers are enough for that much work. If they share
-// partitions, the one with the most partitions must keep up.
+// count rounds an estimate up to whole consumers. In a consumer group, partitions may divide
+// unevenly, so it adds consumers until the one with the most partitions keeps up.
 func count(wanted float64, partitions int) int {
 	n := max(1, int(math.Ceil(min(wanted, 1e6))))
 	for n < partitions && wanted*float64((partitions+n-1)/n) > float64(partitions) {

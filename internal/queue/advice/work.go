@@ -7,10 +7,10 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/share"
 )
 
-// Work is how long records took, as share groups count it.
+// Work is a histogram of processing times, with the buckets of share.WorkBounds.
 type Work struct {
 	Records [len(share.WorkBounds) + 1]int64 // by share.WorkBounds
-	Seconds float64                          // of all of them
+	Seconds float64                          // the sum of the times
 }
 
 // Add adds records that took this long each.
@@ -30,7 +30,8 @@ func (w *Work) total() (n int64) {
 	return n
 }
 
-// recentWork forgets half of what it knows in each half-life, as long as new records come.
+// recentWork is a histogram of processing times whose counts halve every workHalfLife. They do not
+// decay while no records finish.
 type recentWork [len(share.WorkBounds) + 1]float64
 
 const workHalfLife = 2 * time.Minute
@@ -45,8 +46,8 @@ func (r *recentWork) add(w *Work, took time.Duration) {
 	}
 }
 
-// spread returns the variance of the times, as a part of their squared average. It is 1 for times
-// that are as random as can be, and 0 for those that are all the same.
+// spread returns the variance of the times divided by their squared mean. It is 1 for exponentially
+// distributed times, and 0 for constant ones.
 func (r *recentWork) spread() float64 {
 	all, sum, squares := 0.0, 0.0, 0.0
 	for i, n := range r {

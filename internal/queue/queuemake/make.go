@@ -32,10 +32,12 @@ const ResetDeleted = "by_duration:PT0S"
 // ErrDeleted says that the group has [ResetDeleted].
 var ErrDeleted = errors.New("the queue was deleted")
 
-// keepJobs are the configs that every queue gets, unless its group has values of its own.
+// keepJobs are the configs that prevent the loss of jobs. Every queue gets them, unless its group
+// has values of its own.
 var keepJobs = map[string]string{configReset: "earliest", configKeep: "true"}
 
-// newDefaults are the further configs of a new group. A group that exists keeps what it has.
+// newDefaults are the additional configs of a new group. An existing group does not get them, so
+// that its behaviour does not change.
 var newDefaults = map[string]string{
 	"fanfold.delivery.delays":         "true",
 	"fanfold.delivery.delays.invalid": "reject",
@@ -44,25 +46,27 @@ var newDefaults = map[string]string{
 	"share.isolation.level":           "read_committed",
 }
 
-// Spec is a queue to make. Zero values leave it to what exists, or to the defaults.
+// Spec describes the queue to make. A zero field keeps the existing value, or selects the default.
 type Spec struct {
 	Topic, Group         string
 	Partitions, Replicas int32
 	Configs              map[string]string // of the group
-	DeadLetters          string            // the topic for them
+	DeadLetters          string            // the name of the dead-letter topic
 	NoDeadLetters        bool
-	First                map[int32]int64 // where the group begins in partitions that it has not begun with; missing: at the oldest record; nil: as Configs say
-	// ForWorker is for a worker that is about to join. A group that exists is left as it is, a new
-	// one begins where its config says, and a deleted queue is [ErrDeleted].
+	First                map[int32]int64 // start offsets for partitions that the group has no state of; no entry: the oldest record; nil: as Configs say
+	// ForWorker is set by a worker that is about to join. Make then leaves an existing group
+	// unchanged, lets a new one start where its config says, and returns [ErrDeleted] for a deleted
+	// queue.
 	ForWorker bool
-	// KeepDeleted makes a deleted queue [ErrDeleted] if its topic is there, unless Configs say where it begins.
+	// KeepDeleted makes Make return [ErrDeleted] for a deleted queue whose topic still exists,
+	// unless Configs say where the group starts.
 	KeepDeleted bool
 }
 
 // Made is what [Make] has done.
 type Made struct {
 	DeadTopic string  // "": none
-	Existed   bool    // the group had begun with the topic before
+	Existed   bool    // the group had offsets in the topic already
 	Created   []Topic // the topics that are new
 	Changes   []Change
 	Notes     []string // where the queue differs from what was asked for
@@ -71,20 +75,20 @@ type Made struct {
 // Change is a config of the group that was set.
 type Change struct{ Name, Before, After string }
 
-// maker is one call of Make.
+// maker holds the progress of one call of Make.
 type maker struct {
 	brokers
 	spec Spec
 	made Made
 }
 
-// Make makes a queue that begins with the oldest record of its topic. It keeps what exists, and
-// changes only what the spec names. So it can be called again after a failure. What a broker
-// refuses is a [*Refusal].
+// Make creates a queue that starts at the oldest record of its topic. It keeps what exists and
+// changes only what the spec names, so it can be called again after a failure. If a broker refuses
+// a request, the error is a [*Refusal].
 func Make(ctx context.Context, to kmsg.Requestor, spec Spec) (*Made, error) {
 	m := &maker{brokers: brokers{to}, spec: spec}
 	topic, err := m.topic(ctx, spec.Topic)
-	if err == nil && topic == nil { // before anything is made
+	if err == nil && topic == nil { // validate only, so that a bad spec leaves nothing half made
 		_, err = m.createTopic(ctx, Topic{Name: spec.Topic, Partitions: spec.Partitions, Replicas: spec.Replicas}, nil, true)
 	}
 	if err != nil {
@@ -139,7 +143,7 @@ func Make(ctx context.Context, to kmsg.Requestor, spec Spec) (*Made, error) {
 		if first, err = m.offsets(ctx, topic, atEnd); err != nil {
 			return nil, fmt.Errorf("look for the end of topic %s: %w", spec.Topic, err)
 		}
-	case strings.HasPrefix(reset, "by_duration:"): // the brokers find that place when a worker comes
+	case strings.HasPrefix(reset, "by_duration:"): // the brokers look up that offset when the first worker joins
 		return &m.made, nil
 	}
 	return &m.made, m.begin(ctx, topic, spec.Group, begun[spec.Topic], first)
@@ -149,8 +153,8 @@ func (m *maker) note(format string, args ...any) {
 	m.made.Notes = append(m.made.Notes, fmt.Sprintf(format, args...))
 }
 
-// deadTopic returns the topic for dead letters: the one asked for, the one that the group has, or
-// the usual one.
+// deadTopic returns the name of the dead-letter topic: the one in the spec, else the group's
+// current one, else the default. It is empty if the queue gets none.
 func (m *maker) deadTopic(ctx context.Context, has map[string]config) (string, error) {
 	s := &m.spec
 	asked := cmp.Or(s.DeadLetters, s.Configs[configDeadTopic])
@@ -182,7 +186,7 @@ func (m *maker) deadTopic(ctx context.Context, has map[string]config) (string, e
 	return asked, nil
 }
 
-// DeadPrefix returns how the names of dead-letter topics have to begin.
+// DeadPrefix returns the prefix that the brokers require in the names of dead-letter topics.
 func DeadPrefix(ctx context.Context, to kmsg.Requestor) string {
 	if prefix, told := (brokers{to}).setting(ctx, "errors.deadletterqueue.topic.name.prefix"); told {
 		return prefix.value
@@ -268,8 +272,8 @@ func plural(n int32, noun string) string {
 	return fmt.Sprintf("%d %s", n, noun)
 }
 
-// create makes a topic, unless somebody else has just done so. If neither the spec nor the brokers
-// name a replication factor, the topic gets three replicas where the cluster has the nodes.
+// create creates a topic. isNew is false if another client was faster. If neither the spec nor the
+// brokers name a replication factor, the topic gets three replicas where the cluster has the nodes.
 func (m *maker) create(ctx context.Context, name string, partitions int32, configs map[string]string) (t *Topic, isNew bool, err error) {
 	want := Topic{Name: name, Partitions: partitions, Replicas: m.spec.Replicas}
 	if want.Replicas == 0 {
@@ -302,8 +306,9 @@ func (m *maker) create(ctx context.Context, name string, partitions int32, confi
 	return t, false, err
 }
 
-// ensureDeadTopic makes the topic for dead letters, or has the existing one accept them. That topic
-// is a queue too, which records the dead letters that somebody has finished with.
+// ensureDeadTopic creates the dead-letter topic, or configures the existing one to accept dead
+// letters. It also gives the topic a share group of the same name, whose state records which dead
+// letters have been dealt with.
 func (m *maker) ensureDeadTopic(ctx context.Context, partitions int32) error {
 	name, takes := m.made.DeadTopic, map[string]string{configTakesDead: "true"}
 	t, err := m.topic(ctx, name)

@@ -17,7 +17,7 @@ import (
 
 // Refusal is a broker's error about a topic or a group.
 type Refusal struct {
-	Topic, Group string // one of them
+	Topic, Group string // only one of the two is set
 	Doing        string // such as "create topic orders"
 	Err          error  // a *kerr.Error
 	Message      string // the broker's own, if any
@@ -32,7 +32,7 @@ func (r *Refusal) Error() string {
 
 func (r *Refusal) Unwrap() error { return r.Err }
 
-// refusal is nil for code 0.
+// refusal returns a *Refusal for an error code of a response, or nil for code 0.
 func refusal(verb string, kind kmsg.ConfigResourceType, name string, code int16, message *string) error {
 	if code == 0 {
 		return nil
@@ -47,7 +47,7 @@ func refusal(verb string, kind kmsg.ConfigResourceType, name string, code int16,
 	return r
 }
 
-// Topic describes a topic. In a request, zero leaves a number to the brokers.
+// Topic describes a topic. When a topic is created, 0 selects the brokers' default.
 type Topic struct {
 	Name                 string
 	ID                   [16]byte
@@ -57,7 +57,7 @@ type Topic struct {
 // brokers sends the requests that make a queue.
 type brokers struct{ to kmsg.Requestor }
 
-// topic returns nil if there is no such topic.
+// topic describes a topic. It returns nil if the topic does not exist.
 func (b brokers) topic(ctx context.Context, name string) (*Topic, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
@@ -76,7 +76,8 @@ func (b brokers) topic(ctx context.Context, name string) (*Topic, error) {
 	return nil, nil
 }
 
-// awaitTopic is topic for one that was just created. The broker that is asked may not know it yet.
+// awaitTopic describes a topic that was just created. It polls, because the broker that answers may
+// not know the topic yet.
 func (b brokers) awaitTopic(ctx context.Context, name string) (*Topic, error) {
 	again := time.NewTicker(50 * time.Millisecond)
 	defer again.Stop()
@@ -92,7 +93,8 @@ func (b brokers) awaitTopic(ctx context.Context, name string) (*Topic, error) {
 	}
 }
 
-// createTopic returns nil if the topic exists already.
+// createTopic creates a topic, or only validates the request. It returns nil if the topic exists
+// already.
 func (b brokers) createTopic(ctx context.Context, t Topic, configs map[string]string, validateOnly bool) (*Topic, error) {
 	asked := kmsg.NewCreateTopicsRequestTopic()
 	asked.Topic, asked.NumPartitions, asked.ReplicationFactor = t.Name, -1, -1
@@ -155,7 +157,8 @@ func (b brokers) configs(ctx context.Context, kind kmsg.ConfigResourceType, name
 	return found, nil
 }
 
-// setting returns a config of the first broker that answers. The user may have no right to it.
+// setting returns a broker config, from the first broker that answers. told is false if none does,
+// for example because the user may not read broker configs.
 func (b brokers) setting(ctx context.Context, name string) (c config, told bool) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{}
@@ -194,14 +197,14 @@ func (b brokers) setConfigs(ctx context.Context, kind kmsg.ConfigResourceType, n
 	return nil
 }
 
-// NotShareError says that a group has the name of a group of another type.
+// NotShareError says that the name is in use by a group that is not a share group.
 type NotShareError struct{ Group, Type string }
 
 func (e *NotShareError) Error() string {
 	return fmt.Sprintf("group %q exists and is no share group, but of the type %s", e.Group, e.Type)
 }
 
-// begun returns the partitions that a share group has begun with, by topic.
+// begun returns the partitions for which a share group has offsets, by topic.
 func (b brokers) begun(ctx context.Context, group string) (map[string][]int32, error) {
 	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
 	req.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: group}}
@@ -230,10 +233,10 @@ func (b brokers) begun(ctx context.Context, group string) (map[string][]int32, e
 	return nil, b.refuseOtherType(ctx, group)
 }
 
-// refuseOtherType returns a [*NotShareError] if there is such a group that is no share group.
+// refuseOtherType returns a [*NotShareError] if a group of another type has that name.
 func (b brokers) refuseOtherType(ctx context.Context, group string) error {
 	resp, err := kmsg.NewPtrListGroupsRequest().RequestWith(ctx, b.to)
-	if resp == nil { // with an error, it may have the groups of the other brokers
+	if resp == nil { // after a partial failure, resp still has the groups of the other brokers
 		return fmt.Errorf("list groups: %w", err)
 	}
 	for _, g := range resp.Groups {
@@ -250,7 +253,8 @@ const (
 	atOldest = -2
 )
 
-// offsets returns one end of each partition. With an error, it has those that are known.
+// offsets returns the first or the end offset of each partition, as at says. With an error, it
+// still returns the offsets that it got.
 func (b brokers) offsets(ctx context.Context, t *Topic, at int64) (map[int32]int64, error) {
 	list := kmsg.NewListOffsetsRequestTopic()
 	list.Topic = t.Name
@@ -273,8 +277,9 @@ func (b brokers) offsets(ctx context.Context, t *Topic, at int64) (map[int32]int
 	return found, err
 }
 
-// begin has a group begin with the oldest record of the partitions that are not in begun, or at the
-// offsets in first. If the group has members, they do that.
+// begin sets the group's start offset in the partitions that are not in begun: to the offset in
+// first, or else to the oldest record. If the group has members, the broker refuses that. This is
+// no error, because their first fetch sets the offsets.
 func (b brokers) begin(ctx context.Context, t *Topic, group string, begun []int32, first map[int32]int64) error {
 	moved := kmsg.AlterShareGroupOffsetsRequestTopic{Topic: t.Name}
 	for p := range t.Partitions {
@@ -285,7 +290,8 @@ func (b brokers) begin(ctx context.Context, t *Topic, group string, begun []int3
 	if len(moved.Partitions) == 0 {
 		return nil
 	}
-	// Where no leader answers, as for a topic that is just being made, offset 0 means the same.
+	// Ignore errors: a new partition may have no leader yet, and offset 0 then means the oldest
+	// record too.
 	starts, _ := b.offsets(ctx, t, atOldest)
 	for i := range moved.Partitions {
 		p := &moved.Partitions[i]

@@ -20,8 +20,9 @@ const (
 	TagNotStarted = 10004 // int8, 0: the work on released records has not begun
 )
 
-// AcceptIn is the type of acknowledgements that count if a transaction commits. Brokers that do not
-// know it refuse it. If they ignored the tag instead, they would accept the records at once.
+// AcceptIn is the acknowledgement type that accepts records when a transaction commits. It is a new
+// type, not just a tag, so that other brokers refuse it. They would ignore an unknown tag and
+// accept the records at once.
 const AcceptIn int8 = 100
 
 // Limits of these fields.
@@ -33,10 +34,10 @@ const (
 	MaxTransactionalIDBytes = 255 // of TagTransaction
 )
 
-// Delay makes an acknowledgement hold back the records that it releases.
+// Delay sets how long the records that an acknowledgement releases are held back.
 func Delay(batch *kmsg.Tags, d time.Duration) { batch.Set(TagDelay, duration(d)) }
 
-// Lock sets how long the locks last that an acknowledgement renews. 0 ends them.
+// Lock sets the new duration of the locks that an acknowledgement renews. 0 releases the records.
 func Lock(batch *kmsg.Tags, d time.Duration) { batch.Set(TagLock, duration(d)) }
 
 // NotStarted says that the member has not begun the work on the records that an acknowledgement
@@ -46,8 +47,8 @@ func NotStarted(batch *kmsg.Tags) { batch.Set(TagNotStarted, []byte{0}) }
 // tagSelfPaced is a tag of a ShareFetch request: int8, 0.
 const tagSelfPaced = 10000
 
-// SelfPaced says that a member asks for no more records than it can start soon, and extends their
-// locks. A paced group then does not limit it to what it finishes within a lock time.
+// SelfPaced marks the fetch of a member that asks only for records that it can start soon, and that
+// renews their locks. A paced group does not limit such a member by its measured speed.
 func SelfPaced(request *kmsg.Tags) { request.Set(tagSelfPaced, []byte{0}) }
 
 // IsSelfPaced reports whether SelfPaced was called.
@@ -59,11 +60,11 @@ func IsSelfPaced(request *kmsg.Tags) (marked bool) {
 // Reason says why an acknowledgement rejects or releases its records.
 func Reason(batch *kmsg.Tags, text string) { batch.Set(TagReason, appendText(nil, text)) }
 
-// In says in which transaction an acknowledgement of type [AcceptIn] counts. The transaction must be
-// open, and end with EndTxn of version 5 or later.
+// In names the transaction of an acknowledgement of type [AcceptIn]. The transaction must be open,
+// and must end with EndTxn version 5 or later.
 func In(batch *kmsg.Tags, transactionalID string, producerID int64, epoch int16) {
 	b := binary.BigEndian.AppendUint64(appendText(nil, transactionalID), uint64(producerID))
-	batch.Set(TagTransaction, append(binary.BigEndian.AppendUint16(b, uint16(epoch)), 0)) // it has no tags of its own
+	batch.Set(TagTransaction, append(binary.BigEndian.AppendUint16(b, uint16(epoch)), 0)) // the final 0 is an empty list of tagged fields
 }
 
 // TransactionOf reads the value of TagTransaction. ok is false if it is not complete.
@@ -90,28 +91,28 @@ const (
 	tagHold      = 10002 // milliseconds
 )
 
-// GiveUp makes an AlterShareGroupOffsets request give up records of a partition, instead of
-// letting the group begin anew. These are the records from its StartOffset to last that
-// nobody has, delayed ones included. The group may have members.
+// GiveUp changes what an AlterShareGroupOffsets request does to a partition. Instead of resetting
+// the start offset, it discards the records from StartOffset to last that are not locked, including
+// delayed ones. This is allowed while the group has members.
 func GiveUp(partition *kmsg.Tags, last int64) {
 	partition.Set(tagGiveUp, binary.BigEndian.AppendUint64(nil, uint64(last)))
 }
 
-// BringBack makes the request deliver finished records again, from StartOffset to last,
-// whatever became of them. Only this group gets them. The error OFFSET_OUT_OF_RANGE says
-// that the log no longer has them. The group may have members.
+// BringBack makes an AlterShareGroupOffsets request redeliver the finished records from StartOffset
+// to last, however they were finished. Other groups are not affected. The error OFFSET_OUT_OF_RANGE
+// says that the log no longer has them. This is allowed while the group has members.
 func BringBack(partition *kmsg.Tags, last int64) {
 	partition.Set(tagBringBack, binary.BigEndian.AppendUint64(nil, uint64(last)))
 }
 
-// BringBackLater is BringBack, but the records are held back for a while. A BringBack of the
-// same records ends that.
+// BringBackLater is like BringBack, but delays the records by d. A later BringBack of the same
+// records ends the delay.
 func BringBackLater(partition *kmsg.Tags, last int64, d time.Duration) {
 	BringBack(partition, last)
 	partition.Set(tagHold, duration(d))
 }
 
-// Holds reads how long BringBackLater holds records back. ok is false if that is too long.
+// Holds returns the delay that BringBackLater has set. ok is false if it exceeds MaxDelay.
 func Holds(partition *kmsg.Tags) (d time.Duration, ok bool) {
 	ms := uint64(0)
 	partition.Each(func(tag uint32, value []byte) {
@@ -122,12 +123,12 @@ func Holds(partition *kmsg.Tags) (d time.Duration, ok bool) {
 	return time.Duration(ms) * time.Millisecond, ms <= uint64(MaxDelay.Milliseconds())
 }
 
-// Steering says whether GiveUp or BringBack was called.
+// Steering is what an AlterShareGroupOffsets request does to a partition.
 type Steering int8
 
 // The kinds.
 const (
-	BeginAnew Steering = iota // neither: the group begins at StartOffset
+	BeginAnew Steering = iota // Kafka's meaning: the group starts again at StartOffset
 	GivesUp
 	BringsBack
 )

@@ -4,11 +4,11 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 // Tags of a group in DescribeShareGroupOffsets, for groups of any type.
 const (
-	tagAdvise = 10010 // int8 of the request, 0: advice is wanted, and nothing else
-	tagAdvice = 10010 // of the response: the advice, as JSON
+	tagAdvise = 10010 // in the request, int8 0: return only the advice
+	tagAdvice = 10010 // in the response: the advice, as JSON
 )
 
-// Advise asks how many consumers a group needs.
+// Advise marks a group in the request, to ask how many consumers it needs.
 func Advise(group *kmsg.Tags) { group.Set(tagAdvise, []byte{0}) }
 
 // Advises reports whether Advise was called.

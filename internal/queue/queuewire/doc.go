@@ -1,7 +1,7 @@
-// Package queuewire has tagged fields for what Kafka's protocol cannot express. With them
-// clients look into a share group, give records up, and say more about a record when they
-// acknowledge it. docs/queue.md describes them. The broker and its clients both use this
-// package.
+// Package queuewire defines the tagged fields with which Fanfold extends Kafka's share-group
+// requests. Clients use them to inspect a queue, to discard or redeliver records, and to add a
+// delay, a lock time or a reason to an acknowledgement. docs/queue.md describes them. The broker
+// and its clients both use this package.
 //
 //	req.Groups[0] = group                  // of DescribeShareGroupOffsets, to any broker
 //	queuewire.Look(&req.Groups[0].UnknownTags, 0, 100)

@@ -29,8 +29,8 @@ const MostRuns = 10_000
 type View struct {
 	Counts
 	Runs []Run
-	// Warning says why dead letters cannot be written. Otherwise it names the last record that was not
-	// delivered as its producer asked, and says why. Otherwise it says if a lock has just run out.
+	// Warning is the first of these that applies, or empty: why dead letters cannot be written, the
+	// last record whose delay or key was not honoured, or a note that a lock has expired recently.
 	Warning string
 }
 
@@ -45,8 +45,8 @@ type Counts struct {
 	Oldest time.Time
 
 	Blocked int64 // behind a record with their key, or behind an open transaction
-	// Unread is how many offsets the broker is still reading ahead. Until it has, their records
-	// count as ready, though they may be delayed or blocked.
+	// Unread is how many offsets the broker has yet to read for their delays and keys. Their
+	// records count as ready meanwhile, though they may be delayed or blocked.
 	Unread int64
 }
 
@@ -70,18 +70,18 @@ func (s State) String() string {
 	return [...]string{"ready", "locked", "delayed", "dead", "finished", "blocked"}[s]
 }
 
-// Run is neighbouring records in the same state.
+// Run is a range of consecutive records in the same state.
 type Run struct {
 	First, Last int64
 	State       State
-	Deliveries  int16     // so far
+	Deliveries  int16     // the delivery count
 	Until       time.Time // when a Locked or Delayed state ends
-	Member      string    // Locked: who has the records
+	Member      string    // for Locked: the member that holds the lock
 	Reason      string    // why it is Dead
 }
 
-// Look asks for a View of each partition of a group, with at most that many runs, from an
-// offset on.
+// Look asks for a View of each partition of a group. Each lists no more than runs ranges of
+// records, from the offset from on.
 func Look(group *kmsg.Tags, from int64, runs int32) {
 	group.Set(tagFrom, binary.BigEndian.AppendUint64(nil, uint64(from)))
 	group.Set(tagMost, binary.BigEndian.AppendUint32(nil, uint32(runs)))
@@ -129,7 +129,8 @@ func Encode(v View) []byte {
 		b = appendText(appendText(b, r.Member), r.Reason)
 		b = append(b, 0) // tagged fields
 	}
-	// The rest comes after the runs, where older nodes pass it on and older clients do not look.
+	// These fields were added later. They follow the runs, so that older nodes pass them on and
+	// older clients ignore them.
 	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(v.Blocked)), uint64(v.Unread))
 	return appendText(b, v.Warning)
 }

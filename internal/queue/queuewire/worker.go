@@ -6,21 +6,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// A worker has the rights to read its topic and its group, and no others. This file has what it
-// needs so that these are enough.
+// A worker usually has only the right to read its topic and its group. The fields in this file let
+// it set up and inspect its queue without further rights.
 
 const (
 	tagBeginOldest = 10000 // int8 of a resource in IncrementalAlterConfigs, and in its response: 0
 	tagPaused      = 10000 // int8 of a group in a DescribeShareGroupOffsets response: 0 or 1
-	tagBackoff     = 10001 // int8 of the same: 0
+	tagBackoff     = 10001 // int8 of such a group too: 0
 )
 
 // ConfigReset is the config of a group that says where it begins.
 const ConfigReset = "share.auto.offset.reset"
 
-// BeginOldest marks a group in an IncrementalAlterConfigs request that has no configs for it. The
-// broker sets [ConfigReset] to earliest, unless the group has a value of its own, and marks the
-// group in its response. Other brokers change nothing.
+// BeginOldest marks a group in an IncrementalAlterConfigs request that sets no configs for it. The
+// broker then sets [ConfigReset] to earliest, unless the group has a value of its own, and marks
+// the group in its response too. Other brokers ignore the mark.
 func BeginOldest(resource *kmsg.Tags) { resource.Set(tagBeginOldest, []byte{0}) }
 
 // BeginsOldest reports whether BeginOldest was called.
@@ -29,7 +29,7 @@ func BeginsOldest(resource *kmsg.Tags) (marked bool) {
 	return marked
 }
 
-// SetPaused tells in the answer to [Look] whether the group is paused.
+// SetPaused adds to the answer to [Look] whether the group is paused.
 func SetPaused(group *kmsg.Tags, paused bool) {
 	value := []byte{0}
 	if paused {
@@ -38,7 +38,7 @@ func SetPaused(group *kmsg.Tags, paused bool) {
 	group.Set(tagPaused, value)
 }
 
-// Paused reads what SetPaused has set. told is false if the broker does not tell.
+// Paused reads what SetPaused has set. told is false if the broker did not send the field.
 func Paused(group *kmsg.Tags) (paused, told bool) {
 	group.Each(func(tag uint32, value []byte) {
 		if tag == tagPaused && len(value) == 1 {
@@ -48,7 +48,7 @@ func Paused(group *kmsg.Tags) (paused, told bool) {
 	return paused, told
 }
 
-// SetHasBackoff tells in the answer to [Look] that the group delays records that are released.
+// SetHasBackoff adds to the answer to [Look] that the group has a retry backoff.
 func SetHasBackoff(group *kmsg.Tags) { group.Set(tagBackoff, []byte{0}) }
 
 // HasBackoff reports whether SetHasBackoff was called.
@@ -59,13 +59,13 @@ func HasBackoff(group *kmsg.Tags) (marked bool) {
 
 const workerIDPrefix = "fanfold-"
 
-// WorkerID returns a transactional id for a worker of a group. Whoever may read the group may use
-// it. unique must have no colon.
+// WorkerID returns a transactional id for a worker of a group. The right to read the group includes
+// the right to use this id. unique must not contain a colon.
 func WorkerID(group, unique string) string {
 	if id := workerIDPrefix + group + ":" + unique; len(id) <= MaxTransactionalIDBytes {
 		return id
 	}
-	return workerIDPrefix + unique // it needs a rule of its own
+	return workerIDPrefix + unique // without the group's name, this id needs an ACL of its own
 }
 
 // GroupOfWorkerID returns the group that WorkerID was called with.

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Type is what a member says about a record, with Kafka's numbers.
+// Type is the kind of an acknowledgement. The numbers are those of Kafka's protocol.
 type Type int8
 
 // The types.
@@ -16,25 +16,25 @@ const (
 	Accept  Type = 1
 	Release Type = 2
 	Reject  Type = 3
-	Renew   Type = 4 // the lock begins again
+	Renew   Type = 4 // extends the lock
 
 	// AcceptIn accepts the record when a transaction commits (Options.Transaction). Kafka does
 	// not have it.
 	AcceptIn Type = 100
 )
 
-// Acknowledgement is what a member says about neighbouring records.
+// Acknowledgement is a member's result for a range of records.
 type Acknowledgement struct {
 	First, Last int64
 	Types       []Type // one for each record, or one for all
 	Options     Options
 }
 
-// Options is what Kafka's protocol cannot express.
+// Options are Fanfold's additions to an acknowledgement. Kafka's protocol has no fields for them.
 type Options struct {
 	Delay  time.Duration // for Release: how long the record is held back; 0: the group's backoff
 	Lock   time.Duration // for Renew: the new duration of the lock; 0: the group's
-	Reason string        // for Reject, and for Release after the last delivery: why, for the dead letter
+	Reason string        // for Reject, and for Release of the last delivery: the error text of the dead letter
 	// NotStarted is for Release: the member has not begun the work. The delivery does not count,
 	// and the record is not held back.
 	NotStarted bool
@@ -42,7 +42,8 @@ type Options struct {
 	Transaction Transaction
 }
 
-// None as an option means that there is no delay or lock. 0 leaves it to the group.
+// None, as Options.Delay or Options.Lock, means no delay or no lock. 0 cannot say that, because it
+// selects the group's default.
 const None time.Duration = -1
 
 // Error says why acknowledgements were refused.
@@ -51,7 +52,7 @@ type Error struct {
 	Text string
 }
 
-// ErrorKind says who made the mistake.
+// ErrorKind tells a malformed acknowledgement from one that came too late.
 type ErrorKind uint8
 
 // The kinds, with Kafka's errors.
@@ -66,9 +67,9 @@ func invalid(format string, args ...any) *Error {
 	return &Error{InvalidRequest, fmt.Sprintf(format, args...)}
 }
 
-// Acknowledge takes what a member says about records that it has acquired: all of it or,
-// after an error, nothing. done is true if nothing has to be stored for that. Otherwise
-// Written returns the token when it is stored.
+// Acknowledge applies a member's acknowledgements: all of them, or none if there is an error. If
+// done is true, nothing has to be stored and the member can be answered at once. Otherwise Written
+// returns token after the changes are stored.
 func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledgement, token any) (done bool, err *Error) {
 	p.Tick(now)
 	if err := p.check(member, acks); err != nil {
@@ -89,13 +90,13 @@ func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledge
 	return false, nil
 }
 
-// finishing reports whether acknowledgements are about records that are finished, but not
-// stored as finished yet. Until they are stored, the records may come again.
+// finishing reports whether acks cover records that are finished in memory only. A crash could
+// still deliver them again, so the answer has to wait for the write.
 func (p *Partition) finishing(acks []Acknowledgement) bool {
 	return slices.ContainsFunc(acks, func(a Acknowledgement) bool { return a.First < p.start && a.Last >= p.stored })
 }
 
-// await has a token answered once all that was changed so far is stored.
+// await makes Written return token after all changes so far are stored.
 func (p *Partition) await(token any) {
 	if !p.urgent && p.writing != 0 {
 		p.waiting = append(p.waiting, token)
@@ -133,7 +134,7 @@ func (a *Acknowledgement) sameType() func(yield func(first, last int64) bool) {
 	}
 }
 
-// check refuses what no correct client sends, and records that the member does not have.
+// check returns an error if acks are malformed, or cover records that the member has not acquired.
 func (p *Partition) check(member string, acks []Acknowledgement) *Error {
 	next := int64(0)
 	for i := range acks {
@@ -145,7 +146,7 @@ func (p *Partition) check(member string, acks []Acknowledgement) *Error {
 			return invalid("an acknowledgement ends at offset %d, before it begins at %d", a.Last, a.First)
 		case n != 1 && int64(n) != a.Last-a.First+1:
 			return invalid("%d records from offset %d on have %d acknowledgement types: give one for all, or one for each", a.Last-a.First+1, a.First, n)
-		case a.Last >= p.end: // it may have been delivered by the leader before this one
+		case a.Last >= p.end: // the previous leader may have delivered it
 			return &Error{InvalidRecordState, fmt.Sprintf("offset %d is not acquired by this member: deliveries end before %d", a.Last, p.end)}
 		}
 		for _, t := range a.Types {
@@ -163,8 +164,9 @@ func (p *Partition) check(member string, acks []Acknowledgement) *Error {
 			return &Error{InvalidRecordState, "the group does not let its members extend locks (share.renew.acknowledge.enable)"}
 		}
 		in := a.Options.Transaction
-		// Kafka gives no error for finished records. But results must not be published twice, and a
-		// member that renews must learn that it has to stop.
+		// Kafka ignores acknowledgements of finished records. Two cases need an error: a
+		// transaction must not publish a job's results twice, and a member that renews its lock
+		// must learn that it has lost the record.
 		if a.First < p.start && (in.ID != "" || slices.Contains(a.Types[:a.index(min(a.Last, p.start-1))+1], Renew)) {
 			return &Error{InvalidRecordState, fmt.Sprintf("offset %d is finished: its lock ran out, and another member has accepted it", a.First)}
 		}
@@ -178,10 +180,10 @@ func (p *Partition) check(member string, acks []Acknowledgement) *Error {
 	return nil
 }
 
-// acknowledge applies one type to records of a member.
+// acknowledge applies one type of acknowledgement to the records from first to last.
 func (p *Partition) acknowledge(first, last int64, t Type, o *Options) {
 	if first > last {
-		return // finished long ago
+		return // all of them are below the start offset
 	}
 	if t == Renew && o.Lock == None {
 		t, o = Release, &Options{Delay: None}
@@ -199,7 +201,7 @@ func (p *Partition) acknowledge(first, last int64, t Type, o *Options) {
 	case Renew:
 		// The lock is stored, so that it survives a change of the leader.
 		lock := p.after(cmp.Or(o.Lock, p.cfg.LockDuration))
-		p.change(first, last, func(r *run) { r.lock, r.kept, r.renewed = lock, true, true })
+		p.change(first, last, func(r *run) { r.lock, r.lockStored, r.renewed = lock, true, true })
 	case Reject:
 		p.giveUp(first, last, Rejected, o.Reason)
 	case Release:
@@ -207,8 +209,10 @@ func (p *Partition) acknowledge(first, last int64, t Type, o *Options) {
 	}
 }
 
-// keep stores the locks of acquired records.
-func (p *Partition) keep(first, last int64) { p.change(first, last, func(r *run) { r.kept = true }) }
+// storeLocks adds the locks of the acquired records from first to last to the next write.
+func (p *Partition) storeLocks(first, last int64) {
+	p.change(first, last, func(r *run) { r.lockStored = true })
+}
 
 // KeepLocks stores all locks, because another node is about to lead. Written returns the token as
 // for Acknowledge.
@@ -216,18 +220,18 @@ func (p *Partition) KeepLocks(now time.Time, token any) (done bool) {
 	p.Tick(now)
 	var young []span
 	p.locks.Scan(func(t timer) bool {
-		if r := p.runs.at(t.first); !r.kept {
+		if r := p.runs.at(t.first); !r.lockStored {
 			young = append(young, span{r.first, r.last})
 		}
 		return true
 	})
 	for _, s := range young {
-		p.keep(s.first, s.last)
+		p.storeLocks(s.first, s.last)
 	}
 	return p.awaitAll(token)
 }
 
-// ExtendLocks makes all locks last that much longer. That is not stored.
+// ExtendLocks adds by to the end of every lock, in memory only.
 func (p *Partition) ExtendLocks(by time.Duration) {
 	for _, t := range p.locks.Items() {
 		r := p.runs.at(t.first)
@@ -237,8 +241,8 @@ func (p *Partition) ExtendLocks(by time.Duration) {
 	}
 }
 
-// awaitAll reports whether all changes for which somebody waits are stored. If not, Written returns
-// the token when they are.
+// awaitAll reports whether all urgent changes are stored. If not, Written returns token when they
+// are.
 func (p *Partition) awaitAll(token any) (done bool) {
 	if p.writing == 0 && !p.urgent {
 		return true
@@ -288,7 +292,7 @@ func (p *Partition) Leave(now time.Time, member string) {
 	}
 }
 
-// spans returns what an owner has, in the order of the offsets. The owner may be nil.
+// spans returns the offsets that an owner has acquired, in ascending order. o may be nil.
 func (o *owner) spans() []span {
 	if o == nil {
 		return nil

@@ -6,22 +6,22 @@ import (
 	"time"
 )
 
-// Reading is what was read from the log for a member: everything from From up to To,
-// without To. Offsets there that are in no batch have no record for the group. They were
-// compacted away, or are no data.
+// Reading describes the part of the log that was read for a member: the offsets from From up to,
+// but not including, To. An offset in this range that is in no batch has nothing to deliver:
+// compaction removed it, or it is a transaction marker or an aborted record.
 type Reading struct {
 	From, To int64
 	Batches  []Read // in the order of their offsets
 }
 
-// Read is a record batch.
+// Read describes one record batch of a Reading.
 type Read struct {
 	First, Last int64
 
-	// What follows is needed if Unseen says so.
+	// The caller fills the following fields only for records that Unseen returns.
 
-	// Later has the records of the batch that are for a later time, in the order of their
-	// offsets. It counts only until the records were delivered once.
+	// Later lists the delayed records of the batch, by offset. A delay applies only to the first
+	// delivery.
 	Later []Later
 	// Keys has the records with a key, in the order of their offsets.
 	Keys []Keyed
@@ -35,26 +35,26 @@ type Limits struct {
 	// Exact is Kafka's acquire mode record_limit: never more than MaxRecords. Otherwise
 	// whole record batches are taken while there are fewer.
 	Exact bool
-	// BatchRecords is the smallest number of records in a Delivery, if more follow. A
-	// Delivery then ends at the end of a record batch. Clients acknowledge a Delivery as
-	// one.
+	// BatchRecords is the preferred size of a Delivery. A Delivery ends with the first record batch
+	// that brings it to this size. Clients acknowledge a Delivery as a whole.
 	BatchRecords int
-	// Most is a limit that also holds within a record batch. 0 means none.
+	// Most is a hard limit on the number of records, even in the middle of a record batch. 0 means
+	// no limit.
 	Most int64
-	// Lock is how long the records are the member's. 0 means the group's lock time.
+	// Lock is the lock duration of these records. 0 means Config.LockDuration.
 	Lock time.Duration
 }
 
 // Delivery is a range of neighbouring records that a member has acquired.
 type Delivery struct {
 	First, Last int64
-	Deliveries  int16 // this one included
+	Deliveries  int16 // the delivery count, including this delivery
 }
 
-// Next returns where to read for a member. first is the first record that can be acquired,
-// and more of them follow up to last. last is math.MaxInt64 if nobody has looked at them
-// yet. ok is false if as many records are acquired as allowed, if the group is paused, or
-// if too many changes wait to be stored.
+// Next returns the offsets that the caller should read from the log for Acquire. first is the first
+// record that can be acquired, and last ends the range of such records. last is math.MaxInt64 if
+// the range goes on beyond End. ok is false if Config.MaxAcquired is reached, if the group is
+// paused, or if too many changes wait to be stored.
 func (p *Partition) Next(now time.Time) (first, last int64, ok bool) {
 	p.Tick(now)
 	if p.cfg.Paused || p.counts[Acquired] >= int64(p.cfg.MaxAcquired) || p.Full() {
@@ -86,15 +86,15 @@ func (p *Partition) firstReady() *run {
 		if r.page == nil {
 			return r
 		}
-		p.unfold(r, firstReadyRecord)
+		p.pageIn(r, firstReadyRecord)
 	}
 }
 
-// Acquire gives a member what it can have of the records that were read for it.
+// Acquire locks the available records of read for a member, up to the limits, and returns them.
 func (p *Partition) Acquire(now time.Time, member string, read Reading, l Limits) []Delivery {
 	p.Tick(now)
 	if read.From > p.end {
-		return nil // nobody has looked at the records between
+		return nil // this would skip the records from End to read.From
 	}
 	a := acquisition{
 		p: p, limits: l, seen: math.MaxInt64,
@@ -123,6 +123,7 @@ func (p *Partition) Acquire(now time.Time, member string, read Reading, l Limits
 	return a.out
 }
 
+// owner returns the owner for h. A new one enters p.owners only when index gives it a run.
 func (p *Partition) owner(h holder) *owner {
 	if o := p.owners[h]; o != nil {
 		return o
@@ -133,7 +134,7 @@ func (p *Partition) owner(h holder) *owner {
 	return &owner{holder: h, runs: map[*run]struct{}{}}
 }
 
-// acquisition is one call of Acquire.
+// acquisition holds the progress of one call of Acquire.
 type acquisition struct {
 	p      *Partition
 	limits Limits
@@ -142,9 +143,9 @@ type acquisition struct {
 	room   int64 // how many more records may be acquired
 
 	taken int64
-	alone bool // what was taken must be delivered alone
+	alone bool // a record that failed before was taken, so no others are added (see isolated)
 	out   []Delivery
-	ended bool // the last delivery is large enough
+	ended bool // the last Delivery has reached Limits.BatchRecords
 }
 
 func (a *acquisition) full() bool {
@@ -159,13 +160,13 @@ func (a *acquisition) more() bool {
 // batch takes what is available in one record batch.
 func (a *acquisition) batch(b *Read) {
 	for offset, end := max(b.First, a.p.start), min(b.Last, a.seen-1); offset <= end && a.more(); {
-		a.know(offset, end)
+		a.extend(offset, end)
 		r := a.p.runs.at(offset)
 		if r.page != nil && r.page.ready() {
 			if r.first == offset {
-				a.p.unfold(r, firstReadyRecord)
+				a.p.pageIn(r, firstReadyRecord)
 			} else {
-				a.p.unfold(r, offset)
+				a.p.pageIn(r, offset)
 			}
 			continue
 		}
@@ -180,9 +181,9 @@ func (a *acquisition) batch(b *Read) {
 	}
 }
 
-// know adds records up to last to the partition, if nobody has looked at offset before. It
-// adds only as many as may be acquired now.
-func (a *acquisition) know(offset, last int64) {
+// extend starts to track the records from offset to last, if offset is not below End. It adds only
+// as many as may be acquired now.
+func (a *acquisition) extend(offset, last int64) {
 	p := a.p
 	if offset < p.end {
 		return
@@ -191,7 +192,7 @@ func (a *acquisition) know(offset, last int64) {
 	if a.limits.Exact {
 		last = min(last, offset+int64(a.limits.MaxRecords)-a.taken-1)
 	}
-	p.know(last)
+	p.extend(last)
 }
 
 // take acquires the records of r from first to last, as far as the limits allow.
@@ -209,7 +210,7 @@ func (a *acquisition) take(r *run, first, last int64) int64 {
 	}
 	last = first + n - 1
 	count := min(r.deliveries, maxDeliveries-1) + 1
-	a.p.alter(first, last, func(r *run) {
+	a.p.changeInMemory(first, last, func(r *run) {
 		r.status, r.deliveries, r.owner, r.lock, r.since = Acquired, count, a.owner, a.p.after(cmp.Or(a.limits.Lock, a.p.cfg.LockDuration)), a.p.now
 	})
 	a.taken += n
@@ -228,9 +229,9 @@ func (a *acquisition) take(r *run, first, last int64) int64 {
 // limit.
 const maxDeliveries = math.MaxInt16
 
-// isolated returns how many records of a run may be delivered together after earlier
-// deliveries failed. So a record that kills its worker does not use up the deliveries of
-// its neighbours. 0 means no limit.
+// isolated returns how many records of a run may be delivered together, or 0 for no limit. The
+// number falls as the delivery count rises. Otherwise one record that crashes its worker would use
+// up the deliveries of all the records that come with it.
 func (p *Partition) isolated(r *run) int64 {
 	limit := p.cfg.DeliveryLimit
 	if limit <= 0 {

@@ -2,7 +2,7 @@ package share
 
 import "time"
 
-// Counters says what has happened since they were last taken.
+// Counters counts deliveries and their results since the last call of TakeCounters.
 type Counters struct {
 	Delivered int64 // records
 	Accepted  int64
@@ -11,10 +11,10 @@ type Counters struct {
 	Rejected  int64
 	TimedOut  int64 // locks ran out
 	Left      int64 // the member's session ended
-	// Work counts acknowledged deliveries by the time that the work took. Each entry counts
-	// up to and including its bound in WorkBounds. The last one counts longer times.
+	// Work is a histogram of the processing times of acknowledged deliveries. Entry i counts times
+	// up to and including WorkBounds[i]. The last entry counts longer times.
 	Work        [len(WorkBounds) + 1]int64
-	WorkSeconds float64 // of all of them
+	WorkSeconds float64 // the sum of those times
 }
 
 // WorkBounds are the upper bounds, in seconds, of the time from acquiring a record to
@@ -45,14 +45,15 @@ func (p *Partition) TakeCounters() Counters {
 	return c
 }
 
-// begun adds up when the acquired records were acquired.
-type begun struct {
-	records int64 // those of which it is known
-	millis  int64 // of their instants
+// acquireTimes sums the times at which the locked records were acquired, so that Running does not
+// have to visit them.
+type acquireTimes struct {
+	records int64 // the records whose time is known
+	millis  int64 // the sum of their times
 }
 
-// add adds a run, or takes it away with -1.
-func (b *begun) add(r *run, times int64) {
+// add adds a run if times is 1, and subtracts it if times is -1.
+func (b *acquireTimes) add(r *run, times int64) {
 	if r.since != 0 {
 		b.records += times * r.size()
 		b.millis += times * r.size() * r.since.millis()
@@ -61,12 +62,12 @@ func (b *begun) add(r *run, times int64) {
 
 func (i instant) millis() int64 { return int64(i) / int64(time.Millisecond) }
 
-// Running returns how many seconds the acquired records have been worked on so far, all together.
+// Running returns the total time, in seconds, for which the locked records have been locked so far.
 func (p *Partition) Running(now time.Time) float64 {
-	return float64(max(0, p.begun.records*instant(now.Sub(p.born)).millis()-p.begun.millis)) / 1000
+	return float64(max(0, p.acquireTimes.records*instant(now.Sub(p.born)).millis()-p.acquireTimes.millis)) / 1000
 }
 
-// count counts what a member says about its records.
+// count adds an acknowledgement of type t to the counters.
 func (p *Partition) count(first, last int64, t Type) {
 	records := last - first + 1
 	switch t {

@@ -12,10 +12,10 @@
 //	                           └───────────────────────────────────────┘
 //	                                       if the group keeps none
 //
-// Nobody has looked at the records from [Partition.End] on. Those below [Partition.Start]
-// are all finished. In between, neighbours with the same state are one run. So memory grows
-// with the number of differences, not with the number of records. If there are many runs, they
-// are folded into pages (fold.go), which package spill may keep on disk. That is the only I/O here.
+// The records below [Partition.Start] are all finished. The records from [Partition.End] on are not
+// tracked yet. In between, consecutive records in the same state form one run, so memory grows with
+// the number of runs, not of records. If there are many runs, idle ones are packed into pages
+// (fold.go), which package spill may keep on disk. That is the only I/O here.
 //
 // # Durability
 //
@@ -27,10 +27,10 @@
 //   - a released record can be acquired again;
 //   - a rejected record is handed out as a dead letter.
 //
-// A lock is stored when it is renewed, when it is two seconds old, and before the leader changes in
-// good order. A restored partition has other acquired records as available. [State] is the
-// form in which a partition is stored. If a write fails, the partition is thrown away and
-// restored. Nobody was told of anything that was not stored.
+// A lock is stored when it is renewed, when it is two seconds old, and before a planned change of
+// the leader. Records whose locks were not stored are available again after a restore. [State] is
+// the stored form of a partition. If a write fails, the caller discards the partition and restores
+// it. That is safe, because no acknowledgement is answered before it is stored.
 //
 // # Invariants
 //
@@ -38,7 +38,7 @@
 //
 //   - Only one member has a record at a time.
 //   - A record is finished once: acknowledged, given up, or in the dead letters.
-//   - Its delivery count only grows, but for a delivery that its member has not started.
+//   - Its delivery count only grows, except when a member returns a record unstarted.
 //   - Start only grows, and records below it never come again, unless somebody brings them back
 //     ([Partition.BringBack]).
 package share

@@ -5,26 +5,27 @@ import (
 	"slices"
 )
 
-// Millions of records may wait for their time or for their key, each in a state of its own. So runs
-// to which nothing is happening are folded: hundreds of them are packed into a page, which may go to
-// disk, and one run stands for them. It is in the indexes with what the page's tally says. When one of
-// its records is needed, that record's run and a few neighbours are taken out of the page.
+// Millions of records may wait for their delay or their key, each in a run of its own. To save
+// memory, idle runs are paged out: hundreds of them are packed into a page, which may go to disk,
+// and one "paged run" replaces them. The indexes use the page's tally, so they need not read it.
+// When a record is needed, its run and a few neighbours are paged in again.
 
-// at returns the run that has an offset, or nil. It is not folded.
+// at returns the run that contains offset, or nil. It pages the run in if necessary.
 func (p *Partition) at(offset int64) *run {
 	r := p.runs.at(offset)
 	if r != nil && r.page != nil {
-		p.unfold(r, offset)
+		p.pageIn(r, offset)
 		return p.runs.at(offset)
 	}
 	return r
 }
 
-// firstReadyRecord is an offset for unfold: that of the first record which can be acquired.
+// firstReadyRecord, as the offset for pageIn, selects the first record that can be acquired.
 const firstReadyRecord = -1
 
-// unfold takes the runs around an offset out of a folded run.
-func (p *Partition) unfold(r *run, offset int64) {
+// pageIn unpacks the runs around offset from the paged run r. The runs before and after them stay
+// packed, in up to two new pages.
+func (p *Partition) pageIn(r *run, offset int64) {
 	k := newScratch()
 	defer scratches.Put(k)
 	p.read(k, r.page)
@@ -54,14 +55,15 @@ func (p *Partition) unfold(r *run, offset int64) {
 	l.flush()
 }
 
-// readyUpTo reports whether a batch can be acquired, or the records in a gap before it.
+// readyUpTo reports whether all[i] can be acquired, or has a gap before it. Records in a gap are
+// available.
 func readyUpTo(all []Batch, i int) bool {
 	b := &all[i]
 	return b.Status == Available && b.NotBefore.IsZero() && !b.blocked || i > 0 && all[i-1].Last+1 < b.First
 }
 
-// read appends the batches of a page to those of k. If it cannot be read, the partition is broken,
-// and one batch stands for them that is never delivered.
+// read appends the batches of a page to k.batches. If the page cannot be read, read sets p.err and
+// appends one blocked batch for the whole page, so that none of its records is delivered.
 func (p *Partition) read(k *scratch, g *page) {
 	all, err := k.unpack(k.batches, g)
 	if err != nil {
@@ -70,7 +72,8 @@ func (p *Partition) read(k *scratch, g *page) {
 	k.batches = all
 }
 
-// rewrite changes the batches of a folded run without unfolding it. That is not stored.
+// rewrite applies change to each batch of a paged run, which stays paged out. The change is in
+// memory only.
 func (p *Partition) rewrite(r *run, change func(b *Batch)) {
 	k := newScratch()
 	defer scratches.Put(k)
@@ -85,8 +88,8 @@ func (p *Partition) rewrite(r *run, change func(b *Batch)) {
 	p.index(r)
 }
 
-// linker links runs that follow each other. It merges neighbours before they are in any index, and
-// fills gaps with available records.
+// linker adds consecutive runs to a partition. It merges equal neighbours first, which is cheaper
+// than merging them in the indexes, and it fills gaps with available records.
 type linker struct {
 	p    *Partition
 	next int64 // the offset after the last run
@@ -121,32 +124,32 @@ func (l *linker) flush() {
 	l.last = nil
 }
 
-// tidy folds runs if there are many. The caller must not hold on to any run.
-func (p *Partition) tidy() {
-	live := p.runs.tree.Len() - p.folded
-	if p.foldAt = min(p.foldAt, live+sizes.liveRuns); live < p.foldAt {
+// pageOutIfMany pages runs out if too many are in memory. Pointers to runs are invalid afterwards.
+func (p *Partition) pageOutIfMany() {
+	live := p.runs.tree.Len() - p.paged
+	if p.pageOutAt = min(p.pageOutAt, live+sizes.liveRuns); live < p.pageOutAt {
 		return
 	}
-	for _, group := range p.foldable() {
-		p.fold(group)
+	for _, group := range p.pageGroups() {
+		p.pageOut(group)
 	}
-	p.foldAt = p.runs.tree.Len() - p.folded + sizes.liveRuns
+	p.pageOutAt = p.runs.tree.Len() - p.paged + sizes.liveRuns
 }
 
-// foldable returns groups of neighbouring runs that each fit into a page. Runs that are folded
-// already are among them, so that pages that have become small are merged.
-func (p *Partition) foldable() (groups [][]*run) {
+// pageGroups returns groups of consecutive idle runs, each small enough for one page. They include
+// paged runs, so that small pages are merged.
+func (p *Partition) pageGroups() (groups [][]*run) {
 	var group []*run
 	var batches, bytes int
-	var folded bool // the group has a page. It may then grow beyond the usual size, so that its parts fit again
+	var hasPage bool // the group contains a page; it may then be a quarter larger, so that a page that pageIn split fits into one again
 	end := func() {
-		if len(group) >= sizes.fewestRuns || folded && len(group) > 1 {
+		if len(group) >= sizes.fewestRuns || hasPage && len(group) > 1 {
 			groups = append(groups, slices.Clone(group))
 		}
-		group, batches, bytes, folded = group[:0], 0, 0, false
+		group, batches, bytes, hasPage = group[:0], 0, 0, false
 	}
 	p.runs.tree.Scan(func(_ int64, r *run) bool {
-		if r.first == p.start || r.round != 0 || r.status == Acquired || r.letter != 0 {
+		if r.first == p.start || r.round != 0 || r.status == Acquired || r.deadLetter != 0 {
 			end()
 			return true
 		}
@@ -154,21 +157,21 @@ func (p *Partition) foldable() (groups [][]*run) {
 		if r.page != nil {
 			n, size = r.page.batches, r.page.bytes
 		}
-		if folded || r.page != nil {
+		if hasPage || r.page != nil {
 			quarters = 5
 		}
 		if batches+n > sizes.pageBatches*quarters/4 || bytes+size > sizes.pageBytes*quarters/4 {
 			end()
 		}
-		group, batches, bytes, folded = append(group, r), batches+n, bytes+size, folded || r.page != nil
+		group, batches, bytes, hasPage = append(group, r), batches+n, bytes+size, hasPage || r.page != nil
 		return true
 	})
 	end()
 	return groups
 }
 
-// fold replaces neighbouring runs by one.
-func (p *Partition) fold(group []*run) {
+// pageOut replaces consecutive runs by one paged run.
+func (p *Partition) pageOut(group []*run) {
 	k := newScratch()
 	defer scratches.Put(k)
 	for _, r := range group {
@@ -191,6 +194,6 @@ func (p *Partition) fold(group []*run) {
 
 // Memory returns about how many bytes the partition takes, without those of its pages.
 func (p *Partition) Memory() int64 {
-	const runMemory = 300 // with its places in the indexes
+	const runMemory = 300 // including its index entries
 	return int64(p.runs.tree.Len()*runMemory + cap(p.write.Batches)*batchMemory)
 }

@@ -172,17 +172,17 @@ func TestBacklogOfDeadLetters(t *testing.T) {
 	l.wantSmall(3 << 20)
 	l.failOver()
 	l.SetProducer(Producer{ID: 1})
-	if batches := l.store(); batches > sizes.line {
+	if batches := l.store(); batches > sizes.numberedRuns {
 		t.Errorf("a new producer has changed %d batches", batches)
 	}
 	for next := int64(0); next < l.records; l.store() {
-		letters := l.Letters(500)
-		if len(letters) == 0 {
+		deadLetters := l.Letters(500)
+		if len(deadLetters) == 0 {
 			t.Fatalf("no dead letter comes after %d", next)
 		}
-		for _, letter := range letters {
-			if letter.Offset != next || letter.Number != next+1 || letter.Reason != reason(next) {
-				t.Fatalf("the dead letter of offset %d is %+v", next, letter)
+		for _, deadLetter := range deadLetters {
+			if deadLetter.Offset != next || deadLetter.Number != next+1 || deadLetter.Reason != reason(next) {
+				t.Fatalf("the dead letter of offset %d is %+v", next, deadLetter)
 			}
 			next++
 		}
@@ -267,22 +267,22 @@ func TestClockSteps(t *testing.T) {
 // cost no write for that.
 func TestLocksOutliveTheLeader(t *testing.T) {
 	for name, c := range map[string]struct {
-		before func(l *leader)
-		kept   bool
+		before     func(l *leader)
+		lockStored bool
 	}{
-		"young":       {func(l *leader) { l.Tick(l.now.Add(keepAfter - time.Millisecond)) }, false},
-		"old":         {func(l *leader) { l.Tick(l.now.Add(keepAfter)) }, true},
+		"young":       {func(l *leader) { l.Tick(l.now.Add(storeLockAfter - time.Millisecond)) }, false},
+		"old":         {func(l *leader) { l.Tick(l.now.Add(storeLockAfter)) }, true},
 		"renewed":     {func(l *leader) { l.say("a", 0, Renew, Options{}) }, true},
 		"handed over": {func(l *leader) { l.KeepLocks(l.now, nil) }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newLeader(t, Config{}, 1)
 			l.want("a", 0)
-			if c.before(l); (l.store() > 0) != c.kept {
-				t.Fatalf("something was written: %v", !c.kept)
+			if c.before(l); (l.store() > 0) != c.lockStored {
+				t.Fatalf("something was written: %v", !c.lockStored)
 			}
 			l.now = l.now.Add(time.Minute) // no node led for longer than the lock
-			if l.failOver(); !c.kept {
+			if l.failOver(); !c.lockStored {
 				l.want("b", 0)
 				return
 			}

@@ -6,26 +6,29 @@ import (
 	"strings"
 )
 
-// Letter is a record that has to be stored as a dead letter.
+// Letter identifies a record that has to be written to the dead-letter topic.
 type Letter struct {
 	Offset     int64
-	Number     int64 // counts all letters of this partition, without a gap
+	Number     int64 // consecutive; the producer's sequence number is derived from it
 	Deliveries int16
 	Cause      Cause
 	Reason     string
 }
 
-// Only the next dead letters have numbers. If they cannot be written for long, the others are a
-// backlog of runs that can be folded, and a new producer does not have to change all of them.
+// noBacklog is the value of Partition.backlog when no dead letter waits for a number. Only the dead
+// letters that are written next get numbers; the others form a backlog. If the dead-letter topic is
+// unavailable for long, that backlog can be paged out, and a new producer need not renumber it.
 const noBacklog = math.MaxInt64
 
-// A write has at most mostReasons bytes of reasons. Of those beyond that it has the beginning.
+// One write of the state holds at most mostReasons bytes of reasons. Further reasons are cut to
+// shortReason bytes.
 const (
 	mostReasons = 8 << 20
 	shortReason = 40
 )
 
-// giveUp ends records on which the group cannot work.
+// giveUp stops delivering the records from first to last. They become dead letters, or are finished
+// at once if the group has no dead-letter topic.
 func (p *Partition) giveUp(first, last int64, cause Cause, reason string) {
 	if !p.cfg.DeadLetters {
 		p.change(first, last, (*run).finish)
@@ -37,7 +40,7 @@ func (p *Partition) giveUp(first, last int64, cause Cause, reason string) {
 			reason = strings.ToValidUTF8(reason[:shortReason], "") + "…"
 		}
 		r.cause, r.reason = cause, reason
-		if p.backlog == noBacklog && p.numbered < sizes.line {
+		if p.backlog == noBacklog && p.numbered < sizes.numberedRuns {
 			p.number(r)
 		} else {
 			p.backlog = min(p.backlog, r.first)
@@ -47,13 +50,14 @@ func (p *Partition) giveUp(first, last int64, cause Cause, reason string) {
 
 // number gives the dead letters of a run the next numbers.
 func (p *Partition) number(r *run) {
-	r.letter = p.nextLetter
-	p.nextLetter += r.size()
+	r.deadLetter = p.nextDeadLetter
+	p.nextDeadLetter += r.size()
 }
 
-// refill gives numbers to dead letters of the backlog, as far as there is room.
-func (p *Partition) refill() {
-	for p.backlog != noBacklog && p.numbered < sizes.line && p.aside > 0 {
+// numberBacklog gives numbers to dead letters of the backlog, until sizes.numberedRuns runs have
+// them.
+func (p *Partition) numberBacklog() {
+	for p.backlog != noBacklog && p.numbered < sizes.numberedRuns && p.unnumbered > 0 {
 		r := p.runs.at(max(p.backlog, p.start))
 		switch {
 		case r == nil:
@@ -61,96 +65,99 @@ func (p *Partition) refill() {
 		case r.page != nil && r.page.archiving > 0:
 			p.at(max(p.backlog, p.start))
 		default:
-			if p.backlog = r.last + 1; r.status == Archiving && r.letter == 0 {
+			if p.backlog = r.last + 1; r.status == Archiving && r.deadLetter == 0 {
 				p.change(r.first, r.last, p.number)
 			}
 		}
 	}
-	if p.aside == 0 {
+	if p.unnumbered == 0 {
 		p.backlog = noBacklog
 	}
 }
 
-// Letters returns the next dead letters, in the order of their numbers: the first ones for
-// which Buried was not called yet.
+// Letters returns up to most dead letters to write next, in the order of their numbers. It returns
+// them again until Buried confirms them.
 func (p *Partition) Letters(most int) []Letter {
 	var out []Letter
-	p.letters.Scan(func(_ int64, r *run) bool {
+	p.deadLetters.Scan(func(_ int64, r *run) bool {
 		for offset := r.first; offset <= r.last && len(out) < most; offset++ {
-			out = append(out, Letter{offset, r.letter + offset - r.first, r.deliveries, r.cause, r.reason})
+			out = append(out, Letter{offset, r.deadLetter + offset - r.first, r.deliveries, r.cause, r.reason})
 		}
 		return len(out) < most
 	})
 	return out
 }
 
-// HasLetters reports whether Letters returns any.
-func (p *Partition) HasLetters() bool { return p.letters.Len() > 0 }
+// HasLetters reports whether there are dead letters to write now.
+func (p *Partition) HasLetters() bool { return p.deadLetters.Len() > 0 }
 
-// InLine reports whether Letters returns any of the records from first to last, now or later. Their
-// dead letters may be stored already.
+// InLine reports whether a record from first to last has a numbered dead letter that is not
+// confirmed. That dead letter may be in the dead-letter topic already.
 func (p *Partition) InLine(first, last int64) bool {
-	return slices.ContainsFunc(p.letters.Values(), func(r *run) bool { return r.first <= last && r.last >= first })
+	return slices.ContainsFunc(p.deadLetters.Values(), func(r *run) bool { return r.first <= last && r.last >= first })
 }
 
 // Aside reports whether there are dead letters without a number. Those that were set aside get one
 // only from SetProducer.
-func (p *Partition) Aside() bool { return p.aside > 0 }
+func (p *Partition) Aside() bool { return p.unnumbered > 0 }
 
 // Producer returns the producer that writes the dead letters.
 func (p *Partition) Producer() Producer { return p.producer }
 
-// SetProducer sets the producer that writes the dead letters from now on. All letters get
-// new numbers, including those that were set aside. None of them may be stored yet.
+// SetProducer sets the producer that writes the dead letters from now on. All dead letters get new
+// numbers, including those that were set aside. The caller must know that the old producer has
+// written none of them, or they would be written twice.
 func (p *Partition) SetProducer(pr Producer) {
-	p.takeNumbers(pr)
+	p.clearNumbers(pr)
 	p.backlog = p.start
-	p.refill()
+	p.numberBacklog()
 }
 
-// SetAside removes the letter with that number from the line, because it cannot be stored
-// now, and the others must not wait for it. The others get new numbers, for another
-// producer.
+// SetAside skips the dead letter with that number, because its topic refuses it and the others must
+// not wait for it. Sequence numbers cannot have gaps, so the others get new numbers and the new
+// producer pr.
 func (p *Partition) SetAside(number int64, pr Producer) {
-	for _, r := range p.letters.Values() {
-		if offset := r.first + number - r.letter; offset >= r.first && offset <= r.last {
-			p.change(offset, offset, func(r *run) { r.letter = 0 })
+	for _, r := range p.deadLetters.Values() {
+		if offset := r.first + number - r.deadLetter; offset >= r.first && offset <= r.last {
+			p.change(offset, offset, func(r *run) { r.deadLetter = 0 })
 			break
 		}
 	}
-	for _, s := range p.takeNumbers(pr) {
+	for _, s := range p.clearNumbers(pr) {
 		p.change(s.first, s.last, p.number)
 	}
-	p.refill()
+	p.numberBacklog()
 }
 
-// takeNumbers sets a new producer, takes their numbers from all dead letters, and returns which had
-// one. Two runs must never have the same number, not even for a moment.
-func (p *Partition) takeNumbers(pr Producer) (had []span) {
+// clearNumbers sets a new producer, removes the numbers of all dead letters, and returns the
+// records that had one. Renumbering takes two steps because the index is by number: two runs must
+// never share one, even for a moment.
+func (p *Partition) clearNumbers(pr Producer) (had []span) {
 	for r := range overlapping(p.runs.at, p.start, p.end-1) {
-		if r.letter != 0 {
+		if r.deadLetter != 0 {
 			had = append(had, span{r.first, r.last})
 		}
 	}
-	p.producer, p.nextLetter = pr, 1
+	p.producer, p.nextDeadLetter = pr, 1
 	for _, s := range had {
-		p.change(s.first, s.last, func(r *run) { r.letter = 0 })
+		p.change(s.first, s.last, func(r *run) { r.deadLetter = 0 })
 	}
 	return had
 }
 
-// Buried says that the letters up to that number are stored, so that their records are
-// finished. Later letters come after offset from in the producer's partition.
+// Buried confirms that the dead letters up to number are in the dead-letter topic, and finishes
+// their records. If from is not 0, later dead letters will be at that offset of the producer's
+// partition or above.
 func (p *Partition) Buried(number, from int64) {
 	if from > 0 { // it can be lower than before, if that partition was restored
 		p.producer.From = from
 	}
-	for _, r := range slices.Clone(p.letters.Values()) {
-		if r.letter > number {
+	for _, r := range slices.Clone(p.deadLetters.Values()) {
+		if r.deadLetter > number {
 			break
 		}
-		p.change(r.first, min(r.last, r.first+number-r.letter), (*run).finish)
+		p.change(r.first, min(r.last, r.first+number-r.deadLetter), (*run).finish)
 	}
 	p.advance()
-	p.refill()
+	p.numberBacklog()
 }

@@ -3,20 +3,20 @@ package share
 import "pgregory.net/rapid"
 
 // graves is where the model's dead letters are written: as a partition's leader, it takes
-// from each producer only the letter that follows its last one.
+// from each producer only the dead letter that follows its last one.
 type graves struct {
 	producers int64
-	last      map[int64]int64 // number of the last letter, by producer
+	last      map[int64]int64 // number of the last dead letter, by producer
 	records   map[int64]bool
 	again     map[int64]bool // records that were brought back: they may become dead letters again
 	known     bool           // the partition knows what was written by leaders before
 }
 
-// write takes the letter that is next.
+// write takes the dead letter that is next.
 func (m *model) write(producer int64, l Letter) {
 	g := &m.graves
 	if l.Number != g.last[producer]+1 {
-		m.t.Fatalf("producer %d writes letter %d after %d", producer, l.Number, g.last[producer])
+		m.t.Fatalf("producer %d writes dead letter %d after %d", producer, l.Number, g.last[producer])
 	}
 	if g.records[l.Offset] && !g.again[l.Offset] {
 		m.t.Fatalf("offset %d is a dead letter twice", l.Offset)
@@ -27,16 +27,16 @@ func (m *model) write(producer int64, l Letter) {
 // learn asks what was written, as a leader does that does not know.
 func (m *model) learn() {
 	if pr := m.p.Producer(); pr.ID != 0 && !m.graves.known {
-		m.buried(m.graves.last[pr.ID])
+		m.deadWritten(m.graves.last[pr.ID])
 	}
 	m.graves.known = true
 }
 
-func (m *model) buried(number int64) {
+func (m *model) deadWritten(number int64) {
 	for _, l := range m.p.Letters(1 << 20) {
 		if l.Number <= number {
 			if !m.graves.records[l.Offset] {
-				m.t.Fatalf("offset %d is buried without a dead letter", l.Offset)
+				m.t.Fatalf("offset %d is finished without a dead letter", l.Offset)
 			}
 			m.records[l.Offset].status, m.records[l.Offset].stored = Acknowledged, false
 			m.round = append(m.round, l.Offset)
@@ -45,7 +45,7 @@ func (m *model) buried(number int64) {
 	m.p.Buried(number, 0)
 }
 
-// newProducer marks all letters as changed: they get new numbers.
+// newProducer marks all dead letters as changed: they get new numbers.
 func (m *model) newProducer() Producer {
 	m.graves.producers++
 	return Producer{ID: m.graves.producers}
@@ -64,7 +64,7 @@ func (m *model) inLine() (all, line []int64) {
 	for r := range overlapping(m.p.at, m.p.start, m.p.end) {
 		for offset := r.first; offset <= r.last && r.status == Archiving; offset++ {
 			all = append(all, offset)
-			if r.letter != 0 {
+			if r.deadLetter != 0 {
 				line = append(line, offset)
 			}
 		}
@@ -72,20 +72,20 @@ func (m *model) inLine() (all, line []int64) {
 	return all, line
 }
 
-// bury writes some dead letters; the answer may be lost.
-func (m *model) bury() {
+// writeDeadLetters writes some dead letters; the answer may be lost.
+func (m *model) writeDeadLetters() {
 	m.p.Tick(m.now)
 	m.time()
 	m.learn()
-	letters := m.p.Letters(rapid.IntRange(1, 5).Draw(m.t, "letters"))
-	if len(letters) == 0 {
+	deadLetters := m.p.Letters(rapid.IntRange(1, 5).Draw(m.t, "letters"))
+	if len(deadLetters) == 0 {
 		return
 	}
 	if m.p.Producer().ID == 0 {
 		m.moveLetters()
 		return
 	}
-	for _, l := range letters {
+	for _, l := range deadLetters {
 		if r := &m.records[l.Offset]; r.status != Archiving || !r.stored {
 			m.t.Fatalf("offset %d becomes a dead letter, though it is %+v", l.Offset, *r)
 		}
@@ -95,7 +95,7 @@ func (m *model) bury() {
 		m.graves.known = false
 		return
 	}
-	m.buried(letters[len(letters)-1].Number)
+	m.deadWritten(deadLetters[len(deadLetters)-1].Number)
 }
 
 // moveLetters has another producer write the dead letters.
@@ -108,36 +108,36 @@ func (m *model) moveLetters() {
 	m.renumbered(all)
 }
 
-// setAside has the others pass a letter that cannot be written.
+// setAside has the others pass a dead letter that cannot be written.
 func (m *model) setAside() {
 	m.p.Tick(m.now)
 	m.time()
 	m.learn()
-	letters := m.p.Letters(1)
-	if len(letters) == 0 {
+	deadLetters := m.p.Letters(1)
+	if len(deadLetters) == 0 {
 		return
 	}
 	_, line := m.inLine()
-	m.p.SetAside(letters[0].Number, m.newProducer())
+	m.p.SetAside(deadLetters[0].Number, m.newProducer())
 	m.renumbered(line)
 	for _, l := range m.p.Letters(1 << 20) {
-		if l.Offset == letters[0].Offset {
+		if l.Offset == deadLetters[0].Offset {
 			m.t.Fatalf("offset %d was set aside, and is in line", l.Offset)
 		}
 	}
 }
 
-// buryRest writes what is left, at the end: the model does not follow any more.
-func (m *model) buryRest() {
+// writeRemainingDeadLetters writes what is left, at the end: the model does not follow any more.
+func (m *model) writeRemainingDeadLetters() {
 	m.learn()
 	if all, line := m.inLine(); len(all) > len(line) || len(all) > 0 && m.p.Producer().ID == 0 {
 		m.moveLetters()
 		return
 	}
-	if letters := m.p.Letters(10); len(letters) > 0 {
-		for _, l := range letters {
+	if deadLetters := m.p.Letters(10); len(deadLetters) > 0 {
+		for _, l := range deadLetters {
 			m.write(m.p.Producer().ID, l)
 		}
-		m.buried(letters[len(letters)-1].Number)
+		m.deadWritten(deadLetters[len(deadLetters)-1].Number)
 	}
 }

@@ -10,18 +10,18 @@ import (
 
 // modelRecord is what the naive model knows of a record.
 type modelRecord struct {
-	status     Status
-	deliveries int
-	member     string
-	at         time.Time // the lock's end, or when it is available again
-	since      time.Time // when it was acquired; zero: before the leader began
-	stored     bool      // its state is durable
-	kept       bool      // its lock is stored
-	in         Transaction
-	exists     bool      // the log has a record at this offset
-	later      time.Time // its producer asked for a later delivery
-	key        uint64    // 0: none
-	through    bool      // it was done with, and that stored, or it was discarded: nobody waits for it
+	status          Status
+	deliveries      int
+	member          string
+	at              time.Time // the lock's end, or when it is available again
+	since           time.Time // when it was acquired; zero: before the leader began
+	stored          bool      // its state is durable
+	lockStored      bool      // its lock is stored
+	in              Transaction
+	exists          bool      // the log has a record at this offset
+	later           time.Time // its producer asked for a later delivery
+	key             uint64    // 0: none
+	finishedDurably bool      // it was done with, and that stored, or it was discarded: nobody waits for it
 }
 
 // model holds a Partition against a slice with one entry for each record.
@@ -40,7 +40,7 @@ type model struct {
 	flying  State
 	answers map[int]bool // tokens that wait; true: their write is on its way
 	token   int
-	folds   bool // pages are tiny, so that most runs are in one
+	paging  bool // pages are tiny, so that most runs are in one
 	graves  graves
 	open    int64 // deliveries that have not ended, by the counters
 }
@@ -145,7 +145,7 @@ func (m *model) inOrder(offset int64) {
 	key := m.records[offset].key
 	for other := m.log; other < int64(len(m.records)) && m.cfg.Ordered && key != 0; other++ {
 		r := &m.records[other]
-		if r.exists && r.key == key && (other < offset && !r.through || other != offset && r.status == Acquired) {
+		if r.exists && r.key == key && (other < offset && !r.finishedDurably || other != offset && r.status == Acquired) {
 			m.t.Fatalf("offset %d is delivered, though %d has the same key and is %+v", offset, other, *r)
 		}
 	}
@@ -158,15 +158,15 @@ func (m *model) time() {
 		case r.status != Acquired || r.in.ID != "":
 		case !r.at.After(m.now):
 			m.release(int64(offset), 0)
-		case m.now.Sub(r.since) >= keepAfter:
+		case m.now.Sub(r.since) >= storeLockAfter:
 			m.keep(int64(offset))
 		}
 	}
 }
 
-func (m *model) keep(offset int64) {
-	if r := &m.records[offset]; !r.kept {
-		r.stored, r.kept = false, true
+func (m *model) storeLocks(offset int64) {
+	if r := &m.records[offset]; !r.lockStored {
+		r.stored, r.lockStored = false, true
 		m.round = append(m.round, offset)
 	}
 }
@@ -217,7 +217,7 @@ func (m *model) holes() {
 
 func (m *model) release(offset int64, delay time.Duration) {
 	r := &m.records[offset]
-	r.stored, r.kept, r.in = false, false, Transaction{}
+	r.stored, r.lockStored, r.in = false, false, Transaction{}
 	m.round = append(m.round, offset)
 	switch {
 	case offset < m.log:
@@ -237,7 +237,7 @@ func (m *model) release(offset int64, delay time.Duration) {
 
 func (m *model) giveUp(offset int64) {
 	r := &m.records[offset]
-	r.status, r.at, r.kept = Acknowledged, time.Time{}, false
+	r.status, r.at, r.lockStored = Acknowledged, time.Time{}, false
 	if m.cfg.DeadLetters {
 		r.status = Archiving
 	}
@@ -289,11 +289,11 @@ func (m *model) acknowledge() {
 				lock = m.cfg.LockDuration
 			}
 			r.at = m.now.Add(lock)
-			r.kept = false
+			r.lockStored = false
 			m.keep(first + i)
 			continue
 		}
-		r.kept = false
+		r.lockStored = false
 		switch t {
 		case Accept:
 			r.status, r.stored = Acknowledged, false
@@ -332,7 +332,7 @@ func (m *model) discard() {
 	done := m.p.Discard(m.now, first, last, m.token)
 	for offset := max(first, start); offset <= last; offset++ {
 		if r := &m.records[offset]; r.status == Available {
-			r.status, r.stored, r.at, r.through = Acknowledged, false, time.Time{}, true
+			r.status, r.stored, r.at, r.finishedDurably = Acknowledged, false, time.Time{}, true
 			m.round = append(m.round, offset)
 		}
 	}
@@ -421,7 +421,7 @@ func (m *model) written() {
 	for _, offset := range m.writing {
 		r := &m.records[offset]
 		r.stored = !again[offset]
-		r.through = r.through || r.stored && (r.status.finished() || r.status == Archiving)
+		r.finishedDurably = r.finishedDurably || r.stored && (r.status.finished() || r.status == Archiving)
 	}
 	m.writing = nil
 	for _, token := range m.p.Written(m.now) {
@@ -453,7 +453,7 @@ func (m *model) fail() {
 		r := &m.records[offset]
 		*r = modelRecord{exists: r.exists, later: r.later, key: r.key, status: Available, stored: true}
 		if int64(offset) < stored.Start {
-			r.status, r.through = Acknowledged, true
+			r.status, r.finishedDurably = Acknowledged, true
 		}
 	}
 	for _, b := range stored.Batches {
@@ -461,7 +461,7 @@ func (m *model) fail() {
 			r := &m.records[offset]
 			r.status, r.deliveries, r.at = b.Status, int(b.Deliveries), b.NotBefore
 			if b.Owner != "" {
-				r.status, r.member, r.kept = Acquired, b.Owner, true
+				r.status, r.member, r.lockStored = Acquired, b.Owner, true
 				if grace := m.now.Add(failoverGrace); r.at.Before(grace) {
 					r.at = grace
 				}
@@ -469,12 +469,12 @@ func (m *model) fail() {
 			if b.Transaction.ID != "" {
 				r.status, r.member, r.in = Acquired, "transaction "+b.Transaction.ID, b.Transaction
 			}
-			r.through = r.status != Available && r.status != Acquired
+			r.finishedDurably = r.status != Available && r.status != Acquired
 		}
 	}
 	for offset := range min(m.log, int64(len(m.records))) {
 		if r := &m.records[offset]; r.status == Available {
-			r.status, r.stored, r.through = Acknowledged, false, true
+			r.status, r.stored, r.finishedDurably = Acknowledged, false, true
 			m.round = append(m.round, offset)
 		}
 	}
@@ -490,7 +490,7 @@ func (m *model) dropLog() {
 	m.p.LogStarts(m.log)
 	for offset := range m.log {
 		if r := &m.records[offset]; r.status == Available {
-			r.status, r.stored, r.at, r.through = Acknowledged, false, time.Time{}, true
+			r.status, r.stored, r.at, r.finishedDurably = Acknowledged, false, time.Time{}, true
 			m.round = append(m.round, offset)
 		}
 	}
@@ -513,7 +513,7 @@ func (m *model) drain() {
 		m.p.Written(m.now)
 		m.p.Flush()
 		m.p.Written(m.now)
-		m.buryRest()
+		m.writeRemainingDeadLetters()
 		first, last, ok := m.p.Next(m.now)
 		if !ok {
 			m.t.Fatalf("nothing can be acquired with %d records acquired", m.p.Count(Acquired))
@@ -577,9 +577,9 @@ func (m *model) check() {
 		m.t.Fatalf("who looks sees %v, %d held back; there are %v, %d", seen, held, counts, m.p.Held())
 	}
 	m.checkReady()
-	if m.folds {
-		m.p.foldAt = 0
-		m.p.tidy()
+	if m.paging {
+		m.p.pageOutAt = 0
+		m.p.pageOutIfMany()
 		return
 	}
 	var before *run
@@ -603,7 +603,7 @@ func (m *model) checkReady() {
 		key, reason := m.records[offset].key, false
 		for other, r := range m.records {
 			leaving := !r.stored || int64(other) >= m.p.StoredStart() && int64(other) < m.p.Start()
-			reason = reason || int64(other) != offset && r.key == key && (leaving || int64(other) < offset && !r.through || r.status == Acquired)
+			reason = reason || int64(other) != offset && r.key == key && (leaving || int64(other) < offset && !r.finishedDurably || r.status == Acquired)
 		}
 		if !reason || !m.cfg.Ordered || key == 0 {
 			m.t.Fatalf("offset %d is blocked, and nothing comes before it", offset)
@@ -656,23 +656,23 @@ func tinyPages(t *testing.T) {
 
 func TestPartitionAgainstModel(t *testing.T) { againstModel(t, false) }
 
-func TestFoldedPartitionAgainstModel(t *testing.T) {
+func TestPagedPartitionAgainstModel(t *testing.T) {
 	tinyPages(t)
 	againstModel(t, true)
 }
 
-func againstModel(t *testing.T, folds bool) {
+func againstModel(t *testing.T, paging bool) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := newModel(t)
-		m.folds = folds
+		m.paging = paging
 		t.Repeat(map[string]func(*rapid.T){
 			"publish": func(*rapid.T) { m.publish() }, "fetch": func(*rapid.T) { m.fetch() },
 			"fetch again": func(*rapid.T) { m.fetch() }, "acknowledge": func(*rapid.T) { m.acknowledge() },
 			"acknowledge again":       func(*rapid.T) { m.acknowledge() },
 			"accept in a transaction": func(*rapid.T) { m.acceptIn() }, "end a transaction": func(*rapid.T) { m.endTransaction() },
 			"leave": func(*rapid.T) { m.leave() }, "flush": func(*rapid.T) { m.flush() },
-			"written": func(*rapid.T) { m.written() }, "bury": func(*rapid.T) { m.bury() }, "bury again": func(*rapid.T) { m.bury() },
-			"move the dead letters": func(*rapid.T) { m.moveLetters() }, "set a letter aside": func(*rapid.T) { m.setAside() },
+			"written": func(*rapid.T) { m.written() }, "write dead letters": func(*rapid.T) { m.writeDeadLetters() }, "write more dead letters": func(*rapid.T) { m.writeDeadLetters() },
+			"move the dead letters": func(*rapid.T) { m.moveLetters() }, "set a dead letter aside": func(*rapid.T) { m.setAside() },
 			"discard": func(*rapid.T) { m.discard() }, "bring back": func(*rapid.T) { m.bringBack() },
 			"configure": func(*rapid.T) { m.configure() }, "see": func(*rapid.T) { m.see() }, "hand over": func(*rapid.T) { m.handOver() },
 			"order or not": func(t *rapid.T) {
@@ -681,7 +681,7 @@ func againstModel(t *testing.T, folds bool) {
 					m.p.SetConfig(m.cfg)
 					for i := range m.records { // nobody has to wait for what was finished before
 						r := &m.records[i]
-						r.through = r.through || r.status != Available && r.status != Acquired
+						r.finishedDurably = r.finishedDurably || r.status != Available && r.status != Acquired
 					}
 				}
 			},

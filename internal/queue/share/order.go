@@ -6,21 +6,25 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/spill"
 )
 
-// order keeps records with the same key in order. The unfinished records of a key stand in a line,
-// and all but the first are blocked. It has the records that were seen.
+// order delivers records with the same key one at a time, in order. The unfinished records of a key
+// form a queue, called a line here, and all but the first are blocked. A record enters its line
+// when its key has been read (see.go).
 type order struct {
 	lines *spill.Set // key and rank of each record
 	keys  *spill.Set // offset and key of the same records
-	// ahead has the records that stand before all others of their line, although they may have a
-	// higher offset. A worker had them when an earlier record joined the line.
+	// ahead has the records that are first in their line although an earlier offset is in it too.
+	// This happens if a worker holds a record when an earlier one with its key enters the line.
 	ahead map[int64]bool
-	// running has records that were acquired when the order began (see unseenRunning).
+	// running has the records that were locked when ordering was turned on or restored (see
+	// unseenRunning).
 	running []span
-	// after is the round that must be stored before any record is delivered. It may finish some of
-	// these, whose keys are then never seen.
+	// after is the round that must be stored before any record is delivered. That round may finish
+	// records of running whose keys were never read. Until it is stored, a crash could deliver them
+	// again.
 	after uint64
 }
 
+// newOrder starts with empty lines. They fill as the records are read again.
 func (p *Partition) newOrder() *order {
 	o := &order{lines: spill.NewSet(p.pages), keys: spill.NewSet(p.pages), ahead: map[int64]bool{}}
 	for r := range overlapping(p.runs.at, p.start, p.end-1) {
@@ -31,7 +35,8 @@ func (p *Partition) newOrder() *order {
 	return o
 }
 
-// place returns a record's pair in lines. The rank is its offset, or a negative number if it is ahead.
+// place returns a record's entry in lines. Its rank is its offset, made negative if the record is
+// in ahead, so that it sorts first.
 func (o *order) place(key, offset int64) spill.Pair {
 	if o.ahead[offset] {
 		offset += math.MinInt64
@@ -58,7 +63,7 @@ func (o *order) move(key, offset int64, ahead bool) {
 
 // seeKeys puts the unfinished records of a span into their lines, if the group has an order.
 func (p *Partition) seeKeys(keys []Keyed, s span) {
-	for offset := s.first; offset <= s.last && p.wasOrdered; { // an earlier order may have blocked them
+	for offset := s.first; offset <= s.last && p.wasOrdered; { // they may still be blocked from before ordering was turned off
 		r := p.at(offset)
 		last := min(r.last, s.last)
 		if r.blocked {
@@ -71,7 +76,7 @@ func (p *Partition) seeKeys(keys []Keyed, s span) {
 	}
 	waiting := span{0, -1} // neighbours are blocked together
 	for _, k := range keys {
-		if k.Offset < s.first || k.Offset > s.last || !p.lineUp(int64(k.Key), k.Offset) {
+		if k.Offset < s.first || k.Offset > s.last || !p.enqueue(int64(k.Key), k.Offset) {
 			continue
 		}
 		if k.Offset != waiting.last+1 {
@@ -83,8 +88,8 @@ func (p *Partition) seeKeys(keys []Keyed, s span) {
 	p.block(waiting.first, waiting.last, true)
 }
 
-// lineUp puts a record into the line of its key, and reports whether it has to wait there.
-func (p *Partition) lineUp(key, offset int64) (waits bool) {
+// enqueue puts a record into the line of its key, and reports whether another record is before it.
+func (p *Partition) enqueue(key, offset int64) (waits bool) {
 	o, status := p.order, p.at(offset).status
 	if status != Available && status != Acquired {
 		return false
@@ -112,7 +117,7 @@ func (p *Partition) isAvailable(offset int64) bool {
 // block sets whether the records from first to last are blocked. None of them is finished.
 func (p *Partition) block(first, last int64, blocked bool) {
 	if first <= last {
-		p.alter(first, last, func(r *run) { r.blocked = blocked })
+		p.changeInMemory(first, last, func(r *run) { r.blocked = blocked })
 	}
 }
 
@@ -134,14 +139,15 @@ func (p *Partition) unblock(r *run) {
 	}
 }
 
-// passOn handles records from first to last whose changes are stored. Those that are finished leave
-// their lines. Those that were ahead and were released go back to their place.
-func (p *Partition) passOn(first, last int64) {
+// advanceLines updates the lines after changes to the records from first to last were stored.
+// Finished records leave their lines, which unblocks the next record of each key. A released record
+// that was in ahead moves back to the place of its offset.
+func (p *Partition) advanceLines(first, last int64) {
 	o := p.order
 	for at, ok := o.keys.From(spill.Pair{A: first, B: math.MinInt64}); ok && at.A <= last; at, ok = o.keys.From(spill.Pair{A: at.A + 1, B: math.MinInt64}) {
 		offset, key := at.A, at.B
 		switch {
-		case p.through(offset):
+		case p.finishedDurably(offset):
 			o.lines.Remove(o.place(key, offset))
 			o.keys.Remove(at)
 			delete(o.ahead, offset)
@@ -153,13 +159,13 @@ func (p *Partition) passOn(first, last int64) {
 		}
 		if next, ok := o.first(key); ok {
 			p.setBlocked(next, false)
-			p.tidy()
+			p.pageOutIfMany()
 		}
 	}
 }
 
-// through reports whether the group has finished with a record and that is stored.
-func (p *Partition) through(offset int64) bool {
+// finishedDurably reports whether the stored state says that a record will not be delivered again.
+func (p *Partition) finishedDurably(offset int64) bool {
 	if offset < p.start {
 		return offset < p.stored
 	}

@@ -9,9 +9,10 @@ import (
 	"github.com/fanfold/fanfold/internal/binread"
 )
 
-// Batches are packed if there are many: in pages, in __share_group_state and between nodes. A
-// delayed record then takes 3 to 6 bytes. Each batch is a byte of flags, followed by the fields that
-// the flags name, in this order. Numbers are varints, and a text comes after its length.
+// The packed format is used for large numbers of batches: in pages, in __share_group_state and
+// between nodes. A delayed record then takes 3 to 6 bytes. Each batch is a byte of flags, followed
+// by the fields that the flags name, in this order. Numbers are varints, and a text comes after its
+// length.
 //
 //	bits 0, 1  status: 0 available, 1 finished, 2 waits for its dead letter
 //	bit 2      offsets between the batch before and this one; for the first batch, its offset
@@ -139,5 +140,6 @@ func (r *unpacker) uint(most int64) int64 {
 	return int64(n)
 }
 
-// text is at most as long as the strings of Kafka's format, in which it may be written again.
+// text reads a string. The limit is that of Kafka's format, because the string may later be written
+// in that format.
 func (r *unpacker) text() string { return string(r.Take(int(r.uint(math.MaxInt16)))) }

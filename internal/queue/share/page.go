@@ -8,17 +8,17 @@ import (
 
 // sizes are the limits at which states go from memory into pages. Tests make them smaller.
 var sizes = struct {
-	pageBatches int // a page is filled with that many batches
-	pageBytes   int // or with that many bytes of them
-	openLeaves  int // of a Stored
-	liveRuns    int // a Partition folds runs when it has that many more than after the last time
-	fewestRuns  int // fewer neighbours are not worth a page
-	window      int // a run is taken out of its page with that many neighbours on each side
-	line        int // runs whose dead letters have numbers
-}{pageBatches: 512, pageBytes: 32 << 10, openLeaves: 4, liveRuns: 2048, fewestRuns: 8, window: 4, line: 1000}
+	pageBatches  int // a page is filled with that many batches
+	pageBytes    int // or with that many bytes, whichever comes first
+	openLeaves   int // unpacked leaves that a Stored keeps
+	liveRuns     int // a Partition pages runs out after it has gained that many
+	fewestRuns   int // fewer neighbours are not worth a page
+	window       int // a run is taken out of its page with that many neighbours on each side
+	numberedRuns int // the most runs whose dead letters have numbers
+}{pageBatches: 512, pageBytes: 32 << 10, openLeaves: 4, liveRuns: 2048, fewestRuns: 8, window: 4, numberedRuns: 1000}
 
-// page is neighbouring batches, packed, with what one has to know to leave them packed. It never
-// changes, so a Stored, its snapshots and a Partition can share it.
+// page holds consecutive batches in packed form, with a summary that answers most questions without
+// unpacking them. It is immutable, so a Stored, its snapshots and a Partition can share it.
 type page struct {
 	first, last int64
 	tally
@@ -26,23 +26,23 @@ type page struct {
 	data *spill.Page
 }
 
-// tally adds up batches.
+// tally summarizes batches: how many records and batches are in which state.
 type tally struct {
-	// Records. Those between the batches are available, and have never been delivered.
+	// These count records. Records in gaps between batches are available and were never delivered.
 	finished, archiving int64
 	held                int64 // available at a later time
 	blocked             int64 // available, not held, and behind another record with their key
 	tried               int64 // available, not held, and delivered before
 
-	// Batches.
+	// These count batches.
 	batches      int
-	bytes        int // about what they take when they are packed
+	bytes        int // their approximate packed size
 	active       int // with an owner, a transaction or the number of a dead letter
 	transactions int
 	retries      int // held after a failed delivery
 }
 
-// About what a batch takes without its texts: packed, and as a Batch.
+// The approximate size of a batch without its strings: packed, and as a Batch in memory.
 const (
 	batchBytes  = 8
 	batchMemory = 160
@@ -50,7 +50,7 @@ const (
 
 func (b *Batch) bytes() int { return batchBytes + len(b.Reason) + len(b.Owner) + len(b.Transaction.ID) }
 
-// count adds a batch, or takes it away with -1.
+// count adds a batch if times is 1, and subtracts it if times is -1.
 func (t *tally) count(b *Batch, times int) {
 	records := int64(times) * (b.Last - b.First + 1)
 	t.batches += times
@@ -80,7 +80,7 @@ func (t *tally) count(b *Batch, times int) {
 	}
 }
 
-// add adds another tally, or takes it away with -1.
+// add adds u if times is 1, and subtracts it if times is -1.
 func (t *tally) add(u *tally, times int) {
 	n := int64(times)
 	t.finished += n * u.finished
@@ -115,7 +115,7 @@ func newScratch() *scratch {
 	return s
 }
 
-// pack makes a page of batches. There is at least one.
+// pack makes a page of batches, which must not be empty.
 func (s *scratch) pack(store *spill.Store, batches []Batch) *page {
 	g := &page{first: batches[0].First, last: batches[len(batches)-1].Last}
 	for i := range batches {

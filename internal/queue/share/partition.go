@@ -18,11 +18,11 @@ type Config struct {
 	DeliveryLimit int
 	MaxAcquired   int  // how many records may be acquired at a time: share.partition.max.record.locks
 	Paused        bool // nothing is delivered; earlier deliveries can be acknowledged
-	Later         bool // records may be for a later time
+	Later         bool // delay headers of records are honoured
 	StrictDelays  bool // a record whose delay cannot be read becomes a dead letter
-	Paced         bool // whoever sets Limits.Most gives members no more than they can finish in time
+	Paced         bool // the caller sets Limits.Most to what a member can finish in time
 	Ordered       bool // records with the same key are delivered in order, one at a time
-	Committed     bool // whoever reads for Acquire leaves out transactions that are open or were aborted
+	Committed     bool // the caller reads only committed records for Acquire
 	NoRenewal     bool // members may not extend their locks: share.renew.acknowledge.enable
 	DeadLetters   bool // records that are given up become dead letters, and are kept until these are stored
 	// Backoff returns how long a record is held back after that many of its deliveries have
@@ -30,60 +30,60 @@ type Config struct {
 	Backoff func(deliveries int) time.Duration
 }
 
-// Partition is what one share group has done with one partition. It is not safe
-// for concurrent use.
+// Partition is the delivery state of one share group in one partition: which records are available,
+// locked or finished. It is not safe for concurrent use.
 type Partition struct {
 	cfg   Config
 	pages *spill.Store
-	err   error // of reading a page
+	err   error // the first error from reading a page
 
 	born     time.Time     // instant 0
 	now      instant       // the time of the last call
 	wallZero int64         // instant 0 by the wall clock of that call, in Unix nanoseconds
 	step     time.Duration // see StepClock
 
-	start, end int64
-	logStart   int64 // the log has no records below this offset
-	runs       runs
-	folded     int              // runs that are folded
-	foldAt     int              // how many others there may be
-	ready      btree.Set[int64] // first offsets of runs that have records which can be acquired
-	locks      *timers
-	delays     *timers
-	owners     map[holder]*owner
-	idle       *owner               // the last one that was left without records: mostly it is the next to acquire some
-	counts     [Archiving + 1]int64 // records between start and end, by status
-	held       int64                // available records that are held back
-	blocked    int64                // others that wait for a record with the same key
-	begun      begun
+	start, end   int64
+	logStart     int64 // the log has no records below this offset
+	runs         runs
+	paged        int              // how many runs are paged out
+	pageOutAt    int              // page out when that many runs are in memory
+	ready        btree.Set[int64] // first offsets of runs that have records which can be acquired
+	locks        *timers
+	delays       *timers
+	owners       map[holder]*owner
+	idle         *owner               // the last owner that ran out of records; kept for reuse, as it usually acquires next
+	counts       [Archiving + 1]int64 // records between start and end, by status
+	held         int64                // available records that are held back
+	blocked      int64                // available records that are not held back, but wait for an earlier one with their key
+	acquireTimes acquireTimes
 
 	round   uint64 // number of the round that gets the current changes, from 1 on
 	writing uint64 // the round that is being stored; 0: none
 	written uint64 // the last round that is stored
 	stored  int64  // the stored value of start
-	changed []span // in this round
+	changed []span // the offsets that changed in this round
 	pending int    // changes in this round
 	reasons int    // bytes of reasons in this round
 	urgent  bool   // somebody waits for the changes of this round to be stored
-	due     bool   // a record that was held back can be delivered when they are stored
-	changes int    // how often something changed
+	due     bool   // a delay has ended, and its record can be delivered once this round is stored
+	changes int    // counts all changes, so that a call can tell whether it made one
 	answers []any  // tokens that wait for this round
 	waiting []any  // tokens that wait for the round that is being stored
-	write   State  // kept to use its memory again
+	write   State  // the result of the last Flush; its memory is reused
 
-	unseen     spans  // records below end whose contents the group may need (see.go)
+	unseen     spans  // records below end whose key or delay may still have to be read (see.go)
 	order      *order // nil: records with one key are delivered in any order
-	wasOrdered bool   // there has been an order, so records may be blocked
+	wasOrdered bool   // ordering is or was on, so records may be blocked
 
 	counters Counters
-	timedOut instant // when a lock last ran out; 0: none has with this lock time
+	timedOut instant // when a lock last expired; 0: none has since LockDuration changed
 
-	letters    btree.Map[int64, *run] // runs whose dead letters have numbers that are stored, by the first of these
-	numbered   int                    // runs whose dead letters have numbers, stored or not
-	aside      int64                  // records whose dead letters have none
-	backlog    int64                  // from this offset on they get numbers when there is room; noBacklog: none do
-	nextLetter int64
-	producer   Producer
+	deadLetters    btree.Map[int64, *run] // dead letters that are ready to be written (their numbers are stored), by number
+	numbered       int                    // runs whose dead letters have numbers, stored or not
+	unnumbered     int64                  // dead letters without a number
+	backlog        int64                  // the offset at which numberBacklog goes on, or noBacklog
+	nextDeadLetter int64
+	producer       Producer
 }
 
 // holder is a member of the group, or the transaction in which a member has acknowledged
@@ -93,7 +93,7 @@ type holder struct {
 	in     Transaction
 }
 
-// owner has acquired records.
+// owner is a holder with the records that it has acquired.
 type owner struct {
 	holder
 	runs      map[*run]struct{}
@@ -109,13 +109,13 @@ func New(now time.Time, cfg Config, s State) *Partition {
 	return Restore(now, 0, cfg, &stored)
 }
 
-// Restore is New for a state that may have millions of batches. The partition shares the pages of
-// the state, and does not read them yet. step is that of StepClock.
+// Restore is like New, for a state that may have millions of batches. The partition shares the
+// pages of s, and reads them only when needed. For step, see StepClock.
 func Restore(now time.Time, step time.Duration, cfg Config, s *Stored) *Partition {
 	p := &Partition{
 		pages: s.Pages, born: now.Add(-1), step: step,
-		start: s.start, stored: s.start, round: 1, foldAt: sizes.liveRuns,
-		nextLetter: max(s.nextLetter, 1), producer: s.producer, backlog: noBacklog,
+		start: s.start, stored: s.start, round: 1, pageOutAt: sizes.liveRuns,
+		nextDeadLetter: max(s.nextDeadLetter, 1), producer: s.producer, backlog: noBacklog,
 		owners: map[holder]*owner{}, locks: newTimers(), delays: newTimers(),
 	}
 	p.setClock(now)
@@ -139,22 +139,23 @@ func Restore(now time.Time, step time.Duration, cfg Config, s *Stored) *Partitio
 	return p
 }
 
-// failoverGrace is how long a stored lock lasts at least at a new leader. Its member could not extend
-// it while there was none, and has to find the new one, which takes no less with a short lock time.
+// failoverGrace is the least time that a stored lock lasts on a new leader. The member could not
+// renew the lock while there was no leader, and it needs time to find the new one, however short
+// the group's lock duration is.
 const failoverGrace = 10 * time.Second
 
 // runOf returns the run of a stored batch.
 func (p *Partition) runOf(b Batch) run {
 	r := run{
 		first: b.First, last: b.Last, status: b.Status, deliveries: b.Deliveries,
-		letter: b.Letter, cause: b.Cause, reason: b.Reason, blocked: b.blocked,
+		deadLetter: b.Letter, cause: b.Cause, reason: b.Reason, blocked: b.blocked,
 	}
 	switch {
 	case b.Transaction.ID != "":
 		r.status, r.owner = Acquired, p.knownOwner(holder{in: b.Transaction})
 	case b.NotBefore.IsZero() || b.Status != Available:
 	case b.Owner != "":
-		r.status, r.owner, r.kept, r.renewed = Acquired, p.knownOwner(holder{member: b.Owner}), true, true
+		r.status, r.owner, r.lockStored, r.renewed = Acquired, p.knownOwner(holder{member: b.Owner}), true, true
 		r.lock = p.after(max(b.NotBefore.Sub(p.wall(p.now)), failoverGrace))
 	default:
 		r.notBefore = b.NotBefore.UnixMilli()
@@ -162,8 +163,8 @@ func (p *Partition) runOf(b Batch) run {
 	return r
 }
 
-// knownOwner returns an owner before what it has is in the indexes, so that neighbouring runs get
-// the same one.
+// knownOwner is like owner, but registers the owner at once. Restore needs that, because it creates
+// several runs of one holder before any of them is indexed.
 func (p *Partition) knownOwner(h holder) *owner {
 	o := p.owner(h)
 	p.owners[h] = o
@@ -179,7 +180,8 @@ func (p *Partition) SetConfig(cfg Config) {
 	if p.cfg = cfg; cfg.Ordered != before.Ordered {
 		p.unseen.add(p.start, p.end-1)
 	} else if cfg.Later && !before.Later {
-		// That is decided now, because a record whose time has come looks as if it had none.
+		// Mark the records now. Later, a record whose delay has ended would look like one that was
+		// never read.
 		for r := range overlapping(p.runs.at, p.start, p.end-1) {
 			if p.mustSee(r) {
 				p.unseen.add(r.first, r.last)
@@ -205,19 +207,20 @@ func (p *Partition) Err() error {
 // Start returns the first record that the group has not finished with.
 func (p *Partition) Start() int64 { return p.start }
 
-// End returns the first record that nobody has looked at.
+// End returns the first offset that the partition does not track yet. Records from there on have
+// never been delivered.
 func (p *Partition) End() int64 { return p.end }
 
-// StoredStart returns the stored value of Start. Records below it never come again,
-// whatever happens.
+// StoredStart returns the stored value of Start. No crash or change of the leader delivers the
+// records below it again.
 func (p *Partition) StoredStart() int64 { return p.stored }
 
 // Count returns how many records between Start and End have that status. All that are finished
 // count as Acknowledged.
 func (p *Partition) Count(s Status) int64 { return p.counts[s] }
 
-// know adds records up to last at which nobody has looked yet.
-func (p *Partition) know(last int64) {
+// extend moves End past last. The new records are available.
+func (p *Partition) extend(last int64) {
 	first := p.end
 	if last < first {
 		return
@@ -243,7 +246,7 @@ func (p *Partition) finishAvailable(first, last int64) {
 	if first > last {
 		return
 	}
-	p.know(last)
+	p.extend(last)
 	for offset := max(first, p.start); offset <= last; {
 		r := p.runs.at(offset)
 		switch g := r.page; {
@@ -266,8 +269,9 @@ func (p *Partition) finishAvailable(first, last int64) {
 	}
 }
 
-// LogStarts says that the log no longer has records below offset. If they are acquired,
-// they end with their lock. If they wait for their dead letter, they stay.
+// LogStarts tells the partition that the log starts at offset now. Available records below it are
+// finished at once, and locked ones when their lock ends. Records that wait for their dead letter
+// stay.
 func (p *Partition) LogStarts(offset int64) {
 	if offset <= p.logStart {
 		return

@@ -2,9 +2,9 @@ package share
 
 import "github.com/tidwall/btree"
 
-// run is a range of neighbouring records in the same state. Or it is folded: then it stands for the
-// many runs in its page, and has nothing else but first and last. There can be many, so the order of
-// the fields saves memory.
+// run is a range of consecutive records in the same state. A paged run (page != nil) stands for the
+// many runs in its page, and uses only first and last. The fields are ordered to avoid padding,
+// because there can be many runs.
 type run struct {
 	first, last int64
 	page        *page
@@ -14,20 +14,20 @@ type run struct {
 	since     instant // when it was acquired; 0: not known
 	// round is the round of writes that stores this state. 0 means that it is stored.
 	round      uint64
-	letter     int64  // for Archiving: number of the first record's dead letter; 0: it has none yet
+	deadLetter int64  // for Archiving: number of the first record's dead letter; 0: it has none yet
 	owner      *owner // of an acquired run
 	reason     string
 	deliveries int16
 	status     Status
 	cause      Cause
-	kept       bool // the lock is stored
+	lockStored bool // the lock is stored
 	renewed    bool // the member has extended the lock
 	blocked    bool // another record with the same key comes first
 }
 
 func (r *run) size() int64 { return r.last - r.first + 1 }
 
-// available reports whether the run is not folded, and can be acquired now or later.
+// available reports whether the run is in memory and can be acquired, now or later.
 func (r *run) available() bool { return r.page == nil && r.status == Available }
 
 // held reports whether the run is held back for a later time.
@@ -49,24 +49,25 @@ func (r *run) follows(before *run) bool {
 		return true
 	case Archiving:
 		return r.deliveries == before.deliveries && r.cause == before.cause && r.reason == before.reason &&
-			(r.letter == 0 && before.letter == 0 || before.letter != 0 && r.letter == before.letter+before.size())
+			(r.deadLetter == 0 && before.deadLetter == 0 || before.deadLetter != 0 && r.deadLetter == before.deadLetter+before.size())
 	}
 	return r.deliveries == before.deliveries && r.notBefore == before.notBefore && r.blocked == before.blocked && r.cause == before.cause
 }
 
-// end gives the run the status that it has when nobody holds it any more.
+// end sets the run's status, and clears its owner, lock and delay.
 func (r *run) end(s Status) {
-	r.status, r.owner, r.notBefore, r.lock, r.since, r.kept, r.renewed = s, nil, 0, 0, 0, false, false
+	r.status, r.owner, r.notBefore, r.lock, r.since, r.lockStored, r.renewed = s, nil, 0, 0, 0, false, false
 	if s != Available {
 		r.blocked = false
 	}
 }
 
-// finish forgets all about a run but that it is finished, so that it merges with its neighbours.
+// finish marks the run as finished. It clears the other fields, so that the run can merge with
+// finished neighbours.
 func (r *run) finish() { *r = run{first: r.first, last: r.last, round: r.round, status: Acknowledged} }
 
-// runs has all runs of a partition, by their first offset. They leave no gap. It returns folded
-// runs as they are.
+// runs holds all runs of a partition by their first offset, without gaps. Unlike Partition.at, its
+// methods do not page runs in.
 type runs struct {
 	tree   btree.Map[int64, *run]
 	recent *run // found or added last; one change looks for the same run many times
@@ -102,9 +103,9 @@ func (s *runs) remove(r *run) {
 // after returns the run after r, or nil.
 func (s *runs) after(r *run) *run { return s.at(r.last + 1) }
 
-// overlapping yields the runs with offsets from first to last, in their order, as at finds them.
-// The caller may change the run that it gets. It may only change where other runs begin if it then
-// stops.
+// overlapping yields, in order, the runs that overlap the offsets from first to last. It looks them
+// up with at. The loop body may change the run that it gets. If it moves the start of another run,
+// it must leave the loop.
 func overlapping(at func(int64) *run, first, last int64) func(yield func(*run) bool) {
 	return func(yield func(*run) bool) {
 		for offset := first; offset <= last; {
@@ -132,8 +133,8 @@ func (p *Partition) unlink(r *run) {
 	p.unindex(r)
 }
 
-// index adds a run to all indexes. While a run is in them, it must not be changed. Load is the
-// btrees' way to add what mostly comes at the end.
+// index adds a run to all indexes. Call unindex before changing the run, because its fields are the
+// keys. The btrees' Load is like Set, but faster for keys that come in ascending order.
 func (p *Partition) index(r *run) {
 	p.sum(r, 1)
 	if r.ready() || r.page != nil && r.page.ready() {
@@ -142,8 +143,8 @@ func (p *Partition) index(r *run) {
 	if timers, t := p.timerOf(r); timers != nil {
 		timers.Load(t)
 	}
-	if r.letter != 0 && r.round == 0 {
-		p.letters.Set(r.letter, r)
+	if r.deadLetter != 0 && r.round == 0 {
+		p.deadLetters.Set(r.deadLetter, r)
 	}
 	if r.owner != nil {
 		if len(r.owner.runs) == 0 {
@@ -162,8 +163,8 @@ func (p *Partition) unindex(r *run) {
 	if timers, t := p.timerOf(r); timers != nil {
 		timers.Delete(t)
 	}
-	if r.letter != 0 && r.round == 0 {
-		p.letters.Delete(r.letter)
+	if r.deadLetter != 0 && r.round == 0 {
+		p.deadLetters.Delete(r.deadLetter)
 	}
 	if r.owner != nil {
 		delete(r.owner.runs, r)
@@ -174,14 +175,14 @@ func (p *Partition) unindex(r *run) {
 	}
 }
 
-// sum adds a run to the partition's sums, or takes it away with -1.
+// sum adds a run to the partition's totals if times is 1, and subtracts it if times is -1.
 func (p *Partition) sum(r *run, times int64) {
 	if g := r.page; g != nil {
-		p.folded += int(times)
+		p.paged += int(times)
 		p.counts[Available] += times * g.available()
 		p.counts[Acknowledged] += times * g.finished
 		p.counts[Archiving] += times * g.archiving
-		p.aside += times * g.archiving
+		p.unnumbered += times * g.archiving
 		p.held += times * g.held
 		p.blocked += times * g.blocked
 		return
@@ -190,14 +191,14 @@ func (p *Partition) sum(r *run, times int64) {
 	p.counts[r.status] += records
 	switch {
 	case r.status == Acquired:
-		p.begun.add(r, times)
+		p.acquireTimes.add(r, times)
 		if r.owner.records += records; !r.renewed {
 			r.owner.unrenewed += records
 		}
-	case r.letter != 0:
+	case r.deadLetter != 0:
 		p.numbered += int(times)
 	case r.status == Archiving:
-		p.aside += records
+		p.unnumbered += records
 	case r.held():
 		p.held += records
 	case r.blocked:
@@ -217,16 +218,17 @@ func (p *Partition) split(offset int64) {
 	p.unindex(r)
 	rest := *r
 	rest.first = offset
-	if r.letter != 0 {
-		rest.letter += offset - r.first
+	if r.deadLetter != 0 {
+		rest.deadLetter += offset - r.first
 	}
 	r.last = offset - 1
 	p.index(r)
 	p.link(&rest)
 }
 
-// alter changes the records from first to last.
-func (p *Partition) alter(first, last int64, to func(r *run)) {
+// changeInMemory calls the function to on the runs of the records from first to last, splitting and merging runs as
+// needed. Unlike change, it causes no write.
+func (p *Partition) changeInMemory(first, last int64, to func(r *run)) {
 	p.split(first)
 	p.split(last + 1)
 	for r := range overlapping(p.at, first, last) {
@@ -237,18 +239,19 @@ func (p *Partition) alter(first, last int64, to func(r *run)) {
 	p.join(first, last)
 }
 
-// change changes the records from first to last, and includes them in the next write.
+// change is like changeInMemory, and also adds the records to the next write, which becomes urgent.
 func (p *Partition) change(first, last int64, to func(r *run)) {
-	p.alter(first, last, func(r *run) {
+	p.changeInMemory(first, last, func(r *run) {
 		to(r)
 		r.round = p.round
 	})
 	p.urgent = true
-	p.note(first, last)
+	p.markDirty(first, last)
 }
 
-// note includes records in the next write. Their runs have its round.
-func (p *Partition) note(first, last int64) {
+// markDirty adds the records from first to last to the next write. The caller has set the round of
+// their runs.
+func (p *Partition) markDirty(first, last int64) {
 	p.changes++
 	p.pending++
 	if n := len(p.changed); n > 0 && p.changed[n-1].last+1 == first {

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// A group with delays or with order by key has to see a record before it can deliver it: it must
-// know the record's time and key. Records are seen in the order of their offsets, and none is
-// delivered while an earlier one is unseen. Keys are not stored. So a new leader sees the unfinished
-// records again, and so does one whose configs have changed.
+// A group with delays or with order by key must know a record's delay and key before it delivers
+// the record. A record is "seen" once these have been read from the log. Records are seen in offset
+// order, and none is delivered while an earlier one is unseen. Keys are not stored, so the
+// unfinished records are read again after a change of the leader or of the group's configs.
 
 // Later is a record that must not be delivered before a time.
 type Later struct {
@@ -24,10 +24,11 @@ type Keyed struct {
 	Key    uint64 // a hash; records whose keys have the same hash wait for each other too
 }
 
-// needsContents reports whether the group has to see records.
+// needsContents reports whether the group needs the keys or delays of records.
 func (c *Config) needsContents() bool { return c.Later || c.Ordered }
 
-// Unseen returns the first record from first to last of which the group needs Later and Keys.
+// Unseen returns the first offset from first to last for which the caller must fill Read.Later and
+// Read.Keys.
 func (p *Partition) Unseen(first, last int64) (offset int64, ok bool) {
 	if !p.cfg.needsContents() {
 		return 0, false
@@ -38,15 +39,17 @@ func (p *Partition) Unseen(first, last int64) (offset int64, ok bool) {
 	return max(first, p.end), last >= p.end
 }
 
-// mostPending is how many changes may wait for the next write. If there are more, nothing is read
-// until they are on their way. That bounds the size of a write, and the runs that cannot be folded.
+// mostPending is how many changes may wait for the next write. At this limit, reading stops until
+// the write begins. That bounds the size of a write, and the number of runs that cannot be paged
+// out.
 const mostPending = 10_000
 
-// Full reports whether nothing is read until the next write begins.
+// Full reports whether so many changes wait that reading must pause until the next write begins.
 func (p *Partition) Full() bool { return p.pending >= mostPending }
 
-// NextUnseen returns where to read for See. Records that the group has not seen follow up to last,
-// which is math.MaxInt64 at the end of the log. ok is false if reading has to wait for a write.
+// NextUnseen returns the next range of unseen records, which the caller should read for See. last
+// is math.MaxInt64 if the range goes on to the end of the log. ok is false if reading has to wait
+// for a write.
 func (p *Partition) NextUnseen() (first, last int64, ok bool) {
 	s, running := p.unseenRunning()
 	if !running {
@@ -66,8 +69,8 @@ func (p *Partition) seenBelow() int64 {
 	return p.firstUnseen().first
 }
 
-// unseenRunning returns acquired records whose keys are not known. They are seen first, because
-// no other record with their key may be delivered beside them, not even an earlier one.
+// unseenRunning returns locked records whose keys are not known. They are read first, because no
+// other record with the same key may be delivered while they are locked, not even an earlier one.
 func (p *Partition) unseenRunning() (span, bool) {
 	for o := p.order; o != nil && len(o.running) > 0; o.running = o.running[1:] {
 		if s, ok := p.unseen.within(max(o.running[0].first, p.start, p.logStart), o.running[0].last); ok {
@@ -80,8 +83,8 @@ func (p *Partition) unseenRunning() (span, bool) {
 	return span{}, false
 }
 
-// firstUnseen returns the first records that have to be seen. On its way it passes those about
-// which there is nothing to learn. If there are none, the span is empty and begins at End.
+// firstUnseen returns the first range of records that must be read. It skips unseen records whose
+// key and delay no longer matter. If no range is left, it returns an empty one that begins at End.
 func (p *Partition) firstUnseen() span {
 	for p.unseen.lasts.Len() > 0 {
 		p.unseen.remove(math.MinInt64, max(p.start, p.logStart)-1)
@@ -97,7 +100,7 @@ func (p *Partition) firstUnseen() span {
 		case r.page == nil:
 			return span{first, last}
 		default:
-			p.tidy()
+			p.pageOutIfMany()
 			p.at(first)
 		}
 	}
@@ -115,8 +118,8 @@ func (p *Partition) mustSee(r *run) bool {
 // fresh reports whether a run is available, has never been delivered, and is not held back.
 func (r *run) fresh() bool { return r.available() && r.deliveries == 0 && !r.held() }
 
-// See takes what was read from the log, without delivering any of it. Afterwards the counts say
-// which of these records are ready.
+// See notes the keys and delays of the records in read, without delivering any. After that, Ready,
+// Held and Blocked count these records correctly.
 func (p *Partition) See(now time.Time, read Reading) {
 	p.Tick(now)
 	if read.From <= p.end {
@@ -126,7 +129,7 @@ func (p *Partition) See(now time.Time, read Reading) {
 }
 
 func (p *Partition) see(read Reading) {
-	p.know(read.To - 1)
+	p.extend(read.To - 1)
 	next := read.From
 	for i := range read.Batches {
 		b := &read.Batches[i]
@@ -176,16 +179,16 @@ func (p *Partition) seeTimes(b *Read, s span) {
 		for ; i+1 < len(b.Later) && b.Later[i+1].Offset == last+1 && last < min(r.last, s.last) && b.Later[i+1].NotBefore.Equal(l.NotBefore); i++ {
 			last++
 		}
-		// That is stored, so that the next leader does not have to read the record to know it.
-		// Nobody waits for that: if it is lost, the record is read again.
-		p.alter(l.Offset, last, func(r *run) { r.notBefore, r.round = l.NotBefore.UnixMilli(), p.round })
-		p.note(l.Offset, last)
+		// Store the delay, so that the next leader need not read the record. The write is not
+		// urgent: if it is lost, the record is read again.
+		p.changeInMemory(l.Offset, last, func(r *run) { r.notBefore, r.round = l.NotBefore.UnixMilli(), p.round })
+		p.markDirty(l.Offset, last)
 	}
 }
 
-// refuse makes dead letters of records that cannot be delivered as their producer has asked. They
-// are delivered anyway if the group has no dead letters, because they would be lost, and if a person
-// has brought them back.
+// refuse makes dead letters of records whose delay or key cannot be read. There are two exceptions,
+// in which the records are delivered: the group has no dead-letter topic, so they would be lost, or
+// an operator has redriven them.
 func (p *Partition) refuse(s span, reason string) {
 	for offset := s.first; offset <= s.last && p.cfg.DeadLetters; {
 		r := p.at(offset)

@@ -7,7 +7,7 @@ type span struct{ first, last int64 }
 
 // spans is a set of offsets.
 type spans struct {
-	lasts btree.Map[int64, int64] // of the spans, by their first offsets; they do not touch
+	lasts btree.Map[int64, int64] // each span's last offset, by its first; spans do not touch
 }
 
 // within returns the first span of the set that lies between first and last, cut to them.

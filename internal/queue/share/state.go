@@ -5,8 +5,8 @@ import "time"
 // Status is the state of a record, with the number that Kafka stores.
 type Status int8
 
-// The states. Acquired is never stored. Nothing depends on how a record was finished, so Archived is
-// only read from earlier versions, and counts as Acknowledged.
+// The states. Acquired is never stored. Archived is only read from the state that earlier versions
+// wrote. It counts as Acknowledged, because nothing depends on how a record was finished.
 const (
 	Available    Status = 0
 	Acquired     Status = 1
@@ -39,8 +39,8 @@ type Save struct {
 type State struct {
 	Start   int64   // the first record that is not finished
 	Batches []Batch // in the order of their offsets; they do not overlap
-	// NextLetter is the number of the next dead letter. Together with Producer it makes it
-	// possible to recognize repeated letters.
+	// NextLetter is the number of the next dead letter. With it and Producer, a new leader can tell
+	// which dead letters were written already.
 	NextLetter int64
 	Producer   Producer
 }
@@ -50,8 +50,8 @@ type Producer struct {
 	ID        int64 // 0: there is none yet
 	Topic     [16]byte
 	Partition int32
-	// From is an offset of that partition. Letters that are not known to be stored can only
-	// be at this offset or later.
+	// From is the offset in that partition at which a search for unconfirmed dead letters can
+	// start. None of them is below it.
 	From int64
 }
 
@@ -59,14 +59,14 @@ type Producer struct {
 type Batch struct {
 	First, Last int64
 	Status      Status
-	Deliveries  int16 // so far
+	Deliveries  int16 // the delivery count
 	// NotBefore is when the records may be acquired again. Zero means at once.
 	NotBefore time.Time
-	// Owner is the member that has the records until then, although they are stored as
-	// available. Empty means that nobody has them.
+	// Owner is the member that holds a lock on the records until NotBefore, or empty. Locked
+	// records are stored with the status Available.
 	Owner string
-	// Transaction acknowledges the records when it commits. Until it ends nobody else gets
-	// them, although they are stored as available. The zero value means none.
+	// Transaction, if not zero, accepts the records when it commits. They are stored with the
+	// status Available, but are not delivered until it ends.
 	Transaction Transaction
 	// Letter is the number of the dead letter for First. Numbers begin at 1. It is 0 if the
 	// status is not Archiving, or if the dead letters have no numbers yet.
@@ -93,10 +93,10 @@ type Cause int8
 const (
 	NoCause    Cause = iota
 	Rejected         // a client rejected it
-	WornOut          // its last delivery failed
+	WornOut          // it reached the delivery limit
 	Unreadable       // the broker cannot read its key or its delay
 
-	// broughtBack marks a record that a person has made available again.
+	// broughtBack marks a record that an operator has made available again (BringBack).
 	broughtBack
 )
 

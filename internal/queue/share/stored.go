@@ -11,9 +11,10 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/spill"
 )
 
-// Stored builds the state of a partition from its stored changes. The batches are in leaves. Only
-// the last few that were changed are open, and the others are pages, so a state of millions of
-// batches takes little memory. The zero value is an empty state.
+// Stored is the state of a share partition, built up from its stored changes. Its batches are in
+// the leaves of a tree. Only the most recently changed leaves are open, that is, unpacked. The
+// others are pages, so a state of millions of batches takes little memory. The zero value is an
+// empty state.
 type Stored struct {
 	// Pages keeps the leaves that are not open. If it is nil, they stay in memory.
 	Pages *spill.Store
@@ -21,21 +22,21 @@ type Stored struct {
 	// records that the log got after that epoch. 0 means that it is not known.
 	Epoch int32
 
-	start, nextLetter int64
-	producer          Producer
-	leaves            btree.Map[int64, *leaf] // by their first offset
-	open              []*leaf                 // the one that was opened first comes first
-	unused            []Batch                 // memory for the next leaf that is opened
-	total             tally
-	err               error
+	start, nextDeadLetter int64
+	producer              Producer
+	leaves                btree.Map[int64, *leaf] // by their first offset
+	open                  []*leaf                 // the one that was opened first comes first
+	unused                []Batch                 // memory for the next leaf that is opened
+	total                 tally
+	err                   error
 }
 
 // leaf has neighbouring batches, at least one.
 type leaf struct {
-	first   int64   // where it is in the tree
-	batches []Batch // if it is open
-	bytes   int     // of these
-	page    *page   // if it is not. Then the leaf never changes, and snapshots share it.
+	first   int64   // its key in the tree
+	batches []Batch // of an open leaf
+	bytes   int     // the approximate packed size of batches
+	page    *page   // of a closed leaf, which is immutable, so snapshots share it
 }
 
 func (l *leaf) last() int64 {
@@ -58,7 +59,7 @@ func (s *Stored) Err() error { return s.err }
 
 // Apply applies changes. They must come in the order in which they were written.
 func (s *Stored) Apply(changes State) {
-	s.start, s.nextLetter, s.producer = changes.Start, changes.NextLetter, changes.Producer
+	s.start, s.nextDeadLetter, s.producer = changes.Start, changes.NextLetter, changes.Producer
 	if first, _, ok := s.leaves.Min(); ok && first < s.start {
 		s.Add(Batch{First: first, Last: s.start - 1})
 	}
@@ -67,8 +68,8 @@ func (s *Stored) Apply(changes State) {
 	}
 }
 
-// Add applies a single change, which does not end before the start. Records that are available and
-// have never been delivered need no batch, so such a change removes what is known about them.
+// Add applies one changed batch, which must not end before Start. Available records that were never
+// delivered need no batch, so adding such a batch only deletes the old state of its records.
 func (s *Stored) Add(b Batch) {
 	if b.Status.finished() {
 		b = Batch{First: b.First, Last: b.Last, Status: Acknowledged} // so that neighbours merge
@@ -115,8 +116,8 @@ func appendMerged(batches []Batch, b Batch) []Batch {
 	return append(batches, b)
 }
 
-// gather returns an open leaf in which a change between two offsets belongs. It has the batches at
-// both offsets. Leaves that lie strictly between them are dropped without being read.
+// gather returns one open leaf that holds the batches at both offsets, so that Add can replace what
+// lies between them. Leaves that lie wholly between the offsets are dropped without being read.
 func (s *Stored) gather(before, after int64) *leaf {
 	l := s.leafAt(before)
 	if l == nil {
@@ -192,8 +193,9 @@ func (s *Stored) drop(l *leaf) {
 	s.release(l)
 }
 
-// balance keeps leaves neither too large nor too small after l has changed, and closes the oldest
-// open ones. atEnd says that the change was at the end of l, where the next one will be too.
+// balance splits or merges l if it has become too large or too small, and closes the oldest open
+// leaves. atEnd says that the change was at the end of l. The next change is then likely to follow
+// it, so a split leaves l full.
 func (s *Stored) balance(l *leaf, atEnd bool) {
 	if len(l.batches) == 0 {
 		if s.drop(l); s.leaves.Len() == 0 && cap(s.unused) > sizes.pageBatches/4 {
@@ -231,8 +233,8 @@ func (s *Stored) balance(l *leaf, atEnd bool) {
 	}
 }
 
-// release takes the memory of a leaf that is no longer in the tree. The tree's nodes may still point
-// to the leaf from slots that they do not use.
+// release recycles the slice of a leaf that has left the tree. It also clears the leaf, because
+// unused slots of the tree's nodes may still point to it and keep it alive.
 func (s *Stored) release(l *leaf) {
 	if l.page == nil {
 		s.unused, l.batches = l.batches[:0], nil
@@ -259,7 +261,7 @@ func (s *Stored) split(l *leaf, at int) {
 // HasLetters reports whether records wait for their dead letters.
 func (s *Stored) HasLetters() bool { return s.total.archiving > 0 }
 
-// Has reports whether records are acknowledged in a transaction that fits.
+// Has reports whether records are acknowledged in a transaction for which fits returns true.
 func (s *Stored) Has(fits func(Transaction) bool) (found bool) {
 	if s.total.transactions == 0 {
 		return false
@@ -278,7 +280,7 @@ func (s *Stored) Has(fits func(Transaction) bool) (found bool) {
 // Start returns the first record that is not finished.
 func (s *Stored) Start() int64 { return s.start }
 
-// End returns the offset from which on the state says nothing.
+// End returns the offset after the last batch, or Start if there is none.
 func (s *Stored) End() int64 {
 	if _, l, ok := s.leaves.Max(); ok {
 		return l.last() + 1
@@ -287,12 +289,12 @@ func (s *Stored) End() int64 {
 }
 
 // Letters returns the producer of the dead letters and the number of the next one.
-func (s *Stored) Letters() (producer Producer, next int64) { return s.producer, s.nextLetter }
+func (s *Stored) Letters() (producer Producer, next int64) { return s.producer, s.nextDeadLetter }
 
 // Len returns how many batches there are.
 func (s *Stored) Len() int { return s.total.batches }
 
-// Bytes returns about what the batches take when they are packed.
+// Bytes returns the approximate size of the batches in packed form.
 func (s *Stored) Bytes() int { return s.total.bytes }
 
 // Finished returns how many records after the start are finished.
@@ -308,8 +310,8 @@ func (s *Stored) Memory() int64 {
 	return int64(bytes)
 }
 
-// Part returns the first batches that end at an offset or later, about that many bytes of them.
-// It is empty if there are no more.
+// Part returns the batches from the offset from on, until their packed size reaches about bytes.
+// The result is empty if there are no more.
 func (s *Stored) Part(from int64, bytes int) (part []Batch) {
 	l := s.leafAt(from)
 	if l == nil {
@@ -350,7 +352,7 @@ func (s *Stored) Snapshot() *Stored {
 
 // Head returns the state without its batches.
 func (s *Stored) Head() State {
-	return State{Start: s.start, NextLetter: s.nextLetter, Producer: s.producer}
+	return State{Start: s.start, NextLetter: s.nextDeadLetter, Producer: s.producer}
 }
 
 // State returns the whole state.
@@ -360,8 +362,8 @@ func (s *Stored) State() State {
 	return whole
 }
 
-// Cut returns the change that makes the state say nothing about the records from an offset on. ok
-// is false if it says nothing about them now.
+// Cut returns the change that deletes the state of all records from offset on. ok is false if there
+// is nothing to delete.
 func (s *Stored) Cut(offset int64) (change State, ok bool) {
 	change = s.Head()
 	if end := s.End(); end > offset {

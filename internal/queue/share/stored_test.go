@@ -38,7 +38,7 @@ func storedState(t *testing.T) {
 				snapshot, then = s.Snapshot(), s.State()
 			}
 		}
-		state, letters := s.State(), false
+		state, deadLetters := s.State(), false
 		if state.Start != start || len(state.Batches) != s.Len() {
 			t.Fatalf("it begins at %d with %d batches of %d, want %d", state.Start, len(state.Batches), s.Len(), start)
 		}
@@ -66,15 +66,15 @@ func storedState(t *testing.T) {
 					t.Fatalf("record %d is %+v, want %+v", next, got, want)
 				}
 			}
-			letters = letters || b.Status == Archiving
+			deadLetters = deadLetters || b.Status == Archiving
 		}
 		for ; next < records; next++ {
 			if w := want[next]; w != (Batch{First: w.First, Last: w.Last}) {
 				t.Fatalf("record %d is not known, want %+v", next, w)
 			}
 		}
-		if s.HasLetters() != letters || s.Finished() != finished {
-			t.Errorf("dead letters: %v, want %v; %d records are finished, want %d", s.HasLetters(), letters, s.Finished(), finished)
+		if s.HasLetters() != deadLetters || s.Finished() != finished {
+			t.Errorf("dead letters: %v, want %v; %d records are finished, want %d", s.HasLetters(), deadLetters, s.Finished(), finished)
 		}
 		if !slices.Equal(snapshot.State().Batches, then.Batches) {
 			t.Errorf("a snapshot has changed from %+v to %+v", then, snapshot.State())

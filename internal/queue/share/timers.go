@@ -7,9 +7,9 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// Two clocks are in use. Locks go by the monotonic clock, so a step of the machine's clock neither
-// ends nor extends them. Delays go by the wall clock, because a producer names a time of day, and
-// another node has to go on with them. The difference between the two is taken anew with each call.
+// Locks use the monotonic clock, so that setting the machine's clock neither ends nor extends them.
+// Delays use the wall clock, because producers name a time of day, and because the next leader must
+// end them at the same time. Each call measures the difference between the two clocks again.
 
 // instant is a time in nanoseconds since this partition was made, by the monotonic clock if
 // there is one. 0 means no time.
@@ -27,15 +27,15 @@ func newTimers() *timers {
 	}, btree.Options{NoLocks: true})
 }
 
-// keepAfter is the age at which a lock is stored, so that it survives a crash of its leader. Shorter
-// deliveries cost no write, and little is lost if they are repeated.
-const keepAfter = 2 * time.Second
+// storeLockAfter is the age at which a lock is stored, so that it survives a crash of the leader.
+// Shorter jobs cost no write for their lock, and little work is lost if they run again.
+const storeLockAfter = 2 * time.Second
 
 // timerOf returns the timer of a run and the index that has it, or nil.
 func (p *Partition) timerOf(r *run) (*timers, timer) {
 	switch {
-	case r.lock != 0 && !r.kept:
-		return p.locks, timer{int64(min(r.lock, r.since+instant(keepAfter))), r.first}
+	case r.lock != 0 && !r.lockStored:
+		return p.locks, timer{int64(min(r.lock, r.since+instant(storeLockAfter))), r.first}
 	case r.lock != 0:
 		return p.locks, timer{int64(r.lock), r.first}
 	case r.held():
@@ -60,14 +60,14 @@ func (p *Partition) heldFor(d time.Duration) int64 {
 	return p.wall(p.after(d + time.Millisecond - 1)).UnixMilli()
 }
 
-// StepClock makes the wall clock differ by that much from that of the times that the partition is
-// given. It is for tests, which cannot set the machine's clock.
+// StepClock adds by to the wall clock, but not to the monotonic clock. It is for tests, which
+// cannot set the machine's clock.
 func (p *Partition) StepClock(by time.Duration) { p.step = by }
 
 // longestSleep limits a Deadline, because the wall clock may step meanwhile.
 const longestSleep = time.Hour
 
-// Deadline returns when something happens by itself. ok is false if nothing does.
+// Deadline returns when Tick should be called next. ok is false if there is no lock and no delay.
 func (p *Partition) Deadline() (at time.Time, ok bool) {
 	next := instant(math.MaxInt64)
 	if t, ok := p.locks.Min(); ok {
@@ -79,12 +79,12 @@ func (p *Partition) Deadline() (at time.Time, ok bool) {
 	return p.born.Add(time.Duration(next)), next != math.MaxInt64
 }
 
-// Tick does what is due. Locks are stored or end, and records that were held back become available.
+// Tick handles expired timers: it stores or ends locks, and makes delayed records available.
 func (p *Partition) Tick(now time.Time) {
 	p.setClock(now)
 	for t, ok := p.locks.Min(); ok && instant(t.at) <= p.now; t, ok = p.locks.Min() {
 		if r := p.runs.at(t.first); r.lock > p.now {
-			p.keep(r.first, r.last)
+			p.storeLocks(r.first, r.last)
 		} else {
 			p.counters.TimedOut += r.size()
 			p.timedOut = p.now
@@ -98,7 +98,7 @@ func (p *Partition) Tick(now time.Time) {
 		}
 		p.endDelay(p.runs.at(t.first), wall)
 	}
-	p.tidy()
+	p.pageOutIfMany()
 }
 
 // TimedOutWithin reports whether a lock has run out within d before the last Tick.
@@ -110,7 +110,7 @@ func (p *Partition) TimedOutWithin(d time.Duration) bool {
 func (p *Partition) endDelay(r *run, wall int64) {
 	if r.page == nil {
 		p.due = p.due || r.round == p.round
-		p.alter(r.first, r.last, func(r *run) { r.notBefore = 0 })
+		p.changeInMemory(r.first, r.last, func(r *run) { r.notBefore = 0 })
 		return
 	}
 	p.rewrite(r, func(b *Batch) {
@@ -129,8 +129,8 @@ func (p *Partition) setClock(now time.Time) {
 	}
 }
 
-// shortenRetries follows a wall clock that was set back. A retry waits for a duration, not for a
-// time of day, so it must not wait that much longer.
+// shortenRetries moves the retries earlier after the wall clock was set back. A backoff is a
+// duration, not a time of day, so it must not grow when the clock changes.
 func (p *Partition) shortenRetries(by time.Duration) {
 	for r := range overlapping(p.runs.at, p.start, p.end-1) {
 		switch {

@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// A member can acknowledge records in a transaction of a producer. From then on the records are
-// the transaction's. Their locks do not run out, and it does not matter whether the member
-// lives. If the transaction commits, the records are accepted. If it is aborted, they are
-// released, and the delivery has failed.
+// A member can acknowledge records in a transaction of a producer. From then on the transaction
+// holds the records. Their locks do not expire, even if the member dies. If the transaction
+// commits, the records are accepted. If it is aborted, they are released, and the delivery has
+// failed.
 
-// End says how a transaction has ended. All earlier ones of the producer have ended too. If they
-// still have records, these were acknowledged too late.
+// End is the outcome of a transaction. It implies that the producer's earlier transactions have
+// ended too. Records that those still hold were acknowledged too late, and are released.
 type End struct {
 	Producer int64
 	Epoch    int16 // of the marker
@@ -21,7 +21,7 @@ type End struct {
 	Commit bool
 }
 
-// Ends reports whether t has ended by then.
+// Ends reports whether t is the transaction that e ends, or an earlier one of its producer.
 func (e End) Ends(t Transaction) bool { return t.Producer == e.Producer && t.Epoch <= e.last() }
 
 // last returns the epoch of the transaction that has ended last.
@@ -32,17 +32,18 @@ func (e End) last() int16 {
 	return e.Epoch
 }
 
-// commits reports whether t, which has ended, was committed. It may be an earlier one.
+// commits reports whether e commits t. An earlier transaction of the producer counts as aborted.
 func (e End) commits(t Transaction) bool { return e.Commit && t.Epoch == e.last() }
 
 // Abort returns the end of a transaction that was aborted.
 func (t Transaction) Abort() End { return End{Producer: t.Producer, Epoch: t.Epoch} }
 
-// acceptIn gives records of a member to a transaction. They may be the transaction's already: then
-// the acknowledgement came twice, and the first one may not be stored yet.
+// acceptIn moves records from a member to a transaction. If the transaction holds them already, the
+// acknowledgement is a retry. It still counts as a change, so that its answer waits for a write:
+// the first one may not be stored yet.
 func (p *Partition) acceptIn(first, last int64, in Transaction) {
 	o := p.owner(holder{in: in})
-	p.change(first, last, func(r *run) { r.owner, r.lock, r.kept = o, 0, false })
+	p.change(first, last, func(r *run) { r.owner, r.lock, r.lockStored = o, 0, false })
 }
 
 // Transactions returns the transactions in which records are acknowledged.
@@ -59,7 +60,8 @@ func (p *Partition) Transactions() []Transaction {
 	return all
 }
 
-// reasonAborted is for dead letters.
+// reasonAborted is the error text of the dead letter if a record's last delivery ended in an
+// aborted transaction.
 const reasonAborted = "the transaction that acknowledged it was aborted"
 
 // EndTransaction accepts or releases the records that were acknowledged in a transaction. It may

@@ -37,7 +37,7 @@ func (m *model) acceptIn() {
 	}
 	for offset := first; offset <= last; offset++ {
 		r := &m.records[offset]
-		r.in, r.member, r.at, r.kept, r.stored = in, "transaction "+in.ID, time.Time{}, false, false
+		r.in, r.member, r.at, r.lockStored, r.stored = in, "transaction "+in.ID, time.Time{}, false, false
 		m.round = append(m.round, offset)
 	}
 	m.answers[m.token] = false

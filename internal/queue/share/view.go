@@ -6,7 +6,7 @@ import "time"
 type Info struct {
 	First, Last int64
 	Status      Status
-	Deliveries  int16     // so far
+	Deliveries  int16     // the delivery count
 	Until       time.Time // when a lock ends, or when a record may be acquired; zero: now
 	Blocked     bool      // they are available, but another record with their key comes first
 	Member      string    // the member that has acquired them, or "transaction " and the id of the one that acknowledges them
@@ -23,7 +23,8 @@ func (p *Partition) Blocked() int64 { return p.blocked }
 // Ready returns how many records between Start and End are available now.
 func (p *Partition) Ready() int64 { return p.counts[Available] - p.held - p.blocked }
 
-// Has returns how many records a member has, and of how many it has not extended the locks.
+// Has returns how many records a member has acquired, and how many of their locks it has not
+// renewed.
 func (p *Partition) Has(member string) (all, unrenewed int64) {
 	if o := p.owners[holder{member: member}]; o != nil {
 		return o.records, o.unrenewed
@@ -50,8 +51,8 @@ func (p *Partition) Owners(yield func(member string) bool) {
 	}
 }
 
-// Look describes unfinished records from an offset on, up to End, in at most that many
-// runs.
+// Look describes the unfinished records between the offset from and End. It returns no more than
+// most runs.
 func (p *Partition) Look(now time.Time, from int64, most int) []Info {
 	p.Tick(now)
 	var all []Info
@@ -83,8 +84,8 @@ func (p *Partition) Look(now time.Time, from int64, most int) []Info {
 	return all
 }
 
-// Discard finishes the available records from first to last, including those that are held
-// back or were never looked at. Written returns the token as for Acknowledge.
+// Discard finishes the available records from first to last, including those that are delayed or
+// beyond End. Written returns the token as for Acknowledge.
 func (p *Partition) Discard(now time.Time, first, last int64, token any) (done bool) {
 	p.Tick(now)
 	p.finishAvailable(first, last)
@@ -92,11 +93,10 @@ func (p *Partition) Discard(now time.Time, first, last int64, token any) (done b
 	return p.awaitAll(token)
 }
 
-// BringBack makes finished records from first to last available again, as if they had never
-// been delivered. So the start may move back. They come before the later records with their key,
-// but wait for one that a worker has. The records are held back for that long. With 0, those that
-// were held back before their first delivery become available too. Written returns the token as
-// for Acknowledge.
+// BringBack makes the finished records from first to last available again, with a delivery count of
+// 0. Start may move back. With order by key, they come before later records with their key, but
+// wait for one that is locked. They are delayed by hold. A hold of 0 also ends the delay of records
+// in the range that were never delivered. Written returns the token as for Acknowledge.
 func (p *Partition) BringBack(now time.Time, first, last int64, hold time.Duration, token any) (done bool) {
 	p.Tick(now)
 	first, last = max(first, p.logStart), min(last, p.end-1)

@@ -6,20 +6,20 @@ import (
 	"time"
 )
 
-// mostPatient is how many changes for which nobody waits are gathered before they are
-// stored. After a failure the records of these are read again.
-const mostPatient = 1000
+// mostLazyChanges is how many changes may gather before a write, if none of them is urgent. A crash
+// loses them, and their records are then read again.
+const mostLazyChanges = 1000
 
 // Flush returns what has changed since the last call, to be stored. ok is false if there is
 // nothing that must be stored now, or if a write is under way. When the changes are stored,
 // call Written. They are valid until then.
 func (p *Partition) Flush() (changes State, ok bool) {
-	if p.writing != 0 || len(p.changed) == 0 || !p.urgent && !p.due && p.pending < mostPatient || p.Err() != nil {
+	if p.writing != 0 || len(p.changed) == 0 || !p.urgent && !p.due && p.pending < mostLazyChanges || p.Err() != nil {
 		return State{}, false
 	}
 	p.advance()
 	w := &p.write
-	w.Start, w.NextLetter, w.Producer = p.start, p.nextLetter, p.producer
+	w.Start, w.NextLetter, w.Producer = p.start, p.nextDeadLetter, p.producer
 	w.Batches = w.Batches[:0]
 	slices.SortFunc(p.changed, func(a, b span) int { return cmp.Compare(a.first, b.first) })
 	next := p.start
@@ -65,15 +65,15 @@ func (p *Partition) Written(now time.Time) (tokens []any) {
 	before := p.stored
 	p.writing, p.written, p.stored = 0, p.writing, p.write.Start
 	if p.order != nil {
-		p.passOn(before, p.stored-1)
+		p.advanceLines(before, p.stored-1)
 		for _, b := range p.write.Batches {
-			p.passOn(b.First, b.Last)
+			p.advanceLines(b.First, b.Last)
 		}
 	}
 	if n := len(p.write.Batches); n > sizes.liveRuns/4 {
-		p.foldAt -= n // they could not be folded before
+		p.pageOutAt -= n // these runs could not be paged out before they were stored
 	}
-	if cap(p.write.Batches) > mostPatient && p.pending < mostPatient {
+	if cap(p.write.Batches) > mostLazyChanges && p.pending < mostLazyChanges {
 		p.write.Batches = nil // such large writes are rare
 	}
 	p.Tick(now)
@@ -85,22 +85,24 @@ func (p *Partition) Written(now time.Time) (tokens []any) {
 // Unanswered returns the tokens of all acknowledgements that are not stored yet.
 func (p *Partition) Unanswered() []any { return slices.Concat(p.waiting, p.answers) }
 
-// Begin makes the next Flush store the start, even if nothing else has changed. So a group
-// that began at the log's end does not begin later, at a new end.
+// Begin makes the next Flush store the start offset, even if nothing else has changed. Otherwise a
+// group that starts at the end of the log would, after a restart, start at the new end and skip
+// records.
 func (p *Partition) Begin() {
 	p.changed, p.urgent = append(p.changed, span{p.start, p.start - 1}), true
 }
 
+// batch returns the stored form of a run. It is the inverse of runOf.
 func (p *Partition) batch(r *run) Batch {
 	b := Batch{
 		First: r.first, Last: r.last, Status: r.status, Deliveries: r.deliveries,
-		Letter: r.letter, Cause: r.cause, Reason: r.reason,
+		Letter: r.deadLetter, Cause: r.cause, Reason: r.reason,
 	}
 	if r.held() {
 		b.NotBefore = time.UnixMilli(r.notBefore)
 	}
 	if r.status == Acquired {
-		if b.Status, b.Transaction = Available, r.owner.in; r.kept {
+		if b.Status, b.Transaction = Available, r.owner.in; r.lockStored {
 			b.Owner, b.NotBefore = r.owner.member, p.wall(r.lock)
 		}
 	}

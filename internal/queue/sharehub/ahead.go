@@ -7,23 +7,22 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/share"
 )
 
-// Records that the group has not read yet count as ready. Some are not: they are for a later time,
-// wait for their key, or are no jobs at all, like the markers of transactions. So a partition reads
-// ahead when somebody asks for its counts. Workers do not have to read these records again to learn
-// their times and keys.
+// Records that the group has not read yet are counted as ready, which may be wrong: they may be
+// delayed, blocked by their key, or transaction markers. So a partition reads ahead when its counts
+// are requested. The work is not lost, because later fetches need the same delays and keys.
 
-// plainAhead is up to how many unread records a group without delays and order reads ahead. It can
-// only find markers among them, and these are not worth reading a long backlog.
+// plainAhead is the largest backlog that a group without delays and ordering reads ahead. Such a
+// group can only find transaction markers, which are not worth reading a long backlog.
 const plainAhead = 10_000
 
-// ReadAhead has a partition read up to the end of its log in the background, so that the next worker
-// does not have to wait for that. It does not block.
+// ReadAhead starts to read the partition to the end of its log in the background, so that the next
+// fetch does not have to wait for that. It does not block.
 func (p *Partition) ReadAhead() {
 	p.hub.wg.Go(func() { p.withShare(func(*share.Partition) { p.readAhead() }) })
 }
 
-// readAhead begins to read up to the end of the log. It reads the first part itself. The caller
-// holds mu.
+// readAhead starts reading ahead to the end of the log. It reads the first part itself, and turn
+// reads the others. The caller holds mu.
 func (p *Partition) readAhead() {
 	end := p.stableEnd()
 	if cfg := &p.mu.config; cfg.Later || cfg.Ordered || end-p.mu.share.End() <= plainAhead {
@@ -32,7 +31,7 @@ func (p *Partition) readAhead() {
 	}
 }
 
-// readOn reads the next part, if there is one. The caller holds mu.
+// readOn reads the next part ahead, if reading ahead is under way. The caller holds mu.
 func (p *Partition) readOn() {
 	if p.mu.aheadTo == 0 {
 		return
@@ -42,13 +41,13 @@ func (p *Partition) readOn() {
 		return // it goes on after the next write
 	}
 	if first < p.mu.aheadTo {
-		k := lookPool.Get().(*look)
-		defer lookPool.Put(k)
+		k := scanPool.Get().(*logScan)
+		defer scanPool.Put(k)
 		records, err := p.read(k, first, last, &Fetch{MaxBytes: fewBytes, Limits: share.Limits{MaxRecords: mostSeen}}, true)
 		if err == errLogStart {
 			return
 		}
-		if records.Release(); err == nil && k.reading.To > first { // an error is for the workers to see
+		if records.Release(); err == nil && k.reading.To > first { // an error ends reading ahead; the next fetch reports it
 			p.mu.share.See(p.hub.now(), k.reading)
 			if first, _, _ = p.mu.share.NextUnseen(); first < p.mu.aheadTo {
 				return
@@ -58,7 +57,7 @@ func (p *Partition) readOn() {
 	p.endAhead()
 }
 
-// endAhead tells those who wait that reading ahead is over. The caller holds mu.
+// endAhead ends reading ahead and wakes the callers of awaitAhead. The caller holds mu.
 func (p *Partition) endAhead() {
 	if p.mu.aheadTo = 0; p.mu.ahead != nil {
 		close(p.mu.ahead)
@@ -66,10 +65,10 @@ func (p *Partition) endAhead() {
 	}
 }
 
-// aheadWait is how long a view waits for reading ahead. After that it says how much is unread.
+// aheadWait is how long View waits for reading ahead. After that, it reports the rest as Unread.
 const aheadWait = 2 * time.Second
 
-// awaitAhead reads ahead, and waits a while for the end of that.
+// awaitAhead starts reading ahead, and waits up to aheadWait for it to finish.
 func (p *Partition) awaitAhead(ctx context.Context) {
 	p.mu.Lock()
 	if p.usable() == nil {

@@ -9,8 +9,8 @@ import (
 // called.
 func (h *Hub) now() time.Time { return time.Now().Add(time.Duration(h.ahead.Load())) }
 
-// Advance makes locks and delays end so much earlier. Tests use it, so that they need not
-// wait. The delay of a record that is published afterwards begins at the new time.
+// Advance moves the hub's clock forward by d, so that tests need not wait for locks and delays. The
+// delay of a record that is published afterwards starts at the new time.
 func (h *Hub) Advance(d time.Duration) {
 	// Timestamps are whole milliseconds. So the step is made between two of them.
 	at := time.Now().Truncate(time.Millisecond).Add(time.Millisecond)
@@ -27,13 +27,13 @@ func (h *Hub) Advance(d time.Duration) {
 	h.tickAll()
 }
 
-// advance is a call of Advance, at the machine's time.
+// advance records a call of Advance, with the machine's time of the call.
 type advance struct {
 	at time.Time
 	by time.Duration
 }
 
-// onClock returns what now returned at a time of the machine, such as a record's timestamp.
+// onClock converts a time of the machine's clock, such as a record's timestamp, to the hub's clock.
 func (h *Hub) onClock(machine time.Time) time.Time {
 	t := machine
 	if all := h.advances.Load(); all != nil {

@@ -13,12 +13,13 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// mostSeen is how many records are decoded for one reading, however large their batches are.
+// mostSeen is the most records that are decoded for one share.Reading, however large the batches
+// are. It limits how long mu is held.
 const mostSeen = 10_000
 
-// fill adds to the batches that were found what the group has to know about their records: which
-// are for a later time, and which have the same key. It may shorten the reading. The caller holds mu.
-func (p *Partition) fill(k *look, r log.Range) error {
+// readContents decodes the unseen batches of k.reading, and fills in the delays and keys of their
+// records. It shortens the reading if it has more than mostSeen such records. The caller holds mu.
+func (p *Partition) readContents(k *logScan, r log.Range) error {
 	k.later, k.keys = k.later[:0], k.keys[:0]
 	left := int64(mostSeen)
 	for i := 0; i < len(k.reading.Batches); i++ {
@@ -46,14 +47,14 @@ func (p *Partition) fill(k *look, r log.Range) error {
 	return nil
 }
 
-// endWith makes one of the batches the last of the reading.
-func (k *look) endWith(i int) {
+// endWith cuts the reading off after batch i.
+func (k *logScan) endWith(i int) {
 	k.reading.Batches, k.begins, k.ends = k.reading.Batches[:i+1], k.begins[:i+1], k.ends[:i+1]
 	k.reading.To = k.reading.Batches[i].Last + 1
 }
 
-// readBatch returns the bytes of one of the batches, until the next call.
-func (k *look) readBatch(r log.Range, i int) ([]byte, error) {
+// readBatch returns the bytes of batch i. They are valid until the next call.
+func (k *logScan) readBatch(r log.Range, i int) ([]byte, error) {
 	raw := k.batch(k.ends[i] - k.begins[i])
 	if _, err := r.ReadAt(raw, int64(k.begins[i])); err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("read a record batch: %w", err)
@@ -61,8 +62,9 @@ func (k *look) readBatch(r log.Range, i int) ([]byte, error) {
 	return raw, nil
 }
 
-// decode reads the records of a batch from an offset on. The caller holds mu.
-func (p *Partition) decode(k *look, b *share.Read, raw []byte, from int64) error {
+// decode fills b.Later and b.Keys from the records of raw, from the offset from on. The caller
+// holds mu.
+func (p *Partition) decode(k *logScan, b *share.Read, raw []byte, from int64) error {
 	cfg := &p.mu.config
 	h, err := record.ParseHeader(raw)
 	if err != nil || !cfg.Ordered && !mayHaveDelays(&h, raw) {
@@ -91,8 +93,8 @@ func (p *Partition) decode(k *look, b *share.Read, raw []byte, from int64) error
 	return nil
 }
 
-// last returns the highest offset in later and keys from these indexes on, or -1.
-func (k *look) last(later, keys int) int64 {
+// last returns the highest offset in k.later[later:] and k.keys[keys:], or -1.
+func (k *logScan) last(later, keys int) int64 {
 	offset := int64(-1)
 	if n := len(k.later); n > later {
 		offset = k.later[n-1].Offset
@@ -103,12 +105,14 @@ func (k *look) last(later, keys int) int64 {
 	return offset
 }
 
+// mayHaveDelays is a cheap test that avoids decoding most batches: an uncompressed batch has no
+// delay unless it contains the header's name.
 func mayHaveDelays(h *record.Header, raw []byte) bool {
 	return h.Codec() != record.None || bytes.Contains(raw, []byte(deliver))
 }
 
 // readDelay notes when a record is to be delivered. The caller holds mu.
-func (p *Partition) readDelay(k *look, offset int64, headers []record.RecordHeader, published time.Time) {
+func (p *Partition) readDelay(k *logScan, offset int64, headers []record.RecordHeader, published time.Time) {
 	at, err := deliveryTime(headers, p.hub.onClock(published))
 	switch {
 	case err == nil:
@@ -124,15 +128,17 @@ func (p *Partition) readDelay(k *look, offset int64, headers []record.RecordHead
 	}
 }
 
-// A group without delays does not read the records that it delivers. To tell its users that their
-// delays are ignored, it looks into a few batches: each costs samplePause, or more if it is large.
+// A group with delays turned off does not decode the records that it delivers. To warn users whose
+// delays are ignored, it samples a few batches: on average one per samplePause, and no more than
+// sampleBytesPerSecond.
 const (
 	samplePause          = 100 * time.Millisecond
 	sampleBytesPerSecond = 256 << 10
 )
 
-// sample looks for delays in the first batch of a delivery, now and then. The caller holds mu.
-func (p *Partition) sample(now time.Time, k *look, r log.Range, d share.Delivery) {
+// sample warns if the first batch of a delivery has a delay that the group ignores. It does nothing
+// if the budget for sampling is used up. The caller holds mu.
+func (p *Partition) sample(now time.Time, k *logScan, r log.Range, d share.Delivery) {
 	if p.mu.config.Later || now.Before(p.mu.sampled) {
 		return
 	}
@@ -147,7 +153,7 @@ func (p *Partition) sample(now time.Time, k *look, r log.Range, d share.Delivery
 	p.mu.sampled = p.mu.sampled.Add(cost)
 	raw, err := k.readBatch(r, i)
 	if err != nil {
-		return // the member finds that out
+		return // the fetch reports the error
 	}
 	h, err := record.ParseHeader(raw)
 	if err != nil || !mayHaveDelays(&h, raw) {
@@ -164,10 +170,11 @@ func (p *Partition) sample(now time.Time, k *look, r log.Range, d share.Delivery
 	}
 }
 
-// warnAgain is how often the log reports that a partition does not deliver records as they ask.
+// warnAgain is the shortest time between two warnings of one partition in the node's log.
 const warnAgain = time.Minute
 
-// warn notes that a record is not delivered as its producer has asked. The caller holds mu.
+// warn reports, in View and in the node's log, that a record's delay or key is not honoured. The
+// caller holds mu.
 func (p *Partition) warn(offset int64, why string) {
 	p.mu.warning = fmt.Sprintf("the job at offset %d is not delivered as its producer asked: %s", offset, why)
 	if now := p.hub.now(); now.Sub(p.mu.warned) >= warnAgain {

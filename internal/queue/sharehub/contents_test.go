@@ -79,7 +79,7 @@ func TestUndecodableBatchHoldsUpNothing(t *testing.T) {
 			r.want("a", 0, 2)
 			synctest.Wait()
 			if letters := r.hub.cfg.DeadLetters.(*testGraves).logs[0].HighWatermark(); letters != 1 {
-				t.Errorf("there are %d dead letters", letters)
+				t.Errorf("there are %d dead letters", dead)
 			}
 		})
 	}

@@ -21,14 +21,14 @@ const (
 // maxLater is the longest time after its timestamp that a record can be held back.
 const maxLater = 365 * 24 * time.Hour
 
-// laterStep is the unit to which times are rounded up. So neighbours often get the same
-// time, and are one run.
+// laterStep is the unit to which delivery times are rounded up. Consecutive records then often have
+// the same time and form one run, which saves memory.
 const laterStep = 100 * time.Millisecond
 
 var errTooLate = errors.New("its delay is longer than 365 days, and counts as 365 days")
 
 // deliveryTime returns when a record may be delivered. It is zero if that is at once, or if a
-// header cannot be read. With errTooLate it is the latest time.
+// header cannot be read. With errTooLate, at is valid: it is cut to maxLater.
 func deliveryTime(headers []record.RecordHeader, published time.Time) (at time.Time, err error) {
 	for _, h := range headers {
 		if string(h.Key) != deliverAt && string(h.Key) != deliverAfter {
@@ -47,7 +47,7 @@ func deliveryTime(headers []record.RecordHeader, published time.Time) (at time.T
 	return at.Add(laterStep - time.Nanosecond).Truncate(laterStep), err
 }
 
-// longestTime is the most bytes of a header with a time. Errors quote it.
+// longestTime limits the bytes of a delay header's value, because error messages quote it.
 const longestTime = 100
 
 func headerTime(key, text string, published time.Time) (time.Time, error) {
@@ -56,12 +56,12 @@ func headerTime(key, text string, published time.Time) (time.Time, error) {
 	}
 	ms, notNumber := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
 	switch {
-	case key == deliverAt && notNumber == nil && ms >= 1e9 && ms < 1e10: // as milliseconds, a day in 1970
+	case key == deliverAt && notNumber == nil && ms >= 1e9 && ms < 1e10: // read as milliseconds, this would be in 1970
 		return time.Time{}, fmt.Errorf("%d looks like seconds since 1970; write milliseconds", ms)
 	case key == deliverAt && notNumber == nil:
 		return time.UnixMilli(ms), nil
 	case key == deliverAt:
-		return units.ParseTime(text, published.UTC()) // all nodes must agree
+		return units.ParseTime(text, published.UTC()) // not the local zone, so that all nodes read the same time
 	case notNumber == nil:
 		return published.Add(units.Millis(ms)), nil
 	}

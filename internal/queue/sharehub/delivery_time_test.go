@@ -83,7 +83,7 @@ func delayedJobs(t *testing.T, jobs *testLog, codec record.Codec, records int, d
 // records in their order, and how many runs are held back afterwards.
 func workOnce(t *testing.T, jobs *testLog, store *testStore) (got []int64, held int64) {
 	t.Helper()
-	hub := letterHub(t, store, nil)
+	hub := deadLetterHub(t, store, nil)
 	hub.cfg.Group = func(string) share.Config {
 		return share.Config{LockDuration: time.Minute, DeliveryLimit: 5, MaxAcquired: 1000, Later: true}
 	}

@@ -1,21 +1,23 @@
-// Package sharehub runs the share partitions of a node. A share partition is what a share group
-// does with one partition that the node leads.
+// Package sharehub runs the share partitions of a node. A share partition is the delivery state of
+// one share group in one partition. It runs on the partition's leader.
 //
 // Each is a [share.Partition], a state machine. This package adds what it lacks: the log to
 // read from, a clock, and a [Store] that keeps its state. It is created from the stored
 // state when somebody first asks for it. It is thrown away when the node no longer leads the
 // partition, or when a write of its state is refused.
 //
-// Fetches that find nothing wait in a line, without a goroutine. New records go to the first
-// in line, so that a record wakes one worker and not all of them.
+// A fetch that finds no records waits in the partition's line, a FIFO list, without a goroutine.
+// New records go to the first fetch in the line, so that a record wakes one worker and not all of
+// them.
 //
 // # Dead letters
 //
-// A record that the group gives up is written to another partition before it leaves the
-// queue. The share partition has an idempotent producer of its own for that. The producer's
-// sequence numbers are the numbers of the letters, and these are stored before a letter is
-// written. So after a failure the producer's last sequence number says which letters exist.
-// If the producer's state has expired, the log itself is read.
+// A record that the group gives up is written to the dead-letter topic before it counts as
+// finished. To write it exactly once, each share partition has an idempotent producer of its own.
+// Dead letters get consecutive numbers, which are stored before the write and serve as the
+// producer's sequence numbers. After a failure, the producer's last sequence number therefore says
+// which dead letters were written. If the producer's state has expired, that number is read from
+// the log.
 //
 // # Goroutines and locks
 //

@@ -8,7 +8,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/share"
 )
 
-// handoverWait is how long storing locks may hold up a change of the leader.
+// handoverWait is how long a change of the leader waits for locks to be stored.
 const handoverWait = time.Second
 
 // HandOver prepares the share partitions of a partition for another leader. They deliver nothing
@@ -34,8 +34,8 @@ func (h *Hub) HandOver(ctx context.Context, topic [16]byte, partition int32) (re
 	}
 }
 
-// Stop is HandOver for all partitions, and for good: the node is about to stop. Acknowledgements
-// are still taken.
+// Stop is a permanent HandOver of all partitions, for a node that is about to stop.
+// Acknowledgements are still accepted.
 func (h *Hub) Stop(ctx context.Context) {
 	if h.stopping.Swap(true) {
 		return
@@ -46,7 +46,7 @@ func (h *Hub) Stop(ctx context.Context) {
 	h.keepLocks(ctx, all)
 }
 
-// keepLocks stores the locks of partitions, and waits a while for that.
+// keepLocks stores the locks of the partitions, and waits up to handoverWait for that.
 func (h *Hub) keepLocks(ctx context.Context, of []*Partition) {
 	ctx, cancel := context.WithTimeout(ctx, handoverWait)
 	defer cancel()
@@ -57,7 +57,7 @@ func (h *Hub) keepLocks(ctx context.Context, of []*Partition) {
 			continue
 		}
 		wg.Go(func() {
-			err := p.steer(ctx, func(s *share.Partition, token any) (done bool) { return s.KeepLocks(h.now(), token) })
+			err := p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) { return s.KeepLocks(h.now(), token) })
 			if err != nil {
 				h.cfg.Logger.Warn("locks were not stored before the leader changes: jobs that have just begun may run again",
 					"group", p.key.Group, "topic", h.topicName(p.key), "partition", p.key.Partition, "error", err)

@@ -24,12 +24,12 @@ type Store interface {
 	// called once, perhaps during the call, and does not block. After an error nothing more
 	// can be saved in this epoch.
 	Save(ctx context.Context, s share.Save, done func(error))
-	// Postpone reports whether a Save would only wait now, because the store is busy. Then it calls
-	// ready once, when it is time to save. ready does not block.
+	// Postpone reports whether the store is busy, so that a Save would have to wait. If so, it
+	// calls ready once, when the caller should save. ready must not block.
 	Postpone(k share.Key, ready func()) bool
 }
 
-// Config is what a Hub needs. All fields must be set, but for those that may be nil.
+// Config is what a Hub needs. A field is required unless its comment says that it may be nil.
 type Config struct {
 	// Pages keeps large states. If it is nil, they stay in memory.
 	Pages *spill.Store
@@ -50,22 +50,22 @@ type Config struct {
 	Logger        *slog.Logger
 }
 
-// Hub has the share partitions of a node.
+// Hub owns the share partitions of a node. It is safe for concurrent use.
 type Hub struct {
 	cfg    Config
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	seed     maphash.Seed // for the keys of records
-	stopping atomic.Bool  // see Stop
-	memory   atomic.Int64 // bytes that all partitions take
-	told     atomic.Int64 // memory when Changed was signalled last
-	ahead    atomic.Int64 // by how much Advance has moved the clock, in nanoseconds
-	advances atomic.Pointer[[]advance]
-	step     atomic.Int64  // by how much StepClock has moved the wall clock
-	changed  chan struct{} // see Changed
-	burials  chan struct{} // has one entry for each partition that is writing dead letters
+	seed            maphash.Seed // for hashing the keys of records
+	stopping        atomic.Bool  // see Stop
+	memory          atomic.Int64 // bytes that all partitions take
+	told            atomic.Int64 // the value of memory at the last signal on changed
+	ahead           atomic.Int64 // by how much Advance has moved the clock, in nanoseconds
+	advances        atomic.Pointer[[]advance]
+	step            atomic.Int64  // by how much StepClock has moved the wall clock
+	changed         chan struct{} // see Changed
+	deadLetterSlots chan struct{} // a semaphore that limits how many partitions write dead letters at a time
 
 	mu struct {
 		sync.Mutex
@@ -77,7 +77,7 @@ type Hub struct {
 
 // New makes a Hub. Close it at the end.
 func New(cfg Config) *Hub {
-	h := &Hub{cfg: cfg, seed: maphash.MakeSeed(), burials: make(chan struct{}, mostBurials), changed: make(chan struct{}, 1)}
+	h := &Hub{cfg: cfg, seed: maphash.MakeSeed(), deadLetterSlots: make(chan struct{}, mostDeadLetterWriters), changed: make(chan struct{}, 1)}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.mu.partitions = map[share.Key]*Partition{}
 	h.mu.counters = map[Queue]*counters{}
@@ -94,14 +94,14 @@ func (h *Hub) topicName(k share.Key) string {
 // Memory returns about how many bytes all share partitions take, without those of their pages.
 func (h *Hub) Memory() int64 { return h.memory.Load() }
 
-// Changed gets a signal when Memory has changed much.
+// Changed returns a channel that gets a signal when Memory has changed by muchMemory or more.
 func (h *Hub) Changed() <-chan struct{} { return h.changed }
 
-// muchMemory is a change that is worth a signal.
+// muchMemory is the smallest change of Memory, in bytes, that Changed signals.
 const muchMemory = 6 << 20
 
-// remember counts bytes that partitions take.
-func (h *Hub) remember(more int64) {
+// addMemory adds to the total of Memory. more may be negative.
+func (h *Hub) addMemory(more int64) {
 	if more == 0 {
 		return
 	}
@@ -112,7 +112,7 @@ func (h *Hub) remember(more int64) {
 	h.told.Store(n)
 	select {
 	case h.changed <- struct{}{}:
-	default: // nobody has taken the last one yet
+	default: // a signal is pending already
 	}
 }
 

@@ -21,7 +21,8 @@ import (
 // maxDecompressedBytes is the largest size of a decompressed batch.
 const maxDecompressedBytes = 64 << 20
 
-// causes has Kafka's messages. They are used if the client gave no reason.
+// causes has the error texts that Kafka puts in dead letters. They are used if the client gave no
+// reason.
 var causes = map[share.Cause]string{
 	share.Rejected: "Offset rejected by client.",
 	share.WornOut:  "Offset delivery count exceeded the threshold.",
@@ -29,16 +30,16 @@ var causes = map[share.Cause]string{
 
 // maxCopyBytes is the largest batch whose records are copied. It leaves room for the other dead
 // letters of a batch, and for headers.
-const maxCopyBytes = record.MaxBytes - 4*letterBytes
+const maxCopyBytes = record.MaxBytes - 4*deadLetterBatchBytes
 
-// letterBatch makes a batch of the first letters, as many as fit.
-func (p *Partition) letterBatch(place Place, pr share.Producer, letters []share.Letter) (batch []byte, n int, err error) {
-	var source letterSource
+// deadLetterBatch builds a record batch of the first n dead letters, as many as fit.
+func (p *Partition) deadLetterBatch(place Place, pr share.Producer, dead []share.Letter) (batch []byte, n int, err error) {
+	var source recordReader
 	defer source.close()
 	var out *record.Builder
 	reported := int64(-1) // the last batch that could not be copied
-	for n < len(letters) && (out == nil || out.Bytes() < letterBytes) {
-		l := letters[n]
+	for n < len(dead) && (out == nil || out.Bytes() < deadLetterBatchBytes) {
+		l := dead[n]
 		r, err := source.record(p.log, l.Offset)
 		if err != nil {
 			return nil, 0, err
@@ -52,22 +53,23 @@ func (p *Partition) letterBatch(place Place, pr share.Producer, letters []share.
 			r.Record = record.Record{}
 		}
 		if out == nil {
-			// Records that came compressed stay small that way.
+			// Use the codec of the source batch, so that the copy is not much larger than the
+			// original.
 			if out, err = record.NewBuilder(source.codec, 0); err != nil {
 				return nil, 0, err
 			}
 		}
-		out.Append(time.Now().UnixMilli(), r.Key, r.Value, p.letterHeaders(place, l, &r))
+		out.Append(time.Now().UnixMilli(), r.Key, r.Value, p.deadLetterHeaders(place, l, &r))
 		n++
 	}
-	out.SetProducer(pr.ID, 0, sequenceOf(letters[0].Number))
+	out.SetProducer(pr.ID, 0, sequenceOf(dead[0].Number))
 	batch, err = out.Build(nil)
 	return batch, n, err
 }
 
-// letterHeaders returns the headers of a dead letter: those of the record, and those that
+// deadLetterHeaders returns the headers of a dead letter: those of the record, and those that
 // say where it comes from.
-func (p *Partition) letterHeaders(place Place, l share.Letter, r *sourceRecord) []record.RecordHeader {
+func (p *Partition) deadLetterHeaders(place Place, l share.Letter, r *sourceRecord) []record.RecordHeader {
 	var all []record.RecordHeader
 	for _, h := range r.Headers {
 		if !strings.HasPrefix(string(h.Key), queuewire.DeadPrefix) { // these are left from an earlier dead letter
@@ -100,22 +102,22 @@ type sourceRecord struct {
 	unreadable error // why the record's batch cannot be decoded
 }
 
-// letterSource reads records one by one. It remembers its place in a batch, because letters
-// are often neighbours.
-type letterSource struct {
+// recordReader reads single records from the log. It keeps its position in the current batch,
+// because dead letters often have consecutive offsets.
+type recordReader struct {
 	codec record.Codec
 	next  func() (*record.Record, error, bool)
 	stop  func()
 	head  record.Header
 	ahead *record.Record // read, but not asked for yet
 
-	// The batch cannot be decoded from the offset brokenAt on. That is as its producer sent it,
-	// so another attempt would not help.
+	// broken says why the batch cannot be decoded from the offset brokenAt on. Its producer sent it
+	// that way, so a retry would not help.
 	broken   error
 	brokenAt int64
 }
 
-func (s *letterSource) close() {
+func (s *recordReader) close() {
 	if s.stop != nil {
 		s.stop()
 	}
@@ -124,7 +126,7 @@ func (s *letterSource) close() {
 
 // record returns the record at an offset, or an empty one if the log no longer has it or it cannot
 // be decoded. An error means that the log cannot be read now.
-func (s *letterSource) record(from Log, offset int64) (sourceRecord, error) {
+func (s *recordReader) record(from Log, offset int64) (sourceRecord, error) {
 	comes := s.ahead != nil && offset >= s.head.RecordOffset(s.ahead) || s.broken != nil && offset >= s.brokenAt
 	if !comes || offset > s.head.LastOffset() {
 		s.close()
@@ -144,7 +146,8 @@ func (s *letterSource) record(from Log, offset int64) (sourceRecord, error) {
 	return sourceRecord{Record: *s.ahead, timestamp: s.head.RecordTimestamp(s.ahead)}, nil
 }
 
-func (s *letterSource) step() {
+// step decodes the next record of the batch into ahead.
+func (s *recordReader) step() {
 	if s.ahead != nil {
 		s.brokenAt = s.head.RecordOffset(s.ahead) + 1
 	}
@@ -155,7 +158,7 @@ func (s *letterSource) step() {
 }
 
 // open reads the batch that has an offset, if there is one.
-func (s *letterSource) open(from Log, offset int64) error {
+func (s *recordReader) open(from Log, offset int64) error {
 	r := from.Read(partition.FetchRequest{Offset: offset, AtLeastOne: true, MaxBytes: 1, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1})
 	defer r.Records.Release()
 	if errors.Is(r.Err, kerr.OffsetOutOfRange) && offset < r.LogStartOffset || r.Err == nil && r.Records.Len() == 0 {

@@ -13,7 +13,7 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// Origin identifies the record of a dead letter within its partition.
+// Origin identifies the record from which a dead letter was made, within that record's partition.
 type Origin struct {
 	Offset    int64
 	Timestamp int64 // NoTimestamp: the dead letter does not say
@@ -27,13 +27,13 @@ func (o Origin) matches(other Origin) bool {
 	return o.Offset == other.Offset && (o.Timestamp == other.Timestamp || o.Timestamp == NoTimestamp || other.Timestamp == NoTimestamp)
 }
 
-// Origins reads the dead letters that a producer has written from a sequence number on, without a
-// gap, and returns which records they are of. It stops after about one batch of mostLetters.
+// Origins reads the dead letters that producer p has written, from a sequence number up to the
+// first gap, and returns their origins. It stops at the end of the batch that reaches mostDeadLetters.
 func Origins(ctx context.Context, l Log, p share.Producer, sequence int32) ([]Origin, error) {
 	var origins []Origin
 	var failed error
 	err := eachBatchOf(ctx, l, p, func(h *record.Header) (more bool) {
-		var batch letterSource
+		var batch recordReader
 		defer batch.close()
 		for i := range h.Records {
 			if record.AddSequence(h.BaseSequence, i) != sequence {
@@ -45,7 +45,7 @@ func Origins(ctx context.Context, l Log, p share.Producer, sequence int32) ([]Or
 			}
 			origins, sequence = append(origins, originOf(r.Headers)), record.AddSequence(sequence, 1)
 		}
-		return len(origins) < mostLetters
+		return len(origins) < mostDeadLetters
 	})
 	return origins, errors.Join(err, failed)
 }
@@ -63,8 +63,8 @@ func originOf(headers []record.RecordHeader) Origin {
 	return o
 }
 
-// LastSequence reads a partition to find the last record of a producer, if nothing else
-// knows it any more. It returns the record's sequence number, or -1.
+// LastSequence searches the log for the last record of a producer whose state has expired. It
+// returns the record's sequence number, or -1.
 func LastSequence(ctx context.Context, l Log, p share.Producer) (int32, error) {
 	last := int32(-1)
 	err := eachBatchOf(ctx, l, p, func(h *record.Header) (more bool) {
@@ -77,8 +77,8 @@ func LastSequence(ctx context.Context, l Log, p share.Producer) (int32, error) {
 // eachBatchOf calls f with the header of each batch of a producer from p.From on, until f returns
 // false.
 func eachBatchOf(ctx context.Context, l Log, p share.Producer, f func(*record.Header) (more bool)) error {
-	k := lookPool.Get().(*look)
-	defer lookPool.Put(k)
+	k := scanPool.Get().(*logScan)
+	defer scanPool.Put(k)
 	more := true
 	for from, end := max(p.From, l.LogStartOffset()), l.HighWatermark(); more && from < end && ctx.Err() == nil; {
 		r := l.Read(partition.FetchRequest{Offset: from, MaxBytes: scanBytes, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1})

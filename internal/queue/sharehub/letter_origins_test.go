@@ -22,7 +22,7 @@ func newTestDeadLetters(t *testing.T) *testGraves {
 // rejects the others.
 func finishAll(t *testing.T, jobs *testLog, store *testStore, dead DeadLetters, accepted ...int64) {
 	t.Helper()
-	hub := letterHub(t, store, dead)
+	hub := deadLetterHub(t, store, dead)
 	defer hub.Close()
 	p, err := hub.Partition(share.Key{Group: "workers", Topic: [16]byte{1}}, jobs)
 	if err != nil {

@@ -21,8 +21,9 @@ type DeadLetters interface {
 	// −1 if it has written none. If the producer's state has expired, it reads the log
 	// itself. Records of a deleted topic do not count.
 	Last(ctx context.Context, p share.Producer) (int32, error)
-	// Origins returns which records a producer's dead letters are of, from a sequence number on
-	// (the function Origins). The error is errors.ErrUnsupported if the cluster cannot tell yet.
+	// Origins returns the origins of a producer's dead letters, from a sequence number on (see the
+	// function Origins). The error is errors.ErrUnsupported if the cluster's feature level is too
+	// low for that.
 	Origins(ctx context.Context, p share.Producer, sequence int32) ([]Origin, error)
 	// Write appends a batch of a producer. It returns the offset when a majority has the
 	// batch. After an error the batch may still be there, except after MESSAGE_TOO_LARGE
@@ -30,75 +31,79 @@ type DeadLetters interface {
 	Write(ctx context.Context, p share.Producer, batch []byte) (int64, error)
 }
 
-// Place is a partition for dead letters.
+// Place is the partition of a dead-letter topic to which a share partition writes.
 type Place struct {
 	Topic     [16]byte
 	Partition int32
 	Name      string // of the topic
 	Source    string // name of the share partition's topic
-	Copy      bool   // letters get key, value and headers of their records
-	// Takes changes when the topic may accept a letter that it has refused before.
+	Copy      bool   // dead letters get the key, value and headers of their records
+	// Takes is a fingerprint of the topic's configs and of whatever else decides which records it
+	// accepts. When it changes, dead letters that the topic has refused are tried again.
 	Takes string
 }
 
-// burial is the state of writing a share partition's dead letters.
-type burial struct {
-	busy  bool      // bury is running
-	idle  bool      // the remaining letters can only be written after configs have changed
-	known bool      // no write is under way, and all letters that were written are known
-	most  int       // letters to write at a time
-	takes string    // Place.Takes when letters were set aside
-	retry time.Time // write nothing before this time
-	pause time.Duration
-	said  string // the last error that was logged
-	why   string // the last reason why a dead letter was not written
+// deadLetterWriter is the progress of writing one share partition's dead letters. It is not stored.
+type deadLetterWriter struct {
+	busy   bool      // writeDeadLetters is running
+	idle   bool      // the remaining dead letters can only be written after configs have changed
+	known  bool      // the outcome of every earlier write is known (see findWritten)
+	most   int       // dead letters in the next batch; halved if the topic refuses a batch
+	takes  string    // Place.Takes when dead letters were last set aside
+	retry  time.Time // write nothing before this time
+	pause  time.Duration
+	logged string // the last error that was logged
+	why    string // the last reason why a dead letter was not written
 }
 
 // Limits for writing dead letters.
 const (
-	mostLetters     = 500
-	letterBytes     = 256 << 10 // a batch ends with the record that goes beyond this
-	letterWait      = 10 * time.Second
-	firstBuryPause  = 100 * time.Millisecond
-	longestBuryWait = 30 * time.Second
-	// mostBurials is how many share partitions may write letters at a time. Each has a
-	// batch in memory.
-	mostBurials = 32
+	mostDeadLetters        = 500
+	deadLetterBatchBytes   = 256 << 10 // a batch ends with the record that goes beyond this
+	deadLetterTimeout      = 10 * time.Second
+	firstDeadLetterPause   = 100 * time.Millisecond
+	longestDeadLetterPause = 30 * time.Second
+	// mostDeadLetterWriters is how many share partitions may write dead letters at a time. Each
+	// holds a batch in memory.
+	mostDeadLetterWriters = 32
 )
 
-// reconfigured says that an obstacle may be gone. The caller holds mu.
-func (b *burial) reconfigured() { b.idle, b.retry = false, time.Time{} }
+// reconfigured allows an immediate retry, because new configs may let the write succeed. The caller
+// holds mu.
+func (b *deadLetterWriter) reconfigured() { b.idle, b.retry = false, time.Time{} }
 
-// letters makes sure that dead letters are being written. The caller holds mu.
-func (p *Partition) letters() {
-	b := &p.mu.burial
+// startDeadLetters starts the goroutine that writes dead letters, if there are any and it is not
+// running or backing off. The caller holds mu.
+func (p *Partition) startDeadLetters() {
+	b := &p.mu.deadLetterWriter
 	if b.busy || !p.mu.share.HasLetters() && (!p.mu.share.Aside() || b.idle) || p.hub.now().Before(b.retry) {
 		return
 	}
 	b.busy = true
-	p.hub.wg.Go(p.bury)
+	p.hub.wg.Go(p.writeDeadLetters)
 }
 
-// bury writes dead letters until there are none left, or until something prevents it.
-func (p *Partition) bury() {
+// writeDeadLetters writes dead letters until none is left or a step fails. After a failure it sets
+// the time of the next attempt, with exponential backoff.
+func (p *Partition) writeDeadLetters() {
 	select {
-	case p.hub.burials <- struct{}{}:
-		defer func() { <-p.hub.burials }()
+	case p.hub.deadLetterSlots <- struct{}{}:
+		defer func() { <-p.hub.deadLetterSlots }()
 	case <-p.ctx.Done():
 		return
 	}
 	var err error
 	for more := true; more && err == nil; {
-		ctx, cancel := context.WithTimeout(p.ctx, letterWait)
-		more, err = p.buryNext(ctx)
+		ctx, cancel := context.WithTimeout(p.ctx, deadLetterTimeout)
+		more, err = p.deadLetterStep(ctx)
 		cancel()
 	}
 	p.mu.Lock()
 	defer p.unlock()
-	b := &p.mu.burial
+	b := &p.mu.deadLetterWriter
 	b.busy = false
 	if err == nil {
-		b.pause, b.retry, b.said, b.idle = 0, time.Time{}, "", true
+		b.pause, b.retry, b.logged, b.idle = 0, time.Time{}, "", true
 		if !p.mu.share.Aside() {
 			b.why = ""
 		}
@@ -108,37 +113,37 @@ func (p *Partition) bury() {
 		return
 	}
 	b.known, b.why = false, err.Error()
-	b.pause = min(max(2*b.pause, firstBuryPause), longestBuryWait)
+	b.pause = min(max(2*b.pause, firstDeadLetterPause), longestDeadLetterPause)
 	b.retry = p.hub.now().Add(b.pause)
-	if text := err.Error(); text != b.said && b.pause > time.Second {
-		b.said = text
+	if text := err.Error(); text != b.logged && b.pause > time.Second {
+		b.logged = text
 		p.hub.cfg.Logger.Warn("dead letters cannot be written: their records stay in the queue",
 			"group", p.key.Group, "partition", p.key.Partition, "records", p.mu.share.Count(share.Archiving), "error", text)
 	}
 }
 
-// buryNext takes one step: it finds out what was written before, gets a producer, or writes
-// a batch. more is false if nothing is left to do.
-func (p *Partition) buryNext(ctx context.Context) (more bool, err error) {
+// deadLetterStep does one of three things: it finds out which dead letters were written before,
+// gets a new producer, or writes a batch. more is false if nothing is left to do now.
+func (p *Partition) deadLetterStep(ctx context.Context) (more bool, err error) {
 	place, noPlace := p.hub.cfg.DeadLetters.Place(ctx, p.key)
 	var producer share.Producer
-	var letters []share.Letter
+	var dead []share.Letter
 	var known, again bool
 	ended := p.withShare(func(s *share.Partition) {
-		b := &p.mu.burial
+		b := &p.mu.deadLetterWriter
 		producer, known = s.Producer(), b.known
-		most := mostLetters
+		most := mostDeadLetters
 		if known {
-			most = max(1, min(b.most, mostLetters))
+			most = max(1, min(b.most, mostDeadLetters))
 		}
-		letters = s.Letters(most)
+		dead = s.Letters(most)
 		again = s.Aside() && b.takes != place.Takes
 	})
 	switch {
 	case ended:
 		return false, nil
-	case producer.ID != 0 && !known && len(letters) > 0:
-		renew, err := p.learn(ctx, producer, letters)
+	case producer.ID != 0 && !known && len(dead) > 0:
+		renew, err := p.findWritten(ctx, producer, dead)
 		if err != nil || !renew {
 			return true, err
 		}
@@ -147,7 +152,7 @@ func (p *Partition) buryNext(ctx context.Context) (more bool, err error) {
 	switch {
 	case noPlace != nil:
 		return false, noPlace
-	case len(letters) == 0 && !again:
+	case len(dead) == 0 && !again:
 		return false, nil
 	case again || producer.ID == 0 || producer.Topic != place.Topic || producer.Partition != place.Partition:
 		next, err := p.hub.cfg.DeadLetters.NewProducer(ctx, place)
@@ -156,15 +161,15 @@ func (p *Partition) buryNext(ctx context.Context) (more bool, err error) {
 		}
 		p.withShare(func(s *share.Partition) {
 			s.SetProducer(next)
-			p.mu.burial.takes = place.Takes
+			p.mu.deadLetterWriter.takes = place.Takes
 		})
-		return false, nil // it goes on when that is stored
+		return false, nil // writing starts again when the new producer is stored
 	}
-	return true, p.write(ctx, place, producer, letters)
+	return true, p.write(ctx, place, producer, dead)
 }
 
-// withShare calls f with the state machine. It reports whether the partition was thrown
-// away.
+// withShare calls f with the state machine, under mu. If the partition is not usable, it returns
+// true and does not call f.
 func (p *Partition) withShare(f func(*share.Partition)) (gone bool) {
 	p.mu.Lock()
 	defer p.unlock()
@@ -175,65 +180,66 @@ func (p *Partition) withShare(f func(*share.Partition)) (gone bool) {
 	return false
 }
 
-// learn finds out which letters are written. Others may only follow after that.
+// findWritten finds out which dead letters are in the dead-letter topic already, and confirms them.
+// It must run after a load and after a failed write, or they would be written twice.
 //
-// After a restore or a recovery the state and the dead-letter partition can be of different
-// moments. Then the same numbers stand for other records there, or numbers are missing. renew
-// says so: the letters need another producer.
-func (p *Partition) learn(ctx context.Context, pr share.Producer, letters []share.Letter) (renew bool, err error) {
+// After a restore or a recovery, the group's state and the dead-letter partition may be from
+// different moments. Sequence numbers are then missing there, or stand for other records. In that
+// case renew is true: the dead letters need a new producer.
+func (p *Partition) findWritten(ctx context.Context, pr share.Producer, dead []share.Letter) (renew bool, err error) {
 	last, err := p.hub.cfg.DeadLetters.Last(ctx, pr)
 	if err != nil {
 		return false, err
 	}
-	first := letters[0].Number
-	written := letterOf(last, first)
+	first := dead[0].Number
+	written := numberOf(last, first)
 	switch {
 	case last < 0 || written == first-1:
-		p.withShare(func(*share.Partition) { p.mu.burial.known = true })
+		p.withShare(func(*share.Partition) { p.mu.deadLetterWriter.known = true })
 		return false, nil
 	case written < first:
 		p.hub.cfg.Logger.Warn("the dead-letter topic has lost dead letters, as after a restore from an older copy: to run their jobs again, use fanfold queue rewind",
 			"group", p.key.Group, "partition", p.key.Partition, "records", first-1-written)
 		return true, nil
 	}
-	n, err := p.countWritten(ctx, pr, letters[:min(int64(len(letters)), written-first+1)])
+	n, err := p.countWritten(ctx, pr, dead[:min(int64(len(dead)), written-first+1)])
 	if n > 0 {
-		p.withShare(func(s *share.Partition) { s.Buried(letters[n-1].Number, 0) })
+		p.withShare(func(s *share.Partition) { s.Buried(dead[n-1].Number, 0) })
 	}
 	return n == 0, err
 }
 
-// countWritten returns how many of the letters, from the first on, the dead-letter partition has
-// under their numbers.
-func (p *Partition) countWritten(ctx context.Context, pr share.Producer, letters []share.Letter) (int, error) {
-	origins, err := p.hub.cfg.DeadLetters.Origins(ctx, pr, sequenceOf(letters[0].Number))
+// countWritten returns how many of the dead letters, from the first on, are in the dead-letter
+// partition under their sequence numbers.
+func (p *Partition) countWritten(ctx context.Context, pr share.Producer, dead []share.Letter) (int, error) {
+	origins, err := p.hub.cfg.DeadLetters.Origins(ctx, pr, sequenceOf(dead[0].Number))
 	if errors.Is(err, errors.ErrUnsupported) {
-		return len(letters), nil
+		return len(dead), nil
 	}
 	if err != nil {
 		return 0, err
 	}
-	var source letterSource
+	var source recordReader
 	defer source.close()
-	letters = letters[:min(len(letters), len(origins))]
-	for i, l := range letters {
+	dead = dead[:min(len(dead), len(origins))]
+	for i, l := range dead {
 		r, err := source.record(p.log, l.Offset)
 		if err != nil || !origins[i].matches(Origin{l.Offset, r.timestamp}) {
 			return i, err
 		}
 	}
-	return len(letters), nil
+	return len(dead), nil
 }
 
-// A letter's sequence number is its number less one, because numbers begin at 1. After the
-// highest int32, sequence numbers begin again at 0.
+// A dead letter's sequence number is its number minus one, because numbers begin at 1. Sequence
+// numbers wrap to 0 after the highest int32.
 const sequences = 1 << 31
 
-func sequenceOf(letter int64) int32 { return int32((letter - 1) % sequences) }
+func sequenceOf(number int64) int32 { return int32((number - 1) % sequences) }
 
-// letterOf returns the letter with a sequence number. Of several, it is the one that is
-// nearest to the letter near.
-func letterOf(sequence int32, near int64) int64 {
+// numberOf returns the number of the dead letter with that sequence number. Since sequence numbers
+// wrap, it picks the number closest to near.
+func numberOf(sequence int32, near int64) int64 {
 	distance := (int64(sequence) - int64(sequenceOf(near)) + sequences) % sequences
 	if distance >= sequences/2 {
 		distance -= sequences
@@ -241,10 +247,11 @@ func letterOf(sequence int32, near int64) int64 {
 	return near + distance
 }
 
-// write appends the next letters. If the topic does not accept one, it is set aside, so
-// that the others do not wait for it.
-func (p *Partition) write(ctx context.Context, place Place, pr share.Producer, letters []share.Letter) error {
-	batch, n, err := p.letterBatch(place, pr, letters)
+// write appends the next dead letters to their topic. If the topic refuses the batch, the next
+// attempt takes half as many. If it refuses a single dead letter, that one is set aside, so that
+// the others do not wait for it.
+func (p *Partition) write(ctx context.Context, place Place, pr share.Producer, dead []share.Letter) error {
+	batch, n, err := p.deadLetterBatch(place, pr, dead)
 	if err != nil {
 		return err
 	}
@@ -252,16 +259,16 @@ func (p *Partition) write(ctx context.Context, place Place, pr share.Producer, l
 	refused := errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.InvalidRecord)
 	switch {
 	case refused && n > 1:
-		p.withShare(func(*share.Partition) { p.mu.burial.most = n / 2 })
+		p.withShare(func(*share.Partition) { p.mu.deadLetterWriter.most = n / 2 })
 		return nil
 	case refused:
-		return p.setAside(ctx, place, letters[0], err)
+		return p.setAside(ctx, place, dead[0], err)
 	case err != nil:
 		return err
 	}
 	p.withShare(func(s *share.Partition) {
-		p.mu.burial.most = 2 * max(n, p.mu.burial.most)
-		s.Buried(letters[n-1].Number, offset+int64(n))
+		p.mu.deadLetterWriter.most = 2 * max(n, p.mu.deadLetterWriter.most)
+		s.Buried(dead[n-1].Number, offset+int64(n))
 	})
 	return nil
 }
@@ -275,7 +282,7 @@ func (p *Partition) setAside(ctx context.Context, place Place, l share.Letter, w
 		"group", p.key.Group, "topic", place.Source, "partition", p.key.Partition, "offset", l.Offset, "dead_letter_topic", place.Name, "error", why)
 	p.withShare(func(s *share.Partition) {
 		s.SetAside(l.Number, next)
-		p.mu.burial.takes, p.mu.burial.why = place.Takes, why.Error()
+		p.mu.deadLetterWriter.takes, p.mu.deadLetterWriter.why = place.Takes, why.Error()
 	})
 	return nil
 }

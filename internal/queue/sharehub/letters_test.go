@@ -261,7 +261,7 @@ func (g *testGraves) letters() map[string][]map[string]string {
 	return all
 }
 
-func letterHub(t testing.TB, store Store, graves DeadLetters) *Hub {
+func deadLetterHub(t testing.TB, store Store, graves DeadLetters) *Hub {
 	t.Helper()
 	return New(Config{
 		Store: store, DeadLetters: graves, MaxPartitions: 10, Logger: slog.New(slog.DiscardHandler),
@@ -302,7 +302,7 @@ func lettersOf(t *testing.T, seed uint64) {
 	accepted := map[int64]bool{}
 	key := share.Key{Group: "workers", Topic: [16]byte{1}}
 	for done := 0; done < batches*size; {
-		hub := letterHub(t, store, graves)
+		hub := deadLetterHub(t, store, graves)
 		for range 20 {
 			p, err := hub.Partition(key, jobs)
 			if err != nil {
@@ -338,7 +338,7 @@ func lettersOf(t *testing.T, seed uint64) {
 	graves.mu.Lock()
 	graves.faulty, graves.takes = false, 1000
 	graves.mu.Unlock()
-	hub := letterHub(t, store, graves)
+	hub := deadLetterHub(t, store, graves)
 	defer hub.Close()
 	p, err := hub.Partition(key, jobs)
 	if err != nil {
@@ -352,7 +352,7 @@ func lettersOf(t *testing.T, seed uint64) {
 	letters := graves.letters()
 	for offset := range int64(batches * size) {
 		short := fmt.Sprint(offset)
-		got := append(letters[short], letters[fmt.Sprintf("%0200s", short)]...)
+		got := append(dead[short], dead[fmt.Sprintf("%0200s", short)]...)
 		if want := map[bool]int{true: 0, false: 1}[accepted[offset]]; len(got) != want {
 			t.Errorf("record %d has %d dead letters; accepted: %v", offset, len(got), accepted[offset])
 		} else if want == 1 && (got[0]["__dlq.errors.offset"] != short || got[0]["__dlq.errors.message"] != "no such customer") {
@@ -379,7 +379,7 @@ func await(t testing.TB, ok func() bool) {
 func TestSequencesOfLetters(t *testing.T) {
 	for _, letter := range []int64{1, 2, 1 << 31, 1<<31 + 1, 1<<31 + 2, 5<<31 + 7} {
 		for _, near := range []int64{letter, letter + 1, letter + 1000, max(1, letter-1000)} {
-			if got := letterOf(sequenceOf(letter), near); got != letter {
+			if got := numberOf(sequenceOf(letter), near); got != letter {
 				t.Errorf("letter %d, near %d, comes back as %d", letter, near, got)
 			}
 		}

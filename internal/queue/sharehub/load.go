@@ -48,10 +48,11 @@ func (p *Partition) load() {
 	}
 }
 
-// checkState makes a state forget records that the log has lost. The state is kept in another
-// partition. After a restore from copies of different moments, or after a majority was lost, it may
-// be newer than the log, and would take new records for the finished ones that had their offsets.
-// So it counts only up to where its leader epoch ends in this log.
+// checkState deletes the state of records that the log has lost. The state is stored in another
+// partition, so after a restore from copies of different moments, or after the loss of a majority,
+// it may be newer than the log. New records would then reuse offsets that the state marks as
+// finished, and would never be delivered. So the state is cut at the offset where its leader epoch
+// ends in this log.
 func (p *Partition) checkState(state *share.Stored) error {
 	_, end, err := p.log.EpochEndOffset(p.epoch, min(cmp.Or(state.Epoch, p.epoch), p.epoch))
 	if err != nil || end < 0 {

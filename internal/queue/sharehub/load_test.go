@@ -41,7 +41,7 @@ func newRig(t *testing.T, store *testStore, l Log, cfg share.Config) *rig {
 	t.Helper()
 	cfg.LockDuration, cfg.MaxAcquired = 30*time.Second, 2000
 	r := &rig{t: t, cfg: cfg}
-	hub := letterHub(t, store, &testGraves{t: t, logs: [2]*testLog{newTestLog(t), newTestLog(t)}, takes: 1 << 20, last: map[int64]int32{}})
+	hub := deadLetterHub(t, store, &testGraves{t: t, logs: [2]*testLog{newTestLog(t), newTestLog(t)}, takes: 1 << 20, last: map[int64]int32{}})
 	hub.cfg.Group = func(string) share.Config { return r.cfg }
 	t.Cleanup(hub.Close)
 	var err error
@@ -134,7 +134,7 @@ func TestLocksAreHandedOver(t *testing.T) {
 		old.Leave("a") // the broker closes its connections
 		old.hub.Close()
 
-		hub, loading, stored := letterHub(t, store, nil), make(chan struct{}), make(chan error, 1)
+		hub, loading, stored := deadLetterHub(t, store, nil), make(chan struct{}), make(chan error, 1)
 		defer hub.Close()
 		hub.cfg.Store = slowStore{store, loading}
 		p, err := hub.Partition(old.key, jobs)

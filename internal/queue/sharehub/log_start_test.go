@@ -16,7 +16,7 @@ func TestLogStartPassesRecords(t *testing.T) {
 	for range 4 {
 		jobs.publish(record.None, "x", "y")
 	}
-	hub := letterHub(t, &testStore{}, nil)
+	hub := deadLetterHub(t, &testStore{}, nil)
 	defer hub.Close()
 	p, err := hub.Partition(share.Key{Group: "workers"}, jobs)
 	if err != nil {

@@ -49,7 +49,7 @@ func orderByKey(t *testing.T, seed uint64) {
 		if rounds > 1000 {
 			t.Fatalf("%d of %d records are done", done, batches*size)
 		}
-		hub := letterHub(t, store, nil)
+		hub := deadLetterHub(t, store, nil)
 		hub.cfg.Group = func(string) share.Config {
 			return share.Config{LockDuration: time.Minute, MaxAcquired: 1000, Ordered: true}
 		}

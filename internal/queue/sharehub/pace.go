@@ -9,43 +9,46 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/share"
 )
 
-// Kafka's clients ask for 500 records, take whole batches, and work on one record after the other.
-// If jobs are slow, the locks of most records run out before their turn, while other workers have
-// nothing. So a paced group has two more limits: a member has no more records than it has shown that
-// it can finish in half a lock time, and a fetch takes no more than its share of those that are ready.
+// Kafka's clients fetch 500 records, in whole batches, and process them one by one. If jobs are
+// slow, most locks expire before their record's turn, while other workers are idle. So a paced
+// group has two more limits. A member holds no more records than it can finish in half a lock
+// duration, at its measured speed. And one fetch takes no more than the ready records divided by
+// the number of members.
 //
-// Each node paces by itself, and gives a member at least one record. Java's client and franz-go fetch
-// from all nodes at once, so a record may wait for one of each other node before its work begins.
-// Therefore such a member's lock lasts one lock time for each node.
+// Each node paces independently, and gives a member at least one record. The Java client and
+// franz-go fetch from all nodes at once, so a record may wait in the client behind one record from
+// each other node. The locks of such a member therefore last the lock duration times the number of
+// nodes.
 
 // Pace measures how fast one member works, over all partitions of this node. The zero value is a
-// member that has shown nothing yet. It is safe for concurrent use.
+// member whose speed is not known yet. It is safe for concurrent use.
 type Pace struct {
 	mu sync.Mutex
-	// It has finished that many records in that many seconds in which it had some. Both fade, so
-	// that the recent ones count.
+	// The member has finished that many records in that many seconds of holding records. Both decay
+	// exponentially, so that recent work counts most.
 	finished, busy float64
 	since          time.Time     // when it last finished a record, or got one after it had none
 	lock           time.Duration // of the group
 	has            []holding
 }
 
-// holding is what a member has in one partition.
+// holding counts the records that a member has acquired in one partition.
 type holding struct {
 	in             *Partition
 	all, unrenewed int64
-	until          time.Time // when their locks have run out
+	until          time.Time // when the last of their locks expires
 }
 
-// paceGrowth is how many records a member may have for each that it has finished. So one fast job
-// does not get it hundreds of slow ones.
+// paceGrowth is how many records a member may hold for each one that it has finished. Without this
+// limit, one fast job could earn it hundreds of slow ones.
 const paceGrowth = 4
 
-// Allowance returns how many more records the member may have. If it says exactly how many records
-// it wants, those whose locks it has extended do not count: it works on them side by side.
+// Allowance returns how many more records the member may acquire. exact says that the member asks
+// for an exact number of records. Then those whose locks it has renewed do not count, because it
+// processes them in parallel.
 //
-// If it may have none, pause says how soon to answer its fetch. A client cannot acknowledge while
-// its fetch waits, and the time for that counts as work.
+// If records is 0, the fetch should be answered after pause. A client cannot acknowledge while its
+// fetch waits, and a long wait would be measured as slow work.
 func (c *Pace) Allowance(h *Hub, exact bool) (records int64, pause time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -65,8 +68,9 @@ func (c *Pace) Allowance(h *Hub, exact bool) (records int64, pause time.Duration
 	return max(records, 0), min(max(now.Sub(c.since)/4, time.Millisecond), 250*time.Millisecond)
 }
 
-// forget drops records that the member has lost. A member that had none for a lock time begins
-// again, because the next jobs may be of another kind. The caller holds mu.
+// forget drops the holdings that are empty or have expired. It resets the measured speed of a
+// member that has had no records for a lock duration, because the next jobs may be of another kind.
+// The caller holds mu.
 func (c *Pace) forget(now time.Time) {
 	c.has = slices.DeleteFunc(c.has, func(h holding) bool { return h.all == 0 || now.After(h.until) || h.in.ctx.Err() != nil })
 	if len(c.has) == 0 && now.Sub(c.since) > c.lock {
@@ -74,7 +78,8 @@ func (c *Pace) forget(now time.Time) {
 	}
 }
 
-// note says what the member has in a partition now, and how many records it has just finished there.
+// note updates the member's holding in one partition, and its speed if it has just finished records
+// there.
 func (c *Pace) note(now time.Time, lock time.Duration, has holding, finished int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -95,15 +100,17 @@ func (c *Pace) note(now time.Time, lock time.Duration, has holding, finished int
 
 // member is a member of a paced group that reads a partition.
 type member struct {
-	pace  *Pace // nil: it paces itself
+	pace  *Pace // nil for a member that limits its own fetches
 	nodes int   // see Fetch.Nodes; at least 1
 	asked time.Time
 }
 
-// memberGone is how long after its last fetch a member without records still has a share.
+// memberGone is how long after its last fetch an idle member still counts when the ready records
+// are divided among the members.
 const memberGone = 30 * time.Second
 
-// limits returns the limits of a fetch with those of a paced group. The caller holds mu.
+// limits returns the limits of a fetch, lowered by pacing if the group is paced. The caller holds
+// mu.
 func (p *Partition) limits(now time.Time, f *Fetch) share.Limits {
 	l := f.Limits
 	if !p.mu.config.Paced {
@@ -137,7 +144,8 @@ func (p *Partition) lockOf(m member) time.Duration {
 	return p.mu.config.LockDuration * time.Duration(m.nodes)
 }
 
-// measure tells a member's Pace that it has got, renewed or finished records. The caller holds mu.
+// measure updates a member's Pace after the member has acquired, renewed or finished records. The
+// caller holds mu.
 func (p *Partition) measure(now time.Time, name string, finished int64) {
 	if m := p.mu.members[name]; m.pace != nil {
 		all, unrenewed := p.mu.share.Has(name)
@@ -145,9 +153,9 @@ func (p *Partition) measure(now time.Time, name string, finished int64) {
 	}
 }
 
-// tooLate tells a member's Pace that it has lost records. It was too slow, so it begins again.
-// The caller holds mu.
-func (p *Partition) tooLate(now time.Time, name string) {
+// resetPace forgets the measured speed of a member whose locks have expired, because it was
+// evidently too high. The caller holds mu.
+func (p *Partition) resetPace(now time.Time, name string) {
 	if m := p.mu.members[name]; m.pace != nil {
 		p.measure(now, name, 0)
 		m.pace.mu.Lock()
@@ -156,7 +164,8 @@ func (p *Partition) tooLate(now time.Time, name string) {
 	}
 }
 
-// worked returns how many records acknowledgements are about on which the member has worked.
+// worked returns how many of the acknowledged records the member has processed. Renewals, gaps and
+// records that it returns unstarted do not count.
 func worked(acks []share.Acknowledgement) (records int64) {
 	for i := range acks {
 		a := &acks[i]

@@ -28,14 +28,15 @@ type Log interface {
 	LogStartOffset() int64
 }
 
-// Partition runs what a share group does with a partition that this node leads.
+// Partition is a share partition on the leader of its log. It connects the state machine to the
+// log, the store and waiting fetches. It is safe for concurrent use.
 type Partition struct {
 	hub   *Hub
 	key   share.Key
 	log   Log
-	epoch int32 // in which this node leads
+	epoch int32 // the leader epoch for which it was created
 
-	session uint64 // with the store
+	session uint64 // random; lets the store refuse late writes of a discarded Partition
 
 	counters *counters
 	saved    chan error    // capacity 1: the result of the write to the store that is under way
@@ -55,26 +56,26 @@ type Partition struct {
 		writing bool      // awaitWrites runs
 		calls   []func()  // to be called without mu
 
-		burial  burial
-		config  share.Config
-		places  places
-		further bool              // there is more to read for those who wait
-		memory  int64             // bytes that it takes, as the hub counts them
-		early   []acknowledgement // came before the state was loaded
+		deadLetterWriter deadLetterWriter
+		config           share.Config
+		places           places
+		further          bool              // a fetch stopped reading at scanBytes, and must go on in a new turn
+		memory           int64             // bytes that it takes, as the hub counts them
+		early            []acknowledgement // acknowledgements that came before the state was loaded
 
 		members map[string]member // of a paced group
-		counted time.Time         // when those were dropped that have gone
+		counted time.Time         // when inactive members were last removed
 
 		aheadTo int64         // the offset up to which it reads ahead; 0: it does not
-		ahead   chan struct{} // closed when that is over; nil: nobody waits for it
+		ahead   chan struct{} // closed when reading ahead ends; nil: nobody waits for it
 
-		sampled time.Time // no batch is sampled before
-		warning string    // the last one about a record
-		warned  time.Time // when one was logged last
+		sampled time.Time // the earliest time of the next sample
+		warning string    // the last text of warn
+		warned  time.Time // when warn last wrote to the node's log
 	}
 	next    atomic.Int32 // whether the next write may begin: unasked, postponed or allowed
-	poked   atomic.Bool  // a call of turn is on its way
-	asks    atomic.Bool  // a call of checkTransactions is on its way
+	poked   atomic.Bool  // a call of turn is scheduled
+	asks    atomic.Bool  // checkTransactions is scheduled or running
 	lock    atomic.Int64 // LockDuration
 	leaving atomic.Int32 // handovers that are under way; it delivers nothing meanwhile
 }
@@ -90,11 +91,12 @@ type Fetch struct {
 	Member   string
 	Limits   share.Limits
 	MaxBytes int
-	// Pace is the member's, and Allowance what is left of Pace.Allowance. They count in a paced
-	// group. Pace is nil for a member that asks for no more than it can start.
+	// Pace measures the member's speed, and Allowance is what remains of Pace.Allowance for this
+	// fetch. Only a paced group uses them. Pace is nil for a member that limits its own fetches.
 	Pace      *Pace
 	Allowance int64
-	// Nodes is from how many nodes a member with a Pace may have records at a time. 0 means one.
+	// Nodes is the number of nodes from which the member may hold records at a time. 0 means one.
+	// It is used only with a Pace.
 	Nodes int
 }
 
@@ -138,10 +140,10 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 	if limits.MaxRecords <= 0 || p.mu.config.Paced && limits.Most <= 0 || p.leaving.Load() > 0 || p.hub.stopping.Load() {
 		return Taken{}, nil
 	}
-	k := lookPool.Get().(*look)
-	defer lookPool.Put(k)
-	// A part of the log may have nothing for the group. Then reading goes on from where
-	// that became known.
+	k := scanPool.Get().(*logScan)
+	defer scanPool.Put(k)
+	// The batches that are read may have nothing to deliver, for example if all their records are
+	// delayed. Then read on, but only up to scanBytes, because mu is held.
 	cost := 0
 	for from := int64(-1); ; {
 		first, last, ok := p.mu.share.Next(now)
@@ -170,12 +172,13 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 	}
 }
 
-// errLogStart says that the log no longer has what was to be read. The state knows that now.
+// errLogStart says that the records to read were deleted from the log. The state machine has been
+// told, so the caller can ask it again where to read.
 var errLogStart = errors.New("the log begins later")
 
-// read finds batches from first on, and adds their contents if the group needs them. The caller
-// holds mu.
-func (p *Partition) read(k *look, first, last int64, f *Fetch, few bool) (log.Range, error) {
+// read puts batches from the offset first on into k, with their keys and delays if the group needs
+// them. The caller holds mu.
+func (p *Partition) read(k *logScan, first, last int64, f *Fetch, few bool) (log.Range, error) {
 	records, err := p.find(k, first, last, f, few)
 	if start := p.log.LogStartOffset(); errors.Is(err, kerr.OffsetOutOfRange) && first < start {
 		p.mu.share.LogStarts(start)
@@ -184,17 +187,17 @@ func (p *Partition) read(k *look, first, last int64, f *Fetch, few bool) (log.Ra
 	if err != nil {
 		return log.Range{}, err
 	}
-	if err := p.fill(k, records); err != nil {
+	if err := p.readContents(k, records); err != nil {
 		records.Release()
 		return log.Range{}, protocol.Errorf(kerr.KafkaStorageError, "%v", err)
 	}
 	return records, nil
 }
 
-// find chooses batches for a fetch: from those that were found before, or else from the log.
-// few says that little of what follows may be for the group. The caller holds mu.
-func (p *Partition) find(k *look, first, last int64, f *Fetch, few bool) (log.Range, error) {
-	if records, ok := p.found(k, first, last, f); ok {
+// find chooses batches for a fetch, from the cached batch positions or else from the log. few asks
+// for a small read, because little of it may be deliverable. The caller holds mu.
+func (p *Partition) find(k *logScan, first, last int64, f *Fetch, few bool) (log.Range, error) {
+	if records, ok := p.findCached(k, first, last, f); ok {
 		return records, nil
 	}
 	maxBytes := min(f.MaxBytes, max(fewBytes, min(f.Limits.MaxRecords, 1000)*recordBytes))
@@ -217,8 +220,9 @@ func (p *Partition) find(k *look, first, last int64, f *Fetch, few bool) (log.Ra
 	return r.Records, nil
 }
 
-// found is find for batches in the part of the log that was read last. The caller holds mu.
-func (p *Partition) found(k *look, first, last int64, f *Fetch) (log.Range, bool) {
+// findCached is like find, but looks only in the part of the log that was read last. The caller
+// holds mu.
+func (p *Partition) findCached(k *logScan, first, last int64, f *Fetch) (log.Range, bool) {
 	s := &p.mu.places
 	if first < p.log.LogStartOffset() || first < s.from || s.records.Len() == 0 {
 		return log.Range{}, false
@@ -238,8 +242,8 @@ func (p *Partition) found(k *look, first, last int64, f *Fetch) (log.Range, bool
 	}
 }
 
-// Acknowledge takes what a member says about its records. done is called once, perhaps
-// during the call: when that is stored, or with the reason why it was refused.
+// Acknowledge applies a member's acknowledgements. It calls done once, possibly before it returns:
+// with nil when they are stored, or with the reason why they were refused.
 func (p *Partition) Acknowledge(member string, acks []share.Acknowledgement, done func(error)) {
 	p.mu.Lock()
 	defer p.unlock()
@@ -253,7 +257,7 @@ func (p *Partition) Acknowledge(member string, acks []share.Acknowledgement, don
 	}
 }
 
-// acknowledgement is a call of Acknowledge.
+// acknowledgement holds the arguments of Acknowledge.
 type acknowledgement struct {
 	member string
 	acks   []share.Acknowledgement
@@ -273,7 +277,7 @@ func (p *Partition) acknowledge(a acknowledgement) {
 			p.answer([]any{a.done}, nil)
 		}
 	case refused.Kind == share.InvalidRecordState:
-		p.tooLate(now, a.member)
+		p.resetPace(now, a.member)
 		p.answer([]any{a.done}, protocol.Errorf(kerr.InvalidRecordState, "%s", refused.Text))
 	default:
 		p.answer([]any{a.done}, protocol.Errorf(kerr.InvalidRequest, "%s", refused.Text))
@@ -287,21 +291,22 @@ func (p *Partition) Current() bool {
 		p.unlock()
 		return false
 	}
-	p.mu.Unlock() // nothing has changed
+	p.mu.Unlock() // nothing has changed, so the work of p.unlock is not needed
 	return true
 }
 
-// Return releases records that a member was given, but did not get.
+// Return releases records that were acquired for a member but never sent to it. The delivery does
+// not count.
 func (p *Partition) Return(member string, deliveries []share.Delivery) {
 	acks := make([]share.Acknowledgement, len(deliveries))
 	for i, d := range deliveries {
 		acks[i] = share.Acknowledgement{First: d.First, Last: d.Last, Types: []share.Type{share.Release}, Options: share.Options{NotStarted: true}}
 	}
-	p.Acknowledge(member, acks, func(error) {}) // after an error they are not the member's
+	p.Acknowledge(member, acks, func(error) {}) // an error means that the member has lost them anyway
 }
 
-// Leave releases what a member has acquired, because its session ended. If the node is stopping,
-// that is not the member's doing, and it keeps its records.
+// Leave releases what a member has acquired, because its session ended. If the session ends because
+// the node stops, the member keeps its locks for the next leader.
 func (p *Partition) Leave(member string) {
 	p.mu.Lock()
 	defer p.unlock()
@@ -311,8 +316,9 @@ func (p *Partition) Leave(member string) {
 	}
 }
 
-// unlock does what a change has made possible, and then releases mu. It stores the change,
-// serves those who wait, and sets the timer.
+// unlock releases mu, after it has started whatever the caller's changes have made possible: it
+// saves the state, serves waiting fetches, writes dead letters and sets the timer. So no caller can
+// forget one of these. Callbacks run last, without mu.
 func (p *Partition) unlock() {
 	if p.mu.gone == nil && p.mu.share != nil && p.mu.share.Err() != nil {
 		p.fail(protocol.Errorf(kerr.KafkaStorageError, "%v", p.mu.share.Err()))
@@ -320,16 +326,16 @@ func (p *Partition) unlock() {
 	if p.mu.gone == nil && p.mu.share != nil {
 		p.save()
 		p.serve()
-		p.letters()
+		p.startDeadLetters()
 		p.arm()
 		if p.mu.line.Len() > 0 {
 			p.save() // serving may have changed something, too
 		}
 		if p.mu.further && p.mu.line.Len() > 0 || p.mu.aheadTo != 0 && !p.mu.share.Full() {
-			p.poke() // let others have their turn first
+			p.poke() // go on later, so that other callers can take mu
 		}
 		p.mu.further = false
-		p.takes(p.mu.share.Memory())
+		p.setMemory(p.mu.share.Memory())
 		if c := p.mu.share.TakeCounters(); c != (share.Counters{}) {
 			p.counters.Lock()
 			p.counters.Add(&c)
@@ -344,16 +350,16 @@ func (p *Partition) unlock() {
 	}
 }
 
-// takes tells the hub how many bytes the partition takes. The caller holds mu.
-func (p *Partition) takes(bytes int64) {
-	p.hub.remember(bytes - p.mu.memory)
+// setMemory tells the hub how many bytes the partition uses. The caller holds mu.
+func (p *Partition) setMemory(bytes int64) {
+	p.hub.addMemory(bytes - p.mu.memory)
 	p.mu.memory = bytes
 }
 
 // arm sets the timer. The caller holds mu.
 func (p *Partition) arm() {
 	at, ok := p.mu.share.Deadline()
-	if b := &p.mu.burial; !b.busy && !b.retry.IsZero() && b.retry.After(p.hub.now()) && (!ok || b.retry.Before(at)) {
+	if b := &p.mu.deadLetterWriter; !b.busy && !b.retry.IsZero() && b.retry.After(p.hub.now()) && (!ok || b.retry.Before(at)) {
 		at, ok = b.retry, true
 	}
 	if !ok || !p.mu.armed.IsZero() && !at.Before(p.mu.armed) {
@@ -367,7 +373,7 @@ func (p *Partition) arm() {
 	p.mu.timer.Reset(at.Sub(p.hub.now()))
 }
 
-// tick does what is due.
+// tick handles expired locks and delays. The timer calls it.
 func (p *Partition) tick() {
 	p.mu.Lock()
 	defer p.unlock()
@@ -381,14 +387,14 @@ func (p *Partition) tick() {
 // Advanced says that records were committed (partition.Waiter).
 func (p *Partition) Advanced(int) { p.poke() }
 
-// poke makes sure that turn is called soon, because the caller must not wait for mu.
+// poke schedules a call of turn, for callers that must not wait for mu.
 func (p *Partition) poke() {
 	if p.poked.CompareAndSwap(false, true) {
 		p.hub.wg.Go(p.turn)
 	}
 }
 
-// turn serves those who wait, and reads ahead.
+// turn reads ahead, and serves the waiting fetches (in unlock).
 func (p *Partition) turn() {
 	p.poked.Store(false)
 	p.mu.Lock()
@@ -398,7 +404,8 @@ func (p *Partition) turn() {
 	}
 }
 
-// answer gives acknowledgements their result when mu is released. The caller holds mu.
+// answer calls the callbacks of acknowledgements with err, after mu is released. The caller holds
+// mu.
 func (p *Partition) answer(tokens []any, err error) {
 	p.mu.calls = append(p.mu.calls, func() {
 		for _, done := range tokens {
@@ -407,24 +414,24 @@ func (p *Partition) answer(tokens []any, err error) {
 	})
 }
 
-// LockDuration is how long a delivery is its member's; 0: that is not known yet.
+// LockDuration returns the group's lock duration, or 0 if the state is not loaded yet.
 func (p *Partition) LockDuration() time.Duration { return time.Duration(p.lock.Load()) }
 
 // configure applies configs of the group. The caller holds mu.
 func (p *Partition) configure(cfg share.Config) {
 	p.mu.share.SetConfig(cfg)
 	if p.mu.config.Committed != cfg.Committed {
-		p.mu.places = places{} // others may count
+		p.mu.places = places{} // the isolation level decides which batches are delivered
 	}
 	if cfg.Later && !p.mu.config.Later {
 		p.mu.warning = ""
 	}
 	p.mu.config = cfg
 	p.lock.Store(int64(cfg.LockDuration))
-	p.mu.burial.reconfigured()
+	p.mu.deadLetterWriter.reconfigured()
 }
 
-// fail is discard for an error that is not the usual change of the leader. The caller holds mu.
+// fail logs an unexpected error and discards the partition. The caller holds mu.
 func (p *Partition) fail(why error) {
 	p.hub.cfg.Logger.Error("the state of a share group cannot be read or stored; it is loaded again",
 		"group", p.key.Group, "topic", p.hub.topicName(p.key), "partition", p.key.Partition, "error", why)
@@ -438,7 +445,7 @@ func (p *Partition) discard(why error) {
 		return
 	}
 	p.mu.gone = why
-	p.takes(0)
+	p.setMemory(0)
 	p.endAhead()
 	p.cancel()
 	if p.mu.timer != nil {

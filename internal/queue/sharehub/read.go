@@ -13,40 +13,40 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// lookBytes is how much of a log is read at a time to find the beginnings of batches. Of
-// large batches only the headers are read.
-const lookBytes = 16 << 10
+// headerScanBytes is how much of a log is read at a time to find the batch headers. The records of
+// a large batch are skipped.
+const headerScanBytes = 16 << 10
 
-// The log checks all that is read, and a member gets only the records that it asked for. So
-// no more is read than recordBytes for each of them, or fewBytes if that is more, or if little
-// of it may be for the group.
+// The log verifies the checksums of all that is read, even if the member takes only a few of the
+// records. So a read is limited to recordBytes for each requested record, but may always have
+// fewBytes. If little of it may be deliverable, it has only fewBytes.
 const (
 	fewBytes    = 1 << 20
 	recordBytes = 8 << 10
 )
 
-// scanBytes is how much of a log may be read in vain before others have their turn.
-// A record whose key or time is noted counts as seeBytes more.
+// scanBytes is how much of the log a fetch may read without finding a record before it releases the
+// partition's lock. Each key or delay that it notes counts as seeBytes more.
 const (
 	scanBytes = 8 << 20
 	seeBytes  = 500
 )
 
-var lookPool = sync.Pool{New: func() any { return &look{buf: make([]byte, lookBytes)} }}
+var scanPool = sync.Pool{New: func() any { return &logScan{buf: make([]byte, headerScanBytes)} }}
 
-// look is what was found in the log for a member.
-type look struct {
+// logScan holds the batches that were found in the log for one fetch, and buffers that are reused.
+type logScan struct {
 	buf     []byte
 	reading share.Reading
 	begins  []int // of each batch of reading, in bytes
 	ends    []int
 	raw     []byte        // see batch
-	later   []share.Later // memory for those of the batches
+	later   []share.Later // backing arrays for Later and Keys of the batches
 	keys    []share.Keyed
 }
 
-// batch returns room for a batch of that size, until the next call.
-func (k *look) batch(bytes int) []byte {
+// batch returns a buffer of that size, which is valid until the next call.
+func (k *logScan) batch(bytes int) []byte {
 	if bytes > fewBytes {
 		return make([]byte, bytes) // rare, and not kept
 	}
@@ -54,14 +54,14 @@ func (k *look) batch(bytes int) []byte {
 	return k.raw[:bytes]
 }
 
-// places says where the record batches in a part of the log are. A partition keeps the last
-// ones, because members that take few records at a time often find theirs there.
+// places caches the positions of the record batches in the part of the log that was read last.
+// Members that take few records at a time often find their next ones there, which saves a read.
 type places struct {
 	from    int64     // the part has all batches from this offset on
-	records log.Range // released
+	records log.Range // already released; Hold makes it readable again
 	aborted []protocol.AbortedTransaction
 	batches []batchPlace
-	looked  int // so many bytes of the part were looked at
+	looked  int // how many bytes of the part were scanned for headers
 }
 
 type batchPlace struct {
@@ -70,14 +70,15 @@ type batchPlace struct {
 	none        bool // no records for the group: markers, and what aborted transactions wrote
 }
 
-// find looks for batches in r, a part of the log that begins at offset. It goes on until
-// they have enough records from there on, or go beyond last.
+// find replaces the cache by the batches in r, a part of the log that begins at offset. It stops
+// when they have the requested number of records, or reach beyond last.
 func (s *places) find(r log.Range, aborted []protocol.AbortedTransaction, buf []byte, offset, last int64, records int) error {
 	*s = places{from: offset, records: r, aborted: aborted, batches: s.batches[:0]}
 	return s.findMore(r, buf, offset, last, records)
 }
 
-// findMore goes on where find ended, in the same part. The caller holds its records.
+// findMore continues where find stopped, in the same part of the log. The caller holds a reference
+// to r.
 func (s *places) findMore(r log.Range, buf []byte, offset, last int64, records int) error {
 	return headers(r, s.looked, buf, func(h *record.Header, pos int) (more bool) {
 		none := h.IsControl() || isAborted(h, s.aborted)
@@ -97,9 +98,9 @@ func isAborted(h *record.Header, aborted []protocol.AbortedTransaction) bool {
 	})
 }
 
-// choose takes the batches for a member from those that were found. It reports whether
-// they have enough records from offset on, or go beyond last.
-func (k *look) choose(s *places, offset, last int64, records, maxBytes int) (enough bool) {
+// choose fills k with the cached batches from offset on. enough is false if the cache ends before
+// it has the requested records, maxBytes or the offset last.
+func (k *logScan) choose(s *places, offset, last int64, records, maxBytes int) (enough bool) {
 	k.reading = share.Reading{From: offset, To: offset, Batches: k.reading.Batches[:0]}
 	k.begins, k.ends = k.begins[:0], k.ends[:0]
 	if offset < s.from {
@@ -124,15 +125,15 @@ func (k *look) choose(s *places, offset, last int64, records, maxBytes int) (eno
 }
 
 // bytes returns how many bytes of the log the chosen batches have.
-func (k *look) bytes() int {
+func (k *logScan) bytes() int {
 	if len(k.ends) == 0 {
 		return 0
 	}
 	return k.ends[len(k.ends)-1] - k.begins[0]
 }
 
-// headers calls f with the header of each batch from a position on, and with its position, until f
-// returns false and buf has no further header.
+// headers calls f with the header and position of each batch in r, from pos on. After f has
+// returned false, it still gets the headers that are in buf already.
 func headers(r log.Range, pos int, buf []byte, f func(h *record.Header, pos int) (more bool)) error {
 	var have []byte // of buf, from byte pos on
 	for more := true; pos < r.Len(); {
@@ -157,8 +158,9 @@ func headers(r log.Range, pos int, buf []byte, f func(h *record.Header, pos int)
 	return nil
 }
 
-// part returns the range of bytes that has all batches with deliveries. It takes over r.
-func (k *look) part(r log.Range, deliveries []share.Delivery) log.Range {
+// part returns the smallest part of r that holds the delivered batches. The result takes over r's
+// reference.
+func (k *logScan) part(r log.Range, deliveries []share.Delivery) log.Range {
 	from, to := r.Len(), 0
 	first, last := deliveries[0].First, deliveries[len(deliveries)-1].Last
 	for i, b := range k.reading.Batches {

@@ -10,11 +10,11 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/share"
 )
 
-// A partition has one write of its state under way at a time. What is acknowledged meanwhile waits
-// for the next one. So a write should begin as late as it can: if it first waited in a busy store,
-// acknowledgements that come during that wait would need a sync more.
+// A partition has at most one write of its state under way. Acknowledgements that arrive meanwhile
+// wait for the next one. So a write starts as late as possible. If it first queued in a busy store,
+// the acknowledgements that arrive during that time would miss it and wait for one more sync.
 
-// What the store has said about the next write.
+// The values of Partition.next: the store's answer to Postpone for the next write.
 const (
 	unasked int32 = iota
 	postponed
@@ -59,8 +59,8 @@ func (p *Partition) resume() {
 	}
 }
 
-// awaitWrites handles the results of writes to the store, as long as one follows the other. A new
-// goroutine for each would have to grow its stack while workers wait.
+// awaitWrites handles the results of writes to the store, for as long as one follows another. A new
+// goroutine for each write would have to grow its stack again, while workers wait.
 func (p *Partition) awaitWrites() {
 	slow := time.NewTimer(slowWrite)
 	defer slow.Stop()
@@ -76,9 +76,9 @@ func (p *Partition) awaitWrites() {
 	}
 }
 
-// slowWrite is the time after which locks stand still until a write is over. A member sends one request
-// at a time, so it cannot renew them while it waits for the write, as when the node with the states
-// restarts.
+// slowWrite is how long a write may take before all locks are extended by the same time, again and
+// again until it ends. A member sends one request at a time, so it cannot renew its locks while it
+// waits for the write. This happens when the node that stores the state restarts.
 const slowWrite = 500 * time.Millisecond
 
 // written handles the result of a write, and reports whether another one follows.

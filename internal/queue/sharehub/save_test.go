@@ -50,7 +50,7 @@ func TestWritesWaitForABusyStore(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				jobs, store := newTestLog(t), &busyStore{testStore: testStore{known: true}, ready: make(chan func(), 10)}
 				jobs.publish(record.None, "a", "b", "c")
-				hub := letterHub(t, store, nil)
+				hub := deadLetterHub(t, store, nil)
 				defer hub.Close()
 				p, answers := acceptEach(t, hub, jobs)
 				synctest.Wait()

@@ -15,8 +15,8 @@ type Queue struct {
 	Topic [16]byte
 }
 
-// counters counts what happens to a queue on this node. They live longer than its
-// partitions.
+// counters counts a queue's deliveries on this node. The hub owns them, so that they survive when a
+// partition is discarded.
 type counters struct {
 	sync.Mutex
 	share.Counters
@@ -24,10 +24,10 @@ type counters struct {
 
 // Stats describes a queue, as far as this node leads its partitions.
 type Stats struct {
-	queuewire.Counts                // Oldest is that of the oldest partition
+	queuewire.Counts                // Oldest is the minimum over the partitions
 	share.Counters                  // since the node was started
 	Partitions       map[int32]bool // the ones that are led here
-	Running          float64        // seconds that the locked records have been worked on so far, all together
+	Running          float64        // total seconds for which the locked records have been locked
 	Renewed          int64          // locked records whose locks were extended. Only StatsOf fills it
 	// Busy has a hash of the id of each member that has records. Only StatsOf fills it.
 	Busy map[uint64]bool
@@ -39,7 +39,7 @@ func (h *Hub) countersOf(k share.Key) *counters {
 	c := h.mu.counters[q]
 	if c == nil {
 		if len(h.mu.counters) >= h.cfg.MaxPartitions {
-			return &counters{} // nobody sees them
+			return &counters{} // too many queues: these counters are not reported
 		}
 		c = &counters{}
 		h.mu.counters[q] = c
@@ -99,14 +99,14 @@ func (h *Hub) stats(ages bool, wanted func(Queue) bool) map[Queue]*Stats {
 	return all
 }
 
-// stats also adds what it knows of the locked records to s.
+// stats returns the partition's counts and start offset, and adds Running, Renewed and Busy to s.
 func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
 	p.mu.Lock()
 	defer p.unlock()
 	if p.usable() != nil {
 		return c, 0, false
 	}
-	p.mu.share.LogStarts(p.log.LogStartOffset()) // nobody may have read since then
+	p.mu.share.LogStarts(p.log.LogStartOffset()) // retention may have deleted records since the last fetch
 	p.mu.share.Tick(p.hub.now())
 	p.readAhead()
 	c = p.counts()

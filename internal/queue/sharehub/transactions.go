@@ -12,7 +12,7 @@ import (
 // EndTransaction accepts or releases the records that were acknowledged in a transaction. It
 // returns when that is stored, and may be called again.
 func (p *Partition) EndTransaction(ctx context.Context, e share.End) error {
-	return p.steer(ctx, func(s *share.Partition, token any) (done bool) {
+	return p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
 		return s.EndTransaction(p.hub.now(), e, token)
 	})
 }
@@ -31,8 +31,9 @@ func (p *Partition) ConfirmTransaction(ctx context.Context, t share.Transaction)
 	return protocol.Errorf(kerr.InvalidTxnState, "the transaction has ended before the acknowledgement was stored")
 }
 
-// CheckTransactions confirms all transactions that have records here, without waiting for that.
-// The node that did this for an acknowledgement may have failed in between.
+// CheckTransactions runs ConfirmTransaction in the background for all transactions that hold
+// records here. The node that stored an acknowledgement may have failed before it confirmed the
+// transaction.
 func (p *Partition) CheckTransactions() {
 	if p.asks.CompareAndSwap(false, true) {
 		p.hub.wg.Go(p.checkTransactions)

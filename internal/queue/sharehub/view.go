@@ -28,8 +28,8 @@ func (p *Partition) await(ctx context.Context) error {
 // timeoutShown is how long View warns of a lock that has run out.
 const timeoutShown = 10 * time.Minute
 
-// View returns the state of the group in the partition, with at most that many runs from an
-// offset on.
+// View returns the state of the group in the partition. It lists no more than runs ranges of
+// records, from the offset from on.
 func (p *Partition) View(ctx context.Context, from int64, runs int) (queuewire.View, error) {
 	if err := p.await(ctx); err != nil {
 		return queuewire.View{}, err
@@ -48,7 +48,7 @@ func (p *Partition) View(ctx context.Context, from int64, runs int) (queuewire.V
 		v.Warning = "a lock has run out in the last 10 minutes, so its job may run twice; " +
 			"if jobs take longer than the lock time, raise it with --visibility of: fanfold queue create"
 	}
-	if why := p.mu.burial.why; v.Dead > 0 && why != "" {
+	if why := p.mu.deadLetterWriter.why; v.Dead > 0 && why != "" {
 		v.Warning = "dead letters cannot be written, so their jobs stay in the queue: " + why
 	}
 	if runs > 0 {
@@ -56,7 +56,8 @@ func (p *Partition) View(ctx context.Context, from int64, runs int) (queuewire.V
 			v.Runs = append(v.Runs, runOf(i))
 		}
 	}
-	// Records that the group has not looked at yet are ready, unless an open transaction holds them up.
+	// The records that the state machine does not track yet are ready, unless they are behind an
+	// open transaction.
 	next, stable := max(p.mu.share.End(), from), p.stableEnd()
 	for _, r := range []queuewire.Run{{First: next, Last: stable - 1}, {First: max(next, stable), Last: p.log.HighWatermark() - 1, State: queuewire.Blocked}} {
 		if r.First <= r.Last && len(v.Runs) < runs {
@@ -80,7 +81,7 @@ func (p *Partition) counts() queuewire.Counts {
 	}
 }
 
-// unread returns over how many offsets reading ahead has not got yet. The caller holds mu.
+// unread returns how many offsets remain to be read ahead. The caller holds mu.
 func (p *Partition) unread() int64 {
 	if p.mu.aheadTo == 0 {
 		return 0
@@ -126,25 +127,25 @@ func timeAt(l Log, offset int64) time.Time {
 	return time.UnixMilli(h.RecordTimestamp(&record.Record{}))
 }
 
-// GiveUp finishes the records from first to last that nobody has, delayed ones included. It
+// GiveUp finishes the records from first to last that are not locked, including delayed ones. It
 // returns when that is stored.
 func (p *Partition) GiveUp(ctx context.Context, first, last int64) error {
-	return p.steer(ctx, func(s *share.Partition, token any) (done bool) {
+	return p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
 		return s.Discard(p.hub.now(), first, min(last, p.log.HighWatermark()-1), token)
 	})
 }
 
-// BringBack makes finished records from first to last available again, after they were held back
-// for that long (share.Partition.BringBack). It returns when that is stored. If the log does not
-// have all of them, the error is OFFSET_OUT_OF_RANGE.
+// BringBack makes the finished records from first to last available again after the delay hold
+// (share.Partition.BringBack). It returns when that is stored. If the log does not have all of
+// them, the error is OFFSET_OUT_OF_RANGE.
 func (p *Partition) BringBack(ctx context.Context, first, last int64, hold time.Duration) error {
 	if start, end := p.log.LogStartOffset(), p.log.HighWatermark(); first < start || last >= end || first > last {
 		return protocol.Errorf(kerr.OffsetOutOfRange, "the log has the offsets %d to %d, not all from %d to %d", start, end-1, first, last)
 	}
 	var refused error
-	err := p.steer(ctx, func(s *share.Partition, token any) (done bool) {
+	err := p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
 		if s.InLine(first, last) {
-			refused, p.mu.burial.retry = errUnconfirmed, time.Time{}
+			refused, p.mu.deadLetterWriter.retry = errUnconfirmed, time.Time{}
 			return true
 		}
 		return s.BringBack(p.hub.now(), first, last, hold, token)
@@ -152,12 +153,13 @@ func (p *Partition) BringBack(ctx context.Context, first, last int64, hold time.
 	return cmp.Or(err, refused)
 }
 
-// errUnconfirmed refuses to bring back a record that is finished only when its dead letter is confirmed.
-// A redrive would remove the dead letter, and the confirmation would then finish the record.
+// errUnconfirmed refuses to bring back a record whose dead letter may be written but is not
+// confirmed yet. The redrive would remove the dead letter, the confirmation would then finish the
+// record, and the job would be lost.
 var errUnconfirmed = errors.New("the job's dead letter is still being written: try again")
 
-// steer makes a change, and returns when it is stored.
-func (p *Partition) steer(ctx context.Context, change func(s *share.Partition, token any) (done bool)) error {
+// changeDurably applies change to the state machine, and waits until the result is stored.
+func (p *Partition) changeDurably(ctx context.Context, change func(s *share.Partition, token any) (done bool)) error {
 	if err := p.await(ctx); err != nil {
 		return err
 	}

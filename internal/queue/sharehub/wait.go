@@ -14,7 +14,7 @@ type Wait struct {
 	mu struct {
 		sync.Mutex
 		over  bool
-		by    *Partition // the partition that ended it; nil: the time is over, or the caller ended it
+		by    *Partition // the partition that ended the wait; nil: End did
 		taken Taken
 		err   error
 	}
@@ -26,8 +26,8 @@ type place struct {
 	e *list.Element // guarded by p.mu
 }
 
-// NewWait makes a wait for records of the partitions that Enter adds. wake is called once
-// if the wait ends by itself.
+// NewWait makes a wait for records of the partitions that Enter adds. wake is called once if a
+// partition ends the wait, with records or an error.
 func NewWait(f Fetch, wake func()) *Wait { return &Wait{fetch: f, wake: wake} }
 
 // Enter puts the wait in a partition's line.
@@ -41,7 +41,7 @@ func (w *Wait) Enter(p *Partition) {
 		return
 	}
 	if p.mu.config.Paced && w.fetch.Pace != nil && w.fetch.Allowance <= 0 {
-		return // it may have nothing, and would hold up those behind it
+		return // the member may take no records, and would block the fetches behind it
 	}
 	if p.mu.line.Len() == 0 {
 		p.log.Watch(p, p.log.HighWatermark())
@@ -49,8 +49,8 @@ func (w *Wait) Enter(p *Partition) {
 	w.places = append(w.places, place{p, p.mu.line.PushBack(w)})
 }
 
-// End ends the wait, if it has not ended by itself. It returns which partition ended it,
-// and with what.
+// End ends the wait and removes it from all lines. If a partition has ended it before, End returns
+// that partition and its result.
 func (w *Wait) End() (by *Partition, taken Taken, err error) {
 	w.end(nil, Taken{}, nil)
 	for _, at := range w.places {
@@ -84,7 +84,7 @@ func (p *Partition) leaveLine(e *list.Element) {
 	}
 }
 
-// serve gives what is available to those who wait, in their order. The caller holds mu.
+// serve gives available records to the waiting fetches, oldest first. The caller holds mu.
 func (p *Partition) serve() {
 	for e := p.mu.line.Front(); e != nil; e = p.mu.line.Front() {
 		w := e.Value.(*Wait)

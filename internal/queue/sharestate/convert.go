@@ -39,7 +39,7 @@ func fromStored(b *stored.ShareStateBatch) share.Batch {
 	return out
 }
 
-func storedLetters(p share.Producer, next int64) stored.ShareLetters {
+func toStoredProducer(p share.Producer, next int64) stored.ShareLetters {
 	return stored.ShareLetters{Producer: p.ID, NextLetter: next, Topic: p.Topic, Partition: p.Partition, From: p.From}
 }
 

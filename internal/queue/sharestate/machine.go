@@ -26,12 +26,12 @@ type Machine struct {
 	bySnapshot list.List
 	batches    int // of all states
 
-	// written is how much there was to replay since this machine began: each record counts
-	// as one, and so does each of its batches. Whatever came before pruned was already asked
-	// to be deleted.
+	// written measures the work of replaying all records since this machine began: each record
+	// counts as one, plus one for each of its batches. pruned is the value of written up to which
+	// deletion has been requested.
 	written, pruned int64
 
-	changes []share.Batch // memory for those of one record
+	changes []share.Batch // a buffer for the batches of one record
 }
 
 // Batches returns how many batches all states have together.
@@ -45,7 +45,7 @@ func (m *Machine) Memory() (bytes int64) {
 	return bytes
 }
 
-// apply changes a state, or begins it anew.
+// apply applies changes to the state of p. With reset, they replace it.
 func (m *Machine) apply(p *partition, changes share.State, reset bool) {
 	m.batches -= p.state.Len()
 	if reset {
@@ -55,31 +55,32 @@ func (m *Machine) apply(p *partition, changes share.State, reset bool) {
 	m.batches += p.state.Len()
 }
 
-// partition is a share partition.
+// partition is the stored state of one share partition, and where its snapshots are in the topic.
 type partition struct {
 	key         share.Key
 	state       share.Stored
-	snapshots   int32 // written so far
-	resets      int32 // how often the state began again
+	snapshots   int32 // how many were written; Kafka's snapshot epoch
+	resets      int32 // how often the state was replaced; Kafka's state epoch
 	leaderEpoch int32
 	created     int64 // Unix milliseconds
 
-	snapshot mark // of the newest one that is complete
-	complete bool // there is one; if not, the rest of a snapshot in parts is still to be replayed
-	updates  int  // batches in updates since
+	snapshot mark // the newest complete snapshot
+	complete bool // false while replay has not reached the end of a snapshot
+	updates  int  // the size of the updates since that snapshot, counted as in Machine.written
 	at       *list.Element
 
-	begun   mark  // of the newest snapshot, complete or not
+	begun   mark  // the newest snapshot, complete or not
 	copying bool  // this machine is writing its parts
 	copied  int64 // the offset at which the next part begins
 
-	// session is the last one that has loaded the state, and saved the number of its last
-	// write. They are not stored, because requests that were sent to the topic's last
-	// leader can no longer arrive. The next leader accepts the first session that writes.
+	// session is the last session that loaded the state, and saved is the number of its last write.
+	// They reject late and repeated saves. They need not be stored, because requests that were sent
+	// to this partition's previous leader cannot arrive here. A new leader accepts the first
+	// session that writes.
 	session, saved uint64
 }
 
-// mark is a place in the topic.
+// mark is the position of a snapshot in the topic.
 type mark struct {
 	offset  int64
 	written int64 // Machine.written before it
@@ -127,7 +128,7 @@ func (m *Machine) replayUpdate(key share.Key, value []byte) error {
 	if v.Part == stored.ShareWhole {
 		p.updates += 1 + len(changes)
 	} else if p.complete {
-		changes = nil // the state has them
+		changes = nil // a part of a snapshot repeats what the updates have built already
 	}
 	m.apply(p, stateOf(v.StartOffset, changes, &v.ShareLetters), false)
 	p.leaderEpoch, p.state.Epoch = v.LeaderEpoch, v.LeaderEpoch-v.EpochsBehind
@@ -195,7 +196,7 @@ type Loaded struct {
 	State    *share.Stored
 	Known    bool  // false: the group has done nothing with the partition yet
 	Epoch    int32 // of the partition's leader that has loaded or saved the state last
-	Finished int64 // records after the start
+	Finished int64 // how many records above the start offset are finished
 	Err      error
 }
 
@@ -213,9 +214,9 @@ func (p *partition) damage() error {
 	return nil
 }
 
-// Load answers with the state of a share partition, for its new leader. From now on, saves
-// of earlier leaders are refused. So are saves of earlier sessions of this leader, which
-// has thrown away what it knew then.
+// Load answers with the state of a share partition, for its new leader. From now on, saves of
+// earlier leaders are refused. So are saves of this leader's earlier sessions, because it has
+// discarded their state.
 func (m *Machine) Load(now time.Time, t machine.Token, key share.Key, epoch int32, session uint64, out *machine.Effects) {
 	p := m.partitions[key]
 	if p == nil {
@@ -229,15 +230,15 @@ func (m *Machine) Load(now time.Time, t machine.Token, key share.Key, epoch int3
 	}
 	if session != p.session || epoch > p.leaderEpoch {
 		p.session, p.saved, p.leaderEpoch = session, 0, epoch
-		// The answer waits for this write. So a machine that no longer leads, and has an
-		// outdated state, does not answer.
+		// The answer waits for this write. A machine that no longer leads cannot commit it, so it
+		// never answers with an outdated state.
 		m.write(now, p, share.State{}, out)
 	}
 	out.Answer(t, p.loaded())
 }
 
-// Peek answers with the state of a share partition, like Load, but does not begin a
-// session. It is for readers that only look.
+// Peek answers with the state of a share partition, like Load, but begins no session and fences
+// nobody. It is for read-only callers.
 func (m *Machine) Peek(t machine.Token, key share.Key, out *machine.Effects) {
 	p := m.partitions[key]
 	if p == nil || p.state.Start() == notBegun {
@@ -315,12 +316,12 @@ func (m *Machine) Partitions(t machine.Token, group string, out *machine.Effects
 	out.Answer(t, keys)
 }
 
-// manyBatches is how large a state is that its leader loads before a client asks.
+// manyBatches is the size from which a new leader loads a state at once, not at the first request.
 const manyBatches = 5000
 
-// Waiting yields the share partitions whose leader must act without a client's request:
-// because dead letters wait to be written, because the state takes long to load, or to find out
-// whether transactions have ended that acknowledge records.
+// Waiting yields the share partitions that their leader must load without a client's request: those
+// with dead letters to write, those that take long to load, and those with records in transactions,
+// which may have ended.
 func (m *Machine) Waiting(yield func(share.Key) bool) {
 	for k, p := range m.partitions {
 		if (p.state.HasLetters() || p.state.Len() >= manyBatches || p.state.Has(anyTransaction)) && !yield(k) {
@@ -331,8 +332,8 @@ func (m *Machine) Waiting(yield func(share.Key) bool) {
 
 func anyTransaction(share.Transaction) bool { return true }
 
-// Ending answers with the share partitions that have records of transactions which have ended
-// with e, and whose leaders have not stored that yet.
+// Ending answers with the share partitions whose stored state still has records in a transaction
+// that e ends.
 func (m *Machine) Ending(t machine.Token, e share.End, out *machine.Effects) {
 	var keys []share.Key
 	for k, p := range m.partitions {
@@ -343,8 +344,8 @@ func (m *Machine) Ending(t machine.Token, e share.End, out *machine.Effects) {
 	out.Answer(t, keys)
 }
 
-// Epoch returns the leader epoch in which the state of a share partition was last changed, or checked
-// against the log. The machine has that share partition.
+// Epoch returns the leader epoch in which the state of a share partition was last changed, or
+// checked against the log. The share partition must exist.
 func (m *Machine) Epoch(k share.Key) int32 { return m.partitions[k].state.Epoch }
 
 // Starts yields all share partitions, each with the first record that its group has not

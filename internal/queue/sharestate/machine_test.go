@@ -220,12 +220,12 @@ func TestTopicIsCut(t *testing.T) {
 	if err := l.save(share.Save{Key: cold, Number: 1, Changes: share.State{Start: 3}}); err != nil {
 		t.Fatal(err)
 	}
-	for n := range uint64(3 * spareRecords) {
+	for n := range uint64(3 * slackRecords) {
 		if err := l.save(share.Save{Key: key(1), Number: n + 1, Changes: share.State{Start: int64(n)}}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if kept := int64(len(l.records)) - l.start; kept > 2*spareRecords {
+	if kept := int64(len(l.records)) - l.start; kept > 2*slackRecords {
 		t.Errorf("%d records are kept", kept)
 	}
 	l.replay()

@@ -8,7 +8,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/share"
 )
 
-// What nodes ask of the machines of other nodes, big-endian:
+// The requests that a node sends to the machine on another node. Integers are big-endian.
 //
 //	load    1  uint8, leader epoch int32, session uint64, key
 //	save    2  uint8, leader epoch int32, session uint64, number uint64, whole state uint8,
@@ -18,11 +18,12 @@ import (
 //	load a part  5  uint8, leader epoch int32, session uint64, first offset int64, key
 //	summary      6  uint8, key
 //
-// Key and changes have the form that they have in the topic (coordinator/stored), each after
-// its length (uint32). The answer to a load or a peek says whether something is known (uint8),
-// and has the state and its leader epoch as changes. The last two take their place from feature
-// level 5 on. Their answers have packed batches, or none, and then two int64: how many records are
-// finished, and where the next part begins, or 0. The other answers are empty.
+// Key and changes have the same format as in the topic (coordinator/stored), each after its length
+// (uint32). The answer to "load" and "peek" is a uint8 that says whether the state is known,
+// followed by the state and its leader epoch in the format of changes. From feature level 5 on,
+// "load a part" and "summary" replace these two. Their answers have packed batches (a summary has
+// none), followed by two int64: the number of finished records, and the offset of the next part or
+// 0. The other answers are empty.
 const (
 	opLoad byte = iota + 1
 	opSave
@@ -68,12 +69,12 @@ func AppendPart(b []byte, k share.Key, epoch int32, session uint64, from int64) 
 // AppendSummary is AppendPeek for the state without its batches.
 func AppendSummary(b []byte, k share.Key) []byte { return appendKey(append(b, opSummary), k) }
 
-// Ask is a request of another node. It is Save, or it asks to load, delete or look at the
-// share partition in Key.
+// Ask is a decoded request of another node. If Load, Delete and Peek are all false, it is a save.
 type Ask struct {
 	share.Save
 	Load, Delete, Peek bool
-	// Partial asks a load for the batches from an offset on, and a peek for none.
+	// Partial makes a load return only a part of the batches, from the offset From on. It makes a
+	// peek return no batches.
 	Partial bool
 	From    int64
 }
@@ -179,7 +180,7 @@ func appendKey(b []byte, k share.Key) []byte {
 func stateValue(s share.State, epoch int32) stored.ShareUpdateValue {
 	return stored.ShareUpdateValue{
 		LeaderEpoch: epoch, StartOffset: s.Start, DeliveryComplete: -1, Batches: toStored(s.Batches),
-		ShareLetters: storedLetters(s.Producer, s.NextLetter),
+		ShareLetters: toStoredProducer(s.Producer, s.NextLetter),
 	}
 }
 

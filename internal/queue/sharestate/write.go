@@ -10,14 +10,14 @@ import (
 )
 
 // MaxBatchBytes limits a record batch of the topic. A record must stay below maxRecordBytes,
-// because a batch that is refused makes the machine begin again, with all its share partitions.
+// because a refused batch makes the shard discard the machine and replay all its share partitions.
 const (
 	MaxBatchBytes  = 64 << 20
 	maxRecordBytes = MaxBatchBytes - 1<<20
 )
 
-// recordBytes returns at most how large a record is with that many batches, which have that many
-// bytes of texts, in Kafka's format.
+// recordBytes returns an upper bound for the size of a record in Kafka's format. texts is the total
+// length of the strings in its batches.
 func recordBytes(batches, texts int) int { return 64*batches + texts }
 
 func changeBytes(changes *share.State) int {
@@ -36,8 +36,9 @@ var partBytes = 64 << 10
 // packFrom is the number of batches above which a change is packed.
 const packFrom = 256
 
-// write appends what has changed. If the whole state is not larger than the changes since
-// the last snapshot, it writes a snapshot instead, or begins one.
+// write appends an update with the changes. Once the updates since the last snapshot are as large
+// as the whole state, it writes a snapshot instead, or starts one in parts. That keeps the cost of
+// snapshots proportional to the changes.
 func (m *Machine) write(now time.Time, p *partition, changes share.State, out *machine.Effects) {
 	due := p.updates+len(changes.Batches) >= p.state.Len()
 	if due && m.fitsOneRecord(p) {
@@ -47,7 +48,8 @@ func (m *Machine) write(now time.Time, p *partition, changes share.State, out *m
 	p.updates += 1 + len(changes.Batches)
 	m.writeUpdate(p, changes.Batches, stored.ShareWhole, out)
 	if due || p.copying {
-		// The snapshot has to go on faster than the state can grow.
+		// The parts must be larger than the changes, or the snapshot of a growing state would never
+		// end.
 		m.writePart(now, p, partBytes+changeBytes(&changes)/4, out)
 	}
 }
@@ -63,7 +65,7 @@ func (m *Machine) writeUpdate(p *partition, batches []share.Batch, part stored.S
 	m.written += int64(1 + len(batches))
 	v := stored.ShareUpdateValue{
 		SnapshotEpoch: p.snapshots, LeaderEpoch: p.leaderEpoch, StartOffset: p.state.Start(), DeliveryComplete: -1,
-		ShareLetters: p.letters(), ShareExtension: m.extension(p, part),
+		ShareLetters: p.storedDeadLetters(), ShareExtension: m.extension(p, part),
 	}
 	if m.Extended && (part != stored.ShareWhole || len(batches) > packFrom) {
 		v.Packed = share.Pack(nil, batches)
@@ -93,12 +95,12 @@ func (m *Machine) snapshotValue(now time.Time, p *partition, part stored.SharePa
 	return stored.ShareSnapshotValue{
 		SnapshotEpoch: p.snapshots + 1, StateEpoch: p.resets, LeaderEpoch: p.leaderEpoch, StartOffset: p.state.Start(),
 		CreateMillis: p.created, WriteMillis: now.UnixMilli(), DeliveryComplete: int32(min(p.state.Finished(), math.MaxInt32)),
-		ShareLetters: p.letters(), ShareExtension: m.extension(p, part),
+		ShareLetters: p.storedDeadLetters(), ShareExtension: m.extension(p, part),
 	}
 }
 
-// writePart writes the next part of a large state's snapshot. Before the feature level allows
-// that, such a state gets no snapshot, and the topic grows.
+// writePart writes the next part of a large state's snapshot. Below feature level 5 such a state
+// gets no snapshot, so the topic grows.
 func (m *Machine) writePart(now time.Time, p *partition, bytes int, out *machine.Effects) {
 	if !m.Extended || p.state.Err() != nil {
 		return
@@ -142,31 +144,31 @@ func (m *Machine) extension(p *partition, part stored.SharePart) stored.ShareExt
 	return stored.ShareExtension{EpochsBehind: p.leaderEpoch - p.state.Epoch, Part: part}
 }
 
-func (p *partition) letters() stored.ShareLetters {
+func (p *partition) storedDeadLetters() stored.ShareLetters {
 	producer, next := p.state.Letters()
-	return storedLetters(producer, next)
+	return toStoredProducer(producer, next)
 }
 
 func (p *partition) storedKey(update bool) []byte {
 	return stored.ShareStateKey{Group: p.key.Group, Topic: p.key.Topic, Partition: p.key.Partition, Update: update}.Append(nil)
 }
 
-// spareRecords is how much the topic may hold besides three times what the states take, counted as
-// in written, before the oldest snapshot in use is written again.
-const spareRecords = 10_000
+// slackRecords decides when the oldest snapshot in use is rewritten: when the topic holds more than
+// three times the size of all states, plus slackRecords. Sizes are counted as in Machine.written.
+const slackRecords = 10_000
 
-// prune deletes old records. So the topic's partition does not grow for ever, and its next leader
-// has little to replay.
+// prune deletes the records before the oldest snapshot in use. That bounds the size of the
+// partition, and the time that its next leader needs to replay it.
 func (m *Machine) prune(now time.Time, out *machine.Effects) {
 	oldest := func() *partition { return m.bySnapshot.Front().Value.(*partition) }
-	if first := oldest(); m.written-first.snapshot.written > spareRecords+3*int64(len(m.partitions)+m.batches) {
+	if first := oldest(); m.written-first.snapshot.written > slackRecords+3*int64(len(m.partitions)+m.batches) {
 		if m.fitsOneRecord(first) {
 			m.writeSnapshot(now, first, out)
 		} else {
 			m.writePart(now, first, partBytes, out)
 		}
 	}
-	if first := oldest(); first.snapshot.written-m.pruned >= spareRecords/2 {
+	if first := oldest(); first.snapshot.written-m.pruned >= slackRecords/2 {
 		m.pruned = first.snapshot.written
 		out.DropBefore(first.snapshot.offset)
 	}

@@ -19,7 +19,8 @@ func (p Pair) compare(q Pair) int {
 }
 
 // Set is a sorted set of pairs, such as a key and an offset. It is divided into leaves. Only the
-// last few that were used are open; the others are pages. It is not safe for concurrent use.
+// most recently opened leaves are in memory as pairs; the others are pages. It is not safe for
+// concurrent use.
 type Set struct {
 	store  *Store
 	leaves *btree.BTreeG[*leaf] // by from
@@ -31,7 +32,7 @@ type Set struct {
 	err    error
 }
 
-// leaf has the pairs from its from on, up to the from of the next leaf.
+// leaf holds the pairs from l.from up to, but not including, the next leaf's from.
 type leaf struct {
 	from  Pair
 	len   int
@@ -82,7 +83,7 @@ func (s *Set) Add(p Pair) {
 	}
 	half := l.len / 2
 	if i == l.len-1 {
-		half = i // pairs that come in order fill their leaves
+		half = i // ascending inserts then leave full leaves behind, not half-full ones
 	}
 	rest := &leaf{from: l.pairs[half]}
 	rest.set(slices.Clone(l.pairs[half:]))

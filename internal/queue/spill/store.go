@@ -24,7 +24,8 @@ type Config struct {
 	MemoryBytes int64
 	// Create makes the scratch file, when the first page does not fit into memory.
 	Create func() (File, error)
-	// Failed is told when pages begin to stay in memory because the file cannot be written.
+	// Failed is called when the scratch file cannot be created or written, once for each series of
+	// failures. Pages then stay in memory, beyond MemoryBytes.
 	Failed func(error)
 }
 
@@ -61,7 +62,7 @@ type Page struct {
 	crc  uint32
 }
 
-// slot is the room that a page takes.
+// slot is the space that a page occupies, in memory or in the file.
 type slot struct {
 	store *Store
 	at    int64 // in the file, or inMemory
@@ -70,7 +71,8 @@ type slot struct {
 
 const inMemory = -1
 
-// slotStep is the unit of the slots in the file. With few sizes, a free slot soon fits a page.
+// slotStep is the unit to which slots in the file are rounded up. With few different sizes, a free
+// slot is soon reused.
 const slotStep = 512
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -95,7 +97,8 @@ func (s *Store) Put(b []byte) *Page {
 	return page
 }
 
-// reserve finds a slot in the file. If ok is false, it has counted the bytes as memory instead.
+// reserve allocates a slot in the file. If ok is false, the page stays in memory, and reserve has
+// added it to the memory in use.
 func (s *Store) reserve(bytes int) (_ File, room slot, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -126,7 +129,8 @@ func (s *Store) open() bool {
 	return true
 }
 
-// wrote notes the result of a write. After an error the page takes memory instead of its slot.
+// wrote handles the result of writing a page. After an error it frees the slot, and counts the page
+// as memory.
 func (s *Store) wrote(room slot, err error, bytes int) {
 	if err != nil {
 		room.release()
@@ -175,7 +179,7 @@ func (p *Page) Read(buf *[]byte) ([]byte, error) {
 	if crc32.Checksum(*buf, castagnoli) != p.crc {
 		return nil, fmt.Errorf("the scratch file of queues is damaged at byte %d", p.at)
 	}
-	runtime.KeepAlive(p) // until here its slot must not be given to another page
+	runtime.KeepAlive(p) // the cleanup must not free the slot during the read
 	return *buf, nil
 }
 

@@ -97,7 +97,7 @@ func (d *delivery) loseOpen(cause error, which func(*incoming) bool) {
 	n, first := 0, int64(0)
 	for i := len(d.states) - 1; i >= 0; i-- {
 		if m := &d.states[i]; which(m) && m.lose() {
-			d.part.settle(m, lost, cause)
+			d.part.finish(m, lost, cause)
 			n, first = n+1, m.at
 		}
 	}
@@ -118,7 +118,7 @@ func (p *partition) dropAll() {
 		d.loseOpen(errTopicGone, func(*incoming) bool { return true })
 		for i := range d.states {
 			if state := atomic.LoadUint32(&d.states[i].state); state == decided || state == sending {
-				p.settle(&d.states[i], lost, errTopicGone)
+				p.finish(&d.states[i], lost, errTopicGone)
 			}
 		}
 	}

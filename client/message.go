@@ -69,14 +69,14 @@ type source interface {
 
 // States of a delivered message.
 const (
-	held     uint32 = iota // nobody has begun with it; its lock is extended
-	working                // a handler works on it; its lock is extended
-	given                  // the program has it from a Receiver, and extends its lock itself
-	deciding               // somebody is writing its verdict
-	decided                // the verdict has to be sent
-	sending                // it is on its way
-	settled                // the broker has stored it
-	lost                   // the message was no longer this worker's
+	held      uint32 = iota // nobody has begun with it; its lock is extended
+	working                 // a handler works on it; its lock is extended
+	given                   // the program has it from a Receiver, and extends its lock itself
+	deciding                // somebody is writing its verdict
+	decided                 // the verdict has to be sent
+	sending                 // it is on its way
+	confirmed               // the broker has stored it
+	lost                    // the message was no longer this worker's
 )
 
 // kind is what becomes of a message, with Kafka's numbers.

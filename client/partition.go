@@ -23,7 +23,7 @@ type partition struct {
 		sync.Mutex
 		session  *session    // with the broker that leads the partition; nil: none is known
 		assigned bool        // the group wants the member to read it
-		open     []*delivery // with messages that are not settled
+		open     []*delivery // with messages that are not finished
 		dirty    []*delivery // with verdicts to send
 		told     bool        // the session knows that there are some
 		apart    [][]answer  // each is sent by itself: it was refused together with others
@@ -55,8 +55,8 @@ type delivery struct {
 	renewed time.Time // when they were last given or extended
 	dropped bool      // its topic is gone
 	renewAt time.Time // when they are to be extended
-	left    int       // messages that are not settled
-	next    int       // those before it have their verdicts on the way, or are settled
+	left    int       // messages that are not finished
+	next    int       // those before it have their verdicts on the way, or are finished
 }
 
 // answer is what is said about neighbouring offsets.
@@ -153,7 +153,7 @@ func (d *delivery) expire(now time.Time) {
 			}
 		} else if atomic.CompareAndSwapUint32(&m.state, given, lost) {
 			d.part.member.finished(1)
-			d.part.settle(m, lost, nil)
+			d.part.finish(m, lost, nil)
 			d.part.close(d, 1)
 		}
 	}
@@ -198,7 +198,7 @@ func (d *delivery) wait(ctx context.Context, m *incoming) error {
 	done := make(chan error, 1)
 	p.mu.Lock()
 	switch atomic.LoadUint32(&m.state) {
-	case settled:
+	case confirmed:
 		p.mu.Unlock()
 		return nil
 	case lost:
@@ -433,7 +433,7 @@ func (p *partition) stored(a *answer, sent time.Time, lock time.Duration) {
 		a.from.renewed, a.from.until = sent, sent.Add(lock)
 	case a.from != nil:
 		for i := a.lo; i < a.hi; i++ {
-			p.settle(&a.from.states[i], settled, nil)
+			p.finish(&a.from.states[i], confirmed, nil)
 		}
 		p.close(a.from, a.hi-a.lo)
 	}
@@ -463,7 +463,7 @@ func (p *partition) lose(a *answer, err error) {
 			p.remember(m)
 		}
 		n++
-		p.settle(m, lost, err)
+		p.finish(m, lost, err)
 	}
 	if a.extension != nil {
 		a.extension.done <- ErrLost
@@ -518,9 +518,9 @@ func (p *partition) handledBefore(d *delivery) (all []*incoming) {
 	return all
 }
 
-// settle sets the final state of a message. cause is why it was lost, as far as a broker has said.
-// The caller holds mu.
-func (p *partition) settle(m *incoming, state uint32, cause error) {
+// finish sets the final state of a message, confirmed or lost, and wakes the callers that wait for
+// it. cause is the broker's reason for a loss, or nil. The caller holds mu.
+func (p *partition) finish(m *incoming, state uint32, cause error) {
 	atomic.StoreUint32(&m.state, state)
 	if len(p.mu.waits) == 0 {
 		return
@@ -538,7 +538,7 @@ func (p *partition) settle(m *incoming, state uint32, cause error) {
 	delete(p.mu.waits, m)
 }
 
-// close notes that so many messages of a delivery are settled. The caller holds mu.
+// close notes that so many messages of a delivery are finished. The caller holds mu.
 func (p *partition) close(d *delivery, n int) {
 	if d.left -= n; d.left > 0 {
 		return
@@ -583,7 +583,7 @@ func (p *partition) doubt() {
 	}
 }
 
-// busy reports whether there are messages that are not settled.
+// busy reports whether there are messages that are not finished.
 func (p *partition) busy() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -170,7 +170,7 @@ func (s *session) run() {
 	}
 }
 
-// busy reports whether messages of its partitions are not settled.
+// busy reports whether messages of its partitions are not finished.
 func (s *session) busy() bool { return slices.ContainsFunc(s.partitions(), (*partition).busy) }
 
 // pause is how long there is nothing to do if nothing happens.
@@ -282,7 +282,7 @@ func (s *session) end(now time.Time, parts []*partition) bool {
 	return true
 }
 
-// begin begins a session. If messages of an earlier one are not settled, it first takes no
+// begin begins a session. If messages of an earlier one are not finished, it first takes no
 // others: it could get the same again.
 func (s *session) begin(parts []*partition) bool {
 	if s.fetching != nil || s.telling != nil || len(parts) == 0 {

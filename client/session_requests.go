@@ -122,7 +122,7 @@ func joined(all []answer) (out []kmsg.ShareFetchRequestTopicPartitionAcknowledge
 			}
 		}
 		next := kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{FirstOffset: a.first, LastOffset: a.last, AcknowledgeTypes: a.types()}
-		a.steer(&next.UnknownTags)
+		a.addTags(&next.UnknownTags)
 		out = append(out, next)
 	}
 	return out
@@ -140,8 +140,9 @@ func (a *answer) types() []int8 {
 	return kinds[a.kind]
 }
 
-// steer adds what Kafka's protocol cannot express. Other brokers ignore it.
-func (a *answer) steer(tags *kmsg.Tags) {
+// addTags adds the tagged fields for what Kafka's protocol cannot express. Other brokers ignore
+// them.
+func (a *answer) addTags(tags *kmsg.Tags) {
 	switch {
 	case a.delay == notStarted:
 		queuewire.NotStarted(tags)

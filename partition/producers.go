@@ -284,9 +284,9 @@ func (p *Partition) Producers() []ProducerState {
 	return list
 }
 
-// LastSequence returns the sequence number of the last record that a producer has written, or -1
-// if nothing is known of it. settled is false while more of its records are on their way.
-func (p *Partition) LastSequence(producer int64) (last int32, settled bool) {
+// LastSequence returns the sequence number of the last record that a producer has written, or -1 if
+// nothing is known of it. final is false while more of its records are being written.
+func (p *Partition) LastSequence(producer int64) (last int32, final bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	pr := p.mu.producers.byID[producer]

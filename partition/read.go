@@ -93,7 +93,7 @@ func (p *Partition) readLog(l *log.Log, req FetchRequest, r *FetchResult) {
 		r.Records, err = read(now, min(end, p.hw.Load()))
 	}
 	if errors.Is(err, log.ErrOffsetOutOfRange) {
-		// Retention overtook the look-up.
+		// Retention deleted the offset during the read.
 		r.LogStartOffset = p.logStart.Load()
 		r.Err = protocol.Errorf(kerr.OffsetOutOfRange, "offset %d is below the log start %d", req.Offset, r.LogStartOffset)
 	} else if err != nil {

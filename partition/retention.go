@@ -60,7 +60,7 @@ func (p *Partition) Retain() error {
 
 // RetainFrom is Retain, but keeps everything from an offset on. It returns how many bytes of whole
 // segments were kept only for that reason.
-func (p *Partition) RetainFrom(offset int64) (spared int64, err error) {
+func (p *Partition) RetainFrom(offset int64) (kept int64, err error) {
 	l := p.log.Load()
 	if l == nil || p.writing.Load() == 0 {
 		return 0, nil
@@ -69,10 +69,10 @@ func (p *Partition) RetainFrom(offset int64) (spared int64, err error) {
 	start := p.retained(segments)
 	for _, s := range segments {
 		if s.EndOffset > offset && s.EndOffset <= start {
-			spared += s.Bytes
+			kept += s.Bytes
 		}
 	}
-	return spared, p.retain(segments, min(start, offset))
+	return kept, p.retain(segments, min(start, offset))
 }
 
 func (p *Partition) retain(segments []log.SegmentInfo, start int64) error {

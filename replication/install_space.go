@@ -32,15 +32,15 @@ func (in *installs) claim(id GroupID, disk *log.DiskReserve, lacks int64) error 
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	delete(in.mu.claims, id)
-	spare := disk.Spare()
+	free := disk.Spare()
 	for _, other := range in.mu.claims {
 		if other.disk == disk {
-			spare -= other.lacks
+			free -= other.lacks
 		}
 	}
-	if lacks > 0 && lacks > spare {
+	if lacks > 0 && lacks > free {
 		return fmt.Errorf("%s are needed, and %s are free for that, less what other replicas fetch: %w",
-			units.FormatBytes(lacks), units.FormatBytes(max(spare, 0)), syscall.ENOSPC)
+			units.FormatBytes(lacks), units.FormatBytes(max(free, 0)), syscall.ENOSPC)
 	}
 	in.mu.claims[id] = claim{disk, lacks}
 	return nil

@@ -222,9 +222,9 @@ func nextMemberStep(v memberView) memberStep {
 	if len(v.members) == 0 {
 		return memberStep{}
 	}
-	step := v.settleMembers()
+	step := v.nextMemberChange()
 	if step.kind == memberNone {
-		step = v.settleVotes()
+		step = v.nextVoteChange()
 	}
 	if step.kind != memberDemote && step.kind != memberRemove || v.outlives(step.id) {
 		return step
@@ -246,8 +246,9 @@ func (v memberView) lives(id raft.ServerID) bool {
 // outlives reports whether a majority of the voters is alive after one of them is removed.
 func (v memberView) outlives(gone raft.ServerID) bool { return outlives(v.servers, gone, v.lives) }
 
-// settleMembers adds missing members, and removes servers that are no longer members.
-func (v memberView) settleMembers() memberStep {
+// nextMemberChange returns the next step that adds a missing member, or removes a server that is no
+// longer one.
+func (v memberView) nextMemberChange() memberStep {
 	present := map[raft.ServerID]bool{}
 	for _, s := range v.servers {
 		present[s.ID] = true
@@ -285,10 +286,10 @@ func (v memberView) sortedMembers() []raft.ServerID {
 
 func byNode(a, b raft.ServerID) int { return int(nodeOf(a)) - int(nodeOf(b)) }
 
-// settleVotes gives and takes votes. While the number of voters is even, the next node gets
-// a vote as soon as it can. So the way from one voter to three only begins when two nodes
-// are ready.
-func (v memberView) settleVotes() memberStep {
+// nextVoteChange returns the next step that gives or takes a vote. While the number of voters is
+// even, the next node gets a vote as soon as it can. So the way from one voter to three only begins
+// when two nodes are ready.
+func (v memberView) nextVoteChange() memberStep {
 	var voters, ready []raft.Server
 	for _, s := range v.servers {
 		switch _, member := v.members[s.ID]; {

@@ -13,9 +13,9 @@ import (
 	"github.com/fanfold/fanfold/log"
 )
 
-// settleTimeout is how long raft may take, before a snapshot, to catch up with entries that
+// fsmCatchUpTimeout is how long raft may take, before a snapshot, to catch up with entries that
 // the store applied directly.
-const settleTimeout = 2 * time.Second
+const fsmCatchUpTimeout = 2 * time.Second
 
 // run owns the group until it is closed. It follows changes of leadership, takes snapshots,
 // and brings the replica back after a failure. If an instance did not live long, the
@@ -301,7 +301,7 @@ func (g *Group) snapshot(ctx context.Context, r *raft.Raft, s *store) error {
 	if g.appliedIndex.Load() <= g.snapshotIndex.Load() {
 		return nil
 	}
-	g.settle(ctx, r, s)
+	g.awaitFSM(ctx, r, s)
 	done := make(chan error, 1)
 	go func() { done <- r.Snapshot().Error() }()
 	select {
@@ -319,14 +319,14 @@ func (g *Group) snapshot(ctx context.Context, r *raft.Raft, s *store) error {
 	}
 }
 
-// settle lets raft catch up with the entries that the store applied directly. Raft's
-// snapshots have what its FSM goroutine has seen.
-func (g *Group) settle(ctx context.Context, r *raft.Raft, s *store) {
+// awaitFSM waits until raft's FSM goroutine has caught up with the entries that the store applied
+// directly. A snapshot of raft covers only what that goroutine has seen.
+func (g *Group) awaitFSM(ctx context.Context, r *raft.Raft, s *store) {
 	if r.State() != raft.Leader {
 		return
 	}
 	target := s.due.Load()
-	t := time.NewTimer(settleTimeout)
+	t := time.NewTimer(fsmCatchUpTimeout)
 	defer t.Stop()
 	for g.fsmSeen.Load() < target {
 		select {

@@ -62,7 +62,7 @@ func (b *Broker) GroupDeadLetters(topic, group string, count int) []DeadLetter {
 			all, err := admin.PeekRecords(ctx, c, admin.Queue{Topic: topic, Group: group}, []string{admin.DeadState}, count)
 			letters = letters[:0]
 			for _, r := range all {
-				if r.DeadTopic != "" { // its letter is written
+				if r.DeadTopic != "" { // its dead letter is written
 					letters = append(letters, DeadLetter{text(r.Key, r.KeyEncoding), text(r.Value, r.ValueEncoding), r.Reason, int(r.Deliveries)})
 				}
 			}

@@ -164,10 +164,10 @@ func (x *mixed) queues(topic int) (all *leastFirst, within map[int32]*leastFirst
 	return all, within
 }
 
-// balance moves partitions along chains as long as that makes the counts more even. It begins
-// with the member that has most. If no member that can be reached from it has two less, the same
-// is true for all that were reached. They are settled, and later chains need not go through them.
-// It returns false if this takes too long.
+// balance moves partitions along chains as long as that makes the counts more even. It begins with
+// the member that has most. If no member that can be reached from it has two less, the same is true
+// for all that were reached. Their counts are final, so later chains skip them. It returns false if
+// this takes too long.
 func (x *mixed) balance() bool {
 	var queue mostFirst
 	for m := range x.Members {

@@ -100,7 +100,7 @@ func (m *Machine) consumerMember(now time.Time, req *Request, body *kmsg.Consume
 		return err
 	}
 	if g == nil || g.consumer == nil {
-		if g, err = m.settleKind(now, g, body.Group); err != nil {
+		if g, err = m.toConsumerProtocol(now, g, body.Group); err != nil {
 			return err
 		}
 		// A classic member may be taken over with the group.
@@ -110,8 +110,8 @@ func (m *Machine) consumerMember(now time.Time, req *Request, body *kmsg.Consume
 	}
 	member, changed := m.update(now, g, member, said)
 	before := member.assigned
-	settles := !changed && member.settles(g.consumer, body)
-	if !settles {
+	deferred := !changed && member.defersRevocation(g.consumer, body)
+	if !deferred {
 		m.reconcile(now, g, member, body.Topics, changed)
 		member.given = member.given || !before.hasAll(member.assigned)
 	}
@@ -121,8 +121,8 @@ func (m *Machine) consumerMember(now time.Time, req *Request, body *kmsg.Consume
 	resp.MemberID = &id
 	resp.MemberEpoch = member.epoch
 	resp.HeartbeatIntervalMillis = asMillis(m.heartbeatInterval(g))
-	if settles {
-		resp.HeartbeatIntervalMillis = min(resp.HeartbeatIntervalMillis/2, asMillis(mostSettling))
+	if deferred {
+		resp.HeartbeatIntervalMillis = min(resp.HeartbeatIntervalMillis/2, asMillis(longestDeferral))
 	}
 	// A request that says everything is from a member that joins, or does not know
 	// whether it got the last answer.
@@ -151,9 +151,9 @@ func (m *Machine) consumerGroupFor(body *kmsg.ConsumerGroupHeartbeatRequest) (*g
 	return g, nil
 }
 
-// settleKind makes the group one of the consumer protocol, which it is not: with
-// the classic members that it has.
-func (m *Machine) settleKind(now time.Time, g *group, id string) (*group, *denial) {
+// toConsumerProtocol creates a group of the consumer protocol, or converts a classic group to it,
+// together with its members.
+func (m *Machine) toConsumerProtocol(now time.Time, g *group, id string) (*group, *denial) {
 	if g == nil {
 		if g = m.open(id); g == nil {
 			return nil, deny(kerr.GroupMaxSizeReached, "There are too many groups.")

@@ -84,7 +84,7 @@ func (m *Machine) ReplayPending(key, value []byte, of Producer) error {
 
 // ReplayMarker takes the marker of a transaction from the log.
 func (m *Machine) ReplayMarker(marker record.Marker) {
-	m.settle(marker)
+	m.endPendingOffsets(marker)
 	m.marked.note(Marker{Marker: marker})
 }
 
@@ -222,7 +222,7 @@ func (m *Machine) mark(e Marker) {
 		refused = kerr.InvalidProducerEpoch // it is of an earlier transaction, which has ended
 	case t != nil:
 		m.out.Records = append(m.out.Records, Record{Marker: &e})
-		m.settle(e.Marker)
+		m.endPendingOffsets(e.Marker)
 		fallthrough
 	default:
 		m.marked.note(e)
@@ -232,8 +232,8 @@ func (m *Machine) mark(e Marker) {
 	}
 }
 
-// settle makes the pending offsets of a transaction the groups' own, or drops them.
-func (m *Machine) settle(marker record.Marker) {
+// endPendingOffsets commits or drops the pending offsets of a transaction, as its marker says.
+func (m *Machine) endPendingOffsets(marker record.Marker) {
 	t := m.transactions.byProducer[marker.ProducerID]
 	if t == nil {
 		return

@@ -27,8 +27,8 @@ const (
 	syncTimer                       // one that is to send SyncGroup
 )
 
-// timers are kept by time. Moving one to a later time, as each heartbeat does,
-// costs a map's look-up: its place is mended when it comes up.
+// timers is a heap of timers. Postponing one, as each heartbeat does, costs only a map lookup: its
+// position is corrected when it reaches the top (fixTop).
 type timers struct {
 	byKey map[timerKey]*timer
 	queue timerQueue
@@ -91,16 +91,16 @@ func (t *timers) isSet(key timerKey) bool { return t.byKey[key] != nil }
 
 // next is when the first timer is due.
 func (t *timers) next() (time.Time, bool) {
-	t.settle()
+	t.fixTop()
 	if len(t.queue) == 0 {
 		return time.Time{}, false
 	}
 	return t.queue[0].up, true
 }
 
-// settle puts the timer that is due first to the top: those whose time is later
-// than their place go to it.
-func (t *timers) settle() {
+// fixTop makes sure that the top of the heap is the timer that is due first. Postponing a timer
+// does not move it in the heap, so it is moved here, when it reaches the top.
+func (t *timers) fixTop() {
 	for len(t.queue) > 0 && t.queue[0].at.After(t.queue[0].up) {
 		t.queue[0].up = t.queue[0].at
 		heap.Fix(&t.queue, 0)
@@ -110,7 +110,7 @@ func (t *timers) settle() {
 // run does everything that is due, also what becomes due by that.
 func (t *timers) run(now time.Time) {
 	for {
-		t.settle()
+		t.fixTop()
 		if len(t.queue) == 0 || t.queue[0].up.After(now) {
 			return
 		}

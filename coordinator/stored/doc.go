@@ -192,7 +192,7 @@
 //	letterPlace            {        tag 10002; where dead letters are written
 //	  topicId              uuid
 //	  partition            int32
-//	  from                 int64    no letter lies below this offset
+//	  from                 int64    no dead letter lies below this offset
 //	}
 //
 // Transaction (1; 0 and 1 are read; 1 is flexible and has the tagged fields):

@@ -106,7 +106,7 @@ type ShareLetters struct {
 	NextLetter int64 // 0: not known
 	Topic      [16]byte
 	Partition  int32
-	From       int64 // the offset there from which on letters may be
+	From       int64 // no unconfirmed dead letter is below this offset
 }
 
 // ShareStateBatch is the state of neighbouring records.
@@ -146,7 +146,7 @@ const (
 	tagShareComplete  = 0
 	tagShareProducer  = 10000
 	tagShareLetter    = 10001
-	tagSharePlace     = 10002 // of letters: topic id, partition, offset
+	tagSharePlace     = 10002 // of the dead letters: topic id, partition, offset
 	tagShareBehind    = 10003
 	tagSharePart      = 10004
 	tagSharePacked    = 10005

@@ -38,7 +38,7 @@ func (n *Node) runMoves(ctx context.Context) {
 		case <-t.C:
 		}
 		for _, m := range n.moving.Load().partitions {
-			n.settleMove(ctx, m)
+			n.completeMove(ctx, m)
 		}
 		n.eachLost(func(r *localReplica, why error) { n.replaceLost(ctx, r, why) })
 		n.raiseFeatures(ctx)
@@ -75,9 +75,9 @@ func findMoves(image *cluster.Image) *moveTable {
 	return table
 }
 
-// settleMove marks a change of replicas as done, if this node leads the partition and the
-// change is done.
-func (n *Node) settleMove(ctx context.Context, m movingPartition) {
+// completeMove marks a change of replicas as done, if this node leads the partition and its Raft
+// group has the new replicas.
+func (n *Node) completeMove(ctx context.Context, m movingPartition) {
 	r := n.replica(replication.GroupID{Topic: m.topic.ID, Partition: m.number})
 	if r == nil || r.group == nil || !r.part.Serving() {
 		return

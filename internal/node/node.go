@@ -507,7 +507,7 @@ func (n *Node) Settled() error {
 	waiting := 0
 	first := ""
 	for meta := range n.machine.Image().Topics() {
-		if !n.topicSettled(meta, 0) {
+		if !n.topicStarted(meta, 0) {
 			waiting++
 			first = cmp.Or(first, meta.Name)
 		}

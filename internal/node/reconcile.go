@@ -411,7 +411,7 @@ type Retainer interface {
 	Refresh()
 	// From returns the first record that must be kept, or math.MaxInt64 if there is none.
 	From(topic [16]byte, partition int32) int64
-	// Spared is told how many bytes are only kept for this reason.
+	// Spared is told how many bytes of a partition retention would have deleted without From.
 	Spared(topic [16]byte, partition int32, bytes int64)
 }
 
@@ -443,16 +443,16 @@ func (n *Node) retain() {
 	n.refreshRetainer()
 	n.eachReplica(func(r *localReplica) {
 		from := n.keepFrom(r)
-		spared, err := r.part.RetainFrom(from)
+		kept, err := r.part.RetainFrom(from)
 		if err != nil {
 			n.opts.Logger.Warn("retention failed; it will be tried again", "dir", r.dir, "error", err)
 		}
 		if all, _ := r.part.Cleanable(); all.Wanted && r.part.Serving() {
 			allowed, _ := r.part.CleanableBelow(from)
-			spared = max(spared, all.DirtyBytes-allowed.DirtyBytes)
+			kept = max(kept, all.DirtyBytes-allowed.DirtyBytes)
 		}
 		if keep := n.retainer.Load(); keep != nil {
-			(*keep).Spared(r.topic, r.number, spared)
+			(*keep).Spared(r.topic, r.number, kept)
 		}
 	})
 }

@@ -259,8 +259,9 @@ func (n *Node) Changed() <-chan struct{} {
 	return n.ready.wake
 }
 
-// settled reports whether a replica serves, follows, or is known to be offline.
-func (n *Node) settled(r *localReplica) bool {
+// replicaStarted reports whether a replica has finished starting: it serves, follows, or is known
+// to be offline.
+func (n *Node) replicaStarted(r *localReplica) bool {
 	if r.offline() || r.part.Serving() {
 		return true
 	}
@@ -295,7 +296,7 @@ func (n *Node) await(ctx context.Context, done func() bool) error {
 func (n *Node) WaitReady(ctx context.Context, topic [16]byte, from int32) error {
 	return n.await(ctx, func() bool {
 		meta := n.machine.Image().TopicByID(topic)
-		return meta == nil || n.topicSettled(meta, from) && n.topicLed(meta, from)
+		return meta == nil || n.topicStarted(meta, from) && n.topicLed(meta, from)
 	})
 }
 
@@ -318,7 +319,7 @@ func (n *Node) topicLed(meta *cluster.Topic, from int32) bool {
 func (n *Node) WaitAllReady(ctx context.Context) error {
 	return n.await(ctx, func() bool {
 		for meta := range n.machine.Image().Topics() {
-			if !n.topicSettled(meta, 0) {
+			if !n.topicStarted(meta, 0) {
 				return false
 			}
 		}
@@ -326,13 +327,13 @@ func (n *Node) WaitAllReady(ctx context.Context) error {
 	})
 }
 
-func (n *Node) topicSettled(meta *cluster.Topic, from int32) bool {
+func (n *Node) topicStarted(meta *cluster.Topic, from int32) bool {
 	t := n.replicas.Load().topics[meta.ID]
 	for number := int(from); number < len(meta.Partitions); number++ {
 		if _, here := meta.Partitions[number].On(n.opts.NodeID); !here {
 			continue
 		}
-		if t == nil || number >= len(t.replicas) || t.replicas[number] == nil || !n.settled(t.replicas[number]) {
+		if t == nil || number >= len(t.replicas) || t.replicas[number] == nil || !n.replicaStarted(t.replicas[number]) {
 			return false
 		}
 	}
@@ -362,10 +363,10 @@ func (n *Node) missed(behind bool) error {
 	return nil
 }
 
-// servesAny reports whether any replica of this node is settled.
+// servesAny reports whether any replica of this node has finished starting.
 func (n *Node) servesAny() bool {
 	for _, t := range n.replicas.Load().topics {
-		if slices.ContainsFunc(t.replicas, func(r *localReplica) bool { return r != nil && n.settled(r) }) {
+		if slices.ContainsFunc(t.replicas, func(r *localReplica) bool { return r != nil && n.replicaStarted(r) }) {
 			return true
 		}
 	}

@@ -243,7 +243,7 @@ func (q *sequence) compare(x *exchange) {
 
 // askAgain does what a client does that is told to send its next heartbeat soon, and takes
 // the answer to that for the answer. Fanfold says so if it is about to take partitions back
-// that the member has only just acknowledged (coordinator/group/consumer_settle.go).
+// that the member has only just acknowledged (coordinator/group/consumer_defer.go).
 func (q *sequence) askAgain(s *side, client string, c *call) {
 	q.t.Helper()
 	resp, ok := c.resp.(*kmsg.ConsumerGroupHeartbeatResponse)

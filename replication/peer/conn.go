@@ -127,7 +127,7 @@ func (c *conn) cause() error {
 	return c.mu.cause
 }
 
-// run reads until the connection ends, and then settles the requests that wait.
+// run reads until the connection ends, and then fails the requests that wait.
 func (c *conn) run() {
 	defer close(c.done)
 	if c.dialed {
@@ -142,11 +142,11 @@ func (c *conn) run() {
 	err := c.read()
 	c.close(err)
 	<-written
-	c.settle()
+	c.failPending()
 }
 
-// settle tells all waiting requests that there will be no answer.
-func (c *conn) settle() {
+// failPending tells all waiting requests that there will be no answer.
+func (c *conn) failPending() {
 	c.mu.Lock()
 	unsent, cause := append(c.mu.unsent, c.mu.queue...), c.mu.cause
 	c.mu.unsent, c.mu.queue, c.mu.queued = nil, nil, 0

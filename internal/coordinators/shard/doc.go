@@ -26,8 +26,8 @@
 //     machine is thrown away too.
 //   - While the log takes no records (a full disk, too few replicas in sync), the machine does
 //     not step, and its time stands still. Reads go on.
-//   - If a replica's log was replaced, or starts above the replayed offset, the machine starts
-//     again. It has not seen what was deleted in between.
+//   - If a replica has caught up by a snapshot, or its log starts above the replayed offset, the
+//     machine starts again. It has not seen what was deleted in between.
 //
 // # Goroutines and locks
 //

@@ -2,9 +2,9 @@ package share
 
 import "pgregory.net/rapid"
 
-// graves is where the model's dead letters are written: as a partition's leader, it takes
+// deadTopic is where the model's dead letters are written: as a partition's leader, it takes
 // from each producer only the dead letter that follows its last one.
-type graves struct {
+type deadTopic struct {
 	producers int64
 	last      map[int64]int64 // number of the last dead letter, by producer
 	records   map[int64]bool
@@ -14,7 +14,7 @@ type graves struct {
 
 // write takes the dead letter that is next.
 func (m *model) write(producer int64, l Letter) {
-	g := &m.graves
+	g := &m.deadTopic
 	if l.Number != g.last[producer]+1 {
 		m.t.Fatalf("producer %d writes dead letter %d after %d", producer, l.Number, g.last[producer])
 	}
@@ -26,16 +26,16 @@ func (m *model) write(producer int64, l Letter) {
 
 // learn asks what was written, as a leader does that does not know.
 func (m *model) learn() {
-	if pr := m.p.Producer(); pr.ID != 0 && !m.graves.known {
-		m.deadWritten(m.graves.last[pr.ID])
+	if pr := m.p.Producer(); pr.ID != 0 && !m.deadTopic.known {
+		m.deadWritten(m.deadTopic.last[pr.ID])
 	}
-	m.graves.known = true
+	m.deadTopic.known = true
 }
 
 func (m *model) deadWritten(number int64) {
 	for _, l := range m.p.Letters(1 << 20) {
 		if l.Number <= number {
-			if !m.graves.records[l.Offset] {
+			if !m.deadTopic.records[l.Offset] {
 				m.t.Fatalf("offset %d is finished without a dead letter", l.Offset)
 			}
 			m.records[l.Offset].status, m.records[l.Offset].stored = Acknowledged, false
@@ -47,8 +47,8 @@ func (m *model) deadWritten(number int64) {
 
 // newProducer marks all dead letters as changed: they get new numbers.
 func (m *model) newProducer() Producer {
-	m.graves.producers++
-	return Producer{ID: m.graves.producers}
+	m.deadTopic.producers++
+	return Producer{ID: m.deadTopic.producers}
 }
 
 func (m *model) renumbered(before []int64) {
@@ -92,7 +92,7 @@ func (m *model) writeDeadLetters() {
 		m.write(m.p.Producer().ID, l)
 	}
 	if rapid.IntRange(0, 3).Draw(m.t, "answer lost") == 0 {
-		m.graves.known = false
+		m.deadTopic.known = false
 		return
 	}
 	m.deadWritten(deadLetters[len(deadLetters)-1].Number)

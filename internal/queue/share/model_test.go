@@ -34,15 +34,15 @@ type model struct {
 	batches []Read        // of the log
 	log     int64         // its start
 
-	round   []int64 // offsets that changed since the last Flush
-	writing []int64 // offsets that are being stored
-	stored  *Stored // what the log of states has, gathered
-	flying  State
-	answers map[int]bool // tokens that wait; true: their write is on its way
-	token   int
-	paging  bool // pages are tiny, so that most runs are in one
-	graves  graves
-	open    int64 // deliveries that have not ended, by the counters
+	round     []int64 // offsets that changed since the last Flush
+	writing   []int64 // offsets that are being stored
+	stored    *Stored // what the log of states has, gathered
+	flying    State
+	answers   map[int]bool // tokens that wait; true: their write is on its way
+	token     int
+	paging    bool // pages are tiny, so that most runs are in one
+	deadTopic deadTopic
+	open      int64 // deliveries that have not ended, by the counters
 }
 
 var modelMembers = []string{"a", "b", "c"}
@@ -50,7 +50,7 @@ var modelMembers = []string{"a", "b", "c"}
 func newModel(t *rapid.T) *model {
 	m := &model{
 		t: t, now: time.Unix(1_700_000_000, 0), answers: map[int]bool{}, stored: &Stored{},
-		graves: graves{last: map[int64]int64{}, records: map[int64]bool{}, again: map[int64]bool{}},
+		deadTopic: deadTopic{last: map[int64]int64{}, records: map[int64]bool{}, again: map[int64]bool{}},
 		cfg: Config{
 			LockDuration:  30 * time.Second,
 			DeliveryLimit: rapid.SampledFrom([]int{1, 2, 3, 5}).Draw(t, "limit"),
@@ -122,7 +122,7 @@ func (m *model) fetch() {
 				m.t.Fatalf("offset %d is delivered %v early", offset, r.later.Sub(m.now))
 			}
 			m.inOrder(offset)
-			if m.graves.records[offset] && !m.graves.again[offset] {
+			if m.deadTopic.records[offset] && !m.deadTopic.again[offset] {
 				m.t.Fatalf("offset %d is delivered, though it is a dead letter", offset)
 			}
 			if r.deliveries++; int(d.Deliveries) != r.deliveries {
@@ -159,7 +159,7 @@ func (m *model) time() {
 		case !r.at.After(m.now):
 			m.release(int64(offset), 0)
 		case m.now.Sub(r.since) >= storeLockAfter:
-			m.keep(int64(offset))
+			m.storeLocks(int64(offset))
 		}
 	}
 }
@@ -176,7 +176,7 @@ func (m *model) handOver() {
 	m.time()
 	for offset, r := range m.records {
 		if r.status == Acquired && r.in.ID == "" {
-			m.keep(int64(offset))
+			m.storeLocks(int64(offset))
 		}
 	}
 	if m.token++; !m.p.KeepLocks(m.now, m.token) {
@@ -290,7 +290,7 @@ func (m *model) acknowledge() {
 			}
 			r.at = m.now.Add(lock)
 			r.lockStored = false
-			m.keep(first + i)
+			m.storeLocks(first + i)
 			continue
 		}
 		r.lockStored = false
@@ -374,7 +374,7 @@ func (m *model) bringBack() {
 			if hold > 0 {
 				r.at = m.now.Add(hold)
 			}
-			m.graves.again[offset] = true
+			m.deadTopic.again[offset] = true
 		default:
 			r.status, r.stored = Acknowledged, false
 		}
@@ -446,7 +446,7 @@ func (m *model) fail() {
 	m.p = Restore(m.now, 0, m.cfg, m.stored.Snapshot())
 	m.p.LogStarts(m.log)
 	m.writing, m.round = nil, nil
-	m.graves.known = false
+	m.deadTopic.known = false
 	m.open = m.p.Count(Acquired)
 	clear(m.answers)
 	for offset := range m.records {

@@ -78,8 +78,8 @@ func TestUndecodableBatchHoldsUpNothing(t *testing.T) {
 			}
 			r.want("a", 0, 2)
 			synctest.Wait()
-			if letters := r.hub.cfg.DeadLetters.(*testGraves).logs[0].HighWatermark(); letters != 1 {
-				t.Errorf("there are %d dead letters", dead)
+			if letters := r.hub.cfg.DeadLetters.(*testDeadTopic).logs[0].HighWatermark(); letters != 1 {
+				t.Errorf("there are %d dead letters", letters)
 			}
 		})
 	}
@@ -109,7 +109,7 @@ func TestDelaysThatAreNotHonouredAreReported(t *testing.T) {
 				if c.warned != "" {
 					return
 				}
-				if why := r.hub.cfg.DeadLetters.(*testGraves).letters()["job"][0]["__dlq.errors.message"]; !strings.Contains(why, `"soon"`) {
+				if why := r.hub.cfg.DeadLetters.(*testDeadTopic).letters()["job"][0]["__dlq.errors.message"]; !strings.Contains(why, `"soon"`) {
 					t.Errorf("the dead letter says %q", why)
 				}
 				if err := r.BringBack(t.Context(), 0, 0, 0); err != nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-func newTestDeadLetters(t *testing.T) *testGraves {
-	return &testGraves{t: t, logs: [2]*testLog{newTestLog(t), newTestLog(t)}, takes: 1000, last: map[int64]int32{}}
+func newTestDeadLetters(t *testing.T) *testDeadTopic {
+	return &testDeadTopic{t: t, logs: [2]*testLog{newTestLog(t), newTestLog(t)}, takes: 1000, last: map[int64]int32{}}
 }
 
 // finishAll has a new leader finish all records of a log. It accepts those at these offsets, and
@@ -64,7 +64,7 @@ func (s *testStore) backup() *testStore {
 	return &testStore{known: s.known, state: *s.state.Snapshot()}
 }
 
-func wantLetters(t *testing.T, dead *testGraves, want map[string]int) {
+func wantLetters(t *testing.T, dead *testDeadTopic, want map[string]int) {
 	t.Helper()
 	got := map[string]int{}
 	for value, all := range dead.letters() {
@@ -78,7 +78,7 @@ func wantLetters(t *testing.T, dead *testGraves, want map[string]int) {
 // After a restore the state and the dead-letter topic can be of different moments. Each record that
 // is rejected after that still becomes a dead letter.
 func TestDeadLettersAfterRestore(t *testing.T) {
-	begin := func(t *testing.T) (*testLog, *testStore, *testGraves) {
+	begin := func(t *testing.T) (*testLog, *testStore, *testDeadTopic) {
 		jobs, store, dead := newTestLog(t), &testStore{}, newTestDeadLetters(t)
 		jobs.publishAt(1, "a")
 		finishAll(t, jobs, store, dead)

@@ -141,10 +141,10 @@ func (s *testStore) Save(_ context.Context, save share.Save, done func(error)) {
 	done(nil)
 }
 
-// testGraves are two partitions for dead letters that behave as a broker's do: what
+// testDeadTopic are two partitions for dead letters that behave as a broker's do: what
 // follows a producer's last record is taken, what does not is refused. Requests and
 // answers get lost.
-type testGraves struct {
+type testDeadTopic struct {
 	t    testing.TB
 	logs [2]*testLog
 
@@ -161,9 +161,9 @@ type testGraves struct {
 var errLost = errors.New("lost on the way")
 
 // lost tells whether the next message is. Callers hold mu.
-func (g *testGraves) lost() bool { return g.faulty && g.random.IntN(4) == 0 }
+func (g *testDeadTopic) lost() bool { return g.faulty && g.random.IntN(4) == 0 }
 
-func (g *testGraves) Place(context.Context, share.Key) (Place, error) {
+func (g *testDeadTopic) Place(context.Context, share.Key) (Place, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.lost() {
@@ -172,7 +172,7 @@ func (g *testGraves) Place(context.Context, share.Key) (Place, error) {
 	return Place{Topic: [16]byte{9}, Partition: g.to, Name: "dlq.jobs", Source: "jobs", Copy: true, Takes: fmt.Sprint(g.takes)}, nil
 }
 
-func (g *testGraves) NewProducer(_ context.Context, p Place) (share.Producer, error) {
+func (g *testDeadTopic) NewProducer(_ context.Context, p Place) (share.Producer, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.lost() {
@@ -182,7 +182,7 @@ func (g *testGraves) NewProducer(_ context.Context, p Place) (share.Producer, er
 	return share.Producer{ID: g.producers, Topic: p.Topic, Partition: p.Partition, From: g.logs[p.Partition].log.EndOffset()}, nil
 }
 
-func (g *testGraves) Last(ctx context.Context, p share.Producer) (int32, error) {
+func (g *testDeadTopic) Last(ctx context.Context, p share.Producer) (int32, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.lost() {
@@ -194,7 +194,7 @@ func (g *testGraves) Last(ctx context.Context, p share.Producer) (int32, error) 
 	return LastSequence(ctx, g.logs[p.Partition], p)
 }
 
-func (g *testGraves) Origins(ctx context.Context, p share.Producer, sequence int32) ([]Origin, error) {
+func (g *testDeadTopic) Origins(ctx context.Context, p share.Producer, sequence int32) ([]Origin, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.lost() {
@@ -203,7 +203,7 @@ func (g *testGraves) Origins(ctx context.Context, p share.Producer, sequence int
 	return Origins(ctx, g.logs[p.Partition], p, sequence)
 }
 
-func (g *testGraves) Write(_ context.Context, p share.Producer, batch []byte) (int64, error) {
+func (g *testDeadTopic) Write(_ context.Context, p share.Producer, batch []byte) (int64, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.lost() {
@@ -233,7 +233,7 @@ func (g *testGraves) Write(_ context.Context, p share.Producer, batch []byte) (i
 }
 
 // letters are the headers of all dead letters, by value.
-func (g *testGraves) letters() map[string][]map[string]string {
+func (g *testDeadTopic) letters() map[string][]map[string]string {
 	all := map[string][]map[string]string{}
 	for _, l := range g.logs {
 		for from := int64(0); from < l.log.EndOffset(); {
@@ -261,10 +261,10 @@ func (g *testGraves) letters() map[string][]map[string]string {
 	return all
 }
 
-func deadLetterHub(t testing.TB, store Store, graves DeadLetters) *Hub {
+func deadLetterHub(t testing.TB, store Store, deadTopic DeadLetters) *Hub {
 	t.Helper()
 	return New(Config{
-		Store: store, DeadLetters: graves, MaxPartitions: 10, Logger: slog.New(slog.DiscardHandler),
+		Store: store, DeadLetters: deadTopic, MaxPartitions: 10, Logger: slog.New(slog.DiscardHandler),
 		Group: func(string) share.Config {
 			return share.Config{LockDuration: time.Minute, DeliveryLimit: 2, MaxAcquired: 1000, DeadLetters: true}
 		},
@@ -283,7 +283,7 @@ func TestDeadLettersComeOnce(t *testing.T) {
 func lettersOf(t *testing.T, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, seed))
 	jobs, store := newTestLog(t), &testStore{}
-	graves := &testGraves{
+	deadTopic := &testDeadTopic{
 		t: t, logs: [2]*testLog{newTestLog(t), newTestLog(t)}, random: rand.New(rand.NewPCG(seed, 1)), faulty: true,
 		takes: 100, last: map[int64]int32{},
 	}
@@ -302,7 +302,7 @@ func lettersOf(t *testing.T, seed uint64) {
 	accepted := map[int64]bool{}
 	key := share.Key{Group: "workers", Topic: [16]byte{1}}
 	for done := 0; done < batches*size; {
-		hub := deadLetterHub(t, store, graves)
+		hub := deadLetterHub(t, store, deadTopic)
 		for range 20 {
 			p, err := hub.Partition(key, jobs)
 			if err != nil {
@@ -329,16 +329,16 @@ func lettersOf(t *testing.T, seed uint64) {
 				}
 			}
 		}
-		graves.mu.Lock()
-		graves.to, graves.expired = int32(random.IntN(2)), random.IntN(2) == 0
-		graves.mu.Unlock()
+		deadTopic.mu.Lock()
+		deadTopic.to, deadTopic.expired = int32(random.IntN(2)), random.IntN(2) == 0
+		deadTopic.mu.Unlock()
 		time.Sleep(time.Duration(random.IntN(3000)) * time.Millisecond)
 		hub.Close()
 	}
-	graves.mu.Lock()
-	graves.faulty, graves.takes = false, 1000
-	graves.mu.Unlock()
-	hub := deadLetterHub(t, store, graves)
+	deadTopic.mu.Lock()
+	deadTopic.faulty, deadTopic.takes = false, 1000
+	deadTopic.mu.Unlock()
+	hub := deadLetterHub(t, store, deadTopic)
 	defer hub.Close()
 	p, err := hub.Partition(key, jobs)
 	if err != nil {
@@ -349,10 +349,10 @@ func lettersOf(t *testing.T, seed uint64) {
 		defer p.mu.Unlock()
 		return p.mu.share != nil && p.mu.share.StoredStart() == batches*size
 	})
-	letters := graves.letters()
+	letters := deadTopic.letters()
 	for offset := range int64(batches * size) {
 		short := fmt.Sprint(offset)
-		got := append(dead[short], dead[fmt.Sprintf("%0200s", short)]...)
+		got := append(letters[short], letters[fmt.Sprintf("%0200s", short)]...)
 		if want := map[bool]int{true: 0, false: 1}[accepted[offset]]; len(got) != want {
 			t.Errorf("record %d has %d dead letters; accepted: %v", offset, len(got), accepted[offset])
 		} else if want == 1 && (got[0]["__dlq.errors.offset"] != short || got[0]["__dlq.errors.message"] != "no such customer") {

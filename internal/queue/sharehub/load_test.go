@@ -41,7 +41,7 @@ func newRig(t *testing.T, store *testStore, l Log, cfg share.Config) *rig {
 	t.Helper()
 	cfg.LockDuration, cfg.MaxAcquired = 30*time.Second, 2000
 	r := &rig{t: t, cfg: cfg}
-	hub := deadLetterHub(t, store, &testGraves{t: t, logs: [2]*testLog{newTestLog(t), newTestLog(t)}, takes: 1 << 20, last: map[int64]int32{}})
+	hub := deadLetterHub(t, store, &testDeadTopic{t: t, logs: [2]*testLog{newTestLog(t), newTestLog(t)}, takes: 1 << 20, last: map[int64]int32{}})
 	hub.cfg.Group = func(string) share.Config { return r.cfg }
 	t.Cleanup(hub.Close)
 	var err error

@@ -25,36 +25,60 @@ const (
 )
 
 var (
-	_                                                                                                                           = (*broker.Backlog)(nil)
-	_ *int64                                                                                                                    = &new(broker.Backlog).LogStart
-	_ *int64                                                                                                                    = &new(broker.Backlog).HighWatermark
-	_ *int64                                                                                                                    = &new(broker.Backlog).Oldest
-	_                                                                                                                           = (*broker.Config)(nil)
-	_ *[]broker.ListenerConfig                                                                                                  = &new(broker.Config).Listeners
-	_ *int                                                                                                                      = &new(broker.Config).MaxConnections
-	_ *int                                                                                                                      = &new(broker.Config).MaxConnectionsPerIP
-	_ *time.Duration                                                                                                            = &new(broker.Config).IdleTimeout
-	_ *time.Duration                                                                                                            = &new(broker.Config).FirstRequestTimeout
-	_ *time.Duration                                                                                                            = &new(broker.Config).FrameTimeout
-	_ *int64                                                                                                                    = &new(broker.Config).MinReceiveRate
-	_ *time.Duration                                                                                                            = &new(broker.Config).WriteTimeout
-	_ *time.Duration                                                                                                            = &new(broker.Config).DrainTimeout
-	_ *int                                                                                                                      = &new(broker.Config).MaxRequestBytes
-	_ *int                                                                                                                      = &new(broker.Config).SendBufferBytes
-	_ *int                                                                                                                      = &new(broker.Config).MaxOtherRequestBytes
-	_ *int64                                                                                                                    = &new(broker.Config).MaxQueuedBytes
-	_ *int                                                                                                                      = &new(broker.Config).MaxPipelined
-	_ *int                                                                                                                      = &new(broker.Config).MaxFetchSessions
-	_ *int                                                                                                                      = &new(broker.Config).MaxWaitingPartitions
-	_ *int                                                                                                                      = &new(broker.Config).MaxOpenFiles
-	_ **slog.Logger                                                                                                             = &new(broker.Config).Logger
-	_ *prometheus.Registerer                                                                                                    = &new(broker.Config).Registerer
-	_ func(s configs.Settings) broker.Config                                                                                    = broker.ConfigOf
-	_                                                                                                                           = (*broker.HTTPServer)(nil)
+	_ func(name string) string = broker.AdvertisedListener
+	_                          = (*broker.Backlog)(nil)
+	_ map[broker.Backlog]bool
+	_ *int64                                 = &new(broker.Backlog).LogStart
+	_ *int64                                 = &new(broker.Backlog).HighWatermark
+	_ *int64                                 = &new(broker.Backlog).Oldest
+	_ func(*broker.Backlog, int64) int64     = (*broker.Backlog).Lag
+	_                                        = (*broker.Config)(nil)
+	_ *[]broker.ListenerConfig               = &new(broker.Config).Listeners
+	_ *int                                   = &new(broker.Config).MaxConnections
+	_ *int                                   = &new(broker.Config).MaxConnectionsPerIP
+	_ *time.Duration                         = &new(broker.Config).IdleTimeout
+	_ *time.Duration                         = &new(broker.Config).FirstRequestTimeout
+	_ *time.Duration                         = &new(broker.Config).FrameTimeout
+	_ *int64                                 = &new(broker.Config).MinReceiveRate
+	_ *time.Duration                         = &new(broker.Config).WriteTimeout
+	_ *time.Duration                         = &new(broker.Config).DrainTimeout
+	_ *int                                   = &new(broker.Config).MaxRequestBytes
+	_ *int                                   = &new(broker.Config).SendBufferBytes
+	_ *int                                   = &new(broker.Config).TLSSendBufferBytes
+	_ *int                                   = &new(broker.Config).MaxOtherRequestBytes
+	_ *int64                                 = &new(broker.Config).MaxQueuedBytes
+	_ *int                                   = &new(broker.Config).MaxPipelined
+	_ *int                                   = &new(broker.Config).MaxFetchSessions
+	_ *int                                   = &new(broker.Config).MaxTelemetryBytes
+	_ *int                                   = &new(broker.Config).MaxWaitingPartitions
+	_ *int                                   = &new(broker.Config).MaxOpenFiles
+	_                                        = &new(broker.Config).Authorizer
+	_                                        = &new(broker.Config).Audit
+	_ **slog.Logger                          = &new(broker.Config).Logger
+	_ *prometheus.Registerer                 = &new(broker.Config).Registerer
+	_ func(*broker.Config) (open []string)   = (*broker.Config).OpenListeners
+	_ func(s configs.Settings) broker.Config = broker.ConfigOf
+	_                                        = (*broker.HTTPConfig)(nil)
+	_ map[broker.HTTPConfig]bool
+	_ *string               = &new(broker.HTTPConfig).Address
+	_ **prometheus.Registry = &new(broker.HTTPConfig).Registry
+	_ **slog.Logger         = &new(broker.HTTPConfig).Logger
+	_ *string               = &new(broker.HTTPConfig).Keystore
+	_ *string               = &new(broker.HTTPConfig).Key
+	_ *string               = &new(broker.HTTPConfig).Truststore
+	_ *bool                 = &new(broker.HTTPConfig).Login
+	_ *string               = &new(broker.HTTPConfig).KeystorePassword
+	_ *string               = &new(broker.HTTPConfig).KeyPassword
+	_ *string               = &new(broker.HTTPConfig).TruststorePassword
+	_                       = (*broker.HTTPServer)(nil)
+	_ map[broker.HTTPServer]bool
 	_ func(*broker.HTTPServer) net.Addr                                                                                         = (*broker.HTTPServer).Addr
 	_ func(*broker.HTTPServer, context.Context) error                                                                           = (*broker.HTTPServer).Close
 	_ func(*broker.HTTPServer, broker.Node)                                                                                     = (*broker.HTTPServer).Serve
+	_ func(*broker.HTTPServer, *broker.Server)                                                                                  = (*broker.HTTPServer).ServeGroups
 	_ func(*broker.HTTPServer, string)                                                                                          = (*broker.HTTPServer).Starting
+	_ func(*broker.HTTPServer, context.Context)                                                                                 = (*broker.HTTPServer).WatchCertificate
+	_ func(address string) bool                                                                                                 = broker.IsOpen
 	_                                                                                                                           = (*broker.Leadership)(nil)
 	_ *int32                                                                                                                    = &new(broker.Leadership).Node
 	_ *int32                                                                                                                    = &new(broker.Leadership).Epoch
@@ -64,16 +88,21 @@ var (
 	_                                                                                                                           = (*broker.ListenerConfig)(nil)
 	_ *string                                                                                                                   = &new(broker.ListenerConfig).Name
 	_ *string                                                                                                                   = &new(broker.ListenerConfig).Address
+	_ *configs.Listener                                                                                                         = &new(broker.ListenerConfig).Security
 	_ *net.Listener                                                                                                             = &new(broker.ListenerConfig).Listener
 	_                                                                                                                           = (*broker.LocalNode)(nil)
 	_ func(*broker.LocalNode, int32) bool                                                                                       = (*broker.LocalNode).Alive
 	_ func(*broker.LocalNode, context.Context) (int64, error)                                                                   = (*broker.LocalNode).AllocateProducerID
-	_ func(*broker.LocalNode, context.Context, int32, []broker.Position) (all []broker.Backlog)                                 = (*broker.LocalNode).Backlogs
+	_ func(*broker.LocalNode, func([]byte, func([]byte, error)))                                                                = (*broker.LocalNode).AnswerPeers
+	_ func(*broker.LocalNode, int32, []byte, func([]byte, error))                                                               = (*broker.LocalNode).Ask
+	_                                                                                                                           = (*broker.LocalNode).Backlogs
+	_ func(*broker.LocalNode, context.Context) error                                                                            = (*broker.LocalNode).CatchUp
 	_ func(*broker.LocalNode) <-chan struct{}                                                                                   = (*broker.LocalNode).Changed
 	_ func(*broker.LocalNode) int64                                                                                             = (*broker.LocalNode).CleanerMemory
 	_ func(*broker.LocalNode) error                                                                                             = (*broker.LocalNode).Close
 	_ func(*broker.LocalNode) string                                                                                            = (*broker.LocalNode).ClusterID
 	_ func(*broker.LocalNode) configs.BrokerConfig                                                                              = (*broker.LocalNode).Configs
+	_ func(*broker.LocalNode, []replication.GroupID, func(leads []bool))                                                        = (*broker.LocalNode).Confirm
 	_ func(*broker.LocalNode, [16]byte, int32) bool                                                                             = (*broker.LocalNode).Confirmed
 	_ func(*broker.LocalNode) int32                                                                                             = (*broker.LocalNode).Controller
 	_ func(*broker.LocalNode, [16]byte, int32)                                                                                  = (*broker.LocalNode).Doubt
@@ -81,19 +110,24 @@ var (
 	_ func(*broker.LocalNode, [16]byte, int32) int64                                                                            = (*broker.LocalNode).Fetched
 	_ func(*broker.LocalNode, context.Context, [16]byte, int32) error                                                           = (*broker.LocalNode).Force
 	_ func(*broker.LocalNode, context.Context, [16]byte, int32) error                                                           = (*broker.LocalNode).ForceEmpty
+	_ func(*broker.LocalNode) error                                                                                             = (*broker.LocalNode).Full
 	_ func(*broker.LocalNode) *cluster.Image                                                                                    = (*broker.LocalNode).Image
-	_ func(*broker.LocalNode, [16]byte, int32) broker.Leadership                                                                = (*broker.LocalNode).Leader
-	_ func(*broker.LocalNode) []broker.LogDir                                                                                   = (*broker.LocalNode).LogDirs
+	_                                                                                                                           = (*broker.LocalNode).Leader
+	_ func(*broker.LocalNode, replication.GroupID) bool                                                                         = (*broker.LocalNode).LeadsAlone
+	_                                                                                                                           = (*broker.LocalNode).LogDirs
 	_ func(*broker.LocalNode, [16]byte, int32) error                                                                            = (*broker.LocalNode).Lost
 	_ func(*broker.LocalNode) context.Context                                                                                   = (*broker.LocalNode).Membership
 	_ func(*broker.LocalNode) int32                                                                                             = (*broker.LocalNode).NodeID
 	_ func(*broker.LocalNode, context.Context, cluster.Command) (cluster.Result, error)                                         = (*broker.LocalNode).Propose
-	_ func(*broker.LocalNode, context.Context, [16]byte, int32) (broker.Quorum, error)                                          = (*broker.LocalNode).Quorum
+	_                                                                                                                           = (*broker.LocalNode).Quorum
 	_ func(*broker.LocalNode, [16]byte, int32, int32, int64) bool                                                               = (*broker.LocalNode).Reaches
 	_ func(*broker.LocalNode) error                                                                                             = (*broker.LocalNode).Ready
-	_ func(*broker.LocalNode, [16]byte, int32) (broker.Replica, error)                                                          = (*broker.LocalNode).Replica
+	_                                                                                                                           = (*broker.LocalNode).Replica
 	_ func(*broker.LocalNode, context.Context) error                                                                            = (*broker.LocalNode).Resign
 	_ func(*broker.LocalNode, context.Context, int32, []replication.GroupID) (left int64, sizes []int64, err error)             = (*broker.LocalNode).Room
+	_                                                                                                                           = (*broker.LocalNode).ScratchFile
+	_                                                                                                                           = (*broker.LocalNode).SetLeases
+	_                                                                                                                           = (*broker.LocalNode).SetRetainer
 	_ func(*broker.LocalNode) error                                                                                             = (*broker.LocalNode).Settled
 	_ func(*broker.LocalNode, context.Context) error                                                                            = (*broker.LocalNode).WaitAllReady
 	_ func(*broker.LocalNode, context.Context, [16]byte, int32) error                                                           = (*broker.LocalNode).WaitReady
@@ -102,7 +136,10 @@ var (
 	_ *int64                                                                                                                    = &new(broker.LogDir).TotalBytes
 	_ *int64                                                                                                                    = &new(broker.LogDir).UsableBytes
 	_ *error                                                                                                                    = &new(broker.LogDir).Err
-	_ func(dataDir string, recover bool) (m broker.StoppedMetadata, err error)                                                  = broker.LookAtMetadata
+	_ *bool                                                                                                                     = &new(broker.LogDir).Closed
+	_ *func(topic [16]byte, partition int32) bool                                                                               = &new(broker.LogDir).Holds
+	_ func(dataDir string, recover bool) (broker.StoppedMetadata, error)                                                        = broker.LookAtMetadata
+	_ func(ctx context.Context, cfg broker.HTTPConfig) (*broker.HTTPServer, error)                                              = broker.NewHTTPServer
 	_ func(node broker.Node, most int) prometheus.Collector                                                                     = broker.NewPartitionCollector
 	_                                                                                                                           = (*broker.Node)(nil)
 	_ func(broker.Node, int32) bool                                                                                             = broker.Node.Alive
@@ -137,7 +174,7 @@ var (
 	_ *string                                                                                                                   = &new(broker.NodeOptions).Version
 	_ *[]cluster.Listener                                                                                                       = &new(broker.NodeOptions).Listeners
 	_ *map[string]string                                                                                                        = &new(broker.NodeOptions).Static
-	_ *broker.PeerOptions                                                                                                       = &new(broker.NodeOptions).Peers
+	_                                                                                                                           = &new(broker.NodeOptions).Peers
 	_                                                                                                                           = &new(broker.NodeOptions).FS
 	_ *func(dir string) (total int64, free int64, err error)                                                                    = &new(broker.NodeOptions).Space
 	_ *func() time.Time                                                                                                         = &new(broker.NodeOptions).Now
@@ -151,58 +188,68 @@ var (
 	_ *string                                                                                                                   = &new(broker.PeerOptions).Advertise
 	_ *[]string                                                                                                                 = &new(broker.PeerOptions).Seeds
 	_ *func(ctx context.Context, address string) (net.Conn, error)                                                              = &new(broker.PeerOptions).Dial
+	_ *func(nc net.Conn, id int32, address string) error                                                                        = &new(broker.PeerOptions).Identify
 	_                                                                                                                           = (*broker.Position)(nil)
-	_ *replication.GroupID                                                                                                      = &new(broker.Position).GroupID
-	_ *int64                                                                                                                    = &new(broker.Position).Offset
-	_ func(*broker.Position) string                                                                                             = (*broker.Position).String
-	_                                                                                                                           = (*broker.Quorum)(nil)
-	_ *int32                                                                                                                    = &new(broker.Quorum).Leader
-	_ *int32                                                                                                                    = &new(broker.Quorum).Epoch
-	_ *int64                                                                                                                    = &new(broker.Quorum).HighWatermark
-	_ *broker.ReplicaLog                                                                                                        = &new(broker.Quorum).Told
-	_ *[]broker.QuorumMember                                                                                                    = &new(broker.Quorum).Voters
-	_ *[]broker.QuorumMember                                                                                                    = &new(broker.Quorum).Observers
-	_                                                                                                                           = (*broker.QuorumMember)(nil)
-	_ *int32                                                                                                                    = &new(broker.QuorumMember).Node
-	_ *uint64                                                                                                                   = &new(broker.QuorumMember).Incarnation
-	_ *int64                                                                                                                    = &new(broker.QuorumMember).EndOffset
-	_ *time.Time                                                                                                                = &new(broker.QuorumMember).Contact
-	_ *time.Time                                                                                                                = &new(broker.QuorumMember).CaughtUp
-	_                                                                                                                           = (*broker.Replica)(nil)
-	_ func(broker.Replica, int64, func(lowWatermark int64, err error))                                                          = broker.Replica.DeleteRecords
-	_ func(broker.Replica, int32) (offset int64, epoch int32, err error)                                                        = broker.Replica.EarliestOffset
-	_ func(broker.Replica) int64                                                                                                = broker.Replica.EndOffset
-	_ func(broker.Replica, int32, int32) (epoch int32, endOffset int64, err error)                                              = broker.Replica.EpochEndOffset
-	_ func(broker.Replica) int64                                                                                                = broker.Replica.HighWatermark
-	_ func(broker.Replica) int64                                                                                                = broker.Replica.Jumps
-	_ func(broker.Replica, int32, int8) (offset int64, epoch int32, err error)                                                  = broker.Replica.LatestOffset
-	_ func(broker.Replica) int32                                                                                                = broker.Replica.LeaderEpoch
-	_ func(broker.Replica) int64                                                                                                = broker.Replica.LogStartOffset
-	_ func(broker.Replica, context.Context, int32) (partition.TimestampOffset, error)                                           = broker.Replica.MaxTimestamp
-	_ func(broker.Replica) error                                                                                                = broker.Replica.Offline
-	_ func(broker.Replica, context.Context, int32, int64) (partition.TimestampOffset, error)                                    = broker.Replica.OffsetForTimestamp
-	_ func(broker.Replica, []byte, int16, int, partition.ProduceSink)                                                           = broker.Replica.Produce
-	_ func(broker.Replica, int32, []byte, int16, int, partition.ProduceSink)                                                    = broker.Replica.ProduceIn
-	_ func(broker.Replica) []partition.ProducerState                                                                            = broker.Replica.Producers
-	_ func(broker.Replica, partition.FetchRequest) partition.FetchResult                                                        = broker.Replica.Read
-	_ func(broker.Replica) error                                                                                                = broker.Replica.Refusal
-	_ func(broker.Replica) bool                                                                                                 = broker.Replica.Serving
-	_ func(broker.Replica) int64                                                                                                = broker.Replica.SizeBytes
-	_ func(broker.Replica, partition.Waiter)                                                                                    = broker.Replica.Unwatch
-	_ func(broker.Replica, partition.Waiter, int64)                                                                             = broker.Replica.Watch
-	_                                                                                                                           = (*broker.ReplicaLog)(nil)
-	_ *uint64                                                                                                                   = &new(broker.ReplicaLog).Incarnation
-	_ *uint64                                                                                                                   = &new(broker.ReplicaLog).LastTerm
-	_ *uint64                                                                                                                   = &new(broker.ReplicaLog).Index
-	_                                                                                                                           = (*broker.Server)(nil)
-	_ func(*broker.Server, string) net.Addr                                                                                     = (*broker.Server).Addr
-	_ func(*broker.Server, context.Context) error                                                                               = (*broker.Server).Close
-	_ func(*broker.Server) int                                                                                                  = (*broker.Server).Connections
-	_ func(*broker.Server, broker.Node)                                                                                         = (*broker.Server).Serve
-	_                                                                                                                           = (*broker.StoppedMetadata)(nil)
-	_ *int32                                                                                                                    = &new(broker.StoppedMetadata).NodeID
-	_ *uint64                                                                                                                   = &new(broker.StoppedMetadata).Term
-	_ *uint64                                                                                                                   = &new(broker.StoppedMetadata).Index
+	_ map[broker.Position]bool
+	_ *replication.GroupID          = &new(broker.Position).GroupID
+	_ *int64                        = &new(broker.Position).Offset
+	_ func(*broker.Position) string = (*broker.Position).String
+	_                               = (*broker.Quorum)(nil)
+	_ *int32                        = &new(broker.Quorum).Leader
+	_ *int32                        = &new(broker.Quorum).Epoch
+	_ *int64                        = &new(broker.Quorum).HighWatermark
+	_                               = &new(broker.Quorum).Told
+	_                               = &new(broker.Quorum).Voters
+	_                               = &new(broker.Quorum).Observers
+	_                               = (*broker.QuorumMember)(nil)
+	_ map[broker.QuorumMember]bool
+	_ *int32                                                                                 = &new(broker.QuorumMember).Node
+	_ *uint64                                                                                = &new(broker.QuorumMember).Incarnation
+	_ *int64                                                                                 = &new(broker.QuorumMember).EndOffset
+	_ *time.Time                                                                             = &new(broker.QuorumMember).Contact
+	_ *time.Time                                                                             = &new(broker.QuorumMember).CaughtUp
+	_                                                                                        = (*broker.Replica)(nil)
+	_ func(broker.Replica, int64, func(lowWatermark int64, err error))                       = broker.Replica.DeleteRecords
+	_ func(broker.Replica, int32) (offset int64, epoch int32, err error)                     = broker.Replica.EarliestOffset
+	_ func(broker.Replica) int64                                                             = broker.Replica.EndOffset
+	_ func(broker.Replica, int32, int32) (epoch int32, endOffset int64, err error)           = broker.Replica.EpochEndOffset
+	_ func(broker.Replica) int64                                                             = broker.Replica.HighWatermark
+	_ func(broker.Replica) int64                                                             = broker.Replica.Jumps
+	_ func(broker.Replica, int32, int8) (offset int64, epoch int32, err error)               = broker.Replica.LatestOffset
+	_ func(broker.Replica) int32                                                             = broker.Replica.LeaderEpoch
+	_ func(broker.Replica) int64                                                             = broker.Replica.LogStartOffset
+	_ func(broker.Replica, context.Context, int32) (partition.TimestampOffset, error)        = broker.Replica.MaxTimestamp
+	_ func(broker.Replica) error                                                             = broker.Replica.Offline
+	_ func(broker.Replica, context.Context, int32, int64) (partition.TimestampOffset, error) = broker.Replica.OffsetForTimestamp
+	_ func(broker.Replica, []byte, int16, int, partition.ProduceSink)                        = broker.Replica.Produce
+	_ func(broker.Replica, int32, []byte, int16, int, partition.ProduceSink)                 = broker.Replica.ProduceIn
+	_ func(broker.Replica) []partition.ProducerState                                         = broker.Replica.Producers
+	_ func(broker.Replica, partition.FetchRequest) partition.FetchResult                     = broker.Replica.Read
+	_ func(broker.Replica) error                                                             = broker.Replica.Refusal
+	_ func(broker.Replica) bool                                                              = broker.Replica.Serving
+	_ func(broker.Replica) int64                                                             = broker.Replica.SizeBytes
+	_ func(broker.Replica, partition.Waiter)                                                 = broker.Replica.Unwatch
+	_ func(broker.Replica, partition.Waiter, int64)                                          = broker.Replica.Watch
+	_                                                                                        = (*broker.ReplicaLog)(nil)
+	_ map[broker.ReplicaLog]bool
+	_ *uint64                                     = &new(broker.ReplicaLog).Incarnation
+	_ *uint64                                     = &new(broker.ReplicaLog).LastTerm
+	_ *uint64                                     = &new(broker.ReplicaLog).Index
+	_                                             = (*broker.Server)(nil)
+	_ func(*broker.Server, string) net.Addr       = (*broker.Server).Addr
+	_ func(*broker.Server, context.Context) error = (*broker.Server).Close
+	_ func(*broker.Server) int64                  = (*broker.Server).ConnectionMemory
+	_ func(*broker.Server) int                    = (*broker.Server).Connections
+	_ func(*broker.Server) int64                  = (*broker.Server).QueueMemory
+	_ func(*broker.Server) <-chan struct{}        = (*broker.Server).QueueMemoryChanged
+	_ func(*broker.Server, broker.Node)           = (*broker.Server).Serve
+	_ func(*broker.Server, context.Context) error = (*broker.Server).WaitTokenKeys
+	_ func(*broker.Server, context.Context)       = (*broker.Server).WatchCertificates
+	_                                             = (*broker.StoppedMetadata)(nil)
+	_ map[broker.StoppedMetadata]bool
+	_ *int32  = &new(broker.StoppedMetadata).NodeID
+	_ *uint64 = &new(broker.StoppedMetadata).Term
+	_ *uint64 = &new(broker.StoppedMetadata).Index
 )
 
 type brokerNode struct{}
@@ -278,3 +325,65 @@ func (brokerNode) Room(ctx context.Context, node int32, of []replication.GroupID
 func (brokerNode) WaitReady(ctx context.Context, topic [16]byte, from int32) error {
 	panic("never called")
 }
+
+type brokerReplica struct{}
+
+var _ broker.Replica = brokerReplica{}
+
+func (brokerReplica) DeleteRecords(offset int64, done func(lowWatermark int64, err error)) {
+	panic("never called")
+}
+
+func (brokerReplica) EarliestOffset(currentLeaderEpoch int32) (offset int64, epoch int32, err error) {
+	panic("never called")
+}
+
+func (brokerReplica) EndOffset() int64 { panic("never called") }
+
+func (brokerReplica) EpochEndOffset(currentLeaderEpoch int32, leaderEpoch int32) (epoch int32, endOffset int64, err error) {
+	panic("never called")
+}
+
+func (brokerReplica) HighWatermark() int64 { panic("never called") }
+
+func (brokerReplica) Jumps() int64 { panic("never called") }
+
+func (brokerReplica) LatestOffset(currentLeaderEpoch int32, isolation int8) (offset int64, epoch int32, err error) {
+	panic("never called")
+}
+
+func (brokerReplica) LeaderEpoch() int32 { panic("never called") }
+
+func (brokerReplica) LogStartOffset() int64 { panic("never called") }
+
+func (brokerReplica) MaxTimestamp(ctx context.Context, currentLeaderEpoch int32) (partition.TimestampOffset, error) {
+	panic("never called")
+}
+
+func (brokerReplica) Offline() error { panic("never called") }
+
+func (brokerReplica) OffsetForTimestamp(ctx context.Context, currentLeaderEpoch int32, timestamp int64) (partition.TimestampOffset, error) {
+	panic("never called")
+}
+
+func (brokerReplica) Produce(batch []byte, acks int16, tag int, sink partition.ProduceSink) {
+	panic("never called")
+}
+
+func (brokerReplica) ProduceIn(epoch int32, batch []byte, acks int16, tag int, sink partition.ProduceSink) {
+	panic("never called")
+}
+
+func (brokerReplica) Producers() []partition.ProducerState { panic("never called") }
+
+func (brokerReplica) Read(req partition.FetchRequest) partition.FetchResult { panic("never called") }
+
+func (brokerReplica) Refusal() error { panic("never called") }
+
+func (brokerReplica) Serving() bool { panic("never called") }
+
+func (brokerReplica) SizeBytes() int64 { panic("never called") }
+
+func (brokerReplica) Unwatch(w partition.Waiter) { panic("never called") }
+
+func (brokerReplica) Watch(w partition.Waiter, sinceHighWatermark int64) { panic("never called") }

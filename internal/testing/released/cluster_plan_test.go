@@ -23,16 +23,17 @@ var (
 	_ *int64                                                                = &new(plan.Move).Bytes
 	_ func(*plan.Move) []int32                                              = (*plan.Move).Added
 	_                                                                       = (*plan.Node)(nil)
-	_ *int32                                                                = &new(plan.Node).ID
-	_ *string                                                               = &new(plan.Node).Rack
-	_ *bool                                                                 = &new(plan.Node).Draining
-	_ *bool                                                                 = &new(plan.Node).Dead
-	_                                                                       = (*plan.Partition)(nil)
-	_ *string                                                               = &new(plan.Partition).Topic
-	_ *int32                                                                = &new(plan.Partition).Partition
-	_ *[]int32                                                              = &new(plan.Partition).Replicas
-	_ *bool                                                                 = &new(plan.Partition).Leaderless
-	_ *bool                                                                 = &new(plan.Partition).Internal
-	_ *int64                                                                = &new(plan.Partition).Bytes
-	_ func(l plan.Layout) ([]plan.Move, error)                              = plan.Rebalance
+	_ map[plan.Node]bool
+	_ *int32                                   = &new(plan.Node).ID
+	_ *string                                  = &new(plan.Node).Rack
+	_ *bool                                    = &new(plan.Node).Draining
+	_ *bool                                    = &new(plan.Node).Dead
+	_                                          = (*plan.Partition)(nil)
+	_ *string                                  = &new(plan.Partition).Topic
+	_ *int32                                   = &new(plan.Partition).Partition
+	_ *[]int32                                 = &new(plan.Partition).Replicas
+	_ *bool                                    = &new(plan.Partition).Leaderless
+	_ *bool                                    = &new(plan.Partition).Internal
+	_ *int64                                   = &new(plan.Partition).Bytes
+	_ func(l plan.Layout) ([]plan.Move, error) = plan.Rebalance
 )

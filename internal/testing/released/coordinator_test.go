@@ -6,107 +6,140 @@ package released
 
 import (
 	coordinator "github.com/fanfold/fanfold/coordinator"
+	group "github.com/fanfold/fanfold/coordinator/group"
+	stored "github.com/fanfold/fanfold/coordinator/stored"
+	record "github.com/fanfold/fanfold/protocol/record"
+	kerr "github.com/twmb/franz-go/pkg/kerr"
 	kmsg "github.com/twmb/franz-go/pkg/kmsg"
 	time "time"
 )
 
 const (
-	_ coordinator.Migration = coordinator.MigrationBidirectional
-	_ coordinator.Migration = coordinator.MigrationDisabled
-	_ coordinator.Migration = coordinator.MigrationDowngrade
-	_ coordinator.Migration = coordinator.MigrationUpgrade
+	_ group.Migration = coordinator.MigrationBidirectional
+	_ group.Migration = coordinator.MigrationDisabled
+	_ group.Migration = coordinator.MigrationDowngrade
+	_ group.Migration = coordinator.MigrationUpgrade
 )
 
 var (
-	_                                                                                             = (*coordinator.Answer)(nil)
-	_ *any                                                                                        = &new(coordinator.Answer).Token
-	_ *kmsg.Response                                                                              = &new(coordinator.Answer).Response
-	_                                                                                             = (*coordinator.Client)(nil)
-	_ *string                                                                                     = &new(coordinator.Client).ID
-	_ *string                                                                                     = &new(coordinator.Client).Host
-	_                                                                                             = (*coordinator.Config)(nil)
-	_ *time.Duration                                                                              = &new(coordinator.Config).MinSessionTimeout
-	_ *time.Duration                                                                              = &new(coordinator.Config).MaxSessionTimeout
-	_ *time.Duration                                                                              = &new(coordinator.Config).MaxRebalanceTimeout
-	_ *time.Duration                                                                              = &new(coordinator.Config).InitialRebalanceDelay
-	_ *int                                                                                        = &new(coordinator.Config).MaxSize
-	_ *int                                                                                        = &new(coordinator.Config).OffsetMetadataMaxBytes
-	_ *time.Duration                                                                              = &new(coordinator.Config).OffsetsRetention
-	_ *time.Duration                                                                              = &new(coordinator.Config).OffsetsCheckInterval
-	_ *time.Duration                                                                              = &new(coordinator.Config).ConsumerSessionTimeout
-	_ *time.Duration                                                                              = &new(coordinator.Config).ConsumerHeartbeatInterval
-	_ *int                                                                                        = &new(coordinator.Config).ConsumerMaxSize
-	_ *[]string                                                                                   = &new(coordinator.Config).ConsumerAssignors
-	_ *coordinator.Migration                                                                      = &new(coordinator.Config).ConsumerMigration
-	_ *time.Duration                                                                              = &new(coordinator.Config).RegexRefresh
-	_ *time.Duration                                                                              = &new(coordinator.Config).ConsumerAssignmentInterval
-	_ *int                                                                                        = &new(coordinator.Config).MaxGroups
-	_ *int                                                                                        = &new(coordinator.Config).MaxMetadataBytes
-	_ *int                                                                                        = &new(coordinator.Config).MaxGroupBytes
-	_ *int                                                                                        = &new(coordinator.Config).MaxOffsetsOfGroup
-	_ *func(held int, more int, isNew bool) bool                                                  = &new(coordinator.Config).Room
-	_ *func(id string) coordinator.GroupConfig                                                    = &new(coordinator.Config).Group
-	_ *func() string                                                                              = &new(coordinator.Config).NewID
-	_                                                                                             = (*coordinator.Effects)(nil)
-	_ *[]coordinator.Record                                                                       = &new(coordinator.Effects).Records
-	_ *[]coordinator.Answer                                                                       = &new(coordinator.Effects).Answers
-	_ *[]coordinator.Note                                                                         = &new(coordinator.Effects).Notes
-	_                                                                                             = (*coordinator.Event)(nil)
-	_                                                                                             = (*coordinator.GroupConfig)(nil)
-	_ *time.Duration                                                                              = &new(coordinator.GroupConfig).ConsumerSessionTimeout
-	_ *time.Duration                                                                              = &new(coordinator.GroupConfig).ConsumerHeartbeatInterval
-	_ **time.Duration                                                                             = &new(coordinator.GroupConfig).ConsumerAssignmentInterval
-	_                                                                                             = (*coordinator.GroupInfo)(nil)
-	_ *string                                                                                     = &new(coordinator.GroupInfo).ID
-	_ *string                                                                                     = &new(coordinator.GroupInfo).Kind
-	_ *string                                                                                     = &new(coordinator.GroupInfo).State
-	_ *int                                                                                        = &new(coordinator.GroupInfo).Members
-	_                                                                                             = (*coordinator.Machine)(nil)
-	_ func(*coordinator.Machine, time.Time) coordinator.Effects                                   = (*coordinator.Machine).Activate
-	_ func(*coordinator.Machine) bool                                                             = (*coordinator.Machine).Active
-	_ func(*coordinator.Machine) (at time.Time, ok bool)                                          = (*coordinator.Machine).Deadline
-	_ func(*coordinator.Machine, time.Duration)                                                   = (*coordinator.Machine).Delay
-	_ func(*coordinator.Machine, func(coordinator.GroupInfo) bool)                                = (*coordinator.Machine).Groups
-	_ func(*coordinator.Machine) int                                                              = (*coordinator.Machine).MemberBytes
-	_ func(*coordinator.Machine, func(coordinator.OffsetInfo) bool)                               = (*coordinator.Machine).Offsets
-	_ func(*coordinator.Machine, *coordinator.Request) coordinator.Effects                        = (*coordinator.Machine).Read
-	_ func(*coordinator.Machine) uint64                                                           = (*coordinator.Machine).Rebalances
-	_ func(*coordinator.Machine, []byte, []byte, time.Time) error                                 = (*coordinator.Machine).Replay
-	_ func(*coordinator.Machine, coordinator.Topics)                                              = (*coordinator.Machine).ShowTopics
-	_ func(*coordinator.Machine, time.Time, coordinator.Event) coordinator.Effects                = (*coordinator.Machine).Step
-	_                                                                                             = (*coordinator.Migration)(nil)
-	_                                                                                             = (*uint8)((*coordinator.Migration)(nil))
-	_ func(cfg coordinator.Config, topics coordinator.Topics) *coordinator.Machine                = coordinator.New
-	_                                                                                             = (*coordinator.Note)(nil)
-	_ *string                                                                                     = &new(coordinator.Note).Group
-	_ *string                                                                                     = &new(coordinator.Note).Text
-	_                                                                                             = (*coordinator.OffsetInfo)(nil)
-	_ *string                                                                                     = &new(coordinator.OffsetInfo).Group
-	_ *string                                                                                     = &new(coordinator.OffsetInfo).Topic
-	_ *int32                                                                                      = &new(coordinator.OffsetInfo).Partition
-	_ *int64                                                                                      = &new(coordinator.OffsetInfo).Offset
-	_ *time.Time                                                                                  = &new(coordinator.OffsetInfo).Committed
-	_                                                                                             = (*coordinator.Record)(nil)
-	_ *[]byte                                                                                     = &new(coordinator.Record).Key
-	_ *[]byte                                                                                     = &new(coordinator.Record).Value
-	_ func(body *kmsg.OffsetFetchRequest, group int16, partition int16) *kmsg.OffsetFetchResponse = coordinator.RefuseOffsetFetch
-	_                                                                                             = (*coordinator.Request)(nil)
-	_ *kmsg.Request                                                                               = &new(coordinator.Request).Body
-	_ *coordinator.Client                                                                         = &new(coordinator.Request).Client
-	_ *any                                                                                        = &new(coordinator.Request).Token
-	_                                                                                             = (*coordinator.Tick)(nil)
-	_                                                                                             = (*coordinator.Topic)(nil)
-	_ *[16]byte                                                                                   = &new(coordinator.Topic).ID
-	_ *string                                                                                     = &new(coordinator.Topic).Name
-	_ *bool                                                                                       = &new(coordinator.Topic).Internal
-	_ *[][]string                                                                                 = &new(coordinator.Topic).Racks
-	_ func(*coordinator.Topic) int32                                                              = (*coordinator.Topic).Partitions
-	_                                                                                             = (*coordinator.Topics)(nil)
-	_ func(coordinator.Topics, func(name string) bool)                                            = coordinator.Topics.Names
-	_ func(coordinator.Topics, string) (coordinator.Topic, bool)                                  = coordinator.Topics.Topic
-	_ func(coordinator.Topics, [16]byte) (coordinator.Topic, bool)                                = coordinator.Topics.TopicByID
-	_                                                                                             = (*coordinator.TopicsChanged)(nil)
-	_ *coordinator.Topics                                                                         = &new(coordinator.TopicsChanged).Topics
+	_ = (*coordinator.Answer)(nil)
+	_ map[coordinator.Answer]bool
+	_ *any           = &new(coordinator.Answer).Token
+	_ *kmsg.Response = &new(coordinator.Answer).Response
+	_ **kerr.Error   = &new(coordinator.Answer).Refused
+	_                = (*coordinator.Client)(nil)
+	_ map[coordinator.Client]bool
+	_ *string                                    = &new(coordinator.Client).ID
+	_ *string                                    = &new(coordinator.Client).Host
+	_                                            = (*coordinator.Config)(nil)
+	_ *time.Duration                             = &new(coordinator.Config).MinSessionTimeout
+	_ *time.Duration                             = &new(coordinator.Config).MaxSessionTimeout
+	_ *time.Duration                             = &new(coordinator.Config).MaxRebalanceTimeout
+	_ *time.Duration                             = &new(coordinator.Config).InitialRebalanceDelay
+	_ *int                                       = &new(coordinator.Config).MaxSize
+	_ *int                                       = &new(coordinator.Config).OffsetMetadataMaxBytes
+	_ *time.Duration                             = &new(coordinator.Config).OffsetsRetention
+	_ *time.Duration                             = &new(coordinator.Config).OffsetsCheckInterval
+	_ *time.Duration                             = &new(coordinator.Config).ConsumerSessionTimeout
+	_ *time.Duration                             = &new(coordinator.Config).ConsumerHeartbeatInterval
+	_ *int                                       = &new(coordinator.Config).ConsumerMaxSize
+	_ *[]string                                  = &new(coordinator.Config).ConsumerAssignors
+	_ *group.Migration                           = &new(coordinator.Config).ConsumerMigration
+	_ *time.Duration                             = &new(coordinator.Config).RegexRefresh
+	_ *time.Duration                             = &new(coordinator.Config).ConsumerAssignmentInterval
+	_ *int                                       = &new(coordinator.Config).ShareMaxSize
+	_ *int                                       = &new(coordinator.Config).MaxGroups
+	_ *int                                       = &new(coordinator.Config).MaxMetadataBytes
+	_ *int                                       = &new(coordinator.Config).MaxGroupBytes
+	_ *int                                       = &new(coordinator.Config).MaxOffsetsOfGroup
+	_ *func(held int, more int, isNew bool) bool = &new(coordinator.Config).Room
+	_ *func(id string) group.GroupConfig         = &new(coordinator.Config).Group
+	_ *group.Logs                                = &new(coordinator.Config).Logs
+	_ *func() string                             = &new(coordinator.Config).NewID
+	_                                            = (*coordinator.Effects)(nil)
+	_ *[]group.Record                            = &new(coordinator.Effects).Records
+	_ *[]group.Answer                            = &new(coordinator.Effects).Answers
+	_ *[]group.Note                              = &new(coordinator.Effects).Notes
+	_ *[]group.ShareBegin                        = &new(coordinator.Effects).Begin
+	_                                            = (*coordinator.Event)(nil)
+	_                                            = (*coordinator.GroupConfig)(nil)
+	_ map[coordinator.GroupConfig]bool
+	_ *time.Duration  = &new(coordinator.GroupConfig).ConsumerSessionTimeout
+	_ *time.Duration  = &new(coordinator.GroupConfig).ConsumerHeartbeatInterval
+	_ **time.Duration = &new(coordinator.GroupConfig).ConsumerAssignmentInterval
+	_ *time.Duration  = &new(coordinator.GroupConfig).ShareSessionTimeout
+	_ *time.Duration  = &new(coordinator.GroupConfig).ShareHeartbeatInterval
+	_ *time.Duration  = &new(coordinator.GroupConfig).ShareAssignmentInterval
+	_ *bool           = &new(coordinator.GroupConfig).SharePaced
+	_                 = (*coordinator.GroupInfo)(nil)
+	_ map[coordinator.GroupInfo]bool
+	_ *string                                                                                                 = &new(coordinator.GroupInfo).ID
+	_ *string                                                                                                 = &new(coordinator.GroupInfo).Kind
+	_ *string                                                                                                 = &new(coordinator.GroupInfo).State
+	_ *int                                                                                                    = &new(coordinator.GroupInfo).Members
+	_                                                                                                         = (*coordinator.Machine)(nil)
+	_ func(*coordinator.Machine, time.Time) group.Effects                                                     = (*coordinator.Machine).Activate
+	_ func(*coordinator.Machine) bool                                                                         = (*coordinator.Machine).Active
+	_ func(*coordinator.Machine) group.Verification                                                           = (*coordinator.Machine).BeginVerification
+	_ func(*coordinator.Machine, string) *kerr.Error                                                          = (*coordinator.Machine).ChangeableShare
+	_ func(*coordinator.Machine, func(group.LogEpoch) (offset int64, known bool)) (moved []group.MovedOffset) = (*coordinator.Machine).CheckOffsets
+	_ func(*coordinator.Machine) (at time.Time, ok bool)                                                      = (*coordinator.Machine).Deadline
+	_ func(*coordinator.Machine, time.Duration)                                                               = (*coordinator.Machine).Delay
+	_ func(*coordinator.Machine, func(group.GroupInfo) bool)                                                  = (*coordinator.Machine).Groups
+	_ func(*coordinator.Machine) int                                                                          = (*coordinator.Machine).MemberBytes
+	_ func(*coordinator.Machine, func(group.OffsetInfo) bool)                                                 = (*coordinator.Machine).Offsets
+	_ func(*coordinator.Machine, *group.Request) group.Effects                                                = (*coordinator.Machine).Read
+	_ func(*coordinator.Machine) uint64                                                                       = (*coordinator.Machine).Rebalances
+	_ func(*coordinator.Machine, []byte, []byte, time.Time) error                                             = (*coordinator.Machine).Replay
+	_ func(*coordinator.Machine, record.Marker)                                                               = (*coordinator.Machine).ReplayMarker
+	_ func(*coordinator.Machine, []byte, []byte, group.Producer) error                                        = (*coordinator.Machine).ReplayPending
+	_ func(*coordinator.Machine, func(group string, topic string) bool)                                       = (*coordinator.Machine).ShareReaders
+	_ func(*coordinator.Machine, string) ([]stored.ShareTopicPartitions, *kerr.Error)                         = (*coordinator.Machine).ShareTopics
+	_ func(*coordinator.Machine, group.Topics)                                                                = (*coordinator.Machine).ShowTopics
+	_ func(*coordinator.Machine, time.Time, group.Event) group.Effects                                        = (*coordinator.Machine).Step
+	_ func(*coordinator.Machine, func(group.Usage) bool)                                                      = (*coordinator.Machine).Usages
+	_                                                                                                         = (*coordinator.Migration)(nil)
+	_                                                                                                         = (*uint8)((*coordinator.Migration)(nil))
+	_ func(cfg coordinator.Config, topics coordinator.Topics) *coordinator.Machine                            = coordinator.New
+	_                                                                                                         = (*coordinator.Note)(nil)
+	_ map[coordinator.Note]bool
+	_ *string = &new(coordinator.Note).Group
+	_ *string = &new(coordinator.Note).Text
+	_         = (*coordinator.OffsetInfo)(nil)
+	_ map[coordinator.OffsetInfo]bool
+	_ *string                                                                                  = &new(coordinator.OffsetInfo).Group
+	_ *string                                                                                  = &new(coordinator.OffsetInfo).Topic
+	_ *int32                                                                                   = &new(coordinator.OffsetInfo).Partition
+	_ *int64                                                                                   = &new(coordinator.OffsetInfo).Offset
+	_ *time.Time                                                                               = &new(coordinator.OffsetInfo).Committed
+	_ *bool                                                                                    = &new(coordinator.OffsetInfo).Unchecked
+	_                                                                                          = (*coordinator.Record)(nil)
+	_ *[]byte                                                                                  = &new(coordinator.Record).Key
+	_ *[]byte                                                                                  = &new(coordinator.Record).Value
+	_ **group.Producer                                                                         = &new(coordinator.Record).Producer
+	_ **group.Marker                                                                           = &new(coordinator.Record).Marker
+	_ func(body *kmsg.OffsetFetchRequest, of int16, partition int16) *kmsg.OffsetFetchResponse = coordinator.RefuseOffsetFetch
+	_                                                                                          = (*coordinator.Request)(nil)
+	_ map[coordinator.Request]bool
+	_ *kmsg.Request        = &new(coordinator.Request).Body
+	_ *group.Client        = &new(coordinator.Request).Client
+	_ *any                 = &new(coordinator.Request).Token
+	_ **group.Verification = &new(coordinator.Request).Verified
+	_                      = (*coordinator.Tick)(nil)
+	_ map[coordinator.Tick]bool
+	_                                                        = (*coordinator.Topic)(nil)
+	_ *[16]byte                                              = &new(coordinator.Topic).ID
+	_ *string                                                = &new(coordinator.Topic).Name
+	_ *bool                                                  = &new(coordinator.Topic).Internal
+	_ *[][]string                                            = &new(coordinator.Topic).Racks
+	_ func(*coordinator.Topic) int32                         = (*coordinator.Topic).Partitions
+	_                                                        = (*coordinator.Topics)(nil)
+	_ func(coordinator.Topics, func(name string) bool)       = coordinator.Topics.Names
+	_ func(coordinator.Topics, string) (group.Topic, bool)   = coordinator.Topics.Topic
+	_ func(coordinator.Topics, [16]byte) (group.Topic, bool) = coordinator.Topics.TopicByID
+	_                                                        = (*coordinator.TopicsChanged)(nil)
+	_ map[coordinator.TopicsChanged]bool
+	_ *group.Topics = &new(coordinator.TopicsChanged).Topics
 )
 
 type coordinatorTopics struct{}
@@ -115,6 +148,6 @@ var _ coordinator.Topics = coordinatorTopics{}
 
 func (coordinatorTopics) Names(yield func(name string) bool) { panic("never called") }
 
-func (coordinatorTopics) Topic(name string) (coordinator.Topic, bool) { panic("never called") }
+func (coordinatorTopics) Topic(name string) (group.Topic, bool) { panic("never called") }
 
-func (coordinatorTopics) TopicByID(id [16]byte) (coordinator.Topic, bool) { panic("never called") }
+func (coordinatorTopics) TopicByID(id [16]byte) (group.Topic, bool) { panic("never called") }

@@ -8,6 +8,7 @@ import (
 	context "context"
 	log "github.com/fanfold/fanfold/log"
 	partition "github.com/fanfold/fanfold/partition"
+	protocol "github.com/fanfold/fanfold/protocol"
 	record "github.com/fanfold/fanfold/protocol/record"
 	time "time"
 )
@@ -24,45 +25,52 @@ const (
 )
 
 var (
-	_                                                                                                        = (*partition.Cleanable)(nil)
-	_ *int64                                                                                                 = &new(partition.Cleanable).UpTo
-	_ *int64                                                                                                 = &new(partition.Cleanable).CleanBytes
-	_ *int64                                                                                                 = &new(partition.Cleanable).DirtyBytes
-	_ *bool                                                                                                  = &new(partition.Cleanable).Due
-	_ *bool                                                                                                  = &new(partition.Cleanable).Wanted
-	_ func(*partition.Cleanable) float64                                                                     = (*partition.Cleanable).Ratio
-	_                                                                                                        = (*partition.Config)(nil)
-	_ *int                                                                                                   = &new(partition.Config).MaxMessageBytes
-	_ *bool                                                                                                  = &new(partition.Config).LogAppendTime
-	_ *int64                                                                                                 = &new(partition.Config).TimestampBeforeMaxMillis
-	_ *int64                                                                                                 = &new(partition.Config).TimestampAfterMaxMillis
-	_ *bool                                                                                                  = &new(partition.Config).Recompress
-	_ *record.Codec                                                                                          = &new(partition.Config).Codec
-	_ *int                                                                                                   = &new(partition.Config).CodecLevel
-	_ *int                                                                                                   = &new(partition.Config).MinInsyncReplicas
-	_ *int64                                                                                                 = &new(partition.Config).RetentionMillis
-	_ *int64                                                                                                 = &new(partition.Config).RetentionBytes
-	_ *bool                                                                                                  = &new(partition.Config).Compact
-	_ *bool                                                                                                  = &new(partition.Config).KeepRecords
-	_ *float64                                                                                               = &new(partition.Config).MinCleanableDirtyRatio
-	_ *int64                                                                                                 = &new(partition.Config).MinCompactionLagMillis
-	_ *int64                                                                                                 = &new(partition.Config).MaxCompactionLagMillis
-	_ *int64                                                                                                 = &new(partition.Config).DeleteRetentionMillis
-	_ *time.Duration                                                                                         = &new(partition.Config).ProducerExpiration
-	_ *int                                                                                                   = &new(partition.Config).MaxProducers
-	_ *int                                                                                                   = &new(partition.Config).MaxDecompressedBytes
-	_                                                                                                        = (*partition.FetchRequest)(nil)
+	_ = (*partition.Cleanable)(nil)
+	_ map[partition.Cleanable]bool
+	_ *int64                             = &new(partition.Cleanable).UpTo
+	_ *int64                             = &new(partition.Cleanable).CleanBytes
+	_ *int64                             = &new(partition.Cleanable).DirtyBytes
+	_ *bool                              = &new(partition.Cleanable).Due
+	_ *bool                              = &new(partition.Cleanable).Wanted
+	_ func(*partition.Cleanable) float64 = (*partition.Cleanable).Ratio
+	_                                    = (*partition.Config)(nil)
+	_ map[partition.Config]bool
+	_ *int           = &new(partition.Config).MaxMessageBytes
+	_ *bool          = &new(partition.Config).LogAppendTime
+	_ *int64         = &new(partition.Config).TimestampBeforeMaxMillis
+	_ *int64         = &new(partition.Config).TimestampAfterMaxMillis
+	_ *bool          = &new(partition.Config).Recompress
+	_ *record.Codec  = &new(partition.Config).Codec
+	_ *int           = &new(partition.Config).CodecLevel
+	_ *int           = &new(partition.Config).MinInsyncReplicas
+	_ *int64         = &new(partition.Config).RetentionMillis
+	_ *int64         = &new(partition.Config).RetentionBytes
+	_ *bool          = &new(partition.Config).Compact
+	_ *bool          = &new(partition.Config).KeepRecords
+	_ *float64       = &new(partition.Config).MinCleanableDirtyRatio
+	_ *int64         = &new(partition.Config).MinCompactionLagMillis
+	_ *int64         = &new(partition.Config).MaxCompactionLagMillis
+	_ *int64         = &new(partition.Config).DeleteRetentionMillis
+	_ *time.Duration = &new(partition.Config).ProducerExpiration
+	_ *int           = &new(partition.Config).MaxProducers
+	_ *int           = &new(partition.Config).MaxAborted
+	_ *int           = &new(partition.Config).MaxDecompressedBytes
+	_                = (*partition.FetchRequest)(nil)
+	_ map[partition.FetchRequest]bool
 	_ *int64                                                                                                 = &new(partition.FetchRequest).Offset
 	_ *int                                                                                                   = &new(partition.FetchRequest).MaxBytes
 	_ *bool                                                                                                  = &new(partition.FetchRequest).AtLeastOne
 	_ *int32                                                                                                 = &new(partition.FetchRequest).CurrentLeaderEpoch
 	_ *int32                                                                                                 = &new(partition.FetchRequest).LastFetchedEpoch
+	_ *bool                                                                                                  = &new(partition.FetchRequest).Again
+	_ *bool                                                                                                  = &new(partition.FetchRequest).Committed
 	_                                                                                                        = (*partition.FetchResult)(nil)
 	_ *int64                                                                                                 = &new(partition.FetchResult).HighWatermark
 	_ *int64                                                                                                 = &new(partition.FetchResult).LastStableOffset
 	_ *int64                                                                                                 = &new(partition.FetchResult).LogStartOffset
 	_ *int32                                                                                                 = &new(partition.FetchResult).LeaderEpoch
 	_ *log.Range                                                                                             = &new(partition.FetchResult).Records
+	_ *[]protocol.AbortedTransaction                                                                         = &new(partition.FetchResult).Aborted
 	_ *int32                                                                                                 = &new(partition.FetchResult).DivergingEpoch
 	_ *int64                                                                                                 = &new(partition.FetchResult).DivergingOffset
 	_ *error                                                                                                 = &new(partition.FetchResult).Err
@@ -74,22 +82,27 @@ var (
 	_ func(partition.Group, context.Context, int64) error                                                    = partition.Group.Settle
 	_ func(identity string, cfg partition.Config, now func() time.Time, changed func()) *partition.Partition = partition.New
 	_                                                                                                        = (*partition.Partition)(nil)
+	_ func(*partition.Partition)                                                                             = (*partition.Partition).AnnounceMore
 	_ func(*partition.Partition)                                                                             = (*partition.Partition).Applied
 	_ func(*partition.Partition, log.EntryInfo, any)                                                         = (*partition.Partition).Apply
 	_ func(*partition.Partition, *log.Log)                                                                   = (*partition.Partition).Attach
-	_ func(*partition.Partition, partition.Group)                                                            = (*partition.Partition).Bind
+	_ func(*partition.Partition, partition.Proposer)                                                         = (*partition.Partition).Bind
 	_ func(*partition.Partition) (c partition.Cleanable, ok bool)                                            = (*partition.Partition).Cleanable
+	_ func(*partition.Partition, int64) (c partition.Cleanable, ok bool)                                     = (*partition.Partition).CleanableBelow
 	_ func(*partition.Partition, context.Context, int64, log.CompactOptions) (log.CompactStats, error)       = (*partition.Partition).Compact
 	_ func(*partition.Partition) partition.Config                                                            = (*partition.Partition).Config
 	_ func(*partition.Partition, int64, func(lowWatermark int64, err error))                                 = (*partition.Partition).DeleteRecords
 	_ func(*partition.Partition, any, error)                                                                 = (*partition.Partition).Dropped
 	_ func(*partition.Partition, int32) (offset int64, epoch int32, err error)                               = (*partition.Partition).EarliestOffset
 	_ func(*partition.Partition) int64                                                                       = (*partition.Partition).EndOffset
+	_ func(*partition.Partition, int32, record.Marker, int8, int, partition.ProduceSink)                     = (*partition.Partition).EndTransaction
 	_ func(*partition.Partition, int32, int32) (epoch int32, endOffset int64, err error)                     = (*partition.Partition).EpochEndOffset
 	_ func(*partition.Partition)                                                                             = (*partition.Partition).ExpireProducers
 	_ func(*partition.Partition, error)                                                                      = (*partition.Partition).Failed
 	_ func(*partition.Partition) int64                                                                       = (*partition.Partition).HighWatermark
 	_ func(*partition.Partition) int64                                                                       = (*partition.Partition).Jumps
+	_ func(*partition.Partition, int64) (last int32, settled bool)                                           = (*partition.Partition).LastSequence
+	_ func(*partition.Partition) int64                                                                       = (*partition.Partition).LastStableOffset
 	_ func(*partition.Partition, int32, int8) (offset int64, epoch int32, err error)                         = (*partition.Partition).LatestOffset
 	_ func(*partition.Partition) int32                                                                       = (*partition.Partition).LeaderEpoch
 	_ func(*partition.Partition)                                                                             = (*partition.Partition).LeaderMoved
@@ -99,13 +112,16 @@ var (
 	_ func(*partition.Partition, context.Context, int32) (partition.TimestampOffset, error)                  = (*partition.Partition).MaxTimestamp
 	_ func(*partition.Partition) error                                                                       = (*partition.Partition).Offline
 	_ func(*partition.Partition, context.Context, int32, int64) (partition.TimestampOffset, error)           = (*partition.Partition).OffsetForTimestamp
+	_ func(*partition.Partition) (n int, since time.Time)                                                    = (*partition.Partition).OpenTransactions
 	_ func(*partition.Partition, []byte, int16, int, partition.ProduceSink)                                  = (*partition.Partition).Produce
+	_ func(*partition.Partition, []byte, int16, int, partition.ProduceSink)                                  = (*partition.Partition).ProduceAnySize
 	_ func(*partition.Partition, int32, []byte, int16, int, partition.ProduceSink)                           = (*partition.Partition).ProduceIn
 	_ func(*partition.Partition) []partition.ProducerState                                                   = (*partition.Partition).Producers
 	_ func(*partition.Partition, partition.FetchRequest) partition.FetchResult                               = (*partition.Partition).Read
 	_ func(*partition.Partition) error                                                                       = (*partition.Partition).Refusal
 	_ func(*partition.Partition, []byte) (applied uint64, err error)                                         = (*partition.Partition).Restore
 	_ func(*partition.Partition) error                                                                       = (*partition.Partition).Retain
+	_ func(*partition.Partition, int64) (spared int64, err error)                                            = (*partition.Partition).RetainFrom
 	_ func(*partition.Partition) error                                                                       = (*partition.Partition).RollAged
 	_ func(*partition.Partition) bool                                                                        = (*partition.Partition).Serving
 	_ func(*partition.Partition, partition.Config)                                                           = (*partition.Partition).SetConfig
@@ -119,25 +135,49 @@ var (
 	_ func(*partition.Partition, partition.Waiter)                                                           = (*partition.Partition).Unwatch
 	_ func(*partition.Partition, partition.Waiter, int64)                                                    = (*partition.Partition).Watch
 	_                                                                                                        = (*partition.ProduceResult)(nil)
-	_ *int64                                                                                                 = &new(partition.ProduceResult).BaseOffset
-	_ *int64                                                                                                 = &new(partition.ProduceResult).LogAppendTime
-	_ *int64                                                                                                 = &new(partition.ProduceResult).LogStartOffset
-	_ *int32                                                                                                 = &new(partition.ProduceResult).LeaderEpoch
-	_ *error                                                                                                 = &new(partition.ProduceResult).Err
-	_                                                                                                        = (*partition.ProduceSink)(nil)
-	_ func(partition.ProduceSink, int, partition.ProduceResult)                                              = partition.ProduceSink.Produced
-	_ func(partition.ProduceSink, int)                                                                       = partition.ProduceSink.Released
-	_                                                                                                        = (*partition.ProducerState)(nil)
-	_ *int64                                                                                                 = &new(partition.ProducerState).ProducerID
-	_ *int16                                                                                                 = &new(partition.ProducerState).ProducerEpoch
-	_ *int32                                                                                                 = &new(partition.ProducerState).LastSequence
-	_ *int64                                                                                                 = &new(partition.ProducerState).LastTimestamp
-	_                                                                                                        = (*partition.TimestampOffset)(nil)
-	_ *int64                                                                                                 = &new(partition.TimestampOffset).Offset
-	_ *int64                                                                                                 = &new(partition.TimestampOffset).Timestamp
-	_ *int32                                                                                                 = &new(partition.TimestampOffset).LeaderEpoch
-	_                                                                                                        = (*partition.Waiter)(nil)
-	_ func(partition.Waiter, int)                                                                            = partition.Waiter.Advanced
+	_ map[partition.ProduceResult]bool
+	_ *int64                                                    = &new(partition.ProduceResult).BaseOffset
+	_ *int64                                                    = &new(partition.ProduceResult).LogAppendTime
+	_ *int64                                                    = &new(partition.ProduceResult).LogStartOffset
+	_ *int32                                                    = &new(partition.ProduceResult).LeaderEpoch
+	_ *error                                                    = &new(partition.ProduceResult).Err
+	_                                                           = (*partition.ProduceSink)(nil)
+	_ func(partition.ProduceSink, int, partition.ProduceResult) = partition.ProduceSink.Produced
+	_ func(partition.ProduceSink, int)                          = partition.ProduceSink.Released
+	_                                                           = (*partition.ProducerState)(nil)
+	_ map[partition.ProducerState]bool
+	_ *int64                                                        = &new(partition.ProducerState).ProducerID
+	_ *int16                                                        = &new(partition.ProducerState).ProducerEpoch
+	_ *int32                                                        = &new(partition.ProducerState).LastSequence
+	_ *int64                                                        = &new(partition.ProducerState).LastTimestamp
+	_ *int32                                                        = &new(partition.ProducerState).CoordinatorEpoch
+	_ *int64                                                        = &new(partition.ProducerState).TransactionStart
+	_                                                               = (*partition.Proposer)(nil)
+	_ func(partition.Proposer)                                      = partition.Proposer.CheckLog
+	_ func(partition.Proposer, int64)                               = partition.Proposer.DropBefore
+	_ func(partition.Proposer, log.Kind, []byte, uint64, any) error = partition.Proposer.Propose
+	_ func(partition.Proposer) error                                = partition.Proposer.Refusal
+	_ func(partition.Proposer, context.Context, int64) error        = partition.Proposer.Settle
+	_                                                               = (*partition.StableWaiter)(nil)
+	_ func(partition.StableWaiter, int)                             = partition.StableWaiter.Advanced
+	_ func(partition.StableWaiter) bool                             = partition.StableWaiter.ReadsCommitted
+	_                                                               = (*partition.TimestampOffset)(nil)
+	_ map[partition.TimestampOffset]bool
+	_ *int64                                                        = &new(partition.TimestampOffset).Offset
+	_ *int64                                                        = &new(partition.TimestampOffset).Timestamp
+	_ *int32                                                        = &new(partition.TimestampOffset).LeaderEpoch
+	_                                                               = (*partition.TransactionSink)(nil)
+	_ func(partition.TransactionSink, int, partition.ProduceResult) = partition.TransactionSink.Produced
+	_ func(partition.TransactionSink, int)                          = partition.TransactionSink.Released
+	_ func(partition.TransactionSink) string                        = partition.TransactionSink.TransactionalID
+	_ func(partition.TransactionSink, int, *partition.Verification) = partition.TransactionSink.Verify
+	_                                                               = (*partition.Verification)(nil)
+	_ *int64                                                        = &new(partition.Verification).ProducerID
+	_ *int16                                                        = &new(partition.Verification).ProducerEpoch
+	_ *bool                                                         = &new(partition.Verification).FromZero
+	_ func(*partition.Verification, error)                          = (*partition.Verification).Done
+	_                                                               = (*partition.Waiter)(nil)
+	_ func(partition.Waiter, int)                                   = partition.Waiter.Advanced
 )
 
 type partitionGroup struct{}
@@ -163,6 +203,42 @@ var _ partition.ProduceSink = partitionProduceSink{}
 func (partitionProduceSink) Produced(tag int, r partition.ProduceResult) { panic("never called") }
 
 func (partitionProduceSink) Released(tag int) { panic("never called") }
+
+type partitionProposer struct{}
+
+var _ partition.Proposer = partitionProposer{}
+
+func (partitionProposer) CheckLog() { panic("never called") }
+
+func (partitionProposer) DropBefore(offset int64) { panic("never called") }
+
+func (partitionProposer) Propose(kind log.Kind, data []byte, term uint64, request any) error {
+	panic("never called")
+}
+
+func (partitionProposer) Refusal() error { panic("never called") }
+
+func (partitionProposer) Settle(ctx context.Context, offset int64) error { panic("never called") }
+
+type partitionStableWaiter struct{}
+
+var _ partition.StableWaiter = partitionStableWaiter{}
+
+func (partitionStableWaiter) Advanced(bytes int) { panic("never called") }
+
+func (partitionStableWaiter) ReadsCommitted() bool { panic("never called") }
+
+type partitionTransactionSink struct{}
+
+var _ partition.TransactionSink = partitionTransactionSink{}
+
+func (partitionTransactionSink) Produced(tag int, r partition.ProduceResult) { panic("never called") }
+
+func (partitionTransactionSink) Released(tag int) { panic("never called") }
+
+func (partitionTransactionSink) TransactionalID() string { panic("never called") }
+
+func (partitionTransactionSink) Verify(tag int, v *partition.Verification) { panic("never called") }
 
 type partitionWaiter struct{}
 

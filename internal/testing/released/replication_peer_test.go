@@ -11,10 +11,12 @@ import (
 	prometheus "github.com/prometheus/client_golang/prometheus"
 	slog "log/slog"
 	net "net"
+	time "time"
 )
 
 const (
 	_ peer.Kind = peer.Append
+	_ peer.Kind = peer.Ask
 	_ peer.Kind = peer.Backlog
 	_ peer.Lane = peer.Bulk
 	_ peer.Lane = peer.Catchup
@@ -34,6 +36,7 @@ const (
 	_ peer.Kind = peer.Resign
 	_ peer.Kind = peer.Room
 	_ peer.Kind = peer.Segment
+	_ peer.Kind = peer.Start
 	_ peer.Kind = peer.Status
 	_ peer.Kind = peer.Survey
 	_ peer.Kind = peer.TimeoutNow
@@ -42,34 +45,38 @@ const (
 )
 
 var (
-	_                                                                                   = (*peer.Config)(nil)
-	_ *func() peer.Hello                                                                = &new(peer.Config).Self
-	_ *net.Listener                                                                     = &new(peer.Config).Listener
-	_ *func(ctx context.Context, address string) (net.Conn, error)                      = &new(peer.Config).Dial
-	_ *func(peer.Hello) error                                                           = &new(peer.Config).Admit
-	_ *func(node int32, incarnation uint64)                                             = &new(peer.Config).Up
-	_ *func(node int32, refused bool)                                                   = &new(peer.Config).Down
-	_ *func(node int32)                                                                 = &new(peer.Config).Refused
-	_ *int                                                                              = &new(peer.Config).MaxFrameBytes
-	_ *int64                                                                            = &new(peer.Config).QueueBytes
-	_ **slog.Logger                                                                     = &new(peer.Config).Logger
-	_ *prometheus.Registerer                                                            = &new(peer.Config).Registerer
-	_ *error                                                                            = &peer.ErrLost
-	_ *error                                                                            = &peer.ErrNotConnected
-	_ *error                                                                            = &peer.ErrQueueFull
-	_ *error                                                                            = &peer.ErrSelf
-	_ *error                                                                            = &peer.ErrTooLarge
-	_ *error                                                                            = &peer.ErrUnreadable
-	_                                                                                   = (*peer.Frame)(nil)
-	_ *peer.Kind                                                                        = &new(peer.Frame).Kind
-	_ *[]byte                                                                           = &new(peer.Frame).Head
-	_ *[]log.Range                                                                      = &new(peer.Frame).Files
-	_                                                                                   = (*peer.Hello)(nil)
+	_                                                              = (*peer.Config)(nil)
+	_ *func() peer.Hello                                           = &new(peer.Config).Self
+	_ *net.Listener                                                = &new(peer.Config).Listener
+	_ *func(ctx context.Context, address string) (net.Conn, error) = &new(peer.Config).Dial
+	_ *func(nc net.Conn, h peer.Hello) error                       = &new(peer.Config).Identify
+	_ *func(peer.Hello) error                                      = &new(peer.Config).Admit
+	_ *func(peer.Hello) error                                      = &new(peer.Config).Claim
+	_ *func(node int32, incarnation uint64)                        = &new(peer.Config).Up
+	_ *func(node int32, refused bool)                              = &new(peer.Config).Down
+	_ *func(node int32)                                            = &new(peer.Config).Refused
+	_ *int                                                         = &new(peer.Config).MaxFrameBytes
+	_ *int64                                                       = &new(peer.Config).QueueBytes
+	_ **slog.Logger                                                = &new(peer.Config).Logger
+	_ *prometheus.Registerer                                       = &new(peer.Config).Registerer
+	_ *error                                                       = &peer.ErrLost
+	_ *error                                                       = &peer.ErrNotConnected
+	_ *error                                                       = &peer.ErrQueueFull
+	_ *error                                                       = &peer.ErrSelf
+	_ *error                                                       = &peer.ErrTooLarge
+	_ *error                                                       = &peer.ErrUnreadable
+	_                                                              = (*peer.Frame)(nil)
+	_ *peer.Kind                                                   = &new(peer.Frame).Kind
+	_ *[]byte                                                      = &new(peer.Frame).Head
+	_ *[]log.Range                                                 = &new(peer.Frame).Files
+	_                                                              = (*peer.Hello)(nil)
+	_ map[peer.Hello]bool
 	_ *string                                                                           = &new(peer.Hello).ClusterID
 	_ *int32                                                                            = &new(peer.Hello).NodeID
 	_ *[16]byte                                                                         = &new(peer.Hello).Directory
 	_ *uint64                                                                           = &new(peer.Hello).Incarnation
 	_ *string                                                                           = &new(peer.Hello).Address
+	_ *string                                                                           = &new(peer.Hello).History
 	_ *uint16                                                                           = &new(peer.Hello).MinFormat
 	_ *uint16                                                                           = &new(peer.Hello).MaxFormat
 	_ *string                                                                           = &new(peer.Hello).Version
@@ -87,8 +94,10 @@ var (
 	_ func(*peer.Mesh, int32) uint64                                                    = (*peer.Mesh).Connection
 	_ func(*peer.Mesh, peer.Kind, func(*peer.Message))                                  = (*peer.Mesh).Handle
 	_ func(*peer.Mesh, int32, peer.Lane, peer.Frame) error                              = (*peer.Mesh).Notify
+	_ func(*peer.Mesh, int32) (incarnation uint64, connected bool)                      = (*peer.Mesh).Process
 	_ func(*peer.Mesh, int32, peer.Lane, peer.Frame, func(resp []byte, err error))      = (*peer.Mesh).Request
 	_ func(*peer.Mesh, map[int32]string)                                                = (*peer.Mesh).SetPeers
+	_ func(*peer.Mesh, int32) (time.Duration, bool)                                     = (*peer.Mesh).SinceAck
 	_ func(*peer.Mesh)                                                                  = (*peer.Mesh).Start
 	_                                                                                   = (*peer.Message)(nil)
 	_ *peer.Hello                                                                       = &new(peer.Message).From
@@ -101,6 +110,7 @@ var (
 	_ func(*peer.Message, []byte, []log.Range)                                          = (*peer.Message).ReplyFiles
 	_ func(cfg peer.Config) *peer.Mesh                                                  = peer.New
 	_                                                                                   = (*peer.RefusedError)(nil)
-	_ *string                                                                           = &new(peer.RefusedError).Text
-	_ func(*peer.RefusedError) string                                                   = (*peer.RefusedError).Error
+	_ map[peer.RefusedError]bool
+	_ *string                         = &new(peer.RefusedError).Text
+	_ func(*peer.RefusedError) string = (*peer.RefusedError).Error
 )

@@ -15,10 +15,8 @@ package fanfoldtest
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net"
-	"strconv"
 	"testing"
 	"time"
 
@@ -27,6 +25,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/internal/server"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
@@ -63,43 +62,36 @@ func Start(t testing.TB) *Broker {
 
 func start(t testing.TB) (*Broker, error) {
 	ctx := context.Background()
-	log := slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelError}))
-	server, err := broker.Listen(ctx, broker.Config{
-		Listeners: []broker.ListenerConfig{{Address: "127.0.0.1:0"}}, MaxOpenFiles: -1, DrainTimeout: 100 * time.Millisecond, Logger: log,
-	})
-	if err != nil {
-		return nil, err
-	}
-	addr := server.Addr(broker.DefaultListener).String()
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return nil, err
-	}
-	number, err := strconv.Atoi(port)
-	if err != nil {
-		return nil, err
-	}
 	fs := crashfs.NewMem(crashfs.MemOptions{})
 	if err := fs.MkdirAll("/data"); err != nil {
 		return nil, err
 	}
-	local, err := node.Open(ctx, node.Options{
-		DataDir: "/data", NodeID: 1, Version: "test", Static: settings, FS: fs, Logger: log,
-		Listeners: []cluster.Listener{{Name: broker.DefaultListener, Host: host, Port: int32(number)}},
+	ln, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		return nil, err
+	}
+	addr := ln.Addr().(*net.TCPAddr)
+	queues := make(chan *sharehub.Hub, 1)
+	s, err := server.Open(ctx, server.Config{
+		Broker: broker.Config{Listeners: []broker.ListenerConfig{{Listener: ln}}, MaxOpenFiles: -1, DrainTimeout: 100 * time.Millisecond},
+		Node: node.Options{
+			DataDir: "/data", NodeID: 1, Version: "test", Static: settings, FS: fs,
+			Listeners: []cluster.Listener{{Name: broker.DefaultListener, Host: addr.IP.String(), Port: int32(addr.Port)}},
+		},
+		Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelError})),
+		Wrap:   func(n *node.Node) broker.Node { return &served{n, queues} },
 	})
 	if err != nil {
-		return nil, errors.Join(err, server.Close(ctx))
+		return nil, err
 	}
-	served := &served{Node: local, queues: make(chan *sharehub.Hub, 1)}
-	server.Serve(served)
 	t.Cleanup(func() {
 		closing, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
-		if err := errors.Join(server.Close(closing), local.Close()); err != nil {
+		if err := s.Close(closing); err != nil {
 			t.Errorf("stop the broker: %v", err)
 		}
 	})
-	return &Broker{t: t, addr: addr, queues: <-served.queues}, nil
+	return &Broker{t: t, addr: addr.String(), queues: <-queues}, nil
 }
 
 // served is the node as its server sees it. The server gives it the queues, whose clock Advance

@@ -5,31 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/spf13/cobra"
 
 	"github.com/fanfold/fanfold/broker"
-	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/internal/auth/audit"
-	"github.com/fanfold/fanfold/internal/auth/peertls"
-	"github.com/fanfold/fanfold/internal/node"
+	nodeserver "github.com/fanfold/fanfold/internal/server" // the tests have a type named server
 	"github.com/fanfold/fanfold/internal/text/units"
-	"github.com/fanfold/fanfold/internal/web"
 )
-
-// stopWithin is how long a clean stop may take before connections are cut.
-const stopWithin = 3 * time.Second
 
 func newServe(a *app) *cobra.Command {
 	var flags settingsFlags
@@ -93,15 +82,10 @@ func (a *app) newLogger(level, format string) *slog.Logger {
 	return slog.New(slog.NewTextHandler(a.stderr, options))
 }
 
-// running is a broker and what belongs to it.
+// running is a server and the settings that it was started with, for what serve prints.
 type running struct {
+	*nodeserver.Server
 	settings configs.Settings
-	server   *broker.Server
-	node     *node.Node
-	http     *web.Server
-	audit    *audit.Log
-	peers    string // where the other nodes connect; empty: there are none
-	logger   *slog.Logger
 }
 
 func (a *app) serve(ctx context.Context, s settings, secure *secureFlags, logger *slog.Logger, began time.Time) error {
@@ -111,18 +95,16 @@ func (a *app) serve(ctx context.Context, s settings, secure *secureFlags, logger
 		return usagef("%v", err)
 	}
 	slog.SetDefault(logger)
-	setThreads()
-	r := &running{settings: effective, logger: logger}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	if err := r.start(ctx, s); err != nil {
-		r.stop()
-		if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
-			return nil // told to stop while it started
-		}
-		return err
+	nodeserver.SetThreads()
+	r := &running{settings: effective}
+	if r.Server, err = nodeserver.Open(ctx, nodeserver.ConfigOf(effective, s.static, readVersion().Version, logger)); err != nil {
+		return startError(ctx, err)
 	}
-	password, err := secure.admin(ctx, r.node)
+	if err := r.WaitReady(ctx); err != nil {
+		_ = r.stop() // err matters more
+		return startError(ctx, err)
+	}
+	password, err := secure.admin(ctx, r.Node)
 	if err != nil {
 		return errors.Join(err, r.stop())
 	}
@@ -135,201 +117,28 @@ func (a *app) serve(ctx context.Context, s settings, secure *secureFlags, logger
 	var expelled error
 	select {
 	case <-ctx.Done():
-	case <-r.node.Membership().Done():
-		expelled = context.Cause(r.node.Membership())
+	case <-r.Node.Membership().Done():
+		expelled = context.Cause(r.Node.Membership())
 	}
 	logger.Info("stopping")
 	return errors.Join(expelled, r.stop())
 }
 
-// start binds the addresses, opens the data directory and begins to serve.
-func (r *running) start(ctx context.Context, s settings) error {
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	config := broker.ConfigOf(r.settings)
-	config.Logger, config.Registerer = r.logger, registry
-	var err error
-	if access := r.settings.Access; access.AuditFile != "" {
-		if r.audit, err = audit.Open(access.AuditFile, access.AuditMaxBytes, r.logger); err != nil {
-			return usagef("audit.log.file: %v", err)
-		}
-		config.Audit = r.audit
+// startError returns the error with which serve ends if the server could not start.
+func startError(ctx context.Context, err error) error {
+	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+		return nil // told to stop while it started
 	}
-	if r.server, err = broker.Listen(ctx, config); err != nil {
-		return listenError(err, "--listen")
+	if _, ofSetting := errors.AsType[*nodeserver.SettingError](err); ofSetting {
+		return usagef("%v", err)
 	}
-	if r.settings.HTTPListen != "" {
-		access := r.settings.Access
-		r.http, err = web.Listen(ctx, web.Config{
-			Address: r.settings.HTTPListen, Registry: registry, Logger: r.logger,
-			Keystore: access.HTTPKeystore, Key: access.HTTPKey, Truststore: access.HTTPTruststore, Login: access.HTTPLogin,
-			KeystorePassword: access.HTTPKeystorePassword, KeyPassword: access.HTTPKeyPassword, TruststorePassword: access.HTTPTruststorePassword,
-		})
-		if err != nil {
-			return listenError(err, "--http-listen")
-		}
-		go r.http.WatchCertificate(ctx)
-	}
-	listeners, err := r.advertised()
-	if err != nil {
-		return err
-	}
-	peers, err := r.listenPeers(ctx, registry)
-	if err != nil {
-		return err
-	}
-	var waits func(string)
-	if r.http != nil {
-		waits = r.http.Starting
-	}
-	r.node, err = node.Open(ctx, node.Options{
-		Peers: peers, Waits: waits,
-		DataDir: r.settings.DataDir, NodeID: r.settings.NodeID, Rack: r.settings.Rack,
-		Version: readVersion().Version, Listeners: listeners, Static: s.static,
-		Logger: r.logger, Registerer: registry,
-	})
-	if err != nil {
-		return err
-	}
-	if os.Getenv("GOMEMLIMIT") == "" && r.settings.MemoryLimitBytes > 0 {
-		go r.limitMemory(ctx)
-	}
-	go r.server.WatchCertificates(ctx)
-	r.server.Serve(r.node)
-	if r.http != nil {
-		r.http.SetBroker(r.server.ForWeb())
-		r.http.SetNode(r.node, broker.NewPartitionCollector(r.node, 0))
-	}
-	if err := r.server.WaitTokenKeys(ctx); err != nil {
-		return err
-	}
-	return r.node.WaitAllReady(ctx)
+	return err
 }
 
-// listenPeers binds the address for the other nodes, if there is one.
-func (r *running) listenPeers(ctx context.Context, registry *prometheus.Registry) (node.PeerOptions, error) {
-	if r.settings.PeerListener == "" {
-		return node.PeerOptions{}, nil
-	}
-	var lc net.ListenConfig
-	l, err := lc.Listen(ctx, "tcp", r.settings.PeerListener)
-	if err != nil {
-		return node.PeerOptions{}, listenError(fmt.Errorf("listen for other nodes: %w", err), "--peer-listen")
-	}
-	advertised, err := advertisedAddress(r.settings.AdvertisedPeer, l.Addr())
-	if err != nil {
-		return node.PeerOptions{}, errors.Join(usagef("advertised.peer.listener: %v", err), l.Close())
-	}
-	r.peers = l.Addr().String()
-	if advertised != r.peers {
-		r.peers += ", told to connect to " + advertised
-	}
-	options := node.PeerOptions{Listener: l, Advertise: advertised, Seeds: r.settings.ClusterSeeds}
-	if r.settings.PeerTLSDirectory == "" {
-		return options, nil
-	}
-	identity, err := peertls.Load(r.settings.PeerTLSDirectory, r.settings.PeerTLSRequired, r.logger)
-	if err != nil {
-		return node.PeerOptions{}, errors.Join(usagef("peer.tls.directory: %v; fanfold cluster init-tls makes one", err), l.Close())
-	}
-	if err := identity.CheckOwn(r.settings.NodeID, advertised); err != nil {
-		return node.PeerOptions{}, errors.Join(usagef("peer.tls.directory: %v", err), l.Close())
-	}
-	identity.Register(node.PeerListener, registry)
-	go identity.Watch(ctx)
-	options.Listener, options.Dial, options.Identify = identity.Listen(l), identity.Dial(peertls.TCP), identity.Check
-	return options, nil
-}
-
-// advertisedAddress returns an address for others: with the port that was really bound and, if it
-// names no host, with this host's name.
-func advertisedAddress(address string, bound net.Addr) (string, error) {
-	host, port, err := net.SplitHostPort(address)
-	if err != nil {
-		return "", err
-	}
-	if port == "0" {
-		if _, port, err = net.SplitHostPort(bound.String()); err != nil {
-			return "", err
-		}
-	}
-	if host == "" || net.ParseIP(host).IsUnspecified() {
-		if host, err = os.Hostname(); err != nil {
-			return "", fmt.Errorf("find this host's name: %w; set the address that others are told", err)
-		}
-	}
-	return net.JoinHostPort(host, port), nil
-}
-
-// advertised returns the addresses that clients are told, with the ports that were really bound.
-// There is one for each listener, and one for nodes that do not know the names of listeners.
-// Clients of such nodes have no encryption and no login.
-func (r *running) advertised() ([]cluster.Listener, error) {
-	var all []cluster.Listener
-	var plain *cluster.Listener
-	for _, l := range r.settings.ClientListeners {
-		name := broker.AdvertisedListener(l.Name)
-		if slices.ContainsFunc(all, func(o cluster.Listener) bool { return o.Name == name }) {
-			continue
-		}
-		address, err := advertisedAddress(l.Advertised, r.server.Addr(l.Name))
-		if err != nil {
-			return nil, usagef("advertised.listeners: %v; set --advertise", err)
-		}
-		host, port, err := net.SplitHostPort(address)
-		if err != nil {
-			return nil, err
-		}
-		number, err := strconv.ParseInt(port, 10, 32)
-		if err != nil {
-			return nil, usagef("advertised.listeners: port %q: %v", port, err)
-		}
-		all = append(all, cluster.Listener{Name: name, Host: host, Port: int32(number)})
-		if plain == nil && l.Protocol == configs.Plaintext {
-			plain = &cluster.Listener{Name: broker.DefaultListener, Host: host, Port: int32(number)}
-		}
-	}
-	if plain != nil {
-		all = append(all, *plain)
-	}
-	return all, nil
-}
-
-// stop ends everything cleanly, clients first.
 func (r *running) stop() error {
-	ctx, cancel := context.WithTimeout(context.Background(), stopWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), nodeserver.StopWithin)
 	defer cancel()
-	var errs []error
-	if r.node != nil {
-		if err := r.node.Resign(ctx); err != nil {
-			r.logger.Warn("some leaderships were not handed over", "error", err)
-		}
-	}
-	if r.server != nil {
-		errs = append(errs, r.server.Close(ctx))
-	}
-	if r.http != nil {
-		errs = append(errs, r.http.Close(ctx))
-	}
-	if r.node != nil {
-		errs = append(errs, r.node.Close())
-	}
-	errs = append(errs, r.audit.Close())
-	return errors.Join(errs...)
-}
-
-// listenError says what to do if an address cannot be bound.
-func listenError(err error, flag string) error {
-	if _, ofAddress := errors.AsType[*net.OpError](err); !ofAddress {
-		return err // such as a certificate that cannot be read
-	}
-	switch {
-	case errors.Is(err, syscall.EADDRINUSE):
-		return fmt.Errorf("%w; stop the process that uses it, or choose another with %s", err, flag)
-	case errors.Is(err, syscall.EACCES):
-		return fmt.Errorf("%w; ports below 1024 need privileges: choose another with %s", err, flag)
-	}
-	return fmt.Errorf("%w; choose another with %s", err, flag)
+	return r.Close(ctx)
 }
 
 // warnOpen says that a listener is reached from elsewhere, without
@@ -363,14 +172,18 @@ func (a *app) banner(r *running, began time.Time, admin string) {
 			fmt.Fprintf(out, "                   %s\n", r.listenerText(l))
 		}
 	}
-	if r.peers != "" {
-		fmt.Fprintf(out, "  other nodes      %s\n", r.peers)
+	if r.PeerAddr != nil {
+		peers := r.PeerAddr.String()
+		if r.PeerAdvertised != peers {
+			peers += ", told to connect to " + r.PeerAdvertised
+		}
+		fmt.Fprintf(out, "  other nodes      %s\n", peers)
 		fmt.Fprintf(out, "  cluster          %s\n", r.clusterText())
 	}
 	fmt.Fprintf(out, "  data directory   %s\n", dir)
 	fmt.Fprintf(out, "  durability       %s\n", r.durability())
-	if r.http != nil {
-		fmt.Fprintf(out, "  metrics, health  %s/metrics  /healthz  /readyz\n", httpURL(r.settings, r.http.Addr().String()))
+	if r.Web != nil {
+		fmt.Fprintf(out, "  metrics, health  %s/metrics  /healthz  /readyz\n", httpURL(r.settings, r.Web.Addr().String()))
 	}
 	brokers := r.howToConnect()
 	fmt.Fprintf(out, "\nIn another terminal:\n\n")
@@ -383,7 +196,7 @@ func (a *app) banner(r *running, began time.Time, admin string) {
 
 // listenerText is an address, with what it asks of clients.
 func (r *running) listenerText(l configs.Listener) string {
-	address := r.server.Addr(l.Name).String()
+	address := r.Broker.Addr(l.Name).String()
 	if l.Protocol == configs.Plaintext {
 		return address
 	}
@@ -396,7 +209,7 @@ func (r *running) howToConnect() string {
 	all := r.settings.ClientListeners
 	at := max(0, slices.IndexFunc(all, func(l configs.Listener) bool { return l.Protocol == configs.Plaintext }))
 	flags := ""
-	if address := r.server.Addr(all[at].Name).String(); address != "127.0.0.1:9092" {
+	if address := r.Broker.Addr(all[at].Name).String(); address != "127.0.0.1:9092" {
 		flags = " --brokers " + address
 	}
 	if all[at].SASL() {
@@ -411,13 +224,13 @@ func (r *running) howToConnect() string {
 // clusterText is which cluster the node is of, and how it is.
 func (r *running) clusterText() string {
 	up := 0
-	nodes := r.node.Image().Nodes()
+	nodes := r.Node.Image().Nodes()
 	for _, n := range nodes {
-		if r.node.Alive(n.ID) {
+		if r.Node.Alive(n.ID) {
 			up++
 		}
 	}
-	return fmt.Sprintf("%s: this is node %d; %d of %s up", r.node.ClusterID(), r.node.NodeID(), up, units.Plural(int64(len(nodes)), "node"))
+	return fmt.Sprintf("%s: this is node %d; %d of %s up", r.Node.ClusterID(), r.Node.NodeID(), up, units.Plural(int64(len(nodes)), "node"))
 }
 
 // durability says when records are synced in topics without settings of their own.
@@ -426,7 +239,7 @@ func (r *running) durability() string {
 	if err != nil {
 		return err.Error()
 	}
-	messages := r.node.Configs().Governing(def).Value
+	messages := r.Node.Configs().Governing(def).Value
 	if messages == "1" {
 		return "synced: an acknowledged record is on disk (flush.messages=1)"
 	}
@@ -434,7 +247,7 @@ func (r *running) durability() string {
 	if err != nil {
 		return err.Error()
 	}
-	interval := r.node.Configs().Governing(def).Value
+	interval := r.Node.Configs().Governing(def).Value
 	text := fmt.Sprintf("relaxed: up to %s acknowledged records may be lost with the machine (flush.messages", messages)
 	if ms, err := strconv.ParseInt(interval, 10, 64); err == nil && ms < 1<<40 {
 		text += ", synced every " + units.FormatMillis(ms)

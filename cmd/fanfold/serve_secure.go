@@ -318,7 +318,7 @@ func (r *running) adminText(password, passwordFile string) string {
 	l := r.settings.ClientListeners[max(0, slices.IndexFunc(r.settings.ClientListeners, func(l configs.Listener) bool { return l.SASL() }))]
 	address := l.Advertised
 	if host, port, err := net.SplitHostPort(address); err != nil || port == "0" || host == "" || host == "0.0.0.0" {
-		address = r.server.Addr(l.Name).String()
+		address = r.Broker.Addr(l.Name).String()
 	}
 	ca, err := filepath.Abs(filepath.Join(filepath.Dir(l.Keystore), peertls.AuthoritiesFile))
 	if _, missing := os.Stat(ca); err != nil || missing != nil {

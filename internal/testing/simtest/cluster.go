@@ -197,7 +197,7 @@ func (c *Cluster) AwaitHealthy(ctx context.Context) error {
 func (c *Cluster) health(ctx context.Context, client *Client) error {
 	for _, n := range c.nodes {
 		if n.Ended() {
-			n.bury()
+			n.cleanUp()
 			if err := n.Start(); err != nil {
 				return err
 			}

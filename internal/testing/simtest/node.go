@@ -13,6 +13,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/auth/peertls"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/server"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/simnet"
 )
@@ -34,11 +35,9 @@ type Node struct {
 
 // process is one process of a node.
 type process struct {
-	node   *Node
 	cancel context.CancelFunc
-	opened chan struct{} // closed when local or err is set
-	server *broker.Server
-	local  *node.Node
+	opened chan struct{} // closed when server or err is set
+	server *server.Server
 	err    error
 }
 
@@ -65,10 +64,12 @@ func (n *Node) Local() *node.Node {
 	}
 	select {
 	case <-p.opened:
-		return p.local
+		if p.server != nil {
+			return p.server.Node
+		}
 	default:
-		return nil
 	}
+	return nil
 }
 
 // Ended reports whether the process could not open the node, and has ended.
@@ -91,106 +92,91 @@ func (n *Node) Failure() error {
 // Start starts a process. It does not wait until the process serves.
 func (n *Node) Start() error {
 	n.host.Start()
-	kafka, err := n.host.Listen(KafkaPort)
+	cfg, err := n.config()
 	if err != nil {
 		return fmt.Errorf("start node %d: %w", n.ID, err)
 	}
-	peers, err := n.peers()
-	if err != nil {
-		return errors.Join(fmt.Errorf("start node %d: %w", n.ID, err), kafka.Close())
-	}
-	logger := slog.New(slog.DiscardHandler)
-	if t := n.cluster.cfg.Trace; t != nil {
-		logger = slog.New(t.Handler(fmt.Sprintf("node %d", n.ID)))
-	}
-	server, err := broker.Listen(context.Background(), broker.Config{
-		Listeners:    []broker.ListenerConfig{{Listener: kafka}},
-		MaxOpenFiles: -1,
-		DrainTimeout: time.Second,
-		Logger:       logger,
-	})
-	if err != nil {
-		return errors.Join(fmt.Errorf("start node %d: %w", n.ID, err), kafka.Close())
-	}
-	fs := n.disk.open()
-	if wrap := n.cluster.cfg.FS; wrap != nil {
-		fs = wrap(n.ID, fs)
-	}
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &process{node: n, cancel: cancel, opened: make(chan struct{}), server: server}
+	p := &process{cancel: cancel, opened: make(chan struct{})}
 	n.setProcess(p)
 	n.cluster.trace("node %d starts", n.ID)
-	go p.open(ctx, node.Options{
-		DataDir: "/data", NodeID: n.ID, Version: "simulated", Static: n.cluster.static(),
-		Rack:      rackOf(n.ID),
-		Listeners: []cluster.Listener{{Name: broker.DefaultListener, Host: n.host.IP(), Port: KafkaPort}},
-		Peers:     peers,
-		FS:        fs, Now: n.host.Now, Logger: logger,
-	})
+	go func() {
+		defer close(p.opened)
+		if p.err = cfg.Node.FS.MkdirAll(cfg.Node.DataDir); p.err == nil {
+			p.server, p.err = server.Open(ctx, cfg)
+		}
+	}()
 	return nil
+}
+
+// config returns the configuration of a process on this machine, with its ports bound and its disk
+// open.
+func (n *Node) config() (server.Config, error) {
+	cfg := server.Config{
+		Node: node.Options{
+			DataDir: "/data", NodeID: n.ID, Version: "simulated", Static: n.cluster.static(), Rack: rackOf(n.ID), Now: n.host.Now,
+			Listeners: []cluster.Listener{{Name: broker.DefaultListener, Host: n.host.IP(), Port: KafkaPort}},
+		},
+		Logger: slog.New(slog.DiscardHandler),
+		Wrap:   n.wrap,
+	}
+	if t := n.cluster.cfg.Trace; t != nil {
+		cfg.Logger = slog.New(t.Handler(fmt.Sprintf("node %d", n.ID)))
+	}
+	kafka, err := n.host.Listen(KafkaPort)
+	if err != nil {
+		return cfg, err
+	}
+	cfg.Broker = broker.Config{Listeners: []broker.ListenerConfig{{Listener: kafka}}, MaxOpenFiles: -1, DrainTimeout: time.Second}
+	if err := n.addPeers(&cfg); err != nil {
+		return cfg, errors.Join(err, kafka.Close())
+	}
+	cfg.Node.FS = n.disk.open()
+	if wrap := n.cluster.cfg.FS; wrap != nil {
+		cfg.Node.FS = wrap(n.ID, cfg.Node.FS)
+	}
+	return cfg, nil
 }
 
 func rackOf(node int32) string { return fmt.Sprintf("rack-%d", node%3) }
 
-// peers returns the options with which the node finds the others. They are empty in a
-// cluster of one.
-func (n *Node) peers() (node.PeerOptions, error) {
+// addPeers sets how the node finds the others, unless the cluster has only one. The node's
+// certificate is made at its first start.
+func (n *Node) addPeers(cfg *server.Config) error {
 	if n.cluster.cfg.Nodes == 1 {
-		return node.PeerOptions{}, nil
+		return nil
+	}
+	if secrets := n.cluster.cfg.Secrets; secrets != "" {
+		authority, _, err := peertls.OpenAuthority(secrets)
+		if err != nil {
+			return err
+		}
+		cfg.PeerTLSRequired = true
+		if cfg.PeerTLSDirectory, err = authority.Node(n.ID, 365*24*time.Hour, false); err != nil {
+			return err
+		}
 	}
 	l, err := n.host.Listen(PeerPort)
 	if err != nil {
-		return node.PeerOptions{}, err
+		return err
 	}
-	options := node.PeerOptions{
-		Listener: l, Advertise: n.peerAddress(), Seeds: n.cluster.seeds(),
-		Dial: n.host.Dial,
-	}
-	if n.cluster.cfg.Secrets == "" {
-		return options, nil
-	}
-	identity, err := n.identity()
-	if err != nil {
-		return node.PeerOptions{}, errors.Join(err, l.Close())
-	}
-	options.Listener, options.Dial, options.Identify = identity.Listen(l), identity.Dial(n.host.Dial), identity.Check
-	return options, nil
-}
-
-// identity returns the node's certificate. It is made at its first start.
-func (n *Node) identity() (*peertls.Identity, error) {
-	authority, _, err := peertls.OpenAuthority(n.cluster.cfg.Secrets)
-	if err != nil {
-		return nil, err
-	}
-	files, err := authority.Node(n.ID, 365*24*time.Hour, false)
-	if err != nil {
-		return nil, err
-	}
-	return peertls.Load(files, true, slog.New(slog.DiscardHandler))
+	cfg.Node.Peers = node.PeerOptions{Listener: l, Advertise: n.peerAddress(), Seeds: n.cluster.seeds(), Dial: n.host.Dial}
+	return nil
 }
 
 func (n *Node) peerAddress() string { return net.JoinHostPort(n.host.IP(), peerPort) }
 
-// open opens the node and lets the server answer for it.
-func (p *process) open(ctx context.Context, opts node.Options) {
-	defer close(p.opened)
-	if p.err = opts.FS.MkdirAll(opts.DataDir); p.err != nil {
-		return
-	}
-	if p.local, p.err = node.Open(ctx, opts); p.err != nil {
-		p.local = nil
-		return
-	}
-	c := p.node.cluster
-	served := &Served{p.local, &c.clocks, p.node.ID}
+// wrap returns the node as its broker sees it.
+func (n *Node) wrap(local *node.Node) broker.Node {
+	c := n.cluster
+	served := &Served{local, &c.clocks, n.ID}
 	switch {
 	case c.cfg.Serve != nil:
-		p.server.Serve(c.cfg.Serve(p.local))
+		return c.cfg.Serve(local)
 	case c.cfg.ServeQueues != nil:
-		p.server.Serve(c.cfg.ServeQueues(served))
+		return c.cfg.ServeQueues(served)
 	default:
-		p.server.Serve(served)
+		return served
 	}
 }
 
@@ -203,12 +189,10 @@ func (n *Node) Stop() error {
 	n.cluster.trace("node %d stops", n.ID)
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	if local := n.Local(); local != nil {
-		if err := local.Resign(ctx); err != nil {
-			n.cluster.trace("node %d has not handed over everything: %v", n.ID, err)
-		}
+	var err error
+	if s := p.endOpen(); s != nil {
+		err = s.Close(ctx)
 	}
-	err := p.end(ctx)
 	n.host.Stop(false)
 	n.setProcess(nil)
 	n.cluster.trace("node %d has stopped: %v", n.ID, err)
@@ -235,26 +219,23 @@ func (n *Node) Kill(mode crashfs.CrashMode, power bool) {
 // reap closes the objects of a process that was killed or has ended by itself. Nothing of
 // it reaches the network or the disk any more.
 func (n *Node) reap(p *process) {
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	_ = p.end(ctx) // it has no files any more
+	if s := p.endOpen(); s != nil {
+		s.Abort()
+	}
 	n.setProcess(nil)
 }
 
-// bury removes the rest of a process that has ended by itself.
-func (n *Node) bury() {
+// cleanUp removes what is left of a process that has ended by itself.
+func (n *Node) cleanUp() {
 	n.cluster.trace("node %d ended by itself: %v", n.ID, n.Failure())
 	n.host.Stop(false)
 	n.reap(n.current())
 }
 
-// end closes the server and the node.
-func (p *process) end(ctx context.Context) error {
+// endOpen interrupts a process that is still opening. It returns the server, or nil if the process
+// has not got so far.
+func (p *process) endOpen() *server.Server {
 	p.cancel()
 	<-p.opened
-	err := p.server.Close(ctx)
-	if p.local != nil {
-		err = errors.Join(err, p.local.Close())
-	}
-	return err
+	return p.server
 }

@@ -1,4 +1,4 @@
-package main
+package server
 
 import (
 	"context"
@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// This is what partitions, connections, compaction and queues need. It is no garbage, so it comes
-// on top of memory.limit.bytes.
+// Partitions, connections, compaction and queues hold memory that the collector cannot free. It is
+// added to memory.limit.bytes. These are the estimates for one replica.
 const (
 	replicaMemory        = 56 << 10 // of a partition that only this node has
 	clusterReplicaMemory = 64 << 10 // of one that others have, too
@@ -19,13 +19,13 @@ const (
 // and not what is open already. Otherwise the collector would run all the time while a thousand new
 // partitions open. After a thousand were deleted, they still need memory until they are closed,
 // so the limit falls by an eighth a second at most.
-func (r *running) limitMemory(ctx context.Context) {
+func (s *Server) limitMemory(ctx context.Context, baseBytes int64) {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	for set, least := int64(0), int64(0); ; {
-		changed, image := r.node.Changed(), r.node.Image()
-		limit := r.settings.MemoryLimitBytes + r.server.ConnectionMemory() + r.node.CleanerMemory() + r.server.QueueMemory()
-		if n := image.Node(r.node.NodeID()); n != nil && len(image.Nodes()) > 1 {
+		changed, image := s.Node.Changed(), s.Node.Image()
+		limit := baseBytes + s.Broker.ConnectionMemory() + s.Node.CleanerMemory() + s.Broker.QueueMemory()
+		if n := image.Node(s.Node.NodeID()); n != nil && len(image.Nodes()) > 1 {
 			limit += int64(n.Hosted()) * clusterReplicaMemory
 		} else if n != nil {
 			limit += int64(n.Hosted()) * replicaMemory
@@ -40,7 +40,7 @@ func (r *running) limitMemory(ctx context.Context) {
 			least -= set / 8
 			paceCollector()
 		case <-changed:
-		case <-r.server.QueueMemoryChanged():
+		case <-s.Broker.QueueMemoryChanged():
 		case <-ctx.Done():
 			return
 		}

@@ -1,4 +1,4 @@
-package main
+package server
 
 import (
 	"os"
@@ -22,8 +22,8 @@ func threadsFor(chosen, cores int) int {
 	return chosen
 }
 
-// setThreads applies threadsFor, unless the environment says how many there are.
-func setThreads() {
+// SetThreads applies threadsFor, unless the environment says how many there are.
+func SetThreads() {
 	chosen := runtime.GOMAXPROCS(0)
 	if n := threadsFor(chosen, runtime.NumCPU()); n != chosen && os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(n)

@@ -1,0 +1,152 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/fanfold/fanfold/broker"
+	"github.com/fanfold/fanfold/internal/auth/audit"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/web"
+)
+
+// Server is a running node with everything that serves it.
+type Server struct {
+	Node   *node.Node
+	Broker *broker.Server
+	Web    *web.Server // nil: there is no HTTP port
+
+	// PeerAddr is where the node listens for other nodes, and nil if there are none.
+	// PeerAdvertised is the address that they are told.
+	PeerAddr       net.Addr
+	PeerAdvertised string
+
+	audit *audit.Log // nil: there is none
+	log   *slog.Logger
+
+	// The tasks run beside the parts above, and end with tasksCtx.
+	tasks     sync.WaitGroup
+	tasksCtx  context.Context
+	stopTasks context.CancelFunc
+}
+
+// StopWithin is how long the program gives Close before connections are cut.
+const StopWithin = 3 * time.Second
+
+// Open binds the addresses, opens the data directory and begins to serve. In a new cluster it waits
+// for the other seeds, until ctx ends. After an error nothing is left open.
+func Open(ctx context.Context, cfg Config) (*Server, error) {
+	s := &Server{log: cfg.Logger}
+	s.tasksCtx, s.stopTasks = context.WithCancel(context.Background())
+	if err := s.open(ctx, cfg); err != nil {
+		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), StopWithin)
+		defer cancel()
+		_ = s.Close(closing) // err matters more
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s *Server) open(ctx context.Context, cfg Config) (err error) {
+	cfg.Broker.Logger, cfg.Node.Logger, cfg.Web.Logger = cfg.Logger, cfg.Logger, cfg.Logger
+	if cfg.Registry != nil { // a nil pointer in an interface would not count as nil
+		cfg.Broker.Registerer, cfg.Node.Registerer, cfg.Web.Registry = cfg.Registry, cfg.Registry, cfg.Registry
+	}
+	if cfg.AuditFile != "" {
+		if s.audit, err = audit.Open(cfg.AuditFile, cfg.AuditMaxBytes, s.log); err != nil {
+			return badSetting("audit.log.file: %v", err)
+		}
+		cfg.Broker.Audit = s.audit
+	}
+	if s.Broker, err = broker.Listen(ctx, cfg.Broker); err != nil {
+		return listenError(err, "--listen")
+	}
+	if cfg.Web.Address != "" {
+		if s.Web, err = web.Listen(ctx, cfg.Web); err != nil {
+			return listenError(err, "--http-listen")
+		}
+		s.run(s.Web.WatchCertificate)
+		cfg.Node.Waits = s.Web.Starting
+	}
+	if cfg.Node.Listeners == nil {
+		if cfg.Node.Listeners, err = s.advertised(cfg.Broker.Listeners); err != nil {
+			return err
+		}
+	}
+	if cfg.Node.Peers, err = s.listenPeers(ctx, &cfg); err != nil {
+		return err
+	}
+	if s.Node, err = node.Open(ctx, cfg.Node); err != nil {
+		return err
+	}
+	s.serve(&cfg)
+	return nil
+}
+
+// serve lets clients reach the open node.
+func (s *Server) serve(cfg *Config) {
+	if base := cfg.MemoryLimitBytes; base > 0 {
+		s.run(func(ctx context.Context) { s.limitMemory(ctx, base) })
+	}
+	s.run(s.Broker.WatchCertificates)
+	if cfg.Wrap != nil {
+		s.Broker.Serve(cfg.Wrap(s.Node))
+	} else {
+		s.Broker.Serve(s.Node)
+	}
+	if s.Web != nil {
+		s.Web.SetBroker(s.Broker.ForWeb())
+		s.Web.SetNode(s.Node, broker.NewPartitionCollector(s.Node, 0))
+	}
+}
+
+// run runs a task until the server closes.
+func (s *Server) run(task func(context.Context)) { s.tasks.Go(func() { task(s.tasksCtx) }) }
+
+// WaitReady waits until tokens can be checked and the node's partitions serve.
+func (s *Server) WaitReady(ctx context.Context) error {
+	if err := s.Broker.WaitTokenKeys(ctx); err != nil {
+		return err
+	}
+	return s.Node.WaitAllReady(ctx)
+}
+
+// Close hands the node's leaderships to other nodes, lets requests finish, and closes everything.
+// When ctx ends, it stops waiting and cuts the connections.
+func (s *Server) Close(ctx context.Context) error {
+	if s.Node != nil {
+		if err := s.Node.Resign(ctx); err != nil {
+			s.log.Warn("some leaderships were not handed over", "error", err)
+		}
+	}
+	return s.close(ctx)
+}
+
+// Abort closes everything at once, and hands nothing over. It frees what is left of a simulated
+// process that was killed.
+func (s *Server) Abort() {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	_ = s.close(ctx) // a killed process has no files and connections any more
+}
+
+// close also works on a server that is only partly open.
+func (s *Server) close(ctx context.Context) error {
+	s.stopTasks()
+	s.tasks.Wait()
+	var errs []error
+	if s.Broker != nil {
+		errs = append(errs, s.Broker.Close(ctx))
+	}
+	if s.Web != nil {
+		errs = append(errs, s.Web.Close(ctx))
+	}
+	if s.Node != nil {
+		errs = append(errs, s.Node.Close())
+	}
+	return errors.Join(append(errs, s.audit.Close())...)
+}

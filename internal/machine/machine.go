@@ -19,13 +19,13 @@ type Token interface {
 	// depend are committed.
 	Answered(answer any)
 
-	// Refused says that there is no answer here:
+	// Refused says that this replica will not answer, and why:
 	//
 	//	NOT_COORDINATOR              another replica leads the partition, or will soon
 	//	COORDINATOR_LOAD_IN_PROGRESS try again here soon
 	//	COORDINATOR_NOT_AVAILABLE    the partition's log takes no records, or cannot be read
 	//
-	// If the request was under way, it may still be carried out.
+	// A refused request may still take effect, if its records had been proposed already.
 	Refused(err *kerr.Error)
 }
 
@@ -99,7 +99,8 @@ func (e *Effects) Answer(t Token, answer any) { e.Answers = append(e.Answers, An
 // all records up to this step are committed, and its result comes back as a request. If the machine
 // is discarded, the call is lost, so the next machine must request it again in Activate.
 //
-// The argument has a type of the machine's own, so that tests can compare it.
+// The argument is a value of a type that the machine defines, not a function, so that tests can
+// compare it.
 func (e *Effects) Call(call any) { e.Calls = append(e.Calls, call) }
 
 // DropBefore says that the state can be replayed without the records below offset. They may

@@ -119,7 +119,7 @@ func (s *Shard[M]) runAfterCommit(c afterCommit) {
 	}
 	if c.drop > s.cfg.Replica.LogStartOffset() {
 		s.cfg.Replica.DeleteRecords(c.drop, func(_ int64, err error) {
-			if err != nil { // this machine will ask again, or the next one
+			if err != nil { // this machine or its successor will request the deletion again
 				s.cfg.Logger.Info("records that are no longer needed could not be deleted; it will be tried again", "below", c.drop, "error", err)
 			}
 		})
@@ -179,7 +179,7 @@ func (s *Shard[M]) propose() {
 		s.mu.inFlight = append(s.mu.inFlight, b)
 		s.send(b)
 		if r := b.outcome.Load(); r != nil && r.Err != nil {
-			return // what comes after it must not get into the log
+			return // later batches depend on the failed one, and must not be written
 		}
 	}
 }
@@ -293,7 +293,7 @@ func refusalOf(err error) *kerr.Error {
 
 // Stats describes a shard's pending work.
 type Stats struct {
-	Next     int64 // offset of the first record that the machine does not know from the log
+	Next     int64 // the offset after the last committed record that the machine has applied
 	Held     int   // requests that the machine has not answered
 	Gathered int   // batches that have not been proposed yet
 	Bytes    int   // their approximate size

@@ -12,7 +12,7 @@ import (
 // machine's answer and the confirmation that no other replica led when the request arrived.
 type confirmed struct {
 	machine.Token
-	left   atomic.Int32 // how many of the two are missing
+	left   atomic.Int32 // how many of answer and confirmation are still missing
 	told   atomic.Bool
 	answer any
 }

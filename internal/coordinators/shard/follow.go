@@ -49,7 +49,8 @@ func (s *Shard[M]) follow(ctx context.Context) error {
 // whole.
 const readBytes = 256 << 10
 
-// replayFrom replays some batches. It may use buf until it returns it.
+// replayFrom replays up to readBytes of the log from offset on. It reads into buf, and returns the
+// buffer for reuse.
 func (s *Shard[M]) replayFrom(offset int64, buf []byte) ([]byte, error) {
 	r := s.cfg.Replica.Read(partition.FetchRequest{
 		Offset: offset, MaxBytes: readBytes, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1,

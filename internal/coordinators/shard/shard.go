@@ -92,8 +92,7 @@ type Config[M Machine] struct {
 	// Batches and Records count what is written.
 	Batches, Records prometheus.Counter
 
-	// Holds names what the machine keeps, in the plural, for the log. An example is
-	// "offsets".
+	// Holds names the machine's contents in log messages, in the plural, such as "offsets".
 	Holds  string
 	Logger *slog.Logger
 }
@@ -110,7 +109,7 @@ type Shard[M Machine] struct {
 
 		machine  M
 		next     int64 // offset of the first record that has not been replayed
-		jumps    int64 // the replica's Jumps when next was 0
+		jumps    int64 // Replica.Jumps when this machine was created
 		leads    bool  // the replica leads in epoch, and all records are replayed
 		active   bool  // the machine was activated
 		closed   bool

@@ -24,11 +24,11 @@ type Request[M Machine] struct {
 	// Config.Confirm, and the request is refused if another replica leads.
 	Unconfirmed bool
 
-	// Urgent calls Step even if much is waiting to be committed. Other requests are refused
-	// above MaxGatheredBytes.
+	// Urgent makes the shard accept Step even above MaxGatheredBytes, where other requests are
+	// refused.
 	Urgent bool
 
-	// Halted is the error for Step's request while the log takes no records. nil means
+	// Halted is the error with which Step is refused while the log refuses writes. nil means
 	// COORDINATOR_NOT_AVAILABLE.
 	Halted *kerr.Error
 }

@@ -35,7 +35,8 @@ type Advice struct {
 	Processing95 *float64 `json:"processing_p95_seconds"`
 	// AtOnce is how many records a busy consumer works on at a time.
 	AtOnce *float64 `json:"at_once"`
-	// Each is how many records a consumer can do in a second, pauses between them included.
+	// Each is how many records one consumer can process per second, including its pauses between
+	// records.
 	Each *float64 `json:"per_consumer_per_second"`
 
 	Partitions int     `json:"partitions"`
@@ -45,7 +46,7 @@ type Advice struct {
 // State is the health of a group, in one word.
 type State string
 
-// The states. If several fit, the first one counts.
+// The states. If several apply, the first in this list is reported.
 const (
 	Unknown  State = "unknown"  // a node did not report its numbers
 	Paused   State = "paused"   // somebody has paused the queue
@@ -73,9 +74,9 @@ type Sample struct {
 	Work    Work
 	Ready   int64 // records that wait for a consumer
 	Locked  int64 // records that consumers work on
-	Delayed int64 // records for a later time
+	Delayed int64 // records that wait for their delay or backoff
 	Blocked int64 // records behind another with their key, or behind an open transaction
-	Renewed int64 // records of Locked whose consumers extend their locks
+	Renewed int64 // the part of Locked whose locks were renewed
 	// Running is the total time, in seconds, for which the Locked records have been locked.
 	Running float64
 	Oldest  time.Duration
@@ -85,7 +86,7 @@ type Sample struct {
 	// Partitions is how many partitions a consumer group reads. Each is read by one consumer
 	// at a time. 0 means that the group is a share group, which has no such limit.
 	Partitions int
-	Behind     int   // partitions that the group is behind in
+	Behind     int   // partitions in which the group has a lasting lag
 	Standing   int64 // the part of Ready that is in stalled partitions
 
 	Paused bool

@@ -29,7 +29,7 @@ type slot struct {
 
 const (
 	slotSeconds    = 15 // a new slot is at least this long
-	slotsOfMinute  = 3  // with a sample every 10 seconds, a new slot takes 20
+	slotsOfMinute  = 3  // about a minute: with a sample every 10 seconds, a slot covers 20
 	slotsOfHistory = 60
 	historySeconds = 3600
 )

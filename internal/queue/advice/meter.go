@@ -22,8 +22,9 @@ type Reading struct {
 type PartitionReading struct {
 	Topic     string
 	Partition int32
-	End       int64 // after the last record; −1: not known
-	// Committed and Lag are those of a consumer group; −1: there are none.
+	End       int64 // the end offset; −1: not known
+	// Committed and Lag are the committed offset and the lag of a consumer group, or −1 if it has
+	// none.
 	Committed, Lag int64
 	Oldest         time.Time // the timestamp of the first uncommitted record; zero: there is none, or it is not known
 }
@@ -70,7 +71,7 @@ type progress struct {
 func (m *Meter) Read(r *Reading) Sample {
 	s := Sample{At: r.At, Consumers: r.Consumers, Paused: r.Paused, Drain: r.Drain, Missing: r.Missing}
 	if r.Missing != "" {
-		return s // what has happened meanwhile counts at the next reading
+		return s // the next complete reading covers this period too
 	}
 	took := r.At.Sub(m.last)
 	if m.last.IsZero() {
@@ -111,8 +112,8 @@ func (m *Meter) Read(r *Reading) Sample {
 type walk struct {
 	sample  *Sample
 	now     time.Time
-	behind  int    // partitions that the group was behind in all the time
-	moved   int64  // the records that it has finished there
+	behind  int    // partitions that had a lag at this reading and the previous one
+	moved   int64  // the records that the group has finished in those partitions
 	blocked int64  // the lag of the stalled partitions
 	stalled string // describes one stalled partition
 }

@@ -204,7 +204,7 @@ func (t *Tracker) want(s *Sample, rate float64) want {
 	if s.At.Sub(t.behind) >= watchFor { // consumers that keep up are enough
 		enough = float64(s.Consumers)
 	}
-	if s.Blocked > 0 { // of each key only one record can be worked on
+	if s.Blocked > 0 { // with order by key, more consumers than unblocked records cannot help
 		enough = min(enough, float64(s.Ready+s.Locked)/max(1, t.atOnce))
 	}
 	w.low, w.best, w.high = min(w.low, enough), min(w.best, enough), min(w.high, enough)

@@ -9,7 +9,7 @@ import (
 
 // Work is a histogram of processing times, with the buckets of share.WorkBounds.
 type Work struct {
-	Records [len(share.WorkBounds) + 1]int64 // by share.WorkBounds
+	Records [len(share.WorkBounds) + 1]int64 // the count of each bucket
 	Seconds float64                          // the sum of the times
 }
 
@@ -64,9 +64,8 @@ func (r *recentWork) spread() float64 {
 	return squares*all/(sum*sum) - 1
 }
 
-// quantile returns the time in seconds that this share of the records does not exceed.
-// Within a range of the histogram, times are taken to be spread evenly on a logarithmic
-// scale.
+// quantile returns the q-quantile of the processing times, in seconds. Within a bucket, it
+// interpolates on a logarithmic scale.
 func (r *recentWork) quantile(q float64) float64 {
 	all := 0.0
 	for _, n := range r {

@@ -63,7 +63,7 @@ type Spec struct {
 	KeepDeleted bool
 }
 
-// Made is what [Make] has done.
+// Made reports what [Make] has done.
 type Made struct {
 	DeadTopic string  // "": none
 	Existed   bool    // the group had offsets in the topic already
@@ -72,7 +72,7 @@ type Made struct {
 	Notes     []string // where the queue differs from what was asked for
 }
 
-// Change is a config of the group that was set.
+// Change is a group config that Make has set, with its old and new value.
 type Change struct{ Name, Before, After string }
 
 // maker holds the progress of one call of Make.

@@ -20,7 +20,7 @@ type Refusal struct {
 	Topic, Group string // only one of the two is set
 	Doing        string // such as "create topic orders"
 	Err          error  // a *kerr.Error
-	Message      string // the broker's own, if any
+	Message      string // the broker's error message, if any
 }
 
 func (r *Refusal) Error() string {
@@ -123,7 +123,8 @@ func (b brokers) createTopic(ctx context.Context, t Topic, configs map[string]st
 	if err := refusal("create", kmsg.ConfigResourceTypeTopic, t.Name, r.ErrorCode, r.ErrorMessage); err != nil {
 		return nil, err
 	}
-	// The answer has the numbers only for users who may describe the topic's configs.
+	// The response has the numbers of partitions and replicas only if the user may describe the
+	// topic's configs.
 	return &Topic{t.Name, r.TopicID, max(r.NumPartitions, t.Partitions), max(int32(r.ReplicationFactor), t.Replicas)}, nil
 }
 
@@ -209,7 +210,7 @@ func (b brokers) begun(ctx context.Context, group string) (map[string][]int32, e
 	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
 	req.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: group}}
 	resp, err := req.RequestWith(ctx, b.to)
-	if errors.Is(err, kerr.GroupAuthorizationFailed) { // from the search for its coordinator
+	if errors.Is(err, kerr.GroupAuthorizationFailed) { // the FindCoordinator request was refused
 		return nil, refusal("describe", kmsg.ConfigResourceTypeGroupConfig, group, kerr.GroupAuthorizationFailed.Code, nil)
 	}
 	if err != nil {

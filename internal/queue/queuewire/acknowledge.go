@@ -143,7 +143,7 @@ func Steers(partition *kmsg.Tags) (how Steering, last int64) {
 			how = GivesUp
 		case tag == tagBringBack:
 			how = BringsBack
-		default: // such as tagHold
+		default: // another tag, such as tagHold
 			return
 		}
 		last = int64(binary.BigEndian.Uint64(value))

@@ -37,8 +37,8 @@ type View struct {
 // Counts says how many records are in each state.
 type Counts struct {
 	Ready   int64 // a worker could take them now
-	Locked  int64 // by workers
-	Delayed int64 // for a later time
+	Locked  int64 // a worker holds them
+	Delayed int64 // they wait for their delay or backoff
 	Dead    int64 // given up, but not in the dead-letter topic yet
 	// Oldest is the timestamp of the first unfinished record, as its batch says. It is zero
 	// if there is none.

@@ -29,11 +29,11 @@ type Read struct {
 	Unreadable string
 }
 
-// Limits says how much one member takes at a time.
+// Limits bounds what one call of Acquire gives to a member.
 type Limits struct {
 	MaxRecords int
-	// Exact is Kafka's acquire mode record_limit: never more than MaxRecords. Otherwise
-	// whole record batches are taken while there are fewer.
+	// Exact is Kafka's acquire mode record_limit: never more than MaxRecords. Otherwise whole
+	// record batches are added until MaxRecords is reached or passed.
 	Exact bool
 	// BatchRecords is the preferred size of a Delivery. A Delivery ends with the first record batch
 	// that brings it to this size. Clients acknowledge a Delivery as a whole.
@@ -204,7 +204,7 @@ func (a *acquisition) take(r *run, first, last int64) int64 {
 	if most := a.p.isolated(r); most > 0 {
 		a.alone = true
 		if a.taken > 0 {
-			return 0 // the next member that asks gets it
+			return 0 // leave it for the next fetch, which gets it alone
 		}
 		n = min(n, most)
 	}

@@ -7,10 +7,10 @@ type Counters struct {
 	Delivered int64 // records
 	Accepted  int64
 	Released  int64
-	Returned  int64 // released before the work began
+	Returned  int64 // records released before the work began
 	Rejected  int64
-	TimedOut  int64 // locks ran out
-	Left      int64 // the member's session ended
+	TimedOut  int64 // records whose locks expired
+	Left      int64 // records released because the member's session ended
 	// Work is a histogram of the processing times of acknowledged deliveries. Entry i counts times
 	// up to and including WorkBounds[i]. The last entry counts longer times.
 	Work        [len(WorkBounds) + 1]int64

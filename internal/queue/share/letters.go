@@ -48,7 +48,7 @@ func (p *Partition) giveUp(first, last int64, cause Cause, reason string) {
 	})
 }
 
-// number gives the dead letters of a run the next numbers.
+// number gives the dead letters of a run the next consecutive numbers.
 func (p *Partition) number(r *run) {
 	r.deadLetter = p.nextDeadLetter
 	p.nextDeadLetter += r.size()
@@ -149,7 +149,7 @@ func (p *Partition) clearNumbers(pr Producer) (had []span) {
 // their records. If from is not 0, later dead letters will be at that offset of the producer's
 // partition or above.
 func (p *Partition) Buried(number, from int64) {
-	if from > 0 { // it can be lower than before, if that partition was restored
+	if from > 0 { // from may be lower than before, if the dead-letter partition was restored
 		p.producer.From = from
 	}
 	for _, r := range slices.Clone(p.deadLetters.Values()) {

@@ -10,8 +10,8 @@ import (
 // form a queue, called a line here, and all but the first are blocked. A record enters its line
 // when its key has been read (see.go).
 type order struct {
-	lines *spill.Set // key and rank of each record
-	keys  *spill.Set // offset and key of the same records
+	lines *spill.Set // (key, position in the line) of each record; see place
+	keys  *spill.Set // (offset, key) of the same records, to find a record's line
 	// ahead has the records that are first in their line although an earlier offset is in it too.
 	// This happens if a worker holds a record when an earlier one with its key enters the line.
 	ahead map[int64]bool
@@ -61,7 +61,8 @@ func (o *order) move(key, offset int64, ahead bool) {
 	o.lines.Add(o.place(key, offset))
 }
 
-// seeKeys puts the unfinished records of a span into their lines, if the group has an order.
+// seeKeys puts the unfinished records of a span into their lines, if the group delivers in order by
+// key.
 func (p *Partition) seeKeys(keys []Keyed, s span) {
 	for offset := s.first; offset <= s.last && p.wasOrdered; { // they may still be blocked from before ordering was turned off
 		r := p.at(offset)
@@ -114,21 +115,21 @@ func (p *Partition) isAvailable(offset int64) bool {
 	return offset >= p.start && p.at(offset).status == Available
 }
 
-// block sets whether the records from first to last are blocked. None of them is finished.
+// block sets whether the records from first to last are blocked. They must not be finished.
 func (p *Partition) block(first, last int64, blocked bool) {
 	if first <= last {
 		p.changeInMemory(first, last, func(r *run) { r.blocked = blocked })
 	}
 }
 
-// setBlocked is block for a record that may be finished.
+// setBlocked is like block for one record, but does nothing if the record is finished.
 func (p *Partition) setBlocked(offset int64, blocked bool) {
 	if r := p.at(offset); r != nil && (r.status == Available || r.status == Acquired) && r.blocked != blocked {
 		p.block(offset, offset, blocked)
 	}
 }
 
-// unblock frees the records of a run that were blocked while the group had order by key.
+// unblock unblocks the records of a run after order by key was turned off.
 func (p *Partition) unblock(r *run) {
 	switch {
 	case p.order != nil:

@@ -6,14 +6,14 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/spill"
 )
 
-// sizes are the limits at which states go from memory into pages. Tests make them smaller.
+// sizes are the thresholds for packing runs and batches into pages. Tests make them smaller.
 var sizes = struct {
-	pageBatches  int // a page is filled with that many batches
+	pageBatches  int // a page is full with that many batches
 	pageBytes    int // or with that many bytes, whichever comes first
 	openLeaves   int // unpacked leaves that a Stored keeps
 	liveRuns     int // a Partition pages runs out after it has gained that many
-	fewestRuns   int // fewer neighbours are not worth a page
-	window       int // a run is taken out of its page with that many neighbours on each side
+	fewestRuns   int // the fewest runs that are worth a page
+	window       int // pageIn also unpacks that many runs on each side
 	numberedRuns int // the most runs whose dead letters have numbers
 }{pageBatches: 512, pageBytes: 32 << 10, openLeaves: 4, liveRuns: 2048, fewestRuns: 8, window: 4, numberedRuns: 1000}
 
@@ -30,16 +30,16 @@ type page struct {
 type tally struct {
 	// These count records. Records in gaps between batches are available and were never delivered.
 	finished, archiving int64
-	held                int64 // available at a later time
-	blocked             int64 // available, not held, and behind another record with their key
-	tried               int64 // available, not held, and delivered before
+	held                int64 // delayed
+	blocked             int64 // not delayed, but behind another record with their key
+	tried               int64 // not delayed, and delivered before
 
 	// These count batches.
 	batches      int
 	bytes        int // their approximate packed size
-	active       int // with an owner, a transaction or the number of a dead letter
+	active       int // locked, in a transaction or with a numbered dead letter; Restore unpacks their pages
 	transactions int
-	retries      int // held after a failed delivery
+	retries      int // in backoff after a failed delivery
 }
 
 // The approximate size of a batch without its strings: packed, and as a Batch in memory.

@@ -39,7 +39,7 @@ type Partition struct {
 
 	born     time.Time     // instant 0
 	now      instant       // the time of the last call
-	wallZero int64         // instant 0 by the wall clock of that call, in Unix nanoseconds
+	wallZero int64         // the wall-clock time of instant 0 as of that call, in Unix nanoseconds
 	step     time.Duration // see StepClock
 
 	start, end   int64
@@ -57,14 +57,14 @@ type Partition struct {
 	blocked      int64                // available records that are not held back, but wait for an earlier one with their key
 	acquireTimes acquireTimes
 
-	round   uint64 // number of the round that gets the current changes, from 1 on
+	round   uint64 // the round of writes that collects the current changes; the first is 1
 	writing uint64 // the round that is being stored; 0: none
 	written uint64 // the last round that is stored
 	stored  int64  // the stored value of start
 	changed []span // the offsets that changed in this round
 	pending int    // changes in this round
 	reasons int    // bytes of reasons in this round
-	urgent  bool   // somebody waits for the changes of this round to be stored
+	urgent  bool   // the changes of this round must be stored at once, for example to answer a member
 	due     bool   // a delay has ended, and its record can be delivered once this round is stored
 	changes int    // counts all changes, so that a call can tell whether it made one
 	answers []any  // tokens that wait for this round
@@ -195,8 +195,8 @@ func (p *Partition) SetConfig(cfg Config) {
 	}
 }
 
-// Err returns why the partition is broken, or nil: a page of its index could not be read. A broken
-// partition delivers nothing and stores nothing. Throw it away, and restore it.
+// Err returns the error if a page could not be read, or nil. After such an error the partition
+// delivers and stores nothing. The caller must discard it and restore it.
 func (p *Partition) Err() error {
 	if p.order != nil {
 		return cmp.Or(p.err, p.order.lines.Err(), p.order.keys.Err())

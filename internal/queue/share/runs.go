@@ -12,7 +12,7 @@ type run struct {
 	notBefore int64   // when an available run may be acquired, in Unix milliseconds; 0: now
 	lock      instant // when the lock of an acquired run ends; 0: it has none
 	since     instant // when it was acquired; 0: not known
-	// round is the round of writes that stores this state. 0 means that it is stored.
+	// round is the round of writes that will store this state, or 0 if it is stored already.
 	round      uint64
 	deadLetter int64  // for Archiving: number of the first record's dead letter; 0: it has none yet
 	owner      *owner // of an acquired run
@@ -70,10 +70,10 @@ func (r *run) finish() { *r = run{first: r.first, last: r.last, round: r.round, 
 // methods do not page runs in.
 type runs struct {
 	tree   btree.Map[int64, *run]
-	recent *run // found or added last; one change looks for the same run many times
+	recent *run // a cache: one change looks up the same run many times
 }
 
-// at returns the run that has an offset, or nil.
+// at returns the run that contains offset, or nil.
 func (s *runs) at(offset int64) *run {
 	if r := s.recent; r != nil && r.first <= offset && offset <= r.last {
 		return r
@@ -154,7 +154,7 @@ func (p *Partition) index(r *run) {
 	}
 }
 
-// unindex removes a run from all indexes, so that all but its first offset can be changed.
+// unindex removes a run from all indexes, so that its fields can be changed, except first.
 func (p *Partition) unindex(r *run) {
 	p.sum(r, -1)
 	if r.ready() || r.page != nil && r.page.ready() {
@@ -206,7 +206,7 @@ func (p *Partition) sum(r *run, times int64) {
 	}
 }
 
-// split divides the run that has offset, so that a run begins there.
+// split divides the run that contains offset, so that a run begins there.
 func (p *Partition) split(offset int64) {
 	if r := p.runs.at(offset); r == nil || r.first == offset {
 		return
@@ -261,8 +261,8 @@ func (p *Partition) markDirty(first, last int64) {
 	}
 }
 
-// join merges neighbouring runs with the same state, from first to last and one more on
-// both sides.
+// join merges consecutive runs that have the same state. It covers the offsets from first to last
+// and the adjacent run on each side.
 func (p *Partition) join(first, last int64) {
 	r := p.runs.at(max(first-1, p.start))
 	for r != nil && r.first <= last {

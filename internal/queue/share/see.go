@@ -107,7 +107,8 @@ func (p *Partition) firstUnseen() span {
 	return span{p.end, p.end - 1}
 }
 
-// mustSee reports whether the contents of an unseen run can change what happens to it.
+// mustSee reports whether the keys or delays of an unseen run still matter, so that it must be
+// read.
 func (p *Partition) mustSee(r *run) bool {
 	if g := r.page; g != nil {
 		return p.cfg.Ordered && g.available() > 0 || p.cfg.Later && g.available() > g.held+g.tried
@@ -128,6 +129,8 @@ func (p *Partition) See(now time.Time, read Reading) {
 	}
 }
 
+// see applies the delays and keys in read to the unseen records, and finishes the offsets between
+// its batches, which have nothing to deliver.
 func (p *Partition) see(read Reading) {
 	p.extend(read.To - 1)
 	next := read.From
@@ -151,7 +154,7 @@ func (p *Partition) see(read Reading) {
 	}
 }
 
-// seeTimes holds back the records of a span that are for a later time.
+// seeTimes applies the delays that b lists for the records in s.
 func (p *Partition) seeTimes(b *Read, s span) {
 	if b.Unreadable != "" {
 		p.refuse(s, b.Unreadable)

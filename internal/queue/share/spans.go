@@ -10,7 +10,8 @@ type spans struct {
 	lasts btree.Map[int64, int64] // each span's last offset, by its first; spans do not touch
 }
 
-// within returns the first span of the set that lies between first and last, cut to them.
+// within returns the first span of the set that overlaps the offsets from first to last, clipped to
+// them.
 func (s *spans) within(first, last int64) (found span, ok bool) {
 	if s.lasts.Len() == 0 || first > last {
 		return span{}, false
@@ -49,7 +50,8 @@ func (s *spans) remove(first, last int64) {
 	}
 }
 
-// take removes the last span that has an offset from first to last, and returns all of it.
+// take removes and returns the last span that overlaps the offsets from first to last, without
+// clipping it.
 func (s *spans) take(first, last int64) (whole span, ok bool) {
 	s.lasts.Descend(last, func(begin, end int64) bool {
 		whole, ok = span{begin, end}, end >= first

@@ -28,7 +28,7 @@ type Key struct {
 // Save is a write of changes by the partition's leader.
 type Save struct {
 	Key     Key
-	Epoch   int32  // of the leader
+	Epoch   int32  // the leader epoch of the writer
 	Session uint64 // the session in which the leader loaded the state
 	Number  uint64 // counts the session's writes, from 1 on
 	Reset   bool   // the changes are the whole state
@@ -73,10 +73,10 @@ type Batch struct {
 	Letter int64
 	// Cause is why the records became dead letters.
 	Cause Cause
-	// Reason is what the client said about it.
+	// Reason is the error text that the client gave when it rejected or released the records.
 	Reason string
 
-	blocked bool // see run; it is never stored
+	blocked bool // as in run; it is never stored
 }
 
 // Transaction names a transaction of a producer.

@@ -25,7 +25,7 @@ type Stored struct {
 	start, nextDeadLetter int64
 	producer              Producer
 	leaves                btree.Map[int64, *leaf] // by their first offset
-	open                  []*leaf                 // the one that was opened first comes first
+	open                  []*leaf                 // in the order in which they were opened
 	unused                []Batch                 // memory for the next leaf that is opened
 	total                 tally
 	err                   error
@@ -223,7 +223,7 @@ func (s *Stored) balance(l *leaf, atEnd bool) {
 	for len(s.open) > sizes.openLeaves {
 		oldest, k := s.open[0], newScratch()
 		s.open = slices.Delete(s.open, 0, 1)
-		if len(oldest.batches) == 0 { // it could not be read
+		if len(oldest.batches) == 0 { // its page could not be read
 			s.leaves.Delete(oldest.first)
 		} else {
 			s.leaves.Set(oldest.first, &leaf{first: oldest.first, page: k.pack(s.Pages, oldest.batches)})

@@ -15,8 +15,8 @@ import (
 // there is one. 0 means no time.
 type instant int64
 
-// timer says when something happens to the run that begins at first: an instant for a lock, and
-// Unix milliseconds for a delay.
+// timer is the end of the lock or delay of the run that begins at first. at is an instant for a
+// lock, and Unix milliseconds for a delay.
 type timer struct{ at, first int64 }
 
 type timers = btree.BTreeG[timer]
@@ -64,7 +64,7 @@ func (p *Partition) heldFor(d time.Duration) int64 {
 // cannot set the machine's clock.
 func (p *Partition) StepClock(by time.Duration) { p.step = by }
 
-// longestSleep limits a Deadline, because the wall clock may step meanwhile.
+// longestSleep limits how far ahead Deadline may be, because the wall clock may be set meanwhile.
 const longestSleep = time.Hour
 
 // Deadline returns when Tick should be called next. ok is false if there is no lock and no delay.

@@ -15,7 +15,7 @@ import (
 // ended too. Records that those still hold were acknowledged too late, and are released.
 type End struct {
 	Producer int64
-	Epoch    int16 // of the marker
+	Epoch    int16 // the producer epoch in the transaction's marker
 	// Raised says that the marker's epoch is one above that of the transaction (KIP-890).
 	Raised bool
 	Commit bool
@@ -35,7 +35,7 @@ func (e End) last() int16 {
 // commits reports whether e commits t. An earlier transaction of the producer counts as aborted.
 func (e End) commits(t Transaction) bool { return e.Commit && t.Epoch == e.last() }
 
-// Abort returns the end of a transaction that was aborted.
+// Abort returns the End that aborts t.
 func (t Transaction) Abort() End { return End{Producer: t.Producer, Epoch: t.Epoch} }
 
 // acceptIn moves records from a member to a transaction. If the transaction holds them already, the

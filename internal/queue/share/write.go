@@ -10,9 +10,9 @@ import (
 // loses them, and their records are then read again.
 const mostLazyChanges = 1000
 
-// Flush returns what has changed since the last call, to be stored. ok is false if there is
-// nothing that must be stored now, or if a write is under way. When the changes are stored,
-// call Written. They are valid until then.
+// Flush returns what has changed since the last call, to be stored. ok is false if there is nothing
+// that must be stored now, or if a write is under way. When the changes are stored, call Written.
+// changes is valid until then.
 func (p *Partition) Flush() (changes State, ok bool) {
 	if p.writing != 0 || len(p.changed) == 0 || !p.urgent && !p.due && p.pending < mostLazyChanges || p.Err() != nil {
 		return State{}, false
@@ -52,7 +52,7 @@ func (p *Partition) Written(now time.Time) (tokens []any) {
 			if r.round != p.writing {
 				continue
 			}
-			if r.held() { // no index depends on its round
+			if r.held() { // a delayed run's index entries do not depend on its round
 				r.round = 0
 				continue
 			}
@@ -74,7 +74,7 @@ func (p *Partition) Written(now time.Time) (tokens []any) {
 		p.pageOutAt -= n // these runs could not be paged out before they were stored
 	}
 	if cap(p.write.Batches) > mostLazyChanges && p.pending < mostLazyChanges {
-		p.write.Batches = nil // such large writes are rare
+		p.write.Batches = nil // free the buffer, because such large writes are rare
 	}
 	p.Tick(now)
 	tokens = p.waiting

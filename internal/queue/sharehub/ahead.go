@@ -38,7 +38,7 @@ func (p *Partition) readOn() {
 	}
 	first, last, ok := p.mu.share.NextUnseen()
 	if !ok {
-		return // it goes on after the next write
+		return // reading ahead continues after the next write
 	}
 	if first < p.mu.aheadTo {
 		k := scanPool.Get().(*logScan)

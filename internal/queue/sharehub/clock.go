@@ -12,7 +12,8 @@ func (h *Hub) now() time.Time { return time.Now().Add(time.Duration(h.ahead.Load
 // Advance moves the hub's clock forward by d, so that tests need not wait for locks and delays. The
 // delay of a record that is published afterwards starts at the new time.
 func (h *Hub) Advance(d time.Duration) {
-	// Timestamps are whole milliseconds. So the step is made between two of them.
+	// Record timestamps are whole milliseconds. Wait for the next one, so that every record is
+	// clearly before or after the step.
 	at := time.Now().Truncate(time.Millisecond).Add(time.Millisecond)
 	time.Sleep(time.Until(at))
 	h.mu.Lock()

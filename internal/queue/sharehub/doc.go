@@ -1,10 +1,10 @@
 // Package sharehub runs the share partitions of a node. A share partition is the delivery state of
 // one share group in one partition. It runs on the partition's leader.
 //
-// Each is a [share.Partition], a state machine. This package adds what it lacks: the log to
-// read from, a clock, and a [Store] that keeps its state. It is created from the stored
-// state when somebody first asks for it. It is thrown away when the node no longer leads the
-// partition, or when a write of its state is refused.
+// Each share partition wraps a [share.Partition], which is a pure state machine. This package adds
+// the log to read from, a clock, and a [Store] for the state. A share partition is loaded at the
+// first request for it. It is discarded when the node no longer leads the partition, or when a
+// write of its state is refused.
 //
 // A fetch that finds no records waits in the partition's line, a FIFO list, without a goroutine.
 // New records go to the first fetch in the line, so that a record wakes one worker and not all of

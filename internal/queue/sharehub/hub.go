@@ -38,12 +38,13 @@ type Config struct {
 	Store     Store
 	// DeadLetters stores the records that groups give up, if their configs ask for that.
 	DeadLetters DeadLetters
-	// Group returns how a group treats records.
+	// Group returns the current configs of a group.
 	Group func(group string) share.Config
 	// Begin returns the offset at which a group begins if it has no state of a partition.
 	Begin func(ctx context.Context, k share.Key, l Log) (int64, error)
-	// TransactionOpen finds out whether a transaction that acknowledges records is still open,
-	// and tries until ctx ends. If it is not, all share partitions have been told how it ended.
+	// TransactionOpen finds out whether a transaction that acknowledges records is still open, and
+	// tries until ctx ends. If it returns false, all share partitions have been told the
+	// transaction's outcome.
 	TransactionOpen func(ctx context.Context, k share.Key, t share.Transaction) (bool, error)
 	// MaxPartitions is how many share partitions a node may have.
 	MaxPartitions int

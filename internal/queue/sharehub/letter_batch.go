@@ -37,7 +37,7 @@ func (p *Partition) deadLetterBatch(place Place, pr share.Producer, dead []share
 	var source recordReader
 	defer source.close()
 	var out *record.Builder
-	reported := int64(-1) // the last batch that could not be copied
+	reported := int64(-1) // the base offset of the last unreadable batch, so that each is logged once
 	for n < len(dead) && (out == nil || out.Bytes() < deadLetterBatchBytes) {
 		l := dead[n]
 		r, err := source.record(p.log, l.Offset)
@@ -72,7 +72,7 @@ func (p *Partition) deadLetterBatch(place Place, pr share.Producer, dead []share
 func (p *Partition) deadLetterHeaders(place Place, l share.Letter, r *sourceRecord) []record.RecordHeader {
 	var all []record.RecordHeader
 	for _, h := range r.Headers {
-		if !strings.HasPrefix(string(h.Key), queuewire.DeadPrefix) { // these are left from an earlier dead letter
+		if !strings.HasPrefix(string(h.Key), queuewire.DeadPrefix) { // drop the headers of an earlier dead letter
 			all = append(all, h)
 		}
 	}
@@ -109,7 +109,7 @@ type recordReader struct {
 	next  func() (*record.Record, error, bool)
 	stop  func()
 	head  record.Header
-	ahead *record.Record // read, but not asked for yet
+	ahead *record.Record // the next record, which is decoded already
 
 	// broken says why the batch cannot be decoded from the offset brokenAt on. Its producer sent it
 	// that way, so a retry would not help.

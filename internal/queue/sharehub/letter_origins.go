@@ -16,13 +16,13 @@ import (
 // Origin identifies the record from which a dead letter was made, within that record's partition.
 type Origin struct {
 	Offset    int64
-	Timestamp int64 // NoTimestamp: the dead letter does not say
+	Timestamp int64 // NoTimestamp if the dead letter has no timestamp header
 }
 
 // NoTimestamp stands for the timestamp of a record that was not read.
 const NoTimestamp = -1 << 63
 
-// matches reports whether both may be the same record.
+// matches reports whether o and other may be the same record. An unknown timestamp matches any.
 func (o Origin) matches(other Origin) bool {
 	return o.Offset == other.Offset && (o.Timestamp == other.Timestamp || o.Timestamp == NoTimestamp || other.Timestamp == NoTimestamp)
 }
@@ -55,7 +55,7 @@ func originOf(headers []record.RecordHeader) Origin {
 	for _, h := range headers {
 		switch string(h.Key) {
 		case queuewire.DeadOffset:
-			o.Offset, _ = strconv.ParseInt(string(h.Value), 10, 64) // a broker wrote it
+			o.Offset, _ = strconv.ParseInt(string(h.Value), 10, 64) // a broker wrote the header, so it is a number
 		case queuewire.DeadTimestamp:
 			o.Timestamp, _ = strconv.ParseInt(string(h.Value), 10, 64)
 		}

@@ -59,7 +59,7 @@ type deadLetterWriter struct {
 // Limits for writing dead letters.
 const (
 	mostDeadLetters        = 500
-	deadLetterBatchBytes   = 256 << 10 // a batch ends with the record that goes beyond this
+	deadLetterBatchBytes   = 256 << 10 // a batch ends with the first record that exceeds this size
 	deadLetterTimeout      = 10 * time.Second
 	firstDeadLetterPause   = 100 * time.Millisecond
 	longestDeadLetterPause = 30 * time.Second

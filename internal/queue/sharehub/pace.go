@@ -28,7 +28,7 @@ type Pace struct {
 	// exponentially, so that recent work counts most.
 	finished, busy float64
 	since          time.Time     // when it last finished a record, or got one after it had none
-	lock           time.Duration // of the group
+	lock           time.Duration // the group's lock duration
 	has            []holding
 }
 

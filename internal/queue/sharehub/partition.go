@@ -52,7 +52,7 @@ type Partition struct {
 		line    list.List        // of *Wait; the first in line is served first
 		timer   *time.Timer
 		armed   time.Time // when the timer fires; zero: it is not set
-		saves   uint64    // writes to the store
+		saves   uint64    // the number of the last write to the store
 		writing bool      // awaitWrites runs
 		calls   []func()  // to be called without mu
 
@@ -63,10 +63,10 @@ type Partition struct {
 		memory           int64             // bytes that it takes, as the hub counts them
 		early            []acknowledgement // acknowledgements that came before the state was loaded
 
-		members map[string]member // of a paced group
+		members map[string]member // by member id; only for a paced group
 		counted time.Time         // when inactive members were last removed
 
-		aheadTo int64         // the offset up to which it reads ahead; 0: it does not
+		aheadTo int64         // the offset up to which to read ahead; 0: not reading ahead
 		ahead   chan struct{} // closed when reading ahead ends; nil: nobody waits for it
 
 		sampled time.Time // the earliest time of the next sample
@@ -250,7 +250,7 @@ func (p *Partition) Acknowledge(member string, acks []share.Acknowledgement, don
 	switch err := p.usable(); err {
 	case nil:
 		p.acknowledge(acknowledgement{member, acks, done})
-	case errLoading: // the state may have the member's lock
+	case errLoading: // wait for the stored state, which may have the member's lock
 		p.mu.early = append(p.mu.early, acknowledgement{member, acks, done})
 	default:
 		p.answer([]any{done}, err)
@@ -399,7 +399,7 @@ func (p *Partition) turn() {
 	p.poked.Store(false)
 	p.mu.Lock()
 	defer p.unlock()
-	if p.usable() == nil { // it throws the partition away if another node leads
+	if p.usable() == nil { // usable discards the partition if another node leads
 		p.readOn()
 	}
 }

@@ -38,7 +38,7 @@ var scanPool = sync.Pool{New: func() any { return &logScan{buf: make([]byte, hea
 type logScan struct {
 	buf     []byte
 	reading share.Reading
-	begins  []int // of each batch of reading, in bytes
+	begins  []int // the byte position of each batch of reading
 	ends    []int
 	raw     []byte        // see batch
 	later   []share.Later // backing arrays for Later and Keys of the batches
@@ -57,7 +57,7 @@ func (k *logScan) batch(bytes int) []byte {
 // places caches the positions of the record batches in the part of the log that was read last.
 // Members that take few records at a time often find their next ones there, which saves a read.
 type places struct {
-	from    int64     // the part has all batches from this offset on
+	from    int64     // the cache is valid for offsets from here on
 	records log.Range // already released; Hold makes it readable again
 	aborted []protocol.AbortedTransaction
 	batches []batchPlace
@@ -135,7 +135,7 @@ func (k *logScan) bytes() int {
 // headers calls f with the header and position of each batch in r, from pos on. After f has
 // returned false, it still gets the headers that are in buf already.
 func headers(r log.Range, pos int, buf []byte, f func(h *record.Header, pos int) (more bool)) error {
-	var have []byte // of buf, from byte pos on
+	var have []byte // the part of buf that holds the bytes from pos on
 	for more := true; pos < r.Len(); {
 		if len(have) < record.HeaderBytes {
 			if !more {

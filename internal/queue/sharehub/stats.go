@@ -22,7 +22,7 @@ type counters struct {
 	share.Counters
 }
 
-// Stats describes a queue, as far as this node leads its partitions.
+// Stats describes a queue in those of its partitions that this node leads.
 type Stats struct {
 	queuewire.Counts                // Oldest is the minimum over the partitions
 	share.Counters                  // since the node was started
@@ -47,8 +47,8 @@ func (h *Hub) countersOf(k share.Key) *counters {
 	return c
 }
 
-// Stats returns all queues of the node. With ages it also looks for the oldest records,
-// which reads the log of each partition.
+// Stats returns the stats of all queues on this node. If ages is true, it also fills Oldest, which
+// costs a read of each partition's log.
 func (h *Hub) Stats(ages bool) map[Queue]*Stats { return h.stats(ages, nil) }
 
 // StatsOf is like Stats for some queues, and also finds out which members are busy.

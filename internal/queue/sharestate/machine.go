@@ -70,7 +70,7 @@ type partition struct {
 	at       *list.Element
 
 	begun   mark  // the newest snapshot, complete or not
-	copying bool  // this machine is writing its parts
+	copying bool  // this machine is writing the parts of that snapshot
 	copied  int64 // the offset at which the next part begins
 
 	// session is the last session that loaded the state, and saved is the number of its last write.
@@ -83,7 +83,7 @@ type partition struct {
 // mark is the position of a snapshot in the topic.
 type mark struct {
 	offset  int64
-	written int64 // Machine.written before it
+	written int64 // the value of Machine.written before the snapshot
 }
 
 // New makes a machine for an empty partition. Large states are kept in pages, which may be nil.
@@ -195,7 +195,7 @@ type Loaded struct {
 	// State may be nil if nothing is known. After a Peek of another node it may have no batches.
 	State    *share.Stored
 	Known    bool  // false: the group has done nothing with the partition yet
-	Epoch    int32 // of the partition's leader that has loaded or saved the state last
+	Epoch    int32 // the leader epoch of the last Load or Save
 	Finished int64 // how many records above the start offset are finished
 	Err      error
 }
@@ -248,8 +248,7 @@ func (m *Machine) Peek(t machine.Token, key share.Key, out *machine.Effects) {
 	out.Answer(t, p.loaded())
 }
 
-// notBegun is the start of a share partition for which its leader has not chosen a start
-// yet.
+// notBegun is the start offset of a share partition until its leader has chosen one.
 const notBegun = -1
 
 // Save stores changes, and answers with nil or an error. A repeated save is answered and
@@ -288,7 +287,7 @@ func (m *Machine) Save(now time.Time, t machine.Token, s share.Save, out *machin
 	}
 	m.prune(now, out)
 	if err := p.damage(); err != nil {
-		p.saved = 0 // so that it is refused again
+		p.saved = 0 // so that a retry is refused too, and not taken for a duplicate
 		out.Answer(t, err)
 		return
 	}

@@ -61,12 +61,13 @@ func AppendDelete(b []byte, k share.Key) []byte { return appendKey(append(b, opD
 // AppendPeek encodes the arguments of [Machine.Peek].
 func AppendPeek(b []byte, k share.Key) []byte { return appendKey(append(b, opPeek), k) }
 
-// AppendPart is AppendLoad for the part of the state that begins at an offset.
+// AppendPart is like AppendLoad, but asks only for the part of the state that begins at the offset
+// from.
 func AppendPart(b []byte, k share.Key, epoch int32, session uint64, from int64) []byte {
 	return appendKey(binary.BigEndian.AppendUint64(appendSession(append(b, opPart), epoch, session), uint64(from)), k)
 }
 
-// AppendSummary is AppendPeek for the state without its batches.
+// AppendSummary is like AppendPeek, but asks for the state without its batches.
 func AppendSummary(b []byte, k share.Key) []byte { return appendKey(append(b, opSummary), k) }
 
 // Ask is a decoded request of another node. If Load, Delete and Peek are all false, it is a save.
@@ -131,7 +132,7 @@ func AppendLoaded(b []byte, l Loaded) []byte {
 	return appendState(append(b, known), s, l.Epoch)
 }
 
-// loadBytes is about how much of a state one answer has.
+// loadBytes is the approximate size of the batches in one answer to a partial load.
 const loadBytes = 256 << 10
 
 // AppendPartial encodes the answer to a request that is Partial.

@@ -23,9 +23,9 @@ func (p Pair) compare(q Pair) int {
 // concurrent use.
 type Set struct {
 	store  *Store
-	leaves *btree.BTreeG[*leaf] // by from
-	open   []*leaf              // the one that was opened first comes first
-	probe  leaf                 // for searches in leaves
+	leaves *btree.BTreeG[*leaf] // sorted by leaf.from
+	open   []*leaf              // in the order in which they were opened
+	probe  leaf                 // a reused key for searches in leaves
 	len    int
 	unused []Pair // memory for the next leaf that is opened
 	buf    []byte

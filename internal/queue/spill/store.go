@@ -38,9 +38,9 @@ type Store struct {
 		sync.Mutex
 		memory  int64 // bytes of the pages in memory
 		file    File
-		end     int64           // of the last slot in the file
+		end     int64           // the end of the last slot in the file
 		used    int64           // bytes of the slots that have a page
-		free    map[int][]int64 // positions of the other slots, by their size
+		free    map[int][]int64 // positions of the unused slots, by their size
 		failing bool
 		closed  bool
 	}
@@ -116,7 +116,7 @@ func (s *Store) reserve(bytes int) (_ File, room slot, ok bool) {
 	return s.mu.file, room, true
 }
 
-// open reports whether there is a file, and tries to create it. The caller holds mu.
+// open creates the scratch file if necessary, and reports whether it exists. The caller holds mu.
 func (s *Store) open() bool {
 	if s.mu.file == nil {
 		file, err := s.cfg.Create()

@@ -38,9 +38,9 @@ func TestSleepEndsEarly(t *testing.T) {
 func TestBackoff(t *testing.T) {
 	b := Backoff{First: 3 * time.Second, Max: 20 * time.Second}
 	var last time.Duration
-	for n, want := range []time.Duration{3, 6, 12, 20, 20} {
-		if last = b.Next(last); last != want*time.Second || b.Pause(n) != last {
-			t.Errorf("pause %d: Next gives %v and Pause %v, want %v", n, last, b.Pause(n), want*time.Second)
+	for n, want := range []time.Duration{3 * time.Second, 6 * time.Second, 12 * time.Second, b.Max, b.Max} {
+		if last = b.Next(last); last != want || b.Pause(n) != last {
+			t.Errorf("pause %d: Next gives %v and Pause %v, want %v", n, last, b.Pause(n), want)
 		}
 	}
 	if b.Pause(-1) != b.First || b.Pause(62) != b.Max || b.Pause(1000) != b.Max {

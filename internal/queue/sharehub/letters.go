@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // DeadLetters stores dead letters in other partitions.
@@ -56,13 +57,14 @@ type deadLetterWriter struct {
 	why    string // the last reason why a dead letter was not written
 }
 
+// deadLetterBackoff are the pauses after writes of dead letters that failed.
+var deadLetterBackoff = wait.Backoff{First: 100 * time.Millisecond, Max: 30 * time.Second}
+
 // Limits for writing dead letters.
 const (
-	mostDeadLetters        = 500
-	deadLetterBatchBytes   = 256 << 10 // a batch ends with the first record that exceeds this size
-	deadLetterTimeout      = 10 * time.Second
-	firstDeadLetterPause   = 100 * time.Millisecond
-	longestDeadLetterPause = 30 * time.Second
+	mostDeadLetters      = 500
+	deadLetterBatchBytes = 256 << 10 // a batch ends with the first record that exceeds this size
+	deadLetterTimeout    = 10 * time.Second
 	// mostDeadLetterWriters is how many share partitions may write dead letters at a time. Each
 	// holds a batch in memory.
 	mostDeadLetterWriters = 32
@@ -113,7 +115,7 @@ func (p *Partition) writeDeadLetters() {
 		return
 	}
 	b.known, b.why = false, err.Error()
-	b.pause = min(max(2*b.pause, firstDeadLetterPause), longestDeadLetterPause)
+	b.pause = deadLetterBackoff.Next(b.pause)
 	b.retry = p.hub.now().Add(b.pause)
 	if text := err.Error(); text != b.logged && b.pause > time.Second {
 		b.logged = text

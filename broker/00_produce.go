@@ -10,6 +10,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/wire"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol"
@@ -188,7 +189,7 @@ func (p *produceCall) refusal() error {
 	default:
 		return protocol.Errorf(kerr.InvalidRequiredAcks, "acks is %d; it must be -1 (all), 0 or 1", p.request.Acks)
 	}
-	if p.request.TransactionalID != nil && !p.srv.transactionsOn() {
+	if p.request.TransactionalID != nil && !p.srv.transactions.Enabled() {
 		return protocol.Errorf(kerr.InvalidTxnState, "transactions are not supported yet")
 	}
 	return nil
@@ -198,7 +199,7 @@ func (p *produceCall) refusal() error {
 func (p *produceCall) topic(image *cluster.Image, may *access, asked *protocol.ProduceTopic) (t *cluster.Topic, err error) {
 	name := asked.Name
 	if p.version >= produceTopicIDsVersion {
-		if t, err = topicByID(image, asked.ID); err != nil {
+		if t, err = host.TopicByID(image, asked.ID); err != nil {
 			return nil, err
 		}
 		name = t.Name
@@ -207,7 +208,7 @@ func (p *produceCall) topic(image *cluster.Image, may *access, asked *protocol.P
 		return nil, may.refuse(acl.Write, acl.Topic, name)
 	}
 	if t == nil {
-		t, err = topicByName(image, name)
+		t, err = host.TopicByName(image, name)
 	}
 	if err == nil && t.Internal {
 		return nil, protocol.Errorf(kerr.InvalidTopicException, "topic %q belongs to the broker: clients cannot write to it", t.Name)
@@ -217,7 +218,7 @@ func (p *produceCall) topic(image *cluster.Image, may *access, asked *protocol.P
 
 // produce gives one batch to its partition. After an error the partition does not have it.
 func (p *produceCall) produce(t *cluster.Topic, asked *protocol.ProducePartition, tag int) error {
-	r, err := p.srv.replicaOf(t, asked.Index)
+	r, err := p.srv.host.ReplicaOf(t, asked.Index)
 	if err != nil {
 		return err
 	}
@@ -368,10 +369,10 @@ func (p *produceCall) confirm() bool {
 	if len(of) == 0 {
 		return false
 	}
-	p.srv.confirm(of, func(leads []bool) {
+	p.srv.node.Confirm(of, func(leads []bool) {
 		for i, out := range ahead {
 			if !leads[i] {
-				out.Code, out.Message = protocol.ErrorOf(errOutdated)
+				out.Code, out.Message = protocol.ErrorOf(host.ErrOutdated)
 				out.Records = nil
 			}
 		}

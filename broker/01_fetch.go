@@ -13,6 +13,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/internal/wire"
 	"github.com/fanfold/fanfold/log"
@@ -103,7 +104,7 @@ func (c *conn) startFetch(k *call, body *wire.Buffer, request []byte) error {
 		k.finish()
 		return badInputf("%v", err)
 	}
-	f.most = max(0, min(int(f.request.MaxBytes), int(c.srv.settings().FetchMaxBytes), cmp.Or(k.mostBytes, math.MaxInt)))
+	f.most = max(0, min(int(f.request.MaxBytes), int(c.srv.host.Settings().FetchMaxBytes), cmp.Or(k.mostBytes, math.MaxInt)))
 	c.push(k)
 	f.openSession()
 	if k.starved {
@@ -169,13 +170,13 @@ func (f *fetchCall) readItem(it *fetchItem, unknown error, room int) {
 	it.nearest, it.replica = -1, nil
 	err := unknown
 	if err == nil {
-		it.replica, err = f.srv.replicaOf(it.topic, it.number)
+		it.replica, err = f.srv.host.ReplicaOf(it.topic, it.number)
 	}
 	if err != nil {
 		it.result = unknownPartition(err)
 		return
 	}
-	follows := f.srv.followerError(it.topic, it.number, it.replica)
+	follows := f.srv.host.FollowerError(it.topic, it.number, it.replica)
 	if follows != nil && f.rack() == "" {
 		it.result = unknownPartition(follows)
 		return
@@ -245,7 +246,7 @@ func (s *Server) nearestReplica(t *cluster.Topic, partition int32, rack string, 
 // findTopic finds the topic of a partition, if the client may read it.
 func (f *fetchCall) findTopic(image *cluster.Image, it *fetchItem) (err error) {
 	if f.version >= fetchTopicIDsVersion {
-		if it.topic, err = topicByID(image, it.id); err == nil {
+		if it.topic, err = host.TopicByID(image, it.id); err == nil {
 			if err = f.mayRead(it.topic.Name); err != nil {
 				it.topic = nil
 			}
@@ -256,7 +257,7 @@ func (f *fetchCall) findTopic(image *cluster.Image, it *fetchItem) (err error) {
 		it.topic = nil
 		return err
 	}
-	if it.topic, err = topicByName(image, it.name); err == nil {
+	if it.topic, err = host.TopicByName(image, it.name); err == nil {
 		it.name = it.topic.Name // the old name may be part of the frame
 	}
 	return err
@@ -321,9 +322,9 @@ func (f *fetchCall) confirm() {
 			ahead, of = append(ahead, it), append(of, replication.GroupID{Topic: it.topic.ID, Partition: it.number})
 		}
 	}
-	for i, leads := range f.srv.confirmed(of) {
+	for i, leads := range f.srv.host.ConfirmLeading(of) {
 		if !leads {
-			ahead[i].result.Err = errOutdated
+			ahead[i].result.Err = host.ErrOutdated
 		}
 	}
 }

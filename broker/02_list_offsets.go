@@ -111,7 +111,7 @@ func (s *Server) confirmListed(list []listedPartition) {
 			of = append(of, list[i].id)
 		}
 	}
-	leads := s.confirmed(of)
+	leads := s.host.ConfirmLeading(of)
 	for i := range list {
 		if list[i].err != nil {
 			continue

@@ -9,6 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -111,7 +112,7 @@ func (s *Server) findOrCreate(ctx context.Context, may *access, version int16, a
 		if version < 12 {
 			return nil, protocol.Errorf(kerr.InvalidRequest, "topics can be named by id only from version 12 on")
 		}
-		t, err := topicByID(image, id) // a name beside the id is ignored
+		t, err := host.TopicByID(image, id) // a name beside the id is ignored
 		if err == nil {
 			err = may.check(acl.Describe, acl.Topic, t.Name)
 		}
@@ -130,7 +131,7 @@ func (s *Server) findOrCreate(ctx context.Context, may *access, version int16, a
 	if err := cluster.ValidateTopicName(name); err != nil {
 		return nil, err
 	}
-	if !mayCreate || internalTopics[name] || !s.settings().AutoCreateTopics {
+	if !mayCreate || host.IsInternalTopic(name) || !s.host.Settings().AutoCreateTopics {
 		return nil, protocol.Errorf(kerr.UnknownTopicOrPartition, "This server does not host this topic-partition: topic '%s' does not exist.", name)
 	}
 	if !may.mayCluster(acl.Create) {
@@ -146,7 +147,7 @@ func (s *Server) findOrCreate(ctx context.Context, may *access, version int16, a
 func (s *Server) autoCreate(ctx context.Context, name string) (*cluster.Topic, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
-	t, err := s.createTopic(ctx, cluster.TopicSpec{Name: name, Partitions: -1, ReplicationFactor: -1})
+	t, err := s.host.CreateTopic(ctx, cluster.TopicSpec{Name: name, Partitions: -1, ReplicationFactor: -1})
 	if errors.Is(err, kerr.TopicAlreadyExists) { // another request created it meanwhile
 		if t = s.node.Image().Topic(name); t != nil {
 			err = s.node.WaitReady(ctx, t.ID, 0)
@@ -173,7 +174,7 @@ func (s *Server) topicMetadata(t *cluster.Topic) kmsg.MetadataResponseTopic {
 		p := &m.Partitions[i]
 		p.Partition = int32(i)
 		var err error
-		p.Leader, p.LeaderEpoch, err = s.leader(t, p.Partition)
+		p.Leader, p.LeaderEpoch, err = s.host.LeaderToAsk(t, p.Partition)
 		p.ErrorCode, _ = protocol.ErrorOf(err)
 		p.Replicas, p.ISR, p.OfflineReplicas = s.replicas(t, p.Partition)
 	}

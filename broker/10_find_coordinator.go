@@ -65,19 +65,19 @@ func (c *conn) coordinator(ctx context.Context, kind int8, key string) kmsg.Find
 	var find func(context.Context, string) (*cluster.Node, error)
 	switch kind {
 	case groupCoordinator:
-		find = c.srv.groups.coordinatorOf
+		find = c.srv.groups.CoordinatorOf
 	case transactionCoordinator:
-		if err := c.srv.transactions.checkTransactional(key); err != nil {
+		if err := c.srv.transactions.CheckID(key); err != nil {
 			fillError(&out.ErrorCode, &out.ErrorMessage, err)
 			return out
 		}
-		find = c.srv.transactions.coordinatorOf
+		find = c.srv.transactions.CoordinatorOf
 	case shareCoordinator:
 		if !isSharePartition(key) {
 			fillError(&out.ErrorCode, &out.ErrorMessage, protocol.Errorf(kerr.InvalidRequest, "the key of a share group's state is GROUP:TOPIC_ID:PARTITION"))
 			return out
 		}
-		find = c.srv.shareStates.coordinatorOf
+		find = c.srv.queues.Store.CoordinatorOf
 	default:
 		fillError(&out.ErrorCode, &out.ErrorMessage, protocol.Errorf(kerr.InvalidRequest, "coordinators of type %d are not known", kind))
 		return out

@@ -9,6 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -49,7 +50,7 @@ func (c *conn) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) 
 		var cmd *cluster.CreateTopic
 		err := error(nil)
 		if times[asked.Topic] > 1 {
-			err = protocol.Errorf(kerr.InvalidRequest, "topic %q is named twice in the request", clip(asked.Topic))
+			err = protocol.Errorf(kerr.InvalidRequest, "topic %q is named twice in the request", host.Clip(asked.Topic))
 		} else if cmd, err = c.srv.planTopic(image, asked); err == nil {
 			image = image.With(cmd)
 			c.srv.tellCreated(cmd, &out)
@@ -110,7 +111,7 @@ func (s *Server) planTopic(image *cluster.Image, asked *kmsg.CreateTopicsRequest
 	if err != nil {
 		return nil, err
 	}
-	return s.newCreateTopic(image, spec)
+	return s.host.NewCreateTopic(image, spec)
 }
 
 func (s *Server) tellCreated(made *cluster.CreateTopic, out *kmsg.CreateTopicsResponseTopic) {
@@ -129,10 +130,10 @@ func topicSpec(asked *kmsg.CreateTopicsRequestTopic) (cluster.TopicSpec, error) 
 	}
 	for _, kv := range asked.Configs {
 		if kv.Value == nil {
-			return spec, protocol.Errorf(kerr.InvalidConfig, "config %q has no value", clip(kv.Name))
+			return spec, protocol.Errorf(kerr.InvalidConfig, "config %q has no value", host.Clip(kv.Name))
 		}
 		if _, twice := spec.Configs[kv.Name]; twice {
-			return spec, protocol.Errorf(kerr.InvalidConfig, "config %q is named twice", clip(kv.Name))
+			return spec, protocol.Errorf(kerr.InvalidConfig, "config %q is named twice", host.Clip(kv.Name))
 		}
 		if spec.Configs == nil {
 			spec.Configs = make(map[string]string, len(asked.Configs))

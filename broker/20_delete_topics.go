@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -99,16 +100,16 @@ func (s *Server) deletable(asked *kmsg.DeleteTopicsRequestTopic) (*cluster.Topic
 	case asked.Topic != nil && !id.IsZero():
 		return nil, protocol.Errorf(kerr.InvalidRequest, "name a topic by its name or its id, not by both")
 	case asked.Topic != nil:
-		t, err = topicByName(image, *asked.Topic)
+		t, err = host.TopicByName(image, *asked.Topic)
 	case !id.IsZero():
-		t, err = topicByID(image, id)
+		t, err = host.TopicByID(image, id)
 	default:
 		return nil, protocol.Errorf(kerr.InvalidRequest, "a topic has neither name nor id")
 	}
 	switch {
 	case err != nil:
 		return nil, err
-	case !s.settings().DeleteTopics:
+	case !s.host.Settings().DeleteTopics:
 		return nil, protocol.Errorf(kerr.TopicDeletionDisabled, "delete.topic.enable is false on this broker")
 	case t.Internal && !s.beyondRepair(t):
 		return nil, protocol.Errorf(kerr.InvalidTopicException, "topic %q belongs to the broker", t.Name)

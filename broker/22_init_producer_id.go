@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/coordinator/transaction"
+	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/protocol"
@@ -43,7 +44,7 @@ func (c *conn) initProducerID(ctx context.Context, req *kmsg.InitProducerIDReque
 
 func (s *Server) newProducer(ctx context.Context, req *kmsg.InitProducerIDRequest) (transaction.Producer, error) {
 	if req.TransactionalID != nil {
-		if err := s.transactions.checkTransactional(*req.TransactionalID); err != nil {
+		if err := s.transactions.CheckID(*req.TransactionalID); err != nil {
 			return transaction.NoProducer, err
 		}
 	}
@@ -72,7 +73,7 @@ func (s *Server) initTransactional(ctx context.Context, req *kmsg.InitProducerID
 	if r.Known.ID < 0 {
 		r.Known = transaction.NoProducer
 	}
-	answer, err := s.transactions.ask(ctx, r.ID, func(m *transaction.Machine, now time.Time, t machine.Token, newID int64, out *machine.Effects) {
+	answer, err := s.transactions.Ask(ctx, r.ID, func(m *transaction.Machine, now time.Time, t machine.Token, newID int64, out *machine.Effects) {
 		r := r // a later step may take it up again
 		r.NewID = newID
 		m.Init(now, t, r, out)
@@ -81,7 +82,7 @@ func (s *Server) initTransactional(ctx context.Context, req *kmsg.InitProducerID
 		err = kerr.InvalidProducerEpoch
 	}
 	if err == kerr.InvalidTransactionTimeout {
-		return transaction.NoProducer, protocol.Errorf(err, "the transaction timeout is %d ms, and transaction.max.timeout.ms is %d", req.TransactionTimeoutMillis, s.settings().Transactions.MaxTimeoutMillis)
+		return transaction.NoProducer, protocol.Errorf(err, "the transaction timeout is %d ms, and transaction.max.timeout.ms is %d", req.TransactionTimeoutMillis, s.host.Settings().Transactions.MaxTimeoutMillis)
 	}
-	return answer.Producer, asError(err)
+	return answer.Producer, coordinators.AsError(err)
 }

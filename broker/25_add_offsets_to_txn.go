@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/coordinator/transaction"
+	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/coordinators/shard"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -26,19 +27,19 @@ func (c *conn) addOffsetsToTxn(ctx context.Context, req *kmsg.AddOffsetsToTxnReq
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
 	s := c.srv
-	err := s.transactions.checkTransactional(req.TransactionalID)
+	err := s.transactions.CheckID(req.TransactionalID)
 	if err != nil {
 		resp.ErrorCode, _ = protocol.ErrorOf(err)
 		return resp
 	}
-	offsets, err := s.groups.ensureTopic(ctx)
+	offsets, err := s.groups.EnsureTopic(ctx)
 	if err != nil {
 		resp.ErrorCode, _ = protocol.ErrorOf(err)
 		return resp
 	}
-	resp.ErrorCode = fencedCode(s.transactions.joinNext(ctx, transaction.AddRequest{
+	resp.ErrorCode = coordinators.FencedCode(s.transactions.JoinNext(ctx, transaction.AddRequest{
 		ID: req.TransactionalID, Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch},
-		Partitions: []transaction.Partition{{Topic: offsetsTopic, Number: int32(shard.PartitionOf(req.Group, len(offsets.Partitions)))}},
+		Partitions: []transaction.Partition{{Topic: coordinators.OffsetsTopic, Number: int32(shard.PartitionOf(req.Group, len(offsets.Partitions)))}},
 	}), req.Version >= addOffsetsFencedVersion)
 	return resp
 }

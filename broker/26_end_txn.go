@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/coordinator/transaction"
+	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -27,7 +28,7 @@ const (
 func (c *conn) endTxn(ctx context.Context, req *kmsg.EndTxnRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.EndTxnResponse)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
-	if err := c.srv.transactions.checkTransactional(req.TransactionalID); err != nil {
+	if err := c.srv.transactions.CheckID(req.TransactionalID); err != nil {
 		resp.ErrorCode, _ = protocol.ErrorOf(err)
 		return resp
 	}
@@ -39,11 +40,11 @@ func (c *conn) endTxn(ctx context.Context, req *kmsg.EndTxnRequest) kmsg.Respons
 	if req.Version >= endTxnRaisesVersion {
 		r.Version = 2
 	}
-	answer, err := c.srv.transactions.ask(ctx, r.ID, func(m *transaction.Machine, now time.Time, t machine.Token, newID int64, out *machine.Effects) {
+	answer, err := c.srv.transactions.Ask(ctx, r.ID, func(m *transaction.Machine, now time.Time, t machine.Token, newID int64, out *machine.Effects) {
 		r.NewID = newID
 		m.End(now, t, r, out)
 	})
-	resp.ErrorCode = fencedCode(err, req.Version >= endTxnFencedVersion)
+	resp.ErrorCode = coordinators.FencedCode(err, req.Version >= endTxnFencedVersion)
 	if err == nil {
 		resp.ProducerID, resp.ProducerEpoch = answer.Producer.ID, answer.Producer.Epoch
 	}

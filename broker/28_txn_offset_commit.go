@@ -9,6 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/coordinator/group"
 	"github.com/fanfold/fanfold/coordinator/transaction"
+	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/coordinators/shard"
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/protocol"
@@ -38,18 +39,18 @@ func (c *conn) startTxnOffsetCommit(k *call, req *kmsg.TxnOffsetCommitRequest) s
 			t.Refused(kerr.InvalidGroupID)
 			return
 		}
-		if err := s.transactions.checkTransactional(req.TransactionalID); err != nil {
+		if err := s.transactions.CheckID(req.TransactionalID); err != nil {
 			code, _ := protocol.ErrorOf(err)
 			t.Refused(kerr.TypedErrorForCode(code))
 			return
 		}
-		s.wg.Go(func() {
+		s.host.Go(func() {
 			verified, err := s.verifyOffsetCommit(req)
 			if err != nil {
 				t.Refused(err)
 				return
 			}
-			s.groups.shards.Submit(req.Group, groupRequest(&group.Request{
+			s.groups.Shards.Submit(req.Group, coordinators.GroupRequest(&group.Request{
 				Body: req, Client: group.Client{ID: k.header.ClientID, Host: hostOf(c.ip)}, Token: t, Verified: verified,
 			}))
 		})
@@ -59,20 +60,20 @@ func (c *conn) startTxnOffsetCommit(k *call, req *kmsg.TxnOffsetCommitRequest) s
 // verifyOffsetCommit finds out whether the group's partition of __consumer_offsets is in the
 // transaction, or adds it. What it returns is void when the transaction has ended.
 func (s *Server) verifyOffsetCommit(req *kmsg.TxnOffsetCommitRequest) (*group.Verification, *kerr.Error) {
-	offsets := s.node.Image().Topic(offsetsTopic)
+	offsets := s.node.Image().Topic(coordinators.OffsetsTopic)
 	if offsets == nil {
 		return nil, kerr.NotCoordinator
 	}
 	number := shard.PartitionOf(req.Group, len(offsets.Partitions))
 	var v group.Verification
-	if one := s.groups.shards.At(number); one == nil || !one.View(func(m *groupMachine) { v = m.BeginVerification() }) {
+	if one := s.groups.Shards.At(number); one == nil || !one.View(func(m *coordinators.GroupMachine) { v = m.BeginVerification() }) {
 		return nil, kerr.NotCoordinator
 	}
-	ctx, cancel := context.WithTimeout(s.transactions.markers.ctx, answerWithin)
+	ctx, cancel := context.WithTimeout(s.host.UntilStop(), answerWithin)
 	defer cancel()
-	producer, of := transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, []transaction.Partition{{Topic: offsetsTopic, Number: int32(number)}}
-	err := afterPrevious(ctx, func() error {
-		return s.transactions.verify(ctx, req.TransactionalID, producer, of, req.Version >= txnOffsetCommitAddsVersion)
+	producer, of := transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, []transaction.Partition{{Topic: coordinators.OffsetsTopic, Number: int32(number)}}
+	err := coordinators.AfterPrevious(ctx, func() error {
+		return s.transactions.Verify(ctx, req.TransactionalID, producer, of, req.Version >= txnOffsetCommitAddsVersion)
 	})
 	if err == nil {
 		return &v, nil

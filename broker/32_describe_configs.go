@@ -10,6 +10,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -50,7 +51,7 @@ func (s *Server) describedConfigs(asked *kmsg.DescribeConfigsRequestResource) ([
 		if err := cluster.ValidateTopicName(asked.ResourceName); err != nil {
 			return nil, err
 		}
-		t, err := topicByName(s.node.Image(), asked.ResourceName)
+		t, err := host.TopicByName(s.node.Image(), asked.ResourceName)
 		if err != nil {
 			return nil, err
 		}
@@ -84,7 +85,7 @@ func (s *Server) isThisBroker(name string) error {
 	id, err := strconv.ParseInt(name, 10, 32)
 	switch {
 	case err != nil, name != brokerName(int32(id)): // without this check "007" would be another name for node 7
-		return protocol.Errorf(kerr.InvalidRequest, "%q is not the id of a broker", clip(name))
+		return protocol.Errorf(kerr.InvalidRequest, "%q is not the id of a broker", host.Clip(name))
 	case int32(id) != s.node.NodeID():
 		return protocol.Errorf(kerr.InvalidRequest, "this is broker %d, not %d: ask that one", s.node.NodeID(), id)
 	}

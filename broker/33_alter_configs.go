@@ -8,6 +8,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
@@ -53,7 +54,7 @@ func wholeOps(asked []kmsg.AlterConfigsRequestResourceConfig) ([]cluster.ConfigO
 	ops := make([]cluster.ConfigOp, 0, len(asked))
 	for _, kv := range asked {
 		if kv.Value == nil {
-			return nil, protocol.Errorf(kerr.InvalidRequest, "config %q has no value: to reset it, leave it out", clip(kv.Name))
+			return nil, protocol.Errorf(kerr.InvalidRequest, "config %q has no value: to reset it, leave it out", host.Clip(kv.Name))
 		}
 		ops = append(ops, cluster.ConfigOp{Kind: cluster.ConfigSet, Name: kv.Name, Value: *kv.Value})
 	}
@@ -107,12 +108,12 @@ func (cc *configChange) answered(kind kmsg.ConfigResourceType, name string) bool
 // apply changes the configs of one resource, or returns why not.
 func (cc *configChange) apply(ctx context.Context, kind kmsg.ConfigResourceType, name string, ops []cluster.ConfigOp) error {
 	if cc.times[configResource{kind, name}] < -1 {
-		return protocol.Errorf(kerr.InvalidRequest, "%s %q is named twice in the request", kind, clip(name))
+		return protocol.Errorf(kerr.InvalidRequest, "%s %q is named twice in the request", kind, host.Clip(name))
 	}
 	named := make(map[string]bool, len(ops))
 	for _, op := range ops {
 		if named[op.Name] {
-			return protocol.Errorf(kerr.InvalidRequest, "config %q is named twice", clip(op.Name))
+			return protocol.Errorf(kerr.InvalidRequest, "config %q is named twice", host.Clip(op.Name))
 		}
 		named[op.Name] = true
 	}
@@ -148,7 +149,7 @@ func (cc *configChange) command(kind kmsg.ConfigResourceType, name string, ops [
 		if err := cluster.ValidateTopicName(name); err != nil {
 			return nil, err
 		}
-		t, err := topicByName(image, name)
+		t, err := host.TopicByName(image, name)
 		if err == nil {
 			err = checkFixedConfigs(t, ops)
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -40,7 +41,7 @@ func (c *conn) createPartitions(ctx context.Context, req *kmsg.CreatePartitionsR
 		var cmd *cluster.CreatePartitions
 		err := error(nil)
 		if times[asked.Topic] > 1 {
-			err = protocol.Errorf(kerr.InvalidRequest, "topic %q is named twice in the request", clip(asked.Topic))
+			err = protocol.Errorf(kerr.InvalidRequest, "topic %q is named twice in the request", host.Clip(asked.Topic))
 		} else if cmd, err = c.srv.planPartitions(image, asked); cmd != nil {
 			image = image.With(cmd)
 		}
@@ -68,7 +69,7 @@ func (c *conn) createPartitions(ctx context.Context, req *kmsg.CreatePartitionsR
 // planPartitions returns the command that adds partitions to a topic, or nil if there is an
 // error.
 func (s *Server) planPartitions(image *cluster.Image, asked *kmsg.CreatePartitionsRequestTopic) (*cluster.CreatePartitions, error) {
-	t, err := topicByName(image, asked.Topic)
+	t, err := host.TopicByName(image, asked.Topic)
 	if err != nil {
 		return nil, err
 	}
@@ -79,9 +80,9 @@ func (s *Server) planPartitions(image *cluster.Image, asked *kmsg.CreatePartitio
 	for _, a := range asked.Assignment {
 		assignment = append(assignment, a.Replicas)
 	}
-	cmd, err := cluster.NewCreatePartitions(image, t, asked.Count, assignment, s.defaults())
+	cmd, err := cluster.NewCreatePartitions(image, t, asked.Count, assignment, s.host.Defaults())
 	if err == nil {
-		err = s.roomForFiles(image, cmd.Assignment)
+		err = s.host.RoomForFiles(image, cmd.Assignment)
 	}
 	if err != nil {
 		return nil, err

@@ -9,7 +9,9 @@ import (
 
 	"github.com/fanfold/fanfold/coordinator/group"
 	"github.com/fanfold/fanfold/coordinator/stored"
+	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/machine"
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -49,9 +51,9 @@ type shareLeft []stored.ShareTopicPartitions
 func (d *groupDeletion) submit(deleted [][16]byte) {
 	r := d.conn.groupRequest(d.call, d.part.body, d)
 	whole := r.Step
-	r.Step = func(m *groupMachine, now time.Time, out *machine.Effects) {
+	r.Step = func(m *coordinators.GroupMachine, now time.Time, out *machine.Effects) {
 		if len(deleted) > 0 {
-			m.step(now, group.ShareStates{Group: d.part.group, Deleted: deleted}, out)
+			m.Apply(now, group.ShareStates{Group: d.part.group, Deleted: deleted}, out)
 		}
 		if topics, err := m.ShareTopics(d.part.group); err == nil && len(topics) > 0 && m.ChangeableShare(d.part.group) == nil {
 			out.Answer(d, shareLeft(topics))
@@ -59,7 +61,7 @@ func (d *groupDeletion) submit(deleted [][16]byte) {
 		}
 		whole(m, now, out)
 	}
-	d.conn.srv.groups.shards.Submit(d.part.group, r)
+	d.conn.srv.groups.Shards.Submit(d.part.group, r)
 }
 
 // Answered gets the coordinator's answer (machine.Token).
@@ -69,10 +71,10 @@ func (d *groupDeletion) Answered(answer any) {
 		d.token.Answered(answer)
 		return
 	}
-	d.conn.srv.wg.Go(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), shareAdminWait)
+	d.conn.srv.host.Go(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), queue.AdminWait)
 		defer cancel()
-		if err := d.conn.srv.deleteShares(ctx, d.part.group, topics); err != nil {
+		if err := d.conn.srv.queues.DeleteStates(ctx, d.part.group, topics); err != nil {
 			code, _ := protocol.ErrorOf(err)
 			d.token.Refused(kerr.TypedErrorForCode(code))
 			return

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -84,7 +85,7 @@ func (c *conn) electLeaders(ctx context.Context, req *kmsg.ElectLeadersRequest) 
 // existingPartition returns the topic of a partition, or an error if the partition does not
 // exist.
 func existingPartition(image *cluster.Image, name string, number int32) (*cluster.Topic, error) {
-	t, err := topicByName(image, name)
+	t, err := host.TopicByName(image, name)
 	if err == nil && (number < 0 || int(number) >= len(t.Partitions)) {
 		err = protocol.Errorf(kerr.UnknownTopicOrPartition, "topic %q has %d partitions, and no partition %d", t.Name, len(t.Partitions), number)
 	}

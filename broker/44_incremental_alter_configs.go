@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
@@ -62,11 +63,11 @@ func incrementalOps(asked []kmsg.IncrementalAlterConfigsRequestResourceConfig) (
 		op := cluster.ConfigOp{Kind: cluster.ConfigOpKind(a.Op), Name: a.Name}
 		switch {
 		case op.Kind < cluster.ConfigSet || op.Kind > cluster.ConfigSubtract:
-			return nil, protocol.Errorf(kerr.InvalidRequest, "operation %d on config %q is not known", a.Op, clip(a.Name))
+			return nil, protocol.Errorf(kerr.InvalidRequest, "operation %d on config %q is not known", a.Op, host.Clip(a.Name))
 		case a.Value != nil:
 			op.Value = *a.Value
 		case op.Kind != cluster.ConfigDelete:
-			return nil, protocol.Errorf(kerr.InvalidRequest, "config %q has no value", clip(a.Name))
+			return nil, protocol.Errorf(kerr.InvalidRequest, "config %q has no value", host.Clip(a.Name))
 		}
 		ops = append(ops, op)
 	}

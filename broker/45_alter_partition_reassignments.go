@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -32,7 +33,7 @@ func (c *conn) alterPartitionReassignments(ctx context.Context, req *kmsg.AlterP
 	for i := range req.Topics {
 		asked, out := &req.Topics[i], &resp.Topics[i]
 		out.Topic = asked.Topic
-		t, err := topicByName(image, asked.Topic)
+		t, err := host.TopicByName(image, asked.Topic)
 		asked.Partitions = firstOf(asked.Partitions, func(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) int32 { return p.Partition })
 		out.Partitions = make([]kmsg.AlterPartitionAssignmentsResponseTopicPartition, len(asked.Partitions))
 		for j := range asked.Partitions {

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/auth/quota"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -88,7 +89,7 @@ func quotaFilterError(req *kmsg.DescribeClientQuotasRequest) error {
 	for _, component := range req.Components {
 		switch {
 		case partOf(new(quota.Entity), component.EntityType) == nil:
-			return protocol.Errorf(kerr.UnsupportedVersion, "there are no quotas for the type %q", clip(component.EntityType))
+			return protocol.Errorf(kerr.UnsupportedVersion, "there are no quotas for the type %q", host.Clip(component.EntityType))
 		case seen[component.EntityType]:
 			return protocol.Errorf(kerr.InvalidRequest, "the type %s is named twice", component.EntityType)
 		case component.MatchType < 0 || component.MatchType > 2 || component.MatchType == 0 && component.Match == nil:

@@ -9,6 +9,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/auth/quota"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -65,7 +66,7 @@ func quotaChanges(asked *kmsg.AlterClientQuotasRequestEntry) ([]cluster.QuotaCha
 		part := partOf(&of, named.Type)
 		switch {
 		case part == nil:
-			return nil, protocol.Errorf(kerr.InvalidRequest, "there are no quotas for the type %q", clip(named.Type))
+			return nil, protocol.Errorf(kerr.InvalidRequest, "there are no quotas for the type %q", host.Clip(named.Type))
 		case part.Match != quota.Absent:
 			return nil, protocol.Errorf(kerr.InvalidRequest, "the type %s is named twice", named.Type)
 		case named.Name == nil:

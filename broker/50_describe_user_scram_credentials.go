@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/auth/scram"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -41,9 +42,9 @@ func (c *conn) describeUserScramCredentials(_ context.Context, req *kmsg.Describ
 		credentials := image.Credentials(u.Name)
 		switch {
 		case times[u.Name] > 1:
-			add(u.Name, protocol.Errorf(kerr.DuplicateResource, "Cannot describe SCRAM credentials for the same user twice in a single request: %s", clip(u.Name)), nil)
+			add(u.Name, protocol.Errorf(kerr.DuplicateResource, "Cannot describe SCRAM credentials for the same user twice in a single request: %s", host.Clip(u.Name)), nil)
 		case len(credentials) == 0:
-			add(u.Name, protocol.Errorf(kerr.ResourceNotFound, "Attempt to describe a user credential that does not exist: %s", clip(u.Name)), nil)
+			add(u.Name, protocol.Errorf(kerr.ResourceNotFound, "Attempt to describe a user credential that does not exist: %s", host.Clip(u.Name)), nil)
 		default:
 			add(u.Name, nil, credentials)
 		}

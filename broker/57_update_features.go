@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -58,7 +59,7 @@ func (c *conn) updateFeatures(ctx context.Context, req *kmsg.UpdateFeaturesReque
 func featureError(levels map[string]int16, asked *kmsg.UpdateFeaturesRequestFeatureUpdate, version int16) error {
 	refuse := func(why string, args ...any) error {
 		return protocol.Errorf(kerr.InvalidUpdateVersion, "Invalid update version %d for feature %s. "+why,
-			append([]any{asked.MaxVersionLevel, clip(asked.Feature)}, args...)...)
+			append([]any{asked.MaxVersionLevel, host.Clip(asked.Feature)}, args...)...)
 	}
 	level, known := levels[asked.Feature]
 	upgrade := version >= 1 && asked.UpgradeType == featureUpgrade || version == 0 && !asked.AllowDowngrade
@@ -85,7 +86,7 @@ func (s *Server) features() map[string]int16 {
 	if s.node.Image().FeatureLevel() >= node.ShareGroupsLevel {
 		levels[shareVersion] = 2
 	}
-	if s.transactions.on() {
+	if s.transactions.Enabled() {
 		levels[transactionVersion] = 2
 	}
 	return levels

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/host"
 )
 
 // DescribeProducers (61), version 0 (KIP-664).
@@ -39,11 +40,11 @@ func (s *Server) producersOf(image *cluster.Image, topic string, partition int32
 	if err := cluster.ValidateTopicName(topic); err != nil {
 		return nil, err
 	}
-	t, err := topicByName(image, topic)
+	t, err := host.TopicByName(image, topic)
 	if err != nil {
 		return nil, err
 	}
-	r, err := s.replicaOf(t, partition)
+	r, err := s.host.ReplicaOf(t, partition)
 	if err != nil {
 		return nil, err
 	}

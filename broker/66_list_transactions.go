@@ -28,7 +28,7 @@ const (
 func (c *conn) listTransactions(_ context.Context, req *kmsg.ListTransactionsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
 	t := c.srv.transactions
-	if !t.on() {
+	if !t.Enabled() {
 		return resp // there are none
 	}
 	wanted, err := transactionFilter(req, time.Now(), resp)
@@ -36,11 +36,11 @@ func (c *conn) listTransactions(_ context.Context, req *kmsg.ListTransactionsReq
 		resp.ErrorCode, _ = protocol.ErrorOf(err)
 		return resp
 	}
-	if len(req.ProducerIDFilters) > 0 && t.loading() {
+	if len(req.ProducerIDFilters) > 0 && t.Loading() {
 		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code // a missing transaction would count as hanging
 		return resp
 	}
-	for _, one := range t.shards.All() {
+	for _, one := range t.Shards.All() {
 		one.View(func(m *transaction.Machine) {
 			for i := range m.All {
 				if wanted(&i) {
@@ -52,18 +52,6 @@ func (c *conn) listTransactions(_ context.Context, req *kmsg.ListTransactionsReq
 		})
 	}
 	return resp
-}
-
-// loading reports whether this node leads a partition whose coordinator takes no requests yet.
-func (t *transactions) loading() bool {
-	n := t.srv.node
-	topic := n.Image().Topic(transactionsTopic)
-	for i := 0; topic != nil && i < len(topic.Partitions); i++ {
-		if n.Leader(topic.ID, int32(i)).Node == n.NodeID() && !t.leads(i) {
-			return true
-		}
-	}
-	return false
 }
 
 // transactionFilter returns which transactions a client asks for. It notes the states that

@@ -9,6 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -79,7 +80,7 @@ func (s *Server) describedTopic(image *cluster.Image, may *access, name string, 
 		return out, -1
 	}
 	out.AuthorizedOperations = may.operations(acl.Topic, name)
-	t, err := topicByName(image, name)
+	t, err := host.TopicByName(image, name)
 	if err != nil {
 		if invalid := cluster.ValidateTopicName(name); invalid != nil {
 			err = protocol.Errorf(kerr.InvalidTopicException, "%v", invalid)
@@ -94,7 +95,7 @@ func (s *Server) describedTopic(image *cluster.Image, may *access, name string, 
 		p := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
 		p.Partition = number
 		var err error
-		p.LeaderID, p.LeaderEpoch, err = s.leader(t, number)
+		p.LeaderID, p.LeaderEpoch, err = s.host.LeaderToAsk(t, number)
 		p.ErrorCode, _ = protocol.ErrorOf(err)
 		p.Replicas, p.ISR, p.OfflineReplicas = s.replicas(t, number)
 		p.EligibleLeaderReplicas, p.LastKnownELR = []int32{}, []int32{} // Java's admin client does not accept null here

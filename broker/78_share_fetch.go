@@ -15,6 +15,8 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
@@ -188,7 +190,7 @@ func (f *shareFetchCall) open() bool {
 	}
 	if req.ShareSessionEpoch != epochFinal && !f.session.update(f.srv, f.keys, forget) {
 		f.srv.endShareSession(f.session)
-		return f.refuse(kerr.InvalidRequest, fmt.Sprintf("a session can read up to %d partitions", maxSharePartitions))
+		return f.refuse(kerr.InvalidRequest, fmt.Sprintf("a session can read up to %d partitions", queue.MaxPartitions))
 	}
 	f.findItems(acks)
 	return true
@@ -291,14 +293,14 @@ func (f *shareFetchCall) acquire() {
 		return
 	}
 	f.fetch = sharehub.Fetch{
-		Member: f.key.member, MaxBytes: min(int(req.MaxBytes), int(f.srv.settings().FetchMaxBytes), cmp.Or(f.call.mostBytes, math.MaxInt)),
+		Member: f.key.member, MaxBytes: min(int(req.MaxBytes), int(f.srv.host.Settings().FetchMaxBytes), cmp.Or(f.call.mostBytes, math.MaxInt)),
 		Limits: share.Limits{MaxRecords: int(req.MaxRecords), Exact: req.ShareAcquireMode == acquireRecords, BatchRecords: int(req.BatchSize)},
 	}
 	wait := longestWait
 	if f.paced {
 		var pause time.Duration
 		f.fetch.Pace, f.fetch.Nodes = f.session.pace, f.leaders()
-		if f.fetch.Allowance, pause = f.fetch.Pace.Allowance(f.srv.shares, f.fetch.Limits.Exact); f.fetch.Allowance == 0 {
+		if f.fetch.Allowance, pause = f.fetch.Pace.Allowance(f.srv.queues.Hub, f.fetch.Limits.Exact); f.fetch.Allowance == 0 {
 			wait = pause
 		}
 	}
@@ -383,20 +385,20 @@ func (f *shareFetchCall) confirm() {
 		it := &f.items[i]
 		switch id := (replication.GroupID{Topic: it.sharePartitionKey.topic, Partition: it.number}); {
 		case len(it.taken.Deliveries) == 0:
-		case f.srv.leadsAlone(id):
+		case f.srv.node.LeadsAlone(id):
 			f.keepIf(it, true)
 		default:
 			of, asked = append(of, id), append(asked, it)
 		}
 	}
-	for i, leads := range f.srv.confirmed(of) {
+	for i, leads := range f.srv.host.ConfirmLeading(of) {
 		f.keepIf(asked[i], leads)
 	}
 }
 
 // keepIf is confirm for one partition, of which it is known whether this node leads it.
 func (f *shareFetchCall) keepIf(it *shareItem, leads bool) {
-	err := error(errOutdated)
+	err := error(host.ErrOutdated)
 	if leads && it.partition.Current() {
 		may := f.conn.access()
 		if err = may.check(acl.Read, acl.Topic, it.topic.Name); err == nil {

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -111,7 +112,11 @@ func (c *conn) shareAcknowledge(req *kmsg.ShareAcknowledgeRequest, resp *kmsg.Sh
 				partition.Acknowledge(key.member, acks, answer)
 				continue
 			}
-			c.srv.wg.Go(func() { answer(c.srv.acknowledgeIn(in, partition, key.member, acks)) })
+			c.srv.host.Go(func() {
+				ctx, cancel := context.WithTimeout(c.srv.host.UntilStop(), answerWithin)
+				defer cancel()
+				answer(c.srv.queues.AcknowledgeIn(ctx, in, partition, key.member, acks))
+			})
 		}
 	}
 	resp.AcquisitionLockTimeoutMillis = c.srv.shareLockMillis(key.group, known)

@@ -5,13 +5,12 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
-	"github.com/fanfold/fanfold/protocol"
 )
 
 // DescribeShareGroupOffsets (90), versions 0 and 1.
@@ -22,7 +21,7 @@ import (
 // Fanfold's own tagged fields tell more (internal/queue/queuewire).
 
 func (c *conn) describeShareGroupOffsets(ctx context.Context, req *kmsg.DescribeShareGroupOffsetsRequest) kmsg.Response {
-	ctx, cancel := context.WithTimeout(ctx, shareAdminWait)
+	ctx, cancel := context.WithTimeout(ctx, queue.AdminWait)
 	defer cancel()
 	resp := req.ResponseKind().(*kmsg.DescribeShareGroupOffsetsResponse)
 	for _, g := range firstOf(req.Groups, func(g *kmsg.DescribeShareGroupOffsetsRequestGroup) string { return g.GroupID }) {
@@ -41,7 +40,7 @@ func (s *Server) describeShareOffsets(ctx context.Context, g kmsg.DescribeShareG
 	out.GroupID = g.GroupID
 	image := s.node.Image()
 	if g.Topics == nil {
-		topics, err := s.shareTopics(ctx, g.GroupID)
+		topics, err := s.groups.ShareTopics(ctx, g.GroupID)
 		if err != nil {
 			out.ErrorCode, out.ErrorMessage = err.Code, &err.Description
 			return out
@@ -54,7 +53,7 @@ func (s *Server) describeShareOffsets(ctx context.Context, g kmsg.DescribeShareG
 	}
 	from, runs, looks := queuewire.Looks(&g.UnknownTags)
 	if looks {
-		configs := s.shareGroup(g.GroupID)
+		configs := s.queues.GroupConfig(g.GroupID)
 		queuewire.SetPaused(&out.UnknownTags, configs.Paused)
 		if configs.BackoffMillis > 0 {
 			queuewire.SetHasBackoff(&out.UnknownTags)
@@ -63,7 +62,7 @@ func (s *Server) describeShareOffsets(ctx context.Context, g kmsg.DescribeShareG
 	var wg sync.WaitGroup
 	out.Topics = make([]kmsg.DescribeShareGroupOffsetsResponseGroupTopic, len(g.Topics))
 	for i, asked := range g.Topics {
-		t, err := topicByName(image, asked.Topic)
+		t, err := host.TopicByName(image, asked.Topic)
 		topic := &out.Topics[i]
 		topic.Topic, topic.Partitions = asked.Topic, make([]kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition, len(asked.Partitions))
 		if t != nil {
@@ -72,15 +71,21 @@ func (s *Server) describeShareOffsets(ctx context.Context, g kmsg.DescribeShareG
 		for j, number := range asked.Partitions {
 			p := &topic.Partitions[j]
 			p.Partition, p.StartOffset, p.Lag = number, -1, -1
-			if err := errors.Join(err, checkPartition(t, number)); err != nil {
+			if err := errors.Join(err, host.CheckPartition(t, number)); err != nil {
 				s.shareOffsetFailed(p, err)
 				continue
 			}
 			k := share.Key{Group: g.GroupID, Topic: t.ID, Partition: number}
 			wg.Go(func() {
-				s.describeShareOffset(ctx, k, p)
-				if looks && p.ErrorCode == 0 && p.StartOffset >= 0 {
-					s.lookIntoShare(ctx, leaderAsk{kind: leaderLook, key: k, offset: from, number: int64(runs)}, p)
+				at, err := s.queues.Progress(ctx, k)
+				p.StartOffset, p.Lag, p.LeaderEpoch = at.Start, at.Lag, at.LeaderEpoch
+				if looks && at.Start >= 0 {
+					var view []byte
+					view, err = s.queues.Peek(ctx, k, from, int(runs))
+					queuewire.SetEncoded(&p.UnknownTags, view)
+				}
+				if err != nil {
+					s.shareOffsetFailed(p, err)
 				}
 			})
 		}
@@ -89,50 +94,20 @@ func (s *Server) describeShareOffsets(ctx context.Context, g kmsg.DescribeShareG
 	return out
 }
 
-// checkPartition returns UNKNOWN_TOPIC_OR_PARTITION if the topic does not have that
-// partition.
-func checkPartition(t *cluster.Topic, number int32) error {
-	if t != nil && (number < 0 || int(number) >= len(t.Partitions)) {
-		return protocol.Errorf(kerr.UnknownTopicOrPartition, "topic %q has %d partitions, and no partition %d", t.Name, len(t.Partitions), number)
-	}
-	return nil
-}
-
 func (s *Server) shareOffsetFailed(p *kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition, err error) {
 	code, text := s.shareError(err)
 	p.ErrorCode, p.ErrorMessage = code, &text
 }
 
-// describeShareOffset asks for the state of a share partition and for the end of the
-// partition. If the group has not begun to read the partition, there is no offset.
-func (s *Server) describeShareOffset(ctx context.Context, k share.Key, p *kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition) {
-	end := make(chan int64, 1)
-	var unreachable error
-	s.askLeader(ctx, leaderAsk{kind: leaderEnd, key: k}, func(a leaderAnswer, err error) {
-		unreachable = err
-		end <- a.end
-	})
-	loaded, err := s.shareStates.Peek(ctx, k)
-	last := <-end
-	if err := errors.Join(err, unreachable); err != nil {
-		s.shareOffsetFailed(p, err)
-		return
+// adviceGroup answers a request for advice in DescribeShareGroupOffsets.
+func (s *Server) adviceGroup(ctx context.Context, id string) kmsg.DescribeShareGroupOffsetsResponseGroup {
+	out := kmsg.NewDescribeShareGroupOffsetsResponseGroup()
+	out.GroupID = id
+	b, err := s.queues.Advice(ctx, id)
+	if err != nil {
+		fillError(&out.ErrorCode, &out.ErrorMessage, err)
+		return out
 	}
-	if !loaded.Known {
-		return
-	}
-	p.StartOffset, p.LeaderEpoch = loaded.State.Start(), loaded.Epoch
-	p.Lag = max(0, last-p.StartOffset-loaded.Finished)
-}
-
-// lookIntoShare adds what a request with queuewire.Look asks for.
-func (s *Server) lookIntoShare(ctx context.Context, ask leaderAsk, p *kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition) {
-	done := make(chan error, 1)
-	s.askLeader(ctx, ask, func(a leaderAnswer, err error) {
-		queuewire.SetEncoded(&p.UnknownTags, a.view)
-		done <- err
-	})
-	if err := <-done; err != nil {
-		s.shareOffsetFailed(p, err)
-	}
+	queuewire.SetAdvice(&out.UnknownTags, b)
+	return out
 }

@@ -9,6 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/coordinator/group"
+	"github.com/fanfold/fanfold/internal/coordinators"
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/protocol"
@@ -20,15 +23,15 @@ import (
 // members.
 
 func (c *conn) alterShareGroupOffsets(ctx context.Context, req *kmsg.AlterShareGroupOffsetsRequest) kmsg.Response {
-	ctx, cancel := context.WithTimeout(ctx, shareAdminWait)
+	ctx, cancel := context.WithTimeout(ctx, queue.AdminWait)
 	defer cancel()
 	resp := req.ResponseKind().(*kmsg.AlterShareGroupOffsetsResponse)
 	refuse := func(err *kerr.Error) kmsg.Response {
 		resp.ErrorCode, resp.ErrorMessage = err.Code, &err.Description
 		return resp
 	}
-	if !onlySteers(req) {
-		if err := c.srv.changeableShare(ctx, req.GroupID); err != nil {
+	if !rewindsNowhere(req) {
+		if err := c.srv.groups.ChangeableShare(ctx, req.GroupID); err != nil {
 			return refuse(err)
 		}
 	}
@@ -38,20 +41,20 @@ func (c *conn) alterShareGroupOffsets(ctx context.Context, req *kmsg.AlterShareG
 	var keys []share.Key
 	var offsets []int64
 	var places []place
-	var steering sync.WaitGroup
-	defer steering.Wait()
+	var running sync.WaitGroup
+	defer running.Wait()
 	resp.Topics = make([]kmsg.AlterShareGroupOffsetsResponseTopic, len(req.Topics))
 	for i, asked := range req.Topics {
 		out := &resp.Topics[i]
 		out.Topic, out.Partitions = asked.Topic, make([]kmsg.AlterShareGroupOffsetsResponseTopicPartition, len(asked.Partitions))
-		t, err := topicByName(image, asked.Topic)
+		t, err := host.TopicByName(image, asked.Topic)
 		if t != nil {
 			out.TopicID = t.ID
 		}
 		begins := false
 		for j, p := range asked.Partitions {
 			out.Partitions[j].Partition = p.Partition
-			wrong := errors.Join(err, checkPartition(t, p.Partition))
+			wrong := errors.Join(err, host.CheckPartition(t, p.Partition))
 			if wrong == nil && p.StartOffset < 0 {
 				wrong = protocol.Errorf(kerr.InvalidRequest, "a group cannot begin at offset %d", p.StartOffset)
 			}
@@ -61,21 +64,14 @@ func (c *conn) alterShareGroupOffsets(ctx context.Context, req *kmsg.AlterShareG
 			}
 			k := share.Key{Group: req.GroupID, Topic: t.ID, Partition: p.Partition}
 			if how, last := queuewire.Steers(&p.UnknownTags); how != queuewire.BeginAnew {
-				ask := leaderAsk{kind: leaderGiveUp, key: k, offset: p.StartOffset, number: last}
-				if how == queuewire.BringsBack {
-					hold, ok := queuewire.Holds(&p.UnknownTags)
-					if !ok {
-						c.shareAltered(&out.Partitions[j], protocol.Errorf(kerr.InvalidRequest, "records cannot be held back for longer than %v", queuewire.MaxDelay))
-						continue
-					}
-					ask.kind, ask.millis = leaderBack, hold.Milliseconds()
-				}
-				steering.Go(func() { c.shareAltered(&out.Partitions[j], c.srv.steer(ctx, ask)) })
+				running.Go(func() {
+					c.shareAltered(&out.Partitions[j], c.srv.purgeOrRedrive(ctx, k, &p, how == queuewire.BringsBack, last))
+				})
 				continue
 			}
 			if !begins {
 				begins = true
-				change.Made = append(change.Made, shareTopic(image, t))
+				change.Made = append(change.Made, coordinators.TopicOf(image, t))
 			}
 			keys = append(keys, k)
 			offsets, places = append(offsets, p.StartOffset), append(places, place{i, j})
@@ -85,10 +81,10 @@ func (c *conn) alterShareGroupOffsets(ctx context.Context, req *kmsg.AlterShareG
 		return resp
 	}
 	// The coordinator is told first, because it has to know all states that exist.
-	if err := c.srv.shareStatesChanged(ctx, change); err != nil {
+	if err := c.srv.groups.Tell(ctx, req.GroupID, change); err != nil {
 		return refuse(err)
 	}
-	for i, err := range c.srv.restartShares(ctx, keys, func(i int) int64 { return offsets[i] }) {
+	for i, err := range c.srv.queues.Rewind(ctx, keys, func(i int) int64 { return offsets[i] }) {
 		if err != nil {
 			c.shareAltered(&resp.Topics[places[i].topic].Partitions[places[i].partition], err)
 		}
@@ -96,9 +92,9 @@ func (c *conn) alterShareGroupOffsets(ctx context.Context, req *kmsg.AlterShareG
 	return resp
 }
 
-// onlySteers reports whether the request only gives up records or brings them back, so that
+// rewindsNowhere reports whether the request only gives up records or brings them back, so that
 // the group begins anew nowhere.
-func onlySteers(req *kmsg.AlterShareGroupOffsetsRequest) bool {
+func rewindsNowhere(req *kmsg.AlterShareGroupOffsetsRequest) bool {
 	some := false
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
@@ -111,20 +107,16 @@ func onlySteers(req *kmsg.AlterShareGroupOffsetsRequest) bool {
 	return some
 }
 
-// steer makes the leader of a partition give up records for a group, or bring them back. If
-// the group has not begun to read the partition, there is nothing to bring back.
-func (s *Server) steer(ctx context.Context, ask leaderAsk) error {
-	if l, err := s.shareStates.Peek(ctx, ask.key); err != nil || !l.Known {
-		return err
+// purgeOrRedrive does what Fanfold's tagged fields ask for a partition's records up to last.
+func (s *Server) purgeOrRedrive(ctx context.Context, k share.Key, p *kmsg.AlterShareGroupOffsetsRequestTopicPartition, redrive bool, last int64) error {
+	if !redrive {
+		return s.queues.Purge(ctx, k, p.StartOffset, last)
 	}
-	done := make(chan error, 1)
-	s.askLeader(ctx, ask, func(a leaderAnswer, err error) {
-		if err == nil && len(a.view) > 0 {
-			_, err = decodeNumber(a.view)
-		}
-		done <- err
-	})
-	return <-done
+	delay, ok := queuewire.Holds(&p.UnknownTags)
+	if !ok {
+		return protocol.Errorf(kerr.InvalidRequest, "records cannot be held back for longer than %v", queuewire.MaxDelay)
+	}
+	return s.queues.Redrive(ctx, k, p.StartOffset, last, delay)
 }
 
 func (c *conn) shareAltered(p *kmsg.AlterShareGroupOffsetsResponseTopicPartition, err error) {

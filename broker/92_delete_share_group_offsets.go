@@ -8,6 +8,8 @@ import (
 
 	"github.com/fanfold/fanfold/coordinator/group"
 	"github.com/fanfold/fanfold/coordinator/stored"
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -15,12 +17,12 @@ import (
 // it has done with some topics.
 
 func (c *conn) deleteShareGroupOffsets(ctx context.Context, req *kmsg.DeleteShareGroupOffsetsRequest) kmsg.Response {
-	ctx, cancel := context.WithTimeout(ctx, shareAdminWait)
+	ctx, cancel := context.WithTimeout(ctx, queue.AdminWait)
 	defer cancel()
 	resp := req.ResponseKind().(*kmsg.DeleteShareGroupOffsetsResponse)
-	read, refused := c.srv.shareTopics(ctx, req.GroupID)
+	read, refused := c.srv.groups.ShareTopics(ctx, req.GroupID)
 	if refused == nil {
-		refused = c.srv.changeableShare(ctx, req.GroupID)
+		refused = c.srv.groups.ChangeableShare(ctx, req.GroupID)
 	}
 	if refused != nil {
 		resp.ErrorCode, resp.ErrorMessage = refused.Code, &refused.Description
@@ -34,11 +36,11 @@ func (c *conn) deleteShareGroupOffsets(ctx context.Context, req *kmsg.DeleteShar
 	for _, asked := range firstOf(req.Topics, func(t *kmsg.DeleteShareGroupOffsetsRequestTopic) string { return t.Topic }) {
 		out := kmsg.NewDeleteShareGroupOffsetsResponseTopic()
 		out.Topic = asked.Topic
-		t, err := topicByName(image, asked.Topic)
+		t, err := host.TopicByName(image, asked.Topic)
 		if err == nil {
 			out.TopicID = t.ID
 			if topics, ok := byName[t.Name]; ok {
-				err = c.srv.deleteShares(ctx, req.GroupID, topics)
+				err = c.srv.queues.DeleteStates(ctx, req.GroupID, topics)
 			} else {
 				err = protocol.Errorf(kerr.UnknownTopicOrPartition, "group %q has not read topic %q: there is nothing to delete", req.GroupID, t.Name)
 			}
@@ -46,7 +48,7 @@ func (c *conn) deleteShareGroupOffsets(ctx context.Context, req *kmsg.DeleteShar
 		if err == nil {
 			// The check is needed because a nil *kerr.Error in an error variable is not
 			// nil.
-			if failed := c.srv.shareStatesChanged(ctx, group.ShareStates{Group: req.GroupID, Deleted: shareTopicIDs(byName[t.Name])}); failed != nil {
+			if failed := c.srv.groups.Tell(ctx, req.GroupID, group.ShareStates{Group: req.GroupID, Deleted: shareTopicIDs(byName[t.Name])}); failed != nil {
 				err = failed
 			}
 		}

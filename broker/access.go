@@ -6,6 +6,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/auth/audit"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -67,11 +68,11 @@ var refusals = map[acl.ResourceType]*kerr.Error{
 // refuse returns the error for an operation that is not allowed, and logs it. It tells
 // clients nothing about the resource that they did not say themselves.
 func (a *access) refuse(op acl.Operation, kind acl.ResourceType, name string) error {
-	resource := acl.ResourceName(kind, acl.Literal, clip(name))
+	resource := acl.ResourceName(kind, acl.Literal, host.Clip(name))
 	a.conn.srv.refused.Warn("refused by the ACLs", "principal", a.who.Principal.String(), "operation", acl.OperationName(op),
 		"resource", resource, "peer", a.conn.nc.RemoteAddr().String())
 	a.conn.audit(audit.Entry{Event: audit.Refused, Operation: acl.OperationName(op), Resource: resource})
-	return protocol.Errorf(refusals[kind], "%s may not do this: it needs the right to %s %s", clip(a.who.Principal.String()), acl.OperationName(op), resource)
+	return protocol.Errorf(refusals[kind], "%s may not do this: it needs the right to %s %s", host.Clip(a.who.Principal.String()), acl.OperationName(op), resource)
 }
 
 // check returns nil, or the error of refuse.

@@ -11,6 +11,8 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/coordinators"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/queue/advice"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/protocol"
@@ -46,16 +48,16 @@ func (a *access) checkDeadLetterTopic(ctx context.Context, group string, ops []c
 	}
 	s := a.conn.srv
 	target := strings.TrimSpace(ops[at].Value) // as the config is read
-	if target == "" || target == s.shareGroup(group).DeadLetterTopic {
+	if target == "" || target == s.queues.GroupConfig(group).DeadLetterTopic {
 		return nil
 	}
 	if err := a.check(acl.Write, acl.Topic, target); err != nil || s.cfg.Authorizer.SuperUsers[a.who.Principal] {
 		return err
 	}
-	if s.node.Image().Topic(offsetsTopic) == nil {
+	if s.node.Image().Topic(coordinators.OffsetsTopic) == nil {
 		return nil // there is no group yet
 	}
-	sources, refused := s.shareTopics(ctx, group)
+	sources, refused := s.groups.ShareTopics(ctx, group)
 	if refused != nil && refused != kerr.GroupIDNotFound {
 		return refused
 	}
@@ -67,7 +69,7 @@ func (a *access) checkDeadLetterTopic(ctx context.Context, group string, ops []c
 		if err := a.check(acl.Read, acl.Topic, t.Name); err != nil && a.may(acl.Describe, acl.Topic, t.Name) {
 			return err
 		} else if err != nil {
-			return protocol.Errorf(kerr.TopicAuthorizationFailed, "to name a dead-letter topic, %s needs the right to read all topics of group %s", clip(a.who.Principal.String()), clip(group))
+			return protocol.Errorf(kerr.TopicAuthorizationFailed, "to name a dead-letter topic, %s needs the right to read all topics of group %s", host.Clip(a.who.Principal.String()), host.Clip(group))
 		}
 	}
 	return nil
@@ -86,5 +88,5 @@ func (a *access) hideAdvice(g *kmsg.DescribeShareGroupOffsetsResponseGroup) {
 	}
 	g.UnknownTags = kmsg.Tags{}
 	fillError(&g.ErrorCode, &g.ErrorMessage, protocol.Errorf(kerr.TopicAuthorizationFailed,
-		"for advice, %s needs the right to describe all topics of the group", clip(a.who.Principal.String())))
+		"for advice, %s needs the right to describe all topics of the group", host.Clip(a.who.Principal.String())))
 }

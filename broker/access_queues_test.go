@@ -48,7 +48,7 @@ func TestReaderHasNewGroupBeginOldest(t *testing.T) {
 	wantCode(t, "the config itself", setGroupConfig(bob, queuewire.ConfigReset, "earliest"), kerr.GroupAuthorizationFailed)
 	for _, earliest := range []bool{true, false} {
 		wantCode(t, "as a reader", setGroupConfig(bob, "", ""), nil)
-		if got := s.shareGroup("sample").Earliest; got != earliest {
+		if got := s.queues.GroupConfig("sample").Earliest; got != earliest {
 			t.Errorf("earliest is %v", got)
 		}
 		wantCode(t, "admin", setGroupConfig(dialAs(t, s, "admin"), queuewire.ConfigReset, "latest"), nil)
@@ -57,12 +57,8 @@ func TestReaderHasNewGroupBeginOldest(t *testing.T) {
 
 func TestAdviceHidesTopics(t *testing.T) {
 	s, node := aclBroker(t, nil)
-	s.advice.looking.Lock() // or it would forget the group
-	defer s.advice.looking.Unlock()
-	g := s.advice.group("sample")
-	s.advice.mu.Lock()
-	g.now.State, g.now.Topics = "ok", []string{"orders"}
-	s.advice.mu.Unlock()
+	wantCode(t, "commit", commit(dialAs(t, s, "admin"), "sample", 1), nil) // of the topic "orders"
+	s.queues.RefreshAdvice()
 	allow(node, "carol", acl.Describe, acl.Group, "sample")
 	carol := dialAs(t, s, "carol")
 	req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "sample"}}}

@@ -405,7 +405,7 @@ func TestHiddenTransactionDoesNotHang(t *testing.T) {
 	allow(node, "ops", acl.Alter, acl.Cluster, "kafka-cluster")
 	admin, ops := dialAs(t, s, "admin"), dialAs(t, s, "ops")
 	findTransaction(t, admin, "payments")
-	eventually(t, "all coordinators take requests", func() bool { return !s.transactions.loading() })
+	eventually(t, "all coordinators take requests", func() bool { return !s.transactions.Loading() })
 	init := kmsg.NewPtrInitProducerIDRequest()
 	init.TransactionalID, init.TransactionTimeoutMillis = ptr("payments"), 60_000
 	p := ask[*kmsg.InitProducerIDResponse](admin, 4, init)
@@ -431,7 +431,10 @@ func TestHiddenTransactionDoesNotHang(t *testing.T) {
 		}
 	}
 	abort := func(producer int64, partition int32) int16 {
-		req := markersRequest([]*markerWrite{{marker: marker{topic: "t", partition: partition, producerID: producer, producerEpoch: p.ProducerEpoch}}})
+		req := &kmsg.WriteTxnMarkersRequest{Version: 2, Markers: []kmsg.WriteTxnMarkersRequestMarker{{
+			ProducerID: producer, ProducerEpoch: p.ProducerEpoch,
+			Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{partition}}},
+		}}}
 		return ops.ask(req).(*kmsg.WriteTxnMarkersResponse).Markers[0].Topics[0].Partitions[0].ErrorCode
 	}
 	wantCode(t, "a marker for the open transaction", abort(p.ProducerID, 0), kerr.InvalidTxnState)

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/host"
 )
 
 func ptr[T any](v T) *T { return &v }
@@ -59,7 +60,7 @@ func TestMetadataDescribesTheCluster(t *testing.T) {
 		}
 	}
 	byID := kmsg.NewPtrMetadataRequest()
-	byID.Topics = []kmsg.MetadataRequestTopic{{TopicID: topic.ID}, {TopicID: newTopicID()}}
+	byID.Topics = []kmsg.MetadataRequestTopic{{TopicID: topic.ID}, {TopicID: host.NewTopicID()}}
 	resp = ask[*kmsg.MetadataResponse](c, 12, byID)
 	if *resp.Topics[0].Topic != "t" {
 		t.Errorf("the id is of topic %v", *resp.Topics[0].Topic)
@@ -87,7 +88,7 @@ func TestMetadataOfLeaderBesideItsReplicas(t *testing.T) {
 	for id := int32(2); id <= 3; id++ {
 		node.mustPropose(&cluster.RegisterNode{Node: cluster.Node{ID: id, Directory: [16]byte{byte(id)}, MinFeatureLevel: lowestFeatureLevel, MaxFeatureLevel: featureLevel}})
 	}
-	cmd, err := cluster.NewCreateTopic(node.Image(), newTopicID(), 1, cluster.TopicSpec{
+	cmd, err := cluster.NewCreateTopic(node.Image(), host.NewTopicID(), 1, cluster.TopicSpec{
 		Name: "t", Partitions: -1, ReplicationFactor: -1, Assignment: []cluster.PartitionReplicas{{Nodes: []int32{2, 3}}},
 	}, cluster.Defaults{})
 	must(t, err)
@@ -294,12 +295,12 @@ func TestCreateTopicsTimesOut(t *testing.T) {
 func TestDeleteTopics(t *testing.T) {
 	node := newTestNode(t)
 	a, b := node.topic("a", 1, nil), node.topic("b", 1, nil)
-	node.mustPropose(&cluster.CreateTopic{Name: "__own", ID: newTopicID(), Assignment: [][]int32{{1}}, Internal: true})
+	node.mustPropose(&cluster.CreateTopic{Name: "__own", ID: host.NewTopicID(), Assignment: [][]int32{{1}}, Internal: true})
 	c := dial(t, testServer(t, node, Config{}))
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.TimeoutMillis = 1000
 	req.Topics = []kmsg.DeleteTopicsRequestTopic{
-		{Topic: ptr("a")}, {TopicID: b.ID}, {Topic: ptr("none")}, {TopicID: newTopicID()},
+		{Topic: ptr("a")}, {TopicID: b.ID}, {Topic: ptr("none")}, {TopicID: host.NewTopicID()},
 		{Topic: ptr("a"), TopicID: a.ID}, {}, {Topic: ptr("__own")},
 	}
 	resp := ask[*kmsg.DeleteTopicsResponse](c, 6, req)
@@ -538,7 +539,7 @@ func TestDescribeLogDirs(t *testing.T) {
 func TestAlterReplicaLogDirs(t *testing.T) {
 	node := newTestNode(t)
 	node.follow(2, "r2", 0)
-	id := newTopicID()
+	id := host.NewTopicID()
 	node.mustPropose(&cluster.CreateTopic{Name: "t", ID: id, Assignment: [][]int32{{1}, {2}, {2}}})
 	node.mustPropose(&cluster.ReassignPartitions{Items: []cluster.Reassignment{{Topic: id, Partition: 1, Nodes: []int32{1}}}})
 	c := dial(t, testServer(t, node, Config{}))

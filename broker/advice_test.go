@@ -1,9 +1,7 @@
 package broker
 
 import (
-	"bytes"
 	"encoding/json"
-	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -14,8 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/coordinator/group"
-	"github.com/fanfold/fanfold/coordinator/stored"
 	"github.com/fanfold/fanfold/internal/queue/advice"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
@@ -44,7 +40,7 @@ func TestAdviceForAQueue(t *testing.T) {
 		node.static["offsets.topic.num.partitions"] = "1"
 		topic, s := node.topic("jobs", 1, nil), pipeServer(t, node, Config{})
 		c := dialPipe(t, s)
-		_, err := s.groups.coordinatorOf(t.Context(), "workers")
+		_, err := s.groups.CoordinatorOf(t.Context(), "workers")
 		must(t, err)
 		if _, code := adviceOf(t, c, "workers"); code != kerr.GroupIDNotFound.Code {
 			t.Errorf("a group that does not exist: %d", code)
@@ -95,13 +91,13 @@ func TestAdviceOverHTTP(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	s := testServer(t, node, Config{Registerer: registry})
 	c := dial(t, s)
-	_, err := s.groups.coordinatorOf(t.Context(), "a/b c")
+	_, err := s.groups.CoordinatorOf(t.Context(), "a/b c")
 	must(t, err)
 	wantCode(t, "produce", producedPartition(t, c.ask(produceRequest("orders", 0, -1, testBatch(t, "a", "b", "c")))).ErrorCode, nil)
 	commit := commitOf("a/b c", 1)
 	commit.Topics[0].Partitions[0].Partition = 0
 	wantCode(t, "commit", c.ask(commit).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode, nil)
-	s.advice.look()
+	s.queues.RefreshAdvice()
 
 	h, err := ListenHTTP(t.Context(), "127.0.0.1:0", registry, slog.New(slog.DiscardHandler))
 	must(t, err)
@@ -131,95 +127,4 @@ func TestAdviceOverHTTP(t *testing.T) {
 		}
 	}
 	must(t, h.Close(t.Context()))
-}
-
-// peersNode leads nothing: node 2 leads all partitions, and answers as it is told.
-type peersNode struct {
-	*testNode
-	answer func(request []byte) ([]byte, error)
-}
-
-func (n *peersNode) Leader([16]byte, int32) Leadership {
-	return Leadership{Node: 2, InSync: []int32{2}}
-}
-
-func (n *peersNode) Ask(_ int32, request []byte, done func([]byte, error)) { done(n.answer(request)) }
-
-func (n *peersNode) AnswerPeers(func([]byte, func([]byte, error))) {}
-
-// Another node that coordinates a group is asked. If it does not know the question, the
-// answer says so.
-func TestAdviceOfAnotherNode(t *testing.T) {
-	node := newTestNode(t)
-	node.topic(offsetsTopic, 1, nil)
-	peers := &peersNode{testNode: node}
-	s := newServer(Config{}.withDefaults())
-	defer s.cancel()
-	s.node = peers
-	peers.answer = func(request []byte) ([]byte, error) {
-		if request[0] != leaderAdvice || string(request[1:]) != "g" {
-			return nil, fmt.Errorf("asked %q", request)
-		}
-		return append([]byte{shareAnswered}, `{"group":"g"}`...), nil
-	}
-	if b, err := s.adviceFor(t.Context(), "g"); err != nil || string(b) != `{"group":"g"}` {
-		t.Errorf("%s, %v", b, err)
-	}
-	peers.answer = func([]byte) ([]byte, error) { return encodeShareAnswer(noSuchGroup("g")), nil }
-	if _, err := s.adviceFor(t.Context(), "g"); err == nil || !strings.Contains(err.Error(), "no group") {
-		t.Errorf("a group that does not exist: %v", err)
-	}
-	peers.answer = func([]byte) ([]byte, error) { return nil, errPeerMessage }
-	if _, err := s.adviceFor(t.Context(), "g"); err == nil || !strings.Contains(err.Error(), "node 2 coordinates the group") || !strings.Contains(err.Error(), "older version") {
-		t.Errorf("an older node: %v", err)
-	}
-}
-
-// The leaders of a share group's partitions tell what they know of it. If one does not, the
-// advice says so.
-func TestAdviceGathersLeaders(t *testing.T) {
-	node := newTestNode(t)
-	jobs := node.topic("jobs", 2, nil)
-	peers := &peersNode{testNode: node}
-	s := newServer(Config{}.withDefaults())
-	defer s.cancel()
-	s.node = peers
-	use := group.Usage{GroupInfo: group.GroupInfo{ID: "g\xff", Kind: kindShare}, Begun: []stored.ShareTopicPartitions{
-		{ShareTopic: stored.ShareTopic{ID: jobs.ID, Name: "jobs"}, Partitions: []int32{0, 1}},
-	}}
-	gather := func() ([]advice.LeaderReading, string) {
-		r := &adviceRound{adviser: s.advice, ctx: t.Context(), image: node.Image(), now: time.Now()}
-		r.askLeaders([]group.Usage{use})
-		return r.leaders(&use, &advised{})
-	}
-	peers.answer = func(request []byte) ([]byte, error) {
-		if !bytes.Equal(request, encodeQueuesAsk(1)) {
-			return nil, fmt.Errorf("asked %q", request)
-		}
-		return json.Marshal([]queueReport{
-			{Group: []byte("g\xff"), Topic: jobs.ID[:], Partitions: []int32{0, 1}, LeaderReading: advice.LeaderReading{Ready: 7, Done: 3, Busy: []uint64{1 << 63}}},
-			{Group: []byte("other"), Topic: jobs.ID[:], Partitions: []int32{0, 1}, LeaderReading: advice.LeaderReading{Ready: 100}},
-		})
-	}
-	if all, missing := gather(); missing != "" || len(all) != 1 || all[0].Node != 2 || all[0].Ready != 7 || all[0].Done != 3 || all[0].Busy[0] != 1<<63 {
-		t.Errorf("%+v, %q", all, missing)
-	}
-	peers.answer = func([]byte) ([]byte, error) { return nil, errPeerMessage }
-	if all, missing := gather(); len(all) != 0 || !strings.Contains(missing, "node 2 does not tell") {
-		t.Errorf("an older node: %+v, %q", all, missing)
-	}
-}
-
-// Requests of other nodes about advice are told apart from those about transactions.
-func TestAdviceForAnotherNode(t *testing.T) {
-	node := newTestNode(t)
-	node.topic(offsetsTopic, 1, nil)
-	s := testServer(t, node, Config{})
-	for name, request := range map[string][]byte{"queues": encodeQueuesAsk(2), "a group": append([]byte{leaderAdvice}, "g"...)} {
-		done := make(chan error, 1)
-		s.answerPeer(request, func(_ []byte, err error) { done <- err })
-		if err := <-done; err != nil {
-			t.Errorf("a question about %s: %v", name, err)
-		}
-	}
 }

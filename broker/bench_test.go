@@ -52,7 +52,7 @@ func BenchmarkProduce(b *testing.B) {
 				node := newTestNode(b)
 				node.topic("t", 1, nil)
 				s := testServer(b, node, Config{})
-				s.node = sinkNode{node}
+				s.node.Core = sinkNode{node}
 				nc, err := net.Dial("tcp", s.Addr(DefaultListener).String())
 				must(b, err)
 				defer nc.Close()

@@ -43,7 +43,7 @@ func BenchmarkTLS(b *testing.B) {
 	} {
 		b.Run(name, func(b *testing.B) {
 			if name == "produce" {
-				s.node = sinkNode{node}
+				s.node.Core = sinkNode{node}
 			}
 			nc, err := net.Dial("tcp", s.Addr(DefaultListener).String())
 			must(b, err)

@@ -120,7 +120,7 @@ func (c *conn) complete(k *call, by completer) {
 		c.writeDone()
 		return
 	}
-	c.srv.wg.Go(c.writeDone)
+	c.srv.host.Go(c.writeDone)
 }
 
 // claimWriter makes the caller the connection's writer, if there is something to write and
@@ -211,7 +211,7 @@ func (c *conn) enqueue(k *call) {
 	c.mu.queueRuns = true
 	c.mu.Unlock()
 	if start {
-		c.srv.wg.Go(c.runQueue)
+		c.srv.host.Go(c.runQueue)
 	}
 }
 

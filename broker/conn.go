@@ -127,7 +127,7 @@ func newConn(s *Server, nc net.Conn, listener string) *conn {
 	if c.listener.SASL() {
 		c.login = &login{by: time.Now().Add(s.cfg.FirstRequestTimeout)}
 	}
-	c.ctx, c.cancel = context.WithCancel(s.ctx)
+	c.ctx, c.cancel = context.WithCancel(s.host.Context())
 	c.changed.L = &c.mu
 	if tcp, ok := nc.(*net.TCPConn); ok {
 		n := s.cfg.SendBufferBytes

@@ -9,6 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/coordinators/shard"
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/protocol/record"
@@ -39,30 +40,30 @@ func TestCoordinatorsOfAnotherKind(t *testing.T) {
 	node := newTestNode(t)
 	node.static["offsets.topic.num.partitions"] = "2"
 	node.topic("orders", 4, nil)
-	kind := coordinatorKind[words]{
-		topic: topic, maxBatchBytes: 1 << 20,
-		create: func(*configs.Settings) cluster.TopicSpec {
+	kind := coordinators.Kind[words]{
+		Topic: topic, MaxBatchBytes: 1 << 20,
+		Create: func(*configs.Settings) cluster.TopicSpec {
 			return cluster.TopicSpec{Partitions: 3, ReplicationFactor: 3, Configs: map[string]string{"cleanup.policy": "delete", "retention.ms": "-1"}}
 		},
-		shard: func() shard.Config[words] {
+		Shard: func() shard.Config[words] {
 			return shard.Config[words]{
 				New: func() words { return words{} }, Holds: "words",
 				Batches: prometheus.NewCounter(prometheus.CounterOpts{}), Records: prometheus.NewCounter(prometheus.CounterOpts{}),
 			}
 		},
 	}
-	ask := func(c *coordinators[words], key string, f func(w words, t machine.Token, out *machine.Effects)) any {
+	ask := func(c *coordinators.Runner[words], key string, f func(w words, t machine.Token, out *machine.Effects)) any {
 		r := make(wordReply, 1)
-		c.shards.Submit(key, shard.Request[words]{Token: r, Step: func(w words, _ time.Time, out *machine.Effects) { f(w, r, out) }})
+		c.Shards.Submit(key, shard.Request[words]{Token: r, Step: func(w words, _ time.Time, out *machine.Effects) { f(w, r, out) }})
 		return <-r
 	}
 	get := func(w words, t machine.Token, out *machine.Effects) { out.Answer(t, w["k"]) }
 	for _, before := range []string{"", "v"} {
 		t.Run("with "+before, func(t *testing.T) {
 			s := testServer(t, node, Config{})
-			c := newCoordinators(s, kind)
-			s.wg.Go(c.run)
-			if at, err := c.coordinatorOf(t.Context(), "k"); err != nil || at.ID != 1 {
+			c := coordinators.NewRunner(coordinators.Config{Host: s.host, Node: &s.node, Peers: s.peers}, kind)
+			s.host.Go(c.Run)
+			if at, err := c.CoordinatorOf(t.Context(), "k"); err != nil || at.ID != 1 {
 				t.Fatalf("coordinator: %v, %v", at, err)
 			}
 			if got := ask(c, "k", get); got != before {

@@ -1,6 +1,7 @@
 // Package broker connects Kafka's clients with the parts below. It listens, reads requests,
-// calls their handlers and writes the answers. What it needs from the process as a member of
-// the cluster is a [Node]; internal/node has the real one.
+// calls their handlers and writes the answers. The handlers of groups and transactions call
+// internal/coordinators, and those of share groups internal/queue. A [Server] builds both, on the
+// node that [Server.Serve] gets; internal/node has the real one.
 //
 // # A connection
 //
@@ -25,7 +26,7 @@
 //
 // # Who owns what
 //
-//   - The server owns all goroutines and waits for them in Close: one for each listener, one
+//   - The server's host owns all goroutines, and Close waits for them: one for each listener, one
 //     for produces that time out, one reader for each connection, and writers and queues while
 //     they have something to do.
 //   - A frame belongs to its call. The frame of a Produce belongs to its partitions and its
@@ -35,10 +36,10 @@
 //
 // # While leadership moves
 //
-// The groups say who leads ([Node].Leader), not the metadata. If an answer to a Produce could
+// The groups say who leads (the node's Leader), not the metadata. If an answer to a Produce could
 // not name the leader, it is held for a moment (leaderWaits). Requests also wait until a new
 // leader serves. What a leader knows may be outdated. Answers for which that matters wait until
-// a majority has confirmed the leader (confirm.go).
+// a majority has confirmed the leader (Host.ConfirmLeading).
 //
 // # Locks
 //

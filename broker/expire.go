@@ -17,7 +17,7 @@ func (s *Server) runExpire() {
 			if s.produces.Load() > 0 {
 				s.expireProduces(now)
 			}
-		case <-s.stopped:
+		case <-s.host.Stopping():
 			return
 		}
 	}
@@ -46,6 +46,6 @@ func (c *conn) expireProduces(now time.Time) {
 	write := c.claimWriter()
 	c.mu.Unlock()
 	if write {
-		c.srv.wg.Go(c.writeDone)
+		c.srv.host.Go(c.writeDone)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/wire"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -87,7 +88,7 @@ func TestFetchErrors(t *testing.T) {
 		{"below the start", 12, func(r *kmsg.FetchRequest) { r.Topics[0].Partitions[0].FetchOffset = 1 }, kerr.OffsetOutOfRange},
 		{"above the end", 12, func(r *kmsg.FetchRequest) { r.Topics[0].Partitions[0].FetchOffset = 4 }, kerr.OffsetOutOfRange},
 		{"no such topic", 12, func(r *kmsg.FetchRequest) { r.Topics[0].Topic = "none" }, kerr.UnknownTopicOrPartition},
-		{"no such id", 13, func(r *kmsg.FetchRequest) { r.Topics[0].TopicID = newTopicID() }, kerr.UnknownTopicID},
+		{"no such id", 13, func(r *kmsg.FetchRequest) { r.Topics[0].TopicID = host.NewTopicID() }, kerr.UnknownTopicID},
 		{"no such partition", 13, func(r *kmsg.FetchRequest) { r.Topics[0].Partitions[0].Partition = 1 }, kerr.UnknownTopicOrPartition},
 		{"a newer epoch", 12, func(r *kmsg.FetchRequest) { r.Topics[0].Partitions[0].CurrentLeaderEpoch = 2 }, kerr.UnknownLeaderEpoch},
 	}

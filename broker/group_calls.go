@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/coordinator/group"
+	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/coordinators/shard"
 	"github.com/fanfold/fanfold/internal/machine"
 )
@@ -60,7 +61,7 @@ func ofGroups[R kmsg.Request](split func(R) []part, join func(R, []kmsg.Response
 // toGroup addresses a request to the coordinator of its group.
 func (c *conn) toGroup(k *call, p part) submission {
 	return submission{func(t machine.Token) {
-		c.srv.groups.shards.Submit(p.group, c.groupRequest(k, p.body, t))
+		c.srv.groups.Shards.Submit(p.group, c.groupRequest(k, p.body, t))
 	}, p.failed}
 }
 
@@ -70,7 +71,7 @@ func (c *conn) toGroup(k *call, p part) submission {
 func everyGroup[R kmsg.Request](failed func(R, *kerr.Error) kmsg.Response, join func(R, []kmsg.Response) kmsg.Response) coordinatorStart {
 	return toCoordinators(func(c *conn, k *call, req R) []submission {
 		var all []submission
-		for _, s := range c.srv.groups.shards.All() {
+		for _, s := range c.srv.groups.Shards.All() {
 			all = append(all, submission{
 				func(t machine.Token) { s.Submit(c.groupRequest(k, req, t)) },
 				func(err *kerr.Error) kmsg.Response { return failed(req, err) },
@@ -81,8 +82,8 @@ func everyGroup[R kmsg.Request](failed func(R, *kerr.Error) kmsg.Response, join 
 }
 
 // groupRequest converts a client's request to the form that group coordinators take.
-func (c *conn) groupRequest(k *call, body kmsg.Request, t machine.Token) shard.Request[*groupMachine] {
-	return groupRequest(&group.Request{
+func (c *conn) groupRequest(k *call, body kmsg.Request, t machine.Token) shard.Request[*coordinators.GroupMachine] {
+	return coordinators.GroupRequest(&group.Request{
 		Body: body, Client: group.Client{ID: k.header.ClientID, Host: hostOf(c.ip)}, Token: t,
 	})
 }

@@ -3,12 +3,11 @@ package broker
 import (
 	"maps"
 	"math"
-	"reflect"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/queue"
 )
 
 // setConfigs sets configs of a group or topic; pairs are names and values.
@@ -27,12 +26,12 @@ func setConfigs(t *testing.T, s *Server, kind kmsg.ConfigResourceType, name stri
 // request waits only for its own coordinator, but positions are known only if all answer.
 func awaitCoordinators(t *testing.T, s *Server) {
 	t.Helper()
-	eventually(t, "all coordinators answer", func() bool { return s.positionsHere().complete(s.node.Image()) })
+	eventually(t, "all coordinators answer", func() bool { return !s.groups.Loading() && !s.queues.Store.Loading() })
 }
 
-// Retention spares what a share group has not finished with, if it asks for that; while
+// Retention keeps what a share group has not finished with, if it asks for that; while
 // that is not known everything stays.
-func TestRetentionSparesQueues(t *testing.T) {
+func TestRetentionKeepsQueues(t *testing.T) {
 	s, topic := shareBroker(t)
 	beginEarliest(t, s)
 	wantCode(t, "produce", producedPartition(t, dial(t, s).ask(produceRequest("jobs", 0, -1, testBatch(t, "a", "b", "c", "d")))).ErrorCode, nil)
@@ -41,26 +40,26 @@ func TestRetentionSparesQueues(t *testing.T) {
 		t.Fatalf("a has %v", got)
 	}
 	a.fetch(0, accept(0, 1))
-	if from := (&retention{}).From(topic.ID, 0); from != 0 {
+	if from := (&queue.Retention{}).From(topic.ID, 0); from != 0 {
 		t.Errorf("before anything is known, retention leaves what is from %d on", from)
 	}
-	s.followPositions()
-	if from := s.retention.From(topic.ID, 0); from != math.MaxInt64 {
+	s.queues.Retention.Refresh()
+	if from := s.queues.Retention.From(topic.ID, 0); from != math.MaxInt64 {
 		t.Errorf("nobody has asked for it, and retention leaves what is from %d on", from)
 	}
 	setConfigs(t, s, kmsg.ConfigResourceTypeGroupConfig, "workers", "fanfold.retention.spare", "true")
 	awaitCoordinators(t, s)
-	s.retention.Refresh()
-	if from := s.retention.From(topic.ID, 0); from != 2 {
+	s.queues.Retention.Refresh()
+	if from := s.queues.Retention.From(topic.ID, 0); from != 2 {
 		t.Errorf("retention leaves what is from %d on, want 2", from)
 	}
-	s.retention.Spared(topic.ID, 0, 500)
-	if s.retention.total() != 500 {
-		t.Errorf("%d bytes are spared", s.retention.total())
+	s.queues.Retention.Spared(topic.ID, 0, 500)
+	if s.queues.Retention.KeptBytes() != 500 {
+		t.Errorf("%d bytes are kept", s.queues.Retention.KeptBytes())
 	}
-	s.retention.Spared(topic.ID, 0, 0)
-	if s.retention.total() != 0 {
-		t.Errorf("%d bytes are spared", s.retention.total())
+	s.queues.Retention.Spared(topic.ID, 0, 0)
+	if s.queues.Retention.KeptBytes() != 0 {
+		t.Errorf("%d bytes are kept", s.queues.Retention.KeptBytes())
 	}
 }
 
@@ -70,14 +69,14 @@ func TestFinishedRecordsAreDeleted(t *testing.T) {
 	s, topic := shareBroker(t)
 	beginEarliest(t, s)
 	setConfigs(t, s, kmsg.ConfigResourceTypeTopic, "jobs", "fanfold.delete.finished", "true")
-	_, err := s.groups.coordinatorOf(t.Context(), "readers")
+	_, err := s.groups.CoordinatorOf(t.Context(), "readers")
 	must(t, err)
 	wantCode(t, "produce", producedPartition(t, dial(t, s).ask(produceRequest("jobs", 0, -1, testBatch(t, "a", "b", "c", "d", "e")))).ErrorCode, nil)
-	r := s.node.(*testNode).replica("jobs", 0)
+	r := s.node.Core.(*testNode).replica("jobs", 0)
 	want := func(start int64) {
 		t.Helper()
 		awaitCoordinators(t, s)
-		s.followPositions()
+		s.queues.Retention.Refresh()
 		if got := r.LogStartOffset(); got != start {
 			t.Errorf("the log starts at %d, want %d", got, start)
 		}
@@ -100,21 +99,4 @@ func TestFinishedRecordsAreDeleted(t *testing.T) {
 	want(4)
 	commit(5)
 	want(5)
-}
-
-func TestPositionsComeBack(t *testing.T) {
-	p := newPositions()
-	p.offsets[3], p.offsets[4], p.states[0] = true, true, true
-	p.add(cluster.TopicID{1}, 7, position{math.MaxInt64, 1 << 40})
-	p.add(cluster.TopicID{1}, 7, position{5, math.MaxInt64})
-	got := newPositions()
-	if err := got.merge(p.encode()); err != nil || !reflect.DeepEqual(got, p) {
-		t.Errorf("%+v, %v; want %+v", got, err, p)
-	}
-	b := p.encode()
-	for n := range b {
-		if err := newPositions().merge(b[:n]); err == nil && n != 20 { // where the list of positions begins
-			t.Errorf("%d of %d bytes are taken", n, len(b))
-		}
-	}
 }

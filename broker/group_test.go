@@ -13,10 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/coordinators/shard"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
-	"github.com/fanfold/fanfold/protocol/record"
 )
 
 // groupPartition is the partition of __consumer_offsets that a group lives in.
@@ -79,16 +79,16 @@ func TestFindCoordinatorThatMoves(t *testing.T) {
 		node := newTestNode(t)
 		node.static["offsets.topic.num.partitions"] = "1"
 		s := pipeServer(t, node, Config{})
-		_, err := s.groups.coordinatorOf(t.Context(), "g")
+		_, err := s.groups.CoordinatorOf(t.Context(), "g")
 		must(t, err)
 		node.follow(2, "r2", 0)
-		node.replica(offsetsTopic, 0).setEpoch(2, false)
+		node.replica(coordinators.OffsetsTopic, 0).setEpoch(2, false)
 		began := time.Now()
 		time.AfterFunc(50*time.Millisecond, func() {
 			node.leader.Store(2)
 			node.touch()
 		})
-		n, err := s.groups.coordinatorOf(t.Context(), "g")
+		n, err := s.groups.CoordinatorOf(t.Context(), "g")
 		must(t, err)
 		if took := time.Since(began); n.ID != 2 || took != 50*time.Millisecond {
 			t.Errorf("node %d is named after %v; want node 2 after 50 ms", n.ID, took)
@@ -107,8 +107,8 @@ func TestGroupsWaitForNodes(t *testing.T) {
 	req.Version, req.CoordinatorKeys = 4, []string{"g"}
 	resp := c.ask(req).(*kmsg.FindCoordinatorResponse)
 	wantCode(t, "coordinator", resp.Coordinators[0].ErrorCode, kerr.CoordinatorNotAvailable)
-	if made := node.Image().Topic(offsetsTopic); made != nil {
-		t.Errorf("%s has %d replicas", offsetsTopic, len(made.Partitions[0].Founders))
+	if made := node.Image().Topic(coordinators.OffsetsTopic); made != nil {
+		t.Errorf("%s has %d replicas", coordinators.OffsetsTopic, len(made.Partitions[0].Founders))
 	}
 	node.static["cluster.seeds"] = ""
 	node.topic("touch", 1, nil) // settings are computed again with the next metadata
@@ -179,7 +179,7 @@ func TestCommitsThatWaitAreBounded(t *testing.T) {
 	large := largeCommit(group, 7000) // 27 MiB of records
 	ids := []int32{writer.send(large), writer.send(large)}
 	eventually(t, "both are with the coordinator", func() bool {
-		return s.groups.shards.At(groupPartition(group, 3)).Stats().Bytes > shard.MaxGatheredBytes
+		return s.groups.Shards.At(groupPartition(group, 3)).Stats().Bytes > shard.MaxGatheredBytes
 	})
 	if held := s.budget.used.Load(); held < 2*7000*18 {
 		t.Errorf("commits that wait hold %d bytes of the budget", held)
@@ -213,7 +213,7 @@ func fetched(resp kmsg.Response) int64 {
 
 // shardOf is the replica of the group's partition.
 func shardOf(node *testNode, group string) *testReplica {
-	return node.replica(offsetsTopic, int32(groupPartition(group, 3)))
+	return node.replica(coordinators.OffsetsTopic, int32(groupPartition(group, 3)))
 }
 
 // A coordinator that cannot read its log has it checked: another replica may be
@@ -226,7 +226,7 @@ func TestGroupsOfADamagedLog(t *testing.T) {
 		findGroup(t, c, "g")
 		wantCode(t, "commit", commit(c, "g", 7), nil)
 	})
-	id := node.Image().Topic(offsetsTopic).ID
+	id := node.Image().Topic(coordinators.OffsetsTopic).ID
 	dirs, err := node.fs.List(node.dir)
 	must(t, err)
 	for _, dir := range dirs {
@@ -317,7 +317,7 @@ func TestCommitsGather(t *testing.T) {
 		ids[i] = c.send(commitOf("g", int64(i)+10))
 	}
 	eventually(t, "all are with the coordinator", func() bool {
-		stats := s.groups.shards.At(groupPartition("g", 3)).Stats()
+		stats := s.groups.Shards.At(groupPartition("g", 3)).Stats()
 		return stats.Answers == waiting-1 && stats.Gathered == 1
 	})
 	r.setHold(false)
@@ -440,7 +440,7 @@ func TestDeletedOffsetsStayDeleted(t *testing.T) {
 	r := shardOf(node, "g")
 	r.setEpoch(2, false)
 	node.touch()
-	shard := s.groups.shards.At(groupPartition("g", 3))
+	shard := s.groups.Shards.At(groupPartition("g", 3))
 	eventually(t, "it follows", func() bool { return !shard.Leads() && shard.Stats().Next == 1 })
 	r.jump(1)
 	r.setEpoch(3, true)
@@ -452,15 +452,6 @@ func TestDeletedOffsetsStayDeleted(t *testing.T) {
 	})
 	if got != -1 {
 		t.Errorf("offset %d is back", got)
-	}
-}
-
-// Markers of transactions say nothing of groups.
-func TestGroupsLeaveControlRecordsOut(t *testing.T) {
-	var h record.Header
-	h.Attributes = 1 << 5
-	if err := new(groupMachine).Replay(&h, &record.Record{Key: []byte("marker")}); err != nil {
-		t.Error(err)
 	}
 }
 
@@ -592,7 +583,7 @@ func TestCloseAnswersJoinsThatWait(t *testing.T) {
 	req.MemberID = resp.MemberID
 	id := c.send(req)
 	eventually(t, "the join waits", func() bool {
-		return s.groups.shards.At(0).Stats().Held == 1
+		return s.groups.Shards.At(0).Stats().Held == 1
 	})
 	began := time.Now()
 	closeServer(t, s, node)
@@ -607,10 +598,10 @@ func TestTheOffsetsTopicIsTheBrokersOwn(t *testing.T) {
 	s, _ := groupBroker(t)
 	c := dial(t, s)
 	findGroup(t, c, "g")
-	produce := produceRequest(offsetsTopic, 0, -1, testBatch(t, "x"))
+	produce := produceRequest(coordinators.OffsetsTopic, 0, -1, testBatch(t, "x"))
 	wantCode(t, "produce", c.ask(produce).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode, kerr.InvalidTopicException)
 	topic := kmsg.NewCreatePartitionsRequestTopic()
-	topic.Topic, topic.Count = offsetsTopic, 60
+	topic.Topic, topic.Count = coordinators.OffsetsTopic, 60
 	grow := kmsg.NewPtrCreatePartitionsRequest()
 	grow.Version, grow.TimeoutMillis, grow.Topics = 2, 10_000, []kmsg.CreatePartitionsRequestTopic{topic}
 	wantCode(t, "more partitions", c.ask(grow).(*kmsg.CreatePartitionsResponse).Topics[0].ErrorCode, kerr.InvalidTopicException)

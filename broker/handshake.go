@@ -11,6 +11,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/auth/audit"
 	"github.com/fanfold/fanfold/internal/auth/principal"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/wire"
 )
 
@@ -87,7 +88,7 @@ func (c *conn) certificateHolder(state tls.ConnectionState) error {
 	}
 	name, ok := c.listener.rules.Name(dn)
 	if !ok {
-		return c.refuseCertificate("no rule of ssl.principal.mapping.rules fits the client's certificate, which is for %q", clip(dn))
+		return c.refuseCertificate("no rule of ssl.principal.mapping.rules fits the client's certificate, which is for %q", host.Clip(dn))
 	}
 	c.principal = principal.User(name)
 	c.srv.metrics.logins.WithLabelValues(byCertificate).Inc()

@@ -87,7 +87,7 @@ func (w *leaderWaits) run() {
 		case <-changed:
 		case <-timer.C:
 		case <-w.wake:
-		case <-w.srv.stopped:
+		case <-w.srv.host.Stopping():
 			w.close()
 			return
 		}
@@ -171,7 +171,7 @@ func (s *Server) awaitServing(t *cluster.Topic, partition int32, r Replica) bool
 		case <-changed:
 		case <-timer.C:
 			return false
-		case <-s.stopped:
+		case <-s.host.Stopping():
 			return false
 		}
 	}

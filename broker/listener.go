@@ -76,7 +76,7 @@ func (l *listener) tlsConfig() *tls.Config {
 
 // listenerOf returns the listener with that name, or one that asks for nothing.
 func (s *Server) listenerOf(name string) *listener {
-	for _, l := range s.doors {
+	for _, l := range s.listenerRules {
 		if l.Name == name {
 			return l
 		}
@@ -148,7 +148,7 @@ func IsOpen(address string) bool {
 // registerCertificates adds a metric for each certificate.
 func (s *Server) registerCertificates() {
 	seen := map[string]bool{}
-	for _, l := range s.doors {
+	for _, l := range s.listenerRules {
 		if l.certificates == nil || seen[l.Name] || s.cfg.Registerer == nil {
 			continue
 		}
@@ -160,7 +160,7 @@ func (s *Server) registerCertificates() {
 // WatchCertificates reports certificates of listeners that are about to end, until ctx ends.
 func (s *Server) WatchCertificates(ctx context.Context) {
 	var watched sync.WaitGroup
-	for _, l := range s.doors {
+	for _, l := range s.listenerRules {
 		if l.certificates != nil {
 			watched.Go(func() { l.certificates.Watch(ctx) })
 		}

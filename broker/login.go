@@ -178,7 +178,7 @@ func (c *conn) failLogin(user string, err error) error {
 		who = principal.User(user).String()
 	}
 	c.audit(audit.Entry{Event: audit.LoginFailed, Principal: who, Mechanism: c.login.mechanism, Error: err.Error()})
-	c.srv.sleep(time.Duration(c.listener.FailedLoginDelayMillis) * time.Millisecond)
+	c.srv.host.Sleep(time.Duration(c.listener.FailedLoginDelayMillis) * time.Millisecond)
 	return &loginFailed{fmt.Sprintf("%s by %s: %v", who, c.login.mechanism, err)}
 }
 
@@ -248,7 +248,7 @@ func (p *plainLogin) Step(message []byte) (answer []byte, done bool, err error) 
 	if have := image.Credentials(p.user); len(have) > 0 {
 		credential = have[0]
 	}
-	defer p.srv.compute(p.srv.ctx)()
+	defer p.srv.compute(p.srv.host.Context())()
 	if !credential.Matches(parts[2]) {
 		return nil, false, scram.ErrRefused
 	}

@@ -352,7 +352,7 @@ func TestReauthentication(t *testing.T) {
 		node.addUser("bob", "bobs-password")
 		topic := node.topic("t", 1, nil)
 		s := pipeServer(t, node, Config{})
-		s.doors = []*listener{{Listener: configs.Listener{
+		s.listenerRules = []*listener{{Listener: configs.Listener{
 			Name: "SASL", Protocol: configs.SASLPlaintext, Mechanisms: configs.Mechanisms, MaxLoginBytes: 64 << 10, MaxReauthMillis: 10_000,
 		}}}
 		first, second := dialPipeTo(t, s, "SASL"), dialPipeTo(t, s, "SASL")
@@ -439,7 +439,7 @@ func TestCertificateEnds(t *testing.T) {
 				Protocol: protocol, Keystore: ca.Issue(t, pkix.Name{}), Truststore: ca.File, ClientAuth: "required", Mechanisms: []string{"PLAIN"},
 			}}, s.cfg)
 			must(t, err)
-			s.doors = []*listener{l}
+			s.listenerRules = []*listener{l}
 			ca.Lifetime = time.Minute
 			c := dialPipeTo(t, s, "SECURE")
 			c.nc = tls.Client(c.nc, ca.Client(t, ca.Issue(t, pkix.Name{CommonName: "alice"})))
@@ -648,7 +648,7 @@ func FuzzLogin(f *testing.F) {
 	f.Add(append(request(v0), 0, 0, 0, 4, 0, 'a', 0, 'b'))
 	f.Add(request(kmsg.NewPtrMetadataRequest()))
 	s := pipeServer(f, node, Config{DrainTimeout: time.Second})
-	s.doors = []*listener{{Listener: configs.Listener{Name: "SASL", Protocol: configs.SASLPlaintext, Mechanisms: configs.Mechanisms, MaxLoginBytes: 64 << 10}}}
+	s.listenerRules = []*listener{{Listener: configs.Listener{Name: "SASL", Protocol: configs.SASLPlaintext, Mechanisms: configs.Mechanisms, MaxLoginBytes: 64 << 10}}}
 	f.Cleanup(func() { closeServer(f, s, node) })
 	f.Fuzz(func(t *testing.T, input []byte) {
 		client, server := net.Pipe()

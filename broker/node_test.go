@@ -13,6 +13,8 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/coordinators"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
@@ -99,7 +101,7 @@ func (n *testNode) mustPropose(cmd cluster.Command) {
 // topic creates a topic.
 func (n *testNode) topic(name string, partitions int32, overrides map[string]string) *cluster.Topic {
 	n.t.Helper()
-	cmd, err := cluster.NewCreateTopic(n.Image(), newTopicID(), 1,
+	cmd, err := cluster.NewCreateTopic(n.Image(), host.NewTopicID(), 1,
 		cluster.TopicSpec{Name: name, Partitions: partitions, ReplicationFactor: 1, Configs: overrides}, cluster.Defaults{})
 	must(n.t, err)
 	n.mustPropose(cmd)
@@ -370,7 +372,7 @@ func (r *testReplica) Refusal() error {
 
 func (r *testReplica) append(b heldBatch) {
 	h, err := record.Validate(b.raw)
-	if len(b.raw) > maxGroupRecordBytes {
+	if len(b.raw) > coordinators.MaxGroupRecordBytes {
 		err = kerr.MessageTooLarge // no topic here takes more
 	}
 	if fail := r.Refusal(); fail != nil {

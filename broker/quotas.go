@@ -82,7 +82,7 @@ func (c *conn) waitOut() error {
 		case <-c.ctx.Done():
 			timer.Stop()
 			return net.ErrClosed
-		case <-c.srv.stopped:
+		case <-c.srv.host.Stopping():
 			timer.Stop()
 			return errDraining
 		}
@@ -107,7 +107,7 @@ func (c *conn) limitMutations(k *call, req kmsg.Request) kmsg.Response {
 	if !counts || len(set) == 0 {
 		return nil
 	}
-	n := mutations(c.srv.node.Image(), req, c.srv.settings().NumPartitions)
+	n := mutations(c.srv.node.Image(), req, c.srv.host.Settings().NumPartitions)
 	if n == 0 {
 		return nil
 	}

@@ -12,9 +12,12 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/auth/quota"
-	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/internal/coordinators"
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/internal/wire"
-	"github.com/fanfold/fanfold/replication"
 )
 
 // Server accepts clients' connections and answers their requests.
@@ -32,31 +35,23 @@ type Server struct {
 	turns         chan struct{} // has one entry for each login that computes with keys
 	sessions      *sessionCache
 	leaders       *leaderWaits
-	groups        *groups
-	transactions  *transactions
-	advice        *adviser
 	shareSessions *shareSessions
 	telemetry     *telemetryState
-	shareStates   *shareStore
-	retention     *retention
-	shares        *sharehub.Hub // runs the share groups of the partitions that this node leads
-	verifier      transactionVerifier
-	formed        time.Time // until this time some nodes at the seeds may not have joined yet
 	listeners     []net.Listener
-	doors         []*listener // what holds for them, in the same order
-	node          Node
-	effective     atomic.Pointer[cachedSettings]
+	listenerRules []*listener // what holds for them, in the same order
 	meters        quota.Meters
 	placing       chan struct{} // has one entry while a request places partitions
 
 	produces atomic.Int64 // unanswered ones
 	watched  atomic.Int64 // partitions that waiting fetches watch
 
-	ctx     context.Context // ends when Close has stopped the rest
-	cancel  context.CancelFunc
-	stopped chan struct{}  // closed when Close begins
-	stop    sync.Once      // closes it
-	wg      sync.WaitGroup // all goroutines
+	node         servedNode // empty before Serve
+	host         *host.Host // owns all goroutines
+	peers        *peercall.Peers
+	groups       *coordinators.Groups
+	transactions *coordinators.Transactions
+	verifier     coordinators.Verifier // transactions, except in tests
+	queues       *queue.Service
 
 	mu struct {
 		sync.Mutex
@@ -76,7 +71,7 @@ func Listen(ctx context.Context, cfg Config) (*Server, error) {
 	}
 	s := newServer(cfg)
 	for _, l := range cfg.Listeners {
-		door, err := newListener(l, cfg)
+		rules, err := newListener(l, cfg)
 		var ln net.Listener
 		if err == nil {
 			ln, err = l.listen(ctx)
@@ -87,7 +82,7 @@ func Listen(ctx context.Context, cfg Config) (*Server, error) {
 			}
 			return nil, fmt.Errorf("listen for Kafka clients: %w", err)
 		}
-		s.listeners, s.doors = append(s.listeners, ln), append(s.doors, door)
+		s.listeners, s.listenerRules = append(s.listeners, ln), append(s.listenerRules, rules)
 	}
 	s.registerCertificates()
 	s.readTokenKeys(ctx)
@@ -118,20 +113,18 @@ func newServer(cfg Config) *Server {
 		placing:  make(chan struct{}, 1),
 	}
 	s.metrics = newMetrics(cfg.Registerer, s)
-	s.groups = newGroups(s)
-	s.transactions = newTransactions(s)
+	s.host = host.New(&s.node, cfg.Logger, cfg.MaxOpenFiles)
+	s.peers = peercall.New(s.host, &s.node)
+	with := coordinators.Config{Host: s.host, Node: &s.node, Peers: s.peers, Registerer: cfg.Registerer}
+	s.groups = coordinators.NewGroups(with)
+	s.transactions = coordinators.NewTransactions(with, s.groups)
 	s.verifier = s.transactions
-	s.advice = newAdviser(s)
+	s.queues = queue.New(queue.Config{
+		Host: s.host, Node: &s.node, Peers: s.peers, Groups: s.groups, Transactions: s.transactions, Registerer: cfg.Registerer,
+	})
 	s.shareSessions = newShareSessions(s)
 	s.telemetry = newTelemetry(cfg)
-	s.shareStates = newShareStore(s)
-	s.shares = newShares(s)
-	s.retention = &retention{srv: s, bytes: map[replication.GroupID]int64{}, told: map[replication.GroupID]time.Time{}}
-	registerShareMetrics(cfg.Registerer, s)
-	registerAdviceMetrics(cfg.Registerer, s.advice)
 	s.leaders = newLeaderWaits(s)
-	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.stopped = make(chan struct{})
 	s.mu.conns = make(map[*conn]struct{})
 	s.mu.perIP = make(map[netip.Addr]int)
 	return s
@@ -155,25 +148,25 @@ func (s *Server) Addr(listener string) net.Addr {
 
 // Serve begins to accept connections, and answers for the node. It returns at once.
 func (s *Server) Serve(node Node) {
-	s.node = node
-	s.formed = time.Now().Add(formsWithin)
+	s.node.Core = node
+	s.host.Start()
 	if p := s.cfg.Authorizer; p != nil && len(p.SuperUsers) == 0 && !p.AllowUncovered && node.Image().NumACLs() == 0 {
 		s.log.Warn("nobody may do anything: there is an authorizer, but no ACL, and no super user who could add one; set super.users")
 	}
-	s.wg.Go(s.runExpire)
-	s.wg.Go(s.groups.run)
-	s.wg.Go(s.groups.runChecks)
-	s.wg.Go(s.transactions.run)
-	s.wg.Go(s.advice.run)
-	s.wg.Go(s.runShares)
-	s.wg.Go(s.leaders.run)
-	for _, l := range s.doors {
+	s.host.Go(s.runExpire)
+	s.groups.Start()
+	s.host.Go(s.transactions.Run)
+	s.queues.Start()
+	s.node.SetQueues(s.queues.Hub)
+	s.node.AnswerPeers(s.peers.Answer)
+	s.host.Go(s.leaders.run)
+	for _, l := range s.listenerRules {
 		if l.tokens != nil {
-			s.wg.Go(func() { s.runTokens(l) })
+			s.host.Go(func() { s.runTokens(l) })
 		}
 	}
 	for i, ln := range s.listeners {
-		s.wg.Go(func() { s.accept(ln, s.cfg.Listeners[i].Name) })
+		s.host.Go(func() { s.accept(ln, s.cfg.Listeners[i].Name) })
 	}
 }
 
@@ -181,10 +174,10 @@ func (s *Server) Serve(node Node) {
 // fetches are answered at once. When the drain timeout is over or ctx ends, it closes all
 // connections.
 func (s *Server) Close(ctx context.Context) error {
-	s.shares.Stop(ctx)
+	s.queues.Hub.Stop(ctx)
 	s.mu.Lock()
 	s.mu.closing = true
-	s.stop.Do(func() { close(s.stopped) })
+	s.host.Stop()
 	for c := range s.mu.conns {
 		c.stopReading()
 	}
@@ -209,13 +202,12 @@ func (s *Server) cutAt(ctx context.Context) {
 		}
 	})
 	defer stop()
-	s.wg.Wait()
-	s.cancel()
+	s.host.Wait()
 }
 
 // accept accepts connections from one listener until the listener is closed.
 func (s *Server) accept(ln net.Listener, name string) {
-	const longest = time.Second
+	backoff := wait.Backoff{First: 5 * time.Millisecond, Max: time.Second}
 	pause := time.Duration(0)
 	for {
 		nc, err := ln.Accept()
@@ -227,23 +219,12 @@ func (s *Server) accept(ln net.Listener, name string) {
 			return
 		default:
 			// The usual reason is too many open files, which may pass.
-			pause = min(max(2*pause, 5*time.Millisecond), longest)
+			pause = backoff.Next(pause)
 			s.badInput(name, fmt.Sprintf("accept: %v", err))
-			if !s.sleep(pause) {
+			if !s.host.Sleep(pause) {
 				return
 			}
 		}
-	}
-}
-
-func (s *Server) sleep(d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-s.stopped:
-		return false
 	}
 }
 
@@ -259,7 +240,7 @@ func (s *Server) admit(nc net.Conn, listener string) {
 		s.pushFresh(c)
 		s.mu.memory += c.memory()
 		s.metrics.connections.Inc()
-		s.wg.Go(c.serve)
+		s.host.Go(c.serve)
 	}
 	s.mu.Unlock()
 	if refusal != "" {
@@ -293,7 +274,7 @@ func (s *Server) refusal(c *conn) string {
 	}
 	s.badInput(silent.nc.RemoteAddr().String(), "closed to make room: it has sent no request, and max.connections is reached")
 	s.detach(silent)
-	s.wg.Go(silent.abort)
+	s.host.Go(silent.abort)
 	return ""
 }
 
@@ -325,12 +306,15 @@ func (c *conn) memory() int64 {
 	}
 }
 
+// Queues returns the queue, for Fanfold's other protocols. Other programs cannot call it.
+func (s *Server) Queues(queue.Internal) *queue.Service { return s.queues }
+
 // QueueMemory returns about how many bytes share groups take for records that they have not
 // finished with.
-func (s *Server) QueueMemory() int64 { return s.shares.Memory() + s.shareStates.memory() }
+func (s *Server) QueueMemory() int64 { return s.queues.Memory() }
 
 // QueueMemoryChanged gets a signal when QueueMemory has changed much.
-func (s *Server) QueueMemoryChanged() <-chan struct{} { return s.shares.Changed() }
+func (s *Server) QueueMemoryChanged() <-chan struct{} { return s.queues.Hub.Changed() }
 
 // forget removes a connection from the lists.
 func (s *Server) forget(c *conn) {

@@ -85,7 +85,7 @@ func (s *sharer) deleteGroup() int16 {
 func TestShareGroupAdministration(t *testing.T) {
 	s, topic := shareBroker(t)
 	beginEarliest(t, s)
-	_, err := s.groups.coordinatorOf(t.Context(), "workers")
+	_, err := s.groups.CoordinatorOf(t.Context(), "workers")
 	must(t, err)
 	wantCode(t, "produce", producedPartition(t, dial(t, s).ask(produceRequest("jobs", 0, -1, testBatch(t, "a", "b", "c", "d", "e", "f")))).ErrorCode, nil)
 	a := &sharer{testClient: dial(t, s), topic: topic.ID, member: "a"}

@@ -1,10 +1,15 @@
 package broker
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/coordinator/stored"
 	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/protocol"
@@ -46,21 +51,14 @@ func checkRenew(acks []share.Acknowledgement, allowed bool) string {
 // sharePartition returns a share partition, if the client may read the topic and this node
 // leads the partition.
 func (s *Server) sharePartition(image *cluster.Image, may *access, group string, at sharePartitionKey) (*cluster.Topic, *sharehub.Partition, error) {
-	t, err := topicByID(image, at.topic)
+	t, err := host.TopicByID(image, at.topic)
 	if err != nil {
 		return nil, nil, err
 	}
 	if err := may.check(acl.Read, acl.Topic, t.Name); err != nil {
 		return nil, nil, err
 	}
-	r, err := s.replicaOf(t, at.number)
-	if err != nil {
-		return t, nil, err
-	}
-	if err := s.followerError(t, at.number, r); err != nil {
-		return t, nil, err
-	}
-	p, err := s.shares.Partition(share.Key{Group: group, Topic: at.topic, Partition: at.number}, r)
+	p, err := s.queues.Partition(group, t, at.number)
 	return t, p, err
 }
 
@@ -88,5 +86,36 @@ func (s *Server) shareLockMillis(group string, p *sharehub.Partition) int32 {
 			return int32(d.Milliseconds())
 		}
 	}
-	return int32(s.shareConfig(group).LockDuration.Milliseconds())
+	return int32(s.queues.Rules(group).LockDuration.Milliseconds())
+}
+
+func shareTopicIDs(topics []stored.ShareTopicPartitions) [][16]byte {
+	ids := make([][16]byte, len(topics))
+	for i, t := range topics {
+		ids[i] = t.ID
+	}
+	return ids
+}
+
+// transactionsOf returns the transactions in which records are accepted.
+func transactionsOf(acks []share.Acknowledgement) (in []share.Transaction) {
+	for i := range acks {
+		if t := acks[i].Options.Transaction; t.ID != "" && !slices.Contains(in, t) {
+			in = append(in, t)
+		}
+	}
+	return in
+}
+
+// checkShareTransactions returns why a client cannot accept records in transactions, or nil.
+func (s *Server) checkShareTransactions(may *access, in []share.Transaction) error {
+	if len(in) > 0 && s.node.Image().FeatureLevel() < node.QueueTransactionsLevel {
+		return protocol.Errorf(kerr.UnsupportedVersion, "records are accepted in transactions when every node of the cluster runs a release that knows that")
+	}
+	for _, t := range in {
+		if err := may.check(acl.Write, acl.TransactionalID, t.ID); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 )
@@ -45,30 +44,6 @@ func TestOptionsOfAcknowledgements(t *testing.T) {
 		if wrong == "" != c.ok || c.ok && a.Options != c.want || !utf8.ValidString(a.Options.Reason) {
 			t.Errorf("%s: %+v, %q", name, a.Options, wrong)
 		}
-	}
-}
-
-func TestBackoff(t *testing.T) {
-	c := configs.ShareGroupConfig{BackoffMillis: 100, MaxBackoffMillis: 500}
-	for policy, want := range map[string][5]int{
-		"fixed": {100, 100, 100, 100, 100}, "linear": {100, 200, 300, 400, 500}, "exponential": {100, 200, 400, 500, 500},
-	} {
-		c.BackoffPolicy, c.BackoffJitter = policy, 0
-		exact := backoffOf(&c)
-		c.BackoffJitter = 0.5
-		spread := backoffOf(&c)
-		for i, ms := range want {
-			most := time.Duration(ms) * time.Millisecond
-			if got := exact(i + 1); got != most {
-				t.Errorf("%s: %v after delivery %d, want %v", policy, got, i+1, most)
-			}
-			if got := spread(i + 1); got < most/2 || got > most {
-				t.Errorf("%s: %v after delivery %d, with jitter", policy, got, i+1)
-			}
-		}
-	}
-	if backoffOf(&configs.ShareGroupConfig{}) != nil {
-		t.Error("records are held back by default")
 	}
 }
 
@@ -134,7 +109,7 @@ func TestLongLockOutlivesLeader(t *testing.T) {
 	}}}
 	wantCode(t, "renewal", a.ask(req).(*kmsg.ShareAcknowledgeResponse).Topics[0].Partitions[0].ErrorCode, nil)
 
-	s.shares.Reset(share.Key{Group: group, Topic: topic.ID}) // the next leader knows what is stored
+	s.queues.Hub.Reset(share.Key{Group: group, Topic: topic.ID}) // the next leader knows what is stored
 	if got := b.fetchSome(2); !maps.Equal(got, map[int64]int16{1: 1}) {
 		t.Errorf("b has %v", got)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/share"
 )
 
@@ -31,13 +32,13 @@ func TestShareFetchOfManyPartitions(t *testing.T) {
 			named = member.acceptEach(named, got)
 		}
 		for p := range partitions {
-			l, err := s.shareStates.Peek(t.Context(), share.Key{Group: "workers", Topic: member.topic, Partition: p})
+			l, err := s.queues.Store.Peek(t.Context(), share.Key{Group: "workers", Topic: member.topic, Partition: p})
 			if must(t, err); l.State.Start() != 2 {
 				t.Errorf("partition %d of %d is finished up to offset %d", p, partitions, l.State.Start())
 			}
 		}
 	}
-	if n := len(node.Image().Topic(shareStateTopic).Partitions); n != 1 {
+	if n := len(node.Image().Topic(queue.StateTopic).Partitions); n != 1 {
 		t.Errorf("one node has its states in %d partitions", n)
 	}
 }

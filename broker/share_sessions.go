@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 )
@@ -76,7 +77,7 @@ func (s *shareSessions) open(c *conn, key shareSessionKey) (*shareSession, *kerr
 		old.mu.Lock()
 		n.leave(s.srv, old.worked())
 		old.mu.Unlock()
-	} else if len(s.mu.byKey) >= int(s.srv.settings().Share.MaxSessions) {
+	} else if len(s.mu.byKey) >= int(s.srv.host.Settings().Share.MaxSessions) {
 		return nil, kerr.ShareSessionLimitReached
 	}
 	s.mu.byKey[key] = n
@@ -174,14 +175,14 @@ func (n *shareSession) update(srv *Server, add, forget []sharePartitionKey) bool
 	}
 	n.leave(srv, forget)
 	n.mu.partitions = slices.DeleteFunc(all, func(p sharePartitionKey) bool { return !has[p] })
-	return len(n.mu.partitions) <= maxSharePartitions
+	return len(n.mu.partitions) <= queue.MaxPartitions
 }
 
 // leave notes partitions that the member no longer reads. The caller holds mu, if others know the
 // session.
 func (n *shareSession) leave(srv *Server, partitions []sharePartitionKey) {
 	for _, at := range partitions {
-		if srv.shares.Find(share.Key{Group: n.key.group, Topic: at.topic, Partition: at.number}) == nil {
+		if srv.queues.Hub.Find(share.Key{Group: n.key.group, Topic: at.topic, Partition: at.number}) == nil {
 			continue
 		}
 		if n.mu.former == nil {
@@ -206,7 +207,7 @@ func (n *shareSession) turn(out []sharePartitionKey) []sharePartitionKey {
 // endShareSession releases the records that a member has acquired in a session.
 func (s *Server) endShareSession(n *shareSession) {
 	for _, at := range s.shareSessions.close(n) {
-		if p := s.shares.Find(share.Key{Group: n.key.group, Topic: at.topic, Partition: at.number}); p != nil {
+		if p := s.queues.Hub.Find(share.Key{Group: n.key.group, Topic: at.topic, Partition: at.number}); p != nil {
 			p.Leave(n.key.member)
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/share"
-	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -22,20 +22,18 @@ func TestLargeStatesAreLoadedAtTheStart(t *testing.T) {
 		k := share.Key{Group: "workers", Topic: node.topic("jobs", 1, nil).ID}
 		s := pipeServer(t, node, Config{})
 		jobs := testBatch(t, slices.Repeat([]string{"x"}, delayed)...)
-		r, err := node.Replica(k.Topic, 0)
-		must(t, err)
-		produced := make(chan error, 1)
-		r.Produce(jobs, partition.AcksAll, 0, letterSink(func(_ int64, err error) { produced <- err }))
-		must(t, <-produced)
+		c := dialPipe(t, s)
+		wantCode(t, "produce", producedPartition(t, c.ask(produceRequest("jobs", 0, -1, jobs))).ErrorCode, nil)
+		_ = c.nc.Close()
 		state, later := share.State{}, time.Now().Add(time.Hour)
 		for i := range int64(delayed) {
 			state.Batches = append(state.Batches, share.Batch{First: i, Last: i, NotBefore: later.Add(time.Duration(i) * time.Second)})
 		}
-		if _, _, err := s.shareStates.Load(t.Context(), k, 0, 1); err != nil {
+		if _, _, err := s.queues.Store.Load(t.Context(), k, 0, 1); err != nil {
 			t.Fatal(err)
 		}
 		stored := make(chan error)
-		s.shareStates.Save(t.Context(), share.Save{Key: k, Session: 1, Number: 1, Reset: true, Changes: state}, func(err error) { stored <- err })
+		s.queues.Store.Save(t.Context(), share.Save{Key: k, Session: 1, Number: 1, Reset: true, Changes: state}, func(err error) { stored <- err })
 		if err := <-stored; err != nil {
 			t.Fatal(err)
 		}
@@ -44,13 +42,13 @@ func TestLargeStatesAreLoadedAtTheStart(t *testing.T) {
 		began := time.Now()
 		s = pipeServer(t, node, Config{})
 		defer closeServer(t, s, node)
-		eventually(t, "the leader loads the state", func() bool { return s.shares.Find(k) != nil })
-		if took := time.Since(began); took > tendInterval/2 {
+		eventually(t, "the leader loads the state", func() bool { return s.queues.Hub.Find(k) != nil })
+		if took := time.Since(began); took > queue.WakeInterval/2 {
 			t.Errorf("the leader has begun to load the state after %v", took)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
-		if v, err := s.shares.Find(k).View(ctx, 0, 0); err != nil || v.Delayed != delayed {
+		if v, err := s.queues.Hub.Find(k).View(ctx, 0, 0); err != nil || v.Delayed != delayed {
 			t.Errorf("%d records are delayed, want %d; %v", v.Delayed, delayed, err)
 		}
 	})

@@ -93,7 +93,7 @@ func TestAcceptInTransaction(t *testing.T) {
 		eventually(t, how, func() bool { return maps.Equal(acquired(t, a.fetch(1)), map[int64]int16{1: deliveries}) })
 	}
 	wantCode(t, "accept", a.acceptIn(p, 1), nil)
-	s.shares.Reset(share.Key{Group: "workers", Topic: topic.ID}) // the next leader knows it from the state
+	s.queues.Hub.Reset(share.Key{Group: "workers", Topic: topic.ID}) // the next leader knows it from the state
 	if got := acquired(t, a.fetch(1)); len(got) > 0 {
 		t.Errorf("a has %v of an open transaction", got)
 	}
@@ -131,12 +131,12 @@ func TestAcceptedTooLate(t *testing.T) {
 	late := share.Acknowledgement{Types: []share.Type{share.AcceptIn}, Options: share.Options{Transaction: share.Transaction{ID: p.id, Producer: p.producer, Epoch: p.epoch}}}
 	wantCode(t, "abort", p.end(false), nil)
 	stored := make(chan error, 1)
-	s.shares.Find(key).Acknowledge("a", []share.Acknowledgement{late}, func(err error) { stored <- err })
+	s.queues.Hub.Find(key).Acknowledge("a", []share.Acknowledgement{late}, func(err error) { stored <- err })
 	must(t, <-stored)
 	if v := a.view(0); v.Locked != 1 {
 		t.Fatalf("who looks sees %+v", v)
 	}
-	s.shares.Reset(key) // the node fails before it has asked the coordinator; the next one asks
+	s.queues.Hub.Reset(key) // the node fails before it has asked the coordinator; the next one asks
 	if got := a.fetchSome(1); !maps.Equal(got, map[int64]int16{0: 2}) {
 		t.Errorf("a has %v", got)
 	}

@@ -112,7 +112,7 @@ func TestClientMetricsWaitForAllNodes(t *testing.T) {
 	node := newTestNode(t)
 	node.mu.machine = cluster.NewMachine()
 	node.mustPropose(&cluster.BootstrapCluster{ClusterID: testClusterID, FeatureLevel: 1, TimeMs: 1})
-	change := newConfigChange(&conn{srv: &Server{node: node}}, false, false)
+	change := newConfigChange(&conn{srv: &Server{node: servedNode{node}}}, false, false)
 	_, err := change.command(kmsg.ConfigResourceTypeClientMetrics, "s", []cluster.ConfigOp{{Name: "metrics", Value: "*"}})
 	if err == nil || !strings.Contains(err.Error(), "when all nodes run") {
 		t.Errorf("at feature level 1: %v", err)

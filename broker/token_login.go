@@ -97,10 +97,10 @@ func (l *listener) newTokenSource(base Config) (*jwt.Source, error) {
 
 // runTokens keeps the keys of a listener up to date until the server stops.
 func (s *Server) runTokens(l *listener) {
-	ctx, cancel := context.WithCancel(s.ctx)
+	ctx, cancel := context.WithCancel(s.host.Context())
 	defer cancel()
-	s.wg.Go(func() {
-		<-s.stopped
+	s.host.Go(func() {
+		<-s.host.Stopping()
 		cancel()
 	})
 	l.tokens.Run(ctx)
@@ -110,7 +110,7 @@ func (s *Server) runTokens(l *listener) {
 // wait. If they were refused, many would give up.
 func (s *Server) readTokenKeys(ctx context.Context) {
 	var reading sync.WaitGroup
-	for _, l := range s.doors {
+	for _, l := range s.listenerRules {
 		if l.tokens != nil {
 			reading.Go(func() { l.tokens.Read(ctx) })
 		}
@@ -120,7 +120,7 @@ func (s *Server) readTokenKeys(ctx context.Context) {
 
 // tokenKeysMissing returns which listener cannot check tokens yet, or nil.
 func (s *Server) tokenKeysMissing() error {
-	for _, l := range s.doors {
+	for _, l := range s.listenerRules {
 		if l.tokens != nil && l.tokens.Ready() != nil {
 			return fmt.Errorf("listener %s: %w", l.Name, l.tokens.Ready())
 		}
@@ -131,7 +131,7 @@ func (s *Server) tokenKeysMissing() error {
 // WaitTokenKeys returns when all listeners have the keys of their identity providers, or with the
 // error of ctx. Call it after Serve.
 func (s *Server) WaitTokenKeys(ctx context.Context) error {
-	for _, l := range s.doors {
+	for _, l := range s.listenerRules {
 		if l.tokens == nil {
 			continue
 		}

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"slices"
 	"sync"
@@ -11,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -27,12 +26,6 @@ const longestWait = 2 * time.Minute
 // stop waiting after 10 s, and would not read the reason if it came later.
 const answerWithin = 8 * time.Second
 
-// internalTopics are names that belong to the broker.
-var internalTopics = map[string]bool{
-	offsetsTopic: true, transactionsTopic: true,
-	"__share_group_state": true, "__cluster_metadata": true,
-}
-
 // withTimeout returns a context for a request's own timeout in milliseconds.
 func withTimeout(ctx context.Context, millis int32) (context.Context, context.CancelFunc) {
 	d := min(time.Duration(max(millis, 0))*time.Millisecond, longestWait)
@@ -47,7 +40,7 @@ const outcomeWithin = time.Second
 // begun returns a context for something that a request has begun. ctx is the request's.
 func (s *Server) begun(ctx context.Context) (context.Context, context.CancelFunc) {
 	if end, ok := ctx.Deadline(); ok && time.Until(end) < outcomeWithin {
-		return context.WithTimeout(s.ctx, outcomeWithin)
+		return context.WithTimeout(s.host.Context(), outcomeWithin)
 	}
 	return context.WithCancel(ctx)
 }
@@ -77,83 +70,18 @@ func settleTimeout(ctx context.Context, millis int32) (context.Context, context.
 	return context.WithTimeout(ctx, min(time.Duration(max(millis, 0))*time.Millisecond/2, answerWithin))
 }
 
-// cachedSettings are the node's settings for one image.
-type cachedSettings struct {
-	image    *cluster.Image
-	settings configs.Settings
-}
-
-// settings returns the node's current configs, typed.
-func (s *Server) settings() *configs.Settings {
-	image := s.node.Image()
-	if c := s.effective.Load(); c != nil && c.image == image {
-		return &c.settings
-	}
-	effective, err := configs.EffectiveBroker(s.node.Configs())
-	if err != nil {
-		s.log.Warn("the broker has invalid configs; their defaults are used", "cause", err)
-	}
-	c := &cachedSettings{image, effective}
-	s.effective.Store(c)
-	return &c.settings
-}
-
-// defaults returns what new topics get if their creator does not say.
-func (s *Server) defaults() cluster.Defaults {
-	set := s.settings()
-	return cluster.Defaults{
-		Partitions:        set.NumPartitions,
-		ReplicationFactor: set.DefaultReplicationFactor,
-		Limits:            cluster.Limits{Topics: set.MaxTopics, Partitions: set.MaxPartitions},
-		Away:              func(node int32) bool { return !s.node.Alive(node) },
-	}
-}
-
-// topicByName returns the topic, or UNKNOWN_TOPIC_OR_PARTITION.
-func topicByName(image *cluster.Image, name string) (*cluster.Topic, error) {
-	if t := image.Topic(name); t != nil {
-		return t, nil
-	}
-	return nil, protocol.Errorf(kerr.UnknownTopicOrPartition, "This server does not host this topic-partition: topic '%s' does not exist.", clip(name))
-}
-
-// topicByID returns the topic, or UNKNOWN_TOPIC_ID.
-func topicByID(image *cluster.Image, id cluster.TopicID) (*cluster.Topic, error) {
-	if t := image.TopicByID(id); t != nil {
-		return t, nil
-	}
-	return nil, protocol.Errorf(kerr.UnknownTopicID, "This server does not host this topic ID: %s", id)
-}
-
-// clip limits how much of a client's text a message repeats.
-func clip(s string) string {
-	if len(s) > cluster.MaxTopicName {
-		return s[:cluster.MaxTopicName] + "…"
-	}
-	return s
-}
-
-// replicaOf returns this node's replica of a partition of the topic.
-func (s *Server) replicaOf(t *cluster.Topic, partition int32) (Replica, error) {
-	if partition < 0 || int(partition) >= len(t.Partitions) {
-		return nil, protocol.Errorf(kerr.UnknownTopicOrPartition,
-			"topic %q has %d partitions, and no partition %d", t.Name, len(t.Partitions), partition)
-	}
-	return s.node.Replica(t.ID, partition)
-}
-
 // leadingReplica is like replicaOf for requests that only a leader can answer. It refuses a
 // replica that is known to follow.
 func (s *Server) leadingReplica(image *cluster.Image, name string, partition int32) (Replica, error) {
-	t, err := topicByName(image, name)
+	t, err := host.TopicByName(image, name)
 	if err != nil {
 		return nil, err
 	}
-	r, err := s.replicaOf(t, partition)
+	r, err := s.host.ReplicaOf(t, partition)
 	if err != nil {
 		return nil, err
 	}
-	return r, s.followerError(t, partition, r)
+	return r, s.host.FollowerError(t, partition, r)
 }
 
 // servingReplica is like leadingReplica for requests that may wait until a replica serves.
@@ -166,50 +94,7 @@ func (s *Server) servingReplica(image *cluster.Image, name string, partition int
 	}
 	t := image.Topic(name)
 	*patient = s.awaitServing(t, partition, r)
-	return r, s.followerError(t, partition, r)
-}
-
-// followerError returns an error if another replica is known to be the leader.
-func (s *Server) followerError(t *cluster.Topic, partition int32, r Replica) error {
-	if r.Serving() {
-		return nil
-	}
-	if l := s.node.Leader(t.ID, partition); l.Node >= 0 && l.Node != s.node.NodeID() {
-		return protocol.Errorf(kerr.NotLeaderForPartition, "node %d leads %s-%d", l.Node, t.Name, partition)
-	}
-	return nil
-}
-
-// leader returns the node that a client should ask as the leader of a partition, and its
-// epoch (−1: not known).
-//
-// If no leader is known, but one can be elected, it returns the preferred living replica. A
-// client learns more from that node than from an answer without a leader, which some
-// clients take for fatal. If none can be elected, as far as this node hears, it returns an
-// error. It does so even if this node believes that it leads, because the others may have
-// elected another leader. While replicas are being moved, the voters may differ from those
-// in the metadata, and only a leader knows them.
-func (s *Server) leader(t *cluster.Topic, partition int32) (node, epoch int32, err error) {
-	l := s.node.Leader(t.ID, partition)
-	if l.Node >= 0 && l.Node != s.node.NodeID() && s.node.Alive(l.Node) {
-		return l.Node, l.Epoch, nil
-	}
-	replicas := t.Partitions[partition].Replicas
-	alive, first := 0, int32(-1)
-	for _, r := range replicas {
-		if s.node.Alive(r.Node) {
-			if alive++; first < 0 {
-				first = r.Node
-			}
-		}
-	}
-	switch {
-	case 2*alive <= len(replicas) && (l.Node < 0 || !s.node.Confirmed(t.ID, partition)):
-		return -1, l.Epoch, protocol.Errorf(kerr.LeaderNotAvailable, "%d of %d replicas of %s-%d are heard from: no majority", alive, len(replicas), t.Name, partition)
-	case l.Node >= 0:
-		return l.Node, l.Epoch, nil // this node leads, or an election is under way
-	}
-	return first, l.Epoch, nil
+	return r, s.host.FollowerError(t, partition, r)
 }
 
 // replicas returns the nodes with replicas of a partition, those that are in sync, and
@@ -289,52 +174,6 @@ func (s *Server) shownNodes() []*cluster.Node {
 	return alive
 }
 
-// createTopic creates a topic, and waits until it serves or ctx ends. Even if ctx ends, the
-// topic exists.
-func (s *Server) createTopic(ctx context.Context, spec cluster.TopicSpec) (*cluster.Topic, error) {
-	cmd, err := s.newCreateTopic(s.node.Image(), spec)
-	if err != nil {
-		return nil, err
-	}
-	return s.create(ctx, cmd)
-}
-
-// createInternal is createTopic for the broker's own topics.
-func (s *Server) createInternal(ctx context.Context, spec cluster.TopicSpec) (*cluster.Topic, error) {
-	cmd, err := s.placedTopic(s.node.Image(), spec)
-	if err != nil {
-		return nil, err
-	}
-	return s.create(ctx, cmd)
-}
-
-func (s *Server) create(ctx context.Context, cmd *cluster.CreateTopic) (*cluster.Topic, error) {
-	result, err := s.node.Propose(ctx, cmd)
-	if err != nil {
-		return nil, err
-	}
-	return result.Topic, s.node.WaitReady(ctx, result.Topic.ID, 0)
-}
-
-func (s *Server) newCreateTopic(image *cluster.Image, spec cluster.TopicSpec) (*cluster.CreateTopic, error) {
-	if internalTopics[spec.Name] {
-		return nil, protocol.Errorf(kerr.InvalidTopicException, "topic name %q is reserved for the broker's own use", spec.Name)
-	}
-	return s.placedTopic(image, spec)
-}
-
-// placedTopic returns the command that creates a topic, which may have any name.
-func (s *Server) placedTopic(image *cluster.Image, spec cluster.TopicSpec) (*cluster.CreateTopic, error) {
-	cmd, err := cluster.NewCreateTopic(image, newTopicID(), time.Now().UnixMilli(), spec, s.defaults())
-	if err == nil {
-		err = s.roomForFiles(image, cmd.Assignment)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return cmd, nil
-}
-
 // placeAlone waits until no other request is placing partitions. So this request knows
 // where the others are, and how many files they need. done lets the next request go on. If
 // ctx has ended meanwhile, nothing will be proposed.
@@ -370,17 +209,6 @@ func proposeEach[C interface {
 	wait.Parallel(jobs, proposalsInParallel)
 }
 
-// newTopicID returns a random id. It is never one to which Kafka gives a special meaning.
-func newTopicID() cluster.TopicID {
-	var id cluster.TopicID
-	for id[0] == 0 { // the reserved ids are 0 and 1
-		_, _ = rand.Read(id[:]) // never fails
-	}
-	id[6] = id[6]&0x0f | 0x40 // a version 4 UUID, as Kafka's are
-	id[8] = id[8]&0x3f | 0x80
-	return id
-}
-
 // firstOf removes repeated entries from a list in a request. Otherwise the answer could be
 // much larger than the request. It uses the memory of the list.
 func firstOf[T any, K comparable](list []T, key func(*T) K) []T {
@@ -402,4 +230,13 @@ func textPtr(s string) *string {
 		return nil
 	}
 	return &s
+}
+
+// isAhead reports whether an error says that a client is ahead of this node's log.
+func isAhead(code int16) bool {
+	switch code {
+	case kerr.OutOfOrderSequenceNumber.Code, kerr.InvalidProducerEpoch.Code, kerr.OffsetOutOfRange.Code:
+		return true
+	}
+	return false
 }

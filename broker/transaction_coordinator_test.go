@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/coordinators"
 )
 
 // findTransaction finds the coordinator of a transactional id, which creates its topic.
@@ -31,7 +32,7 @@ func TestTransactionsRefuseInternalTopics(t *testing.T) {
 	findTransaction(t, c, "payments")
 	add := kmsg.NewPtrAddPartitionsToTxnRequest()
 	add.TransactionalID = "payments"
-	add.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "t", Partitions: []int32{0}}, {Topic: transactionsTopic, Partitions: []int32{0}}}
+	add.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "t", Partitions: []int32{0}}, {Topic: coordinators.TransactionsTopic, Partitions: []int32{0}}}
 	added := ask[*kmsg.AddPartitionsToTxnResponse](c, 3, add)
 	wantCode(t, "a topic beside an internal one", added.Topics[0].Partitions[0].ErrorCode, kerr.OperationNotAttempted)
 	wantCode(t, "an internal topic", added.Topics[1].Partitions[0].ErrorCode, kerr.TopicAuthorizationFailed)

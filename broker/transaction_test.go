@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/coordinator/transaction"
+	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
@@ -108,7 +109,7 @@ type coordinatorStub struct {
 	joined []int // of each question, how many partitions it was about
 }
 
-func (c *coordinatorStub) verify(ctx context.Context, id string, _ transaction.Producer, of []transaction.Partition, add bool) error {
+func (c *coordinatorStub) Verify(ctx context.Context, id string, _ transaction.Producer, of []transaction.Partition, add bool) error {
 	c.mu.Lock()
 	hold, answer := c.hold, c.answer
 	if add {
@@ -292,7 +293,7 @@ func TestFetchOfCommittedRecords(t *testing.T) {
 	}
 	mark := func(producer int64, commit bool) {
 		t.Helper()
-		must(t, s.writeMarker(t.Context(), marker{topic: "t", producerID: producer, producerEpoch: 1, commit: commit, version: 2}))
+		must(t, s.transactions.WriteMarker(t.Context(), coordinators.Marker{Topic: "t", ProducerID: producer, ProducerEpoch: 1, Commit: commit, Version: 2}))
 	}
 	mark(8, true)
 	if reader.hasAnswer() {
@@ -326,7 +327,7 @@ func TestWriteTxnMarkers(t *testing.T) {
 	}}
 	wantCodes := func(want ...*kerr.Error) {
 		t.Helper()
-		resp := s.writeMarkers(t.Context(), markers, s.writeMarker)
+		resp := s.transactions.WriteMarkers(t.Context(), markers, s.transactions.WriteMarker)
 		var got []*kerr.Error
 		for _, topic := range resp.Markers[0].Topics {
 			for _, p := range topic.Partitions {
@@ -369,7 +370,7 @@ func TestWriteTxnMarkers(t *testing.T) {
 	}
 	other := node.Image().Topic("t").ID
 	other[0]++
-	if code, _ := protocol.ErrorOf(s.writeMarker(t.Context(), marker{topic: "t", topicID: other})); code != kerr.UnknownTopicID.Code {
+	if code, _ := protocol.ErrorOf(s.transactions.WriteMarker(t.Context(), coordinators.Marker{Topic: "t", TopicID: other})); code != kerr.UnknownTopicID.Code {
 		t.Errorf("a new topic of that name: code %d", code)
 	}
 }

@@ -110,7 +110,7 @@ func TestPartitionsAboveTheLimitAreSummed(t *testing.T) {
 
 func TestErrorsAreCountedByTheirNames(t *testing.T) {
 	s := newServer(Config{}.withDefaults())
-	defer s.cancel()
+	defer s.host.Wait()
 	s.metrics.failed(kerr.CorruptMessage.Code)
 	s.metrics.failed(31000)
 	s.metrics.failed(31001)

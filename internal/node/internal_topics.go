@@ -9,6 +9,9 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
+// OffsetsTopic has the groups and their offsets.
+const OffsetsTopic = "__consumer_offsets"
+
 // ShareStateTopic has the states of share groups.
 const ShareStateTopic = "__share_group_state"
 

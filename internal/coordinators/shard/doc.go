@@ -59,7 +59,7 @@
 //     except after NOT_COORDINATOR. The next leader does not know what was begun, so its
 //     Activate has to ask for everything that is still to be done.
 //  5. Limit how much state clients can create.
-//  6. Give it a topic: package broker's coordinatorKind names one, and says how it is created.
+//  6. Give it a topic: coordinators.Kind names one, and says how it is created.
 //
 // Test that replaying the records of all steps gives the same state as the steps.
 package shard

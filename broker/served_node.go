@@ -1,0 +1,111 @@
+package broker
+
+import (
+	"context"
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/protocol"
+	"github.com/fanfold/fanfold/replication"
+)
+
+// servedNode gives any Node the methods that the server's services need beyond the frozen
+// interface. The real node has all of them. Another program's Node may have none, and a test's
+// some: for each one that is missing, the fallback here is right for a cluster of one node.
+type servedNode struct{ node.Core }
+
+// wholeNode is all that the server needs. The check below keeps the real node from silently
+// getting a fallback when a signature changes.
+type wholeNode interface {
+	host.Node
+	peercall.Node
+	queue.Node
+	LeadsAlone(id replication.GroupID) bool
+	AnswerPeers(answer func(request []byte, reply peercall.Reply))
+}
+
+var _, _ wholeNode = (*node.Node)(nil), (*servedNode)(nil)
+
+// LeadsAlone reports whether Confirm would have nobody to ask.
+func (n *servedNode) LeadsAlone(id replication.GroupID) bool {
+	own, ok := n.Core.(interface {
+		LeadsAlone(replication.GroupID) bool
+	})
+	return ok && own.LeadsAlone(id)
+}
+
+// Confirm finds out which of the partitions this node leads. If it leads one, no other leader
+// knew more when Confirm was called. done gets the answers in the order of the partitions, within
+// a second, perhaps before Confirm returns. It must not block.
+func (n *servedNode) Confirm(of []replication.GroupID, done func(leads []bool)) {
+	if own, ok := n.Core.(interface {
+		Confirm([]replication.GroupID, func([]bool))
+	}); ok {
+		own.Confirm(of, done)
+		return
+	}
+	leads := make([]bool, len(of))
+	for i, id := range of {
+		leads[i] = n.Confirmed(id.Topic, id.Partition)
+	}
+	done(leads)
+}
+
+// CatchUp waits until Image has all changes that any node had confirmed before the call.
+func (n *servedNode) CatchUp(ctx context.Context) error {
+	if own, ok := n.Core.(interface{ CatchUp(context.Context) error }); ok {
+		return own.CatchUp(ctx)
+	}
+	return nil
+}
+
+func (n *servedNode) Ask(to int32, request []byte, done peercall.Reply) {
+	if own, ok := n.Core.(interface {
+		Ask(int32, []byte, peercall.Reply)
+	}); ok {
+		own.Ask(to, request, done)
+		return
+	}
+	done(nil, protocol.Errorf(kerr.LeaderNotAvailable, "this node cannot ask others"))
+}
+
+func (n *servedNode) AnswerPeers(answer func([]byte, peercall.Reply)) {
+	if own, ok := n.Core.(interface {
+		AnswerPeers(func([]byte, peercall.Reply))
+	}); ok {
+		own.AnswerPeers(answer)
+	}
+}
+
+func (n *servedNode) ScratchFile() (vfs.File, error) {
+	if own, ok := n.Core.(interface{ ScratchFile() (vfs.File, error) }); ok {
+		return own.ScratchFile()
+	}
+	return nil, errors.New("the node has no data directory")
+}
+
+func (n *servedNode) SetLeases(l node.Leases) {
+	if own, ok := n.Core.(interface{ SetLeases(node.Leases) }); ok {
+		own.SetLeases(l)
+	}
+}
+
+func (n *servedNode) SetRetainer(r node.Retainer) {
+	if own, ok := n.Core.(interface{ SetRetainer(node.Retainer) }); ok {
+		own.SetRetainer(r)
+	}
+}
+
+// SetQueues hands the share partitions to a test's node, which moves their clock.
+func (n *servedNode) SetQueues(h *sharehub.Hub) {
+	if own, ok := n.Core.(interface{ SetQueues(*sharehub.Hub) }); ok {
+		own.SetQueues(h)
+	}
+}

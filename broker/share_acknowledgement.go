@@ -1,0 +1,72 @@
+package broker
+
+import (
+	"encoding/binary"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
+)
+
+// acknowledgement converts an acknowledgement of a request. The text says what is wrong
+// with it, and is empty if nothing is.
+func acknowledgement(first, last int64, types []int8, tags *kmsg.Tags) (share.Acknowledgement, string) {
+	a := share.Acknowledgement{First: first, Last: last, Types: make([]share.Type, len(types))}
+	for i, t := range types {
+		a.Types[i] = share.Type(t)
+	}
+	wrong := ""
+	tags.Each(func(tag uint32, value []byte) {
+		switch tag {
+		case queuewire.TagDelay:
+			if !asDuration(value, queuewire.MaxDelay, &a.Options.Delay) {
+				wrong = "a record can be held back from 0 ms to 365 days"
+			}
+		case queuewire.TagLock:
+			if !asDuration(value, queuewire.MaxLock, &a.Options.Lock) {
+				wrong = "a record can be locked from 0 ms to 12 hours"
+			}
+		case queuewire.TagReason:
+			_, n := binary.Uvarint(value) // the schema has checked this already
+			a.Options.Reason = clipReason(string(value[n:]))
+		case queuewire.TagNotStarted:
+			a.Options.NotStarted = true
+		case queuewire.TagTransaction:
+			in := &a.Options.Transaction
+			in.ID, in.Producer, in.Epoch, _ = queuewire.TransactionOf(value) // the schema has checked this already
+			if in.ID == "" || len(in.ID) > queuewire.MaxTransactionalIDBytes {
+				wrong = "the id of a transaction that accepts records has from 1 to 255 bytes"
+			}
+		}
+	})
+	return a, wrong
+}
+
+// asDuration reads milliseconds. 0 becomes [share.None]. It returns false if they are out
+// of range.
+func asDuration(value []byte, most time.Duration, to *time.Duration) bool {
+	ms := int64(binary.BigEndian.Uint64(value))
+	if ms < 0 || ms > most.Milliseconds() {
+		return false
+	}
+	if *to = time.Duration(ms) * time.Millisecond; ms == 0 {
+		*to = share.None
+	}
+	return true
+}
+
+// clipReason shortens a text that is too long, without cutting a character in two.
+func clipReason(s string) string {
+	if s = strings.ToValidUTF8(s, "\uFFFD"); len(s) <= queuewire.MaxReasonBytes {
+		return s
+	}
+	end := queuewire.MaxReasonBytes
+	for !utf8.RuneStart(s[end]) {
+		end--
+	}
+	return s[:end]
+}

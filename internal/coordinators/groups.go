@@ -1,0 +1,219 @@
+package coordinators
+
+import (
+	"crypto/rand"
+	"encoding/base64"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/coordinator/group"
+	"github.com/fanfold/fanfold/internal/coordinators/shard"
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+// OffsetsTopic has the groups.
+const OffsetsTopic = node.OffsetsTopic
+
+// Groups has the group coordinators of this node.
+type Groups struct {
+	*Runner[*GroupMachine]
+
+	// BeginShare is called when a share group has to begin with partitions that its topic got.
+	// replica is the one of the group's coordinator. It must not block. The queue sets it before Start.
+	BeginShare func(replica shard.Replica, b group.ShareBegin)
+
+	metrics     *groupMetrics
+	view        atomic.Pointer[topicView] // the newest
+	memberBytes atomic.Int64              // bytes of metadata and assignments of all members
+	checkWanted chan struct{}             // capacity 1: somebody needs an offset that is unchecked
+}
+
+// NewGroups returns the group coordinators, which do nothing before Start.
+func NewGroups(cfg Config) *Groups {
+	g := &Groups{checkWanted: make(chan struct{}, 1)}
+	g.Runner = NewRunner(cfg, Kind[*GroupMachine]{
+		Topic: OffsetsTopic, MaxBatchBytes: MaxGroupRecordBytes, Shard: g.shard, Changed: g.showTopics,
+		Call: func(_ int32, replica shard.Replica, call any) { g.BeginShare(replica, call.(group.ShareBegin)) },
+		Create: func(set *configs.Settings) cluster.TopicSpec {
+			return cluster.TopicSpec{
+				Partitions: set.OffsetsTopicPartitions, ReplicationFactor: set.OffsetsTopicReplicationFactor,
+				Configs: map[string]string{
+					"cleanup.policy": "compact", "compression.type": "producer",
+					"segment.bytes": strconv.Itoa(int(set.OffsetsTopicSegmentBytes)),
+				},
+			}
+		},
+	})
+	g.metrics = newGroupMetrics(cfg.Registerer, g)
+	cfg.Peers.HandleLeader(answerEpochEnd, peercall.EpochEnd)
+	return g
+}
+
+// Start runs the coordinators until the host stops.
+func (g *Groups) Start() {
+	g.host.Go(g.Run)
+	g.host.Go(g.runChecks)
+}
+
+// showTopics passes new topics to the coordinators.
+func (g *Groups) showTopics(image *cluster.Image) {
+	view := newTopicView(image, g.view.Load())
+	g.view.Store(view)
+	for _, s := range g.Shards.All() {
+		s.Tell(func(m *GroupMachine) { m.showTopics(view) })
+	}
+}
+
+// Limits for groups, besides those that are settings.
+const (
+	// MaxGroupRecordBytes limits a batch of __consumer_offsets. The record of a classic
+	// group has all its members.
+	MaxGroupRecordBytes = 16 << 20
+	maxGroupBytes       = 8 << 20 // all metadata and assignments of a group
+	maxMemberBytes      = 1 << 20 // the same for one member
+	maxGroupOffsets     = 200_000 // partitions with a committed offset
+	maxGroupRebalance   = 30 * time.Minute
+)
+
+// config returns the current configuration of a coordinator.
+func (g *Groups) config(memory *groupMemory) group.Config {
+	set := g.host.Settings()
+	return group.Config{
+		MinSessionTimeout:     units.Millis(int64(set.GroupMinSessionTimeoutMillis)),
+		MaxSessionTimeout:     units.Millis(int64(set.GroupMaxSessionTimeoutMillis)),
+		MaxRebalanceTimeout:   maxGroupRebalance,
+		InitialRebalanceDelay: units.Millis(int64(set.GroupInitialRebalanceDelayMillis)),
+		MaxSize:               int(set.GroupMaxSize),
+
+		OffsetMetadataMaxBytes: int(set.OffsetMetadataMaxBytes),
+		OffsetsRetention:       time.Duration(set.OffsetsRetentionMinutes) * time.Minute,
+		OffsetsCheckInterval:   units.Millis(set.OffsetsRetentionCheckIntervalMillis),
+
+		ConsumerSessionTimeout:    units.Millis(int64(set.GroupConsumerSessionTimeoutMillis)),
+		ConsumerHeartbeatInterval: units.Millis(int64(set.GroupConsumerHeartbeatIntervalMillis)),
+		ConsumerMaxSize:           int(set.GroupConsumerMaxSize),
+		ConsumerAssignors:         set.GroupConsumerAssignors,
+		ConsumerMigration:         migrations[set.GroupConsumerMigrationPolicy],
+		RegexRefresh:              units.Millis(int64(set.GroupConsumerRegexRefreshMillis)),
+
+		ConsumerAssignmentInterval: units.Millis(int64(set.GroupConsumerAssignmentMillis)),
+
+		ShareMaxSize: int(set.Share.MaxSize),
+
+		MaxGroups:         int(set.GroupMaxGroups),
+		MaxMetadataBytes:  maxMemberBytes,
+		MaxGroupBytes:     maxGroupBytes,
+		MaxOffsetsOfGroup: maxGroupOffsets,
+		Room: func(held, more int, isNew bool) bool {
+			return memory.room(held, more, isNew, set.GroupMaxMetadataBytes)
+		},
+
+		Group: g.groupConfig,
+		NewID: newMemberID,
+	}
+}
+
+var migrations = map[string]group.Migration{
+	"disabled": group.MigrationDisabled, "upgrade": group.MigrationUpgrade,
+	"downgrade": group.MigrationDowngrade, "bidirectional": group.MigrationBidirectional,
+}
+
+// newMemberID returns 16 random bytes as a text, which makes a member's id unique.
+func newMemberID() string {
+	var b [16]byte
+	_, _ = rand.Read(b[:]) // never fails
+	return base64.RawURLEncoding.EncodeToString(b[:])
+}
+
+// topicView is the part of the metadata that coordinators see.
+type topicView struct {
+	image  *cluster.Image
+	byName map[string]group.Topic
+	meta   map[string]*cluster.Topic // the topics from which byName was made
+}
+
+// newTopicView makes the view of an image. It takes over the parts of the last view that
+// have not changed.
+func newTopicView(image *cluster.Image, last *topicView) *topicView {
+	v := &topicView{
+		image:  image,
+		byName: make(map[string]group.Topic, image.NumTopics()),
+		meta:   make(map[string]*cluster.Topic, image.NumTopics()),
+	}
+	for t := range image.Topics() {
+		v.meta[t.Name] = t
+		if last != nil && last.meta[t.Name] == t {
+			v.byName[t.Name] = last.byName[t.Name]
+			continue
+		}
+		v.byName[t.Name] = TopicOf(image, t)
+	}
+	return v
+}
+
+// racksOf returns the racks of each partition's replicas.
+func racksOf(image *cluster.Image, t *cluster.Topic) [][]string {
+	racks := make([][]string, len(t.Partitions))
+	for i, p := range t.Partitions {
+		for _, r := range p.Replicas {
+			if n := image.Node(r.Node); n != nil && n.Rack != "" {
+				racks[i] = append(racks[i], n.Rack)
+			}
+		}
+	}
+	return racks
+}
+
+func (v *topicView) Topic(name string) (group.Topic, bool) {
+	t, ok := v.byName[name]
+	return t, ok
+}
+
+func (v *topicView) TopicByID(id [16]byte) (group.Topic, bool) {
+	t := v.image.TopicByID(id)
+	if t == nil {
+		return group.Topic{}, false
+	}
+	return v.Topic(t.Name)
+}
+
+func (v *topicView) Names(yield func(string) bool) {
+	for t := range v.image.Topics() {
+		if !yield(t.Name) {
+			return
+		}
+	}
+}
+
+// groupConfig returns the configs that were set for a group.
+func (g *Groups) groupConfig(id string) group.GroupConfig {
+	overrides := g.node.Image().GroupConfigs(id)
+	if overrides == nil {
+		set := g.host.Settings().Share
+		return group.GroupConfig{
+			ShareSessionTimeout:     units.Millis(int64(set.SessionMillis)),
+			ShareHeartbeatInterval:  units.Millis(int64(set.HeartbeatMillis)),
+			ShareAssignmentInterval: units.Millis(int64(set.AssignmentMillis)),
+		}
+	}
+	c, err := configs.EffectiveGroup(g.node.Configs(), overrides)
+	if err != nil {
+		g.host.Log.Warn("a group has invalid configs; their defaults are used", "group", host.Clip(id), "error", err)
+	}
+	assignment := units.Millis(int64(c.ConsumerAssignmentMillis))
+	return group.GroupConfig{
+		ConsumerSessionTimeout:     units.Millis(int64(c.ConsumerSessionTimeoutMillis)),
+		ConsumerHeartbeatInterval:  units.Millis(int64(c.ConsumerHeartbeatIntervalMillis)),
+		ConsumerAssignmentInterval: &assignment,
+		ShareSessionTimeout:        units.Millis(int64(c.Share.SessionMillis)),
+		ShareHeartbeatInterval:     units.Millis(int64(c.Share.HeartbeatMillis)),
+		ShareAssignmentInterval:    units.Millis(int64(c.Share.AssignmentMillis)),
+		SharePaced:                 c.Share.Paced,
+	}
+}

@@ -1,0 +1,124 @@
+package host
+
+import (
+	"context"
+	"log/slog"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode/utf8"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/wait"
+	"github.com/fanfold/fanfold/replication"
+)
+
+// Node is what a Host needs from the process as a member of the cluster. [node.Node] documents
+// the methods.
+type Node interface {
+	node.Partitions
+	Image() *cluster.Image
+	Configs() configs.BrokerConfig
+	Alive(node int32) bool
+	Confirmed(topic [16]byte, partition int32) bool
+	Confirm(of []replication.GroupID, done func(leads []bool))
+	CatchUp(ctx context.Context) error
+	Propose(ctx context.Context, cmd cluster.Command) (cluster.Result, error)
+	WaitReady(ctx context.Context, topic [16]byte, from int32) error
+}
+
+// Host runs the services of one server.
+type Host struct {
+	Log *slog.Logger
+
+	node         Node
+	maxOpenFiles int
+	started      atomic.Pointer[time.Time] // nil: the node may not be used yet
+	effective    atomic.Pointer[cachedSettings]
+
+	running, ctx context.Context
+	stop, cancel context.CancelFunc
+	wg           sync.WaitGroup
+}
+
+// New returns a Host. It does not call the node before Start, because a server registers its
+// metrics before it has a node. maxOpenFiles limits new partitions; 0 or less means no limit.
+func New(n Node, log *slog.Logger, maxOpenFiles int) *Host {
+	h := &Host{Log: log, node: n, maxOpenFiles: maxOpenFiles}
+	h.running, h.stop = context.WithCancel(context.Background())
+	h.ctx, h.cancel = context.WithCancel(context.Background())
+	return h
+}
+
+// Start says that the node may be used from now on.
+func (h *Host) Start() {
+	now := time.Now()
+	h.started.Store(&now)
+}
+
+// Started returns when Start was called, or nil.
+func (h *Host) Started() *time.Time { return h.started.Load() }
+
+// Go runs f on a goroutine that Wait waits for.
+func (h *Host) Go(f func()) { h.wg.Go(f) }
+
+// Stop tells all goroutines to end. It may be called more than once.
+func (h *Host) Stop() { h.stop() }
+
+// Wait waits for all goroutines, and then ends Context.
+func (h *Host) Wait() {
+	h.wg.Wait()
+	h.cancel()
+}
+
+// Stopping returns a channel that Stop closes.
+func (h *Host) Stopping() <-chan struct{} { return h.running.Done() }
+
+// UntilStop returns a context that ends at Stop. It is for work that would be repeated for ever.
+func (h *Host) UntilStop() context.Context { return h.running }
+
+// Context ends after Wait. It is for work that may finish while the server stops.
+func (h *Host) Context() context.Context { return h.ctx }
+
+// Sleep waits for d. It returns false if Stop is called first.
+func (h *Host) Sleep(d time.Duration) bool { return wait.For(h.running, d) }
+
+// cachedSettings are the node's settings for one image.
+type cachedSettings struct {
+	image    *cluster.Image
+	settings configs.Settings
+}
+
+// Settings returns the node's current configs, typed.
+func (h *Host) Settings() *configs.Settings {
+	image := h.node.Image()
+	if c := h.effective.Load(); c != nil && c.image == image {
+		return &c.settings
+	}
+	effective, err := configs.EffectiveBroker(h.node.Configs())
+	if err != nil {
+		h.Log.Warn("the broker has invalid configs; their defaults are used", "cause", err)
+	}
+	c := &cachedSettings{image, effective}
+	h.effective.Store(c)
+	return &c.settings
+}
+
+// Clip limits how much of a client's text a message repeats.
+func Clip(s string) string {
+	if len(s) > cluster.MaxTopicName {
+		return s[:cluster.MaxTopicName] + "…"
+	}
+	return s
+}
+
+// MetricLabel returns a client's text as the value of a label, which must be UTF-8.
+func MetricLabel(s string) string {
+	if utf8.ValidString(s) {
+		return s
+	}
+	return strconv.QuoteToASCII(s)
+}

@@ -1,0 +1,109 @@
+package peercall
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/protocol"
+)
+
+// Nodes of earlier releases read these bytes.
+func TestBytesStayAsReleased(t *testing.T) {
+	req := LeaderRequest{Redrive, Key{"g", [16]byte{9}, 7}, 1, 2, 3}
+	for name, c := range map[string]struct {
+		got  []byte
+		want string
+	}{
+		"a request to a leader": {req.encode(), "48" + "0000000000000001" + "0000000000000002" + "0000000000000003" + "03" + "00000019" + "0000" + "0001" + "67" + "09000000000000000000000000000000" + "00000007"},
+		"a result":              {Encode([]byte{7}, nil), "0007"},
+		"an error":              {Encode([]byte{7}, protocol.Errorf(kerr.OffsetOutOfRange, "x")), "01000178"},
+	} {
+		if got := fmt.Sprintf("%x", c.got); got != c.want {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+// Whatever is accepted means the same when it is encoded again.
+func FuzzCodec(f *testing.F) {
+	f.Add((&LeaderRequest{View, Key{"g", [16]byte{9}, 7}, 1, 2, 3}).encode())
+	f.Add(Failure(kerr.OffsetOutOfRange))
+	f.Add([]byte{failed, 0, 0})
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if req, err := parseLeaderRequest(b); err == nil {
+			if again, err := parseLeaderRequest(req.encode()); err != nil || again != req {
+				t.Errorf("%+v comes back as %+v, %v", req, again, err)
+			}
+		}
+		if result, err := Decode(b); !errors.Is(err, ErrMalformed) {
+			if again, failure := Decode(Encode(result, err)); !bytes.Equal(again, result) || fmt.Sprint(failure) != fmt.Sprint(err) {
+				t.Errorf("%x, %v comes back as %x, %v", result, err, again, failure)
+			}
+		}
+	})
+}
+
+func TestEachCallIsDocumented(t *testing.T) {
+	doc, err := os.ReadFile("../../docs/peer-protocol.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for number, name := range names {
+		if row := fmt.Sprintf("\n| %d | %s |", number, name); name != "" && !bytes.Contains(doc, []byte(row)) {
+			t.Errorf("docs/peer-protocol.md has no row for call %d, %s", number, name)
+		}
+	}
+}
+
+func TestUnknownCallsAreRefused(t *testing.T) {
+	for _, request := range [][]byte{nil, {0}, {byte(Advice)}, {255}} {
+		var refusal error
+		New(nil, nil).Answer(request, func(_ []byte, err error) { refusal = err })
+		if refusal == nil {
+			t.Errorf("%x is not refused", request)
+		}
+	}
+}
+
+// electingNode knows no leader at first. Then node 2 leads, and refuses until it is ready.
+type electingNode struct{ elected, ready time.Time }
+
+func (electingNode) NodeID() int32 { return 1 }
+
+func (n electingNode) Leader([16]byte, int32) node.Leadership {
+	if time.Now().Before(n.elected) {
+		return node.Leadership{Node: -1}
+	}
+	return node.Leadership{Node: 2}
+}
+
+func (n electingNode) Ask(_ int32, _ []byte, done Reply) {
+	if time.Now().Before(n.ready) {
+		done(nil, errors.New("not yet"))
+		return
+	}
+	done([]byte{0, 0, 0, 0, 0, 0, 0, 5, 'x'}, nil)
+}
+
+func TestLeaderIsAskedUntilItAnswers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := New(nil, electingNode{time.Now().Add(3 * time.Second), time.Now().Add(6 * time.Second)})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := p.AwaitLeader(ctx, LeaderRequest{Call: View}); !errors.Is(err, kerr.LeaderNotAvailable) {
+			t.Errorf("without a leader: %v", err)
+		}
+		if a, err := p.AwaitLeader(t.Context(), LeaderRequest{Call: View}); err != nil || a.Number != 5 || string(a.Body) != "x" {
+			t.Errorf("%+v, %v", a, err)
+		}
+	})
+}

@@ -1,0 +1,66 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/fanfold/fanfold/coordinator/group"
+	"github.com/fanfold/fanfold/internal/coordinators"
+	"github.com/fanfold/fanfold/internal/coordinators/shard"
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/queue/share"
+)
+
+// beginPause is how long to wait before another attempt, if leaders did not answer.
+const beginPause = time.Second
+
+// beginAdded has a share group begin with the partitions that a topic got, and tells its
+// coordinator. It tries as long as this node coordinates the group.
+func (s *Service) beginAdded(replica shard.Replica, b group.ShareBegin) {
+	epoch := replica.LeaderEpoch()
+	s.host.Go(func() {
+		if t := s.node.Image().TopicByID(b.Topic); t != nil && s.GroupConfig(b.Group).OrderByKey {
+			s.host.Log.Warn("a queue with order by key got more partitions: new jobs of a key may go to another partition, and run before the older ones that still wait",
+				"group", host.Clip(b.Group), "topic", t.Name, "partitions", len(t.Partitions))
+		}
+		for replica.Serving() && replica.LeaderEpoch() == epoch {
+			err := s.beginOldest(b)
+			if err == nil {
+				return
+			}
+			s.host.Log.Warn("a share group has not begun with the partitions that a topic got; it will be tried again", "group", host.Clip(b.Group), "error", err)
+			if !s.host.Sleep(beginPause) {
+				return
+			}
+		}
+	})
+}
+
+// beginOldest has a share group begin with the first record of partitions, unless it has begun
+// there before.
+func (s *Service) beginOldest(b group.ShareBegin) error {
+	ctx, cancel := context.WithTimeout(s.host.Context(), AdminWait)
+	defer cancel()
+	began, errs := make([]bool, len(b.Partitions)), make([]error, len(b.Partitions))
+	var wg sync.WaitGroup
+	for i, p := range b.Partitions {
+		wg.Go(func() {
+			l, err := s.Store.Peek(ctx, share.Key{Group: b.Group, Topic: b.Topic, Partition: p})
+			began[i], errs[i] = l.Known, err
+		})
+	}
+	wg.Wait()
+	var keys []share.Key
+	for i, p := range b.Partitions {
+		if errs[i] == nil && !began[i] {
+			keys = append(keys, share.Key{Group: b.Group, Topic: b.Topic, Partition: p})
+		}
+	}
+	errs = append(errs, s.Rewind(ctx, keys, func(int) int64 { return 0 })...)
+	if err := errors.Join(errs...); err != nil {
+		return err
+	}
+	return coordinators.AsError(s.groups.Tell(ctx, b.Group, group.ShareBegun(b)))
+}

@@ -1,0 +1,256 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/coordinator/group"
+	"github.com/fanfold/fanfold/internal/coordinators"
+	"github.com/fanfold/fanfold/internal/lock"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue/advice"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+// Each node advises the groups that it coordinates how many consumers they need. Every few
+// seconds it finds out how far they are. It asks the leaders of partitions for what it does
+// not know itself. What that costs depends on the number of groups and partitions, and not
+// on the number of records.
+
+const (
+	// adviceInterval is how often a node looks at its groups. If that takes long, it rests
+	// adviceRest times as long as it took, up to adviceLongest.
+	adviceInterval = 10 * time.Second
+	adviceRest     = 50
+	adviceLongest  = 30 * time.Second
+
+	// adviceWait is how long to wait for other nodes.
+	adviceWait = 2 * time.Second
+
+	// maxAdvised is how many groups a node advises. Groups with members come first.
+	maxAdvised = 2000
+
+	// begunInterval is how often the leaders of a share group's partitions are told to load
+	// its state. They need that once after they have become leaders, if nobody fetches.
+	begunInterval = time.Minute
+	mostBegun     = 20 // groups in one round
+)
+
+// adviser advises the groups that this node coordinates.
+type adviser struct {
+	srv     *Service
+	looking lock.Mutex // held during look
+
+	mu struct {
+		sync.Mutex
+		groups map[string]*advised
+	}
+}
+
+// advised is a group. looking guards the fields before now.
+type advised struct {
+	meter   advice.Meter
+	tracker advice.Tracker
+	asked   time.Time // when leaders were told to load its state
+	missing string    // what was wrong then
+
+	now advice.Advice // mu guards it
+}
+
+func newAdviser(s *Service) *adviser {
+	a := &adviser{srv: s}
+	a.mu.groups = map[string]*advised{}
+	return a
+}
+
+// run looks at the groups until the server closes.
+func (a *adviser) run() {
+	for pause := adviceInterval; a.srv.host.Sleep(pause); {
+		began := time.Now()
+		a.look()
+		pause = min(max(adviceInterval, adviceRest*time.Since(began)), adviceLongest)
+	}
+}
+
+// look takes a reading of all groups that this node coordinates.
+func (a *adviser) look() {
+	a.looking.Lock()
+	defer a.looking.Unlock()
+	ctx, cancel := context.WithTimeout(a.srv.host.Context(), adviceWait)
+	defer cancel()
+	uses := a.uses()
+	if len(uses) == 0 && a.forget(nil) {
+		return
+	}
+	image := a.srv.node.Image()
+	r := &adviceRound{adviser: a, ctx: ctx, image: image, now: time.Now()}
+	r.findEnds(uses)
+	r.askLeaders(uses)
+	known := make(map[string]bool, len(uses))
+	for i := range uses {
+		known[uses[i].ID] = true
+		r.advise(&uses[i])
+	}
+	a.forget(known)
+}
+
+// uses returns the groups that are advised.
+func (a *adviser) uses() []group.Usage {
+	var uses []group.Usage
+	for _, s := range a.srv.groups.Shards.All() {
+		s.View(func(m *coordinators.GroupMachine) { uses = slices.AppendSeq(uses, m.Usages) })
+	}
+	if len(uses) > maxAdvised {
+		rank := func(u *group.Usage) int {
+			switch {
+			case u.Members > 0:
+				return 0
+			case u.Kind == kindShare:
+				return 1
+			}
+			return 2
+		}
+		slices.SortFunc(uses, func(x, y group.Usage) int { return cmp.Or(rank(&x)-rank(&y), cmp.Compare(x.ID, y.ID)) })
+		uses = uses[:maxAdvised]
+	}
+	return uses
+}
+
+// kindShare is how the coordinator calls the type of share groups.
+const kindShare = "share"
+
+// forget removes groups that are gone, or that another node coordinates now. It reports
+// whether none is left.
+func (a *adviser) forget(known map[string]bool) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for id := range a.mu.groups {
+		if !known[id] {
+			delete(a.mu.groups, id)
+		}
+	}
+	return len(a.mu.groups) == 0
+}
+
+// group returns what is remembered of a group.
+func (a *adviser) group(id string) *advised {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	g := a.mu.groups[id]
+	if g == nil {
+		g = &advised{}
+		a.mu.groups[id] = g
+	}
+	return g
+}
+
+// adviceRound is one look at all groups.
+type adviceRound struct {
+	*adviser
+	ctx     context.Context
+	image   *cluster.Image
+	now     time.Time
+	each    bool // ages are known
+	ends    map[node.Position]node.Backlog
+	queues  map[queueOfNode]*queueReport
+	silent  map[int32]bool // nodes that did not answer
+	loading int            // groups whose leaders were told to load their state
+}
+
+// findEnds finds the ends of all partitions, and how old the oldest uncommitted records are.
+func (r *adviceRound) findEnds(uses []group.Usage) {
+	views, partitions := make([]coordinators.GroupView, len(uses)), 0
+	for i := range uses {
+		u := &uses[i]
+		for _, t := range u.Begun {
+			for _, p := range t.Partitions {
+				views[i].Offsets = append(views[i].Offsets, group.OffsetInfo{Topic: t.Name, Partition: p, Offset: math.MaxInt64})
+			}
+		}
+		views[i].Offsets = append(views[i].Offsets, wholeTopics(r.image, u)...)
+		u.Offsets = views[i].Offsets
+		partitions += len(views[i].Offsets)
+	}
+	r.each = partitions <= coordinators.MaxGroupMetrics
+	r.ends = r.srv.groups.Backlogs(r.image, views, r.each)
+}
+
+// wholeTopics returns the offsets of a consumer group for all partitions of the topics for
+// which it has some.
+func wholeTopics(image *cluster.Image, u *group.Usage) []group.OffsetInfo {
+	v := coordinators.GroupView{GroupInfo: u.GroupInfo, Offsets: u.Offsets}
+	v.Members = 0 // with members, too
+	v.AddUnread(image)
+	return v.Offsets
+}
+
+// advise takes a reading of a group.
+func (r *adviceRound) advise(u *group.Usage) {
+	reading := advice.Reading{At: r.now, Consumers: u.Members}
+	topics := []string{}
+	for _, o := range u.Offsets {
+		p, ok := coordinators.PositionOf(r.image.Topic(o.Topic), o, r.each)
+		if !ok {
+			continue
+		}
+		if len(topics) == 0 || topics[len(topics)-1] != o.Topic {
+			topics = append(topics, o.Topic)
+		}
+		reading.Partitions = append(reading.Partitions, r.partition(u, o, r.ends[p]))
+	}
+	g := r.group(u.ID)
+	if overrides := r.image.GroupConfigs(u.ID); overrides != nil {
+		c, _ := configs.EffectiveGroup(r.srv.node.Configs(), overrides) // an invalid value counts as not set
+		reading.Paused, reading.Drain = c.Share.Paused, units.Millis(c.DrainMillis)
+	}
+	if u.Kind == kindShare {
+		reading.Leaders, reading.Missing = r.leaders(u, g)
+	} else {
+		for _, p := range reading.Partitions {
+			if p.End < 0 {
+				reading.Missing = fmt.Sprintf("the leader of partition %d of %s does not answer", p.Partition, p.Topic)
+			}
+		}
+	}
+	now := g.tracker.Add(g.meter.Read(&reading))
+	now.Group, now.Type, now.Topics = u.ID, u.Kind, topics
+	r.mu.Lock()
+	g.now = now
+	r.mu.Unlock()
+}
+
+func (r *adviceRound) partition(u *group.Usage, o group.OffsetInfo, b node.Backlog) advice.PartitionReading {
+	p := advice.PartitionReading{Topic: o.Topic, Partition: o.Partition, End: b.HighWatermark, Committed: -1, Lag: -1}
+	switch {
+	case u.Kind == kindShare:
+	case o.Offset != coordinators.NothingCommitted:
+		p.Committed, p.Lag = o.Offset, b.Lag(o.Offset)
+	case u.Members == 0:
+		p.Committed, p.Lag = max(b.LogStart, 0), b.Lag(0) // all of it is unread
+	}
+	if r.each && p.Lag > 0 && b.Oldest >= 0 {
+		p.Oldest = time.UnixMilli(b.Oldest)
+	}
+	return p
+}
+
+// all returns the newest advice for all groups, by name.
+func (a *adviser) all() []advice.Advice {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	all := make([]advice.Advice, 0, len(a.mu.groups))
+	for _, g := range a.mu.groups {
+		if g.now.State != "" {
+			all = append(all, g.now)
+		}
+	}
+	slices.SortFunc(all, func(x, y advice.Advice) int { return cmp.Compare(x.Group, y.Group) })
+	return all
+}

@@ -1,0 +1,90 @@
+package queue
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/coordinators"
+	"github.com/fanfold/fanfold/internal/coordinators/shard"
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/advice"
+	"github.com/fanfold/fanfold/protocol"
+)
+
+func noSuchGroup(id string) error {
+	return protocol.Errorf(kerr.GroupIDNotFound, "there is no group %q", host.Clip(id))
+}
+
+func noCoordinator(why string) error { return protocol.Errorf(kerr.CoordinatorNotAvailable, "%s", why) }
+
+// Advice returns the advice for a group as JSON. If another node coordinates the group,
+// that node is asked. The error is a *protocol.Error.
+func (s *Service) Advice(ctx context.Context, id string) ([]byte, error) {
+	t := s.node.Image().Topic(coordinators.OffsetsTopic)
+	if t == nil {
+		return nil, noSuchGroup(id)
+	}
+	number := shard.PartitionOf(id, len(t.Partitions))
+	if s.groups.Leads(number) {
+		return s.adviceHere(id)
+	}
+	leader := s.node.Leader(t.ID, int32(number)).Node
+	if leader < 0 || leader == s.node.NodeID() {
+		return nil, noCoordinator("the group has no coordinator at the moment")
+	}
+	b, err := peercall.Await(ctx, func(reply peercall.Reply) { s.peers.Ask(leader, append([]byte{byte(peercall.Advice)}, id...), reply) })
+	switch {
+	case errors.Is(err, peercall.ErrNoAnswer):
+		return nil, noCoordinator(fmt.Sprintf("node %d coordinates the group and does not answer", leader))
+	case err != nil:
+		return nil, noCoordinator(fmt.Sprintf("node %d coordinates the group and gives no advice (%v); it may run an older version", leader, err))
+	}
+	return peercall.Decode(b)
+}
+
+// adviceHere is Advice on the node that coordinates the group.
+func (s *Service) adviceHere(id string) ([]byte, error) {
+	s.adviser.mu.Lock()
+	var now advice.Advice
+	if g := s.adviser.mu.groups[id]; g != nil {
+		now = g.now
+	}
+	s.adviser.mu.Unlock()
+	if now.State == "" {
+		var found bool
+		if now, found = s.firstAdvice(id); !found {
+			return nil, noSuchGroup(id)
+		}
+	}
+	return json.Marshal(now)
+}
+
+// firstAdvice is the advice for a group that was not looked at yet.
+func (s *Service) firstAdvice(id string) (now advice.Advice, found bool) {
+	for _, one := range s.groups.Shards.All() {
+		one.View(func(m *coordinators.GroupMachine) {
+			for g := range m.Groups {
+				if g.ID == id {
+					var t advice.Tracker
+					now, found = t.Add(advice.Sample{At: time.Now(), Consumers: g.Members}), true
+					now.Group, now.Type, now.Topics = id, g.Kind, []string{}
+				}
+			}
+		})
+	}
+	return now, found
+}
+
+// answerAdvice answers another node that was asked for the advice for a group.
+func (s *Service) answerAdvice(request []byte, reply peercall.Reply) {
+	s.host.Go(func() { reply(peercall.Encode(s.adviceHere(string(request[1:]))), nil) })
+}
+
+// RefreshAdvice takes a reading of this node's groups now, without waiting for the next round.
+func (s *Service) RefreshAdvice() { s.adviser.look() }

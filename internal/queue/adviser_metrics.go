@@ -1,0 +1,77 @@
+package queue
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/queue/advice"
+)
+
+// adviceMetrics shows the advice for the groups that this node coordinates. maxAdvised
+// limits how many there are.
+type adviceMetrics struct {
+	adviser *adviser
+	state   *prometheus.Desc
+	numbers []adviceNumber
+}
+
+// adviceNumber is a metric with one number for each group.
+type adviceNumber struct {
+	desc *prometheus.Desc
+	of   func(*advice.Advice) *float64 // nil: not known
+}
+
+func registerAdviceMetrics(reg prometheus.Registerer, a *adviser) {
+	if reg == nil {
+		return
+	}
+	m := &adviceMetrics{adviser: a}
+	desc := func(name, help string, labels ...string) *prometheus.Desc {
+		return prometheus.NewDesc(name, help, append([]string{"group", "type"}, labels...), nil)
+	}
+	add := func(d *prometheus.Desc, of func(*advice.Advice) *float64) {
+		m.numbers = append(m.numbers, adviceNumber{d, of})
+	}
+	value := func(n float64) *float64 { return &n }
+	m.state = desc("fanfold_group_state", "1 for the state that a group is in.", "state")
+	add(desc("fanfold_group_consumers", "Consumers of a group."),
+		func(a *advice.Advice) *float64 { return value(float64(a.Consumers)) })
+	add(desc("fanfold_group_consumers_needed", "Consumers that a group should have."),
+		func(a *advice.Advice) *float64 { return value(float64(a.Needed)) })
+	add(desc("fanfold_group_arriving_per_second", "Records that come for a group in a second."),
+		func(a *advice.Advice) *float64 { return &a.Arriving })
+	add(desc("fanfold_group_processed_per_second", "Records that a group finishes in a second."),
+		func(a *advice.Advice) *float64 { return &a.Processed })
+	add(desc("fanfold_group_waiting_records", "Records that wait for a consumer of a group."),
+		func(a *advice.Advice) *float64 { return value(float64(a.Waiting)) })
+	add(desc("fanfold_group_oldest_seconds", "Age of the oldest record that a group has not finished with; 0 where there is none."),
+		func(a *advice.Advice) *float64 { return &a.Oldest })
+	add(desc("fanfold_group_processing_seconds", "Average time that a record takes a consumer of a group."),
+		func(a *advice.Advice) *float64 { return a.Processing })
+	add(desc("fanfold_group_processing_p95_seconds", "Time that 95 % of the records of a group do not exceed."),
+		func(a *advice.Advice) *float64 { return a.Processing95 })
+	reg.MustRegister(m)
+}
+
+// Describe names the metrics (prometheus.Collector).
+func (m *adviceMetrics) Describe(ch chan<- *prometheus.Desc) {
+	ch <- m.state
+	for _, n := range m.numbers {
+		ch <- n.desc
+	}
+}
+
+// Collect reads the metrics (prometheus.Collector).
+func (m *adviceMetrics) Collect(ch chan<- prometheus.Metric) {
+	all := m.adviser.all()
+	for i := range all {
+		a := &all[i]
+		a.Group = host.MetricLabel(a.Group)
+		ch <- prometheus.MustNewConstMetric(m.state, prometheus.GaugeValue, 1, a.Group, a.Type, string(a.State))
+		for _, n := range m.numbers {
+			if v := n.of(a); v != nil {
+				ch <- prometheus.MustNewConstMetric(n.desc, prometheus.GaugeValue, *v, a.Group, a.Type)
+			}
+		}
+	}
+}

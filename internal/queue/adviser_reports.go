@@ -1,0 +1,241 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/fanfold/fanfold/coordinator/group"
+	"github.com/fanfold/fanfold/internal/coordinators"
+	"github.com/fanfold/fanfold/internal/coordinators/shard"
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/advice"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/protocol"
+)
+
+// What share groups do is known to the leaders of partitions. The coordinator of a group
+// asks them.
+
+// queueReport is what a node knows of a share group on a topic, in the partitions that it
+// leads. Nodes send it to each other as JSON, so that a later version can add something.
+type queueReport struct {
+	Group      []byte  `json:"group"` // it may be no valid text
+	Topic      []byte  `json:"topic"` // its id
+	Partitions []int32 `json:"partitions"`
+	advice.LeaderReading
+}
+
+// queueOfNode names a report.
+type queueOfNode struct {
+	sharehub.Queue
+	node int32
+}
+
+// queueReports returns the reports for the groups that a node coordinates.
+func (s *Service) queueReports(coordinator int32) []queueReport {
+	t := s.node.Image().Topic(coordinators.OffsetsTopic)
+	if t == nil || len(t.Partitions) == 0 {
+		return nil
+	}
+	of := map[string]bool{}
+	wanted := func(q sharehub.Queue) bool {
+		here, known := of[q.Group]
+		if !known {
+			here = s.node.Leader(t.ID, int32(shard.PartitionOf(q.Group, len(t.Partitions)))).Node == coordinator
+			of[q.Group] = here
+		}
+		return here
+	}
+	var reports []queueReport
+	for q, stats := range s.Hub.StatsOf(s.Hub.Len() <= maxShareMetrics, wanted) {
+		r := queueReport{Group: []byte(q.Group), Topic: q.Topic[:], LeaderReading: advice.LeaderReading{
+			Node: s.node.NodeID(), Done: stats.Accepted + stats.Rejected, Failed: stats.Released + stats.Rejected + stats.TimedOut,
+			Ended: stats.Accepted + stats.Released + stats.Rejected + stats.TimedOut,
+			Work:  advice.Work{Records: stats.Work, Seconds: stats.WorkSeconds},
+			Ready: stats.Ready, Locked: stats.Locked, Delayed: stats.Delayed, Oldest: stats.Oldest, Running: stats.Running,
+			Blocked: stats.Blocked, Unread: stats.Unread, Renewed: stats.Renewed,
+		}}
+		for p := range stats.Partitions {
+			r.Partitions = append(r.Partitions, p)
+		}
+		for member := range stats.Busy {
+			r.Busy = append(r.Busy, member)
+		}
+		reports = append(reports, r)
+	}
+	return reports
+}
+
+// encodeQueuesAsk returns the request to another node: the call, and who asks (int32,
+// big-endian).
+func encodeQueuesAsk(coordinator int32) []byte {
+	return binary.BigEndian.AppendUint32([]byte{byte(peercall.QueueReports)}, uint32(coordinator))
+}
+
+// answerQueues answers another node that coordinates groups.
+func (s *Service) answerQueues(request []byte, reply func([]byte, error)) {
+	if len(request) != 5 {
+		reply(nil, peercall.ErrMalformed)
+		return
+	}
+	s.host.Go(func() { reply(json.Marshal(s.queueReports(int32(binary.BigEndian.Uint32(request[1:]))))) })
+}
+
+// askLeaders gets the reports of all nodes that lead partitions of share groups.
+func (r *adviceRound) askLeaders(uses []group.Usage) {
+	r.queues, r.silent = map[queueOfNode]*queueReport{}, map[int32]bool{}
+	leaders := map[int32]bool{}
+	for i := range uses {
+		for _, t := range uses[i].Begun {
+			for _, p := range t.Partitions {
+				leaders[r.srv.node.Leader(t.ID, p).Node] = true
+			}
+		}
+	}
+	self := r.srv.node.NodeID()
+	if leaders[self] {
+		r.addReports(self, r.srv.queueReports(self))
+	}
+	var others []int32
+	for leader := range leaders {
+		if leader != self && leader >= 0 {
+			others, r.silent[leader] = append(others, leader), true
+		}
+	}
+	r.srv.peers.AskEach(r.ctx, others, encodeQueuesAsk(self), func(node int32, b []byte) {
+		var reports []queueReport
+		if json.Unmarshal(b, &reports) == nil {
+			delete(r.silent, node)
+			r.addReports(node, reports)
+		}
+	})
+}
+
+func (r *adviceRound) addReports(node int32, reports []queueReport) {
+	for i := range reports {
+		report := &reports[i]
+		if len(report.Topic) != 16 {
+			continue // another node's mistake
+		}
+		report.Node = node
+		r.queues[queueOfNode{sharehub.Queue{Group: string(report.Group), Topic: [16]byte(report.Topic)}, node}] = report
+	}
+}
+
+// leaders returns what all leaders know of a share group, and what is missing.
+func (r *adviceRound) leaders(u *group.Usage, g *advised) (readings []advice.LeaderReading, missing string) {
+	readings = []advice.LeaderReading{}
+	sums := map[int32]*advice.LeaderReading{}
+	var unknown []namedPartition
+	for _, t := range u.Begun {
+		seen := map[int32]bool{}
+		for _, p := range t.Partitions {
+			leader := r.srv.node.Leader(t.ID, p).Node
+			report := r.queues[queueOfNode{sharehub.Queue{Group: u.ID, Topic: t.ID}, leader}]
+			switch {
+			case leader < 0:
+				missing = fmt.Sprintf("partition %d of %s has no leader", p, t.Name)
+			case r.silent[leader]:
+				missing = fmt.Sprintf("node %d does not tell what it knows of partition %d of %s; it may run an older version", leader, p, t.Name)
+			case report == nil || !slices.Contains(report.Partitions, p):
+				unknown = append(unknown, namedPartition{t.Name, p})
+			}
+			if report != nil && !seen[leader] {
+				seen[leader] = true
+				addReading(sums, &report.LeaderReading)
+			}
+		}
+	}
+	for _, l := range sums {
+		readings = append(readings, *l)
+	}
+	if missing == "" && len(unknown) > 0 {
+		missing = r.begin(u.ID, g, unknown)
+	}
+	return readings, missing
+}
+
+// addReading adds what a node knows of one topic to what it knows of the others.
+func addReading(sums map[int32]*advice.LeaderReading, l *advice.LeaderReading) {
+	sum := sums[l.Node]
+	if sum == nil {
+		one := *l
+		sums[l.Node] = &one
+		return
+	}
+	sum.Done += l.Done
+	sum.Failed += l.Failed
+	sum.Ended += l.Ended
+	for i, n := range l.Work.Records {
+		sum.Work.Records[i] += n
+	}
+	sum.Work.Seconds += l.Work.Seconds
+	sum.Ready += l.Ready
+	sum.Locked += l.Locked
+	sum.Delayed += l.Delayed
+	sum.Blocked += l.Blocked
+	sum.Unread += l.Unread
+	sum.Renewed += l.Renewed
+	sum.Running += l.Running
+	if sum.Oldest.IsZero() || !l.Oldest.IsZero() && l.Oldest.Before(sum.Oldest) {
+		sum.Oldest = l.Oldest
+	}
+	sum.Busy = append(sum.Busy, l.Busy...)
+}
+
+// begin makes leaders load the state of a group. A node does not do that by itself when it
+// becomes a leader. The next round then has the partitions that the group has begun to
+// read. The others have nothing to tell.
+func (r *adviceRound) begin(id string, g *advised, of []namedPartition) (missing string) {
+	if r.now.Sub(g.asked) < begunInterval {
+		return g.missing
+	}
+	if r.loading++; r.loading > mostBegun {
+		return "the partitions are being loaded"
+	}
+	ctx, cancel := context.WithTimeout(r.srv.host.Context(), adviceWait)
+	defer cancel()
+	begun, errs := make([]bool, len(of)), make([]error, len(of))
+	var all sync.WaitGroup
+	for i, p := range of {
+		all.Go(func() { begun[i], errs[i] = r.srv.load(ctx, id, p) })
+	}
+	all.Wait()
+	g.asked, g.missing = r.now, ""
+	for i, p := range of {
+		if code, text := protocol.ErrorOf(errs[i]); code != 0 {
+			g.missing = fmt.Sprintf("partition %d of %s: %s", p.number, p.topic, text)
+		} else if begun[i] {
+			missing = "the partitions are being loaded"
+		}
+	}
+	return cmp.Or(g.missing, missing)
+}
+
+// namedPartition is a partition of a topic, by the name that a group's coordinator knows.
+type namedPartition struct {
+	topic  string
+	number int32
+}
+
+// load makes the leader of a partition load a group's state, if the group has begun to read there.
+func (s *Service) load(ctx context.Context, group string, p namedPartition) (begun bool, err error) {
+	t, err := host.TopicByName(s.node.Image(), p.topic)
+	if err := errors.Join(err, host.CheckPartition(t, p.number)); err != nil {
+		return false, err
+	}
+	k := share.Key{Group: group, Topic: t.ID, Partition: p.number}
+	if at, err := s.Progress(ctx, k); at.Start < 0 {
+		return false, err
+	}
+	_, err = s.Peek(ctx, k, 0, 0)
+	return true, err
+}

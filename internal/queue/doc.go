@@ -1,0 +1,28 @@
+// Package queue is Fanfold's work queue as one [Service]. A queue is a share group on a topic
+// (KIP-932). Kafka's share requests call the Service, and so does every other protocol. It knows
+// no connection and no principal: its caller checks the rights.
+//
+// Three places know about a queue:
+//
+//   - The group's coordinator knows the members and the topics that they read (package
+//     coordinators).
+//   - The leader of each partition hands out its records, and keeps in memory what became of
+//     them ([Service].Hub; package sharehub runs the state machine of package share).
+//   - The topic __share_group_state stores that for the next leader ([Store]; package sharestate).
+//
+// They may be on three nodes, which reach each other with package peercall. On top of them the
+// Service writes dead letters (package deadletter), tells retention what to keep ([Retention]),
+// purges, rewinds and redrives (admin.go), and advises how many consumers a group needs
+// (adviser.go; package advice).
+//
+// # Goroutines
+//
+// All belong to the [host.Host]. [Service.Start] begins four: for the shards of the Store, for
+// waking share partitions, for retention and for the adviser. Short ones answer other nodes.
+//
+// # Locks
+//
+// Retention.following and adviser.looking are each held for one round, in which shards and other
+// nodes are asked. Retention.mu and adviser.mu are taken last, and nothing that waits is called
+// under them.
+package queue

@@ -1,0 +1,101 @@
+package queue
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+)
+
+// shareMetrics has the metrics of share groups, for the partitions that this node leads.
+// Reading them does not take longer if more records wait.
+type shareMetrics struct {
+	srv *Service
+
+	records, oldest, delivered, ended, work, kept *prometheus.Desc
+}
+
+// maxShareMetrics is the largest number of pairs of group and topic that have metrics of
+// their own. If there are more, only one sum for all is shown, without names.
+const maxShareMetrics = 2000
+
+func registerShareMetrics(reg prometheus.Registerer, s *Service) {
+	if reg == nil {
+		return
+	}
+	desc := func(name, help string, labels ...string) *prometheus.Desc {
+		return prometheus.NewDesc(name, help, labels, nil)
+	}
+	reg.MustRegister(&shareMetrics{
+		srv: s,
+		records: desc("fanfold_share_records", "Records of a topic that a share group has not finished with, in partitions that this node leads: ready, locked, delayed, blocked by their key or an open transaction, or dead and not in the dead-letter topic yet.",
+			"group", "topic", "state"),
+		oldest:    desc("fanfold_share_oldest_seconds", "Age of the oldest record that a share group has not finished with, by its batch's timestamp; 0 where there is none.", "group", "topic"),
+		delivered: desc("fanfold_share_deliveries_total", "Deliveries of records to members of a share group.", "group", "topic"),
+		ended:     desc("fanfold_share_ended_total", "Deliveries that have ended, by what ended them.", "group", "topic", "how"),
+		work:      desc("fanfold_share_work_seconds", "Time from when a record was delivered to when it was acknowledged.", "group", "topic"),
+		kept:      desc("fanfold_retention_spared_bytes", "Bytes that retention leaves there since a share group has not finished with them."),
+	})
+}
+
+// Describe names the metrics (prometheus.Collector).
+func (m *shareMetrics) Describe(ch chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{m.records, m.oldest, m.delivered, m.ended, m.work, m.kept} {
+		ch <- d
+	}
+}
+
+// Collect reads the metrics (prometheus.Collector).
+func (m *shareMetrics) Collect(ch chan<- prometheus.Metric) {
+	if m.srv.host.Started() == nil {
+		return // the server does not serve yet
+	}
+	ch <- prometheus.MustNewConstMetric(m.kept, prometheus.GaugeValue, float64(m.srv.Retention.KeptBytes()))
+	each := m.srv.Hub.Len() <= maxShareMetrics
+	all := m.srv.Hub.Stats(each)
+	if !each || len(all) > maxShareMetrics {
+		var sum sharehub.Stats
+		for _, s := range all {
+			sum.Ready += s.Ready
+			sum.Locked += s.Locked
+			sum.Delayed += s.Delayed
+			sum.Blocked += s.Blocked
+			sum.Dead += s.Dead
+			sum.Add(&s.Counters)
+		}
+		m.collect(ch, "", "", &sum)
+		return
+	}
+	image := m.srv.node.Image()
+	for q, s := range all {
+		t := image.TopicByID(q.Topic)
+		if t == nil {
+			continue // the topic is deleted
+		}
+		m.collect(ch, host.MetricLabel(q.Group), t.Name, s)
+	}
+}
+
+func (m *shareMetrics) collect(ch chan<- prometheus.Metric, group, topic string, s *sharehub.Stats) {
+	for state, n := range map[string]int64{"ready": s.Ready, "locked": s.Locked, "delayed": s.Delayed, "blocked": s.Blocked, "dead": s.Dead} {
+		ch <- prometheus.MustNewConstMetric(m.records, prometheus.GaugeValue, float64(n), group, topic, state)
+	}
+	ch <- prometheus.MustNewConstMetric(m.oldest, prometheus.GaugeValue, s.Age(time.Now()).Seconds(), group, topic)
+	ch <- prometheus.MustNewConstMetric(m.delivered, prometheus.CounterValue, float64(s.Delivered), group, topic)
+	for how, n := range map[string]int64{
+		"accepted": s.Accepted, "released": s.Released, "rejected": s.Rejected, "timed out": s.TimedOut, "member left": s.Left,
+		"not started": s.Returned,
+	} {
+		ch <- prometheus.MustNewConstMetric(m.ended, prometheus.CounterValue, float64(n), group, topic, how)
+	}
+	buckets, count := map[float64]uint64{}, uint64(0)
+	for i, n := range s.Work {
+		if count += uint64(n); i < len(share.WorkBounds) {
+			buckets[share.WorkBounds[i]] = count
+		}
+	}
+	ch <- prometheus.MustNewConstHistogram(m.work, count, s.WorkSeconds, buckets, group, topic)
+}

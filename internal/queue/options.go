@@ -1,0 +1,78 @@
+package queue
+
+import (
+	"context"
+	"math"
+	"math/rand/v2"
+	"time"
+
+	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+// GroupConfig returns the configs of a share group.
+func (s *Service) GroupConfig(id string) configs.ShareGroupConfig {
+	c, err := configs.EffectiveGroup(s.node.Configs(), s.node.Image().GroupConfigs(id))
+	if err != nil {
+		s.host.Log.Warn("a group has invalid configs; their defaults are used", "group", host.Clip(id), "error", err)
+	}
+	set := s.host.Settings().Share
+	c.Share.LockMillis = min(max(c.Share.LockMillis, set.MinLockMillis), set.MaxLockMillis)
+	c.Share.DeliveryCountLimit = min(max(c.Share.DeliveryCountLimit, set.MinDeliveries), set.MaxDeliveries)
+	return c.Share
+}
+
+// Rules says how a share group treats records.
+func (s *Service) Rules(id string) share.Config {
+	c := s.GroupConfig(id)
+	return share.Config{
+		LockDuration: units.Millis(int64(c.LockMillis)), DeliveryLimit: int(c.DeliveryCountLimit), MaxAcquired: int(c.MaxAcquired),
+		NoRenewal: !c.Renew, DeadLetters: c.DeadLetterTopic != "", Backoff: backoffOf(&c),
+		Paused: c.Paused, Later: c.Delays, Ordered: c.OrderByKey, Committed: c.ReadCommitted,
+		Paced: c.Paced, StrictDelays: c.RejectInvalidDelays,
+	}
+}
+
+// Begin returns where a group begins in a partition, by its config
+// share.auto.offset.reset. Another node may have confirmed a change of it a moment ago.
+func (s *Service) Begin(ctx context.Context, k share.Key, l sharehub.Log) (int64, error) {
+	end := l.HighWatermark() // records that arrive during the wait are the group's
+	if _, err := s.host.CurrentImage(ctx); err != nil {
+		return 0, err
+	}
+	group := s.GroupConfig(k.Group)
+	if group.Earliest {
+		return l.LogStartOffset(), nil
+	}
+	if r, ok := l.(node.Replica); ok && group.RecentMillis > 0 {
+		since := max(0, time.Now().UnixMilli()-group.RecentMillis)
+		if first, err := r.OffsetForTimestamp(ctx, -1, since); err != nil || first.Offset >= 0 {
+			return first.Offset, err
+		}
+	}
+	return end, nil
+}
+
+// backoffOf returns a function that says how long a record is held back after that many
+// failed deliveries.
+func backoffOf(c *configs.ShareGroupConfig) func(deliveries int) time.Duration {
+	if c.BackoffMillis == 0 {
+		return nil
+	}
+	first, most, jitter, policy := float64(c.BackoffMillis), float64(c.MaxBackoffMillis), c.BackoffJitter, c.BackoffPolicy
+	return func(deliveries int) time.Duration {
+		ms := first
+		switch policy {
+		case "linear":
+			ms *= float64(deliveries)
+		case "exponential":
+			ms *= math.Exp2(float64(deliveries - 1))
+		}
+		ms = min(ms, most)
+		return time.Duration((ms - ms*jitter*rand.Float64()) * float64(time.Millisecond))
+	}
+}

@@ -1,0 +1,180 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"maps"
+	"math"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/binread"
+	"github.com/fanfold/fanfold/internal/coordinators"
+	"github.com/fanfold/fanfold/internal/coordinators/shard"
+	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharestate"
+	"github.com/fanfold/fanfold/replication"
+)
+
+// The states of share groups do not tell all that must be kept. A group has no state yet for a topic
+// that was created again, or for a partition that was just added. And a state may be out of reach.
+// So the groups' coordinators say which topics each group reads, by name. If a group reads a topic
+// and no state is known for a partition, all records of that partition stay.
+
+// topicReader is a share group and the name of a topic that it reads.
+type topicReader struct{ group, topic string }
+
+// addReaders adds the topics that the share groups of a coordinator have read.
+func (p *positions) addReaders(m *coordinators.GroupMachine, image *cluster.Image, w *wanted) {
+	for group, name := range m.ShareReaders {
+		if t := image.Topic(name); w.keep[group] || t != nil && w.finished[t.ID] != nil {
+			p.readers[topicReader{group, name}] = true
+		}
+	}
+}
+
+// keepUnread lowers the positions to 0 where a group may have records to read and its state is not
+// known. It is called when all answers are merged. last are the positions of the round before, or nil.
+func (s *Service) keepUnread(p, last *positions, image *cluster.Image, w *wanted) {
+	s.guessReaders(p, cmp.Or(last, newPositions()), image, w)
+	for r := range p.readers {
+		t := image.Topic(r.topic)
+		for i := 0; t != nil && i < len(t.Partitions); i++ {
+			if p.begun[share.Key{Group: r.group, Topic: t.ID, Partition: int32(i)}] {
+				continue
+			}
+			at := position{keep: math.MaxInt64, done: 0}
+			if w.keep[r.group] {
+				at.keep = 0
+			}
+			p.add(t.ID, int32(i), at)
+		}
+	}
+}
+
+// guessReaders stands in for the groups' coordinators that have not answered. Such a group counts as
+// a reader of the topics that it read in the last round, and of those where it has a state. It may also
+// read any partition whose state would be out of reach. If nothing is known of it, it may read any topic.
+func (s *Service) guessReaders(p, last *positions, image *cluster.Image, w *wanted) {
+	offsets, states := image.Topic(coordinators.OffsetsTopic), image.Topic(StateTopic)
+	unanswered := map[string]bool{}
+	for group := range w.keep {
+		if offsets == nil || p.offsets[int32(shard.PartitionOf(group, len(offsets.Partitions)))] {
+			p.heard[group] = true
+		} else {
+			unanswered[group], p.heard[group] = true, last.heard[group]
+		}
+	}
+	if len(unanswered) == 0 {
+		return
+	}
+	known := maps.Clone(p.heard)
+	for r := range last.readers {
+		if unanswered[r.group] {
+			p.readers[r], known[r.group] = true, true
+		}
+	}
+	for k := range p.begun {
+		if t := image.TopicByID(k.Topic); t != nil && unanswered[k.Group] {
+			p.readers[topicReader{k.Group, t.Name}], known[k.Group] = true, true
+		}
+	}
+	if answered(states, p.states) {
+		maps.DeleteFunc(unanswered, func(group string, _ bool) bool { return known[group] })
+	}
+	for t := range image.Topics() {
+		for i := range int32(len(t.Partitions)) {
+			for group := range unanswered {
+				if !known[group] || !p.states[int32(partitionOf(states, share.Key{Group: group, Topic: t.ID, Partition: i}))] {
+					p.add(t.ID, i, position{0, 0})
+					break
+				}
+			}
+		}
+	}
+}
+
+// encodeWithReaders returns the answer to peercall.PositionsAndReaders. It is a list of parts, each after its length
+// (uvarint). The first is the answer to peercall.Positions. Then come pairs. The first of a pair is a group.
+// The second is a kind (uint8), followed by the name of a topic that the group reads, or by the topic id
+// and the number (int32, big-endian) of a partition where it has a state.
+func (p *positions) encodeWithReaders() []byte {
+	b := appendPart(nil, p.encode())
+	for r := range p.readers {
+		b = appendPart(appendPart(b, []byte(r.group)), append([]byte{readsTopic}, r.topic...))
+	}
+	for k := range p.begun {
+		state := binary.BigEndian.AppendUint32(append([]byte{hasState}, k.Topic[:]...), uint32(k.Partition))
+		b = appendPart(appendPart(b, []byte(k.Group)), state)
+	}
+	return b
+}
+
+// The kinds in that answer.
+const (
+	readsTopic byte = 0
+	hasState   byte = 1
+)
+
+func appendPart(b, part []byte) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(part))), part...)
+}
+
+// mergeWithReaders adds another node's answer to peercall.PositionsAndReaders.
+func (p *positions) mergeWithReaders(b []byte) error {
+	r := binread.Reader{Rest: b}
+	first := r.Prefixed()
+	for len(r.Rest) > 0 {
+		group, what := r.Prefixed(), r.Prefixed()
+		switch {
+		case len(what) > 0 && what[0] == readsTopic:
+			p.readers[topicReader{string(group), string(what[1:])}] = true
+		case len(what) == 1+16+4 && what[0] == hasState:
+			p.begun[share.Key{Group: string(group), Topic: [16]byte(what[1:]), Partition: int32(binary.BigEndian.Uint32(what[17:]))}] = true
+		default:
+			r.FailShort()
+		}
+	}
+	if r.Err != nil {
+		return peercall.ErrMalformed
+	}
+	return p.merge(first)
+}
+
+// from returns the first record to keep of a partition. One that is newer than the answers counts as unread.
+func (k *keepPlan) from(id replication.GroupID) int64 {
+	if t := k.image.TopicByID(id.Topic); t == nil || int(id.Partition) >= len(t.Partitions) {
+		return 0
+	}
+	if at, ok := k.positions.of[id]; ok {
+		return at.keep
+	}
+	return math.MaxInt64
+}
+
+// DeleteOrphanStates deletes the states that this node's coordinators have for deleted topics.
+func (s *Service) DeleteOrphanStates() {
+	var orphans []share.Key
+	image := s.node.Image()
+	for _, one := range s.Store.Shards.All() {
+		one.View(func(m *sharestate.Machine) {
+			for k := range m.Starts {
+				if image.TopicByID(k.Topic) == nil {
+					orphans = append(orphans, k)
+				}
+			}
+		})
+	}
+	if len(orphans) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.host.Context(), positionsInterval)
+	defer cancel()
+	image, err := s.host.CurrentImage(ctx) // the topic may be new, and not known here yet
+	for _, k := range orphans {
+		if err == nil && image.TopicByID(k.Topic) == nil {
+			err = s.Store.Delete(ctx, k) // after an error the next round goes on
+		}
+	}
+}

@@ -1,0 +1,120 @@
+package queue
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/coordinators"
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/deadletter"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/replication"
+)
+
+// MaxPartitions is the largest number of share partitions of a node.
+const MaxPartitions = 100_000
+
+// Node is what the queue needs from the process as a member of the cluster. [node.Node]
+// documents the methods.
+type Node interface {
+	coordinators.Node
+	ScratchFile() (vfs.File, error)
+	SetLeases(node.Leases)
+	SetRetainer(node.Retainer)
+}
+
+// Config is what a Service is built on.
+type Config struct {
+	Host         *host.Host
+	Node         Node
+	Peers        *peercall.Peers
+	Groups       *coordinators.Groups
+	Transactions *coordinators.Transactions
+	Registerer   prometheus.Registerer // nil: metrics are not shown
+}
+
+// Internal is the argument of exported methods that hand out a Service. Programs outside this
+// module cannot name it, so the Service does not become public API.
+type Internal struct{ _ struct{} }
+
+// Service is the queue on one node. All methods may be called from any goroutine, after Start.
+type Service struct {
+	Hub       *sharehub.Hub // runs the share partitions that this node leads
+	Store     *Store
+	Retention *Retention
+
+	host         *host.Host
+	node         Node
+	peers        *peercall.Peers
+	groups       *coordinators.Groups
+	transactions *coordinators.Transactions
+	adviser      *adviser
+}
+
+// New returns a Service, and registers its calls with the peers and the coordinators. It does not
+// use the node before Start.
+func New(cfg Config) *Service {
+	s := &Service{host: cfg.Host, node: cfg.Node, peers: cfg.Peers, groups: cfg.Groups, transactions: cfg.Transactions}
+	s.Store = newStore(s, cfg.Registerer)
+	s.Retention = &Retention{srv: s, bytes: map[replication.GroupID]int64{}, told: map[replication.GroupID]time.Time{}}
+	s.adviser = newAdviser(s)
+	s.Hub = sharehub.New(sharehub.Config{
+		Store: s.Store, Pages: s.Store.pages, MaxPartitions: MaxPartitions, Logger: s.host.Log,
+		Group: s.Rules, Begin: s.Begin, TransactionOpen: s.transactionOpen, TopicName: s.topicName,
+		DeadLetters: deadletter.New(s.host, s.node, s.peers, s.GroupConfig),
+	})
+	s.groups.BeginShare = s.beginAdded
+	s.transactions.HandleMarkers(StateTopic, s.writeMarker)
+	s.peers.Handle(s.Store.answerPeer, peercall.LoadState, peercall.SaveState, peercall.DeleteState, peercall.PeekState, peercall.LoadStatePart, peercall.StateSummary)
+	s.peers.Handle(s.answerPositions, peercall.Positions, peercall.PositionsAndReaders)
+	s.peers.Handle(s.answerQueues, peercall.QueueReports)
+	s.peers.Handle(s.answerAdvice, peercall.Advice)
+	s.peers.HandleLeader(answerHighWatermark, peercall.HighWatermark)
+	s.peers.HandleLeader(s.answerWake, peercall.Wake)
+	s.peers.HandleLeader(s.answerAdmin, peercall.Rewind, peercall.View, peercall.Purge, peercall.Redrive, peercall.EndTransaction)
+	registerShareMetrics(cfg.Registerer, s)
+	registerAdviceMetrics(cfg.Registerer, s.adviser)
+	return s
+}
+
+// Start runs the queue until the host stops.
+func (s *Service) Start() {
+	s.node.SetLeases(s.Hub)
+	s.node.SetRetainer(s.Retention)
+	s.host.Go(s.runWake)
+	s.host.Go(s.runPositions)
+	s.host.Go(s.adviser.run)
+	s.host.Go(func() {
+		defer s.Store.pages.Close()
+		defer s.Hub.Close()
+		s.Store.Run()
+	})
+}
+
+// Partition returns a group's share partition, if this node leads the partition or may soon.
+func (s *Service) Partition(group string, t *cluster.Topic, number int32) (*sharehub.Partition, error) {
+	r, err := s.host.ReplicaOf(t, number)
+	if err == nil {
+		err = s.host.FollowerError(t, number, r)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.Hub.Partition(share.Key{Group: group, Topic: t.ID, Partition: number}, r)
+}
+
+// Memory returns about how many bytes share groups take for records that they have not finished with.
+func (s *Service) Memory() int64 { return s.Hub.Memory() + s.Store.memory() }
+
+func (s *Service) topicName(id [16]byte) string {
+	if t := s.node.Image().TopicByID(id); t != nil {
+		return t.Name
+	}
+	return cluster.TopicID(id).String()
+}

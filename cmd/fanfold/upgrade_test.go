@@ -17,10 +17,13 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
-// releasedCommit is the release that clusters are upgraded from.
-const releasedCommit = "5d88dabfd094"
+// The releases that clusters are upgraded from.
+const (
+	firstRelease = "5d88dabfd094"
+	lastRelease  = "c8d568a22869"
+)
 
-// TestRollingUpgrade restarts the nodes of a released cluster one by one with today's
+// TestRollingUpgrade restarts the nodes of the first release one by one with today's
 // program, while clients write, read, list, trim, create and delete. Then users, ACLs and quotas
 // are possible, and two more rounds switch security on. Nothing is lost, and afterwards the
 // cluster serves queues, which the release does not have.
@@ -33,11 +36,7 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	seed := longtest.Seed(t, "FANFOLD_SEED")
 	f := newFleet(t, 3, "--set", "log.retention.check.interval.ms=100")
-	released := buildReleased(t, f.root)
-	for _, s := range f.nodes {
-		s.via = []string{"sh", "-c", `shift; exec "$0" "$@"`, released} // without this program's name
-	}
-	f.start()
+	f.startRelease(firstRelease)
 	l := newLoad(t, f.target(), seed, plainTopic, rollsTopic, relaxedTopic, trimmedTopic)
 	l.pace = 5
 	l.begin()
@@ -147,22 +146,33 @@ func (f *fleet) checkLogins(logins []string) {
 	}
 }
 
-// buildReleased builds the released program.
-func buildReleased(t *testing.T, dir string) (program string) {
+// startRelease starts all nodes with the program of a release. A node gets today's program at its next
+// start after its via is set to nil.
+func (f *fleet) startRelease(commit string) {
+	f.t.Helper()
+	released := buildRelease(f.t, f.root, commit)
+	for _, s := range f.nodes {
+		s.via = []string{"sh", "-c", `shift; exec "$0" "$@"`, released} // without this program's name
+	}
+	f.start()
+}
+
+// buildRelease builds the program of a release.
+func buildRelease(t *testing.T, dir, commit string) (program string) {
 	t.Helper()
 	top, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
 	if err != nil {
-		t.Skipf("there is no repository here to build the release %s from: %v", releasedCommit, err)
+		t.Skipf("there is no repository here to build the release %s from: %v", commit, err)
 	}
 	root, source := strings.TrimSpace(string(top)), filepath.Join(dir, "released")
-	if err := exec.Command("git", "-C", root, "cat-file", "-e", releasedCommit+"^{commit}").Run(); err != nil {
-		t.Skipf("the repository's history does not have the release %s: a shallow clone lacks it", releasedCommit)
+	if err := exec.Command("git", "-C", root, "cat-file", "-e", commit+"^{commit}").Run(); err != nil {
+		t.Skipf("the repository's history does not have the release %s: a shallow clone lacks it", commit)
 	}
 	program = filepath.Join(dir, "fanfold-released")
 	build := exec.Command("sh", "-ec", `mkdir "$1"; git -C "$0" archive "$2" | tar -x -C "$1"; cd "$1"; go build -buildvcs=false -o "$3" ./cmd/fanfold`,
-		root, source, releasedCommit, program)
+		root, source, commit, program)
 	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the release %s: %v\n%s", releasedCommit, err, out)
+		t.Fatalf("build the release %s: %v\n%s", commit, err, out)
 	}
 	return program
 }

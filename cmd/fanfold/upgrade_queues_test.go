@@ -1,0 +1,246 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/fanfold/fanfold/client"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
+	"github.com/fanfold/fanfold/internal/testing/proctest"
+)
+
+// TestRollingUpgradeWithQueuesAndTransactions restarts the nodes of the last release one by one with
+// today's program. Meanwhile clients write and read, workers accept and reject jobs, a producer
+// commits and aborts transactions, and a worker acknowledges jobs in transactions. The load goes on
+// while the feature level rises, and through one more round of restarts, in which the nodes load
+// what both versions have stored. Nothing is lost, and nothing is done twice.
+func TestRollingUpgradeWithQueuesAndTransactions(t *testing.T) {
+	t.Parallel()
+	if !longtest.Full("FANFOLD_UPGRADE") {
+		t.Skip("set FANFOLD_UPGRADE")
+	}
+	seed := longtest.Seed(t, "FANFOLD_SEED")
+	f := newFleet(t, 3, "--set", "share.coordinator.state.topic.num.partitions=3", "--set", "transaction.state.log.num.partitions=3",
+		"--set", "group.share.session.timeout.ms=10000", "--set", "group.share.heartbeat.interval.ms=1000")
+	metrics, err := proctest.FreeAddress()
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.node(1).args = append(f.node(1).args, "--http-listen", metrics)
+	f.startRelease(lastRelease)
+	f.awaitFeatureLevel(metrics, node.QueueTransactionsLevel)
+
+	l := newLoad(t, f.target(), seed, plainTopic, rollsTopic, jobsTopic)
+	l.pace = 10
+	f.createTopic(jobsLetters, loadTopics[jobsTopic].partitions, "errors.deadletterqueue.group.enable", "true")
+	l.configureJobs()
+	l.begin()
+	l.client(func(client uint32, random *rand.Rand) {
+		l.produce(producer{topics: []string{jobsTopic}, idempotent: true, burst: 20}, client, random)
+	})
+	workers := l.hire(jobsWorkers)
+	orders := l.beginOrders()
+
+	orders.awaitProgress("with the release")
+	f.roll(l, func(s *server) { s.via = nil }, func(*server) { orders.awaitProgress("after a node's upgrade") })
+	f.awaitFeatureLevel(metrics, node.FeatureLevel)
+	f.roll(l, func(*server) {}, func(*server) { orders.awaitProgress("after a node's restart") })
+
+	l.end()
+	l.awaitNoJobs()
+	workers.dismiss()
+	l.readLetters()
+	l.checkJobs(workers)
+	orders.check()
+	f.checkComplaints()
+}
+
+// awaitFeatureLevel waits until the metrics at an address show that the cluster has a level.
+func (f *fleet) awaitFeatureLevel(address string, level int) {
+	f.t.Helper()
+	want := fmt.Sprintf("\nfanfold_cluster_feature_level %d\n", level)
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); f.wait(100 * time.Millisecond) {
+		resp, err := http.Get("http://" + address + "/metrics")
+		if err != nil {
+			f.t.Fatal(err)
+		}
+		page, err := io.ReadAll(resp.Body)
+		if err := errors.Join(err, resp.Body.Close()); err != nil {
+			f.t.Fatal(err)
+		}
+		if strings.Contains(string(page), want) {
+			return
+		}
+	}
+	f.t.Fatalf("the cluster has not reached feature level %d within a minute", level)
+}
+
+const (
+	ordersQueue   = "orders"
+	receiptsTopic = "receipts"
+	orderItems    = 3 // records of a transaction, one for each partition
+)
+
+// outcome is what a producer knows about its transaction.
+type outcome int
+
+const (
+	orderAborted outcome = iota
+	orderCommitted
+	orderInDoubt // the commit got no answer
+)
+
+// orderLoad writes orders in transactions. A worker takes their items from a queue, and publishes a
+// receipt for each in the transaction that acknowledges it.
+type orderLoad struct {
+	*load
+	outcomes          []outcome // by the order's number; only the producer uses it until the load ends
+	commits, receipts atomic.Int64
+}
+
+func (l *load) beginOrders() *orderLoad {
+	l.t.Helper()
+	o := &orderLoad{load: l}
+	succeed(l.t, "", "queue", "create", ordersQueue, "--partitions", fmt.Sprint(orderItems), "--max-deliveries", "100", "--backoff", "0",
+		"--brokers", l.brokers.addresses[0])
+	l.brokers.createTopic(receiptsTopic, 3)
+	l.client(o.produce)
+
+	c, err := client.New(client.Config{Brokers: l.brokers.addresses})
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(l.life) // it works on after the load, until the queue is empty
+	ended := make(chan error)
+	go func() { ended <- c.Subscribe(ctx, ordersQueue, o.work, client.Options{Concurrency: 4}) }()
+	l.t.Cleanup(func() {
+		cancel()
+		if err := errors.Join(<-ended, c.Close()); err != nil && !errors.Is(err, context.Canceled) {
+			l.t.Errorf("the worker for orders: %v", err)
+		}
+	})
+	return o
+}
+
+func (o *orderLoad) work(ctx context.Context, m *client.Message) error {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	err := m.AckWith(ctx, client.Message{Topic: receiptsTopic, Value: m.Value})
+	if err == nil {
+		o.receipts.Add(1)
+	}
+	return client.RetryAfter(10*time.Millisecond, err)
+}
+
+// produce writes orders until the load ends. After an error it goes on with a new client, as a
+// restarted program would. The coordinator then ends the transaction that was left open.
+func (o *orderLoad) produce(_ uint32, random *rand.Rand) {
+	for failed := true; failed; {
+		c, err := o.brokers.newClient(kgo.TransactionalID("orders"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		if err != nil {
+			o.complain("%v", err)
+			return
+		}
+		for err = o.write(c, true); err == nil && pause(o.ctx, 100*time.Millisecond); {
+			err = o.write(c, random.IntN(4) > 0)
+		}
+		c.Close()
+		failed = err != nil && pause(o.life, 100*time.Millisecond)
+	}
+}
+
+// write writes the next order, and commits or aborts it.
+func (o *orderLoad) write(c *kgo.Client, commit bool) error {
+	ctx, cancel := context.WithTimeout(o.life, time.Minute)
+	defer cancel()
+	number := len(o.outcomes)
+	o.outcomes = append(o.outcomes, orderAborted)
+	if err := c.BeginTransaction(); err != nil {
+		return err
+	}
+	var items []*kgo.Record
+	for p := range int32(orderItems) {
+		items = append(items, &kgo.Record{Topic: ordersQueue, Partition: p, Value: []byte(itemName(number, int(p)))})
+	}
+	if err := c.ProduceSync(ctx, items...).FirstErr(); err != nil {
+		return err
+	}
+	if !commit {
+		return c.EndTransaction(ctx, kgo.TryAbort)
+	}
+	o.outcomes[number] = orderInDoubt
+	if err := c.EndTransaction(ctx, kgo.TryCommit); err != nil {
+		return err
+	}
+	o.outcomes[number] = orderCommitted
+	o.commits.Add(1)
+	return nil
+}
+
+func itemName(order, item int) string { return fmt.Sprintf("%d/%d", order, item) }
+
+// awaitProgress waits for more commits and more receipts, so that no phase of the test passes without
+// transactions.
+func (o *orderLoad) awaitProgress(when string) {
+	o.t.Helper()
+	ctx, cancel := context.WithTimeout(o.life, 2*time.Minute)
+	defer cancel()
+	for commits, receipts := o.commits.Load(), o.receipts.Load(); o.commits.Load() < commits+3 || o.receipts.Load() < receipts+3; {
+		if !pause(ctx, 50*time.Millisecond) {
+			o.t.Fatalf("%s there were only %d commits and %d receipts in two minutes", when, o.commits.Load()-commits, o.receipts.Load()-receipts)
+		}
+	}
+}
+
+// check waits until the worker has caught up, and reports what is still wrong then.
+func (o *orderLoad) check() {
+	o.t.Helper()
+	ctx, cancel := context.WithTimeout(o.life, 2*time.Minute)
+	defer cancel()
+	for err := o.compare(); err != nil; err = o.compare() {
+		if !pause(ctx, 500*time.Millisecond) {
+			o.t.Fatal(err)
+		}
+	}
+	o.t.Logf("figures: %d transactions, %d of them committed; %d receipts", len(o.outcomes), o.commits.Load(), o.receipts.Load())
+}
+
+// compare checks that readers see all of a committed order and nothing of an aborted one, and that
+// each item which they see has one receipt.
+func (o *orderLoad) compare() error {
+	items, receipts := o.readCommitted(ordersQueue), o.readCommitted(receiptsTopic)
+	for number, outcome := range o.outcomes {
+		want := 0
+		if outcome == orderCommitted || outcome == orderInDoubt && items[itemName(number, 0)] > 0 {
+			want = 1
+		}
+		for i := range orderItems {
+			if name := itemName(number, i); items[name] != want || receipts[name] < want || receipts[name] > 1 {
+				return fmt.Errorf("item %s is there %d times and has %d receipts; want %d", name, items[name], receipts[name], want)
+			}
+		}
+	}
+	return nil
+}
+
+// readCommitted counts how often a topic has each value.
+func (o *orderLoad) readCommitted(topic string) map[string]int {
+	counts := map[string]int{}
+	for value := range strings.FieldsSeq(succeed(o.t, "", "consume", topic, "-e", "--isolation", "read_committed", "--brokers", o.brokers.addresses[0])) {
+		counts[value]++
+	}
+	return counts
+}

@@ -1,6 +1,7 @@
 package lint_test
 
 import (
+	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -10,15 +11,23 @@ import (
 // be linked into the program.
 func TestProgramHasNoTestCode(t *testing.T) {
 	const module = "github.com/fanfold/fanfold/"
-	list := exec.CommandContext(t.Context(), "go", "list", "-deps", module+"cmd/fanfold")
+	list := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f", "{{.ImportPath}} {{.Dir}}", module+"cmd/fanfold")
 	list.Stderr = t.Output()
 	out, err := list.Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	for path := range strings.FieldsSeq(string(out)) {
+	for line := range strings.Lines(string(out)) {
+		path, dir, _ := strings.Cut(strings.TrimSpace(line), " ")
 		own, ok := strings.CutPrefix(path, module)
-		if ok && (strings.HasPrefix(own, "internal/testing/") || strings.HasSuffix(own, "test")) {
+		if !ok {
+			continue
+		}
+		// go test caches a result until something changes that the test itself has read.
+		if _, err := os.ReadDir(dir); err != nil {
+			t.Fatal(err)
+		}
+		if strings.HasPrefix(own, "internal/testing/") || strings.HasSuffix(own, "test") {
 			t.Errorf("the program links %s, which is for tests only", own)
 		}
 	}

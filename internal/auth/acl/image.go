@@ -10,7 +10,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// Asker is who wants to do something.
+// Asker is the principal that makes a request, and the address that it comes from.
 type Asker struct {
 	Principal principal.Principal
 	Host      netip.Addr // in the form of PlainAddr
@@ -61,7 +61,7 @@ func NewImage(rules iter.Seq[Rule]) *Image {
 // Len returns the number of rules.
 func (i *Image) Len() int { return i.rules }
 
-// Allowed returns all operations that somebody may do to a resource.
+// Allowed returns all operations that the asker may do to a resource.
 func (i *Image) Allowed(p *Policy, who Asker, kind ResourceType, name string) Operations {
 	if p.SuperUsers[who.Principal] {
 		return everything
@@ -145,8 +145,8 @@ func (i *Image) deniesAll(who Asker, kind ResourceType, op Operation) bool {
 	return false
 }
 
-// allowsPrefix reports whether the operation is allowed with some name that begins with the
-// prefix. Denied literal names leave others.
+// allowsPrefix reports whether the operation is allowed with some name that begins with the prefix.
+// Rules that deny single names do not count, because other names with the prefix remain.
 func (i *Image) allowsPrefix(who Asker, kind ResourceType, prefix string, op Operation) bool {
 	var e effect
 	for _, g := range []*grants{i.byPrincipal[who.Principal], i.everyone} {
@@ -157,7 +157,7 @@ func (i *Image) allowsPrefix(who Asker, kind ResourceType, prefix string, op Ope
 	return e.allowed().Has(op)
 }
 
-// effect is what rules do together.
+// effect is the combined result of several rules: the operations that they allow and deny.
 type effect struct{ allow, deny Operations }
 
 func (e *effect) add(o effect) { e.allow |= o.allow; e.deny |= o.deny }

@@ -1,8 +1,8 @@
 // Package audit writes who did what to a file, one JSON object a line. It starts no goroutines.
 //
-// The file is limited: when it is full, it becomes FILE.1, in place of the one before. So is its
-// rate: of logins and refusals, which anybody can cause, there are at most 100 a second for long,
-// and a line says how many were left out. Changes are always written.
+// When the file reaches its size limit, it is renamed to FILE.1 and replaces the previous one.
+// Anybody can cause logins and refusals, so their sustained rate is limited to 100 entries a
+// second, and a line says how many were dropped. Changes are always written.
 package audit
 
 import (
@@ -17,7 +17,7 @@ import (
 	"unicode/utf8"
 )
 
-// Entry is a line.
+// Entry is one line of the audit log.
 type Entry struct {
 	Time      time.Time `json:"time"`
 	Event     string    `json:"event"` // one of the Event constants
@@ -43,7 +43,7 @@ const (
 	Omitted     = "omitted" // lines were left out
 )
 
-// Limits of what anybody can cause.
+// The rate limit for events that anybody can cause.
 const (
 	perSecond = 100
 	burst     = 1000
@@ -137,7 +137,8 @@ func (l *Log) admit(now time.Time) bool {
 	return true
 }
 
-// line writes an entry. What fails is told once, and again after it worked. The caller holds mu.
+// line writes an entry. A write error is logged once, and again only after a write has succeeded.
+// The caller holds mu.
 func (l *Log) line(e Entry) {
 	for _, text := range []*string{&e.Principal, &e.Client, &e.Resource, &e.Detail, &e.Error} {
 		*text = clip(*text)

@@ -1,6 +1,7 @@
-// Package certs has what a TLS listener shows and trusts. It reads PEM files and key stores,
-// and reads them again when they change, so that a certificate can be replaced without a restart. It starts no
-// goroutines: whoever accepts a connection looks at the files, once a second at most.
+// Package certs holds the certificate of a TLS listener and the authorities that it trusts. It
+// reads PEM files and key stores, and reads them again when they change, so that a certificate can
+// be replaced without a restart. It starts no goroutines: the files are checked when a connection
+// is accepted, at most once a second.
 //
 // New files that cannot be used are reported, and the old ones stay in use. So it does no harm
 // to replace the certificate first and then its key.
@@ -53,7 +54,7 @@ const lookEvery = time.Second
 func Load(source Source, base *tls.Config, log *slog.Logger) (*Server, error) {
 	s := &Server{source: source, log: log}
 	s.base.ClientAuth, s.base.MinVersion, s.base.MaxVersion = base.ClientAuth, base.MinVersion, base.MaxVersion
-	// A ticket would let a client in whose authority is not trusted any more. Connections to a
+	// A session ticket would let a client resume even after its authority was removed. Connections to a
 	// broker live long, so tickets would save little.
 	s.base.SessionTicketsDisabled = true
 	s.base.DynamicRecordSizingDisabled = true // small records at the start are for browsers
@@ -76,10 +77,10 @@ func (s *Server) Config() *tls.Config {
 	return s.current.Load()
 }
 
-// Expires returns when the server's certificate ends.
+// Expires returns when the server's certificate expires.
 func (s *Server) Expires() time.Time { return s.Config().Certificates[0].Leaf.NotAfter }
 
-// Register adds a metric that says when the certificate of a listener ends.
+// Register adds a metric that says when the certificate of a listener expires.
 func (s *Server) Register(listener string, to prometheus.Registerer) {
 	to.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fanfold_certificate_expiry_seconds", Help: "When the listener's certificate ends, in seconds since 1970.",
@@ -87,10 +88,11 @@ func (s *Server) Register(listener string, to prometheus.Registerer) {
 	}, func() float64 { return float64(s.Expires().Unix()) }))
 }
 
-// soon is how long before its end a certificate is reported.
+// soon is how long before its expiry the warnings about a certificate begin.
 const soon = 30 * 24 * time.Hour
 
-// Watch reports a certificate that ends within 30 days, once a day until ctx ends.
+// Watch logs a warning once a day if the certificate expires within 30 days. It returns when ctx
+// ends.
 func (s *Server) Watch(ctx context.Context) {
 	day := time.NewTicker(24 * time.Hour)
 	defer day.Stop()
@@ -106,8 +108,8 @@ func (s *Server) Watch(ctx context.Context) {
 	}
 }
 
-// refresh reads the files if they have changed. Files that could not be used are tried again: what
-// repairs them may be another mode or owner.
+// refresh reads the files if they have changed. Files that could not be used are read again even if
+// they look unchanged, because the repair may be a new mode or owner.
 func (s *Server) refresh() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -128,8 +130,9 @@ func (s *Server) refresh() {
 	s.log.Warn("certificates were read again", "expires", config.Certificates[0].Leaf.NotAfter.Format(time.DateOnly))
 }
 
-// state changes when a file does. Symbolic links are followed: Kubernetes replaces those.
-// Their target counts too, because some stores, such as that of Nix, give all files the same time.
+// state returns a fingerprint of the files, which changes when one of them changes. Symbolic links
+// are followed: Kubernetes replaces those. Their target counts too, because some stores, such as
+// that of Nix, give all files the same time.
 func (s *Source) state() string {
 	var b strings.Builder
 	for _, path := range []string{s.Certificates, s.Key, s.Authorities} {

@@ -86,7 +86,7 @@ func decrypt(key *pem.Block, password string) (*pem.Block, error) {
 	return &pem.Block{Type: "PRIVATE KEY", Bytes: der}, nil
 }
 
-// stretching says how a password becomes a key.
+// stretching holds the parameters of the key derivation, which turns a password into a key.
 type stretching struct {
 	Salt       []byte
 	Iterations int

@@ -79,7 +79,7 @@ func decodePEM(data []byte) (blocks []*pem.Block) {
 	return blocks
 }
 
-// certificates returns at least one.
+// certificates returns the parsed certificates. It is an error if there is none.
 func (c *contents) certificates() (list []*x509.Certificate, err error) {
 	for _, b := range c.blocks {
 		if b.Type != certificateBlock {

@@ -19,7 +19,7 @@ import (
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-// Source has the keys at an address, and reads them again now and then.
+// Source holds a provider's keys, and refreshes them periodically from their URL or file.
 type Source struct {
 	address string
 	every   time.Duration
@@ -34,8 +34,8 @@ type Source struct {
 const (
 	maxKeySetBytes = 1 << 20
 	readWithin     = 10 * time.Second
-	// notBefore is how long the last reading has to be ago. So wrong tokens cause little
-	// traffic, and a failure is soon over.
+	// notBefore is the shortest time between two refreshes. It is long enough that invalid tokens cause
+	// little traffic, and short enough to recover soon from a failure.
 	notBefore = 10 * time.Second
 	// firstRetry is the pause between readings while there are no keys at all.
 	firstRetry = time.Second

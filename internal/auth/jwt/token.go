@@ -13,7 +13,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 )
 
-// Rules say which tokens count.
+// Rules say which tokens are accepted.
 type Rules struct {
 	Issuer    string
 	Audiences []string // a token has to be for one of them
@@ -27,7 +27,7 @@ type Rules struct {
 // NoClaim is for [Rules.AudienceClaim].
 const NoClaim = "none"
 
-// Token is what a token says.
+// Token holds the claims of a verified token.
 type Token struct {
 	User    string
 	Expires time.Time
@@ -35,8 +35,8 @@ type Token struct {
 
 var errSignature = errors.New("the token's signature is wrong, or by a key that the provider does not publish")
 
-// algorithms are those that need a private key. With HMAC, a token could choose to have a public
-// key taken for a password.
+// algorithms are those that need a private key. If HMAC were allowed, an attacker could sign a
+// token with the public key as the shared secret.
 var algorithms = []jose.SignatureAlgorithm{
 	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
 }

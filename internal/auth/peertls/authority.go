@@ -33,9 +33,9 @@ import (
 //	node-3/    what node 3 needs
 //	node-all/  what any node can use: see AllNodes
 type Authority struct {
-	// Hosts are names and addresses that the certificates of nodes have, beside the node's id:
-	// nodes then show them to clients, too. Without any, a certificate keeps those that it has.
-	// That of a new node also gets those that all other nodes have.
+	// Hosts are names and addresses that the certificates of nodes have, beside the node's id: nodes
+	// then show them to clients, too. If Hosts is empty, a certificate keeps the names that it has. The
+	// certificate of a new node also gets the names that all other nodes share.
 	Hosts []string
 
 	dir     string
@@ -110,7 +110,8 @@ func (a *Authority) renew() error {
 		return err
 	}
 	a.key, a.trusted = key, append([]*x509.Certificate{c}, a.trusted[:min(1, len(a.trusted))]...)
-	// If this ends in between, the key does not fit, and the next start says so.
+	// After a crash between these writes, key and certificate do not match, and the next start reports
+	// that.
 	if err := writeKey(a.dir, authorityKeyFile, key); err != nil {
 		return err
 	}
@@ -135,7 +136,7 @@ func sign(template, parent *x509.Certificate, public crypto.PublicKey, key crypt
 // ca.crt; their certificates stay as they are.
 func (a *Authority) Renew() error { return a.renew() }
 
-// Forget ends the trust in the authority before this one.
+// Forget stops trusting the previous authority.
 func (a *Authority) Forget() error {
 	a.trusted = a.trusted[:1]
 	return a.writeTrusted(a.dir)

@@ -9,7 +9,7 @@ import (
 	"github.com/fanfold/fanfold/internal/wire"
 )
 
-// either is an accepted connection that may be encrypted or not. Its first byte tells. It is
+// either is an accepted connection that may or may not use TLS. The first byte shows which, and is
 // read before anything is written.
 type either struct {
 	net.Conn

@@ -60,21 +60,21 @@ func Load(dir string, required bool, logger *slog.Logger) (*Identity, error) {
 	return &Identity{files: files, required: required}, nil
 }
 
-// Expires returns when the node's certificate ends.
+// Expires returns when the node's certificate expires.
 func (i *Identity) Expires() time.Time {
 	return i.files.Expires()
 }
 
-// Register adds a metric that says when the certificate ends.
+// Register adds a metric that says when the certificate expires.
 func (i *Identity) Register(listener string, to prometheus.Registerer) {
 	i.files.Register(listener, to)
 }
 
-// Watch reports when the certificate is about to end, until ctx ends.
+// Watch logs a warning when the certificate is about to expire, until ctx ends.
 func (i *Identity) Watch(ctx context.Context) { i.files.Watch(ctx) }
 
-// client returns the configuration for a connection to another node. Which node that is, Check
-// finds out when the node has said its id.
+// client returns the configuration for a connection to another node. Check verifies the identity of
+// that node later, when the node has sent its id.
 func (i *Identity) client() *tls.Config {
 	own := i.files.Config()
 	return &tls.Config{
@@ -139,8 +139,8 @@ func (l *listener) Accept() (net.Conn, error) {
 	return &conn{wire.EncryptedServer(nc, l.identity.files.Config())}, nil
 }
 
-// conn is an encrypted connection. It ends at once, without telling the other side so in TLS: that
-// could wait for a node that does not read. Frames have lengths and checksums of their own.
+// conn is an encrypted connection. Close sends no close_notify alert, because that write could
+// block on a node that does not read. Frames have lengths and checksums of their own.
 type conn struct{ *wire.Encrypted }
 
 func (c *conn) Close() error { return c.NetConn().Close() }

@@ -14,7 +14,8 @@ type attribute struct {
 	Value asn1.RawValue
 }
 
-// attributeSET is what stands between two commas. encoding/asn1 wants that ending.
+// attributeSET is the part of a name between two commas. encoding/asn1 treats a type as a SET only
+// if its name ends in SET.
 type attributeSET []attribute
 
 // keywords are the types that RFC 2253 gives a name.

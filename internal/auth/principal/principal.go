@@ -1,5 +1,6 @@
-// Package principal names who makes a request. Listeners find it out, authorization asks for
-// it, and both write it like Kafka: User:alice. It has no state and starts no goroutines.
+// Package principal identifies the client that makes a request. A listener authenticates the
+// principal, and authorization checks its rights. It is written as in Kafka: User:alice. It has no
+// state and starts no goroutines.
 package principal
 
 import (
@@ -10,14 +11,14 @@ import (
 // UserType is the type of all principals that Fanfold's listeners find.
 const UserType = "User"
 
-// Principal is somebody who may be allowed something. Two principals are the same if they are
+// Principal is an identity to which ACLs can grant rights. Two principals are the same if they are
 // equal.
 type Principal struct {
 	Type string // nearly always UserType
 	Name string // case counts; it may have any characters
 }
 
-// Anonymous is the principal of a connection that has not said who it is.
+// Anonymous is the principal of a connection that has not authenticated.
 var Anonymous = User("ANONYMOUS")
 
 // User returns the principal of the user with that name.

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Window is for how long a client may save up what it does not use.
+// Window limits bursts: an idle client saves up unused quota for at most this long.
 const Window = 10 * time.Second
 
 // Meters measure what clients do.
@@ -26,10 +26,10 @@ type meter struct {
 	at   time.Time
 }
 
-// fewMeters is how many meters are kept without looking whether they are needed.
+// fewMeters is the number of meters up to which unused ones are not removed.
 const fewMeters = 1000
 
-// Take notes that a client has done so much, and returns how long it has to wait.
+// Take charges an amount to a client's quota, and returns how long the client must be throttled.
 func (m *Meters) Take(now time.Time, s Set, k Kind, user, client string, amount float64) time.Duration {
 	if len(s) == 0 {
 		return 0

@@ -48,7 +48,7 @@ type Part struct {
 	Name  string // with Exact
 }
 
-// Match is how a part is meant. The numbers are in stored metadata.
+// Match says how a part selects names. The numbers are in stored metadata.
 type Match byte
 
 // The ways to match.
@@ -115,8 +115,8 @@ func (s Set) With(e Entity, l Limits) Set {
 	return after
 }
 
-// find returns the limit that counts for a user and client, and who shares it. The most exact
-// one counts.
+// find returns the limit that applies to a user and client, and the entity that shares it. The most
+// specific limit wins.
 func (s Set) find(k Kind, user, client string) (limit float64, shared Entity) {
 	u, c, all := One(user), One(client), Part{Match: Default}
 	for _, try := range [...]struct{ of, shared Entity }{

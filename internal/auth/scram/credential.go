@@ -97,7 +97,7 @@ func (c Credential) String() string {
 // GoString is String: %#v shows no keys either.
 func (c Credential) GoString() string { return c.String() }
 
-// Check returns why the credential is none. Its keys may still belong to no password.
+// Check returns an error if the credential is malformed. Its keys may still belong to no password.
 func (c Credential) Check() error {
 	switch {
 	case !c.Mechanism.Known():
@@ -145,8 +145,8 @@ func (c Credential) Matches(password string) bool {
 	return subtle.ConstantTimeCompare(stored, c.StoredKey) == 1
 }
 
-// Decoy returns a credential for a user that does not exist, so that nobody can find out who
-// does. It is always the same for a name and secret, and no password matches it.
+// Decoy returns a credential for a user that does not exist, so that a login does not reveal which
+// users exist. It is always the same for a name and secret, and no password matches it.
 func Decoy(m Mechanism, secret []byte, user string) Credential {
 	return Credential{
 		Mechanism: m, Iterations: MinIterations, Salt: m.hmac(secret, "salt of "+user)[:20],

@@ -8,8 +8,8 @@
 //	                                ◀──    v=SIGNATURE
 //
 // The cluster stores no passwords. It stores a [Credential], with which the server can check a
-// client's proof, and prove in turn that it knows the client. Nobody can log in with one
-// alone, but it lets its holder try passwords at leisure. So it is a secret too.
+// client's proof, and prove in turn that it knows the client. A credential alone is not enough to
+// log in, but it allows guessing passwords offline, so it is a secret too.
 //
 // Names and passwords are taken as they are, without SASLprep: Kafka does the same.
 package scram

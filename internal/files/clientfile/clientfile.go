@@ -1,6 +1,6 @@
-// Package clientfile reads the settings of Kafka clients, as people have them in
-// client.properties: those of Java, and the names that librdkafka has instead. Only what is
-// about addresses, encryption and login counts; the rest is for other programs.
+// Package clientfile reads the settings of Kafka clients, as people have them in client.properties:
+// those of Java, and the names that librdkafka has instead. Only the settings for addresses,
+// encryption and login are used. The others are ignored.
 //
 // The package has no state and starts no goroutines.
 package clientfile
@@ -43,7 +43,7 @@ type Settings struct {
 // to know the client's id and secret.
 type Token struct{ URL, ClientID, ClientSecret, Scope string }
 
-// names has the settings that count.
+// names lists the settings that are used.
 var names = []string{
 	"bootstrap.servers", "security.protocol", "sasl.mechanism", "sasl.mechanisms", "sasl.jaas.config", "sasl.username", "sasl.password",
 	"ssl.truststore.location", "ssl.truststore.type", "ssl.truststore.certificates", "ssl.truststore.password", "ssl.ca.location", "ssl.ca.pem",
@@ -55,7 +55,7 @@ var names = []string{
 	"sasl.oauthbearer.client.id", "sasl.oauthbearer.client.secret", "https.ca.location", "https.ca.pem",
 }
 
-// readValues returns the settings of a file, with what its config providers have.
+// readValues returns the settings of a file, with the references to config providers resolved.
 func readValues(file string, data []byte) (v map[string]string, warnings []string, err error) {
 	switch ending := strings.ToLower(filepath.Ext(file)); ending {
 	case ".yaml", ".yml", ".toml", ".json":

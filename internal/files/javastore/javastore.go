@@ -1,5 +1,5 @@
 // Package javastore reads the key stores that Java programs have: files of PKCS #12, and of JKS,
-// Java's own form from before. It has no state and starts no goroutines.
+// Java's older format. It has no state and starts no goroutines.
 package javastore
 
 import (
@@ -13,7 +13,7 @@ import (
 	"software.sslmate.com/src/go-pkcs12"
 )
 
-// ErrPassword says that a store has another password.
+// ErrPassword says that the password of a store is wrong.
 var ErrPassword = errors.New("the password of the key store is wrong, or the file is damaged")
 
 // Is reports whether a file has a key store. Its name does not tell: Java's keytool writes PKCS #12

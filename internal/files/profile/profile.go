@@ -31,7 +31,7 @@ import (
 	"github.com/fanfold/fanfold/internal/text/spelling"
 )
 
-// Profile is one set. Files are absolute paths. What is empty, the profile does not say.
+// Profile is one set. Files are absolute paths. An empty field is not set.
 type Profile struct {
 	Brokers      string // HOST:PORT,...
 	User         string
@@ -63,7 +63,7 @@ func (p *Profile) fields() []struct {
 	}
 }
 
-// None is no profile's name: it stands for using none.
+// None is a reserved name that means: use no profile.
 const None = "none"
 
 // currentKey has the name of the profile that is used if nobody names another.

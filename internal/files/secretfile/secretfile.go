@@ -12,8 +12,8 @@ import (
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
-// Write replaces a file. A link goes on leading to it, and what is no file, such as /dev/null,
-// is left as it is.
+// Write replaces a file. A symbolic link to the file stays a link. A path that is not a regular
+// file, such as /dev/null, is not replaced.
 func Write(path string, data []byte) error {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
@@ -37,8 +37,8 @@ func Write(path string, data []byte) error {
 	return vfs.OS.SyncDir(dir)
 }
 
-// Shared reports whether every user of the machine can read a file. On Windows, modes do not
-// tell.
+// Shared reports whether every user of the machine can read a file. On Windows, file modes do not
+// show this.
 func Shared(info os.FileInfo) bool {
 	return runtime.GOOS != "windows" && info.Mode().Perm()&0o007 != 0
 }

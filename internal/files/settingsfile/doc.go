@@ -7,6 +7,6 @@
 //	.env                       variables of the environment, as systemd reads them (env.go)
 //	.yaml, .yml, .toml, .json  nested tables, or names with dots
 //
-// Values stay text; what they may be is the caller's matter. The package has no
-// state and starts no goroutines.
+// Values stay text, and the caller validates them. The package has no state and starts no
+// goroutines.
 package settingsfile

@@ -9,7 +9,7 @@ import (
 	"github.com/fanfold/fanfold/internal/files/textfile"
 )
 
-// variablePrefix leads the environment variables of settings.
+// variablePrefix begins the name of each setting's environment variable.
 const variablePrefix = "FANFOLD_"
 
 // Variable returns the environment variable of a setting. For log.retention.ms that is
@@ -24,8 +24,8 @@ var clientVariables = []string{
 	"FANFOLD_PROFILE", "FANFOLD_PROFILE_FILE",
 }
 
-// parseEnv reads a file of environment variables, as systemd's EnvironmentFile= does.
-// Variables of others are left out.
+// parseEnv reads a file of environment variables, as systemd's EnvironmentFile= does. Variables of
+// other programs are ignored.
 func parseEnv(text string, known []string) (map[string]string, error) {
 	settings := map[string]string{}
 	for _, name := range known {

@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// providersSetting lists the config providers of a file (KIP-297, KIP-421). Other settings that
-// begin so say what each one is.
+// providersSetting lists the config providers of a file (KIP-297, KIP-421). Settings with this
+// prefix configure each provider.
 const providersSetting = "config.providers"
 
 var reference = regexp.MustCompile(`\$\{([^}:]+):([^}]*)\}`)
@@ -54,8 +54,8 @@ func (p Providers) Expand(value string) (string, error) {
 	return value, errors.Join(errs...)
 }
 
-// Undeclared returns what to tell about a value that refers to one of the usual providers, if the file
-// does not declare it, and else "". Such a value counts as it is written.
+// Undeclared returns a warning about a value that refers to one of the usual providers, if the file
+// does not declare it, and else "". Such a value is used literally.
 func (p Providers) Undeclared(value string) string {
 	classes := map[string]string{"env": "EnvVar", "file": "File", "dir": "Directory"}
 	for _, parts := range reference.FindAllStringSubmatch(value, -1) {

@@ -2,8 +2,8 @@
 // that was meant. It has no state and starts no goroutines.
 package spelling
 
-// Distance is Levenshtein's: how many bytes to insert, delete or replace to
-// make b of a.
+// Distance returns the Levenshtein distance: how many bytes must be inserted, deleted or replaced
+// to turn a into b.
 func Distance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

@@ -11,7 +11,7 @@ import (
 	"github.com/mattn/go-runewidth"
 )
 
-// A Column is a heading and the side its cells keep to.
+// A Column is a heading and the alignment of its cells.
 type Column struct {
 	Heading string
 	Right   bool // numbers: aligned to the right

@@ -142,8 +142,7 @@ func signed(d time.Duration, negative bool) time.Duration {
 	return d
 }
 
-// Millis is a duration of milliseconds as Kafka counts them, clamped to what a
-// time.Duration holds.
+// Millis converts milliseconds to a duration, clamped to the range of time.Duration.
 func Millis(ms int64) time.Duration {
 	return time.Duration(min(max(ms, 0), math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 }

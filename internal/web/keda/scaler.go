@@ -42,7 +42,7 @@ type Scaler struct {
 	streams atomic.Int64
 }
 
-// status is the result of a call, by gRPC's numbers.
+// status is the result of a call, with a gRPC status code.
 type status struct {
 	code int
 	text string
@@ -137,8 +137,8 @@ func (s *Scaler) advice(ctx context.Context, group string) (*advice.Advice, erro
 	return a, err
 }
 
-// active reports whether a workload should have at least one replica. While that is not
-// known, the replicas that there are stay.
+// active reports whether a workload should have at least one replica. While that is not known, the
+// current replicas are kept.
 func active(a *advice.Advice) bool {
 	if a.State == advice.Unknown || a.State == advice.Watching {
 		return a.Consumers+int(a.Waiting) > 0

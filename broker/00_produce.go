@@ -243,13 +243,13 @@ func (p *produceCall) Produced(tag int, r partition.ProduceResult) {
 	if p.claimed[tag].Swap(true) {
 		return // it was already answered with REQUEST_TIMED_OUT
 	}
-	p.settle(tag, r)
+	p.setResult(tag, r)
 	if p.pending.Add(-1) == 0 {
 		p.complete(byCallback)
 	}
 }
 
-func (p *produceCall) settle(tag int, r partition.ProduceResult) {
+func (p *produceCall) setResult(tag int, r partition.ProduceResult) {
 	out := p.results[tag]
 	out.LogStartOffset = r.LogStartOffset
 	if r.Err == nil {
@@ -336,7 +336,7 @@ func (p *produceCall) expire(now time.Time) bool {
 	expired := int32(0)
 	for tag := range p.claimed {
 		if !p.claimed[tag].Swap(true) {
-			p.settle(tag, partition.ProduceResult{
+			p.setResult(tag, partition.ProduceResult{
 				BaseOffset: -1, LogAppendTime: -1, LogStartOffset: -1, LeaderEpoch: -1,
 				Err: protocol.Errorf(kerr.RequestTimedOut, "not acknowledged within %d ms; it may still be appended", p.request.TimeoutMillis),
 			})

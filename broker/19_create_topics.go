@@ -26,7 +26,7 @@ import (
 func (c *conn) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) kmsg.Response {
 	ctx, cancel := withTimeout(ctx, req.TimeoutMillis)
 	defer cancel()
-	settled, cancel := settleTimeout(ctx, req.TimeoutMillis)
+	untilLed, cancel := leadersTimeout(ctx, req.TimeoutMillis)
 	defer cancel()
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
 	if len(req.Topics) > maxCreatedTopics {
@@ -75,7 +75,7 @@ func (c *conn) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) 
 	placed()
 	for i := range resp.Topics {
 		if id := resp.Topics[i].TopicID; id != ([16]byte{}) {
-			_ = c.srv.node.WaitReady(settled, id, 0) // the topic exists in any case
+			_ = c.srv.node.WaitReady(untilLed, id, 0) // the topic exists in any case
 		}
 	}
 	return resp

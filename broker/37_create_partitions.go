@@ -21,7 +21,7 @@ func (c *conn) createPartitions(ctx context.Context, req *kmsg.CreatePartitionsR
 	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
 	ctx, cancel := withTimeout(ctx, req.TimeoutMillis)
 	defer cancel()
-	settled, cancel := settleTimeout(ctx, req.TimeoutMillis)
+	untilLed, cancel := leadersTimeout(ctx, req.TimeoutMillis)
 	defer cancel()
 	placed := c.srv.placeAlone(ctx)
 	defer placed()
@@ -60,7 +60,7 @@ func (c *conn) createPartitions(ctx context.Context, req *kmsg.CreatePartitionsR
 	placed()
 	for i, cmd := range made {
 		if cmd != nil && resp.Topics[i].ErrorCode == 0 {
-			_ = c.srv.node.WaitReady(settled, cmd.ID, cmd.From) // the partitions exist in any case
+			_ = c.srv.node.WaitReady(untilLed, cmd.ID, cmd.From) // the partitions exist in any case
 		}
 	}
 	return resp

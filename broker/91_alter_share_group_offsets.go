@@ -63,7 +63,7 @@ func (c *conn) alterShareGroupOffsets(ctx context.Context, req *kmsg.AlterShareG
 				continue
 			}
 			k := share.Key{Group: req.GroupID, Topic: t.ID, Partition: p.Partition}
-			if how, last := queuewire.Steers(&p.UnknownTags); how != queuewire.BeginAnew {
+			if how, last := queuewire.ChangeOf(&p.UnknownTags); how != queuewire.BeginAnew {
 				running.Go(func() {
 					c.shareAltered(&out.Partitions[j], c.srv.purgeOrRedrive(ctx, k, &p, how == queuewire.BringsBack, last))
 				})
@@ -98,7 +98,7 @@ func rewindsNowhere(req *kmsg.AlterShareGroupOffsetsRequest) bool {
 	some := false
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			if how, _ := queuewire.Steers(&p.UnknownTags); how == queuewire.BeginAnew {
+			if how, _ := queuewire.ChangeOf(&p.UnknownTags); how == queuewire.BeginAnew {
 				return false
 			}
 			some = true

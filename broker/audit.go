@@ -182,7 +182,7 @@ func shareChangeText(t *kmsg.AlterShareGroupOffsetsRequestTopic) string {
 	listed := t.Partitions[:min(len(t.Partitions), mostListed)]
 	text := topic(t.Topic) + ": " + namesOf(listed, func(p *kmsg.AlterShareGroupOffsetsRequestTopicPartition) string {
 		verb, end := "rewind", ""
-		how, last := queuewire.Steers(&p.UnknownTags)
+		how, last := queuewire.ChangeOf(&p.UnknownTags)
 		switch how {
 		case queuewire.BeginAnew:
 			return fmt.Sprintf("%s partition %d to offset %d", verb, p.Partition, p.StartOffset)

@@ -154,17 +154,17 @@ func (c *conn) awaitServing(t *cluster.Topic, partition int32, r Replica) {
 // awaitServing waits a moment for a replica that was elected or may be. It returns false if
 // the replica still does not serve.
 func (s *Server) awaitServing(t *cluster.Topic, partition int32, r Replica) bool {
-	settled := func() bool {
+	decided := func() bool {
 		return r.Serving() || r.Offline() != nil || s.ledElsewhere(t, partition)
 	}
-	if settled() {
+	if decided() {
 		return true
 	}
 	timer := time.NewTimer(servingHold)
 	defer timer.Stop()
 	for {
 		changed := s.node.Changed()
-		if settled() {
+		if decided() {
 			return true
 		}
 		select {

@@ -32,6 +32,24 @@ const (
 
 const testClusterID = "Zm9sZGVkLXBhcGVyLWZvcg"
 
+// A Node of another program has only the frozen methods. Queues work on it all the same.
+func TestNodeWithOnlyFrozenMethods(t *testing.T) {
+	n := newTestNode(t)
+	n.static["share.coordinator.state.topic.num.partitions"] = "1"
+	topic := n.topic("jobs", 1, nil)
+	s, err := Listen(t.Context(), Config{Listeners: []ListenerConfig{{Address: "127.0.0.1:0"}}})
+	must(t, err)
+	s.Serve(struct{ Node }{n})
+	t.Cleanup(func() { closeServer(t, s, n) })
+	beginEarliest(t, s)
+	a := &sharer{testClient: dial(t, s), topic: topic.ID, member: "a"}
+	wantCode(t, "produce", producedPartition(t, a.ask(produceRequest("jobs", 0, -1, testBatch(t, "x")))).ErrorCode, nil)
+	if got := a.fetchSome(1); len(got) != 1 {
+		t.Fatalf("a has %v", got)
+	}
+	wantCode(t, "acknowledgement", a.fetch(0, accept(0, 0)).Topics[0].Partitions[0].AcknowledgeErrorCode, nil)
+}
+
 // testNode is a node without Raft: its metadata is applied at once, and its
 // replicas are testReplicas.
 type testNode struct {

@@ -10,7 +10,6 @@ import (
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/replication"
@@ -100,12 +99,5 @@ func (n *servedNode) SetLeases(l node.Leases) {
 func (n *servedNode) SetRetainer(r node.Retainer) {
 	if own, ok := n.Core.(interface{ SetRetainer(node.Retainer) }); ok {
 		own.SetRetainer(r)
-	}
-}
-
-// SetQueues hands the share partitions to a test's node, which moves their clock.
-func (n *servedNode) SetQueues(h *sharehub.Hub) {
-	if own, ok := n.Core.(interface{ SetQueues(*sharehub.Hub) }); ok {
-		own.SetQueues(h)
 	}
 }

@@ -157,7 +157,6 @@ func (s *Server) Serve(node Node) {
 	s.groups.Start()
 	s.host.Go(s.transactions.Run)
 	s.queues.Start()
-	s.node.SetQueues(s.queues.Hub)
 	s.node.AnswerPeers(s.peers.Answer)
 	s.host.Go(s.leaders.run)
 	for _, l := range s.listenerRules {

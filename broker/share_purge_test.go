@@ -28,7 +28,7 @@ func (s *sharer) view(from int64) queuewire.View {
 
 // Who looks sees what every record is doing, and takes none. Records can be given up while
 // the group has members; a group that pauses delivers nothing, and goes on afterwards.
-func TestSteeringShareGroups(t *testing.T) {
+func TestPurgeRedriveAndPause(t *testing.T) {
 	s, topic := shareBroker(t)
 	beginEarliest(t, s)
 	_, err := s.groups.CoordinatorOf(t.Context(), "workers")
@@ -59,17 +59,17 @@ func TestSteeringShareGroups(t *testing.T) {
 		t.Errorf("from offset 4 on, who looks sees %+v", v.Runs)
 	}
 
-	steer := func(how func(*kmsg.Tags, int64), first, last int64, want *kerr.Error) {
+	alter := func(how func(*kmsg.Tags, int64), first, last int64, want *kerr.Error) {
 		t.Helper()
 		req := kmsg.NewPtrAlterShareGroupOffsetsRequest()
 		p := kmsg.AlterShareGroupOffsetsRequestTopicPartition{StartOffset: first}
 		how(&p.UnknownTags, last)
 		req.GroupID, req.Topics = "workers", []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: "jobs", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{p}}}
 		resp := a.ask(req).(*kmsg.AlterShareGroupOffsetsResponse)
-		wantCode(t, "steering", resp.ErrorCode, nil)
-		wantCode(t, "steering a partition", resp.Topics[0].Partitions[0].ErrorCode, want)
+		wantCode(t, "altering", resp.ErrorCode, nil)
+		wantCode(t, "altering a partition", resp.Topics[0].Partitions[0].ErrorCode, want)
 	}
-	steer(queuewire.GiveUp, 1, 3, nil)
+	alter(queuewire.GiveUp, 1, 3, nil)
 	setPaused := func(value string) {
 		t.Helper()
 		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
@@ -89,14 +89,14 @@ func TestSteeringShareGroups(t *testing.T) {
 	if got := a.fetchSome(9); !maps.Equal(got, map[int64]int16{4: 1, 5: 1}) {
 		t.Errorf("a has %v; 0 was accepted, 1 to 3 were given up", got)
 	}
-	steer(queuewire.GiveUp, 0, math.MaxInt64, nil)
+	alter(queuewire.GiveUp, 0, math.MaxInt64, nil)
 	if v := a.view(0); v.Ready != 0 || v.Locked != 2 {
 		t.Errorf("after all was given up: %+v", v)
 	}
 
 	// What is finished can come again, for this group; what a worker has stays with it.
-	steer(queuewire.BringBack, 1, 6, kerr.OffsetOutOfRange)
-	steer(queuewire.BringBack, 1, 5, nil)
+	alter(queuewire.BringBack, 1, 6, kerr.OffsetOutOfRange)
+	alter(queuewire.BringBack, 1, 5, nil)
 	if got := a.fetchSome(9); !maps.Equal(got, map[int64]int16{1: 1, 2: 1, 3: 1}) {
 		t.Errorf("a has %v, of what was brought back", got)
 	}
@@ -105,12 +105,12 @@ func TestSteeringShareGroups(t *testing.T) {
 	later := func(d time.Duration) func(*kmsg.Tags, int64) {
 		return func(partition *kmsg.Tags, last int64) { queuewire.BringBackLater(partition, last, d) }
 	}
-	steer(later(2*queuewire.MaxDelay), 0, 0, kerr.InvalidRequest)
-	steer(later(time.Hour), 0, 0, nil)
+	alter(later(2*queuewire.MaxDelay), 0, 0, kerr.InvalidRequest)
+	alter(later(time.Hour), 0, 0, nil)
 	if v := a.view(0); v.Delayed != 1 || v.Ready != 0 {
 		t.Errorf("what was brought back for later: %+v", v)
 	}
-	steer(queuewire.BringBack, 0, 0, nil)
+	alter(queuewire.BringBack, 0, 0, nil)
 	if got := a.fetchSome(9); !maps.Equal(got, map[int64]int16{0: 1}) {
 		t.Errorf("a has %v, of what was brought back at once after all", got)
 	}

@@ -62,11 +62,11 @@ func (s *Server) change(ctx context.Context, cmd cluster.Command) (cluster.Resul
 // errNotBegun is the error of a change whose request timed out before its turn.
 var errNotBegun = protocol.Errorf(kerr.RequestTimedOut, "the request's time-out ended before its turn: nothing was changed")
 
-// settleTimeout returns a context that says how long an answer waits until what the request
+// leadersTimeout returns a context that says how long an answer waits until what the request
 // created has leaders. It waits because not all clients try again if there are none. The
 // time is limited, because the topic exists even without leaders, and an answer that comes
 // too late would look like a failure.
-func settleTimeout(ctx context.Context, millis int32) (context.Context, context.CancelFunc) {
+func leadersTimeout(ctx context.Context, millis int32) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, min(time.Duration(max(millis, 0))*time.Millisecond/2, answerWithin))
 }
 

@@ -24,6 +24,7 @@ import (
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/server"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
@@ -71,7 +72,6 @@ func start(t testing.TB) (*Broker, error) {
 		return nil, err
 	}
 	addr := ln.Addr().(*net.TCPAddr)
-	queues := make(chan *sharehub.Hub, 1)
 	s, err := server.Open(ctx, server.Config{
 		Broker: broker.Config{Listeners: []broker.ListenerConfig{{Listener: ln}}, MaxOpenFiles: -1, DrainTimeout: 100 * time.Millisecond},
 		Node: node.Options{
@@ -79,7 +79,6 @@ func start(t testing.TB) (*Broker, error) {
 			Listeners: []cluster.Listener{{Name: broker.DefaultListener, Host: addr.IP.String(), Port: int32(addr.Port)}},
 		},
 		Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelError})),
-		Wrap:   func(n *node.Node) broker.Node { return &served{n, queues} },
 	})
 	if err != nil {
 		return nil, err
@@ -91,18 +90,8 @@ func start(t testing.TB) (*Broker, error) {
 			t.Errorf("stop the broker: %v", err)
 		}
 	})
-	return &Broker{t: t, addr: addr.String(), queues: <-queues}, nil
+	return &Broker{t: t, addr: addr.String(), queues: s.Broker.Queues(queue.Internal{}).Hub}, nil
 }
-
-// served is the node as its server sees it. The server gives it the queues, whose clock Advance
-// moves.
-type served struct {
-	*node.Node
-	queues chan *sharehub.Hub
-}
-
-// SetQueues is called by the server once.
-func (s *served) SetQueues(h *sharehub.Hub) { s.queues <- h }
 
 // Addr returns the address for Kafka clients.
 func (b *Broker) Addr() string { return b.addr }

@@ -74,6 +74,7 @@ func (h *Host) create(ctx context.Context, cmd *cluster.CreateTopic) (*cluster.T
 	return result.Topic, h.node.WaitReady(ctx, result.Topic.ID, 0)
 }
 
+// NewCreateTopic returns the command that creates a client's topic. It refuses the broker's own names.
 func (h *Host) NewCreateTopic(image *cluster.Image, spec cluster.TopicSpec) (*cluster.CreateTopic, error) {
 	if internalTopics[spec.Name] {
 		return nil, protocol.Errorf(kerr.InvalidTopicException, "topic name %q is reserved for the broker's own use", spec.Name)

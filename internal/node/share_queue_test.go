@@ -73,7 +73,7 @@ func TestQueueWithDelaysAndOrder(t *testing.T) {
 
 // Whichever node is asked, it knows what a group does on the others, and what all groups
 // have finished with is deleted there.
-func TestClusterQueueSteering(t *testing.T) {
+func TestClusterPurgeAndRedrive(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
 	cl := c.client()

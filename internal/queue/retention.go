@@ -163,9 +163,7 @@ func (p *positions) addOffsets(m *coordinators.GroupMachine, image *cluster.Imag
 	}
 }
 
-// encode returns the answer to another node, big-endian. It begins with the partitions of
-// both coordinators' topics: their number (uint32) and each of them (int32). Then come the
-// partitions that groups read: topic id, number (int32), and both positions (int64).
+// encode returns the answer to peercall.Positions (docs/peer-protocol.md).
 func (p *positions) encode() []byte {
 	var b []byte
 	for _, of := range []map[int32]bool{p.offsets, p.states} {

@@ -95,10 +95,7 @@ func (s *Service) guessReaders(p, last *positions, image *cluster.Image, w *want
 	}
 }
 
-// encodeWithReaders returns the answer to peercall.PositionsAndReaders. It is a list of parts, each after its length
-// (uvarint). The first is the answer to peercall.Positions. Then come pairs. The first of a pair is a group.
-// The second is a kind (uint8), followed by the name of a topic that the group reads, or by the topic id
-// and the number (int32, big-endian) of a partition where it has a state.
+// encodeWithReaders returns the answer to peercall.PositionsAndReaders (docs/peer-protocol.md).
 func (p *positions) encodeWithReaders() []byte {
 	b := appendPart(nil, p.encode())
 	for r := range p.readers {

@@ -43,9 +43,9 @@ type Config struct {
 	// Registry gets the metrics of all parts. If it is nil, they are counted and not shown.
 	Registry *prometheus.Registry
 
-	// Wrap, if not nil, is put between the node and the broker. Tests use it to plant faults and to
+	// Wrap, if not nil, returns the node that the broker serves. Tests use it to plant faults and to
 	// reach the clock of the queues.
-	Wrap func(*node.Node) broker.Node
+	Wrap func(*Server) node.Core
 }
 
 // ConfigOf returns the Config of a process that has one node. static is the configs that the process

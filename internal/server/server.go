@@ -94,7 +94,7 @@ func (s *Server) serve(cfg *Config) {
 	}
 	s.run(s.Broker.WatchCertificates)
 	if cfg.Wrap != nil {
-		s.Broker.Serve(cfg.Wrap(s.Node))
+		s.Broker.Serve(cfg.Wrap(s))
 	} else {
 		s.Broker.Serve(s.Node)
 	}

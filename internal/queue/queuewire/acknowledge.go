@@ -123,18 +123,18 @@ func Holds(partition *kmsg.Tags) (d time.Duration, ok bool) {
 	return time.Duration(ms) * time.Millisecond, ms <= uint64(MaxDelay.Milliseconds())
 }
 
-// Steering is what an AlterShareGroupOffsets request does to a partition.
-type Steering int8
+// Change is what an AlterShareGroupOffsets request does to a partition.
+type Change int8
 
 // The kinds.
 const (
-	BeginAnew Steering = iota // Kafka's meaning: the group starts again at StartOffset
+	BeginAnew Change = iota // Kafka's meaning: the group starts again at StartOffset
 	GivesUp
 	BringsBack
 )
 
-// Steers reads what GiveUp or BringBack has set.
-func Steers(partition *kmsg.Tags) (how Steering, last int64) {
+// ChangeOf reads what GiveUp or BringBack has set.
+func ChangeOf(partition *kmsg.Tags) (how Change, last int64) {
 	partition.Each(func(tag uint32, value []byte) {
 		switch {
 		case len(value) != 8:

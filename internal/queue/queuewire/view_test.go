@@ -39,16 +39,16 @@ func TestRequestsComeBack(t *testing.T) {
 	if from, runs, ok := Looks(&group); from != 77 || runs != MostRuns || !ok {
 		t.Errorf("from %d, %d runs, %v", from, runs, ok)
 	}
-	if how, _ := Steers(&partition); how != BeginAnew {
+	if how, _ := ChangeOf(&partition); how != BeginAnew {
 		t.Error("a request gives up records that does not say so")
 	}
 	GiveUp(&partition, 88)
-	if how, last := Steers(&partition); last != 88 || how != GivesUp {
+	if how, last := ChangeOf(&partition); last != 88 || how != GivesUp {
 		t.Errorf("up to %d, %v", last, how)
 	}
 	partition = kmsg.Tags{}
 	BringBack(&partition, 99)
-	if how, last := Steers(&partition); last != 99 || how != BringsBack {
+	if how, last := ChangeOf(&partition); last != 99 || how != BringsBack {
 		t.Errorf("up to %d, %v", last, how)
 	}
 	if d, ok := Holds(&partition); d != 0 || !ok {
@@ -57,7 +57,7 @@ func TestRequestsComeBack(t *testing.T) {
 	for d, valid := range map[time.Duration]bool{time.Minute: true, MaxDelay + time.Second: false, -time.Second: false} {
 		partition = kmsg.Tags{}
 		BringBackLater(&partition, 99, d)
-		if how, last := Steers(&partition); last != 99 || how != BringsBack {
+		if how, last := ChangeOf(&partition); last != 99 || how != BringsBack {
 			t.Errorf("up to %d, %v", last, how)
 		}
 		if got, ok := Holds(&partition); ok != valid || ok && got != d {

@@ -4,30 +4,22 @@ import (
 	"sync"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 )
-
-// Served is a node as its server sees it. Through it the cluster reaches the clock of the node's queues.
-type Served struct {
-	*node.Node
-	clocks *queueClocks
-	id     int32
-}
-
-// SetQueues is called by the server once.
-func (s *Served) SetQueues(h *sharehub.Hub) {
-	s.clocks.mu.Lock()
-	defer s.clocks.mu.Unlock()
-	s.clocks.hubs[s.id] = h
-	h.StepClock(s.clocks.stepped)
-}
 
 // queueClocks are the clocks of all nodes' queues. They show the same time.
 type queueClocks struct {
 	mu      sync.Mutex
 	hubs    map[int32]*sharehub.Hub // of each node's newest process
 	stepped time.Duration
+}
+
+// add makes the queues of a node's new process show that time.
+func (c *queueClocks) add(node int32, h *sharehub.Hub) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.hubs[node] = h
+	h.StepClock(c.stepped)
 }
 
 // stepClocks moves the wall clocks of all queues forward by hours, and leaves the monotonic ones, as if

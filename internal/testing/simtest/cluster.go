@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/fanfold/fanfold/broker"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/testing/simnet"
@@ -46,10 +45,7 @@ type Config struct {
 	FS func(node int32, disk vfs.FS) vfs.FS
 
 	// Serve, if not nil, is put between a node and its server.
-	Serve func(n *node.Node) broker.Node
-
-	// ServeQueues is the same for a node that the cluster has wrapped already. Serve comes first.
-	ServeQueues func(n *Served) broker.Node
+	Serve func(n *node.Node) node.Core
 
 	// Secrets, if not empty, is a directory for certificates: the nodes use TLS.
 	Secrets string

@@ -13,6 +13,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/auth/peertls"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/server"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/simnet"
@@ -166,18 +167,13 @@ func (n *Node) addPeers(cfg *server.Config) error {
 
 func (n *Node) peerAddress() string { return net.JoinHostPort(n.host.IP(), peerPort) }
 
-// wrap returns the node as its broker sees it.
-func (n *Node) wrap(local *node.Node) broker.Node {
-	c := n.cluster
-	served := &Served{local, &c.clocks, n.ID}
-	switch {
-	case c.cfg.Serve != nil:
-		return c.cfg.Serve(local)
-	case c.cfg.ServeQueues != nil:
-		return c.cfg.ServeQueues(served)
-	default:
-		return served
+// wrap takes hold of the clock of the node's queues, and returns the node as its broker sees it.
+func (n *Node) wrap(s *server.Server) node.Core {
+	n.cluster.clocks.add(n.ID, s.Broker.Queues(queue.Internal{}).Hub)
+	if serve := n.cluster.cfg.Serve; serve != nil {
+		return serve(s.Node)
 	}
+	return s.Node
 }
 
 // Stop ends the process like SIGTERM.

@@ -16,9 +16,9 @@ import (
 )
 
 // carelessNode lets retention and compaction remove records whatever the queues need.
-type carelessNode struct{ *Served }
+type carelessNode struct{ *node.Node }
 
-func (n carelessNode) SetRetainer(node.Retainer) { n.Served.SetRetainer(keepNothing{}) }
+func (n carelessNode) SetRetainer(node.Retainer) { n.Node.SetRetainer(keepNothing{}) }
 
 type keepNothing struct{}
 
@@ -27,7 +27,7 @@ func (keepNothing) From([16]byte, int32) int64    { return math.MaxInt64 }
 func (keepNothing) Spared([16]byte, int32, int64) {}
 
 // hastyNode takes its metadata for current.
-type hastyNode struct{ *Served }
+type hastyNode struct{ *node.Node }
 
 func (hastyNode) CatchUp(context.Context) error { return nil }
 
@@ -64,10 +64,10 @@ func TestPlantedBrokenPromises(t *testing.T) {
 	}
 	for _, p := range []planted{
 		{"retention and compaction remove jobs", Simulation{
-			Nodes: 1, Faults: []string{"no workers"}, ServeQueues: func(n *Served) broker.Node { return carelessNode{n} },
+			Nodes: 1, Faults: []string{"no workers"}, Serve: func(n *node.Node) node.Core { return carelessNode{n} },
 		}, history.Vanished, false},
 		{"a new group begins by old metadata", Simulation{
-			Nodes: 3, Faults: []string{"lagging metadata", "new group"}, ServeQueues: func(n *Served) broker.Node { return hastyNode{n} },
+			Nodes: 3, Faults: []string{"lagging metadata", "new group"}, Serve: func(n *node.Node) node.Core { return hastyNode{n} },
 		}, history.Vanished, true},
 		{"a dead letter is too large", Simulation{
 			Nodes: 1, Faults: []string{"large jobs"},

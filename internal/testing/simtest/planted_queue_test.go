@@ -13,8 +13,8 @@ import (
 )
 
 // replacingIn has other replicas in the place of a node's own, of some topics.
-func replacingIn(replace func(*partition.Partition) broker.Replica, topics ...string) func(*node.Node) broker.Node {
-	return func(n *node.Node) broker.Node {
+func replacingIn(replace func(*partition.Partition) broker.Replica, topics ...string) func(*node.Node) node.Core {
+	return func(n *node.Node) node.Core {
 		return replacingSome{replacingNode{n, replace}, topics}
 	}
 }

@@ -85,8 +85,8 @@ type replacingNode struct {
 	replace func(*partition.Partition) broker.Replica
 }
 
-func replacing(replace func(*partition.Partition) broker.Replica) func(*node.Node) broker.Node {
-	return func(n *node.Node) broker.Node { return replacingNode{n, replace} }
+func replacing(replace func(*partition.Partition) broker.Replica) func(*node.Node) node.Core {
+	return func(n *node.Node) node.Core { return replacingNode{n, replace} }
 }
 
 func (n replacingNode) Replica(topic [16]byte, number int32) (broker.Replica, error) {
@@ -127,7 +127,7 @@ func (trustingNode) Confirm(of []replication.GroupID, done func([]bool)) {
 
 func TestPlantedStaleReadAfterFailover(t *testing.T) {
 	s := Simulation{Nodes: 3, Phases: 1, Faults: []string{"isolation", "split", "pause"}}
-	s.Serve = func(n *node.Node) broker.Node { return trustingNode{n} }
+	s.Serve = func(n *node.Node) node.Core { return trustingNode{n} }
 	findPlanted(t, s, history.EndBack, history.StartBack)
 }
 
@@ -145,7 +145,7 @@ func (n timelyNode) Confirm(of []replication.GroupID, done func([]bool)) {
 
 func TestPlantedStaleReadAfterAPause(t *testing.T) {
 	s := Simulation{Nodes: 3, Phases: 1, Faults: []string{"paused machine"}}
-	s.Serve = func(n *node.Node) broker.Node { return timelyNode{n} }
+	s.Serve = func(n *node.Node) node.Core { return timelyNode{n} }
 	findPlanted(t, s, history.EndBack, history.StartBack, history.CommitBack)
 }
 
@@ -232,7 +232,7 @@ func (n sulkingNode) Replica(topic [16]byte, number int32) (broker.Replica, erro
 
 func TestPlantedStuckPartition(t *testing.T) {
 	s := Simulation{Seed: 1, Nodes: 1, Phases: 1, OneTopic: true, Faults: []string{"cut"}}
-	s.Serve = func(n *node.Node) broker.Node { return sulkingNode{n} }
+	s.Serve = func(n *node.Node) node.Core { return sulkingNode{n} }
 	complained(t, s, "in plain-1")
 }
 

@@ -13,7 +13,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/fanfold/fanfold/broker"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/history"
@@ -57,9 +56,8 @@ type Simulation struct {
 	TLS bool
 
 	// FS, Serve and ServeQueues are Config's.
-	FS          func(node int32, disk vfs.FS) vfs.FS
-	Serve       func(n *node.Node) broker.Node
-	ServeQueues func(n *Served) broker.Node
+	FS    func(node int32, disk vfs.FS) vfs.FS
+	Serve func(n *node.Node) node.Core
 
 	// Dir is where history and trace are written; it must exist.
 	Dir string
@@ -202,7 +200,7 @@ func (s Simulation) run(r *Result, files runFiles) (err error) {
 		static = map[string]string{"log.retention.check.interval.ms": "1000"}
 	}
 	c := New(Config{
-		Seed: s.Seed, Nodes: s.Nodes, FS: s.FS, Serve: s.Serve, ServeQueues: s.ServeQueues, Static: static, Trace: trace, Secrets: secrets,
+		Seed: s.Seed, Nodes: s.Nodes, FS: s.FS, Serve: s.Serve, Static: static, Trace: trace, Secrets: secrets,
 		Network: simnet.Config{SlowOneIn: 500, SlowDelay: 30 * time.Millisecond, KeepBytes: 16 << 10},
 	})
 	defer func() {

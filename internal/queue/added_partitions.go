@@ -3,6 +3,7 @@ package queue
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -58,8 +59,8 @@ func (s *Service) beginOldest(b group.ShareBegin) error {
 			keys = append(keys, share.Key{Group: b.Group, Topic: b.Topic, Partition: p})
 		}
 	}
-	errs = append(errs, s.Rewind(ctx, keys, func(int) int64 { return 0 })...)
-	if err := errors.Join(errs...); err != nil {
+	failed := s.Rewind(ctx, keys, func(int) int64 { return 0 })
+	if err := errors.Join(slices.Concat(errs, failed)...); err != nil {
 		return err
 	}
 	return coordinators.AsError(s.groups.Tell(ctx, b.Group, group.ShareBegun(b)))

@@ -74,7 +74,7 @@ func (w *Writer) Place(ctx context.Context, k share.Key) (sharehub.Place, error)
 	}
 	return sharehub.Place{
 		Topic: t.ID, Partition: k.Partition % int32(len(t.Partitions)), Name: t.Name, Source: source.Name,
-		Copy: group.CopyDeadLetters, Takes: fmt.Sprint(t.ID, t.Configs, image.FeatureLevel()),
+		Copy: group.CopyDeadLetters, Fingerprint: fmt.Sprint(t.ID, t.Configs, image.FeatureLevel()),
 	}, nil
 }
 

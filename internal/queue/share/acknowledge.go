@@ -267,7 +267,7 @@ func (p *Partition) release(first, last int64, o *Options) {
 				r.deliveries--
 			})
 		case limit > 0 && int(r.deliveries) >= limit:
-			p.giveUp(offset, end, WornOut, o.Reason)
+			p.giveUp(offset, end, DeliveryLimitReached, o.Reason)
 		default:
 			wait := o.Delay
 			if wait == 0 && p.cfg.Backoff != nil {

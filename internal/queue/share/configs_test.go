@@ -66,7 +66,7 @@ func onePoison(t *testing.T, limit int, size, poison int64) {
 		p.Flush()
 		p.Written(now)
 	}
-	if deadLetters := p.Letters(100); len(deadLetters) != 1 || deadLetters[0].Offset != poison || int(deadLetters[0].Deliveries) != limit {
+	if deadLetters := p.DeadLetters(100); len(deadLetters) != 1 || deadLetters[0].Offset != poison || int(deadLetters[0].Deliveries) != limit {
 		t.Errorf("dead letters: %+v", deadLetters)
 	}
 }

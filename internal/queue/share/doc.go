@@ -15,7 +15,7 @@
 // The records below [Partition.Start] are all finished. The records from [Partition.End] on are not
 // tracked yet. In between, consecutive records in the same state form one run, so memory grows with
 // the number of runs, not of records. If there are many runs, idle ones are packed into pages
-// (fold.go), which package spill may keep on disk. That is the only I/O here.
+// (paging.go), which package spill may keep on disk. That is the only I/O here.
 //
 // # Durability
 //

@@ -176,7 +176,7 @@ func TestBacklogOfDeadLetters(t *testing.T) {
 		t.Errorf("a new producer has changed %d batches", batches)
 	}
 	for next := int64(0); next < l.records; l.store() {
-		deadLetters := l.Letters(500)
+		deadLetters := l.DeadLetters(500)
 		if len(deadLetters) == 0 {
 			t.Fatalf("no dead letter comes after %d", next)
 		}
@@ -186,7 +186,7 @@ func TestBacklogOfDeadLetters(t *testing.T) {
 			}
 			next++
 		}
-		l.Buried(next, 0)
+		l.ConfirmDeadLetters(next, 0)
 	}
 	if l.state.Start() != l.records {
 		t.Errorf("the state begins at %d", l.state.Start())

@@ -401,7 +401,7 @@ func (m *model) flush() {
 	if !ok {
 		return
 	}
-	m.flying = State{Start: s.Start, Batches: append([]Batch(nil), s.Batches...), NextLetter: s.NextLetter, Producer: s.Producer}
+	m.flying = State{Start: s.Start, Batches: append([]Batch(nil), s.Batches...), NextDeadLetter: s.NextDeadLetter, Producer: s.Producer}
 	m.writing, m.round = m.round, nil
 	for token := range m.answers {
 		m.answers[token] = true

@@ -58,7 +58,7 @@ func Pack(dst []byte, batches []Batch) []byte {
 			ms := b.NotBefore.UnixMilli()
 			flags, dst, millis = flags|packedTime, binary.AppendVarint(dst, ms-millis), ms
 		}
-		if b.Cause != NoCause || b.Letter != 0 || b.Reason != "" || b.Owner != "" || b.Transaction.ID != "" {
+		if b.Cause != NoCause || b.DeadLetter != 0 || b.Reason != "" || b.Owner != "" || b.Transaction.ID != "" {
 			flags, dst = flags|packedDetails, packDetails(dst, b)
 		}
 		if b.blocked {
@@ -70,7 +70,7 @@ func Pack(dst []byte, batches []Batch) []byte {
 }
 
 func packDetails(dst []byte, b *Batch) []byte {
-	dst = binary.AppendUvarint(append(dst, byte(b.Cause)), uint64(b.Letter))
+	dst = binary.AppendUvarint(append(dst, byte(b.Cause)), uint64(b.DeadLetter))
 	for _, text := range [...]string{b.Reason, b.Owner, b.Transaction.ID} {
 		dst = append(binary.AppendUvarint(dst, uint64(len(text))), text...)
 	}
@@ -123,7 +123,7 @@ func Unpack(dst []Batch, packed []byte) ([]Batch, error) {
 type unpacker struct{ binread.Reader }
 
 func (r *unpacker) details(b *Batch) {
-	b.Cause, b.Letter = Cause(r.Uint8()), r.uint(math.MaxInt64)
+	b.Cause, b.DeadLetter = Cause(r.Uint8()), r.uint(math.MaxInt64)
 	b.Reason, b.Owner, b.Transaction.ID = r.text(), r.text(), r.text()
 	if b.Transaction.ID != "" {
 		b.Transaction.Producer, b.Transaction.Epoch = r.Varint(), int16(r.Varint())

@@ -55,7 +55,7 @@ func (t *tally) count(b *Batch, times int) {
 	records := int64(times) * (b.Last - b.First + 1)
 	t.batches += times
 	t.bytes += times * b.bytes()
-	if b.Owner != "" || b.Transaction.ID != "" || b.Letter != 0 {
+	if b.Owner != "" || b.Transaction.ID != "" || b.DeadLetter != 0 {
 		t.active += times
 	}
 	if b.Transaction.ID != "" {

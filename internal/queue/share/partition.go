@@ -148,7 +148,7 @@ const failoverGrace = 10 * time.Second
 func (p *Partition) runOf(b Batch) run {
 	r := run{
 		first: b.First, last: b.Last, status: b.Status, deliveries: b.Deliveries,
-		deadLetter: b.Letter, cause: b.Cause, reason: b.Reason, blocked: b.blocked,
+		deadLetter: b.DeadLetter, cause: b.Cause, reason: b.Reason, blocked: b.blocked,
 	}
 	switch {
 	case b.Transaction.ID != "":

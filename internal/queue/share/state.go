@@ -39,10 +39,10 @@ type Save struct {
 type State struct {
 	Start   int64   // the first record that is not finished
 	Batches []Batch // in the order of their offsets; they do not overlap
-	// NextLetter is the number of the next dead letter. With it and Producer, a new leader can tell
+	// NextDeadLetter is the number of the next dead letter. With it and Producer, a new leader can tell
 	// which dead letters were written already.
-	NextLetter int64
-	Producer   Producer
+	NextDeadLetter int64
+	Producer       Producer
 }
 
 // Producer writes the dead letters of a share partition into one partition.
@@ -68,9 +68,9 @@ type Batch struct {
 	// Transaction, if not zero, accepts the records when it commits. They are stored with the
 	// status Available, but are not delivered until it ends.
 	Transaction Transaction
-	// Letter is the number of the dead letter for First. Numbers begin at 1. It is 0 if the
+	// DeadLetter is the number of the dead letter for First. Numbers begin at 1. It is 0 if the
 	// status is not Archiving, or if the dead letters have no numbers yet.
-	Letter int64
+	DeadLetter int64
 	// Cause is why the records became dead letters.
 	Cause Cause
 	// Reason is the error text that the client gave when it rejected or released the records.
@@ -91,10 +91,10 @@ type Cause int8
 
 // The causes.
 const (
-	NoCause    Cause = iota
-	Rejected         // a client rejected it
-	WornOut          // it reached the delivery limit
-	Unreadable       // the broker cannot read its key or its delay
+	NoCause              Cause = iota
+	Rejected                   // a client rejected it
+	DeliveryLimitReached       // it reached the delivery limit
+	Unreadable                 // the broker cannot read its key or its delay
 
 	// broughtBack marks a record that an operator has made available again (BringBack).
 	broughtBack
@@ -103,8 +103,8 @@ const (
 // from returns the part of the batch from offset on.
 func (b Batch) from(offset int64) Batch {
 	if offset > b.First {
-		if b.Letter != 0 {
-			b.Letter += offset - b.First
+		if b.DeadLetter != 0 {
+			b.DeadLetter += offset - b.First
 		}
 		b.First = offset
 	}

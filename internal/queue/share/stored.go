@@ -59,7 +59,7 @@ func (s *Stored) Err() error { return s.err }
 
 // Apply applies changes. They must come in the order in which they were written.
 func (s *Stored) Apply(changes State) {
-	s.start, s.nextDeadLetter, s.producer = changes.Start, changes.NextLetter, changes.Producer
+	s.start, s.nextDeadLetter, s.producer = changes.Start, changes.NextDeadLetter, changes.Producer
 	if first, _, ok := s.leaves.Min(); ok && first < s.start {
 		s.Add(Batch{First: first, Last: s.start - 1})
 	}
@@ -258,8 +258,8 @@ func (s *Stored) split(l *leaf, at int) {
 	s.open = append(s.open, rest)
 }
 
-// HasLetters reports whether records wait for their dead letters.
-func (s *Stored) HasLetters() bool { return s.total.archiving > 0 }
+// HasDeadLetters reports whether records wait for their dead letters.
+func (s *Stored) HasDeadLetters() bool { return s.total.archiving > 0 }
 
 // Has reports whether records are acknowledged in a transaction for which fits returns true.
 func (s *Stored) Has(fits func(Transaction) bool) (found bool) {
@@ -288,8 +288,10 @@ func (s *Stored) End() int64 {
 	return s.start
 }
 
-// Letters returns the producer of the dead letters and the number of the next one.
-func (s *Stored) Letters() (producer Producer, next int64) { return s.producer, s.nextDeadLetter }
+// DeadLetterProducer returns the producer of the dead letters and the number of the next one.
+func (s *Stored) DeadLetterProducer() (producer Producer, next int64) {
+	return s.producer, s.nextDeadLetter
+}
 
 // Len returns how many batches there are.
 func (s *Stored) Len() int { return s.total.batches }
@@ -352,7 +354,7 @@ func (s *Stored) Snapshot() *Stored {
 
 // Head returns the state without its batches.
 func (s *Stored) Head() State {
-	return State{Start: s.start, NextLetter: s.nextDeadLetter, Producer: s.producer}
+	return State{Start: s.start, NextDeadLetter: s.nextDeadLetter, Producer: s.producer}
 }
 
 // State returns the whole state.

@@ -73,8 +73,8 @@ func storedState(t *testing.T) {
 				t.Fatalf("record %d is not known, want %+v", next, w)
 			}
 		}
-		if s.HasLetters() != deadLetters || s.Finished() != finished {
-			t.Errorf("dead letters: %v, want %v; %d records are finished, want %d", s.HasLetters(), deadLetters, s.Finished(), finished)
+		if s.HasDeadLetters() != deadLetters || s.Finished() != finished {
+			t.Errorf("dead letters: %v, want %v; %d records are finished, want %d", s.HasDeadLetters(), deadLetters, s.Finished(), finished)
 		}
 		if !slices.Equal(snapshot.State().Batches, then.Batches) {
 			t.Errorf("a snapshot has changed from %+v to %+v", then, snapshot.State())
@@ -89,7 +89,7 @@ func drawBatch(t *rapid.T, next, records int64) Batch {
 	b.Status = rapid.SampledFrom([]Status{Available, Acknowledged, Archiving, Archived}).Draw(t, "status")
 	switch {
 	case b.Status == Archiving:
-		b.Letter, b.Cause, b.Reason = 1+b.First, Rejected, "no such user"
+		b.DeadLetter, b.Cause, b.Reason = 1+b.First, Rejected, "no such user"
 	case b.Status == Available && rapid.Bool().Draw(t, "later"):
 		b.NotBefore = time.UnixMilli(1_800_000_000_000)
 		b.Owner = rapid.SampledFrom([]string{"", "m-1"}).Draw(t, "owner")
@@ -100,7 +100,7 @@ func drawBatch(t *rapid.T, next, records int64) Batch {
 func FuzzUnpack(f *testing.F) {
 	f.Add(Pack(nil, []Batch{
 		{First: 3, Last: 9, Status: Acknowledged}, {First: 10, Last: 10, Deliveries: 2, NotBefore: time.UnixMilli(1_800_000_000_000), Owner: "m"},
-		{First: 20, Last: 21, Status: Archiving, Letter: 4, Cause: Rejected, Reason: "why"}, {First: 22, Last: 22, Transaction: Transaction{"t", 7, 1}},
+		{First: 20, Last: 21, Status: Archiving, DeadLetter: 4, Cause: Rejected, Reason: "why"}, {First: 22, Last: 22, Transaction: Transaction{"t", 7, 1}},
 	}))
 	f.Fuzz(func(t *testing.T, packed []byte) {
 		batches, err := Unpack(nil, packed)

@@ -19,7 +19,7 @@ func (p *Partition) Flush() (changes State, ok bool) {
 	}
 	p.advance()
 	w := &p.write
-	w.Start, w.NextLetter, w.Producer = p.start, p.nextDeadLetter, p.producer
+	w.Start, w.NextDeadLetter, w.Producer = p.start, p.nextDeadLetter, p.producer
 	w.Batches = w.Batches[:0]
 	slices.SortFunc(p.changed, func(a, b span) int { return cmp.Compare(a.first, b.first) })
 	next := p.start
@@ -96,7 +96,7 @@ func (p *Partition) Begin() {
 func (p *Partition) batch(r *run) Batch {
 	b := Batch{
 		First: r.first, Last: r.last, Status: r.status, Deliveries: r.deliveries,
-		Letter: r.deadLetter, Cause: r.cause, Reason: r.reason,
+		DeadLetter: r.deadLetter, Cause: r.cause, Reason: r.reason,
 	}
 	if r.held() {
 		b.NotBefore = time.UnixMilli(r.notBefore)

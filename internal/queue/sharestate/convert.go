@@ -18,7 +18,7 @@ func toStored(batches []share.Batch) []stored.ShareStateBatch {
 func storedBatch(b share.Batch) stored.ShareStateBatch {
 	out := stored.ShareStateBatch{
 		First: b.First, Last: b.Last, State: int8(b.Status), DeliveryCount: b.Deliveries,
-		Letter: b.Letter, Cause: int8(b.Cause), Reason: b.Reason, Owner: b.Owner,
+		Letter: b.DeadLetter, Cause: int8(b.Cause), Reason: b.Reason, Owner: b.Owner,
 		Transaction: stored.ShareTransaction(b.Transaction),
 	}
 	if !b.NotBefore.IsZero() {
@@ -30,7 +30,7 @@ func storedBatch(b share.Batch) stored.ShareStateBatch {
 func fromStored(b *stored.ShareStateBatch) share.Batch {
 	out := share.Batch{
 		First: b.First, Last: b.Last, Status: share.Status(b.State), Deliveries: b.DeliveryCount,
-		Letter: b.Letter, Cause: share.Cause(b.Cause), Reason: b.Reason, Owner: b.Owner,
+		DeadLetter: b.Letter, Cause: share.Cause(b.Cause), Reason: b.Reason, Owner: b.Owner,
 		Transaction: share.Transaction(b.Transaction),
 	}
 	if b.NotBeforeMillis != 0 {
@@ -45,7 +45,7 @@ func toStoredProducer(p share.Producer, next int64) stored.ShareLetters {
 
 func stateOf(start int64, batches []share.Batch, l *stored.ShareLetters) share.State {
 	return share.State{
-		Start: start, Batches: batches, NextLetter: l.NextLetter,
+		Start: start, Batches: batches, NextDeadLetter: l.NextLetter,
 		Producer: share.Producer{ID: l.Producer, Topic: l.Topic, Partition: l.Partition, From: l.From},
 	}
 }

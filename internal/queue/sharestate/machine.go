@@ -323,7 +323,7 @@ const manyBatches = 5000
 // which may have ended.
 func (m *Machine) Waiting(yield func(share.Key) bool) {
 	for k, p := range m.partitions {
-		if (p.state.HasLetters() || p.state.Len() >= manyBatches || p.state.Has(anyTransaction)) && !yield(k) {
+		if (p.state.HasDeadLetters() || p.state.Len() >= manyBatches || p.state.Has(anyTransaction)) && !yield(k) {
 			return
 		}
 	}

@@ -78,7 +78,7 @@ func key(i int) share.Key {
 
 // drawChanges are changes to a state that begins at start.
 func drawChanges(t *rapid.T, start int64) share.State {
-	s := share.State{Start: start + rapid.Int64Range(0, 5).Draw(t, "advance"), NextLetter: 1}
+	s := share.State{Start: start + rapid.Int64Range(0, 5).Draw(t, "advance"), NextDeadLetter: 1}
 	next := s.Start
 	for range rapid.IntRange(0, 4).Draw(t, "batches") {
 		b := share.Batch{First: next + rapid.Int64Range(0, 6).Draw(t, "gap")}
@@ -91,7 +91,7 @@ func drawChanges(t *rapid.T, start int64) share.State {
 				b.NotBefore = time.UnixMilli(1_800_000_000_000)
 			}
 		case share.Archiving:
-			b.Letter, b.Cause, b.Reason = b.First+1, share.Rejected, "no such user"
+			b.DeadLetter, b.Cause, b.Reason = b.First+1, share.Rejected, "no such user"
 		}
 		s.Batches = append(s.Batches, b)
 		next = b.Last + 1
@@ -299,7 +299,7 @@ func TestAsksBetweenNodes(t *testing.T) {
 func FuzzParseAsk(f *testing.F) {
 	f.Add(AppendLoad(nil, key(1), 2, 3))
 	f.Add(AppendDelete(nil, key(1)))
-	f.Add(AppendSave(nil, share.Save{Key: key(1), Changes: share.State{Start: 5, Batches: []share.Batch{{First: 7, Last: 9, Status: share.Archiving, Letter: 3, Reason: "r"}}}}))
+	f.Add(AppendSave(nil, share.Save{Key: key(1), Changes: share.State{Start: 5, Batches: []share.Batch{{First: 7, Last: 9, Status: share.Archiving, DeadLetter: 3, Reason: "r"}}}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		a, err := ParseAsk(b)
 		if err != nil || a.Load || a.Delete || a.Peek {

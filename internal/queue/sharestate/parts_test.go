@@ -132,7 +132,7 @@ func TestLoadKeepsTheEpochOfTheState(t *testing.T) {
 
 func TestLargeStatesAreSentInParts(t *testing.T) {
 	state := share.Stored{Epoch: 3}
-	state.Apply(share.State{Start: 5, NextLetter: 2, Batches: append(delayedBatches(5, 100_000, time.UnixMilli(1_790_000_000_000)),
+	state.Apply(share.State{Start: 5, NextDeadLetter: 2, Batches: append(delayedBatches(5, 100_000, time.UnixMilli(1_790_000_000_000)),
 		share.Batch{First: 200_000, Last: 200_009, Status: share.Acknowledged})})
 	loaded := Loaded{State: &state, Known: true, Epoch: 8, Finished: state.Finished()}
 	exchange := func(request []byte, into *share.Stored) (Loaded, int64) {

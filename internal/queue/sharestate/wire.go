@@ -181,7 +181,7 @@ func appendKey(b []byte, k share.Key) []byte {
 func stateValue(s share.State, epoch int32) stored.ShareUpdateValue {
 	return stored.ShareUpdateValue{
 		LeaderEpoch: epoch, StartOffset: s.Start, DeliveryComplete: -1, Batches: toStored(s.Batches),
-		ShareLetters: toStoredProducer(s.Producer, s.NextLetter),
+		ShareLetters: toStoredProducer(s.Producer, s.NextDeadLetter),
 	}
 }
 

@@ -145,7 +145,7 @@ func (m *Machine) extension(p *partition, part stored.SharePart) stored.ShareExt
 }
 
 func (p *partition) storedDeadLetters() stored.ShareLetters {
-	producer, next := p.state.Letters()
+	producer, next := p.state.DeadLetterProducer()
 	return toStoredProducer(producer, next)
 }
 

@@ -204,7 +204,7 @@ func (c *Cluster) health(ctx context.Context, client *Client) error {
 		if local == nil {
 			return fmt.Errorf("node %d is not open yet", n.ID)
 		}
-		if err := local.Settled(); err != nil {
+		if err := local.ReplicasStarted(); err != nil {
 			return fmt.Errorf("node %d: %w", n.ID, err)
 		}
 	}

@@ -169,7 +169,7 @@ func (g *testDeadTopic) Place(context.Context, share.Key) (Place, error) {
 	if g.lost() {
 		return Place{}, errLost
 	}
-	return Place{Topic: [16]byte{9}, Partition: g.to, Name: "dlq.jobs", Source: "jobs", Copy: true, Takes: fmt.Sprint(g.takes)}, nil
+	return Place{Topic: [16]byte{9}, Partition: g.to, Name: "dlq.jobs", Source: "jobs", Copy: true, Fingerprint: fmt.Sprint(g.takes)}, nil
 }
 
 func (g *testDeadTopic) NewProducer(_ context.Context, p Place) (share.Producer, error) {

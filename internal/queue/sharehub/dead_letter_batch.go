@@ -24,8 +24,8 @@ const maxDecompressedBytes = 64 << 20
 // causes has the error texts that Kafka puts in dead letters. They are used if the client gave no
 // reason.
 var causes = map[share.Cause]string{
-	share.Rejected: "Offset rejected by client.",
-	share.WornOut:  "Offset delivery count exceeded the threshold.",
+	share.Rejected:             "Offset rejected by client.",
+	share.DeliveryLimitReached: "Offset delivery count exceeded the threshold.",
 }
 
 // maxCopyBytes is the largest batch whose records are copied. It leaves room for the other dead
@@ -33,7 +33,7 @@ var causes = map[share.Cause]string{
 const maxCopyBytes = record.MaxBytes - 4*deadLetterBatchBytes
 
 // deadLetterBatch builds a record batch of the first n dead letters, as many as fit.
-func (p *Partition) deadLetterBatch(place Place, pr share.Producer, dead []share.Letter) (batch []byte, n int, err error) {
+func (p *Partition) deadLetterBatch(place Place, pr share.Producer, dead []share.DeadLetter) (batch []byte, n int, err error) {
 	var source recordReader
 	defer source.close()
 	var out *record.Builder
@@ -69,7 +69,7 @@ func (p *Partition) deadLetterBatch(place Place, pr share.Producer, dead []share
 
 // deadLetterHeaders returns the headers of a dead letter: those of the record, and those that
 // say where it comes from.
-func (p *Partition) deadLetterHeaders(place Place, l share.Letter, r *sourceRecord) []record.RecordHeader {
+func (p *Partition) deadLetterHeaders(place Place, l share.DeadLetter, r *sourceRecord) []record.RecordHeader {
 	var all []record.RecordHeader
 	for _, h := range r.Headers {
 		if !strings.HasPrefix(string(h.Key), queuewire.DeadPrefix) { // drop the headers of an earlier dead letter

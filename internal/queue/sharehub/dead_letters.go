@@ -39,22 +39,22 @@ type Place struct {
 	Name      string // of the topic
 	Source    string // name of the share partition's topic
 	Copy      bool   // dead letters get the key, value and headers of their records
-	// Takes is a fingerprint of the topic's configs and of whatever else decides which records it
+	// Fingerprint is a fingerprint of the topic's configs and of whatever else decides which records it
 	// accepts. When it changes, dead letters that the topic has refused are tried again.
-	Takes string
+	Fingerprint string
 }
 
 // deadLetterWriter is the progress of writing one share partition's dead letters. It is not stored.
 type deadLetterWriter struct {
-	busy   bool      // writeDeadLetters is running
-	idle   bool      // the remaining dead letters can only be written after configs have changed
-	known  bool      // the outcome of every earlier write is known (see findWritten)
-	most   int       // dead letters in the next batch; halved if the topic refuses a batch
-	takes  string    // Place.Takes when dead letters were last set aside
-	retry  time.Time // write nothing before this time
-	pause  time.Duration
-	logged string // the last error that was logged
-	why    string // the last reason why a dead letter was not written
+	busy        bool      // writeDeadLetters is running
+	idle        bool      // the remaining dead letters can only be written after configs have changed
+	known       bool      // the outcome of every earlier write is known (see findWritten)
+	most        int       // dead letters in the next batch; halved if the topic refuses a batch
+	fingerprint string    // Place.Fingerprint when dead letters were last set aside
+	retry       time.Time // write nothing before this time
+	pause       time.Duration
+	logged      string // the last error that was logged
+	why         string // the last reason why a dead letter was not written
 }
 
 // deadLetterBackoff are the pauses after writes of dead letters that failed.
@@ -78,7 +78,7 @@ func (b *deadLetterWriter) reconfigured() { b.idle, b.retry = false, time.Time{}
 // running or backing off. The caller holds mu.
 func (p *Partition) startDeadLetters() {
 	b := &p.mu.deadLetterWriter
-	if b.busy || !p.mu.share.HasLetters() && (!p.mu.share.Aside() || b.idle) || p.hub.now().Before(b.retry) {
+	if b.busy || !p.mu.share.HasDeadLetters() && (!p.mu.share.HasUnnumberedDeadLetters() || b.idle) || p.hub.now().Before(b.retry) {
 		return
 	}
 	b.busy = true
@@ -106,7 +106,7 @@ func (p *Partition) writeDeadLetters() {
 	b.busy = false
 	if err == nil {
 		b.pause, b.retry, b.logged, b.idle = 0, time.Time{}, "", true
-		if !p.mu.share.Aside() {
+		if !p.mu.share.HasUnnumberedDeadLetters() {
 			b.why = ""
 		}
 		return
@@ -129,7 +129,7 @@ func (p *Partition) writeDeadLetters() {
 func (p *Partition) deadLetterStep(ctx context.Context) (more bool, err error) {
 	place, noPlace := p.hub.cfg.DeadLetters.Place(ctx, p.key)
 	var producer share.Producer
-	var dead []share.Letter
+	var dead []share.DeadLetter
 	var known, again bool
 	ended := p.withShare(func(s *share.Partition) {
 		b := &p.mu.deadLetterWriter
@@ -138,8 +138,8 @@ func (p *Partition) deadLetterStep(ctx context.Context) (more bool, err error) {
 		if known {
 			most = max(1, min(b.most, mostDeadLetters))
 		}
-		dead = s.Letters(most)
-		again = s.Aside() && b.takes != place.Takes
+		dead = s.DeadLetters(most)
+		again = s.HasUnnumberedDeadLetters() && b.fingerprint != place.Fingerprint
 	})
 	switch {
 	case ended:
@@ -163,7 +163,7 @@ func (p *Partition) deadLetterStep(ctx context.Context) (more bool, err error) {
 		}
 		p.withShare(func(s *share.Partition) {
 			s.SetProducer(next)
-			p.mu.deadLetterWriter.takes = place.Takes
+			p.mu.deadLetterWriter.fingerprint = place.Fingerprint
 		})
 		return false, nil // writing starts again when the new producer is stored
 	}
@@ -188,7 +188,7 @@ func (p *Partition) withShare(f func(*share.Partition)) (gone bool) {
 // After a restore or a recovery, the group's state and the dead-letter partition may be from
 // different moments. Sequence numbers are then missing there, or stand for other records. In that
 // case renew is true: the dead letters need a new producer.
-func (p *Partition) findWritten(ctx context.Context, pr share.Producer, dead []share.Letter) (renew bool, err error) {
+func (p *Partition) findWritten(ctx context.Context, pr share.Producer, dead []share.DeadLetter) (renew bool, err error) {
 	last, err := p.hub.cfg.DeadLetters.Last(ctx, pr)
 	if err != nil {
 		return false, err
@@ -206,14 +206,14 @@ func (p *Partition) findWritten(ctx context.Context, pr share.Producer, dead []s
 	}
 	n, err := p.countWritten(ctx, pr, dead[:min(int64(len(dead)), written-first+1)])
 	if n > 0 {
-		p.withShare(func(s *share.Partition) { s.Buried(dead[n-1].Number, 0) })
+		p.withShare(func(s *share.Partition) { s.ConfirmDeadLetters(dead[n-1].Number, 0) })
 	}
 	return n == 0, err
 }
 
 // countWritten returns how many of the dead letters, from the first on, are in the dead-letter
 // partition under their sequence numbers.
-func (p *Partition) countWritten(ctx context.Context, pr share.Producer, dead []share.Letter) (int, error) {
+func (p *Partition) countWritten(ctx context.Context, pr share.Producer, dead []share.DeadLetter) (int, error) {
 	origins, err := p.hub.cfg.DeadLetters.Origins(ctx, pr, sequenceOf(dead[0].Number))
 	if errors.Is(err, errors.ErrUnsupported) {
 		return len(dead), nil
@@ -252,7 +252,7 @@ func numberOf(sequence int32, near int64) int64 {
 // write appends the next dead letters to their topic. If the topic refuses the batch, the next
 // attempt takes half as many. If it refuses a single dead letter, that one is set aside, so that
 // the others do not wait for it.
-func (p *Partition) write(ctx context.Context, place Place, pr share.Producer, dead []share.Letter) error {
+func (p *Partition) write(ctx context.Context, place Place, pr share.Producer, dead []share.DeadLetter) error {
 	batch, n, err := p.deadLetterBatch(place, pr, dead)
 	if err != nil {
 		return err
@@ -270,12 +270,12 @@ func (p *Partition) write(ctx context.Context, place Place, pr share.Producer, d
 	}
 	p.withShare(func(s *share.Partition) {
 		p.mu.deadLetterWriter.most = 2 * max(n, p.mu.deadLetterWriter.most)
-		s.Buried(dead[n-1].Number, offset+int64(n))
+		s.ConfirmDeadLetters(dead[n-1].Number, offset+int64(n))
 	})
 	return nil
 }
 
-func (p *Partition) setAside(ctx context.Context, place Place, l share.Letter, why error) error {
+func (p *Partition) setAside(ctx context.Context, place Place, l share.DeadLetter, why error) error {
 	next, err := p.hub.cfg.DeadLetters.NewProducer(ctx, place)
 	if err != nil {
 		return err
@@ -284,7 +284,7 @@ func (p *Partition) setAside(ctx context.Context, place Place, l share.Letter, w
 		"group", p.key.Group, "topic", place.Source, "partition", p.key.Partition, "offset", l.Offset, "dead_letter_topic", place.Name, "error", why)
 	p.withShare(func(s *share.Partition) {
 		s.SetAside(l.Number, next)
-		p.mu.deadLetterWriter.takes, p.mu.deadLetterWriter.why = place.Takes, why.Error()
+		p.mu.deadLetterWriter.fingerprint, p.mu.deadLetterWriter.why = place.Fingerprint, why.Error()
 	})
 	return nil
 }

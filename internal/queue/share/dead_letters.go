@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Letter identifies a record that has to be written to the dead-letter topic.
-type Letter struct {
+// DeadLetter identifies a record that has to be written to the dead-letter topic.
+type DeadLetter struct {
 	Offset     int64
 	Number     int64 // consecutive; the producer's sequence number is derived from it
 	Deliveries int16
@@ -75,31 +75,31 @@ func (p *Partition) numberBacklog() {
 	}
 }
 
-// Letters returns up to most dead letters to write next, in the order of their numbers. It returns
-// them again until Buried confirms them.
-func (p *Partition) Letters(most int) []Letter {
-	var out []Letter
+// DeadLetters returns up to most dead letters to write next, in the order of their numbers. It returns
+// them again until ConfirmDeadLetters confirms them.
+func (p *Partition) DeadLetters(most int) []DeadLetter {
+	var out []DeadLetter
 	p.deadLetters.Scan(func(_ int64, r *run) bool {
 		for offset := r.first; offset <= r.last && len(out) < most; offset++ {
-			out = append(out, Letter{offset, r.deadLetter + offset - r.first, r.deliveries, r.cause, r.reason})
+			out = append(out, DeadLetter{offset, r.deadLetter + offset - r.first, r.deliveries, r.cause, r.reason})
 		}
 		return len(out) < most
 	})
 	return out
 }
 
-// HasLetters reports whether there are dead letters to write now.
-func (p *Partition) HasLetters() bool { return p.deadLetters.Len() > 0 }
+// HasDeadLetters reports whether there are dead letters to write now.
+func (p *Partition) HasDeadLetters() bool { return p.deadLetters.Len() > 0 }
 
-// InLine reports whether a record from first to last has a numbered dead letter that is not
+// HasUnconfirmedDeadLetter reports whether a record from first to last has a numbered dead letter that is not
 // confirmed. That dead letter may be in the dead-letter topic already.
-func (p *Partition) InLine(first, last int64) bool {
+func (p *Partition) HasUnconfirmedDeadLetter(first, last int64) bool {
 	return slices.ContainsFunc(p.deadLetters.Values(), func(r *run) bool { return r.first <= last && r.last >= first })
 }
 
-// Aside reports whether there are dead letters without a number. Those that were set aside get one
+// HasUnnumberedDeadLetters reports whether there are dead letters without a number. Those that were set aside get one
 // only from SetProducer.
-func (p *Partition) Aside() bool { return p.unnumbered > 0 }
+func (p *Partition) HasUnnumberedDeadLetters() bool { return p.unnumbered > 0 }
 
 // Producer returns the producer that writes the dead letters.
 func (p *Partition) Producer() Producer { return p.producer }
@@ -145,10 +145,10 @@ func (p *Partition) clearNumbers(pr Producer) (had []span) {
 	return had
 }
 
-// Buried confirms that the dead letters up to number are in the dead-letter topic, and finishes
+// ConfirmDeadLetters confirms that the dead letters up to number are in the dead-letter topic, and finishes
 // their records. If from is not 0, later dead letters will be at that offset of the producer's
 // partition or above.
-func (p *Partition) Buried(number, from int64) {
+func (p *Partition) ConfirmDeadLetters(number, from int64) {
 	if from > 0 { // from may be lower than before, if the dead-letter partition was restored
 		p.producer.From = from
 	}

@@ -13,7 +13,7 @@ type deadTopic struct {
 }
 
 // write takes the dead letter that is next.
-func (m *model) write(producer int64, l Letter) {
+func (m *model) write(producer int64, l DeadLetter) {
 	g := &m.deadTopic
 	if l.Number != g.last[producer]+1 {
 		m.t.Fatalf("producer %d writes dead letter %d after %d", producer, l.Number, g.last[producer])
@@ -33,7 +33,7 @@ func (m *model) learn() {
 }
 
 func (m *model) deadWritten(number int64) {
-	for _, l := range m.p.Letters(1 << 20) {
+	for _, l := range m.p.DeadLetters(1 << 20) {
 		if l.Number <= number {
 			if !m.deadTopic.records[l.Offset] {
 				m.t.Fatalf("offset %d is finished without a dead letter", l.Offset)
@@ -42,7 +42,7 @@ func (m *model) deadWritten(number int64) {
 			m.round = append(m.round, l.Offset)
 		}
 	}
-	m.p.Buried(number, 0)
+	m.p.ConfirmDeadLetters(number, 0)
 }
 
 // newProducer marks all dead letters as changed: they get new numbers.
@@ -77,7 +77,7 @@ func (m *model) writeDeadLetters() {
 	m.p.Tick(m.now)
 	m.time()
 	m.learn()
-	deadLetters := m.p.Letters(rapid.IntRange(1, 5).Draw(m.t, "letters"))
+	deadLetters := m.p.DeadLetters(rapid.IntRange(1, 5).Draw(m.t, "letters"))
 	if len(deadLetters) == 0 {
 		return
 	}
@@ -113,14 +113,14 @@ func (m *model) setAside() {
 	m.p.Tick(m.now)
 	m.time()
 	m.learn()
-	deadLetters := m.p.Letters(1)
+	deadLetters := m.p.DeadLetters(1)
 	if len(deadLetters) == 0 {
 		return
 	}
 	_, line := m.inLine()
 	m.p.SetAside(deadLetters[0].Number, m.newProducer())
 	m.renumbered(line)
-	for _, l := range m.p.Letters(1 << 20) {
+	for _, l := range m.p.DeadLetters(1 << 20) {
 		if l.Offset == deadLetters[0].Offset {
 			m.t.Fatalf("offset %d was set aside, and is in line", l.Offset)
 		}
@@ -134,7 +134,7 @@ func (m *model) writeRemainingDeadLetters() {
 		m.moveLetters()
 		return
 	}
-	if deadLetters := m.p.Letters(10); len(deadLetters) > 0 {
+	if deadLetters := m.p.DeadLetters(10); len(deadLetters) > 0 {
 		for _, l := range deadLetters {
 			m.write(m.p.Producer().ID, l)
 		}

@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 func TestMachineStopsAtWhatItDoesNotKnow(t *testing.T) {
@@ -314,7 +315,7 @@ func (r *run) check(*rapid.T) {
 }
 
 func TestMachineAgainstModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		r := newRun(t)
 		t.Repeat(map[string]func(*rapid.T){
 			"":                 r.check,

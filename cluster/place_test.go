@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"pgregory.net/rapid"
+
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 func imageOf(racks ...string) *Image {
@@ -62,7 +64,7 @@ func racksOf(racks []string, nodes []int32) int {
 // TestPlaceSpreads checks what Place promises: distinct nodes, leaders and
 // replicas even, racks used, and the same answer twice.
 func TestPlaceSpreads(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		perRack := rapid.IntRange(1, 3).Draw(t, "nodes a rack")
 		rackCount := rapid.IntRange(1, 4).Draw(t, "racks")
 		var racks []string
@@ -149,7 +151,7 @@ func TestPlaceSpreadsHeirs(t *testing.T) {
 // TestPlaceLeavesNodesOut: those that are being emptied or away get replicas
 // where there are too few others, and then lead last.
 func TestPlaceLeavesNodesOut(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		racks := rapid.SliceOfN(rapid.SampledFrom([]string{"", "a", "b"}), 1, 7).Draw(t, "racks")
 		i := imageOf(racks...)
 		i.brokerConfigs = map[int32]map[string]string{}

@@ -7,12 +7,14 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // TestTreeIsAMap does the same to a tree and a map, and looks at older trees
 // again at the end.
 func TestTreeIsAMap(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		tr := newTree[string, int](strings.Compare)
 		model := map[string]int{}
 		type version struct {

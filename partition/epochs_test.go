@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"pgregory.net/rapid"
 
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/log"
 )
 
@@ -44,7 +45,7 @@ func (m *epochModel) end(epoch int32) (int32, int64) {
 }
 
 func TestEpochEndOffsetModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		d := newDriver(t, defaultConfig(), log.Limits{})
 		m := &epochModel{begun: []int32{1}}
 		for range rapid.IntRange(1, 40).Draw(t, "steps") {

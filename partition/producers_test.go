@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"pgregory.net/rapid"
 
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -197,7 +198,7 @@ func (r *producerRun) restart() {
 }
 
 func TestProducersModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		r := &producerRun{t: t, cfg: defaultConfig(), model: producerModel{map[int64][]modelBatch{}, map[int64][]int32{}}}
 		r.driver = newDriver(t, r.cfg, log.Limits{})
 		r.sink = newSink(r.p)

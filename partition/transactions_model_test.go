@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"pgregory.net/rapid"
 
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/log"
 )
 
@@ -65,7 +66,7 @@ func (m *transactionModel) isOpen(producer int64) bool {
 }
 
 // Random transactions, new leaders, snapshots and restarts come to what the naive model says.
-func TestTransactionsAgainstModel(t *testing.T) { rapid.Check(t, runTransactions) }
+func TestTransactionsAgainstModel(t *testing.T) { longtest.Check(t, runTransactions) }
 
 // below draws a number from 0 on.
 func below(t *rapid.T, n int) int { return rapid.IntRange(0, n-1).Draw(t, "n") }

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // drawLayout is a cluster of up to seven nodes with valid partitions. Half of
@@ -163,7 +165,7 @@ func leastCopies(counts []int) int {
 }
 
 func TestRebalance(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		l := drawLayout(t)
 		_, after, err := planned(t, l, true, Rebalance)
 		if err != nil {
@@ -178,7 +180,7 @@ func TestRebalance(t *testing.T) {
 // TestRebalanceIsEven: without racks every node gets its share, with as few
 // copies as there can be.
 func TestRebalanceIsEven(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		l := drawLayoutOf(t, []string{""}, rapid.IntRange(1, 7).Draw(t, "nodes"), false)
 		moves, after, _ := planned(t, l, true, Rebalance)
 		before, _ := l.counts(usable)
@@ -194,7 +196,7 @@ func TestRebalanceIsEven(t *testing.T) {
 // TestRebalanceSpreadsRacks: with racks of one size, every partition is on as
 // many as it can be.
 func TestRebalanceSpreadsRacks(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		l := drawLayoutOf(t, []string{""}, 6, false)
 		for at := range l.Nodes {
 			l.Nodes[at].Rack = string(rune('a' + at%3))
@@ -211,7 +213,7 @@ func TestRebalanceSpreadsRacks(t *testing.T) {
 // TestLeadersAreAsEvenAsCanBe compares with all choices of leaders that there
 // are, by the sum of the squares.
 func TestLeadersAreAsEvenAsCanBe(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		l := Layout{}
 		for n := range int32(4) {
 			l.Nodes = append(l.Nodes, Node{ID: n + 1})
@@ -253,7 +255,7 @@ func leastSquares(partitions []Partition, led []int) int {
 }
 
 func TestAdd(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		racks := rapid.SampledFrom([][]string{{""}, {"a", "b"}}).Draw(t, "racks")
 		l := drawLayoutOf(t, racks, rapid.IntRange(1, 5).Draw(t, "nodes"), false)
 		var added []int32
@@ -284,7 +286,7 @@ func TestAdd(t *testing.T) {
 }
 
 func TestDecommission(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		l := drawLayout(t)
 		id := rapid.SampledFrom(l.Nodes).Draw(t, "node").ID
 		moves, after, err := planned(t, l, false, func(l Layout) ([]Move, error) { return Decommission(l, id) })
@@ -326,7 +328,7 @@ func TestDecommission(t *testing.T) {
 }
 
 func TestFactor(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		l := drawLayout(t)
 		if len(l.Partitions) == 0 {
 			t.Skip("there is no topic")

@@ -50,7 +50,7 @@ func TestTablesFitATerminal(t *testing.T) {
 	seed(t, cluster, numbered(long, 0, 5)...)
 	stop := startMember(t, "consume", long, "--group", "a-group-with-a-name-that-is-long")
 	awaitGroup(t, "a-group-with-a-name-that-is-long", func(g admin.Group) bool {
-		return len(g.Members) == 1 && g.Partitions != nil && g.Partitions[0].Committed != nil
+		return len(g.Members) == 1 && len(g.Partitions) > 0 && g.Partitions[0].Committed != nil
 	})
 	for _, line := range []string{"group list", "group describe a-group-with-a-name-that-is-long", "group reset-offsets a-group-with-a-name-that-is-long --topic " + long + " --to-latest"} {
 		fits(t, strings.Fields(line)...)

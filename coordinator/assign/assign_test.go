@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // topic has n partitions; racks, if any, are those of the partitions in turn,
@@ -157,7 +159,7 @@ func sticks(t *rapid.T, assign Func, s *Spec, out [][]Owned) {
 }
 
 func TestUniformOfMembersAlike(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		s := draw(t, true)
 		if len(s.Members) == 0 {
 			return
@@ -208,7 +210,7 @@ func fewestMoves(before []int, total int) int {
 }
 
 func TestUniformOfMembersThatDiffer(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		s := draw(t, false)
 		out := Uniform(s)
 		owners(t, s, out)
@@ -240,7 +242,7 @@ func TestUniformOfMembersThatDiffer(t *testing.T) {
 }
 
 func TestRange(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		s := draw(t, rapid.Bool().Draw(t, "alike"))
 		out := Range(s)
 		by := owners(t, s, out)
@@ -281,7 +283,7 @@ func TestRange(t *testing.T) {
 }
 
 func TestRangeMovesOnlyWhatMustMove(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		partitions := rapid.IntRange(0, 12).Draw(t, "partitions")
 		s := &Spec{Topics: []Topic{topic(partitions), topic(partitions)}}
 		for range rapid.IntRange(1, 6).Draw(t, "members") {

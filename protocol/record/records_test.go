@@ -16,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"pgregory.net/rapid"
+
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 var allCodecs = []Codec{None, Gzip, Snappy, LZ4, Zstd}
@@ -97,7 +99,7 @@ func build(t interface {
 }
 
 func TestWhatIsBuiltIsReadAndRecompressed(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		want := recordsGen().Draw(t, "records")
 		codec := rapid.SampledFrom(allCodecs).Draw(t, "codec")
 		raw := build(t, codec, 0, want)

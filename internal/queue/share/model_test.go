@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // modelRecord is what the naive model knows of a record.
@@ -662,7 +664,7 @@ func TestPagedPartitionAgainstModel(t *testing.T) {
 }
 
 func againstModel(t *testing.T, paging bool) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		m := newModel(t)
 		m.paging = paging
 		t.Repeat(map[string]func(*rapid.T){

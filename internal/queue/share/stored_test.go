@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // What is built from changes says the same of each record as the newest change that names it.
@@ -16,7 +18,7 @@ func TestStoredState(t *testing.T) {
 }
 
 func storedState(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		const records = 60
 		var s Stored
 		want, start := [records]Batch{}, int64(0)

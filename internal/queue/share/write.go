@@ -62,10 +62,11 @@ func (p *Partition) Written(now time.Time) (tokens []any) {
 		}
 		p.join(max(b.First, p.start), b.Last)
 	}
-	before := p.stored
 	p.writing, p.written, p.stored = 0, p.writing, p.write.Start
 	if p.order != nil {
-		p.advanceLines(before, p.stored-1)
+		// Not only from the last stored start: a record below it may have been brought back while
+		// that start was being written.
+		p.advanceLines(0, p.stored-1)
 		for _, b := range p.write.Batches {
 			p.advanceLines(b.First, b.Last)
 		}

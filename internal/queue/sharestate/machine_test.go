@@ -14,6 +14,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -102,7 +103,7 @@ func drawChanges(t *rapid.T, start int64) share.State {
 // What was saved is there after any replay, though the topic is cut, and writes come
 // twice.
 func TestStatesOutlastReplays(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		l := newTopic(t)
 		want, last := map[share.Key]*share.Stored{}, map[share.Key]share.Save{}
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
@@ -272,7 +273,7 @@ func BenchmarkReplay(b *testing.B) {
 }
 
 func TestAsksBetweenNodes(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		s := share.Save{Key: key(3), Epoch: 7, Session: 5, Number: 1 << 40, Reset: rapid.Bool().Draw(t, "reset"), Changes: drawChanges(t, 5)}
 		got, err := ParseAsk(AppendSave(nil, s))
 		if err != nil || got.Load || got.Delete || got.Key != s.Key || got.Epoch != s.Epoch || got.Session != s.Session || got.Number != s.Number || got.Reset != s.Reset || !same(got.Changes, s.Changes) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // exactlyOnce has workers that each take a record, accept it in a transaction and commit. Every
@@ -266,7 +267,7 @@ func newExactlyOnce(t *rapid.T) *exactlyOnce {
 }
 
 func TestRecordsAndTheirResultsExactlyOnce(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		w := newExactlyOnce(t)
 		on := func(do func(*transactor)) func() {
 			return func() { do(rapid.SampledFrom(w.workers).Draw(t, "worker")) }
@@ -298,7 +299,7 @@ func TestRecordsAndTheirResultsExactlyOnce(t *testing.T) {
 // An acknowledgement comes after its transaction was aborted. The next transaction of the producer
 // commits: that says nothing about the record.
 func TestLateAcceptanceIsNotOfTheNextTransaction(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		w := newExactlyOnce(t)
 		one := w.workers[0]
 		write := func() {

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // testFile is a scratch file that can fail.
@@ -107,7 +109,7 @@ func TestSetAgainstASlice(t *testing.T) {
 	defer func(pairs, open int) { leafPairs, openLeaves = pairs, open }(leafPairs, openLeaves)
 	leafPairs, openLeaves = 8, 2
 	store, _, _ := newTestStore(t, 0)
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		s, want := NewSet(store), []Pair{}
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
 			p := Pair{rapid.Int64Range(-2, 2).Draw(t, "a"), rapid.Int64Range(-20, 20).Draw(t, "b")}

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
@@ -336,7 +337,7 @@ func describeModel(n *modelNode, path string) string {
 }
 
 func TestMemAgainstModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		s := &machine{
 			mem:  crashfs.NewMem(crashfs.MemOptions{SectorBytes: modelSector}),
 			root: newModelDir(),

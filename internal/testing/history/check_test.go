@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/fanfold/fanfold/internal/testing/history"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 const topic = "t"
@@ -388,7 +389,7 @@ func TestCheckMergesHistories(t *testing.T) {
 // TestCheckOfASimulatedLog runs producers and readers against a correct log,
 // where nothing may be found, and against one that then forgets a record.
 func TestCheckOfASimulatedLog(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 1))
 		s := newScript()
 		var log []history.Value

@@ -15,6 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/fanfold/fanfold/internal/testing/history"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // readOps reads a history to its end.
@@ -58,7 +59,7 @@ func randomOp(rng *rand.Rand, now int64) history.Op {
 }
 
 func TestFileKeepsOperations(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	longtest.Check(t, func(t *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 2))
 		var buf bytes.Buffer
 		rec := history.NewRecorder(&buf, history.RecorderOptions{Unbuffered: rapid.Bool().Draw(t, "unbuffered")})

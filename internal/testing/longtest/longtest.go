@@ -6,11 +6,15 @@ package longtest
 import (
 	"cmp"
 	_ "embed"
+	"flag"
 	"hash/fnv"
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
+
+	"pgregory.net/rapid"
 
 	"github.com/fanfold/fanfold/internal/invariants"
 )
@@ -64,21 +68,35 @@ func Seed(t testing.TB, variable string) uint64 {
 	t.Helper()
 	seed, ok := number(t, variable, parseSeed)
 	if !ok {
-		seed = seedOfRun(t)
+		seed = seedOfRun(t, t.Name())
 	}
 	t.Logf("to repeat it: %s=%d", variable, seed)
 	return seed
 }
 
+// Check is rapid.Check with the run's seed. By itself, rapid draws a new seed each time.
+// -rapid.seed still sets another one.
+func Check(t *testing.T, property func(*rapid.T)) {
+	t.Helper()
+	seedRapid.Do(func() {
+		if seed := flag.Lookup("rapid.seed").Value; seed.String() == "0" {
+			_ = seed.Set(strconv.FormatUint(seedOfRun(t, "rapid"), 10)) // it is a number
+		}
+	})
+	rapid.Check(t, property)
+}
+
+var seedRapid sync.Once
+
 // seedOfRun returns 32 bits. That is easier to copy, and leaves room for counting on.
-func seedOfRun(t testing.TB) uint64 {
+func seedOfRun(t testing.TB, name string) uint64 {
 	t.Helper()
 	run, err := parseSeed(cmp.Or(os.Getenv(runSeed), strings.TrimSpace(usualSeed)))
 	if err != nil {
 		t.Fatalf("%s, or else internal/testing/longtest/seed.txt: %v", runSeed, err)
 	}
 	hash := fnv.New32a()
-	_, _ = hash.Write([]byte(t.Name() + strconv.FormatUint(run, 10)))
+	_, _ = hash.Write([]byte(name + strconv.FormatUint(run, 10)))
 	return uint64(hash.Sum32())
 }
 

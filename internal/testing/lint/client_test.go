@@ -8,7 +8,7 @@ import (
 )
 
 // Programs built with the client library hold none of the broker: of this module they have the
-// library, the fields that it shares with brokers, and the requests that make a queue.
+// library, the formats that it shares with brokers, the requests that make a queue, and the back-off.
 func TestClientHoldsNoBroker(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "./client")
 	cmd.Dir = repository
@@ -20,9 +20,10 @@ func TestClientHoldsNoBroker(t *testing.T) {
 	if !slices.Contains(deps, "github.com/twmb/franz-go/pkg/kgo") {
 		t.Fatalf("the list of packages is wrong: %q", deps)
 	}
+	allowed := []string{"client", "protocol/record", "internal/binread", "internal/queue/queuewire", "internal/queue/queuemake", "internal/wait"}
 	for _, path := range deps {
 		inner, ours := strings.CutPrefix(path, "github.com/fanfold/fanfold/")
-		if ours && inner != "client" && inner != "internal/queue/queuewire" && inner != "internal/queue/queuemake" || strings.Contains(path, "hashicorp") || strings.Contains(path, "prometheus") {
+		if ours && !slices.Contains(allowed, inner) || strings.Contains(path, "hashicorp") || strings.Contains(path, "prometheus") {
 			t.Errorf("package client depends on %s", path)
 		}
 	}

@@ -8,5 +8,5 @@
 //     is not in the repository;
 //   - that links, files, commands, settings, metrics and tests in documents exist.
 //
-// A new package gets its row in [rules] together with its reason to exist.
+// A new package belongs to a group of [layers].
 package lint

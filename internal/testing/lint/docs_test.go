@@ -53,7 +53,7 @@ func found(text, pattern string) map[string]bool {
 // TestMetricsAreDocumented holds the list in docs/monitoring.md against the
 // names in the code, both ways.
 func TestMetricsAreDocumented(t *testing.T) {
-	code := found(sources(t, "broker")+sources(t, "internal/auth/certs")+sources(t, "internal/node")+sources(t, "internal/telemetry")+sources(t, "replication"), `"(fanfold_[a-z0-9_]+)"`)
+	code := found(sources(t, "broker")+sources(t, "internal")+sources(t, "replication"), `"(fanfold_[a-z0-9_]+)"`)
 	documented := found(readText(t, "docs/monitoring.md"), "`(fanfold_[a-z0-9_]+)`")
 	if len(code) == 0 {
 		t.Fatal("no metric found in the code")
@@ -167,17 +167,19 @@ func TestNamedFilesExist(t *testing.T) {
 // TestPackagesAreInTheMap checks that docs/architecture.md names every package below internal.
 func TestPackagesAreInTheMap(t *testing.T) {
 	page := readText(t, "docs/architecture.md")
-	packages, err := os.ReadDir(filepath.Join(repository, "internal"))
-	if err != nil || len(packages) == 0 {
-		t.Fatalf("%d packages, %v", len(packages), err)
-	}
-	for _, p := range packages {
-		files, err := filepath.Glob(filepath.Join(repository, "internal", p.Name(), "*.go"))
-		if err != nil {
-			t.Fatal(err)
+	var dirs []string
+	for _, pattern := range []string{"internal/*/*.go", "internal/*/*/*.go"} {
+		some, err := filepath.Glob(filepath.Join(repository, filepath.FromSlash(pattern)))
+		if err != nil || len(some) == 0 {
+			t.Fatalf("%s: %d files, %v", pattern, len(some), err)
 		}
-		if len(files) > 0 && !strings.Contains(page, "`internal/"+p.Name()+"`") && !strings.Contains(page, "`"+p.Name()+"`") {
-			t.Errorf("docs/architecture.md does not name internal/%s: add it to the tables of packages", p.Name())
+		for _, file := range some {
+			dirs = append(dirs, filepath.Dir(file))
+		}
+	}
+	for _, dir := range slices.Compact(dirs) {
+		if name := filepath.Base(dir); !strings.Contains(page, "/"+name+"`") && !strings.Contains(page, "`"+name+"`") {
+			t.Errorf("docs/architecture.md does not name %s: add it to the tables of packages", dir)
 		}
 	}
 }

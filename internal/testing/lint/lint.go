@@ -149,9 +149,11 @@ func (c *checker) packageDocs() {
 }
 
 func (c *checker) imports(s source) {
-	r, known := ruleFor(s.dir)
-	if !known {
-		c.report(s.name, 1, "package %s has no rule for its imports: add it to rules in internal/testing/lint/rules.go", s.dir)
+	group, _ := groupOf(s.dir)
+	// An external test is a package that nobody imports, so it is above all layers.
+	layered := group != "" && !strings.HasSuffix(s.ast.Name.Name, "_test")
+	if group == "" {
+		c.report(s.name, 1, "package %s has no rule for its imports: add it to layers in internal/testing/lint/rules.go", s.dir)
 	}
 	for _, spec := range s.ast.Imports {
 		line := c.line(spec.Pos())
@@ -162,10 +164,9 @@ func (c *checker) imports(s source) {
 		if why, ok := banned[to]; ok {
 			c.report(s.name, line, "%s", why)
 		}
-		if known && holds(module, to) {
-			inner := strings.TrimPrefix(strings.TrimPrefix(to, module), "/")
-			if !r.allows(inner, strings.HasSuffix(s.ast.Name.Name, "_test")) {
-				c.report(s.name, line, "%s may not import %s: imports point down (internal/testing/lint/rules.go)", s.dir, inner)
+		if inner, ours := strings.CutPrefix(to, module+"/"); ours && layered && (!s.test || !holds(testTools, inner)) {
+			if why := refusal(s.dir, inner); why != "" {
+				c.report(s.name, line, "%s may not import %s: %s (internal/testing/lint/rules.go)", s.dir, inner, why)
 			}
 		}
 		c.confined(s, line, to)
@@ -177,7 +178,7 @@ func (c *checker) confined(s source, line int, to string) {
 		if !strings.HasPrefix(to, m.path) || (s.test && !m.testsToo) {
 			continue
 		}
-		if !slices.ContainsFunc(m.trees, func(tree string) bool { return holds(tree, s.dir) }) {
+		if !holdsAny(m.trees, s.dir) {
 			c.report(s.name, line, "%s may not import %s: %s", s.dir, to, m.why)
 		}
 	}

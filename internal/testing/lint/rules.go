@@ -12,42 +12,75 @@ const module = "github.com/fanfold/fanfold"
 // maxLines is the longest that a file may be, except a test.
 const maxLines = 800
 
-// rule says what the packages in a tree may import of this module.
-type rule struct {
-	tree    string   // path in the module; the rule also holds for packages below it
-	imports []string // trees that it may import; it may always import itself
-	any     bool     // everything is allowed, except what imports the tree itself
-	outside []string // trees that only its external tests may import
+// layers lists the groups of packages from the top down. A group is a tree of the module, and a
+// package belongs to the longest tree that holds it. It may import its own group and the layers
+// below. Groups of one layer do not import each other.
+var layers = [][]string{
+	{"cmd", "interop", "deploy", "bench/compare", "internal/testing/released"},
+	{"client/fanfoldtest", "internal/testing/simtest"},
+	{"internal/server", testTools},
+	{"broker"},
+	{"internal/web"},
+	{"internal/gateway"},
+	{"bench", "internal/queue/worker"},
+	{"client", "internal/admin"},
+	{"internal/queue"},
+	{"internal/coordinators"},
+	{"internal/peercall"},
+	{"internal/host"},
+	{"internal/node"},
+	{"cluster", "coordinator", "partition", "replication"},
+	{"log", "internal/auth", "internal/machine", "internal/telemetry"},
+	{"protocol", "internal/files", "internal/queue/queuewire"},
+	{"internal/text", "internal/vfs", "internal/wire"},
+	{"internal/binread", "internal/invariants", "internal/lock", "internal/wait"},
 }
 
-// For each package, the rule with the longest matching tree counts.
-var rules = []rule{
-	{tree: "cmd", any: true},
-	{tree: "interop", any: true},
-	{tree: "deploy", any: true},
-	{tree: "broker", imports: []string{
-		"coordinator", "cluster", "replication", "partition", "log", "protocol", "internal",
-	}},
-	{tree: "coordinator", imports: []string{"protocol", "internal"}},
-	{tree: "cluster", imports: []string{"protocol", "internal"}},
-	{tree: "replication", imports: []string{"log", "protocol", "internal"}},
-	{tree: "partition", imports: []string{"log", "protocol", "internal"}},
-	{tree: "log", imports: []string{"protocol/record", "internal"}},
-	{tree: "protocol", imports: []string{"internal"}},
-	{tree: "client", outside: []string{"internal/testing/simtest", "internal/vfs"}, imports: []string{"internal/queue/queuemake", "internal/queue/queuewire"}},
-	{tree: "client/fanfoldtest", any: true},
-	{tree: "bench", imports: []string{"client", "internal"}},
-	{tree: "internal", imports: []string{}},
-	{tree: "internal/machine", imports: []string{"protocol"}},
-	{tree: "internal/queue/sharestate", imports: []string{"coordinator", "protocol", "internal"}},
-	{tree: "internal/node", outside: []string{"broker"}, imports: []string{
-		"cluster", "replication", "partition", "log", "protocol", "internal",
-	}},
-	{tree: "internal/queue/sharehub", imports: []string{"partition", "log", "protocol", "internal"}},
-	{tree: "internal/coordinators/shard", imports: []string{"replication", "partition", "log", "protocol", "internal"}},
-	{tree: "internal/admin", imports: []string{"cluster/configs", "cluster/plan", "internal"}},
-	{tree: "internal/testing/simtest", any: true},
-	{tree: "internal/testing/released", any: true},
+// testTools is the tree that every test may import.
+const testTools = "internal/testing"
+
+// storage lists the trees that reach the partitions of this node.
+var storage = []string{"log", "partition", "replication", "internal/node", "internal/host", "internal/coordinators"}
+
+// queueCore lists the inner packages of the queue. Its service, internal/queue, is in front of them.
+var queueCore = []string{
+	"internal/queue/share", "internal/queue/sharehub", "internal/queue/sharestate", "internal/queue/deadletter", "internal/queue/spill",
+}
+
+// barriers lists what some trees may not import, although it is below them.
+var barriers = []struct {
+	from, to []string
+	except   []string // trees within from and to that it does not hold for
+	why      string
+}{
+	{
+		from: []string{"internal/gateway", "internal/web"},
+		to:   slices.Concat(storage, queueCore),
+		why:  "a gateway translates, and calls the queue's service",
+	},
+	{
+		from:   []string{"client", "bench", "internal/admin", "internal/queue/worker", "internal/queue/queuemake"},
+		to:     slices.Concat(storage, queueCore),
+		except: []string{"client/fanfoldtest"},
+		why:    "it asks a cluster from outside",
+	},
+	{
+		from:   []string{"client"},
+		to:     []string{"cluster", "coordinator", "internal/auth", "internal/queue"},
+		except: []string{"client/fanfoldtest", "internal/queue/queuemake", "internal/queue/queuewire"},
+		why:    "a program that uses the library should not link the broker",
+	},
+	{
+		from: []string{"cluster", "coordinator", "internal/queue/share", "internal/queue/sharestate"},
+		to:   storage,
+		why:  "a state machine knows no partition",
+	},
+	{
+		from:   []string{"log"},
+		to:     []string{"protocol"},
+		except: []string{"protocol/record"},
+		why:    "a log knows batches, and no requests",
+	},
 }
 
 // confined lists modules that only some trees may import. This holds for tests too, unless
@@ -63,18 +96,6 @@ var confined = []struct {
 		trees:    []string{"replication"},
 		testsToo: true,
 		why:      "only replication knows the Raft library",
-	},
-	{
-		path:     module + "/internal/coordinators/shard",
-		trees:    []string{"broker"},
-		testsToo: true,
-		why:      "a state machine knows no partition: it imports internal/machine",
-	},
-	{
-		path:     module + "/internal/admin",
-		trees:    []string{"cmd", "console", "internal/admin", "client/fanfoldtest", "internal/testing/simtest"},
-		testsToo: true,
-		why:      "it asks a cluster from outside: a broker knows by itself",
 	},
 	{
 		path:     "github.com/spf13/",
@@ -110,23 +131,34 @@ func holds(tree, path string) bool {
 	return path == tree || strings.HasPrefix(path, tree+"/")
 }
 
-// ruleFor returns the rule for the package at path in the module.
-func ruleFor(path string) (rule, bool) {
-	var found rule
-	for _, r := range rules {
-		if holds(r.tree, path) && len(r.tree) > len(found.tree) {
-			found = r
-		}
-	}
-	return found, found.tree != ""
+// holdsAny reports whether one of the trees holds path.
+func holdsAny(trees []string, path string) bool {
+	return slices.ContainsFunc(trees, func(tree string) bool { return holds(tree, path) })
 }
 
-// allows reports whether a package with this rule may import the one at path. outside says
-// that the import is in an external test.
-func (r rule) allows(path string, outside bool) bool {
-	if r.any || holds(r.tree, path) {
-		return true
+// groupOf returns the group of the package at path in the module, and its layer. The group is empty
+// if no layer has the package.
+func groupOf(path string) (group string, layer int) {
+	for i, trees := range layers {
+		for _, tree := range trees {
+			if holds(tree, path) && len(tree) > len(group) {
+				group, layer = tree, i
+			}
+		}
 	}
-	has := func(tree string) bool { return holds(tree, path) }
-	return slices.ContainsFunc(r.imports, has) || outside && slices.ContainsFunc(r.outside, has)
+	return group, layer
+}
+
+// refusal says why the package at from may not import the one at to. It is empty if it may.
+func refusal(from, to string) string {
+	group, layer := groupOf(from)
+	if other, its := groupOf(to); other != group && its <= layer {
+		return "imports point down"
+	}
+	for _, b := range barriers {
+		if holdsAny(b.from, from) && holdsAny(b.to, to) && !holdsAny(b.except, from) && !holdsAny(b.except, to) {
+			return b.why
+		}
+	}
+	return ""
 }

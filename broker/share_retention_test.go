@@ -57,11 +57,11 @@ func TestRetentionKeepsQueues(t *testing.T) {
 	if from := s.queues.Retention.From(topic.ID, 0); from != 2 {
 		t.Errorf("retention leaves what is from %d on, want 2", from)
 	}
-	s.queues.Retention.Kept(topic.ID, 0, 500)
+	s.queues.Retention.Spared(topic.ID, 0, 500)
 	if s.queues.Retention.KeptBytes() != 500 {
 		t.Errorf("%d bytes are kept", s.queues.Retention.KeptBytes())
 	}
-	s.queues.Retention.Kept(topic.ID, 0, 0)
+	s.queues.Retention.Spared(topic.ID, 0, 0)
 	if s.queues.Retention.KeptBytes() != 0 {
 		t.Errorf("%d bytes are kept", s.queues.Retention.KeptBytes())
 	}

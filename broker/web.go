@@ -8,6 +8,7 @@ import (
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/auth/audit"
 	"github.com/fanfold/fanfold/internal/auth/principal"
+	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/internal/web"
 )
 
@@ -36,10 +37,7 @@ func (w webBroker) Login(ctx context.Context, user, password, address string) er
 	if _, _, err := (&plainLogin{srv: s}).Step([]byte("\x00" + user + "\x00" + password)); err != nil {
 		entry.Error = err.Error()
 		s.cfg.Audit.Write(entry)
-		select { // slows down the guessing of passwords
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
-		}
+		wait.For(ctx, 100*time.Millisecond) // slows down the guessing of passwords
 		return web.ErrWrongPassword
 	}
 	if s.cfg.Authorizer == nil {

@@ -27,6 +27,7 @@ import (
 	"github.com/fanfold/fanfold/internal/auth/scram"
 	"github.com/fanfold/fanfold/internal/files/secretfile"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // secureFlags are those of serve that make a node secure.
@@ -264,9 +265,7 @@ func (f *secureFlags) admin(ctx context.Context, n *node.Node) (string, error) {
 		if err == nil {
 			return password, nil
 		}
-		select {
-		case <-time.After(adminRepeatAfter):
-		case <-ctx.Done():
+		if !wait.For(ctx, adminRepeatAfter) {
 			return "", fmt.Errorf("make the user %s: %w", adminUser, err)
 		}
 	}

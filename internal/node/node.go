@@ -494,16 +494,16 @@ func (n *Node) Ready() error {
 	if err := n.missed(starting && waited < catchUpPatience); err != nil {
 		return err
 	}
-	if err := n.ReplicasStarted(); err != nil && (starting && waited < leaderPatience || !n.servesAny()) {
+	if err := n.Settled(); err != nil && (starting && waited < leaderPatience || !n.servesAny()) {
 		return err
 	}
 	n.wasReady.Store(true)
 	return nil
 }
 
-// ReplicasStarted returns why this node does not serve all of its replicas yet, or nil. Replicas
+// Settled returns why this node does not serve all of its replicas yet, or nil. Replicas
 // that are offline because of an error do not count; /metrics shows them.
-func (n *Node) ReplicasStarted() error {
+func (n *Node) Settled() error {
 	waiting := 0
 	first := ""
 	for meta := range n.machine.Image().Topics() {

@@ -411,8 +411,8 @@ type Retainer interface {
 	Refresh()
 	// From returns the first record that must be kept, or math.MaxInt64 if there is none.
 	From(topic [16]byte, partition int32) int64
-	// Kept is told how many bytes of a partition retention would have deleted without From.
-	Kept(topic [16]byte, partition int32, bytes int64)
+	// Spared is told how many bytes of a partition retention would have deleted without From.
+	Spared(topic [16]byte, partition int32, bytes int64)
 }
 
 // SetRetainer sets the Retainer that retention asks.
@@ -452,7 +452,7 @@ func (n *Node) retain() {
 			kept = max(kept, all.DirtyBytes-allowed.DirtyBytes)
 		}
 		if keep := n.retainer.Load(); keep != nil {
-			(*keep).Kept(r.topic, r.number, kept)
+			(*keep).Spared(r.topic, r.number, kept)
 		}
 	})
 }

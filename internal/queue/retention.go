@@ -335,8 +335,8 @@ func (r *Retention) From(topic [16]byte, partition int32) int64 {
 // reportKeptEvery is how often the log reports that a partition grows beyond its retention.
 const reportKeptEvery = time.Hour
 
-// Kept notes how much of a partition retention has kept for groups.
-func (r *Retention) Kept(topic [16]byte, partition int32, bytes int64) {
+// Spared notes how much of a partition retention has kept for groups.
+func (r *Retention) Spared(topic [16]byte, partition int32, bytes int64) {
 	id := replication.GroupID{Topic: topic, Partition: partition}
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -103,10 +103,7 @@ func Looks(group *kmsg.Tags) (from int64, runs int32, ok bool) {
 // countsBytes is the size of the field tagCounts.
 const countsBytes = 5 * 8
 
-// SetView adds a View to a partition of the response.
-func SetView(partition *kmsg.Tags, v View) { SetEncoded(partition, Encode(v)) }
-
-// SetEncoded is like SetView for the result of Encode.
+// SetEncoded adds a View, as Encode returns it, to a partition of the response.
 func SetEncoded(partition *kmsg.Tags, view []byte) {
 	if len(view) > countsBytes {
 		partition.Set(tagCounts, view[:countsBytes])

@@ -20,7 +20,7 @@ func testView() View {
 func TestViewComesBack(t *testing.T) {
 	for _, want := range []View{testView(), {Runs: []Run{}}} {
 		var tags kmsg.Tags
-		SetView(&tags, want)
+		SetEncoded(&tags, Encode(want))
 		if got, ok, err := ViewOf(&tags); !ok || err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%+v, %v, %v; want %+v", got, ok, err, want)
 		}
@@ -68,7 +68,7 @@ func TestRequestsComeBack(t *testing.T) {
 
 func FuzzViewOf(f *testing.F) {
 	var tags kmsg.Tags
-	SetView(&tags, testView())
+	SetEncoded(&tags, Encode(testView()))
 	tags.Each(func(_ uint32, value []byte) { f.Add(value, value) })
 	f.Fuzz(func(t *testing.T, counts, runs []byte) {
 		var tags kmsg.Tags
@@ -79,7 +79,7 @@ func FuzzViewOf(f *testing.F) {
 			return
 		}
 		var again kmsg.Tags
-		SetView(&again, v)
+		SetEncoded(&again, Encode(v))
 		if got, _, err := ViewOf(&again); err != nil || !reflect.DeepEqual(got, v) {
 			t.Errorf("%+v comes back as %+v, %v", v, got, err)
 		}

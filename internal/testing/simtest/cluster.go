@@ -87,9 +87,6 @@ func (c *Cluster) addNode(id int32) *Node {
 	return n
 }
 
-// Nodes returns all nodes, started or not.
-func (c *Cluster) Nodes() []*Node { return c.nodes }
-
 // Node returns the node with that id.
 func (c *Cluster) Node(id int32) *Node { return c.nodes[id-1] }
 
@@ -204,7 +201,7 @@ func (c *Cluster) health(ctx context.Context, client *Client) error {
 		if local == nil {
 			return fmt.Errorf("node %d is not open yet", n.ID)
 		}
-		if err := local.ReplicasStarted(); err != nil {
+		if err := local.Settled(); err != nil {
 			return fmt.Errorf("node %d: %w", n.ID, err)
 		}
 	}

@@ -22,9 +22,9 @@ func (n carelessNode) SetRetainer(node.Retainer) { n.Node.SetRetainer(keepNothin
 
 type keepNothing struct{}
 
-func (keepNothing) Refresh()                    {}
-func (keepNothing) From([16]byte, int32) int64  { return math.MaxInt64 }
-func (keepNothing) Kept([16]byte, int32, int64) {}
+func (keepNothing) Refresh()                      {}
+func (keepNothing) From([16]byte, int32) int64    { return math.MaxInt64 }
+func (keepNothing) Spared([16]byte, int32, int64) {}
 
 // hastyNode takes its metadata for current.
 type hastyNode struct{ *node.Node }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 func TestWhatWaitingCannotCure(t *testing.T) {
@@ -66,5 +67,30 @@ func TestLockRunsOutWithoutBroker(t *testing.T) {
 			t.Errorf("a lock of %v is not lost", lock)
 		}
 		in.leave()
+	}
+}
+
+// A session with a new leader assumes a lock time until a response tells the real one.
+func TestRenewalsFollowAShorterLock(t *testing.T) {
+	const lock = 3 * time.Second
+	for name, respond := range map[string]func(*session){
+		"fetch": func(s *session) { s.fetched(&call{}, &kmsg.ShareFetchResponse{AcquisitionLockTimeoutMillis: 3000}) },
+		"acknowledge": func(s *session) {
+			s.acknowledged(&call{}, &kmsg.ShareAcknowledgeResponse{AcquisitionLockTimeoutMillis: 3000})
+		},
+	} {
+		m := &member{log: slog.Default(), ready: newBuffer()}
+		p, s := &partition{member: m}, newSession(m, 1)
+		p.add(&delivery{part: p, left: 1, messages: make([]Message, 1), states: []incoming{{state: working}}})
+		p.move(s)
+		if _, renews := s.gather(time.Now(), s.partitions()); !renews {
+			t.Fatal("a new session does not renew at once")
+		}
+		respond(s)
+		soon := time.Now().Add(renewAfter(lock))
+		planned := due(s.renewAt, soon)
+		if _, renews := s.gather(soon, s.partitions()); !planned || !renews {
+			t.Errorf("%s: the lock of %v is not renewed in time", name, lock)
+		}
 	}
 }

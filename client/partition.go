@@ -583,6 +583,16 @@ func (p *partition) doubt() {
 	}
 }
 
+// renewNow makes the renewal of all locks due. It returns false if there are none.
+func (p *partition) renewNow() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, d := range p.mu.open {
+		d.renewAt = time.Time{}
+	}
+	return len(p.mu.open) > 0
+}
+
 // busy reports whether there are messages that are not finished.
 func (p *partition) busy() bool {
 	p.mu.Lock()

@@ -86,8 +86,27 @@ func (s *session) reset(err error) {
 	s.member.look()
 }
 
+// setLock takes the lock time from a response. If it is shorter than the session has assumed, the next
+// renewals were planned too late, so they are sent now. That happens if the queue was changed, or if a
+// renewal left before a new session had its first response.
+func (s *session) setLock(millis int32) {
+	lock := time.Duration(millis) * time.Millisecond
+	if lock <= 0 {
+		return
+	}
+	if lock < s.lock {
+		for _, p := range s.partitions() {
+			if p.renewNow() {
+				s.renewAt = time.Now()
+			}
+		}
+	}
+	s.lock = lock
+}
+
 // acknowledged takes the results of acknowledgements.
 func (s *session) acknowledged(c *call, resp *kmsg.ShareAcknowledgeResponse) {
+	s.setLock(resp.AcquisitionLockTimeoutMillis)
 	results := map[int32]error{}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
@@ -121,9 +140,7 @@ func refused(err error) bool {
 
 // fetched takes messages, and the results of the acknowledgements that went with the request.
 func (s *session) fetched(c *call, resp *kmsg.ShareFetchResponse) {
-	if d := time.Duration(resp.AcquisitionLockTimeoutMillis) * time.Millisecond; d > 0 {
-		s.lock = d
-	}
+	s.setLock(resp.AcquisitionLockTimeoutMillis)
 	results := map[int32]error{}
 	var all []*delivery
 	for i := range resp.Topics {

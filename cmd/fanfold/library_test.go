@@ -31,7 +31,7 @@ func TestRollingRestartUnderALongJobOfTheLibrary(t *testing.T) {
 	}
 	nodes := clusterWith(t, 3, "--set", "offsets.topic.num.partitions=1", "--set", "share.coordinator.state.topic.num.partitions=1")
 	awaitStatus(t, exitOK, "nodes       3 up\n")
-	want(t, succeed(t, "", "queue", "create", "jobs", "--visibility", "5s", "-p", "1"),
+	want(t, succeed(t, "", "queue", "create", "jobs", "--visibility", "3s", "-p", "1"),
 		"topic         jobs: created, 1 partition, 3 replicas", "dlq.jobs: created, 1 partition, 3 replicas")
 	succeed(t, "long\n", "produce", "jobs")
 

@@ -201,10 +201,10 @@ func (l *Log) appendBatches(entries []Entry, headers []record.Header) (int, erro
 	want := pos - l.mu.end.pos
 	wrote, err := 0, l.takeRoom(want)
 	if err == nil {
-		err = l.fillAhead(seg, pos)
+		wrote, err = l.recordsFile(seg).WritevAt(iov, l.mu.end.pos)
 	}
 	if err == nil {
-		wrote, err = l.recordsFile(seg).WritevAt(iov, l.mu.end.pos)
+		l.keepUnsynced(seg.file, l.mu.end.pos, pos, iov...)
 	}
 	clear(iov)
 	if cap(iov) <= maxScratch {
@@ -327,6 +327,7 @@ func (l *Log) appendOthers(entries []Entry) (int, error) {
 	if err := l.writeJournal(buf); err != nil {
 		return 0, err
 	}
+	l.keepUnsynced(l.mu.journal.file, pos, pos+int64(len(buf)), buf)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i := range entries[:n] {
@@ -348,11 +349,7 @@ func (l *Log) journalDirty() bool {
 
 // writeJournal appends encoded records, not synced.
 func (l *Log) writeJournal(b []byte) error {
-	n, err := l.mu.journal.file.WriteAt(b, l.mu.journalSize)
-	if err == nil && n != len(b) {
-		err = io.ErrShortWrite
-	}
-	if err != nil {
+	if err := writeFull(l.mu.journal.file, b, l.mu.journalSize); err != nil {
 		return l.fail("write journal", err)
 	}
 	l.mu.Lock()
@@ -445,7 +442,7 @@ func (l *Log) rollLocked() error {
 	if err := l.syncLocked(); err != nil {
 		return err
 	}
-	if err := l.cutZeros(); err != nil {
+	if err := l.syncLogged(); err != nil { // a checkpoint syncs only the last segment
 		return err
 	}
 	end, old := l.mu.end, l.active()

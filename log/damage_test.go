@@ -29,6 +29,7 @@ func smallLog(t *testing.T, clean bool) *damaged {
 	w.cfg.Limits = Limits{SegmentBytes: 700, IndexIntervalBytes: 100}
 	w.cfg.indexFlush = 32
 	w.cfg.journalSlack = 1 << 20
+	w.walBytes = 0 // a replay would repair the damage
 	w.open()
 	for w.m.last() < 12 {
 		w.append()

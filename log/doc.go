@@ -17,7 +17,7 @@
 //   - A term begins with a record of the journal: an entry, or a record of its
 //     own before the first batch. So the journal says which leader epoch, which
 //     no CRC covers, each batch must have.
-//   - Roll: sync the old segment, without its zeros (zero_fill.go), and its index;
+//   - Roll: sync the old segment and its index;
 //     create the new files; sync the directory; write and sync the journal's roll
 //     record; write the mark.
 //   - Truncate: sync what is written; lower the mark, both slots, synced; write
@@ -43,6 +43,26 @@
 // The index of a batch is the index of its segment's first entry, plus the number
 // of batches before it in the segment, plus the number of journal entries between.
 // Batches of settled segments have no index, because compaction leaves holes there.
+//
+// # Write-ahead log
+//
+// The logs of one disk make small writes durable with one sync of one file (wal.go). The bytes go
+// to the segment or the journal at once, and a copy goes to the write-ahead log. Where "Order" says
+// synced, that copy is enough for appended entries, because it is replayed before the log is read.
+//
+//   - A log joins with a random number, which names its records. An empty file in its directory,
+//     the marker, has that number in its name, and is durable before the first record. Records
+//     are replayed only where their marker is. So a directory that was removed, replaced or made
+//     again never gets old records, and a copy of the disk replays into the copy.
+//   - While a log is a member it only appends. It leaves before a truncation, before its journal
+//     is written anew, and at a clean stop: sync its files; remove the marker; sync the directory.
+//     So a record is right whenever it is replayed, however often, and in any order.
+//   - When a file of the write-ahead log is full, or after some seconds, another takes its place.
+//     A checkpoint then syncs the logs that have records in it, and it is used again.
+//   - If a log cannot be synced, or was aborted, the files with its records stay until its marker
+//     is gone. Others take their place. The log adds no records, so these files are few.
+//   - If the write-ahead log cannot be written, or its checkpoint is behind, logs sync their own
+//     files.
 //
 // # Compaction
 //
@@ -71,10 +91,10 @@
 //
 // # Recovery
 //
-//  1. Remove *.deleted and *.tmp. A directory without journal, without mark
-//     and without data is new: segment, then journal are created, durably, and
-//     what follows finds nothing to do. Logs that are created side by side share
-//     two syncs of the whole file system for it.
+//  1. Remove *.deleted and *.tmp. If there is a marker: write its records of the
+//     write-ahead log into the files, sync them, remove the marker, and sync the
+//     directory. A directory without journal, without mark and without data is new:
+//     segment, then journal are created, durably, and what follows finds nothing to do.
 //  2. Read the mark: the newer valid slot of two.
 //  3. Replay the journal. A torn tail is cut if it lies above what the mark, or
 //     the header of a journal written anew, says was synced; below that it is
@@ -123,6 +143,7 @@
 // Readers wait for none of these. They hold a mutex while they copy a few words, and a
 // reference to the segment that they read, which keeps its file open.
 //
-// The package starts no goroutines but the timers that remove dropped files. Close and
-// Abort stop these timers and a compaction, and wait until they have ended.
+// A Log starts no goroutines but the timers that remove dropped files. Close and Abort stop
+// these timers and a compaction, and wait until they have ended. A write-ahead log has a
+// timer and the goroutines of its checkpoint, which SyncScheduler.Close ends.
 package log

@@ -139,6 +139,9 @@ func (l *Log) compactJournal() error {
 	if dead := l.mu.journalSize - live; dead <= live || dead <= l.cfg.journalSlack {
 		return nil
 	}
+	if err := l.leaveWAL(); err != nil {
+		return err
+	}
 	next := *l.mu.state
 	next.header = journalHeader{generation: next.header.generation + 1, first: next.first(), bytes: live}
 	tmp := filepath.Join(l.dir, journalName+tmpSuffix)

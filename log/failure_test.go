@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -82,8 +84,7 @@ func (w *world) tryOpen() {
 	l, err := Open(context.Background(), testDir, w.cfg)
 	w.isOpening = false
 	if !w.check("open", err) {
-		lost := w.failedOp.Kind == crashfs.OpSyncFS && errors.Is(err, syscall.EIO) // told by the file whose data that lost
-		if !lost && !errors.Is(err, w.failWith) && !errors.Is(err, errors.Unwrap(w.failWith)) {
+		if !errors.Is(err, w.failWith) && !errors.Is(err, errors.Unwrap(w.failWith)) {
 			w.fatal("open failed with %v", err)
 		}
 		if l, err = Open(context.Background(), testDir, w.cfg); err != nil {
@@ -94,9 +95,9 @@ func (w *world) tryOpen() {
 }
 
 // mustHaveFailed checks that a write or sync that failed ended the log. What
-// fails while it is opened is returned by Open.
+// fails while it is opened is returned by Open. Without the write-ahead log it goes on.
 func (w *world) mustHaveFailed() {
-	if w.harmless {
+	if name := path.Base(w.failedOp.Path); w.harmless || IsWALName(name) || w.joining || strings.HasPrefix(name, markerPrefix) || w.failedOp.Path == "/" {
 		return
 	}
 	if kind := w.failedOp.Kind; w.l.Failed() == nil && !w.opening && (kind == crashfs.OpWrite || kind == crashfs.OpSync || kind == crashfs.OpSyncDir) {
@@ -161,8 +162,8 @@ func TestFileSystemIsShutDownAtEveryCall(t *testing.T) {
 			must(t, l.Close())
 		}
 		if !down.Load() {
-			if call < 50 || durable[0] != sideBySide || fsys.Count(crashfs.OpSyncFS) < 5 {
-				t.Errorf("%d calls were made, %d of them shared syncs, and %d entries written", call, fsys.Count(crashfs.OpSyncFS), durable)
+			if call < 50 || durable[0] != sideBySide {
+				t.Errorf("%d calls were made, and %d entries written", call, durable)
 			}
 			return
 		}
@@ -176,7 +177,7 @@ const sideBySide = 12
 // newest entry of each that was called durable.
 func writeSideBySide(t *testing.T, fsys vfs.FS, count int) []uint64 {
 	cfg := testConfig(fsys)
-	s := NewSyncScheduler(SyncConfig{FS: fsys, Dir: "/", WholeFrom: 2})
+	s := NewSyncScheduler(SyncConfig{FS: fsys, Dir: "/", WALBytes: 1000})
 	cfg.Syncer = s
 	cfg.Founding = []Entry{{Index: 1, Term: 1, Kind: 1}}
 	durable := make([]uint64, count)
@@ -190,9 +191,6 @@ func writeSideBySide(t *testing.T, fsys vfs.FS, count int) []uint64 {
 		logs = append(logs, l)
 	}
 	for index := uint64(2); index <= sideBySide; index++ {
-		for _, l := range logs {
-			l.AnnounceSync()
-		}
 		var wg sync.WaitGroup
 		for i, l := range logs {
 			wg.Go(func() {
@@ -207,7 +205,7 @@ func writeSideBySide(t *testing.T, fsys vfs.FS, count int) []uint64 {
 	for _, l := range logs {
 		_ = l.Close() // its error is one of those above, or nobody was told of anything
 	}
-	must(t, s.Close())
+	_ = s.Close() // the same
 	return durable
 }
 
@@ -223,28 +221,6 @@ func TestCleanStopBeforeALossOfPower(t *testing.T) {
 	must(t, err)
 	if m, ok, _, err := readMark(f); !ok || err != nil || !m.clean {
 		t.Errorf("the mark is %+v: %v", m, err)
-	}
-}
-
-// noSyncFS is a file system that cannot be synced as a whole for now.
-type noSyncFS struct{ vfs.FS }
-
-func (noSyncFS) SyncFS(string) error { return syscall.EMFILE }
-
-// TestNewLogWithoutSyncOfAll: a new log is made durable all the same.
-func TestNewLogWithoutSyncOfAll(t *testing.T) {
-	mem := crashfs.NewMem(crashfs.MemOptions{})
-	must(t, mem.MkdirAll("/data"))
-	must(t, mem.SyncDir("/"))
-	cfg := testConfig(mem)
-	s := NewSyncScheduler(SyncConfig{FS: noSyncFS{mem}, Dir: "/", WholeFrom: 2})
-	cfg.Syncer = s
-	l, err := Open(t.Context(), testDir, cfg)
-	must(t, err)
-	must(t, l.Abort())
-	must(t, s.Close())
-	if _, err := mem.Crash(crashfs.DropAll, nil).Stat(testDir + "/" + journalName); err != nil {
-		t.Fatal(err)
 	}
 }
 

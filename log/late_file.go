@@ -56,13 +56,6 @@ func (f *lateFile) Sync() error {
 	return nil
 }
 
-func (f *lateFile) LostWrites() error {
-	if f.File == nil {
-		return nil
-	}
-	return f.File.LostWrites()
-}
-
 func (f *lateFile) Close() error {
 	if f.File == nil {
 		return nil

@@ -114,8 +114,9 @@ type Config struct {
 	// records.
 	Urgent bool
 
-	// SyncAlone says that the log's records are few, and that much else waits for them. While it has
-	// zeros ahead (SyncConfig.ZeroFill), its syncs do not wait to be shared, even if the disk is busy.
+	// SyncAlone has no effect.
+	//
+	// Deprecated: no sync waits for others to come.
 	SyncAlone bool
 
 	// First says where a log begins if Open creates it. Zero means entry 1 at offset 0.
@@ -136,8 +137,9 @@ type Config struct {
 	// indexFlushBytes.
 	indexFlush int
 
-	// fillRule is for SyncConfig.ZeroFill; zero means defaultFillRule.
-	fillRule fillRule
+	// joinAfter is after how many small syncs the log joins a write-ahead log; zero means
+	// the constant of that name.
+	joinAfter int
 
 	// Room is Reserve if that is nil.
 	//
@@ -169,7 +171,7 @@ func (c Config) withDefaults() Config {
 	if c.indexFlush == 0 {
 		c.indexFlush = indexFlushBytes
 	}
-	c.fillRule = cmp.Or(c.fillRule, defaultFillRule)
+	c.joinAfter = cmp.Or(c.joinAfter, joinAfter)
 	c.First.Index = max(c.First.Index, 1)
 	c.Limits = c.Limits.withDefaults()
 	return c
@@ -178,7 +180,7 @@ func (c Config) withDefaults() Config {
 // Log is the log of one partition replica. All methods may be called from any goroutine.
 // Append*, Truncate, DropBefore, Settle and Roll wait for each other.
 //
-// Lock order: writeMu, syncMu, markMu, mu.
+// Lock order: writeMu, syncMu, fileMu, markMu, mu.
 type Log struct {
 	dir string
 	cfg Config
@@ -191,11 +193,13 @@ type Log struct {
 	// syncMu is held while a file of the log is synced or taken away.
 	syncMu lock.Mutex
 
-	scheduler    *SyncScheduler // cfg.Syncer, if it is one
-	announcement announcement   // to it: that Sync will be called
-	announced    atomic.Bool    // about what announcement.made is, without a lock
-	more         atomic.Bool    // the next Sync is soon followed by another
-	alone        atomic.Bool    // Config.SyncAlone was in effect for the last Sync, so none is announced
+	scheduler  *SyncScheduler            // cfg.Syncer, if it is one
+	member     atomic.Pointer[walMember] // nil: it uses no write-ahead log; changed under syncMu
+	smallSyncs int                       // counts towards joining one; guarded by syncMu
+
+	// fileMu is held during the sync of a segment or the journal, also by a checkpoint.
+	fileMu      lock.Mutex
+	syncFailure error
 
 	// markMu is held while the mark is written.
 	markMu lock.Mutex
@@ -215,7 +219,8 @@ type Log struct {
 		end     point         // of what is written
 		durable point
 
-		syncSizes syncSizes
+		unsynced *unsynced // nil: nothing was copied since the last sync
+		logged   loggedFiles
 
 		journal       *journalFile
 		journalSize   int64 // written
@@ -434,7 +439,7 @@ func (l *Log) stopCleanly() error {
 	if err := l.syncLocked(); err != nil {
 		return err
 	}
-	if err := l.cutZeros(); err != nil {
+	if err := l.leaveWAL(); err != nil {
 		return err
 	}
 	l.markMu.Lock()
@@ -474,9 +479,6 @@ func (l *Log) Abort() error {
 // shut closes the files, once, and joins what was started. The caller holds
 // writeMu and syncMu.
 func (l *Log) shut(err error) error {
-	if l.scheduler != nil {
-		l.scheduler.retract(&l.announcement) // whoever made it, and how far it came
-	}
 	l.markMu.Lock()
 	l.mu.Lock()
 	if l.mu.closed {

@@ -81,7 +81,9 @@ type world struct {
 	// harmless says that it was a compaction that failed, and only that.
 	harmless bool
 
-	scheduled bool // its syncs are, and a new log shares one of the whole file system
+	walBytes  int64        // 0: it has no scheduler and no write-ahead log
+	scheduler *crashfs.Mem // the one that cfg.Syncer is for
+	joining   bool         // the last call was on a marker that is being made
 
 	copies bool      // of the log are made
 	copy   *transfer // the one that is being made
@@ -96,11 +98,10 @@ func newWorld(t testing.TB, seed uint64) *world {
 		sector = 64
 	}
 	w.mem = crashfs.NewMem(crashfs.MemOptions{SectorBytes: sector, Seed: seed, Now: w.now})
-	w.m.first, w.scheduled = 1, seed%2 == 1
+	w.m.first = 1
 	w.cfg = Config{Now: w.now, Limits: w.limits(), journalSlack: 150, indexFlush: 32 << w.rng.IntN(4)}
-	if seed%4 == 1 { // in the others, logs are not open long enough for zeros
-		w.cfg.fillRule = fillRule{syncs: 1, small: 1000, block: 16, leastStep: 50, mostStep: 400}
-		w.cfg.SyncAlone = seed%8 == 1
+	if seed%4 != 0 {
+		w.walBytes, w.cfg.joinAfter = 200<<(2*(seed%4)-2), 1
 	}
 	if testing.Verbose() {
 		w.cfg.Logger = slog.New(slog.NewTextHandler(&w.text, nil))
@@ -119,6 +120,9 @@ func (w *world) limits() Limits {
 func (w *world) inject(op crashfs.Op) error {
 	if w.dead {
 		return errCrash
+	}
+	if !w.failed && op.Kind != crashfs.OpSyncDir {
+		w.joining = op.Kind == crashfs.OpClose && strings.Contains(op.Path, markerPrefix)
 	}
 	if w.failIn > 0 {
 		if w.failIn--; w.failIn == 0 {
@@ -192,12 +196,13 @@ func (w *world) open() {
 	w.compare()
 }
 
-// newFS gives the log that is opened next its file system, and in every other
-// world a scheduler for it.
+// newFS gives the log that is opened next its file system, and in most worlds a
+// scheduler for it. That lives until a crash, as it does in a node.
 func (w *world) newFS() {
 	w.cfg.FS = crashfs.NewErrors(w.mem, w.inject)
-	if w.scheduled {
-		w.cfg.Syncer = NewSyncScheduler(SyncConfig{FS: w.cfg.FS, Dir: "/", WholeFrom: 2, ZeroFill: true})
+	if w.walBytes > 0 && w.scheduler != w.mem {
+		w.scheduler = w.mem
+		w.cfg.Syncer = NewSyncScheduler(SyncConfig{FS: w.cfg.FS, Dir: "/", WALBytes: w.walBytes, inline: true})
 	}
 }
 
@@ -216,6 +221,9 @@ func (w *world) restart() {
 func (w *world) verify() {
 	if _, err := w.mem.Stat(testDir + "/" + journalName); err != nil {
 		return // there is no log yet
+	}
+	if _, err := ReplayWAL(context.Background(), w.mem, "/", "data"); err != nil {
+		w.fatal("%v", err)
 	}
 	r, err := Verify(context.Background(), w.mem, testDir, VerifyOptions{Records: true})
 	if err != nil || !r.OK() {

@@ -45,6 +45,7 @@ func (r *recovery) damaged(name string, format string, args ...any) error {
 func (r *recovery) run() error {
 	steps := []func() error{
 		r.clearLeftOvers,   // 1
+		r.replayWAL,        // 1
 		r.readMark,         // 2
 		r.readJournal,      // 3
 		r.finishTruncation, // 4
@@ -103,6 +104,16 @@ func (r *recovery) clearLeftOvers() error {
 		if err := r.fs.Remove(r.path(name)); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// replayWAL writes into the log's files what a write-ahead log has for them.
+func (r *recovery) replayWAL() error {
+	marked := markersIn(r.dir, r.names)
+	r.unclean = r.unclean || len(marked) > 0
+	if err := replay(r.fs, marked); err != nil {
+		return fmt.Errorf("replay the write-ahead log: %w", err)
 	}
 	return nil
 }
@@ -294,17 +305,8 @@ func (r *recovery) create() error {
 	return nil
 }
 
-// syncNew makes the files of a new log durable, and the names in dirs. If possible, one sync of
-// the whole file system serves all logs that are created at the time. If there is no such sync,
-// or it fails, each file is synced by itself, because the failure may be that of other files.
+// syncNew makes the files of a new log durable, and the names in dirs.
 func (r *recovery) syncNew(files []vfs.File, dirs ...string) error {
-	if r.l.scheduler != nil && r.l.scheduler.SyncWhole(len(files)+len(dirs)) == nil {
-		var err error
-		for _, f := range files {
-			err = errors.Join(err, f.LostWrites())
-		}
-		return err
-	}
 	for _, f := range files {
 		if err := f.Sync(); err != nil {
 			return err

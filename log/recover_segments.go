@@ -1,6 +1,7 @@
 package log
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -430,4 +431,20 @@ func (w *activeWalk) endWalk() error {
 			"entry %d at offset %d, but the log ends with entry %d at offset %d", e.index, e.offset, w.m.index, w.at.offset)}
 	}
 	return nil
+}
+
+// onlyZeros reports whether the reader has nothing but zeros from its position on. Earlier
+// releases wrote zeros ahead of the last batch, and a crash left them there.
+func (r *batchReader) onlyZeros() (bool, error) {
+	for pos := r.pos; pos < r.end; {
+		b, err := r.load(pos, int(min(r.end-pos, int64(len(r.win)), int64(len(zeros)))))
+		if err != nil {
+			return false, err
+		}
+		if !bytes.Equal(b, zeros[:len(b)]) {
+			return false, nil
+		}
+		pos += int64(len(b))
+	}
+	return true, nil
 }

@@ -98,8 +98,6 @@ type segment struct {
 	created time.Time // or opened
 	jitter  float64   // of SegmentJitterMillis, 0 to 1
 
-	filled atomic.Int64 // zeros were written up to here (zero_fill.go)
-
 	// Guarded by Log.mu.
 	size          int64
 	endOffset     int64

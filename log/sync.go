@@ -54,75 +54,84 @@ func (l *Log) syncLocked() error {
 		err = nil
 	}
 	end, size := l.mu.end, l.mu.journalSize
-	clean := l.mu.durable.index >= end.index
-	file, bytes := l.active().file, end.pos-l.mu.durable.pos
-	journal := l.mu.journalDirty
-	if journal {
-		file, bytes = l.mu.journal.file, 0
-	}
-	entries := int(end.index - l.mu.durable.index)
-	overwrote := l.scheduler != nil && bytes > 0 && bytes <= fewBytes && end.pos <= l.active().filled.Load()
-	l.mu.Unlock()
-	if err != nil || clean {
+	if err != nil || l.mu.durable.index >= end.index {
+		l.mu.Unlock()
 		return err
 	}
-	if overwrote && l.scheduler.beginAlone(&l.announcement, entries, l.cfg.SyncAlone) {
-		l.alone.Store(l.cfg.SyncAlone)
-		l.RetractSync() // others may wait for this one
-		err = l.scheduler.syncAlone(file, &l.announcement)
-	} else {
-		l.alone.Store(false)
-		err = l.syncFile(file, bytes)
+	file, rec, to := l.active().file, walRecord{segment: end.base, pos: l.mu.durable.pos}, end.pos
+	journal := l.mu.journalDirty
+	if journal {
+		file, rec, to = l.mu.journal.file, walRecord{segment: walJournal, pos: l.mu.journalSynced}, size
 	}
-	if err != nil {
-		return l.fail("sync", err)
+	copied, m := l.mu.unsynced, l.member.Load()
+	defer copied.release()
+	l.mu.unsynced = nil
+	logged := m != nil && copied.holds(file, rec.pos, to)
+	if logged {
+		rec.member, rec.data = m.member, copied.data
+		l.mu.logged.segment = l.mu.logged.segment || !journal
+		l.mu.logged.journal = l.mu.logged.journal || journal
+	}
+	l.mu.Unlock()
+	if !logged || !m.wal.commit(m, &rec) {
+		if err := l.syncFile(file, to-rec.pos); err != nil {
+			return l.fail("sync", err)
+		}
+		if to-rec.pos <= smallSyncBytes {
+			l.noteSmallSync()
+		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.mu.failed != nil && !l.mu.sound {
+		return l.mu.failed // a checkpoint has failed meanwhile
+	}
 	l.mu.durable = end
 	if journal {
 		l.mu.journalSynced = size
 		l.mu.journalDirty = l.mu.journalSize > size
-	} else {
-		l.mu.syncSizes.add(bytes)
 	}
 	return nil
 }
 
-// AnnounceSync says that Sync will be called soon, when the call under way has returned.
-// So one sync can serve this log and others. RetractSync takes it back.
-func (l *Log) AnnounceSync() {
-	if l.scheduler != nil && !l.alone.Load() && !l.announced.Swap(true) {
-		l.scheduler.announce(&l.announcement)
-	}
-}
-
-// AnnounceMore says that Sync will be called again soon after the call that is under way or comes
-// next, even if nobody calls AnnounceSync until then.
-func (l *Log) AnnounceMore() {
-	l.more.Store(true)
-	l.AnnounceSync()
-}
-
-// MoreAnnounced reports whether AnnounceMore was called since the last time.
-func (l *Log) MoreAnnounced() bool { return l.more.Load() && l.more.Swap(false) }
-
-// RetractSync ends an announcement, if there is one.
-func (l *Log) RetractSync() {
-	if l.announced.Load() && l.announced.Swap(false) {
-		l.scheduler.retract(&l.announcement)
-	}
-}
-
 // syncFile syncs a file to which so many bytes were written since the last time.
 func (l *Log) syncFile(f vfs.File, bytes int64) error {
-	if l.scheduler != nil {
-		again := l.more.Load()
-		l.announced.Store(again)
-		return l.scheduler.sync(f, bytes, &l.announcement, again)
-	}
-	if l.cfg.Syncer != nil {
-		return l.cfg.Syncer.Sync(f)
-	}
-	return f.Sync()
+	l.fileMu.Lock()
+	defer l.fileMu.Unlock()
+	return l.syncFileLocked(f, bytes)
 }
+
+// syncFileLocked is syncFile for a caller that holds fileMu. The system reports lost data to only
+// one sync, so after a failure no later one counts.
+func (l *Log) syncFileLocked(f vfs.File, bytes int64) error {
+	switch {
+	case l.syncFailure != nil:
+	case l.scheduler != nil:
+		l.syncFailure = l.scheduler.sync(f, bytes)
+	case l.cfg.Syncer != nil:
+		l.syncFailure = l.cfg.Syncer.Sync(f)
+	default:
+		l.syncFailure = f.Sync()
+	}
+	return l.syncFailure
+}
+
+// AnnounceSync does nothing.
+//
+// Deprecated: syncs are shared without it.
+func (l *Log) AnnounceSync() {}
+
+// AnnounceMore does nothing.
+//
+// Deprecated: syncs are shared without it.
+func (l *Log) AnnounceMore() {}
+
+// MoreAnnounced returns false.
+//
+// Deprecated: syncs are shared without it.
+func (l *Log) MoreAnnounced() bool { return false }
+
+// RetractSync does nothing.
+//
+// Deprecated: syncs are shared without it.
+func (l *Log) RetractSync() {}

@@ -31,6 +31,9 @@ func (l *Log) Truncate(from uint64) error {
 	if err != nil {
 		return fmt.Errorf("truncate from entry %d: %w", from, err)
 	}
+	if err := l.leaveWAL(); err != nil {
+		return err
+	}
 	if err := l.lowerMark(cut); err != nil {
 		return err
 	}
@@ -168,7 +171,10 @@ func (l *Log) removeSegments(segs []*segment) error {
 // cutActive cuts the active segment and its index at cut, durably.
 func (l *Log) cutActive(cut point) error {
 	seg := l.active()
-	if err := l.cutFile(seg, cut.pos); err != nil {
+	if err := truncateFile(seg.file, cut.pos); err != nil {
+		return err
+	}
+	if err := l.syncFile(seg.file, 0); err != nil {
 		return err
 	}
 	n, last, err := l.indexBelow(seg, cut.pos)

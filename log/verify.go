@@ -79,6 +79,11 @@ func (in *inspector) run() error {
 	in.names = map[string]bool{}
 	for _, name := range names {
 		in.names[name] = true
+		if _, ok := parseMarker(name); ok {
+			if err := in.leftOver(name, -1, -1, errors.New("the newest records may be only in the write-ahead log, and look damaged or missing here until the next start replays it")); err != nil {
+				return err
+			}
+		}
 		if strings.HasSuffix(name, deletedSuffix) || strings.HasSuffix(name, tmpSuffix) {
 			if err := in.leftOver(name, -1, -1, errors.New("left by a drop or a rewrite; removed at the next start")); err != nil {
 				return err

@@ -11,7 +11,7 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
-// TestLogsOnOtherDisks: logs of a node share syncs with those on their own disk alone,
+// TestLogsOnOtherDisks: logs of a node share a write-ahead log only on their own disk,
 // and what was synced is there after a loss of power.
 func TestLogsOnOtherDisks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -20,44 +20,26 @@ func TestLogsOnOtherDisks(t *testing.T) {
 		must(t, mem.Mount("/data/topics"))
 		must(t, mem.MkdirAll("/data/topics/own"))
 		must(t, mem.Mount("/data/topics/own"))
-		gate := crashfs.NewGate(func(op crashfs.Op) bool { return op.Kind == crashfs.OpSync || op.Kind == crashfs.OpSyncFS })
-		gate.Open()
-		var mu sync.Mutex
-		whole := map[string]int{}
-		fsys := crashfs.NewErrors(mem, crashfs.FirstOf(gate.Inject, func(op crashfs.Op) error {
-			if op.Kind == crashfs.OpSyncFS {
-				mu.Lock()
-				defer mu.Unlock()
-				whole[op.Path]++
-			}
-			return nil
-		}))
-		s := NewSyncScheduler(SyncConfig{FS: fsys, Dir: "/data", WholeFrom: 2})
-		cfg := testConfig(fsys)
+		s := NewSyncScheduler(SyncConfig{FS: mem, Dir: "/data", WALBytes: 1 << 20})
+		cfg := testConfig(mem)
 		cfg.Syncer = s
+		must(t, mem.MkdirAll("/data/topics/alone/0"))
+		must(t, mem.Mount("/data/topics/alone/0"))
 		logs := map[string]*Log{}
-		for _, disk := range []string{"/data/home", "/data/topics/some", "/data/topics/own"} {
+		for _, disk := range []string{"/data/home", "/data/topics/some", "/data/topics/own", "/data/topics/alone"} {
 			for i := range 4 {
 				dir := fmt.Sprint(disk, "/", i)
 				logs[dir] = openOS(t, dir, cfg)
 			}
 		}
-		clear(whole)
-		gate.Shut()
 		var wg sync.WaitGroup
 		for _, l := range logs {
-			last, _ := l.Last()
-			must(t, l.AppendLeader([]Entry{{Index: last + 1, Term: 1, Kind: 1}})) // a term begins in the journal
+			wg.Go(func() { appendEach(t, l, 2*joinAfter, 10) })
 		}
-		for _, l := range logs {
-			wg.Go(func() { must(t, l.Sync()) })
-			synctest.Wait()
-		}
-		gate.Open()
 		wg.Wait()
-		for _, root := range []string{"/data", "/data/topics", "/data/topics/own"} {
-			if whole[root] == 0 {
-				t.Errorf("there is no shared sync of %s: %v", root, whole)
+		for root, want := range map[string]int{"/data": 1, "/data/topics": 1, "/data/topics/own": 1, "/data/topics/some": 0, "/data/topics/alone/0": 0} {
+			if files := walFiles(t, mem, root); len(files) != want {
+				t.Errorf("%s has the write-ahead logs %v, expected %d", root, files, want)
 			}
 		}
 		durable := map[string]uint64{}
@@ -65,7 +47,9 @@ func TestLogsOnOtherDisks(t *testing.T) {
 			durable[dir], _ = l.Durable()
 			must(t, l.Abort())
 		}
-		must(t, s.Close())
+		if s.Close() == nil {
+			t.Error("the write-ahead logs are removed although logs need them")
+		}
 		cfg.FS, cfg.Syncer = mem.Crash(crashfs.DropAll, nil), nil
 		for dir, want := range durable {
 			l := openOS(t, dir, cfg)

@@ -80,13 +80,10 @@ func (p *Partition) produceWith(cfg *Config, epoch int32, batch []byte, acks int
 	}
 }
 
-// AnnounceMore says that another batch will follow as soon as the last one is committed. It only
-// helps to sync several logs together.
-func (p *Partition) AnnounceMore() {
-	if g, ok := (*p.group.Load()).(interface{ AnnounceMore() }); ok {
-		g.AnnounceMore()
-	}
-}
+// AnnounceMore does nothing.
+//
+// Deprecated: syncs are shared without it.
+func (p *Partition) AnnounceMore() {}
 
 func (p *Partition) failure(err error) ProduceResult {
 	return ProduceResult{

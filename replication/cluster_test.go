@@ -430,7 +430,7 @@ func TestClusterLatencyUnderLoad(t *testing.T) {
 			c.put(id)
 			for _, n := range c.nodes {
 				n.disk.set(func(op crashfs.Op) error {
-					if op.Kind == crashfs.OpSync || op.Kind == crashfs.OpSyncFS {
+					if op.Kind == crashfs.OpSync {
 						time.Sleep(sync)
 					}
 					return nil

@@ -61,7 +61,10 @@ type GroupConfig struct {
 	Flush    FlushPolicy
 	Logger   *slog.Logger // nil: slog.Default()
 
-	SyncAlone bool // see log.Config
+	// SyncAlone has no effect.
+	//
+	// Deprecated: no sync waits for others to come.
+	SyncAlone bool
 
 	// InSync, if not nil, is called on the leader with the nodes that are in sync, itself
 	// included: they are alive and have caught up within NodeConfig.ReplicaLag. It is
@@ -356,11 +359,6 @@ func (g *Group) wrote(s *store) {
 	if g.mu.store == s && g.mu.raft != nil && g.mu.term != 0 {
 		g.handOver()
 	}
-	if more := s.log.MoreAnnounced(); !more && g.idle() {
-		s.log.RetractSync()
-	} else {
-		s.log.AnnounceSync()
-	}
 	g.mu.Unlock()
 	if !g.dirty.Swap(true) {
 		g.node.markDue(g)
@@ -371,26 +369,15 @@ func (g *Group) wrote(s *store) {
 	}
 }
 
-// idle reports whether no proposal waits to be written. The caller holds g.mu.
-func (g *Group) idle() bool { return len(g.mu.queue.inRaft) == 0 && len(g.mu.queue.waiting) == 0 }
-
-// AnnounceMore says that another proposal will follow as soon as the last one is committed. So one
-// sync can serve the logs of several groups.
-func (g *Group) AnnounceMore() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.mu.log != nil && g.mu.term != 0 {
-		g.mu.log.AnnounceMore()
-	}
-}
+// AnnounceMore does nothing.
+//
+// Deprecated: syncs are shared without it.
+func (g *Group) AnnounceMore() {}
 
 // writeMark writes the log's durable mark. The node's ticker calls it.
 func (g *Group) writeMark() {
 	g.mu.Lock()
 	l, s, failed, runs := g.mu.log, g.mu.store, g.mu.failure != nil, g.mu.raft != nil
-	if l != nil && g.idle() {
-		l.RetractSync() // what AnnounceMore announced may not have come
-	}
 	g.mu.Unlock()
 	if !failed && l != nil && l.EndOffset() == 0 && time.Since(g.opened) < firstMark {
 		g.node.markDue(g)

@@ -87,9 +87,6 @@ func (g *Group) Propose(kind log.Kind, data []byte, term uint64, request any) er
 	if len(g.mu.queue.inRaft) == 0 {
 		g.handOver()
 	}
-	if g.mu.log != nil {
-		g.mu.log.AnnounceSync()
-	}
 	return nil
 }
 
@@ -223,9 +220,6 @@ func (g *Group) dropProposals(err error) {
 	clear(q.inRaft)
 	clear(q.waiting)
 	q.inRaft, q.waiting = q.inRaft[:0], q.waiting[:0]
-	if g.mu.log != nil {
-		g.mu.log.RetractSync()
-	}
 	g.mu.Unlock()
 	for _, p := range lost {
 		g.cfg.Machine.Dropped(p.request, err)

@@ -286,7 +286,6 @@ func (s *store) write(entries []log.Entry, appendTo func([]log.Entry) error) err
 		return fmt.Errorf("append: %w", err)
 	}
 	if !s.g.syncDue(s, entries) {
-		s.log.RetractSync()
 		return nil
 	}
 	if err := s.log.Sync(); err != nil {

@@ -93,6 +93,9 @@ var (
 // lesserOf is the target of the plain produce workloads.
 var lesserOf = target{metric: mbPerSecond, bounds: []bound{{kafka, 1.2}, {floor, 0.9}}}
 
+// nearlyUnsynced is the target of small writes that wait for their syncs.
+var nearlyUnsynced = against(recordsPerSecond, fanfoldUnsynced, 0.75)
+
 // workloads are all, in the order of the results.
 var workloads = slices.Concat(singleWorkloads, queueWorkloads, streamsWorkloads, clusterWorkloads)
 
@@ -136,8 +139,13 @@ var singleWorkloads = []workload{
 	{
 		name: "exchange-64", title: "64 connections with one record of 1 KiB in flight each, no linger",
 		systems: everyone, warm: true,
-		targets: with(memoryTargets(120), against(recordsPerSecond, kafkaSynced, 2), against(recordsPerSecond, jetstreamSynced, 2)),
+		targets: with(memoryTargets(120), against(recordsPerSecond, kafkaSynced, 2), against(recordsPerSecond, jetstreamSynced, 2), nearlyUnsynced),
 		plots:   []string{recordsPerSecond, ackP99}, run: exchange,
+	},
+	{
+		name: "exchange-64-wide", title: "64 connections with one record of 1 KiB in flight each, no linger, 64 partitions",
+		systems: pairs, warm: true, targets: with(memoryTargets(120), nearlyUnsynced),
+		plots: []string{recordsPerSecond, ackP99}, run: exchange, partitions: 64,
 	},
 	{
 		name: "consume-disk", title: "Read 1 KiB records that are not in memory, 8 partitions, 1 reader", systems: readers, warm: true,

@@ -71,7 +71,8 @@ type Settings struct {
 
 	RetentionCheckIntervalMillis int64
 	ScrubDays                    int32 // 0: never
-	ZeroFill                     bool
+	ZeroFill                     bool  // has no effect
+	WALBytes                     int64
 	Cleaner                      CleanerSettings
 
 	Access AccessSettings
@@ -169,6 +170,7 @@ func (v values) settings() Settings {
 		RetentionCheckIntervalMillis: get[int64](v, "log.retention.check.interval.ms"),
 		ScrubDays:                    get[int32](v, "log.scrub.days"),
 		ZeroFill:                     get[bool](v, "log.zero.fill.enable"),
+		WALBytes:                     get[int64](v, "log.wal.bytes"),
 		Cleaner:                      v.cleanerSettings(),
 
 		Access: v.accessSettings(),

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/text/table"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/internal/vfs"
@@ -35,7 +36,8 @@ func newLog(a *app) *cobra.Command {
 const logArguments = `
 DIR is a data directory (all of its partitions), one of its topics' directories,
 or a partition's own. A running broker holds its data directory: stop it first,
-or work on a copy.`
+or work on a copy. After a crash its write-ahead log is replayed first, as at a
+start. Nothing else is changed.`
 
 func newLogVerify(a *app) *cobra.Command {
 	var records bool
@@ -46,7 +48,7 @@ func newLogVerify(a *app) *cobra.Command {
 indexes, journal, durable mark, snapshot manifest and, for a data directory, the
 vote file. Damage is named with file, position, offset and cause, and makes the
 exit status 1. What the next start repairs by itself (a torn tail after a crash,
-caches) is told too, and is no damage. Nothing is changed.
+caches) is told too, and is no damage.
 ` + logArguments,
 		Example: `  fanfold log verify ./fanfold-data
   fanfold log verify --records ./fanfold-data/topics/*/0
@@ -95,7 +97,7 @@ func flaws(list []*log.CorruptionError) []foundFlaw {
 }
 
 func (a *app) logVerify(ctx context.Context, dirs []string, opts log.VerifyOptions, asJSON bool) error {
-	found, release, err := findLogs(dirs)
+	found, release, err := a.findLogs(ctx, dirs)
 	if err != nil {
 		return err
 	}
@@ -182,7 +184,7 @@ func newLogDump(a *app) *cobra.Command {
 		Short: "Show what partitions' files hold",
 		Long: `Shows the files of the partitions in DIR, in their order: durable mark, journal,
 and each segment with its batches; with --records each record, with --index each
-index entry. Damage is shown where it stands. Nothing is changed.
+index entry. Damage is shown where it stands.
 ` + logArguments,
 		Example: `  fanfold log dump ./fanfold-data/topics/*/0
   fanfold log dump --records ./fanfold-data/topics/*/0 | less
@@ -193,7 +195,7 @@ index entry. Damage is shown where it stands. Nothing is changed.
 	cmd.Flags().BoolVar(&opts.Index, "index", false, "show every index entry")
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, dirs []string) error {
-		found, release, err := findLogs(dirs)
+		found, release, err := a.findLogs(cmd.Context(), dirs)
 		if err != nil {
 			return err
 		}
@@ -260,8 +262,8 @@ func (l logDir) verify(ctx context.Context, opts log.VerifyOptions) (verified, e
 }
 
 // findLogs finds the partitions in directories of any level. It locks the data directories that
-// hold them, until release is called.
-func findLogs(dirs []string) (found []logDir, release func(), err error) {
+// hold them, until release is called, and replays their write-ahead logs.
+func (a *app) findLogs(ctx context.Context, dirs []string) (found []logDir, release func(), err error) {
 	var locks []io.Closer
 	release = func() {
 		for _, l := range locks {
@@ -275,6 +277,7 @@ func findLogs(dirs []string) (found []logDir, release func(), err error) {
 			var lock io.Closer
 			if lock, err = lockDataDir(root); err == nil {
 				locks, locked[root] = append(locks, lock), true
+				a.replayWAL(ctx, root)
 			}
 		}
 		if err != nil {
@@ -284,6 +287,16 @@ func findLogs(dirs []string) (found []logDir, release func(), err error) {
 		found = append(found, some...)
 	}
 	return found, release, nil
+}
+
+// replayWAL brings the partitions of a data directory up to date after a crash. If that fails,
+// their files can still be read as they are.
+func (a *app) replayWAL(ctx context.Context, root string) {
+	if logs, err := node.ReplayWAL(ctx, vfs.OS, root); err != nil {
+		fmt.Fprintf(a.stderr, "warning: %v; the newest records may look damaged or missing\n", err)
+	} else if logs > 0 {
+		fmt.Fprintf(a.stderr, "the broker did not stop cleanly: the write-ahead log was replayed into %d partitions\n", logs)
+	}
 }
 
 func lockDataDir(root string) (io.Closer, error) {

@@ -81,4 +81,3 @@ type Core interface {
 	// Configs returns the node's current configs in their layers.
 	Configs() configs.BrokerConfig
 }
-

@@ -16,8 +16,8 @@ import (
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
-// FormatVersion is the version of the data directory's format. A directory with a higher
-// one is refused.
+// FormatVersion is the version of the data directory's format after a clean stop. A directory
+// with a higher one than walFormat is refused.
 const FormatVersion = 1
 
 // dataDir is the content of the file "fanfold.json" in a data directory. It is JSON so that
@@ -86,8 +86,8 @@ func parseDataDir(path string, b []byte) (dataDir, error) {
 	if err := json.Unmarshal(b, &d); err != nil {
 		return d, fmt.Errorf("%s is damaged: %w; restore it from a copy, it names this node", path, err)
 	}
-	if d.Format > FormatVersion {
-		return d, fmt.Errorf("%s: the data directory has format %d, this program knows formats up to %d: use a newer fanfold", path, d.Format, FormatVersion)
+	if d.Format > walFormat {
+		return d, fmt.Errorf("%s: the data directory has format %d, this program knows formats up to %d: use a newer fanfold", path, d.Format, walFormat)
 	}
 	if id, err := hex.DecodeString(d.IDHex); err != nil || len(id) != len(d.ID) || d.Sum != d.checksum() {
 		return d, fmt.Errorf("%s is damaged: its checksum is wrong; restore it from a copy, it names this node", path)
@@ -120,15 +120,21 @@ func makeDataDir(fsys vfs.FS, dir string, nodeID int32) (dataDir, error) {
 	d := dataDir{Format: FormatVersion, NodeID: nodeID}
 	_, _ = rand.Read(d.ID[:]) // never fails
 	d.IDHex = hex.EncodeToString(d.ID[:])
+	err = d.write(fsys, dir)
+	return d, err
+}
+
+// write sets the checksum, and replaces the description in dir, durably.
+func (d *dataDir) write(fsys vfs.FS, dir string) error {
 	d.Sum = d.checksum()
 	b, err := json.MarshalIndent(d, "", "  ")
 	if err != nil {
-		return d, err
+		return err
 	}
 	if err := vfs.WriteFileAtomic(fsys, dir, filepath.Join(dir, dataDirFile), append(bytes.TrimSpace(b), '\n')); err != nil {
-		return d, dirError(dir, err)
+		return dirError(dir, err)
 	}
-	return d, nil
+	return nil
 }
 
 // StoredID returns the id of the node that a data directory belongs to. ok is false if it cannot

@@ -16,7 +16,7 @@ import (
 func openOnDisks(t *testing.T, mem *crashfs.Mem) *Node {
 	t.Helper()
 	n, err := Open(t.Context(), Options{
-		DataDir: "/data", NodeID: 1, Version: "test", Logger: slog.New(slog.DiscardHandler), FS: mem, SyncWholeFrom: 2,
+		DataDir: "/data", NodeID: 1, Version: "test", Logger: slog.New(slog.DiscardHandler), FS: mem,
 		Space: func(dir string) (total, free int64, err error) {
 			return 1 << 40, map[string]int64{"/data": 1 << 38, "/data/topics": 1 << 39}[dir], nil
 		},

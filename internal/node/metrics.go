@@ -21,11 +21,11 @@ type nodeStats struct {
 func newNodeStats(reg prometheus.Registerer, n *Node) *nodeStats {
 	s := &nodeStats{
 		syncSeconds: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "fanfold_log_sync_seconds", Help: "Time that one fdatasync or syncfs took.",
+			Name: "fanfold_log_sync_seconds", Help: "Time that one fdatasync took.",
 			Buckets: prometheus.ExponentialBuckets(0.00005, 2, 18),
 		}),
 		syncFiles: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "fanfold_log_synced_files_total", Help: "Files that were made durable; several by one syncfs count each.",
+			Name: "fanfold_log_synced_files_total", Help: "Files that were made durable; several by one sync of the write-ahead log count each.",
 		}),
 		scrubbed: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "fanfold_log_scrubbed_bytes_total", Help: "Bytes that the scrubber has read and checked.",

@@ -51,7 +51,9 @@ type Options struct {
 	// Waits is called with what the node waits for while its cluster forms. It may be nil.
 	Waits func(what string)
 
-	// SyncWholeFrom is WholeFrom of log.SyncConfig.
+	// SyncWholeFrom has no effect.
+	//
+	// Deprecated: logs share their syncs through the write-ahead log (log.wal.bytes).
 	SyncWholeFrom int
 
 	Logger *slog.Logger // nil: slog.Default()
@@ -63,19 +65,21 @@ type Options struct {
 // Node is this process as a member of the cluster. It has the data directory, the metadata,
 // and the partition replicas that the metadata places here.
 type Node struct {
-	opts     Options
-	lock     io.Closer
-	dir      dataDir
-	machine  *cluster.Machine
-	metadata *replication.MetadataGroup
-	barriers *barriers // of CatchUp
-	raft     *replication.Node
-	syncer   *log.SyncScheduler
-	reserve  *vfs.Reserve     // of all disks; nil like disks
-	disks    *log.DiskReserve // of the data directory and all other disks (disks.go); nil: the free space is not known
-	ids      producerIDs
-	stats    *nodeStats
-	cleaner  *cleaner
+	opts       Options
+	lock       io.Closer
+	dir        dataDir
+	machine    *cluster.Machine
+	metadata   *replication.MetadataGroup
+	barriers   *barriers // of CatchUp
+	raft       *replication.Node
+	syncer     *log.SyncScheduler
+	syncerStop sync.Once        // a second Close no longer has the directory's lock
+	crashed    bool             // the data directory had walFormat at the start
+	reserve    *vfs.Reserve     // of all disks; nil like disks
+	disks      *log.DiskReserve // of the data directory and all other disks (disks.go); nil: the free space is not known
+	ids        producerIDs
+	stats      *nodeStats
+	cleaner    *cleaner
 
 	mesh        *peer.Mesh          // nil: this node is a cluster of its own
 	router      *replication.Router // nil like mesh
@@ -160,9 +164,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	n.syncer = log.NewSyncScheduler(log.SyncConfig{
-		FS: n.opts.FS, Dir: n.opts.DataDir, WholeFrom: n.opts.SyncWholeFrom, ZeroFill: settings.ZeroFill, Observe: n.stats.synced,
-	})
+	n.startSyncer(ctx, settings.WALBytes)
 	if err := n.startMesh(); err != nil {
 		return err
 	}
@@ -564,7 +566,7 @@ func (n *Node) Close() error {
 		_ = n.opts.Peers.Listener.Close() // an earlier error matters more
 	}
 	if n.syncer != nil {
-		n.syncer.Close()
+		n.syncerStop.Do(n.stopSyncer)
 	}
 	if n.reserve != nil {
 		errs = append(errs, n.reserve.Close())

@@ -9,6 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/log"
 )
 
 // removeOrphans removes the files of replicas that moved elsewhere while this node was
@@ -47,7 +48,7 @@ func (n *Node) removeOrphans() {
 			}
 		}
 		for _, sub := range n.listDir(dir) {
-			if !wanted[sub] {
+			if !wanted[sub] && !log.IsWALName(sub) {
 				n.removeOrphan(filepath.Join(dir, sub))
 			}
 		}

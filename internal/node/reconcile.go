@@ -282,7 +282,7 @@ func (n *Node) openJobs(ctx context.Context, t *localTopic, s topicSettings) []f
 }
 
 // makeTopicDir creates the topic's directory, durably. A file in it has the topic's name,
-// for people and tools. Topics that are created together share a sync.
+// for people and tools.
 func (n *Node) makeTopicDir(t *cluster.Topic) error {
 	dir := n.topicDir(t.ID)
 	name := filepath.Join(dir, "name")
@@ -295,15 +295,9 @@ func (n *Node) makeTopicDir(t *cluster.Topic) error {
 	if err := n.opts.FS.MkdirAll(dir); err != nil {
 		return err
 	}
-	disk, err := n.syncer.On(n.topicsDir())
-	if err != nil {
-		return err
-	}
-	if parents := []string{n.topicsDir(), n.opts.DataDir}; disk.SyncWhole(len(parents)) != nil {
-		for _, parent := range parents {
-			if err := n.opts.FS.SyncDir(parent); err != nil {
-				return err
-			}
+	for _, parent := range []string{n.topicsDir(), n.opts.DataDir} {
+		if err := n.opts.FS.SyncDir(parent); err != nil {
+			return err
 		}
 	}
 	return vfs.WriteFileAtomic(n.opts.FS, dir, name, []byte(t.Name+"\n"))

@@ -137,8 +137,7 @@ func (n *Node) openReplica(ctx context.Context, t *cluster.Topic, number int32, 
 		Flush:    s.flush,
 		Logger:   n.opts.Logger.With("topic", t.Name, "partition", number),
 
-		SyncAlone: t.Name == TransactionsTopic,
-		Yielding:  func(ctx context.Context) func() { return n.keepLeases(ctx, t.ID, number) },
+		Yielding: func(ctx context.Context) func() { return n.keepLeases(ctx, t.ID, number) },
 	})
 	if err != nil {
 		cannot(err)

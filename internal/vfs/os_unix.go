@@ -55,7 +55,7 @@ func (osFS) Volume(name string) (Volume, error) {
 			root = path
 		}
 	}
-	return Volume{ID: strconv.FormatUint(device, 10), Root: root, InPlace: inPlace(root)}, nil
+	return Volume{ID: strconv.FormatUint(device, 10), Root: root}, nil
 }
 
 // mayWrite reports whether this process may change a directory. In directories such as

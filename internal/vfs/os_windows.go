@@ -25,7 +25,7 @@ func (osFS) Volume(name string) (Volume, error) {
 	if err != nil {
 		return Volume{}, &os.PathError{Op: "volume", Path: name, Err: err}
 	}
-	return Volume{ID: windows.UTF16ToString(id[:]), Root: windows.UTF16ToString(root[:]), InPlace: inPlace(name)}, nil
+	return Volume{ID: windows.UTF16ToString(id[:]), Root: windows.UTF16ToString(root[:])}, nil
 }
 
 func lockFile(name string) (io.Closer, error) {

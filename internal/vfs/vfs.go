@@ -32,11 +32,6 @@ type File interface {
 	// Sync makes what was written durable (fdatasync where there is one).
 	Sync() error
 
-	// LostWrites returns the error that Sync would return if the file could not be written
-	// by an earlier sync of the whole file system, or by the system itself. It writes
-	// nothing. Each error is reported only once, by LostWrites or by Sync.
-	LostWrites() error
-
 	// Name returns the path with which the file was opened.
 	Name() string
 
@@ -85,11 +80,6 @@ type FS interface {
 	// ErrLocked.
 	Lock(name string) (io.Closer, error)
 
-	// SyncFS makes everything durable that was written to the file system of dir (syncfs).
-	// It returns errors.ErrUnsupported if there is no such call, or if its result cannot be
-	// trusted. This process must be allowed to write to dir.
-	SyncFS(dir string) error
-
 	// Volume returns the file system of name. If name does not exist, it is the one on
 	// which it would be created.
 	Volume(name string) (Volume, error)
@@ -99,9 +89,6 @@ type FS interface {
 type Volume struct {
 	ID   string // the same wherever it is mounted
 	Root string // the topmost directory on the way to the given name that this process may write to
-
-	// InPlace says that it is known to overwrite a file's blocks where they are, unlike btrfs or ZFS.
-	InPlace bool
 }
 
 // SyncParents makes all names in the path dir durable, as far as they are on its file

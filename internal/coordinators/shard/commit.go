@@ -158,9 +158,6 @@ func (s *Shard[M]) BeforeNext(f func()) bool {
 		return false
 	}
 	s.mu.beforeNext = append(s.mu.beforeNext, f)
-	if r, ok := s.cfg.Replica.(interface{ AnnounceMore() }); ok {
-		r.AnnounceMore() // lets the replica share a sync with the batch that follows
-	}
 	return true
 }
 

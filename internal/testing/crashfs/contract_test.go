@@ -116,7 +116,6 @@ func TestFileReadsAndWrites(t *testing.T) {
 		wantContent(t, fsys, name, "hell\x00\x00")
 		writeAt(t, f, "HE", 0)
 		must(t, f.Sync())
-		must(t, f.LostWrites())
 		size, err := f.Size()
 		must(t, err)
 		if size != 6 {
@@ -303,14 +302,6 @@ func TestLock(t *testing.T) {
 		must(t, l.Close())
 		_, err = fsys.Lock(filepath.Join(dir, "missing", "LOCK"))
 		wantErr(t, err, fs.ErrNotExist)
-	})
-}
-
-func TestSyncFS(t *testing.T) {
-	eachFS(t, func(t *testing.T, fsys vfs.FS, dir string) {
-		if err := fsys.SyncFS(dir); err != nil && !errors.Is(err, errors.ErrUnsupported) {
-			t.Fatal(err)
-		}
 	})
 }
 

@@ -29,7 +29,6 @@ const (
 	OpRename
 	OpMkdirAll
 	OpSyncDir
-	OpSyncFS
 	OpList
 	OpStat
 	OpLock
@@ -44,7 +43,7 @@ func (k OpKind) String() string {
 	}
 	return [...]string{
 		"create", "open", "read", "write", "truncate", "sync", "size", "close",
-		"remove", "removeall", "rename", "mkdir", "syncdir", "syncfs", "list",
+		"remove", "removeall", "rename", "mkdir", "syncdir", "list",
 		"stat", "lock",
 	}[k]
 }
@@ -199,17 +198,6 @@ func (e *Errors) SyncDir(dir string) error {
 	return e.inner.SyncDir(dir)
 }
 
-// SyncFS implements [vfs.FS].
-func (e *Errors) SyncFS(dir string) error {
-	if err := e.ask(Op{Kind: OpSyncFS, Path: dir}); err != nil {
-		if inner, ok := e.inner.(interface{ FailSyncFS(dir string) }); ok {
-			inner.FailSyncFS(dir)
-		}
-		return err
-	}
-	return e.inner.SyncFS(dir)
-}
-
 // Volume implements [vfs.FS]. The hook gets an OpStat.
 func (e *Errors) Volume(name string) (vfs.Volume, error) {
 	if err := e.ask(Op{Kind: OpStat, Path: name}); err != nil {
@@ -336,8 +324,6 @@ func (f *errorsFile) Sync() error {
 	}
 	return f.inner.Sync()
 }
-
-func (f *errorsFile) LostWrites() error { return f.inner.LostWrites() }
 
 // FailSync passes a failed Sync on to a [Mem] below.
 func (f *errorsFile) FailSync() {

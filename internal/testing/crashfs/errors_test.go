@@ -74,7 +74,7 @@ func TestErrorsShowsEveryCall(t *testing.T) {
 		{crashfs.Op{Kind: crashfs.OpRename, Path: "/d/g", New: "/d/f", Grow: -10}, func() error { return e.Rename("/d/g", "/d/f") }},
 		{crashfs.Op{Kind: crashfs.OpMkdirAll, Path: "/e"}, func() error { return e.MkdirAll("/e") }},
 		{crashfs.Op{Kind: crashfs.OpSyncDir, Path: "/d"}, func() error { return e.SyncDir("/d") }},
-		{crashfs.Op{Kind: crashfs.OpSyncFS, Path: "/d"}, func() error { return e.SyncFS("/d") }},
+
 		{crashfs.Op{Kind: crashfs.OpList, Path: "/d"}, func() error { _, err := e.List("/d"); return err }},
 		{crashfs.Op{Kind: crashfs.OpStat, Path: "/d"}, func() error { _, err := e.Stat("/d"); return err }},
 		{crashfs.Op{Kind: crashfs.OpLock, Path: "/d/L"}, func() error { _, err := e.Lock("/d/L"); return err }},

@@ -1,7 +1,6 @@
 package crashfs
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"io"
@@ -322,7 +321,7 @@ func (m *Mem) SyncDir(dir string) error {
 	return nil
 }
 
-// SyncFS implements [vfs.FS].
+// SyncFS makes everything durable on the file system of dir. Tests prepare their files with it.
 func (m *Mem) SyncFS(dir string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -340,21 +339,6 @@ func (m *Mem) SyncFS(dir string) error {
 		m.flushDir(n, m.seq)
 	}
 	return nil
-}
-
-// FailSyncFS is a SyncFS that fails. Every file with unsynced changes is then as after a
-// failed Sync of its own. If data was lost, the next Sync or LostWrites of that file fails
-// too.
-func (m *Mem) FailSyncFS(dir string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.dead {
-		return
-	}
-	for _, n := range m.dirtyFiles.on(m.volumeOf(dir)) {
-		m.failSync(n)
-		n.gate.lost = !bytes.Equal(n.gate.disk, n.data)
-	}
 }
 
 // List implements [vfs.FS].

@@ -319,7 +319,7 @@ func (c *cloner) node(n *memNode) *memNode {
 		to.data, to.shared = n.data[:len(n.data):len(n.data)], true
 		to.writes, to.undo = slices.Clone(n.writes), slices.Clone(n.undo)
 		if g := n.gate; g != nil {
-			to.gate = &memGate{disk: slices.Clone(g.disk), dirty: maps.Clone(g.dirty), lost: g.lost}
+			to.gate = &memGate{disk: slices.Clone(g.disk), dirty: maps.Clone(g.dirty)}
 		}
 		return to
 	}

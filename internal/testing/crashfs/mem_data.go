@@ -106,15 +106,6 @@ func (m *Mem) failSync(n *memNode) {
 	n.gate = &memGate{disk: disk, dirty: map[int64]struct{}{}}
 }
 
-// tellLost reports, once, whether a failed SyncFS lost data of the file n.
-func (n *memNode) tellLost() bool {
-	lost := n.gate != nil && n.gate.lost
-	if lost {
-		n.gate.lost = false
-	}
-	return lost
-}
-
 // surviving returns what a crash leaves of the file n, in memory of its own.
 func (m *Mem) surviving(n *memNode, mode CrashMode, rng randSource) []byte {
 	if n.gate != nil {

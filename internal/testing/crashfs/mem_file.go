@@ -4,7 +4,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"syscall"
 )
 
 // memFile is an open file of a [Mem]. Its fields but closed never change;
@@ -110,23 +109,7 @@ func (f *memFile) Sync() error {
 	if err := f.usable("sync", false, 0); err != nil {
 		return err
 	}
-	if f.node.tellLost() {
-		f.fs.failSync(f.node)
-		return pathError("sync", f.name, syscall.EIO)
-	}
 	f.fs.syncFile(f.node)
-	return nil
-}
-
-func (f *memFile) LostWrites() error {
-	f.fs.mu.Lock()
-	defer f.fs.mu.Unlock()
-	if err := f.usable("stat", false, 0); err != nil {
-		return err
-	}
-	if f.node.tellLost() {
-		return pathError("sync", f.name, syscall.EIO)
-	}
 	return nil
 }
 

@@ -44,7 +44,6 @@ type memWrite struct {
 type memGate struct {
 	disk  []byte
 	dirty map[int64]struct{}
-	lost  bool // by a failed SyncFS, and no call on the file has told it
 }
 
 // nameOp is an unsynced change of names: one, or the two of a rename.

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
@@ -361,45 +360,15 @@ func TestFailedSyncLosesDataThatReadsStillShow(t *testing.T) {
 	}
 }
 
-// Of a sync of all that fails each file that lost data tells once, and no other.
-func TestFailedSyncOfAllIsToldByFiles(t *testing.T) {
-	for how, tell := range []func(vfs.File) error{vfs.File.Sync, vfs.File.LostWrites} {
-		lost := 0
-		for seed := range uint64(100) {
-			m := crashfs.NewMem(crashfs.MemOptions{Seed: seed})
-			must(t, m.MkdirAll("/d"))
-			clean := durableFile(t, m, "/d/clean", fill("a"))
-			f := durableFile(t, m, "/d/f", fill("a"))
-			writeAt(t, f, fill("b"), 0)
-			e := crashfs.NewErrors(m, crashfs.Fail(crashfs.OpSyncFS, 1, fs.ErrInvalid))
-			wantErr(t, e.SyncFS("/"), fs.ErrInvalid)
-			must(t, e.SyncFS("/"))
-			must(t, tell(clean))
-			m = m.CrashClone(crashfs.KeepAll, nil)
-			f, err := crashfs.NewErrors(m, func(crashfs.Op) error { return nil }).Open("/d/f")
-			must(t, err)
-			if sectors(t, "/d/f")(m.CrashClone(crashfs.DropAll, nil)) == "a" {
-				lost++
-				wantErr(t, tell(f), syscall.EIO)
-			}
-			must(t, tell(f))
-		}
-		if lost == 0 || lost == 100 {
-			t.Errorf("way %d: data was lost in %d of 100 runs", how, lost)
-		}
-	}
-}
-
 func TestFailedSyncThenResizedAndCrashed(t *testing.T) {
 	for seed := range uint64(200) {
 		m := crashfs.NewMem(crashfs.MemOptions{Seed: seed})
 		must(t, m.MkdirAll("/d"))
-		e := crashfs.NewErrors(m, crashfs.Fail(crashfs.OpSyncFS, 1, fs.ErrInvalid))
+		e := crashfs.NewErrors(m, crashfs.Fail(crashfs.OpSync, 1, fs.ErrInvalid))
 		f := create(t, e, "/d/f", fill("aa"))
 		must(t, m.SyncDir("/d"))
 		must(t, m.SyncDir("/"))
-		wantErr(t, e.SyncFS("/"), fs.ErrInvalid)
-		_ = f.LostWrites() // told, so that the next sync is of what follows
+		wantErr(t, f.Sync(), fs.ErrInvalid)
 		writeAt(t, f, fill("bb"), 1024)
 		must(t, f.Truncate(3*512))
 		must(t, f.Truncate(5*512))

@@ -44,7 +44,7 @@ func (m *Mem) Mount(dir string) error {
 }
 
 // ShutDown makes the file system that holds dir fail from now on, as ext4 does after an error.
-// Each call returns EIO, except LostWrites, which notices nothing. A loss of power ends that,
+// Each call returns EIO. A loss of power ends that,
 // because the file system is then mounted anew. Crash with KeepAll does not end it.
 func (m *Mem) ShutDown(dir string) {
 	m.mu.Lock()
@@ -60,7 +60,7 @@ func (m *Mem) Volume(name string) (vfs.Volume, error) {
 		return vfs.Volume{}, pathError("stat", name, ErrCrashed)
 	}
 	v := m.volumeOf(name)
-	return vfs.Volume{ID: strconv.Itoa(v), Root: m.volumes[v].root, InPlace: true}, nil
+	return vfs.Volume{ID: strconv.Itoa(v), Root: m.volumes[v].root}, nil
 }
 
 // volumeOf is the number of the file system that holds name, or would.

@@ -48,18 +48,6 @@ func TestMountedFileSystems(t *testing.T) {
 		t.Error("a crash has unmounted it")
 	}
 
-	// Only what is on the file system whose sync fails is lost.
-	f := create(t, m, "/d/g", "here too")
-	g := create(t, m, "/d/disk/g", "there too")
-	m.FailSyncFS("/d")
-	must(t, g.LostWrites())
-	must(t, g.Sync())
-	must(t, m.SyncDir("/d/disk"))
-	if err := f.LostWrites(); err != nil { // some is, by chance
-		wantErr(t, err, syscall.EIO)
-	}
-	wantContent(t, m.CrashClone(crashfs.DropAll, nil), "/d/disk/g", "there too")
-
 	wantErr(t, m.RemoveAll("/d"), syscall.EBUSY)
 	wantList(t, m, "/d", "disk")
 	wantList(t, m, "/d/disk")
@@ -92,7 +80,6 @@ func TestFileSystemThatIsShutDown(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	must(t, f.LostWrites())
 	must(t, f.Close())
 	create(t, m, "/d/f", "the other one works")
 

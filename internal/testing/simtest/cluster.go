@@ -134,6 +134,9 @@ func (c *Cluster) static() map[string]string {
 		"transaction.state.log.min.isr":                               "1", // replicas are moved, and there may be one
 		"transaction.abort.timed.out.transaction.cleanup.interval.ms": "1000",
 
+		// The write-ahead log makes checkpoints all the time.
+		"log.wal.bytes": "8192",
+
 		// The offsets of groups are compacted all the time.
 		"log.roll.ms":                     "2000",
 		"log.cleaner.backoff.ms":          "500",

@@ -163,7 +163,7 @@ const longestSync = 4 * time.Millisecond
 // inject is the hook that is called before each call.
 func (d *Disk) inject(op crashfs.Op) error {
 	switch op.Kind {
-	case crashfs.OpWrite, crashfs.OpSync, crashfs.OpSyncFS, crashfs.OpSyncDir, crashfs.OpCreate, crashfs.OpTruncate, crashfs.OpRename:
+	case crashfs.OpWrite, crashfs.OpSync, crashfs.OpSyncDir, crashfs.OpCreate, crashfs.OpTruncate, crashfs.OpRename:
 	default:
 		return nil
 	}
@@ -181,7 +181,7 @@ func (d *Disk) inject(op crashfs.Op) error {
 		err = syscall.ENOSPC
 	}
 	d.mu.Unlock()
-	if op.Kind == crashfs.OpSync || op.Kind == crashfs.OpSyncFS {
+	if op.Kind == crashfs.OpSync {
 		wait.For(context.Background(), took)
 		if hang != nil {
 			<-hang

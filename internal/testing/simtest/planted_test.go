@@ -21,18 +21,15 @@ import (
 // on it acknowledges before fsync.
 type hastyFS struct{ vfs.FS }
 
-// holdsRecords picks the files of partitions.
-func holdsRecords(name string) bool { return strings.Contains(name, "/topics/") }
+// holdsRecords picks the files of partitions and of the write-ahead log.
+func holdsRecords(name string) bool {
+	return strings.Contains(name, "/topics/") || strings.Contains(name, "/wal-")
+}
 
 func (h hastyFS) Create(name string) (vfs.File, error) { return hasten(h.FS.Create(name)) }
 
 func (h hastyFS) OpenReadWrite(name string) (vfs.File, error) {
 	return hasten(h.FS.OpenReadWrite(name))
-}
-
-func (h hastyFS) SyncFS(dir string) error {
-	go func() { _ = h.FS.SyncFS(dir) }()
-	return nil
 }
 
 func hasten(f vfs.File, err error) (vfs.File, error) {
@@ -187,8 +184,6 @@ func (l lazyFS) file(f vfs.File, err error) (vfs.File, error) {
 	}
 	return forgetfulFile{f}, nil
 }
-
-func (lazyFS) SyncFS(string) error { return nil }
 
 // Clients cannot see what one replica of three lacks.
 func TestPlantedBadCopy(t *testing.T) {

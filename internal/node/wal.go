@@ -1,0 +1,82 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/log"
+)
+
+// walFormat is the format of a data directory while a write-ahead log may have records that the
+// segments lack: while the node runs, and after a crash. Releases that know no write-ahead log
+// refuse it, and so cannot lose those records. A clean stop goes back to FormatVersion.
+const walFormat = 2
+
+// ReplayWAL is [log.ReplayWAL] for a data directory. The caller holds its lock.
+func ReplayWAL(ctx context.Context, fsys vfs.FS, dataDir string) (partitions int, err error) {
+	return log.ReplayWAL(ctx, fsys, dataDir, topicsDirName)
+}
+
+// startSyncer replays what a crash has left in the write-ahead logs, and makes the scheduler that
+// syncs all logs.
+func (n *Node) startSyncer(ctx context.Context, walBytes int64) {
+	if n.crashed = n.dir.Format == walFormat; n.crashed {
+		if logs, err := ReplayWAL(ctx, n.opts.FS, n.opts.DataDir); err != nil {
+			n.opts.Logger.Warn("the write-ahead log is not fully replayed; each partition tries again when it is opened", "error", err)
+		} else if logs > 0 {
+			n.opts.Logger.Info("the write-ahead log is replayed", "partitions", logs)
+		}
+	}
+	if walBytes > 0 {
+		// This is also written after a crash, which may have come before the file was durable.
+		n.dir.Format = walFormat
+		if err := n.dir.write(n.opts.FS, n.opts.DataDir); err != nil {
+			n.opts.Logger.Warn("the node runs without a write-ahead log until its next start, so small writes are slower", "error", err)
+			walBytes = 0
+		}
+	}
+	n.syncer = log.NewSyncScheduler(log.SyncConfig{FS: n.opts.FS, Dir: n.opts.DataDir, WALBytes: walBytes, Observe: n.stats.synced})
+}
+
+// stopSyncer empties the write-ahead logs, after all logs are closed. If that fails, nothing is
+// lost: the next start replays them.
+func (n *Node) stopSyncer() {
+	err := n.syncer.Close()
+	if n.dir.Format != walFormat {
+		return
+	}
+	if err != nil || n.crashed {
+		_, err = ReplayWAL(context.Background(), n.opts.FS, n.opts.DataDir)
+	}
+	if err == nil && n.crashed {
+		err = n.checkDisksPresent()
+	}
+	if err == nil {
+		n.dir.Format = FormatVersion
+		err = n.dir.write(n.opts.FS, n.opts.DataDir)
+	}
+	if err != nil {
+		n.opts.Logger.Warn("a write-ahead log may still have records; earlier releases refuse the data directory until a clean stop without this warning", "error", err)
+	}
+}
+
+// checkDisksPresent returns an error if the node may have a disk that is not mounted, with a
+// write-ahead log that was not replayed.
+func (n *Node) checkDisksPresent() (err error) {
+	if n.opened.IsZero() {
+		return errors.New("the node has not started since its crash")
+	}
+	for _, t := range n.replicas.Load().topics {
+		for _, r := range t.replicas {
+			if r == nil || !r.offline() {
+				continue
+			}
+			if _, err := n.opts.FS.Stat(r.dir); err != nil {
+				return fmt.Errorf("a replica is missing: %w", err)
+			}
+		}
+	}
+	return nil
+}

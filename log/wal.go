@@ -1,0 +1,383 @@
+package log
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/lock"
+	"github.com/fanfold/fanfold/internal/vfs"
+)
+
+const (
+	// checkpointAfter is how long records stay in a write-ahead log that does not fill up. One
+	// that gets no record for so long removes its files.
+	checkpointAfter = 10 * time.Second
+
+	// checkpointSyncs is how many logs a checkpoint syncs at once.
+	checkpointSyncs = 4
+
+	// walPause is how long a write-ahead log is not used after it could not be written.
+	walPause = time.Second
+
+	// walStep is how many zeros a file grows by at most. A sync that only overwrites does not have
+	// to store a new length and new blocks, which can take longer than the data.
+	walStep = 256 << 10
+
+	// roundStart is where the records begin in the buffer of a round.
+	roundStart = walHeaderBytes + walBlockBytes
+)
+
+// zeros is what is written at once. Linux may keep the bytes of one write in one piece of its
+// cache. The larger that is, the more each later write and sync of a part of it costs.
+var zeros [64 << 10]byte
+
+// errWALFull says that the current file is full, and the checkpoint of the one before still runs.
+var errWALFull = errors.New("the write-ahead log is full")
+
+// wal is the write-ahead log of the logs below one directory, on one disk. The package comment
+// says how it works.
+//
+// Lock order: writing, mu.
+type wal struct {
+	s       *SyncScheduler
+	dir     string
+	reserve *DiskReserve
+	logger  *slog.Logger
+
+	// writing is held while a round is written, and while the current file changes.
+	writing     lock.Mutex
+	current     *walFile    // nil: the next round takes another
+	timer       *time.Timer // calls tick; nil: there are no files
+	checkpoints sync.WaitGroup
+
+	mu struct {
+		sync.Mutex
+		next     *walRound // gathers records while the round before it is written
+		buffers  [][]byte  // of earlier rounds
+		full     []*walFile
+		free     *walFile
+		checking bool // a checkpoint runs
+		paused   time.Time
+		closed   bool
+	}
+}
+
+// walFile is one file of a write-ahead log. It is current, then full, and after a checkpoint free.
+type walFile struct {
+	vfs.File
+	salt      uint64
+	pos, size int64
+	broken    bool // a write or sync has failed, so it is not used again
+
+	// needed has the members with records here that may not be durable in their own files. It
+	// belongs to the writer, and to the checkpoint once the file is full.
+	needed map[*walMember]struct{}
+}
+
+// walRound is the records that share a sync.
+type walRound struct {
+	buf     []byte
+	members []*walMember
+	done    chan struct{}
+	err     error
+}
+
+// commit reports whether it has made a record durable. If not, the caller syncs its own file. The
+// first caller of a round writes it, as soon as the round before it is done.
+func (w *wal) commit(m *walMember, rec *walRecord) bool {
+	w.mu.Lock()
+	if w.mu.closed || !w.mu.paused.IsZero() && w.s.cfg.Now().Sub(w.mu.paused).Abs() < walPause {
+		w.mu.Unlock()
+		return false
+	}
+	r, leads := w.mu.next, w.mu.next == nil
+	if leads {
+		r = &walRound{done: make(chan struct{})}
+		if n := len(w.mu.buffers); n > 0 {
+			r.buf, w.mu.buffers = w.mu.buffers[n-1], w.mu.buffers[:n-1]
+		}
+		r.buf = append(r.buf[:0], zeros[:roundStart]...)
+		w.mu.next = r
+	}
+	r.buf, r.members = rec.append(r.buf), append(r.members, m)
+	w.mu.Unlock()
+	if leads {
+		w.lead(r)
+	}
+	<-r.done
+	return r.err == nil
+}
+
+func (w *wal) lead(r *walRound) {
+	w.writing.Lock()
+	defer w.writing.Unlock()
+	defer close(r.done)
+	w.mu.Lock()
+	w.mu.next = nil
+	closed := w.mu.closed
+	w.mu.Unlock()
+	if closed {
+		r.err = ErrClosed
+		return
+	}
+	r.err = w.write(r)
+	failed := r.err != nil && r.err != errWALFull //nolint:errorlint // returned bare
+	w.mu.Lock()
+	first := failed && w.mu.paused.IsZero()
+	if w.mu.paused = (time.Time{}); failed {
+		w.mu.paused = w.s.cfg.Now()
+	}
+	if cap(r.buf) <= 4*walStep {
+		w.mu.buffers = append(w.mu.buffers, r.buf)
+	}
+	w.mu.Unlock()
+	if first {
+		w.logger.Warn("the write-ahead log cannot be written; until it can, each log syncs its own files, which is slower", "dir", w.dir, "error", r.err)
+	}
+}
+
+// write makes a round durable. The caller holds writing.
+func (w *wal) write(r *walRound) error {
+	if f := w.current; f != nil && f.pos+int64(len(r.buf)) > w.s.cfg.WALBytes && !w.startCheckpoint() {
+		return errWALFull
+	}
+	if w.current == nil {
+		if err := w.nextFile(); err != nil {
+			return err
+		}
+	}
+	f, b := w.current, r.buf[walHeaderBytes:]
+	sealWALBlock(b, f.salt)
+	if f.pos == 0 {
+		b = r.buf
+		putWALHeader(b, f.salt)
+	}
+	err := w.grow(f, f.pos+int64(len(b)))
+	if err == nil {
+		err = writeFull(f, b, f.pos)
+	}
+	if err == nil {
+		err = w.s.observed(f, len(r.members))
+	}
+	if err != nil {
+		// A reader would stop at this block, so no other may follow it.
+		f.broken = true
+		w.retire()
+		return err
+	}
+	f.pos += int64(len(b))
+	for _, m := range r.members {
+		f.needed[m] = struct{}{}
+	}
+	return nil
+}
+
+// grow writes zeros behind end, if the file ends before it.
+func (w *wal) grow(f *walFile, end int64) error {
+	if end <= f.size {
+		return nil
+	}
+	to := max(end, min(end+min(end, walStep), w.s.cfg.WALBytes))
+	if err := w.reserve.takeFetched(to - f.size); err != nil {
+		return err
+	}
+	for f.size = end; f.size < to; {
+		piece := zeros[:min(to-f.size, int64(len(zeros))-f.size%int64(len(zeros)))]
+		if err := writeFull(f, piece, f.size); err != nil {
+			return err
+		}
+		f.size += int64(len(piece))
+	}
+	return nil
+}
+
+func writeFull(f vfs.File, b []byte, pos int64) error {
+	n, err := f.WriteAt(b, pos)
+	if err == nil && n < len(b) {
+		return io.ErrShortWrite
+	}
+	return err
+}
+
+// nextFile makes the free file the current one, or a new file. The caller holds writing.
+func (w *wal) nextFile() error {
+	w.mu.Lock()
+	f := w.mu.free
+	w.mu.free = nil
+	w.mu.Unlock()
+	if f == nil {
+		if err := w.reserve.takeFetched(walStep); err != nil {
+			return err
+		}
+		made, err := w.s.cfg.FS.Create(filepath.Join(w.dir, fmt.Sprintf("%s%016x", walPrefix, rand.Uint64())))
+		if err != nil {
+			return err
+		}
+		f = &walFile{File: vfs.Unreserved(made), needed: map[*walMember]struct{}{}}
+		if err := w.s.cfg.FS.SyncDir(w.dir); err != nil {
+			w.remove(f)
+			return err
+		}
+	}
+	f.salt, f.pos = rand.Uint64(), 0
+	w.current = f
+	if w.timer == nil && !w.s.cfg.inline {
+		w.timer = time.AfterFunc(checkpointAfter, w.tick)
+	}
+	return nil
+}
+
+// remove removes a file that no log needs. If it stays, it only takes space until ReplayWAL.
+func (w *wal) remove(f *walFile) {
+	if err := errors.Join(f.Close(), w.s.cfg.FS.Remove(f.Name())); err != nil && !isNotExist(err) {
+		w.logger.Warn("a file of the write-ahead log that is no longer needed could not be removed", "file", f.Name(), "error", err)
+	}
+}
+
+// retire ends the use of the current file. The caller holds writing.
+func (w *wal) retire() {
+	if w.current == nil {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.mu.full, w.current = append(w.mu.full, w.current), nil
+}
+
+// startCheckpoint retires the current file and starts a checkpoint. It returns false, and does
+// nothing, if one still runs. The caller holds writing.
+func (w *wal) startCheckpoint() bool {
+	w.mu.Lock()
+	runs := w.mu.checking
+	w.mu.checking = true
+	w.mu.Unlock()
+	if runs {
+		return false
+	}
+	w.retire()
+	if w.s.cfg.inline {
+		w.checkpoint()
+	} else {
+		w.checkpoints.Go(w.checkpoint)
+	}
+	return true
+}
+
+// checkpoint syncs the files of the logs that have records in the full files. A full file that no
+// log needs any more becomes free. The others stay as they are, and the next checkpoint looks again.
+func (w *wal) checkpoint() {
+	w.mu.Lock()
+	full := w.mu.full
+	w.mu.full = nil
+	w.mu.Unlock()
+	full = slices.DeleteFunc(full, func(f *walFile) bool {
+		members := slices.Collect(maps.Keys(f.needed))
+		for i, err := range inParallel(members, checkpointSyncs, (*walMember).checkpoint) {
+			if err == nil {
+				delete(f.needed, members[i])
+			}
+		}
+		if len(f.needed) > 0 {
+			return false
+		}
+		w.release(f)
+		return true
+	})
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.mu.full, w.mu.checking = append(full, w.mu.full...), false
+}
+
+// release makes f the free file, or removes it.
+func (w *wal) release(f *walFile) {
+	if _, err := w.s.cfg.FS.Stat(f.Name()); err != nil {
+		// Its directory was removed, or its disk was unmounted. In the second case the markers only
+		// seem to be gone, and the file must stay as it is.
+		_ = f.Close()
+		return
+	}
+	// Without its header the file is not replayed. That only saves time, so it needs no sync.
+	if !f.broken && writeFull(f, zeros[:walHeaderBytes], 0) == nil {
+		w.mu.Lock()
+		f, w.mu.free = w.mu.free, f
+		w.mu.Unlock()
+	}
+	if f != nil {
+		w.remove(f)
+	}
+}
+
+// tick starts a checkpoint, or removes the last file if nothing was written since the last one.
+func (w *wal) tick() {
+	w.writing.Lock()
+	defer w.writing.Unlock()
+	w.mu.Lock()
+	closed, idle := w.mu.closed, w.current == nil && len(w.mu.full) == 0 && !w.mu.checking
+	w.mu.Unlock()
+	switch {
+	case closed:
+	case idle:
+		w.removeFree()
+		w.timer = nil
+	default:
+		w.startCheckpoint()
+		w.timer.Reset(checkpointAfter)
+	}
+}
+
+// removeFree removes the free file. The caller holds writing, and no checkpoint runs.
+func (w *wal) removeFree() {
+	w.mu.Lock()
+	f := w.mu.free
+	w.mu.free, w.mu.buffers = nil, nil
+	w.mu.Unlock()
+	if f != nil {
+		w.remove(f)
+	}
+}
+
+// close makes a last checkpoint. It returns an error if files have to stay.
+func (w *wal) close() (err error) {
+	w.writing.Lock()
+	defer w.writing.Unlock()
+	w.mu.Lock()
+	w.mu.closed = true
+	w.mu.Unlock()
+	if w.timer != nil {
+		w.timer.Stop()
+	}
+	w.checkpoints.Wait()
+	w.retire()
+	w.checkpoint()
+	w.removeFree()
+	for _, f := range w.mu.full { // nobody else changes it any more
+		err = errors.Join(err, fmt.Errorf("%s has records of %d logs that were not closed cleanly", f.Name(), len(f.needed)), f.Close())
+	}
+	return err
+}
+
+// inParallel calls do for all items, with at most so many calls at a time, and returns their errors.
+func inParallel[T any](items []T, most int, do func(T) error) []error {
+	if len(items) == 1 {
+		return []error{do(items[0])}
+	}
+	errs, slots := make([]error, len(items)), make(chan struct{}, most)
+	var wg sync.WaitGroup
+	for i, item := range items {
+		slots <- struct{}{}
+		wg.Go(func() {
+			errs[i] = do(item)
+			<-slots
+		})
+	}
+	wg.Wait()
+	return errs
+}

@@ -358,6 +358,9 @@ func (w *wal) close() (err error) {
 	w.retire()
 	w.checkpoint()
 	w.removeFree()
+	if err = w.s.cfg.FS.SyncDir(w.dir); isNotExist(err) { // earlier releases must not meet a removed file
+		err = nil
+	}
 	for _, f := range w.mu.full { // nobody else changes it any more
 		err = errors.Join(err, fmt.Errorf("%s has records of %d logs that were not closed cleanly", f.Name(), len(f.needed)), f.Close())
 	}

@@ -28,7 +28,7 @@ func ReplayWAL(ctx context.Context, fsys vfs.FS, root, below string) (logs int, 
 	err = errors.Join(err, replay(fsys, found.logs))
 	for _, path := range found.files {
 		if err == nil {
-			err = fsys.Remove(path) // if it comes back after a crash, no marker refers to it
+			err = cmp.Or(fsys.Remove(path), fsys.SyncDir(filepath.Dir(path)))
 		}
 	}
 	if err != nil {

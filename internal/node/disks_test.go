@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"log/slog"
 	"path/filepath"
 	"slices"
@@ -18,7 +19,7 @@ func openOnDisks(t *testing.T, mem *crashfs.Mem) *Node {
 	n, err := Open(t.Context(), Options{
 		DataDir: "/data", NodeID: 1, Version: "test", Logger: slog.New(slog.DiscardHandler), FS: mem,
 		Space: func(dir string) (total, free int64, err error) {
-			return 1 << 40, map[string]int64{"/data": 1 << 38, "/data/topics": 1 << 39}[dir], nil
+			return 1 << 40, cmp.Or(map[string]int64{"/data/topics": 1 << 39}[dir], 1<<38), nil
 		},
 	})
 	must(t, err)

@@ -77,7 +77,9 @@ func (n *Node) withoutSpace(err error) error {
 func (n *Node) topicDirs() []string {
 	var dirs []string
 	for _, name := range n.listDir(n.topicsDir()) {
-		dirs = append(dirs, filepath.Join(n.topicsDir(), name))
+		if !log.IsWALName(name) {
+			dirs = append(dirs, filepath.Join(n.topicsDir(), name))
+		}
 	}
 	return dirs
 }

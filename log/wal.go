@@ -213,6 +213,10 @@ func (w *wal) nextFile() error {
 	f := w.mu.free
 	w.mu.free = nil
 	w.mu.Unlock()
+	if f != nil && !w.exists(f) {
+		w.remove(f)
+		f = nil
+	}
 	if f == nil {
 		if err := w.reserve.takeFetched(walStep); err != nil {
 			return err
@@ -233,6 +237,21 @@ func (w *wal) nextFile() error {
 		w.timer = time.AfterFunc(checkpointAfter, w.tick)
 	}
 	return nil
+}
+
+// forgetRemoved ends the use of the current file if its name is gone. That happens if its directory was
+// emptied while no log was in it. A log calls it before it joins.
+func (w *wal) forgetRemoved() {
+	w.writing.Lock()
+	defer w.writing.Unlock()
+	if w.current != nil && !w.exists(w.current) {
+		w.retire()
+	}
+}
+
+func (w *wal) exists(f *walFile) bool {
+	_, err := w.s.cfg.FS.Stat(f.Name())
+	return err == nil
 }
 
 // remove removes a file that no log needs. If it stays, it only takes space until ReplayWAL.
@@ -298,7 +317,7 @@ func (w *wal) checkpoint() {
 
 // release makes f the free file, or removes it.
 func (w *wal) release(f *walFile) {
-	if _, err := w.s.cfg.FS.Stat(f.Name()); err != nil {
+	if !w.exists(f) {
 		// Its directory was removed, or its disk was unmounted. In the second case the markers only
 		// seem to be gone, and the file must stay as it is.
 		_ = f.Close()

@@ -95,6 +95,7 @@ func (l *Log) noteSmallSync() {
 	if err != nil || w == nil || l.cfg.Reserve.takeFetched(0) != nil {
 		return
 	}
+	w.forgetRemoved()
 	m := &walMember{walMarker: walMarker{up: up, member: rand.Uint64()}, wal: w, log: l}
 	f, err := l.fs.Create(m.path())
 	if err != nil {

@@ -225,6 +225,10 @@ func TestLogsGoOnIfTheWALFails(t *testing.T) {
 func TestOldRecordsAreNotReplayed(t *testing.T) {
 	for name, change := range map[string]func(t *testing.T, r *walRig){
 		"truncated": func(t *testing.T, r *walRig) { must(t, r.logs[0].Truncate(2)) },
+		"removed with the write-ahead log": func(t *testing.T, r *walRig) {
+			must(t, errors.Join(r.logs[0].Abort(), r.mem.RemoveAll("/data/0"), r.mem.Remove("/"+walFiles(t, r.mem, "/")[0])))
+			r.logs[0] = r.open(0)
+		},
 		"removed and made again": func(t *testing.T, r *walRig) {
 			must(t, errors.Join(r.logs[0].Abort(), r.mem.RemoveAll("/data/0")))
 			r.logs[0] = r.open(0)

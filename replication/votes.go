@@ -110,6 +110,9 @@ func OpenVotes(fsys vfs.FS, dir string) (*VoteFile, error) {
 	data, err := vfs.ReadFile(fsys, v.path, votesMaxBytes)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
+		if err := vfs.SyncParents(fsys, dir); err != nil { // dir may just have been made
+			return nil, fmt.Errorf("create votes: %w", err)
+		}
 		return v, v.rewrite()
 	case err != nil:
 		return nil, fmt.Errorf("read votes: %w", err)

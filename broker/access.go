@@ -1,11 +1,14 @@
 package broker
 
 import (
+	"net/netip"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/auth/audit"
+	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -13,18 +16,29 @@ import (
 // access says what the client of a connection may do, by one state of the metadata. The zero
 // value allows nothing.
 type access struct {
-	conn  *conn
-	open  bool // there is no authorizer: everything is allowed
-	rules *acl.Image
-	who   acl.Asker
+	srv    *Server
+	client requester
+	open   bool // there is no authorizer: everything is allowed
+	rules  *acl.Image
+	who    acl.Asker
 }
 
+// requester is who makes a request: a connection, or the caller of a gateway.
+type requester interface {
+	peer() string // its address
+	audit(e audit.Entry)
+}
+
+func (c *conn) peer() string { return c.nc.RemoteAddr().String() }
+
 // access returns what the client may do as of now. It takes no lock and no memory.
-func (c *conn) access() access {
-	if c.srv.cfg.Authorizer == nil {
-		return access{conn: c, open: true}
+func (c *conn) access() access { return c.srv.accessOf(c, c.principal, c.ip) }
+
+func (s *Server) accessOf(c requester, who principal.Principal, from netip.Addr) access {
+	if s.cfg.Authorizer == nil {
+		return access{srv: s, client: c, open: true}
 	}
-	return access{conn: c, rules: c.srv.node.Image().ACLs(), who: acl.Asker{Principal: c.principal, Host: acl.PlainAddr(c.ip)}}
+	return access{srv: s, client: c, rules: s.node.Image().ACLs(), who: acl.Asker{Principal: who, Host: acl.PlainAddr(from)}}
 }
 
 // allowed returns the operations that the client may do to a resource.
@@ -35,7 +49,7 @@ func (a *access) allowed(kind acl.ResourceType, name string) acl.Operations {
 	if a.rules == nil {
 		return 0
 	}
-	return a.rules.Allowed(a.conn.srv.cfg.Authorizer, a.who, kind, name)
+	return a.rules.Allowed(a.srv.cfg.Authorizer, a.who, kind, name)
 }
 
 // may reports whether the client may do an operation.
@@ -69,9 +83,9 @@ var refusals = map[acl.ResourceType]*kerr.Error{
 // clients nothing about the resource that they did not say themselves.
 func (a *access) refuse(op acl.Operation, kind acl.ResourceType, name string) error {
 	resource := acl.ResourceName(kind, acl.Literal, host.Clip(name))
-	a.conn.srv.refused.Warn("refused by the ACLs", "principal", a.who.Principal.String(), "operation", acl.OperationName(op),
-		"resource", resource, "peer", a.conn.nc.RemoteAddr().String())
-	a.conn.audit(audit.Entry{Event: audit.Refused, Operation: acl.OperationName(op), Resource: resource})
+	a.srv.refused.Warn("refused by the ACLs", "principal", a.who.Principal.String(), "operation", acl.OperationName(op),
+		"resource", resource, "peer", a.client.peer())
+	a.client.audit(audit.Entry{Event: audit.Refused, Operation: acl.OperationName(op), Resource: resource})
 	return protocol.Errorf(refusals[kind], "%s may not do this: it needs the right to %s %s", host.Clip(a.who.Principal.String()), acl.OperationName(op), resource)
 }
 

@@ -22,7 +22,7 @@ func joinGroupNeeds(a *asking, req *kmsg.JoinGroupRequest) kmsg.Response {
 // assignedTopics leaves out topics that the client may not know of. It has only some if it
 // subscribed with a regular expression.
 func assignedTopics(a *asking, req *kmsg.ConsumerGroupHeartbeatRequest) kmsg.Response {
-	image := a.conn.srv.node.Image()
+	image := a.srv.node.Image()
 	then(a, func(resp *kmsg.ConsumerGroupHeartbeatResponse) {
 		if resp.Assignment == nil {
 			return

@@ -129,7 +129,7 @@ func (a *asking) nameOf(v reflect.Value) (name string, known bool) {
 	if v.Kind() == reflect.Struct {
 		id, named := v.FieldByName("TopicID"), reflect.Indirect(v.FieldByName("Topic"))
 		if id.IsValid() && (!named.IsValid() || named.IsZero() || !id.IsZero()) {
-			t := a.conn.srv.node.Image().TopicByID(cluster.TopicID(id.Interface().([16]byte)))
+			t := a.srv.node.Image().TopicByID(cluster.TopicID(id.Interface().([16]byte)))
 			if t == nil {
 				return "", false
 			}

@@ -23,7 +23,7 @@ import (
 // purgeNeeds asks for the right to delete a share group before its records are purged, rewound or
 // redriven, if the cluster is set to.
 func purgeNeeds(a *asking, req *kmsg.AlterShareGroupOffsetsRequest) kmsg.Response {
-	if !a.conn.srv.node.Configs().PurgeRequiresDelete() {
+	if !a.srv.node.Configs().PurgeRequiresDelete() {
 		return nil
 	}
 	return onOne("GroupID", acl.Delete, acl.Group).check(a, req)
@@ -46,7 +46,7 @@ func (a *access) checkDeadLetterTopic(ctx context.Context, group string, ops []c
 	if a.open || at < 0 {
 		return nil
 	}
-	s := a.conn.srv
+	s := a.srv
 	target := strings.TrimSpace(ops[at].Value) // as the config is read
 	if target == "" || target == s.queues.GroupConfig(group).DeadLetterTopic {
 		return nil

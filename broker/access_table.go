@@ -3,6 +3,7 @@ package broker
 import (
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/queue"
 )
 
 // needs has the rights that each API key needs, for a client that is no super user. A key
@@ -83,6 +84,19 @@ var needs = map[int16][]need{
 	90: {typed("DESCRIBE group; DESCRIBE topic", describeShareOffsetsNeeds)},
 	91: {onOne("GroupID", acl.Read, acl.Group), typed("with "+configs.PurgeRequiresDelete+", DELETE group", purgeNeeds), onEach("Topics", acl.Read, acl.Topic)},
 	92: {onOne("GroupID", acl.Delete, acl.Group), onEach("Topics", acl.Read, acl.Topic)},
+}
+
+// gatewayNeeds has the rights for those calls of gateways that are no requests of Kafka's protocol.
+// They are those of the keys in the comments. A purge or a redrive always needs the right to delete
+// the group, and then sends requests that need their own.
+var gatewayNeeds = [...][]struct {
+	op   acl.Operation
+	kind acl.ResourceType
+}{
+	queue.OpPublish: {{acl.Write, acl.Topic}},                       // 0
+	queue.OpTake:    {{acl.Read, acl.Group}, {acl.Read, acl.Topic}}, // 78
+	queue.OpSettle:  {{acl.Read, acl.Group}, {acl.Read, acl.Topic}}, // 79
+	queue.OpDiscard: {{acl.Delete, acl.Group}},                      // 91
 }
 
 // nothing is for requests that everybody may send.

@@ -49,7 +49,7 @@ func onConfigs(op acl.Operation) need {
 // deleteTopicsNeeds lets the handler say that a topic does not exist, if the client may know
 // that.
 func deleteTopicsNeeds(a *asking, req *kmsg.DeleteTopicsRequest) kmsg.Response {
-	image := a.conn.srv.node.Image()
+	image := a.srv.node.Image()
 	check := func(topic reflect.Value) error {
 		name, known := a.nameOf(topic)
 		if !known || image.Topic(name) == nil && a.may(acl.Describe, acl.Topic, name) {
@@ -94,7 +94,7 @@ func initProducerNeeds(a *asking, req *kmsg.InitProducerIDRequest) kmsg.Response
 	var err error
 	if req.TransactionalID != nil {
 		err = a.check(acl.Write, acl.TransactionalID, *req.TransactionalID)
-	} else if !a.mayCluster(acl.IdempotentWrite) && !a.rules.AllowedSomewhere(a.conn.srv.cfg.Authorizer, a.who, acl.Topic, acl.Write) {
+	} else if !a.mayCluster(acl.IdempotentWrite) && !a.rules.AllowedSomewhere(a.srv.cfg.Authorizer, a.who, acl.Topic, acl.Write) {
 		err = a.refuse(acl.IdempotentWrite, acl.Cluster, acl.ClusterName)
 	}
 	if err != nil {

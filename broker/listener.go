@@ -27,6 +27,7 @@ type listener struct {
 	certificates *certs.Server   // nil: connections are not encrypted
 	rules        principal.Rules // for certificates of clients
 	tokens       *jwt.Source     // nil: nobody logs in with a token
+	ofGateway    bool            // its connections are in memory (gateway_conn.go)
 }
 
 // offers reports whether clients may log in by that mechanism.
@@ -95,6 +96,9 @@ func AdvertisedListener(name string) string { return advertisedPrefix + name }
 // address returns where the clients of this connection's listener find a node. ok is false if
 // the node has no such listener.
 func (c *conn) address(n *cluster.Node) (host string, port int32, ok bool) {
+	if c.listener.ofGateway {
+		return fmt.Sprint(gatewayHost, n.ID), 1, true
+	}
 	l, ok := n.Listener(AdvertisedListener(c.listener.Name))
 	if ok {
 		return l.Host, l.Port, true

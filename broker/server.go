@@ -122,6 +122,7 @@ func newServer(cfg Config) *Server {
 	s.queues = queue.New(queue.Config{
 		Host: s.host, Node: &s.node, Peers: s.peers, Groups: s.groups, Transactions: s.transactions, Registerer: cfg.Registerer,
 	})
+	s.peers.Handle(s.answerClientRequest, peercall.ClientRequest)
 	s.shareSessions = newShareSessions(s)
 	s.telemetry = newTelemetry(cfg)
 	s.leaders = newLeaderWaits(s)
@@ -234,12 +235,7 @@ func (s *Server) admit(nc net.Conn, listener string) {
 	s.mu.Lock()
 	refusal, closing := s.refusal(c), s.mu.closing
 	if refusal == "" {
-		s.mu.conns[c] = struct{}{}
-		s.mu.perIP[c.ip]++
-		s.pushFresh(c)
-		s.mu.memory += c.memory()
-		s.metrics.connections.Inc()
-		s.host.Go(c.serve)
+		s.attach(c)
 	}
 	s.mu.Unlock()
 	if refusal != "" {
@@ -251,6 +247,18 @@ func (s *Server) admit(nc net.Conn, listener string) {
 		s.metrics.refused.Inc()
 		s.badInput(nc.RemoteAddr().String(), refusal)
 	}
+}
+
+// attach adds a connection to the lists, and serves it. The caller holds mu.
+func (s *Server) attach(c *conn) {
+	s.mu.conns[c] = struct{}{}
+	s.mu.perIP[c.ip]++
+	if !c.known {
+		s.pushFresh(c)
+	}
+	s.mu.memory += c.memory()
+	s.metrics.connections.Inc()
+	s.host.Go(c.serve)
 }
 
 // refusal returns why a connection is not served, or an empty text. The caller holds mu.

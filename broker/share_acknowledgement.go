@@ -2,9 +2,7 @@ package broker
 
 import (
 	"encoding/binary"
-	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -32,7 +30,7 @@ func acknowledgement(first, last int64, types []int8, tags *kmsg.Tags) (share.Ac
 			}
 		case queuewire.TagReason:
 			_, n := binary.Uvarint(value) // the schema has checked this already
-			a.Options.Reason = clipReason(string(value[n:]))
+			a.Options.Reason = queuewire.ClipReason(string(value[n:]))
 		case queuewire.TagNotStarted:
 			a.Options.NotStarted = true
 		case queuewire.TagTransaction:
@@ -57,16 +55,4 @@ func asDuration(value []byte, most time.Duration, to *time.Duration) bool {
 		*to = share.None
 	}
 	return true
-}
-
-// clipReason shortens a text that is too long, without cutting a character in two.
-func clipReason(s string) string {
-	if s = strings.ToValidUTF8(s, "\uFFFD"); len(s) <= queuewire.MaxReasonBytes {
-		return s
-	}
-	end := queuewire.MaxReasonBytes
-	for !utf8.RuneStart(s[end]) {
-		end--
-	}
-	return s[:end]
 }

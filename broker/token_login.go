@@ -28,11 +28,18 @@ func (l *tokenLogin) User() string { return l.token.User }
 
 // Expires returns when the login ends: when the token would not be taken any more. If it ended
 // earlier, a client with an old token would have to log in again at once, over and over.
-func (l *tokenLogin) Expires() time.Time { return l.token.Expires.Add(l.skew()) }
+func (l *tokenLogin) Expires() time.Time { return l.token.Expires.Add(l.listener.skew()) }
 
 // skew is by how much clocks may differ.
-func (l *tokenLogin) skew() time.Duration {
-	return time.Duration(l.listener.TokenSkewSeconds) * time.Second
+func (l *listener) skew() time.Duration {
+	return time.Duration(l.TokenSkewSeconds) * time.Second
+}
+
+// verifyToken checks a token by the listener's rules.
+func (l *listener) verifyToken(token string) (jwt.Token, error) {
+	return l.tokens.Verify(token, jwt.Rules{
+		Issuer: l.TokenIssuer, Audiences: l.TokenAudiences, Subject: l.TokenSubject, AudienceClaim: l.TokenAudienceClaim, Skew: l.skew(),
+	})
 }
 
 func (l *tokenLogin) Step(message []byte) (answer []byte, done bool, err error) {
@@ -43,10 +50,7 @@ func (l *tokenLogin) Step(message []byte) (answer []byte, done bool, err error) 
 	if err != nil {
 		return nil, false, err
 	}
-	l.token, l.refused = l.listener.tokens.Verify(token, jwt.Rules{
-		Issuer: l.listener.TokenIssuer, Audiences: l.listener.TokenAudiences, Subject: l.listener.TokenSubject,
-		AudienceClaim: l.listener.TokenAudienceClaim, Skew: l.skew(),
-	})
+	l.token, l.refused = l.listener.verifyToken(token)
 	if l.refused == nil && as != "" && as != l.token.User {
 		l.refused = errors.New("the token is somebody else's")
 	}

@@ -3,7 +3,6 @@ package broker
 import (
 	"context"
 	"net/netip"
-	"time"
 
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/auth/audit"
@@ -37,7 +36,7 @@ func (w webBroker) Login(ctx context.Context, user, password, address string) er
 	if _, _, err := (&plainLogin{srv: s}).Step([]byte("\x00" + user + "\x00" + password)); err != nil {
 		entry.Error = err.Error()
 		s.cfg.Audit.Write(entry)
-		wait.For(ctx, 100*time.Millisecond) // slows down the guessing of passwords
+		wait.For(ctx, failedPasswordDelay)
 		return web.ErrWrongPassword
 	}
 	if s.cfg.Authorizer == nil {

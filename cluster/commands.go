@@ -254,6 +254,7 @@ const (
 	kindDeleteACLs          commandKind = 19
 	kindAlterUsers          commandKind = 20
 	kindAlterQuotas         commandKind = 21
+	kindSetReceiptKey       commandKind = 22
 )
 
 func newCommand(k commandKind) Command {
@@ -298,6 +299,8 @@ func newCommand(k commandKind) Command {
 		return new(AlterUsers)
 	case kindAlterQuotas:
 		return new(AlterQuotas)
+	case kindSetReceiptKey:
+		return new(SetReceiptKey)
 	case kindRaiseFeatureLevel:
 		return new(RaiseFeatureLevel)
 	default:
@@ -326,3 +329,4 @@ func (*CreateACLs) kind() commandKind          { return kindCreateACLs }
 func (*DeleteACLs) kind() commandKind          { return kindDeleteACLs }
 func (*AlterUsers) kind() commandKind          { return kindAlterUsers }
 func (*AlterQuotas) kind() commandKind         { return kindAlterQuotas }
+func (*SetReceiptKey) kind() commandKind       { return kindSetReceiptKey }

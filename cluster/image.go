@@ -40,6 +40,7 @@ type Image struct {
 	users          tree[string, []scram.Credential] // by name; of each in the order of mechanisms
 	userSecret     string                           // for the decoys of users that do not exist
 	quotas         quota.Set
+	receiptKey     string // authenticates the receipts of jobs
 }
 
 // Node is a member of the cluster as it registered last.

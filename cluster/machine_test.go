@@ -447,6 +447,7 @@ func seedCommands() []Command {
 		&DeleteACLs{Rules: testACLs()[1:]},
 		&AlterUsers{Secret: "x", Items: []UserChange{setUser("u", 1), removeUser("v", 2)}},
 		&AlterQuotas{Changes: testQuotas()},
+		&SetReceiptKey{Key: "a key of at least sixteen bytes"},
 	}
 }
 

@@ -17,9 +17,10 @@ type section struct {
 
 // The tags of sections. They are never used again for something else.
 const (
-	sectionACLs   byte = 1
-	sectionUsers  byte = 2
-	sectionQuotas byte = 3
+	sectionACLs       byte = 1
+	sectionUsers      byte = 2
+	sectionQuotas     byte = 3
+	sectionReceiptKey byte = 4
 )
 
 // sections returns the sections of the image, by ascending tag.
@@ -42,6 +43,9 @@ func (i *Image) sections() (all []section) {
 	}
 	if len(i.quotas) > 0 {
 		add(sectionQuotas, func(w *writer) { w.quotas(i.quotaList()) })
+	}
+	if i.receiptKey != "" {
+		add(sectionReceiptKey, func(w *writer) { w.string(i.receiptKey) })
 	}
 	return all
 }
@@ -67,6 +71,8 @@ func (r *reader) sections(i *Image) {
 			part.users(i)
 		case sectionQuotas:
 			(&AlterQuotas{Changes: part.quotas()}).apply(i)
+		case sectionReceiptKey:
+			i.receiptKey = part.string()
 		default:
 			r.Fail(fmt.Errorf("%w: section %d", ErrUnknownSnapshot, tag))
 			return

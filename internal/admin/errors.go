@@ -40,15 +40,38 @@ func (c *Client) Explain(ctx context.Context, doing string, err error) error {
 	}
 	var answered *kerr.Error
 	if errors.As(err, &answered) {
-		return fmt.Errorf("%s%s", doing, ProtocolText(err, ""))
+		return withCode(answered, fmt.Errorf("%s%s", doing, ProtocolText(err, "")))
 	}
 	if address, dialErr := c.DialFailure(); dialErr != nil {
-		return fmt.Errorf("%sthe broker at %s cannot be reached: %s (is it down, or advertised under a wrong address?)", doing, address, RootCause(dialErr))
+		return withCode(kerr.BrokerNotAvailable, fmt.Errorf("%sthe broker at %s cannot be reached: %s (is it down, or advertised under a wrong address?)", doing, address, RootCause(dialErr)))
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("%sno answer within %s; --timeout sets how long to wait", doing, units.FormatElapsed(c.options.Timeout))
+		return withCode(kerr.RequestTimedOut, fmt.Errorf("%sno answer within %s; --timeout sets how long to wait", doing, units.FormatElapsed(c.options.Timeout)))
 	}
-	return fmt.Errorf("%s%w", doing, err)
+	return withCode(kerr.NetworkException, fmt.Errorf("%s%w", doing, err))
+}
+
+// codedError is a readable error that remembers the kind of its cause, for CodeOf.
+type codedError struct {
+	error
+	code error
+}
+
+func (e *codedError) Unwrap() error { return e.error }
+
+func withCode(code, err error) error { return &codedError{err, code} }
+
+// CodeOf returns the error of Kafka's protocol that has caused an error of this package, or that
+// describes it best. It is nil if there is none, as for most mistakes in a caller's arguments.
+func CodeOf(err error) *kerr.Error {
+	if coded, ok := errors.AsType[*codedError](err); ok {
+		err = coded.code
+	}
+	if _, missing := errors.AsType[*NoSuchGroupError](err); missing {
+		return kerr.GroupIDNotFound
+	}
+	code, _ := errors.AsType[*kerr.Error](err)
+	return code
 }
 
 // ProtocolText returns what a broker's error means: the broker's own message if there is
@@ -124,6 +147,10 @@ var ErrNoSuchTopic error = kerr.UnknownTopicOrPartition
 
 // TopicError explains a broker's error about a topic, and says what to do.
 func TopicError(name string, err error, message string) error {
+	return withCode(err, topicText(name, err, message))
+}
+
+func topicText(name string, err error, message string) error {
 	switch {
 	case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.UnknownTopicID):
 		return fmt.Errorf("topic %q does not exist; create it with: fanfold topic create %s (all topics: fanfold topic list)", name, name)
@@ -156,7 +183,7 @@ func GroupError(name string, err error, message string) error {
 	case errors.Is(err, kerr.GroupIDNotFound):
 		return &NoSuchGroupError{name}
 	case errors.Is(err, kerr.NonEmptyGroup), errors.Is(err, kerr.UnknownMemberID):
-		return fmt.Errorf("group %q has active members; stop them first (who they are: fanfold group describe %s)", name, name)
+		return withCode(kerr.NonEmptyGroup, fmt.Errorf("group %q has active members; stop them first (who they are: fanfold group describe %s)", name, name))
 	case errors.Is(err, kerr.GroupAuthorizationFailed) && message == "":
 		return Denied(err, "describe group "+name)
 	}

@@ -201,9 +201,9 @@ func missingQueue(ctx context.Context, c *Client, q Queue, groupHas map[Queue][]
 	}
 	if len(others) > 0 {
 		slices.Sort(others)
-		return fmt.Errorf("there is no %s; there is: %s", q, strings.Join(others, ", "))
+		return withCode(errNoSuchGroup, fmt.Errorf("there is no %s; there is: %s", q, strings.Join(others, ", ")))
 	}
-	return fmt.Errorf("there is no %s; create it with: fanfold queue create %s (all queues: fanfold queue list)", q, q.Args())
+	return withCode(errNoSuchGroup, fmt.Errorf("there is no %s; create it with: fanfold queue create %s (all queues: fanfold queue list)", q, q.Args()))
 }
 
 // ListQueues finds all topics that share groups have begun with, in the order of their names.

@@ -18,7 +18,7 @@ func (s *QueueState) advise(now time.Time) {
 	if s.Paused {
 		s.add("it is paused, and delivers nothing; go on with: fanfold queue resume %s", q.Args())
 	}
-	if count(s.Ready) > 0 && len(s.Members) == 0 {
+	if count(s.Ready) > 0 && len(s.Members) == 0 && count(s.Locked) == 0 { // workers over HTTP are no members
 		text := ""
 		if s.Oldest != nil && count(s.Delayed) == 0 {
 			text = ", the oldest for " + AgeText(now.UnixMilli()-*s.Oldest)

@@ -97,7 +97,7 @@ func changeGroupConfigs(ctx context.Context, c *Client, group string, r kmsg.Inc
 	}
 	for _, r := range kresp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
 		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-			return fmt.Errorf("set configs of group %q: %s", group, ProtocolText(err, orEmpty(r.ErrorMessage)))
+			return withCode(err, fmt.Errorf("set configs of group %q: %s", group, ProtocolText(err, orEmpty(r.ErrorMessage))))
 		}
 	}
 	return nil

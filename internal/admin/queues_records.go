@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // QueuedRecord is a record of a queue, and what it is doing there.
@@ -128,6 +129,49 @@ func DueAt(ctx context.Context, c *Client, q Queue, partition int32, offset int6
 	}
 	run := p.runs[0]
 	return run.Until, run.State == queuewire.Ready || run.State == queuewire.Delayed, nil
+}
+
+// RecordPage is some records of a partition.
+type RecordPage struct {
+	Records []Record `json:"messages"`
+	Next    int64    `json:"next_offset"` // where to go on
+	Start   int64    `json:"start_offset"`
+	End     int64    `json:"end_offset"` // behind the last record that can be read now
+}
+
+// ReadRecords reads at most so many committed records of a partition from an offset on, with one
+// fetch. A negative offset means the oldest record.
+func ReadRecords(ctx context.Context, c *Client, topic string, partition int32, offset int64, most int) (*RecordPage, error) {
+	detail, err := topicDetail(ctx, c, topic)
+	if err != nil {
+		return nil, err
+	}
+	if _, ok := detail.Partitions[partition]; !ok {
+		return nil, withCode(ErrNoSuchTopic, fmt.Errorf("topic %q has %s, and no partition %d", topic, units.Plural(int64(len(detail.Partitions)), "partition"), partition))
+	}
+	if offset < 0 {
+		starts, err := c.Admin.ListStartOffsets(ctx, topic)
+		start := starts[topic][partition]
+		if err = cmp.Or(err, start.Err); err != nil {
+			return nil, c.Explain(ctx, "list offsets of "+topic, err)
+		}
+		offset = start.Offset
+	}
+	fetched, next, err := c.fetch(ctx, detail, partition, offset, kgo.ReadCommitted(), readerBytes)
+	if err = cmp.Or(err, fetched.Err); err != nil {
+		return nil, cmp.Or(Denied(err, "read topic "+topic), c.Explain(ctx, fmt.Sprintf("read topic %s, partition %d, at offset %d", topic, partition, offset), err))
+	}
+	page := &RecordPage{Records: []Record{}, Next: max(next, offset), Start: fetched.LogStartOffset, End: fetched.LastStableOffset}
+	for _, r := range fetched.Records {
+		if len(page.Records) == most {
+			page.Next = r.Offset
+			break
+		}
+		if !r.Attrs.IsControl() {
+			page.Records = append(page.Records, RecordOf(r))
+		}
+	}
+	return page, nil
 }
 
 // partitionReader reads records of a partition. It keeps its last fetch, because the next records

@@ -346,7 +346,7 @@ func (n *Node) registration() (*cluster.RegisterNode, error) {
 // docs/upgrades.md says what each of them begins.
 const (
 	LowestFeatureLevel = 1
-	FeatureLevel       = 5
+	FeatureLevel       = 6
 
 	ShareGroupsLevel   = 2
 	ClientMetricsLevel = 2
@@ -367,6 +367,9 @@ const (
 	CheckedAbortsLevel = 5
 	// QueueRightsLevel has the cluster's config group.share.purge.requires.delete.
 	QueueRightsLevel = 5
+
+	// GatewaysLevel begins the key for receipts, and the calls between nodes that serve gateways.
+	GatewaysLevel = 6
 )
 
 // newClusterID returns 16 random bytes in the form that Kafka uses.

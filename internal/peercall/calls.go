@@ -29,6 +29,11 @@ const (
 	TransactionOpen     Call = 91  // * whether a coordinator has a producer's transaction open
 	DeadLetterOrigins   Call = 110 // the records that the dead letters of a producer stand for
 	PositionsAndReaders Call = 111 // Positions, and which share groups read which topics
+	Take                Call = 120 // * lease Offset gets at most Number jobs for Millis
+	Watch               Call = 121 // * answers when jobs are ready, or after Millis
+	Settle              Call = 122 // * what became of some jobs of lease Offset
+	Publish             Call = 123 // * append the record batch in Body
+	ClientRequest       Call = 124 // a request of Kafka's protocol, with its principal
 )
 
 // names has each call at its number, so two calls with one number do not compile. A call that is
@@ -58,4 +63,9 @@ var names = [256]string{
 	TransactionOpen:     "transaction open",
 	DeadLetterOrigins:   "dead letter origins",
 	PositionsAndReaders: "positions and readers",
+	Take:                "take",
+	Watch:               "watch",
+	Settle:              "settle",
+	Publish:             "publish",
+	ClientRequest:       "client request",
 }

@@ -26,6 +26,7 @@ type LeaderRequest struct {
 	Call                   Call
 	Key                    Key
 	Offset, Number, Millis int64
+	Body                   string // only for Settle and Publish
 }
 
 // LeaderAnswer is the answer to a LeaderRequest.
@@ -44,20 +45,25 @@ const leaderHead = 1 + 3*8 + 1 + 4
 
 func (q *LeaderRequest) encode() []byte {
 	key := stored.ShareStateKey{Group: q.Key.Group, Topic: q.Key.Topic, Partition: q.Key.Partition}.Append(nil)
-	b := append(make([]byte, 0, leaderHead+len(key)), byte(q.Call))
+	b := append(make([]byte, 0, leaderHead+len(key)+len(q.Body)), byte(q.Call))
 	for _, n := range [...]int64{q.Offset, q.Number, q.Millis} {
 		b = binary.BigEndian.AppendUint64(b, uint64(n))
 	}
-	return append(binary.BigEndian.AppendUint32(append(b, byte(DeleteState)), uint32(len(key))), key...)
+	b = append(binary.BigEndian.AppendUint32(append(b, byte(DeleteState)), uint32(len(key))), key...)
+	return append(b, q.Body...)
 }
 
 func parseLeaderRequest(b []byte) (LeaderRequest, error) {
-	if len(b) < leaderHead || Call(b[25]) != DeleteState || int64(binary.BigEndian.Uint32(b[26:])) != int64(len(b)-leaderHead) {
+	if len(b) < leaderHead || Call(b[25]) != DeleteState {
 		return LeaderRequest{}, ErrMalformed
 	}
-	k, err := stored.ParseShareStateKey(b[leaderHead:])
+	end, size := leaderHead+int64(binary.BigEndian.Uint32(b[26:])), int64(len(b))
+	if call := Call(b[0]); end > size || end < size && call != Settle && call != Publish {
+		return LeaderRequest{}, ErrMalformed
+	}
+	k, err := stored.ParseShareStateKey(b[leaderHead:end])
 	number := func(at int) int64 { return int64(binary.BigEndian.Uint64(b[at:])) }
-	return LeaderRequest{Call(b[0]), Key{k.Group, k.Topic, k.Partition}, number(1), number(9), number(17)}, err
+	return LeaderRequest{Call(b[0]), Key{k.Group, k.Topic, k.Partition}, number(1), number(9), number(17), string(b[end:])}, err
 }
 
 // HandleLeader registers the handler of some calls that are a LeaderRequest.

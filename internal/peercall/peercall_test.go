@@ -18,7 +18,7 @@ import (
 
 // Nodes of earlier releases read these bytes.
 func TestBytesStayAsReleased(t *testing.T) {
-	req := LeaderRequest{Redrive, Key{"g", [16]byte{9}, 7}, 1, 2, 3}
+	req := LeaderRequest{Redrive, Key{"g", [16]byte{9}, 7}, 1, 2, 3, ""}
 	for name, c := range map[string]struct {
 		got  []byte
 		want string
@@ -35,7 +35,7 @@ func TestBytesStayAsReleased(t *testing.T) {
 
 // Whatever is accepted means the same when it is encoded again.
 func FuzzCodec(f *testing.F) {
-	f.Add((&LeaderRequest{View, Key{"g", [16]byte{9}, 7}, 1, 2, 3}).encode())
+	f.Add((&LeaderRequest{View, Key{"g", [16]byte{9}, 7}, 1, 2, 3, ""}).encode())
 	f.Add(Failure(kerr.OffsetOutOfRange))
 	f.Add([]byte{failed, 0, 0})
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -1,5 +1,5 @@
 // Package queue is Fanfold's work queue as one [Service]. A queue is a share group on a topic
-// (KIP-932). Kafka's share requests call the Service, and so does every other protocol. It knows
+// (KIP-932). Kafka's share requests call the Service, and every other protocol ends here too. It knows
 // no connection and no principal: its caller checks the rights.
 //
 // Three places know about a queue:
@@ -14,6 +14,9 @@
 // Service writes dead letters (package deadletter), tells retention what to keep ([Retention]),
 // purges, rewinds and redrives (admin.go), and advises how many consumers a group needs
 // (adviser.go; package advice).
+//
+// Gateways do not call the Service directly. They call package front, which checks their rights,
+// and which uses [Service.Publish] and the leases of package lease.
 //
 // # Goroutines
 //

@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"context"
+
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -11,6 +13,7 @@ import (
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/deadletter"
+	"github.com/fanfold/fanfold/internal/queue/lease"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/vfs"
@@ -24,6 +27,8 @@ const MaxPartitions = 100_000
 // documents the methods.
 type Node interface {
 	coordinators.Node
+	Alive(node int32) bool
+	Propose(ctx context.Context, cmd cluster.Command) (cluster.Result, error)
 	ScratchFile() (vfs.File, error)
 	SetLeases(node.Leases)
 	SetRetainer(node.Retainer)
@@ -48,6 +53,7 @@ type Service struct {
 	Hub       *sharehub.Hub // runs the share partitions that this node leads
 	Store     *Store
 	Retention *Retention
+	Leases    *lease.Leases // hands out jobs to callers without a connection
 
 	host         *host.Host
 	node         Node
@@ -69,6 +75,7 @@ func New(cfg Config) *Service {
 		Group: s.Rules, Begin: s.Begin, TransactionOpen: s.transactionOpen, TopicName: s.topicName,
 		DeadLetters: deadletter.New(s.host, s.node, s.peers, s.GroupConfig),
 	})
+	s.Leases = lease.New(lease.Config{Host: s.host, Node: s.node, Peers: s.peers, Hub: s.Hub, Begun: s.begun})
 	s.groups.BeginShare = s.beginAdded
 	s.transactions.HandleMarkers(StateTopic, s.writeMarker)
 	s.peers.Handle(s.Store.answerPeer, peercall.LoadState, peercall.SaveState, peercall.DeleteState, peercall.PeekState, peercall.LoadStatePart, peercall.StateSummary)
@@ -78,6 +85,7 @@ func New(cfg Config) *Service {
 	s.peers.HandleLeader(answerHighWatermark, peercall.HighWatermark)
 	s.peers.HandleLeader(s.answerWake, peercall.Wake)
 	s.peers.HandleLeader(s.answerAdmin, peercall.Rewind, peercall.View, peercall.Purge, peercall.Redrive, peercall.EndTransaction)
+	s.peers.HandleLeader(answerPublish, peercall.Publish)
 	registerShareMetrics(cfg.Registerer, s)
 	registerAdviceMetrics(cfg.Registerer, s.adviser)
 	return s
@@ -107,6 +115,36 @@ func (s *Service) Partition(group string, t *cluster.Topic, number int32) (*shar
 		return nil, err
 	}
 	return s.Hub.Partition(share.Key{Group: group, Topic: t.ID, Partition: number}, r)
+}
+
+// Image returns the newest metadata that this node has.
+func (s *Service) Image() *cluster.Image { return s.node.Image() }
+
+// Topic returns a topic, or nil. If this node knows none of that name, it catches up first, because
+// another node may just have created it.
+func (s *Service) Topic(ctx context.Context, name string) (*cluster.Topic, error) {
+	if t := s.node.Image().Topic(name); t != nil {
+		return t, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, AdminWait)
+	defer cancel()
+	image, err := s.host.CurrentImage(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return image.Topic(name), nil
+}
+
+// HasLeader reports whether a node that is heard from leads a partition.
+func (s *Service) HasLeader(topic [16]byte, partition int32) bool {
+	leader := s.node.Leader(topic, partition).Node
+	return leader >= 0 && s.node.Alive(leader)
+}
+
+// begun reports whether a group has a stored state of a partition.
+func (s *Service) begun(ctx context.Context, k share.Key) (bool, error) {
+	l, err := s.Store.Peek(ctx, k)
+	return l.Known, err
 }
 
 // Memory returns about how many bytes share groups take for records that they have not finished with.

@@ -2,7 +2,9 @@ package queuewire
 
 import (
 	"encoding/binary"
+	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -59,6 +61,18 @@ func IsSelfPaced(request *kmsg.Tags) (marked bool) {
 
 // Reason says why an acknowledgement rejects or releases its records.
 func Reason(batch *kmsg.Tags, text string) { batch.Set(TagReason, appendText(nil, text)) }
+
+// ClipReason shortens a reason that is too long, without cutting a character in two.
+func ClipReason(s string) string {
+	if s = strings.ToValidUTF8(s, "\uFFFD"); len(s) <= MaxReasonBytes {
+		return s
+	}
+	end := MaxReasonBytes
+	for !utf8.RuneStart(s[end]) {
+		end--
+	}
+	return s[:end]
+}
 
 // In names the transaction of an acknowledgement of type [AcceptIn]. The transaction must be open,
 // and must end with EndTxn version 5 or later.

@@ -145,7 +145,14 @@ func (h *Hub) all() []*Partition {
 
 // Partition returns a share partition. The node must lead the log l. If the partition does
 // not exist yet, it is created, and its state is loaded.
-func (h *Hub) Partition(k share.Key, l Log) (*Partition, error) {
+func (h *Hub) Partition(k share.Key, l Log) (*Partition, error) { return h.partition(k, l, false) }
+
+// Existing is like Partition, but the group does not begin with the partition if it has no state of
+// it. The share partition is discarded then. So a caller that is no member of the group cannot bring
+// a deleted queue back.
+func (h *Hub) Existing(k share.Key, l Log) (*Partition, error) { return h.partition(k, l, true) }
+
+func (h *Hub) partition(k share.Key, l Log, existing bool) (*Partition, error) {
 	epoch := l.LeaderEpoch()
 	if !l.Serving() {
 		return nil, protocol.Errorf(kerr.NotLeaderForPartition, "this node does not lead the partition")
@@ -161,7 +168,7 @@ func (h *Hub) Partition(k share.Key, l Log) (*Partition, error) {
 	if len(h.mu.partitions) >= h.cfg.MaxPartitions {
 		return nil, protocol.Errorf(kerr.PolicyViolation, "this node has %d share partitions, and may not have more", len(h.mu.partitions))
 	}
-	p := &Partition{hub: h, key: k, log: l, epoch: epoch, session: rand.Uint64() | 1, loaded: make(chan struct{}), saved: make(chan error, 1)}
+	p := &Partition{hub: h, key: k, log: l, epoch: epoch, existing: existing, session: rand.Uint64() | 1, loaded: make(chan struct{}), saved: make(chan error, 1)}
 	p.ctx, p.cancel = context.WithCancel(h.ctx)
 	p.counters = h.countersOf(k)
 	h.mu.partitions[k] = p

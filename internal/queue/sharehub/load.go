@@ -16,6 +16,8 @@ func (p *Partition) load() {
 	case err != nil:
 	case known:
 		err = p.checkState(state)
+	case p.existing:
+		err = errReset
 	default:
 		var start int64
 		start, err = p.hub.cfg.Begin(p.ctx, p.key, p.log)
@@ -27,6 +29,8 @@ func (p *Partition) load() {
 	defer p.unlock()
 	switch {
 	case p.mu.gone != nil:
+	case err == errReset:
+		p.discard(err)
 	case err != nil:
 		// After this error clients look for the leader again, and come back.
 		p.discard(protocol.Errorf(kerr.KafkaStorageError, "the state of the share group cannot be read: %v", err))

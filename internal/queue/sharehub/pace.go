@@ -116,6 +116,10 @@ func (p *Partition) limits(now time.Time, f *Fetch) share.Limits {
 	if !p.mu.config.Paced {
 		return l
 	}
+	if f.lease { // its caller has said how many jobs it can finish in time
+		l.Most = math.MaxInt64
+		return l
+	}
 	if p.mu.members == nil {
 		p.mu.members = map[string]member{}
 	}

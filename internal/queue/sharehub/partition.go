@@ -38,6 +38,9 @@ type Partition struct {
 
 	session uint64 // random; lets the store refuse late writes of a discarded Partition
 
+	// existing is set if the state must be stored already: see Hub.Existing.
+	existing bool
+
 	counters *counters
 	saved    chan error    // capacity 1: the result of the write to the store that is under way
 	loaded   chan struct{} // closed when the state is loaded, or when it never will be
@@ -84,6 +87,8 @@ type Partition struct {
 type Taken struct {
 	Deliveries []share.Delivery
 	Records    log.Range // must be released; the batches with the deliveries, and perhaps others
+
+	ready int64 // for a watch: how many records may be available
 }
 
 // Fetch is what a member asks for.
@@ -98,6 +103,9 @@ type Fetch struct {
 	// Nodes is the number of nodes from which the member may hold records at a time. 0 means one.
 	// It is used only with a Pace.
 	Nodes int
+
+	lease bool // Member stands for one take, and not for a worker
+	watch bool // it takes nothing: see Partition.Watch
 }
 
 // errLoading says that the state is not loaded yet. Fetches and acknowledgements wait for it.
@@ -136,6 +144,9 @@ func (p *Partition) Take(f *Fetch) (Taken, error) {
 
 // take is Take for callers that hold mu.
 func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
+	if f.watch {
+		return Taken{ready: p.available(now)}, nil
+	}
 	limits := p.limits(now, f)
 	if limits.MaxRecords <= 0 || p.mu.config.Paced && limits.Most <= 0 || p.leaving.Load() > 0 || p.hub.stopping.Load() {
 		return Taken{}, nil

@@ -91,7 +91,7 @@ func (p *Partition) serve() {
 		w.mu.Lock()
 		if !w.mu.over {
 			taken, err := p.take(p.hub.now(), &w.fetch)
-			if err == nil && len(taken.Deliveries) == 0 {
+			if err == nil && len(taken.Deliveries) == 0 && taken.ready == 0 {
 				w.mu.Unlock()
 				return
 			}

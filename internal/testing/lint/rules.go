@@ -22,6 +22,7 @@ var layers = [][]string{
 	{"broker"},
 	{"internal/web"},
 	{"internal/gateway"},
+	{"internal/queue/front"},
 	{"bench", "internal/queue/worker"},
 	{"client", "internal/admin"},
 	{"internal/queue"},
@@ -45,6 +46,7 @@ var storage = []string{"log", "partition", "replication", "internal/node", "inte
 // queueCore lists the inner packages of the queue. Its service, internal/queue, is in front of them.
 var queueCore = []string{
 	"internal/queue/share", "internal/queue/sharehub", "internal/queue/sharestate", "internal/queue/deadletter", "internal/queue/spill",
+	"internal/queue/lease",
 }
 
 // barriers lists what some trees may not import, although it is below them.

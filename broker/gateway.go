@@ -1,0 +1,92 @@
+package broker
+
+import (
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/auth/audit"
+	"github.com/fanfold/fanfold/internal/auth/quota"
+	"github.com/fanfold/fanfold/internal/queue"
+)
+
+// Gate returns logins, rights and quotas for Fanfold's other protocols. Other programs cannot call it.
+func (s *Server) Gate(queue.Internal) queue.Gate { return &gate{srv: s} }
+
+// gate is a type of its own so that its methods do not become public methods of Server.
+type gate struct {
+	srv       *Server
+	passwords sync.Map // by user: the knownPassword of the last login
+}
+
+// gatewayClient is the caller of a gateway, where a connection of Kafka's protocol would be.
+type gatewayClient struct {
+	srv *Server
+	queue.Caller
+}
+
+func (c gatewayClient) peer() string { return c.Address.String() }
+
+func (c gatewayClient) audit(e audit.Entry) {
+	e.Address, e.Listener = c.peer(), c.Listener
+	if e.Principal == "" {
+		e.Principal = c.Principal.String()
+	}
+	c.srv.cfg.Audit.Write(e)
+}
+
+func (g *gate) Allow(c queue.Caller, op queue.Operation, topic, group string) error {
+	if g.srv.cfg.Authorizer == nil {
+		return nil
+	}
+	may := g.srv.accessOf(gatewayClient{g.srv, c}, c.Principal, c.Address.Addr())
+	for _, need := range gatewayNeeds[op] {
+		name := topic
+		if need.kind == acl.Group {
+			name = group
+		}
+		if err := may.check(need.op, need.kind, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// gatewayCallTime is what a call of a gateway counts for the quota request_percentage.
+const gatewayCallTime = 50 * time.Microsecond
+
+func (g *gate) Charge(c queue.Caller, op queue.Operation, bytes int) time.Duration {
+	set := g.srv.node.Image().Quotas()
+	if len(set) == 0 {
+		return 0
+	}
+	now, meters, user := time.Now(), &g.srv.meters, c.Principal.Name
+	take, kind := meters.TakeIfAllowed, quota.ConsumerBytes
+	switch op {
+	case queue.OpPublish:
+		kind = quota.ProducerBytes
+	case queue.OpTake:
+	default: // a worker that could not acknowledge would lose its job
+		meters.Take(now, set, quota.RequestTime, user, c.Listener, 100*gatewayCallTime.Seconds())
+		meters.Take(now, set, kind, user, c.Listener, float64(bytes))
+		return 0
+	}
+	if wait := take(now, set, quota.RequestTime, user, c.Listener, 100*gatewayCallTime.Seconds()); wait > 0 {
+		return wait
+	}
+	return take(now, set, kind, user, c.Listener, float64(bytes))
+}
+
+func (g *gate) OpenOnLoopback() bool {
+	for i, l := range g.srv.listenerRules {
+		at, err := netip.ParseAddrPort(g.srv.listeners[i].Addr().String())
+		if err == nil && at.Addr().IsLoopback() && l.withoutLogin() {
+			return true
+		}
+	}
+	return false
+}
+
+// withoutLogin reports whether the listener serves clients that do not say who they are.
+func (l *listener) withoutLogin() bool { return !l.SASL() && (!l.TLS() || l.ClientAuth != "required") }

@@ -1,0 +1,173 @@
+package front
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+// Header is a header of a message. A nil Value is null.
+type Header = record.RecordHeader
+
+// Message is a record to publish.
+type Message struct {
+	Key, Value []byte // nil: null
+	Headers    []Header
+	Delay      time.Duration // before a queue delivers it
+	Partition  *int32        // nil: the key decides, as with Kafka's producers
+}
+
+// Published is where a message is stored, or why it is not.
+type Published struct {
+	Partition int32
+	Offset    int64
+	Err       error
+}
+
+func sizeOf(key, value []byte, headers []Header) int {
+	n := len(key) + len(value)
+	for _, h := range headers {
+		n += len(h.Key) + len(h.Value)
+	}
+	return n
+}
+
+// Publish appends messages to a topic, and returns when they are committed. Unless the whole call is
+// refused, there is a result for each. Messages of one partition keep their order.
+func (s *Service) Publish(ctx context.Context, c Caller, topic string, messages []Message) ([]Published, error) {
+	if err := checkBatch(len(messages), "messages"); err != nil {
+		return nil, err
+	}
+	if err := s.begin(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Done()
+	bytes := 0
+	for i := range messages {
+		bytes += record.HeaderBytes + sizeOf(messages[i].Key, messages[i].Value, messages[i].Headers)
+	}
+	t, err := s.admit(ctx, c, queue.OpPublish, Queue{Topic: topic, Group: topic}, bytes)
+	if err != nil {
+		return nil, err
+	}
+	p := publishing{s.queues, t, messages, make([]Published, len(messages))}
+	byPartition := p.place(s.anyPartition(t))
+	var wg sync.WaitGroup
+	for number, places := range byPartition {
+		if len(byPartition) == 1 {
+			p.sendAll(ctx, number, places)
+		} else {
+			wg.Go(func() { p.sendAll(ctx, number, places) })
+		}
+	}
+	wg.Wait()
+	return p.results, nil
+}
+
+// anyPartition returns the partition for the messages of one call that have no key. Partitions take
+// turns, and those without a leader are skipped.
+func (s *Service) anyPartition(t *cluster.Topic) (number int32) {
+	for range t.Partitions {
+		if number = int32(s.turn.Add(1) % uint32(len(t.Partitions))); s.queues.HasLeader(t.ID, number) {
+			break
+		}
+	}
+	return number
+}
+
+// publishing is one call of Publish. A place is an index of messages and of results.
+type publishing struct {
+	queues   *queue.Service
+	topic    *cluster.Topic
+	messages []Message
+	results  []Published
+}
+
+// place returns the places of the valid messages by partition.
+func (p *publishing) place(withoutKey int32) map[int32][]int {
+	byPartition, partitions := map[int32][]int{}, len(p.topic.Partitions)
+	for i := range p.messages {
+		m, number := &p.messages[i], withoutKey
+		if m.Partition != nil {
+			number = *m.Partition
+		} else if m.Key != nil {
+			number = int32(kgo.StickyKeyPartitioner(nil).ForTopic(p.topic.Name).Partition(&kgo.Record{Key: m.Key}, partitions))
+		}
+		switch {
+		case number < 0 || int(number) >= partitions:
+			p.results[i].Err = errorf(NotFound, "topic %q has the partitions 0 to %d, and no partition %d", p.topic.Name, partitions-1, number)
+		case m.Delay < 0 || m.Delay > MaxDelay:
+			p.results[i].Err = errDelay
+		default:
+			byPartition[number] = append(byPartition[number], i)
+		}
+	}
+	return byPartition
+}
+
+// batchBytes is the size up to which messages share a record batch.
+const batchBytes = 512 << 10
+
+// sendAll sends the messages of one partition, one batch after the other. If the partition fails, the
+// later ones are not sent, so that they do not pass a message that is sent again.
+func (p *publishing) sendAll(ctx context.Context, number int32, places []int) {
+	for alone := 0; len(places) > 0; alone-- {
+		n := 1
+		for bytes := p.size(places[0]); alone <= 0 && n < len(places); n++ {
+			if bytes += p.size(places[n]); bytes > batchBytes {
+				break
+			}
+		}
+		offset, err := p.send(ctx, number, places[:n])
+		ofMessage := errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.InvalidRecord)
+		if ofMessage && n > 1 {
+			alone = n + 1 // find out which of them the topic refuses
+			continue
+		}
+		if err != nil && !ofMessage {
+			n = len(places)
+		}
+		for i, place := range places[:n] {
+			p.results[place] = Published{number, offset + int64(i), classify(err, Unavailable)}
+		}
+		places = places[n:]
+	}
+}
+
+func (p *publishing) size(place int) int {
+	return sizeOf(p.messages[place].Key, p.messages[place].Value, p.messages[place].Headers)
+}
+
+// delayHeader holds a record back for that many milliseconds after its timestamp.
+const delayHeader = "fanfold.deliver.after"
+
+func (p *publishing) send(ctx context.Context, number int32, places []int) (offset int64, err error) {
+	b, err := record.NewBuilder(record.None, 0)
+	if err != nil {
+		return 0, err
+	}
+	now := time.Now().UnixMilli()
+	for _, place := range places {
+		m := &p.messages[place]
+		headers := m.Headers
+		if m.Delay > 0 {
+			headers = append(slices.Clip(headers), Header{Key: []byte(delayHeader), Value: strconv.AppendInt(nil, m.Delay.Milliseconds(), 10)})
+		}
+		b.Append(now, m.Key, m.Value, headers)
+	}
+	batch, err := b.Build(make([]byte, 0, b.Bytes()))
+	if err != nil {
+		return 0, err
+	}
+	return p.queues.Publish(ctx, p.topic.ID, number, batch)
+}

@@ -1,0 +1,155 @@
+package front
+
+import (
+	"context"
+	"crypto/x509"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue"
+)
+
+type (
+	// Caller is who calls a gateway.
+	Caller = queue.Caller
+	// Queue is a topic and the share group that works on it.
+	Queue = admin.Queue
+)
+
+// Service serves the gateways of one node. All methods may be called from any goroutine.
+type Service struct {
+	queues *queue.Service
+	gate   queue.Gate
+
+	turn     atomic.Uint32 // decides the partition of a message without a key
+	waiting  atomic.Int32  // long polls
+	managing chan struct{} // has one entry for each call that uses package admin
+
+	// Long polls and the calls that manage queues end with open.
+	open  context.Context
+	close context.CancelFunc
+	mu    sync.RWMutex // orders calls.Add before Close's Wait
+	calls sync.WaitGroup
+}
+
+// New returns a Service. Close it before the broker.
+func New(queues *queue.Service, gate queue.Gate) *Service {
+	s := &Service{queues: queues, gate: gate, managing: make(chan struct{}, maxManaging)}
+	s.open, s.close = context.WithCancel(context.Background())
+	return s
+}
+
+// Close refuses further calls, ends the long polls, and waits for the other calls until ctx ends.
+func (s *Service) Close(ctx context.Context) {
+	s.mu.Lock()
+	s.close()
+	s.mu.Unlock()
+	done := make(chan struct{})
+	go func() { // it ends with the last call, which the broker's Close brings about
+		s.calls.Wait()
+		close(done)
+	}()
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
+
+var errStopping = &Error{Kind: Unavailable, Text: "the node is stopping; try again, or ask another node"}
+
+// begin admits a call. After nil, the caller calls s.calls.Done.
+func (s *Service) begin() error {
+	if level := s.queues.Image().FeatureLevel(); level < node.GatewaysLevel {
+		return errorf(Unavailable, "this needs feature level %d, and the cluster has %d; it works once every node runs this release", node.GatewaysLevel, level)
+	}
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if s.open.Err() != nil {
+		return errStopping
+	}
+	s.calls.Add(1)
+	return nil
+}
+
+// untilClose returns a context that also ends with Close.
+func (s *Service) untilClose(ctx context.Context) (context.Context, func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(s.open, cancel)
+	return ctx, func() {
+		stop()
+		cancel()
+	}
+}
+
+// checkNames refuses names that no queue can have.
+func checkNames(q Queue) error {
+	if err := cluster.ValidateTopicName(q.Topic); err != nil {
+		return classify(err, Invalid)
+	}
+	if host.IsInternalTopic(q.Topic) {
+		return errorf(Invalid, "topic %q belongs to the broker", q.Topic)
+	}
+	if q.Group == "" || len(q.Group) > maxGroupBytes {
+		return errorf(Invalid, "the name of a group has from 1 to %d bytes", maxGroupBytes)
+	}
+	return nil
+}
+
+const maxGroupBytes = 255
+
+// admit checks a caller's rights and quotas, and returns the topic. It does so in this order, so that
+// a caller without rights does not learn what exists.
+func (s *Service) admit(ctx context.Context, c Caller, op queue.Operation, q Queue, bytes int) (*cluster.Topic, error) {
+	if err := checkNames(q); err != nil {
+		return nil, err
+	}
+	if err := s.gate.Allow(c, op, q.Topic, q.Group); err != nil {
+		return nil, classify(err, Denied)
+	}
+	if wait := s.gate.Charge(c, op, bytes); wait > 0 {
+		return nil, &Error{Kind: Throttled, Text: "the quota of " + host.Clip(c.Principal.String()) + " is used up; try again later", RetryAfter: wait}
+	}
+	t, err := s.queues.Topic(ctx, q.Topic)
+	switch {
+	case err != nil:
+		return nil, errorf(Unavailable, "look for topic %q: %v; try again", q.Topic, err)
+	case t == nil && op == queue.OpPublish:
+		return nil, errorf(NotFound, "there is no topic or queue %q; create it first", q.Topic)
+	case t == nil:
+		return nil, noQueue(q)
+	}
+	return t, nil
+}
+
+// OpenOnLoopback reports whether a gateway that listens at an address may serve callers without a
+// login, unless a setting says more: the address is on loopback, and so is one of Kafka's listeners
+// that asks for no login.
+func (s *Service) OpenOnLoopback(address net.Addr) bool {
+	at, err := netip.ParseAddrPort(address.String())
+	return err == nil && at.Addr().IsLoopback() && s.gate.OpenOnLoopback()
+}
+
+// LoginPassword returns from with the principal of a user of the cluster.
+func (s *Service) LoginPassword(ctx context.Context, from Caller, user, password string) (c Caller, err error) {
+	from.Principal, err = s.gate.Password(ctx, from, user, password)
+	return from, classify(err, Unauthenticated)
+}
+
+// LoginToken returns from with the principal of an identity provider's token.
+func (s *Service) LoginToken(from Caller, token string) (c Caller, err error) {
+	from.Principal, err = s.gate.Token(from, token)
+	return from, classify(err, Unauthenticated)
+}
+
+// LoginCertificate returns from with the principal of a certificate, which is the first of chain. The
+// caller must have proved in a TLS handshake that it has the key.
+func (s *Service) LoginCertificate(from Caller, chain []*x509.Certificate) (c Caller, err error) {
+	from.Principal, err = s.gate.Certificate(from, chain)
+	return from, classify(err, Unauthenticated)
+}

@@ -1,0 +1,55 @@
+package queue
+
+import (
+	"context"
+	"crypto/x509"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/auth/principal"
+)
+
+// Caller is who calls a gateway.
+type Caller struct {
+	Principal principal.Principal
+	Address   netip.AddrPort // of the client; ACLs may name its host
+	Listener  string         // such as HTTP: its name in the audit log, and the client id for quotas
+}
+
+// Operation is a kind of call that needs rights and may count for a quota.
+type Operation int8
+
+// The operations. All other calls of a gateway are requests of Kafka's protocol (Gate.Dial).
+const (
+	OpPublish Operation = iota
+	OpTake
+	OpSettle  // acknowledge, release, reject or extend; also the delivery of jobs that a take has got
+	OpDiscard // purge or redrive
+)
+
+// Gate is the broker's logins, rights, quotas and audit log, for gateways. Package broker implements
+// it with what Kafka's requests use.
+type Gate interface {
+	// Password, Token and Certificate return who has logged in. Each accepts only what one of Kafka's
+	// listeners accepts, so that a gateway lets nobody in who could not get in before. The error is
+	// SASL_AUTHENTICATION_FAILED.
+	Password(ctx context.Context, from Caller, user, password string) (principal.Principal, error)
+	Token(from Caller, token string) (principal.Principal, error)
+	Certificate(from Caller, chain []*x509.Certificate) (principal.Principal, error)
+	// OpenOnLoopback reports whether one of Kafka's listeners is on loopback and asks for no login.
+	OpenOnLoopback() bool
+
+	// Allow returns why a caller may not do an operation, or nil.
+	Allow(c Caller, op Operation, topic, group string) error
+	// Charge counts bytes of records for the caller's quotas. If the caller has to wait first, it counts
+	// nothing and returns how long. Only OpPublish and OpTake may have to wait.
+	Charge(c Caller, op Operation, bytes int) time.Duration
+
+	// Dial opens a connection in memory, on which a node answers Kafka's requests as it would answer
+	// the caller. Begin with the address [ThisNode]. The answers name those of the other nodes.
+	Dial(c Caller, address string) (net.Conn, error)
+}
+
+// ThisNode is the address at which Gate.Dial reaches the node itself.
+const ThisNode = "this-node:1"

@@ -1,0 +1,194 @@
+package lease
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/protocol/record"
+	"github.com/fanfold/fanfold/replication"
+)
+
+// answer carries out a call at the leader of a partition. An error after which something may have
+// changed is part of the answer (peercall.AskLeaderOnce).
+func (l *Leases) answer(req peercall.LeaderRequest, r node.Replica, done func(peercall.LeaderAnswer, error)) {
+	if l.Host.UntilStop().Err() != nil {
+		done(peercall.LeaderAnswer{}, errors.New("the node is stopping"))
+		return
+	}
+	l.Host.Go(func() {
+		ctx, cancel := context.WithTimeout(l.Host.Context(), attemptWithin)
+		defer cancel()
+		p, err := l.open(ctx, share.Key(req.Key), r)
+		switch {
+		case isNoQueue(err):
+			done(peercall.LeaderAnswer{Body: peercall.Failure(err)}, nil)
+		case err != nil:
+			done(peercall.LeaderAnswer{}, err)
+		case req.Call == peercall.Watch:
+			p.Watch(units.Millis(req.Millis), func(ready int64, err error) {
+				done(peercall.LeaderAnswer{Number: ready, Body: peercall.Success()}, err)
+			})
+		case req.Call == peercall.Take:
+			done(peercall.LeaderAnswer{Body: takeHere(ctx, p, req)}, nil)
+		default:
+			done(peercall.LeaderAnswer{Body: peercall.Encode(l.settleHere(ctx, p, req))}, nil)
+		}
+	})
+}
+
+// open returns a share partition, or ErrNoQueue if the group has not begun with the partition.
+func (l *Leases) open(ctx context.Context, k share.Key, r node.Replica) (*sharehub.Partition, error) {
+	if p := l.Hub.Find(k); p != nil && p.Current() {
+		return p, nil
+	}
+	begun, err := l.Begun(ctx, k)
+	if err != nil {
+		return nil, err
+	}
+	if !begun {
+		return nil, ErrNoQueue
+	}
+	return l.Hub.Existing(k, r)
+}
+
+// takeHere locks jobs for a lease, and returns the answer when the locks are stored.
+func takeHere(ctx context.Context, p *sharehub.Partition, req peercall.LeaderRequest) []byte {
+	member, most := memberOf(req.Offset), int(min(req.Number, MaxJobs))
+	fetch := sharehub.Fetch{
+		Member: member, MaxBytes: MaxBytes,
+		Limits: share.Limits{MaxRecords: most, Exact: true, BatchRecords: most, Lock: units.Millis(req.Millis)},
+	}
+	for {
+		taken, err := p.Lease(ctx, fetch)
+		if err != nil || len(taken.Deliveries) == 0 {
+			return peercall.Encode(nil, err)
+		}
+		a := takeAnswer{deliveries: map[int64]int16{}}
+		err = a.read(taken)
+		taken.Records.Release()
+		if err != nil {
+			p.Return(member, taken.Deliveries)
+			return peercall.Failure(err)
+		}
+		for _, ack := range a.others {
+			p.Acknowledge(member, []share.Acknowledgement{ack}, func(error) {}) // after an error their locks run out
+		}
+		if a.jobs == 0 {
+			continue
+		}
+		if err := p.StoreLease(ctx, member); err != nil {
+			return peercall.Failure(err)
+		}
+		return a.body
+	}
+}
+
+// takeAnswer turns acquired records into the answer of a take.
+type takeAnswer struct {
+	deliveries map[int64]int16 // the acquired offsets that are not dealt with yet
+	body       []byte
+	jobs       int
+	others     []share.Acknowledgement // for the acquired offsets that are not in the answer
+}
+
+func (a *takeAnswer) read(taken sharehub.Taken) error {
+	for _, d := range taken.Deliveries {
+		for offset := d.First; offset <= d.Last; offset++ {
+			a.deliveries[offset] = d.Deliveries
+		}
+	}
+	raw := make([]byte, taken.Records.Len())
+	if _, err := taken.Records.ReadAt(raw, 0); err != nil && !errors.Is(err, io.EOF) {
+		return fmt.Errorf("read jobs: %w", err)
+	}
+	a.body = slices.Grow(peercall.Success(), min(len(raw), 4<<10))
+	for len(raw) > 0 && len(a.deliveries) > 0 {
+		h, err := record.ParseHeader(raw)
+		if err != nil || h.Bytes() > len(raw) {
+			return fmt.Errorf("read jobs: %w", errors.Join(io.ErrUnexpectedEOF, err))
+		}
+		a.readBatch(&h, raw[:h.Bytes()])
+		raw = raw[h.Bytes():]
+	}
+	for offset := range a.deliveries { // compaction has removed these
+		a.leaveOut(offset, share.Gap, share.Options{})
+	}
+	return nil
+}
+
+func (a *takeAnswer) readBatch(h *record.Header, batch []byte) {
+	for r, err := range record.Records(batch, record.Limits{}) {
+		if err != nil { // this counts as a failed delivery, so the jobs end as dead letters
+			for offset := range a.deliveries {
+				if h.BaseOffset <= offset && offset <= h.LastOffset() {
+					a.leaveOut(offset, share.Release, share.Options{Reason: "The broker cannot decode the record's batch: " + err.Error()})
+				}
+			}
+			return
+		}
+		offset := h.RecordOffset(r)
+		deliveries, acquired := a.deliveries[offset]
+		if !acquired {
+			continue
+		}
+		before := len(a.body)
+		if before <= MaxBytes {
+			a.body = appendJob(a.body, h, r, deliveries)
+		}
+		if len(a.body) > MaxBytes && a.jobs > 0 {
+			a.body = a.body[:before]
+			a.leaveOut(offset, share.Release, share.Options{NotStarted: true})
+		} else {
+			a.jobs++
+			delete(a.deliveries, offset)
+		}
+		if len(a.deliveries) == 0 {
+			return
+		}
+	}
+}
+
+func (a *takeAnswer) leaveOut(offset int64, t share.Type, o share.Options) {
+	delete(a.deliveries, offset)
+	a.others = append(a.others, share.Acknowledgement{First: offset, Last: offset, Types: []share.Type{t}, Options: o})
+}
+
+// settleHere returns a byte for each offset of the request: 1 if the lease had the job.
+func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peercall.LeaderRequest) ([]byte, error) {
+	offsets, reason, err := parseSettleBody(req.Body)
+	if err != nil {
+		return nil, err
+	}
+	if len(offsets) == 0 {
+		return nil, p.ReturnLease(ctx, memberOf(req.Offset))
+	}
+	t, options := Outcome{Verdict: Verdict(req.Number), Time: time.Duration(req.Millis) * time.Millisecond, Reason: reason}.acknowledgement()
+	held, err := p.Settle(ctx, memberOf(req.Offset), offsets, t, options)
+	if err != nil {
+		return nil, err
+	}
+	// A node that has lost the partition does not know the newest leases.
+	if !slices.Contains(held, true) && !l.Host.ConfirmLeading([]replication.GroupID{{Topic: req.Key.Topic, Partition: req.Key.Partition}})[0] {
+		return nil, host.ErrOutdated
+	}
+	result := make([]byte, len(held))
+	for i := range held {
+		result[i] = byteOf(held[i])
+	}
+	return result, nil
+}
+
+// final reports whether another attempt would get the same error.
+func final(err error) bool { return isNoQueue(err) || errors.Is(err, kerr.PolicyViolation) }

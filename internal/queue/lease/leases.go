@@ -1,0 +1,112 @@
+package lease
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/protocol"
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+// Node is what Leases needs from the process as a member of the cluster.
+type Node interface {
+	Image() *cluster.Image
+	Leader(topic [16]byte, partition int32) node.Leadership
+	Alive(node int32) bool
+	Propose(ctx context.Context, cmd cluster.Command) (cluster.Result, error)
+}
+
+// Config is what Leases is built on.
+type Config struct {
+	Host  *host.Host
+	Node  Node
+	Peers *peercall.Peers
+	Hub   *sharehub.Hub
+	// Begun reports whether a group has a stored state of a partition.
+	Begun func(ctx context.Context, k share.Key) (bool, error)
+}
+
+// Leases takes and settles jobs for the callers of one node, and answers the other nodes.
+type Leases struct {
+	Config
+	turn atomic.Uint32 // decides with which partition a take begins
+
+	mu struct {
+		sync.Mutex
+		lines map[queueKey]*line
+	}
+}
+
+// New returns Leases, and registers its calls with the peers.
+func New(cfg Config) *Leases {
+	l := &Leases{Config: cfg}
+	l.mu.lines = map[queueKey]*line{}
+	cfg.Peers.HandleLeader(l.answer, peercall.Take, peercall.Watch, peercall.Settle)
+	return l
+}
+
+// Queue is a share group on a topic.
+type Queue struct {
+	Topic *cluster.Topic
+	Group string
+}
+
+func (q Queue) key(partition int32) peercall.Key {
+	return peercall.Key{Group: q.Group, Topic: q.Topic.ID, Partition: partition}
+}
+
+// Job is a record that a caller has taken.
+type Job struct {
+	Receipt    string
+	Deliveries int16 // including this one
+	Partition  int32
+	Offset     int64
+	Timestamp  int64 // in milliseconds since 1970
+	AppendTime bool  // the broker has set Timestamp
+	Key, Value []byte
+	Headers    []record.RecordHeader
+}
+
+// Limits of a take.
+const (
+	MaxJobs = 100
+	// MaxBytes limits the keys, values and headers of one take. The first job may be larger.
+	MaxBytes = 4 << 20
+)
+
+// attemptWithin is how long a leader has for one call, and callWithin is how long a call is repeated.
+const (
+	attemptWithin = 5 * time.Second
+	callWithin    = 15 * time.Second
+)
+
+// Errors that callers tell apart.
+var (
+	// ErrNoQueue says that the group has not begun with the topic, or that one of them is deleted.
+	ErrNoQueue = protocol.Errorf(kerr.GroupIDNotFound, "there is no such queue")
+	// ErrReceipt says that this cluster has not issued a receipt for this queue.
+	ErrReceipt = protocol.Errorf(kerr.InvalidRequest,
+		"this is no receipt of this queue: send it unchanged, to the queue and group that it was taken from")
+	// ErrEnded says that the caller does not have the job any more.
+	ErrEnded = protocol.Errorf(kerr.InvalidRecordState,
+		"the lease has ended: its time is over, or the receipt was used before; stop working on this job")
+)
+
+// unavailable is the error of a call that did not reach its end.
+func unavailable(doing string, why error) error {
+	_, text := protocol.ErrorOf(why)
+	return protocol.Errorf(kerr.LeaderNotAvailable, "%s: %s; try again", doing, text)
+}
+
+func isNoQueue(err error) bool { return errors.Is(err, kerr.GroupIDNotFound) }

@@ -1,0 +1,71 @@
+package lease
+
+import (
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+var sample = receipt{topic: [16]byte{1, 2}, partition: 3, offset: 1 << 40, deliveries: 5, lease: 6}
+
+// Receipts outlive upgrades, so their text must not change.
+const sampleText = "AQECAAAAAAAAAAAAAAAAAAAAAAADAAABAAAAAAAABQAAAAAAAAAGQh_gSGyWe3J7rFa_eb10"
+
+func TestReceipt(t *testing.T) {
+	if text := sample.text("key", "g"); text != sampleText {
+		t.Errorf("the text is %s", text)
+	}
+	if r, ok := parseReceipt("key", "g", sampleText); !ok || r != sample {
+		t.Errorf("it is read as %+v, %v", r, ok)
+	}
+	for _, other := range [][2]string{{"other", "g"}, {"key", "h"}, {"key", ""}} {
+		if _, ok := parseReceipt(other[0], other[1], sampleText); ok {
+			t.Errorf("it is accepted with key and group %q", other)
+		}
+	}
+	if _, ok := parseReceipt("", "g", sample.text("", "g")); ok {
+		t.Error("a receipt without a key is accepted")
+	}
+	for i := range sampleText {
+		changed := []byte(sampleText)
+		changed[i] ^= 1
+		if _, ok := parseReceipt("key", "g", string(changed)); ok {
+			t.Errorf("it is accepted with another character %d", i)
+		}
+	}
+}
+
+func FuzzReceipt(f *testing.F) {
+	f.Add("g", sampleText)
+	f.Fuzz(func(t *testing.T, group, text string) {
+		if _, ok := parseReceipt("key", group, text); ok != (group == "g" && text == sampleText) {
+			t.Errorf("accepted: %v", ok)
+		}
+	})
+}
+
+func TestJobsKeepNullAndEmptyApart(t *testing.T) {
+	headers := []record.RecordHeader{{Key: []byte("h")}, {Key: []byte{}, Value: []byte{}}}
+	b := appendJob(nil, &record.Header{BaseOffset: 7, BaseTimestamp: 9}, &record.Record{OffsetDelta: 1, Value: []byte{}, Headers: headers}, 2)
+	want := []Job{{Deliveries: 2, Offset: 8, Timestamp: 9, Value: []byte{}, Headers: headers}}
+	if jobs, err := parseJobs(b); err != nil || !reflect.DeepEqual(jobs, want) {
+		t.Errorf("%+v, %v", jobs, err)
+	}
+}
+
+func FuzzBodies(f *testing.F) {
+	f.Add(appendJob(nil, &record.Header{}, &record.Record{Key: []byte("k"), Headers: []record.RecordHeader{{}}}, 1))
+	f.Add([]byte(settleBody([]int64{1, 1 << 40}, "why")))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if jobs, _ := parseJobs(b); len(jobs) > len(b) {
+			t.Errorf("%d jobs", len(jobs))
+		}
+		if offsets, reason, err := parseSettleBody(string(b)); err == nil {
+			if again, why, err := parseSettleBody(settleBody(offsets, reason)); err != nil || why != reason || !slices.Equal(again, offsets) {
+				t.Errorf("%v %q became %v %q, %v", offsets, reason, again, why, err)
+			}
+		}
+	})
+}

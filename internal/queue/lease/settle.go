@@ -1,0 +1,153 @@
+package lease
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/share"
+)
+
+// Verdict is what a caller does with a job that it has. The numbers are sent between nodes.
+type Verdict int8
+
+// The verdicts.
+const (
+	Ack     Verdict = 1 // the job is done
+	Release Verdict = 2 // it has failed, and is delivered again
+	Reject  Verdict = 3 // it cannot be done, and becomes a dead letter
+	Extend  Verdict = 4 // the lease lasts longer
+	Return  Verdict = 5 // the work has not begun, so the delivery does not count
+)
+
+// NoDelay, as the Time of a Release, makes the job ready at once.
+const NoDelay = -time.Millisecond
+
+// Outcome is a verdict with its arguments.
+type Outcome struct {
+	Verdict Verdict
+	// Time is the delay of a Release, or how long the lease lasts after an Extend. 0 means the group's
+	// backoff or lock duration.
+	Time time.Duration
+	// Reason is the text of the dead letter, after a Reject or after the Release of the last delivery.
+	Reason string
+}
+
+func (o Outcome) acknowledgement() (share.Type, share.Options) {
+	if o.Time < 0 {
+		o.Time = share.None
+	}
+	switch o.Verdict {
+	case Ack:
+		return share.Accept, share.Options{}
+	case Release:
+		return share.Release, share.Options{Delay: o.Time, Reason: o.Reason}
+	case Reject:
+		return share.Reject, share.Options{Reason: o.Reason}
+	case Extend:
+		return share.Renew, share.Options{Lock: o.Time}
+	}
+	return share.Release, share.Options{NotStarted: true}
+}
+
+// Settle applies an outcome to the jobs of receipts, and returns an error or nil for each when that is
+// stored. After [ErrReceipt] and [ErrEnded] nothing has happened to the job. After other errors the
+// outcome may have been applied.
+func (l *Leases) Settle(ctx context.Context, q Queue, receipts []string, o Outcome) []error {
+	errs := make([]error, len(receipts))
+	key, err := l.receiptKey(ctx)
+	leases := map[receipt][]int{} // the places in receipts, by partition and lease
+	offsets := make([]int64, len(receipts))
+	for i, text := range receipts {
+		switch r, ok := parseReceipt(key, q.Group, text); {
+		case err != nil:
+			errs[i] = err
+		case !ok:
+			errs[i] = ErrReceipt
+		case r.topic != q.Topic.ID:
+			errs[i] = l.otherTopic(ctx, q, r.topic)
+		default:
+			of := receipt{partition: r.partition, lease: r.lease}
+			leases[of], offsets[i] = append(leases[of], i), r.offset
+		}
+	}
+	var wg sync.WaitGroup
+	for of, places := range leases {
+		settle := func() {
+			asked := make([]int64, len(places))
+			for i, place := range places {
+				asked[i] = offsets[place]
+			}
+			slices.Sort(asked)
+			asked = slices.Compact(asked)
+			results := l.settleLease(ctx, q.key(of.partition), of.lease, asked, o)
+			for _, place := range places {
+				i, _ := slices.BinarySearch(asked, offsets[place])
+				errs[place] = results[i]
+			}
+		}
+		if len(leases) == 1 {
+			settle()
+		} else {
+			wg.Go(settle)
+		}
+	}
+	wg.Wait()
+	return errs
+}
+
+// otherTopic returns the error for a receipt with the id of another topic than the queue's. The topic
+// may have been created again, without this node knowing it yet.
+func (l *Leases) otherTopic(ctx context.Context, q Queue, id [16]byte) error {
+	ctx, cancel := context.WithTimeout(ctx, attemptWithin)
+	defer cancel()
+	switch deleted, err := l.Host.TopicDeleted(ctx, id); {
+	case err != nil:
+		return unavailable("look for the receipt's topic", err)
+	case deleted:
+		return ErrEnded
+	case l.Node.Image().TopicByID(q.Topic.ID) == nil:
+		return unavailable("look for the receipt's topic", errors.New("it was just created again"))
+	}
+	return ErrReceipt
+}
+
+// settleLease repeats the call for the jobs of one lease until their leader answers.
+func (l *Leases) settleLease(ctx context.Context, key peercall.Key, lease int64, offsets []int64, o Outcome) []error {
+	req := peercall.LeaderRequest{
+		Call: peercall.Settle, Key: key, Offset: lease, Number: int64(o.Verdict), Millis: o.Time.Milliseconds(), Body: settleBody(offsets, o.Reason),
+	}
+	ended, end := error(ErrEnded), time.Now().Add(callWithin)
+	for failures := 0; ; failures++ {
+		answer, err := l.Peers.AwaitLeaderOnce(ctx, attemptWithin, req, nil)
+		if err == nil {
+			answer.Body, err = peercall.Decode(answer.Body)
+		}
+		switch {
+		case err == nil && len(answer.Body) == len(offsets):
+			errs := make([]error, len(offsets))
+			for i, held := range answer.Body {
+				if held == 0 {
+					errs[i] = ended
+				}
+			}
+			return errs
+		case err == nil:
+			err = peercall.ErrMalformed
+		case isNoQueue(err), l.Node.Image().TopicByID(key.Topic) == nil:
+			return slices.Repeat([]error{ErrEnded}, len(offsets))
+		case final(err):
+			return slices.Repeat([]error{err}, len(offsets))
+		}
+		failure := unavailable("it is not known whether this was stored", err)
+		if !errors.Is(err, peercall.ErrNotDone) && o.Verdict != Extend {
+			ended = failure // this attempt may be what has ended the lease
+		}
+		if time.Now().After(end) || !peercall.PauseAfter(ctx, failures) {
+			return slices.Repeat([]error{failure}, len(offsets))
+		}
+	}
+}

@@ -1,0 +1,145 @@
+package lease
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/peercall"
+)
+
+// Take is what a caller asks for.
+type Take struct {
+	Max        int           // jobs, from 1 to MaxJobs
+	Wait       time.Duration // how long to wait if there is no job
+	Visibility time.Duration // how long the lease lasts; 0: the group's lock duration
+}
+
+// taking is one call of Take.
+type taking struct {
+	*Leases
+	Take
+	queue Queue
+	key   string // for receipts
+}
+
+// Take leases jobs of one partition. It returns none if the wait is over. If ctx ends, it returns
+// the error of ctx, and jobs that were on their way go back without using a delivery.
+func (l *Leases) Take(ctx context.Context, q Queue, take Take) ([]Job, error) {
+	end := time.Now().Add(take.Wait)
+	key, err := l.receiptKey(ctx)
+	if err != nil {
+		return nil, err
+	}
+	t := taking{l, take, q, key}
+	jobs, err := t.fromAny(ctx)
+	if len(jobs) > 0 || isNoQueue(err) || ctx.Err() != nil || !time.Now().Before(end) {
+		return jobs, err
+	}
+	reached := err == nil
+	if jobs, err = t.wait(ctx, end); len(jobs) > 0 || err != nil || reached {
+		return jobs, err
+	}
+	return t.fromAny(ctx) // "no jobs" is true only if a leader says so
+}
+
+// wait waits in the queue's line until it has jobs, or until end.
+func (t *taking) wait(ctx context.Context, end time.Time) ([]Job, error) {
+	timer := time.NewTimer(time.Until(end))
+	defer timer.Stop()
+	for again := false; ; again = true {
+		w := t.join(t.queue, again)
+		select {
+		case <-w.woken:
+		case <-timer.C:
+			t.leave(w, false)
+			return nil, nil
+		case <-ctx.Done():
+			t.leave(w, false)
+			return nil, ctx.Err()
+		}
+		jobs, err := t.from(ctx, w.partition)
+		t.leave(w, len(jobs) > 0)
+		if isNoQueue(err) { // the group may just not have begun with a new partition
+			jobs, err = t.fromAny(ctx)
+		}
+		if len(jobs) > 0 || isNoQueue(err) {
+			return jobs, err
+		}
+	}
+}
+
+// fromAny asks one partition after the other until one has jobs. It fails only if none has answered.
+func (t *taking) fromAny(ctx context.Context) ([]Job, error) {
+	partitions, first := uint32(len(t.queue.Topic.Partitions)), t.turn.Add(1)
+	var failure error = ErrNoQueue
+	silent := map[int32]bool{} // nodes that are not asked again
+	for i := range partitions {
+		number := int32((first + i) % partitions)
+		leader := t.Node.Leader(t.queue.Topic.ID, number).Node
+		if silent[leader] {
+			continue
+		}
+		jobs, err := t.from(ctx, number)
+		switch {
+		case len(jobs) > 0:
+			return jobs, nil
+		case ctx.Err() != nil:
+			return nil, ctx.Err()
+		case err == nil:
+			failure = nil
+		case failure != nil && !isNoQueue(err):
+			failure = unavailable("take jobs", err)
+		}
+		silent[leader] = errors.Is(err, peercall.ErrNoAnswer)
+	}
+	return nil, failure
+}
+
+// from asks one partition, once.
+func (t *taking) from(ctx context.Context, partition int32) ([]Job, error) {
+	id := t.queue.Topic.ID
+	if t.Node.Image().TopicByID(id) == nil {
+		return nil, ErrNoQueue
+	}
+	if leader := t.Node.Leader(id, partition).Node; leader < 0 || !t.Node.Alive(leader) {
+		return nil, peercall.ErrNoLeader
+	}
+	key, lease := t.queue.key(partition), rand.Int64()
+	req := peercall.LeaderRequest{Call: peercall.Take, Key: key, Offset: lease, Number: int64(t.Max), Millis: t.Visibility.Milliseconds()}
+	giveBack := func() { t.returnLease(key, lease) }
+	answer, err := t.Peers.AwaitLeaderOnce(ctx, attemptWithin, req, giveBack)
+	if errors.Is(err, peercall.ErrNotDone) || errors.Is(err, peercall.ErrNoAnswer) {
+		return nil, err
+	}
+	var jobs []Job
+	if err == nil {
+		answer.Body, err = peercall.Decode(answer.Body)
+	}
+	if err == nil {
+		jobs, err = parseJobs(answer.Body)
+	}
+	if err == nil && len(jobs) > 0 {
+		err = ctx.Err()
+	}
+	if err != nil {
+		if !isNoQueue(err) {
+			giveBack()
+		}
+		return nil, err
+	}
+	for i := range jobs {
+		j := &jobs[i]
+		j.Partition, j.Receipt = partition, (&receipt{id, partition, j.Offset, j.Deliveries, lease}).text(t.key, t.queue.Group)
+	}
+	return jobs, nil
+}
+
+// returnLease gives back the jobs of a lease that no caller has got, if there are any. It does not
+// wait. If it fails, their locks run out.
+func (l *Leases) returnLease(key peercall.Key, lease int64) {
+	ctx, cancel := context.WithTimeout(l.Host.UntilStop(), callWithin)
+	req := peercall.LeaderRequest{Call: peercall.Settle, Key: key, Offset: lease, Body: settleBody(nil, "")}
+	l.Peers.AskLeader(ctx, req, func(peercall.LeaderAnswer, error) { cancel() })
+}

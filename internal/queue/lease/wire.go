@@ -1,0 +1,77 @@
+package lease
+
+import (
+	"encoding/binary"
+
+	"github.com/fanfold/fanfold/internal/binread"
+	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+// The bodies of the calls. docs/peer-protocol.md describes them.
+
+// appendJob appends a record to the answer of a take.
+func appendJob(b []byte, h *record.Header, r *record.Record, deliveries int16) []byte {
+	b = binary.AppendVarint(binary.AppendVarint(b, h.RecordOffset(r)), h.RecordTimestamp(r))
+	b = append(binary.BigEndian.AppendUint16(b, uint16(deliveries)), byteOf(h.TimestampType() == record.LogAppendTime))
+	b = binary.AppendUvarint(appendBytes(appendBytes(b, r.Key), r.Value), uint64(len(r.Headers)))
+	for _, header := range r.Headers {
+		b = appendBytes(appendBytes(b, header.Key), header.Value)
+	}
+	return b
+}
+
+// parseJobs reads the answer of a take. The jobs share its memory.
+func parseJobs(b []byte) ([]Job, error) {
+	var jobs []Job
+	r := binread.Reader{Rest: b, Short: peercall.ErrMalformed}
+	for len(r.Rest) > 0 {
+		j := Job{Offset: r.Varint(), Timestamp: r.Varint(), Deliveries: int16(r.Uint16()), AppendTime: r.Uint8() == 1}
+		j.Key, j.Value = readBytes(&r), readBytes(&r)
+		for range r.Bound(r.Uvarint(), 2) {
+			j.Headers = append(j.Headers, record.RecordHeader{Key: readBytes(&r), Value: readBytes(&r)})
+		}
+		jobs = append(jobs, j)
+	}
+	return jobs, r.Err
+}
+
+func byteOf(yes bool) byte {
+	if yes {
+		return 1
+	}
+	return 0
+}
+
+// appendBytes appends the length plus one, or 0 for nil, and the bytes.
+func appendBytes(b, p []byte) []byte {
+	if p == nil {
+		return append(b, 0)
+	}
+	return append(binary.AppendUvarint(b, uint64(len(p))+1), p...)
+}
+
+func readBytes(r *binread.Reader) []byte {
+	if n := r.Uvarint(); n > 0 {
+		return r.Take(r.Bound(n-1, 1))
+	}
+	return nil
+}
+
+// settleBody returns the body of a Settle request.
+func settleBody(offsets []int64, reason string) string {
+	b := binary.AppendUvarint(nil, uint64(len(offsets)))
+	for _, offset := range offsets {
+		b = binary.AppendVarint(b, offset)
+	}
+	return string(append(b, reason...))
+}
+
+func parseSettleBody(body string) (offsets []int64, reason string, err error) {
+	r := binread.Reader{Rest: []byte(body), Short: peercall.ErrMalformed}
+	offsets = make([]int64, r.Bound(r.Uvarint(), 1))
+	for i := range offsets {
+		offsets[i] = r.Varint()
+	}
+	return offsets, string(r.Rest), r.Err
+}

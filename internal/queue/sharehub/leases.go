@@ -1,0 +1,108 @@
+package sharehub
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/protocol"
+)
+
+// Lease is like Take for a member that stands for a single take. It waits for the state to be
+// loaded, and the group's pacing does not apply. Call StoreLease before the records are handed out.
+func (p *Partition) Lease(ctx context.Context, f Fetch) (taken Taken, err error) {
+	if err := p.await(ctx); err != nil {
+		return Taken{}, err
+	}
+	f.lease = true
+	for further := true; further && ctx.Err() == nil; {
+		p.mu.Lock()
+		if err = p.usable(); err == nil {
+			taken, err = p.take(p.hub.now(), &f)
+		}
+		further = p.mu.further && err == nil
+		p.unlock()
+	}
+	return taken, err
+}
+
+// StoreLease returns when the locks of a member are stored. The store refuses that if another
+// leader has loaded the state, so a node that has lost the partition hands out nothing.
+func (p *Partition) StoreLease(ctx context.Context, member string) error {
+	return p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
+		return s.StoreLocks(p.hub.now(), member, token)
+	})
+}
+
+// ReturnLease releases all records of a member, and does not count their deliveries.
+func (p *Partition) ReturnLease(ctx context.Context, member string) error {
+	return p.changeDurably(ctx, func(s *share.Partition, _ any) (done bool) {
+		s.ReturnAll(p.hub.now(), member)
+		return true
+	})
+}
+
+// Settle applies one type of acknowledgement to those of the records whose locks the member has,
+// and returns which these are, when that is stored. offsets must ascend.
+func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, t share.Type, o share.Options) (held []bool, err error) {
+	held = make([]bool, len(offsets))
+	var refused error
+	err = p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
+		now, types := p.hub.now(), []share.Type{t}
+		var acks []share.Acknowledgement
+		for i, offset := range offsets {
+			if held[i] = s.Holds(now, member, offset); held[i] {
+				acks = append(acks, share.Acknowledgement{First: offset, Last: offset, Types: types, Options: o})
+			}
+		}
+		done, wrong := s.Acknowledge(now, member, acks, token)
+		if wrong != nil {
+			refused = protocol.Errorf(kerr.PolicyViolation, "%s", wrong.Text)
+		}
+		return done || wrong != nil
+	})
+	return held, cmp.Or(err, refused)
+}
+
+// Watch calls done once: when records may be available, with about their number, or with 0 when
+// longest has passed. It takes nothing, and waits in the partition's line without a goroutine. done
+// must not block.
+func (p *Partition) Watch(longest time.Duration, done func(ready int64, err error)) {
+	var w *Wait
+	var timer *time.Timer
+	var entering sync.Mutex // End must not run during Enter
+	finish := sync.OnceFunc(func() {
+		w.mu.Lock()
+		ready, err := w.mu.taken.ready, w.mu.err
+		w.mu.Unlock()
+		done(ready, err)
+	})
+	w = NewWait(Fetch{watch: true}, func() {
+		timer.Stop()
+		finish()
+	})
+	entering.Lock()
+	defer entering.Unlock()
+	timer = time.AfterFunc(longest, func() {
+		entering.Lock()
+		defer entering.Unlock()
+		_, _, _ = w.End() // finish reads the result
+		finish()
+	})
+	w.Enter(p)
+}
+
+// available returns about how many records a fetch could get now. Records that were not read yet
+// count, although they may be delayed or blocked. The caller holds mu.
+func (p *Partition) available(now time.Time) int64 {
+	first, _, ok := p.mu.share.Next(now)
+	if !ok || first >= p.stableEnd() || p.leaving.Load() > 0 || p.hub.stopping.Load() {
+		return 0
+	}
+	counts := p.counts()
+	return max(1, min(counts.Ready, int64(p.mu.config.MaxAcquired)-counts.Locked))
+}

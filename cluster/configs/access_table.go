@@ -45,6 +45,8 @@ var accessDefinitions = []Definition{
 		Doc: "Like ssl.truststore.password, for http.listen."},
 	{Name: "http.login.required", Type: Boolean, Default: "false", Group: groupSecurity, Own: true,
 		Doc: "Whether http.listen asks for the name and password of a user (HTTP Basic) before it shows more than the health. With an authorizer, the user needs the right to describe the cluster. Use it with TLS."},
+	{Name: "http.api.anonymous", Type: Boolean, Default: "false", Group: groupSecurity, Own: true,
+		Doc: "Whether the HTTP API for queues serves callers without a login, as User:ANONYMOUS. If it is false, it does so only if http.listen and a listener without login are both on loopback, and http.listen asks for no login or certificate."},
 	{Name: "audit.log.file", Type: String, NoDefault: true, Group: groupSecurity, Own: true,
 		Doc: "A file for who logs in, what is refused, and who changes users, ACLs, configs and topics: one JSON object a line. Without it there is none."},
 	{Name: "audit.log.max.bytes", Type: Long, Unit: Bytes, Default: "104857600", Valid: atLeast(4096), Group: groupSecurity, Own: true,
@@ -96,6 +98,7 @@ type AccessSettings struct {
 	HTTPKey        string // empty: it is in the keystore
 	HTTPTruststore string
 	HTTPLogin      bool
+	HTTPAnonymous  bool
 
 	HTTPKeystorePassword, HTTPKeyPassword, HTTPTruststorePassword string
 
@@ -113,6 +116,7 @@ func (v values) accessSettings() AccessSettings {
 		HTTPKey:                get[string](v, "http.ssl.key.location"),
 		HTTPTruststore:         get[string](v, "http.ssl.truststore.location"),
 		HTTPLogin:              get[bool](v, "http.login.required"),
+		HTTPAnonymous:          get[bool](v, "http.api.anonymous"),
 		HTTPKeystorePassword:   get[string](v, "http.ssl.keystore.password"),
 		HTTPKeyPassword:        get[string](v, "http.ssl.key.password"),
 		HTTPTruststorePassword: get[string](v, "http.ssl.truststore.password"),

@@ -10,12 +10,15 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 // TestStoredDataOpens opens data directories that older versions wrote, and holds all that is
@@ -45,11 +48,38 @@ var storedArgs = []string{
 }
 
 func openStoredNode(t *testing.T, archive string) {
-	s := newServer(t, storedArgs...)
+	web, err := proctest.FreeAddress()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := newServer(t, append([]string{"--http-listen", web}, storedArgs...)...)
 	unpack(t, archive, s.root)
+	if receipt, err := os.ReadFile(filepath.Join(s.root, "receipt.txt")); err == nil {
+		s.start()
+		checkStoredReceipt(t, web, strings.TrimSpace(string(receipt)))
+		s.stop()
+	}
 	checkStored(t, s.root, s.address, s.start, func() { s.stop() }, s.dataDir)
 	if complaints := s.complaints(); len(complaints) > 0 {
 		t.Errorf("the broker says %q", complaints)
+	}
+}
+
+// checkStoredReceipt checks that the cluster still knows a receipt as its own. The lease is older than
+// its time, so it lasts only for some seconds after the start.
+func checkStoredReceipt(t *testing.T, web, receipt string) {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+web+"/v1/queues/leased/ack", strings.NewReader(`{"receipts":["`+receipt+`"]}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusConflict {
+		t.Errorf("the stored receipt gets %s", resp.Status)
 	}
 }
 

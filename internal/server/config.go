@@ -20,8 +20,10 @@ type Config struct {
 	Broker broker.Config
 	// Node gets its Listeners from those of the broker if it has none.
 	Node node.Options
-	// Web has no port if its Address is empty. A port needs a Registry.
+	// Web has no port if it has neither an Address nor a Listener.
 	Web web.Config
+	// AnonymousAPI lets everybody call the HTTP API without a login (http.api.anonymous).
+	AnonymousAPI bool
 
 	// PeerAddress is bound for the other nodes. If it is empty, Node.Peers.Listener is used. If that
 	// is nil too, there are no other nodes.
@@ -62,7 +64,8 @@ func ConfigOf(s configs.Settings, static map[string]string, version string, logg
 			Keystore: access.HTTPKeystore, Key: access.HTTPKey, Truststore: access.HTTPTruststore, Login: access.HTTPLogin,
 			KeystorePassword: access.HTTPKeystorePassword, KeyPassword: access.HTTPKeyPassword, TruststorePassword: access.HTTPTruststorePassword,
 		},
-		PeerAddress: s.PeerListener, PeerTLSDirectory: s.PeerTLSDirectory, PeerTLSRequired: s.PeerTLSRequired,
+		AnonymousAPI: access.HTTPAnonymous,
+		PeerAddress:  s.PeerListener, PeerTLSDirectory: s.PeerTLSDirectory, PeerTLSRequired: s.PeerTLSRequired,
 		AuditFile: access.AuditFile, AuditMaxBytes: access.AuditMaxBytes,
 		Logger: logger, Registry: prometheus.NewRegistry(),
 	}

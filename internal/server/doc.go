@@ -1,5 +1,5 @@
 // Package server is the one place that puts a node together: the data directory and the cluster
-// (internal/node), Kafka's listeners (broker), the HTTP port (internal/web), the port for other
+// (internal/node), Kafka's listeners (broker), the HTTP port (internal/web) with its API, the port for other
 // nodes, the audit log, the watchers of certificates and the memory limit. `fanfold serve`,
 // fanfoldtest and the simulation all start their nodes here.
 //

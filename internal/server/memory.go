@@ -25,6 +25,9 @@ func (s *Server) limitMemory(ctx context.Context, baseBytes int64) {
 	for set, least := int64(0), int64(0); ; {
 		changed, image := s.Node.Changed(), s.Node.Image()
 		limit := baseBytes + s.Broker.ConnectionMemory() + s.Node.CleanerMemory() + s.Broker.QueueMemory()
+		if s.Web != nil {
+			limit += s.Web.ConnectionMemory()
+		}
 		if n := image.Node(s.Node.NodeID()); n != nil && len(image.Nodes()) > 1 {
 			limit += int64(n.Hosted()) * clusterReplicaMemory
 		} else if n != nil {

@@ -10,7 +10,10 @@ import (
 
 	"github.com/fanfold/fanfold/broker"
 	"github.com/fanfold/fanfold/internal/auth/audit"
+	"github.com/fanfold/fanfold/internal/gateway/httpapi"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/front"
 	"github.com/fanfold/fanfold/internal/web"
 )
 
@@ -18,7 +21,8 @@ import (
 type Server struct {
 	Node   *node.Node
 	Broker *broker.Server
-	Web    *web.Server // nil: there is no HTTP port
+	Web    *web.Server    // nil: there is no HTTP port
+	Queues *front.Service // what gateways call
 
 	// PeerAddr is where the node listens for other nodes, and nil if there are none.
 	// PeerAdvertised is the address that they are told.
@@ -65,7 +69,7 @@ func (s *Server) open(ctx context.Context, cfg Config) (err error) {
 	if s.Broker, err = broker.Listen(ctx, cfg.Broker); err != nil {
 		return listenError(err, "--listen")
 	}
-	if cfg.Web.Address != "" {
+	if cfg.Web.Address != "" || cfg.Web.Listener != nil {
 		if s.Web, err = web.Listen(ctx, cfg.Web); err != nil {
 			return listenError(err, "--http-listen")
 		}
@@ -98,10 +102,24 @@ func (s *Server) serve(cfg *Config) {
 	} else {
 		s.Broker.Serve(s.Node)
 	}
+	s.Queues = front.New(s.Broker.Queues(queue.Internal{}), s.Broker.Gate(queue.Internal{}))
 	if s.Web != nil {
+		s.Web.SetAPI(httpapi.New(s.Queues, s.apiAnonymous(cfg)))
 		s.Web.SetBroker(s.Broker.ForWeb())
 		s.Web.SetNode(s.Node, broker.NewPartitionCollector(s.Node, 0))
 	}
+}
+
+// apiAnonymous returns who may call the HTTP API without a login. The port is often open for metrics
+// while Kafka's listeners ask for a login, and an upgrade must not open the queues then.
+func (s *Server) apiAnonymous(cfg *Config) httpapi.Anonymous {
+	switch {
+	case cfg.AnonymousAPI:
+		return httpapi.Everybody
+	case !cfg.Web.Login && cfg.Web.Truststore == "" && s.Queues.OpenOnLoopback(s.Web.Addr()):
+		return httpapi.ThisMachine
+	}
+	return httpapi.Nobody
 }
 
 // run runs a task until the server closes.
@@ -139,6 +157,9 @@ func (s *Server) close(ctx context.Context) error {
 	s.stopTasks()
 	s.tasks.Wait()
 	var errs []error
+	if s.Queues != nil {
+		s.Queues.Close(ctx)
+	}
 	if s.Broker != nil {
 		errs = append(errs, s.Broker.Close(ctx))
 	}

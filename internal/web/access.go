@@ -23,7 +23,8 @@ var (
 // Config configures a Server.
 type Config struct {
 	Address  string
-	Registry *prometheus.Registry // what /metrics shows
+	Listener net.Listener         // is used instead of Address, if set; the server closes it
+	Registry *prometheus.Registry // what /metrics shows; nil: nothing
 	Logger   *slog.Logger
 
 	// Keystore is a PEM file with certificate and key. If it is empty, there is no TLS.

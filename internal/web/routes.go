@@ -22,5 +22,10 @@ func (s *Server) routes() http.Handler {
 	})))
 	mux.Handle("GET /v1/groups/{group}/advice", s.guard(http.HandlerFunc(s.groupAdvice)))
 	mux.Handle("POST "+keda.Path, s.guard(&keda.Scaler{Done: s.closing, Advice: s.adviceForKEDA}))
+
+	// The API for queues checks logins and rights itself.
+	for _, pattern := range []string{"/v1/queues", "/v1/queues/", "/v1/topics/", "/v1/openapi.json"} {
+		mux.HandleFunc(pattern, s.serveAPI)
+	}
 	return mux
 }

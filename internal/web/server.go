@@ -36,16 +36,18 @@ type Broker interface {
 
 // Server is the HTTP port.
 type Server struct {
-	listener net.Listener
-	server   *http.Server
-	registry *prometheus.Registry
-	log      *slog.Logger
-	access   access
-	waitsFor atomic.Pointer[string] // what the process waits for until there is a node
-	node     atomic.Pointer[Node]   // nil until SetNode
-	broker   atomic.Pointer[Broker] // nil until SetBroker
-	closing  chan struct{}          // closed when Close begins; it ends KEDA's streams
-	done     sync.WaitGroup
+	listener    net.Listener
+	server      *http.Server
+	registry    *prometheus.Registry
+	log         *slog.Logger
+	access      access
+	waitsFor    atomic.Pointer[string]       // what the process waits for until there is a node
+	node        atomic.Pointer[Node]         // nil until SetNode
+	broker      atomic.Pointer[Broker]       // nil until SetBroker
+	api         atomic.Pointer[http.Handler] // nil until SetAPI
+	connections atomic.Int64
+	closing     chan struct{} // closed when Close begins; it ends KEDA's streams
+	done        sync.WaitGroup
 }
 
 // maxHeaderBytes limits the header of a request, which is read before any login.
@@ -54,14 +56,19 @@ const maxHeaderBytes = 16 << 10
 // Listen opens the address and begins to answer. /healthz gets 200, and /readyz gets 503 until
 // SetNode is called.
 func Listen(ctx context.Context, cfg Config) (*Server, error) {
+	if cfg.Registry == nil {
+		cfg.Registry = prometheus.NewRegistry()
+	}
 	access, err := newAccess(&cfg)
 	if err != nil {
 		return nil, err
 	}
-	var lc net.ListenConfig
-	ln, err := lc.Listen(ctx, "tcp", cfg.Address)
-	if err != nil {
-		return nil, fmt.Errorf("listen for HTTP: %w", err)
+	ln := cfg.Listener
+	if ln == nil {
+		var lc net.ListenConfig
+		if ln, err = lc.Listen(ctx, "tcp", cfg.Address); err != nil {
+			return nil, fmt.Errorf("listen for HTTP: %w", err)
+		}
 	}
 	logger := cfg.Logger
 	s := &Server{listener: ln, registry: cfg.Registry, log: logger, access: access, closing: make(chan struct{})}
@@ -73,7 +80,8 @@ func Listen(ctx context.Context, cfg Config) (*Server, error) {
 		Protocols: protocols,
 		Handler:   s.routes(), ReadTimeout: 10 * time.Second, WriteTimeout: time.Minute,
 		IdleTimeout: 2 * time.Minute, MaxHeaderBytes: maxHeaderBytes,
-		ErrorLog: slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
+		ConnState: s.countConnection,
+		ErrorLog:  slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
 	}
 	s.server.RegisterOnShutdown(sync.OnceFunc(func() { close(s.closing) }))
 	s.done.Go(func() {
@@ -98,6 +106,40 @@ func (s *Server) SetNode(node Node, partitions prometheus.Collector) {
 
 // SetBroker makes logins and the advice for groups available.
 func (s *Server) SetBroker(broker Broker) { s.broker.Store(&broker) }
+
+// SetAPI makes the API for queues available.
+func (s *Server) SetAPI(api http.Handler) { s.api.Store(&api) }
+
+func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request) {
+	if api := s.api.Load(); api != nil {
+		(*api).ServeHTTP(w, r)
+		return
+	}
+	w.Header().Set("Content-Type", "application/problem+json")
+	w.Header().Set("Retry-After", "1")
+	w.WriteHeader(http.StatusServiceUnavailable)
+	_, _ = io.WriteString(w, `{"title":"Service Unavailable","status":503,"code":"unavailable","detail":"the node is starting; try again"}`+"\n") // it does not matter if the client has left
+}
+
+// maxConnections is how many connections the port keeps open. It closes further ones at once.
+const maxConnections = 20_000
+
+func (s *Server) countConnection(c net.Conn, state http.ConnState) {
+	switch {
+	case state == http.StateNew && s.connections.Add(1) > maxConnections:
+		_ = c.Close() // it is counted until its goroutine finds it closed
+	case state == http.StateClosed, state == http.StateHijacked:
+		s.connections.Add(-1)
+	}
+}
+
+// ConnectionMemory returns about how many bytes the open connections take, with a long poll on each.
+func (s *Server) ConnectionMemory() int64 {
+	if s.access.certificates != nil {
+		return s.connections.Load() * 64 << 10
+	}
+	return s.connections.Load() * 40 << 10
+}
 
 func writeText(w http.ResponseWriter, code int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")

@@ -20,6 +20,7 @@ import (
 const (
 	KafkaPort = 9092
 	PeerPort  = 9093
+	HTTPPort  = 9094
 )
 
 // peerPort is PeerPort as text.
@@ -49,6 +50,9 @@ type Config struct {
 
 	// Secrets, if not empty, is a directory for certificates: the nodes use TLS.
 	Secrets string
+
+	// HTTP gives the nodes an HTTP port, whose API everybody may call.
+	HTTP bool
 
 	// Trace gets what happens. It may be nil.
 	Trace *Trace

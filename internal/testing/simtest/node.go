@@ -132,6 +132,11 @@ func (n *Node) config() (server.Config, error) {
 	if err := n.addPeers(&cfg); err != nil {
 		return cfg, errors.Join(err, kafka.Close())
 	}
+	if cfg.AnonymousAPI = n.cluster.cfg.HTTP; cfg.AnonymousAPI {
+		if cfg.Web.Listener, err = n.host.Listen(HTTPPort); err != nil {
+			return cfg, errors.Join(err, kafka.Close())
+		}
+	}
 	cfg.Node.FS = n.disk.open()
 	if wrap := n.cluster.cfg.FS; wrap != nil {
 		cfg.Node.FS = wrap(n.ID, cfg.Node.FS)

@@ -131,9 +131,9 @@ func (o *operator) startWorkers(q *operatedQueue) {
 		}
 		return
 	}
-	for range 2 {
-		k := o.w.newWorker(&q.Topic)
-		c.wg.Go(func() { k.run(c.ctx) })
+	for i := range 2 {
+		work := o.w.anyWorker(&q.Topic, i)
+		c.wg.Go(func() { work(c.ctx) })
 	}
 }
 

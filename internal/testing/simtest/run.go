@@ -52,6 +52,9 @@ type Simulation struct {
 	// The operator's actions must not be among the Faults.
 	Steady *Steady
 
+	// HTTP has some workers of the queues use the HTTP API, and without Operator a publisher too.
+	HTTP bool
+
 	// TLS has the nodes encrypt what they say to each other.
 	TLS bool
 
@@ -200,7 +203,7 @@ func (s Simulation) run(r *Result, files runFiles) (err error) {
 		static = map[string]string{"log.retention.check.interval.ms": "1000"}
 	}
 	c := New(Config{
-		Seed: s.Seed, Nodes: s.Nodes, FS: s.FS, Serve: s.Serve, Static: static, Trace: trace, Secrets: secrets,
+		Seed: s.Seed, Nodes: s.Nodes, FS: s.FS, Serve: s.Serve, Static: static, Trace: trace, Secrets: secrets, HTTP: s.HTTP,
 		Network: simnet.Config{SlowOneIn: 500, SlowDelay: 30 * time.Millisecond, KeepBytes: 16 << 10},
 	})
 	defer func() {

@@ -107,6 +107,16 @@ func TestSlowJobs(t *testing.T) {
 	})
 }
 
+// TestQueuesOverHTTP is the same with callers of the HTTP API beside Kafka's clients. Each request goes
+// to another node than the one before.
+func TestQueuesOverHTTP(t *testing.T) {
+	simulateSeeds(t, func(seed uint64, nodes int) Simulation {
+		s := Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 1, HTTP: true, Operator: seed%2 == 0}
+		s.OneTopic, s.Queues = !s.Operator, !s.Operator
+		return s
+	})
+}
+
 func simulateSeeds(t *testing.T, simulationOf func(seed uint64, nodes int) Simulation) {
 	t.Helper()
 	seed := longtest.Seed(t, "FANFOLD_SIM_SEED")

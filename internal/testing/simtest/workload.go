@@ -253,6 +253,10 @@ func (w *workload) start(ctx context.Context, wg *sync.WaitGroup) {
 		}
 		wg.Go(func() { c.run(ctx, 20*time.Millisecond) })
 	}
+	if w.cluster.cfg.HTTP {
+		p := w.newHTTPUser()
+		wg.Go(func() { p.publish(ctx) })
+	}
 	for range 2 {
 		c := &committer{w: w, client: w.newClient(), rng: w.derive()}
 		wg.Go(func() { c.run(ctx, 50*time.Millisecond) })
@@ -279,9 +283,9 @@ func (w *workload) start(ctx context.Context, wg *sync.WaitGroup) {
 // startWorkers makes the workers work until ctx ends.
 func (w *workload) startWorkers(ctx context.Context, wg *sync.WaitGroup) {
 	for _, t := range w.queues() {
-		for range 3 {
-			k := w.newWorker(t)
-			wg.Go(func() { k.run(ctx) })
+		for i := range 3 {
+			work := w.anyWorker(t, i)
+			wg.Go(func() { work(ctx) })
 		}
 	}
 }

@@ -5,7 +5,8 @@
 #   bash cmd/fanfold/testdata/stored/make-level-3.sh /tmp/fanfold level-3.tar.gz
 #
 # With a number as third argument it also has a queue whose state is large: of twice that many
-# jobs, every other one was delayed, and the others are done. It needs a free port 19592.
+# jobs, every other one was delayed, and the others are done. With a fourth it also has a job that was
+# taken over HTTP. It needs the free ports 19592 and 19594.
 set -euo pipefail
 
 fanfold=$(realpath "$1") archive=$(realpath "$2") here=$(cd "$(dirname "$0")" && pwd) work=$(mktemp -d)
@@ -15,7 +16,7 @@ broker=''
 trap 'kill -9 $broker 2>/dev/null || true; rm -rf "$work"' EXIT
 
 start() {
-  "$fanfold" serve --data-dir data --listen "$FANFOLD_BROKERS" --http-listen off --set offsets.topic.num.partitions=2 \
+  "$fanfold" serve --data-dir data --listen "$FANFOLD_BROKERS" --http-listen 127.0.0.1:19594 --set offsets.topic.num.partitions=2 \
     --set transaction.state.log.num.partitions=2 --set share.coordinator.state.topic.num.partitions=2 \
     --set authorizer.class.name=StandardAuthorizer --set super.users=User:ANONYMOUS >out &
   broker=$!
@@ -44,6 +45,12 @@ if [ -n "${3:-}" ]; then
   for i in $(seq "$3"); do printf 'fanfold.deliver.after=%d later\nnow=1 now\n' $((3600000 + 100 * i)); done | "$fanfold" produce large -q -f '%h %s\n'
   "$fanfold" queue work large --exec true -n "$3" -q
   echo "$3" >large.txt
+fi
+
+if [ -n "${4:-}" ]; then
+  curl -fsS -o /dev/null -X PUT 127.0.0.1:19594/v1/queues/leased
+  curl -fsS -o /dev/null 127.0.0.1:19594/v1/topics/leased/messages -d 'a job'
+  curl -fsS -X POST '127.0.0.1:19594/v1/queues/leased/take?visibility=12h' | cut -d '"' -f 6 >receipt.txt
 fi
 
 # Who may do what, and how much.

@@ -1,0 +1,126 @@
+package httpapi
+
+import (
+	"net/http"
+
+	"github.com/fanfold/fanfold/internal/queue/front"
+)
+
+// job is a taken job in JSON.
+type job struct {
+	Receipt    string `json:"receipt"`
+	Deliveries int16  `json:"deliveries"`
+	front.Record
+}
+
+func jobOf(topic string, j *front.Job) job {
+	r := front.Record{Topic: topic, Partition: j.Partition, Offset: j.Offset, Timestamp: j.Timestamp, TimestampType: "create"}
+	if j.AppendTime {
+		r.TimestampType = "append"
+	}
+	r.Key, r.KeyEncoding = front.TextOf(j.Key)
+	r.Value, r.ValueEncoding = front.TextOf(j.Value)
+	for _, h := range j.Headers {
+		header := front.RecordHeader{Key: string(h.Key)}
+		header.Value, header.ValueEncoding = front.TextOf(h.Value)
+		r.Headers = append(r.Headers, header)
+	}
+	return job{j.Receipt, j.Deliveries, r}
+}
+
+// messages is an answer with a list of records.
+type messages[T any] struct {
+	Messages []T `json:"messages"`
+}
+
+func (r *request) take() error {
+	take := front.Take{Max: r.most(1, front.MaxBatch), Wait: r.duration("wait", r.text("wait")), Visibility: r.visibility(r.text("visibility"))}
+	if r.wrong != nil {
+		return r.wrong
+	}
+	ctx, q := r.http.Context(), r.queue()
+	jobs, err := r.queues.Take(ctx, r.caller, q, take)
+	if err != nil {
+		return err
+	}
+	taken := make([]job, len(jobs))
+	for i := range jobs {
+		taken[i] = jobOf(q.Topic, &jobs[i])
+	}
+	// After a failed write the caller cannot have the whole answer, so it has begun no job.
+	if err = r.answer(http.StatusOK, messages[job]{taken}); err != nil || http.NewResponseController(r.w).Flush() != nil {
+		r.queues.GiveBack(ctx, q, jobs)
+	}
+	return err
+}
+
+type receipts struct {
+	Receipts []string `json:"receipts"`
+}
+
+func (r *request) ack() error {
+	var body receipts
+	if err := r.decode(&body); err != nil {
+		return err
+	}
+	return r.settle(body, front.Outcome{Verdict: front.Ack})
+}
+
+func (r *request) nack() error {
+	var body struct {
+		receipts
+		Delay      *string `json:"delay"`
+		Reason     string  `json:"reason"`
+		NotStarted bool    `json:"not_started"`
+	}
+	if err := r.decode(&body); err != nil {
+		return err
+	}
+	o := front.Outcome{Verdict: front.Release, Time: r.duration("delay", body.Delay), Reason: body.Reason}
+	switch {
+	case body.NotStarted && (o.Time > 0 || o.Reason != ""):
+		r.fail("a job that was not started is ready again at once: leave out delay and reason")
+	case body.NotStarted:
+		o.Verdict = front.Return
+	case body.Delay != nil && o.Time.Milliseconds() == 0:
+		o.Time = front.NoDelay
+	}
+	return r.settle(body.receipts, o)
+}
+
+func (r *request) reject() error {
+	var body struct {
+		receipts
+		Reason string `json:"reason"`
+	}
+	if err := r.decode(&body); err != nil {
+		return err
+	}
+	return r.settle(body.receipts, front.Outcome{Verdict: front.Reject, Reason: body.Reason})
+}
+
+func (r *request) extend() error {
+	var body struct {
+		receipts
+		Visibility *string `json:"visibility"`
+	}
+	if err := r.decode(&body); err != nil {
+		return err
+	}
+	return r.settle(body.receipts, front.Outcome{Verdict: front.Extend, Time: r.visibility(body.Visibility)})
+}
+
+func (r *request) settle(body receipts, o front.Outcome) error {
+	if r.wrong != nil {
+		return r.wrong
+	}
+	errs, err := r.queues.Settle(r.http.Context(), r.caller, r.queue(), body.Receipts, o)
+	if err != nil {
+		return err
+	}
+	results := make([]result, len(errs))
+	for i := range errs {
+		results[i] = resultOf(errs[i])
+	}
+	return r.answerBatch(results)
+}

@@ -1,0 +1,78 @@
+package httpapi
+
+import (
+	"net"
+	"net/http"
+	"net/netip"
+	"strings"
+
+	"github.com/fanfold/fanfold/internal/auth/principal"
+	"github.com/fanfold/fanfold/internal/queue/front"
+)
+
+// Anonymous says who may call without a login.
+type Anonymous int8
+
+// The choices.
+const (
+	Nobody      Anonymous = iota
+	ThisMachine           // the port is on loopback
+	Everybody
+)
+
+// listenerName is the API's name in the audit log, and the client id of its callers for quotas.
+const listenerName = "HTTP"
+
+// login finds out who calls. A login that fails never falls back to the anonymous user.
+func (r *request) login() (err error) {
+	if crossOrigin(r.http) {
+		return refuse(front.Denied, "pages of other origins may not call this API; call it from a server")
+	}
+	address, _ := netip.ParseAddrPort(r.http.RemoteAddr) // no ACL for an address fits an invalid one
+	from := front.Caller{Principal: principal.Anonymous, Address: address, Listener: listenerName}
+	scheme, token, _ := strings.Cut(r.http.Header.Get("Authorization"), " ")
+	switch user, password, basic := r.http.BasicAuth(); {
+	case basic:
+		r.caller, err = r.queues.LoginPassword(r.http.Context(), from, user, password)
+	case strings.EqualFold(scheme, "Bearer"):
+		r.caller, err = r.queues.LoginToken(from, strings.TrimSpace(token))
+	case scheme != "":
+		err = refuse(front.Unauthenticated, "the header Authorization must be Basic or Bearer")
+	case r.http.TLS != nil && len(r.http.TLS.VerifiedChains) > 0:
+		r.caller, err = r.queues.LoginCertificate(from, r.http.TLS.PeerCertificates)
+	case r.anonymous == Nobody:
+		err = refuse(front.Unauthenticated,
+			"this needs a login: a user's password, a token or a certificate; to allow callers without one, start the broker with http.api.anonymous=true")
+	case mayBeRebound(r.http, r.anonymous):
+		err = refuse(front.Denied, "without a login, call this node as localhost or by its IP address")
+	default:
+		r.caller = from
+	}
+	return err
+}
+
+// crossOrigin reports whether a browser sends the request for a page of another origin. The browser
+// would add the user's stored password or certificate, and it reaches loopback.
+func crossOrigin(r *http.Request) bool {
+	if site := r.Header.Get("Sec-Fetch-Site"); site != "" && site != "same-origin" && site != "none" {
+		return true
+	}
+	origin := r.Header.Get("Origin")
+	_, host, _ := strings.Cut(origin, "://")
+	return origin != "" && (host == "" || !strings.EqualFold(host, r.Host))
+}
+
+// mayBeRebound reports whether the request may come from a page whose owner has pointed its DNS name
+// at this node. To the browser that is the same origin. So a request that arrives on loopback, or that
+// comes from a page, must use a name that nobody else controls.
+func mayBeRebound(r *http.Request, anonymous Anonymous) bool {
+	name := r.Host
+	if host, _, err := net.SplitHostPort(name); err == nil {
+		name = host
+	}
+	if _, err := netip.ParseAddr(strings.Trim(name, "[]")); err == nil || strings.EqualFold(strings.TrimSuffix(name, "."), "localhost") {
+		return false
+	}
+	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	return anonymous == ThisMachine || local != nil && local.IP.IsLoopback() || r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != ""
+}

@@ -1,0 +1,96 @@
+package httpapi
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/front"
+)
+
+// problem is an error as RFC 9457 has it. Its type is about:blank, and Code tells the kinds apart.
+type problem struct {
+	Title   string     `json:"title"`
+	Status  int        `json:"status"`
+	Code    front.Kind `json:"code"`
+	Detail  string     `json:"detail"`
+	Results []result   `json:"results,omitempty"` // of a batch in which everything has failed
+
+	retryAfter time.Duration
+}
+
+var statuses = map[front.Kind]int{
+	front.Invalid:         http.StatusBadRequest,
+	front.Unauthenticated: http.StatusUnauthorized,
+	front.Denied:          http.StatusForbidden,
+	front.NotFound:        http.StatusNotFound,
+	front.Conflict:        http.StatusConflict,
+	front.LeaseEnded:      http.StatusConflict,
+	front.TooLarge:        http.StatusRequestEntityTooLarge,
+	front.Throttled:       http.StatusTooManyRequests,
+	front.Unavailable:     http.StatusServiceUnavailable,
+}
+
+func refuse(kind front.Kind, format string, args ...any) error {
+	return &front.Error{Kind: kind, Text: fmt.Sprintf(format, args...)}
+}
+
+func problemOf(err error) *problem {
+	e, ok := errors.AsType[*front.Error](err)
+	if !ok {
+		e = &front.Error{Kind: front.Unavailable, Text: err.Error()}
+	}
+	status := statuses[e.Kind]
+	return &problem{Title: http.StatusText(status), Status: status, Code: e.Kind, Detail: e.Text, retryAfter: e.RetryAfter}
+}
+
+func (p *problem) send(w http.ResponseWriter) {
+	p.Title = cmp.Or(p.Title, http.StatusText(p.Status))
+	switch p.Status {
+	case http.StatusUnauthorized:
+		w.Header().Set("WWW-Authenticate", `Basic realm="fanfold", charset="UTF-8", Bearer realm="fanfold"`)
+	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
+		w.Header().Set("Retry-After", strconv.Itoa(1+int(p.retryAfter/time.Second)))
+	}
+	b, _ := json.Marshal(p) // texts and numbers can be encoded
+	(&request{w: w}).send(p.Status, "application/problem+json", append(b, '\n'))
+}
+
+// result is what became of one message or receipt of a batch.
+type result struct {
+	OK        bool     `json:"ok"`
+	Partition *int32   `json:"partition,omitempty"`
+	Offset    *int64   `json:"offset,omitempty"`
+	Error     *problem `json:"error,omitempty"`
+}
+
+func resultOf(err error) result {
+	if err != nil {
+		return result{Error: problemOf(err)}
+	}
+	return result{OK: true}
+}
+
+// answerBatch sends the results of a batch. The status is 200 only if all have succeeded, and an error
+// if none has, so that a caller who looks only at the status of a batch of one is right.
+func (r *request) answerBatch(results []result) error {
+	status, succeeded := http.StatusOK, false
+	for _, one := range results {
+		if succeeded = succeeded || one.OK; !one.OK {
+			status = http.StatusMultiStatus
+		}
+	}
+	if !succeeded {
+		all := *results[0].Error
+		all.Results = results
+		all.send(r.w)
+		return nil
+	}
+	return r.answer(status, struct {
+		Results []result `json:"results"`
+	}{results})
+}

@@ -1,0 +1,215 @@
+package httpapi
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+// request is one call of the API.
+type request struct {
+	*api
+	w      http.ResponseWriter
+	http   *http.Request
+	caller front.Caller
+	query  url.Values
+	body   []byte
+	room   int64 // what it has added to api.bodies
+	wrong  error // the first parameter or field that cannot be read
+}
+
+func (r *request) parseQuery(known []string) (err error) {
+	if r.http.URL.RawQuery == "" {
+		return nil
+	}
+	if r.query, err = url.ParseQuery(r.http.URL.RawQuery); err != nil {
+		return refuse(front.Invalid, "the query cannot be read: %v", err)
+	}
+	for name, values := range r.query {
+		switch {
+		case !slices.Contains(known, name):
+			return refuse(front.Invalid, "there is no parameter %.50q here; there are: %s", name, cmp.Or(strings.Join(known, ", "), "none"))
+		case len(values) > 1 && name != "header" && name != "state":
+			return refuse(front.Invalid, "the parameter %s is given more than once", name)
+		}
+	}
+	return nil
+}
+
+// A node handles at most maxBodies bytes of bodies at a time. Those up to smallBody do not count: the
+// limit of connections bounds them.
+const (
+	maxBodies = 64 << 20
+	smallBody = 4 << 10
+)
+
+func (r *request) readBody(most int64) (err error) {
+	size := r.http.ContentLength
+	switch {
+	case size == 0:
+		r.body = []byte{}
+		return nil
+	case size > most:
+		return bodyTooLarge(most)
+	case size < 0:
+		r.room = most
+	case size > smallBody:
+		r.room = size
+	}
+	if r.room > 0 && r.bodies.Add(r.room) > maxBodies {
+		return refuse(front.Throttled, "this node handles %s of bodies already; try again", units.FormatBytes(maxBodies))
+	}
+	if size > 0 {
+		r.body = make([]byte, size)
+		_, err = io.ReadFull(r.http.Body, r.body)
+	} else if r.body, err = io.ReadAll(io.LimitReader(r.http.Body, most+1)); int64(len(r.body)) > most {
+		return bodyTooLarge(most)
+	}
+	if err != nil {
+		return refuse(front.Invalid, "the body cannot be read: %v", err)
+	}
+	return nil
+}
+
+func bodyTooLarge(most int64) error {
+	if most == 0 {
+		return refuse(front.Invalid, "this call takes no body; its parameters belong in the query")
+	}
+	return refuse(front.TooLarge, "the body of this call has at most %s", units.FormatBytes(most))
+}
+
+func (r *request) releaseBody() {
+	if r.room > 0 {
+		r.bodies.Add(-r.room)
+	}
+}
+
+// decode reads the body as JSON, whatever its Content-Type is. Unknown fields are refused.
+func (r *request) decode(into any) error {
+	d := json.NewDecoder(bytes.NewReader(r.body))
+	d.DisallowUnknownFields()
+	err := d.Decode(into)
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		return refuse(front.Invalid, "%s cannot be this %.50s; /v1/openapi.json describes the body", cmp.Or(wrong.Field, "the body"), wrong.Value)
+	}
+	if err != nil {
+		return refuse(front.Invalid, "the body is not the JSON that /v1/openapi.json describes: %.200s", strings.TrimPrefix(err.Error(), "json: "))
+	}
+	if _, err := d.Token(); !errors.Is(err, io.EOF) {
+		return refuse(front.Invalid, "the body has more than one JSON value")
+	}
+	return nil
+}
+
+// The following methods read parameters. After a mistake they set r.wrong.
+
+func (r *request) fail(format string, args ...any) {
+	if r.wrong == nil {
+		r.wrong = refuse(front.Invalid, format, args...)
+	}
+}
+
+func (r *request) queue() front.Queue {
+	q := front.Queue{Topic: r.http.PathValue("name"), Group: r.http.PathValue("name")}
+	if r.query.Has("group") {
+		q.Group = r.query.Get("group")
+	}
+	return q
+}
+
+// text returns a parameter, or nil if it is not given.
+func (r *request) text(name string) *string {
+	if values := r.query[name]; len(values) > 0 {
+		return &values[0]
+	}
+	return nil
+}
+
+func (r *request) number(name string, text *string, otherwise, least, most int64) int64 {
+	if text == nil {
+		return otherwise
+	}
+	n, err := strconv.ParseInt(*text, 10, 64)
+	if err != nil || n < least || n > most {
+		r.fail("%s is %.50q; it must be a whole number from %d to %d", name, *text, least, most)
+	}
+	return n
+}
+
+// most returns the parameter max.
+func (r *request) most(otherwise, limit int64) int {
+	return int(r.number("max", r.text("max"), otherwise, 1, limit))
+}
+
+func (r *request) flag(name string) bool {
+	text := r.text(name)
+	if text != nil && *text != "true" && *text != "false" {
+		r.fail("%s is %.50q; it must be true or false", name, *text)
+	}
+	return text != nil && *text == "true"
+}
+
+// duration returns 0 if text is nil.
+func (r *request) duration(name string, text *string) time.Duration {
+	if text == nil {
+		return 0
+	}
+	d, err := units.ParseDuration(*text)
+	if err != nil || d < 0 {
+		r.fail("%s is %.50q; write a duration with its unit, such as 500ms, 20s or 5m", name, *text)
+	}
+	return d
+}
+
+// visibility is duration for a visibility time-out, where 0 would mean the queue's.
+func (r *request) visibility(text *string) time.Duration {
+	d := r.duration("visibility", text)
+	if text != nil && d == 0 {
+		r.fail("visibility must be at least %v; to give a job back, call nack", front.MinVisibility)
+	}
+	return d
+}
+
+const jsonType = "application/json"
+
+// answer sends a value as JSON.
+func (r *request) answer(status int, value any) error {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	if err := e.Encode(value); err != nil {
+		return err
+	}
+	r.send(status, jsonType, b.Bytes())
+	return nil
+}
+
+// send writes an answer. It does not matter here if the client has left.
+func (r *request) send(status int, contentType string, body []byte) {
+	h := r.w.Header()
+	h["Content-Type"], h["Content-Length"] = []string{contentType}, []string{strconv.Itoa(len(body))}
+	h["Cache-Control"], h["X-Content-Type-Options"] = noStore, noSniff
+	r.w.WriteHeader(status)
+	_, _ = r.w.Write(body)
+}
+
+var noStore, noSniff = []string{"no-store"}, []string{"nosniff"}
+
+// reply sends the result of a call of the service.
+func (r *request) reply(value any, err error) error {
+	if err != nil {
+		return err
+	}
+	return r.answer(http.StatusOK, value)
+}

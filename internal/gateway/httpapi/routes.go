@@ -1,0 +1,104 @@
+package httpapi
+
+import (
+	_ "embed"
+	"net/http"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/fanfold/fanfold/internal/queue/front"
+)
+
+// route is one operation of the API.
+type route struct {
+	method, path string
+	query        []string // the parameters that it takes; others are refused
+	body         int64    // the largest body in bytes
+	serve        func(*request) error
+}
+
+// The largest bodies: with messages, and without.
+const (
+	maxMessagesBody = 4 << 20
+	maxOtherBody    = 64 << 10
+)
+
+var inGroup = []string{"group"}
+
+var routes = []route{
+	{"GET", "/v1/openapi.json", nil, 0, (*request).document},
+	{"GET", "/v1/queues", []string{"max", "after"}, 0, (*request).list},
+	{"PUT", "/v1/queues/{name}", inGroup, maxOtherBody, (*request).create},
+	{"GET", "/v1/queues/{name}", inGroup, 0, (*request).describe},
+	{"DELETE", "/v1/queues/{name}", []string{"group", "topics"}, 0, (*request).remove},
+	{"POST", "/v1/queues/{name}/take", []string{"group", "max", "wait", "visibility"}, 0, (*request).take},
+	{"POST", "/v1/queues/{name}/ack", inGroup, maxOtherBody, (*request).ack},
+	{"POST", "/v1/queues/{name}/nack", inGroup, maxOtherBody, (*request).nack},
+	{"POST", "/v1/queues/{name}/reject", inGroup, maxOtherBody, (*request).reject},
+	{"POST", "/v1/queues/{name}/extend", inGroup, maxOtherBody, (*request).extend},
+	{"GET", "/v1/queues/{name}/messages", []string{"group", "state", "max"}, 0, (*request).peek},
+	{"POST", "/v1/queues/{name}/purge", []string{"group", "dead"}, 0, (*request).purge},
+	{"POST", "/v1/queues/{name}/redrive", []string{"group", "max", "reason", "key"}, 0, (*request).redrive},
+	{"POST", "/v1/topics/{name}/messages", []string{"key", "header", "delay", "partition"}, maxMessagesBody, (*request).publish},
+	{"POST", "/v1/topics/{name}/batch", nil, maxMessagesBody, (*request).publishBatch},
+	{"GET", "/v1/topics/{name}/partitions/{partition}/messages", []string{"offset", "max"}, 0, (*request).read},
+}
+
+//go:embed openapi.json
+var document []byte
+
+func (r *request) document() error {
+	r.send(http.StatusOK, jsonType, document)
+	return nil
+}
+
+// api is the handler of all routes.
+type api struct {
+	queues    *front.Service
+	anonymous Anonymous
+	bodies    atomic.Int64 // bytes of the large bodies that are being handled
+}
+
+// New returns the handler of the API.
+func New(queues *front.Service, anonymous Anonymous) http.Handler {
+	a := &api{queues: queues, anonymous: anonymous}
+	mux, methods := http.NewServeMux(), map[string][]string{}
+	for i := range routes {
+		r := &routes[i]
+		mux.Handle(r.method+" "+r.path, a.handler(r))
+		methods[r.path] = append(methods[r.path], r.method)
+	}
+	for path, allowed := range methods {
+		allow := strings.Join(slices.Sorted(slices.Values(allowed)), ", ")
+		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Allow", allow)
+			p := problem{Status: http.StatusMethodNotAllowed, Code: front.Invalid, Detail: "this path takes the methods " + allow}
+			p.send(w)
+		})
+	}
+	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
+		problemOf(refuse(front.NotFound, "there is no such path; /v1/openapi.json lists all")).send(w)
+	})
+	return mux
+}
+
+func (a *api) handler(to *route) http.HandlerFunc {
+	return func(w http.ResponseWriter, from *http.Request) {
+		r := request{api: a, w: w, http: from}
+		defer r.releaseBody()
+		err := r.login()
+		if err == nil {
+			err = r.parseQuery(to.query)
+		}
+		if err == nil {
+			err = r.readBody(to.body)
+		}
+		if err == nil {
+			err = to.serve(&r)
+		}
+		if err != nil {
+			problemOf(err).send(w)
+		}
+	}
+}

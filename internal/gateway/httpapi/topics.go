@@ -1,0 +1,120 @@
+package httpapi
+
+import (
+	"encoding/base64"
+	"math"
+	"net/http"
+	"strings"
+
+	"github.com/fanfold/fanfold/internal/queue/front"
+)
+
+// publish takes the body as the value of one message, whatever its Content-Type is.
+func (r *request) publish() error {
+	if encoding := r.http.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
+		r.fail("the body is stored as it is sent, so it cannot have a Content-Encoding")
+	}
+	m := front.Message{Value: r.body, Key: r.bytesOf("key", r.text("key"), ""), Delay: r.duration("delay", r.text("delay"))}
+	for _, header := range r.query["header"] {
+		name, value, ok := strings.Cut(header, ":")
+		if !ok {
+			r.fail("header is %.50q; write name:value", header)
+		}
+		m.Headers = append(m.Headers, front.Header{Key: []byte(name), Value: []byte(value)})
+	}
+	if text := r.text("partition"); text != nil {
+		m.Partition = new(int32(r.number("partition", text, 0, 0, math.MaxInt32)))
+	}
+	if r.wrong != nil {
+		return r.wrong
+	}
+	published, err := r.queues.Publish(r.http.Context(), r.caller, r.http.PathValue("name"), []front.Message{m})
+	if err != nil {
+		return err
+	}
+	return r.reply(publishedOf(&published[0]), published[0].Err)
+}
+
+func publishedOf(p *front.Published) result {
+	one := resultOf(p.Err)
+	if one.OK {
+		one.Partition, one.Offset = &p.Partition, &p.Offset
+	}
+	return one
+}
+
+// message is a message of a batch. Its fields are those of a record in an answer.
+type message struct {
+	Key           *string              `json:"key"`
+	KeyEncoding   string               `json:"key_encoding"`
+	Value         *string              `json:"value"`
+	ValueEncoding string               `json:"value_encoding"`
+	Headers       []front.RecordHeader `json:"headers"`
+	Delay         *string              `json:"delay"`
+	Partition     *int32               `json:"partition"`
+}
+
+func (r *request) parseBatch() ([]front.Message, error) {
+	var body messages[message]
+	if err := r.decode(&body); err != nil {
+		return nil, err
+	}
+	batch := make([]front.Message, len(body.Messages))
+	for i, m := range body.Messages {
+		batch[i] = front.Message{
+			Key: r.bytesOf("key", m.Key, m.KeyEncoding), Value: r.bytesOf("value", m.Value, m.ValueEncoding),
+			Delay: r.duration("delay", m.Delay), Partition: m.Partition,
+		}
+		for _, h := range m.Headers {
+			batch[i].Headers = append(batch[i].Headers, front.Header{Key: []byte(h.Key), Value: r.bytesOf("the value of a header", h.Value, h.ValueEncoding)})
+		}
+	}
+	return batch, r.wrong
+}
+
+// bytesOf decodes a key or a value. nil stays nil.
+func (r *request) bytesOf(name string, text *string, encoding string) []byte {
+	switch {
+	case encoding != "" && encoding != "base64":
+		r.fail("the encoding of %s is %.50q; it must be base64, or left out for text", name, encoding)
+	case text == nil:
+	case encoding == "":
+		return []byte(*text)
+	default:
+		b, err := base64.StdEncoding.DecodeString(*text)
+		if err != nil {
+			r.fail("%s is not base64: %v", name, err)
+		}
+		return b
+	}
+	return nil
+}
+
+func (r *request) publishBatch() error {
+	batch, err := r.parseBatch()
+	if err != nil {
+		return err
+	}
+	published, err := r.queues.Publish(r.http.Context(), r.caller, r.http.PathValue("name"), batch)
+	if err != nil {
+		return err
+	}
+	results := make([]result, len(published))
+	for i := range published {
+		results[i] = publishedOf(&published[i])
+	}
+	return r.answerBatch(results)
+}
+
+func (r *request) read() error {
+	partition := r.number("partition", new(r.http.PathValue("partition")), 0, 0, math.MaxInt32)
+	offset, most := r.number("offset", r.text("offset"), -1, 0, math.MaxInt64), r.most(front.MaxBatch, front.MaxBatch)
+	if r.wrong != nil {
+		return r.wrong
+	}
+	page, err := r.queues.Read(r.http.Context(), r.caller, r.http.PathValue("name"), int32(partition), offset, most)
+	if err != nil {
+		return err
+	}
+	return r.answer(http.StatusOK, page)
+}

@@ -190,9 +190,9 @@ func (c *connection) produce(r *binread.Reader, correlation uint32) (*answer, er
 	a := &answer{}
 	out := binary.BigEndian.AppendUint32(make([]byte, 4, 256), correlation)
 	readString(r)
-	acks, topics := int16(r.Uint16()), 0
+	acks := int16(r.Uint16())
 	r.Uint32()
-	topics = int(r.Uint32())
+	topics := int(r.Uint32())
 	out = binary.BigEndian.AppendUint32(out, uint32(topics))
 	for ; topics > 0 && r.Err == nil; topics-- {
 		name := readString(r)

@@ -55,7 +55,7 @@ func (osFS) Volume(name string) (Volume, error) {
 			root = path
 		}
 	}
-	return Volume{ID: strconv.FormatUint(device, 10), Root: root}, nil
+	return Volume{ID: strconv.FormatUint(device, 10), Root: root}, nil //nolint:nilerr // a parent that cannot be read only ends the way up
 }
 
 // mayWrite reports whether this process may change a directory. In directories such as

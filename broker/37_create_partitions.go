@@ -80,12 +80,5 @@ func (s *Server) planPartitions(image *cluster.Image, asked *kmsg.CreatePartitio
 	for _, a := range asked.Assignment {
 		assignment = append(assignment, a.Replicas)
 	}
-	cmd, err := cluster.NewCreatePartitions(image, t, asked.Count, assignment, s.host.Defaults())
-	if err == nil {
-		err = s.host.RoomForFiles(image, cmd.Assignment)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return cmd, nil
+	return cluster.NewCreatePartitions(image, t, asked.Count, assignment, s.host.Defaults())
 }

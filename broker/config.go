@@ -11,11 +11,16 @@ import (
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/auth/audit"
+	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // DefaultListener is the name of a listener that has none. In the metadata, it has the address
 // for clients of nodes that do not know the names of listeners.
 const DefaultListener = "KAFKA"
+
+// filesForLogs is how many file descriptors connections leave to the rest of the process, or an
+// eighth of all if that is less. An idle partition needs one before it can be used again.
+const filesForLogs = 256
 
 // ListenerConfig is an address for Kafka clients.
 type ListenerConfig struct {
@@ -88,9 +93,9 @@ type Config struct {
 	// Above it a fetch is answered without waiting, and the next request of its connection
 	// waits 100 ms. Zero means 100,000.
 	MaxWaitingPartitions int
-	// MaxOpenFiles is how many files the process may open. New partitions are refused if
-	// they would use too many of them. Zero means what the operating system allows. Below
-	// zero there is no limit.
+	// MaxOpenFiles is how many files the process may open. MaxConnections is lowered so that
+	// connections leave some of them to the logs. Zero means what the operating system allows.
+	// Below zero there is no limit.
 	MaxOpenFiles int
 
 	// Authorizer says whose requests count without ACLs (authorizer.class.name, super.users).
@@ -128,7 +133,10 @@ func (c Config) withDefaults() Config {
 	c.MaxFetchSessions = orDefault(c.MaxFetchSessions, 1_000)
 	c.MaxTelemetryBytes = orDefault(c.MaxTelemetryBytes, 1<<20)
 	c.MaxWaitingPartitions = orDefault(c.MaxWaitingPartitions, 100_000)
-	c.MaxOpenFiles = orDefault(c.MaxOpenFiles, openFiles())
+	c.MaxOpenFiles = orDefault(c.MaxOpenFiles, vfs.OpenFileLimit())
+	if c.MaxOpenFiles > 0 {
+		c.MaxConnections = min(c.MaxConnections, c.MaxOpenFiles-min(c.MaxOpenFiles/8, filesForLogs))
+	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -8,44 +8,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Partitions that the process has no file descriptors for are refused, in
-// words, before they are made.
-func TestPartitionsNeedFiles(t *testing.T) {
-	node := newTestNode(t)
-	c := dial(t, testServer(t, node, Config{MaxOpenFiles: 100}))
-	create := func(name string, partitions int32, validateOnly bool) kmsg.CreateTopicsResponseTopic {
-		req := kmsg.NewPtrCreateTopicsRequest()
-		req.TimeoutMillis, req.ValidateOnly = 10_000, validateOnly
-		asked := kmsg.NewCreateTopicsRequestTopic()
-		asked.Topic, asked.NumPartitions, asked.ReplicationFactor = name, partitions, 1
-		req.Topics = append(req.Topics, asked)
-		return ask[*kmsg.CreateTopicsResponse](c, 7, req).Topics[0]
-	}
-	for _, validateOnly := range []bool{true, false} {
-		refused := create("wide", 19, validateOnly)
-		wantCode(t, "19 partitions", refused.ErrorCode, kerr.PolicyViolation)
-		if refused.ErrorMessage == nil || !contains(*refused.ErrorMessage, "76 open files", "100 in all", "ulimit -n") {
-			t.Errorf("it says %q", deref(refused.ErrorMessage))
+// Partitions need no file descriptors while they are idle, so their number does not depend on them.
+func TestMorePartitionsThanFiles(t *testing.T) {
+	c := dial(t, testServer(t, newTestNode(t), Config{MaxOpenFiles: 100}))
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.TimeoutMillis = 10_000
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "wide", NumPartitions: 101, ReplicationFactor: 1}}
+	wantCode(t, "101 partitions", ask[*kmsg.CreateTopicsResponse](c, 7, req).Topics[0].ErrorCode, nil)
+}
+
+func TestConnectionsLeaveFilesToLogs(t *testing.T) {
+	for files, want := range map[int]int{-1: 10_000, 1024: 896, 4096: 3840, 1 << 20: 10_000} {
+		if got := testServer(t, newTestNode(t), Config{MaxOpenFiles: files}).cfg.MaxConnections; got != want {
+			t.Errorf("%d files allow %d connections, want %d", files, got, want)
 		}
 	}
-	several := kmsg.NewPtrCreateTopicsRequest()
-	several.TimeoutMillis, several.ValidateOnly = 10_000, true
-	for _, name := range []string{"a", "b", "c"} {
-		several.Topics = append(several.Topics, kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: 9, ReplicationFactor: 1})
-	}
-	for i, want := range []*kerr.Error{nil, nil, kerr.PolicyViolation} {
-		wantCode(t, "9 partitions more", ask[*kmsg.CreateTopicsResponse](c, 7, several).Topics[i].ErrorCode, want)
-	}
-	if made := create("fits", 17, false); made.ErrorCode != 0 {
-		t.Fatalf("17 partitions: %v %s", kerr.ErrorForCode(made.ErrorCode), deref(made.ErrorMessage))
-	}
-	grow := kmsg.NewPtrCreatePartitionsRequest()
-	grow.TimeoutMillis = 10_000
-	asked := kmsg.NewCreatePartitionsRequestTopic()
-	asked.Topic, asked.Count = "fits", 19
-	grow.Topics = append(grow.Topics, asked)
-	answer := ask[*kmsg.CreatePartitionsResponse](c, 3, grow).Topics[0]
-	wantCode(t, "two more", answer.ErrorCode, kerr.PolicyViolation)
 }
 
 // Requests that place partitions wait for each other: each would else take the files that
@@ -72,31 +49,6 @@ func TestPartitionsArePlacedInTurns(t *testing.T) {
 	}
 	done()
 	both(10_000, nil)
-}
-
-// Partitions on other nodes take no files of this one.
-func TestPartitionsElsewhereNeedNoFiles(t *testing.T) {
-	node := newTestNode(t)
-	node.follow(2, "r2", 0)
-	c := dial(t, testServer(t, node, Config{MaxOpenFiles: 100}))
-	create := func(name string, here, elsewhere int32) int16 {
-		asked := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: -1, ReplicationFactor: -1}
-		for p := range here + elsewhere {
-			on := int32(1)
-			if p >= here {
-				on = 2
-			}
-			asked.ReplicaAssignment = append(asked.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: p, Replicas: []int32{on}})
-		}
-		req := kmsg.NewPtrCreateTopicsRequest()
-		req.TimeoutMillis = 10_000
-		req.Topics = append(req.Topics, asked)
-		return ask[*kmsg.CreateTopicsResponse](c, 7, req).Topics[0].ErrorCode
-	}
-	wantCode(t, "30 elsewhere", create("elsewhere", 0, 30), nil)
-	wantCode(t, "18 here, 30 elsewhere", create("both", 18, 30), nil)
-	wantCode(t, "one more here", create("here", 1, 0), kerr.PolicyViolation)
-	wantCode(t, "one more elsewhere", create("more", 0, 1), nil)
 }
 
 func contains(s string, parts ...string) bool {

@@ -31,6 +31,7 @@ import (
 	"github.com/fanfold/fanfold/internal/invariants"
 	"github.com/fanfold/fanfold/internal/testing/certtest"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
+	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // secureServer serves a node at one listener, with a log of everything.
@@ -673,7 +674,7 @@ func FuzzLogin(f *testing.F) {
 // meanwhile.
 func TestManyHalfLogins(t *testing.T) {
 	count := longtest.Count(t, "FANFOLD_CONNECTIONS", 300)
-	if files := openFiles(); files > 0 {
+	if files := vfs.OpenFileLimit(); files > 0 {
 		count = min(count, files/2-100) // both ends are here
 	}
 	ca := certtest.NewAuthority(t)

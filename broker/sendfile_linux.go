@@ -10,10 +10,11 @@ import (
 // sendFile sends records from their file to the socket within the kernel. If there is no
 // file, it sends nothing and returns false.
 func (w *answerWriter) sendFile(r log.Range) (sent bool, err error) {
-	file := r.OSFile()
+	file := r.BorrowFile()
 	if file == nil {
 		return false, nil
 	}
+	defer r.ReturnFile()
 	if err := w.flushMore(); err != nil {
 		return true, err
 	}

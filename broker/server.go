@@ -113,7 +113,7 @@ func newServer(cfg Config) *Server {
 		placing:  make(chan struct{}, 1),
 	}
 	s.metrics = newMetrics(cfg.Registerer, s)
-	s.host = host.New(&s.node, cfg.Logger, cfg.MaxOpenFiles)
+	s.host = host.New(&s.node, cfg.Logger)
 	s.peers = peercall.New(s.host, &s.node)
 	with := coordinators.Config{Host: s.host, Node: &s.node, Peers: s.peers, Registerer: cfg.Registerer}
 	s.groups = coordinators.NewGroups(with)

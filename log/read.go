@@ -6,6 +6,8 @@ import (
 	"io"
 	"os"
 	"sort"
+
+	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // Range is some whole batches, one behind the other, in one segment's file. The zero
@@ -47,13 +49,26 @@ func (r Range) ReadAt(p []byte, off int64) (int, error) {
 }
 
 // OSFile returns the file with the range, for sendfile, or nil if there is none. The
-// range begins at byte Pos. The file's own position must not be used.
+// range begins at byte Pos. The file's own position must not be used. The file then stays
+// open as long as its segment; BorrowFile avoids that.
 func (r Range) OSFile() *os.File {
 	if r.seg == nil {
 		return nil
 	}
 	return r.seg.file.OSFile()
 }
+
+// BorrowFile is like OSFile, but the file may be used only until ReturnFile. Call that unless the
+// result is nil.
+func (r Range) BorrowFile() *os.File {
+	if r.seg == nil {
+		return nil
+	}
+	return vfs.Borrow(r.seg.file)
+}
+
+// ReturnFile ends a BorrowFile.
+func (r Range) ReturnFile() { vfs.Return(r.seg.file) }
 
 // Pos is where the range begins in its file, in bytes.
 func (r Range) Pos() int64 { return r.pos }

@@ -80,7 +80,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of the files open that it may"
-          description: "Raise its limit (LimitNOFILE, ulimit -n): new partitions are refused soon."
+          description: "Raise its limit (LimitNOFILE, ulimit -n): new connections are refused soon."
 
       # Change the limit to what readers of yours may take.
       - alert: FanfoldGroupBehind

@@ -83,7 +83,7 @@ func testConfig(t *testing.T, n interface {
 	host.Node
 	peercall.Node
 }) Config {
-	h := host.New(n, slog.New(slog.DiscardHandler), 0)
+	h := host.New(n, slog.New(slog.DiscardHandler))
 	t.Cleanup(func() {
 		h.Stop()
 		h.Wait()

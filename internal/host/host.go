@@ -34,10 +34,9 @@ type Node interface {
 type Host struct {
 	Log *slog.Logger
 
-	node         Node
-	maxOpenFiles int
-	started      atomic.Pointer[time.Time] // nil: the node may not be used yet
-	effective    atomic.Pointer[cachedSettings]
+	node      Node
+	started   atomic.Pointer[time.Time] // nil: the node may not be used yet
+	effective atomic.Pointer[cachedSettings]
 
 	running, ctx context.Context
 	stop, cancel context.CancelFunc
@@ -45,9 +44,9 @@ type Host struct {
 }
 
 // New returns a Host. It does not call the node before Start, because a server registers its
-// metrics before it has a node. maxOpenFiles limits new partitions; 0 or less means no limit.
-func New(n Node, log *slog.Logger, maxOpenFiles int) *Host {
-	h := &Host{Log: log, node: n, maxOpenFiles: maxOpenFiles}
+// metrics before it has a node.
+func New(n Node, log *slog.Logger) *Host {
+	h := &Host{Log: log, node: n}
 	h.running, h.stop = context.WithCancel(context.Background())
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	return h

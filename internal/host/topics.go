@@ -84,14 +84,7 @@ func (h *Host) NewCreateTopic(image *cluster.Image, spec cluster.TopicSpec) (*cl
 
 // placedTopic returns the command that creates a topic, which may have any name.
 func (h *Host) placedTopic(image *cluster.Image, spec cluster.TopicSpec) (*cluster.CreateTopic, error) {
-	cmd, err := cluster.NewCreateTopic(image, NewTopicID(), time.Now().UnixMilli(), spec, h.Defaults())
-	if err == nil {
-		err = h.RoomForFiles(image, cmd.Assignment)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return cmd, nil
+	return cluster.NewCreateTopic(image, NewTopicID(), time.Now().UnixMilli(), spec, h.Defaults())
 }
 
 // NewTopicID returns a random id. It is never one to which Kafka gives a special meaning.

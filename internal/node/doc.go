@@ -11,7 +11,7 @@
 //   - The others: peers.go (addresses, handshakes, requests), leadership.go, backlog.go,
 //     ask.go and space.go (what nodes ask each other).
 //   - Following the metadata: reconcile.go, replicas.go, moves.go, force.go, orphans.go.
-//   - The disks: disks.go, scrub.go, cleaner.go, reserve.go.
+//   - The disks: disks.go, scrub.go, cleaner.go, reserve.go, files.go.
 //
 // # Goroutines
 //
@@ -21,6 +21,6 @@
 //   - moves tells the metadata what the groups have done: a change of replicas that is
 //     finished, or a replica that lost its files.
 //   - balance gives leaderships back to preferred replicas.
-//   - others clean, scrub and apply retention.
+//   - others clean, scrub, apply retention and close idle files.
 //   - each request of another node has one while it is handled.
 package node

@@ -41,6 +41,9 @@ type Options struct {
 	Peers     PeerOptions        // to the other nodes
 	FS        vfs.FS             // nil: vfs.OS
 
+	// MaxOpenFiles is how many files the process may open. Zero means what the operating system allows.
+	MaxOpenFiles int
+
 	// Space returns the size of the file system that has a directory, and how much of it is
 	// free. If it is nil, the operating system is asked, provided that FS is the operating
 	// system's.
@@ -73,8 +76,9 @@ type Node struct {
 	barriers   *barriers // of CatchUp
 	raft       *replication.Node
 	syncer     *log.SyncScheduler
-	syncerStop sync.Once        // a second Close no longer has the directory's lock
-	crashed    bool             // the data directory had walFormat at the start
+	syncerStop sync.Once // a second Close no longer has the directory's lock
+	crashed    bool      // the data directory had walFormat at the start
+	files      *vfs.Cache
 	reserve    *vfs.Reserve     // of all disks; nil like disks
 	disks      *log.DiskReserve // of the data directory and all other disks (disks.go); nil: the free space is not known
 	ids        producerIDs
@@ -145,6 +149,7 @@ func Open(ctx context.Context, opts Options) (*Node, error) {
 	n.moving.Store(&moveTable{})
 	n.running, n.stop = context.WithCancel(context.Background())
 	n.ids.node, n.scratchFS = n, opts.FS
+	n.cacheFiles()
 	n.stats = newNodeStats(opts.Registerer, n)
 	n.cleaner = newCleaner(n, opts.Registerer)
 	if err := n.open(ctx); err != nil {
@@ -202,6 +207,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 	n.opened = time.Now()
 	for _, run := range []func(context.Context){
 		n.runReconcile, n.runPurge, n.runHousekeeping, n.runScrub, n.cleaner.run, n.runMoves, n.runBalance, n.runMembership, n.runSteps,
+		n.runIdleFiles,
 	} {
 		n.done.Go(func() { run(n.running) })
 	}

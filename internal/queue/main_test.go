@@ -55,7 +55,7 @@ func newService(t *testing.T, n interface {
 	host.Node
 	peercall.Node
 }) *Service {
-	h := host.New(n, slog.New(slog.DiscardHandler), 0)
+	h := host.New(n, slog.New(slog.DiscardHandler))
 	with := coordinators.Config{Host: h, Node: n, Peers: peercall.New(h, n)}
 	groups := coordinators.NewGroups(with)
 	h.Start()

@@ -1,6 +1,7 @@
 // Package vfs is the file system that the log, the vote file and the snapshot stores use.
 // [OS] is the operating system's. [Reserve] adds some space that is kept for the time when the
-// disk is full. Tests use those of internal/testing/crashfs, which crash and inject errors.
+// disk is full. [Cache] closes the descriptors of files that are not in use.
+// Tests use those of internal/testing/crashfs, which crash and inject errors.
 //
 // All of them keep this contract, and callers rely on it:
 //

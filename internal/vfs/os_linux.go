@@ -92,8 +92,8 @@ func (f *osFile) writeRest(chunk [][]byte, done int, off int64) (int, error) {
 // allocate makes a file longer. The new blocks belong to it from then on, whatever else is
 // written to the disk.
 func allocate(f File, from, to int64) error {
-	own, ok := f.(*osFile)
-	if !ok {
+	own := &osFile{f.OSFile()}
+	if own.f == nil {
 		return errors.ErrUnsupported
 	}
 	_, err := own.call("fallocate", func(fd int) (int, error) { return 0, unix.Fallocate(fd, 0, from, to-from) })

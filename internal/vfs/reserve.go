@@ -44,10 +44,13 @@ const reserveStep = 64 << 10
 // NewReserve returns fsys with an empty reserve.
 func NewReserve(fsys FS) *Reserve { return &Reserve{FS: fsys, disks: map[string]*reserveFile{}} }
 
-// IsOS reports whether fsys is the operating system's, with or without a reserve.
+// IsOS reports whether fsys is the operating system's, with or without a reserve and a cache.
 func IsOS(fsys FS) bool {
 	if r, ok := fsys.(*Reserve); ok {
 		fsys = r.FS
+	}
+	if c, ok := fsys.(*Cache); ok {
+		fsys = c.FS
 	}
 	return fsys == OS
 }

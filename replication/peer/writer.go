@@ -202,10 +202,15 @@ func (w *writer) ranges(f *outFrame) (status byte, err error) {
 // sent. If that fails midway, copying the rest shows whether the file or the connection is
 // the reason.
 func (w *writer) sendFile(r log.Range) (sent int64, err error) {
-	file, length := r.OSFile(), int64(r.Len())
-	if file == nil || w.c.raw == nil || length < sendfileBytes {
+	length := int64(r.Len())
+	if w.c.raw == nil || length < sendfileBytes {
 		return 0, nil
 	}
+	file := r.BorrowFile()
+	if file == nil {
+		return 0, nil
+	}
+	defer r.ReturnFile()
 	if err := w.flush(true); err != nil {
 		return 0, err
 	}

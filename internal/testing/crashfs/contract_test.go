@@ -29,6 +29,12 @@ func eachFS(t *testing.T, test func(t *testing.T, fsys vfs.FS, dir string)) {
 		must(t, m.MkdirAll("/data"))
 		test(t, crashfs.NewErrors(m, noErrors), "/data")
 	})
+	t.Run("fs=cache-os", func(t *testing.T) { test(t, vfs.NewCache(vfs.OS, 1), t.TempDir()) })
+	t.Run("fs=cache-mem", func(t *testing.T) {
+		m := crashfs.NewMem(crashfs.MemOptions{})
+		must(t, m.MkdirAll("/data"))
+		test(t, vfs.NewCache(m, 1), "/data")
+	})
 	t.Run("fs=errors-os", func(t *testing.T) {
 		test(t, crashfs.NewErrors(vfs.OS, noErrors), t.TempDir())
 	})

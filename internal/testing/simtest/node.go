@@ -116,7 +116,8 @@ func (n *Node) config() (server.Config, error) {
 	cfg := server.Config{
 		Node: node.Options{
 			DataDir: "/data", NodeID: n.ID, Version: "simulated", Static: n.cluster.static(), Rack: rackOf(n.ID), Now: n.host.Now,
-			Listeners: []cluster.Listener{{Name: broker.DefaultListener, Host: n.host.IP(), Port: KafkaPort}},
+			Listeners:    []cluster.Listener{{Name: broker.DefaultListener, Host: n.host.IP(), Port: KafkaPort}},
+			MaxOpenFiles: 24, // so few that files are closed and opened again all the time
 		},
 		Logger: slog.New(slog.DiscardHandler),
 		Wrap:   n.wrap,

@@ -9,9 +9,9 @@ import (
 	"github.com/fanfold/fanfold/internal/node"
 )
 
-// MaxPartitionMetrics is the largest number of partitions that have metrics of their own.
-// If there are more, only the sums are shown, because four series for each of thousands of
-// partitions would cost more than they help.
+// MaxPartitionMetrics is the default of metrics.detail.limit: the largest number of partitions that
+// have metrics of their own. If there are more, only the sums are shown, because four series for
+// each of thousands of partitions would cost more than they help.
 const MaxPartitionMetrics = 2000
 
 // partitionCollector reads sizes and offsets of this node's partitions when somebody asks
@@ -26,7 +26,7 @@ type partitionCollector struct {
 }
 
 // NewPartitionCollector collects size and offsets of each partition on the node, if there
-// are not more than most. Zero means MaxPartitionMetrics.
+// are not more than most. Zero means MaxPartitionMetrics, and below zero there are only sums.
 func NewPartitionCollector(node Node, most int) prometheus.Collector {
 	labels := []string{"topic", "partition"}
 	desc := func(name, help string, labels []string) *prometheus.Desc {

@@ -56,3 +56,26 @@ func TestShareMetrics(t *testing.T) {
 		t.Errorf("%d of 2 metrics are there", seen)
 	}
 }
+
+func TestMetricsDetailLimit(t *testing.T) {
+	for limit, named := range map[string]bool{"0": false, "1": true} {
+		node := newTestNode(t)
+		node.static["share.coordinator.state.topic.num.partitions"], node.static["metrics.detail.limit"] = "1", limit
+		topic, reg := node.topic("jobs", 1, nil), prometheus.NewRegistry()
+		s := testServer(t, node, Config{Registerer: reg})
+		beginEarliest(t, s)
+		wantCode(t, "produce", producedPartition(t, dial(t, s).ask(produceRequest("jobs", 0, -1, testBatch(t, "a")))).ErrorCode, nil)
+		(&sharer{testClient: dial(t, s), topic: topic.ID, member: "a"}).fetchSome(1)
+		all, err := reg.Gather()
+		must(t, err)
+		var series []string
+		for _, f := range all {
+			if f.GetName() == "fanfold_share_deliveries_total" {
+				series = append(series, f.String())
+			}
+		}
+		if len(series) != 1 || strings.Contains(series[0], "jobs") != named {
+			t.Errorf("limit %s: %q", limit, series)
+		}
+	}
+}

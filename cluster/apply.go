@@ -192,16 +192,11 @@ func (c *AlterBrokerConfigs) apply(i *Image) Result {
 }
 
 func (c *AlterGroupConfigs) apply(i *Image) Result {
-	altered := alter(i.groupConfigs[c.Group], c.Replace, c.Ops)
-	i.groupConfigs = maps.Clone(i.groupConfigs)
-	if altered == nil {
-		delete(i.groupConfigs, c.Group)
-		return Result{}
+	if altered := alter(i.GroupConfigs(c.Group), c.Replace, c.Ops); altered == nil {
+		i.groupConfigs = i.groupConfigs.without(c.Group)
+	} else {
+		i.groupConfigs = i.groupConfigs.with(c.Group, altered)
 	}
-	if i.groupConfigs == nil {
-		i.groupConfigs = make(map[string]map[string]string)
-	}
-	i.groupConfigs[c.Group] = altered
 	return Result{}
 }
 

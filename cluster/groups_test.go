@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -65,5 +66,19 @@ func TestAlterGroupConfigs(t *testing.T) {
 	}
 	if !bytes.Equal(restored.Snapshot(), c.Snapshot()) || restored.Image().GroupConfigs("a")["consumer.heartbeat.interval.ms"] != "700" {
 		t.Error("a snapshot loses the configs of groups")
+	}
+}
+
+// Older releases refuse the 10,001st group when they apply its command, so the level decides.
+func TestGroupsWithConfigsAreLimitedByLevel(t *testing.T) {
+	image := emptyImage()
+	for n := range 10_000 {
+		image.groupConfigs = image.groupConfigs.with(strconv.Itoa(n), map[string]string{"fanfold.retention.spare": "true"})
+	}
+	for level, allowed := range map[uint16]bool{ManyQueuesLevel - 1: false, ManyQueuesLevel: true} {
+		image.featureLevel = level
+		if err := (&AlterGroupConfigs{Group: "one more"}).check(image); (err == nil) != allowed {
+			t.Errorf("level %d: %v", level, err)
+		}
 	}
 }

@@ -33,7 +33,7 @@ type Image struct {
 
 	brokerDefaults map[string]string           // dynamic, for all nodes
 	brokerConfigs  map[int32]map[string]string // dynamic, for one node
-	groupConfigs   map[string]map[string]string
+	groupConfigs   tree[string, map[string]string]
 	clientMetrics  map[string]map[string]string // by subscription
 	nextProducerID int64
 	acls           *aclSet
@@ -130,12 +130,13 @@ type DeletedTopic struct {
 
 func emptyImage() *Image {
 	return &Image{
-		topics:   newTree[string, *Topic](strings.Compare),
-		topicIDs: newTree[TopicID, *Topic](compareTopicIDs),
-		folded:   newTree[string, *Topic](strings.Compare),
-		deleted:  newTree[TopicID, *DeletedTopic](compareTopicIDs),
-		acls:     noACLs,
-		users:    newTree[string, []scram.Credential](strings.Compare),
+		topics:       newTree[string, *Topic](strings.Compare),
+		topicIDs:     newTree[TopicID, *Topic](compareTopicIDs),
+		folded:       newTree[string, *Topic](strings.Compare),
+		deleted:      newTree[TopicID, *DeletedTopic](compareTopicIDs),
+		groupConfigs: newTree[string, map[string]string](strings.Compare),
+		acls:         noACLs,
+		users:        newTree[string, []scram.Credential](strings.Compare),
 	}
 }
 
@@ -214,6 +215,22 @@ func (i *Image) TopicsFrom(name string) iter.Seq[*Topic] {
 	}
 }
 
+// TopicsChangedSince yields the topics that differ from those of an earlier image, as they were
+// and as they are. One of the two is nil if the topic was created or deleted. It does not look at
+// the other topics. An earlier image that is nil has no topics.
+func (i *Image) TopicsChangedSince(earlier *Image) iter.Seq2[*Topic, *Topic] {
+	if earlier == nil {
+		earlier = emptyImage()
+	}
+	return func(yield func(was, is *Topic) bool) {
+		for id := range i.topicIDs.differences(earlier.topicIDs) {
+			if was, is := earlier.TopicByID(id), i.TopicByID(id); was != is && !yield(was, is) {
+				return
+			}
+		}
+	}
+}
+
 // NumTopics is how many topics exist.
 func (i *Image) NumTopics() int { return i.topics.len() }
 
@@ -240,10 +257,37 @@ func (i *Image) DeletedTopics() iter.Seq[*DeletedTopic] {
 func (i *Image) NextProducerID() int64 { return i.nextProducerID }
 
 // GroupConfigs returns what was set for a consumer group, nil for nothing.
-func (i *Image) GroupConfigs(group string) map[string]string { return i.groupConfigs[group] }
+func (i *Image) GroupConfigs(group string) map[string]string {
+	set, _ := i.groupConfigs.get(group)
+	return set
+}
 
 // GroupsWithConfigs returns the groups that have configs of their own, by name.
-func (i *Image) GroupsWithConfigs() []string { return slices.Sorted(maps.Keys(i.groupConfigs)) }
+func (i *Image) GroupsWithConfigs() []string {
+	var groups []string
+	for group := range i.groupConfigs.all() {
+		groups = append(groups, group)
+	}
+	return groups
+}
+
+// AllGroupConfigs walks the groups that have configs of their own, by name.
+func (i *Image) AllGroupConfigs() iter.Seq2[string, map[string]string] { return i.groupConfigs.all() }
+
+// GroupsChangedSince yields the groups whose own configs differ from those of an earlier image. It
+// does not look at the other groups.
+func (i *Image) GroupsChangedSince(earlier *Image) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for group := range i.groupConfigs.differences(earlier.groupConfigs) {
+			if !maps.Equal(i.GroupConfigs(group), earlier.GroupConfigs(group)) && !yield(group) {
+				return
+			}
+		}
+	}
+}
+
+// NumGroupsWithConfigs is how many groups have configs of their own.
+func (i *Image) NumGroupsWithConfigs() int { return i.groupConfigs.len() }
 
 // Draining reports whether the node is being emptied. It then gets no new replicas.
 func (i *Image) Draining(node int32) bool {

@@ -184,15 +184,23 @@ func (c *AlterBrokerConfigs) validate(i *Image) error {
 	return brokerConfigsError(alter(i.dynamic(c.Node), c.Replace, c.Ops))
 }
 
-// maxGroupsWithConfigs bounds how many groups have configs of their own.
-const maxGroupsWithConfigs = 10_000
+// ManyQueuesLevel is the feature level from which 100,000 groups may have configs of their own,
+// instead of 10,000. A queue has two such groups.
+const ManyQueuesLevel = 6
+
+func (i *Image) maxGroupsWithConfigs() int {
+	if i.featureLevel < ManyQueuesLevel {
+		return 10_000 // a node of an older release would not apply the command
+	}
+	return 100_000
+}
 
 func (c *AlterGroupConfigs) check(i *Image) error {
 	if c.Group == "" || len(c.Group) > maxGroupName {
 		return protocol.Errorf(kerr.InvalidRequest, "a group's name has 1 to %d bytes, this one %d", maxGroupName, len(c.Group))
 	}
-	if i.groupConfigs[c.Group] == nil && len(i.groupConfigs) >= maxGroupsWithConfigs {
-		return protocol.Errorf(kerr.PolicyViolation, "%d groups have configs of their own, which is the limit", len(i.groupConfigs))
+	if i.GroupConfigs(c.Group) == nil && i.groupConfigs.len() >= i.maxGroupsWithConfigs() {
+		return protocol.Errorf(kerr.PolicyViolation, "%d groups have configs of their own, which is the limit", i.groupConfigs.len())
 	}
 	return nil
 }
@@ -204,7 +212,7 @@ func (c *AlterGroupConfigs) validate(i *Image) error {
 	if err := opsError(c.Ops, groupOps); err != nil {
 		return err
 	}
-	return invalidConfig(configs.ValidateGroup(alter(i.groupConfigs[c.Group], c.Replace, c.Ops)))
+	return invalidConfig(configs.ValidateGroup(alter(i.GroupConfigs(c.Group), c.Replace, c.Ops)))
 }
 
 // dynamic returns what is set for one node or for all.

@@ -70,10 +70,10 @@ func (i *Image) Snapshot() []byte {
 		w.nodes(t.Pending)
 		w.int(t.DeletedMs)
 	}
-	w.count(len(i.groupConfigs))
-	for _, group := range i.GroupsWithConfigs() {
+	w.count(i.groupConfigs.len())
+	for group, set := range i.groupConfigs.all() {
 		w.string(group)
-		w.stringMap(i.groupConfigs[group])
+		w.stringMap(set)
 	}
 	w.count(len(i.removed))
 	for _, n := range i.removed {
@@ -214,7 +214,9 @@ func (r *reader) image(version byte) *Image {
 		}
 	}
 	if version >= 2 {
-		i.groupConfigs = r.configsByName()
+		for group, set := range r.configsByName() {
+			i.groupConfigs = i.groupConfigs.with(group, set)
+		}
 	}
 	if version >= 3 {
 		r.removed(i)

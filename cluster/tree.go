@@ -164,3 +164,67 @@ func (t tree[K, V]) walkFrom(n *treeNode[K, V], low K, yield func(K, V) bool) bo
 	}
 	return t.walkFrom(n.left, low, yield) && yield(n.key, n.value) && n.right.walk(yield)
 }
+
+// differences yields the keys at which two trees may differ, by ascending key. It skips the
+// subtrees that they share, so it takes time by the number of changes between them.
+func (t tree[K, V]) differences(other tree[K, V]) iter.Seq[K] {
+	return func(yield func(K) bool) {
+		var a, b treeRest[K, V]
+		a.push(t.root, true)
+		b.push(other.root, true)
+		for len(a)+len(b) > 0 {
+			x, y := a.top(), b.top()
+			switch {
+			case x == y:
+				a.pop()
+				b.pop()
+			case x.whole && (!y.whole || x.node.size >= y.node.size):
+				a.split()
+			case y.whole:
+				b.split()
+			default:
+				if x.node == nil || y.node != nil && t.compare(y.node.key, x.node.key) < 0 {
+					a, b, x, y = b, a, y, x
+				}
+				if a.pop(); y.node != nil && t.compare(x.node.key, y.node.key) == 0 {
+					b.pop()
+				}
+				if !yield(x.node.key) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// treeRest is a stack of what is left of a walk.
+type treeRest[K, V any] []treePart[K, V]
+
+// treePart is a whole subtree, or only the entry of its root.
+type treePart[K, V any] struct {
+	node  *treeNode[K, V]
+	whole bool
+}
+
+func (r *treeRest[K, V]) push(n *treeNode[K, V], whole bool) {
+	if n != nil {
+		*r = append(*r, treePart[K, V]{n, whole})
+	}
+}
+
+func (r *treeRest[K, V]) top() (p treePart[K, V]) {
+	if len(*r) > 0 {
+		p = (*r)[len(*r)-1]
+	}
+	return p
+}
+
+func (r *treeRest[K, V]) pop() { *r = (*r)[:len(*r)-1] }
+
+func (r *treeRest[K, V]) split() {
+	n := r.top().node
+	r.pop()
+	r.push(n.right, true)
+	r.push(n, false)
+	r.push(n.left, true)
+}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -80,4 +81,30 @@ func checkBalance(t *rapid.T, n *treeNode[string, int]) {
 	}
 	checkBalance(t, n.left)
 	checkBalance(t, n.right)
+}
+
+// The differences of two trees have all keys that were changed, and few others.
+func TestTreeDifferences(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		old := newTree[int, int](cmp.Compare[int])
+		for k := range rapid.IntRange(0, 1000).Draw(t, "size") {
+			old = old.with(2*k, 0)
+		}
+		now, changes := old, rapid.SliceOfN(rapid.IntRange(-5, 2005), 0, 5).Draw(t, "keys")
+		for _, k := range changes {
+			if now = now.with(k, 1); rapid.Bool().Draw(t, "removed") {
+				now = now.without(k)
+			}
+		}
+		got := slices.Collect(now.differences(old))
+		if !slices.IsSorted(got) || len(slices.Compact(slices.Clone(got))) != len(got) || len(got) > 40*len(changes) {
+			t.Fatalf("%d changes give %v", len(changes), got)
+		}
+		for _, k := range changes {
+			a, was := old.get(k)
+			if b, is := now.get(k); (a != b || was != is) && !slices.Contains(got, k) {
+				t.Fatalf("%d is not in %v", k, got)
+			}
+		}
+	})
 }

@@ -80,6 +80,7 @@
 //	votes for another replica without telling the leader                   TestClusterVotersLeaveTheirLeader
 //	does not vote for a replica that it has not heard of                   TestClusterVoteForUnknownReplica
 //	forgets waiting callers when it is shut down                           TestMetadataClosesOverQueue, TestClusterDiskFailsDuringAChange
+//	reads every leader's oldest entry every ten seconds                    TestIdleQueuesCostNothing (simtest)
 //	tells followers late what is committed                                 TestClusterFirstLeaders
 //
 // # Goroutines and locks

@@ -54,19 +54,19 @@ type leaders struct {
 	}
 
 	// The rest is used by run's goroutine only.
-	led map[*Group]ledGroup
+	led        map[*Group]ledGroup
+	incomplete map[*Group]bool // those of led with a voter that is not in sync
 }
 
 // ledGroup is what other nodes were told of a group that is led here.
 type ledGroup struct {
-	term     uint64
-	inSync   []int32
-	complete bool // all voters are in sync
-	over     bool // no longer led here, and no other leader is known
+	term   uint64
+	inSync []int32
+	over   bool // no longer led here, and no other leader is known
 }
 
 func newLeaders(n *Node) *leaders {
-	l := &leaders{node: n, wake: make(chan struct{}, 1), led: map[*Group]ledGroup{}}
+	l := &leaders{node: n, wake: make(chan struct{}, 1), led: map[*Group]ledGroup{}, incomplete: map[*Group]bool{}}
 	l.mu.table = map[GroupID]Leadership{}
 	l.mu.due = map[*Group]bool{}
 	l.mu.ups = map[int32]bool{}
@@ -230,10 +230,8 @@ func (l *leaders) pause() time.Duration {
 	if l.node.cfg.Router == nil || len(l.led) == 0 {
 		return never
 	}
-	for _, g := range l.led {
-		if !g.complete {
-			return syncInterval
-		}
+	if len(l.incomplete) > 0 {
+		return syncInterval
 	}
 	return syncLookInterval
 }
@@ -245,8 +243,10 @@ func (l *leaders) round(now time.Time, all bool) {
 	all = all || l.mu.look
 	l.mu.due, l.mu.ups, l.mu.look = map[*Group]bool{}, map[int32]bool{}, false
 	l.mu.Unlock()
-	for g, led := range l.led {
-		if all || !led.complete {
+	maps.Copy(due, l.incomplete)
+	clear(l.incomplete)
+	if all {
+		for g := range l.led {
 			due[g] = true
 		}
 	}
@@ -281,7 +281,10 @@ func (l *leaders) look(g *Group, now time.Time) bool {
 	if term == 0 || term > math.MaxInt32 || l.node.group(g.cfg.ID) != g {
 		return known && l.resigned(g, old)
 	}
-	l.led[g] = ledGroup{term: term, inSync: inSync, complete: complete}
+	l.led[g] = ledGroup{term: term, inSync: inSync}
+	if !complete {
+		l.incomplete[g] = true
+	}
 	if known && old.term == term && slices.Equal(old.inSync, inSync) {
 		return false
 	}
@@ -301,7 +304,7 @@ func (l *leaders) resigned(g *Group, led ledGroup) (news bool) {
 		delete(l.led, g)
 		return false
 	}
-	l.led[g] = ledGroup{term: led.term, complete: true, over: true}
+	l.led[g] = ledGroup{term: led.term, over: true}
 	return !led.over
 }
 

@@ -27,6 +27,8 @@ type store struct {
 	broken chan struct{} // closed when the instance fails
 	due    atomic.Uint64 // newest stored index that raft will pass to its FSM
 
+	last atomic.Pointer[log.EntryInfo] // see entryAt
+
 	// The rest is used by raft's main goroutine only.
 	entries []log.Entry // reused for each call
 	tokens  []*proposal // reused for each call, one for each entry
@@ -42,11 +44,24 @@ func newStore(g *Group, l *log.Log) *store {
 // FirstIndex returns 0 if the log has no entry: it never had one, or all were removed after
 // a snapshot.
 func (s *store) FirstIndex() (uint64, error) {
+	endAgeGauge()
 	first := s.log.First()
 	if last, _ := s.log.Last(); last < first {
 		return 0, nil
 	}
 	return first, nil
+}
+
+// endAgeGauge ends the goroutine that raft starts for each leader to report the age of the oldest
+// entry, if that is who called FirstIndex. It cannot be turned off, and nobody reads its gauge. It
+// would read the log every ten seconds, so the files of an idle partition would never be closed.
+// Raft does not wait for it, and it holds nothing.
+func endAgeGauge() {
+	var callers [1]uintptr
+	runtime.Callers(3, callers[:]) // skips Callers, endAgeGauge and FirstIndex
+	if frame, _ := runtime.CallersFrames(callers[:]).Next(); frame.Function == "github.com/hashicorp/raft.oldestLog" {
+		runtime.Goexit()
+	}
 }
 
 // LastIndex returns 0 if the log has no entry. Raft reads the last entry when it starts. If
@@ -68,7 +83,7 @@ func (s *store) GetLog(index uint64, l *raft.Log) error {
 	var data []byte
 	if err == nil && kind != KindBatch {
 		var info log.EntryInfo
-		info, err = s.log.Entry(index)
+		info, err = s.entryAt(index, term)
 		kind, term, data = info.Kind, info.Term, info.Data
 	}
 	if errors.Is(err, log.ErrNotFound) {
@@ -85,6 +100,20 @@ func (s *store) GetLog(index uint64, l *raft.Log) error {
 		l.Extensions = []byte{byte(kind)}
 	}
 	return nil
+}
+
+// entryAt reads an entry that is no batch. It remembers the log's last one if that is small. A leader
+// asks for it with every idle append, which would open the files of an idle partition.
+func (s *store) entryAt(index, term uint64) (log.EntryInfo, error) {
+	const small = 256 // bytes
+	if known := s.last.Load(); known != nil && known.Index == index && known.Term == term {
+		return *known, nil
+	}
+	info, err := s.log.Entry(index)
+	if last, _ := s.log.Last(); err == nil && index == last && len(info.Data) <= small && !s.g.lone.Load() {
+		s.last.Store(new(info))
+	}
+	return info, err
 }
 
 // entryBefore fills l with the entry before the log's first one. Only its term is known,

@@ -19,8 +19,9 @@ type Settings struct {
 	PeerTLSRequired     bool
 	ClusterSeeds        []string // host:port of peer listeners
 	HTTPListen          string   // host:port, empty: off
-	DataDir             string   // log.dirs or log.dir
-	MemoryLimitBytes    int64    // -1: none
+	MetricsDetailLimit  int32
+	DataDir             string // log.dirs or log.dir
+	MemoryLimitBytes    int64  // -1: none
 
 	SocketRequestMaxBytes      int32
 	SocketSendBufferBytes      int32 // -1: the operating system's choice
@@ -118,6 +119,7 @@ func (v values) settings() Settings {
 		PeerTLSRequired:     get[bool](v, "peer.tls.required"),
 		ClusterSeeds:        get[[]string](v, "cluster.seeds"),
 		HTTPListen:          addressOrOff(get[string](v, "http.listen")),
+		MetricsDetailLimit:  get[int32](v, "metrics.detail.limit"),
 		DataDir:             get[string](v, "log.dirs"),
 		MemoryLimitBytes:    get[int64](v, "memory.limit.bytes"),
 

@@ -63,6 +63,13 @@ type Topics interface {
 	Names(yield func(name string) bool)
 }
 
+// TopicHistory is what [Topics] may implement too. A new topic then costs a machine nothing for its
+// idle share groups.
+type TopicHistory interface {
+	// OnlyAdded reports whether all topics of an earlier view are still there, unchanged.
+	OnlyAdded(earlier Topics) bool
+}
+
 // Topic is what a group needs to know of a topic.
 type Topic struct {
 	ID   [16]byte

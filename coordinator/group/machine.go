@@ -25,6 +25,10 @@ type Machine struct {
 	transactions transactions
 	marked       markHistory
 
+	// watching has at least the share groups that a new topic can concern: those with members, and
+	// those that read a topic that is not known here yet. nil: they were not looked for yet.
+	watching map[*group]struct{}
+
 	memberBytes int // of what all members say of themselves and are assigned
 
 	out Effects
@@ -84,6 +88,7 @@ func (m *Machine) Activate(now time.Time) Effects {
 	m.begin()
 	m.active = true
 	m.consumers.reset()
+	m.watching = nil
 	m.memberBytes = 0
 	for _, id := range m.ids() {
 		g := m.groups[id]
@@ -172,9 +177,13 @@ func (m *Machine) topicsChanged(now time.Time, topics Topics) {
 	if !m.active {
 		return
 	}
-	m.noteDeleted(now, before)
+	history, ok := topics.(TopicHistory)
+	onlyAdded := ok && history.OnlyAdded(before)
+	if !onlyAdded {
+		m.noteDeleted(now, before)
+	}
 	m.consumerTopicsChanged(now)
-	m.shareTopicsChanged()
+	m.shareTopicsChanged(onlyAdded)
 }
 
 // record adds to what the step appends.

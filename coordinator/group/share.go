@@ -94,16 +94,32 @@ func (m *Machine) newShareEpoch(g *group, why string) {
 }
 
 // shareTopicsChanged looks which groups are concerned by the newest topics.
-func (m *Machine) shareTopicsChanged() {
-	for _, id := range m.ids() {
-		g := m.groups[id]
-		if g.share == nil {
-			continue
+func (m *Machine) shareTopicsChanged(onlyAdded bool) {
+	if m.watching == nil || !onlyAdded {
+		m.watching = map[*group]struct{}{}
+		for _, g := range m.groups {
+			m.watch(g)
 		}
-		m.noteAdded(g)
-		if len(g.share.members) > 0 && m.shareHash(g.share) != g.share.hash {
-			m.newShareEpoch(g, "its topics changed")
+	}
+	for _, g := range inOrder(m.watching) {
+		if g.share != nil && m.groups[g.id] == g {
+			known := m.noteAdded(g)
+			if len(g.share.members) > 0 && m.shareHash(g.share) != g.share.hash {
+				m.newShareEpoch(g, "its topics changed")
+			}
+			if len(g.share.members) > 0 || !known {
+				continue
+			}
 		}
+		delete(m.watching, g)
+	}
+	m.watching = maps.Collect(maps.All(m.watching)) // a map that was large stays slow to walk
+}
+
+// watch has the next change of topics look at a share group.
+func (m *Machine) watch(g *group) {
+	if m.watching != nil && g.share != nil {
+		m.watching[g] = struct{}{}
 	}
 }
 
@@ -186,6 +202,7 @@ func (m *Machine) noteRead(g *group, t Topic) {
 }
 
 func (m *Machine) recordRead(g *group) {
+	m.watch(g)
 	m.record(stored.ShareGroupStatePartitionMetadataKey{Group: g.id}.Append(nil), g.share.storedRead().Append(nil))
 }
 

@@ -26,13 +26,18 @@ type ShareBegun ShareBegin
 
 func (ShareBegun) event() {}
 
-// noteAdded notes partitions that topics have got since a group has begun with them.
-func (m *Machine) noteAdded(g *group) {
+// noteAdded notes partitions that topics have got since a group has begun with them. It reports
+// whether all of its topics are known.
+func (m *Machine) noteAdded(g *group) (known bool) {
+	known = true
 	for _, id := range slices.SortedFunc(maps.Keys(g.share.read), compareIDs) {
 		if t, ok := m.topics.TopicByID(id); ok {
 			m.noteRead(g, t)
+		} else {
+			known = false
 		}
 	}
+	return known
 }
 
 // askToBegin has a group begin with the partitions that a topic got.

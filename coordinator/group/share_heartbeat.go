@@ -49,6 +49,7 @@ func (m *Machine) shareBeat(now time.Time, req *Request, body *kmsg.ShareGroupHe
 	if err != nil {
 		return err
 	}
+	m.watch(g)
 	member := g.share.members[body.MemberID]
 	switch {
 	case member == nil && body.MemberEpoch != joinEpoch:

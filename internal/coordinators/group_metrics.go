@@ -29,9 +29,9 @@ type groupMetrics struct {
 	lagSeconds, count, rebalances           *prometheus.Desc
 }
 
-// MaxGroupMetrics is the largest number of partitions of groups that have metrics of their
-// own. If there are more, only the sums for each group and topic are shown.
-const MaxGroupMetrics = 10_000
+// groupDetailFactor times metrics.detail.limit is the largest number of partitions of groups that
+// have metrics of their own. If there are more, only the sums for each group and topic are shown.
+const groupDetailFactor = 5
 
 func newGroupMetrics(reg prometheus.Registerer, g *Groups) *groupMetrics {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
@@ -93,7 +93,7 @@ func (m *groupMetrics) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(m.count, prometheus.GaugeValue, float64(n), k.kind, k.state)
 	}
 	ch <- prometheus.MustNewConstMetric(m.rebalances, prometheus.CounterValue, float64(rebalances))
-	each := partitions <= MaxGroupMetrics
+	each := partitions <= groupDetailFactor*int(m.groups.host.Settings().MetricsDetailLimit)
 	backlogs := m.groups.Backlogs(image, seen, each)
 	for i := range seen {
 		seen[i].ID = host.MetricLabel(seen[i].ID)

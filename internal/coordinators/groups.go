@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -63,7 +64,7 @@ func (g *Groups) Start() {
 
 // showTopics passes new topics to the coordinators.
 func (g *Groups) showTopics(image *cluster.Image) {
-	view := newTopicView(image, g.view.Load())
+	view := &topicView{image: image}
 	g.view.Store(view)
 	for _, s := range g.Shards.All() {
 		s.Tell(func(m *GroupMachine) { m.showTopics(view) })
@@ -133,28 +134,22 @@ func newMemberID() string {
 
 // topicView is the part of the metadata that coordinators see.
 type topicView struct {
-	image  *cluster.Image
-	byName map[string]group.Topic
-	meta   map[string]*cluster.Topic // the topics from which byName was made
+	image *cluster.Image
+	made  sync.Map // group.Topic by *cluster.Topic, for the topics that somebody has asked for
 }
 
-// newTopicView makes the view of an image. It takes over the parts of the last view that
-// have not changed.
-func newTopicView(image *cluster.Image, last *topicView) *topicView {
-	v := &topicView{
-		image:  image,
-		byName: make(map[string]group.Topic, image.NumTopics()),
-		meta:   make(map[string]*cluster.Topic, image.NumTopics()),
+// OnlyAdded reports whether the topics of an earlier view are all unchanged (group.TopicHistory).
+func (v *topicView) OnlyAdded(earlier group.Topics) bool {
+	before, ok := earlier.(*topicView)
+	if !ok || before == nil {
+		return false
 	}
-	for t := range image.Topics() {
-		v.meta[t.Name] = t
-		if last != nil && last.meta[t.Name] == t {
-			v.byName[t.Name] = last.byName[t.Name]
-			continue
+	for was := range v.image.TopicsChangedSince(before.image) {
+		if was != nil {
+			return false
 		}
-		v.byName[t.Name] = TopicOf(image, t)
 	}
-	return v
+	return true
 }
 
 // racksOf returns the racks of each partition's replicas.
@@ -170,17 +165,19 @@ func racksOf(image *cluster.Image, t *cluster.Topic) [][]string {
 	return racks
 }
 
-func (v *topicView) Topic(name string) (group.Topic, bool) {
-	t, ok := v.byName[name]
-	return t, ok
-}
+func (v *topicView) Topic(name string) (group.Topic, bool) { return v.of(v.image.Topic(name)) }
 
-func (v *topicView) TopicByID(id [16]byte) (group.Topic, bool) {
-	t := v.image.TopicByID(id)
+func (v *topicView) TopicByID(id [16]byte) (group.Topic, bool) { return v.of(v.image.TopicByID(id)) }
+
+func (v *topicView) of(t *cluster.Topic) (group.Topic, bool) {
 	if t == nil {
 		return group.Topic{}, false
 	}
-	return v.Topic(t.Name)
+	made, ok := v.made.Load(t)
+	if !ok {
+		made, _ = v.made.LoadOrStore(t, TopicOf(v.image, t))
+	}
+	return made.(group.Topic), true
 }
 
 func (v *topicView) Names(yield func(string) bool) {

@@ -60,7 +60,7 @@ func TestFetchOfDamagedRecords(t *testing.T) {
 			if p := fetch(0); p.ErrorCode != 0 || len(p.RecordBatches) != len(raw)/2 {
 				t.Errorf("from before the damage: code %d, %d bytes", p.ErrorCode, len(p.RecordBatches))
 			}
-			r := b.node.replicas.Load().topics[b.node.Image().Topic("t").ID].replicas[0]
+			r := b.node.replicas.get(b.node.Image().Topic("t").ID).replicas[0]
 			eventually(t, "the broker says where", func() bool { return r.damaged.Load() != nil })
 		})
 	}

@@ -266,7 +266,7 @@ func (c *testCluster) scrub(topic string, id int32) {
 	n := c.node(id)
 	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
 	defer cancel()
-	r := n.replicas.Load().topics[n.Image().Topic(topic).ID].replicas[0]
+	r := n.replicas.get(n.Image().Topic(topic).ID).replicas[0]
 	n.scrub(ctx, r, 1<<40)
 	if r.damaged.Load() == nil {
 		c.t.Errorf("the damage of %s on node %d was not found", topic, id)

@@ -10,7 +10,8 @@
 //     identity.go, starts.go and copy.go (telling a copy of a node from the node).
 //   - The others: peers.go (addresses, handshakes, requests), leadership.go, backlog.go,
 //     ask.go and space.go (what nodes ask each other).
-//   - Following the metadata: reconcile.go, replicas.go, moves.go, force.go, orphans.go.
+//   - Following the metadata: reconcile.go, replicas.go, replica_table.go, moves.go, force.go,
+//     orphans.go.
 //   - The disks: disks.go, scrub.go, cleaner.go, reserve.go, files.go.
 //
 // # Goroutines

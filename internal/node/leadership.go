@@ -81,7 +81,7 @@ func (n *Node) groupChanged(id replication.GroupID) {
 
 // replica returns this node's replica of a group, or nil.
 func (n *Node) replica(id replication.GroupID) *localReplica {
-	t := n.replicas.Load().topics[id.Topic]
+	t := n.replicas.get(id.Topic)
 	if t == nil || id.Partition < 0 || int(id.Partition) >= len(t.replicas) {
 		return nil
 	}

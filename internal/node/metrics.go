@@ -107,7 +107,7 @@ func (s *nodeStats) synced(d time.Duration, files int) {
 // offlineReplicas counts the replicas that take no writes because of an error.
 func (n *Node) offlineReplicas() int {
 	count := 0
-	for _, t := range n.replicas.Load().topics {
+	for t := range n.replicas.all {
 		for _, r := range t.replicas {
 			if r != nil && r.offline() {
 				count++

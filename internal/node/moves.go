@@ -62,10 +62,14 @@ type movingPartition struct {
 	number int32
 }
 
-// findMoves lists the partitions whose replicas are changing.
-func findMoves(image *cluster.Image) *moveTable {
-	table := &moveTable{}
-	for t := range image.Topics() {
+// after returns the table for an image in which only those topics have changed.
+func (m *moveTable) after(image *cluster.Image, changed map[cluster.TopicID]bool) *moveTable {
+	table := &moveTable{slices.DeleteFunc(slices.Clone(m.partitions), func(p movingPartition) bool { return changed[p.topic.ID] })}
+	for id := range changed {
+		t := image.TopicByID(id)
+		if t == nil {
+			continue
+		}
 		for number := range t.Partitions {
 			if t.Partitions[number].Target != nil {
 				table.partitions = append(table.partitions, movingPartition{t, int32(number)})
@@ -168,14 +172,17 @@ func (n *Node) saysItHas(ctx context.Context, id replication.GroupID, voter Quor
 
 // eachLost calls f for the replicas whose files are gone or damaged.
 func (n *Node) eachLost(f func(r *localReplica, why error)) {
-	for _, t := range n.replicas.Load().topics {
-		for _, r := range t.replicas {
-			if r == nil {
-				continue
-			}
-			if err := r.lost(); err != nil {
-				f(r, err)
-			}
+	for id := range n.suspects.take() {
+		r := n.replica(id)
+		if r == nil {
+			continue
+		}
+		err := r.lost()
+		if err != nil || r.offline() {
+			n.suspects.add(r)
+		}
+		if err != nil {
+			f(r, err)
 		}
 	}
 }
@@ -248,7 +255,7 @@ func (n *Node) balance(ctx context.Context, before map[replication.GroupID]int32
 	var jobs []func()
 	now := map[replication.GroupID]int32{}
 	full := map[int32]bool{} // the preferred nodes
-	for _, t := range n.replicas.Load().topics {
+	for t := range n.replicas.all {
 		for number, r := range t.replicas {
 			if r == nil || r.group == nil || !r.part.Serving() || number >= len(t.topic.Partitions) {
 				continue

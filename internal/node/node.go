@@ -108,14 +108,15 @@ type Node struct {
 	expel       context.CancelCauseFunc                                         // ends membership
 
 	moving   atomic.Pointer[moveTable]
-	replicas atomic.Pointer[replicaTable]
+	replicas replicaTable
+	suspects suspects
 	opened   time.Time // when all replicas were open, or known to be offline
 	wasReady atomic.Bool
-	patience time.Duration        // goneAfter, or less in tests
-	dirs     [64]lock.Mutex       // held while a topic's directory is created; chosen by the first byte of its id
-	changed  chan struct{}        // capacity 1: the metadata changed
-	closed   chan *cluster.Image  // capacity 1: an image; the replicas of topics that it has as deleted are closed
-	applied  configs.BrokerConfig // as of the last reconcile, which owns this field
+	patience time.Duration       // goneAfter, or less in tests
+	dirs     [64]lock.Mutex      // held while a topic's directory is created; chosen by the first byte of its id
+	changed  chan struct{}       // capacity 1: the metadata changed
+	closed   chan *cluster.Image // capacity 1: an image; the replicas of topics that it has as deleted are closed
+	applied  reconciled          // reconcile owns this field
 	stop     context.CancelFunc
 	done     sync.WaitGroup
 
@@ -145,7 +146,6 @@ func Open(ctx context.Context, opts Options) (*Node, error) {
 	n.refused, n.told, n.confirmed = make(chan int32, 1), map[int32]peer.Hello{}, make(chan struct{})
 	n.membership, n.expel = context.WithCancelCause(context.Background())
 	n.ready.wake = make(chan struct{})
-	n.replicas.Store(&replicaTable{})
 	n.moving.Store(&moveTable{})
 	n.running, n.stop = context.WithCancel(context.Background())
 	n.ids.node, n.scratchFS = n, opts.FS

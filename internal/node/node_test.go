@@ -78,7 +78,7 @@ func TestDeletedAfterAMove(t *testing.T) {
 			propose(&cluster.CreateTopic{Name: "t", ID: id, Assignment: [][]int32{{1}}})
 			must(t, n.WaitReady(ctx, id, 0))
 			propose(&cluster.ReassignPartitions{Items: []cluster.Reassignment{{Topic: id, Nodes: []int32{2}}}})
-			must(t, n.await(ctx, func() bool { return n.replicas.Load().topics[id].topic.Partitions[0].Target != nil }))
+			must(t, n.await(ctx, func() bool { return n.replicas.get(id).topic.Partitions[0].Target != nil }))
 			propose(&cluster.CreateTopic{Name: "busy", ID: busy, Assignment: [][]int32{{1}}})
 			must(t, gate.WaitHeld(ctx, 1))
 

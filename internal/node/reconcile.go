@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -30,7 +31,7 @@ func (n *Node) runReconcile(ctx context.Context) {
 	pause := reopenBackoff.First
 	for {
 		var again <-chan time.Time
-		if n.unopened() {
+		if len(n.applied.unopened) > 0 {
 			again = time.After(pause)
 		} else {
 			pause = reopenBackoff.First
@@ -46,14 +47,11 @@ func (n *Node) runReconcile(ctx context.Context) {
 	}
 }
 
-// unopened reports whether there are replicas that could not be opened and may open later.
-func (n *Node) unopened() bool {
-	for _, t := range n.replicas.Load().topics {
-		if t.unopened() {
-			return true
-		}
-	}
-	return false
+// reconciled is what the last reconcile has done.
+type reconciled struct {
+	image    *cluster.Image
+	configs  configs.BrokerConfig
+	unopened []cluster.TopicID // topics with replicas that could not be opened and may open later
 }
 
 func (t *localTopic) unopened() bool {
@@ -66,21 +64,32 @@ func (r *localReplica) unopened() bool {
 	return r != nil && r.group == nil && r.failed.Load() != nil && r.lost() == nil
 }
 
-// reconcile opens, changes and removes replicas until they agree with the metadata. Only
-// one goroutine may call it at a time.
+// reconcile opens, changes and removes replicas until they agree with the metadata. It only
+// looks at the topics that have changed. Only one goroutine may call it at a time.
 func (n *Node) reconcile(ctx context.Context) {
 	_ = n.raft.ReviveVotes() // whoever needs the vote file reports what is wrong with it
 	image := n.machine.Image()
 	layers := n.Configs()
-	all := !maps.Equal(layers.Dynamic, n.applied.Dynamic) || !maps.Equal(layers.DynamicDefault, n.applied.DynamicDefault)
-	n.applied = layers
-	if s, err := configs.EffectiveBroker(layers); err == nil {
-		n.raft.SetCatchupRates(max(0, s.CatchUpSendBytesPerSecond), max(0, s.CatchUpReceiveBytesPerSecond))
+	since := n.applied.image
+	changed := map[cluster.TopicID]bool{}
+	for was, is := range image.TopicsChangedSince(since) {
+		changed[cmp.Or(is, was).ID] = true
 	}
-	n.closeDeleted(image)
-	n.removeMoved(ctx, image)
-	n.openMissing(ctx, image, all)
-	n.moving.Store(findMoves(image))
+	for _, id := range n.applied.unopened {
+		changed[id] = true
+	}
+	if old := n.applied.configs; since == nil || !maps.Equal(layers.Dynamic, old.Dynamic) || !maps.Equal(layers.DynamicDefault, old.DynamicDefault) {
+		for t := range image.Topics() {
+			changed[t.ID] = true
+		}
+		if s, err := configs.EffectiveBroker(layers); err == nil {
+			n.raft.SetCatchupRates(max(0, s.CatchUpSendBytesPerSecond), max(0, s.CatchUpReceiveBytesPerSecond))
+		}
+	}
+	n.closeDeleted(image, changed)
+	n.removeMoved(ctx, image, changed)
+	n.applied = reconciled{image, layers, n.openMissing(ctx, image, changed)}
+	n.moving.Store(n.moving.Load().after(image, changed))
 	select {
 	case <-n.closed: // drop the older one
 	default:
@@ -90,21 +99,17 @@ func (n *Node) reconcile(ctx context.Context) {
 }
 
 // closeDeleted stops the replicas of deleted topics.
-func (n *Node) closeDeleted(image *cluster.Image) {
-	old := n.replicas.Load().topics
+func (n *Node) closeDeleted(image *cluster.Image, changed map[cluster.TopicID]bool) {
 	var gone []*localTopic
-	next := make(map[cluster.TopicID]*localTopic, len(old))
-	for id, t := range old {
-		if image.TopicByID(id) == nil {
+	for id := range changed {
+		if t := n.replicas.get(id); t != nil && image.TopicByID(id) == nil {
 			gone = append(gone, t)
-		} else {
-			next[id] = t
+			n.replicas.set(id, nil)
 		}
 	}
 	if len(gone) == 0 {
 		return
 	}
-	n.replicas.Store(&replicaTable{next})
 	var jobs []func()
 	for _, t := range gone {
 		for number, r := range t.replicas {
@@ -144,12 +149,13 @@ func (n *Node) removeLeft(image *cluster.Image, gone []*localTopic) {
 
 // removeMoved stops replicas that this node should no longer have, or should have as
 // another incarnation, and removes their files.
-func (n *Node) removeMoved(ctx context.Context, image *cluster.Image) {
-	old := n.replicas.Load().topics
-	next := maps.Clone(old)
+func (n *Node) removeMoved(ctx context.Context, image *cluster.Image, changed map[cluster.TopicID]bool) {
 	var gone []*localReplica
-	for id, t := range old {
-		meta := image.TopicByID(id)
+	for id := range changed {
+		t, meta := n.replicas.get(id), image.TopicByID(id)
+		if t == nil {
+			continue
+		}
 		var kept *localTopic
 		for number, r := range t.replicas {
 			if r == nil || number < len(meta.Partitions) && r.isOf(&meta.Partitions[number], n.opts.NodeID) {
@@ -157,16 +163,17 @@ func (n *Node) removeMoved(ctx context.Context, image *cluster.Image) {
 			}
 			if kept == nil {
 				kept = &localTopic{topic: t.topic, replicas: slices.Clone(t.replicas)}
-				next[id] = kept
 			}
 			kept.replicas[number] = nil
 			gone = append(gone, r)
+		}
+		if kept != nil {
+			n.replicas.set(id, kept)
 		}
 	}
 	if len(gone) == 0 {
 		return
 	}
-	n.replicas.Store(&replicaTable{next})
 	n.replicaChanged()
 	jobs := make([]func(), len(gone))
 	for i, r := range gone {
@@ -207,22 +214,19 @@ func (n *Node) removeReplica(r *localReplica) error {
 	return n.raft.Votes().Forget(replication.GroupID{Topic: r.topic, Partition: r.number}, r.incarnation)
 }
 
-// openMissing opens missing replicas and applies changed configs. With all it does so for
-// every topic.
-func (n *Node) openMissing(ctx context.Context, image *cluster.Image, all bool) {
-	old := n.replicas.Load().topics
-	next := maps.Clone(old)
-	if next == nil {
-		next = map[cluster.TopicID]*localTopic{}
-	}
-	var jobs []func()
-	for t := range image.Topics() {
-		have := old[t.ID]
-		if have != nil && have.topic == t && !all && !have.unopened() {
-			continue
+// openMissing opens the missing replicas of some topics, and applies their configs. It returns the
+// topics that have to be tried again.
+func (n *Node) openMissing(ctx context.Context, image *cluster.Image, changed map[cluster.TopicID]bool) (unopened []cluster.TopicID) {
+	var next []*localTopic
+	for id := range changed {
+		if t := image.TopicByID(id); t != nil {
+			next = append(next, &localTopic{topic: t, replicas: make([]*localReplica, len(t.Partitions))})
 		}
-		s := n.settings(t)
-		now := &localTopic{topic: t, replicas: make([]*localReplica, len(t.Partitions))}
+	}
+	slices.SortFunc(next, func(a, b *localTopic) int { return cmp.Compare(a.topic.Name, b.topic.Name) })
+	var jobs []func()
+	for _, now := range next {
+		have, s := n.replicas.get(now.topic.ID), n.settings(now.topic)
 		if have != nil {
 			copy(now.replicas, have.replicas)
 			for number, r := range now.replicas {
@@ -234,11 +238,21 @@ func (n *Node) openMissing(ctx context.Context, image *cluster.Image, all bool) 
 		}
 		setReplicas(now)
 		jobs = append(jobs, n.openJobs(ctx, now, s)...)
-		next[t.ID] = now
 	}
 	wait.Parallel(jobs, openersInParallel)
-	n.replicas.Store(&replicaTable{next})
+	for _, t := range next {
+		n.replicas.set(t.topic.ID, t)
+		if t.unopened() {
+			unopened = append(unopened, t.topic.ID)
+		}
+		for _, r := range t.replicas {
+			if r != nil {
+				n.suspects.add(r)
+			}
+		}
+	}
 	n.replicaChanged()
+	return unopened
 }
 
 // setReplicas tells the partitions of a topic how many replicas they have, and their groups
@@ -427,7 +441,7 @@ func (n *Node) keepFrom(r *localReplica) int64 {
 	if keep := n.retainer.Load(); keep != nil {
 		return (*keep).From(r.topic, r.number)
 	}
-	if len(image.GroupsWithConfigs()) > 0 {
+	if image.NumGroupsWithConfigs() > 0 {
 		return 0 // the server does not run yet, and a group may ask to keep records
 	}
 	return math.MaxInt64
@@ -458,7 +472,7 @@ func (n *Node) retentionInterval() time.Duration {
 
 // eachReplica calls f for the replicas that are open.
 func (n *Node) eachReplica(f func(*localReplica)) {
-	for _, t := range n.replicas.Load().topics {
+	for t := range n.replicas.all {
 		for _, r := range t.replicas {
 			if r != nil && r.group != nil {
 				f(r)

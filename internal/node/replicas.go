@@ -30,12 +30,6 @@ const (
 	maxDecompressedBytes     = 64 << 20
 )
 
-// replicaTable has the topics with replicas on this node. It is never modified: the
-// reconciler publishes a new one.
-type replicaTable struct {
-	topics map[cluster.TopicID]*localTopic
-}
-
 // localTopic has this node's replicas of a topic, by partition number. An entry is nil if
 // the node has no replica of that partition.
 type localTopic struct {
@@ -53,6 +47,7 @@ type localReplica struct {
 	group       *replication.Group    // nil: it could not be opened
 	failed      atomic.Pointer[error] // why the replica could not be opened
 	damaged     atomic.Pointer[error] // damage that was found since it was opened
+	scrubbed    scrubbed              // runScrub owns it
 	reported    atomic.Int64          // when another node last said that data from this replica was damaged, in Unix nanoseconds
 }
 
@@ -67,7 +62,7 @@ func (r *localReplica) offline() bool { return r.failed.Load() != nil || r.part.
 
 // Replica returns this node's replica of a partition.
 func (n *Node) Replica(topic [16]byte, number int32) (Replica, error) {
-	t := n.replicas.Load().topics[topic]
+	t := n.replicas.get(topic)
 	if t != nil && number >= 0 && int(number) < len(t.replicas) && t.replicas[number] != nil {
 		r := t.replicas[number]
 		if err := r.failed.Load(); err != nil {
@@ -117,7 +112,10 @@ func (n *Node) openReplica(ctx context.Context, t *cluster.Topic, number int32, 
 	if err := n.beforeOpen(ctx, p, meta, r, s); err != nil {
 		cannot(err)
 	}
-	r.part = partition.New(identity, s.partition, n.opts.Now, n.replicaChanged)
+	r.part = partition.New(identity, s.partition, n.opts.Now, func() {
+		n.suspects.add(r)
+		n.replicaChanged()
+	})
 	r.part.SetReplicas(p.ReplicationFactor())
 	r.part.SetInSync(len(p.Servers())/2 + 1) // a new leader always has a majority
 	if r.failed.Load() != nil {
@@ -316,18 +314,20 @@ func (n *Node) topicLed(meta *cluster.Topic, from int32) bool {
 // WaitAllReady waits until this node's replicas of all topics serve, follow, or are known
 // to be offline.
 func (n *Node) WaitAllReady(ctx context.Context) error {
-	return n.await(ctx, func() bool {
-		for meta := range n.machine.Image().Topics() {
-			if !n.topicStarted(meta, 0) {
+	waiting := "" // the search goes on at this topic, or a start would take quadratic time
+	startedFrom := func(name string) bool {
+		for meta := range n.machine.Image().TopicsFrom(name) {
+			if waiting = meta.Name; !n.topicStarted(meta, 0) {
 				return false
 			}
 		}
 		return true
-	})
+	}
+	return n.await(ctx, func() bool { return startedFrom(waiting) && startedFrom("") })
 }
 
 func (n *Node) topicStarted(meta *cluster.Topic, from int32) bool {
-	t := n.replicas.Load().topics[meta.ID]
+	t := n.replicas.get(meta.ID)
 	for number := int(from); number < len(meta.Partitions); number++ {
 		if _, here := meta.Partitions[number].On(n.opts.NodeID); !here {
 			continue
@@ -364,7 +364,7 @@ func (n *Node) missed(behind bool) error {
 
 // servesAny reports whether any replica of this node has finished starting.
 func (n *Node) servesAny() bool {
-	for _, t := range n.replicas.Load().topics {
+	for t := range n.replicas.all {
 		if slices.ContainsFunc(t.replicas, func(r *localReplica) bool { return r != nil && n.replicaStarted(r) }) {
 			return true
 		}

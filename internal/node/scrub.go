@@ -17,6 +17,7 @@ import (
 const (
 	scrubMinRate  = 64 << 10 // bytes a second
 	scrubPause    = time.Minute
+	scrubIdleRest = time.Hour // before a log is read again if nothing was written to it
 	scrubBurst    = 256 << 10 // bytes read before it waits
 	secondsPerDay = 24 * 60 * 60
 )
@@ -26,12 +27,37 @@ func (n *Node) runScrub(ctx context.Context) {
 	for {
 		if days := n.scrubDays(); days > 0 {
 			rate := n.scrubRate(days)
-			n.eachReplica(func(r *localReplica) { n.scrub(ctx, r, rate) })
+			n.eachReplica(func(r *localReplica) {
+				if r.scrubDue(time.Now()) {
+					n.scrub(ctx, r, rate)
+				}
+			})
 		}
 		if !wait.For(ctx, scrubPause) {
 			return
 		}
 	}
+}
+
+// scrubbed says when the scrubber last began to read a replica's log, and how long it was then.
+type scrubbed struct {
+	at   time.Time
+	last uint64
+}
+
+// scrubDue reports whether to read a replica in this round, and notes that. Rounds over small logs
+// are short, and would keep opening the files of idle partitions.
+func (r *localReplica) scrubDue(now time.Time) bool {
+	l := r.part.Log()
+	if l == nil {
+		return false
+	}
+	last, _ := l.Last()
+	if last == r.scrubbed.last && now.Sub(r.scrubbed.at) < scrubIdleRest {
+		return false
+	}
+	r.scrubbed = scrubbed{now, last}
+	return true
 }
 
 func (n *Node) scrubDays() int64 {
@@ -79,7 +105,7 @@ func (n *Node) scrub(ctx context.Context, r *localReplica, rate int64) {
 	case errors.As(err, &corrupt), errors.Is(err, syscall.EIO) && r.group.Probe() == nil: // otherwise the whole disk is away
 		n.foundDamage(r, err)
 	default:
-		n.opts.Logger.Warn("a log could not be scrubbed; it is read again in the next round", "dir", r.dir, "error", err)
+		n.opts.Logger.Warn("a log could not be scrubbed; it is read again later", "dir", r.dir, "error", err)
 	}
 }
 
@@ -87,6 +113,7 @@ func (n *Node) scrub(ctx context.Context, r *localReplica, rate int64) {
 func (n *Node) foundDamage(r *localReplica, err error) {
 	n.stats.corruptions.Inc()
 	r.damaged.Store(&err)
+	n.suspects.add(r)
 	n.opts.Logger.Error("stored data is damaged; see docs/disks.md, \"Damaged files\"", "dir", r.dir, "error", err)
 }
 

@@ -37,6 +37,11 @@ const (
 	// maxAdvised is how many groups a node advises. Groups with members come first.
 	maxAdvised = 2000
 
+	// Finding the age of a partition's oldest record may read its log. So ages are only known
+	// for up to that many partitions of groups, and share partitions of a node.
+	maxAgedOffsets = 10_000
+	maxAgedShares  = 2000
+
 	// begunInterval is how often the leaders of a share group's partitions are told to load
 	// its state. They need that once after they have become leaders, if nobody fetches.
 	begunInterval = time.Minute
@@ -160,8 +165,9 @@ type adviceRound struct {
 	each    bool // ages are known
 	ends    map[node.Position]node.Backlog
 	queues  map[queueOfNode]*queueReport
-	silent  map[int32]bool // nodes that did not answer
-	loading int            // groups whose leaders were told to load their state
+	silent  map[int32]bool                    // nodes that did not answer
+	configs map[[2]string]configs.GroupConfig // see configsOf
+	loading int                               // groups whose leaders were told to load their state
 }
 
 // findEnds finds the ends of all partitions, and how old the oldest uncommitted records are.
@@ -178,7 +184,7 @@ func (r *adviceRound) findEnds(uses []group.Usage) {
 		u.Offsets = views[i].Offsets
 		partitions += len(views[i].Offsets)
 	}
-	r.each = partitions <= coordinators.MaxGroupMetrics
+	r.each = partitions <= maxAgedOffsets
 	r.ends = r.srv.groups.Backlogs(r.image, views, r.each)
 }
 
@@ -207,7 +213,7 @@ func (r *adviceRound) advise(u *group.Usage) {
 	}
 	g := r.group(u.ID)
 	if overrides := r.image.GroupConfigs(u.ID); overrides != nil {
-		c, _ := configs.EffectiveGroup(r.srv.node.Configs(), overrides) // an invalid value counts as not set
+		c := r.configsOf(overrides)
 		reading.Paused, reading.Drain = c.Share.Paused, units.Millis(c.DrainMillis)
 	}
 	if u.Kind == kindShare {
@@ -224,6 +230,21 @@ func (r *adviceRound) advise(u *group.Usage) {
 	r.mu.Lock()
 	g.now = now
 	r.mu.Unlock()
+}
+
+// configsOf returns a group's configs, as far as advice depends on them. Most groups have the same
+// ones, and computing them takes long.
+func (r *adviceRound) configsOf(overrides map[string]string) configs.GroupConfig {
+	key := [2]string{overrides["fanfold.paused"], overrides["fanfold.drain.ms"]}
+	c, known := r.configs[key]
+	if !known {
+		c, _ = configs.EffectiveGroup(r.srv.node.Configs(), overrides) // an invalid value counts as not set
+		if r.configs == nil {
+			r.configs = map[[2]string]configs.GroupConfig{}
+		}
+		r.configs[key] = c
+	}
+	return c
 }
 
 func (r *adviceRound) partition(u *group.Usage, o group.OffsetInfo, b node.Backlog) advice.PartitionReading {

@@ -7,8 +7,8 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/advice"
 )
 
-// adviceMetrics shows the advice for the groups that this node coordinates. maxAdvised
-// limits how many there are.
+// adviceMetrics shows the advice for the groups that this node coordinates. It is left out
+// if they are more than metrics.detail.limit.
 type adviceMetrics struct {
 	adviser *adviser
 	state   *prometheus.Desc
@@ -64,6 +64,9 @@ func (m *adviceMetrics) Describe(ch chan<- *prometheus.Desc) {
 // Collect reads the metrics (prometheus.Collector).
 func (m *adviceMetrics) Collect(ch chan<- prometheus.Metric) {
 	all := m.adviser.all()
+	if len(all) == 0 || len(all) > int(m.adviser.srv.host.Settings().MetricsDetailLimit) {
+		return
+	}
 	for i := range all {
 		a := &all[i]
 		a.Group = host.MetricLabel(a.Group)

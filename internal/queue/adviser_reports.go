@@ -55,7 +55,7 @@ func (s *Service) queueReports(coordinator int32) []queueReport {
 		return here
 	}
 	var reports []queueReport
-	for q, stats := range s.Hub.StatsOf(s.Hub.Len() <= maxShareMetrics, wanted) {
+	for q, stats := range s.Hub.StatsOf(s.Hub.Len() <= maxAgedShares, wanted) {
 		r := queueReport{Group: []byte(q.Group), Topic: q.Topic[:], LeaderReading: advice.LeaderReading{
 			Node: s.node.NodeID(), Done: stats.Accepted + stats.Rejected, Failed: stats.Released + stats.Rejected + stats.TimedOut,
 			Ended: stats.Accepted + stats.Released + stats.Rejected + stats.TimedOut,

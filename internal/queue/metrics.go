@@ -18,10 +18,6 @@ type shareMetrics struct {
 	records, oldest, delivered, ended, work, kept *prometheus.Desc
 }
 
-// maxShareMetrics is the largest number of pairs of group and topic that have metrics of
-// their own. If there are more, only one sum for all is shown, without names.
-const maxShareMetrics = 2000
-
 func registerShareMetrics(reg prometheus.Registerer, s *Service) {
 	if reg == nil {
 		return
@@ -54,9 +50,10 @@ func (m *shareMetrics) Collect(ch chan<- prometheus.Metric) {
 		return // the server does not serve yet
 	}
 	ch <- prometheus.MustNewConstMetric(m.kept, prometheus.GaugeValue, float64(m.srv.Retention.KeptBytes()))
-	each := m.srv.Hub.Len() <= maxShareMetrics
+	most := int(m.srv.host.Settings().MetricsDetailLimit) // above it there is one sum for all, without names
+	each := m.srv.Hub.Len() <= most
 	all := m.srv.Hub.Stats(each)
-	if !each || len(all) > maxShareMetrics {
+	if !each || len(all) > most {
 		var sum sharehub.Stats
 		for _, s := range all {
 			sum.Ready += s.Ready

@@ -2,10 +2,12 @@ package queue
 
 import (
 	"context"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"time"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/node"
@@ -24,6 +26,26 @@ func (s *Service) GroupConfig(id string) configs.ShareGroupConfig {
 	c.Share.LockMillis = min(max(c.Share.LockMillis, set.MinLockMillis), set.MaxLockMillis)
 	c.Share.DeliveryCountLimit = min(max(c.Share.DeliveryCountLimit, set.MinDeliveries), set.MaxDeliveries)
 	return c.Share
+}
+
+// followConfigs returns a function that is called with each new image. It tells the share
+// partitions whose configs have changed.
+func (s *Service) followConfigs() func(*cluster.Image) {
+	var last *cluster.Image
+	sameForNode := func(a, b *cluster.Image) bool {
+		x, y := a.BrokerConfig(s.node.NodeID(), nil), b.BrokerConfig(s.node.NodeID(), nil)
+		return maps.Equal(x.Dynamic, y.Dynamic) && maps.Equal(x.DynamicDefault, y.DynamicDefault)
+	}
+	return func(image *cluster.Image) {
+		if last != nil && sameForNode(last, image) {
+			for group := range image.GroupsChangedSince(last) {
+				s.Hub.ReconfigureGroup(group)
+			}
+		} else {
+			s.Hub.Reconfigure()
+		}
+		last = image
+	}
 }
 
 // Rules says how a share group treats records.

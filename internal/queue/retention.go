@@ -71,9 +71,15 @@ type wanted struct {
 }
 
 func (s *Service) wantedPositions(image *cluster.Image) wanted {
-	w := wanted{map[string]bool{}, map[cluster.TopicID]*cluster.Topic{}}
-	for _, group := range image.GroupsWithConfigs() {
-		if image.GroupConfigs(group)["fanfold.retention.spare"] != "" && s.GroupConfig(group).SpareRecords {
+	w := wanted{make(map[string]bool, image.NumGroupsWithConfigs()), map[cluster.TopicID]*cluster.Topic{}}
+	means := map[string]bool{"": false} // by the config's text, because computing all configs of a group takes long
+	for group, set := range image.AllGroupConfigs() {
+		text := set["fanfold.retention.spare"]
+		if _, known := means[text]; !known {
+			c, _ := configs.EffectiveGroup(s.node.Configs(), set) // an invalid value counts as not set
+			means[text] = c.Share.SpareRecords
+		}
+		if means[text] {
 			w.keep[group] = true
 		}
 	}
@@ -89,9 +95,8 @@ func (s *Service) wantedPositions(image *cluster.Image) wanted {
 }
 
 // positionsHere returns what this node's coordinators know.
-func (s *Service) positionsHere() *positions {
-	image := s.node.Image()
-	w, p := s.wantedPositions(image), newPositions()
+func (s *Service) positionsHere(image *cluster.Image, w *wanted) *positions {
+	p := newPositions()
 	if t := image.Topic(StateTopic); t != nil {
 		for i := range t.Partitions {
 			one := s.Store.Shards.At(i)
@@ -119,8 +124,8 @@ func (s *Service) positionsHere() *positions {
 		for i := range t.Partitions {
 			one := s.groups.Shards.At(i)
 			p.offsets[int32(i)] = one != nil && one.View(func(m *coordinators.GroupMachine) {
-				p.addOffsets(m, image, &w)
-				p.addReaders(m, image, &w)
+				p.addOffsets(m, image, w)
+				p.addReaders(m, image, w)
 			})
 		}
 	}
@@ -219,7 +224,7 @@ func answered(t *cluster.Topic, of map[int32]bool) bool {
 // askPositions asks all nodes. Before QueueStateLevel they do not say which topics groups read. Then
 // it returns nil if some coordinator has not answered.
 func (s *Service) askPositions(ctx context.Context, image *cluster.Image, w *wanted) *positions {
-	all := s.positionsHere()
+	all := s.positionsHere(image, w)
 	call, merge := peercall.PositionsAndReaders, all.mergeWithReaders
 	if image.FeatureLevel() < node.QueueStateLevel {
 		call, merge = peercall.Positions, all.merge
@@ -247,7 +252,11 @@ func (s *Service) answerPositions(request []byte, reply peercall.Reply) {
 	if peercall.Call(request[0]) == peercall.Positions {
 		encode = (*positions).encode
 	}
-	s.host.Go(func() { reply(encode(s.positionsHere()), nil) })
+	s.host.Go(func() {
+		image := s.node.Image()
+		w := s.wantedPositions(image)
+		reply(encode(s.positionsHere(image, &w)), nil)
+	})
 }
 
 // runPositions finds out how far groups are, if configs make that necessary, and deletes

@@ -52,7 +52,7 @@ func keptQueue(t *testing.T) (*Service, *cluster.Topic) {
 	reads := group.ShareStates{Group: "workers", Made: []group.Topic{coordinators.TopicOf(n.Image(), topic)}}
 	eventually(t, "the group begins", func() bool { return s.groups.Tell(t.Context(), "workers", reads) == nil })
 	must(t, s.Rewind(t.Context(), []share.Key{{Group: "workers", Topic: topic.ID}}, func(int) int64 { return 2 })[0])
-	eventually(t, "all coordinators answer", func() bool { return s.positionsHere().complete(n.Image()) })
+	eventually(t, "all coordinators answer", func() bool { return s.positionsHere(n.Image(), &wanted{}).complete(n.Image()) })
 	return s, topic
 }
 
@@ -70,7 +70,8 @@ func TestRetentionWithoutSomeCoordinators(t *testing.T) {
 		{false, false, 0, 0},
 	} {
 		image := s.node.Image()
-		p, w := s.positionsHere(), s.wantedPositions(image)
+		w := s.wantedPositions(image)
+		p := s.positionsHere(image, &w)
 		if !c.offsets {
 			clear(p.offsets)
 			clear(p.readers)
@@ -98,7 +99,8 @@ func TestRetentionOfNewTopicWithoutCoordinator(t *testing.T) {
 	jobs, logs := createTopic(t, s, "jobs", 1), createTopic(t, s, "logs", 1)
 	for last, wantLogs := range map[*positions]int64{before: math.MaxInt64, nil: 0} {
 		image := s.node.Image()
-		p, w := s.positionsHere(), s.wantedPositions(image)
+		w := s.wantedPositions(image)
+		p := s.positionsHere(image, &w)
 		clear(p.offsets)
 		clear(p.readers)
 		s.keepUnread(p, last, image, &w)

@@ -54,7 +54,7 @@ func newStore(s *Service, reg prometheus.Registerer) *Store {
 	}
 	st.Runner = coordinators.NewRunner(coordinators.Config{Host: s.host, Node: s.node, Peers: s.peers}, coordinators.Kind[*sharestate.Machine]{
 		Topic: StateTopic, MaxBatchBytes: sharestate.MaxBatchBytes, Shard: st.shard,
-		Changed: func(*cluster.Image) { s.Hub.Reconfigure() },
+		Changed: s.followConfigs(),
 		Began:   func(number int32) { s.host.Go(func() { s.wakeLeaders(st.Shards.At(int(number))) }) },
 		Create: func(set *configs.Settings) cluster.TopicSpec {
 			return cluster.TopicSpec{

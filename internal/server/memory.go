@@ -22,9 +22,10 @@ const (
 func (s *Server) limitMemory(ctx context.Context, baseBytes int64) {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
+	queues := s.Broker.QueueMemory() // it looks at all queues, so a change of the metadata does not ask again
 	for set, least := int64(0), int64(0); ; {
 		changed, image := s.Node.Changed(), s.Node.Image()
-		limit := baseBytes + s.Broker.ConnectionMemory() + s.Node.CleanerMemory() + s.Broker.QueueMemory()
+		limit := baseBytes + s.Broker.ConnectionMemory() + s.Node.CleanerMemory() + queues
 		if s.Web != nil {
 			limit += s.Web.ConnectionMemory()
 		}
@@ -43,10 +44,12 @@ func (s *Server) limitMemory(ctx context.Context, baseBytes int64) {
 			least -= set / 8
 			paceCollector()
 		case <-changed:
+			continue
 		case <-s.Broker.QueueMemoryChanged():
 		case <-ctx.Done():
 			return
 		}
+		queues = s.Broker.QueueMemory()
 	}
 }
 

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/broker"
+	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/auth/audit"
 	"github.com/fanfold/fanfold/internal/gateway/httpapi"
 	"github.com/fanfold/fanfold/internal/node"
@@ -106,7 +108,8 @@ func (s *Server) serve(cfg *Config) {
 	if s.Web != nil {
 		s.Web.SetAPI(httpapi.New(s.Queues, s.apiAnonymous(cfg)))
 		s.Web.SetBroker(s.Broker.ForWeb())
-		s.Web.SetNode(s.Node, broker.NewPartitionCollector(s.Node, 0))
+		set, _ := configs.EffectiveBroker(s.Node.Configs()) // an invalid value counts as the default
+		s.Web.SetNode(s.Node, broker.NewPartitionCollector(s.Node, cmp.Or(int(set.MetricsDetailLimit), -1)))
 	}
 }
 

@@ -236,6 +236,16 @@ func (b brokers) begun(ctx context.Context, group string) (map[string][]int32, e
 
 // refuseOtherType returns a [*NotShareError] if a group of another type has that name.
 func (b brokers) refuseOtherType(ctx context.Context, group string) error {
+	// The error code is the same for a group of another type and for none, and only the message tells
+	// them apart. If it is not the known one, the list of all groups decides.
+	req := kmsg.NewPtrShareGroupDescribeRequest()
+	req.GroupIDs = []string{group}
+	if one, err := req.RequestWith(ctx, b.to); err == nil && len(one.Groups) == 1 {
+		g := &one.Groups[0]
+		if g.ErrorCode == 0 || g.ErrorCode == kerr.GroupIDNotFound.Code && g.ErrorMessage != nil && strings.HasSuffix(*g.ErrorMessage, " not found.") {
+			return nil
+		}
+	}
 	resp, err := kmsg.NewPtrListGroupsRequest().RequestWith(ctx, b.to)
 	if resp == nil { // after a partial failure, resp still has the groups of the other brokers
 		return fmt.Errorf("list groups: %w", err)

@@ -5,6 +5,7 @@ import (
 	"hash/maphash"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -71,6 +72,7 @@ type Hub struct {
 	mu struct {
 		sync.Mutex
 		partitions map[share.Key]*Partition
+		byGroup    map[string][]share.Key // the keys of partitions
 		counters   map[Queue]*counters
 		closed     bool
 	}
@@ -81,6 +83,7 @@ func New(cfg Config) *Hub {
 	h := &Hub{cfg: cfg, seed: maphash.MakeSeed(), deadLetterSlots: make(chan struct{}, mostDeadLetterWriters), changed: make(chan struct{}, 1)}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.mu.partitions = map[share.Key]*Partition{}
+	h.mu.byGroup = map[string][]share.Key{}
 	h.mu.counters = map[Queue]*counters{}
 	return h
 }
@@ -171,6 +174,9 @@ func (h *Hub) partition(k share.Key, l Log, existing bool) (*Partition, error) {
 	p := &Partition{hub: h, key: k, log: l, epoch: epoch, existing: existing, session: rand.Uint64() | 1, loaded: make(chan struct{}), saved: make(chan error, 1)}
 	p.ctx, p.cancel = context.WithCancel(h.ctx)
 	p.counters = h.countersOf(k)
+	if h.mu.partitions[k] == nil {
+		h.mu.byGroup[k.Group] = append(h.mu.byGroup[k.Group], k)
+	}
 	h.mu.partitions[k] = p
 	h.wg.Go(p.load)
 	return p, nil
@@ -206,8 +212,14 @@ func (h *Hub) Reset(k share.Key) {
 func (h *Hub) forget(p *Partition) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.mu.partitions[p.key] == p {
-		delete(h.mu.partitions, p.key)
+	if h.mu.partitions[p.key] != p {
+		return
+	}
+	delete(h.mu.partitions, p.key)
+	if rest := slices.DeleteFunc(h.mu.byGroup[p.key.Group], func(k share.Key) bool { return k == p.key }); len(rest) > 0 {
+		h.mu.byGroup[p.key.Group] = rest
+	} else {
+		delete(h.mu.byGroup, p.key.Group)
 	}
 }
 
@@ -216,6 +228,21 @@ func (h *Hub) Reconfigure() {
 	h.mu.Lock()
 	all := h.all()
 	h.mu.Unlock()
+	h.reconfigure(all)
+}
+
+// ReconfigureGroup is Reconfigure for the partitions of one group.
+func (h *Hub) ReconfigureGroup(group string) {
+	var its []*Partition
+	h.mu.Lock()
+	for _, k := range h.mu.byGroup[group] {
+		its = append(its, h.mu.partitions[k])
+	}
+	h.mu.Unlock()
+	h.reconfigure(its)
+}
+
+func (h *Hub) reconfigure(all []*Partition) {
 	of := map[string]share.Config{}
 	for _, p := range all {
 		cfg, known := of[p.key.Group]

@@ -48,6 +48,8 @@ type Partition struct {
 	ctx    context.Context // ends when the partition is thrown away
 	cancel context.CancelFunc
 
+	startTime atomic.Pointer[recordTime] // see timeOfStart
+
 	mu struct {
 		sync.Mutex
 		share   *share.Partition // nil: its state is not loaded yet

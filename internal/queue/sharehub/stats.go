@@ -48,7 +48,7 @@ func (h *Hub) countersOf(k share.Key) *counters {
 }
 
 // Stats returns the stats of all queues on this node. If ages is true, it also fills Oldest, which
-// costs a read of each partition's log.
+// costs a read of each log in which the start offset has moved.
 func (h *Hub) Stats(ages bool) map[Queue]*Stats { return h.stats(ages, nil) }
 
 // StatsOf is like Stats for some queues, and also finds out which members are busy.
@@ -91,12 +91,31 @@ func (h *Hub) stats(ages bool, wanted func(Queue) bool) map[Queue]*Stats {
 		s.Unread += counts.Unread
 		s.Dead += counts.Dead
 		if ages && start < p.log.HighWatermark() {
-			if at := timeAt(p.log, start); !at.IsZero() && (s.Oldest.IsZero() || at.Before(s.Oldest)) {
+			if at := p.timeOfStart(start); !at.IsZero() && (s.Oldest.IsZero() || at.Before(s.Oldest)) {
 				s.Oldest = at
 			}
 		}
 	}
 	return all
+}
+
+// recordTime is the timestamp of the record at an offset.
+type recordTime struct {
+	offset int64
+	at     time.Time
+}
+
+// timeOfStart returns the timestamp at the start offset. It remembers it, so that a queue whose
+// records only wait needs no open file.
+func (p *Partition) timeOfStart(start int64) time.Time {
+	if known := p.startTime.Load(); known != nil && known.offset == start {
+		return known.at
+	}
+	at := timeAt(p.log, start)
+	if !at.IsZero() {
+		p.startTime.Store(&recordTime{start, at})
+	}
+	return at
 }
 
 // stats returns the partition's counts and start offset, and adds Running, Renewed and Busy to s.

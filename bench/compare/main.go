@@ -58,6 +58,7 @@ func parse(args []string) (options, error) {
 	flags.StringVar(&fill, "fill", fill, "`SIZE` of the data for start and recovery")
 	flags.StringVar(&read, "read", read, "`SIZE` of the data for reading")
 	flags.StringVar(&catchUp, "catch-up", catchUp, "`SIZE` of the data that empty replicas catch up on; beside a live load a tenth of it")
+	flags.IntVar(&o.queues, "queues", 5000, "how many queues the workload queues-idle creates")
 	flags.BoolVar(&o.fillCache, "fill-cache", true, "fill the page cache before each run, as it is on a server that has run for a day; free memory of a virtual machine may be slow when it is first used")
 	flags.BoolVar(&o.quick, "quick", false, "check that every workload works, with little data and one short round: the numbers say nothing")
 	flags.BoolVar(&o.short, "short", false, "Fanfold and Apache Kafka with its defaults alone, runs of a second, and the page cache as it is: produce-1k takes a minute")
@@ -70,7 +71,9 @@ func parse(args []string) (options, error) {
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
+	o.idle = time.Minute
 	if o.quick {
+		o.queues, o.idle = 20, 500*time.Millisecond
 		o.runs, o.duration, o.warmup, o.warmRun = 1, time.Second, 100*time.Millisecond, 0
 		fill, read, catchUp, o.fillCache = "32MiB", "32MiB", "32MiB", false
 	}
@@ -94,6 +97,9 @@ func parse(args []string) (options, error) {
 	}
 	if o.runs < 0 || o.duration <= 0 || o.warmRuns <= 0 {
 		return o, errors.New("-runs must not be negative, and -duration and -warm-runs must be above 0")
+	}
+	if o.queues < 2 {
+		return o, errors.New("-queues must be at least 2")
 	}
 	if flags.NArg() > 0 {
 		return o, fmt.Errorf("%q is no flag", flags.Arg(0))

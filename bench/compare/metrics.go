@@ -51,6 +51,13 @@ const (
 	queueGrowth      = "growth"
 	pacedRatio       = "paced_ratio"
 	delaysRatio      = "paced_delays_ratio"
+	createEarly      = "create_early_ms"
+	createLate       = "create_late_ms"
+	createGrowth     = "create_growth"
+	readyTime        = "ready_ms"
+	scrapeTime       = "scrape_ms"
+	scrapeMB         = "scrape_mb"
+	openFiles        = "open_files"
 	peakMiB          = "peak_mib"
 	residentMiB      = "resident_mib"
 	writtenRatio     = "written_ratio"
@@ -109,6 +116,13 @@ var metrics = []metric{
 	{queueGrowth, "least growth from one number of workers to the next", "", 2, true},
 	{pacedRatio, "paced / plain", "", 2, true},
 	{delaysRatio, "paced with delays, as a new queue / plain", "", 2, true},
+	{createEarly, "creating the 100th queue", "ms", 1, false},
+	{createLate, "creating the last queue", "ms", 1, false},
+	{createGrowth, "creating the last queue / the 100th", "", 2, false},
+	{readyTime, "ready after a start", "ms", 0, false},
+	{scrapeTime, "/metrics", "ms", 0, false},
+	{scrapeMB, "size of /metrics", "MB", 1, false},
+	{openFiles, "open files", "", 0, false},
 	{peakMiB, "peak memory", "MiB", 0, false},
 	{residentMiB, "memory", "MiB", 0, false},
 	{writtenRatio, "written / payload", "", 2, false},

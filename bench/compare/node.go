@@ -27,6 +27,10 @@ type place struct {
 	mapper  int      // of what says where nodes are, if the system has that
 	tlsPort int      // of clients with TLS; 0: there is none
 	all     []*place // of the cluster, this one included
+
+	// Of Fanfold alone.
+	httpPort  int // 0: any
+	openFiles int // how many the process may open; 0: as many as this one
 }
 
 func (p *place) data() string         { return filepath.Join(p.dir, "data") }

@@ -47,6 +47,11 @@ var queueWorkloads = []workload{
 		name: "queue-paced", title: "16 workers take 500 records of 1 KiB at a time: what pacing and delays cost", systems: []string{fanfold}, warm: true,
 		targets: []target{limit(pacedRatio, 0.8)}, plots: []string{pacedRatio}, run: queuePaced, bare: true,
 	},
+	{
+		name: "queues-idle", title: "5,000 idle queues on a node that may open 4,096 files", systems: []string{fanfold}, cold: true, runs: 1,
+		targets: []target{limit(peakMiB, 600), limit(cpuCores, 0.03), limit(readyTime, 10_000), limit(createGrowth, 1.5), limit(scrapeTime, 1000)},
+		plots:   []string{peakMiB, cpuCores}, run: idleQueues,
+	},
 }
 
 var (

@@ -49,7 +49,7 @@ func allSystems(tree, before, work string) []system {
 const neverSynced = "log.flush.interval.messages=9223372036854775807"
 
 func fanfoldArgs(at *place) []string {
-	args := []string{"serve", "--data-dir", at.data(), "--listen", at.listeners(), "--http-listen", "127.0.0.1:0",
+	args := []string{"serve", "--data-dir", at.data(), "--listen", at.listeners(), "--http-listen", local(at.httpPort),
 		"--set", "group.initial.rebalance.delay.ms=0"}
 	if at.tlsPort != 0 {
 		args = append(args, "--set", at.keystore())
@@ -125,7 +125,12 @@ func treeVersion(ctx context.Context, tree string) string {
 
 func (g *goProgram) prepare(context.Context, *place) error { return nil }
 
-func (g *goProgram) command(at *place) *exec.Cmd { return exec.Command(g.binary, g.args(at)...) }
+func (g *goProgram) command(at *place) *exec.Cmd {
+	if at.openFiles == 0 {
+		return exec.Command(g.binary, g.args(at)...)
+	}
+	return exec.Command("sh", append([]string{"-c", `ulimit -n "$0" && exec "$@"`, strconv.Itoa(at.openFiles), g.binary}, g.args(at)...)...)
+}
 
 // quietly runs a command and returns what it printed only with its failure.
 func quietly(cmd *exec.Cmd) error {

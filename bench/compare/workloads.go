@@ -58,6 +58,8 @@ type settings struct {
 	fillBytes        int64         // for start and recovery
 	readBytes        int64         // for reading
 	catchUpBytes     int64         // for catching up
+	queues           int           // for many idle queues
+	idle             time.Duration // until they count as idle
 }
 
 const partitions = 8

@@ -217,7 +217,7 @@ func (l *leaders) run(ctx context.Context) {
 			}
 		}
 		now := time.Now()
-		l.round(now, now.Sub(looked) >= syncLookInterval)
+		l.round(now, l.node.cfg.Router != nil && now.Sub(looked) >= syncLookInterval)
 		if now.Sub(looked) >= syncLookInterval {
 			looked = now
 		}

@@ -68,7 +68,7 @@ func (n *Node) checkDisksPresent() (err error) {
 	if n.opened.IsZero() {
 		return errors.New("the node has not started since its crash")
 	}
-	for _, t := range n.replicas.Load().topics {
+	for t := range n.replicas.all {
 		for _, r := range t.replicas {
 			if r == nil || !r.offline() {
 				continue

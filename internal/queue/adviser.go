@@ -28,7 +28,7 @@ const (
 	// adviceInterval is how often a node looks at its groups. If that takes long, it rests
 	// adviceRest times as long as it took, up to adviceLongest.
 	adviceInterval = 10 * time.Second
-	adviceRest     = 50
+	adviceRest     = 200
 	adviceLongest  = 30 * time.Second
 
 	// adviceWait is how long to wait for other nodes.

@@ -263,10 +263,23 @@ func (s *Service) answerPositions(request []byte, reply peercall.Reply) {
 // the records that all groups have finished with.
 func (s *Service) runPositions() {
 	s.followPositions()
-	for s.host.Sleep(positionsInterval) {
+	for s.host.Sleep(s.positionsPause()) {
 		s.followPositions()
 		s.DeleteOrphanStates()
 	}
+}
+
+// positionsPause returns the time between two rounds. A round looks at all groups, so there are
+// fewer rounds if there are thousands. Retention does not wait for them (Refresh), but the deletion
+// of finished records does.
+func (s *Service) positionsPause() time.Duration {
+	const forEachGroup, longest = 10 * time.Millisecond, 2 * time.Minute
+	image := s.node.Image()
+	pause := time.Duration(image.NumGroupsWithConfigs()) * forEachGroup
+	if pause <= positionsInterval || len(s.wantedPositions(image).finished) > 0 {
+		return positionsInterval
+	}
+	return min(pause, longest)
 }
 
 func (s *Service) followPositions() {

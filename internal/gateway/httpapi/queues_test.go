@@ -238,6 +238,9 @@ func TestBadRequests(t *testing.T) {
 		}{
 			{"POST /v1/queues/q/take?wait=31s", "", 400, "30s"},
 			{"POST /v1/queues/q/take?wait=soon", "", 400, "20s"},
+			{"POST /v1/queues/q/take?wait=20", "", 400, "unit"},
+			{"PUT /v1/queues/r", "null", 400, "object"},
+			{"POST /v1/topics/q/batch", `{"messages":[null]}`, 400, "null"},
 			{"POST /v1/queues/q/take?wiat=1s", "", 400, "wait"},
 			{"POST /v1/queues/q/take?max=101", "", 400, "1 to 100"},
 			{"POST /v1/queues/q/take?max=1&max=2", "", 400, "more than once"},

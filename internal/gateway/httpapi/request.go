@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -95,8 +96,12 @@ func (r *request) releaseBody() {
 	}
 }
 
-// decode reads the body as JSON, whatever its Content-Type is. Unknown fields are refused.
+// decode reads the body as JSON, whatever its Content-Type is. Unknown fields are refused. A field
+// that is null counts as left out.
 func (r *request) decode(into any) error {
+	if !bytes.HasPrefix(bytes.TrimSpace(r.body), []byte("{")) {
+		return refuse(front.Invalid, "the body must be a JSON object; /v1/openapi.json describes it")
+	}
 	d := json.NewDecoder(bytes.NewReader(r.body))
 	d.DisallowUnknownFields()
 	err := d.Decode(into)
@@ -160,13 +165,16 @@ func (r *request) flag(name string) bool {
 	return text != nil && *text == "true"
 }
 
+// durationForm is the pattern of a Duration in openapi.json.
+var durationForm = regexp.MustCompile(`^(0|([0-9]+(\.[0-9]+)?(ms|s|m|h|d))+)$`)
+
 // duration returns 0 if text is nil.
 func (r *request) duration(name string, text *string) time.Duration {
 	if text == nil {
 		return 0
 	}
 	d, err := units.ParseDuration(*text)
-	if err != nil || d < 0 {
+	if err != nil || !durationForm.MatchString(*text) {
 		r.fail("%s is %.50q; write a duration with its unit, such as 500ms, 20s or 5m", name, *text)
 	}
 	return d

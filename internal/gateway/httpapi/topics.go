@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"math"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/fanfold/fanfold/internal/queue/front"
@@ -45,22 +46,25 @@ func publishedOf(p *front.Published) result {
 
 // message is a message of a batch. Its fields are those of a record in an answer.
 type message struct {
-	Key           *string              `json:"key"`
-	KeyEncoding   string               `json:"key_encoding"`
-	Value         *string              `json:"value"`
-	ValueEncoding string               `json:"value_encoding"`
-	Headers       []front.RecordHeader `json:"headers"`
-	Delay         *string              `json:"delay"`
-	Partition     *int32               `json:"partition"`
+	Key           *string               `json:"key"`
+	KeyEncoding   string                `json:"key_encoding"`
+	Value         *string               `json:"value"`
+	ValueEncoding string                `json:"value_encoding"`
+	Headers       []*front.RecordHeader `json:"headers"`
+	Delay         *string               `json:"delay"`
+	Partition     *int32                `json:"partition"`
 }
 
 func (r *request) parseBatch() ([]front.Message, error) {
-	var body messages[message]
+	var body messages[*message]
 	if err := r.decode(&body); err != nil {
 		return nil, err
 	}
 	batch := make([]front.Message, len(body.Messages))
 	for i, m := range body.Messages {
+		if m == nil || slices.Contains(m.Headers, nil) {
+			return nil, refuse(front.Invalid, "message %d or one of its headers is null; each must be an object", i)
+		}
 		batch[i] = front.Message{
 			Key: r.bytesOf("key", m.Key, m.KeyEncoding), Value: r.bytesOf("value", m.Value, m.ValueEncoding),
 			Delay: r.duration("delay", m.Delay), Partition: m.Partition,

@@ -1,0 +1,126 @@
+package interop
+
+import (
+	"encoding/json"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/fanfold/fanfold/interop/broker"
+)
+
+// httpBroker starts a Fanfold of the test's own, and returns the address of its HTTP port.
+func httpBroker(t *testing.T) (address string) {
+	t.Helper()
+	kind, ok := suite.kind.(broker.Fanfold)
+	if !ok {
+		t.Skip("only Fanfold has the HTTP API")
+	}
+	address, err := broker.FreeAddress()
+	if err != nil {
+		t.Fatal(err)
+	}
+	kind.Flags = []string{"--http-listen", address, "--set", "offsets.topic.num.partitions=2", "--set", "max.partitions=500"}
+	b, err := broker.Start(t.Context(), kind, t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := b.Stop(); err != nil {
+			t.Error(err)
+		}
+	})
+	return address
+}
+
+// callHTTP sends a request that must succeed, and returns the answer.
+func callHTTP(t *testing.T, method, url, body string) []byte {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	answer, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode > http.StatusCreated {
+		t.Fatalf("%s %s: %s, %v: %s", method, url, resp.Status, err, answer)
+	}
+	return answer
+}
+
+// TestHTTPManual runs the workers of docs/http.md: two share the jobs, and a bad one becomes a dead letter.
+func TestHTTPManual(t *testing.T) {
+	page, err := os.ReadFile("../docs/http.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	address := httpBroker(t)
+	for language, run := range map[string]struct{ program, file string }{
+		"shell": {"sh", "worker.sh"}, "js": {"node", "worker.mjs"}, "python": {filepath.Join(suite.work, "venv", "bin", "python"), "worker.py"},
+	} {
+		t.Run(language, func(t *testing.T) {
+			_, program, ok := strings.Cut(string(page), "\n```"+language+"\n")
+			if program, _, _ = strings.Cut(program, "\n```\n"); !ok || strings.Count(program, "\n") >= 20 {
+				t.Fatalf("docs/http.md has no worker in %s of at most 20 lines", language)
+			}
+			queue := "http://" + address + "/v1/queues/" + language
+			program = strings.NewReplacer("http://localhost:9094/v1/queues/numbers", queue, "wait=20s", "wait=1s").Replace(program) // the end waits for curl
+			if !strings.Contains(program, queue) {
+				t.Fatal("the worker names another address")
+			}
+			callHTTP(t, "PUT", queue, "")
+			out := startWorkers(t, 2, []string{run.program, written(t, run.file, program+"\n")})
+			for _, job := range []string{"1", "2", "three", "4", "5"} {
+				callHTTP(t, "POST", "http://"+address+"/v1/topics/"+language+"/messages", job)
+			}
+			var counts struct {
+				Ready, Locked, Delayed int
+				Dead                   int `json:"dead_letters"`
+			}
+			for end := time.Now().Add(programTime / 2); counts.Dead != 1 || counts.Ready+counts.Locked+counts.Delayed > 0; <-time.After(50 * time.Millisecond) {
+				if err := json.Unmarshal(callHTTP(t, "GET", queue, ""), &counts); err != nil || time.Now().After(end) {
+					t.Fatalf("the queue has %+v, %v", counts, err)
+				}
+			}
+			if out.await(4); !slices.Equal(out.lines(), []string{"1", "16", "25", "4"}) {
+				t.Errorf("the workers printed %q", out.lines())
+			}
+		})
+	}
+}
+
+// TestHTTPDocument has schemathesis send requests that it makes from the OpenAPI document, valid and not,
+// and compare the answers with it.
+func TestHTTPDocument(t *testing.T) {
+	if !suite.full {
+		t.Skip("belongs to the full run")
+	}
+	address, dir := httpBroker(t), t.TempDir()
+	callHTTP(t, "PUT", "http://"+address+"/v1/queues/emails", "")
+	for _, command := range [][]string{
+		{filepath.Join(suite.work, "venv", "bin", "python"), "-m", "venv", dir},
+		{filepath.Join(dir, "bin", "pip"), "install", "--quiet", "--disable-pip-version-check", "--only-binary", ":all:", "schemathesis==4.32.5"},
+		{
+			filepath.Join(dir, "bin", "schemathesis"), "run", "http://" + address + "/v1/openapi.json", "--url", "http://" + address,
+			"--max-examples", "30", "--request-timeout", "45", "--no-color",
+			// A request that fits the schema may name no queue, or have no receipt. A login is optional here.
+			"--exclude-checks", "positive_data_acceptance,ignored_auth",
+		},
+	} {
+		cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
+		cmd.Dir = dir
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v\n%s", command[0], err, out)
+		}
+	}
+}

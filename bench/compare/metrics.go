@@ -58,6 +58,11 @@ const (
 	scrapeTime       = "scrape_ms"
 	scrapeMB         = "scrape_mb"
 	openFiles        = "open_files"
+	httpPublished    = "http_published_per_second"
+	httpPublishRatio = "http_publish_ratio"
+	httpWorked       = "http_worked_per_second"
+	httpWorkRatio    = "http_work_ratio"
+	idlePercent      = "idle_cpu_percent"
 	peakMiB          = "peak_mib"
 	residentMiB      = "resident_mib"
 	writtenRatio     = "written_ratio"
@@ -123,6 +128,11 @@ var metrics = []metric{
 	{scrapeTime, "/metrics", "ms", 0, false},
 	{scrapeMB, "size of /metrics", "MB", 1, false},
 	{openFiles, "open files", "", 0, false},
+	{httpPublished, "published over HTTP", "1/s", 0, true},
+	{httpPublishRatio, "publishing: HTTP / Kafka's protocol", "", 2, true},
+	{httpWorked, "taken and acknowledged over HTTP", "1/s", 0, true},
+	{httpWorkRatio, "taking and acknowledging: HTTP / Kafka's protocol", "", 2, true},
+	{idlePercent, "CPU while nothing arrives", "% of a core", 1, false},
 	{peakMiB, "peak memory", "MiB", 0, false},
 	{residentMiB, "memory", "MiB", 0, false},
 	{writtenRatio, "written / payload", "", 2, false},

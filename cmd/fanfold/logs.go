@@ -37,7 +37,7 @@ const logArguments = `
 DIR is a data directory (all of its partitions), one of its topics' directories,
 or a partition's own. A running broker holds its data directory: stop it first,
 or work on a copy. After a crash its write-ahead log is replayed first, as at a
-start. Nothing else is changed.`
+start, unless it has links to other disks. Nothing else is changed.`
 
 func newLogVerify(a *app) *cobra.Command {
 	var records bool
@@ -292,7 +292,7 @@ func (a *app) findLogs(ctx context.Context, dirs []string) (found []logDir, rele
 // replayWAL brings the partitions of a data directory up to date after a crash. If that fails,
 // their files can still be read as they are.
 func (a *app) replayWAL(ctx context.Context, root string) {
-	if logs, err := node.ReplayWAL(ctx, vfs.OS, root); err != nil {
+	if logs, err := node.ReplayWAL(ctx, root); err != nil {
 		fmt.Fprintf(a.stderr, "warning: %v; the newest records may look damaged or missing\n", err)
 	} else if logs > 0 {
 		fmt.Fprintf(a.stderr, "the broker did not stop cleanly: the write-ahead log was replayed into %d partitions\n", logs)

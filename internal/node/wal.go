@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
@@ -14,16 +16,42 @@ import (
 // refuse it, and so cannot lose those records. A clean stop goes back to FormatVersion.
 const walFormat = 2
 
-// ReplayWAL is [log.ReplayWAL] for a data directory. The caller holds its lock.
-func ReplayWAL(ctx context.Context, fsys vfs.FS, dataDir string) (partitions int, err error) {
-	return log.ReplayWAL(ctx, fsys, dataDir, topicsDirName)
+// ReplayWAL is [log.ReplayWAL] for tools that read the data directory of a node that crashed. The
+// caller holds its lock. That lock does not cover what is behind a link: in a copy, the link leads
+// to the files of the original, which may be running. So with a link nothing is changed.
+func ReplayWAL(ctx context.Context, dataDir string) (partitions int, err error) {
+	d, err := readDataDir(vfs.OS, dataDir)
+	if err != nil || d.Format != walFormat {
+		return 0, err
+	}
+	if link := firstLink(filepath.Join(dataDir, topicsDirName), 2); link != "" {
+		return 0, fmt.Errorf("the write-ahead log is not replayed, because %s is a link and may lead to the files of a running broker", link)
+	}
+	return log.ReplayWAL(ctx, vfs.OS, dataDir, topicsDirName)
+}
+
+// firstLink returns a symbolic link at path or up to depth levels below it, or "".
+func firstLink(path string, depth int) string {
+	if _, err := os.Readlink(path); err == nil {
+		return path
+	}
+	if depth == 0 {
+		return ""
+	}
+	entries, _ := os.ReadDir(path) // the replay reports a directory that cannot be read
+	for _, e := range entries {
+		if link := firstLink(filepath.Join(path, e.Name()), depth-1); link != "" {
+			return link
+		}
+	}
+	return ""
 }
 
 // startSyncer replays what a crash has left in the write-ahead logs, and makes the scheduler that
 // syncs all logs.
 func (n *Node) startSyncer(ctx context.Context, walBytes int64) {
 	if n.crashed = n.dir.Format == walFormat; n.crashed {
-		if logs, err := ReplayWAL(ctx, n.opts.FS, n.opts.DataDir); err != nil {
+		if logs, err := log.ReplayWAL(ctx, n.opts.FS, n.opts.DataDir, topicsDirName); err != nil {
 			n.opts.Logger.Warn("the write-ahead log is not fully replayed; each partition tries again when it is opened", "error", err)
 		} else if logs > 0 {
 			n.opts.Logger.Info("the write-ahead log is replayed", "partitions", logs)
@@ -48,7 +76,7 @@ func (n *Node) stopSyncer() {
 		return
 	}
 	if err != nil || n.crashed {
-		_, err = ReplayWAL(context.Background(), n.opts.FS, n.opts.DataDir)
+		_, err = log.ReplayWAL(context.Background(), n.opts.FS, n.opts.DataDir, topicsDirName)
 	}
 	if err == nil && n.crashed {
 		err = n.checkDisksPresent()

@@ -1,11 +1,14 @@
 package node
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/replication"
 )
@@ -98,4 +101,36 @@ func TestWALOfAMissingDisk(t *testing.T) {
 	}
 	must(t, n.Close())
 	wantWAL(t, "with the disk", after, FormatVersion, "/data/topics", false)
+}
+
+// A copy of a data directory shares with the original what is behind its links. Without its
+// marker, a running replica would lose acknowledged records at a loss of power.
+func TestToolsDoNotReplayBehindLinks(t *testing.T) {
+	for _, c := range []struct {
+		link            string
+		format          int
+		replays, warned bool
+	}{
+		{"", walFormat, true, false},
+		{"topics", walFormat, false, true},
+		{"topics/id", walFormat, false, true},
+		{"topics/id/0", walFormat, false, true},
+		{"topics/id", FormatVersion, false, false},
+	} {
+		dir := t.TempDir()
+		marker := filepath.Join(dir, "topics/id/0/in-wal-1-0000000000000001")
+		must(t, os.MkdirAll(filepath.Dir(marker), 0o750))
+		must(t, os.WriteFile(marker, nil, 0o600))
+		d := dataDir{Format: c.format, NodeID: 1, IDHex: "000102030405060708090a0b0c0d0e0f"}
+		must(t, d.write(vfs.OS, dir))
+		if c.link != "" {
+			link, original := filepath.Join(dir, c.link), filepath.Join(t.TempDir(), "original")
+			must(t, os.Rename(link, original))
+			must(t, os.Symlink(original, link))
+		}
+		_, err := ReplayWAL(t.Context(), dir)
+		if _, gone := os.Stat(marker); (gone != nil) != c.replays || (err != nil) != c.warned {
+			t.Errorf("link %q, format %d: the replay says %v, and the marker %v", c.link, c.format, err, gone)
+		}
+	}
 }

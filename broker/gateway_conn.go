@@ -45,7 +45,7 @@ func (g *gate) Dial(c queue.Caller, address string) (net.Conn, error) {
 	if s.mu.closing {
 		return nil, errDraining
 	}
-	client, server := net.Pipe()
+	client, server := newPipe()
 	s.host.Go(func() { s.relay(server, c, to) })
 	return client, nil
 }
@@ -102,7 +102,7 @@ func (c callerConn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.fro
 // answerCaller answers one request as if the caller had sent it. The limits of connections are the
 // gateway's, so those of the listeners do not apply.
 func (s *Server) answerCaller(from queue.Caller, frame []byte) ([]byte, error) {
-	client, server := net.Pipe()
+	client, server := newPipe()
 	defer client.Close()
 	c := newConn(s, callerConn{server, from.Address}, "")
 	c.listener, c.principal = &listener{Listener: configs.Listener{Name: from.Listener}, ofGateway: true}, from.Principal

@@ -41,7 +41,7 @@ func (s *Server) limitMemory(ctx context.Context, baseBytes int64) {
 		least = set
 		select {
 		case <-ticker.C:
-			least -= set / 8
+			least = max(least-set/8, leastLimit(memoryInUse()))
 			paceCollector()
 		case <-changed:
 			continue
@@ -51,6 +51,33 @@ func (s *Server) limitMemory(ctx context.Context, baseBytes int64) {
 		}
 		queues = s.Broker.QueueMemory()
 	}
+}
+
+// leastLimit returns the lowest limit that leaves the collector room, if that many bytes of the heap
+// and beside it cannot be freed. The estimates may be too low. A limit below what is in use saves
+// nothing, and the collector would run without a pause. It has few steps, because each change stops
+// the world.
+func leastLimit(live, beside uint64) int64 {
+	const step = 8 << 20
+	return int64((live+live/4+beside)/step+1) * step
+}
+
+// memoryInUse returns what the last collection has left of the heap, and what else counts against
+// the limit: stacks, gaps between objects, and the runtime's own data.
+func memoryInUse() (live, beside uint64) {
+	now := []metrics.Sample{
+		{Name: "/gc/heap/live:bytes"},
+		{Name: "/memory/classes/total:bytes"},
+		{Name: "/memory/classes/heap/objects:bytes"},
+		{Name: "/memory/classes/heap/free:bytes"},
+		{Name: "/memory/classes/heap/released:bytes"},
+	}
+	metrics.Read(now)
+	beside = now[1].Value.Uint64()
+	for _, heap := range now[2:] {
+		beside -= heap.Value.Uint64()
+	}
+	return now[0].Value.Uint64(), beside
 }
 
 // A small heap may grow to about smallHeap before it is collected. Go's default is twice what is in

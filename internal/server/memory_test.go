@@ -1,6 +1,7 @@
 package server
 
 import (
+	"runtime"
 	"runtime/debug"
 	"testing"
 )
@@ -10,6 +11,19 @@ func TestOnlySmallHeapsGrowMore(t *testing.T) {
 		if got := gcPercentFor(live); got != want {
 			t.Errorf("%d bytes in use: %d %%, want %d", live, got, want)
 		}
+	}
+}
+
+func TestTheLimitLeavesRoomAboveWhatIsInUse(t *testing.T) {
+	held := make([]byte, 64<<20)
+	runtime.GC()
+	live, beside := memoryInUse()
+	if got, want := leastLimit(live, beside), int64(len(held))*5/4; got < want {
+		t.Errorf("with %d and %d bytes in use the limit is %d, want at least %d", live, beside, got, want)
+	}
+	runtime.KeepAlive(held)
+	if got := leastLimit(8<<20, 12<<20); got > 32<<20 {
+		t.Errorf("the limit of a small broker is %d, above the lowest setting", got)
 	}
 }
 

@@ -22,6 +22,8 @@ const DefaultListener = "KAFKA"
 // eighth of all if that is less. An idle partition needs one before it can be used again.
 const filesForLogs = 256
 
+func (c *Config) keptFiles() int { return min(c.MaxOpenFiles/8, filesForLogs) }
+
 // ListenerConfig is an address for Kafka clients.
 type ListenerConfig struct {
 	Name    string // empty: DefaultListener
@@ -135,7 +137,7 @@ func (c Config) withDefaults() Config {
 	c.MaxWaitingPartitions = orDefault(c.MaxWaitingPartitions, 100_000)
 	c.MaxOpenFiles = orDefault(c.MaxOpenFiles, vfs.OpenFileLimit())
 	if c.MaxOpenFiles > 0 {
-		c.MaxConnections = min(c.MaxConnections, c.MaxOpenFiles-min(c.MaxOpenFiles/8, filesForLogs))
+		c.MaxConnections = min(c.MaxConnections, c.MaxOpenFiles-c.keptFiles())
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

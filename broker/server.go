@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"net"
 	"net/netip"
 	"sync"
@@ -58,7 +59,8 @@ type Server struct {
 		conns   map[*conn]struct{}
 		memory  int64 // that conns may take, in bytes
 		perIP   map[netip.Addr]int
-		fresh   *conn // the oldest connection without a valid request yet; a ring
+		others  func() int // see ShareFiles; nil: there are none
+		fresh   *conn      // the oldest connection without a valid request yet; a ring
 		closing bool
 	}
 }
@@ -272,17 +274,35 @@ func (s *Server) refusal(c *conn) string {
 	if err := s.connects(c); err != nil {
 		return err.Error()
 	}
+	full := "connection refused: there are as many as max.connections allows"
 	if len(s.mu.conns) < s.cfg.MaxConnections {
-		return ""
+		if s.mu.others == nil || len(s.mu.conns)+s.mu.others() < s.cfg.MaxOpenFiles-s.cfg.keptFiles() {
+			return ""
+		}
+		full = "connection refused: with those of the HTTP port, there are as many as the limit of open files (ulimit -n) allows"
 	}
 	silent := s.mu.fresh
 	if silent == nil {
-		return "connection refused: there are as many as max.connections allows"
+		return full
 	}
 	s.badInput(silent.nc.RemoteAddr().String(), "closed to make room: it has sent no request, and max.connections is reached")
 	s.detach(silent)
 	s.host.Go(silent.abort)
 	return ""
+}
+
+// ShareFiles counts the connections of another port of the process against the limit of open files,
+// so that both ports together leave files to the logs. room returns how many connections that port
+// may have. It may always have a few, for health checks and metrics.
+func (s *Server) ShareFiles(connections func() int) (room func() int) {
+	if s.cfg.MaxOpenFiles <= 0 {
+		return func() int { return math.MaxInt }
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.others = connections
+	kept := s.cfg.keptFiles()
+	return func() int { return max(s.cfg.MaxOpenFiles-kept-s.Connections(), kept/4) }
 }
 
 // Connections returns how many connections are open.

@@ -107,6 +107,7 @@ func (s *Server) serve(cfg *Config) {
 	s.Queues = front.New(s.Broker.Queues(queue.Internal{}), s.Broker.Gate(queue.Internal{}))
 	if s.Web != nil {
 		s.Web.SetAPI(httpapi.New(s.Queues, s.apiAnonymous(cfg)))
+		s.Web.SetRoom(s.Broker.ShareFiles(s.Web.Connections))
 		s.Web.SetBroker(s.Broker.ForWeb())
 		set, _ := configs.EffectiveBroker(s.Node.Configs()) // an invalid value counts as the default
 		s.Web.SetNode(s.Node, broker.NewPartitionCollector(s.Node, cmp.Or(int(set.MetricsDetailLimit), -1)))

@@ -45,7 +45,9 @@ type Server struct {
 	node        atomic.Pointer[Node]         // nil until SetNode
 	broker      atomic.Pointer[Broker]       // nil until SetBroker
 	api         atomic.Pointer[http.Handler] // nil until SetAPI
+	room        atomic.Pointer[func() int]   // nil until SetRoom
 	connections atomic.Int64
+	refused     atomic.Int64  // the second in which a connection was last refused
 	closing     chan struct{} // closed when Close begins; it ends KEDA's streams
 	done        sync.WaitGroup
 }
@@ -124,9 +126,25 @@ func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request) {
 // maxConnections is how many connections the port keeps open. It closes further ones at once.
 const maxConnections = 20_000
 
+// SetRoom lowers the number of connections to what room returns when one comes.
+func (s *Server) SetRoom(room func() int) { s.room.Store(&room) }
+
+// Connections returns how many connections are open.
+func (s *Server) Connections() int { return int(s.connections.Load()) }
+
+func (s *Server) mostConnections() int64 {
+	if room := s.room.Load(); room != nil {
+		return int64(min((*room)(), maxConnections))
+	}
+	return maxConnections
+}
+
 func (s *Server) countConnection(c net.Conn, state http.ConnState) {
 	switch {
-	case state == http.StateNew && s.connections.Add(1) > maxConnections:
+	case state == http.StateNew && s.connections.Add(1) > s.mostConnections():
+		if now := time.Now().Unix(); s.refused.Swap(now) != now {
+			s.log.Warn("HTTP connection refused: there are as many as the port or the limit of open files (ulimit -n) allows", "limit", s.mostConnections())
+		}
 		_ = c.Close() // it is counted until its goroutine finds it closed
 	case state == http.StateClosed, state == http.StateHijacked:
 		s.connections.Add(-1)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/auth/principal"
+	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // checkSecurity warns of security settings that do not do what they seem to, and returns the
@@ -33,6 +34,9 @@ func (s settings) checkSecurity(stderr io.Writer) []error {
 	for _, text := range s.withoutEffect(&effective) {
 		warn("%s", text)
 	}
+	if files := vfs.OpenFileLimit(); s.static["max.connections"] != "" && files > 0 && int(effective.MaxConnections) >= files {
+		warn("max.connections=%d cannot be reached: the process may open %d files; raise ulimit -n", effective.MaxConnections, files)
+	}
 	return configs.BrokerConfig{Static: s.static}.UnusedForListeners()
 }
 
@@ -50,6 +54,7 @@ func (s settings) withoutEffect(effective *configs.Settings) (all []string) {
 		why    string
 	}{
 		{"super.users", effective.Access.Authorizer, "ACLs are off, and every client may do everything; set authorizer.class.name=StandardAuthorizer, or start with --secure"},
+		{"log.zero.fill.enable", false, "the write-ahead log has replaced it; see log.wal.bytes"},
 		{"ssl.keystore.location", some((*configs.Listener).TLS), "no listener is encrypted; write SSL:// or SASL_SSL:// in listeners, or start with --secure"},
 		{"sasl.enabled.mechanisms", logins, "no listener asks for a login; write SASL_SSL:// in listeners, or start with --secure"},
 		{"sasl.oauthbearer.jwks.endpoint.url", tokens, "no listener takes tokens; that needs SASL_SSL:// in listeners, and OAUTHBEARER in sasl.enabled.mechanisms"},

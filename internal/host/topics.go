@@ -57,9 +57,12 @@ func (h *Host) CreateTopic(ctx context.Context, spec cluster.TopicSpec) (*cluste
 	return h.create(ctx, cmd)
 }
 
-// CreateInternal is CreateTopic for the broker's own topics.
+// CreateInternal is CreateTopic for the broker's own topics. max.topics and max.partitions do not
+// refuse them: a cluster at its limit would otherwise never get groups, queues or transactions.
 func (h *Host) CreateInternal(ctx context.Context, spec cluster.TopicSpec) (*cluster.Topic, error) {
-	cmd, err := h.placedTopic(h.node.Image(), spec)
+	d := h.Defaults()
+	d.Limits = cluster.Limits{}
+	cmd, err := placedTopic(h.node.Image(), spec, d)
 	if err != nil {
 		return nil, err
 	}
@@ -79,12 +82,12 @@ func (h *Host) NewCreateTopic(image *cluster.Image, spec cluster.TopicSpec) (*cl
 	if internalTopics[spec.Name] {
 		return nil, protocol.Errorf(kerr.InvalidTopicException, "topic name %q is reserved for the broker's own use", spec.Name)
 	}
-	return h.placedTopic(image, spec)
+	return placedTopic(image, spec, h.Defaults())
 }
 
 // placedTopic returns the command that creates a topic, which may have any name.
-func (h *Host) placedTopic(image *cluster.Image, spec cluster.TopicSpec) (*cluster.CreateTopic, error) {
-	return cluster.NewCreateTopic(image, NewTopicID(), time.Now().UnixMilli(), spec, h.Defaults())
+func placedTopic(image *cluster.Image, spec cluster.TopicSpec, d cluster.Defaults) (*cluster.CreateTopic, error) {
+	return cluster.NewCreateTopic(image, NewTopicID(), time.Now().UnixMilli(), spec, d)
 }
 
 // NewTopicID returns a random id. It is never one to which Kafka gives a special meaning.

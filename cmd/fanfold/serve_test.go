@@ -123,12 +123,12 @@ func TestServeRefusesDataDirectory(t *testing.T) {
 	t.Run("of a newer format, another node, damaged", func(t *testing.T) {
 		s := newServer(t)
 		s.start()
-		s.stop()
 		file := filepath.Join(s.dataDir, "fanfold.json")
-		good, err := os.ReadFile(file)
+		good, err := os.ReadFile(file) // a running node has the newest format
 		if err != nil {
 			t.Fatal(err)
 		}
+		s.stop()
 		args := []string{"--listen", "127.0.0.1:0", "--data-dir", s.dataDir}
 		newer, format := newerFormat(t, good)
 		writeFile(t, file, newer)

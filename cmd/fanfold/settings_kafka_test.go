@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/fanfold/fanfold/internal/auth/principal"
+	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 func settingsFile(t *testing.T, name, text string) string {
@@ -66,6 +67,10 @@ func TestSettingsThatSeemToCount(t *testing.T) {
 	file := settingsFile(t, "a.properties", "super.users=User:a\nssl.keystore.location=${env:STORE}\nsasl.enabled.mechanisms=PLAIN\n")
 	want(t, fanfold(t, "", "config", "show", "--config", file).stderr,
 		"ACLs are off", "no listener is encrypted", "no listener asks for a login", "config.providers=env", "FANFOLD_LOG_DIRS")
+	want(t, fanfold(t, "", "config", "show", "--set", "log.zero.fill.enable=false").stderr, "see log.wal.bytes")
+	if vfs.OpenFileLimit() > 0 {
+		want(t, fanfold(t, "", "config", "show", "--set", "max.connections=2147483647").stderr, "raise ulimit -n")
+	}
 	file = settingsFile(t, "client.properties", "ssl.truststore.location=${env:STORE}\n")
 	want(t, fanfold(t, "", "topic", "list", "-b", "127.0.0.1:1", "--client-config", file, "--tls-key", "k").stderr, "without security.protocol", "config.providers=env")
 	fail(t, exitUsage, "one queue", "", "acl", "add", "a", "--worker", "b,c", "-b", "127.0.0.1:1")

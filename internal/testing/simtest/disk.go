@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -181,11 +182,26 @@ func (d *Disk) inject(op crashfs.Op) error {
 		err = syscall.ENOSPC
 	}
 	d.mu.Unlock()
-	if op.Kind == crashfs.OpSync {
+	if op.Kind == crashfs.OpSync && !closesDescriptor() {
 		wait.For(context.Background(), took)
 		if hang != nil {
 			<-hang
 		}
 	}
 	return err
+}
+
+// closesDescriptor reports whether the caller is the cache of open files, which syncs a file before it
+// closes the descriptor. That sync may fail, but it takes no time. Any read can cause it, also under a
+// sync.Mutex, and virtual time stands still while another goroutine waits for such a mutex.
+func closesDescriptor() bool {
+	var callers [12]uintptr
+	frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers[:])])
+	for more := true; more; {
+		var frame runtime.Frame
+		if frame, more = frames.Next(); strings.HasSuffix(frame.Function, "vfs.(*cachedFile).closeDescriptor") {
+			return true
+		}
+	}
+	return false
 }

@@ -11,7 +11,7 @@ import (
 // OpenFileLimit returns how many files this process may open. 0 means that there is no limit.
 func OpenFileLimit() int {
 	var limit syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil || uint64(limit.Cur) > math.MaxInt32 {
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil || uint64(limit.Cur) > math.MaxInt32 { //nolint:unconvert // it is signed on some systems
 		return 0
 	}
 	return int(limit.Cur)

@@ -146,7 +146,7 @@ func TestPlantedStaleReadAfterAPause(t *testing.T) {
 	findPlanted(t, s, history.EndBack, history.StartBack, history.CommitBack)
 }
 
-// forgetfulFS is a disk that forgets votes when its power is lost.
+// forgetfulFS is a disk that forgets the newest votes when its power is lost.
 type forgetfulFS struct{ vfs.FS }
 
 func (f forgetfulFS) OpenReadWrite(name string) (vfs.File, error) {
@@ -154,7 +154,16 @@ func (f forgetfulFS) OpenReadWrite(name string) (vfs.File, error) {
 	if err != nil || !strings.HasSuffix(name, "/votes") {
 		return file, err
 	}
-	return forgetfulFile{file}, nil
+	return lateFile{file}, nil
+}
+
+// lateFile syncs some seconds after it has said so. A loss of power then takes the newest votes and
+// leaves the older ones, as with a missing sync on a real disk.
+type lateFile struct{ vfs.File }
+
+func (f lateFile) Sync() error {
+	time.AfterFunc(4*time.Second, func() { _ = f.File.Sync() })
+	return nil
 }
 
 type forgetfulFile struct{ vfs.File }

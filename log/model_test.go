@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
@@ -57,6 +58,8 @@ type world struct {
 	cfg  Config
 	n    int // values made so far
 	text strings.Builder
+
+	injecting sync.Mutex // a checkpoint syncs several files at once
 
 	// An armed crash happens before the crashIn-th call on the file system.
 	crashIn int
@@ -118,6 +121,8 @@ func (w *world) limits() Limits {
 
 // inject is the hook of the file system.
 func (w *world) inject(op crashfs.Op) error {
+	w.injecting.Lock()
+	defer w.injecting.Unlock()
 	if w.dead {
 		return errCrash
 	}

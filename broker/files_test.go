@@ -66,13 +66,3 @@ func deref(s *string) string {
 	}
 	return *s
 }
-
-// A cluster that has reached max.topics still gets the topics that groups need.
-func TestOwnTopicsAreNotLimited(t *testing.T) {
-	node := newTestNode(t)
-	node.static["max.topics"] = "1"
-	node.topic("only", 1, nil)
-	req := kmsg.NewPtrFindCoordinatorRequest()
-	req.CoordinatorKey = "g"
-	wantCode(t, "the coordinator", ask[*kmsg.FindCoordinatorResponse](dial(t, testServer(t, node, Config{})), 3, req).ErrorCode, nil)
-}

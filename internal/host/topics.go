@@ -57,12 +57,9 @@ func (h *Host) CreateTopic(ctx context.Context, spec cluster.TopicSpec) (*cluste
 	return h.create(ctx, cmd)
 }
 
-// CreateInternal is CreateTopic for the broker's own topics. max.topics and max.partitions do not
-// refuse them: a cluster at its limit would otherwise never get groups, queues or transactions.
+// CreateInternal is CreateTopic for the broker's own topics.
 func (h *Host) CreateInternal(ctx context.Context, spec cluster.TopicSpec) (*cluster.Topic, error) {
-	d := h.Defaults()
-	d.Limits = cluster.Limits{}
-	cmd, err := placedTopic(h.node.Image(), spec, d)
+	cmd, err := h.placedTopic(h.node.Image(), spec)
 	if err != nil {
 		return nil, err
 	}
@@ -82,12 +79,12 @@ func (h *Host) NewCreateTopic(image *cluster.Image, spec cluster.TopicSpec) (*cl
 	if internalTopics[spec.Name] {
 		return nil, protocol.Errorf(kerr.InvalidTopicException, "topic name %q is reserved for the broker's own use", spec.Name)
 	}
-	return placedTopic(image, spec, h.Defaults())
+	return h.placedTopic(image, spec)
 }
 
 // placedTopic returns the command that creates a topic, which may have any name.
-func placedTopic(image *cluster.Image, spec cluster.TopicSpec, d cluster.Defaults) (*cluster.CreateTopic, error) {
-	return cluster.NewCreateTopic(image, NewTopicID(), time.Now().UnixMilli(), spec, d)
+func (h *Host) placedTopic(image *cluster.Image, spec cluster.TopicSpec) (*cluster.CreateTopic, error) {
+	return cluster.NewCreateTopic(image, NewTopicID(), time.Now().UnixMilli(), spec, h.Defaults())
 }
 
 // NewTopicID returns a random id. It is never one to which Kafka gives a special meaning.

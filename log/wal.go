@@ -146,8 +146,12 @@ func (w *wal) lead(r *walRound) {
 
 // write makes a round durable. The caller holds writing.
 func (w *wal) write(r *walRound) error {
-	if f := w.current; f != nil && f.pos+int64(len(r.buf)) > w.s.cfg.WALBytes && !w.startCheckpoint() {
-		return errWALFull
+	if f := w.current; f != nil && f.pos+int64(len(r.buf)) > w.s.cfg.WALBytes {
+		if !w.retireForCheckpoint() {
+			return errWALFull
+		}
+		// The round takes the free file first. A quick checkpoint would replace it, and so remove it.
+		defer w.startCheckpoint()
 	}
 	if w.current == nil {
 		if err := w.nextFile(); err != nil {
@@ -271,23 +275,25 @@ func (w *wal) retire() {
 	w.mu.full, w.current = append(w.mu.full, w.current), nil
 }
 
-// startCheckpoint retires the current file and starts a checkpoint. It returns false, and does
-// nothing, if one still runs. The caller holds writing.
-func (w *wal) startCheckpoint() bool {
+// retireForCheckpoint retires the current file. It returns false, and does nothing, if a checkpoint
+// still runs. The caller holds writing, and after true it calls startCheckpoint.
+func (w *wal) retireForCheckpoint() bool {
 	w.mu.Lock()
 	runs := w.mu.checking
 	w.mu.checking = true
 	w.mu.Unlock()
-	if runs {
-		return false
+	if !runs {
+		w.retire()
 	}
-	w.retire()
+	return !runs
+}
+
+func (w *wal) startCheckpoint() {
 	if w.s.cfg.inline {
 		w.checkpoint()
 	} else {
 		w.checkpoints.Go(w.checkpoint)
 	}
-	return true
 }
 
 // checkpoint syncs the files of the logs that have records in the full files. A full file that no
@@ -347,7 +353,9 @@ func (w *wal) tick() {
 		w.removeFree()
 		w.timer = nil
 	default:
-		w.startCheckpoint()
+		if w.retireForCheckpoint() {
+			w.startCheckpoint()
+		}
 		w.timer.Reset(checkpointAfter)
 	}
 }

@@ -3,6 +3,7 @@ package share
 import (
 	"cmp"
 	"math"
+	"slices"
 	"time"
 )
 
@@ -12,6 +13,15 @@ import (
 type Reading struct {
 	From, To int64
 	Batches  []Read // in the order of their offsets
+}
+
+// batchOf returns the batch that has an offset, or nil.
+func (r *Reading) batchOf(offset int64) *Read {
+	i, _ := slices.BinarySearchFunc(r.Batches, offset, func(b Read, offset int64) int { return cmp.Compare(b.Last, offset) })
+	if i == len(r.Batches) || r.Batches[i].First > offset {
+		return nil
+	}
+	return &r.Batches[i]
 }
 
 // Read describes one record batch of a Reading.
@@ -25,8 +35,19 @@ type Read struct {
 	Later []Later
 	// Keys has the records with a key, in the order of their offsets.
 	Keys []Keyed
+	// Priorities has the records with a priority above 0, in the order of their offsets.
+	Priorities []Prioritized
 	// Unreadable says why the records cannot be decoded. It is empty if they can.
 	Unreadable string
+}
+
+// Reuse makes b describe other records, of which nothing is known yet. It keeps the memory of its
+// lists.
+func (b *Read) Reuse(first, last int64) {
+	b.First, b.Last, b.Unreadable = first, last, ""
+	b.Later = b.Later[:0]
+	b.Keys = b.Keys[:0]
+	b.Priorities = b.Priorities[:0]
 }
 
 // Limits bounds what one call of Acquire gives to a member.
@@ -43,6 +64,9 @@ type Limits struct {
 	Most int64
 	// Lock is the lock duration of these records. 0 means Config.LockDuration.
 	Lock time.Duration
+	// Admit, if not nil, is asked before n records with one key are acquired in a group with
+	// Config.KeyLimits. As many are acquired as it returns. If that is 0, the key is held (HoldKey).
+	Admit func(key uint64, n int64) int64
 }
 
 // Delivery is a range of neighbouring records that a member has acquired.
@@ -59,6 +83,12 @@ func (p *Partition) Next(now time.Time) (first, last int64, ok bool) {
 	p.Tick(now)
 	if p.cfg.Paused || p.counts[Acquired] >= int64(p.cfg.MaxAcquired) || p.Full() {
 		return 0, 0, false
+	}
+	if p.turns != nil {
+		if _, s, ok := p.nextTurn(); ok {
+			return s.first, math.MaxInt64, p.Err() == nil
+		}
+		return p.NextUnseen()
 	}
 	seen := p.seenBelow()
 	r := p.firstReady()
@@ -97,25 +127,21 @@ func (p *Partition) Acquire(now time.Time, member string, read Reading, l Limits
 		return nil // this would skip the records from End to read.From
 	}
 	a := acquisition{
-		p: p, limits: l, seen: math.MaxInt64,
+		p: p, read: read, limits: l, seen: math.MaxInt64,
 		owner: p.owner(holder{member: member}), room: int64(p.cfg.MaxAcquired) - p.counts[Acquired],
 	}
 	if l.Most > 0 {
 		a.room = min(a.room, l.Most)
 	}
-	if p.cfg.needsContents() {
+	if p.cfg.ReadsRecords() {
 		p.see(read)
 		a.seen = p.seenBelow()
 	}
-	next := read.From
-	for i := 0; i < len(read.Batches) && !a.full(); i++ {
-		b := &read.Batches[i]
-		p.finishAvailable(next, b.First-1)
-		a.batch(b)
-		next = b.Last + 1
-	}
-	if !a.full() {
-		p.finishAvailable(next, read.To-1)
+	if p.turns != nil {
+		a.inTurns()
+		a.sort()
+	} else {
+		a.byOffset()
 	}
 	if p.advance(); p.Err() != nil {
 		return nil
@@ -137,6 +163,7 @@ func (p *Partition) owner(h holder) *owner {
 // acquisition holds the progress of one call of Acquire.
 type acquisition struct {
 	p      *Partition
+	read   Reading
 	limits Limits
 	owner  *owner
 	seen   int64 // records from this offset on must not be taken
@@ -155,6 +182,35 @@ func (a *acquisition) full() bool {
 // more reports whether more of a record batch may be taken.
 func (a *acquisition) more() bool {
 	return !a.alone && a.room > 0 && (!a.limits.Exact || a.taken < int64(a.limits.MaxRecords))
+}
+
+// byOffset acquires records in the order of their offsets.
+func (a *acquisition) byOffset() {
+	next := a.read.From
+	for i := 0; i < len(a.read.Batches) && !a.full(); i++ {
+		b := &a.read.Batches[i]
+		a.p.finishAvailable(next, b.First-1)
+		a.batch(b)
+		next = b.Last + 1
+	}
+	if !a.full() {
+		a.p.finishAvailable(next, a.read.To-1)
+	}
+}
+
+// sort puts the deliveries into the order of their offsets, and joins neighbours.
+func (a *acquisition) sort() {
+	slices.SortFunc(a.out, func(d, e Delivery) int { return cmp.Compare(d.First, e.First) })
+	joined := a.out[:0]
+	for _, d := range a.out {
+		if n := len(joined) - 1; n >= 0 && joined[n].Last+1 == d.First && joined[n].Deliveries == d.Deliveries &&
+			d.First-joined[n].First < int64(a.limits.BatchRecords) {
+			joined[n].Last = d.Last
+		} else {
+			joined = append(joined, d)
+		}
+	}
+	a.out = joined
 }
 
 // batch takes what is available in one record batch.
@@ -201,13 +257,15 @@ func (a *acquisition) take(r *run, first, last int64) int64 {
 	if a.limits.Exact {
 		n = min(n, int64(a.limits.MaxRecords)-a.taken)
 	}
-	if most := a.p.isolated(r); most > 0 {
+	most := a.p.isolated(r)
+	if most > 0 && a.taken > 0 {
 		a.alone = true
-		if a.taken > 0 {
-			return 0 // leave it for the next fetch, which gets it alone
-		}
-		n = min(n, most)
+		return 0 // leave it for the next fetch, which gets it alone
 	}
+	if n = a.admit(first, min(n, cmp.Or(most, n))); n == 0 {
+		return 0
+	}
+	a.alone = most > 0
 	last = first + n - 1
 	count := min(r.deliveries, maxDeliveries-1) + 1
 	a.p.changeInMemory(first, last, func(r *run) {

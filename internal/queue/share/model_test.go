@@ -23,7 +23,8 @@ type modelRecord struct {
 	exists          bool      // the log has a record at this offset
 	later           time.Time // its producer asked for a later delivery
 	key             uint64    // 0: none
-	finishedDurably bool      // it was done with, and that stored, or it was discarded: nobody waits for it
+	priority        uint8
+	finishedDurably bool // it was done with, and that stored, or it was discarded: nobody waits for it
 }
 
 // model holds a Partition against a slice with one entry for each record.
@@ -44,6 +45,7 @@ type model struct {
 	token     int
 	paging    bool // pages are tiny, so that most runs are in one
 	deadTopic deadTopic
+	turns     modelTurns
 	open      int64 // deliveries that have not ended, by the counters
 }
 
@@ -65,6 +67,7 @@ func newModel(t *rapid.T) *model {
 	if rapid.Bool().Draw(t, "backoff") {
 		m.cfg.Backoff = func(n int) time.Duration { return time.Duration(n) * 10 * time.Second }
 	}
+	m.drawTurns()
 	m.p = New(m.now, m.cfg, State{})
 	return m
 }
@@ -84,6 +87,7 @@ func (m *model) publish() {
 		if r.key = uint64(rapid.IntRange(0, 3).Draw(m.t, "key")); r.key != 0 {
 			b.Keys = append(b.Keys, Keyed{int64(len(m.records)), r.key})
 		}
+		m.prioritize(&r, &b)
 		m.records = append(m.records, r)
 	}
 	b.Last = int64(len(m.records)) - 1
@@ -114,10 +118,11 @@ func (m *model) fetch() {
 		Most:         rapid.Int64Range(0, 12).Draw(m.t, "most"),
 	}
 	total := 0
-	for _, d := range m.p.Acquire(m.now, member, read, limits) {
+	deliveries := m.p.Acquire(m.now, member, read, limits)
+	for _, d := range deliveries {
 		for offset := d.First; offset <= d.Last; offset++ {
 			r := &m.records[offset]
-			if r.status != Available || !r.stored && r.deliveries > 0 || r.at.After(m.now) || offset < first {
+			if r.status != Available || !r.stored && r.deliveries > 0 || r.at.After(m.now) || offset < first && m.p.turns == nil {
 				m.t.Fatalf("offset %d is delivered, though it is %+v", offset, *r)
 			}
 			if r.deliveries == 0 && r.later.After(m.now) {
@@ -139,6 +144,7 @@ func (m *model) fetch() {
 		m.t.Fatalf("%d records acquired, %d of them by this fetch with limits %+v of %d", acquired, total, limits, m.cfg.MaxAcquired)
 	}
 	m.holes()
+	m.inTurn(deliveries)
 }
 
 // inOrder checks that a record is delivered after all earlier ones with its key are done, and
@@ -372,7 +378,7 @@ func (m *model) bringBack() {
 		case last < first || !r.status.finished():
 			continue
 		case offset <= last:
-			*r = modelRecord{exists: r.exists, later: r.later, key: r.key}
+			*r = modelRecord{exists: r.exists, later: r.later, key: r.key, priority: r.priority}
 			if hold > 0 {
 				r.at = m.now.Add(hold)
 			}
@@ -453,7 +459,7 @@ func (m *model) fail() {
 	clear(m.answers)
 	for offset := range m.records {
 		r := &m.records[offset]
-		*r = modelRecord{exists: r.exists, later: r.later, key: r.key, status: Available, stored: true}
+		*r = modelRecord{exists: r.exists, later: r.later, key: r.key, priority: r.priority, status: Available, stored: true}
 		if int64(offset) < stored.Start {
 			r.status, r.finishedDurably = Acknowledged, true
 		}
@@ -502,6 +508,9 @@ func (m *model) dropLog() {
 func (m *model) drain() {
 	for _, producer := range []int64{1, 2} {
 		m.p.EndTransaction(m.now, End{Producer: producer, Epoch: 9}, 0)
+	}
+	for key := range uint64(4) {
+		m.p.ResumeKey(key)
 	}
 	m.cfg.Paused = false
 	m.p.SetConfig(m.cfg)
@@ -579,6 +588,7 @@ func (m *model) check() {
 		m.t.Fatalf("who looks sees %v, %d held back; there are %v, %d", seen, held, counts, m.p.Held())
 	}
 	m.checkReady()
+	m.checkTurns()
 	if m.paging {
 		m.p.pageOutAt = 0
 		m.p.pageOutIfMany()
@@ -687,6 +697,7 @@ func againstModel(t *testing.T, paging bool) {
 					}
 				}
 			},
+			"turns or not": func(*rapid.T) { m.changeTurns() }, "hold a key": func(*rapid.T) { m.holdKey() },
 			"fail": func(*rapid.T) { m.fail() }, "drop the log": func(*rapid.T) { m.dropLog() },
 			"wait": func(t *rapid.T) {
 				m.now = m.now.Add(time.Duration(rapid.IntRange(1, 40).Draw(t, "seconds")) * time.Second)

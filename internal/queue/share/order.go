@@ -15,24 +15,16 @@ type order struct {
 	// ahead has the records that are first in their line although an earlier offset is in it too.
 	// This happens if a worker holds a record when an earlier one with its key enters the line.
 	ahead map[int64]bool
-	// running has the records that were locked when ordering was turned on or restored (see
-	// unseenRunning).
-	running []span
 	// after is the round that must be stored before any record is delivered. That round may finish
-	// records of running whose keys were never read. Until it is stored, a crash could deliver them
+	// records of Partition.running whose keys were never read. Until it is stored, a crash could deliver them
 	// again.
 	after uint64
 }
 
 // newOrder starts with empty lines. They fill as the records are read again.
 func (p *Partition) newOrder() *order {
-	o := &order{lines: spill.NewSet(p.pages), keys: spill.NewSet(p.pages), ahead: map[int64]bool{}}
-	for r := range overlapping(p.runs.at, p.start, p.end-1) {
-		if r.status == Acquired {
-			o.running = append(o.running, span{r.first, r.last})
-		}
-	}
-	return o
+	p.running = p.locked()
+	return &order{lines: spill.NewSet(p.pages), keys: spill.NewSet(p.pages), ahead: map[int64]bool{}}
 }
 
 // place returns a record's entry in lines. Its rank is its offset, made negative if the record is

@@ -58,9 +58,10 @@ func (p *Partition) pageIn(r *run, offset int64) {
 // readyUpTo reports whether all[i] can be acquired, or has a gap before it. Records in a gap are
 // available.
 func readyUpTo(all []Batch, i int) bool {
-	b := &all[i]
-	return b.Status == Available && b.NotBefore.IsZero() && !b.blocked || i > 0 && all[i-1].Last+1 < b.First
+	return all[i].ready() || i > 0 && all[i-1].Last+1 < all[i].First
 }
+
+func (b *Batch) ready() bool { return b.Status == Available && b.NotBefore.IsZero() && !b.blocked }
 
 // read appends the batches of a page to k.batches. If the page cannot be read, read sets p.err and
 // appends one blocked batch for the whole page, so that none of its records is delivered.
@@ -80,8 +81,12 @@ func (p *Partition) rewrite(r *run, change func(b *Batch)) {
 	p.read(k, r.page)
 	merged := k.batches[:0]
 	for i := range k.batches {
-		change(&k.batches[i])
-		merged = appendMerged(merged, k.batches[i])
+		b := &k.batches[i]
+		ready := b.ready()
+		if change(b); !ready && b.ready() {
+			p.offer(b.First, b.Last)
+		}
+		merged = appendMerged(merged, *b)
 	}
 	p.unindex(r)
 	r.page = k.pack(p.pages, merged)

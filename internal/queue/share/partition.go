@@ -22,6 +22,9 @@ type Config struct {
 	StrictDelays  bool // a record whose delay cannot be read becomes a dead letter
 	Paced         bool // the caller sets Limits.Most to what a member can finish in time
 	Ordered       bool // records with the same key are delivered in order, one at a time
+	Priorities    bool // records with a higher priority are delivered first
+	Fair          bool // keys take turns
+	KeyLimits     bool // the caller may make the records of a key wait (held_keys.go)
 	Committed     bool // the caller reads only committed records for Acquire
 	NoRenewal     bool // members may not extend their locks: share.renew.acknowledge.enable
 	DeadLetters   bool // records that are given up become dead letters, and are kept until these are stored
@@ -74,6 +77,8 @@ type Partition struct {
 	unseen     spans  // records below end whose key or delay may still have to be read (see.go)
 	order      *order // nil: records with one key are delivered in any order
 	wasOrdered bool   // ordering is or was on, so records may be blocked
+	running    []span // records that were locked when their keys began to matter (see unseenRunning)
+	turns      *turns // nil: records are delivered in the order of their offsets
 
 	counters Counters
 	timedOut instant // when a lock last expired; 0: none has since LockDuration changed
@@ -193,15 +198,20 @@ func (p *Partition) SetConfig(cfg Config) {
 	} else if p.order == nil {
 		p.order, p.wasOrdered = p.newOrder(), true
 	}
+	p.configureTurns(&before)
 }
 
 // Err returns the error if a page could not be read, or nil. After such an error the partition
 // delivers and stores nothing. The caller must discard it and restore it.
 func (p *Partition) Err() error {
+	err := p.err
 	if p.order != nil {
-		return cmp.Or(p.err, p.order.lines.Err(), p.order.keys.Err())
+		err = cmp.Or(err, p.order.lines.Err(), p.order.keys.Err())
 	}
-	return p.err
+	if p.turns != nil {
+		err = cmp.Or(err, p.turns.err())
+	}
+	return err
 }
 
 // Start returns the first record that the group has not finished with.
@@ -225,7 +235,7 @@ func (p *Partition) extend(last int64) {
 	if last < first {
 		return
 	}
-	if p.cfg.needsContents() {
+	if p.cfg.ReadsRecords() {
 		p.unseen.add(first, last)
 	}
 	p.link(&run{first: first, last: last, status: Available})

@@ -233,7 +233,10 @@ func (p *Partition) changeInMemory(first, last int64, to func(r *run)) {
 	p.split(last + 1)
 	for r := range overlapping(p.at, first, last) {
 		p.unindex(r)
-		to(r)
+		ready := r.ready()
+		if to(r); !ready && r.ready() {
+			p.offer(r.first, r.last)
+		}
 		p.index(r)
 	}
 	p.join(first, last)

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A group with delays or with order by key must know a record's delay and key before it delivers
-// the record. A record is "seen" once these have been read from the log. Records are seen in offset
+// A group with delays, order by key, priorities or the like must know a record's headers and key
+// before it delivers the record. A record is "seen" once these have been read from the log. Records are seen in offset
 // order, and none is delivered while an earlier one is unseen. Keys are not stored, so the
 // unfinished records are read again after a change of the leader or of the group's configs.
 
@@ -21,16 +21,27 @@ type Later struct {
 // Keyed is a record with a key.
 type Keyed struct {
 	Offset int64
-	Key    uint64 // a hash; records whose keys have the same hash wait for each other too
+	Key    uint64 // see KeyOf
 }
 
-// needsContents reports whether the group needs the keys or delays of records.
-func (c *Config) needsContents() bool { return c.Later || c.Ordered }
+// ReadsRecords reports whether the group needs the keys or headers of records.
+func (c *Config) ReadsRecords() bool { return c.Later || c.readsAll() }
 
-// Unseen returns the first offset from first to last for which the caller must fill Read.Later and
-// Read.Keys.
+// readsAll reports whether they matter until a record is finished, and not only until its first
+// delivery.
+func (c *Config) readsAll() bool { return c.Ordered || c.takesTurns() }
+
+// ReadsKeys reports whether the caller must fill Read.Keys.
+func (c *Config) ReadsKeys() bool { return c.Ordered || c.Fair || c.KeyLimits }
+
+// FollowsLog reports whether the caller should pass all records to See as they arrive, because the
+// newest one may be the next to deliver.
+func (c *Config) FollowsLog() bool { return c.takesTurns() }
+
+// Unseen returns the first offset from first to last for which the caller must fill in the keys and
+// headers of a Read.
 func (p *Partition) Unseen(first, last int64) (offset int64, ok bool) {
-	if !p.cfg.needsContents() {
+	if !p.cfg.ReadsRecords() {
 		return 0, false
 	}
 	if s, ok := p.unseen.within(first, last); ok {
@@ -72,15 +83,27 @@ func (p *Partition) seenBelow() int64 {
 // unseenRunning returns locked records whose keys are not known. They are read first, because no
 // other record with the same key may be delivered while they are locked, not even an earlier one.
 func (p *Partition) unseenRunning() (span, bool) {
-	for o := p.order; o != nil && len(o.running) > 0; o.running = o.running[1:] {
-		if s, ok := p.unseen.within(max(o.running[0].first, p.start, p.logStart), o.running[0].last); ok {
+	for ; len(p.running) > 0; p.running = p.running[1:] {
+		if s, ok := p.unseen.within(max(p.running[0].first, p.start, p.logStart), p.running[0].last); ok {
 			return s, true
 		}
-		if o.after = p.writing; p.urgent {
-			o.after = p.round
+		if o := p.order; o != nil {
+			if o.after = p.writing; p.urgent {
+				o.after = p.round
+			}
 		}
 	}
 	return span{}, false
+}
+
+// locked returns the acquired records.
+func (p *Partition) locked() (all []span) {
+	for r := range overlapping(p.runs.at, p.start, p.end-1) {
+		if r.status == Acquired {
+			all = append(all, span{r.first, r.last})
+		}
+	}
+	return all
 }
 
 // firstUnseen returns the first range of records that must be read. It skips unseen records whose
@@ -111,9 +134,9 @@ func (p *Partition) firstUnseen() span {
 // read.
 func (p *Partition) mustSee(r *run) bool {
 	if g := r.page; g != nil {
-		return p.cfg.Ordered && g.available() > 0 || p.cfg.Later && g.available() > g.held+g.tried
+		return p.cfg.readsAll() && g.available() > 0 || p.cfg.Later && g.available() > g.held+g.tried
 	}
-	return p.cfg.Ordered && (r.status == Available || r.status == Acquired) || p.cfg.Later && r.fresh()
+	return p.cfg.readsAll() && (r.status == Available || r.status == Acquired) || p.cfg.Later && r.fresh()
 }
 
 // fresh reports whether a run is available, has never been delivered, and is not held back.
@@ -125,7 +148,9 @@ func (p *Partition) See(now time.Time, read Reading) {
 	p.Tick(now)
 	if read.From <= p.end {
 		p.see(read)
-		p.advance()
+		if p.advance(); p.turns != nil {
+			p.listOffers(p.seenBelow())
+		}
 	}
 }
 
@@ -139,17 +164,18 @@ func (p *Partition) see(read Reading) {
 		p.finishAvailable(next, b.First-1)
 		for first := max(b.First, read.From); ; {
 			s, ok := p.unseen.within(max(first, p.start), b.Last)
-			if !ok || !p.cfg.needsContents() {
+			if !ok || !p.cfg.ReadsRecords() {
 				break
 			}
 			p.seeTimes(b, s)
 			p.seeKeys(b.Keys, s)
+			p.seeLanes(b, s)
 			first = s.last + 1
 		}
 		next = b.Last + 1
 	}
 	p.finishAvailable(next, read.To-1)
-	if p.cfg.needsContents() {
+	if p.cfg.ReadsRecords() {
 		p.unseen.remove(read.From, read.To-1)
 	}
 }

@@ -98,6 +98,9 @@ func (p *Partition) Tick(now time.Time) {
 		}
 		p.endDelay(p.runs.at(t.first), wall)
 	}
+	if p.turns != nil {
+		p.tidyTurns()
+	}
 	p.pageOutIfMany()
 }
 

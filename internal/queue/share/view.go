@@ -122,7 +122,7 @@ func (p *Partition) BringBack(now time.Time, first, last int64, hold time.Durati
 	if p.changes == before {
 		return true
 	}
-	if p.cfg.needsContents() {
+	if p.cfg.ReadsRecords() {
 		p.unseen.add(first, last)
 	}
 	p.answers = append(p.answers, token)

@@ -57,7 +57,9 @@ func (p *Partition) Written(now time.Time) (tokens []any) {
 				continue
 			}
 			p.unindex(r)
-			r.round = 0
+			if r.round = 0; r.ready() {
+				p.offer(r.first, r.last)
+			}
 			p.index(r)
 		}
 		p.join(max(b.First, p.start), b.Last)
@@ -70,6 +72,9 @@ func (p *Partition) Written(now time.Time) (tokens []any) {
 		for _, b := range p.write.Batches {
 			p.advanceLines(b.First, b.Last)
 		}
+	}
+	if p.turns != nil {
+		p.forgetLanes(p.write.Batches)
 	}
 	if n := len(p.write.Batches); n > sizes.liveRuns/4 {
 		p.pageOutAt -= n // these runs could not be paged out before they were stored

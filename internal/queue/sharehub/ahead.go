@@ -10,8 +10,9 @@ import (
 // Records that the group has not read yet are counted as ready, which may be wrong: they may be
 // delayed, blocked by their key, or transaction markers. So a partition reads ahead when its counts
 // are requested. The work is not lost, because later fetches need the same delays and keys.
+// A group that follows the log (share.Config.FollowsLog) always reads ahead.
 
-// plainAhead is the largest backlog that a group without delays and ordering reads ahead. Such a
+// plainAhead is the largest backlog that a group reads ahead if it needs no keys or headers. Such a
 // group can only find transaction markers, which are not worth reading a long backlog.
 const plainAhead = 10_000
 
@@ -25,8 +26,28 @@ func (p *Partition) ReadAhead() {
 // reads the others. The caller holds mu.
 func (p *Partition) readAhead() {
 	end := p.stableEnd()
-	if cfg := &p.mu.config; cfg.Later || cfg.Ordered || end-p.mu.share.End() <= plainAhead {
+	if p.mu.config.ReadsRecords() || end-p.mu.share.End() <= plainAhead {
 		p.mu.aheadTo = end
+		p.readOn()
+	}
+}
+
+// follow starts reading ahead if the group follows the log and is behind it. The caller holds mu.
+func (p *Partition) follow() {
+	if !p.mu.config.FollowsLog() || p.mu.aheadTo != 0 {
+		return
+	}
+	end := p.stableEnd()
+	if first, _, _ := p.mu.share.NextUnseen(); first < end && end != p.mu.stuckAt {
+		p.mu.aheadTo = end
+	}
+}
+
+// catchUp reads the newest records for a group that follows the log, so that a record counts as soon
+// as its producer is answered. A longer backlog is left to turn. The caller holds mu.
+func (p *Partition) catchUp() {
+	if p.follow(); p.mu.aheadTo != 0 && p.mu.config.FollowsLog() && p.unread() <= mostSeen {
+		p.mu.aheadTo = p.stableEnd()
 		p.readOn()
 	}
 }
@@ -43,6 +64,10 @@ func (p *Partition) readOn() {
 	if first < p.mu.aheadTo {
 		k := scanPool.Get().(*logScan)
 		defer scanPool.Put(k)
+		if p.mu.config.FollowsLog() { // the fetches read elsewhere
+			p.swapPlaces()
+			defer p.swapPlaces()
+		}
 		records, err := p.read(k, first, last, &Fetch{MaxBytes: fewBytes, Limits: share.Limits{MaxRecords: mostSeen}}, true)
 		if err == errLogStart {
 			return
@@ -52,10 +77,14 @@ func (p *Partition) readOn() {
 			if first, _, _ = p.mu.share.NextUnseen(); first < p.mu.aheadTo {
 				return
 			}
+		} else {
+			p.mu.stuckAt = p.stableEnd()
 		}
 	}
 	p.endAhead()
 }
+
+func (p *Partition) swapPlaces() { p.mu.places, p.mu.aheadPlaces = p.mu.aheadPlaces, p.mu.places }
 
 // endAhead ends reading ahead and wakes the callers of awaitAhead. The caller holds mu.
 func (p *Partition) endAhead() {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"hash/maphash"
 	"io"
 	"time"
 
@@ -17,10 +16,10 @@ import (
 // are. It limits how long mu is held.
 const mostSeen = 10_000
 
-// readContents decodes the unseen batches of k.reading, and fills in the delays and keys of their
-// records. It shortens the reading if it has more than mostSeen such records. The caller holds mu.
+// readContents decodes the unseen batches of k.reading, and fills in what the group needs to know
+// of their records. It shortens the reading if it has more than mostSeen such records. The caller holds mu.
 func (p *Partition) readContents(k *logScan, r log.Range) error {
-	k.later, k.keys = k.later[:0], k.keys[:0]
+	k.decoded = 0
 	left := int64(mostSeen)
 	for i := 0; i < len(k.reading.Batches); i++ {
 		b := &k.reading.Batches[i]
@@ -38,7 +37,8 @@ func (p *Partition) readContents(k *logScan, r log.Range) error {
 			return err
 		}
 		if err := p.decode(k, b, raw, from); err != nil {
-			b.Later, b.Keys, b.Unreadable = nil, nil, fmt.Sprintf("The broker cannot decode the record's batch to read its key and delay: %v.", err)
+			b.Reuse(b.First, b.Last)
+			b.Unreadable = fmt.Sprintf("The broker cannot decode the record's batch to read its key and delay: %v.", err)
 			if !p.mu.config.DeadLetters {
 				p.warn(from, "its batch cannot be decoded, so its key and its delay do not count: "+err.Error())
 			}
@@ -62,15 +62,12 @@ func (k *logScan) readBatch(r log.Range, i int) ([]byte, error) {
 	return raw, nil
 }
 
-// decode fills b.Later and b.Keys from the records of raw, from the offset from on. The caller
-// holds mu.
+// decode calls note for the records of raw, from the offset from on. The caller holds mu.
 func (p *Partition) decode(k *logScan, b *share.Read, raw []byte, from int64) error {
-	cfg := &p.mu.config
 	h, err := record.ParseHeader(raw)
-	if err != nil || !cfg.Ordered && !mayHaveDelays(&h, raw) {
+	if err != nil || !decodesAll(&p.mu.config) && !mayHaveHeaders(&h, raw) {
 		return err
 	}
-	later, keys := len(k.later), len(k.keys)
 	for r, err := range record.Records(raw, record.Limits{MaxDecompressedBytes: maxDecompressedBytes}) {
 		if err != nil {
 			return err
@@ -79,67 +76,65 @@ func (p *Partition) decode(k *logScan, b *share.Read, raw []byte, from int64) er
 		if offset > b.Last {
 			break
 		}
-		if offset < from || offset <= k.last(later, keys) { // a producer's offsets may be out of order
-			continue
-		}
-		if cfg.Ordered && r.Key != nil {
-			k.keys = append(k.keys, share.Keyed{Offset: offset, Key: maphash.Bytes(p.hub.seed, r.Key)})
-		}
-		if cfg.Later && len(r.Headers) > 0 {
-			p.readDelay(k, offset, r.Headers, time.UnixMilli(h.RecordTimestamp(r)))
+		if offset >= from { // a producer's offsets may be out of order
+			p.note(b, offset, &h, r)
+			from = offset + 1
+			k.decoded++
 		}
 	}
-	b.Later, b.Keys = k.later[later:], k.keys[keys:]
 	return nil
 }
 
-// last returns the highest offset in k.later[later:] and k.keys[keys:], or -1.
-func (k *logScan) last(later, keys int) int64 {
-	offset := int64(-1)
-	if n := len(k.later); n > later {
-		offset = k.later[n-1].Offset
-	}
-	if n := len(k.keys); n > keys {
-		offset = max(offset, k.keys[n-1].Offset)
-	}
-	return offset
+// decodesAll reports whether a group needs to know something of records that have none of Fanfold's
+// headers.
+func decodesAll(cfg *share.Config) bool { return cfg.ReadsKeys() }
+
+// mayHaveHeaders is a cheap test that avoids decoding most batches: an uncompressed batch has none of
+// Fanfold's headers unless it contains the start of their names.
+func mayHaveHeaders(h *record.Header, raw []byte) bool {
+	return h.Codec() != record.None || bytes.Contains(raw, []byte("fanfold."))
 }
 
-// mayHaveDelays is a cheap test that avoids decoding most batches: an uncompressed batch has no
-// delay unless it contains the header's name.
-func mayHaveDelays(h *record.Header, raw []byte) bool {
-	return h.Codec() != record.None || bytes.Contains(raw, []byte(deliver))
+// note adds what the group needs to know of a record to b. The caller holds mu.
+func (p *Partition) note(b *share.Read, offset int64, h *record.Header, r *record.Record) {
+	cfg := &p.mu.config
+	if cfg.ReadsKeys() && r.Key != nil {
+		b.Keys = append(b.Keys, share.Keyed{Offset: offset, Key: share.KeyOf(r.Key)})
+	}
+	if cfg.Later && len(r.Headers) > 0 {
+		p.readDelay(b, offset, r.Headers, time.UnixMilli(h.RecordTimestamp(r)))
+	}
 }
 
 // readDelay notes when a record is to be delivered. The caller holds mu.
-func (p *Partition) readDelay(k *logScan, offset int64, headers []record.RecordHeader, published time.Time) {
+func (p *Partition) readDelay(b *share.Read, offset int64, headers []record.RecordHeader, published time.Time) {
 	at, err := deliveryTime(headers, p.hub.onClock(published))
 	switch {
 	case err == nil:
 	case errors.Is(err, errTooLate):
 		p.warn(offset, err.Error())
 	case p.mu.config.StrictDelays && p.mu.config.DeadLetters:
-		k.later = append(k.later, share.Later{Offset: offset, Invalid: "The delay cannot be read: " + err.Error()})
+		b.Later = append(b.Later, share.Later{Offset: offset, Invalid: "The delay cannot be read: " + err.Error()})
 	default:
 		p.warn(offset, "its delay cannot be read, so it is not held back: "+err.Error())
 	}
 	if !at.IsZero() {
-		k.later = append(k.later, share.Later{Offset: offset, NotBefore: at})
+		b.Later = append(b.Later, share.Later{Offset: offset, NotBefore: at})
 	}
 }
 
-// A group with delays turned off does not decode the records that it delivers. To warn users whose
-// delays are ignored, it samples a few batches: on average one per samplePause, and no more than
+// A group does not read the headers of features that are turned off. To warn users whose headers
+// are ignored, it samples a few batches: on average one per samplePause, and no more than
 // sampleBytesPerSecond.
 const (
 	samplePause          = 100 * time.Millisecond
 	sampleBytesPerSecond = 256 << 10
 )
 
-// sample warns if the first batch of a delivery has a delay that the group ignores. It does nothing
+// sample warns if the first batch of a delivery has a header that the group ignores. It does nothing
 // if the budget for sampling is used up. The caller holds mu.
 func (p *Partition) sample(now time.Time, k *logScan, r log.Range, d share.Delivery) {
-	if p.mu.config.Later || now.Before(p.mu.sampled) {
+	if now.Before(p.mu.sampled) {
 		return
 	}
 	i := 0
@@ -156,18 +151,28 @@ func (p *Partition) sample(now time.Time, k *logScan, r log.Range, d share.Deliv
 		return // the fetch reports the error
 	}
 	h, err := record.ParseHeader(raw)
-	if err != nil || !mayHaveDelays(&h, raw) {
+	if err != nil || !mayHaveHeaders(&h, raw) {
 		return
 	}
 	for r, err := range record.Records(raw, record.Limits{MaxDecompressedBytes: fewBytes}) {
 		if err != nil {
 			return
 		}
-		if at, err := deliveryTime(r.Headers, time.UnixMilli(h.RecordTimestamp(r))); err != nil || at.After(now) {
-			p.warn(h.RecordOffset(r), "it has a delay, which the group ignores: set the group's config fanfold.delivery.delays to true")
+		if why := ignored(&p.mu.config, r.Headers, time.UnixMilli(h.RecordTimestamp(r)), now); why != "" {
+			p.warn(h.RecordOffset(r), why)
 			return
 		}
 	}
+}
+
+// ignored says which header of a record the group ignores. It is empty if there is none.
+func ignored(cfg *share.Config, headers []record.RecordHeader, published, now time.Time) string {
+	if !cfg.Later {
+		if at, err := deliveryTime(headers, published); err != nil || at.After(now) {
+			return "it has a delay, which the group ignores: set the group's config fanfold.delivery.delays to true"
+		}
+	}
+	return ""
 }
 
 // warnAgain is the shortest time between two warnings of one partition in the node's log.

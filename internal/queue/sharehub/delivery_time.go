@@ -15,7 +15,6 @@ import (
 const (
 	deliverAt    = "fanfold.deliver.at"    // milliseconds since 1970, or a time; without a zone it is UTC
 	deliverAfter = "fanfold.deliver.after" // after the record's timestamp: milliseconds, or a duration such as 90m
-	deliver      = "fanfold.deliver."
 )
 
 // maxLater is the longest time after its timestamp that a record can be held back.

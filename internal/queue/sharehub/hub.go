@@ -2,7 +2,6 @@ package sharehub
 
 import (
 	"context"
-	"hash/maphash"
 	"log/slog"
 	"math/rand/v2"
 	"slices"
@@ -59,7 +58,6 @@ type Hub struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	seed            maphash.Seed // for hashing the keys of records
 	stopping        atomic.Bool  // see Stop
 	memory          atomic.Int64 // bytes that all partitions take
 	told            atomic.Int64 // the value of memory at the last signal on changed
@@ -80,7 +78,7 @@ type Hub struct {
 
 // New makes a Hub. Close it at the end.
 func New(cfg Config) *Hub {
-	h := &Hub{cfg: cfg, seed: maphash.MakeSeed(), deadLetterSlots: make(chan struct{}, mostDeadLetterWriters), changed: make(chan struct{}, 1)}
+	h := &Hub{cfg: cfg, deadLetterSlots: make(chan struct{}, mostDeadLetterWriters), changed: make(chan struct{}, 1)}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.mu.partitions = map[share.Key]*Partition{}
 	h.mu.byGroup = map[string][]share.Key{}

@@ -71,8 +71,11 @@ type Partition struct {
 		members map[string]member // by member id; only for a paced group
 		counted time.Time         // when inactive members were last removed
 
-		aheadTo int64         // the offset up to which to read ahead; 0: not reading ahead
-		ahead   chan struct{} // closed when reading ahead ends; nil: nobody waits for it
+		aheadTo     int64         // the offset up to which to read ahead; 0: not reading ahead
+		ahead       chan struct{} // closed when reading ahead ends; nil: nobody waits for it
+		aheadPlaces places        // like places, for a group that follows the log
+		stuckAt     int64         // the end of the log when reading ahead last failed
+		watching    bool          // the log calls Advanced
 
 		sampled time.Time // the earliest time of the next sample
 		warning string    // the last text of warn
@@ -153,6 +156,7 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 	if limits.MaxRecords <= 0 || p.mu.config.Paced && limits.Most <= 0 || p.leaving.Load() > 0 || p.hub.stopping.Load() {
 		return Taken{}, nil
 	}
+	p.catchUp()
 	k := scanPool.Get().(*logScan)
 	defer scanPool.Put(k)
 	// The batches that are read may have nothing to deliver, for example if all their records are
@@ -178,7 +182,7 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 			return Taken{Deliveries: d, Records: k.part(records, d)}, nil
 		}
 		records.Release()
-		if cost += k.bytes() + seeBytes*(len(k.keys)+len(k.later)); cost > scanBytes {
+		if cost += k.bytes() + seeBytes*k.decoded; cost > scanBytes {
 			p.mu.further = true
 			return Taken{}, nil
 		}
@@ -213,7 +217,11 @@ func (p *Partition) find(k *logScan, first, last int64, f *Fetch, few bool) (log
 	if records, ok := p.findCached(k, first, last, f); ok {
 		return records, nil
 	}
-	maxBytes := min(f.MaxBytes, max(fewBytes, min(f.Limits.MaxRecords, 1000)*recordBytes))
+	least := fewBytes
+	if p.mu.config.FollowsLog() {
+		least = turnBytes
+	}
+	maxBytes := min(f.MaxBytes, max(least, min(f.Limits.MaxRecords, 1000)*recordBytes))
 	if few {
 		maxBytes = min(maxBytes, fewBytes)
 	}
@@ -344,6 +352,7 @@ func (p *Partition) unlock() {
 		if p.mu.line.Len() > 0 {
 			p.save() // serving may have changed something, too
 		}
+		p.follow()
 		if p.mu.further && p.mu.line.Len() > 0 || p.mu.aheadTo != 0 && !p.mu.share.Full() {
 			p.poke() // go on later, so that other callers can take mu
 		}
@@ -413,6 +422,7 @@ func (p *Partition) turn() {
 	p.mu.Lock()
 	defer p.unlock()
 	if p.usable() == nil { // usable discards the partition if another node leads
+		p.follow()
 		p.readOn()
 	}
 }
@@ -434,12 +444,13 @@ func (p *Partition) LockDuration() time.Duration { return time.Duration(p.lock.L
 func (p *Partition) configure(cfg share.Config) {
 	p.mu.share.SetConfig(cfg)
 	if p.mu.config.Committed != cfg.Committed {
-		p.mu.places = places{} // the isolation level decides which batches are delivered
+		p.mu.places, p.mu.aheadPlaces = places{}, places{} // the isolation level decides which batches are delivered
 	}
 	if cfg.Later && !p.mu.config.Later {
 		p.mu.warning = ""
 	}
 	p.mu.config = cfg
+	p.watchLog()
 	p.lock.Store(int64(cfg.LockDuration))
 	p.mu.deadLetterWriter.reconfigured()
 }
@@ -464,9 +475,7 @@ func (p *Partition) discard(why error) {
 	if p.mu.timer != nil {
 		p.mu.timer.Stop()
 	}
-	if p.mu.line.Len() > 0 {
-		p.log.Unwatch(p)
-	}
+	p.watchLog()
 	p.hub.forget(p)
 	if p.mu.share != nil {
 		p.answer(p.mu.share.Unanswered(), why)

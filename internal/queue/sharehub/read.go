@@ -23,10 +23,12 @@ const headerScanBytes = 16 << 10
 const (
 	fewBytes    = 1 << 20
 	recordBytes = 8 << 10
+	// turnBytes takes the place of fewBytes in a group that delivers from all over the log.
+	turnBytes = 32 << 10
 )
 
 // scanBytes is how much of the log a fetch may read without finding a record before it releases the
-// partition's lock. Each key or delay that it notes counts as seeBytes more.
+// partition's lock. Each record that it decodes counts as seeBytes more.
 const (
 	scanBytes = 8 << 20
 	seeBytes  = 500
@@ -40,9 +42,8 @@ type logScan struct {
 	reading share.Reading
 	begins  []int // the byte position of each batch of reading
 	ends    []int
-	raw     []byte        // see batch
-	later   []share.Later // backing arrays for Later and Keys of the batches
-	keys    []share.Keyed
+	raw     []byte // see batch
+	decoded int    // how many records were decoded for reading
 }
 
 // batch returns a buffer of that size, which is valid until the next call.
@@ -113,7 +114,9 @@ func (k *logScan) choose(s *places, offset, last int64, records, maxBytes int) (
 		}
 		k.reading.To = b.last + 1
 		if !b.none {
-			k.reading.Batches = append(k.reading.Batches, share.Read{First: b.first, Last: b.last})
+			n := len(k.reading.Batches)
+			k.reading.Batches = slices.Grow(k.reading.Batches, 1)[:n+1]
+			k.reading.Batches[n].Reuse(b.first, b.last)
 			k.begins, k.ends = append(k.begins, b.begin), append(k.ends, b.end)
 			records -= int(b.last + 1 - max(b.first, offset))
 		}

@@ -43,10 +43,8 @@ func (w *Wait) Enter(p *Partition) {
 	if p.mu.config.Paced && w.fetch.Pace != nil && w.fetch.Allowance <= 0 {
 		return // the member may take no records, and would block the fetches behind it
 	}
-	if p.mu.line.Len() == 0 {
-		p.log.Watch(p, p.log.HighWatermark())
-	}
 	w.places = append(w.places, place{p, p.mu.line.PushBack(w)})
+	p.watchLog()
 }
 
 // End ends the wait and removes it from all lines. If a partition has ended it before, End returns
@@ -77,11 +75,22 @@ func (p *Partition) leaveLine(e *list.Element) {
 	if p.mu.gone != nil {
 		return
 	}
-	before := p.mu.line.Len()
 	p.mu.line.Remove(e) // does nothing if it was removed already
-	if before == 1 && p.mu.line.Len() == 0 {
+	p.watchLog()
+}
+
+// watchLog has the log call Advanced for as long as fetches wait or the group follows the log. The
+// caller holds mu.
+func (p *Partition) watchLog() {
+	watch := p.mu.gone == nil && (p.mu.line.Len() > 0 || p.mu.config.FollowsLog())
+	switch {
+	case watch == p.mu.watching:
+	case watch:
+		p.log.Watch(p, p.log.HighWatermark())
+	default:
 		p.log.Unwatch(p)
 	}
+	p.mu.watching = watch
 }
 
 // serve gives available records to the waiting fetches, oldest first. The caller holds mu.

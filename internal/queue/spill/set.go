@@ -11,7 +11,8 @@ import (
 // Pair is a member of a Set. Pairs are sorted by A, and then by B.
 type Pair struct{ A, B int64 }
 
-func (p Pair) compare(q Pair) int {
+// Compare returns -1, 0 or 1 if p comes before q, is q, or comes after it.
+func (p Pair) Compare(q Pair) int {
 	if p.A != q.A {
 		return cmp.Compare(p.A, q.A)
 	}
@@ -50,7 +51,7 @@ const pairBytes = 16
 
 // NewSet makes an empty Set.
 func NewSet(store *Store) *Set {
-	less := func(a, b *leaf) bool { return a.from.compare(b.from) < 0 }
+	less := func(a, b *leaf) bool { return a.from.Compare(b.from) < 0 }
 	return &Set{store: store, leaves: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
 }
 
@@ -73,7 +74,7 @@ func (s *Set) Add(p Pair) {
 		l.from = p
 		s.leaves.Set(l)
 	}
-	i, found := slices.BinarySearchFunc(s.read(l), p, Pair.compare)
+	i, found := slices.BinarySearchFunc(s.read(l), p, Pair.Compare)
 	if found {
 		return
 	}
@@ -98,7 +99,7 @@ func (s *Set) Remove(p Pair) {
 	if l == nil {
 		return
 	}
-	i, found := slices.BinarySearchFunc(s.read(l), p, Pair.compare)
+	i, found := slices.BinarySearchFunc(s.read(l), p, Pair.Compare)
 	if !found {
 		return
 	}
@@ -126,7 +127,7 @@ func (s *Set) From(p Pair) (_ Pair, ok bool) {
 	}
 	for ; l != nil; l = s.after(l) {
 		pairs := s.read(l)
-		if i, _ := slices.BinarySearchFunc(pairs, p, Pair.compare); i < len(pairs) {
+		if i, _ := slices.BinarySearchFunc(pairs, p, Pair.Compare); i < len(pairs) {
 			return pairs[i], true
 		}
 	}

@@ -115,7 +115,7 @@ func TestSetAgainstASlice(t *testing.T) {
 			p := Pair{rapid.Int64Range(-2, 2).Draw(t, "a"), rapid.Int64Range(-20, 20).Draw(t, "b")}
 			add := rapid.Bool().Draw(t, "add")
 			for range rapid.IntRange(1, 20).Draw(t, "neighbours") {
-				switch i, found := slices.BinarySearchFunc(want, p, Pair.compare); {
+				switch i, found := slices.BinarySearchFunc(want, p, Pair.Compare); {
 				case add && !found:
 					want = slices.Insert(want, i, p)
 				case !add && found:

@@ -1,0 +1,120 @@
+package share
+
+import "github.com/fanfold/fanfold/internal/queue/spill"
+
+// In a group with Config.KeyLimits, the caller can make all records of a key wait. Their state does
+// not change, so they count as ready. Holds are not stored, and they end when Config.Priorities, Fair
+// or KeyLimits changes. The key 0 stands for the records without a key.
+
+// HoldKey makes the records of a key wait until ResumeKey, also those that come later.
+func (p *Partition) HoldKey(key uint64) {
+	if p.cfg.KeyLimits {
+		p.turns.held[key] = struct{}{}
+	}
+}
+
+// ResumeKey ends HoldKey.
+func (p *Partition) ResumeKey(key uint64) {
+	if !p.KeyHeld(key) {
+		return
+	}
+	t, from := p.turns, spill.Pair{A: int64(laneOf(key, 255))}
+	delete(t.held, key)
+	for at, ok := t.parked.From(from); ok && lane(at.A).key() == key; at, ok = t.parked.From(from) {
+		t.parked.Remove(at)
+		if first, ok := t.firstStart(lane(at.A)); ok {
+			p.enter(lane(at.A), first)
+		}
+	}
+}
+
+// KeyHeld reports whether the records of a key wait for ResumeKey.
+func (p *Partition) KeyHeld(key uint64) (held bool) {
+	if p.turns != nil {
+		_, held = p.turns.held[key]
+	}
+	return held
+}
+
+// HeldKeys returns how many keys are held.
+func (p *Partition) HeldKeys() int {
+	if p.turns == nil {
+		return 0
+	}
+	return len(p.turns.held)
+}
+
+func (t *turns) isParked(l lane) bool {
+	at, ok := t.parked.From(spill.Pair{A: int64(l)})
+	return ok && at.A == int64(l)
+}
+
+// KeyAt returns the key of a record that is not finished, or whose end is not stored yet. The
+// unfinished records up to last have it too. ok is false if the record is not seen.
+func (p *Partition) KeyAt(offset int64) (key uint64, last int64, ok bool) {
+	if p.turns == nil || offset >= p.end {
+		return 0, 0, false
+	}
+	l, last := p.turns.lanes.at(offset)
+	last = min(last, p.end-1)
+	if s, some := p.unseen.within(offset, last); some {
+		last = s.first - 1
+	}
+	return l.key(), last, last >= offset
+}
+
+// NextKey returns the key of the record that Acquire would deliver next. ok is false if there is none
+// among the records that were seen.
+func (p *Partition) NextKey() (key uint64, ok bool) {
+	if p.turns == nil {
+		return 0, false
+	}
+	h, _, ok := p.nextTurn()
+	return h.lane().key(), ok
+}
+
+// Deliverable returns how many records are ready and have no key that is held, but no more than most.
+// While a key is held, records that are not seen do not count.
+func (p *Partition) Deliverable(most int64) (records int64) {
+	if p.HeldKeys() == 0 {
+		return min(most, p.Ready())
+	}
+	t := p.turns
+	p.listOffers(p.seenBelow())
+	for at, ok := t.heads.From(spill.Pair{}); ok && records < most; at, ok = t.heads.From(spill.Pair{A: at.A, B: at.B + 1}) {
+		if l := head(at).lane(); !p.KeyHeld(l.key()) {
+			records += p.readyInLane(l, most-records)
+		}
+	}
+	return min(records, most)
+}
+
+// readyInLane counts the ready records of a lane. It stops when it has found most.
+func (p *Partition) readyInLane(l lane, most int64) (records int64) {
+	t := p.turns
+	for at, ok := t.starts.From(spill.Pair{A: int64(l)}); ok && at.A == int64(l) && records < most; at, ok = t.starts.From(at) {
+		next := at.B
+		for r, first := p.readyFrom(next); r != nil && first < t.listedTo && records < most; r, first = p.readyFrom(next) {
+			its, last := t.lanes.at(first)
+			if its != l {
+				break
+			}
+			next = min(last, r.last, t.listedTo-1) + 1
+			records += next - first
+		}
+		at.B = max(next, at.B+1)
+	}
+	return records
+}
+
+// admit returns how many of n ready records from offset on Limits.Admit lets the member acquire.
+func (a *acquisition) admit(offset, n int64) int64 {
+	if a.limits.Admit == nil || !a.p.cfg.KeyLimits {
+		return n
+	}
+	l, _ := a.p.turns.lanes.at(offset)
+	if n = min(n, a.limits.Admit(l.key(), n)); n <= 0 {
+		a.p.HoldKey(l.key())
+	}
+	return max(n, 0)
+}

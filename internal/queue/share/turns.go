@@ -1,0 +1,306 @@
+package share
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/fanfold/fanfold/internal/queue/spill"
+)
+
+// turns chooses the next record for a group with priorities, fairness or limits for each key. The
+// highest priority comes first. Within it, the lanes take turns if the group is fair. Otherwise the
+// lowest offset comes first.
+//
+// The runs say which records are ready. turns only knows where to look: it is told when records
+// become ready, and finds out by itself that they no longer are. It is not stored.
+type turns struct {
+	lanes laneMap
+	// offers has records that became ready, and are not listed in starts yet. They stay here until all
+	// earlier records are seen.
+	offers   spans
+	listedTo int64 // no record from here on is listed
+	// starts has a pair (lane, offset) for each range of one lane that may have ready records. The
+	// range ends before the first ready record of another lane.
+	starts *spill.Set
+	// heads has each lane of starts, in the order of their turns (see head), unless it is parked.
+	heads  *spill.Set
+	rounds [256]int64 // by priority: the round of the last turn
+
+	held   map[uint64]struct{} // see HoldKey
+	parked *spill.Set          // (lane, 0) for the lanes that have left heads because their key is held
+
+	found []spill.Pair // reused by listOffers
+}
+
+// takesTurns reports whether records are delivered in another order than that of their offsets.
+func (c *Config) takesTurns() bool { return c.Priorities || c.Fair || c.KeyLimits }
+
+// configureTurns starts with a new index if the lanes or their order have changed. It fills as the
+// records are read again.
+func (p *Partition) configureTurns(before *Config) {
+	if c := &p.cfg; c.Priorities == before.Priorities && c.Fair == before.Fair && c.KeyLimits == before.KeyLimits {
+		return
+	}
+	if p.turns = nil; !p.cfg.takesTurns() {
+		return
+	}
+	p.turns = &turns{lanes: laneMap{spill.NewSet(p.pages)}, held: map[uint64]struct{}{}}
+	p.turns.empty(p.pages)
+	if p.unseen.add(p.start, p.end-1); p.cfg.KeyLimits {
+		p.running = p.locked()
+	}
+}
+
+func (t *turns) empty(pages *spill.Store) {
+	t.starts, t.heads, t.parked = spill.NewSet(pages), spill.NewSet(pages), spill.NewSet(pages)
+	t.rounds = [256]int64{}
+}
+
+func (t *turns) err() error {
+	return cmp.Or(t.lanes.ranges.Err(), t.starts.Err(), t.heads.Err(), t.parked.Err())
+}
+
+// In a fair group, the rank of a lane is the round of its next turn, followed by the low bits of its
+// first offset. So a round goes through the log from front to back. A turn of n records lets the lane
+// sit out n-1 rounds. In other groups the rank is the lane's first offset in starts.
+const (
+	offsetBits = 23
+	lastRound  = 1 << (62 - offsetBits)
+)
+
+// head is a member of turns.heads: priority (inverted), rank and key, in 2 × 63 bits.
+type head spill.Pair
+
+func headOf(l lane, rank int64) head {
+	return head{A: int64(^l.priority())<<keyBits | rank>>8, B: rank&0xff<<keyBits | int64(l.key())}
+}
+
+func (h head) lane() lane  { return laneOf(uint64(h.B)&(1<<keyBits-1), ^uint8(h.A>>keyBits)) }
+func (h head) rank() int64 { return h.A&(1<<keyBits-1)<<8 | h.B>>keyBits }
+
+func fairRank(round, offset int64) int64 { return round<<offsetBits | offset&(1<<offsetBits-1) }
+
+// enter puts a lane whose first record is at offset into heads.
+func (p *Partition) enter(l lane, offset int64) {
+	if p.cfg.Fair {
+		offset = fairRank(p.turns.rounds[l.priority()]+1, offset)
+	}
+	p.turns.heads.Add(spill.Pair(headOf(l, offset)))
+}
+
+// firstStart returns the lowest offset of a lane in starts.
+func (t *turns) firstStart(l lane) (offset int64, ok bool) {
+	at, ok := t.starts.From(spill.Pair{A: int64(l)})
+	return at.B, ok && at.A == int64(l)
+}
+
+// offer says that the records from first to last have become ready.
+func (p *Partition) offer(first, last int64) {
+	if p.turns != nil {
+		p.turns.offers.add(first, last)
+	}
+}
+
+// mostOffers is how many ranges may gather before they are listed, although nobody asks for records.
+const mostOffers = 4096
+
+// tidyTurns bounds the memory of the offers, and drops a large index at once if no record is ready,
+// as after a purge.
+func (p *Partition) tidyTurns() {
+	t := p.turns
+	if p.ready.Len() == 0 && t.starts.Len() > mostOffers && t.err() == nil {
+		t.empty(p.pages)
+	}
+	if t.offers.lasts.Len() > mostOffers {
+		p.listOffers(p.seenBelow())
+	}
+}
+
+// listOffers moves the offers below the offset seen into starts.
+func (p *Partition) listOffers(seen int64) {
+	t := p.turns
+	for s, ok := t.offers.within(0, seen-1); ok; s, ok = t.offers.within(0, seen-1) {
+		t.offers.remove(s.first, s.last)
+		t.listedTo = max(t.listedTo, s.last+1)
+		for r, first := p.readyFrom(s.first); r != nil && first <= s.last; r, first = p.readyFrom(first) {
+			l, last := t.lanes.at(first)
+			if !p.continues(l, first) {
+				t.found = append(t.found, spill.Pair{A: int64(l), B: first})
+			}
+			first = min(last, r.last, s.last) + 1
+			if len(t.found) >= 4*mostOffers {
+				p.listFound()
+			}
+		}
+	}
+	p.listFound()
+}
+
+// continues reports whether the record before offset is ready and in the lane l. Its range then
+// goes on.
+func (p *Partition) continues(l lane, offset int64) bool {
+	if r := p.runs.at(offset - 1); r == nil || !r.ready() {
+		return false
+	}
+	before, _ := p.turns.lanes.at(offset - 1)
+	return before == l
+}
+
+// listFound adds turns.found to starts. They are sorted first, so that each page is opened once.
+func (p *Partition) listFound() {
+	t := p.turns
+	slices.SortFunc(t.found, spill.Pair.Compare)
+	entering := t.found[:0]
+	for _, at := range t.found {
+		l := lane(at.A)
+		first, listed := t.firstStart(l)
+		switch t.starts.Add(at); {
+		case !listed:
+			entering = append(entering, at)
+		case at.B < first && !p.cfg.Fair && !t.isParked(l):
+			t.heads.Remove(spill.Pair(headOf(l, first)))
+			entering = append(entering, at)
+		}
+	}
+	slices.SortFunc(entering, func(a, b spill.Pair) int { return cmp.Compare(a.B, b.B) })
+	for _, at := range entering {
+		p.enter(lane(at.A), at.B)
+	}
+	t.found = t.found[:0]
+}
+
+// readyFrom returns the first record from offset on that can be acquired, and its run. If there is
+// none, it returns nil and -1.
+func (p *Partition) readyFrom(offset int64) (*run, int64) {
+	for p.err == nil {
+		r := p.runs.at(offset)
+		switch {
+		case r != nil && r.ready():
+			return r, offset
+		case r == nil || r.page == nil || !r.page.ready():
+			next := int64(-1)
+			p.ready.Ascend(offset, func(first int64) bool {
+				next = first
+				return false
+			})
+			if offset = next; next < 0 {
+				return nil, -1
+			}
+		case r.first == offset:
+			p.pageIn(r, firstReadyRecord)
+		default:
+			p.pageIn(r, offset)
+		}
+	}
+	return nil, -1
+}
+
+// firstOfLane returns the first ready records of a lane. They are in one run.
+func (p *Partition) firstOfLane(l lane) (s span, ok bool) {
+	t := p.turns
+	for start, ok := t.firstStart(l); ok; start, ok = t.firstStart(l) {
+		r, first := p.readyFrom(start)
+		its, last := t.lanes.at(first)
+		if r == nil || first >= t.listedTo || its != l {
+			t.starts.Remove(spill.Pair{A: int64(l), B: start})
+			continue
+		}
+		for ok = start < first; ok && start <= first; start, ok = t.firstStart(l) {
+			t.starts.Remove(spill.Pair{A: int64(l), B: start})
+		}
+		t.starts.Add(spill.Pair{A: int64(l), B: first})
+		return span{first, min(last, r.last, t.listedTo-1)}, true
+	}
+	return span{}, false
+}
+
+// nextTurn returns the lane whose turn it is, and its first ready records. ok is false if no record
+// that was seen can be acquired.
+func (p *Partition) nextTurn() (h head, s span, ok bool) {
+	t, seen := p.turns, p.seenBelow()
+	if seen < t.listedTo {
+		return head{}, span{}, false
+	}
+	p.listOffers(seen)
+	for at, ok := t.heads.From(spill.Pair{}); ok; at, ok = t.heads.From(spill.Pair{}) {
+		h, l := head(at), head(at).lane()
+		if p.KeyHeld(l.key()) {
+			t.heads.Remove(at)
+			t.parked.Add(spill.Pair{A: int64(l)})
+			continue
+		}
+		s, ready := p.firstOfLane(l)
+		if ready && (p.cfg.Fair || s.first == h.rank()) {
+			return h, s, true
+		}
+		if t.heads.Remove(at); ready {
+			p.enter(l, s.first)
+		}
+	}
+	return head{}, span{}, false
+}
+
+// endTurn notes that the lane of h has had a turn of that many records, the last of them at offset.
+func (p *Partition) endTurn(h head, records, offset int64) {
+	t, l, round := p.turns, h.lane(), h.rank()>>offsetBits
+	if round >= lastRound {
+		t.empty(p.pages)
+		t.offers.add(p.start, t.listedTo-1)
+		return
+	}
+	t.rounds[l.priority()] = round
+	t.heads.Remove(spill.Pair(h))
+	t.heads.Add(spill.Pair(headOf(l, fairRank(round+records, offset))))
+}
+
+// NextPriority returns the priority of the records that Acquire would deliver next. ok is false if
+// there are none among the records that were seen, or if the group has no priorities.
+func (p *Partition) NextPriority() (priority uint8, ok bool) {
+	if !p.cfg.Priorities {
+		return 0, false
+	}
+	h, _, ok := p.nextTurn()
+	return h.lane().priority(), ok
+}
+
+// fairShares is into how many turns a fair group divides a fetch at most. More would be finer, but a
+// fetch has only one part of the log, and so often ends after its first turn.
+const fairShares = 8
+
+// inTurns acquires records in the order of turns, until the next one is not in the reading or has
+// another priority. A member works on the records of a fetch in the order of their offsets, so it
+// would get to urgent ones last.
+func (a *acquisition) inTurns() {
+	p, priority := a.p, uint8(0)
+	a.limits.Exact = true
+	for a.more() {
+		h, s, ok := p.nextTurn()
+		if !ok || a.taken > 0 && h.lane().priority() != priority || a.read.batchOf(s.first) == nil {
+			return
+		}
+		priority = h.lane().priority()
+		if !p.cfg.Fair {
+			a.takeRead(s, math.MaxInt64)
+			continue
+		}
+		before, last := a.taken, s.first
+		most := before + int64(max(1, a.limits.MaxRecords/min(p.turns.heads.Len(), fairShares)))
+		for ok && a.takeRead(s, most-a.taken) > 0 && a.taken < most && a.more() {
+			last = s.first
+			s, ok = p.firstOfLane(h.lane())
+		}
+		if a.taken > before {
+			p.endTurn(h, a.taken-before, last)
+		}
+	}
+}
+
+// takeRead acquires up to most records from the start of s, if they are in the reading.
+func (a *acquisition) takeRead(s span, most int64) int64 {
+	b := a.read.batchOf(s.first)
+	if b == nil {
+		return 0
+	}
+	return a.take(a.p.runs.at(s.first), s.first, s.first+min(most-1, s.last-s.first, b.Last-s.first))
+}

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -121,8 +122,8 @@ func (cc *configChange) apply(ctx context.Context, kind kmsg.ConfigResourceType,
 		if err := cc.client.checkDeadLetterTopic(ctx, name, ops); err != nil {
 			return err
 		}
-		for _, config := range []string{"fanfold.delivery.paced", "fanfold.delivery.delays.invalid"} {
-			if named[config] && cc.srv.node.Image().FeatureLevel() < node.QueueStateLevel {
+		for _, op := range ops {
+			if config := op.Name; cc.srv.node.Image().FeatureLevel() < groupConfigLevel(config) {
 				return protocol.Errorf(kerr.InvalidConfig, "%s can be changed when all nodes run a release that supports it", config)
 			}
 		}
@@ -136,6 +137,28 @@ func (cc *configChange) apply(ctx context.Context, kind kmsg.ConfigResourceType,
 	}
 	_, err = cc.srv.node.Propose(ctx, cmd)
 	return err
+}
+
+// groupConfigLevels has the feature level from which all nodes obey the configs of groups whose names
+// begin like this.
+var groupConfigLevels = map[string]uint16{
+	"fanfold.delivery.paced":          node.QueueStateLevel,
+	"fanfold.delivery.delays.invalid": node.QueueStateLevel,
+	"fanfold.delivery.priorities":     node.QueueRulesLevel,
+	"fanfold.delivery.fair":           node.QueueRulesLevel,
+	"fanfold.limit.":                  node.QueueRulesLevel,
+	"fanfold.expiry.":                 node.QueueRulesLevel,
+	"fanfold.length.":                 node.QueueRulesLevel,
+	"fanfold.dedup.":                  node.QueueRulesLevel,
+}
+
+func groupConfigLevel(config string) uint16 {
+	for prefix, level := range groupConfigLevels {
+		if strings.HasPrefix(config, prefix) {
+			return level
+		}
+	}
+	return 0
 }
 
 func (cc *configChange) command(kind kmsg.ConfigResourceType, name string, ops []cluster.ConfigOp) (cluster.Command, error) {

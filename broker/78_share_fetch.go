@@ -48,6 +48,7 @@ type shareItem struct {
 
 	topic     *cluster.Topic
 	partition *sharehub.Partition
+	urgency   int // the priority of its next records
 	taken     sharehub.Taken
 	err       error // of the fetch
 	ackErr    error // of the acknowledgements
@@ -304,9 +305,38 @@ func (f *shareFetchCall) acquire() {
 			wait = pause
 		}
 	}
-	next, some := f.fetch, false
+	some := false
+	for urgency := f.rank(); urgency >= 0 && !some; {
+		some, urgency = f.take(urgency)
+	}
+	if !some && req.MaxWaitMillis > 0 && len(f.items) > 0 {
+		f.await(wait)
+	}
+}
+
+// rank notes the urgency of each partition, and returns the highest one.
+func (f *shareFetchCall) rank() (highest int) {
+	for i := range f.items {
+		if it := &f.items[i]; it.read && it.partition != nil && len(f.items) > 1 {
+			it.urgency = int(it.partition.Urgency())
+			highest = max(highest, it.urgency)
+		}
+	}
+	return highest
+}
+
+// take acquires records of the partitions with that urgency. some says that there are records or
+// errors to answer with. lower is the next urgency, or -1.
+func (f *shareFetchCall) take(urgency int) (some bool, lower int) {
+	next, lower := f.fetch, -1
 	for i := range f.items {
 		it := &f.items[i]
+		if it.urgency < urgency {
+			lower = max(lower, it.urgency)
+		}
+		if it.urgency != urgency {
+			continue
+		}
 		if it.read && it.partition != nil && next.Limits.MaxRecords > 0 && next.MaxBytes > 0 {
 			it.taken, it.err = it.partition.Take(&next)
 			next.MaxBytes -= it.taken.Records.Len()
@@ -317,9 +347,7 @@ func (f *shareFetchCall) acquire() {
 		}
 		some = some || it.err != nil || len(it.taken.Deliveries) > 0
 	}
-	if !some && req.MaxWaitMillis > 0 && len(f.items) > 0 {
-		f.await(wait)
-	}
+	return some, lower
 }
 
 // leaders returns how many nodes may lead partitions of a topic that the fetch reads.

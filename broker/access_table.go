@@ -93,10 +93,11 @@ var gatewayNeeds = [...][]struct {
 	op   acl.Operation
 	kind acl.ResourceType
 }{
-	queue.OpPublish: {{acl.Write, acl.Topic}},                       // 0
-	queue.OpTake:    {{acl.Read, acl.Group}, {acl.Read, acl.Topic}}, // 78
-	queue.OpSettle:  {{acl.Read, acl.Group}, {acl.Read, acl.Topic}}, // 79
-	queue.OpDiscard: {{acl.Delete, acl.Group}},                      // 91
+	queue.OpPublish: {{acl.Write, acl.Topic}},                               // 0
+	queue.OpTake:    {{acl.Read, acl.Group}, {acl.Read, acl.Topic}},         // 78
+	queue.OpSettle:  {{acl.Read, acl.Group}, {acl.Read, acl.Topic}},         // 79
+	queue.OpDiscard: {{acl.Delete, acl.Group}},                              // 91
+	queue.OpCount:   {{acl.Describe, acl.Group}, {acl.Describe, acl.Topic}}, // 90
 }
 
 // nothing is for requests that everybody may send.

@@ -66,7 +66,7 @@ func (g *gate) Charge(c queue.Caller, op queue.Operation, bytes int) time.Durati
 	switch op {
 	case queue.OpPublish:
 		kind = quota.ProducerBytes
-	case queue.OpTake:
+	case queue.OpTake, queue.OpCount:
 	default: // a worker that could not acknowledge would lose its job
 		meters.Take(now, set, quota.RequestTime, user, c.Listener, 100*gatewayCallTime.Seconds())
 		meters.Take(now, set, kind, user, c.Listener, float64(bytes))

@@ -35,6 +35,9 @@ type Message struct {
 	// others with the config fanfold.delivery.delays. Delivered messages do not have it, and are
 	// not delayed again if they are published again.
 	Delay time.Duration
+	// Priority lets a message pass those with a lower one, in a queue with [QueueOptions.Priorities].
+	// It travels as the header fanfold.priority.
+	Priority uint8
 
 	// Partition, Offset and Time say where a delivered message is stored, and its timestamp.
 	Partition int32
@@ -55,6 +58,7 @@ type incoming struct {
 	delay  *byte         // where the value of its header fanfold.deliver.after begins; nil: it came without
 	undone uint32        // atomic: 1 after AckWith has failed, or if it was released or rejected after it was lost
 	hadID  bool          // it came with an ID
+	urgent bool          // it came with a priority above 0
 }
 
 // source is where a message was delivered from.
@@ -107,6 +111,8 @@ const (
 
 // noteHeaders takes what the headers of a delivered message say about it.
 func (m *Message) noteHeaders() {
+	m.Priority = priorityOf(m.Headers)
+	m.in.urgent = m.Priority > 0
 	for i := len(m.Headers) - 1; i >= 0; i-- {
 		switch h := &m.Headers[i]; {
 		case h.Key == headerID:
@@ -115,6 +121,17 @@ func (m *Message) noteHeaders() {
 			m.in.delay = &h.Value[0]
 		}
 	}
+}
+
+// priorityOf returns the priority as brokers read it: the last header counts, and it is 0 if that
+// cannot be read.
+func priorityOf(headers []Header) (priority uint8) {
+	for i := range headers {
+		if headers[i].Key == queuewire.HeaderPriority {
+			priority, _ = queuewire.ParsePriority(headers[i].Value)
+		}
+	}
+	return priority
 }
 
 // Header returns the value of the first header with that name, or "".

@@ -14,6 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"go.opentelemetry.io/otel/trace"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // Names of headers.
@@ -130,14 +132,16 @@ func (c *Client) send(ctx context.Context, producer *kgo.Client, m *Message, to 
 	return nil
 }
 
-// outgoingHeaders returns the headers with the message's ID and delay in place of earlier ones. The
+// outgoingHeaders returns the headers with the message's ID, delay and priority in place of earlier ones. The
 // message keeps its own.
 func (m *Message) outgoingHeaders() []Header {
 	headers := slices.Clip(m.Headers)
 	newID := m.ID != "" && m.Header(headerID) != m.ID
 	otherID := newID || m.ID == "" && m.in != nil && m.in.hadID
+	otherPriority := (m.Priority > 0 || m.in != nil && m.in.urgent) && m.Priority != priorityOf(headers)
 	outdated := func(h Header) bool {
 		return otherID && h.Key == headerID || m.Delay > 0 && (h.Key == headerAfter || h.Key == headerAt) ||
+			otherPriority && h.Key == queuewire.HeaderPriority ||
 			m.in != nil && len(h.Value) > 0 && &h.Value[0] == m.in.delay
 	}
 	if slices.ContainsFunc(headers, outdated) {
@@ -145,6 +149,9 @@ func (m *Message) outgoingHeaders() []Header {
 	}
 	if newID {
 		headers = append(headers, Header{Key: headerID, Value: []byte(m.ID)})
+	}
+	if otherPriority && m.Priority > 0 {
+		headers = append(headers, Header{Key: queuewire.HeaderPriority, Value: queuewire.FormatPriority(m.Priority)})
 	}
 	if m.Delay > 0 {
 		headers = append(headers, Header{Key: headerAfter, Value: strconv.AppendInt(nil, max(m.Delay.Milliseconds(), 1), 10)})

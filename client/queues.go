@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -27,6 +28,22 @@ type QueueOptions struct {
 	Configs map[string]string
 	// NoDeadLetters drops the messages that are given up.
 	NoDeadLetters bool
+	// Priorities delivers messages with a higher [Message.Priority] first. With Fair, keys take turns.
+	// False leaves a queue as it is; turn them off in Configs.
+	Priorities, Fair bool
+}
+
+// configs returns the configs of the group that the options name.
+func (o *QueueOptions) configs() map[string]string {
+	configs := map[string]string{}
+	if o.Priorities {
+		configs["fanfold.delivery.priorities"] = "true"
+	}
+	if o.Fair {
+		configs["fanfold.delivery.fair"] = "true"
+	}
+	maps.Copy(configs, o.Configs)
+	return configs
 }
 
 // CreateQueue makes a queue as `fanfold queue create` does: a topic, a share group that begins with
@@ -42,7 +59,7 @@ func (c *Client) CreateQueue(ctx context.Context, queue string, options QueueOpt
 	}
 	err := c.makeQueue(ctx, c.producer, queuemake.Spec{
 		Topic: queue, Group: cmp.Or(options.Group, queue), Partitions: int32(options.Partitions), Replicas: int32(options.Replicas),
-		Configs: options.Configs, NoDeadLetters: options.NoDeadLetters, KeepDeleted: true,
+		Configs: options.configs(), NoDeadLetters: options.NoDeadLetters, KeepDeleted: true,
 	})
 	if errors.Is(err, queuemake.ErrDeleted) {
 		return fmt.Errorf("create queue %s: %w, and its finished messages would run again; say where it begins, "+

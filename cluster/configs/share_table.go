@@ -83,6 +83,10 @@ var shareGroupDefinitions = []Definition{
 		Doc: "Whether retention keeps the records that the group has not finished with. If nobody works for the group any more, they fill the disk."},
 	{Name: "fanfold.delivery.order", Type: String, Default: "none", Valid: oneOf("none", "key"), Group: groupShare, Own: true,
 		Doc: "With key, records with the same key are delivered in their order, one at a time. The broker then has to read all records, compressed ones too."},
+	{Name: "fanfold.delivery.priorities", Type: Boolean, Default: "false", Group: groupShare, Own: true,
+		Doc: "Whether records with a higher number in the header fanfold.priority (0 to 255) are delivered first. The broker then reads all records as they arrive, compressed ones too."},
+	{Name: "fanfold.delivery.fair", Type: Boolean, Default: "false", Group: groupShare, Own: true,
+		Doc: "Whether the keys of records take turns, so that many records with one key do not hold up the others. The broker then reads all records as they arrive, compressed ones too."},
 	{Name: "fanfold.delivery.delays", Type: Boolean, Default: "false", Group: groupShare, Own: true,
 		Doc: "Whether the broker obeys the headers fanfold.deliver.at and fanfold.deliver.after, which say when a record is to be delivered. It then has to read all records, compressed ones too."},
 	{Name: "fanfold.delivery.delays.invalid", Type: String, Default: "deliver", Valid: oneOf("deliver", "reject"), Group: groupShare, Own: true,
@@ -162,6 +166,8 @@ type ShareGroupConfig struct {
 	Delays           bool // records may say when they are to be delivered
 	SpareRecords     bool // from retention
 	OrderByKey       bool
+	Priorities       bool
+	Fair             bool // keys take turns
 	BackoffMillis    int64
 	BackoffPolicy    string // fixed, linear or exponential
 	MaxBackoffMillis int64
@@ -189,6 +195,8 @@ func (v values) shareGroup() ShareGroupConfig {
 		Delays:             get[bool](v, "fanfold.delivery.delays"),
 		SpareRecords:       get[bool](v, "fanfold.retention.spare"),
 		OrderByKey:         get[string](v, "fanfold.delivery.order") == "key",
+		Priorities:         get[bool](v, "fanfold.delivery.priorities"),
+		Fair:               get[bool](v, "fanfold.delivery.fair"),
 		BackoffMillis:      get[int64](v, "fanfold.retry.backoff.ms"),
 		BackoffPolicy:      get[string](v, "fanfold.retry.backoff.policy"),
 		MaxBackoffMillis:   get[int64](v, "fanfold.retry.backoff.max.ms"),

@@ -29,6 +29,7 @@ type produceFlags struct {
 	null         bool
 	timestamp    string
 	delay        time.Duration
+	priority     string
 
 	files []string
 	tree  string
@@ -102,6 +103,7 @@ func (f *produceFlags) add(cmd *cobra.Command) {
 	flags.BoolVarP(&f.null, "null", "Z", false, "send empty keys and values as null")
 	flags.StringVar(&f.timestamp, "timestamp", "", "`time` of every record: 2026-01-31T12:00:00Z, -1h, @1700000000000 (default: now)")
 	flags.Var((*durationFlag)(&f.delay), "delay", "have queues deliver each record that long after its timestamp: 90s, 2d")
+	flags.StringVar(&f.priority, "priority", "", "have queues deliver the records before those with a lower `number`, from 0 to 255")
 	flags.StringArrayVar(&f.files, "files", nil, "send the lines of this `file`, and of those named behind the topic")
 	flags.StringVar(&f.tree, "tree", "", "send the lines of every file below this `directory`")
 	addChoice(cmd, f.acks, "acks", "", "who must have a record before it counts: all replicas in sync, the leader (1), nobody (0)")
@@ -177,6 +179,11 @@ func (f *produceFlags) parse(source *records.Source) (err error) {
 	default:
 		source.Delay(f.delay)
 	}
+	if f.priority != "" {
+		if err := source.Prioritize(f.priority); err != nil {
+			return usagef("--priority: %s", err)
+		}
+	}
 	if f.timestamp != "" {
 		if source.Timestamp, err = units.ParseTime(f.timestamp, time.Now()); err != nil {
 			return usagef("--timestamp: %s", err)
@@ -236,6 +243,9 @@ func (a *app) produce(ctx context.Context, f *produceFlags, source *records.Sour
 		return err
 	}
 	defer p.Close()
+	if p.PriorityIgnored {
+		a.note(fmt.Sprintf("warning: no queue of topic %[1]s honours priorities; change that with: fanfold queue create %[1]s --priorities", topic))
+	}
 	if p.DelayIgnored {
 		a.note(fmt.Sprintf("warning: no queue of topic %[1]s honours delays, so its readers get the records at once; change that with: fanfold queue create %[1]s --delays", topic))
 	}

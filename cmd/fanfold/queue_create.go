@@ -20,6 +20,7 @@ type createQueueFlags struct {
 	deliveries           int
 	backoff, maxBackoff  time.Duration
 	ordered, delays      bool
+	priorities, fair     bool
 	deadLetters          string
 	noDeadLetters        bool
 	configs              []string
@@ -61,6 +62,8 @@ Run again, it tells what is there, changes what its flags say, and leaves the re
 	flags.Var((*durationFlag)(&f.backoff), "backoff", "how long a job waits after its first failure; twice as long after each further one (default: 1s)")
 	flags.Var((*durationFlag)(&f.maxBackoff), "max-backoff", "the longest that a job waits after a failure (default: 1h, or --backoff if that is longer)")
 	flags.BoolVar(&f.ordered, "order-by-key", false, "jobs with the same key are done one after the other, in their order")
+	flags.BoolVar(&f.priorities, "priorities", false, "jobs with a higher priority come first: the header fanfold.priority, from 0 to 255")
+	flags.BoolVar(&f.fair, "fair", false, "keys take turns, so that many jobs with one key do not hold up the others")
 	flags.BoolVar(&f.delays, "delays", false, "jobs may be for a later time: the header fanfold.deliver.after or fanfold.deliver.at says when (default: on for a new queue)")
 	flags.StringVar(&f.deadLetters, "dead-letters", "", "`topic` for jobs that are given up (default: dlq.NAME)")
 	flags.BoolVar(&f.noDeadLetters, "no-dead-letters", false, "forget jobs that are given up")
@@ -119,6 +122,12 @@ func (f *createQueueFlags) check(cmd *cobra.Command, topic string) (admin.QueueS
 	}
 	if changed("order-by-key") {
 		spec.OrderByKey = &f.ordered
+	}
+	if changed("priorities") {
+		spec.Priorities = &f.priorities
+	}
+	if changed("fair") {
+		spec.Fair = &f.fair
 	}
 	if changed("delays") {
 		spec.Delays = &f.delays

@@ -403,9 +403,19 @@ func OrderedQueues(ctx context.Context, c *Client, topic string) ([]Queue, error
 
 // IgnoresDelays reports whether it is known that no queue of a topic honours delays.
 func IgnoresDelays(ctx context.Context, c *Client, topic string) bool {
+	return noQueueHas(ctx, c, topic, configDelays)
+}
+
+// IgnoresPriorities is like IgnoresDelays for priorities.
+func IgnoresPriorities(ctx context.Context, c *Client, topic string) bool {
+	return noQueueHas(ctx, c, topic, configPriorities)
+}
+
+// noQueueHas reports whether it is known that no queue of a topic has a config set to true.
+func noQueueHas(ctx context.Context, c *Client, topic, config string) bool {
 	queues, err := queuesOf(ctx, c, topic)
 	for _, configs := range queues {
-		if configs.value(configDelays) == "true" {
+		if configs.value(config) == "true" {
 			return false
 		}
 	}

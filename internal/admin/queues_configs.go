@@ -25,6 +25,8 @@ const (
 	configBackoff    = "fanfold.retry.backoff.ms"
 	configMaxBackoff = "fanfold.retry.backoff.max.ms"
 	configOrder      = "fanfold.delivery.order"
+	configPriorities = "fanfold.delivery.priorities"
+	configFair       = "fanfold.delivery.fair"
 	configMaxLocks   = "share.partition.max.record.locks"
 	configIsolation  = "share.isolation.level"
 	configDelays     = "fanfold.delivery.delays"

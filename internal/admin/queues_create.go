@@ -24,6 +24,7 @@ type QueueSpec struct {
 	Deliveries           *int
 	Backoff, MaxBackoff  *time.Duration
 	OrderByKey, Delays   *bool
+	Priorities, Fair     *bool
 	DeadLetters          string // the topic for them; "": the usual one
 	NoDeadLetters        bool
 	Configs              []Setting // of the group
@@ -132,8 +133,10 @@ func (s *QueueSpec) configs() (map[string]string, error) {
 	if s.OrderByKey != nil {
 		asked[configOrder] = map[bool]string{false: "none", true: "key"}[*s.OrderByKey]
 	}
-	if s.Delays != nil {
-		asked[configDelays] = fmt.Sprint(*s.Delays)
+	for name, on := range map[string]*bool{configDelays: s.Delays, configPriorities: s.Priorities, configFair: s.Fair} {
+		if on != nil {
+			asked[name] = fmt.Sprint(*on)
+		}
 	}
 	if s.Deliveries != nil {
 		asked[ConfigDeliveries] = fmt.Sprint(*s.Deliveries)

@@ -376,6 +376,8 @@ const (
 
 	// GatewaysLevel begins the key for receipts, and the calls between nodes that serve gateways.
 	GatewaysLevel = 6
+	// QueueRulesLevel has the configs of groups for priorities, fairness, limits, expiry and duplicates.
+	QueueRulesLevel = 6
 )
 
 // newClusterID returns 16 random bytes in the form that Kafka uses.

@@ -34,6 +34,7 @@ const (
 	Settle              Call = 122 // * what became of some jobs of lease Offset
 	Publish             Call = 123 // * append the record batch in Body
 	ClientRequest       Call = 124 // a request of Kafka's protocol, with its principal
+	Count               Call = 125 // * how many jobs are in each state
 )
 
 // names has each call at its number, so two calls with one number do not compile. A call that is
@@ -68,4 +69,5 @@ var names = [256]string{
 	Settle:              "settle",
 	Publish:             "publish",
 	ClientRequest:       "client request",
+	Count:               "count",
 }

@@ -26,6 +26,7 @@ const (
 	OpTake
 	OpSettle  // acknowledge, release, reject or extend; also the delivery of jobs that a take has got
 	OpDiscard // purge or redrive
+	OpCount
 )
 
 // Gate is the broker's logins, rights, quotas and audit log, for gateways. Package broker implements
@@ -43,7 +44,7 @@ type Gate interface {
 	// Allow returns why a caller may not do an operation, or nil.
 	Allow(c Caller, op Operation, topic, group string) error
 	// Charge counts bytes of records for the caller's quotas. If the caller has to wait first, it counts
-	// nothing and returns how long. Only OpPublish and OpTake may have to wait.
+	// nothing and returns how long. OpSettle never has to wait.
 	Charge(c Caller, op Operation, bytes int) time.Duration
 
 	// Dial opens a connection in memory, on which a node answers Kafka's requests as it would answer

@@ -55,6 +55,7 @@ func (s *Service) Rules(id string) share.Config {
 		LockDuration: units.Millis(int64(c.LockMillis)), DeliveryLimit: int(c.DeliveryCountLimit), MaxAcquired: int(c.MaxAcquired),
 		NoRenewal: !c.Renew, DeadLetters: c.DeadLetterTopic != "", Backoff: backoffOf(&c),
 		Paused: c.Paused, Later: c.Delays, Ordered: c.OrderByKey, Committed: c.ReadCommitted,
+		Priorities: c.Priorities, Fair: c.Fair,
 		Paced: c.Paced, StrictDelays: c.RejectInvalidDelays,
 	}
 }

@@ -25,6 +25,8 @@ type Publisher struct {
 	Meter *Meter // counts acknowledged records
 	// DelayIgnored says that the records have a delay which no group of the topic honours.
 	DelayIgnored bool
+	// PriorityIgnored says the same of a priority.
+	PriorityIgnored bool
 
 	client  *admin.Client
 	cfg     PublishConfig
@@ -86,6 +88,7 @@ func NewPublisher(ctx context.Context, connect Connect, cfg PublishConfig, sourc
 	p := &Publisher{client: c, cfg: cfg, source: source, timeout: c.Timeout(), accepts: takes}
 	p.mu.partitions = make(map[int32]*SentPartition)
 	p.DelayIgnored = source.delayIgnored(ctx, c, cfg.Topic)
+	p.PriorityIgnored = source.priorityIgnored(ctx, c, cfg.Topic)
 	p.Meter = newMeter()
 	return p, nil
 }

@@ -20,6 +20,8 @@ type spec struct {
 	Backoff     *string           `json:"backoff"`
 	MaxBackoff  *string           `json:"max_backoff"`
 	OrderByKey  *bool             `json:"order_by_key"`
+	Priorities  *bool             `json:"priorities"`
+	Fair        *bool             `json:"fair"`
 	DeadLetters *string           `json:"dead_letter_topic"`
 	Configs     map[string]string `json:"configs"`
 }
@@ -38,7 +40,7 @@ func (r *request) parseSpec() (front.Spec, error) {
 		return new(r.duration(name, text))
 	}
 	s := front.Spec{
-		Queue: r.queue(), Deliveries: body.Deliveries, OrderByKey: body.OrderByKey,
+		Queue: r.queue(), Deliveries: body.Deliveries, OrderByKey: body.OrderByKey, Priorities: body.Priorities, Fair: body.Fair,
 		Lock: given("visibility", body.Visibility), Backoff: given("backoff", body.Backoff), MaxBackoff: given("max_backoff", body.MaxBackoff),
 	}
 	if body.Partitions != nil {

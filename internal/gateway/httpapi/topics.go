@@ -23,6 +23,7 @@ func (r *request) publish() error {
 		}
 		m.Headers = append(m.Headers, front.Header{Key: []byte(name), Value: []byte(value)})
 	}
+	m.Priority = uint8(r.number("priority", r.text("priority"), 0, 0, math.MaxUint8))
 	if text := r.text("partition"); text != nil {
 		m.Partition = new(int32(r.number("partition", text, 0, 0, math.MaxInt32)))
 	}
@@ -52,6 +53,7 @@ type message struct {
 	ValueEncoding string                `json:"value_encoding"`
 	Headers       []*front.RecordHeader `json:"headers"`
 	Delay         *string               `json:"delay"`
+	Priority      uint8                 `json:"priority"`
 	Partition     *int32                `json:"partition"`
 }
 
@@ -67,7 +69,7 @@ func (r *request) parseBatch() ([]front.Message, error) {
 		}
 		batch[i] = front.Message{
 			Key: r.bytesOf("key", m.Key, m.KeyEncoding), Value: r.bytesOf("value", m.Value, m.ValueEncoding),
-			Delay: r.duration("delay", m.Delay), Partition: m.Partition,
+			Delay: r.duration("delay", m.Delay), Priority: m.Priority, Partition: m.Partition,
 		}
 		for _, h := range m.Headers {
 			batch[i].Headers = append(batch[i].Headers, front.Header{Key: []byte(h.Key), Value: r.bytesOf("the value of a header", h.Value, h.ValueEncoding)})

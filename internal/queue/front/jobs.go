@@ -21,6 +21,8 @@ type (
 	Outcome = lease.Outcome
 	// Verdict is the kind of an Outcome.
 	Verdict = lease.Verdict
+	// Counts says how many jobs are in each state.
+	Counts = queuewire.Counts
 )
 
 // The verdicts, and the Time of a Release that makes the job ready at once.
@@ -151,6 +153,26 @@ func (s *Service) Settle(ctx context.Context, c Caller, q Queue, receipts []stri
 		errs[i] = classify(errs[i], Unavailable)
 	}
 	return errs, nil
+}
+
+// Count returns exact counts of a queue's jobs, with all that was published or settled before the
+// call. Unlike Describe, it is cheap enough to be called often, and fails if it cannot be exact.
+func (s *Service) Count(ctx context.Context, c Caller, q Queue) (Counts, error) {
+	if err := s.begin(); err != nil {
+		return Counts{}, err
+	}
+	defer s.calls.Done()
+	t, err := s.admit(ctx, c, queue.OpCount, q, 0)
+	if err != nil {
+		return Counts{}, err
+	}
+	ctx, stop := s.untilClose(ctx)
+	defer stop()
+	counts, err := s.queues.Leases.Count(ctx, lease.Queue{Topic: t, Group: q.Group})
+	if errors.Is(err, kerr.GroupIDNotFound) {
+		return Counts{}, noQueue(q)
+	}
+	return counts, classify(err, Unavailable)
 }
 
 var errDelay = errorf(Invalid, "a delay is from 0s to 365 days")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -24,6 +25,7 @@ type Message struct {
 	Key, Value []byte // nil: null
 	Headers    []Header
 	Delay      time.Duration // before a queue delivers it
+	Priority   uint8         // 0 leaves it to the headers
 	Partition  *int32        // nil: the key decides, as with Kafka's producers
 }
 
@@ -103,7 +105,9 @@ func (p *publishing) place(withoutKey int32) map[int32][]int {
 		} else if m.Key != nil {
 			number = int32(kgo.StickyKeyPartitioner(nil).ForTopic(p.topic.Name).Partition(&kgo.Record{Key: m.Key}, partitions))
 		}
-		switch {
+		switch wrong := checkPriority(m.Headers); {
+		case wrong != nil:
+			p.results[i].Err = wrong
 		case number < 0 || int(number) >= partitions:
 			p.results[i].Err = errorf(NotFound, "topic %q has the partitions 0 to %d, and no partition %d", p.topic.Name, partitions-1, number)
 		case m.Delay < 0 || m.Delay > MaxDelay:
@@ -113,6 +117,19 @@ func (p *publishing) place(withoutKey int32) map[int32][]int {
 		}
 	}
 	return byPartition
+}
+
+// checkPriority refuses a priority that a queue could not read.
+func checkPriority(headers []Header) error {
+	for _, h := range headers {
+		if string(h.Key) != queuewire.HeaderPriority {
+			continue
+		}
+		if _, err := queuewire.ParsePriority(h.Value); err != nil {
+			return classify(err, Invalid)
+		}
+	}
+	return nil
 }
 
 // batchBytes is the size up to which messages share a record batch.
@@ -162,6 +179,9 @@ func (p *publishing) send(ctx context.Context, number int32, places []int) (offs
 		headers := m.Headers
 		if m.Delay > 0 {
 			headers = append(slices.Clip(headers), Header{Key: []byte(delayHeader), Value: strconv.AppendInt(nil, m.Delay.Milliseconds(), 10)})
+		}
+		if m.Priority > 0 {
+			headers = append(slices.Clip(headers), Header{Key: []byte(queuewire.HeaderPriority), Value: queuewire.FormatPriority(m.Priority)})
 		}
 		b.Append(now, m.Key, m.Value, headers)
 	}

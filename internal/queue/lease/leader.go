@@ -41,7 +41,9 @@ func (l *Leases) answer(req peercall.LeaderRequest, r node.Replica, done func(pe
 				done(peercall.LeaderAnswer{Number: ready, Body: peercall.Success()}, err)
 			})
 		case req.Call == peercall.Take:
-			done(peercall.LeaderAnswer{Body: takeHere(ctx, p, req)}, nil)
+			done(takeOrRefer(ctx, p, req), nil)
+		case req.Call == peercall.Count:
+			done(peercall.LeaderAnswer{Body: peercall.Encode(l.countHere(ctx, p))}, nil)
 		default:
 			done(peercall.LeaderAnswer{Body: peercall.Encode(l.settleHere(ctx, p, req))}, nil)
 		}
@@ -63,6 +65,17 @@ func (l *Leases) open(ctx context.Context, k share.Key, r node.Replica) (*shareh
 	return l.Hub.Existing(k, r)
 }
 
+// takeOrRefer answers a take with jobs, or with the number plus one of a partition on this node that
+// has more urgent ones.
+func takeOrRefer(ctx context.Context, p *sharehub.Partition, req peercall.LeaderRequest) peercall.LeaderAnswer {
+	if takeFlags(req.Body)&takeAnyway == 0 {
+		if other, ok := p.MoreUrgent(); ok {
+			return peercall.LeaderAnswer{Number: int64(other) + 1, Body: peercall.Success()}
+		}
+	}
+	return peercall.LeaderAnswer{Body: takeHere(ctx, p, req)}
+}
+
 // takeHere locks jobs for a lease, and returns the answer when the locks are stored.
 func takeHere(ctx context.Context, p *sharehub.Partition, req peercall.LeaderRequest) []byte {
 	member, most := memberOf(req.Offset), int(min(req.Number, MaxJobs))
@@ -70,6 +83,7 @@ func takeHere(ctx context.Context, p *sharehub.Partition, req peercall.LeaderReq
 		Member: member, MaxBytes: MaxBytes,
 		Limits: share.Limits{MaxRecords: most, Exact: true, BatchRecords: most, Lock: units.Millis(req.Millis)},
 	}
+	fetch.Limits.SameKey = takeFlags(req.Body)&takeSameKey != 0
 	for {
 		taken, err := p.Lease(ctx, fetch)
 		if err != nil || len(taken.Deliveries) == 0 {
@@ -100,6 +114,7 @@ type takeAnswer struct {
 	deliveries map[int64]int16 // the acquired offsets that are not dealt with yet
 	body       []byte
 	jobs       int
+	full       bool                    // a job did not fit; later ones are left out too, as they may have its key
 	others     []share.Acknowledgement // for the acquired offsets that are not in the answer
 }
 
@@ -144,10 +159,10 @@ func (a *takeAnswer) readBatch(h *record.Header, batch []byte) {
 			continue
 		}
 		before := len(a.body)
-		if before <= MaxBytes {
+		if before <= MaxBytes && !a.full {
 			a.body = appendJob(a.body, h, r, deliveries)
 		}
-		if len(a.body) > MaxBytes && a.jobs > 0 {
+		if a.full = a.full || len(a.body) > MaxBytes && a.jobs > 0; a.full {
 			a.body = a.body[:before]
 			a.leaveOut(offset, share.Release, share.Options{NotStarted: true})
 		} else {
@@ -180,14 +195,24 @@ func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peer
 		return nil, err
 	}
 	// A node that has lost the partition does not know the newest leases.
-	if !slices.Contains(held, true) && !l.Host.ConfirmLeading([]replication.GroupID{{Topic: req.Key.Topic, Partition: req.Key.Partition}})[0] {
-		return nil, host.ErrOutdated
+	if !slices.Contains(held, true) {
+		if err := l.confirmLeading(req.Key); err != nil {
+			return nil, err
+		}
 	}
 	result := make([]byte, len(held))
 	for i := range held {
 		result[i] = byteOf(held[i])
 	}
 	return result, nil
+}
+
+// confirmLeading returns an error if another node may lead the partition by now.
+func (l *Leases) confirmLeading(k peercall.Key) error {
+	if !l.Host.ConfirmLeading([]replication.GroupID{{Topic: k.Topic, Partition: k.Partition}})[0] {
+		return host.ErrOutdated
+	}
+	return nil
 }
 
 // final reports whether another attempt would get the same error.

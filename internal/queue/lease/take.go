@@ -14,6 +14,9 @@ type Take struct {
 	Max        int           // jobs, from 1 to MaxJobs
 	Wait       time.Duration // how long to wait if there is no job
 	Visibility time.Duration // how long the lease lasts; 0: the group's lock duration
+	// SameKey lets a queue with order by key give several jobs of one key, in their order. No other
+	// take gets a job of that key until all of them are settled.
+	SameKey bool
 }
 
 // taking is one call of Take.
@@ -97,8 +100,26 @@ func (t *taking) fromAny(ctx context.Context) ([]Job, error) {
 	return nil, failure
 }
 
-// from asks one partition, once.
+// from asks one partition, or first another one if its leader has more urgent jobs there.
 func (t *taking) from(ctx context.Context, partition int32) ([]Job, error) {
+	jobs, err := t.ask(ctx, partition, 0)
+	urgent, referred := errors.AsType[referral](err)
+	if !referred {
+		return jobs, err
+	}
+	if jobs, _ = t.ask(ctx, int32(urgent), takeAnyway); len(jobs) > 0 {
+		return jobs, nil
+	}
+	return t.ask(ctx, partition, takeAnyway)
+}
+
+// referral is the answer of a leader that has more urgent jobs in this partition.
+type referral int32
+
+func (referral) Error() string { return "another partition has more urgent jobs" }
+
+// ask asks one partition, once.
+func (t *taking) ask(ctx context.Context, partition int32, flags byte) ([]Job, error) {
 	id := t.queue.Topic.ID
 	if t.Node.Image().TopicByID(id) == nil {
 		return nil, ErrNoQueue
@@ -108,10 +129,17 @@ func (t *taking) from(ctx context.Context, partition int32) ([]Job, error) {
 	}
 	key, lease := t.queue.key(partition), rand.Int64()
 	req := peercall.LeaderRequest{Call: peercall.Take, Key: key, Offset: lease, Number: int64(t.Max), Millis: t.Visibility.Milliseconds()}
+	if t.SameKey {
+		flags |= takeSameKey
+	}
+	req.Body = string([]byte{flags})
 	giveBack := func() { t.returnLease(key, lease) }
 	answer, err := t.Peers.AwaitLeaderOnce(ctx, attemptWithin, req, giveBack)
 	if errors.Is(err, peercall.ErrNotDone) || errors.Is(err, peercall.ErrNoAnswer) {
 		return nil, err
+	}
+	if err == nil && answer.Number > 0 {
+		return nil, referral(answer.Number - 1)
 	}
 	var jobs []Job
 	if err == nil {

@@ -10,6 +10,19 @@ import (
 
 // The bodies of the calls. docs/peer-protocol.md describes them.
 
+// The bits of the byte that is the body of a Take request.
+const (
+	takeSameKey = 1 << iota // see Take.SameKey
+	takeAnyway              // even if another partition has more urgent jobs
+)
+
+func takeFlags(body string) byte {
+	if body == "" {
+		return 0
+	}
+	return body[0]
+}
+
 // appendJob appends a record to the answer of a take.
 func appendJob(b []byte, h *record.Header, r *record.Record, deliveries int16) []byte {
 	b = binary.AppendVarint(binary.AppendVarint(b, h.RecordOffset(r)), h.RecordTimestamp(r))

@@ -50,6 +50,19 @@ type Counts struct {
 	Unread int64
 }
 
+// Include adds the counts of another partition.
+func (c *Counts) Include(d *Counts) {
+	c.Ready += d.Ready
+	c.Locked += d.Locked
+	c.Delayed += d.Delayed
+	c.Blocked += d.Blocked
+	c.Unread += d.Unread
+	c.Dead += d.Dead
+	if !d.Oldest.IsZero() && (c.Oldest.IsZero() || d.Oldest.Before(c.Oldest)) {
+		c.Oldest = d.Oldest
+	}
+}
+
 // State is the state of a record.
 type State int8
 
@@ -130,6 +143,17 @@ func Encode(v View) []byte {
 	// older clients ignore them.
 	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(v.Blocked)), uint64(v.Unread))
 	return appendText(b, v.Warning)
+}
+
+// Decode reads what Encode returns.
+func Decode(view []byte) (View, error) {
+	var tags kmsg.Tags
+	SetEncoded(&tags, view)
+	v, ok, err := ViewOf(&tags)
+	if !ok {
+		err = errShort
+	}
+	return v, err
 }
 
 // ViewOf reads the View of a partition. ok is false if the broker sent none: it does not

@@ -64,6 +64,8 @@ type Limits struct {
 	Most int64
 	// Lock is the lock duration of these records. 0 means Config.LockDuration.
 	Lock time.Duration
+	// SameKey lets a group with order by key deliver several records of one key together.
+	SameKey bool
 	// Admit, if not nil, is asked before n records with one key are acquired in a group with
 	// Config.KeyLimits. As many are acquired as it returns. If that is 0, the key is held (HoldKey).
 	Admit func(key uint64, n int64) int64
@@ -139,9 +141,11 @@ func (p *Partition) Acquire(now time.Time, member string, read Reading, l Limits
 	}
 	if p.turns != nil {
 		a.inTurns()
-		a.sort()
 	} else {
 		a.byOffset()
+	}
+	if p.turns != nil || l.SameKey {
+		a.sort()
 	}
 	if p.advance(); p.Err() != nil {
 		return nil
@@ -251,8 +255,17 @@ func (a *acquisition) extend(offset, last int64) {
 	p.extend(last)
 }
 
-// take acquires the records of r from first to last, as far as the limits allow.
+// take acquires the records of r from first to last, as far as the limits allow, and returns how
+// many of them it got.
 func (a *acquisition) take(r *run, first, last int64) int64 {
+	if a.limits.SameKey && a.p.order != nil {
+		return a.takeKey(r, first)
+	}
+	return a.lock(r, first, last)
+}
+
+// lock is take without regard to keys.
+func (a *acquisition) lock(r *run, first, last int64) int64 {
 	n := min(last-first+1, a.room)
 	if a.limits.Exact {
 		n = min(n, int64(a.limits.MaxRecords)-a.taken)

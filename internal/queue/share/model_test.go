@@ -116,6 +116,7 @@ func (m *model) fetch() {
 		Exact:        rapid.Bool().Draw(m.t, "exact"),
 		BatchRecords: rapid.IntRange(1, 10).Draw(m.t, "batch records"),
 		Most:         rapid.Int64Range(0, 12).Draw(m.t, "most"),
+		SameKey:      rapid.Bool().Draw(m.t, "same key"),
 	}
 	total := 0
 	deliveries := m.p.Acquire(m.now, member, read, limits)
@@ -128,7 +129,7 @@ func (m *model) fetch() {
 			if r.deliveries == 0 && r.later.After(m.now) {
 				m.t.Fatalf("offset %d is delivered %v early", offset, r.later.Sub(m.now))
 			}
-			m.inOrder(offset)
+			m.inOrder(offset, func(other int64) bool { return limits.SameKey && other < offset && delivered(deliveries, other) })
 			if m.deadTopic.records[offset] && !m.deadTopic.again[offset] {
 				m.t.Fatalf("offset %d is delivered, though it is a dead letter", offset)
 			}
@@ -144,16 +145,20 @@ func (m *model) fetch() {
 		m.t.Fatalf("%d records acquired, %d of them by this fetch with limits %+v of %d", acquired, total, limits, m.cfg.MaxAcquired)
 	}
 	m.holes()
-	m.inTurn(deliveries)
+	m.inTurn(deliveries, limits.SameKey && m.cfg.Ordered)
+}
+
+func delivered(deliveries []Delivery, offset int64) bool {
+	return slices.ContainsFunc(deliveries, func(d Delivery) bool { return d.First <= offset && offset <= d.Last })
 }
 
 // inOrder checks that a record is delivered after all earlier ones with its key are done, and
-// while nobody has a later one.
-func (m *model) inOrder(offset int64) {
+// while nobody has a later one. Earlier ones may come along with it.
+func (m *model) inOrder(offset int64, along func(other int64) bool) {
 	key := m.records[offset].key
 	for other := m.log; other < int64(len(m.records)) && m.cfg.Ordered && key != 0; other++ {
 		r := &m.records[other]
-		if r.exists && r.key == key && (other < offset && !r.finishedDurably || other != offset && r.status == Acquired) {
+		if r.exists && r.key == key && !along(other) && (other < offset && !r.finishedDurably || other != offset && r.status == Acquired) {
 			m.t.Fatalf("offset %d is delivered, though %d has the same key and is %+v", offset, other, *r)
 		}
 	}

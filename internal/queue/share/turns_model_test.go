@@ -65,19 +65,24 @@ func (m *model) waiting() (offsets []int64) {
 }
 
 // inTurn checks that no record which is still waiting should have come before the delivered ones.
-func (m *model) inTurn(deliveries []Delivery) {
+// With sameKey, those behind the first one of a key come along whatever their priority is.
+func (m *model) inTurn(deliveries []Delivery, sameKey bool) {
 	if m.p.turns == nil {
 		return
 	}
 	waiting, next := m.waiting(), int64(0)
+	keys := map[uint64]bool{}
 	for _, d := range deliveries {
 		if d.First < next {
 			m.t.Fatalf("deliveries are out of order: %v", deliveries)
 		}
 		next = d.Last + 1
 		for offset := d.First; offset <= d.Last; offset++ {
-			l := m.lane(offset)
-			if m.p.KeyHeld(l.key()) || l.priority() != m.lane(deliveries[0].First).priority() {
+			key, l := m.records[offset].key, m.lane(offset)
+			if sameKey && keys[key] {
+				continue
+			}
+			if keys[key] = key != 0; m.p.KeyHeld(l.key()) || l.priority() != m.lane(deliveries[0].First).priority() {
 				m.t.Fatalf("offset %d is delivered, though its key is held or its fetch has another priority", offset)
 			}
 			for _, other := range waiting {

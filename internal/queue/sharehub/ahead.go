@@ -19,14 +19,15 @@ const plainAhead = 10_000
 // ReadAhead starts to read the partition to the end of its log in the background, so that the next
 // fetch does not have to wait for that. It does not block.
 func (p *Partition) ReadAhead() {
-	p.hub.wg.Go(func() { p.withShare(func(*share.Partition) { p.readAhead() }) })
+	p.hub.wg.Go(func() { p.withShare(func(*share.Partition) { p.readAhead(plainAhead) }) })
 }
 
 // readAhead starts reading ahead to the end of the log. It reads the first part itself, and turn
-// reads the others. The caller holds mu.
-func (p *Partition) readAhead() {
+// reads the others. It leaves a longer backlog than plain to a group that needs no keys or headers.
+// The caller holds mu.
+func (p *Partition) readAhead(plain int64) {
 	end := p.stableEnd()
-	if p.mu.config.ReadsRecords() || end-p.mu.share.End() <= plainAhead {
+	if p.mu.config.ReadsRecords() || end-p.mu.share.End() <= plain {
 		p.mu.aheadTo = end
 		p.readOn()
 	}
@@ -46,8 +47,11 @@ func (p *Partition) follow() {
 // catchUp reads the newest records for a group that follows the log, so that a record counts as soon
 // as its producer is answered. A longer backlog is left to turn. The caller holds mu.
 func (p *Partition) catchUp() {
-	if p.follow(); p.mu.aheadTo != 0 && p.mu.config.FollowsLog() && p.unread() <= mostSeen {
-		p.mu.aheadTo = p.stableEnd()
+	if p.follow(); p.mu.aheadTo == 0 || !p.mu.config.FollowsLog() {
+		return
+	}
+	p.mu.aheadTo = p.stableEnd()
+	for left := scanBytes; left > 0 && p.mu.aheadTo != 0 && p.unread() <= mostSeen; left -= fewBytes {
 		p.readOn()
 	}
 }
@@ -98,10 +102,10 @@ func (p *Partition) endAhead() {
 const aheadWait = 2 * time.Second
 
 // awaitAhead starts reading ahead, and waits up to aheadWait for it to finish.
-func (p *Partition) awaitAhead(ctx context.Context) {
+func (p *Partition) awaitAhead(ctx context.Context, plain int64) {
 	p.mu.Lock()
 	if p.usable() == nil {
-		p.readAhead()
+		p.readAhead(plain)
 	}
 	if p.mu.aheadTo != 0 && p.mu.ahead == nil {
 		p.mu.ahead = make(chan struct{})

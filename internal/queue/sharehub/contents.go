@@ -104,6 +104,9 @@ func (p *Partition) note(b *share.Read, offset int64, h *record.Header, r *recor
 	if cfg.Later && len(r.Headers) > 0 {
 		p.readDelay(b, offset, r.Headers, time.UnixMilli(h.RecordTimestamp(r)))
 	}
+	if cfg.Priorities {
+		p.readPriority(b, offset, r.Headers)
+	}
 }
 
 // readDelay notes when a record is to be delivered. The caller holds mu.
@@ -167,6 +170,9 @@ func (p *Partition) sample(now time.Time, k *logScan, r log.Range, d share.Deliv
 
 // ignored says which header of a record the group ignores. It is empty if there is none.
 func ignored(cfg *share.Config, headers []record.RecordHeader, published, now time.Time) string {
+	if priority, err := priorityOf(headers); !cfg.Priorities && (err != nil || priority > 0) {
+		return "it has a priority, which the group ignores: set the group's config fanfold.delivery.priorities to true"
+	}
 	if !cfg.Later {
 		if at, err := deliveryTime(headers, published); err != nil || at.After(now) {
 			return "it has a delay, which the group ignores: set the group's config fanfold.delivery.delays to true"
@@ -178,7 +184,7 @@ func ignored(cfg *share.Config, headers []record.RecordHeader, published, now ti
 // warnAgain is the shortest time between two warnings of one partition in the node's log.
 const warnAgain = time.Minute
 
-// warn reports, in View and in the node's log, that a record's delay or key is not honoured. The
+// warn reports, in View and in the node's log, that a record's header or key is not honoured. The
 // caller holds mu.
 func (p *Partition) warn(offset int64, why string) {
 	p.mu.warning = fmt.Sprintf("the job at offset %d is not delivered as its producer asked: %s", offset, why)

@@ -230,14 +230,17 @@ func (h *Hub) Reconfigure() {
 }
 
 // ReconfigureGroup is Reconfigure for the partitions of one group.
-func (h *Hub) ReconfigureGroup(group string) {
-	var its []*Partition
+func (h *Hub) ReconfigureGroup(group string) { h.reconfigure(h.ofGroup(group)) }
+
+// ofGroup returns the partitions of a group.
+func (h *Hub) ofGroup(group string) []*Partition {
 	h.mu.Lock()
+	defer h.mu.Unlock()
+	its := make([]*Partition, 0, len(h.mu.byGroup[group]))
 	for _, k := range h.mu.byGroup[group] {
 		its = append(its, h.mu.partitions[k])
 	}
-	h.mu.Unlock()
-	h.reconfigure(its)
+	return its
 }
 
 func (h *Hub) reconfigure(all []*Partition) {

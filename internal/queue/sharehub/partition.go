@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"context"
 	"errors"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -81,11 +82,12 @@ type Partition struct {
 		warning string    // the last text of warn
 		warned  time.Time // when warn last wrote to the node's log
 	}
-	next    atomic.Int32 // whether the next write may begin: unasked, postponed or allowed
-	poked   atomic.Bool  // a call of turn is scheduled
-	asks    atomic.Bool  // checkTransactions is scheduled or running
-	lock    atomic.Int64 // LockDuration
-	leaving atomic.Int32 // handovers that are under way; it delivers nothing meanwhile
+	next        atomic.Int32 // whether the next write may begin: unasked, postponed or allowed
+	poked       atomic.Bool  // a call of turn is scheduled
+	asks        atomic.Bool  // checkTransactions is scheduled or running
+	lock        atomic.Int64 // LockDuration
+	prioritized atomic.Bool  // the group has priorities
+	leaving     atomic.Int32 // handovers that are under way; it delivers nothing meanwhile
 }
 
 // Taken is what a member gets from one partition.
@@ -169,7 +171,11 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 		}
 		few := from >= 0 || last-first < int64(limits.MaxRecords)
 		from = first
-		records, err := p.read(k, first, last, f, few)
+		span := f
+		if limits.SameKey && p.mu.config.Ordered { // the later records of a key are blocked, and lie among others
+			last, span = math.MaxInt64, &Fetch{MaxBytes: f.MaxBytes, Limits: share.Limits{MaxRecords: sameKeySpan}}
+		}
+		records, err := p.read(k, first, last, span, few)
 		if err == errLogStart {
 			continue
 		}
@@ -188,6 +194,9 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 		}
 	}
 }
+
+// sameKeySpan is among how many records a fetch with Limits.SameKey looks for those of one key.
+const sameKeySpan = 1000
 
 // errLogStart says that the records to read were deleted from the log. The state machine has been
 // told, so the caller can ask it again where to read.
@@ -446,12 +455,13 @@ func (p *Partition) configure(cfg share.Config) {
 	if p.mu.config.Committed != cfg.Committed {
 		p.mu.places, p.mu.aheadPlaces = places{}, places{} // the isolation level decides which batches are delivered
 	}
-	if cfg.Later && !p.mu.config.Later {
+	if cfg.Later && !p.mu.config.Later || cfg.Priorities && !p.mu.config.Priorities {
 		p.mu.warning = ""
 	}
 	p.mu.config = cfg
 	p.watchLog()
 	p.lock.Store(int64(cfg.LockDuration))
+	p.prioritized.Store(cfg.Priorities)
 	p.mu.deadLetterWriter.reconfigured()
 }
 

@@ -84,17 +84,10 @@ func (h *Hub) stats(ages bool, wanted func(Queue) bool) map[Queue]*Stats {
 			continue
 		}
 		s.Partitions[p.key.Partition] = true
-		s.Ready += counts.Ready
-		s.Locked += counts.Locked
-		s.Delayed += counts.Delayed
-		s.Blocked += counts.Blocked
-		s.Unread += counts.Unread
-		s.Dead += counts.Dead
 		if ages && start < p.log.HighWatermark() {
-			if at := p.timeOfStart(start); !at.IsZero() && (s.Oldest.IsZero() || at.Before(s.Oldest)) {
-				s.Oldest = at
-			}
+			counts.Oldest = p.timeOfStart(start)
 		}
+		s.Include(&counts)
 	}
 	return all
 }
@@ -127,7 +120,7 @@ func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
 	}
 	p.mu.share.LogStarts(p.log.LogStartOffset()) // retention may have deleted records since the last fetch
 	p.mu.share.Tick(p.hub.now())
-	p.readAhead()
+	p.readAhead(plainAhead)
 	c = p.counts()
 	c.Unread = p.unread()
 	s.Running += p.mu.share.Running(p.hub.now())

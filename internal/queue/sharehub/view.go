@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -31,10 +32,21 @@ const timeoutShown = 10 * time.Minute
 // View returns the state of the group in the partition. It lists no more than runs ranges of
 // records, from the offset from on.
 func (p *Partition) View(ctx context.Context, from int64, runs int) (queuewire.View, error) {
+	return p.view(ctx, from, runs, plainAhead)
+}
+
+// Count returns the counts of a View, but reads ahead however long the backlog is. They are exact if
+// Unread is 0.
+func (p *Partition) Count(ctx context.Context) (queuewire.Counts, error) {
+	v, err := p.view(ctx, 0, 0, math.MaxInt64)
+	return v.Counts, err
+}
+
+func (p *Partition) view(ctx context.Context, from int64, runs int, plain int64) (queuewire.View, error) {
 	if err := p.await(ctx); err != nil {
 		return queuewire.View{}, err
 	}
-	p.awaitAhead(ctx)
+	p.awaitAhead(ctx, plain)
 	p.mu.Lock()
 	defer p.unlock()
 	if err := p.usable(); err != nil {

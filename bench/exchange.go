@@ -46,7 +46,9 @@ func Exchangers(ctx context.Context, l Load) (dial func(ctx context.Context, num
 		if err != nil {
 			return nil, err
 		}
-		return newKafkaExchanger(conn, l.Topic, partition, l.RecordBytes), nil
+		k := newKafkaExchanger(conn, l.Topic, partition, l.RecordBytes)
+		k.job, k.number = l.Job, int64(number)<<32
+		return k, nil
 	}, nil
 }
 
@@ -247,6 +249,11 @@ type kafkaExchanger struct {
 	batch   int    // where the record batch begins in request
 	value   int    // where the value does
 	answer  []byte
+
+	topic     string
+	partition int32
+	job       Job
+	number    int64 // of the last job
 }
 
 // Places in a record batch's header.
@@ -259,7 +266,22 @@ const (
 )
 
 func newKafkaExchanger(conn net.Conn, topic string, partition int32, valueBytes int) *kafkaExchanger {
+	k := &kafkaExchanger{conn: conn, in: bufio.NewReader(conn), topic: topic, partition: partition}
+	k.prepare(valueBytes)
+	return k
+}
+
+// prepare makes a request with room for a value.
+func (k *kafkaExchanger) prepare(valueBytes int) {
 	record := kmsg.Record{Value: make([]byte, valueBytes)}
+	afterValue := 1 // the count of headers
+	if k.job != nil {
+		k.number++
+		record.Key, record.Headers = k.job(k.number)
+		for i := range record.Headers {
+			afterValue += len(record.Headers[i].AppendTo(nil))
+		}
+	}
 	record.Length = int32(len(record.AppendTo(nil)) - 1) // a zero length takes one byte
 	batch := kmsg.RecordBatch{
 		PartitionLeaderEpoch: -1, Magic: 2, ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1,
@@ -268,22 +290,22 @@ func newKafkaExchanger(conn net.Conn, topic string, partition int32, valueBytes 
 	raw := batch.AppendTo(nil)
 	binary.BigEndian.PutUint32(raw[8:], uint32(len(raw)-12))
 	p := kmsg.NewProduceRequestTopicPartition()
-	p.Partition, p.Records = partition, raw
+	p.Partition, p.Records = k.partition, raw
 	t := kmsg.NewProduceRequestTopic()
-	t.Topic, t.Partitions = topic, []kmsg.ProduceRequestTopicPartition{p}
+	t.Topic, t.Partitions = k.topic, []kmsg.ProduceRequestTopicPartition{p}
 	req := kmsg.NewPtrProduceRequest()
 	req.Version, req.Acks, req.TimeoutMillis, req.Topics = 8, -1, 30_000, []kmsg.ProduceRequestTopic{t}
-	request := kmsg.NewRequestFormatter(kmsg.FormatterClientID("bench")).AppendRequest(nil, req, 0)
-	return &kafkaExchanger{
-		conn: conn, in: bufio.NewReader(conn), request: request,
-		batch: len(request) - len(raw), value: len(request) - valueBytes - 1, // a count of no headers ends it
-	}
+	k.request = kmsg.NewRequestFormatter(kmsg.FormatterClientID("bench")).AppendRequest(nil, req, 0)
+	k.batch, k.value = len(k.request)-len(raw), len(k.request)-valueBytes-afterValue
 }
 
 // answerWithin is how long one acknowledgement may take.
 const answerWithin = time.Minute
 
 func (k *kafkaExchanger) Exchange(value []byte) error {
+	if k.job != nil {
+		k.prepare(len(value))
+	}
 	copy(k.request[k.value:], value)
 	batch := k.request[k.batch:]
 	now := uint64(time.Now().UnixMilli())

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/wait"
 )
@@ -29,6 +30,7 @@ type Load struct {
 	BatchBytes  int32         // zero is the client's default
 	InFlight    int           // requests a broker that wait for their answers; zero is the client's default (5)
 	RoundRobin  bool          // each record goes to the next partition
+	Job         Job           // only Exchange uses it; nil: records have no key and no headers
 
 	Warmup   time.Duration // load that is not counted, before what is
 	Duration time.Duration // counted
@@ -36,6 +38,9 @@ type Load struct {
 
 	transactionalID string // empty: no transactions
 }
+
+// Job returns the key and the headers of a record. Each record has another number.
+type Job func(number int64) (key []byte, headers []kmsg.Header)
 
 // Watch is told how a run goes. Its functions may be nil; they are called from
 // one goroutine.

@@ -27,6 +27,9 @@ type Queue struct {
 	Poll    int  // records that a worker takes at a time, about; 1: exactly one
 	Delays  bool // records may be for a later time, which only Fanfold knows
 	Paced   bool // the broker paces the workers, which only Fanfold does
+
+	Configs map[string]string // further configs of the group
+	Job     Job               // for those who fill the queue; it may be nil
 }
 
 // ShareWorkers connects the workers of a queue. Each accepts what it has with its next
@@ -77,6 +80,9 @@ func (q *Queue) begin(ctx context.Context) ([]queuePartition, error) {
 	}
 	if q.Paced {
 		set("fanfold.delivery.paced", "true")
+	}
+	for name, value := range q.Configs {
+		set(name, value)
 	}
 	alter := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	alter.Resources = append(alter.Resources, resource)

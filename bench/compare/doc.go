@@ -10,6 +10,7 @@
 //	go run ./bench/compare -quick -systems fanfold,floor -out /tmp/quick   does everything work? two minutes
 //	go run ./bench/compare -workloads single                  those of one node, in more than an hour
 //	go run ./bench/compare -workloads queue                   those of queues, whose workers take record by record
+//	go run ./bench/compare -workloads queue-feature -queue-config fanfold.delivery.fair=true -out /tmp/fair   what does a feature cost?
 //	go run ./bench/compare -workloads queues-idle             5,000 idle queues: memory, CPU, creation, start
 //	go run ./bench/compare -workloads transactions,transactions-16   transactions, of one producer and of 16
 //	go run ./bench/compare -workloads cluster                 those of three: failovers, catching up

@@ -59,6 +59,7 @@ func parse(args []string) (options, error) {
 	flags.StringVar(&read, "read", read, "`SIZE` of the data for reading")
 	flags.StringVar(&catchUp, "catch-up", catchUp, "`SIZE` of the data that empty replicas catch up on; beside a live load a tenth of it")
 	flags.IntVar(&o.queues, "queues", 5000, "how many queues the workload queues-idle creates")
+	o.feature.addFlags(flags)
 	flags.BoolVar(&o.fillCache, "fill-cache", true, "fill the page cache before each run, as it is on a server that has run for a day; free memory of a virtual machine may be slow when it is first used")
 	flags.BoolVar(&o.quick, "quick", false, "check that every workload works, with little data and one short round: the numbers say nothing")
 	flags.BoolVar(&o.short, "short", false, "Fanfold and Apache Kafka with its defaults alone, runs of a second, and the page cache as it is: produce-1k takes a minute")

@@ -50,6 +50,7 @@ const (
 	records256       = "records_s_256"
 	queueGrowth      = "growth"
 	pacedRatio       = "paced_ratio"
+	featureRatio     = "feature_ratio"
 	delaysRatio      = "paced_delays_ratio"
 	createEarly      = "create_early_ms"
 	createLate       = "create_late_ms"
@@ -119,6 +120,7 @@ var metrics = []metric{
 	{records64, "64 workers", "1/s", 0, true},
 	{records256, "256 workers", "1/s", 0, true},
 	{queueGrowth, "least growth from one number of workers to the next", "", 2, true},
+	{featureRatio, "with the feature / plain", "", 2, true},
 	{pacedRatio, "paced / plain", "", 2, true},
 	{delaysRatio, "paced with delays, as a new queue / plain", "", 2, true},
 	{createEarly, "creating the 100th queue", "ms", 1, false},

@@ -48,6 +48,10 @@ var queueWorkloads = []workload{
 		targets: []target{limit(pacedRatio, 0.8)}, plots: []string{pacedRatio}, run: queuePaced, bare: true,
 	},
 	{
+		name: "queue-feature", title: "64 workers take records of 1 KiB one by one: what a feature of the queue costs", systems: []string{fanfold}, warm: true,
+		targets: []target{limit(featureRatio, 0.8)}, plots: []string{featureRatio}, run: queueFeature, bare: true,
+	},
+	{
 		name: "queues-idle", title: "5,000 idle queues on a node that may open 4,096 files", systems: []string{fanfold}, cold: true, runs: 1,
 		targets: []target{limit(peakMiB, 600), limit(cpuCores, 0.03), limit(readyTime, 10_000), limit(createGrowth, 1.5), limit(scrapeTime, 1000)},
 		plots:   []string{peakMiB, cpuCores}, run: idleQueues,
@@ -104,7 +108,7 @@ func (t *turn) workOff(q bench.Queue, partitions int, records int64) (r bench.Re
 	}
 	load, write := bench.Load{Topic: t.topic, RecordBytes: 1024, Linger: -1, BatchBytes: queueBatch, Options: buffered}, t.server.produce
 	if q.Poll == 1 { // jobs come one by one, too
-		load.Clients, write = 128, t.server.exchange
+		load.Clients, load.Job, write = 128, q.Job, t.server.exchange
 	}
 	written, err := t.write(load, records*1024, write)
 	if err != nil {

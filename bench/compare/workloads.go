@@ -60,6 +60,7 @@ type settings struct {
 	catchUpBytes     int64         // for catching up
 	queues           int           // for many idle queues
 	idle             time.Duration // until they count as idle
+	feature          feature
 }
 
 const partitions = 8

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/cluster/configs"
 )
 
 // Neither stored configs nor the node's defaults make the broker's own topics lose state.
@@ -14,7 +15,7 @@ func TestInternalTopicsIgnoreHarmfulConfigs(t *testing.T) {
 	defer b.stop(t)
 	stored := map[string]string{"cleanup.policy": "compact,delete", "retention.ms": "1", "max.message.bytes": "100"}
 	for _, name := range []string{ShareStateTopic, TransactionsTopic, offsetsTopic} {
-		c := b.node.settings(&cluster.Topic{Name: name, Internal: true, Configs: stored}).partition
+		c := b.node.settings(&cluster.Topic{Name: name, Internal: true, Configs: stored}, b.node.Configs(), &configs.Settings{}).partition
 		if c.RetentionMillis != -1 || c.RetentionBytes != -1 || c.Compact != (name != ShareStateTopic) || c.MaxMessageBytes < 64<<20 || c.TimestampBeforeMaxMillis != math.MaxInt64 {
 			t.Errorf("%s has %+v", name, c)
 		}

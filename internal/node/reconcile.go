@@ -224,9 +224,14 @@ func (n *Node) openMissing(ctx context.Context, image *cluster.Image, changed ma
 		}
 	}
 	slices.SortFunc(next, func(a, b *localTopic) int { return cmp.Compare(a.topic.Name, b.topic.Name) })
+	layers := n.Configs()
+	node, err := configs.EffectiveBroker(layers)
+	if err != nil && len(next) > 0 {
+		n.opts.Logger.Warn("the node has invalid configs; their defaults are used", "error", err)
+	}
 	var jobs []func()
 	for _, now := range next {
-		have, s := n.replicas.get(now.topic.ID), n.settings(now.topic)
+		have, s := n.replicas.get(now.topic.ID), n.settings(now.topic, layers, &node)
 		if have != nil {
 			copy(now.replicas, have.replicas)
 			for number, r := range now.replicas {

@@ -174,15 +174,10 @@ type topicSettings struct {
 
 // settings computes a topic's configuration. If a stored value is no longer valid, it logs
 // that and uses the default.
-func (n *Node) settings(t *cluster.Topic) topicSettings {
-	layers := n.Configs()
+func (n *Node) settings(t *cluster.Topic, layers configs.BrokerConfig, node *configs.Settings) topicSettings {
 	c, err := configs.EffectiveTopic(layers, TopicConfigs(t))
 	if err != nil {
 		n.opts.Logger.Warn("a topic has invalid configs; their defaults are used", "topic", t.Name, "error", err)
-	}
-	node, err := configs.EffectiveBroker(layers)
-	if err != nil {
-		n.opts.Logger.Warn("the node has invalid configs; their defaults are used", "error", err)
 	}
 	s := topicSettings{
 		partition: partition.Config{

@@ -104,7 +104,7 @@ func (c *Cache) evict() bool {
 
 const (
 	evictAttempts = 8  // a victim may come into use before its descriptor is closed
-	victimSearch  = 64 // files among which the best victim is chosen
+	victimSearch  = 16 // files among which the best victim is chosen
 )
 
 // victim chooses a file that is not in use, by the clock algorithm. It prefers one that needs no

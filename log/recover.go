@@ -1,6 +1,7 @@
 package log
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -289,7 +290,7 @@ func (r *recovery) create() error {
 		return err
 	}
 	if _, err = f.WriteAt(append(h.append(nil), records...), 0); err == nil {
-		err = r.syncNew([]vfs.File{f}, r.dir, filepath.Dir(r.dir))
+		err = cmp.Or(f.Sync(), r.fs.SyncDir(r.dir), r.fs.SyncDir(filepath.Dir(r.dir)))
 	}
 	if err := errors.Join(err, f.Close()); err != nil {
 		return err
@@ -297,26 +298,11 @@ func (r *recovery) create() error {
 	if err := r.fs.Rename(f.Name(), r.path(journalName)); err != nil {
 		return err
 	}
-	if err := r.syncNew(nil, r.dir); err != nil {
+	if err := r.fs.SyncDir(r.dir); err != nil {
 		return err
 	}
 	r.names = []string{segmentName(start.base, logSuffix), journalName, markName}
 	r.created = true
-	return nil
-}
-
-// syncNew makes the files of a new log durable, and the names in dirs.
-func (r *recovery) syncNew(files []vfs.File, dirs ...string) error {
-	for _, f := range files {
-		if err := f.Sync(); err != nil {
-			return err
-		}
-	}
-	for _, dir := range dirs {
-		if err := r.fs.SyncDir(dir); err != nil {
-			return err
-		}
-	}
 	return nil
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/lock"
 	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 const (
@@ -27,16 +28,13 @@ const (
 	// walPause is how long a write-ahead log is not used after it could not be written.
 	walPause = time.Second
 
-	// walStep is how many zeros a file grows by at most. A sync that only overwrites does not have
-	// to store a new length and new blocks, which can take longer than the data.
-	walStep = 256 << 10
-
 	// roundStart is where the records begin in the buffer of a round.
 	roundStart = walHeaderBytes + walBlockBytes
 )
 
-// zeros is what is written at once. Linux may keep the bytes of one write in one piece of its
-// cache. The larger that is, the more each later write and sync of a part of it costs.
+// zeros is what a file grows by at most. A sync that only overwrites does not have to store a new
+// length and new blocks, which can take longer than the data. More at once would delay the round
+// that writes them.
 var zeros [64 << 10]byte
 
 // errWALFull says that the current file is full, and the checkpoint of the one before still runs.
@@ -135,7 +133,7 @@ func (w *wal) lead(r *walRound) {
 	if w.mu.paused = (time.Time{}); failed {
 		w.mu.paused = w.s.cfg.Now()
 	}
-	if cap(r.buf) <= 4*walStep {
+	if cap(r.buf) <= 1<<20 {
 		w.mu.buffers = append(w.mu.buffers, r.buf)
 	}
 	w.mu.Unlock()
@@ -189,18 +187,12 @@ func (w *wal) grow(f *walFile, end int64) error {
 	if end <= f.size {
 		return nil
 	}
-	to := max(end, min(end+min(end, walStep), w.s.cfg.WALBytes))
+	to := max(end, min(end+min(end, int64(len(zeros))), w.s.cfg.WALBytes))
 	if err := w.reserve.takeFetched(to - f.size); err != nil {
 		return err
 	}
-	for f.size = end; f.size < to; {
-		piece := zeros[:min(to-f.size, int64(len(zeros))-f.size%int64(len(zeros)))]
-		if err := writeFull(f, piece, f.size); err != nil {
-			return err
-		}
-		f.size += int64(len(piece))
-	}
-	return nil
+	f.size = to
+	return writeFull(f, zeros[:to-end], end)
 }
 
 func writeFull(f vfs.File, b []byte, pos int64) error {
@@ -222,7 +214,7 @@ func (w *wal) nextFile() error {
 		f = nil
 	}
 	if f == nil {
-		if err := w.reserve.takeFetched(walStep); err != nil {
+		if err := w.reserve.takeFetched(int64(len(zeros))); err != nil {
 			return err
 		}
 		made, err := w.s.cfg.FS.Create(filepath.Join(w.dir, fmt.Sprintf("%s%016x", walPrefix, rand.Uint64())))
@@ -305,7 +297,7 @@ func (w *wal) checkpoint() {
 	w.mu.Unlock()
 	full = slices.DeleteFunc(full, func(f *walFile) bool {
 		members := slices.Collect(maps.Keys(f.needed))
-		for i, err := range inParallel(members, checkpointSyncs, (*walMember).checkpoint) {
+		for i, err := range wait.Each(members, checkpointSyncs, (*walMember).checkpoint) {
 			if err == nil {
 				delete(f.needed, members[i])
 			}
@@ -392,22 +384,4 @@ func (w *wal) close() (err error) {
 		err = errors.Join(err, fmt.Errorf("%s has records of %d logs that were not closed cleanly", f.Name(), len(f.needed)), f.Close())
 	}
 	return err
-}
-
-// inParallel calls do for all items, with at most so many calls at a time, and returns their errors.
-func inParallel[T any](items []T, most int, do func(T) error) []error {
-	if len(items) == 1 {
-		return []error{do(items[0])}
-	}
-	errs, slots := make([]error, len(items)), make(chan struct{}, most)
-	var wg sync.WaitGroup
-	for i, item := range items {
-		slots <- struct{}{}
-		wg.Go(func() {
-			errs[i] = do(item)
-			<-slots
-		})
-	}
-	wg.Wait()
-	return errs
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // replaySyncs is how many logs are replayed at once.
@@ -104,7 +105,7 @@ func replay(fsys vfs.FS, logs []markedLog) (err error) {
 	for dir, logs := range byWAL {
 		records, failure := readRecordsOf(fsys, dir, logs)
 		if failure == nil {
-			failure = errors.Join(inParallel(logs, replaySyncs, func(l markedLog) error { return l.replay(fsys, records[l.member]) })...)
+			failure = errors.Join(wait.Each(logs, replaySyncs, func(l markedLog) error { return l.replay(fsys, records[l.member]) })...)
 		}
 		err = errors.Join(err, failure)
 	}

@@ -1,5 +1,5 @@
 // Package wait is for goroutines that wait: for a while, before a retry, or for each other.
 //
-// [For], [Unless] and [OrWake] are one sleep, and differ only in what ends it early. [Backoff]
+// [For] and [OrWake] are one sleep, and differ only in what ends it early. [Backoff]
 // says how long to sleep before a retry. All of it works in the virtual time of testing/synctest.
 package wait

@@ -9,9 +9,6 @@ import (
 // For sleeps for d. It returns false if ctx ends first.
 func For(ctx context.Context, d time.Duration) bool { return sleep(d, ctx.Done(), nil) }
 
-// Unless is For with a channel in place of a context: it returns false if stop is closed first.
-func Unless(stop <-chan struct{}, d time.Duration) bool { return sleep(d, stop, nil) }
-
 // OrWake is For, but it also returns true as soon as it receives from wake.
 func OrWake(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
 	return sleep(d, ctx.Done(), wake)
@@ -39,14 +36,23 @@ func sleep(d time.Duration, stop, wake <-chan struct{}) bool {
 
 // Parallel runs all jobs, that many at a time, and waits for the last of them.
 func Parallel(jobs []func(), width int) {
+	Each(jobs, width, func(job func()) error { job(); return nil })
+}
+
+// Each calls do for all items, that many at a time, and returns the error of each.
+func Each[T any](items []T, width int, do func(T) error) []error {
+	if len(items) == 1 {
+		return []error{do(items[0])}
+	}
+	errs, slots := make([]error, len(items)), make(chan struct{}, width)
 	var wg sync.WaitGroup
-	slots := make(chan struct{}, width)
-	for _, job := range jobs {
+	for i, item := range items {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			job()
+			errs[i] = do(item)
 		})
 	}
 	wg.Wait()
+	return errs
 }

@@ -25,8 +25,9 @@ func TestFor(t *testing.T) {
 func TestSleepEndsEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began, closed := time.Now(), make(chan struct{})
-		time.AfterFunc(time.Minute, func() { close(closed) })
-		if !Unless(closed, 0) || !OrWake(t.Context(), time.Hour, closed) || Unless(closed, time.Hour) || Unless(closed, 0) {
+		ctx, stop := context.WithCancel(t.Context())
+		time.AfterFunc(time.Minute, func() { stop(); close(closed) })
+		if !For(ctx, 0) || !OrWake(t.Context(), time.Hour, closed) || For(ctx, time.Hour) || For(ctx, 0) {
 			t.Error("a sleep must return true when it is woken, and false when it is stopped")
 		}
 		if took := time.Since(began); took != time.Minute {

@@ -43,6 +43,11 @@ type LeaderReading struct {
 	Running                float64 // total seconds for which the locked records have been locked
 	Oldest                 time.Time
 	Busy                   []uint64 // the members that have records, as hashes of their ids
+
+	// Workers without a connection are no members of the group. Leases is how many of their takes hold
+	// jobs, and Leasing says that one has asked for jobs lately.
+	Leases  int
+	Leasing bool
 }
 
 // Meter turns the totals of consecutive readings into samples. The zero value is ready to use. It
@@ -162,9 +167,12 @@ func (w *walk) partition(p *PartitionReading, last *progress) *progress {
 // have fallen, it has restarted, and its events are left out of this sample.
 func (m *Meter) readLeaders(r *Reading, s *Sample) {
 	busy, leaders := map[uint64]bool{}, make(map[int32]LeaderReading, len(r.Leaders))
-	unread := int64(0)
+	unread, leases, fewest := int64(0), 0, 0
 	for _, l := range r.Leaders {
 		leaders[l.Node] = l
+		if leases += l.Leases; l.Leasing {
+			fewest = 1
+		}
 		s.Ready += l.Ready
 		s.Locked += l.Locked
 		s.Delayed += l.Delayed
@@ -201,6 +209,7 @@ func (m *Meter) readLeaders(r *Reading, s *Sample) {
 			leaders[node] = l
 		}
 	}
+	s.Consumers += max(leases, fewest)
 	m.leaveOutLater(s, unread)
 	m.leaders, s.Busy = leaders, len(busy)
 }

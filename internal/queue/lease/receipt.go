@@ -11,6 +11,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/binread"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 )
 
 // receipt names one delivery of a job. As text it is these bytes in base64url, without padding:
@@ -34,7 +35,9 @@ const (
 )
 
 // memberOf returns the name of a lease in its share partition.
-func memberOf(lease int64) string { return "lease-" + strconv.FormatUint(uint64(lease), 36) }
+func memberOf(lease int64) string {
+	return sharehub.LeasePrefix + strconv.FormatUint(uint64(lease), 36)
+}
 
 func (r *receipt) text(key, group string) string {
 	b := append(append(make([]byte, 0, receiptBytes), receiptVersion), r.topic[:]...)

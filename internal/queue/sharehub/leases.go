@@ -12,6 +12,9 @@ import (
 	"github.com/fanfold/fanfold/protocol"
 )
 
+// LeasePrefix begins the name of a member that stands for a single take.
+const LeasePrefix = "lease-"
+
 // Lease is like Take for a member that stands for a single take. It waits for the state to be
 // loaded, and the group's pacing does not apply. Call StoreLease before the records are handed out.
 func (p *Partition) Lease(ctx context.Context, f Fetch) (taken Taken, err error) {
@@ -19,6 +22,7 @@ func (p *Partition) Lease(ctx context.Context, f Fetch) (taken Taken, err error)
 		return Taken{}, err
 	}
 	f.lease = true
+	p.counters.leased.Store(p.hub.now().UnixMilli())
 	for further := true; further && ctx.Err() == nil; {
 		p.mu.Lock()
 		if err = p.usable(); err == nil {

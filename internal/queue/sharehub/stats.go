@@ -2,7 +2,9 @@ package sharehub
 
 import (
 	"hash/fnv"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -20,6 +22,7 @@ type Queue struct {
 type counters struct {
 	sync.Mutex
 	share.Counters
+	leased atomic.Int64 // when a lease last asked for jobs, in Unix milliseconds
 }
 
 // Stats describes a queue in those of its partitions that this node leads.
@@ -31,7 +34,13 @@ type Stats struct {
 	Renewed          int64          // locked records whose locks were extended. Only StatsOf fills it
 	// Busy has a hash of the id of each member that has records. Only StatsOf fills it.
 	Busy map[uint64]bool
+	// Leases is how many of these members are leases. Leasing says that one has asked for jobs lately.
+	Leases  int
+	Leasing bool
 }
+
+// leasingFor is how long a take shows that there is a worker. It is longer than a long poll.
+const leasingFor = 45 * time.Second
 
 // countersOf returns the counters of a queue. The caller holds mu.
 func (h *Hub) countersOf(k share.Key) *counters {
@@ -71,6 +80,7 @@ func (h *Hub) stats(ages bool, wanted func(Queue) bool) map[Queue]*Stats {
 		c.Lock()
 		s.Counters = c.Counters
 		c.Unlock()
+		s.Leasing = h.now().Sub(time.UnixMilli(c.leased.Load())) < leasingFor
 		all[q] = s
 	}
 	h.mu.Unlock()
@@ -118,7 +128,7 @@ func (p *Partition) timeOfStart(start int64) time.Time {
 	return at
 }
 
-// stats returns the partition's counts and start offset, and adds Running, Renewed and Busy to s.
+// stats returns the partition's counts and start offset, and adds Running, Renewed, Busy and Leases to s.
 func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
 	p.mu.Lock()
 	defer p.unlock()
@@ -137,6 +147,9 @@ func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
 			h := fnv.New64a()
 			_, _ = h.Write([]byte(member)) // never fails
 			s.Busy[h.Sum64()] = true
+			if strings.HasPrefix(member, LeasePrefix) {
+				s.Leases++
+			}
 		}
 	}
 	return c, p.mu.share.Start(), true

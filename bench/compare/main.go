@@ -155,7 +155,7 @@ func chooseWorkloads(names string) ([]workload, error) {
 	case "single":
 		return singleWorkloads, nil
 	case "queue":
-		return queueWorkloads, nil
+		return slices.Concat(queueWorkloads, httpWorkloads), nil
 	case "cluster":
 		return clusterWorkloads, nil
 	}

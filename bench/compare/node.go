@@ -29,7 +29,7 @@ type place struct {
 	all     []*place // of the cluster, this one included
 
 	// Of Fanfold alone.
-	httpPort  int // 0: any
+	httpPort  int
 	openFiles int // how many the process may open; 0: as many as this one
 }
 
@@ -47,11 +47,12 @@ func newPlaces(dir string, nodes int) ([]*place, error) {
 		if nodes > 1 {
 			p.dir = filepath.Join(dir, strconv.Itoa(p.number))
 		}
-		var err1, err2, err3 error
+		var err1, err2, err3, err4 error
 		p.port, err1 = freePort()
 		p.inner, err2 = freePort()
 		p.mapper, err3 = freePort()
-		if err := errors.Join(err1, err2, err3, os.MkdirAll(p.dir, 0o755)); err != nil {
+		p.httpPort, err4 = freePort()
+		if err := errors.Join(err1, err2, err3, err4, os.MkdirAll(p.dir, 0o755)); err != nil {
 			return nil, err
 		}
 		all[i] = p

@@ -24,9 +24,6 @@ const idleQueuesFiles = 4096
 func idleQueues(t *turn) (m measured, err error) {
 	at := t.server.nodes[0].place
 	at.openFiles = idleQueuesFiles
-	if at.httpPort, err = freePort(); err != nil {
-		return m, err
-	}
 	if err := errors.Join(os.RemoveAll(at.data()), t.server.start(t.ctx)); err != nil {
 		return m, errors.Join(err, t.server.kill())
 	}

@@ -179,7 +179,7 @@ func TestRightsOfTheManualAreEnough(t *testing.T) {
 		{"create jobs", "create,read", changes, "create,read,write,describe-configs", changes},
 		{"work jobs --exec false --on-failure reject --count 1", "read", "read"},
 		{"advise jobs", "describe", "describe"},
-		{"list", "describe", "describe,describe-configs"},
+		{"list", "describe", "describe"},
 		{"describe jobs", "describe", "describe,describe-configs", "describe", "describe"},
 		{"peek jobs", "read", "describe,describe-configs", "read", "describe"},
 		{"pause jobs", "describe", "describe,alter-configs"},

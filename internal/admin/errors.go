@@ -46,7 +46,7 @@ func (c *Client) Explain(ctx context.Context, doing string, err error) error {
 		return withCode(kerr.BrokerNotAvailable, fmt.Errorf("%sthe broker at %s cannot be reached: %s (is it down, or advertised under a wrong address?)", doing, address, RootCause(dialErr)))
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return withCode(kerr.RequestTimedOut, fmt.Errorf("%sno answer within %s; --timeout sets how long to wait", doing, units.FormatElapsed(c.options.Timeout)))
+		return withCode(kerr.RequestTimedOut, hinted(fmt.Errorf("%sno answer within %s", doing, units.FormatElapsed(c.options.Timeout)), "; --timeout sets how long to wait", "; try again"))
 	}
 	return withCode(kerr.NetworkException, fmt.Errorf("%s%w", doing, err))
 }
@@ -153,7 +153,7 @@ func TopicError(name string, err error, message string) error {
 func topicText(name string, err error, message string) error {
 	switch {
 	case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.UnknownTopicID):
-		return fmt.Errorf("topic %q does not exist; create it with: fanfold topic create %s (all topics: fanfold topic list)", name, name)
+		return hinted(fmt.Errorf("topic %q does not exist; create it", name), " with: fanfold topic create "+name+" (all topics: fanfold topic list)", " first")
 	case errors.Is(err, kerr.TopicAlreadyExists):
 		return fmt.Errorf("topic %q exists already; --if-not-exists ignores that, and fanfold topic alter %s changes it", name, name)
 	case errors.Is(err, kerr.InvalidTopicException) && message == "":
@@ -173,9 +173,9 @@ var errNoSuchGroup = kerr.GroupIDNotFound
 // NoSuchGroupError says that a group does not exist.
 type NoSuchGroupError struct{ name string }
 
-func (e *NoSuchGroupError) Error() string {
-	return fmt.Sprintf("group %q does not exist (all groups: fanfold group list)", e.name)
-}
+func (e *NoSuchGroupError) Error() string { return e.plain() + " (all groups: fanfold group list)" }
+
+func (e *NoSuchGroupError) plain() string { return fmt.Sprintf("group %q does not exist", e.name) }
 
 // GroupError explains a broker's error about a group, and says what to do.
 func GroupError(name string, err error, message string) error {
@@ -183,7 +183,7 @@ func GroupError(name string, err error, message string) error {
 	case errors.Is(err, kerr.GroupIDNotFound):
 		return &NoSuchGroupError{name}
 	case errors.Is(err, kerr.NonEmptyGroup), errors.Is(err, kerr.UnknownMemberID):
-		return withCode(kerr.NonEmptyGroup, fmt.Errorf("group %q has active members; stop them first (who they are: fanfold group describe %s)", name, name))
+		return withCode(kerr.NonEmptyGroup, hinted(fmt.Errorf("group %q has active members; stop them first", name), " (who they are: fanfold group describe "+name+")", ""))
 	case errors.Is(err, kerr.GroupAuthorizationFailed) && message == "":
 		return Denied(err, "describe group "+name)
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -58,6 +59,7 @@ type QueueState struct {
 	ofDead        bool       // it has the dead letters of another queue
 	deadUnread    int64      // records of the dead-letter topic that count in Dead, and may be of other queues
 	configs       configList // of the group
+	configsDenied error      // why a list has no configs of the group
 	inTransaction int64      // jobs of Blocked that are behind an open transaction
 }
 
@@ -187,26 +189,32 @@ func missingQueue(ctx context.Context, c *Client, q Queue, groupHas map[Queue][]
 	if _, err := topicDetail(ctx, c, q.Topic); errors.Is(err, kerr.TopicAuthorizationFailed) {
 		return err // brokers leave out what the user may not describe
 	}
-	var others []string
-	for other := range groupHas {
-		others = append(others, other.Args())
-	}
+	others := slices.Collect(maps.Keys(groupHas))
 	if len(others) == 0 {
 		queues, _ := ListQueues(ctx, c) // to help: a failure helps nobody
 		for i := range queues {
 			if queues[i].Topic == q.Topic {
-				others = append(others, Queue{queues[i].Topic, queues[i].Group}.Args())
+				others = append(others, Queue{queues[i].Topic, queues[i].Group})
 			}
 		}
 	}
 	if len(others) > 0 {
-		slices.Sort(others)
-		return withCode(errNoSuchGroup, fmt.Errorf("there is no %s; there is: %s", q, strings.Join(others, ", ")))
+		return withCode(errNoSuchGroup, hinted(fmt.Errorf("there is no %s; there is", q), ": "+joinQueues(others, Queue.Args), " "+joinQueues(others, Queue.String)))
 	}
-	return withCode(errNoSuchGroup, fmt.Errorf("there is no %s; create it with: fanfold queue create %s (all queues: fanfold queue list)", q, q.Args()))
+	return withCode(errNoSuchGroup, hinted(fmt.Errorf("there is no %s; create it", q), " with: fanfold queue create "+q.Args()+" (all queues: fanfold queue list)", " first"))
 }
 
-// ListQueues finds all topics that share groups have begun with, in the order of their names.
+func joinQueues(queues []Queue, name func(Queue) string) string {
+	names := make([]string, len(queues))
+	for i, q := range queues {
+		names[i] = name(q)
+	}
+	slices.Sort(names)
+	return strings.Join(names, ", ")
+}
+
+// ListQueues finds all topics that share groups have begun with, in the order of their names. A queue
+// is listed even if the client may not see its configs.
 func ListQueues(ctx context.Context, c *Client) ([]QueueState, error) {
 	groups, failures := ListGroups(ctx, c, nil, []string{TypeShare})
 	if len(failures) > 0 {
@@ -226,7 +234,7 @@ func ListQueues(ctx context.Context, c *Client) ([]QueueState, error) {
 	if err != nil {
 		return nil, err
 	}
-	configs, err := groupConfigs(ctx, c, names...)
+	configs, denied, err := visibleGroupConfigs(ctx, c, names)
 	if err != nil {
 		return nil, err
 	}
@@ -236,6 +244,9 @@ func ListQueues(ctx context.Context, c *Client) ([]QueueState, error) {
 	}
 	for q, partitions := range found {
 		s := QueueState{configs: configs[q.Group], ofDead: deadTopics[q.Topic], Topic: q.Topic, Group: q.Group, State: states[q.Group], Partitions: partitions, Paused: configs[q.Group].value(configPaused) == "true"}
+		if s.configsDenied = denied[q.Group]; s.configsDenied != nil && len(partitions) > 0 && partitions[0].paused != nil {
+			s.Paused = *partitions[0].paused
+		}
 		s.sum()
 		queues = append(queues, s)
 	}

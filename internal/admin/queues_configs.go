@@ -49,6 +49,17 @@ func (l configList) value(name string) string {
 
 // groupConfigs are the configs of groups, those too that hold by default.
 func groupConfigs(ctx context.Context, c *Client, groups ...string) (map[string]configList, error) {
+	found, denied, err := visibleGroupConfigs(ctx, c, groups)
+	for _, group := range groups {
+		if denied[group] != nil {
+			return nil, denied[group]
+		}
+	}
+	return found, err
+}
+
+// visibleGroupConfigs is groupConfigs, but it goes on after a group whose configs the client may not see.
+func visibleGroupConfigs(ctx context.Context, c *Client, groups []string) (found map[string]configList, denied map[string]error, _ error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	for _, name := range groups {
 		r := kmsg.NewDescribeConfigsRequestResource()
@@ -57,12 +68,15 @@ func groupConfigs(ctx context.Context, c *Client, groups ...string) (map[string]
 	}
 	kresp, err := c.askAny(ctx, req)
 	if err != nil {
-		return nil, c.Explain(ctx, "describe the configs of groups", err)
+		return nil, nil, c.Explain(ctx, "describe the configs of groups", err)
 	}
-	found := make(map[string]configList, len(groups))
+	found, denied = make(map[string]configList, len(groups)), map[string]error{}
 	for _, r := range kresp.(*kmsg.DescribeConfigsResponse).Resources {
-		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-			return nil, GroupError(r.ResourceName, err, orEmpty(r.ErrorMessage))
+		if err := kerr.ErrorForCode(r.ErrorCode); errors.Is(err, kerr.GroupAuthorizationFailed) {
+			denied[r.ResourceName] = GroupError(r.ResourceName, err, orEmpty(r.ErrorMessage))
+			continue
+		} else if err != nil {
+			return nil, nil, GroupError(r.ResourceName, err, orEmpty(r.ErrorMessage))
 		}
 		list := make(configList, len(r.Configs))
 		for i, config := range r.Configs {
@@ -70,7 +84,7 @@ func groupConfigs(ctx context.Context, c *Client, groups ...string) (map[string]
 		}
 		found[r.ResourceName] = list
 	}
-	return found, nil
+	return found, denied, nil
 }
 
 // alterGroupConfigs sets configs of a group, or has the broker judge them alone.

@@ -112,11 +112,12 @@ func fitBackoff(ctx context.Context, c *Client, group string, configs map[string
 		first = has[group].number(configBackoff)
 	}
 	if most > 0 && first > most {
-		return nil, fmt.Errorf("the backoff of %s is longer than the longest backoff of %s; change --backoff or --max-backoff", units.FormatMillis(first), units.FormatMillis(most))
+		return nil, hinted(fmt.Errorf("the backoff of %s is longer than the longest backoff of %s", units.FormatMillis(first), units.FormatMillis(most)),
+			"; change --backoff or --max-backoff", "; change one of them")
 	}
 	if now := has[group].number(configMaxBackoff); most == 0 && now > 0 && first > now {
 		configs[configMaxBackoff] = configs[configBackoff]
-		notes = append(notes, fmt.Sprintf("the longest backoff is raised to %s, so each wait is that long; for waits that grow, set --max-backoff", units.FormatMillis(first)))
+		notes = append(notes, fmt.Sprintf("the longest backoff is raised to %s, so each wait is that long; for waits that grow, set a higher max backoff", units.FormatMillis(first)))
 	}
 	return notes, nil
 }
@@ -140,7 +141,7 @@ func (s *QueueSpec) configs() (map[string]string, error) {
 	}
 	for _, c := range s.Configs {
 		if _, twice := asked[c.Name]; twice || c.Name == configDeadTopic && (s.DeadLetters != "" || s.NoDeadLetters) {
-			return nil, fmt.Errorf("the config %s is given twice: by its own flag and by --config", c.Name)
+			return nil, hinted(fmt.Errorf("the config %s is given twice", c.Name), ": by its own flag and by --config", ": by its own field and among the configs")
 		}
 		asked[c.Name] = c.Value
 	}
@@ -164,7 +165,10 @@ func explainMaking(err error) error {
 		return ErrInterrupted
 	}
 	if errors.As(err, new(*queuemake.NotShareError)) {
-		return fmt.Errorf("%w; choose another with --group", err)
+		return hinted(err, "; choose another with --group", "; choose another group")
+	}
+	if errors.As(err, new(queuemake.DeadNameError)) {
+		return hinted(err, "; choose another with --dead-letters", "; choose another dead-letter topic")
 	}
 	r, ok := errors.AsType[*queuemake.Refusal](err)
 	switch {

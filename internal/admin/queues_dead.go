@@ -283,7 +283,8 @@ func deadQueue(ctx context.Context, c *Client, q Queue) (Queue, error) {
 		return Queue{}, err
 	}
 	if len(found[Queue{name, name}]) == 0 {
-		return Queue{}, fmt.Errorf("it is not known which dead letters in %s are new; have that noted from now on with: fanfold queue create %s", name, q.Args())
+		return Queue{}, hinted(fmt.Errorf("it is not known which dead letters in %s are new; have that noted from now on", name),
+			" with: fanfold queue create "+q.Args(), " by creating the queue again")
 	}
 	return Queue{name, name}, nil
 }

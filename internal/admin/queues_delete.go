@@ -5,7 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"math"
+	"slices"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/queue/queuemake"
@@ -21,8 +25,8 @@ type DeletedQueue struct {
 }
 
 // QueueDeletion says how to delete a queue: with its topics, without an error if there is no such
-// queue, or only to see what would go.
-type QueueDeletion struct{ Topics, IfExists, DryRun bool }
+// queue, or only to see what would go. OnlyThis refuses a group that works on other topics too.
+type QueueDeletion struct{ Topics, IfExists, DryRun, OnlyThis bool }
 
 // DeleteQueue deletes the group of a queue and its configs, and the topics too if how says so.
 func DeleteQueue(ctx context.Context, c *Client, q Queue, how QueueDeletion) (*DeletedQueue, error) {
@@ -35,6 +39,9 @@ func DeleteQueue(ctx context.Context, c *Client, q Queue, how QueueDeletion) (*D
 			return &DeletedQueue{Group: q.Group, Result: "missing", Topics: []DeletedTopic{}, Kept: []string{}}, nil
 		}
 		return nil, missingQueue(ctx, c, q, found)
+	}
+	if how.OnlyThis && len(found) > 1 {
+		return nil, fmt.Errorf("deleting group %q would delete all of %s; nothing was deleted", q.Group, joinQueues(slices.Collect(maps.Keys(found)), Queue.String))
 	}
 	d := &DeletedQueue{Group: q.Group, Result: "deleted", Topics: []DeletedTopic{}, Kept: []string{}}
 	s := QueueState{Partitions: found[q]}
@@ -63,6 +70,14 @@ func DeleteQueue(ctx context.Context, c *Client, q Queue, how QueueDeletion) (*D
 	if _, failures, err := PreviewDeleteGroups(ctx, c, groups, true); err != nil || len(failures) > 0 {
 		return nil, cmp.Or(err, errors.Join(failures...))
 	}
+	if err := mayDeleteGroups(ctx, c, groups); err != nil {
+		return nil, err
+	}
+	if how.Topics {
+		if err := mayDeleteTopics(ctx, c, topics); err != nil {
+			return nil, err
+		}
+	}
 	if !how.DryRun {
 		if err := deleteWithConfigs(ctx, c, groups); err != nil {
 			return nil, err
@@ -89,6 +104,52 @@ func DeleteQueue(ctx context.Context, c *Client, q Queue, how QueueDeletion) (*D
 	return d, cmp.Or(err, errors.Join(failures...))
 }
 
+// lacks reports whether a broker has told the operations that the client may do, and op is not among them.
+func lacks(operations int32, op kmsg.ACLOperation) bool {
+	return operations != math.MinInt32 && operations&(1<<op) == 0
+}
+
+// mayDeleteGroups returns an error that names a missing right to delete one of the groups or its configs.
+func mayDeleteGroups(ctx context.Context, c *Client, groups []string) error {
+	req := kmsg.NewPtrShareGroupDescribeRequest()
+	req.GroupIDs, req.IncludeAuthorizedOperations = groups, true
+	resp, err := req.RequestWith(ctx, c.Client)
+	if err != nil {
+		return c.Explain(ctx, "describe share groups", err)
+	}
+	for i := range resp.Groups {
+		if g := &resp.Groups[i]; g.ErrorCode == 0 && lacks(g.AuthorizedOperations, kmsg.ACLOperationDelete) {
+			return Denied(kerr.GroupAuthorizationFailed, "delete group "+g.GroupID)
+		}
+	}
+	for _, group := range groups {
+		if err := alterGroupConfigs(ctx, c, group, map[string]string{configReset: "latest"}, true); errors.Is(CodeOf(err), kerr.GroupAuthorizationFailed) {
+			return err
+		}
+	}
+	return nil
+}
+
+// mayDeleteTopics returns an error that names a missing right to delete one of the topics.
+func mayDeleteTopics(ctx context.Context, c *Client, topics []string) error {
+	req := kmsg.NewPtrMetadataRequest()
+	req.IncludeTopicAuthorizedOperations = true
+	for _, name := range topics {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	resp, err := req.RequestWith(ctx, c.Client)
+	if err != nil {
+		return c.Explain(ctx, "look at the topics", err)
+	}
+	for i := range resp.Topics {
+		t := &resp.Topics[i]
+		if t.ErrorCode == kerr.TopicAuthorizationFailed.Code || t.ErrorCode == 0 && lacks(t.AuthorizedOperations, kmsg.ACLOperationDelete) {
+			return Denied(kerr.TopicAuthorizationFailed, "delete topic "+orEmpty(t.Topic))
+		}
+	}
+	return nil
+}
+
 // onlyGroupOf refuses to delete topics that other share groups work on.
 func onlyGroupOf(ctx context.Context, c *Client, q Queue, topics []string) error {
 	queues, err := ListQueues(ctx, c)
@@ -96,13 +157,16 @@ func onlyGroupOf(ctx context.Context, c *Client, q Queue, topics []string) error
 		return err
 	}
 	for i := range queues {
+		if err := queues[i].configsDenied; err != nil { // its dead letters may be in one of the topics
+			return err
+		}
 		for _, topic := range topics {
 			ofDeadLetters := topic != q.Topic && queues[i].Group == topic
 			if queues[i].Topic == topic && queues[i].Group != q.Group && !ofDeadLetters {
-				return fmt.Errorf("share group %q works on topic %s too, so that --topics would take its jobs; nothing was deleted", queues[i].Group, topic)
+				return fmt.Errorf("share group %q works on topic %s too, so deleting the topic would take its jobs; nothing was deleted", queues[i].Group, topic)
 			}
 			if other := (Queue{queues[i].Topic, queues[i].Group}); other != q && queues[i].configs.value(configDeadTopic) == topic {
-				return fmt.Errorf("%s has its dead letters in topic %s, so that --topics would take them; nothing was deleted", other, topic)
+				return fmt.Errorf("%s has its dead letters in topic %s, so deleting the topic would take them; nothing was deleted", other, topic)
 			}
 		}
 	}

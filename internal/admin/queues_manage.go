@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -164,6 +166,9 @@ func RewindQueue(ctx context.Context, c *Client, q Queue, to Position, dryRun bo
 	}
 	var numbers []int32
 	for _, p := range partitions {
+		if err := withoutLeases(ctx, c, q, p); err != nil {
+			return nil, err
+		}
 		numbers = append(numbers, p.Partition)
 	}
 	at, err := offsetsAt(ctx, c, q.Topic, numbers, to)
@@ -183,6 +188,25 @@ func RewindQueue(ctx context.Context, c *Client, q Queue, to Position, dryRun bo
 		return nil, err
 	}
 	return moved, nil
+}
+
+// withoutLeases returns an error if a worker that is no member of the group has a job of a partition.
+func withoutLeases(ctx context.Context, c *Client, q Queue, p QueuePartition) error {
+	left := count(p.Locked)
+	if left == 0 {
+		return nil
+	}
+	return eachRun(ctx, c, q, p, func(run queuewire.Run) (goOn bool, err error) {
+		if run.State != queuewire.Locked {
+			return true, nil
+		}
+		if strings.HasPrefix(run.Member, queuewire.LeasePrefix) {
+			return false, withCode(kerr.NonEmptyGroup, fmt.Errorf("%s has workers over HTTP: one has the job at offset %d of partition %d until %s; pause the queue, and wait until no job is locked",
+				q, run.First, p.Partition, run.Until.UTC().Format(time.RFC3339)))
+		}
+		left -= run.Last - run.First + 1
+		return left > 0, nil
+	})
 }
 
 // offsetsAt returns the offsets of a position in partitions of a topic, within their logs.

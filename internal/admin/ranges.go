@@ -134,5 +134,13 @@ func (c *Client) fetch(ctx context.Context, topic kadm.TopicDetail, partition in
 	}
 	opts := kgo.ProcessFetchPartitionOpts{KeepControlRecords: true, Offset: offset, IsolationLevel: isolation, Topic: topic.Topic, Partition: partition}
 	fetched, next := kgo.ProcessFetchPartition(opts, &resp.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
+	if fetched.Err != nil && resp.Topics[0].Partitions[0].ErrorCode == 0 {
+		fetched.Err = &UndecodableError{fetched.Err}
+	}
 	return fetched, next, nil
 }
+
+// UndecodableError says that a broker has sent a batch which cannot be decoded. Another attempt gets the same.
+type UndecodableError struct{ error }
+
+func (e *UndecodableError) Unwrap() error { return e.error }

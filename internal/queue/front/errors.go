@@ -70,13 +70,15 @@ func classify(err error, otherwise Kind) error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e
 	}
-	code, text := admin.CodeOf(err), err.Error()
+	code, text := admin.CodeOf(err), admin.PlainText(err)
 	if e, ok := errors.AsType[*protocol.Error](err); ok {
 		code, text = e.Code, e.Message
 	}
 	kind, known := kinds[code]
 	switch {
 	case known:
+	case errors.As(err, new(*admin.UndecodableError)):
+		kind, text = Conflict, text+"; this batch cannot be read, so go on behind it"
 	case code != nil && code.Retriable:
 		kind = Unavailable
 	default:

@@ -89,10 +89,11 @@ func (s *Service) Create(ctx context.Context, c Caller, spec Spec) (*Made, error
 	})
 }
 
-// Delete deletes the group of a queue. With topics, its topic and its dead letters go too.
+// Delete deletes the group of a queue. With topics, its topic and its dead letters go too. A group
+// that works on other topics as well is refused.
 func (s *Service) Delete(ctx context.Context, c Caller, q Queue, topics bool) (*admin.DeletedQueue, error) {
 	return manageQueue(ctx, s, c, q, Conflict, func(ctx context.Context, client *admin.Client) (*admin.DeletedQueue, error) {
-		return admin.DeleteQueue(ctx, client, q, admin.QueueDeletion{Topics: topics})
+		return admin.DeleteQueue(ctx, client, q, admin.QueueDeletion{Topics: topics, OnlyThis: true})
 	})
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/binread"
-	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // receipt names one delivery of a job. As text it is these bytes in base64url, without padding:
@@ -36,7 +36,7 @@ const (
 
 // memberOf returns the name of a lease in its share partition.
 func memberOf(lease int64) string {
-	return sharehub.LeasePrefix + strconv.FormatUint(uint64(lease), 36)
+	return queuewire.LeasePrefix + strconv.FormatUint(uint64(lease), 36)
 }
 
 func (r *receipt) text(key, group string) string {

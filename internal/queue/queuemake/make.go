@@ -32,6 +32,11 @@ const ResetDeleted = "by_duration:PT0S"
 // ErrDeleted says that the group has [ResetDeleted].
 var ErrDeleted = errors.New("the queue was deleted")
 
+// DeadNameError says why the dead-letter topic needs another name. The caller adds how to choose one.
+type DeadNameError string
+
+func (e DeadNameError) Error() string { return string(e) }
+
 // keepJobs are the configs that prevent the loss of jobs. Every queue gets them, unless its group
 // has values of its own.
 var keepJobs = map[string]string{configReset: "earliest", configKeep: "true"}
@@ -166,7 +171,7 @@ func (m *maker) deadTopic(ctx context.Context, has map[string]config) (string, e
 	case asked == "" && now.own:
 		return now.value, nil
 	case asked == s.Topic:
-		return "", fmt.Errorf("topic %s cannot have its own dead letters: the workers would get them again; choose another with --dead-letters", s.Topic)
+		return "", DeadNameError("topic " + s.Topic + " cannot have its own dead letters: the workers would get them again")
 	case !known && asked != "":
 		return "", errors.New("these brokers keep no dead letters of share groups (KIP-1191)")
 	case !known:
@@ -176,7 +181,7 @@ func (m *maker) deadTopic(ctx context.Context, has map[string]config) (string, e
 	prefix := DeadPrefix(ctx, m.to)
 	if asked == "" {
 		if len(prefix+s.Topic) > maxTopicName {
-			return "", fmt.Errorf("the name of the topic for dead letters, %s%s, would be too long; choose another with --dead-letters", prefix, s.Topic)
+			return "", DeadNameError("the name of the topic for dead letters, " + prefix + s.Topic + ", would be too long")
 		}
 		return prefix + s.Topic, nil
 	}

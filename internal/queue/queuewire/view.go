@@ -212,3 +212,6 @@ func (r *reader) tags() {
 		r.Take(r.uvarint())
 	}
 }
+
+// LeasePrefix begins the Member of a [Run] that a worker without a connection has taken, as over HTTP.
+const LeasePrefix = "lease-"

@@ -12,9 +12,6 @@ import (
 	"github.com/fanfold/fanfold/protocol"
 )
 
-// LeasePrefix begins the name of a member that stands for a single take.
-const LeasePrefix = "lease-"
-
 // Lease is like Take for a member that stands for a single take. It waits for the state to be
 // loaded, and the group's pacing does not apply. Call StoreLease before the records are handed out.
 func (p *Partition) Lease(ctx context.Context, f Fetch) (taken Taken, err error) {

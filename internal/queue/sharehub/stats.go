@@ -147,7 +147,7 @@ func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
 			h := fnv.New64a()
 			_, _ = h.Write([]byte(member)) // never fails
 			s.Busy[h.Sum64()] = true
-			if strings.HasPrefix(member, LeasePrefix) {
+			if strings.HasPrefix(member, queuewire.LeasePrefix) {
 				s.Leases++
 			}
 		}

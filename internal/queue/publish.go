@@ -3,12 +3,15 @@ package queue
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/queuemake"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -16,24 +19,33 @@ import (
 // publishWithin is how long Publish waits for a leader, and then for its answer.
 const publishWithin = 10 * time.Second
 
-// Publish appends a record batch to a partition, whichever node leads it, and returns its first
-// offset when it is committed. It never appends the batch twice. After REQUEST_TIMED_OUT the batch
-// may be in the log, and after other errors it is not.
-func (s *Service) Publish(ctx context.Context, topic [16]byte, number int32, batch []byte) (int64, error) {
+// Published is the result of Publish.
+type Published struct {
+	Offset       int64 // of the batch's first record
+	DelayIgnored bool  // a group of the topic delivers the records at once
+}
+
+// Publish appends a record batch to a partition, whichever node leads it, and returns when it is
+// committed. It never appends the batch twice. After REQUEST_TIMED_OUT the batch may be in the log,
+// and after other errors it is not. delayed says that a record has a delay.
+func (s *Service) Publish(ctx context.Context, topic [16]byte, number int32, batch []byte, delayed bool) (Published, error) {
 	req := peercall.LeaderRequest{Call: peercall.Publish, Key: peercall.Key{Topic: topic, Partition: number}, Body: string(batch)}
+	if delayed {
+		req.Number = 1
+	}
 	end := time.Now().Add(publishWithin)
 	for failures := 0; ; failures++ {
 		a, err := s.peers.AwaitLeaderOnce(ctx, publishWithin, req, nil)
 		switch {
 		case err == nil:
-			_, err = peercall.Decode(a.Body)
-			return a.Number, err
+			ignored, err := peercall.Decode(a.Body)
+			return Published{a.Number, len(ignored) > 0}, err
 		case !errors.Is(err, peercall.ErrNotDone):
-			return 0, maybeStored(err)
+			return Published{}, maybeStored(err)
 		case s.node.Image().TopicByID(topic) == nil:
-			return 0, protocol.Errorf(kerr.UnknownTopicID, "the topic was deleted")
+			return Published{}, protocol.Errorf(kerr.UnknownTopicID, "the topic was deleted")
 		case time.Now().After(end) || !peercall.PauseAfter(ctx, failures):
-			return 0, protocol.Errorf(kerr.LeaderNotAvailable, "the message is not stored: %v; try again", err)
+			return Published{}, protocol.Errorf(kerr.LeaderNotAvailable, "the message is not stored: %v; try again", err)
 		}
 	}
 }
@@ -43,20 +55,39 @@ func maybeStored(why error) error {
 	return protocol.Errorf(kerr.RequestTimedOut, "it is not known whether the message is stored: %s; if you send it again, it may be there twice", text)
 }
 
-func answerPublish(req peercall.LeaderRequest, r node.Replica, done func(peercall.LeaderAnswer, error)) {
-	r.Produce([]byte(req.Body), partition.AcksAll, 0, publishSink(done))
+func (s *Service) answerPublish(req peercall.LeaderRequest, r node.Replica, done func(peercall.LeaderAnswer, error)) {
+	sink := &publishSink{done: done}
+	if req.Number == 1 && s.ignoresDelays(req.Key) {
+		sink.result = []byte{1}
+	}
+	r.Produce([]byte(req.Body), partition.AcksAll, 0, sink)
+}
+
+// ignoresDelays reports whether the leader of a partition knows a group of it that does not honour
+// delays. It knows the groups that have used the partition since it leads, and the one with the topic's name.
+func (s *Service) ignoresDelays(k peercall.Key) bool {
+	groups, image := s.Hub.GroupsOf(k.Topic, k.Partition), s.node.Image()
+	if t := image.TopicByID(k.Topic); t != nil && !slices.Contains(groups, t.Name) {
+		if reset := image.GroupConfigs(t.Name)[queuewire.ConfigReset]; reset != "" && reset != queuemake.ResetDeleted {
+			groups = append(groups, t.Name)
+		}
+	}
+	return slices.ContainsFunc(groups, func(group string) bool { return !s.GroupConfig(group).Delays })
 }
 
 // publishSink waits for a published batch (partition.ProduceSink).
-type publishSink func(peercall.LeaderAnswer, error)
+type publishSink struct {
+	done   func(peercall.LeaderAnswer, error)
+	result []byte
+}
 
 // Produced gets the result. A leader that loses its partition cannot tell what becomes of the batch.
-func (done publishSink) Produced(_ int, r partition.ProduceResult) {
+func (s *publishSink) Produced(_ int, r partition.ProduceResult) {
 	if code, _ := protocol.ErrorOf(r.Err); kerr.IsRetriable(kerr.ErrorForCode(code)) && code != kerr.NotEnoughReplicas.Code {
 		r.Err = maybeStored(r.Err)
 	}
-	done(peercall.LeaderAnswer{Number: r.BaseOffset, Body: peercall.Encode(nil, r.Err)}, nil)
+	s.done(peercall.LeaderAnswer{Number: r.BaseOffset, Body: peercall.Encode(s.result, r.Err)}, nil)
 }
 
 // Released does nothing, because the garbage collector frees the batch.
-func (publishSink) Released(int) {}
+func (*publishSink) Released(int) {}

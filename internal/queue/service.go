@@ -85,7 +85,7 @@ func New(cfg Config) *Service {
 	s.peers.HandleLeader(answerHighWatermark, peercall.HighWatermark)
 	s.peers.HandleLeader(s.answerWake, peercall.Wake)
 	s.peers.HandleLeader(s.answerAdmin, peercall.Rewind, peercall.View, peercall.Purge, peercall.Redrive, peercall.EndTransaction)
-	s.peers.HandleLeader(answerPublish, peercall.Publish)
+	s.peers.HandleLeader(s.answerPublish, peercall.Publish)
 	registerShareMetrics(cfg.Registerer, s)
 	registerAdviceMetrics(cfg.Registerer, s.adviser)
 	return s

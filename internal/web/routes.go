@@ -2,6 +2,8 @@ package web
 
 import (
 	"net/http"
+	"path"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
@@ -23,9 +25,20 @@ func (s *Server) routes() http.Handler {
 	mux.Handle("GET /v1/groups/{group}/advice", s.guard(http.HandlerFunc(s.groupAdvice)))
 	mux.Handle("POST "+keda.Path, s.guard(&keda.Scaler{Done: s.closing, Advice: s.adviceForKEDA}))
 
-	// The API for queues checks logins and rights itself.
-	for _, pattern := range []string{"/v1/queues", "/v1/queues/", "/v1/topics/", "/v1/openapi.json"} {
-		mux.HandleFunc(pattern, s.serveAPI)
+	// The API for queues checks logins and rights itself. It gets wrong paths too, so that their errors have its form.
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if isOfAPI(r.URL.Path) {
+			s.serveAPI(w, r)
+		} else {
+			mux.ServeHTTP(w, r)
+		}
+	})
+}
+
+// isOfAPI reports whether a path is below /v1, and is not that of the advice.
+func isOfAPI(p string) bool {
+	if p != "/v1" && !strings.HasPrefix(p, "/v1/") {
+		return false
 	}
-	return mux
+	return !strings.HasSuffix(p, "/advice") || !strings.HasPrefix(path.Clean(p), "/v1/groups/")
 }

@@ -162,7 +162,7 @@ func TestRoutesAndPrincipals(t *testing.T) {
 	const workers, keepers = "worker keeper root", "keeper root"
 	allowed := map[string]string{ // by route: who may use it
 		"GET /v1/openapi.json":           strings.Join(users, " "),
-		"GET /v1/queues":                 "stranger neighbour publisher viewer keeper root", // a worker sees its group, but not the configs
+		"GET /v1/queues":                 strings.Join(users, " "),
 		"PUT /v1/queues/{name}":          keepers,
 		"GET /v1/queues/{name}":          "viewer keeper root",
 		"DELETE /v1/queues/{name}":       keepers,
@@ -205,7 +205,7 @@ func TestRoutesAndPrincipals(t *testing.T) {
 				want = http.StatusOK
 			}
 			a := b.want(request, body, want, basic(user, "pw")...)
-			if sees := slices.Contains([]string{"viewer", "keeper", "root"}, user); route == "GET /v1/queues" && sees != (len(a.Queues) > 0) {
+			if sees := slices.Contains([]string{"worker", "viewer", "keeper", "root"}, user); route == "GET /v1/queues" && sees != (len(a.Queues) > 0) {
 				t.Errorf("%s sees the queues %+v", user, a.Queues)
 			}
 			ready = want != http.StatusOK || strings.HasPrefix(route, "GET")
@@ -230,6 +230,35 @@ func TestRoutesAndPrincipals(t *testing.T) {
 			t.Errorf("the audit log has no line with %q", want)
 		}
 	}
+}
+
+func TestRefusedDeleteLeavesTheQueue(t *testing.T) {
+	b := openBroker(t, with(withPasswords, "authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users", "User:root"), nil)
+	b.setPassword("root", "pw")
+	b.setPassword("ada", "pw")
+	root, ada := basic("root", "pw"), basic("ada", "pw")
+	b.want("PUT /v1/queues/q", `{"configs":{"fanfold.paused":"true"}}`, http.StatusCreated, root...)
+	b.allow("ada", acl.Describe, acl.Topic, "q", "dlq.q")
+	b.allow("ada", acl.Describe, acl.Group, "q", "dlq.q")
+	if all := b.want("GET /v1/queues", "", http.StatusOK, ada...).Queues; len(all) != 2 || !all[1].Paused {
+		t.Errorf("without the right to see configs, the list is %+v", all)
+	}
+	b.allow("ada", acl.DescribeConfigs, acl.Group, "q", "dlq.q")
+	for _, missing := range []struct {
+		op   acl.Operation
+		kind acl.ResourceType
+		name string
+	}{
+		{acl.Delete, acl.Group, "q"}, {acl.Delete, acl.Group, "dlq.q"}, {acl.AlterConfigs, acl.Group, "q"},
+		{acl.AlterConfigs, acl.Group, "dlq.q"}, {acl.Delete, acl.Topic, "q"}, {acl.Delete, acl.Topic, "dlq.q"},
+	} {
+		b.want("DELETE /v1/queues/q?topics=true", "", http.StatusForbidden, ada...)
+		if all := b.want("GET /v1/queues", "", http.StatusOK, root...).Queues; len(all) != 2 || !all[1].Paused {
+			t.Fatalf("without %v, a refused delete has left %+v", missing, all)
+		}
+		b.allow("ada", missing.op, missing.kind, missing.name)
+	}
+	b.want("DELETE /v1/queues/q?topics=true", "", http.StatusOK, ada...)
 }
 
 func TestUpgradeOpensNothing(t *testing.T) {

@@ -65,6 +65,7 @@ type result struct {
 	OK        bool     `json:"ok"`
 	Partition *int32   `json:"partition,omitempty"`
 	Offset    *int64   `json:"offset,omitempty"`
+	Warning   string   `json:"warning,omitempty"`
 	Error     *problem `json:"error,omitempty"`
 }
 

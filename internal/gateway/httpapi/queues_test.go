@@ -32,17 +32,17 @@ func must(t *testing.T, err error) {
 
 // answer has the fields of all answers.
 type answer struct {
-	Code, Detail, Next  string
-	Messages            []job
-	Results             []answer
-	Error               *answer
-	Queues              []answer
-	OK                  bool
-	Topic, Group        string
-	Partition           int32
-	Offset              int64
-	Ready, Locked, Jobs int64
-	NextOffset          int64 `json:"next_offset"`
+	Code, Detail, Next, Warning string
+	Messages                    []job
+	Results                     []answer
+	Error                       *answer
+	Queues                      []answer
+	OK, Paused                  bool
+	Topic, Group                string
+	Partition                   int32
+	Offset                      int64
+	Ready, Locked, Jobs         int64
+	NextOffset                  int64 `json:"next_offset"`
 }
 
 type job struct {
@@ -267,6 +267,32 @@ func TestBadRequests(t *testing.T) {
 			{"POST /v1/topics/__consumer_offsets/messages", "x", 400, "broker"},
 			{"GET /v1/topics/q/partitions/1/messages", "", 404, "no partition 1"},
 			{"GET /v1/topics/q/partitions/0/messages?offset=9", "", 409, "offset 9"},
+			{"GET /v1", "", 404, "openapi"},
+			{"GET /v1/topics", "", 404, "openapi"},
+			{"GET /v1/queue/q", "", 404, "openapi"},
+			{"GET /v1/groups/q", "", 404, "openapi"},
+			{"POST /v1/queues//take", "", 404, "openapi"},
+			{"POST /v1/queues/q/messages", "x", 405, "/v1/topics/NAME/messages"},
+			{"POST /v1/queues/q/take", "{}", 200, ""},
+			{"POST /v1/queues/q/take", "[]", 400, "query"},
+			{"PUT /v1/queues/r", `{"visibility":30}`, 400, `a duration such as "30s"`},
+			{"PUT /v1/queues/r", `{"replicas":1.5}`, 400, "a whole number up to 32767"},
+			{"PUT /v1/queues/r", `{"order_by_key":"yes"}`, 400, "true or false"},
+			{"PUT /v1/queues/r", `{"configs":{"fanfold.paused":true}}`, 400, "a string"},
+			{"POST /v1/queues/q/ack", `{"receipts":"x"}`, 400, "an array"},
+			{"POST /v1/topics/q/batch", `{"messages":["x"]}`, 400, "an object"},
+			{"POST /v1/topics/q/batch", "{\"messages\":[{\"value\":\"caf\xe9\"}]}", 400, "UTF-8"},
+			{"POST /v1/topics/q/batch", `{"messages":[{"value":"\ud83d"}]}`, 400, "surrogate"},
+			{"POST /v1/topics/q/batch", `{"messages":[{"value":"\ud83d\u0041"}]}`, 400, "surrogate"},
+			{"POST /v1/topics/q/batch", `{"messages":[{"value":"\ud83d\ude00 \\ud83d \ufffd"}]}`, 200, ""},
+			{"POST /v1/topics/q/messages?header=%ff:x", "x", 400, "UTF-8"},
+			{"GET /v1/queues/q?group=typo", "", 404, `there is queue "q"`},
+			{"GET /v1/topics/typo/partitions/0/messages", "", 404, "create it first"},
+			{"DELETE /v1/queues/dlq.q?topics=true", "", 409, "nothing was deleted"},
+			{"PUT /v1/queues/r", `{"dead_letter_topic":"r"}`, 400, "another dead-letter topic"},
+			{"PUT /v1/queues/" + strings.Repeat("r", 247), "", 400, "another dead-letter topic"},
+			{"PUT /v1/queues/r", `{"backoff":"1h","max_backoff":"1s"}`, 400, "longest backoff"},
+			{"PUT /v1/queues/r", `{"backoff":"1s","configs":{"fanfold.retry.backoff.ms":"5"}}`, 400, "twice"},
 			{"PUT /v1/queues/a%20b", "", 400, "a b"},
 			{"PUT /v1/queues/r", `{"configs":{"typo":"1"}}`, 400, "typo"},
 			{"PUT /v1/queues/r", `{"replicas":3}`, 400, "replication factor"},
@@ -274,6 +300,8 @@ func TestBadRequests(t *testing.T) {
 			began := time.Now()
 			if a := s.want(1, c.request, c.body, c.status); !strings.Contains(a.Detail, c.says) || time.Since(began) > time.Second {
 				s.t.Errorf("%s: %q after %v; want %q at once", c.request, a.Detail, time.Since(began), c.says)
+			} else if strings.Contains(a.Detail, " --") || strings.Contains(a.Detail, "fanfold ") {
+				s.t.Errorf("%s: %q speaks of the command line", c.request, a.Detail)
 			}
 		}
 		if all := s.want(1, "GET /v1/queues", "", http.StatusOK).Queues; len(all) != 2 {
@@ -308,6 +336,41 @@ func TestReceiptFitsOnlyItsQueue(t *testing.T) {
 		s.want(1, "DELETE /v1/queues/q", "", http.StatusOK)
 		polls.Wait()
 		s.want(1, "POST /v1/queues/q/take", "", http.StatusNotFound)
+	})
+}
+
+func TestIgnoredDelayIsReported(t *testing.T) {
+	simulate(t, 3, "", func(s *simulated) {
+		warned := func(query string, want bool) {
+			s.t.Helper()
+			for _, n := range s.three() {
+				if a := s.publish(n.ID, query, "job"); strings.Contains(a.Warning, "fanfold.delivery.delays") != want {
+					s.t.Errorf("%s at node %d has the warning %q", query, n.ID, a.Warning)
+				}
+			}
+		}
+		const without = `{"configs":{"fanfold.delivery.delays":"false"}}`
+		warned("delay=1h", false)
+		s.want(1, "PUT /v1/queues/q?group=other", without, http.StatusCreated)
+		s.pass(time.Second)
+		warned("delay=1h", true)
+		warned("header=fanfold.deliver.after:1000", true)
+		if r := s.want(1, "POST /v1/topics/q/batch", `{"messages":[{},{"delay":"1h"}]}`, http.StatusOK).Results; r[0].Warning != "" || r[1].Warning == "" {
+			s.t.Errorf("the results are %+v", r)
+		}
+		s.want(1, "DELETE /v1/queues/q?group=other", "", http.StatusOK)
+		warned("delay=1h", false)
+		s.want(1, "PUT /v1/queues/q", without, http.StatusOK) // no worker has used this queue
+		s.pass(time.Second)
+		warned("delay=1h", true)
+	})
+}
+
+func TestDeleteKeepsOtherQueuesOfTheGroup(t *testing.T) {
+	simulate(t, 1, "", func(s *simulated) {
+		s.want(1, "PUT /v1/queues/r?group=q", "", http.StatusCreated)
+		s.want(1, "DELETE /v1/queues/r?group=q", "", http.StatusConflict)
+		s.want(1, "GET /v1/queues/q", "", http.StatusOK)
 	})
 }
 

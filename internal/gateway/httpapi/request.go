@@ -5,9 +5,12 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"os"
+	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -55,31 +58,70 @@ const (
 	smallBody = 4 << 10
 )
 
-func (r *request) readBody(most int64) (err error) {
-	size := r.http.ContentLength
+// readBody reads a body of at most so many bytes. With 0 it accepts only an empty JSON object, which
+// many libraries send with each POST.
+func (r *request) readBody(most int64) error {
+	if encoding := r.http.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
+		return refuse(front.Invalid, "a body cannot have a Content-Encoding; send it without compression")
+	}
+	size, limit := r.http.ContentLength, max(most, int64(len(emptyObject)))
+	var err error
 	switch {
-	case size == 0:
-		r.body = []byte{}
-		return nil
-	case size > most:
+	case size > limit:
 		return bodyTooLarge(most)
 	case size < 0:
-		r.room = most
-	case size > smallBody:
-		r.room = size
+		err = r.readChunks(limit + 1)
+	default:
+		if err = r.growBody(size); err == nil {
+			r.body = r.body[:size]
+			_, err = io.ReadFull(r.http.Body, r.body)
+		}
 	}
-	if r.room > 0 && r.bodies.Add(r.room) > maxBodies {
-		return refuse(front.Throttled, "this node handles %s of bodies already; try again", units.FormatBytes(maxBodies))
-	}
-	if size > 0 {
-		r.body = make([]byte, size)
-		_, err = io.ReadFull(r.http.Body, r.body)
-	} else if r.body, err = io.ReadAll(io.LimitReader(r.http.Body, most+1)); int64(len(r.body)) > most {
+	switch {
+	case errors.Is(err, errNoRoom):
+		return err
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return refuse(front.Invalid, "the body has not arrived within 10 seconds; send less in one request")
+	case err != nil:
+		return refuse(front.Invalid, "the body cannot be read: %v", err)
+	case int64(len(r.body)) > most && string(r.body) != emptyObject:
 		return bodyTooLarge(most)
 	}
-	if err != nil {
-		return refuse(front.Invalid, "the body cannot be read: %v", err)
+	return nil
+}
+
+const emptyObject = "{}"
+
+// readChunks reads a body of unknown length up to its end, or until it has so many bytes. Most such
+// bodies are small, so the buffer grows only as the bytes come.
+func (r *request) readChunks(most int64) error {
+	for int64(len(r.body)) < most {
+		if len(r.body) == cap(r.body) {
+			if err := r.growBody(min(most, max(smallBody, 2*int64(len(r.body))))); err != nil {
+				return err
+			}
+		}
+		n, err := r.http.Body.Read(r.body[len(r.body):cap(r.body)])
+		if r.body = r.body[:len(r.body)+n]; errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			return err
+		}
 	}
+	return nil
+}
+
+var errNoRoom = refuse(front.Throttled, "this node handles %s of bodies already; try again", units.FormatBytes(maxBodies))
+
+// growBody gives the body a buffer of a size, if the node has room for it.
+func (r *request) growBody(size int64) error {
+	if size > smallBody {
+		more := size - r.room
+		if r.room = size; r.bodies.Add(more) > maxBodies {
+			return errNoRoom
+		}
+	}
+	r.body = append(make([]byte, 0, size), r.body...)
 	return nil
 }
 
@@ -106,7 +148,7 @@ func (r *request) decode(into any) error {
 	d.DisallowUnknownFields()
 	err := d.Decode(into)
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return refuse(front.Invalid, "%s cannot be this %.50s; /v1/openapi.json describes the body", cmp.Or(wrong.Field, "the body"), wrong.Value)
+		return refuse(front.Invalid, "%s has a JSON %.50s where %s is expected", cmp.Or(wrong.Field, "the body"), wrong.Value, expected(wrong))
 	}
 	if err != nil {
 		return refuse(front.Invalid, "the body is not the JSON that /v1/openapi.json describes: %.200s", strings.TrimPrefix(err.Error(), "json: "))
@@ -115,6 +157,24 @@ func (r *request) decode(into any) error {
 		return refuse(front.Invalid, "the body has more than one JSON value")
 	}
 	return nil
+}
+
+// expected says what belongs in the place of a value that has the wrong type.
+func expected(wrong *json.UnmarshalTypeError) string {
+	field := wrong.Field[strings.LastIndex(wrong.Field, ".")+1:]
+	switch t := wrong.Type; {
+	case slices.Contains([]string{"delay", "visibility", "backoff", "max_backoff"}, field):
+		return `a duration such as "30s"`
+	case t.Kind() == reflect.String:
+		return "a string"
+	case t.Kind() == reflect.Bool:
+		return "true or false"
+	case t.Kind() == reflect.Slice:
+		return "an array"
+	case reflect.Zero(t).CanInt():
+		return fmt.Sprint("a whole number up to ", uint64(1)<<(t.Bits()-1)-1)
+	}
+	return "an object"
 }
 
 // The following methods read parameters. After a mistake they set r.wrong.

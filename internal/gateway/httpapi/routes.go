@@ -3,6 +3,7 @@ package httpapi
 import (
 	_ "embed"
 	"net/http"
+	"path"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -69,18 +70,30 @@ func New(queues *front.Service, anonymous Anonymous) http.Handler {
 		mux.Handle(r.method+" "+r.path, a.handler(r))
 		methods[r.path] = append(methods[r.path], r.method)
 	}
-	for path, allowed := range methods {
+	for pattern, allowed := range methods {
 		allow := strings.Join(slices.Sorted(slices.Values(allowed)), ", ")
-		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) {
+		detail := "this path takes the methods " + allow
+		if pattern == "/v1/queues/{name}/messages" {
+			detail += "; to publish, POST to /v1/topics/NAME/messages"
+		}
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Allow", allow)
-			p := problem{Status: http.StatusMethodNotAllowed, Code: front.Invalid, Detail: "this path takes the methods " + allow}
+			p := problem{Status: http.StatusMethodNotAllowed, Code: front.Invalid, Detail: detail}
 			p.send(w)
 		})
 	}
-	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
-		problemOf(refuse(front.NotFound, "there is no such path; /v1/openapi.json lists all")).send(w)
+	mux.HandleFunc("/", noSuchPath)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if p := r.URL.EscapedPath(); p != path.Clean(p) { // the mux would redirect it, perhaps to another route
+			noSuchPath(w, r)
+			return
+		}
+		mux.ServeHTTP(w, r)
 	})
-	return mux
+}
+
+func noSuchPath(w http.ResponseWriter, _ *http.Request) {
+	problemOf(refuse(front.NotFound, "there is no such path; /v1/openapi.json lists all")).send(w)
 }
 
 func (a *api) handler(to *route) http.HandlerFunc {

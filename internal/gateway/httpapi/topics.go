@@ -1,25 +1,26 @@
 package httpapi
 
 import (
+	"bytes"
 	"encoding/base64"
 	"math"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
 
 	"github.com/fanfold/fanfold/internal/queue/front"
 )
 
 // publish takes the body as the value of one message, whatever its Content-Type is.
 func (r *request) publish() error {
-	if encoding := r.http.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
-		r.fail("the body is stored as it is sent, so it cannot have a Content-Encoding")
-	}
 	m := front.Message{Value: r.body, Key: r.bytesOf("key", r.text("key"), ""), Delay: r.duration("delay", r.text("delay"))}
 	for _, header := range r.query["header"] {
 		name, value, ok := strings.Cut(header, ":")
-		if !ok {
-			r.fail("header is %.50q; write name:value", header)
+		if !ok || !utf8.ValidString(name) {
+			r.fail("header is %.50q; write name:value, with a name in UTF-8", header)
 		}
 		m.Headers = append(m.Headers, front.Header{Key: []byte(name), Value: []byte(value)})
 	}
@@ -39,7 +40,7 @@ func (r *request) publish() error {
 func publishedOf(p *front.Published) result {
 	one := resultOf(p.Err)
 	if one.OK {
-		one.Partition, one.Offset = &p.Partition, &p.Offset
+		one.Partition, one.Offset, one.Warning = &p.Partition, &p.Offset, p.Warning
 	}
 	return one
 }
@@ -60,6 +61,9 @@ func (r *request) parseBatch() ([]front.Message, error) {
 	if err := r.decode(&body); err != nil {
 		return nil, err
 	}
+	if !isUnicode(r.body) {
+		return nil, refuse(front.Invalid, `the body is not UTF-8, or has half of a surrogate pair; send such bytes as base64, with "value_encoding": "base64"`)
+	}
 	batch := make([]front.Message, len(body.Messages))
 	for i, m := range body.Messages {
 		if m == nil || slices.Contains(m.Headers, nil) {
@@ -74,6 +78,31 @@ func (r *request) parseBatch() ([]front.Message, error) {
 		}
 	}
 	return batch, r.wrong
+}
+
+// isUnicode reports whether the strings of valid JSON are decoded without loss. Package json replaces
+// what is not Unicode by U+FFFD, and does not say so.
+func isUnicode(text []byte) bool {
+	// escaped returns the code of the escape sequence after a backslash, or 0.
+	escaped := func(b []byte) rune {
+		if len(b) < 5 || b[0] != 'u' {
+			return 0
+		}
+		code, _ := strconv.ParseUint(string(b[1:5]), 16, 16)
+		return rune(code)
+	}
+	for rest := text; ; {
+		if _, rest, _ = bytes.Cut(rest, []byte{'\\'}); len(rest) == 0 {
+			return utf8.Valid(text)
+		}
+		if first := escaped(rest); utf16.IsSurrogate(first) {
+			if len(rest) < 7 || rest[5] != '\\' || utf16.DecodeRune(first, escaped(rest[6:])) == utf8.RuneError {
+				return false
+			}
+			rest = rest[6:]
+		}
+		rest = rest[1:]
+	}
 }
 
 // bytesOf decodes a key or a value. nil stays nil.

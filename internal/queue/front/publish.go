@@ -31,6 +31,7 @@ type Message struct {
 type Published struct {
 	Partition int32
 	Offset    int64
+	Warning   string // the message is stored, but a queue will not treat it as asked
 	Err       error
 }
 
@@ -128,7 +129,7 @@ func (p *publishing) sendAll(ctx context.Context, number int32, places []int) {
 				break
 			}
 		}
-		offset, err := p.send(ctx, number, places[:n])
+		stored, err := p.send(ctx, number, places[:n])
 		ofMessage := errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.InvalidRecord)
 		if ofMessage && n > 1 {
 			alone = n + 1 // find out which of them the topic refuses
@@ -138,7 +139,10 @@ func (p *publishing) sendAll(ctx context.Context, number int32, places []int) {
 			n = len(places)
 		}
 		for i, place := range places[:n] {
-			p.results[place] = Published{number, offset + int64(i), classify(err, Unavailable)}
+			p.results[place] = Published{Partition: number, Offset: stored.Offset + int64(i), Err: classify(err, Unavailable)}
+			if stored.DelayIgnored && p.messages[place].delayed() {
+				p.results[place].Warning = delayIgnored
+			}
 		}
 		places = places[n:]
 	}
@@ -151,14 +155,25 @@ func (p *publishing) size(place int) int {
 // delayHeader holds a record back for that many milliseconds after its timestamp.
 const delayHeader = "fanfold.deliver.after"
 
-func (p *publishing) send(ctx context.Context, number int32, places []int) (offset int64, err error) {
+// delayIgnored names no group, because a publisher may have no right to know it.
+const delayIgnored = "a group of this topic ignores the delay, and delivers the message at once; set its config fanfold.delivery.delays to true"
+
+// delayed reports whether the message has a delay, perhaps in a header that the caller has set.
+func (m *Message) delayed() bool {
+	return m.Delay > 0 || slices.ContainsFunc(m.Headers, func(h Header) bool {
+		return string(h.Key) == delayHeader || string(h.Key) == "fanfold.deliver.at"
+	})
+}
+
+func (p *publishing) send(ctx context.Context, number int32, places []int) (none queue.Published, _ error) {
 	b, err := record.NewBuilder(record.None, 0)
 	if err != nil {
-		return 0, err
+		return none, err
 	}
-	now := time.Now().UnixMilli()
+	now, delayed := time.Now().UnixMilli(), false
 	for _, place := range places {
 		m := &p.messages[place]
+		delayed = delayed || m.delayed()
 		headers := m.Headers
 		if m.Delay > 0 {
 			headers = append(slices.Clip(headers), Header{Key: []byte(delayHeader), Value: strconv.AppendInt(nil, m.Delay.Milliseconds(), 10)})
@@ -167,7 +182,7 @@ func (p *publishing) send(ctx context.Context, number int32, places []int) (offs
 	}
 	batch, err := b.Build(make([]byte, 0, b.Bytes()))
 	if err != nil {
-		return 0, err
+		return none, err
 	}
-	return p.queues.Publish(ctx, p.topic.ID, number, batch)
+	return p.queues.Publish(ctx, p.topic.ID, number, batch, delayed)
 }

@@ -3,6 +3,7 @@ package front
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"sync"
@@ -75,11 +76,12 @@ func (s *Service) Publish(ctx context.Context, c Caller, topic string, messages 
 	return p.results, nil
 }
 
-// anyPartition returns the partition for the messages of one call that have no key. Partitions take
-// turns, and those without a leader are skipped.
+// anyPartition returns the partition for the messages of one call that have no key. It is chosen at
+// random, and those without a leader are skipped.
 func (s *Service) anyPartition(t *cluster.Topic) (number int32) {
-	for range t.Partitions {
-		if number = int32(s.turn.Add(1) % uint32(len(t.Partitions))); s.queues.HasLeader(t.ID, number) {
+	first := rand.N(len(t.Partitions))
+	for i := range t.Partitions {
+		if number = int32((first + i) % len(t.Partitions)); s.queues.HasLeader(t.ID, number) {
 			break
 		}
 	}

@@ -27,7 +27,6 @@ type Service struct {
 	queues *queue.Service
 	gate   queue.Gate
 
-	turn     atomic.Uint32 // decides the partition of a message without a key
 	waiting  atomic.Int32  // long polls
 	managing chan struct{} // has one entry for each call that uses package admin
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -40,7 +39,6 @@ type Config struct {
 // Leases takes and settles jobs for the callers of one node, and answers the other nodes.
 type Leases struct {
 	Config
-	turn atomic.Uint32 // decides with which partition a take begins
 
 	mu struct {
 		sync.Mutex

@@ -72,7 +72,9 @@ func (t *taking) wait(ctx context.Context, end time.Time) ([]Job, error) {
 
 // fromAny asks one partition after the other until one has jobs. It fails only if none has answered.
 func (t *taking) fromAny(ctx context.Context) ([]Job, error) {
-	partitions, first := uint32(len(t.queue.Topic.Partitions)), t.turn.Add(1)
+	// The first is chosen at random. With turns, takes for other queues could always leave this one the same.
+	partitions := len(t.queue.Topic.Partitions)
+	first := rand.N(partitions)
 	var failure error = ErrNoQueue
 	silent := map[int32]bool{} // nodes that are not asked again
 	for i := range partitions {

@@ -4,13 +4,17 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/wait"
+	"github.com/fanfold/fanfold/protocol"
 )
 
 // DescribeShareGroupOffsets (90), versions 0 and 1.
@@ -23,16 +27,22 @@ import (
 func (c *conn) describeShareGroupOffsets(ctx context.Context, req *kmsg.DescribeShareGroupOffsetsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, queue.AdminWait)
 	defer cancel()
+	electing, stop := context.WithTimeout(ctx, electionWait)
+	defer stop()
 	resp := req.ResponseKind().(*kmsg.DescribeShareGroupOffsetsResponse)
 	for _, g := range firstOf(req.Groups, func(g *kmsg.DescribeShareGroupOffsetsRequestGroup) string { return g.GroupID }) {
-		resp.Groups = append(resp.Groups, c.srv.describeShareOffsets(ctx, g))
+		resp.Groups = append(resp.Groups, c.srv.describeShareOffsets(ctx, electing, g))
 	}
 	return resp
 }
 
+// electionWait is how long a request that accepts a partial answer waits for missing leaders.
+const electionWait = 2 * time.Second
+
 // describeShareOffsets describes the requested partitions. If none are named, it describes
-// all of which the group may have a state.
-func (s *Server) describeShareOffsets(ctx context.Context, g kmsg.DescribeShareGroupOffsetsRequestGroup) kmsg.DescribeShareGroupOffsetsResponseGroup {
+// all of which the group may have a state. If the client accepts a partial answer, partitions
+// without a leader have only until electing ends.
+func (s *Server) describeShareOffsets(ctx, electing context.Context, g kmsg.DescribeShareGroupOffsetsRequestGroup) kmsg.DescribeShareGroupOffsetsResponseGroup {
 	if queuewire.Advises(&g.UnknownTags) {
 		return s.adviceGroup(ctx, g.GroupID)
 	}
@@ -59,6 +69,7 @@ func (s *Server) describeShareOffsets(ctx context.Context, g kmsg.DescribeShareG
 			queuewire.SetHasBackoff(&out.UnknownTags)
 		}
 	}
+	partial := queuewire.AcceptsPartial(&g.UnknownTags)
 	var wg sync.WaitGroup
 	out.Topics = make([]kmsg.DescribeShareGroupOffsetsResponseGroupTopic, len(g.Topics))
 	for i, asked := range g.Topics {
@@ -77,6 +88,12 @@ func (s *Server) describeShareOffsets(ctx context.Context, g kmsg.DescribeShareG
 			}
 			k := share.Key{Group: g.GroupID, Topic: t.ID, Partition: number}
 			wg.Go(func() {
+				for partial && !s.queues.HasLeader(k.Topic, k.Partition) {
+					if !wait.For(electing, 50*time.Millisecond) {
+						s.shareOffsetFailed(p, protocol.Errorf(kerr.LeaderNotAvailable, "it has no leader; start the nodes that are down"))
+						return
+					}
+				}
 				at, err := s.queues.Progress(ctx, k)
 				p.StartOffset, p.Lag, p.LeaderEpoch = at.Start, at.Lag, at.LeaderEpoch
 				if looks && at.Start >= 0 {

@@ -145,7 +145,7 @@ var requestSchemas = []requestSchema{
 				#10000:delay_ms:int64 #10001:lock_ms:int64 #10002:reason:string
 				#10003:transaction:{id:string producer_id:int64 producer_epoch:int16} #10004:not_started:int8]]]`},
 	{90, 0, 1, 0, "DescribeShareGroupOffsets", `groups:[group_id:string topics:[name:string partitions:[int32]]
-		#10000:from_offset:int64 #10001:max_runs:int32 #10010:advise:int8]`},
+		#10000:from_offset:int64 #10001:max_runs:int32 #10002:partial:int8 #10010:advise:int8]`},
 	{91, 0, 0, 0, "AlterShareGroupOffsets", `group_id:string topics:[name:string partitions:[index:int32 start_offset:int64
 		#10000:give_up_to:int64 #10001:bring_back_to:int64 #10002:hold_ms:int64]]`},
 	{92, 0, 0, 0, "DeleteShareGroupOffsets", `group_id:string topics:[name:string]`},

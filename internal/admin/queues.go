@@ -88,11 +88,20 @@ func (p QueuePartition) untold() bool { return p.Ready == nil && p.Note == "" &&
 // LookAtGroups asks how share groups are in all partitions that they have begun with, by
 // group and topic.
 func LookAtGroups(ctx context.Context, c *Client, groups ...string) (map[Queue][]QueuePartition, error) {
+	return lookAtGroups(ctx, c, false, groups...)
+}
+
+// lookAtGroups is LookAtGroups. With partial, a partition without a leader gets a Note, and does not
+// hold up the others. That is for what people read, and not for decisions.
+func lookAtGroups(ctx context.Context, c *Client, partial bool, groups ...string) (map[Queue][]QueuePartition, error) {
 	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
 	for _, name := range groups {
 		g := kmsg.NewDescribeShareGroupOffsetsRequestGroup()
 		g.GroupID = name
 		queuewire.Look(&g.UnknownTags, 0, 0)
+		if partial {
+			queuewire.AcceptPartial(&g.UnknownTags)
+		}
 		req.Groups = append(req.Groups, g)
 	}
 	return look(ctx, c, req)
@@ -174,7 +183,11 @@ func queuePartitionOf(p *kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartiti
 
 // FindQueue is how a queue is in each partition.
 func FindQueue(ctx context.Context, c *Client, q Queue) ([]QueuePartition, error) {
-	found, err := LookAtGroups(ctx, c, q.Group)
+	return findQueue(ctx, c, q, false)
+}
+
+func findQueue(ctx context.Context, c *Client, q Queue, partial bool) ([]QueuePartition, error) {
+	found, err := lookAtGroups(ctx, c, partial, q.Group)
 	if err != nil {
 		return nil, err
 	}
@@ -230,7 +243,7 @@ func ListQueues(ctx context.Context, c *Client) ([]QueueState, error) {
 	if len(names) == 0 {
 		return queues, nil
 	}
-	found, err := LookAtGroups(ctx, c, names...)
+	found, err := lookAtGroups(ctx, c, true, names...)
 	if err != nil {
 		return nil, err
 	}
@@ -256,7 +269,7 @@ func ListQueues(ctx context.Context, c *Client) ([]QueueState, error) {
 
 // DescribeQueue is all that is known of a queue.
 func DescribeQueue(ctx context.Context, c *Client, q Queue, allConfigs bool) (*QueueState, error) {
-	partitions, err := FindQueue(ctx, c, q)
+	partitions, err := findQueue(ctx, c, q, true)
 	if err != nil {
 		return nil, err
 	}
@@ -336,7 +349,7 @@ func (s *QueueState) unfinished() int64 {
 // its own. Where it is none, all of its records count.
 func (s *QueueState) countDead(ctx context.Context, c *Client) error {
 	deadLetters := Queue{s.DeadTopic, s.DeadTopic}
-	found, err := LookAtGroups(ctx, c, deadLetters.Group)
+	found, err := lookAtGroups(ctx, c, true, deadLetters.Group)
 	if err != nil {
 		return err
 	}
@@ -382,7 +395,7 @@ func queuesOf(ctx context.Context, c *Client, topic string) (map[Queue]configLis
 	if len(names) == 0 {
 		return nil, nil
 	}
-	found, err := LookAtGroups(ctx, c, names...)
+	found, err := lookAtGroups(ctx, c, true, names...)
 	if err != nil {
 		return nil, err
 	}

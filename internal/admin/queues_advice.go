@@ -56,6 +56,9 @@ func (s *QueueState) adviseOnWaiting() {
 		s.add("the brokers are still reading %s; these count as ready until then, though some may be delayed or blocked", units.Plural(*s.Unread, "record"))
 	}
 	for _, p := range s.Partitions {
+		if p.Note != "" {
+			s.add("the jobs of partition %d are not counted: %s", p.Partition, p.Note)
+		}
 		if p.Warning != "" {
 			s.add("partition %d: %s", p.Partition, p.Warning)
 		}

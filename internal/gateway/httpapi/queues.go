@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"encoding/base64"
+	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -93,6 +94,7 @@ type listed struct {
 	Delayed *int64 `json:"delayed"`
 	Blocked *int64 `json:"blocked"`
 	Oldest  *int64 `json:"oldest_timestamp"`
+	Warning string `json:"warning,omitempty"`
 }
 
 // maxPage is how many queues a page of the list may have.
@@ -116,7 +118,12 @@ func (r *request) list() error {
 	}{Queues: make([]listed, len(queues))}
 	for i := range queues {
 		q := &queues[i]
-		page.Queues[i] = listed{q.Topic, q.Group, q.Paused, q.Ready, q.Locked, q.Delayed, q.Blocked, q.Oldest}
+		page.Queues[i] = listed{q.Topic, q.Group, q.Paused, q.Ready, q.Locked, q.Delayed, q.Blocked, q.Oldest, ""}
+		for _, p := range q.Partitions {
+			if p.Note != "" {
+				page.Queues[i].Warning = fmt.Sprintf("the jobs of partition %d are not counted: %s", p.Partition, p.Note)
+			}
+		}
 		if more && i == len(queues)-1 {
 			page.Next = base64.RawURLEncoding.EncodeToString([]byte(q.Topic + "/" + q.Group))
 		}

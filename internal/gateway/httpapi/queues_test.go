@@ -34,6 +34,7 @@ func must(t *testing.T, err error) {
 type answer struct {
 	Code, Detail, Next, Warning string
 	Messages                    []job
+	Advice                      []string
 	Results                     []answer
 	Error                       *answer
 	Queues                      []answer
@@ -50,7 +51,7 @@ type job struct {
 	Key, Value             *string
 	ValueEncoding          string `json:"value_encoding"`
 	Headers                []struct{ Key, Value string }
-	Deliveries             int
+	Deliveries, Partition  int
 }
 
 // simulated is a cluster in virtual time, with the queue q.
@@ -371,6 +372,44 @@ func TestDeleteKeepsOtherQueuesOfTheGroup(t *testing.T) {
 		s.want(1, "PUT /v1/queues/r?group=q", "", http.StatusCreated)
 		s.want(1, "DELETE /v1/queues/r?group=q", "", http.StatusConflict)
 		s.want(1, "GET /v1/queues/q", "", http.StatusOK)
+	})
+}
+
+// Calls for two queues alternate. By chance this fails less than once in 10^11 runs.
+func TestNoPartitionIsLeftOut(t *testing.T) {
+	simulate(t, 1, `{"partitions":2}`, func(s *simulated) {
+		s.want(1, "PUT /v1/queues/r", "", http.StatusCreated)
+		var published, taken [2]int
+		for range 40 {
+			published[s.publish(1, "", "").Partition]++
+			s.want(1, "POST /v1/topics/r/messages", "", http.StatusOK)
+		}
+		for _, m := range []string{`{"partition":0}`, `{"partition":1}`} {
+			s.want(1, "POST /v1/topics/q/batch", `{"messages":[`+strings.Repeat(m+",", 39)+m+`]}`, http.StatusOK)
+		}
+		for range 40 {
+			taken[s.take(1, "", 1)[0].Partition]++
+			s.want(1, "POST /v1/queues/r/take", "", http.StatusOK)
+		}
+		if min(published[0], published[1], taken[0], taken[1]) == 0 {
+			s.t.Errorf("by partition, %v are published and %v are taken", published, taken)
+		}
+	})
+}
+
+func TestQueueWithoutLeaderIsListed(t *testing.T) {
+	simulate(t, 3, "", func(s *simulated) {
+		s.want(1, "PUT /v1/queues/fragile", `{"partitions":3,"replicas":1}`, http.StatusCreated)
+		s.publish(1, "", "job")
+		s.Node(3).Kill(crashfs.DropAll, true)
+		s.pass(10 * time.Second)
+		all := s.want(1, "GET /v1/queues", "", http.StatusOK).Queues
+		if len(all) != 4 || !strings.Contains(all[2].Warning, "no leader") || all[3].Warning != "" || all[3].Ready != 1 {
+			s.t.Errorf("the list is %+v", all)
+		}
+		if advice := s.want(1, "GET /v1/queues/fragile", "", http.StatusOK).Advice; !strings.Contains(fmt.Sprint(advice), "no leader") {
+			s.t.Errorf("the advice is %q", advice)
+		}
 	})
 }
 

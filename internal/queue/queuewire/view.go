@@ -12,8 +12,9 @@ import (
 
 // Tags of a group in a DescribeShareGroupOffsets request.
 const (
-	tagFrom = 10000 // int64: the first offset whose state is wanted, in each partition
-	tagMost = 10001 // int32: the most runs of records to return for each partition
+	tagFrom    = 10000 // int64: the first offset whose state is wanted, in each partition
+	tagMost    = 10001 // int32: the most runs of records to return for each partition
+	tagPartial = 10002 // int8, 0: do not wait long for partitions without a leader
 )
 
 // Tags of a partition in its response.
@@ -85,6 +86,16 @@ type Run struct {
 func Look(group *kmsg.Tags, from int64, runs int32) {
 	group.Set(tagFrom, binary.BigEndian.AppendUint64(nil, uint64(from)))
 	group.Set(tagMost, binary.BigEndian.AppendUint32(nil, uint32(runs)))
+}
+
+// AcceptPartial says that the caller would rather have an error for a partition without a leader than
+// wait for one.
+func AcceptPartial(group *kmsg.Tags) { group.Set(tagPartial, []byte{0}) }
+
+// AcceptsPartial reports whether AcceptPartial was called.
+func AcceptsPartial(group *kmsg.Tags) (accepts bool) {
+	group.Each(func(tag uint32, _ []byte) { accepts = accepts || tag == tagPartial })
+	return accepts
 }
 
 // Looks reads what Look has set. ok is false if Look was not called.

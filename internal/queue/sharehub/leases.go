@@ -19,6 +19,7 @@ func (p *Partition) Lease(ctx context.Context, f Fetch) (taken Taken, err error)
 		return Taken{}, err
 	}
 	f.lease = true
+	p.counters.leased.Store(p.hub.now().UnixMilli())
 	for further := true; further && ctx.Err() == nil; {
 		p.mu.Lock()
 		if err = p.usable(); err == nil {

@@ -61,7 +61,7 @@ func (a *app) writeQueue(s *admin.QueueState) error {
 		dead += fmt.Sprintf(", and %d on the way", *s.Dying)
 	}
 	fmt.Fprintf(&out, "  group    %s\n  ready    %s\n  locked   %s\n  delayed  %s\n  blocked  %s\n  dead     %s\n  oldest   %s\n  workers  %d\n",
-		s.Group, orDash(s.Ready)+unreadText(s.Unread), orDash(s.Locked), orDash(s.Delayed), orDash(s.Blocked), dead, ageSince(s.Oldest), len(s.Members))
+		s.Group, orDash(s.Ready)+unreadText(s.Unread)+priorityText(s.Priority), orDash(s.Locked), orDash(s.Delayed), orDash(s.Blocked), dead, ageSince(s.Oldest), len(s.Members))
 	for _, advice := range s.Advice {
 		fmt.Fprintf(&out, "\n  %s %s\n", a.outStyle.alert("!"), advice)
 	}
@@ -78,6 +78,14 @@ func unreadText(unread *int64) string {
 		return ""
 	}
 	return fmt.Sprintf(" (%d not read yet)", *unread)
+}
+
+// priorityText is what to add to a number of ready jobs if some of them are urgent.
+func priorityText(highest uint8) string {
+	if highest == 0 {
+		return ""
+	}
+	return fmt.Sprintf(", first those with priority %d", highest)
 }
 
 func (a *app) writeQueueParts(out io.Writer, s *admin.QueueState) error {

@@ -48,8 +48,9 @@ type QueueState struct {
 	Unread     *int64            `json:"unread"`  // count as ready until the brokers have read them
 	Dying      *int64            `json:"dying"`   // given up, and not among the dead letters yet
 	DeadTopic  string            `json:"dead_letter_topic,omitempty"`
-	Dead       *int64            `json:"dead_letters,omitempty"` // of this queue in that topic
-	Oldest     *int64            `json:"oldest_timestamp"`       // of what is not finished, in ms since 1970
+	Dead       *int64            `json:"dead_letters,omitempty"`  // of this queue in that topic
+	Oldest     *int64            `json:"oldest_timestamp"`        // of what is not finished, in ms since 1970
+	Priority   uint8             `json:"next_priority,omitempty"` // the highest among the ready jobs
 	Members    []GroupMember     `json:"members"`
 	Partitions []QueuePartition  `json:"partitions"`
 	Configs    []DescribedConfig `json:"configs"`
@@ -74,6 +75,7 @@ type QueuePartition struct {
 	Unread    *int64 `json:"unread"`
 	Dying     *int64 `json:"dying"`
 	Oldest    *int64 `json:"oldest_timestamp"`
+	Priority  uint8  `json:"next_priority,omitempty"`
 	Note      string `json:"note,omitempty"`
 	Warning   string `json:"warning,omitempty"` // about dead letters that cannot be written, a delay that does not count, or a lock that ran out
 
@@ -174,6 +176,7 @@ func queuePartitionOf(p *kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartiti
 	}
 	out.Ready, out.Locked, out.Delayed, out.Dying = &v.Ready, &v.Locked, &v.Delayed, &v.Dead
 	out.Blocked, out.Unread, out.Warning, out.runs = &v.Blocked, &v.Unread, v.Warning, v.Runs
+	out.Priority = v.Priority
 	if !v.Oldest.IsZero() {
 		ms := v.Oldest.UnixMilli()
 		out.Oldest = &ms
@@ -326,6 +329,7 @@ func (s *QueueState) sum() {
 		add(&s.Blocked, p.Blocked)
 		add(&s.Unread, p.Unread)
 		add(&s.Dying, p.Dying)
+		s.Priority = max(s.Priority, p.Priority)
 		if p.Oldest != nil && (s.Oldest == nil || *p.Oldest < *s.Oldest) {
 			s.Oldest = p.Oldest
 		}

@@ -21,7 +21,7 @@ type QueuedRecord struct {
 	Deliveries int16  `json:"deliveries"`
 	Until      *int64 `json:"until,omitempty"`      // when a lock or a delay ends, in ms since 1970
 	Member     string `json:"member_id,omitempty"`  // who has it
-	Reason     string `json:"reason,omitempty"`     // why it is dead
+	Reason     string `json:"reason,omitempty"`     // why it is dead, or what it waits for
 	DeadTopic  string `json:"dead_topic,omitempty"` // where its dead letter is
 	DeadPart   *int32 `json:"dead_partition,omitempty"`
 	DeadOffset *int64 `json:"dead_offset,omitempty"`
@@ -56,6 +56,7 @@ func PeekRecords(ctx context.Context, c *Client, q Queue, states []string, most 
 		}
 		records = append(records, found...)
 	}
+	notePriorities(records, partitions)
 	if slices.Contains(states, DeadState) {
 		deadLetters, err := readDeadLetters(ctx, c, q, most, func(*deadLetter) bool { return true })
 		if err != nil {
@@ -67,6 +68,23 @@ func PeekRecords(ctx context.Context, c *Client, q Queue, states []string, most 
 	}
 	slices.SortStableFunc(records, func(x, y QueuedRecord) int { return int(min(max(x.Timestamp-y.Timestamp, -1), 1)) })
 	return records[:min(len(records), most)], nil
+}
+
+// notePriorities says of ready records that others with a higher priority come first.
+func notePriorities(records []QueuedRecord, partitions []QueuePartition) {
+	s := QueueState{Partitions: partitions}
+	s.sum()
+	for i := range records {
+		r, priority := &records[i], uint8(0)
+		for _, h := range r.Headers {
+			if h.Key == queuewire.HeaderPriority {
+				priority, _ = queuewire.ParsePriority([]byte(orEmpty(h.Value)))
+			}
+		}
+		if r.State == queuewire.Ready.String() && r.Reason == "" && priority < s.Priority {
+			r.Reason = fmt.Sprintf("behind priority %d", s.Priority)
+		}
+	}
 }
 
 func topicDetail(ctx context.Context, c *Client, name string) (kadm.TopicDetail, error) {

@@ -15,6 +15,8 @@ import (
 type shareMetrics struct {
 	srv *Service
 
+	priority *prometheus.Desc
+
 	records, oldest, delivered, ended, work, kept *prometheus.Desc
 }
 
@@ -29,6 +31,7 @@ func registerShareMetrics(reg prometheus.Registerer, s *Service) {
 		srv: s,
 		records: desc("fanfold_share_records", "Records of a topic that a share group has not finished with, in partitions that this node leads: ready, locked, delayed, blocked by their key or an open transaction, or dead and not in the dead-letter topic yet.",
 			"group", "topic", "state"),
+		priority:  desc("fanfold_share_next_priority", "The highest priority among the ready records of a share group, while that is above 0. Ready records with a lower one wait.", "group", "topic"),
 		oldest:    desc("fanfold_share_oldest_seconds", "Age of the oldest record that a share group has not finished with, by its batch's timestamp; 0 where there is none.", "group", "topic"),
 		delivered: desc("fanfold_share_deliveries_total", "Deliveries of records to members of a share group.", "group", "topic"),
 		ended:     desc("fanfold_share_ended_total", "Deliveries that have ended, by what ended them.", "group", "topic", "how"),
@@ -39,7 +42,7 @@ func registerShareMetrics(reg prometheus.Registerer, s *Service) {
 
 // Describe names the metrics (prometheus.Collector).
 func (m *shareMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.records, m.oldest, m.delivered, m.ended, m.work, m.kept} {
+	for _, d := range []*prometheus.Desc{m.priority, m.records, m.oldest, m.delivered, m.ended, m.work, m.kept} {
 		ch <- d
 	}
 }
@@ -61,6 +64,7 @@ func (m *shareMetrics) Collect(ch chan<- prometheus.Metric) {
 			sum.Delayed += s.Delayed
 			sum.Blocked += s.Blocked
 			sum.Dead += s.Dead
+			sum.Priority = max(sum.Priority, s.Priority)
 			sum.Add(&s.Counters)
 		}
 		m.collect(ch, "", "", &sum)
@@ -79,6 +83,9 @@ func (m *shareMetrics) Collect(ch chan<- prometheus.Metric) {
 func (m *shareMetrics) collect(ch chan<- prometheus.Metric, group, topic string, s *sharehub.Stats) {
 	for state, n := range map[string]int64{"ready": s.Ready, "locked": s.Locked, "delayed": s.Delayed, "blocked": s.Blocked, "dead": s.Dead} {
 		ch <- prometheus.MustNewConstMetric(m.records, prometheus.GaugeValue, float64(n), group, topic, state)
+	}
+	if s.Priority > 0 {
+		ch <- prometheus.MustNewConstMetric(m.priority, prometheus.GaugeValue, float64(s.Priority), group, topic)
 	}
 	ch <- prometheus.MustNewConstMetric(m.oldest, prometheus.GaugeValue, s.Age(time.Now()).Seconds(), group, topic)
 	ch <- prometheus.MustNewConstMetric(m.delivered, prometheus.CounterValue, float64(s.Delivered), group, topic)

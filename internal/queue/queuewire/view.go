@@ -49,6 +49,8 @@ type Counts struct {
 	// Unread is how many offsets the broker has yet to read for their delays and keys. Their
 	// records count as ready meanwhile, though they may be delayed or blocked.
 	Unread int64
+	// Priority is that of the ready record which comes next.
+	Priority uint8
 }
 
 // Include adds the counts of another partition.
@@ -59,6 +61,7 @@ func (c *Counts) Include(d *Counts) {
 	c.Blocked += d.Blocked
 	c.Unread += d.Unread
 	c.Dead += d.Dead
+	c.Priority = max(c.Priority, d.Priority)
 	if !d.Oldest.IsZero() && (c.Oldest.IsZero() || d.Oldest.Before(c.Oldest)) {
 		c.Oldest = d.Oldest
 	}
@@ -153,7 +156,7 @@ func Encode(v View) []byte {
 	// These fields were added later. They follow the runs, so that older nodes pass them on and
 	// older clients ignore them.
 	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(v.Blocked)), uint64(v.Unread))
-	return appendText(b, v.Warning)
+	return append(appendText(b, v.Warning), v.Priority)
 }
 
 // Decode reads what Encode returns.
@@ -190,6 +193,9 @@ func ViewOf(partition *kmsg.Tags) (v View, ok bool, err error) {
 			}
 			if len(r.Rest) > 0 {
 				v.Blocked, v.Unread, v.Warning = r.int64(), r.int64(), r.text()
+			}
+			if len(r.Rest) > 0 {
+				v.Priority = r.Uint8()
 			}
 		default:
 			return

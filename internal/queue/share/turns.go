@@ -260,8 +260,10 @@ func (p *Partition) NextPriority() (priority uint8, ok bool) {
 	if !p.cfg.Priorities {
 		return 0, false
 	}
-	h, _, ok := p.nextTurn()
-	return h.lane().priority(), ok
+	if h, _, ok := p.nextTurn(); ok {
+		return h.lane().priority(), true
+	}
+	return 0, false
 }
 
 // fairShares is into how many turns a fair group divides a fetch at most. More would be finer, but a

@@ -133,6 +133,7 @@ func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
 	p.readAhead(plainAhead)
 	c = p.counts()
 	c.Unread = p.unread()
+	c.Priority, _ = p.mu.share.NextPriority()
 	s.Running += p.mu.share.Running(p.hub.now())
 	if s.Busy != nil {
 		s.Renewed += p.mu.share.Renewed()

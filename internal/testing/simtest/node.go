@@ -14,6 +14,7 @@ import (
 	"github.com/fanfold/fanfold/internal/auth/peertls"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/front"
 	"github.com/fanfold/fanfold/internal/server"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/simnet"
@@ -58,19 +59,23 @@ func (n *Node) setProcess(p *process) {
 func (n *Node) Running() bool { return n.current() != nil }
 
 // Local returns the node itself, or nil while it is not open.
-func (n *Node) Local() *node.Node {
-	p := n.current()
-	if p == nil {
-		return nil
-	}
-	select {
-	case <-p.opened:
-		if p.server != nil {
-			return p.server.Node
+func (n *Node) Local() *node.Node { return n.server().Node }
+
+// Queues returns what the node's gateways call, or nil while it is not open.
+func (n *Node) Queues() *front.Service { return n.server().Queues }
+
+// server returns an empty one while the node is not open.
+func (n *Node) server() *server.Server {
+	if p := n.current(); p != nil {
+		select {
+		case <-p.opened:
+			if p.server != nil {
+				return p.server
+			}
+		default:
 		}
-	default:
 	}
-	return nil
+	return &server.Server{}
 }
 
 // Ended reports whether the process could not open the node, and has ended.

@@ -25,6 +25,7 @@ import (
 // operator does what people do with queues, one thing at a time, while faults go on. Its fields belong
 // to the action that is under way, and otherwise to the run.
 type operator struct {
+	turns  bool // see Simulation.Turns
 	w      *workload
 	rng    *rand.Rand
 	queues []*operatedQueue
@@ -152,7 +153,9 @@ func (o *operator) createQueues(ctx context.Context) error {
 		if err == nil && o.steady != nil {
 			_, err = o.insist(q.create(admin.QueueSpec{Lock: new(steadyLock), Deliveries: new(100)}))
 		} else if err == nil && !q.late {
-			_, err = o.insist(q.create(admin.QueueSpec{Lock: new(lockTime), Deliveries: new(4), OrderByKey: &q.ordered, Delays: &q.troubled}))
+			_, err = o.insist(q.create(admin.QueueSpec{
+				Lock: new(lockTime), Deliveries: new(4), OrderByKey: &q.ordered, Delays: &q.troubled, Priorities: &o.turns, Fair: &o.turns,
+			}))
 		}
 		if err == nil && q.troubled {
 			err = o.newPublisher(q).publishLater(ctx)

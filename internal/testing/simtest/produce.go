@@ -145,7 +145,7 @@ func (p *producer) batchOf(at place, records int) *sent {
 		if at.topic.delays() && p.rng.IntN(4) == 0 {
 			headers = []record.RecordHeader{{Key: []byte(headerAfter), Value: strconv.AppendInt(nil, p.rng.Int64N(4000), 10)}}
 		}
-		p.builder.Append(now, at.topic.keyOf(s.value(i)), p.payload, headers)
+		p.builder.Append(now, at.topic.keyOf(s.value(i)), p.payload, at.topic.prioritize(headers, p.rng))
 	}
 	p.seq += uint64(s.count)
 	var err error

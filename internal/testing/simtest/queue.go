@@ -65,9 +65,9 @@ func (t *Topic) delays() bool { return t.Group["fanfold.delivery.delays"] == "tr
 // keyed tells whether records of the topic with one key are worked on in their order.
 func (t *Topic) keyed() bool { return t.Group["fanfold.delivery.order"] == "key" }
 
-// keyOf is the key of a record in a keyed topic: one in eight has none.
+// keyOf is the key of a record in a keyed or fair topic: one in eight has none.
 func (t *Topic) keyOf(v history.Value) []byte {
-	if !t.keyed() || v.Seq()%8 == 0 {
+	if !t.keyed() && !t.fair() || v.Seq()%8 == 0 {
 		return nil
 	}
 	return fmt.Appendf(nil, "customer-%d", v.Seq()%40)

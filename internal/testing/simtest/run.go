@@ -42,6 +42,9 @@ type Simulation struct {
 	// Queues has share groups work on two more topics.
 	Queues bool
 
+	// Turns gives those groups priorities, fairness or both, and the queues of an Operator both.
+	Turns bool
+
 	// Transactions has clients write transactions to two more topics.
 	Transactions bool
 
@@ -184,6 +187,9 @@ func (s Simulation) topics() []*Topic {
 	if s.Queues {
 		all = append(all, queues(s.Seed)...)
 	}
+	if s.Turns {
+		takeTurns(all, s.Seed)
+	}
 	if s.Transactions {
 		all = append(all, transactionTopics()...)
 	}
@@ -214,6 +220,7 @@ func (s Simulation) run(r *Result, files runFiles) (err error) {
 	f := newFaults(c, s.Seed)
 	if s.Operator {
 		f.operator = newOperator(w, s.Steady)
+		f.operator.turns = s.Turns
 	}
 	f.choose(s.Faults)
 	defer func() {

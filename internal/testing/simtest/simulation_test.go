@@ -92,7 +92,7 @@ func TestSimulation(t *testing.T) { simulateSeeds(t, simulationOf) }
 // TestOperatedQueues is the same with queues and an operator.
 func TestOperatedQueues(t *testing.T) {
 	simulateSeeds(t, func(seed uint64, nodes int) Simulation {
-		return Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 2, Operator: true}
+		return Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 2, Operator: true, Turns: seed%3 == 1}
 	})
 }
 
@@ -100,7 +100,7 @@ func TestOperatedQueues(t *testing.T) {
 // are not cut: a broker that sees a worker's connection end takes its jobs back.
 func TestSlowJobs(t *testing.T) {
 	simulateSeeds(t, func(seed uint64, nodes int) Simulation {
-		return Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 2, Operator: true, Steady: &Steady{}, Faults: []string{
+		return Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 2, Operator: true, Turns: seed%3 == 1, Steady: &Steady{}, Faults: []string{
 			"kill", "blackout", "power loss of all", "restart", "pause", "disk errors", "lagging metadata", "isolation", "split",
 			"succession", "lost replica", "clock step",
 		}}
@@ -111,7 +111,7 @@ func TestSlowJobs(t *testing.T) {
 // to another node than the one before.
 func TestQueuesOverHTTP(t *testing.T) {
 	simulateSeeds(t, func(seed uint64, nodes int) Simulation {
-		s := Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 1, HTTP: true, Operator: seed%2 == 0}
+		s := Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 1, HTTP: true, Operator: seed%2 == 0, Turns: seed%3 == 0}
 		s.OneTopic, s.Queues = !s.Operator, !s.Operator
 		return s
 	})
@@ -155,6 +155,7 @@ func many(t *testing.T, simulationOf func(uint64, int) Simulation, total *ledger
 func simulationOf(seed uint64, nodes int) Simulation {
 	return Simulation{
 		Seed: seed, Nodes: nodes, Phases: 3, Kafka: seed%4 == 0, Queues: true, Transactions: true, TLS: seed%8 == 2 || seed%8 == 7,
+		Turns: seed%3 == 1,
 	}
 }
 

@@ -123,7 +123,7 @@ func (cc *configChange) apply(ctx context.Context, kind kmsg.ConfigResourceType,
 			return err
 		}
 		for _, op := range ops {
-			if config := op.Name; cc.srv.node.Image().FeatureLevel() < groupConfigLevel(config) {
+			if config := op.Name; cc.srv.node.Image().FeatureLevel() < groupConfigLevel(op) {
 				return protocol.Errorf(kerr.InvalidConfig, "%s can be changed when all nodes run a release that supports it", config)
 			}
 		}
@@ -146,15 +146,19 @@ var groupConfigLevels = map[string]uint16{
 	"fanfold.delivery.delays.invalid": node.QueueStateLevel,
 	"fanfold.delivery.priorities":     node.QueueRulesLevel,
 	"fanfold.delivery.fair":           node.QueueRulesLevel,
+	"fanfold.queue.name":              node.QueueRulesLevel,
 	"fanfold.limit.":                  node.QueueRulesLevel,
 	"fanfold.expiry.":                 node.QueueRulesLevel,
 	"fanfold.length.":                 node.QueueRulesLevel,
 	"fanfold.dedup.":                  node.QueueRulesLevel,
 }
 
-func groupConfigLevel(config string) uint16 {
+func groupConfigLevel(op cluster.ConfigOp) uint16 {
+	if op.Name == "share.delivery.count.limit" && strings.HasPrefix(strings.TrimSpace(op.Value), "-") {
+		return node.QueueRulesLevel // no limit
+	}
 	for prefix, level := range groupConfigLevels {
-		if strings.HasPrefix(config, prefix) {
+		if strings.HasPrefix(op.Name, prefix) {
 			return level
 		}
 	}

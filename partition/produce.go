@@ -73,6 +73,16 @@ func (p *Partition) ProduceAnySize(batch []byte, acks int16, tag int, sink Produ
 	p.produceWith(&cfg, AnyEpoch, batch, acks, tag, sink)
 }
 
+// ProduceWithRoom is Produce, but a max.message.bytes from usual up to room counts as room. It is
+// for protocols that promise messages of the usual size, and do not count what a batch adds to them.
+func (p *Partition) ProduceWithRoom(usual, room int, batch []byte, acks int16, tag int, sink ProduceSink) {
+	cfg := *p.config.Load()
+	if cfg.MaxMessageBytes >= usual {
+		cfg.MaxMessageBytes = max(cfg.MaxMessageBytes, room)
+	}
+	p.produceWith(&cfg, AnyEpoch, batch, acks, tag, sink)
+}
+
 func (p *Partition) produceWith(cfg *Config, epoch int32, batch []byte, acks int16, tag int, sink ProduceSink) {
 	if err := p.produce(cfg, epoch, batch, acks, tag, sink); err != nil {
 		sink.Produced(tag, p.failure(err))

@@ -60,6 +60,19 @@ func atLeastOrNone(low int64, none string) Validator {
 	}
 }
 
+// orNone allows -1 too, which means none.
+func orNone(others Validator, none string) Validator {
+	return Validator{
+		Text: others.Text + ", or -1: " + none,
+		Check: func(v any) error {
+			if number(v) == -1 {
+				return nil
+			}
+			return others.Check(v)
+		},
+	}
+}
+
 // between allows numbers from low to high.
 func between(low, high float64) Validator {
 	text := func(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }

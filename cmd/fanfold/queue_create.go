@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -17,7 +18,7 @@ type createQueueFlags struct {
 	queue                func(topic string) admin.Queue
 	partitions, replicas int32
 	visibility           time.Duration
-	deliveries           int
+	deliveries           string
 	backoff, maxBackoff  time.Duration
 	ordered, delays      bool
 	priorities, fair     bool
@@ -58,7 +59,7 @@ Run again, it tells what is there, changes what its flags say, and leaves the re
 	flags.Int32VarP(&f.replicas, "replicas", "r", 0, "`number` of replicas of each partition of a new topic (default: the broker's if it is set; else 3 with three or more nodes)")
 	flags.Int32Var(&f.replicas, "replication-factor", 0, "the same as --replicas")
 	flags.Var((*durationFlag)(&f.visibility), "visibility", "how long a job is its worker's; after that it is delivered again (default: the broker's, 30s)")
-	flags.IntVar(&f.deliveries, "max-deliveries", 0, "`number` of deliveries that may fail before a job becomes a dead letter (default: the broker's, 5)")
+	flags.StringVar(&f.deliveries, "max-deliveries", "", "`number` of deliveries that may fail before a job becomes a dead letter, or none (default: the broker's, 5)")
 	flags.Var((*durationFlag)(&f.backoff), "backoff", "how long a job waits after its first failure; twice as long after each further one (default: 1s)")
 	flags.Var((*durationFlag)(&f.maxBackoff), "max-backoff", "the longest that a job waits after a failure (default: 1h, or --backoff if that is longer)")
 	flags.BoolVar(&f.ordered, "order-by-key", false, "jobs with the same key are done one after the other, in their order")
@@ -94,7 +95,7 @@ func (f *createQueueFlags) check(cmd *cobra.Command, topic string) (admin.QueueS
 	for _, n := range []struct {
 		name  string
 		value int
-	}{{"partitions", int(f.partitions)}, {"replicas", int(f.replicas)}, {"replication-factor", int(f.replicas)}, {"max-deliveries", f.deliveries}} {
+	}{{"partitions", int(f.partitions)}, {"replicas", int(f.replicas)}, {"replication-factor", int(f.replicas)}} {
 		if changed(n.name) && n.value < 1 {
 			return spec, usagef("--%s must be at least 1", n.name)
 		}
@@ -106,7 +107,13 @@ func (f *createQueueFlags) check(cmd *cobra.Command, topic string) (admin.QueueS
 		return spec, usagef("--dead-letters and --no-dead-letters cannot be used together")
 	}
 	if changed("max-deliveries") {
-		spec.Deliveries = &f.deliveries
+		n, err := strconv.ParseInt(f.deliveries, 0, 0)
+		if strings.EqualFold(f.deliveries, "none") {
+			n = -1
+		} else if err != nil || n < 1 {
+			return spec, usagef("--max-deliveries must be at least 1, or none")
+		}
+		spec.Deliveries = new(int(n))
 	}
 	if changed("visibility") {
 		if f.visibility < time.Second || f.visibility > queuewire.MaxLock {

@@ -16,6 +16,9 @@ import (
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
+// highestDeliveryLimit is the default of group.share.max.delivery.count.limit.
+const highestDeliveryLimit = 1000
+
 // GroupConfig returns the configs of a share group.
 func (s *Service) GroupConfig(id string) configs.ShareGroupConfig {
 	c, err := configs.EffectiveGroup(s.node.Configs(), s.node.Image().GroupConfigs(id))
@@ -24,7 +27,12 @@ func (s *Service) GroupConfig(id string) configs.ShareGroupConfig {
 	}
 	set := s.host.Settings().Share
 	c.Share.LockMillis = min(max(c.Share.LockMillis, set.MinLockMillis), set.MaxLockMillis)
-	c.Share.DeliveryCountLimit = min(max(c.Share.DeliveryCountLimit, set.MinDeliveries), set.MaxDeliveries)
+	switch limit := &c.Share.DeliveryCountLimit; {
+	case *limit > 0:
+		*limit = min(max(*limit, set.MinDeliveries), set.MaxDeliveries)
+	case set.MaxDeliveries < highestDeliveryLimit: // the operator has lowered it
+		*limit = set.MaxDeliveries
+	}
 	return c.Share
 }
 

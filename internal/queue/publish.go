@@ -55,10 +55,24 @@ func maybeStored(why error) error {
 	return protocol.Errorf(kerr.RequestTimedOut, "it is not known whether the message is stored: %s; if you send it again, it may be there twice", text)
 }
 
+// A topic that takes batches of messageBytes also takes a message of that size from a gateway. The rest
+// of messageRoom is for the batch around it, and for the headers in which a gateway keeps attributes.
+const (
+	messageBytes = 1 << 20
+	messageRoom  = messageBytes + 16<<10
+)
+
 func (s *Service) answerPublish(req peercall.LeaderRequest, r node.Replica, done func(peercall.LeaderAnswer, error)) {
 	sink := &publishSink{done: done}
 	if req.Number == 1 && s.ignoresDelays(req.Key) {
 		sink.result = []byte{1}
+	}
+	roomy, ok := r.(interface {
+		ProduceWithRoom(usual, room int, batch []byte, acks int16, tag int, sink partition.ProduceSink)
+	})
+	if ok && len(req.Body) > messageBytes {
+		roomy.ProduceWithRoom(messageBytes, messageRoom, []byte(req.Body), partition.AcksAll, 0, sink)
+		return
 	}
 	r.Produce([]byte(req.Body), partition.AcksAll, 0, sink)
 }

@@ -159,7 +159,7 @@ func TestLifeOfAJob(t *testing.T) {
 
 func TestBatchesAndPages(t *testing.T) {
 	simulate(t, 1, "", func(s *simulated) {
-		large := strings.Repeat("x", 1<<20+1000)
+		large := strings.Repeat("x", 2<<20)
 		a := s.want(1, "POST /v1/topics/q/batch", `{"messages":[{"value":"a"},{"value":"`+large+`"},{"value":"Yg==","value_encoding":"base64"},{"partition":7},{}]}`, http.StatusMultiStatus)
 		if r := a.Results; len(r) != 5 || !r[0].OK || r[1].Error.Code != "too_large" || r[2].Offset != 1 || r[3].Error.Code != "not_found" || r[4].Offset != 2 {
 			s.t.Fatalf("the results are %+v", r)
@@ -245,7 +245,7 @@ func TestBadRequests(t *testing.T) {
 			{"POST /v1/queues/q/take?wiat=1s", "", 400, "wait"},
 			{"POST /v1/queues/q/take?max=101", "", 400, "1 to 100"},
 			{"POST /v1/queues/q/take?max=1&max=2", "", 400, "more than once"},
-			{"POST /v1/queues/q/take?visibility=0s", "", 400, "at least 1s"},
+			{"POST /v1/queues/q/ack", `{"receipts":["{\":"],"Receipts" :["b"]}`, 400, `"receipts" twice`},
 			{"POST /v1/queues/q/take?visibility=13h", "", 400, "12h"},
 			{"POST /v1/queues/q/take", `{"wait":"1s"}`, 400, "query"},
 			{"POST /v1/queues/q/take?group=", "", 400, "group"},

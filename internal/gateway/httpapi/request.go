@@ -156,7 +156,40 @@ func (r *request) decode(into any) error {
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
 		return refuse(front.Invalid, "the body has more than one JSON value")
 	}
+	if name, ok := repeatedField(r.body); ok {
+		return refuse(front.Invalid, "an object in the body has the field %.50q twice; give it once", name)
+	}
 	return nil
+}
+
+// repeatedField finds a field that an object of valid JSON has twice. encoding/json would keep only
+// the last one, and it ignores letter case.
+func repeatedField(text []byte) (name string, ok bool) {
+	var objects []map[string]bool
+	for i := 0; i < len(text); i++ {
+		switch text[i] {
+		case '{':
+			objects = append(objects, map[string]bool{})
+		case '}':
+			objects = objects[:len(objects)-1]
+		case '"':
+			from := i + 1
+			for i++; text[i] != '"'; i++ {
+				if text[i] == '\\' {
+					i++
+				}
+			}
+			if !bytes.HasPrefix(bytes.TrimLeft(text[i+1:], " \t\r\n"), []byte(":")) {
+				continue
+			}
+			fields := objects[len(objects)-1]
+			if name = strings.ToLower(string(text[from:i])); fields[name] {
+				return name, true
+			}
+			fields[name] = true
+		}
+	}
+	return "", false
 }
 
 // expected says what belongs in the place of a value that has the wrong type.
@@ -243,8 +276,8 @@ func (r *request) duration(name string, text *string) time.Duration {
 // visibility is duration for a visibility time-out, where 0 would mean the queue's.
 func (r *request) visibility(text *string) time.Duration {
 	d := r.duration("visibility", text)
-	if text != nil && d == 0 {
-		r.fail("visibility must be at least %v; to give a job back, call nack", front.MinVisibility)
+	if text != nil && d < time.Millisecond {
+		return front.StayVisible
 	}
 	return d
 }

@@ -35,11 +35,14 @@ const (
 	NoDelay = lease.NoDelay
 )
 
+// StayVisible is a visibility time-out of 0 s, for a Take or as the Time of an Extend. The job is
+// ready again at once, and its delivery counts.
+const StayVisible = -time.Millisecond
+
 // Limits of calls.
 const (
 	MaxBatch      = lease.MaxJobs // messages, jobs or receipts in one call
 	MaxWait       = 30 * time.Second
-	MinVisibility = time.Second
 	MaxVisibility = queuewire.MaxLock
 	MaxDelay      = queuewire.MaxDelay
 	// MaxWaiting is how many long polls a node has at a time.
@@ -47,8 +50,8 @@ const (
 )
 
 func checkVisibility(d time.Duration) error {
-	if d != 0 && (d < MinVisibility || d > MaxVisibility) {
-		return errorf(Invalid, "the visibility time-out is %v; it must be from 1s to 12h", d)
+	if d != StayVisible && (d < 0 || d > MaxVisibility) {
+		return errorf(Invalid, "the visibility time-out is %v; it must be from 0s to 12h", d)
 	}
 	return nil
 }
@@ -86,7 +89,10 @@ func (s *Service) Take(ctx context.Context, c Caller, q Queue, take Take) ([]Job
 		ctx, stop = s.untilClose(ctx)
 		defer stop()
 	}
-	from := lease.Queue{Topic: t, Group: q.Group}
+	from, stayVisible := lease.Queue{Topic: t, Group: q.Group}, take.Visibility == StayVisible
+	if stayVisible {
+		take.Visibility = time.Second // in case the release fails
+	}
 	jobs, err := s.queues.Leases.Take(ctx, from, take)
 	switch {
 	case errors.Is(err, kerr.GroupIDNotFound):
@@ -97,8 +103,11 @@ func (s *Service) Take(ctx context.Context, c Caller, q Queue, take Take) ([]Job
 		return nil, classify(err, Unavailable)
 	}
 	if err := s.gate.Allow(c, queue.OpTake, q.Topic, q.Group); err != nil { // it was taken away during the wait
-		s.giveBack(ctx, from, jobs)
+		s.settleAll(ctx, from, jobs, Outcome{Verdict: Return})
 		return nil, classify(err, Denied)
+	}
+	if stayVisible {
+		s.settleAll(ctx, from, jobs, Outcome{Verdict: Release, Time: NoDelay})
 	}
 	bytes := 0
 	for i := range jobs {
@@ -113,16 +122,16 @@ func (s *Service) Take(ctx context.Context, c Caller, q Queue, take Take) ([]Job
 func (s *Service) GiveBack(ctx context.Context, q Queue, jobs []Job) {
 	if t := s.queues.Image().Topic(q.Topic); t != nil && len(jobs) > 0 && s.begin() == nil {
 		defer s.calls.Done()
-		s.giveBack(ctx, lease.Queue{Topic: t, Group: q.Group}, jobs)
+		s.settleAll(ctx, lease.Queue{Topic: t, Group: q.Group}, jobs, Outcome{Verdict: Return})
 	}
 }
 
-func (s *Service) giveBack(ctx context.Context, q lease.Queue, jobs []Job) {
+func (s *Service) settleAll(ctx context.Context, q lease.Queue, jobs []Job, o Outcome) {
 	receipts := make([]string, len(jobs))
 	for i := range jobs {
 		receipts[i] = jobs[i].Receipt
 	}
-	s.queues.Leases.Settle(context.WithoutCancel(ctx), q, receipts, Outcome{Verdict: Return})
+	s.queues.Leases.Settle(context.WithoutCancel(ctx), q, receipts, o)
 }
 
 // Settle applies an outcome to the jobs of receipts, and returns when that is stored. Unless the whole
@@ -131,6 +140,8 @@ func (s *Service) Settle(ctx context.Context, c Caller, q Queue, receipts []stri
 	err := checkBatch(len(receipts), "receipts")
 	switch {
 	case err != nil:
+	case o.Verdict == Extend && o.Time == StayVisible:
+		o = Outcome{Verdict: Release, Time: NoDelay}
 	case o.Verdict == Extend:
 		err = checkVisibility(o.Time)
 	case o.Time < NoDelay || o.Time > MaxDelay:

@@ -38,6 +38,10 @@ type Message struct {
 	// Priority lets a message pass those with a lower one, in a queue with [QueueOptions.Priorities].
 	// It travels as the header fanfold.priority.
 	Priority uint8
+	// TTL is how long the message may wait for a worker, after its delay. Then it expires, in a queue
+	// with [QueueOptions].TTLHeaders. 0 leaves that to the queue. It travels as the header fanfold.ttl,
+	// and delivered messages only have that.
+	TTL time.Duration
 
 	// Partition, Offset and Time say where a delivered message is stored, and its timestamp.
 	Partition int32

@@ -98,6 +98,9 @@ func (c *Client) send(ctx context.Context, producer *kgo.Client, m *Message, to 
 	if m.Delay < 0 || m.Delay > maxDelay {
 		return fmt.Errorf("publish to %s: a delay of %v: it can be from 0 to 365 days", m.Topic, m.Delay)
 	}
+	if m.TTL < 0 || m.TTL > queuewire.MaxTTL {
+		return fmt.Errorf("publish to %s: a TTL of %v: it can be from 0 to ten years", m.Topic, m.TTL)
+	}
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("publish to %s: %w", m.Topic, c.dials.explain(err))
 	}
@@ -142,6 +145,7 @@ func (m *Message) outgoingHeaders() []Header {
 	outdated := func(h Header) bool {
 		return otherID && h.Key == headerID || m.Delay > 0 && (h.Key == headerAfter || h.Key == headerAt) ||
 			otherPriority && h.Key == queuewire.HeaderPriority ||
+			m.TTL > 0 && h.Key == queuewire.HeaderTTL ||
 			m.in != nil && len(h.Value) > 0 && &h.Value[0] == m.in.delay
 	}
 	if slices.ContainsFunc(headers, outdated) {
@@ -152,6 +156,9 @@ func (m *Message) outgoingHeaders() []Header {
 	}
 	if otherPriority && m.Priority > 0 {
 		headers = append(headers, Header{Key: queuewire.HeaderPriority, Value: queuewire.FormatPriority(m.Priority)})
+	}
+	if m.TTL > 0 {
+		headers = append(headers, Header{Key: queuewire.HeaderTTL, Value: strconv.AppendInt(nil, max(m.TTL.Milliseconds(), 1), 10)})
 	}
 	if m.Delay > 0 {
 		headers = append(headers, Header{Key: headerAfter, Value: strconv.AppendInt(nil, max(m.Delay.Milliseconds(), 1), 10)})

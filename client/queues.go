@@ -28,6 +28,13 @@ type QueueOptions struct {
 	Configs map[string]string
 	// NoDeadLetters drops the messages that are given up.
 	NoDeadLetters bool
+
+	// TTL is how long a message may wait for a worker. Then it becomes a dead letter, or with DropExpired
+	// it is only counted. With TTLHeaders, [Message].TTL may shorten that time. Zero and false leave an
+	// existing queue as it is.
+	TTL                     time.Duration
+	TTLHeaders, DropExpired bool
+
 	// Priorities delivers messages with a higher [Message.Priority] first. With Fair, keys take turns.
 	// False leaves a queue as it is; turn them off in Configs.
 	Priorities, Fair bool
@@ -42,6 +49,7 @@ func (o *QueueOptions) configs() map[string]string {
 	if o.Fair {
 		configs["fanfold.delivery.fair"] = "true"
 	}
+	o.addRemoval(configs)
 	maps.Copy(configs, o.Configs)
 	return configs
 }

@@ -5,6 +5,7 @@ const (
 	maxLockMillis    = 12 * 60 * 60 * 1000
 	maxAcquiredCount = 120_000
 	maxBackoffMillis = 7 * day
+	maxTTLMillis     = 3653 * day
 )
 
 // shareDefinitions are the configs of a node that govern share groups. Those of groups
@@ -95,6 +96,12 @@ var shareGroupDefinitions = []Definition{
 		Doc: "What becomes of a record whose delay cannot be read: it is delivered at once, and the log says so (deliver), or it becomes a dead letter, if the group has a topic for them (reject)."},
 	{Name: "fanfold.delivery.paced", Type: Boolean, Default: "false", Group: groupShare, Own: true,
 		Doc: "Whether the broker paces the members. A member then has no more records than it has shown that it can finish in half a lock time, beginning with one, and gets no more than its share of those that are ready."},
+	{Name: "fanfold.expiry.ttl.ms", Type: Long, Unit: Milliseconds, Default: "0", Valid: between(0, maxTTLMillis), Group: groupShare, Own: true,
+		Doc: "How long a record may wait for a worker, from its timestamp or from the end of its delay. After that it expires. With 0 there is no limit."},
+	{Name: "fanfold.expiry.headers", Type: Boolean, Default: "false", Group: groupShare, Own: true,
+		Doc: "Whether the broker obeys the header fanfold.ttl, which says how long one record may wait. If the group has a time too, the shorter one counts."},
+	{Name: "fanfold.expiry.action", Type: String, Default: "dead-letter", Valid: oneOf("dead-letter", "drop"), Group: groupShare, Own: true,
+		Doc: "What becomes of an expired record: a dead letter, if the group has a topic for them (dead-letter), or it is only counted (drop)."},
 	{Name: "fanfold.retry.backoff.ms", Type: Long, Unit: Milliseconds, Default: "0", Valid: between(0, maxBackoffMillis), Group: groupShare, Own: true,
 		Doc: "How long a record waits after its first delivery has failed. With 0 it is delivered again at once."},
 	{Name: "fanfold.retry.backoff.policy", Type: String, Default: "exponential", Valid: oneOf("fixed", "linear", "exponential"), Group: groupShare, Own: true,
@@ -175,6 +182,10 @@ type ShareGroupConfig struct {
 	MaxBackoffMillis int64
 	BackoffJitter    float64
 
+	TTLMillis   int64 // 0: records wait without limit
+	TTLHeaders  bool  // a record may say how long it waits
+	DropExpired bool  // an expired record gets no dead letter
+
 	Paced               bool // members get no more than they can finish in time
 	RejectInvalidDelays bool // a record whose delay cannot be read becomes a dead letter
 }
@@ -203,6 +214,10 @@ func (v values) shareGroup() ShareGroupConfig {
 		BackoffPolicy:      get[string](v, "fanfold.retry.backoff.policy"),
 		MaxBackoffMillis:   get[int64](v, "fanfold.retry.backoff.max.ms"),
 		BackoffJitter:      get[float64](v, "fanfold.retry.backoff.jitter"),
+
+		TTLMillis:   get[int64](v, "fanfold.expiry.ttl.ms"),
+		TTLHeaders:  get[bool](v, "fanfold.expiry.headers"),
+		DropExpired: get[string](v, "fanfold.expiry.action") == "drop",
 
 		Paced:               get[bool](v, "fanfold.delivery.paced"),
 		RejectInvalidDelays: get[string](v, "fanfold.delivery.delays.invalid") == "reject",

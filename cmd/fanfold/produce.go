@@ -30,6 +30,7 @@ type produceFlags struct {
 	timestamp    string
 	delay        time.Duration
 	priority     string
+	ttl          time.Duration
 
 	files []string
 	tree  string
@@ -104,6 +105,7 @@ func (f *produceFlags) add(cmd *cobra.Command) {
 	flags.StringVar(&f.timestamp, "timestamp", "", "`time` of every record: 2026-01-31T12:00:00Z, -1h, @1700000000000 (default: now)")
 	flags.Var((*durationFlag)(&f.delay), "delay", "have queues deliver each record that long after its timestamp: 90s, 2d")
 	flags.StringVar(&f.priority, "priority", "", "have queues deliver the records before those with a lower `number`, from 0 to 255")
+	flags.Var((*durationFlag)(&f.ttl), "ttl", "have queues give each record up if it has waited for that long: 10m")
 	flags.StringArrayVar(&f.files, "files", nil, "send the lines of this `file`, and of those named behind the topic")
 	flags.StringVar(&f.tree, "tree", "", "send the lines of every file below this `directory`")
 	addChoice(cmd, f.acks, "acks", "", "who must have a record before it counts: all replicas in sync, the leader (1), nobody (0)")
@@ -184,6 +186,9 @@ func (f *produceFlags) parse(source *records.Source) (err error) {
 			return usagef("--priority: %s", err)
 		}
 	}
+	if err := source.Expire(f.ttl); err != nil {
+		return usagef("--ttl %s", err)
+	}
 	if f.timestamp != "" {
 		if source.Timestamp, err = units.ParseTime(f.timestamp, time.Now()); err != nil {
 			return usagef("--timestamp: %s", err)
@@ -248,6 +253,9 @@ func (a *app) produce(ctx context.Context, f *produceFlags, source *records.Sour
 	}
 	if p.DelayIgnored {
 		a.note(fmt.Sprintf("warning: no queue of topic %[1]s honours delays, so its readers get the records at once; change that with: fanfold queue create %[1]s --delays", topic))
+	}
+	if p.TTLIgnored {
+		a.note(fmt.Sprintf("warning: no queue of topic %[1]s honours the time to live of a record; change that with: fanfold queue create %[1]s --ttl-headers", topic))
 	}
 	stop := func() {}
 	switch {

@@ -16,6 +16,7 @@ import (
 
 type createQueueFlags struct {
 	queue                func(topic string) admin.Queue
+	removal              func() admin.Removal
 	partitions, replicas int32
 	visibility           time.Duration
 	deliveries           string
@@ -49,11 +50,13 @@ Run again, it tells what is there, changes what its flags say, and leaves the re
   fanfold queue create orders --group billing                    # work on a topic that exists
   fanfold queue create orders --group audit --from end           # only its new records
   fanfold queue create reports -c fanfold.drain.ms=8h            # any config of the group
+  fanfold queue create codes --ttl 10m                           # later they are of no use
   fanfold queue create pings --no-dead-letters`,
 		Args:              withUsage(cobra.ExactArgs(1)),
 		ValidArgsFunction: a.completeTopics(1),
 	}
 	f.queue = addQueueGroup(a, cmd)
+	f.removal = addRemovalFlags(cmd)
 	flags := cmd.Flags()
 	flags.Int32VarP(&f.partitions, "partitions", "p", 0, "`number` of partitions of a new topic (default: the broker's num.partitions)")
 	flags.Int32VarP(&f.replicas, "replicas", "r", 0, "`number` of replicas of each partition of a new topic (default: the broker's if it is set; else 3 with three or more nodes)")
@@ -92,6 +95,7 @@ Run again, it tells what is there, changes what its flags say, and leaves the re
 func (f *createQueueFlags) check(cmd *cobra.Command, topic string) (admin.QueueSpec, error) {
 	changed := cmd.Flags().Changed
 	spec := admin.QueueSpec{Queue: f.queue(topic), Partitions: f.partitions, Replicas: f.replicas, DeadLetters: f.deadLetters, NoDeadLetters: f.noDeadLetters}
+	spec.Removal = f.removal()
 	for _, n := range []struct {
 		name  string
 		value int

@@ -51,6 +51,7 @@ type QueueState struct {
 	Dead       *int64            `json:"dead_letters,omitempty"`  // of this queue in that topic
 	Oldest     *int64            `json:"oldest_timestamp"`        // of what is not finished, in ms since 1970
 	Priority   uint8             `json:"next_priority,omitempty"` // the highest among the ready jobs
+	Removed    *Removed          `json:"removed,omitempty"`
 	Members    []GroupMember     `json:"members"`
 	Partitions []QueuePartition  `json:"partitions"`
 	Configs    []DescribedConfig `json:"configs"`
@@ -79,8 +80,9 @@ type QueuePartition struct {
 	Note      string `json:"note,omitempty"`
 	Warning   string `json:"warning,omitempty"` // about dead letters that cannot be written, a delay that does not count, or a lock that ran out
 
-	runs   []queuewire.Run
-	paused *bool // the group; nil: the broker does not tell
+	removed queuewire.Removed
+	runs    []queuewire.Run
+	paused  *bool // the group; nil: the broker does not tell
 }
 
 // untold reports whether the brokers do not tell what the records do. If the group has not begun
@@ -177,6 +179,7 @@ func queuePartitionOf(p *kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartiti
 	out.Ready, out.Locked, out.Delayed, out.Dying = &v.Ready, &v.Locked, &v.Delayed, &v.Dead
 	out.Blocked, out.Unread, out.Warning, out.runs = &v.Blocked, &v.Unread, v.Warning, v.Runs
 	out.Priority = v.Priority
+	out.removed = v.Removed
 	if !v.Oldest.IsZero() {
 		ms := v.Oldest.UnixMilli()
 		out.Oldest = &ms
@@ -322,6 +325,7 @@ func (s *QueueState) sum() {
 		}
 		**sum += *n
 	}
+	s.Removed = sumRemoved(s.Partitions)
 	for _, p := range s.Partitions {
 		add(&s.Ready, p.Ready)
 		add(&s.Locked, p.Locked)

@@ -19,6 +19,7 @@ import (
 // QueueSpec is a queue to make. Nil and "" leave it to what there is, or to the broker.
 type QueueSpec struct {
 	Queue
+	Removal
 	Partitions, Replicas int32
 	Lock                 *time.Duration
 	Deliveries           *int
@@ -141,6 +142,9 @@ func (s *QueueSpec) configs() (map[string]string, error) {
 	}
 	if s.Deliveries != nil {
 		asked[ConfigDeliveries] = fmt.Sprint(*s.Deliveries)
+	}
+	if err := s.addTo(asked); err != nil {
+		return nil, err
 	}
 	for _, c := range s.Configs {
 		if _, twice := asked[c.Name]; twice || c.Name == configDeadTopic && (s.DeadLetters != "" || s.NoDeadLetters) {

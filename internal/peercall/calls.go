@@ -35,6 +35,7 @@ const (
 	Publish             Call = 123 // * append the record batch in Body
 	ClientRequest       Call = 124 // a request of Kafka's protocol, with its principal
 	Count               Call = 125 // * how many jobs are in each state
+	Load                Call = 140 // * the share partition is loaded, because its group acts without workers
 )
 
 // names has each call at its number, so two calls with one number do not compile. A call that is
@@ -70,4 +71,5 @@ var names = [256]string{
 	Publish:             "publish",
 	ClientRequest:       "client request",
 	Count:               "count",
+	Load:                "load",
 }

@@ -154,7 +154,11 @@ func (s *Service) answerAdmin(req peercall.LeaderRequest, r node.Replica, done f
 
 func (s *Service) administer(ctx context.Context, req peercall.LeaderRequest, r node.Replica) ([]byte, error) {
 	if req.Call == peercall.Rewind {
-		return nil, s.rewindHere(ctx, share.Key(req.Key), r.LeaderEpoch(), req.Offset)
+		err := s.rewindHere(ctx, share.Key(req.Key), r.LeaderEpoch(), req.Offset)
+		if err == nil && req.Offset != noState {
+			s.loadAfterRewind(ctx, share.Key(req.Key), r)
+		}
+		return nil, err
 	}
 	p, err := s.Hub.Partition(share.Key(req.Key), r)
 	if err != nil {

@@ -21,7 +21,8 @@
 // # Goroutines
 //
 // All belong to the [host.Host]. [Service.Start] begins four: for the shards of the Store, for
-// waking share partitions, for retention and for the adviser. Short ones answer other nodes.
+// waking share partitions, for retention and for the adviser. One more runs while groups
+// act without workers (unattended.go). Short ones answer other nodes.
 //
 // # Locks
 //

@@ -52,6 +52,7 @@ func (s *Service) followConfigs() func(*cluster.Image) {
 		} else {
 			s.Hub.Reconfigure()
 		}
+		s.loader.configure(image, last)
 		last = image
 	}
 }
@@ -65,6 +66,7 @@ func (s *Service) Rules(id string) share.Config {
 		Paused: c.Paused, Later: c.Delays, Ordered: c.OrderByKey, Committed: c.ReadCommitted,
 		Priorities: c.Priorities, Fair: c.Fair,
 		Paced: c.Paced, StrictDelays: c.RejectInvalidDelays,
+		Expiry: share.Expiry{TTL: units.Millis(c.TTLMillis), Headers: c.TTLHeaders, Drop: c.DropExpired},
 	}
 }
 

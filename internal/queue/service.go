@@ -61,6 +61,7 @@ type Service struct {
 	groups       *coordinators.Groups
 	transactions *coordinators.Transactions
 	adviser      *adviser
+	loader       *loader
 }
 
 // New returns a Service, and registers its calls with the peers and the coordinators. It does not
@@ -70,6 +71,7 @@ func New(cfg Config) *Service {
 	s.Store = newStore(s, cfg.Registerer)
 	s.Retention = &Retention{srv: s, bytes: map[replication.GroupID]int64{}, told: map[replication.GroupID]time.Time{}}
 	s.adviser = newAdviser(s)
+	s.loader = newLoader(s)
 	s.Hub = sharehub.New(sharehub.Config{
 		Store: s.Store, Pages: s.Store.pages, MaxPartitions: MaxPartitions, Logger: s.host.Log,
 		Group: s.Rules, Begin: s.Begin, TransactionOpen: s.transactionOpen, TopicName: s.topicName,
@@ -84,6 +86,7 @@ func New(cfg Config) *Service {
 	s.peers.Handle(s.answerAdvice, peercall.Advice)
 	s.peers.HandleLeader(answerHighWatermark, peercall.HighWatermark)
 	s.peers.HandleLeader(s.answerWake, peercall.Wake)
+	s.peers.HandleLeader(s.answerLoad, peercall.Load)
 	s.peers.HandleLeader(s.answerAdmin, peercall.Rewind, peercall.View, peercall.Purge, peercall.Redrive, peercall.EndTransaction)
 	s.peers.HandleLeader(s.answerPublish, peercall.Publish)
 	registerShareMetrics(cfg.Registerer, s)

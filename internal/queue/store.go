@@ -55,7 +55,10 @@ func newStore(s *Service, reg prometheus.Registerer) *Store {
 	st.Runner = coordinators.NewRunner(coordinators.Config{Host: s.host, Node: s.node, Peers: s.peers}, coordinators.Kind[*sharestate.Machine]{
 		Topic: StateTopic, MaxBatchBytes: sharestate.MaxBatchBytes, Shard: st.shard,
 		Changed: s.followConfigs(),
-		Began:   func(number int32) { s.host.Go(func() { s.wakeLeaders(st.Shards.At(int(number))) }) },
+		Began: func(number int32) {
+			s.host.Go(func() { s.wakeLeaders(st.Shards.At(int(number))) })
+			s.loader.look()
+		},
 		Create: func(set *configs.Settings) cluster.TopicSpec {
 			return cluster.TopicSpec{
 				Partitions: set.Share.TopicPartitions, ReplicationFactor: set.Share.TopicReplication,

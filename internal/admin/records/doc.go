@@ -12,7 +12,7 @@
 //	read_range.go                 reading without a group
 //	read_group.go, read_share.go  reading as a member of a consumer group or a share group
 //	publish.go, publish_….go      sending, and what the topic accepts
-//	source.go, source_delay.go    records from lines, formats and files
+//	source.go, source_*.go        records from lines, formats and files
 //
 // Goroutines: those of the franz-go clients, which end before [Reading.Run] or [Publisher.Close]
 // returns, and one that watches for a time-out during [Publisher.Run].

@@ -27,6 +27,8 @@ type Publisher struct {
 	DelayIgnored bool
 	// PriorityIgnored says the same of a priority.
 	PriorityIgnored bool
+	// TTLIgnored says the same of their time to live.
+	TTLIgnored bool
 
 	client  *admin.Client
 	cfg     PublishConfig
@@ -89,6 +91,7 @@ func NewPublisher(ctx context.Context, connect Connect, cfg PublishConfig, sourc
 	p.mu.partitions = make(map[int32]*SentPartition)
 	p.DelayIgnored = source.delayIgnored(ctx, c, cfg.Topic)
 	p.PriorityIgnored = source.priorityIgnored(ctx, c, cfg.Topic)
+	p.TTLIgnored = source.ttlIgnored(ctx, c, cfg.Topic)
 	p.Meter = newMeter()
 	return p, nil
 }

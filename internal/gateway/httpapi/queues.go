@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/front"
 )
@@ -25,6 +24,10 @@ type spec struct {
 	Fair        *bool             `json:"fair"`
 	DeadLetters *string           `json:"dead_letter_topic"`
 	Configs     map[string]string `json:"configs"`
+
+	TTL        *string `json:"ttl"`
+	TTLHeaders *bool   `json:"ttl_headers"`
+	OnExpiry   string  `json:"on_expiry"`
 }
 
 func (r *request) parseSpec() (front.Spec, error) {
@@ -34,16 +37,11 @@ func (r *request) parseSpec() (front.Spec, error) {
 			return front.Spec{}, err
 		}
 	}
-	given := func(name string, text *string) *time.Duration {
-		if text == nil {
-			return nil
-		}
-		return new(r.duration(name, text))
-	}
 	s := front.Spec{
 		Queue: r.queue(), Deliveries: body.Deliveries, OrderByKey: body.OrderByKey, Priorities: body.Priorities, Fair: body.Fair,
-		Lock: given("visibility", body.Visibility), Backoff: given("backoff", body.Backoff), MaxBackoff: given("max_backoff", body.MaxBackoff),
+		Lock: r.given("visibility", body.Visibility), Backoff: r.given("backoff", body.Backoff), MaxBackoff: r.given("max_backoff", body.MaxBackoff),
 	}
+	s.Removal = front.Removal{TTL: r.given("ttl", body.TTL), TTLHeaders: body.TTLHeaders, OnExpiry: body.OnExpiry}
 	if body.Partitions != nil {
 		s.Partitions = *body.Partitions
 	}

@@ -273,6 +273,14 @@ func (r *request) duration(name string, text *string) time.Duration {
 	return d
 }
 
+// given is duration for a field whose absence differs from 0.
+func (r *request) given(name string, text *string) *time.Duration {
+	if text == nil {
+		return nil
+	}
+	return new(r.duration(name, text))
+}
+
 // visibility is duration for a visibility time-out, where 0 would mean the queue's.
 func (r *request) visibility(text *string) time.Duration {
 	d := r.duration("visibility", text)

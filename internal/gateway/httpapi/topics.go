@@ -17,6 +17,7 @@ import (
 // publish takes the body as the value of one message, whatever its Content-Type is.
 func (r *request) publish() error {
 	m := front.Message{Value: r.body, Key: r.bytesOf("key", r.text("key"), ""), Delay: r.duration("delay", r.text("delay"))}
+	m.TTL = r.given("ttl", r.text("ttl"))
 	for _, header := range r.query["header"] {
 		name, value, ok := strings.Cut(header, ":")
 		if !ok || !utf8.ValidString(name) {
@@ -55,6 +56,7 @@ type message struct {
 	Headers       []*front.RecordHeader `json:"headers"`
 	Delay         *string               `json:"delay"`
 	Priority      uint8                 `json:"priority"`
+	TTL           *string               `json:"ttl"`
 	Partition     *int32                `json:"partition"`
 }
 
@@ -75,6 +77,7 @@ func (r *request) parseBatch() ([]front.Message, error) {
 			Key: r.bytesOf("key", m.Key, m.KeyEncoding), Value: r.bytesOf("value", m.Value, m.ValueEncoding),
 			Delay: r.duration("delay", m.Delay), Priority: m.Priority, Partition: m.Partition,
 		}
+		batch[i].TTL = r.given("ttl", m.TTL)
 		for _, h := range m.Headers {
 			batch[i].Headers = append(batch[i].Headers, front.Header{Key: []byte(h.Key), Value: r.bytesOf("the value of a header", h.Value, h.ValueEncoding)})
 		}

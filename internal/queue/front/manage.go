@@ -18,6 +18,8 @@ import (
 type (
 	// Spec is a queue to create, or what to change in one.
 	Spec = admin.QueueSpec
+	// Removal is the part of a Spec that says which jobs a queue removes.
+	Removal = admin.Removal
 	// Setting is a config of a queue's group.
 	Setting = admin.Setting
 	// Redrive says which dead letters go back to their queue.

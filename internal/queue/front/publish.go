@@ -1,6 +1,7 @@
 package front
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -15,6 +16,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -25,9 +27,10 @@ type Header = record.RecordHeader
 type Message struct {
 	Key, Value []byte // nil: null
 	Headers    []Header
-	Delay      time.Duration // before a queue delivers it
-	Priority   uint8         // 0 leaves it to the headers
-	Partition  *int32        // nil: the key decides, as with Kafka's producers
+	Delay      time.Duration  // before a queue delivers it
+	Priority   uint8          // 0 leaves it to the headers
+	TTL        *time.Duration // how long it may wait in a queue; nil: as the queue says
+	Partition  *int32         // nil: the key decides, as with Kafka's producers
 }
 
 // Published is where a message is stored, or why it is not.
@@ -108,7 +111,7 @@ func (p *publishing) place(withoutKey int32) map[int32][]int {
 		} else if m.Key != nil {
 			number = int32(kgo.StickyKeyPartitioner(nil).ForTopic(p.topic.Name).Partition(&kgo.Record{Key: m.Key}, partitions))
 		}
-		switch wrong := checkPriority(m.Headers); {
+		switch wrong := cmp.Or(checkPriority(m.Headers), m.checkTTL()); {
 		case wrong != nil:
 			p.results[i].Err = wrong
 		case number < 0 || int(number) >= partitions:
@@ -133,6 +136,15 @@ func checkPriority(headers []Header) error {
 		}
 	}
 	return nil
+}
+
+// checkTTL refuses a time to live that a queue could not read.
+func (m *Message) checkTTL() error {
+	if m.TTL != nil && (*m.TTL < time.Millisecond || *m.TTL > queuewire.MaxTTL) {
+		return errorf(Invalid, "a time to live is from 1ms to ten years")
+	}
+	_, _, err := sharehub.TTLOf(m.Headers)
+	return classify(err, Invalid)
 }
 
 // batchBytes is the size up to which messages share a record batch.
@@ -199,6 +211,9 @@ func (p *publishing) send(ctx context.Context, number int32, places []int) (none
 		}
 		if m.Priority > 0 {
 			headers = append(slices.Clip(headers), Header{Key: []byte(queuewire.HeaderPriority), Value: queuewire.FormatPriority(m.Priority)})
+		}
+		if m.TTL != nil {
+			headers = append(slices.Clip(headers), Header{Key: []byte(queuewire.HeaderTTL), Value: strconv.AppendInt(nil, m.TTL.Milliseconds(), 10)})
 		}
 		b.Append(now, m.Key, m.Value, headers)
 	}

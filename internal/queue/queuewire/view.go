@@ -33,6 +33,15 @@ type View struct {
 	// Warning is the first of these that applies, or empty: why dead letters cannot be written, the
 	// last record whose delay or key was not honoured, or a note that a lock has expired recently.
 	Warning string
+	Removed Removed
+}
+
+// Removed counts the records that rules of the queue have removed from a partition, since its leader
+// has loaded the group's state.
+type Removed struct {
+	Expired    int64
+	Overflowed int64 // they were the oldest of a full queue
+	Dropped    int64 // they have no dead letter
 }
 
 // Counts says how many records are in each state.
@@ -156,7 +165,11 @@ func Encode(v View) []byte {
 	// These fields were added later. They follow the runs, so that older nodes pass them on and
 	// older clients ignore them.
 	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(v.Blocked)), uint64(v.Unread))
-	return append(appendText(b, v.Warning), v.Priority)
+	b = append(appendText(b, v.Warning), v.Priority)
+	for _, n := range []int64{v.Removed.Expired, v.Removed.Overflowed, v.Removed.Dropped} {
+		b = binary.BigEndian.AppendUint64(b, uint64(n))
+	}
+	return b
 }
 
 // Decode reads what Encode returns.
@@ -196,6 +209,9 @@ func ViewOf(partition *kmsg.Tags) (v View, ok bool, err error) {
 			}
 			if len(r.Rest) > 0 {
 				v.Priority = r.Uint8()
+			}
+			if len(r.Rest) > 0 {
+				v.Removed = Removed{r.int64(), r.int64(), r.int64()}
 			}
 		default:
 			return

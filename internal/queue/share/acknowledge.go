@@ -256,7 +256,7 @@ func (p *Partition) awaitAll(token any) (done bool) {
 func (p *Partition) release(first, last int64, o *Options) {
 	for offset := first; offset <= last; {
 		r := p.runs.at(offset)
-		end := min(r.last, last)
+		end, expired := min(r.last, last), r.expired
 		switch limit := p.cfg.DeliveryLimit; {
 		case offset < p.logStart:
 			end = min(end, p.logStart-1)
@@ -277,6 +277,9 @@ func (p *Partition) release(first, last int64, o *Options) {
 				r.end(Available)
 				r.notBefore = p.heldFor(wait)
 			})
+		}
+		if expired {
+			p.expire(span{offset, end})
 		}
 		offset = end + 1
 	}

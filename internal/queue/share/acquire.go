@@ -37,6 +37,8 @@ type Read struct {
 	Keys []Keyed
 	// Priorities has the records with a priority above 0, in the order of their offsets.
 	Priorities []Prioritized
+	// Expiries has the records that expire, in the order of their offsets.
+	Expiries []Expiring
 	// Unreadable says why the records cannot be decoded. It is empty if they can.
 	Unreadable string
 }
@@ -47,6 +49,7 @@ func (b *Read) Reuse(first, last int64) {
 	b.First, b.Last, b.Unreadable = first, last, ""
 	b.Later = b.Later[:0]
 	b.Keys = b.Keys[:0]
+	b.Expiries = b.Expiries[:0]
 	b.Priorities = b.Priorities[:0]
 }
 

@@ -11,6 +11,8 @@ type Counters struct {
 	Rejected  int64
 	TimedOut  int64 // records whose locks expired
 	Left      int64 // records released because the member's session ended
+	Expired   int64 // records that have waited for too long
+	Dropped   int64 // records that a rule of the queue has removed without a dead letter
 	// Work is a histogram of the processing times of acknowledged deliveries. Entry i counts times
 	// up to and including WorkBounds[i]. The last entry counts longer times.
 	Work        [len(WorkBounds) + 1]int64
@@ -32,6 +34,8 @@ func (c *Counters) Add(d *Counters) {
 	c.Rejected += d.Rejected
 	c.TimedOut += d.TimedOut
 	c.Left += d.Left
+	c.Expired += d.Expired
+	c.Dropped += d.Dropped
 	for i, n := range d.Work {
 		c.Work[i] += n
 	}

@@ -24,6 +24,7 @@ type modelRecord struct {
 	later           time.Time // its producer asked for a later delivery
 	key             uint64    // 0: none
 	priority        uint8
+	redriven        bool // an operator has brought it back
 	finishedDurably bool // it was done with, and that stored, or it was discarded: nobody waits for it
 }
 
@@ -45,6 +46,7 @@ type model struct {
 	token     int
 	paging    bool // pages are tiny, so that most runs are in one
 	deadTopic deadTopic
+	removal   modelRemoval
 	turns     modelTurns
 	open      int64 // deliveries that have not ended, by the counters
 }
@@ -68,6 +70,7 @@ func newModel(t *rapid.T) *model {
 		m.cfg.Backoff = func(n int) time.Duration { return time.Duration(n) * 10 * time.Second }
 	}
 	m.drawTurns()
+	m.drawRemoval()
 	m.p = New(m.now, m.cfg, State{})
 	return m
 }
@@ -88,6 +91,7 @@ func (m *model) publish() {
 			b.Keys = append(b.Keys, Keyed{int64(len(m.records)), r.key})
 		}
 		m.prioritize(&r, &b)
+		m.limit(&b)
 		m.records = append(m.records, r)
 	}
 	b.Last = int64(len(m.records)) - 1
@@ -130,6 +134,7 @@ func (m *model) fetch() {
 				m.t.Fatalf("offset %d is delivered %v early", offset, r.later.Sub(m.now))
 			}
 			m.inOrder(offset, func(other int64) bool { return limits.SameKey && other < offset && delivered(deliveries, other) })
+			m.inTime(offset)
 			if m.deadTopic.records[offset] && !m.deadTopic.again[offset] {
 				m.t.Fatalf("offset %d is delivered, though it is a dead letter", offset)
 			}
@@ -145,6 +150,7 @@ func (m *model) fetch() {
 		m.t.Fatalf("%d records acquired, %d of them by this fetch with limits %+v of %d", acquired, total, limits, m.cfg.MaxAcquired)
 	}
 	m.holes()
+	m.expiries()
 	m.inTurn(deliveries, limits.SameKey && m.cfg.Ordered)
 }
 
@@ -384,7 +390,7 @@ func (m *model) bringBack() {
 			continue
 		case offset <= last:
 			*r = modelRecord{exists: r.exists, later: r.later, key: r.key, priority: r.priority}
-			if hold > 0 {
+			if r.redriven = true; hold > 0 {
 				r.at = m.now.Add(hold)
 			}
 			m.deadTopic.again[offset] = true
@@ -473,7 +479,7 @@ func (m *model) fail() {
 		for offset := b.First; offset <= b.Last; offset++ {
 			r := &m.records[offset]
 			r.status, r.deliveries, r.at = b.Status, int(b.Deliveries), b.NotBefore
-			if b.Owner != "" {
+			if r.redriven = b.Cause == broughtBack; b.Owner != "" {
 				r.status, r.member, r.lockStored = Acquired, b.Owner, true
 				if grace := m.now.Add(failoverGrace); r.at.Before(grace) {
 					r.at = grace
@@ -548,6 +554,7 @@ func (m *model) drain() {
 func (m *model) check() {
 	m.p.Tick(m.now)
 	m.time()
+	m.checkRemoval()
 	var counts [Archiving + 1]int64
 	running := 0.0
 	for offset := m.p.Start(); offset < m.p.End(); offset++ {
@@ -703,7 +710,8 @@ func againstModel(t *testing.T, paging bool) {
 				}
 			},
 			"turns or not": func(*rapid.T) { m.changeTurns() }, "hold a key": func(*rapid.T) { m.holdKey() },
-			"fail": func(*rapid.T) { m.fail() }, "drop the log": func(*rapid.T) { m.dropLog() },
+			"remove or not": func(*rapid.T) { m.changeRemoval() },
+			"fail":          func(*rapid.T) { m.fail() }, "drop the log": func(*rapid.T) { m.dropLog() },
 			"wait": func(t *rapid.T) {
 				m.now = m.now.Add(time.Duration(rapid.IntRange(1, 40).Draw(t, "seconds")) * time.Second)
 			},

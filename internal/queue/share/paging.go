@@ -200,5 +200,5 @@ func (p *Partition) pageOut(group []*run) {
 // Memory returns about how many bytes the partition takes, without those of its pages.
 func (p *Partition) Memory() int64 {
 	const runMemory = 300 // including its index entries
-	return int64(p.runs.tree.Len()*runMemory + cap(p.write.Batches)*batchMemory)
+	return int64(p.runs.tree.Len()*runMemory+cap(p.write.Batches)*batchMemory) + p.expiries.memory()
 }

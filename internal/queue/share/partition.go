@@ -31,6 +31,8 @@ type Config struct {
 	// Backoff returns how long a record is held back after that many of its deliveries have
 	// failed. If it is nil, records are not held back.
 	Backoff func(deliveries int) time.Duration
+
+	Expiry Expiry
 }
 
 // Partition is the delivery state of one share group in one partition: which records are available,
@@ -79,6 +81,8 @@ type Partition struct {
 	wasOrdered bool   // ordering is or was on, so records may be blocked
 	running    []span // records that were locked when their keys began to matter (see unseenRunning)
 	turns      *turns // nil: records are delivered in the order of their offsets
+
+	expiries *expiries // nil: no record expires
 
 	counters Counters
 	timedOut instant // when a lock last expired; 0: none has since LockDuration changed
@@ -199,12 +203,16 @@ func (p *Partition) SetConfig(cfg Config) {
 		p.order, p.wasOrdered = p.newOrder(), true
 	}
 	p.configureTurns(&before)
+	p.configureExpiry(&before)
 }
 
 // Err returns the error if a page could not be read, or nil. After such an error the partition
 // delivers and stores nothing. The caller must discard it and restore it.
 func (p *Partition) Err() error {
 	err := p.err
+	if p.expiries != nil {
+		err = cmp.Or(err, p.expiries.err)
+	}
 	if p.order != nil {
 		err = cmp.Or(err, p.order.lines.Err(), p.order.keys.Err())
 	}

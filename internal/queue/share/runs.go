@@ -23,6 +23,7 @@ type run struct {
 	lockStored bool // the lock is stored
 	renewed    bool // the member has extended the lock
 	blocked    bool // another record with the same key comes first
+	expired    bool // it has expired while a member holds it
 }
 
 func (r *run) size() int64 { return r.last - r.first + 1 }
@@ -57,7 +58,7 @@ func (r *run) follows(before *run) bool {
 // end sets the run's status, and clears its owner, lock and delay.
 func (r *run) end(s Status) {
 	r.status, r.owner, r.notBefore, r.lock, r.since, r.lockStored, r.renewed = s, nil, 0, 0, 0, false, false
-	if s != Available {
+	if r.expired = false; s != Available {
 		r.blocked = false
 	}
 }

@@ -98,6 +98,8 @@ const (
 
 	// broughtBack marks a record that an operator has made available again (BringBack).
 	broughtBack
+
+	Expired // it has waited for too long (expiry.go)
 )
 
 // from returns the part of the batch from offset on.

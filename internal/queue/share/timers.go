@@ -67,11 +67,11 @@ func (p *Partition) StepClock(by time.Duration) { p.step = by }
 // longestSleep limits how far ahead Deadline may be, because the wall clock may be set meanwhile.
 const longestSleep = time.Hour
 
-// Deadline returns when Tick should be called next. ok is false if there is no lock and no delay.
+// Deadline returns when Tick should be called next. ok is false if there is no lock, delay or expiry.
 func (p *Partition) Deadline() (at time.Time, ok bool) {
-	next := instant(math.MaxInt64)
+	next := p.nextExpiry()
 	if t, ok := p.locks.Min(); ok {
-		next = instant(t.at)
+		next = min(next, instant(t.at))
 	}
 	if t, ok := p.delays.Min(); ok {
 		next = min(next, p.after(min(time.UnixMilli(t.at).Sub(p.wall(p.now)), longestSleep)))
@@ -79,7 +79,8 @@ func (p *Partition) Deadline() (at time.Time, ok bool) {
 	return p.born.Add(time.Duration(next)), next != math.MaxInt64
 }
 
-// Tick handles expired timers: it stores or ends locks, and makes delayed records available.
+// Tick handles expired timers: it stores or ends locks, makes delayed records available, and ends
+// expired ones.
 func (p *Partition) Tick(now time.Time) {
 	p.setClock(now)
 	for t, ok := p.locks.Min(); ok && instant(t.at) <= p.now; t, ok = p.locks.Min() {
@@ -98,6 +99,7 @@ func (p *Partition) Tick(now time.Time) {
 		}
 		p.endDelay(p.runs.at(t.first), wall)
 	}
+	p.expireDue()
 	if p.turns != nil {
 		p.tidyTurns()
 	}

@@ -76,6 +76,7 @@ func (p *Partition) Written(now time.Time) (tokens []any) {
 	if p.turns != nil {
 		p.forgetLanes(p.write.Batches)
 	}
+	p.forgetExpiries()
 	if n := len(p.write.Batches); n > sizes.liveRuns/4 {
 		p.pageOutAt -= n // these runs could not be paged out before they were stored
 	}

@@ -87,7 +87,7 @@ func (p *Partition) decode(k *logScan, b *share.Read, raw []byte, from int64) er
 
 // decodesAll reports whether a group needs to know something of records that have none of Fanfold's
 // headers.
-func decodesAll(cfg *share.Config) bool { return cfg.ReadsKeys() }
+func decodesAll(cfg *share.Config) bool { return cfg.ReadsKeys() || cfg.Expiry.TTL > 0 }
 
 // mayHaveHeaders is a cheap test that avoids decoding most batches: an uncompressed batch has none of
 // Fanfold's headers unless it contains the start of their names.
@@ -100,6 +100,9 @@ func (p *Partition) note(b *share.Read, offset int64, h *record.Header, r *recor
 	cfg := &p.mu.config
 	if cfg.ReadsKeys() && r.Key != nil {
 		b.Keys = append(b.Keys, share.Keyed{Offset: offset, Key: share.KeyOf(r.Key)})
+	}
+	if cfg.Expiry.On() {
+		p.readExpiry(b, offset, h, r)
 	}
 	if cfg.Later && len(r.Headers) > 0 {
 		p.readDelay(b, offset, r.Headers, time.UnixMilli(h.RecordTimestamp(r)))
@@ -172,6 +175,9 @@ func (p *Partition) sample(now time.Time, k *logScan, r log.Range, d share.Deliv
 func ignored(cfg *share.Config, headers []record.RecordHeader, published, now time.Time) string {
 	if priority, err := priorityOf(headers); !cfg.Priorities && (err != nil || priority > 0) {
 		return "it has a priority, which the group ignores: set the group's config fanfold.delivery.priorities to true"
+	}
+	if _, has, _ := TTLOf(headers); has && !cfg.Expiry.Headers {
+		return ttlIgnored
 	}
 	if !cfg.Later {
 		if at, err := deliveryTime(headers, published); err != nil || at.After(now) {

@@ -21,11 +21,12 @@ import (
 // maxDecompressedBytes is the largest size of a decompressed batch.
 const maxDecompressedBytes = 64 << 20
 
-// causes has the error texts that Kafka puts in dead letters. They are used if the client gave no
+// causes has the error texts of dead letters, Kafka's where it has the cause. They are used if the client gave no
 // reason.
 var causes = map[share.Cause]string{
 	share.Rejected:             "Offset rejected by client.",
 	share.DeliveryLimitReached: "Offset delivery count exceeded the threshold.",
+	share.Expired:              "The job has expired.",
 }
 
 // maxCopyBytes is the largest batch whose records are copied. It leaves room for the other dead

@@ -2,6 +2,7 @@ package sharehub
 
 import (
 	"cmp"
+	"context"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -50,6 +51,21 @@ func (p *Partition) load() {
 		}
 		p.mu.early = nil
 	}
+}
+
+// Refresh waits until the state is loaded, and reads the group's configs again.
+func (p *Partition) Refresh(ctx context.Context) error {
+	if err := p.await(ctx); err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.unlock()
+	err := p.usable()
+	if err == nil {
+		p.mu.stuckAt = 0 // the log may be readable again
+		p.configure(p.hub.cfg.Group(p.key.Group))
+	}
+	return err
 }
 
 // checkState deletes the state of records that the log has lost. The state is stored in another

@@ -78,6 +78,8 @@ type Partition struct {
 		stuckAt     int64         // the end of the log when reading ahead last failed
 		watching    bool          // the log calls Advanced
 
+		removed removals
+
 		sampled time.Time // the earliest time of the next sample
 		warning string    // the last text of warn
 		warned  time.Time // when warn last wrote to the node's log
@@ -368,6 +370,7 @@ func (p *Partition) unlock() {
 		p.mu.further = false
 		p.setMemory(p.mu.share.Memory())
 		if c := p.mu.share.TakeCounters(); c != (share.Counters{}) {
+			p.mu.removed.add(&c)
 			p.counters.Lock()
 			p.counters.Add(&c)
 			p.counters.Unlock()
@@ -455,7 +458,7 @@ func (p *Partition) configure(cfg share.Config) {
 	if p.mu.config.Committed != cfg.Committed {
 		p.mu.places, p.mu.aheadPlaces = places{}, places{} // the isolation level decides which batches are delivered
 	}
-	if cfg.Later && !p.mu.config.Later || cfg.Priorities && !p.mu.config.Priorities {
+	if cfg.Later && !p.mu.config.Later || cfg.Priorities && !p.mu.config.Priorities || cfg.Expiry.Headers && !p.mu.config.Expiry.Headers {
 		p.mu.warning = ""
 	}
 	p.mu.config = cfg

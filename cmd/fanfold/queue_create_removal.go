@@ -1,0 +1,30 @@
+package main
+
+import (
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fanfold/fanfold/internal/admin"
+)
+
+// addRemovalFlags adds the flags that say which jobs a queue removes. The result returns their values.
+func addRemovalFlags(cmd *cobra.Command) func() admin.Removal {
+	var r admin.Removal
+	var ttl time.Duration
+	var headers bool
+	flags := cmd.Flags()
+	flags.Var((*durationFlag)(&ttl), "ttl", "how long a job may wait for a worker before it expires; 0: without limit (default: 0)")
+	flags.BoolVar(&headers, "ttl-headers", false, "jobs may expire earlier: the header fanfold.ttl says when")
+	flags.StringVar(&r.OnExpiry, "on-expiry", "", "`action` for an expired job: dead-letter or drop (default: dead-letter)")
+	_ = cmd.RegisterFlagCompletionFunc("on-expiry", cobra.FixedCompletions([]string{"dead-letter", "drop"}, cobra.ShellCompDirectiveNoFileComp))
+	return func() admin.Removal {
+		if flags.Changed("ttl") {
+			r.TTL = &ttl
+		}
+		if flags.Changed("ttl-headers") {
+			r.TTLHeaders = &headers
+		}
+		return r
+	}
+}

@@ -1,0 +1,65 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// Removal says which jobs a queue removes before a worker has finished them. Nil and "" leave it to
+// what there is.
+type Removal struct {
+	TTL        *time.Duration // 0: jobs wait without limit
+	TTLHeaders *bool
+	OnExpiry   string // dead-letter or drop
+}
+
+// addTo adds the configs of the group that r names.
+func (r *Removal) addTo(configs map[string]string) error {
+	if r.TTL != nil {
+		if *r.TTL < 0 || *r.TTL > queuewire.MaxTTL || *r.TTL > 0 && *r.TTL < time.Millisecond {
+			return errors.New("the time to live must be from 1ms to ten years, or 0s for none")
+		}
+		configs[queuewire.ConfigTTL] = fmt.Sprint(r.TTL.Milliseconds())
+	}
+	if r.TTLHeaders != nil {
+		configs[queuewire.ConfigTTLHeaders] = fmt.Sprint(*r.TTLHeaders)
+	}
+	if r.OnExpiry != "" {
+		configs[queuewire.ConfigOnExpiry] = r.OnExpiry
+	}
+	return nil
+}
+
+// Removed counts the jobs that rules of a queue have removed, since the leaders of its partitions began.
+type Removed struct {
+	Expired    int64 `json:"expired"`
+	Overflowed int64 `json:"overflowed"` // they were the oldest of a full queue
+	Dropped    int64 `json:"dropped"`    // they have no dead letter
+}
+
+// sumRemoved adds up what the partitions have removed. It is nil if that is nothing.
+func sumRemoved(partitions []QueuePartition) *Removed {
+	var sum Removed
+	for _, p := range partitions {
+		sum.Expired += p.removed.Expired
+		sum.Overflowed += p.removed.Overflowed
+		sum.Dropped += p.removed.Dropped
+	}
+	if sum == (Removed{}) {
+		return nil
+	}
+	return &sum
+}
+
+func (r *Removed) String() string {
+	return fmt.Sprintf("%d expired, %d overflowed, %d dropped without a dead letter (since the leaders began)", r.Expired, r.Overflowed, r.Dropped)
+}
+
+// IgnoresTTL reports whether it is known that no queue of a topic honours the header fanfold.ttl.
+func IgnoresTTL(ctx context.Context, c *Client, topic string) bool {
+	return noQueueHas(ctx, c, topic, queuewire.ConfigTTLHeaders)
+}

@@ -1,0 +1,142 @@
+package share
+
+import (
+	"math"
+	"time"
+)
+
+// A record expires at a time that the caller reads from the log, with its key and delay (see.go).
+// These times are not stored, so a new leader reads the unfinished records again. A record that a
+// member holds when its time comes is left to the member, and expires if it is released.
+
+// Expiry says when the records of a group expire. With its zero value none does.
+type Expiry struct {
+	TTL     time.Duration // how long a record may wait; 0: without limit
+	Headers bool          // a record may have a shorter time of its own
+	Drop    bool          // an expired record does not become a dead letter
+}
+
+// On reports whether records can expire.
+func (e Expiry) On() bool { return e.TTL > 0 || e.Headers }
+
+// Expiring is neighbouring records that expire at the same time.
+type Expiring struct {
+	First, Last int64
+	At          int64 // in Unix milliseconds
+	// Invalid says why the time cannot be read. It is empty if it can.
+	Invalid string
+}
+
+// expiryStep is the unit to which the timer of expiries is rounded up, so that the records of an
+// idle queue expire with few writes. No record is delivered after its time all the same.
+const expiryStep = 100 * time.Millisecond
+
+// configureExpiry forgets all times of expiry if they may have changed, and has the records read again.
+func (p *Partition) configureExpiry(before *Config) {
+	now, was := p.cfg.Expiry, before.Expiry
+	if now.TTL == was.TTL && now.Headers == was.Headers && (p.cfg.Later == before.Later || !now.On()) {
+		return
+	}
+	for _, o := range p.owners {
+		for r := range o.runs {
+			r.expired = false
+		}
+	}
+	if p.expiries = nil; now.On() {
+		p.expiries = newExpiries(p.pages)
+		p.unseen.add(p.start, p.end-1)
+	}
+}
+
+// seeExpiries notes when the records in s expire.
+func (p *Partition) seeExpiries(all []Expiring, s span) {
+	if p.expiries == nil {
+		return
+	}
+	now := p.wall(p.now).UnixMilli()
+	for _, e := range all {
+		switch in := (span{max(e.First, s.first), min(e.Last, s.last)}); {
+		case in.first > in.last:
+		case e.Invalid != "":
+			p.refuse(in, e.Invalid)
+		case e.At <= now:
+			p.expire(in)
+		default:
+			p.expiries.add(expiry{in, e.At}, p.start)
+		}
+	}
+}
+
+// expireDue ends the records whose time has come. It stops if too many changes wait for a write.
+// Nothing is delivered then, and the next Tick goes on.
+func (p *Partition) expireDue() {
+	if p.expiries == nil {
+		return
+	}
+	p.expiries.due(p.wall(p.now).UnixMilli(), func(s span) (done bool) {
+		if p.Full() {
+			return false
+		}
+		p.expire(s)
+		p.pageOutIfMany()
+		return true
+	})
+	p.advance()
+}
+
+// nextExpiry returns when expireDue should be called, or math.MaxInt64.
+func (p *Partition) nextExpiry() instant {
+	if p.expiries == nil || p.Full() { // Written calls Tick
+		return math.MaxInt64
+	}
+	at, ok := p.expiries.next()
+	if !ok {
+		return math.MaxInt64
+	}
+	rounded := time.UnixMilli(at).Add(expiryStep - 1).Truncate(expiryStep)
+	return p.after(min(rounded.Sub(p.wall(p.now)), longestSleep))
+}
+
+// expire ends the available records in s, and marks the locked ones. Records that an operator has
+// brought back do not expire, or a redrive of expired records would be of no use.
+func (p *Partition) expire(s span) {
+	for offset := max(s.first, p.start); offset <= s.last; {
+		r := p.runs.at(offset)
+		if r.page == nil || r.page.available() > 0 {
+			r = p.at(offset)
+		}
+		last := min(r.last, s.last)
+		switch {
+		case r.page != nil, r.cause == broughtBack:
+		case r.status == Acquired:
+			p.changeInMemory(offset, last, func(r *run) { r.expired = true })
+		case r.status == Available:
+			p.counters.Expired += last - offset + 1
+			p.remove(span{offset, last}, Expired, p.cfg.Expiry.Drop)
+		}
+		offset = last + 1
+	}
+}
+
+// remove gives up available records by a rule of the queue.
+func (p *Partition) remove(s span, cause Cause, drop bool) {
+	if drop || !p.cfg.DeadLetters {
+		p.counters.Dropped += s.last - s.first + 1
+		p.change(s.first, s.last, (*run).finish)
+		return
+	}
+	p.giveUp(s.first, s.last, cause, "")
+}
+
+// forgetExpiries frees the times of the records that the last write has finished.
+func (p *Partition) forgetExpiries() {
+	if p.expiries == nil || p.expiries.byOffset.Len() == 0 {
+		return
+	}
+	p.expiries.forget(span{0, p.start - 1})
+	for i := range p.write.Batches {
+		if r := p.runs.at(p.write.Batches[i].Last); r != nil && r.status.finished() {
+			p.expiries.forget(span{r.first, r.last})
+		}
+	}
+}

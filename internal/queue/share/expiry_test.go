@@ -1,0 +1,64 @@
+package share
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+)
+
+// seeExpiring has p see records that expire at(offset), and stores what changes.
+func seeExpiring(p *Partition, now time.Time, records int64, at func(offset int64) time.Time) {
+	for end := p.End() + records; p.End() < end; store(p, now) {
+		b := Read{First: p.End(), Last: min(p.End()+5000, end) - 1}
+		for offset := b.First; offset <= b.Last; offset++ {
+			b.Expiries = append(b.Expiries, Expiring{First: offset, Last: offset, At: at(offset).UnixMilli()})
+		}
+		p.See(now, Reading{From: b.First, To: b.Last + 1, Batches: []Read{b}})
+	}
+}
+
+// store stores changes until there are none.
+func store(p *Partition, now time.Time) {
+	for _, ok := p.Flush(); ok; _, ok = p.Flush() {
+		p.Written(now)
+	}
+}
+
+// Records with times of their own expire at these, with writes and memory of a bounded size.
+func TestManyRecordsExpire(t *testing.T) {
+	const records = 60_000
+	now := time.Unix(1_700_000_000, 0)
+	p := New(now, Config{LockDuration: time.Minute, MaxAcquired: 10, Expiry: Expiry{Headers: true}}, State{})
+	ttl := rand.New(rand.NewPCG(1, 2)).Perm(records)
+	seeExpiring(p, now, records, func(offset int64) time.Time { return now.Add(time.Duration(1+ttl[offset]) * time.Second) })
+	if bytes := p.Memory(); bytes > records {
+		t.Errorf("%d records that wait take %d bytes", records, bytes)
+	}
+	if at, ok := p.Deadline(); !ok || !at.Equal(now.Add(time.Second)) {
+		t.Errorf("the first timer is after %v", at.Sub(now))
+	}
+	for _, passed := range []int64{1, records / 2, records} {
+		later := now.Add(time.Duration(passed) * time.Second)
+		p.Tick(later)
+		if _, _, ok := p.Next(later); p.pending > mostPending || ok && p.Ready() != records-passed {
+			t.Fatalf("after %d s: %d changes wait, and %d records are ready", passed, p.pending, p.Ready())
+		}
+		if store(p, later); p.Ready() != records-passed {
+			t.Fatalf("after %d s, %d records are ready", passed, p.Ready())
+		}
+	}
+	if c := p.TakeCounters(); c.Expired != records || c.Dropped != records || p.StoredStart() != records {
+		t.Errorf("the start is %d, and the counters are %+v", p.StoredStart(), c)
+	}
+}
+
+// Finished records leave the index long before their time, also behind one that stays.
+func TestFinishedRecordsLeaveTheExpiries(t *testing.T) {
+	now := time.Unix(1_700_000_000, 0)
+	p := New(now, Config{LockDuration: time.Minute, MaxAcquired: 10, Expiry: Expiry{Headers: true}}, State{})
+	seeExpiring(p, now, 20_000, func(offset int64) time.Time { return now.Add(time.Hour + time.Duration(offset)*time.Second) })
+	p.Discard(now, 1, p.End()-1, nil)
+	if store(p, now); p.expiries.byTime.Len() != 1 {
+		t.Errorf("one record has %d blocks", p.expiries.byTime.Len())
+	}
+}

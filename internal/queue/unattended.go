@@ -1,0 +1,206 @@
+package queue
+
+import (
+	"context"
+	"iter"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharestate"
+)
+
+// A share partition is usually loaded at the first request for it. But jobs must expire, and a limit
+// of the length must hold, also while no worker asks. A leader does not know which groups read its
+// partition. The coordinators of the states do, so they have the leaders load the partitions of
+// such groups, whenever a leader is new.
+
+const (
+	// leadersInterval is how often to look for new leaders, while there are such groups.
+	leadersInterval = time.Second
+	// loadAgain is how often the same leader is asked, because it may have discarded the partition
+	// after an error.
+	loadAgain = time.Minute
+)
+
+// offValues are the configs that make a group act without workers, each with the value that turns it off.
+var offValues = map[string]string{
+	queuewire.ConfigTTL: "0", queuewire.ConfigTTLHeaders: "false",
+}
+
+// actsUnattended reports whether a group with these configs of its own may have to act without
+// workers. It only compares texts, because computing all configs of thousands of groups takes long.
+func actsUnattended(configs map[string]string) bool {
+	for name, off := range offValues {
+		if value, set := configs[name]; set && value != off {
+			return true
+		}
+	}
+	return false
+}
+
+// loader has leaders load the share partitions of groups that act without workers.
+type loader struct {
+	srv *Service
+	now chan struct{} // capacity 1: look at once
+
+	mu struct {
+		sync.Mutex
+		groups  map[string]bool // that act without workers
+		running bool            // run does
+		asked   map[share.Key]*loadRequest
+	}
+}
+
+// loadRequest is the last request to load a share partition.
+type loadRequest struct {
+	epoch      int32 // of the leader
+	partitions int   // of the topic, among which limits are divided
+	again      time.Time
+}
+
+func newLoader(s *Service) *loader {
+	l := &loader{srv: s, now: make(chan struct{}, 1)}
+	l.mu.groups = map[string]bool{}
+	return l
+}
+
+// configure takes note of the groups whose configs differ from those of the last image, which may be nil.
+func (l *loader) configure(image, last *cluster.Image) {
+	var changed iter.Seq[string]
+	if last != nil {
+		changed = image.GroupsChangedSince(last)
+	} else {
+		changed = slices.Values(image.GroupsWithConfigs())
+	}
+	some := false
+	l.mu.Lock()
+	for group := range changed {
+		if delete(l.mu.groups, group); actsUnattended(image.GroupConfigs(group)) {
+			l.mu.groups[group], some = true, true
+		}
+	}
+	l.mu.Unlock()
+	if some {
+		l.look()
+	}
+}
+
+// look begins a round at once. It does not block.
+func (l *loader) look() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.mu.running && len(l.mu.groups) > 0 {
+		l.mu.running = true
+		l.srv.host.Go(l.run)
+		return
+	}
+	select {
+	case l.now <- struct{}{}:
+	default: // a signal is pending already
+	}
+}
+
+// run does rounds until no group needs them.
+func (l *loader) run() {
+	tick := time.NewTicker(leadersInterval)
+	defer tick.Stop()
+	for l.round() {
+		select {
+		case <-tick.C:
+		case <-l.now:
+		case <-l.srv.host.Stopping():
+			return
+		}
+	}
+}
+
+// round asks the leaders that are new, for the states that this node has.
+func (l *loader) round() (more bool) {
+	image := l.srv.node.Image()
+	var keys []share.Key
+	for _, one := range l.srv.Store.Shards.All() {
+		one.View(func(m *sharestate.Machine) {
+			for k := range m.Starts {
+				keys = append(keys, k)
+			}
+		})
+	}
+	l.mu.Lock()
+	before, now := l.mu.asked, time.Now()
+	l.mu.asked = make(map[share.Key]*loadRequest, len(before))
+	var due []share.Key
+	for _, k := range keys {
+		t := image.TopicByID(k.Topic)
+		if t == nil || !l.mu.groups[k.Group] {
+			continue
+		}
+		r, epoch := before[k], l.srv.node.Leader(k.Topic, k.Partition).Epoch
+		if r == nil || r.epoch != epoch || r.partitions != len(t.Partitions) || now.After(r.again) {
+			r, due = &loadRequest{epoch, len(t.Partitions), now.Add(WakeInterval)}, append(due, k)
+		}
+		l.mu.asked[k] = r
+	}
+	more = len(l.mu.groups) > 0
+	l.mu.running = more
+	l.mu.Unlock()
+	l.ask(due)
+	return more
+}
+
+// ask has the leaders load share partitions. If that fails, a round tries again after WakeInterval.
+func (l *loader) ask(keys []share.Key) {
+	if len(keys) == 0 {
+		return
+	}
+	ctx, cancel := context.WithCancel(l.srv.host.Context())
+	time.AfterFunc(WakeInterval, cancel)
+	for _, k := range keys {
+		l.mu.Lock()
+		r := l.mu.asked[k]
+		l.mu.Unlock()
+		l.srv.peers.AskLeader(ctx, peercall.LeaderRequest{Call: peercall.Load, Key: peercall.Key(k)}, func(_ peercall.LeaderAnswer, err error) {
+			if err == nil {
+				l.mu.Lock()
+				defer l.mu.Unlock()
+				r.again = time.Now().Add(loadAgain)
+			}
+		})
+	}
+}
+
+// answerLoad answers when the share partition is loaded.
+func (s *Service) answerLoad(req peercall.LeaderRequest, r node.Replica, done func(peercall.LeaderAnswer, error)) {
+	s.host.Go(func() {
+		ctx, cancel := context.WithTimeout(s.host.Context(), AdminWait)
+		defer cancel()
+		done(peercall.LeaderAnswer{}, s.loadHere(ctx, share.Key(req.Key), r))
+	})
+}
+
+// loadHere loads a share partition that this node leads, unless its queue was deleted.
+func (s *Service) loadHere(ctx context.Context, k share.Key, r node.Replica) error {
+	if s.Hub.Find(k) == nil {
+		if begun, err := s.begun(ctx, k); !begun {
+			return err
+		}
+	}
+	p, err := s.Hub.Existing(k, r)
+	if err != nil {
+		return err
+	}
+	return p.Refresh(ctx)
+}
+
+// loadAfterRewind loads a share partition again if its group acts without workers. A new queue begins
+// with a rewind too.
+func (s *Service) loadAfterRewind(ctx context.Context, k share.Key, r node.Replica) {
+	if actsUnattended(s.node.Image().GroupConfigs(k.Group)) {
+		_ = s.loadHere(ctx, k, r) // the rewind is done; the loader tries again
+	}
+}

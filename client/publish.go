@@ -240,6 +240,9 @@ func finished(r *kgo.Record, err error) {
 	} else if refusal := contact.refusal.Load(); refusal != nil && errors.Is(err, kgo.ErrAborting) {
 		err = *refusal
 	}
+	if errors.Is(err, kerr.PolicyViolation) {
+		err = fmt.Errorf("%w: %w", ErrQueueFull, err)
+	}
 	if errors.Is(err, kerr.MessageTooLarge) {
 		err = fmt.Errorf("a message of %d bytes: %w; for larger ones raise max.message.bytes of the topic, and kgo.ProducerBatchMaxBytes in Config.Options", len(r.Key)+len(r.Value), err)
 	}

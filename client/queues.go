@@ -34,6 +34,10 @@ type QueueOptions struct {
 	// existing queue as it is.
 	TTL                     time.Duration
 	TTLHeaders, DropExpired bool
+	// MaxMessages and MaxBytes limit the messages that wait, and the size of their values. At a limit,
+	// publishing fails with [ErrQueueFull], or with DropOldest the oldest message is given up. -1 removes a limit.
+	MaxMessages, MaxBytes int64
+	DropOldest            bool
 
 	// Priorities delivers messages with a higher [Message.Priority] first. With Fair, keys take turns.
 	// False leaves a queue as it is; turn them off in Configs.

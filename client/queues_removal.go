@@ -1,10 +1,14 @@
 package client
 
 import (
+	"errors"
 	"strconv"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
+
+// ErrQueueFull says that a message was not stored, because a queue of its topic has reached its limit.
+var ErrQueueFull = errors.New("a queue of the topic is full: publish again when its workers have caught up, or raise its limit")
 
 // addRemoval adds the configs that make the queue remove messages.
 func (o *QueueOptions) addRemoval(configs map[string]string) {
@@ -20,4 +24,7 @@ func (o *QueueOptions) addRemoval(configs map[string]string) {
 	set(o.TTL != 0, queuewire.ConfigTTL, strconv.FormatInt(ttl, 10))
 	set(o.TTLHeaders, queuewire.ConfigTTLHeaders, "true")
 	set(o.DropExpired, queuewire.ConfigOnExpiry, "drop")
+	set(o.MaxMessages != 0, queuewire.ConfigMaxJobs, strconv.FormatInt(o.MaxMessages, 10))
+	set(o.MaxBytes != 0, queuewire.ConfigMaxBytes, strconv.FormatInt(o.MaxBytes, 10))
+	set(o.DropOldest, queuewire.ConfigOverflow, "drop-oldest")
 }

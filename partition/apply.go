@@ -81,6 +81,7 @@ func (p *Partition) applyBatch(e log.EntryInfo, request any) {
 	}
 	if pd, ok := request.(*pending); ok {
 		pd.base = e.Header.BaseOffset
+		pd.endAdmission(p.run.hw)
 		p.run.done = append(p.run.done, pd)
 	}
 }
@@ -194,6 +195,7 @@ func (p *Partition) Dropped(request any, err error) {
 		if r.header.HasProducer() {
 			p.mu.producers.forget(r)
 		}
+		r.endAdmission(none)
 		p.answer(r, p.dropError(err), true)
 		p.mu.Unlock()
 	case *pendingStart:

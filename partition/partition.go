@@ -122,6 +122,8 @@ type Partition struct {
 		producers producerTable
 		epochs    []epochStart
 
+		admissions []Admission
+
 		transactions  transactions
 		verifications map[producerEpoch]*Verification // that are under way
 	}

@@ -24,9 +24,10 @@ type pending struct {
 	appendTime int64
 	released   bool
 	answered   bool
-	verified   bool        // the coordinator said that its transaction has the partition
-	fromZero   bool        // its producer begins each transaction at sequence 0
-	duplicates []duplicate // the same batch, sent again meanwhile
+	verified   bool            // the coordinator said that its transaction has the partition
+	fromZero   bool            // its producer begins each transaction at sequence 0
+	duplicates []duplicate     // the same batch, sent again meanwhile
+	admitted   func(end int64) // see Admission; nil: none was asked
 }
 
 // release gives the batch's bytes back, once: it is in the log, or will not be.
@@ -259,7 +260,11 @@ func (p *Partition) proposeLocked(epoch int32, batch []byte, pd *pending) error 
 			return err
 		}
 	}
+	if err := p.askAdmissions(batch, pd); err != nil {
+		return err
+	}
 	if err := (*p.group.Load()).Propose(log.KindBatch, batch, term, pd); err != nil {
+		pd.endAdmission(none)
 		return proposeError(err)
 	}
 	if pd.header.HasProducer() {

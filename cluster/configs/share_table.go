@@ -102,6 +102,12 @@ var shareGroupDefinitions = []Definition{
 		Doc: "Whether the broker obeys the header fanfold.ttl, which says how long one record may wait. If the group has a time too, the shorter one counts."},
 	{Name: "fanfold.expiry.action", Type: String, Default: "dead-letter", Valid: oneOf("dead-letter", "drop"), Group: groupShare, Own: true,
 		Doc: "What becomes of an expired record: a dead letter, if the group has a topic for them (dead-letter), or it is only counted (drop)."},
+	{Name: "fanfold.length.max.jobs", Type: Long, Default: "-1", Valid: atLeastOrNone(0, "no limit"), Group: groupShare, Own: true,
+		Doc: "How many records of a topic may wait for this group: ready, delayed and blocked ones. Each partition gets an equal part of it."},
+	{Name: "fanfold.length.max.bytes", Type: Long, Unit: Bytes, Default: "-1", Valid: atLeastOrNone(0, "no limit"), Group: groupShare, Own: true,
+		Doc: "How many bytes the values of the waiting records may have, without compression. Each partition gets an equal part of it."},
+	{Name: "fanfold.length.overflow", Type: String, Default: "refuse", Valid: oneOf("refuse", "drop-oldest"), Group: groupShare, Own: true,
+		Doc: "What happens at these limits: all producers of the topic get POLICY_VIOLATION (refuse), or the oldest waiting record is given up (drop-oldest). It becomes a dead letter if the group has a topic for them."},
 	{Name: "fanfold.retry.backoff.ms", Type: Long, Unit: Milliseconds, Default: "0", Valid: between(0, maxBackoffMillis), Group: groupShare, Own: true,
 		Doc: "How long a record waits after its first delivery has failed. With 0 it is delivered again at once."},
 	{Name: "fanfold.retry.backoff.policy", Type: String, Default: "exponential", Valid: oneOf("fixed", "linear", "exponential"), Group: groupShare, Own: true,
@@ -185,6 +191,9 @@ type ShareGroupConfig struct {
 	TTLMillis   int64 // 0: records wait without limit
 	TTLHeaders  bool  // a record may say how long it waits
 	DropExpired bool  // an expired record gets no dead letter
+	MaxJobs     int64 // that may wait; -1: no limit
+	MaxBytes    int64 // of their values; -1: no limit
+	DropOldest  bool  // at these limits; otherwise producers are refused
 
 	Paced               bool // members get no more than they can finish in time
 	RejectInvalidDelays bool // a record whose delay cannot be read becomes a dead letter
@@ -218,6 +227,9 @@ func (v values) shareGroup() ShareGroupConfig {
 		TTLMillis:   get[int64](v, "fanfold.expiry.ttl.ms"),
 		TTLHeaders:  get[bool](v, "fanfold.expiry.headers"),
 		DropExpired: get[string](v, "fanfold.expiry.action") == "drop",
+		MaxJobs:     get[int64](v, "fanfold.length.max.jobs"),
+		MaxBytes:    get[int64](v, "fanfold.length.max.bytes"),
+		DropOldest:  get[string](v, "fanfold.length.overflow") == "drop-oldest",
 
 		Paced:               get[bool](v, "fanfold.delivery.paced"),
 		RejectInvalidDelays: get[string](v, "fanfold.delivery.delays.invalid") == "reject",

@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // Removal says which jobs a queue removes before a worker has finished them. Nil and "" leave it to
@@ -15,6 +18,9 @@ type Removal struct {
 	TTL        *time.Duration // 0: jobs wait without limit
 	TTLHeaders *bool
 	OnExpiry   string // dead-letter or drop
+	// MaxLength is a number of jobs, a size with its unit, both with a comma between them, or none.
+	MaxLength string
+	Overflow  string // refuse or drop-oldest
 }
 
 // addTo adds the configs of the group that r names.
@@ -30,6 +36,36 @@ func (r *Removal) addTo(configs map[string]string) error {
 	}
 	if r.OnExpiry != "" {
 		configs[queuewire.ConfigOnExpiry] = r.OnExpiry
+	}
+	if r.Overflow != "" {
+		configs[queuewire.ConfigOverflow] = r.Overflow
+	}
+	return r.addLength(configs)
+}
+
+// addLength adds both limits of the length, if r names one.
+func (r *Removal) addLength(configs map[string]string) error {
+	if r.MaxLength == "" {
+		return nil
+	}
+	configs[queuewire.ConfigMaxJobs], configs[queuewire.ConfigMaxBytes] = "-1", "-1"
+	if r.MaxLength == "none" {
+		return nil
+	}
+	for part := range strings.SplitSeq(r.MaxLength, ",") {
+		part = strings.TrimSpace(part)
+		config := queuewire.ConfigMaxJobs
+		if strings.HasSuffix(strings.ToUpper(part), "B") { // 10k would be unclear
+			config = queuewire.ConfigMaxBytes
+		}
+		n, err := strconv.ParseInt(part, 10, 64)
+		if config == queuewire.ConfigMaxBytes {
+			n, err = units.ParseBytes(part)
+		}
+		if err != nil || n < 0 || configs[config] != "-1" {
+			return fmt.Errorf("%.50q is no length of a queue; write a number of jobs such as 1000, a size such as 64MiB, both as in 1000,64MiB, or none", r.MaxLength)
+		}
+		configs[config] = strconv.FormatInt(n, 10)
 	}
 	return nil
 }

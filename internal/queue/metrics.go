@@ -18,7 +18,7 @@ type shareMetrics struct {
 	priority *prometheus.Desc
 
 	records, oldest, delivered, ended, work, kept *prometheus.Desc
-	removed, dropped                              *prometheus.Desc
+	removed, dropped, refused                     *prometheus.Desc
 }
 
 func registerShareMetrics(reg prometheus.Registerer, s *Service) {
@@ -38,6 +38,7 @@ func registerShareMetrics(reg prometheus.Registerer, s *Service) {
 		ended:     desc("fanfold_share_ended_total", "Deliveries that have ended, by what ended them.", "group", "topic", "how"),
 		removed:   desc("fanfold_share_removed_total", "Records that a rule of the queue has removed before a worker finished them, by the rule.", "group", "topic", "why"),
 		dropped:   desc("fanfold_share_dropped_total", "Records that a rule of the queue has removed without a dead letter.", "group", "topic"),
+		refused:   desc("fanfold_share_refused_total", "Records that were not stored because the queue was full.", "group", "topic"),
 		work:      desc("fanfold_share_work_seconds", "Time from when a record was delivered to when it was acknowledged.", "group", "topic"),
 		kept:      desc("fanfold_retention_spared_bytes", "Bytes that retention leaves there since a share group has not finished with them."),
 	})
@@ -45,7 +46,7 @@ func registerShareMetrics(reg prometheus.Registerer, s *Service) {
 
 // Describe names the metrics (prometheus.Collector).
 func (m *shareMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.priority, m.records, m.oldest, m.delivered, m.ended, m.work, m.kept, m.removed, m.dropped} {
+	for _, d := range []*prometheus.Desc{m.priority, m.records, m.oldest, m.delivered, m.ended, m.work, m.kept, m.removed, m.dropped, m.refused} {
 		ch <- d
 	}
 }
@@ -99,6 +100,8 @@ func (m *shareMetrics) collect(ch chan<- prometheus.Metric, group, topic string,
 		ch <- prometheus.MustNewConstMetric(m.ended, prometheus.CounterValue, float64(n), group, topic, how)
 	}
 	ch <- prometheus.MustNewConstMetric(m.removed, prometheus.CounterValue, float64(s.Expired), group, topic, "expired")
+	ch <- prometheus.MustNewConstMetric(m.removed, prometheus.CounterValue, float64(s.Overflowed), group, topic, "overflow")
+	ch <- prometheus.MustNewConstMetric(m.refused, prometheus.CounterValue, float64(s.Refused), group, topic)
 	ch <- prometheus.MustNewConstMetric(m.dropped, prometheus.CounterValue, float64(s.Dropped), group, topic)
 	buckets, count := map[float64]uint64{}, uint64(0)
 	for i, n := range s.Work {

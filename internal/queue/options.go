@@ -67,6 +67,7 @@ func (s *Service) Rules(id string) share.Config {
 		Priorities: c.Priorities, Fair: c.Fair,
 		Paced: c.Paced, StrictDelays: c.RejectInvalidDelays,
 		Expiry: share.Expiry{TTL: units.Millis(c.TTLMillis), Headers: c.TTLHeaders, Drop: c.DropExpired},
+		Length: lengthOf(&c),
 	}
 }
 
@@ -88,6 +89,20 @@ func (s *Service) Begin(ctx context.Context, k share.Key, l sharehub.Log) (int64
 		}
 	}
 	return end, nil
+}
+
+// lengthOf returns the limits of the whole queue.
+func lengthOf(c *configs.ShareGroupConfig) share.Length {
+	if c.MaxJobs < 0 && c.MaxBytes < 0 {
+		return share.Length{}
+	}
+	limit := func(n int64) int64 {
+		if n < 0 {
+			return share.NoLimit
+		}
+		return n
+	}
+	return share.Length{On: true, Records: limit(c.MaxJobs), Bytes: limit(c.MaxBytes), DropOldest: c.DropOldest}
 }
 
 // backoffOf returns a function that says how long a record is held back after that many

@@ -103,5 +103,8 @@ func (s *publishSink) Produced(_ int, r partition.ProduceResult) {
 	s.done(peercall.LeaderAnswer{Number: r.BaseOffset, Body: peercall.Encode(s.result, r.Err)}, nil)
 }
 
+// SplitsBatches says that a full queue takes no more than fits (sharehub.Splitter).
+func (publishSink) SplitsBatches() {}
+
 // Released does nothing, because the garbage collector frees the batch.
 func (*publishSink) Released(int) {}

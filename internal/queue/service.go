@@ -74,7 +74,7 @@ func New(cfg Config) *Service {
 	s.loader = newLoader(s)
 	s.Hub = sharehub.New(sharehub.Config{
 		Store: s.Store, Pages: s.Store.pages, MaxPartitions: MaxPartitions, Logger: s.host.Log,
-		Group: s.Rules, Begin: s.Begin, TransactionOpen: s.transactionOpen, TopicName: s.topicName,
+		Group: s.Rules, Begin: s.Begin, TransactionOpen: s.transactionOpen, TopicName: s.topicName, Partitions: s.partitions,
 		DeadLetters: deadletter.New(s.host, s.node, s.peers, s.GroupConfig),
 	})
 	s.Leases = lease.New(lease.Config{Host: s.host, Node: s.node, Peers: s.peers, Hub: s.Hub, Begun: s.begun})
@@ -152,6 +152,14 @@ func (s *Service) begun(ctx context.Context, k share.Key) (bool, error) {
 
 // Memory returns about how many bytes share groups take for records that they have not finished with.
 func (s *Service) Memory() int64 { return s.Hub.Memory() + s.Store.memory() }
+
+// partitions returns how many partitions a topic has, or 0 if it is deleted.
+func (s *Service) partitions(id [16]byte) int {
+	if t := s.node.Image().TopicByID(id); t != nil {
+		return len(t.Partitions)
+	}
+	return 0
+}
 
 func (s *Service) topicName(id [16]byte) string {
 	if t := s.node.Image().TopicByID(id); t != nil {

@@ -30,7 +30,7 @@ const (
 
 // offValues are the configs that make a group act without workers, each with the value that turns it off.
 var offValues = map[string]string{
-	queuewire.ConfigTTL: "0", queuewire.ConfigTTLHeaders: "false",
+	queuewire.ConfigTTL: "0", queuewire.ConfigTTLHeaders: "false", queuewire.ConfigMaxJobs: "-1", queuewire.ConfigMaxBytes: "-1",
 }
 
 // actsUnattended reports whether a group with these configs of its own may have to act without

@@ -272,6 +272,8 @@ func (p *Publisher) reason(r *kgo.Record, err error) error {
 		where += ", or a record sent with it" // the client does not say which
 	case errors.Is(err, kerr.MessageTooLarge):
 		return fmt.Errorf("%s: %s with key and headers are too much; %s", where, units.FormatBytes(int64(len(r.Key)+len(r.Value))), p.limitText())
+	case errors.Is(err, kerr.PolicyViolation):
+		return fmt.Errorf("%s: a queue of the topic is full; publish the rest when its workers have caught up, or raise its limit with: fanfold queue create %s --max-length LIMIT", where, p.cfg.Topic)
 	case errors.Is(err, context.Canceled), errors.Is(err, kgo.ErrAborting):
 		if address, dialErr := p.client.DialFailure(); dialErr != nil {
 			return fmt.Errorf("%s: the broker at %s cannot be reached: %s", where, address, admin.RootCause(dialErr))

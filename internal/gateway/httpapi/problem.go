@@ -32,6 +32,7 @@ var statuses = map[front.Kind]int{
 	front.LeaseEnded:      http.StatusConflict,
 	front.TooLarge:        http.StatusRequestEntityTooLarge,
 	front.Throttled:       http.StatusTooManyRequests,
+	front.Full:            http.StatusTooManyRequests,
 	front.Unavailable:     http.StatusServiceUnavailable,
 }
 

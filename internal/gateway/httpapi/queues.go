@@ -28,6 +28,8 @@ type spec struct {
 	TTL        *string `json:"ttl"`
 	TTLHeaders *bool   `json:"ttl_headers"`
 	OnExpiry   string  `json:"on_expiry"`
+	MaxLength  string  `json:"max_length"`
+	Overflow   string  `json:"overflow"`
 }
 
 func (r *request) parseSpec() (front.Spec, error) {
@@ -41,7 +43,7 @@ func (r *request) parseSpec() (front.Spec, error) {
 		Queue: r.queue(), Deliveries: body.Deliveries, OrderByKey: body.OrderByKey, Priorities: body.Priorities, Fair: body.Fair,
 		Lock: r.given("visibility", body.Visibility), Backoff: r.given("backoff", body.Backoff), MaxBackoff: r.given("max_backoff", body.MaxBackoff),
 	}
-	s.Removal = front.Removal{TTL: r.given("ttl", body.TTL), TTLHeaders: body.TTLHeaders, OnExpiry: body.OnExpiry}
+	s.Removal = front.Removal{TTL: r.given("ttl", body.TTL), TTLHeaders: body.TTLHeaders, OnExpiry: body.OnExpiry, MaxLength: body.MaxLength, Overflow: body.Overflow}
 	if body.Partitions != nil {
 		s.Partitions = *body.Partitions
 	}

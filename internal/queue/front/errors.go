@@ -25,6 +25,7 @@ const (
 	LeaseEnded      Kind = "lease_ended" // the caller does not have the job any more
 	TooLarge        Kind = "too_large"
 	Throttled       Kind = "throttled"   // a quota or a limit is reached; nothing was done
+	Full            Kind = "queue_full"  // a queue of the topic has reached its length; the message is not stored
 	Unavailable     Kind = "unavailable" // repeat the call; a change may have been made already
 )
 

@@ -17,6 +17,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -162,9 +163,14 @@ func (p *publishing) sendAll(ctx context.Context, number int32, places []int) {
 		}
 		stored, err := p.send(ctx, number, places[:n])
 		ofMessage := errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.InvalidRecord)
-		if ofMessage && n > 1 {
+		full := errors.Is(err, kerr.PolicyViolation)
+		if (ofMessage || full) && n > 1 {
 			alone = n + 1 // find out which of them the topic refuses
 			continue
+		}
+		if full {
+			_, text := protocol.ErrorOf(err)
+			err = &Error{Kind: Full, Text: text}
 		}
 		if err != nil && !ofMessage {
 			n = len(places)

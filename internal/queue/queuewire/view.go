@@ -30,8 +30,8 @@ const MostRuns = 10_000
 type View struct {
 	Counts
 	Runs []Run
-	// Warning is the first of these that applies, or empty: why dead letters cannot be written, the
-	// last record whose delay or key was not honoured, or a note that a lock has expired recently.
+	// Warning is the first of these that applies, or empty: why dead letters cannot be written, that the
+	// queue is full, the last record whose delay or key was not honoured, or a note that a lock has expired recently.
 	Warning string
 	Removed Removed
 }

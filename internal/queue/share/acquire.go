@@ -39,6 +39,8 @@ type Read struct {
 	Priorities []Prioritized
 	// Expiries has the records that expire, in the order of their offsets.
 	Expiries []Expiring
+	// Sizes has all records, if the group limits the bytes that wait.
+	Sizes []Sized
 	// Unreadable says why the records cannot be decoded. It is empty if they can.
 	Unreadable string
 }
@@ -50,6 +52,7 @@ func (b *Read) Reuse(first, last int64) {
 	b.Later = b.Later[:0]
 	b.Keys = b.Keys[:0]
 	b.Expiries = b.Expiries[:0]
+	b.Sizes = b.Sizes[:0]
 	b.Priorities = b.Priorities[:0]
 }
 

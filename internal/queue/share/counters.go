@@ -4,15 +4,17 @@ import "time"
 
 // Counters counts deliveries and their results since the last call of TakeCounters.
 type Counters struct {
-	Delivered int64 // records
-	Accepted  int64
-	Released  int64
-	Returned  int64 // records released before the work began
-	Rejected  int64
-	TimedOut  int64 // records whose locks expired
-	Left      int64 // records released because the member's session ended
-	Expired   int64 // records that have waited for too long
-	Dropped   int64 // records that a rule of the queue has removed without a dead letter
+	Delivered  int64 // records
+	Accepted   int64
+	Released   int64
+	Returned   int64 // records released before the work began
+	Rejected   int64
+	TimedOut   int64 // records whose locks expired
+	Left       int64 // records released because the member's session ended
+	Expired    int64 // records that have waited for too long
+	Overflowed int64 // records that were the oldest of a full queue
+	Refused    int64 // records that a full queue did not take; the caller counts them
+	Dropped    int64 // records that a rule of the queue has removed without a dead letter
 	// Work is a histogram of the processing times of acknowledged deliveries. Entry i counts times
 	// up to and including WorkBounds[i]. The last entry counts longer times.
 	Work        [len(WorkBounds) + 1]int64
@@ -35,6 +37,8 @@ func (c *Counters) Add(d *Counters) {
 	c.TimedOut += d.TimedOut
 	c.Left += d.Left
 	c.Expired += d.Expired
+	c.Overflowed += d.Overflowed
+	c.Refused += d.Refused
 	c.Dropped += d.Dropped
 	for i, n := range d.Work {
 		c.Work[i] += n

@@ -118,6 +118,9 @@ func (p *Partition) expire(s span) {
 	}
 }
 
+// removes reports whether the group has a rule about how long or how many records may wait.
+func (c *Config) removes() bool { return c.Expiry.On() || c.Length.On }
+
 // remove gives up available records by a rule of the queue.
 func (p *Partition) remove(s span, cause Cause, drop bool) {
 	if drop || !p.cfg.DeadLetters {

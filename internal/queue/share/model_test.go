@@ -710,8 +710,8 @@ func againstModel(t *testing.T, paging bool) {
 				}
 			},
 			"turns or not": func(*rapid.T) { m.changeTurns() }, "hold a key": func(*rapid.T) { m.holdKey() },
-			"remove or not": func(*rapid.T) { m.changeRemoval() },
-			"fail":          func(*rapid.T) { m.fail() }, "drop the log": func(*rapid.T) { m.dropLog() },
+			"remove or not": func(*rapid.T) { m.changeRemoval() }, "trim": func(*rapid.T) { m.trim() },
+			"fail": func(*rapid.T) { m.fail() }, "drop the log": func(*rapid.T) { m.dropLog() },
 			"wait": func(t *rapid.T) {
 				m.now = m.now.Add(time.Duration(rapid.IntRange(1, 40).Draw(t, "seconds")) * time.Second)
 			},

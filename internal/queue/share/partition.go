@@ -33,6 +33,7 @@ type Config struct {
 	Backoff func(deliveries int) time.Duration
 
 	Expiry Expiry
+	Length Length
 }
 
 // Partition is the delivery state of one share group in one partition: which records are available,
@@ -83,6 +84,7 @@ type Partition struct {
 	turns      *turns // nil: records are delivered in the order of their offsets
 
 	expiries *expiries // nil: no record expires
+	length   *length   // nil: any number of records may wait
 
 	counters Counters
 	timedOut instant // when a lock last expired; 0: none has since LockDuration changed
@@ -204,12 +206,13 @@ func (p *Partition) SetConfig(cfg Config) {
 	}
 	p.configureTurns(&before)
 	p.configureExpiry(&before)
+	p.configureLength(before.Length)
 }
 
 // Err returns the error if a page could not be read, or nil. After such an error the partition
 // delivers and stores nothing. The caller must discard it and restore it.
 func (p *Partition) Err() error {
-	err := p.err
+	err := cmp.Or(p.err, p.length.err())
 	if p.expiries != nil {
 		err = cmp.Or(err, p.expiries.err)
 	}

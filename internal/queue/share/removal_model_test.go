@@ -9,13 +9,17 @@ import (
 // modelRemoval is what the model knows of the rules that remove records.
 type modelRemoval struct {
 	expires map[int64]time.Time // by offset
+	bytes   map[int64]int64
 }
 
 func (m *model) drawRemoval() {
 	if m.removal.expires == nil {
-		m.removal.expires = map[int64]time.Time{}
+		m.removal = modelRemoval{map[int64]time.Time{}, map[int64]int64{}}
 	}
 	m.cfg.Expiry = Expiry{Headers: rapid.Bool().Draw(m.t, "expiry"), Drop: rapid.Bool().Draw(m.t, "drop expired")}
+	m.cfg.Length = rapid.SampledFrom([]Length{
+		{}, {}, {true, 5, NoLimit, true}, {true, 0, NoLimit, true}, {true, NoLimit, 40, true}, {true, 12, 70, true}, {true, 5, 40, false},
+	}).Draw(m.t, "length")
 }
 
 func (m *model) changeRemoval() {
@@ -25,9 +29,11 @@ func (m *model) changeRemoval() {
 	}
 }
 
-// limit gives the next record of a batch a time to live, or none.
+// limit gives the next record of a batch a size, and perhaps a time to live.
 func (m *model) limit(b *Read) {
 	offset := int64(len(m.records))
+	m.removal.bytes[offset] = rapid.Int64Range(0, 15).Draw(m.t, "bytes")
+	b.Sizes = append(b.Sizes, Sized{offset, m.removal.bytes[offset]})
 	if ttl := rapid.SampledFrom([]time.Duration{0, 0, 20 * time.Second, time.Minute, 5 * time.Minute}).Draw(m.t, "ttl"); ttl > 0 {
 		m.removal.expires[offset] = m.now.Add(ttl)
 		b.Expiries = append(b.Expiries, Expiring{First: offset, Last: offset, At: m.now.Add(ttl).UnixMilli()})
@@ -66,4 +72,38 @@ func (m *model) expiries() {
 	}
 }
 
-func (m *model) checkRemoval() { m.expiries() }
+// length returns how many records wait, and their bytes.
+func (m *model) length() (records, bytes int64) {
+	for offset := range m.p.End() {
+		if m.records[offset].status == Available {
+			records, bytes = records+1, bytes+m.removal.bytes[offset]
+		}
+	}
+	return records, bytes
+}
+
+func (m *model) allSeen() bool { return m.p.firstUnseen().first >= m.p.End() }
+
+// trim removes the oldest records that wait, one by one, while they are too many.
+func (m *model) trim() {
+	limit := m.cfg.Length
+	for offset := int64(0); offset < m.p.End() && limit.DropOldest && m.allSeen(); offset++ {
+		r := &m.records[offset]
+		if records, bytes := m.length(); r.status == Available && !r.redriven && (records > limit.Records || bytes > limit.Bytes) {
+			m.giveUp(offset)
+			r.stored = false
+			m.round = append(m.round, offset)
+		}
+	}
+	m.p.Trim(m.now)
+}
+
+func (m *model) checkRemoval() {
+	if m.expiries(); !m.cfg.Length.CountsBytes() || !m.allSeen() {
+		return
+	}
+	records, bytes := m.p.Length()
+	if wantRecords, wantBytes := m.length(); records != wantRecords || bytes != wantBytes {
+		m.t.Fatalf("%d records with %d bytes wait, want %d with %d", records, bytes, wantRecords, wantBytes)
+	}
+}

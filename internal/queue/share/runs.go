@@ -234,9 +234,12 @@ func (p *Partition) changeInMemory(first, last int64, to func(r *run)) {
 	p.split(last + 1)
 	for r := range overlapping(p.at, first, last) {
 		p.unindex(r)
-		ready := r.ready()
+		ready, status := r.ready(), r.status
 		if to(r); !ready && r.ready() {
 			p.offer(r.first, r.last)
+		}
+		if p.length != nil && r.status != status {
+			p.length.moved(r, status)
 		}
 		p.index(r)
 	}

@@ -29,14 +29,14 @@ func (c *Config) ReadsRecords() bool { return c.Later || c.readsAll() }
 
 // readsAll reports whether they matter until a record is finished, and not only until its first
 // delivery.
-func (c *Config) readsAll() bool { return c.Ordered || c.takesTurns() || c.Expiry.On() }
+func (c *Config) readsAll() bool { return c.Ordered || c.takesTurns() || c.removes() }
 
 // ReadsKeys reports whether the caller must fill Read.Keys.
 func (c *Config) ReadsKeys() bool { return c.Ordered || c.Fair || c.KeyLimits }
 
 // FollowsLog reports whether the caller should pass all records to See as they arrive, because the
 // newest one may be the next to deliver or to remove.
-func (c *Config) FollowsLog() bool { return c.takesTurns() || c.Expiry.On() }
+func (c *Config) FollowsLog() bool { return c.takesTurns() || c.removes() }
 
 // Unseen returns the first offset from first to last for which the caller must fill in the keys and
 // headers of a Read.
@@ -170,6 +170,7 @@ func (p *Partition) see(read Reading) {
 			p.seeTimes(b, s)
 			p.seeKeys(b.Keys, s)
 			p.seeLanes(b, s)
+			p.seeSizes(b.Sizes, s)
 			p.seeExpiries(b.Expiries, s)
 			first = s.last + 1
 		}

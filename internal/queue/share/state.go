@@ -99,7 +99,8 @@ const (
 	// broughtBack marks a record that an operator has made available again (BringBack).
 	broughtBack
 
-	Expired // it has waited for too long (expiry.go)
+	Expired    // it has waited for too long (expiry.go)
+	Overflowed // it was the oldest of a full queue (length.go)
 )
 
 // from returns the part of the batch from offset on.

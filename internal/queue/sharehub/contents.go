@@ -87,7 +87,9 @@ func (p *Partition) decode(k *logScan, b *share.Read, raw []byte, from int64) er
 
 // decodesAll reports whether a group needs to know something of records that have none of Fanfold's
 // headers.
-func decodesAll(cfg *share.Config) bool { return cfg.ReadsKeys() || cfg.Expiry.TTL > 0 }
+func decodesAll(cfg *share.Config) bool {
+	return cfg.ReadsKeys() || cfg.Expiry.TTL > 0 || cfg.Length.CountsBytes()
+}
 
 // mayHaveHeaders is a cheap test that avoids decoding most batches: an uncompressed batch has none of
 // Fanfold's headers unless it contains the start of their names.
@@ -100,6 +102,9 @@ func (p *Partition) note(b *share.Read, offset int64, h *record.Header, r *recor
 	cfg := &p.mu.config
 	if cfg.ReadsKeys() && r.Key != nil {
 		b.Keys = append(b.Keys, share.Keyed{Offset: offset, Key: share.KeyOf(r.Key)})
+	}
+	if cfg.Length.CountsBytes() {
+		b.Sizes = append(b.Sizes, share.Sized{Offset: offset, Bytes: int64(len(r.Value))})
 	}
 	if cfg.Expiry.On() {
 		p.readExpiry(b, offset, h, r)

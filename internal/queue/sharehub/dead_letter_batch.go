@@ -27,6 +27,7 @@ var causes = map[share.Cause]string{
 	share.Rejected:             "Offset rejected by client.",
 	share.DeliveryLimitReached: "Offset delivery count exceeded the threshold.",
 	share.Expired:              "The job has expired.",
+	share.Overflowed:           "The queue was full, and this was its oldest job.",
 }
 
 // maxCopyBytes is the largest batch whose records are copied. It leaves room for the other dead

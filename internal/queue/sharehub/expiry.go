@@ -53,6 +53,7 @@ type removals queuewire.Removed
 
 func (r *removals) add(c *share.Counters) {
 	r.Expired += c.Expired
+	r.Overflowed += c.Overflowed
 	r.Dropped += c.Dropped
 }
 

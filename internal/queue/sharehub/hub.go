@@ -35,7 +35,9 @@ type Config struct {
 	Pages *spill.Store
 	// TopicName returns the name of a topic, for the log. It may be nil.
 	TopicName func(id [16]byte) string
-	Store     Store
+	// Partitions returns how many partitions a topic has. If it is nil, each has one.
+	Partitions func(topic [16]byte) int
+	Store      Store
 	// DeadLetters stores the records that groups give up, if their configs ask for that.
 	DeadLetters DeadLetters
 	// Group returns the current configs of a group.

@@ -78,7 +78,8 @@ type Partition struct {
 		stuckAt     int64         // the end of the log when reading ahead last failed
 		watching    bool          // the log calls Advanced
 
-		removed removals
+		removed   removals
+		admission *admission // nil: no batch is refused
 
 		sampled time.Time // the earliest time of the next sample
 		warning string    // the last text of warn
@@ -113,8 +114,9 @@ type Fetch struct {
 	// It is used only with a Pace.
 	Nodes int
 
-	lease bool // Member stands for one take, and not for a worker
-	watch bool // it takes nothing: see Partition.Watch
+	lease   bool // Member stands for one take, and not for a worker
+	waiting bool // it was there before the newest records, so they are no backlog
+	watch   bool // it takes nothing: see Partition.Watch
 }
 
 // errLoading says that the state is not loaded yet. Fetches and acknowledgements wait for it.
@@ -160,7 +162,9 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 	if limits.MaxRecords <= 0 || p.mu.config.Paced && limits.Most <= 0 || p.leaving.Load() > 0 || p.hub.stopping.Load() {
 		return Taken{}, nil
 	}
-	p.catchUp()
+	if p.catchUp(); !f.waiting {
+		p.mu.share.Trim(now)
+	}
 	k := scanPool.Get().(*logScan)
 	defer scanPool.Put(k)
 	// The batches that are read may have nothing to deliver, for example if all their records are
@@ -358,6 +362,7 @@ func (p *Partition) unlock() {
 	if p.mu.gone == nil && p.mu.share != nil {
 		p.save()
 		p.serve()
+		p.limitLength()
 		p.startDeadLetters()
 		p.arm()
 		if p.mu.line.Len() > 0 {
@@ -454,6 +459,9 @@ func (p *Partition) LockDuration() time.Duration { return time.Duration(p.lock.L
 
 // configure applies configs of the group. The caller holds mu.
 func (p *Partition) configure(cfg share.Config) {
+	if cfg.Length.On && p.hub.cfg.Partitions != nil {
+		cfg.Length = cfg.Length.Part(int64(p.key.Partition), int64(max(1, p.hub.cfg.Partitions(p.key.Topic))))
+	}
 	p.mu.share.SetConfig(cfg)
 	if p.mu.config.Committed != cfg.Committed {
 		p.mu.places, p.mu.aheadPlaces = places{}, places{} // the isolation level decides which batches are delivered
@@ -484,6 +492,7 @@ func (p *Partition) discard(why error) {
 	p.mu.gone = why
 	p.setMemory(0)
 	p.endAhead()
+	p.endAdmission()
 	p.cancel()
 	if p.mu.timer != nil {
 		p.mu.timer.Stop()

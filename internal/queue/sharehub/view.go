@@ -62,6 +62,9 @@ func (p *Partition) view(ctx context.Context, from int64, runs int, plain int64)
 		v.Warning = "a lock has run out in the last 10 minutes, so its job may run twice; " +
 			"if jobs take longer than the lock time, raise it with --visibility of: fanfold queue create"
 	}
+	if why := p.whyFull(); why != "" {
+		v.Warning = "the queue is full, so publishers are refused: " + why + "; add workers, or raise --max-length of: fanfold queue create"
+	}
 	if why := p.mu.deadLetterWriter.why; v.Dead > 0 && why != "" {
 		v.Warning = "dead letters cannot be written, so their jobs stay in the queue: " + why
 	}

@@ -28,7 +28,10 @@ type place struct {
 
 // NewWait makes a wait for records of the partitions that Enter adds. wake is called once if a
 // partition ends the wait, with records or an error.
-func NewWait(f Fetch, wake func()) *Wait { return &Wait{fetch: f, wake: wake} }
+func NewWait(f Fetch, wake func()) *Wait {
+	f.waiting = true
+	return &Wait{fetch: f, wake: wake}
+}
 
 // Enter puts the wait in a partition's line.
 func (w *Wait) Enter(p *Partition) {

@@ -150,6 +150,7 @@ var groupConfigLevels = map[string]uint16{
 	"fanfold.limit.":                  node.QueueRulesLevel,
 	"fanfold.expiry.":                 node.QueueRulesLevel,
 	"fanfold.length.":                 node.QueueRulesLevel,
+	"fanfold.dead.letters.":           node.QueueRulesLevel,
 	"fanfold.dedup.":                  node.QueueRulesLevel,
 }
 

@@ -40,15 +40,14 @@ const configDeadLetterTopic = "errors.deadletterqueue.topic.name"
 // checkDeadLetterTopic refuses to give a group another dead-letter topic, unless the client could
 // copy the records itself: the broker writes dead letters without asking for rights.
 func (a *access) checkDeadLetterTopic(ctx context.Context, group string, ops []cluster.ConfigOp) error {
-	at := slices.IndexFunc(ops, func(op cluster.ConfigOp) bool {
-		return op.Kind == cluster.ConfigSet && op.Name == configDeadLetterTopic
-	})
-	if a.open || at < 0 {
-		return nil
-	}
 	s := a.srv
-	target := strings.TrimSpace(ops[at].Value) // as the config is read
-	if target == "" || target == s.queues.GroupConfig(group).DeadLetterTopic {
+	has := s.queues.GroupConfig(group)
+	target, to := setValue(ops, configDeadLetterTopic, has.DeadLetterTopic), setValue(ops, queuewire.ConfigDeadLettersTo, has.DeadLettersTo)
+	if to == "router" && has.DeadLettersTo != to && !s.queues.DeadLetters.HasRouter() {
+		return protocol.Errorf(kerr.InvalidConfig, "%s cannot be router, because no gateway of this node has one; choose queue or topic", queuewire.ConfigDeadLettersTo)
+	}
+	// With another kind, the same name reaches topics that it could not reach before.
+	if a.open || target == "" || target == has.DeadLetterTopic && to == has.DeadLettersTo {
 		return nil
 	}
 	if err := a.check(acl.Write, acl.Topic, target); err != nil || s.cfg.Authorizer.SuperUsers[a.who.Principal] {
@@ -73,6 +72,16 @@ func (a *access) checkDeadLetterTopic(ctx context.Context, group string, ops []c
 		}
 	}
 	return nil
+}
+
+// setValue returns the value to which ops set a config, as it is read. If they do not, it returns otherwise.
+func setValue(ops []cluster.ConfigOp, name, otherwise string) string {
+	for _, op := range ops {
+		if op.Kind == cluster.ConfigSet && op.Name == name {
+			return strings.TrimSpace(op.Value)
+		}
+	}
+	return otherwise
 }
 
 // hideAdvice takes the advice out of an answer if the group reads a topic that the client may not

@@ -38,6 +38,11 @@ func TestDeadLetterTopicNeedsRights(t *testing.T) {
 	allow(node, "bob", acl.Read, acl.Topic, "orders")
 	wantCode(t, "with the rights", setGroupConfig(bob, configDeadLetterTopic, "dlq.bob"), nil)
 	wantCode(t, "with blanks", setGroupConfig(bob, configDeadLetterTopic, " dlq.payroll"), kerr.TopicAuthorizationFailed)
+	wantCode(t, "a topic that takes no dead letters", setGroupConfig(admin, configDeadLetterTopic, "payroll"), nil)
+	wantCode(t, "making it a queue", setGroupConfig(bob, queuewire.ConfigDeadLettersTo, "queue"), kerr.TopicAuthorizationFailed)
+	allow(node, "bob", acl.Write, acl.Topic, "payroll")
+	wantCode(t, "a queue that he may write to", setGroupConfig(bob, queuewire.ConfigDeadLettersTo, "queue"), nil)
+	wantCode(t, "a router that is not there", setGroupConfig(admin, queuewire.ConfigDeadLettersTo, "router"), kerr.InvalidConfig)
 }
 
 func TestReaderHasNewGroupBeginOldest(t *testing.T) {

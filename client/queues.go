@@ -28,6 +28,8 @@ type QueueOptions struct {
 	Configs map[string]string
 	// NoDeadLetters drops the messages that are given up.
 	NoDeadLetters bool
+	// DeadLetterQueue is another queue, which exists. The messages that are given up are delivered there.
+	DeadLetterQueue string
 
 	// TTL is how long a message may wait for a worker. Then it becomes a dead letter, or with DropExpired
 	// it is only counted. With TTLHeaders, [Message].TTL may shorten that time. Zero and false leave an
@@ -72,6 +74,7 @@ func (c *Client) CreateQueue(ctx context.Context, queue string, options QueueOpt
 	err := c.makeQueue(ctx, c.producer, queuemake.Spec{
 		Topic: queue, Group: cmp.Or(options.Group, queue), Partitions: int32(options.Partitions), Replicas: int32(options.Replicas),
 		Configs: options.configs(), NoDeadLetters: options.NoDeadLetters, KeepDeleted: true,
+		DeadLetterQueue: options.DeadLetterQueue,
 	})
 	if errors.Is(err, queuemake.ErrDeleted) {
 		return fmt.Errorf("create queue %s: %w, and its finished messages would run again; say where it begins, "+

@@ -78,6 +78,8 @@ var shareGroupDefinitions = []Definition{
 		Doc: "The topic for records that were rejected or failed too often. A record stays in the queue until it is stored there. If empty, such records are dropped from the queue."},
 	{Name: "errors.deadletterqueue.copy.record.enable", Type: Boolean, Default: "true", Group: groupShare,
 		Doc: "Whether a dead letter has the record's key, value and headers. The headers that say where the record is are always there. Kafka's default is false."},
+	{Name: "fanfold.dead.letters.to", Type: String, Default: "topic", Valid: oneOf("topic", "queue", "router"), Group: groupShare, Own: true,
+		Doc: "What errors.deadletterqueue.topic.name names: a topic that takes dead letters, as in Kafka (topic), the topic of any queue, where they become jobs (queue), or a route of a gateway that has a router (router)."},
 	{Name: "fanfold.queue.name", Type: String, Default: "", Group: groupShare, Own: true,
 		Doc: "The name that another protocol has given the queue, if that is too long for a topic. The broker sets it."},
 	{Name: "fanfold.paused", Type: Boolean, Default: "false", Group: groupShare, Own: true,
@@ -188,6 +190,8 @@ type ShareGroupConfig struct {
 	MaxBackoffMillis int64
 	BackoffJitter    float64
 
+	DeadLettersTo string // what DeadLetterTopic names: topic, queue or router
+
 	TTLMillis   int64 // 0: records wait without limit
 	TTLHeaders  bool  // a record may say how long it waits
 	DropExpired bool  // an expired record gets no dead letter
@@ -223,6 +227,8 @@ func (v values) shareGroup() ShareGroupConfig {
 		BackoffPolicy:      get[string](v, "fanfold.retry.backoff.policy"),
 		MaxBackoffMillis:   get[int64](v, "fanfold.retry.backoff.max.ms"),
 		BackoffJitter:      get[float64](v, "fanfold.retry.backoff.jitter"),
+
+		DeadLettersTo: get[string](v, "fanfold.dead.letters.to"),
 
 		TTLMillis:   get[int64](v, "fanfold.expiry.ttl.ms"),
 		TTLHeaders:  get[bool](v, "fanfold.expiry.headers"),

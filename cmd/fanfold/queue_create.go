@@ -25,6 +25,7 @@ type createQueueFlags struct {
 	priorities, fair     bool
 	deadLetters          string
 	noDeadLetters        bool
+	deadLetterQueue      string
 	configs              []string
 	from                 string
 }
@@ -70,11 +71,13 @@ Run again, it tells what is there, changes what its flags say, and leaves the re
 	flags.BoolVar(&f.fair, "fair", false, "keys take turns, so that many jobs with one key do not hold up the others")
 	flags.BoolVar(&f.delays, "delays", false, "jobs may be for a later time: the header fanfold.deliver.after or fanfold.deliver.at says when (default: on for a new queue)")
 	flags.StringVar(&f.deadLetters, "dead-letters", "", "`topic` for jobs that are given up (default: dlq.NAME)")
+	flags.StringVar(&f.deadLetterQueue, "dead-letter-queue", "", "another `queue`, in which the jobs that are given up become jobs again")
 	flags.BoolVar(&f.noDeadLetters, "no-dead-letters", false, "forget jobs that are given up")
 	flags.StringArrayVarP(&f.configs, "config", "c", nil, "`name=value` of a config of the group; repeat it for more")
 	flags.StringVar(&f.from, "from", "", "`position` at which a new queue begins in a topic that has records (default: beginning)")
 	_ = flags.MarkHidden("replication-factor")
 	_ = cmd.RegisterFlagCompletionFunc("dead-letters", a.completeTopics(0))
+	_ = cmd.RegisterFlagCompletionFunc("dead-letter-queue", a.completeTopics(0))
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		spec, err := f.check(cmd, args[0])
@@ -95,7 +98,7 @@ Run again, it tells what is there, changes what its flags say, and leaves the re
 func (f *createQueueFlags) check(cmd *cobra.Command, topic string) (admin.QueueSpec, error) {
 	changed := cmd.Flags().Changed
 	spec := admin.QueueSpec{Queue: f.queue(topic), Partitions: f.partitions, Replicas: f.replicas, DeadLetters: f.deadLetters, NoDeadLetters: f.noDeadLetters}
-	spec.Removal = f.removal()
+	spec.Removal, spec.DeadLetterQueue = f.removal(), f.deadLetterQueue
 	for _, n := range []struct {
 		name  string
 		value int

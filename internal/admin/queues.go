@@ -259,7 +259,7 @@ func ListQueues(ctx context.Context, c *Client) ([]QueueState, error) {
 	}
 	deadTopics := map[string]bool{}
 	for _, list := range configs {
-		deadTopics[list.value(configDeadTopic)] = true
+		deadTopics[list.ownDeadTopic()] = true
 	}
 	for q, partitions := range found {
 		s := QueueState{configs: configs[q.Group], ofDead: deadTopics[q.Topic], Topic: q.Topic, Group: q.Group, State: states[q.Group], Partitions: partitions, Paused: configs[q.Group].value(configPaused) == "true"}
@@ -299,7 +299,7 @@ func DescribeQueue(ctx context.Context, c *Client, q Queue, allConfigs bool) (*Q
 	}
 	own := configs[q.Group]
 	s.Configs = describeConfigs(own, allConfigs)
-	s.Paused, s.DeadTopic = own.value(configPaused) == "true", own.value(configDeadTopic)
+	s.Paused, s.DeadTopic = own.value(configPaused) == "true", own.deadTopic()
 	if s.DeadTopic != "" {
 		if err := s.countDead(ctx, c); err != nil {
 			return nil, err

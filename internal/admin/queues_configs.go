@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/queue/queuemake"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // Configs of a share group that the verbs of queues set and read.
@@ -47,6 +48,23 @@ func (l configList) value(name string) string {
 		return c.MaybeValue()
 	}
 	return ""
+}
+
+// ownDeadTopic returns the topic that is there for the group's dead letters. It is empty if they go to
+// another queue or through a router.
+func (l configList) ownDeadTopic() string {
+	if to := l.value(queuewire.ConfigDeadLettersTo); to != "" && to != "topic" {
+		return ""
+	}
+	return l.value(configDeadTopic)
+}
+
+// deadTopic returns the topic that has the group's dead letters. It is empty if they go through a router.
+func (l configList) deadTopic() string {
+	if l.value(queuewire.ConfigDeadLettersTo) == "router" {
+		return ""
+	}
+	return l.value(configDeadTopic)
 }
 
 // groupConfigs are the configs of groups, those too that hold by default.

@@ -28,6 +28,7 @@ type QueueSpec struct {
 	Priorities, Fair     *bool
 	DeadLetters          string // the topic for them; "": the usual one
 	NoDeadLetters        bool
+	DeadLetterQueue      string    // in place of DeadLetters: a queue where they become jobs
 	Configs              []Setting // of the group
 	From                 *Position // where a new queue begins on a topic that has records; nil: with the oldest
 }
@@ -60,7 +61,7 @@ func MakeQueue(ctx context.Context, c *Client, spec QueueSpec) (*MadeQueue, erro
 	}
 	made, err := queuemake.Make(ctx, explaining{c}, queuemake.Spec{
 		Topic: spec.Topic, Group: spec.Group, Partitions: spec.Partitions, Replicas: spec.Replicas,
-		Configs: configs, First: first, DeadLetters: spec.DeadLetters, NoDeadLetters: spec.NoDeadLetters,
+		Configs: configs, First: first, DeadLetters: spec.DeadLetters, NoDeadLetters: spec.NoDeadLetters, DeadLetterQueue: spec.DeadLetterQueue,
 	})
 	if err != nil {
 		return nil, explainMaking(err)
@@ -147,7 +148,7 @@ func (s *QueueSpec) configs() (map[string]string, error) {
 		return nil, err
 	}
 	for _, c := range s.Configs {
-		if _, twice := asked[c.Name]; twice || c.Name == configDeadTopic && (s.DeadLetters != "" || s.NoDeadLetters) {
+		if _, twice := asked[c.Name]; twice || c.Name == configDeadTopic && (s.DeadLetters != "" || s.NoDeadLetters || s.DeadLetterQueue != "") {
 			return nil, hinted(fmt.Errorf("the config %s is given twice", c.Name), ": by its own flag and by --config", ": by its own field and among the configs")
 		}
 		asked[c.Name] = c.Value

@@ -78,9 +78,9 @@ func (l *deadLetter) queued() QueuedRecord {
 
 func isDeadLetterHeader(name string) bool { return strings.HasPrefix(name, queuewire.DeadPrefix) }
 
-// ownHeaders returns the headers of a record without those that dead letters get.
+// ownHeaders returns the headers of a record without those that dead letters get, or may lose.
 func ownHeaders(r *kgo.Record) []kgo.RecordHeader {
-	return slices.DeleteFunc(slices.Clone(r.Headers), func(h kgo.RecordHeader) bool { return isDeadLetterHeader(h.Key) })
+	return slices.DeleteFunc(slices.Clone(r.Headers), func(h kgo.RecordHeader) bool { return isDeadLetterHeader(h.Key) || queuewire.IsTimeHeader(h.Key) })
 }
 
 // isOf reports whether the record that is now at the dead letter's offset is the one that was given
@@ -134,7 +134,7 @@ func splitDeadLetters(ctx context.Context, c *Client, q Queue, deadLetters []dea
 // partition the first ones for which keep returns true, at most so many.
 func readDeadLetters(ctx context.Context, c *Client, q Queue, most int, keep func(*deadLetter) bool) ([]deadLetter, error) {
 	configs, err := groupConfigs(ctx, c, q.Group)
-	name := configs[q.Group].value(configDeadTopic)
+	name := configs[q.Group].deadTopic()
 	if err != nil || name == "" {
 		return nil, err
 	}
@@ -271,7 +271,7 @@ func deadQueue(ctx context.Context, c *Client, q Queue) (Queue, error) {
 	if err != nil {
 		return Queue{}, err
 	}
-	name := configs[q.Group].value(configDeadTopic)
+	name := configs[q.Group].deadTopic()
 	if name == "" {
 		if _, err := FindQueue(ctx, c, q); err != nil {
 			return Queue{}, err

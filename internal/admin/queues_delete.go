@@ -55,7 +55,7 @@ func DeleteQueue(ctx context.Context, c *Client, q Queue, how QueueDeletion) (*D
 		return nil, err
 	}
 	topics, groups := []string{q.Topic}, []string{q.Group}
-	if dead := configs[q.Group].value(configDeadTopic); dead != "" {
+	if dead := configs[q.Group].ownDeadTopic(); dead != "" {
 		topics = append(topics, dead)
 		if how.Topics { // the dead letters are a queue too
 			groups = append(groups, dead)

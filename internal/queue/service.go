@@ -54,6 +54,8 @@ type Service struct {
 	Store     *Store
 	Retention *Retention
 	Leases    *lease.Leases // hands out jobs to callers without a connection
+	// DeadLetters writes them. A gateway that has routes gives it its router.
+	DeadLetters *deadletter.Writer
 
 	host         *host.Host
 	node         Node
@@ -72,10 +74,11 @@ func New(cfg Config) *Service {
 	s.Retention = &Retention{srv: s, bytes: map[replication.GroupID]int64{}, told: map[replication.GroupID]time.Time{}}
 	s.adviser = newAdviser(s)
 	s.loader = newLoader(s)
+	s.DeadLetters = deadletter.New(s.host, s.node, s.peers, s.GroupConfig)
 	s.Hub = sharehub.New(sharehub.Config{
 		Store: s.Store, Pages: s.Store.pages, MaxPartitions: MaxPartitions, Logger: s.host.Log,
 		Group: s.Rules, Begin: s.Begin, TransactionOpen: s.transactionOpen, TopicName: s.topicName, Partitions: s.partitions,
-		DeadLetters: deadletter.New(s.host, s.node, s.peers, s.GroupConfig),
+		DeadLetters: s.DeadLetters,
 	})
 	s.Leases = lease.New(lease.Config{Host: s.host, Node: s.node, Peers: s.peers, Hub: s.Hub, Begun: s.begun})
 	s.groups.BeginShare = s.beginAdded

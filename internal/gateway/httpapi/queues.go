@@ -30,6 +30,8 @@ type spec struct {
 	OnExpiry   string  `json:"on_expiry"`
 	MaxLength  string  `json:"max_length"`
 	Overflow   string  `json:"overflow"`
+
+	DeadLetterQueue string `json:"dead_letter_queue"`
 }
 
 func (r *request) parseSpec() (front.Spec, error) {
@@ -53,7 +55,7 @@ func (r *request) parseSpec() (front.Spec, error) {
 	if body.Partitions != nil && s.Partitions < 1 || body.Replicas != nil && s.Replicas < 1 {
 		r.fail("partitions and replicas must be at least 1")
 	}
-	if body.DeadLetters != nil {
+	if s.DeadLetterQueue = body.DeadLetterQueue; body.DeadLetters != nil {
 		s.DeadLetters, s.NoDeadLetters = *body.DeadLetters, *body.DeadLetters == ""
 	}
 	for _, name := range slices.Sorted(maps.Keys(body.Configs)) {

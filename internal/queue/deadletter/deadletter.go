@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
@@ -31,12 +32,14 @@ type Writer struct {
 	node  Node
 	peers *peercall.Peers
 	group func(id string) configs.ShareGroupConfig
+
+	router atomic.Pointer[Router]
 }
 
 // New returns a Writer, which also answers the Writers of other nodes. group returns the configs
 // of a share group.
 func New(h *host.Host, n Node, peers *peercall.Peers, group func(id string) configs.ShareGroupConfig) *Writer {
-	w := &Writer{h, n, peers, group}
+	w := &Writer{host: h, node: n, peers: peers, group: group}
 	peers.Handle(w.answerPeer, peercall.LastDeadLetter, peercall.WriteDeadLetters, peercall.DeadLetterOrigins)
 	return w
 }
@@ -51,12 +54,16 @@ func (w *Writer) Place(ctx context.Context, k share.Key) (sharehub.Place, error)
 	}
 	group, set := w.group(k.Group), w.host.Settings().Share
 	name := group.DeadLetterTopic
-	t := image.Topic(name)
+	t, from := image.Topic(name), sharehub.Place{Source: source.Name, Copy: group.CopyDeadLetters, Queue: group.DeadLettersTo != "topic"}
 	switch {
 	case name == "":
 		return sharehub.Place{}, errors.New("the group has no dead-letter topic any more: set its config errors.deadletterqueue.topic.name")
+	case group.DeadLettersTo == "router":
+		return w.placeRouted(ctx, k, name, from)
 	case name == source.Name:
 		return sharehub.Place{}, fmt.Errorf("topic %q cannot have its own dead letters: the group would read them again", name)
+	case from.Queue:
+		return placeInQueue(image, k, name, from)
 	case t != nil && !w.takes(t):
 		return sharehub.Place{}, fmt.Errorf("topic %q takes no dead letters: set its config errors.deadletterqueue.group.enable to true", name)
 	case !strings.HasPrefix(name, set.DeadLetterPrefix):
@@ -72,10 +79,7 @@ func (w *Writer) Place(ctx context.Context, k share.Key) (sharehub.Place, error)
 			return sharehub.Place{}, fmt.Errorf("create topic %q: %w", name, err)
 		}
 	}
-	return sharehub.Place{
-		Topic: t.ID, Partition: k.Partition % int32(len(t.Partitions)), Name: t.Name, Source: source.Name,
-		Copy: group.CopyDeadLetters, Fingerprint: fmt.Sprint(t.ID, t.Configs, image.FeatureLevel()),
-	}, nil
+	return placeIn(image, t, k, from), nil
 }
 
 func (w *Writer) takes(t *cluster.Topic) bool {

@@ -6,6 +6,8 @@
 // leader asks what that producer has written ([Writer.Last], [Writer.Origins]), so that no dead
 // letter is lost or written twice.
 //
+// Dead letters may also become jobs of any queue, or of those that a [Router] names (queues.go).
+//
 // Each call is one attempt, and sharehub repeats it. The package has no locks. Answers that read a
 // log run on goroutines of the [host.Host].
 package deadletter

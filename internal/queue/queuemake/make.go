@@ -58,6 +58,7 @@ type Spec struct {
 	Configs              map[string]string // of the group
 	DeadLetters          string            // the name of the dead-letter topic
 	NoDeadLetters        bool
+	DeadLetterQueue      string          // in place of DeadLetters: a queue that exists, where dead letters become jobs
 	First                map[int32]int64 // start offsets for partitions that the group has no state of; no entry: the oldest record; nil: as Configs say
 	// ForWorker is set by a worker that is about to join. Make then leaves an existing group
 	// unchanged, lets a new one start where its config says, and returns [ErrDeleted] for a deleted
@@ -83,8 +84,9 @@ type Change struct{ Name, Before, After string }
 // maker holds the progress of one call of Make.
 type maker struct {
 	brokers
-	spec Spec
-	made Made
+	spec   Spec
+	made   Made
+	deadTo string // what made.DeadTopic names: topic, queue or router
 }
 
 // Make creates a queue that starts at the oldest record of its topic. It keeps what exists and
@@ -116,7 +118,7 @@ func Make(ctx context.Context, to kmsg.Requestor, spec Spec) (*Made, error) {
 		}
 		has[configReset] = config{value: "latest"} // as if it were not set
 	}
-	if m.made.DeadTopic, err = m.deadTopic(ctx, has); err != nil {
+	if m.made.DeadTopic, err = m.deadTarget(ctx, has); err != nil {
 		return nil, err
 	}
 	changes, err := m.changes(ctx, has, len(begun) == 0)
@@ -127,7 +129,7 @@ func Make(ctx context.Context, to kmsg.Requestor, spec Spec) (*Made, error) {
 	if topic, err = m.ensureTopic(ctx, topic, cmp.Or(changes[configOrder], has[configOrder].value) == "key"); err != nil {
 		return nil, err
 	}
-	if m.made.DeadTopic != "" {
+	if m.made.DeadTopic != "" && m.deadTo == toTopic {
 		if err := m.ensureDeadTopic(ctx, topic.Partitions); err != nil {
 			return nil, err
 		}
@@ -205,6 +207,9 @@ func (m *maker) changes(ctx context.Context, has map[string]config, isNew bool) 
 	maps.Copy(asked, m.spec.Configs)
 	if has[configDeadTopic].value != m.made.DeadTopic || m.spec.NoDeadLetters && asked[configDeadTopic] != "" {
 		asked[configDeadTopic] = m.made.DeadTopic
+	}
+	if m.deadTo != cmp.Or(has[configDeadTo].value, toTopic) {
+		asked[configDeadTo] = m.deadTo
 	}
 	changes := map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(asked)) {

@@ -23,5 +23,8 @@ const (
 	DeadNoCopy = DeadPrefix + "copy.error"
 )
 
+// ConfigDeadLettersTo is the config of a group that says what its dead-letter topic is: topic, queue or router.
+const ConfigDeadLettersTo = "fanfold.dead.letters.to"
+
 // TopicIDText returns a topic's id as DeadTopicID has it, which is how Kafka's tools print it.
 func TopicIDText(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }

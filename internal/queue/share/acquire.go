@@ -41,6 +41,9 @@ type Read struct {
 	Expiries []Expiring
 	// Sizes has all records, if the group limits the bytes that wait.
 	Sizes []Sized
+	// CameRound has the records that the group has given up before, and that have come back as dead
+	// letters of other queues without a delivery on the way.
+	CameRound []int64
 	// Unreadable says why the records cannot be decoded. It is empty if they can.
 	Unreadable string
 }
@@ -53,6 +56,7 @@ func (b *Read) Reuse(first, last int64) {
 	b.Keys = b.Keys[:0]
 	b.Expiries = b.Expiries[:0]
 	b.Sizes = b.Sizes[:0]
+	b.CameRound = b.CameRound[:0]
 	b.Priorities = b.Priorities[:0]
 }
 

@@ -48,6 +48,21 @@ func (p *Partition) giveUp(first, last int64, cause Cause, reason string) {
 	})
 }
 
+// seeCycles marks the records in s that have come round a cycle of dead letters.
+func (p *Partition) seeCycles(offsets []int64, s span) {
+	for _, offset := range offsets {
+		if offset < s.first || offset > s.last {
+			continue
+		}
+		if r := p.at(offset); r.cause == NoCause && (r.status == Available || r.status == Acquired) {
+			p.changeInMemory(offset, offset, func(r *run) { r.cause = cameRound })
+		}
+	}
+}
+
+// CountDropped adds records to Counters.Dropped, whose dead letters had nowhere to go.
+func (p *Partition) CountDropped(records int64) { p.counters.Dropped += records }
+
 // number gives the dead letters of a run the next consecutive numbers.
 func (p *Partition) number(r *run) {
 	r.deadLetter = p.nextDeadLetter

@@ -112,7 +112,7 @@ func (p *Partition) expire(s span) {
 			p.changeInMemory(offset, last, func(r *run) { r.expired = true })
 		case r.status == Available:
 			p.counters.Expired += last - offset + 1
-			p.remove(span{offset, last}, Expired, p.cfg.Expiry.Drop)
+			p.remove(r, span{offset, last}, Expired, p.cfg.Expiry.Drop)
 		}
 		offset = last + 1
 	}
@@ -121,9 +121,10 @@ func (p *Partition) expire(s span) {
 // removes reports whether the group has a rule about how long or how many records may wait.
 func (c *Config) removes() bool { return c.Expiry.On() || c.Length.On }
 
-// remove gives up available records by a rule of the queue.
-func (p *Partition) remove(s span, cause Cause, drop bool) {
-	if drop || !p.cfg.DeadLetters {
+// remove gives up available records of the run r by a rule of the queue. Those that have gone round a
+// cycle of dead letters without a delivery are dropped, so that the cycle ends.
+func (p *Partition) remove(r *run, s span, cause Cause, drop bool) {
+	if drop || !p.cfg.DeadLetters || r.cause == cameRound && r.deliveries == 0 {
 		p.counters.Dropped += s.last - s.first + 1
 		p.change(s.first, s.last, (*run).finish)
 		return

@@ -150,7 +150,7 @@ func (p *Partition) Trim(now time.Time) {
 		if r.available() && r.cause != broughtBack {
 			last = p.lastToTrim(offset, last)
 			p.counters.Overflowed += last - offset + 1
-			p.remove(span{offset, last}, Overflowed, false)
+			p.remove(r, span{offset, last}, Overflowed, false)
 		}
 		l.oldest = last + 1
 	}

@@ -167,6 +167,7 @@ func (p *Partition) see(read Reading) {
 			if !ok || !p.cfg.ReadsRecords() {
 				break
 			}
+			p.seeCycles(b.CameRound, s)
 			p.seeTimes(b, s)
 			p.seeKeys(b.Keys, s)
 			p.seeLanes(b, s)
@@ -217,14 +218,14 @@ func (p *Partition) seeTimes(b *Read, s span) {
 	}
 }
 
-// refuse makes dead letters of records whose delay or key cannot be read. There are two exceptions,
+// refuse makes dead letters of records whose delay or key cannot be read. There are exceptions,
 // in which the records are delivered: the group has no dead-letter topic, so they would be lost, or
-// an operator has redriven them.
+// they have come back, by a redrive or round a cycle of dead letters.
 func (p *Partition) refuse(s span, reason string) {
 	for offset := s.first; offset <= s.last && p.cfg.DeadLetters; {
 		r := p.at(offset)
 		last := min(r.last, s.last)
-		if r.fresh() && r.cause != broughtBack {
+		if r.fresh() && r.cause == NoCause {
 			p.giveUp(offset, last, Unreadable, reason)
 		}
 		offset = last + 1

@@ -101,6 +101,9 @@ const (
 
 	Expired    // it has waited for too long (expiry.go)
 	Overflowed // it was the oldest of a full queue (length.go)
+
+	// cameRound marks an available record that is a dead letter of this queue (Read.CameRound).
+	cameRound
 )
 
 // from returns the part of the batch from offset on.

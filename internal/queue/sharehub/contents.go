@@ -88,7 +88,7 @@ func (p *Partition) decode(k *logScan, b *share.Read, raw []byte, from int64) er
 // decodesAll reports whether a group needs to know something of records that have none of Fanfold's
 // headers.
 func decodesAll(cfg *share.Config) bool {
-	return cfg.ReadsKeys() || cfg.Expiry.TTL > 0 || cfg.Length.CountsBytes()
+	return cfg.ReadsKeys() || cfg.Expiry.TTL > 0 || cfg.Length.CountsBytes() || cfg.Length.DropOldest
 }
 
 // mayHaveHeaders is a cheap test that avoids decoding most batches: an uncompressed batch has none of
@@ -105,6 +105,9 @@ func (p *Partition) note(b *share.Read, offset int64, h *record.Header, r *recor
 	}
 	if cfg.Length.CountsBytes() {
 		b.Sizes = append(b.Sizes, share.Sized{Offset: offset, Bytes: int64(len(r.Value))})
+	}
+	if cfg.DeadLetters && len(r.Headers) > 0 {
+		p.readTrail(b, offset, h, r)
 	}
 	if cfg.Expiry.On() {
 		p.readExpiry(b, offset, h, r)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -39,20 +40,11 @@ func (p *Partition) deadLetterBatch(place Place, pr share.Producer, dead []share
 	var source recordReader
 	defer source.close()
 	var out *record.Builder
-	reported := int64(-1) // the base offset of the last unreadable batch, so that each is logged once
+	now := time.Now().UnixMilli()
 	for n < len(dead) && (out == nil || out.Bytes() < deadLetterBatchBytes) {
-		l := dead[n]
-		r, err := source.record(p.log, l.Offset)
+		r, err := p.deadLetterRecord(&source, place, dead[n], now)
 		if err != nil {
 			return nil, 0, err
-		}
-		if r.unreadable != nil && source.head.BaseOffset != reported {
-			reported = source.head.BaseOffset
-			p.hub.cfg.Logger.Warn("a record cannot be copied: its dead letter has no key and no value", "group", p.key.Group,
-				"topic", place.Source, "partition", p.key.Partition, "offset", l.Offset, "error", r.unreadable)
-		}
-		if !place.Copy {
-			r.Record = record.Record{}
 		}
 		if out == nil {
 			// Use the codec of the source batch, so that the copy is not much larger than the
@@ -61,7 +53,7 @@ func (p *Partition) deadLetterBatch(place Place, pr share.Producer, dead []share
 				return nil, 0, err
 			}
 		}
-		out.Append(time.Now().UnixMilli(), r.Key, r.Value, p.deadLetterHeaders(place, l, &r))
+		out.Append(now, r.Key, r.Value, r.Headers)
 		n++
 	}
 	out.SetProducer(pr.ID, 0, sequenceOf(dead[0].Number))
@@ -69,12 +61,38 @@ func (p *Partition) deadLetterBatch(place Place, pr share.Producer, dead []share
 	return batch, n, err
 }
 
+// deadLetterRecord returns the dead letter that is written at the time now. Its bytes are valid until
+// source reads again.
+func (p *Partition) deadLetterRecord(source *recordReader, place Place, l share.DeadLetter, now int64) (record.Record, error) {
+	r, err := source.record(p.log, l.Offset)
+	if err != nil {
+		return record.Record{}, err
+	}
+	if r.unreadable != nil && source.head.NextOffset() != source.reported {
+		source.reported = source.head.NextOffset()
+		p.hub.cfg.Logger.Warn("a record cannot be copied: its dead letter has no key and no value", "group", p.key.Group,
+			"topic", place.Source, "partition", p.key.Partition, "offset", l.Offset, "error", r.unreadable)
+	}
+	var trail []record.RecordHeader
+	if place.Queue || slices.ContainsFunc(r.Headers, func(h record.RecordHeader) bool { return string(h.Key) == queuewire.DeadTopic }) {
+		trail = append(trail, record.RecordHeader{Key: []byte(queuewire.DeadTrail), Value: p.trail(place, l, &source.head, &r, now)})
+	}
+	if !place.Copy {
+		r.Record = record.Record{}
+	}
+	return record.Record{Key: r.Key, Value: r.Value, Headers: append(p.deadLetterHeaders(place, l, &r), trail...)}, nil
+}
+
 // deadLetterHeaders returns the headers of a dead letter: those of the record, and those that
 // say where it comes from.
 func (p *Partition) deadLetterHeaders(place Place, l share.DeadLetter, r *sourceRecord) []record.RecordHeader {
 	var all []record.RecordHeader
 	for _, h := range r.Headers {
-		if !strings.HasPrefix(string(h.Key), queuewire.DeadPrefix) { // drop the headers of an earlier dead letter
+		switch name := string(h.Key); {
+		case strings.HasPrefix(name, queuewire.DeadPrefix): // drop the headers of an earlier dead letter
+		case place.Queue && queuewire.IsTimeHeader(name): // they must not count a second time
+			all = append(all, record.RecordHeader{Key: []byte(queuewire.DeadOriginal + name), Value: h.Value})
+		default:
 			all = append(all, h)
 		}
 	}
@@ -117,6 +135,7 @@ type recordReader struct {
 	// that way, so a retry would not help.
 	broken   error
 	brokenAt int64
+	reported int64 // the end of the last such batch that was logged
 }
 
 func (s *recordReader) close() {

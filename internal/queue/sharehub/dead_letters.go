@@ -9,6 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/wait"
+	"github.com/fanfold/fanfold/protocol/record"
 )
 
 // DeadLetters stores dead letters in other partitions.
@@ -42,6 +43,10 @@ type Place struct {
 	// Fingerprint is a fingerprint of the topic's configs and of whatever else decides which records it
 	// accepts. When it changes, dead letters that the topic has refused are tried again.
 	Fingerprint string
+	// Queue says that the dead letters become jobs. They get a trail, and lose their delay and time to live.
+	Queue bool
+	// Route, if not nil, returns the places of each dead letter. Topic and Partition do not count then.
+	Route func(*record.Record) ([]Place, error)
 }
 
 // deadLetterWriter is the progress of writing one share partition's dead letters. It is not stored.
@@ -55,6 +60,8 @@ type deadLetterWriter struct {
 	pause       time.Duration
 	logged      string // the last error that was logged
 	why         string // the last reason why a dead letter was not written
+	// routed has, by topic, the number of the last dead letter that it got from the router.
+	routed map[[16]byte]int64
 }
 
 // deadLetterBackoff are the pauses after writes of dead letters that failed.
@@ -156,6 +163,8 @@ func (p *Partition) deadLetterStep(ctx context.Context) (more bool, err error) {
 		return false, noPlace
 	case len(dead) == 0 && !again:
 		return false, nil
+	case place.Route != nil:
+		return p.route(ctx, place, producer, dead, again)
 	case again || producer.ID == 0 || producer.Topic != place.Topic || producer.Partition != place.Partition:
 		next, err := p.hub.cfg.DeadLetters.NewProducer(ctx, place)
 		if err != nil {

@@ -17,7 +17,7 @@
 // Dead letters get consecutive numbers, which are stored before the write and serve as the
 // producer's sequence numbers. After a failure, the producer's last sequence number therefore says
 // which dead letters were written. If the producer's state has expired, that number is read from
-// the log.
+// the log. Dead letters that go through a router are written at least once (dead_letter_routes.go).
 //
 // # Goroutines and locks
 //

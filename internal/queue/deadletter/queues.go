@@ -1,0 +1,73 @@
+package deadletter
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+// Router decides which queues get a dead letter, as an exchange of AMQP does. A group uses it if its
+// config fanfold.dead.letters.to is router. Whoever adds a route must check that its user may write to
+// the topic, because the broker does not.
+type Router interface {
+	// Route returns the topics for a dead letter of a group. name is the group's config
+	// errors.deadletterqueue.topic.name, and image is the current metadata. Without a topic that exists,
+	// the dead letter is dropped and counted. After an error it stays, and Route is called again. Route
+	// must not block or change r.
+	Route(image *cluster.Image, name, group string, r *record.Record) (topics []string, err error)
+}
+
+// SetRouter sets the router of this node. All nodes need the same one.
+func (w *Writer) SetRouter(r Router) { w.router.Store(&r) }
+
+// HasRouter reports whether SetRouter was called.
+func (w *Writer) HasRouter() bool { return w.router.Load() != nil }
+
+// placeInQueue is Place for a group whose dead letters become jobs of another queue. Kafka's rules
+// for the topic's name and configs do not hold. The rights were checked when the queue was named.
+func placeInQueue(image *cluster.Image, k share.Key, name string, from sharehub.Place) (sharehub.Place, error) {
+	t := image.Topic(name)
+	if t == nil || t.Internal {
+		return sharehub.Place{}, fmt.Errorf("there is no queue %q: create it with: fanfold queue create %[1]s", name)
+	}
+	return placeIn(image, t, k, from), nil
+}
+
+// placeRouted is Place for a group whose dead letters go through the router.
+func (w *Writer) placeRouted(ctx context.Context, k share.Key, name string, from sharehub.Place) (sharehub.Place, error) {
+	router := w.router.Load()
+	if router == nil {
+		return sharehub.Place{}, fmt.Errorf("this node has no router for %q: change the group's config fanfold.dead.letters.to", name)
+	}
+	image, err := w.host.CurrentImage(ctx) // dropping a dead letter without a route cannot be taken back
+	if err != nil {
+		return sharehub.Place{}, err
+	}
+	routed := from
+	routed.Name, routed.Fingerprint = name, "router"
+	routed.Route = func(r *record.Record) (places []sharehub.Place, err error) {
+		topics, err := (*router).Route(image, name, k.Group, r)
+		if err != nil {
+			return nil, fmt.Errorf("route through %q: %w", name, err)
+		}
+		for _, topic := range slices.Compact(slices.Sorted(slices.Values(topics))) {
+			if t := image.Topic(topic); t != nil && !t.Internal {
+				places = append(places, placeIn(image, t, k, from))
+			}
+		}
+		return places, nil
+	}
+	return routed, nil
+}
+
+// placeIn completes a place with the partition of t that gets the dead letters of a share partition.
+func placeIn(image *cluster.Image, t *cluster.Topic, k share.Key, p sharehub.Place) sharehub.Place {
+	p.Topic, p.Partition, p.Name = t.ID, k.Partition%int32(len(t.Partitions)), t.Name
+	p.Fingerprint = fmt.Sprint(t.ID, t.Configs, image.FeatureLevel())
+	return p
+}

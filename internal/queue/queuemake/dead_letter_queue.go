@@ -1,0 +1,52 @@
+package queuemake
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// The config that says what a group's dead-letter topic is, and two of its values.
+const (
+	configDeadTo = queuewire.ConfigDeadLettersTo
+	toTopic      = "topic"
+	toQueue      = "queue"
+)
+
+// deadTarget returns the name of where the dead letters go, and sets m.deadTo. Unlike a dead-letter
+// topic, another queue does not belong to this one, so it is neither created nor changed.
+func (m *maker) deadTarget(ctx context.Context, has map[string]config) (string, error) {
+	s := &m.spec
+	switch ownTopic := s.DeadLetters != "" || s.NoDeadLetters; {
+	case s.DeadLetterQueue != "" && ownTopic:
+		return "", errors.New("dead letters can go to another queue, to a topic of their own, or nowhere; choose one")
+	case s.DeadLetterQueue != "":
+		m.deadTo = toQueue
+	case ownTopic:
+		m.deadTo = cmp.Or(s.Configs[configDeadTo], toTopic)
+	default:
+		m.deadTo = cmp.Or(s.Configs[configDeadTo], has[configDeadTo].value, toTopic)
+	}
+	if m.deadTo == toTopic || s.NoDeadLetters {
+		return m.deadTopic(ctx, has)
+	}
+	now := has[configDeadTopic].value
+	name, named := s.Configs[configDeadTopic]
+	if !named {
+		name = now
+	}
+	if name = cmp.Or(s.DeadLetterQueue, s.DeadLetters, name); m.deadTo != toQueue || name == "" || name == now && has[configDeadTo].value == toQueue {
+		return name, nil
+	}
+	if name == s.Topic {
+		return "", fmt.Errorf("queue %s cannot have its own dead letters: the workers would get them again; choose another queue", name)
+	}
+	t, err := m.topic(ctx, name)
+	if err == nil && t == nil {
+		err = fmt.Errorf("there is no queue %s for the dead letters; create it first", name)
+	}
+	return name, err
+}

@@ -1,0 +1,43 @@
+package sharehub
+
+import (
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+// causeNames are the causes as a queuewire.Trail has them.
+var causeNames = map[share.Cause]string{
+	share.Rejected: "rejected", share.DeliveryLimitReached: "delivery_limit", share.Unreadable: "unreadable",
+	share.Expired: "expired", share.Overflowed: "overflow",
+}
+
+// trail returns the trail of the dead letter that is made of r at the time now. h is the header of r's batch.
+func (p *Partition) trail(place Place, l share.DeadLetter, h *record.Header, r *sourceRecord, now int64) []byte {
+	t, ok := queuewire.TrailOf(h, &r.Record)
+	if !ok {
+		t.First = queuewire.Origin{
+			Topic: place.Source, TopicID: queuewire.TopicIDText(p.key.Topic), Partition: p.key.Partition, Offset: l.Offset, Timestamp: max(r.timestamp, -1),
+		}
+	}
+	t.Add(queuewire.Stay{Topic: place.Source, Group: p.key.Group, Cause: causeNames[l.Cause], Timestamp: now, Deliveries: l.Deliveries})
+	return t.Encode()
+}
+
+// readTrail notes a record that is a dead letter, and has come back without a delivery. The caller
+// holds mu.
+func (p *Partition) readTrail(b *share.Read, offset int64, h *record.Header, r *record.Record) {
+	t, ok := queuewire.TrailOf(h, r)
+	if !ok || !t.CameRound(p.hub.topicName(p.key), p.key.Group) {
+		return
+	}
+	b.CameRound = append(b.CameRound, offset)
+	p.mu.warning = cycleWarning
+	if now := p.hub.now(); now.Sub(p.mu.warned) >= warnAgain {
+		p.mu.warned = now
+		p.hub.cfg.Logger.Warn(cycleWarning, "group", p.key.Group, "topic", p.hub.topicName(p.key), "partition", p.key.Partition, "offset", offset)
+	}
+}
+
+const cycleWarning = "dead letters of this queue come back to it, and no worker has had them on the way: " +
+	"they are dropped if they expire or overflow again; end the cycle with another dead-letter queue"

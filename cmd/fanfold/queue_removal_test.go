@@ -1,0 +1,20 @@
+package main
+
+import "testing"
+
+func TestQueueRemovalFlags(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	s.start()
+	useBrokers(t, s.address)
+	fail(t, exitFailed, "create it first", "", "queue", "create", "q", "--dead-letter-queue", "late")
+	fail(t, exitFailed, "is no length", "", "queue", "create", "q", "--max-length", "1,2")
+	succeed(t, "", "queue", "create", "late")
+	want(t, succeed(t, "", "queue", "create", "q", "--ttl", "1h", "--ttl-headers", "--on-expiry", "drop", "--max-length", "1,1KiB", "--dead-letter-queue", "late"),
+		"fanfold.expiry.ttl.ms = 3600000", "fanfold.length.max.bytes = 1024", "fanfold.dead.letters.to = queue")
+	succeed(t, "old\n", "produce", "q", "--timestamp", "-2m", "--ttl", "1m")
+	want(t, succeed(t, "", "queue", "describe", "q"), "removed  1 expired, 0 overflowed, 1 dropped")
+	succeed(t, "new\n", "produce", "q")
+	fail(t, exitFailed, "a queue of the topic is full", "more\n", "produce", "q")
+	want(t, succeed(t, "", "queue", "describe", "q"), "the queue is full, so publishers are refused")
+}

@@ -19,27 +19,36 @@ import (
 // publishWithin is how long Publish waits for a leader, and then for its answer.
 const publishWithin = 10 * time.Second
 
+// Headers is a set of the headers that a group may ignore.
+type Headers uint8
+
+// The headers, with their bits between nodes.
+const (
+	DelayHeader Headers = 1 << iota
+	TTLHeader
+)
+
 // Published is the result of Publish.
 type Published struct {
-	Offset       int64 // of the batch's first record
-	DelayIgnored bool  // a group of the topic delivers the records at once
+	Offset  int64   // of the batch's first record
+	Ignored Headers // by a group of the topic
 }
 
 // Publish appends a record batch to a partition, whichever node leads it, and returns when it is
 // committed. It never appends the batch twice. After REQUEST_TIMED_OUT the batch may be in the log,
-// and after other errors it is not. delayed says that a record has a delay.
-func (s *Service) Publish(ctx context.Context, topic [16]byte, number int32, batch []byte, delayed bool) (Published, error) {
-	req := peercall.LeaderRequest{Call: peercall.Publish, Key: peercall.Key{Topic: topic, Partition: number}, Body: string(batch)}
-	if delayed {
-		req.Number = 1
-	}
+// and after other errors it is not. has says which headers its records have.
+func (s *Service) Publish(ctx context.Context, topic [16]byte, number int32, batch []byte, has Headers) (Published, error) {
+	req := peercall.LeaderRequest{Call: peercall.Publish, Key: peercall.Key{Topic: topic, Partition: number}, Number: int64(has), Body: string(batch)}
 	end := time.Now().Add(publishWithin)
 	for failures := 0; ; failures++ {
 		a, err := s.peers.AwaitLeaderOnce(ctx, publishWithin, req, nil)
 		switch {
 		case err == nil:
 			ignored, err := peercall.Decode(a.Body)
-			return Published{a.Number, len(ignored) > 0}, err
+			if len(ignored) > 0 {
+				return Published{a.Number, Headers(ignored[0])}, err
+			}
+			return Published{Offset: a.Number}, err
 		case !errors.Is(err, peercall.ErrNotDone):
 			return Published{}, maybeStored(err)
 		case s.node.Image().TopicByID(topic) == nil:
@@ -64,8 +73,8 @@ const (
 
 func (s *Service) answerPublish(req peercall.LeaderRequest, r node.Replica, done func(peercall.LeaderAnswer, error)) {
 	sink := &publishSink{done: done}
-	if req.Number == 1 && s.ignoresDelays(req.Key) {
-		sink.result = []byte{1}
+	if req.Number != 0 {
+		sink.result = []byte{byte(Headers(req.Number) & s.ignoredHeaders(req.Key))}
 	}
 	roomy, ok := r.(interface {
 		ProduceWithRoom(usual, room int, batch []byte, acks int16, tag int, sink partition.ProduceSink)
@@ -77,16 +86,25 @@ func (s *Service) answerPublish(req peercall.LeaderRequest, r node.Replica, done
 	r.Produce([]byte(req.Body), partition.AcksAll, 0, sink)
 }
 
-// ignoresDelays reports whether the leader of a partition knows a group of it that does not honour
-// delays. It knows the groups that have used the partition since it leads, and the one with the topic's name.
-func (s *Service) ignoresDelays(k peercall.Key) bool {
+// ignoredHeaders returns the headers that some group of a partition does not honour, as far as its
+// leader knows. It knows the groups that have used the partition since it leads, and the one with the topic's name.
+func (s *Service) ignoredHeaders(k peercall.Key) (ignored Headers) {
 	groups, image := s.Hub.GroupsOf(k.Topic, k.Partition), s.node.Image()
 	if t := image.TopicByID(k.Topic); t != nil && !slices.Contains(groups, t.Name) {
 		if reset := image.GroupConfigs(t.Name)[queuewire.ConfigReset]; reset != "" && reset != queuemake.ResetDeleted {
 			groups = append(groups, t.Name)
 		}
 	}
-	return slices.ContainsFunc(groups, func(group string) bool { return !s.GroupConfig(group).Delays })
+	for _, group := range groups {
+		c := s.GroupConfig(group)
+		if !c.Delays {
+			ignored |= DelayHeader
+		}
+		if !c.TTLHeaders {
+			ignored |= TTLHeader
+		}
+	}
+	return ignored
 }
 
 // publishSink waits for a published batch (partition.ProduceSink).
@@ -104,7 +122,7 @@ func (s *publishSink) Produced(_ int, r partition.ProduceResult) {
 }
 
 // SplitsBatches says that a full queue takes no more than fits (sharehub.Splitter).
-func (publishSink) SplitsBatches() {}
+func (*publishSink) SplitsBatches() {}
 
 // Released does nothing, because the garbage collector frees the batch.
 func (*publishSink) Released(int) {}

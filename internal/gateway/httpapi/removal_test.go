@@ -98,7 +98,9 @@ func TestFullQueueRefuses(t *testing.T) {
 
 func TestFullQueueDropsItsOldestJob(t *testing.T) {
 	simulate(t, 1, `{"max_length":"2","overflow":"drop-oldest"}`, func(s *simulated) {
-		s.publish(1, "", "a")
+		if a := s.publish(1, "ttl=1h", "a"); !strings.Contains(a.Warning, "ignores the time to live") {
+			s.t.Errorf("the answer is %+v", a)
+		}
 		held := s.take(1, "", 1)[0]
 		for _, value := range []string{"b", "c", "d", "e"} {
 			s.publish(1, "", value)

@@ -177,8 +177,11 @@ func (p *publishing) sendAll(ctx context.Context, number int32, places []int) {
 		}
 		for i, place := range places[:n] {
 			p.results[place] = Published{Partition: number, Offset: stored.Offset + int64(i), Err: classify(err, Unavailable)}
-			if stored.DelayIgnored && p.messages[place].delayed() {
+			switch ignored := stored.Ignored & p.messages[place].asks(); {
+			case ignored&queue.DelayHeader != 0:
 				p.results[place].Warning = delayIgnored
+			case ignored&queue.TTLHeader != 0:
+				p.results[place].Warning = ttlIgnored
 			}
 		}
 		places = places[n:]
@@ -192,14 +195,24 @@ func (p *publishing) size(place int) int {
 // delayHeader holds a record back for that many milliseconds after its timestamp.
 const delayHeader = "fanfold.deliver.after"
 
-// delayIgnored names no group, because a publisher may have no right to know it.
-const delayIgnored = "a group of this topic ignores the delay, and delivers the message at once; set its config fanfold.delivery.delays to true"
+// These warnings name no group, because a publisher may have no right to know it.
+const (
+	delayIgnored = "a group of this topic ignores the delay, and delivers the message at once; set its config fanfold.delivery.delays to true"
+	ttlIgnored   = "a group of this topic ignores the time to live; set its config fanfold.expiry.headers to true"
+)
 
-// delayed reports whether the message has a delay, perhaps in a header that the caller has set.
-func (m *Message) delayed() bool {
-	return m.Delay > 0 || slices.ContainsFunc(m.Headers, func(h Header) bool {
-		return string(h.Key) == delayHeader || string(h.Key) == "fanfold.deliver.at"
-	})
+// asks returns what the message asks of a queue, perhaps in headers that the caller has set.
+func (m *Message) asks() (all queue.Headers) {
+	has := func(name string) bool {
+		return slices.ContainsFunc(m.Headers, func(h Header) bool { return string(h.Key) == name })
+	}
+	if m.Delay > 0 || has(delayHeader) || has("fanfold.deliver.at") {
+		all |= queue.DelayHeader
+	}
+	if m.TTL != nil || has(queuewire.HeaderTTL) {
+		all |= queue.TTLHeader
+	}
+	return all
 }
 
 func (p *publishing) send(ctx context.Context, number int32, places []int) (none queue.Published, _ error) {
@@ -207,10 +220,10 @@ func (p *publishing) send(ctx context.Context, number int32, places []int) (none
 	if err != nil {
 		return none, err
 	}
-	now, delayed := time.Now().UnixMilli(), false
+	now, asked := time.Now().UnixMilli(), queue.Headers(0)
 	for _, place := range places {
 		m := &p.messages[place]
-		delayed = delayed || m.delayed()
+		asked |= m.asks()
 		headers := m.Headers
 		if m.Delay > 0 {
 			headers = append(slices.Clip(headers), Header{Key: []byte(delayHeader), Value: strconv.AppendInt(nil, m.Delay.Milliseconds(), 10)})
@@ -227,5 +240,5 @@ func (p *publishing) send(ctx context.Context, number int32, places []int) (none
 	if err != nil {
 		return none, err
 	}
-	return p.queues.Publish(ctx, p.topic.ID, number, batch, delayed)
+	return p.queues.Publish(ctx, p.topic.ID, number, batch, asked)
 }

@@ -15,6 +15,6 @@ func TestQueueRemovalFlags(t *testing.T) {
 	succeed(t, "old\n", "produce", "q", "--timestamp", "-2m", "--ttl", "1m")
 	want(t, succeed(t, "", "queue", "describe", "q"), "removed  1 expired, 0 overflowed, 1 dropped")
 	succeed(t, "new\n", "produce", "q")
-	fail(t, exitFailed, "a queue of the topic is full", "more\n", "produce", "q")
+	want(t, fanfold(t, "more\n", "produce", "q").stderr, "1 record not acknowledged", "a queue of the topic is full")
 	want(t, succeed(t, "", "queue", "describe", "q"), "the queue is full, so publishers are refused")
 }

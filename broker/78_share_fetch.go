@@ -405,7 +405,8 @@ func (f *shareFetchCall) disarm() {
 }
 
 // confirm takes records out of the answer if another node may lead their partition by now,
-// because its workers may have finished them, or if the client may no longer read them.
+// because its workers may have finished them, if the client may no longer read them, or if they
+// are too late for the group's rate.
 func (f *shareFetchCall) confirm() {
 	var of []replication.GroupID
 	var asked []*shareItem
@@ -429,7 +430,7 @@ func (f *shareFetchCall) keepIf(it *shareItem, leads bool) {
 	err := error(host.ErrOutdated)
 	if leads && it.partition.Current() {
 		may := f.conn.access()
-		if err = may.check(acl.Read, acl.Topic, it.topic.Name); err == nil {
+		if err = may.check(acl.Read, acl.Topic, it.topic.Name); err == nil && !it.partition.TooLate(&it.taken) {
 			return
 		}
 	}

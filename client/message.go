@@ -29,7 +29,7 @@ type Message struct {
 	Headers []Header
 
 	// ID names the message. If a message is published twice with the same ID, [Idempotent]
-	// handles it once. It travels as the header ce_id.
+	// handles it once, and a queue with a DedupWindow delivers it once. It travels as the header ce_id.
 	ID string
 	// Delay holds a message back for so long after it was published. New queues allow that,
 	// others with the config fanfold.delivery.delays. Delivered messages do not have it, and are

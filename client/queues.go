@@ -26,6 +26,15 @@ type QueueOptions struct {
 	// Configs are configs of the group, such as "share.delivery.count.limit": "3". On a topic that
 	// has messages, "share.auto.offset.reset": "latest" makes a new queue without them.
 	Configs map[string]string
+	// Rate is how many messages are delivered at most, in any period of that length and over all
+	// workers, as "100/1m". KeyRate is the same for each key. "0" removes the limit.
+	Rate, KeyRate string
+	// Concurrency is how many messages all workers together have at a time at most. KeyConcurrency is
+	// the same for each key. A negative number removes the limit.
+	Concurrency, KeyConcurrency int
+	// DedupWindow has only one of the messages with the same ID delivered, if they are published within
+	// that time. A negative time turns that off.
+	DedupWindow time.Duration
 	// NoDeadLetters drops the messages that are given up.
 	NoDeadLetters bool
 	// DeadLetterQueue is another queue, which exists. The messages that are given up are delivered there.
@@ -56,6 +65,7 @@ func (o *QueueOptions) configs() map[string]string {
 		configs["fanfold.delivery.fair"] = "true"
 	}
 	o.addRemoval(configs)
+	o.addLimits(configs)
 	maps.Copy(configs, o.Configs)
 	return configs
 }

@@ -110,6 +110,18 @@ var shareGroupDefinitions = []Definition{
 		Doc: "How many bytes the values of the waiting records may have, without compression. Each partition gets an equal part of it."},
 	{Name: "fanfold.length.overflow", Type: String, Default: "refuse", Valid: oneOf("refuse", "drop-oldest"), Group: groupShare, Own: true,
 		Doc: "What happens at these limits: all producers of the topic get POLICY_VIOLATION (refuse), or the oldest waiting record is given up (drop-oldest). It becomes a dead letter if the group has a topic for them."},
+	{Name: "fanfold.limit.rate", Type: String, Default: "none", Valid: rate, Group: groupShare, Own: true,
+		Doc: "How many records are delivered in any period of that length, to all members and from all partitions together. Repeated deliveries count too."},
+	{Name: "fanfold.limit.concurrency", Type: Int, Default: "0", Valid: atLeast(0), Group: groupShare, Own: true,
+		Doc: "How many records all members together may hold at a time. 0 means no limit."},
+	{Name: "fanfold.limit.key.rate", Type: String, Default: "none", Valid: rate, Group: groupShare, Own: true,
+		Doc: "Like fanfold.limit.rate, for the records of each key. Records without a key have no such limit."},
+	{Name: "fanfold.limit.key.concurrency", Type: Int, Default: "0", Valid: atLeast(0), Group: groupShare, Own: true,
+		Doc: "Like fanfold.limit.concurrency, for the records of each key. Records without a key have no such limit."},
+	{Name: "fanfold.dedup.window.ms", Type: Long, Unit: Milliseconds, Default: "0", Valid: between(0, 31*day), Group: groupShare, Own: true,
+		Doc: "Of the records with the same id (the header fanfold.id, or else ce_id) whose timestamps are less than this apart, only one is delivered. The group then reads only committed records. With 0 all are delivered."},
+	{Name: "fanfold.dedup.scope", Type: String, Default: "queue", Valid: oneOf("queue", "key"), Group: groupShare, Own: true,
+		Doc: "Whether an id counts for the whole topic (queue), or only among the records with the same key (key)."},
 	{Name: "fanfold.retry.backoff.ms", Type: Long, Unit: Milliseconds, Default: "0", Valid: between(0, maxBackoffMillis), Group: groupShare, Own: true,
 		Doc: "How long a record waits after its first delivery has failed. With 0 it is delivered again at once."},
 	{Name: "fanfold.retry.backoff.policy", Type: String, Default: "exponential", Valid: oneOf("fixed", "linear", "exponential"), Group: groupShare, Own: true,
@@ -192,12 +204,16 @@ type ShareGroupConfig struct {
 
 	DeadLettersTo string // what DeadLetterTopic names: topic, queue or router
 
-	TTLMillis   int64 // 0: records wait without limit
-	TTLHeaders  bool  // a record may say how long it waits
-	DropExpired bool  // an expired record gets no dead letter
-	MaxJobs     int64 // that may wait; -1: no limit
-	MaxBytes    int64 // of their values; -1: no limit
-	DropOldest  bool  // at these limits; otherwise producers are refused
+	TTLMillis                   int64 // 0: records wait without limit
+	TTLHeaders                  bool  // a record may say how long it waits
+	DropExpired                 bool  // an expired record gets no dead letter
+	MaxJobs                     int64 // that may wait; -1: no limit
+	MaxBytes                    int64 // of their values; -1: no limit
+	DropOldest                  bool  // at these limits; otherwise producers are refused
+	Rate, KeyRate               Rate
+	Concurrency, KeyConcurrency int32 // 0: no limit
+	DedupMillis                 int64 // 0: no deduplication
+	DedupByKey                  bool
 
 	Paced               bool // members get no more than they can finish in time
 	RejectInvalidDelays bool // a record whose delay cannot be read becomes a dead letter
@@ -230,12 +246,18 @@ func (v values) shareGroup() ShareGroupConfig {
 
 		DeadLettersTo: get[string](v, "fanfold.dead.letters.to"),
 
-		TTLMillis:   get[int64](v, "fanfold.expiry.ttl.ms"),
-		TTLHeaders:  get[bool](v, "fanfold.expiry.headers"),
-		DropExpired: get[string](v, "fanfold.expiry.action") == "drop",
-		MaxJobs:     get[int64](v, "fanfold.length.max.jobs"),
-		MaxBytes:    get[int64](v, "fanfold.length.max.bytes"),
-		DropOldest:  get[string](v, "fanfold.length.overflow") == "drop-oldest",
+		TTLMillis:      get[int64](v, "fanfold.expiry.ttl.ms"),
+		TTLHeaders:     get[bool](v, "fanfold.expiry.headers"),
+		DropExpired:    get[string](v, "fanfold.expiry.action") == "drop",
+		MaxJobs:        get[int64](v, "fanfold.length.max.jobs"),
+		MaxBytes:       get[int64](v, "fanfold.length.max.bytes"),
+		DropOldest:     get[string](v, "fanfold.length.overflow") == "drop-oldest",
+		Rate:           v.rate("fanfold.limit.rate"),
+		KeyRate:        v.rate("fanfold.limit.key.rate"),
+		Concurrency:    get[int32](v, "fanfold.limit.concurrency"),
+		KeyConcurrency: get[int32](v, "fanfold.limit.key.concurrency"),
+		DedupMillis:    get[int64](v, "fanfold.dedup.window.ms"),
+		DedupByKey:     get[string](v, "fanfold.dedup.scope") == "key",
 
 		Paced:               get[bool](v, "fanfold.delivery.paced"),
 		RejectInvalidDelays: get[string](v, "fanfold.delivery.delays.invalid") == "reject",

@@ -211,6 +211,9 @@ func writeNumbers(out io.Writer, g *advice.Advice) {
 	if g.Blocked > 0 {
 		line("blocked", "%s", units.FormatCount(g.Blocked))
 	}
+	if g.Limited > 0 {
+		line("limited", "%s", units.FormatCount(g.Limited))
+	}
 	line("oldest", "%s", adviceAge(g.Oldest))
 	if g.Processing == nil {
 		line("takes", "not known yet")

@@ -27,6 +27,7 @@ type produceFlags struct {
 	headers      []string
 	partition    int32
 	null         bool
+	id           string
 	timestamp    string
 	delay        time.Duration
 	priority     string
@@ -103,6 +104,7 @@ func (f *produceFlags) add(cmd *cobra.Command) {
 	flags.Int32VarP(&f.partition, "partition", "p", -1, "`number` of the partition (default: by the key, or spread)")
 	flags.BoolVarP(&f.null, "null", "Z", false, "send empty keys and values as null")
 	flags.StringVar(&f.timestamp, "timestamp", "", "`time` of every record: 2026-01-31T12:00:00Z, -1h, @1700000000000 (default: now)")
+	flags.StringVar(&f.id, "id", "", "`id` of each record: a queue with --dedup-window makes one job of the records with the same id")
 	flags.Var((*durationFlag)(&f.delay), "delay", "have queues deliver each record that long after its timestamp: 90s, 2d")
 	flags.StringVar(&f.priority, "priority", "", "have queues deliver the records before those with a lower `number`, from 0 to 255")
 	flags.Var((*durationFlag)(&f.ttl), "ttl", "have queues give each record up if it has waited for that long: 10m")
@@ -188,6 +190,9 @@ func (f *produceFlags) parse(source *records.Source) (err error) {
 	}
 	if err := source.Expire(f.ttl); err != nil {
 		return usagef("--ttl %s", err)
+	}
+	if f.id != "" {
+		source.Headers = append(source.Headers, kgo.RecordHeader{Key: queuewire.HeaderID, Value: []byte(f.id)})
 	}
 	if f.timestamp != "" {
 		if source.Timestamp, err = units.ParseTime(f.timestamp, time.Now()); err != nil {

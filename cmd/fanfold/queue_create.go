@@ -28,6 +28,7 @@ type createQueueFlags struct {
 	deadLetterQueue      string
 	configs              []string
 	from                 string
+	limits               func() admin.WorkLimits
 }
 
 func newQueueCreate(a *app) *cobra.Command {
@@ -48,7 +49,9 @@ Run again, it tells what is there, changes what its flags say, and leaves the re
   fanfold queue create emails --visibility 30s --max-deliveries 5
   fanfold queue create emails --backoff 10s --max-backoff 10m    # 10s, 20s, 40s ...
   fanfold queue create accounts --order-by-key                   # one job of a customer at a time
-  fanfold queue create orders --group billing                    # work on a topic that exists
+  fanfold queue create crm --rate 100/1m --concurrency 5         # over all workers
+  fanfold queue create webhooks --dedup-window 5m                # one job for each id
+  fanfold queue create orders --group billing # work on a topic that exists
   fanfold queue create orders --group audit --from end           # only its new records
   fanfold queue create reports -c fanfold.drain.ms=8h            # any config of the group
   fanfold queue create codes --ttl 10m                           # later they are of no use
@@ -75,6 +78,7 @@ Run again, it tells what is there, changes what its flags say, and leaves the re
 	flags.BoolVar(&f.noDeadLetters, "no-dead-letters", false, "forget jobs that are given up")
 	flags.StringArrayVarP(&f.configs, "config", "c", nil, "`name=value` of a config of the group; repeat it for more")
 	flags.StringVar(&f.from, "from", "", "`position` at which a new queue begins in a topic that has records (default: beginning)")
+	f.limits = addLimitFlags(cmd)
 	_ = flags.MarkHidden("replication-factor")
 	_ = cmd.RegisterFlagCompletionFunc("dead-letters", a.completeTopics(0))
 	_ = cmd.RegisterFlagCompletionFunc("dead-letter-queue", a.completeTopics(0))
@@ -146,6 +150,7 @@ func (f *createQueueFlags) check(cmd *cobra.Command, topic string) (admin.QueueS
 	if changed("delays") {
 		spec.Delays = &f.delays
 	}
+	spec.WorkLimits = f.limits()
 	return spec, f.parse(&spec)
 }
 

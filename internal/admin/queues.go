@@ -44,9 +44,10 @@ type QueueState struct {
 	Ready      *int64            `json:"ready"`
 	Locked     *int64            `json:"locked"`
 	Delayed    *int64            `json:"delayed"`
-	Blocked    *int64            `json:"blocked"` // behind a job with their key, or behind an open transaction
-	Unread     *int64            `json:"unread"`  // count as ready until the brokers have read them
-	Dying      *int64            `json:"dying"`   // given up, and not among the dead letters yet
+	Blocked    *int64            `json:"blocked"`           // behind a job with their key, or behind an open transaction
+	Limited    *int64            `json:"limited,omitempty"` // the part of Ready that waits for a limit of rate or concurrency; left out if none
+	Unread     *int64            `json:"unread"`            // count as ready until the brokers have read them
+	Dying      *int64            `json:"dying"`             // given up, and not among the dead letters yet
 	DeadTopic  string            `json:"dead_letter_topic,omitempty"`
 	Dead       *int64            `json:"dead_letters,omitempty"`  // of this queue in that topic
 	Oldest     *int64            `json:"oldest_timestamp"`        // of what is not finished, in ms since 1970
@@ -73,6 +74,7 @@ type QueuePartition struct {
 	Locked    *int64 `json:"locked"`
 	Delayed   *int64 `json:"delayed"`
 	Blocked   *int64 `json:"blocked"`
+	Limited   *int64 `json:"limited,omitempty"`
 	Unread    *int64 `json:"unread"`
 	Dying     *int64 `json:"dying"`
 	Oldest    *int64 `json:"oldest_timestamp"`
@@ -180,6 +182,9 @@ func queuePartitionOf(p *kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartiti
 	out.Blocked, out.Unread, out.Warning, out.runs = &v.Blocked, &v.Unread, v.Warning, v.Runs
 	out.Priority = v.Priority
 	out.removed = v.Removed
+	if v.Limited > 0 {
+		out.Limited = &v.Limited
+	}
 	if !v.Oldest.IsZero() {
 		ms := v.Oldest.UnixMilli()
 		out.Oldest = &ms
@@ -331,6 +336,7 @@ func (s *QueueState) sum() {
 		add(&s.Locked, p.Locked)
 		add(&s.Delayed, p.Delayed)
 		add(&s.Blocked, p.Blocked)
+		add(&s.Limited, p.Limited)
 		add(&s.Unread, p.Unread)
 		add(&s.Dying, p.Dying)
 		s.Priority = max(s.Priority, p.Priority)

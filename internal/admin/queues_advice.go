@@ -18,7 +18,7 @@ func (s *QueueState) advise(now time.Time) {
 	if s.Paused {
 		s.add("it is paused, and delivers nothing; go on with: fanfold queue resume %s", q.Args())
 	}
-	if count(s.Ready) > 0 && len(s.Members) == 0 && count(s.Locked) == 0 { // workers over HTTP are no members
+	if count(s.Ready) > count(s.Limited) && len(s.Members) == 0 && count(s.Locked) == 0 { // workers over HTTP are no members
 		text := ""
 		if s.Oldest != nil && count(s.Delayed) == 0 {
 			text = ", the oldest for " + AgeText(now.UnixMilli()-*s.Oldest)
@@ -52,6 +52,7 @@ func (s *QueueState) adviseOnWaiting() {
 	if byKey := count(s.Blocked) - s.inTransaction; byKey > 0 && s.configs.value(configOrder) == "key" {
 		s.add("earlier jobs with the same key hold up %s, and more workers do not help with those; see which with: fanfold queue peek %s", units.Plural(byKey, "job"), q.Args())
 	}
+	s.adviseOnLimits()
 	if count(s.Unread) > 0 {
 		s.add("the brokers are still reading %s; these count as ready until then, though some may be delayed or blocked", units.Plural(*s.Unread, "record"))
 	}
@@ -128,7 +129,7 @@ func (s *QueueState) Status() string {
 	}
 	if s.ofDead {
 		parts = append(parts, "dead letters")
-	} else if s.State == "Empty" && s.Ready != nil && *s.Ready > 0 {
+	} else if s.State == "Empty" && count(s.Ready) > count(s.Limited) {
 		parts = append(parts, "no workers")
 	}
 	if s.Dying != nil && *s.Dying > 0 {
@@ -139,6 +140,9 @@ func (s *QueueState) Status() string {
 	}
 	if count(s.Blocked) > 0 && count(s.Ready)+count(s.Locked) == 0 {
 		parts = append(parts, "blocked")
+	}
+	if count(s.Limited) > 0 {
+		parts = append(parts, "limited")
 	}
 	if count(s.Unread) > 0 {
 		parts = append(parts, "still counting")

@@ -20,6 +20,7 @@ import (
 type QueueSpec struct {
 	Queue
 	Removal
+	WorkLimits
 	Partitions, Replicas int32
 	Lock                 *time.Duration
 	Deliveries           *int
@@ -128,6 +129,7 @@ func fitBackoff(ctx context.Context, c *Client, group string, configs map[string
 // configs returns the configs of the group that the spec names.
 func (s *QueueSpec) configs() (map[string]string, error) {
 	asked := map[string]string{}
+	s.addLimits(asked)
 	for name, d := range map[string]*time.Duration{ConfigLock: s.Lock, configBackoff: s.Backoff, configMaxBackoff: s.MaxBackoff} {
 		if d != nil {
 			asked[name] = fmt.Sprint(d.Milliseconds())

@@ -265,5 +265,10 @@ func (l *deadLetter) copied() *kgo.Record {
 	if r.Key == nil && r.Value == nil {
 		return nil
 	}
+	hasID := func(h kgo.RecordHeader) bool { return h.Key == queuewire.HeaderID || h.Key == queuewire.HeaderEventID }
+	marked := func(h kgo.RecordHeader) bool { return h.Key == queuewire.HeaderRedriven }
+	if slices.ContainsFunc(r.Headers, hasID) && !slices.ContainsFunc(r.Headers, marked) {
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: queuewire.HeaderRedriven, Value: []byte("true")})
+	}
 	return r
 }

@@ -14,7 +14,7 @@ import (
 
 // internalTopics are names that belong to the broker.
 var internalTopics = map[string]bool{
-	node.OffsetsTopic: true, node.TransactionsTopic: true, node.ShareStateTopic: true, "__cluster_metadata": true,
+	node.OffsetsTopic: true, node.TransactionsTopic: true, node.ShareStateTopic: true, node.ShareLimitsTopic: true, "__cluster_metadata": true,
 }
 
 // IsInternalTopic reports whether a name belongs to the broker.

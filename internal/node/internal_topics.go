@@ -15,6 +15,9 @@ const OffsetsTopic = "__consumer_offsets"
 // ShareStateTopic has the states of share groups.
 const ShareStateTopic = "__share_group_state"
 
+// ShareLimitsTopic has what share groups with limits or deduplication have started and seen.
+const ShareLimitsTopic = "__share_group_limits"
+
 // FixedConfigs returns the configs that a topic must have, whatever is stored for it and whatever
 // the node's defaults are. Only the broker's own topics have such configs. Other values would
 // delete the state that they hold, or refuse the coordinators' writes.

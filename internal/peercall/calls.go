@@ -36,6 +36,10 @@ const (
 	ClientRequest       Call = 124 // a request of Kafka's protocol, with its principal
 	Count               Call = 125 // * how many jobs are in each state
 	Load                Call = 140 // * the share partition is loaded, because its group acts without workers
+	AskPermits          Call = 130 // a partition's leader reports its permits, and asks for more
+	ClaimIDs            Call = 131 // which record is the first with each id
+	ReportPermits       Call = 132 // * the share partition must report its permits
+	ClaimAll            Call = 133 // * answers when all records have claimed their ids
 )
 
 // names has each call at its number, so two calls with one number do not compile. A call that is
@@ -72,4 +76,8 @@ var names = [256]string{
 	ClientRequest:       "client request",
 	Count:               "count",
 	Load:                "load",
+	AskPermits:          "ask permits",
+	ClaimIDs:            "claim ids",
+	ReportPermits:       "report permits",
+	ClaimAll:            "claim all",
 }

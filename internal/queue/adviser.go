@@ -215,6 +215,9 @@ func (r *adviceRound) advise(u *group.Usage) {
 	if overrides := r.image.GroupConfigs(u.ID); overrides != nil {
 		c := r.configsOf(overrides)
 		reading.Paused, reading.Drain = c.Share.Paused, units.Millis(c.DrainMillis)
+		if u.Kind == kindShare {
+			reading.Limits = advice.Limits{Concurrency: int(c.Share.Concurrency), PerSecond: c.Share.Rate.PerSecond()}
+		}
 	}
 	if u.Kind == kindShare {
 		reading.Leaders, reading.Missing = r.leaders(u, g)

@@ -61,7 +61,7 @@ func (s *Service) queueReports(coordinator int32) []queueReport {
 			Ended: stats.Accepted + stats.Released + stats.Rejected + stats.TimedOut,
 			Work:  advice.Work{Records: stats.Work, Seconds: stats.WorkSeconds},
 			Ready: stats.Ready, Locked: stats.Locked, Delayed: stats.Delayed, Oldest: stats.Oldest, Running: stats.Running,
-			Blocked: stats.Blocked, Unread: stats.Unread, Renewed: stats.Renewed, Leases: stats.Leases, Leasing: stats.Leasing,
+			Blocked: stats.Blocked, Limited: stats.Limited, Unread: stats.Unread, Renewed: stats.Renewed, Leases: stats.Leases, Leasing: stats.Leasing,
 		}}
 		for p := range stats.Partitions {
 			r.Partitions = append(r.Partitions, p)
@@ -183,6 +183,7 @@ func addReading(sums map[int32]*advice.LeaderReading, l *advice.LeaderReading) {
 	sum.Delayed += l.Delayed
 	sum.Blocked += l.Blocked
 	sum.Unread += l.Unread
+	sum.Limited += l.Limited
 	sum.Renewed += l.Renewed
 	sum.Running += l.Running
 	sum.Leases += l.Leases

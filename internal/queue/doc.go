@@ -10,7 +10,10 @@
 //     them ([Service].Hub; package sharehub runs the state machine of package share).
 //   - The topic __share_group_state stores that for the next leader ([Store]; package sharestate).
 //
-// They may be on three nodes, which reach each other with package peercall. On top of them the
+// Limits and duplicates concern all partitions of a group. A fourth place decides on them, in the topic
+// __share_group_limits (limits.go; package limiter).
+//
+// They may be on different nodes, which reach each other with package peercall. On top of them the
 // Service writes dead letters (package deadletter), tells retention what to keep ([Retention]),
 // purges, rewinds and redrives (admin.go), and advises how many consumers a group needs
 // (adviser.go; package advice).
@@ -22,7 +25,8 @@
 //
 // All belong to the [host.Host]. [Service.Start] begins four: for the shards of the Store, for
 // waking share partitions, for retention and for the adviser. One more runs while groups
-// act without workers (unattended.go). Short ones answer other nodes.
+// act without workers (unattended.go). Two begin when __share_group_limits exists: for its shards, and
+// for sweeping them. Short ones answer other nodes.
 //
 // # Locks
 //

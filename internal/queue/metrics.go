@@ -18,6 +18,7 @@ type shareMetrics struct {
 	priority *prometheus.Desc
 
 	records, oldest, delivered, ended, work, kept *prometheus.Desc
+	limited, duplicates                           *prometheus.Desc
 	removed, dropped, refused                     *prometheus.Desc
 }
 
@@ -32,21 +33,23 @@ func registerShareMetrics(reg prometheus.Registerer, s *Service) {
 		srv: s,
 		records: desc("fanfold_share_records", "Records of a topic that a share group has not finished with, in partitions that this node leads: ready, locked, delayed, blocked by their key or an open transaction, or dead and not in the dead-letter topic yet.",
 			"group", "topic", "state"),
-		priority:  desc("fanfold_share_next_priority", "The highest priority among the ready records of a share group, while that is above 0. Ready records with a lower one wait.", "group", "topic"),
-		oldest:    desc("fanfold_share_oldest_seconds", "Age of the oldest record that a share group has not finished with, by its batch's timestamp; 0 where there is none.", "group", "topic"),
-		delivered: desc("fanfold_share_deliveries_total", "Deliveries of records to members of a share group.", "group", "topic"),
-		ended:     desc("fanfold_share_ended_total", "Deliveries that have ended, by what ended them.", "group", "topic", "how"),
-		removed:   desc("fanfold_share_removed_total", "Records that a rule of the queue has removed before a worker finished them, by the rule.", "group", "topic", "why"),
-		dropped:   desc("fanfold_share_dropped_total", "Records that a rule of the queue has removed without a dead letter.", "group", "topic"),
-		refused:   desc("fanfold_share_refused_total", "Records that were not stored because the queue was full.", "group", "topic"),
-		work:      desc("fanfold_share_work_seconds", "Time from when a record was delivered to when it was acknowledged.", "group", "topic"),
-		kept:      desc("fanfold_retention_spared_bytes", "Bytes that retention leaves there since a share group has not finished with them."),
+		priority:   desc("fanfold_share_next_priority", "The highest priority among the ready records of a share group, while that is above 0. Ready records with a lower one wait.", "group", "topic"),
+		oldest:     desc("fanfold_share_oldest_seconds", "Age of the oldest record that a share group has not finished with, by its batch's timestamp; 0 where there is none.", "group", "topic"),
+		delivered:  desc("fanfold_share_deliveries_total", "Deliveries of records to members of a share group.", "group", "topic"),
+		ended:      desc("fanfold_share_ended_total", "Deliveries that have ended, by what ended them.", "group", "topic", "how"),
+		removed:    desc("fanfold_share_removed_total", "Records that a rule of the queue has removed before a worker finished them, by the rule.", "group", "topic", "why"),
+		dropped:    desc("fanfold_share_dropped_total", "Records that a rule of the queue has removed without a dead letter.", "group", "topic"),
+		refused:    desc("fanfold_share_refused_total", "Records that were not stored because the queue was full.", "group", "topic"),
+		work:       desc("fanfold_share_work_seconds", "Time from when a record was delivered to when it was acknowledged.", "group", "topic"),
+		limited:    desc("fanfold_share_limited_records", "Ready records that wait for a limit of rate or concurrency.", "group", "topic"),
+		duplicates: desc("fanfold_share_duplicates_total", "Records that were not delivered because another one has their id.", "group", "topic"),
+		kept:       desc("fanfold_retention_spared_bytes", "Bytes that retention leaves there since a share group has not finished with them."),
 	})
 }
 
 // Describe names the metrics (prometheus.Collector).
 func (m *shareMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.priority, m.records, m.oldest, m.delivered, m.ended, m.work, m.kept, m.removed, m.dropped, m.refused} {
+	for _, d := range []*prometheus.Desc{m.priority, m.records, m.limited, m.duplicates, m.oldest, m.delivered, m.ended, m.work, m.kept, m.removed, m.dropped, m.refused} {
 		ch <- d
 	}
 }
@@ -68,6 +71,7 @@ func (m *shareMetrics) Collect(ch chan<- prometheus.Metric) {
 			sum.Delayed += s.Delayed
 			sum.Blocked += s.Blocked
 			sum.Dead += s.Dead
+			sum.Limited += s.Limited
 			sum.Priority = max(sum.Priority, s.Priority)
 			sum.Add(&s.Counters)
 		}
@@ -90,6 +94,12 @@ func (m *shareMetrics) collect(ch chan<- prometheus.Metric, group, topic string,
 	}
 	if s.Priority > 0 {
 		ch <- prometheus.MustNewConstMetric(m.priority, prometheus.GaugeValue, float64(s.Priority), group, topic)
+	}
+	if s.Limited > 0 {
+		ch <- prometheus.MustNewConstMetric(m.limited, prometheus.GaugeValue, float64(s.Limited), group, topic)
+	}
+	if s.Duplicates > 0 {
+		ch <- prometheus.MustNewConstMetric(m.duplicates, prometheus.CounterValue, float64(s.Duplicates), group, topic)
 	}
 	ch <- prometheus.MustNewConstMetric(m.oldest, prometheus.GaugeValue, s.Age(time.Now()).Seconds(), group, topic)
 	ch <- prometheus.MustNewConstMetric(m.delivered, prometheus.CounterValue, float64(s.Delivered), group, topic)

@@ -53,6 +53,7 @@ func (s *Service) followConfigs() func(*cluster.Image) {
 			s.Hub.Reconfigure()
 		}
 		s.loader.configure(image, last)
+		s.limiters.follow(image)
 		last = image
 	}
 }
@@ -60,10 +61,12 @@ func (s *Service) followConfigs() func(*cluster.Image) {
 // Rules says how a share group treats records.
 func (s *Service) Rules(id string) share.Config {
 	c := s.GroupConfig(id)
+	limits := limitsOf(&c)
 	return share.Config{
+		Limits: limits, KeyLimits: limits.Key.On(), Dedup: dedupOf(&c),
 		LockDuration: units.Millis(int64(c.LockMillis)), DeliveryLimit: int(c.DeliveryCountLimit), MaxAcquired: int(c.MaxAcquired),
 		NoRenewal: !c.Renew, DeadLetters: c.DeadLetterTopic != "", Backoff: backoffOf(&c),
-		Paused: c.Paused, Later: c.Delays, Ordered: c.OrderByKey, Committed: c.ReadCommitted,
+		Paused: c.Paused, Later: c.Delays, Ordered: c.OrderByKey, Committed: c.ReadCommitted || c.DedupMillis > 0,
 		Priorities: c.Priorities, Fair: c.Fair,
 		Paced: c.Paced, StrictDelays: c.RejectInvalidDelays,
 		Expiry: share.Expiry{TTL: units.Millis(c.TTLMillis), Headers: c.TTLHeaders, Drop: c.DropExpired},

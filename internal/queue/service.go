@@ -64,12 +64,14 @@ type Service struct {
 	transactions *coordinators.Transactions
 	adviser      *adviser
 	loader       *loader
+	limiters     *limiters
 }
 
 // New returns a Service, and registers its calls with the peers and the coordinators. It does not
 // use the node before Start.
 func New(cfg Config) *Service {
 	s := &Service{host: cfg.Host, node: cfg.Node, peers: cfg.Peers, groups: cfg.Groups, transactions: cfg.Transactions}
+	s.limiters = newLimiters(s, cfg.Registerer)
 	s.Store = newStore(s, cfg.Registerer)
 	s.Retention = &Retention{srv: s, bytes: map[replication.GroupID]int64{}, told: map[replication.GroupID]time.Time{}}
 	s.adviser = newAdviser(s)
@@ -78,7 +80,7 @@ func New(cfg Config) *Service {
 	s.Hub = sharehub.New(sharehub.Config{
 		Store: s.Store, Pages: s.Store.pages, MaxPartitions: MaxPartitions, Logger: s.host.Log,
 		Group: s.Rules, Begin: s.Begin, TransactionOpen: s.transactionOpen, TopicName: s.topicName, Partitions: s.partitions,
-		DeadLetters: s.DeadLetters,
+		DeadLetters: s.DeadLetters, Limiter: s.limiters,
 	})
 	s.Leases = lease.New(lease.Config{Host: s.host, Node: s.node, Peers: s.peers, Hub: s.Hub, Begun: s.begun})
 	s.groups.BeginShare = s.beginAdded
@@ -154,7 +156,7 @@ func (s *Service) begun(ctx context.Context, k share.Key) (bool, error) {
 }
 
 // Memory returns about how many bytes share groups take for records that they have not finished with.
-func (s *Service) Memory() int64 { return s.Hub.Memory() + s.Store.memory() }
+func (s *Service) Memory() int64 { return s.Hub.Memory() + s.Store.memory() + s.limiters.memory() }
 
 // partitions returns how many partitions a topic has, or 0 if it is deleted.
 func (s *Service) partitions(id [16]byte) int {

@@ -67,6 +67,7 @@ type result struct {
 	Partition *int32   `json:"partition,omitempty"`
 	Offset    *int64   `json:"offset,omitempty"`
 	Warning   string   `json:"warning,omitempty"`
+	Duplicate bool     `json:"duplicate,omitempty"`
 	Error     *problem `json:"error,omitempty"`
 }
 

@@ -32,6 +32,12 @@ type spec struct {
 	Overflow   string  `json:"overflow"`
 
 	DeadLetterQueue string `json:"dead_letter_queue"`
+
+	Rate           *string `json:"rate"`
+	KeyRate        *string `json:"key_rate"`
+	Concurrency    *int    `json:"concurrency"`
+	KeyConcurrency *int    `json:"key_concurrency"`
+	DedupWindow    *string `json:"dedup_window"`
 }
 
 func (r *request) parseSpec() (front.Spec, error) {
@@ -46,6 +52,8 @@ func (r *request) parseSpec() (front.Spec, error) {
 		Lock: r.given("visibility", body.Visibility), Backoff: r.given("backoff", body.Backoff), MaxBackoff: r.given("max_backoff", body.MaxBackoff),
 	}
 	s.Removal = front.Removal{TTL: r.given("ttl", body.TTL), TTLHeaders: body.TTLHeaders, OnExpiry: body.OnExpiry, MaxLength: body.MaxLength, Overflow: body.Overflow}
+	s.Rate, s.KeyRate, s.Concurrency, s.KeyConcurrency = body.Rate, body.KeyRate, body.Concurrency, body.KeyConcurrency
+	s.DedupWindow = r.given("dedup_window", body.DedupWindow)
 	if body.Partitions != nil {
 		s.Partitions = *body.Partitions
 	}

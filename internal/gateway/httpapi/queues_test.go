@@ -32,18 +32,18 @@ func must(t *testing.T, err error) {
 
 // answer has the fields of all answers.
 type answer struct {
-	Code, Detail, Next, Warning string
-	Messages                    []job
-	Advice                      []string
-	Results                     []answer
-	Error                       *answer
-	Queues                      []answer
-	OK, Paused                  bool
-	Topic, Group                string
-	Partition                   int32
-	Offset                      int64
-	Ready, Locked, Jobs         int64
-	NextOffset                  int64 `json:"next_offset"`
+	Code, Detail, Next, Warning  string
+	Messages                     []job
+	Advice                       []string
+	Results                      []answer
+	Error                        *answer
+	Queues                       []answer
+	OK, Paused, Duplicate        bool
+	Topic, Group                 string
+	Partition                    int32
+	Offset                       int64
+	Ready, Locked, Limited, Jobs int64
+	NextOffset                   int64 `json:"next_offset"`
 }
 
 type job struct {

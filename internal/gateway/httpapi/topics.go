@@ -18,6 +18,7 @@ import (
 func (r *request) publish() error {
 	m := front.Message{Value: r.body, Key: r.bytesOf("key", r.text("key"), ""), Delay: r.duration("delay", r.text("delay"))}
 	m.TTL = r.given("ttl", r.text("ttl"))
+	m.ID = r.bytesOf("id", r.text("id"), "")
 	for _, header := range r.query["header"] {
 		name, value, ok := strings.Cut(header, ":")
 		if !ok || !utf8.ValidString(name) {
@@ -42,7 +43,7 @@ func (r *request) publish() error {
 func publishedOf(p *front.Published) result {
 	one := resultOf(p.Err)
 	if one.OK {
-		one.Partition, one.Offset, one.Warning = &p.Partition, &p.Offset, p.Warning
+		one.Partition, one.Offset, one.Warning, one.Duplicate = &p.Partition, &p.Offset, p.Warning, p.Duplicate
 	}
 	return one
 }
@@ -58,6 +59,7 @@ type message struct {
 	Priority      uint8                 `json:"priority"`
 	TTL           *string               `json:"ttl"`
 	Partition     *int32                `json:"partition"`
+	ID            *string               `json:"id"`
 }
 
 func (r *request) parseBatch() ([]front.Message, error) {
@@ -78,6 +80,7 @@ func (r *request) parseBatch() ([]front.Message, error) {
 			Delay: r.duration("delay", m.Delay), Priority: m.Priority, Partition: m.Partition,
 		}
 		batch[i].TTL = r.given("ttl", m.TTL)
+		batch[i].ID = r.bytesOf("id", m.ID, "")
 		for _, h := range m.Headers {
 			batch[i].Headers = append(batch[i].Headers, front.Header{Key: []byte(h.Key), Value: r.bytesOf("the value of a header", h.Value, h.ValueEncoding)})
 		}

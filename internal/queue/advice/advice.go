@@ -26,8 +26,9 @@ type Advice struct {
 	Waiting   int64   `json:"waiting"`
 	InFlight  int64   `json:"in_flight"`
 	Delayed   int64   `json:"delayed"`
-	Blocked   int64   `json:"blocked"`        // behind a record with their key, or behind an open transaction
-	Oldest    float64 `json:"oldest_seconds"` // age of the oldest record that is not finished
+	Blocked   int64   `json:"blocked"`           // behind a record with their key, or behind an open transaction
+	Limited   int64   `json:"limited,omitempty"` // they wait for a limit of rate or concurrency, and are not in Waiting
+	Oldest    float64 `json:"oldest_seconds"`    // age of the oldest record that is not finished
 
 	// Processing and Processing95 are the average processing time of a record and the time
 	// that 95 % do not exceed. They are nil if that is not known yet.
@@ -76,6 +77,7 @@ type Sample struct {
 	Locked  int64 // records that consumers work on
 	Delayed int64 // records that wait for their delay or backoff
 	Blocked int64 // records behind another with their key, or behind an open transaction
+	Limited int64 // records that wait for a limit of rate or concurrency
 	Renewed int64 // the part of Locked whose locks were renewed
 	// Running is the total time, in seconds, for which the Locked records have been locked.
 	Running float64
@@ -89,6 +91,7 @@ type Sample struct {
 	Behind     int   // partitions in which the group has a lasting lag
 	Standing   int64 // the part of Ready that is in stalled partitions
 
+	Limits Limits
 	Paused bool
 	Drain  time.Duration // the target time to clear a backlog; 0: DefaultDrain
 	// Stalled describes a partition whose committed offset stands still while others advance.

@@ -13,6 +13,7 @@ type Reading struct {
 	// Leaders are the nodes that lead partitions of a share group. Nil means that it is a
 	// consumer group.
 	Leaders []LeaderReading
+	Limits  Limits
 	Paused  bool
 	Drain   time.Duration // the target time to clear a backlog; 0: DefaultDrain
 	Missing string        // the data that could not be collected; empty: none is missing
@@ -38,6 +39,7 @@ type LeaderReading struct {
 
 	Ready, Locked, Delayed int64
 	Blocked                int64   // behind a record with their key, or behind an open transaction
+	Limited                int64   // the part of Ready that waits for a limit
 	Unread                 int64   // the part of Ready that may turn out to be delayed or blocked
 	Renewed                int64   // the part of Locked whose locks were renewed
 	Running                float64 // total seconds for which the locked records have been locked
@@ -74,7 +76,7 @@ type progress struct {
 
 // Read returns the sample for the time from the previous reading to r.
 func (m *Meter) Read(r *Reading) Sample {
-	s := Sample{At: r.At, Consumers: r.Consumers, Paused: r.Paused, Drain: r.Drain, Missing: r.Missing}
+	s := Sample{At: r.At, Consumers: r.Consumers, Limits: r.Limits, Paused: r.Paused, Drain: r.Drain, Missing: r.Missing}
 	if r.Missing != "" {
 		return s // the next complete reading covers this period too
 	}
@@ -173,12 +175,13 @@ func (m *Meter) readLeaders(r *Reading, s *Sample) {
 		if leases += l.Leases; l.Leasing {
 			fewest = 1
 		}
-		s.Ready += l.Ready
+		s.Ready += l.Ready - l.Limited
+		s.Limited += l.Limited
 		s.Locked += l.Locked
 		s.Delayed += l.Delayed
 		s.Blocked += l.Blocked
 		s.Renewed += l.Renewed
-		unread += min(l.Unread, l.Ready)
+		unread += min(l.Unread, l.Ready-l.Limited)
 		s.Running += l.Running
 		if !l.Oldest.IsZero() {
 			s.Oldest = max(s.Oldest, r.At.Sub(l.Oldest))
@@ -219,7 +222,7 @@ func (m *Meter) readLeaders(r *Reading, s *Sample) {
 func (m *Meter) leaveOutLater(s *Sample, unread int64) {
 	s.Ready -= unread
 	notDue := s.Delayed + unread
-	if s.Ready+s.Locked == 0 {
+	if s.Ready+s.Locked+s.Limited == 0 {
 		notDue += s.Blocked // they wait for a later time or a transaction
 		s.Oldest = 0
 	}

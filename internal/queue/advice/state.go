@@ -70,8 +70,12 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 		return Watching, "it has been watched for less than a minute"
 	case t.needed > s.Consumers && s.Ready > 0:
 		return Growing, t.tooFew(a, s)
-	case s.Oldest >= oldAfter*s.Drain && s.Ready > 0 && s.Delayed+s.Renewed == 0:
+	case s.Oldest >= oldAfter*s.Drain && s.Ready > 0 && s.Delayed+s.Renewed+s.Limited == 0:
 		return Old, fmt.Sprintf("the oldest record that is not finished is %s old", age(s.Oldest))
+	case s.Limited > s.Ready && a.Needed < s.Consumers:
+		return Idle, waits(s.Limited) + " for a limit of rate or concurrency"
+	case s.Limited > s.Ready:
+		return OK, waits(s.Limited) + " for a limit of rate or concurrency"
 	case a.Needed < s.Consumers && s.At.Sub(t.behind) >= emptyFor:
 		if s.Blocked > 0 {
 			return Idle, fmt.Sprintf("no record has had to wait for a consumer for %s", age(s.At.Sub(t.behind)))

@@ -65,7 +65,7 @@ func (t *Tracker) Add(s Sample) Advice {
 	if s.Missing != "" { // keep showing the last known counts
 		before := t.before
 		s.Ready, s.Locked, s.Delayed, s.Oldest, s.Partitions = before.Ready, before.Locked, before.Delayed, before.Oldest, before.Partitions
-		s.Blocked, s.Renewed = before.Blocked, before.Renewed
+		s.Blocked, s.Renewed, s.Limited = before.Blocked, before.Renewed, before.Limited
 	}
 	first := t.began.IsZero()
 	if first {
@@ -90,9 +90,9 @@ func (t *Tracker) Add(s Sample) Advice {
 	}
 	a := Advice{
 		Consumers: s.Consumers, Needed: t.needed, Partitions: s.Partitions, Drain: s.Drain.Seconds(),
-		Arriving: rate, Waiting: s.Ready, InFlight: s.Locked, Delayed: s.Delayed, Blocked: s.Blocked, Oldest: s.Oldest.Seconds(),
+		Arriving: rate, Waiting: s.Ready, InFlight: s.Locked, Delayed: s.Delayed, Blocked: s.Blocked, Limited: s.Limited, Oldest: s.Oldest.Seconds(),
 	}
-	if s.Consumers == 0 && s.Ready+s.Locked == 0 && rate == 0 && s.Missing == "" {
+	if s.Consumers == 0 && s.Ready+s.Locked+s.Limited == 0 && rate == 0 && s.Missing == "" {
 		a.Needed = 0 // no consumers and no work
 	}
 	if minute := t.history.last(slotsOfMinute); minute.seconds > 0 {
@@ -104,6 +104,7 @@ func (t *Tracker) Add(s Sample) Advice {
 		a.Processing, a.Processing95, a.AtOnce, a.Each = &work, &p95, &atOnce, &each
 	}
 	t.limit(&a, &s)
+	t.limitQueue(&a, &s)
 	t.judge(&a, &s)
 	a.Text = sentence(&a, t.next.state)
 	return a
@@ -190,7 +191,7 @@ func (t *Tracker) want(s *Sample, rate float64) want {
 	}
 	chance := 2 * math.Sqrt(1/max(t.came, 1)+spread/max(t.worked, 1)) // two standard deviations
 	steady := rate * t.pace * headroom
-	ready := float64(s.Ready + s.Blocked - s.Standing) // more consumers do not help a partition that stands still
+	ready := float64(s.Ready + s.Blocked + s.Limited - s.Standing) // more consumers do not help a partition that stands still
 	ready -= min(ready, steady, waitByChance)
 	backlog := min(ready*t.pace/s.Drain.Seconds(), ready/max(1, t.atOnce))
 	if s.Partitions > 0 {
@@ -207,6 +208,7 @@ func (t *Tracker) want(s *Sample, rate float64) want {
 	if s.Blocked > 0 { // with order by key, more consumers than unblocked records cannot help
 		enough = min(enough, float64(s.Ready+s.Locked)/max(1, t.atOnce))
 	}
+	enough = min(enough, t.usable(s))
 	w.low, w.best, w.high = min(w.low, enough), min(w.best, enough), min(w.high, enough)
 	return w
 }

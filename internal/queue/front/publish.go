@@ -31,6 +31,7 @@ type Message struct {
 	Delay      time.Duration  // before a queue delivers it
 	Priority   uint8          // 0 leaves it to the headers
 	TTL        *time.Duration // how long it may wait in a queue; nil: as the queue says
+	ID         []byte         // by which a queue finds duplicates; nil leaves it to the headers
 	Partition  *int32         // nil: the key decides, as with Kafka's producers
 }
 
@@ -40,6 +41,9 @@ type Published struct {
 	Offset    int64
 	Warning   string // the message is stored, but a queue will not treat it as asked
 	Err       error
+	// Duplicate says that the queue with the topic's name makes no job of the message. Partition and
+	// Offset are then those of the first message with its id.
+	Duplicate bool
 }
 
 func sizeOf(key, value []byte, headers []Header) int {
@@ -68,7 +72,10 @@ func (s *Service) Publish(ctx context.Context, c Caller, topic string, messages 
 	if err != nil {
 		return nil, err
 	}
-	p := publishing{s.queues, t, messages, make([]Published, len(messages))}
+	p := publishing{queues: s.queues, topic: t, messages: messages, results: make([]Published, len(messages))}
+	if s.queues.Deduplicates(topic) {
+		p.timestamps = make([]int64, len(messages))
+	}
 	byPartition := p.place(s.anyPartition(t))
 	var wg sync.WaitGroup
 	for number, places := range byPartition {
@@ -78,7 +85,9 @@ func (s *Service) Publish(ctx context.Context, c Caller, topic string, messages 
 			wg.Go(func() { p.sendAll(ctx, number, places) })
 		}
 	}
-	wg.Wait()
+	if wg.Wait(); p.timestamps != nil {
+		p.findDuplicates(ctx)
+	}
 	return p.results, nil
 }
 
@@ -96,10 +105,11 @@ func (s *Service) anyPartition(t *cluster.Topic) (number int32) {
 
 // publishing is one call of Publish. A place is an index of messages and of results.
 type publishing struct {
-	queues   *queue.Service
-	topic    *cluster.Topic
-	messages []Message
-	results  []Published
+	queues     *queue.Service
+	topic      *cluster.Topic
+	messages   []Message
+	results    []Published
+	timestamps []int64 // nil unless the queue finds duplicates
 }
 
 // place returns the places of the valid messages by partition.
@@ -112,7 +122,7 @@ func (p *publishing) place(withoutKey int32) map[int32][]int {
 		} else if m.Key != nil {
 			number = int32(kgo.StickyKeyPartitioner(nil).ForTopic(p.topic.Name).Partition(&kgo.Record{Key: m.Key}, partitions))
 		}
-		switch wrong := cmp.Or(checkPriority(m.Headers), m.checkTTL()); {
+		switch wrong := cmp.Or(checkPriority(m.Headers), m.checkTTL(), m.checkID()); {
 		case wrong != nil:
 			p.results[i].Err = wrong
 		case number < 0 || int(number) >= partitions:
@@ -234,7 +244,10 @@ func (p *publishing) send(ctx context.Context, number int32, places []int) (none
 		if m.TTL != nil {
 			headers = append(slices.Clip(headers), Header{Key: []byte(queuewire.HeaderTTL), Value: strconv.AppendInt(nil, m.TTL.Milliseconds(), 10)})
 		}
-		b.Append(now, m.Key, m.Value, headers)
+		if p.timestamps != nil {
+			p.timestamps[place] = now
+		}
+		b.Append(now, m.Key, m.Value, m.withID(headers))
 	}
 	batch, err := b.Build(make([]byte, 0, b.Bytes()))
 	if err != nil {

@@ -105,7 +105,12 @@ func takeHere(ctx context.Context, p *sharehub.Partition, req peercall.LeaderReq
 		if err := p.StoreLease(ctx, member); err != nil {
 			return peercall.Failure(err)
 		}
-		return a.body
+		if !p.TooLate(&taken) {
+			return a.body
+		}
+		if err := p.ReturnLease(ctx, member); err != nil {
+			return peercall.Failure(err)
+		}
 	}
 }
 

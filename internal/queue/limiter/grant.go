@@ -37,6 +37,11 @@ func (g *group) setLine(key uint64, line []waiter) {
 	}
 }
 
+// leave takes a leader out of the line of a key.
+func (g *group) leave(who Holder, key uint64) {
+	g.setLine(key, slices.DeleteFunc(g.lines[key], func(w waiter) bool { return w.Holder == who }))
+}
+
 // grant decides on one Use. g.held does not include the leader that asks.
 func (g *group) grant(now int64, who Holder, u *Use, l Limit) Grant {
 	line := g.line(now, u.Key)
@@ -60,12 +65,15 @@ func (g *group) grant(now int64, who Holder, u *Use, l Limit) Grant {
 		grant.Slots, grant.Starts = min(grant.Slots, u.Slots), min(grant.Starts, u.Starts)
 	}
 	if !u.Waits || !noSlot && !noStart {
-		if place >= 0 && u.Waits {
-			g.setLine(u.Key, slices.Delete(line, place, place+1))
+		if u.Waits {
+			g.leave(who, u.Key)
 		}
 		return grant
 	}
 	grant.Wait, grant.Rate = min(max(time.Duration(now-me.since)*time.Millisecond/8, shortestWait), longestWait), noStart
+	if len(ahead) == 0 && now-me.since < time.Second.Milliseconds() {
+		grant.Wait = shortestWait // its turn is next, and jobs may be short
+	}
 	if l.Rate > 0 && used >= l.Rate {
 		grant.Wait = time.Duration(max(1, next-now)) * time.Millisecond
 	}

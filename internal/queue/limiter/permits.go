@@ -31,7 +31,7 @@ type Request struct {
 	// Linger is how long jobs may go on running if the leader crashes, and the next one does not
 	// know their locks. It is 0 if all locks are stored and the leader delivers no more.
 	Linger time.Duration
-	Uses   []Use // one for each key, and for WholeQueue; what is left out is given back
+	Uses   []Use // for WholeQueue first, and for each key; what is left out is given back
 }
 
 // Use is the part of a Request for one key.
@@ -107,7 +107,11 @@ func (m *Machine) Ask(now time.Time, t machine.Token, r *Request, out *machine.E
 		}
 		u.Starts = min(u.Starts, had)
 		limit, p := r.Limits.Of(u.Key), h.permits[u.Key]
-		grants[i] = g.grant(ms, r.Holder, &u, limit)
+		if i > 0 && r.Uses[0].Key == WholeQueue && grants[0].Wait > 0 {
+			g.leave(r.Holder, u.Key) // permits of keys are of no use without those of the queue
+		} else {
+			grants[i] = g.grant(ms, r.Holder, &u, limit)
+		}
 		if limit.Concurrency > 0 {
 			p.slots = max(p.slots, u.Running, u.Slots, grants[i].Slots)
 		}

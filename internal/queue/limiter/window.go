@@ -27,13 +27,16 @@ type recent struct{ jobs, first, last uint32 }
 // maxStarts bounds the memory of a window. While it is full, keys that are not in it must wait.
 const maxStarts = 4_000_000
 
-// lengthOf returns for how many milliseconds a start counts. That is a little longer than the limit
-// says, because one job may take longer than another from the broker to its first call.
+// Margin returns how much longer than Per a start counts, because one job may take longer than another
+// from the broker to its first call.
+func (l Limit) Margin() time.Duration { return min(l.Per/50, time.Second) }
+
+// lengthOf returns for how many milliseconds a start counts.
 func lengthOf(l Limit) int64 {
 	if l.Rate == 0 {
 		return 0
 	}
-	return (l.Per + min(l.Per/50, time.Second)).Milliseconds() + 1
+	return (l.Per + l.Margin()).Milliseconds() + 1
 }
 
 func (w *window) numbered(lower uint32) *start {

@@ -60,6 +60,8 @@ type Counts struct {
 	Unread int64
 	// Priority is that of the ready record which comes next.
 	Priority uint8
+	// Limited is how many of the ready records wait for a limit of rate or concurrency.
+	Limited int64
 }
 
 // Include adds the counts of another partition.
@@ -69,6 +71,7 @@ func (c *Counts) Include(d *Counts) {
 	c.Delayed += d.Delayed
 	c.Blocked += d.Blocked
 	c.Unread += d.Unread
+	c.Limited += d.Limited
 	c.Dead += d.Dead
 	c.Priority = max(c.Priority, d.Priority)
 	if !d.Oldest.IsZero() && (c.Oldest.IsZero() || d.Oldest.Before(c.Oldest)) {
@@ -103,7 +106,7 @@ type Run struct {
 	Deliveries  int16     // the delivery count
 	Until       time.Time // when a Locked or Delayed state ends
 	Member      string    // for Locked: the member that holds the lock
-	Reason      string    // why it is Dead
+	Reason      string    // why it is Dead, or for which limit a Ready one waits
 }
 
 // Look asks for a View of each partition of a group. Each lists no more than runs ranges of
@@ -166,7 +169,7 @@ func Encode(v View) []byte {
 	// older clients ignore them.
 	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(v.Blocked)), uint64(v.Unread))
 	b = append(appendText(b, v.Warning), v.Priority)
-	for _, n := range []int64{v.Removed.Expired, v.Removed.Overflowed, v.Removed.Dropped} {
+	for _, n := range []int64{v.Removed.Expired, v.Removed.Overflowed, v.Removed.Dropped, v.Limited} {
 		b = binary.BigEndian.AppendUint64(b, uint64(n))
 	}
 	return b
@@ -211,7 +214,7 @@ func ViewOf(partition *kmsg.Tags) (v View, ok bool, err error) {
 				v.Priority = r.Uint8()
 			}
 			if len(r.Rest) > 0 {
-				v.Removed = Removed{r.int64(), r.int64(), r.int64()}
+				v.Removed, v.Limited = Removed{r.int64(), r.int64(), r.int64()}, r.int64()
 			}
 		default:
 			return

@@ -15,6 +15,7 @@ type Counters struct {
 	Overflowed int64 // records that were the oldest of a full queue
 	Refused    int64 // records that a full queue did not take; the caller counts them
 	Dropped    int64 // records that a rule of the queue has removed without a dead letter
+	Duplicates int64 // records that were not delivered because another one has their id
 	// Work is a histogram of the processing times of acknowledged deliveries. Entry i counts times
 	// up to and including WorkBounds[i]. The last entry counts longer times.
 	Work        [len(WorkBounds) + 1]int64
@@ -36,6 +37,7 @@ func (c *Counters) Add(d *Counters) {
 	c.Rejected += d.Rejected
 	c.TimedOut += d.TimedOut
 	c.Left += d.Left
+	c.Duplicates += d.Duplicates
 	c.Expired += d.Expired
 	c.Overflowed += d.Overflowed
 	c.Refused += d.Refused

@@ -48,6 +48,7 @@ type model struct {
 	deadTopic deadTopic
 	removal   modelRemoval
 	turns     modelTurns
+	running   modelRunning
 	open      int64 // deliveries that have not ended, by the counters
 }
 
@@ -711,6 +712,7 @@ func againstModel(t *testing.T, paging bool) {
 			},
 			"turns or not": func(*rapid.T) { m.changeTurns() }, "hold a key": func(*rapid.T) { m.holdKey() },
 			"remove or not": func(*rapid.T) { m.changeRemoval() }, "trim": func(*rapid.T) { m.trim() },
+			"count running keys": func(*rapid.T) { m.countRunning() }, "drop duplicates": func(*rapid.T) { m.dropDuplicates() },
 			"fail": func(*rapid.T) { m.fail() }, "drop the log": func(*rapid.T) { m.dropLog() },
 			"wait": func(t *rapid.T) {
 				m.now = m.now.Add(time.Duration(rapid.IntRange(1, 40).Draw(t, "seconds")) * time.Second)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidwall/btree"
 
+	"github.com/fanfold/fanfold/internal/queue/limiter"
 	"github.com/fanfold/fanfold/internal/queue/spill"
 )
 
@@ -34,6 +35,8 @@ type Config struct {
 
 	Expiry Expiry
 	Length Length
+	Limits limiter.Limits // the caller gets permits for Acquire
+	Dedup  limiter.Dedup  // the caller finds duplicates: see DropDuplicates
 }
 
 // Partition is the delivery state of one share group in one partition: which records are available,
@@ -83,8 +86,9 @@ type Partition struct {
 	running    []span // records that were locked when their keys began to matter (see unseenRunning)
 	turns      *turns // nil: records are delivered in the order of their offsets
 
-	expiries *expiries // nil: no record expires
-	length   *length   // nil: any number of records may wait
+	expiries    *expiries    // nil: no record expires
+	length      *length      // nil: any number of records may wait
+	runningKeys *runningKeys // nil without Config.KeyLimits
 
 	counters Counters
 	timedOut instant // when a lock last expired; 0: none has since LockDuration changed
@@ -207,6 +211,7 @@ func (p *Partition) SetConfig(cfg Config) {
 	p.configureTurns(&before)
 	p.configureExpiry(&before)
 	p.configureLength(before.Length)
+	p.configureRunningKeys()
 }
 
 // Err returns the error if a page could not be read, or nil. After such an error the partition

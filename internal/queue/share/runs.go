@@ -241,6 +241,7 @@ func (p *Partition) changeInMemory(first, last int64, to func(r *run)) {
 		if p.length != nil && r.status != status {
 			p.length.moved(r, status)
 		}
+		p.noteLock(r, status)
 		p.index(r)
 	}
 	p.join(first, last)

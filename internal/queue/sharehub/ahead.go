@@ -103,6 +103,9 @@ const aheadWait = 2 * time.Second
 
 // awaitAhead starts reading ahead, and waits up to aheadWait for it to finish.
 func (p *Partition) awaitAhead(ctx context.Context, plain int64) {
+	ctx, cancel := context.WithTimeout(ctx, aheadWait)
+	defer cancel()
+	_ = p.awaitClaims(ctx, p.committedEnd) // the rest counts as Unread
 	p.mu.Lock()
 	if p.usable() == nil {
 		p.readAhead(plain)
@@ -115,8 +118,6 @@ func (p *Partition) awaitAhead(ctx context.Context, plain int64) {
 	if done == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, aheadWait)
-	defer cancel()
 	select {
 	case <-done:
 	case <-ctx.Done():
@@ -125,6 +126,14 @@ func (p *Partition) awaitAhead(ctx context.Context, plain int64) {
 
 // stableEnd returns the offset below which the group may get records. The caller holds mu.
 func (p *Partition) stableEnd() int64 {
+	if p.mu.config.Dedup.Window > 0 {
+		return min(p.mu.claims.to, p.committedEnd())
+	}
+	return p.committedEnd()
+}
+
+// committedEnd is like stableEnd, but includes the records that have yet to claim their ids.
+func (p *Partition) committedEnd() int64 {
 	if l, ok := p.log.(interface{ LastStableOffset() int64 }); ok && p.mu.config.Committed {
 		return l.LastStableOffset()
 	}

@@ -9,6 +9,9 @@ import (
 // called.
 func (h *Hub) now() time.Time { return time.Now().Add(time.Duration(h.ahead.Load())) }
 
+// Now returns the time by the hub's clock.
+func (h *Hub) Now() time.Time { return h.now() }
+
 // Advance moves the hub's clock forward by d, so that tests need not wait for locks and delays. The
 // delay of a record that is published afterwards starts at the new time.
 func (h *Hub) Advance(d time.Duration) {

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol/record"
@@ -191,6 +193,9 @@ func ignored(cfg *share.Config, headers []record.RecordHeader, published, now ti
 		if at, err := deliveryTime(headers, published); err != nil || at.After(now) {
 			return "it has a delay, which the group ignores: set the group's config fanfold.delivery.delays to true"
 		}
+	}
+	if cfg.Dedup.Window == 0 && slices.ContainsFunc(headers, func(h record.RecordHeader) bool { return string(h.Key) == queuewire.HeaderID }) {
+		return "it has an id, which the group ignores: set the group's config fanfold.dedup.window.ms"
 	}
 	return ""
 }

@@ -22,7 +22,7 @@
 // # Goroutines and locks
 //
 // There is one goroutine for each state that is being loaded, and one for each partition
-// that is writing its state or dead letters. Close waits for them. The log, the store and timers
+// that is writing its state or dead letters, asking for permits, or claiming ids. Close waits for them. The log, the store and timers
 // call this package from their own goroutines, and are not blocked for long.
 //
 // Lock order: Partition.mu, then that of the line or the store. None of them is held while

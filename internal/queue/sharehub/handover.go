@@ -52,8 +52,8 @@ func (h *Hub) keepLocks(ctx context.Context, of []*Partition) {
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, p := range of {
-		locked := false
-		if p.withShare(func(s *share.Partition) { locked = s.Count(share.Acquired) > 0 }); !locked {
+		locked, limited := false, false
+		if p.withShare(func(s *share.Partition) { locked, limited = s.Count(share.Acquired) > 0, p.mu.permits != nil }); !locked && !limited {
 			continue
 		}
 		wg.Go(func() {
@@ -61,6 +61,8 @@ func (h *Hub) keepLocks(ctx context.Context, of []*Partition) {
 			if err != nil {
 				h.cfg.Logger.Warn("locks were not stored before the leader changes: jobs that have just begun may run again",
 					"group", p.key.Group, "topic", h.topicName(p.key), "partition", p.key.Partition, "error", err)
+			} else if limited {
+				_ = p.report(ctx, true) // after an error its slots stay taken for a while, as after a crash
 			}
 		})
 	}

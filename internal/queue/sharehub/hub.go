@@ -40,6 +40,8 @@ type Config struct {
 	Store      Store
 	// DeadLetters stores the records that groups give up, if their configs ask for that.
 	DeadLetters DeadLetters
+	// Limiter may be nil if no group has limits or deduplication.
+	Limiter Limiter
 	// Group returns the current configs of a group.
 	Group func(group string) share.Config
 	// Begin returns the offset at which a group begins if it has no state of a partition.

@@ -3,6 +3,7 @@ package sharehub
 import (
 	"cmp"
 	"context"
+	"math"
 	"sync"
 	"time"
 
@@ -20,13 +21,24 @@ func (p *Partition) Lease(ctx context.Context, f Fetch) (taken Taken, err error)
 	}
 	f.lease = true
 	p.counters.leased.Store(p.hub.now().UnixMilli())
+	var end time.Time // of waiting for the limiter
 	for further := true; further && ctx.Err() == nil; {
 		p.mu.Lock()
+		p.mu.undecided = false
 		if err = p.usable(); err == nil {
 			taken, err = p.take(p.hub.now(), &f)
 		}
 		further = p.mu.further && err == nil
+		if further || !p.mu.undecided || err != nil || len(taken.Deliveries) > 0 {
+			p.unlock()
+			continue
+		}
+		decision := p.nextDecision()
 		p.unlock()
+		if end.IsZero() {
+			end = time.Now().Add(undecidedWait)
+		}
+		further = p.awaitDecision(ctx, decision, end)
 	}
 	return taken, err
 }
@@ -100,10 +112,17 @@ func (p *Partition) Watch(longest time.Duration, done func(ready int64, err erro
 // available returns about how many records a fetch could get now. Records that were not read yet
 // count, although they may be delayed or blocked. The caller holds mu.
 func (p *Partition) available(now time.Time) int64 {
-	first, _, ok := p.mu.share.Next(now)
-	if !ok || first >= p.stableEnd() || p.leaving.Load() > 0 || p.hub.stopping.Load() {
+	limits := share.Limits{MaxRecords: 1, Most: math.MaxInt64}
+	if p.leaving.Load() > 0 || p.hub.stopping.Load() || !p.limitFetch(now, &limits) {
 		return 0
 	}
+	first, _, ok := p.mu.share.Next(now)
+	if !ok || first >= p.stableEnd() {
+		return 0
+	}
+	if l := p.mu.permits; l != nil {
+		l.promised = now.Add(takeWithin)
+	}
 	counts := p.counts()
-	return max(1, min(counts.Ready, int64(p.mu.config.MaxAcquired)-counts.Locked))
+	return max(1, min(counts.Ready, limits.Most, int64(p.mu.config.MaxAcquired)-counts.Locked))
 }

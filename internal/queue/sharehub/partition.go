@@ -81,6 +81,11 @@ type Partition struct {
 		removed   removals
 		admission *admission // nil: no batch is refused
 
+		permits   *permits // nil: the group has had no limits
+		claims    claims
+		undecided bool          // the last take got nothing, but may get jobs after the limiter's next answer
+		decision  chan struct{} // closed at that answer; nil: nobody waits for it
+
 		sampled time.Time // the earliest time of the next sample
 		warning string    // the last text of warn
 		warned  time.Time // when warn last wrote to the node's log
@@ -98,7 +103,8 @@ type Taken struct {
 	Deliveries []share.Delivery
 	Records    log.Range // must be released; the batches with the deliveries, and perhaps others
 
-	ready int64 // for a watch: how many records may be available
+	at    time.Time // when they were taken, if the group has a rate: see TooLate
+	ready int64     // for a watch: how many records may be available
 }
 
 // Fetch is what a member asks for.
@@ -171,7 +177,14 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 	// delayed. Then read on, but only up to scanBytes, because mu is held.
 	cost := 0
 	for from := int64(-1); ; {
+		limits := limits
+		if !p.limitFetch(now, &limits) {
+			return Taken{}, nil
+		}
 		first, last, ok := p.mu.share.Next(now)
+		if ok && p.unclaimed() && first >= p.mu.claims.to {
+			p.mu.undecided, ok = true, false
+		}
 		if !ok || first == from || first >= p.log.HighWatermark() {
 			return Taken{}, nil
 		}
@@ -191,7 +204,7 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 		if d := p.mu.share.Acquire(now, f.Member, k.reading, limits); len(d) > 0 {
 			p.measure(now, f.Member, 0)
 			p.sample(now, k, records, d[0])
-			return Taken{Deliveries: d, Records: k.part(records, d)}, nil
+			return Taken{Deliveries: d, Records: k.part(records, d), at: p.delivered(d)}, nil
 		}
 		records.Release()
 		if cost += k.bytes() + seeBytes*k.decoded; cost > scanBytes {
@@ -219,6 +232,7 @@ func (p *Partition) read(k *logScan, first, last int64, f *Fetch, few bool) (log
 	if err != nil {
 		return log.Range{}, err
 	}
+	p.endAtClaims(k)
 	if err := p.readContents(k, records); err != nil {
 		records.Release()
 		return log.Range{}, protocol.Errorf(kerr.KafkaStorageError, "%v", err)
@@ -361,7 +375,14 @@ func (p *Partition) unlock() {
 	}
 	if p.mu.gone == nil && p.mu.share != nil {
 		p.save()
-		p.serve()
+		if l := p.mu.permits; l != nil {
+			p.resumeKeys(l)
+			p.serve()
+			p.askPermits(l)
+		} else {
+			p.serve()
+		}
+		p.startClaims()
 		p.limitLength()
 		p.startDeadLetters()
 		p.arm()
@@ -400,6 +421,9 @@ func (p *Partition) arm() {
 	at, ok := p.mu.share.Deadline()
 	if b := &p.mu.deadLetterWriter; !b.busy && !b.retry.IsZero() && b.retry.After(p.hub.now()) && (!ok || b.retry.Before(at)) {
 		at, ok = b.retry, true
+	}
+	if l := p.mu.permits; l != nil {
+		at, ok = l.deadline(p.hub.now(), at, ok)
 	}
 	if !ok || !p.mu.armed.IsZero() && !at.Before(p.mu.armed) {
 		return
@@ -469,6 +493,10 @@ func (p *Partition) configure(cfg share.Config) {
 	if cfg.Later && !p.mu.config.Later || cfg.Priorities && !p.mu.config.Priorities || cfg.Expiry.Headers && !p.mu.config.Expiry.Headers {
 		p.mu.warning = ""
 	}
+	if cfg.Dedup != p.mu.config.Dedup {
+		p.mu.claims.to, p.mu.warning = p.mu.share.NextClaim(0), ""
+	}
+	p.configureLimits(cfg.Limits)
 	p.mu.config = cfg
 	p.watchLog()
 	p.lock.Store(int64(cfg.LockDuration))

@@ -132,7 +132,7 @@ func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
 	p.mu.share.Tick(p.hub.now())
 	p.readAhead(plainAhead)
 	c = p.counts()
-	c.Unread = p.unread()
+	c.Unread, c.Limited = p.unread(), p.limited(c.Ready)
 	c.Priority, _ = p.mu.share.NextPriority()
 	s.Running += p.mu.share.Running(p.hub.now())
 	if s.Busy != nil {

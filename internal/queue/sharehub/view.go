@@ -55,7 +55,7 @@ func (p *Partition) view(ctx context.Context, from int64, runs int, plain int64)
 	p.mu.share.LogStarts(p.log.LogStartOffset())
 	p.mu.share.Tick(p.hub.now())
 	v := queuewire.View{Counts: p.counts(), Warning: p.mu.warning}
-	v.Unread = p.unread()
+	v.Unread, v.Limited = p.unread(), p.limited(v.Ready)
 	v.Priority, _ = p.mu.share.NextPriority()
 	v.Removed = queuewire.Removed(p.mu.removed)
 	if v.Warning == "" && p.mu.share.TimedOutWithin(timeoutShown) {
@@ -68,6 +68,11 @@ func (p *Partition) view(ctx context.Context, from int64, runs int, plain int64)
 	if why := p.mu.deadLetterWriter.why; v.Dead > 0 && why != "" {
 		v.Warning = "dead letters cannot be written, so their jobs stay in the queue: " + why
 	}
+	if why := p.mu.claims.failure; why != "" && p.unclaimed() {
+		v.Warning = "the ids of new jobs cannot be read, so the jobs wait: " + why
+	} else if p.limiterSilent() {
+		v.Warning = "jobs wait for the leader of a partition of __share_group_limits, which decides on limits and duplicates and does not answer"
+	}
 	if runs > 0 {
 		for _, i := range p.mu.share.Look(p.hub.now(), from, runs) {
 			v.Runs = append(v.Runs, runOf(i))
@@ -75,12 +80,13 @@ func (p *Partition) view(ctx context.Context, from int64, runs int, plain int64)
 	}
 	// The records that the state machine does not track yet are ready, unless they are behind an
 	// open transaction.
-	next, stable := max(p.mu.share.End(), from), p.stableEnd()
+	next, stable := max(p.mu.share.End(), from), p.committedEnd()
 	for _, r := range []queuewire.Run{{First: next, Last: stable - 1}, {First: max(next, stable), Last: p.log.HighWatermark() - 1, State: queuewire.Blocked}} {
 		if r.First <= r.Last && len(v.Runs) < runs {
 			v.Runs = append(v.Runs, r)
 		}
 	}
+	v.Runs = p.markLimited(v.Runs, runs)
 	start := p.mu.share.Start()
 	if start < p.log.HighWatermark() {
 		v.Oldest = timeAt(p.log, start)
@@ -91,7 +97,7 @@ func (p *Partition) view(ctx context.Context, from int64, runs int, plain int64)
 // counts returns how many records are in each state. The caller holds mu.
 func (p *Partition) counts() queuewire.Counts {
 	s := p.mu.share
-	stable := max(p.stableEnd(), s.End())
+	stable := max(p.committedEnd(), s.End())
 	return queuewire.Counts{
 		Ready: s.Ready() + stable - s.End(), Blocked: s.Blocked() + max(0, p.log.HighWatermark()-stable),
 		Locked: s.Count(share.Acquired), Delayed: s.Held(), Dead: s.Count(share.Archiving),
@@ -100,11 +106,15 @@ func (p *Partition) counts() queuewire.Counts {
 
 // unread returns how many offsets remain to be read ahead. The caller holds mu.
 func (p *Partition) unread() int64 {
+	unclaimed := int64(0)
+	if p.unclaimed() {
+		unclaimed = p.committedEnd() - p.mu.claims.to
+	}
 	if p.mu.aheadTo == 0 {
-		return 0
+		return unclaimed
 	}
 	first, _, _ := p.mu.share.NextUnseen()
-	return max(0, p.mu.aheadTo-first)
+	return unclaimed + max(0, p.mu.aheadTo-first)
 }
 
 func runOf(i share.Info) queuewire.Run {

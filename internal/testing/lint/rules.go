@@ -46,7 +46,7 @@ var storage = []string{"log", "partition", "replication", "internal/node", "inte
 // queueCore lists the inner packages of the queue. Its service, internal/queue, is in front of them.
 var queueCore = []string{
 	"internal/queue/share", "internal/queue/sharehub", "internal/queue/sharestate", "internal/queue/deadletter", "internal/queue/spill",
-	"internal/queue/lease",
+	"internal/queue/lease", "internal/queue/limiter",
 }
 
 // barriers lists what some trees may not import, although it is below them.
@@ -73,7 +73,7 @@ var barriers = []struct {
 		why:    "a program that uses the library should not link the broker",
 	},
 	{
-		from: []string{"cluster", "coordinator", "internal/queue/share", "internal/queue/sharestate"},
+		from: []string{"cluster", "coordinator", "internal/queue/share", "internal/queue/sharestate", "internal/queue/limiter"},
 		to:   storage,
 		why:  "a state machine knows no partition",
 	},

@@ -1,0 +1,43 @@
+package advice
+
+import (
+	"fmt"
+	"math"
+)
+
+// Limits are those of a whole queue. A zero field is no limit.
+type Limits struct {
+	Concurrency int
+	PerSecond   float64
+}
+
+// allowed returns how many consumers can have work within the limits of the queue, or +Inf.
+func (t *Tracker) allowed(s *Sample) float64 {
+	most := math.Inf(1)
+	if s.Limits.Concurrency > 0 {
+		most = float64(s.Limits.Concurrency) / max(1, t.atOnce)
+	}
+	if s.Limits.PerSecond > 0 && t.pace > 0 {
+		most = min(most, s.Limits.PerSecond*t.pace*headroom)
+	}
+	return most
+}
+
+// usable is like allowed. If all waiting records wait for a limit, perhaps that of their key, it goes by
+// the work that the limits have let through.
+func (t *Tracker) usable(s *Sample) float64 {
+	most := t.allowed(s)
+	if minute := t.history.last(slotsOfMinute); s.Limited > 0 && s.Ready == 0 && minute.seconds > 0 {
+		through := max(minute.done/minute.seconds*t.pace, float64(s.Locked)/max(1, t.atOnce))
+		most = min(most, float64(s.Consumers), through*headroom)
+	}
+	return most
+}
+
+// limitQueue caps the advice at what the limits of a queue allow, and explains that in a.Limit.
+func (t *Tracker) limitQueue(a *Advice, s *Sample) {
+	most := count(t.allowed(s), 0)
+	if a.Needed = min(a.Needed, most); s.Consumers > most || s.Limited > 0 && a.Needed == most {
+		a.Limit = fmt.Sprintf("The limits of the queue leave work for %s", consumers(most))
+	}
+}

@@ -1,0 +1,249 @@
+package sharehub
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/queue/limiter"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/protocol"
+)
+
+const (
+	// reportEvery is how often a partition that has permits reports to the limiter. It gives back
+	// those that it has not used for that long.
+	reportEvery = 50 * time.Millisecond
+	// takeWithin is how long a take may need to arrive after the answer of a watch.
+	takeWithin = 250 * time.Millisecond
+	// longestLinger bounds limiter.Request.Linger, so that a crash does not stop a queue with a long
+	// lock duration for hours.
+	longestLinger = 30 * time.Second
+	// undecidedWait is how long a take that does not wait for jobs waits for the limiter.
+	undecidedWait = time.Second
+)
+
+// askPermits sends a request to the limiter if one is due. The caller holds mu.
+func (p *Partition) askPermits(l *permits) {
+	if l.asking || !l.due && !l.changed {
+		return
+	}
+	now := p.hub.now()
+	if !l.due && now.Before(l.nextReport()) {
+		return
+	}
+	if !p.mu.share.CountRunning(l.count) {
+		p.follow() // reading finds the keys of the jobs that run
+		return
+	}
+	l.number++
+	r := &limiter.Request{
+		Group: p.key.Group, Holder: limiter.Holder{Topic: p.key.Topic, Partition: p.key.Partition, Session: p.session},
+		Epoch: p.epoch, Number: l.number, Limits: l.limits, Linger: min(p.mu.config.LockDuration, longestLinger),
+	}
+	if l.stored && (p.leaving.Load() > 0 || p.hub.stopping.Load()) {
+		r.Linger, l.until = 0, time.Time{}
+	}
+	l.now, l.queue.running = now, p.mu.share.Count(share.Acquired)
+	l.report(r, limiter.WholeQueue, &l.queue)
+	for key, k := range l.keys {
+		if !l.report(r, key, k) {
+			delete(l.keys, key)
+		}
+	}
+	if now.Sub(l.asked) >= reportEvery {
+		l.ahead /= 2
+	}
+	l.asking, l.asked, l.due, l.changed, l.locked = true, now, false, false, l.queue.running
+	p.hub.wg.Go(func() {
+		grants, err := p.hub.cfg.Limiter.Ask(p.ctx, r)
+		p.granted(r, grants, err)
+	})
+}
+
+// nextReport returns when changes are reported, unless a request is due before.
+func (l *permits) nextReport() time.Time {
+	if next := l.asked.Add(reportEvery); next.After(l.promised) {
+		return next
+	}
+	return l.promised
+}
+
+// report adds a key to a request, unless there is nothing to say. Permits that are not in use are
+// given back.
+func (l *permits) report(r *limiter.Request, key uint64, k *permit) (added bool) {
+	limit := l.limits.Of(key)
+	if !limit.On() {
+		k.want = 0
+	}
+	if !l.now.Before(l.until) || k.want == 0 && l.now.Sub(k.used) >= reportEvery {
+		k.slots, k.starts = 0, 0
+	}
+	u := limiter.Use{Key: key, Started: k.started, Slots: k.slots, Starts: k.starts, Waits: k.want > 0}
+	if limit.Concurrency > 0 {
+		if u.Running = k.running; u.Waits {
+			u.WantSlots = k.running + k.want
+		}
+	}
+	if limit.Rate > 0 && (u.Waits || k.starts > 0 || l.now.Sub(k.used) < reportEvery && r.Linger > 0) {
+		u.WantStarts = max(k.want, 3*k.started) // enough until the answer to the next report
+	}
+	if k.started = 0; u == (limiter.Use{Key: key}) {
+		return k.running > 0
+	}
+	r.Uses = append(r.Uses, u)
+	return true
+}
+
+// granted takes the limiter's answer.
+func (p *Partition) granted(r *limiter.Request, grants []limiter.Grant, err error) {
+	p.mu.Lock()
+	defer p.unlock()
+	l := p.mu.permits
+	l.asking, l.now = false, p.hub.now()
+	p.decided()
+	switch {
+	case p.usable() != nil:
+		return
+	case errors.Is(err, kerr.FencedLeaderEpoch):
+		p.discard(err)
+		return
+	case err != nil:
+		p.discard(protocol.Errorf(kerr.KafkaStorageError, "the limits of the share group cannot be reached: %v", err))
+		return
+	case r.Limits != l.limits:
+		return // the next request is due
+	}
+	l.until = l.asked.Add(limiter.Validity)
+	for i, g := range grants {
+		u := &r.Uses[i]
+		k := l.of(u.Key)
+		if g.Slots > u.Slots || g.Starts > u.Starts {
+			k.used = l.now
+		}
+		k.slots, k.starts = g.Slots, max(0, g.Starts-k.started)
+		l.changed = l.changed || max(g.Slots, g.Starts, u.Slots, u.Starts) > 0
+		if u.Waits {
+			l.endWait(u.Key, k, g)
+		}
+	}
+	l.queue.want = 0 // the fetches that still wait say so again
+}
+
+// endWait takes the answer for a key that a fetch waits for.
+func (l *permits) endWait(key uint64, k *permit, g limiter.Grant) {
+	k.want = 0
+	switch {
+	case key == limiter.WholeQueue && g.Wait > 0:
+		l.retry, l.byRate = l.now.Add(g.Wait), g.Rate
+	case key == limiter.WholeQueue:
+		l.retry = time.Time{}
+	case g.Wait > 0:
+		l.refused.Set(refusal{l.now.Add(g.Wait).UnixNano(), key})
+		l.ahead = min(l.ahead+2, mostKeysAsked) // the next keys may be refused too
+		l.wanted--
+	default:
+		l.resume = append(l.resume, key)
+		l.wanted--
+	}
+}
+
+// deadline returns when the permits need a tick, or at if that is earlier. ok says whether at is set.
+func (l *permits) deadline(now, at time.Time, ok bool) (time.Time, bool) {
+	earliest := func(t time.Time) {
+		if !ok || t.Before(at) {
+			at, ok = t, true
+		}
+	}
+	if l.changed && !l.asking {
+		earliest(now.Add(max(l.nextReport().Sub(now), time.Millisecond)))
+	}
+	if l.retry.After(l.now) {
+		earliest(l.retry)
+	}
+	if r, some := l.refused.Min(); some {
+		earliest(time.Unix(0, r.until))
+	}
+	return at, ok
+}
+
+// decided wakes the takes that wait for an answer of the limiter. The caller holds mu.
+func (p *Partition) decided() {
+	if p.mu.decision != nil {
+		close(p.mu.decision)
+		p.mu.decision = nil
+	}
+}
+
+// nextDecision returns a channel that decided closes. The caller holds mu.
+func (p *Partition) nextDecision() <-chan struct{} {
+	if p.mu.decision == nil {
+		p.mu.decision = make(chan struct{})
+	}
+	return p.mu.decision
+}
+
+// awaitDecision waits for an answer of the limiter, and reports whether one has come before end.
+func (p *Partition) awaitDecision(ctx context.Context, decision <-chan struct{}, end time.Time) bool {
+	timer := time.NewTimer(time.Until(end))
+	defer timer.Stop()
+	select {
+	case <-decision:
+		return time.Now().Before(end)
+	case <-p.ctx.Done():
+		return true // the caller finds out why
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return false
+}
+
+// awaitLimiter waits until done returns true. done is called with mu held, at first and after each
+// answer of the limiter.
+func (p *Partition) awaitLimiter(ctx context.Context, done func() bool) error {
+	for {
+		p.mu.Lock()
+		if err := p.usable(); err != nil || done() {
+			p.unlock()
+			return err
+		}
+		decision := p.nextDecision()
+		p.unlock()
+		select {
+		case <-decision:
+		case <-p.ctx.Done():
+		case <-ctx.Done():
+			return errors.New("the node that decides on the group's limits and duplicates does not answer")
+		}
+	}
+}
+
+// Report tells the limiter which permits the partition uses, and returns when it has answered.
+func (p *Partition) Report(ctx context.Context) error { return p.report(ctx, false) }
+
+// report is like Report. stored says that all locks are stored for the next leader.
+func (p *Partition) report(ctx context.Context, stored bool) error {
+	if err := p.await(ctx); err != nil {
+		return err
+	}
+	number := int64(0)
+	return p.awaitLimiter(ctx, func() bool {
+		l := p.mu.permits
+		if l != nil && number == 0 {
+			number, l.due, l.stored = l.number+1, true, l.stored || stored
+		}
+		return l == nil || l.number > number || l.number == number && !l.asking
+	})
+}
+
+// limiterSlow is how long the limiter may take before View says that jobs wait for it.
+const limiterSlow = 3 * time.Second
+
+// limiterSilent reports whether jobs have been waiting for the limiter's answer for long. The caller
+// holds mu.
+func (p *Partition) limiterSilent() bool {
+	l, c, now := p.mu.permits, &p.mu.claims, p.hub.now()
+	return l != nil && l.asking && now.Sub(l.asked) > limiterSlow || !c.asked.IsZero() && now.Sub(c.asked) > limiterSlow
+}

@@ -16,7 +16,8 @@ import (
 )
 
 // A share partition is usually loaded at the first request for it. But jobs must expire, and a limit
-// of the length must hold, also while no worker asks. A leader does not know which groups read its
+// of the length must hold, also while no worker asks. And a backlog should be read before an
+// urgent job has to pass it. A leader does not know which groups read its
 // partition. The coordinators of the states do, so they have the leaders load the partitions of
 // such groups, whenever a leader is new.
 
@@ -31,6 +32,7 @@ const (
 // offValues are the configs that make a group act without workers, each with the value that turns it off.
 var offValues = map[string]string{
 	queuewire.ConfigTTL: "0", queuewire.ConfigTTLHeaders: "false", queuewire.ConfigMaxJobs: "-1", queuewire.ConfigMaxBytes: "-1",
+	"fanfold.delivery.priorities": "false", "fanfold.delivery.fair": "false",
 }
 
 // actsUnattended reports whether a group with these configs of its own may have to act without

@@ -45,7 +45,7 @@ func (p *Partition) configureTurns(before *Config) {
 	if p.turns = nil; !p.cfg.takesTurns() {
 		return
 	}
-	p.turns = &turns{lanes: laneMap{spill.NewSet(p.pages)}, held: map[uint64]struct{}{}}
+	p.turns = &turns{lanes: laneMap{spill.NewScatteredSet(p.pages)}, held: map[uint64]struct{}{}}
 	p.turns.empty(p.pages)
 	if p.unseen.add(p.start, p.end-1); p.cfg.KeyLimits {
 		p.running = p.locked()
@@ -53,7 +53,7 @@ func (p *Partition) configureTurns(before *Config) {
 }
 
 func (t *turns) empty(pages *spill.Store) {
-	t.starts, t.heads, t.parked = spill.NewSet(pages), spill.NewSet(pages), spill.NewSet(pages)
+	t.starts, t.heads, t.parked = spill.NewScatteredSet(pages), spill.NewSet(pages), spill.NewSet(pages)
 	t.rounds = [256]int64{}
 }
 
@@ -120,6 +120,9 @@ func (p *Partition) tidyTurns() {
 // listOffers moves the offers below the offset seen into starts.
 func (p *Partition) listOffers(seen int64) {
 	t := p.turns
+	if t.offers.lasts.Len() == 0 {
+		return
+	}
 	for s, ok := t.offers.within(0, seen-1); ok; s, ok = t.offers.within(0, seen-1) {
 		t.offers.remove(s.first, s.last)
 		t.listedTo = max(t.listedTo, s.last+1)
@@ -152,8 +155,14 @@ func (p *Partition) listFound() {
 	t := p.turns
 	slices.SortFunc(t.found, spill.Pair.Compare)
 	entering := t.found[:0]
+	before := lane(-1)
 	for _, at := range t.found {
 		l := lane(at.A)
+		if l == before {
+			t.starts.Add(at)
+			continue
+		}
+		before = l
 		first, listed := t.firstStart(l)
 		switch t.starts.Add(at); {
 		case !listed:
@@ -206,10 +215,13 @@ func (p *Partition) firstOfLane(l lane) (s span, ok bool) {
 			t.starts.Remove(spill.Pair{A: int64(l), B: start})
 			continue
 		}
-		for ok = start < first; ok && start <= first; start, ok = t.firstStart(l) {
+		moved := start < first
+		for ok = moved; ok && start <= first; start, ok = t.firstStart(l) {
 			t.starts.Remove(spill.Pair{A: int64(l), B: start})
 		}
-		t.starts.Add(spill.Pair{A: int64(l), B: first})
+		if moved {
+			t.starts.Add(spill.Pair{A: int64(l), B: first})
+		}
 		return span{first, min(last, r.last, t.listedTo-1)}, true
 	}
 	return span{}, false

@@ -248,7 +248,7 @@ func (p *Partition) find(k *logScan, first, last int64, f *Fetch, few bool) (log
 	}
 	least := fewBytes
 	if p.mu.config.FollowsLog() {
-		least = turnBytes
+		least = p.mu.places.worthReading(first)
 	}
 	maxBytes := min(f.MaxBytes, max(least, min(f.Limits.MaxRecords, 1000)*recordBytes))
 	if few {

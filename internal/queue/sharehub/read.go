@@ -23,8 +23,6 @@ const headerScanBytes = 16 << 10
 const (
 	fewBytes    = 1 << 20
 	recordBytes = 8 << 10
-	// turnBytes takes the place of fewBytes in a group that delivers from all over the log.
-	turnBytes = 32 << 10
 )
 
 // scanBytes is how much of the log a fetch may read without finding a record before it releases the
@@ -69,6 +67,15 @@ type batchPlace struct {
 	first, last int64
 	begin, end  int  // in bytes
 	none        bool // no records for the group: markers, and what aborted transactions wrote
+}
+
+// worthReading takes the place of fewBytes in a group that may deliver from all over the log. It is
+// twice the cached part if a read goes on behind that, and otherwise nothing.
+func (s *places) worthReading(offset int64) int {
+	if n := len(s.batches); n > 0 && s.batches[n-1].last+1 == offset {
+		return min(2*s.records.Len(), fewBytes)
+	}
+	return 0
 }
 
 // find replaces the cache by the batches in r, a part of the log that begins at offset. It stops

@@ -23,14 +23,16 @@ func (p Pair) Compare(q Pair) int {
 // most recently opened leaves are in memory as pairs; the others are pages. It is not safe for
 // concurrent use.
 type Set struct {
-	store  *Store
-	leaves *btree.BTreeG[*leaf] // sorted by leaf.from
-	open   []*leaf              // in the order in which they were opened
-	probe  leaf                 // a reused key for searches in leaves
-	len    int
-	unused []Pair // memory for the next leaf that is opened
-	buf    []byte
-	err    error
+	store                 *Store
+	leaves                *btree.BTreeG[*leaf] // sorted by leaf.from
+	open                  []*leaf              // in the order in which they were opened
+	probe                 leaf                 // a reused key for searches in leaves
+	recent, next          *leaf                // a cache for leafOf: a leaf and the one after it; nil after leaves has changed
+	leafPairs, openLeaves int
+	len                   int
+	unused                []Pair // memory for the next leaf that is opened
+	buf                   []byte
+	err                   error
 }
 
 // leaf holds the pairs from l.from up to, but not including, the next leaf's from.
@@ -52,7 +54,15 @@ const pairBytes = 16
 // NewSet makes an empty Set.
 func NewSet(store *Store) *Set {
 	less := func(a, b *leaf) bool { return a.from.Compare(b.from) < 0 }
-	return &Set{store: store, leaves: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
+	return &Set{store: store, leaves: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true}), leafPairs: leafPairs, openLeaves: openLeaves}
+}
+
+// NewScatteredSet is like NewSet for a Set that is used at many places at a time. Its pages are
+// smaller, and it keeps up to about a megabyte of them open.
+func NewScatteredSet(store *Store) *Set {
+	s := NewSet(store)
+	s.leafPairs, s.openLeaves = max(4, leafPairs/2), 32*openLeaves
+	return s
 }
 
 // Len returns how many pairs there are.
@@ -71,7 +81,7 @@ func (s *Set) Add(p Pair) {
 			s.opened(l)
 		}
 		s.leaves.Delete(l)
-		l.from = p
+		l.from, s.recent = p, nil
 		s.leaves.Set(l)
 	}
 	i, found := slices.BinarySearchFunc(s.read(l), p, Pair.Compare)
@@ -79,7 +89,7 @@ func (s *Set) Add(p Pair) {
 		return
 	}
 	s.len++
-	if l.set(slices.Insert(l.pairs, i, p)); l.len <= leafPairs {
+	if l.set(slices.Insert(l.pairs, i, p)); l.len <= s.leafPairs {
 		return
 	}
 	half := l.len / 2
@@ -90,6 +100,7 @@ func (s *Set) Add(p Pair) {
 	rest.set(slices.Clone(l.pairs[half:]))
 	l.set(l.pairs[:half])
 	s.leaves.Set(rest)
+	s.recent = nil
 	s.opened(rest)
 }
 
@@ -105,12 +116,12 @@ func (s *Set) Remove(p Pair) {
 	}
 	s.len--
 	l.set(slices.Delete(l.pairs, i, i+1))
-	if l.len >= leafPairs/4 || s.leaves.Len() == 1 {
+	if l.len >= s.leafPairs/4 || s.leaves.Len() == 1 {
 		return
 	}
 	if l.len == 0 {
 		s.drop(l)
-	} else if next := s.after(l); next != nil && l.len+next.len <= leafPairs {
+	} else if next := s.after(l); next != nil && l.len+next.len <= s.leafPairs {
 		pairs := slices.Clone(l.pairs) // reading next may close l
 		pairs = append(pairs, s.read(next)...)
 		s.drop(next)
@@ -138,15 +149,24 @@ func (l *leaf) set(pairs []Pair) { l.pairs, l.len, l.page = pairs, len(pairs), n
 
 // leafOf returns the leaf to which a pair belongs. It is nil if the pair is below all of them.
 func (s *Set) leafOf(p Pair) (found *leaf) {
+	if l := s.recent; l != nil && l.from.Compare(p) <= 0 && (s.next == nil || p.Compare(s.next.from) < 0) {
+		return l
+	}
 	s.probe.from = p
 	s.leaves.Descend(&s.probe, func(l *leaf) bool {
 		found = l
 		return false
 	})
+	if s.recent = nil; found != nil {
+		s.recent, s.next = found, s.after(found)
+	}
 	return found
 }
 
 func (s *Set) after(l *leaf) (next *leaf) {
+	if l == s.recent {
+		return s.next
+	}
 	s.leaves.Ascend(l, func(other *leaf) bool {
 		if other != l {
 			next = other
@@ -159,6 +179,7 @@ func (s *Set) after(l *leaf) (next *leaf) {
 // drop removes a leaf that is open.
 func (s *Set) drop(l *leaf) {
 	s.leaves.Delete(l)
+	s.recent = nil
 	s.open = slices.DeleteFunc(s.open, func(other *leaf) bool { return other == l })
 }
 
@@ -179,7 +200,7 @@ func (s *Set) read(l *leaf) []Pair {
 
 // opened notes that a leaf is open, and closes the oldest one if there are too many.
 func (s *Set) opened(l *leaf) {
-	if s.open = append(s.open, l); len(s.open) <= openLeaves {
+	if s.open = append(s.open, l); len(s.open) <= s.openLeaves {
 		return
 	}
 	oldest := s.open[0]

@@ -68,10 +68,6 @@ func (p *Partition) readOn() {
 	if first < p.mu.aheadTo {
 		k := scanPool.Get().(*logScan)
 		defer scanPool.Put(k)
-		if p.mu.config.FollowsLog() { // the fetches read elsewhere
-			p.swapPlaces()
-			defer p.swapPlaces()
-		}
 		records, err := p.read(k, first, last, &Fetch{MaxBytes: fewBytes, Limits: share.Limits{MaxRecords: mostSeen}}, true)
 		if err == errLogStart {
 			return
@@ -87,8 +83,6 @@ func (p *Partition) readOn() {
 	}
 	p.endAhead()
 }
-
-func (p *Partition) swapPlaces() { p.mu.places, p.mu.aheadPlaces = p.mu.aheadPlaces, p.mu.places }
 
 // endAhead ends reading ahead and wakes the callers of awaitAhead. The caller holds mu.
 func (p *Partition) endAhead() {

@@ -23,6 +23,8 @@ const mostSeen = 10_000
 func (p *Partition) readContents(k *logScan, r log.Range) error {
 	k.decoded = 0
 	left := int64(mostSeen)
+	var have []byte // of r, from the position at on
+	at := 0
 	for i := 0; i < len(k.reading.Batches); i++ {
 		b := &k.reading.Batches[i]
 		from, unseen := p.mu.share.Unseen(max(b.First, k.reading.From), b.Last)
@@ -34,10 +36,14 @@ func (p *Partition) readContents(k *logScan, r log.Range) error {
 			k.endWith(i)
 		}
 		left -= b.Last - from + 1
-		raw, err := k.readBatch(r, i)
-		if err != nil {
-			return err
+		if k.ends[i] > at+len(have) { // small batches are read together
+			var err error
+			at = k.begins[i]
+			if have, err = k.readBytes(r, at, max(k.ends[i], min(k.ends[len(k.ends)-1], at+partBytes))); err != nil {
+				return err
+			}
 		}
+		raw := have[k.begins[i]-at : k.ends[i]-at]
 		if err := p.decode(k, b, raw, from); err != nil {
 			b.Reuse(b.First, b.Last)
 			b.Unreadable = fmt.Sprintf("The broker cannot decode the record's batch to read its key and delay: %v.", err)
@@ -57,8 +63,12 @@ func (k *logScan) endWith(i int) {
 
 // readBatch returns the bytes of batch i. They are valid until the next call.
 func (k *logScan) readBatch(r log.Range, i int) ([]byte, error) {
-	raw := k.batch(k.ends[i] - k.begins[i])
-	if _, err := r.ReadAt(raw, int64(k.begins[i])); err != nil && !errors.Is(err, io.EOF) {
+	return k.readBytes(r, k.begins[i], k.ends[i])
+}
+
+func (k *logScan) readBytes(r log.Range, begin, end int) ([]byte, error) {
+	raw := k.batch(end - begin)
+	if _, err := r.ReadAt(raw, int64(begin)); err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("read a record batch: %w", err)
 	}
 	return raw, nil

@@ -72,11 +72,11 @@ type Partition struct {
 		members map[string]member // by member id; only for a paced group
 		counted time.Time         // when inactive members were last removed
 
-		aheadTo     int64         // the offset up to which to read ahead; 0: not reading ahead
-		ahead       chan struct{} // closed when reading ahead ends; nil: nobody waits for it
-		aheadPlaces places        // like places, for a group that follows the log
-		stuckAt     int64         // the end of the log when reading ahead last failed
-		watching    bool          // the log calls Advanced
+		aheadTo  int64         // the offset up to which to read ahead; 0: not reading ahead
+		ahead    chan struct{} // closed when reading ahead ends; nil: nobody waits for it
+		recent   recentPlaces  // only for a group that follows the log
+		stuckAt  int64         // the end of the log when reading ahead last failed
+		watching bool          // the log calls Advanced
 
 		removed   removals
 		admission *admission // nil: no batch is refused
@@ -243,12 +243,16 @@ func (p *Partition) read(k *logScan, first, last int64, f *Fetch, few bool) (log
 // find chooses batches for a fetch, from the cached batch positions or else from the log. few asks
 // for a small read, because little of it may be deliverable. The caller holds mu.
 func (p *Partition) find(k *logScan, first, last int64, f *Fetch, few bool) (log.Range, error) {
-	if records, ok := p.findCached(k, first, last, f); ok {
-		return records, nil
+	follows := p.mu.config.FollowsLog()
+	if !follows || p.mu.recent.recall(&p.mu.places, first) {
+		if records, ok := p.findCached(k, first, last, f); ok {
+			return records, nil
+		}
 	}
-	least := fewBytes
-	if p.mu.config.FollowsLog() {
-		least = p.mu.places.worthReading(first)
+	least, scanTo, scanRecords := fewBytes, last, f.Limits.MaxRecords
+	if follows { // all headers are scanned, to know where the part ends
+		least, scanTo, scanRecords = partBytes, math.MaxInt64, math.MaxInt
+		p.mu.recent.keep(&p.mu.places, p.mu.share.Start())
 	}
 	maxBytes := min(f.MaxBytes, max(least, min(f.Limits.MaxRecords, 1000)*recordBytes))
 	if few {
@@ -261,7 +265,7 @@ func (p *Partition) find(k *logScan, first, last int64, f *Fetch, few bool) (log
 	if r.Err != nil {
 		return log.Range{}, r.Err
 	}
-	if err := p.mu.places.find(r.Records, r.Aborted, k.buf, first, last, f.Limits.MaxRecords); err != nil {
+	if err := p.mu.places.find(r.Records, r.Aborted, k.buf, first, scanTo, scanRecords); err != nil {
 		r.Records.Release()
 		p.mu.places = places{}
 		return log.Range{}, protocol.Errorf(kerr.CorruptMessage, "%v", err)
@@ -488,7 +492,7 @@ func (p *Partition) configure(cfg share.Config) {
 	}
 	p.mu.share.SetConfig(cfg)
 	if p.mu.config.Committed != cfg.Committed {
-		p.mu.places, p.mu.aheadPlaces = places{}, places{} // the isolation level decides which batches are delivered
+		p.mu.places, p.mu.recent = places{}, recentPlaces{} // the isolation level decides which batches are delivered
 	}
 	if cfg.Later && !p.mu.config.Later || cfg.Priorities && !p.mu.config.Priorities || cfg.Expiry.Headers && !p.mu.config.Expiry.Headers {
 		p.mu.warning = ""

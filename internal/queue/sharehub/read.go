@@ -69,15 +69,6 @@ type batchPlace struct {
 	none        bool // no records for the group: markers, and what aborted transactions wrote
 }
 
-// worthReading takes the place of fewBytes in a group that may deliver from all over the log. It is
-// twice the cached part if a read goes on behind that, and otherwise nothing.
-func (s *places) worthReading(offset int64) int {
-	if n := len(s.batches); n > 0 && s.batches[n-1].last+1 == offset {
-		return min(2*s.records.Len(), fewBytes)
-	}
-	return 0
-}
-
 // find replaces the cache by the batches in r, a part of the log that begins at offset. It stops
 // when they have the requested number of records, or reach beyond last.
 func (s *places) find(r log.Range, aborted []protocol.AbortedTransaction, buf []byte, offset, last int64, records int) error {

@@ -1,0 +1,60 @@
+package sharehub
+
+import "slices"
+
+// recentPlaces has the parts of the log that were read before the one in Partition.mu.places, the
+// newest last. A group that follows the log reads at its end and delivers from all over it. Looking a
+// batch up in the log's index each time would cost more than the rest of a delivery.
+type recentPlaces struct {
+	parts   []places
+	batches int
+}
+
+// Bounds of recentPlaces, which then takes about 1.3 MB.
+const (
+	mostRecentParts   = 128
+	mostRecentBatches = 32_000
+)
+
+// partBytes takes the place of fewBytes in such a group.
+const partBytes = 128 << 10
+
+func (s *places) has(offset int64) bool {
+	return len(s.batches) > 0 && s.from <= offset && offset <= s.batches[len(s.batches)-1].last
+}
+
+// recall makes current the newest part that has an offset. It reports whether there is one.
+func (r *recentPlaces) recall(current *places, offset int64) bool {
+	if current.has(offset) {
+		return true
+	}
+	for i := len(r.parts) - 1; i >= 0; i-- {
+		if r.parts[i].has(offset) {
+			found := r.parts[i]
+			r.remove(i)
+			r.keep(current, 0)
+			*current = found
+			return true
+		}
+	}
+	return false
+}
+
+// keep adds current, and leaves it empty. It forgets the oldest parts if they are too many, or if they
+// end below the offset start.
+func (r *recentPlaces) keep(current *places, start int64) {
+	if len(current.batches) > 0 {
+		r.parts, r.batches = append(r.parts, *current), r.batches+len(current.batches)
+	}
+	for *current = (places{}); len(r.parts) > 0; r.remove(0) {
+		oldest := r.parts[0].batches
+		if len(r.parts) <= mostRecentParts && r.batches <= mostRecentBatches && oldest[len(oldest)-1].last >= start {
+			return
+		}
+	}
+}
+
+func (r *recentPlaces) remove(i int) {
+	r.batches -= len(r.parts[i].batches)
+	r.parts = slices.Delete(r.parts, i, i+1)
+}

@@ -50,9 +50,10 @@ func (t *turns) isParked(l lane) bool {
 }
 
 // KeyAt returns the key of a record that is not finished, or whose end is not stored yet. The
-// unfinished records up to last have it too. ok is false if the record is not seen.
+// unfinished records up to last have it too. ok is false if the record is not seen, or if the log no
+// longer has it.
 func (p *Partition) KeyAt(offset int64) (key uint64, last int64, ok bool) {
-	if p.turns == nil || offset >= p.end {
+	if p.turns == nil || offset >= p.end || offset < p.logStart {
 		return 0, 0, false
 	}
 	l, last := p.turns.lanes.at(offset)

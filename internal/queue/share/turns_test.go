@@ -132,3 +132,18 @@ func TestRefusedKeyWaitsUntilItIsResumed(t *testing.T) {
 	l.ResumeKey(1)
 	acquire("[{2 2 1} {4 4 1}]")
 }
+
+// A new leader cannot read a locked record that retention has deleted.
+func TestDeletedRecordHasNoKey(t *testing.T) {
+	l := newLeader(t, Config{KeyLimits: true}, 2)
+	l.keyed(func(offset int64) uint64 { return uint64(1 + offset) })
+	l.take("a", 1)
+	l.KeepLocks(l.now, nil)
+	l.store()
+	l.failOver()
+	l.LogStarts(1)
+	l.seeAll()
+	if key, _, ok := l.KeyAt(0); ok {
+		t.Errorf("it has the key %d", key)
+	}
+}

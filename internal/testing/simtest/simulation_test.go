@@ -155,7 +155,7 @@ func many(t *testing.T, simulationOf func(uint64, int) Simulation, total *ledger
 func simulationOf(seed uint64, nodes int) Simulation {
 	return Simulation{
 		Seed: seed, Nodes: nodes, Phases: 3, Kafka: seed%4 == 0, Queues: true, Transactions: true, TLS: seed%8 == 2 || seed%8 == 7,
-		Turns: seed%3 == 1,
+		Turns: seed%3 == 2,
 	}
 }
 

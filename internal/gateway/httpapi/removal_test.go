@@ -170,3 +170,21 @@ func TestRedriveFromASharedQueue(t *testing.T) {
 		s.takeFrom("q", "of-b")
 	})
 }
+
+// Jobs that wait for a limit expire, and a duplicate takes no room.
+func TestRemovalWithOtherFeatures(t *testing.T) {
+	spec := `{"ttl":"30s","max_length":"3,1KiB","overflow":"drop-oldest","priorities":true,"fair":true,"order_by_key":true,"configs":{` +
+		`"fanfold.limit.key.rate":"1/1h","fanfold.limit.rate":"1/1h","fanfold.dedup.window.ms":"60000"}}`
+	simulate(t, 1, spec, func(s *simulated) {
+		for _, id := range []string{"a", "b", "c", "c", "c", "d"} {
+			s.publish(1, "key=k&header=fanfold.id:"+id, id)
+		}
+		s.pass(time.Second)
+		s.takeFrom("dlq.q", "a")
+		s.settle(1, "ack", s.takeFrom("q", "b")[0], "", http.StatusOK)
+		s.takeFrom("q", "")
+		s.restart()
+		s.pass(30 * time.Second)
+		s.wantRemoved("q", queuewire.Removed{Expired: 2})
+	})
+}

@@ -4,8 +4,6 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
-
-	"github.com/fanfold/fanfold/protocol/record"
 )
 
 const (
@@ -56,19 +54,13 @@ const (
 	mostTrailBytes = 256 << 10
 )
 
-// TrailOf returns the trail of a record of a batch, if a broker has written it as a dead letter.
-func TrailOf(h *record.Header, r *record.Record) (t Trail, ok bool) {
-	for _, header := range r.Headers {
-		if string(header.Key) != DeadTrail || len(header.Value) > mostTrailBytes {
-			continue
-		}
-		// This is the producer's timestamp, also in a topic with LogAppendTime.
-		if json.Unmarshal(header.Value, &t) == nil && t.Written == h.BaseTimestamp+r.TimestampDelta {
-			return t, true
-		}
-		break
+// ParseTrail reads the header DeadTrail of a record with that timestamp. ok is false unless a broker has
+// written the record as a dead letter.
+func ParseTrail(value []byte, timestamp int64) (t Trail, ok bool) {
+	if len(value) > mostTrailBytes || json.Unmarshal(value, &t) != nil || t.Written != timestamp {
+		return Trail{}, false
 	}
-	return Trail{}, false
+	return t, true
 }
 
 // Add notes that a queue gives the job up, at the time s.Timestamp.

@@ -3,13 +3,7 @@ package queuewire
 import (
 	"strconv"
 	"testing"
-
-	"github.com/fanfold/fanfold/protocol/record"
 )
-
-func withTrail(value []byte) *record.Record {
-	return &record.Record{Headers: []record.RecordHeader{{Key: []byte(DeadTrail), Value: value}}}
-}
 
 func TestCycles(t *testing.T) {
 	var trail Trail
@@ -25,7 +19,7 @@ func TestCycles(t *testing.T) {
 		}
 	}
 	for at, want := range map[int64]bool{5: true, 6: false} { // a client has published it again
-		if _, ok := TrailOf(&record.Header{BaseTimestamp: at}, withTrail(trail.Encode())); ok != want {
+		if _, ok := ParseTrail(trail.Encode(), at); ok != want {
 			t.Errorf("the trail counts with the timestamp %d: %v", at, ok)
 		}
 	}
@@ -40,7 +34,7 @@ func TestCycles(t *testing.T) {
 func FuzzTrail(f *testing.F) {
 	f.Add([]byte(`{"written":0,"deliveries":1,"queues":[{"topic":"a","group":"a","cause":"expired","count":1}]}`))
 	f.Fuzz(func(t *testing.T, value []byte) {
-		trail, _ := TrailOf(&record.Header{}, withTrail(value))
+		trail, _ := ParseTrail(value, 0)
 		if trail.Add(Stay{Topic: "a", Group: "a"}); !trail.CameRound("a", "a") || len(trail.Queues) > mostStays {
 			t.Errorf("the trail is %s", trail.Encode())
 		}

@@ -12,9 +12,20 @@ var causeNames = map[share.Cause]string{
 	share.Expired: "expired", share.Overflowed: "overflow",
 }
 
+// trailOf returns the trail of a record of a batch, if it has one.
+func trailOf(h *record.Header, r *record.Record) (t queuewire.Trail, ok bool) {
+	for _, header := range r.Headers {
+		if string(header.Key) == queuewire.DeadTrail {
+			// This is the timestamp that the writer gave it, also in a topic with LogAppendTime.
+			return queuewire.ParseTrail(header.Value, h.BaseTimestamp+r.TimestampDelta)
+		}
+	}
+	return t, false
+}
+
 // trail returns the trail of the dead letter that is made of r at the time now. h is the header of r's batch.
 func (p *Partition) trail(place Place, l share.DeadLetter, h *record.Header, r *sourceRecord, now int64) []byte {
-	t, ok := queuewire.TrailOf(h, &r.Record)
+	t, ok := trailOf(h, &r.Record)
 	if !ok {
 		t.First = queuewire.Origin{
 			Topic: place.Source, TopicID: queuewire.TopicIDText(p.key.Topic), Partition: p.key.Partition, Offset: l.Offset, Timestamp: max(r.timestamp, -1),
@@ -27,7 +38,7 @@ func (p *Partition) trail(place Place, l share.DeadLetter, h *record.Header, r *
 // readTrail notes a record that is a dead letter, and has come back without a delivery. The caller
 // holds mu.
 func (p *Partition) readTrail(b *share.Read, offset int64, h *record.Header, r *record.Record) {
-	t, ok := queuewire.TrailOf(h, r)
+	t, ok := trailOf(h, r)
 	if !ok || !t.CameRound(p.hub.topicName(p.key), p.key.Group) {
 		return
 	}

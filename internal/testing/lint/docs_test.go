@@ -210,7 +210,7 @@ var notOurs = []string{
 	"batch.size", "cluster.local", "group.instance.id", "group.protocol", "group.version", "linger.ms", "max.poll.interval.ms", "session.timeout.ms",
 	"share.version", "transaction.version", "transactional.id", "transaction.timeout.ms", "processing.guarantee", "exactly.once.source.support", "isolation.level", "sasl.mechanism", "security.protocol", "fanfold.deliver.after", "fanfold.deliver.at",
 	"controller.quorum.voters", "https.ca.location", "num.io.threads", "max.poll.records", "share.acquire.mode",
-	"fanfold.priority",
+	"fanfold.priority", "fanfold.ttl",
 	"fanfold.id", "fanfold.redriven",
 }
 

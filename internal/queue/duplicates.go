@@ -7,6 +7,8 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
+const configDedupWindow = "fanfold.dedup.window.ms"
+
 // Stored is a committed record, without its value.
 type Stored struct {
 	Partition int32
@@ -18,7 +20,7 @@ type Stored struct {
 
 // Deduplicates reports whether a group finds duplicates.
 func (s *Service) Deduplicates(group string) bool {
-	window, set := s.node.Image().GroupConfigs(group)["fanfold.dedup.window.ms"]
+	window, set := s.node.Image().GroupConfigs(group)[configDedupWindow]
 	return set && window != "0"
 }
 

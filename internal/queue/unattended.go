@@ -33,6 +33,7 @@ const (
 var offValues = map[string]string{
 	queuewire.ConfigTTL: "0", queuewire.ConfigTTLHeaders: "false", queuewire.ConfigMaxJobs: "-1", queuewire.ConfigMaxBytes: "-1",
 	"fanfold.delivery.priorities": "false", "fanfold.delivery.fair": "false",
+	configDedupWindow: "0", // so that the earlier record claims an id first
 }
 
 // actsUnattended reports whether a group with these configs of its own may have to act without

@@ -10,7 +10,6 @@ import (
 type waiter struct {
 	Holder
 	want         permits
-	running      int64
 	since, until int64
 }
 
@@ -37,6 +36,13 @@ func (g *group) setLine(key uint64, line []waiter) {
 	}
 }
 
+func (g *group) permitsOf(who Holder, key uint64) permits {
+	if h := g.holders[who]; h != nil {
+		return h.permits[key]
+	}
+	return permits{}
+}
+
 // leave takes a leader out of the line of a key.
 func (g *group) leave(who Holder, key uint64) {
 	g.setLine(key, slices.DeleteFunc(g.lines[key], func(w waiter) bool { return w.Holder == who }))
@@ -46,14 +52,19 @@ func (g *group) leave(who Holder, key uint64) {
 func (g *group) grant(now int64, who Holder, u *Use, l Limit) Grant {
 	line := g.line(now, u.Key)
 	place := slices.IndexFunc(line, func(w waiter) bool { return w.Holder == who })
-	me, ahead, leaders := waiter{Holder: who, since: now}, line, int64(len(line)+1)
+	me, ahead := waiter{Holder: who, since: now}, line
 	if place >= 0 {
-		me, ahead, leaders = line[place], line[:place], leaders-1
+		me, ahead = line[place], line[:place]
 	}
 	used, next := g.starts[min(u.Key, 1)].used(u.Key, l)
-	free := permits{l.Concurrency - g.held[u.Key].slots, l.Rate - g.held[u.Key].starts - used}
+	free, leaders := permits{l.Concurrency - g.held[u.Key].slots, l.Rate - g.held[u.Key].starts - used}, g.held[u.Key].leaders+1
+	for _, w := range line {
+		if w.Holder != who && g.permitsOf(w.Holder, u.Key) == (permits{}) {
+			leaders++
+		}
+	}
 	for _, w := range ahead { // each is left an equal share, if it wants that much
-		free.slots -= max(0, min(w.want.slots, max(1, l.Concurrency/leaders))-w.running)
+		free.slots -= max(0, min(w.want.slots, max(1, l.Concurrency/leaders))-g.permitsOf(w.Holder, u.Key).slots)
 		free.starts -= min(w.want.starts, max(1, l.Rate/leaders))
 	}
 	grant := Grant{
@@ -77,7 +88,7 @@ func (g *group) grant(now int64, who Holder, u *Use, l Limit) Grant {
 	if l.Rate > 0 && used >= l.Rate {
 		grant.Wait = time.Duration(max(1, next-now)) * time.Millisecond
 	}
-	me.want, me.running, me.until = permits{u.WantSlots, u.WantStarts}, u.Running, now+(grant.Wait+placeKept).Milliseconds()
+	me.want, me.until = permits{u.WantSlots, u.WantStarts}, now+(grant.Wait+placeKept).Milliseconds()
 	if place >= 0 {
 		line[place] = me
 	} else {

@@ -42,8 +42,8 @@ type Machine struct {
 type group struct {
 	name    string
 	holders map[Holder]*holding
-	held    map[uint64]permits // the sums over holders, by key
-	starts  [2]window          // of the whole queue, and of keys
+	held    map[uint64]total // by key
+	starts  [2]window        // of the whole queue, and of keys
 	lines   map[uint64][]waiter
 	ids     map[[16]byte]*ids // by topic
 }
@@ -56,7 +56,7 @@ func (m *Machine) group(name string) *group {
 	g := m.groups[name]
 	if g == nil {
 		g = &group{
-			name: name, holders: map[Holder]*holding{}, held: map[uint64]permits{}, lines: map[uint64][]waiter{}, ids: map[[16]byte]*ids{},
+			name: name, holders: map[Holder]*holding{}, held: map[uint64]total{}, lines: map[uint64][]waiter{}, ids: map[[16]byte]*ids{},
 			starts: [2]window{{kind: kindQueueStarts}, {kind: kindKeyStarts}},
 		}
 		m.groups[name] = g

@@ -58,6 +58,9 @@ type Grant struct {
 
 type permits struct{ slots, starts int64 }
 
+// total is the sum of the permits that some leaders hold.
+type total struct{ slots, starts, leaders int64 }
+
 // holding is what a Holder has. Times are Unix milliseconds.
 type holding struct {
 	epoch   int32
@@ -242,7 +245,7 @@ func (g *group) sum(h *holding, times int64) {
 	}
 	for key, p := range h.permits {
 		all := g.held[key]
-		if all = (permits{all.slots + times*p.slots, all.starts + times*p.starts}); all == (permits{}) {
+		if all = (total{all.slots + times*p.slots, all.starts + times*p.starts, all.leaders + times}); all.leaders == 0 {
 			delete(g.held, key)
 		} else {
 			g.held[key] = all

@@ -294,9 +294,10 @@ func (p *Partition) resumeKeys(l *permits) {
 	l.resume = l.resume[:0]
 	if locked := s.Count(share.Acquired); locked < l.locked && l.limits.Queue.Concurrency > 0 {
 		// If the free slot is not this partition's to use again, another one may be waiting for it.
-		l.changed, l.due = true, l.due || l.queue.slots <= locked
-		if !l.byRate {
-			l.retry = time.Time{}
+		if l.changed = true; l.queue.slots <= locked {
+			if l.due = true; !l.byRate {
+				l.retry = time.Time{}
+			}
 		}
 	}
 }

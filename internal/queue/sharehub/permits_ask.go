@@ -142,8 +142,9 @@ func (l *permits) endWait(key uint64, k *permit, g limiter.Grant) {
 		l.retry = time.Time{}
 	case g.Wait > 0:
 		l.refused.Set(refusal{l.now.Add(g.Wait).UnixNano(), key})
-		l.ahead = min(l.ahead+2, mostKeysAsked) // the next keys may be refused too
-		l.wanted--
+		if l.wanted--; g.Rate {
+			l.ahead = min(l.ahead+2, mostKeysAsked) // many more keys may have used up their rate
+		}
 	default:
 		l.resume = append(l.resume, key)
 		l.wanted--

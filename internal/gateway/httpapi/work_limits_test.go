@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
@@ -121,5 +122,24 @@ func TestDuplicatesInABacklog(t *testing.T) {
 		s.take(1, "", 1)
 		s.take(1, "", 1)
 		s.take(1, "", 0)
+	})
+}
+
+// A partition has no leader for much longer than the window, and its record has not claimed its id.
+func TestIDsAreKeptForAPartitionThatIsReadLate(t *testing.T) {
+	simulate(t, 3, `{"partitions":2,"replicas":1}`, func(s *simulated) {
+		s.publish(1, "id=a&partition=0", "job")
+		s.publish(1, "id=a&partition=1", "job")
+		partitions := s.Node(1).Local().Image().Topic("q").Partitions
+		stays, away := partitions[0].Replicas[0].Node, partitions[1].Replicas[0].Node
+		must(s.t, s.Node(away).Stop())
+		_, err := s.Node(stays).Local().Propose(s.t.Context(), &cluster.AlterGroupConfigs{
+			Group: "q", Ops: []cluster.ConfigOp{{Name: "fanfold.dedup.window.ms", Value: "2000"}},
+		})
+		must(s.t, err)
+		s.settle(stays, "ack", s.take(stays, "wait=10s", 1)[0], "", http.StatusOK)
+		s.pass(20 * time.Second)
+		s.heal()
+		s.take(stays, "wait=5s", 0)
 	})
 }

@@ -78,6 +78,7 @@ type Limits struct {
 	SameKey bool
 	// Admit, if not nil, is asked before n records with one key are acquired in a group with
 	// Config.KeyLimits. As many are acquired as it returns. If that is 0, the key is held (HoldKey).
+	// If it is negative, no more records are acquired.
 	Admit func(key uint64, n int64) int64
 }
 

@@ -114,8 +114,10 @@ func (a *acquisition) admit(offset, n int64) int64 {
 		return n
 	}
 	l, _ := a.p.turns.lanes.at(offset)
-	if n = min(n, a.limits.Admit(l.key(), n)); n <= 0 {
+	if n = min(n, a.limits.Admit(l.key(), n)); n == 0 {
 		a.p.HoldKey(l.key())
+	} else if n < 0 {
+		a.room = 0
 	}
 	return max(n, 0)
 }

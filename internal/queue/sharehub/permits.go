@@ -212,7 +212,7 @@ func (p *Partition) admit(key uint64, n int64) int64 {
 		l.start(l.keys[key], l.limits.Key, n)
 		l.ahead++
 	} else if !l.wantKey(key) {
-		l.resume = append(l.resume, key)
+		return -1 // enough keys wait for an answer
 	}
 	return n
 }

@@ -270,15 +270,27 @@ func TestScopeOfAnID(t *testing.T) {
 	}
 }
 
+func heap() int64 {
+	var s runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&s)
+	return int64(s.HeapAlloc)
+}
+
+func TestMemoryOfKeys(t *testing.T) {
+	n, before, w := longtest.Count(t, "FANFOLD_IDS", 100_000), heap(), &window{}
+	for key := range uint64(n) {
+		w.add([]start{{key: key, jobs: 1}})
+	}
+	each := (heap() - before) / int64(w.len())
+	if t.Logf("%d bytes for each key", each); each > 90 {
+		t.Errorf("a key takes %d bytes", each)
+	}
+}
+
 // FANFOLD_IDS says how many.
 func TestMemoryOfIDs(t *testing.T) {
 	n := longtest.Count(t, "FANFOLD_IDS", 100_000)
-	heap := func() int64 {
-		var s runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&s)
-		return int64(s.HeapAlloc)
-	}
 	r, before := newRig(t), heap()
 	claim := func(i, offset int) Place {
 		r.log = nil

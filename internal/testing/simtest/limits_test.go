@@ -53,10 +53,15 @@ type jobRun struct {
 	from, to            time.Time
 }
 
+// Without FANFOLD_SIM_LIMITS, a minute has ten seconds.
 func TestAnAPIThatAllows100CallsAMinuteIsNeverCalledMoreOften(t *testing.T) {
-	q := &limitedQueue{rate: 100, period: time.Minute, copies: 1, jobs: 210, keys: 7, workers: 20, work: 100 * time.Millisecond, faults: 2, faultEvery: 30 * time.Second}
+	minute := 10 * time.Second
+	if longtest.Full("FANFOLD_SIM_LIMITS") {
+		minute = time.Minute
+	}
+	q := &limitedQueue{rate: 100, period: minute, copies: 1, jobs: 210, keys: 7, workers: 20, work: 100 * time.Millisecond, faults: 2, faultEvery: minute / 2}
 	q.tell(t, longtest.Seed(t, "FANFOLD_SIM_SEED"))
-	if took := q.runs[len(q.runs)-1].from.Sub(q.runs[0].from); took > 200*time.Second {
+	if took := q.runs[len(q.runs)-1].from.Sub(q.runs[0].from); took > 3*minute+30*time.Second {
 		t.Errorf("%d calls took %s", len(q.runs), took)
 	}
 }

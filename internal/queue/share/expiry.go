@@ -77,7 +77,11 @@ func (p *Partition) expireDue() {
 		if p.Full() {
 			return false
 		}
+		changes := p.changes
 		p.expire(s)
+		if _, unseen := p.unseen.within(s.first, s.last); unseen && p.order != nil && p.changes != changes && p.urgent {
+			p.order.after = p.round // their keys are not known, so every key may have to wait for that
+		}
 		p.pageOutIfMany()
 		return true
 	})

@@ -393,6 +393,9 @@ func (m *model) bringBack() {
 			*r = modelRecord{exists: r.exists, later: r.later, key: r.key, priority: r.priority}
 			if r.redriven = true; hold > 0 {
 				r.at = m.now.Add(hold)
+				if r.later.After(r.at) { // the hold may take the place of the record's own delay
+					r.later = r.at
+				}
 			}
 			m.deadTopic.again[offset] = true
 		default:
@@ -442,6 +445,12 @@ func (m *model) written() {
 		r := &m.records[offset]
 		r.stored = !again[offset]
 		r.finishedDurably = r.finishedDurably || r.stored && (r.status.finished() || r.status == Archiving)
+	}
+	for _, b := range m.flying.Batches { // a dead letter that only gets a new number stays one
+		for offset := b.First; offset <= b.Last && b.Status == Archiving; offset++ {
+			r := &m.records[offset]
+			r.finishedDurably = r.finishedDurably || r.status == Archiving && !r.redriven
+		}
 	}
 	m.writing = nil
 	for _, token := range m.p.Written(m.now) {

@@ -92,7 +92,7 @@ func (p *Partition) enqueue(key, offset int64) (waits bool) {
 		o.move(key, before, true)
 	}
 	o.keys.Add(spill.Pair{A: offset, B: key})
-	o.move(key, offset, status == Acquired)
+	o.move(key, offset, status == Acquired || o.ahead[offset]) // advanceLines moves a released record back
 	if !some {
 		return false
 	}

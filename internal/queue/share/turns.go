@@ -263,7 +263,9 @@ func (p *Partition) endTurn(h head, records, offset int64) {
 	}
 	t.rounds[l.priority()] = round
 	t.heads.Remove(spill.Pair(h))
-	t.heads.Add(spill.Pair(headOf(l, fairRank(round+records, offset))))
+	if _, listed := t.firstStart(l); listed { // otherwise listFound enters it, and it would have two turns
+		t.heads.Add(spill.Pair(headOf(l, fairRank(round+records, offset))))
+	}
 }
 
 // NextPriority returns the priority of the records that Acquire would deliver next. ok is false if

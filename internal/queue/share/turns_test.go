@@ -147,3 +147,16 @@ func TestDeletedRecordHasNoKey(t *testing.T) {
 		t.Errorf("it has the key %d", key)
 	}
 }
+
+// The first key runs out during its turn, and the second one fills the fetch.
+func TestKeyThatRanOutHasOneTurnAgain(t *testing.T) {
+	l := newLeader(t, Config{Fair: true}, 4)
+	l.keyed(func(offset int64) uint64 { return []uint64{1, 2, 2, 2, 1}[offset] })
+	l.cfg.MaxAcquired = 3
+	l.want("a", 0, 1, 2)
+	l.records++
+	l.seeAll()
+	if l.listOffers(l.records); l.turns.heads.Len() != 2 {
+		t.Errorf("two keys wait for %d turns", l.turns.heads.Len())
+	}
+}

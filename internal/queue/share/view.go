@@ -95,8 +95,9 @@ func (p *Partition) Discard(now time.Time, first, last int64, token any) (done b
 
 // BringBack makes the finished records from first to last available again, with a delivery count of
 // 0. Start may move back. With order by key, they come before later records with their key, but
-// wait for one that is locked. They are delayed by hold. A hold of 0 also ends the delay of records
-// in the range that were never delivered. Written returns the token as for Acknowledge.
+// wait for one that is locked. They are delayed by hold, which may take the place of a longer delay
+// of their own. A hold of 0 also ends the delay of records in the range that were never delivered.
+// Written returns the token as for Acknowledge.
 func (p *Partition) BringBack(now time.Time, first, last int64, hold time.Duration, token any) (done bool) {
 	p.Tick(now)
 	first, last = max(first, p.logStart), min(last, p.end-1)

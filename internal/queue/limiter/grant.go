@@ -9,8 +9,8 @@ import (
 // asks again in time. Lines are not stored. Times are Unix milliseconds.
 type waiter struct {
 	Holder
-	want         permits
-	since, until int64
+	want                permits
+	since, asked, until int64
 }
 
 const (
@@ -23,9 +23,10 @@ const (
 	maxLines = 10_000
 )
 
-// line returns the line of a key, without the leaders that have stopped asking.
+// line returns the line of a key, without the leaders that have stopped asking. If the clock was
+// set back, they all lose their places.
 func (g *group) line(now int64, key uint64) []waiter {
-	line := slices.DeleteFunc(g.lines[key], func(w waiter) bool { return w.until < now })
+	line := slices.DeleteFunc(g.lines[key], func(w waiter) bool { return w.until < now || w.asked > now })
 	g.setLine(key, line)
 	return line
 }
@@ -88,7 +89,7 @@ func (g *group) grant(now int64, who Holder, u *Use, l Limit) Grant {
 	if l.Rate > 0 && used >= l.Rate {
 		grant.Wait = time.Duration(max(1, next-now)) * time.Millisecond
 	}
-	me.want, me.until = permits{u.WantSlots, u.WantStarts}, now+(grant.Wait+placeKept).Milliseconds()
+	me.want, me.asked, me.until = permits{u.WantSlots, u.WantStarts}, now, now+(grant.Wait+placeKept).Milliseconds()
 	if place >= 0 {
 		line[place] = me
 	} else {

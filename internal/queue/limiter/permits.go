@@ -180,6 +180,8 @@ func (m *Machine) Release(now time.Time, t machine.Token, group string, who Hold
 // expire removes the starts, permits and former leaders whose time is over.
 func (g *group) expire(now int64, l *Limits, out *machine.Effects) {
 	for who, h := range g.holders {
+		// If the clock was set back, the times begin again now. They must not last for as long as the step.
+		h.asked, h.ends = min(h.asked, now), min(h.ends, now+Validity.Milliseconds()+h.linger)
 		if now > h.lapses() {
 			if g.lapse(who, out); h.ends != 0 && now >= h.ends {
 				g.store(who, &holding{}, out)

@@ -89,6 +89,12 @@ const mostTombstones = 20_000
 
 // expire deletes the starts that no longer count.
 func (w *window) expire(group string, now int64, l Limit, out *machine.Effects) {
+	if w.len() > 0 && max(w.at(w.first).at, w.at(w.end-1).at) > now { // the clock was set back
+		for number := w.first; number < w.end; number++ {
+			s := w.at(number)
+			s.at = min(s.at, now)
+		}
+	}
 	for n := 0; n < mostTombstones && w.len() > 0 && w.at(w.first).at+lengthOf(l) <= now; n++ {
 		out.Commit(machine.Record{Key: numberedKey(w.kind, group, nil, w.first)})
 		w.popRecord(w.gone)

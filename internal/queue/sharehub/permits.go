@@ -38,6 +38,7 @@ type permits struct {
 	queue  permit
 	keys   map[uint64]*permit
 	until  time.Time // when the permits lapse
+	began  time.Time
 
 	retry  time.Time // the limiter has refused the queue's permits until then
 	byRate bool      // because of the rate
@@ -65,7 +66,7 @@ type permits struct {
 }
 
 type refusal struct {
-	until int64 // Unix nanoseconds
+	until time.Duration // since permits.began, so that a step of the clock does not move it
 	key   uint64
 }
 
@@ -78,7 +79,7 @@ func (p *Partition) configureLimits(limits limiter.Limits) {
 	l := p.mu.permits
 	if l == nil && limits.On() {
 		less := func(a, b refusal) bool { return a.until < b.until || a.until == b.until && a.key < b.key }
-		l = &permits{keys: map[uint64]*permit{}, refused: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
+		l = &permits{began: p.hub.now(), keys: map[uint64]*permit{}, refused: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
 		l.admit, l.count, p.mu.permits = p.admit, l.addRunning, l
 	}
 	if l == nil || l.limits == limits {
@@ -284,7 +285,7 @@ func (p *Partition) resumeKeys(l *permits) {
 	s := p.mu.share
 	l.now = p.hub.now()
 	s.CountRunning(l.count)
-	for r, ok := l.refused.Min(); ok && r.until <= l.now.UnixNano(); r, ok = l.refused.Min() {
+	for r, ok := l.refused.Min(); ok && r.until <= l.now.Sub(l.began); r, ok = l.refused.Min() {
 		l.refused.Delete(r)
 		s.ResumeKey(r.key)
 	}

@@ -141,7 +141,7 @@ func (l *permits) endWait(key uint64, k *permit, g limiter.Grant) {
 	case key == limiter.WholeQueue:
 		l.retry = time.Time{}
 	case g.Wait > 0:
-		l.refused.Set(refusal{l.now.Add(g.Wait).UnixNano(), key})
+		l.refused.Set(refusal{l.now.Sub(l.began) + g.Wait, key})
 		if l.wanted--; g.Rate {
 			l.ahead = min(l.ahead+2, mostKeysAsked) // many more keys may have used up their rate
 		}
@@ -165,7 +165,7 @@ func (l *permits) deadline(now, at time.Time, ok bool) (time.Time, bool) {
 		earliest(l.retry)
 	}
 	if r, some := l.refused.Min(); some {
-		earliest(time.Unix(0, r.until))
+		earliest(l.began.Add(r.until))
 	}
 	return at, ok
 }

@@ -3,6 +3,7 @@ package sharehub
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -274,6 +275,8 @@ func (p *Partition) write(ctx context.Context, place Place, pr share.Producer, d
 		return nil
 	case refused:
 		return p.setAside(ctx, place, dead[0], err)
+	case errors.Is(err, kerr.PolicyViolation): // without the name it would read as if this queue were full
+		return fmt.Errorf("topic %q: %w", place.Name, err)
 	case err != nil:
 		return err
 	}

@@ -70,7 +70,8 @@ func (a *admission) Admit(h *record.Header, batch []byte, from partition.Produce
 			a.counters.Unlock()
 		}
 		return nil, protocol.Errorf(kerr.PolicyViolation, "the queue is full, so nothing was stored: %s; "+
-			"publish again when its workers have caught up, or raise its limit with --max-length of: fanfold queue create", why)
+			"publish again when its workers have caught up, or raise its limit with --max-length of: fanfold queue create; "+
+			"the limit may be that of any group of the topic, and the metric fanfold_share_refused_total says of which", why)
 	}
 	a.mu.flying.records += adds.records
 	a.mu.flying.bytes += adds.bytes

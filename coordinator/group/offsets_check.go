@@ -18,10 +18,8 @@ import (
 // The result of a check is not written. The next coordinator comes to the same one, and a record
 // would count as a new commit, which outdates the pending offsets of transactions.
 
-// epochJump is the rise of leader epochs that counts as a jump. It is less than
-// machine.RestoredEpochs, because the jump began at the epoch of a copy, which may be older than
-// the commit.
-const epochJump = machine.RestoredEpochs / 2
+// epochJump is the rise of leader epochs that counts as a jump.
+const epochJump = machine.EpochJump
 
 // Logs tells a machine about the logs of partitions. Its methods must not block, and not call the
 // machine.

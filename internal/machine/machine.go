@@ -74,6 +74,11 @@ type Effects struct {
 // a majority. Elections never raise the epoch that much, so a machine can recognize the loss.
 const RestoredEpochs = 1 << 16
 
+// EpochJump is the rise of another partition's leader epoch that counts as such a jump. It is less than
+// RestoredEpochs, because the jump began at the epoch of a copy, which may be older than the epoch that
+// a machine has stored.
+const EpochJump = RestoredEpochs / 2
+
 // Answer is the answer to the request with that token.
 type Answer struct {
 	Token  Token

@@ -392,5 +392,5 @@ func (r *Retention) KeptBytes() (n int64) {
 // it may be ahead until its leader has loaded it, and does not say what may be deleted.
 func (s *Service) stateChecked(m *sharestate.Machine, k share.Key) bool {
 	epoch := s.node.Leader(k.Topic, k.Partition).Epoch
-	return epoch >= 0 && epoch-m.Epoch(k) < machine.RestoredEpochs
+	return epoch >= 0 && epoch-m.Epoch(k) < machine.EpochJump
 }

@@ -37,7 +37,7 @@ func (s *Service) wakeLeaders(of *shard.Shard[*sharestate.Machine]) {
 	of.View(func(m *sharestate.Machine) {
 		keys = slices.Collect(m.Waiting)
 		for k := range m.Starts {
-			if s.node.Leader(k.Topic, k.Partition).Epoch-m.Epoch(k) >= machine.RestoredEpochs {
+			if s.node.Leader(k.Topic, k.Partition).Epoch-m.Epoch(k) >= machine.EpochJump {
 				keys = append(keys, k) // its leader has to check it against the log
 			}
 		}

@@ -16,7 +16,8 @@
 //
 // A record claims its id with its partition, offset and timestamp ([Machine.Claim]). It loses if
 // another record has the id, and their timestamps are less than the window apart. The record that
-// has won wins again, so anybody may repeat a claim.
+// has won wins again, so anybody may repeat a claim. After a restore, leaders free the ids of the
+// records that their logs have lost ([Lost]).
 //
 // # Invariants
 //

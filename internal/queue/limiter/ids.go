@@ -41,6 +41,15 @@ type Claim struct {
 	Time int64 // the record's timestamp, in Unix milliseconds
 }
 
+// Lost returns a claim that frees the ids which records of a partition have won so far, from an offset
+// on. The log has lost these records, as in a restore. epoch is that of the leader, and makes it safe
+// to repeat the claim. It is stored like a winner, with a negative partition.
+func Lost(from Place, epoch int32) Claim {
+	c := Claim{Place: Place{^from.Partition, from.Offset}}
+	binary.BigEndian.PutUint64(c.ID[:], uint64(from.Partition)<<32|uint64(epoch))
+	return c
+}
+
 // Claims is a request for Machine.Claim.
 type Claims struct {
 	Group  string
@@ -70,6 +79,8 @@ type winner struct {
 const (
 	// MaxIDs bounds the memory for the ids of a queue. Above it, the oldest are forgotten.
 	MaxIDs = 10_000_000
+	// lostOffset replaces the offset of a winner that its log has lost.
+	lostOffset = -1
 	// longestChain bounds the time of a search, if very many records have one id and timestamps that
 	// are far apart.
 	longestChain = 500
@@ -100,7 +111,7 @@ func (s *ids) find(c *Claim, window time.Duration) (found *winner) {
 		}
 		w := s.at(number)
 		switch apart := uint64(max(w.time, c.Time) - min(w.time, c.Time)); {
-		case w.id != c.ID:
+		case w.id != c.ID, w.offset == lostOffset:
 		case w.partition == c.Partition && w.offset == c.Offset:
 			return w
 		case apart < uint64(window.Milliseconds()):
@@ -112,6 +123,11 @@ func (s *ids) find(c *Claim, window time.Duration) (found *winner) {
 }
 
 func (s *ids) add(c *Claim, claimed uint32, opens bool) {
+	for number := s.first; c.Partition < 0 && number < s.end; number++ { // see Lost
+		if w := s.at(number); w.partition == ^c.Partition && w.offset >= c.Offset {
+			w.offset = lostOffset
+		}
+	}
 	if n := s.len(); n >= len(s.heads) || n < len(s.heads)/16 && len(s.heads) > chunkItems {
 		s.heads = make([]uint32, max(16, 2*n))
 		for i := range s.heads {

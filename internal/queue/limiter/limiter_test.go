@@ -337,3 +337,53 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestIDsOfLostRecordsAreFree(t *testing.T) {
+	r := newRig(t)
+	want := func(id byte, at, first Place) {
+		t.Helper()
+		if got := r.claim(time.Hour, Claim{ID: ID{id}, Place: at})[0]; got != first {
+			t.Errorf("id %d at %v: the first is at %v, want %v", id, at, got, first)
+		}
+	}
+	for id, at := range []Place{{0, 4}, {0, 5}, {0, 6}, {1, 9}} {
+		want(byte(id), at, at)
+	}
+	lost := Lost(Place{0, 5}, 70_000)
+	r.claim(time.Hour, lost)
+	want(2, Place{0, 5}, Place{0, 5})
+	r.claim(time.Hour, lost) // a repeated request frees nothing
+	r.failOver(0)
+	want(0, Place{0, 6}, Place{0, 4})
+	want(1, Place{0, 7}, Place{0, 7})
+	want(2, Place{0, 8}, Place{0, 5})
+	want(3, Place{0, 9}, Place{1, 9})
+}
+
+// A start, the slot of a leader that has crashed, and a place in the line each hold up a queue. None
+// does so for longer because the clock was set back.
+func TestClockIsSetBack(t *testing.T) {
+	r, limits := newRig(t), Limits{Queue: Limit{Concurrency: 1, Rate: 1, Per: time.Minute}}
+	number, waits := int64(0), Use{WantSlots: 1, WantStarts: 1, Waits: true}
+	ask := func(partition, epoch int32, u Use) Grant {
+		number++
+		who := Holder{Partition: partition, Session: uint64(epoch)}
+		grants, err := r.ask(&Request{Group: "g", Holder: who, Epoch: epoch, Number: number, Limits: limits, Linger: jobTime, Uses: []Use{u}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return grants[0]
+	}
+	ask(0, 1, waits)
+	ask(0, 1, Use{Running: 1, Started: 1})
+	ask(1, 1, waits)
+	ask(0, 2, Use{})
+	r.now = r.now.Add(-5 * time.Hour)
+	if g := ask(0, 2, waits); g.Starts > 0 || g.Wait > 62*time.Second {
+		t.Errorf("after the step: %+v", g)
+	}
+	r.now = r.now.Add(62 * time.Second)
+	if g := ask(0, 2, waits); g.Slots != 1 || g.Starts != 1 {
+		t.Errorf("a period later: %+v", g)
+	}
+}

@@ -182,6 +182,21 @@ func (p *Partition) sendClaims(part *claimPart) error {
 	return nil
 }
 
+// freeLostIDs frees the ids of the records that a restored log may have lost from an offset on.
+// Otherwise a job that is published again would be the duplicate of one that does not exist. The
+// records that are there now have not been delivered, and will claim their ids again.
+func (p *Partition) freeLostIDs(from int64) error {
+	window := p.hub.cfg.Group(p.key.Group).Dedup.Window
+	if window == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(p.ctx, limiterSlow)
+	defer cancel()
+	lost := limiter.Lost(limiter.Place{Partition: p.key.Partition, Offset: from}, p.epoch)
+	_, err := p.hub.cfg.Limiter.Claim(ctx, &limiter.Claims{Group: p.key.Group, Topic: p.key.Topic, Window: window, Claims: []limiter.Claim{lost}})
+	return err
+}
+
 // endAtClaims cuts a reading off where the claims end. The caller holds mu.
 func (p *Partition) endAtClaims(k *logScan) {
 	r, end := &k.reading, max(p.mu.claims.to, k.reading.From)

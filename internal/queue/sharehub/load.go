@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -77,6 +78,11 @@ func (p *Partition) checkState(state *share.Stored) error {
 	_, end, err := p.log.EpochEndOffset(p.epoch, min(cmp.Or(state.Epoch, p.epoch), p.epoch))
 	if err != nil || end < 0 {
 		return err
+	}
+	if state.Epoch != 0 && p.epoch-state.Epoch >= machine.EpochJump {
+		if err := p.freeLostIDs(end); err != nil {
+			return err
+		}
 	}
 	cut, ahead := state.Cut(end)
 	if !ahead {

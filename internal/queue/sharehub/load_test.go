@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/queue/limiter"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -114,6 +115,46 @@ func TestStateAheadOfItsLog(t *testing.T) {
 				store.state.Epoch = jobs.epoch
 				newRig(t, store, restoredLog{jobs, 4}, share.Config{}).want("a", want...) // the cut was stored
 			})
+		})
+	}
+}
+
+// claimLog is a limiter that notes the claims, and lets all of them win.
+type claimLog struct {
+	Limiter
+	claims []limiter.Claim
+}
+
+func (l *claimLog) Claim(_ context.Context, r *limiter.Claims) (firsts []limiter.Place, _ error) {
+	l.claims = append(l.claims, r.Claims...)
+	for _, c := range r.Claims {
+		firsts = append(firsts, c.Place)
+	}
+	return firsts, nil
+}
+
+// The state need not know the records that were lost. An ordinary change of the leader loses none.
+func TestRestoreFreesIDs(t *testing.T) {
+	for epoch, want := range map[int32][]limiter.Claim{6: nil, 65_539: {limiter.Lost(limiter.Place{Offset: 1}, 65_539)}} {
+		synctest.Test(t, func(t *testing.T) {
+			jobs, store, claimed := newTestLog(t), &testStore{known: true}, &claimLog{}
+			jobs.epoch = epoch
+			jobs.publish(record.None, "kept")
+			store.state.Apply(share.State{})
+			store.state.Epoch = 5
+			hub := deadLetterHub(t, store, nil)
+			defer hub.Close()
+			hub.cfg.Limiter = claimed
+			hub.cfg.Group = func(string) share.Config {
+				return share.Config{LockDuration: time.Minute, MaxAcquired: 10, Dedup: limiter.Dedup{Window: time.Hour}}
+			}
+			if _, err := hub.Partition(share.Key{Group: "workers"}, restoredLog{jobs, 1}); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			if !slices.Equal(claimed.claims, want) {
+				t.Errorf("epoch %d: the claims are %v, want %v", epoch, claimed.claims, want)
+			}
 		})
 	}
 }

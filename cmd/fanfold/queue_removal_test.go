@@ -17,4 +17,6 @@ func TestQueueRemovalFlags(t *testing.T) {
 	succeed(t, "new\n", "produce", "q")
 	want(t, fanfold(t, "more\n", "produce", "q").stderr, "1 record not acknowledged", "a queue of the topic is full")
 	want(t, succeed(t, "", "queue", "describe", "q"), "the queue is full, so publishers are refused")
+	succeed(t, "", "topic", "delete", "late", "--yes")
+	want(t, succeed(t, "", "queue", "describe", "q"), "wait for it; create it with: fanfold queue create late")
 }

@@ -68,7 +68,9 @@ func (s *QueueState) adviseOnWaiting() {
 
 func (s *QueueState) adviseOnDeadLetters() {
 	q := Queue{s.Topic, s.Group}
-	if s.deadMissing {
+	if s.deadMissing && s.configs.ownDeadTopic() == "" {
+		s.add("its dead-letter queue %s does not exist, and records that are given up wait for it; create it with: fanfold queue create %[1]s", s.DeadTopic)
+	} else if s.deadMissing {
 		s.add("its dead-letter topic %s does not exist, and records that are given up wait for it; create it with: fanfold queue create %s", s.DeadTopic, q.Args())
 	}
 	if count(s.Dying) > 0 && !s.deadMissing {

@@ -79,3 +79,32 @@ func TestAbortedRecordTakesNoID(t *testing.T) {
 		t.Errorf("%q is delivered, and %d more", first, len(got))
 	}
 }
+
+// A job from the HTTP API or the command line has the header fanfold.id, which brokers prefer to ID.
+func TestReceivedMessageWithNewIDIsNoDuplicate(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	c := b.Client()
+	must(t, c.CreateQueue(t.Context(), "hooks", client.QueueOptions{DedupWindow: time.Hour}))
+	must(t, c.Publish(t.Context(), client.Message{Topic: "hooks", Headers: []client.Header{{Key: "fanfold.id", Value: []byte("first")}}}))
+	got := make(chan string, 2)
+	work(t, func(ctx context.Context) error {
+		return c.Subscribe(ctx, "hooks", func(ctx context.Context, m *client.Message) error {
+			if got <- m.ID; m.ID != "" {
+				return nil
+			}
+			next := *m
+			next.ID = "second"
+			return c.Publish(ctx, next)
+		}, client.Options{Concurrency: 1})
+	})
+	if b.AwaitDone("hooks", "hooks"); len(got) != 2 {
+		t.Errorf("%d of 2 messages are delivered", len(got))
+	}
+}
+
+func TestNegativeOptionsTurnFeaturesOff(t *testing.T) {
+	t.Parallel()
+	c := fanfoldtest.Start(t).Client()
+	must(t, c.CreateQueue(t.Context(), "q", client.QueueOptions{TTL: -time.Second, DedupWindow: -time.Second, Concurrency: -1, MaxMessages: -1}))
+}

@@ -41,8 +41,8 @@ type QueueOptions struct {
 	DeadLetterQueue string
 
 	// TTL is how long a message may wait for a worker. Then it becomes a dead letter, or with DropExpired
-	// it is only counted. With TTLHeaders, [Message].TTL may shorten that time. Zero and false leave an
-	// existing queue as it is.
+	// it is only counted. With TTLHeaders, [Message].TTL may shorten that time. A negative TTL removes the
+	// limit. Zero and false leave an existing queue as it is; turn TTLHeaders off in Configs.
 	TTL                     time.Duration
 	TTLHeaders, DropExpired bool
 	// MaxMessages and MaxBytes limit the messages that wait, and the size of their values. At a limit,

@@ -17,7 +17,7 @@ func (o *QueueOptions) addRemoval(configs map[string]string) {
 			configs[name] = value
 		}
 	}
-	ttl := o.TTL.Milliseconds()
+	ttl := max(o.TTL.Milliseconds(), 0)
 	if o.TTL > 0 {
 		ttl = max(ttl, 1)
 	}

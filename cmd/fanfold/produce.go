@@ -77,6 +77,7 @@ the exit status is 1.`,
   fanfold produce orders -K : <<< 'customer-7:{"item":"paper"}'
   fanfold produce orders -k customer-7 -H source=shop -z zstd < orders.jsonl
   echo 'call ada' | fanfold produce reminders --delay 2d
+  echo 'code 4711' | fanfold produce codes --priority 9 --ttl 2m --id login-17
   fanfold produce src --tree "$(go env GOROOT)/src" -v
   fanfold consume a -e --format '%K,%k%R%s' | fanfold produce b --format '%K,%k%R%s'`,
 		Args:              withUsage(cobra.MinimumNArgs(1)),
@@ -104,10 +105,10 @@ func (f *produceFlags) add(cmd *cobra.Command) {
 	flags.Int32VarP(&f.partition, "partition", "p", -1, "`number` of the partition (default: by the key, or spread)")
 	flags.BoolVarP(&f.null, "null", "Z", false, "send empty keys and values as null")
 	flags.StringVar(&f.timestamp, "timestamp", "", "`time` of every record: 2026-01-31T12:00:00Z, -1h, @1700000000000 (default: now)")
-	flags.StringVar(&f.id, "id", "", "`id` of each record: a queue with --dedup-window makes one job of the records with the same id")
+	flags.StringVar(&f.id, "id", "", "`id` of all records, so give it only one; a queue with --dedup-window makes one job for each id")
 	flags.Var((*durationFlag)(&f.delay), "delay", "have queues deliver each record that long after its timestamp: 90s, 2d")
-	flags.StringVar(&f.priority, "priority", "", "have queues deliver the records before those with a lower `number`, from 0 to 255")
-	flags.Var((*durationFlag)(&f.ttl), "ttl", "have queues give each record up if it has waited for that long: 10m")
+	flags.StringVar(&f.priority, "priority", "", "`number` from 0 to 255; a queue with --priorities delivers higher ones first")
+	flags.Var((*durationFlag)(&f.ttl), "ttl", "how long each record may wait for a worker, in a queue with --ttl-headers: 10m")
 	flags.StringArrayVar(&f.files, "files", nil, "send the lines of this `file`, and of those named behind the topic")
 	flags.StringVar(&f.tree, "tree", "", "send the lines of every file below this `directory`")
 	addChoice(cmd, f.acks, "acks", "", "who must have a record before it counts: all replicas in sync, the leader (1), nobody (0)")
@@ -142,6 +143,9 @@ func (f *produceFlags) check(cmd *cobra.Command, args []string) (*records.Source
 	}
 	if changed("partition") && f.partition < 0 {
 		return nil, usagef("--partition must be 0 or more")
+	}
+	if changed("id") && f.id == "" {
+		return nil, usagef("--id is empty; leave it out for records without an id")
 	}
 	if f.maxInflight < 1 {
 		return nil, usagef("--max-inflight must be at least 1")
@@ -185,14 +189,16 @@ func (f *produceFlags) parse(source *records.Source) (err error) {
 	}
 	if f.priority != "" {
 		if err := source.Prioritize(f.priority); err != nil {
-			return usagef("--priority: %s", err)
+			return usagef("--priority %s", err)
 		}
 	}
 	if err := source.Expire(f.ttl); err != nil {
 		return usagef("--ttl %s", err)
 	}
 	if f.id != "" {
-		source.Headers = append(source.Headers, kgo.RecordHeader{Key: queuewire.HeaderID, Value: []byte(f.id)})
+		if err := source.Identify(f.id); err != nil {
+			return usagef("--id %s", err)
+		}
 	}
 	if f.timestamp != "" {
 		if source.Timestamp, err = units.ParseTime(f.timestamp, time.Now()); err != nil {
@@ -253,14 +259,8 @@ func (a *app) produce(ctx context.Context, f *produceFlags, source *records.Sour
 		return err
 	}
 	defer p.Close()
-	if p.PriorityIgnored {
-		a.note(fmt.Sprintf("warning: no queue of topic %[1]s honours priorities; change that with: fanfold queue create %[1]s --priorities", topic))
-	}
-	if p.DelayIgnored {
-		a.note(fmt.Sprintf("warning: no queue of topic %[1]s honours delays, so its readers get the records at once; change that with: fanfold queue create %[1]s --delays", topic))
-	}
-	if p.TTLIgnored {
-		a.note(fmt.Sprintf("warning: no queue of topic %[1]s honours the time to live of a record; change that with: fanfold queue create %[1]s --ttl-headers", topic))
+	for _, warning := range p.Warnings {
+		a.note("warning: " + warning)
 	}
 	stop := func() {}
 	switch {

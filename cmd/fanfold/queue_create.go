@@ -44,17 +44,22 @@ those that are not finished.
 The records that a topic has already become jobs. --from chooses which: beginning,
 end, an offset, -100 for the last 100 of each partition, or a time such as -1h.
 
-Run again, it tells what is there, changes what its flags say, and leaves the rest.`,
+Run again, it tells what is there, changes what its flags say, and leaves the rest.
+To turn a feature off, write --priorities=false, --ttl 0, --rate 0 or
+--max-length none, and likewise for the others.`,
 		Example: `  fanfold queue create emails
   fanfold queue create emails --visibility 30s --max-deliveries 5
   fanfold queue create emails --backoff 10s --max-backoff 10m    # 10s, 20s, 40s ...
   fanfold queue create accounts --order-by-key                   # one job of a customer at a time
-  fanfold queue create crm --rate 100/1m --concurrency 5         # over all workers
+  fanfold queue create mail --priorities                         # urgent jobs first
+  fanfold queue create exports --fair                            # keys take turns
+  fanfold queue create crm --rate 100/1m --concurrency 5         # for all workers together
+  fanfold queue create codes --ttl 10m                           # jobs expire
+  fanfold queue create imports --max-length 1000                 # then publishers are refused
   fanfold queue create webhooks --dedup-window 5m                # one job for each id
-  fanfold queue create orders --group billing # work on a topic that exists
+  fanfold queue create orders --group billing                    # work on a topic that exists
   fanfold queue create orders --group audit --from end           # only its new records
   fanfold queue create reports -c fanfold.drain.ms=8h            # any config of the group
-  fanfold queue create codes --ttl 10m                           # later they are of no use
   fanfold queue create pings --no-dead-letters`,
 		Args:              withUsage(cobra.ExactArgs(1)),
 		ValidArgsFunction: a.completeTopics(1),
@@ -70,7 +75,7 @@ Run again, it tells what is there, changes what its flags say, and leaves the re
 	flags.Var((*durationFlag)(&f.backoff), "backoff", "how long a job waits after its first failure; twice as long after each further one (default: 1s)")
 	flags.Var((*durationFlag)(&f.maxBackoff), "max-backoff", "the longest that a job waits after a failure (default: 1h, or --backoff if that is longer)")
 	flags.BoolVar(&f.ordered, "order-by-key", false, "jobs with the same key are done one after the other, in their order")
-	flags.BoolVar(&f.priorities, "priorities", false, "jobs with a higher priority come first: the header fanfold.priority, from 0 to 255")
+	flags.BoolVar(&f.priorities, "priorities", false, "jobs with a higher priority come first: the header fanfold.priority has it, from 0 to 255")
 	flags.BoolVar(&f.fair, "fair", false, "keys take turns, so that many jobs with one key do not hold up the others")
 	flags.BoolVar(&f.delays, "delays", false, "jobs may be for a later time: the header fanfold.deliver.after or fanfold.deliver.at says when (default: on for a new queue)")
 	flags.StringVar(&f.deadLetters, "dead-letters", "", "`topic` for jobs that are given up (default: dlq.NAME)")

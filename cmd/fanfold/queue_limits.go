@@ -11,12 +11,12 @@ import (
 // addLimitFlags adds the flags for limits and deduplication. The result returns those that are given.
 func addLimitFlags(cmd *cobra.Command) func() admin.WorkLimits {
 	flags := cmd.Flags()
-	rate := flags.String("rate", "", "`jobs/period` that start at most, in any period of that length, over all workers: 100/1m; 0 for no limit")
-	concurrency := flags.Int("concurrency", 0, "`number` of jobs that run at a time at most, over all workers; 0 for no limit")
-	keyRate := flags.String("key-rate", "", "like --rate, in `jobs/period` for each key")
-	keyConcurrency := flags.Int("key-concurrency", 0, "like --concurrency, as a `number` for each key")
+	rate := flags.String("rate", "", "deliver at most so many `jobs/period` to all workers together: 100/1m; 0 for no limit")
+	concurrency := flags.Int("concurrency", 0, "highest `number` of jobs that all workers together have at a time; 0 for no limit")
+	keyRate := flags.String("key-rate", "", "deliver at most so many `jobs/period` of each key; 0 for no limit")
+	keyConcurrency := flags.Int("key-concurrency", 0, "highest `number` of jobs of each key that workers have at a time; 0 for no limit")
 	window := new(time.Duration)
-	flags.Var((*durationFlag)(window), "dedup-window", "of the records with the same id that are published within this time, only one becomes a job; 0 for all")
+	flags.Var((*durationFlag)(window), "dedup-window", "how long an id is remembered: a record that repeats it in this time becomes no job; 0 turns that off")
 	return func() admin.WorkLimits {
 		return admin.WorkLimits{
 			Rate: ifGiven(cmd, "rate", rate), Concurrency: ifGiven(cmd, "concurrency", concurrency),

@@ -439,21 +439,12 @@ func OrderedQueues(ctx context.Context, c *Client, topic string) ([]Queue, error
 	return ordered, err
 }
 
-// IgnoresDelays reports whether it is known that no queue of a topic honours delays.
-func IgnoresDelays(ctx context.Context, c *Client, topic string) bool {
-	return noQueueHas(ctx, c, topic, configDelays)
-}
-
-// IgnoresPriorities is like IgnoresDelays for priorities.
-func IgnoresPriorities(ctx context.Context, c *Client, topic string) bool {
-	return noQueueHas(ctx, c, topic, configPriorities)
-}
-
-// noQueueHas reports whether it is known that no queue of a topic has a config set to true.
-func noQueueHas(ctx context.Context, c *Client, topic, config string) bool {
+// NoQueueHas reports whether it is known that no queue of a topic has turned a config on: it is neither true
+// nor a number above 0.
+func NoQueueHas(ctx context.Context, c *Client, topic, config string) bool {
 	queues, err := queuesOf(ctx, c, topic)
 	for _, configs := range queues {
-		if configs.value(config) == "true" {
+		if value := configs.value(config); value != "" && value != "false" && value != "0" {
 			return false
 		}
 	}

@@ -26,11 +26,11 @@ const (
 	configBackoff    = "fanfold.retry.backoff.ms"
 	configMaxBackoff = "fanfold.retry.backoff.max.ms"
 	configOrder      = "fanfold.delivery.order"
-	configPriorities = "fanfold.delivery.priorities"
+	configPriorities = queuewire.ConfigPriorities
 	configFair       = "fanfold.delivery.fair"
 	configMaxLocks   = "share.partition.max.record.locks"
 	configIsolation  = "share.isolation.level"
-	configDelays     = "fanfold.delivery.delays"
+	configDelays     = queuewire.ConfigDelays
 )
 
 // configList are a resource's configs.

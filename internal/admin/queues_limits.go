@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -13,7 +14,7 @@ const (
 	configKeyRate        = "fanfold.limit.key.rate"
 	configConcurrency    = "fanfold.limit.concurrency"
 	configKeyConcurrency = "fanfold.limit.key.concurrency"
-	configDedupWindow    = "fanfold.dedup.window.ms"
+	configDedupWindow    = queuewire.ConfigDedupWindow
 )
 
 // WorkLimits are the parts of a QueueSpec that say how much work a queue lets through. Nil leaves it to

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -93,9 +92,4 @@ func sumRemoved(partitions []QueuePartition) *Removed {
 
 func (r *Removed) String() string {
 	return fmt.Sprintf("%d expired, %d overflowed, %d dropped without a dead letter (since the leaders began)", r.Expired, r.Overflowed, r.Dropped)
-}
-
-// IgnoresTTL reports whether it is known that no queue of a topic honours the header fanfold.ttl.
-func IgnoresTTL(ctx context.Context, c *Client, topic string) bool {
-	return noQueueHas(ctx, c, topic, queuewire.ConfigTTLHeaders)
 }

@@ -26,6 +26,8 @@ type Headers uint8
 const (
 	DelayHeader Headers = 1 << iota
 	TTLHeader
+	PriorityHeader
+	IDHeader
 )
 
 // Published is the result of Publish.
@@ -102,6 +104,12 @@ func (s *Service) ignoredHeaders(k peercall.Key) (ignored Headers) {
 		}
 		if !c.TTLHeaders {
 			ignored |= TTLHeader
+		}
+		if !c.Priorities {
+			ignored |= PriorityHeader
+		}
+		if c.DedupMillis == 0 {
+			ignored |= IDHeader
 		}
 	}
 	return ignored

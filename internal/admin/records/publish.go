@@ -23,12 +23,8 @@ const flushGrace = 5 * time.Second
 // A Publisher sends the records of one Source, and counts what was acknowledged.
 type Publisher struct {
 	Meter *Meter // counts acknowledged records
-	// DelayIgnored says that the records have a delay which no group of the topic honours.
-	DelayIgnored bool
-	// PriorityIgnored says the same of a priority.
-	PriorityIgnored bool
-	// TTLIgnored says the same of their time to live.
-	TTLIgnored bool
+	// Warnings name the headers of the records that no queue of the topic honours.
+	Warnings []string
 
 	client  *admin.Client
 	cfg     PublishConfig
@@ -89,9 +85,7 @@ func NewPublisher(ctx context.Context, connect Connect, cfg PublishConfig, sourc
 	}
 	p := &Publisher{client: c, cfg: cfg, source: source, timeout: c.Timeout(), accepts: takes}
 	p.mu.partitions = make(map[int32]*SentPartition)
-	p.DelayIgnored = source.delayIgnored(ctx, c, cfg.Topic)
-	p.PriorityIgnored = source.priorityIgnored(ctx, c, cfg.Topic)
-	p.TTLIgnored = source.ttlIgnored(ctx, c, cfg.Topic)
+	p.Warnings = source.ignoredHeaders(ctx, c, cfg.Topic)
 	p.Meter = newMeter()
 	return p, nil
 }

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -187,12 +188,7 @@ func (p *publishing) sendAll(ctx context.Context, number int32, places []int) {
 		}
 		for i, place := range places[:n] {
 			p.results[place] = Published{Partition: number, Offset: stored.Offset + int64(i), Err: classify(err, Unavailable)}
-			switch ignored := stored.Ignored & p.messages[place].asks(); {
-			case ignored&queue.DelayHeader != 0:
-				p.results[place].Warning = delayIgnored
-			case ignored&queue.TTLHeader != 0:
-				p.results[place].Warning = ttlIgnored
-			}
+			p.results[place].Warning = warningOf(stored.Ignored & p.messages[place].asks())
 		}
 		places = places[n:]
 	}
@@ -205,11 +201,27 @@ func (p *publishing) size(place int) int {
 // delayHeader holds a record back for that many milliseconds after its timestamp.
 const delayHeader = "fanfold.deliver.after"
 
-// These warnings name no group, because a publisher may have no right to know it.
-const (
-	delayIgnored = "a group of this topic ignores the delay, and delivers the message at once; set its config fanfold.delivery.delays to true"
-	ttlIgnored   = "a group of this topic ignores the time to live; set its config fanfold.expiry.headers to true"
-)
+// warnings name no group, because a publisher may have no right to know it.
+var warnings = []struct {
+	header queue.Headers
+	text   string
+}{
+	{queue.DelayHeader, "a group of this topic ignores the delay, and delivers the message at once; set its config fanfold.delivery.delays to true"},
+	{queue.TTLHeader, "a group of this topic ignores the time to live; set its config fanfold.expiry.headers to true"},
+	{queue.PriorityHeader, "a group of this topic ignores the priority; set its config fanfold.delivery.priorities to true"},
+	{queue.IDHeader, "a group of this topic ignores the id, and delivers duplicates too; set its config fanfold.dedup.window.ms"},
+}
+
+// warningOf names all headers that are ignored.
+func warningOf(ignored queue.Headers) string {
+	var texts []string
+	for _, w := range warnings {
+		if ignored&w.header != 0 {
+			texts = append(texts, w.text)
+		}
+	}
+	return strings.Join(texts, "; also, ")
+}
 
 // asks returns what the message asks of a queue, perhaps in headers that the caller has set.
 func (m *Message) asks() (all queue.Headers) {
@@ -221,6 +233,12 @@ func (m *Message) asks() (all queue.Headers) {
 	}
 	if m.TTL != nil || has(queuewire.HeaderTTL) {
 		all |= queue.TTLHeader
+	}
+	if m.Priority > 0 || has(queuewire.HeaderPriority) {
+		all |= queue.PriorityHeader
+	}
+	if m.ID != nil || has(queuewire.HeaderID) {
+		all |= queue.IDHeader
 	}
 	return all
 }

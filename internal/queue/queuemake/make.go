@@ -125,6 +125,7 @@ func Make(ctx context.Context, to kmsg.Requestor, spec Spec) (*Made, error) {
 	if err != nil {
 		return nil, err
 	}
+	m.noteSurprises(has)
 	topicIsNew := topic == nil
 	if topic, err = m.ensureTopic(ctx, topic, cmp.Or(changes[configOrder], has[configOrder].value) == "key"); err != nil {
 		return nil, err

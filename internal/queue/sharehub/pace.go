@@ -15,6 +15,9 @@ import (
 // duration, at its measured speed. And one fetch takes no more than the ready records divided by
 // the number of members.
 //
+// A record that waits in a client has passed the group's priorities, limits and expiry too early. So
+// in a group with these, a member holds less: see workAhead.
+//
 // Each node paces independently, and gives a member at least one record. The Java client and
 // franz-go fetch from all nodes at once, so a record may wait in the client behind one record from
 // each other node. The locks of such a member therefore last the lock duration times the number of
@@ -29,6 +32,7 @@ type Pace struct {
 	finished, busy float64
 	since          time.Time     // when it last finished a record, or got one after it had none
 	lock           time.Duration // the group's lock duration
+	ahead          time.Duration // the group's workAhead
 	has            []holding
 }
 
@@ -43,9 +47,26 @@ type holding struct {
 // limit, one fast job could earn it hundreds of slow ones.
 const paceGrowth = 4
 
+// shortAhead is how long an urgent job, or an idle worker, may wait for the jobs that a member holds.
+const shortAhead = 100 * time.Millisecond
+
+// workAhead returns for how long a member may hold work. It may always hold one record.
+func workAhead(c *share.Config) time.Duration {
+	queue, key := c.Limits.Queue, c.Limits.Key
+	switch {
+	case queue.Rate > 0 || key.Rate > 0:
+		return 0 // a job that starts late starts together with those of the next period
+	case c.Priorities || c.Fair || c.Limits.On() || c.Expiry.Headers:
+		return shortAhead
+	case c.Expiry.TTL > 0:
+		return min(c.LockDuration/2, max(c.Expiry.TTL/100, shortAhead))
+	}
+	return c.LockDuration / 2
+}
+
 // Allowance returns how many more records the member may acquire. exact says that the member asks
-// for an exact number of records. Then those whose locks it has renewed do not count, because it
-// processes them in parallel.
+// for an exact number of records. Then workAhead does not apply, and those whose locks it has renewed
+// do not count, because it processes them in parallel.
 //
 // If records is 0, the fetch should be answered after pause. A client cannot acknowledge while its
 // fetch waits, and a long wait would be measured as slow work.
@@ -57,7 +78,11 @@ func (c *Pace) Allowance(h *Hub, exact bool) (records int64, pause time.Duration
 	}
 	now := h.now()
 	c.forget(now)
-	records = int64(max(1, c.finished*min(paceGrowth, c.lock.Seconds()/2/max(c.busy, 1e-9))))
+	ahead := c.ahead
+	if exact {
+		ahead = c.lock / 2
+	}
+	records = int64(max(1, c.finished*min(paceGrowth, ahead.Seconds()/max(c.busy, 1e-9))))
 	for _, has := range c.has {
 		if exact {
 			records -= has.unrenewed
@@ -80,13 +105,13 @@ func (c *Pace) forget(now time.Time) {
 
 // note updates the member's holding in one partition, and its speed if it has just finished records
 // there.
-func (c *Pace) note(now time.Time, lock time.Duration, has holding, finished int64) {
+func (c *Pace) note(now time.Time, group *share.Config, has holding, finished int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.lock = lock
+	c.lock, c.ahead = group.LockDuration, workAhead(group)
 	if finished > 0 {
 		took := now.Sub(c.since).Seconds()
-		fade := math.Exp(-8 * took / lock.Seconds())
+		fade := math.Exp(-8 * took / c.lock.Seconds())
 		c.finished, c.busy, c.since = c.finished*fade+float64(finished), c.busy*fade+took, now
 	} else if c.forget(now); len(c.has) == 0 {
 		c.since = now
@@ -153,7 +178,7 @@ func (p *Partition) lockOf(m member) time.Duration {
 func (p *Partition) measure(now time.Time, name string, finished int64) {
 	if m := p.mu.members[name]; m.pace != nil {
 		all, unrenewed := p.mu.share.Has(name)
-		m.pace.note(now, p.mu.config.LockDuration, holding{p, all, unrenewed, now.Add(p.lockOf(m))}, finished)
+		m.pace.note(now, &p.mu.config, holding{p, all, unrenewed, now.Add(p.lockOf(m))}, finished)
 	}
 }
 

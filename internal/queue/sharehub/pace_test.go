@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/queue/limiter"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -93,6 +94,43 @@ func TestPaceGrowsWithFastJobs(t *testing.T) {
 			t.Errorf("a member that paces itself gets %d records", len(got))
 		}
 	})
+}
+
+// Jobs that wait in a client would hold up urgent ones, start after their expiry or outside of the
+// rate, and take the places of idle workers.
+func TestPaceOfGroupsThatChooseTheNextJob(t *testing.T) {
+	rate, concurrency := limiter.Limit{Rate: 100, Per: time.Minute}, limiter.Limit{Concurrency: 5}
+	for name, c := range map[string]struct {
+		group share.Config
+		want  int64 // jobs of 30 ms
+	}{
+		"plain":           {share.Config{}, 400},
+		"priorities":      {share.Config{Priorities: true}, 3},
+		"fair":            {share.Config{Fair: true}, 3},
+		"concurrency":     {share.Config{Limits: limiter.Limits{Queue: concurrency}}, 3},
+		"key concurrency": {share.Config{Limits: limiter.Limits{Key: concurrency}}, 3},
+		"rate":            {share.Config{Limits: limiter.Limits{Queue: rate}}, 1},
+		"key rate":        {share.Config{Limits: limiter.Limits{Key: rate}}, 1},
+		"ttl of a job":    {share.Config{Expiry: share.Expiry{Headers: true}}, 3},
+		"short ttl":       {share.Config{Expiry: share.Expiry{TTL: 100 * time.Second}}, 33},
+		"long ttl":        {share.Config{Expiry: share.Expiry{TTL: time.Hour}}, 400},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r, pace := newRig(t, &testStore{}, newTestLog(t), share.Config{Paced: true}), new(Pace)
+				c.group.LockDuration = r.LockDuration()
+				pace.note(r.hub.now(), &c.group, holding{in: r.Partition}, 0)
+				<-time.After(3 * time.Second)
+				pace.note(r.hub.now(), &c.group, holding{in: r.Partition}, 100)
+				if got, _ := pace.Allowance(r.hub, false); got != c.want {
+					t.Errorf("a member may hold %d jobs, want %d", got, c.want)
+				}
+				if got, _ := pace.Allowance(r.hub, true); got != 400 {
+					t.Errorf("a member that asks for an exact number may hold %d jobs", got)
+				}
+			})
+		})
+	}
 }
 
 // A client that fetches from three nodes at once may work on the jobs of the other two first.

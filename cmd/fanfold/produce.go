@@ -272,6 +272,10 @@ func (a *app) produce(ctx context.Context, f *produceFlags, source *records.Sour
 	}
 	failure := p.Run(ctx)
 	stop()
+	if n := p.Summary(failure).Records; f.id != "" && n > 1 {
+		a.note(fmt.Sprintf("warning: all %s have the id %q, so a queue with --dedup-window makes one job of the first, and none of the others; "+
+			"to send several lines as one record, use -D '\\0'", units.Plural(n, "record"), f.id))
+	}
 	if asJSON {
 		return cmp.Or(a.writeJSON(p.Summary(failure)), failure)
 	}

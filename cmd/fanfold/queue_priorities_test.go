@@ -38,3 +38,15 @@ func TestQueueShowsPriorities(t *testing.T) {
 	worker.PollFetches(t.Context())
 	says("plain", "it has a priority, which the group ignores")
 }
+
+func TestProduceWarnsOfOneIDForSeveralRecords(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	s.start()
+	useBrokers(t, s.address)
+	s.createTopic("hooks", 1)
+	want(t, fanfold(t, "{\n}\n", "produce", "hooks", "--id", "a").stderr, `all 2 records have the id "a"`)
+	if r := fanfold(t, "{\n}\n", "produce", "hooks", "--id", "a", "-D", `\0`); r.status != exitOK || strings.Contains(r.stderr, "warning") {
+		t.Errorf("one record: %+v", r)
+	}
+}

@@ -117,7 +117,7 @@ func (c *conn) startShareFetch(k *call, body *wire.Buffer, request []byte) error
 		f.acknowledge()
 		f.acquire()
 	case f.code == kerr.ShareSessionLimitReached && f.request.MaxWaitMillis > 0:
-		f.await(longestWait) // otherwise the client would ask again at once, and so on
+		f.await(longestWait, 0) // otherwise the client would ask again at once, and so on
 	}
 	f.done(byReader)
 	return nil
@@ -305,13 +305,30 @@ func (f *shareFetchCall) acquire() {
 			wait = pause
 		}
 	}
-	some := false
+	some, least := false, 0
 	for urgency := f.rank(); urgency >= 0 && !some; {
-		some, urgency = f.take(urgency)
+		if some, urgency = f.take(urgency); !some && urgency >= 0 && f.limited() {
+			// Less urgent jobs would use up the permits that these wait for.
+			least, wait = urgency+1, min(wait, rankAgainAfter)
+			break
+		}
 	}
 	if !some && req.MaxWaitMillis > 0 && len(f.items) > 0 {
-		f.await(wait)
+		f.await(wait, least)
 	}
+}
+
+// rankAgainAfter is how long a fetch waits if it leaves out partitions with less urgent jobs.
+const rankAgainAfter = 100 * time.Millisecond
+
+// limited reports whether a partition has delivered nothing because of a limit of the whole queue.
+func (f *shareFetchCall) limited() bool {
+	for i := range f.items {
+		if f.items[i].taken.Limited {
+			return true
+		}
+	}
+	return false
 }
 
 // rank notes the urgency of each partition, and returns the highest one.
@@ -361,15 +378,16 @@ func (f *shareFetchCall) leaders() int {
 	return min(partitions, len(f.srv.node.Image().Nodes()))
 }
 
-// await puts the fetch into the line of each partition, for that long at most.
-func (f *shareFetchCall) await(longest time.Duration) {
+// await puts the fetch into the line of each partition with at least that urgency, for that long
+// at most.
+func (f *shareFetchCall) await(longest time.Duration, urgency int) {
 	f.left.Add(1)
 	f.srv.metrics.waiting.Inc()
 	f.srv.release(&f.call.granted)
 	f.wait = sharehub.NewWait(f.fetch, func() { f.waited(byCallback) })
 	f.timer = time.AfterFunc(min(time.Duration(f.request.MaxWaitMillis)*time.Millisecond, longest), func() { f.waited(byWorker) })
 	for i := range f.items {
-		if f.items[i].read && f.items[i].partition != nil {
+		if f.items[i].read && f.items[i].partition != nil && f.items[i].urgency >= urgency {
 			f.wait.Enter(f.items[i].partition)
 		}
 	}

@@ -39,3 +39,28 @@ func TestPrioritiesAcrossPartitions(t *testing.T) {
 		t.Errorf("the priorities come in the order %v", order)
 	}
 }
+
+// Partitions with less urgent messages do not use up what the limit allows.
+func TestPrioritiesAcrossPartitionsUnderALimit(t *testing.T) {
+	t.Parallel()
+	c := fanfoldtest.Start(t).Client()
+	must(t, c.CreateQueue(t.Context(), "mail", client.QueueOptions{Partitions: 4, Priorities: true, Concurrency: 1}))
+	var all []client.Message
+	for i := range 40 {
+		all = append(all, client.Message{Topic: "mail", Key: fmt.Append(nil, i), Value: []byte("newsletter")})
+	}
+	for range 5 {
+		all = append(all, client.Message{Topic: "mail", Key: []byte("ada"), Value: []byte("reset"), Priority: 9})
+	}
+	for _, err := range c.PublishBatch(t.Context(), all) {
+		must(t, err)
+	}
+	_, err := c.Depth(t.Context(), "mail", "mail") // the broker has loaded all partitions
+	must(t, err)
+	got := collect(t, c, "mail")
+	for i := range all {
+		if value := <-got; (value == "reset") != (i < 5) {
+			t.Fatalf("message %d is a %s", i, value)
+		}
+	}
+}

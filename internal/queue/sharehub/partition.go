@@ -102,6 +102,8 @@ type Partition struct {
 type Taken struct {
 	Deliveries []share.Delivery
 	Records    log.Range // must be released; the batches with the deliveries, and perhaps others
+	// Limited says that there are no deliveries because of a limit of the whole queue.
+	Limited bool
 
 	at    time.Time // when they were taken, if the group has a rate: see TooLate
 	ready int64     // for a watch: how many records may be available
@@ -179,7 +181,8 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 	for from := int64(-1); ; {
 		limits := limits
 		if !p.limitFetch(now, &limits) {
-			return Taken{}, nil
+			l := p.mu.permits
+			return Taken{Limited: l.limits.Queue.On() && (l.queue.want > 0 || p.queueLimited())}, nil
 		}
 		first, last, ok := p.mu.share.Next(now)
 		if ok && p.unclaimed() && first >= p.mu.claims.to {

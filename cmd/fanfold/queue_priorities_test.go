@@ -44,7 +44,7 @@ func TestProduceWarnsOfOneIDForSeveralRecords(t *testing.T) {
 	s := newServer(t)
 	s.start()
 	useBrokers(t, s.address)
-	s.createTopic("hooks", 1)
+	succeed(t, "", "queue", "create", "hooks", "--dedup-window", "5m")
 	want(t, fanfold(t, "{\n}\n", "produce", "hooks", "--id", "a").stderr, `all 2 records have the id "a"`)
 	if r := fanfold(t, "{\n}\n", "produce", "hooks", "--id", "a", "-D", `\0`); r.status != exitOK || strings.Contains(r.stderr, "warning") {
 		t.Errorf("one record: %+v", r)

@@ -29,11 +29,13 @@ func (g *MetadataGroup) leadership(r *raft.Raft, leads bool) {
 		g.leaderLost(g.cfg.NodeID)
 		return
 	}
+	// Once the term is set, keepMembers may add members. An older list would take them away again, and
+	// nothing would be sent to them.
+	g.setServers(configurationOf(r))
 	g.mu.Lock()
 	g.mu.term, g.mu.led = term, time.Now()
 	g.mu.Unlock()
 	trans.leads(term)
-	g.setServers(configurationOf(r))
 	g.setLeader(g.cfg.NodeID, term)
 	signal(g.kicked)
 }

@@ -98,6 +98,12 @@ var gatewayNeeds = [...][]struct {
 	queue.OpSettle:  {{acl.Read, acl.Group}, {acl.Read, acl.Topic}},         // 79
 	queue.OpDiscard: {{acl.Delete, acl.Group}},                              // 91
 	queue.OpCount:   {{acl.Describe, acl.Group}, {acl.Describe, acl.Topic}}, // 90
+
+	queue.OpDescribe:  {{acl.Describe, acl.Topic}},     // 3
+	queue.OpCreate:    {{acl.Create, acl.Topic}},       // 19; the same right to the cluster does too
+	queue.OpConfigure: {{acl.AlterConfigs, acl.Topic}}, // 44
+	queue.OpDelete:    {{acl.Delete, acl.Topic}},       // 20; the same right to the cluster does too
+	queue.OpRead:      {{acl.Read, acl.Topic}},         // 1
 }
 
 // nothing is for requests that everybody may send.

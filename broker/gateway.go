@@ -5,6 +5,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/auth/audit"
 	"github.com/fanfold/fanfold/internal/auth/quota"
@@ -37,20 +40,42 @@ func (c gatewayClient) audit(e audit.Entry) {
 }
 
 func (g *gate) Allow(c queue.Caller, op queue.Operation, topic, group string) error {
+	return g.decide(c, op, topic, group, (*access).refuse)
+}
+
+func (g *gate) May(c queue.Caller, op queue.Operation, topic, group string) bool {
+	return g.decide(c, op, topic, group, func(*access, acl.Operation, acl.ResourceType, string) error { return kerr.TopicAuthorizationFailed }) == nil
+}
+
+// decide returns nil, or what refuse returns for the first right that is missing.
+func (g *gate) decide(c queue.Caller, op queue.Operation, topic, group string, refuse func(*access, acl.Operation, acl.ResourceType, string) error) error {
 	if g.srv.cfg.Authorizer == nil {
 		return nil
 	}
-	may := g.srv.accessOf(gatewayClient{g.srv, c}, c.Principal, c.Address.Addr())
+	a := g.srv.accessOf(gatewayClient{g.srv, c}, c.Principal, c.Address.Addr())
+	if op == queue.OpCreate && a.mayCluster(acl.Create) || op == queue.OpDelete && a.mayCluster(acl.Delete) {
+		return nil
+	}
 	for _, need := range gatewayNeeds[op] {
 		name := topic
 		if need.kind == acl.Group {
 			name = group
 		}
-		if err := may.check(need.op, need.kind, name); err != nil {
-			return err
+		if !a.may(need.op, need.kind, name) {
+			return refuse(&a, need.op, need.kind, name)
 		}
 	}
 	return nil
+}
+
+func (g *gate) Defined(c queue.Caller, changes []cluster.DefinitionChange) {
+	for i := range changes {
+		e := audit.Entry{Event: audit.Change, Request: "Define", Resource: changes[i].Key, Detail: "set"}
+		if changes[i].Remove {
+			e.Detail = "removed"
+		}
+		gatewayClient{g.srv, c}.audit(e)
+	}
 }
 
 // gatewayCallTime is what a call of a gateway counts for the quota request_percentage.

@@ -279,7 +279,7 @@ func (s *Server) refusal(c *conn) string {
 		if s.mu.others == nil || len(s.mu.conns)+s.mu.others() < s.cfg.MaxOpenFiles-s.cfg.keptFiles() {
 			return ""
 		}
-		full = "connection refused: with those of the HTTP port, there are as many as the limit of open files (ulimit -n) allows"
+		full = "connection refused: with those of the other ports, there are as many as the limit of open files (ulimit -n) allows"
 	}
 	silent := s.mu.fresh
 	if silent == nil {

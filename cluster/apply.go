@@ -17,6 +17,7 @@ func (c *RegisterNode) apply(i *Image) Result {
 	at, known := i.findNode(n.ID)
 	if known {
 		old := i.nodes[at]
+		i.dropOwned(RunOwner(old))
 		n.replicas, n.leaders, n.hosted = old.replicas, old.leaders, old.hosted
 		i.nodes = slices.Clone(i.nodes)
 		i.nodes[at] = &n
@@ -118,6 +119,7 @@ func (i *Image) tally(partitions []PartitionMeta, sign int) {
 func (c *DeleteTopic) apply(i *Image) Result {
 	t := i.TopicByID(c.ID)
 	i.removeTopic(t)
+	i.dropOwned(TopicOwner(t.ID))
 	gone := &DeletedTopic{Name: t.Name, ID: t.ID, Partitions: int32(len(t.Partitions)), DeletedMs: c.TimeMs}
 	pending := make(map[int32]struct{})
 	for _, p := range t.Partitions {

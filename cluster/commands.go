@@ -255,6 +255,7 @@ const (
 	kindAlterUsers          commandKind = 20
 	kindAlterQuotas         commandKind = 21
 	kindSetReceiptKey       commandKind = 22
+	kindDefine              commandKind = 23
 )
 
 func newCommand(k commandKind) Command {
@@ -301,6 +302,8 @@ func newCommand(k commandKind) Command {
 		return new(AlterQuotas)
 	case kindSetReceiptKey:
 		return new(SetReceiptKey)
+	case kindDefine:
+		return new(Define)
 	case kindRaiseFeatureLevel:
 		return new(RaiseFeatureLevel)
 	default:
@@ -330,3 +333,4 @@ func (*DeleteACLs) kind() commandKind          { return kindDeleteACLs }
 func (*AlterUsers) kind() commandKind          { return kindAlterUsers }
 func (*AlterQuotas) kind() commandKind         { return kindAlterQuotas }
 func (*SetReceiptKey) kind() commandKind       { return kindSetReceiptKey }
+func (*Define) kind() commandKind              { return kindDefine }

@@ -1,5 +1,6 @@
 // Package cluster holds the cluster's metadata as a state machine: nodes,
-// topics, their partitions and configs, and blocks of producer ids. It is pure:
+// topics, their partitions and configs, users, the definitions of gateways, and blocks
+// of producer ids. It is pure:
 // no I/O, no clock, no goroutine, no randomness.
 //
 // A [Machine] turns commands into images. An [Image] is immutable: readers take

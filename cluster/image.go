@@ -41,6 +41,10 @@ type Image struct {
 	userSecret     string                           // for the decoys of users that do not exist
 	quotas         quota.Set
 	receiptKey     string // authenticates the receipts of jobs
+
+	definitions     tree[string, Definition]
+	ownerships      tree[ownership, struct{}]
+	definitionBytes int
 }
 
 // Node is a member of the cluster as it registered last.
@@ -136,6 +140,8 @@ func emptyImage() *Image {
 		deleted:      newTree[TopicID, *DeletedTopic](compareTopicIDs),
 		groupConfigs: newTree[string, map[string]string](strings.Compare),
 		acls:         noACLs,
+		definitions:  newTree[string, Definition](strings.Compare),
+		ownerships:   newTree[ownership, struct{}](compareOwnerships),
 		users:        newTree[string, []scram.Credential](strings.Compare),
 	}
 }

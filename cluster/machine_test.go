@@ -448,6 +448,7 @@ func seedCommands() []Command {
 		&AlterUsers{Secret: "x", Items: []UserChange{setUser("u", 1), removeUser("v", 2)}},
 		&AlterQuotas{Changes: testQuotas()},
 		&SetReceiptKey{Key: "a key of at least sixteen bytes"},
+		&Define{ID: 7, Changes: []DefinitionChange{{Key: "a", Value: "b", Owners: []Owner{TopicOwner(TopicID{15: 2})}}, {Key: "c", Remove: true, Checked: true, Version: 3}}},
 	}
 }
 

@@ -42,6 +42,7 @@ func (c *RemoveNode) validate(*Image) error { return nil }
 func (c *RemoveNode) apply(i *Image) Result {
 	at, _ := i.findNode(c.ID)
 	n := i.nodes[at]
+	i.dropOwned(RunOwner(n))
 	i.nodes = slices.Delete(slices.Clone(i.nodes), at, at+1)
 	gone := RemovedNode{ID: n.ID, Directory: n.Directory, Incarnation: n.Incarnation, RemovedMs: c.TimeMs}
 	place, _ := i.findRemoved(n.Directory)

@@ -17,10 +17,11 @@ type section struct {
 
 // The tags of sections. They are never used again for something else.
 const (
-	sectionACLs       byte = 1
-	sectionUsers      byte = 2
-	sectionQuotas     byte = 3
-	sectionReceiptKey byte = 4
+	sectionACLs        byte = 1
+	sectionUsers       byte = 2
+	sectionQuotas      byte = 3
+	sectionReceiptKey  byte = 4
+	sectionDefinitions byte = 5
 )
 
 // sections returns the sections of the image, by ascending tag.
@@ -46,6 +47,9 @@ func (i *Image) sections() (all []section) {
 	}
 	if i.receiptKey != "" {
 		add(sectionReceiptKey, func(w *writer) { w.string(i.receiptKey) })
+	}
+	if i.definitions.len() > 0 {
+		add(sectionDefinitions, i.writeDefinitions)
 	}
 	return all
 }
@@ -73,6 +77,8 @@ func (r *reader) sections(i *Image) {
 			(&AlterQuotas{Changes: part.quotas()}).apply(i)
 		case sectionReceiptKey:
 			i.receiptKey = part.string()
+		case sectionDefinitions:
+			part.definitions(i)
 		default:
 			r.Fail(fmt.Errorf("%w: section %d", ErrUnknownSnapshot, tag))
 			return

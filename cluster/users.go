@@ -119,6 +119,7 @@ func (i *Image) alterUser(u *UserChange) error {
 		return protocol.Errorf(kerr.ResourceNotFound, "the user's credential for %s does not exist", u.Mechanism)
 	case u.Credential == nil && len(have) == 1:
 		i.users = i.users.without(u.Name)
+		i.dropOwned(UserOwner(u.Name))
 		return nil
 	case u.Credential == nil:
 		i.users = i.users.with(u.Name, slices.Delete(slices.Clone(have), at, at+1))

@@ -76,14 +76,15 @@ type Settings struct {
 	WALBytes                     int64
 	Cleaner                      CleanerSettings
 
-	Access AccessSettings
+	Access   AccessSettings
+	Gateways GatewaySettings
 }
 
 // EffectiveBroker computes a node's settings. Values of unknown configs and values that
 // are not valid count as not set. The error joins one for each layer that has some.
 func EffectiveBroker(b BrokerConfig) (Settings, error) {
 	v := make(values, len(brokerDefinitions))
-	for _, table := range [][]Definition{nodeDefinitions, securityDefinitions, accessDefinitions, replicationDefinitions, coordinatorDefinitions, shareDefinitions, transactionDefinitions, cleanerDefinitions} {
+	for _, table := range [][]Definition{nodeDefinitions, securityDefinitions, accessDefinitions, gatewayDefinitions, replicationDefinitions, coordinatorDefinitions, shareDefinitions, transactionDefinitions, cleanerDefinitions} {
 		for i := range table {
 			v[table[i].Name] = b.governingValue(brokerByName[table[i].Name])
 		}
@@ -175,7 +176,8 @@ func (v values) settings() Settings {
 		WALBytes:                     get[int64](v, "log.wal.bytes"),
 		Cleaner:                      v.cleanerSettings(),
 
-		Access: v.accessSettings(),
+		Access:   v.accessSettings(),
+		Gateways: v.gatewaySettings(),
 	}
 }
 

@@ -18,10 +18,11 @@ const (
 	groupGroups       = "Consumer groups"
 	groupShare        = "Share groups"
 	groupTransactions = "Transactions"
+	groupGateways     = "SQS, SNS and AMQP"
 )
 
 var groupOrder = []string{
-	groupNode, groupSecurity, groupClients, groupTopics, groupGroups, groupShare, groupTransactions, groupCleaning, groupSegments, groupDurability,
+	groupNode, groupSecurity, groupClients, groupTopics, groupGroups, groupShare, groupTransactions, groupGateways, groupCleaning, groupSegments, groupDurability,
 	groupBatches, groupCompression, groupUpkeep, groupTiering,
 }
 

@@ -126,13 +126,14 @@ func (f *secureFlags) complete(s *settings, w io.Writer) error {
 	s.preset("audit.log.file", filepath.Join(dir, "audit.log"))
 	s.preset("ssl.keystore.location", filepath.Join(dir, serverFile))
 	if effective.HTTPListen != "" && broker.IsOpen(effective.HTTPListen) {
-		if s.static["http.ssl.keystore.location"] == "" {
-			for _, name := range []string{"ssl.key.location", "ssl.keystore.password", "ssl.key.password"} {
-				s.preset("http."+name, s.static[name])
+		s.preset("http.login.required", "true")
+	}
+	for port, address := range map[string]string{"http.": effective.HTTPListen, "sqs.": effective.Gateways.SQS.Address, "amqp.": effective.Gateways.AMQP.Address} {
+		if address != "" && broker.IsOpen(address) && s.static[port+"ssl.keystore.location"] == "" {
+			for _, name := range []string{"ssl.keystore.location", "ssl.key.location", "ssl.keystore.password", "ssl.key.password"} {
+				s.preset(port+name, s.static[name])
 			}
 		}
-		s.preset("http.ssl.keystore.location", s.static["ssl.keystore.location"])
-		s.preset("http.login.required", "true")
 	}
 	if effective, err = secureListeners(s); err != nil {
 		return err

@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -352,7 +353,7 @@ func (n *Node) registration() (*cluster.RegisterNode, error) {
 // docs/upgrades.md says what each of them begins.
 const (
 	LowestFeatureLevel = 1
-	FeatureLevel       = 6
+	FeatureLevel       = 7
 
 	ShareGroupsLevel   = 2
 	ClientMetricsLevel = 2
@@ -378,6 +379,9 @@ const (
 	GatewaysLevel = 6
 	// QueueRulesLevel has the configs of groups for priorities, fairness, limits, expiry and duplicates.
 	QueueRulesLevel = 6
+
+	// DefinitionsLevel begins definitions in the metadata, and with them SQS, SNS and AMQP.
+	DefinitionsLevel = 7
 )
 
 // newClusterID returns 16 random bytes in the form that Kafka uses.
@@ -478,6 +482,11 @@ func madeBefore(i *cluster.Image, cmd cluster.Command) (r cluster.Result, ok boo
 	case *cluster.CreatePartitions:
 		t := i.TopicByID(c.ID)
 		return r, t != nil && len(t.Partitions) == int(c.From)+len(c.Assignment)
+	case *cluster.Define:
+		return r, slices.ContainsFunc(c.Changes, func(change cluster.DefinitionChange) bool {
+			d, _ := i.Definition(change.Key)
+			return d.Version == c.ID
+		})
 	case *cluster.RemoveNode:
 		return r, i.Node(c.ID) == nil
 	case *cluster.ForceReplica:

@@ -36,6 +36,7 @@ const (
 	ClientRequest       Call = 124 // a request of Kafka's protocol, with its principal
 	Count               Call = 125 // * how many jobs are in each state
 	Load                Call = 140 // * the share partition is loaded, because its group acts without workers
+	AwaitMetadata       Call = 141 // answers when the node's metadata has reached an index
 	AskPermits          Call = 130 // a partition's leader reports its permits, and asks for more
 	ClaimIDs            Call = 131 // which record is the first with each id
 	ReportPermits       Call = 132 // * the share partition must report its permits
@@ -76,6 +77,7 @@ var names = [256]string{
 	ClientRequest:       "client request",
 	Count:               "count",
 	Load:                "load",
+	AwaitMetadata:       "await metadata",
 	AskPermits:          "ask permits",
 	ClaimIDs:            "claim ids",
 	ReportPermits:       "report permits",

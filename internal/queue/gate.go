@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/auth/principal"
 )
 
@@ -27,6 +28,14 @@ const (
 	OpSettle  // acknowledge, release, reject or extend; also the delivery of jobs that a take has got
 	OpDiscard // purge or redrive
 	OpCount
+
+	// These are for what a gateway keeps in definitions, and need no group.
+
+	OpDescribe
+	OpCreate
+	OpConfigure
+	OpDelete
+	OpRead // have the messages of a source routed elsewhere
 )
 
 // Gate is the broker's logins, rights, quotas and audit log, for gateways. Package broker implements
@@ -43,6 +52,10 @@ type Gate interface {
 
 	// Allow returns why a caller may not do an operation, or nil.
 	Allow(c Caller, op Operation, topic, group string) error
+	// May is Allow without a trace in the audit log.
+	May(c Caller, op Operation, topic, group string) bool
+	// Defined writes to the audit log which definitions a caller has changed, without their values.
+	Defined(c Caller, changes []cluster.DefinitionChange)
 	// Charge counts bytes of records for the caller's quotas. If the caller has to wait first, it counts
 	// nothing and returns how long. OpSettle never has to wait.
 	Charge(c Caller, op Operation, bytes int) time.Duration

@@ -88,6 +88,7 @@ func New(cfg Config) *Service {
 	s.peers.Handle(s.Store.answerPeer, peercall.LoadState, peercall.SaveState, peercall.DeleteState, peercall.PeekState, peercall.LoadStatePart, peercall.StateSummary)
 	s.peers.Handle(s.answerPositions, peercall.Positions, peercall.PositionsAndReaders)
 	s.peers.Handle(s.answerQueues, peercall.QueueReports)
+	s.peers.Handle(s.answerAwaitMetadata, peercall.AwaitMetadata)
 	s.peers.Handle(s.answerAdvice, peercall.Advice)
 	s.peers.HandleLeader(answerHighWatermark, peercall.HighWatermark)
 	s.peers.HandleLeader(s.answerWake, peercall.Wake)
@@ -134,9 +135,7 @@ func (s *Service) Topic(ctx context.Context, name string) (*cluster.Topic, error
 	if t := s.node.Image().Topic(name); t != nil {
 		return t, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, AdminWait)
-	defer cancel()
-	image, err := s.host.CurrentImage(ctx)
+	image, err := s.CurrentImage(ctx)
 	if err != nil {
 		return nil, err
 	}

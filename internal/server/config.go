@@ -3,6 +3,7 @@ package server
 import (
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -24,6 +25,10 @@ type Config struct {
 	Web web.Config
 	// AnonymousAPI lets everybody call the HTTP API without a login (http.api.anonymous).
 	AnonymousAPI bool
+	// Gateways has the settings of SQS and AMQP. A listener that is set is used in place of the address,
+	// and the server closes it.
+	Gateways                  configs.GatewaySettings
+	SQSListener, AMQPListener net.Listener
 
 	// PeerAddress is bound for the other nodes. If it is empty, Node.Peers.Listener is used. If that
 	// is nil too, there are no other nodes.
@@ -64,8 +69,8 @@ func ConfigOf(s configs.Settings, static map[string]string, version string, logg
 			Keystore: access.HTTPKeystore, Key: access.HTTPKey, Truststore: access.HTTPTruststore, Login: access.HTTPLogin,
 			KeystorePassword: access.HTTPKeystorePassword, KeyPassword: access.HTTPKeyPassword, TruststorePassword: access.HTTPTruststorePassword,
 		},
-		AnonymousAPI: access.HTTPAnonymous,
-		PeerAddress:  s.PeerListener, PeerTLSDirectory: s.PeerTLSDirectory, PeerTLSRequired: s.PeerTLSRequired,
+		AnonymousAPI: access.HTTPAnonymous, Gateways: s.Gateways,
+		PeerAddress: s.PeerListener, PeerTLSDirectory: s.PeerTLSDirectory, PeerTLSRequired: s.PeerTLSRequired,
 		AuditFile: access.AuditFile, AuditMaxBytes: access.AuditMaxBytes,
 		Logger: logger, Registry: prometheus.NewRegistry(),
 	}

@@ -25,10 +25,7 @@ func (s *Server) limitMemory(ctx context.Context, baseBytes int64) {
 	queues := s.Broker.QueueMemory() // it looks at all queues, so a change of the metadata does not ask again
 	for set, least := int64(0), int64(0); ; {
 		changed, image := s.Node.Changed(), s.Node.Image()
-		limit := baseBytes + s.Broker.ConnectionMemory() + s.Node.CleanerMemory() + queues
-		if s.Web != nil {
-			limit += s.Web.ConnectionMemory()
-		}
+		limit := baseBytes + s.Broker.ConnectionMemory() + s.Node.CleanerMemory() + s.otherMemory() + queues
 		if n := image.Node(s.Node.NodeID()); n != nil && len(image.Nodes()) > 1 {
 			limit += int64(n.Hosted()) * clusterReplicaMemory
 		} else if n != nil {

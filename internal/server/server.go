@@ -12,6 +12,7 @@ import (
 	"github.com/fanfold/fanfold/broker"
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/auth/audit"
+	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/httpapi"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue"
@@ -25,11 +26,16 @@ type Server struct {
 	Broker *broker.Server
 	Web    *web.Server    // nil: there is no HTTP port
 	Queues *front.Service // what gateways call
+	// SQS and AMQP are nil if they are off.
+	SQS, AMQP *Gateway
 
 	// PeerAddr is where the node listens for other nodes, and nil if there are none.
 	// PeerAdvertised is the address that they are told.
 	PeerAddr       net.Addr
 	PeerAdvertised string
+
+	gateways   []*Gateway // those that are on
+	gatewaysMu sync.Mutex // guards their servers
 
 	audit *audit.Log // nil: there is none
 	log   *slog.Logger
@@ -78,6 +84,12 @@ func (s *Server) open(ctx context.Context, cfg Config) (err error) {
 		s.run(s.Web.WatchCertificate)
 		cfg.Node.Waits = s.Web.Starting
 	}
+	if s.SQS, err = s.listenGateway(ctx, &cfg, "sqs", cfg.Gateways.SQS, cfg.SQSListener); err != nil {
+		return err
+	}
+	if s.AMQP, err = s.listenGateway(ctx, &cfg, "amqp", cfg.Gateways.AMQP, cfg.AMQPListener); err != nil {
+		return err
+	}
 	if cfg.Node.Listeners == nil {
 		if cfg.Node.Listeners, err = s.advertised(cfg.Broker.Listeners); err != nil {
 			return err
@@ -105,9 +117,9 @@ func (s *Server) serve(cfg *Config) {
 		s.Broker.Serve(s.Node)
 	}
 	s.Queues = front.New(s.Broker.Queues(queue.Internal{}), s.Broker.Gate(queue.Internal{}))
+	s.serveGateways(cfg)
 	if s.Web != nil {
 		s.Web.SetAPI(httpapi.New(s.Queues, s.apiAnonymous(cfg)))
-		s.Web.SetRoom(s.Broker.ShareFiles(s.Web.Connections))
 		s.Web.SetBroker(s.Broker.ForWeb())
 		set, _ := configs.EffectiveBroker(s.Node.Configs()) // an invalid value counts as the default
 		s.Web.SetNode(s.Node, broker.NewPartitionCollector(s.Node, cmp.Or(int(set.MetricsDetailLimit), -1)))
@@ -116,14 +128,14 @@ func (s *Server) serve(cfg *Config) {
 
 // apiAnonymous returns who may call the HTTP API without a login. The port is often open for metrics
 // while Kafka's listeners ask for a login, and an upgrade must not open the queues then.
-func (s *Server) apiAnonymous(cfg *Config) httpapi.Anonymous {
+func (s *Server) apiAnonymous(cfg *Config) gateway.Anonymous {
 	switch {
 	case cfg.AnonymousAPI:
-		return httpapi.Everybody
+		return gateway.Everybody
 	case !cfg.Web.Login && cfg.Web.Truststore == "" && s.Queues.OpenOnLoopback(s.Web.Addr()):
-		return httpapi.ThisMachine
+		return gateway.ThisMachine
 	}
-	return httpapi.Nobody
+	return gateway.Nobody
 }
 
 // run runs a task until the server closes.
@@ -160,7 +172,7 @@ func (s *Server) Abort() {
 func (s *Server) close(ctx context.Context) error {
 	s.stopTasks()
 	s.tasks.Wait()
-	var errs []error
+	errs := []error{s.closeGateways(ctx)}
 	if s.Queues != nil {
 		s.Queues.Close(ctx)
 	}

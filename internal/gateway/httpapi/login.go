@@ -7,17 +7,8 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/internal/auth/principal"
+	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/queue/front"
-)
-
-// Anonymous says who may call without a login.
-type Anonymous int8
-
-// The choices.
-const (
-	Nobody      Anonymous = iota
-	ThisMachine           // the port is on loopback
-	Everybody
 )
 
 // listenerName is the API's name in the audit log, and the client id of its callers for quotas.
@@ -40,7 +31,7 @@ func (r *request) login() (err error) {
 		err = refuse(front.Unauthenticated, "the header Authorization must be Basic or Bearer")
 	case r.http.TLS != nil && len(r.http.TLS.VerifiedChains) > 0:
 		r.caller, err = r.queues.LoginCertificate(from, r.http.TLS.PeerCertificates)
-	case r.anonymous == Nobody:
+	case r.anonymous == gateway.Nobody:
 		err = refuse(front.Unauthenticated,
 			"this needs a login: a user's password, a token or a certificate; to allow callers without one, start the broker with http.api.anonymous=true")
 	case mayBeRebound(r.http, r.anonymous):
@@ -65,7 +56,7 @@ func crossOrigin(r *http.Request) bool {
 // mayBeRebound reports whether the request may come from a page whose owner has pointed its DNS name
 // at this node. To the browser that is the same origin. So a request that arrives on loopback, or that
 // comes from a page, must use a name that nobody else controls.
-func mayBeRebound(r *http.Request, anonymous Anonymous) bool {
+func mayBeRebound(r *http.Request, anonymous gateway.Anonymous) bool {
 	name := r.Host
 	if host, _, err := net.SplitHostPort(name); err == nil {
 		name = host
@@ -74,5 +65,5 @@ func mayBeRebound(r *http.Request, anonymous Anonymous) bool {
 		return false
 	}
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	return anonymous == ThisMachine || local != nil && local.IP.IsLoopback() || r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != ""
+	return anonymous == gateway.ThisMachine || local != nil && local.IP.IsLoopback() || r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != ""
 }

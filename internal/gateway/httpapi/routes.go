@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/queue/front"
 )
 
@@ -57,12 +58,12 @@ func (r *request) document() error {
 // api is the handler of all routes.
 type api struct {
 	queues    *front.Service
-	anonymous Anonymous
+	anonymous gateway.Anonymous
 	bodies    atomic.Int64 // bytes of the large bodies that are being handled
 }
 
 // New returns the handler of the API.
-func New(queues *front.Service, anonymous Anonymous) http.Handler {
+func New(queues *front.Service, anonymous gateway.Anonymous) http.Handler {
 	a := &api{queues: queues, anonymous: anonymous}
 	mux, methods := http.NewServeMux(), map[string][]string{}
 	for i := range routes {

@@ -22,6 +22,7 @@ const (
 	Denied          Kind = "denied"          // a right is missing
 	NotFound        Kind = "not_found"
 	Conflict        Kind = "conflict"    // the queue's state or configs do not allow the call
+	Outdated        Kind = "outdated"    // a definition has changed since it was read; only Define returns it
 	LeaseEnded      Kind = "lease_ended" // the caller does not have the job any more
 	TooLarge        Kind = "too_large"
 	Throttled       Kind = "throttled"   // a quota or a limit is reached; nothing was done
@@ -57,6 +58,8 @@ var kinds = map[*kerr.Error]Kind{
 	kerr.InvalidReplicationFactor: Invalid,
 
 	kerr.NonEmptyGroup: Conflict, kerr.PolicyViolation: Conflict, kerr.OffsetOutOfRange: Conflict,
+
+	kerr.InvalidUpdateVersion: Outdated, kerr.ResourceNotFound: NotFound,
 
 	kerr.InvalidRecordState: LeaseEnded,
 	kerr.MessageTooLarge:    TooLarge, kerr.RecordListTooLarge: TooLarge,

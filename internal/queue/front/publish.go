@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
@@ -58,18 +59,48 @@ func sizeOf(key, value []byte, headers []Header) int {
 // Publish appends messages to a topic, and returns when they are committed. Unless the whole call is
 // refused, there is a result for each. Messages of one partition keep their order.
 func (s *Service) Publish(ctx context.Context, c Caller, topic string, messages []Message) ([]Published, error) {
-	if err := checkBatch(len(messages), "messages"); err != nil {
+	bytes := 0
+	for i := range messages {
+		bytes += record.HeaderBytes + sizeOf(messages[i].Key, messages[i].Value, messages[i].Headers)
+	}
+	if err := s.checkPublish(topic, messages); err != nil {
+		return nil, err
+	}
+	pass, err := s.Enter(c, topic, bytes)
+	if err != nil {
+		return nil, err
+	}
+	return pass.Forward(ctx, topic, messages)
+}
+
+func (s *Service) checkPublish(topic string, messages []Message) error {
+	return cmp.Or(checkBatch(len(messages), "messages"), s.checkLevel(node.GatewaysLevel), checkNames(Queue{Topic: topic, Group: topic}))
+}
+
+// Pass says that a caller was allowed to publish to a source of routes. The zero value is not valid.
+type Pass struct{ s *Service }
+
+// Enter checks that a caller may publish to an exchange or a topic of SNS, and counts the bytes for
+// its quota. source is the topic of that [Name]. It need not exist.
+func (s *Service) Enter(c Caller, source string, bytes int) (Pass, error) {
+	if err := s.charge(c, queue.OpPublish, Queue{Topic: source, Group: source}, bytes); err != nil {
+		return Pass{}, err
+	}
+	return Pass{s}, nil
+}
+
+// Forward is Publish along a route. The publisher needs no right to the topic: whoever made the route
+// needed it.
+func (pass Pass) Forward(ctx context.Context, topic string, messages []Message) ([]Published, error) {
+	s := pass.s
+	if err := s.checkPublish(topic, messages); err != nil {
 		return nil, err
 	}
 	if err := s.begin(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Done()
-	bytes := 0
-	for i := range messages {
-		bytes += record.HeaderBytes + sizeOf(messages[i].Key, messages[i].Value, messages[i].Headers)
-	}
-	t, err := s.admit(ctx, c, queue.OpPublish, Queue{Topic: topic, Group: topic}, bytes)
+	t, err := s.topicOf(ctx, queue.OpPublish, Queue{Topic: topic, Group: topic})
 	if err != nil {
 		return nil, err
 	}

@@ -63,9 +63,19 @@ func (s *Service) Close(ctx context.Context) {
 var errStopping = &Error{Kind: Unavailable, Text: "the node is stopping; try again, or ask another node"}
 
 // begin admits a call. After nil, the caller calls s.calls.Done.
-func (s *Service) begin() error {
-	if level := s.queues.Image().FeatureLevel(); level < node.GatewaysLevel {
-		return errorf(Unavailable, "this needs feature level %d, and the cluster has %d; it works once every node runs this release", node.GatewaysLevel, level)
+func (s *Service) begin() error { return s.beginAt(node.GatewaysLevel) }
+
+func (s *Service) checkLevel(needed uint16) error {
+	if level := s.queues.Image().FeatureLevel(); level < needed {
+		return errorf(Unavailable, "this needs feature level %d, and the cluster has %d; it works once every node runs this release", needed, level)
+	}
+	return nil
+}
+
+// beginAt is begin for a call that needs a feature level.
+func (s *Service) beginAt(level uint16) error {
+	if err := s.checkLevel(level); err != nil {
+		return err
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -108,12 +118,24 @@ func (s *Service) admit(ctx context.Context, c Caller, op queue.Operation, q Que
 	if err := checkNames(q); err != nil {
 		return nil, err
 	}
+	if err := s.charge(c, op, q, bytes); err != nil {
+		return nil, err
+	}
+	return s.topicOf(ctx, op, q)
+}
+
+// charge checks a caller's rights, and counts the call for its quotas.
+func (s *Service) charge(c Caller, op queue.Operation, q Queue, bytes int) error {
 	if err := s.gate.Allow(c, op, q.Topic, q.Group); err != nil {
-		return nil, classify(err, Denied)
+		return classify(err, Denied)
 	}
 	if wait := s.gate.Charge(c, op, bytes); wait > 0 {
-		return nil, &Error{Kind: Throttled, Text: "the quota of " + host.Clip(c.Principal.String()) + " is used up; try again later", RetryAfter: wait}
+		return &Error{Kind: Throttled, Text: "the quota of " + host.Clip(c.Principal.String()) + " is used up; try again later", RetryAfter: wait}
 	}
+	return nil
+}
+
+func (s *Service) topicOf(ctx context.Context, op queue.Operation, q Queue) (*cluster.Topic, error) {
 	t, err := s.queues.Topic(ctx, q.Topic)
 	switch {
 	case err != nil:

@@ -1,0 +1,90 @@
+package configs
+
+import (
+	"errors"
+	"net/url"
+	"slices"
+)
+
+// gatewayDefinitions turn on the protocols of SQS and AMQP.
+var gatewayDefinitions = slices.Concat(
+	[]Definition{
+		{Name: "sqs.listener", Type: String, Default: "off", Valid: hostPortOrOff, Group: groupGateways, Own: true,
+			Doc: "Where clients of SQS and SNS connect. serve --sqs sets it to 127.0.0.1:9324. See [sqs.md](sqs.md)."},
+		{Name: "sqs.public.url", Type: String, NoDefault: true, Valid: webAddress, Group: groupGateways, Own: true,
+			Doc: "How queue URLs and the links in SNS's messages begin, such as https://queues.example.com. Without it, they name the host that the request has named."},
+		{Name: "sns.http.allowed.hosts", Type: List, NoDefault: true, Group: groupGateways, Own: true,
+			Doc: "The hosts to which SNS may deliver by HTTP or HTTPS. Without it there are none. See [sns.md](sns.md)."},
+	},
+	portDefinitions("sqs"),
+	[]Definition{
+		{Name: "amqp.listener", Type: String, Default: "off", Valid: hostPortOrOff, Group: groupGateways, Own: true,
+			Doc: "Where clients of AMQP 0-9-1 connect. serve --amqp sets it to 127.0.0.1:5672. See [amqp.md](amqp.md)."},
+	},
+	portDefinitions("amqp"),
+)
+
+// portDefinitions returns the configs that the port of each gateway has.
+func portDefinitions(gateway string) []Definition {
+	listener := gateway + ".listener"
+	all := []Definition{
+		{Name: ".anonymous", Type: Boolean, Default: "false",
+			Doc: "Whether " + listener + " serves callers without a login, as User:ANONYMOUS. If it is false, it does so only if it and a Kafka listener without login are both on loopback."},
+		{Name: ".ssl.keystore.location", Type: String, NoDefault: true,
+			Doc: "A PEM file or key store with the certificate and key for " + listener + ". With it, that address speaks TLS only. It is read again when it changes."},
+		{Name: ".ssl.key.location", Type: String, NoDefault: true,
+			Doc: "A PEM file with the key, if it is not in " + gateway + ".ssl.keystore.location."},
+		{Name: ".ssl.truststore.location", Type: String, NoDefault: true,
+			Doc: "A PEM file or key store with authorities. Clients of " + listener + " may log in with a certificate of theirs."},
+	}
+	for _, name := range []string{"ssl.keystore.password", "ssl.key.password", "ssl.truststore.password"} {
+		all = append(all, Definition{Name: "." + name, Type: Password, NoDefault: true, Sensitive: true, Doc: "Like " + name + ", for " + listener + "."})
+	}
+	for i := range all {
+		all[i].Name, all[i].Group, all[i].Own = gateway+all[i].Name, groupGateways, true
+	}
+	return all
+}
+
+// webAddress allows the beginning of URLs.
+var webAddress = Validator{Text: "http://host:port or https://host:port", Check: func(v any) error {
+	u, err := url.Parse(v.(string))
+	if v != "" && (err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || u.RawQuery+u.Fragment != "") {
+		return errors.New("write it as https://HOST or http://HOST:PORT")
+	}
+	return nil
+}}
+
+// GatewaySettings is what these configs say, typed.
+type GatewaySettings struct {
+	SQS, AMQP       GatewayPort
+	SQSPublicURL    string
+	SNSAllowedHosts []string
+}
+
+// GatewayPort is the listener of one gateway.
+type GatewayPort struct {
+	Address   string // host:port, empty: off
+	Anonymous bool
+
+	Keystore   string // empty: no TLS
+	Key        string // empty: it is in the keystore
+	Truststore string
+
+	KeystorePassword, KeyPassword, TruststorePassword string
+}
+
+func (v values) gatewaySettings() GatewaySettings {
+	port := func(gateway string) GatewayPort {
+		text := func(name string) string { return get[string](v, gateway+name) }
+		return GatewayPort{
+			Address: addressOrOff(text(".listener")), Anonymous: get[bool](v, gateway+".anonymous"),
+			Keystore: text(".ssl.keystore.location"), Key: text(".ssl.key.location"), Truststore: text(".ssl.truststore.location"),
+			KeystorePassword: text(".ssl.keystore.password"), KeyPassword: text(".ssl.key.password"), TruststorePassword: text(".ssl.truststore.password"),
+		}
+	}
+	return GatewaySettings{
+		SQS: port("sqs"), AMQP: port("amqp"),
+		SQSPublicURL: get[string](v, "sqs.public.url"), SNSAllowedHosts: get[[]string](v, "sns.http.allowed.hosts"),
+	}
+}

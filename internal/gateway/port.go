@@ -1,0 +1,43 @@
+package gateway
+
+import (
+	"context"
+	"crypto/tls"
+	"log/slog"
+	"net"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// Anonymous says who may call without a login.
+type Anonymous int8
+
+// The choices.
+const (
+	Nobody      Anonymous = iota
+	ThisMachine           // the port is on loopback
+	Everybody
+)
+
+// Port is the bound address of a gateway, and what the node gives it to serve there.
+type Port struct {
+	// Listener is without TLS. The gateway closes it.
+	Listener net.Listener
+	// TLS returns the current certificates. If it is nil, the port speaks no TLS.
+	TLS       func() *tls.Config
+	Anonymous Anonymous
+	// Room returns how many connections the limit of open files leaves to this port.
+	Room       func() int
+	Logger     *slog.Logger
+	Registerer prometheus.Registerer // never nil
+}
+
+// Server serves a Port.
+type Server interface {
+	// Connections returns how many connections are open. It takes no lock, because Room calls it.
+	Connections() int
+	// ConnectionMemory returns about how many bytes they take. The garbage collector's limit grows by that.
+	ConnectionMemory() int64
+	// Close ends the connections in order until ctx ends, and then cuts them.
+	Close(ctx context.Context) error
+}

@@ -111,6 +111,11 @@ func (c *comparison) workload(ctx context.Context, w *workload) (err error) {
 		if err != nil {
 			return err
 		}
+		if at := one.nodes[0]; w.sqs && at.sqsPort == 0 {
+			if at.sqsPort, err = freePort(); err != nil {
+				return err
+			}
+		}
 		contenders = append(contenders, &contender{server: one})
 	}
 	for name, why := range maps.All(c.leftOut) {

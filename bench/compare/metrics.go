@@ -63,6 +63,8 @@ const (
 	httpPublishRatio = "http_publish_ratio"
 	httpWorked       = "http_worked_per_second"
 	httpWorkRatio    = "http_work_ratio"
+	sqsSent          = "sqs_sent_per_second"
+	sqsReceived      = "sqs_received_per_second"
 	idlePercent      = "idle_cpu_percent"
 	peakMiB          = "peak_mib"
 	residentMiB      = "resident_mib"
@@ -134,6 +136,8 @@ var metrics = []metric{
 	{httpPublishRatio, "publishing: HTTP / Kafka's protocol", "", 2, true},
 	{httpWorked, "taken and acknowledged over HTTP", "1/s", 0, true},
 	{httpWorkRatio, "taking and acknowledging: HTTP / Kafka's protocol", "", 2, true},
+	{sqsSent, "sent", "1/s", 0, true},
+	{sqsReceived, "received and deleted", "1/s", 0, true},
 	{idlePercent, "CPU while nothing arrives", "% of a core", 1, false},
 	{peakMiB, "peak memory", "MiB", 0, false},
 	{residentMiB, "memory", "MiB", 0, false},

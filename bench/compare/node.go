@@ -26,6 +26,7 @@ type place struct {
 	inner   int      // of what nodes have among themselves
 	mapper  int      // of what says where nodes are, if the system has that
 	tlsPort int      // of clients with TLS; 0: there is none
+	sqsPort int      // of clients of SQS; 0: there is none
 	all     []*place // of the cluster, this one included
 
 	// Of Fanfold alone.

@@ -23,6 +23,7 @@ const (
 	jetstreamSynced = "jetstream-synced"
 	floor           = "floor"
 	rabbitmq        = "rabbitmq"
+	elasticmq       = "elasticmq"
 )
 
 // allSystems are in the order that results show them in. before is another source tree.
@@ -37,6 +38,7 @@ func allSystems(tree, before, work string) []system {
 			args: fanfoldArgs},
 		&goProgram{id: floor, text: "the floor", tree: tree, path: "./bench/floor", binary: filepath.Join(work, "floor"),
 			args: floorArgs},
+		&elasticServer{cache: cache},
 		&kafkaServer{id: kafka, text: "Kafka unsynced", cache: cache},
 		&kafkaServer{id: kafkaSynced, text: "Kafka synced", cache: cache, synced: true},
 		&natsServer{id: jetstreamSynced, text: "JetStream synced", cache: cache, synced: true, streams: map[string]int{}},
@@ -53,6 +55,9 @@ func fanfoldArgs(at *place) []string {
 		"--set", "group.initial.rebalance.delay.ms=0"}
 	if at.tlsPort != 0 {
 		args = append(args, "--set", at.keystore())
+	}
+	if at.sqsPort != 0 {
+		args = append(args, "--set", "sqs.listener="+local(at.sqsPort))
 	}
 	if len(at.all) == 1 {
 		return args

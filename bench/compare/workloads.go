@@ -21,6 +21,7 @@ type workload struct {
 	run         func(t *turn) (measured, error)
 	cold        bool // run starts the server itself
 	bare        bool // run makes its topics itself
+	sqs         bool // the systems listen for clients of SQS; of one node alone
 	encrypted   bool // the loads' clients use TLS; of one node alone
 	partitions  int  // of the turn's topic; zero is 8
 	nodes       int  // of each system; zero is 1
@@ -100,7 +101,7 @@ var lesserOf = target{metric: mbPerSecond, bounds: []bound{{kafka, 1.2}, {floor,
 var nearlyUnsynced = against(recordsPerSecond, fanfoldUnsynced, 0.75)
 
 // workloads are all, in the order of the results.
-var workloads = slices.Concat(singleWorkloads, queueWorkloads, httpWorkloads, streamsWorkloads, clusterWorkloads)
+var workloads = slices.Concat(singleWorkloads, queueWorkloads, httpWorkloads, sqsWorkloads, streamsWorkloads, clusterWorkloads)
 
 // singleWorkloads are of one node each.
 var singleWorkloads = []workload{

@@ -86,7 +86,7 @@ func (s *Server) serveGateways(cfg *Config) {
 		return g.Port
 	}
 	if s.SQS != nil {
-		_ = open(s.SQS, cfg.Gateways.SQS) // START SQS HERE: s.started(s.SQS, aws.Serve(open(…), s.Queues, …))
+		s.started(s.SQS, s.serveAWS(open(s.SQS, cfg.Gateways.SQS), cfg))
 	}
 
 	if s.AMQP != nil {

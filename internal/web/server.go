@@ -2,17 +2,18 @@ package web
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/fanfold/fanfold/internal/gateway"
 )
 
 // Node is the node whose state /readyz shows. If it also has a method Full() error, /readyz
@@ -36,24 +37,19 @@ type Broker interface {
 
 // Server is the HTTP port.
 type Server struct {
-	listener    net.Listener
-	server      *http.Server
-	registry    *prometheus.Registry
-	log         *slog.Logger
-	access      access
-	waitsFor    atomic.Pointer[string]       // what the process waits for until there is a node
-	node        atomic.Pointer[Node]         // nil until SetNode
-	broker      atomic.Pointer[Broker]       // nil until SetBroker
-	api         atomic.Pointer[http.Handler] // nil until SetAPI
-	room        atomic.Pointer[func() int]   // nil until SetRoom
-	connections atomic.Int64
-	refused     atomic.Int64  // the second in which a connection was last refused
-	closing     chan struct{} // closed when Close begins; it ends KEDA's streams
-	done        sync.WaitGroup
+	listener   net.Listener
+	server     gateway.HTTPServer
+	registry   *prometheus.Registry
+	log        *slog.Logger
+	access     access
+	waitsFor   atomic.Pointer[string]       // what the process waits for until there is a node
+	node       atomic.Pointer[Node]         // nil until SetNode
+	broker     atomic.Pointer[Broker]       // nil until SetBroker
+	api        atomic.Pointer[http.Handler] // nil until SetAPI
+	room       atomic.Pointer[func() int]   // nil until SetRoom
+	closing    chan struct{}                // closed when Close begins; it ends KEDA's streams
+	beginClose sync.Once
 }
-
-// maxHeaderBytes limits the header of a request, which is read before any login.
-const maxHeaderBytes = 16 << 10
 
 // Listen opens the address and begins to answer. /healthz gets 200, and /readyz gets 503 until
 // SetNode is called.
@@ -78,19 +74,8 @@ func Listen(ctx context.Context, cfg Config) (*Server, error) {
 	protocols.SetHTTP1(true)
 	protocols.SetHTTP2(true)
 	protocols.SetUnencryptedHTTP2(true) // for gRPC
-	s.server = &http.Server{
-		Protocols: protocols,
-		Handler:   s.routes(), ReadTimeout: 10 * time.Second, WriteTimeout: time.Minute,
-		IdleTimeout: 2 * time.Minute, MaxHeaderBytes: maxHeaderBytes,
-		ConnState: s.countConnection,
-		ErrorLog:  slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
-	}
-	s.server.RegisterOnShutdown(sync.OnceFunc(func() { close(s.closing) }))
-	s.done.Go(func() {
-		if err := s.server.Serve(access.secure(ln)); !errors.Is(err, http.ErrServerClosed) {
-			logger.Error("the HTTP server has stopped: /metrics and /readyz do not answer until the broker is restarted", "cause", err)
-		}
-	})
+	s.server = gateway.HTTPServer{Handler: s.routes(), Protocols: protocols, Encrypted: access.certificates != nil, Logger: logger, Room: s.mostConnections}
+	s.server.Serve(access.secure(ln))
 	return s, nil
 }
 
@@ -123,41 +108,21 @@ func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.WriteString(w, `{"title":"Service Unavailable","status":503,"code":"unavailable","detail":"the node is starting; try again"}`+"\n") // it does not matter if the client has left
 }
 
-// maxConnections is how many connections the port keeps open. It closes further ones at once.
-const maxConnections = 20_000
-
 // SetRoom lowers the number of connections to what room returns when one comes.
 func (s *Server) SetRoom(room func() int) { s.room.Store(&room) }
 
 // Connections returns how many connections are open.
-func (s *Server) Connections() int { return int(s.connections.Load()) }
+func (s *Server) Connections() int { return s.server.Connections() }
 
-func (s *Server) mostConnections() int64 {
+func (s *Server) mostConnections() int {
 	if room := s.room.Load(); room != nil {
-		return int64(min((*room)(), maxConnections))
+		return (*room)()
 	}
-	return maxConnections
-}
-
-func (s *Server) countConnection(c net.Conn, state http.ConnState) {
-	switch {
-	case state == http.StateNew && s.connections.Add(1) > s.mostConnections():
-		if now := time.Now().Unix(); s.refused.Swap(now) != now {
-			s.log.Warn("HTTP connection refused: there are as many as the port or the limit of open files (ulimit -n) allows", "limit", s.mostConnections())
-		}
-		_ = c.Close() // it is counted until its goroutine finds it closed
-	case state == http.StateClosed, state == http.StateHijacked:
-		s.connections.Add(-1)
-	}
+	return math.MaxInt
 }
 
 // ConnectionMemory returns about how many bytes the open connections take, with a long poll on each.
-func (s *Server) ConnectionMemory() int64 {
-	if s.access.certificates != nil {
-		return s.connections.Load() * 64 << 10
-	}
-	return s.connections.Load() * 40 << 10
-}
+func (s *Server) ConnectionMemory() int64 { return s.server.ConnectionMemory() }
 
 func writeText(w http.ResponseWriter, code int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
@@ -167,13 +132,6 @@ func writeText(w http.ResponseWriter, code int, text string) {
 
 // Close stops answering. Requests that have begun may finish until ctx ends.
 func (s *Server) Close(ctx context.Context) error {
-	err := s.server.Shutdown(ctx)
-	if err != nil {
-		err = errors.Join(err, s.server.Close())
-	}
-	s.done.Wait()
-	if err != nil {
-		return fmt.Errorf("close HTTP server: %w", err)
-	}
-	return nil
+	s.beginClose.Do(func() { close(s.closing) })
+	return s.server.Close(ctx)
 }

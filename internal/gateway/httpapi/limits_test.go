@@ -28,7 +28,7 @@ func TestLimitOfBodies(t *testing.T) {
 			held = append(held, r)
 			return
 		}
-		if r.releaseBody(); err == nil || problemOf(err).Status != status {
+		if r.buffer.Release(); err == nil || problemOf(err).Status != status {
 			t.Fatalf("%d bytes, chunked %v: %v; want status %d", size, chunked, err, status)
 		}
 	}
@@ -45,9 +45,9 @@ func TestLimitOfBodies(t *testing.T) {
 	want(4<<10+1, false, http.StatusTooManyRequests)
 	want(4<<10+1, true, http.StatusTooManyRequests)
 	for _, r := range held {
-		r.releaseBody()
+		r.buffer.Release()
 	}
-	if n := a.bodies.Load(); n != 0 {
-		t.Errorf("%d bytes still count", n)
+	for range 16 { // no byte counts any more
+		want(4<<20, false, http.StatusOK)
 	}
 }

@@ -1,8 +1,6 @@
 package httpapi
 
 import (
-	"net"
-	"net/http"
 	"net/netip"
 	"strings"
 
@@ -16,7 +14,7 @@ const listenerName = "HTTP"
 
 // login finds out who calls. A login that fails never falls back to the anonymous user.
 func (r *request) login() (err error) {
-	if crossOrigin(r.http) {
+	if gateway.CrossOrigin(r.http) {
 		return refuse(front.Denied, "pages of other origins may not call this API; call it from a server")
 	}
 	address, _ := netip.ParseAddrPort(r.http.RemoteAddr) // no ACL for an address fits an invalid one
@@ -34,36 +32,10 @@ func (r *request) login() (err error) {
 	case r.anonymous == gateway.Nobody:
 		err = refuse(front.Unauthenticated,
 			"this needs a login: a user's password, a token or a certificate; to allow callers without one, start the broker with http.api.anonymous=true")
-	case mayBeRebound(r.http, r.anonymous):
+	case gateway.MayBeRebound(r.http, r.anonymous):
 		err = refuse(front.Denied, "without a login, call this node as localhost or by its IP address")
 	default:
 		r.caller = from
 	}
 	return err
-}
-
-// crossOrigin reports whether a browser sends the request for a page of another origin. The browser
-// would add the user's stored password or certificate, and it reaches loopback.
-func crossOrigin(r *http.Request) bool {
-	if site := r.Header.Get("Sec-Fetch-Site"); site != "" && site != "same-origin" && site != "none" {
-		return true
-	}
-	origin := r.Header.Get("Origin")
-	_, host, _ := strings.Cut(origin, "://")
-	return origin != "" && (host == "" || !strings.EqualFold(host, r.Host))
-}
-
-// mayBeRebound reports whether the request may come from a page whose owner has pointed its DNS name
-// at this node. To the browser that is the same origin. So a request that arrives on loopback, or that
-// comes from a page, must use a name that nobody else controls.
-func mayBeRebound(r *http.Request, anonymous gateway.Anonymous) bool {
-	name := r.Host
-	if host, _, err := net.SplitHostPort(name); err == nil {
-		name = host
-	}
-	if _, err := netip.ParseAddr(strings.Trim(name, "[]")); err == nil || strings.EqualFold(strings.TrimSuffix(name, "."), "localhost") {
-		return false
-	}
-	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	return anonymous == gateway.ThisMachine || local != nil && local.IP.IsLoopback() || r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != ""
 }

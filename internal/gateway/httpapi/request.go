@@ -9,7 +9,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"reflect"
 	"regexp"
 	"slices"
@@ -17,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/queue/front"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
@@ -29,7 +29,7 @@ type request struct {
 	caller front.Caller
 	query  url.Values
 	body   []byte
-	room   int64 // what it has added to api.bodies
+	buffer gateway.Body
 	wrong  error // the first parameter or field that cannot be read
 }
 
@@ -51,91 +51,28 @@ func (r *request) parseQuery(known []string) (err error) {
 	return nil
 }
 
-// A node handles at most maxBodies bytes of bodies at a time. Those up to smallBody do not count: the
-// limit of connections bounds them.
-const (
-	maxBodies = 64 << 20
-	smallBody = 4 << 10
-)
-
 // readBody reads a body of at most so many bytes. With 0 it accepts only an empty JSON object, which
 // many libraries send with each POST.
 func (r *request) readBody(most int64) error {
-	if encoding := r.http.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
-		return refuse(front.Invalid, "a body cannot have a Content-Encoding; send it without compression")
-	}
-	size, limit := r.http.ContentLength, max(most, int64(len(emptyObject)))
-	var err error
-	switch {
-	case size > limit:
+	err := r.buffer.Read(&r.bodies, r.http, max(most, int64(len(emptyObject))))
+	switch r.body = r.buffer.Bytes; {
+	case errors.Is(err, gateway.ErrNoRoom):
+		return refuse(front.Throttled, "%v", err)
+	case errors.Is(err, gateway.ErrTooLarge), err == nil && int64(len(r.body)) > most && string(r.body) != emptyObject:
 		return bodyTooLarge(most)
-	case size < 0:
-		err = r.readChunks(limit + 1)
-	default:
-		if err = r.growBody(size); err == nil {
-			r.body = r.body[:size]
-			_, err = io.ReadFull(r.http.Body, r.body)
-		}
-	}
-	switch {
-	case errors.Is(err, errNoRoom):
-		return err
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		return refuse(front.Invalid, "the body has not arrived within 10 seconds; send less in one request")
 	case err != nil:
-		return refuse(front.Invalid, "the body cannot be read: %v", err)
-	case int64(len(r.body)) > most && string(r.body) != emptyObject:
-		return bodyTooLarge(most)
+		return refuse(front.Invalid, "%v", err)
 	}
 	return nil
 }
 
 const emptyObject = "{}"
 
-// readChunks reads a body of unknown length up to its end, or until it has so many bytes. Most such
-// bodies are small, so the buffer grows only as the bytes come.
-func (r *request) readChunks(most int64) error {
-	for int64(len(r.body)) < most {
-		if len(r.body) == cap(r.body) {
-			if err := r.growBody(min(most, max(smallBody, 2*int64(len(r.body))))); err != nil {
-				return err
-			}
-		}
-		n, err := r.http.Body.Read(r.body[len(r.body):cap(r.body)])
-		if r.body = r.body[:len(r.body)+n]; errors.Is(err, io.EOF) {
-			break
-		} else if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-var errNoRoom = refuse(front.Throttled, "this node handles %s of bodies already; try again", units.FormatBytes(maxBodies))
-
-// growBody gives the body a buffer of a size, if the node has room for it.
-func (r *request) growBody(size int64) error {
-	if size > smallBody {
-		more := size - r.room
-		if r.room = size; r.bodies.Add(more) > maxBodies {
-			return errNoRoom
-		}
-	}
-	r.body = append(make([]byte, 0, size), r.body...)
-	return nil
-}
-
 func bodyTooLarge(most int64) error {
 	if most == 0 {
 		return refuse(front.Invalid, "this call takes no body; its parameters belong in the query")
 	}
 	return refuse(front.TooLarge, "the body of this call has at most %s", units.FormatBytes(most))
-}
-
-func (r *request) releaseBody() {
-	if r.room > 0 {
-		r.bodies.Add(-r.room)
-	}
 }
 
 // decode reads the body as JSON, whatever its Content-Type is. Unknown fields are refused. A field

@@ -6,7 +6,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"sync/atomic"
 
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/queue/front"
@@ -59,7 +58,7 @@ func (r *request) document() error {
 type api struct {
 	queues    *front.Service
 	anonymous gateway.Anonymous
-	bodies    atomic.Int64 // bytes of the large bodies that are being handled
+	bodies    gateway.Bodies
 }
 
 // New returns the handler of the API.
@@ -100,7 +99,7 @@ func noSuchPath(w http.ResponseWriter, _ *http.Request) {
 func (a *api) handler(to *route) http.HandlerFunc {
 	return func(w http.ResponseWriter, from *http.Request) {
 		r := request{api: a, w: w, http: from}
-		defer r.releaseBody()
+		defer r.buffer.Release()
 		err := r.login()
 		if err == nil {
 			err = r.parseQuery(to.query)

@@ -1,4 +1,4 @@
-package web
+package gateway
 
 import (
 	"log/slog"
@@ -20,8 +20,7 @@ func (c *countedConn) Close() error {
 
 func TestLimitOfConnections(t *testing.T) {
 	for room, most := range map[int]int{1 << 20: 20_000, 3: 3} {
-		s := &Server{log: slog.New(slog.DiscardHandler)}
-		s.SetRoom(func() int { return room })
+		s := &HTTPServer{Logger: slog.New(slog.DiscardHandler), Room: func() int { return room }}
 		accepts := func() bool {
 			c := &countedConn{}
 			if s.countConnection(c, http.StateNew); c.closed {

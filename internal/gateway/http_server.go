@@ -1,0 +1,91 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Limits of a port for HTTP.
+const (
+	maxHeaderBytes = 16 << 10 // the header is read before any login
+	maxConnections = 20_000   // further ones are closed at once
+	readWithin     = 10 * time.Second
+)
+
+// HTTPServer serves HTTP on a port, with limits on connections, headers and time. It is a [Server].
+// Set its fields, and call Serve.
+type HTTPServer struct {
+	Handler   http.Handler
+	Protocols *http.Protocols // nil: HTTP/1
+	Encrypted bool            // the listener speaks TLS
+	Logger    *slog.Logger
+	// Room returns how many connections the limit of open files leaves to the port.
+	Room func() int
+
+	server      *http.Server
+	connections atomic.Int64
+	refused     atomic.Int64 // the second in which a connection was last refused
+	done        sync.WaitGroup
+}
+
+// Serve begins to answer on a listener, and returns. Close closes the listener.
+func (s *HTTPServer) Serve(ln net.Listener) {
+	s.server = &http.Server{
+		Protocols: s.Protocols, Handler: s.Handler,
+		ReadTimeout: readWithin, WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: maxHeaderBytes,
+		ConnState: s.countConnection,
+		ErrorLog:  slog.NewLogLogger(s.Logger.Handler(), slog.LevelDebug),
+	}
+	s.done.Go(func() {
+		if err := s.server.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
+			s.Logger.Error("the HTTP server has stopped: its port does not answer until the broker is restarted", "address", ln.Addr().String(), "cause", err)
+		}
+	})
+}
+
+func (s *HTTPServer) countConnection(c net.Conn, state http.ConnState) {
+	switch state {
+	case http.StateNew:
+		most := int64(min(s.Room(), maxConnections))
+		if s.connections.Add(1) <= most {
+			return
+		}
+		if now := time.Now().Unix(); s.refused.Swap(now) != now {
+			s.Logger.Warn("HTTP connection refused: there are as many as the port or the limit of open files (ulimit -n) allows", "limit", most)
+		}
+		_ = c.Close() // it is counted until its goroutine finds it closed
+	case http.StateClosed, http.StateHijacked:
+		s.connections.Add(-1)
+	}
+}
+
+// Connections returns how many connections are open.
+func (s *HTTPServer) Connections() int { return int(s.connections.Load()) }
+
+// ConnectionMemory returns about how many bytes the open connections take, with a long poll on each.
+func (s *HTTPServer) ConnectionMemory() int64 {
+	if s.Encrypted {
+		return s.connections.Load() * 64 << 10
+	}
+	return s.connections.Load() * 40 << 10
+}
+
+// Close stops answering. Requests that have begun may finish until ctx ends.
+func (s *HTTPServer) Close(ctx context.Context) error {
+	err := s.server.Shutdown(ctx)
+	if err != nil {
+		err = errors.Join(err, s.server.Close())
+	}
+	s.done.Wait()
+	if err != nil {
+		return fmt.Errorf("close HTTP server: %w", err)
+	}
+	return nil
+}

@@ -6,6 +6,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/machine"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // ListGroups (16), versions 0–5.
@@ -15,6 +18,26 @@ import (
 //	3    flexible
 //	4    filters by state (KIP-518)
 //	5    filters by type (KIP-848)
+
+// listGroups asks all coordinators of this node.
+func (c *conn) listGroups(k *call, req *kmsg.ListGroupsRequest) []submission {
+	if filter, ok := queuewire.GroupFilterOf(&req.UnknownTags); ok { // coordinators know no configs
+		for group, set := range c.srv.node.Image().AllGroupConfigs() {
+			if slices.Contains(filter.Topics, set[configDeadLetterTopic]) {
+				filter.Groups = append(filter.Groups, []byte(group))
+			}
+		}
+		filter.Set(&req.UnknownTags)
+	}
+	var all []submission
+	for _, s := range c.srv.groups.Shards.All() {
+		all = append(all, submission{
+			func(t machine.Token) { s.Submit(c.groupRequest(k, req, t)) },
+			func(err *kerr.Error) kmsg.Response { return listGroupsFailed(req, err) },
+		})
+	}
+	return all
+}
 
 // listGroupsFailed answers for a coordinator that refuses the request. If it does not know
 // its groups yet, the answer has an error, because the list would not be complete. If

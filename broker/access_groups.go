@@ -9,6 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/coordinator/group"
 	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -55,7 +56,11 @@ func findCoordinatorNeeds(a *asking, req *kmsg.FindCoordinatorRequest) kmsg.Resp
 	return nil
 }
 
-func listGroupsNeeds(a *asking, _ *kmsg.ListGroupsRequest) kmsg.Response {
+func listGroupsNeeds(a *asking, req *kmsg.ListGroupsRequest) kmsg.Response {
+	filter, _ := queuewire.GroupFilterOf(&req.UnknownTags)
+	if slices.ContainsFunc(filter.Topics, func(topic string) bool { return !a.may(acl.Describe, acl.Topic, topic) }) {
+		req.UnknownTags = kmsg.Tags{} // the answer must not tell who reads it
+	}
 	if !a.mayCluster(acl.Describe) {
 		then(a, func(resp *kmsg.ListGroupsResponse) {
 			resp.Groups = slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return !a.may(acl.Describe, acl.Group, g.Group) })

@@ -53,7 +53,7 @@ func init() {
 		{key: 13, name: "LeaveGroup", min: 0, max: 5, listedMin: 0, start: ofGroup(leaveGroupGroup, leaveGroupFailed)},
 		{key: 14, name: "SyncGroup", min: 0, max: 5, listedMin: 0, start: ofGroup(syncGroupGroup, syncGroupFailed)},
 		{key: 15, name: "DescribeGroups", min: 0, max: 6, listedMin: 0, start: ofGroups(splitDescribeGroups, joinDescribeGroups)},
-		{key: 16, name: "ListGroups", min: 0, max: 5, listedMin: 0, start: everyGroup(listGroupsFailed, joinListGroups)},
+		{key: 16, name: "ListGroups", min: 0, max: 5, listedMin: 0, start: toCoordinators((*conn).listGroups, joinListGroups)},
 		{key: 17, name: "SASLHandshake", min: 0, max: 1, listedMin: 0, start: (*conn).startSaslHandshake},
 		{key: 18, name: "ApiVersions", min: 0, max: 5, listedMin: 0, start: queued((*conn).apiVersions)},
 		{key: 19, name: "CreateTopics", min: 2, max: 7, listedMin: 2, start: queued((*conn).createTopics)},

@@ -65,22 +65,6 @@ func (c *conn) toGroup(k *call, p part) submission {
 	}, p.failed}
 }
 
-// everyGroup makes the start function of a request about all groups. failed answers for a
-// coordinator that refuses the request. It returns nil if that coordinator has no groups to
-// list.
-func everyGroup[R kmsg.Request](failed func(R, *kerr.Error) kmsg.Response, join func(R, []kmsg.Response) kmsg.Response) coordinatorStart {
-	return toCoordinators(func(c *conn, k *call, req R) []submission {
-		var all []submission
-		for _, s := range c.srv.groups.Shards.All() {
-			all = append(all, submission{
-				func(t machine.Token) { s.Submit(c.groupRequest(k, req, t)) },
-				func(err *kerr.Error) kmsg.Response { return failed(req, err) },
-			})
-		}
-		return all
-	}, join)
-}
-
 // groupRequest converts a client's request to the form that group coordinators take.
 func (c *conn) groupRequest(k *call, body kmsg.Request, t machine.Token) shard.Request[*coordinators.GroupMachine] {
 	return coordinators.GroupRequest(&group.Request{

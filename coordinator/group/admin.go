@@ -6,6 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // ListGroups 0-5: 4 has states (KIP-518), 5 types (KIP-848).
@@ -15,8 +17,12 @@ const listTypes = 5
 func (m *Machine) listGroups(req *Request, body *kmsg.ListGroupsRequest) {
 	resp := kmsg.NewPtrListGroupsResponse()
 	resp.Version = body.Version
+	filter, filtered := queuewire.GroupFilterOf(&body.UnknownTags)
 	for _, id := range m.ids() {
 		g := m.groups[id]
+		if filtered && !filter.Names(id) && !g.sharesAny(filter.Topics) {
+			continue
+		}
 		state := m.stateName(g)
 		if !listed(body.StatesFilter, state) || body.Version >= listTypes && !listed(body.TypesFilter, g.kind()) {
 			continue
@@ -29,6 +35,18 @@ func (m *Machine) listGroups(req *Request, body *kmsg.ListGroupsRequest) {
 		})
 	}
 	m.answer(req.Token, resp)
+}
+
+// sharesAny reports whether the group is a share group that has read one of the topics.
+func (g *group) sharesAny(topics []string) bool {
+	if g.share != nil {
+		for _, t := range g.share.read {
+			if slices.Contains(topics, t.Name) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // listed reports whether a value is among those that a client asks for. If the client names none,

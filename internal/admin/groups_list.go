@@ -24,7 +24,10 @@ type ListedGroup struct {
 // old for a filter, it is applied here. If a broker fails, that is an error, and the groups
 // of the others are still returned.
 func ListGroups(ctx context.Context, c *Client, states, types []string) ([]ListedGroup, Failures) {
-	req := kmsg.NewPtrListGroupsRequest()
+	return listGroups(ctx, c, kmsg.NewPtrListGroupsRequest(), states, types)
+}
+
+func listGroups(ctx context.Context, c *Client, req *kmsg.ListGroupsRequest, states, types []string) ([]ListedGroup, Failures) {
 	req.StatesFilter = append([]string{}, states...)
 	req.TypesFilter = append([]string{}, types...)
 	groups := []ListedGroup{}

@@ -240,7 +240,19 @@ func joinQueues(queues []Queue, name func(Queue) string) string {
 // ListQueues finds all topics that share groups have begun with, in the order of their names. A queue
 // is listed even if the client may not see its configs.
 func ListQueues(ctx context.Context, c *Client) ([]QueueState, error) {
-	groups, failures := ListGroups(ctx, c, nil, []string{TypeShare})
+	return listQueues(ctx, c, kmsg.NewPtrListGroupsRequest())
+}
+
+// groupsOf returns a request for the share groups that work on one of the topics, or have their dead
+// letters there. The answer may have others too.
+func groupsOf(topics ...string) *kmsg.ListGroupsRequest {
+	req := kmsg.NewPtrListGroupsRequest()
+	queuewire.GroupFilter{Topics: topics}.Set(&req.UnknownTags)
+	return req
+}
+
+func listQueues(ctx context.Context, c *Client, req *kmsg.ListGroupsRequest) ([]QueueState, error) {
+	groups, failures := listGroups(ctx, c, req, nil, []string{TypeShare})
 	if len(failures) > 0 {
 		return nil, failures
 	}
@@ -399,7 +411,7 @@ func (s *QueueState) countDead(ctx context.Context, c *Client) error {
 
 // queuesOf returns the queues of a topic that the client may describe, with their configs.
 func queuesOf(ctx context.Context, c *Client, topic string) (map[Queue]configList, error) {
-	groups, _ := ListGroups(ctx, c, nil, []string{TypeShare}) // brokers without share groups refuse this
+	groups, _ := listGroups(ctx, c, groupsOf(topic), nil, []string{TypeShare}) // brokers without share groups refuse this
 	var names []string
 	for _, g := range groups {
 		if g.Type == TypeShare {

@@ -152,7 +152,7 @@ func mayDeleteTopics(ctx context.Context, c *Client, topics []string) error {
 
 // onlyGroupOf refuses to delete topics that other share groups work on.
 func onlyGroupOf(ctx context.Context, c *Client, q Queue, topics []string) error {
-	queues, err := ListQueues(ctx, c)
+	queues, err := listQueues(ctx, c, groupsOf(topics...))
 	if err != nil {
 		return err
 	}

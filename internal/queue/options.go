@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"github.com/fanfold/fanfold/cluster"
@@ -19,9 +20,33 @@ import (
 // highestDeliveryLimit is the default of group.share.max.delivery.count.limit.
 const highestDeliveryLimit = 1000
 
+// groupConfigs has the configs that were worked out for one image. Gateways ask for them with each call.
+type groupConfigs struct {
+	image *cluster.Image
+	known sync.Map // *configs.ShareGroupConfig by group; "" stands for all that have no configs of their own
+}
+
 // GroupConfig returns the configs of a share group.
 func (s *Service) GroupConfig(id string) configs.ShareGroupConfig {
-	c, err := configs.EffectiveGroup(s.node.Configs(), s.node.Image().GroupConfigs(id))
+	image, cache := s.node.Image(), s.groupConfigs.Load()
+	if cache == nil || cache.image != image {
+		cache = &groupConfigs{image: image}
+		s.groupConfigs.Store(cache)
+	}
+	own := image.GroupConfigs(id)
+	if own == nil {
+		id = ""
+	}
+	c, ok := cache.known.Load(id)
+	if !ok {
+		c = new(s.effectiveConfig(id, own))
+		cache.known.Store(id, c)
+	}
+	return *c.(*configs.ShareGroupConfig)
+}
+
+func (s *Service) effectiveConfig(id string, own map[string]string) configs.ShareGroupConfig {
+	c, err := configs.EffectiveGroup(s.node.Configs(), own)
 	if err != nil {
 		s.host.Log.Warn("a group has invalid configs; their defaults are used", "group", host.Clip(id), "error", err)
 	}

@@ -2,7 +2,7 @@ package queue
 
 import (
 	"context"
-
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -65,6 +65,7 @@ type Service struct {
 	adviser      *adviser
 	loader       *loader
 	limiters     *limiters
+	groupConfigs atomic.Pointer[groupConfigs]
 }
 
 // New returns a Service, and registers its calls with the peers and the coordinators. It does not

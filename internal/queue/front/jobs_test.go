@@ -24,7 +24,7 @@ var (
 	q       = front.Queue{Topic: "q", Group: "q"}
 )
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -39,7 +39,7 @@ func wantKind(t *testing.T, err error, kind front.Kind) {
 }
 
 // open starts a node with the queue q.
-func open(t *testing.T) *server.Server {
+func open(t testing.TB) *server.Server {
 	t.Helper()
 	static := map[string]string{"listeners": "PLAINTEXT://127.0.0.1:0", "offsets.topic.num.partitions": "1", "share.coordinator.state.topic.num.partitions": "1"}
 	settings, err := configs.EffectiveBroker(configs.BrokerConfig{Static: static})

@@ -37,6 +37,7 @@ const drillGroup = "has-read"
 // FANFOLD_DRILLS is the number of backups (2, and 20 in .ci/run; some twelve seconds each),
 // FANFOLD_SEED the seed of what clients do.
 func TestRestoreDrillsDisturbNobody(t *testing.T) {
+	slowTest(t, "FANFOLD_DRILLS")
 	t.Parallel()
 	drills, seed := longtest.Count(t, "FANFOLD_DRILLS", 2), longtest.Seed(t, "FANFOLD_SEED")
 	f := newFleet(t, 3, "--set", "auto.leader.rebalance.enable=false")

@@ -150,6 +150,7 @@ func (h *hostileGroups) groupLimit(most int) {
 
 // TestHostileGroupMemory has members of whose requests little is to be kept.
 func TestHostileGroupMemory(t *testing.T) {
+	slowTest(t, "FANFOLD_HOSTILE")
 	t.Parallel()
 	h := newHostileGroups(t)
 	const size = 14 << 20

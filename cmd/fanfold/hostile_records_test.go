@@ -245,6 +245,7 @@ func compressedBatch(b []byte, codec record.Codec, encoder *zstd.Encoder) []byte
 // TestHostileCompression sends batches that decompress to far more than they
 // are to topics that compress anew, alone and many at once.
 func TestHostileCompression(t *testing.T) {
+	slowTest(t, "FANFOLD_HOSTILE")
 	t.Parallel()
 	v := newVictim(t)
 	v.createTopic("good", 1)

@@ -12,6 +12,7 @@ import (
 	"github.com/fanfold/fanfold/broker"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/testing/history"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/replication"
@@ -141,6 +142,7 @@ func (n timelyNode) Confirm(of []replication.GroupID, done func([]bool)) {
 }
 
 func TestPlantedStaleReadAfterAPause(t *testing.T) {
+	needsManySeeds(t)
 	s := Simulation{Nodes: 3, Phases: 1, Faults: []string{"paused machine"}}
 	s.Serve = func(n *node.Node) node.Core { return timelyNode{n} }
 	findPlanted(t, s, history.EndBack, history.StartBack, history.CommitBack)
@@ -170,7 +172,16 @@ type forgetfulFile struct{ vfs.File }
 
 func (forgetfulFile) Sync() error { return nil }
 
+// needsManySeeds leaves a fault that only few runs show to the long form.
+func needsManySeeds(t *testing.T) {
+	t.Helper()
+	if !longtest.Full("FANFOLD_SIM_PLANTED") {
+		t.Skip("the search takes many runs: set FANFOLD_SIM_PLANTED=1")
+	}
+}
+
 func TestPlantedVoteNotPersisted(t *testing.T) {
+	needsManySeeds(t)
 	s := Simulation{
 		Nodes: 3, Phases: 2, OneTopic: true, FaultEvery: time.Second, Faults: []string{"succession"},
 	}

@@ -152,18 +152,20 @@ var groupConfigLevels = map[string]uint16{
 	"fanfold.length.":                 node.QueueRulesLevel,
 	"fanfold.dead.letters.":           node.QueueRulesLevel,
 	"fanfold.dedup.":                  node.QueueRulesLevel,
+	"fanfold.delivery.limit.at":       node.DefinitionsLevel,
+	"fanfold.expiry.from":             node.DefinitionsLevel,
 }
 
-func groupConfigLevel(op cluster.ConfigOp) uint16 {
+func groupConfigLevel(op cluster.ConfigOp) (needed uint16) {
 	if op.Name == "share.delivery.count.limit" && strings.HasPrefix(strings.TrimSpace(op.Value), "-") {
 		return node.QueueRulesLevel // no limit
 	}
 	for prefix, level := range groupConfigLevels {
 		if strings.HasPrefix(op.Name, prefix) {
-			return level
+			needed = max(needed, level)
 		}
 	}
-	return 0
+	return needed
 }
 
 func (cc *configChange) command(kind kmsg.ConfigResourceType, name string, ops []cluster.ConfigOp) (cluster.Command, error) {

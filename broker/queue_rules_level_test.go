@@ -34,4 +34,6 @@ func TestQueueRulesWaitForAllNodes(t *testing.T) {
 	for name, value := range rules {
 		wantCode(t, name, setGroupConfig(c, name, value), nil)
 	}
+	wantCode(t, "a later config", setGroupConfig(c, "fanfold.expiry.from", "published"), kerr.InvalidConfig)
+	wantCode(t, "a later config", setGroupConfig(c, "fanfold.delivery.limit.at", "take"), kerr.InvalidConfig)
 }

@@ -98,6 +98,10 @@ var shareGroupDefinitions = []Definition{
 		Doc: "What becomes of a record whose delay cannot be read: it is delivered at once, and the log says so (deliver), or it becomes a dead letter, if the group has a topic for them (reject)."},
 	{Name: "fanfold.delivery.paced", Type: Boolean, Default: "false", Group: groupShare, Own: true,
 		Doc: "Whether the broker paces the members. A member then has no more records than it has shown that it can finish in half a lock time, beginning with one, and gets no more than its share of those that are ready."},
+	{Name: "fanfold.delivery.limit.at", Type: String, Default: "failure", Valid: oneOf("failure", "take"), Group: groupShare, Own: true,
+		Doc: "When a record that has used up its deliveries is given up: as soon as the last one fails (failure), or when it would be delivered again (take), as in SQS."},
+	{Name: "fanfold.expiry.from", Type: String, Default: "ready", Valid: oneOf("ready", "published"), Group: groupShare, Own: true,
+		Doc: "From when the time to live counts: from when a record may first be delivered in this queue (ready), or from when it was first published, also if it is delayed or is a dead letter of another queue (published)."},
 	{Name: "fanfold.expiry.ttl.ms", Type: Long, Unit: Milliseconds, Default: "0", Valid: between(0, maxTTLMillis), Group: groupShare, Own: true,
 		Doc: "How long a record may wait for a worker, from its timestamp or from the end of its delay. After that it expires. With 0 there is no limit."},
 	{Name: "fanfold.expiry.headers", Type: Boolean, Default: "false", Group: groupShare, Own: true,
@@ -215,6 +219,9 @@ type ShareGroupConfig struct {
 	DedupMillis                 int64 // 0: no deduplication
 	DedupByKey                  bool
 
+	LimitAtTake      bool // a record is given up when it would be delivered once too often
+	TTLFromPublished bool // the time to live counts from when a record was first published
+
 	Paced               bool // members get no more than they can finish in time
 	RejectInvalidDelays bool // a record whose delay cannot be read becomes a dead letter
 }
@@ -258,6 +265,9 @@ func (v values) shareGroup() ShareGroupConfig {
 		KeyConcurrency: get[int32](v, "fanfold.limit.key.concurrency"),
 		DedupMillis:    get[int64](v, "fanfold.dedup.window.ms"),
 		DedupByKey:     get[string](v, "fanfold.dedup.scope") == "key",
+
+		LimitAtTake:      get[string](v, "fanfold.delivery.limit.at") == "take",
+		TTLFromPublished: get[string](v, "fanfold.expiry.from") == "published",
 
 		Paced:               get[bool](v, "fanfold.delivery.paced"),
 		RejectInvalidDelays: get[string](v, "fanfold.delivery.delays.invalid") == "reject",

@@ -29,9 +29,10 @@ type QueueSpec struct {
 	Priorities, Fair     *bool
 	DeadLetters          string // the topic for them; "": the usual one
 	NoDeadLetters        bool
-	DeadLetterQueue      string    // in place of DeadLetters: a queue where they become jobs
-	Configs              []Setting // of the group
-	From                 *Position // where a new queue begins on a topic that has records; nil: with the oldest
+	DeadLetterQueue      string            // in place of DeadLetters: a queue where they become jobs
+	Configs              []Setting         // of the group
+	TopicConfigs         map[string]string // of the topic, if that is new
+	From                 *Position         // where a new queue begins on a topic that has records; nil: with the oldest
 }
 
 // MadeQueue is what `queue create` tells.
@@ -62,7 +63,7 @@ func MakeQueue(ctx context.Context, c *Client, spec QueueSpec) (*MadeQueue, erro
 	}
 	made, err := queuemake.Make(ctx, explaining{c}, queuemake.Spec{
 		Topic: spec.Topic, Group: spec.Group, Partitions: spec.Partitions, Replicas: spec.Replicas,
-		Configs: configs, First: first, DeadLetters: spec.DeadLetters, NoDeadLetters: spec.NoDeadLetters, DeadLetterQueue: spec.DeadLetterQueue,
+		Configs: configs, TopicConfigs: spec.TopicConfigs, First: first, DeadLetters: spec.DeadLetters, NoDeadLetters: spec.NoDeadLetters, DeadLetterQueue: spec.DeadLetterQueue,
 	})
 	if err != nil {
 		return nil, explainMaking(err)

@@ -26,7 +26,8 @@ type DeletedQueue struct {
 
 // QueueDeletion says how to delete a queue: with its topics, without an error if there is no such
 // queue, or only to see what would go. OnlyThis refuses a group that works on other topics too.
-type QueueDeletion struct{ Topics, IfExists, DryRun, OnlyThis bool }
+// DeadLetterQueue allows it to be the dead-letter queue of others.
+type QueueDeletion struct{ Topics, IfExists, DryRun, OnlyThis, DeadLetterQueue bool }
 
 // DeleteQueue deletes the group of a queue and its configs, and the topics too if how says so.
 func DeleteQueue(ctx context.Context, c *Client, q Queue, how QueueDeletion) (*DeletedQueue, error) {
@@ -62,7 +63,7 @@ func DeleteQueue(ctx context.Context, c *Client, q Queue, how QueueDeletion) (*D
 		}
 	}
 	if how.Topics {
-		if err := onlyGroupOf(ctx, c, q, topics); err != nil {
+		if err := onlyGroupOf(ctx, c, q, topics, how.DeadLetterQueue); err != nil {
 			return nil, err
 		}
 	}
@@ -151,7 +152,7 @@ func mayDeleteTopics(ctx context.Context, c *Client, topics []string) error {
 }
 
 // onlyGroupOf refuses to delete topics that other share groups work on.
-func onlyGroupOf(ctx context.Context, c *Client, q Queue, topics []string) error {
+func onlyGroupOf(ctx context.Context, c *Client, q Queue, topics []string, deadLetterQueue bool) error {
 	queues, err := listQueues(ctx, c, groupsOf(topics...))
 	if err != nil {
 		return err
@@ -164,6 +165,9 @@ func onlyGroupOf(ctx context.Context, c *Client, q Queue, topics []string) error
 			ofDeadLetters := topic != q.Topic && queues[i].Group == topic
 			if queues[i].Topic == topic && queues[i].Group != q.Group && !ofDeadLetters {
 				return fmt.Errorf("share group %q works on topic %s too, so deleting the topic would take its jobs; nothing was deleted", queues[i].Group, topic)
+			}
+			if deadLetterQueue && topic == q.Topic {
+				continue
 			}
 			if other := (Queue{queues[i].Topic, queues[i].Group}); other != q && queues[i].configs.value(configDeadTopic) == topic {
 				return fmt.Errorf("%s has its dead letters in topic %s, so deleting the topic would take them; nothing was deleted", other, topic)

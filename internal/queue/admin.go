@@ -3,6 +3,7 @@ package queue
 import (
 	"context"
 	"errors"
+	"math"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -62,6 +63,14 @@ func (s *Service) Peek(ctx context.Context, k share.Key, from int64, runs int) (
 func (s *Service) Purge(ctx context.Context, k share.Key, first, last int64) error {
 	return s.change(ctx, peercall.LeaderRequest{Call: peercall.Purge, Key: peercall.Key(k), Offset: first, Number: last})
 }
+
+// Clear makes a group give up all records, also those that workers have, and forget their ids.
+func (s *Service) Clear(ctx context.Context, k share.Key) error {
+	return s.change(ctx, peercall.LeaderRequest{Call: peercall.Purge, Key: peercall.Key(k), Number: math.MaxInt64, Millis: purgeAll})
+}
+
+// purgeAll, as the Millis of a purge, makes it a Clear.
+const purgeAll = 1
 
 // Redrive delivers the records from first to last to a group again, after a delay.
 func (s *Service) Redrive(ctx context.Context, k share.Key, first, last int64, delay time.Duration) error {
@@ -168,6 +177,9 @@ func (s *Service) administer(ctx context.Context, req peercall.LeaderRequest, r 
 	case peercall.EndTransaction:
 		return nil, p.EndTransaction(ctx, parseEnd(req))
 	case peercall.Purge:
+		if req.Millis == purgeAll {
+			return nil, p.Clear(ctx)
+		}
 		return nil, p.GiveUp(ctx, req.Offset, req.Number)
 	case peercall.Redrive:
 		err := p.BringBack(ctx, req.Offset, req.Number, units.Millis(req.Millis))

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/lease"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -24,6 +25,7 @@ const (
 	Conflict        Kind = "conflict"    // the queue's state or configs do not allow the call
 	Outdated        Kind = "outdated"    // a definition has changed since it was read; only Define returns it
 	LeaseEnded      Kind = "lease_ended" // the caller does not have the job any more
+	Finished        Kind = "finished"    // in place of LeaseEnded, for an Exact outcome: the job will not come again
 	TooLarge        Kind = "too_large"
 	Throttled       Kind = "throttled"   // a quota or a limit is reached; nothing was done
 	Full            Kind = "queue_full"  // a queue of the topic has reached its length; the message is not stored
@@ -81,6 +83,10 @@ func classify(err error, otherwise Kind) error {
 	kind, known := kinds[code]
 	switch {
 	case known:
+	case errors.Is(err, lease.ErrFinished):
+		kind = Finished
+	case errors.Is(err, lease.ErrAllLocked):
+		kind = Full
 	case errors.As(err, new(*admin.UndecodableError)):
 		kind, text = Conflict, text+"; this batch cannot be read, so go on behind it"
 	case code != nil && code.Retriable:

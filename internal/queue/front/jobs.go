@@ -141,7 +141,7 @@ func (s *Service) Settle(ctx context.Context, c Caller, q Queue, receipts []stri
 	switch {
 	case err != nil:
 	case o.Verdict == Extend && o.Time == StayVisible:
-		o = Outcome{Verdict: Release, Time: NoDelay}
+		o.Verdict, o.Time = Release, NoDelay
 	case o.Verdict == Extend:
 		err = checkVisibility(o.Time)
 	case o.Time < NoDelay || o.Time > MaxDelay:

@@ -7,7 +7,8 @@
 // Each take is a member of its own in the share partition, with a random name. Its locks are stored
 // before the take answers, so they hold through restarts and failovers. A job comes with a receipt
 // (receipt.go) that names the lease. A later delivery of the job has another lease, so an old receipt
-// cannot touch it. Kafka's share consumers use the same share partitions.
+// cannot touch it. SQS asks for more: see [Take] and [Outcome].
+// Kafka's share consumers use the same share partitions.
 //
 // # Long polls
 //

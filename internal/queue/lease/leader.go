@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -68,13 +69,43 @@ func (l *Leases) open(ctx context.Context, k share.Key, r node.Replica) (*shareh
 // takeOrRefer answers a take with jobs, or with the number plus one of a partition on this node that
 // has more urgent ones.
 func takeOrRefer(ctx context.Context, p *sharehub.Partition, req peercall.LeaderRequest) peercall.LeaderAnswer {
-	if takeFlags(req.Body)&takeAnyway == 0 {
+	flags := takeFlags(req.Body)
+	if flags&takeAgain != 0 {
+		body := peercall.Success()
+		err := p.LeaseAgain(ctx, memberOf(req.Offset), units.Millis(req.Millis), func(h *record.Header, r *record.Record, deliveries int16) {
+			body = appendJob(body, h, r, deliveries)
+		})
+		if err != nil {
+			return peercall.LeaderAnswer{Body: peercall.Failure(err)}
+		}
+		if !isEmpty(body) || flags&takeOnlyAgain != 0 {
+			return peercall.LeaderAnswer{Body: body}
+		}
+	}
+	if flags&takeAnyway == 0 {
 		if other, ok := p.MoreUrgent(); ok {
 			return peercall.LeaderAnswer{Number: int64(other) + 1, Body: peercall.Success()}
 		}
 	}
-	return peercall.LeaderAnswer{Body: takeHere(ctx, p, req)}
+	for end := time.Now().Add(deadLettersWithin); ; {
+		a := peercall.LeaderAnswer{Body: takeHere(ctx, p, req)}
+		if flags&takeThorough == 0 || !isEmpty(a.Body) {
+			return a
+		}
+		if p.AllLocked() {
+			a.Number = answerAllLocked
+		}
+		if !p.AwaitDeadLetters(ctx, end) || time.Now().After(end) { // the next job with the key of one may be ready now
+			return a
+		}
+	}
 }
+
+// deadLettersWithin is how long a thorough take waits for dead letters.
+const deadLettersWithin = time.Second
+
+// isEmpty reports whether the answer of a take has neither jobs nor an error.
+func isEmpty(body []byte) bool { return bytes.Equal(body, peercall.Success()) }
 
 // takeHere locks jobs for a lease, and returns the answer when the locks are stored.
 func takeHere(ctx context.Context, p *sharehub.Partition, req peercall.LeaderRequest) []byte {
@@ -185,7 +216,7 @@ func (a *takeAnswer) leaveOut(offset int64, t share.Type, o share.Options) {
 	a.others = append(a.others, share.Acknowledgement{First: offset, Last: offset, Types: []share.Type{t}, Options: o})
 }
 
-// settleHere returns a byte for each offset of the request: 1 if the lease had the job.
+// settleHere returns the share.Standing of the lease for each offset of the request.
 func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peercall.LeaderRequest) ([]byte, error) {
 	offsets, reason, err := parseSettleBody(req.Body)
 	if err != nil {
@@ -195,19 +226,19 @@ func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peer
 		return nil, p.ReturnLease(ctx, memberOf(req.Offset))
 	}
 	t, options := Outcome{Verdict: Verdict(req.Number), Time: time.Duration(req.Millis) * time.Millisecond, Reason: reason}.acknowledgement()
-	held, err := p.Settle(ctx, memberOf(req.Offset), offsets, t, options)
+	standings, err := p.Settle(ctx, memberOf(req.Offset), offsets, t, options, settleTerms(req.Number))
 	if err != nil {
 		return nil, err
 	}
 	// A node that has lost the partition does not know the newest leases.
-	if !slices.Contains(held, true) {
+	if !slices.Contains(standings, share.Held) {
 		if err := l.confirmLeading(req.Key); err != nil {
 			return nil, err
 		}
 	}
-	result := make([]byte, len(held))
-	for i := range held {
-		result[i] = byteOf(held[i])
+	result := make([]byte, len(standings))
+	for i := range standings {
+		result[i] = byte(standings[i])
 	}
 	return result, nil
 }

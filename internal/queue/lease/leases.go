@@ -99,6 +99,12 @@ var (
 	// ErrEnded says that the caller does not have the job any more.
 	ErrEnded = protocol.Errorf(kerr.InvalidRecordState,
 		"the lease has ended: its time is over, or the receipt was used before; stop working on this job")
+	// ErrFinished takes the place of ErrEnded for an Exact outcome, if the job will not come again.
+	ErrFinished = errors.New("the job is finished already")
+	// ErrTooLong refuses an Exact extension.
+	ErrTooLong = protocol.Errorf(kerr.PolicyViolation, "a lease ends at most 12 hours after the job was taken")
+	// ErrAllLocked says why a Thorough take has no jobs.
+	ErrAllLocked = errors.New("workers have as many jobs as the queue allows (share.partition.max.record.locks)")
 )
 
 // unavailable is the error of a call that did not reach its end.

@@ -34,6 +34,12 @@ type Outcome struct {
 	Time time.Duration
 	// Reason is the text of the dead letter, after a Reject or after the Release of the last delivery.
 	Reason string
+	// Exact makes a receipt count only for its own delivery, limits a lease to 12 hours in all, and tells
+	// [ErrFinished] from [ErrEnded]. It needs feature level 7.
+	Exact bool
+	// Late, with Exact, lets a receipt count after its time, as long as nobody else has the job. It has no
+	// effect in a queue with order by key.
+	Late bool
 }
 
 func (o Outcome) acknowledgement() (share.Type, share.Options) {
@@ -71,6 +77,9 @@ func (l *Leases) Settle(ctx context.Context, q Queue, receipts []string, o Outco
 			errs[i] = l.otherTopic(ctx, q, r.topic)
 		default:
 			of := receipt{partition: r.partition, lease: r.lease}
+			if o.Exact {
+				of.deliveries = r.deliveries
+			}
 			leases[of], offsets[i] = append(leases[of], i), r.offset
 		}
 	}
@@ -83,7 +92,7 @@ func (l *Leases) Settle(ctx context.Context, q Queue, receipts []string, o Outco
 			}
 			slices.Sort(asked)
 			asked = slices.Compact(asked)
-			results := l.settleLease(ctx, q.key(of.partition), of.lease, asked, o)
+			results := l.settleLease(ctx, q.key(of.partition), of, asked, o)
 			for _, place := range places {
 				i, _ := slices.BinarySearch(asked, offsets[place])
 				errs[place] = results[i]
@@ -116,9 +125,9 @@ func (l *Leases) otherTopic(ctx context.Context, q Queue, id [16]byte) error {
 }
 
 // settleLease repeats the call for the jobs of one lease until their leader answers.
-func (l *Leases) settleLease(ctx context.Context, key peercall.Key, lease int64, offsets []int64, o Outcome) []error {
+func (l *Leases) settleLease(ctx context.Context, key peercall.Key, of receipt, offsets []int64, o Outcome) []error {
 	req := peercall.LeaderRequest{
-		Call: peercall.Settle, Key: key, Offset: lease, Number: int64(o.Verdict), Millis: o.Time.Milliseconds(), Body: settleBody(offsets, o.Reason),
+		Call: peercall.Settle, Key: key, Offset: of.lease, Number: settleNumber(o, of.deliveries), Millis: o.Time.Milliseconds(), Body: settleBody(offsets, o.Reason),
 	}
 	ended, end := error(ErrEnded), time.Now().Add(callWithin)
 	for failures := 0; ; failures++ {
@@ -129,8 +138,14 @@ func (l *Leases) settleLease(ctx context.Context, key peercall.Key, lease int64,
 		switch {
 		case err == nil && len(answer.Body) == len(offsets):
 			errs := make([]error, len(offsets))
-			for i, held := range answer.Body {
-				if held == 0 {
+			for i, standing := range answer.Body {
+				switch share.Standing(standing) {
+				case share.Held:
+				case share.Finished:
+					errs[i] = ErrFinished
+				case share.TooLong:
+					errs[i] = ErrTooLong
+				default:
 					errs[i] = ended
 				}
 			}

@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"math/rand/v2"
 	"time"
@@ -17,14 +18,21 @@ type Take struct {
 	// SameKey lets a queue with order by key give several jobs of one key, in their order. No other
 	// take gets a job of that key until all of them are settled.
 	SameKey bool
+	// Thorough is for callers that conclude something from an empty answer. That then waits for the dead
+	// letters which are on their way. Without Wait, it is [ErrAllLocked] if that is the reason.
+	Thorough bool
+	// Attempt, if it is not empty, names the lease. While that has jobs, a take with the same Attempt gets
+	// them again, with the same receipts. So they do not go back if the caller leaves. It needs feature level 7.
+	Attempt string
 }
 
 // taking is one call of Take.
 type taking struct {
 	*Leases
 	Take
-	queue Queue
-	key   string // for receipts
+	queue     Queue
+	key       string // for receipts
+	allLocked bool   // a leader has said so
 }
 
 // Take leases jobs of one partition. It returns none if the wait is over. If ctx ends, it returns
@@ -35,8 +43,16 @@ func (l *Leases) Take(ctx context.Context, q Queue, take Take) ([]Job, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := taking{l, take, q, key}
+	t := taking{Leases: l, Take: take, queue: q, key: key}
+	for i := 0; take.Attempt != "" && len(q.Topic.Partitions) > 1 && i < len(q.Topic.Partitions); i++ {
+		if jobs, _ := t.ask(ctx, int32(i), takeOnlyAgain); len(jobs) > 0 { // a partition that fails is asked again below
+			return jobs, nil
+		}
+	}
 	jobs, err := t.fromAny(ctx)
+	if len(jobs) == 0 && err == nil && t.allLocked && take.Wait == 0 {
+		return nil, ErrAllLocked
+	}
 	if len(jobs) > 0 || isNoQueue(err) || ctx.Err() != nil || !time.Now().Before(end) {
 		return jobs, err
 	}
@@ -134,8 +150,15 @@ func (t *taking) ask(ctx context.Context, partition int32, flags byte) ([]Job, e
 	if t.SameKey {
 		flags |= takeSameKey
 	}
-	req.Body = string([]byte{flags})
+	if t.Thorough {
+		flags |= takeThorough
+	}
 	giveBack := func() { t.returnLease(key, lease) }
+	if t.Attempt != "" {
+		lease = int64(binary.BigEndian.Uint64(sign(t.key, t.queue.Group, []byte("attempt "+t.Attempt+" "))) >> 1)
+		req.Offset, flags, giveBack = lease, flags|takeAgain, func() {}
+	}
+	req.Body = string([]byte{flags})
 	answer, err := t.Peers.AwaitLeaderOnce(ctx, attemptWithin, req, giveBack)
 	if errors.Is(err, peercall.ErrNotDone) || errors.Is(err, peercall.ErrNoAnswer) {
 		return nil, err
@@ -143,6 +166,7 @@ func (t *taking) ask(ctx context.Context, partition int32, flags byte) ([]Job, e
 	if err == nil && answer.Number > 0 {
 		return nil, referral(answer.Number - 1)
 	}
+	t.allLocked = t.allLocked || answer.Number == answerAllLocked
 	var jobs []Job
 	if err == nil {
 		answer.Body, err = peercall.Decode(answer.Body)

@@ -5,6 +5,8 @@ import (
 
 	"github.com/fanfold/fanfold/internal/binread"
 	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -12,9 +14,40 @@ import (
 
 // The bits of the byte that is the body of a Take request.
 const (
-	takeSameKey = 1 << iota // see Take.SameKey
-	takeAnyway              // even if another partition has more urgent jobs
+	takeSameKey   = 1 << iota // see Take.SameKey
+	takeAnyway                // even if another partition has more urgent jobs
+	takeThorough              // see Take.Thorough
+	takeAgain                 // if the lease has jobs already, it gets those
+	takeOnlyAgain             // and no others
 )
+
+// answerAllLocked is the Number of the answer to a thorough take, if no more jobs may be locked.
+const answerAllLocked = -1
+
+// The Number of a Settle request has the verdict in its lowest byte. Then come these bits, and from
+// bit 16 on the delivery of the receipts, if they are Exact.
+const (
+	settleExact = 1 << (8 + iota)
+	settleLate
+)
+
+func settleNumber(o Outcome, deliveries int16) int64 {
+	n := int64(o.Verdict)
+	if o.Exact {
+		n |= settleExact | int64(deliveries)<<16
+	}
+	if o.Late {
+		n |= settleLate
+	}
+	return n
+}
+
+func settleTerms(number int64) share.Terms {
+	if number&settleExact == 0 {
+		return share.Terms{}
+	}
+	return share.Terms{Deliveries: int16(number >> 16), Late: number&settleLate != 0, Longest: queuewire.MaxLock}
+}
 
 func takeFlags(body string) byte {
 	if body == "" {

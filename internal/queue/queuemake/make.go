@@ -56,6 +56,7 @@ type Spec struct {
 	Topic, Group         string
 	Partitions, Replicas int32
 	Configs              map[string]string // of the group
+	TopicConfigs         map[string]string // of the topic, if that is new
 	DeadLetters          string            // the name of the dead-letter topic
 	NoDeadLetters        bool
 	DeadLetterQueue      string          // in place of DeadLetters: a queue that exists, where dead letters become jobs
@@ -96,7 +97,7 @@ func Make(ctx context.Context, to kmsg.Requestor, spec Spec) (*Made, error) {
 	m := &maker{brokers: brokers{to}, spec: spec}
 	topic, err := m.topic(ctx, spec.Topic)
 	if err == nil && topic == nil { // validate only, so that a bad spec leaves nothing half made
-		_, err = m.createTopic(ctx, Topic{Name: spec.Topic, Partitions: spec.Partitions, Replicas: spec.Replicas}, nil, true)
+		_, err = m.createTopic(ctx, Topic{Name: spec.Topic, Partitions: spec.Partitions, Replicas: spec.Replicas}, spec.TopicConfigs, true)
 	}
 	if err != nil {
 		return nil, err
@@ -260,7 +261,7 @@ func (m *maker) changes(ctx context.Context, has map[string]config, isNew bool) 
 func (m *maker) ensureTopic(ctx context.Context, t *Topic, ordered bool) (*Topic, error) {
 	s := &m.spec
 	if t == nil {
-		t, _, err := m.create(ctx, s.Topic, s.Partitions, nil)
+		t, _, err := m.create(ctx, s.Topic, s.Partitions, s.TopicConfigs)
 		return t, err
 	}
 	if s.Partitions > 0 && t.Partitions != s.Partitions {

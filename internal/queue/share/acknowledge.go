@@ -257,7 +257,7 @@ func (p *Partition) release(first, last int64, o *Options) {
 	for offset := first; offset <= last; {
 		r := p.runs.at(offset)
 		end, expired := min(r.last, last), r.expired
-		switch limit := p.cfg.DeliveryLimit; {
+		switch {
 		case offset < p.logStart:
 			end = min(end, p.logStart-1)
 			p.change(offset, end, (*run).finish)
@@ -266,7 +266,7 @@ func (p *Partition) release(first, last int64, o *Options) {
 				r.end(Available)
 				r.deliveries--
 			})
-		case limit > 0 && int(r.deliveries) >= limit:
+		case p.usedUp(r) && !p.cfg.LimitAtTake:
 			p.giveUp(offset, end, DeliveryLimitReached, o.Reason)
 		default:
 			wait := o.Delay
@@ -283,6 +283,11 @@ func (p *Partition) release(first, last int64, o *Options) {
 		}
 		offset = end + 1
 	}
+}
+
+// usedUp reports whether the records of a run have had all their deliveries.
+func (p *Partition) usedUp(r *run) bool {
+	return p.cfg.DeliveryLimit > 0 && int(r.deliveries) >= p.cfg.DeliveryLimit
 }
 
 // Leave releases everything that a member has acquired, because its session ended. This

@@ -267,8 +267,12 @@ func (a *acquisition) extend(offset, last int64) {
 }
 
 // take acquires the records of r from first to last, as far as the limits allow, and returns how
-// many of them it got.
+// many of them it has dealt with.
 func (a *acquisition) take(r *run, first, last int64) int64 {
+	if a.p.cfg.LimitAtTake && a.p.usedUp(r) {
+		a.p.giveUp(first, last, DeliveryLimitReached, "")
+		return last - first + 1
+	}
 	if a.limits.SameKey && a.p.order != nil {
 		return a.takeKey(r, first)
 	}
@@ -316,7 +320,7 @@ const maxDeliveries = math.MaxInt16
 // up the deliveries of all the records that come with it.
 func (p *Partition) isolated(r *run) int64 {
 	limit := p.cfg.DeliveryLimit
-	if limit <= 0 {
+	if limit <= 0 || p.cfg.LimitAtTake { // callers of SQS expect full answers
 		return 0
 	}
 	if int(r.deliveries) == limit-1 && limit > 2 {

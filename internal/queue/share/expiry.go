@@ -14,6 +14,8 @@ type Expiry struct {
 	TTL     time.Duration // how long a record may wait; 0: without limit
 	Headers bool          // a record may have a shorter time of its own
 	Drop    bool          // an expired record does not become a dead letter
+	// FromPublished lets the time count during a delay, and in the queues that a dead letter comes from.
+	FromPublished bool
 }
 
 // On reports whether records can expire.
@@ -34,7 +36,7 @@ const expiryStep = 100 * time.Millisecond
 // configureExpiry forgets all times of expiry if they may have changed, and has the records read again.
 func (p *Partition) configureExpiry(before *Config) {
 	now, was := p.cfg.Expiry, before.Expiry
-	if now.TTL == was.TTL && now.Headers == was.Headers && (p.cfg.Later == before.Later || !now.On()) {
+	if now.TTL == was.TTL && now.Headers == was.Headers && now.FromPublished == was.FromPublished && (p.cfg.Later == before.Later || !now.On()) {
 		return
 	}
 	for _, o := range p.owners {

@@ -1,6 +1,9 @@
 package share
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // A lease is a member that stands for one take of a caller without a connection. It has a new name
 // each time, so an acknowledgement of an earlier delivery cannot touch a later one.
@@ -19,6 +22,86 @@ func (p *Partition) Holds(now time.Time, member string, offset int64) bool {
 	p.Tick(now)
 	r := p.runs.at(offset)
 	return r != nil && r.page == nil && r.status == Acquired && r.owner.holder == holder{member: member}
+}
+
+// Terms are the stricter and the looser rules that a lease may ask for. With the zero value, all that
+// counts is whether it has the lock.
+type Terms struct {
+	// Deliveries is the delivery that the caller means. A lease whose name is used again may have a later one.
+	Deliveries int16
+	// Late lets a lease whose lock has run out go on, if nobody has the record.
+	Late bool
+	// Longest is how long after the delivery the lock must end. A new leader does not know that time.
+	Longest time.Duration
+}
+
+// Standing says whether a lease may acknowledge a record. The numbers are sent between nodes.
+type Standing byte
+
+// The standings. The last two need Terms.
+const (
+	Lost     Standing = 0
+	Held     Standing = 1
+	Finished Standing = 2 // by whatever means
+	TooLong  Standing = 3 // it is held, but the renewal goes beyond Terms.Longest
+)
+
+// Stand returns the standing of a lease that is about to acknowledge a record. It locks the record for a
+// late one, so after Held the caller must acknowledge it.
+func (p *Partition) Stand(now time.Time, member string, offset int64, t Type, o *Options, terms Terms) Standing {
+	held := p.Holds(now, member, offset)
+	switch {
+	case terms == Terms{} && held:
+		return Held
+	case terms == Terms{} || offset >= p.end:
+		return Lost
+	case offset < p.start:
+		return Finished
+	}
+	switch r := p.at(offset); {
+	case r.status.finished(), r.status == Archiving:
+		return Finished
+	case held && r.deliveries != terms.Deliveries:
+		return Lost
+	case held && t == Renew && r.since != 0 && time.Duration(p.now-r.since).Truncate(time.Second)+cmp.Or(o.Lock, p.cfg.LockDuration) > terms.Longest:
+		return TooLong
+	case held:
+		return Held
+	case !terms.Late || r.status != Available || r.deliveries < terms.Deliveries:
+		return Lost
+	case p.order != nil: // a later record with its key may have been seen as the first
+		return Lost
+	case t != Accept && (r.deliveries != terms.Deliveries || p.cfg.Limits.Queue.On() || p.cfg.KeyLimits): // it has no permit
+		return Lost
+	}
+	owner := p.owner(holder{member: member})
+	p.changeInMemory(offset, offset, func(r *run) {
+		r.status, r.owner, r.notBefore, r.lock, r.lockStored = Acquired, owner, 0, p.after(p.cfg.LockDuration), true
+	})
+	return Held
+}
+
+// Renew extends all locks of a member, and returns its records. Written returns the token as for
+// Acknowledge.
+func (p *Partition) Renew(now time.Time, member string, lock time.Duration, token any) (has []Delivery, done bool) {
+	p.Tick(now)
+	for _, s := range p.owners[holder{member: member}].spans() {
+		has = append(has, Delivery{s.first, s.last, p.runs.at(s.first).deliveries})
+		p.acknowledge(s.first, s.last, Renew, &Options{Lock: lock})
+	}
+	return has, len(has) == 0 || p.awaitAll(token)
+}
+
+// Clear is Discard for all records up to last, and also finishes those that members have. Only records
+// in a transaction, and those that wait for their dead letter, stay.
+func (p *Partition) Clear(now time.Time, last int64, token any) (done bool) {
+	p.Tick(now)
+	for _, s := range p.locked() {
+		if p.runs.at(s.first).owner.in.ID == "" {
+			p.change(s.first, s.last, (*run).finish)
+		}
+	}
+	return p.Discard(now, 0, last, token)
 }
 
 // ReturnAll releases everything that a member has acquired, and does not count the deliveries.

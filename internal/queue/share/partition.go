@@ -17,6 +17,7 @@ type Config struct {
 	// DeliveryLimit is how many deliveries of a record may fail before it is given up:
 	// share.delivery.count.limit.
 	DeliveryLimit int
+	LimitAtTake   bool // such a record stays available, and is given up when it would be delivered again
 	MaxAcquired   int  // how many records may be acquired at a time: share.partition.max.record.locks
 	Paused        bool // nothing is delivered; earlier deliveries can be acknowledged
 	Later         bool // delay headers of records are honoured

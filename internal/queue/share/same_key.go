@@ -27,7 +27,11 @@ func (a *acquisition) takeKey(r *run, offset int64) int64 {
 		if !ok || next.A != key || next.B >= a.seen || a.read.batchOf(next.B) == nil {
 			break
 		}
-		if r := a.p.at(next.B); r == nil || !r.available() || r.held() || r.round != 0 || a.lock(r, next.B, next.B) == 0 {
+		r := a.p.at(next.B)
+		if r == nil || !r.available() || r.held() || r.round != 0 || a.p.cfg.LimitAtTake && a.p.usedUp(r) {
+			break
+		}
+		if a.lock(r, next.B, next.B) == 0 {
 			break
 		}
 		o.move(key, offset, true)

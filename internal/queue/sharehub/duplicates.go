@@ -185,14 +185,17 @@ func (p *Partition) sendClaims(part *claimPart) error {
 // freeLostIDs frees the ids of the records that a restored log may have lost from an offset on.
 // Otherwise a job that is published again would be the duplicate of one that does not exist. The
 // records that are there now have not been delivered, and will claim their ids again.
-func (p *Partition) freeLostIDs(from int64) error {
+func (p *Partition) freeLostIDs(from int64) error { return p.freeIDs(from, p.epoch) }
+
+// freeIDs frees the ids of the records from an offset on. A second call with the same number does nothing.
+func (p *Partition) freeIDs(from int64, number int32) error {
 	window := p.hub.cfg.Group(p.key.Group).Dedup.Window
 	if window == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(p.ctx, limiterSlow)
 	defer cancel()
-	lost := limiter.Lost(limiter.Place{Partition: p.key.Partition, Offset: from}, p.epoch)
+	lost := limiter.Lost(limiter.Place{Partition: p.key.Partition, Offset: from}, number)
 	_, err := p.hub.cfg.Limiter.Claim(ctx, &limiter.Claims{Group: p.key.Group, Topic: p.key.Topic, Window: window, Claims: []limiter.Claim{lost}})
 	return err
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// readExpiry notes when a record expires. Its time to live begins when it may first be delivered, so
-// that a delay does not use it up. The caller holds mu.
+// readExpiry notes when a record expires. Its time to live usually begins when it may first be delivered,
+// so that a delay does not use it up. The caller holds mu.
 func (p *Partition) readExpiry(b *share.Read, offset int64, h *record.Header, r *record.Record) {
 	cfg := &p.mu.config
 	ttl, limited := cfg.Expiry.TTL, cfg.Expiry.TTL > 0
@@ -32,10 +32,16 @@ func (p *Partition) readExpiry(b *share.Read, offset int64, h *record.Header, r 
 		return
 	}
 	from := p.hub.now() // for a record without a timestamp
-	if published := h.RecordTimestamp(r); published >= 0 {
+	published := h.RecordTimestamp(r)
+	if cfg.Expiry.FromPublished {
+		if t, ok := trailOf(h, r); ok {
+			published = t.First.Timestamp
+		}
+	}
+	if published >= 0 {
 		from = p.hub.onClock(time.UnixMilli(min(published, latestTimestamp)))
 	}
-	if cfg.Later {
+	if cfg.Later && !cfg.Expiry.FromPublished {
 		if due, _ := deliveryTime(r.Headers, from); due.After(from) { // readDelay reports the error
 			from = due
 		}

@@ -4,13 +4,17 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
+	"github.com/fanfold/fanfold/protocol/record"
 )
 
 // Lease is like Take for a member that stands for a single take. It waits for the state to be
@@ -59,16 +63,17 @@ func (p *Partition) ReturnLease(ctx context.Context, member string) error {
 	})
 }
 
-// Settle applies one type of acknowledgement to those of the records whose locks the member has,
-// and returns which these are, when that is stored. offsets must ascend.
-func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, t share.Type, o share.Options) (held []bool, err error) {
-	held = make([]bool, len(offsets))
+// Settle applies one type of acknowledgement to those of the records that the member holds, and
+// returns its standing for each, when that is stored. offsets must ascend.
+func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, t share.Type, o share.Options, terms share.Terms) (standings []share.Standing, err error) {
+	standings = make([]share.Standing, len(offsets))
 	var refused error
 	err = p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
 		now, types := p.hub.now(), []share.Type{t}
+		terms.Late = terms.Late && (t != share.Renew || !p.mu.config.NoRenewal)
 		var acks []share.Acknowledgement
 		for i, offset := range offsets {
-			if held[i] = s.Holds(now, member, offset); held[i] {
+			if standings[i] = s.Stand(now, member, offset, t, &o, terms); standings[i] == share.Held {
 				acks = append(acks, share.Acknowledgement{First: offset, Last: offset, Types: types, Options: o})
 			}
 		}
@@ -76,9 +81,67 @@ func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, 
 		if wrong != nil {
 			refused = protocol.Errorf(kerr.PolicyViolation, "%s", wrong.Text)
 		}
+		if done && slices.Contains(standings, share.Finished) { // perhaps only in memory so far
+			return s.Stored(token)
+		}
 		return done || wrong != nil
 	})
-	return held, cmp.Or(err, refused)
+	return standings, cmp.Or(err, refused)
+}
+
+// LeaseAgain extends the locks that a member has, and calls visit with each of its records when that is stored.
+func (p *Partition) LeaseAgain(ctx context.Context, member string, lock time.Duration, visit func(*record.Header, *record.Record, int16)) error {
+	var has []share.Delivery
+	err := p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
+		has, done = s.Renew(p.hub.now(), member, lock, token)
+		return done
+	})
+	var source recordReader
+	defer source.close()
+	for _, d := range has {
+		for offset := d.First; offset <= d.Last && err == nil; offset++ {
+			var r sourceRecord
+			if r, err = source.record(p.log, offset); err == nil && source.ahead != nil && source.head.RecordOffset(source.ahead) == offset {
+				visit(&source.head, &r.Record, d.Deliveries)
+			}
+		}
+	}
+	return err
+}
+
+// AwaitDeadLetters waits while dead letters are being written, but not beyond end. It reports whether
+// there were some, and they are written now.
+func (p *Partition) AwaitDeadLetters(ctx context.Context, end time.Time) (written bool) {
+	for waited := false; ; waited = true {
+		p.mu.Lock()
+		some := p.mu.gone == nil && p.mu.share != nil && p.mu.share.Count(share.Archiving) > 0
+		failing := p.mu.deadLetterWriter.why != ""
+		p.mu.Unlock()
+		if !some || failing || time.Now().After(end) || !wait.For(ctx, time.Millisecond) {
+			return waited && !some
+		}
+	}
+}
+
+// AllLocked reports whether as many records are locked as the group allows.
+func (p *Partition) AllLocked() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.share != nil && p.mu.share.Count(share.Acquired) >= int64(p.mu.config.MaxAcquired)
+}
+
+// Clear gives up all records, also those that members have, and frees their ids.
+func (p *Partition) Clear(ctx context.Context) error {
+	if err := p.ClaimAll(ctx); err != nil { // otherwise they could win their ids afterwards
+		return err
+	}
+	err := p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
+		return s.Clear(p.hub.now(), p.log.HighWatermark()-1, token)
+	})
+	if err != nil {
+		return err
+	}
+	return p.freeIDs(0, 1<<30|rand.Int32N(1<<30)) // no leader has such an epoch
 }
 
 // Watch calls done once: when records may be available, with about their number, or with 0 when

@@ -24,7 +24,7 @@ func (c *conn) listGroups(k *call, req *kmsg.ListGroupsRequest) []submission {
 	if filter, ok := queuewire.GroupFilterOf(&req.UnknownTags); ok { // coordinators know no configs
 		for group, set := range c.srv.node.Image().AllGroupConfigs() {
 			if slices.Contains(filter.Topics, set[configDeadLetterTopic]) {
-				filter.Groups = append(filter.Groups, []byte(group))
+				filter.Groups = append(filter.Groups, group)
 			}
 		}
 		filter.Set(&req.UnknownTags)

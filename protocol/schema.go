@@ -61,7 +61,7 @@ var requestSchemas = []requestSchema{
 	{14, 0, 5, 4, "SyncGroup", `group_id:string generation_id:int32 member_id:string group_instance_id:?string@3+
 		protocol_type:?string@5+ protocol_name:?string@5+ assignments:[member_id:string assignment:bytes]`},
 	{15, 0, 6, 5, "DescribeGroups", `groups:[string] include_authorized_operations:bool@3+`},
-	{16, 0, 5, 3, "ListGroups", `states_filter:[string]@4+ types_filter:[string]@5+`},
+	{16, 0, 5, 3, "ListGroups", `states_filter:[string]@4+ types_filter:[string]@5+ #10000:of_topics:[string]`},
 	{17, 0, 1, neverFlexible, "SaslHandshake", `mechanism:string`},
 	{18, 0, 5, 3, "ApiVersions", `client_software_name:string@3+ client_software_version:string@3+
 		cluster_id:?string@5+ node_id:int32@5+`},

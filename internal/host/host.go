@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -88,22 +89,29 @@ func (h *Host) Sleep(d time.Duration) bool { return wait.For(h.running, d) }
 // cachedSettings are the node's settings for one image.
 type cachedSettings struct {
 	image    *cluster.Image
-	settings configs.Settings
+	layers   configs.BrokerConfig
+	settings *configs.Settings
 }
 
-// Settings returns the node's current configs, typed.
+// Settings returns the node's current configs, typed. The pointer stays the same until one changes.
 func (h *Host) Settings() *configs.Settings {
 	image := h.node.Image()
-	if c := h.effective.Load(); c != nil && c.image == image {
-		return &c.settings
+	last := h.effective.Load()
+	if last != nil && last.image == image {
+		return last.settings
 	}
-	effective, err := configs.EffectiveBroker(h.node.Configs())
-	if err != nil {
-		h.Log.Warn("the broker has invalid configs; their defaults are used", "cause", err)
+	c := &cachedSettings{image: image, layers: h.node.Configs()}
+	if last != nil && maps.Equal(last.layers.Static, c.layers.Static) && maps.Equal(last.layers.DynamicDefault, c.layers.DynamicDefault) && maps.Equal(last.layers.Dynamic, c.layers.Dynamic) {
+		c.layers, c.settings = last.layers, last.settings
+	} else {
+		effective, err := configs.EffectiveBroker(c.layers)
+		if err != nil {
+			h.Log.Warn("the broker has invalid configs; their defaults are used", "cause", err)
+		}
+		c.layers.Static, c.settings = maps.Clone(c.layers.Static), &effective // an embedding program owns that map
 	}
-	c := &cachedSettings{image, effective}
 	h.effective.Store(c)
-	return &c.settings
+	return c.settings
 }
 
 // Clip limits how much of a client's text a message repeats.

@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/fanfold/fanfold/cluster"
@@ -20,29 +21,39 @@ import (
 // highestDeliveryLimit is the default of group.share.max.delivery.count.limit.
 const highestDeliveryLimit = 1000
 
-// groupConfigs has the configs that were worked out for one image. Gateways ask for them with each call.
+// groupConfigs has the configs that were worked out under the node's present settings. Gateways ask
+// for them with each call.
 type groupConfigs struct {
-	image *cluster.Image
-	known sync.Map // *configs.ShareGroupConfig by group; "" stands for all that have no configs of their own
+	settings *configs.Settings
+	known    sync.Map // *knownConfig by group; "" stands for all that have no configs of their own
+	stored   atomic.Int64
+}
+
+type knownConfig struct {
+	own       map[string]string
+	effective configs.ShareGroupConfig
 }
 
 // GroupConfig returns the configs of a share group.
 func (s *Service) GroupConfig(id string) configs.ShareGroupConfig {
-	image, cache := s.node.Image(), s.groupConfigs.Load()
-	if cache == nil || cache.image != image {
-		cache = &groupConfigs{image: image}
+	settings, image, cache := s.host.Settings(), s.node.Image(), s.groupConfigs.Load()
+	// Entries of deleted groups stay, so it begins anew when they may be the majority.
+	if cache == nil || cache.settings != settings || cache.stored.Load() > 2*int64(image.NumGroupsWithConfigs())+100 {
+		cache = &groupConfigs{settings: settings}
 		s.groupConfigs.Store(cache)
 	}
 	own := image.GroupConfigs(id)
 	if own == nil {
 		id = ""
 	}
-	c, ok := cache.known.Load(id)
-	if !ok {
-		c = new(s.effectiveConfig(id, own))
+	entry, _ := cache.known.Load(id)
+	c, ok := entry.(*knownConfig)
+	if !ok || !maps.Equal(c.own, own) {
+		c = &knownConfig{own, s.effectiveConfig(id, own)}
 		cache.known.Store(id, c)
+		cache.stored.Add(1)
 	}
-	return *c.(*configs.ShareGroupConfig)
+	return c.effective
 }
 
 func (s *Service) effectiveConfig(id string, own map[string]string) configs.ShareGroupConfig {

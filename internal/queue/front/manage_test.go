@@ -1,11 +1,18 @@
 package front_test
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // specOf is a queue as SQS and AMQP make them.
@@ -37,12 +44,24 @@ func BenchmarkCreateAndDelete(b *testing.B) {
 
 // The filter that makes a deletion fast must still find all that depends on the topic.
 func TestDeleteSeesWhoNeedsTheTopic(t *testing.T) {
-	s := open(t).Queues
+	node := open(t)
+	s := node.Queues
 	second, dying := specOf("shared"), specOf("dying")
 	second.Group, dying.NoDeadLetters, dying.DeadLetterQueue = "second", false, "target"
 	for _, spec := range []front.Spec{specOf("shared"), second, specOf("target"), dying} {
 		_, err := s.Create(t.Context(), anybody, spec)
 		must(t, err)
+	}
+	gate := node.Broker.Gate(queue.Internal{})
+	client, err := kgo.NewClient(kgo.SeedBrokers(queue.ThisNode), kgo.Dialer(func(_ context.Context, _, address string) (net.Conn, error) { return gate.Dial(anybody, address) }))
+	must(t, err)
+	defer client.Close()
+	req := kmsg.NewPtrListGroupsRequest()
+	queuewire.GroupFilter{Topics: []string{"target"}}.Set(&req.UnknownTags)
+	listed, err := req.RequestWith(t.Context(), client)
+	must(t, err)
+	if g := listed.Groups; len(g) != 2 || g[0].Group != "dying" || g[1].Group != "target" {
+		t.Errorf("the groups of the topic are %+v", g)
 	}
 	for _, needed := range []string{"shared", "target"} {
 		_, err := s.Delete(t.Context(), anybody, specOf(needed).Queue, true)

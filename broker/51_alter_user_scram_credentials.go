@@ -8,16 +8,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/auth/accesskey"
 	"github.com/fanfold/fanfold/internal/auth/scram"
 	"github.com/fanfold/fanfold/protocol"
 )
 
 // AlterUserScramCredentials (51), version 0 (KIP-554). It adds users, changes their passwords
 // and removes them. The request brings what a client derives from a password. That is enough to
-// log in, so the request belongs on an encrypted connection, and in no log.
+// log in, so the request belongs on an encrypted connection, and in no log. With a tagged field
+// it manages access keys: see package accesskey.
 
 func (c *conn) alterUserScramCredentials(ctx context.Context, req *kmsg.AlterUserSCRAMCredentialsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
+	if call, ok := accesskey.CallOf(req); ok {
+		c.srv.answerKeyCall(ctx, call, resp)
+		return resp
+	}
 	changes := userChanges(req)
 	times := map[string]int{}
 	for _, u := range changes {

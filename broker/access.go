@@ -18,7 +18,7 @@ import (
 type access struct {
 	srv    *Server
 	client requester
-	open   bool // there is no authorizer: everything is allowed
+	open   bool // there is no authorizer, or the broker itself asks: everything is allowed
 	rules  *acl.Image
 	who    acl.Asker
 }
@@ -35,7 +35,7 @@ func (c *conn) peer() string { return c.nc.RemoteAddr().String() }
 func (c *conn) access() access { return c.srv.accessOf(c, c.principal, c.ip) }
 
 func (s *Server) accessOf(c requester, who principal.Principal, from netip.Addr) access {
-	if s.cfg.Authorizer == nil {
+	if s.cfg.Authorizer == nil || who == principal.Broker {
 		return access{srv: s, client: c, open: true}
 	}
 	return access{srv: s, client: c, rules: s.node.Image().ACLs(), who: acl.Asker{Principal: who, Host: acl.PlainAddr(from)}}

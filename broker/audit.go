@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/auth/accesskey"
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/auth/audit"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -149,7 +150,10 @@ var changesOf = map[int16]func(kmsg.Request, kmsg.Response) []changed{
 		}
 		return all
 	}),
-	51: changes(func(_ *kmsg.AlterUserSCRAMCredentialsRequest, r *kmsg.AlterUserSCRAMCredentialsResponse) (all []changed) {
+	51: changes(func(q *kmsg.AlterUserSCRAMCredentialsRequest, r *kmsg.AlterUserSCRAMCredentialsResponse) (all []changed) {
+		if call, ok := accesskey.CallOf(q); ok {
+			return keyChanges(call, r)
+		}
 		for i := range r.Results {
 			all = append(all, changed{"user " + r.Results[i].User, "", r.Results[i].ErrorCode})
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/auth/audit"
+	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/auth/quota"
 	"github.com/fanfold/fanfold/internal/queue"
 )
@@ -21,6 +22,7 @@ func (s *Server) Gate(queue.Internal) queue.Gate { return &gate{srv: s} }
 type gate struct {
 	srv       *Server
 	passwords sync.Map // by user: the knownPassword of the last login
+	usedKeys  sync.Map // the ids of access keys whose first use is in the audit log
 }
 
 // gatewayClient is the caller of a gateway, where a connection of Kafka's protocol would be.
@@ -83,7 +85,7 @@ const gatewayCallTime = 50 * time.Microsecond
 
 func (g *gate) Charge(c queue.Caller, op queue.Operation, bytes int) time.Duration {
 	set := g.srv.node.Image().Quotas()
-	if len(set) == 0 {
+	if len(set) == 0 || c.Principal == principal.Broker {
 		return 0
 	}
 	now, meters, user := time.Now(), &g.srv.meters, c.Principal.Name

@@ -25,11 +25,12 @@ check them. Kafka's kafka-configs.sh changes the same users.`,
 		Example: `  fanfold user create alice
   fanfold user list
   fanfold user password alice
+  fanfold user key create alice
   fanfold user delete alice`,
 		Args: cobra.ArbitraryArgs,
 		RunE: groupOf,
 	})
-	cmd.AddCommand(newUserCreate(a), newUserList(a), newUserPassword(a), newUserDelete(a))
+	cmd.AddCommand(newUserCreate(a), newUserList(a), newUserPassword(a), newUserDelete(a), newUserKey(a))
 	return cmd
 }
 
@@ -157,9 +158,9 @@ func newUserDelete(a *app) *cobra.Command {
 		Use:     "delete NAME...",
 		Aliases: []string{"rm"},
 		Short:   "Delete users",
-		Long: `Deletes users: they can log in no more. Connections that are open stay open,
-unless connections.max.reauth.ms is set. On a terminal it asks first; --yes
-answers.`,
+		Long: `Deletes users with their access keys: they can log in no more. Connections that
+are open stay open, unless connections.max.reauth.ms is set. On a terminal it
+asks first; --yes answers.`,
 		Example: `  fanfold user delete alice
   fanfold user delete alice bob --yes`,
 		Args:              withUsage(cobra.MinimumNArgs(1)),

@@ -47,6 +47,8 @@ type Gate interface {
 	Password(ctx context.Context, from Caller, user, password string) (principal.Principal, error)
 	Token(from Caller, token string) (principal.Principal, error)
 	Certificate(from Caller, chain []*x509.Certificate) (principal.Principal, error)
+	// AccessKey returns the user of an access key, if check accepts the key's secret. Errors are as above.
+	AccessKey(from Caller, id string, check func(secret string) error) (principal.Principal, error)
 	// OpenOnLoopback reports whether one of Kafka's listeners is on loopback and asks for no login.
 	OpenOnLoopback() bool
 

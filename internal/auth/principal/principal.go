@@ -21,6 +21,9 @@ type Principal struct {
 // Anonymous is the principal of a connection that has not authenticated.
 var Anonymous = User("ANONYMOUS")
 
+// Broker is the principal of what a node does by itself. No login has it, because it is no user.
+var Broker = Principal{Type: "Fanfold", Name: "broker"}
+
 // User returns the principal of the user with that name.
 func User(name string) Principal { return Principal{Type: UserType, Name: name} }
 

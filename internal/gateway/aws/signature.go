@@ -1,0 +1,41 @@
+package aws
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/auth/sigv4"
+	"github.com/fanfold/fanfold/internal/queue/front"
+)
+
+// AccessKeys returns the Verify that checks Signature Version 4 against the access keys of the cluster's
+// users. A request that names such a key needs the right signature, also where anybody may call.
+func AccessKeys(queues *front.Service) Verify {
+	return func(r *http.Request, body []byte, from front.Caller, mayBeAnonymous bool) (front.Caller, string, error) {
+		id, region, _ := Credential(r)
+		if mayBeAnonymous && !queues.HasAccessKey(id) {
+			return from, region, nil
+		}
+		s, wrong := sigv4.Parse(r)
+		switch {
+		case wrong != nil:
+			return from, region, IncompleteSignature.Errorf("%v", wrong)
+		case s == nil:
+			return from, region, IncompleteSignature.Errorf("The URL has X-Amz-Credential, but no X-Amz-Signature.")
+		case s.Service != "sqs" && s.Service != "sns":
+			return from, region, SignatureDoesNotMatch.Errorf("Credential should be scoped to correct service: 'sqs' or 'sns'.")
+		}
+		c, err := queues.LoginAccessKey(from, s.KeyID, func(secret string) error {
+			if wrong = s.Check(r, body, secret, time.Now()); wrong != nil {
+				return wrong
+			}
+			return nil
+		})
+		if wrong != nil {
+			err = SignatureDoesNotMatch.Errorf("%v", wrong)
+		} else if err != nil {
+			err = InvalidClientTokenID.Errorf("The security token included in the request is invalid. No user has this access key: see fanfold user key create.")
+		}
+		return c, s.Region, err
+	}
+}

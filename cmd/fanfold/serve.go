@@ -185,10 +185,14 @@ func (a *app) banner(r *running, began time.Time, admin string) {
 	if r.Web != nil {
 		fmt.Fprintf(out, "  metrics, health  %s/metrics  /healthz  /readyz\n", httpURL(r.settings, r.Web.Addr().String()))
 	}
+	if r.SQS != nil {
+		fmt.Fprintf(out, "  SQS, SNS         %s\n", r.sqsURL())
+	}
 	brokers := r.howToConnect()
 	fmt.Fprintf(out, "\nIn another terminal:\n\n")
 	fmt.Fprintf(out, "  echo 'hello, log' | %s produce greetings%s\n", self, brokers)
 	fmt.Fprintf(out, "  %s consume greetings --from beginning%s\n\n", self, brokers)
+	out.WriteString(r.firstSQSCommand(self))
 	out.WriteString(admin)
 	fmt.Fprintf(out, "Ctrl-C stops it.\n")
 	_, _ = fmt.Fprint(a.stdout, out.String()) // a closed standard output stops no broker

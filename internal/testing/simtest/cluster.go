@@ -21,6 +21,7 @@ const (
 	KafkaPort = 9092
 	PeerPort  = 9093
 	HTTPPort  = 9094
+	SQSPort   = 9324
 )
 
 // peerPort is PeerPort as text.
@@ -53,6 +54,8 @@ type Config struct {
 
 	// HTTP gives the nodes an HTTP port, whose API everybody may call.
 	HTTP bool
+	// SQS gives them the port of SQS and SNS, which everybody may call too.
+	SQS bool
 
 	// Trace gets what happens. It may be nil.
 	Trace *Trace
@@ -106,6 +109,11 @@ func (c *Cluster) Addresses() []string {
 		all = append(all, c.Address(n.ID))
 	}
 	return all
+}
+
+// SQSURL returns where a node serves SQS and SNS.
+func (c *Cluster) SQSURL(node int32) string {
+	return fmt.Sprintf("http://%s:%d", c.Node(node).host.IP(), SQSPort)
 }
 
 // ClientHost returns the host of the client with that number.

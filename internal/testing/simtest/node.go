@@ -143,6 +143,11 @@ func (n *Node) config() (server.Config, error) {
 			return cfg, errors.Join(err, kafka.Close())
 		}
 	}
+	if cfg.Gateways.SQS.Anonymous = n.cluster.cfg.SQS; n.cluster.cfg.SQS {
+		if cfg.SQSListener, err = n.host.Listen(SQSPort); err != nil {
+			return cfg, errors.Join(err, kafka.Close())
+		}
+	}
 	cfg.Node.FS = n.disk.open()
 	if wrap := n.cluster.cfg.FS; wrap != nil {
 		cfg.Node.FS = wrap(n.ID, cfg.Node.FS)

@@ -1,0 +1,33 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+
+	"github.com/fanfold/fanfold/internal/gateway"
+)
+
+// sqsURL returns the endpoint for a program on this machine, unless a setting names one.
+func (r *running) sqsURL() string {
+	scheme, address := "http://", r.SQS.Addr().String()
+	if r.SQS.TLS != nil {
+		scheme = "https://"
+	}
+	if host, port, err := net.SplitHostPort(address); err == nil && net.ParseIP(host).IsUnspecified() {
+		address = net.JoinHostPort("localhost", port)
+	}
+	return cmp.Or(r.settings.Gateways.SQSPublicURL, scheme+address)
+}
+
+// firstSQSCommand returns the banner's paragraph for SQS, if that is on. self is how to call this program.
+func (r *running) firstSQSCommand(self string) string {
+	if r.SQS == nil {
+		return ""
+	}
+	keys := "AWS_ACCESS_KEY_ID=any AWS_SECRET_ACCESS_KEY=any"
+	if r.SQS.Anonymous == gateway.Nobody {
+		keys = "AWS_ACCESS_KEY_ID=ID AWS_SECRET_ACCESS_KEY=SECRET    # from: " + self + " user key create USER"
+	}
+	return fmt.Sprintf("  export AWS_DEFAULT_REGION=us-east-1 %s\n  aws sqs create-queue --queue-name jobs --endpoint-url %s\n\n", keys, r.sqsURL())
+}

@@ -1,0 +1,209 @@
+package sqs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+const (
+	reportEvery = time.Second
+	// moveRetries is for how long a task tries again after errors that may pass.
+	moveRetries = time.Minute
+	// moveLock is for how long the messages of a task that has died stay hidden.
+	moveLock = silentFor
+)
+
+// mover runs a move task with the rights of the caller who started it. It deletes a message only when the
+// copy is stored, so a failure may leave a message in both queues, and never in none.
+type mover struct {
+	*Gateway
+	caller front.Caller
+	source *Queue
+	task   task
+}
+
+func (g *Gateway) startMover(m *mover) {
+	g.movers.Lock()
+	defer g.movers.Unlock()
+	if g.movers.open.Err() == nil { // otherwise the task stays silent, and so fails
+		g.movers.running.Go(func() { m.run(g.movers.open) })
+	}
+}
+
+// stopMovers makes the tasks fail. Each has a second to say so.
+func (g *Gateway) stopMovers(context.Context) {
+	g.movers.Lock()
+	g.movers.close()
+	g.movers.Unlock()
+	g.movers.running.Wait()
+}
+
+var errNoSource = errors.New("CouldNotDetermineMessageSource")
+
+func (m *mover) run(ctx context.Context) {
+	err := m.moveAll(ctx)
+	switch m.task.Status = failed; {
+	case err == nil:
+		m.task.Status = completed
+	case ctx.Err() != nil:
+		m.task.Reason = reasonNodeStopped
+	case errors.Is(err, errNoSource):
+		m.task.Reason = err.Error()
+	default:
+		m.task.Reason = errorKinds.ErrorOf(err).Code
+	}
+	if err != nil {
+		m.log.Warn("a move task of SQS has failed; start it again for the other messages", "queue", m.source.Name, "moved", m.task.Moved, "error", err)
+	}
+	for ctx.Err() == nil && within(m.task.Reported, silentFor) {
+		if m.report(ctx) == nil {
+			return
+		}
+		wait.For(ctx, reportEvery)
+	}
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	defer cancel()
+	_ = m.report(last) // otherwise its silence tells
+}
+
+// report writes the task's progress and status. It returns nil if there is nothing to write to any more.
+func (m *mover) report(ctx context.Context) error {
+	now := time.Now().UnixMilli()
+	err := m.change(ctx, m.caller, nil, m.source, movesKey, func(value string) (any, error) {
+		tasks := parseTasks(value)
+		if len(tasks) == 0 || tasks[0].ID != m.task.ID {
+			return nil, errNoTask
+		}
+		t := &tasks[0]
+		switch t.Moved, t.Reported = m.task.Moved, now; {
+		case m.task.Status == running:
+		case t.Status == running:
+			t.Status, t.Reason = m.task.Status, m.task.Reason
+		case t.Status == cancelling:
+			t.Status = cancelled
+		}
+		return tasks, nil
+	})
+	if err == nil || errors.Is(err, errNoTask) || kindOf(err) == front.NotFound {
+		m.task.Reported, err = now, nil
+	}
+	return err
+}
+
+// wanted reports whether the task is still to run.
+func (m *mover) wanted() bool {
+	tasks := m.tasksOf(m.source)
+	return len(tasks) > 0 && tasks[0].ID == m.task.ID && tasks[0].Status == running
+}
+
+// moveAll moves as many messages as there were at the start. So one that fails again is not moved twice.
+func (m *mover) moveAll(ctx context.Context) error {
+	for worked := time.Now(); m.task.Moved < m.task.ToMove && m.wanted(); {
+		began, before := time.Now(), m.task.Moved
+		most := min(m.task.ToMove-before, front.MaxBatch)
+		if m.task.Rate > 0 {
+			most = min(most, int64(m.task.Rate+9)/10)
+		}
+		pause := time.Duration(0)
+		switch err := m.moveSome(ctx, int(most)); {
+		case err == nil && m.task.Moved == before:
+			return nil
+		case err == nil:
+			if worked = time.Now(); m.task.Rate > 0 {
+				pause = time.Duration(m.task.Moved-before)*time.Second/time.Duration(m.task.Rate) - time.Since(began)
+			}
+		case time.Since(worked) < moveRetries && slices.Contains([]front.Kind{front.Unavailable, front.Throttled, front.Full}, kindOf(err)):
+			pause = time.Second
+		default:
+			return err
+		}
+		if m.task.Moved < m.task.ToMove && !within(m.task.Reported, reportEvery) {
+			_ = m.report(ctx) // if that keeps failing, the task counts as failed, and is not wanted
+		}
+		if m.task.Moved < m.task.ToMove && !wait.For(ctx, max(pause, 0)) {
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// moveSome moves the next messages, if there are any.
+func (m *mover) moveSome(ctx context.Context, most int) error {
+	jobs, err := m.queues.Take(ctx, m.caller, m.source.Queue, front.Take{Max: most, Wait: time.Second, Visibility: moveLock, SameKey: m.source.FIFO})
+	for len(jobs) > 0 && err == nil {
+		n, to := 1, m.destination(&jobs[0])
+		for n < len(jobs) && m.destination(&jobs[n]) == to {
+			n++
+		}
+		err, jobs = m.moveTo(ctx, to, jobs[:n]), jobs[n:]
+	}
+	m.queues.GiveBack(ctx, m.source.Queue, jobs)
+	return err
+}
+
+// destination returns the name of the queue that a job goes to, or "".
+func (m *mover) destination(j *front.Job) string {
+	if name, ok := nameIn(m.task.Destination); ok {
+		return name
+	}
+	if source := m.source.read(j).source; source.Topic != "" {
+		return m.nameOf(source)
+	}
+	return ""
+}
+
+// moveTo copies jobs to a queue, and deletes them. It gives back those that it cannot copy.
+func (m *mover) moveTo(ctx context.Context, name string, jobs []front.Job) error {
+	results, err := m.copyTo(ctx, name, jobs)
+	var copied []string
+	var left []front.Job
+	for i := range jobs {
+		if results != nil && results[i].Err == nil {
+			copied = append(copied, jobs[i].Receipt)
+			continue
+		}
+		if left = append(left, jobs[i]); results != nil {
+			err = cmp.Or(err, results[i].Err)
+		}
+	}
+	m.queues.GiveBack(ctx, m.source.Queue, left)
+	if len(copied) == 0 {
+		return err
+	}
+	m.task.Moved += int64(len(copied))
+	errs, notDeleted := m.queues.Settle(ctx, m.caller, m.source.Queue, copied, front.Outcome{Verdict: front.Ack, Exact: true, Late: true})
+	errs = slices.DeleteFunc(errs, func(err error) bool { return kindOf(err) == front.Finished })
+	return cmp.Or(err, notDeleted, cmp.Or(errs...))
+}
+
+func (m *mover) copyTo(ctx context.Context, name string, jobs []front.Job) ([]front.Published, error) {
+	if name == "" {
+		return nil, errNoSource
+	}
+	to, err := m.Find(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	copies := make([]front.Message, len(jobs))
+	for i := range jobs {
+		j := &jobs[i]
+		copies[i] = front.Message{Key: j.Key, Value: j.Value, Headers: slices.DeleteFunc(slices.Clone(j.Headers), func(h front.Header) bool {
+			name := string(h.Key)
+			return name == headerID || name == queuewire.HeaderID || strings.HasPrefix(name, queuewire.DeadPrefix) || queuewire.IsTimeHeader(name)
+		})}
+		if to.rules.DedupMillis > 0 { // the old id may still be taken, and this one makes a second copy harmless
+			copies[i].ID = []byte(derivedID(m.source.place(j.Partition, j.Offset, j.Timestamp), nil))
+		} else {
+			copies[i].Headers = append(copies[i].Headers, newIDHeader())
+		}
+	}
+	return m.queues.Publish(ctx, m.caller, to.Topic, copies)
+}

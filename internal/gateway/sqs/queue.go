@@ -1,0 +1,249 @@
+package sqs
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"hash/crc32"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/gateway/aws"
+	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queuemake"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+const (
+	fifoSuffix = ".fifo"
+	// groupSeparator is in the name of a queue whose group has another name than its topic.
+	groupSeparator = "~"
+
+	// The keys of definitions end in the name of a queue. docs/format.md has their values.
+	queueKey   = "sqs/queue/"
+	movesKey   = "sqs/moves/"
+	deletedKey = "sqs/deleted/"
+)
+
+// Queue is a queue as it was at one moment.
+type Queue struct {
+	front.Queue
+	Name string
+	FIFO bool
+
+	topicID cluster.TopicID
+	rules   configs.ShareGroupConfig
+	stored  stored
+	version uint64 // of the definition; 0: there is none
+
+	// These are from stored.Attributes.
+	delay, wait    time.Duration
+	maxBytes       int
+	contentBased   bool
+	zeroVisibility bool
+}
+
+// stored is the definition of a queue.
+type stored struct {
+	Created    int64             `json:"created,omitempty"` // this and the next in seconds since 1970
+	Modified   int64             `json:"modified,omitempty"`
+	Purged     int64             `json:"purged_ms,omitempty"`
+	Attributes map[string]string `json:"attributes,omitempty"` // those that are no configs
+	Tags       map[string]string `json:"tags,omitempty"`
+}
+
+// parseStored returns maps that are not nil.
+func parseStored(value string) stored {
+	s := stored{Attributes: map[string]string{}, Tags: map[string]string{}}
+	_ = json.Unmarshal([]byte(value), &s) // without a definition the defaults count
+	return s
+}
+
+func encode(value any) string {
+	var b strings.Builder
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	_ = e.Encode(value) // texts and numbers can be encoded
+	return strings.TrimSuffix(b.String(), "\n")
+}
+
+// QueueOf returns the topic and the group of a name, whether they exist or not.
+func QueueOf(name string) front.Queue {
+	if topic, group, other := strings.Cut(name, groupSeparator); other {
+		return front.Queue{Topic: topic, Group: group}
+	}
+	return front.Name{Name: name}.Queue()
+}
+
+// nameOf undoes QueueOf.
+func (g *Gateway) nameOf(q front.Queue) string {
+	if n, ok := g.queues.NameOf(q.Topic); ok && QueueOf(n.Name) == q {
+		return n.Name
+	}
+	return q.Topic + groupSeparator + q.Group
+}
+
+// isQueue reports whether a group has the config that every queue gets.
+func isQueue(d front.Definitions, group string) bool {
+	reset := d.GroupConfigs(group)[queuewire.ConfigReset]
+	return reset != "" && reset != queuemake.ResetDeleted
+}
+
+// knownQueues has the queues that were asked for since the metadata has last changed.
+type knownQueues struct {
+	of     front.Definitions
+	byName sync.Map // of *Queue
+}
+
+// lookUp returns a queue as this node knows it, or nil.
+func (g *Gateway) lookUp(name string) *Queue {
+	d, known := g.queues.Definitions(), g.known.Load()
+	if known == nil || known.of != d {
+		known = &knownQueues{of: d}
+		g.known.Store(known)
+	}
+	if q, ok := known.byName.Load(name); ok {
+		return q.(*Queue)
+	}
+	of := QueueOf(name)
+	t := d.Topic(of.Topic)
+	if t == nil || !isQueue(d, of.Group) {
+		return nil
+	}
+	q := &Queue{Queue: of, Name: g.nameOf(of), topicID: t.ID, rules: g.queues.Rules(of.Group)}
+	definition, _ := d.Get(queueKey + q.Name)
+	q.FIFO, q.version = strings.HasSuffix(q.Name, fifoSuffix), definition.Version
+	q.use(parseStored(definition.Value))
+	known.byName.Store(name, q)
+	return q
+}
+
+// use sets the queue's definition, and what follows from it.
+func (q *Queue) use(s stored) {
+	whole := func(name string) int {
+		n, _ := strconv.Atoi(s.Attributes[name]) // it was checked when it was set
+		return n
+	}
+	q.stored = s
+	q.delay, q.wait = seconds(whole(attrDelay)), seconds(whole(attrWait))
+	q.maxBytes, q.contentBased = cmp.Or(whole(attrMaxSize), maxMessageBytes), s.Attributes[attrContentBased] == "true"
+	q.zeroVisibility = s.Attributes[attrVisibility] == "0" && q.rules.LockMillis == shortestLockMillis
+}
+
+func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
+
+// Find returns the queue with a name, or [ErrNoQueue]. It checks no rights.
+func (g *Gateway) Find(ctx context.Context, name string) (*Queue, error) {
+	if err := g.queues.CanDefine(); err != nil {
+		return nil, err
+	}
+	if q := g.lookUp(name); q != nil {
+		return q, nil
+	}
+	if _, err := g.queues.CatchUp(ctx); err != nil { // another node may just have made it
+		return nil, err
+	}
+	if q := g.lookUp(name); q != nil {
+		return q, nil
+	}
+	return nil, ErrNoQueue
+}
+
+// maxNameBytes is the length of the longest name that a topic and a group can have together.
+const maxNameBytes = 512
+
+// find returns a queue, if the caller may do an operation with it.
+func (r request) find(name string, op front.Operation) (*Queue, error) {
+	if len(name) > maxNameBytes {
+		return nil, ErrNoQueue
+	}
+	if err := r.queues.Allow(r.Caller, front.Need{Op: op, Queue: QueueOf(name)}); err != nil {
+		return nil, err
+	}
+	return r.Find(r.Context(), name)
+}
+
+// queue is find for the queue that the request names: by its parameter, or else by its path.
+func (r request) queue(op front.Operation) (*Queue, error) {
+	address := r.Text("QueueUrl")
+	if address == "" {
+		address = r.HTTP.URL.EscapedPath()
+	}
+	address = strings.TrimSuffix(address, "/")
+	if address == "" {
+		return nil, missing("QueueUrl")
+	}
+	name, err := url.PathUnescape(address[strings.LastIndexByte(address, '/')+1:])
+	if err != nil {
+		return nil, ErrNoQueue
+	}
+	return r.find(name, op)
+}
+
+// notAtQueue refuses an action of the whole service that was sent to the URL of a queue.
+func (r request) notAtQueue() error {
+	if _, name, _ := strings.Cut(r.HTTP.URL.Path, "/"+aws.Account+"/"); name != "" {
+		return aws.InvalidAction.Errorf("The action %s is not valid for this endpoint.", r.Action)
+	}
+	return nil
+}
+
+func urlOf(base, name string) string { return base + "/" + aws.Account + "/" + url.PathEscape(name) }
+
+// nameIn returns the name of the queue in an ARN. Its region and account do not matter.
+func nameIn(arn string) (name string, ok bool) {
+	parsed, ok := aws.ParseARN(arn)
+	return parsed.Resource, ok && parsed.Service == "sqs"
+}
+
+// lockName keeps this node's other calls from creating or deleting a queue meanwhile.
+func (g *Gateway) lockName(name string) (unlock func()) {
+	mu := &g.managing[crc32.ChecksumIEEE([]byte(name))%uint32(len(g.managing))]
+	mu.Lock()
+	return mu.Unlock
+}
+
+// definition returns the change that replaces a version of one of the queue's definitions.
+func (q *Queue) definition(key string, value any, version uint64) front.Change {
+	return front.Change{Key: key + q.Name, Value: encode(value), Owners: []front.Owner{cluster.TopicOwner(q.topicID)}, Checked: true, Version: version}
+}
+
+// mostConflicts is how often a change of a definition is tried, while others change it too.
+const mostConflicts = 20
+
+// change replaces a definition that belongs to a queue with what edit makes of its value, which is empty if
+// there is none. edit may be called again.
+func (g *Gateway) change(ctx context.Context, c front.Caller, needs []front.Need, q *Queue, key string, edit func(string) (any, error)) (err error) {
+	for range mostConflicts {
+		before, _ := g.queues.Definitions().Get(key + q.Name)
+		var after any
+		if after, err = edit(before.Value); err != nil {
+			return err
+		}
+		if _, err = g.queues.Define(ctx, c, needs, q.definition(key, after, before.Version)); kindOf(err) != front.Outdated {
+			break
+		}
+	}
+	return err
+}
+
+// update is change for the queue's own definition.
+func (r request) update(q *Queue, op front.Operation, edit func(*stored) error) error {
+	if err := r.Err(); err != nil {
+		return err
+	}
+	return r.change(r.Context(), r.Caller, []front.Need{{Op: op, Queue: q.Queue}}, q, queueKey, func(value string) (any, error) {
+		s := parseStored(value)
+		err := edit(&s)
+		return s, err
+	})
+}
+
+// within reports whether a time in milliseconds is less than d from now, on either side. So a clock that was
+// set back does not prolong a wait.
+func within(millis int64, d time.Duration) bool { return time.Since(time.UnixMilli(millis)).Abs() < d }

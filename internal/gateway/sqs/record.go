@@ -1,0 +1,190 @@
+package sqs
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"strconv"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/auth/principal"
+	"github.com/fanfold/fanfold/internal/gateway/aws"
+	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// The headers of a record that have system attributes.
+const (
+	headerID     = "aws.message.id"
+	headerSender = "aws.sender"
+	headerTrace  = "aws.trace"
+)
+
+var keyID, keySender, keyTrace = []byte(headerID), []byte(headerSender), []byte(headerTrace)
+
+// Message is a message to send.
+type Message struct {
+	Body                     []byte
+	Attributes               []aws.Attribute // checked already
+	GroupID, DeduplicationID string
+	TraceHeader              string
+	Delay                    *time.Duration // nil: the queue's
+}
+
+func (m *Message) size() int { return len(m.Body) + aws.AttributeBytes(m.Attributes) }
+
+// maxTraceBytes keeps a message of the largest size within what a topic takes.
+const maxTraceBytes = 4 << 10
+
+// The errors that fail a whole batch.
+var (
+	errNoGroup           = missing("MessageGroupId")
+	errNoDeduplicationID = invalidValue.Errorf("The queue should either have ContentBasedDeduplication enabled or MessageDeduplicationId provided explicitly")
+)
+
+const (
+	notForThisQueue = "The request include parameter that is not valid for this queue type."
+	idRule          = "%s can only include alphanumeric and punctuation characters. 1 to 128 in length."
+)
+
+// check returns why the queue does not take a message, or nil.
+func (q *Queue) check(m *Message) error {
+	switch {
+	case q.FIFO && m.GroupID == "":
+		return errNoGroup
+	case q.FIFO && m.DeduplicationID == "" && !q.contentBased:
+		return errNoDeduplicationID
+	case len(m.Body) == 0:
+		return missing("MessageBody")
+	case m.size() > q.maxBytes:
+		return invalidValue.Errorf("One or more parameters are invalid. Reason: Message must be shorter than %d bytes.", q.maxBytes)
+	case len(m.Attributes) > aws.MaxAttributes:
+		return invalidValue.Errorf("Number of message attributes [%d] exceeds the allowed maximum [%d].", len(m.Attributes), aws.MaxAttributes)
+	case !aws.IsText(m.Body):
+		return invalidMessageContents.Errorf("Invalid characters found. Valid unicode characters are #x9 | #xA | #xD | #x20 to #xD7FF | #xE000 to #xFFFD | #x10000 to #x10FFFF")
+	case m.GroupID != "" && !aws.IsGroupID(m.GroupID):
+		return invalid(m.GroupID, "MessageGroupId", idRule, "MessageGroupId")
+	case m.DeduplicationID != "" && !q.FIFO && q.rules.DedupMillis == 0:
+		return invalid(m.DeduplicationID, "MessageDeduplicationId", notForThisQueue)
+	case m.DeduplicationID != "" && !aws.IsGroupID(m.DeduplicationID):
+		return invalid(m.DeduplicationID, "MessageDeduplicationId", idRule, "MessageDeduplicationId")
+	case q.FIFO && m.Delay != nil && *m.Delay != 0:
+		return invalid(m.Delay.Seconds(), attrDelay, notForThisQueue)
+	case len(m.TraceHeader) > maxTraceBytes:
+		return invalid(m.TraceHeader, "AWSTraceHeader", "It has more than %d bytes.", maxTraceBytes)
+	case q.FIFO && (!q.rules.OrderByKey || q.rules.DedupMillis == 0):
+		return unsupportedOperation.Errorf("This queue has the name of a FIFO queue, but not its rules. Run: fanfold queue create %s --order-by-key --dedup-window 5m", q.Args())
+	}
+	return nil
+}
+
+// Record checks a message, and returns it as the queue stores it. The result shares the message's bytes.
+func (q *Queue) Record(sender front.Caller, m *Message) (front.Message, error) {
+	if err := q.check(m); err != nil {
+		return front.Message{}, err
+	}
+	r := front.Message{Value: m.Body, Delay: q.delay}
+	if m.Delay != nil && !q.FIFO {
+		r.Delay = *m.Delay
+	}
+	if r.Delay > 0 && !q.rules.Delays {
+		return front.Message{}, unsupportedOperation.Errorf("This queue would ignore the delay. Run: fanfold queue create %s --delays", q.Args())
+	}
+	if m.GroupID != "" {
+		r.Key = []byte(m.GroupID)
+	}
+	switch {
+	case m.DeduplicationID != "":
+		r.ID = []byte(m.DeduplicationID)
+	case q.contentBased:
+		sum := sha256.Sum256(m.Body)
+		r.ID = hex.AppendEncode(nil, sum[:])
+	default:
+		r.Headers = append(r.Headers, newIDHeader())
+	}
+	if sender.Principal != principal.Anonymous {
+		r.Headers = append(r.Headers, front.Header{Key: keySender, Value: []byte(sender.Principal.Name)})
+	}
+	if m.TraceHeader != "" {
+		r.Headers = append(r.Headers, front.Header{Key: keyTrace, Value: []byte(m.TraceHeader)})
+	}
+	r.Headers = aws.AppendHeaders(r.Headers, m.Attributes)
+	return r, nil
+}
+
+func newIDHeader() front.Header { return front.Header{Key: keyID, Value: []byte(aws.NewID())} }
+
+// derivedID returns the MessageId of a record that has none in its headers. A duplicate must get the id of
+// the first message, of which it learns only the place. A restored log has other records in the same
+// places, so the id also depends on the deduplication id, or without one on the timestamp.
+func derivedID(first queuewire.Origin, deduplicationID []byte) string {
+	b := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32([]byte(first.TopicID), uint32(first.Partition)), uint64(first.Offset))
+	if b = append(b, deduplicationID...); len(deduplicationID) == 0 {
+		b = binary.BigEndian.AppendUint64(b, uint64(first.Timestamp))
+	}
+	sum := sha256.Sum256(b)
+	return aws.IDOf([16]byte(sum[:]))
+}
+
+func (q *Queue) place(partition int32, offset, timestamp int64) queuewire.Origin {
+	return queuewire.Origin{TopicID: queuewire.TopicIDText(q.topicID), Partition: partition, Offset: offset, Timestamp: timestamp}
+}
+
+// sequenceNumber has 20 digits, as at AWS, so that it also grows as text.
+func sequenceNumber(partition int32, offset int64) string {
+	return strconv.FormatUint(1e19+uint64(offset)*1000+uint64(partition)%1000, 10)
+}
+
+// received is what the headers of a job say.
+type received struct {
+	id                             string
+	sender, trace, deduplicationID []byte
+	source                         front.Queue // of a dead letter
+	sent                           int64       // in milliseconds since 1970
+	receives                       int64       // in this queue and earlier ones
+}
+
+// read looks at the headers of any record.
+func (q *Queue) read(j *front.Job) received {
+	m := received{sent: max(j.Timestamp, 0), receives: int64(j.Deliveries)}
+	var trail queuewire.Trail
+	hasTrail := false
+	for _, h := range j.Headers {
+		switch string(h.Key) {
+		case headerID:
+			m.id = string(h.Value)
+		case headerSender:
+			m.sender = h.Value
+		case headerTrace:
+			m.trace = h.Value
+		case queuewire.HeaderID:
+			m.deduplicationID = h.Value
+		case queuewire.DeadTopic:
+			m.source.Topic = string(h.Value)
+		case queuewire.DeadGroup:
+			m.source.Group = string(h.Value)
+		case queuewire.DeadTrail:
+			trail, hasTrail = queuewire.ParseTrail(h.Value, j.Timestamp)
+		}
+	}
+	if m.receives += trail.Deliveries; hasTrail && !q.FIFO {
+		m.sent = max(trail.First.Timestamp, 0)
+	}
+	switch {
+	case aws.IsName(m.id, 100):
+	case hasTrail:
+		m.id = derivedID(trail.First, m.deduplicationID)
+	default:
+		m.id = derivedID(q.place(j.Partition, j.Offset, j.Timestamp), m.deduplicationID)
+	}
+	return m
+}
+
+// asGroupID returns a key or an id of any producer as SQS can show it.
+func asGroupID(b []byte) string {
+	if text := string(b); aws.IsGroupID(text) {
+		return text
+	}
+	sum := sha256.Sum256(b)
+	return hex.EncodeToString(sum[:])
+}

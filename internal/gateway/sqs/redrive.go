@@ -1,0 +1,102 @@
+package sqs
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// redrivePolicy is the attribute RedrivePolicy.
+type redrivePolicy struct {
+	Target   string      `json:"deadLetterTargetArn"`
+	Receives json.Number `json:"maxReceiveCount"` // this also reads a number in a string
+}
+
+// parseRedrive checks the RedrivePolicy of the queue with a name, and adds it to set.
+func (r request) parseRedrive(queue, value string, set *settings) error {
+	set.configs[queuewire.ConfigDeadLettersTo] = "queue"
+	if value == "" {
+		set.values[attrRedrive], set.configs[configDeadLetters], set.configs[configDeliveries] = "", "", "-1"
+		return nil
+	}
+	refuse := func(reason string, args ...any) error { return invalid(value, attrRedrive, reason, args...) }
+	var p redrivePolicy
+	if len(value) > maxPolicyBytes || json.Unmarshal([]byte(value), &p) != nil {
+		return refuse("Redrive policy is not a valid JSON map.")
+	}
+	receives, ok := between(1, 1000)(cmp.Or(string(p.Receives), "10"))
+	if !ok {
+		return refuse("Invalid value for maxReceiveCount: %.20s, valid values are from 1 to 1000 both inclusive.", p.Receives)
+	}
+	name, ok := nameIn(p.Target)
+	switch {
+	case p.Target == "":
+		return refuse("Redrive policy does not contain mandatory attribute: deadLetterTargetArn.")
+	case !ok:
+		return refuse("Invalid value for deadLetterTargetArn.")
+	case name == queue:
+		return refuse("A queue cannot be its own dead-letter queue.")
+	}
+	target, err := r.find(name, front.OpPublish)
+	switch {
+	case errors.Is(err, ErrNoQueue):
+		return refuse("Dead letter target does not exist.")
+	case err != nil:
+		return err
+	case target.FIFO != strings.HasSuffix(queue, fifoSuffix):
+		return refuse("Dead-letter queue must be same type of queue as the source.")
+	}
+	if allowed, _ := parseAllowPolicy(target.stored.Attributes[attrRedriveAllow]); !allowed.allows(queue) {
+		return refuse("The RedriveAllowPolicy of the dead-letter queue does not allow this queue.")
+	}
+	p.Receives = json.Number(receives)
+	set.values[attrRedrive], set.target = encode(p), p.Target
+	set.configs[configDeadLetters], set.configs[configDeliveries] = target.Topic, receives
+	return nil
+}
+
+// redriveOf returns the RedrivePolicy that the configs of a queue stand for, or "".
+func (r request) redriveOf(q *Queue) string {
+	topic, limit := q.rules.DeadLetterTopic, int(q.rules.DeliveryCountLimit)
+	if topic == "" || limit <= 0 || q.rules.DeadLettersTo == "router" {
+		return ""
+	}
+	arn := q.stored.Attributes[keptTarget]
+	if name, ok := nameIn(arn); !ok || QueueOf(name).Topic != topic {
+		arn = r.ARN("sqs", r.nameOf(front.Queue{Topic: topic, Group: topic}))
+	}
+	return encode(redrivePolicy{arn, json.Number(strconv.Itoa(limit))})
+}
+
+// allowPolicy is the attribute RedriveAllowPolicy.
+type allowPolicy struct {
+	Permission string   `json:"redrivePermission"`
+	Sources    []string `json:"sourceQueueArns"`
+}
+
+// parseAllowPolicy accepts an empty one too.
+func parseAllowPolicy(value string) (p allowPolicy, ok bool) {
+	if value == "" || len(value) > maxPolicyBytes || json.Unmarshal([]byte(value), &p) != nil {
+		return p, value == ""
+	}
+	if p.Permission != "byQueue" {
+		return p, len(p.Sources) == 0 && (p.Permission == "allowAll" || p.Permission == "denyAll")
+	}
+	return p, len(p.Sources) >= 1 && len(p.Sources) <= 10 && !slices.ContainsFunc(p.Sources, func(arn string) bool {
+		_, ok := nameIn(arn)
+		return !ok
+	})
+}
+
+func (p allowPolicy) allows(queue string) bool {
+	return p.Permission == "" || p.Permission == "allowAll" || slices.ContainsFunc(p.Sources, func(arn string) bool {
+		name, _ := nameIn(arn)
+		return name == queue
+	})
+}

@@ -111,7 +111,7 @@ var requestSchemas = []requestSchema{
 		ops:[key:string value:int64 remove:bool]] validate_only:bool`}, // the value is a float64
 	{50, 0, 0, 0, "DescribeUserScramCredentials", `users:[name:string]`},
 	{51, 0, 0, 0, "AlterUserScramCredentials", `deletions:[name:string mechanism:int8]
-		upsertions:[name:string mechanism:int8 iterations:int32 salt:bytes salted_password:bytes]`},
+		upsertions:[name:string mechanism:int8 iterations:int32 salt:bytes salted_password:bytes] #10000:access_key_call:bytes`},
 	{55, 0, 2, 0, "DescribeQuorum", `topics:[name:string partitions:[index:int32]]`},
 	{57, 0, 2, 0, "UpdateFeatures", `timeout_ms:int32 feature_updates:[feature:string max_version_level:int16
 		allow_downgrade:bool@-0 upgrade_type:int8@1+] validate_only:bool@1+`},

@@ -11,6 +11,7 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -83,7 +84,7 @@ func AnswerOf(resp *kmsg.AlterUserSCRAMCredentialsResponse) ([]Key, bool) {
 
 func set(tags *kmsg.Tags, v any) {
 	b, _ := json.Marshal(v) // it has nothing that could fail
-	tags.Set(tag, b)
+	tags.Set(tag, kbin.AppendCompactBytes(nil, b))
 }
 
 func get[T any](tags *kmsg.Tags) (v T, found bool) {
@@ -92,7 +93,8 @@ func get[T any](tags *kmsg.Tags) (v T, found bool) {
 			return
 		}
 		var read T
-		if found = true; json.Unmarshal(b, &read) == nil {
+		r := kbin.Reader{Src: b}
+		if found = true; json.Unmarshal(r.CompactBytes(), &read) == nil {
 			v = read
 		}
 	})

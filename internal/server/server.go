@@ -14,6 +14,7 @@ import (
 	"github.com/fanfold/fanfold/internal/auth/audit"
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/httpapi"
+	"github.com/fanfold/fanfold/internal/gateway/sns/outbound"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/front"
@@ -36,6 +37,8 @@ type Server struct {
 
 	gateways   []*Gateway // those that are on
 	gatewaysMu sync.Mutex // guards their servers
+
+	allowedHosts outbound.Hosts // for SNS
 
 	audit *audit.Log // nil: there is none
 	log   *slog.Logger
@@ -83,6 +86,9 @@ func (s *Server) open(ctx context.Context, cfg Config) (err error) {
 		}
 		s.run(s.Web.WatchCertificate)
 		cfg.Node.Waits = s.Web.Starting
+	}
+	if err := s.readAllowedHosts(&cfg); err != nil {
+		return err
 	}
 	if s.SQS, err = s.listenGateway(ctx, &cfg, "sqs", cfg.Gateways.SQS, cfg.SQSListener); err != nil {
 		return err

@@ -1,0 +1,196 @@
+package sns
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/gateway/aws"
+	"github.com/fanfold/fanfold/internal/gateway/sns/outbound"
+	"github.com/fanfold/fanfold/internal/gateway/sqs"
+	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+const (
+	// postsAtOnce is how many requests one node has open at one subscription's endpoint.
+	postsAtOnce = 10
+	// postLease is how long a request waits if the node that sends it dies.
+	postLease = 2 * outbound.Timeout
+
+	kindHeader = "aws.sns.type"
+	idHeader   = "aws.sns.message.id"
+	rawHeader  = "aws.sns.raw"
+)
+
+var takeBackoff = wait.Backoff{First: 100 * time.Millisecond, Max: 10 * time.Second}
+
+// post is a job in the queue of a subscription of HTTP.
+type post struct {
+	kind, id   string
+	body       []byte
+	raw        bool
+	attributes []aws.Attribute // of a raw message, for the dead-letter queue
+}
+
+func (p post) record() front.Message {
+	headers := []front.Header{{Key: []byte(kindHeader), Value: []byte(p.kind)}, {Key: []byte(idHeader), Value: []byte(p.id)}}
+	if p.raw {
+		headers = append(headers, front.Header{Key: []byte(rawHeader), Value: []byte("true")})
+	}
+	return front.Message{Value: p.body, Headers: aws.AppendHeaders(headers, p.attributes)}
+}
+
+func postOf(j *front.Job) post {
+	return post{
+		kind: cmp.Or(string(headerOf(j, kindHeader)), notification), id: string(headerOf(j, idHeader)),
+		body: j.Value, raw: headerOf(j, rawHeader) != nil, attributes: aws.AttributesOf(j.Headers),
+	}
+}
+
+// toOwnQueue is toQueue for a subscription of HTTP.
+func toOwnQueue(ctx context.Context, pass front.Pass, s *subscription, parcels []parcel) []error {
+	records, errs := make([]front.Message, len(parcels)), make([]error, len(parcels))
+	for i, p := range parcels {
+		records[i] = post{kind: notification, id: p.id, body: p.Body, raw: s.isRaw(), attributes: p.Attributes}.record()
+	}
+	forward(ctx, pass, ownQueue(s.names()).Topic, records, errs)
+	return errs
+}
+
+// rateOf returns the rate limit for the queue of a subscription of HTTP.
+func rateOf(t *topic, s *subscription) string {
+	if throttle := effectiveDelivery(t, s).Throttle; throttle != nil {
+		return fmt.Sprintf("%d/1s", throttle.PerSecond)
+	}
+	return "none"
+}
+
+// applyRate follows a change of a delivery policy.
+func (g *Gateway) applyRate(ctx context.Context, t *topic, s *subscription) (err error) {
+	q, rate := ownQueue(s.names()), rateOf(t, s)
+	if s.isHTTP() && cmp.Or(g.Queues.Definitions().GroupConfigs(q.Group)["fanfold.limit.rate"], "none") != rate {
+		_, err = g.makeQueue(ctx, q, func(spec *front.Spec) { spec.Rate = &rate })
+	}
+	return err
+}
+
+// postAll is the worker of a subscription of HTTP. It takes only as many jobs as it can start.
+func (g *Gateway) postAll(ctx context.Context, name, id string) {
+	q, slots := ownQueue(name, id), make(chan struct{}, postsAtOnce)
+	var posting sync.WaitGroup
+	defer posting.Wait()
+	for failures := 0; ctx.Err() == nil; {
+		slots <- struct{}{} // waits until one is free
+		<-slots
+		jobs, err := g.Queues.Take(ctx, itself, q, front.Take{Max: postsAtOnce - len(slots), Wait: front.MaxWait, Visibility: postLease})
+		for _, j := range jobs {
+			slots <- struct{}{}
+			posting.Go(func() {
+				defer func() { <-slots }()
+				_ = g.settle(ctx, q, g.postOne(ctx, name, id, &j), j) // otherwise the lease runs out, and it is sent again
+			})
+		}
+		if len(jobs) > 0 {
+			failures = 0
+			continue
+		}
+		if err == nil {
+			err = g.removeIfExpired(ctx, name, id)
+		}
+		if err != nil && ctx.Err() == nil && kindOf(err) != front.NotFound {
+			g.troubles.Warn("the messages for an endpoint of SNS cannot be taken for now", "topic", name, "subscription", id, "cause", err)
+		}
+		if failures++; err == nil {
+			failures = 0
+		}
+		wait.For(ctx, takeBackoff.Pause(failures)) // also without an error: a take ends at once while the node stops
+	}
+}
+
+// removeIfExpired removes a subscription whose token was not used in time.
+func (g *Gateway) removeIfExpired(ctx context.Context, name, id string) error {
+	expired := func(defs front.Definitions) bool {
+		s := g.subscriptionIn(defs, name, id)
+		return s != nil && s.State != "" && time.Now().After(s.Until)
+	}
+	if !expired(g.Queues.Definitions()) {
+		return nil
+	}
+	if defs, err := g.Queues.CatchUp(ctx); err != nil || !expired(defs) {
+		return err
+	}
+	return g.deleteQueue(g.open, ownQueue(name, id)) // ctx ends with the subscription
+}
+
+// postOne sends the request of a job, and returns what becomes of the job.
+func (g *Gateway) postOne(ctx context.Context, name, id string, j *front.Job) front.Outcome {
+	done, later := front.Outcome{Verdict: front.Ack}, front.Outcome{Verdict: front.Release, Time: 10 * time.Second}
+	p, defs := postOf(j), g.Queues.Definitions()
+	if s := g.subscriptionIn(defs, name, id); s == nil || s.State != "" && p.kind == notification {
+		var err error
+		if defs, err = g.Queues.CatchUp(ctx); err != nil { // it may just have been confirmed
+			return later
+		}
+	}
+	t, s := g.topicIn(defs, name), g.subscriptionIn(defs, name, id)
+	if t == nil || s == nil {
+		return later // its queue is being deleted
+	}
+	policy := effectiveDelivery(t, s)
+	var err error = finalError{errUnsubscribed}
+	if s.State == "" || p.kind != notification {
+		err = g.request(ctx, t, s, p, policy.Request.ContentType)
+	}
+	switch tries := int(j.Deliveries); {
+	case err == nil:
+		if p.kind == notification {
+			g.count(s, delivered)
+		}
+		return done
+	case ctx.Err() != nil:
+		return front.Outcome{Verdict: front.Return}
+	case !isFinal(err) && tries <= policy.Retry.Retries:
+		g.count(s, failed)
+		g.troubles.Warn("a request to an endpoint of SNS has failed, and is sent again", "subscription", s.arn(t), "type", p.kind, "cause", err)
+		return front.Outcome{Verdict: front.Release, Time: cmp.Or(policy.Retry.delay(tries), front.NoDelay)}
+	case p.kind != notification:
+		g.count(s, dropped)
+		g.lost.Warn("an endpoint of SNS has not got its token; subscribe again to send it once more", "subscription", s.arn(t), "cause", err)
+		return done
+	}
+	pass, notKept := g.Queues.Enter(itself, ownQueue(name, id).Topic, 0)
+	if notKept == nil {
+		notKept = g.giveUp(ctx, pass, t, s, parcel{id: p.id, sender: itself, Message: sqs.Message{Body: p.body, Attributes: p.attributes}}, err)
+	}
+	if notKept != nil {
+		g.troubles.Warn("a dead-letter queue does not take a message of SNS for now", "subscription", s.arn(t), "cause", notKept)
+		return later
+	}
+	return done
+}
+
+// request returns nil if the endpoint has accepted a post.
+func (g *Gateway) request(ctx context.Context, t *topic, s *subscription, p post, contentType string) error {
+	header := map[string][]string{ // in lower case, as AWS sends them
+		"Content-Type": {contentType}, "User-Agent": {"Amazon Simple Notification Service Agent"},
+		"x-amz-sns-message-type": {p.kind}, "x-amz-sns-message-id": {p.id}, "x-amz-sns-topic-arn": {t.arn()},
+	}
+	if p.kind != "SubscriptionConfirmation" {
+		header["x-amz-sns-subscription-arn"] = []string{s.arn(t)}
+	}
+	if p.raw {
+		header["x-amz-sns-rawdelivery"] = []string{"true"}
+	}
+	status, err := g.Outbound.Post(ctx, s.Endpoint, header, string(p.body))
+	if err != nil || status/100 == 2 {
+		return err
+	}
+	if err = fmt.Errorf("the endpoint has answered with status %d", status); status < http.StatusInternalServerError && status != http.StatusTooManyRequests {
+		return finalError{err}
+	}
+	return err
+}

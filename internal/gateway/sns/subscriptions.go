@@ -1,0 +1,269 @@
+package sns
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/gateway/aws"
+	"github.com/fanfold/fanfold/internal/gateway/sqs"
+	"github.com/fanfold/fanfold/internal/queue/front"
+)
+
+// Limits of one topic. Publish waits for all its subscriptions, and each of HTTP has a queue.
+const (
+	maxSubscriptions     = 1000
+	maxFIFOSubscriptions = 100
+	maxHTTPSubscriptions = 100
+	maxEndpointBytes     = 2048
+)
+
+// routeNeeds returns the rights for making a subscription: to read the topic, and to write to its queues.
+func (s *subscription) routeNeeds() []front.Need {
+	topic, _ := s.names()
+	needs := []front.Need{need(front.OpRead, topic)}
+	if name, ok := queueName(s.Endpoint); ok {
+		needs = append(needs, front.Need{Op: front.OpPublish, Queue: sqs.QueueOf(name)})
+	}
+	if name := s.deadLetterQueue(); name != "" {
+		needs = append(needs, front.Need{Op: front.OpPublish, Queue: sqs.QueueOf(name)})
+	}
+	return needs
+}
+
+// changeNeed returns the right for changing or ending a subscription. That of another user needs the right
+// to configure the topic.
+func (s *subscription) changeNeed(c front.Caller) front.Need {
+	topic, _ := s.names()
+	if s.Principal == c.Principal.String() {
+		return need(front.OpRead, topic)
+	}
+	return need(front.OpConfigure, topic)
+}
+
+// askedSubscription returns the subscription that Subscribe describes, and the names of the attributes that it gives.
+func (g *Gateway) askedSubscription(r *aws.Request, t *topic) (s *subscription, given []string, err error) {
+	s = &subscription{
+		Protocol: r.Text("Protocol"), Endpoint: r.Text("Endpoint"), Attributes: map[string]string{}, Principal: r.Caller.Principal.String(), BaseURL: r.BaseURL(),
+	}
+	target, fifo := s.Endpoint, isFIFO(t.name())
+	switch s.Protocol {
+	case protocolSQS:
+		if target, s.Authenticated = queueName(s.Endpoint); !s.Authenticated {
+			return nil, nil, invalid("SQS endpoint ARN")
+		} else if isFIFO(target) && !fifo {
+			return nil, nil, invalid("Invalid parameter: Endpoint Reason: FIFO SQS Queues can not be subscribed to standard SNS topics")
+		}
+	case protocolHTTP, protocolHTTPS:
+		if fifo {
+			return nil, nil, invalid("Invalid protocol type: %s", s.Protocol)
+		} else if !strings.HasPrefix(s.Endpoint, s.Protocol+"://") {
+			return nil, nil, invalid("Endpoint must match the specified protocol")
+		} else if err := g.Outbound.Check(s.Endpoint); err != nil {
+			return nil, nil, invalid("Endpoint Reason: %v", err)
+		}
+	default:
+		return nil, nil, invalid("Amazon SNS does not support this protocol string: %.100s. %s", s.Protocol, onlyQueuesAndHTTP)
+	}
+	if len(s.Endpoint) > maxEndpointBytes || !aws.IsText([]byte(s.Endpoint)) {
+		return nil, nil, invalid("Endpoint")
+	}
+	s.key, s.owners = subscriptionKey(t.name(), t.idOf(target)), []front.Owner{cluster.DefinitionOwner(t.key)}
+	attributes := attributesOf(r)
+	given = slices.Sorted(maps.Keys(attributes))
+	for _, name := range given {
+		err = cmp.Or(err, s.set(name, attributes[name], fifo))
+	}
+	if err = cmp.Or(err, s.checkFilter()); err != nil {
+		return nil, nil, invalid("Attributes Reason: %v", err)
+	}
+	return s, given, r.Err()
+}
+
+func (g *Gateway) subscribe(r *aws.Request) error {
+	var t *topic
+	var s *subscription
+	err := untilCurrent(func() (err error) {
+		if t, err = g.topicFor(r, "TopicArn", front.OpRead); err == nil {
+			s, err = g.addSubscription(r, t)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if s.State == pending {
+		err = g.askToConfirm(r.Context(), t, s)
+	}
+	if s.State == pending && !strings.EqualFold(r.Text("ReturnSubscriptionArn"), "true") {
+		r.Out.Text("SubscriptionArn", "pending confirmation")
+	} else {
+		r.Out.Text("SubscriptionArn", s.arn(t))
+	}
+	return err
+}
+
+// addSubscription stores the subscription of a request, or returns the one that is there.
+func (g *Gateway) addSubscription(r *aws.Request, t *topic) (*subscription, error) {
+	s, given, err := g.askedSubscription(r, t)
+	if err != nil {
+		return nil, err
+	}
+	needs, defs := s.routeNeeds(), g.Queues.Definitions()
+	if err := g.Queues.Allow(r.Caller, needs...); err != nil {
+		return nil, err
+	}
+	switch has := g.subscriptionIn(defs, t.name(), s.id()); {
+	case has == nil:
+		if err := g.checkRoom(defs, t, s); err != nil {
+			return nil, err
+		}
+	case has.State == deleted:
+		s.version = has.version
+	default:
+		is, want := has.shown(t), s.shown(t)
+		if slices.ContainsFunc(given, func(name string) bool { return !sameValue(is[name], want[name]) }) {
+			return nil, invalid("Attributes Reason: Subscription already exists with different attributes")
+		} else if has.State != pending {
+			return has, nil
+		}
+		s = has.clone()
+	}
+	if s.isHTTP() {
+		s.awaitConfirmation(pending)
+		owner, err := g.makeQueue(r.Context(), ownQueue(s.names()), func(spec *front.Spec) { spec.Rate = new(rateOf(t, s)) })
+		if s.owners = []front.Owner{cluster.DefinitionOwner(t.key), owner}; err != nil {
+			return nil, err
+		}
+	}
+	_, err = g.Queues.Define(r.Context(), r.Caller, needs, s.write(s))
+	if kindOf(err) == front.NotFound && s.isHTTP() { // the topic was just deleted
+		err = cmp.Or(g.deleteQueue(r.Context(), ownQueue(s.names())), errNoTopic)
+	}
+	return s, err
+}
+
+func (g *Gateway) checkRoom(defs front.Definitions, t *topic, s *subscription) error {
+	all, ofHTTP := 0, 0
+	for other := range g.subscriptionsIn(defs, t.name()) {
+		if all++; other.isHTTP() {
+			ofHTTP++
+		}
+	}
+	if all >= maxSubscriptions || isFIFO(t.name()) && all >= maxFIFOSubscriptions || s.isHTTP() && ofHTTP >= maxHTTPSubscriptions {
+		return tooManySubscribed.Errorf("A topic has at most %d subscriptions, %d of them of HTTP, and a FIFO topic %d.", maxSubscriptions, maxHTTPSubscriptions, maxFIFOSubscriptions)
+	}
+	return nil
+}
+
+// subscriptionNames returns the topic and the id in the parameter SubscriptionArn.
+func subscriptionNames(r *aws.Request) (topic, id string, _ error) {
+	text := r.Text("SubscriptionArn")
+	arn, ok := aws.ParseARN(text)
+	if !ok {
+		return "", "", invalid("SubscriptionArn Reason: An ARN must have at least 6 elements, not %d", strings.Count(text, ":")+1)
+	}
+	if topic, id, _ = strings.Cut(arn.Resource, ":"); arn.Service != "sns" || !isTopicName(topic) || !aws.IsName(id, 100) {
+		return "", "", invalid("SubscriptionId")
+	}
+	return topic, id, r.Err()
+}
+
+// subscriptionFor returns the subscription of a request, if the caller may describe its topic.
+func (g *Gateway) subscriptionFor(r *aws.Request) (*topic, *subscription, error) {
+	name, id, err := subscriptionNames(r)
+	if err == nil {
+		err = g.Queues.Allow(r.Caller, need(front.OpDescribe, name))
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	return g.findSubscription(r.Context(), name, id)
+}
+
+func (g *Gateway) unsubscribe(r *aws.Request) error {
+	if r.Has("Token") {
+		return g.unsubscribeByLink(r)
+	} else if r.NoLogin != nil {
+		return r.NoLogin
+	}
+	_, s, err := g.subscriptionFor(r)
+	if errors.Is(err, errNoSubscription) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	right := s.changeNeed(r.Caller)
+	if err = g.Queues.Allow(r.Caller, right); err == nil && s.State == pending {
+		err = invalid("SubscriptionArn Reason: Cannot unsubscribe a subscription that is pending confirmation")
+	}
+	if err == nil && s.isHTTP() {
+		err = g.deleteQueue(r.Context(), ownQueue(s.names()))
+	}
+	if err == nil {
+		_, err = g.Queues.Define(r.Context(), r.Caller, []front.Need{right}, front.Change{Key: s.key, Remove: true})
+	}
+	return err
+}
+
+func (g *Gateway) getSubscriptionAttributes(r *aws.Request) error {
+	t, s, err := g.subscriptionFor(r)
+	if err == nil {
+		writeAttributes(r, s.shown(t))
+	}
+	return err
+}
+
+func (g *Gateway) setSubscriptionAttributes(r *aws.Request) error {
+	name, value := r.Text("AttributeName"), r.Text("AttributeValue")
+	return untilCurrent(func() error {
+		t, s, err := g.subscriptionFor(r)
+		if err != nil {
+			return err
+		}
+		s = s.clone()
+		if err := cmp.Or(s.set(name, value, isFIFO(t.name())), s.checkFilter()); err != nil {
+			return invalid("%v", err)
+		}
+		if _, err = g.Queues.Define(r.Context(), r.Caller, append(s.routeNeeds(), s.changeNeed(r.Caller)), s.write(s)); err == nil && name == deliveryPolicy {
+			err = g.applyRate(r.Context(), t, s)
+		}
+		return err
+	})
+}
+
+func (g *Gateway) listSubscriptions(r *aws.Request) error {
+	return g.writeSubscriptions(r, subscriptionPrefix)
+}
+
+func (g *Gateway) listSubscriptionsByTopic(r *aws.Request) error {
+	t, err := g.topicFor(r, "TopicArn", front.OpDescribe)
+	if err != nil {
+		return err
+	}
+	return g.writeSubscriptions(r, subscriptionKey(t.name(), ""))
+}
+
+// shownStates stand in lists in place of an ARN.
+var shownStates = map[string]string{pending: "PendingConfirmation", deleted: "Deleted"}
+
+func (g *Gateway) writeSubscriptions(r *aws.Request, prefix string) error {
+	defs := g.Queues.Definitions()
+	return writePage(r, "Subscriptions", defs.Prefix(prefix), func(key string) func() {
+		name, id, _ := strings.Cut(key[len(subscriptionPrefix):], "/")
+		t, s := g.topicIn(defs, name), g.subscriptionIn(defs, name, id)
+		if t == nil || s == nil || !g.Queues.May(r.Caller, need(front.OpDescribe, name)) {
+			return nil
+		}
+		return func() {
+			r.Out.Text("SubscriptionArn", cmp.Or(shownStates[s.State], s.arn(t)))
+			r.Out.Text("Owner", aws.Account)
+			r.Out.Text("Protocol", s.Protocol)
+			r.Out.Text("Endpoint", s.shownEndpoint())
+			r.Out.Text("TopicArn", t.arn())
+		}
+	})
+}

@@ -50,16 +50,16 @@ once() {
   echo "$sum" >"$work/$name.done"
 }
 
-python_client() {
-  rm -rf "$work/venv"
-  python3 -m venv "$work/venv"
-  "$work/venv/bin/pip" install --quiet --disable-pip-version-check --only-binary :all: -r clients/python/requirements.txt
+python_client() { # DIR REQUIREMENTS
+  rm -rf "$1"
+  python3 -m venv "$1"
+  "$1/bin/pip" install --quiet --disable-pip-version-check --only-binary :all: -r "$2"
 }
 
-js_client() {
-  mkdir -p "$work/js"
-  cp clients/js/package.json clients/js/package-lock.json "$work/js/"
-  (cd "$work/js" && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error)
+js_client() { # DIR SOURCE
+  mkdir -p "$1"
+  cp "$2/package.json" "$2/package-lock.json" "$1/"
+  (cd "$1" && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error)
 }
 
 jars() { # POM DIR
@@ -80,8 +80,8 @@ connect_classes() {
 }
 
 echo "$jdk" >"$work/jdk"
-once python clients/python/requirements.txt -- python_client
-once js clients/js/package.json clients/js/package-lock.json -- js_client
+once python clients/python/requirements.txt -- python_client "$work/venv" clients/python/requirements.txt
+once js clients/js/package.json clients/js/package-lock.json -- js_client "$work/js" clients/js
 cp clients/js/*.mjs "$work/js/"
 once java-jars clients/java/pom.xml -- jars clients/java/pom.xml "$work/java-lib"
 once java clients/java/*.java clients/java/pom.xml -- java_classes
@@ -104,11 +104,35 @@ flink_classes() {
   "$jdk/bin/javac" --release 17 -d "$work/flink-classes" -cp "$kafka/flink-2.2.1/lib/*" clients/flink/*.java
 }
 
+aws_classes() {
+  rm -rf "$work/aws-classes"
+  "$jdk/bin/javac" --release 17 -proc:none -d "$work/aws-classes" -cp "$kafka/aws-java/lib/*" clients/aws/java/*.java clients/aws/java/spring/*.java
+}
+
+# aws_programs installs AWS's SDKs and tools, and the libraries on them.
+aws_programs() {
+  local tools=(awscli=2.36 opentofu=1.11.5 terraform-provider-aws=6.46.0)
+  if [ "$(cat "$kafka/aws-tools/done" 2>/dev/null)" != "${tools[*]}" ]; then
+    command -v micromamba >/dev/null || { echo "interop/setup.sh: the full run needs micromamba, for ${tools[*]}" >&2; exit 1; }
+    echo "setup: ${tools[*]} into the cache"
+    rm -rf "$kafka/aws-tools"
+    micromamba create --quiet --yes --prefix "$kafka/aws-tools" --override-channels --channel conda-forge "${tools[@]}"
+    echo "${tools[*]}" >"$kafka/aws-tools/done"
+  fi
+  once celery clients/aws/python/requirements.txt -- python_client "$work/celery" clients/aws/python/requirements.txt
+  once aws-js clients/aws/js/package*.json -- js_client "$work/aws-js" clients/aws/js
+  cp clients/aws/js/*.mjs "$work/aws-js/"
+  cached clients/aws/java/pom.xml "$kafka/aws-java"
+  once aws-java clients/aws/java/*.* clients/aws/java/spring/* -- aws_classes
+  go build -C clients/aws/go -o "$work/bin/aws-go" .
+}
+
 cached clients/connect/pom.xml "$kafka/kafka-connect-4.4.0"
 once connect clients/connect/* -- connect_classes
 if [ "${FANFOLD_INTEROP:-}" = full ]; then
   cached clients/flink/pom.xml "$kafka/flink-2.2.1"
   once flink clients/flink/* -- flink_classes
+  aws_programs
 fi
 if [ "${1:-}" = --kafka ]; then
   cached broker/kafka/pom.xml "$kafka/kafka-4.4.0"

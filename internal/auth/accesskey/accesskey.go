@@ -72,7 +72,9 @@ func (c Call) Request() *kmsg.AlterUserSCRAMCredentialsRequest {
 }
 
 // CallOf returns the call of a request, if it is one. A call that cannot be read has no verb.
-func CallOf(req *kmsg.AlterUserSCRAMCredentialsRequest) (Call, bool) { return get[Call](&req.UnknownTags) }
+func CallOf(req *kmsg.AlterUserSCRAMCredentialsRequest) (Call, bool) {
+	return get[Call](&req.UnknownTags)
+}
 
 // Answer adds keys to a response.
 func Answer(resp *kmsg.AlterUserSCRAMCredentialsResponse, keys []Key) { set(&resp.UnknownTags, keys) }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/queue/front"
 	"github.com/fanfold/fanfold/internal/queue/queuemake"
@@ -107,11 +108,12 @@ func (r request) create(name string, set *settings, tags map[string]string) erro
 	}
 	of, configs := QueueOf(name), defaultConfigs(strings.HasSuffix(name, fifoSuffix))
 	maps.Copy(configs, set.configs)
-	if d.Topic(of.Topic) != nil && d.GroupConfigs(of.Group)[queuewire.ConfigReset] == queuemake.ResetDeleted {
-		configs[queuewire.ConfigReset] = "latest" // the topic has the messages of a deleted queue
+	spec := specOf(of, configs)
+	if d.GroupConfigs(of.Group)[queuewire.ConfigReset] == queuemake.ResetDeleted { // the topic may have the messages of a deleted queue
+		spec.From = &admin.Position{Kind: admin.AtEnd}
 	}
 	left, _ := d.Get(queueKey + name) // by such a queue
-	return r.makeAndDefine(name, specOf(of, configs), s, left.Version, set)
+	return r.makeAndDefine(name, spec, s, left.Version, set)
 }
 
 // createAgain succeeds if a queue has the attributes that are given. One without a definition gets it now:

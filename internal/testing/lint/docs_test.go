@@ -212,6 +212,7 @@ var notOurs = []string{
 	"controller.quorum.voters", "https.ca.location", "num.io.threads", "max.poll.records", "share.acquire.mode",
 	"fanfold.priority", "fanfold.ttl",
 	"fanfold.id", "fanfold.redriven",
+	"aws.message.id", "aws.sender", "aws.trace", "fanfold.body.encoding",
 }
 
 // TestDocumentedSettingsExist checks names of settings in backticks against

@@ -65,13 +65,16 @@ func (w *workload) newHTTPUser() *httpUser {
 	return &httpUser{w: w, client: w.cluster.NewHTTPClient(number), number: number, rng: w.derive()}
 }
 
-// anyWorker returns the run of a topic's worker number i. In a cluster with HTTP, all but the first
-// use that.
+// anyWorker returns the run of a topic's worker number i. In a cluster with HTTP or SQS, all but the
+// first use that.
 func (w *workload) anyWorker(t *Topic, i int) func(context.Context) {
-	if i == 0 || !w.cluster.cfg.HTTP {
+	if i == 0 || !w.cluster.cfg.HTTP && !w.cluster.cfg.SQS {
 		return w.newWorker(t).run
 	}
 	u := w.newHTTPUser()
+	if w.cluster.cfg.SQS {
+		return func(ctx context.Context) { u.workOverSQS(ctx, t) }
+	}
 	return func(ctx context.Context) { u.work(ctx, t) }
 }
 

@@ -57,6 +57,8 @@ type Simulation struct {
 
 	// HTTP has some workers of the queues use the HTTP API, and without Operator a publisher too.
 	HTTP bool
+	// SQS has them use SQS instead. It cannot be combined with Operator.
+	SQS bool
 
 	// TLS has the nodes encrypt what they say to each other.
 	TLS bool
@@ -209,7 +211,7 @@ func (s Simulation) run(r *Result, files runFiles) (err error) {
 		static = map[string]string{"log.retention.check.interval.ms": "1000"}
 	}
 	c := New(Config{
-		Seed: s.Seed, Nodes: s.Nodes, FS: s.FS, Serve: s.Serve, Static: static, Trace: trace, Secrets: secrets, HTTP: s.HTTP,
+		Seed: s.Seed, Nodes: s.Nodes, FS: s.FS, Serve: s.Serve, Static: static, Trace: trace, Secrets: secrets, HTTP: s.HTTP, SQS: s.SQS,
 		Network: simnet.Config{SlowOneIn: 500, SlowDelay: 30 * time.Millisecond, KeepBytes: 16 << 10},
 	})
 	defer func() {

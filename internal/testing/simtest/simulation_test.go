@@ -117,6 +117,13 @@ func TestQueuesOverHTTP(t *testing.T) {
 	})
 }
 
+// TestQueuesOverSQS is the same with workers that receive and delete over SQS.
+func TestQueuesOverSQS(t *testing.T) {
+	simulateSeeds(t, func(seed uint64, nodes int) Simulation {
+		return Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 1, SQS: true, OneTopic: true, Queues: true}
+	})
+}
+
 func simulateSeeds(t *testing.T, simulationOf func(seed uint64, nodes int) Simulation) {
 	t.Helper()
 	seed := longtest.Seed(t, "FANFOLD_SIM_SEED")

@@ -18,7 +18,7 @@ const (
 	groupGroups       = "Consumer groups"
 	groupShare        = "Share groups"
 	groupTransactions = "Transactions"
-	groupGateways     = "SQS, SNS and AMQP"
+	groupGateways     = "SQS and SNS"
 )
 
 var groupOrder = []string{

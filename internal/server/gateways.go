@@ -88,10 +88,6 @@ func (s *Server) serveGateways(cfg *Config) {
 	if s.SQS != nil {
 		s.started(s.SQS, s.serveAWS(open(s.SQS, cfg.Gateways.SQS), cfg))
 	}
-
-	if s.AMQP != nil {
-		_ = open(s.AMQP, cfg.Gateways.AMQP) // START AMQP HERE: s.started(s.AMQP, amqp.Serve(open(…), s.Queues, …))
-	}
 }
 
 // leastWebConnections are kept for health checks and metrics, however many connections gateways have.

@@ -27,8 +27,7 @@ type Server struct {
 	Broker *broker.Server
 	Web    *web.Server    // nil: there is no HTTP port
 	Queues *front.Service // what gateways call
-	// SQS and AMQP are nil if they are off.
-	SQS, AMQP *Gateway
+	SQS    *Gateway       // nil: it is off
 
 	// PeerAddr is where the node listens for other nodes, and nil if there are none.
 	// PeerAdvertised is the address that they are told.
@@ -91,9 +90,6 @@ func (s *Server) open(ctx context.Context, cfg Config) (err error) {
 		return err
 	}
 	if s.SQS, err = s.listenGateway(ctx, &cfg, "sqs", cfg.Gateways.SQS, cfg.SQSListener); err != nil {
-		return err
-	}
-	if s.AMQP, err = s.listenGateway(ctx, &cfg, "amqp", cfg.Gateways.AMQP, cfg.AMQPListener); err != nil {
 		return err
 	}
 	if cfg.Node.Listeners == nil {

@@ -124,7 +124,7 @@ func publishThroughKills(t *testing.T, seed uint64) {
 	victim.Kill(crashfs.DropAll, true)
 	heal()
 
-	// Here the node dies with a job of the FIFO topic that it has not copied yet.
+	// Here the node dies in the middle of a publish, if possible while it has a job of the FIFO topic.
 	own := front.Name{VirtualHost: "fanfold.sns", Name: "t.fifo"}.Queue()
 	victim = c.Node(1 + rng.Int32N(3))
 	killed := make(chan struct{})

@@ -40,7 +40,7 @@ func ParseHosts(list []string) (h Hosts, _ error) {
 	for _, text := range list {
 		var e entry
 		host := strings.TrimSpace(text)
-		if name, port, err := net.SplitHostPort(host); err == nil {
+		if name, port, err := net.SplitHostPort(host); err == nil && !strings.Contains(host, "/") {
 			number, err := strconv.ParseUint(port, 10, 16)
 			if err != nil || number == 0 {
 				return h, fmt.Errorf("%q has no valid port", text)

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -59,9 +60,46 @@ func openStoredNode(t *testing.T, archive string) {
 		checkStoredReceipt(t, web, strings.TrimSpace(string(receipt)))
 		s.stop()
 	}
+	if keys, err := os.ReadFile(filepath.Join(s.root, "keys.txt")); err == nil {
+		checkStoredDefinitions(t, s, string(keys))
+	}
 	checkStored(t, s.root, s.address, s.start, func() { s.stop() }, s.dataDir)
 	if complaints := s.complaints(); len(complaints) > 0 {
 		t.Errorf("the broker says %q", complaints)
+	}
+}
+
+// checkStoredDefinitions checks an access key, the attributes and tags of an SQS queue, and its
+// subscription of an SNS topic.
+func checkStoredDefinitions(t *testing.T, s *server, keys string) {
+	t.Helper()
+	address, err := proctest.FreeAddress()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.args = append(s.args, "--sqs="+address)
+	s.start()
+	defer s.stop()
+	id := regexp.MustCompile(`FFAK\w+`).FindString(keys)
+	for _, c := range []struct{ query, want string }{
+		{"Action=GetQueueAttributes&QueueUrl=mail&AttributeName.1=MaximumMessageSize", "<Value>4096</Value>"},
+		{"Action=ListQueueTags&QueueUrl=mail", "<Value>post</Value>"},
+		{"Version=2010-03-31&Action=Publish&TopicArn=arn:aws:sns:us-east-1:000000000000:events&Message=routed", "<MessageId>"},
+		{"Action=ReceiveMessage&QueueUrl=mail&WaitTimeSeconds=20", "routed"},
+		{"Action=ListQueues&X-Amz-Credential=" + id + "/20261226/us-east-1/sqs/aws4_request", "IncompleteSignature"}, // a known key needs one
+	} {
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+address+"/?"+c.query, http.NoBody)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, err := io.ReadAll(resp.Body)
+		if err = errors.Join(err, resp.Body.Close()); err != nil || !strings.Contains(string(body), c.want) {
+			t.Errorf("%s: %v, %s; want %s", c.query, err, body, c.want)
+		}
 	}
 }
 

@@ -175,3 +175,24 @@ func TestAMoveTaskFailsWithItsNode(t *testing.T) {
 		q.counts(20, 0, 0)
 	})
 }
+
+func TestAMoveTaskWaitsForABlockedGroup(t *testing.T) {
+	t.Parallel()
+	simulate(t, 1, func(c *client) {
+		dlq := c.create("dlq.fifo")
+		q := c.create("q.fifo", "RedrivePolicy", redrive(dlq, 1))
+		for _, id := range []string{"a", "b"} {
+			dlq.call("SendMessage", `"MessageBody":"x","MessageGroupId":"g","MessageDeduplicationId":%q`, id).has()
+		}
+		handle := dlq.call("ReceiveMessage", `"VisibilityTimeout":600`).has().handle(0)
+		to := fmt.Sprintf(`,"DestinationArn":%q`, q.arn())
+		dlq.move(to).has()
+		c.pass(65 * time.Second)
+		dlq.task("Status", "FAILED", "FailureReason", "MessagesNotAvailable")
+		dlq.move(to).has()
+		c.pass(3 * time.Second)
+		dlq.delete(handle).has()
+		c.pass(3 * time.Second)
+		dlq.task("Status", "COMPLETED", "ApproximateNumberOfMessagesMoved", "1")
+	})
+}

@@ -46,7 +46,11 @@ func (g *Gateway) stopMovers(context.Context) {
 	g.movers.running.Wait()
 }
 
-var errNoSource = errors.New("CouldNotDetermineMessageSource")
+// The texts of these errors are values of FailureReason.
+var (
+	errNoSource    = errors.New("CouldNotDetermineMessageSource")
+	errUnavailable = errors.New("MessagesNotAvailable")
+)
 
 func (m *mover) run(ctx context.Context) {
 	err := m.moveAll(ctx)
@@ -55,7 +59,7 @@ func (m *mover) run(ctx context.Context) {
 		m.task.Status = completed
 	case ctx.Err() != nil:
 		m.task.Reason = reasonNodeStopped
-	case errors.Is(err, errNoSource):
+	case errors.Is(err, errNoSource), errors.Is(err, errUnavailable):
 		m.task.Reason = err.Error()
 	default:
 		m.task.Reason = errorKinds.ErrorOf(err).Code
@@ -113,14 +117,18 @@ func (m *mover) moveAll(ctx context.Context) error {
 			most = min(most, int64(m.task.Rate+9)/10)
 		}
 		pause := time.Duration(0)
-		switch err := m.moveSome(ctx, int(most)); {
+		err := m.moveSome(ctx, int(most))
+		if err == nil && m.task.Moved == before {
+			err = m.checkEmpty(ctx)
+		}
+		switch {
 		case err == nil && m.task.Moved == before:
 			return nil
 		case err == nil:
 			if worked = time.Now(); m.task.Rate > 0 {
 				pause = time.Duration(m.task.Moved-before)*time.Second/time.Duration(m.task.Rate) - time.Since(began)
 			}
-		case time.Since(worked) < moveRetries && slices.Contains([]front.Kind{front.Unavailable, front.Throttled, front.Full}, kindOf(err)):
+		case time.Since(worked) < moveRetries && mayPass(err):
 			pause = time.Second
 		default:
 			return err
@@ -133,6 +141,20 @@ func (m *mover) moveAll(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+func mayPass(err error) bool {
+	return errors.Is(err, errUnavailable) || slices.Contains([]front.Kind{front.Unavailable, front.Throttled, front.Full}, kindOf(err))
+}
+
+// checkEmpty returns an error if messages wait that a take does not get: the queue is paused, or they are
+// behind a message of their group that is in flight.
+func (m *mover) checkEmpty(ctx context.Context) error {
+	counts, err := m.queues.Count(ctx, m.caller, m.source.Queue)
+	if err == nil && counts.Ready+counts.Blocked > 0 {
+		return errUnavailable
+	}
+	return err
 }
 
 // moveSome moves the next messages, if there are any.

@@ -211,6 +211,9 @@ func (g *Gateway) send(r *aws.Request, t *topic, messages []*message) error {
 	if err = cmp.Or(r.Err(), err); err != nil {
 		return err
 	}
+	if err := g.catchUp(r.Context()); err != nil {
+		return err
+	}
 	routes := g.match(t, messages)
 	if isFIFO(t.name()) {
 		return g.sendInOrder(r.Context(), pass, t, messages, routes)

@@ -47,6 +47,9 @@ func (s *Service) ThisRun() (int32, Owner) {
 	return id, ""
 }
 
+// OneNode reports whether the cluster has no other node.
+func (d Definitions) OneNode() bool { return len(d.image.Nodes()) <= 1 }
+
 // Get returns the definition with a key. If there is none, its Version is 0.
 func (d Definitions) Get(key string) (Definition, bool) { return d.image.Definition(key) }
 

@@ -152,3 +152,33 @@ func publishThroughKills(t *testing.T, seed uint64) {
 		}
 	}
 }
+
+// A node that has not heard of a subscription confirms no message without it.
+func TestPublishAtANodeThatLags(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := New(Config{Seed: 1, Nodes: 3, SQS: true})
+		must := func(err error) {
+			if t.Helper(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		defer func() { must(c.Close()) }()
+		must(c.Start())
+		must(c.AwaitHealthy(t.Context()))
+		u := topicUser{t, c.NewHTTPClient(1)}
+		defer u.Close()
+		const sns = "Version=2010-03-31&TopicArn=arn:aws:sns:us-east-1:000000000000:t&Action="
+		u.call(3, sns+"CreateTopic&Name=t")
+		u.call(3, sns+"Publish&Message=before")
+		for _, other := range c.nodes[:2] {
+			c.Net.Block(other.host, c.Node(3).host)
+			c.Net.Block(c.Node(3).host, other.host)
+		}
+		u.call(1, sns+"Subscribe&Protocol=sqs&Endpoint=arn:aws:sqs:us-east-1:000000000000:q")
+		if answer, err := u.once(3, sns+"Publish&Message=after"); err == nil {
+			t.Errorf("a node that is cut off has confirmed a message: %s", answer)
+		}
+		must(c.Heal())
+		must(c.AwaitHealthy(t.Context()))
+	})
+}

@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"encoding/hex"
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
@@ -101,7 +102,7 @@ func (a *Attribute) check() error {
 		return sentence("Message (user) attribute '%s' must contain a non-empty value of type '%s'.", a.Name, base)
 	case base == "String" && !IsText(a.Value):
 		return sentence("Message (user) attribute '%s' contains characters that are not allowed. Send it as Binary.", a.Name)
-	case base == "Number" && !isNumber(a.Value):
+	case base == "Number" && !isNumber(a.Value) && (a.Type != "Number.Array" || json.Unmarshal(a.Value, new([]float64)) != nil):
 		return sentence("Can't cast the value of message (user) attribute '%s' to a number.", a.Name)
 	}
 	return nil

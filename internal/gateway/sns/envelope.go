@@ -26,11 +26,14 @@ type field struct{ name, value string }
 
 func timestamp(at time.Time) string { return at.UTC().Format("2006-01-02T15:04:05.000Z") }
 
+// notInXML escapes the characters that JSON leaves as they are, and that a queue refuses.
+var notInXML = strings.NewReplacer("\ufffe", `\ufffe`, "\uffff", `\uffff`)
+
 // envelope returns the JSON around a message, with the white space that AWS has.
 func envelope(fields []field, attributes []aws.Attribute) []byte {
 	b := []byte("{")
 	for _, f := range fields {
-		b = fmt.Appendf(b, "\n  \"%s\" : %s,", f.name, encode(f.value))
+		b = fmt.Appendf(b, "\n  \"%s\" : %s,", f.name, notInXML.Replace(encode(f.value)))
 	}
 	if len(attributes) > 0 {
 		b = append(b, "\n  \"MessageAttributes\" : {"...)

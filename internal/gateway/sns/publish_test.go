@@ -85,6 +85,27 @@ func TestFilters(t *testing.T) {
 	c.equal([][]string{c.receive(byAttribute).all("Body"), c.receive(byBody).all("Body")}, `[[first] [{"a":{"b":1}}]]`)
 }
 
+func TestAnEnvelopeCarriesAnyText(t *testing.T) {
+	c := begin(t)
+	topic, queue := c.topic(""), c.queue("")
+	c.subscribe(topic, queue)
+	const text = "\x01\ufffe\uffff"
+	c.call("Publish", topic, "Message="+text)
+	c.equal(c.verified(c.bodies(queue, 1)[0])["Message"], text)
+}
+
+func TestAnArrayOfNumbers(t *testing.T) {
+	c := begin(t)
+	topic, queue := c.topic(""), c.queue("")
+	c.subscribe(topic, queue, raw, `@FilterPolicy={"price":[{"anything-but":[100,500]}]}`)
+	const entry = "MessageAttributes.entry.1."
+	for _, prices := range []string{"[100, 500]", "[100, 50]"} {
+		c.call("Publish", topic, "Message="+prices, entry+"Name=price", entry+"Value.DataType=Number.Array", entry+"Value.StringValue="+prices)
+	}
+	got := c.receive(queue)
+	c.equal([][]string{got.all("Body"), got.all("DataType")}, "[[[100, 50]] [Number.Array]]")
+}
+
 func TestLargestMessage(t *testing.T) {
 	c := begin(t)
 	for _, suffix := range []string{"", ".fifo"} {

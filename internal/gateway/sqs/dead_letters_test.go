@@ -71,6 +71,20 @@ func TestDeadLetters(t *testing.T) {
 	})
 }
 
+func TestADeadLetterThatIsSentBackIsNoDuplicate(t *testing.T) {
+	both(t, func(c *client) {
+		dlq := c.create("dlq.fifo")
+		f := c.create("f.fifo", "VisibilityTimeout", "0", "RedrivePolicy", redrive(dlq, 1))
+		id := f.send("a1").values["MessageId"]
+		f.receive("", "a1")
+		f.receive("")
+		const field = "Messages.0.Attributes.MessageDeduplicationId"
+		dead := dlq.receive("", "a1").has(field, id)
+		f.call("SendMessage", `"MessageBody":"a1","MessageGroupId":"a","MessageDeduplicationId":%q`, dead.values[field]).has()
+		f.receive("", "a1")
+	})
+}
+
 // fill makes n dead letters of a queue whose messages have one receive.
 func (c *client) fill(n int) {
 	c.t.Helper()

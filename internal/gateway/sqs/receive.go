@@ -137,7 +137,9 @@ func (r request) writeSystemAttributes(q *Queue, j *front.Job, m *received, firs
 	if len(j.Key) > 0 {
 		write("MessageGroupId", asGroupID(j.Key))
 	}
-	if len(m.deduplicationID) > 0 {
+	if q.FIFO && m.source.Topic != "" { // under its old id, a dead letter that is sent back would count as a duplicate
+		write("MessageDeduplicationId", m.id)
+	} else if len(m.deduplicationID) > 0 {
 		write("MessageDeduplicationId", asGroupID(m.deduplicationID))
 	}
 	if q.FIFO {

@@ -23,7 +23,7 @@ func (m *Message) AddAttribute(name, dataType, value string) {
 	switch kind, label, _ := strings.Cut(dataType, "."); {
 	case kind == "Binary":
 		return
-	case kind == "Number":
+	case kind == "Number" && !strings.Contains(value, "["):
 		v, _ = strconv.ParseFloat(value, 64)
 	case label == "Array":
 		var list []any

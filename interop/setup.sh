@@ -109,6 +109,17 @@ aws_classes() {
   "$jdk/bin/javac" --release 17 -proc:none -d "$work/aws-classes" -cp "$kafka/aws-java/lib/*" clients/aws/java/*.java clients/aws/java/spring/*.java
 }
 
+# aws_checks runs linters and type checkers on the programs for AWS's SDKs.
+aws_checks() {
+  python_client "$work/python-checks" <(printf '%s\n' mypy==2.5.0 ruff==0.17.8) &&
+    "$work/python-checks/bin/ruff" check --quiet --no-cache clients/aws/python &&
+    "$work/python-checks/bin/mypy" --cache-dir /dev/null --ignore-missing-imports --disallow-untyped-defs clients/aws/python &&
+    (cd "$work/aws-js" &&
+      npm install --no-save --ignore-scripts --no-audit --no-fund --loglevel=error typescript@7.1.2 @types/node@26.6.12 oxlint@1.99.0 &&
+      node_modules/.bin/oxlint --deny-warnings --no-ignore jobs.mjs &&
+      node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --skipLibCheck --module nodenext --target es2022 --types node jobs.mjs)
+}
+
 # aws_programs installs AWS's SDKs and tools, and the libraries on them.
 aws_programs() {
   local tools=(awscli=2.36 opentofu=1.11.5 terraform-provider-aws=6.46.0)
@@ -122,6 +133,7 @@ aws_programs() {
   once celery clients/aws/python/requirements.txt -- python_client "$work/celery" clients/aws/python/requirements.txt
   once aws-js clients/aws/js/package*.json -- js_client "$work/aws-js" clients/aws/js
   cp clients/aws/js/*.mjs "$work/aws-js/"
+  once aws-checks clients/aws/python/*.py clients/aws/js/*.mjs -- aws_checks
   cached clients/aws/java/pom.xml "$kafka/aws-java"
   once aws-java clients/aws/java/*.* clients/aws/java/spring/* -- aws_classes
   go build -C clients/aws/go -o "$work/bin/aws-go" .

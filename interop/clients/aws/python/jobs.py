@@ -282,7 +282,7 @@ def presigned_url() -> None:
 def run(f: Check) -> str:
     try:
         f()
-    except Exception as e:  # each check is reported by itself
+    except Exception as e:  # noqa: BLE001 - each check is reported by itself
         return f"FAIL {f.__name__}: {e!r}"
     return f"ok {f.__name__}"
 

@@ -122,7 +122,10 @@ func (a *app) flagLines(flags *pflag.FlagSet, keep func(*pflag.Flag) bool) strin
 		if f.Shorthand != "" {
 			left = "  -" + f.Shorthand + ", --" + f.Name
 		}
-		if value != "" {
+		if value != "" && usualAddresses[f.Name] != "" && f.NoOptDefVal != "" { // a space does not work here
+			left += "[=" + value + "]"
+			usage += "; the flag alone means " + f.NoOptDefVal
+		} else if value != "" {
 			left += " " + value
 		}
 		width = max(width, min(table.Width(left), 34))

@@ -46,7 +46,7 @@ All settings, with units and defaults, are shown by: fanfold config show`,
   fanfold serve --secure --listen 0.0.0.0:9092 --advertise kafka.example:9092
   fanfold serve --config /etc/fanfold/server.properties --set num.partitions=8
   fanfold serve --set log.retention.hours=24 --set log.segment.bytes=256MiB`,
-		Args:              withUsage(cobra.NoArgs),
+		Args:              withUsage(noServeArgs),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	flags.add(cmd.Flags())
@@ -69,6 +69,16 @@ All settings, with units and defaults, are shown by: fanfold config show`,
 		return a.serve(cmd.Context(), s, &secure, a.newLogger(logLevel.value, logFormat.value), began)
 	}
 	return cmd
+}
+
+// noServeArgs refuses arguments. One may be meant as the value of a flag that also works without one.
+func noServeArgs(cmd *cobra.Command, args []string) error {
+	for _, n := range namedSettings {
+		if usual := usualAddresses[n.flag]; usual != "" && len(args) > 0 && cmd.Flags().Lookup(n.flag).Value.String() == usual {
+			return fmt.Errorf("%q is no flag, and an address of --%s needs an equals sign: --%[2]s=HOST:PORT", args[0], n.flag)
+		}
+	}
+	return cobra.NoArgs(cmd, args)
 }
 
 // newLogger is the broker's log, on standard error.
@@ -147,6 +157,10 @@ func (a *app) warnOpen(r *running) {
 	for _, address := range broker.ConfigOf(r.settings).OpenListeners() {
 		fmt.Fprintf(a.stderr, "%s clients reach %s from other machines, and there is no authentication: whoever connects can read and write everything; "+
 			"to change that, set listeners=SASL_SSL://%[2]s and ssl.keystore.location (docs/security.md)\n", a.errStyle.alert("warning:"), address)
+	}
+	if sqs := r.settings.Gateways.SQS; sqs.Anonymous && broker.IsOpen(sqs.Address) {
+		fmt.Fprintf(a.stderr, "%s clients of SQS and SNS reach %s from other machines, and need no access key: whoever connects can do all that User:ANONYMOUS may; "+
+			"to change that, remove sqs.anonymous (docs/sqs.md)\n", a.errStyle.alert("warning:"), sqs.Address)
 	}
 	known := r.settings.PeerTLSDirectory != "" && r.settings.PeerTLSRequired
 	if peers := r.settings.PeerListener; peers != "" && broker.IsOpen(peers) && !known {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/x509"
@@ -9,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"net"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -219,12 +221,17 @@ func certificateHosts(s *configs.Settings) []string {
 	if name, err := os.Hostname(); err == nil {
 		hosts = append(hosts, name)
 	}
+	addresses := []string{s.HTTPListen, s.Gateways.SQS.Address}
+	if public, err := url.Parse(s.Gateways.SQSPublicURL); err == nil {
+		addresses = append(addresses, net.JoinHostPort(public.Hostname(), public.Port()))
+	}
 	for _, l := range s.ClientListeners {
-		for _, address := range []string{l.Advertised, l.Address} {
-			host, _, err := net.SplitHostPort(address)
-			if ip := net.ParseIP(host); err == nil && host != "" && (ip == nil || !ip.IsUnspecified()) {
-				hosts = append(hosts, host)
-			}
+		addresses = append(addresses, l.Advertised, l.Address)
+	}
+	for _, address := range addresses {
+		host, _, err := net.SplitHostPort(address)
+		if ip := net.ParseIP(host); err == nil && host != "" && (ip == nil || !ip.IsUnspecified()) {
+			hosts = append(hosts, host)
 		}
 	}
 	slices.Sort(hosts[1:])
@@ -312,6 +319,15 @@ func (f *secureFlags) password() (string, error) {
 	return password, nil
 }
 
+// authorityBeside returns the path of the authority's file in the folder of a keystore, or "" if there is none.
+func authorityBeside(keystore string) string {
+	ca, err := filepath.Abs(filepath.Join(filepath.Dir(keystore), peertls.AuthoritiesFile))
+	if _, missing := os.Stat(ca); err != nil || missing != nil {
+		return ""
+	}
+	return ca
+}
+
 // adminText says how to log in as admin. If the password is in a file, it is not shown: what a
 // service prints ends in logs.
 func (r *running) adminText(password, passwordFile string) string {
@@ -320,10 +336,7 @@ func (r *running) adminText(password, passwordFile string) string {
 	if host, port, err := net.SplitHostPort(address); err != nil || port == "0" || host == "" || host == "0.0.0.0" {
 		address = r.Broker.Addr(l.Name).String()
 	}
-	ca, err := filepath.Abs(filepath.Join(filepath.Dir(l.Keystore), peertls.AuthoritiesFile))
-	if _, missing := os.Stat(ca); err != nil || missing != nil {
-		ca = "the file of the authority that signed " + l.Keystore
-	}
+	ca := cmp.Or(authorityBeside(l.Keystore), "the file of the authority that signed "+l.Keystore)
 	rights := "may do everything"
 	if !slices.Contains(r.settings.Access.SuperUsers, principal.User(adminUser)) {
 		rights = "is not in super.users, and may do only what ACLs allow"

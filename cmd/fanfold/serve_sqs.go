@@ -29,5 +29,10 @@ func (r *running) firstSQSCommand(self string) string {
 	if r.SQS.Anonymous == gateway.Nobody {
 		keys = "AWS_ACCESS_KEY_ID=ID AWS_SECRET_ACCESS_KEY=SECRET    # from: " + self + " user key create USER"
 	}
+	if r.SQS.TLS != nil {
+		if ca := authorityBeside(r.settings.Gateways.SQS.Keystore); ca != "" {
+			keys = "AWS_CA_BUNDLE=" + ca + " " + keys
+		}
+	}
 	return fmt.Sprintf("  export AWS_DEFAULT_REGION=us-east-1 %s\n  aws sqs create-queue --queue-name jobs --endpoint-url %s\n\n", keys, r.sqsURL())
 }

@@ -1,0 +1,38 @@
+package main
+
+import (
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/fanfold/fanfold/cluster/configs"
+)
+
+func TestSQSFlagNeedsEqualsSign(t *testing.T) {
+	t.Parallel()
+	want(t, succeed(t, "", "serve", "--help"), "--sqs[=HOST:PORT]")
+	refused(t, exitUsage, []string{"--sqs", "127.0.0.1:0"}, "--sqs=HOST:PORT")
+}
+
+func TestCertificateHasHostsOfSQS(t *testing.T) {
+	t.Parallel()
+	var s configs.Settings
+	s.Gateways.SQS.Address, s.Gateways.SQSPublicURL = "192.0.2.1:9324", "https://queues.example"
+	if hosts := certificateHosts(&s); !slices.Contains(hosts, "192.0.2.1") || !slices.Contains(hosts, "queues.example") {
+		t.Errorf("hosts: %q", hosts)
+	}
+}
+
+func TestServeSaysHowSQSIsSecured(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("starts a broker")
+	}
+	// In capitals the name counts as one that other machines reach, and still is loopback.
+	s := newServer(t, "--secure", "--sqs=LOCALHOST:0", "--set", "sqs.anonymous=true")
+	s.start()
+	want(t, s.Stdout(), "AWS_CA_BUNDLE="+filepath.Join(s.dataDir, "security", "ca.crt"))
+	if len(s.logged("need no access key")) != 1 {
+		t.Error("there is no warning about sqs.anonymous")
+	}
+}

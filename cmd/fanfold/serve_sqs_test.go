@@ -32,6 +32,7 @@ func TestServeSaysHowSQSIsSecured(t *testing.T) {
 	s := newServer(t, "--secure", "--sqs=LOCALHOST:0", "--set", "sqs.anonymous=true")
 	s.start()
 	want(t, s.Stdout(), "AWS_CA_BUNDLE="+filepath.Join(s.dataDir, "security", "ca.crt"))
+	s.stop() // so that all of its log has arrived
 	if len(s.logged("need no access key")) != 1 {
 		t.Error("there is no warning about sqs.anonymous")
 	}

@@ -40,8 +40,10 @@ func defaultConfigs(fifo bool) map[string]string {
 	return c
 }
 
+const configDeleteFinished = "fanfold.delete.finished"
+
 // topicConfigs let deleted messages leave the disk soon. Only whole segments go.
-var topicConfigs = map[string]string{"fanfold.delete.finished": "true", "segment.bytes": strconv.Itoa(64 << 20)}
+var topicConfigs = map[string]string{configDeleteFinished: "true", "segment.bytes": strconv.Itoa(64 << 20)}
 
 func specOf(q front.Queue, configs map[string]string) front.Spec {
 	spec := front.Spec{Queue: q, TopicConfigs: topicConfigs}
@@ -185,7 +187,13 @@ func (r request) deleteQueue() error {
 		return err
 	}
 	defer r.lockName(q.Name)()
-	if _, err = r.queues.Drop(r.Context(), r.Caller, q.Queue); kindOf(err) == front.Conflict { // other queues work on the topic
+	// A topic that keeps finished records may be a stream that was there before the queue.
+	t := r.queues.Definitions().Topic(q.Topic)
+	keep := t != nil && !strings.EqualFold(t.Configs[configDeleteFinished], "true")
+	if !keep {
+		_, err = r.queues.Drop(r.Context(), r.Caller, q.Queue)
+	}
+	if keep || kindOf(err) == front.Conflict { // or other queues work on the topic
 		_, err = r.queues.Delete(r.Context(), r.Caller, q.Queue, false)
 	}
 	if err != nil {

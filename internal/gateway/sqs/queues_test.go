@@ -252,3 +252,19 @@ func TestQueuesOfOtherProtocols(t *testing.T) {
 		c.create("own").counts(0, 0, 0)
 	})
 }
+
+func TestDeleteQueueKeepsATopicThatItDidNotMake(t *testing.T) {
+	t.Parallel()
+	simulate(t, 1, func(c *client) {
+		stream := front.Queue{Topic: "stream", Group: "stream"}
+		_, err := c.queues.Create(c.t.Context(), front.Itself("test"), front.Spec{Queue: stream, NoDeadLetters: true})
+		must(c.t, err)
+		c.on("stream").send("kept")
+		c.on("stream").call("DeleteQueue", "").has()
+		c.on("stream").call("GetQueueAttributes", "").fails(noQueue)
+		c.create("made").call("DeleteQueue", "").has()
+		if d := c.queues.Definitions(); d.Topic("stream") == nil || d.Topic("made") != nil {
+			c.t.Errorf("the stream's topic is %v, and that of the queue %v", d.Topic("stream"), d.Topic("made"))
+		}
+	})
+}

@@ -23,15 +23,6 @@ func killsWanted(t *testing.T, few int) int {
 	return longtest.Count(t, "FANFOLD_CLUSTER_KILLS", few)
 }
 
-// slowTest skips a test whose short form takes too long for `go test ./...`, unless FANFOLD_SLOW or the
-// variable of its long form is set. .ci/run finds these tests, and runs them each time.
-func slowTest(t *testing.T, variable string) {
-	t.Helper()
-	if !longtest.Full("FANFOLD_SLOW") && !longtest.Full(variable) {
-		t.Skipf("it is slow: set FANFOLD_SLOW=1 as .ci/run does, or %s", variable)
-	}
-}
-
 // clusterKills is the number of faults, and the seed of when they come, whom they
 // hit, and of what clients do. If the short form has none, the test is skipped.
 func clusterKills(t *testing.T, few int) (kills int, seed uint64) {

@@ -41,6 +41,15 @@ const servedWithin = 20 * time.Second
 
 func hostileFull() bool { return longtest.Full("FANFOLD_HOSTILE") }
 
+// slowTest skips a test whose short form takes too long for `go test ./...`, unless FANFOLD_SLOW or the
+// variable of its long form is set. .ci/run finds these tests, and runs them each time.
+func slowTest(t *testing.T, variable string) {
+	t.Helper()
+	if !longtest.Full("FANFOLD_SLOW") && !longtest.Full(variable) {
+		t.Skipf("it is slow: set FANFOLD_SLOW=1 as .ci/run does, or %s", variable)
+	}
+}
+
 // quickOr is the first number, or the second in the full variant.
 func quickOr(quick, full int) int {
 	if hostileFull() {

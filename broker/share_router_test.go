@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/queue/deadletter"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/protocol/record"
@@ -18,12 +19,12 @@ import (
 // byValue routes a dead letter to the topics that its value names.
 type byValue struct{ calls atomic.Int32 }
 
-func (b *byValue) Route(_ *cluster.Image, name, group string, r *record.Record) ([]string, error) {
+func (b *byValue) Route(_ *cluster.Image, name, group string, r *record.Record) (none deadletter.Routes, _ error) {
 	hasTrail := slices.ContainsFunc(r.Headers, func(h record.RecordHeader) bool { return string(h.Key) == queuewire.DeadTrail })
 	if b.calls.Add(1) == 1 || name != "exchange" || group != "workers" || !hasTrail {
-		return nil, errors.New("no route now")
+		return none, errors.New("no route now")
 	}
-	return strings.Fields(string(r.Value)), nil
+	return deadletter.Routes{Topics: strings.Fields(string(r.Value))}, nil
 }
 
 // The router fails once, and one topic fails for a while. The other one gets no copies for that.

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// gatewayDefinitions turn on the protocols of SQS and SNS.
+// gatewayDefinitions turn on the protocols of SQS and AMQP.
 var gatewayDefinitions = slices.Concat(
 	[]Definition{
 		{Name: "sqs.listener", Type: String, Default: "off", Valid: hostPortOrOff, Group: groupGateways, Own: true,
@@ -17,6 +17,11 @@ var gatewayDefinitions = slices.Concat(
 			Doc: "The hosts to which SNS may deliver by HTTP or HTTPS. Without it there are none. See [sns.md](sns.md)."},
 	},
 	portDefinitions("sqs"),
+	[]Definition{
+		{Name: "amqp.listener", Type: String, Default: "off", Valid: hostPortOrOff, Group: groupGateways, Own: true,
+			Doc: "Where clients of AMQP 0-9-1 connect. serve --amqp sets it to 127.0.0.1:5672. See [amqp.md](amqp.md)."},
+	},
+	portDefinitions("amqp"),
 )
 
 // portDefinitions returns the configs that the port of each gateway has.
@@ -52,7 +57,7 @@ var webAddress = Validator{Text: "http://host:port or https://host:port", Check:
 
 // GatewaySettings is what these configs say, typed.
 type GatewaySettings struct {
-	SQS             GatewayPort
+	SQS, AMQP       GatewayPort
 	SQSPublicURL    string
 	SNSAllowedHosts []string
 }
@@ -79,7 +84,7 @@ func (v values) gatewaySettings() GatewaySettings {
 		}
 	}
 	return GatewaySettings{
-		SQS:          port("sqs"),
+		SQS: port("sqs"), AMQP: port("amqp"),
 		SQSPublicURL: get[string](v, "sqs.public.url"), SNSAllowedHosts: get[[]string](v, "sns.http.allowed.hosts"),
 	}
 }

@@ -18,7 +18,7 @@ const (
 	groupGroups       = "Consumer groups"
 	groupShare        = "Share groups"
 	groupTransactions = "Transactions"
-	groupGateways     = "SQS and SNS"
+	groupGateways     = "SQS, SNS and AMQP"
 )
 
 var groupOrder = []string{

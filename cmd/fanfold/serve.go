@@ -202,6 +202,9 @@ func (a *app) banner(r *running, began time.Time, admin string) {
 	if r.SQS != nil {
 		fmt.Fprintf(out, "  SQS, SNS         %s\n", r.sqsURL())
 	}
+	if r.AMQP != nil {
+		fmt.Fprintf(out, "  AMQP 0-9-1       %s\n", r.amqpURL())
+	}
 	brokers := r.howToConnect()
 	fmt.Fprintf(out, "\nIn another terminal:\n\n")
 	fmt.Fprintf(out, "  echo 'hello, log' | %s produce greetings%s\n", self, brokers)

@@ -130,7 +130,7 @@ func (f *secureFlags) complete(s *settings, w io.Writer) error {
 	if effective.HTTPListen != "" && broker.IsOpen(effective.HTTPListen) {
 		s.preset("http.login.required", "true")
 	}
-	for port, address := range map[string]string{"http.": effective.HTTPListen, "sqs.": effective.Gateways.SQS.Address} {
+	for port, address := range map[string]string{"http.": effective.HTTPListen, "sqs.": effective.Gateways.SQS.Address, "amqp.": effective.Gateways.AMQP.Address} {
 		if address != "" && broker.IsOpen(address) && s.static[port+"ssl.keystore.location"] == "" {
 			for _, name := range []string{"ssl.keystore.location", "ssl.key.location", "ssl.keystore.password", "ssl.key.password"} {
 				s.preset(port+name, s.static[name])

@@ -10,14 +10,19 @@ import (
 
 // sqsURL returns the endpoint for a program on this machine, unless a setting names one.
 func (r *running) sqsURL() string {
-	scheme, address := "http://", r.SQS.Addr().String()
+	scheme := "http://"
 	if r.SQS.TLS != nil {
 		scheme = "https://"
 	}
-	if host, port, err := net.SplitHostPort(address); err == nil && net.ParseIP(host).IsUnspecified() {
-		address = net.JoinHostPort("localhost", port)
+	return cmp.Or(r.settings.Gateways.SQSPublicURL, scheme+localAddress(r.SQS.Addr()))
+}
+
+// localAddress returns where a program on this machine reaches a bound address.
+func localAddress(bound net.Addr) string {
+	if host, port, err := net.SplitHostPort(bound.String()); err == nil && net.ParseIP(host).IsUnspecified() {
+		return net.JoinHostPort("localhost", port)
 	}
-	return cmp.Or(r.settings.Gateways.SQSPublicURL, scheme+address)
+	return bound.String()
 }
 
 // firstSQSCommand returns the banner's paragraph for SQS, if that is on. self is how to call this program.

@@ -47,12 +47,13 @@ var namedSettings = []struct{ flag, config, usage string }{
 	{"seeds", "cluster.seeds", "`HOST:PORT,...` of some nodes' peer addresses, the same on all nodes"},
 	{"http-listen", "http.listen", "`HOST:PORT` of metrics and health, or off"},
 	{"sqs", "sqs.listener", "serve clients of SQS and SNS at `HOST:PORT`"},
+	{"amqp", "amqp.listener", "serve clients of RabbitMQ (AMQP 0-9-1) at `HOST:PORT`"},
 	{"node-id", "node.id", "`NUMBER` of this node, or hostname: the number behind the last - of the host's name"},
 	{"rack", "broker.rack", "`NAME` of where this node stands; replicas are spread over racks"},
 }
 
 // usualAddresses are the values of flags that are given without one.
-var usualAddresses = map[string]string{"sqs": "127.0.0.1:9324"}
+var usualAddresses = map[string]string{"sqs": "127.0.0.1:9324", "amqp": "127.0.0.1:5672"}
 
 func (f *settingsFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.file, "config", "", "`FILE` of settings: name = value (.properties), YAML, JSON, TOML or .env")

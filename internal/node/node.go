@@ -380,7 +380,7 @@ const (
 	// QueueRulesLevel has the configs of groups for priorities, fairness, limits, expiry and duplicates.
 	QueueRulesLevel = 6
 
-	// DefinitionsLevel begins definitions in the metadata, and with them SQS and SNS.
+	// DefinitionsLevel begins definitions in the metadata, and with them SQS, SNS and AMQP.
 	DefinitionsLevel = 7
 )
 

@@ -41,6 +41,9 @@ const (
 	ClaimIDs            Call = 131 // which record is the first with each id
 	ReportPermits       Call = 132 // * the share partition must report its permits
 	ClaimAll            Call = 133 // * answers when all records have claimed their ids
+	Hold                Call = 150 // * lease Offset settles jobs, and gets at most Number more for Millis
+	PublishInMemory     Call = 151 // messages of AMQP for queues in the node's memory
+	QueueUse            Call = 152 // the node's AMQP consumers of some queues
 )
 
 // names has each call at its number, so two calls with one number do not compile. A call that is
@@ -82,4 +85,7 @@ var names = [256]string{
 	ClaimIDs:            "claim ids",
 	ReportPermits:       "report permits",
 	ClaimAll:            "claim all",
+	Hold:                "hold",
+	PublishInMemory:     "publish in memory",
+	QueueUse:            "queue use",
 }

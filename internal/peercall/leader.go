@@ -26,7 +26,7 @@ type LeaderRequest struct {
 	Call                   Call
 	Key                    Key
 	Offset, Number, Millis int64
-	Body                   string // only for Take, Settle and Publish
+	Body                   string // only for Take, Settle, Publish and Hold
 }
 
 // LeaderAnswer is the answer to a LeaderRequest.
@@ -58,7 +58,7 @@ func parseLeaderRequest(b []byte) (LeaderRequest, error) {
 		return LeaderRequest{}, ErrMalformed
 	}
 	end, size := leaderHead+int64(binary.BigEndian.Uint32(b[26:])), int64(len(b))
-	if call := Call(b[0]); end > size || end < size && call != Take && call != Settle && call != Publish {
+	if call := Call(b[0]); end > size || end < size && call != Take && call != Settle && call != Publish && call != Hold {
 		return LeaderRequest{}, ErrMalformed
 	}
 	k, err := stored.ParseShareStateKey(b[leaderHead:end])

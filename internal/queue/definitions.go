@@ -37,13 +37,7 @@ func (s *Service) Define(ctx context.Context, changes []cluster.DefinitionChange
 // spread waits until the other living nodes have this node's metadata.
 func (s *Service) spread(ctx context.Context) {
 	image := s.node.Image()
-	var others []int32
-	for _, n := range image.Nodes() {
-		if n.ID != s.node.NodeID() && s.node.Alive(n.ID) {
-			others = append(others, n.ID)
-		}
-	}
-	if len(others) > 0 {
+	if others := s.OtherNodes(); len(others) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, spreadWithin)
 		defer cancel()
 		s.peers.AskEach(ctx, others, binary.AppendUvarint([]byte{byte(peercall.AwaitMetadata)}, image.Index()), func(int32, []byte) {})

@@ -38,7 +38,7 @@ type Published struct {
 
 // Publish appends a record batch to a partition, whichever node leads it, and returns when it is
 // committed. It never appends the batch twice. After REQUEST_TIMED_OUT the batch may be in the log,
-// and after other errors it is not. has says which headers its records have.
+// and after other errors it is not. KAFKA_STORAGE_ERROR says that the disk is full. has says which headers its records have.
 func (s *Service) Publish(ctx context.Context, topic [16]byte, number int32, batch []byte, has Headers) (Published, error) {
 	req := peercall.LeaderRequest{Call: peercall.Publish, Key: peercall.Key{Topic: topic, Partition: number}, Number: int64(has), Body: string(batch)}
 	end := time.Now().Add(publishWithin)
@@ -74,7 +74,7 @@ const (
 )
 
 func (s *Service) answerPublish(req peercall.LeaderRequest, r node.Replica, done func(peercall.LeaderAnswer, error)) {
-	sink := &publishSink{done: done}
+	sink := &publishSink{node: s.node, done: done}
 	if req.Number != 0 {
 		sink.result = []byte{byte(Headers(req.Number) & s.ignoredHeaders(req.Key))}
 	}
@@ -117,16 +117,24 @@ func (s *Service) ignoredHeaders(k peercall.Key) (ignored Headers) {
 
 // publishSink waits for a published batch (partition.ProduceSink).
 type publishSink struct {
+	node   Node
 	done   func(peercall.LeaderAnswer, error)
 	result []byte
 }
 
 // Produced gets the result. A leader that loses its partition cannot tell what becomes of the batch.
 func (s *publishSink) Produced(_ int, r partition.ProduceResult) {
-	if code, _ := protocol.ErrorOf(r.Err); kerr.IsRetriable(kerr.ErrorForCode(code)) && code != kerr.NotEnoughReplicas.Code {
+	if code, _ := protocol.ErrorOf(r.Err); code == kerr.KafkaStorageError.Code && s.diskFull() {
+		r.Err = protocol.Errorf(kerr.KafkaStorageError, "the disk of the partition's leader is full; make space, and send the message again")
+	} else if kerr.IsRetriable(kerr.ErrorForCode(code)) && code != kerr.NotEnoughReplicas.Code {
 		r.Err = maybeStored(r.Err)
 	}
 	s.done(peercall.LeaderAnswer{Number: r.BaseOffset, Body: peercall.Encode(s.result, r.Err)}, nil)
+}
+
+func (s *publishSink) diskFull() bool {
+	n, ok := s.node.(interface{ Full() error })
+	return ok && n.Full() != nil
 }
 
 // SplitsBatches says that a full queue takes no more than fits (sharehub.Splitter).

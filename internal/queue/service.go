@@ -65,6 +65,7 @@ type Service struct {
 	adviser      *adviser
 	loader       *loader
 	limiters     *limiters
+	gateway      atomic.Pointer[peercall.Handler]
 	groupConfigs atomic.Pointer[groupConfigs]
 }
 
@@ -91,6 +92,7 @@ func New(cfg Config) *Service {
 	s.peers.Handle(s.answerQueues, peercall.QueueReports)
 	s.peers.Handle(s.answerAwaitMetadata, peercall.AwaitMetadata)
 	s.peers.Handle(s.answerAdvice, peercall.Advice)
+	s.peers.Handle(s.answerGateway, peercall.PublishInMemory, peercall.QueueUse)
 	s.peers.HandleLeader(answerHighWatermark, peercall.HighWatermark)
 	s.peers.HandleLeader(s.answerWake, peercall.Wake)
 	s.peers.HandleLeader(s.answerLoad, peercall.Load)

@@ -25,10 +25,10 @@ type Config struct {
 	Web web.Config
 	// AnonymousAPI lets everybody call the HTTP API without a login (http.api.anonymous).
 	AnonymousAPI bool
-	// Gateways has the settings of SQS and SNS. A listener that is set is used in place of the address,
+	// Gateways has the settings of SQS and AMQP. A listener that is set is used in place of the address,
 	// and the server closes it.
-	Gateways    configs.GatewaySettings
-	SQSListener net.Listener
+	Gateways                  configs.GatewaySettings
+	SQSListener, AMQPListener net.Listener
 
 	// PeerAddress is bound for the other nodes. If it is empty, Node.Peers.Listener is used. If that
 	// is nil too, there are no other nodes.

@@ -88,6 +88,10 @@ func (s *Server) serveGateways(cfg *Config) {
 	if s.SQS != nil {
 		s.started(s.SQS, s.serveAWS(open(s.SQS, cfg.Gateways.SQS), cfg))
 	}
+
+	if s.AMQP != nil {
+		s.started(s.AMQP, s.Exchanges.Serve(open(s.AMQP, cfg.Gateways.AMQP)))
+	}
 }
 
 // leastWebConnections are kept for health checks and metrics, however many connections gateways have.

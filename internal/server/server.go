@@ -13,6 +13,7 @@ import (
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/auth/audit"
 	"github.com/fanfold/fanfold/internal/gateway"
+	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/gateway/httpapi"
 	"github.com/fanfold/fanfold/internal/gateway/sns/outbound"
 	"github.com/fanfold/fanfold/internal/node"
@@ -27,7 +28,10 @@ type Server struct {
 	Broker *broker.Server
 	Web    *web.Server    // nil: there is no HTTP port
 	Queues *front.Service // what gateways call
-	SQS    *Gateway       // nil: it is off
+	// SQS and AMQP are nil if they are off.
+	SQS, AMQP *Gateway
+	// Exchanges is what is declared over AMQP. Every node has it, because it routes dead letters.
+	Exchanges *amqp.Gateway
 
 	// PeerAddr is where the node listens for other nodes, and nil if there are none.
 	// PeerAdvertised is the address that they are told.
@@ -92,6 +96,9 @@ func (s *Server) open(ctx context.Context, cfg Config) (err error) {
 	if s.SQS, err = s.listenGateway(ctx, &cfg, "sqs", cfg.Gateways.SQS, cfg.SQSListener); err != nil {
 		return err
 	}
+	if s.AMQP, err = s.listenGateway(ctx, &cfg, "amqp", cfg.Gateways.AMQP, cfg.AMQPListener); err != nil {
+		return err
+	}
 	if cfg.Node.Listeners == nil {
 		if cfg.Node.Listeners, err = s.advertised(cfg.Broker.Listeners); err != nil {
 			return err
@@ -119,6 +126,7 @@ func (s *Server) serve(cfg *Config) {
 		s.Broker.Serve(s.Node)
 	}
 	s.Queues = front.New(s.Broker.Queues(queue.Internal{}), s.Broker.Gate(queue.Internal{}))
+	s.Exchanges = amqp.New(s.Queues, s.log)
 	s.serveGateways(cfg)
 	if s.Web != nil {
 		s.Web.SetAPI(httpapi.New(s.Queues, s.apiAnonymous(cfg)))
@@ -176,6 +184,7 @@ func (s *Server) close(ctx context.Context) error {
 	s.tasks.Wait()
 	errs := []error{s.closeGateways(ctx)}
 	if s.Queues != nil {
+		errs = append(errs, s.Exchanges.Close(ctx))
 		s.Queues.Close(ctx)
 	}
 	if s.Broker != nil {

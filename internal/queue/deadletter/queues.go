@@ -15,11 +15,18 @@ import (
 // config fanfold.dead.letters.to is router. Whoever adds a route must check that its user may write to
 // the topic, because the broker does not.
 type Router interface {
-	// Route returns the topics for a dead letter of a group. name is the group's config
-	// errors.deadletterqueue.topic.name, and image is the current metadata. Without a topic that exists,
-	// the dead letter is dropped and counted. After an error it stays, and Route is called again. Route
-	// must not block or change r.
-	Route(image *cluster.Image, name, group string, r *record.Record) (topics []string, err error)
+	// Route says where a dead letter of a group goes. name is the group's config
+	// errors.deadletterqueue.topic.name, and image is the current metadata. Without a topic that exists
+	// or a Pass, the dead letter is dropped and counted. After an error it stays, and Route is called
+	// again. Route must not block. It may keep r's bytes, and replace its headers.
+	Route(image *cluster.Image, name, group string, r *record.Record) (Routes, error)
+}
+
+// Routes is where one dead letter goes.
+type Routes struct {
+	Topics []string
+	// Pass, if not nil, hands it to queues that are no topics. It is called when the topics have it.
+	Pass func(context.Context)
 }
 
 // SetRouter sets the router of this node. All nodes need the same one.
@@ -50,17 +57,17 @@ func (w *Writer) placeRouted(ctx context.Context, k share.Key, name string, from
 	}
 	routed := from
 	routed.Name, routed.Fingerprint = name, "router"
-	routed.Route = func(r *record.Record) (places []sharehub.Place, err error) {
-		topics, err := (*router).Route(image, name, k.Group, r)
+	routed.Route = func(r *record.Record) (places []sharehub.Place, pass func(context.Context), err error) {
+		routes, err := (*router).Route(image, name, k.Group, r)
 		if err != nil {
-			return nil, fmt.Errorf("route through %q: %w", name, err)
+			return nil, nil, fmt.Errorf("route through %q: %w", name, err)
 		}
-		for _, topic := range slices.Compact(slices.Sorted(slices.Values(topics))) {
+		for _, topic := range slices.Compact(slices.Sorted(slices.Values(routes.Topics))) {
 			if t := image.Topic(topic); t != nil && !t.Internal {
 				places = append(places, placeIn(image, t, k, from))
 			}
 		}
-		return places, nil
+		return places, routes.Pass, nil
 	}
 	return routed, nil
 }

@@ -37,6 +37,7 @@ type Error struct {
 	Kind       Kind
 	Text       string        // says what to do
 	RetryAfter time.Duration // for Throttled; 0: not known
+	DiskFull   bool          // for Unavailable: a message is not stored because there is no space
 }
 
 func (e *Error) Error() string { return e.Text }

@@ -15,7 +15,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// specOf is a queue as SQS makes them.
+// specOf is a queue as SQS and AMQP make them.
 func specOf(name string) front.Spec {
 	return front.Spec{Queue: front.Queue{Topic: name, Group: name}, Partitions: 1, NoDeadLetters: true, Deliveries: new(-1), Backoff: new(time.Duration(0))}
 }

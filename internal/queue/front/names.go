@@ -33,11 +33,15 @@ const (
 
 // Queue returns the topic and the group of a name. Different names get different topics, and ACLs name these.
 func (n Name) Queue() Queue {
-	topic := n.Name
-	if !n.isPlain() {
-		topic = TopicPrefix(n.VirtualHost)
-		topic += shortened(escapeName(n.Name), maxNameBytes-len(topic))
+	if n.isPlain() {
+		return Queue{Topic: n.Name, Group: n.Name}
 	}
+	return n.escapedQueue()
+}
+
+func (n Name) escapedQueue() Queue {
+	topic := TopicPrefix(n.VirtualHost)
+	topic += shortened(escapeName(n.Name), maxNameBytes-len(topic))
 	return Queue{Topic: topic, Group: topic}
 }
 
@@ -56,6 +60,40 @@ func (n Name) Spec() Spec {
 	return spec
 }
 
+// FreeSpec is Name.Spec for a gateway that notes the topics of its queues. If another topic differs from
+// the name only in '.' and '_', the queue gets the topic that it would have with other characters.
+func (d Definitions) FreeSpec(n Name) Spec {
+	spec := n.Spec()
+	if d.Topic(spec.Topic) != nil {
+		return spec
+	}
+	if n.isPlain() && d.collides(n.Name) {
+		spec.Queue = n.escapedQueue()
+	}
+	spec.Configs = []Setting{{Name: configName, Value: n.escaped()}}
+	return spec
+}
+
+// HasOwnTopic reports whether the topic was made for the queue that FreeSpec has named.
+func (d Definitions) HasOwnTopic(topic string) bool { return d.GroupConfigs(topic)[configName] != "" }
+
+func (d Definitions) collides(name string) bool {
+	at := strings.IndexAny(name, "._")
+	if at < 0 {
+		return false
+	}
+	folded := strings.ReplaceAll(name, "_", ".")
+	for t := range d.TopicsFrom(name[:at] + ".") {
+		if !strings.HasPrefix(t.Name, name[:at]) {
+			break
+		}
+		if len(t.Name) == len(name) && strings.ReplaceAll(t.Name, "_", ".") == folded {
+			return true
+		}
+	}
+	return false
+}
+
 // NameOf returns the name that has this topic. The default virtual host is "".
 func (s *Service) NameOf(topic string) (Name, bool) {
 	return nameOf(topic, s.queues.Image().GroupConfigs(topic)[configName])
@@ -66,7 +104,7 @@ func nameOf(topic, kept string) (Name, bool) {
 		return n, true
 	}
 	n := unescaped(kept)
-	return n, n.Queue().Topic == topic
+	return n, n.Queue().Topic == topic || kept != "" && n.escapedQueue().Topic == topic
 }
 
 func parseName(topic string) (Name, bool) {

@@ -63,7 +63,7 @@ func (s *Service) Publish(ctx context.Context, c Caller, topic string, messages 
 	for i := range messages {
 		bytes += record.HeaderBytes + sizeOf(messages[i].Key, messages[i].Value, messages[i].Headers)
 	}
-	if err := s.checkPublish(topic, messages); err != nil {
+	if err := cmp.Or(checkBatch(len(messages), "messages"), s.checkPublish(topic)); err != nil {
 		return nil, err
 	}
 	pass, err := s.Enter(c, topic, bytes)
@@ -73,8 +73,8 @@ func (s *Service) Publish(ctx context.Context, c Caller, topic string, messages 
 	return pass.Forward(ctx, topic, messages)
 }
 
-func (s *Service) checkPublish(topic string, messages []Message) error {
-	return cmp.Or(checkBatch(len(messages), "messages"), s.checkLevel(node.GatewaysLevel), checkNames(Queue{Topic: topic, Group: topic}))
+func (s *Service) checkPublish(topic string) error {
+	return cmp.Or(s.checkLevel(node.GatewaysLevel), checkNames(Queue{Topic: topic, Group: topic}))
 }
 
 // Pass says that a caller was allowed to publish to a source of routes. The zero value is not valid.
@@ -89,11 +89,11 @@ func (s *Service) Enter(c Caller, source string, bytes int) (Pass, error) {
 	return Pass{s}, nil
 }
 
-// Forward is Publish along a route. The publisher needs no right to the topic: whoever made the route
+// Forward is Publish along a route, for any number of messages. The publisher needs no right to the topic: whoever made the route
 // needed it.
 func (pass Pass) Forward(ctx context.Context, topic string, messages []Message) ([]Published, error) {
 	s := pass.s
-	if err := s.checkPublish(topic, messages); err != nil {
+	if err := s.checkPublish(topic); err != nil {
 		return nil, err
 	}
 	if err := s.begin(); err != nil {
@@ -213,6 +213,10 @@ func (p *publishing) sendAll(ctx context.Context, number int32, places []int) {
 		if full {
 			_, text := protocol.ErrorOf(err)
 			err = &Error{Kind: Full, Text: text}
+		}
+		if errors.Is(err, kerr.KafkaStorageError) {
+			_, text := protocol.ErrorOf(err)
+			err = &Error{Kind: Unavailable, Text: text, DiskFull: true}
 		}
 		if err != nil && !ofMessage {
 			n = len(places)

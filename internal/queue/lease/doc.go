@@ -10,6 +10,9 @@
 // cannot touch it. SQS asks for more: see [Take] and [Outcome].
 // Kafka's share consumers use the same share partitions.
 //
+// A gateway whose clients have connections uses a [Holder] instead: one lease for many takes, which the
+// gateway extends. Its jobs need no receipts.
+//
 // # Long polls
 //
 // A take first asks the leader of each partition, without waiting. If there is nothing, it waits in

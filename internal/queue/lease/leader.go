@@ -43,6 +43,8 @@ func (l *Leases) answer(req peercall.LeaderRequest, r node.Replica, done func(pe
 			})
 		case req.Call == peercall.Take:
 			done(takeOrRefer(ctx, p, req), nil)
+		case req.Call == peercall.Hold:
+			done(l.holdHere(ctx, p, req), nil)
 		case req.Call == peercall.Count:
 			done(peercall.LeaderAnswer{Body: peercall.Encode(l.countHere(ctx, p))}, nil)
 		default:
@@ -115,32 +117,39 @@ func takeHere(ctx context.Context, p *sharehub.Partition, req peercall.LeaderReq
 		Limits: share.Limits{MaxRecords: most, Exact: true, BatchRecords: most, Lock: units.Millis(req.Millis)},
 	}
 	fetch.Limits.SameKey = takeFlags(req.Body)&takeSameKey != 0
+	body, _, err := lockJobs(ctx, p, fetch, peercall.Success())
+	if err != nil {
+		return peercall.Failure(err)
+	}
+	return body
+}
+
+// lockJobs appends jobs to head. If there are any, it returns when their locks are stored.
+func lockJobs(ctx context.Context, p *sharehub.Partition, fetch sharehub.Fetch, head []byte) (body []byte, jobs int, err error) {
+	member := fetch.Member
 	for {
 		taken, err := p.Lease(ctx, fetch)
 		if err != nil || len(taken.Deliveries) == 0 {
-			return peercall.Encode(nil, err)
+			return head, 0, err
 		}
-		a := takeAnswer{deliveries: map[int64]int16{}}
+		a := takeAnswer{deliveries: map[int64]int16{}, body: slices.Clip(head)}
 		err = a.read(taken)
 		taken.Records.Release()
 		if err != nil {
 			p.Return(member, taken.Deliveries)
-			return peercall.Failure(err)
+			return nil, 0, err
 		}
 		for _, ack := range a.others {
 			p.Acknowledge(member, []share.Acknowledgement{ack}, func(error) {}) // after an error their locks run out
 		}
-		if a.jobs == 0 {
+		if len(a.offsets) == 0 {
 			continue
 		}
-		if err := p.StoreLease(ctx, member); err != nil {
-			return peercall.Failure(err)
+		if err := p.StoreLease(ctx, member); err != nil || !p.TooLate(&taken) {
+			return a.body, len(a.offsets), err
 		}
-		if !p.TooLate(&taken) {
-			return a.body
-		}
-		if err := p.ReturnLease(ctx, member); err != nil {
-			return peercall.Failure(err)
+		if _, err := p.Settle(ctx, member, a.offsets, share.Release, share.Options{NotStarted: true}, share.Terms{}); err != nil {
+			return nil, 0, err
 		}
 	}
 }
@@ -149,7 +158,7 @@ func takeHere(ctx context.Context, p *sharehub.Partition, req peercall.LeaderReq
 type takeAnswer struct {
 	deliveries map[int64]int16 // the acquired offsets that are not dealt with yet
 	body       []byte
-	jobs       int
+	offsets    []int64                 // of the jobs in body
 	full       bool                    // a job did not fit; later ones are left out too, as they may have its key
 	others     []share.Acknowledgement // for the acquired offsets that are not in the answer
 }
@@ -164,7 +173,7 @@ func (a *takeAnswer) read(taken sharehub.Taken) error {
 	if _, err := taken.Records.ReadAt(raw, 0); err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read jobs: %w", err)
 	}
-	a.body = slices.Grow(peercall.Success(), min(len(raw), 4<<10))
+	a.body = slices.Grow(a.body, min(len(raw)+16*len(a.deliveries), 2<<10*len(a.deliveries)))
 	for len(raw) > 0 && len(a.deliveries) > 0 {
 		h, err := record.ParseHeader(raw)
 		if err != nil || h.Bytes() > len(raw) {
@@ -198,11 +207,11 @@ func (a *takeAnswer) readBatch(h *record.Header, batch []byte) {
 		if before <= MaxBytes && !a.full {
 			a.body = appendJob(a.body, h, r, deliveries)
 		}
-		if a.full = a.full || len(a.body) > MaxBytes && a.jobs > 0; a.full {
+		if a.full = a.full || len(a.body) > MaxBytes && len(a.offsets) > 0; a.full {
 			a.body = a.body[:before]
 			a.leaveOut(offset, share.Release, share.Options{NotStarted: true})
 		} else {
-			a.jobs++
+			a.offsets = append(a.offsets, offset)
 			delete(a.deliveries, offset)
 		}
 		if len(a.deliveries) == 0 {

@@ -50,7 +50,7 @@ type Leases struct {
 func New(cfg Config) *Leases {
 	l := &Leases{Config: cfg}
 	l.mu.lines = map[queueKey]*line{}
-	cfg.Peers.HandleLeader(l.answer, peercall.Take, peercall.Watch, peercall.Settle, peercall.Count)
+	cfg.Peers.HandleLeader(l.answer, peercall.Take, peercall.Watch, peercall.Settle, peercall.Count, peercall.Hold)
 	return l
 }
 

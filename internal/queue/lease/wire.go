@@ -106,18 +106,55 @@ func readBytes(r *binread.Reader) []byte {
 
 // settleBody returns the body of a Settle request.
 func settleBody(offsets []int64, reason string) string {
-	b := binary.AppendUvarint(nil, uint64(len(offsets)))
-	for _, offset := range offsets {
-		b = binary.AppendVarint(b, offset)
-	}
-	return string(append(b, reason...))
+	return string(append(appendOffsets(nil, offsets), reason...))
 }
 
 func parseSettleBody(body string) (offsets []int64, reason string, err error) {
 	r := binread.Reader{Rest: []byte(body), Short: peercall.ErrMalformed}
-	offsets = make([]int64, r.Bound(r.Uvarint(), 1))
+	offsets = readOffsets(&r)
+	return offsets, string(r.Rest), r.Err
+}
+
+// holdBody returns the body of a Hold request.
+func holdBody(settlements []Settlement) string {
+	b, last := make([]byte, 0, 8+2*len(settlements)), int64(0)
+	for _, s := range settlements {
+		b, last = append(binary.AppendVarint(b, s.Offset-last), byte(s.Verdict)), s.Offset
+	}
+	return string(b)
+}
+
+func parseHoldBody(body string) ([]Settlement, error) {
+	r, last := binread.Reader{Rest: []byte(body), Short: peercall.ErrMalformed}, int64(0)
+	settlements := make([]Settlement, 0, len(body)/2)
+	for len(r.Rest) > 0 {
+		last += r.Varint()
+		settlements = append(settlements, Settlement{Place{Offset: last}, Verdict(r.Uint8())})
+	}
+	return settlements, r.Err
+}
+
+func parseHoldAnswer(b []byte) (lost []int64, jobs []Job, err error) {
+	r := binread.Reader{Rest: b, Short: peercall.ErrMalformed}
+	if lost = readOffsets(&r); r.Err != nil {
+		return nil, nil, r.Err
+	}
+	jobs, err = parseJobs(r.Rest)
+	return lost, jobs, err
+}
+
+func appendOffsets(b []byte, offsets []int64) []byte {
+	b = binary.AppendUvarint(b, uint64(len(offsets)))
+	for _, offset := range offsets {
+		b = binary.AppendVarint(b, offset)
+	}
+	return b
+}
+
+func readOffsets(r *binread.Reader) []int64 {
+	offsets := make([]int64, r.Bound(r.Uvarint(), 1))
 	for i := range offsets {
 		offsets[i] = r.Varint()
 	}
-	return offsets, string(r.Rest), r.Err
+	return offsets
 }

@@ -63,6 +63,15 @@ func ParseTrail(value []byte, timestamp int64) (t Trail, ok bool) {
 	return t, true
 }
 
+// LastStay returns the latest entry of the header DeadTrail, which the caller knows to be the broker's.
+func LastStay(value []byte) (Stay, bool) {
+	var t Trail
+	if json.Unmarshal(value, &t) != nil || len(t.Queues) == 0 {
+		return Stay{}, false
+	}
+	return t.Queues[0], true
+}
+
 // Add notes that a queue gives the job up, at the time s.Timestamp.
 func (t *Trail) Add(s Stay) {
 	t.Written, t.Deliveries, s.Count = s.Timestamp, t.Deliveries+int64(s.Deliveries), 1

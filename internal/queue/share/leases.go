@@ -2,6 +2,7 @@ package share
 
 import (
 	"cmp"
+	"slices"
 	"time"
 )
 
@@ -11,7 +12,16 @@ import (
 // StoreLocks stores the locks of a member at once. Written returns the token as for Acknowledge.
 func (p *Partition) StoreLocks(now time.Time, member string, token any) (done bool) {
 	p.Tick(now)
-	for _, s := range p.owners[holder{member: member}].spans() {
+	var young []span
+	if o := p.owners[holder{member: member}]; o != nil {
+		for r := range o.runs {
+			if !r.lockStored {
+				young = append(young, span{r.first, r.last})
+			}
+		}
+	}
+	slices.SortFunc(young, func(a, b span) int { return cmp.Compare(a.first, b.first) })
+	for _, s := range young {
 		p.storeLocks(s.first, s.last)
 	}
 	return p.awaitAll(token)

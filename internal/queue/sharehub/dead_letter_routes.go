@@ -40,7 +40,7 @@ func (p *Partition) route(ctx context.Context, place Place, pr share.Producer, d
 		return false, nil // writing starts again when that is stored
 	}
 	now := time.Now().UnixMilli()
-	all, n, unrouted, err := p.routes(place, dead, now)
+	all, passes, n, unrouted, err := p.routes(place, dead, now)
 	if err != nil {
 		return false, err
 	}
@@ -54,6 +54,9 @@ func (p *Partition) route(ctx context.Context, place Place, pr share.Producer, d
 			return false, fmt.Errorf("topic %q: %w", one.to.Name, err)
 		}
 	}
+	for _, pass := range passes {
+		pass(ctx)
+	}
 	last := dead[n-1].Number
 	p.withShare(func(s *share.Partition) {
 		b.most = 2 * n
@@ -66,14 +69,14 @@ func (p *Partition) route(ctx context.Context, place Place, pr share.Producer, d
 
 // routes asks the router about the first n dead letters, as many as fit into a batch. unrouted is how
 // many of them go nowhere.
-func (p *Partition) routes(place Place, dead []share.DeadLetter, now int64) (all []*routed, n int, unrouted int64, err error) {
+func (p *Partition) routes(place Place, dead []share.DeadLetter, now int64) (all []*routed, passes []func(context.Context), n int, unrouted int64, err error) {
 	var source recordReader
 	defer source.close()
 	byTopic := map[[16]byte]*routed{}
 	for size := 0; n < len(dead) && size < deadLetterBatchBytes; n++ {
 		r, err := p.deadLetterRecord(&source, place, dead[n], now)
 		if err != nil {
-			return nil, 0, 0, err
+			return nil, nil, 0, 0, err
 		}
 		own := &routedRecord{number: dead[n].Number} // the bytes of r are only valid until the next read
 		clone := func(b []byte) []byte {
@@ -84,11 +87,13 @@ func (p *Partition) routes(place Place, dead []share.DeadLetter, now int64) (all
 		for _, h := range r.Headers {
 			own.Headers = append(own.Headers, record.RecordHeader{Key: clone(h.Key), Value: clone(h.Value)})
 		}
-		places, err := place.Route(&own.Record)
+		places, pass, err := place.Route(&own.Record)
 		if err != nil {
-			return nil, 0, 0, err
+			return nil, nil, 0, 0, err
 		}
-		if len(places) == 0 {
+		if pass != nil {
+			passes = append(passes, pass)
+		} else if len(places) == 0 {
 			unrouted++
 		}
 		for _, to := range places {
@@ -99,7 +104,7 @@ func (p *Partition) routes(place Place, dead []share.DeadLetter, now int64) (all
 			byTopic[to.Topic].records = append(byTopic[to.Topic].records, own)
 		}
 	}
-	return all, n, unrouted, nil
+	return all, passes, n, unrouted, nil
 }
 
 // writeRouted appends the dead letters that a topic does not have yet. So it gets no copies while

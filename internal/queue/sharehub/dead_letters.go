@@ -47,7 +47,8 @@ type Place struct {
 	// Queue says that the dead letters become jobs. They get a trail, and lose their delay and time to live.
 	Queue bool
 	// Route, if not nil, returns the places of each dead letter. Topic and Partition do not count then.
-	Route func(*record.Record) ([]Place, error)
+	// pass, if not nil, hands the dead letter to something that is no topic.
+	Route func(*record.Record) (places []Place, pass func(context.Context), err error)
 }
 
 // deadLetterWriter is the progress of writing one share partition's dead letters. It is not stored.

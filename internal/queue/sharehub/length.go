@@ -142,7 +142,7 @@ func (a *admission) follow(limit share.Length, s *share.Partition) {
 func (p *Partition) limitLength() {
 	limit := p.mu.config.Length
 	if !limit.On || limit.DropOldest {
-		if p.endAdmission(); limit.DropOldest {
+		if p.endAdmission(); limit.DropOldest && !p.awaitsHolder() {
 			p.mu.share.Trim(p.hub.now())
 			p.save()
 		}

@@ -81,6 +81,9 @@ type Partition struct {
 		removed   removals
 		admission *admission // nil: no batch is refused
 
+		holderWaits bool        // see HolderHasRoom
+		holderTimer *time.Timer // ends that
+
 		permits   *permits // nil: the group has had no limits
 		claims    claims
 		undecided bool          // the last take got nothing, but may get jobs after the limiter's next answer
@@ -121,6 +124,8 @@ type Fetch struct {
 	// Nodes is the number of nodes from which the member may hold records at a time. 0 means one.
 	// It is used only with a Pace.
 	Nodes int
+	// Holder says that Member is a holder (holders.go).
+	Holder bool
 
 	lease   bool // Member stands for one take, and not for a worker
 	waiting bool // it was there before the newest records, so they are no backlog
@@ -170,7 +175,7 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 	if limits.MaxRecords <= 0 || p.mu.config.Paced && limits.Most <= 0 || p.leaving.Load() > 0 || p.hub.stopping.Load() {
 		return Taken{}, nil
 	}
-	if p.catchUp(); !f.waiting {
+	if p.catchUp(); !f.waiting && (!f.Holder || !p.mu.holderWaits) {
 		p.mu.share.Trim(now)
 	}
 	k := scanPool.Get().(*logScan)

@@ -1,0 +1,285 @@
+package amqp
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/queue/front"
+)
+
+// conn is a connection. Fields that are neither atomic nor under mu belong to its reader, or do not change
+// after the login.
+type conn struct {
+	g          *Gateway
+	socket, nc net.Conn // nc is with TLS
+	// ctx ends when the connection is about to close, so that the reader stops waiting.
+	ctx    context.Context
+	cancel context.CancelFunc
+
+	caller                  front.Caller
+	user, virtualHost       string
+	frameMax, channelMax    int
+	tellCancel, tellBlocked bool // the client's capabilities
+
+	in        input
+	method    frame.Method // that is being carried out, or 0
+	channels  map[uint16]*channel
+	corked    []parcel                  // go to their outboxes before the reader waits
+	partial   int64                     // its part of Gateway.partial
+	exclusive map[*memoryQueue]struct{} // guarded by Gateway.mu
+
+	interrupted    atomic.Bool   // the connection or one of its channels has a failure
+	reading, heard atomic.Bool   // for heartbeats
+	progress       chan struct{} // capacity 1: something that the reader may wait for has happened
+	writers        sync.WaitGroup
+
+	// mu also guards what channels and consumers share with other goroutines.
+	mu struct {
+		sync.Mutex
+		output
+		failure error
+		flying  int  // bytes of published messages that are not stored yet
+		blocked bool // a disk is full
+	}
+}
+
+var (
+	// errGone says that nothing more can be sent to the client, or should be.
+	errGone = errors.New("the connection has ended")
+	// errClosed says that the client has sent connection.close.
+	errClosed = errors.New("the client closes the connection")
+)
+
+// Times for closing.
+const (
+	// releaseWithin is how long a channel that is closed by an error waits for its queues.
+	releaseWithin = 10 * time.Second
+	// releaseAtShutdown leaves time to tell the client, before the node's connections are cut.
+	releaseAtShutdown = 1500 * time.Millisecond
+	// closeOkWithin is how long the client has to take its last frames and to answer connection.close.
+	closeOkWithin = time.Second
+)
+
+func (c *conn) run() {
+	defer c.writers.Wait()
+	defer c.cut()
+	deadline := time.AfterFunc(loginWithin, c.cut)
+	err := c.login()
+	deadline.Stop()
+	c.g.strangers.Add(-1)
+	for err == nil {
+		c.method = 0
+		var f frame.Frame
+		if f, err = c.next(); err == nil {
+			err = c.handle(f)
+		}
+	}
+	c.close(err)
+}
+
+// handle carries out one frame. An error closes the connection.
+func (c *conn) handle(f frame.Frame) error {
+	switch {
+	case f.Type == frame.TypeHeartbeat && f.Channel == 0:
+		return nil
+	case f.Type == frame.TypeHeartbeat, f.Type != frame.TypeMethod && f.Channel == 0:
+		return errorf(UnexpectedFrame, "type %d on channel %d: unexpected_frame", f.Type, f.Channel)
+	}
+	var a frame.Args
+	if f.Type == frame.TypeMethod {
+		if c.method, a = frame.ParseMethod(f.Payload); a.Err != nil {
+			return malformed(a.Err)
+		}
+	}
+	ch := c.channels[f.Channel]
+	switch {
+	case f.Channel == 0:
+		return c.connectionMethod(&a)
+	case ch == nil:
+		return c.openChannel(f.Channel)
+	}
+	if err := ch.handle(f, &a); err != nil {
+		return ch.abort(err)
+	}
+	return nil
+}
+
+func (c *conn) connectionMethod(a *frame.Args) error {
+	switch c.method {
+	case frame.ConnectionClose:
+		return errClosed
+	case frame.ConnectionUpdateSecret:
+		return c.updateSecret(a)
+	}
+	if c.method.Class() == frame.ConnectionClose.Class() {
+		return errorf(CommandInvalid, "unexpected method %v in connection state running", c.method)
+	}
+	return errorf(ChannelError, "unexpected method %v on channel 0", c.method)
+}
+
+func (c *conn) openChannel(id uint16) error {
+	switch {
+	case c.method == frame.ChannelCloseOk: // both sides have closed it at the same time
+		return nil
+	case int(id) > c.channelMax:
+		return errorf(NotAllowed, "channel %d is above the negotiated channel_max (%d)", id, c.channelMax)
+	case c.method == 0:
+		return errorf(UnexpectedFrame, "expected method frame, got non method frame instead")
+	case c.method != frame.ChannelOpen:
+		return errorf(ChannelError, "expected 'channel.open'")
+	}
+	c.channels[id] = &channel{c: c, id: id}
+	c.g.metrics.channels.Add(1)
+	c.send(c.begin(id, frame.ChannelOpenOk).Long(""))
+	return nil
+}
+
+// fail has the reader close the connection. Any goroutine may call it, but not with mu.
+func (c *conn) fail(err error) {
+	c.mu.Lock()
+	c.mu.failure = cmp.Or(c.mu.failure, err)
+	c.mu.Unlock()
+	c.cancel()
+	c.interrupt()
+}
+
+func (c *conn) interrupt() {
+	c.interrupted.Store(true)
+	signal(c.progress)
+	_ = c.socket.SetReadDeadline(time.Unix(1, 0)) // it fails if the connection is closed, which ends a read too
+}
+
+// interruption returns the failure of the connection, or closes the channels that have one.
+func (c *conn) interruption() error {
+	c.interrupted.Store(false)
+	c.mu.Lock()
+	err := c.mu.failure
+	c.mu.Unlock()
+	for _, ch := range c.channels {
+		if err == nil {
+			if err = ch.failure(); err != nil {
+				err = ch.abort(err)
+			}
+		}
+	}
+	return err
+}
+
+// cut closes the connection without a word.
+func (c *conn) cut() {
+	c.cancel()
+	_ = c.socket.Close() // it may be closed already
+}
+
+// await waits until done, which is called with mu, returns true.
+func (c *conn) await(ctx context.Context, done func() bool) error {
+	for {
+		c.mu.Lock()
+		ok := done()
+		c.mu.Unlock()
+		if ok {
+			return nil
+		}
+		c.uncork()
+		select {
+		case <-c.progress:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// afterError returns the context in which channels are released that did not ask for it.
+func (c *conn) afterError() (context.Context, context.CancelFunc) {
+	if c.g.open.Err() != nil {
+		return context.WithTimeout(c.g.running, releaseAtShutdown)
+	}
+	return context.WithTimeout(c.g.running, releaseWithin)
+}
+
+// close ends the connection. The client hears of it when its messages are stored, its unacknowledged
+// ones are back in their queues, and its exclusive queues are gone.
+func (c *conn) close(why error) {
+	channels := slices.Collect(maps.Values(c.channels))
+	if why == errClosed {
+		for _, ch := range channels {
+			if err := ch.awaitPublishes(c.ctx); err != nil && asError(err).closesConnection() {
+				why = err
+			}
+		}
+	}
+	if c.mu.Lock(); c.mu.failure != nil && why != errClosed {
+		why, c.method = c.mu.failure, 0
+	}
+	c.mu.Unlock()
+	if errors.Is(why, context.Canceled) { // the socket is cut, or Close has not reached this connection yet
+		if why, c.method = errGone, 0; c.g.open.Err() != nil {
+			why = errShutdown
+		}
+	}
+	ctx, cancel := c.afterError()
+	defer cancel()
+	c.release(ctx, channels...)
+	c.g.metrics.channels.Add(-int64(len(channels)))
+	c.g.mu.Lock()
+	queues := slices.Collect(maps.Keys(c.exclusive))
+	c.g.mu.Unlock()
+	if len(queues) > 0 {
+		c.g.removeExclusive(ctx, queues...)
+		c.g.deleteUnbound(ctx)
+	}
+	c.sayGoodbye(why)
+}
+
+func (c *conn) sayGoodbye(why error) {
+	var last []byte
+	switch why {
+	case errGone:
+	case errClosed:
+		last = frame.Begin(nil, 0, frame.ConnectionCloseOk).End()
+	default:
+		e := asError(why)
+		if last = closeFrame(frame.Begin(nil, 0, frame.ConnectionClose), e, c.method).End(); e.Code != ConnectionForced {
+			c.g.log.Warn("a connection of AMQP is closed", "peer", c.caller.Address, "user", c.user, "error", e.Text)
+		}
+	}
+	c.endOutput(last)
+	deadline := time.AfterFunc(closeOkWithin, c.cut)
+	defer deadline.Stop()
+	// Closing a socket with unread bytes would reset it, and the client might lose the reason.
+	for why != errGone && why != errClosed {
+		f, err := c.read()
+		if m, _ := frame.ParseMethod(f.Payload); err == errGone || f.Type == frame.TypeMethod && (m == frame.ConnectionCloseOk || m == frame.ConnectionClose) {
+			break
+		}
+		if c.interrupted.Store(false); err != nil {
+			c.in.discard()
+		}
+	}
+	c.writers.Wait()
+	_ = c.nc.Close() // with TLS this tells the client; run cuts the connection in any case
+}
+
+func closeFrame(w frame.Writer, e *Error, in frame.Method) frame.Writer {
+	return w.Uint16(e.Code).Short(shortText(e.Text)).Uint32(uint32(in))
+}
+
+// shortText cuts a text to a short string, at the beginning of a character.
+func shortText(text string) string {
+	if len(text) <= frame.MaxShort {
+		return text
+	}
+	n := frame.MaxShort - len("...")
+	for n > 0 && text[n]&0xC0 == 0x80 {
+		n--
+	}
+	return text[:n] + "..."
+}

@@ -1,0 +1,227 @@
+package amqp
+
+import (
+	"context"
+	"crypto/rand"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/queue/front"
+)
+
+const (
+	// ackWithin is how long a client may keep a message of a stored queue, unless x-consumer-timeout says otherwise.
+	ackWithin = 30 * time.Minute
+	// maxConsumers is how many consumers a node has.
+	maxConsumers = 200_000
+)
+
+func (ch *channel) qos(a *frame.Args) error {
+	size, count, global := a.Uint32(), int(a.Uint16()), a.Bits()[0]
+	if err := a.End(); err != nil {
+		return malformed(err)
+	}
+	if size != 0 {
+		return errorf(NotImplemented, "prefetch_size!=0 (%d)", size)
+	}
+	ch.syncConsumers()
+	w := ch.c.begin(ch.id, frame.BasicQosOk)
+	if global {
+		ch.shared.prefetchAll = count
+	} else {
+		ch.shared.prefetch = count
+	}
+	ch.c.send(w)
+	ch.wakeConsumers()
+	return nil
+}
+
+func (ch *channel) consumers() []*consumer {
+	ch.c.mu.Lock()
+	defer ch.c.mu.Unlock()
+	return slices.Collect(maps.Values(ch.shared.consumers))
+}
+
+func (ch *channel) wakeConsumers() {
+	for _, k := range ch.consumers() {
+		if k.source != nil {
+			k.source.wake()
+		}
+	}
+}
+
+// syncConsumers lets the channel's consumers get what is ready for them now.
+func (ch *channel) syncConsumers() {
+	for _, k := range ch.consumers() {
+		k.sync(ch.c.ctx)
+	}
+}
+
+func (ch *channel) consume(a *frame.Args) error {
+	c := ch.c
+	_, queue, tag, bits, arguments := a.Uint16(), nameArgument(a), a.Short(), a.Bits(), a.Table()
+	if err := a.End(); err != nil {
+		return malformed(err)
+	}
+	if tag == "" {
+		tag = "amq.ctag-" + rand.Text()
+	}
+	c.mu.Lock()
+	_, reused := ch.shared.consumers[tag]
+	c.mu.Unlock()
+	k := &consumer{channel: ch, tag: tag, noAck: bits[1], exclusive: bits[2]}
+	var err error
+	switch {
+	case reused:
+		return errorf(NotAllowed, "attempt to reuse consumer tag '%s'", tag)
+	case c.g.metrics.consumers.Load() >= maxConsumers:
+		return errorf(ResourceError, "this node has %d consumers, which is the limit; connect to another node", maxConsumers)
+	case queue == replyQueue:
+		err = ch.addReplyConsumer(k)
+	default:
+		err = ch.addConsumer(k, queue, arguments)
+	}
+	if err != nil {
+		return err
+	}
+	if !k.start(bits[3]) {
+		return missing("queue", c.virtualHost, k.queue.Name)
+	}
+	return nil
+}
+
+// addConsumer adds a consumer to its queue. It gets nothing before it is started.
+func (ch *channel) addConsumer(k *consumer, queue string, arguments Table) error {
+	c, g := ch.c, ch.c.g
+	name, err := ch.queueName(queue)
+	if err != nil {
+		return err
+	}
+	defer g.lockName(name)() // the queue must not be deleted for having no consumer meanwhile
+	if k.queue, err = g.existingQueue(c.ctx, c.caller, c, front.OpTake, name); err != nil {
+		return err
+	}
+	if err := k.configure(arguments); err != nil {
+		return err
+	}
+	g.touch(k.queue)
+	if m := g.memoryQueue(name); m != nil && k.queue.Exclusive {
+		k.source = m
+		return m.add(k)
+	}
+	if err := g.withFeed(k.queue, func(f *feed) error { return f.add(k) }); err != nil {
+		return err
+	}
+	// Each node adds its consumer before it asks the others, so of two in conflict at least one is refused.
+	uses, _ := g.usesOf(c.ctx, []*Queue{k.queue})
+	if u := uses[0]; u.exclusive > 0 && u.consumers > 1 {
+		err = errExclusiveUse(k.queue)
+	} else if k.queue.AutoDelete {
+		err = g.markConsumed(c.ctx, name)
+	}
+	if err != nil {
+		k.source.remove(k)
+	}
+	return err
+}
+
+func (k *consumer) configure(arguments Table) error {
+	k.timeout = timeoutOf(k.queue)
+	for _, name := range []string{"x-priority", "x-consumer-timeout"} {
+		value, set := arguments[name]
+		switch n, ok := frame.Integer(value); {
+		case !set:
+		case !ok:
+			return errorf(PreconditionFailed, "invalid arg '%s' for %s: {unacceptable_type,%s}", name, k.queue, frame.TypeName(value))
+		case name == "x-priority":
+			k.priority = n
+		case n > 0:
+			k.timeout = time.Duration(min(n, 1<<42)) * time.Millisecond
+		}
+	}
+	return nil
+}
+
+func timeoutOf(q *Queue) time.Duration {
+	if q.Rules.ConsumerTimeout > 0 {
+		return q.Rules.ConsumerTimeout
+	}
+	return ackWithin
+}
+
+func (ch *channel) cancel(a *frame.Args) error {
+	c := ch.c
+	tag, noWait := a.Short(), a.Bits()[0]
+	if err := a.End(); err != nil {
+		return malformed(err)
+	}
+	c.mu.Lock()
+	k := ch.shared.consumers[tag]
+	c.mu.Unlock()
+	if k != nil {
+		k.sync(c.ctx)
+		k.stop()
+		k.afterStop(c.ctx)
+	}
+	if !noWait {
+		c.send(c.begin(ch.id, frame.BasicCancelOk).Short(tag))
+	}
+	return nil
+}
+
+// stop takes a consumer from its channel and its queue. Its unacknowledged messages stay with the channel.
+func (k *consumer) stop() {
+	k.end(false)
+	if k.source != nil {
+		k.source.remove(k)
+	} else if k.channel.reply == k {
+		k.channel.removeReplyConsumer()
+	}
+}
+
+// afterStop waits until what was taken for a consumer is back, and deletes an auto-delete queue.
+func (k *consumer) afterStop(ctx context.Context) {
+	g := k.channel.c.g
+	k.sync(ctx)
+	if g.touch(k.queue); k.queue.AutoDelete && g.open.Err() == nil {
+		g.deleteIfUnused(ctx, k.queue.ID())
+	}
+}
+
+func (k *consumer) sync(ctx context.Context) {
+	if f, ok := k.source.(*feed); ok {
+		f.sync(ctx)
+	}
+}
+
+func (ch *channel) get(a *frame.Args) error {
+	c, g := ch.c, ch.c.g
+	_, queue, noAck := a.Uint16(), nameArgument(a), a.Bits()[0]
+	if err := a.End(); err != nil {
+		return malformed(err)
+	}
+	name, err := ch.queueName(queue)
+	if err != nil {
+		return err
+	}
+	q, err := g.existingQueue(c.ctx, c.caller, c, front.OpTake, name)
+	if err != nil {
+		return err
+	}
+	g.touch(q)
+	found := false
+	if m := g.memoryQueue(name); m != nil && q.Exclusive {
+		found = m.get(ch, noAck)
+	} else {
+		err = patiently(c.ctx, func() (err error) {
+			found, err = g.getStored(ch, q, noAck)
+			return err
+		})
+	}
+	if err == nil && !found {
+		c.send(c.begin(ch.id, frame.BasicGetEmpty).Short(""))
+	}
+	return err
+}

@@ -1,0 +1,216 @@
+package amqp
+
+import (
+	"slices"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/auth/principal"
+	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
+	"github.com/fanfold/fanfold/internal/queue/front"
+)
+
+// source is a queue as the channels of this node see it: a feed or a memoryQueue. Its methods do not wait,
+// and must not be called with conn.mu.
+type source interface {
+	remove(*consumer)
+	// wake says that a consumer may have room again.
+	wake()
+	// settle applies a verdict, and calls channel.free before anything else is delivered.
+	settle(*channel, []delivery, front.Verdict)
+}
+
+// job is a message that a source hands out.
+type job struct {
+	message    *message.Message
+	place      front.Place
+	deliveries int // with this one
+}
+
+// consumer is a consumer. conn.mu guards started, ended and unacked.
+type consumer struct {
+	channel          *channel
+	tag              string
+	queue            *Queue
+	source           source // nil: it is for direct reply-to
+	noAck, exclusive bool
+	priority         int64
+	timeout          time.Duration
+
+	started, ended bool
+	unacked        int
+}
+
+// start sends basic.consume-ok, and lets messages follow. It returns false if the queue is gone.
+func (k *consumer) start(noWait bool) bool {
+	ch, c := k.channel, k.channel.c
+	c.mu.Lock()
+	if k.ended {
+		c.mu.Unlock()
+		return false
+	}
+	if ch.shared.consumers == nil {
+		ch.shared.consumers = map[string]*consumer{}
+	}
+	if ch.shared.consumers[k.tag], k.started = k, true; !noWait {
+		c.put(frame.Begin(c.buffer(), ch.id, frame.BasicConsumeOk).Short(k.tag).End())
+	}
+	c.mu.Unlock()
+	if c.g.metrics.consumers.Add(1); k.source != nil {
+		k.source.wake()
+	}
+	return true
+}
+
+// end takes a consumer from its channel. With tell, the client learns of it.
+func (k *consumer) end(tell bool) {
+	ch, c := k.channel, k.channel.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	running := k.started && !k.ended
+	if k.ended = true; !running {
+		return
+	}
+	delete(ch.shared.consumers, k.tag)
+	if c.g.metrics.consumers.Add(-1); tell && c.tellCancel && !ch.shared.stopped {
+		c.put(frame.Begin(c.buffer(), ch.id, frame.BasicCancel).Short(k.tag).Bits(true).End())
+	}
+}
+
+// room returns how many more messages the consumer may get, if its connection's backlog is below a limit.
+// The caller holds conn.mu.
+func (k *consumer) room(backlog int) int {
+	s, n := &k.channel.shared, front.MaxHeld
+	if !k.started || k.ended || s.stopped {
+		return 0
+	}
+	if s.prefetch > 0 && !k.noAck {
+		n = min(n, s.prefetch-k.unacked)
+	}
+	if s.prefetchAll > 0 && k.source != nil {
+		n = min(n, s.prefetchAll-s.counted)
+	}
+	if n <= 0 || k.channel.c.starves(k.source, backlog) {
+		return 0
+	}
+	return n
+}
+
+// free returns how many messages may be taken for the consumer.
+func (k *consumer) free() int {
+	k.channel.c.mu.Lock()
+	defer k.channel.c.mu.Unlock()
+	return k.room(busyBacklog)
+}
+
+// deliver sends a message, if the consumer has room.
+func (k *consumer) deliver(j *job) (tag uint64, sent bool) {
+	ch, c := k.channel, k.channel.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if k.room(fullBacklog) == 0 {
+		return 0, false
+	}
+	s, m := &ch.shared, j.message
+	if s.lastTag++; !k.noAck {
+		s.unacked.add(delivery{s.lastTag, k.source, k, j.place})
+		s.counted++
+		k.unacked++
+	}
+	ch.sendMessage(frame.Begin(c.buffer(), ch.id, frame.BasicDeliver).Short(k.tag).Uint64(s.lastTag).Bits(j.deliveries > 1).Short(m.Exchange).Short(m.Key), k.queue, j)
+	return s.lastTag, true
+}
+
+// answerGet sends basic.get-ok, unless the channel is closing. left is how many messages are ready after this one.
+func (ch *channel) answerGet(from source, q *Queue, j *job, left int64, noAck bool) (tag uint64, sent bool) {
+	c, s, m := ch.c, &ch.shared, j.message
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if s.stopped {
+		return 0, false
+	}
+	if s.lastTag++; !noAck {
+		s.unacked.add(delivery{s.lastTag, from, nil, j.place})
+	}
+	ch.sendMessage(frame.Begin(c.buffer(), ch.id, frame.BasicGetOk).Uint64(s.lastTag).Bits(j.deliveries > 1).Short(m.Exchange).Short(m.Key).Uint32(count32(left)), q, j)
+	return s.lastTag, true
+}
+
+// sendMessage ends a method, and adds the content. The caller holds conn.mu.
+func (ch *channel) sendMessage(w frame.Writer, q *Queue, j *job) {
+	m := j.message
+	if j.deliveries > 1 && (q.Rules.Quorum || q.Rules.DeliveryLimit >= 0) {
+		counted := *m
+		counted.SetHeaders(Table{"x-delivery-count": int64(j.deliveries - 1)})
+		m = &counted
+	}
+	ch.c.put(frame.AppendContent(w.End(), ch.id, &m.Properties, m.Body, ch.c.frameMax))
+	ch.c.g.metrics.delivered.Add(1)
+}
+
+// roster is the consumers of one queue on this node. The lock of its source guards it.
+type roster struct {
+	// consumers are in the order of their turns: the highest priority first, and then who has waited longest.
+	// With a single active consumer, that is the first one.
+	consumers []*consumer
+	single    bool
+}
+
+func errExclusiveUse(q *Queue) error { return errorf(AccessRefused, "%s in exclusive use", q) }
+
+func (r *roster) add(k *consumer) error {
+	r.single = k.queue.Rules.SingleActive
+	if len(r.consumers) > 0 && (k.exclusive || r.consumers[0].exclusive) || k.exclusive && r.single {
+		return errExclusiveUse(k.queue)
+	}
+	at := len(r.consumers)
+	for at > int(byteOf(r.single)) && r.consumers[at-1].priority < k.priority {
+		at--
+	}
+	r.consumers = slices.Insert(r.consumers, at, k)
+	return nil
+}
+
+func (r *roster) remove(k *consumer) {
+	r.consumers = slices.DeleteFunc(r.consumers, func(other *consumer) bool { return other == k })
+}
+
+// cancelAll ends all consumers, and tells their clients.
+func (r *roster) cancelAll() {
+	for _, k := range r.consumers {
+		k.end(true)
+	}
+	r.consumers = nil
+}
+
+func (r *roster) active() []*consumer {
+	if r.single {
+		return r.consumers[:min(1, len(r.consumers))]
+	}
+	return r.consumers
+}
+
+func (r *roster) anyRoom() bool {
+	return slices.ContainsFunc(r.active(), func(k *consumer) bool { return k.free() > 0 })
+}
+
+func (r *roster) use() use {
+	return use{consumers: int64(len(r.consumers)), exclusive: int64(byteOf(len(r.consumers) > 0 && r.consumers[0].exclusive))}
+}
+
+// offer gives a message to the first consumer with room, or returns nil. If user is set, only its consumers count.
+func (r *roster) offer(j *job, user *principal.Principal) (_ *consumer, tag uint64) {
+	all := r.active()
+	for i, k := range all {
+		if user != nil && k.channel.c.caller.Principal != *user {
+			continue
+		}
+		if tag, sent := k.deliver(j); sent {
+			for ; i+1 < len(all) && all[i+1].priority == k.priority; i++ {
+				all[i], all[i+1] = all[i+1], k
+			}
+			return k, tag
+		}
+	}
+	return nil, 0
+}

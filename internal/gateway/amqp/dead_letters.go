@@ -1,0 +1,122 @@
+package amqp
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
+	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
+	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+// deadLetter returns the dead letter of a message, and the queues that it reaches. The exchange is looked up now.
+func (g *Gateway) deadLetter(virtualHost string, m *message.Message, d message.Death) (*post, []*Queue) {
+	dead, cycle := m.DeadLetter(d)
+	p, v := &post{message: dead, pass: g.queues.RoutedByBroker()}, g.current()
+	x := v.Exchange(virtualHost, d.Exchange)
+	if x == nil {
+		return p, nil
+	}
+	keys, _ := dead.MoreKeys("CC") // a header that is no array has none
+	routes := v.Route(x, append(keys, dead.Key), dead.Properties[headersProperty])
+	if routes.Delayed {
+		p.delay = time.Duration(min(dead.TakeDelay(), front.MaxDelay.Milliseconds())) * time.Millisecond
+	}
+	names := slices.DeleteFunc(routes.Queues, func(name string) bool { return slices.Contains(cycle, name) })
+	return p, g.targets(v, virtualHost, names)
+}
+
+// giveUp passes on a message that is in no topic: one of an exclusive queue, or one that a full queue has refused.
+func (g *Gateway) giveUp(from *Queue, m *message.Message, reason string) {
+	var to []*Queue
+	var p *post
+	if r := from.Rules; r.DeadExchange != nil {
+		p, to = g.deadLetter(from.VirtualHost, m, message.Death{Queue: from.Name, Reason: reason, Time: time.Now(), Exchange: *r.DeadExchange, Key: r.DeadKey})
+	}
+	if len(to) == 0 {
+		g.metrics.dropped.Add(1)
+		return
+	}
+	g.send(g.dispatch(nil, p, to))
+}
+
+// router routes the dead letters of the queues whose partitions this node leads (front.Router). The queue
+// keeps each until the topics have it.
+type router struct{ g *Gateway }
+
+var reasons = map[string]string{"expired": message.Expired, "overflow": message.MaxLength, "delivery_limit": message.DeliveryLimit}
+
+// Route takes the cause and the time from the dead letter's trail, and adds them to x-death.
+func (r router) Route(_ *cluster.Image, name, group string, rec *record.Record) (routes front.Routes, _ error) {
+	g := r.g
+	virtualHost, d, err := g.deathIn(name, group)
+	if err != nil {
+		return routes, err
+	}
+	var kept, own []record.RecordHeader
+	for _, h := range rec.Headers {
+		key := string(h.Key)
+		if key == queuewire.DeadTrail {
+			if last, ok := queuewire.LastStay(h.Value); ok {
+				d.Reason, d.Time = cmp.Or(reasons[last.Cause], message.Rejected), time.UnixMilli(last.Timestamp)
+			}
+		}
+		if strings.HasPrefix(key, queuewire.DeadPrefix) {
+			kept = append(kept, h)
+		} else {
+			own = append(own, h)
+		}
+	}
+	var m message.Message
+	m.FromRecord(d.Queue, rec.Key, rec.Value, own)
+	p, to := g.deadLetter(virtualHost, &m, d)
+	var inMemory []*Queue
+	priority := uint8(0)
+	for _, q := range to {
+		if q.Exclusive {
+			inMemory = append(inMemory, q)
+		} else {
+			routes.Topics, priority = append(routes.Topics, q.Topic), max(priority, priorityIn(q, p.message))
+		}
+	}
+	_, headers := p.message.Record()
+	rec.Headers = append(queueHeaders(headers, priority, -1, p.delay), kept...)
+	if len(inMemory) > 0 {
+		routes.Pass = func(ctx context.Context) {
+			g.outboxes.awaitRoom(ctx)
+			g.send(g.dispatch(nil, p, inMemory))
+		}
+	}
+	return routes, nil
+}
+
+// deathIn says where the dead letters of a group go. name is its config: if an operator has changed that,
+// it names the exchange.
+func (g *Gateway) deathIn(name, group string) (virtualHost string, d message.Death, _ error) {
+	from, ok := g.nameOf(group)
+	if !ok {
+		from = route.Name{Name: group}
+	}
+	d = message.Death{Queue: from.Name, Reason: message.Rejected, Time: time.Now()}
+	if q := g.current().Queue(from); q != nil && q.Rules.DeadExchange != nil && deadLetterNeed(q).Topic == name {
+		d.Exchange, d.Key = *q.Rules.DeadExchange, q.Rules.DeadKey
+		return from.VirtualHost, d, nil
+	} else if q == nil && g.current().defs.HasOwnTopic(group) {
+		return "", d, fmt.Errorf("the declaration of queue %q was not finished; declare it again", from.Name)
+	}
+	x, ok := g.nameOf(name)
+	if !ok {
+		return "", d, fmt.Errorf("%q is not the name of an exchange; change the group's config %s", name, configDeadLetters)
+	}
+	if x.Name != defaultExchangeName {
+		d.Exchange = x.Name
+	}
+	return x.VirtualHost, d, nil
+}

@@ -1,0 +1,24 @@
+// Package amqp serves clients of RabbitMQ: AMQP 0-9-1 with RabbitMQ's extensions. docs/amqp.md is its
+// manual. It translates to calls of [front.Service].
+//
+// A queue that can outlive its connection is a queue of Fanfold. Publishes reach it through its outbox
+// (outbox.go), and this node's consumers through its feed (feed.go). An exclusive queue is in the memory
+// of its connection's node (memory.go). Exchanges, bindings and what else is declared are definitions in
+// the metadata (package route).
+//
+// Every node has a [Gateway], also if it has no listener, because dead letters are routed where their
+// partition is led.
+//
+// # Goroutines
+//
+// A connection has a reader, which carries out all methods of its channels, one after the other. Other
+// goroutines that want a channel closed interrupt it. A writer runs while there is something to write.
+// An outbox has a goroutine while it has messages, and a feed while it has consumers or unacknowledged
+// messages. With a listener, one goroutine follows the metadata, and one deletes what is not used any
+// more. [Gateway.Close] waits for all of them.
+//
+// # Locks
+//
+// The order is: the lock of a name, Gateway.mu, that of a feed or a queue in memory, conn.mu. Only the
+// first is held while anything waits.
+package amqp

@@ -1,0 +1,164 @@
+package amqp
+
+import (
+	"context"
+	"hash/maphash"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/gateway"
+	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
+	"github.com/fanfold/fanfold/internal/lock"
+	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/wire"
+)
+
+type (
+	// Table is the arguments of what is declared.
+	Table = frame.Table
+	// Exchange is an exchange.
+	Exchange = route.Exchange
+	// Queue is a queue.
+	Queue = route.Queue
+	// Binding leads from an exchange to a queue or to another exchange.
+	Binding = route.Binding
+)
+
+// Gateway is AMQP on one node. All methods may be called from any goroutine, and their errors are an [*Error].
+type Gateway struct {
+	queues  *front.Service
+	node    int32
+	log     *wire.RateLog
+	port    gateway.Port // set by Serve
+	serving atomic.Bool
+	metrics metrics
+
+	// open ends when Close begins, and running when it stops waiting.
+	open, running context.Context
+	close, abort  context.CancelFunc
+	readers       sync.WaitGroup // of connections, and the one that accepts them
+	tasks         sync.WaitGroup // all other goroutines
+
+	view     atomic.Pointer[view]
+	updating sync.Mutex // of view
+	names    [64]lock.Mutex
+	seed     maphash.Seed
+	tidy     chan struct{} // capacity 1: wakes the janitor
+
+	connections, strangers atomic.Int32 // strangers have not logged in yet
+	partial                atomic.Int64 // bytes of messages that are incomplete or not committed
+	inMemory               atomic.Int64 // bytes of messages in exclusive queues
+	outboxes               outboxes
+
+	mu struct {
+		sync.Mutex
+		stopped   bool // no goroutine may start
+		conns     map[*conn]struct{}
+		feeds     map[cluster.TopicID]*feed
+		exclusive map[route.Name]*memoryQueue
+		replies   map[route.Name]*consumer // of direct reply-to, by the name that others publish to
+		used      map[route.Name]time.Time // the last use of queues that expire
+		leftovers map[route.Name]bool      // exclusive queues whose definitions may not be removed yet
+	}
+}
+
+// New returns a Gateway that routes the node's dead letters, and answers other nodes. It starts nothing.
+// Close it before the service.
+func New(queues *front.Service, log *slog.Logger) *Gateway {
+	g := &Gateway{queues: queues, log: wire.NewRateLog(log), seed: maphash.MakeSeed(), tidy: make(chan struct{}, 1)}
+	g.node, _ = queues.ThisRun()
+	g.running, g.abort = context.WithCancel(context.Background())
+	g.open, g.close = context.WithCancel(g.running)
+	g.mu.conns, g.mu.feeds, g.mu.exclusive = map[*conn]struct{}{}, map[cluster.TopicID]*feed{}, map[route.Name]*memoryQueue{}
+	g.mu.replies, g.mu.used = map[route.Name]*consumer{}, map[route.Name]time.Time{}
+	g.outboxes.all = map[destination]*outbox{}
+	g.mu.leftovers = map[route.Name]bool{}
+	queues.SetRouter(router{g})
+	queues.AnswerGateways(g.answerPeer)
+	return g
+}
+
+// Serve begins to serve clients. Call it at most once.
+func (g *Gateway) Serve(port gateway.Port) *Gateway {
+	g.port = port
+	g.registerMetrics()
+	g.serving.Store(true)
+	g.readers.Go(g.accept)
+	g.spawn(g.follow)
+	g.spawn(g.janitor)
+	return g
+}
+
+// Serving reports whether this node has a listener for AMQP.
+func (g *Gateway) Serving() bool { return g.serving.Load() }
+
+// Connections returns how many connections are open.
+func (g *Gateway) Connections() int { return int(g.connections.Load()) }
+
+// connectionBytes is about what an open connection takes, with its stack and buffers.
+const connectionBytes = 48 << 10
+
+// ConnectionMemory returns about how many bytes the connections and their messages take.
+func (g *Gateway) ConnectionMemory() int64 {
+	return int64(g.Connections())*connectionBytes + g.partial.Load() + g.inMemory.Load() + g.outboxes.bytes.Load()
+}
+
+// Close closes all connections with the code 320, after their messages are stored and their unacknowledged
+// ones are back in the queues. When ctx ends, it cuts them. It may be called again.
+func (g *Gateway) Close(ctx context.Context) (err error) {
+	if g.open.Err() == nil && g.Serving() {
+		g.close()
+		err = g.port.Listener.Close()
+	}
+	g.close()
+	g.eachConn(func(c *conn) { c.fail(errShutdown) })
+	cut := func() {
+		g.abort()
+		g.eachConn((*conn).cut)
+	}
+	stop := context.AfterFunc(ctx, cut)
+	g.readers.Wait()
+	stop()
+	cut()
+	g.mu.Lock()
+	g.mu.stopped = true
+	g.mu.Unlock()
+	g.tasks.Wait()
+	return err
+}
+
+func (g *Gateway) eachConn(do func(*conn)) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for c := range g.mu.conns {
+		do(c)
+	}
+}
+
+// spawn runs a task that ends with g.running. After Close it does nothing.
+func (g *Gateway) spawn(task func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.mu.stopped {
+		g.tasks.Go(task)
+	}
+}
+
+// lockName makes this node's declarations and deletions of a queue wait for each other.
+func (g *Gateway) lockName(name route.Name) (unlock func()) {
+	m := &g.names[maphash.Comparable(g.seed, name)%uint64(len(g.names))]
+	m.Lock()
+	return m.Unlock
+}
+
+// signal wakes whoever waits on a channel of capacity 1.
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

@@ -1,0 +1,61 @@
+package amqp
+
+import (
+	"context"
+
+	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
+	"github.com/fanfold/fanfold/internal/queue/front"
+)
+
+// A virtual host has the ACLs of its default exchange.
+
+// checkHost returns an error unless a virtual host exists.
+func (g *Gateway) checkHost(ctx context.Context, name string) error {
+	found, err := find(ctx, g, func(v *view) bool { return v.HasHost(name) })
+	if err == nil && !found {
+		err = errorf(NotAllowed, "vhost %s not found; create it with: fanfold amqp vhost create %[1]s", name)
+	}
+	return err
+}
+
+// DeclareVirtualHost makes a virtual host, unless it exists.
+func (g *Gateway) DeclareVirtualHost(ctx context.Context, c front.Caller, name string, dryRun bool) (created bool, err error) {
+	if name == "" || len(name) > frame.MaxShort {
+		return false, errorf(PreconditionFailed, "the name of a virtual host has from 1 to %d bytes", frame.MaxShort)
+	}
+	needs := []front.Need{need(front.OpCreate, name, "")}
+	return repeated(func() (bool, error) {
+		if g.current().HasHost(name) {
+			return false, nil
+		}
+		return true, g.define(ctx, c, needs, dryRun, front.Change{Key: route.HostKey(name), Checked: true})
+	})
+}
+
+// define changes definitions, or with dryRun only checks the rights.
+func (g *Gateway) define(ctx context.Context, c front.Caller, needs []front.Need, dryRun bool, changes ...front.Change) error {
+	if dryRun {
+		return g.queues.Allow(c, needs...)
+	}
+	_, err := g.queues.Define(ctx, c, needs, changes...)
+	return err
+}
+
+// DeleteVirtualHost deletes a virtual host with its exchanges. It is refused while there are queues.
+func (g *Gateway) DeleteVirtualHost(ctx context.Context, c front.Caller, name string) error {
+	needs := []front.Need{need(front.OpDelete, name, "")}
+	if name == route.DefaultHost {
+		return errorf(AccessRefused, "the virtual host / cannot be deleted")
+	}
+	if err := g.queues.Allow(c, needs...); err != nil {
+		return translate(err)
+	}
+	if err := g.checkHost(ctx, name); err != nil {
+		return translate(err)
+	}
+	if n := len(g.allQueues(name)); n > 0 {
+		return errorf(PreconditionFailed, "vhost '%s' has %d queues; delete them first", name, n)
+	}
+	return translate(g.define(ctx, c, needs, false, front.Change{Key: route.HostKey(name), Remove: true}))
+}

@@ -1,0 +1,154 @@
+package amqp
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
+	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+// The lists have what the caller may describe. An empty virtual host means all.
+
+// VirtualHosts returns the virtual hosts in which the caller may describe something.
+func (g *Gateway) VirtualHosts(c front.Caller) []string {
+	return slices.DeleteFunc(g.current().Hosts(), func(name string) bool {
+		return name != route.DefaultHost && len(g.Exchanges(c, name)) == 0 && len(g.Queues(c, name)) == 0
+	})
+}
+
+func (v *view) hosts(virtualHost string) []string {
+	return slices.DeleteFunc(v.Hosts(), func(name string) bool { return virtualHost != "" && name != virtualHost })
+}
+
+// Exchanges returns exchanges, with the predeclared ones.
+func (g *Gateway) Exchanges(c front.Caller, virtualHost string) (all []Exchange) {
+	v := g.current()
+	for _, host := range v.hosts(virtualHost) {
+		for x := range v.Exchanges(host) {
+			if g.queues.May(c, need(front.OpDescribe, host, x.Name)) {
+				all = append(all, *x)
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b Exchange) int {
+		return cmp.Or(cmp.Compare(a.VirtualHost, b.VirtualHost), cmp.Compare(a.Name, b.Name))
+	})
+	return all
+}
+
+// Bindings returns bindings, without those of the default exchange.
+func (g *Gateway) Bindings(c front.Caller, virtualHost string) (all []Binding) {
+	v, sources := g.current(), g.Exchanges(c, virtualHost)
+	for i := range sources {
+		for b := range v.Bindings(&sources[i]) {
+			exists := b.ToExchange || g.queueIn(v, route.Name{VirtualHost: b.VirtualHost, Name: b.Destination}) != nil
+			if exists && g.queues.May(c, front.Need{Op: front.OpDescribe, Queue: g.bindingNeeds(b)[1].Queue}) {
+				all = append(all, *b)
+			}
+		}
+	}
+	return all
+}
+
+// Queues returns queues, also those that other protocols have made.
+func (g *Gateway) Queues(c front.Caller, virtualHost string) (all []Queue) {
+	for _, q := range g.allQueues(virtualHost) {
+		if g.queues.May(c, front.Need{Op: front.OpCount, Queue: fanfoldQueue(q)}) {
+			all = append(all, *q)
+		}
+	}
+	slices.SortFunc(all, func(a, b Queue) int {
+		return cmp.Or(cmp.Compare(a.VirtualHost, b.VirtualHost), cmp.Compare(a.Name, b.Name))
+	})
+	return all
+}
+
+func (g *Gateway) allQueues(virtualHost string) (all []*Queue) {
+	v, seen := g.current(), map[route.Name]bool{}
+	add := func(name route.Name) {
+		if seen[name] || virtualHost != "" && name.VirtualHost != virtualHost || !v.HasHost(name.VirtualHost) {
+			return
+		}
+		if q := g.queueIn(v, name); q != nil {
+			all, seen[name] = append(all, q), true
+		}
+	}
+	for q := range v.Queues() {
+		add(q.ID())
+	}
+	for t := range v.defs.TopicsFrom("") {
+		if name, ok := g.nameOf(t.Name); ok {
+			add(name)
+		}
+	}
+	return all
+}
+
+// nameOf returns the name that a topic has in AMQP.
+func (g *Gateway) nameOf(topic string) (route.Name, bool) {
+	name, ok := g.queues.NameOf(topic)
+	return route.Name{VirtualHost: cmp.Or(name.VirtualHost, route.DefaultHost), Name: name.Name}, ok
+}
+
+// QueueState is a queue with its counts.
+type QueueState struct {
+	Queue
+	Ready, Unacknowledged, Delayed int64
+	Consumers                      int   // of AMQP, on all nodes that answer
+	Err                            error // why the counts are not known
+}
+
+// Queue returns one queue with its counts.
+func (g *Gateway) Queue(ctx context.Context, c front.Caller, virtualHost, name string) (QueueState, error) {
+	id := route.Name{VirtualHost: virtualHost, Name: name}
+	if err := g.queues.Allow(c, g.needOf(front.OpCount, id)); err != nil {
+		return QueueState{}, translate(err)
+	}
+	q, err := g.findQueue(ctx, id)
+	if q == nil {
+		return QueueState{}, cmp.Or(translate(err), missing("queue", virtualHost, name))
+	}
+	s := g.stateOf(ctx, c, q)
+	return s, s.Err
+}
+
+// stateOf is States for one queue, after this node's consumers have got what they can take.
+func (g *Gateway) stateOf(ctx context.Context, c front.Caller, q *Queue) QueueState {
+	g.syncFeed(ctx, q)
+	return g.States(ctx, c, []Queue{*q})[0]
+}
+
+// countedTogether is how many queues States counts at the same time.
+const countedTogether = 16
+
+// States returns the counts of queues that Queues has returned.
+func (g *Gateway) States(ctx context.Context, c front.Caller, queues []Queue) []QueueState {
+	states, asked := make([]QueueState, len(queues)), make([]*Queue, len(queues))
+	for i := range queues {
+		asked[i] = &queues[i]
+	}
+	uses, _ := g.usesOf(ctx, asked)
+	var counts []func()
+	for i, u := range uses {
+		s := &states[i]
+		*s = QueueState{Queue: queues[i], Ready: u.ready, Unacknowledged: u.unacknowledged, Consumers: int(u.consumers)}
+		if s.Exclusive {
+			continue
+		}
+		counts = append(counts, func() {
+			s.Err = translate(patiently(ctx, func() error {
+				n, err := g.queues.Count(ctx, c, fanfoldQueue(&s.Queue))
+				s.Ready, s.Unacknowledged, s.Delayed = n.Ready+n.Blocked, n.Locked, n.Delayed
+				if kindOf(err) == front.NotFound {
+					return missing("queue", s.VirtualHost, s.Name)
+				}
+				return err
+			}))
+		})
+	}
+	wait.Parallel(counts, countedTogether)
+	return states
+}

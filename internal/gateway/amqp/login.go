@@ -1,0 +1,210 @@
+package amqp
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"strings"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/gateway"
+	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/queue/front"
+)
+
+// What a connection may do before it is open, and what is offered for afterwards.
+const (
+	loginWithin   = 10 * time.Second
+	loginFrameMax = 8192
+
+	leastFrameMax    = 4096
+	offeredFrameMax  = 128 << 10
+	offeredChannels  = 2047
+	offeredHeartbeat = 60 // seconds
+
+	guest = "guest"
+)
+
+// serverProperties announce the version of RabbitMQ whose behaviour this is, because clients choose theirs by it.
+var serverProperties = Table{
+	"product": "Fanfold", "version": "3.13.7", "platform": "Go", "cluster_name": "fanfold",
+	"capabilities": Table{
+		"publisher_confirms": true, "exchange_exchange_bindings": true, "basic.nack": true, "consumer_cancel_notify": true, "connection.blocked": true,
+		"consumer_priorities": true, "authentication_failure_close": true, "per_consumer_qos": true, "direct_reply_to": true,
+	},
+}
+
+// login takes a connection from its first byte to connection.open-ok.
+func (c *conn) login() error {
+	if err := c.greet(); err != nil {
+		return err
+	}
+	mechanisms := "PLAIN AMQPLAIN"
+	if len(c.certificates()) > 0 {
+		mechanisms += " EXTERNAL"
+	}
+	if c.g.port.Anonymous != gateway.Nobody {
+		mechanisms += " ANONYMOUS"
+	}
+	c.send(c.begin(0, frame.ConnectionStart).Uint8(0).Uint8(9).Table(serverProperties).Long(mechanisms).Long("en_US"))
+	if err := c.startOk(); err != nil {
+		return err
+	}
+	c.send(c.begin(0, frame.ConnectionTune).Uint16(offeredChannels).Uint32(offeredFrameMax).Uint16(offeredHeartbeat))
+	if err := c.tuneOk(); err != nil {
+		return err
+	}
+	a, err := c.expect(frame.ConnectionOpen)
+	if err != nil {
+		return err
+	}
+	virtualHost, _, _ := a.Short(), a.Short(), a.Bits()
+	if err := cmp.Or(malformed(a.End()), c.g.queues.CanDefine()); err != nil {
+		return err
+	}
+	if err := c.g.checkHost(c.ctx, virtualHost); err != nil {
+		return err
+	}
+	c.virtualHost = virtualHost
+	c.send(c.begin(0, frame.ConnectionOpenOk).Short(""))
+	return nil
+}
+
+// greet reads the client's first bytes. To another protocol it answers with its own.
+func (c *conn) greet() error {
+	for c.in.to < len(frame.Greeting) {
+		if c.fill(len(frame.Greeting)) != nil {
+			return errGone
+		}
+	}
+	if c.in.from = len(frame.Greeting); string(c.in.buf[:c.in.from]) != frame.Greeting {
+		c.endOutput([]byte(frame.Greeting))
+		return errGone
+	}
+	return nil
+}
+
+// expect reads the next method of the login.
+func (c *conn) expect(want frame.Method) (a frame.Args, _ error) {
+	for {
+		f, err := c.next()
+		if err != nil {
+			return a, err
+		}
+		if f.Type == frame.TypeHeartbeat {
+			continue
+		}
+		switch c.method, a = frame.ParseMethod(f.Payload); {
+		case f.Type != frame.TypeMethod || f.Channel != 0:
+		case c.method == want:
+			return a, nil
+		case c.method == frame.ConnectionClose:
+			return a, errClosed
+		}
+		return a, errorf(CommandInvalid, "expected method %v on channel 0", want)
+	}
+}
+
+func (c *conn) startOk() error {
+	a, err := c.expect(frame.ConnectionStartOk)
+	if err != nil {
+		return err
+	}
+	properties, mechanism, response, _ := a.Table(), a.Short(), a.Long(), a.Short()
+	if err := a.End(); err != nil {
+		return malformed(err)
+	}
+	can, _ := properties["capabilities"].(Table)
+	c.tellCancel, c.tellBlocked = can["consumer_cancel_notify"] == true, can["connection.blocked"] == true //nolint:staticcheck // they are no bools
+	caller, user, err := c.authenticate(mechanism, response)
+	if tell, _ := can["authentication_failure_close"].(bool); err != nil && !tell {
+		return errGone
+	} else if err != nil {
+		c.method = 0
+		return errorf(AccessRefused, "Login was refused using authentication mechanism %s: %v", mechanism, err)
+	}
+	c.caller, c.user = caller, user
+	return nil
+}
+
+var errNoGuests = &front.Error{
+	Kind: front.Unauthenticated, Text: "this needs a user of the cluster; to allow guest, start the broker with amqp.anonymous=true",
+}
+
+func (c *conn) certificates() []*x509.Certificate {
+	if t, ok := c.nc.(*tls.Conn); ok && len(t.ConnectionState().VerifiedChains) > 0 {
+		return t.ConnectionState().PeerCertificates
+	}
+	return nil
+}
+
+// authenticate returns who logs in, and the name that its messages may have as user_id.
+func (c *conn) authenticate(mechanism string, response []byte) (_ front.Caller, user string, _ error) {
+	var password string
+	switch chain := c.certificates(); {
+	case mechanism == "PLAIN":
+		_, login, _ := strings.Cut(string(response), "\x00")
+		user, password, _ = strings.Cut(login, "\x00")
+	case mechanism == "AMQPLAIN":
+		t, _ := frame.ParseTable(response) // without a table there is no user
+		user, _ = t["LOGIN"].(string)
+		password, _ = t["PASSWORD"].(string)
+	case mechanism == "ANONYMOUS" && c.g.port.Anonymous == gateway.Nobody:
+		return c.caller, "", errNoGuests
+	case mechanism == "ANONYMOUS":
+		return c.caller, guest, nil
+	case mechanism == "EXTERNAL" && len(chain) > 0:
+		caller, err := c.g.queues.LoginCertificate(c.caller, chain)
+		return caller, caller.Principal.Name, err
+	default:
+		return c.caller, "", &front.Error{Kind: front.Unauthenticated, Text: "this mechanism was not offered"}
+	}
+	return c.checkSecret(user, password)
+}
+
+// checkSecret checks a password, or a token of an identity provider in its place.
+func (c *conn) checkSecret(user, secret string) (_ front.Caller, name string, _ error) {
+	isGuest := user == guest && secret == guest
+	switch {
+	case isGuest && c.g.port.Anonymous != gateway.Nobody:
+		return c.caller, guest, nil
+	case strings.HasPrefix(secret, "eyJ") && strings.Count(secret, ".") == 2:
+		caller, err := c.g.queues.LoginToken(c.caller, secret)
+		return caller, caller.Principal.Name, err
+	}
+	caller, err := c.g.queues.LoginPassword(c.ctx, c.caller, user, secret)
+	if err != nil && isGuest {
+		err = errNoGuests
+	}
+	return caller, user, err
+}
+
+// tuneOk takes the client's limits. One that is not allowed gets no answer, as the protocol demands.
+func (c *conn) tuneOk() error {
+	a, err := c.expect(frame.ConnectionTuneOk)
+	if err != nil {
+		return err
+	}
+	channels, frameMax, heartbeat := a.Uint16(), a.Uint32(), a.Uint16()
+	if a.End() != nil || channels == 0 || channels > offeredChannels || frameMax < leastFrameMax || frameMax > offeredFrameMax {
+		c.g.log.Warn("a client of AMQP is cut off: channel_max must be from 1 to 2047, and frame_max from 4096 to 131072",
+			"peer", c.caller.Address, "channel_max", channels, "frame_max", frameMax)
+		return errGone
+	}
+	if c.channelMax, c.frameMax = int(channels), int(frameMax); heartbeat > 0 {
+		c.startHeartbeats(time.Duration(heartbeat) * time.Second)
+	}
+	return nil
+}
+
+func (c *conn) updateSecret(a *frame.Args) error {
+	secret, _ := a.Long(), a.Short()
+	if err := a.End(); err != nil {
+		return malformed(err)
+	}
+	if caller, _, err := c.checkSecret(c.user, string(secret)); err != nil || caller != c.caller {
+		return errorf(NotAllowed, "New secret was refused by one of the backends")
+	}
+	c.send(c.begin(0, frame.ConnectionUpdateSecretOk))
+	return nil
+}

@@ -1,0 +1,107 @@
+package message
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+)
+
+// Message is a message of AMQP.
+type Message struct {
+	Exchange, Key string
+	Properties    frame.Properties
+	Body          []byte
+	// Died says that the broker has written the header x-death. That of a client does not count.
+	Died bool
+}
+
+// MaxTTL is the longest time to live: ten years, as RabbitMQ counts them.
+const MaxTTL = 3650 * 24 * time.Hour
+
+// Size returns about how much memory the message takes.
+func (m *Message) Size() int {
+	n := 400 + len(m.Exchange) + len(m.Key) + len(m.Body)
+	for _, p := range m.Properties {
+		n += len(p)
+	}
+	return n
+}
+
+// Header returns an entry of the headers.
+func (m *Message) Header(name string) (value any, found bool) {
+	f, found := frame.Find(m.Properties[frame.Headers], name)
+	if !found {
+		return nil, false
+	}
+	return f.Decode(), true
+}
+
+// SetHeaders replaces entries of the headers, and removes those that are named. The old bytes stay as they are.
+func (m *Message) SetHeaders(set frame.Table, remove ...string) {
+	table := []byte{}
+	for f := range frame.Fields(m.Properties[frame.Headers]) {
+		if _, replaced := set[string(f.Name)]; !replaced && !slices.Contains(remove, string(f.Name)) {
+			table = f.Append(table)
+		}
+	}
+	m.Properties[frame.Headers] = set.Append(table)
+}
+
+// Priority returns the priority, or 0.
+func (m *Message) Priority() uint8 {
+	if p := m.Properties[frame.Priority]; p != nil {
+		return p[0]
+	}
+	return 0
+}
+
+// TTL returns the property expiration. It is negative if there is none.
+func (m *Message) TTL() (time.Duration, error) {
+	text := m.Properties[frame.Expiration]
+	if text == nil {
+		return -1, nil
+	}
+	ms, err := strconv.ParseInt(string(text), 10, 64)
+	if err != nil || ms < 0 || ms > MaxTTL.Milliseconds() {
+		return -1, fmt.Errorf("invalid expiration '%s': it must be a whole number of milliseconds, from 0 to ten years", text)
+	}
+	return time.Duration(ms) * time.Millisecond, nil
+}
+
+// MoreKeys returns the routing keys in a header, which is CC or BCC.
+func (m *Message) MoreKeys(header string) (keys []string, err error) {
+	value, found := m.Header(header)
+	all, isArray := value.([]any)
+	if found && !isArray {
+		return nil, fmt.Errorf("invalid message: {unacceptable_type_in_header,%q,%s}", header, frame.TypeName(value))
+	}
+	for _, one := range all {
+		if key, ok := one.(string); ok {
+			keys = append(keys, key)
+		}
+	}
+	return keys, nil
+}
+
+// TakeDelay returns the header x-delay in milliseconds, or 0. It negates the header, as RabbitMQ's plugin
+// does, so that the message is not delayed again.
+func (m *Message) TakeDelay() int64 {
+	value, _ := m.Header("x-delay")
+	ms, _ := frame.Integer(value)
+	switch v := value.(type) {
+	case string:
+		ms, _ = strconv.ParseInt(v, 10, 64) // what is no number is no delay
+	case float32:
+		ms = int64(min(v, 1<<62))
+	case float64:
+		ms = int64(min(v, 1<<62))
+	}
+	if ms <= 0 {
+		return 0
+	}
+	m.SetHeaders(frame.Table{"x-delay": -ms})
+	return ms
+}

@@ -1,0 +1,169 @@
+package amqp
+
+import (
+	"sync"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+)
+
+// Limits of the bytes that wait for a client which does not read.
+const (
+	// Above busyBacklog no message is taken for its consumers, and above fullBacklog they get none that were taken.
+	busyBacklog = 256 << 10
+	fullBacklog = 4 << 20
+	// Above maxBacklog the connection is not read.
+	maxBacklog = fullBacklog + maxBodyBytes + 4<<20
+)
+
+// output is what is to be written to a connection.
+type output struct {
+	out       []byte
+	writing   int  // bytes that the writer has
+	active    bool // the writer runs
+	ended     bool // nothing more is written
+	wrote     bool // since the last heartbeat was due
+	starved   map[source]struct{}
+	heartbeat *time.Timer
+}
+
+func (o *output) backlog() int { return len(o.out) + o.writing }
+
+// buffers has those of connections with nothing to write.
+var buffers sync.Pool
+
+// buffer returns the bytes to append frames to. The caller holds mu, and passes the result to put.
+func (c *conn) buffer() []byte {
+	if c.mu.out == nil {
+		if b, ok := buffers.Get().(*[]byte); ok {
+			c.mu.out = *b
+		}
+	}
+	return c.mu.out
+}
+
+func (c *conn) put(b []byte) {
+	if c.mu.ended {
+		return
+	}
+	if c.mu.out, c.mu.wrote = b, true; !c.mu.active {
+		c.mu.active = true
+		c.writers.Go(c.write)
+	}
+}
+
+// begin takes mu, and begins a method. send ends it, and releases mu.
+func (c *conn) begin(channel uint16, m frame.Method) frame.Writer {
+	c.mu.Lock()
+	return frame.Begin(c.buffer(), channel, m)
+}
+
+func (c *conn) send(w frame.Writer) {
+	c.put(w.End())
+	c.mu.Unlock()
+}
+
+// write writes until nothing is left. What arrives during one write goes with the next.
+func (c *conn) write() {
+	c.mu.Lock()
+	for len(c.mu.out) > 0 {
+		b := c.mu.out
+		c.mu.out, c.mu.writing = nil, len(b)
+		c.mu.Unlock()
+		_, err := c.nc.Write(b)
+		if b = b[:0]; cap(b) <= 4*busyBacklog {
+			buffers.Put(&b)
+		}
+		if signal(c.progress); err != nil {
+			c.cut()
+		}
+		c.mu.Lock()
+		if c.mu.writing = 0; err != nil {
+			c.mu.out, c.mu.ended = nil, true
+		}
+		if starved := c.mu.starved; starved != nil && len(c.mu.out) < busyBacklog {
+			c.mu.starved = nil
+			c.mu.Unlock()
+			for s := range starved {
+				s.wake()
+			}
+			c.mu.Lock()
+		}
+	}
+	c.mu.active = false
+	c.mu.Unlock()
+	signal(c.progress)
+}
+
+// starves reports whether the backlog is above a limit. If so, s is woken when it has gone. The caller holds mu.
+func (c *conn) starves(s source, limit int) bool {
+	if c.mu.backlog() < limit {
+		return false
+	}
+	if c.mu.starved == nil {
+		c.mu.starved = map[source]struct{}{}
+	}
+	if s != nil {
+		c.mu.starved[s] = struct{}{}
+	}
+	return true
+}
+
+// endOutput writes the last bytes.
+func (c *conn) endOutput(last []byte) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if last != nil {
+		c.put(append(c.buffer(), last...))
+	}
+	if c.mu.ended = true; c.mu.heartbeat != nil {
+		c.mu.heartbeat.Stop()
+	}
+	c.setBlocked(false)
+}
+
+// silentTicks is after how many half intervals of silence a client is taken for dead.
+const silentTicks = 5
+
+// startHeartbeats sends a heartbeat each half interval without other frames. The client's silence counts
+// only while the connection is read.
+func (c *conn) startHeartbeats(interval time.Duration) {
+	silent := 0
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.heartbeat = time.AfterFunc(interval/2, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if silent++; c.heard.Swap(false) || !c.reading.Load() && c.mu.backlog() < maxBacklog {
+			silent = 0
+		}
+		switch {
+		case c.mu.ended:
+			return
+		case silent >= silentTicks:
+			c.g.log.Warn("a client of AMQP has missed its heartbeats, and is cut off", "peer", c.caller.Address, "interval", interval)
+			c.cut()
+			return
+		case !c.mu.wrote:
+			c.put(frame.AppendHeartbeat(c.buffer()))
+		}
+		c.mu.wrote = false
+		c.mu.heartbeat.Reset(interval / 2)
+	})
+}
+
+// setBlocked tells the client whether its messages wait for space on a disk. The caller holds mu.
+func (c *conn) setBlocked(blocked bool) {
+	if blocked = blocked && !c.mu.ended; blocked == c.mu.blocked {
+		return
+	}
+	c.mu.blocked = blocked
+	c.g.metrics.blocked.Add(2*int64(byteOf(blocked)) - 1)
+	switch {
+	case !c.tellBlocked:
+	case blocked:
+		c.put(frame.Begin(c.buffer(), 0, frame.ConnectionBlocked).Short("low on disk").End())
+	default:
+		c.put(frame.Begin(c.buffer(), 0, frame.ConnectionUnblocked).End())
+	}
+}

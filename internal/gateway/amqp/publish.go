@@ -1,0 +1,296 @@
+package amqp
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
+	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
+	"github.com/fanfold/fanfold/internal/queue/front"
+)
+
+const headersProperty = frame.Headers
+
+// Limits of the messages that are incomplete, or in a transaction that is not committed.
+const (
+	maxPartialOfConnection = 128 << 20
+	maxPartialOfNode       = 512 << 20
+)
+
+// incoming is a message of which some frames have arrived.
+type incoming struct {
+	message   *message.Message // nil: there is none
+	mandatory bool
+	hasHeader bool
+	size      int // of the body
+	reserved  int64
+}
+
+func (ch *channel) publish(a *frame.Args) error {
+	_, exchange, key, bits := a.Uint16(), a.ShortBytes(), a.ShortBytes(), a.Bits()
+	if err := a.End(); err != nil {
+		return malformed(err)
+	}
+	if bits[1] {
+		return errorf(NotImplemented, "immediate=true")
+	}
+	m := &message.Message{Exchange: ch.routed.exchange, Key: ch.routed.key} // mostly they are the same again
+	if m.Exchange != string(exchange) {
+		m.Exchange = string(exchange)
+	}
+	if m.Key != string(key) {
+		m.Key = string(key)
+	}
+	ch.incoming = incoming{message: m, mandatory: bits[0]}
+	return nil
+}
+
+// content takes the header or a part of the body.
+func (ch *channel) content(f frame.Frame) (err error) {
+	in, m := &ch.incoming, ch.incoming.message
+	switch {
+	case !in.hasHeader && f.Type != frame.TypeHeader:
+		return errorf(UnexpectedFrame, "expected content header for class 60, got non content header frame instead")
+	case in.hasHeader && f.Type != frame.TypeBody:
+		return errorf(UnexpectedFrame, "expected content body, got non content body frame instead")
+	case in.hasHeader && len(m.Body)+len(f.Payload) > in.size:
+		return errorf(FrameError, "the body has more than the %d bytes that its header names", in.size)
+	}
+	if ch.c.method = frame.BasicPublish; in.hasHeader {
+		err = ch.addToBody(f.Payload)
+	} else {
+		err = in.header(f.Payload)
+	}
+	if err != nil || len(m.Body) < in.size {
+		return err
+	}
+	mandatory := in.mandatory
+	ch.dropIncoming()
+	return ch.accept(m, mandatory)
+}
+
+func (in *incoming) header(payload []byte) error {
+	class, size, properties, err := frame.ParseHeader(payload)
+	switch {
+	case err != nil:
+		return malformed(err)
+	case class != frame.BasicPublish.Class():
+		return errorf(UnexpectedFrame, "expected content header for class 60, got one for class %d instead", class)
+	case size > maxBodyBytes:
+		return errorf(PreconditionFailed, "message size %d is larger than configured max size %d", size, maxBodyBytes)
+	}
+	in.hasHeader, in.size, in.message.Body = true, int(size), []byte{}
+	return malformed(in.message.Properties.Parse(slices.Clone(properties)))
+}
+
+// addToBody takes memory as the bytes arrive, and not as the header claims.
+func (ch *channel) addToBody(part []byte) error {
+	in, m := &ch.incoming, ch.incoming.message
+	if n := len(m.Body) + len(part); n > cap(m.Body) {
+		room := min(in.size, 4*n)
+		if n < in.size {
+			more := int64(room) - in.reserved
+			if in.reserved += more; !ch.c.reserve(more) {
+				return errPartial
+			}
+		}
+		m.Body = append(make([]byte, 0, room), m.Body...)
+	}
+	m.Body = append(m.Body, part...)
+	return nil
+}
+
+var errPartial = errorf(ResourceError, "too many bytes of messages are incomplete or not committed; the limit is %d MiB for a connection, and %d MiB for the node",
+	maxPartialOfConnection>>20, maxPartialOfNode>>20)
+
+// reserve counts bytes, which may be negative, and reports whether they are within the limits.
+func (c *conn) reserve(bytes int64) bool {
+	c.partial += bytes
+	return c.g.partial.Add(bytes) <= maxPartialOfNode && c.partial <= maxPartialOfConnection
+}
+
+func (ch *channel) dropIncoming() {
+	if n := ch.incoming.reserved; n != 0 {
+		ch.c.reserve(-n)
+	}
+	ch.incoming = incoming{}
+}
+
+// accept checks and routes a complete message.
+func (ch *channel) accept(m *message.Message, mandatory bool) error {
+	c := ch.c
+	c.g.metrics.published.Add(1)
+	p := &post{message: m, channel: ch, mandatory: mandatory}
+	r, err := ch.route(m)
+	if err == nil {
+		err = ch.checkProperties(p, r.delayed)
+	}
+	if err != nil {
+		return err
+	}
+	for _, source := range r.sources {
+		err := patiently(c.ctx, func() (err error) {
+			if p.pass, err = c.g.queues.Enter(c.caller, source, len(m.Body)+len(m.Properties[frame.Headers])); err != nil {
+				c.uncork()
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if ch.tx != nil {
+		return ch.tx.add(p, r.queues)
+	}
+	return ch.post(p, r.queues)
+}
+
+func (ch *channel) checkProperties(p *post, delayed bool) error {
+	m := p.message
+	if id := m.Properties[frame.UserID]; id != nil && string(id) != ch.c.user {
+		return errorf(PreconditionFailed, "user_id property set to '%s' but authenticated user was '%s'", id, ch.c.user)
+	}
+	if _, err := m.TTL(); err != nil {
+		return unmet(err)
+	}
+	if string(m.Properties[frame.ReplyTo]) == replyQueue {
+		if ch.reply == nil {
+			return errorf(PreconditionFailed, "fast reply consumer does not exist")
+		}
+		m.Properties[frame.ReplyTo] = []byte(ch.reply.queue.Name)
+	}
+	if delayed {
+		ms := m.TakeDelay()
+		if p.delay = time.Duration(ms) * time.Millisecond; ms > front.MaxDelay.Milliseconds() {
+			return errorf(PreconditionFailed, "x-delay is %d ms; the longest delay is 365 days", ms)
+		}
+	}
+	return nil
+}
+
+// routed is where messages with one exchange and key go. A channel keeps the last one.
+type routed struct {
+	view          *view // nil: it holds for one message only
+	exchange, key string
+	queues        []*Queue
+	sources       []string // the topics to which the publisher needs the right to write
+	delayed       bool
+}
+
+// catchUpEvery limits how often messages for a missing queue make a channel ask the other nodes.
+const catchUpEvery = time.Second
+
+func (ch *channel) route(m *message.Message) (*routed, error) {
+	c, r := ch.c, &ch.routed
+	cc, err := m.MoreKeys("CC")
+	bcc, wrong := m.MoreKeys("BCC")
+	if err = cmp.Or(err, wrong); err != nil {
+		return nil, unmet(err)
+	}
+	if _, has := frame.Find(m.Properties[frame.Headers], "BCC"); has {
+		m.SetHeaders(nil, "BCC")
+	}
+	more := append(cc, bcc...)
+	if r.view == c.g.current() && r.exchange == m.Exchange && r.key == m.Key && len(more) == 0 {
+		return r, nil
+	}
+	if err := ch.findRoute(m, more); err != nil || len(r.queues) > 0 || m.Exchange != "" || time.Since(ch.caughtUp) < catchUpEvery {
+		return r, err
+	}
+	// Another protocol may just have made the queue on another node.
+	if ch.caughtUp = time.Now(); len(c.g.queues.OtherNodes()) > 0 && !isReplyName(m.Key) {
+		if _, err := c.g.queues.CatchUp(c.ctx); err != nil {
+			return nil, err
+		}
+	}
+	return r, ch.findRoute(m, more)
+}
+
+// findRoute sets ch.routed.
+func (ch *channel) findRoute(m *message.Message, more []string) error {
+	c, g, r := ch.c, ch.c.g, &ch.routed
+	*r = routed{exchange: m.Exchange, key: m.Key}
+	v, keys := g.current(), append(more, m.Key)
+	if m.Exchange != "" {
+		source := need(front.OpPublish, c.virtualHost, m.Exchange)
+		if r.sources = []string{source.Topic}; !g.queues.May(c.caller, source) { // first, so that it does not learn what exists
+			return g.queues.Allow(c.caller, source)
+		}
+	}
+	x, err := g.findExchange(c.ctx, c.virtualHost, m.Exchange)
+	if err != nil {
+		return err
+	}
+	if x.Internal {
+		return errorf(AccessRefused, "cannot publish to internal %s", x)
+	}
+	now := g.current()
+	routes := now.Route(x, keys, m.Properties[frame.Headers])
+	r.queues, r.delayed = g.targets(now, c.virtualHost, routes.Queues), routes.Delayed
+	for _, name := range routes.Queues {
+		if m.Exchange == "" && !isReplyName(name) {
+			r.sources = append(r.sources, g.needOf(front.OpPublish, route.Name{VirtualHost: c.virtualHost, Name: name}).Topic)
+		}
+	}
+	// Exclusive queues come and go with their nodes, without a change of the metadata.
+	if !routes.ByHeaders && len(more) == 0 && len(r.queues) == len(routes.Queues) && !slices.ContainsFunc(r.queues, func(q *Queue) bool { return q.Exclusive }) {
+		r.view = v
+	}
+	return nil
+}
+
+// targets returns those of some queues that exist.
+func (g *Gateway) targets(v *view, virtualHost string, names []string) (queues []*Queue) {
+	for _, name := range names {
+		id := route.Name{VirtualHost: virtualHost, Name: name}
+		if q := cmp.Or(g.replyTarget(id), g.queueIn(v, id)); q != nil {
+			queues = append(queues, q)
+		}
+	}
+	return queues
+}
+
+// maxFlying is how many bytes of a connection's messages may wait to be stored. Then it is not read.
+const maxFlying = 2 << 20
+
+// post sends a message on its way to its queues, or back.
+func (ch *channel) post(p *post, to []*Queue) error {
+	c, g := ch.c, ch.c.g
+	if len(to) == 0 {
+		g.metrics.unroutable.Add(1)
+	}
+	if g.outboxes.full() {
+		c.uncork()
+		g.outboxes.awaitRoom(c.ctx)
+	}
+	if err := c.await(c.ctx, func() bool { return c.mu.flying < maxFlying && !c.mu.blocked }); err != nil {
+		return err
+	}
+	c.corked = g.dispatch(c.corked, p, to)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if m := p.message; len(to) == 0 && p.mandatory {
+		w := frame.Begin(c.buffer(), ch.id, frame.BasicReturn).Uint16(noRoute).Short("NO_ROUTE").Short(m.Exchange).Short(m.Key)
+		c.put(frame.AppendContent(w.End(), ch.id, &m.Properties, m.Body, c.frameMax))
+	}
+	if ch.confirming {
+		ch.published++
+		p.number, ch.shared.unconfirmed = ch.published, append(ch.shared.unconfirmed, p)
+	}
+	ch.shared.flying++
+	if c.mu.flying += p.cost; p.left == 0 {
+		ch.finish([]*post{p})
+	}
+	return nil
+}
+
+// uncork passes the messages of all frames that were read together to their outboxes.
+func (c *conn) uncork() {
+	if len(c.corked) > 0 {
+		c.g.send(c.corked)
+		clear(c.corked)
+		c.corked = c.corked[:0]
+	}
+}

@@ -1,0 +1,209 @@
+package route
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
+)
+
+// The values of x-overflow.
+const (
+	DropHead         = "drop-head"
+	RejectPublish    = "reject-publish"
+	RejectPublishDLX = "reject-publish-dlx"
+)
+
+// Rules is what the arguments of a queue say. A negative number means that the argument is not set.
+type Rules struct {
+	TTL, Expires, ConsumerTimeout      time.Duration
+	MaxLength, MaxBytes, DeliveryLimit int64
+	MaxPriority                        uint8
+	Overflow                           string
+	DeadExchange, DeadKey              *string
+	SingleActive, Quorum               bool
+}
+
+// NoRules is those of a queue without arguments.
+var NoRules = &Rules{TTL: -1, Expires: -1, ConsumerTimeout: -1, MaxLength: -1, MaxBytes: -1, DeliveryLimit: -1, Overflow: DropHead}
+
+const (
+	// maxDeliveryLimit allows the 1000 deliveries that a queue can count to.
+	maxDeliveryLimit = 999
+	// maxArgumentBytes limits the arguments of a queue, an exchange or a binding.
+	maxArgumentBytes = 16 << 10
+)
+
+// compared are the arguments in which a second declaration of a queue must agree with the first.
+var compared = []string{
+	"x-expires", "x-message-ttl", "x-dead-letter-exchange", "x-dead-letter-routing-key", "x-max-length", "x-max-length-bytes",
+	"x-max-priority", "x-overflow", "x-queue-mode", "x-single-active-consumer", "x-delivery-limit", "x-dead-letter-strategy",
+}
+
+// arguments reads known arguments, and keeps the first that is wrong.
+type arguments struct {
+	table frame.Table
+	wrong *wrongArgument
+}
+
+type wrongArgument struct{ name, why string }
+
+func (a *arguments) refuse(name, format string, args ...any) {
+	a.wrong = cmp.Or(a.wrong, &wrongArgument{name, fmt.Sprintf(format, args...)})
+}
+
+func typed[T any](a *arguments, name string) *T {
+	value, set := a.table[name]
+	if v, ok := value.(T); ok {
+		return &v
+	}
+	if set {
+		a.refuse(name, "{unacceptable_type,%s}", frame.TypeName(value))
+	}
+	return nil
+}
+
+func (a *arguments) number(name string, least, most int64) int64 {
+	value, set := a.table[name]
+	switch n, ok := frame.Integer(value); {
+	case !set:
+	case !ok:
+		a.refuse(name, "{unacceptable_type,%s}", frame.TypeName(value))
+	case n < least || n > most:
+		a.refuse(name, "%d is not from %d to %d", n, least, most)
+	default:
+		return n
+	}
+	return -1
+}
+
+func (a *arguments) millis(name string, least int64) time.Duration {
+	return max(-1, time.Duration(a.number(name, least, message.MaxTTL.Milliseconds()))*time.Millisecond)
+}
+
+// choice returns the first of the choices if the argument is not set.
+func (a *arguments) choice(name string, choices ...string) string {
+	switch s := typed[string](a, name); {
+	case s == nil:
+	case slices.Contains(choices, *s):
+		return *s
+	default:
+		a.refuse(name, "'%.40s' is not one of %s", *s, strings.Join(choices, ", "))
+	}
+	return choices[0]
+}
+
+func (a *arguments) name(name string) *string {
+	s := typed[string](a, name)
+	if s != nil && len(*s) > frame.MaxShort {
+		a.refuse(name, "it is longer than %d bytes", frame.MaxShort)
+	}
+	return s
+}
+
+// failure returns the first wrong argument as an error about a queue or an exchange.
+func (w *wrongArgument) failure(of string) error {
+	if w == nil {
+		return nil
+	}
+	return fmt.Errorf("invalid arg '%s' for %s: %s", w.name, of, w.why)
+}
+
+func overlaid(arguments, policy frame.Table) frame.Table {
+	if len(policy) == 0 {
+		return arguments
+	}
+	all := frame.Table{}
+	maps.Copy(all, arguments)
+	maps.Copy(all, policy)
+	return all
+}
+
+func rulesOf(t frame.Table) (*Rules, *wrongArgument) {
+	if len(t) == 0 {
+		return NoRules, nil
+	}
+	a := &arguments{table: t}
+	r := &Rules{
+		Expires: a.millis("x-expires", 1), TTL: a.millis("x-message-ttl", 0), ConsumerTimeout: a.millis("x-consumer-timeout", 0),
+		DeadExchange: a.name("x-dead-letter-exchange"), DeadKey: a.name("x-dead-letter-routing-key"),
+		MaxLength: a.number("x-max-length", 0, math.MaxInt64), MaxBytes: a.number("x-max-length-bytes", 0, math.MaxInt64),
+		MaxPriority: uint8(max(0, a.number("x-max-priority", 0, math.MaxUint8))), DeliveryLimit: a.number("x-delivery-limit", -1, maxDeliveryLimit),
+		Overflow: a.choice("x-overflow", DropHead, RejectPublish, RejectPublishDLX), Quorum: a.choice("x-queue-type", "classic", "quorum") == "quorum",
+	}
+	if single := typed[bool](a, "x-single-active-consumer"); single != nil {
+		r.SingleActive = *single
+	}
+	a.choice("x-queue-mode", "default", "lazy")
+	a.choice("x-dead-letter-strategy", "at-least-once", "at-most-once")
+	if r.DeadKey != nil && r.DeadExchange == nil {
+		a.refuse("x-dead-letter-routing-key", "routing_key_but_no_dlx_defined")
+	}
+	return r, a.wrong
+}
+
+// Describe returns a queue or an exchange as RabbitMQ's errors name it.
+func Describe(kind, virtualHost, name string) string {
+	return fmt.Sprintf("%s '%s' in vhost '%s'", kind, name, virtualHost)
+}
+
+func (q *Queue) String() string    { return Describe("queue", q.VirtualHost, q.Name) }
+func (x *Exchange) String() string { return Describe("exchange", x.VirtualHost, x.Name) }
+
+func checkSize(t frame.Table) error {
+	b := t.Append(nil)
+	if len(b) > maxArgumentBytes {
+		return fmt.Errorf("the arguments have %d bytes; the limit is %d", len(b), maxArgumentBytes)
+	}
+	return frame.CheckTable(b)
+}
+
+// Check sets the Rules of a queue that is to be declared, or says why it cannot be.
+func (q *Queue) Check() error {
+	var wrong *wrongArgument
+	if q.Rules, wrong = rulesOf(overlaid(q.Arguments, q.Policy)); wrong != nil {
+		return wrong.failure(q.String())
+	}
+	property := ""
+	switch {
+	case !q.Rules.Quorum:
+	case q.AutoDelete:
+		property = "auto-delete"
+	case q.Exclusive:
+		property = "exclusive-owner"
+	case !q.Durable:
+		property = "non-durable"
+	}
+	if property != "" {
+		return fmt.Errorf("invalid property '%s' for %s", property, q)
+	}
+	return cmp.Or(checkSize(q.Arguments), checkSize(q.Policy))
+}
+
+// Check says why an exchange cannot be declared, or nil.
+func (x *Exchange) Check() error {
+	kinds, a := []string{Direct, Fanout, Topic, Headers}, &arguments{table: overlaid(x.Arguments, x.Policy)}
+	switch a.name("alternate-exchange"); {
+	case slices.Contains(kinds, x.Matching()):
+	case x.Type == Delayed:
+		return fmt.Errorf("invalid argument, 'x-delayed-type' must be an existing exchange type: %s", strings.Join(kinds, ", "))
+	default:
+		return fmt.Errorf("unknown exchange type '%s'", x.Type)
+	}
+	return cmp.Or(a.wrong.failure(x.String()), checkSize(x.Arguments), checkSize(x.Policy))
+}
+
+// Check says why a binding cannot have this source, or nil.
+func (b *Binding) Check(source *Exchange) error {
+	a := &arguments{table: b.Arguments}
+	if source.Matching() == Headers {
+		a.choice("x-match", "all", "any", "all-with-x", "any-with-x")
+	}
+	return cmp.Or(a.wrong.failure("a binding of "+source.String()), checkSize(b.Arguments))
+}

@@ -1,0 +1,130 @@
+package route
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+)
+
+// The types of exchanges.
+const (
+	Direct  = "direct"
+	Fanout  = "fanout"
+	Topic   = "topic"
+	Headers = "headers"
+	Delayed = "x-delayed-message" // routes as its argument x-delayed-type says
+)
+
+// Routes is where a message goes.
+type Routes struct {
+	Queues    []string // sorted, each once. Those that the default exchange names may not exist
+	Delayed   bool     // it has passed a delayed exchange
+	ByHeaders bool     // the headers were looked at
+}
+
+// routing is one call of Route.
+type routing struct {
+	Routes
+	view    *View
+	keys    []string
+	headers []byte
+	next    []*Exchange // all that it has reached
+	seen    map[string]bool
+}
+
+// Route returns the queues that a message reaches from an exchange. headers is the entries of its table.
+func (v *View) Route(x *Exchange, keys []string, headers []byte) Routes {
+	r := routing{view: v, keys: keys, headers: headers, next: []*Exchange{x}}
+	for i := 0; i < len(r.next); i++ {
+		x := r.next[i]
+		if x.Name == "" {
+			r.Queues = append(r.Queues, keys...)
+		} else if alternate, has := x.Alternate(); !r.match(x) && has {
+			r.reach(alternate)
+		}
+	}
+	slices.Sort(r.Queues)
+	r.Queues = slices.Compact(r.Queues)
+	return r.Routes
+}
+
+// Alternate returns the exchange that gets what finds no binding.
+func (x *Exchange) Alternate() (name string, has bool) {
+	if name, has = x.Policy["alternate-exchange"].(string); !has {
+		name, has = x.Arguments["alternate-exchange"].(string)
+	}
+	return name, has
+}
+
+// Matching returns the type by which the exchange matches its bindings.
+func (x *Exchange) Matching() string {
+	if x.Type == Delayed {
+		return get[string](x.Arguments, "x-delayed-type")
+	}
+	return x.Type
+}
+
+// reach adds an exchange, unless it is missing or was reached before.
+func (r *routing) reach(name string) {
+	if r.seen == nil {
+		r.seen = map[string]bool{r.next[0].Name: true}
+	}
+	if x := r.view.Exchange(r.next[0].VirtualHost, name); x != nil && !r.seen[name] {
+		r.seen[name], r.next = true, append(r.next, x)
+	}
+}
+
+// match follows the bindings of one exchange, and reports whether any has matched.
+func (r *routing) match(x *Exchange) (matched bool) {
+	follow := func(b *Binding) {
+		if matched = true; b.ToExchange {
+			r.reach(b.Destination)
+		} else {
+			r.Queues = append(r.Queues, b.Destination)
+		}
+	}
+	r.Delayed = r.Delayed || x.Type == Delayed
+	switch kind := x.Matching(); kind {
+	case Direct:
+		for _, key := range r.keys {
+			r.view.withKey(x, key, follow)
+		}
+	case Topic:
+		for _, key := range r.keys {
+			r.view.matchTopic(x, key, follow)
+		}
+	default:
+		r.ByHeaders = r.ByHeaders || kind == Headers
+		for b := range r.view.Bindings(x) {
+			if kind == Fanout || matchHeaders(b.Arguments, r.headers) {
+				follow(b)
+			}
+		}
+	}
+	return matched
+}
+
+func (v *View) withKey(x *Exchange, key string, follow func(*Binding)) {
+	for b := range v.bindingsFrom(x, key) {
+		if b.Key != key {
+			return
+		}
+		follow(b)
+	}
+}
+
+func matchHeaders(arguments frame.Table, headers []byte) bool {
+	mode := get[string](arguments, "x-match")
+	anyOne, withX := strings.HasPrefix(mode, "any"), strings.HasSuffix(mode, "-with-x")
+	for name, want := range arguments {
+		if name == "x-match" || !withX && strings.HasPrefix(name, "x-") {
+			continue
+		}
+		f, found := frame.Find(headers, name)
+		if same := found && (want == nil || frame.Equal(want, f.Decode())); same == anyOne {
+			return anyOne
+		}
+	}
+	return !anyOne
+}

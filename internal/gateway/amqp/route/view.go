@@ -1,0 +1,182 @@
+package route
+
+import (
+	"cmp"
+	"iter"
+	"strings"
+
+	"github.com/tidwall/btree"
+)
+
+// Definition is the value of a key. Version is 0 if the key was removed.
+type Definition struct {
+	Value   string
+	Version uint64
+}
+
+// View is all that is declared at one moment. Any goroutine may read it.
+type View struct {
+	hosts     *btree.BTreeG[string]
+	exchanges *btree.BTreeG[named[Exchange]]
+	queues    *btree.BTreeG[named[Queue]]
+	bindings  *btree.BTreeG[bound]
+	expiring  *btree.BTreeG[named[Queue]]    // the queues that go when they are not used
+	unbound   *btree.BTreeG[named[Exchange]] // the auto-delete exchanges that have lost their last binding
+}
+
+type named[T any] struct {
+	Name
+	value *T
+}
+
+// bound is a binding in the order in which routing looks for it.
+type bound struct {
+	source     Name
+	key        string
+	definition string
+	*Binding
+}
+
+func compareNames(a, b Name) int {
+	if a.VirtualHost != b.VirtualHost {
+		return strings.Compare(a.VirtualHost, b.VirtualHost)
+	}
+	return strings.Compare(a.Name, b.Name)
+}
+
+func newTree[T any](less func(a, b T) bool) *btree.BTreeG[T] {
+	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true, Degree: 8}) // a change copies small nodes
+}
+
+func newNamed[T any]() *btree.BTreeG[named[T]] {
+	return newTree(func(a, b named[T]) bool { return compareNames(a.Name, b.Name) < 0 })
+}
+
+// NewView returns a View in which nothing is declared.
+func NewView() *View {
+	return &View{
+		hosts: newTree(cmp.Less[string]), exchanges: newNamed[Exchange](), queues: newNamed[Queue](), expiring: newNamed[Queue](), unbound: newNamed[Exchange](),
+		bindings: newTree(func(a, b bound) bool {
+			return cmp.Or(compareNames(a.source, b.source), strings.Compare(a.key, b.key), strings.Compare(a.definition, b.definition)) < 0
+		}),
+	}
+}
+
+// With returns the View after some definitions have changed. It ignores keys that are not its own. Only
+// one goroutine may call it at a time.
+func (v *View) With(changes iter.Seq2[string, Definition]) *View {
+	next, touched := v, map[Name]bool{}
+	for key, d := range changes {
+		kind, parts := splitKey(key)
+		if kind != "" && next == v {
+			next = &View{v.hosts.Copy(), v.exchanges.Copy(), v.queues.Copy(), v.bindings.Copy(), v.expiring.Copy(), v.unbound.Copy()}
+		}
+		switch exists := d.Version != 0; {
+		case kind == "v" && len(parts) == 1:
+			put(next.hosts, parts[0], exists)
+		case kind == "x" && len(parts) == 2:
+			name := Name{parts[0], parts[1]}
+			put(next.exchanges, named[Exchange]{name, parseExchange(parts[0], parts[1], d)}, exists)
+			touched[name] = true
+		case kind == "q" && len(parts) == 2:
+			q := parseQueue(parts[0], parts[1], d)
+			put(next.queues, named[Queue]{q.ID(), q}, exists)
+			put(next.expiring, named[Queue]{q.ID(), q}, exists && (q.Rules.Expires > 0 || q.Consumed))
+		case kind == "b" && len(parts) == 6:
+			b := &Binding{parts[0], parts[1], parts[3], parts[2] == "x", parts[4], tableOf(d.Value)}
+			source := Name{b.VirtualHost, b.Source}
+			put(next.bindings, bound{source, b.Key, key, b}, exists)
+			touched[source] = true
+		}
+	}
+	for name := range touched {
+		x, exists := next.exchanges.Get(named[Exchange]{Name: name})
+		put(next.unbound, named[Exchange]{name, x.value}, exists && x.value.Bound && !next.IsSource(x.value))
+	}
+	return next
+}
+
+func put[T any](tree *btree.BTreeG[T], item T, exists bool) {
+	if exists {
+		tree.Set(item)
+	} else {
+		tree.Delete(item)
+	}
+}
+
+// HasHost reports whether a virtual host exists.
+func (v *View) HasHost(name string) bool {
+	_, found := v.hosts.Get(name)
+	return found || name == DefaultHost
+}
+
+// Hosts returns the virtual hosts, the default one first.
+func (v *View) Hosts() []string { return append([]string{DefaultHost}, v.hosts.Items()...) }
+
+// predeclared are the exchanges that every virtual host has, by name.
+var predeclared = []struct{ name, kind string }{
+	{"", Direct}, {"amq.direct", Direct}, {"amq.fanout", Fanout}, {"amq.headers", Headers}, {"amq.match", Headers}, {"amq.topic", Topic},
+}
+
+// Exchange returns an exchange, or nil.
+func (v *View) Exchange(virtualHost, name string) *Exchange {
+	for _, p := range predeclared {
+		if p.name == name {
+			return &Exchange{VirtualHost: virtualHost, Name: name, Type: p.kind, Durable: true}
+		}
+	}
+	x, _ := v.exchanges.Get(named[Exchange]{Name: Name{virtualHost, name}})
+	return x.value
+}
+
+// Queue returns a queue that has a definition, or nil.
+func (v *View) Queue(name Name) *Queue {
+	q, _ := v.queues.Get(named[Queue]{Name: name})
+	return q.value
+}
+
+func values[T any](tree *btree.BTreeG[named[T]]) iter.Seq[*T] {
+	return func(yield func(*T) bool) { tree.Scan(func(n named[T]) bool { return yield(n.value) }) }
+}
+
+// Exchanges walks the exchanges of a virtual host, the predeclared ones first.
+func (v *View) Exchanges(virtualHost string) iter.Seq[*Exchange] {
+	return func(yield func(*Exchange) bool) {
+		for _, p := range predeclared {
+			if !yield(v.Exchange(virtualHost, p.name)) {
+				return
+			}
+		}
+		v.exchanges.Ascend(named[Exchange]{Name: Name{VirtualHost: virtualHost}}, func(x named[Exchange]) bool {
+			return x.VirtualHost == virtualHost && yield(x.value)
+		})
+	}
+}
+
+// Queues walks the queues that have definitions.
+func (v *View) Queues() iter.Seq[*Queue] { return values(v.queues) }
+
+// Expiring walks the queues that go when they are not used: those with x-expires, and the auto-delete
+// ones that have had a consumer.
+func (v *View) Expiring() iter.Seq[*Queue] { return values(v.expiring) }
+
+// Unbound walks the auto-delete exchanges that have lost their last binding.
+func (v *View) Unbound() iter.Seq[*Exchange] { return values(v.unbound) }
+
+// Bindings walks the bindings whose source is x, by routing key.
+func (v *View) Bindings(x *Exchange) iter.Seq[*Binding] { return v.bindingsFrom(x, "") }
+
+func (v *View) bindingsFrom(x *Exchange, key string) iter.Seq[*Binding] {
+	source := Name{x.VirtualHost, x.Name}
+	return func(yield func(*Binding) bool) {
+		v.bindings.Ascend(bound{source: source, key: key}, func(b bound) bool { return b.source == source && yield(b.Binding) })
+	}
+}
+
+// IsSource reports whether x is the source of a binding.
+func (v *View) IsSource(x *Exchange) bool {
+	for range v.Bindings(x) {
+		return true
+	}
+	return false
+}

@@ -1,0 +1,168 @@
+package lease
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/peercall"
+)
+
+// Limits of a Holder.
+const (
+	// HoldFor is how long a Holder has a job after it was taken or extended.
+	HoldFor = 8 * time.Second
+	// MaxHeld is how many jobs one round takes.
+	MaxHeld = 1000
+	// maxHeldBytes limits the bytes of these jobs. The first one may be larger.
+	maxHeldBytes = 512 << 10
+)
+
+// Place is where a job is in its topic.
+type Place struct {
+	Partition int32
+	Offset    int64
+}
+
+// Settlement is a verdict about one job of a Holder. A Release has the group's backoff.
+type Settlement struct {
+	Place
+	Verdict Verdict
+}
+
+// Round is the result of Holder.Round.
+type Round struct {
+	Jobs      []Job        // without receipts
+	Ready     int64        // about how many are left in the partitions that were asked
+	More      bool         // another round may get jobs at once
+	Lost      []Place      // jobs that were to be extended, and are not the Holder's any more
+	Unsettled []Settlement // after an error: these may not be stored
+}
+
+// Holder takes jobs for a gateway that keeps them itself, as long as its clients are connected. It is
+// one lease for all of its takes, so it needs no receipts. One call to the leader and one write of the
+// state settle jobs and take the next ones. Only one goroutine may use it.
+type Holder struct {
+	leases *Leases
+	queue  Queue
+	lease  int64
+	next   int32   // the partition that is asked first
+	waiter *waiter // nil: it is not in the queue's line
+}
+
+// NewHolder returns a Holder without jobs.
+func (l *Leases) NewHolder(q Queue) *Holder { return &Holder{leases: l, queue: q, lease: rand.Int64()} }
+
+// Ready returns a channel that is closed when jobs may be ready. Call Round or Rest soon after that,
+// because other takes of this node wait for it.
+func (h *Holder) Ready() <-chan struct{} {
+	if h.waiter == nil {
+		h.waiter = h.leases.join(h.queue, false)
+	}
+	return h.waiter.woken
+}
+
+// Rest takes back Ready.
+func (h *Holder) Rest() {
+	if h.waiter != nil {
+		h.leases.leave(h.waiter, false)
+		h.waiter = nil
+	}
+}
+
+func (h *Holder) woken() bool {
+	if h.waiter == nil {
+		return false
+	}
+	select {
+	case <-h.waiter.woken:
+		return true
+	default:
+		return false
+	}
+}
+
+// Round stores settlements, and then takes at most that many jobs of one partition. It makes one attempt,
+// and does not wait for jobs. The result counts also with an error. It sorts settlements.
+func (h *Holder) Round(ctx context.Context, settlements []Settlement, most int) (r Round, failure error) {
+	t := h.leases.Node.Image().TopicByID(h.queue.Topic.ID)
+	if t == nil {
+		return r, ErrNoQueue
+	}
+	if h.queue.Topic = t; h.woken() {
+		h.next = h.waiter.partition
+	}
+	slices.SortFunc(settlements, func(a, b Settlement) int {
+		return cmp.Or(cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Offset, b.Offset))
+	})
+	first, partitions, missing := h.next, int32(len(t.Partitions)), int32(0)
+	for i := range partitions {
+		number := (first + i) % partitions
+		own := ofPartition(settlements, number)
+		if len(own) == 0 && most == 0 && partitions > 1 {
+			continue
+		}
+		switch err := h.ask(ctx, number, own, most, &r); {
+		case isNoQueue(err): // the group may just not have begun with a new partition
+			missing++
+		case err != nil:
+			failure, r.Unsettled = unavailable("settle and take jobs", err), append(r.Unsettled, own...)
+		case most > 0 && len(r.Jobs) > 0:
+			most, h.next, r.More = 0, (number+1)%partitions, partitions > 1 || r.Ready > 0
+		}
+	}
+	if h.woken() {
+		h.leases.leave(h.waiter, len(r.Jobs) > 0)
+		h.waiter = nil
+	}
+	if missing == partitions {
+		return r, ErrNoQueue
+	}
+	return r, failure
+}
+
+// ofPartition returns the part of sorted settlements that is for one partition.
+func ofPartition(all []Settlement, number int32) []Settlement {
+	byPartition := func(s Settlement, number int32) int { return cmp.Compare(s.Partition, number) }
+	from, _ := slices.BinarySearchFunc(all, number, byPartition)
+	to, _ := slices.BinarySearchFunc(all, number+1, byPartition)
+	return all[from:to]
+}
+
+// ask adds the answer of one partition to r. Jobs whose answer is lost are never extended, so their
+// locks run out.
+func (h *Holder) ask(ctx context.Context, number int32, settlements []Settlement, most int, r *Round) error {
+	l := h.leases
+	if leader := l.Node.Leader(h.queue.Topic.ID, number).Node; leader < 0 || !l.Node.Alive(leader) {
+		return peercall.ErrNoLeader
+	}
+	req := peercall.LeaderRequest{
+		Call: peercall.Hold, Key: h.queue.key(number), Offset: h.lease, Number: int64(most), Millis: HoldFor.Milliseconds(), Body: holdBody(settlements),
+	}
+	answer, err := l.Peers.AwaitLeaderOnce(ctx, holdAttemptWithin, req, nil)
+	if err == nil {
+		answer.Body, err = peercall.Decode(answer.Body)
+	}
+	if err != nil {
+		return err
+	}
+	lost, jobs, err := parseHoldAnswer(answer.Body)
+	if err != nil {
+		return err
+	}
+	for _, offset := range lost {
+		r.Lost = append(r.Lost, Place{number, offset})
+	}
+	for i := range jobs {
+		jobs[i].Partition = number
+	}
+	if r.Ready += answer.Number; len(jobs) > 0 {
+		r.Jobs = jobs
+	}
+	return nil
+}
+
+// holdAttemptWithin leaves time to extend the locks at the next leader, if one does not answer.
+const holdAttemptWithin = 4 * time.Second

@@ -1,0 +1,76 @@
+package lease
+
+import (
+	"context"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+// holdHere answers one round of a Holder, when all that it has changed is stored.
+func (l *Leases) holdHere(ctx context.Context, p *sharehub.Partition, req peercall.LeaderRequest) peercall.LeaderAnswer {
+	body, err := l.settleAndTake(ctx, p, req)
+	if err != nil {
+		return peercall.LeaderAnswer{Body: peercall.Failure(err)}
+	}
+	return peercall.LeaderAnswer{Number: p.Ready(), Body: body}
+}
+
+func (l *Leases) settleAndTake(ctx context.Context, p *sharehub.Partition, req peercall.LeaderRequest) ([]byte, error) {
+	settlements, err := parseHoldBody(req.Body)
+	if err != nil {
+		return nil, err
+	}
+	member, lock, most := memberOf(req.Offset), units.Millis(req.Millis), int(min(req.Number, MaxHeld))
+	acks, releases := acknowledgementsOf(settlements, lock)
+	lost, renews, err := p.SettleHeld(ctx, member, acks)
+	if err == nil && len(lost) > 0 { // a node that has lost the partition does not know the newest locks
+		err = l.confirmLeading(req.Key)
+	}
+	if err == nil && releases { // they are available only when that is stored, and must not be passed
+		err = p.StoreLease(ctx, member)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !renews {
+		lock = 0
+	}
+	head := appendOffsets(peercall.Success(), lost)
+	body, jobs := head, 0
+	if most > 0 {
+		fetch := sharehub.Fetch{
+			Member: member, MaxBytes: maxHeldBytes, Holder: true,
+			Limits: share.Limits{MaxRecords: most, Exact: true, BatchRecords: most, Lock: lock},
+		}
+		body, jobs, err = lockJobs(ctx, p, fetch, head)
+	}
+	if p.HolderHasRoom(jobs < most); err == nil && jobs == 0 {
+		err = p.StoreLease(ctx, member)
+	}
+	return body, err
+}
+
+// acknowledgementsOf joins neighbours with the same verdict. releases says that some job goes back.
+func acknowledgementsOf(settlements []Settlement, lock time.Duration) (acks []share.Acknowledgement, releases bool) {
+	for i, s := range settlements {
+		if i > 0 && s.Offset <= settlements[i-1].Offset {
+			continue
+		}
+		if n := len(acks) - 1; n >= 0 && s.Verdict == settlements[i-1].Verdict && acks[n].Last+1 == s.Offset {
+			acks[n].Last++
+			continue
+		}
+		o := Outcome{Verdict: s.Verdict}
+		if s.Verdict == Extend {
+			o.Time = lock
+		}
+		t, options := o.acknowledgement()
+		acks = append(acks, share.Acknowledgement{First: s.Offset, Last: s.Offset, Types: []share.Type{t}, Options: options})
+		releases = releases || t == share.Release
+	}
+	return acks, releases
+}

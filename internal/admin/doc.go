@@ -17,7 +17,9 @@
 //	offsets_reset.go            moving a group's offsets
 //	topics.go, topics_….go      topics and their configs
 //	queues.go, queues_….go      share groups on a topic, as queues
-//	records/                    a package of its own: reading and publishing records
+//	scan.go, scan_merge.go      looking through records, page by page
+//	filter.go                   which records a search finds
+//	records/ a package of its own: reading and publishing records
 //	configs.go                  configs of running brokers
 //	acls.go, quotas.go          who may do what, and how much
 //	users.go                    users with passwords

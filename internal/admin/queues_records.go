@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
-	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // QueuedRecord is a record of a queue, and what it is doing there.
@@ -87,21 +86,6 @@ func notePriorities(records []QueuedRecord, partitions []QueuePartition) {
 	}
 }
 
-func topicDetail(ctx context.Context, c *Client, name string) (kadm.TopicDetail, error) {
-	details, err := c.Admin.ListTopics(ctx, name)
-	if err != nil {
-		return kadm.TopicDetail{}, cmp.Or(Denied(err, "describe topic "+name), c.Explain(ctx, "look for topic "+name, err))
-	}
-	t, ok := details[name]
-	if !ok {
-		t.Err = ErrNoSuchTopic
-	}
-	if t.Err != nil {
-		return t, TopicError(name, t.Err, "")
-	}
-	return t, nil
-}
-
 // peekPartition reads records of one partition.
 func peekPartition(ctx context.Context, c *Client, q Queue, topic kadm.TopicDetail, p QueuePartition, states []string, most int) ([]QueuedRecord, error) {
 	left := int64(0) // records in those states
@@ -160,12 +144,9 @@ type RecordPage struct {
 // ReadRecords reads at most so many committed records of a partition from an offset on, with one
 // fetch. A negative offset means the oldest record.
 func ReadRecords(ctx context.Context, c *Client, topic string, partition int32, offset int64, most int) (*RecordPage, error) {
-	detail, err := topicDetail(ctx, c, topic)
+	detail, err := topicDetail(ctx, c, topic, partition)
 	if err != nil {
 		return nil, err
-	}
-	if _, ok := detail.Partitions[partition]; !ok {
-		return nil, withCode(ErrNoSuchTopic, fmt.Errorf("topic %q has %s, and no partition %d", topic, units.Plural(int64(len(detail.Partitions)), "partition"), partition))
 	}
 	if offset < 0 {
 		starts, err := c.Admin.ListStartOffsets(ctx, topic)

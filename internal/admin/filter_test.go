@@ -1,0 +1,50 @@
+package admin
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+var filteredRecord = &kgo.Record{
+	Key:     []byte("customer-7"),
+	Value:   []byte(`{"id":9007199254740993,"user":{"name":"Zo\u00eb Ray","id":7},"a.b":true,"items":[{"sku":"x"},{"sku":"y"}],"path":"/api/users","none":null}`),
+	Headers: []kgo.RecordHeader{{Key: "trace-id", Value: []byte("ABC")}},
+}
+
+func TestFilter(t *testing.T) {
+	for want, filters := range map[bool][]string{
+		true: {
+			"", "CUSTOMER", "customer sku", `"no such user"`, `"id":7`, `"sku":"x"`, "/api/users", `/cus\w+-\d/`, "/no such/", "key:tomer", "header:abc", "header:trace",
+			`error:/5\d\d/ ray`, "id=9007199254740993", "user.id=7", "user.id = 7", `user.name="Zoë Ray"`, "a.b=true", "items.sku=y", "none=null", "trace-id=ABC", "key=customer-7", "status=503",
+		},
+		false: {
+			"customer nobody", `"such no"`, "/CUSTOMER/", "value:customer", "key:abc", "error:sku", "id=9007199254740992", "id=7", "user=7", "user.id.x=7", "sku=x", "trace-id=AB", "key=customer", "status=50",
+		},
+	} {
+		for _, text := range filters {
+			f, err := ParseFilter(text)
+			if err != nil {
+				t.Errorf("%s: %v", text, err)
+			} else if got := f.Match(filteredRecord, "no such user, status=503"); got != want {
+				t.Errorf("%s: match is %v", text, got)
+			}
+		}
+	}
+	for text, want := range map[string]string{"/a(/": "missing closing )", strings.Repeat("a", 2000): "can have 1024"} {
+		if _, err := ParseFilter(text); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%.20s: %v, want %q", text, err, want)
+		}
+	}
+}
+
+func FuzzFilter(f *testing.F) {
+	f.Add(`a.b = 1 key:/x y/ "z`, []byte(`{"a":[{"b":1}]}`))
+	f.Fuzz(func(_ *testing.T, text string, value []byte) {
+		if filter, err := ParseFilter(text); err == nil {
+			filter.Match(&kgo.Record{Value: value}, "")
+		}
+		_, _ = ParseCursor(text)
+	})
+}

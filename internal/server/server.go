@@ -14,6 +14,7 @@ import (
 	"github.com/fanfold/fanfold/internal/auth/audit"
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
+	"github.com/fanfold/fanfold/internal/gateway/amqp/management"
 	"github.com/fanfold/fanfold/internal/gateway/httpapi"
 	"github.com/fanfold/fanfold/internal/gateway/sns/outbound"
 	"github.com/fanfold/fanfold/internal/node"
@@ -130,6 +131,7 @@ func (s *Server) serve(cfg *Config) {
 	s.serveGateways(cfg)
 	if s.Web != nil {
 		s.Web.SetAPI(httpapi.New(s.Queues, s.apiAnonymous(cfg)))
+		s.Web.SetManagement(management.New(s.Exchanges, s.Queues, s.apiAnonymous(cfg)))
 		s.Web.SetBroker(s.Broker.ForWeb())
 		set, _ := configs.EffectiveBroker(s.Node.Configs()) // an invalid value counts as the default
 		s.Web.SetNode(s.Node, broker.NewPartitionCollector(s.Node, cmp.Or(int(set.MetricsDetailLimit), -1)))

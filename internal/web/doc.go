@@ -1,6 +1,7 @@
 // Package web is a node's HTTP port. It answers /healthz, /readyz and /metrics, and tells
 // programs and KEDA how many consumers a group needs. It also decides who may ask
-// for these. The API for queues (internal/gateway/httpapi) is mounted here, and decides that itself.
+// for these. The API for queues (internal/gateway/httpapi) and RabbitMQ's management API
+// (internal/gateway/amqp/management) are mounted here, and decide that themselves.
 //
 // The port opens before the node does, so that /readyz can say what a starting process waits
 // for. The package therefore gets the [Node] and the [Broker] later, and every handler must

@@ -25,11 +25,14 @@ func (s *Server) routes() http.Handler {
 	mux.Handle("GET /v1/groups/{group}/advice", s.guard(http.HandlerFunc(s.groupAdvice)))
 	mux.Handle("POST "+keda.Path, s.guard(&keda.Scaler{Done: s.closing, Advice: s.adviceForKEDA}))
 
-	// The API for queues checks logins and rights itself. It gets wrong paths too, so that their errors have its form.
+	// The APIs check logins and rights themselves. They get wrong paths too, so that those errors have their form.
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if isOfAPI(r.URL.Path) {
-			s.serveAPI(w, r)
-		} else {
+		switch {
+		case isOfAPI(r.URL.Path):
+			serveAPI(s.api.Load(), w, r)
+		case strings.HasPrefix(r.URL.Path+"/", "/api/"):
+			serveAPI(s.management.Load(), w, r)
+		default:
 			mux.ServeHTTP(w, r)
 		}
 	})

@@ -46,6 +46,7 @@ type Server struct {
 	node       atomic.Pointer[Node]         // nil until SetNode
 	broker     atomic.Pointer[Broker]       // nil until SetBroker
 	api        atomic.Pointer[http.Handler] // nil until SetAPI
+	management atomic.Pointer[http.Handler] // nil until SetManagement
 	room       atomic.Pointer[func() int]   // nil until SetRoom
 	closing    chan struct{}                // closed when Close begins; it ends KEDA's streams
 	beginClose sync.Once
@@ -97,8 +98,11 @@ func (s *Server) SetBroker(broker Broker) { s.broker.Store(&broker) }
 // SetAPI makes the API for queues available.
 func (s *Server) SetAPI(api http.Handler) { s.api.Store(&api) }
 
-func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request) {
-	if api := s.api.Load(); api != nil {
+// SetManagement makes RabbitMQ's management API available.
+func (s *Server) SetManagement(api http.Handler) { s.management.Store(&api) }
+
+func serveAPI(api *http.Handler, w http.ResponseWriter, r *http.Request) {
+	if api != nil {
 		(*api).ServeHTTP(w, r)
 		return
 	}

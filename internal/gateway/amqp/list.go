@@ -97,6 +97,7 @@ func (g *Gateway) nameOf(topic string) (route.Name, bool) {
 type QueueState struct {
 	Queue
 	Ready, Unacknowledged, Delayed int64
+	Published                      int64 // into its topic, by any protocol; 0 for an exclusive queue
 	Consumers                      int   // of AMQP, on all nodes that answer
 	Err                            error // why the counts are not known
 }
@@ -141,7 +142,7 @@ func (g *Gateway) States(ctx context.Context, c front.Caller, queues []Queue) []
 		counts = append(counts, func() {
 			s.Err = translate(patiently(ctx, func() error {
 				n, err := g.queues.Count(ctx, c, fanfoldQueue(&s.Queue))
-				s.Ready, s.Unacknowledged, s.Delayed = n.Ready+n.Blocked, n.Locked, n.Delayed
+				s.Ready, s.Unacknowledged, s.Delayed, s.Published = n.Ready+n.Blocked, n.Locked, n.Delayed, n.Offsets
 				if kindOf(err) == front.NotFound {
 					return missing("queue", s.VirtualHost, s.Name)
 				}

@@ -25,9 +25,14 @@ const (
 	guest = "guest"
 )
 
-// serverProperties announce the version of RabbitMQ whose behaviour this is, because clients choose theirs by it.
+// What the gateway announces. Version is that of the RabbitMQ whose behaviour this is, because clients choose theirs by it.
+const (
+	Product = "Fanfold"
+	Version = "3.13.7"
+)
+
 var serverProperties = Table{
-	"product": "Fanfold", "version": "3.13.7", "platform": "Go", "cluster_name": "fanfold",
+	"product": Product, "version": Version, "platform": "Go", "cluster_name": "fanfold",
 	"capabilities": Table{
 		"publisher_confirms": true, "exchange_exchange_bindings": true, "basic.nack": true, "consumer_cancel_notify": true, "connection.blocked": true,
 		"consumer_priorities": true, "authentication_failure_close": true, "per_consumer_qos": true, "direct_reply_to": true,

@@ -100,7 +100,8 @@ func (a *api) handler(to *route) http.HandlerFunc {
 	return func(w http.ResponseWriter, from *http.Request) {
 		r := request{api: a, w: w, http: from}
 		defer r.buffer.Release()
-		err := r.login()
+		var err error
+		r.caller, err = Login(from, a.queues, a.anonymous)
 		if err == nil {
 			err = r.parseQuery(to.query)
 		}

@@ -62,6 +62,9 @@ type Counts struct {
 	Priority uint8
 	// Limited is how many of the ready records wait for a limit of rate or concurrency.
 	Limited int64
+	// Offsets is how many offsets the log has used so far, also for records that are finished or deleted.
+	// Only the counts for gateways have it.
+	Offsets int64
 }
 
 // Include adds the counts of another partition.
@@ -73,6 +76,7 @@ func (c *Counts) Include(d *Counts) {
 	c.Unread += d.Unread
 	c.Limited += d.Limited
 	c.Dead += d.Dead
+	c.Offsets += d.Offsets
 	c.Priority = max(c.Priority, d.Priority)
 	if !d.Oldest.IsZero() && (c.Oldest.IsZero() || d.Oldest.Before(c.Oldest)) {
 		c.Oldest = d.Oldest
@@ -169,7 +173,7 @@ func Encode(v View) []byte {
 	// older clients ignore them.
 	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(v.Blocked)), uint64(v.Unread))
 	b = append(appendText(b, v.Warning), v.Priority)
-	for _, n := range []int64{v.Removed.Expired, v.Removed.Overflowed, v.Removed.Dropped, v.Limited} {
+	for _, n := range []int64{v.Removed.Expired, v.Removed.Overflowed, v.Removed.Dropped, v.Limited, v.Offsets} {
 		b = binary.BigEndian.AppendUint64(b, uint64(n))
 	}
 	return b
@@ -215,6 +219,9 @@ func ViewOf(partition *kmsg.Tags) (v View, ok bool, err error) {
 			}
 			if len(r.Rest) > 0 {
 				v.Removed, v.Limited = Removed{r.int64(), r.int64(), r.int64()}, r.int64()
+			}
+			if len(r.Rest) > 0 {
+				v.Offsets = r.int64()
 			}
 		default:
 			return

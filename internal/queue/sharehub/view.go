@@ -39,6 +39,9 @@ func (p *Partition) View(ctx context.Context, from int64, runs int) (queuewire.V
 // Unread is 0.
 func (p *Partition) Count(ctx context.Context) (queuewire.Counts, error) {
 	v, err := p.view(ctx, 0, 0, math.MaxInt64)
+	if err == nil {
+		v.Offsets = p.log.HighWatermark()
+	}
 	return v.Counts, err
 }
 

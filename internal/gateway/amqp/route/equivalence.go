@@ -15,7 +15,11 @@ func (q *Queue) Equivalent(asked *Queue) error {
 		return err
 	}
 	kind := map[bool]string{false: "classic", true: "quorum"}
-	return cmp.Or(differIn(q, asked.Arguments, q.Arguments, compared...), differs(q, "x-queue-type", kind[asked.Rules.Quorum], kind[q.Rules.Quorum]),
+	quorum := asked.Rules.Quorum
+	if asked.Arguments["x-queue-type"] == nil && q.Policy["x-queue-type"] != nil { // it was the default of its virtual host in RabbitMQ
+		quorum = q.Rules.Quorum
+	}
+	return cmp.Or(differIn(q, asked.Arguments, q.Arguments, compared...), differs(q, "x-queue-type", kind[quorum], kind[q.Rules.Quorum]),
 		otherPolicy(q, asked.Policy, q.Policy))
 }
 

@@ -1,0 +1,130 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync/atomic"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
+	"github.com/fanfold/fanfold/internal/text/table"
+)
+
+// imported is the result of an import.
+type imported struct {
+	DryRun  bool                  `json:"dry_run"`
+	Created int                   `json:"created"`
+	Exists  int                   `json:"exists"`
+	Failed  int                   `json:"failed"`
+	Skipped int                   `json:"skipped"`
+	Entries []admin.ImportedEntry `json:"entries"`
+}
+
+func (i *imported) add(e admin.ImportedEntry) {
+	i.Entries = append(i.Entries, e)
+	*map[string]*int{admin.ImportCreated: &i.Created, admin.ImportExists: &i.Exists, admin.ImportFailed: &i.Failed, admin.ImportSkipped: &i.Skipped}[e.Result]++
+}
+
+func newAMQPImport(a *app) *cobra.Command {
+	result := imported{Entries: []admin.ImportedEntry{}}
+	cmd := &cobra.Command{
+		Use:   "import FILE",
+		Short: "Declare the queues, exchanges and bindings that RabbitMQ has exported",
+		Long: `Reads the definitions that RabbitMQ exports as JSON, and declares their virtual
+hosts, exchanges, queues and bindings. FILE - is standard input. Messages are not
+in the file: let consumers empty the old queues, or move them with a shovel.
+
+Policies become the arguments that they stand for, such as x-max-length. Programs
+go on declaring their queues without those. Everything else, such as users,
+permissions, shovels and streams, is listed as skipped, with what to do about it.
+
+Nothing that exists is changed or deleted, so you can run it again. An entry fails
+if it exists with other settings, or if you lack a right. The other entries are
+still declared, and the exit status is 1.`,
+		Example: `  rabbitmqctl export_definitions definitions.json   # on the old broker
+  fanfold amqp import definitions.json --dry-run
+  fanfold amqp import definitions.json --api https://node1:9094 --user admin
+  fanfold amqp import definitions.json -o json | jq '.entries[] | select(.detail)'`,
+		Args: withUsage(cobra.ExactArgs(1)),
+	}
+	cmd.Flags().BoolVar(&result.DryRun, "dry-run", false, "change nothing, and show what would happen")
+	virtualHost := cmd.Flags().String("vhost", "", "`NAME` of the virtual host for the export of a single one, whose entries name none")
+	isJSON, withClient := addOutput(cmd), a.addAMQPClient(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		plan, err := a.readDefinitions(cmd.Context(), args[0], *virtualHost)
+		if err != nil {
+			return err
+		}
+		return withClient(func(ctx context.Context, c *admin.AMQP) error {
+			var done atomic.Int64
+			stop := func() {}
+			if a.errTerminal {
+				stop = showProgress(a.stderr, func() string { return fmt.Sprint("entries so far: ", done.Load()) })
+			}
+			err := c.Import(ctx, plan, result.DryRun, func(e admin.ImportedEntry) {
+				result.add(e)
+				done.Add(1)
+			})
+			stop()
+			if err != nil {
+				err = fmt.Errorf("the import is not complete, so run it again: %w", err)
+			} else if result.Failed > 0 {
+				err = fmt.Errorf("%d of the entries failed; mend them, and run it again", result.Failed)
+			}
+			if isJSON() {
+				return errors.Join(a.writeJSON(result), err)
+			}
+			return errors.Join(a.writeImported(&result), err)
+		})
+	}
+	return cmd
+}
+
+func (a *app) readDefinitions(ctx context.Context, file, virtualHost string) (plan *rabbitdefs.Plan, err error) {
+	if file == "-" {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		file = "standard input"
+		plan, err = rabbitdefs.Read(newInput(ctx, a.stdin), virtualHost)
+	} else {
+		f, missing := os.Open(file)
+		if missing != nil {
+			return nil, usagef("%v", missing)
+		}
+		defer f.Close()
+		plan, err = rabbitdefs.Read(f, virtualHost)
+	}
+	switch {
+	case errors.Is(err, rabbitdefs.ErrNoVirtualHost):
+		return nil, usagef("%s: %v; name it with --vhost, such as: --vhost /", file, err)
+	case err != nil:
+		return nil, usagef("%s: %v", file, err)
+	}
+	return plan, nil
+}
+
+// writeImported puts what needs attention at the end.
+func (a *app) writeImported(i *imported) error {
+	created := "created"
+	if i.DryRun {
+		created = "would create"
+	}
+	t := a.newTable(table.Left("RESULT"), table.Left("KIND"), table.Left("VHOST"), table.Left("NAME"), table.Left("DETAIL"))
+	for _, result := range []string{admin.ImportExists, admin.ImportCreated, admin.ImportSkipped, admin.ImportFailed} {
+		for _, e := range i.Entries {
+			if e.Result == result && result == admin.ImportCreated {
+				t.Row(created, e.Kind, e.VirtualHost, e.Name, "")
+			} else if e.Result == result {
+				t.Row(result, e.Kind, e.VirtualHost, e.Name, e.Detail)
+			}
+		}
+	}
+	if err := t.Write(a.stdout); err != nil {
+		return err
+	}
+	return a.say("\n%s: %d, exists: %d, skipped: %d, failed: %d", created, i.Created, i.Exists, i.Skipped, i.Failed)
+}

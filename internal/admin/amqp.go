@@ -1,0 +1,149 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"strings"
+	"time"
+)
+
+// AMQP calls the management API on a node's HTTP port, which has virtual hosts, exchanges and bindings.
+type AMQP struct {
+	base      string // up to and with /api
+	security  Security
+	timeout   time.Duration // of each call
+	transport *http.Transport
+}
+
+// RefusedError says that the broker has understood a call, and does not do it.
+type RefusedError struct {
+	Status int
+	Reason string
+}
+
+func (e *RefusedError) Error() string { return e.Reason }
+
+// maxAMQPAnswer is enough for the names of all virtual hosts.
+const maxAMQPAnswer = 16 << 20
+
+// ConnectAMQP returns a client that a Fanfold has answered. address is a URL of its HTTP port. An
+// *OptionsError says what is wrong with that.
+func ConnectAMQP(ctx context.Context, address string, s Security, timeout time.Duration) (*AMQP, error) {
+	u, err := url.Parse(address)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || u.RawQuery != "" {
+		return nil, &OptionsError{errors.New("--api is a URL such as http://localhost:9094, without a user or a password")}
+	}
+	if ip, _ := netip.ParseAddr(u.Hostname()); u.Scheme == "http" && (s.User != "" || s.Tokens != nil) && !ip.IsLoopback() && u.Hostname() != "localhost" {
+		return nil, &OptionsError{fmt.Errorf("%s would get the login without encryption; use https, or run this on the node with --api http://localhost:%s", address, cmp.Or(u.Port(), "9094"))}
+	}
+	base := strings.TrimSuffix(strings.TrimRight(u.String(), "/"), "/api") + "/api"
+	c := &AMQP{base: base, security: s, timeout: timeout, transport: &http.Transport{TLSClientConfig: s.TLS}}
+	// RabbitMQ has the same calls, and would do what a dry run only asks about.
+	var overview struct {
+		Product string `json:"product_name"`
+	}
+	if _, err = c.call(ctx, http.MethodGet, "/overview?columns=product_name", nil, &overview); err == nil && overview.Product != "Fanfold" {
+		err = fmt.Errorf("%s is not Fanfold; name the HTTP port of a node with --api", address)
+	}
+	if err != nil {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// Close closes the connections.
+func (c *AMQP) Close() { c.transport.CloseIdleConnections() }
+
+// call sends and receives JSON. created is false if a declaration has found the same thing.
+func (c *AMQP) call(ctx context.Context, method, path string, body, into any) (created bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	req, err := c.request(ctx, method, path, body)
+	if err != nil {
+		return false, err
+	}
+	resp, err := c.transport.RoundTrip(req)
+	if err != nil {
+		return false, fmt.Errorf("no answer from %s: %s; name the HTTP port of a node with --api", c.base, RootCause(err))
+	}
+	defer resp.Body.Close()
+	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxAMQPAnswer))
+	if err != nil {
+		return false, fmt.Errorf("read the answer of %s: %w", c.base, err)
+	}
+	var refused struct{ Reason string }
+	switch ok := resp.StatusCode/100 == 2; {
+	case ok && (into == nil || json.Unmarshal(answer, into) == nil):
+		return resp.StatusCode == http.StatusCreated, nil
+	case resp.StatusCode == http.StatusServiceUnavailable && !bytes.Contains(answer, []byte(`"reason"`)):
+		refused.Reason = "the node is starting; try again"
+	case ok || json.Unmarshal(answer, &refused) != nil || refused.Reason == "":
+		return false, fmt.Errorf("%s answers %s, and not as Fanfold's API for AMQP does; is it the HTTP port of a node of this release, with the right one of http and https?", c.base, resp.Status)
+	case resp.StatusCode == http.StatusUnauthorized && c.security.User == "":
+		refused.Reason += "; log in with --user"
+	}
+	return false, &RefusedError{resp.StatusCode, refused.Reason}
+}
+
+func (c *AMQP) request(ctx context.Context, method, path string, body any) (*http.Request, error) {
+	var content bytes.Buffer
+	if body != nil {
+		if err := json.NewEncoder(&content).Encode(body); err != nil {
+			return nil, err
+		}
+	}
+	req, err := http.NewRequestWithContext(ctx, method, c.base+path, &content)
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("Content-Type", "application/json")
+	switch s := c.security; {
+	case s.Tokens != nil:
+		token, err := s.Tokens.Token(ctx)
+		if err != nil {
+			return nil, err
+		}
+		req.Header.Set("Authorization", "Bearer "+token)
+	case s.User != "":
+		req.SetBasicAuth(s.User, s.Password)
+	}
+	return req, nil
+}
+
+func pathOf(parts ...string) (path string) {
+	for _, part := range parts {
+		path += "/" + url.PathEscape(part)
+	}
+	return path
+}
+
+// VirtualHosts returns the names of those that the caller may see.
+func (c *AMQP) VirtualHosts(ctx context.Context) ([]string, error) {
+	var all []struct{ Name string }
+	_, err := c.call(ctx, http.MethodGet, "/vhosts", nil, &all)
+	names := make([]string, len(all))
+	for i := range all {
+		names[i] = all[i].Name
+	}
+	return names, err
+}
+
+// CreateVirtualHost returns false if it exists already.
+func (c *AMQP) CreateVirtualHost(ctx context.Context, name string) (created bool, err error) {
+	return c.call(ctx, http.MethodPut, pathOf("vhosts", name), nil, nil)
+}
+
+// DeleteVirtualHost deletes one with its exchanges. It must have no queues.
+func (c *AMQP) DeleteVirtualHost(ctx context.Context, name string) error {
+	_, err := c.call(ctx, http.MethodDelete, pathOf("vhosts", name), nil, nil)
+	return err
+}

@@ -51,7 +51,7 @@ func (r *rabbitServer) createQueue(ctx context.Context, s *server, topic string,
 func (r *rabbitServer) createTopic(_ context.Context, s *server, topic string, partitions int) error {
 	r.queues[topic] = partitions
 	return r.each(s.address, topic, func(c amqpClient, queue string) error {
-		_, err := c.QueueDeclare(queue, true, false, false, false, amqp.Table{"x-queue-type": "quorum"})
+		_, err := c.QueueDeclare(queue, true, false, false, false, amqp.Table{amqp.QueueTypeArg: r.queueType})
 		return err
 	})
 }

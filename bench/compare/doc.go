@@ -12,6 +12,7 @@
 //	go run ./bench/compare -workloads queue                   those of queues, whose workers take record by record
 //	go run ./bench/compare -workloads queue-feature -queue-config fanfold.delivery.fair=true -out /tmp/fair   what does a feature cost?
 //	go run ./bench/compare -workloads sqs -systems fanfold,elasticmq   SQS beside ElasticMQ
+//	go run ./bench/compare -workloads amqp -systems fanfold,rabbitmq,rabbitmq-classic   AMQP, with RabbitMQ's PerfTest
 //	go run ./bench/compare -workloads queues-idle             5,000 idle queues: memory, CPU, creation, start
 //	go run ./bench/compare -workloads transactions,transactions-16   transactions, of one producer and of 16
 //	go run ./bench/compare -workloads cluster                 those of three: failovers, catching up
@@ -36,6 +37,6 @@
 // time. Every run writes RESULTS.md from all files that are there.
 //
 // Fanfold and the floor are built from the source tree. The jars of Apache Kafka and ElasticMQ come from Maven Central,
-// the JetStream server from its Go module, and RabbitMQ from Debian's packages. All are kept in the
-// user's cache. What cannot be fetched or run is left out, and the results say so.
+// the JetStream server from its Go module, and RabbitMQ from conda-forge (by micromamba). All are
+// kept in the user's cache. What cannot be fetched or run is left out, and the results say so.
 package main

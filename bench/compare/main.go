@@ -47,7 +47,7 @@ func parse(args []string) (options, error) {
 	fill, read, catchUp := "10GiB", "2GiB", "10GiB"
 	flags := flag.NewFlagSet("compare", flag.ContinueOnError)
 	for _, name := range []string{"workloads", "workload"} {
-		flags.StringVar(&o.workloads, name, "all", "`NAMES` of workloads, with commas; all, single (of one node), queue (share groups), sqs and cluster (of three)")
+		flags.StringVar(&o.workloads, name, "all", "`NAMES` of workloads, with commas; all, single (of one node), queue (share groups), sqs, amqp and cluster (of three)")
 	}
 	flags.StringVar(&o.systems, "systems", "all", "`NAMES` of systems, with commas")
 	flags.IntVar(&o.runs, "runs", 0, "rounds that count; each system has its turn in each (default: 5, of failovers 30, of catching up 3)")
@@ -159,6 +159,8 @@ func chooseWorkloads(names string) ([]workload, error) {
 		return slices.Concat(queueWorkloads, httpWorkloads), nil
 	case "sqs":
 		return sqsWorkloads, nil
+	case "amqp":
+		return amqpWorkloads, nil
 	case "cluster":
 		return clusterWorkloads, nil
 	}

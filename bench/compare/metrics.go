@@ -66,6 +66,8 @@ const (
 	sqsSent          = "sqs_sent_per_second"
 	sqsReceived      = "sqs_received_per_second"
 	idlePercent      = "idle_cpu_percent"
+	declareTime      = "declare_ms"
+	declareAndDelete = "declare_delete_ms"
 	peakMiB          = "peak_mib"
 	residentMiB      = "resident_mib"
 	writtenRatio     = "written_ratio"
@@ -139,6 +141,8 @@ var metrics = []metric{
 	{sqsSent, "sent", "1/s", 0, true},
 	{sqsReceived, "received and deleted", "1/s", 0, true},
 	{idlePercent, "CPU while nothing arrives", "% of a core", 1, false},
+	{declareTime, "declare", "ms", 1, false},
+	{declareAndDelete, "declare and delete", "ms", 1, false},
 	{peakMiB, "peak memory", "MiB", 0, false},
 	{residentMiB, "memory", "MiB", 0, false},
 	{writtenRatio, "written / payload", "", 2, false},

@@ -20,14 +20,15 @@ import (
 
 // place is where one node of a system runs.
 type place struct {
-	number  int // from 1, which is also the node's id
-	dir     string
-	port    int      // of its clients
-	inner   int      // of what nodes have among themselves
-	mapper  int      // of what says where nodes are, if the system has that
-	tlsPort int      // of clients with TLS; 0: there is none
-	sqsPort int      // of clients of SQS; 0: there is none
-	all     []*place // of the cluster, this one included
+	number   int // from 1, which is also the node's id
+	dir      string
+	port     int      // of its clients
+	inner    int      // of what nodes have among themselves
+	mapper   int      // of what says where nodes are, if the system has that
+	tlsPort  int      // of clients with TLS; 0: there is none
+	amqpPort int      // of clients of AMQP; 0: there is none
+	sqsPort  int      // of clients of SQS; 0: there is none
+	all      []*place // of the cluster, this one included
 
 	// Of Fanfold alone.
 	httpPort  int

@@ -23,6 +23,7 @@ const (
 	jetstreamSynced = "jetstream-synced"
 	floor           = "floor"
 	rabbitmq        = "rabbitmq"
+	rabbitmqClassic = "rabbitmq-classic"
 	elasticmq       = "elasticmq"
 )
 
@@ -43,7 +44,8 @@ func allSystems(tree, before, work string) []system {
 		&kafkaServer{id: kafkaSynced, text: "Kafka synced", cache: cache, synced: true},
 		&natsServer{id: jetstreamSynced, text: "JetStream synced", cache: cache, synced: true, streams: map[string]int{}},
 		&natsServer{id: jetstream, text: "JetStream unsynced", cache: cache, streams: map[string]int{}},
-		&rabbitServer{cache: cache, queues: map[string]int{}},
+		&rabbitServer{id: rabbitmq, queueType: "quorum", cache: cache, queues: map[string]int{}},
+		&rabbitServer{id: rabbitmqClassic, queueType: "classic", cache: cache, queues: map[string]int{}},
 	}
 }
 
@@ -58,6 +60,9 @@ func fanfoldArgs(at *place) []string {
 	}
 	if at.sqsPort != 0 {
 		args = append(args, "--set", "sqs.listener="+local(at.sqsPort))
+	}
+	if at.amqpPort != 0 {
+		args = append(args, "--set", "amqp.listener="+local(at.amqpPort))
 	}
 	if len(at.all) == 1 {
 		return args

@@ -101,7 +101,7 @@ var lesserOf = target{metric: mbPerSecond, bounds: []bound{{kafka, 1.2}, {floor,
 var nearlyUnsynced = against(recordsPerSecond, fanfoldUnsynced, 0.75)
 
 // workloads are all, in the order of the results.
-var workloads = slices.Concat(singleWorkloads, queueWorkloads, httpWorkloads, sqsWorkloads, streamsWorkloads, clusterWorkloads)
+var workloads = slices.Concat(singleWorkloads, queueWorkloads, httpWorkloads, sqsWorkloads, amqpWorkloads, streamsWorkloads, clusterWorkloads)
 
 // singleWorkloads are of one node each.
 var singleWorkloads = []workload{

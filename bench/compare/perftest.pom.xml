@@ -1,0 +1,14 @@
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <!-- PerfTest, RabbitMQ's own load generator. -->
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>fanfold</groupId>
+  <artifactId>compare-perftest</artifactId>
+  <version>1</version>
+  <dependencies>
+    <dependency>
+      <groupId>com.rabbitmq</groupId>
+      <artifactId>perf-test</artifactId>
+      <version>2.22.1</version>
+    </dependency>
+  </dependencies>
+</project>

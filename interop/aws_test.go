@@ -39,8 +39,8 @@ func startAWSBroker(t *testing.T, dir string) awsBroker {
 	return awsBroker{b, kind.Binary, "http://" + address}
 }
 
-// awsCache is a folder that setup.sh fills for the full run.
-func awsCache(t *testing.T, parts ...string) string {
+// inCache is a folder that setup.sh fills for the full run.
+func inCache(t *testing.T, parts ...string) string {
 	t.Helper()
 	cache, err := os.UserCacheDir()
 	if err != nil {
@@ -58,7 +58,7 @@ func (b awsBroker) run(t *testing.T, credentials []string, argv ...string) {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Dir, cmd.WaitDelay = t.TempDir(), 3*time.Second
 	cmd.Env = append([]string{
-		"HOME=" + cmd.Dir, "PATH=" + awsCache(t, "aws-tools", "bin") + ":" + os.Getenv("PATH"), "LANG=C.UTF-8", "AWS_PAGER=",
+		"HOME=" + cmd.Dir, "PATH=" + inCache(t, "aws-tools", "bin") + ":" + os.Getenv("PATH"), "LANG=C.UTF-8", "AWS_PAGER=",
 		"AWS_ENDPOINT_URL=" + b.endpoint, "AWS_EC2_METADATA_DISABLED=true", "AWS_REGION=us-east-1", "AWS_DEFAULT_REGION=us-east-1",
 	}, credentials...)
 	out, err := cmd.CombinedOutput()
@@ -132,7 +132,7 @@ func TestAWSPrograms(t *testing.T) {
 	}
 	java := []string{
 		filepath.Join(home, "bin", "java"), "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
-		"-cp", filepath.Join(suite.work, "aws-classes") + ":" + awsCache(t, "aws-java", "lib", "*"),
+		"-cp", filepath.Join(suite.work, "aws-classes") + ":" + inCache(t, "aws-java", "lib", "*"),
 	}
 	node, err := exec.LookPath("node")
 	if err != nil {
@@ -145,7 +145,7 @@ func TestAWSPrograms(t *testing.T) {
 		"spring":   append(java[:len(java):len(java)], "spring.SpringJobs"),
 		"js":       {node, filepath.Join(suite.work, "aws-js", "jobs.mjs")},
 		"celery":   {filepath.Join(suite.work, "celery", "bin", "python"), abs(t, "clients/aws/python/tasks.py")},
-		"opentofu": {"bash", abs(t, "clients/aws/tofu/apply.sh"), awsCache(t, "aws-tools", "plugins")},
+		"opentofu": {"bash", abs(t, "clients/aws/tofu/apply.sh"), inCache(t, "aws-tools", "plugins")},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // OpenTofu's provider mostly waits

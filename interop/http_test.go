@@ -16,7 +16,7 @@ import (
 )
 
 // httpBroker starts a Fanfold of the test's own, and returns the address of its HTTP port.
-func httpBroker(t *testing.T) (address string) {
+func httpBroker(t *testing.T, flags ...string) (address string) {
 	t.Helper()
 	kind, ok := suite.kind.(broker.Fanfold)
 	if !ok {
@@ -26,7 +26,14 @@ func httpBroker(t *testing.T) (address string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	kind.Flags = []string{"--http-listen", address, "--set", "offsets.topic.num.partitions=2", "--set", "max.partitions=500"}
+	kind.Flags = append([]string{"--http-listen", address, "--set", "offsets.topic.num.partitions=2", "--set", "max.partitions=500"}, flags...)
+	startOwn(t, kind)
+	return address
+}
+
+// startOwn starts a broker that stops with the test.
+func startOwn(t *testing.T, kind broker.Kind) *broker.Broker {
+	t.Helper()
 	b, err := broker.Start(t.Context(), kind, t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -36,7 +43,7 @@ func httpBroker(t *testing.T) (address string) {
 			t.Error(err)
 		}
 	})
-	return address
+	return b
 }
 
 // callHTTP sends a request that must succeed, and returns the answer.

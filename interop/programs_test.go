@@ -193,7 +193,13 @@ func (p program) run(t *testing.T, b *broker.Broker, verb string, args ...string
 // check runs the program's own checks, each as a subtest.
 func (p program) check(t *testing.T, b *broker.Broker, scratch string) {
 	t.Helper()
-	out, err := p.start(t, b, "checks", "--scratch", scratch).wait()
+	p.start(t, b, "checks", "--scratch", scratch).checks(t)
+}
+
+// checks waits for a program that prints "ok NAME" or "FAIL NAME: why", and makes each a subtest.
+func (r *process) checks(t *testing.T) {
+	t.Helper()
+	out, err := r.wait()
 	count := 0
 	for line := range strings.Lines(out) {
 		line = strings.TrimSpace(line)
@@ -202,7 +208,7 @@ func (p program) check(t *testing.T, b *broker.Broker, scratch string) {
 			t.Run(name, func(*testing.T) {})
 		} else if rest, ok := strings.CutPrefix(line, "FAIL "); ok {
 			name, why, _ := strings.Cut(rest, ": ")
-			t.Run(name, func(t *testing.T) { t.Errorf("%s: %s", p.name, why) })
+			t.Run(name, func(t *testing.T) { t.Errorf("%s: %s", r.name, why) })
 		}
 	}
 	if err != nil || count == 0 {

@@ -109,31 +109,56 @@ aws_classes() {
   "$jdk/bin/javac" --release 17 -proc:none -d "$work/aws-classes" -cp "$kafka/aws-java/lib/*" clients/aws/java/*.java clients/aws/java/spring/*.java
 }
 
-# aws_checks runs linters and type checkers on the programs for AWS's SDKs.
-aws_checks() {
-  python_client "$work/python-checks" <(printf '%s\n' mypy==2.5.0 ruff==0.17.8) &&
-    "$work/python-checks/bin/ruff" check --quiet --no-cache clients/aws/python &&
-    "$work/python-checks/bin/mypy" --cache-dir /dev/null --ignore-missing-imports --disallow-untyped-defs clients/aws/python &&
-    (cd "$work/aws-js" &&
-      npm install --no-save --ignore-scripts --no-audit --no-fund --loglevel=error typescript@7.1.2 @types/node@26.6.12 oxlint@1.99.0 &&
-      node_modules/.bin/oxlint --deny-warnings --no-ignore jobs.mjs &&
-      node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --skipLibCheck --module nodenext --target es2022 --types node jobs.mjs)
+spring_amqp_classes() {
+  rm -rf "$work/spring-amqp-classes"
+  "$jdk/bin/javac" --release 17 -proc:none -d "$work/spring-amqp-classes" -cp "$kafka/spring-amqp/lib/*" clients/amqp/spring/*.java
+}
+
+# check_python DIR runs a linter and a type checker on the programs in a folder.
+check_python() {
+  once python-checks <(echo mypy==2.5.0 ruff==0.17.8) -- python_client "$work/python-checks" <(printf '%s\n' mypy==2.5.0 ruff==0.17.8)
+  "$work/python-checks/bin/ruff" check --quiet --no-cache "$1" &&
+    "$work/python-checks/bin/mypy" --cache-dir /dev/null --ignore-missing-imports --disallow-untyped-defs "$1"
+}
+
+# check_js DIR FILE does the same for a program that is installed in a folder.
+check_js() {
+  (cd "$1" &&
+    npm install --no-save --ignore-scripts --no-audit --no-fund --loglevel=error typescript@7.1.2 @types/node@26.6.12 oxlint@1.99.0 &&
+    node_modules/.bin/oxlint --deny-warnings --no-ignore "$2" &&
+    node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --skipLibCheck --module nodenext --target es2022 --types node "$2")
+}
+
+# from_conda DIR PACKAGE... installs packages of conda-forge into DIR unless they are there.
+from_conda() {
+  local dir=$1
+  shift
+  if [ "$(cat "$dir/done" 2>/dev/null)" = "$*" ]; then return; fi
+  command -v micromamba >/dev/null || { echo "interop/setup.sh: the full run needs micromamba, for $*" >&2; exit 1; }
+  echo "setup: $* into the cache"
+  rm -rf "$dir"
+  micromamba create --quiet --yes --prefix "$dir" --override-channels --channel conda-forge "$@"
+  echo "$*" >"$dir/done"
+}
+
+# amqp_programs installs RabbitMQ, the reference for AMQP, and the frameworks that are written for it.
+amqp_programs() {
+  from_conda "$kafka/rabbitmq-4.2.5" rabbitmq-server=4.2.5
+  once celery-amqp clients/amqp/python/celery-requirements.txt -- python_client "$work/celery-amqp" clients/amqp/python/celery-requirements.txt
+  cached clients/amqp/spring/pom.xml "$kafka/spring-amqp"
+  once spring-amqp clients/amqp/spring/* -- spring_amqp_classes
+  once amqp-python-checks clients/amqp/python/*.py -- check_python clients/amqp/python
+  once amqp-js-checks clients/js/amqplib.mjs -- check_js "$work/js" amqplib.mjs
 }
 
 # aws_programs installs AWS's SDKs and tools, and the libraries on them.
 aws_programs() {
-  local tools=(awscli=2.36 opentofu=1.11.5 terraform-provider-aws=6.46.0)
-  if [ "$(cat "$kafka/aws-tools/done" 2>/dev/null)" != "${tools[*]}" ]; then
-    command -v micromamba >/dev/null || { echo "interop/setup.sh: the full run needs micromamba, for ${tools[*]}" >&2; exit 1; }
-    echo "setup: ${tools[*]} into the cache"
-    rm -rf "$kafka/aws-tools"
-    micromamba create --quiet --yes --prefix "$kafka/aws-tools" --override-channels --channel conda-forge "${tools[@]}"
-    echo "${tools[*]}" >"$kafka/aws-tools/done"
-  fi
+  from_conda "$kafka/aws-tools" awscli=2.36 opentofu=1.11.5 terraform-provider-aws=6.46.0
   once celery clients/aws/python/requirements.txt -- python_client "$work/celery" clients/aws/python/requirements.txt
   once aws-js clients/aws/js/package*.json -- js_client "$work/aws-js" clients/aws/js
   cp clients/aws/js/*.mjs "$work/aws-js/"
-  once aws-checks clients/aws/python/*.py clients/aws/js/*.mjs -- aws_checks
+  once aws-python-checks clients/aws/python/*.py -- check_python clients/aws/python
+  once aws-js-checks clients/aws/js/*.mjs -- check_js "$work/aws-js" jobs.mjs
   cached clients/aws/java/pom.xml "$kafka/aws-java"
   once aws-java clients/aws/java/*.* clients/aws/java/spring/* -- aws_classes
   go build -C clients/aws/go -o "$work/bin/aws-go" .
@@ -145,6 +170,7 @@ if [ "${FANFOLD_INTEROP:-}" = full ]; then
   cached clients/flink/pom.xml "$kafka/flink-2.2.1"
   once flink clients/flink/* -- flink_classes
   aws_programs
+  amqp_programs
 fi
 if [ "${1:-}" = --kafka ]; then
   cached broker/kafka/pom.xml "$kafka/kafka-4.4.0"

@@ -1,11 +1,12 @@
 // Package broker starts the broker under test as a process of its own, on a
-// port and a data directory that it keeps over restarts: Fanfold, or Apache
-// Kafka in one process as the reference.
+// port and a data directory that it keeps over restarts: Fanfold, or as the
+// reference Apache Kafka in one process, or RabbitMQ.
 package broker
 
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -85,7 +86,7 @@ func (b *Broker) Restart(ctx context.Context) error {
 	return nil
 }
 
-// ready waits until the broker answers ApiVersions and Metadata with itself.
+// ready waits until the broker answers ApiVersions and Metadata with itself, or RabbitMQ a login.
 func (b *Broker) ready(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyWithin)
 	defer cancel()
@@ -95,8 +96,8 @@ func (b *Broker) ready(ctx context.Context) error {
 	}
 	defer cl.Close()
 	for {
-		meta, err := kadm.NewClient(cl).BrokerMetadata(ctx)
-		if err == nil && len(meta.Brokers) > 0 && meta.Controller >= 0 {
+		err := b.answers(ctx, cl)
+		if err == nil {
 			return nil
 		}
 		select {
@@ -107,6 +108,17 @@ func (b *Broker) ready(ctx context.Context) error {
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
+}
+
+func (b *Broker) answers(ctx context.Context, cl *kgo.Client) error {
+	if rabbit, ok := b.kind.(RabbitMQ); ok {
+		return rabbit.answers(b.Addr)
+	}
+	meta, err := kadm.NewClient(cl).BrokerMetadata(ctx)
+	if err == nil && (len(meta.Brokers) == 0 || meta.Controller < 0) {
+		return errors.New("it names no broker or no controller")
+	}
+	return err
 }
 
 // Kill ends the broker as kill -9 does.

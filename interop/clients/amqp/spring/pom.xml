@@ -1,0 +1,14 @@
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <!-- Spring AMQP: setup.sh copies its jars. -->
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>fanfold</groupId>
+  <artifactId>interop-spring-amqp</artifactId>
+  <version>1</version>
+  <dependencies>
+    <dependency>
+      <groupId>org.springframework.amqp</groupId>
+      <artifactId>spring-rabbit</artifactId>
+      <version>4.2.1</version>
+    </dependency>
+  </dependencies>
+</project>

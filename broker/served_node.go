@@ -90,6 +90,13 @@ func (n *servedNode) ScratchFile() (vfs.File, error) {
 	return nil, errors.New("the node has no data directory")
 }
 
+func (n *servedNode) Full() error {
+	if own, ok := n.Core.(interface{ Full() error }); ok {
+		return own.Full()
+	}
+	return nil
+}
+
 func (n *servedNode) SetLeases(l node.Leases) {
 	if own, ok := n.Core.(interface{ SetLeases(node.Leases) }); ok {
 		own.SetLeases(l)

@@ -38,7 +38,8 @@ type Published struct {
 
 // Publish appends a record batch to a partition, whichever node leads it, and returns when it is
 // committed. It never appends the batch twice. After REQUEST_TIMED_OUT the batch may be in the log,
-// and after other errors it is not. KAFKA_STORAGE_ERROR says that the disk is full. has says which headers its records have.
+// and after other errors it is not. KAFKA_STORAGE_ERROR says that the disk is full. has says which
+// headers its records have.
 func (s *Service) Publish(ctx context.Context, topic [16]byte, number int32, batch []byte, has Headers) (Published, error) {
 	req := peercall.LeaderRequest{Call: peercall.Publish, Key: peercall.Key{Topic: topic, Partition: number}, Number: int64(has), Body: string(batch)}
 	end := time.Now().Add(publishWithin)
@@ -124,17 +125,12 @@ type publishSink struct {
 
 // Produced gets the result. A leader that loses its partition cannot tell what becomes of the batch.
 func (s *publishSink) Produced(_ int, r partition.ProduceResult) {
-	if code, _ := protocol.ErrorOf(r.Err); code == kerr.KafkaStorageError.Code && s.diskFull() {
+	if code, _ := protocol.ErrorOf(r.Err); code == kerr.KafkaStorageError.Code && s.node.Full() != nil {
 		r.Err = protocol.Errorf(kerr.KafkaStorageError, "the disk of the partition's leader is full; make space, and send the message again")
 	} else if kerr.IsRetriable(kerr.ErrorForCode(code)) && code != kerr.NotEnoughReplicas.Code {
 		r.Err = maybeStored(r.Err)
 	}
 	s.done(peercall.LeaderAnswer{Number: r.BaseOffset, Body: peercall.Encode(s.result, r.Err)}, nil)
-}
-
-func (s *publishSink) diskFull() bool {
-	n, ok := s.node.(interface{ Full() error })
-	return ok && n.Full() != nil
 }
 
 // SplitsBatches says that a full queue takes no more than fits (sharehub.Splitter).

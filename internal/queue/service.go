@@ -28,6 +28,7 @@ const MaxPartitions = 100_000
 type Node interface {
 	coordinators.Node
 	Alive(node int32) bool
+	Full() error
 	Propose(ctx context.Context, cmd cluster.Command) (cluster.Result, error)
 	ScratchFile() (vfs.File, error)
 	SetLeases(node.Leases)
@@ -65,6 +66,7 @@ type Service struct {
 	adviser      *adviser
 	loader       *loader
 	limiters     *limiters
+	recency      recency
 	gateway      atomic.Pointer[peercall.Handler]
 	groupConfigs atomic.Pointer[groupConfigs]
 }

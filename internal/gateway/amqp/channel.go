@@ -111,6 +111,11 @@ func (ch *channel) handle(f frame.Frame, a *frame.Args) error {
 			return err
 		}
 	}
+	if class := c.method.Class(); class == frame.ExchangeDeclare.Class() || class == frame.QueueDeclare.Class() {
+		if err := c.g.queues.Recent(c.ctx); err != nil { // what seems to exist may just have been deleted
+			return err
+		}
+	}
 	return m.handle(ch, a)
 }
 

@@ -81,14 +81,8 @@ func (g *Gateway) remove(ctx context.Context, c front.Caller, q *Queue) error {
 	if f := g.feedAt(t.ID); f != nil {
 		f.end()
 	}
-	if err := g.forget(ctx, t); err != nil {
-		return err
-	}
-	// Removing what is gone already makes every living node have the deletion.
-	if len(g.queues.OtherNodes()) > 0 {
-		return g.define(ctx, front.Caller{}, nil, false, front.Change{Key: claimKey(t.ID), Remove: true})
-	}
-	return nil
+	g.queues.Spread(ctx)
+	return g.forget(ctx, t)
 }
 
 // PurgeQueue removes the messages that no consumer has, and returns how many were ready.

@@ -120,7 +120,7 @@ func (g *Gateway) bindingNeeds(b *Binding) []front.Need {
 	return []front.Need{need(front.OpRead, b.VirtualHost, b.Source), target}
 }
 
-// Bind makes a binding, unless it exists. It holds on every living node when Bind returns.
+// Bind makes a binding, unless it exists. It holds on every node when Bind returns.
 func (g *Gateway) Bind(ctx context.Context, c front.Caller, b Binding, dryRun bool) (created bool, err error) {
 	return g.bind(ctx, c, nil, &b, dryRun)
 }
@@ -160,8 +160,12 @@ func (g *Gateway) bind(ctx context.Context, c front.Caller, by *conn, b *Binding
 		if err == nil {
 			err = unmet(b.Check(source))
 		}
-		if _, exists := g.current().defs.Get(b.DefinitionKey()); exists || err != nil {
+		if err != nil {
 			return false, err
+		}
+		if _, exists := g.current().defs.Get(b.DefinitionKey()); exists {
+			g.queues.Spread(ctx) // another client may still wait for that
+			return false, nil
 		}
 		changes := []front.Change{{Key: b.DefinitionKey(), Value: b.DefinitionValue(), Owners: append(owners, exchangeOwners(source)...)}}
 		if source.AutoDelete { // its new version also stops a deletion that is under way

@@ -192,6 +192,9 @@ func (ch *channel) route(m *message.Message) (*routed, error) {
 	if _, has := frame.Find(m.Properties[frame.Headers], "BCC"); has {
 		m.SetHeaders(nil, "BCC")
 	}
+	if err := c.g.queues.Recent(c.ctx); err != nil {
+		return nil, err
+	}
 	more := append(cc, bcc...)
 	if r.view == c.g.current() && r.exchange == m.Exchange && r.key == m.Key && len(more) == 0 {
 		return r, nil

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -34,7 +33,6 @@ type Gateway struct {
 
 	parsed     sync.Map // by key: the *topic or *subscription of a definition
 	signer     atomic.Pointer[signer]
-	caughtUp   atomic.Pointer[time.Time] // when a catchUp began that has succeeded
 	makingKey  chan struct{}             // has an entry while the signer is made
 	deliveries *prometheus.CounterVec
 	// Each has its own rate, so that retries do not hide a loss.
@@ -178,13 +176,13 @@ func (g *Gateway) Service() *aws.Service {
 		"UntagResource":           {Serve: g.untagResource},
 		"ListTagsForResource":     {Serve: g.listTags},
 
-		"Subscribe":                 {Serve: g.forAllNodes(g.subscribe)},
-		"ConfirmSubscription":       {Serve: g.forAllNodes(g.confirmSubscription), Unsigned: true},
-		"Unsubscribe":               {Serve: g.forAllNodes(g.unsubscribe), NoResult: true, Unsigned: true},
+		"Subscribe":                 {Serve: g.subscribe},
+		"ConfirmSubscription":       {Serve: g.confirmSubscription, Unsigned: true},
+		"Unsubscribe":               {Serve: g.unsubscribe, NoResult: true, Unsigned: true},
 		"ListSubscriptions":         {Serve: g.listSubscriptions},
 		"ListSubscriptionsByTopic":  {Serve: g.listSubscriptionsByTopic},
 		"GetSubscriptionAttributes": {Serve: g.getSubscriptionAttributes},
-		"SetSubscriptionAttributes": {Serve: g.forAllNodes(g.setSubscriptionAttributes), NoResult: true},
+		"SetSubscriptionAttributes": {Serve: g.setSubscriptionAttributes, NoResult: true},
 
 		"Publish":      {Serve: g.publish},
 		"PublishBatch": {Serve: g.publishBatch},

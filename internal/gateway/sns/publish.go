@@ -211,7 +211,7 @@ func (g *Gateway) send(r *aws.Request, t *topic, messages []*message) error {
 	if err = cmp.Or(r.Err(), err); err != nil {
 		return err
 	}
-	if err := g.catchUp(r.Context()); err != nil {
+	if err := g.Queues.Recent(r.Context()); err != nil {
 		return err
 	}
 	routes := g.match(t, messages)

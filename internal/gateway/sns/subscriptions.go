@@ -128,6 +128,7 @@ func (g *Gateway) addSubscription(r *aws.Request, t *topic) (*subscription, erro
 		if slices.ContainsFunc(given, func(name string) bool { return !sameValue(is[name], want[name]) }) {
 			return nil, invalid("Attributes Reason: Subscription already exists with different attributes")
 		} else if has.State != pending {
+			g.Queues.Spread(r.Context()) // another caller may still wait for that
 			return has, nil
 		}
 		s = has.clone()

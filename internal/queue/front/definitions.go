@@ -34,6 +34,15 @@ func (s *Service) CatchUp(ctx context.Context) (Definitions, error) {
 	return Definitions{image}, classify(err, Unavailable)
 }
 
+// Recent returns when Definitions has all changes that Define has confirmed on any node. It mostly costs
+// nothing, so a gateway calls it before it routes a message. It fails if the metadata has no leader.
+func (s *Service) Recent(ctx context.Context) error {
+	return classify(s.queues.Recent(ctx), Unavailable)
+}
+
+// Spread makes what this node has now count for Recent on all nodes, as Define does with its changes.
+func (s *Service) Spread(ctx context.Context) { s.queues.Spread(ctx) }
+
 // Changed returns a channel that is closed when Definitions may return newer ones. Call it before
 // Definitions, so that no change is missed.
 func (s *Service) Changed() <-chan struct{} { return s.queues.Changed() }
@@ -46,9 +55,6 @@ func (s *Service) ThisRun() (int32, Owner) {
 	}
 	return id, ""
 }
-
-// OneNode reports whether the cluster has no other node.
-func (d Definitions) OneNode() bool { return len(d.image.Nodes()) <= 1 }
 
 // Get returns the definition with a key. If there is none, its Version is 0.
 func (d Definitions) Get(key string) (Definition, bool) { return d.image.Definition(key) }

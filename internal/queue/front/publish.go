@@ -70,7 +70,7 @@ func (s *Service) Publish(ctx context.Context, c Caller, topic string, messages 
 	if err != nil {
 		return nil, err
 	}
-	return pass.Forward(ctx, topic, messages)
+	return pass.forward(ctx, topic, messages)
 }
 
 func (s *Service) checkPublish(topic string) error {
@@ -89,13 +89,17 @@ func (s *Service) Enter(c Caller, source string, bytes int) (Pass, error) {
 	return Pass{s}, nil
 }
 
-// Forward is Publish along a route, for any number of messages. The publisher needs no right to the topic: whoever made the route
-// needed it.
+// Forward is Publish along a route, for any number of messages. The publisher needs no right to the topic:
+// whoever made the route needed it.
 func (pass Pass) Forward(ctx context.Context, topic string, messages []Message) ([]Published, error) {
-	s := pass.s
-	if err := s.checkPublish(topic); err != nil {
+	if err := pass.s.checkPublish(topic); err != nil {
 		return nil, err
 	}
+	return pass.forward(ctx, topic, messages)
+}
+
+func (pass Pass) forward(ctx context.Context, topic string, messages []Message) ([]Published, error) {
+	s := pass.s
 	if err := s.begin(); err != nil {
 		return nil, err
 	}

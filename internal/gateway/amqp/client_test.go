@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/url"
 	"strings"
 	"testing"
@@ -24,9 +25,10 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func openNode(t *testing.T) *server.Server {
+func openNode(t *testing.T, more map[string]string) *server.Server {
 	t.Helper()
 	static := map[string]string{"listeners": "PLAINTEXT://127.0.0.1:0", "amqp.listener": "127.0.0.1:0", "offsets.topic.num.partitions": "1"}
+	maps.Copy(static, more)
 	settings, err := configs.EffectiveBroker(configs.BrokerConfig{Static: static})
 	must(t, err)
 	settings.DataDir, settings.NodeID, settings.HTTPListen, settings.MemoryLimitBytes = t.TempDir(), 1, "", 0

@@ -1,16 +1,19 @@
 package amqp_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	rabbit "github.com/rabbitmq/amqp091-go"
 )
 
-var stories = []struct {
+type story struct {
 	name string
 	test func(*client)
-}{
+}
+
+var stories = []story{
 	{"unknown arguments are ignored", func(c *client) {
 		c.declare("q", nil)
 		c.declare("q", rabbit.Table{"foo": int32(1)})
@@ -171,8 +174,8 @@ var stories = []struct {
 
 func TestMethods(t *testing.T) {
 	t.Parallel()
-	node := openNode(t)
-	for i, story := range stories {
+	node := openNode(t, nil)
+	for i, story := range slices.Concat(stories, queueStories) {
 		t.Run(story.name, func(t *testing.T) {
 			t.Parallel()
 			story.test(newClient(t, node, i))

@@ -22,6 +22,7 @@ const (
 	PeerPort  = 9093
 	HTTPPort  = 9094
 	SQSPort   = 9324
+	AMQPPort  = 5672
 )
 
 // peerPort is PeerPort as text.
@@ -46,6 +47,9 @@ type Config struct {
 	// FS, if not nil, is put between a node and its disk.
 	FS func(node int32, disk vfs.FS) vfs.FS
 
+	// Space, if not nil, is what each node is told about its disk.
+	Space func(dir string) (total, free int64, err error)
+
 	// Serve, if not nil, is put between a node and its server.
 	Serve func(n *node.Node) node.Core
 
@@ -56,6 +60,8 @@ type Config struct {
 	HTTP bool
 	// SQS gives them the port of SQS and SNS, which everybody may call too.
 	SQS bool
+	// AMQP gives them the port of AMQP, where guest may log in.
+	AMQP bool
 
 	// Trace gets what happens. It may be nil.
 	Trace *Trace

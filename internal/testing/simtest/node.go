@@ -122,6 +122,7 @@ func (n *Node) config() (server.Config, error) {
 		Node: node.Options{
 			DataDir: "/data", NodeID: n.ID, Version: "simulated", Static: n.cluster.static(), Rack: rackOf(n.ID), Now: n.host.Now,
 			Listeners:    []cluster.Listener{{Name: broker.DefaultListener, Host: n.host.IP(), Port: KafkaPort}},
+			Space:        n.cluster.cfg.Space,
 			MaxOpenFiles: 24, // so few that files are closed and opened again all the time
 		},
 		Logger: slog.New(slog.DiscardHandler),
@@ -145,6 +146,11 @@ func (n *Node) config() (server.Config, error) {
 	}
 	if cfg.Gateways.SQS.Anonymous = n.cluster.cfg.SQS; n.cluster.cfg.SQS {
 		if cfg.SQSListener, err = n.host.Listen(SQSPort); err != nil {
+			return cfg, errors.Join(err, kafka.Close())
+		}
+	}
+	if cfg.Gateways.AMQP.Anonymous = n.cluster.cfg.AMQP; n.cluster.cfg.AMQP {
+		if cfg.AMQPListener, err = n.host.Listen(AMQPPort); err != nil {
 			return cfg, errors.Join(err, kafka.Close())
 		}
 	}

@@ -33,7 +33,7 @@ type Gateway struct {
 
 	parsed     sync.Map // by key: the *topic or *subscription of a definition
 	signer     atomic.Pointer[signer]
-	makingKey  chan struct{}             // has an entry while the signer is made
+	makingKey  chan struct{} // has an entry while the signer is made
 	deliveries *prometheus.CounterVec
 	// Each has its own rate, so that retries do not hide a loss.
 	lost, troubles *wire.RateLog

@@ -1,19 +1,16 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/netip"
-	"strings"
+	"slices"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/auth/acl"
-	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/text/table"
 )
 
@@ -119,13 +116,13 @@ it, also if they are for a prefix of its name or for all.`,
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		filter := admin.EveryACL()
 		if a.subjectUser != "" {
-			text := aclUser(a.subjectUser).String()
+			text := admin.ACLUser(a.subjectUser).String()
 			filter.Principal = &text
 		}
 		if len(args) > 0 {
-			kind, err := aclType(args[0])
+			kind, err := admin.ACLType(args[0])
 			if err != nil {
-				return err
+				return usagef("%v", err)
 			}
 			if filter.Type = kind; len(args) == 2 {
 				filter.Pattern, filter.Name = acl.Match, &args[1]
@@ -164,7 +161,7 @@ removes all rules for that user; on a terminal it asks first, and --yes answers.
 		if _, err := f.filters(cmd.Context(), nil, cmd, args); err != nil {
 			return err
 		}
-		if err := a.confirmed(cmd.Context(), yes || len(args) > 1 || f.roles.given(), fmt.Sprintf("Remove all rules for %s?", aclUser(args[0])), "nothing was removed"); err != nil {
+		if err := a.confirmed(cmd.Context(), yes || len(args) > 1 || f.roles.given(), fmt.Sprintf("Remove all rules for %s?", admin.ACLUser(args[0])), "nothing was removed"); err != nil {
 			return err
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
@@ -201,7 +198,7 @@ status 0 means yes, 1 no. The resource need not exist.
 	cmd.Flags().StringVar(&host, "host", "127.0.0.1", "the `address` from which the user comes")
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		rules, err := new(aclFlags).rules(args)
+		rules, err := aclRules(new(aclFlags).words(args))
 		if err != nil {
 			return err
 		}
@@ -241,7 +238,7 @@ func (a *app) writeCheckedACL(c *admin.CheckedACL, asJSON bool) error {
 	}
 	text := answer + ": " + c.Reason
 	if r := c.Rule; r != nil {
-		text += fmt.Sprintf("\n  %s %s %s on %s, from %s", r.Permission, r.Principal, r.Operation, aclResource(r), hostText(r.Host))
+		text += fmt.Sprintf("\n  %s %s %s on %s, from %s", r.Permission, r.Principal, r.Operation, r.Resource(), hostText(r.Host))
 	}
 	if c.Note != "" {
 		text += "\nnote: " + c.Note
@@ -260,20 +257,9 @@ func (a *app) writeACLs(rules []acl.Rule, asJSON bool) error {
 	t := a.newTable(table.Left("PRINCIPAL"), table.Left("PERMISSION"), table.Left("OPERATION"), table.Left("RESOURCE"), table.Left("HOST"))
 	for i := range all {
 		r := &all[i]
-		t.Row(r.Principal, r.Permission, r.Operation, aclResource(r), r.Host)
+		t.Row(r.Principal, r.Permission, r.Operation, r.Resource(), r.Host)
 	}
 	return t.Write(a.stdout)
-}
-
-// aclResource returns what a rule is about, as commands take it.
-func aclResource(r *admin.ACL) string {
-	switch {
-	case r.Type == "cluster":
-		return r.Type
-	case r.Pattern == "prefixed":
-		return r.Type + " " + r.Name + "*"
-	}
-	return r.Type + " " + r.Name
 }
 
 func hostText(host string) string {
@@ -283,58 +269,25 @@ func hostText(host string) string {
 	return host
 }
 
-// rules reads the arguments of a rule: one for each operation.
-func (f *aclFlags) rules(args []string) ([]acl.Rule, error) {
-	kind, err := aclType(args[2])
-	if err != nil {
-		return nil, err
-	}
-	r := acl.Rule{
-		Type: kind, Pattern: acl.Literal, Name: acl.ClusterName, Principal: aclUser(args[0]),
-		Host: cmp.Or(f.host, acl.Any), Permission: acl.Allow,
-	}
-	switch {
-	case kind == acl.Cluster && len(args) == 4 && args[3] != acl.ClusterName:
-		return nil, usagef("the cluster has no name")
-	case kind != acl.Cluster && len(args) < 4:
-		return nil, usagef("which %s? write its name, or '*' for all", args[2])
-	case kind != acl.Cluster:
-		r.Name = args[3]
-		if prefix, ok := strings.CutSuffix(r.Name, acl.Any); ok && prefix != "" {
-			r.Name, r.Pattern = prefix, acl.Prefixed
-		}
-	}
-	if f.deny {
-		r.Permission = acl.Deny
-	}
-	var rules []acl.Rule
-	for word := range strings.SplitSeq(args[1], ",") {
-		if r.Operation, err = acl.ParseOperation(word); err != nil {
-			return nil, usagef("there is no operation %q; they are: %s, all", word, operationNames(acl.Supported(kind)))
-		}
-		if r.Operation != acl.All && !acl.Supported(kind).Has(r.Operation) {
-			return nil, usagef("%s means nothing for a %s; there are: %s, all", acl.OperationName(r.Operation), args[2], operationNames(acl.Supported(kind)))
-		}
-		if err := r.Validate(); err != nil {
-			return nil, usagef("%v", err)
-		}
-		rules = append(rules, r)
-	}
-	return rules, nil
+// words returns the arguments of a rule, of which only the user must be there.
+func (f *aclFlags) words(args []string) admin.ACLWords {
+	args = append(slices.Clone(args), "", "", "")
+	return admin.ACLWords{User: args[0], Operations: args[1], Type: args[2], Name: args[3], Host: f.host, Deny: f.deny}
 }
 
-func operationNames(ops acl.Operations) string {
-	var names []string
-	for _, op := range ops.All() {
-		names = append(names, acl.OperationName(op))
+// aclRules returns the rules of some rights. A mistake in them is one of the command line.
+func aclRules(rights ...admin.ACLWords) ([]acl.Rule, error) {
+	rules, err := admin.RulesOf(rights)
+	if err != nil {
+		return nil, usagef("%v", err)
 	}
-	return strings.Join(names, ", ")
+	return rules, nil
 }
 
 // filters selects the rules that allRules returns. With a user alone, it selects all for that
 // user.
 func (f *aclFlags) filters(ctx context.Context, c *admin.Client, cmd *cobra.Command, args []string) ([]acl.Filter, error) {
-	who := aclUser(args[0]).String()
+	who := admin.ACLUser(args[0]).String()
 	if len(args) == 1 && !f.roles.given() {
 		if cmd.Flags().Changed("host") || f.deny {
 			return nil, usagef("--host and --deny need an operation and a resource")
@@ -351,29 +304,10 @@ func (f *aclFlags) filters(ctx context.Context, c *admin.Client, cmd *cobra.Comm
 		return nil, err
 	}
 	var filters []acl.Filter
-	for i := range rules {
-		r := &rules[i]
-		filters = append(filters, acl.Filter{
-			Type: r.Type, Pattern: r.Pattern, Name: &r.Name, Principal: &who, Host: &r.Host, Operation: r.Operation, Permission: r.Permission,
-		})
+	for _, r := range rules {
+		filters = append(filters, admin.OnlyACL(r))
 	}
 	return filters, nil
-}
-
-// aclUser reads a principal: a user's name, or Kafka's form User:NAME.
-func aclUser(text string) principal.Principal {
-	if name, ok := strings.CutPrefix(text, principal.UserType+":"); ok {
-		text = name
-	}
-	return principal.User(text)
-}
-
-func aclType(word string) (acl.ResourceType, error) {
-	kind, err := kmsg.ParseACLResourceType(word)
-	if err != nil || acl.Supported(kind) == 0 {
-		return 0, usagef("there are no rules for %q; write cluster, topic, group or transactional-id", word)
-	}
-	return kind, nil
 }
 
 // completeACL offers the words of rules.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,6 +23,7 @@ type produceFlags struct {
 	key          string
 	keyDelimiter string
 	layout       string
+	fromJSON     bool
 	headers      []string
 	partition    int32
 	null         bool
@@ -101,6 +101,7 @@ func (f *produceFlags) add(cmd *cobra.Command) {
 	flags.StringVarP(&f.key, "key", "k", "", "`key` of every record")
 	flags.StringVarP(&f.keyDelimiter, "key-delimiter", "K", "", "`text` that parts the key from the value in each line")
 	flags.StringVarP(&f.layout, "format", "f", "", "`format` of the input, for example '%k\\t%s\\n'")
+	flags.BoolVar(&f.fromJSON, "from-json", false, "read key, value and headers from lines that consume -o json or the console wrote")
 	flags.StringArrayVarP(&f.headers, "header", "H", nil, "`name=value` of a header of every record; repeat it for more")
 	flags.Int32VarP(&f.partition, "partition", "p", -1, "`number` of the partition (default: by the key, or spread)")
 	flags.BoolVarP(&f.null, "null", "Z", false, "send empty keys and values as null")
@@ -133,6 +134,7 @@ func (f *produceFlags) check(cmd *cobra.Command, args []string) (*records.Source
 		{"files", "tree"}, {"files", "format"}, {"tree", "format"}, {"files", "key"}, {"tree", "key"},
 		{"files", "key-delimiter"}, {"tree", "key-delimiter"}, {"files", "delimiter"}, {"tree", "delimiter"},
 		{"files", "null"}, {"tree", "null"},
+		{"from-json", "format"}, {"from-json", "delimiter"}, {"from-json", "key-delimiter"}, {"from-json", "key"}, {"from-json", "files"}, {"from-json", "tree"},
 	} {
 		if changed(pair[0]) && changed(pair[1]) {
 			return nil, usagef("--%s and --%s cannot be used together", pair[0], pair[1])
@@ -159,7 +161,7 @@ func (f *produceFlags) check(cmd *cobra.Command, args []string) (*records.Source
 	if changed("max-inflight") && f.idempotent {
 		return nil, usagef("--max-inflight is for --idempotent=false; an idempotent producer has up to 5 requests in flight")
 	}
-	source := &records.Source{Null: f.null, Partition: f.partition}
+	source := &records.Source{JSON: f.fromJSON, Null: f.null, Partition: f.partition}
 	if fromFiles {
 		source.Tree, source.Files = f.tree, append(f.files, args[1:]...)
 	}
@@ -172,9 +174,9 @@ func (f *produceFlags) check(cmd *cobra.Command, args []string) (*records.Source
 // parse reads the flags that have a language of their own.
 func (f *produceFlags) parse(source *records.Source) (err error) {
 	for _, h := range f.headers {
-		header, err := parseHeader(h)
+		header, err := records.ParseHeader(h)
 		if err != nil {
-			return err
+			return usagef("%v", err)
 		}
 		source.Headers = append(source.Headers, header)
 	}
@@ -227,15 +229,6 @@ func (f *produceFlags) parse(source *records.Source) (err error) {
 		return usagef("--format: %s", err)
 	}
 	return nil
-}
-
-// parseHeader reads name=value.
-func parseHeader(s string) (kgo.RecordHeader, error) {
-	name, value, found := strings.Cut(s, "=")
-	if !found || name == "" {
-		return kgo.RecordHeader{}, usagef("header %q is not of the form name=value", s)
-	}
-	return kgo.RecordHeader{Key: name, Value: []byte(value)}, nil
 }
 
 var acksByName = map[string]records.Acks{"all": records.AcksAll, "-1": records.AcksAll, "1": records.AcksLeader, "0": records.AcksNone}

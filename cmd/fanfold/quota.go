@@ -3,24 +3,13 @@ package main
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/text/table"
-	"github.com/fanfold/fanfold/internal/text/units"
 )
-
-// quotaLimits are the limits as commands name them, with Kafka's names.
-var quotaLimits = []struct{ name, key, unit string }{
-	{"produce", "producer_byte_rate", "bytes a second, such as 10MiB"},
-	{"consume", "consumer_byte_rate", "bytes a second"},
-	{"requests", "request_percentage", "percent of a processor's time"},
-	{"partitions", "controller_mutation_rate", "partitions created and deleted a second"},
-	{"connections", "connection_creation_rate", "new connections a second; for addresses only"},
-}
 
 func newQuota(a *app) *cobra.Command {
 	cmd := markClient(&cobra.Command{
@@ -116,13 +105,7 @@ func newQuotaRemove(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		limits := map[string]float64{}
-		for _, l := range quotaLimits {
-			if (l.name == "connections") == (of.Address != nil) {
-				limits[l.key] = 0
-			}
-		}
-		return a.alterQuota(cmd.Context(), of, limits)
+		return a.alterQuota(cmd.Context(), of, of.NoLimits())
 	}
 	return cmd
 }
@@ -157,7 +140,7 @@ func newQuotaList(a *app) *cobra.Command {
 			}
 			t := a.newTable(table.Left("FOR"), table.Left("LIMITS"))
 			for i := range quotas {
-				t.Row(quotas[i].Text(), quotaText(quotas[i].Limits))
+				t.Row(quotas[i].Text(), quotaText(quotas[i]))
 			}
 			return t.Write(a.stdout)
 		})
@@ -165,18 +148,12 @@ func newQuotaList(a *app) *cobra.Command {
 	return cmd
 }
 
-func quotaText(limits map[string]float64) string {
+func quotaText(q admin.Quota) string {
 	var texts []string
-	for _, l := range quotaLimits {
-		value, ok := limits[l.key]
-		if !ok {
-			continue
+	for _, l := range admin.QuotaLimits {
+		if text := l.Of(q); text != "" {
+			texts = append(texts, l.Name+"="+text)
 		}
-		text := strconv.FormatFloat(value, 'f', -1, 64)
-		if strings.HasSuffix(l.key, "_byte_rate") && value == float64(int64(value)) {
-			text = units.FormatBytesExact(int64(value))
-		}
-		texts = append(texts, l.name+"="+text)
 	}
 	return strings.Join(texts, " ")
 }
@@ -184,41 +161,33 @@ func quotaText(limits map[string]float64) string {
 // parseQuota reads a limit such as produce=10MiB. Kafka's names work too.
 func parseQuota(arg string) (key string, value float64, err error) {
 	name, text, ok := strings.Cut(arg, "=")
-	for _, l := range quotaLimits {
-		if name != l.name && name != l.key {
+	for _, l := range admin.QuotaLimits {
+		if name != l.Name && name != l.Key {
 			continue
 		}
 		if !ok {
 			return "", 0, usagef("%s needs a value: %s=VALUE", name, name)
 		}
-		if strings.HasSuffix(l.key, "_byte_rate") {
-			bytes, err := units.ParseBytes(text)
-			if err != nil || bytes < 0 {
-				return "", 0, usagef("%s: %q is no number of bytes", name, text)
-			}
-			return l.key, float64(bytes), nil
+		if value, err = l.Parse(text); err != nil {
+			return "", 0, usagef("%s: %v", name, err)
 		}
-		value, err = strconv.ParseFloat(text, 64)
-		if err != nil || !(value >= 0) {
-			return "", 0, usagef("%s: %q is no number", name, text)
-		}
-		return l.key, value, nil
+		return l.Key, value, nil
 	}
 	return "", 0, usagef("there is no limit %q; there are:\n%s", name, limitsText())
 }
 
 func limitsText() string {
 	var out strings.Builder
-	for _, l := range quotaLimits {
-		fmt.Fprintf(&out, "  %-13s%s\n", l.name, l.unit)
+	for _, l := range admin.QuotaLimits {
+		fmt.Fprintf(&out, "  %-13s%s\n", l.Name, l.Unit)
 	}
 	return strings.TrimRight(out.String(), "\n")
 }
 
 func completeLimits(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 	var names []string
-	for _, l := range quotaLimits {
-		names = append(names, l.name+"=")
+	for _, l := range admin.QuotaLimits {
+		names = append(names, l.Name+"=")
 	}
 	return names, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 }

@@ -21,7 +21,8 @@
 //	filter.go                   which records a search finds
 //	records/ a package of its own: reading and publishing records
 //	configs.go                  configs of running brokers
-//	acls.go, quotas.go          who may do what, and how much
+//	acls.go, acls_words.go      who may do what, also as people write it
+//	quotas.go                   how much they may do
 //	users.go                    users with passwords
 //	client.go, security.go, ask.go, errors.go, text.go
 //

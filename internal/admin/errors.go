@@ -155,7 +155,7 @@ func topicText(name string, err error, message string) error {
 	case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.UnknownTopicID):
 		return hinted(fmt.Errorf("topic %q does not exist; create it", name), " with: fanfold topic create "+name+" (all topics: fanfold topic list)", " first")
 	case errors.Is(err, kerr.TopicAlreadyExists):
-		return fmt.Errorf("topic %q exists already; --if-not-exists ignores that, and fanfold topic alter %s changes it", name, name)
+		return hinted(fmt.Errorf("topic %q exists already", name), "; --if-not-exists ignores that, and fanfold topic alter "+name+" changes it", "")
 	case errors.Is(err, kerr.InvalidTopicException) && message == "":
 		return fmt.Errorf("topic name %q is not valid: letters, digits, '.', '_' and '-', at most 249 of them", name)
 	case errors.Is(err, kerr.TopicAuthorizationFailed) && message == "":
@@ -165,7 +165,7 @@ func topicText(name string, err error, message string) error {
 }
 
 func missingTopic(name string) error {
-	return fmt.Errorf("topic %q does not exist; --if-exists ignores that", name)
+	return withCode(ErrNoSuchTopic, hinted(fmt.Errorf("topic %q does not exist", name), "; --if-exists ignores that", ""))
 }
 
 var errNoSuchGroup = kerr.GroupIDNotFound
@@ -191,5 +191,5 @@ func GroupError(name string, err error, message string) error {
 }
 
 func missingGroup(name string) error {
-	return fmt.Errorf("group %q does not exist; --if-exists ignores that", name)
+	return withCode(errNoSuchGroup, hinted(fmt.Errorf("group %q does not exist", name), "; --if-exists ignores that", ""))
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/text/units"
 )
@@ -106,8 +107,8 @@ func activeGroup(g *Group) error {
 	if g == nil || len(g.Members) == 0 && (g.State == "Empty" || g.State == "Dead") {
 		return nil
 	}
-	return fmt.Errorf("group %q is %s and has %s, who would go on from where they are; stop them first (who they are: fanfold group describe %s)",
-		g.Name, g.State, units.Plural(int64(len(g.Members)), "member"), g.Name)
+	return withCode(kerr.NonEmptyGroup, hinted(fmt.Errorf("group %q is %s and has %s, who would go on from where they are; stop them first",
+		g.Name, g.State, units.Plural(int64(len(g.Members)), "member")), " (who they are: fanfold group describe "+g.Name+")", ""))
 }
 
 // commitReset commits the new offsets. If that fails for a partition, its After is removed.
@@ -214,7 +215,7 @@ func resetPartitions(ctx context.Context, c *Client, plan *ResetPlan, committed 
 		return selectTopics(ctx, c, plan.Topics)
 	default:
 		if partitions = slices.Collect(maps.Keys(committed)); len(partitions) == 0 {
-			return nil, fmt.Errorf("group %q has committed nothing; name what to set with --topic TOPIC[:PARTITIONS]", plan.Group)
+			return nil, hinted(fmt.Errorf("group %q has committed nothing; name", plan.Group), " what to set with --topic TOPIC[:PARTITIONS]", " a topic")
 		}
 	}
 	slices.SortFunc(partitions, comparePartitions)

@@ -2,10 +2,14 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // QuotaEntity is what a quota is for. Nil parts do not matter; an empty text is the default for
@@ -100,4 +104,61 @@ func AlterQuota(ctx context.Context, c *Client, of QuotaEntity, limits map[strin
 		}
 	}
 	return nil
+}
+
+// A QuotaLimit is one of the things that a quota limits.
+type QuotaLimit struct {
+	Name string // as people write it
+	Key  string // Kafka's name
+	Unit string
+}
+
+// QuotaLimits are all limits.
+var QuotaLimits = []QuotaLimit{
+	{"produce", "producer_byte_rate", "bytes a second, such as 10MiB"},
+	{"consume", "consumer_byte_rate", "bytes a second"},
+	{"requests", "request_percentage", "percent of a processor's time"},
+	{"partitions", "controller_mutation_rate", "partitions created and deleted a second"},
+	{"connections", "connection_creation_rate", "new connections a second; for addresses only"},
+}
+
+func (l QuotaLimit) inBytes() bool { return strings.HasSuffix(l.Key, "_byte_rate") }
+
+// Parse reads a value of the limit.
+func (l QuotaLimit) Parse(text string) (float64, error) {
+	if l.inBytes() {
+		bytes, err := units.ParseBytes(text)
+		if err != nil || bytes < 0 {
+			return 0, fmt.Errorf("%q is no number of bytes", text)
+		}
+		return float64(bytes), nil
+	}
+	value, err := strconv.ParseFloat(text, 64)
+	if err != nil || !(value >= 0) {
+		return 0, fmt.Errorf("%q is no number", text)
+	}
+	return value, nil
+}
+
+// Of returns the limit's value in a quota as Parse reads it, or "" if the quota has none.
+func (l QuotaLimit) Of(q Quota) string {
+	value, ok := q.Limits[l.Key]
+	switch {
+	case !ok:
+		return ""
+	case l.inBytes() && value == float64(int64(value)):
+		return units.FormatBytesExact(int64(value))
+	}
+	return strconv.FormatFloat(value, 'f', -1, 64)
+}
+
+// NoLimits returns the limits with which AlterQuota removes the entity's quota.
+func (e *QuotaEntity) NoLimits() map[string]float64 {
+	limits := map[string]float64{}
+	for _, l := range QuotaLimits {
+		if (l.Name == "connections") == (e.Address != nil) {
+			limits[l.Key] = 0
+		}
+	}
+	return limits
 }

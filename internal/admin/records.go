@@ -1,7 +1,9 @@
 package admin
 
 import (
+	"cmp"
 	"encoding/base64"
+	"fmt"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -55,4 +57,27 @@ func TextOf(b []byte) (text *string, encoding string) {
 		s, encoding = base64.StdEncoding.EncodeToString(b), "base64"
 	}
 	return &s, encoding
+}
+
+// Decode returns a record with the key, the value and the headers of j.
+func (j *Record) Decode() (*kgo.Record, error) {
+	var failed error
+	decode := func(text *string, encoding string) []byte {
+		switch {
+		case text == nil:
+			return nil
+		case encoding == "":
+			return []byte(*text)
+		case encoding != "base64":
+			failed = fmt.Errorf("the encoding %q is not known; there is only base64", encoding)
+		}
+		b, err := base64.StdEncoding.DecodeString(*text)
+		failed = cmp.Or(failed, err)
+		return b
+	}
+	r := &kgo.Record{Key: decode(j.Key, j.KeyEncoding), Value: decode(j.Value, j.ValueEncoding)}
+	for _, h := range j.Headers {
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: h.Key, Value: decode(h.Value, h.ValueEncoding)})
+	}
+	return r, failed
 }

@@ -25,6 +25,7 @@ type Scan struct {
 	Spans      []OffsetSpan // the offsets to look at, which must not overlap; nil: all
 	From       Position     // where to begin if there is no Cursor
 	Cursor     Cursor       // where to go on
+	Since      Cursor       // leave out what is before it
 	Backward   bool         // from newer records to older ones
 
 	Uncommitted bool                   // also records of transactions that are open or were aborted
@@ -195,6 +196,9 @@ func (s *scanner) begin(ctx context.Context) (err error) {
 		start, startErr := lookupOffset(starts, at)
 		end, endErr := lookupOffset(ends, at)
 		first, firstErr := from(at)
+		if i < len(s.Since) {
+			start = min(max(start, s.Since[i]), end)
+		}
 		if i < len(s.Cursor) {
 			first = s.Cursor[i]
 		}

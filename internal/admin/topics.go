@@ -197,13 +197,43 @@ func PreviewDeleteTopics(ctx context.Context, c *Client, names []string, ifExist
 	if len(found) == 0 {
 		return nil, failures, nil
 	}
-	starts, ends, err := listLogs(ctx, c, found)
+	contents, err := measureTopics(ctx, c, details, found)
 	if err != nil {
 		return nil, failures, err
 	}
-	sizes := leaderSizes(ctx, c, details, found)
 	for _, name := range found {
-		t := DeletedTopic{Name: name, Result: WouldDelete, Partitions: len(details[name].Partitions), Records: new(int64), Bytes: new(int64)}
+		affected = append(affected, DeletedTopic{Name: name, Result: WouldDelete, Partitions: len(details[name].Partitions), Records: contents[name].Records, Bytes: contents[name].Bytes})
+	}
+	return affected, failures, nil
+}
+
+// TopicContents is how much a topic has. What is not known of all its partitions is nil.
+type TopicContents struct {
+	Records *int64 // offsets: a topic with transactions or compaction has fewer records
+	Bytes   *int64 // on the disks of the leaders
+}
+
+// MeasureTopics returns how much some topics have.
+func MeasureTopics(ctx context.Context, c *Client, names ...string) (map[string]TopicContents, error) {
+	if len(names) == 0 {
+		return nil, nil
+	}
+	details, err := c.Admin.ListTopicsWithInternal(ctx, names...)
+	if err != nil {
+		return nil, c.Explain(ctx, "look at the topics", err)
+	}
+	return measureTopics(ctx, c, details, names)
+}
+
+func measureTopics(ctx context.Context, c *Client, details kadm.TopicDetails, names []string) (map[string]TopicContents, error) {
+	starts, ends, err := listLogs(ctx, c, names)
+	if err != nil {
+		return nil, err
+	}
+	sizes := leaderSizes(ctx, c, details, names)
+	contents := make(map[string]TopicContents, len(names))
+	for _, name := range names {
+		t := TopicContents{new(int64), new(int64)}
 		for p := range details[name].Partitions {
 			start, end := offsetOf(starts, name, p), offsetOf(ends, name, p)
 			if size, known := sizes[TopicPartition{name, p}]; known && t.Bytes != nil {
@@ -217,7 +247,7 @@ func PreviewDeleteTopics(ctx context.Context, c *Client, names []string, ifExist
 				t.Records = nil
 			}
 		}
-		affected = append(affected, t)
+		contents[name] = t
 	}
-	return affected, failures, nil
+	return contents, nil
 }

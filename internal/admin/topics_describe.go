@@ -86,9 +86,45 @@ func DescribeTopics(ctx context.Context, c *Client, names []string, all bool) ([
 	return topics, failures, err
 }
 
-// gatherTopics asks for offsets, sizes and configs. Only the configs are required, because
-// brokers may not support the rest, or refuse it.
+// DescribePartitions returns a topic without its configs, which need a right of their own.
+func DescribePartitions(ctx context.Context, c *Client, name string) (*DescribedTopic, error) {
+	detail, err := topicDetail(ctx, c, name)
+	if err != nil {
+		return nil, err
+	}
+	topics, err := gatherPartitions(ctx, c, kadm.TopicDetails{name: detail}, []string{name})
+	if err != nil {
+		return nil, err
+	}
+	return &topics[0], nil
+}
+
+// gatherTopics asks for partitions and configs.
 func gatherTopics(ctx context.Context, c *Client, details kadm.TopicDetails, names []string, all bool) ([]DescribedTopic, error) {
+	topics, err := gatherPartitions(ctx, c, details, names)
+	if err != nil {
+		return nil, err
+	}
+	configs, err := c.Admin.DescribeTopicConfigs(ctx, names...)
+	if err != nil {
+		return nil, c.Explain(ctx, "describe configs", err)
+	}
+	for i := range topics {
+		t := &topics[i]
+		resource, err := configs.On(t.Name, nil)
+		if err = cmp.Or(err, resource.Err); err != nil {
+			return nil, withCode(err, fmt.Errorf("describe configs of %s: %s", t.Name, ProtocolText(err, resource.ErrMessage)))
+		}
+		t.Durability = durabilityOf(resource.Configs)
+		t.MinInSync = minInSyncOf(resource.Configs)
+		t.Configs = describeConfigs(resource.Configs, all)
+	}
+	return topics, nil
+}
+
+// gatherPartitions asks for offsets, sizes and the state of replicas. None of these is required,
+// because brokers may not support them, or refuse them.
+func gatherPartitions(ctx context.Context, c *Client, details kadm.TopicDetails, names []string) ([]DescribedTopic, error) {
 	starts, err := c.Admin.ListStartOffsets(ctx, names...)
 	if ctx.Err() != nil {
 		return nil, c.Explain(ctx, "list offsets", err)
@@ -98,10 +134,6 @@ func gatherTopics(ctx context.Context, c *Client, details kadm.TopicDetails, nam
 		return nil, c.Explain(ctx, "list offsets", err)
 	}
 	sizes := leaderSizes(ctx, c, details, names)
-	configs, err := c.Admin.DescribeTopicConfigs(ctx, names...)
-	if err != nil {
-		return nil, c.Explain(ctx, "describe configs", err)
-	}
 	replicas := gatherReplicas(ctx, c, details)
 	topics := make([]DescribedTopic, 0, len(names))
 	for _, name := range names {
@@ -119,16 +151,6 @@ func gatherTopics(ctx context.Context, c *Client, details kadm.TopicDetails, nam
 			}
 			t.Partitions = append(t.Partitions, dp)
 		}
-		resource, err := configs.On(name, nil)
-		if err == nil {
-			err = resource.Err
-		}
-		if err != nil {
-			return nil, fmt.Errorf("describe configs of %s: %s", name, ProtocolText(err, resource.ErrMessage))
-		}
-		t.Durability = durabilityOf(resource.Configs)
-		t.MinInSync = minInSyncOf(resource.Configs)
-		t.Configs = describeConfigs(resource.Configs, all)
 		topics = append(topics, t)
 	}
 	return topics, nil

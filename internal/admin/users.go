@@ -62,7 +62,7 @@ func CreateUser(ctx context.Context, c *Client, name, password string) error {
 		return err
 	}
 	if len(have) > 0 {
-		return fmt.Errorf("user %q exists already; change the password with: fanfold user password %s", name, name)
+		return withCode(kerr.DuplicateResource, hinted(fmt.Errorf("user %q exists already", name), "; change the password with: fanfold user password "+name, ""))
 	}
 	return setPassword(ctx, c, name, password)
 }
@@ -86,9 +86,9 @@ func userExists(ctx context.Context, c *Client, name string) error {
 // NoSuchUserError says that a user does not exist.
 type NoSuchUserError struct{ name string }
 
-func (e *NoSuchUserError) Error() string {
-	return fmt.Sprintf("user %q does not exist (all users: fanfold user list)", e.name)
-}
+func (e *NoSuchUserError) Error() string { return e.plain() + " (all users: fanfold user list)" }
+
+func (e *NoSuchUserError) plain() string { return fmt.Sprintf("user %q does not exist", e.name) }
 
 // setPassword sends what is derived from a password, for each mechanism by itself: a request
 // may name a user only once.

@@ -121,7 +121,10 @@ func (p *Publisher) Run(ctx context.Context) error {
 			break
 		}
 		if p.keyed && record.Key == nil {
-			inputErr = fmt.Errorf("%s: no key, and topic %q is compacted: it keeps the newest record of each key; give keys with --key-delimiter or --key", origin(record), p.cfg.Topic)
+			inputErr = fmt.Errorf("%s: no key, and topic %q is compacted: it keeps the newest record of each key", origin(record), p.cfg.Topic)
+			if !p.source.JSON {
+				inputErr = fmt.Errorf("%w; give keys with --key-delimiter or --key", inputErr)
+			}
 			break
 		}
 		record.Topic = p.cfg.Topic

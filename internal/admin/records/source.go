@@ -20,6 +20,7 @@ type Source struct {
 	// ends, or a silent input holds up the end of the publisher.
 	Input        func(ctx context.Context) io.Reader
 	Format       *recordtext.Format // of the input; nil: lines
+	JSON         bool               // each line of the input is an admin.Record
 	Delimiter    []byte             // ends a line
 	KeyDelimiter []byte             // parts the key from the value in a line; empty: nothing does
 
@@ -59,6 +60,8 @@ func (s *Source) records(ctx context.Context, limit int) iter.Seq2[*kgo.Record, 
 		switch {
 		case s.FromDisk():
 			s.fromFiles(limit, yield)
+		case s.JSON:
+			s.fromJSON(s.Input(ctx), limit, yield)
 		case s.Format != nil:
 			s.fromFormat(s.Input(ctx), limit, yield)
 		default:

@@ -1,0 +1,156 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/auth/principal"
+)
+
+// ACLWords are rules as people write them: alice, "read,write", topic, "orders-*".
+type ACLWords struct {
+	User       string // a name, User:NAME, or * for everybody
+	Operations string // separated by commas
+	Type       string
+	Name       string // a * at its end stands for all that begin so; "" for the cluster
+	Host       string // "": all
+	Deny       bool
+}
+
+// Rules returns a rule for each operation.
+func (w ACLWords) Rules() ([]acl.Rule, error) {
+	kind, err := ACLType(w.Type)
+	if err != nil {
+		return nil, err
+	}
+	r := acl.Rule{
+		Type: kind, Pattern: acl.Literal, Name: acl.ClusterName, Principal: ACLUser(w.User),
+		Host: cmp.Or(w.Host, acl.Any), Permission: acl.Allow,
+	}
+	switch {
+	case kind == acl.Cluster && w.Name != "" && w.Name != acl.ClusterName:
+		return nil, errors.New("the cluster has no name")
+	case kind != acl.Cluster && w.Name == "":
+		return nil, fmt.Errorf("which %s? write its name, or '*' for all", w.Type)
+	case kind != acl.Cluster:
+		r.Name = w.Name
+		if prefix, ok := strings.CutSuffix(r.Name, acl.Any); ok && prefix != "" {
+			r.Name, r.Pattern = prefix, acl.Prefixed
+		}
+	}
+	if w.Deny {
+		r.Permission = acl.Deny
+	}
+	var rules []acl.Rule
+	for word := range strings.SplitSeq(w.Operations, ",") {
+		if r.Operation, err = acl.ParseOperation(word); err != nil {
+			return nil, fmt.Errorf("there is no operation %q; they are: %s, all", word, operationNames(acl.Supported(kind)))
+		}
+		if r.Operation != acl.All && !acl.Supported(kind).Has(r.Operation) {
+			return nil, fmt.Errorf("%s means nothing for a %s; there are: %s, all", acl.OperationName(r.Operation), w.Type, operationNames(acl.Supported(kind)))
+		}
+		if err := r.Validate(); err != nil {
+			return nil, err
+		}
+		rules = append(rules, r)
+	}
+	return rules, nil
+}
+
+func operationNames(ops acl.Operations) string {
+	var names []string
+	for _, op := range ops.All() {
+		names = append(names, acl.OperationName(op))
+	}
+	return strings.Join(names, ", ")
+}
+
+// ACLUser reads a principal: a user's name, or Kafka's form User:NAME.
+func ACLUser(text string) principal.Principal {
+	return principal.User(strings.TrimPrefix(text, principal.UserType+":"))
+}
+
+// ACLType reads a type of resources.
+func ACLType(word string) (acl.ResourceType, error) {
+	kind, err := kmsg.ParseACLResourceType(word)
+	if err != nil || acl.Supported(kind) == 0 {
+		return 0, fmt.Errorf("there are no rules for %q; write cluster, topic, group or transactional-id", word)
+	}
+	return kind, nil
+}
+
+// Resource returns what a rule is about, as people write it.
+func (a ACL) Resource() string {
+	switch {
+	case a.Type == "cluster":
+		return a.Type
+	case a.Pattern == "prefixed":
+		return a.Type + " " + a.Name + "*"
+	}
+	return a.Type + " " + a.Name
+}
+
+// OnlyACL returns a filter that selects this rule and no other.
+func OnlyACL(r acl.Rule) acl.Filter {
+	who := r.Principal.String()
+	return acl.Filter{Type: r.Type, Pattern: r.Pattern, Name: &r.Name, Principal: &who, Host: &r.Host, Operation: r.Operation, Permission: r.Permission}
+}
+
+// Roles name the queues for which a user gets all the rules that a role needs.
+type Roles struct {
+	Producer, Worker, Operator string
+	Group                      string // "": named as the topic
+}
+
+// Rights returns the rights of the roles, with the user and the host of w. Brokers know the name of a
+// dead-letter topic. Without a client, the queue's own name stands in for it.
+func (r Roles) Rights(ctx context.Context, c *Client, w ACLWords) (all []ACLWords, err error) {
+	add := func(operations, kind, name string) {
+		w.Operations, w.Type, w.Name = operations, kind, name
+		all = append(all, w)
+	}
+	if q := r.Producer; q != "" {
+		add("write", "topic", q)
+	}
+	if q := r.Worker; q != "" {
+		add("read", "topic", q)
+		add("read", "group", cmp.Or(r.Group, q))
+	}
+	if q := r.Operator; q != "" {
+		dead := q
+		if c != nil {
+			if dead, err = DeadLetterTopic(ctx, c, Queue{Topic: q, Group: cmp.Or(r.Group, q)}); err != nil {
+				return nil, err
+			}
+		}
+		const ofGroups = "read,delete,alter-configs"
+		add("read,create", "topic", q)
+		add(ofGroups, "group", cmp.Or(r.Group, q))
+		add("read,write,create,describe-configs", "topic", dead)
+		add(ofGroups, "group", dead)
+	}
+	return all, nil
+}
+
+// RulesOf returns the rules of several rights, each once.
+func RulesOf(rights []ACLWords) (all []acl.Rule, err error) {
+	for _, w := range rights {
+		rules, err := w.Rules()
+		if err != nil {
+			return nil, err
+		}
+		for _, rule := range rules {
+			if !slices.Contains(all, rule) {
+				all = append(all, rule)
+			}
+		}
+	}
+	return all, nil
+}

@@ -40,8 +40,8 @@ type Published struct {
 // committed. It never appends the batch twice. After REQUEST_TIMED_OUT the batch may be in the log,
 // and after other errors it is not. KAFKA_STORAGE_ERROR says that the disk is full. has says which
 // headers its records have.
-func (s *Service) Publish(ctx context.Context, topic [16]byte, number int32, batch []byte, has Headers) (Published, error) {
-	req := peercall.LeaderRequest{Call: peercall.Publish, Key: peercall.Key{Topic: topic, Partition: number}, Number: int64(has), Body: string(batch)}
+func (s *Service) Publish(ctx context.Context, topic [16]byte, number int32, batch string, has Headers) (Published, error) {
+	req := peercall.LeaderRequest{Call: peercall.Publish, Key: peercall.Key{Topic: topic, Partition: number}, Number: int64(has), Body: batch}
 	end := time.Now().Add(publishWithin)
 	for failures := 0; ; failures++ {
 		a, err := s.peers.AwaitLeaderOnce(ctx, publishWithin, req, nil)

@@ -282,11 +282,21 @@ func (m *Message) asks() (all queue.Headers) {
 	return all
 }
 
-func (p *publishing) send(ctx context.Context, number int32, places []int) (none queue.Published, _ error) {
-	b, err := record.NewBuilder(record.None, 0)
-	if err != nil {
-		return none, err
-	}
+// batchRoom is where a batch is built.
+type batchRoom struct {
+	builder *record.Builder
+	batch   []byte
+}
+
+var batchRooms = sync.Pool{New: func() any {
+	b, _ := record.NewBuilder(record.None, 0) // only a level can be wrong
+	return &batchRoom{builder: b}
+}}
+
+func (p *publishing) send(ctx context.Context, number int32, places []int) (none queue.Published, err error) {
+	room := batchRooms.Get().(*batchRoom)
+	b := room.builder
+	b.Reset()
 	now, asked := time.Now().UnixMilli(), queue.Headers(0)
 	for _, place := range places {
 		m := &p.messages[place]
@@ -306,9 +316,12 @@ func (p *publishing) send(ctx context.Context, number int32, places []int) (none
 		}
 		b.Append(now, m.Key, m.Value, m.withID(headers))
 	}
-	batch, err := b.Build(make([]byte, 0, b.Bytes()))
-	if err != nil {
+	if room.batch, err = b.Build(slices.Grow(room.batch[:0], b.Bytes())); err != nil {
 		return none, err
+	}
+	batch := string(room.batch)
+	if len(batch) <= batchBytes {
+		batchRooms.Put(room)
 	}
 	return p.queues.Publish(ctx, p.topic.ID, number, batch, asked)
 }

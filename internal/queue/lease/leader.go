@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -163,13 +164,20 @@ type takeAnswer struct {
 	others     []share.Acknowledgement // for the acquired offsets that are not in the answer
 }
 
+// readRooms has buffers for the batches of a take. Its answer has copies.
+var readRooms = sync.Pool{New: func() any { return new([]byte) }}
+
 func (a *takeAnswer) read(taken sharehub.Taken) error {
 	for _, d := range taken.Deliveries {
 		for offset := d.First; offset <= d.Last; offset++ {
 			a.deliveries[offset] = d.Deliveries
 		}
 	}
-	raw := make([]byte, taken.Records.Len())
+	room := readRooms.Get().(*[]byte)
+	raw := slices.Grow((*room)[:0], int(taken.Records.Len()))[:taken.Records.Len()]
+	if *room = raw; cap(raw) <= 2*maxHeldBytes {
+		defer readRooms.Put(room)
+	}
 	if _, err := taken.Records.ReadAt(raw, 0); err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read jobs: %w", err)
 	}

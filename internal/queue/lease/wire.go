@@ -2,6 +2,7 @@ package lease
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/fanfold/fanfold/internal/binread"
 	"github.com/fanfold/fanfold/internal/peercall"
@@ -74,7 +75,9 @@ func parseJobs(b []byte) ([]Job, error) {
 	for len(r.Rest) > 0 {
 		j := Job{Offset: r.Varint(), Timestamp: r.Varint(), Deliveries: int16(r.Uint16()), AppendTime: r.Uint8() == 1}
 		j.Key, j.Value = readBytes(&r), readBytes(&r)
-		for range r.Bound(r.Uvarint(), 2) {
+		headers := r.Bound(r.Uvarint(), 2)
+		j.Headers = slices.Grow(j.Headers, headers)
+		for range headers {
 			j.Headers = append(j.Headers, record.RecordHeader{Key: readBytes(&r), Value: readBytes(&r)})
 		}
 		jobs = append(jobs, j)

@@ -99,12 +99,19 @@ func (g *Gateway) Serving() bool { return g.serving.Load() }
 // Connections returns how many connections are open.
 func (g *Gateway) Connections() int { return int(g.connections.Load()) }
 
-// connectionBytes is about what an open connection takes, with its stack and buffers.
-const connectionBytes = 48 << 10
+const (
+	// connectionBytes is about what an open connection takes, with its stack and buffers.
+	connectionBytes = 48 << 10
+	// feedBytes is about what the messages of a busy queue take on their way to its consumers.
+	feedBytes = 160 << 10
+)
 
 // ConnectionMemory returns about how many bytes the connections and their messages take.
 func (g *Gateway) ConnectionMemory() int64 {
-	return int64(g.Connections())*connectionBytes + g.partial.Load() + g.inMemory.Load() + g.outboxes.bytes.Load()
+	g.mu.Lock()
+	feeds := len(g.mu.feeds)
+	g.mu.Unlock()
+	return int64(g.Connections())*connectionBytes + int64(feeds)*feedBytes + g.partial.Load() + g.inMemory.Load() + g.outboxes.bytes.Load()
 }
 
 // Close closes all connections with the code 320, after their messages are stored and their unacknowledged

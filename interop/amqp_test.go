@@ -97,7 +97,7 @@ func TestAMQPDifferential(t *testing.T) {
 	for _, d := range result.Differences {
 		t.Errorf("FANFOLD_RUN_SEED=%d, %s", suite.seed, d)
 	}
-	t.Logf("%d sequences agree, and %d more when they are run slowly", result.Agreed, result.Chance)
+	t.Logf("%d sequences agree, and %d more when they are run slowly", result.Agreed, len(result.Chance))
 	for why, count := range result.Known {
 		t.Logf("%d end at a known difference: %s", count, why)
 	}

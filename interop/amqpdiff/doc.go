@@ -1,6 +1,6 @@
 // Package amqpdiff sends the same random AMQP methods, valid and not, to RabbitMQ and to Fanfold, and
 // compares all that comes back: answers, deliveries with their properties, returns, confirms, and the
-// code and method of each close.
+// code, text and method of each close.
 //
 // A sequence (random.go) uses two connections with two channels each. Both brokers get a step, and
 // the next one follows when both have said the same and are quiet (run.go). The frames are written

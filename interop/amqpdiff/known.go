@@ -16,10 +16,40 @@ type known struct {
 
 var knownDifferences = []known{
 	{
-		manual: "prefetch",
+		manual: "also applies to the consumers that are running",
 		why:    "RabbitMQ applies a new prefetch to later consumers only, which stalls Celery's tasks with an ETA",
 		skips: func(c *channel, s step) bool {
 			return s.method == "basic.qos" && c.consuming && s.fields["global"] != true
+		},
+	},
+	{
+		manual: "Requeued messages go to free consumers before",
+		why:    "RabbitMQ drops requeued messages that exceed a length limit, also if a consumer is free",
+		explains: func(d *difference) bool {
+			return d.has("x-max-length") && count(d.fanfold, "basic.deliver", "redelivered") > count(d.rabbit, "basic.deliver", "redelivered")
+		},
+	},
+	{
+		manual: "A time to live of 0 is 250 ms",
+		why:    "a delivered message with a time to live of 0 can be requeued for a moment",
+		explains: func(d *difference) bool {
+			return count(d.before, "basic.deliver", `expiration="0"`) > 0 || d.has("x-message-ttl:int32(0)") && count(d.before, "basic.deliver") > 0
+		},
+	},
+	{
+		manual: "loses its header `CC`",
+		why:    "RabbitMQ 4 leaves the header CC on a dead letter with a new key, though its manual says otherwise",
+		explains: func(d *difference) bool {
+			return count(d.rabbit, "{CC:", "x-death") > count(d.fanfold, "{CC:", "x-death")
+		},
+	},
+	{
+		manual: "confirms its earlier messages first",
+		why:    "RabbitMQ may close a channel before it has confirmed what it has stored",
+		explains: func(d *difference) bool {
+			return count(d.rabbit, ".close ") > 0 && slices.Equal(d.rabbit, slices.DeleteFunc(slices.Clone(d.fanfold), func(line string) bool {
+				return strings.Contains(line, "basic.ack") || strings.Contains(line, "basic.nack")
+			}))
 		},
 	},
 }
@@ -34,6 +64,17 @@ func explanation(d *difference) string {
 	return ""
 }
 
-func says(lines []string, words string) bool {
-	return slices.ContainsFunc(lines, func(line string) bool { return strings.Contains(line, words) })
+// has reports whether a step has these words.
+func (d *difference) has(words string) bool {
+	return slices.ContainsFunc(d.steps, func(s step) bool { return strings.Contains(s.String(), words) })
+}
+
+// count returns how many lines have all the words.
+func count(lines []string, words ...string) (n int) {
+	for _, line := range lines {
+		if !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(line, w) }) {
+			n++
+		}
+	}
+	return n
 }

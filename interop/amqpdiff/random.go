@@ -200,12 +200,16 @@ func (g *generator) publish() {
 	sometimes(12, "headers", fields{pick(g, "CC", "BCC"): []any{pick(g, g.key(), g.queue())}})
 	sometimes(2, "delivery_mode", 1, 2, 2)
 	sometimes(3, "priority", 0, 1, 3, 9)
-	sometimes(10, "expiration", "0", "600000")
+	sometimes(10, "expiration", "600000")
 	sometimes(10, "message_id", "same")
 	sometimes(12, "timestamp", 0, 1<<40)
 	sometimes(12, "user_id", "guest")
 	sometimes(12, "reply_to", "@q1", "@q1", replyTo)
 	sometimes(25, "body", "")
+	if f["exchange"] == "" && f["headers"] == nil && g.one(6) { // RabbitMQ lets only the first message of a queue expire
+		g.add("queue.purge", fields{"queue": f["key"]})
+		f["expiration"] = "0"
+	}
 	g.add("basic.publish", f)
 	if f["exchange"] == "" && g.one(4) {
 		g.add(pick(g, "basic.get", "basic.get", "basic.get", "queue.purge"), fields{"queue": f["key"]})
@@ -286,7 +290,7 @@ func (g *generator) ofChannel() {
 
 // wrong adds a step that is not valid, or that hardly a client sends.
 func (g *generator) wrong() {
-	queue, exchange := g.queue(), g.exchange()
+	queue, exchange := pick(g, g.queue(), queues[2]), g.exchange()
 	with := func(name string, values ...any) step {
 		return step{method: "queue.declare", fields: fields{"queue": queue, "durable": true, "arguments": fields{name: pick(g, values...)}}}
 	}
@@ -295,6 +299,9 @@ func (g *generator) wrong() {
 	}
 	if queue == "" || queue == "@none" {
 		queue = queues[2]
+	}
+	if queue == queues[2] && g.one(2) { // the arguments of a new queue are checked in another way
+		g.add("queue.delete", fields{"queue": queue})
 	}
 	s := pick(g,
 		with("x-message-ttl", "1000", int32(-1), 1.5, int64(1)<<40),
@@ -311,7 +318,8 @@ func (g *generator) wrong() {
 		message("immediate", true),
 		message("headers", fields{"CC": "a"}, fields{"BCC": int32(1)}, fields{"CC": []any{int32(1)}}),
 		step{method: "basic.publish", fields: fields{"exchange": "", "key": replyTo + ".nobody", "mandatory": true}},
-		step{method: "queue.declare", fields: fields{"queue": pick(g, "amq.mine", replyTo, replyTo+".nobody"), "passive": g.one(2)}},
+		step{method: "queue.declare", fields: fields{"queue": pick(g, "amq.mine", replyTo), "passive": g.one(2)}},
+		step{method: "queue.declare", fields: fields{"queue": replyTo + ".nobody", "passive": true}}, // else RabbitMQ fails with 541
 		step{method: "queue.bind", fields: fields{"destination": queue, "source": exchange, "arguments": fields{"x-match": pick[any](g, "some", int32(1))}}},
 		step{method: "queue.unbind", fields: fields{"destination": g.queue(), "source": exchange}},
 		step{method: "exchange.declare", fields: fields{"exchange": pick(g, "", "amq.mine", "amq.direct"), "type": "direct", "durable": g.one(2)}},

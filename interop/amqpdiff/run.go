@@ -36,6 +36,7 @@ type pace struct {
 type difference struct {
 	steps           []step // that were run, up to that one
 	rabbit, fanfold []string
+	before          []string // what both have said to the earlier steps
 }
 
 func (d *difference) last() step { return d.steps[len(d.steps)-1] }
@@ -75,6 +76,7 @@ func (b *Brokers) compare(steps []step, p pace) (_ *difference, err error) {
 	r := &run{pace: p, rabbit: newSide(b.RabbitMQ, prefix), fanfold: newSide(b.Fanfold, prefix), channels: map[place]*channel{}}
 	defer func() { err = errors.Join(err, r.rabbit.cleanUp(), r.fanfold.cleanUp()) }()
 	var done []step
+	var before []string
 	for i, s := range steps {
 		if r.channels[s.place] == nil {
 			r.channels[s.place] = &channel{}
@@ -96,9 +98,9 @@ func (b *Brokers) compare(steps []step, p pace) (_ *difference, err error) {
 		r.rabbit.expect(s)
 		r.fanfold.expect(s)
 		if !r.agree() {
-			return &difference{done, r.rabbit.said, r.fanfold.said}, nil
+			return &difference{done, r.rabbit.said, r.fanfold.said, before}, nil
 		}
-		r.rabbit.said, r.fanfold.said = nil, nil
+		before, r.rabbit.said, r.fanfold.said = append(before, r.rabbit.said...), nil, nil
 	}
 	return nil, nil
 }

@@ -32,7 +32,7 @@ const (
 type Result struct {
 	Differences []string       // the shortest sequence of each, with what the brokers said
 	Agreed      int            // sequences
-	Chance      int            // sequences that differed once, and not again
+	Chance      []string       // sequences that differed once, and not again
 	Known       map[string]int // sequences that ended at a known difference
 }
 
@@ -46,8 +46,8 @@ func (b *Brokers) Search(seed, sequences int) (Result, error) {
 		next    atomic.Int64
 		workers sync.WaitGroup
 	)
-	// count reports whether a difference is of a new kind, and whether the search goes on.
-	count := func(first, d *difference, err error) (isNew, more bool) {
+	// tally reports whether a difference is of a new kind, and whether the search goes on.
+	tally := func(first, d *difference, err error) (isNew, more bool) {
 		mu.Lock()
 		defer mu.Unlock()
 		switch failed = errors.Join(failed, err); {
@@ -57,7 +57,7 @@ func (b *Brokers) Search(seed, sequences int) (Result, error) {
 		case explanation(first) != "":
 			result.Known[explanation(first)]++
 		case d == nil:
-			result.Chance++
+			result.Chance = append(result.Chance, first.String())
 		case !kinds[d.kind()]:
 			kinds[d.kind()], isNew = true, true
 		}
@@ -72,7 +72,7 @@ func (b *Brokers) Search(seed, sequences int) (Result, error) {
 					d, err = b.again(first, slow, slow)
 				}
 				var isNew bool
-				if isNew, more = count(first, d, err); isNew {
+				if isNew, more = tally(first, d, err); isNew {
 					d, err = b.shorten(d)
 					mu.Lock()
 					failed = errors.Join(failed, err)

@@ -165,10 +165,7 @@ func (s *side) note(e event) bool {
 	}
 	if closes && e.method != cut {
 		s.send(e.place, e.method+"-ok", nil)
-		// Texts differ. Clients look at their first word, and Spring for one more.
-		text := e.fields["text"].(string)
-		e.fields["text"], _, _ = strings.Cut(text, " ")
-		e.fields["exclusive"] = e.fields["code"] == 403 && strings.Contains(text, "exclusive")
+		e.fields["text"] = ownWords.ReplaceAllString(e.fields["text"].(string), "$1")
 		e.fields["method"] = methodName(e.fields["class"].(int), e.fields["method"].(int))
 		delete(e.fields, "class")
 	}
@@ -200,7 +197,10 @@ func (s *side) confirm(e event) {
 	}
 }
 
-var madeUp = regexp.MustCompile(`(amq\.gen-|amq\.rabbitmq\.reply-to\.)[^" ]+`)
+// ownWords matches errors whose end differs: RabbitMQ has a term of Erlang there, and Fanfold says what is allowed.
+var ownWords = regexp.MustCompile(`(invalid arg '.*?' for .*? in vhost '/'|invalid expiration '.*?'|Invalid x-match field|unimplemented method).*`)
+
+var madeUp = regexp.MustCompile(`(amq\.gen-|amq\.rabbitmq\.reply-to\.)[^"' ]+`)
 
 func (s *side) write(at place, method string, f fields) {
 	line := strings.TrimSpace(fmt.Sprint(at, " ", method, " ", f))

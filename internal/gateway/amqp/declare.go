@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -40,14 +41,15 @@ func (g *Gateway) checkOwner(q *Queue, by *conn) error {
 
 // declareQueue is DeclareQueue for any queue. by is the caller's connection, if it has one.
 func (g *Gateway) declareQueue(ctx context.Context, c front.Caller, by *conn, q *Queue, dryRun bool) (created bool, err error) {
-	if err := q.Check(); err != nil {
-		return false, unmet(err)
-	}
+	invalid := unmet(q.Check()) // RabbitMQ first compares with the queue that exists
 	q.Topic, q.Node, q.Consumed, q.Declarer, q.From = "", 0, false, c.Principal, c.Address
 	defer g.lockName(q.ID())()
 	return repeated(func() (bool, error) {
 		v := g.current()
 		has := g.queueIn(v, q.ID())
+		if has == nil && invalid != nil {
+			return false, invalid
+		}
 		if has == nil {
 			return true, g.createQueue(ctx, c, by, v, q, dryRun)
 		}
@@ -62,7 +64,9 @@ func (g *Gateway) declareQueue(ctx context.Context, c front.Caller, by *conn, q 
 		case has.Exclusive != q.Exclusive:
 			return false, errLocked(q)
 		case has.Version != 0:
-			return false, unmet(has.Equivalent(q))
+			return false, cmp.Or(unmet(has.Equivalent(q)), invalid)
+		case invalid != nil:
+			return false, invalid
 		case v.defs.HasOwnTopic(has.Topic): // a declaration was interrupted, or is under way on another node
 			return true, g.createQueue(ctx, c, by, v, q, dryRun)
 		}

@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -27,7 +28,7 @@ func checkName(kind, name string) error {
 
 // DeclareExchange makes an exchange, or checks that the one with its name is equivalent.
 func (g *Gateway) DeclareExchange(ctx context.Context, c front.Caller, x Exchange, dryRun bool) (created bool, err error) {
-	if err := x.Check(); err != nil {
+	if err := x.CheckType(); err != nil {
 		return false, unmet(err)
 	}
 	if x.Name == "" {
@@ -45,9 +46,9 @@ func (g *Gateway) DeclareExchange(ctx context.Context, c front.Caller, x Exchang
 					return false, err
 				}
 			}
-			return false, unmet(has.Equivalent(&x))
+			return false, unmet(cmp.Or(has.Equivalent(&x), x.Check()))
 		}
-		err := checkName("exchange", x.Name)
+		err := cmp.Or(checkName("exchange", x.Name), unmet(x.Check()))
 		if err == nil && !dryRun {
 			err = g.checkHost(ctx, x.VirtualHost)
 		}

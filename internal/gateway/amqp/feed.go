@@ -206,6 +206,9 @@ func (g *Gateway) getStored(ch *channel, q *Queue, noAck bool) (found bool, _ er
 	}
 	select {
 	case err := <-get.done:
+		if err == nil && !get.found && g.queues.Rules(q.Topic).DropOldest {
+			g.syncFeed(ctx, q) // otherwise the queue takes the get for a free consumer, and exceeds its length for it
+		}
 		return get.found, err
 	case <-ctx.Done():
 		return false, ctx.Err()

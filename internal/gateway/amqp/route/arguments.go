@@ -186,24 +186,32 @@ func (q *Queue) Check() error {
 	return cmp.Or(checkSize(q.Arguments), checkSize(q.Policy))
 }
 
-// Check says why an exchange cannot be declared, or nil.
-func (x *Exchange) Check() error {
-	kinds, a := []string{Direct, Fanout, Topic, Headers}, &arguments{table: overlaid(x.Arguments, x.Policy)}
-	switch a.name("alternate-exchange"); {
+// CheckType says why there can be no exchange of this type, or nil.
+func (x *Exchange) CheckType() error {
+	switch kinds := []string{Direct, Fanout, Topic, Headers}; {
 	case slices.Contains(kinds, x.Matching()):
+		return nil
 	case x.Type == Delayed:
 		return fmt.Errorf("invalid argument, 'x-delayed-type' must be an existing exchange type: %s", strings.Join(kinds, ", "))
-	default:
-		return fmt.Errorf("unknown exchange type '%s'", x.Type)
 	}
+	return fmt.Errorf("invalid exchange type '%s'", x.Type)
+}
+
+// Check says why an exchange cannot have its arguments, or nil.
+func (x *Exchange) Check() error {
+	a := &arguments{table: overlaid(x.Arguments, x.Policy)}
+	a.name("alternate-exchange")
 	return cmp.Or(a.wrong.failure(x.String()), checkSize(x.Arguments), checkSize(x.Policy))
 }
 
 // Check says why a binding cannot have this source, or nil.
 func (b *Binding) Check(source *Exchange) error {
-	a := &arguments{table: b.Arguments}
-	if source.Matching() == Headers {
-		a.choice("x-match", "all", "any", "all-with-x", "any-with-x")
+	modes := []string{"all", "any", "all-with-x", "any-with-x"}
+	if mode, set := b.Arguments["x-match"]; set && source.Matching() == Headers {
+		if text, _ := mode.(string); !slices.Contains(modes, text) {
+			//lint:ignore ST1005 RabbitMQ's text begins so
+			return fmt.Errorf("Invalid x-match field value '%.40v'; expected all, any, all-with-x, or any-with-x", mode) //nolint:staticcheck // RabbitMQ's text
+		}
 	}
-	return cmp.Or(a.wrong.failure("a binding of "+source.String()), checkSize(b.Arguments))
+	return checkSize(b.Arguments)
 }

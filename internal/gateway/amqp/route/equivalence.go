@@ -14,13 +14,19 @@ func (q *Queue) Equivalent(asked *Queue) error {
 	if err := cmp.Or(differs(q, "durable", asked.Durable && !q.Exclusive, q.Durable && !q.Exclusive), differs(q, "auto_delete", asked.AutoDelete, q.AutoDelete)); err != nil {
 		return err
 	}
-	kind := map[bool]string{false: "classic", true: "quorum"}
-	quorum := asked.Rules.Quorum
-	if asked.Arguments["x-queue-type"] == nil && q.Policy["x-queue-type"] != nil { // it was the default of its virtual host in RabbitMQ
-		quorum = q.Rules.Quorum
-	}
-	return cmp.Or(differIn(q, asked.Arguments, q.Arguments, compared...), differs(q, "x-queue-type", kind[quorum], kind[q.Rules.Quorum]),
+	kind := typeIn(asked.Policy, asked.Arguments, q.Policy) // the last: it was the default of its virtual host in RabbitMQ
+	return cmp.Or(differIn(q, asked.Arguments, q.Arguments, compared...), differs(q, "x-queue-type", kind, typeIn(q.Policy, q.Arguments)),
 		otherPolicy(q, asked.Policy, q.Policy))
+}
+
+// typeIn returns the type of queue that the first of some tables names.
+func typeIn(tables ...frame.Table) string {
+	for _, t := range tables {
+		if kind, set := t["x-queue-type"]; set {
+			return fmt.Sprint(kind)
+		}
+	}
+	return "classic"
 }
 
 // Equivalent returns an error if a second declaration differs from the exchange.

@@ -33,7 +33,31 @@ var knownDifferences = []known{
 		manual: "A time to live of 0 is 250 ms",
 		why:    "a delivered message with a time to live of 0 can be requeued for a moment",
 		explains: func(d *difference) bool {
-			return count(d.before, "basic.deliver", `expiration="0"`) > 0 || d.has("x-message-ttl:int32(0)") && count(d.before, "basic.deliver") > 0
+			return count(d.before, "basic.deliver", `expiration="0"`) > 0 ||
+				d.has("x-message-ttl:int32(0)") && count(d.before, "basic.deliver")+count(d.fanfold, "x-death") > count(d.rabbit, "x-death")
+		},
+	},
+	{
+		manual: "drops its oldest message",
+		why:    "at its length limit, a queue of RabbitMQ drops the message with the highest priority",
+		skips: func(_ *channel, s step) bool {
+			arguments, _ := s.fields["arguments"].(fields)
+			limited := arguments["x-max-length"] != nil || arguments["x-max-length-bytes"] != nil
+			return limited && arguments["x-max-priority"] != nil && arguments["x-overflow"] == nil && s.fields["exclusive"] != true
+		},
+	},
+	{
+		manual: "has also expired dies as `expired`",
+		why:    "RabbitMQ looks at the length of a queue before the time to live of a new message",
+		explains: func(d *difference) bool {
+			return count(d.rabbit, `original-expiration:"0"`, `"maxlen"`) > count(d.fanfold, `original-expiration:"0"`, `"maxlen"`)
+		},
+	},
+	{
+		manual: "gets no more deliveries",
+		why:    "RabbitMQ may pass the messages of one channel to another one of a connection that it closes",
+		explains: func(d *difference) bool {
+			return count(d.rabbit, "connection.close ") > 0 && count(d.rabbit, "basic.deliver", "redelivered") > count(d.fanfold, "basic.deliver", "redelivered")
 		},
 	},
 	{

@@ -319,7 +319,6 @@ func (g *generator) wrong() {
 		message("headers", fields{"CC": "a"}, fields{"BCC": int32(1)}, fields{"CC": []any{int32(1)}}),
 		step{method: "basic.publish", fields: fields{"exchange": "", "key": replyTo + ".nobody", "mandatory": true}},
 		step{method: "queue.declare", fields: fields{"queue": pick(g, "amq.mine", replyTo), "passive": g.one(2)}},
-		step{method: "queue.declare", fields: fields{"queue": replyTo + ".nobody", "passive": true}}, // else RabbitMQ fails with 541
 		step{method: "queue.bind", fields: fields{"destination": queue, "source": exchange, "arguments": fields{"x-match": pick[any](g, "some", int32(1))}}},
 		step{method: "queue.unbind", fields: fields{"destination": g.queue(), "source": exchange}},
 		step{method: "exchange.declare", fields: fields{"exchange": pick(g, "", "amq.mine", "amq.direct"), "type": "direct", "durable": g.one(2)}},

@@ -136,7 +136,8 @@ func (r *run) resolve(s step) (fields, bool) {
 // followsAtOnce reports whether a step is sent right behind a publish: a channel's methods take effect in order.
 func (r *run) followsAtOnce(s, next step) bool {
 	return s.method == "basic.publish" && next.place == s.place && !r.channels[s.place].consuming &&
-		next.fields["queue"] == s.fields["key"] && s.fields["exchange"] == "" && (next.method == "basic.get" || next.method == "queue.purge")
+		next.fields["queue"] == s.fields["key"] && s.fields["exchange"] == "" && s.fields["reply_to"] != replyTo && // that may close the channel
+		(next.method == "basic.get" || next.method == "queue.purge")
 }
 
 // expect says which answer ends a step. If the step has none, another method is sent for one.

@@ -31,7 +31,7 @@ func (ch *channel) qos(a *frame.Args) error {
 	if global {
 		ch.shared.prefetchAll = count
 	} else {
-		ch.shared.prefetch = count
+		ch.shared.prefetch, ch.shared.prefetchAll = count, 0 // as RabbitMQ does
 	}
 	ch.c.send(w)
 	ch.wakeConsumers()
@@ -88,6 +88,9 @@ func (ch *channel) consume(a *frame.Args) error {
 	}
 	if !k.start(bits[3]) {
 		return missing("queue", c.virtualHost, k.queue.Name)
+	}
+	if r := k.queue.Rules; r.MaxLength >= 0 || r.MaxBytes >= 0 {
+		k.sync(c.ctx) // the queue must know of the consumer before it drops the channel's next message
 	}
 	return nil
 }

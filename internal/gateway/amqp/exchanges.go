@@ -134,7 +134,7 @@ func (g *Gateway) checkBinding(c front.Caller, by *conn, b *Binding) error {
 	if max(len(b.Key), len(b.Source), len(b.Destination)) > frame.MaxShort {
 		return errorf(PreconditionFailed, "names and routing keys have at most %d bytes", frame.MaxShort)
 	}
-	if err := g.queues.Allow(c, g.bindingNeeds(b)...); err != nil || b.ToExchange {
+	if err := g.queues.Allow(c, g.bindingNeeds(b)...); err != nil || b.ToExchange || g.current().Exchange(b.VirtualHost, b.Source) == nil {
 		return translate(err)
 	}
 	return g.checkOwner(g.queueIn(g.current(), route.Name{VirtualHost: b.VirtualHost, Name: b.Destination}), by)
@@ -159,7 +159,7 @@ func (g *Gateway) bind(ctx context.Context, c front.Caller, by *conn, b *Binding
 		}
 		owners, err := g.destinationOwners(ctx, b)
 		if err == nil {
-			err = unmet(b.Check(source))
+			err = cmp.Or(g.checkBinding(c, by, b), unmet(b.Check(source))) // this node may have caught up meanwhile
 		}
 		if err != nil {
 			return false, err

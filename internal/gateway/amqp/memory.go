@@ -85,7 +85,7 @@ func (q *memoryQueue) push(m *message.Message, delay time.Duration) bool {
 		// The connection that does not keep up is closed, and not that of the publisher.
 		q.owner.fail(errorf(ResourceError, "exclusive %s has too many messages for the node's memory; consume faster, or set x-max-length", q.queue))
 		return false
-	case r.Overflow != route.DropHead && q.tooLong(1, len(m.Body)) && (len(q.mu.ready) > 0 || !q.mu.anyRoom()):
+	case r.Overflow != route.DropHead && q.tooLong(1, len(m.Body)):
 		if r.Overflow == route.RejectPublishDLX {
 			q.mu.dead = append(q.mu.dead, deadItem{m, message.MaxLength})
 		}

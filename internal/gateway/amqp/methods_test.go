@@ -175,7 +175,7 @@ var stories = []story{
 func TestMethods(t *testing.T) {
 	t.Parallel()
 	node := openNode(t, nil)
-	for i, story := range slices.Concat(stories, queueStories) {
+	for i, story := range slices.Concat(stories, queueStories, agreedStories) {
 		t.Run(story.name, func(t *testing.T) {
 			t.Parallel()
 			story.test(newClient(t, node, i))

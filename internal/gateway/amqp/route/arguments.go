@@ -52,10 +52,13 @@ type arguments struct {
 	wrong *wrongArgument
 }
 
-type wrongArgument struct{ name, why string }
+type wrongArgument struct {
+	name, why string
+	kind      string // not empty: the type of a value that should name an exchange
+}
 
 func (a *arguments) refuse(name, format string, args ...any) {
-	a.wrong = cmp.Or(a.wrong, &wrongArgument{name, fmt.Sprintf(format, args...)})
+	a.wrong = cmp.Or(a.wrong, &wrongArgument{name: name, why: fmt.Sprintf(format, args...)})
 }
 
 func typed[T any](a *arguments, name string) *T {
@@ -107,10 +110,22 @@ func (a *arguments) name(name string) *string {
 	return s
 }
 
+// exchange is name for the arguments about which RabbitMQ has other words.
+func (a *arguments) exchange(name string) *string {
+	value, set := a.table[name]
+	if _, ok := value.(string); set && !ok {
+		a.wrong = cmp.Or(a.wrong, &wrongArgument{name: name, kind: frame.TypeName(value)})
+	}
+	return a.name(name)
+}
+
 // failure returns the first wrong argument as an error about a queue or an exchange.
 func (w *wrongArgument) failure(of string) error {
 	if w == nil {
 		return nil
+	}
+	if w.kind != "" {
+		return fmt.Errorf("invalid type '%s' for arg '%s' in %s", w.kind, w.name, of)
 	}
 	return fmt.Errorf("invalid arg '%s' for %s: %s", w.name, of, w.why)
 }
@@ -132,7 +147,7 @@ func rulesOf(t frame.Table) (*Rules, *wrongArgument) {
 	a := &arguments{table: t}
 	r := &Rules{
 		Expires: a.millis("x-expires", 1), TTL: a.millis("x-message-ttl", 0), ConsumerTimeout: a.millis("x-consumer-timeout", 0),
-		DeadExchange: a.name("x-dead-letter-exchange"), DeadKey: a.name("x-dead-letter-routing-key"),
+		DeadExchange: a.exchange("x-dead-letter-exchange"), DeadKey: a.name("x-dead-letter-routing-key"),
 		MaxLength: a.number("x-max-length", 0, math.MaxInt64), MaxBytes: a.number("x-max-length-bytes", 0, math.MaxInt64),
 		MaxPriority: uint8(max(0, a.number("x-max-priority", 0, math.MaxUint8))), DeliveryLimit: a.number("x-delivery-limit", -1, maxDeliveryLimit),
 		Overflow: a.choice("x-overflow", DropHead, RejectPublish, RejectPublishDLX), Quorum: a.choice("x-queue-type", "classic", "quorum") == "quorum",
@@ -200,7 +215,7 @@ func (x *Exchange) CheckType() error {
 // Check says why an exchange cannot have its arguments, or nil.
 func (x *Exchange) Check() error {
 	a := &arguments{table: overlaid(x.Arguments, x.Policy)}
-	a.name("alternate-exchange")
+	a.exchange("alternate-exchange")
 	return cmp.Or(a.wrong.failure(x.String()), checkSize(x.Arguments), checkSize(x.Policy))
 }
 

@@ -1,6 +1,7 @@
 package amqpdiff
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -31,10 +32,10 @@ var knownDifferences = []known{
 	},
 	{
 		manual: "A time to live of 0 is 250 ms",
-		why:    "a delivered message with a time to live of 0 can be requeued for a moment",
+		why:    "a message with a time to live of 0 stays for a moment if it is requeued, or a dead letter",
 		explains: func(d *difference) bool {
 			return count(d.before, "basic.deliver", `expiration="0"`) > 0 ||
-				d.has("x-message-ttl:int32(0)") && count(d.before, "basic.deliver")+count(d.fanfold, "x-death") > count(d.rabbit, "x-death")
+				d.has("x-message-ttl:int32(0)") && (count(d.before, "basic.deliver") > 0 || d.has("x-dead-letter-exchange"))
 		},
 	},
 	{
@@ -43,7 +44,7 @@ var knownDifferences = []known{
 		skips: func(_ *channel, s step) bool {
 			arguments, _ := s.fields["arguments"].(fields)
 			limited := arguments["x-max-length"] != nil || arguments["x-max-length-bytes"] != nil
-			return limited && arguments["x-max-priority"] != nil && arguments["x-overflow"] == nil && s.fields["exclusive"] != true
+			return limited && arguments["x-max-priority"] != nil && !strings.HasPrefix(fmt.Sprint(arguments["x-overflow"]), "reject") && s.fields["exclusive"] != true
 		},
 	},
 	{
@@ -58,6 +59,13 @@ var knownDifferences = []known{
 		why:    "RabbitMQ may pass the messages of one channel to another one of a connection that it closes",
 		explains: func(d *difference) bool {
 			return count(d.rabbit, "connection.close ") > 0 && count(d.rabbit, "basic.deliver", "redelivered") > count(d.fanfold, "basic.deliver", "redelivered")
+		},
+	},
+	{
+		manual: "never count for a prefetch",
+		why:    "RabbitMQ counts messages of basic.get for a new prefetch of the channel, also after they are settled",
+		skips: func(c *channel, s step) bool {
+			return s.method == "basic.qos" && s.fields["global"] == true && c.got && len(c.held) > 0
 		},
 	},
 	{

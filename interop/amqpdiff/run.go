@@ -59,6 +59,7 @@ func (d *difference) String() string {
 type channel struct {
 	consuming bool
 	noAck     bool  // of the consumer
+	got       bool  // it has used basic.get
 	held      []int // delivery tags
 }
 
@@ -127,6 +128,8 @@ func (r *run) resolve(s step) (fields, bool) {
 		c.consuming, c.noAck = true, f["no_ack"] == true
 	case "basic.cancel":
 		c.consuming = false
+	case "basic.get":
+		c.got = true
 	case "basic.recover":
 		c.held = nil
 	}

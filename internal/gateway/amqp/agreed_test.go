@@ -28,6 +28,15 @@ var agreedStories = []story{
 		other := c.connect()
 		other.fails(404, other.QueueBind("q", "", "none", false, nil))
 		other.fails(405, other.channel().QueueBind("q", "", "amq.fanout", false, nil))
+		other.ok(other.channel().QueueUnbind("q", "", "amq.fanout", nil))
+		c.ok(c.QueueBind("q", "", "amq.fanout", false, nil))
+		other.fails(405, other.channel().QueueUnbind("q", "", "amq.fanout", nil))
+	}},
+	{"the default exchange is no alternate one", func(c *client) {
+		c.fill("")
+		c.ok(c.ExchangeDeclare("x", "direct", true, false, false, false, rabbit.Table{"alternate-exchange": ""}))
+		c.ok(c.publish("x", "q", rabbit.Publishing{}))
+		c.ready(0)
 	}},
 	{"prefetch for each consumer ends that for the channel", inBothKinds(nil, func(c *client) {
 		c.ok(c.Qos(1, 0, true))

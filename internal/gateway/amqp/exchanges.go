@@ -126,22 +126,27 @@ func (g *Gateway) Bind(ctx context.Context, c front.Caller, b Binding, dryRun bo
 	return g.bind(ctx, c, nil, &b, dryRun)
 }
 
-// checkBinding is what Bind and Unbind refuse. by is the caller's connection, if it has one.
-func (g *Gateway) checkBinding(c front.Caller, by *conn, b *Binding) error {
+// checkBinding is what Bind and Unbind refuse.
+func (g *Gateway) checkBinding(c front.Caller, b *Binding) error {
 	if b.Source == "" || b.ToExchange && b.Destination == "" {
 		return errDefaultExchange
 	}
 	if max(len(b.Key), len(b.Source), len(b.Destination)) > frame.MaxShort {
 		return errorf(PreconditionFailed, "names and routing keys have at most %d bytes", frame.MaxShort)
 	}
-	if err := g.queues.Allow(c, g.bindingNeeds(b)...); err != nil || b.ToExchange || g.current().Exchange(b.VirtualHost, b.Source) == nil {
-		return translate(err)
+	return translate(g.queues.Allow(c, g.bindingNeeds(b)...))
+}
+
+// checkDestination refuses an exclusive queue of another connection. by is the caller's, if it has one.
+func (g *Gateway) checkDestination(by *conn, b *Binding) error {
+	if b.ToExchange {
+		return nil
 	}
 	return g.checkOwner(g.queueIn(g.current(), route.Name{VirtualHost: b.VirtualHost, Name: b.Destination}), by)
 }
 
 func (g *Gateway) bind(ctx context.Context, c front.Caller, by *conn, b *Binding, dryRun bool) (created bool, err error) {
-	if err := g.checkBinding(c, by, b); err != nil {
+	if err := g.checkBinding(c, b); err != nil {
 		return false, err
 	}
 	if dryRun {
@@ -159,7 +164,7 @@ func (g *Gateway) bind(ctx context.Context, c front.Caller, by *conn, b *Binding
 		}
 		owners, err := g.destinationOwners(ctx, b)
 		if err == nil {
-			err = cmp.Or(g.checkBinding(c, by, b), unmet(b.Check(source))) // this node may have caught up meanwhile
+			err = cmp.Or(g.checkDestination(by, b), unmet(b.Check(source)))
 		}
 		if err != nil {
 			return false, err
@@ -215,11 +220,14 @@ func (g *Gateway) Unbind(ctx context.Context, c front.Caller, b Binding) error {
 }
 
 func (g *Gateway) unbind(ctx context.Context, c front.Caller, by *conn, b *Binding) error {
-	if err := g.checkBinding(c, by, b); err != nil {
+	if err := g.checkBinding(c, b); err != nil {
 		return err
 	}
 	if _, exists := g.current().defs.Get(b.DefinitionKey()); !exists {
 		return nil
+	}
+	if err := g.checkDestination(by, b); err != nil {
+		return err
 	}
 	err := g.define(ctx, c, g.bindingNeeds(b), false, front.Change{Key: b.DefinitionKey(), Remove: true})
 	g.deleteUnbound(ctx)

@@ -104,7 +104,7 @@ func TestReadOfUndecodableBatch(t *testing.T) {
 	const checksumAt, attributesAt = 17, 21
 	batch[attributesAt+1] |= byte(record.Gzip)
 	binary.BigEndian.PutUint32(batch[checksumAt:], crc32.Checksum(batch[attributesAt:], crc32.MakeTable(crc32.Castagnoli)))
-	_, err = s.Broker.Queues(queue.Internal{}).Publish(t.Context(), s.Node.Image().Topic(q.Topic).ID, 0, batch, 0)
+	_, err = s.Broker.Queues(queue.Internal{}).Publish(t.Context(), s.Node.Image().Topic(q.Topic).ID, 0, string(batch), 0)
 	must(t, err)
 	_, err = s.Queues.Read(t.Context(), anybody, q.Topic, 0, 0, 1)
 	wantKind(t, err, front.Conflict)

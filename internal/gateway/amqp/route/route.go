@@ -38,7 +38,7 @@ func (v *View) Route(x *Exchange, keys []string, headers []byte) Routes {
 	r := routing{view: v, keys: keys, headers: headers, next: []*Exchange{x}}
 	for i := 0; i < len(r.next); i++ {
 		x := r.next[i]
-		if x.Name == "" {
+		if x.Name == "" && i == 0 { // as an alternate exchange it has no bindings
 			r.Queues = append(r.Queues, keys...)
 		} else if alternate, has := x.Alternate(); !r.match(x) && has {
 			r.reach(alternate)

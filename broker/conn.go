@@ -537,6 +537,8 @@ func badFrameSize(head []byte, size, limit int) error {
 		return badInputf("a request cannot have %d bytes", size)
 	case head[0] == 0x16 && len(head) > 1 && head[1] == 0x03:
 		return badInputf("TLS spoken to a plaintext listener")
+	case len(head) >= 4 && string(head[:4]) == "AMQP":
+		return badInputf("AMQP spoken to the Kafka listener; connect to the address of serve --amqp")
 	case isHTTP(head):
 		return &badInput{cause: "HTTP spoken to the Kafka listener", http: true}
 	default:

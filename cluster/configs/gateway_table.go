@@ -35,7 +35,7 @@ func portDefinitions(gateway string) []Definition {
 		{Name: ".ssl.key.location", Type: String, NoDefault: true,
 			Doc: "A PEM file with the key, if it is not in " + gateway + ".ssl.keystore.location."},
 		{Name: ".ssl.truststore.location", Type: String, NoDefault: true,
-			Doc: "A PEM file or key store with authorities. Clients of " + listener + " may log in with a certificate of theirs."},
+			Doc: "A PEM file or key store with authorities. Clients of " + listener + " may log in with a certificate of theirs, if an SSL listener with ssl.client.auth trusts it too."},
 	}
 	for _, name := range []string{"ssl.keystore.password", "ssl.key.password", "ssl.truststore.password"} {
 		all = append(all, Definition{Name: "." + name, Type: Password, NoDefault: true, Sensitive: true, Doc: "Like " + name + ", for " + listener + "."})

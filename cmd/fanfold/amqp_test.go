@@ -26,7 +26,8 @@ func TestAMQPImport(t *testing.T) {
 	web, err1 := proctest.FreeAddress()
 	address, err2 := proctest.FreeAddress()
 	check(errors.Join(err1, err2))
-	newServer(t, "--http-listen", web, "--amqp="+address, "--set", "offsets.topic.num.partitions=1", "--set", "share.coordinator.state.topic.num.partitions=1").start()
+	s := newServer(t, "--http-listen", web, "--amqp="+address, "--set", "offsets.topic.num.partitions=1", "--set", "share.coordinator.state.topic.num.partitions=1")
+	s.start()
 	verb := func(args ...string) []string {
 		return append(append([]string{"amqp"}, args...), "--api", "http://"+web)
 	}
@@ -65,6 +66,11 @@ func TestAMQPImport(t *testing.T) {
 			}
 		}
 	}
+
+	// The verbs of queues know the names that programs use.
+	want(t, succeed(t, "", "queue", "list", "-b", s.address), `"größe/1"`, `"orders" in "shop"`)
+	want(t, succeed(t, "", "queue", "list", "ord*", "-b", s.address), "v.shop--.orders")
+	want(t, succeed(t, "", "queue", "describe", "größe/1", "-b", s.address), "v.--.gr--C3--B6--C3--9Fe--2F1")
 
 	other := `{"queues":[{"name":"emails"},{"name":"new"}],"bindings":[{"source":"events","destination":"emails"}]}`
 	fail(t, exitUsage, "--vhost /", other, verb("import", "-")...)

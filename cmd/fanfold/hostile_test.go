@@ -472,6 +472,7 @@ func TestHostileFrames(t *testing.T) {
 		{"HTTP", []byte("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"), "HTTP spoken to the Kafka listener"},
 		{"HTTP/2", []byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), "HTTP spoken to the Kafka listener"},
 		{"TLS", []byte("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"), "TLS spoken to a plaintext listener"},
+		{"AMQP", []byte("AMQP\x00\x00\x09\x01"), "AMQP spoken to the Kafka listener"},
 		{"SSH", []byte("SSH-2.0-OpenSSH_9.6\r\n"), "a request of 1397966893 bytes"},
 		{"zero length", size(0, ""), "a request cannot have 0 bytes"},
 		{"length below a header", size(7, "\x00\x12\x00\x00\x00\x00\x00"), "a request cannot have 7 bytes"},

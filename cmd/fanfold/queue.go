@@ -5,7 +5,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/front"
 )
 
 func newQueue(a *app) *cobra.Command {
@@ -32,13 +34,17 @@ on one topic each get all records.`,
 	return cmd
 }
 
-// addQueueGroup adds --group, and returns a function that gives the queue of a topic.
+// addQueueGroup adds --group, and returns a function that gives the queue of a topic. A name
+// that no topic can have is one of AMQP.
 func addQueueGroup(a *app, cmd *cobra.Command) func(topic string) admin.Queue {
 	var group string
 	cmd.Flags().StringVarP(&group, "group", "g", "", "share `group` that works on the topic (default: named as the topic)")
 	// The error is a flag that does not exist, and it was just added.
 	_ = cmd.RegisterFlagCompletionFunc("group", a.completeGroups(0))
 	return func(topic string) admin.Queue {
+		if topic != "" && cmd.Name() != "create" && cluster.ValidateTopicName(topic) != nil {
+			topic = front.Name{Name: topic}.Queue().Topic
+		}
 		if group == "" {
 			return admin.Queue{Topic: topic, Group: topic}
 		}

@@ -2,12 +2,14 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/front"
 	"github.com/fanfold/fanfold/internal/text/table"
 )
 
@@ -39,7 +41,8 @@ character, [a-c] for one of a few.`,
 				return err
 			}
 			queues = slices.DeleteFunc(queues, func(s admin.QueueState) bool {
-				return !admin.Matches(pattern, s.Topic)
+				name, ok := front.ParseName(s.Topic)
+				return !admin.Matches(pattern, s.Topic) && (!ok || !admin.Matches(pattern, name.Name))
 			})
 			if isJSON() {
 				return a.writeJSON(queues)
@@ -51,12 +54,29 @@ character, [a-c] for one of a few.`,
 }
 
 func (a *app) writeQueues(queues []admin.QueueState) error {
-	t := a.newTable(table.Left("QUEUE"), table.Left("GROUP"), table.Right("READY"), table.Right("LOCKED"), table.Right("DELAYED"), table.Right("BLOCKED"), table.Right("OLDEST"), table.Left("STATUS"))
+	columns := []table.Column{table.Left("QUEUE"), table.Left("GROUP"), table.Right("READY"), table.Right("LOCKED"), table.Right("DELAYED"), table.Right("BLOCKED"), table.Right("OLDEST"), table.Left("STATUS")}
+	if slices.ContainsFunc(queues, func(s admin.QueueState) bool { return amqpName(s.Topic) != "-" }) {
+		columns = append(columns, table.Left("NAME IN AMQP"))
+	}
+	t := a.newTable(columns...)
 	for i := range queues {
 		s := &queues[i]
-		t.Row(s.Topic, s.Group, orDash(s.Ready), orDash(s.Locked), orDash(s.Delayed), orDash(s.Blocked), ageSince(s.Oldest), s.Status())
+		row := []any{s.Topic, s.Group, orDash(s.Ready), orDash(s.Locked), orDash(s.Delayed), orDash(s.Blocked), ageSince(s.Oldest), s.Status(), amqpName(s.Topic)}
+		t.Row(row[:len(columns)]...)
 	}
 	return t.Write(a.stdout)
+}
+
+// amqpName is what programs call the queue of a topic, or "-" if that is the topic's name.
+func amqpName(topic string) string {
+	switch name, ok := front.ParseName(topic); {
+	case !ok || name.Name == topic:
+		return "-"
+	case name.VirtualHost != "":
+		return fmt.Sprintf("%q in %q", name.Name, name.VirtualHost)
+	default:
+		return fmt.Sprintf("%q", name.Name)
+	}
 }
 
 // ageSince is the age of a timestamp, or "-".

@@ -27,12 +27,17 @@ func must(t *testing.T, err error) {
 
 func openNode(t *testing.T, more map[string]string) *server.Server {
 	t.Helper()
+	return openNodeWithLog(t, more, slog.DiscardHandler)
+}
+
+func openNodeWithLog(t *testing.T, more map[string]string, log slog.Handler) *server.Server {
+	t.Helper()
 	static := map[string]string{"listeners": "PLAINTEXT://127.0.0.1:0", "amqp.listener": "127.0.0.1:0", "offsets.topic.num.partitions": "1"}
 	maps.Copy(static, more)
 	settings, err := configs.EffectiveBroker(configs.BrokerConfig{Static: static})
 	must(t, err)
 	settings.DataDir, settings.NodeID, settings.HTTPListen, settings.MemoryLimitBytes = t.TempDir(), 1, "", 0
-	s, err := server.Open(t.Context(), server.ConfigOf(settings, static, "test", slog.New(slog.DiscardHandler)))
+	s, err := server.Open(t.Context(), server.ConfigOf(settings, static, "test", slog.New(log)))
 	must(t, err)
 	t.Cleanup(func() { must(t, s.Close(context.Background())) })
 	must(t, s.WaitReady(t.Context()))

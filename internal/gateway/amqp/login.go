@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
+	"io"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway"
@@ -77,16 +80,52 @@ func (c *conn) login() error {
 
 // greet reads the client's first bytes. To another protocol it answers with its own.
 func (c *conn) greet() error {
+	if err := c.handshake(); err != nil {
+		return err
+	}
 	for c.in.to < len(frame.Greeting) {
 		if c.fill(len(frame.Greeting)) != nil {
 			return errGone
 		}
 	}
 	if c.in.from = len(frame.Greeting); string(c.in.buf[:c.in.from]) != frame.Greeting {
+		c.g.log.Warn(wrongProtocol, "peer", c.caller.Address, "cause", otherProtocol(string(c.in.buf[:c.in.from])))
 		c.endOutput([]byte(frame.Greeting))
 		return errGone
 	}
 	return nil
+}
+
+// wrongProtocol is logged because such a client only sees that its connection has ended.
+const wrongProtocol = "a client cannot connect to the AMQP port"
+
+// handshake begins TLS, if the port has it. A health check that only connects is not logged.
+func (c *conn) handshake() error {
+	t, ok := c.nc.(*tls.Conn)
+	if !ok {
+		return nil
+	}
+	err := t.Handshake()
+	if err == nil {
+		return nil
+	}
+	if _, plain := errors.AsType[tls.RecordHeaderError](err); plain {
+		c.g.log.Warn(wrongProtocol, "peer", c.caller.Address, "cause", "the port has TLS, and the client has not; use amqps://")
+	} else if c.ctx.Err() == nil && !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
+		c.g.log.Warn(wrongProtocol, "peer", c.caller.Address, "cause", "TLS has failed; check that each side trusts the other's certificate: "+err.Error())
+	}
+	return errGone
+}
+
+// otherProtocol says what a client with these first bytes speaks.
+func otherProtocol(first string) string {
+	switch {
+	case strings.HasPrefix(first, "\x16\x03"):
+		return "the client has TLS, and the port has not; use amqp://, or set amqp.ssl.keystore.location"
+	case strings.HasPrefix(first, "AMQP"):
+		return "the client speaks another version of AMQP, such as 1.0; use one for 0-9-1"
+	}
+	return "the client does not speak AMQP; the management API is on the HTTP port"
 }
 
 // expect reads the next method of the login.

@@ -54,7 +54,7 @@ func TopicPrefix(virtualHost string) string {
 // Spec returns the Spec with which [Service.NameOf] finds the name again.
 func (n Name) Spec() Spec {
 	spec := Spec{Queue: n.Queue()}
-	if _, ok := parseName(spec.Topic); !ok {
+	if _, ok := ParseName(spec.Topic); !ok {
 		spec.Configs = []Setting{{Name: configName, Value: n.escaped()}}
 	}
 	return spec
@@ -100,14 +100,15 @@ func (s *Service) NameOf(topic string) (Name, bool) {
 }
 
 func nameOf(topic, kept string) (Name, bool) {
-	if n, ok := parseName(topic); ok {
+	if n, ok := ParseName(topic); ok {
 		return n, true
 	}
 	n := unescaped(kept)
 	return n, n.Queue().Topic == topic || kept != "" && n.escapedQueue().Topic == topic
 }
 
-func parseName(topic string) (Name, bool) {
+// ParseName returns the name that has this topic. It fails for a name that was shortened.
+func ParseName(topic string) (Name, bool) {
 	n := Name{Name: topic}
 	if !n.isPlain() {
 		n = unescaped(topic)

@@ -125,24 +125,37 @@ func (ch *channel) declared(q *Queue, passive bool) (none QueueState, err error)
 	default:
 		err = checkName("queue", q.Name)
 	}
-	created := false
-	if err == nil && !passive {
-		created, err = g.declareQueue(c.ctx, c.caller, c, q, false)
-	}
 	if err != nil {
 		return none, err
 	}
-	if created {
-		g.touch(q)
-		return none, nil
+	// A queue that is deleted just now for not being used is made again: the client is about to use it.
+	for attempt := 1; ; attempt++ {
+		has, created := q, false
+		if !passive {
+			created, err = g.declareQueue(c.ctx, c.caller, c, q, false)
+		}
+		if err == nil && !created {
+			has, err = g.existingQueue(c.ctx, c.caller, c, front.OpDescribe, q.ID())
+			if err != nil && !passive && attempt < mostAttempts && asError(err).Code == NotFound {
+				continue
+			}
+		}
+		if err != nil {
+			return none, err
+		}
+		switch kept, err := g.keep(c.ctx, has); {
+		case err != nil:
+			return none, err
+		case !kept && attempt < mostAttempts:
+			continue
+		case created:
+			return none, nil
+		}
+		state := g.stateOf(c.ctx, c.caller, has)
+		if g.touch(has); state.Err == nil || passive || attempt == mostAttempts || asError(state.Err).Code != NotFound {
+			return state, state.Err
+		}
 	}
-	has, err := g.existingQueue(c.ctx, c.caller, c, front.OpDescribe, q.ID())
-	if err != nil {
-		return none, err
-	}
-	g.touch(has)
-	state := g.stateOf(c.ctx, c.caller, has)
-	return state, state.Err
 }
 
 func (ch *channel) purgeQueue(a *frame.Args) error {

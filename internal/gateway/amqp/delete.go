@@ -2,9 +2,11 @@ package amqp
 
 import (
 	"context"
+	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
 	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // usableQueue returns a queue on which a caller may do something, or nil if there is none. by is the
@@ -115,14 +117,53 @@ func (g *Gateway) deleteIfUnused(ctx context.Context, name route.Name) {
 	if q == nil || !q.AutoDelete || !q.Exclusive && !q.Consumed {
 		return
 	}
-	if uses, all := g.usesOf(ctx, []*Queue{q}); all.answered && uses[0].consumers == 0 {
-		g.removeUnused(ctx, q)
+	g.removeUnused(ctx, q, 0)
+}
+
+// removeUnused deletes a queue that has no consumer and has been idle for some time on all nodes. It acts
+// in the name of the user who has declared it. The caller holds the lock of the name.
+//
+// It sets its mark before it asks the nodes, and keep notes a use before it asks them. So at least one
+// of the two learns of the other.
+func (g *Gateway) removeUnused(ctx context.Context, q *Queue, idle time.Duration) {
+	g.mu.Lock()
+	g.mu.removing[q.ID()] = true
+	g.mu.Unlock()
+	defer func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		delete(g.mu.removing, q.ID())
+	}()
+	if uses, all := g.usesOf(ctx, []*Queue{q}); !all.answered || uses[0].consumers > 0 || uses[0].idle < idle {
+		return
+	}
+	if err := g.remove(ctx, declarerOf(q), q); err != nil && ctx.Err() == nil {
+		g.log.Warn("a queue that is not used any more cannot be deleted; this is tried again", "queue", q.String(), "error", err)
 	}
 }
 
-// removeUnused deletes a queue in the name of the user who has declared it.
-func (g *Gateway) removeUnused(ctx context.Context, q *Queue) {
-	if err := g.remove(ctx, front.Caller{Principal: q.Declarer, Address: q.From, Listener: listenerName}, q); err != nil && ctx.Err() == nil {
-		g.log.Warn("a queue that is not used any more cannot be deleted; this is tried again", "queue", q.String(), "error", err)
+func declarerOf(q *Queue) front.Caller {
+	return front.Caller{Principal: q.Declarer, Address: q.From, Listener: listenerName}
+}
+
+// keep notes that a queue is used, and waits while a node may be deleting it for not being used. It reports
+// whether the queue is still there. The caller must not hold the lock of the name.
+func (g *Gateway) keep(ctx context.Context, q *Queue) (bool, error) {
+	if !goesUnused(q) {
+		return true, nil
 	}
+	for n, until := 0, time.Now().Add(answerWithin); ; n++ {
+		g.touch(q)
+		if uses, _ := g.usesOf(ctx, []*Queue{q}); uses[0].removing == 0 {
+			break
+		}
+		if time.Now().After(until) || !wait.For(ctx, roundBackoff.Pause(n)) {
+			return false, errorf(InternalError, "%s was not used, and its deletion has not ended after %v; try again", q, answerWithin)
+		}
+	}
+	if err := g.queues.Recent(ctx); err != nil {
+		return false, err
+	}
+	now := g.queueIn(g.current(), q.ID())
+	return now != nil && now.Version != 0, nil
 }

@@ -157,6 +157,9 @@ func (g *Gateway) bind(ctx context.Context, c front.Caller, by *conn, b *Binding
 		}
 		return !exists && err == nil, err
 	}
+	if x := g.current().Exchange(b.VirtualHost, b.Source); x != nil && x.AutoDelete { // each binding rewrites it, so they take turns
+		defer g.lockName(route.Name{VirtualHost: b.VirtualHost, Name: b.Source})()
+	}
 	return repeated(func() (bool, error) {
 		source, err := g.findExchange(ctx, b.VirtualHost, b.Source)
 		if err != nil {

@@ -62,6 +62,7 @@ type Gateway struct {
 		exclusive map[route.Name]*memoryQueue
 		replies   map[route.Name]*consumer // of direct reply-to, by the name that others publish to
 		used      map[route.Name]time.Time // the last use of queues that expire
+		removing  map[route.Name]bool      // queues that this node may be deleting because they are not used
 		leftovers map[route.Name]bool      // exclusive queues whose definitions may not be removed yet
 	}
 }
@@ -76,7 +77,7 @@ func New(queues *front.Service, log *slog.Logger) *Gateway {
 	g.mu.conns, g.mu.feeds, g.mu.exclusive = map[*conn]struct{}{}, map[cluster.TopicID]*feed{}, map[route.Name]*memoryQueue{}
 	g.mu.replies, g.mu.used = map[route.Name]*consumer{}, map[route.Name]time.Time{}
 	g.outboxes.all = map[destination]*outbox{}
-	g.mu.leftovers = map[route.Name]bool{}
+	g.mu.leftovers, g.mu.removing = map[route.Name]bool{}, map[route.Name]bool{}
 	queues.SetRouter(router{g})
 	queues.AnswerGateways(g.answerPeer)
 	return g

@@ -78,9 +78,12 @@ func lifetime(q *Queue) time.Duration {
 	return q.Rules.Expires
 }
 
+// goesUnused reports whether a queue is deleted after some time without use.
+func goesUnused(q *Queue) bool { return q.Rules.Expires > 0 || q.AutoDelete && !q.Exclusive }
+
 // touch notes that a queue is used.
 func (g *Gateway) touch(q *Queue) {
-	if q.Rules.Expires > 0 || q.AutoDelete && !q.Exclusive {
+	if goesUnused(q) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		g.mu.used[q.ID()] = time.Now()
@@ -104,10 +107,10 @@ func (g *Gateway) expire(ctx context.Context, renew bool) (next time.Duration) {
 				g.mu.used[q.ID()] = at
 			}
 			g.mu.Unlock()
-		case q.Exclusive || all.answered && all.first:
+		case q.Exclusive || all.answered && all.first && !g.owesDeadLetters(ctx, q, u.idle-lifetime(q)):
 			unlock := g.lockName(q.ID())
-			if now, u := g.current().Queue(q.ID()), g.useHere(q.ID()); now != nil && now.Version == q.Version && u.consumers == 0 && u.idle >= lifetime(q) {
-				g.removeUnused(ctx, q)
+			if now := g.current().Queue(q.ID()); now != nil && now.Version == q.Version {
+				g.removeUnused(ctx, q, lifetime(q))
 			}
 			unlock()
 		}
@@ -116,6 +119,20 @@ func (g *Gateway) expire(ctx context.Context, renew bool) (next time.Duration) {
 		return tidyAgain
 	}
 	return next
+}
+
+// owesDeadLetters reports whether a stored queue whose time is over must stay for its messages. In a delay
+// queue they expire before the queue does, but a burst or a failover can make them late. Dead letters keep
+// it until they are routed. Other messages keep it for orphanFor at most, because new ones may go on coming.
+func (g *Gateway) owesDeadLetters(ctx context.Context, q *Queue, overdue time.Duration) bool {
+	if q.Rules.DeadExchange == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	defer cancel()
+	n, err := g.queues.Count(ctx, declarerOf(q), fanfoldQueue(q))
+	delays := q.Rules.TTL >= 0 && q.Rules.TTL < q.Rules.Expires
+	return n.Dead > 0 || overdue < orphanFor && (err != nil || delays && n.Ready > 0)
 }
 
 // dueQueues returns the queues that this node has not used for their lifetime, and when the next one is due, or -1.

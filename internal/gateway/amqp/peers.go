@@ -53,6 +53,7 @@ type use struct {
 	consumers, exclusive  int64
 	ready, unacknowledged int64         // of an exclusive queue
 	idle                  time.Duration // since the last use of a queue that expires
+	removing              int64         // so many nodes may be deleting it because it is not used
 }
 
 // useHere returns this node's use of a queue, or of a name of direct reply-to.
@@ -66,6 +67,7 @@ func (g *Gateway) useHere(name route.Name) use {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	u.removing = int64(byteOf(g.mu.removing[name]))
 	if g.mu.replies[name] != nil {
 		u.consumers = 1
 	}
@@ -81,7 +83,7 @@ func (g *Gateway) answerUse(r *binread.Reader) []byte {
 	b := []byte{byteOf(g.Serving() && g.open.Err() == nil)}
 	for len(r.Rest) > 0 {
 		u := g.useHere(readName(r))
-		for _, n := range [...]int64{u.consumers, u.exclusive, u.ready, u.unacknowledged, int64(u.idle)} {
+		for _, n := range [...]int64{u.consumers, u.exclusive, u.ready, u.unacknowledged, int64(u.idle), u.removing} {
 			b = binary.AppendVarint(b, n)
 		}
 	}
@@ -120,9 +122,12 @@ func (g *Gateway) usesOf(ctx context.Context, queues []*Queue) ([]use, asked) {
 			all.first = false
 		}
 		for j := range uses {
-			more := use{r.Varint(), r.Varint(), r.Varint(), r.Varint(), time.Duration(r.Varint())}
+			more := use{r.Varint(), r.Varint(), r.Varint(), r.Varint(), time.Duration(r.Varint()), r.Varint()}
 			if u := uses[j]; r.Err == nil {
-				uses[j] = use{u.consumers + more.consumers, u.exclusive + more.exclusive, u.ready + more.ready, u.unacknowledged + more.unacknowledged, min(u.idle, more.idle)}
+				uses[j] = use{
+					u.consumers + more.consumers, u.exclusive + more.exclusive, u.ready + more.ready, u.unacknowledged + more.unacknowledged,
+					min(u.idle, more.idle), u.removing + more.removing,
+				}
 			}
 		}
 		all.answered = all.answered && r.Err == nil

@@ -2,6 +2,7 @@ package amqp_test
 
 import (
 	"reflect"
+	"strconv"
 	"strings"
 	"time"
 
@@ -164,6 +165,21 @@ var queueStories = []story{
 		c.send(body)
 		c.get(body)
 		c.closes(406, func() error { return c.publish("", "q", rabbit.Publishing{Body: []byte(body + "x")}) })
+	}},
+	{"many clients bind to an auto-delete exchange at once", func(c *client) {
+		c.declare("q", nil)
+		c.ok(c.ExchangeDeclare("x", "direct", false, true, false, false, nil))
+		var clients []*client
+		for range 20 {
+			clients = append(clients, c.connect())
+		}
+		done := make(chan error, len(clients))
+		for i, other := range clients {
+			go func() { done <- other.QueueBind("q", strconv.Itoa(i), "x", false, nil) }()
+		}
+		for range clients {
+			c.ok(next(c.t, done))
+		}
 	}},
 	{"any name is a queue", func(c *client) {
 		for _, name := range []string{"a.b", "a_b", "celery@höst/1 #", strings.Repeat("é", 127), "..", "__consumer_offsets"} {

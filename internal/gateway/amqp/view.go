@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"context"
+	"time"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
@@ -130,15 +131,20 @@ func hostOwners(virtualHost string, more ...front.Owner) []front.Owner {
 	return append(more, cluster.DefinitionOwner(route.HostKey(virtualHost)))
 }
 
-// mostAttempts is how often a change of definitions is tried while others change the same ones.
+// mostAttempts is how often a change is tried while what it needs is deleted.
 const mostAttempts = 8
 
-// repeated calls attempt again while it fails because a definition has changed meanwhile.
+// repeated calls attempt again while it fails because a definition has changed meanwhile. Many clients may
+// change the same one, and each failure is another one's success, so only the time limits that.
 func repeated(attempt func() (bool, error)) (done bool, err error) {
-	for range mostAttempts {
-		if done, err = attempt(); kindOf(err) != front.Outdated && kindOf(err) != front.NotFound {
-			break
+	for n, until := 1, time.Now().Add(answerWithin); ; n++ {
+		done, err = attempt()
+		switch kind := kindOf(err); {
+		case n < mostAttempts && (kind == front.Outdated || kind == front.NotFound):
+		case kind == front.Outdated && time.Now().Before(until):
+			time.Sleep(roundBackoff.Pause(0))
+		default:
+			return done && err == nil, translate(err)
 		}
 	}
-	return done && err == nil, translate(err)
 }

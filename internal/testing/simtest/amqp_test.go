@@ -133,6 +133,7 @@ func TestAMQPOnThreeNodes(t *testing.T) {
 		c := newAMQPCluster(t, 1, 3)
 		for _, story := range []func(amqpCluster){
 			repliesFromAnotherNode, consumersOnSeveralNodes, oneActiveConsumer, aMessageStaysThroughAFailover, aNodeThatLagsConfirmsNothing,
+			aDeclarationMeetsTheExpiry,
 		} {
 			story(c)
 			c.heal()
@@ -208,11 +209,31 @@ func aNodeThatLagsConfirmsNothing(c amqpCluster) {
 	c.receive(binder, "after")
 }
 
+// delayQueue declares a queue whose messages move on to another one, and which expires soon after them.
+func delayQueue(name, to string) frame.Writer {
+	return amqpwire.Declare(name, 0, frame.Table{
+		"x-dead-letter-exchange": "", "x-dead-letter-routing-key": to, "x-message-ttl": int32(100), "x-expires": int32(200),
+	})
+}
+
+// Node 1 deletes the queue while node 2 declares it again. The pauses pass over that moment.
+func aDeclarationMeetsTheExpiry(c amqpCluster) {
+	worker := c.client(3, amqpwire.Declare("due", 0, nil), amqpwire.Consume("due", true))
+	client := c.client(2, amqpwire.Confirms())
+	for pause := 190 * time.Millisecond; pause < 270*time.Millisecond; pause += 4 * time.Millisecond {
+		c.must(client.Do(c.t.Context(), delayQueue("due.delay", "due")))
+		wait.For(c.t.Context(), pause)
+		c.must(client.Do(c.t.Context(), delayQueue("due.delay", "due")))
+		c.publish(client, "", "due.delay", pause.String())
+		c.receive(worker, pause.String())
+	}
+}
+
 // The stories share a node.
 func TestAMQPInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newAMQPCluster(t, 1, 1)
-		for _, story := range []func(amqpCluster){silentClientsAreCutOff, timesOfAQueue, aFullDiskBlocks, aRestartKeepsWhatIsDurable} {
+		for _, story := range []func(amqpCluster){silentClientsAreCutOff, timesOfAQueue, deadLettersKeepTheirQueue, aFullDiskBlocks, aRestartKeepsWhatIsDurable} {
 			story(c)
 		}
 	})
@@ -242,6 +263,20 @@ func timesOfAQueue(c amqpCluster) {
 	client = c.client(1, amqpwire.Declare("slow", amqpwire.Passive, nil)) // its consumer has kept it
 	wait.For(ctx, 1500*time.Millisecond)
 	c.closedWith(404, client.Do(ctx, amqpwire.Declare("slow", amqpwire.Passive, nil)))
+}
+
+func deadLettersKeepTheirQueue(c amqpCluster) {
+	ctx := c.t.Context()
+	client := c.client(1, amqpwire.Confirms(), amqpwire.Declare("narrow", 0, frame.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"}))
+	c.publish(client, "", "narrow", "A")
+	c.must(client.Do(ctx, delayQueue("narrow.delay", "narrow")))
+	c.publish(client, "", "narrow.delay", "B")
+	wait.For(ctx, 2*time.Second)
+	worker := c.client(1, amqpwire.Consume("narrow", true))
+	c.receive(worker, "A")
+	c.receive(worker, "B")
+	wait.For(ctx, 3*time.Second)
+	c.closedWith(404, client.Do(ctx, amqpwire.Declare("narrow.delay", amqpwire.Passive, nil)))
 }
 
 func aFullDiskBlocks(c amqpCluster) {

@@ -7,6 +7,7 @@ import (
 	"compress/gzip"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"maps"
@@ -18,6 +19,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
@@ -77,9 +80,14 @@ func checkStoredDefinitions(t *testing.T, s *server, keys string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.args = append(s.args, "--sqs="+address)
+	amqpAddress, err := proctest.FreeAddress()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.args = append(s.args, "--sqs="+address, "--amqp="+amqpAddress)
 	s.start()
 	defer s.stop()
+	checkStoredAMQP(t, amqpAddress)
 	id := regexp.MustCompile(`FFAK\w+`).FindString(keys)
 	for _, c := range []struct{ query, want string }{
 		{"Action=GetQueueAttributes&QueueUrl=mail&AttributeName.1=MaximumMessageSize", "<Value>4096</Value>"},
@@ -99,6 +107,30 @@ func checkStoredDefinitions(t *testing.T, s *server, keys string) {
 		body, err := io.ReadAll(resp.Body)
 		if err = errors.Join(err, resp.Body.Close()); err != nil || !strings.Contains(string(body), c.want) {
 			t.Errorf("%s: %v, %s; want %s", c.query, err, body, c.want)
+		}
+	}
+}
+
+// checkStoredAMQP checks a virtual host, a binding, the arguments of a queue, and a message.
+func checkStoredAMQP(t *testing.T, address string) {
+	t.Helper()
+	conn, err := amqp.Dial("amqp://" + address + "/shop")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	ch, err := conn.Channel()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = ch.QueueDeclare("eu orders", true, false, false, false, amqp.Table{"x-max-priority": int32(5)})
+	if err = errors.Join(err, ch.Publish("sales", "eu.fr", false, false, amqp.Publishing{Priority: 1, Body: []byte("new")})); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"new sales eu.fr  <nil>", "stored sales eu.de c1 42"} {
+		d, _, err := ch.Get("eu orders", true)
+		if got := fmt.Sprintf("%s %s %s %s %#v", d.Body, d.Exchange, d.RoutingKey, d.CorrelationId, d.Headers["amount"]); got != want {
+			t.Errorf("got %q, %v; want %q", got, err, want)
 		}
 	}
 }

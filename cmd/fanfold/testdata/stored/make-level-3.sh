@@ -6,7 +6,7 @@
 #
 # With a number as third argument it also has a queue whose state is large: of twice that many
 # jobs, every other one was delayed, and the others are done. With a fourth it also has a job that was
-# taken over HTTP, and with a fifth what SQS and SNS store. It needs the free ports 19592, 19594 and 19524.
+# taken over HTTP, and with a fifth what SQS, SNS and AMQP store. It needs the free ports 19592, 19594, 19524 and 19572.
 set -euo pipefail
 
 fanfold=$(realpath "$1") archive=$(realpath "$2") here=$(cd "$(dirname "$0")" && pwd) work=$(mktemp -d)
@@ -19,7 +19,7 @@ start() {
   : >out
   "$fanfold" serve --data-dir data --listen "$FANFOLD_BROKERS" --http-listen 127.0.0.1:19594 --set offsets.topic.num.partitions=2 \
     --set transaction.state.log.num.partitions=2 --set share.coordinator.state.topic.num.partitions=2 \
-    --set authorizer.class.name=StandardAuthorizer --set super.users=User:ANONYMOUS ${sqs:+--sqs=$sqs} >out &
+    --set authorizer.class.name=StandardAuthorizer --set super.users=User:ANONYMOUS ${sqs:+--sqs=$sqs --amqp=127.0.0.1:19572} >out &
   broker=$!
   until grep -q 'Ctrl-C stops it' out; do sleep 0.1; done
 }
@@ -64,6 +64,8 @@ if [ -n "$sqs" ]; then
   call 'Action=CreateQueue&QueueName=mail&Attribute.1.Name=DelaySeconds&Attribute.1.Value=0&Attribute.2.Name=MaximumMessageSize&Attribute.2.Value=4096&Tag.1.Key=team&Tag.1.Value=post'
   call 'Version=2010-03-31&Action=CreateTopic&Name=events'
   call 'Version=2010-03-31&Action=Subscribe&TopicArn=arn:aws:sns:us-east-1:000000000000:events&Protocol=sqs&Endpoint=arn:aws:sqs:us-east-1:000000000000:mail'
+  "$fanfold" amqp vhost create shop --api http://127.0.0.1:19594
+  (cd "$here" && go run ./amqp amqp://127.0.0.1:19572/shop)
   "$fanfold" user key create alice >/dev/null
   "$fanfold" user key list >keys.txt
 fi

@@ -51,7 +51,9 @@ func (g *Gateway) DeleteVirtualHost(ctx context.Context, c front.Caller, name st
 	if err := g.queues.Allow(c, needs...); err != nil {
 		return translate(err)
 	}
-	if err := g.checkHost(ctx, name); err != nil {
+	if err := g.checkHost(ctx, name); err != nil && asError(err).Code == NotAllowed {
+		return errorf(NotAllowed, "vhost %s not found", name)
+	} else if err != nil {
 		return translate(err)
 	}
 	if n := len(g.allQueues(name)); n > 0 {

@@ -455,12 +455,16 @@ func (t *transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, a *r
 	return t.insist(id, a.Term, func(ctx context.Context) error {
 		var term uint64
 		var done bool
+		asked := t.router.asks(nodeOf(id))
 		err := t.router.call(ctx, nodeOf(id), peer.Bulk, peer.Frame{Kind: peer.Install, Head: b}, func(b []byte) (err error) {
 			term, done, err = decodeVerdict(b)
 			return err
 		})
 		if err == nil {
 			resp.Term, resp.Success = term, done
+		}
+		if err == nil && done && term == a.Term && t.observe != nil { // in an idle group no entry follows that would show it
+			t.observe.acknowledged(id, a.LastLogIndex, 0, 0, asked.at)
 		}
 		return err
 	})

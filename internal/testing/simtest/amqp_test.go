@@ -132,7 +132,7 @@ func TestAMQPOnThreeNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newAMQPCluster(t, 1, 3)
 		for _, story := range []func(amqpCluster){
-			repliesFromAnotherNode, consumersOnSeveralNodes, oneActiveConsumer, aMessageStaysThroughAFailover, aNodeThatLagsConfirmsNothing,
+			repliesFromAnotherNode, consumersOnSeveralNodes, oneActiveConsumer, aMessageStaysThroughAFailover, anIdleQueueGetsBackInSync, aNodeThatLagsConfirmsNothing,
 			aDeclarationMeetsTheExpiry,
 		} {
 			story(c)
@@ -194,6 +194,20 @@ func aMessageStaysThroughAFailover(c amqpCluster) {
 	c.must(worker.Do(c.t.Context(), amqpwire.Method(frame.ChannelClose).Uint16(200).Short("").Uint32(0)))
 	if _, again := c.receive(other, "A").Delivery(); !again {
 		c.t.Error("it is not marked as redelivered")
+	}
+}
+
+// The others delete the finished message meanwhile, so the replica fetches segments, and no entry follows.
+func anIdleQueueGetsBackInSync(c amqpCluster) {
+	worker := c.client(3, amqpwire.Confirms(), amqpwire.Declare("idle", 0, nil), amqpwire.Consume("idle", true))
+	c.publish(worker, "", "idle", "A")
+	c.receive(worker, "A")
+	wait.For(c.t.Context(), time.Second)
+	c.cutOff(c.leaderOf("idle"))
+	wait.For(c.t.Context(), 10*time.Second)
+	began := time.Now()
+	if c.heal(); time.Since(began) > 10*time.Second {
+		c.t.Errorf("it takes %v until all replicas are in sync", time.Since(began))
 	}
 }
 

@@ -31,6 +31,7 @@ type ProduceResult struct {
 	LogAppendTime  int64 // milliseconds, −1 where the topic keeps CreateTime
 	LogStartOffset int64
 	LeaderEpoch    int32
+	NotStored      bool  // with Err: this attempt has certainly put nothing into the log
 	Err            error // *protocol.Error; nil: acknowledged as asked for
 }
 

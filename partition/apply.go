@@ -9,6 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol"
+	"github.com/fanfold/fanfold/replication"
 )
 
 // pendingStart is a proposed move of the log start.
@@ -196,6 +197,7 @@ func (p *Partition) Dropped(request any, err error) {
 			p.mu.producers.forget(r)
 		}
 		r.endAdmission(none)
+		r.notStored = errors.Is(err, replication.ErrTermOver)
 		p.answer(r, p.dropError(err), true)
 		p.mu.Unlock()
 	case *pendingStart:

@@ -24,6 +24,7 @@ type pending struct {
 	appendTime int64
 	released   bool
 	answered   bool
+	notStored  bool            // it was dropped before it reached the log
 	verified   bool            // the coordinator said that its transaction has the partition
 	fromZero   bool            // its producer begins each transaction at sequence 0
 	duplicates []duplicate     // the same batch, sent again meanwhile
@@ -86,7 +87,9 @@ func (p *Partition) ProduceWithRoom(usual, room int, batch []byte, acks int16, t
 
 func (p *Partition) produceWith(cfg *Config, epoch int32, batch []byte, acks int16, tag int, sink ProduceSink) {
 	if err := p.produce(cfg, epoch, batch, acks, tag, sink); err != nil {
-		sink.Produced(tag, p.failure(err))
+		r := p.failure(err)
+		r.NotStored = true
+		sink.Produced(tag, r)
 		sink.Released(tag)
 	}
 }
@@ -354,7 +357,7 @@ func (p *Partition) answerDuplicate(known knownBatch, pd *pending) error {
 // wait on.
 func (p *Partition) answer(pd *pending, err error, final bool) {
 	r := p.failure(err)
-	if err == nil {
+	if r.NotStored = pd.notStored; err == nil {
 		r.BaseOffset, r.LogAppendTime = pd.base, pd.appendTime
 	}
 	if !pd.answered {

@@ -216,12 +216,15 @@ func (g *Group) takeProposal(ext []byte) (*proposal, error) {
 func (g *Group) dropProposals(err error) {
 	g.mu.Lock()
 	q := &g.mu.queue
-	lost := append(append([]*proposal(nil), q.inRaft...), q.waiting...)
+	lost, inRaft := append(append([]*proposal(nil), q.inRaft...), q.waiting...), len(q.inRaft)
 	clear(q.inRaft)
 	clear(q.waiting)
 	q.inRaft, q.waiting = q.inRaft[:0], q.waiting[:0]
 	g.mu.Unlock()
-	for _, p := range lost {
+	for i, p := range lost {
+		if i == inRaft && errors.Is(err, ErrNotLeader) { // raft has not seen these, so the next leader may get them
+			err = fmt.Errorf("%w: %w", err, ErrTermOver)
+		}
 		g.cfg.Machine.Dropped(p.request, err)
 	}
 }

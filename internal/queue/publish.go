@@ -123,8 +123,13 @@ type publishSink struct {
 	result []byte
 }
 
-// Produced gets the result. A leader that loses its partition cannot tell what becomes of the batch.
+// Produced gets the result. A leader that loses its partition cannot tell what becomes of a batch in its
+// log. Other batches, such as those that have waited during a handover, go to the next leader.
 func (s *publishSink) Produced(_ int, r partition.ProduceResult) {
+	if r.NotStored && errors.Is(r.Err, kerr.NotLeaderForPartition) {
+		s.done(peercall.LeaderAnswer{}, r.Err)
+		return
+	}
 	if code, _ := protocol.ErrorOf(r.Err); code == kerr.KafkaStorageError.Code && s.node.Full() != nil {
 		r.Err = protocol.Errorf(kerr.KafkaStorageError, "the disk of the partition's leader is full; make space, and send the message again")
 	} else if kerr.IsRetriable(kerr.ErrorForCode(code)) && code != kerr.NotEnoughReplicas.Code {

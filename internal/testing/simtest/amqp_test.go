@@ -132,8 +132,8 @@ func TestAMQPOnThreeNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newAMQPCluster(t, 1, 3)
 		for _, story := range []func(amqpCluster){
-			repliesFromAnotherNode, consumersOnSeveralNodes, oneActiveConsumer, aMessageStaysThroughAFailover, anIdleQueueGetsBackInSync, aNodeThatLagsConfirmsNothing,
-			aDeclarationMeetsTheExpiry,
+			repliesFromAnotherNode, consumersOnSeveralNodes, oneActiveConsumer, aMessageStaysThroughAFailover, anIdleQueueGetsBackInSync,
+			aNodeThatLagsConfirmsNothing, aDeclarationMeetsTheExpiry, aHandoverRefusesNoMessage,
 		} {
 			story(c)
 			c.heal()
@@ -209,6 +209,28 @@ func anIdleQueueGetsBackInSync(c amqpCluster) {
 	if c.heal(); time.Since(began) > 10*time.Second {
 		c.t.Errorf("it takes %v until all replicas are in sync", time.Since(began))
 	}
+}
+
+// A leader that stops in order passes on the messages that wait for it. Both other nodes publish, so that some do.
+func aHandoverRefusesNoMessage(c amqpCluster) {
+	c.publish(c.client(1, amqpwire.Confirms(), amqpwire.Declare("busy", amqpwire.Durable, nil)), "", "busy", "A")
+	leader := c.leaderOf("busy")
+	publishers := []*amqpwire.Client{c.client(leader%3+1, amqpwire.Confirms()), c.client((leader+1)%3+1, amqpwire.Confirms())}
+	var stopped atomic.Bool
+	results := make(chan error, len(publishers))
+	for _, p := range publishers {
+		go func() {
+			var err error
+			for n := 0; n < 20 && !stopped.Load() && err == nil; n++ {
+				p.Publish("", "busy", &frame.Properties{}, []byte("B"))
+				_, err = c.next(p, frame.BasicAck)
+			}
+			results <- err
+		}()
+	}
+	err := c.Node(leader).Stop()
+	stopped.Store(true)
+	c.must(errors.Join(err, <-results, <-results))
 }
 
 func aNodeThatLagsConfirmsNothing(c amqpCluster) {

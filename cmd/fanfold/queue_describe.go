@@ -56,6 +56,8 @@ func (a *app) writeQueue(s *admin.QueueState) error {
 	dead := "no topic for them"
 	if s.DeadTopic != "" {
 		dead = orDash(s.Dead) + " in " + s.DeadTopic
+	} else if to := s.DeadRouter(); to != "" {
+		dead = "routed by AMQP to " + to
 	}
 	if s.Dying != nil && *s.Dying > 0 {
 		dead += fmt.Sprintf(", and %d on the way", *s.Dying)

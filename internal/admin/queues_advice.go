@@ -131,7 +131,7 @@ func (s *QueueState) Status() string {
 	}
 	if s.ofDead {
 		parts = append(parts, "dead letters")
-	} else if s.State == "Empty" && count(s.Ready) > count(s.Limited) {
+	} else if s.State == "Empty" && count(s.Ready) > count(s.Limited) && count(s.Locked) == 0 { // workers of gateways are no members
 		parts = append(parts, "no workers")
 	}
 	if s.Dying != nil && *s.Dying > 0 {

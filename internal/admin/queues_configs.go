@@ -67,6 +67,17 @@ func (l configList) deadTopic() string {
 	return l.value(configDeadTopic)
 }
 
+// router returns the name by which the group's dead letters are routed, or "".
+func (l configList) router() string {
+	if l.deadTopic() != "" {
+		return ""
+	}
+	return l.value(configDeadTopic)
+}
+
+// DeadRouter returns the exchange or queue of AMQP to which the dead letters are routed, or "".
+func (s *QueueState) DeadRouter() string { return s.configs.router() }
+
 // groupConfigs are the configs of groups, those too that hold by default.
 func groupConfigs(ctx context.Context, c *Client, groups ...string) (map[string]configList, error) {
 	found, denied, err := visibleGroupConfigs(ctx, c, groups)

@@ -276,6 +276,9 @@ func deadQueue(ctx context.Context, c *Client, q Queue) (Queue, error) {
 		if _, err := FindQueue(ctx, c, q); err != nil {
 			return Queue{}, err
 		}
+		if to := configs[q.Group].router(); to != "" {
+			return Queue{}, fmt.Errorf("%s keeps no dead letters: AMQP routes them to %s; take them from the queues there", q, to)
+		}
 		return Queue{}, fmt.Errorf("%s keeps no dead letters", q)
 	}
 	found, err := LookAtGroups(ctx, c, name)

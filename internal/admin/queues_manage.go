@@ -201,7 +201,7 @@ func withoutLeases(ctx context.Context, c *Client, q Queue, p QueuePartition) er
 			return true, nil
 		}
 		if strings.HasPrefix(run.Member, queuewire.LeasePrefix) {
-			return false, withCode(kerr.NonEmptyGroup, fmt.Errorf("%s has workers over HTTP: one has the job at offset %d of partition %d until %s; pause the queue, and wait until no job is locked",
+			return false, withCode(kerr.NonEmptyGroup, fmt.Errorf("%s has workers over HTTP, SQS or AMQP: one has the job at offset %d of partition %d until %s; pause the queue, and wait until no job is locked",
 				q, run.First, p.Partition, run.Until.UTC().Format(time.RFC3339)))
 		}
 		left -= run.Last - run.First + 1

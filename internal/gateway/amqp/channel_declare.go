@@ -155,6 +155,11 @@ func (ch *channel) declared(q *Queue, passive bool) (none QueueState, err error)
 		if g.touch(has); state.Err == nil || passive || attempt == mostAttempts || asError(state.Err).Code != NotFound {
 			return state, state.Err
 		}
+		if attempt == mostAttempts-1 && !has.AutoDelete && has.Rules.Expires <= 0 { // so no deletion is under way
+			if err := g.beginAgain(c.ctx, c.caller, has); err != nil {
+				return none, err
+			}
+		}
 	}
 }
 

@@ -129,6 +129,23 @@ func (g *Gateway) createQueue(ctx context.Context, c front.Caller, by *conn, v *
 	return err
 }
 
+// beginAgain gives a queue a group again, after an operator has deleted only that. The configs and the bindings
+// are still there, so messages were confirmed meanwhile: it begins with the oldest record.
+func (g *Gateway) beginAgain(ctx context.Context, c front.Caller, q *Queue) error {
+	defer g.lockName(q.ID())()
+	v := g.current()
+	if v.topicOf(q.Topic) == nil {
+		return nil
+	}
+	var defaults map[string]string
+	if v.defs.HasOwnTopic(q.Topic) {
+		defaults = newQueueConfigs
+	}
+	spec := front.Spec{Queue: fanfoldQueue(q), Partitions: 1, TopicConfigs: topicConfigs}
+	_, err := g.queues.Create(ctx, c, withConfigs(spec, defaults, v.defs.GroupConfigs(q.Topic)))
+	return translate(err)
+}
+
 // replace returns the change that makes room for a queue's definition. It removes that of a queue which
 // does not count any more, and fails if there is another one by then.
 func replace(v *view, q *Queue) front.Change {

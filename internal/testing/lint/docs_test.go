@@ -214,7 +214,7 @@ var notOurs = []string{
 	"fanfold.id", "fanfold.redriven",
 	"aws.message.id", "aws.sender", "aws.trace", "fanfold.body.encoding",
 	"amqp.exchange", "amqp.expiration", "amqp.priority", "amqp.timestamp", "amqp.type", "amqp.types", "fanfold.key",
-	"amq.default", "basic.nack", "basic.qos", "connection.blocked", "queue.delete", "a.b",
+	"amq.default", "basic.get", "basic.nack", "basic.qos", "connection.blocked", "queue.delete", "a.b",
 }
 
 // TestDocumentedSettingsExist checks names of settings in backticks against

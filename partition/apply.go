@@ -9,7 +9,6 @@ import (
 
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol"
-	"github.com/fanfold/fanfold/replication"
 )
 
 // pendingStart is a proposed move of the log start.
@@ -197,7 +196,7 @@ func (p *Partition) Dropped(request any, err error) {
 			p.mu.producers.forget(r)
 		}
 		r.endAdmission(none)
-		r.notStored = errors.Is(err, replication.ErrTermOver)
+		_, r.notStored = errors.AsType[notStoredError](err)
 		p.answer(r, p.dropError(err), true)
 		p.mu.Unlock()
 	case *pendingStart:
@@ -205,6 +204,12 @@ func (p *Partition) Dropped(request any, err error) {
 			r.done(-1, p.dropError(err))
 		}
 	}
+}
+
+// notStoredError is an error with which the group drops a proposal that is certainly in no log.
+type notStoredError interface {
+	error
+	NotStored()
 }
 
 // dropError returns the error for a client whose request was not carried out. It may try again,

@@ -17,13 +17,20 @@ var (
 
 	// ErrTermOver says that the proposal was checked in a term that ended before it was
 	// appended. Nothing of it is in the log.
-	ErrTermOver = errors.New("leadership changed before the entry was appended")
+	ErrTermOver error = termOverError{}
 
 	// ErrStopped says that the group was closed.
 	ErrStopped = errors.New("replica is stopped")
 
 	errReplicaFailed = errors.New("replica has failed")
 )
+
+type termOverError struct{}
+
+func (termOverError) Error() string { return "leadership changed before the entry was appended" }
+
+// NotStored marks the error for a Machine that does not import this package.
+func (termOverError) NotStored() {}
 
 const (
 	// maxInRaft is how many proposals raft may have before it has stored them.

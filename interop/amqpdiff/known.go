@@ -69,6 +69,21 @@ var knownDifferences = []known{
 		},
 	},
 	{
+		manual: "expires anywhere in its queue",
+		why:    "RabbitMQ may hand out an expired message that has passed others by its priority",
+		explains: func(d *difference) bool {
+			return d.has("x-max-priority") && count(d.rabbit, `expiration="0"`) > count(d.fanfold, `expiration="0"`)
+		},
+	},
+	{
+		manual: "that a transaction requeues",
+		why:    "RabbitMQ delivers what a transaction publishes before what it requeues",
+		explains: func(d *difference) bool {
+			delivered := count(d.rabbit, "basic.deliver")
+			return d.last().method == "tx.commit" && count(d.rabbit, "redelivered") > 0 && delivered > 1 && delivered == count(d.fanfold, "basic.deliver")
+		},
+	},
+	{
 		manual: "loses its header `CC`",
 		why:    "RabbitMQ 4 leaves the header CC on a dead letter with a new key, though its manual says otherwise",
 		explains: func(d *difference) bool {

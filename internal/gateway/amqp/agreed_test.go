@@ -32,6 +32,10 @@ var agreedStories = []story{
 		c.ok(c.QueueBind("q", "", "amq.fanout", false, nil))
 		other.fails(405, other.channel().QueueUnbind("q", "", "amq.fanout", nil))
 	}},
+	{"an empty name may stand for direct reply-to", func(c *client) {
+		c.ok(errOf(c.passive("amq.rabbitmq.reply-to")))
+		c.ok(errOf(c.Consume("", "", true, false, false, false, nil)))
+	}},
 	{"the default exchange is no alternate one", func(c *client) {
 		c.fill("")
 		c.ok(c.ExchangeDeclare("x", "direct", true, false, false, false, rabbit.Table{"alternate-exchange": ""}))

@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"maps"
@@ -78,7 +79,7 @@ func (ch *channel) consume(a *frame.Args) error {
 		return errorf(NotAllowed, "attempt to reuse consumer tag '%s'", tag)
 	case c.g.metrics.consumers.Load() >= maxConsumers:
 		return errorf(ResourceError, "this node has %d consumers, which is the limit; connect to another node", maxConsumers)
-	case queue == replyQueue:
+	case cmp.Or(queue, ch.lastQueue) == replyQueue:
 		err = ch.addReplyConsumer(k)
 	default:
 		err = ch.addConsumer(k, queue, arguments)

@@ -46,7 +46,7 @@ var stories = []story{
 		confirms, returns := c.NotifyPublish(make(chan rabbit.Confirmation, 2)), c.NotifyReturn(make(chan rabbit.Return, 2))
 		c.ok(c.publish("", "none", rabbit.Publishing{}))
 		c.ok(c.PublishWithContext(c.t.Context(), "", "none", true, false, rabbit.Publishing{}))
-		if !next(c.t, confirms).Ack || !next(c.t, confirms).Ack || len(returns) != 1 || next(c.t, returns).ReplyText != "NO_ROUTE" {
+		if first, second := next(c.t, confirms), next(c.t, confirms); !first.Ack || !second.Ack || len(returns) != 1 || next(c.t, returns).ReplyText != "NO_ROUTE" {
 			c.t.Error("want two confirms and one return")
 		}
 	}},

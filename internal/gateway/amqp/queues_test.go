@@ -128,7 +128,8 @@ var queueStories = []story{
 		c.send("A B")
 		c.get("A")
 		c.get("B")
-		c.ok(c.Recover(true))
+		//lint:ignore SA1019 the library advises against it, and the protocol has it
+		c.ok(c.Recover(true)) //nolint:staticcheck // as above
 		c.ready(2)
 		c.get("A")
 	})},

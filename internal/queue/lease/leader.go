@@ -174,7 +174,7 @@ func (a *takeAnswer) read(taken sharehub.Taken) error {
 		}
 	}
 	room := readRooms.Get().(*[]byte)
-	raw := slices.Grow((*room)[:0], int(taken.Records.Len()))[:taken.Records.Len()]
+	raw := slices.Grow((*room)[:0], taken.Records.Len())[:taken.Records.Len()]
 	if *room = raw; cap(raw) <= 2*maxHeldBytes {
 		defer readRooms.Put(room)
 	}

@@ -69,7 +69,8 @@ func valueOf(kind byte, text []byte) (value []byte, ok bool) {
 // appendEntry appends an entry to a table. Anybody may write the record, so a value that does not have
 // its type becomes a string.
 func appendEntry(table, name []byte, kind byte, text []byte) []byte {
-	f, ok := frame.Field{Name: name, Type: kind}, false
+	var ok bool
+	f := frame.Field{Name: name, Type: kind}
 	switch {
 	case text == nil:
 		f.Type, ok = 'V', true

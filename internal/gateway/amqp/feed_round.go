@@ -14,7 +14,9 @@ const (
 	renewEvery = front.HoldFor / 5
 	// feedStays is how long a feed without work waits for the next get or consumer.
 	feedStays = 2 * time.Second
-	// mostSyncRounds is how many rounds a sync waits while consumers keep taking messages.
+	// turnPause is how long a feed lets other nodes take their share, before it asks again.
+	turnPause = 2 * time.Millisecond
+	// mostSyncRounds is how many rounds a sync waits while consumers keep taking messages, or takes fail.
 	mostSyncRounds = 3
 )
 
@@ -23,7 +25,7 @@ var roundBackoff = wait.Backoff{First: 10 * time.Millisecond, Max: 250 * time.Mi
 // round is one call to the queue.
 type round struct {
 	settlements []front.Settlement
-	most        int
+	demand      front.Demand
 	caller      front.Caller // for whom it takes
 	gets        int          // it takes for so many of the first gets, and not for consumers
 	syncs       int          // so many of the first syncs were there before it
@@ -32,6 +34,7 @@ type round struct {
 // pace is what a feed's goroutine knows of its last rounds.
 type pace struct {
 	drained    bool      // nothing was left, so the next take waits for Holder.Ready
+	leftAt     time.Time // when it last got none of the ready jobs, which may be for other nodes
 	notBefore  time.Time // a quota allows no take for consumers until then
 	idleSince  time.Time
 	failures   int
@@ -49,7 +52,7 @@ func (f *feed) run() {
 			return
 		}
 		if due {
-			result, err := f.holder.Round(f.g.running, r.caller, r.settlements, r.most)
+			result, err := f.holder.Round(f.g.running, r.caller, r.settlements, r.demand)
 			if kindOf(err) == front.NotFound {
 				return
 			}
@@ -59,7 +62,7 @@ func (f *feed) run() {
 			continue
 		}
 		var ready <-chan struct{}
-		if r.most > 0 {
+		if r.demand.Most > 0 {
 			ready = f.holder.Ready()
 		} else {
 			f.holder.Rest()
@@ -72,6 +75,7 @@ func (f *feed) run() {
 		select {
 		case <-ready:
 			p.drained = false
+			wait.For(f.g.running, turnPause-time.Since(p.leftAt))
 		case <-f.woken:
 		case <-timeout:
 		case <-f.g.running.Done():
@@ -120,14 +124,14 @@ func (f *feed) plan(p *pace, active bool) (r round, due bool, next time.Time, ov
 		for r.gets < min(len(m.gets), front.MaxHeld) && m.gets[r.gets].channel.c.caller.Principal == r.caller.Principal {
 			r.gets++
 		}
-		r.most = r.gets
+		r.demand.Most = r.gets
 	case now.Before(p.notBefore):
 		next = earliest(next, p.notBefore)
 	case active:
-		r.caller, r.most = f.demand()
+		r.caller, r.demand = f.demand()
 	}
 	settle := len(m.pending) > 0 && !now.Before(m.settleAt)
-	if due = settle || len(r.settlements)+len(m.gets)+len(m.syncs) > 0 || r.most > 0 && !p.drained; due {
+	if due = settle || len(r.settlements)+len(m.gets)+len(m.syncs) > 0 || r.demand.Most > 0 && !p.drained; due {
 		r.settlements, r.syncs, m.pending = append(m.pending, r.settlements...), len(m.syncs), nil
 	} else if len(m.pending) > 0 {
 		next = earliest(next, m.settleAt)
@@ -137,20 +141,22 @@ func (f *feed) plan(p *pace, active bool) (r round, due bool, next time.Time, ov
 
 // demand returns the room of the consumer whose turn it is, and of the others with its user and priority.
 // Rights and quotas are a user's, so one take is for one user. The caller holds mu.
-func (f *feed) demand() (c front.Caller, most int) {
+func (f *feed) demand() (c front.Caller, d front.Demand) {
 	var first *consumer
 	for _, k := range f.mu.active() {
-		if first != nil && (k.priority != first.priority || most >= front.MaxHeld) {
+		if first != nil && (k.priority != first.priority || d.Consumers == front.MaxHeld) {
 			break
 		}
 		if first != nil && k.channel.c.caller.Principal != c.Principal {
 			continue
 		}
-		if most += k.free(); first == nil && most > 0 {
-			first, c = k, k.channel.c.caller
+		room := k.free()
+		if first == nil && room > 0 {
+			first, c, d.Priority = k, k.channel.c.caller, k.priority
 		}
+		d.Most, d.Consumers = min(d.Most+room, front.MaxHeld), d.Consumers+min(room, 1)
 	}
-	return c, min(most, front.MaxHeld)
+	return c, d
 }
 
 // renewals returns the leases to extend, and closes the channels that have kept a message for too long.
@@ -202,15 +208,18 @@ func (f *feed) apply(p *pace, r *round, result *front.Round, err error) {
 		p.notBefore = now.Add(pause)
 	case result.Refused != nil:
 		f.refuse(r.caller, result.Refused)
-	case r.most > 0:
-		p.drained = err == nil && !result.More && !returned
+	case r.demand.Most > 0:
+		if p.drained = err == nil && !result.More && !returned; len(result.Jobs) == 0 && result.Ready > 0 {
+			p.leftAt = now
+		}
 	case len(r.settlements) > 0 && r.syncs > 0:
 		p.drained = false
 	}
 	if r.syncs == 0 || len(result.Unsettled) > 0 {
 		return
 	}
-	if p.syncRounds++; p.syncRounds >= mostSyncRounds || r.gets == 0 && !returned && (len(result.Jobs) == 0 || p.drained && len(m.pending) == 0) {
+	served := err == nil && r.gets == 0 && !returned && (len(result.Jobs) == 0 || p.drained && len(m.pending) == 0)
+	if p.syncRounds++; served || p.syncRounds >= mostSyncRounds {
 		for _, done := range m.syncs[:r.syncs] {
 			close(done)
 		}

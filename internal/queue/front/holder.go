@@ -17,6 +17,8 @@ type (
 	Place = lease.Place
 	// Settlement is a verdict about one job of a Holder.
 	Settlement = lease.Settlement
+	// Demand is what a Holder asks for.
+	Demand = lease.Demand
 )
 
 // Limits of a Holder.
@@ -50,22 +52,22 @@ func (h *Holder) Ready() <-chan struct{} { return h.holder.Ready() }
 // Rest takes back Ready.
 func (h *Holder) Rest() { h.holder.Rest() }
 
-// Round stores settlements, and then takes at most that many jobs for a caller. It makes one attempt,
+// Round stores settlements, and then takes its share of the jobs for a caller. It makes one attempt,
 // and does not wait for jobs. The result counts also with an error. Settlements need no rights, because
 // a Holder has only jobs that it was allowed to take.
-func (h *Holder) Round(ctx context.Context, c Caller, settlements []Settlement, most int) (r Round, err error) {
+func (h *Holder) Round(ctx context.Context, c Caller, settlements []Settlement, d Demand) (r Round, err error) {
 	s := h.s
 	if err := s.beginAt(node.DefinitionsLevel); err != nil {
 		r.Unsettled = settlements
 		return r, err
 	}
 	defer s.calls.Done()
-	if most > 0 {
+	if d.Most > 0 {
 		if r.Refused = s.charge(c, queue.OpTake, h.queue, 0); r.Refused != nil {
-			most = 0
+			d.Most = 0
 		}
 	}
-	if r.Round, err = h.holder.Round(ctx, settlements, most); errors.Is(err, kerr.GroupIDNotFound) {
+	if r.Round, err = h.holder.Round(ctx, settlements, d); errors.Is(err, kerr.GroupIDNotFound) {
 		return r, noQueue(h.queue)
 	}
 	bytes := 0

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 )
 
 // Limits of a Holder.
@@ -31,6 +32,9 @@ type Settlement struct {
 	Place
 	Verdict Verdict
 }
+
+// Demand is what a round asks for.
+type Demand = sharehub.Demand
 
 // Round is the result of Holder.Round.
 type Round struct {
@@ -84,9 +88,9 @@ func (h *Holder) woken() bool {
 	}
 }
 
-// Round stores settlements, and then takes at most that many jobs of one partition. It makes one attempt,
+// Round stores settlements, and then takes its share of the jobs of one partition. It makes one attempt,
 // and does not wait for jobs. The result counts also with an error. It sorts settlements.
-func (h *Holder) Round(ctx context.Context, settlements []Settlement, most int) (r Round, failure error) {
+func (h *Holder) Round(ctx context.Context, settlements []Settlement, d Demand) (r Round, failure error) {
 	t := h.leases.Node.Image().TopicByID(h.queue.Topic.ID)
 	if t == nil {
 		return r, ErrNoQueue
@@ -101,16 +105,16 @@ func (h *Holder) Round(ctx context.Context, settlements []Settlement, most int) 
 	for i := range partitions {
 		number := (first + i) % partitions
 		own := ofPartition(settlements, number)
-		if len(own) == 0 && most == 0 && partitions > 1 {
+		if len(own) == 0 && d.Most == 0 && partitions > 1 {
 			continue
 		}
-		switch err := h.ask(ctx, number, own, most, &r); {
+		switch err := h.ask(ctx, number, own, d, &r); {
 		case isNoQueue(err): // the group may just not have begun with a new partition
 			missing++
 		case err != nil:
 			failure, r.Unsettled = unavailable("settle and take jobs", err), append(r.Unsettled, own...)
-		case most > 0 && len(r.Jobs) > 0:
-			most, h.next, r.More = 0, (number+1)%partitions, partitions > 1 || r.Ready > 0
+		case d.Most > 0 && len(r.Jobs) > 0:
+			d.Most, h.next, r.More = 0, (number+1)%partitions, partitions > 1 || r.Ready > 0
 		}
 	}
 	if h.woken() {
@@ -133,13 +137,13 @@ func ofPartition(all []Settlement, number int32) []Settlement {
 
 // ask adds the answer of one partition to r. Jobs whose answer is lost are never extended, so their
 // locks run out.
-func (h *Holder) ask(ctx context.Context, number int32, settlements []Settlement, most int, r *Round) error {
+func (h *Holder) ask(ctx context.Context, number int32, settlements []Settlement, d Demand, r *Round) error {
 	l := h.leases
 	if leader := l.Node.Leader(h.queue.Topic.ID, number).Node; leader < 0 || !l.Node.Alive(leader) {
 		return peercall.ErrNoLeader
 	}
 	req := peercall.LeaderRequest{
-		Call: peercall.Hold, Key: h.queue.key(number), Offset: h.lease, Number: int64(most), Millis: HoldFor.Milliseconds(), Body: holdBody(settlements),
+		Call: peercall.Hold, Key: h.queue.key(number), Offset: h.lease, Number: int64(d.Most), Millis: HoldFor.Milliseconds(), Body: holdBody(settlements, d),
 	}
 	answer, err := l.Peers.AwaitLeaderOnce(ctx, holdAttemptWithin, req, nil)
 	if err == nil {

@@ -20,11 +20,12 @@ func (l *Leases) holdHere(ctx context.Context, p *sharehub.Partition, req peerca
 }
 
 func (l *Leases) settleAndTake(ctx context.Context, p *sharehub.Partition, req peercall.LeaderRequest) ([]byte, error) {
-	settlements, err := parseHoldBody(req.Body)
+	settlements, demand, err := parseHoldBody(req.Body)
 	if err != nil {
 		return nil, err
 	}
-	member, lock, most := memberOf(req.Offset), units.Millis(req.Millis), int(min(req.Number, MaxHeld))
+	member, lock := memberOf(req.Offset), units.Millis(req.Millis)
+	demand.Most = int(min(max(req.Number, 0), MaxHeld))
 	acks, releases := acknowledgementsOf(settlements, lock)
 	lost, renews, err := p.SettleHeld(ctx, member, acks)
 	if err == nil && len(lost) > 0 { // a node that has lost the partition does not know the newest locks
@@ -41,14 +42,15 @@ func (l *Leases) settleAndTake(ctx context.Context, p *sharehub.Partition, req p
 	}
 	head := appendOffsets(peercall.Success(), lost)
 	body, jobs := head, 0
-	if most > 0 {
+	if most := p.ShareOf(member, demand); most > 0 {
 		fetch := sharehub.Fetch{
 			Member: member, MaxBytes: maxHeldBytes, Holder: true,
 			Limits: share.Limits{MaxRecords: most, Exact: true, BatchRecords: most, Lock: lock},
 		}
 		body, jobs, err = lockJobs(ctx, p, fetch, head)
+		p.Took(member, jobs)
 	}
-	if p.HolderHasRoom(jobs < most); err == nil && jobs == 0 {
+	if p.HolderHasRoom(jobs < demand.Most); err == nil && jobs == 0 {
 		err = p.StoreLease(ctx, member)
 	}
 	return body, err

@@ -119,22 +119,24 @@ func parseSettleBody(body string) (offsets []int64, reason string, err error) {
 }
 
 // holdBody returns the body of a Hold request.
-func holdBody(settlements []Settlement) string {
-	b, last := make([]byte, 0, 8+2*len(settlements)), int64(0)
+func holdBody(settlements []Settlement, d Demand) string {
+	b, last := make([]byte, 0, 16+2*len(settlements)), int64(0)
+	b = binary.AppendVarint(binary.AppendUvarint(b, uint64(d.Consumers)), d.Priority)
 	for _, s := range settlements {
 		b, last = append(binary.AppendVarint(b, s.Offset-last), byte(s.Verdict)), s.Offset
 	}
 	return string(b)
 }
 
-func parseHoldBody(body string) ([]Settlement, error) {
+func parseHoldBody(body string) ([]Settlement, Demand, error) {
 	r, last := binread.Reader{Rest: []byte(body), Short: peercall.ErrMalformed}, int64(0)
+	d := Demand{Consumers: int(min(r.Uvarint(), MaxHeld)), Priority: r.Varint()}
 	settlements := make([]Settlement, 0, len(body)/2)
 	for len(r.Rest) > 0 {
 		last += r.Varint()
 		settlements = append(settlements, Settlement{Place{Offset: last}, Verdict(r.Uint8())})
 	}
-	return settlements, r.Err
+	return settlements, d, r.Err
 }
 
 func parseHoldAnswer(b []byte) (lost []int64, jobs []Job, err error) {

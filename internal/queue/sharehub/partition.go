@@ -83,6 +83,7 @@ type Partition struct {
 
 		holderWaits bool        // see HolderHasRoom
 		holderTimer *time.Timer // ends that
+		turns       turns
 
 		permits   *permits // nil: the group has had no limits
 		claims    claims

@@ -133,7 +133,7 @@ func TestAMQPOnThreeNodes(t *testing.T) {
 		c := newAMQPCluster(t, 1, 3)
 		for _, story := range []func(amqpCluster){
 			repliesFromAnotherNode, consumersOnSeveralNodes, oneActiveConsumer, aMessageStaysThroughAFailover, anIdleQueueGetsBackInSync,
-			aNodeThatLagsConfirmsNothing, aDeclarationMeetsTheExpiry, aHandoverRefusesNoMessage,
+			aNodeThatLagsConfirmsNothing, aDeclarationMeetsTheExpiry, aHandoverRefusesNoMessage, nodesTakeTurns,
 		} {
 			story(c)
 			c.heal()
@@ -166,6 +166,28 @@ func consumersOnSeveralNodes(c amqpCluster) {
 	c.client(3, amqpwire.Method(frame.QueueDelete).Uint16(0).Short("gone").Bits())
 	_, err := c.next(two, frame.BasicCancel)
 	c.must(err)
+}
+
+// Then a consumer with a higher priority gets all, at any node.
+func nodesTakeTurns(c amqpCluster) {
+	publisher := c.client(1, amqpwire.Confirms(), amqpwire.Declare("turns", 0, nil))
+	var consumers []*amqpwire.Client
+	for node := range int32(3) {
+		consumers = append(consumers, c.client(node+1, amqpwire.Consume("turns", true), amqpwire.Prefetch(0)))
+	}
+	each := func(messages int, to ...*amqpwire.Client) {
+		for range messages * len(to) {
+			c.publish(publisher, "", "turns", "A")
+		}
+		for _, consumer := range to {
+			for range messages {
+				c.receive(consumer, "A")
+			}
+		}
+	}
+	each(5, consumers...)
+	urgent := amqpwire.Method(frame.BasicConsume).Uint16(0).Short("turns").Short("").Bits(false, true).Table(frame.Table{"x-priority": int32(1)})
+	each(5, c.client(c.leaderOf("turns")%3+1, urgent, amqpwire.Prefetch(0)))
 }
 
 func oneActiveConsumer(c amqpCluster) {

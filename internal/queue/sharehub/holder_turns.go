@@ -1,0 +1,120 @@
+package sharehub
+
+import (
+	"math"
+	"time"
+)
+
+// The holder on the leader's node would always be the first to ask. So the leader leaves each holder that
+// has room its share of the ready records: by priority, and then equally for each consumer.
+
+// turnWithin is how long records are left for a holder that does not come.
+const turnWithin = 100 * time.Millisecond
+
+// Demand is what a holder asks for.
+type Demand struct {
+	Most      int   // records
+	Consumers int   // that have room for them; 0: it asks once, and takes no turns
+	Priority  int64 // of these consumers
+}
+
+// turn is a holder that has room.
+type turn struct {
+	Demand
+	given float64   // records for each consumer; only differences between holders count
+	since uint64    // of equal ones, the lowest goes first
+	due   time.Time // not zero: records are left for it until then
+}
+
+// turns has the holders with room, by member.
+type turns struct {
+	all  map[string]*turn
+	last uint64 // of since
+}
+
+// enter returns the turn of a holder. A new one goes behind those that are next.
+func (ts *turns) enter(member string, d Demand) *turn {
+	own := ts.all[member]
+	if own == nil || own.Priority != d.Priority {
+		ts.last++
+		own = &turn{given: math.Inf(1), since: ts.last}
+		for _, t := range ts.all {
+			if t.Priority == d.Priority {
+				own.given = min(own.given, t.given)
+			}
+		}
+		if math.IsInf(own.given, 1) {
+			own.given = 0
+		}
+		if ts.all == nil {
+			ts.all = map[string]*turn{}
+		}
+		ts.all[member] = own
+	}
+	own.Demand, own.due = d, time.Time{}
+	return own
+}
+
+// share returns how many of the ready records a holder may take now.
+func (ts *turns) share(now time.Time, member string, d Demand, ready int64) int {
+	own := ts.enter(member, d)
+	left, given, consumers, first := float64(ready), 0.0, 0.0, true
+	for other, t := range ts.all {
+		switch {
+		case !t.due.IsZero() && now.After(t.due):
+			delete(ts.all, other)
+		case t.Priority > d.Priority:
+			left -= float64(t.Most)
+		case t.Priority == d.Priority:
+			given, consumers = given+(t.given-own.given)*float64(t.Consumers), consumers+float64(t.Consumers)
+			first = first && (t.given > own.given || t.given == own.given && t.since >= own.since)
+		}
+	}
+	if len(ts.all) == 1 {
+		return d.Most
+	}
+	if ready == 0 { // one may arrive meanwhile
+		return 1
+	}
+	n := math.Floor(min(left, (left+given)/consumers*float64(d.Consumers)))
+	if first && left > 0 {
+		n = max(n, 1)
+	}
+	for _, t := range ts.all {
+		if n < 1 && t != own && t.Priority >= d.Priority && t.due.IsZero() {
+			t.due = now.Add(turnWithin)
+		}
+	}
+	return int(min(max(n, 0), float64(d.Most)))
+}
+
+// took notes what a holder has got.
+func (ts *turns) took(member string, records int) {
+	own := ts.all[member]
+	if own == nil || records == 0 {
+		return
+	}
+	ts.last++
+	own.given, own.since = own.given+float64(records)/float64(own.Consumers), ts.last
+	if own.Most -= records; own.Most <= 0 {
+		delete(ts.all, member)
+	}
+}
+
+// ShareOf returns how many records a holder may take now. Call Took afterwards.
+func (p *Partition) ShareOf(member string, d Demand) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if d.Most == 0 || d.Consumers == 0 || p.mu.gone != nil || p.mu.share == nil {
+		delete(p.mu.turns.all, member)
+		return d.Most
+	}
+	return p.mu.turns.share(p.hub.now(), member, d, p.counts().Ready)
+}
+
+// Took says how many records a holder has got of its share.
+func (p *Partition) Took(member string, records int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.turns.took(member, records)
+}

@@ -1,8 +1,8 @@
 # `make` lists the targets.
-.PHONY: help build dist cluster test race lint fuzz cross interop bench ci
+.PHONY: help build dist cluster test processes race stress lint fuzz cross interop bench ci long
 
 help: ## list the targets
-	@sed -n 's/^\([a-z]*\):.*## /\1	/p' $(MAKEFILE_LIST) | expand -t 10
+	@sed -n 's/^\([a-z]*\):.*## /\1	/p' $(MAKEFILE_LIST) | expand -t 12
 
 build: ## the binary, as bin/fanfold
 	CGO_ENABLED=0 go build -trimpath -o bin/fanfold ./cmd/fanfold
@@ -14,16 +14,22 @@ dist: ## archives, Debian packages, an image and checksums in dist/; VERSION=1.2
 cluster: build ## three nodes on this machine, until Ctrl-C: 127.0.0.1:9092, 9192, 9292
 	bash deploy/local-cluster.sh bin/fanfold
 
-test: ## all tests
+test: ## the quick tier of the tests; it needs only Go
 	go test ./...
 
-race: ## all tests under the race detector
-	go test -race -cpu 1 ./...
+processes: ## the CI tier: tests of processes, and larger random tests
+	bash .ci/run processes
 
-lint: ## formatting, vet, staticcheck, golangci-lint
+race: ## all packages under the race detector
+	bash .ci/run long race-simulation race
+
+stress: ## the CI tier with random delays in syncs, metadata and locks
+	bash .ci/run stress
+
+lint: ## formatting, vet, and the linters of all languages
 	bash .ci/run build lint
 
-fuzz: ## every fuzz target for two seconds
+fuzz: ## the fuzz targets that a client reaches before its login, briefly
 	bash .ci/run fuzz
 
 cross: ## check the types for linux, darwin and windows on amd64 and arm64
@@ -37,3 +43,6 @@ bench: ## Fanfold beside other brokers, within two hours: bench/RESULTS.md
 
 ci: ## everything that must hold before a change is taken
 	bash .ci/run
+
+long: ## the long tier, and the long form of the other checks: hours
+	bash .ci/run long

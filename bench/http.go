@@ -10,6 +10,8 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // HTTPQueue is a queue of Fanfold's HTTP API.
@@ -73,7 +75,7 @@ func (q HTTPQueue) Create(ctx context.Context, partitions int) error {
 		return err
 	}
 	defer c.Close()
-	return c.call("PUT", "queues", "", fmt.Appendf(nil, `{"partitions":%d,"dead_letter_topic":"","configs":{"fanfold.delivery.delays":"false"}}`, partitions))
+	return c.call("PUT", "queues", "", fmt.Appendf(nil, `{"partitions":%d,"dead_letter_topic":"","configs":{%q:"false"}}`, partitions, setting.Delays))
 }
 
 // Publisher connects a publisher, for [ExchangeWith].

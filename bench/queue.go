@@ -14,6 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // Queue is a topic that the workers of a share group take records from, beginning with the
@@ -74,12 +76,12 @@ func (q *Queue) begin(ctx context.Context) ([]queuePartition, error) {
 		config.Name, config.Value = name, &value
 		resource.Configs = append(resource.Configs, config)
 	}
-	set("share.auto.offset.reset", "earliest")
+	set(setting.Reset, "earliest")
 	if q.Delays {
-		set("fanfold.delivery.delays", "true")
+		set(setting.Delays, "true")
 	}
 	if q.Paced {
-		set("fanfold.delivery.paced", "true")
+		set(setting.Paced, "true")
 	}
 	for name, value := range q.Configs {
 		set(name, value)

@@ -10,6 +10,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -36,10 +37,15 @@ func (c *conn) metadata(ctx context.Context, req *kmsg.MetadataRequest) kmsg.Res
 	if all := req.Topics == nil || req.Version == 0 && len(req.Topics) == 0; all {
 		image := s.node.Image()
 		resp.Topics = make([]kmsg.MetadataResponseTopic, 0, image.NumTopics())
+		asksAll := queuewire.AsksAllTopics(&req.UnknownTags)
+		seesAll := asksAll && may.mayCluster(acl.Describe) // as in DescribeLogDirs
 		for t := range image.Topics() {
-			if may.may(acl.Describe, acl.Topic, t.Name) {
+			if seesAll || may.may(acl.Describe, acl.Topic, t.Name) {
 				resp.Topics = append(resp.Topics, s.topicMetadata(t))
 			}
+		}
+		if asksAll {
+			queuewire.SetTopicsHidden(&resp.UnknownTags, len(resp.Topics) < image.NumTopics())
 		}
 	} else {
 		req.Topics = firstOf(req.Topics, metadataKey)
@@ -56,7 +62,8 @@ func (c *conn) metadata(ctx context.Context, req *kmsg.MetadataRequest) kmsg.Res
 	if req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = may.clusterOperations()
 	}
-	for _, n := range s.shownNodes() {
+	// Clients hang up on a broker that is not listed, and a worker would lose its jobs with that.
+	for _, n := range s.shownNodes(s.node.Image().NumQueues() > 0) {
 		host, port, ok := c.address(n)
 		if !ok {
 			continue

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
@@ -27,7 +28,20 @@ func (c *conn) listGroups(k *call, req *kmsg.ListGroupsRequest) []submission {
 				filter.Groups = append(filter.Groups, group)
 			}
 		}
+		for _, topic := range firstOf(slices.Clone(filter.Topics), func(name *string) string { return *name }) {
+			for q := range c.srv.node.Image().QueuesWithTarget(topic) {
+				filter.Groups = append(filter.Groups, q.Group)
+			}
+		}
 		filter.Set(&req.UnknownTags)
+	}
+	if t := c.srv.node.Image().Topic(coordinators.OffsetsTopic); t != nil && queuewire.AsksCoverage(&req.UnknownTags) {
+		k.after = append(k.after, func(resp kmsg.Response) {
+			tags := &resp.(*kmsg.ListGroupsResponse).UnknownTags
+			coverage, _ := queuewire.CoverageOf(tags)
+			coverage.Total = int32(len(t.Partitions))
+			coverage.Set(tags)
+		})
 	}
 	var all []submission
 	for _, s := range c.srv.groups.Shards.All() {
@@ -55,11 +69,16 @@ func listGroupsFailed(req *kmsg.ListGroupsRequest, err *kerr.Error) kmsg.Respons
 // coordinator that is not led here has none.
 func joinListGroups(req *kmsg.ListGroupsRequest, all []kmsg.Response) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
+	var coverage queuewire.Coverage
 	for _, one := range all {
 		if one, ok := one.(*kmsg.ListGroupsResponse); ok {
+			coverage.Answered++
 			resp.Groups = append(resp.Groups, one.Groups...)
 			resp.ErrorCode = max(resp.ErrorCode, one.ErrorCode)
 		}
+	}
+	if queuewire.AsksCoverage(&req.UnknownTags) {
+		coverage.Set(&resp.UnknownTags)
 	}
 	slices.SortFunc(resp.Groups, func(a, b kmsg.ListGroupsResponseGroup) int { return strings.Compare(a.Group, b.Group) })
 	return resp

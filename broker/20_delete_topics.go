@@ -9,6 +9,8 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -30,6 +32,14 @@ func (c *conn) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsRequest) 
 	for i := range req.TopicNames {
 		asked = append(asked, kmsg.DeleteTopicsRequestTopic{Topic: &req.TopicNames[i]})
 	}
+	if c.answerForQueue(ctx, req, asked, resp) {
+		return resp
+	}
+	// A node that lags would confirm the deletion of an earlier topic of the same name.
+	var lags error
+	if len(asked) > 0 && len(c.srv.node.Image().Nodes()) > 1 {
+		_, lags = c.srv.host.CurrentImage(ctx)
+	}
 	image := c.srv.node.Image()
 	resp.Topics = make([]kmsg.DeleteTopicsResponseTopic, 0, len(asked))
 	var jobs []func()
@@ -48,6 +58,8 @@ func (c *conn) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsRequest) 
 		answer := &resp.Topics[len(resp.Topics)-1]
 		if times[name] > 1 {
 			fillError(&answer.ErrorCode, &answer.ErrorMessage, protocol.Errorf(kerr.InvalidRequest, "a topic is named twice in the request"))
+		} else if lags != nil {
+			fillError(&answer.ErrorCode, &answer.ErrorMessage, protocol.Errorf(kerr.RequestTimedOut, "the metadata has no leader, or this node lags: nothing was deleted"))
 		} else {
 			jobs = append(jobs, func() {
 				err := c.srv.deleteRequested(ctx, &asked[i], answer)
@@ -58,6 +70,28 @@ func (c *conn) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsRequest) 
 	}
 	wait.Parallel(jobs, proposalsInParallel)
 	return resp
+}
+
+// answerForQueue checks a request that deletes the topics of a queue (queuewire.Deletion). It reports whether
+// it has answered, because the request is refused or asks only for the check.
+func (c *conn) answerForQueue(ctx context.Context, req *kmsg.DeleteTopicsRequest, asked []kmsg.DeleteTopicsRequestTopic, resp *kmsg.DeleteTopicsResponse) bool {
+	d := queuewire.DeletionOf(&req.UnknownTags)
+	if d == nil || c.srv.node.Image().FeatureLevel() < node.GatewaysLevel { // older nodes cannot be asked
+		return false
+	}
+	may := c.access()
+	err := may.checkDeletion(ctx, d)
+	if len(asked) == 0 {
+		asked = []kmsg.DeleteTopicsRequestTopic{{Topic: &d.Topic}}
+	} else if err == nil {
+		return false
+	}
+	for _, t := range asked {
+		out := kmsg.DeleteTopicsResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
+		fillError(&out.ErrorCode, &out.ErrorMessage, err)
+		resp.Topics = append(resp.Topics, out)
+	}
+	return true
 }
 
 // namedTopic is a topic as requests name it: by id if there is a topic with that id.

@@ -68,7 +68,7 @@ func (s *Server) describedConfigs(asked *kmsg.DescribeConfigsRequestResource) ([
 		if asked.ResourceName == "" {
 			return nil, protocol.Errorf(kerr.InvalidRequest, "the group's name is empty")
 		}
-		return configs.DescribeSome(configs.Group, layers, s.node.Image().GroupConfigs(asked.ResourceName), asked.ConfigNames), nil
+		return configs.DescribeSome(configs.Group, layers, s.node.Image().AgreedConfigs(asked.ResourceName), asked.ConfigNames), nil
 	case kmsg.ConfigResourceTypeClientMetrics:
 		if asked.ResourceName == "" {
 			return nil, protocol.Errorf(kerr.InvalidRequest, "the subscription's name is empty")

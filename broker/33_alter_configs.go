@@ -11,6 +11,7 @@ import (
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -142,22 +143,22 @@ func (cc *configChange) apply(ctx context.Context, kind kmsg.ConfigResourceType,
 // groupConfigLevels has the feature level from which all nodes obey the configs of groups whose names
 // begin like this.
 var groupConfigLevels = map[string]uint16{
-	"fanfold.delivery.paced":          node.QueueStateLevel,
-	"fanfold.delivery.delays.invalid": node.QueueStateLevel,
-	"fanfold.delivery.priorities":     node.QueueRulesLevel,
-	"fanfold.delivery.fair":           node.QueueRulesLevel,
-	"fanfold.queue.name":              node.QueueRulesLevel,
-	"fanfold.limit.":                  node.QueueRulesLevel,
-	"fanfold.expiry.":                 node.QueueRulesLevel,
-	"fanfold.length.":                 node.QueueRulesLevel,
-	"fanfold.dead.letters.":           node.QueueRulesLevel,
-	"fanfold.dedup.":                  node.QueueRulesLevel,
-	"fanfold.delivery.limit.at":       node.DefinitionsLevel,
-	"fanfold.expiry.from":             node.DefinitionsLevel,
+	setting.Paced:           node.QueueStateLevel,
+	setting.InvalidDelays:   node.QueueStateLevel,
+	setting.Priorities:      node.QueueRulesLevel,
+	setting.Fair:            node.QueueRulesLevel,
+	setting.Name:            node.QueueRulesLevel,
+	"fanfold.limit.":        node.QueueRulesLevel,
+	"fanfold.expiry.":       node.QueueRulesLevel,
+	"fanfold.length.":       node.QueueRulesLevel,
+	"fanfold.dead.letters.": node.QueueRulesLevel,
+	"fanfold.dedup.":        node.QueueRulesLevel,
+	setting.LimitAt:         node.DefinitionsLevel,
+	setting.TTLFrom:         node.DefinitionsLevel,
 }
 
 func groupConfigLevel(op cluster.ConfigOp) (needed uint16) {
-	if op.Name == "share.delivery.count.limit" && strings.HasPrefix(strings.TrimSpace(op.Value), "-") {
+	if op.Name == setting.Deliveries && strings.HasPrefix(strings.TrimSpace(op.Value), "-") {
 		return node.QueueRulesLevel // no limit
 	}
 	for prefix, level := range groupConfigLevels {

@@ -33,6 +33,9 @@ func (c *conn) startSaslAuthenticate(k *call, f *wire.Buffer, body []byte) error
 	if failed := (*loginFailed)(nil); errors.As(err, &failed) {
 		// The same for everybody, so that nobody learns who exists.
 		refusal := protocol.Errorf(kerr.SaslAuthenticationFailed, "Authentication failed: wrong user or password, or not what %s expects", c.login.mechanism)
+		if failed.tooMany {
+			refusal = protocol.Errorf(kerr.SaslAuthenticationFailed, "Authentication failed: %v", errTooManyGuesses)
+		}
 		fillError(&resp.ErrorCode, &resp.ErrorMessage, refusal)
 		c.answerNow(k, message{resp})
 		return err

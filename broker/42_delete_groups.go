@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -12,6 +13,7 @@ import (
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -21,9 +23,8 @@ import (
 //	2    flexible
 //	3    error messages
 
-// startDeleteGroups passes each group to its coordinator. For a share group, its states of
-// topics are deleted first and then the group. So if something fails in between, the client
-// can try again.
+// startDeleteGroups passes each group to its coordinator. A share group goes with its queues. If these have no
+// entries yet, its states are deleted first and then the group, so that the client can try again.
 func (c *conn) startDeleteGroups(k *call, req *kmsg.DeleteGroupsRequest) []submission {
 	var all []submission
 	for _, p := range splitDeleteGroups(req) {
@@ -55,7 +56,8 @@ func (d *groupDeletion) submit(deleted [][16]byte) {
 		if len(deleted) > 0 {
 			m.Apply(now, group.ShareStates{Group: d.part.group, Deleted: deleted}, out)
 		}
-		if topics, err := m.ShareTopics(d.part.group); err == nil && len(topics) > 0 && m.ChangeableShare(d.part.group) == nil {
+		topics, _ := m.ShareTopics(d.part.group) // none, if it is no share group
+		if (len(topics) > 0 || catalog.HasQueues(d.conn.srv.node.Image(), d.part.group)) && m.ChangeableShare(d.part.group) == nil {
 			out.Answer(d, shareLeft(topics))
 			return
 		}
@@ -74,13 +76,23 @@ func (d *groupDeletion) Answered(answer any) {
 	d.conn.srv.host.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), queue.AdminWait)
 		defer cancel()
-		if err := d.conn.srv.queues.DeleteStates(ctx, d.part.group, topics); err != nil {
-			code, _ := protocol.ErrorOf(err)
-			d.token.Refused(kerr.TypedErrorForCode(code))
-			return
+		var found bool
+		var deleted [][16]byte
+		var err error
+		if queues := d.conn.srv.queues; queues.HasEntries() {
+			found, err = queues.DeleteOfGroup(ctx, d.part.group, "")
+		} else {
+			deleted, err = shareTopicIDs(topics), queues.DeleteStates(ctx, d.part.group, topics)
 		}
-		again := *d // a token can be answered only once
-		again.submit(shareTopicIDs(topics))
+		switch code, _ := protocol.ErrorOf(err); {
+		case errors.Is(err, kerr.NonEmptyGroup), found:
+			d.token.Answered(d.part.failed(&kerr.Error{Code: code}))
+		case err != nil:
+			d.token.Refused(kerr.CoordinatorNotAvailable)
+		default:
+			again := *d // a token can be answered only once
+			again.submit(deleted)
+		}
 	})
 }
 

@@ -8,7 +8,9 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -40,10 +42,10 @@ func (c *conn) incrementalAlterConfigs(ctx context.Context, req *kmsg.Incrementa
 		answer := &resp.Resources[len(resp.Resources)-1]
 		if onlyBeginsOldest(asked) {
 			queuewire.BeginOldest(&answer.UnknownTags)
-			if _, own := c.srv.node.Image().GroupConfigs(asked.ResourceName)[queuewire.ConfigReset]; own {
+			if _, own := catalog.Configs(c.srv.node.Image(), queuewire.Queue{Group: asked.ResourceName})[setting.Reset]; own {
 				continue
 			}
-			asked.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: queuewire.ConfigReset, Value: kmsg.StringPtr("earliest")}}
+			asked.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: setting.Reset, Value: kmsg.StringPtr("earliest")}}
 		}
 		change.add(asked.ResourceType, func() {
 			ops, err := incrementalOps(asked.Configs)

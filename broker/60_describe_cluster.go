@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -40,15 +41,20 @@ func (c *conn) describeCluster(_ context.Context, req *kmsg.DescribeClusterReque
 		may := c.access()
 		resp.ClusterAuthorizedOperations = may.clusterOperations()
 	}
-	nodes := s.shownNodes()
+	nodes := s.shownNodes(false)
+	var relays map[int32]int32
 	if req.IncludeFencedBrokers {
-		nodes = s.node.Image().Nodes()
+		nodes, relays = s.node.Image().Nodes(), s.node.Relays()
 	}
 	for _, n := range nodes {
 		if host, port, ok := c.address(n); ok {
-			resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{
+			b := kmsg.DescribeClusterResponseBroker{
 				NodeID: n.ID, Host: host, Port: port, Rack: textPtr(n.Rack), IsFenced: !s.node.Alive(n.ID),
-			})
+			}
+			if via, ok := relays[n.ID]; ok {
+				queuewire.SetRelay(&b.UnknownTags, via)
+			}
+			resp.Brokers = append(resp.Brokers, b)
 		}
 	}
 	return resp

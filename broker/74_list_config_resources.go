@@ -6,6 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/cluster"
 )
 
 // ListConfigResources (74), versions 0–1 (KIP-1142).
@@ -41,7 +43,14 @@ func (c *conn) listConfigResources(_ context.Context, req *kmsg.ListConfigResour
 		}
 	}
 	if wanted(kmsg.ConfigResourceTypeGroupConfig) {
-		for _, name := range image.GroupsWithConfigs() {
+		groups := image.GroupsWithConfigs()
+		for q := range image.QueuesFrom(cluster.QueueKey{}) {
+			if len(q.Configs) > 0 {
+				groups = append(groups, q.Group)
+			}
+		}
+		slices.Sort(groups)
+		for _, name := range slices.Compact(groups) {
 			add(kmsg.ConfigResourceTypeGroupConfig, name)
 		}
 	}

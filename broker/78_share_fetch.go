@@ -194,6 +194,7 @@ func (f *shareFetchCall) open() bool {
 		return f.refuse(kerr.InvalidRequest, fmt.Sprintf("a session can read up to %d partitions", queue.MaxPartitions))
 	}
 	f.findItems(acks)
+	f.list()
 	return true
 }
 
@@ -448,7 +449,8 @@ func (f *shareFetchCall) keepIf(it *shareItem, leads bool) {
 	err := error(host.ErrOutdated)
 	if leads && it.partition.Current() {
 		may := f.conn.access()
-		if err = may.check(acl.Read, acl.Topic, it.topic.Name); err == nil && !it.partition.TooLate(&it.taken) {
+		err = cmp.Or(may.check(acl.Read, acl.Topic, it.topic.Name), may.check(acl.Read, acl.Group, f.key.group))
+		if err == nil && !it.partition.TooLate(&it.taken) {
 			return
 		}
 	}
@@ -482,8 +484,8 @@ func (f *shareFetchCall) respond() {
 		return
 	}
 	var one *sharehub.Partition
-	if len(f.items) > 0 {
-		one = f.items[0].partition
+	for i := range f.items {
+		one = shorterLock(one, f.items[i].partition)
 	}
 	f.answer.LockMillis = f.srv.shareLockMillis(f.key.group, one)
 	at := map[cluster.TopicID]int{}

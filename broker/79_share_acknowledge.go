@@ -92,7 +92,7 @@ func (c *conn) shareAcknowledge(req *kmsg.ShareAcknowledgeRequest, resp *kmsg.Sh
 			out, at, stored := &resp.Topics[i].Partitions[j], sharePartitionKey{t.TopicID, p.Partition}, begin()
 			out.Partition = p.Partition
 			topic, partition, err := c.srv.sharePartition(image, &may, key.group, at)
-			known = cmp.Or(known, partition)
+			known = shorterLock(known, partition)
 			if text := cmp.Or(wrong, checkRenew(acks, req.IsRenewAck)); err == nil && text != "" {
 				err = protocol.Errorf(kerr.InvalidRequest, "%s", text)
 			}

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/host"
@@ -14,7 +12,6 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/wait"
-	"github.com/fanfold/fanfold/protocol"
 )
 
 // DescribeShareGroupOffsets (90), versions 0 and 1.
@@ -27,7 +24,7 @@ import (
 func (c *conn) describeShareGroupOffsets(ctx context.Context, req *kmsg.DescribeShareGroupOffsetsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, queue.AdminWait)
 	defer cancel()
-	electing, stop := context.WithTimeout(ctx, electionWait)
+	electing, stop := context.WithTimeout(ctx, queue.ElectionWait)
 	defer stop()
 	resp := req.ResponseKind().(*kmsg.DescribeShareGroupOffsetsResponse)
 	groups := firstOf(req.Groups, func(g *kmsg.DescribeShareGroupOffsetsRequestGroup) string { return g.GroupID })
@@ -43,9 +40,6 @@ func (c *conn) describeShareGroupOffsets(ctx context.Context, req *kmsg.Describe
 // describedTogether is how many groups of a request are described at a time. Each waits several times for
 // a coordinator or a leader, and a list of all queues names thousands.
 const describedTogether = 64
-
-// electionWait is how long a request that accepts a partial answer waits for missing leaders.
-const electionWait = 2 * time.Second
 
 // describeShareOffsets describes the requested partitions. If none are named, it describes
 // all of which the group may have a state. If the client accepts a partial answer, partitions
@@ -72,6 +66,9 @@ func (s *Server) describeShareOffsets(ctx, electing context.Context, g kmsg.Desc
 	from, runs, looks := queuewire.Looks(&g.UnknownTags)
 	if looks {
 		configs := s.queues.GroupConfig(g.GroupID)
+		if len(g.Topics) == 1 {
+			configs = s.queues.QueueConfig(queuewire.Queue{Topic: g.Topics[0].Topic, Group: g.GroupID})
+		}
 		queuewire.SetPaused(&out.UnknownTags, configs.Paused)
 		if configs.BackoffMillis > 0 {
 			queuewire.SetHasBackoff(&out.UnknownTags)
@@ -96,9 +93,9 @@ func (s *Server) describeShareOffsets(ctx, electing context.Context, g kmsg.Desc
 			}
 			k := share.Key{Group: g.GroupID, Topic: t.ID, Partition: number}
 			wg.Go(func() {
-				for partial && !s.queues.HasLeader(k.Topic, k.Partition) {
-					if !wait.For(electing, 50*time.Millisecond) {
-						s.shareOffsetFailed(p, protocol.Errorf(kerr.LeaderNotAvailable, "it has no leader; start the nodes that are down"))
+				if partial {
+					if err := s.queues.AwaitElection(electing, k); err != nil {
+						s.shareOffsetFailed(p, err)
 						return
 					}
 				}

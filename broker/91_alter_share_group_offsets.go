@@ -88,6 +88,11 @@ func (c *conn) alterShareGroupOffsets(ctx context.Context, req *kmsg.AlterShareG
 	if len(keys) == 0 {
 		return resp
 	}
+	for _, t := range change.Made {
+		if c.srv.queues.AwaitPurged(ctx, req.GroupID, image.TopicByID(t.ID)) != nil {
+			return refuse(kerr.CoordinatorNotAvailable)
+		}
+	}
 	// The coordinator is told first, because it has to know all states that exist.
 	if err := c.srv.groups.Tell(ctx, req.GroupID, change); err != nil {
 		return refuse(err)
@@ -96,6 +101,9 @@ func (c *conn) alterShareGroupOffsets(ctx context.Context, req *kmsg.AlterShareG
 		if err != nil {
 			c.shareAltered(&resp.Topics[places[i].topic].Partitions[places[i].partition], err)
 		}
+	}
+	if c.srv.queues.HasEntries() {
+		_, _ = c.srv.queues.SyncGroup(ctx, req.GroupID) // so that all protocols know a new queue now; otherwise they do soon
 	}
 	return resp
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/fanfold/fanfold/coordinator/group"
 	"github.com/fanfold/fanfold/coordinator/stored"
+	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/protocol"
@@ -40,16 +41,9 @@ func (c *conn) deleteShareGroupOffsets(ctx context.Context, req *kmsg.DeleteShar
 		if err == nil {
 			out.TopicID = t.ID
 			if topics, ok := byName[t.Name]; ok {
-				err = c.srv.queues.DeleteStates(ctx, req.GroupID, topics)
+				err = c.srv.deleteShareOffsets(ctx, req.GroupID, topics)
 			} else {
 				err = protocol.Errorf(kerr.UnknownTopicOrPartition, "group %q has not read topic %q: there is nothing to delete", req.GroupID, t.Name)
-			}
-		}
-		if err == nil {
-			// The check is needed because a nil *kerr.Error in an error variable is not
-			// nil.
-			if failed := c.srv.groups.Tell(ctx, req.GroupID, group.ShareStates{Group: req.GroupID, Deleted: shareTopicIDs(byName[t.Name])}); failed != nil {
-				err = failed
 			}
 		}
 		if err != nil {
@@ -59,4 +53,16 @@ func (c *conn) deleteShareGroupOffsets(ctx context.Context, req *kmsg.DeleteShar
 		resp.Topics = append(resp.Topics, out)
 	}
 	return resp
+}
+
+// deleteShareOffsets deletes a group's queue on topics that all have the same name.
+func (s *Server) deleteShareOffsets(ctx context.Context, id string, topics []stored.ShareTopicPartitions) error {
+	if s.queues.HasEntries() {
+		_, err := s.queues.DeleteOfGroup(ctx, id, topics[0].Name)
+		return err
+	}
+	if err := s.queues.DeleteStates(ctx, id, topics); err != nil {
+		return err
+	}
+	return coordinators.AsError(s.groups.Tell(ctx, id, group.ShareStates{Group: id, Deleted: shareTopicIDs(topics)}))
 }

@@ -56,16 +56,24 @@ func findCoordinatorNeeds(a *asking, req *kmsg.FindCoordinatorRequest) kmsg.Resp
 	return nil
 }
 
+// listGroupsNeeds hides groups that the client may not know of. A client that asks for the groups of some
+// topics would take a hidden one for none, so it also gets an error.
 func listGroupsNeeds(a *asking, req *kmsg.ListGroupsRequest) kmsg.Response {
-	filter, _ := queuewire.GroupFilterOf(&req.UnknownTags)
+	seesAll := a.mayCluster(acl.Describe) && !queuewire.AsksDescribable(&req.UnknownTags)
+	filter, filtered := queuewire.GroupFilterOf(&req.UnknownTags)
 	if slices.ContainsFunc(filter.Topics, func(topic string) bool { return !a.may(acl.Describe, acl.Topic, topic) }) {
-		req.UnknownTags = kmsg.Tags{} // the answer must not tell who reads it
+		req.UnknownTags, filtered = kmsg.Tags{}, false // the answer must not tell who reads it
 	}
-	if !a.mayCluster(acl.Describe) {
-		then(a, func(resp *kmsg.ListGroupsResponse) {
-			resp.Groups = slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return !a.may(acl.Describe, acl.Group, g.Group) })
-		})
+	if seesAll {
+		return nil
 	}
+	then(a, func(resp *kmsg.ListGroupsResponse) {
+		all := len(resp.Groups)
+		resp.Groups = slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return !a.may(acl.Describe, acl.Group, g.Group) })
+		if filtered && len(resp.Groups) < all && resp.ErrorCode == 0 {
+			resp.ErrorCode = kerr.GroupAuthorizationFailed.Code
+		}
+	})
 	return nil
 }
 
@@ -211,9 +219,13 @@ func describeShareOffsetsNeeds(a *asking, req *kmsg.DescribeShareGroupOffsetsReq
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
 			a.hideAdvice(g)
+			all := len(g.Topics)
 			g.Topics = slices.DeleteFunc(g.Topics, func(t kmsg.DescribeShareGroupOffsetsResponseGroupTopic) bool {
 				return !a.may(acl.Describe, acl.Topic, t.Topic)
 			})
+			queuewire.GroupAccess{
+				Refused: int32(acl.Supported(acl.Group) &^ a.allowed(acl.Group, g.GroupID)), HiddenTopics: len(g.Topics) < all,
+			}.Set(&g.UnknownTags)
 			for _, t := range refused[g.GroupID] {
 				failElement(reflect.ValueOf(g).Elem(), "Topics", reflect.ValueOf(t), a.refuse(acl.Describe, acl.Topic, t.Topic))
 			}

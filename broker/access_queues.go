@@ -10,11 +10,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/auth/acl"
-	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/queue/advice"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -35,43 +36,53 @@ func onlyBeginsOldest(r *kmsg.IncrementalAlterConfigsRequestResource) bool {
 	return r.ResourceType == kmsg.ConfigResourceTypeGroupConfig && len(r.Configs) == 0 && queuewire.BeginsOldest(&r.UnknownTags)
 }
 
-const configDeadLetterTopic = "errors.deadletterqueue.topic.name"
+const configDeadLetterTopic = setting.DeadLetters
 
 // checkDeadLetterTopic refuses to give a group another dead-letter topic, unless the client could
 // copy the records itself: the broker writes dead letters without asking for rights.
 func (a *access) checkDeadLetterTopic(ctx context.Context, group string, ops []cluster.ConfigOp) error {
 	s := a.srv
-	has := s.queues.GroupConfig(group)
-	target, to := setValue(ops, configDeadLetterTopic, has.DeadLetterTopic), setValue(ops, queuewire.ConfigDeadLettersTo, has.DeadLettersTo)
-	if to == "router" && has.DeadLettersTo != to && !s.queues.DeadLetters.HasRouter() {
-		return protocol.Errorf(kerr.InvalidConfig, "%s cannot be router, because no gateway of this node has one; choose queue or topic", queuewire.ConfigDeadLettersTo)
-	}
-	// With another kind, the same name reaches topics that it could not reach before.
-	if a.open || target == "" || target == has.DeadLetterTopic && to == has.DeadLettersTo {
-		return nil
-	}
-	if err := a.check(acl.Write, acl.Topic, target); err != nil || s.cfg.Authorizer.SuperUsers[a.who.Principal] {
+	targets, err := s.newDeadLetterTargets(group, ops)
+	if err != nil || a.open || len(targets) == 0 || s.cfg.Authorizer.SuperUsers[a.who.Principal] {
 		return err
 	}
-	if s.node.Image().Topic(coordinators.OffsetsTopic) == nil {
-		return nil // there is no group yet
+	for _, target := range targets {
+		if err := a.check(acl.Write, acl.Topic, target); err != nil {
+			return err
+		}
 	}
-	sources, refused := s.groups.ShareTopics(ctx, group)
-	if refused != nil && refused != kerr.GroupIDNotFound {
-		return refused
+	sources, err := s.topicsOfGroup(ctx, group)
+	if err != nil {
+		return err
 	}
 	for _, source := range sources {
-		t := s.node.Image().TopicByID(source.ID)
-		if t == nil {
-			continue
-		}
-		if err := a.check(acl.Read, acl.Topic, t.Name); err != nil && a.may(acl.Describe, acl.Topic, t.Name) {
+		if err := a.check(acl.Read, acl.Topic, source); err != nil && a.may(acl.Describe, acl.Topic, source) {
 			return err
 		} else if err != nil {
 			return protocol.Errorf(kerr.TopicAuthorizationFailed, "to name a dead-letter topic, %s needs the right to read all topics of group %s", host.Clip(a.who.Principal.String()), host.Clip(group))
 		}
 	}
 	return nil
+}
+
+// newDeadLetterTargets returns where dead letters of a group's queues would go, and do not go now.
+func (s *Server) newDeadLetterTargets(group string, ops []cluster.ConfigOp) (targets []string, _ error) {
+	all := []configs.ShareGroupConfig{s.queues.GroupConfig(group)}
+	for q := range s.node.Image().QueuesOfGroup(group) {
+		all = append(all, s.queues.QueueConfig(queuewire.Queue(q.QueueKey)))
+	}
+	for i := range all {
+		has := &all[i]
+		target, to := setValue(ops, setting.DeadLetters, has.DeadLetterTopic), setValue(ops, setting.DeadLettersTo, has.DeadLettersTo)
+		if to == setting.ToRouter && has.DeadLettersTo != to && !s.queues.DeadLetters.HasRouter() {
+			return nil, protocol.Errorf(kerr.InvalidConfig, "%s cannot be router, because no gateway of this node has one; choose queue or topic", setting.DeadLettersTo)
+		}
+		// With another kind, the same name reaches topics that it could not reach before.
+		if target != "" && (target != has.DeadLetterTopic || to != has.DeadLettersTo) {
+			targets = append(targets, target)
+		}
+	}
+	return targets, nil
 }
 
 // setValue returns the value to which ops set a config, as it is read. If they do not, it returns otherwise.

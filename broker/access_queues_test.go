@@ -8,6 +8,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // setGroupConfig sets a config of the group "sample". Without a name it asks for BeginOldest.
@@ -39,10 +40,10 @@ func TestDeadLetterTopicNeedsRights(t *testing.T) {
 	wantCode(t, "with the rights", setGroupConfig(bob, configDeadLetterTopic, "dlq.bob"), nil)
 	wantCode(t, "with blanks", setGroupConfig(bob, configDeadLetterTopic, " dlq.payroll"), kerr.TopicAuthorizationFailed)
 	wantCode(t, "a topic that takes no dead letters", setGroupConfig(admin, configDeadLetterTopic, "payroll"), nil)
-	wantCode(t, "making it a queue", setGroupConfig(bob, queuewire.ConfigDeadLettersTo, "queue"), kerr.TopicAuthorizationFailed)
+	wantCode(t, "making it a queue", setGroupConfig(bob, setting.DeadLettersTo, "queue"), kerr.TopicAuthorizationFailed)
 	allow(node, "bob", acl.Write, acl.Topic, "payroll")
-	wantCode(t, "a queue that he may write to", setGroupConfig(bob, queuewire.ConfigDeadLettersTo, "queue"), nil)
-	wantCode(t, "a router that is not there", setGroupConfig(admin, queuewire.ConfigDeadLettersTo, "router"), kerr.InvalidConfig)
+	wantCode(t, "a queue that he may write to", setGroupConfig(bob, setting.DeadLettersTo, "queue"), nil)
+	wantCode(t, "a router that is not there", setGroupConfig(admin, setting.DeadLettersTo, "router"), kerr.InvalidConfig)
 }
 
 func TestReaderHasNewGroupBeginOldest(t *testing.T) {
@@ -50,13 +51,13 @@ func TestReaderHasNewGroupBeginOldest(t *testing.T) {
 	bob := dialAs(t, s, "bob")
 	wantCode(t, "without rights", setGroupConfig(bob, "", ""), kerr.GroupAuthorizationFailed)
 	allow(node, "bob", acl.Read, acl.Group, "sample")
-	wantCode(t, "the config itself", setGroupConfig(bob, queuewire.ConfigReset, "earliest"), kerr.GroupAuthorizationFailed)
+	wantCode(t, "the config itself", setGroupConfig(bob, setting.Reset, "earliest"), kerr.GroupAuthorizationFailed)
 	for _, earliest := range []bool{true, false} {
 		wantCode(t, "as a reader", setGroupConfig(bob, "", ""), nil)
 		if got := s.queues.GroupConfig("sample").Earliest; got != earliest {
 			t.Errorf("earliest is %v", got)
 		}
-		wantCode(t, "admin", setGroupConfig(dialAs(t, s, "admin"), queuewire.ConfigReset, "latest"), nil)
+		wantCode(t, "admin", setGroupConfig(dialAs(t, s, "admin"), setting.Reset, "latest"), nil)
 	}
 }
 

@@ -105,9 +105,14 @@ var gatewayNeeds = [...][]struct {
 	queue.OpDelete:    {{acl.Delete, acl.Topic}},       // 20; the same right to the cluster does too
 	queue.OpRead:      {{acl.Read, acl.Topic}},         // 1
 
-	queue.OpDescribeGroup:   {{acl.Describe, acl.Group}},     // 15
-	queue.OpDescribeCluster: {{acl.Describe, acl.Cluster}},   // 35
-	queue.OpConfigureGroup:  {{acl.AlterConfigs, acl.Group}}, // 44
+	queue.OpDescribeGroup:        {{acl.Describe, acl.Group}},                    // 15
+	queue.OpDescribeCluster:      {{acl.Describe, acl.Cluster}},                  // 35
+	queue.OpConfigureGroup:       {{acl.AlterConfigs, acl.Group}},                // 44
+	queue.OpDescribeConfigs:      {{acl.DescribeConfigs, acl.Group}},             // 32
+	queue.OpDescribeTopicConfigs: {{acl.DescribeConfigs, acl.Topic}},             // 32
+	queue.OpBegin:                {{acl.Read, acl.Group}, {acl.Read, acl.Topic}}, // 91, with its right to delete
+	queue.OpAlterCluster:         {{acl.Alter, acl.Cluster}},                     // 30
+	queue.OpConfigureCluster:     {{acl.AlterConfigs, acl.Cluster}},              // 49
 }
 
 // nothing is for requests that everybody may send.

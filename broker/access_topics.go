@@ -34,6 +34,9 @@ func onConfigs(op acl.Operation) need {
 			if one, ok := r.Addr().Interface().(*kmsg.IncrementalAlterConfigsRequestResource); ok && onlyBeginsOldest(one) && !a.may(op, acl.Group, name) {
 				return a.check(acl.Read, acl.Group, name)
 			}
+			if one, ok := r.Addr().Interface().(*kmsg.DescribeConfigsRequestResource); ok && a.maySeeNamed(one) {
+				return nil
+			}
 			switch r.FieldByName("ResourceType").Interface().(kmsg.ConfigResourceType) {
 			case kmsg.ConfigResourceTypeTopic:
 				return a.check(op, acl.Topic, name)

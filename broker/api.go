@@ -87,7 +87,7 @@ func init() {
 		{key: 51, name: "AlterUserSCRAMCredentials", min: 0, max: 0, listedMin: 0, start: queued((*conn).alterUserScramCredentials), level: node.UsersLevel},
 		{key: 55, name: "DescribeQuorum", min: 0, max: 2, listedMin: 0, start: queued((*conn).describeQuorum)},
 		{key: 57, name: "UpdateFeatures", min: 0, max: 2, listedMin: 0, start: queued((*conn).updateFeatures)},
-		{key: 60, name: "DescribeCluster", min: 0, max: 2, listedMin: 0, start: queued((*conn).describeCluster)},
+		{key: 60, name: "DescribeCluster", min: 0, max: 2, listedMin: 0, start: queuedRun(describeClusterOrCall)},
 		{key: 61, name: "DescribeProducers", min: 0, max: 0, listedMin: 0, start: queued((*conn).describeProducers)},
 		{key: 64, name: "UnregisterBroker", min: 0, max: 0, listedMin: 0, start: queued((*conn).unregisterBroker)},
 		{key: 65, name: "DescribeTransactions", min: 0, max: 0, listedMin: 0, start: queued((*conn).describeTransactions), level: node.TransactionsLevel},

@@ -71,7 +71,10 @@ var changesOf = map[int16]func(kmsg.Request, kmsg.Response) []changed{
 		}
 		return all
 	}),
-	20: changes(func(_ *kmsg.DeleteTopicsRequest, r *kmsg.DeleteTopicsResponse) (all []changed) {
+	20: changes(func(q *kmsg.DeleteTopicsRequest, r *kmsg.DeleteTopicsResponse) (all []changed) {
+		if len(q.Topics)+len(q.TopicNames) == 0 {
+			return nil // only a check
+		}
 		for i := range r.Topics {
 			name := fmt.Sprintf("topic id %x", r.Topics[i].TopicID)
 			if r.Topics[i].Topic != nil {

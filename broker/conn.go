@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/auth/principal"
+	"github.com/fanfold/fanfold/internal/budget"
 	"github.com/fanfold/fanfold/internal/wire"
 )
 
@@ -60,6 +61,8 @@ type conn struct {
 	// principal is who makes the requests. The reader sets it before it starts the first
 	// request that needs authorization, and never changes it afterwards.
 	principal principal.Principal
+	// passwordIndex is the metadata's index at the login. It is set after principal, if that is a user of the cluster.
+	passwordIndex atomic.Uint64
 	// certified is when the certificate ends that the client has shown, and the connection with it.
 	// It is zero if the client has shown none.
 	certified time.Time
@@ -383,7 +386,7 @@ func (c *conn) receive(size int, key int16) (f *wire.Buffer, granted grant, err 
 // acquireBytes takes room for the bytes of a request. If the budget has none, it uses the
 // reserve.
 func (c *conn) acquireBytes(n int64) (granted grant, err error) {
-	if got, ok := c.srv.budget.tryAcquire(n); ok {
+	if got, ok := c.srv.budget.TryAcquire(n); ok {
 		return grant{bytes: got}, nil
 	}
 	if granted, ok := c.srv.reserve(n); ok {
@@ -394,11 +397,11 @@ func (c *conn) acquireBytes(n int64) (granted grant, err error) {
 }
 
 // acquire takes bytes from a budget. Before it waits, it writes answers that are ready.
-func (c *conn) acquire(b *budget, n int64) (granted int64, err error) {
-	granted, ok := b.tryAcquire(n)
+func (c *conn) acquire(b *budget.Budget, n int64) (granted int64, err error) {
+	granted, ok := b.TryAcquire(n)
 	if !ok {
 		c.writeAnswers()
-		if granted, ok = b.acquire(n, c.ctx.Done()); !ok {
+		if granted, ok = b.Acquire(n, c.ctx.Done()); !ok {
 			return 0, net.ErrClosed
 		}
 	}
@@ -406,7 +409,7 @@ func (c *conn) acquire(b *budget, n int64) (granted int64, err error) {
 }
 
 // readFrame fills p with the bytes that are ahead and those that follow. Its room is from b.
-func (c *conn) readFrame(p []byte, b *budget) error {
+func (c *conn) readFrame(p []byte, b *budget.Budget) error {
 	n := copy(p, c.ahead[c.start:c.end])
 	c.start += n
 	if n == len(p) {
@@ -429,7 +432,7 @@ func (c *conn) readFrame(p []byte, b *budget) error {
 		stalled := errors.Is(err, os.ErrDeadlineExceeded) && !c.draining.Load() && time.Now().Before(last)
 		switch {
 		case err == nil:
-		case stalled && b.contended():
+		case stalled && b.Contended():
 			return badInputf("a request of %d bytes comes too slowly while others wait for the room that it takes (queued.max.request.bytes)", len(p))
 		case !stalled:
 			return c.readError(err)

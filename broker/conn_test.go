@@ -310,9 +310,7 @@ func TestRequestsWaitForTheBudget(t *testing.T) {
 		}
 	}
 	eventually(t, "the others wait", func() bool {
-		s.budget.mu.Lock()
-		defer s.budget.mu.Unlock()
-		return s.budget.mu.head != nil && s.budget.mu.head.next != nil
+		return s.budget.Waiting() >= 2
 	})
 	if n := r.heldBatches(); n != 1 {
 		t.Errorf("%d batches were taken; want 1", n)
@@ -437,11 +435,10 @@ func TestConnectionLimits(t *testing.T) {
 	})
 }
 
-// TestManySilentConnections opens FANFOLD_CONNECTIONS connections (10,000 in
-// `.ci/run long`; some hundreds otherwise) that send nothing or garbage; others are
+// TestManySilentConnections opens many connections that send nothing or garbage; others are
 // served meanwhile.
 func TestManySilentConnections(t *testing.T) {
-	count := longtest.Count(t, "FANFOLD_CONNECTIONS", 300)
+	count := longtest.Count(t, 300, 300, 10_000)
 	limit := count * 3 / 4
 	s := testServer(t, newTestNode(t), Config{MaxConnections: limit, MaxConnectionsPerIP: count})
 	good := dial(t, s)
@@ -508,7 +505,7 @@ func TestAnnouncingALargeRequestTakesNothing(t *testing.T) {
 			defer c.nc.Close()
 		}
 		synctest.Wait()
-		if used := s.budget.used.Load(); used > 0 {
+		if used := s.budget.Used(); used > 0 {
 			t.Errorf("%d bytes are reserved", used)
 		}
 		closeServer(t, s, node)
@@ -521,7 +518,7 @@ func TestRequestsThatWaitForElementsCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newTestNode(t)
 		s := pipeServer(t, node, Config{MaxQueuedBytes: 1 << 20})
-		all, _ := s.elements.tryAcquire(1 << 20)
+		all, _ := s.elements.TryAcquire(1 << 20)
 		req := metadataOf(9, false, slices.Repeat([]string{strings.Repeat("n", 60)}, 10_000)...)
 		var clients sync.WaitGroup
 		for range 5 {
@@ -538,10 +535,10 @@ func TestRequestsThatWaitForElementsCount(t *testing.T) {
 			})
 		}
 		synctest.Wait()
-		if elements, bytes := waiting(s.elements), waiting(s.budget); elements != 1 || bytes != 4 {
+		if elements, bytes := s.elements.Waiting(), s.budget.Waiting(); elements != 1 || bytes != 4 {
 			t.Errorf("%d requests are read and wait for elements, %d for room; want 1 and 4", elements, bytes)
 		}
-		s.elements.release(all)
+		s.elements.Release(all)
 		clients.Wait()
 		closeServer(t, s, node)
 	})

@@ -6,16 +6,21 @@ import "time"
 // timeouts are seconds, so none needs a timer of its own.
 const expireInterval = 250 * time.Millisecond
 
-// runExpire answers produces whose time-out has passed, until the server
-// closes.
+// runExpire answers produces whose time-out has passed, and closes the connections of deleted users,
+// until the server closes.
 func (s *Server) runExpire() {
 	ticker := time.NewTicker(expireInterval)
 	defer ticker.Stop()
+	checked := s.node.Image()
 	for {
 		select {
 		case now := <-ticker.C:
 			if s.produces.Load() > 0 {
 				s.expireProduces(now)
+			}
+			if image := s.node.Image(); image != checked {
+				checked = image
+				s.closeRevoked()
 			}
 		case <-s.host.Stopping():
 			return

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"bytes"
-	"flag"
 	"fmt"
 	"math"
 	"os"
@@ -18,10 +17,8 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the transcripts in testdata anew")
-
 // TestFetchSessions plays the transcripts in testdata/sessions: each command
-// is followed by what it led to. -rewrite writes them anew.
+// is followed by what it led to. FANFOLD_REWRITE=1 writes them anew.
 //
 //	topic NAME PARTITIONS        creates a topic
 //	delete NAME                  deletes it
@@ -41,7 +38,7 @@ func TestFetchSessions(t *testing.T) {
 			want, err := os.ReadFile(file)
 			must(t, err)
 			got := playSessions(t, want)
-			if *rewrite {
+			if os.Getenv("FANFOLD_REWRITE") != "" {
 				must(t, os.WriteFile(file, got, 0o644))
 			} else if !bytes.Equal(got, want) {
 				t.Errorf("%s differs; played, it is:\n%s", file, got)

@@ -52,7 +52,7 @@ func FuzzConnection(f *testing.F) {
 		eventually(t, "everything is given back", func() bool {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			return len(s.mu.conns) == 0 && node.watchers() == 0 && s.produces.Load() == 0 && s.budget.used.Load() == 0
+			return len(s.mu.conns) == 0 && node.watchers() == 0 && s.produces.Load() == 0 && s.budget.Used() == 0
 		})
 		runtime.ReadMemStats(&after)
 		if used := after.TotalAlloc - before.TotalAlloc; used > 16<<20+uint64(200*len(input)) {

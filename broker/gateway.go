@@ -1,7 +1,9 @@
 package broker
 
 import (
+	"cmp"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,9 +22,9 @@ func (s *Server) Gate(queue.Internal) queue.Gate { return &gate{srv: s} }
 
 // gate is a type of its own so that its methods do not become public methods of Server.
 type gate struct {
-	srv       *Server
-	passwords sync.Map // by user: the knownPassword of the last login
-	usedKeys  sync.Map // the ids of access keys whose first use is in the audit log
+	srv           *Server
+	usedPasswords sync.Map // by user: the stored key of the password whose first use is in the audit log
+	usedKeys      sync.Map // the ids of access keys whose first use is in the audit log
 }
 
 // gatewayClient is the caller of a gateway, where a connection of Kafka's protocol would be.
@@ -51,6 +53,9 @@ func (g *gate) May(c queue.Caller, op queue.Operation, topic, group string) bool
 
 // decide returns nil, or what refuse returns for the first right that is missing.
 func (g *gate) decide(c queue.Caller, op queue.Operation, topic, group string, refuse func(*access, acl.Operation, acl.ResourceType, string) error) error {
+	if err := g.Revoked(c); err != nil {
+		return err
+	}
 	if g.srv.cfg.Authorizer == nil {
 		return nil
 	}
@@ -58,7 +63,11 @@ func (g *gate) decide(c queue.Caller, op queue.Operation, topic, group string, r
 	if op == queue.OpCreate && a.mayCluster(acl.Create) || op == queue.OpDelete && a.mayCluster(acl.Delete) {
 		return nil
 	}
-	for _, need := range gatewayNeeds[op] {
+	rights := gatewayNeeds[op]
+	if op == queue.OpBegin && g.srv.node.Configs().PurgeRequiresDelete() {
+		rights = slices.Concat(rights, gatewayNeeds[queue.OpDiscard])
+	}
+	for _, need := range rights {
 		name := topic
 		switch need.kind {
 		case acl.Group:
@@ -107,6 +116,14 @@ func (g *gate) Charge(c queue.Caller, op queue.Operation, bytes int) time.Durati
 		return wait
 	}
 	return take(now, set, kind, user, c.Listener, float64(bytes))
+}
+
+func (g *gate) ChargePartitions(c queue.Caller, partitions int) time.Duration {
+	set := g.srv.node.Image().Quotas()
+	if len(set) == 0 || partitions == 0 || c.Principal == principal.Broker {
+		return 0
+	}
+	return g.srv.meters.TakeIfAllowed(time.Now(), set, quota.Mutations, c.Principal.Name, cmp.Or(c.ClientID, c.Listener), float64(partitions))
 }
 
 func (g *gate) OpenOnLoopback() bool {

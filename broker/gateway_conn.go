@@ -36,7 +36,8 @@ func (g *gate) Dial(c queue.Caller, address string) (net.Conn, error) {
 		name, _, _ := strings.Cut(address, ":")
 		id, err := strconv.ParseInt(strings.TrimPrefix(name, gatewayHost), 10, 32)
 		if err != nil || !s.node.Alive(int32(id)) {
-			return nil, fmt.Errorf("%s is not heard from", name)
+			// Only after an error of this type does the client library look for another coordinator or controller.
+			return nil, &net.OpError{Op: "dial", Err: fmt.Errorf("%s is not heard from", name)}
 		}
 		to = int32(id)
 	}
@@ -59,13 +60,7 @@ func (s *Server) relay(nc net.Conn, c queue.Caller, to int32) {
 		if err != nil {
 			return
 		}
-		if to == s.node.NodeID() {
-			frame, err = s.answerCaller(c, frame)
-		} else {
-			ctx, cancel := context.WithTimeout(s.host.UntilStop(), gatewayAnswerWithin)
-			frame, err = peercall.Await(ctx, func(reply peercall.Reply) { s.peers.Ask(to, encodeClientRequest(c, frame), reply) })
-			cancel()
-		}
+		frame, err = s.passOn(s.host.UntilStop(), c, to, frame)
 		if err == nil {
 			_, err = nc.Write(frame)
 		}
@@ -74,6 +69,16 @@ func (s *Server) relay(nc net.Conn, c queue.Caller, to int32) {
 			return
 		}
 	}
+}
+
+// passOn returns a node's answer to one request of a caller.
+func (s *Server) passOn(ctx context.Context, c queue.Caller, to int32, frame []byte) ([]byte, error) {
+	if to == s.node.NodeID() {
+		return s.answerCaller(c, frame)
+	}
+	ctx, cancel := context.WithTimeout(ctx, gatewayAnswerWithin)
+	defer cancel()
+	return peercall.Await(ctx, func(reply peercall.Reply) { s.peers.Ask(to, encodeClientRequest(c, frame), reply) })
 }
 
 // readSized reads a request or an answer, and returns it with its size before it.

@@ -1,9 +1,8 @@
 package broker
 
 import (
+	"bytes"
 	"context"
-	"crypto/hmac"
-	"crypto/sha256"
 	"crypto/x509"
 	"errors"
 	"slices"
@@ -12,19 +11,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/auth/audit"
+	"github.com/fanfold/fanfold/internal/auth/guesses"
 	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
 )
 
-// failedPasswordDelay slows down the guessing of passwords over HTTP.
+// failedPasswordDelay keeps a client with a wrong password from asking again at once.
 const failedPasswordDelay = 100 * time.Millisecond
-
-// knownPassword stands for a password that has matched a user's credential. Callers send their
-// password with each request, and the full check takes milliseconds. It is keyed with the credential,
-// so it stops matching when that changes.
-type knownPassword [sha256.Size]byte
 
 func (g *gate) Password(ctx context.Context, from queue.Caller, user, password string) (principal.Principal, error) {
 	const mechanism = "Basic"
@@ -32,26 +27,19 @@ func (g *gate) Password(ctx context.Context, from queue.Caller, user, password s
 	if !slices.ContainsFunc(s.listenerRules, (*listener).takesPasswords) {
 		return client.refuseLogin(mechanism, "", errors.New("none of the broker's listeners takes passwords; add one with SASL_PLAINTEXT or SASL_SSL"))
 	}
-	var given knownPassword
-	credentials := s.node.Image().Credentials(user)
-	if len(credentials) > 0 {
-		mac := hmac.New(sha256.New, credentials[0].StoredKey)
-		mac.Write([]byte(password))
-		mac.Sum(given[:0])
-		last, _ := g.passwords.Load(user)
-		if known, ok := last.(knownPassword); ok && hmac.Equal(known[:], given[:]) {
-			return principal.User(user), nil
-		}
-	}
-	if _, _, err := (&plainLogin{srv: s}).Step([]byte("\x00" + user + "\x00" + password)); err != nil {
-		if len(credentials) == 0 {
+	if err := s.checkPassword(ctx, guesses.Attempt{From: from.Address.Addr(), User: user, Password: password}); err != nil {
+		if !s.hasUser(user) {
 			user = "" // people type passwords into the wrong field
 		}
 		defer wait.For(ctx, failedPasswordDelay)
-		return client.refuseLogin(mechanism, user, errors.New("no such user, or not this password"))
+		return client.refuseLogin(mechanism, user, err)
 	}
-	g.passwords.Store(user, given)
-	client.audit(audit.Entry{Event: audit.Login, Principal: principal.User(user).String(), Mechanism: mechanism})
+	key := s.credentialOf(user).StoredKey
+	last, _ := g.usedPasswords.Load(user)
+	if used, _ := last.([]byte); !bytes.Equal(used, key) {
+		g.usedPasswords.Store(user, key)
+		client.audit(audit.Entry{Event: audit.Login, Principal: principal.User(user).String(), Mechanism: mechanism})
+	}
 	return principal.User(user), nil
 }
 
@@ -111,5 +99,8 @@ func (c gatewayClient) refuseLogin(mechanism, user string, why error) (principal
 	c.audit(audit.Entry{Event: audit.LoginFailed, Principal: who, Mechanism: mechanism, Error: why.Error()})
 	c.srv.metrics.loginsFailed.Inc()
 	c.srv.loginLog.Warn("login failed", "peer", c.peer(), "listener", c.Listener, "cause", who+" by "+mechanism+": "+why.Error())
+	if errors.Is(why, errTooManyGuesses) {
+		return principal.Principal{}, protocol.Errorf(kerr.ThrottlingQuotaExceeded, "%v", why)
+	}
 	return principal.Principal{}, protocol.Errorf(kerr.SaslAuthenticationFailed, "%v", why)
 }

@@ -181,7 +181,7 @@ func TestCommitsThatWaitAreBounded(t *testing.T) {
 	eventually(t, "both are with the coordinator", func() bool {
 		return s.groups.Shards.At(groupPartition(group, 3)).Stats().Bytes > shard.MaxGatheredBytes
 	})
-	if held := s.budget.used.Load(); held < 2*7000*18 {
+	if held := s.budget.Used(); held < 2*7000*18 {
 		t.Errorf("commits that wait hold %d bytes of the budget", held)
 	}
 	wantCode(t, "one too many", commit(other, group, 2), kerr.CoordinatorLoadInProgress)

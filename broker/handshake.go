@@ -5,7 +5,9 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
+	"os"
 	"runtime"
 	"time"
 
@@ -34,8 +36,9 @@ func (s *Server) compute(ctx context.Context) (done func()) {
 // others have the turn.
 type handshakeConn struct {
 	net.Conn
-	c    *conn
-	done func() // ends the turn; nil after the handshake
+	c     *conn
+	done  func() // ends the turn; nil after the handshake
+	spoke bool   // the client has sent something
 }
 
 func (h *handshakeConn) Read(p []byte) (int, error)  { return h.pass(h.Conn.Read, p) }
@@ -47,7 +50,7 @@ func (h *handshakeConn) pass(do func([]byte) (int, error), p []byte) (int, error
 	}
 	h.done()
 	n, err := do(p)
-	h.done = h.c.srv.compute(h.c.ctx)
+	h.done, h.spoke = h.c.srv.compute(h.c.ctx), h.spoke || n > 0
 	return n, err
 }
 
@@ -66,6 +69,9 @@ func (c *conn) handshake() error {
 	err := t.Handshake()
 	gate.done()
 	gate.done = nil
+	if err != nil && !gate.spoke && !errors.Is(err, os.ErrDeadlineExceeded) {
+		return io.EOF // a balancer's health check only connects
+	}
 	if err != nil {
 		return c.handshakeError(err)
 	}

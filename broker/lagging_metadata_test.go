@@ -61,7 +61,7 @@ func TestShareGroupBeginsByCurrentConfig(t *testing.T) {
 	}}
 	wantCode(t, "configs", ask[*kmsg.IncrementalAlterConfigsResponse](dialPipe(t, s), 1, req).Resources[0].ErrorCode, nil)
 	n.old.Store(before)
-	if start, err := s.queues.Begin(t.Context(), share.Key{Group: "workers", Topic: topic.ID}, n.replica("jobs", 0)); start != 0 || err != nil {
+	if start, err := s.queues.Begin(t.Context(), share.Key{Group: "workers", Topic: topic.ID}, n.replica("jobs", 0), true); start != 0 || err != nil {
 		t.Errorf("the group begins at %d (%v), want 0", start, err)
 	}
 }
@@ -71,9 +71,9 @@ func TestNoDecisionFromLaggingMetadata(t *testing.T) {
 	s, n, topic := laggingBroker(t)
 	n.cutOff.Store(true)
 	k := share.Key{Group: "workers", Topic: topic.ID}
-	_, last := deadletter.New(s.host, &s.node, peercall.New(s.host, &s.node), s.queues.GroupConfig).Last(t.Context(), share.Producer{Topic: topic.ID})
+	_, last := deadletter.New(s.host, &s.node, peercall.New(s.host, &s.node), nil).Last(t.Context(), share.Producer{Topic: topic.ID})
 	_, peek := s.queues.Store.Peek(t.Context(), k)
-	_, begin := s.queues.Begin(t.Context(), k, n.replica("jobs", 0))
+	_, begin := s.queues.Begin(t.Context(), k, n.replica("jobs", 0), true)
 	for what, err := range map[string]error{
 		"the last dead letter": last, "a look at a state": peek, "the start of a group": begin,
 		"the deletion of a state": s.queues.Store.Delete(t.Context(), k),

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/auth/audit"
+	"github.com/fanfold/fanfold/internal/auth/guesses"
 	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/auth/scram"
 	"github.com/fanfold/fanfold/internal/wire"
@@ -56,7 +58,10 @@ type exchange interface {
 var errExpired = errors.New("the login or the certificate has expired")
 
 // loginFailed ends a connection after a failed login.
-type loginFailed struct{ cause string }
+type loginFailed struct {
+	cause   string
+	tooMany bool // of the logins from its address have failed
+}
 
 func (e *loginFailed) Error() string { return e.cause }
 
@@ -110,18 +115,19 @@ func (c *conn) beginLogin(mechanism string, bare bool) error {
 
 func (c *conn) newExchange(mechanism string) exchange {
 	if m, ok := scram.Named(mechanism); ok {
-		return scram.NewServer(m, func(user string) scram.Credential {
+		server := scram.NewServer(m, func(user string) scram.Credential {
 			image := c.srv.node.Image()
 			if c, ok := image.Credential(user, m); ok {
 				return c
 			}
 			return image.Decoy(user, m)
 		})
+		return scramLogin{server, c.srv, c.ip}
 	}
 	if mechanism == oauthBearer {
 		return &tokenLogin{listener: c.listener}
 	}
-	return &plainLogin{srv: c.srv}
+	return &plainLogin{srv: c.srv, from: c.ip}
 }
 
 // stepLogin takes the client's next token. lifetime is how long the login counts, 0 for as long
@@ -151,6 +157,10 @@ func (c *conn) stepLogin(token []byte) (answer []byte, lifetime time.Duration, e
 		l.in, c.known = true, true
 		c.principal = principal.User(user)
 		c.srv.proven(c)
+		if l.mechanism != oauthBearer {
+			c.passwordIndex.Store(c.srv.node.Image().Index())
+		}
+		c.closeIfRevoked() // during the login
 	}
 	c.srv.metrics.logins.WithLabelValues(l.mechanism).Inc()
 	c.audit(audit.Entry{Event: audit.Login, Mechanism: l.mechanism})
@@ -174,12 +184,12 @@ func (c *conn) lifetime(mechanism string, e exchange) time.Duration {
 // names only users that exist: people type passwords into the wrong field.
 func (c *conn) failLogin(user string, err error) error {
 	who := "somebody unknown"
-	if len(c.srv.node.Image().Credentials(user)) > 0 {
+	if c.srv.hasUser(user) {
 		who = principal.User(user).String()
 	}
 	c.audit(audit.Entry{Event: audit.LoginFailed, Principal: who, Mechanism: c.login.mechanism, Error: err.Error()})
 	c.srv.host.Sleep(time.Duration(c.listener.FailedLoginDelayMillis) * time.Millisecond)
-	return &loginFailed{fmt.Sprintf("%s by %s: %v", who, c.login.mechanism, err)}
+	return &loginFailed{fmt.Sprintf("%s by %s: %v", who, c.login.mechanism, err), errors.Is(err, errTooManyGuesses)}
 }
 
 // readToken reads a token that has no request around it, only its length before it.
@@ -229,6 +239,7 @@ func (c *conn) receiveLogin(size int) (f *wire.Buffer, granted grant, err error)
 // plainLogin is PLAIN (RFC 4616): one message, with the password in it.
 type plainLogin struct {
 	srv  *Server
+	from netip.Addr
 	user string
 }
 
@@ -243,14 +254,8 @@ func (p *plainLogin) Step(message []byte) (answer []byte, done bool, err error) 
 	if parts[0] != "" && parts[0] != p.user {
 		return nil, false, errors.New("nobody can log in as somebody else")
 	}
-	image := p.srv.node.Image()
-	credential := image.Decoy(p.user, scram.SHA256)
-	if have := image.Credentials(p.user); len(have) > 0 {
-		credential = have[0]
-	}
-	defer p.srv.compute(p.srv.host.Context())()
-	if !credential.Matches(parts[2]) {
-		return nil, false, scram.ErrRefused
+	if err := p.srv.checkPassword(p.srv.host.UntilStop(), guesses.Attempt{From: p.from, User: p.user, Password: parts[2]}); err != nil {
+		return nil, false, err
 	}
 	return []byte{}, true, nil
 }

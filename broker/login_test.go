@@ -664,16 +664,15 @@ func FuzzLogin(f *testing.F) {
 		eventually(t, "everything is given back", func() bool {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			return len(s.mu.conns) == 0 && s.logins.used.Load() == 0 && s.budget.used.Load() == 0
+			return len(s.mu.conns) == 0 && s.logins.Used() == 0 && s.budget.Used() == 0
 		})
 	})
 }
 
-// TestManyHalfLogins opens FANFOLD_CONNECTIONS connections (10,000 in `.ci/run long`; some
-// hundreds otherwise) that stop in the middle of a login. They cost little, and others log in
-// meanwhile.
+// TestManyHalfLogins opens many connections that stop in the middle of a login. They cost little,
+// and others log in meanwhile.
 func TestManyHalfLogins(t *testing.T) {
-	count := longtest.Count(t, "FANFOLD_CONNECTIONS", 300)
+	count := longtest.Count(t, 300, 300, 10_000)
 	if files := vfs.OpenFileLimit(); files > 0 {
 		count = min(count, files/2-100) // both ends are here
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
+	"github.com/fanfold/fanfold/internal/budget"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -53,8 +54,8 @@ func closeServer(t testing.TB, s *Server, node *testNode) {
 		t.Error(err)
 	}
 	node.releaseAll()
-	for what, b := range map[string]*budget{"bytes": s.budget, "small requests": s.small, "elements": s.elements, "logins": s.logins} {
-		if used := b.used.Load(); used != 0 {
+	for what, b := range map[string]*budget.Budget{"bytes": s.budget, "small requests": s.small, "elements": s.elements, "logins": s.logins} {
+		if used := b.Used(); used != 0 {
 			t.Errorf("%d bytes of the budget for %s were not given back", used, what)
 		}
 	}

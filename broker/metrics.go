@@ -74,7 +74,7 @@ func stateGauges(s *Server) []prometheus.Collector {
 		gauge("fanfold_open_listeners", "Addresses at which other machines connect without a login or a certificate.",
 			func() float64 { return float64(len(s.cfg.OpenListeners())) }),
 		gauge("fanfold_request_bytes_in_flight", "Bytes of requests in flight, as queued.max.request.bytes counts them.",
-			func() float64 { return float64(s.budget.used.Load()) }),
+			func() float64 { return float64(s.budget.Used()) }),
 		gauge("fanfold_fetch_sessions", "Fetch sessions that are kept.",
 			func() float64 { n, _, _ := s.sessions.counts(); return float64(n) }),
 		gauge("fanfold_fetch_session_partitions", "Partitions of all fetch sessions.",

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -353,7 +354,7 @@ type heldBatch struct {
 }
 
 func (n *testNode) newReplica(t *cluster.Topic, number int) *testReplica {
-	l, err := log.Open(context.Background(), n.dir+"/"+t.ID.String()+"-"+string(rune('a'+number)),
+	l, err := log.Open(context.Background(), n.dir+"/"+t.ID.String()+"-"+strconv.Itoa(number),
 		log.Config{FS: n.fs, Syncer: noSync{}, Limits: log.Limits{SegmentBytes: 1 << 20}})
 	if err != nil {
 		panic(err)

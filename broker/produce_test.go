@@ -244,7 +244,7 @@ func TestProduceTimesOut(t *testing.T) {
 		if p := resp.Topics[1].Partitions[0]; p.ErrorCode != 0 || p.BaseOffset != 0 {
 			t.Errorf("the fast partition is answered %+v", p)
 		}
-		if s.budget.used.Load() == 0 {
+		if s.budget.Used() == 0 {
 			t.Error("bytes that a partition still holds do not count any more")
 		}
 		slow.setHold(false)

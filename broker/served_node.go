@@ -27,6 +27,7 @@ type wholeNode interface {
 	peercall.Node
 	queue.Node
 	LeadsAlone(id replication.GroupID) bool
+	Relays() map[int32]int32
 	AnswerPeers(answer func(request []byte, reply peercall.Reply))
 }
 
@@ -57,6 +58,18 @@ func (n *servedNode) Confirm(of []replication.GroupID, done func(leads []bool)) 
 	done(leads)
 }
 
+// MayBeAlive reports whether a node that is not heard from may only have a broken link to this one.
+func (n *servedNode) MayBeAlive(id int32) bool {
+	own, ok := n.Core.(interface{ MayBeAlive(int32) bool })
+	return ok && own.MayBeAlive(id)
+}
+
+// HearsMajority reports whether this node hears a majority of the metadata's voters.
+func (n *servedNode) HearsMajority() bool {
+	own, ok := n.Core.(interface{ HearsMajority() bool })
+	return !ok || own.HearsMajority()
+}
+
 // CatchUp waits until Image has all changes that any node had confirmed before the call.
 func (n *servedNode) CatchUp(ctx context.Context) error {
 	if own, ok := n.Core.(interface{ CatchUp(context.Context) error }); ok {
@@ -81,6 +94,13 @@ func (n *servedNode) AnswerPeers(answer func([]byte, peercall.Reply)) {
 	}); ok {
 		own.AnswerPeers(answer)
 	}
+}
+
+func (n *servedNode) Relays() map[int32]int32 {
+	if own, ok := n.Core.(interface{ Relays() map[int32]int32 }); ok {
+		return own.Relays()
+	}
+	return nil
 }
 
 func (n *servedNode) ScratchFile() (vfs.File, error) {

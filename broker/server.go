@@ -12,7 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/auth/guesses"
 	"github.com/fanfold/fanfold/internal/auth/quota"
+	"github.com/fanfold/fanfold/internal/budget"
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/peercall"
@@ -28,11 +30,13 @@ type Server struct {
 	metrics       *metrics
 	hostile       *wire.RateLog // reports what broken and hostile clients do
 	refused       *wire.RateLog // reports what the ACLs do not allow
-	budget        *budget
-	small         *budget // the reserve for small requests
-	elements      *budget // for the decoded form of requests with many elements
-	logins        *budget // for large requests of clients that have not logged in yet
+	budget        *budget.Budget
+	small         *budget.Budget // the reserve for small requests
+	elements      *budget.Budget // for the decoded form of requests with many elements
+	logins        *budget.Budget // for large requests of clients that have not logged in yet
 	loginLog      *wire.RateLog
+	guesses       guesses.Limiter
+	passwords     sync.Map      // by user: its knownPassword
 	turns         chan struct{} // has one entry for each login that computes with keys
 	sessions      *sessionCache
 	leaders       *leaderWaits
@@ -41,7 +45,8 @@ type Server struct {
 	listeners     []net.Listener
 	listenerRules []*listener // what holds for them, in the same order
 	meters        quota.Meters
-	placing       chan struct{} // has one entry while a request places partitions
+	queueCalls    queue.CallHandler // nil: clients manage queues with Kafka's requests
+	placing       chan struct{}     // has one entry while a request places partitions
 
 	produces atomic.Int64 // unanswered ones
 	watched  atomic.Int64 // partitions that waiting fetches watch
@@ -105,10 +110,10 @@ func newServer(cfg Config) *Server {
 		log:      cfg.Logger,
 		hostile:  wire.NewRateLog(cfg.Logger),
 		refused:  wire.NewRateLog(cfg.Logger),
-		budget:   newBudget(cfg.MaxQueuedBytes),
-		small:    newBudget(max(cfg.MaxQueuedBytes/reserveShare, smallRequestBytes)),
-		elements: newBudget(cfg.MaxQueuedBytes / elementsShare),
-		logins:   newBudget(loginBytes),
+		budget:   budget.New(cfg.MaxQueuedBytes),
+		small:    budget.New(max(cfg.MaxQueuedBytes/reserveShare, smallRequestBytes)),
+		elements: budget.New(cfg.MaxQueuedBytes / elementsShare),
+		logins:   budget.New(loginBytes),
 		loginLog: wire.NewRateLog(cfg.Logger),
 		turns:    make(chan struct{}, computing()),
 		sessions: newSessionCache(cfg.MaxFetchSessions),

@@ -86,7 +86,16 @@ func (s *Server) shareLockMillis(group string, p *sharehub.Partition) int32 {
 			return int32(d.Milliseconds())
 		}
 	}
-	return int32(s.queues.Rules(group).LockDuration.Milliseconds())
+	return s.queues.GroupConfig(group).LockMillis
+}
+
+// shorterLock returns the partition with the shorter locks, because an answer has one time for all queues of
+// a group. Either may be nil.
+func shorterLock(a, b *sharehub.Partition) *sharehub.Partition {
+	if a == nil || a.LockDuration() == 0 || b != nil && b.LockDuration() > 0 && b.LockDuration() < a.LockDuration() {
+		return b
+	}
+	return a
 }
 
 func shareTopicIDs(topics []stored.ShareTopicPartitions) [][16]byte {

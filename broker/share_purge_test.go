@@ -80,7 +80,7 @@ func TestPurgeRedriveAndPause(t *testing.T) {
 		wantCode(t, "pause", a.ask(req).(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode, nil)
 	}
 	setPaused("true")
-	eventually(t, "the group pauses", func() bool { return s.queues.Rules("workers").Paused })
+	eventually(t, "the group pauses", func() bool { return s.queues.GroupConfig("workers").Paused })
 	s.queues.Hub.Reconfigure() // as the next change of the metadata has it done
 	if got := acquired(t, a.fetch(9, accept(0, 0))); len(got) != 0 {
 		t.Errorf("a has %v of a group that pauses", got)

@@ -141,7 +141,7 @@ func TestRetentionAfterTopicIsCreatedAgain(t *testing.T) {
 		}
 		s.queues.Retention.Refresh()
 	}
-	s.queues.DeleteOrphanStates()
+	s.queues.CheckStates()
 	if l, err := s.queues.Store.Peek(t.Context(), share.Key{Group: "workers", Topic: old.ID}); err != nil || l.Known {
 		t.Errorf("the state of the deleted topic is still there: %v", err)
 	}

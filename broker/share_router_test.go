@@ -12,6 +12,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/queue/deadletter"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -19,7 +20,8 @@ import (
 // byValue routes a dead letter to the topics that its value names.
 type byValue struct{ calls atomic.Int32 }
 
-func (b *byValue) Route(_ *cluster.Image, name, group string, r *record.Record) (none deadletter.Routes, _ error) {
+func (b *byValue) Route(_ *cluster.Image, name string, from queuewire.Queue, r *record.Record) (none deadletter.Routes, _ error) {
+	group := from.Group
 	hasTrail := slices.ContainsFunc(r.Headers, func(h record.RecordHeader) bool { return string(h.Key) == queuewire.DeadTrail })
 	if b.calls.Add(1) == 1 || name != "exchange" || group != "workers" || !hasTrail {
 		return none, errors.New("no route now")
@@ -36,7 +38,7 @@ func TestDeadLettersThroughARouter(t *testing.T) {
 	s, router := testServer(t, node, Config{}), &byValue{}
 	s.queues.DeadLetters.SetRouter(router)
 	setConfigs(t, s, kmsg.ConfigResourceTypeGroupConfig, "workers",
-		"share.auto.offset.reset", "earliest", configDeadLetterTopic, "exchange", queuewire.ConfigDeadLettersTo, "router")
+		"share.auto.offset.reset", "earliest", configDeadLetterTopic, "exchange", setting.DeadLettersTo, "router")
 	a, b := node.replica("a", 0), node.replica("b", 0)
 	b.setFail(errors.New("the disk is full"))
 	node.replica("jobs", 0).produce(t, "a b a", "missing", "b", "a")

@@ -30,9 +30,10 @@ type sharePartitionKey struct {
 // other. mu is needed for clients that do not keep to this, and for the end of the
 // connection.
 type shareSession struct {
-	key  shareSessionKey
-	conn *conn
-	pace *sharehub.Pace
+	key     shareSessionKey
+	conn    *conn
+	pace    *sharehub.Pace
+	listing shareListing
 
 	mu struct {
 		sync.Mutex
@@ -76,6 +77,8 @@ func (s *shareSessions) open(c *conn, key shareSessionKey) (*shareSession, *kerr
 		n.pace = old.pace
 		old.mu.Lock()
 		n.leave(s.srv, old.worked())
+		old.mu.closed, n.listing.since = true, old.listing.since
+		old.listing.unlist()
 		old.mu.Unlock()
 	} else if len(s.mu.byKey) >= int(s.srv.host.Settings().Share.MaxSessions) {
 		return nil, kerr.ShareSessionLimitReached
@@ -130,6 +133,7 @@ func (s *shareSessions) close(n *shareSession) []sharePartitionKey {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.mu.closed = true
+	n.listing.unlist()
 	return n.worked()
 }
 
@@ -159,6 +163,7 @@ func (n *shareSession) update(srv *Server, add, forget []sharePartitionKey) bool
 	if len(forget) == 0 && len(add) <= fewPartitions && !slices.ContainsFunc(add, isNew) {
 		return true
 	}
+	n.listing.current.Store(false)
 	has := make(map[sharePartitionKey]bool, len(n.mu.partitions))
 	for _, p := range n.mu.partitions {
 		has[p] = true

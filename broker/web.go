@@ -2,10 +2,12 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/auth/audit"
+	"github.com/fanfold/fanfold/internal/auth/guesses"
 	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/internal/web"
@@ -33,16 +35,19 @@ func (w webBroker) Login(ctx context.Context, user, password, address string) er
 	if len(image.Credentials(user)) > 0 {
 		entry.Principal = principal.User(user).String()
 	}
-	if _, _, err := (&plainLogin{srv: s}).Step([]byte("\x00" + user + "\x00" + password)); err != nil {
+	from, _ := netip.ParseAddrPort(address) // no rule for an address fits an invalid one
+	if err := s.checkPassword(ctx, guesses.Attempt{From: from.Addr(), User: user, Password: password}); err != nil {
 		entry.Error = err.Error()
 		s.cfg.Audit.Write(entry)
 		wait.For(ctx, failedPasswordDelay)
+		if errors.Is(err, errTooManyGuesses) {
+			return err
+		}
 		return web.ErrWrongPassword
 	}
 	if s.cfg.Authorizer == nil {
 		return nil
 	}
-	from, _ := netip.ParseAddrPort(address) // no rule for an address fits an invalid one
 	who := acl.Asker{Principal: principal.User(user), Host: acl.PlainAddr(from.Addr())}
 	if image.ACLs().Allowed(s.cfg.Authorizer, who, acl.Cluster, acl.ClusterName).Has(acl.Describe) {
 		return nil

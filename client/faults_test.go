@@ -7,6 +7,7 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -16,6 +17,12 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/simtest"
 )
+
+// inVirtualTime runs a test of a cluster beside the other tests.
+func inVirtualTime(t *testing.T, test func(*testing.T)) {
+	t.Parallel()
+	synctest.Test(t, test)
+}
 
 // startCluster starts three nodes with a queue, and returns a client.
 func startCluster(t *testing.T, queue string, partitions int32) (*simtest.Cluster, *client.Client) {
@@ -38,13 +45,18 @@ func startCluster(t *testing.T, queue string, partitions int32) (*simtest.Cluste
 	}})
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
+	// franz-go holds a sync.Mutex while it asks for its producer id. Time would stand still if a
+	// second publisher waited for that.
+	_, _, err = c.Kafka().ProducerID(ctx)
+	must(t, err)
 	return cluster, c
 }
 
 // Brokers are killed, and stopped so that leaders move, while messages are published and handled.
 // No message is lost, and what was published is stored once.
-func TestWorkGoesOnWhileBrokersFail(t *testing.T) {
-	t.Parallel()
+func TestWorkGoesOnWhileBrokersFail(t *testing.T) { inVirtualTime(t, workGoesOnWhileBrokersFail) }
+
+func workGoesOnWhileBrokersFail(t *testing.T) {
 	cluster, c := startCluster(t, "jobs", 6)
 	seen := newTally()
 	const count = 1500
@@ -81,8 +93,9 @@ func TestWorkGoesOnWhileBrokersFail(t *testing.T) {
 
 // A broker that loses its power closes no connection. The worker finds the next leader without waiting
 // for its requests to time out, and keeps its message.
-func TestLeaderGoesSilent(t *testing.T) {
-	t.Parallel()
+func TestLeaderGoesSilent(t *testing.T) { inVirtualTime(t, leaderGoesSilent) }
+
+func leaderGoesSilent(t *testing.T) {
 	cluster, publisher := startCluster(t, "jobs", 1)
 	c, err := client.New(client.Config{Brokers: cluster.Addresses(), Options: []kgo.Opt{
 		kgo.Dialer(cluster.ClientHost(3).Dialer()), kgo.RequestTimeoutOverhead(2 * patience),

@@ -14,10 +14,12 @@ import (
 
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/client/fanfoldtest"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 func TestMain(m *testing.M) {
 	slog.SetDefault(slog.New(slog.DiscardHandler)) // handlers fail on purpose
+	longtest.SideBySide(6)
 	goleak.VerifyTestMain(m)
 }
 

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // partition is what a member of the group has in hand of one partition of its queue.
@@ -478,7 +480,7 @@ func (p *partition) lose(a *answer, err error) {
 // allow renewals answers with the same code, and only the text tells.
 func saysLost(err error) bool {
 	text := strings.ToLower(err.Error())
-	return errors.Is(err, kerr.InvalidRecordState) && !strings.Contains(text, "share.renew.acknowledge.enable") && !strings.Contains(text, "not enabled")
+	return errors.Is(err, kerr.InvalidRecordState) && !strings.Contains(text, setting.Renew) && !strings.Contains(text, "not enabled")
 }
 
 func (p *partition) warnLost(offset int64, count int, cause error) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/queue/queuemake"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // QueueOptions describe a queue to create. The zero value is the queue of `fanfold queue create`.
@@ -23,7 +24,7 @@ type QueueOptions struct {
 	// Partitions and Replicas are for a topic that is new. Zero leaves them to the brokers. If
 	// these have no replication factor set, three or more nodes keep three replicas.
 	Partitions, Replicas int
-	// Configs are configs of the group, such as "share.delivery.count.limit": "3". On a topic that
+	// Configs are configs of the queue, such as "share.delivery.count.limit": "3". On a topic that
 	// has messages, "share.auto.offset.reset": "latest" makes a new queue without them.
 	Configs map[string]string
 	// Rate is how many messages are delivered at most, in any period of that length and over all
@@ -55,14 +56,14 @@ type QueueOptions struct {
 	Priorities, Fair bool
 }
 
-// configs returns the configs of the group that the options name.
+// configs returns the configs of the queue that the options name.
 func (o *QueueOptions) configs() map[string]string {
 	configs := map[string]string{}
 	if o.Priorities {
-		configs["fanfold.delivery.priorities"] = "true"
+		configs[setting.Priorities] = "true"
 	}
 	if o.Fair {
-		configs["fanfold.delivery.fair"] = "true"
+		configs[setting.Fair] = "true"
 	}
 	o.addRemoval(configs)
 	o.addLimits(configs)
@@ -81,12 +82,12 @@ func (c *Client) CreateQueue(ctx context.Context, queue string, options QueueOpt
 	if options.Partitions < 0 || options.Partitions >= 1<<31-1 || options.Replicas < 0 || options.Replicas >= 1<<15 {
 		return fmt.Errorf("create queue %s: there cannot be %d partitions with %d replicas", queue, options.Partitions, options.Replicas)
 	}
-	err := c.makeQueue(ctx, c.producer, queuemake.Spec{
-		Topic: queue, Group: cmp.Or(options.Group, queue), Partitions: int32(options.Partitions), Replicas: int32(options.Replicas),
+	err := c.makeQueue(ctx, c.producer, queuewire.Spec{
+		Queue: queuewire.Queue{Topic: queue, Group: cmp.Or(options.Group, queue)}, Partitions: int32(options.Partitions), Replicas: int32(options.Replicas),
 		Configs: options.configs(), NoDeadLetters: options.NoDeadLetters, KeepDeleted: true,
 		DeadLetterQueue: options.DeadLetterQueue,
 	})
-	if errors.Is(err, queuemake.ErrDeleted) {
+	if queuewire.CauseOf(err) == queuewire.WasDeleted {
 		return fmt.Errorf("create queue %s: %w, and its finished messages would run again; say where it begins, "+
 			"with share.auto.offset.reset (earliest or latest) in QueueOptions.Configs, or with: fanfold queue create --from", queue, err)
 	}
@@ -96,7 +97,7 @@ func (c *Client) CreateQueue(ctx context.Context, queue string, options QueueOpt
 	return nil
 }
 
-func (c *Client) makeQueue(ctx context.Context, to kmsg.Requestor, spec queuemake.Spec) error {
+func (c *Client) makeQueue(ctx context.Context, to kmsg.Requestor, spec queuewire.Spec) error {
 	made, err := queuemake.Make(ctx, to, spec)
 	if err != nil {
 		return err

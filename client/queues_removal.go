@@ -4,7 +4,7 @@ import (
 	"errors"
 	"strconv"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // ErrQueueFull says that a message was not stored, because a queue of its topic has reached its limit.
@@ -21,10 +21,10 @@ func (o *QueueOptions) addRemoval(configs map[string]string) {
 	if o.TTL > 0 {
 		ttl = max(ttl, 1)
 	}
-	set(o.TTL != 0, queuewire.ConfigTTL, strconv.FormatInt(ttl, 10))
-	set(o.TTLHeaders, queuewire.ConfigTTLHeaders, "true")
-	set(o.DropExpired, queuewire.ConfigOnExpiry, "drop")
-	set(o.MaxMessages != 0, queuewire.ConfigMaxJobs, strconv.FormatInt(o.MaxMessages, 10))
-	set(o.MaxBytes != 0, queuewire.ConfigMaxBytes, strconv.FormatInt(o.MaxBytes, 10))
-	set(o.DropOldest, queuewire.ConfigOverflow, "drop-oldest")
+	set(o.TTL != 0, setting.TTL, strconv.FormatInt(ttl, 10))
+	set(o.TTLHeaders, setting.TTLHeaders, "true")
+	set(o.DropExpired, setting.OnExpiry, "drop")
+	set(o.MaxMessages != 0, setting.MaxJobs, strconv.FormatInt(o.MaxMessages, 10))
+	set(o.MaxBytes != 0, setting.MaxBytes, strconv.FormatInt(o.MaxBytes, 10))
+	set(o.DropOldest, setting.Overflow, "drop-oldest")
 }

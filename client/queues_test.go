@@ -17,6 +17,8 @@ import (
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/client/fanfoldtest"
 	"github.com/fanfold/fanfold/internal/queue/queuemake"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // ownConfigs returns the configs that are set for a group.
@@ -91,11 +93,11 @@ func TestWhereACreatedQueueBegins(t *testing.T) {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "jobs",
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "share.auto.offset.reset", Value: new(queuemake.ResetDeleted)}},
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "share.auto.offset.reset", Value: new(setting.ResetDeleted)}},
 	}}
 	_, err := req.RequestWith(t.Context(), c.Kafka())
 	must(t, err)
-	if err := c.CreateQueue(t.Context(), "jobs", client.QueueOptions{}); !errors.Is(err, queuemake.ErrDeleted) {
+	if err := c.CreateQueue(t.Context(), "jobs", client.QueueOptions{}); queuewire.CauseOf(err) != queuewire.WasDeleted {
 		t.Errorf("for a deleted queue, the error is %v", err)
 	}
 	must(t, c.CreateQueue(t.Context(), "jobs", client.QueueOptions{Configs: map[string]string{"share.auto.offset.reset": "latest"}}))
@@ -272,6 +274,9 @@ func TestTopicIsGone(t *testing.T) {
 type olderBrokers struct{ kmsg.Requestor }
 
 func (o olderBrokers) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	if req.Key() == kmsg.DescribeCluster.Int16() { // they ignore its tagged field
+		req = kmsg.NewPtrDescribeClusterRequest()
+	}
 	if alter, ok := req.(*kmsg.IncrementalAlterConfigsRequest); ok {
 		for _, config := range alter.Resources[0].Configs {
 			if config.Name == "fanfold.delivery.paced" {
@@ -292,7 +297,7 @@ func (o olderBrokers) Request(ctx context.Context, req kmsg.Request) (kmsg.Respo
 func TestDefaultsThatBrokersDoNotKnow(t *testing.T) {
 	t.Parallel()
 	c := fanfoldtest.Start(t).Client()
-	made, err := queuemake.Make(t.Context(), olderBrokers{c.Kafka()}, queuemake.Spec{Topic: "jobs", Group: "jobs"})
+	made, err := queuemake.Make(t.Context(), olderBrokers{c.Kafka()}, queuewire.Spec{Queue: queuewire.Queue{Topic: "jobs", Group: "jobs"}})
 	must(t, err)
 	if len(made.Notes) != 1 || !strings.Contains(made.Notes[0], "fanfold.delivery.delays.invalid=reject, fanfold.delivery.paced=true") || len(ownConfigs(t, c, "jobs")) != 6 {
 		t.Errorf("it has made %+v", made)

@@ -4,42 +4,73 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/queue/queuemake"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-const configReset = queuewire.ConfigReset
+// slowSetUp is when a worker says that it still waits. franz-go repeats a request for 30 seconds in silence.
+const slowSetUp = 10 * time.Second
 
-// makeGroup makes the member's group a whole queue, if it is new. If the user may not do that, or
-// the brokers cannot, it logs what the group lacks.
+// makeGroup makes the member's group a whole queue, if it is new. It tries again after errors that
+// waiting can cure, and returns the others.
 func (m *member) makeGroup(ctx context.Context) error {
+	slow := time.AfterFunc(slowSetUp, func() {
+		m.log.Warn("the worker takes no messages yet, because the brokers have not set up its group", "queue", m.queue, "group", m.group, "remedy", m.createCommand())
+	})
+	defer slow.Stop()
 	for try := 0; ; try++ {
-		err := m.client.makeQueue(ctx, m.kafka, queuemake.Spec{Topic: m.queue, Group: m.group, ForWorker: true})
-		code, _ := errors.AsType[*kerr.Error](err)
+		err := m.setUpGroup(ctx)
 		switch {
-		case ctx.Err() != nil:
+		case err == nil || ctx.Err() != nil:
 			return ctx.Err()
-		case errors.Is(err, queuemake.ErrDeleted):
+		case queuewire.CauseOf(err) == queuewire.WasDeleted:
 			return fmt.Errorf("group %s of topic %s: %w; to work on the topic again, make the queue with: %s", m.group, m.queue, err, m.createCommand())
-		case errors.As(err, new(*queuemake.NotShareError)):
+		case queuewire.CauseOf(err) == queuewire.NotShareGroup:
 			return fmt.Errorf("%w; choose another with Options.Group", err)
-		case err != nil && try < 5 && (code == nil || code.Retriable):
-			wait.For(ctx, retries.Pause(try))
-			continue
-		case err != nil:
-			m.log.Warn("if the group is new, it is no whole queue: it has no dead letters, ignores delays, and retention may delete its jobs",
-				"queue", m.queue, "group", m.group, "cause", err, "remedy", m.createCommand())
+		case !passes(err):
+			return fmt.Errorf("set up the new group %s: %w; or make the queue first, with: %s", m.group, err, m.createCommand())
+		case try == 1:
+			m.log.Warn("the queue cannot be set up yet; trying again", "queue", m.queue, "group", m.group, "cause", err)
 		}
-		if err := m.beginOldest(ctx); err != nil && ctx.Err() == nil {
-			m.log.Warn("if the group is new, it may miss the messages that are published before it begins", "queue", m.queue, "group", m.group, "cause", err)
-		}
-		return nil
+		wait.For(ctx, retries.Pause(try))
+		_, _ = describeTopic(ctx, m.kafka, m.queue) // franz-go keeps a dead coordinator until a list of the brokers lacks it
 	}
+}
+
+// passes reports whether an error of a request may go away by itself.
+func passes(err error) bool {
+	if code, fromBroker := errors.AsType[*kerr.Error](err); fromBroker {
+		return code.Retriable
+	}
+	return kgo.IsRetryableBrokerErr(err) || errors.As(err, new(net.Error)) || errors.As(err, new(*kgo.ErrFirstReadEOF))
+}
+
+// setUpGroup is one attempt of makeGroup. A user who may not configure the group joins it as Kafka's own
+// clients do, and is told what it lacks.
+func (m *member) setUpGroup(ctx context.Context) error {
+	err := m.client.makeQueue(ctx, m.kafka, queuewire.Spec{Queue: queuewire.Queue{Topic: m.queue, Group: m.group}, Mode: queuewire.ForWorker})
+	r, inSteps := errors.AsType[*queuemake.Refusal](err)
+	if queuewire.CauseOf(err) == queuewire.OnlyWorker || inSteps && r.Group == m.group && errors.Is(r, kerr.GroupAuthorizationFailed) {
+		m.log.Warn("if the group is new, it is no whole queue: it has no dead letters, ignores delays, and retention may delete its jobs",
+			"queue", m.queue, "group", m.group, "cause", err, "remedy", m.createCommand())
+	} else if err != nil {
+		return err
+	}
+	err = m.beginOldest(ctx)
+	if err == nil || passes(err) || ctx.Err() != nil {
+		return err
+	}
+	m.log.Warn("if the group is new, it may miss the messages that are published before it begins", "queue", m.queue, "group", m.group, "cause", err)
+	return nil
 }
 
 func (m *member) createCommand() string {
@@ -72,7 +103,7 @@ func (m *member) beginOldest(ctx context.Context) error {
 func (m *member) setOldest(ctx context.Context) error {
 	describe := kmsg.NewPtrDescribeConfigsRequest()
 	asked := kmsg.NewDescribeConfigsRequestResource()
-	asked.ResourceType, asked.ResourceName, asked.ConfigNames = kmsg.ConfigResourceTypeGroupConfig, m.group, []string{configReset}
+	asked.ResourceType, asked.ResourceName, asked.ConfigNames = kmsg.ConfigResourceTypeGroupConfig, m.group, []string{setting.Reset}
 	describe.Resources = append(describe.Resources, asked)
 	resp, err := describe.RequestWith(ctx, m.kafka)
 	if err != nil {
@@ -80,7 +111,7 @@ func (m *member) setOldest(ctx context.Context) error {
 	}
 	for _, r := range resp.Resources {
 		if err := errorOf(r.ErrorCode, r.ErrorMessage); err != nil {
-			return fmt.Errorf("read the config %s: %w", configReset, err)
+			return fmt.Errorf("read the config %s: %w", setting.Reset, err)
 		}
 		for _, c := range r.Configs {
 			if c.Source == kmsg.ConfigSourceGroupConfig {
@@ -92,7 +123,7 @@ func (m *member) setOldest(ctx context.Context) error {
 	changed := kmsg.NewIncrementalAlterConfigsRequestResource()
 	changed.ResourceType, changed.ResourceName = kmsg.ConfigResourceTypeGroupConfig, m.group
 	config := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-	config.Name, config.Value = configReset, kmsg.StringPtr("earliest")
+	config.Name, config.Value = setting.Reset, kmsg.StringPtr("earliest")
 	changed.Configs = append(changed.Configs, config)
 	alter.Resources = append(alter.Resources, changed)
 	altered, err := alter.RequestWith(ctx, m.kafka)
@@ -101,7 +132,7 @@ func (m *member) setOldest(ctx context.Context) error {
 	}
 	for _, r := range altered.Resources {
 		if r.ErrorCode != 0 {
-			return fmt.Errorf("set the config %s: %w", configReset, errorOf(r.ErrorCode, r.ErrorMessage))
+			return fmt.Errorf("set the config %s: %w", setting.Reset, errorOf(r.ErrorCode, r.ErrorMessage))
 		}
 	}
 	return nil

@@ -10,49 +10,61 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/client/fanfoldtest"
 )
 
 // committed counts the values of a topic that readers of committed records see. It waits until all
-// transactions that have written to the topic are decided.
+// transactions that have written to the topic are decided. It sends its own requests, because time
+// stands still in a bubble while the goroutines of franz-go's consumer wait for each other.
 func committed(t testing.TB, topic string, options ...kgo.Opt) map[string]int {
 	t.Helper()
-	cl, err := kgo.NewClient(append(options, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.KeepControlRecords())...)
+	cl, err := kgo.NewClient(append(options, kgo.MetadataMinAge(20*time.Millisecond))...)
 	must(t, err)
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	var ends kadm.ListedOffsets
-	for { // a new leader does not know the end at once
-		ends, err = kadm.NewClient(cl).ListEndOffsets(ctx, topic)
-		if err = errors.Join(err, ends.Error()); !kerr.IsRetriable(err) {
-			break
+	for ; ; <-time.After(20 * time.Millisecond) {
+		seen := map[string]int{}
+		topics, err := kadm.NewClient(cl).ListTopics(ctx, topic)
+		must(t, errors.Join(err, topics.Error(), ctx.Err()))
+		for _, p := range topics[topic].Partitions {
+			err = errors.Join(err, countCommitted(ctx, cl, topics[topic].ID, p, seen))
 		}
-		<-time.After(20 * time.Millisecond)
-	}
-	must(t, err)
-	left := map[int32]int64{} // the last offset of each partition that is not read to its end
-	ends.Each(func(o kadm.ListedOffset) {
-		if o.Offset > 0 {
-			left[o.Partition] = o.Offset - 1
+		if !kerr.IsRetriable(err) { // a new leader does not serve at once
+			must(t, err)
+			return seen
 		}
-	})
-	seen := map[string]int{}
-	for len(left) > 0 {
-		cl.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
-			if !r.Attrs.IsControl() {
-				seen[string(r.Value)]++
-			}
-			if last, ok := left[r.Partition]; ok && r.Offset >= last {
-				delete(left, r.Partition)
-			}
-		})
-		must(t, ctx.Err())
 	}
-	return seen
+}
+
+// countCommitted reads a partition up to its high watermark.
+func countCommitted(ctx context.Context, cl *kgo.Client, topic kadm.TopicID, p kadm.PartitionDetail, seen map[string]int) error {
+	if p.Err != nil {
+		return p.Err
+	}
+	from := kmsg.NewFetchRequestTopicPartition()
+	from.Partition, from.PartitionMaxBytes = p.Partition, 1<<20
+	for {
+		req := kmsg.NewPtrFetchRequest()
+		req.IsolationLevel, req.MinBytes, req.MaxWaitMillis = 1, 1, 20
+		req.Topics = []kmsg.FetchRequestTopic{{TopicID: topic, Partitions: []kmsg.FetchRequestTopicPartition{from}}}
+		resp, err := req.RequestWith(ctx, cl.Broker(int(p.Leader)))
+		if err != nil {
+			return err
+		}
+		opts := kgo.ProcessFetchPartitionOpts{Offset: from.FetchOffset, IsolationLevel: kgo.ReadCommitted()}
+		got, next := kgo.ProcessFetchPartition(opts, &resp.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
+		for _, r := range got.Records {
+			seen[string(r.Value)]++
+		}
+		if got.Err != nil || next >= got.HighWatermark {
+			return got.Err
+		}
+		from.FetchOffset = next
+	}
 }
 
 func wantOnce(t testing.TB, seen map[string]int, count int) {
@@ -130,8 +142,9 @@ func TestAckWithOfLostMessage(t *testing.T) {
 
 // Brokers lose their power, and leaders move, while messages are taken and their results published.
 // In the end each message has its result once.
-func TestResultsOnceWhileBrokersFail(t *testing.T) {
-	t.Parallel()
+func TestResultsOnceWhileBrokersFail(t *testing.T) { inVirtualTime(t, resultsOnceWhileBrokersFail) }
+
+func resultsOnceWhileBrokersFail(t *testing.T) {
 	cluster, c := startCluster(t, "jobs", 3)
 	admin := cluster.NewClient(1)
 	defer admin.Close()

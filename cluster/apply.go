@@ -120,6 +120,9 @@ func (c *DeleteTopic) apply(i *Image) Result {
 	t := i.TopicByID(c.ID)
 	i.removeTopic(t)
 	i.dropOwned(TopicOwner(t.ID))
+	if t.Name == offsetsTopic {
+		i.queues.backfill = nil // its groups are gone
+	}
 	gone := &DeletedTopic{Name: t.Name, ID: t.ID, Partitions: int32(len(t.Partitions)), DeletedMs: c.TimeMs}
 	pending := make(map[int32]struct{})
 	for _, p := range t.Partitions {
@@ -194,6 +197,7 @@ func (c *AlterBrokerConfigs) apply(i *Image) Result {
 }
 
 func (c *AlterGroupConfigs) apply(i *Image) Result {
+	c.alterQueues(i)
 	if altered := alter(i.GroupConfigs(c.Group), c.Replace, c.Ops); altered == nil {
 		i.groupConfigs = i.groupConfigs.without(c.Group)
 	} else {

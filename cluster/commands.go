@@ -124,7 +124,7 @@ type AlterBrokerConfigs struct {
 	Ops     []ConfigOp
 }
 
-// AlterGroupConfigs changes the configs of a consumer group, which need not exist.
+// AlterGroupConfigs changes the configs of a consumer group, which need not exist, and those of its queues.
 // [NewAlterGroupConfigs] makes it from a client's request.
 type AlterGroupConfigs struct {
 	Group   string
@@ -256,6 +256,13 @@ const (
 	kindAlterQuotas         commandKind = 21
 	kindSetReceiptKey       commandKind = 22
 	kindDefine              commandKind = 23
+	kindTogether            commandKind = 24
+	kindUnchanged           commandKind = 25
+	kindCreateQueue         commandKind = 26
+	kindChangeQueue         commandKind = 27
+	kindDeleteQueue         commandKind = 28
+	kindQueuePurged         commandKind = 29
+	kindQueuesBackfilled    commandKind = 30
 )
 
 func newCommand(k commandKind) Command {
@@ -306,6 +313,20 @@ func newCommand(k commandKind) Command {
 		return new(Define)
 	case kindRaiseFeatureLevel:
 		return new(RaiseFeatureLevel)
+	case kindTogether:
+		return new(Together)
+	case kindUnchanged:
+		return new(Unchanged)
+	case kindCreateQueue:
+		return new(CreateQueue)
+	case kindChangeQueue:
+		return new(ChangeQueue)
+	case kindDeleteQueue:
+		return new(DeleteQueue)
+	case kindQueuePurged:
+		return new(QueuePurged)
+	case kindQueuesBackfilled:
+		return new(QueuesBackfilled)
 	default:
 		return nil
 	}
@@ -334,3 +355,10 @@ func (*AlterUsers) kind() commandKind          { return kindAlterUsers }
 func (*AlterQuotas) kind() commandKind         { return kindAlterQuotas }
 func (*SetReceiptKey) kind() commandKind       { return kindSetReceiptKey }
 func (*Define) kind() commandKind              { return kindDefine }
+func (*Together) kind() commandKind            { return kindTogether }
+func (*Unchanged) kind() commandKind           { return kindUnchanged }
+func (*CreateQueue) kind() commandKind         { return kindCreateQueue }
+func (*ChangeQueue) kind() commandKind         { return kindChangeQueue }
+func (*DeleteQueue) kind() commandKind         { return kindDeleteQueue }
+func (*QueuePurged) kind() commandKind         { return kindQueuePurged }
+func (*QueuesBackfilled) kind() commandKind    { return kindQueuesBackfilled }

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"iter"
@@ -40,6 +41,12 @@ type Owner string
 // TopicOwner lasts until the topic is deleted.
 func TopicOwner(id TopicID) Owner { return Owner("t" + string(id[:])) }
 
+// QueueOwner lasts until the queue with that id is deleted.
+func QueueOwner(id uint64) Owner { return Owner(binary.BigEndian.AppendUint64([]byte("q"), id)) }
+
+// IsQueue reports whether o is a [QueueOwner].
+func (o Owner) IsQueue() bool { return len(o) == 1+8 && o[0] == 'q' }
+
 // UserOwner lasts until the user's last credential is removed.
 func UserOwner(name string) Owner { return Owner("u" + name) }
 
@@ -56,6 +63,8 @@ func (i *Image) hasOwner(o Owner) bool {
 	switch name := string(o[1:]); o[0] {
 	case 't':
 		return len(name) == len(TopicID{}) && i.TopicByID(TopicID([]byte(name))) != nil
+	case 'q':
+		return o.IsQueue() && i.QueueByID(binary.BigEndian.Uint64([]byte(name))) != nil
 	case 'u':
 		return len(i.Credentials(name)) > 0
 	case 'n':

@@ -1,5 +1,5 @@
 // Package cluster holds the cluster's metadata as a state machine: nodes,
-// topics, their partitions and configs, users, the definitions of gateways, and blocks
+// topics, their partitions and configs, queues, users, the definitions of gateways, and blocks
 // of producer ids. It is pure:
 // no I/O, no clock, no goroutine, no randomness.
 //
@@ -32,7 +32,8 @@
 //   - A node is removed for good. Its data directory is remembered and refused, and
 //     its id is free for another one.
 //   - A deleted topic stays known by its id until all its nodes have said that its
-//     files are gone. So a node that was down meanwhile learns of it.
+//     files are gone. So a node that was down meanwhile learns of it. A deleted queue stays
+//     likewise, until its group and its states are gone.
 //
 // # Commands and snapshots as bytes
 //

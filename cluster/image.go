@@ -38,6 +38,7 @@ type Image struct {
 	nextProducerID int64
 	acls           *aclSet
 	users          tree[string, []scram.Credential] // by name; of each in the order of mechanisms
+	userCreated    tree[string, uint64]             // the index; not in snapshots, because it only matters to open connections
 	userSecret     string                           // for the decoys of users that do not exist
 	quotas         quota.Set
 	receiptKey     string // authenticates the receipts of jobs
@@ -45,6 +46,8 @@ type Image struct {
 	definitions     tree[string, Definition]
 	ownerships      tree[ownership, struct{}]
 	definitionBytes int
+
+	queues queueSet
 }
 
 // Node is a member of the cluster as it registered last.
@@ -139,9 +142,11 @@ func emptyImage() *Image {
 		folded:       newTree[string, *Topic](strings.Compare),
 		deleted:      newTree[TopicID, *DeletedTopic](compareTopicIDs),
 		groupConfigs: newTree[string, map[string]string](strings.Compare),
+		queues:       emptyQueueSet(),
 		acls:         noACLs,
 		definitions:  newTree[string, Definition](strings.Compare),
 		ownerships:   newTree[ownership, struct{}](compareOwnerships),
+		userCreated:  newTree[string, uint64](strings.Compare),
 		users:        newTree[string, []scram.Credential](strings.Compare),
 	}
 }
@@ -262,7 +267,8 @@ func (i *Image) DeletedTopics() iter.Seq[*DeletedTopic] {
 // NextProducerID is the first producer id that no block holds yet.
 func (i *Image) NextProducerID() int64 { return i.nextProducerID }
 
-// GroupConfigs returns what was set for a consumer group, nil for nothing.
+// GroupConfigs returns what was set for a consumer group, nil for nothing. The settings of
+// queues are in their entries: see [Image.AgreedConfigs].
 func (i *Image) GroupConfigs(group string) map[string]string {
 	set, _ := i.groupConfigs.get(group)
 	return set

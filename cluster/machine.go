@@ -11,6 +11,8 @@ import (
 type Machine struct {
 	image  atomic.Pointer[Image]
 	broken error // why no further command is applied
+
+	recent [1021]atomic.Uint64 // see Applied
 }
 
 // NewMachine returns a machine with an empty image.
@@ -50,8 +52,17 @@ func (m *Machine) Apply(index uint64, command []byte) Result {
 	after := *before
 	after.index = index
 	result := c.apply(&after)
+	if t, ok := c.(*Together); ok {
+		m.recent[t.ID%uint64(len(m.recent))].Store(t.ID)
+	}
 	m.image.Store(&after)
 	return result
+}
+
+// Applied reports whether the machine has applied this command a moment ago. It tells a proposer whose
+// first answer was lost why its second attempt is refused. Any goroutine may call it.
+func (m *Machine) Applied(c *Together) bool {
+	return m.recent[c.ID%uint64(len(m.recent))].Load() == c.ID
 }
 
 // With returns the image after the command. It is for planning several commands, since

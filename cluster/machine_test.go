@@ -449,6 +449,14 @@ func seedCommands() []Command {
 		&AlterQuotas{Changes: testQuotas()},
 		&SetReceiptKey{Key: "a key of at least sixteen bytes"},
 		&Define{ID: 7, Changes: []DefinitionChange{{Key: "a", Value: "b", Owners: []Owner{TopicOwner(TopicID{15: 2})}}, {Key: "c", Remove: true, Checked: true, Version: 3}}},
+		&Together{ID: 8, Steps: []Command{
+			&CreateQueue{Queue{ID: 1, QueueKey: QueueKey{"q", "g"}, Name: "n", Start: []int64{3}, Configs: map[string]string{"a": "b"}, Adopted: true}},
+			&ChangeQueue{ID: 1, Version: 1, Ops: []ConfigOp{{ConfigSet, "a", "c", ""}}, Closing: true},
+			&DeleteQueue{ID: 1, Version: 2, KeepGroup: true},
+		}},
+		&Unchanged{IsTopic: true, Name: "q", Fingerprint: 5},
+		&QueuePurged{Group: "g", ID: 1},
+		&QueuesBackfilled{Partition: 3},
 	}
 }
 

@@ -74,6 +74,9 @@ func (c *RaiseFeatureLevel) check(i *Image) error {
 func (c *RaiseFeatureLevel) validate(*Image) error { return nil }
 
 func (c *RaiseFeatureLevel) apply(i *Image) Result {
+	if i.featureLevel < QueueEntriesLevel && c.Level >= QueueEntriesLevel {
+		i.beginBackfill()
+	}
 	i.featureLevel = c.Level
 	return Result{}
 }

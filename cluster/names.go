@@ -47,3 +47,6 @@ func legalInName(c byte) bool {
 
 // foldName maps names that collide to one.
 func foldName(name string) string { return strings.ReplaceAll(name, ".", "_") }
+
+// Collides reports whether there is a topic whose name differs from this one at most in '.' and '_'.
+func (i *Image) Collides(name string) bool { _, found := i.folded.get(foldName(name)); return found }

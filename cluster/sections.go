@@ -22,6 +22,7 @@ const (
 	sectionQuotas      byte = 3
 	sectionReceiptKey  byte = 4
 	sectionDefinitions byte = 5
+	sectionQueues      byte = 6
 )
 
 // sections returns the sections of the image, by ascending tag.
@@ -51,6 +52,9 @@ func (i *Image) sections() (all []section) {
 	if i.definitions.len() > 0 {
 		add(sectionDefinitions, i.writeDefinitions)
 	}
+	if !i.queues.isEmpty() {
+		add(sectionQueues, i.queues.write)
+	}
 	return all
 }
 
@@ -79,6 +83,8 @@ func (r *reader) sections(i *Image) {
 			i.receiptKey = part.string()
 		case sectionDefinitions:
 			part.definitions(i)
+		case sectionQueues:
+			part.queues(i)
 		default:
 			r.Fail(fmt.Errorf("%w: section %d", ErrUnknownSnapshot, tag))
 			return

@@ -43,6 +43,13 @@ func (i *Image) Credentials(user string) []scram.Credential {
 	return have
 }
 
+// HasUserSince reports whether a user exists, and was not created after the image with that index. A user
+// that came with a snapshot counts as older than any index.
+func (i *Image) HasUserSince(user string, index uint64) bool {
+	created, _ := i.userCreated.get(user)
+	return created <= index && len(i.Credentials(user)) > 0
+}
+
 // Credential returns the credential of a user for one mechanism.
 func (i *Image) Credential(user string, m scram.Mechanism) (scram.Credential, bool) {
 	for _, c := range i.Credentials(user) {
@@ -118,7 +125,7 @@ func (i *Image) alterUser(u *UserChange) error {
 	case u.Credential == nil && !found:
 		return protocol.Errorf(kerr.ResourceNotFound, "the user's credential for %s does not exist", u.Mechanism)
 	case u.Credential == nil && len(have) == 1:
-		i.users = i.users.without(u.Name)
+		i.users, i.userCreated = i.users.without(u.Name), i.userCreated.without(u.Name)
 		i.dropOwned(UserOwner(u.Name))
 		return nil
 	case u.Credential == nil:
@@ -130,6 +137,9 @@ func (i *Image) alterUser(u *UserChange) error {
 		have = slices.Clone(have)
 		have[at] = *u.Credential
 	default:
+		if len(have) == 0 {
+			i.userCreated = i.userCreated.with(u.Name, i.index)
+		}
 		have = slices.Insert(slices.Clone(have), at, *u.Credential)
 	}
 	i.users = i.users.with(u.Name, have)

@@ -95,7 +95,7 @@ func TestAMQPDifferential(t *testing.T) {
 		t.Error(err)
 	}
 	for _, d := range result.Differences {
-		t.Errorf("FANFOLD_RUN_SEED=%d, %s", suite.seed, d)
+		t.Errorf("FANFOLD_SEED=%d, %s", suite.seed, d)
 	}
 	t.Logf("%d sequences agree, and %d more when they are run slowly", result.Agreed, len(result.Chance))
 	for why, count := range result.Known {

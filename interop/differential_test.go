@@ -57,7 +57,7 @@ var areas = []struct {
 // fails the test. Answers of reads that differ are asked for again for a while:
 // Apache Kafka's brokers learn of changes a moment after they were answered.
 //
-// It runs in full runs only (FANFOLD_INTEROP=full), and needs Apache Kafka,
+// It runs in full runs only (FANFOLD_TIER=long), and needs Apache Kafka,
 // which setup.sh --kafka fetches with Maven.
 func TestDifferential(t *testing.T) {
 	if !suite.full {

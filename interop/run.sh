@@ -1,21 +1,27 @@
 #!/usr/bin/env bash
-# Other languages' clients against a broker: run.sh [--quick|--full] [--kafka]
-# [-- arguments of go test]. --quick (the default) sends part of Go's source
-# tree, --full all of it; --kafka tests Apache Kafka instead of Fanfold.
+# Other languages' clients against a broker: run.sh [--quick|--full] [--kafka] [--json]
+# [-- arguments of go test]. --quick (the default) sends part of Go's source tree. --full, or
+# FANFOLD_TIER=long, sends all of it and runs more clients. --kafka tests Apache Kafka instead of
+# Fanfold. --json prints the results as `go test -json` does.
 set -euo pipefail
 cd "$(dirname "$0")"
-export FANFOLD_INTEROP=${FANFOLD_INTEROP:-quick} INTEROP_BROKER=${INTEROP_BROKER:-fanfold}
+export FANFOLD_TIER=${FANFOLD_TIER:-quick} INTEROP_BROKER=${INTEROP_BROKER:-fanfold}
+flags=(-count=1 -timeout 40m)
 while [ $# -gt 0 ]; do
   case $1 in
-  --quick | --full) FANFOLD_INTEROP=${1#--} ;;
+  --quick) FANFOLD_TIER=quick ;;
+  --full) FANFOLD_TIER=long ;;
   --kafka) INTEROP_BROKER=kafka ;;
+  --json) flags+=(-json) ;;
   --) shift && break ;;
-  *) echo "usage: run.sh [--quick|--full] [--kafka] [-- arguments of go test]" >&2 && exit 2 ;;
+  *) echo "usage: run.sh [--quick|--full] [--kafka] [--json] [-- arguments of go test]" >&2 && exit 2 ;;
   esac
   shift
 done
 if [ "$INTEROP_BROKER" = kafka ]; then bash setup.sh --kafka; else bash setup.sh; fi
-go test ./amqpdiff ./broker ./driver ./tree ./clients/...
-go test -count=1 -timeout 20m ./groupdiff # it builds Fanfold by itself
+status=0
+go test "${flags[@]}" ./amqpdiff ./broker ./driver ./tree ./clients/... || status=1
+go test "${flags[@]}" ./groupdiff || status=1 # it builds Fanfold by itself
 # One package by itself prints as it goes.
-exec go test -count=1 -v -timeout 40m "$@" .
+go test -v "${flags[@]}" "$@" . || status=1
+exit "$status"

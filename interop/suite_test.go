@@ -49,7 +49,7 @@ func run(m *testing.M) (code int, err error) {
 	if _, err := os.Stat(filepath.Join(suite.work, "bin")); err != nil {
 		return 1, fmt.Errorf("the client programs are not there: run ./setup.sh first (%w)", err)
 	}
-	suite.full = os.Getenv("FANFOLD_INTEROP") == "full"
+	suite.full = os.Getenv("FANFOLD_TIER") == "long"
 	if suite.kind, err = brokerKind(); err != nil {
 		return 1, err
 	}
@@ -66,20 +66,20 @@ func run(m *testing.M) (code int, err error) {
 	if suite.broker, err = broker.Start(context.Background(), suite.kind, dir); err != nil {
 		return 1, err
 	}
-	fmt.Printf("interop: %T on %s, ready in %v; FANFOLD_RUN_SEED=%d\n", suite.kind, suite.broker.Addr, time.Since(started).Round(time.Millisecond), suite.seed)
+	fmt.Printf("interop: %T on %s, ready in %v; FANFOLD_SEED=%d\n", suite.kind, suite.broker.Addr, time.Since(started).Round(time.Millisecond), suite.seed)
 	code = m.Run()
 	return code, suite.broker.Stop()
 }
 
 // runSeed is that of the whole run of .ci/run, or a new one.
 func runSeed() (int, error) {
-	text := os.Getenv("FANFOLD_RUN_SEED")
+	text := os.Getenv("FANFOLD_SEED")
 	if text == "" {
 		return rand.IntN(1 << 30), nil
 	}
 	seed, err := strconv.Atoi(text)
 	if err != nil || seed < 0 {
-		return 0, fmt.Errorf("FANFOLD_RUN_SEED is %q, no whole number from 0 on", text)
+		return 0, fmt.Errorf("FANFOLD_SEED is %q, no whole number from 0 on", text)
 	}
 	return seed, nil
 }

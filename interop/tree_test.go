@@ -38,7 +38,7 @@ func TestEveryWriterToEveryReader(t *testing.T) {
 // back by the next one.
 func TestWholeTree(t *testing.T) {
 	if !suite.full {
-		t.Skip("FANFOLD_INTEROP is not full")
+		t.Skip("it sends all of Go's source tree; it runs with FANFOLD_TIER=long")
 	}
 	tr := goSource(t, 0)
 	all := programs(t)

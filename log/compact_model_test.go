@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -332,8 +333,7 @@ func (w *world) stepKeyed() {
 }
 
 // TestCompactionCrashes runs a compacted log against its model through crashes
-// at random calls on the file system. FANFOLD_LOG_CRASHES sets how many there
-// are in all (2,000 otherwise), FANFOLD_LOG_SEED the first seed.
+// at random calls on the file system.
 func TestCompactionCrashes(t *testing.T) { runCrashes(t, keyedWorld) }
 
 // TestEveryCallOfACompactionFails lets each call on the file system fail once
@@ -341,7 +341,7 @@ func TestCompactionCrashes(t *testing.T) { runCrashes(t, keyedWorld) }
 func TestEveryCallOfACompactionFails(t *testing.T) {
 	for i, way := range []error{syscall.EIO, &crashfs.ShortWrite{N: 37, Err: syscall.ENOSPC}} {
 		for seed := range uint64(3) {
-			for call := 1; ; call++ {
+			for call := 1; ; call += longtest.Size(t, 17, 1, 1) {
 				w := keyedWorld(t, seed)
 				w.failIn, w.failWith = call, way
 				if !w.runFailing(60) {
@@ -428,7 +428,7 @@ func TestDamageOfACompactedLog(t *testing.T) {
 		}
 	}
 	for _, name := range d.names {
-		for pos := range d.size(t, name) {
+		for pos := int64(0); pos < d.size(t, name); pos += longtest.Size[int64](t, 7, 1, 1) {
 			if name == markName && pos%markSlotBytes >= markBytes {
 				continue
 			}

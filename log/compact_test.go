@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -387,7 +388,7 @@ func TestCompactGoesOnBehindRetention(t *testing.T) {
 	const half, keys = 60, 7
 	for dropped := int64(5); dropped <= 2*half; dropped += 23 {
 		steps := 0
-		for at := 1; at == 1 || steps >= at; at += 9 {
+		for at := 1; at == 1 || steps >= at; at += longtest.Size(t, 37, 9, 9) {
 			l, _ := clockLog(t, Limits{SegmentBytes: 500})
 			write := func() {
 				for i := range half {

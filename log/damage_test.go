@@ -193,10 +193,10 @@ func (d *damaged) readAll(t *testing.T, l *Log, last uint64) error {
 }
 
 // TestFlippedBits flips bits of every file of a cleanly stopped log, one of
-// each byte, or all where FANFOLD_LOG_FLIPS is set.
+// each byte, or all in the long tier.
 func TestFlippedBits(t *testing.T) {
 	d := smallLog(t, true)
-	all, flips := longtest.Full("FANFOLD_LOG_FLIPS"), 0
+	all, flips := longtest.Long(), 0
 	for _, name := range d.names {
 		for pos := range d.size(t, name) {
 			if name == markName && pos%markSlotBytes >= markBytes {
@@ -217,7 +217,7 @@ func TestFlippedBits(t *testing.T) {
 func TestTruncatedFiles(t *testing.T) {
 	d := smallLog(t, true)
 	for _, name := range d.names {
-		for size := range d.size(t, name) {
+		for size := int64(0); size < d.size(t, name); size += longtest.Size[int64](t, 7, 1, 1) {
 			mem := d.with(t, name, func(f vfs.File, _ int64) { must(t, f.Truncate(size)) })
 			data := strings.HasSuffix(name, logSuffix) || name == journalName
 			d.check(t, mem, name, size, data)

@@ -50,7 +50,7 @@
 // to the segment or the journal at once, and a copy goes to the write-ahead log. Where "Order" says
 // synced, that copy is enough for appended entries, because it is replayed before the log is read.
 //
-//   - A log joins with a random number, which names its records. An empty file in its directory,
+//   - A log joins with a random number, which names its records. A small file in its directory,
 //     the marker, has that number in its name, and is durable before the first record. Records
 //     are replayed only where their marker is. So a directory that was removed, replaced or made
 //     again never gets old records, and a copy of the disk replays into the copy.
@@ -63,6 +63,8 @@
 //     is gone. Others take their place. The log adds no records, so these files are few.
 //   - If the write-ahead log cannot be written, or its checkpoint is behind, logs sync their own
 //     files.
+//   - Only the last block of a file can be torn. If another one is not valid, or a file is missing,
+//     no log that may have had records there opens (wal_damage.go).
 //
 // # Compaction
 //

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
@@ -26,7 +27,7 @@ func TestEveryCallFails(t *testing.T) {
 	ways := []error{syscall.EIO, syscall.ENOSPC, &crashfs.ShortWrite{N: 37, Err: syscall.ENOSPC}}
 	for seed := range uint64(4) {
 		for i, way := range ways {
-			for call := 1; ; call++ {
+			for call := 1; ; call += longtest.Size(t, 17, 1, 1) {
 				w := newWorld(t, seed)
 				w.failIn, w.failWith = call, way
 				if !w.runFailing(50) {
@@ -139,7 +140,7 @@ func (w *world) checkFailed() {
 // TestFileSystemIsShutDownAtEveryCall: whatever logs do when their file system gives up,
 // what they called durable is there when that is mounted again.
 func TestFileSystemIsShutDownAtEveryCall(t *testing.T) {
-	for call := int64(1); ; call++ {
+	for call := int64(1); ; call += longtest.Size[int64](t, 5, 1, 1) {
 		mem := crashfs.NewMem(crashfs.MemOptions{})
 		must(t, mem.MkdirAll("/data"))
 		must(t, mem.SyncDir("/"))

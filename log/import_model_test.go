@@ -154,10 +154,9 @@ func (w *world) forget(last uint64) {
 }
 
 // TestImports copies logs, compacted ones too, again and again, through crashes
-// on both sides. FANFOLD_LOG_IMPORTS sets how many logs there are, FANFOLD_LOG_SEED
-// the first seed.
+// on both sides.
 func TestImports(t *testing.T) {
-	worlds, seed := uint64(longtest.Count(t, "FANFOLD_LOG_IMPORTS", 150)), longtest.Seed(t, "FANFOLD_LOG_SEED")
+	worlds, seed := uint64(longtest.Count(t, 20, 150, 2000)), longtest.Seed(t)
 	for i := range worlds {
 		ok := t.Run(strconv.FormatUint(seed+i, 10), func(t *testing.T) {
 			w := newWorld(t, seed+i)
@@ -168,7 +167,7 @@ func TestImports(t *testing.T) {
 			w.run(10)
 		})
 		if !ok {
-			t.Fatalf("FANFOLD_LOG_SEED=%d", seed+i)
+			t.Fatalf("FANFOLD_SEED=%d", seed+i)
 		}
 	}
 }

@@ -241,11 +241,8 @@ type Log struct {
 // log, durably, if it is missing. If something is damaged that was durable, it returns a
 // *CorruptionError.
 func Open(ctx context.Context, dir string, cfg Config) (*Log, error) {
-	cfg = cfg.withDefaults()
-	l := &Log{dir: dir, cfg: cfg, fs: cfg.FS}
-	l.open, l.ended = context.WithCancel(context.Background())
-	l.mu.limits = cfg.Limits
-	r := recovery{ctx: ctx, l: l, fs: cfg.FS, dir: dir}
+	l := newLog(dir, cfg)
+	r := recovery{ctx: ctx, l: l, fs: l.fs, dir: dir}
 	if err := errors.Join(l.findDisk(), ctx.Err()); err != nil {
 		return nil, fmt.Errorf("open log %s: %w", dir, err)
 	}
@@ -254,6 +251,15 @@ func Open(ctx context.Context, dir string, cfg Config) (*Log, error) {
 		return nil, fmt.Errorf("open log %s: %w", dir, err)
 	}
 	return l, nil
+}
+
+// newLog returns a log that is not recovered yet.
+func newLog(dir string, cfg Config) *Log {
+	cfg = cfg.withDefaults()
+	l := &Log{dir: dir, cfg: cfg, fs: cfg.FS}
+	l.open, l.ended = context.WithCancel(context.Background())
+	l.mu.limits = cfg.Limits
+	return l
 }
 
 // findDisk finds out which disk the log is on: what the configuration names may be made

@@ -586,20 +586,19 @@ func (w *world) run(crashes int) (operations int) {
 }
 
 // TestCrashes runs the log against the model through crashes at random calls on
-// the file system. FANFOLD_LOG_CRASHES sets how many there are in all (2,000
-// otherwise), FANFOLD_LOG_SEED the first seed.
+// the file system.
 func TestCrashes(t *testing.T) { runCrashes(t, newWorld) }
 
 // runCrashes lets worlds of one kind go through crashes, each with a seed.
 func runCrashes(t *testing.T, world func(testing.TB, uint64) *world) {
 	t.Helper()
 	const each = 20
-	crashes, seed := longtest.Count(t, "FANFOLD_LOG_CRASHES", 2000), longtest.Seed(t, "FANFOLD_LOG_SEED")
+	crashes, seed := longtest.Count(t, 200, 2000, 100_000), longtest.Seed(t)
 	runs, operations := uint64((crashes+each-1)/each), 0
 	for i := range runs {
 		ok := t.Run(strconv.FormatUint(seed+i, 10), func(t *testing.T) { operations += world(t, seed+i).run(each) })
 		if !ok {
-			t.Fatalf("FANFOLD_LOG_SEED=%d", seed+i)
+			t.Fatalf("FANFOLD_SEED=%d", seed+i)
 		}
 	}
 	t.Logf("figures: %d crashes, seeds %d to %d; %d operations, none of which differs from the model", runs*each, seed, seed+runs-1, operations)

@@ -43,8 +43,21 @@ func (r *recovery) damaged(name string, format string, args ...any) error {
 	return &CorruptionError{File: r.path(name), Pos: -1, Offset: -1, Cause: fmt.Errorf(format, args...)}
 }
 
+// do runs steps until one fails.
+func (r *recovery) do(steps ...func() error) error {
+	for _, step := range steps {
+		if err := r.ctx.Err(); err != nil {
+			return err
+		}
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (r *recovery) run() error {
-	steps := []func() error{
+	err := r.do(
 		r.clearLeftOvers,   // 1
 		r.replayWAL,        // 1
 		r.readMark,         // 2
@@ -54,14 +67,9 @@ func (r *recovery) run() error {
 		r.openSealed,       // 6
 		r.openActive,       // 7
 		r.makeDurable,      // 8
-	}
-	for _, step := range steps {
-		if err := r.ctx.Err(); err != nil {
-			return err
-		}
-		if err := step(); err != nil {
-			return err
-		}
+	)
+	if err != nil {
+		return err
 	}
 	l := r.l
 	l.mu.state, l.mu.segs = r.state, r.segs
@@ -111,6 +119,10 @@ func (r *recovery) clearLeftOvers() error {
 
 // replayWAL writes into the log's files what a write-ahead log has for them.
 func (r *recovery) replayWAL() error {
+	if slices.Contains(r.names, walDamageName) {
+		name, pos, cause := notedWALDamage(r.fs, r.dir)
+		return &CorruptionError{File: r.path(name), Pos: pos, Offset: -1, Cause: cause}
+	}
 	marked := markersIn(r.dir, r.names)
 	r.unclean = r.unclean || len(marked) > 0
 	if err := replay(r.fs, marked); err != nil {
@@ -350,14 +362,19 @@ func (r *recovery) finishTruncation() error {
 	r.l.cfg.Logger.Info("truncation is finished", "dir", r.dir, "entry", begun.index, "offset", begun.offset, "position", pos)
 	done := *begun
 	done.typ = recordTruncateDone
-	if _, err := r.journal.WriteAt(done.append(nil), r.journalSize); err != nil {
+	r.state.begun = nil
+	return r.record(&done)
+}
+
+// record appends to the journal, durably.
+func (r *recovery) record(rec *journalRecord) error {
+	if _, err := r.journal.WriteAt(rec.append(nil), r.journalSize); err != nil {
 		return err
 	}
 	if err := r.journal.Sync(); err != nil {
 		return err
 	}
-	r.journalSize += done.bytes()
-	r.state.begun = nil
+	r.journalSize += rec.bytes()
 	return nil
 }
 

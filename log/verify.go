@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/fanfold/fanfold/internal/vfs"
@@ -79,7 +80,13 @@ func (in *inspector) run() error {
 	in.names = map[string]bool{}
 	for _, name := range names {
 		in.names[name] = true
-		if _, ok := parseMarker(name); ok {
+		if name == walDamageName {
+			file, pos, cause := notedWALDamage(in.fs, in.dir)
+			if err := in.damage(file, pos, -1, cause); err != nil {
+				return err
+			}
+		}
+		if _, ok := parseMarker(name); ok && !slices.Contains(names, walDamageName) {
 			if err := in.leftOver(name, -1, -1, errors.New("the newest records may be only in the write-ahead log, and look damaged or missing here until the next start replays it")); err != nil {
 				return err
 			}

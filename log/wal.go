@@ -27,9 +27,6 @@ const (
 
 	// walPause is how long a write-ahead log is not used after it could not be written.
 	walPause = time.Second
-
-	// roundStart is where the records begin in the buffer of a round.
-	roundStart = walHeaderBytes + walBlockBytes
 )
 
 // zeros is what a file grows by at most. A sync that only overwrites does not have to store a new
@@ -49,6 +46,10 @@ type wal struct {
 	dir     string
 	reserve *DiskReserve
 	logger  *slog.Logger
+
+	// run is a random number in the witnesses and markers of this process. A damaged file may stay
+	// for long, and must not count against the members of other runs.
+	run uint64
 
 	// writing is held while a round is written, and while the current file changes.
 	writing     lock.Mutex
@@ -102,7 +103,7 @@ func (w *wal) commit(m *walMember, rec *walRecord) bool {
 		if n := len(w.mu.buffers); n > 0 {
 			r.buf, w.mu.buffers = w.mu.buffers[n-1], w.mu.buffers[:n-1]
 		}
-		r.buf = append(r.buf[:0], zeros[:roundStart]...)
+		r.buf = append(r.buf[:0], zeros[:walBlockBytes]...)
 		w.mu.next = r
 	}
 	r.buf, r.members = rec.append(r.buf), append(r.members, m)
@@ -156,12 +157,8 @@ func (w *wal) write(r *walRound) error {
 			return err
 		}
 	}
-	f, b := w.current, r.buf[walHeaderBytes:]
+	f, b := w.current, r.buf
 	sealWALBlock(b, f.salt)
-	if f.pos == 0 {
-		b = r.buf
-		putWALHeader(b, f.salt)
-	}
 	err := w.grow(f, f.pos+int64(len(b)))
 	if err == nil {
 		err = writeFull(f, b, f.pos)
@@ -170,7 +167,7 @@ func (w *wal) write(r *walRound) error {
 		err = w.s.observed(f, len(r.members))
 	}
 	if err != nil {
-		// A reader would stop at this block, so no other may follow it.
+		// A reader would take this block for damage if another followed it.
 		f.broken = true
 		w.retire()
 		return err
@@ -187,8 +184,12 @@ func (w *wal) grow(f *walFile, end int64) error {
 	if end <= f.size {
 		return nil
 	}
-	to := max(end, min(end+min(end, int64(len(zeros))), w.s.cfg.WALBytes))
+	to := walLength(max(end, min(end+min(end, int64(len(zeros))-walLengthStep), w.s.cfg.WALBytes)))
 	if err := w.reserve.takeFetched(to - f.size); err != nil {
+		return err
+	}
+	// The length is set in one step, because a write that is interrupted could leave any length.
+	if err := f.Truncate(to); err != nil {
 		return err
 	}
 	f.size = to
@@ -214,25 +215,67 @@ func (w *wal) nextFile() error {
 		f = nil
 	}
 	if f == nil {
-		if err := w.reserve.takeFetched(int64(len(zeros))); err != nil {
-			return err
-		}
-		made, err := w.s.cfg.FS.Create(filepath.Join(w.dir, fmt.Sprintf("%s%016x", walPrefix, rand.Uint64())))
-		if err != nil {
-			return err
-		}
-		f = &walFile{File: vfs.Unreserved(made), needed: map[*walMember]struct{}{}}
-		if err := w.s.cfg.FS.SyncDir(w.dir); err != nil {
-			w.remove(f)
+		var err error
+		if f, err = w.create(); err != nil {
 			return err
 		}
 	}
-	f.salt, f.pos = rand.Uint64(), 0
 	w.current = f
 	if w.timer == nil && !w.s.cfg.inline {
 		w.timer = time.AfterFunc(checkpointAfter, w.tick)
 	}
 	return nil
+}
+
+// create makes a file and then its witness, durably.
+func (w *wal) create() (*walFile, error) {
+	if err := w.reserve.takeFetched(int64(len(zeros))); err != nil {
+		return nil, err
+	}
+	made, err := w.s.cfg.FS.Create(filepath.Join(w.dir, fmt.Sprintf("%s%016x", walPrefix, rand.Uint64())))
+	if err != nil {
+		return nil, err
+	}
+	f := &walFile{File: vfs.Unreserved(made), size: walHeaderBytes, needed: map[*walMember]struct{}{}}
+	if err = f.reset(); err == nil {
+		err = w.s.cfg.FS.SyncDir(w.dir)
+	}
+	if err == nil {
+		err = createDurably(w.s.cfg.FS, w.witnessOf(f), nil)
+	}
+	if err != nil {
+		w.remove(f)
+		return nil, err
+	}
+	return f, nil
+}
+
+// createDurably makes a new file. After an error it may exist.
+func createDurably(fsys vfs.FS, path string, data []byte) error {
+	f, err := fsys.Create(path)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(writeFull(f, data, 0), f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return fsys.SyncDir(filepath.Dir(path))
+}
+
+func (w *wal) witnessOf(f *walFile) string {
+	return filepath.Join(w.dir, walWitness{filepath.Base(f.Name()), w.run}.name())
+}
+
+// reset empties the file by giving it a new salt. That is synced before a block is written: under
+// the old header, a new block in front of old ones would look like damage.
+func (f *walFile) reset() error {
+	f.salt, f.pos = rand.Uint64(), walHeaderBytes
+	var header [walHeaderBytes]byte
+	putWALHeader(header[:], f.salt)
+	if err := writeFull(f, header[:], 0); err != nil {
+		return err
+	}
+	return f.Sync()
 }
 
 // forgetRemoved ends the use of the current file if its name is gone. That happens if its directory was
@@ -252,7 +295,11 @@ func (w *wal) exists(f *walFile) bool {
 
 // remove removes a file that no log needs. If it stays, it only takes space until ReplayWAL.
 func (w *wal) remove(f *walFile) {
-	if err := errors.Join(f.Close(), w.s.cfg.FS.Remove(f.Name())); err != nil && !isNotExist(err) {
+	err := errors.Join(f.Close(), removeDurably(w.s.cfg.FS, w.witnessOf(f)))
+	if err == nil {
+		err = w.s.cfg.FS.Remove(f.Name())
+	}
+	if err != nil && !isNotExist(err) {
 		w.logger.Warn("a file of the write-ahead log that is no longer needed could not be removed", "file", f.Name(), "error", err)
 	}
 }
@@ -315,14 +362,13 @@ func (w *wal) checkpoint() {
 
 // release makes f the free file, or removes it.
 func (w *wal) release(f *walFile) {
-	if !w.exists(f) {
+	if _, err := w.s.cfg.FS.Stat(w.witnessOf(f)); err != nil && !w.exists(f) {
 		// Its directory was removed, or its disk was unmounted. In the second case the markers only
 		// seem to be gone, and the file must stay as it is.
 		_ = f.Close()
 		return
 	}
-	// Without its header the file is not replayed. That only saves time, so it needs no sync.
-	if !f.broken && writeFull(f, zeros[:walHeaderBytes], 0) == nil {
+	if !f.broken && w.exists(f) && f.reset() == nil {
 		w.mu.Lock()
 		f, w.mu.free = w.mu.free, f
 		w.mu.Unlock()

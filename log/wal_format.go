@@ -1,7 +1,6 @@
 package log
 
 import (
-	"bufio"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -28,7 +27,8 @@ import (
 //	└──────┴────────┴──────┴─────────┘
 //
 // The salt is random, and new each time that the file is used again. The first block with another
-// salt or a wrong CRC ends the file. A record is one write to one file of a log:
+// salt or a wrong CRC ends the file. It is damaged if the salt occurs in a later block, and otherwise
+// a crash may have torn it. A record is one write to one file of a log:
 //
 //	0        8         16         24       28
 //	┌────────┬─────────┬──────────┬────────┬───────┐
@@ -42,22 +42,56 @@ const (
 	walHeaderBytes = 24
 	walBlockBytes  = 16
 	walRecordBytes = 28
+	walLengthStep  = 64
 
 	walJournal = -1
 
-	walPrefix    = "wal-"
-	markerPrefix = "in-wal-"
+	walPrefix     = "wal-"
+	witnessPrefix = "expect-" // without "wal", so that `rm *wal*` leaves the witnesses
+	markerPrefix  = "in-wal-"
+
+	// noRun is the run of a file without a witness, and of an empty marker. Earlier releases made these.
+	noRun = 0
 )
 
-// IsWALName reports whether name is that of a file of a write-ahead log.
+// walLength rounds up to a length that a file can have: the header and whole steps. So
+// a file that was cut off can nearly always be told from one whose last block is torn.
+func walLength(least int64) int64 {
+	return walHeaderBytes + (least-walHeaderBytes+walLengthStep-1)/walLengthStep*walLengthStep
+}
+
+// IsWALName reports whether name is that of a file that belongs to a write-ahead log.
 func IsWALName(name string) bool {
+	_, witness := parseWitness(name)
+	return witness || isWALFile(name)
+}
+
+func isWALFile(name string) bool {
 	id, ok := strings.CutPrefix(name, walPrefix)
 	_, err := strconv.ParseUint(id, 16, 64)
 	return ok && len(id) == 16 && err == nil
 }
 
-// walMarker is an empty file in a log's directory. It says that the records of one member of a
-// write-ahead log belong to this log. Without it they are never replayed.
+// walWitness is an empty file beside a file of a write-ahead log. It says that this file must exist
+// and have a valid header, and which run it belongs to.
+type walWitness struct {
+	file string
+	run  uint64
+}
+
+func (w walWitness) name() string {
+	return fmt.Sprintf("%s%s.%016x", witnessPrefix, strings.TrimPrefix(w.file, walPrefix), w.run)
+}
+
+func parseWitness(name string) (w walWitness, ok bool) {
+	id, digits, _ := strings.Cut(strings.TrimPrefix(name, witnessPrefix), ".")
+	run, err := strconv.ParseUint(digits, 16, 64)
+	w = walWitness{walPrefix + id, run}
+	return w, err == nil && isWALFile(w.file) && w.name() == name
+}
+
+// walMarker is a file in a log's directory. It says that the records of one member of a
+// write-ahead log belong to this log. Without it they are never replayed. It holds the run's number.
 type walMarker struct {
 	up     int // how many directories above the log's the write-ahead log is
 	member uint64
@@ -105,47 +139,6 @@ func sealWALBlock(b []byte, salt uint64) {
 	be.PutUint32(b[4:], uint32(len(b)-walBlockBytes))
 	be.PutUint64(b[8:], salt)
 	be.PutUint32(b, crc32.Checksum(b[4:], castagnoli))
-}
-
-// readWAL calls each for the records of a file of so many bytes. Their data is valid during the
-// call. A header or block that is not whole ends the file: its sync never returned.
-func readWAL(f io.ReaderAt, size int64, each func(walRecord)) error {
-	be := binary.BigEndian
-	r := bufio.NewReaderSize(io.NewSectionReader(f, 0, size), bodyWindow)
-	b := make([]byte, walHeaderBytes)
-	if _, err := io.ReadFull(r, b); err != nil {
-		return unlessEOF(err)
-	}
-	if string(b[:8]) != walMagic || be.Uint32(b[20:]) != crc32.Checksum(b[:20], castagnoli) {
-		return nil
-	}
-	if version := be.Uint16(b[8:]); version != walVersion {
-		return fmt.Errorf("write-ahead log has format version %d, this program reads version %d", version, walVersion)
-	}
-	salt := be.Uint64(b[12:])
-	for pos := int64(walHeaderBytes); ; pos += int64(len(b)) {
-		head, err := r.Peek(walBlockBytes)
-		if err != nil {
-			return unlessEOF(err)
-		}
-		n := walBlockBytes + int64(be.Uint32(head[4:]))
-		if be.Uint64(head[8:]) != salt || n > size-pos {
-			return nil
-		}
-		if int64(cap(b)) < n {
-			b = make([]byte, n)
-		}
-		b = b[:n]
-		if _, err := io.ReadFull(r, b); err != nil {
-			return unlessEOF(err)
-		}
-		if be.Uint32(b) != crc32.Checksum(b[4:], castagnoli) {
-			return nil
-		}
-		if !readWALRecords(b[walBlockBytes:], each) {
-			return fmt.Errorf("the block at byte %d has a right CRC and a wrong record", pos)
-		}
-	}
 }
 
 // readWALRecords reports whether b consists of records.

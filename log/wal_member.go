@@ -1,7 +1,7 @@
 package log
 
 import (
-	"errors"
+	"encoding/binary"
 	"math/rand/v2"
 	"path/filepath"
 	"sync"
@@ -74,7 +74,7 @@ func (s *SyncScheduler) walOf(l *Log) (w *wal, up int, err error) {
 		return nil, 0, nil
 	}
 	if s.mu.wals[dir] == nil {
-		s.mu.wals[dir] = &wal{s: s, dir: dir, reserve: l.cfg.Reserve, logger: l.cfg.Logger}
+		s.mu.wals[dir] = &wal{s: s, dir: dir, reserve: l.cfg.Reserve, logger: l.cfg.Logger, run: rand.Uint64()}
 	}
 	return s.mu.wals[dir], up, nil
 }
@@ -97,11 +97,7 @@ func (l *Log) noteSmallSync() {
 	}
 	w.forgetRemoved()
 	m := &walMember{walMarker: walMarker{up: up, member: rand.Uint64()}, wal: w, log: l}
-	f, err := l.fs.Create(m.path())
-	if err != nil {
-		return
-	}
-	if errors.Join(f.Sync(), f.Close()) != nil || l.fs.SyncDir(l.dir) != nil {
+	if createDurably(l.fs, m.path(), binary.BigEndian.AppendUint64(nil, w.run)) != nil {
 		_ = l.fs.Remove(m.path()) // a marker without records does no harm
 		return
 	}
@@ -120,15 +116,20 @@ func (l *Log) leaveWAL() error {
 	if err := l.syncLogged(); err != nil {
 		return err
 	}
-	err := l.fs.Remove(m.path())
-	if err == nil || isNotExist(err) {
-		err = l.fs.SyncDir(l.dir)
-	}
-	if err != nil {
+	if err := removeDurably(l.fs, m.path()); err != nil {
 		return l.fail("leave the write-ahead log", err)
 	}
 	l.member.Store(nil)
 	return nil
+}
+
+// SyncFiles is like [Log.Sync], but does not rely on the write-ahead log. Call it before a snapshot
+// is stored, so that [AcceptWALLoss] never cuts entries that the snapshot covers.
+func (l *Log) SyncFiles() error {
+	if err := l.Sync(); err != nil {
+		return err
+	}
+	return l.syncLogged()
 }
 
 // syncLogged syncs the files that have bytes which are durable only in the write-ahead log. It

@@ -1,13 +1,14 @@
 package log
 
 import (
-	"bytes"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -20,6 +21,8 @@ const replaySyncs = 16
 // removes the write-ahead logs. root is what SyncConfig.Dir was. below is the name of the directory
 // in it that has all logs, none of which may be open. It returns how many logs had joined a
 // write-ahead log. After an error the write-ahead logs stay, and it can be called again.
+// If a file is damaged or missing, the error has a *CorruptionError, and so has [Open] of each log
+// that may have had records in it.
 //
 // [Open] replays what its own log needs. ReplayWAL does it for all logs with one reading, and
 // prepares them for [Verify], for [Dump], and for releases that know no write-ahead log.
@@ -29,7 +32,7 @@ func ReplayWAL(ctx context.Context, fsys vfs.FS, root, below string) (logs int, 
 	err = errors.Join(err, replay(fsys, found.logs))
 	for _, path := range found.files {
 		if err == nil {
-			err = cmp.Or(fsys.Remove(path), fsys.SyncDir(filepath.Dir(path)))
+			err = removeDurably(fsys, path)
 		}
 	}
 	if err != nil {
@@ -41,14 +44,17 @@ func ReplayWAL(ctx context.Context, fsys vfs.FS, root, below string) (logs int, 
 // markedLog is a log that has a marker.
 type markedLog struct {
 	walMarker
-	dir string
+	dir   string
+	noted bool // an earlier replay has found damage
 }
+
+func (l markedLog) walDir() string { return filepath.Join(l.dir, strings.Repeat("../", l.up)) }
 
 // markersIn returns the markers among the names in a log's directory.
 func markersIn(dir string, names []string) (logs []markedLog) {
 	for _, name := range names {
 		if m, ok := parseMarker(name); ok {
-			logs = append(logs, markedLog{m, dir})
+			logs = append(logs, markedLog{m, dir, slices.Contains(names, walDamageName)})
 		}
 	}
 	return logs
@@ -96,55 +102,48 @@ func mayHaveLogs(name string) bool { return name != "lost+found" && name[0] != '
 func replay(fsys vfs.FS, logs []markedLog) (err error) {
 	byWAL := map[string][]markedLog{}
 	for _, l := range logs {
-		dir := l.dir
-		for range l.up {
-			dir = filepath.Join(dir, "..")
-		}
-		byWAL[dir] = append(byWAL[dir], l)
+		byWAL[l.walDir()] = append(byWAL[l.walDir()], l)
 	}
 	for dir, logs := range byWAL {
-		records, failure := readRecordsOf(fsys, dir, logs)
+		found, failure := readWALDir(fsys, dir, logs)
 		if failure == nil {
-			failure = errors.Join(wait.Each(logs, replaySyncs, func(l markedLog) error { return l.replay(fsys, records[l.member]) })...)
+			failures := wait.Each(logs, replaySyncs, func(l markedLog) error { return l.replayIfIntact(fsys, found) })
+			failure = errors.Join(slices.CompactFunc(failures, errors.Is)...) // many have the same damage
 		}
 		err = errors.Join(err, failure)
 	}
 	return err
 }
 
-// readRecordsOf returns the records that the write-ahead log in dir has for logs, by member. The
-// write-ahead log may be in use, because it changes no file that one of these logs needs.
-func readRecordsOf(fsys vfs.FS, dir string, logs []markedLog) (map[uint64][]walRecord, error) {
-	records := map[uint64][]walRecord{}
-	for _, l := range logs {
-		records[l.member] = nil
-	}
-	names, err := fsys.List(dir)
-	if err != nil {
-		return nil, err
-	}
-	for _, name := range slices.DeleteFunc(names, func(name string) bool { return !IsWALName(name) }) {
-		f, err := fsys.Open(filepath.Join(dir, name))
-		if isNotExist(err) {
-			continue
-		}
+// replayIfIntact replays the log's records, unless some may be lost. Then its files stay as they are.
+func (l markedLog) replayIfIntact(fsys vfs.FS, found walContent) error {
+	if len(found.damage) > 0 {
+		content, err := vfs.ReadFile(fsys, filepath.Join(l.dir, l.name()), 8)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		size, err := f.Size()
-		if err == nil {
-			err = readWAL(f, size, func(r walRecord) {
-				if list, wanted := records[r.member]; wanted {
-					r.data = bytes.Clone(r.data)
-					records[r.member] = append(list, r)
-				}
-			})
+		run := uint64(noRun)
+		if len(content) == 8 {
+			run = binary.BigEndian.Uint64(content)
 		}
-		if err = errors.Join(err, f.Close()); err != nil {
-			return nil, fmt.Errorf("read %s: %w", f.Name(), err)
+		if damage := found.damage[run]; damage != nil {
+			if err := l.noteDamage(fsys, damage); err != nil {
+				return errors.Join(damage, err)
+			}
+			return damage
 		}
 	}
-	return records, nil
+	if l.noted {
+		// Removing the damaged file, even with its witness, repairs nothing.
+		name, pos, cause := notedWALDamage(fsys, l.dir)
+		if _, err := fsys.Stat(filepath.Join(l.dir, name)); err != nil {
+			return &CorruptionError{File: filepath.Join(l.dir, name), Pos: pos, Offset: -1, Cause: cause}
+		}
+		if err := removeDurably(fsys, filepath.Join(l.dir, walDamageName)); err != nil {
+			return err
+		}
+	}
+	return l.replay(fsys, found.records[l.member])
 }
 
 // replay makes the log's records durable in its files, and then removes its marker.
@@ -174,10 +173,7 @@ func (l markedLog) replay(fsys vfs.FS, records []walRecord) error {
 			return err
 		}
 	}
-	if err := fsys.Remove(filepath.Join(l.dir, l.name())); err != nil {
-		return err
-	}
-	return fsys.SyncDir(l.dir)
+	return removeDurably(fsys, filepath.Join(l.dir, l.name()))
 }
 
 // writeRecords writes records into their file and syncs it. It also writes bytes that are there

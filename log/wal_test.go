@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"os"
 	"path"
 	"slices"
@@ -40,7 +41,7 @@ func walFiles(t *testing.T, fsys vfs.FS, dir string) []string {
 	t.Helper()
 	names, err := fsys.List(dir)
 	must(t, err)
-	return slices.DeleteFunc(names, func(name string) bool { return !IsWALName(name) })
+	return slices.DeleteFunc(names, func(name string) bool { return !isWALFile(name) })
 }
 
 // walRig is logs in /data/0, /data/1 … that have joined the write-ahead log in /.
@@ -226,7 +227,8 @@ func TestOldRecordsAreNotReplayed(t *testing.T) {
 	for name, change := range map[string]func(t *testing.T, r *walRig){
 		"truncated": func(t *testing.T, r *walRig) { must(t, r.logs[0].Truncate(2)) },
 		"removed with the write-ahead log": func(t *testing.T, r *walRig) {
-			must(t, errors.Join(r.logs[0].Abort(), r.mem.RemoveAll("/data/0"), r.mem.Remove("/"+walFiles(t, r.mem, "/")[0])))
+			w := r.logs[0].member.Load().wal
+			must(t, errors.Join(r.logs[0].Abort(), r.mem.RemoveAll("/data/0"), r.mem.Remove(w.current.Name()), r.mem.Remove(w.witnessOf(w.current))))
 			r.logs[0] = r.open(0)
 		},
 		"removed and made again": func(t *testing.T, r *walRig) {
@@ -328,21 +330,26 @@ func FuzzWAL(f *testing.F) {
 	rec := walRecord{member: 1, segment: walJournal, pos: 64, data: []byte("data")}
 	f.Add(rec.append(rec.append(nil)), []byte("tail"))
 	f.Fuzz(func(t *testing.T, records, tail []byte) {
-		_ = readWAL(bytes.NewReader(tail), int64(len(tail)), func(walRecord) {})
+		read := func(file []byte, each func(walRecord)) (intact bool) {
+			r := walReader{file: bytes.NewReader(file), size: int64(len(file)), each: each}
+			return r.read() == nil && r.flaw == walFlaw{}
+		}
+		read(tail, func(walRecord) {})
+		_, _ = parseWitness(string(tail))
 		_, _ = parseMarker(string(tail))
 
-		file := append(make([]byte, roundStart), records...)
+		file := append(make([]byte, walHeaderBytes+walBlockBytes), records...)
 		putWALHeader(file, 7)
 		sealWALBlock(file[walHeaderBytes:], 7)
 		file = append(file, tail...)
 		var again []byte
-		err := readWAL(bytes.NewReader(file), int64(len(file)), func(r walRecord) { again = r.append(again) })
-		if err == nil && !bytes.HasPrefix(again, records) {
+		intact := read(file, func(r walRecord) { again = r.append(again) })
+		if intact && !bytes.HasPrefix(again, records) {
 			t.Errorf("%x is read as %x", records, again)
 		}
-		putWALHeader(file, 8)
-		if err := readWAL(bytes.NewReader(file), int64(len(file)), func(walRecord) { t.Error("a record of the file's earlier use is read") }); err != nil {
-			t.Error(err)
+		putWALHeader(file, rand.Uint64())
+		if !read(file, func(walRecord) { t.Error("a record of the file's earlier use is read") }) {
+			t.Error("the file's earlier use is taken for damage")
 		}
 	})
 }

@@ -9,7 +9,7 @@ import (
 // Admission may refuse the batches of producers, for example because a queue on the partition is
 // full. It is not asked for transaction markers, or for a batch that was stored before and is sent again.
 type Admission interface {
-	// Admit returns why a batch is refused. Otherwise done is called once: with the offset after the
+	// Admit returns why a batch is refused. Otherwise done, unless it is nil, is called once: with the offset after the
 	// batch when it is committed, before the high watermark shows that, or with −1 if it is not
 	// appended. Both are called under the partition's lock, so they must not block or call the
 	// partition, except for its offsets and its epoch.
@@ -36,6 +36,9 @@ func (p *Partition) askAdmissions(batch []byte, pd *pending) error {
 			pd.endAdmission(none)
 			return err
 		}
+		if done == nil {
+			continue
+		}
 		if earlier := pd.admitted; earlier != nil {
 			pd.admitted = func(end int64) { earlier(end); done(end) }
 		} else {
@@ -50,5 +53,13 @@ func (pd *pending) endAdmission(end int64) {
 	if pd.admitted != nil {
 		pd.admitted(end)
 		pd.admitted = nil
+	}
+}
+
+// AfterWrites calls done when all batches that were admitted before the call are committed. It writes an
+// entry to the log that changes nothing.
+func (p *Partition) AfterWrites(done func(error)) {
+	if err := p.proposeStart(0, &pendingStart{done: func(_ int64, err error) { done(err) }}); err != nil {
+		done(err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/internal/errno"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/protocol/record"
@@ -313,7 +314,7 @@ func proposeError(err error) error {
 	switch {
 	case errors.As(err, &known):
 		return known
-	case errors.Is(err, syscall.ENOSPC):
+	case errno.Is(err, syscall.ENOSPC):
 		return protocol.Errorf(kerr.KafkaStorageError, "%v", err)
 	}
 	return protocol.Errorf(kerr.NotLeaderForPartition, "%v", err)

@@ -27,9 +27,8 @@ func TestHeadersOfAllRequests(t *testing.T) {
 			frame := frameOf(req, 1234, "a client")
 			h, body, err := ParseRequestHeader(frame)
 			want := Header{Key: key, Version: version, CorrelationID: 1234, ClientID: "a client"}
-			if key == keyControlledShutdown && version == 0 { // kmsg ends the frame here
-				want.ClientID, frame = "", append(frame, req.AppendTo(nil)...)
-				h, body, err = ParseRequestHeader(frame)
+			if key == keyControlledShutdown && version == 0 { // its header has no client id
+				want.ClientID = ""
 			}
 			if err != nil || h != want {
 				t.Fatalf("got %+v, %v; want %+v", h, err, want)

@@ -45,7 +45,7 @@ var requestSchemas = []requestSchema{
 			max_num_offsets:int32@-0]] timeout_ms:int32@10+`},
 	{3, 0, 13, 9, "Metadata", `topics:[topic_id:uuid@10+ name:string@-9 name:?string@10+]
 		allow_auto_topic_creation:bool@4+ include_cluster_authorized_operations:bool@8-10
-		include_topic_authorized_operations:bool@8+`},
+		include_topic_authorized_operations:bool@8+ #10000:all_topics:int8`},
 	{8, 1, 10, 8, "OffsetCommit", `group_id:string generation_id:int32 member_id:string group_instance_id:?string@7+
 		retention_time_ms:int64@2-4 topics:[name:string@-9 topic_id:uuid@10+
 		partitions:[index:int32 committed_offset:int64 commit_timestamp:int64@-1 committed_leader_epoch:int32@6+ metadata:?string]]`},
@@ -61,14 +61,16 @@ var requestSchemas = []requestSchema{
 	{14, 0, 5, 4, "SyncGroup", `group_id:string generation_id:int32 member_id:string group_instance_id:?string@3+
 		protocol_type:?string@5+ protocol_name:?string@5+ assignments:[member_id:string assignment:bytes]`},
 	{15, 0, 6, 5, "DescribeGroups", `groups:[string] include_authorized_operations:bool@3+`},
-	{16, 0, 5, 3, "ListGroups", `states_filter:[string]@4+ types_filter:[string]@5+ #10000:of_topics:[string]`},
+	{16, 0, 5, 3, "ListGroups", `states_filter:[string]@4+ types_filter:[string]@5+
+		#10000:of_topics:[string] #10002:coverage:int8 #10003:describable:int8`},
 	{17, 0, 1, neverFlexible, "SaslHandshake", `mechanism:string`},
 	{18, 0, 5, 3, "ApiVersions", `client_software_name:string@3+ client_software_version:string@3+
 		cluster_id:?string@5+ node_id:int32@5+`},
 	{19, 2, 7, 5, "CreateTopics", `topics:[name:string num_partitions:int32 replication_factor:int16
 		assignments:[partition_index:int32 broker_ids:[int32]] configs:[name:string value:?string]]
 		timeout_ms:int32 validate_only:bool`},
-	{20, 1, 6, 4, "DeleteTopics", `topic_names:[string]@-5 topics:[name:?string topic_id:uuid]@6+ timeout_ms:int32`},
+	{20, 1, 6, 4, "DeleteTopics", `topic_names:[string]@-5 topics:[name:?string topic_id:uuid]@6+ timeout_ms:int32
+		#10000:queue:{topic:string group:string dead_topic:string dead_letter_queue:bool}`},
 	{21, 0, 2, 2, "DeleteRecords", `topics:[name:string partitions:[index:int32 offset:int64]] timeout_ms:int32`},
 	{22, 0, 5, 2, "InitProducerId", `transactional_id:?string transaction_timeout_ms:int32 producer_id:int64@3+ producer_epoch:int16@3+`},
 	{23, 2, 4, 4, "OffsetForLeaderEpoch", `replica_id:int32@3+
@@ -115,7 +117,8 @@ var requestSchemas = []requestSchema{
 	{55, 0, 2, 0, "DescribeQuorum", `topics:[name:string partitions:[index:int32]]`},
 	{57, 0, 2, 0, "UpdateFeatures", `timeout_ms:int32 feature_updates:[feature:string max_version_level:int16
 		allow_downgrade:bool@-0 upgrade_type:int8@1+] validate_only:bool@1+`},
-	{60, 0, 2, 0, "DescribeCluster", `include_cluster_authorized_operations:bool endpoint_type:int8@1+ include_fenced_brokers:bool@2+`},
+	{60, 0, 2, 0, "DescribeCluster", `include_cluster_authorized_operations:bool endpoint_type:int8@1+ include_fenced_brokers:bool@2+
+		#10000:queue_call:bytes`},
 	{61, 0, 0, 0, "DescribeProducers", `topics:[name:string partitions:[int32]]`},
 	{64, 0, 0, 0, "UnregisterBroker", `broker_id:int32`},
 	{65, 0, 0, 0, "DescribeTransactions", `transactional_ids:[string]`},

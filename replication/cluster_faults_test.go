@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // quantiles are the middle and the largest of some times.
@@ -74,7 +75,7 @@ func TestClusterFailoverReal(t *testing.T) {
 	const patience = 2 * time.Minute // others may use the machine
 	c.awaitLeaders(patience, -1)
 	var times []time.Duration
-	for range 5 {
+	for range longtest.Size(t, 1, 5, 5) {
 		c.put(g.id)
 		c.awaitSynced(patience)
 		old := c.leader(g.id)
@@ -100,7 +101,7 @@ func TestClusterFailoverReal(t *testing.T) {
 // Many groups lose their leaders at once.
 func TestClusterFailoverOfMany(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
-		c.addGroups(200, 3)
+		c.addGroups(longtest.Size(t, 40, 200, 200), 3)
 		c.startAll()
 		first := c.awaitLeaders(2*time.Second, -1)
 		time.Sleep(2 * time.Second)
@@ -308,6 +309,7 @@ func TestClusterStoredBeforeCommitted(t *testing.T) {
 // Followers that a commit waits for are not held up by the rate for those that
 // catch up, however far behind they are.
 func TestClusterCommitsUnthrottled(t *testing.T) {
+	longtest.FromCI(t, "it replicates many large entries")
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		id := c.oneGroup(3)
 		c.put(id)
@@ -492,7 +494,7 @@ func TestClusterAfterAllApart(t *testing.T) {
 		group GroupID
 		term  uint64
 	}
-	for seed := range uint64(15) {
+	for seed := range longtest.Size[uint64](t, 2, 15, 15) {
 		inCluster(t, 3, func(t *testing.T, c *testCluster) {
 			rng := rand.New(rand.NewPCG(seed, 1))
 			leaders := map[termOf]int32{}
@@ -548,7 +550,7 @@ func TestClusterAfterAllApart(t *testing.T) {
 func TestClusterLeaderReturns(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		id := c.oneGroup(3)
-		for range 10 {
+		for range longtest.Size(t, 2, 10, 10) {
 			leader := c.leader(id)
 			old := c.nodes[leader]
 			c.put(id)
@@ -586,7 +588,7 @@ func TestClusterQuiet(t *testing.T) {
 		for _, g := range c.groups {
 			_, terms[g.id] = c.nodes[1].parts[g.id].group.Leader()
 		}
-		for range 600 {
+		for range longtest.Size(t, 60, 600, 600) {
 			time.Sleep(time.Second)
 			for _, g := range c.groups {
 				if l := c.leader(g.id); l < 0 || !c.nodes[l].node.HasMajority(g.id) {

@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // A follower learns without another write what is committed, also where it was told in
@@ -84,7 +86,7 @@ func TestClusterFollowsAgain(t *testing.T) {
 	for _, away := range []time.Duration{0, 500 * time.Millisecond, time.Second, 3 * time.Second, 5 * time.Second} {
 		t.Run(away.String(), func(t *testing.T) {
 			inCluster(t, 3, func(t *testing.T, c *testCluster) {
-				c.addGroups(50, 3)
+				c.addGroups(longtest.Size(t, 10, 50, 50), 3)
 				c.startAll()
 				c.awaitLeaders(time.Second, -1)
 				time.Sleep(20*time.Second + 3*away)

@@ -70,16 +70,30 @@ func raisedTerm(term uint64) (uint64, error) {
 // raiseVotes raises the terms of all replicas. A replica that does not even have its
 // group's first entry still counts as new.
 func (cfg CopyConfig) raiseVotes() error {
-	v, err := OpenVotes(cfg.FS, cfg.Dir)
+	return raiseTerms(cfg.FS, cfg.Dir, func(k voteKey, vt vote) bool {
+		if vt != (vote{term: firstTerm}) {
+			return true
+		}
+		_, err := cfg.FS.Stat(filepath.Join(cfg.Replica(k.GroupID, k.Incarnation), "journal"))
+		return !errors.Is(err, fs.ErrNotExist)
+	})
+}
+
+// RaiseTerms is for replicas that go on without some committed entries. It raises their terms by
+// more than elections do, which tells coordinators of the loss. dir is the data directory of a
+// stopped node.
+func RaiseTerms(fsys vfs.FS, dir string, picks func(id GroupID, incarnation uint64) bool) error {
+	return raiseTerms(fsys, dir, func(k voteKey, _ vote) bool { return picks(k.GroupID, k.Incarnation) })
+}
+
+func raiseTerms(fsys vfs.FS, dir string, picks func(voteKey, vote) bool) error {
+	v, err := OpenVotes(fsys, dir)
 	if err != nil {
 		return err
 	}
 	for k, vt := range v.mu.votes {
-		if vt == (vote{term: firstTerm}) {
-			journal := filepath.Join(cfg.Replica(k.GroupID, k.Incarnation), "journal")
-			if _, err := cfg.FS.Stat(journal); errors.Is(err, fs.ErrNotExist) {
-				continue
-			}
+		if !picks(k, vt) {
+			continue
 		}
 		if vt.term, err = raisedTerm(vt.term); err != nil {
 			return errors.Join(fmt.Errorf("replica of %v: %w", k.GroupID, err), v.Close())

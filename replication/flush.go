@@ -65,10 +65,10 @@ func (g *Group) stopFlush() {
 	g.unsynced.Store(0)
 }
 
-// syncLog makes everything durable that was written.
+// syncLog makes everything that was written durable in the log's own files.
 func (g *Group) syncLog() error {
 	g.mu.Lock()
 	l := g.mu.log
 	g.mu.Unlock()
-	return l.Sync()
+	return l.SyncFiles()
 }

@@ -117,12 +117,11 @@ func (r seedRange) all(yield func(seed uint64) bool) {
 	}
 }
 
-// crashSeeds are the seeds of a crash test, FANFOLD_REPLICATION_SEED the first of
-// them. FANFOLD_REPLICATION_CRASHES is how many times the usual number there are.
+// crashSeeds are the seeds of a crash test. usual is their number in the ci tier.
 func crashSeeds(t *testing.T, usual int) seedRange {
 	t.Helper()
-	count := longtest.Times(t, "FANFOLD_REPLICATION_CRASHES", usual)
-	return seedRange{longtest.Seed(t, "FANFOLD_REPLICATION_SEED"), uint64(count)}
+	count := longtest.Count(t, (usual+4)/5, usual, 20*usual)
+	return seedRange{longtest.Seed(t), uint64(count)}
 }
 
 func TestGroupCrashes(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/errno"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/log"
@@ -90,7 +91,7 @@ func (g *Group) install(ctx context.Context, from int32) error {
 		}
 		g.setProgress(Progress{Fetching: true, Total: p.log.Bytes(), Since: began})
 		err = g.fetchLog(ctx, src, p, began)
-		full := errors.Is(err, syscall.ENOSPC)
+		full := errno.Is(err, syscall.ENOSPC)
 		again := errors.Is(err, errGone) || full && !in.givesWay(g.cfg.ID) && wait.For(ctx, fetchBackoff.Max)
 		if again && i+1 < plansInARow {
 			continue

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/log"
 )
 
@@ -236,6 +237,9 @@ func TestClusterSettlesBehindFollowers(t *testing.T) {
 		{name: "long", entries: 60, away: 2 * awayMost, fetches: true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
+			if test.away > 0 {
+				longtest.FromCI(t, "it simulates many minutes of a cluster")
+			}
 			inInstallCluster(t, 3, 3, func(t *testing.T, c *installCluster) {
 				c.write(100)
 				c.awaitSame(10*time.Second, 1, 2, 3)
@@ -262,6 +266,7 @@ func TestClusterSettlesBehindFollowers(t *testing.T) {
 // A replica that takes nothing while its node lives, as on a full disk, does not stop
 // compaction for ever.
 func TestClusterSettlesBehindAStuckReplica(t *testing.T) {
+	longtest.FromCI(t, "it simulates many minutes of a cluster")
 	inInstallCluster(t, 3, 3, func(t *testing.T, c *installCluster) {
 		c.write(100)
 		c.awaitSame(10*time.Second, 1, 2, 3)
@@ -283,6 +288,7 @@ func TestClusterSettlesBehindAStuckReplica(t *testing.T) {
 
 // What is written while a replica fetches segments, it gets as entries.
 func TestClusterSettlesBehindFetches(t *testing.T) {
+	longtest.FromCI(t, "it simulates many minutes of a cluster")
 	inInstallCluster(t, 3, 3, func(t *testing.T, c *installCluster) {
 		away := 1 + c.leader(c.id)%3
 		c.stop(away)
@@ -436,10 +442,7 @@ func TestClusterDiskFailsDuringAChange(t *testing.T) {
 // Whatever is cut, killed and given up while a replica fetches, it comes to the
 // same log in the end, and what was acknowledged stays.
 func TestClusterInstallsThroughFaults(t *testing.T) {
-	seeds := uint64(8)
-	if testing.Short() {
-		seeds = 2
-	}
+	seeds := longtest.Size[uint64](t, 2, 8, 8)
 	halfway := 0 // faults that came while something was fetched
 	for seed := range seeds {
 		inInstallCluster(t, 3, 3, func(t *testing.T, c *installCluster) {

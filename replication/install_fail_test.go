@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/log"
 )
 
@@ -206,7 +207,7 @@ func (s *stepFS) inject(op crashfs.Op) error {
 // old replica or the new one.
 func TestInstallCrashes(t *testing.T) {
 	for mode, seed := range map[crashfs.CrashMode]uint64{crashfs.DropAll: 1, crashfs.KeepAll: 2, crashfs.Random: 3} {
-		for n, more := int64(1), true; more; n++ {
+		for n, more := int64(1), true; more; n += longtest.Size[int64](t, 7, 1, 1) {
 			synctest.Test(t, func(t *testing.T) { more = installCrash(t, mode, seed, n) })
 		}
 	}

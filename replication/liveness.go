@@ -411,6 +411,13 @@ func (n *Node) Alive(node int32) bool {
 // start at the earliest.
 func (n *Node) Silence(node int32) time.Duration { return n.liveness.silence(node, n.liveness.now()) }
 
+// HeardWithin reports whether another node was heard lately, and is not known to have stopped since.
+func (n *Node) HeardWithin(node int32, within time.Duration) bool {
+	n.liveness.mu.Lock()
+	defer n.liveness.mu.Unlock()
+	return n.liveness.mu.detector.HeardWithin(node, within, n.liveness.now())
+}
+
 // Connected returns how many nodes are heard from and how many are known, both with this
 // one.
 func (n *Node) Connected() (alive, known int) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -312,6 +313,7 @@ func TestMetadataLogIsCutOnANodeThatRestartsOften(t *testing.T) {
 
 // A cluster over the operating system's files and raft-boltdb.
 func TestMetadataClusterOnDisk(t *testing.T) {
+	longtest.FromCI(t, "it syncs a long log to a real disk")
 	c := newMetaCluster(t, 3)
 	for _, n := range c.nodes {
 		n.osDir = t.TempDir()

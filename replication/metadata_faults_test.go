@@ -26,7 +26,7 @@ type proposed struct {
 // acknowledged is there once, at the place that was told; what was refused for
 // sure is not.
 func TestMetadataClusterFaults(t *testing.T) {
-	seed := longtest.Seed(t, "FANFOLD_REPLICATION_SEED")
+	seed := longtest.Seed(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newMetaCluster(t, 5)
 		c.rng = rand.New(rand.NewPCG(seed, 0))
@@ -58,7 +58,7 @@ func TestMetadataClusterFaults(t *testing.T) {
 				}
 			})
 		}
-		for range 60 {
+		for range longtest.Size(t, 20, 60, 60) {
 			c.fault(&mu)
 			wait.For(t.Context(), time.Duration(c.rng.IntN(2500))*time.Millisecond)
 		}

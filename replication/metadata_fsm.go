@@ -6,6 +6,8 @@ import (
 	"io"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/fanfold/fanfold/internal/stress"
 )
 
 // keptResults is how many of the newest results are kept. The callers of Propose on this
@@ -33,6 +35,7 @@ func (f *metadataFSM) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l
 
 // ApplyBatch applies what is committed. The results are kept in the group.
 func (f *metadataFSM) ApplyBatch(logs []*raft.Log) []any {
+	stress.Metadata()
 	for _, l := range logs {
 		f.seen = l.Index
 		if l.Index <= f.g.applied.Load() {

@@ -76,7 +76,7 @@ func (v *memberView) take(s memberStep) {
 // live are less than a majority, and in the end the configuration is what it
 // should be, as far as enough nodes live.
 func TestNextMemberStep(t *testing.T) {
-	seed := longtest.Seed(t, "FANFOLD_REPLICATION_SEED")
+	seed := longtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 5_000 {
 		v := randomView(rng)

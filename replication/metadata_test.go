@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -200,6 +201,7 @@ func TestMetadataDiskFails(t *testing.T) {
 }
 
 func TestMetadataDamaged(t *testing.T) {
+	longtest.FromCI(t, "it opens 300 damaged files on a real disk")
 	dir := t.TempDir()
 	g, _ := openMetadata(t, dir)
 	proposeAll(t, g, 0, 200)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fanfold/fanfold/internal/errno"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/log"
 )
@@ -142,7 +143,7 @@ func (g *Group) fetch(ctx context.Context) {
 	}
 	err := g.install(ctx, from)
 	g.node.installs.leave()
-	if errors.Is(err, syscall.ENOSPC) && ctx.Err() == nil {
+	if errno.Is(err, syscall.ENOSPC) && ctx.Err() == nil {
 		g.putOff(from, err)
 	} else if err != nil && ctx.Err() == nil {
 		g.reportFetchedDamage(from, err)

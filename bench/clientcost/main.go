@@ -30,6 +30,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/client"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // handlers is how many run at a time.
@@ -202,7 +203,7 @@ func (b *bench) share(ctx context.Context, round int) error {
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
 	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeGroupConfig, group
 	c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-	c.Name, c.Value = "share.auto.offset.reset", kmsg.StringPtr("earliest")
+	c.Name, c.Value = setting.Reset, kmsg.StringPtr("earliest")
 	r.Configs = append(r.Configs, c)
 	alter.Resources = append(alter.Resources, r)
 	if _, err := alter.RequestWith(ctx, b.bare); err != nil {

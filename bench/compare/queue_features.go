@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/bench"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // feature is what the workload queue-feature turns on.
@@ -54,7 +55,7 @@ func queueFeature(t *turn) (measured, error) {
 	f := &t.settings.feature
 	configs := [2]map[string]string{nil, f.configs}
 	if f.configs == nil {
-		configs[1] = map[string]string{"fanfold.delivery.priorities": "true", "fanfold.delivery.fair": "true"}
+		configs[1] = map[string]string{setting.Priorities: "true", setting.Fair: "true"}
 	}
 	var rates [2]float64
 	topic := t.topic

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/queue/queuemake"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -37,14 +38,14 @@ func idleQueues(t *turn) (m measured, err error) {
 }
 
 // makeQueue does what `fanfold queue create` does, with a client of its own.
-func (t *turn) makeQueue(number int) (*queuemake.Made, error) {
+func (t *turn) makeQueue(number int) (*queuewire.Made, error) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(t.server.address))
 	if err != nil {
 		return nil, err
 	}
 	defer cl.Close()
 	name := fmt.Sprint("queue-", number)
-	return queuemake.Make(t.ctx, cl, queuemake.Spec{Topic: name, Group: name})
+	return queuemake.Make(t.ctx, cl, queuewire.Spec{Queue: queuewire.Queue{Topic: name, Group: name}})
 }
 
 // createQueues compares the medians of the queues around the 100th and of the last ones.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/queue/queuemake"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -28,7 +29,7 @@ func (b *Broker) MakeQueue(name string, configs ...string) {
 // MakeGroup makes another group that works on a topic, from its oldest message on.
 func (b *Broker) MakeGroup(topic, group string, configs ...string) {
 	b.t.Helper()
-	spec := queuemake.Spec{Topic: topic, Group: group, Configs: map[string]string{}}
+	spec := queuewire.Spec{Queue: queuewire.Queue{Topic: topic, Group: group}, Configs: map[string]string{}}
 	for _, config := range configs {
 		name, value, _ := strings.Cut(config, "=")
 		spec.Configs[name] = value

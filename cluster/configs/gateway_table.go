@@ -9,6 +9,8 @@ import (
 // gatewayDefinitions turn on the protocols of SQS and AMQP.
 var gatewayDefinitions = slices.Concat(
 	[]Definition{
+		{Name: "gateways.max.bytes", Type: Long, Unit: Bytes, Default: "268435456", Valid: atLeast(134217728), Group: groupGateways, Own: true,
+			Doc: "The memory for messages that arrive by HTTP, SQS, SNS and AMQP, with their decoded forms and their copies. Beyond it, publishers wait or are told to try again. Exclusive queues and direct replies of AMQP may take another 1.5 times as much. See [security.md](security.md#memory-of-the-gateways)."},
 		{Name: "sqs.listener", Type: String, Default: "off", Valid: hostPortOrOff, Group: groupGateways, Own: true,
 			Doc: "Where clients of SQS and SNS connect. serve --sqs sets it to 127.0.0.1:9324. See [sqs.md](sqs.md)."},
 		{Name: "sqs.public.url", Type: String, NoDefault: true, Valid: webAddress, Group: groupGateways, Own: true,
@@ -60,6 +62,7 @@ type GatewaySettings struct {
 	SQS, AMQP       GatewayPort
 	SQSPublicURL    string
 	SNSAllowedHosts []string
+	MaxBytes        int64 // 0: the default
 }
 
 // GatewayPort is the listener of one gateway.
@@ -84,7 +87,7 @@ func (v values) gatewaySettings() GatewaySettings {
 		}
 	}
 	return GatewaySettings{
-		SQS: port("sqs"), AMQP: port("amqp"),
+		SQS: port("sqs"), AMQP: port("amqp"), MaxBytes: get[int64](v, "gateways.max.bytes"),
 		SQSPublicURL: get[string](v, "sqs.public.url"), SNSAllowedHosts: get[[]string](v, "sns.http.allowed.hosts"),
 	}
 }

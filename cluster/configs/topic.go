@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // ValidateTopic returns why a topic cannot have the overrides: an unknown name, a value
@@ -164,7 +166,7 @@ func (v values) topicConfig() TopicConfig {
 		LocalRetentionBytes:       get[int64](v, "local.retention.bytes"),
 		RemoteLogCopyDisable:      get[bool](v, "remote.log.copy.disable"),
 		RemoteLogDeleteOnDisable:  get[bool](v, "remote.log.delete.on.disable"),
-		DeleteFinished:            get[bool](v, "fanfold.delete.finished"),
-		DeadLetters:               get[bool](v, "errors.deadletterqueue.group.enable"),
+		DeleteFinished:            get[bool](v, setting.DeleteFinished),
+		DeadLetters:               get[bool](v, setting.TakesDeadLetters),
 	}
 }

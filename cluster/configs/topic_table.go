@@ -1,6 +1,10 @@
 package configs
 
-import "strconv"
+import (
+	"strconv"
+
+	"github.com/fanfold/fanfold/internal/queue/setting"
+)
 
 // The headings of the documentation, in its order.
 const (
@@ -129,9 +133,9 @@ var topicDefinitions = []Definition{
 		Synonyms: []string{"compression.zstd.level"},
 		Doc:      "If compression.type is zstd: the broker's level. A higher one makes batches smaller and takes more CPU time. The encoder has four levels, and the nearest is used."},
 
-	{Name: "errors.deadletterqueue.group.enable", Type: Boolean, Default: "false", Group: groupShare,
+	{Name: setting.TakesDeadLetters, Type: Boolean, Default: "false", Group: groupShare,
 		Doc: "Whether share groups may write their dead letters to this topic."},
-	{Name: "fanfold.delete.finished", Type: Boolean, Default: "false", Group: groupShare, Own: true,
+	{Name: setting.DeleteFinished, Type: Boolean, Default: "false", Group: groupShare, Own: true,
 		Doc: "Whether records are deleted when every group has finished with them: each share group that reads the topic, and each consumer group with committed offsets there. Retention removes old records in any case."},
 
 	{Name: "remote.storage.enable", Type: Boolean, Default: "false", Group: groupTiering,

@@ -176,6 +176,9 @@ removes all rules for that user; on a terminal it asks first, and --yes answers.
 			if len(rules) == 0 && !isJSON() {
 				return errors.New("there is no such rule; all rules: fanfold acl list")
 			}
+			if f.roles.given() && len(rules) < len(filters) {
+				a.note("some rules of this role did not exist; if the queue had another dead-letter topic, rules for that one are left: fanfold acl list --user " + args[0])
+			}
 			return a.writeACLs(rules, isJSON())
 		})
 	}

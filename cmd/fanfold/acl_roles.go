@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -21,10 +22,21 @@ type roleFlags struct{ producer, worker, operator, group string }
 
 func (r *roleFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&r.producer, "producer", "", "the rules to publish to this `queue`")
-	flags.StringVar(&r.worker, "worker", "", "the rules to work on this `queue`")
-	flags.StringVar(&r.operator, "operator", "", "the rules to manage this `queue` and its dead letters")
+	flags.Func("producer", "the rules to publish to this `queue`", oneQueue(&r.producer))
+	flags.Func("worker", "the rules to work on this `queue`", oneQueue(&r.worker))
+	flags.Func("operator", "the rules to manage this `queue` and its dead letters", oneQueue(&r.operator))
 	flags.StringVarP(&r.group, "group", "g", "", "share `group` of the queue (default: named as the topic)")
+}
+
+// oneQueue sets a role's flag. It refuses a second value, which would replace the first in silence.
+func oneQueue(to *string) func(string) error {
+	return func(queue string) error {
+		if *to != "" && *to != queue {
+			return errors.New("it is given twice; run the command once for each queue")
+		}
+		*to = queue
+		return nil
+	}
 }
 
 func (r *roleFlags) given() bool { return *r != roleFlags{} }

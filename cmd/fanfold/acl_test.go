@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -9,9 +11,6 @@ import (
 // TestACLVerbs adds, lists, checks and removes rules of a running broker.
 func TestACLVerbs(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts a broker")
-	}
 	s := newServer(t, "--set", "authorizer.class.name=StandardAuthorizer", "--set", "super.users=User:ANONYMOUS;User:root")
 	s.start()
 	useBrokers(t, s.address)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/queue/advice"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/table"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
@@ -50,7 +51,7 @@ func newQueueAdvise(a *app) *cobra.Command {
 		if len(args) == 1 {
 			queues = append(queues, queue(args[0]))
 		} else {
-			all, err := admin.ListQueues(ctx, c)
+			all, err := admin.FindQueues(ctx, c, queuewire.List{})
 			if err != nil {
 				return nil, nil, err
 			}
@@ -76,7 +77,7 @@ func newGroupAdvise(a *app) *cobra.Command {
 	}
 	a.adviseVerb(cmd, func(ctx context.Context, c *admin.Client, names []string) ([]advice.Advice, admin.Failures, error) {
 		if len(names) == 0 {
-			groups, failures := admin.ListGroups(ctx, c, nil, nil)
+			groups, failures := admin.DescribableGroups(ctx, c)
 			if len(failures) > 0 {
 				return nil, nil, failures
 			}
@@ -204,6 +205,9 @@ func writeNumbers(out io.Writer, g *advice.Advice) {
 	line("coming", "%s a second", perSecond(g.Arriving))
 	line("processed", "%s a second", perSecond(g.Processed))
 	line("waiting", "%s", units.FormatCount(g.Waiting))
+	if g.Prefetched > 0 {
+		line("prefetched", "%s of these", units.FormatCount(g.Prefetched))
+	}
 	line("in flight", "%s", units.FormatCount(g.InFlight))
 	if g.Delayed > 0 {
 		line("delayed", "%s", units.FormatCount(g.Delayed))

@@ -284,7 +284,7 @@ func (s *scriptedCluster) metadata(asked int32, req *kmsg.MetadataRequest) kmsg.
 					}
 				}
 				t.Partitions = append(t.Partitions, d)
-				if p.returns && req.Topics != nil {
+				if p.returns {
 					p.leader = p.replicas[0]
 				}
 			}

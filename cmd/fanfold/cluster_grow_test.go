@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -13,9 +15,6 @@ import (
 // out.
 func TestClusterGrowsAndShrinks(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts four processes")
-	}
 	nodes := clusterOf(t, 3)
 	succeed(t, "", "topic", "create", "orders", "-p", "6")
 	succeed(t, strings.Repeat("an order\n", 6000), "produce", "orders")

@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -83,9 +85,6 @@ func awaitStatus(t *testing.T, status int, texts ...string) string {
 
 func TestClusterOfProcesses(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts four processes")
-	}
 	nodes := clusterOf(t, 3)
 	for i, s := range nodes {
 		want(t, s.Stdout(), fmt.Sprintf("this is node %d; ", i+1), "  other nodes      127.0.0.1:")

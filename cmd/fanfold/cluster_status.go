@@ -17,10 +17,10 @@ func newClusterStatus(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Tell whether everything is well, and if not, what",
-		Long: `Tells whether a cluster is well: whether all nodes are up, the metadata's group
-has a leader and its majority, every partition has a leader and all its replicas
-in sync, and how far replicas that are being moved have come. What is not well
-is explained, with what to do about it.
+		Long: `Tells whether a cluster is well: whether all nodes are up and reach each other,
+the metadata's group has a leader and its majority, every partition has a leader
+and all its replicas in sync, and how far replicas that are being moved have
+come. What is not well is explained, with what to do about it.
 
 Exit status 0 means that everything is well, 1 that something is not: it serves
 as a check in scripts, before the next node of a rolling restart for example.

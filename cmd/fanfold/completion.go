@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 func newCompletion(a *app) *cobra.Command {
@@ -101,7 +102,7 @@ func (a *app) completeGroups(most int) cobra.CompletionFunc {
 // completeQueues offers the topics that share groups work on.
 func (a *app) completeQueues(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
 	return a.completeNames(1, func(ctx context.Context, c *admin.Client) (names []string, err error) {
-		queues, err := admin.ListQueues(ctx, c)
+		queues, err := admin.FindQueues(ctx, c, queuewire.List{})
 		for i := range queues {
 			names = append(names, queues[i].Topic)
 		}

@@ -3,17 +3,14 @@ package main
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/admin/records"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/recordtext"
-	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // consumeFlags are the flags of consume, as given.
@@ -171,7 +168,7 @@ func (f *consumeFlags) check(cmd *cobra.Command, topics []string) (*consumePlan,
 	}
 	now := time.Now()
 	var err error
-	if plan.From, err = parsePosition(f.from, now); err != nil {
+	if plan.From, err = queuewire.ParsePosition(f.from, now); err != nil {
 		return nil, usagef("--from: %s", err)
 	}
 	to := f.to
@@ -179,7 +176,7 @@ func (f *consumeFlags) check(cmd *cobra.Command, topics []string) (*consumePlan,
 		to = "end"
 	}
 	if to != "" {
-		end, err := parsePosition(to, now)
+		end, err := queuewire.ParsePosition(to, now)
 		if err != nil {
 			return nil, usagef("--to: %s", err)
 		}
@@ -193,27 +190,6 @@ func (f *consumeFlags) check(cmd *cobra.Command, topics []string) (*consumePlan,
 	}
 	plan.format, err = f.outputFormat()
 	return plan, err
-}
-
-// parsePosition reads a position (see the help of consume).
-func parsePosition(s string, now time.Time) (admin.Position, error) {
-	switch s {
-	case "beginning", "earliest", "start":
-		return admin.Position{Kind: admin.AtBeginning}, nil
-	case "end", "latest":
-		return admin.Position{Kind: admin.AtEnd}, nil
-	}
-	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
-		if n < 0 {
-			return admin.Position{Kind: admin.BeforeEnd, N: -n}, nil
-		}
-		return admin.Position{Kind: admin.AtOffset, N: n}, nil
-	}
-	t, err := units.ParseTime(s, now)
-	if err != nil {
-		return admin.Position{}, fmt.Errorf("%q is not a position; write beginning, end, an offset, -N for the last N, or a time such as 2026-01-31T12:00:00Z or -1h", s)
-	}
-	return admin.Position{Kind: admin.AtTime, N: t.UnixMilli()}, nil
 }
 
 // outputFormat is the format given, or one made of the delimiters.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -27,6 +28,13 @@ func TestConsumeDuringAnElection(t *testing.T) {
 	refusals.Store(3)
 	if got := succeed(t, "", "consume", "t", "-e"); got != "0\n1\n2\n" {
 		t.Errorf("the records are %q", got)
+	}
+	for verb, text := range map[string]string{
+		"topic describe t -o json":                      `"start_offset": 0`,
+		"group reset-offsets g --topic t --to-earliest": "PARTITION",
+	} {
+		refusals.Store(3)
+		want(t, succeed(t, "", strings.Fields(verb)...), text)
 	}
 	refusals.Store(1 << 30)
 	fail(t, exitFailed, "OFFSET_NOT_AVAILABLE", "", "consume", "t", "-e")

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // seed sends records through a client of its own.
@@ -286,7 +287,11 @@ func TestConsumeFromABrokerThatGoesAway(t *testing.T) {
 	reader, writer := io.Pipe()
 	go func() {
 		_, _ = bufio.NewReader(reader).ReadString('1')
-		cluster.Close()
+		// It keeps its port, or the broker of another test might get that.
+		cluster.Control(func(kmsg.Request) (kmsg.Response, error, bool) {
+			cluster.KeepControl()
+			return nil, io.EOF, true
+		})
 		_, _ = io.Copy(io.Discard, reader)
 	}()
 	var stderr bytes.Buffer
@@ -303,7 +308,7 @@ func FuzzParsePosition(f *testing.F) {
 	}
 	now := time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
 	f.Fuzz(func(t *testing.T, s string) {
-		p, err := parsePosition(s, now)
+		p, err := queuewire.ParsePosition(s, now)
 		if err == nil && p.Kind == admin.AtOffset && p.N < 0 {
 			t.Fatalf("%q is offset %d", s, p.N)
 		}

@@ -46,6 +46,8 @@ type deleteByName[T any] struct {
 	result          func(T) (name, result string)
 	columns         []table.Column // of --dry-run
 	row             func(T) []any
+	// affects adds a queue to a result if the deletion affects it, and returns how. Otherwise it returns "".
+	affects func(*T, admin.Queue) string
 }
 
 // addTo gives the verb its flags and its work.
@@ -58,17 +60,36 @@ func (d deleteByName[T]) addTo(a *app, cmd *cobra.Command) *cobra.Command {
 			do = d.preview
 		}
 		return a.confirmDelete(cmd.Context(), f, "Delete "+strings.Join(names, ", ")+" and "+d.contents+"?", func(ctx context.Context, c *admin.Client) error {
+			queues := admin.KnownQueues(ctx, c)
 			results, failures, err := do(ctx, c, names, f.ifExists)
 			if err != nil {
 				return err
 			}
+			notes := d.addQueues(results, queues)
 			if err := d.write(a, f, results); err != nil {
 				return err
+			}
+			if len(notes) > 0 && !f.isJSON() {
+				if err := a.say("%s", strings.Join(notes, "\n")); err != nil {
+					return err
+				}
 			}
 			return a.report(failures)
 		})
 	}
 	return cmd
+}
+
+// addQueues adds the affected queues to the results, and returns a note for each.
+func (d deleteByName[T]) addQueues(results []T, queues []admin.Queue) (notes []string) {
+	for i := range results {
+		for _, q := range queues {
+			if how := d.affects(&results[i], q); how != "" {
+				notes = append(notes, "note: "+how)
+			}
+		}
+	}
+	return notes
 }
 
 func (d deleteByName[T]) write(a *app, f *deleteFlags, results []T) error {

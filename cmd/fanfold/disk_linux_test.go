@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -180,10 +182,10 @@ func (s *server) administerWithoutSpace() {
 // TestDiskThatFailsLosesNothingAcknowledged writes to a broker whose disk fails
 // for every call from one moment on, and forgets what was not synced, as after a
 // loss of power. What was acknowledged, and what anybody has read, is there when
-// the disk works again. FANFOLD_KILLS is five times the number of failures.
+// the disk works again.
 func TestDiskThatFailsLosesNothingAcknowledged(t *testing.T) {
 	t.Parallel()
-	rounds := max(2, longtest.Count(t, "FANFOLD_KILLS", 0)/5)
+	rounds := longtest.Size(t, 2, 2, 10)
 	s := newServer(t)
 	disk := filepath.Join(s.root, "disk")
 	image := filepath.Join(s.root, "image")
@@ -194,7 +196,7 @@ func TestDiskThatFailsLosesNothingAcknowledged(t *testing.T) {
 	mountDisk(t, disk, mount)
 	s.dataDir = filepath.Join(disk, "data")
 	s.start()
-	l := newLoad(t, s.target(), longtest.Seed(t, "FANFOLD_SEED"), plainTopic, rollsTopic, trimmedTopic)
+	l := newLoad(t, s.target(), longtest.Seed(t), plainTopic, rollsTopic, trimmedTopic)
 	l.begin()
 	random := rand.New(rand.NewPCG(l.seed, 0))
 	for range rounds {

@@ -9,6 +9,8 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+
+	"github.com/fanfold/fanfold/internal/errno"
 )
 
 const (
@@ -98,7 +100,7 @@ func (w closableOutput) Write(p []byte) (int, error) {
 }
 
 func isClosedPipe(err error) bool {
-	if errors.Is(err, syscall.EPIPE) || errors.Is(err, io.ErrClosedPipe) {
+	if errno.Is(err, syscall.EPIPE) || errors.Is(err, io.ErrClosedPipe) {
 		return true
 	}
 	// ERROR_BROKEN_PIPE and ERROR_NO_DATA.

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build processes && unix
 
 package main
 
@@ -51,10 +51,10 @@ var (
 	gone = harm{"gone", func(file string, _ *rand.Rand) error { return os.RemoveAll(file) }}
 )
 
-// usedBytes returns the length of a file, and of a segment that without the zeros behind its batches.
+// usedBytes returns the length of a file, and of a segment or write-ahead log that without the zeros at its end.
 func usedBytes(file string) (int64, error) {
 	raw, err := os.ReadFile(file)
-	if filepath.Ext(file) == ".log" {
+	if filepath.Ext(file) == ".log" || strings.HasPrefix(filepath.Base(file), "wal-") {
 		raw = bytes.TrimRight(raw, "\x00")
 	}
 	return max(1, int64(len(raw))), err
@@ -75,6 +75,7 @@ var damages = []struct {
 	{"mark", "topics/*/*/mark", []harm{flipped, shortened, gone}, false},
 	{"index", "topics/*/*/*.index", []harm{flipped, shortened, gone}, false},
 	{"manifest", "topics/*/*/manifest", []harm{flipped, shortened, gone}, false},
+	{"write-ahead log", "wal-*", []harm{flipped, shortened, gone}, false},
 	{"name", "topics/*/name", []harm{flipped, shortened, gone}, false},
 	{"replica", "topics/*/[0-9]*", []harm{gone}, false},
 	{"topic", "topics/*", []harm{gone}, false},

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build processes && unix
 
 package main
 
@@ -16,21 +16,16 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
-// killsWanted is FANFOLD_CLUSTER_KILLS, the number of faults in each of the tests
-// of clusters of processes (some three seconds each), or few where it is not set.
-func killsWanted(t *testing.T, few int) int {
-	t.Helper()
-	return longtest.Count(t, "FANFOLD_CLUSTER_KILLS", few)
-}
-
-// clusterKills is the number of faults, and the seed of when they come, whom they
-// hit, and of what clients do. If the short form has none, the test is skipped.
+// clusterKills returns the number of faults in a test of a cluster of processes, which take some three
+// seconds each. The seed says when they come, whom they hit, and what clients do. few is the number in the
+// quick tier. If that is zero, the test begins with the ci tier, with one fault. It calls takeTurn.
 func clusterKills(t *testing.T, few int) (kills int, seed uint64) {
 	t.Helper()
-	if kills = killsWanted(t, few); kills == 0 {
-		t.Skip("set FANFOLD_CLUSTER_KILLS")
+	if few == 0 {
+		longtest.FromCI(t, "it runs a cluster under load and faults")
 	}
-	return kills, longtest.Seed(t, "FANFOLD_SEED")
+	takeTurn(t)
+	return longtest.Count(t, few, max(few, 1), 20), longtest.Seed(t)
 }
 
 // TestKilledNodesLoseNothing kills and stops the nodes of a cluster again and

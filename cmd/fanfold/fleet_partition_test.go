@@ -1,4 +1,4 @@
-//go:build unix
+//go:build processes && unix
 
 package main
 
@@ -19,23 +19,22 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
-// wirings are the ways to connect a fleet, and from how many faults on each is
-// used.
+// wirings are the ways to connect a fleet.
 var wirings = []struct {
 	name string
-	from int
+	slow bool
 	wire func(f *fleet) wiring
 }{
-	{"proxies", 0, func(f *fleet) wiring { return f.wireByProxies() }},
-	{"namespaces", 20, func(f *fleet) wiring { return f.wireByNamespaces() }},
+	{"proxies", false, func(f *fleet) wiring { return f.wireByProxies() }},
+	{"namespaces", true, func(f *fleet) wiring { return f.wireByNamespaces() }},
 }
 
 // eachWiring runs a test over each wiring.
 func eachWiring(t *testing.T, args []string, test func(t *testing.T, f *fleet, w wiring)) {
 	for _, w := range wirings {
 		t.Run(w.name, func(t *testing.T) {
-			if kills := killsWanted(t, 0); kills < w.from {
-				t.Skipf("set FANFOLD_CLUSTER_KILLS to %d or more", w.from)
+			if w.slow {
+				longtest.OnlyLong(t, "it repeats the test over another kind of network")
 			}
 			f := newFleet(t, 3, args...)
 			wired := w.wire(f)
@@ -183,7 +182,7 @@ const answeredApart = 20 * time.Second
 func TestNodeWithoutMajoritySaysSo(t *testing.T) {
 	t.Parallel()
 	eachWiring(t, nil, func(t *testing.T, f *fleet, w wiring) {
-		l := newLoad(t, f.target(), longtest.Seed(t, "FANFOLD_SEED"), pulseTopic)
+		l := newLoad(t, f.target(), longtest.Seed(t), pulseTopic)
 		f.createTopic(pulseTopic, 1)
 		c := newChaos(f, l.seed)
 		c.pulse, c.wiring, c.calm = l.newPulse(), w, true
@@ -193,7 +192,7 @@ func TestNodeWithoutMajoritySaysSo(t *testing.T) {
 		}{
 			{"apart", true, true}, {"not heard", true, false}, {"hears nothing", false, true},
 		} {
-			if way.name != "apart" && killsWanted(t, 0) == 0 {
+			if way.name != "apart" && !longtest.Long() {
 				continue
 			}
 			f.awaitInSync()

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build processes && unix
 
 package main
 
@@ -33,13 +33,11 @@ const drillGroup = "has-read"
 // restore`, and once without. The restored cluster has every record and offset that was
 // committed before the backup was begun. The copies that were not restored do not start.
 // The cluster itself elects nobody meanwhile, suspects nobody, and loses nothing.
-//
-// FANFOLD_DRILLS is the number of backups (2, and 20 in .ci/run; some twelve seconds each),
-// FANFOLD_SEED the seed of what clients do.
 func TestRestoreDrillsDisturbNobody(t *testing.T) {
-	slowTest(t, "FANFOLD_DRILLS")
+	longtest.FromCI(t, "each backup takes some twelve seconds")
 	t.Parallel()
-	drills, seed := longtest.Count(t, "FANFOLD_DRILLS", 2), longtest.Seed(t, "FANFOLD_SEED")
+	takeTurn(t)
+	drills, seed := longtest.Count(t, 2, 2, 20), longtest.Seed(t)
 	f := newFleet(t, 3, "--set", "auto.leader.rebalance.enable=false")
 	var metrics []string
 	for _, s := range f.nodes {

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build processes && unix
 
 package main
 
@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -47,6 +48,16 @@ var fleetArgs = []string{
 	"--set", "offsets.topic.num.partitions=5",
 	"--set", "group.initial.rebalance.delay.ms=100",
 	"--set", "leader.imbalance.check.interval.seconds=2",
+}
+
+// turns limits how many clusters run under load at a time. Each keeps a core busy, and with more of them
+// nodes would miss their heartbeats.
+var turns = make(chan struct{}, runtime.GOMAXPROCS(0))
+
+// takeTurn waits until the test may put a cluster under load. Call it once, and after t.Parallel.
+func takeTurn(t *testing.T) {
+	turns <- struct{}{}
+	t.Cleanup(func() { <-turns })
 }
 
 // newFleet prepares nodes that are not started yet.

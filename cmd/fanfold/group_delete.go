@@ -33,6 +33,13 @@ To keep the offsets before: fanfold group reset-offsets NAME --export --all-topi
 		result:  func(g admin.DeletedGroup) (name, result string) { return g.Name, g.Result },
 		columns: []table.Column{table.Left("WOULD BE DELETED"), table.Right("COMMITTED OFFSETS")},
 		row:     func(g admin.DeletedGroup) []any { return []any{g.Name, *g.Offsets} },
+		affects: func(g *admin.DeletedGroup, q admin.Queue) string {
+			if q.Group != g.Name {
+				return ""
+			}
+			g.Queues = append(g.Queues, q)
+			return "this deletes " + q.String() + ", with what it knows of each job"
+		},
 	}.addTo(a, cmd)
 }
 

@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -23,12 +25,9 @@ import (
 // again while groups of each kind read, commit and rebalance, and sees that no
 // acknowledged commit is lost, that no group is stuck, that members go on as
 // those that they were, and that each group handles every record.
-//
-// FANFOLD_KILLS is the number of kills (3, and 50 in `.ci/run long`), FANFOLD_SEED the
-// seed of when they come and of who joins and leaves.
 func TestKilledBrokerKeepsGroups(t *testing.T) {
 	t.Parallel()
-	kills, seed := longtest.Count(t, "FANFOLD_KILLS", 3), longtest.Seed(t, "FANFOLD_SEED")
+	kills, seed := longtest.Count(t, 3, 3, 50), longtest.Seed(t)
 
 	s := newServer(t, "--log-level", "info",
 		"--set", "group.initial.rebalance.delay.ms=100",

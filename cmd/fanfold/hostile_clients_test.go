@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -15,6 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // endsWithin sees that the broker closes the connection in time.
@@ -33,7 +37,7 @@ func (c *rawConn) endsWithin(d time.Duration) {
 }
 
 // TestHostileSlowClients has clients that send slowly, not at all, or do not
-// read. FANFOLD_HOSTILE=full waits for the time-outs that no setting changes.
+// read. The long tier waits for the time-outs that no setting changes.
 func TestHostileSlowClients(t *testing.T) {
 	t.Parallel()
 	v := newVictim(t, "--set", "connections.max.idle.ms=1s")
@@ -60,7 +64,7 @@ func TestHostileSlowClients(t *testing.T) {
 		}
 		t.Logf("a large request passes after %d ms", time.Since(began).Milliseconds())
 	})
-	if !hostileFull() {
+	if !longtest.Long() {
 		return
 	}
 	slow := map[string]*rawConn{}
@@ -155,7 +159,7 @@ func (v *victim) descriptors() int {
 }
 
 // TestHostileConnections opens very many connections that send nothing, or
-// garbage: 1,000, or 10,000 with FANFOLD_HOSTILE=full.
+// garbage: 1,000, or 10,000 in the long tier.
 func TestHostileConnections(t *testing.T) {
 	t.Parallel()
 	n := quickOr(1000, 10_000)

@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -8,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // TestHostileGroupLimits makes as many members and groups as there may be, and
@@ -150,7 +154,7 @@ func (h *hostileGroups) groupLimit(most int) {
 
 // TestHostileGroupMemory has members of whose requests little is to be kept.
 func TestHostileGroupMemory(t *testing.T) {
-	slowTest(t, "FANFOLD_HOSTILE")
+	longtest.FromCI(t, "it sends hundreds of megabytes")
 	t.Parallel()
 	h := newHostileGroups(t)
 	const size = 14 << 20

@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -21,12 +23,12 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
-// TestHostileHalfLogins has FANFOLD_CONNECTIONS clients (10,000 in `.ci/run long`, 200
-// otherwise) that stop in the middle of a TLS handshake or a login. All of them together take
+// TestHostileHalfLogins has many clients that stop in the middle of a TLS handshake or a login.
+// All of them together take
 // little memory, others are served and log in meanwhile, and afterwards the memory is free.
 func TestHostileHalfLogins(t *testing.T) {
 	t.Parallel()
-	count := longtest.Count(t, "FANFOLD_CONNECTIONS", 200)
+	count := longtest.Count(t, 200, 200, 10_000)
 	needFiles(t, count+1000)
 	for _, c := range []struct {
 		protocol string

@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -12,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -245,7 +248,7 @@ func compressedBatch(b []byte, codec record.Codec, encoder *zstd.Encoder) []byte
 // TestHostileCompression sends batches that decompress to far more than they
 // are to topics that compress anew, alone and many at once.
 func TestHostileCompression(t *testing.T) {
-	slowTest(t, "FANFOLD_HOSTILE")
+	longtest.FromCI(t, "it sends hundreds of megabytes")
 	t.Parallel()
 	v := newVictim(t)
 	v.createTopic("good", 1)

@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -67,7 +69,7 @@ func (v *victim) eachVersion(f func(key, version int16)) {
 }
 
 // TestHostileBodies sends bodies that are cut short, followed by something,
-// and spoiled. FANFOLD_HOSTILE=full does so at every byte of every version.
+// and spoiled. The long tier does so at every byte of every version.
 func TestHostileBodies(t *testing.T) {
 	t.Parallel()
 	v := newVictim(t)

@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -26,7 +28,7 @@ import (
 // The tests named TestHostile… send a broker process what no client sends, and
 // see that it answers or closes as it says it does, that a well-behaved client
 // is served meanwhile, that its memory stays bounded, and that its log names
-// peer and cause at a limited rate. FANFOLD_HOSTILE takes all positions,
+// peer and cause at a limited rate. The long tier takes all positions,
 // sizes and numbers instead of some.
 
 // answeredWithin is how long a hostile client waits for its answer, or for the
@@ -39,20 +41,9 @@ var answeredWithin = map[bool]time.Duration{false: 25 * time.Second, true: time.
 // and its read while others misbehave.
 const servedWithin = 20 * time.Second
 
-func hostileFull() bool { return longtest.Full("FANFOLD_HOSTILE") }
-
-// slowTest skips a test whose short form takes too long for `go test ./...`, unless FANFOLD_SLOW or the
-// variable of its long form is set. .ci/run finds these tests, and runs them each time.
-func slowTest(t *testing.T, variable string) {
-	t.Helper()
-	if !longtest.Full("FANFOLD_SLOW") && !longtest.Full(variable) {
-		t.Skipf("it is slow: set FANFOLD_SLOW=1 as .ci/run does, or %s", variable)
-	}
-}
-
-// quickOr is the first number, or the second in the full variant.
+// quickOr is the first number, or the second in the long tier.
 func quickOr(quick, full int) int {
-	if hostileFull() {
+	if longtest.Long() {
 		return full
 	}
 	return quick
@@ -504,7 +495,7 @@ func TestHostileFrames(t *testing.T) {
 				conn.closed()
 			}
 			attack()
-			if hostileFull() {
+			if longtest.Long() {
 				v.logs(attack, c.cause, "peer=127.0.0.1:")
 			}
 		})

@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -26,7 +28,7 @@ const (
 
 // TestGoSourceTreeThroughTheBroker sends a part of Go's own source tree through
 // a broker process, every line a record, and builds the files again from what
-// is read. FANFOLD_FULL_TREE=1 sends the whole tree, about two million lines.
+// is read. The long tier sends the whole tree, about two million lines.
 func TestGoSourceTreeThroughTheBroker(t *testing.T) {
 	t.Parallel()
 	tree, batch := goSource(t)
@@ -106,7 +108,7 @@ func goSource(t *testing.T) (tree, batchBytes string) {
 	// Small batches give a broker that is killed something to be killed in, but
 	// the longest line must fit.
 	batchBytes = jobMaxBytes
-	if !longtest.Full("FANFOLD_FULL_TREE") {
+	if !longtest.Long() {
 		src, batchBytes = filepath.Join(src, "encoding"), "8192"
 	}
 	if _, err := os.Stat(src); err != nil {

@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -12,12 +14,9 @@ import (
 // TestKilledBrokerLosesNothing kills a broker process with SIGKILL again and
 // again while many clients write, read, list, trim, create and delete, and
 // checks the history that they saw.
-//
-// FANFOLD_KILLS is the number of kills (3, and 50 in `.ci/run long`; about a second
-// each), FANFOLD_SEED the seed of what clients do and when kills come.
 func TestKilledBrokerLosesNothing(t *testing.T) {
 	t.Parallel()
-	kills, seed := longtest.Count(t, "FANFOLD_KILLS", 3), longtest.Seed(t, "FANFOLD_SEED")
+	kills, seed := longtest.Count(t, 3, 3, 50), longtest.Seed(t)
 
 	s := newServer(t, "--set", "log.retention.check.interval.ms=100")
 	l := newLoad(t, s.target(), seed, plainTopic, rollsTopic, relaxedTopic, trimmedTopic)

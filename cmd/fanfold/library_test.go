@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -26,9 +28,6 @@ func libraryClient(t *testing.T, cfg client.Config) *client.Client {
 // All nodes are restarted in turn under a long job. It runs once, although another worker waits.
 func TestRollingRestartUnderALongJobOfTheLibrary(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts three processes")
-	}
 	nodes := clusterWith(t, 3, "--set", "offsets.topic.num.partitions=1", "--set", "share.coordinator.state.topic.num.partitions=1")
 	awaitStatus(t, exitOK, "nodes       3 up\n")
 	want(t, succeed(t, "", "queue", "create", "jobs", "--visibility", "3s", "-p", "1"),

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -29,7 +30,7 @@ func newLog(a *app) *cobra.Command {
 		Args:  cobra.ArbitraryArgs,
 		RunE:  groupOf,
 	}
-	cmd.AddCommand(newLogVerify(a), newLogDump(a))
+	cmd.AddCommand(newLogVerify(a), newLogDump(a), newLogAcceptLoss(a))
 	return cmd
 }
 
@@ -45,8 +46,10 @@ func newLogVerify(a *app) *cobra.Command {
 		Use:   "verify DIR...",
 		Short: "Check every byte of partitions' files",
 		Long: `Reads every file of the partitions in DIR and checks it: checksums, order,
-indexes, journal, durable mark, snapshot manifest and, for a data directory, the
-vote file. Damage is named with file, position, offset and cause, and makes the
+indexes, journal, durable mark, snapshot manifest, the write-ahead log after a
+crash and, for a data directory, the vote file.
+
+Damage is named with file, position, offset and cause, and makes the
 exit status 1. What the next start repairs by itself (a torn tail after a crash,
 caches) is told too, and is no damage.
 ` + logArguments,
@@ -265,12 +268,15 @@ func (l logDir) verify(ctx context.Context, opts log.VerifyOptions) (verified, e
 // hold them, until release is called, and replays their write-ahead logs.
 func (a *app) findLogs(ctx context.Context, dirs []string) (found []logDir, release func(), err error) {
 	var locks []io.Closer
+	locked, began := map[string]bool{}, time.Now()
 	release = func() {
+		for root := range locked {
+			a.keepOwner(root, began)
+		}
 		for _, l := range locks {
 			_ = l.Close() // nothing was written
 		}
 	}
-	locked := map[string]bool{}
 	for _, dir := range dirs {
 		some, root, err := logsIn(filepath.Clean(dir))
 		if err == nil && root != "" && !locked[root] {
@@ -287,6 +293,18 @@ func (a *app) findLogs(ctx context.Context, dirs []string) (found []logDir, rele
 		found = append(found, some...)
 	}
 	return found, release, nil
+}
+
+// keepOwner calls giveToOwner for a data directory and all its partitions.
+func (a *app) keepOwner(root string, since time.Time) {
+	logs, _, _ := logsIn(root) // if they cannot be listed, nothing was written to them
+	err := giveToOwner(root, since)
+	for _, l := range logs {
+		err = errors.Join(err, giveToOwner(l.dir, since))
+	}
+	if err != nil {
+		fmt.Fprintf(a.stderr, "warning: %v; make the broker's user the owner of all files in %s\n", err, root)
+	}
 }
 
 // replayWAL brings the partitions of a data directory up to date after a crash. If that fails,

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
@@ -179,6 +180,7 @@ func TestWrongUsageExitsWith2AndNamesTheFix(t *testing.T) {
 		{"profile create none --brokers a:1", `a profile cannot be called "none"`},
 		{"profile list --brokers a:1", "does not take --brokers"},
 		{"topic list --profile x --client-config y", "leave one out"},
+		{"acl add bob --worker a --worker b", "it is given twice"},
 		{"version extra", "fanfold version"},
 		{"version --brokers x:1", "does not take --brokers"},
 		{"completion", "an argument is missing"},
@@ -401,3 +403,7 @@ func TestBrokersThatAreDown(t *testing.T) {
 		succeed(t, "", "consume", "t", "--group", "g", "-e", "--brokers", brokers)
 	}
 }
+
+// readyWithin is how long a test waits for a broker process to serve, to end, or to do what it was
+// asked for. It is far more than that takes, since others may use the machine.
+const readyWithin = 2 * time.Minute

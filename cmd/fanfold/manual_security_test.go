@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -23,9 +25,6 @@ var securedChapters = []string{"A secured broker in one command", "A secured clu
 // printed, but for addresses, and writes the files that the page shows.
 func TestSecurityManual(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts clusters")
-	}
 	for _, program := range []string{"bash", "openssl"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skip(err)

@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -18,7 +20,7 @@ import (
 // elsewhere are programs that do not run in a test. What they are told of fanfold is
 // checked by TestManualNamesCommandsThatExist.
 var elsewhere = []string{
-	"$EDITOR", "FANFOLD_CLUSTER_KILLS=20", "FANFOLD_SIM_MINUTES=2", "bash", "cd", "docker", "go", "install", "journalctl",
+	"$EDITOR", "FANFOLD_TIER=ci", "FANFOLD_TIER=long", "bash", "cd", "docker", "go", "install", "journalctl",
 	"kafka-client-metrics.sh", "kafka-configs.sh", "kill", "kubectl", "make",
 	"prometheus", "promtool", "systemctl", "useradd",
 }
@@ -49,7 +51,7 @@ var chapters = map[string]func(*manual){
 	},
 }
 
-// slowChapters change which nodes there are, or move all that a node has. FANFOLD_MANUAL=1
+// slowChapters change which nodes there are, or move all that a node has. The long tier
 // runs them, too.
 var slowChapters = []string{"Growing", "Shrinking", "A node that died", "Losing a majority", "Full disk"}
 
@@ -73,9 +75,6 @@ type manual struct {
 // TestManual runs the commands of README.md, docs and deploy as they are printed, but for
 // addresses and folders.
 func TestManual(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts clusters")
-	}
 	bash, err := exec.LookPath("bash")
 	if err != nil {
 		t.Skip("there is no bash")
@@ -85,7 +84,7 @@ func TestManual(t *testing.T) {
 	heading := ""
 	for _, file := range manualFiles(t) {
 		for _, p := range readPrinted(t, file) {
-			if p.inline || p.aside || slices.Contains(drillChapters, p.heading) || slices.Contains(slowChapters, p.heading) && !longtest.Full("FANFOLD_MANUAL") {
+			if p.inline || p.aside || slices.Contains(drillChapters, p.heading) || slices.Contains(slowChapters, p.heading) && !longtest.Long() {
 				continue
 			}
 			program, _, _ := strings.Cut(strings.TrimPrefix(p.text, "go run ./cmd/"), " ")

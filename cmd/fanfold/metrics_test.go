@@ -1,6 +1,9 @@
+//go:build processes && unix
+
 package main
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -23,6 +26,19 @@ func metricsAt(t *testing.T, url string) map[string]bool {
 	return there
 }
 
+// metricsInACluster also has those with a series for each peer.
+func metricsInACluster(t *testing.T) map[string]bool {
+	t.Helper()
+	address, err := proctest.FreeAddress()
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := newFleet(t, 3)
+	f.node(1).args = append(f.node(1).args, "--http-listen", address)
+	f.start()
+	return metricsAt(t, "http://"+address+"/metrics")
+}
+
 // Every metric that the alert rules of deploy/prometheus name is one that a broker has.
 func TestAlertRulesNameMetricsThatExist(t *testing.T) {
 	t.Parallel()
@@ -42,6 +58,7 @@ func TestAlertRulesNameMetricsThatExist(t *testing.T) {
 	for began := time.Now(); !there["fanfold_group_processing_seconds"] && time.Since(began) < readyWithin; pause(t.Context(), 200*time.Millisecond) {
 		there = metricsAt(t, "http://"+address+"/metrics") // groups are looked at now and then
 	}
+	maps.Copy(there, metricsInACluster(t))
 	there["up"] = true // Prometheus's own
 	for _, file := range []string{"prometheus/fanfold.rules.yml", "prometheus/fanfold.rules.test.yml", "grafana/fanfold-consumers.json"} {
 		rules, err := os.ReadFile(filepath.Join("..", "..", "deploy", filepath.FromSlash(file)))

@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -13,10 +15,6 @@ import (
 
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
-
-// readyWithin is how long a test waits for a broker process to serve, to end, or to do what it was
-// asked for. It is far more than that takes, since others may use the machine.
-const readyWithin = 2 * time.Minute
 
 // A server is `fanfold serve` as processes of their own, one after the other,
 // on one data directory and address.
@@ -65,6 +63,26 @@ func newServerIn(t *testing.T, root string, args ...string) *server {
 		}
 	})
 	return s
+}
+
+// gatewayPorts are the addresses of a node for HTTP, for SQS and SNS, and for AMQP.
+type gatewayPorts struct{ http, sqs, amqp string }
+
+// openGateways gives the server these ports, from its next start on.
+func (s *server) openGateways() gatewayPorts {
+	s.t.Helper()
+	p := gatewayPorts{unusedAddress(s.t), unusedAddress(s.t), unusedAddress(s.t)}
+	s.args = append(s.args, "--http-listen", p.http, "--sqs="+p.sqs, "--amqp="+p.amqp)
+	return p
+}
+
+func unusedAddress(t *testing.T) string {
+	t.Helper()
+	address, err := proctest.FreeAddress()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return address
 }
 
 // target is the server as what a load runs against.

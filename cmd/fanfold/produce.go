@@ -12,9 +12,11 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin/records"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/text/recordtext"
 	"github.com/fanfold/fanfold/internal/text/table"
 	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/protocol/record"
 )
 
 // produceFlags are the flags of produce, as given.
@@ -24,6 +26,7 @@ type produceFlags struct {
 	keyDelimiter string
 	layout       string
 	fromJSON     bool
+	text         bool
 	headers      []string
 	partition    int32
 	null         bool
@@ -61,6 +64,10 @@ func newProduce(a *app) *cobra.Command {
 standard input is a record; -K splits it into key and value, -D sets another end
 than the newline, --format reads what consume --format wrote.
 
+Bytes are sent as they are. For a file from Windows or a spreadsheet, --text
+converts UTF-16 to UTF-8, drops the byte-order mark, and takes \r\n and \r as
+line ends. Without it, such input gets one warning.
+
 Formats have kcat's tokens: %k key, %s value, %h headers a=b,c=d, %p partition,
 %T timestamp in ms, %K %S lengths of key and value, %R the value's length as 4
 bytes; \n \t \0 \xNN are bytes. With '%K,%k%R%s' any bytes pass. A comma in a
@@ -97,9 +104,22 @@ the exit status is 1.`,
 		if err != nil {
 			return err
 		}
+		if err := a.chooseDecoding(&f, source, cmd.Flags().Changed("text")); err != nil {
+			return err
+		}
+		a.noteWrongDelays(source)
 		return a.produce(cmd.Context(), &f, source, args[0], isJSON())
 	}
 	return cmd
+}
+
+// noteWrongDelays warns of delay headers that a queue cannot read. They are still sent, as by any Kafka client.
+func (a *app) noteWrongDelays(source *records.Source) {
+	for _, h := range source.Headers {
+		if err := sharehub.CheckDelay([]record.RecordHeader{{Key: []byte(h.Key), Value: h.Value}}); err != nil {
+			a.note("warning: " + err.Error() + "; a queue may make dead letters of these records")
+		}
+	}
 }
 
 func (f *produceFlags) add(cmd *cobra.Command) {
@@ -108,6 +128,7 @@ func (f *produceFlags) add(cmd *cobra.Command) {
 	flags.StringVarP(&f.key, "key", "k", "", "`key` of every record")
 	flags.StringVarP(&f.keyDelimiter, "key-delimiter", "K", "", "`text` that parts the key from the value in each line")
 	flags.StringVarP(&f.layout, "format", "f", "", "`format` of the input, for example '%k\\t%s\\n'")
+	flags.BoolVar(&f.text, "text", false, "read the input as text in UTF-8 or UTF-16, with any line ends, and send UTF-8")
 	flags.BoolVar(&f.fromJSON, "from-json", false, "read key, value and headers from lines that consume -o json or the console wrote")
 	flags.BoolVar(&f.keepPartitions, "keep-partitions", false, "with --from-json: send each record to the partition that its line names")
 	flags.BoolVar(&f.keepTimestamps, "keep-timestamps", false, "with --from-json: give each record the timestamp that its line names")

@@ -440,3 +440,11 @@ func TestParseTime(t *testing.T) {
 		}
 	}
 }
+
+func TestProduceWarnsOfAWrongDelay(t *testing.T) {
+	t.Parallel()
+	newBroker(t, kfake.SeedTopics(1, "t"))
+	for value, text := range map[string]string{"soon": "warning: header fanfold.deliver.at", "1800000000000000": "looks like microseconds"} {
+		want(t, fanfold(t, "job", "produce", "t", "-H", "fanfold.deliver.at="+value).stderr, text)
+	}
+}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 func newQueue(a *app) *cobra.Command {
@@ -43,7 +43,7 @@ func addQueueGroup(a *app, cmd *cobra.Command) func(topic string) admin.Queue {
 	_ = cmd.RegisterFlagCompletionFunc("group", a.completeGroups(0))
 	return func(topic string) admin.Queue {
 		if topic != "" && cmd.Name() != "create" && cluster.ValidateTopicName(topic) != nil {
-			topic = front.Name{Name: topic}.Queue().Topic
+			topic = queueapi.Name{Name: topic}.Queue().Topic
 		}
 		if group == "" {
 			return admin.Queue{Topic: topic, Group: topic}

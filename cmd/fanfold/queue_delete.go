@@ -17,10 +17,11 @@ func newQueueDelete(a *app) *cobra.Command {
 		Use:     "delete NAME",
 		Aliases: []string{"rm"},
 		Short:   "Delete a queue",
-		Long: `Deletes the share group of a queue, with its settings and with what it knows of
-each job. It must have no workers. The records stay in the topic, where others may
-read them; --topics deletes the topic and the dead letters too, if no other share
-group works on them.
+		Long: `Deletes a queue, with its settings and with what it knows of each job. Stop its
+Kafka workers first. Workers over AMQP, HTTP and SQS lose their jobs. Its share
+group goes too, unless that has queues on other topics.
+The records stay in the topic, where others may read them; --topics deletes the
+topic and the dead letters too, if no other queue needs them.
 
 On a terminal it asks first; --yes answers. Without a terminal, as in a script, it
 does not ask: it deletes at once. --dry-run deletes nothing and shows what would go.`,
@@ -35,22 +36,22 @@ does not ask: it deletes at once. --dry-run deletes nothing and shows what would
 	f := addDeleteFlags(cmd, "queue")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q := queue(args[0])
-		question := fmt.Sprintf("Delete group %s and what it knows of each job?", q.Group)
+		question := fmt.Sprintf("Delete %s and what it knows of each job?", q)
 		if topics {
-			question = fmt.Sprintf("Delete group %s, topic %s with all its records, and its dead letters?", q.Group, q.Topic)
+			question = fmt.Sprintf("Delete %s, topic %s with all its records, and its dead letters?", q, q.Topic)
 		}
 		return a.confirmDelete(cmd.Context(), f, question, func(ctx context.Context, c *admin.Client) error {
 			deleted, err := admin.DeleteQueue(ctx, c, q, admin.QueueDeletion{Topics: topics, IfExists: f.ifExists, DryRun: f.dryRun})
 			if err != nil {
 				return err
 			}
-			return a.writeDeletedQueue(deleted, f.isJSON())
+			return a.writeDeletedQueue(q, deleted, f.isJSON())
 		})
 	}
 	return cmd
 }
 
-func (a *app) writeDeletedQueue(d *admin.DeletedQueue, asJSON bool) error {
+func (a *app) writeDeletedQueue(q admin.Queue, d *admin.DeletedQueue, asJSON bool) error {
 	if asJSON {
 		return a.writeJSON(d)
 	}
@@ -58,13 +59,21 @@ func (a *app) writeDeletedQueue(d *admin.DeletedQueue, asJSON bool) error {
 		return a.say("%s does not exist", d.Group)
 	}
 	text := d.Result + ": group " + d.Group
+	if d.GroupStays {
+		text = d.Result + ": " + q.String()
+	}
 	if d.Ready != nil && *d.Ready > 0 {
 		text += ", with " + units.Plural(*d.Ready, "job") + " not finished"
 	}
 	for _, t := range d.Topics {
 		text += "\n" + d.Result + ": topic " + t.Name
 	}
-	if len(d.Kept) > 0 {
+	if d.GroupStays {
+		text += "\nkept for its other queues: group " + d.Group
+	}
+	if len(d.Kept) > 0 && d.Needed {
+		text += "\nkept with all records: " + strings.Join(d.Kept, ", ")
+	} else if len(d.Kept) > 0 {
 		text += fmt.Sprintf("\nkept with all records: %s; delete with: fanfold topic delete %s", strings.Join(d.Kept, ", "), strings.Join(d.Kept, " "))
 	}
 	return a.say("%s", text)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -25,7 +26,11 @@ func newQueueDescribe(a *app) *cobra.Command {
   blocked  behind a job with the same key, or behind an open transaction
   dead     given up: rejected, or delivered too often
 
-who works on it, its settings, and advice where something is in its way.`,
+who works on it, its settings, and advice where something is in its way.
+
+Workers of all protocols are listed, with how many jobs each holds, and for how
+long it has had the oldest. For HTTP and SQS these are the callers of the last
+minute, and those that still hold a job.`,
 		Example: `  fanfold queue describe emails
   fanfold queue describe orders --group billing
   fanfold queue describe emails -o json | jq .ready`,
@@ -63,7 +68,7 @@ func (a *app) writeQueue(s *admin.QueueState) error {
 		dead += fmt.Sprintf(", and %d on the way", *s.Dying)
 	}
 	fmt.Fprintf(&out, "  group    %s\n  ready    %s\n  locked   %s\n  delayed  %s\n  blocked  %s\n  dead     %s\n  oldest   %s\n  workers  %d\n",
-		s.Group, orDash(s.Ready)+unreadText(s.Unread)+priorityText(s.Priority), orDash(s.Locked), orDash(s.Delayed), orDash(s.Blocked), dead, ageSince(s.Oldest), len(s.Members))
+		s.Group, orDash(s.Ready)+unreadText(s.Unread)+priorityText(s.Priority), orDash(s.Locked), orDash(s.Delayed), orDash(s.Blocked), dead, ageSince(s.Oldest), s.NumWorkers)
 	if s.Removed != nil {
 		fmt.Fprintf(&out, "  removed  %s\n", s.Removed)
 	}
@@ -93,18 +98,26 @@ func priorityText(highest uint8) string {
 	return fmt.Sprintf(", first those with priority %d", highest)
 }
 
+func (a *app) writeWorkers(out io.Writer, s *admin.QueueState) error {
+	if len(s.Workers) == 0 {
+		return nil
+	}
+	t := a.newTable(table.Left("WORKER"), table.Left("PROTOCOL"), table.Left("USER"), table.Left("ADDRESS"),
+		table.Right("PREFETCH"), table.Right("HOLDS"), table.Right("FOR"), table.Left(""))
+	t.Indent = "  "
+	for _, w := range s.WorkerRows(time.Now()) {
+		t.Row(w.Name, w.Protocol, w.User, w.Address, w.Prefetch, w.Held, w.For, w.Note)
+	}
+	fmt.Fprintln(out)
+	if s.NumWorkers > len(s.Workers) {
+		fmt.Fprintf(out, "  The first %d of %d workers:\n", len(s.Workers), s.NumWorkers)
+	}
+	return t.Write(out)
+}
+
 func (a *app) writeQueueParts(out io.Writer, s *admin.QueueState) error {
-	if len(s.Members) > 0 {
-		t := a.newTable(table.Left("WORKER"), table.Left("CLIENT"), table.Left("HOST"), table.Left("PARTITIONS"))
-		t.Indent = "  "
-		for i := range s.Members {
-			m := &s.Members[i]
-			t.Row(m.ID, m.ClientID, m.Host, admin.PartitionsText(m.Assigned))
-		}
-		fmt.Fprintln(out)
-		if err := t.Write(out); err != nil {
-			return err
-		}
+	if err := a.writeWorkers(out, s); err != nil {
+		return err
 	}
 	t := a.newTable(table.Right("PARTITION"), table.Right("FIRST OPEN"), table.Right("READY"), table.Right("LOCKED"), table.Right("DELAYED"), table.Right("BLOCKED"), table.Right("OLDEST"), table.Left(""))
 	t.Indent = "  "

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/text/table"
 )
 
@@ -41,7 +41,7 @@ character, [a-c] for one of a few.`,
 				return err
 			}
 			queues = slices.DeleteFunc(queues, func(s admin.QueueState) bool {
-				name, ok := front.ParseName(s.Topic)
+				name, ok := catalog.ParseName(s.Topic)
 				return !admin.Matches(pattern, s.Topic) && (!ok || !admin.Matches(pattern, name.Name))
 			})
 			if isJSON() {
@@ -69,7 +69,7 @@ func (a *app) writeQueues(queues []admin.QueueState) error {
 
 // amqpName is what programs call the queue of a topic, or "-" if that is the topic's name.
 func amqpName(topic string) string {
-	switch name, ok := front.ParseName(topic); {
+	switch name, ok := catalog.ParseName(topic); {
 	case !ok || name.Name == topic:
 		return "-"
 	case name.VirtualHost != "":

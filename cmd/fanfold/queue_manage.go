@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/table"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
@@ -165,7 +166,7 @@ Positions:
 		if to == "" {
 			return usagef("say where to begin: --to POSITION, such as beginning, -1h or 1234")
 		}
-		at, err := parsePosition(to, time.Now())
+		at, err := queuewire.ParsePosition(to, time.Now())
 		if err != nil {
 			return usagef("--to: %s", err)
 		}

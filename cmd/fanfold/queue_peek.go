@@ -75,7 +75,7 @@ func recordState(r *admin.QueuedRecord) string {
 		text += " for " + admin.AgeText(max(0, *r.Until-time.Now().UnixMilli()))
 	}
 	if r.Member != "" {
-		text += " by " + r.Member
+		text += " by " + cmp.Or(r.Worker, r.Member)
 	}
 	if r.Reason != "" {
 		text += ": " + shortText(&r.Reason, 80)

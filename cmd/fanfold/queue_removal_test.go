@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import "testing"
@@ -20,9 +22,9 @@ func TestQueueRemovalFlags(t *testing.T) {
 	succeed(t, "", "topic", "delete", "late", "--yes")
 	want(t, succeed(t, "", "queue", "describe", "q"), "wait for it; create it with: fanfold queue create late")
 
-	// Deletions that were interrupted after the group, and after the topics, are finished by the next.
+	// A queue goes with its group. One that has lost its topic stays until it is deleted.
 	succeed(t, "", "group", "delete", "q", "--yes")
-	want(t, succeed(t, "", "queue", "delete", "q", "--topics"), "deleted: topic q")
+	fail(t, exitFailed, "there is no queue", "", "queue", "delete", "q", "--topics")
 	want(t, succeed(t, "", "queue", "delete", "late", "--topics"), "deleted: topic dlq.late")
 	for _, name := range []string{"q", "late"} {
 		want(t, succeed(t, "", "queue", "delete", name, "--if-exists"), "does not exist")

@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -19,9 +21,6 @@ type securedServer struct {
 
 func newSecuredServer(t *testing.T, users []string, args ...string) *securedServer {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts a broker")
-	}
 	s := &securedServer{test: t, password: password(t, "secret")}
 	s.server = newServer(t, append([]string{"--secure", "--admin-password-file", s.password}, args...)...)
 	s.start()

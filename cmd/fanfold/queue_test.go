@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -7,12 +9,35 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // queueOf is what describe tells of a queue.
 func queueOf(t *testing.T, args ...string) admin.QueueState {
 	t.Helper()
 	return decode[admin.QueueState](t, succeed(t, "", append([]string{"queue", "describe", "-o", "json"}, args...)...))
+}
+
+func TestQueueWithoutATopic(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	s.start()
+	useBrokers(t, s.address)
+
+	want(t, succeed(t, "", "queue", "create", "a", "--dry-run"), `would create queue "a"`, "dlq.a: would be created")
+	want(t, succeed(t, "", "queue", "create", "a", "--max-length", "2"), `created queue "a"`)
+	succeed(t, "", "queue", "create", "a", "--group", "second")
+	want(t, succeed(t, "", "topic", "delete", "a"), `leaves queue "a" without a topic`, "fanfold queue delete a --group second")
+	want(t, succeed(t, "", "queue", "list"), "without a topic")
+	want(t, succeed(t, "", "queue", "describe", "a"), "its topic was deleted")
+	succeed(t, "", "queue", "delete", "a", "--group", "second")
+	fail(t, exitFailed, "there is no queue", "", "queue", "describe", "a", "--group", "second")
+
+	want(t, succeed(t, "", "queue", "create", "a"), `created queue "a"`)
+	if q := queueOf(t, "a"); q.NoTopic || slices.ContainsFunc(q.Configs, func(c admin.DescribedConfig) bool { return c.Name == setting.MaxJobs }) {
+		t.Errorf("the new queue has inherited: %+v", q)
+	}
+	want(t, succeed(t, "", "group", "delete", "a"), `deletes queue "a"`)
 }
 
 // TestQueueCreate makes a queue, finds what was published before the first worker came, and
@@ -43,7 +68,7 @@ func TestQueueCreate(t *testing.T) {
 		t.Errorf("made again: %+v", again)
 	}
 	again = decode[admin.MadeQueue](t, succeed(t, "", "queue", "create", "emails", "--max-deliveries", "3", "--partitions", "8", "-o", "json"))
-	if !slices.Equal(again.Changes, []admin.TopicChanged{{What: admin.ConfigDeliveries, Before: "5", After: "3"}}) || len(again.Notes) != 1 {
+	if !slices.Equal(again.Changes, []admin.TopicChanged{{What: setting.Deliveries, Before: "5", After: "3"}}) || len(again.Notes) != 1 {
 		t.Errorf("made again otherwise: %+v", again)
 	}
 	want(t, succeed(t, "", "queue", "create", "emails", "--order-by-key", "--delays=false"), "fanfold.delivery.delays = false (was true)", "fanfold.delivery.order = key (was none)")
@@ -103,10 +128,10 @@ func TestQueueDelete(t *testing.T) {
 	want(t, succeed(t, "", "queue", "delete", "q", "--topics"), "deleted: group q", "deleted: topic q", "deleted: topic dlq.q")
 	fail(t, exitFailed, "there is no queue", "", "queue", "delete", "q")
 	want(t, succeed(t, "", "queue", "delete", "q", "--if-exists"), "does not exist")
-	if made := decode[admin.MadeQueue](t, succeed(t, "", "queue", "create", "q", "-o", "json")); slices.ContainsFunc(made.Changes, func(c admin.TopicChanged) bool { return c.What == admin.ConfigLock }) || made.Existed {
+	if made := decode[admin.MadeQueue](t, succeed(t, "", "queue", "create", "q", "-o", "json")); slices.ContainsFunc(made.Changes, func(c admin.TopicChanged) bool { return c.What == setting.Visibility }) || made.Existed {
 		t.Errorf("a new queue has what the old one had: %+v", made)
 	}
-	if q := queueOf(t, "q"); slices.ContainsFunc(q.Configs, func(c admin.DescribedConfig) bool { return c.Name == admin.ConfigLock }) {
+	if q := queueOf(t, "q"); slices.ContainsFunc(q.Configs, func(c admin.DescribedConfig) bool { return c.Name == setting.Visibility }) {
 		t.Errorf("a new queue has the settings of the old one: %+v", q.Configs)
 	}
 }

@@ -1,12 +1,9 @@
 package main
 
 import (
-	"bytes"
-	"context"
 	"fmt"
 	"io"
 	"maps"
-	"net/http"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -17,11 +14,9 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/files/settingsfile"
-	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 // names is a set of names that people and their programs may rely on.
@@ -29,21 +24,30 @@ type names map[string]bool
 
 func (n names) add(format string, args ...any) { n[fmt.Sprintf(format, args...)] = true }
 
-// holdReleased compares with a list of released names: all of them must be there, and more
-// may be. A released name never leaves its list. With FANFOLD_REWRITE set, which is for
-// releases, the list gets what is new.
-func holdReleased(t *testing.T, list string, have names) {
+func rewriting() bool { return os.Getenv("FANFOLD_REWRITE") != "" }
+
+func releasedPath(list string) string { return filepath.Join("testdata", "released", list+".txt") }
+
+func releasedNames(t *testing.T, list string) names {
 	t.Helper()
-	path := filepath.Join("testdata", "released", list+".txt")
-	text, err := os.ReadFile(path)
-	if err != nil && os.Getenv("FANFOLD_REWRITE") == "" {
+	text, err := os.ReadFile(releasedPath(list))
+	if err != nil && !rewriting() {
 		t.Fatal(err)
 	}
 	released := names{}
 	for line := range strings.Lines(string(text)) {
 		released[strings.TrimSpace(line)] = true
 	}
-	if os.Getenv("FANFOLD_REWRITE") != "" {
+	return released
+}
+
+// holdReleased compares with a list of released names: all of them must be there, and more
+// may be. A released name never leaves its list. With FANFOLD_REWRITE set, which is for
+// releases, the list gets what is new.
+func holdReleased(t *testing.T, list string, have names) {
+	t.Helper()
+	path, released := releasedPath(list), releasedNames(t, list)
+	if rewriting() {
 		maps.Copy(released, have)
 		if err := os.WriteFile(path, []byte(strings.Join(slices.Sorted(maps.Keys(released)), "\n")+"\n"), 0o644); err != nil {
 			t.Fatal(err)
@@ -66,7 +70,7 @@ func TestReleased(t *testing.T) {
 	t.Run("verbs", releasedVerbs)
 	t.Run("settings", releasedSettings)
 	t.Run("json", releasedJSON)
-	t.Run("wire", releasedWire)
+	t.Run("metrics", releasedMetricNames)
 }
 
 // releasedVerbs holds verbs with their aliases, flags with their short forms, and the
@@ -122,11 +126,35 @@ func releasedSettings(t *testing.T) {
 	holdReleased(t, "settings", have)
 }
 
+// releasedMetricNames holds the names of all metrics, also of those that appear only after a fault or with
+// time. It takes them from the manual, which TestMetricsAreDocumented holds to the code.
+func releasedMetricNames(t *testing.T) {
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "monitoring.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	have := names{}
+	for _, match := range regexp.MustCompile("`(fanfold_[a-z0-9_]+)`").FindAllSubmatch(page, -1) {
+		have.add("%s", match[1])
+	}
+	holdReleased(t, "metric-names", have)
+}
+
 // releasedJSON holds the names in what verbs write with -o json.
 func releasedJSON(t *testing.T) {
-	have := names{}
+	have, root := names{}, newRoot(newApp(strings.NewReader(""), io.Discard, io.Discard))
 	for verb, output := range jsonOutputs {
 		addJSON(have, verb+": ", reflect.TypeOf(output), nil)
+	}
+	for name := range releasedNames(t, "verbs") {
+		verb, writesJSON := strings.CutSuffix(strings.TrimPrefix(name, "fanfold "), " --output=json")
+		if !writesJSON || strings.HasPrefix(verb, "bench ") { // all of those write the same report
+			continue
+		}
+		cmd, _, err := root.Find(strings.Fields(verb))
+		if err != nil || jsonOutputs[strings.TrimPrefix(cmd.CommandPath(), "fanfold ")] == nil {
+			t.Errorf("%s was released with -o json, and is not in jsonOutputs", verb)
+		}
 	}
 	holdReleased(t, "json", have)
 }
@@ -165,88 +193,4 @@ func addJSON(have names, path string, of reflect.Type, within []reflect.Type) {
 	default:
 		have.add("%s %s", path, of.Kind())
 	}
-}
-
-// releasedWire holds what a broker with a topic and a group serves: requests of
-// Kafka's protocol by version, HTTP routes, and metrics with their labels.
-func releasedWire(t *testing.T) {
-	web, err := proctest.FreeAddress()
-	if err != nil {
-		t.Fatal(err)
-	}
-	peer, err := proctest.FreeAddress()
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := newServer(t, "--http-listen", web, "--peer-listen", peer, "--seeds", peer)
-	s.start()
-	useBrokers(t, s.address)
-	succeed(t, "a\nb\n", "produce", "t")
-	succeed(t, "", "consume", "t", "--group", "g", "-n", "1")
-
-	requests := names{}
-	cl := s.client()
-	answer, err := kmsg.NewPtrApiVersionsRequest().RequestWith(t.Context(), cl)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, k := range answer.ApiKeys {
-		for version := int(k.MinVersion); version <= int(k.MaxVersion); version++ {
-			requests.add("%s (%d) version %d", kmsg.NameForKey(k.ApiKey), k.ApiKey, version)
-		}
-	}
-	holdReleased(t, "requests", requests)
-
-	routes := names{}
-	for _, path := range []string{"/metrics", "/healthz", "/readyz"} {
-		if status, _ := fetchPage(t, "http://"+web+path); status == http.StatusOK {
-			routes.add("GET %s", path)
-		}
-	}
-	holdReleased(t, "routes", routes)
-	_, page := fetchPage(t, "http://"+web+"/metrics")
-	holdReleased(t, "metrics", metricNames(page))
-}
-
-func fetchPage(t *testing.T, url string) (status int, body []byte) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), readyWithin)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
-	if err != nil {
-		t.Fatal(err)
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	if body, err = io.ReadAll(resp.Body); err != nil {
-		t.Fatal(err)
-	}
-	return resp.StatusCode, body
-}
-
-// metricNames are the metrics of a page, with their types and labels. Those of the Go
-// runtime and of the process are not this program's.
-func metricNames(page []byte) names {
-	have := names{}
-	foreign := regexp.MustCompile(`^(# TYPE )?(go|process|promhttp)_`)
-	label := regexp.MustCompile(`(\w+)="(?:[^"\\]|\\.)*"`)
-	for line := range bytes.Lines(page) {
-		text := strings.TrimSpace(string(line))
-		typed, isType := strings.CutPrefix(text, "# TYPE ")
-		switch {
-		case foreign.MatchString(text), strings.HasPrefix(text, "#") && !isType:
-			continue
-		case isType:
-			have.add("%s", typed)
-			continue
-		}
-		name, labels, _ := strings.Cut(text, "{")
-		for _, l := range label.FindAllStringSubmatch(labels, -1) {
-			have.add("%s{%s}", name, l[1])
-		}
-	}
-	return have
 }

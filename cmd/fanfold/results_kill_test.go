@@ -1,4 +1,4 @@
-//go:build unix
+//go:build processes && unix
 
 package main
 
@@ -24,7 +24,7 @@ func init() { programs[resultsCommand] = workForResults }
 // result for each. In the end each job has one result.
 func TestKilledBrokerAndWorkersPublishEachResultOnce(t *testing.T) {
 	t.Parallel()
-	kills, seed := longtest.Count(t, "FANFOLD_KILLS", 3), longtest.Seed(t, "FANFOLD_SEED")
+	kills, seed := longtest.Count(t, 3, 3, 50), longtest.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	s := newServer(t, "--set", "transaction.state.log.num.partitions=2", "--set", "share.coordinator.state.topic.num.partitions=2",
 		"--set", "transaction.abort.timed.out.transaction.cleanup.interval.ms=500")

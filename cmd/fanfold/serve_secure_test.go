@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -13,9 +15,6 @@ import (
 // to log in.
 func TestServeSecure(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts a broker")
-	}
 	s := newServer(t, "--secure")
 	s.start()
 	out := s.Stdout()
@@ -88,9 +87,6 @@ func TestServeSecure(t *testing.T) {
 
 // Settings may name the protocol that --secure gives the listeners, and get its certificate.
 func TestServeSecuresNamedListeners(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a broker")
-	}
 	t.Parallel()
 	for _, flag := range []string{"--listen", "--advertise"} {
 		t.Run(flag, func(t *testing.T) {
@@ -107,9 +103,6 @@ func TestServeSecuresNamedListeners(t *testing.T) {
 // With --secure=new, what was open stays open, and what is new is secured. A password that is in a
 // file is not printed.
 func TestServeSecuresWhatIsNew(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a broker")
-	}
 	t.Parallel()
 	s := newServer(t)
 	s.start()

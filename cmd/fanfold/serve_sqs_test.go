@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -26,9 +28,6 @@ func TestCertificateHasHostsOfGateways(t *testing.T) {
 
 func TestServeSaysHowSQSIsSecured(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts a broker")
-	}
 	// In capitals the name counts as one that other machines reach, and still is loopback.
 	s := newServer(t, "--secure", "--sqs=LOCALHOST:0", "--set", "sqs.anonymous=true",
 		"--amqp=LOCALHOST:0", "--set", "amqp.anonymous=true", "--set", "console.anonymous=true")

@@ -1,3 +1,5 @@
+//go:build processes
+
 package main
 
 import (
@@ -17,9 +19,6 @@ import (
 // The provider has an authority of its own, and is down at first.
 func TestNodeIsReadyWhenItHasTheKeys(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts a broker")
-	}
 	public, _, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)

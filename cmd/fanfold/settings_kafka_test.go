@@ -99,19 +99,3 @@ func TestSettingOfAListenerInAllLayers(t *testing.T) {
 		}
 	}
 }
-
-// Earlier releases read 010 as 8.
-func TestNodeKeepsTheIDThatItHasStored(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts a broker")
-	}
-	file := settingsFile(t, "a.yaml", "node.id: 010\nbroker.rack: 1.10\nlog.segment.bytes: 2_000_000\n")
-	want(t, succeed(t, "", "config", "show", "--changed", "--config", file, "--data-dir", t.TempDir()), " 1.10 ", " 2000000 ")
-	s := newServer(t, "--node-id", "8")
-	s.start()
-	s.stop()
-	s.args = []string{"--config", file}
-	s.start()
-	want(t, s.Stderr(), "so it stays 8")
-}

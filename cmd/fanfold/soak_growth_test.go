@@ -1,4 +1,4 @@
-//go:build unix
+//go:build processes && unix
 
 package main
 
@@ -171,7 +171,7 @@ func TestGrowthIsToldFromNoise(t *testing.T) {
 	}
 }
 
-// checkGrowth prints the growth of each node, and judges it if the run is long enough.
+// checkGrowth prints the growth of each node, and judges it.
 func (s *soak) checkGrowth(length time.Duration) {
 	var table []byte
 	for i, samples := range s.samples {
@@ -180,9 +180,6 @@ func (s *soak) checkGrowth(length time.Duration) {
 		}
 		all, err := growthOf(samples, length, i+1 == survivor)
 		s.t.Logf("figures: node %d in the second half: %v", i+1, all)
-		if length < soakJudged {
-			continue
-		}
 		if err != nil {
 			s.t.Errorf("the growth of node %d cannot be judged: %v", i+1, err)
 		}
@@ -193,9 +190,6 @@ func (s *soak) checkGrowth(length time.Duration) {
 		}
 	}
 	s.keep("samples", table)
-	if length < soakJudged {
-		s.t.Logf("growth is not judged: that needs a run of %v", soakJudged)
-	}
 }
 
 // sample measures all nodes.

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build processes && unix
 
 package main
 
@@ -21,7 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	amqp "github.com/fanfold/fanfold/internal/gateway/amqp/frame"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/testing/amqpwire"
 	"github.com/fanfold/fanfold/internal/testing/history"
 	"github.com/fanfold/fanfold/internal/testing/httpwire"
@@ -459,7 +459,7 @@ func (c *amqpClient) take() (jobs []takenJob, err error) {
 		tag, _ := r.Delivery()
 		got := c.history.Now() - int64(time.Since(r.At))
 		jobs = append(jobs, takenJob{value: history.ParsePayload(r.Body), asked: got, tag: tag})
-		for len(c.unsure) > 0 && got-c.unsure[0].at > int64(2*front.HoldFor) { // the channel has outlived it
+		for len(c.unsure) > 0 && got-c.unsure[0].at > int64(2*queueapi.HoldFor) { // the channel has outlived it
 			v := c.unsure[0]
 			v.told(v.job, history.OK, v.at)
 			c.unsure = c.unsure[1:]

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build processes && unix
 
 package main
 
@@ -252,6 +252,24 @@ func (s *soakQueues) churn(p queueProtocol, producer uint32, random *rand.Rand) 
 		s.manage("delete", q, random, queueClient.remove)
 		s.progress.add(activity, 1)
 	}
+}
+
+// awaitProgress waits until each queue has confirmed one more job, and its workers have accepted one more.
+func (s *soakQueues) awaitProgress(when string) {
+	began := time.Now()
+	s.eventually("the queues "+when, func() error {
+		still := s.progress.each(func(name string, a *activity) string {
+			ofJobs := strings.HasSuffix(name, " confirmed") || strings.HasSuffix(name, " accepted")
+			if ofJobs && (a.count == 0 || a.last.Before(began)) {
+				return name
+			}
+			return ""
+		})
+		if len(still) > 0 {
+			return fmt.Errorf("no progress in %q", still)
+		}
+		return nil
+	})
 }
 
 // end waits until the queues are empty, and checks the rest of their jobs. The publishers have stopped.

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build processes && unix
 
 package main
 
@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/testing/longtest"
-	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 const (
@@ -26,9 +25,9 @@ const (
 	// soakRetention is how long topics keep their records. Readers must keep up with that.
 	soakRetention = 2 * time.Minute
 
-	// soakJudged is the shortest run whose growth is judged. Some things stay for up to ten minutes
+	// soakLength is at least 20 minutes, to judge growth. Some things stay for up to ten minutes
 	// whatever the settings are, such as the ids of a FIFO queue, and advice for a group that is empty.
-	soakJudged = 20 * time.Minute
+	soakLength = time.Hour
 
 	// soakExtra is the time that go test must allow for the start, the end, and the checks.
 	soakExtra = 5 * time.Minute
@@ -49,18 +48,16 @@ var soakSettings = []string{
 	"group.share.session.timeout.ms=10000", "group.share.heartbeat.interval.ms=1000",
 }
 
-// TestSoak runs three nodes for the time in FANFOLD_SOAK, under a steady load of all four protocols,
+// TestSoak runs three nodes for an hour, under a steady load of all four protocols,
 // with restarts and kills. Nothing may be lost, everything must make progress all the time, and nothing
 // may grow in the second half. docs/reliability.md describes it.
 func TestSoak(t *testing.T) {
-	length := longtest.Duration(t, "FANFOLD_SOAK")
-	if length == 0 {
-		t.Skip("set FANFOLD_SOAK")
-	}
+	longtest.OnlyLong(t, "it takes an hour")
+	const length = soakLength
 	if end, limited := t.Deadline(); limited && time.Until(end) < length+soakExtra {
 		t.Fatalf("go test would end this run before it is done: add -timeout %v", length+2*soakExtra)
 	}
-	s := newSoak(t, longtest.Seed(t, "FANFOLD_SEED"))
+	s := newSoak(t, longtest.Seed(t))
 	logs, queues := s.beginLogs(), s.beginQueues()
 	s.client(s.browse)
 	s.run(length, s.newFaults(logs), queues.ledger)
@@ -88,29 +85,33 @@ type soak struct {
 }
 
 // soakPorts are the addresses of a node, besides those for Kafka's clients and for other nodes.
-type soakPorts struct{ http, sqs, amqp, probe string }
+type soakPorts struct {
+	gatewayPorts
+	probe string
+}
 
 func newSoak(t *testing.T, seed uint64) *soak {
 	args := slices.Clone(groupArgs)
 	for _, setting := range soakSettings {
 		args = append(args, "--set", setting)
 	}
-	s := &soak{fleet: newFleet(t, 3, args...), web: &http.Transport{MaxIdleConnsPerHost: 16}, samples: make([][]sample, 3)}
-	t.Cleanup(s.web.CloseIdleConnections)
-	for _, node := range s.fleet.nodes {
-		var p soakPorts
-		for _, address := range []*string{&p.http, &p.sqs, &p.amqp, &p.probe} {
-			var err error
-			if *address, err = proctest.FreeAddress(); err != nil {
-				t.Fatal(err)
-			}
-		}
-		node.program = []string{probedCommand, p.probe}
-		node.args = append(node.args, "--http-listen", p.http, "--sqs="+p.sqs, "--amqp="+p.amqp)
-		s.ports = append(s.ports, p)
+	s := soakOn(newFleet(t, 3, args...))
+	for i, node := range s.fleet.nodes {
+		s.ports[i].probe = unusedAddress(t)
+		node.program = []string{probedCommand, s.ports[i].probe}
 	}
 	s.fleet.start()
 	s.load, s.chaos = newLoad(t, s.fleet.target(), seed, plainTopic), newChaos(s.fleet, seed)
+	return s
+}
+
+// soakOn opens the gateways of nodes that are not started yet. The caller sets load and chaos.
+func soakOn(f *fleet) *soak {
+	s := &soak{fleet: f, web: &http.Transport{MaxIdleConnsPerHost: 16}, samples: make([][]sample, len(f.nodes))}
+	f.t.Cleanup(s.web.CloseIdleConnections)
+	for _, node := range f.nodes {
+		s.ports = append(s.ports, soakPorts{gatewayPorts: node.openGateways()})
+	}
 	return s
 }
 

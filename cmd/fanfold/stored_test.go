@@ -1,4 +1,4 @@
-//go:build unix
+//go:build processes && unix
 
 package main
 
@@ -19,9 +19,12 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
@@ -58,6 +61,9 @@ func openStoredNode(t *testing.T, archive string) {
 	}
 	s := newServer(t, append([]string{"--http-listen", web}, storedArgs...)...)
 	unpack(t, archive, s.root)
+	if filepath.Base(archive) == "format-3.tar.gz" {
+		want(t, succeed(t, "", "log", "accept-loss", s.dataDir), "goes on at offset")
+	}
 	if receipt, err := os.ReadFile(filepath.Join(s.root, "receipt.txt")); err == nil {
 		s.start()
 		checkStoredReceipt(t, web, strings.TrimSpace(string(receipt)))
@@ -200,6 +206,12 @@ func checkStored(t *testing.T, root, brokers string, start, stop func(), dataDir
 	}
 
 	checkStoredSecurity(t, root, ask)
+	if _, err := os.Stat(filepath.Join(root, "queues.txt")); err == nil {
+		checkStoredEntries(t, listed("queues.txt"), ask)
+	}
+	if _, err := os.Stat(filepath.Join(root, "jobs.txt")); err == nil {
+		checkBackfilled(t, brokers, "jobs", "dlq.jobs")
+	}
 
 	// Groups go on where they were, and writers too.
 	ofOrders := len(slices.DeleteFunc(slices.Clone(want), func(line string) bool { return !strings.HasPrefix(line, "orders ") }))
@@ -228,6 +240,51 @@ func checkStored(t *testing.T, root, brokers string, start, stop func(), dataDir
 		err := json.Unmarshal([]byte(ask("queue", "describe", "large", "-o", "json")), &large)
 		if want := strings.TrimSpace(listed("large.txt")); err != nil || strconv.Itoa(large.Ready+large.Delayed) != want {
 			t.Errorf("the large queue has %+v, want %s jobs; %v", large, want, err)
+		}
+	}
+}
+
+// checkStoredEntries compares queues with their descriptions. It also creates two again that have tombstones: their
+// old states, in which jobs are done, must be removed first.
+func checkStoredEntries(t *testing.T, descriptions string, ask func(...string) string) {
+	t.Helper()
+	decode := func(text string) (s queueState) {
+		if err := json.Unmarshal([]byte(text), &s); err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	for line := range strings.Lines(descriptions) {
+		then := decode(line)
+		if now := decode(ask("queue", "describe", then.Topic, "--group", then.Group, "-o", "json")); now.Ready != then.Ready || !slices.Equal(now.Configs, then.Configs) {
+			t.Errorf("a queue was %+v, and is %+v", then, now)
+		}
+	}
+	for _, name := range []string{"deleted-early", "deleted-late"} {
+		ask("queue", "create", name, "--from", "beginning", "--no-dead-letters")
+		if now := decode(ask("queue", "describe", name, "-o", "json")); now.Ready != 5 {
+			t.Errorf("a new queue on a topic with 5 records is %+v", now)
+		}
+	}
+}
+
+// checkBackfilled checks that queues have got entries. Brokers answer this call only from those.
+func checkBackfilled(t *testing.T, broker string, names ...string) {
+	t.Helper()
+	c, err := kgo.NewClient(kgo.SeedBrokers(broker))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	var a *queuewire.Answer
+	for deadline := time.Now().Add(time.Minute); a == nil; pause(t.Context(), 10*time.Millisecond) { // until the feature level has risen
+		if a, err = (queuewire.Call{List: &queuewire.List{}}).Ask(t.Context(), c); err != nil || time.Now().After(deadline) {
+			t.Fatalf("the broker lists no entries: %v", err)
+		}
+	}
+	for _, name := range names {
+		if !slices.ContainsFunc(a.Page.Queues, func(q queuewire.Described) bool { return q.Topic == name }) {
+			t.Errorf("queue %s has no entry: %+v, %v", name, a.Page, a.Failure)
 		}
 	}
 }

@@ -29,5 +29,12 @@ it deletes at once. --dry-run deletes nothing and shows what would go.`,
 		row: func(t admin.DeletedTopic) []any {
 			return []any{t.Name, t.Partitions, orDash(t.Records), sizeText(t.Bytes)}
 		},
+		affects: func(t *admin.DeletedTopic, q admin.Queue) string {
+			if q.Topic != t.Name {
+				return ""
+			}
+			t.Queues = append(t.Queues, q)
+			return "this leaves " + q.String() + " without a topic; delete it too with: fanfold queue delete " + q.Args()
+		},
 	}.addTo(a, cmd)
 }

@@ -84,7 +84,7 @@ func (a *app) writeTopic(out io.Writer, t *admin.DescribedTopic) error {
 	if t.MinInSync != nil {
 		fmt.Fprintf(out, "  in sync     at least %d, for writes with acks=all (min.insync.replicas)\n", min(*t.MinInSync, t.Replicas))
 	}
-	if err := a.writePartitions(out, t); err != nil {
+	if err := a.writePartitions(out, t); err != nil || t.Hidden != nil {
 		return err
 	}
 	return a.writeConfigs(out, t.Configs)

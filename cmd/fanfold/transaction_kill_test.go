@@ -1,4 +1,4 @@
-//go:build unix
+//go:build processes && unix
 
 package main
 
@@ -19,9 +19,6 @@ import (
 // next one tells them.
 func TestCoordinatorKilledBeforeMarkers(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts three processes")
-	}
 	nodes := clusterOf(t, 3)
 	addresses := nodes[0].address + "," + nodes[1].address + "," + nodes[2].address
 	succeed(t, "", "topic", "create", "orders", "--partitions", "3")

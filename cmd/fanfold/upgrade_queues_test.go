@@ -1,4 +1,4 @@
-//go:build unix
+//go:build processes && unix
 
 package main
 
@@ -9,6 +9,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -22,42 +23,81 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
-// TestRollingUpgradeWithQueuesAndTransactions restarts the nodes of the last release one by one with
+// TestRollingUpgradeWithQueuesAndTransactions restarts the nodes of a release one by one with
 // today's program. Meanwhile clients write and read, workers accept and reject jobs, a producer
 // commits and aborts transactions, and a worker acknowledges jobs in transactions. The load goes on
 // while the feature level rises, and through one more round of restarts, in which the nodes load
-// what both versions have stored. Nothing is lost, and nothing is done twice.
+// what both versions have stored. Nothing is lost, and nothing is done twice. If the release has
+// gateways, queues are also created, used and deleted by HTTP, SQS and AMQP, at old and new nodes. Others rest
+// meanwhile, and must keep their jobs, settings, bindings and leases when they get their entries.
 func TestRollingUpgradeWithQueuesAndTransactions(t *testing.T) {
 	t.Parallel()
-	if !longtest.Full("FANFOLD_UPGRADE") {
-		t.Skip("set FANFOLD_UPGRADE")
-	}
-	seed := longtest.Seed(t, "FANFOLD_SEED")
+	t.Run(proctest.LastRelease, func(t *testing.T) {
+		longtest.FromCI(t, "it builds the last release")
+		upgradeWithQueues(t, proctest.LastRelease, node.DefinitionsLevel)
+	})
+	t.Run(queuesRelease, func(t *testing.T) {
+		longtest.OnlyLong(t, "it builds an old release")
+		upgradeWithQueues(t, queuesRelease, node.QueueTransactionsLevel)
+	})
+}
+
+// upgradeWithQueues upgrades from a release, which has that feature level.
+func upgradeWithQueues(t *testing.T, release string, level int) {
+	takeTurn(t)
+	seed := longtest.Seed(t)
 	f := newFleet(t, 3, "--set", "share.coordinator.state.topic.num.partitions=3", "--set", "transaction.state.log.num.partitions=3",
 		"--set", "group.share.session.timeout.ms=10000", "--set", "group.share.heartbeat.interval.ms=1000")
-	metrics, err := proctest.FreeAddress()
-	if err != nil {
-		t.Fatal(err)
+	var gateways *soak
+	var metrics string
+	if level >= node.DefinitionsLevel {
+		gateways = soakOn(f)
+		metrics = gateways.ports[0].http
+	} else {
+		metrics = unusedAddress(t)
+		f.node(1).args = append(f.node(1).args, "--http-listen", metrics)
 	}
-	f.node(1).args = append(f.node(1).args, "--http-listen", metrics)
-	f.startRelease(lastRelease)
-	f.awaitFeatureLevel(metrics, node.QueueTransactionsLevel)
+	f.startRelease(release)
+	f.awaitFeatureLevel(metrics, level)
 
 	l := newLoad(t, f.target(), seed, plainTopic, rollsTopic, jobsTopic)
 	l.pace = 10
 	f.createTopic(jobsLetters, loadTopics[jobsTopic].partitions, "errors.deadletterqueue.group.enable", "true")
 	l.configureJobs()
+	var resting *restingQueues
+	if gateways != nil {
+		gateways.load, gateways.chaos = l, newChaos(f, seed)
+		resting = gateways.beginResting(proctest.ReleaseBinary(t, release))
+	}
 	l.begin()
 	l.client(func(client uint32, random *rand.Rand) {
 		l.produce(producer{topics: []string{jobsTopic}, idempotent: true, burst: 20}, client, random)
 	})
 	workers := l.hire(jobsWorkers)
 	orders := l.beginOrders()
+	var queues *soakQueues
+	if gateways != nil {
+		queues = gateways.beginQueues()
+	}
+	awaitProgress := func(when string) {
+		orders.awaitProgress(when)
+		if queues != nil {
+			queues.awaitProgress(when)
+		}
+	}
 
-	orders.awaitProgress("with the release")
-	f.roll(l, func(s *server) { s.via = nil }, func(*server) { orders.awaitProgress("after a node's upgrade") })
+	awaitProgress("with the release")
+	f.roll(l, func(s *server) { s.via = nil }, func(s *server) {
+		awaitProgress("after a node's upgrade")
+		if resting != nil {
+			resting.upgraded(1 + slices.Index(f.nodes, s))
+		}
+	})
 	f.awaitFeatureLevel(metrics, node.FeatureLevel)
-	f.roll(l, func(*server) {}, func(*server) { orders.awaitProgress("after a node's restart") })
+	if resting != nil {
+		resting.checkBackfill()
+	}
+	f.roll(l, func(*server) {}, func(*server) { awaitProgress("after a node's restart") })
 
 	l.end()
 	l.awaitNoJobs()
@@ -65,6 +105,10 @@ func TestRollingUpgradeWithQueuesAndTransactions(t *testing.T) {
 	l.readLetters()
 	l.checkJobs(workers)
 	orders.check()
+	if queues != nil {
+		queues.end()
+		resting.checkAtEnd()
+	}
 	f.checkComplaints()
 }
 

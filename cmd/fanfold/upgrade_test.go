@@ -1,11 +1,10 @@
-//go:build unix
+//go:build processes && unix
 
 package main
 
 import (
 	"context"
 	"fmt"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -17,24 +16,21 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
-// The releases that clusters are upgraded from.
+// The releases before proctest.LastRelease that clusters are upgraded from.
 const (
-	firstRelease = "5d88dabfd094"
-	lastRelease  = "c8d568a22869"
+	firstRelease  = "5d88dabfd094"
+	queuesRelease = "c8d568a22869" // it has queues and transactions, and no gateways
 )
 
 // TestRollingUpgrade restarts the nodes of the first release one by one with today's
 // program, while clients write, read, list, trim, create and delete. Then users, ACLs and quotas
 // are possible, and two more rounds switch security on. Nothing is lost, and afterwards the
 // cluster serves queues, which the release does not have.
-//
-// FANFOLD_UPGRADE=1 has it run: it builds the release from the repository's history.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	if !longtest.Full("FANFOLD_UPGRADE") {
-		t.Skip("set FANFOLD_UPGRADE")
-	}
-	seed := longtest.Seed(t, "FANFOLD_SEED")
+	longtest.OnlyLong(t, "it builds an old release")
+	takeTurn(t)
+	seed := longtest.Seed(t)
 	f := newFleet(t, 3, "--set", "log.retention.check.interval.ms=100")
 	f.startRelease(firstRelease)
 	l := newLoad(t, f.target(), seed, plainTopic, rollsTopic, relaxedTopic, trimmedTopic)
@@ -150,31 +146,11 @@ func (f *fleet) checkLogins(logins []string) {
 // start after its via is set to nil.
 func (f *fleet) startRelease(commit string) {
 	f.t.Helper()
-	released := buildRelease(f.t, f.root, commit)
+	released := proctest.ReleaseBinary(f.t, commit)
 	for _, s := range f.nodes {
 		s.via = []string{"sh", "-c", `shift; exec "$0" "$@"`, released} // without this program's name
 	}
 	f.start()
-}
-
-// buildRelease builds the program of a release.
-func buildRelease(t *testing.T, dir, commit string) (program string) {
-	t.Helper()
-	top, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
-	if err != nil {
-		t.Skipf("there is no repository here to build the release %s from: %v", commit, err)
-	}
-	root, source := strings.TrimSpace(string(top)), filepath.Join(dir, "released")
-	if err := exec.Command("git", "-C", root, "cat-file", "-e", commit+"^{commit}").Run(); err != nil {
-		t.Skipf("the repository's history does not have the release %s: a shallow clone lacks it", commit)
-	}
-	program = filepath.Join(dir, "fanfold-released")
-	build := exec.Command("sh", "-ec", `mkdir "$1"; git -C "$0" archive "$2" | tar -x -C "$1"; cd "$1"; go build -buildvcs=false -o "$3" ./cmd/fanfold`,
-		root, source, commit, program)
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the release %s: %v\n%s", commit, err, out)
-	}
-	return program
 }
 
 // servesQueue has a share group accept records, as soon as the feature level lets it.

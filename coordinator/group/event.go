@@ -63,10 +63,10 @@ type Topics interface {
 	Names(yield func(name string) bool)
 }
 
-// TopicHistory is what [Topics] may implement too. A new topic then costs a machine nothing for its
+// TopicHistory is what [Topics] may implement too. A new or deleted topic then costs a machine nothing for its
 // idle share groups.
 type TopicHistory interface {
-	// OnlyAdded reports whether all topics of an earlier view are still there, unchanged.
+	// OnlyAdded reports whether all topics of an earlier view are unchanged. Those that are gone need not count.
 	OnlyAdded(earlier Topics) bool
 }
 
@@ -94,6 +94,8 @@ type Effects struct {
 	Notes []Note
 	// Begin is to be carried out when all records up to here are committed.
 	Begin []ShareBegin
+	// Read is to be reported then too.
+	Read []ShareRead
 }
 
 // Note says in words what happened to a group, for example why it rebalances.

@@ -58,6 +58,8 @@ func (m *Machine) Step(now time.Time, e Event) Effects {
 		m.topicsChanged(now, e.Topics)
 	case ShareStates:
 		m.shareStates(e)
+	case ShareQueues:
+		m.shareQueues(e)
 	case ShareBegun:
 		m.shareBegun(e)
 	case Marker:
@@ -121,7 +123,7 @@ func (m *Machine) begin() {
 	clear(m.out.Answers)
 	clear(m.out.Notes)
 	clear(m.out.Begin)
-	m.out = Effects{m.out.Records[:0], m.out.Answers[:0], m.out.Notes[:0], m.out.Begin[:0]}
+	m.out = Effects{m.out.Records[:0], m.out.Answers[:0], m.out.Notes[:0], m.out.Begin[:0], nil}
 }
 
 // ids are those of all groups, in order.

@@ -197,6 +197,9 @@ func (m *Machine) noteRead(g *group, t Topic) {
 	if _, some := s.added[t.ID]; !some && 0 < before && before < len(all) {
 		s.added[t.ID] = before
 	}
+	if before == 0 {
+		m.out.Read = append(m.out.Read, ShareRead{g.id, t.Name})
+	}
 	m.recordRead(g)
 	m.askToBegin(g, t.ID)
 }

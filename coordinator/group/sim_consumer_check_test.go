@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // checkConsumer checks what a consumer group counts, who has what, and that
@@ -182,7 +184,7 @@ func consumerDurable(g *group) string {
 // then what they should: soon each group is stable, and each partition that
 // somebody subscribes to is read by one of them.
 func TestConsumersSettle(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range longtest.Size[uint64](t, 3, 20, 20) {
 		w := newWorld(t, seed+1)
 		for range 1000 {
 			w.random()

@@ -18,8 +18,7 @@ import (
 
 // The simulation: members that do what clients do, and now and then something
 // else, at random, against one machine. After each step what doc.go promises
-// must hold. FANFOLD_COORDINATOR_STEPS is how many steps each of three seeds has,
-// FANFOLD_COORDINATOR_SEED the first seed.
+// must hold.
 
 // simKinds make the actors of a simulation; each adds some to w.actors.
 var simKinds = []func(w *world){addClassicClients}
@@ -176,10 +175,10 @@ func newWorld(t *testing.T, seed uint64) *world {
 }
 
 func TestRandomInterleavings(t *testing.T) {
-	steps, first := longtest.Count(t, "FANFOLD_COORDINATOR_STEPS", 17_000), longtest.Seed(t, "FANFOLD_COORDINATOR_SEED")
+	steps, first := longtest.Count(t, 2000, 17_000, 500_000), longtest.Seed(t)
 	for seed := first; seed < first+3; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Logf("FANFOLD_COORDINATOR_SEED=%d, %d steps", seed, steps)
+			t.Logf("FANFOLD_SEED=%d, %d steps", seed, steps)
 			w := newWorld(t, seed)
 			for range steps {
 				w.random()

@@ -13,7 +13,7 @@ import (
 // TestTimers does at random what machines do with timers, and the same with a
 // plain map.
 func TestTimers(t *testing.T) {
-	seed := longtest.Seed(t, "FANFOLD_COORDINATOR_SEED")
+	seed := longtest.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	now := time.UnixMilli(0)
 	var timers timers

@@ -13,6 +13,7 @@ type Usage struct {
 	GroupInfo
 	Offsets []OffsetInfo                  // committed offsets, by topic
 	Begun   []stored.ShareTopicPartitions // what a share group has begun with
+	Others  []stored.ShareTopicPartitions // what is left out of Begun
 }
 
 // Usages yields all groups, in no order.
@@ -29,6 +30,8 @@ func (m *Machine) Usages(yield func(Usage) bool) {
 				t, ok := m.topics.TopicByID(id)
 				if _, reads := slices.BinarySearch(topics, t.Name); ok && (reads || len(topics) == 0) {
 					u.Begun = append(u.Begun, g.share.read[id])
+				} else if ok {
+					u.Others = append(u.Others, g.share.read[id])
 				}
 			}
 		} else if info.Members > 0 {

@@ -20,11 +20,10 @@ import (
 // The model: producers that share transactional ids, lose answers and repeat requests;
 // partitions that only know their records and markers; and a coordinator that fails again and
 // again, and loses what is not committed. At the end, each transaction must have ended the same
-// way in all its partitions, and as its producer was told. FANFOLD_COORDINATOR_STEPS is how many
-// steps each of three seeds has, FANFOLD_COORDINATOR_SEED the first seed.
+// way in all its partitions, and as its producer was told.
 func TestTransactionsAgainstModel(t *testing.T) {
-	steps := longtest.Count(t, "FANFOLD_COORDINATOR_STEPS", 20_000)
-	seed := longtest.Seed(t, "FANFOLD_COORDINATOR_SEED")
+	steps := longtest.Count(t, 2000, 20_000, 500_000)
+	seed := longtest.Seed(t)
 	for i := range uint64(3) {
 		t.Run(fmt.Sprint(seed+i), func(t *testing.T) {
 			w := newWorld(t, seed+i)

@@ -21,7 +21,7 @@ const version = "1.2.3-rc.1"
 var dist string
 
 // long asks for the long form: all platforms, and each of them twice.
-var long = os.Getenv("FANFOLD_DIST") != ""
+var long = os.Getenv("FANFOLD_TIER") == "long"
 
 // platforms returns those of the release under test, as OS/ARCH.
 func platforms() []string {

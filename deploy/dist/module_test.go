@@ -21,7 +21,7 @@ const (
 )
 
 // TestModule checks what `go install` and `go get` need of a published version. With
-// FANFOLD_DIST=1 it also runs them, which compiles everything again.
+// FANFOLD_TIER=long it also runs them, which compiles everything again.
 func TestModule(t *testing.T) {
 	needGit(t)
 	if _, err := os.Stat(filepath.Join(source, ".git")); err != nil {
@@ -50,7 +50,7 @@ func TestModule(t *testing.T) {
 			t.Errorf("%s would not be published", own)
 		}
 	}
-	if os.Getenv("FANFOLD_DIST") != "" {
+	if os.Getenv("FANFOLD_TIER") == "long" {
 		useFromOutside(t, files, string(text))
 	}
 }

@@ -37,6 +37,7 @@ tests:
       - {series: 'fanfold_log_sync_seconds_bucket{job="fanfold", instance="a", le="0.5"}', values: "0+50x400"}
       - {series: 'fanfold_log_sync_seconds_bucket{job="fanfold", instance="a", le="1"}', values: "0+100x400"}
       - {series: 'fanfold_log_sync_seconds_bucket{job="fanfold", instance="a", le="+Inf"}', values: "0+100x400"}
+      - {series: 'fanfold_peer_relayed{job="fanfold", instance="a", peer="2"}', values: "1x400"}
       - {series: 'fanfold_compaction_failed_logs{job="fanfold", instance="a"}', values: "1x400"}
       - {series: 'fanfold_node_suspicions_total{job="fanfold", instance="a"}', values: "0+3x400"}
       - {series: 'fanfold_oldest_transaction_seconds{job="fanfold", instance="a"}', values: "0+60x400"}
@@ -56,6 +57,7 @@ tests:
           - {labels: '{alertname="FanfoldPartitionsWithoutLeader"}', value: 1}
           - {labels: '{alertname="FanfoldReplicasOffline"}', value: 1}
           - {labels: '{alertname="FanfoldPartitionsUnderReplicated"}', value: 1}
+          - {labels: '{alertname="FanfoldLinkBroken"}', value: 1}
           - {labels: '{alertname="FanfoldDamagedData"}', value: 1}
           - {labels: '{alertname="FanfoldDiskSlow"}', value: 1}
           - {labels: '{alertname="FanfoldCompactionFails"}', value: 1}

@@ -35,6 +35,14 @@ groups:
           summary: "{{ $value }} partitions have fewer copies than they should"
           description: "A node is down or does not keep up: fanfold cluster status says which."
 
+      - alert: FanfoldLinkBroken
+        expr: fanfold_peer_relayed{job="fanfold"} > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} reaches node {{ $labels.peer }} only through a third node"
+          description: "Check the network between the two. fanfold cluster status says which node must not be stopped until then."
+
       - alert: FanfoldDamagedData
         expr: increase(fanfold_log_corruptions_total{job="fanfold"}[1h]) > 0
         labels: {severity: page}

@@ -182,18 +182,6 @@ func CheckACL(ctx context.Context, c *Client, who acl.Asker, op acl.Operation, k
 	return checked, nil
 }
 
-// ClusterRights returns what the client's user may do with the cluster: nothing, if no broker tells.
-// Alter is the right to change users and ACLs, and AlterConfigs the right to change quotas.
-func ClusterRights(ctx context.Context, c *Client) acl.Operations {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.IncludeClusterAuthorizedOperations = true
-	resp, err := req.RequestWith(ctx, c.Client)
-	if err != nil {
-		return 0
-	}
-	return acl.Operations(max(resp.ClusterAuthorizedOperations, 0))
-}
-
 // aclPolicy asks a broker for its super users, and what happens if no rule covers a resource.
 func aclPolicy(ctx context.Context, c *Client) (policy *acl.Policy, note string) {
 	policy = &acl.Policy{SuperUsers: map[principal.Principal]bool{}}
@@ -203,7 +191,7 @@ func aclPolicy(ctx context.Context, c *Client) (policy *acl.Policy, note string)
 	}
 	var described *BrokerConfigs
 	if err == nil {
-		described, err = describeBroker(ctx, c, nodes[0])
+		described, err = describeBroker(ctx, c, nodes[0], "super.users", "allow.everyone.if.no.acl.found")
 	}
 	if err != nil {
 		return policy, "the super users are not known: " + err.Error()

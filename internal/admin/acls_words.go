@@ -136,7 +136,7 @@ func (r Roles) Rights(ctx context.Context, c *Client, w ACLWords) (all []ACLWord
 			}
 		}
 		const ofGroups = "read,delete,alter-configs"
-		add("read,create", "topic", q)
+		add("read,write,create,alter-configs", "topic", q)
 		add(ofGroups, "group", cmp.Or(r.Group, q))
 		add("read,write,create,describe-configs", "topic", dead)
 		add(ofGroups, "group", dead)

@@ -38,7 +38,7 @@ func AdviseGroups(ctx context.Context, c *Client, names []string) ([]advice.Advi
 	if !served[int16(kmsg.DescribeShareGroupOffsets)] {
 		return nil, nil, errors.New("these brokers give no advice: Fanfold's brokers do, once all nodes of the cluster run this version")
 	}
-	resp, err := req.RequestWith(ctx, c.Client)
+	resp, err := req.RequestWith(ctx, reading{c})
 	if err != nil {
 		return nil, nil, c.Explain(ctx, "ask for advice", err)
 	}
@@ -92,6 +92,9 @@ func AdviseQueues(ctx context.Context, c *Client, queues []Queue) ([]advice.Advi
 	if len(failures) == 1 && errors.As(failures[0], &missing) ||
 		len(all) == 1 && (all[0].Type != TypeShare || len(all[0].Topics) > 0 && !slices.Contains(all[0].Topics, q.Topic)) {
 		_, err := FindQueue(ctx, c, q) // it says what there is instead
+		if err == nil && len(all) == 1 {
+			all[0].Text = fmt.Sprintf("This leaves out topic %s, which is paused or which no member reads. %s", q.Topic, all[0].Text)
+		}
 		return all, failures, err
 	}
 	return all, failures, nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -30,6 +31,9 @@ func (c *Client) askWithin(ctx context.Context, limit time.Duration, req kmsg.Re
 	if len(brokers) == 0 {
 		brokers = c.SeedBrokers()
 	}
+	if newer := c.newer.Load(); newer != nil {
+		brokers = slices.Insert(brokers, 0, newer)
+	}
 	var last error
 	for _, b := range brokers {
 		resp, err := askBroker(ctx, b, limit, req)
@@ -46,6 +50,19 @@ func (c *Client) askWithin(ctx context.Context, limit time.Duration, req kmsg.Re
 		}
 	}
 	return nil, last
+}
+
+// askNewer is for a request with a tagged field that the first broker has ignored, as nodes of an older
+// release do during an upgrade. It returns the first answer that knows the field, or nil. From then on, askAny
+// begins with that broker.
+func (c *Client) askNewer(ctx context.Context, req kmsg.Request, knows func(kmsg.Response) bool) kmsg.Response {
+	for _, b := range c.DiscoveredBrokers() {
+		if resp, err := askBroker(ctx, b, c.options.Timeout, req); err == nil && knows(resp) {
+			c.newer.Store(b)
+			return resp
+		}
+	}
+	return nil
 }
 
 const apiVersionsKey = 18

@@ -8,10 +8,13 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // Options says how to find brokers and how long to wait for them.
@@ -26,15 +29,19 @@ type Options struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Address returns what people know as a node's address, if Dial uses other ones. It may be nil.
 	Address func(node int32) string
+	// Calls is set inside a broker, which is the one of Brokers. It answers the calls about queues.
+	Calls func(context.Context, queuewire.Call) *queuewire.Answer
 }
 
 // A Client is a connection to brokers. It remembers why its last attempt to connect failed,
 // because that explains why a request was never answered.
 type Client struct {
 	*kgo.Client
-	Admin   *kadm.Client
+	Admin   Admin
 	options Options
 	more    []kgo.Opt
+	newer   atomic.Pointer[kgo.Broker] // see askNewer
+	called  atomic.Pointer[kgo.Broker] // it has answered the last call about queues
 	dialing struct {
 		sync.Mutex
 		address string
@@ -172,7 +179,9 @@ func Connect(ctx context.Context, o Options, opts ...kgo.Opt) (*Client, error) {
 		kgo.MetadataMinAge(250 * time.Millisecond),
 	}
 	base = append(base, o.Security.options()...)
-	if err := c.ping(ctx, base); err != nil {
+	if o.Calls != nil {
+		c.dialing.ready, c.dialing.address = true, o.Brokers[0]
+	} else if err := c.ping(ctx, base); err != nil {
 		return nil, err
 	}
 	// The broker that answered knows the others. The other addresses that were given may be
@@ -184,7 +193,7 @@ func Connect(ctx context.Context, o Options, opts ...kgo.Opt) (*Client, error) {
 	if err != nil {
 		return nil, &OptionsError{err}
 	}
-	c.Client, c.Admin = cl, kadm.NewClient(cl)
+	c.Client, c.Admin = cl, Admin{kadm.NewClient(cl), &elections{client: cl, patience: min(electionPatience, o.Timeout/2)}}
 	c.Admin.SetTimeoutMillis(int32(min(answerTime(o.Timeout).Milliseconds(), math.MaxInt32)))
 	return c, nil
 }

@@ -52,6 +52,7 @@ type Node struct {
 	Disk     *int64  `json:"disk_bytes"`
 	Problem  string  `json:"problem,omitempty"`
 	onDisk   diskUse // by partition
+	peers    peerView
 }
 
 // diskUse has the bytes of each partition on a node's disk.
@@ -167,8 +168,8 @@ func (v *Cluster) gatherReplicas(ctx context.Context, c *Client) (err error) {
 		return err
 	}
 	before := maps.Clone(v.moves)
-	if v.topics, err = c.topicsOfFirst(ctx); err != nil {
-		return c.Explain(ctx, "list topics", err)
+	if v.topics, err = c.allTopics(ctx); err != nil {
+		return err
 	}
 	if err := v.gatherMoves(ctx, c); err != nil {
 		return err
@@ -186,35 +187,6 @@ func (v *Cluster) gatherReplicas(ctx context.Context, c *Client) (err error) {
 		fix(p, func(kadm.PartitionDetail) []int32 { return move.replicas })
 	}
 	return nil
-}
-
-// topicsNow asks for topics again. Answers are otherwise kept for a moment, except those
-// that say what the user may do.
-func (c *Client) topicsNow(ctx context.Context, names ...string) (kadm.TopicDetails, error) {
-	return c.Admin.ListTopicsWithInternal(kadm.WithAuthorizedOps(ctx), names...)
-}
-
-// topicsOfFirst asks the broker for all topics that askAny asks first.
-func (c *Client) topicsOfFirst(ctx context.Context) (kadm.TopicDetails, error) {
-	kresp, err := c.askAny(ctx, kmsg.NewPtrMetadataRequest())
-	if err != nil {
-		return nil, err
-	}
-	topics := kadm.TopicDetails{}
-	for _, t := range kresp.(*kmsg.MetadataResponse).Topics {
-		if t.Topic == nil {
-			continue
-		}
-		d := kadm.TopicDetail{Topic: *t.Topic, ID: t.TopicID, IsInternal: t.IsInternal, Partitions: kadm.PartitionDetails{}, Err: kerr.ErrorForCode(t.ErrorCode)}
-		for _, p := range t.Partitions {
-			d.Partitions[p.Partition] = kadm.PartitionDetail{
-				Topic: d.Topic, Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
-				Replicas: p.Replicas, ISR: p.ISR, OfflineReplicas: p.OfflineReplicas, Err: kerr.ErrorForCode(p.ErrorCode),
-			}
-		}
-		topics[d.Topic] = d
-	}
-	return topics, nil
 }
 
 // count counts replicas and leaders. It adds nodes that only occur there.

@@ -68,12 +68,13 @@ func RunningBrokers(ctx context.Context, c *Client, named []int32) ([]int32, err
 
 // describeBroker asks a broker for its configs, sorted by name. Each broker answers only
 // for itself.
-func describeBroker(ctx context.Context, c *Client, node int32) (*BrokerConfigs, error) {
+func describeBroker(ctx context.Context, c *Client, node int32, only ...string) (*BrokerConfigs, error) {
 	doing := fmt.Sprintf("describe the configs of node %d", node)
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.IncludeSynonyms = true
 	resource := kmsg.NewDescribeConfigsRequestResource()
 	resource.ResourceType, resource.ResourceName = kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(node))
+	resource.ConfigNames = only
 	req.Resources = append(req.Resources, resource)
 	kresp, err := c.ask(ctx, node, req)
 	if err != nil {

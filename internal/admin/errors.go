@@ -89,7 +89,9 @@ func ProtocolText(err error, message string) string {
 	if !errors.As(err, &ke) {
 		return err.Error()
 	}
-	if message == "" {
+	if message == "" && strings.HasPrefix(ke.Description, "SASL") {
+		message = ke.Description
+	} else if message == "" {
 		message = strings.TrimSuffix(strings.ToLower(ke.Description[:min(1, len(ke.Description))])+ke.Description[min(1, len(ke.Description)):], ".")
 	}
 	return strings.TrimSuffix(message, ".") + " (" + ke.Message + ")"

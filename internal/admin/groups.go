@@ -120,7 +120,7 @@ func describeConsumerGroups(ctx context.Context, c *Client, names []string) (gro
 	req := kmsg.NewPtrConsumerGroupDescribeRequest()
 	req.Groups = names
 	topics := topicNames{client: c}
-	for _, shard := range c.RequestSharded(ctx, req) {
+	for _, shard := range c.readSharded(ctx, req) {
 		resp, ok := shard.Resp.(*kmsg.ConsumerGroupDescribeResponse)
 		if !ok || shard.Err != nil {
 			continue // describing it as a classic group shows what is wrong

@@ -13,9 +13,10 @@ import (
 
 // DeletedGroup is a line of what `group delete` tells.
 type DeletedGroup struct {
-	Name    string `json:"name"`
-	Result  string `json:"result"`            // deleted, missing, or would be deleted
-	Offsets *int   `json:"offsets,omitempty"` // that it has committed; with --dry-run
+	Name    string  `json:"name"`
+	Result  string  `json:"result"`            // deleted, missing, or would be deleted
+	Offsets *int    `json:"offsets,omitempty"` // that it has committed; with --dry-run
+	Queues  []Queue `json:"queues,omitempty"`  // that go with it
 }
 
 // DeleteGroups deletes groups that have no members, with their committed offsets.

@@ -23,7 +23,7 @@ func Readers(ctx context.Context, c *Client, topic string) ([]Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	groups, failures := ListGroups(ctx, c, nil, []string{"classic", "consumer"})
+	groups, failures := DescribableGroups(ctx, c, "classic", "consumer")
 	if len(failures) > 0 {
 		return nil, failures
 	}
@@ -43,8 +43,16 @@ func Readers(ctx context.Context, c *Client, topic string) ([]Reader, error) {
 	return readers, nil
 }
 
+// HasOneReader reports whether Readers finds one group, and the brokers hide no share group of the topic.
+func HasOneReader(ctx context.Context, c *Client, topic string) bool {
+	_, failures := listGroups(ctx, c, groupsOf(topic), nil, []string{TypeShare})
+	readers, err := Readers(ctx, c, topic)
+	return len(failures) == 0 && err == nil && len(readers) == 1
+}
+
 func shareReaders(ctx context.Context, c *Client, topic string) (readers []Reader, _ error) {
 	groups, failures := listGroups(ctx, c, groupsOf(topic), nil, []string{TypeShare})
+	failures = slices.DeleteFunc(failures, func(err error) bool { return err == errGroupsHidden })
 	if len(failures) > 0 {
 		return nil, failures
 	} else if len(groups) == 0 {
@@ -52,7 +60,7 @@ func shareReaders(ctx context.Context, c *Client, topic string) (readers []Reade
 	}
 	found, err := lookAtGroups(ctx, c, true, namesOf(groups)...)
 	for _, g := range groups {
-		s, reader := QueueState{Partitions: found[Queue{topic, g.Name}]}, Reader{ListedGroup: g}
+		s, reader := QueueState{Partitions: found[Queue{Topic: topic, Group: g.Name}]}, Reader{ListedGroup: g}
 		if s.sum(); s.Ready != nil {
 			reader.Backlog = new(s.unfinished())
 		}

@@ -2,10 +2,12 @@ package admin
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // Limits for reading the oldest unread records. Only one record of each partition is
@@ -35,7 +37,9 @@ func (s *Group) fillTimeLag(ctx context.Context, c *Client) error {
 		at := TopicPartition{p.Topic, p.Partition}
 		unread[at], r.Pending[at] = p, &OffsetRange{from, *p.End}
 	}
-	if len(unread) > 0 {
+	unreadable := topicsWithout(ctx, c, kmsg.ACLOperationRead, r.Topics()...)
+	maps.DeleteFunc(r.Pending, func(at TopicPartition, _ *OffsetRange) bool { return unreadable[at.Topic] })
+	if len(r.Pending) > 0 {
 		if err := c.readFirst(ctx, &r, func(at TopicPartition, record *kgo.Record) {
 			age := max(time.Since(record.Timestamp).Milliseconds(), 0)
 			unread[at].LagMillis = &age

@@ -110,12 +110,8 @@ func lookAtMoves(ctx context.Context, c *Client) (*Cluster, error) {
 	if err != nil || len(v.moves) == 0 {
 		return v, err
 	}
-	names := map[string]bool{}
-	for p := range v.moves {
-		names[p.Topic] = true
-	}
-	if v.topics, err = c.topicsNow(ctx, slices.Sorted(maps.Keys(names))...); err != nil {
-		return v, c.Explain(ctx, "list topics", err)
+	if v.topics, err = c.allTopics(ctx); err != nil {
+		return v, err
 	}
 	v.gatherDisks(ctx, c, slices.Collect(maps.Keys(v.moves))...)
 	return v, nil

@@ -45,6 +45,11 @@ func selectTopics(ctx context.Context, c *Client, specs []TopicSpec) ([]TopicPar
 	if err != nil {
 		return nil, c.Explain(ctx, "look for topics", err)
 	}
+	return selectAmong(details, specs)
+}
+
+// selectAmong is selectTopics for topics that are known already.
+func selectAmong(details kadm.TopicDetails, specs []TopicSpec) ([]TopicPartition, error) {
 	var selected []TopicPartition
 	for _, s := range specs {
 		have, err := partitionNumbers(details, s.Topic)

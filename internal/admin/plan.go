@@ -172,20 +172,14 @@ func (plan *Plan) checkArrived(ctx context.Context, c *Client) error {
 		return nil
 	}
 	// Ask the broker that said that nothing is moving, because others may know less yet.
-	kresp, err := c.askAny(ctx, kmsg.NewPtrMetadataRequest())
+	topics, err := c.allTopics(ctx)
 	if err != nil {
-		return c.Explain(ctx, "see where the replicas are", err)
-	}
-	on := map[TopicPartition][]int32{}
-	for _, t := range kresp.(*kmsg.MetadataResponse).Topics {
-		for i := range t.Partitions {
-			on[TopicPartition{*t.Topic, t.Partitions[i].Partition}] = t.Partitions[i].Replicas
-		}
+		return err
 	}
 	var astray []UnhealthyPartition
 	for _, m := range plan.Moves {
-		replicas, exists := on[TopicPartition{m.Topic, m.Partition}]
-		if exists && (len(replicas) != len(m.To) || len(without(replicas, m.To)) > 0) {
+		p, exists := topics[m.Topic].Partitions[m.Partition]
+		if exists && (len(p.Replicas) != len(m.To) || len(without(p.Replicas, m.To)) > 0) {
 			astray = append(astray, UnhealthyPartition{Topic: m.Topic, Partition: m.Partition})
 		}
 	}

@@ -12,13 +12,11 @@ import (
 // PlanReassign plans to put partitions on the named nodes, or to give topics that many
 // replicas. The named nodes take turns in being the first replica.
 func PlanReassign(ctx context.Context, c *Client, specs []TopicSpec, to []int32, factor int) (*Plan, error) {
-	asking, cancel := context.WithTimeout(ctx, c.options.Timeout)
-	defer cancel()
-	partitions, err := selectTopics(asking, c, specs)
+	v, err := gatherForPlan(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	v, err := gatherForPlan(ctx, c)
+	partitions, err := selectAmong(v.topics, specs)
 	if err != nil {
 		return nil, err
 	}

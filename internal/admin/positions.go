@@ -5,23 +5,20 @@ import (
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // A Position is a place in a log whose offset is not known yet.
-type Position struct {
-	Kind PositionKind
-	N    int64 // an offset, a number of records, or milliseconds since 1970
-}
+type Position = queuewire.Position
 
-// PositionKind says what a Position counts from.
-type PositionKind int
-
+// What a Position counts from.
 const (
-	AtBeginning PositionKind = iota
-	AtEnd
-	AtOffset
-	BeforeEnd
-	AtTime
+	AtBeginning = queuewire.AtBeginning
+	AtEnd       = queuewire.AtEnd
+	AtOffset    = queuewire.AtOffset
+	BeforeEnd   = queuewire.BeforeEnd
+	AtTime      = queuewire.AtTime
 )
 
 // Resolve returns the offsets of a position in the partitions of some topics.

@@ -8,22 +8,31 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 const (
-	noWorkers   = "there are no workers"
-	noDeadTopic = "it has no dead-letter topic"
+	withoutTopic = "without a topic"
+	topicDeleted = "its topic was deleted"
+	noWorkers    = "there are no workers"
+	noDeadTopic  = "it has no dead-letter topic"
 )
+
+func withoutTopicFix(q Queue) string {
+	return fmt.Sprintf("make a new queue with: fanfold queue create %s; or delete this one with: fanfold queue delete %[1]s", q.Args())
+}
 
 // advise says what is in the way of the queue, and what helps.
 func (s *QueueState) advise(now time.Time) {
-	q := Queue{s.Topic, s.Group}
+	q := Queue{Topic: s.Topic, Group: s.Group}
 	s.Advice = []string{}
 	if s.Paused {
 		s.add("it is paused, and delivers nothing; go on with: fanfold queue resume %s", q.Args())
 	}
-	if count(s.Ready) > count(s.Limited) && len(s.Members) == 0 && count(s.Locked) == 0 { // workers over HTTP are no members
+	if len(s.Unheard) > 0 {
+		s.add("there may be more workers at nodes that do not answer (%s); look at them with: fanfold cluster status", NumbersText(s.Unheard))
+	} else if count(s.Ready) > count(s.Limited) && s.NumWorkers == 0 && count(s.Locked) == 0 {
 		text := ""
 		if s.Oldest != nil && count(s.Delayed) == 0 {
 			text = ", the oldest for " + AgeText(now.UnixMilli()-*s.Oldest)
@@ -32,11 +41,11 @@ func (s *QueueState) advise(now time.Time) {
 	}
 	s.adviseOnWaiting()
 	s.adviseOnDeadLetters()
-	if own := s.configs.find(configKeep); own != nil && own.MaybeValue() != "true" {
+	if own := s.configs.find(setting.Spare); own != nil && own.MaybeValue() != "true" {
 		s.add("the retention or compaction of the topic removes records that nobody has worked on yet; keep them with: fanfold queue create %s", q.Args())
 	}
-	if first, most := s.configs.number(configBackoff), s.configs.number(configMaxBackoff); first > most {
-		s.add("its backoff of %s is cut to %s by %s; raise that with: fanfold queue create %s --max-backoff %[1]s", units.FormatMillis(first), units.FormatMillis(most), configMaxBackoff, q.Args())
+	if first, most := s.configs.number(setting.Backoff), s.configs.number(setting.MaxBackoff); first > most {
+		s.add("its backoff of %s is cut to %s by %s; raise that with: fanfold queue create %s --max-backoff %[1]s", units.FormatMillis(first), units.FormatMillis(most), setting.MaxBackoff, q.Args())
 	}
 }
 
@@ -46,15 +55,15 @@ func (s *QueueState) add(format string, args ...any) {
 
 // adviseOnWaiting says why jobs are not delivered although there may be idle workers.
 func (s *QueueState) adviseOnWaiting() {
-	q := Queue{s.Topic, s.Group}
+	q := Queue{Topic: s.Topic, Group: s.Group}
 	if full := s.atLockLimit(); len(full) > 0 {
 		s.add("partition %s: workers have the %s jobs that may be locked at a time, so they get no more; raise that with: fanfold queue create %s -c %s=NUMBER",
-			NumbersText(full), units.FormatCount(s.configs.number(configMaxLocks)), q.Args(), configMaxLocks)
+			NumbersText(full), units.FormatCount(s.configs.number(setting.MaxLocks)), q.Args(), setting.MaxLocks)
 	}
 	if s.inTransaction > 0 {
 		s.add("an open transaction holds up %s; find it with: fanfold transaction list", units.Plural(s.inTransaction, "job"))
 	}
-	if byKey := count(s.Blocked) - s.inTransaction; byKey > 0 && s.configs.value(configOrder) == "key" {
+	if byKey := count(s.Blocked) - s.inTransaction; byKey > 0 && s.configs.value(setting.Order) == "key" {
 		s.add("earlier jobs with the same key hold up %s, and more workers do not help with those; see which with: fanfold queue peek %s", units.Plural(byKey, "job"), q.Args())
 	}
 	s.adviseOnLimits()
@@ -72,7 +81,7 @@ func (s *QueueState) adviseOnWaiting() {
 }
 
 func (s *QueueState) adviseOnDeadLetters() {
-	q := Queue{s.Topic, s.Group}
+	q := Queue{Topic: s.Topic, Group: s.Group}
 	if s.deadMissing && s.configs.ownDeadTopic() == "" {
 		s.add("its dead-letter queue %s does not exist, and records that are given up wait for it; create it with: fanfold queue create %[1]s", s.DeadTopic)
 	} else if s.deadMissing {
@@ -87,14 +96,14 @@ func (s *QueueState) adviseOnDeadLetters() {
 	if s.deadUnread > 0 {
 		s.add("%s of %s were not read, because they are too many or cannot be read: if other queues use that topic too, some may be theirs", units.Plural(s.deadUnread, "dead letter"), s.DeadTopic)
 	}
-	if s.configs.value(configDeadTopic) == "" && s.DeadTopic == "" && s.configsDenied == nil {
+	if s.configs.value(setting.DeadLetters) == "" && s.DeadTopic == "" && s.configsDenied == nil {
 		s.add(noDeadTopic+": what is rejected, or delivered too often, is lost; give it one with: fanfold queue create %s --dead-letters dlq.%s", q.Args(), s.Topic)
 	}
 }
 
 // atLockLimit returns the partitions in which jobs are ready and no more may be locked.
 func (s *QueueState) atLockLimit() (partitions []int32) {
-	most := s.configs.number(configMaxLocks)
+	most := s.configs.number(setting.MaxLocks)
 	for _, p := range s.Partitions {
 		if most > 0 && count(p.Locked) >= most && count(p.Ready) > 0 {
 			partitions = append(partitions, p.Partition)
@@ -105,10 +114,10 @@ func (s *QueueState) atLockLimit() (partitions []int32) {
 
 // countInTransaction finds out how many of the blocked jobs are behind an open transaction.
 func (s *QueueState) countInTransaction(ctx context.Context, c *Client) {
-	if count(s.Blocked) == 0 || s.configs.value(configIsolation) != "read_committed" {
+	if count(s.Blocked) == 0 || s.configs.value(setting.Isolation) != "read_committed" {
 		return
 	}
-	if s.configs.value(configOrder) != "key" {
+	if s.configs.value(setting.Order) != "key" {
 		s.inTransaction = *s.Blocked
 		return
 	}
@@ -131,12 +140,15 @@ func (l configList) number(name string) int64 {
 // Status is a queue's state in a few words.
 func (s *QueueState) Status() string {
 	var parts []string
+	if s.NoTopic {
+		parts = append(parts, withoutTopic)
+	}
 	if s.Paused {
 		parts = append(parts, "paused")
 	}
 	if s.ofDead {
 		parts = append(parts, "dead letters")
-	} else if s.State == "Empty" && count(s.Ready) > count(s.Limited) && count(s.Locked) == 0 { // workers of gateways are no members
+	} else if s.lacksWorkers() && count(s.Ready) > count(s.Limited) && count(s.Locked) == 0 {
 		parts = append(parts, "no workers")
 	}
 	if s.Dying != nil && *s.Dying > 0 {

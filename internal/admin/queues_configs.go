@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,24 +15,7 @@ import (
 	configtable "github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/queue/queuemake"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
-)
-
-// Configs of a share group that the verbs of queues set and read.
-const (
-	configReset      = "share.auto.offset.reset"
-	ConfigLock       = "share.record.lock.duration.ms"
-	ConfigDeliveries = "share.delivery.count.limit"
-	configDeadTopic  = "errors.deadletterqueue.topic.name"
-	configPaused     = "fanfold.paused"
-	configKeep       = "fanfold.retention.spare"
-	configBackoff    = "fanfold.retry.backoff.ms"
-	configMaxBackoff = "fanfold.retry.backoff.max.ms"
-	configOrder      = "fanfold.delivery.order"
-	configPriorities = queuewire.ConfigPriorities
-	configFair       = "fanfold.delivery.fair"
-	configMaxLocks   = "share.partition.max.record.locks"
-	configIsolation  = "share.isolation.level"
-	configDelays     = queuewire.ConfigDelays
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // configList are a resource's configs.
@@ -54,18 +38,18 @@ func (l configList) value(name string) string {
 // ownDeadTopic returns the topic that is there for the group's dead letters. It is empty if they go to
 // another queue or through a router.
 func (l configList) ownDeadTopic() string {
-	if to := l.value(queuewire.ConfigDeadLettersTo); to != "" && to != "topic" {
+	if to := l.value(setting.DeadLettersTo); to != "" && to != "topic" {
 		return ""
 	}
-	return l.value(configDeadTopic)
+	return l.value(setting.DeadLetters)
 }
 
 // deadTopic returns the topic that has the group's dead letters. It is empty if they go through a router.
 func (l configList) deadTopic() string {
-	if l.value(queuewire.ConfigDeadLettersTo) == "router" {
+	if l.value(setting.DeadLettersTo) == "router" {
 		return ""
 	}
-	return l.value(configDeadTopic)
+	return l.value(setting.DeadLetters)
 }
 
 // router returns the name by which the group's dead letters are routed, or "".
@@ -73,7 +57,7 @@ func (l configList) router() string {
 	if l.deadTopic() != "" {
 		return ""
 	}
-	return l.value(configDeadTopic)
+	return l.value(setting.DeadLetters)
 }
 
 // DeadRouter returns the exchange or queue of AMQP to which the dead letters are routed, or "".
@@ -82,8 +66,8 @@ func (s *QueueState) DeadRouter() string { return s.configs.router() }
 // DeadLettersMove reports whether dead letters go to other queues, as in SQS and AMQP. The topics of
 // such queues usually remove a job as soon as it is dead.
 func DeadLettersMove(ctx context.Context, c *Client, q Queue) (bool, error) {
-	configs, err := groupConfigs(ctx, c, q.Group)
-	return configs[q.Group].ownDeadTopic() != configs[q.Group].value(configDeadTopic), err
+	configs, err := queueConfigs(ctx, c, q)
+	return configs.ownDeadTopic() != configs.value(setting.DeadLetters), err
 }
 
 // groupConfigs are the configs of groups, those too that hold by default.
@@ -95,6 +79,25 @@ func groupConfigs(ctx context.Context, c *Client, groups ...string) (map[string]
 		}
 	}
 	return found, err
+}
+
+// configsOfQueues is visibleGroupConfigs for the groups of some queues. It does not ask for configs that
+// the brokers would refuse, because that would be an event in their audit log.
+func configsOfQueues(ctx context.Context, c *Client, queues map[Queue][]QueuePartition, names ...string) (map[string]configList, map[string]error, error) {
+	allowed, denied := map[string]bool{}, map[string]error{}
+	for q, partitions := range queues {
+		if len(partitions) > 0 && partitions[0].access.Lacks(kmsg.ACLOperationDescribeConfigs) {
+			denied[q.Group] = Denied(kerr.GroupAuthorizationFailed, "describe-configs group "+q.Group)
+		} else {
+			allowed[q.Group] = true
+		}
+	}
+	if len(allowed) == 0 {
+		return nil, denied, nil
+	}
+	found, refused, err := visibleGroupConfigs(ctx, c, slices.Sorted(maps.Keys(allowed)), names...)
+	maps.Copy(denied, refused)
+	return found, denied, err
 }
 
 // visibleGroupConfigs is groupConfigs, but it goes on after a group whose configs the client may not see.
@@ -157,73 +160,83 @@ func changeGroupConfigs(ctx context.Context, c *Client, group string, r kmsg.Inc
 	return nil
 }
 
-// SetQueueConfig sets one config of a queue's group. The value may have a unit, as in 30s. With nil, the
-// default counts again. The notes say what else has changed with it.
-func SetQueueConfig(ctx context.Context, c *Client, q Queue, name string, value *string) (notes []string, err error) {
-	if _, err := FindQueue(ctx, c, q); err != nil {
+// queueConfigs returns the configs of a queue, those too that hold by default.
+func queueConfigs(ctx context.Context, c *Client, q Queue) (configList, error) {
+	s, err := askQueue(ctx, c, queuewire.Describe{Queue: q, Details: queuewire.Details{Configs: true}})
+	if err != nil {
 		return nil, err
 	}
+	return s.configs, s.configsDenied
+}
+
+// SetQueueConfig sets one config of a queue. The value may have a unit, as in 30s. With nil, the
+// default counts again. The notes say what else has changed with it.
+func SetQueueConfig(ctx context.Context, c *Client, q Queue, name string, value *string) (notes []string, err error) {
+	spec := queuewire.Spec{Queue: q, Mode: queuewire.OnlyChange, Configs: map[string]string{}}
 	def, err := configtable.Find(configtable.Group, name)
-	if err != nil {
-		return nil, withCode(kerr.InvalidConfig, err)
-	}
 	if value == nil {
-		r, config := kmsg.NewIncrementalAlterConfigsRequestResource(), kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		config.Name, config.Op = name, kmsg.IncrementalAlterConfigOpDelete
-		r.Configs = append(r.Configs, config)
-		return nil, changeGroupConfigs(ctx, c, q.Group, r, false)
-	}
-	values := map[string]string{}
-	if values[name], err = configtable.FromHuman(def, *value); err == nil {
-		notes, err = fitBackoff(ctx, c, q.Group, values)
+		spec.Unset = []string{name}
+	} else if err == nil {
+		spec.Configs[name], err = configtable.FromHuman(def, *value)
 	}
 	if err != nil {
 		return nil, withCode(kerr.InvalidConfig, err)
 	}
-	return notes, alterGroupConfigs(ctx, c, q.Group, values, false)
+	made, err := CreateQueue(ctx, c, spec)
+	if err != nil {
+		return nil, err
+	}
+	return made.Notes, nil
 }
 
-// QueuePaused tells whether the group of a queue delivers nothing for now.
+// QueuePaused tells whether a queue delivers nothing for now. The rights of a worker are enough.
 func QueuePaused(ctx context.Context, c *Client, q Queue) (bool, error) {
-	partitions, err := FindQueue(ctx, c, q)
-	if err != nil {
-		return false, err
-	}
-	if paused := partitions[0].paused; paused != nil {
-		return *paused, nil // a worker has no right to the configs
-	}
-	configs, err := groupConfigs(ctx, c, q.Group)
-	return err == nil && configs[q.Group].value(configPaused) == "true", err
+	s, err := askQueue(ctx, c, queuewire.Describe{Queue: q, Details: queuewire.Details{Configs: true, ConfigNames: []string{setting.Paused}}})
+	return err == nil && s.Paused, err
 }
 
-// PauseQueue has the group of a queue deliver nothing, or go on.
+// PauseQueue has a queue deliver nothing, or go on.
 func PauseQueue(ctx context.Context, c *Client, q Queue, pause bool) (changed bool, err error) {
-	if _, err := FindQueue(ctx, c, q); err != nil {
-		return false, err
+	made, err := CreateQueue(ctx, c, queuewire.Spec{Queue: q, Mode: queuewire.OnlyChange, Configs: map[string]string{setting.Paused: fmt.Sprint(pause)}})
+	if err == nil {
+		return len(made.Changes) > 0, nil
 	}
-	configs, err := groupConfigs(ctx, c, q.Group)
-	if err != nil {
-		return false, err
+	if CodeOf(err) == nil { // no broker has refused it
+		if configs, _ := queueConfigs(ctx, c, q); configs != nil && configs.find(setting.Paused) == nil {
+			err = errors.New("these brokers cannot pause a queue: Fanfold's can, once all of them run this version")
+		}
 	}
-	if configs[q.Group].find(configPaused) == nil {
-		return false, errors.New("these brokers cannot pause a queue: Fanfold's can, once all of them run this version")
-	}
-	text := fmt.Sprint(pause)
-	if configs[q.Group].value(configPaused) == text {
-		return false, nil
-	}
-	return true, alterGroupConfigs(ctx, c, q.Group, map[string]string{configPaused: text}, false)
+	return false, err
 }
 
 // DeadLetterTopic returns the topic that has a queue's dead letters. If the queue has none, it is
 // the one that `queue create` would make.
 func DeadLetterTopic(ctx context.Context, c *Client, q Queue) (string, error) {
-	configs, err := groupConfigs(ctx, c, q.Group)
-	if err != nil {
+	configs, err := deadLetterConfig(ctx, c, q)
+	if err != nil && !isMissing(err) && !errors.Is(CodeOf(err), kerr.InvalidTopicException) { // the name may be a pattern
 		return "", err
 	}
-	if name := configs[q.Group].value(configDeadTopic); name != "" {
+	if name := configs.value(setting.DeadLetters); name != "" {
 		return name, nil
 	}
-	return queuemake.DeadPrefix(ctx, c.Client) + q.Topic, nil
+	prefix, err := queuemake.DeadPrefix(ctx, explaining{c})
+	return prefix + q.Topic, err
+}
+
+// deadLetterConfig asks for nothing but setting.DeadLetters. The right to alter the cluster is enough for that.
+func deadLetterConfig(ctx context.Context, c *Client, q Queue) (configList, error) {
+	only := queuewire.Details{Configs: true, ConfigNames: []string{setting.DeadLetters}}
+	a, err := c.call(ctx, q, queuewire.Call{Describe: &queuewire.Describe{Queue: q, Details: only}})
+	if err != nil {
+		return nil, err
+	}
+	if a == nil {
+		configs, denied, err := visibleGroupConfigs(ctx, c, []string{q.Group}, setting.DeadLetters)
+		return configs[q.Group], cmp.Or(err, denied[q.Group])
+	}
+	s, err := stateOf(&a.Described)
+	if err != nil {
+		return nil, err
+	}
+	return s.configs, s.configsDenied
 }

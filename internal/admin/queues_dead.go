@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
@@ -138,8 +139,8 @@ func splitDeadLetters(ctx context.Context, c *Client, q Queue, deadLetters []dea
 // readDeadLetters reads the dead letters of a queue that nobody has finished with: of each
 // partition the first ones for which keep returns true, at most so many.
 func readDeadLetters(ctx context.Context, c *Client, q Queue, most int, keep func(*deadLetter) bool) ([]deadLetter, error) {
-	configs, err := groupConfigs(ctx, c, q.Group)
-	name := configs[q.Group].deadTopic()
+	configs, err := queueConfigs(ctx, c, q)
+	name := configs.deadTopic()
 	if err != nil || name == "" {
 		return nil, err
 	}
@@ -163,7 +164,7 @@ func eachDeadRecord(ctx context.Context, c *Client, name string, got func(*kgo.R
 	if err != nil {
 		return err
 	}
-	deadLetters := Queue{name, name}
+	deadLetters := Queue{Topic: name, Group: name}
 	for _, p := range partitions {
 		reader, goOn := partitionReader{c: c, topic: topic, partition: p.Partition}, true
 		err := eachRun(ctx, c, deadLetters, p, func(run queuewire.Run) (bool, error) {
@@ -187,8 +188,7 @@ func deadPartitions(ctx context.Context, c *Client, name string, partial bool) (
 	if err != nil {
 		return topic, nil, err
 	}
-	found, err := lookAtGroups(ctx, c, partial, name)
-	partitions := found[Queue{name, name}]
+	partitions, err := findDeadQueue(ctx, c, name, partial)
 	if err == nil && len(partitions) == 0 { // where nobody notes what is finished, nothing is
 		partitions, err = wholeTopic(ctx, c, topic)
 	}
@@ -221,9 +221,13 @@ const (
 // countOwnDead turns the number of all dead letters in the topic into that of the queue's own. Those
 // that it cannot read, or that are beyond its limits, count as the queue's.
 func (s *QueueState) countOwnDead(ctx context.Context, c *Client) {
+	if topicsWithout(ctx, c, kmsg.ACLOperationRead, s.DeadTopic)[s.DeadTopic] {
+		s.deadUnread = *s.Dead
+		return
+	}
 	var read, own, size int64
 	err := eachDeadRecord(ctx, c, s.DeadTopic, func(r *kgo.Record, _ queuewire.State) (goOn bool) {
-		if _, ok := deadLetterOf(r, Queue{s.Topic, s.Group}); ok {
+		if _, ok := deadLetterOf(r, Queue{Topic: s.Topic, Group: s.Group}); ok {
 			own++
 		}
 		read, size = read+1, size+int64(len(r.Key)+len(r.Value))
@@ -269,27 +273,24 @@ func PurgeDeadLetters(ctx context.Context, c *Client, q Queue, dryRun bool) (*Pu
 
 // deadQueue returns the queue that has the dead letters of q, and knows which of them are finished.
 func deadQueue(ctx context.Context, c *Client, q Queue) (Queue, error) {
-	configs, err := groupConfigs(ctx, c, q.Group)
+	configs, err := queueConfigs(ctx, c, q)
 	if err != nil {
 		return Queue{}, err
 	}
-	name := configs[q.Group].deadTopic()
+	name := configs.deadTopic()
 	if name == "" {
-		if _, err := FindQueue(ctx, c, q); err != nil {
-			return Queue{}, err
-		}
-		if to := configs[q.Group].router(); to != "" {
+		if to := configs.router(); to != "" {
 			return Queue{}, fmt.Errorf("%s keeps no dead letters: AMQP routes them to %s; take them from the queues there", q, to)
 		}
 		return Queue{}, fmt.Errorf("%s keeps no dead letters", q)
 	}
-	found, err := LookAtGroups(ctx, c, name)
+	partitions, err := findDeadQueue(ctx, c, name, false)
 	if err != nil {
 		return Queue{}, err
 	}
-	if len(found[Queue{name, name}]) == 0 {
+	if len(partitions) == 0 {
 		return Queue{}, hinted(fmt.Errorf("it is not known which dead letters in %s are new; have that noted from now on", name),
 			" with: fanfold queue create "+q.Args(), " by creating the queue again")
 	}
-	return Queue{name, name}, nil
+	return Queue{Topic: name, Group: name}, nil
 }

@@ -42,12 +42,16 @@ type Job struct {
 	Partition int32
 	Offset    int64
 
+	worker string // as Run.Worker
 	letter deadLetter
 	locked bool // the job, or its dead letter
 }
 
 // Worker returns who has locked the job.
 func (j *Job) Worker() string {
+	if j.worker != "" {
+		return j.worker
+	}
 	if strings.HasPrefix(j.Member, queuewire.LeasePrefix) {
 		return "a worker over HTTP, SQS or AMQP"
 	}
@@ -156,20 +160,20 @@ func (j Jobs) holder(ctx context.Context, c *Client) (Queue, []QueuePartition, e
 	if err != nil || j.State != DeadState {
 		return j.Queue, partitions, err
 	}
-	configs, err := groupConfigs(ctx, c, j.Queue.Group)
+	configs, err := queueConfigs(ctx, c, j.Queue)
 	if err != nil {
 		return Queue{}, nil, err
 	}
-	name := configs[j.Queue.Group].deadTopic()
-	if configs[j.Queue.Group].router() != "" && j.DeadIn != "" {
-		holder := Queue{j.DeadIn, j.DeadIn}
+	name := configs.deadTopic()
+	if configs.router() != "" && j.DeadIn != "" {
+		holder := Queue{Topic: j.DeadIn, Group: j.DeadIn}
 		partitions, err = findQueue(ctx, c, holder, true)
 		return holder, partitions, err
 	} else if name == "" {
 		return Queue{}, nil, withCode(kerr.PolicyViolation, fmt.Errorf("%s keeps no dead letters", j.Queue))
 	}
 	_, partitions, err = deadPartitions(ctx, c, name, true)
-	return Queue{name, name}, partitions, err
+	return Queue{Topic: name, Group: name}, partitions, err
 }
 
 // deadQueue returns the queue that has the dead letters, and knows which of them are finished.
@@ -257,7 +261,7 @@ func (f *jobRuns) jobOf(r *kgo.Record) (job Job, ok bool) {
 	run := runs[sort.Search(len(runs), func(i int) bool { return runs[i].Last >= r.Offset })]
 	job = Job{
 		Record: r, Deliveries: run.Deliveries, Until: run.Until, Member: run.Member, Reason: run.Reason,
-		Partition: r.Partition, Offset: r.Offset, locked: run.State == queuewire.Locked,
+		Partition: r.Partition, Offset: r.Offset, worker: run.Worker, locked: run.State == queuewire.Locked,
 	}
 	if f.State != DeadState {
 		return job, true

@@ -89,13 +89,31 @@ type PurgedQueue struct {
 	Locked int64  `json:"locked"` // by workers, and left to them
 }
 
+// PurgedQueueOf returns what to tell of a purge.
+func PurgedQueueOf(p queuewire.Purge, purged queuewire.Purged) *PurgedQueue {
+	told := &PurgedQueue{Topic: p.Topic, Group: p.Group, Result: "purged", Jobs: purged.Jobs, Locked: purged.Locked}
+	if p.DryRun {
+		told.Result = "would be purged"
+	}
+	return told
+}
+
 // PurgeQueue has a group give up all records that no worker has, or those of one span.
 func PurgeQueue(ctx context.Context, c *Client, q Queue, only *OffsetSpan, dryRun bool) (*PurgedQueue, error) {
+	asked := queuewire.Purge{Queue: q, DryRun: dryRun}
+	if only == nil {
+		switch a, err := c.call(ctx, q, queuewire.Call{Purge: &asked}); {
+		case err != nil:
+			return nil, err
+		case a != nil:
+			return PurgedQueueOf(asked, a.Purged), nil
+		}
+	}
 	partitions, err := FindQueue(ctx, c, q)
 	if err != nil {
 		return nil, err
 	}
-	purged := &PurgedQueue{Topic: q.Topic, Group: q.Group, Result: "purged"}
+	purged := PurgedQueueOf(asked, queuewire.Purged{})
 	var spans []OffsetSpan
 	for _, p := range partitions {
 		if only != nil && p.Partition != only.Partition {
@@ -118,7 +136,6 @@ func PurgeQueue(ctx context.Context, c *Client, q Queue, only *OffsetSpan, dryRu
 		return nil, fmt.Errorf("%s has not begun with partition %d", q, only.Partition)
 	}
 	if dryRun {
-		purged.Result = "would be purged"
 		return purged, nil
 	}
 	failures, err := ChangeRecords(ctx, c, q, spans, queuewire.GiveUp)

@@ -20,6 +20,7 @@ type QueuedRecord struct {
 	Deliveries int16  `json:"deliveries"`
 	Until      *int64 `json:"until,omitempty"`      // when a lock or a delay ends, in ms since 1970
 	Member     string `json:"member_id,omitempty"`  // who has it
+	Worker     string `json:"worker,omitempty"`     // the same for people
 	Reason     string `json:"reason,omitempty"`     // why it is dead, or what it waits for
 	DeadTopic  string `json:"dead_topic,omitempty"` // where its dead letter is
 	DeadPart   *int32 `json:"dead_partition,omitempty"`
@@ -114,7 +115,7 @@ func peekPartition(ctx context.Context, c *Client, q Queue, topic kadm.TopicDeta
 }
 
 func queuedOf(r *kgo.Record, run queuewire.Run) QueuedRecord {
-	out := QueuedRecord{State: run.State.String(), Deliveries: run.Deliveries, Member: run.Member, Reason: run.Reason, Record: RecordOf(r)}
+	out := QueuedRecord{State: run.State.String(), Deliveries: run.Deliveries, Member: run.Member, Worker: run.Worker, Reason: run.Reason, Record: RecordOf(r)}
 	if !run.Until.IsZero() {
 		ms := run.Until.UnixMilli()
 		out.Until = &ms

@@ -61,6 +61,9 @@ func (r *Redrive) Run(ctx context.Context, c *Client) (*RedrivenQueue, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := mayFinish(ctx, c, deadLetters); err != nil {
+		return nil, err
+	}
 	result := &RedrivenQueue{Topic: r.Queue.Topic, Group: r.Queue.Group, DeadTopic: deadLetters.Topic, Result: "redriven"}
 	ends, err := c.Admin.ListEndOffsets(ctx, deadLetters.Topic)
 	if err == nil {
@@ -274,4 +277,22 @@ func (l *deadLetter) copied() *kgo.Record {
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: queuewire.HeaderRedriven, Value: []byte("true")})
 	}
 	return r
+}
+
+// mayFinish returns an error if the user may not remove dead letters. Their jobs would come back and stay dead too.
+func mayFinish(ctx context.Context, c *Client, deadLetters Queue) error {
+	found, err := LookAtGroups(ctx, c, deadLetters.Group) // its answer has the rights to the group
+	partitions := found[deadLetters]
+	if len(partitions) == 0 {
+		return err
+	}
+	if access := partitions[0].access; !access.Lacks(kmsg.ACLOperationRead) && !access.Lacks(kmsg.ACLOperationDelete) {
+		return nil
+	}
+	// A setting of the cluster says whether it needs the right to delete. A request without topics changes nothing.
+	resp, err := (&kmsg.AlterShareGroupOffsetsRequest{GroupID: deadLetters.Group}).RequestWith(ctx, c.Client)
+	if err == nil && resp.ErrorCode == kerr.GroupAuthorizationFailed.Code {
+		return GroupError(deadLetters.Group, kerr.GroupAuthorizationFailed, orEmpty(resp.ErrorMessage))
+	}
+	return c.Explain(ctx, "look at share groups", err)
 }

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/fanfold/fanfold/internal/queue/advice"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // QueueSummary is a queue with its dead letters and its advice.
@@ -41,10 +41,53 @@ const NoWorkersLabel = "no workers"
 // serves, and is not listed unless it has workers or is a queue in its own right, as in SQS. active has the
 // advice by group.
 func SummarizeQueues(ctx context.Context, c *Client, active map[string]*advice.Advice) ([]QueueSummary, error) {
-	queues, err := listQueues(ctx, c, kmsg.NewPtrListGroupsRequest(), configPaused, configDeadTopic, queuewire.ConfigDeadLettersTo, configMaxLocks)
+	queues, err := ListQueues(ctx, c)
 	if err != nil {
 		return nil, err
 	}
+	return summarize(queues, active), nil
+}
+
+// QueueIndex is all queues without their counts.
+type QueueIndex []QueueState
+
+// IndexQueues is for lists that count only the queues which they show.
+func IndexQueues(ctx context.Context, c *Client) (QueueIndex, error) {
+	return FindQueues(ctx, c, queuewire.List{Details: queuewire.Details{Configs: true, ConfigNames: []string{setting.DeadLetters, setting.DeadLettersTo}}})
+}
+
+// Summarize is SummarizeQueues with the counts that Count has added.
+func (x QueueIndex) Summarize(active map[string]*advice.Advice) []QueueSummary {
+	return summarize(x, active)
+}
+
+// countedTogether is how many queues Count asks for at a time.
+const countedTogether = 128
+
+// Count adds the counts of some queues and of their dead letters.
+func (x QueueIndex) Count(ctx context.Context, c *Client, some []QueueSummary) error {
+	wanted := map[Queue]bool{}
+	for _, s := range some {
+		wanted[s.Key()], wanted[Queue{Topic: s.DeadTopic, Group: s.DeadTopic}] = true, true
+	}
+	var states []*QueueState
+	for i := range x {
+		if wanted[x[i].Key()] {
+			states = append(states, &x[i])
+		}
+	}
+	return cmp.Or(wait.Each(states, countedTogether, func(s *QueueState) error {
+		counted, err := askQueue(ctx, c, queuewire.Describe{Queue: s.Key(), Details: listedDetails})
+		if err == nil {
+			*s = *counted
+		} else if isMissing(err) { // it was deleted meanwhile
+			err = nil
+		}
+		return err
+	})...)
+}
+
+func summarize(queues []QueueState, active map[string]*advice.Advice) []QueueSummary {
 	ofDead, users := map[string]*QueueState{}, map[string]int{}
 	likelyDead := map[string]bool{} // the default names, where the configs may not be seen
 	for i := range queues {
@@ -63,7 +106,9 @@ func SummarizeQueues(ctx context.Context, c *Client, active map[string]*advice.A
 	summaries := make([]QueueSummary, 0, len(queues)-len(ofDead))
 	for i := range queues {
 		s := QueueSummary{QueueState: &queues[i], Scaling: active[queues[i].Group]}
-		if s.hasDead = ofDead[s.Topic] == s.QueueState || likelyDead[s.Topic] && s.Group == s.Topic; s.hasDead && s.ofDead && s.State == "Empty" && count(s.Locked) == 0 {
+		s.hasDead = ofDead[s.Topic] == s.QueueState || likelyDead[s.Topic] && s.Group == s.Topic
+		idle := s.State == "Empty" || s.State == "" && (s.Scaling == nil || s.Scaling.Consumers == 0)
+		if s.hasDead && s.ofDead && !s.NoTopic && idle && count(s.Locked) == 0 {
 			continue
 		}
 		if dead := ofDead[s.DeadTopic]; dead != nil && dead.Ready != nil {
@@ -72,7 +117,7 @@ func SummarizeQueues(ctx context.Context, c *Client, active map[string]*advice.A
 		s.findTroubles()
 		summaries = append(summaries, s)
 	}
-	return summaries, nil
+	return summaries
 }
 
 func (s *QueueSummary) findTroubles() {
@@ -81,6 +126,9 @@ func (s *QueueSummary) findTroubles() {
 	}
 	if i := slices.IndexFunc(s.Partitions, func(p QueuePartition) bool { return p.Note != "" }); i >= 0 {
 		add(true, "unavailable", "", fmt.Sprintf("partition %d: %s", s.Partitions[i].Partition, s.Partitions[i].Note), "")
+	}
+	if s.NoTopic {
+		add(false, withoutTopic, "", topicDeleted, withoutTopicFix(s.Key()))
 	}
 	if t, ok := GroupTrouble(s.Scaling); ok && s.Scaling.State != advice.Nobody {
 		s.Troubles = append(s.Troubles, t)
@@ -95,11 +143,11 @@ func (s *QueueSummary) findTroubles() {
 	case s.Paused:
 		add(false, "paused", "", fmt.Sprintf("it is paused, with %s ready", units.Plural(count(s.Ready), "job")), "resume it")
 	case s.hasDead: // a worker would take the dead letters away
-	case waiting > 0 && s.State == "Empty" && count(s.Locked) == 0 && (s.Scaling == nil || s.Scaling.Consumers == 0):
-		add(false, NoWorkersLabel, "", fmt.Sprintf("it has %s ready, and no worker", units.Plural(count(s.Ready), "job")), "start one with: fanfold queue work "+Queue{s.Topic, s.Group}.Args()+" --exec COMMAND")
+	case waiting > 0 && s.lacksWorkers() && count(s.Locked) == 0 && (s.registered || s.Scaling == nil || s.Scaling.Consumers == 0):
+		add(false, NoWorkersLabel, "", fmt.Sprintf("it has %s ready, and no worker", units.Plural(count(s.Ready), "job")), "start one with: fanfold queue work "+Queue{Topic: s.Topic, Group: s.Group}.Args()+" --exec COMMAND")
 	}
 	if len(s.atLockLimit()) > 0 {
-		add(false, "lock limit", "locked", "its workers have as many jobs as may be locked at a time", "raise "+configMaxLocks+" in its settings")
+		add(false, "lock limit", "locked", "its workers have as many jobs as may be locked at a time", "raise "+setting.MaxLocks+" in its settings")
 	}
 	if i := slices.IndexFunc(s.Partitions, func(p QueuePartition) bool { return p.Warning != "" }); i >= 0 {
 		what, fix, _ := strings.Cut(s.Partitions[i].Warning, "; ")

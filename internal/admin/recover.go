@@ -62,6 +62,9 @@ func RecoverPartitions(ctx context.Context, c *Client, specs []TopicSpec, anew, 
 	}
 	for _, p := range l.Gone(anew) {
 		p.Error = "no replica is left: " + AreNodes(p.Lost) + " down"
+		if up := without(p.Lost, without(p.Lost, l.Up)); len(up) > 0 {
+			p.Error = "no replica is left that opens: " + AreNodes(up) + " up, so look at the log there first; a damaged replica may still have its records (docs/disks.md)"
+		}
 	}
 	return l, nil
 }
@@ -97,12 +100,8 @@ func lookForLosses(ctx context.Context, c *Client, specs []TopicSpec) (l *Losses
 	if err != nil {
 		return nil, false, err
 	}
-	names := make([]string, len(specs))
-	for i, s := range specs {
-		names[i] = s.Topic
-	}
-	if v.topics, err = c.topicsNow(ctx, names...); err != nil {
-		return nil, false, c.Explain(ctx, "look at the topics", err)
+	if v.topics, err = c.allTopics(ctx); err != nil {
+		return nil, false, err
 	}
 	named, err := v.named(specs)
 	if err != nil {
@@ -151,9 +150,9 @@ func (v *Cluster) named(specs []TopicSpec) ([]TopicPartition, error) {
 		v.eachPartition(func(p TopicPartition, _ kadm.PartitionDetail) { named = append(named, p) })
 	}
 	for _, s := range specs {
-		t := v.topics[s.Topic]
-		if t.Err != nil {
-			return nil, TopicError(s.Topic, t.Err, "")
+		t, ok := v.topics[s.Topic]
+		if !ok || t.Err != nil {
+			return nil, TopicError(s.Topic, cmp.Or(t.Err, ErrNoSuchTopic), "")
 		}
 		for _, number := range s.Partitions {
 			if _, ok := t.Partitions[number]; !ok {

@@ -55,8 +55,8 @@ func TestScan(t *testing.T) {
 	}{
 		{Scan{Most: 4}, "0 1 2 3", 0, 4, 596},
 		{Scan{Most: 4, From: Position{Kind: AtEnd}, Backward: true}, "599 598 597 596", 596, 4, 0},
-		{Scan{Most: 2, From: Position{AtTime, (1e9 + 100) * 1000}}, "100 101", 100, 2, 498},
-		{Scan{Most: 2, From: Position{AtOffset, 10}, Partitions: []int32{1}}, "31 34", 10, 2, 188},
+		{Scan{Most: 2, From: Position{Kind: AtTime, N: (1e9 + 100) * 1000}}, "100 101", 100, 2, 498},
+		{Scan{Most: 2, From: Position{Kind: AtOffset, N: 10}, Partitions: []int32{1}}, "31 34", 10, 2, 188},
 		{Scan{Most: 2, Cursor: Cursor{2, 2, 1}, Backward: true}, "4 3", 3, 2, 595},
 		{Scan{From: Position{Kind: AtEnd}}, "", 600, 0, 0},
 		{Scan{From: Position{Kind: AtEnd}, Backward: true, Match: ends7}, "577 477 377 277 177 77", 0, 600, 0},

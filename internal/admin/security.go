@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -71,7 +72,10 @@ func (s Security) encrypt(ctx context.Context, conn net.Conn, address string) (n
 	defer cancel()
 	encrypted := tls.Client(conn, config)
 	if err := encrypted.HandshakeContext(ctx); err != nil {
-		_ = conn.Close() // err matters more
+		_ = conn.Close()      // err matters more
+		if ctx.Err() != nil { // the broker stands still; after an error of this type the client library looks for its successor
+			return nil, &net.OpError{Op: "dial", Err: &handshakeError{err}}
+		}
 		return nil, &handshakeError{err}
 	}
 	return encrypted, nil
@@ -100,6 +104,8 @@ func (s Security) loginError(addresses string, err error) error {
 	switch {
 	case errors.Is(err, kerr.SaslAuthenticationFailed) && s.Tokens != nil:
 		return fmt.Errorf("%s does not accept the token; its log says why", addresses)
+	case errors.Is(err, kerr.SaslAuthenticationFailed) && strings.Contains(err.Error(), "too many sign-ins"): // the protocol has no code for it
+		return fmt.Errorf("%s does not let %s in: too many sign-ins have failed from this address; check the password, and try again in a few seconds", addresses, s.User)
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
 		return fmt.Errorf("%s does not let %s in: wrong user or password", addresses, s.User)
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):

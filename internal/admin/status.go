@@ -19,6 +19,7 @@ type Status struct {
 	Problems        []Finding            `json:"problems"`
 	Notes           []Finding            `json:"notes"`
 	Nodes           []*Node              `json:"nodes"`
+	BrokenLinks     []BrokenLink         `json:"broken_links"`
 	Metadata        *MetadataStatus      `json:"metadata"`
 	Topics          int                  `json:"topics"`
 	Partitions      int                  `json:"partitions"`
@@ -77,8 +78,11 @@ func (s *Status) judgeMetadata(v *Cluster) {
 
 func (s *Status) judgePartitions(v *Cluster) {
 	for _, group := range byReason(v, s.Offline) {
-		s.problem("start these nodes: a partition needs a majority of its replicas; if they never come back: fanfold cluster recover",
-			"%s, neither read nor written: %s: %s", leaderless(len(group)), namePartitions(group), group[0].reason(v))
+		fix := "start these nodes: a partition needs a majority of its replicas; if they never come back: fanfold cluster recover"
+		if !slices.ContainsFunc(group[0].Replicas, func(id int32) bool { return !v.up(id) }) {
+			fix = `if that lasts, most replicas may be damaged: look for "replica is offline" in the nodes' logs, and see docs/disks.md and fanfold cluster recover`
+		}
+		s.problem(fix, "%s, neither read nor written: %s: %s", leaderless(len(group)), namePartitions(group), group[0].reason(v))
 	}
 	for _, group := range byReason(v, s.UnderReplicated) {
 		text := fmt.Sprintf("%s under-replicated: %s: %s", areText(len(group)), namePartitions(group), group[0].reason(v))
@@ -157,6 +161,7 @@ func CheckCluster(ctx context.Context, c *Client) (*Status, error) {
 		return nil, err
 	}
 	v.gatherDisks(ctx, c)
+	v.gatherLinks(ctx, c)
 	offline, under, few := v.gatherUnhealthy(ctx, c)
 	v.gatherQuorum(ctx, c)
 	if ctx.Err() != nil {
@@ -183,6 +188,7 @@ func diagnose(v *Cluster, offline, under, few []UnhealthyPartition) *Status {
 	progress.observe(time.Time{}, v)
 	s.Moving = progress.status()
 	s.judgeNodes(v)
+	s.judgeLinks(v)
 	s.judgeMetadata(v)
 	s.judgePartitions(v)
 	s.takeNotes(v)

@@ -140,11 +140,12 @@ func CreateTopics(ctx context.Context, c *Client, t NewTopics) ([]CreatedTopic, 
 
 // DeletedTopic is a line of what `topic delete` tells.
 type DeletedTopic struct {
-	Name       string `json:"name"`
-	Result     string `json:"result"`               // deleted, missing, or would be deleted
-	Partitions int    `json:"partitions,omitempty"` // with --dry-run, like the rest
-	Records    *int64 `json:"records,omitempty"`
-	Bytes      *int64 `json:"bytes,omitempty"`
+	Name       string  `json:"name"`
+	Result     string  `json:"result"`               // deleted, missing, or would be deleted
+	Partitions int     `json:"partitions,omitempty"` // with --dry-run, like the rest
+	Records    *int64  `json:"records,omitempty"`
+	Bytes      *int64  `json:"bytes,omitempty"`
+	Queues     []Queue `json:"queues,omitempty"` // that are left without a topic
 }
 
 // WouldDelete is the result of --dry-run.

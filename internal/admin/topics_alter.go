@@ -58,9 +58,11 @@ func AlterTopic(ctx context.Context, c *Client, name string, f TopicChanges) (*A
 	if !ok || topic.Err != nil {
 		return nil, TopicError(name, cmp.Or(topic.Err, ErrNoSuchTopic), "")
 	}
-	before, err := configValues(ctx, c, name)
-	if err != nil {
-		return nil, err
+	var before map[string]string
+	if len(f.Set)+len(f.Deletes) > 0 { // adding partitions needs no right to the configs
+		if before, err = configValues(ctx, c, name); err != nil {
+			return nil, err
+		}
 	}
 	for _, config := range f.Deletes { // brokers do not report this mistake
 		if _, known := before[config]; !known {
@@ -149,7 +151,7 @@ func alterConfigs(ctx context.Context, alter func(context.Context, []kadm.AlterC
 func configValues(ctx context.Context, c *Client, name string) (map[string]string, error) {
 	resources, err := c.Admin.DescribeTopicConfigs(ctx, name)
 	if err != nil {
-		return nil, c.Explain(ctx, "describe configs", err)
+		return nil, cmp.Or(Denied(err, "alter-configs topic "+name), c.Explain(ctx, "describe configs", err))
 	}
 	resource, err := resources.On(name, nil)
 	if err == nil {

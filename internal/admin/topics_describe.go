@@ -28,6 +28,7 @@ type DescribedTopic struct {
 	Durability Durability           `json:"durability"`
 	Partitions []DescribedPartition `json:"partitions"`
 	Configs    []DescribedConfig    `json:"configs"`
+	Hidden     error                `json:"-"` // the right that is missing for Configs, which are then null
 }
 
 // DescribedPartition is a partition of a DescribedTopic.
@@ -115,10 +116,7 @@ func DescribeTopic(ctx context.Context, c *Client, name string) (*DescribedTopic
 		return nil, err
 	}
 	err = gatherConfigs(ctx, c, topics, []string{name}, true)
-	if code := CodeOf(err); code == kerr.TopicAuthorizationFailed {
-		err = Denied(code, "describe-configs topic "+name)
-	}
-	return &topics[0], err
+	return &topics[0], cmp.Or(err, topics[0].Hidden)
 }
 
 // gatherTopics asks for partitions and configs.
@@ -135,12 +133,18 @@ func gatherTopics(ctx context.Context, c *Client, details kadm.TopicDetails, nam
 
 // gatherConfigs adds the configs to the topics, and what follows from them.
 func gatherConfigs(ctx context.Context, c *Client, topics []DescribedTopic, names []string, all bool) error {
-	configs, err := c.Admin.DescribeTopicConfigs(ctx, names...)
+	hidden := topicsWithout(ctx, c, kmsg.ACLOperationDescribeConfigs, names...)
+	configs, err := c.Admin.DescribeTopicConfigs(ctx, slices.DeleteFunc(slices.Clone(names), func(name string) bool { return hidden[name] })...)
 	if err != nil {
 		return c.Explain(ctx, "describe configs", err)
 	}
 	for i := range topics {
 		t := &topics[i]
+		if hidden[t.Name] {
+			t.Configs, t.Hidden = nil, Denied(kerr.TopicAuthorizationFailed, "describe-configs topic "+t.Name)
+			t.Durability.Text = "unknown: the configs need the right to describe-configs topic " + t.Name
+			continue
+		}
 		resource, err := configs.On(t.Name, nil)
 		if err = cmp.Or(err, resource.Err); err != nil {
 			return withCode(err, fmt.Errorf("describe configs of %s: %s", t.Name, ProtocolText(err, resource.ErrMessage)))
@@ -189,6 +193,9 @@ func gatherPartitions(ctx context.Context, c *Client, details kadm.TopicDetails,
 // leaderSizes returns the sizes of partitions on their leaders' disks, if the brokers tell
 // them.
 func leaderSizes(ctx context.Context, c *Client, details kadm.TopicDetails, names []string) map[TopicPartition]int64 {
+	if may, err := mayDescribeCluster(ctx, c); err == nil && !may {
+		return nil
+	}
 	var set kadm.TopicsSet
 	for _, name := range names {
 		for p := range details[name].Partitions {
@@ -332,6 +339,9 @@ func gatherReplicas(ctx context.Context, c *Client, details kadm.TopicDetails) t
 		return r
 	}
 	r.view, v.topics = v, details
+	if may, err := mayDescribeCluster(ctx, c); err == nil && !may {
+		return r
+	}
 	_ = v.gatherMoves(ctx, c)
 	var lagging []TopicPartition
 	v.eachPartition(func(p TopicPartition, d kadm.PartitionDetail) {

@@ -200,12 +200,12 @@ func (c *Client) allTransactionsOf(ctx context.Context, open []OpenTransaction) 
 	if len(failures) > 0 {
 		return nil, fmt.Errorf("%s: %w", cannotTell, failures[0])
 	}
-	if len(open) == 0 {
+	if !slices.ContainsFunc(open, func(o OpenTransaction) bool { _, known := owners[o.ProducerID]; return !known }) {
 		return owners, nil
 	}
-	topics, err := c.Admin.ListTopicsWithInternal(ctx) // without a name, so that none is created
-	if err != nil {
-		return nil, c.Explain(ctx, cannotTell, err)
+	topics, err := c.allTopics(ctx)
+	if err != nil && !topics.Has("__transaction_state") {
+		return nil, fmt.Errorf("%s: %w", cannotTell, err)
 	}
 	for _, p := range topics["__transaction_state"].Partitions.Sorted() {
 		if p.Leader < 0 {
@@ -224,6 +224,11 @@ func FindHanging(ctx context.Context, c *Client, topics []string, silent time.Du
 	known, err := c.Admin.ListTopicsWithInternal(ctx, topics...)
 	if err != nil {
 		return nil, Failures{c.Explain(ctx, "look for topics", err)}
+	}
+	if len(topics) == 0 {
+		if known, err = c.allTopics(ctx); err != nil {
+			failures.add(fmt.Errorf("not all topics were checked: %w", err))
+		}
 	}
 	var all kadm.TopicsSet
 	for _, t := range known.Sorted() {

@@ -149,6 +149,9 @@ func (m *GroupMachine) tell(e group.Effects, out *machine.Effects) {
 	for _, b := range e.Begin {
 		out.Call(b)
 	}
+	for _, r := range e.Read {
+		out.Call(r)
+	}
 	m.memory.set(int64(m.MemberBytes()))
 }
 

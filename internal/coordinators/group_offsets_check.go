@@ -115,8 +115,8 @@ func (g *Groups) askEpochEnds(epochs map[group.LogEpoch]bool) map[group.LogEpoch
 	ends := map[group.LogEpoch]int64{}
 	for e := range epochs {
 		asked.Add(1)
-		ask := peercall.LeaderRequest{Call: peercall.EpochEnd, Key: peercall.Key{Topic: e.Topic, Partition: e.Partition}, Number: int64(e.Epoch)}
-		g.peers.AskLeader(ctx, ask, func(a peercall.LeaderAnswer, err error) {
+		ask := peercall.EpochEndRequest{Key: peercall.Key{Topic: e.Topic, Partition: e.Partition}, Epoch: e.Epoch}
+		peercall.EpochEnd.Ask(ctx, g.peers, ask, func(a peercall.EpochEndAnswer, err error) {
 			defer asked.Done()
 			mu.Lock()
 			defer mu.Unlock()
@@ -124,7 +124,7 @@ func (g *Groups) askEpochEnds(epochs map[group.LogEpoch]bool) map[group.LogEpoch
 				failure = err
 				return
 			}
-			ends[e] = a.Number
+			ends[e] = a.Offset
 		})
 	}
 	asked.Wait()
@@ -136,11 +136,10 @@ func (g *Groups) askEpochEnds(epochs map[group.LogEpoch]bool) map[group.LogEpoch
 }
 
 // answerEpochEnd answers peercall.EpochEnd.
-func answerEpochEnd(req peercall.LeaderRequest, r node.Replica, done func(peercall.LeaderAnswer, error)) {
-	epoch := int32(req.Number)
-	_, end, err := r.EpochEndOffset(-1, epoch)
-	if err == nil && (end < 0 || r.LeaderEpoch() <= epoch) {
+func answerEpochEnd(req peercall.EpochEndRequest, r node.Replica, done func(peercall.EpochEndAnswer, error)) {
+	_, end, err := r.EpochEndOffset(-1, req.Epoch)
+	if err == nil && (end < 0 || r.LeaderEpoch() <= req.Epoch) {
 		err = errors.New("another node leads the partition in a later epoch")
 	}
-	done(peercall.LeaderAnswer{Number: end}, err)
+	done(peercall.EpochEndAnswer{Offset: end}, err)
 }

@@ -16,8 +16,8 @@ import (
 // The coordinator of a share group knows its members, and the topics of which it has a state.
 // The states themselves are the queue's.
 
-// ask has the coordinator of a group take a step. step returns the answer.
-func (g *Groups) ask(ctx context.Context, id string, step func(m *GroupMachine, now time.Time, out *machine.Effects) any) (any, *kerr.Error) {
+// Step has the coordinator of a group take a step. step returns the answer.
+func (g *Groups) Step(ctx context.Context, id string, step func(m *GroupMachine, now time.Time, out *machine.Effects) any) (any, *kerr.Error) {
 	return Await(ctx, func(t machine.Token) {
 		g.Shards.Submit(id, shard.Request[*GroupMachine]{Token: t, Urgent: true, Step: func(m *GroupMachine, now time.Time, out *machine.Effects) {
 			out.Answer(t, step(m, now, out))
@@ -27,7 +27,7 @@ func (g *Groups) ask(ctx context.Context, id string, step func(m *GroupMachine, 
 
 // Tell passes an event to this node's coordinator of a group, and waits until it is committed.
 func (g *Groups) Tell(ctx context.Context, id string, e group.Event) *kerr.Error {
-	_, err := g.ask(ctx, id, func(m *GroupMachine, now time.Time, out *machine.Effects) any {
+	_, err := g.Step(ctx, id, func(m *GroupMachine, now time.Time, out *machine.Effects) any {
 		m.Apply(now, e, out)
 		return nil
 	})
@@ -40,7 +40,7 @@ func (g *Groups) ShareTopics(ctx context.Context, group string) ([]stored.ShareT
 		topics []stored.ShareTopicPartitions
 		err    *kerr.Error
 	}
-	answer, err := g.ask(ctx, group, func(m *GroupMachine, _ time.Time, _ *machine.Effects) any {
+	answer, err := g.Step(ctx, group, func(m *GroupMachine, _ time.Time, _ *machine.Effects) any {
 		topics, err := m.ShareTopics(group)
 		return found{topics, err}
 	})
@@ -53,7 +53,7 @@ func (g *Groups) ShareTopics(ctx context.Context, group string) ([]stored.ShareT
 
 // ChangeableShare returns why the states of a group cannot be changed, or nil.
 func (g *Groups) ChangeableShare(ctx context.Context, group string) *kerr.Error {
-	answer, err := g.ask(ctx, group, func(m *GroupMachine, _ time.Time, _ *machine.Effects) any {
+	answer, err := g.Step(ctx, group, func(m *GroupMachine, _ time.Time, _ *machine.Effects) any {
 		return m.ChangeableShare(group)
 	})
 	if err != nil {

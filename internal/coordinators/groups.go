@@ -3,6 +3,7 @@ package coordinators
 import (
 	"crypto/rand"
 	"encoding/base64"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -28,6 +29,10 @@ type Groups struct {
 	// BeginShare is called when a share group has to begin with partitions that its topic got.
 	// replica is the one of the group's coordinator. It must not block. The queue sets it before Start.
 	BeginShare func(replica shard.Replica, b group.ShareBegin)
+	// ShareRead is called when a share group has got a topic, and Began when the coordinator of a partition
+	// begins. The same holds for them, and they must not call a coordinator.
+	ShareRead func(group.ShareRead)
+	Began     func(partition int32)
 
 	metrics     *groupMetrics
 	view        atomic.Pointer[topicView] // the newest
@@ -37,10 +42,10 @@ type Groups struct {
 
 // NewGroups returns the group coordinators, which do nothing before Start.
 func NewGroups(cfg Config) *Groups {
-	g := &Groups{checkWanted: make(chan struct{}, 1)}
+	g := &Groups{ShareRead: func(group.ShareRead) {}, Began: func(int32) {}, checkWanted: make(chan struct{}, 1)}
 	g.Runner = NewRunner(cfg, Kind[*GroupMachine]{
 		Topic: OffsetsTopic, MaxBatchBytes: MaxGroupRecordBytes, Shard: g.shard, Changed: g.showTopics,
-		Call: func(_ int32, replica shard.Replica, call any) { g.BeginShare(replica, call.(group.ShareBegin)) },
+		Call: g.call, Began: func(number int32) { g.Began(number) },
 		Create: func(set *configs.Settings) cluster.TopicSpec {
 			return cluster.TopicSpec{
 				Partitions: set.OffsetsTopicPartitions, ReplicationFactor: set.OffsetsTopicReplicationFactor,
@@ -52,8 +57,18 @@ func NewGroups(cfg Config) *Groups {
 		},
 	})
 	g.metrics = newGroupMetrics(cfg.Registerer, g)
-	cfg.Peers.HandleLeader(answerEpochEnd, peercall.EpochEnd)
+	peercall.EpochEnd.Handle(cfg.Peers, answerEpochEnd)
 	return g
+}
+
+// call carries out what a coordinator has asked for.
+func (g *Groups) call(_ int32, replica shard.Replica, call any) {
+	switch call := call.(type) {
+	case group.ShareBegin:
+		g.BeginShare(replica, call)
+	case group.ShareRead:
+		g.ShareRead(call)
+	}
 }
 
 // Start runs the coordinators until the host stops.
@@ -65,6 +80,18 @@ func (g *Groups) Start() {
 // showTopics passes new topics to the coordinators.
 func (g *Groups) showTopics(image *cluster.Image) {
 	view := &topicView{image: image}
+	if last := g.view.Load(); last != nil {
+		same := slices.EqualFunc(image.Nodes(), last.image.Nodes(), func(a, b *cluster.Node) bool { return a.ID == b.ID && a.Rack == b.Rack })
+		view.changes = last.changes
+		for was, is := range image.TopicsChangedSince(last.image) {
+			if same = false; was != nil && is != nil {
+				view.changes++
+			}
+		}
+		if same {
+			return
+		}
+	}
 	g.view.Store(view)
 	for _, s := range g.Shards.All() {
 		s.Tell(func(m *GroupMachine) { m.showTopics(view) })
@@ -134,22 +161,15 @@ func newMemberID() string {
 
 // topicView is the part of the metadata that coordinators see.
 type topicView struct {
-	image *cluster.Image
-	made  sync.Map // group.Topic by *cluster.Topic, for the topics that somebody has asked for
+	image   *cluster.Image
+	changes int      // how often a topic has changed up to this view; one that comes or goes does not count
+	made    sync.Map // group.Topic by *cluster.Topic, for the topics that somebody has asked for
 }
 
-// OnlyAdded reports whether the topics of an earlier view are all unchanged (group.TopicHistory).
+// OnlyAdded reports whether no topic of an earlier view has changed, unless it is gone (group.TopicHistory).
 func (v *topicView) OnlyAdded(earlier group.Topics) bool {
 	before, ok := earlier.(*topicView)
-	if !ok || before == nil {
-		return false
-	}
-	for was := range v.image.TopicsChangedSince(before.image) {
-		if was != nil {
-			return false
-		}
-	}
-	return true
+	return ok && before != nil && before.changes == v.changes
 }
 
 // racksOf returns the racks of each partition's replicas.
@@ -190,7 +210,7 @@ func (v *topicView) Names(yield func(string) bool) {
 
 // groupConfig returns the configs that were set for a group.
 func (g *Groups) groupConfig(id string) group.GroupConfig {
-	overrides := g.node.Image().GroupConfigs(id)
+	overrides := g.node.Image().AgreedConfigs(id)
 	if overrides == nil {
 		set := g.host.Settings().Share
 		return group.GroupConfig{

@@ -46,10 +46,13 @@ func (t *Transactions) CheckNotOpen(ctx context.Context, m Marker) error {
 	}
 	results := make(chan error, len(topic.Partitions))
 	for i := range int32(len(topic.Partitions)) {
-		t.peers.AskLeader(ctx, openAsk(topic.ID, i, m), func(a peercall.LeaderAnswer, err error) {
+		req := peercall.TransactionOpenRequest{
+			Key: peercall.Key{Topic: topic.ID, Partition: i}, Producer: m.ProducerID, MarkerTopic: m.Topic, MarkerPartition: m.Partition,
+		}
+		peercall.TransactionOpen.Ask(ctx, t.peers, req, func(a peercall.TransactionOpenAnswer, err error) {
 			if leader := t.node.Leader(topic.ID, i).Node; err != nil && (leader < 0 || !t.node.Alive(leader)) {
 				err = nil
-			} else if a.Number != 0 {
+			} else if a.Open {
 				err = protocol.Errorf(kerr.InvalidTxnState, "the transaction does not hang: its coordinator has it open, and will end it")
 			}
 			results <- err
@@ -63,35 +66,25 @@ func (t *Transactions) CheckNotOpen(ctx context.Context, m Marker) error {
 	return nil
 }
 
-// openAsk asks the leader of a partition of __transaction_state about a marker's transaction. The
-// marker's topic takes the place of the group, its producer that of the offset, and its partition
-// is the other number. In the answer, 1 or 0 takes the place of the high watermark.
-func openAsk(topic [16]byte, coordinator int32, m Marker) peercall.LeaderRequest {
-	return peercall.LeaderRequest{
-		Call: peercall.TransactionOpen, Key: peercall.Key{Group: m.Topic, Topic: topic, Partition: coordinator},
-		Offset: m.ProducerID, Number: int64(m.Partition),
-	}
-}
-
-// answerOpen answers an openAsk.
-func (t *Transactions) answerOpen(a peercall.LeaderRequest, _ node.Replica, done func(peercall.LeaderAnswer, error)) {
-	one := t.Shards.At(int(a.Key.Partition))
+// answerOpen answers peercall.TransactionOpen.
+func (t *Transactions) answerOpen(a peercall.TransactionOpenRequest, _ node.Replica, done func(peercall.TransactionOpenAnswer, error)) {
+	one := t.Shards.At(int(a.Partition))
 	if one == nil {
-		done(peercall.LeaderAnswer{}, kerr.NotCoordinator)
+		done(peercall.TransactionOpenAnswer{}, kerr.NotCoordinator)
 		return
 	}
 	token := &Callback{Done: func(answer any, err *kerr.Error) {
-		open, _ := answer.(peercall.LeaderAnswer)
+		open, _ := answer.(peercall.TransactionOpenAnswer)
 		done(open, AsError(err))
 	}}
 	has := func(p stored.TransactionPartitions) bool {
-		return p.Topic == a.Key.Group && slices.Contains(p.Partitions, int32(a.Number))
+		return p.Topic == a.MarkerTopic && slices.Contains(p.Partitions, a.MarkerPartition)
 	}
 	one.Submit(shard.Request[*transaction.Machine]{Token: token, Read: func(m *transaction.Machine, out *machine.Effects) {
-		var open peercall.LeaderAnswer
+		var open peercall.TransactionOpenAnswer
 		for i := range m.All {
-			if i.Producer.ID == a.Offset && i.Open() && slices.ContainsFunc(i.Partitions, has) {
-				open.Number = 1
+			if i.Producer.ID == a.Producer && i.Open() && slices.ContainsFunc(i.Partitions, has) {
+				open.Open = true
 			}
 		}
 		out.Answer(token, open)

@@ -75,7 +75,7 @@ func NewTransactions(cfg Config, groups *Groups) *Transactions {
 	t.markers = &markerSender{Transactions: t}
 	t.markers.remote.Most, t.markers.remote.Send = mostMarkers, t.markers.request
 	cfg.Peers.Handle(t.answerPeer, peercall.WriteMarkers, peercall.AddToTransactions)
-	cfg.Peers.HandleLeader(t.answerOpen, peercall.TransactionOpen)
+	peercall.TransactionOpen.Handle(cfg.Peers, t.answerOpen)
 	return t
 }
 

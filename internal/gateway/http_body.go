@@ -1,59 +1,62 @@
 package gateway
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
-	"sync/atomic"
+	"time"
 
-	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/internal/budget"
 )
 
-// A port handles at most maxBodies bytes of bodies at a time. Those up to SmallBody do not count: the
-// limit of connections bounds them.
-const (
-	maxBodies = 64 << 20
-	SmallBody = 4 << 10
-)
+// SmallBody is the size up to which a body takes no room in the budget. The limit of connections bounds these.
+const SmallBody = 4 << 10
 
 // Errors of [Body.Read] that callers tell apart. After others the request is wrong.
 var (
 	ErrTooLarge = errors.New("the body is too large")
-	ErrNoRoom   = fmt.Errorf("this node handles %s of bodies already; try again", units.FormatBytes(maxBodies))
+	ErrNoRoom   = errors.New("this node handles as many bytes of bodies as gateways.max.bytes allows; try again")
 )
-
-// Bodies counts the bytes of the large bodies that a port is handling.
-type Bodies struct{ bytes atomic.Int64 }
 
 // Body is the body of one request. It can be used again after Release, and then keeps its buffer.
 type Body struct {
 	Bytes []byte
+	// Unproven says that the login is checked after Read, because a signature covers the body.
+	Unproven bool
 
-	of   *Bodies
-	room int64 // what it has added to of
+	upload *budget.Upload // nil: it is small
 }
 
 // Read reads a body of at most so many bytes. Call Release when the request is answered.
-func (b *Body) Read(of *Bodies, r *http.Request, most int64) (err error) {
+func (b *Body) Read(of *budget.Uploads, w http.ResponseWriter, r *http.Request, most int64) error {
+	b.Bytes = b.Bytes[:0]
 	if encoding := r.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
 		return errors.New("a body cannot have a Content-Encoding; send it without compression")
 	}
-	b.of, b.Bytes = of, b.Bytes[:0]
-	switch size := r.ContentLength; {
-	case size > most:
+	size := r.ContentLength
+	if size > most {
 		return ErrTooLarge
-	case size < 0:
-		err = b.readChunks(r.Body, most)
-	default:
-		if err = b.grow(size); err == nil {
-			b.Bytes = b.Bytes[:size]
-			_, err = io.ReadFull(r.Body, b.Bytes)
-		}
 	}
+	if size < 0 {
+		size = most + 1
+	}
+	err := b.fill(r.Body, min(size, SmallBody))
+	if err == nil && size > SmallBody {
+		err = b.readRest(of, w, r, size)
+	}
+	if int64(len(b.Bytes)) > most {
+		err = ErrTooLarge
+	}
+	if err == nil || errors.Is(err, io.EOF) {
+		return nil
+	}
+	b.Release() // the answer may take long to send
+	b.Bytes = nil
 	switch {
-	case err == nil, errors.Is(err, ErrNoRoom), errors.Is(err, ErrTooLarge):
+	case errors.Is(err, ErrNoRoom), errors.Is(err, ErrTooLarge):
 		return err
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return fmt.Errorf("the body has not arrived within %d seconds; send less in one request", int(readWithin.Seconds()))
@@ -61,45 +64,67 @@ func (b *Body) Read(of *Bodies, r *http.Request, most int64) (err error) {
 	return fmt.Errorf("the body cannot be read: %w", err)
 }
 
-// readChunks reads a body of unknown length. Most such bodies are small, so the buffer grows only as
-// the bytes come.
-func (b *Body) readChunks(from io.Reader, most int64) error {
-	for {
-		if len(b.Bytes) == cap(b.Bytes) {
-			if err := b.grow(min(most+1, max(SmallBody, 2*int64(len(b.Bytes))))); err != nil {
-				return err
-			}
+// readRest takes room as the bytes arrive, and not as the header claims.
+func (b *Body) readRest(of *budget.Uploads, w http.ResponseWriter, r *http.Request, size int64) (err error) {
+	b.upload = of.Begin(size, b.Unproven, func() {
+		_ = http.NewResponseController(w).SetReadDeadline(time.Unix(1, 0)) // it fails if the connection is closed
+	})
+	for held := int64(0); err == nil && held < size; {
+		next := min(size, 4*int64(len(b.Bytes)))
+		if err = b.Reserve(r.Context(), next-held); err == nil {
+			err = b.fill(r.Body, next)
 		}
-		n, err := from.Read(b.Bytes[len(b.Bytes):cap(b.Bytes)])
-		switch b.Bytes = b.Bytes[:len(b.Bytes)+n]; {
-		case int64(len(b.Bytes)) > most:
-			return ErrTooLarge
-		case errors.Is(err, io.EOF):
-			return nil
-		case err != nil:
+		held = next
+	}
+	if !b.upload.Finish() {
+		w.Header().Set("Connection", "close")
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(readWithin)) // for Drain, which takes no room
+		return ErrNoRoom
+	}
+	return err
+}
+
+// fill reads until the body has that size.
+func (b *Body) fill(from io.Reader, size int64) error {
+	if size > int64(cap(b.Bytes)) {
+		b.Bytes = append(make([]byte, 0, size), b.Bytes...)
+	}
+	for int64(len(b.Bytes)) < size {
+		n, err := from.Read(b.Bytes[len(b.Bytes):size])
+		b.Bytes = b.Bytes[:len(b.Bytes)+n]
+		if b.upload != nil {
+			b.upload.Arrived(n)
+		}
+		if err != nil {
 			return err
 		}
 	}
+	return nil
 }
 
-// grow gives the body a buffer of a size, if the port has room for it.
-func (b *Body) grow(size int64) error {
-	if size > SmallBody {
-		more := size - b.room
-		if b.room = size; b.of.bytes.Add(more) > maxBodies {
-			return ErrNoRoom
-		}
-	}
-	if size > int64(cap(b.Bytes)) {
-		b.Bytes = append(make([]byte, 0, size), b.Bytes...)
+// Reserve takes more room until Release, such as for a copy of the body. The error is ErrNoRoom.
+func (b *Body) Reserve(ctx context.Context, bytes int64) error {
+	if b.upload != nil && !b.upload.Grow(ctx, bytes) {
+		return ErrNoRoom
 	}
 	return nil
 }
 
 // Release makes room for other bodies.
 func (b *Body) Release() {
-	if b.room > 0 {
-		b.of.bytes.Add(-b.room)
-		b.room = 0
+	if b.upload != nil {
+		b.upload.Release()
+		b.upload = nil
+	}
+}
+
+// maxDrained is how much Drain reads.
+const maxDrained = 64 << 20
+
+// Drain reads and drops the body of a refused request. Most clients read the answer only after they have
+// sent all, and would see a broken connection.
+func Drain(r *http.Request) {
+	if r.Header.Get("Expect") == "" {
+		_, _ = io.CopyN(io.Discard, r.Body, maxDrained) // if that fails, the connection is closed
 	}
 }

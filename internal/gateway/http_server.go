@@ -10,13 +10,16 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/budget"
 )
 
 // Limits of a port for HTTP.
 const (
 	maxHeaderBytes = 16 << 10 // the header is read before any login
-	maxConnections = 20_000   // further ones are closed at once
-	readWithin     = 10 * time.Second
+	maxConnections = 20_000   // further ones replace one without a login, or are closed
+	readWithin     = budget.UploadWithin
+	writeWithin    = time.Minute
 )
 
 // HTTPServer serves HTTP on a port, with limits on connections, headers and time. It is a [Server].
@@ -33,6 +36,7 @@ type HTTPServer struct {
 	connections atomic.Int64
 	refused     atomic.Int64 // the second in which a connection was last refused
 	unused      sync.Map     // has the net.Conn on which no request has come yet
+	strangers   Strangers
 	closing     atomic.Bool
 	done        sync.WaitGroup
 }
@@ -41,10 +45,13 @@ type HTTPServer struct {
 func (s *HTTPServer) Serve(ln net.Listener) {
 	s.server = &http.Server{
 		Protocols: s.Protocols, Handler: s.Handler,
-		ReadTimeout: readWithin, WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: maxHeaderBytes,
+		ReadTimeout: readWithin, WriteTimeout: writeWithin, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: maxHeaderBytes,
 		ConnState: func(c net.Conn, state http.ConnState) {
 			s.countConnection(c, state)
 			s.noteUnused(c, state)
+		},
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			return context.WithValue(ctx, admitKey{}, sync.OnceFunc(func() { s.strangers.Remove(c) }))
 		},
 		ErrorLog: slog.NewLogLogger(s.Logger.Handler(), slog.LevelDebug),
 	}
@@ -55,11 +62,28 @@ func (s *HTTPServer) Serve(ln net.Listener) {
 	})
 }
 
+// BeginAnswer writes the status, and starts the time in which the client must read the answer. The server
+// counts from the request, so a call that has long waited for memory would be carried out and get no answer.
+func BeginAnswer(w http.ResponseWriter, status int) {
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeWithin)) // it fails if the connection is closed
+	w.WriteHeader(status)
+}
+
+type admitKey struct{}
+
+// Admitted says that a request has a login, or needs none. Its connection is then not closed to make room.
+func Admitted(r *http.Request) {
+	if admit, ok := r.Context().Value(admitKey{}).(func()); ok {
+		admit()
+	}
+}
+
 func (s *HTTPServer) countConnection(c net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:
 		most := int64(min(s.Room(), maxConnections))
-		if s.connections.Add(1) <= most {
+		if s.connections.Add(1) <= most || s.strangers.CloseOldest() {
+			s.strangers.Add(c)
 			return
 		}
 		if now := time.Now().Unix(); s.refused.Swap(now) != now {
@@ -67,6 +91,7 @@ func (s *HTTPServer) countConnection(c net.Conn, state http.ConnState) {
 		}
 		_ = c.Close() // it is counted until its goroutine finds it closed
 	case http.StateClosed, http.StateHijacked:
+		s.strangers.Remove(c)
 		s.connections.Add(-1)
 	}
 }

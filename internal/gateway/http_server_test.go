@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"runtime"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -69,7 +70,9 @@ func TestCloseCutsOffSlowRequests(t *testing.T) {
 	}
 }
 
-func TestLimitOfConnections(t *testing.T) {
+func TestLimitOfConnections(t *testing.T) { synctest.Test(t, testLimitOfConnections) }
+
+func testLimitOfConnections(t *testing.T) {
 	for room, most := range map[int]int{1 << 20: 20_000, 3: 3} {
 		s := &HTTPServer{Logger: slog.New(slog.DiscardHandler), Room: func() int { return room }}
 		accepts := func() bool {

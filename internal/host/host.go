@@ -12,6 +12,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/stall"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/replication"
 )
@@ -32,7 +33,8 @@ type Node interface {
 
 // Host runs the services of one server.
 type Host struct {
-	Log *slog.Logger
+	Log    *slog.Logger
+	Stalls stall.Clock // runs from Start to Stop
 
 	node      Node
 	started   atomic.Pointer[time.Time] // nil: the node may not be used yet
@@ -56,6 +58,7 @@ func New(n Node, log *slog.Logger) *Host {
 func (h *Host) Start() {
 	now := time.Now()
 	h.started.Store(&now)
+	h.Go(func() { h.Stalls.Run(h.running) })
 }
 
 // Started returns when Start was called, or nil.

@@ -1,6 +1,10 @@
 package lock
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/fanfold/fanfold/internal/stress"
+)
 
 // Mutex is a mutual exclusion lock. The zero value is unlocked. It must not be
 // copied after its first use.
@@ -14,6 +18,7 @@ var _ sync.Locker = (*Mutex)(nil)
 
 // Lock waits until nobody holds the lock, and takes it.
 func (m *Mutex) Lock() {
+	stress.Lock()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for m.held {

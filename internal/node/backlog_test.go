@@ -37,61 +37,62 @@ func (c *testCluster) placed(name string, on int32) {
 // A coordinator's metrics have the lag of partitions that are on other nodes. Where
 // those do not answer, what is not known is left out, and nothing else.
 func TestClusterGroupLag(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	adm := kadm.NewClient(c.client())
-	var own int32
-	c.eventually("the group has a coordinator that stays", func() error {
-		found := adm.FindGroupCoordinators(t.Context(), "g")["g"]
-		if found.Err != nil {
-			return found.Err
-		}
-		groups := c.node(1).Image().Topic(offsetsTopic).Partitions
-		if own = groups['g'%len(groups)].PreferredLeader(); own != found.NodeID {
-			return fmt.Errorf("node %d leads, not %d", found.NodeID, own)
-		}
-		return nil
-	})
-	c.eventually("all in sync", c.inSync)
-	other := own%3 + 1
-	c.placed("near", own)
-	c.placed("far", other)
-	offsets := kadm.Offsets{}
-	for _, topic := range []string{"near", "far"} {
-		offsets.AddOffset(topic, 0, 4, -1)
-	}
-	committed, err := adm.CommitOffsets(t.Context(), "g", offsets)
-	must(t, errors.Join(err, committed.Error()))
-
-	reg := c.nodes[own].metrics
-	known := []string{
-		"kafka_consumergroup_members g",
-		"kafka_consumergroup_current_offset g 0 far", "kafka_consumergroup_current_offset_sum g far",
-		"kafka_consumergroup_lag g 0 near", "kafka_consumergroup_lag_sum g near", "fanfold_consumergroup_lag_seconds g 0 near",
-	}
-	asked := []string{"kafka_consumergroup_lag g 0 far", "kafka_consumergroup_lag_sum g far", "fanfold_consumergroup_lag_seconds g 0 far"}
-	c.eventually("the lag on both nodes is shown", func() error {
-		got := metricValues(t, reg)
-		for _, topic := range []string{"near", "far"} {
-			lag, sum := got["kafka_consumergroup_lag g 0 "+topic], got["kafka_consumergroup_lag_sum g "+topic]
-			if age := got["fanfold_consumergroup_lag_seconds g 0 "+topic]; lag != 6 || sum != 6 || age < 3600 || age > 3700 {
-				return fmt.Errorf("%s has a lag of %v, in sum %v, of %v s", topic, lag, sum, age)
+	inVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		adm := kadm.NewClient(c.client())
+		var own int32
+		c.eventually("the group has a coordinator that stays", func() error {
+			found := adm.FindGroupCoordinators(t.Context(), "g")["g"]
+			if found.Err != nil {
+				return found.Err
 			}
+			groups := c.node(1).Image().Topic(offsetsTopic).Partitions
+			if own = groups['g'%len(groups)].PreferredLeader(); own != found.NodeID {
+				return fmt.Errorf("node %d leads, not %d", found.NodeID, own)
+			}
+			return nil
+		})
+		c.eventually("all in sync", c.inSync)
+		other := own%3 + 1
+		c.placed("near", own)
+		c.placed("far", other)
+		offsets := kadm.Offsets{}
+		for _, topic := range []string{"near", "far"} {
+			offsets.AddOffset(topic, 0, 4, -1)
 		}
-		return hasMetrics(got, known, nil)
-	})
+		committed, err := adm.CommitOffsets(t.Context(), "g", offsets)
+		must(t, errors.Join(err, committed.Error()))
 
-	far := Position{replication.GroupID{Topic: c.node(other).Image().Topic("far").ID}, 4}
-	c.eventually("many positions are answered", func() error { // a busy node may leave out some ages
-		many := c.node(own).Backlogs(t.Context(), other, slices.Repeat([]Position{far}, maxPositions+1))
-		if len(many) != maxPositions+1 || many[maxPositions] != many[0] || many[0].Lag(4) != 6 {
-			return fmt.Errorf("of %d positions %d are answered", maxPositions+1, len(many))
+		reg := c.nodes[own].metrics
+		known := []string{
+			"kafka_consumergroup_members g",
+			"kafka_consumergroup_current_offset g 0 far", "kafka_consumergroup_current_offset_sum g far",
+			"kafka_consumergroup_lag g 0 near", "kafka_consumergroup_lag_sum g near", "fanfold_consumergroup_lag_seconds g 0 near",
 		}
-		return nil
-	})
+		asked := []string{"kafka_consumergroup_lag g 0 far", "kafka_consumergroup_lag_sum g far", "fanfold_consumergroup_lag_seconds g 0 far"}
+		c.eventually("the lag on both nodes is shown", func() error {
+			got := metricValues(t, reg)
+			for _, topic := range []string{"near", "far"} {
+				lag, sum := got["kafka_consumergroup_lag g 0 "+topic], got["kafka_consumergroup_lag_sum g "+topic]
+				if age := got["fanfold_consumergroup_lag_seconds g 0 "+topic]; lag != 6 || sum != 6 || age < 3600 || age > 3700 {
+					return fmt.Errorf("%s has a lag of %v, in sum %v, of %v s", topic, lag, sum, age)
+				}
+			}
+			return hasMetrics(got, known, nil)
+		})
 
-	c.stop(other)
-	c.eventually("what is not known is left out", func() error { return hasMetrics(metricValues(t, reg), known, asked) })
+		far := Position{replication.GroupID{Topic: c.node(other).Image().Topic("far").ID}, 4}
+		c.eventually("many positions are answered", func() error { // a busy node may leave out some ages
+			many := c.node(own).Backlogs(t.Context(), other, slices.Repeat([]Position{far}, maxPositions+1))
+			if len(many) != maxPositions+1 || many[maxPositions] != many[0] || many[0].Lag(4) != 6 {
+				return fmt.Errorf("of %d positions %d are answered", maxPositions+1, len(many))
+			}
+			return nil
+		})
+
+		c.stop(other)
+		c.eventually("what is not known is left out", func() error { return hasMetrics(metricValues(t, reg), known, asked) })
+	})
 }
 
 // metricValues are those of a group's metrics, by name and labels.

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"net/netip"
 	"slices"
 	"strconv"
 	"sync"
@@ -19,20 +20,18 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/auth/peertls"
-	"github.com/fanfold/fanfold/internal/testing/proctest"
-	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 // Server is a broker's. Its package imports this one, so server_test.go, which is outside of
 // both, names it.
 type Server interface {
 	Serve(n *Node)
-	Addr(listener string) net.Addr
 	Close(ctx context.Context) error
 }
 
 // ListenKafka makes a Server.
-var ListenKafka func(ctx context.Context, address string, metrics prometheus.Registerer) (Server, error)
+var ListenKafka func(ctx context.Context, l net.Listener, metrics prometheus.Registerer) (Server, error)
 
 const (
 	kafkaListener = "KAFKA"
@@ -51,19 +50,22 @@ type testBroker struct {
 func startBroker(t *testing.T, dir string, static map[string]string) *testBroker {
 	t.Helper()
 	metrics := prometheus.NewRegistry()
-	s, err := ListenKafka(t.Context(), "127.0.0.1:0", metrics)
+	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	must(t, err)
-	host, port, err := net.SplitHostPort(s.Addr(kafkaListener).String())
-	must(t, err)
-	number, err := strconv.Atoi(port)
+	s, err := ListenKafka(t.Context(), l, metrics)
 	must(t, err)
 	n, err := Open(t.Context(), Options{
 		DataDir: dir, NodeID: 1, Version: "test", Static: static, Logger: slog.New(slog.DiscardHandler),
-		Listeners: []cluster.Listener{{Name: kafkaListener, Host: host, Port: int32(number)}},
+		Listeners: advertised(l),
 	})
 	must(t, err)
 	s.Serve(n)
-	return &testBroker{s, n, s.Addr(kafkaListener).String(), metrics}
+	return &testBroker{s, n, l.Addr().String(), metrics}
+}
+
+func advertised(l net.Listener) []cluster.Listener {
+	at := netip.MustParseAddrPort(l.Addr().String())
+	return []cluster.Listener{{Name: kafkaListener, Host: at.Addr().String(), Port: int32(at.Port())}}
 }
 
 func (b *testBroker) stop(t *testing.T) {
@@ -75,13 +77,14 @@ func (b *testBroker) stop(t *testing.T) {
 
 func (b *testBroker) client(t *testing.T, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	c, err := kgo.NewClient(append(opts, kgo.SeedBrokers(b.addr))...)
+	c, err := kgo.NewClient(append(opts, kgo.SeedBrokers(b.addr), kgo.MetadataMinAge(10*time.Millisecond))...)
 	must(t, err)
 	return c
 }
 
-// testCluster is a cluster of whole brokers on loopback.
+// testCluster is a cluster of whole brokers on a simulated machine.
 type testCluster struct {
+	*machine
 	t     *testing.T
 	dirs  map[int32]string
 	peers map[int32]string // addresses for other nodes
@@ -91,8 +94,8 @@ type testCluster struct {
 
 	mu     sync.Mutex
 	nodes  map[int32]*testBroker
-	free   map[int32]int64  // bytes, where a disk is to seem fuller than it is
-	disks  map[int32]vfs.FS // of nodes that have another than the machine's
+	free   map[int32]int64 // bytes, where a disk is to seem fuller than it is
+	disks  map[int32]diskFault
 	tls    map[int32]*peertls.Identity
 	failed []string // lines of the nodes' logs that say that something failed
 }
@@ -111,14 +114,14 @@ func (c *testCluster) Write(line []byte) (int, error) {
 // number, as "r1".
 func newTestCluster(t *testing.T, count int) *testCluster {
 	t.Helper()
-	return newTestClusterOn(t, count, nil)
+	return newMachine().cluster(t, count, nil)
 }
 
-// newTestClusterOn has some nodes on disks of their own.
-func newTestClusterOn(t *testing.T, count int, disks map[int32]vfs.FS) *testCluster {
+// cluster is like newTestCluster. Some nodes may have disks with faults.
+func (m *machine) cluster(t *testing.T, count int, disks map[int32]diskFault) *testCluster {
 	t.Helper()
 	c := &testCluster{
-		t: t, dirs: map[int32]string{}, peers: map[int32]string{}, kafka: map[int32]string{},
+		machine: m, t: t, dirs: map[int32]string{}, peers: map[int32]string{}, kafka: map[int32]string{},
 		racks: map[int32]string{}, nodes: map[int32]*testBroker{}, free: map[int32]int64{}, disks: disks,
 	}
 	for id := int32(1); id <= int32(count); id++ {
@@ -146,12 +149,8 @@ func newTestClusterOn(t *testing.T, count int, disks map[int32]vfs.FS) *testClus
 // address gives a node a directory and addresses that nobody listens at.
 func (c *testCluster) address(id int32) {
 	c.t.Helper()
-	for _, addresses := range []map[int32]string{c.peers, c.kafka} {
-		address, err := proctest.FreeAddress()
-		must(c.t, err)
-		addresses[id] = address
-	}
-	c.dirs[id], c.racks[id] = c.t.TempDir(), fmt.Sprintf("r%d", id)
+	c.peers[id], c.kafka[id] = c.newAddress(), c.newAddress()
+	c.dirs[id], c.racks[id] = c.newDir(c.t), fmt.Sprintf("r%d", id)
 }
 
 // start starts a node; it may be called side by side.
@@ -164,40 +163,44 @@ func (c *testCluster) start(id int32) {
 func (c *testCluster) tryStart(ctx context.Context, id int32) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	peers, err := net.Listen("tcp", c.peers[id])
+	peers, err := c.listen(c.peers[id])
 	if err != nil {
 		return err
 	}
-	metrics := prometheus.NewRegistry()
-	s, err := ListenKafka(ctx, c.kafka[id], metrics)
+	l, err := c.listen(c.kafka[id])
 	if err != nil {
 		return errors.Join(err, peers.Close())
 	}
-	host, port, err := net.SplitHostPort(c.kafka[id])
-	must(c.t, err)
-	number, err := strconv.Atoi(port)
-	must(c.t, err)
-	options := PeerOptions{Listener: peers, Advertise: c.peers[id], Seeds: c.seeds}
+	metrics := prometheus.NewRegistry()
+	s, err := ListenKafka(ctx, l, metrics)
+	if err != nil {
+		return errors.Join(err, peers.Close(), l.Close())
+	}
+	disk := c.fs
+	if fault := c.disks[id]; fault != nil {
+		disk = crashfs.NewErrors(disk, fault)
+	}
+	options := PeerOptions{Listener: peers, Advertise: c.peers[id], Seeds: c.seeds, Dial: c.host.Dial}
 	if identity := c.tls[id]; identity != nil {
-		options.Listener, options.Dial, options.Identify = identity.Listen(peers), identity.Dial(peertls.TCP), identity.Check
+		options.Listener, options.Dial, options.Identify = identity.Listen(peers), identity.Dial(c.host.Dial), identity.Check
+		options.Encryption = identity
 	}
 	n, err := Open(ctx, Options{
-		DataDir: c.dirs[id], FS: c.disks[id], NodeID: id, Rack: c.racks[id], Version: "test",
+		DataDir: c.dirs[id], FS: disk, NodeID: id, Rack: c.racks[id], Version: "test",
 		Static: map[string]string{
 			"offsets.topic.num.partitions": "4", "transaction.state.log.num.partitions": "4", "default.replication.factor": "3",
 			"group.initial.rebalance.delay.ms": "0", "leader.imbalance.check.interval.seconds": "1",
 		},
 		Logger:    slog.New(slog.NewTextHandler(c, &slog.HandlerOptions{Level: slog.LevelInfo})).With("node", id),
-		Listeners: []cluster.Listener{{Name: kafkaListener, Host: host, Port: int32(number)}},
+		Listeners: advertised(l),
 		Peers:     options,
-		Space: func(dir string) (total, free int64, err error) {
-			total, free, err = diskSpace(dir)
+		Space: func(string) (total, free int64, err error) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			if seems, ok := c.free[id]; ok {
-				free = seems
+				return 1 << 41, seems, nil
 			}
-			return total, free, err
+			return 16 << 20, 1 << 40, nil // a node fills a reserve, whose size follows from the total
 		},
 	})
 	if err != nil {
@@ -247,7 +250,9 @@ func (c *testCluster) node(id int32) *Node {
 
 func (c *testCluster) client(opts ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
-	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(slices.Collect(maps.Values(c.kafka))...)}, opts...)...)
+	cl, err := kgo.NewClient(append([]kgo.Opt{
+		kgo.SeedBrokers(slices.Collect(maps.Values(c.kafka))...), kgo.Dialer(c.host.Dialer()), kgo.MetadataMinAge(100 * time.Millisecond),
+	}, opts...)...)
 	must(c.t, err)
 	c.t.Cleanup(cl.Close)
 	return cl
@@ -292,6 +297,12 @@ func (c *testCluster) publish(cl *kgo.Client, topic string, from, to int) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
 	defer cancel()
+	// The client holds a mutex while it asks for its id. If its senders to other nodes waited for
+	// that mutex, virtual time would stand still.
+	c.eventually("the producer has an id", func() error {
+		_, _, err := cl.ProducerID(ctx)
+		return err
+	})
 	for i := from; i < to; i++ {
 		cl.Produce(ctx, &kgo.Record{Topic: topic, Value: []byte(strconv.Itoa(i))}, func(r *kgo.Record, err error) {
 			if err != nil {

@@ -17,7 +17,7 @@ import (
 )
 
 // FormatVersion is the version of the data directory's format after a clean stop. A directory
-// with a higher one than walFormat is refused.
+// with a higher one than damagedWALFormat is refused.
 const FormatVersion = 1
 
 // dataDir is the content of the file "fanfold.json" in a data directory. It is JSON so that
@@ -88,8 +88,8 @@ func parseDataDir(path string, b []byte) (dataDir, error) {
 	if err := json.Unmarshal(b, &d); err != nil {
 		return d, fmt.Errorf("%s is damaged: %w; restore it from a copy, it names this node", path, err)
 	}
-	if d.Format > walFormat {
-		return d, fmt.Errorf("%s: the data directory has format %d, this program knows formats up to %d: use a newer fanfold", path, d.Format, walFormat)
+	if d.Format > damagedWALFormat {
+		return d, fmt.Errorf("%s: the data directory has format %d, this program knows formats up to %d: use a newer fanfold", path, d.Format, damagedWALFormat)
 	}
 	if id, err := hex.DecodeString(d.IDHex); err != nil || len(id) != len(d.ID) || d.Sum != d.checksum() {
 		return d, fmt.Errorf("%s is damaged: its checksum is wrong; restore it from a copy, it names this node", path)

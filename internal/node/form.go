@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/errno"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/replication"
@@ -183,7 +184,7 @@ func (n *Node) discover(ctx context.Context, addresses []string, former string) 
 				a.self, a.discovery = true, n.discovery()
 			case isRival(own, h):
 				a.rival, a.err = true, rivalError(own, address)
-			case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
+			case errors.Is(err, io.EOF), errno.Is(err, syscall.ECONNRESET):
 				a.err = fmt.Errorf("%w; is that where a node listens for others, its --peer-listen?", err)
 			case err != nil:
 				a.err = err

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
-	"net"
 	"strings"
 	"testing"
 
@@ -102,30 +101,31 @@ func FuzzDecodeDiscovery(f *testing.F) {
 
 // A search that is cut off says why the node found no cluster, and not that it was cut off.
 func TestSearchThatEndsSaysWhatWasMissing(t *testing.T) {
-	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	defer l.Close()
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	go func() {
-		for calls := 1; ; calls++ {
-			nc, err := l.Accept()
-			if err != nil {
-				return
+	inVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, 0)
+		l, err := c.listen(c.newAddress())
+		must(t, err)
+		defer l.Close()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go func() {
+			for calls := 1; ; calls++ {
+				nc, err := l.Accept()
+				if err != nil {
+					return
+				}
+				if calls == 3 {
+					cancel() // while the node waits for this answer
+					defer nc.Close()
+					continue
+				}
+				nc.Close()
 			}
-			if calls == 3 {
-				cancel() // while the node waits for this answer
-				defer nc.Close()
-				continue
-			}
-			nc.Close()
+		}()
+		c.address(1)
+		c.seeds = []string{l.Addr().String()}
+		if err := c.tryStart(ctx, 1); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "--peer-listen") {
+			t.Errorf("the node ends with %v, want what was wrong at the seed", err)
 		}
-	}()
-	c := newTestCluster(t, 0)
-	c.address(1)
-	c.seeds = []string{l.Addr().String()}
-	if err := c.tryStart(ctx, 1); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "--peer-listen") {
-		t.Errorf("the node ends with %v, want what was wrong at the seed", err)
-	}
+	})
 }

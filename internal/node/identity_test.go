@@ -3,7 +3,6 @@ package node
 import (
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -24,8 +23,8 @@ func (c *testCluster) copyDirs() map[int32]string {
 	c.t.Helper()
 	copies := map[int32]string{}
 	for id, dir := range c.dirs {
-		copies[id] = filepath.Join(c.t.TempDir(), "copy")
-		must(c.t, os.CopyFS(copies[id], os.DirFS(dir)))
+		copies[id] = c.newDir(c.t)
+		c.copyDir(c.t, dir, copies[id])
 	}
 	return copies
 }
@@ -33,7 +32,7 @@ func (c *testCluster) copyDirs() map[int32]string {
 // beside is a cluster of nodes with these directories, at other addresses; none is started.
 func (c *testCluster) beside(dirs map[int32]string) *testCluster {
 	c.t.Helper()
-	other := newTestCluster(c.t, 0)
+	other := c.cluster(c.t, 0, nil)
 	for id := range dirs {
 		other.address(id)
 		other.seeds = append(other.seeds, other.peers[id])
@@ -94,40 +93,41 @@ func (c *testCluster) awaitTold() {
 // A copy of a node is not that node: neither while it runs, nor when it is gone and the
 // others have seen more of it.
 func TestCopiesAreRefused(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	c.awaitVoters(3)
-	for id := range c.dirs {
-		c.stop(id)
-	}
-	copies := c.copyDirs()
-	c.startAll()
-	c.awaitTold()
-	other := c.beside(copies)
-	other.refuses(1, "node 1")
-	c.stop(1)
-	for range 3 { // trying again makes it no newer
+	inVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		c.awaitVoters(3)
+		for id := range c.dirs {
+			c.stop(id)
+		}
+		copies := c.copyDirs()
+		c.startAll()
+		c.awaitTold()
+		other := c.beside(copies)
+		other.refuses(1, "node 1")
+		c.stop(1)
+		for range 3 { // trying again makes it no newer
+			other.refuses(1, "newer state of node 1's data directory")
+		}
+		if at := c.node(2).addressOf(1); at != c.peers[1] {
+			t.Errorf("node 1 is looked for at %s, not %s", at, c.peers[1])
+		}
+		c.start(1)
+		c.eventually("all in sync", c.inSync)
+
+		// All that remembered are gone, and come back: they still know it.
+		for id := range c.dirs {
+			c.stop(id)
+		}
+		c.startSome(2, 3)
 		other.refuses(1, "newer state of node 1's data directory")
-	}
-	if at := c.node(2).addressOf(1); at != c.peers[1] {
-		t.Errorf("node 1 is looked for at %s, not %s", at, c.peers[1])
-	}
-	c.start(1)
-	c.eventually("all in sync", c.inSync)
 
-	// All that remembered are gone, and come back: they still know it.
-	for id := range c.dirs {
-		c.stop(id)
-	}
-	c.startSome(2, 3)
-	other.refuses(1, "newer state of node 1's data directory")
-
-	// All of them put back together, of a cluster that was stopped, are the cluster.
-	c.stop(2)
-	c.stop(3)
-	c.dirs = copies
-	c.startAll()
-	c.eventually("all in sync", c.inSync)
+		// All of them put back together, of a cluster that was stopped, are the cluster.
+		c.stop(2)
+		c.stop(3)
+		c.dirs = copies
+		c.startAll()
+		c.eventually("all in sync", c.inSync)
+	})
 }
 
 // awaitVoters waits until so many nodes vote on the metadata.
@@ -154,157 +154,159 @@ func (c *testCluster) startSome(ids ...int32) {
 
 // A directory that was put back to what it was while its node ran is an older state, too.
 func TestOlderStateIsRefused(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 2)
-	c.awaitTold()
-	voter := c.node(1).Controller()
-	id := 3 - voter
-	file := filepath.Join(c.dirs[id], startsFile)
-	before, err := os.ReadFile(file)
-	must(t, err)
-	must(t, c.node(id).step(true))
-	c.awaitTold()
-	c.stop(id)
-	now, err := os.ReadFile(file)
-	must(t, err)
-	must(t, os.WriteFile(file, before, 0o600))
-	c.refuses(id, "newer state")
-	must(t, os.WriteFile(file, now, 0o600))
-	c.start(id)
-	c.stop(id)
-	must(t, os.WriteFile(file, now[1:], 0o600)) // a damaged one is as good as none
-	c.start(id)
-	c.eventually("all in sync", c.inSync)
+	inVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, 2)
+		c.awaitTold()
+		voter := c.node(1).Controller()
+		id := 3 - voter
+		file := filepath.Join(c.dirs[id], startsFile)
+		before := c.read(t, file)
+		must(t, c.node(id).step(true))
+		c.awaitTold()
+		c.stop(id)
+		now := c.read(t, file)
+		c.write(t, file, before)
+		c.refuses(id, "newer state")
+		c.write(t, file, now)
+		c.start(id)
+		c.stop(id)
+		c.write(t, file, now[1:]) // a damaged one is as good as none
+		c.start(id)
+		c.eventually("all in sync", c.inSync)
+	})
 }
 
 // An address is changed only for a node that is not at the old one.
 func TestNodeThatRunsStaysWhereItIs(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 2)
-	n, h := c.node(2), c.node(1).hello()
-	if err := n.rivalOf(t.Context(), h); err != nil {
-		t.Errorf("the node itself: %v", err)
-	}
-	h.Incarnation, h.Address = h.Incarnation+1, "127.0.0.1:1"
-	c.eventually("another process is refused", func() error { // the node may not answer in time
-		if err := n.rivalOf(t.Context(), h); err == nil || !strings.Contains(err.Error(), c.peers[1]) {
-			return fmt.Errorf("it hears %v", err)
+	inVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, 2)
+		n, h := c.node(2), c.node(1).hello()
+		if err := n.rivalOf(t.Context(), h); err != nil {
+			t.Errorf("the node itself: %v", err)
 		}
-		return nil
+		h.Incarnation, h.Address = h.Incarnation+1, "127.0.0.1:1"
+		c.eventually("another process is refused", func() error { // the node may not answer in time
+			if err := n.rivalOf(t.Context(), h); err == nil || !strings.Contains(err.Error(), c.peers[1]) {
+				return fmt.Errorf("it hears %w", err)
+			}
+			return nil
+		})
+		register, err := c.node(1).registration()
+		must(t, err)
+		if err := n.takeIn(t.Context(), h, joinRequest{Register: cluster.Encode(register)}); !isFinal(err) {
+			t.Errorf("another process joins: %v", err)
+		}
+		c.stop(1)
+		if err := n.rivalOf(t.Context(), h); err != nil {
+			t.Errorf("the node has stopped: %v", err)
+		}
 	})
-	register, err := c.node(1).registration()
-	must(t, err)
-	if err := n.takeIn(t.Context(), h, joinRequest{Register: cluster.Encode(register)}); !isFinal(err) {
-		t.Errorf("another process joins: %v", err)
-	}
-	c.stop(1)
-	if err := n.rivalOf(t.Context(), h); err != nil {
-		t.Errorf("the node has stopped: %v", err)
-	}
 }
 
 // The copies of a cluster run beside it, and know nothing of each other.
 func TestRestoredCluster(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	c.awaitVoters(3)
-	_, err := c.node(1).Propose(t.Context(), &cluster.CreateTopic{Name: "kept", ID: newTopicID(), Assignment: [][]int32{{1, 2, 3}}})
-	must(t, err)
-	cl := c.client()
-	c.publish(cl, "kept", 0, 100)
-	for id := range c.dirs {
-		c.stop(id)
-	}
-	other := c.beside(c.copyDirs())
-	c.startAll()
-	id := ""
-	for node, dir := range other.dirs {
-		for _, before := range []bool{false, true} {
-			made, err := MakeCopy(CopyConfig{DataDir: dir, Seeds: other.seeds})
-			must(t, err)
-			if id == "" {
-				id = made.ClusterID
-			}
-			if made.NodeID != node || made.ClusterID != id || made.Of != c.node(1).ClusterID() || made.Before != before || len(made.Others) != 2 {
-				t.Fatalf("the copy of node %d: %+v, want the cluster %s", node, made, id)
+	inVirtualTime(t, func(t *testing.T) {
+		c := newClusterOnDisk(t, 3)
+		c.awaitVoters(3)
+		_, err := c.node(1).Propose(t.Context(), &cluster.CreateTopic{Name: "kept", ID: newTopicID(), Assignment: [][]int32{{1, 2, 3}}})
+		must(t, err)
+		cl := c.client()
+		c.publish(cl, "kept", 0, 100)
+		for id := range c.dirs {
+			c.stop(id)
+		}
+		other := c.beside(c.copyDirs())
+		c.startAll()
+		id := ""
+		for node, dir := range other.dirs {
+			for _, before := range []bool{false, true} {
+				made, err := MakeCopy(CopyConfig{DataDir: dir, Seeds: other.seeds})
+				must(t, err)
+				if id == "" {
+					id = made.ClusterID
+				}
+				if made.NodeID != node || made.ClusterID != id || made.Of != c.node(1).ClusterID() || made.Before != before || len(made.Others) != 2 {
+					t.Fatalf("the copy of node %d: %+v, want the cluster %s", node, made, id)
+				}
 			}
 		}
-	}
-	// With the seeds that it was restored with it needs none; nobody calls the original.
-	seeds := other.seeds
-	other.seeds = nil
-	other.startSome(1, 2)
-	if n := other.node(1); n.ClusterID() != id || n.addressOf(3) != "" {
-		t.Errorf("it is of the cluster %s, and looks for node 3 at %s", n.ClusterID(), n.addressOf(3))
-	}
-	other.start(3)
-	other.eventually("all in sync", other.inSync)
-	other.readAll("kept", 100)
-	other.publish(other.client(), "kept", 100, 150)
-	c.eventually("all in sync", c.inSync)
-	c.readAll("kept", 100)
+		// With the seeds that it was restored with it needs none; nobody calls the original.
+		seeds := other.seeds
+		other.seeds = nil
+		other.startSome(1, 2)
+		if n := other.node(1); n.ClusterID() != id || n.addressOf(3) != "" {
+			t.Errorf("it is of the cluster %s, and looks for node 3 at %s", n.ClusterID(), n.addressOf(3))
+		}
+		other.start(3)
+		other.eventually("all in sync", other.inSync)
+		other.readAll("kept", 100)
+		other.publish(other.client(), "kept", 100, 150)
+		c.eventually("all in sync", c.inSync)
+		c.readAll("kept", 100)
 
-	made, err := MakeCopy(CopyConfig{DataDir: other.dirs[1], Seeds: seeds})
-	if err == nil {
-		t.Errorf("the directory of a node that runs: %+v", made)
-	}
-	other.stop(1)
-	if made, err = MakeCopy(CopyConfig{DataDir: other.dirs[1], Seeds: seeds}); err != nil || !made.Before {
-		t.Errorf("after it ran: %+v, %v", made, err)
-	}
-	if made, err = MakeCopy(CopyConfig{DataDir: other.dirs[1], Seeds: seeds, Name: "next"}); err != nil || made.Before || made.Of != id {
-		t.Errorf("a copy of the copy: %+v, %v", made, err)
-	}
+		made, err := MakeCopy(CopyConfig{DataDir: other.dirs[1], Seeds: seeds})
+		if err == nil {
+			t.Errorf("the directory of a node that runs: %+v", made)
+		}
+		other.stop(1)
+		if made, err = MakeCopy(CopyConfig{DataDir: other.dirs[1], Seeds: seeds}); err != nil || !made.Before {
+			t.Errorf("after it ran: %+v, %v", made, err)
+		}
+		if made, err = MakeCopy(CopyConfig{DataDir: other.dirs[1], Seeds: seeds, Name: "next"}); err != nil || made.Before || made.Of != id {
+			t.Errorf("a copy of the copy: %+v, %v", made, err)
+		}
+	})
 }
 
 // The copies of a backup are of different moments. A partition may know producers of which the
 // metadata and the coordinators have not heard yet. New producers must not be taken for these: their
 // first records would be acknowledged, and not written.
 func TestRestoredClusterHasNewProducers(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	c.awaitVoters(3)
-	c.assigned(c.client(), "t", 3) // on the node that is copied last
-	const producers = 10
-	publish := func(c *testCluster, from int) (payments int64) {
-		for i := range producers {
-			cl := c.client()
-			c.publish(cl, "t", from+i, from+i+1)
-			cl.Close()
+	inVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		c.awaitVoters(3)
+		c.assigned(c.client(), "t", 3) // on the node that is copied last
+		const producers = 10
+		publish := func(c *testCluster, from int) (payments int64) {
+			for i := range producers {
+				cl := c.client()
+				c.publish(cl, "t", from+i, from+i+1)
+				cl.Close()
+			}
+			cl := c.client(kgo.TransactionalID("payments"))
+			defer cl.Close()
+			must(t, transact(t.Context(), cl, true, &kgo.Record{Topic: "t", Value: []byte(strconv.Itoa(from + producers))}))
+			id, _, err := cl.ProducerID(t.Context())
+			must(t, err)
+			return id
 		}
-		cl := c.client(kgo.TransactionalID("payments"))
-		defer cl.Close()
-		must(t, transact(t.Context(), cl, true, &kgo.Record{Topic: "t", Value: []byte(strconv.Itoa(from + producers))}))
-		id, _, err := cl.ProducerID(t.Context())
-		must(t, err)
-		return id
-	}
-	before := publish(c, 0)
-	stopAll := func() {
-		var wg sync.WaitGroup
-		for id := range c.dirs {
-			wg.Go(func() { c.stop(id) })
+		before := publish(c, 0)
+		stopAll := func() {
+			var wg sync.WaitGroup
+			for id := range c.dirs {
+				wg.Go(func() { c.stop(id) })
+			}
+			wg.Wait()
 		}
-		wg.Wait()
-	}
-	stopAll()
-	dirs := c.copyDirs()
-	c.startAll()
-	publish(c, producers+1)
-	stopAll()
-	dirs[3] = c.copyDirs()[3]
+		stopAll()
+		dirs := c.copyDirs()
+		c.startAll()
+		publish(c, producers+1)
+		stopAll()
+		dirs[3] = c.copyDirs()[3]
 
-	other := c.beside(dirs)
-	for _, dir := range dirs {
-		_, err := MakeCopy(CopyConfig{DataDir: dir, Seeds: other.seeds})
-		must(t, err)
-	}
-	other.startSome(1, 2) // so the metadata and the coordinators are older than the partition
-	other.start(3)
-	if after := publish(other, 2*(producers+1)); after == before {
-		t.Errorf("the transactional id goes on with producer %d", after)
-	}
-	other.readAll("t", 3*(producers+1))
+		other := c.beside(dirs)
+		for _, dir := range dirs {
+			_, err := MakeCopy(CopyConfig{FS: c.fs, DataDir: dir, Seeds: other.seeds})
+			must(t, err)
+		}
+		other.startSome(1, 2) // so the metadata and the coordinators are older than the partition
+		other.start(3)
+		if after := publish(other, 2*(producers+1)); after == before {
+			t.Errorf("the transactional id goes on with producer %d", after)
+		}
+		other.readAll("t", 3*(producers+1))
+	})
 }
 
 // A copy that is half done does not run, and is finished by doing it again.

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -27,12 +28,12 @@ func FixedConfigs(t *cluster.Topic) map[string]string {
 	}
 	unlimited := strconv.FormatInt(math.MaxInt64, 10)
 	fixed := map[string]string{
-		"cleanup.policy":                      "compact",
-		"fanfold.delete.finished":             "false",
-		"errors.deadletterqueue.group.enable": "false",
-		"max.message.bytes":                   strconv.Itoa(record.MaxBytes), // coordinators have limits of their own
-		"message.timestamp.before.max.ms":     unlimited,
-		"message.timestamp.after.max.ms":      unlimited,
+		"cleanup.policy":                  "compact",
+		setting.DeleteFinished:            "false",
+		setting.TakesDeadLetters:          "false",
+		"max.message.bytes":               strconv.Itoa(record.MaxBytes), // coordinators have limits of their own
+		"message.timestamp.before.max.ms": unlimited,
+		"message.timestamp.after.max.ms":  unlimited,
 	}
 	if t.Name == ShareStateTopic {
 		// Its records are changes to earlier ones. The coordinator deletes those that it no longer needs.

@@ -5,10 +5,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/replication"
@@ -56,6 +58,31 @@ func (n *Node) Fetched(topic [16]byte, number int32) int64 {
 
 // Alive reports whether a node is heard from.
 func (n *Node) Alive(node int32) bool { return n.raft.Alive(node) }
+
+// HearsMajority reports whether this node hears a majority of the metadata's voters.
+func (n *Node) HearsMajority() bool {
+	nodes := n.Image().Nodes()
+	if !slices.ContainsFunc(nodes, func(other *cluster.Node) bool { return !n.Alive(other.ID) }) {
+		return true
+	}
+	lead := 0
+	for _, other := range nodes {
+		switch {
+		case !n.metadata.Votes(other.ID):
+		case n.Alive(other.ID):
+			lead++
+		default:
+			lead--
+		}
+	}
+	return lead > 0
+}
+
+// relayWithin is longer than it takes to reach a node through a third one.
+const relayWithin = 4 * time.Second
+
+// MayBeAlive reports whether a node that is not heard from may only have a broken link to this one.
+func (n *Node) MayBeAlive(node int32) bool { return n.raft.HeardWithin(node, relayWithin) }
 
 // Controller returns the node that leads the metadata, or −1 if none is known.
 func (n *Node) Controller() int32 {

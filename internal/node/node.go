@@ -45,6 +45,9 @@ type Options struct {
 	// MaxOpenFiles is how many files the process may open. Zero means what the operating system allows.
 	MaxOpenFiles int
 
+	// MaxFeatureLevel lets a test hold the cluster at a lower feature level. Zero means FeatureLevel.
+	MaxFeatureLevel uint16
+
 	// Space returns the size of the file system that has a directory, and how much of it is
 	// free. If it is nil, the operating system is asked, provided that FS is the operating
 	// system's.
@@ -263,7 +266,7 @@ func (n *Node) register(ctx context.Context) error {
 		return nil // the others need its vote to go on without it
 	}
 	if image.ClusterID() == "" {
-		cmd := &cluster.BootstrapCluster{ClusterID: newClusterID(), FeatureLevel: FeatureLevel, TimeMs: n.opts.Now().UnixMilli()}
+		cmd := &cluster.BootstrapCluster{ClusterID: newClusterID(), FeatureLevel: cmp.Or(n.opts.MaxFeatureLevel, FeatureLevel), TimeMs: n.opts.Now().UnixMilli()}
 		if _, err := n.Propose(ctx, cmd); err != nil && n.machine.Image().ClusterID() != cmd.ClusterID {
 			return fmt.Errorf("name the cluster: %w", err) // an earlier attempt may have succeeded
 		}
@@ -344,7 +347,7 @@ func (n *Node) registration() (*cluster.RegisterNode, error) {
 	}
 	return &cluster.RegisterNode{Node: cluster.Node{
 		ID: n.opts.NodeID, Directory: n.dir.ID, Rack: n.opts.Rack, Listeners: listeners,
-		MinFeatureLevel: LowestFeatureLevel, MaxFeatureLevel: FeatureLevel,
+		MinFeatureLevel: LowestFeatureLevel, MaxFeatureLevel: cmp.Or(n.opts.MaxFeatureLevel, FeatureLevel),
 		Version: n.opts.Version, RegisteredMs: n.opts.Now().UnixMilli(),
 	}}, nil
 }
@@ -353,7 +356,7 @@ func (n *Node) registration() (*cluster.RegisterNode, error) {
 // docs/upgrades.md says what each of them begins.
 const (
 	LowestFeatureLevel = 1
-	FeatureLevel       = 7
+	FeatureLevel       = 8
 
 	ShareGroupsLevel   = 2
 	ClientMetricsLevel = 2
@@ -382,6 +385,9 @@ const (
 
 	// DefinitionsLevel begins definitions in the metadata, and with them SQS, SNS and AMQP.
 	DefinitionsLevel = 7
+
+	// QueueEntriesLevel begins the entries of queues in the metadata.
+	QueueEntriesLevel = cluster.QueueEntriesLevel
 )
 
 // newClusterID returns 16 random bytes in the form that Kafka uses.
@@ -462,6 +468,9 @@ func (n *Node) Propose(ctx context.Context, cmd cluster.Command) (cluster.Result
 		return cluster.Result{}, err
 	}
 	if result.Err != nil {
+		if together, ok := cmd.(*cluster.Together); ok && n.machine.Applied(together) {
+			return cluster.Result{}, nil
+		}
 		if first, ok := madeBefore(n.machine.Image(), cmd); ok {
 			return first, nil
 		}

@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/errno"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
 )
@@ -71,7 +72,7 @@ func (n *Node) setAside(dir, name string) {
 				err = n.opts.FS.SyncDir(made)
 			}
 		}
-		if !errors.Is(err, syscall.EXDEV) {
+		if !errno.Is(err, syscall.EXDEV) {
 			break
 		}
 	}

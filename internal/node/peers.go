@@ -36,6 +36,9 @@ type PeerOptions struct {
 	// Identify returns an error if a connection is not that of the node with this id and
 	// address. If it is nil, nodes are believed.
 	Identify func(nc net.Conn, id int32, address string) error
+
+	// Encryption is for connections through a third node. It is nil unless Listener and Dial encrypt.
+	Encryption peer.Encryption
 }
 
 // clusterFile remembers to which cluster this node belongs, and where the others are. The
@@ -124,6 +127,7 @@ func (n *Node) startMesh() error {
 	}
 	n.mesh = peer.New(peer.Config{
 		Self: n.hello, Admit: n.admit, Claim: n.claim, Identify: identify, Listener: n.opts.Peers.Listener, Dial: n.opts.Peers.Dial,
+		Relay: true, Encryption: n.opts.Peers.Encryption,
 		Up: func(node int32, incarnation uint64) {
 			n.raft.PeerUp(node, incarnation)
 			n.tellStart(node)
@@ -142,6 +146,15 @@ func (n *Node) startMesh() error {
 	n.mesh.Handle(peer.Start, n.hearStart)
 	n.router = replication.NewRouter(n.mesh)
 	return nil
+}
+
+// Relays returns the nodes that this one reaches only through a third node, each with the id of
+// that node.
+func (n *Node) Relays() map[int32]int32 {
+	if n.mesh == nil {
+		return nil
+	}
+	return n.mesh.Relays()
 }
 
 // hello returns what this node tells others about itself.

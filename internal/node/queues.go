@@ -41,7 +41,7 @@ func (n *Node) ScratchFile() (vfs.File, error) {
 	}
 	f, err := n.scratchFS.Create(name)
 	if err == nil {
-		_ = n.scratchFS.Remove(name) // Windows refuses that; the next call removes the file
+		_ = n.scratchFS.Remove(name) // if that fails, the next call removes the file
 	}
 	return f, err
 }

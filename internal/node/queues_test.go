@@ -27,25 +27,26 @@ func (toldLeases) Stop(context.Context) {}
 
 // A move ends a term when the second voter comes, and when the leader goes.
 func TestLeasesAreToldOfMoves(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 2)
-	c.placed("jobs", 1)
-	n := c.node(1)
-	id := replication.GroupID{Topic: n.Image().Topic("jobs").ID}
-	var epochs sync.Map
-	n.SetLeases(toldLeases{n, &epochs})
-	for _, to := range [][]int32{{1, 2}, {2}} {
-		before := n.Leader(id.Topic, 0)
-		_, err := n.Propose(t.Context(), &cluster.ReassignPartitions{Items: []cluster.Reassignment{{Topic: id.Topic, Nodes: to}}})
-		must(t, err)
-		c.eventually("the next term", func() error {
-			if l := n.Leader(id.Topic, 0); l.Node < 0 || l.Epoch <= before.Epoch {
-				return fmt.Errorf("the leader is %+v", l)
+	inVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, 2)
+		c.placed("jobs", 1)
+		n := c.node(1)
+		id := replication.GroupID{Topic: n.Image().Topic("jobs").ID}
+		var epochs sync.Map
+		n.SetLeases(toldLeases{n, &epochs})
+		for _, to := range [][]int32{{1, 2}, {2}} {
+			before := n.Leader(id.Topic, 0)
+			_, err := n.Propose(t.Context(), &cluster.ReassignPartitions{Items: []cluster.Reassignment{{Topic: id.Topic, Nodes: to}}})
+			must(t, err)
+			c.eventually("the next term", func() error {
+				if l := n.Leader(id.Topic, 0); l.Node < 0 || l.Epoch <= before.Epoch {
+					return fmt.Errorf("the leader is %+v", l)
+				}
+				return c.inSync()
+			})
+			if _, told := epochs.Load(before.Epoch); !told && before.Node == 1 {
+				t.Errorf("the move to %v has ended epoch %d, and its locks were not stored", to, before.Epoch)
 			}
-			return c.inSync()
-		})
-		if _, told := epochs.Load(before.Epoch); !told && before.Node == 1 {
-			t.Errorf("the move to %v has ended epoch %d, and its locks were not stored", to, before.Epoch)
 		}
-	}
+	})
 }

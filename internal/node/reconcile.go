@@ -51,6 +51,7 @@ func (n *Node) runReconcile(ctx context.Context) {
 type reconciled struct {
 	image    *cluster.Image
 	configs  configs.BrokerConfig
+	settings *configs.Settings // typed
 	unopened []cluster.TopicID // topics with replicas that could not be opened and may open later
 }
 
@@ -70,7 +71,7 @@ func (n *Node) reconcile(ctx context.Context) {
 	_ = n.raft.ReviveVotes() // whoever needs the vote file reports what is wrong with it
 	image := n.machine.Image()
 	layers := n.Configs()
-	since := n.applied.image
+	since, settings := n.applied.image, n.applied.settings
 	changed := map[cluster.TopicID]bool{}
 	for was, is := range image.TopicsChangedSince(since) {
 		changed[cmp.Or(is, was).ID] = true
@@ -82,13 +83,16 @@ func (n *Node) reconcile(ctx context.Context) {
 		for t := range image.Topics() {
 			changed[t.ID] = true
 		}
-		if s, err := configs.EffectiveBroker(layers); err == nil {
+		s, err := configs.EffectiveBroker(layers)
+		if settings = &s; err != nil {
+			n.opts.Logger.Warn("the node has invalid configs; their defaults are used", "error", err)
+		} else {
 			n.raft.SetCatchupRates(max(0, s.CatchUpSendBytesPerSecond), max(0, s.CatchUpReceiveBytesPerSecond))
 		}
 	}
 	n.closeDeleted(image, changed)
 	n.removeMoved(ctx, image, changed)
-	n.applied = reconciled{image, layers, n.openMissing(ctx, image, changed)}
+	n.applied = reconciled{image, layers, settings, n.openMissing(ctx, image, settings, changed)}
 	n.moving.Store(n.moving.Load().after(image, changed))
 	select {
 	case <-n.closed: // drop the older one
@@ -216,7 +220,7 @@ func (n *Node) removeReplica(r *localReplica) error {
 
 // openMissing opens the missing replicas of some topics, and applies their configs. It returns the
 // topics that have to be tried again.
-func (n *Node) openMissing(ctx context.Context, image *cluster.Image, changed map[cluster.TopicID]bool) (unopened []cluster.TopicID) {
+func (n *Node) openMissing(ctx context.Context, image *cluster.Image, node *configs.Settings, changed map[cluster.TopicID]bool) (unopened []cluster.TopicID) {
 	var next []*localTopic
 	for id := range changed {
 		if t := image.TopicByID(id); t != nil {
@@ -225,13 +229,9 @@ func (n *Node) openMissing(ctx context.Context, image *cluster.Image, changed ma
 	}
 	slices.SortFunc(next, func(a, b *localTopic) int { return cmp.Compare(a.topic.Name, b.topic.Name) })
 	layers := n.Configs()
-	node, err := configs.EffectiveBroker(layers)
-	if err != nil && len(next) > 0 {
-		n.opts.Logger.Warn("the node has invalid configs; their defaults are used", "error", err)
-	}
 	var jobs []func()
 	for _, now := range next {
-		have, s := n.replicas.get(now.topic.ID), n.settings(now.topic, layers, &node)
+		have, s := n.replicas.get(now.topic.ID), n.settings(now.topic, layers, node)
 		if have != nil {
 			copy(now.replicas, have.replicas)
 			for number, r := range now.replicas {
@@ -446,7 +446,7 @@ func (n *Node) keepFrom(r *localReplica) int64 {
 	if keep := n.retainer.Load(); keep != nil {
 		return (*keep).From(r.topic, r.number)
 	}
-	if image.NumGroupsWithConfigs() > 0 {
+	if image.NumGroupsWithConfigs()+image.NumQueues() > 0 {
 		return 0 // the server does not run yet, and a group may ask to keep records
 	}
 	return math.MaxInt64

@@ -116,6 +116,7 @@ func (n *Node) openReplica(ctx context.Context, t *cluster.Topic, number int32, 
 		n.suspects.add(r)
 		n.replicaChanged()
 	})
+	r.part.AddAdmission(&seal{machine: n.machine, topic: t.ID})
 	r.part.SetReplicas(p.ReplicationFactor())
 	r.part.SetInSync(len(p.Servers())/2 + 1) // a new leader always has a majority
 	if r.failed.Load() != nil {

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/fanfold/fanfold/internal/errno"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
 )
@@ -67,7 +68,7 @@ func (n *Node) Full() error {
 
 // withoutSpace adds advice to the error if a node does not start because there is no space.
 func (n *Node) withoutSpace(err error) error {
-	if !errors.Is(err, syscall.ENOSPC) {
+	if !errno.Is(err, syscall.ENOSPC) {
 		return err
 	}
 	return fmt.Errorf("%w: the disk is full, and the reserve for that is used up; free some space on the disk of %s, and start again", err, n.opts.DataDir)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/errno"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/replication"
@@ -102,7 +103,7 @@ func (n *Node) scrub(ctx context.Context, r *localReplica, rate int64) {
 	var corrupt *log.CorruptionError
 	switch {
 	case err == nil || ctx.Err() != nil || errors.Is(err, log.ErrClosed):
-	case errors.As(err, &corrupt), errors.Is(err, syscall.EIO) && r.group.Probe() == nil: // otherwise the whole disk is away
+	case errors.As(err, &corrupt), errno.Is(err, syscall.EIO) && r.group.Probe() == nil: // otherwise the whole disk is away
 		n.foundDamage(r, err)
 	default:
 		n.opts.Logger.Warn("a log could not be scrubbed; it is read again later", "dir", r.dir, "error", err)

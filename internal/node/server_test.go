@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"context"
+	"net"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -14,8 +15,8 @@ type server struct{ *broker.Server }
 func (s server) Serve(n *node.Node) { s.Server.Serve(n) }
 
 func init() {
-	node.ListenKafka = func(ctx context.Context, address string, metrics prometheus.Registerer) (node.Server, error) {
-		s, err := broker.Listen(ctx, broker.Config{Listeners: []broker.ListenerConfig{{Address: address}}, Registerer: metrics})
+	node.ListenKafka = func(ctx context.Context, l net.Listener, metrics prometheus.Registerer) (node.Server, error) {
+		s, err := broker.Listen(ctx, broker.Config{Listeners: []broker.ListenerConfig{{Listener: l}}, Registerer: metrics})
 		return server{s}, err
 	}
 }

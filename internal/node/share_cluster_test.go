@@ -67,72 +67,73 @@ func (w *worker) run(ctx context.Context) {
 // While nodes are restarted one after the other, each record is worked on, and none
 // comes again that was acknowledged.
 func TestClusterShareGroup(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	cl := c.client()
-	_, err := kadm.NewClient(cl).CreateTopic(t.Context(), 3, 3, nil, "jobs")
-	must(t, err)
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "workers",
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
-			{Name: "share.auto.offset.reset", Value: kmsg.StringPtr("earliest")},
-			// What a lost answer has acquired comes again after that.
-			{Name: "share.record.lock.duration.ms", Value: kmsg.StringPtr("5000")},
-		},
-	}}
-	_, err = req.RequestWith(t.Context(), cl)
-	must(t, err)
-	const count = 3000
-	c.publish(cl, "jobs", 0, count/2)
+	inVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		cl := c.client()
+		_, err := kadm.NewClient(cl).CreateTopic(t.Context(), 3, 3, nil, "jobs")
+		must(t, err)
+		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+		req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "workers",
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+				{Name: "share.auto.offset.reset", Value: kmsg.StringPtr("earliest")},
+				// What a lost answer has acquired comes again after that.
+				{Name: "share.record.lock.duration.ms", Value: kmsg.StringPtr("5000")},
+			},
+		}}
+		_, err = req.RequestWith(t.Context(), cl)
+		must(t, err)
+		const count = 3000
+		c.publish(cl, "jobs", 0, count/2)
 
-	all := &jobs{tried: map[string]bool{}, done: map[string]bool{}}
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	var wg sync.WaitGroup
-	for range 3 {
-		wg.Go(func() { newWorker(c, all).run(ctx) })
-	}
-	restart := func(id int32) {
-		c.stop(id)
-		c.start(id)
-		c.eventually("all in sync", c.inSync)
-	}
-	for id := 1; id <= 3; id++ {
-		restart(int32(id))
-		c.publish(cl, "jobs", count/2+(id-1)*count/6, count/2+id*count/6)
-	}
-	// Acknowledgements that a restart has refused are made again when their records come again.
-	c.eventually("all records were worked on, and most are acknowledged", func() error {
-		all.Lock()
-		defer all.Unlock()
-		if len(all.tried) < count || len(all.done) < count/2 {
-			return fmt.Errorf("of %d, %d were worked on and %d are acknowledged", count, len(all.tried), len(all.done))
+		all := &jobs{tried: map[string]bool{}, done: map[string]bool{}}
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		var wg sync.WaitGroup
+		for range 3 {
+			wg.Go(func() { newWorker(c, all).run(ctx) })
 		}
-		return nil
-	})
-	stop()
-	wg.Wait()
-	// Whoever leads now has read the state anew.
-	restart(1)
-	restart(2)
-	late := c.client(kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"))
-	must(t, late.ProduceSync(t.Context(), &kgo.Record{Topic: "jobs", Partition: 0, Value: []byte("last")}).FirstErr())
-	again := 0
-	for last := false; !last; {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
-		late.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
-			last = last || string(r.Value) == "last"
-			if all.done[string(r.Value)] {
-				again++
+		restart := func(id int32) {
+			c.stop(id)
+			c.start(id)
+			c.eventually("all in sync", c.inSync)
+		}
+		for id := 1; id <= 3; id++ {
+			restart(int32(id))
+			c.publish(cl, "jobs", count/2+(id-1)*count/6, count/2+id*count/6)
+		}
+		// Acknowledgements that a restart has refused are made again when their records come again.
+		c.eventually("all records were worked on, and most are acknowledged", func() error {
+			all.Lock()
+			defer all.Unlock()
+			if len(all.tried) < count || len(all.done) < count/2 {
+				return fmt.Errorf("of %d, %d were worked on and %d are acknowledged", count, len(all.tried), len(all.done))
 			}
+			return nil
 		})
-		if ctx.Err() != nil {
-			t.Fatal("the last record does not come")
+		stop()
+		wg.Wait()
+		// Whoever leads now has read the state anew.
+		restart(1)
+		restart(2)
+		late := c.client(kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"))
+		must(t, late.ProduceSync(t.Context(), &kgo.Record{Topic: "jobs", Partition: 0, Value: []byte("last")}).FirstErr())
+		again := 0
+		for last := false; !last; {
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			late.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
+				last = last || string(r.Value) == "last"
+				if all.done[string(r.Value)] {
+					again++
+				}
+			})
+			if ctx.Err() != nil {
+				t.Fatal("the last record does not come")
+			}
+			cancel()
 		}
-		cancel()
-	}
-	if again > 0 {
-		t.Errorf("%d of %d acknowledged records come again", again, len(all.done))
-	}
+		if again > 0 {
+			t.Errorf("%d of %d acknowledged records come again", again, len(all.done))
+		}
+	})
 }

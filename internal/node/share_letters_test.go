@@ -101,68 +101,69 @@ func TestDeadLetters(t *testing.T) {
 // While nodes are restarted one after the other, each rejected record becomes one dead
 // letter.
 func TestClusterDeadLetters(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	cl := c.client()
-	admin := kadm.NewClient(cl)
-	_, err := admin.CreateTopic(t.Context(), 3, 3, nil, "jobs")
-	must(t, err)
-	_, err = admin.CreateTopic(t.Context(), 2, 3, map[string]*string{"errors.deadletterqueue.group.enable": kmsg.StringPtr("true")}, "dlq.jobs")
-	must(t, err)
-	groupConfigs(t, cl, "workers", "share.auto.offset.reset", "earliest", "errors.deadletterqueue.topic.name", "dlq.jobs",
-		"share.delivery.count.limit", "100", "share.record.lock.duration.ms", "2000")
-	const count = 2000
-	c.publish(cl, "jobs", 0, count)
+	inVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		cl := c.client()
+		admin := kadm.NewClient(cl)
+		_, err := admin.CreateTopic(t.Context(), 3, 3, nil, "jobs")
+		must(t, err)
+		_, err = admin.CreateTopic(t.Context(), 2, 3, map[string]*string{"errors.deadletterqueue.group.enable": kmsg.StringPtr("true")}, "dlq.jobs")
+		must(t, err)
+		groupConfigs(t, cl, "workers", "share.auto.offset.reset", "earliest", "errors.deadletterqueue.topic.name", "dlq.jobs",
+			"share.delivery.count.limit", "100", "share.record.lock.duration.ms", "2000")
+		const count = 2000
+		c.publish(cl, "jobs", 0, count)
 
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	var workers sync.WaitGroup
-	for range 2 {
-		workers.Go(func() {
-			w := c.client(kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"), kgo.ShareMaxRecords(10))
-			defer w.Close()
-			for ctx.Err() == nil {
-				var got []*kgo.Record
-				w.PollRecords(ctx, 20).EachRecord(func(r *kgo.Record) { got = append(got, r) })
-				w.MarkAcks(kgo.AckReject, got...)
-				_ = w.FlushAcks(ctx) // what was not taken comes again
-			}
-		})
-	}
-	for id := int32(1); id <= 3; id++ {
-		c.stop(id)
-		c.start(id)
-		c.eventually("all in sync", c.inSync)
-	}
-	reader := c.client(kgo.ConsumeTopics("dlq.jobs"))
-	seen := map[string]int{}
-	for _, r := range readTopic(t, reader, count) {
-		h := headersOf(r)
-		seen[h["__dlq.errors.partition"]+"-"+h["__dlq.errors.offset"]]++
-	}
-	stop()
-	workers.Wait()
-	for _, id := range []int32{2, 3} { // who leads then does not know what others wrote
-		c.stop(id)
-		c.start(id)
-		c.eventually("all in sync", c.inSync)
-	}
-	must(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "dlq.jobs", Partition: 0, Value: []byte("end")}).FirstErr())
-	var ends kadm.ListedOffsets
-	c.eventually("the ends are known", func() (err error) {
-		ends, err = admin.ListEndOffsets(t.Context(), "dlq.jobs")
-		return errors.Join(err, ends.Error())
-	})
-	total := int64(0)
-	ends.Each(func(o kadm.ListedOffset) { total += o.Offset })
-	if len(seen) != count || total != count+1 {
-		t.Errorf("%d of %d records are dead letters, of which there are %s", len(seen), count, strconv.FormatInt(total-1, 10))
-	}
-	for at, n := range seen {
-		if n > 1 {
-			t.Errorf("%s has %d dead letters", at, n)
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		var workers sync.WaitGroup
+		for range 2 {
+			workers.Go(func() {
+				w := c.client(kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"), kgo.ShareMaxRecords(10))
+				defer w.Close()
+				for ctx.Err() == nil {
+					var got []*kgo.Record
+					w.PollRecords(ctx, 20).EachRecord(func(r *kgo.Record) { got = append(got, r) })
+					w.MarkAcks(kgo.AckReject, got...)
+					_ = w.FlushAcks(ctx) // what was not taken comes again
+				}
+			})
 		}
-	}
+		for id := int32(1); id <= 3; id++ {
+			c.stop(id)
+			c.start(id)
+			c.eventually("all in sync", c.inSync)
+		}
+		reader := c.client(kgo.ConsumeTopics("dlq.jobs"))
+		seen := map[string]int{}
+		for _, r := range readTopic(t, reader, count) {
+			h := headersOf(r)
+			seen[h["__dlq.errors.partition"]+"-"+h["__dlq.errors.offset"]]++
+		}
+		stop()
+		workers.Wait()
+		for _, id := range []int32{2, 3} { // who leads then does not know what others wrote
+			c.stop(id)
+			c.start(id)
+			c.eventually("all in sync", c.inSync)
+		}
+		must(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "dlq.jobs", Partition: 0, Value: []byte("end")}).FirstErr())
+		var ends kadm.ListedOffsets
+		c.eventually("the ends are known", func() (err error) {
+			ends, err = admin.ListEndOffsets(t.Context(), "dlq.jobs")
+			return errors.Join(err, ends.Error())
+		})
+		total := int64(0)
+		ends.Each(func(o kadm.ListedOffset) { total += o.Offset })
+		if len(seen) != count || total != count+1 {
+			t.Errorf("%d of %d records are dead letters, of which there are %s", len(seen), count, strconv.FormatInt(total-1, 10))
+		}
+		for at, n := range seen {
+			if n > 1 {
+				t.Errorf("%s has %d dead letters", at, n)
+			}
+		}
+	})
 }
 
 // A job that its topic took fits into the dead-letter topic, whatever the limit of that is.

@@ -77,100 +77,101 @@ func TestCompactedTopicOfTransactions(t *testing.T) {
 // Producers write transactions while the nodes are restarted one after the other. Readers of
 // committed records see each transaction as a whole or not at all, on every replica.
 func TestClusterTransactionsOfClients(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	admin := kadm.NewClient(c.client())
-	_, err := admin.CreateTopic(t.Context(), 3, 3, nil, "t")
-	must(t, err)
-	ctx, stop := context.WithTimeout(t.Context(), patience)
-	defer stop()
-	var mu sync.Mutex
-	committed := map[string]bool{} // false: the client does not know
-	aborted := map[string]bool{}
-	var producers sync.WaitGroup
-	restarted := make(chan struct{})
-	for id := range 3 {
-		producers.Go(func() {
-			cl := c.client(kgo.TransactionalID(fmt.Sprint("producer ", id)), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(50*time.Millisecond))
-			for i := 0; ctx.Err() == nil; i++ {
-				select {
-				case <-restarted:
-					return
-				default:
+	inVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		admin := kadm.NewClient(c.client())
+		_, err := admin.CreateTopic(t.Context(), 3, 3, nil, "t")
+		must(t, err)
+		ctx, stop := context.WithTimeout(t.Context(), patience)
+		defer stop()
+		var mu sync.Mutex
+		committed := map[string]bool{} // false: the client does not know
+		aborted := map[string]bool{}
+		var producers sync.WaitGroup
+		restarted := make(chan struct{})
+		for id := range 3 {
+			producers.Go(func() {
+				cl := c.client(kgo.TransactionalID(fmt.Sprint("producer ", id)), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(50*time.Millisecond))
+				for i := 0; ctx.Err() == nil; i++ {
+					select {
+					case <-restarted:
+						return
+					default:
+					}
+					value, commit := fmt.Sprint(id, "-", i), i%3 > 0
+					var records []*kgo.Record
+					for partition := range int32(3) {
+						records = append(records, &kgo.Record{Topic: "t", Partition: partition, Value: []byte(value)})
+					}
+					err := transact(ctx, cl, commit, records...)
+					mu.Lock()
+					if commit {
+						committed[value] = err == nil
+					} else {
+						aborted[value] = true
+					}
+					mu.Unlock()
+					if err != nil {
+						t.Logf("transaction %s: %v", value, err)
+					}
 				}
-				value, commit := fmt.Sprint(id, "-", i), i%3 > 0
-				var records []*kgo.Record
-				for partition := range int32(3) {
-					records = append(records, &kgo.Record{Topic: "t", Partition: partition, Value: []byte(value)})
-				}
-				err := transact(ctx, cl, commit, records...)
-				mu.Lock()
-				if commit {
-					committed[value] = err == nil
-				} else {
-					aborted[value] = true
-				}
-				mu.Unlock()
-				if err != nil {
-					t.Logf("transaction %s: %v", value, err)
-				}
-			}
-		})
-	}
-	for id := int32(1); id <= 3; id++ {
-		c.stop(id)
-		c.start(id)
-		c.eventually("all in sync", c.inSync)
-	}
-	c.eventually("there is enough to check", func() error {
-		mu.Lock()
-		defer mu.Unlock()
-		known := 0
-		for _, certain := range committed {
-			if certain {
-				known++
-			}
+			})
 		}
-		if known < 5 {
-			return fmt.Errorf("only %d transactions are committed", known)
+		for id := int32(1); id <= 3; id++ {
+			c.stop(id)
+			c.start(id)
+			c.eventually("all in sync", c.inSync)
 		}
-		return nil
-	})
-	close(restarted)
-	producers.Wait()
-	id := c.node(1).Image().Topic("t").ID
-	for node := int32(1); node <= 3; node++ {
-		c.eventually(fmt.Sprintf("node %d has all", node), func() error {
-			seen := map[string]int{}
-			for partition := range int32(3) {
-				r, err := c.node(node).Replica(id, partition)
-				if err != nil {
-					return err
-				}
-				if stable := r.(TransactionalReplica).LastStableOffset(); stable != r.HighWatermark() {
-					return fmt.Errorf("partition %d is decided up to %d of %d", partition, stable, r.HighWatermark())
-				}
-				values, err := committedValues(r)
-				if err != nil {
-					return err
-				}
-				for _, v := range values {
-					seen[v]++
+		c.eventually("there is enough to check", func() error {
+			mu.Lock()
+			defer mu.Unlock()
+			known := 0
+			for _, certain := range committed {
+				if certain {
+					known++
 				}
 			}
-			for v, certain := range committed {
-				if n := seen[v]; certain && n != 3 || n != 0 && n != 3 {
-					return fmt.Errorf("transaction %s is in %d of 3 partitions; committed: %t", v, n, certain)
-				}
-			}
-			for v := range aborted {
-				if seen[v] > 0 {
-					return fmt.Errorf("transaction %s was aborted, and is in %d partitions", v, seen[v])
-				}
+			if known < 5 {
+				return fmt.Errorf("only %d transactions are committed", known)
 			}
 			return nil
 		})
-	}
+		close(restarted)
+		producers.Wait()
+		id := c.node(1).Image().Topic("t").ID
+		for node := int32(1); node <= 3; node++ {
+			c.eventually(fmt.Sprintf("node %d has all", node), func() error {
+				seen := map[string]int{}
+				for partition := range int32(3) {
+					r, err := c.node(node).Replica(id, partition)
+					if err != nil {
+						return err
+					}
+					if stable := r.(TransactionalReplica).LastStableOffset(); stable != r.HighWatermark() {
+						return fmt.Errorf("partition %d is decided up to %d of %d", partition, stable, r.HighWatermark())
+					}
+					values, err := committedValues(r)
+					if err != nil {
+						return err
+					}
+					for _, v := range values {
+						seen[v]++
+					}
+				}
+				for v, certain := range committed {
+					if n := seen[v]; certain && n != 3 || n != 0 && n != 3 {
+						return fmt.Errorf("transaction %s is in %d of 3 partitions; committed: %t", v, n, certain)
+					}
+				}
+				for v := range aborted {
+					if seen[v] > 0 {
+						return fmt.Errorf("transaction %s was aborted, and is in %d partitions", v, seen[v])
+					}
+				}
+				return nil
+			})
+		}
+	})
 }
 
 // A partition that was never added to a transaction takes nothing of it. If a topic of a

@@ -147,76 +147,77 @@ func eachBatch(r Replica, committed bool, f func(h *record.Header, data []byte, 
 
 // Every replica knows the same of transactions, whoever leads and whoever was away.
 func TestClusterTransactions(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	cl := c.client()
-	c.assigned(cl, "t", 1, 2, 3)
-	id := c.node(1).Image().Topic("t").ID
-	c.eventually("all in sync", c.inSync)
-	// leader returns one that stays: leadership goes back to node 1 when that is in sync.
-	leader := func() (node int32, r Replica) {
-		c.eventually("a leader serves", func() error {
-			for _, node = range c.running() {
-				var err error
-				if r, err = c.node(node).Replica(id, 0); err == nil && r.Serving() && (node == 1 || !slices.Contains(c.running(), 1)) {
-					return nil
+	inVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		cl := c.client()
+		c.assigned(cl, "t", 1, 2, 3)
+		id := c.node(1).Image().Topic("t").ID
+		c.eventually("all in sync", c.inSync)
+		// leader returns one that stays: leadership goes back to node 1 when that is in sync.
+		leader := func() (node int32, r Replica) {
+			c.eventually("a leader serves", func() error {
+				for _, node = range c.running() {
+					var err error
+					if r, err = c.node(node).Replica(id, 0); err == nil && r.Serving() && (node == 1 || !slices.Contains(c.running(), 1)) {
+						return nil
+					}
 				}
-			}
-			return errors.New("nobody does, or node 1 is about to")
-		})
-		return node, r
-	}
-	everywhere := func(stable, end int64, want ...string) {
-		t.Helper()
-		for _, node := range c.running() {
-			c.eventually(fmt.Sprintf("node %d knows", node), func() error {
-				r, err := c.node(node).Replica(id, 0)
-				if err != nil {
-					return err
-				}
-				if s := r.(TransactionalReplica).LastStableOffset(); s != stable || r.HighWatermark() != end {
-					return fmt.Errorf("stable up to %d of %d, want %d of %d", s, r.HighWatermark(), stable, end)
-				}
-				values, err := committedValues(r)
-				if err == nil && !slices.Equal(values, want) {
-					err = fmt.Errorf("there is %q, want %q", values, want)
-				}
-				return err
+				return errors.New("nobody does, or node 1 is about to")
 			})
+			return node, r
 		}
-	}
-	first, r := leader()
-	must(t, writeTransactional(t, r, 1, 0, 0, "aborted"))
-	must(t, writeTransactional(t, r, 2, 0, 0, "committed"))
-	must(t, endTransaction(r, 2, 1, true))
-	everywhere(0, 3)
-
-	c.stop(first)
-	_, r = leader()
-	everywhere(0, 3)
-	must(t, writeTransactional(t, r, 1, 0, 1, "aborted too"))
-	must(t, endTransaction(r, 1, 1, false))
-	must(t, writeTransactional(t, r, 3, 0, 0, "open"))
-	c.start(first)
-	everywhere(5, 6, "committed")
-
-	reader := c.client(kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
-	ctx, cancel := context.WithTimeout(t.Context(), writeWithin)
-	defer cancel()
-	var got []string
-	next := func(n int) {
-		t.Helper()
-		for len(got) < n && ctx.Err() == nil {
-			reader.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
+		everywhere := func(stable, end int64, want ...string) {
+			t.Helper()
+			for _, node := range c.running() {
+				c.eventually(fmt.Sprintf("node %d knows", node), func() error {
+					r, err := c.node(node).Replica(id, 0)
+					if err != nil {
+						return err
+					}
+					if s := r.(TransactionalReplica).LastStableOffset(); s != stable || r.HighWatermark() != end {
+						return fmt.Errorf("stable up to %d of %d, want %d of %d", s, r.HighWatermark(), stable, end)
+					}
+					values, err := committedValues(r)
+					if err == nil && !slices.Equal(values, want) {
+						err = fmt.Errorf("there is %q, want %q", values, want)
+					}
+					return err
+				})
+			}
 		}
-	}
-	next(1)
-	_, r = leader()
-	must(t, endTransaction(r, 3, 1, true))
-	next(2)
-	if want := []string{"committed", "open"}; !slices.Equal(got, want) {
-		t.Errorf("a client reads %q, want %q", got, want)
-	}
+		first, r := leader()
+		must(t, writeTransactional(t, r, 1, 0, 0, "aborted"))
+		must(t, writeTransactional(t, r, 2, 0, 0, "committed"))
+		must(t, endTransaction(r, 2, 1, true))
+		everywhere(0, 3)
+
+		c.stop(first)
+		_, r = leader()
+		everywhere(0, 3)
+		must(t, writeTransactional(t, r, 1, 0, 1, "aborted too"))
+		must(t, endTransaction(r, 1, 1, false))
+		must(t, writeTransactional(t, r, 3, 0, 0, "open"))
+		c.start(first)
+		everywhere(5, 6, "committed")
+
+		reader := c.client(kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+		ctx, cancel := context.WithTimeout(t.Context(), writeWithin)
+		defer cancel()
+		var got []string
+		next := func(n int) {
+			t.Helper()
+			for len(got) < n && ctx.Err() == nil {
+				reader.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
+			}
+		}
+		next(1)
+		_, r = leader()
+		must(t, endTransaction(r, 3, 1, true))
+		next(2)
+		if want := []string{"committed", "open"}; !slices.Equal(got, want) {
+			t.Errorf("a client reads %q, want %q", got, want)
+		}
+	})
 }
 
 // loneNode runs one replica on a disk in memory.
@@ -260,7 +261,7 @@ func (n *loneNode) serves() bool {
 // After a power loss at any moment, what is known of transactions agrees with the log, and no
 // acknowledged marker is missing.
 func TestTransactionsSurviveCrashes(t *testing.T) {
-	seed := longtest.Seed(t, "FANFOLD_SEED")
+	seed := longtest.Seed(t)
 	points := int64(0)
 	for crashed := true; crashed && !t.Failed(); points++ {
 		synctest.Test(t, func(t *testing.T) {

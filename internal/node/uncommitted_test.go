@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
-	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // assigned creates a topic of one partition on the nodes named.
@@ -28,50 +27,51 @@ func (c *testCluster) assigned(cl *kgo.Client, topic string, nodes ...int32) {
 // A partition that can not commit, since its follower's disk hangs, holds up
 // nobody else, however much was sent to it.
 func TestClusterPartitionThatCannotCommit(t *testing.T) {
-	gate := crashfs.NewGate(func(op crashfs.Op) bool {
-		return op.Kind == crashfs.OpSync && strings.HasSuffix(op.Path, ".log") && !strings.HasSuffix(op.Path, "raft.log") // the metadata's
-	})
-	gate.Open()
-	t.Parallel()
-	c := newTestClusterOn(t, 3, map[int32]vfs.FS{2: crashfs.NewErrors(vfs.OS, gate.Inject)})
-	cl := c.client()
-	c.assigned(cl, "pair", 1, 2)
-	c.assigned(cl, "alone", 1)
-	plain := kgo.ProducerBatchCompression(kgo.NoCompression())
-	stuck := c.client(kgo.DisableIdempotentWrite(), plain, kgo.MaxProduceRequestsInflightPerBroker(100))
-	c.publish(stuck, "pair", 0, 10)
-	c.eventually("all in sync", c.inSync)
-	c.awaitPreferred("pair")
+	inVirtualTime(t, func(t *testing.T) {
+		gate := crashfs.NewGate(func(op crashfs.Op) bool {
+			return op.Kind == crashfs.OpSync && strings.HasSuffix(op.Path, ".log") && !strings.HasSuffix(op.Path, "raft.log") // the metadata's
+		})
+		gate.Open()
+		c := newMachine().cluster(t, 3, map[int32]diskFault{2: gate.Inject})
+		cl := c.client()
+		c.assigned(cl, "pair", 1, 2)
+		c.assigned(cl, "alone", 1)
+		plain := kgo.ProducerBatchCompression(kgo.NoCompression())
+		stuck := c.client(kgo.DisableIdempotentWrite(), plain, kgo.MaxProduceRequestsInflightPerBroker(100))
+		c.publish(stuck, "pair", 0, 10)
+		c.eventually("all in sync", c.inSync)
+		c.awaitPreferred("pair")
 
-	gate.Shut()
-	defer gate.Open()
-	const large = 900 << 10
-	done := make(chan error, 40)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	for range cap(done) {
-		stuck.Produce(ctx, &kgo.Record{Topic: "pair", Value: make([]byte, large)}, func(_ *kgo.Record, err error) { done <- err })
-	}
-	r := c.node(1).Image().Topic("pair")
-	c.eventually("all is stored", func() error {
-		replica, err := c.node(1).Replica(r.ID, 0)
-		if err == nil && replica.EndOffset() < 10+int64(cap(done)) {
-			err = fmt.Errorf("the log ends at %d", replica.EndOffset())
+		gate.Shut()
+		defer gate.Open()
+		const large = 900 << 10
+		done := make(chan error, 40)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		for range cap(done) {
+			stuck.Produce(ctx, &kgo.Record{Topic: "pair", Value: make([]byte, large)}, func(_ *kgo.Record, err error) { done <- err })
 		}
-		return err
+		r := c.node(1).Image().Topic("pair")
+		c.eventually("all is stored", func() error {
+			replica, err := c.node(1).Replica(r.ID, 0)
+			if err == nil && replica.EndOffset() < 10+int64(cap(done)) {
+				err = fmt.Errorf("the log ends at %d", replica.EndOffset())
+			}
+			return err
+		})
+		soon, stop := context.WithTimeout(t.Context(), patience)
+		defer stop()
+		if err := c.client(plain).ProduceSync(soon, &kgo.Record{Topic: "alone", Value: make([]byte, large)}).FirstErr(); err != nil {
+			t.Errorf("another partition takes nothing: %v", err)
+		}
+		if n := len(done); n > 0 {
+			t.Errorf("%d records are answered that are on one disk", n)
+		}
+		gate.Open()
+		for range cap(done) {
+			if err := <-done; err != nil {
+				t.Error(err)
+			}
+		}
 	})
-	soon, stop := context.WithTimeout(t.Context(), patience)
-	defer stop()
-	if err := c.client(plain).ProduceSync(soon, &kgo.Record{Topic: "alone", Value: make([]byte, large)}).FirstErr(); err != nil {
-		t.Errorf("another partition takes nothing: %v", err)
-	}
-	if n := len(done); n > 0 {
-		t.Errorf("%d records are answered that are on one disk", n)
-	}
-	gate.Open()
-	for range cap(done) {
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-	}
 }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"os"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
+	"github.com/fanfold/fanfold/replication"
 )
 
 // walFormat is the format of a data directory while a write-ahead log may have records that the
@@ -16,18 +18,47 @@ import (
 // refuse it, and so cannot lose those records. A clean stop goes back to FormatVersion.
 const walFormat = 2
 
+// damagedWALFormat replaces walFormat when a write-ahead log is found damaged. Releases that know only
+// walFormat would go on without the lost records, and say nothing.
+const damagedWALFormat = 3
+
+// replayWAL replays the write-ahead logs of a data directory, and notes in its format if one is damaged.
+func (d *dataDir) replayWAL(ctx context.Context, fsys vfs.FS, path string) (partitions int, err error) {
+	partitions, err = log.ReplayWAL(ctx, fsys, path, topicsDirName)
+	if errors.As(err, new(*log.CorruptionError)) && d.Format != damagedWALFormat {
+		d.Format = damagedWALFormat
+		err = errors.Join(err, d.write(fsys, path))
+	}
+	return partitions, err
+}
+
 // ReplayWAL is [log.ReplayWAL] for tools that read the data directory of a node that crashed. The
 // caller holds its lock. That lock does not cover what is behind a link: in a copy, the link leads
 // to the files of the original, which may be running. So with a link nothing is changed.
 func ReplayWAL(ctx context.Context, dataDir string) (partitions int, err error) {
 	d, err := readDataDir(vfs.OS, dataDir)
-	if err != nil || d.Format != walFormat {
+	if err != nil || d.Format < walFormat {
 		return 0, err
 	}
 	if link := firstLink(filepath.Join(dataDir, topicsDirName), 2); link != "" {
-		return 0, fmt.Errorf("the write-ahead log is not replayed, because %s is a link and may lead to the files of a running broker", link)
+		return 0, fmt.Errorf("the write-ahead log is not replayed, because %s is a link and may lead to the files of a running broker (starting the node replays it)", link)
 	}
-	return log.ReplayWAL(ctx, vfs.OS, dataDir, topicsDirName)
+	return d.replayWAL(ctx, vfs.OS, dataDir)
+}
+
+// AcceptWALLoss is [log.AcceptWALLoss] for the replica in dir, which is an absolute path. The caller
+// holds the data directory's lock. New records will get the offsets of lost ones. So the replica's
+// leader epoch jumps, which makes groups and queues go back to where the log was cut.
+func AcceptWALLoss(ctx context.Context, fsys vfs.FS, dir string) (damaged bool, err error) {
+	return log.AcceptWALLoss(ctx, fsys, dir, func() error {
+		dataDir := filepath.Join(dir, "..", "..", "..")
+		if _, err := readDataDir(fsys, dataDir); err != nil {
+			return fmt.Errorf("name %s by its path in the data directory: %w", dir, err)
+		}
+		return replication.RaiseTerms(fsys, dataDir, func(id replication.GroupID, incarnation uint64) bool {
+			return dir == filepath.Join(dataDir, topicsDirName, hex.EncodeToString(id.Topic[:]), replicaDirName(id.Partition, incarnation))
+		})
+	})
 }
 
 // firstLink returns a symbolic link at path or up to depth levels below it, or "".
@@ -50,8 +81,11 @@ func firstLink(path string, depth int) string {
 // startSyncer replays what a crash has left in the write-ahead logs, and makes the scheduler that
 // syncs all logs.
 func (n *Node) startSyncer(ctx context.Context, walBytes int64) {
-	if n.crashed = n.dir.Format == walFormat; n.crashed {
-		if logs, err := log.ReplayWAL(ctx, n.opts.FS, n.opts.DataDir, topicsDirName); err != nil {
+	if n.crashed = n.dir.Format >= walFormat; n.crashed {
+		logs, err := n.dir.replayWAL(ctx, n.opts.FS, n.opts.DataDir)
+		if errors.As(err, new(*log.CorruptionError)) {
+			n.opts.Logger.Error("the write-ahead log is damaged, and the replicas that used it stay offline; see docs/disks.md, \"A damaged write-ahead log\"", "error", err)
+		} else if err != nil {
 			n.opts.Logger.Warn("the write-ahead log is not fully replayed; each partition tries again when it is opened", "error", err)
 		} else if logs > 0 {
 			n.opts.Logger.Info("the write-ahead log is replayed", "partitions", logs)
@@ -59,7 +93,7 @@ func (n *Node) startSyncer(ctx context.Context, walBytes int64) {
 	}
 	if walBytes > 0 {
 		// This is also written after a crash, which may have come before the file was durable.
-		n.dir.Format = walFormat
+		n.dir.Format = max(n.dir.Format, walFormat)
 		if err := n.dir.write(n.opts.FS, n.opts.DataDir); err != nil {
 			n.opts.Logger.Warn("the node runs without a write-ahead log until its next start, so small writes are slower", "error", err)
 			walBytes = 0
@@ -72,7 +106,7 @@ func (n *Node) startSyncer(ctx context.Context, walBytes int64) {
 // lost: the next start replays them.
 func (n *Node) stopSyncer() {
 	err := n.syncer.Close()
-	if n.dir.Format != walFormat {
+	if n.dir.Format < walFormat {
 		return
 	}
 	if err != nil || n.crashed {

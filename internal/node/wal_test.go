@@ -1,10 +1,16 @@
 package node
 
 import (
+	"bytes"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
@@ -133,4 +139,101 @@ func TestToolsDoNotReplayBehindLinks(t *testing.T) {
 			t.Errorf("link %q, format %d: the replay says %v, and the marker %v", c.link, c.format, err, gone)
 		}
 	}
+}
+
+// Only nodes 1 and 2 have the newest records when they lose power, and node 1 also loses a part of
+// its write-ahead log. If it voted, it would elect a leader without these records.
+func TestClusterWithADamagedWAL(t *testing.T) {
+	for name, damage := range map[string]func(c *testCluster, file string, at int64){
+		"flipped": func(c *testCluster, file string, at int64) { c.flipIn(file, at) },
+		"removed": func(c *testCluster, file string, _ int64) { must(c.t, c.fs.Remove(file)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T) {
+				c := newTestCluster(t, 3)
+				c.awaitVoters(3)
+				cl := c.client()
+				c.assigned(cl, "t", 1, 2, 3)
+				c.awaitEverywhere("t", 0)
+				c.stop(3)
+				for i := range walRecords {
+					c.publish(cl, "t", 7_000_000+i, 7_000_001+i)
+				}
+				after := c.fs.(*crashfs.Mem).CrashClone(crashfs.DropAll, nil)
+				c.stop(1)
+				c.stop(2)
+				c.fs = after
+				file, at := c.findInWAL(1, "7000010")
+				damage(c, file, at)
+
+				c.startSome(1, 3)
+				<-time.After(10 * time.Second) // for several elections
+				id := c.node(1).Image().Topic("t").ID
+				why := c.node(1).replica(replication.GroupID{Topic: id}).lost()
+				if l := c.node(3).Leader(id, 0).Node; l >= 0 || !strings.Contains(fmt.Sprint(why), "/wal-") {
+					t.Fatalf("node %d leads, and the damaged replica says %v", l, why)
+				}
+				c.start(2)
+				c.awaitReplaced("t", 1)
+				c.awaitEverywhere("t", walRecords)
+				c.readAll("t", walRecords)
+				c.stop(1)
+				if d, err := readDataDir(after, c.dirs[1]); err != nil || d.Format != FormatVersion {
+					t.Errorf("after a clean stop the format is %d: %v", d.Format, err)
+				}
+			})
+		})
+	}
+}
+
+// findInWAL returns where a node's write-ahead log has a text.
+func (c *testCluster) findInWAL(id int32, text string) (file string, at int64) {
+	c.t.Helper()
+	names, err := c.fs.List(c.dirs[id])
+	must(c.t, err)
+	for _, name := range slices.DeleteFunc(names, func(name string) bool { return !log.IsWALName(name) }) {
+		file = filepath.Join(c.dirs[id], name)
+		if i := bytes.Index(c.read(c.t, file), []byte(text)); i >= 0 {
+			return file, int64(i)
+		}
+	}
+	c.t.Fatalf("the write-ahead log of node %d lacks %q", id, text)
+	return "", 0
+}
+
+// A group that had read the lost records must not skip those that take their offsets.
+func TestSingleNodeGoesOnAfterADamagedWAL(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, 1)
+		cl := c.client()
+		c.assigned(cl, "t", 1)
+		for i := range walRecords {
+			c.publish(cl, "t", 7_000_000+i, 7_000_001+i)
+		}
+		var read kadm.Offsets
+		read.AddOffset("t", 0, walRecords, -1)
+		must(t, kadm.NewClient(cl).CommitAllOffsets(t.Context(), "g", read))
+		dir, after := c.partitionDir("t", 1), c.fs.(*crashfs.Mem).CrashClone(crashfs.DropAll, nil)
+		c.stop(1)
+		c.fs = after
+		c.flipIn(c.findInWAL(1, "7000010"))
+
+		c.start(1)
+		eventually(t, "the partition is offline", func() bool { return c.node(1).Lost(c.node(1).Image().Topic("t").ID, 0) != nil })
+		c.stop(1)
+		if damaged, err := AcceptWALLoss(t.Context(), after, dir); !damaged || err != nil {
+			t.Fatalf("damaged: %v, %v", damaged, err)
+		}
+		c.start(1)
+		cl = c.client()
+		c.publish(cl, "t", 0, 30)
+		c.awaitEverywhere("t", 10+30)
+		c.eventually("the group is at the cut", func() error {
+			offsets, err := kadm.NewClient(cl).FetchOffsets(t.Context(), "g")
+			if o, _ := offsets.Lookup("t", 0); err == nil && o.At != 10 {
+				return fmt.Errorf("it is at %+v", o)
+			}
+			return err
+		})
+	})
 }

@@ -1,9 +1,7 @@
 package peercall
 
 import (
-	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"time"
@@ -15,16 +13,23 @@ import (
 // ErrNotDone says that a call was certainly not carried out, so it may be repeated.
 var ErrNotDone = errors.New("the partition's leader cannot be reached")
 
-// AskLeaderOnce makes one attempt of a call that may do harm if it arrives twice. The call's handler
+// NotDone reports whether an error of Ask says that the request was not sent, or that its handler has refused it.
+func NotDone(err error) bool {
+	_, refused := errors.AsType[*peer.RefusedError](err)
+	return refused || errors.Is(err, peer.ErrNotConnected) || errors.Is(err, peer.ErrQueueFull)
+}
+
+// AskOnce makes one attempt of a call that may do harm if it arrives twice. The call's handler
 // must report an error only if it has done nothing. Unless the error wraps [ErrNotDone], the call
 // may have been carried out.
-func (p *Peers) AskLeaderOnce(req LeaderRequest, done func(LeaderAnswer, error)) {
-	notDone := func(why error) { done(LeaderAnswer{}, fmt.Errorf("%w: %w", ErrNotDone, why)) }
-	switch leader := p.node.Leader(req.Key.Topic, req.Key.Partition).Node; {
+func (c LeaderCall[Q, A]) AskOnce(p *Peers, req Q, done func(A, error)) {
+	var none A
+	notDone := func(why error) { done(none, fmt.Errorf("%w: %w", ErrNotDone, why)) }
+	switch leader := p.node.Leader(req.key().Topic, req.key().Partition).Node; {
 	case leader < 0:
 		notDone(ErrNoLeader)
 	case leader == p.node.NodeID():
-		p.asLeader(req, func(a LeaderAnswer, err error) {
+		c.asLeader(p, req, func(a A, err error) {
 			if err != nil {
 				notDone(err)
 				return
@@ -32,31 +37,28 @@ func (p *Peers) AskLeaderOnce(req LeaderRequest, done func(LeaderAnswer, error))
 			done(a, nil)
 		})
 	default:
-		p.Ask(leader, req.encode(), func(b []byte, err error) {
-			_, refused := errors.AsType[*peer.RefusedError](err)
+		p.Ask(leader, c.encode(req), func(b []byte, err error) {
 			switch {
-			case refused, errors.Is(err, peer.ErrNotConnected), errors.Is(err, peer.ErrQueueFull):
+			case NotDone(err):
 				notDone(err)
 			case err != nil:
-				done(LeaderAnswer{}, err)
-			case len(b) < 8:
-				done(LeaderAnswer{}, ErrMalformed)
+				done(none, err)
 			default:
-				done(LeaderAnswer{int64(binary.BigEndian.Uint64(b)), bytes.Clone(b[8:])}, nil)
+				done(parseAnswer[A](b))
 			}
 		})
 	}
 }
 
-// AwaitLeaderOnce is AskLeaderOnce for a caller that waits, for at most within or until ctx ends.
+// AwaitOnce is AskOnce for a caller that waits, for at most within or until ctx ends. Stalls do not count.
 // Then the error is [ErrNoAnswer], and late, unless it is nil, is called when the attempt is over.
-func (p *Peers) AwaitLeaderOnce(ctx context.Context, within time.Duration, req LeaderRequest, late func()) (LeaderAnswer, error) {
+func (c LeaderCall[Q, A]) AwaitOnce(ctx context.Context, p *Peers, within time.Duration, req Q, late func()) (A, error) {
 	type result struct {
-		answer LeaderAnswer
+		answer A
 		err    error
 	}
 	results := make(chan result, 1) // the side that fills it first decides whether the answer is late
-	p.AskLeaderOnce(req, func(a LeaderAnswer, err error) {
+	c.AskOnce(p, req, func(a A, err error) {
 		select {
 		case results <- result{a, err}:
 		default:
@@ -65,17 +67,22 @@ func (p *Peers) AwaitLeaderOnce(ctx context.Context, within time.Duration, req L
 			}
 		}
 	})
+	end := p.host.Stalls.Now().Add(within)
 	timer := time.NewTimer(within)
 	defer timer.Stop()
-	select {
-	case r := <-results:
-		return r.answer, r.err
-	case <-ctx.Done():
-	case <-timer.C:
+	for left := within; left > 0 && ctx.Err() == nil; left = end.Sub(p.host.Stalls.Now()) {
+		timer.Reset(left)
+		select {
+		case r := <-results:
+			return r.answer, r.err
+		case <-ctx.Done():
+		case <-timer.C:
+		}
 	}
 	select {
 	case results <- result{}:
-		return LeaderAnswer{}, ErrNoAnswer
+		var none A
+		return none, ErrNoAnswer
 	default:
 		r := <-results
 		return r.answer, r.err

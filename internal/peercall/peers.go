@@ -23,7 +23,7 @@ type Node interface {
 type Reply = func(answer []byte, err error)
 
 // Handler answers a request, which begins with its Call. It must not block. It calls reply once,
-// perhaps later.
+// perhaps later. The request's bytes belong to the handler.
 type Handler func(request []byte, reply Reply)
 
 // Peers makes and answers the calls of one server.
@@ -31,7 +31,7 @@ type Peers struct {
 	host     *host.Host
 	node     Node
 	handlers [256]Handler
-	leaders  [256]LeaderHandler
+	leaders  [256]any // the LeaderHandler of each LeaderCall
 }
 
 // New returns Peers without handlers.

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/fanfold/fanfold/coordinator/group"
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/coordinators/shard"
@@ -22,7 +24,7 @@ const beginPause = time.Second
 func (s *Service) beginAdded(replica shard.Replica, b group.ShareBegin) {
 	epoch := replica.LeaderEpoch()
 	s.host.Go(func() {
-		if t := s.node.Image().TopicByID(b.Topic); t != nil && s.GroupConfig(b.Group).OrderByKey {
+		if t := s.node.Image().TopicByID(b.Topic); t != nil && s.configOf(share.Key{Group: b.Group, Topic: b.Topic}).OrderByKey {
 			s.host.Log.Warn("a queue with order by key got more partitions: new jobs of a key may go to another partition, and run before the older ones that still wait",
 				"group", host.Clip(b.Group), "topic", t.Name, "partitions", len(t.Partitions))
 		}
@@ -44,12 +46,14 @@ func (s *Service) beginAdded(replica shard.Replica, b group.ShareBegin) {
 func (s *Service) beginOldest(b group.ShareBegin) error {
 	ctx, cancel := context.WithTimeout(s.host.Context(), AdminWait)
 	defer cancel()
+	if _, refused := s.groups.ShareTopics(ctx, b.Group); errors.Is(coordinators.AsError(refused), kerr.GroupIDNotFound) {
+		return nil // it was deleted meanwhile
+	}
 	began, errs := make([]bool, len(b.Partitions)), make([]error, len(b.Partitions))
 	var wg sync.WaitGroup
 	for i, p := range b.Partitions {
 		wg.Go(func() {
-			l, err := s.Store.Peek(ctx, share.Key{Group: b.Group, Topic: b.Topic, Partition: p})
-			began[i], errs[i] = l.Known, err
+			began[i], errs[i] = s.begun(ctx, share.Key{Group: b.Group, Topic: b.Topic, Partition: p})
 		})
 	}
 	wg.Wait()

@@ -10,12 +10,17 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/coordinator/stored"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
+	"github.com/fanfold/fanfold/internal/queue/lease"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/internal/wait"
+	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/replication"
 )
 
@@ -38,54 +43,77 @@ type Progress struct {
 func (s *Service) Progress(ctx context.Context, k share.Key) (Progress, error) {
 	end := make(chan int64, 1)
 	var unreachable error
-	s.peers.AskLeader(ctx, peercall.LeaderRequest{Call: peercall.HighWatermark, Key: peercall.Key(k)}, func(a peercall.LeaderAnswer, err error) {
+	peercall.HighWatermark.Ask(ctx, s.peers, peercall.Key(k), func(a peercall.Watermark, err error) {
 		unreachable = err
-		end <- a.Number
+		end <- a.HighWatermark
 	})
 	loaded, err := s.Store.Peek(ctx, k)
 	last := <-end
-	if err := errors.Join(err, unreachable); err != nil || !loaded.Known {
+	e := catalog.OnTopic(s.node.Image(), k.Topic, k.Group)
+	start, known := e.Begins(k.Partition)
+	known = known && !e.OnlyJoined() // as in Kafka, such a group has no offset before its first fetch
+	if err := errors.Join(err, unreachable); err != nil || !loaded.Known && !known {
 		return Progress{Start: -1, Lag: -1}, err
 	}
-	start := loaded.State.Start()
+	if loaded.Known {
+		start = loaded.State.Start()
+	}
 	return Progress{start, max(0, last-start-loaded.Finished), loaded.Epoch}, nil
 }
 
 // Peek returns what a group does with the records from an offset on, in at most that many runs,
-// as queuewire encodes it. It makes the partition's leader load the share partition, so call it
-// only if the group has begun to read there.
+// as queuewire encodes it. The view is empty if the group has not begun with the partition.
 func (s *Service) Peek(ctx context.Context, k share.Key, from int64, runs int) ([]byte, error) {
-	a, err := s.peers.AwaitLeader(ctx, peercall.LeaderRequest{Call: peercall.View, Key: peercall.Key(k), Offset: from, Number: int64(runs)})
-	return a.Body, err
+	a, err := peercall.View.Await(ctx, s.peers, peercall.ViewRequest{Key: peercall.Key(k), From: from, MaxRuns: runs})
+	return a.View, err
+}
+
+// RoughCount returns the counts of a queue that works, without waiting until its leaders have read all records.
+func (s *Service) RoughCount(ctx context.Context, e catalog.Entry) (sum queuewire.Counts, _ error) {
+	views := make([]queuewire.View, len(e.Log.Partitions))
+	err := eachPartition(e.Log, e.Group, func(k peercall.Key) error {
+		if end, err := peercall.HighWatermark.Await(ctx, s.peers, k); end.HighWatermark == 0 {
+			return err // it never had a job, so its state need not be loaded
+		}
+		encoded, err := s.Peek(ctx, share.Key(k), 0, 0)
+		if err == nil {
+			views[k.Partition], err = queuewire.Decode(encoded)
+		}
+		return err
+	})
+	for i := range views {
+		sum.Include(&views[i].Counts)
+	}
+	return sum, err
 }
 
 // Purge makes a group give up the records from first to last.
 func (s *Service) Purge(ctx context.Context, k share.Key, first, last int64) error {
-	return s.change(ctx, peercall.LeaderRequest{Call: peercall.Purge, Key: peercall.Key(k), Offset: first, Number: last})
+	return s.purge(ctx, peercall.PurgeRequest{Key: peercall.Key(k), First: first, Last: last})
 }
 
 // Clear makes a group give up all records, also those that workers have, and forget their ids.
 func (s *Service) Clear(ctx context.Context, k share.Key) error {
-	return s.change(ctx, peercall.LeaderRequest{Call: peercall.Purge, Key: peercall.Key(k), Number: math.MaxInt64, Millis: purgeAll})
+	return s.purge(ctx, peercall.PurgeRequest{Key: peercall.Key(k), Last: math.MaxInt64, All: true})
 }
 
-// purgeAll, as the Millis of a purge, makes it a Clear.
-const purgeAll = 1
+// purge does nothing if the group has not begun to read the partition.
+func (s *Service) purge(ctx context.Context, req peercall.PurgeRequest) error {
+	if begun, err := s.begun(ctx, share.Key(req.Key)); !begun {
+		return err
+	}
+	_, err := peercall.Purge.Await(ctx, s.peers, req)
+	return err
+}
 
 // Redrive delivers the records from first to last to a group again, after a delay.
 func (s *Service) Redrive(ctx context.Context, k share.Key, first, last int64, delay time.Duration) error {
-	return s.change(ctx, peercall.LeaderRequest{Call: peercall.Redrive, Key: peercall.Key(k), Offset: first, Number: last, Millis: delay.Milliseconds()})
-}
-
-// change passes a purge or a redrive to the partition's leader. If the group has not begun to read
-// the partition, there is nothing to change.
-func (s *Service) change(ctx context.Context, req peercall.LeaderRequest) error {
-	if l, err := s.Store.Peek(ctx, share.Key(req.Key)); err != nil || !l.Known {
+	if begun, err := s.begun(ctx, k); !begun {
 		return err
 	}
-	a, err := s.peers.AwaitLeader(ctx, req)
-	if err == nil && len(a.Body) > 0 {
-		_, err = peercall.Decode(a.Body)
+	a, err := peercall.Redrive.Await(ctx, s.peers, peercall.RedriveRequest{Key: peercall.Key(k), First: first, Last: last, DelayMillis: delay.Milliseconds()})
+	if err == nil && len(a.Failure) > 0 {
+		_, err = peercall.Decode(a.Failure)
 	}
 	return err
 }
@@ -105,7 +133,7 @@ func (s *Service) Rewind(ctx context.Context, keys []share.Key, offset func(i in
 			continue
 		}
 		wg.Add(1)
-		s.peers.AskLeader(ctx, peercall.LeaderRequest{Call: peercall.Rewind, Key: peercall.Key(k), Offset: offset(i)}, func(_ peercall.LeaderAnswer, err error) {
+		peercall.Rewind.Ask(ctx, s.peers, peercall.RewindRequest{Key: peercall.Key(k), Offset: offset(i)}, func(_ peercall.Watermark, err error) {
 			errs[i] = err
 			wg.Done()
 		})
@@ -114,7 +142,7 @@ func (s *Service) Rewind(ctx context.Context, keys []share.Key, offset func(i in
 	return errs
 }
 
-// DeleteStates deletes what a group has done with topics.
+// DeleteStates deletes what a group has done with topics. It is for clusters without entries of queues.
 func (s *Service) DeleteStates(ctx context.Context, group string, topics []stored.ShareTopicPartitions) error {
 	var keys []share.Key
 	for _, t := range topics {
@@ -138,56 +166,108 @@ func (s *Service) rewindHere(ctx context.Context, k share.Key, epoch int32, offs
 	if _, _, err := s.Store.Load(ctx, k, epoch, session); err != nil {
 		return err
 	}
-	done := make(chan error, 1)
-	save := share.Save{Key: k, Epoch: epoch, Session: session, Number: 1, Reset: true, Changes: share.State{Start: offset}}
-	s.Store.Save(ctx, save, func(err error) { done <- err })
-	return <-done
+	return s.Store.saveNow(ctx, share.Save{Key: k, Epoch: epoch, Session: session, Number: 1, Reset: true, Changes: share.State{Start: offset}})
 }
 
-func answerHighWatermark(_ peercall.LeaderRequest, r node.Replica, done func(peercall.LeaderAnswer, error)) {
-	done(peercall.LeaderAnswer{Number: r.HighWatermark()}, nil)
+func answerHighWatermark(_ peercall.Key, r node.Replica, done func(peercall.Watermark, error)) {
+	done(watermark(r), nil)
 }
 
-// answerAdmin answers the calls that wait for a share partition.
-func (s *Service) answerAdmin(req peercall.LeaderRequest, r node.Replica, done func(peercall.LeaderAnswer, error)) {
-	s.host.Go(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), AdminWait)
-		defer cancel()
-		if req.Call == peercall.Redrive || req.Call == peercall.Rewind && req.Offset != noState {
-			defer s.Retention.hold(replication.GroupID{Topic: req.Key.Topic, Partition: req.Key.Partition}, req.Offset)()
-		}
-		body, err := s.administer(ctx, req, r)
-		done(peercall.LeaderAnswer{Number: r.HighWatermark(), Body: body}, err)
-	})
+func watermark(r node.Replica) peercall.Watermark {
+	return peercall.Watermark{HighWatermark: r.HighWatermark()}
 }
 
-func (s *Service) administer(ctx context.Context, req peercall.LeaderRequest, r node.Replica) ([]byte, error) {
-	if req.Call == peercall.Rewind {
-		err := s.rewindHere(ctx, share.Key(req.Key), r.LeaderEpoch(), req.Offset)
-		if err == nil && req.Offset != noState {
-			s.loadAfterRewind(ctx, share.Key(req.Key), r)
-		}
-		return nil, err
+// waiting makes a handler of a function that waits for a share partition.
+func waiting[Q, A any](s *Service, answer func(context.Context, Q, node.Replica) (A, error)) peercall.LeaderHandler[Q, A] {
+	return func(req Q, r node.Replica, done func(A, error)) {
+		s.host.Go(func() {
+			ctx, cancel := context.WithTimeout(s.host.UntilStop(), AdminWait)
+			defer cancel()
+			done(answer(ctx, req, r))
+		})
 	}
-	p, err := s.Hub.Partition(share.Key(req.Key), r)
-	if err != nil {
-		return nil, err
+}
+
+func (s *Service) answerRewind(ctx context.Context, req peercall.RewindRequest, r node.Replica) (peercall.Watermark, error) {
+	if req.Offset != noState {
+		defer s.Retention.hold(replication.GroupID{Topic: req.Topic, Partition: req.Partition}, req.Offset)()
 	}
-	switch req.Call {
-	case peercall.EndTransaction:
-		return nil, p.EndTransaction(ctx, parseEnd(req))
-	case peercall.Purge:
-		if req.Millis == purgeAll {
-			return nil, p.Clear(ctx)
-		}
-		return nil, p.GiveUp(ctx, req.Offset, req.Number)
-	case peercall.Redrive:
-		err := p.BringBack(ctx, req.Offset, req.Number, units.Millis(req.Millis))
-		if errors.Is(err, kerr.OffsetOutOfRange) {
-			return peercall.Failure(err), nil // another attempt would not help
-		}
-		return nil, err
+	err := s.rewindHere(ctx, share.Key(req.Key), r.LeaderEpoch(), req.Offset)
+	if err == nil && req.Offset != noState {
+		s.loadAfterRewind(ctx, share.Key(req.Key), r)
 	}
-	v, err := p.View(ctx, req.Offset, int(req.Number))
-	return queuewire.Encode(v), err
+	return watermark(r), err
+}
+
+func (s *Service) answerPurge(ctx context.Context, req peercall.PurgeRequest, r node.Replica) (peercall.Watermark, error) {
+	p, err := s.open(ctx, share.Key(req.Key), r)
+	switch {
+	case p == nil:
+	case req.All:
+		err = p.Clear(ctx)
+	default:
+		err = p.GiveUp(ctx, req.First, req.Last)
+	}
+	return watermark(r), err
+}
+
+func (s *Service) answerRedrive(ctx context.Context, req peercall.RedriveRequest, r node.Replica) (peercall.RedriveAnswer, error) {
+	defer s.Retention.hold(replication.GroupID{Topic: req.Topic, Partition: req.Partition}, req.First)()
+	p, err := s.open(ctx, share.Key(req.Key), r)
+	if p == nil {
+		return peercall.RedriveAnswer{Failure: peercall.Failure(lease.ErrNoQueue)}, err
+	}
+	err = p.BringBack(ctx, req.First, req.Last, units.Millis(req.DelayMillis))
+	a := peercall.RedriveAnswer{HighWatermark: r.HighWatermark()}
+	if errors.Is(err, kerr.OffsetOutOfRange) { // another attempt would not help
+		a.Failure, err = peercall.Failure(err), nil
+	}
+	return a, err
+}
+
+func (s *Service) answerView(ctx context.Context, req peercall.ViewRequest, r node.Replica) (peercall.ViewAnswer, error) {
+	p, err := s.open(ctx, share.Key(req.Key), r)
+	if p == nil {
+		return peercall.ViewAnswer{View: queuewire.Encode(queuewire.View{})}, err
+	}
+	v, err := p.View(ctx, req.From, req.MaxRuns)
+	return peercall.ViewAnswer{HighWatermark: r.HighWatermark(), View: queuewire.Encode(v)}, err
+}
+
+// ElectionWait is how long a call that accepts a partial answer waits for missing leaders.
+const ElectionWait = 2 * time.Second
+
+// AwaitElection returns an error if a partition has no leader until ctx ends.
+func (s *Service) AwaitElection(ctx context.Context, k share.Key) error {
+	for !s.HasLeader(k.Topic, k.Partition) {
+		if !wait.For(ctx, 50*time.Millisecond) {
+			return protocol.Errorf(kerr.LeaderNotAvailable, "it has no leader; start the nodes that are down")
+		}
+	}
+	return nil
+}
+
+// GroupState returns the state of a share group. It is empty if the group's coordinator does not answer, or has
+// no leader until electing ends.
+func (s *Service) GroupState(ctx, electing context.Context, group string) string {
+	if offsets := s.node.Image().Topic(node.OffsetsTopic); offsets != nil && s.AwaitElection(electing, share.Key(coordinatorOf(offsets, group))) != nil {
+		return ""
+	}
+	switch g, err := s.SyncGroup(ctx, group); {
+	case err != nil:
+		return ""
+	case g.HasMembers:
+		return "Stable"
+	}
+	return "Empty"
+}
+
+// DescribeConfigs returns the configs of a queue with their sources: those that are named, or else all.
+func (s *Service) DescribeConfigs(e catalog.Entry, names []string) []queuewire.Config {
+	entries := configs.DescribeSome(configs.Group, s.node.Configs(), e.Configs, names)
+	described := make([]queuewire.Config, len(entries))
+	for i, c := range entries {
+		described[i] = queuewire.Config{Name: c.Name, Value: c.Value, Source: int8(c.Source)}
+	}
+	return described
 }

@@ -11,13 +11,16 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/coordinator/group"
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/lock"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/advice"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/hour"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/register"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -37,7 +40,7 @@ const (
 	adviceWait = 2 * time.Second
 
 	// maxAdvised is how many groups a node advises. Groups with members come first, then
-	// queues with jobs.
+	// queues with jobs or other workers.
 	maxAdvised = 2000
 
 	// Finding the age of a partition's oldest record may read its log. So ages are only known
@@ -72,6 +75,8 @@ type advised struct {
 	read    time.Time // when the last complete reading was taken
 	asked   time.Time // when leaders were told to load its state
 	missing string    // what was wrong then
+	// onlyMembers says that it had no other workers when all nodes last answered.
+	onlyMembers bool
 
 	now advice.Advice // mu guards it
 }
@@ -105,8 +110,11 @@ func (a *adviser) look() {
 	if len(uses) == 0 && a.forget(nil) {
 		return
 	}
+	r.addOthers(uses)
+	r.leaveOutPaused(uses)
 	r.findEnds(uses)
 	r.askLeaders(uses)
+	r.askRegister(uses)
 	a.withJobs = map[string]bool{}
 	for q, report := range r.queues {
 		if report.Ready+report.Locked+report.Delayed+report.Blocked > 0 || report.Leasing {
@@ -137,7 +145,7 @@ func (a *adviser) uses() []group.Usage {
 			switch {
 			case u.Members > 0:
 				return 0
-			case a.withJobs[u.ID]:
+			case a.withJobs[u.ID], a.mu.groups[u.ID] != nil && a.mu.groups[u.ID].now.Consumers > 0:
 				return 1
 			case u.Kind == kindShare && a.mu.groups[u.ID] != nil: // it keeps what was measured while it had jobs
 				return 2
@@ -200,10 +208,33 @@ type adviceRound struct {
 	each    bool // ages are known
 	ends    map[node.Position]node.Backlog
 	queues  map[queueOfNode]*queueReport
-	silent  map[int32]bool                    // nodes that did not answer
-	configs map[[2]string]configs.GroupConfig // see configsOf
-	loading int                               // groups whose leaders were told to load their state
+	silent  map[int32]bool // nodes that did not answer
+	loading int            // groups whose leaders were told to load their state
+	roll    register.Roll
 	figures []hour.Group
+}
+
+// leaveOutPaused removes the paused queues of groups that have others. Their jobs need no workers.
+func (r *adviceRound) leaveOutPaused(uses []group.Usage) {
+	for i := range uses {
+		u := &uses[i]
+		if len(u.Begun) < 2 {
+			continue
+		}
+		running := u.Begun[:0:0]
+		for _, t := range u.Begun {
+			if !r.isPaused(u.ID, t.Name) {
+				running = append(running, t)
+			}
+		}
+		if len(running) > 0 {
+			u.Begun = running
+		}
+	}
+}
+
+func (r *adviceRound) isPaused(group, topic string) bool {
+	return setting.Of(setting.Paused).On(catalog.Configs(r.image, queuewire.Queue{Topic: topic, Group: group}))
 }
 
 // findEnds finds the ends of all partitions, and how old the oldest uncommitted records are.
@@ -248,15 +279,19 @@ func (r *adviceRound) advise(u *group.Usage) {
 		reading.Partitions = append(reading.Partitions, r.partition(u, o, r.ends[p]))
 	}
 	g := r.group(u.ID)
-	if overrides := r.image.GroupConfigs(u.ID); overrides != nil {
-		c := r.configsOf(overrides)
+	if overrides := r.image.AgreedConfigs(u.ID); overrides != nil {
+		c := r.srv.effective(queuewire.Queue{Group: u.ID}, overrides)
 		reading.Paused, reading.Drain = c.Share.Paused, units.Millis(c.DrainMillis)
 		if u.Kind == kindShare {
 			reading.Limits = advice.Limits{Concurrency: int(c.Share.Concurrency), PerSecond: c.Share.Rate.PerSecond()}
 		}
 	}
+	if len(u.Begun) > 0 { // either all of these are paused, or none is
+		reading.Paused = r.isPaused(u.ID, u.Begun[0].Name)
+	}
 	if u.Kind == kindShare {
 		reading.Leaders, reading.Missing = r.leaders(u, g)
+		r.addWorkers(&reading, u, g)
 	} else {
 		for _, p := range reading.Partitions {
 			if p.End < 0 {
@@ -274,21 +309,6 @@ func (r *adviceRound) advise(u *group.Usage) {
 	r.mu.Lock()
 	g.now = now
 	r.mu.Unlock()
-}
-
-// configsOf returns a group's configs, as far as advice depends on them. Most groups have the same
-// ones, and computing them takes long.
-func (r *adviceRound) configsOf(overrides map[string]string) configs.GroupConfig {
-	key := [2]string{overrides["fanfold.paused"], overrides["fanfold.drain.ms"]}
-	c, known := r.configs[key]
-	if !known {
-		c, _ = configs.EffectiveGroup(r.srv.node.Configs(), overrides) // an invalid value counts as not set
-		if r.configs == nil {
-			r.configs = map[[2]string]configs.GroupConfig{}
-		}
-		r.configs[key] = c
-	}
-	return c
 }
 
 func (r *adviceRound) partition(u *group.Usage, o group.OffsetInfo, b node.Backlog) advice.PartitionReading {

@@ -32,7 +32,7 @@ func (s *Service) Advice(ctx context.Context, id string) ([]byte, error) {
 	}
 	number := shard.PartitionOf(id, len(t.Partitions))
 	if s.groups.Leads(number) {
-		return s.adviceHere(id)
+		return s.adviceHere(ctx, id)
 	}
 	leader := s.node.Leader(t.ID, int32(number)).Node
 	if leader < 0 || leader == s.node.NodeID() {
@@ -49,7 +49,7 @@ func (s *Service) Advice(ctx context.Context, id string) ([]byte, error) {
 }
 
 // adviceHere is Advice on the node that coordinates the group.
-func (s *Service) adviceHere(id string) ([]byte, error) {
+func (s *Service) adviceHere(ctx context.Context, id string) ([]byte, error) {
 	s.adviser.mu.Lock()
 	var now advice.Advice
 	if g := s.adviser.mu.groups[id]; g != nil {
@@ -58,7 +58,7 @@ func (s *Service) adviceHere(id string) ([]byte, error) {
 	s.adviser.mu.Unlock()
 	if now.State == "" {
 		var found bool
-		if now, found = s.firstAdvice(id); !found {
+		if now, found = s.firstAdvice(ctx, id); !found {
 			return nil, noSuchGroup(id)
 		}
 	}
@@ -66,24 +66,29 @@ func (s *Service) adviceHere(id string) ([]byte, error) {
 }
 
 // firstAdvice is the advice for a group that was not looked at yet.
-func (s *Service) firstAdvice(id string) (now advice.Advice, found bool) {
+func (s *Service) firstAdvice(ctx context.Context, id string) (now advice.Advice, found bool) {
+	reading, kind := advice.Reading{At: time.Now()}, ""
 	for _, one := range s.groups.Shards.All() {
 		one.View(func(m *coordinators.GroupMachine) {
 			for g := range m.Groups {
 				if g.ID == id {
-					var t advice.Tracker
-					now, found = t.Add(advice.Sample{At: time.Now(), Consumers: g.Members}), true
-					now.Group, now.Type, now.Topics = id, g.Kind, []string{}
+					reading.Consumers, kind, found = g.Members, g.Kind, true
 				}
 			}
 		})
 	}
+	if kind == kindShare {
+		s.addFirstWorkers(ctx, &reading, id)
+	}
+	var g advised
+	now = g.tracker.Add(g.meter.Read(&reading))
+	now.Group, now.Type, now.Topics = id, kind, []string{}
 	return now, found
 }
 
 // answerAdvice answers another node that was asked for the advice for a group.
 func (s *Service) answerAdvice(request []byte, reply peercall.Reply) {
-	s.host.Go(func() { reply(peercall.Encode(s.adviceHere(string(request[1:]))), nil) })
+	s.host.Go(func() { reply(peercall.Encode(s.adviceHere(s.host.Context(), string(request[1:]))), nil) })
 }
 
 // RefreshAdvice takes a reading of this node's groups now, without waiting for the next round.

@@ -12,8 +12,8 @@ import (
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/advice"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/hour"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/replication"
 )
 
@@ -34,9 +34,9 @@ func (s *Service) KeepHour() { s.adviser.recorder.CompareAndSwap(nil, &recorder{
 func (k *recorder) findDead(image *cluster.Image, uses []group.Usage) {
 	k.dead = map[string]bool{}
 	for i := range uses {
-		set := image.GroupConfigs(uses[i].ID)
-		if to := set[queuewire.ConfigDeadLettersTo]; to == "" || to == "topic" {
-			k.dead[set["errors.deadletterqueue.topic.name"]] = true
+		k.dead[catalog.OwnDeadTopic(image.AgreedConfigs(uses[i].ID))] = true
+		if catalog.GetsDeadLetters(image, uses[i].ID) {
+			k.dead[uses[i].ID] = true
 		}
 	}
 }

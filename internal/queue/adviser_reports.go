@@ -58,10 +58,12 @@ func (s *Service) queueReports(coordinator int32) []queueReport {
 	for q, stats := range s.Hub.StatsOf(s.Hub.Len() <= maxAgedShares, wanted) {
 		r := queueReport{Group: []byte(q.Group), Topic: q.Topic[:], LeaderReading: advice.LeaderReading{
 			Node: s.node.NodeID(), Done: stats.Accepted + stats.Rejected, Failed: stats.Released + stats.Rejected + stats.TimedOut,
-			Ended: stats.Accepted + stats.Released + stats.Rejected + stats.TimedOut,
-			Work:  advice.Work{Records: stats.Work, Seconds: stats.WorkSeconds},
-			Ready: stats.Ready, Locked: stats.Locked, Delayed: stats.Delayed, Oldest: stats.Oldest, Running: stats.Running,
+			TimedOut: stats.TimedOut,
+			Ended:    stats.Accepted + stats.Released + stats.Rejected + stats.TimedOut,
+			Work:     advice.Work{Records: stats.Work, Seconds: stats.WorkSeconds},
+			Ready:    stats.Ready, Locked: stats.Locked, Delayed: stats.Delayed, Oldest: stats.Oldest, Running: stats.Running,
 			Blocked: stats.Blocked, Limited: stats.Limited, Unread: stats.Unread, Renewed: stats.Renewed, Leases: stats.Leases, Leasing: stats.Leasing,
+			Gateways: stats.Gateways, Timed: true, Served: stats.Served, Serving: stats.Serving,
 		}}
 		for p := range stats.Partitions {
 			r.Partitions = append(r.Partitions, p)
@@ -173,6 +175,7 @@ func addReading(sums map[int32]*advice.LeaderReading, l *advice.LeaderReading) {
 	}
 	sum.Done += l.Done
 	sum.Failed += l.Failed
+	sum.TimedOut += l.TimedOut
 	sum.Ended += l.Ended
 	for i, n := range l.Work.Records {
 		sum.Work.Records[i] += n
@@ -192,6 +195,9 @@ func addReading(sums map[int32]*advice.LeaderReading, l *advice.LeaderReading) {
 		sum.Oldest = l.Oldest
 	}
 	sum.Busy = append(sum.Busy, l.Busy...)
+	sum.Gateways = append(sum.Gateways, l.Gateways...)
+	sum.Served.Add(l.Served)
+	sum.Serving.Add(l.Serving)
 }
 
 // begin makes leaders load the state of a group. A node does not do that by itself when it

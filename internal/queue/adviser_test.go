@@ -14,6 +14,7 @@ import (
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/advice"
+	"github.com/fanfold/fanfold/internal/queue/register"
 )
 
 // peersNode leads nothing: node 2 leads all partitions, and answers as it is told.
@@ -82,6 +83,32 @@ func TestAdviceGathersLeaders(t *testing.T) {
 	peers.answer = func([]byte) ([]byte, error) { return nil, peercall.ErrMalformed }
 	if all, missing := gather(); len(all) != 0 || !strings.Contains(missing, "node 2 does not tell") {
 		t.Errorf("an older node: %+v, %q", all, missing)
+	}
+}
+
+// The register is asked once about an idle queue, and again when a leader reports a lease.
+func TestAdviceLeavesIdleQueuesAlone(t *testing.T) {
+	s := newService(t, openNode(t))
+	a, asked := newAdviser(s), 0
+	s.SetConsumers(func(register.Queue, int32) []register.Worker { asked++; return nil })
+	uses := make([]group.Usage, 5000)
+	for i := range uses {
+		uses[i] = group.Usage{GroupInfo: group.GroupInfo{ID: fmt.Sprint(i), Kind: kindShare}, Begun: make([]stored.ShareTopicPartitions, 1)}
+	}
+	leased := map[queueOfNode]*queueReport{{Queue: register.Queue{Group: "7"}}: {LeaderReading: advice.LeaderReading{Leasing: true}}}
+	for _, round := range []struct {
+		reports map[queueOfNode]*queueReport
+		want    int
+	}{{nil, len(uses)}, {nil, 0}, {leased, 1}} {
+		asked = 0
+		r := &adviceRound{adviser: a, queues: round.reports}
+		r.askRegister(uses)
+		for i := range uses {
+			r.addWorkers(&advice.Reading{}, &uses[i], r.group(uses[i].ID))
+		}
+		if asked != round.want {
+			t.Errorf("the register was asked about %d queues, want %d", asked, round.want)
+		}
 	}
 }
 

@@ -18,7 +18,7 @@
 // purges, rewinds and redrives (admin.go), and advises how many consumers a group needs
 // (adviser.go; package advice).
 //
-// Gateways do not call the Service directly. They call package front, which checks their rights,
+// Gateways do not call the Service directly. They call package queueapi, which checks their rights,
 // and which uses [Service.Publish] and the leases of package lease.
 //
 // # Goroutines

@@ -3,11 +3,13 @@ package queue
 import (
 	"context"
 
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/limiter"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/protocol/record"
 )
-
-const configDedupWindow = "fanfold.dedup.window.ms"
 
 // Stored is a committed record, without its value.
 type Stored struct {
@@ -18,16 +20,16 @@ type Stored struct {
 	Headers   []record.RecordHeader
 }
 
-// Deduplicates reports whether a group finds duplicates.
-func (s *Service) Deduplicates(group string) bool {
-	window, set := s.node.Image().GroupConfigs(group)[configDedupWindow]
-	return set && window != "0"
+// Deduplicates reports whether a queue finds duplicates.
+func (s *Service) Deduplicates(q queuewire.Queue) bool {
+	e := catalog.LookUp(s.node.Image(), q)
+	return e.Works() && setting.Of(setting.DedupWindow).On(e.Configs)
 }
 
 // FindFirsts claims the ids of records for a group, as the leaders of their partitions will. It
 // replaces the partition and offset of each duplicate by those of the first record with its id.
 func (s *Service) FindFirsts(ctx context.Context, group string, topic [16]byte, records []Stored) error {
-	c := s.GroupConfig(group)
+	c := s.configOf(share.Key{Group: group, Topic: topic})
 	dedup := dedupOf(&c)
 	claims, of := &limiter.Claims{Group: group, Topic: topic, Window: dedup.Window}, []*Stored{}
 	for i := range records {

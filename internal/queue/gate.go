@@ -9,6 +9,8 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/auth/principal"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // Caller is who calls a gateway.
@@ -16,6 +18,12 @@ type Caller struct {
 	Principal principal.Principal
 	Address   netip.AddrPort // of the client; ACLs may name its host
 	Listener  string         // such as HTTP: its name in the audit log, and the client id for quotas
+	ClientID  string         // of a client of Kafka's protocol: it counts for quotas in place of Listener
+	Agent     string         // its User-Agent, which names it in the list of workers
+
+	// What the login rests on. The caller loses all rights when that is deleted.
+	PasswordIndex uint64 // the metadata's index when a user of the cluster gave its password
+	AccessKey     string // the id of a key
 }
 
 // Operation is a kind of call that needs rights and may count for a quota.
@@ -41,7 +49,16 @@ const (
 
 	OpDescribeGroup
 	OpDescribeCluster
-	OpConfigureGroup // only asked to hide a button
+
+	// These are steps of creating, changing and deleting a queue.
+	OpConfigureGroup
+	OpDescribeConfigs // of a group
+	OpDescribeTopicConfigs
+	OpBegin // set where a group begins
+
+	// These are only asked to hide buttons.
+	OpAlterCluster
+	OpConfigureCluster
 )
 
 // Gate is the broker's logins, rights, quotas and audit log, for gateways. Package broker implements
@@ -49,12 +66,14 @@ const (
 type Gate interface {
 	// Password, Token and Certificate return who has logged in. Each accepts only what one of Kafka's
 	// listeners accepts, so that a gateway lets nobody in who could not get in before. The error is
-	// SASL_AUTHENTICATION_FAILED.
+	// SASL_AUTHENTICATION_FAILED, or THROTTLING_QUOTA_EXCEEDED after too many wrong passwords.
 	Password(ctx context.Context, from Caller, user, password string) (principal.Principal, error)
 	Token(from Caller, token string) (principal.Principal, error)
 	Certificate(from Caller, chain []*x509.Certificate) (principal.Principal, error)
 	// AccessKey returns the user of an access key, if check accepts the key's secret. Errors are as above.
 	AccessKey(from Caller, id string, check func(secret string) error) (principal.Principal, error)
+	// Revoked returns an error if the caller's user or access key was deleted. Allow and May check that too.
+	Revoked(c Caller) error
 	// Logins reports whether Password and Token can succeed at all.
 	Logins() (passwords, tokens bool)
 	// OpenOnLoopback reports whether one of Kafka's listeners is on loopback and asks for no login.
@@ -66,6 +85,12 @@ type Gate interface {
 	May(c Caller, op Operation, topic, group string) bool
 	// Defined writes to the audit log which definitions a caller has changed, without their values.
 	Defined(c Caller, changes []cluster.DefinitionChange)
+	// Changed writes a plan to the audit log that a caller has committed, or has tried to.
+	Changed(c Caller, p *catalog.Plan, err error)
+	// Purged writes a purge to the audit log.
+	Purged(c Caller, q queuewire.Queue, partitions int, err error)
+	// ChargePartitions is Charge for partitions that are created or deleted.
+	ChargePartitions(c Caller, partitions int) time.Duration
 	// Charge counts bytes of records for the caller's quotas. If the caller has to wait first, it counts
 	// nothing and returns how long. OpSettle never has to wait.
 	Charge(c Caller, op Operation, bytes int) time.Duration
@@ -74,6 +99,10 @@ type Gate interface {
 	// the caller. Begin with the address [ThisNode]. The answers name those of the other nodes.
 	Dial(c Caller, address string) (net.Conn, error)
 }
+
+// CallHandler answers the calls that clients of Kafka's protocol make about queues. With nil, the client does
+// the work itself, with Kafka's requests.
+type CallHandler func(context.Context, Caller, queuewire.Call) *queuewire.Answer
 
 // ThisNode is the address at which Gate.Dial reaches the node itself.
 const ThisNode = "this-node:1"

@@ -18,6 +18,7 @@ import (
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/limiter"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -57,7 +58,8 @@ func newLimiters(s *Service, reg prometheus.Registerer) *limiters {
 		},
 	})
 	s.peers.Handle(l.answerPeer, peercall.AskPermits, peercall.ClaimIDs)
-	s.peers.HandleLeader(l.answerChore, peercall.ReportPermits, peercall.ClaimAll)
+	peercall.ReportPermits.Handle(s.peers, s.chore((*sharehub.Partition).Report))
+	peercall.ClaimAll.Handle(s.peers, s.chore((*sharehub.Partition).ClaimAll))
 	return l
 }
 

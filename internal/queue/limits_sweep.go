@@ -14,6 +14,8 @@ import (
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/limiter"
 	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // A limiter cannot tell by itself whether a silent leader still runs jobs, or whether a partition has
@@ -71,9 +73,12 @@ func (s *sweep) step(ctx context.Context, f func(m *limiter.Machine, t machine.T
 
 func (s *sweep) run(ctx context.Context) {
 	c := s.srv.GroupConfig(s.group)
-	limits, window := limitsOf(&c), dedupOf(&c).Window
+	limits := limitsOf(&c)
+	windowOf := func(topic [16]byte) time.Duration {
+		return units.Millis(s.srv.configOf(share.Key{Group: s.group, Topic: topic}).DedupMillis)
+	}
 	chores, _ := s.step(ctx, func(m *limiter.Machine, t machine.Token, out *machine.Effects) {
-		m.Sweep(s.srv.Hub.Now(), t, s.group, limits, window, out)
+		m.Sweep(s.srv.Hub.Now(), t, s.group, limits, windowOf, out)
 	}).(limiter.Chores)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -88,7 +93,7 @@ func (s *sweep) run(ctx context.Context) {
 		})
 	}
 	for _, topic := range chores.OldIDs {
-		began := s.srv.Hub.Now()
+		began, window := s.srv.Hub.Now(), windowOf(topic)
 		for more := window == 0 || s.allClaimed(ctx, topic); more; {
 			more, _ = s.step(ctx, func(m *limiter.Machine, t machine.Token, out *machine.Effects) {
 				m.Forget(t, s.group, topic, began, window, out)
@@ -104,8 +109,8 @@ func (s *sweep) isGone(ctx context.Context, who limiter.Holder) bool {
 		return true
 	}
 	key := peercall.Key{Group: s.group, Topic: who.Topic, Partition: who.Partition}
-	a, err := s.srv.peers.AwaitLeader(ctx, peercall.LeaderRequest{Call: peercall.ReportPermits, Key: key})
-	return err == nil && a.Number == notBegun
+	a, err := peercall.ReportPermits.Await(ctx, s.srv.peers, key)
+	return err == nil && a.NotBegun
 }
 
 // allClaimed has all records of a topic claim their ids, and reports whether they have.
@@ -120,7 +125,7 @@ func (s *sweep) allClaimed(ctx context.Context, topic [16]byte) bool {
 	for number := range t.Partitions {
 		wg.Add(1)
 		key := peercall.Key{Group: s.group, Topic: topic, Partition: int32(number)}
-		s.srv.peers.AskLeader(ctx, peercall.LeaderRequest{Call: peercall.ClaimAll, Key: key}, func(_ peercall.LeaderAnswer, err error) {
+		peercall.ClaimAll.Ask(ctx, s.srv.peers, key, func(_ peercall.ChoreAnswer, err error) {
 			failed.CompareAndSwap(false, err != nil)
 			wg.Done()
 		})
@@ -129,29 +134,18 @@ func (s *sweep) allClaimed(ctx context.Context, topic [16]byte) bool {
 	return !failed.Load()
 }
 
-// notBegun answers a chore if the group has no state of the partition.
-const notBegun = -1
-
-// answerChore carries out peercall.ReportPermits or peercall.ClaimAll.
-func (l *limiters) answerChore(req peercall.LeaderRequest, r node.Replica, done func(peercall.LeaderAnswer, error)) {
-	s, k := l.srv, share.Key(req.Key)
-	s.host.Go(func() {
-		ctx, cancel := context.WithTimeout(s.host.UntilStop(), WakeInterval)
-		defer cancel()
-		if s.Hub.Find(k) == nil {
-			if begun, err := s.begun(ctx, k); !begun {
-				done(peercall.LeaderAnswer{Number: notBegun}, err)
-				return
+// chore returns a handler that calls do, if the group has begun to read the partition.
+func (s *Service) chore(do func(*sharehub.Partition, context.Context) error) peercall.LeaderHandler[peercall.Key, peercall.ChoreAnswer] {
+	return func(key peercall.Key, r node.Replica, done func(peercall.ChoreAnswer, error)) {
+		k := share.Key(key)
+		s.host.Go(func() {
+			ctx, cancel := context.WithTimeout(s.host.UntilStop(), WakeInterval)
+			defer cancel()
+			p, err := s.open(ctx, k, r)
+			if p != nil {
+				err = do(p, ctx)
 			}
-		}
-		p, err := s.Hub.Existing(k, r)
-		switch {
-		case err != nil:
-		case req.Call == peercall.ClaimAll:
-			err = p.ClaimAll(ctx)
-		default:
-			err = p.Report(ctx)
-		}
-		done(peercall.LeaderAnswer{}, err)
-	})
+			done(peercall.ChoreAnswer{NotBegun: p == nil}, err)
+		})
+	}
 }

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"context"
 	"maps"
 	"math"
 	"math/rand/v2"
@@ -12,9 +11,9 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/host"
-	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
-	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -25,38 +24,61 @@ const highestDeliveryLimit = 1000
 // for them with each call.
 type groupConfigs struct {
 	settings *configs.Settings
-	known    sync.Map // *knownConfig by group; "" stands for all that have no configs of their own
+	known    sync.Map // *knownConfig by queue; the zero one stands for all that have no configs of their own
 	stored   atomic.Int64
 }
 
 type knownConfig struct {
 	own       map[string]string
-	effective configs.ShareGroupConfig
+	effective configs.GroupConfig
 }
 
-// GroupConfig returns the configs of a share group.
-func (s *Service) GroupConfig(id string) configs.ShareGroupConfig {
+// GroupConfig returns the configs on which the queues of a share group agree.
+func (s *Service) GroupConfig(group string) configs.ShareGroupConfig {
+	return s.effective(queuewire.Queue{Group: group}, s.node.Image().AgreedConfigs(group)).Share
+}
+
+// QueueConfig returns the configs of a queue.
+func (s *Service) QueueConfig(q queuewire.Queue) configs.ShareGroupConfig {
+	return s.effective(q, catalog.Configs(s.node.Image(), q)).Share
+}
+
+// configOf returns the configs of a share partition's queue.
+func (s *Service) configOf(k share.Key) configs.ShareGroupConfig {
+	return s.QueueConfig(queuewire.Queue{Topic: s.topicName(k.Topic), Group: k.Group})
+}
+
+// ConfigValue returns the text of a config for a queue that has these of its own.
+func (s *Service) ConfigValue(own map[string]string, name string) string {
+	value, set := own[name]
+	if d := configs.Lookup(configs.Group, name); d != nil && !set {
+		return s.node.Configs().Governing(d).Value
+	}
+	return value
+}
+
+// effective returns all configs of a queue that has these of its own.
+func (s *Service) effective(q queuewire.Queue, own map[string]string) *configs.GroupConfig {
 	settings, image, cache := s.host.Settings(), s.node.Image(), s.groupConfigs.Load()
-	// Entries of deleted groups stay, so it begins anew when they may be the majority.
-	if cache == nil || cache.settings != settings || cache.stored.Load() > 2*int64(image.NumGroupsWithConfigs())+100 {
+	// Entries of deleted queues stay, so it begins anew when they may be the majority.
+	if cache == nil || cache.settings != settings || cache.stored.Load() > 4*int64(image.NumGroupsWithConfigs()+image.NumQueues())+100 {
 		cache = &groupConfigs{settings: settings}
 		s.groupConfigs.Store(cache)
 	}
-	own := image.GroupConfigs(id)
-	if own == nil {
-		id = ""
+	if len(own) == 0 {
+		q = queuewire.Queue{}
 	}
-	entry, _ := cache.known.Load(id)
+	entry, _ := cache.known.Load(q)
 	c, ok := entry.(*knownConfig)
 	if !ok || !maps.Equal(c.own, own) {
-		c = &knownConfig{own, s.effectiveConfig(id, own)}
-		cache.known.Store(id, c)
+		c = &knownConfig{own, s.effectiveConfig(q.Group, own)}
+		cache.known.Store(q, c)
 		cache.stored.Add(1)
 	}
-	return c.effective
+	return &c.effective
 }
 
-func (s *Service) effectiveConfig(id string, own map[string]string) configs.ShareGroupConfig {
+func (s *Service) effectiveConfig(id string, own map[string]string) configs.GroupConfig {
 	c, err := configs.EffectiveGroup(s.node.Configs(), own)
 	if err != nil {
 		s.host.Log.Warn("a group has invalid configs; their defaults are used", "group", host.Clip(id), "error", err)
@@ -69,7 +91,7 @@ func (s *Service) effectiveConfig(id string, own map[string]string) configs.Shar
 	case set.MaxDeliveries < highestDeliveryLimit: // the operator has lowered it
 		*limit = set.MaxDeliveries
 	}
-	return c.Share
+	return c
 }
 
 // followConfigs returns a function that is called with each new image. It tells the share
@@ -85,18 +107,25 @@ func (s *Service) followConfigs() func(*cluster.Image) {
 			for group := range image.GroupsChangedSince(last) {
 				s.Hub.ReconfigureGroup(group)
 			}
+			for _, q := range image.QueuesChangedSince(last) {
+				if q != nil {
+					s.Hub.ReconfigureGroup(q.Group)
+				}
+			}
 		} else {
 			s.Hub.Reconfigure()
 		}
 		s.loader.configure(image, last)
+		s.followClosings(image, last)
+		s.keeper.follow(image, last)
 		s.limiters.follow(image)
 		last = image
 	}
 }
 
-// Rules says how a share group treats records.
-func (s *Service) Rules(id string) share.Config {
-	c := s.GroupConfig(id)
+// Rules says how a share partition treats records.
+func (s *Service) Rules(k share.Key) share.Config {
+	c := s.configOf(k)
 	limits := limitsOf(&c)
 	return share.Config{
 		Limits: limits, KeyLimits: limits.Key.On(), Dedup: dedupOf(&c),
@@ -108,26 +137,6 @@ func (s *Service) Rules(id string) share.Config {
 		Expiry: share.Expiry{TTL: units.Millis(c.TTLMillis), Headers: c.TTLHeaders, Drop: c.DropExpired, FromPublished: c.TTLFromPublished},
 		Length: lengthOf(&c),
 	}
-}
-
-// Begin returns where a group begins in a partition, by its config
-// share.auto.offset.reset. Another node may have confirmed a change of it a moment ago.
-func (s *Service) Begin(ctx context.Context, k share.Key, l sharehub.Log) (int64, error) {
-	end := l.HighWatermark() // records that arrive during the wait are the group's
-	if _, err := s.host.CurrentImage(ctx); err != nil {
-		return 0, err
-	}
-	group := s.GroupConfig(k.Group)
-	if group.Earliest {
-		return l.LogStartOffset(), nil
-	}
-	if r, ok := l.(node.Replica); ok && group.RecentMillis > 0 {
-		since := max(0, time.Now().UnixMilli()-group.RecentMillis)
-		if first, err := r.OffsetForTimestamp(ctx, -1, since); err != nil || first.Offset >= 0 {
-			return first.Offset, err
-		}
-	}
-	return end, nil
 }
 
 // lengthOf returns the limits of the whole queue.

@@ -10,10 +10,11 @@ import (
 
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
-	"github.com/fanfold/fanfold/internal/queue/queuemake"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
+	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol"
+	"github.com/fanfold/fanfold/protocol/record"
 )
 
 // publishWithin is how long Publish waits for a leader, and then for its answer.
@@ -39,27 +40,46 @@ type Published struct {
 // Publish appends a record batch to a partition, whichever node leads it, and returns when it is
 // committed. It never appends the batch twice. After REQUEST_TIMED_OUT the batch may be in the log,
 // and after other errors it is not. KAFKA_STORAGE_ERROR says that the disk is full. has says which
-// headers its records have.
-func (s *Service) Publish(ctx context.Context, topic [16]byte, number int32, batch string, has Headers) (Published, error) {
-	req := peercall.LeaderRequest{Call: peercall.Publish, Key: peercall.Key{Topic: topic, Partition: number}, Number: int64(has), Body: batch}
-	end := time.Now().Add(publishWithin)
+// headers its records have. The caller must not use the batch again.
+func (s *Service) Publish(ctx context.Context, topic [16]byte, number int32, batch []byte, has Headers) (Published, error) {
+	req := peercall.PublishRequest{Key: peercall.Key{Topic: topic, Partition: number}, Headers: uint8(has), Batch: batch}
+	header := [record.HeaderBytes]byte(batch)
+	end := s.Clock().Now().Add(publishWithin)
 	for failures := 0; ; failures++ {
-		a, err := s.peers.AwaitLeaderOnce(ctx, publishWithin, req, nil)
+		a, err := peercall.Publish.AwaitOnce(ctx, s.peers, publishWithin, req, nil)
 		switch {
 		case err == nil:
-			ignored, err := peercall.Decode(a.Body)
+			ignored, err := peercall.Decode(a.Result)
 			if len(ignored) > 0 {
-				return Published{a.Number, Headers(ignored[0])}, err
+				return Published{a.BaseOffset, Headers(ignored[0])}, err
 			}
-			return Published{Offset: a.Number}, err
+			return Published{Offset: a.BaseOffset}, err
 		case !errors.Is(err, peercall.ErrNotDone):
 			return Published{}, maybeStored(err)
 		case s.node.Image().TopicByID(topic) == nil:
 			return Published{}, protocol.Errorf(kerr.UnknownTopicID, "the topic was deleted")
-		case time.Now().After(end) || !peercall.PauseAfter(ctx, failures):
+		case s.Clock().Now().After(end) || !peercall.PauseAfter(ctx, failures):
 			return Published{}, protocol.Errorf(kerr.LeaderNotAvailable, "the message is not stored: %v; try again", err)
 		}
+		// This node's replica may still have the batch, and may have written an offset or a time into
+		// its header. The next leader would refuse that.
+		req.Batch = slices.Concat(header[:], req.Batch[len(header):])
 	}
+}
+
+// AwaitLeader waits as Publish does until a partition has a leader.
+func (s *Service) AwaitLeader(ctx context.Context, topic [16]byte, number int32) error {
+	if s.HasLeader(topic, number) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, publishWithin)
+	defer cancel()
+	for failures := 0; !s.HasLeader(topic, number) && s.node.Image().TopicByID(topic) != nil; failures++ {
+		if !peercall.PauseAfter(ctx, failures) {
+			return protocol.Errorf(kerr.LeaderNotAvailable, "the message is not stored: partition %d has no leader; try again", number)
+		}
+	}
+	return nil
 }
 
 func maybeStored(why error) error {
@@ -74,32 +94,41 @@ const (
 	messageRoom  = messageBytes + 16<<10
 )
 
-func (s *Service) answerPublish(req peercall.LeaderRequest, r node.Replica, done func(peercall.LeaderAnswer, error)) {
+func (s *Service) answerPublish(req peercall.PublishRequest, r node.Replica, done func(peercall.PublishAnswer, error)) {
 	sink := &publishSink{node: s.node, done: done}
-	if req.Number != 0 {
-		sink.result = []byte{byte(Headers(req.Number) & s.ignoredHeaders(req.Key))}
+	if req.Headers != 0 {
+		sink.result = []byte{byte(Headers(req.Headers) & s.ignoredHeaders(req.Key))}
 	}
 	roomy, ok := r.(interface {
 		ProduceWithRoom(usual, room int, batch []byte, acks int16, tag int, sink partition.ProduceSink)
 	})
-	if ok && len(req.Body) > messageBytes {
-		roomy.ProduceWithRoom(messageBytes, messageRoom, []byte(req.Body), partition.AcksAll, 0, sink)
+	if ok && len(req.Batch) > messageBytes {
+		roomy.ProduceWithRoom(messageBytes, messageRoom, req.Batch, partition.AcksAll, 0, sink)
 		return
 	}
-	r.Produce([]byte(req.Body), partition.AcksAll, 0, sink)
+	r.Produce(req.Batch, partition.AcksAll, 0, sink)
 }
 
-// ignoredHeaders returns the headers that some group of a partition does not honour, as far as its
-// leader knows. It knows the groups that have used the partition since it leads, and the one with the topic's name.
-func (s *Service) ignoredHeaders(k peercall.Key) (ignored Headers) {
-	groups, image := s.Hub.GroupsOf(k.Topic, k.Partition), s.node.Image()
-	if t := image.TopicByID(k.Topic); t != nil && !slices.Contains(groups, t.Name) {
-		if reset := image.GroupConfigs(t.Name)[queuewire.ConfigReset]; reset != "" && reset != queuemake.ResetDeleted {
-			groups = append(groups, t.Name)
-		}
+// groupsOf returns the groups that work on a partition. Without entries, its leader knows those that have
+// used it since it leads, and the one with the topic's name.
+func (s *Service) groupsOf(k peercall.Key) (groups []string) {
+	image, topic := s.node.Image(), s.topicName(k.Topic)
+	for q := range image.QueuesOfTopic(topic) {
+		groups = append(groups, q.Group)
 	}
-	for _, group := range groups {
-		c := s.GroupConfig(group)
+	if image.QueuesComplete() {
+		return groups
+	}
+	if catalog.OnTopic(image, k.Topic, topic).Works() {
+		groups = append(groups, topic)
+	}
+	return append(groups, s.Hub.GroupsOf(k.Topic, k.Partition)...)
+}
+
+// ignoredHeaders returns the headers that some queue of a partition does not honour.
+func (s *Service) ignoredHeaders(k peercall.Key) (ignored Headers) {
+	for _, k.Group = range s.groupsOf(k) {
+		c := s.configOf(share.Key(k))
 		if !c.Delays {
 			ignored |= DelayHeader
 		}
@@ -119,7 +148,7 @@ func (s *Service) ignoredHeaders(k peercall.Key) (ignored Headers) {
 // publishSink waits for a published batch (partition.ProduceSink).
 type publishSink struct {
 	node   Node
-	done   func(peercall.LeaderAnswer, error)
+	done   func(peercall.PublishAnswer, error)
 	result []byte
 }
 
@@ -127,7 +156,7 @@ type publishSink struct {
 // log. Other batches, such as those that have waited during a handover, go to the next leader.
 func (s *publishSink) Produced(_ int, r partition.ProduceResult) {
 	if r.NotStored && errors.Is(r.Err, kerr.NotLeaderForPartition) {
-		s.done(peercall.LeaderAnswer{}, r.Err)
+		s.done(peercall.PublishAnswer{}, r.Err)
 		return
 	}
 	if code, _ := protocol.ErrorOf(r.Err); code == kerr.KafkaStorageError.Code && s.node.Full() != nil {
@@ -135,7 +164,7 @@ func (s *publishSink) Produced(_ int, r partition.ProduceResult) {
 	} else if kerr.IsRetriable(kerr.ErrorForCode(code)) && code != kerr.NotEnoughReplicas.Code {
 		r.Err = maybeStored(r.Err)
 	}
-	s.done(peercall.LeaderAnswer{Number: r.BaseOffset, Body: peercall.Encode(s.result, r.Err)}, nil)
+	s.done(peercall.PublishAnswer{BaseOffset: r.BaseOffset, Result: peercall.Encode(s.result, r.Err)}, nil)
 }
 
 // SplitsBatches says that a full queue takes no more than fits (sharehub.Splitter).

@@ -5,18 +5,19 @@ import (
 	"context"
 	"encoding/binary"
 	"math"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/binread"
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/lock"
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharestate"
 	"github.com/fanfold/fanfold/replication"
@@ -66,28 +67,32 @@ func (p *positions) add(topic cluster.TopicID, partition int32, at position) {
 
 // wanted has the groups and topics whose configs make positions necessary.
 type wanted struct {
-	keep     map[string]bool
+	entries  map[cluster.QueueKey]bool // all queues, and whether retention keeps their jobs
+	keep     map[string]bool           // the groups for which it does on some topic
 	finished map[cluster.TopicID]*cluster.Topic
 }
 
+// keeps reports whether retention keeps the records of a topic that a group has not finished with.
+func (w *wanted) keeps(group, topic string) bool {
+	keeps, hasEntry := w.entries[cluster.QueueKey{Topic: topic, Group: group}]
+	return keeps || !hasEntry && w.keep[group]
+}
+
 func (s *Service) wantedPositions(image *cluster.Image) wanted {
-	w := wanted{make(map[string]bool, image.NumGroupsWithConfigs()), map[cluster.TopicID]*cluster.Topic{}}
-	means := map[string]bool{"": false} // by the config's text, because computing all configs of a group takes long
+	w := wanted{make(map[cluster.QueueKey]bool, image.NumQueues()), map[string]bool{}, map[cluster.TopicID]*cluster.Topic{}}
+	spare := setting.Of(setting.Spare)
 	for group, set := range image.AllGroupConfigs() {
-		text := set["fanfold.retention.spare"]
-		if _, known := means[text]; !known {
-			c, _ := configs.EffectiveGroup(s.node.Configs(), set) // an invalid value counts as not set
-			means[text] = c.Share.SpareRecords
-		}
-		if means[text] {
+		if spare.On(set) {
 			w.keep[group] = true
 		}
 	}
-	for t := range image.Topics() {
-		if t.Configs["fanfold.delete.finished"] == "" || t.Internal {
-			continue
+	for q := range image.QueuesFrom(cluster.QueueKey{}) {
+		if w.entries[q.QueueKey] = spare.On(q.Configs); w.entries[q.QueueKey] {
+			w.keep[q.Group] = true
 		}
-		if c, _ := configs.EffectiveTopic(s.node.Configs(), t.Configs); c.DeleteFinished { // an invalid value counts as not set
+	}
+	for t := range image.Topics() {
+		if strings.EqualFold(strings.TrimSpace(t.Configs[setting.DeleteFinished]), "true") && !t.Internal {
 			w.finished[t.ID] = t
 		}
 	}
@@ -106,7 +111,7 @@ func (s *Service) positionsHere(image *cluster.Image, w *wanted) *positions {
 						start = 0
 					}
 					at := noPosition
-					if w.keep[k.Group] {
+					if w.keeps(k.Group, s.topicName(k.Topic)) {
 						at.keep = start
 					}
 					if w.finished[k.Topic] != nil {
@@ -265,7 +270,7 @@ func (s *Service) runPositions() {
 	s.followPositions()
 	for s.host.Sleep(s.positionsPause()) {
 		s.followPositions()
-		s.DeleteOrphanStates()
+		s.CheckStates()
 	}
 }
 
@@ -275,7 +280,7 @@ func (s *Service) runPositions() {
 func (s *Service) positionsPause() time.Duration {
 	const forEachGroup, longest = 10 * time.Millisecond, 2 * time.Minute
 	image := s.node.Image()
-	pause := time.Duration(image.NumGroupsWithConfigs()) * forEachGroup
+	pause := time.Duration(max(image.NumGroupsWithConfigs(), image.NumQueues())) * forEachGroup
 	if pause <= positionsInterval || len(s.wantedPositions(image).finished) > 0 {
 		return positionsInterval
 	}

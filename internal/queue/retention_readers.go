@@ -2,7 +2,6 @@ package queue
 
 import (
 	"cmp"
-	"context"
 	"encoding/binary"
 	"maps"
 	"math"
@@ -12,14 +11,15 @@ import (
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/coordinators/shard"
 	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/share"
-	"github.com/fanfold/fanfold/internal/queue/sharestate"
 	"github.com/fanfold/fanfold/replication"
 )
 
 // The states of share groups do not tell all that must be kept. A group has no state yet for a topic
 // that was created again, or for a partition that was just added. And a state may be out of reach.
-// So the groups' coordinators say which topics each group reads, by name. If a group reads a topic
+// So the entries of queues say which topics each group reads, by name, and for a group without
+// entries its coordinator does. If a group reads a topic
 // and no state is known for a partition, all records of that partition stay.
 
 // topicReader is a share group and the name of a topic that it reads.
@@ -28,7 +28,7 @@ type topicReader struct{ group, topic string }
 // addReaders adds the topics that the share groups of a coordinator have read.
 func (p *positions) addReaders(m *coordinators.GroupMachine, image *cluster.Image, w *wanted) {
 	for group, name := range m.ShareReaders {
-		if t := image.Topic(name); w.keep[group] || t != nil && w.finished[t.ID] != nil {
+		if t := image.Topic(name); w.keeps(group, name) || t != nil && w.finished[t.ID] != nil {
 			p.readers[topicReader{group, name}] = true
 		}
 	}
@@ -38,6 +38,11 @@ func (p *positions) addReaders(m *coordinators.GroupMachine, image *cluster.Imag
 // known. It is called when all answers are merged. last are the positions of the round before, or nil.
 func (s *Service) keepUnread(p, last *positions, image *cluster.Image, w *wanted) {
 	s.guessReaders(p, cmp.Or(last, newPositions()), image, w)
+	for q := range w.entries {
+		if t := image.Topic(q.Topic); w.entries[q] || t != nil && w.finished[t.ID] != nil {
+			p.readers[topicReader{q.Group, q.Topic}] = true
+		}
+	}
 	for r := range p.readers {
 		t := image.Topic(r.topic)
 		for i := 0; t != nil && i < len(t.Partitions); i++ {
@@ -45,7 +50,7 @@ func (s *Service) keepUnread(p, last *positions, image *cluster.Image, w *wanted
 				continue
 			}
 			at := position{keep: math.MaxInt64, done: 0}
-			if w.keep[r.group] {
+			if w.keeps(r.group, r.topic) {
 				at.keep = 0
 			}
 			p.add(t.ID, int32(i), at)
@@ -60,7 +65,7 @@ func (s *Service) guessReaders(p, last *positions, image *cluster.Image, w *want
 	offsets, states := image.Topic(coordinators.OffsetsTopic), image.Topic(StateTopic)
 	unanswered := map[string]bool{}
 	for group := range w.keep {
-		if offsets == nil || p.offsets[int32(shard.PartitionOf(group, len(offsets.Partitions)))] {
+		if offsets == nil || !catalog.AwaitsBackfill(image, group) && catalog.HasQueues(image, group) || p.offsets[int32(shard.PartitionOf(group, len(offsets.Partitions)))] {
 			p.heard[group] = true
 		} else {
 			unanswered[group], p.heard[group] = true, last.heard[group]
@@ -148,30 +153,4 @@ func (k *keepPlan) from(id replication.GroupID) int64 {
 		return at.keep
 	}
 	return math.MaxInt64
-}
-
-// DeleteOrphanStates deletes the states that this node's coordinators have for deleted topics.
-func (s *Service) DeleteOrphanStates() {
-	var orphans []share.Key
-	image := s.node.Image()
-	for _, one := range s.Store.Shards.All() {
-		one.View(func(m *sharestate.Machine) {
-			for k := range m.Starts {
-				if image.TopicByID(k.Topic) == nil {
-					orphans = append(orphans, k)
-				}
-			}
-		})
-	}
-	if len(orphans) == 0 {
-		return
-	}
-	ctx, cancel := context.WithTimeout(s.host.Context(), positionsInterval)
-	defer cancel()
-	image, err := s.host.CurrentImage(ctx) // the topic may be new, and not known here yet
-	for _, k := range orphans {
-		if err == nil && image.TopicByID(k.Topic) == nil {
-			err = s.Store.Delete(ctx, k) // after an error the next round goes on
-		}
-	}
 }

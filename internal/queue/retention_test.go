@@ -10,6 +10,7 @@ import (
 	"github.com/fanfold/fanfold/coordinator/group"
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol/record"
@@ -53,7 +54,14 @@ func keptQueue(t *testing.T) (*Service, *cluster.Topic) {
 	eventually(t, "the group begins", func() bool { return s.groups.Tell(t.Context(), "workers", reads) == nil })
 	must(t, s.Rewind(t.Context(), []share.Key{{Group: "workers", Topic: topic.ID}}, func(int) int64 { return 2 })[0])
 	eventually(t, "all coordinators answer", func() bool { return s.positionsHere(n.Image(), &wanted{}).complete(n.Image()) })
+	_, err = s.SyncGroup(t.Context(), "workers")
+	must(t, err)
 	return s, topic
+}
+
+// withoutEntry returns the metadata of a keptQueue as it would be below feature level 8.
+func withoutEntry(s *Service) *cluster.Image {
+	return s.Image().With(&cluster.DeleteQueue{ID: catalog.LookUp(s.Image(), jobsOfWorkers).ID})
 }
 
 // Coordinators that do not answer stop retention only where a queue may need the records.
@@ -62,14 +70,20 @@ func TestRetentionWithoutSomeCoordinators(t *testing.T) {
 	logs := createTopic(t, s, "logs", 1)
 	for _, c := range []struct {
 		offsets, states bool // whether they answer
+		entry           bool
 		jobs, logs      int64
 	}{
-		{true, true, 2, math.MaxInt64},
-		{false, true, 2, math.MaxInt64},
-		{true, false, 0, math.MaxInt64},
-		{false, false, 0, 0},
+		{true, true, false, 2, math.MaxInt64},
+		{false, true, false, 2, math.MaxInt64},
+		{true, false, false, 0, math.MaxInt64},
+		{false, false, false, 0, 0},
+		{false, true, true, 2, math.MaxInt64},
+		{false, false, true, 0, math.MaxInt64},
 	} {
 		image := s.node.Image()
+		if !c.entry {
+			image = withoutEntry(s)
+		}
 		w := s.wantedPositions(image)
 		p := s.positionsHere(image, &w)
 		if !c.offsets {
@@ -98,7 +112,7 @@ func TestRetentionOfNewTopicWithoutCoordinator(t *testing.T) {
 	must(t, err)
 	jobs, logs := createTopic(t, s, "jobs", 1), createTopic(t, s, "logs", 1)
 	for last, wantLogs := range map[*positions]int64{before: math.MaxInt64, nil: 0} {
-		image := s.node.Image()
+		image := withoutEntry(s)
 		w := s.wantedPositions(image)
 		p := s.positionsHere(image, &w)
 		clear(p.offsets)

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/deadletter"
 	"github.com/fanfold/fanfold/internal/queue/lease"
+	"github.com/fanfold/fanfold/internal/queue/register"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/vfs"
@@ -28,7 +30,9 @@ const MaxPartitions = 100_000
 type Node interface {
 	coordinators.Node
 	Alive(node int32) bool
+	HearsMajority() bool
 	Full() error
+	WaitReady(ctx context.Context, topic [16]byte, from int32) error
 	Propose(ctx context.Context, cmd cluster.Command) (cluster.Result, error)
 	ScratchFile() (vfs.File, error)
 	SetLeases(node.Leases)
@@ -54,7 +58,9 @@ type Service struct {
 	Hub       *sharehub.Hub // runs the share partitions that this node leads
 	Store     *Store
 	Retention *Retention
-	Leases    *lease.Leases // hands out jobs to callers without a connection
+	Leases    *lease.Leases      // hands out jobs to callers without a connection
+	Register  *register.Register // has the workers that this node sees
+	Presence  register.Presence
 	// DeadLetters writes them. A gateway that has routes gives it its router.
 	DeadLetters *deadletter.Writer
 
@@ -66,8 +72,12 @@ type Service struct {
 	adviser      *adviser
 	loader       *loader
 	limiters     *limiters
+	keeper       *keeper
+	caughtUp     sync.Map // by partition of __consumer_offsets: the leader epoch in which this node has caught up with the metadata
 	recency      recency
 	gateway      atomic.Pointer[peercall.Handler]
+	consumers    atomic.Pointer[Consumers]
+	console      atomic.Pointer[func([]byte) ([]byte, error)]
 	groupConfigs atomic.Pointer[groupConfigs]
 }
 
@@ -75,33 +85,46 @@ type Service struct {
 // use the node before Start.
 func New(cfg Config) *Service {
 	s := &Service{host: cfg.Host, node: cfg.Node, peers: cfg.Peers, groups: cfg.Groups, transactions: cfg.Transactions}
+	s.Register = register.New(s.Clock())
 	s.limiters = newLimiters(s, cfg.Registerer)
 	s.Store = newStore(s, cfg.Registerer)
 	s.Retention = &Retention{srv: s, bytes: map[replication.GroupID]int64{}, told: map[replication.GroupID]time.Time{}}
 	s.adviser = newAdviser(s)
 	s.loader = newLoader(s)
-	s.DeadLetters = deadletter.New(s.host, s.node, s.peers, s.GroupConfig)
+	s.keeper = newKeeper(s)
+	s.DeadLetters = deadletter.New(s.host, s.node, s.peers, s.configOf)
 	s.Hub = sharehub.New(sharehub.Config{
 		Store: s.Store, Pages: s.Store.pages, MaxPartitions: MaxPartitions, Logger: s.host.Log,
-		Group: s.Rules, Begin: s.Begin, TransactionOpen: s.transactionOpen, TopicName: s.topicName, Partitions: s.partitions,
-		DeadLetters: s.DeadLetters, Limiter: s.limiters,
+		Rules: s.Rules, Begin: s.Begin, TransactionOpen: s.transactionOpen, TopicName: s.topicName, Partitions: s.partitions,
+		DeadLetters: s.DeadLetters, Limiter: s.limiters, Stalls: s.Clock(),
 		TopicDeleted: func(id [16]byte) bool { return s.node.Image().TopicByID(id) == nil },
 	})
 	s.Leases = lease.New(lease.Config{Host: s.host, Node: s.node, Peers: s.peers, Hub: s.Hub, Begun: s.begun})
-	s.groups.BeginShare = s.beginAdded
+	s.groups.BeginShare, s.groups.ShareRead, s.groups.Began = s.beginAdded, s.keeper.joined, s.keeper.lookAtPartition
 	s.transactions.HandleMarkers(StateTopic, s.writeMarker)
 	s.peers.Handle(s.Store.answerPeer, peercall.LoadState, peercall.SaveState, peercall.DeleteState, peercall.PeekState, peercall.LoadStatePart, peercall.StateSummary)
 	s.peers.Handle(s.answerPositions, peercall.Positions, peercall.PositionsAndReaders)
 	s.peers.Handle(s.answerQueues, peercall.QueueReports)
 	s.peers.Handle(s.answerAwaitMetadata, peercall.AwaitMetadata)
 	s.peers.Handle(s.answerAdvice, peercall.Advice)
+	s.peers.Handle(s.answerWorkers, peercall.Workers)
 	s.peers.Handle(s.answerFigures, peercall.Figures)
-	s.peers.Handle(s.answerGateway, peercall.PublishInMemory, peercall.QueueUse)
-	s.peers.HandleLeader(answerHighWatermark, peercall.HighWatermark)
-	s.peers.HandleLeader(s.answerWake, peercall.Wake)
-	s.peers.HandleLeader(s.answerLoad, peercall.Load)
-	s.peers.HandleLeader(s.answerAdmin, peercall.Rewind, peercall.View, peercall.Purge, peercall.Redrive, peercall.EndTransaction)
-	s.peers.HandleLeader(s.answerPublish, peercall.Publish)
+	s.peers.Handle(s.answerGateway, peercall.PublishInMemory, peercall.PublishNumbered, peercall.ReadersBehind, peercall.QueueUse)
+	s.peers.Handle(s.answerConsole, peercall.ConsoleTasks)
+	s.peers.Handle(s.keeper.answerSyncPending, peercall.SyncPending)
+	peercall.SyncGroup.Handle(s.peers, waiting(s, s.answerSyncGroup))
+	peercall.RemoveState.Handle(s.peers, waiting(s, s.answerRemoveState))
+	peercall.OffsetAt.Handle(s.peers, waiting(s, s.answerOffset))
+	peercall.Seal.Handle(s.peers, waiting(s, s.answerSeal))
+	peercall.HighWatermark.Handle(s.peers, answerHighWatermark)
+	peercall.Wake.Handle(s.peers, s.answerWake)
+	peercall.Load.Handle(s.peers, s.answerLoad)
+	peercall.Rewind.Handle(s.peers, waiting(s, s.answerRewind))
+	peercall.View.Handle(s.peers, waiting(s, s.answerView))
+	peercall.Purge.Handle(s.peers, waiting(s, s.answerPurge))
+	peercall.Redrive.Handle(s.peers, waiting(s, s.answerRedrive))
+	peercall.EndTransaction.Handle(s.peers, waiting(s, s.answerEndTransaction))
+	peercall.Publish.Handle(s.peers, s.answerPublish)
 	registerShareMetrics(cfg.Registerer, s)
 	registerAdviceMetrics(cfg.Registerer, s.adviser)
 	return s
@@ -113,6 +136,7 @@ func (s *Service) Start() {
 	s.node.SetRetainer(s.Retention)
 	s.host.Go(s.runWake)
 	s.host.Go(s.runPositions)
+	s.host.Go(s.runRegister)
 	s.host.Go(s.adviser.run)
 	s.host.Go(func() {
 		defer s.Store.pages.Close()
@@ -153,12 +177,6 @@ func (s *Service) Topic(ctx context.Context, name string) (*cluster.Topic, error
 func (s *Service) HasLeader(topic [16]byte, partition int32) bool {
 	leader := s.node.Leader(topic, partition).Node
 	return leader >= 0 && s.node.Alive(leader)
-}
-
-// begun reports whether a group has a stored state of a partition.
-func (s *Service) begun(ctx context.Context, k share.Key) (bool, error) {
-	l, err := s.Store.Peek(ctx, k)
-	return l.Known, err
 }
 
 // Memory returns about how many bytes share groups take for records that they have not finished with.

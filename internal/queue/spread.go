@@ -81,13 +81,9 @@ func (s *Service) answerAwaitMetadata(request []byte, reply peercall.Reply) {
 	s.host.Go(func() {
 		ctx, cancel := context.WithTimeout(s.host.UntilStop(), spreadWithin)
 		defer cancel()
-		for changed := s.node.Changed(); s.node.Image().Index() < index; changed = s.node.Changed() {
-			select {
-			case <-changed:
-			case <-ctx.Done():
-				reply(nil, peercall.ErrNoAnswer)
-				return
-			}
+		if err := s.awaitIndex(ctx, index); err != nil {
+			reply(nil, err)
+			return
 		}
 		reply(peercall.Success(), nil)
 	})

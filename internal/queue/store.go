@@ -13,6 +13,7 @@ import (
 	"github.com/fanfold/fanfold/internal/coordinators/shard"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/queue/sharestate"
 	"github.com/fanfold/fanfold/internal/queue/spill"
 )
@@ -97,6 +98,14 @@ func partitionOf(t *cluster.Topic, k share.Key) int {
 
 // Load returns the stored state of a share partition.
 func (s *Store) Load(ctx context.Context, k share.Key, epoch int32, session uint64) (*share.Stored, bool, error) {
+	if s.srv.node.Image().DeletedQueue(k.Group, k.Topic) != nil {
+		return nil, false, sharehub.ErrReset
+	}
+	return s.beginSession(ctx, k, epoch, session)
+}
+
+// beginSession is Load, also for a deleted queue.
+func (s *Store) beginSession(ctx context.Context, k share.Key, epoch int32, session uint64) (*share.Stored, bool, error) {
 	t, err := s.EnsureTopic(ctx)
 	if err != nil {
 		return nil, false, err
@@ -141,6 +150,13 @@ func (s *Store) askState(ctx context.Context, ask sharestate.Ask) (sharestate.Lo
 // Save stores changes.
 func (s *Store) Save(ctx context.Context, save share.Save, done func(error)) {
 	s.ask(ctx, sharestate.Ask{Save: save}, func(_ any, err error) { done(err) })
+}
+
+// saveNow is Save for a caller that waits.
+func (s *Store) saveNow(ctx context.Context, save share.Save) error {
+	done := make(chan error, 1)
+	s.Save(ctx, save, func(err error) { done <- err })
+	return <-done
 }
 
 // Postpone reports whether the state's partition is led here, and is just being written. Then it

@@ -12,6 +12,7 @@ import (
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/coordinators/shard"
 	"github.com/fanfold/fanfold/internal/machine"
+	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
@@ -110,7 +111,8 @@ func (s *Service) writeMarker(ctx context.Context, m coordinators.Marker) error 
 				continue
 			}
 			asked.Add(1)
-			s.peers.AskLeader(ctx, endAsk(k, e), func(peercall.LeaderAnswer, error) { asked.Done() }) // after an error it is found again
+			req := peercall.EndTransactionRequest{Key: peercall.Key(k), Producer: e.Producer, Epoch: e.Epoch, Commit: e.Commit, Raised: e.Raised}
+			peercall.EndTransaction.Ask(ctx, s.peers, req, func(peercall.Watermark, error) { asked.Done() }) // after an error it is found again
 		}
 		asked.Wait()
 		if gone == len(keys) {
@@ -143,24 +145,10 @@ func (s *Store) ending(ctx context.Context, number int, e share.End) ([]share.Ke
 	return nil, protocol.Errorf(kerr.NotLeaderForPartition, "the states of share groups are not served here now: %v", err)
 }
 
-// Flags of a call peercall.EndTransaction, in its Millis.
-const (
-	endCommits = 1
-	endRaised  = 2
-)
-
-// endAsk tells the leader of a partition how a transaction has ended. parseEnd reads it.
-func endAsk(k share.Key, e share.End) peercall.LeaderRequest {
-	a := peercall.LeaderRequest{Call: peercall.EndTransaction, Key: peercall.Key(k), Offset: e.Producer, Number: int64(e.Epoch)}
-	if e.Commit {
-		a.Millis |= endCommits
+func (s *Service) answerEndTransaction(ctx context.Context, req peercall.EndTransactionRequest, r node.Replica) (peercall.Watermark, error) {
+	p, err := s.open(ctx, share.Key(req.Key), r)
+	if p != nil {
+		err = p.EndTransaction(ctx, share.End{Producer: req.Producer, Epoch: req.Epoch, Commit: req.Commit, Raised: req.Raised})
 	}
-	if e.Raised {
-		a.Millis |= endRaised
-	}
-	return a
-}
-
-func parseEnd(a peercall.LeaderRequest) share.End {
-	return share.End{Producer: a.Offset, Epoch: int16(a.Number), Commit: a.Millis&endCommits != 0, Raised: a.Millis&endRaised != 0}
+	return watermark(r), err
 }

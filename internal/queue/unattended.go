@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"slices"
@@ -10,16 +11,17 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharestate"
 )
 
 // A share partition is usually loaded at the first request for it. But jobs must expire, and a limit
 // of the length must hold, also while no worker asks. And a backlog should be read before an
-// urgent job has to pass it. A leader does not know which groups read its
-// partition. The coordinators of the states do, so they have the leaders load the partitions of
-// such groups, whenever a leader is new.
+// urgent job has to pass it. So a new leader loads the partitions of such queues. Without entries it
+// does not know them, and the coordinators of the states tell it.
 
 const (
 	// leadersInterval is how often to look for new leaders, while there are such groups.
@@ -29,22 +31,10 @@ const (
 	loadAgain = time.Minute
 )
 
-// offValues are the configs that make a group act without workers, each with the value that turns it off.
-var offValues = map[string]string{
-	queuewire.ConfigTTL: "0", queuewire.ConfigTTLHeaders: "false", queuewire.ConfigMaxJobs: "-1", queuewire.ConfigMaxBytes: "-1",
-	"fanfold.delivery.priorities": "false", "fanfold.delivery.fair": "false",
-	configDedupWindow: "0", // so that the earlier record claims an id first
-}
-
 // actsUnattended reports whether a group with these configs of its own may have to act without
 // workers. It only compares texts, because computing all configs of thousands of groups takes long.
 func actsUnattended(configs map[string]string) bool {
-	for name, off := range offValues {
-		if value, set := configs[name]; set && value != off {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(setting.All, func(s setting.Setting) bool { return s.Is(setting.Unattended) && s.On(configs) })
 }
 
 // loader has leaders load the share partitions of groups that act without workers.
@@ -54,8 +44,9 @@ type loader struct {
 
 	mu struct {
 		sync.Mutex
-		groups  map[string]bool // that act without workers
-		running bool            // run does
+		groups  map[string]bool           // that act without workers
+		queues  map[uint64]*cluster.Queue // the same, by the id of their entry
+		running bool                      // run does
 		asked   map[share.Key]*loadRequest
 	}
 }
@@ -69,7 +60,7 @@ type loadRequest struct {
 
 func newLoader(s *Service) *loader {
 	l := &loader{srv: s, now: make(chan struct{}, 1)}
-	l.mu.groups = map[string]bool{}
+	l.mu.groups, l.mu.queues, l.mu.asked = map[string]bool{}, map[uint64]*cluster.Queue{}, map[share.Key]*loadRequest{}
 	return l
 }
 
@@ -88,17 +79,43 @@ func (l *loader) configure(image, last *cluster.Image) {
 			l.mu.groups[group], some = true, true
 		}
 	}
+	var due []share.Key
+	for was, is := range image.QueuesChangedSince(last) {
+		if delete(l.mu.queues, cmp.Or(was, is).ID); is == nil || !actsUnattended(is.Configs) {
+			continue
+		}
+		l.mu.queues[is.ID], some = is, some || !l.mu.running
+		if last != nil { // a round for each new queue would cost too much
+			due = l.appendLed(due, image, is)
+		}
+	}
 	l.mu.Unlock()
+	l.ask(due)
 	if some {
 		l.look()
 	}
+}
+
+// appendLed appends the share partitions of a queue that this node leads, or is about to.
+func (l *loader) appendLed(keys []share.Key, image *cluster.Image, q *cluster.Queue) []share.Key {
+	t := image.Topic(q.Topic)
+	for number := int32(0); t != nil && int(number) < len(t.Partitions); number++ {
+		leader := l.srv.node.Leader(t.ID, number).Node
+		if leader < 0 {
+			leader = t.Partitions[number].Replicas[0].Node
+		}
+		if leader == l.srv.node.NodeID() {
+			keys = append(keys, share.Key{Group: q.Group, Topic: t.ID, Partition: number})
+		}
+	}
+	return keys
 }
 
 // look begins a round at once. It does not block.
 func (l *loader) look() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.mu.running && len(l.mu.groups) > 0 {
+	if !l.mu.running && len(l.mu.groups)+len(l.mu.queues) > 0 {
 		l.mu.running = true
 		l.srv.host.Go(l.run)
 		return
@@ -128,6 +145,9 @@ func (l *loader) round() (more bool) {
 	image := l.srv.node.Image()
 	var keys []share.Key
 	for _, one := range l.srv.Store.Shards.All() {
+		if image.QueuesComplete() {
+			break
+		}
 		one.View(func(m *sharestate.Machine) {
 			for k := range m.Starts {
 				keys = append(keys, k)
@@ -135,12 +155,16 @@ func (l *loader) round() (more bool) {
 		})
 	}
 	l.mu.Lock()
+	keys = slices.DeleteFunc(keys, func(k share.Key) bool { return !l.mu.groups[k.Group] })
+	for _, q := range l.mu.queues {
+		keys = l.appendLed(keys, image, q)
+	}
 	before, now := l.mu.asked, time.Now()
 	l.mu.asked = make(map[share.Key]*loadRequest, len(before))
 	var due []share.Key
 	for _, k := range keys {
 		t := image.TopicByID(k.Topic)
-		if t == nil || !l.mu.groups[k.Group] {
+		if t == nil {
 			continue
 		}
 		r, epoch := before[k], l.srv.node.Leader(k.Topic, k.Partition).Epoch
@@ -149,7 +173,7 @@ func (l *loader) round() (more bool) {
 		}
 		l.mu.asked[k] = r
 	}
-	more = len(l.mu.groups) > 0
+	more = len(l.mu.groups)+len(l.mu.queues) > 0
 	l.mu.running = more
 	l.mu.Unlock()
 	l.ask(due)
@@ -167,8 +191,8 @@ func (l *loader) ask(keys []share.Key) {
 		l.mu.Lock()
 		r := l.mu.asked[k]
 		l.mu.Unlock()
-		l.srv.peers.AskLeader(ctx, peercall.LeaderRequest{Call: peercall.Load, Key: peercall.Key(k)}, func(_ peercall.LeaderAnswer, err error) {
-			if err == nil {
+		peercall.Load.Ask(ctx, l.srv.peers, peercall.Key(k), func(_ peercall.Done, err error) {
+			if err == nil && r != nil {
 				l.mu.Lock()
 				defer l.mu.Unlock()
 				r.again = time.Now().Add(loadAgain)
@@ -178,32 +202,26 @@ func (l *loader) ask(keys []share.Key) {
 }
 
 // answerLoad answers when the share partition is loaded.
-func (s *Service) answerLoad(req peercall.LeaderRequest, r node.Replica, done func(peercall.LeaderAnswer, error)) {
+func (s *Service) answerLoad(k peercall.Key, r node.Replica, done func(peercall.Done, error)) {
 	s.host.Go(func() {
 		ctx, cancel := context.WithTimeout(s.host.Context(), AdminWait)
 		defer cancel()
-		done(peercall.LeaderAnswer{}, s.loadHere(ctx, share.Key(req.Key), r))
+		done(peercall.Done{}, s.loadHere(ctx, share.Key(k), r))
 	})
 }
 
 // loadHere loads a share partition that this node leads, unless its queue was deleted.
 func (s *Service) loadHere(ctx context.Context, k share.Key, r node.Replica) error {
-	if s.Hub.Find(k) == nil {
-		if begun, err := s.begun(ctx, k); !begun {
-			return err
-		}
-	}
-	p, err := s.Hub.Existing(k, r)
-	if err != nil {
+	p, err := s.open(ctx, k, r)
+	if p == nil {
 		return err
 	}
 	return p.Refresh(ctx)
 }
 
-// loadAfterRewind loads a share partition again if its group acts without workers. A new queue begins
-// with a rewind too.
+// loadAfterRewind loads a share partition again if its group acts without workers.
 func (s *Service) loadAfterRewind(ctx context.Context, k share.Key, r node.Replica) {
-	if actsUnattended(s.node.Image().GroupConfigs(k.Group)) {
+	if actsUnattended(catalog.Configs(s.node.Image(), queuewire.Queue{Topic: s.topicName(k.Topic), Group: k.Group})) {
 		_ = s.loadHere(ctx, k, r) // the rewind is done; the loader tries again
 	}
 }

@@ -46,17 +46,17 @@ func (s *Service) wakeLeaders(of *shard.Shard[*sharestate.Machine]) {
 	time.AfterFunc(WakeInterval, cancel) // then the next round begins
 	for _, k := range keys {
 		if s.node.Image().TopicByID(k.Topic) != nil {
-			s.peers.AskLeader(ctx, peercall.LeaderRequest{Call: peercall.Wake, Key: peercall.Key(k)}, func(peercall.LeaderAnswer, error) {})
+			peercall.Wake.Ask(ctx, s.peers, peercall.Key(k), func(peercall.Watermark, error) {})
 		}
 	}
 }
 
 // answerWake loads a share partition, so that its timers run, and has it check its transactions.
-func (s *Service) answerWake(req peercall.LeaderRequest, r node.Replica, done func(peercall.LeaderAnswer, error)) {
-	p, err := s.Hub.Partition(share.Key(req.Key), r)
+func (s *Service) answerWake(k peercall.Key, r node.Replica, done func(peercall.Watermark, error)) {
+	p, err := s.Hub.Existing(share.Key(k), r)
 	if err == nil {
 		p.CheckTransactions()
 		p.ReadAhead()
 	}
-	done(peercall.LeaderAnswer{Number: r.HighWatermark()}, err)
+	done(watermark(r), err)
 }

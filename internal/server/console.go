@@ -3,7 +3,7 @@ package server
 import (
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/sns"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/web/console"
 )
 
@@ -14,11 +14,13 @@ func (s *Server) serveConsole(cfg *Config) {
 		return
 	}
 	s.Console = console.New(console.Config{
-		Queues: s.Queues, Anonymous: s.webAnonymous(cfg, set.Anonymous), Prefix: set.Prefix, Hosts: set.Hosts,
+		Queues: s.Queues, Admin: s.Admin, Anonymous: s.webAnonymous(cfg, set.Anonymous), Prefix: set.Prefix, Hosts: set.Hosts,
 		NodeID: s.Node.NodeID(), Version: cfg.Node.Version, Logger: s.log,
-		Sources: func(c front.Caller) []gateway.Source {
+		DeadLetterTopics: s.Exchanges.DeadLetterTopics,
+		Sources: func(c queueapi.Caller) []gateway.Source {
 			return append(s.Exchanges.Sources(c), sns.Sources(s.Queues, c)...)
 		},
 	})
+	s.Queues.AnswerConsoles(s.Console.AnswerNode)
 	s.Web.SetConsole(s.Console)
 }

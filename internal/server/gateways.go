@@ -128,10 +128,11 @@ func (s *Server) otherConnections() (n int) {
 	return n
 }
 
-// otherMemory returns about how many bytes these connections take.
+// otherMemory returns about how many bytes these connections and their messages take.
 func (s *Server) otherMemory() (bytes int64) {
+	bytes = s.gatewayMemory.Used()
 	if s.Web != nil {
-		bytes = s.Web.ConnectionMemory()
+		bytes += s.Web.ConnectionMemory()
 	}
 	for _, g := range s.gateways {
 		if server := s.serverOf(g); server != nil {
@@ -155,4 +156,16 @@ func (s *Server) closeGateways(ctx context.Context) error {
 	}
 	wg.Wait()
 	return errors.Join(errs...)
+}
+
+func (s *Server) registerGatewayMemory(r prometheus.Registerer) {
+	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "fanfold_gateway_memory_bytes", Help: "Bytes of gateways.max.bytes that are taken, without AMQP messages that wait for their queues.",
+	}, func() float64 { return float64(s.gatewayMemory.Used()) }))
+	for part, count := range s.gatewayMemory.Shortages() {
+		r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "fanfold_gateway_memory_shortages_total", Help: "Times that a publisher has waited or was refused because a part of gateways.max.bytes was used up.",
+			ConstLabels: prometheus.Labels{"part": part},
+		}, func() float64 { return float64(count()) }))
+	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/auth/peertls"
+	"github.com/fanfold/fanfold/internal/errno"
 	"github.com/fanfold/fanfold/internal/node"
 )
 
@@ -53,6 +54,7 @@ func (s *Server) listenPeers(ctx context.Context, cfg *Config) (peers node.PeerO
 		peers.Dial = peertls.TCP
 	}
 	peers.Listener, peers.Dial, peers.Identify = identity.Listen(l), identity.Dial(peers.Dial), identity.Check
+	peers.Encryption = identity
 	return peers, nil
 }
 
@@ -118,9 +120,9 @@ func listenError(err error, flag string) error {
 		return err // such as a certificate that cannot be read
 	}
 	switch {
-	case errors.Is(err, syscall.EADDRINUSE):
+	case errno.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("%w; stop the process that uses it, or choose another with %s", err, flag)
-	case errors.Is(err, syscall.EACCES):
+	case errno.Is(err, syscall.EACCES):
 		return fmt.Errorf("%w; ports below 1024 need privileges: choose another with %s", err, flag)
 	}
 	return fmt.Errorf("%w; choose another with %s", err, flag)

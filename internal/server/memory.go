@@ -15,6 +15,9 @@ const (
 	clusterReplicaMemory = 64 << 10 // of one that others have, too
 )
 
+// queueMemory is the estimate for an empty queue: its entry, its group, and a share partition.
+const queueMemory = 16 << 10
+
 // limitMemory sets the garbage collector's limit and pace until ctx ends. The limit follows the metadata,
 // and not what is open already. Otherwise the collector would run all the time while a thousand new
 // partitions open. After a thousand were deleted, they still need memory until they are closed,
@@ -25,7 +28,7 @@ func (s *Server) limitMemory(ctx context.Context, baseBytes int64) {
 	queues := s.Broker.QueueMemory() // it looks at all queues, so a change of the metadata does not ask again
 	for set, least := int64(0), int64(0); ; {
 		changed, image := s.Node.Changed(), s.Node.Image()
-		limit := baseBytes + s.Broker.ConnectionMemory() + s.Node.CleanerMemory() + s.otherMemory() + queues
+		limit := baseBytes + s.Broker.ConnectionMemory() + s.Node.CleanerMemory() + s.otherMemory() + queues + int64(image.NumQueues())*queueMemory
 		if n := image.Node(s.Node.NodeID()); n != nil && len(image.Nodes()) > 1 {
 			limit += int64(n.Hosted()) * clusterReplicaMemory
 		} else if n != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/fanfold/fanfold/broker"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/admin/inprocess"
 	"github.com/fanfold/fanfold/internal/auth/audit"
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
@@ -19,7 +20,7 @@ import (
 	"github.com/fanfold/fanfold/internal/gateway/sns/outbound"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/web"
 	"github.com/fanfold/fanfold/internal/web/console"
 )
@@ -28,8 +29,9 @@ import (
 type Server struct {
 	Node   *node.Node
 	Broker *broker.Server
-	Web    *web.Server    // nil: there is no HTTP port
-	Queues *front.Service // what gateways call
+	Web    *web.Server        // nil: there is no HTTP port
+	Queues *queueapi.Service  // what gateways call
+	Admin  *inprocess.Service // package admin for their callers
 	// SQS and AMQP are nil if they are off.
 	SQS, AMQP *Gateway
 	// Exchanges is what is declared over AMQP. Every node has it, because it routes dead letters.
@@ -44,8 +46,9 @@ type Server struct {
 	// Advertised has the address that clients are told, by the name of their listener.
 	Advertised map[string]string
 
-	gateways   []*Gateway // those that are on
-	gatewaysMu sync.Mutex // guards their servers
+	gateways      []*Gateway // those that are on
+	gatewayMemory *queueapi.Memory
+	gatewaysMu    sync.Mutex // guards their servers
 
 	allowedHosts outbound.Hosts // for SNS
 
@@ -99,6 +102,10 @@ func (s *Server) open(ctx context.Context, cfg Config) (err error) {
 	if err := s.readAllowedHosts(&cfg); err != nil {
 		return err
 	}
+	s.gatewayMemory = queueapi.NewMemory(cfg.Gateways.MaxBytes)
+	if cfg.Registry != nil {
+		s.registerGatewayMemory(cfg.Registry)
+	}
 	if s.SQS, err = s.listenGateway(ctx, &cfg, "sqs", cfg.Gateways.SQS, cfg.SQSListener); err != nil {
 		return err
 	}
@@ -126,25 +133,35 @@ func (s *Server) serve(cfg *Config) {
 		s.run(func(ctx context.Context) { s.limitMemory(ctx, base) })
 	}
 	s.run(s.Broker.WatchCertificates)
+	s.assembleQueues()
 	if cfg.Wrap != nil {
 		s.Broker.Serve(cfg.Wrap(s))
 	} else {
 		s.Broker.Serve(s.Node)
 	}
-	s.Queues = front.New(s.Broker.Queues(queue.Internal{}), s.Broker.Gate(queue.Internal{}))
 	s.Exchanges = amqp.New(s.Queues, cfg.Node.Version, s.log)
 	s.serveGateways(cfg)
 	if cfg.Console.Enabled && (s.Web != nil || s.PeerAddr != nil) { // the console of another node shows them too
 		s.Broker.Queues(queue.Internal{}).KeepHour()
 	}
 	if s.Web != nil {
-		s.Web.SetAPI(httpapi.New(s.Queues, s.webAnonymous(cfg, cfg.AnonymousAPI)))
+		s.Web.SetAPI(httpapi.New(s.Queues, s.Admin, s.webAnonymous(cfg, cfg.AnonymousAPI)))
 		s.Web.SetManagement(management.New(s.Exchanges, s.Queues, s.webAnonymous(cfg, cfg.AnonymousAPI)))
 		s.serveConsole(cfg)
 		s.Web.SetBroker(s.Broker.ForWeb())
 		set, _ := configs.EffectiveBroker(s.Node.Configs()) // an invalid value counts as the default
 		s.Web.SetNode(s.Node, broker.NewPartitionCollector(s.Node, cmp.Or(int(set.MetricsDetailLimit), -1)))
 	}
+}
+
+// assembleQueues connects the queue's service with all that call it. It runs before the broker serves, so that no
+// client finds the broker without it.
+func (s *Server) assembleQueues() {
+	queues, gate := s.Broker.Queues(queue.Internal{}), s.Broker.Gate(queue.Internal{})
+	s.Queues = queueapi.New(queues, gate, s.gatewayMemory)
+	s.Admin = inprocess.New(s.Queues, queues, gate)
+	s.Queues.SetScript(s.Admin.Script())
+	s.Broker.AnswerQueueCalls(queue.Internal{}, s.Queues.Answer)
 }
 
 // webAnonymous returns who may use an API or the console without a login. allowed is its setting for that.

@@ -11,6 +11,8 @@
 //   - After a Sync that failed, nothing is known about the writes before it. Never trust that
 //     open file again, even if a later Sync succeeds.
 //   - Rename replaces the target atomically.
+//   - An open file can be renamed, removed, or replaced from its own directory, and stays usable.
+//     Windows allows no more: close all files below a directory before you rename it.
 //
 // The package starts no goroutines.
 package vfs

@@ -6,9 +6,6 @@ import (
 	"os"
 )
 
-// OS is the operating system's file system.
-var OS FS = osFS{}
-
 type osFS struct{}
 
 type osFile struct{ f *os.File }

@@ -6,6 +6,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/fanfold/fanfold/internal/stress"
 )
 
 // maxIovecs is how many buffers the kernel takes in one pwritev (IOV_MAX).
@@ -13,6 +15,7 @@ const maxIovecs = 1024
 
 // Sync is fdatasync: the length and the data, not the time stamps.
 func (f *osFile) Sync() error {
+	stress.Sync()
 	_, err := f.call("fdatasync", func(fd int) (int, error) { return 0, unix.Fdatasync(fd) })
 	return err
 }

@@ -5,9 +5,15 @@ package vfs
 import (
 	"errors"
 	"io"
+
+	"github.com/fanfold/fanfold/internal/stress"
 )
 
-func (f *osFile) Sync() error { return f.f.Sync() }
+// Sync also empties the disk's cache: Go uses F_FULLFSYNC on macOS, and FlushFileBuffers on Windows.
+func (f *osFile) Sync() error {
+	stress.Sync()
+	return f.f.Sync()
+}
 
 func (f *osFile) WritevAt(bufs [][]byte, off int64) (int, error) {
 	return writevLoop(f.f, bufs, off)

@@ -11,9 +11,15 @@ import (
 	"strconv"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/fanfold/fanfold/internal/stress"
 )
 
+// OS is the operating system's file system.
+var OS FS = osFS{}
+
 func (osFS) SyncDir(dir string) error {
+	stress.Sync()
 	d, err := os.Open(dir)
 	if err != nil {
 		return err

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"sync"
 	"syscall"
+
+	"github.com/fanfold/fanfold/internal/errno"
 )
 
 // ReserveName is the name of the file that is a directory's reserve.
@@ -150,7 +152,7 @@ func (r *Reserve) Left(name string) int64 {
 // leave nothing half done.
 func (r *Reserve) Do(name string, bytes int64, write func() error) error {
 	for {
-		if err := write(); !errors.Is(err, syscall.ENOSPC) || !r.take(name, bytes) {
+		if err := write(); !errno.Is(err, syscall.ENOSPC) || !r.take(name, bytes) {
 			return err
 		}
 	}
@@ -264,7 +266,7 @@ func (f *reservedFile) Truncate(size int64) error {
 
 func (f *reservedFile) Sync() error {
 	err := f.File.Sync()
-	if errors.Is(err, syscall.ENOSPC) {
+	if errno.Is(err, syscall.ENOSPC) {
 		f.reserve.take(f.Name(), 0) // for the next one who opens the file
 	}
 	return err

@@ -98,7 +98,7 @@ func TestReserveOfTheSystem(t *testing.T) {
 // newMem returns a file system with the directory /d.
 func newMem(t *testing.T) *crashfs.Mem {
 	t.Helper()
-	m := crashfs.NewMem(crashfs.MemOptions{})
+	m := crashfs.NewMem(crashfs.MemOptions{Unix: true})
 	must(t, m.MkdirAll("/d"))
 	return m
 }

@@ -41,8 +41,8 @@ type File interface {
 }
 
 // FS is a file system. Paths are slash-separated or the operating system's;
-// errors are matched with errors.Is against fs.ErrNotExist, fs.ErrExist,
-// fs.ErrPermission and syscall.ENOSPC.
+// errors are matched with errors.Is against fs.ErrNotExist, fs.ErrExist and
+// fs.ErrPermission, and with errno.Is against syscall.ENOSPC.
 type FS interface {
 	// Create makes a new file for reading and writing; it must not exist.
 	Create(name string) (File, error)

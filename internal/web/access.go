@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/fanfold/fanfold/internal/auth/certs"
+	"github.com/fanfold/fanfold/internal/gateway"
 )
 
 // Errors of [Broker.Login]. Their texts are what the client reads.
@@ -101,6 +102,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 			writeText(w, status, text)
 			return
 		}
+		gateway.Admitted(r)
 		next.ServeHTTP(w, r)
 	})
 }

@@ -171,6 +171,7 @@ func (b *Broker) LogTail() string {
 
 // The ports of brokers are below the ones that systems use for outgoing connections. Otherwise
 // one of these could take a port while its broker is restarted.
+// They are also below those of internal/testing/proctest, whose tests may run at the same time.
 const lowestPort, highestPort = 10_000, 19_999
 
 // lastPort is the one that was given out last.

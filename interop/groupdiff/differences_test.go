@@ -22,7 +22,7 @@ type handWritten struct {
 // TestSameAnswers sends the same sequences to kfake and to Fanfold. Every
 // difference is in knownDifferences, or fails the test.
 //
-// FANFOLD_INTEROP=full runs more random sequences; FANFOLD_SEED is the seed of
+// FANFOLD_TIER=long runs more random sequences; FANFOLD_SEED is the seed of
 // the first of them, as a failure prints it.
 func TestSameAnswers(t *testing.T) {
 	p := startPair(t)
@@ -30,7 +30,7 @@ func TestSameAnswers(t *testing.T) {
 	ok = t.Run("consumer", func(t *testing.T) { p.runAll(t, consumerSequences) }) && ok
 	ok = t.Run("random classic", func(t *testing.T) { p.runRandom(t, classicGroup, randomClassic) }) && ok
 	ok = t.Run("random consumer", func(t *testing.T) { p.runRandom(t, consumerGroup, randomConsumer) }) && ok
-	if ok && os.Getenv("FANFOLD_SEED") == "" {
+	if ok {
 		p.checkKnown(t)
 		p.checkCoverage(t)
 	}
@@ -51,10 +51,7 @@ func (p *pair) runAll(t *testing.T, list []handWritten) {
 // runRandom runs sequences of random requests until the first that fails.
 func (p *pair) runRandom(t *testing.T, kind groupKind, run func(q *sequence, random *rand.Rand)) {
 	count, seed := 40, rand.Uint64()>>1
-	if run, err := strconv.ParseUint(os.Getenv("FANFOLD_RUN_SEED"), 10, 63); err == nil {
-		seed = run // .ci/run sets it
-	}
-	if os.Getenv("FANFOLD_INTEROP") == "full" {
+	if os.Getenv("FANFOLD_TIER") == "long" {
 		count = 1000
 	}
 	if text := os.Getenv("FANFOLD_SEED"); text != "" {
@@ -62,7 +59,7 @@ func (p *pair) runRandom(t *testing.T, kind groupKind, run func(q *sequence, ran
 		if err != nil {
 			t.Fatalf("FANFOLD_SEED: %v", err)
 		}
-		count, seed = 1, n
+		seed = n
 	}
 	began := time.Now()
 	for i := range count {

@@ -30,7 +30,10 @@ const (
 
 // stranger is an accepted connection that is not admitted: its handshake is under way, or
 // it exists for a single request.
-type stranger struct{ nc net.Conn }
+type stranger struct {
+	nc       net.Conn
+	tunneled bool // it comes through a relay
+}
 
 var errReplaced = errors.New("the peer has connected again")
 var errRestarted = errors.New("the peer has restarted")
@@ -50,15 +53,14 @@ func (m *Mesh) accept() {
 			wait.For(m.ctx, acceptPause)
 			continue
 		}
-		s := m.addStranger(nc)
+		s := m.addStranger(&stranger{nc: nc})
 		if !m.spawn(func() { m.meet(s) }) {
 			_ = nc.Close()
 		}
 	}
 }
 
-func (m *Mesh) addStranger(nc net.Conn) *stranger {
-	s := &stranger{nc}
+func (m *Mesh) addStranger(s *stranger) *stranger {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if len(m.mu.strangers) >= maxStrangers {
@@ -86,6 +88,10 @@ func (m *Mesh) meet(s *stranger) {
 		m.refusePlain(err)
 		_ = s.nc.Close() // the reason is known
 		m.received(explainTLS(err), s.nc.RemoteAddr().String(), m.bad)
+		return
+	}
+	if g.lane == tunnel {
+		m.received(m.serveTunnel(s, g.hello.NodeID), s.nc.RemoteAddr().String(), m.bad)
 		return
 	}
 	c := m.newConn(s.nc, g.lane, false, g)
@@ -152,7 +158,7 @@ func (m *Mesh) refusal(nc net.Conn, own Hello, g *greeting) error {
 	switch {
 	case g.lane == single:
 		return nil
-	case int(g.lane) >= lanes:
+	case g.lane > tunnel, g.lane == tunnel && !m.cfg.Relay:
 		return fmt.Errorf("%v is not known to version %q of node %d: upgrade it", g.lane, own.Version, own.NodeID)
 	case own.is(g.hello):
 		return ErrSelf

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -35,8 +36,9 @@ type conn struct {
 	lane     Lane
 	dialed   bool
 	peer     Hello
-	maxSend  int // largest payload that the peer takes
-	maxTake  int // largest payload that this node takes
+	relays   bool // the peer has the capability canRelay
+	maxSend  int  // largest payload that the peer takes
+	maxTake  int  // largest payload that this node takes
 	handlers func(Kind) func(*Message)
 
 	wake  chan struct{} // capacity 1: the queue is not empty
@@ -50,14 +52,15 @@ type conn struct {
 
 	mu struct {
 		sync.Mutex
-		cause   error  // why it was closed, or nil
-		writing bool   // somebody is writing: the writer, or a goroutine that sends
-		rest    []byte // the rest of a frame that was written in part
-		queue   []outFrame
-		queued  int64 // in queue and being written
-		nextID  uint64
-		pending map[uint64]pending
-		unsent  []outFrame // frames that were left over when it was closed
+		cause    error  // why it was closed, or nil
+		draining bool   // it takes no more frames, and is closed soon
+		writing  bool   // somebody is writing: the writer, or a goroutine that sends
+		rest     []byte // the rest of a frame that was written in part
+		queue    []outFrame
+		queued   int64 // in queue and being written
+		nextID   uint64
+		pending  map[uint64]pending
+		unsent   []outFrame // frames that were left over when it was closed
 	}
 }
 
@@ -81,7 +84,7 @@ func (p pending) finish(b *wire.Buffer, err error) {
 func (m *Mesh) newConn(nc net.Conn, lane Lane, dialed bool, g *greeting) *conn {
 	c := &conn{
 		mesh: m, number: m.connections.Add(1), nc: nc, lane: lane, dialed: dialed, peer: g.hello,
-		maxSend: g.maxFrame, maxTake: m.cfg.MaxFrameBytes, handlers: m.handler,
+		maxSend: g.maxFrame, maxTake: m.cfg.MaxFrameBytes, handlers: m.handler, relays: slices.Contains(g.capabilities, canRelay),
 		wake: make(chan struct{}, 1), ended: make(chan struct{}), done: make(chan struct{}),
 	}
 	if tcp := tcpOf(nc); tcp != nil && wire.CanSendFile {
@@ -191,7 +194,7 @@ func (c *conn) send(f outFrame, p pending) (id uint64, err error) {
 		limit += refusalsBytes
 	}
 	switch {
-	case c.mu.cause != nil:
+	case c.mu.cause != nil, c.mu.draining:
 		return 0, ErrNotConnected
 	case c.mu.queued > 0 && c.mu.queued+min(f.size(), limit/2) > limit:
 		return 0, ErrQueueFull

@@ -6,6 +6,10 @@
 // each lane, one for the requests of each. Because of the lanes, small and urgent frames do not
 // wait behind large ones.
 //
+// With Config.Relay, a node whose link to a peer is broken makes these connections through a third
+// node (tunnel.go), until the link works again (route.go). Callers only see that the peer was
+// connected again.
+//
 // # Handshake
 //
 // Three messages, each at most 4 KiB. Nothing else is read before them:
@@ -16,7 +20,7 @@
 //	confirm(nonce)   →
 //
 //	0   magic "FNFP"
-//	4   type             uint8    1 hello, 2 refusal, 3 confirm
+//	4   type             uint8    1 hello, 2 refusal, 3 confirm, 4 open a tunnel
 //	5   zero             uint8
 //	6   lowest format    uint16   of what the sender speaks
 //	8   highest format   uint16
@@ -67,6 +71,7 @@
 //   - Each lane of each peer has one (link.run). It waits for the reader and the writer of its
 //     connection.
 //   - Each accepted connection has one (meet). It is the reader, and waits for the writer.
+//   - With Config.Relay each peer has one (keepRoute), and each relayed tunnel has two.
 //
 // Close waits for all of them. CallAddress waits for its own before it returns.
 //

@@ -26,6 +26,7 @@ const (
 	greetHello   greetingType = 1
 	greetRefusal greetingType = 2 // instead of a hello as the answer
 	greetConfirm greetingType = 3 // the dialer has read the hello that answered its own
+	greetOpen    greetingType = 4 // asks for a tunnel to a node; the answer is a confirm or a refusal
 )
 
 // The tags of the fields. The numbers are part of the wire format.
@@ -48,8 +49,8 @@ const (
 // cannot be used.
 const mustKnow = "!"
 
-// capabilities lists what this version can do on a connection beyond the format. So far
-// there are only the checksums that all versions have.
+// capabilities lists what every Mesh can do on a connection beyond the format. Config.Relay
+// adds canRelay.
 var capabilities = []string{"crc32c"}
 
 // greeting is a handshake message.
@@ -87,6 +88,8 @@ func (g *greeting) encode() ([]byte, error) {
 		if g.hello.History != "" {
 			b = appendField(b, tagHistory, []byte(g.hello.History))
 		}
+	case greetOpen:
+		b = appendField(b, tagNode, binary.BigEndian.AppendUint32(nil, uint32(g.hello.NodeID)))
 	case greetRefusal:
 		b = appendField(b, tagText, []byte(g.text[:min(len(g.text), maxRefusalBytes)]))
 	case greetConfirm:
@@ -207,6 +210,8 @@ func (g *greeting) complete(seen uint32) error {
 		need = []uint16{tagNode, tagIncarnation, tagLane, tagNonce, tagMaxFrame}
 	case greetConfirm:
 		need = []uint16{tagNonce}
+	case greetOpen:
+		need = []uint16{tagNode}
 	case greetRefusal:
 		need = []uint16{tagText}
 	default:

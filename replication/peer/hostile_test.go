@@ -361,6 +361,7 @@ func TestForeignClusterIsRefused(t *testing.T) {
 func FuzzHandshake(f *testing.F) {
 	for _, g := range []greeting{
 		{typ: greetHello, hello: testHello(1, 2), lane: Bulk, capabilities: capabilities, maxFrame: 5},
+		{typ: greetOpen, hello: Hello{NodeID: 2}},
 		{typ: greetRefusal, text: "no"},
 		{typ: greetConfirm, nonce: [16]byte{1, 2, 3}},
 	} {

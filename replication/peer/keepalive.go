@@ -55,6 +55,18 @@ func (m *Mesh) keepAlive() {
 			}
 			c.keepAlive(m.now())
 		}
+		m.reportSilent()
+	}
+}
+
+// reportSilent wakes keepRoute for the peers that do not answer.
+func (m *Mesh) reportSilent() {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for _, n := range m.mu.nodes {
+		if !n.answers(m.now()) {
+			signal(n.silent)
+		}
 	}
 }
 
@@ -96,5 +108,23 @@ func (m *Mesh) endAll(id int32) {
 	m.mu.RUnlock()
 	for _, c := range conns {
 		c.close(errSilent)
+	}
+}
+
+// isSilent reports whether a ping of a dialed connection is overdue.
+func (c *conn) isSilent() bool {
+	return !c.away.Load() && time.Duration(c.mesh.now()-c.lastRead.Load()) >= rerouteAfter
+}
+
+// endSilent ends the silent connections to a node, after the urgent one has ended in silence. The peer has probably
+// called endAll first, and the next request on such a connection would fail with an unknown result.
+func (m *Mesh) endSilent(n *node) {
+	m.mu.RLock()
+	conns := n.conns()
+	m.mu.RUnlock()
+	for _, c := range conns {
+		if c.dialed && c.isSilent() {
+			c.close(errSilent)
+		}
 	}
 }

@@ -16,9 +16,12 @@ const (
 
 	// single is the lane of a connection for a single request, which CallAddress makes.
 	single Lane = Lane(lanes)
+
+	// tunnel is the lane of a connection that carries another connection, and no frames of its own.
+	tunnel = single + 1
 )
 
-var laneNames = [lanes + 1]string{"urgent", "bulk", "catchup", "single"}
+var laneNames = [...]string{"urgent", "bulk", "catchup", "single", "tunnel"}
 
 // String is the lane's name in metrics and log lines.
 func (l Lane) String() string {

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/errno"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -65,6 +66,9 @@ func (m *Mesh) dialLinks(n *node) {
 		for _, l := range n.links {
 			running.Go(func() { l.run(ctx) })
 		}
+		if m.cfg.Relay {
+			running.Go(func() { m.keepRoute(ctx, n) })
+		}
 		running.Wait()
 		close(done)
 		m.mu.Lock()
@@ -77,9 +81,10 @@ func (l *link) run(ctx context.Context) {
 	pause := dialBackoff.First
 	for l.awaitUrgent(ctx) {
 		began := time.Now()
-		c, err := l.connect(ctx)
+		r, _ := l.mesh.routeOf(l.node)
+		c, err := l.connect(ctx, r)
 		if err == nil {
-			l.serve(ctx, c)
+			l.serve(ctx, c, r)
 			err = c.cause()
 		}
 		if ctx.Err() != nil {
@@ -100,7 +105,7 @@ func (l *link) run(ctx context.Context) {
 
 // lost reports a connection that has ended or could not be made.
 func (l *link) lost(wasUp bool, err error) {
-	refused := errors.Is(err, syscall.ECONNREFUSED)
+	refused := errno.Is(err, syscall.ECONNREFUSED)
 	if l.lane == Urgent && (wasUp || refused) {
 		l.node.callbacks.Lock()
 		l.node.told = false
@@ -110,7 +115,9 @@ func (l *link) lost(wasUp bool, err error) {
 	if wasUp {
 		l.failure = ""
 		l.mesh.received(err, l.address(), l.node.log)
-		l.node.log.Warn("connection to peer ended", "lane", l.lane, "cause", err)
+		if !errors.Is(err, errHealed) {
+			l.node.log.Warn("connection to peer ended", "lane", l.lane, "cause", err)
+		}
 		return
 	}
 	var refusal *RefusedError
@@ -156,16 +163,15 @@ func (l *link) awaitUrgent(ctx context.Context) bool {
 	return ctx.Err() == nil
 }
 
-func (l *link) address() string {
-	l.mesh.mu.RLock()
-	defer l.mesh.mu.RUnlock()
-	return l.node.address
-}
+func (l *link) address() string { return l.mesh.addressOf(l.node.id) }
 
 // connect makes a connection, up to the point where others can use it.
-func (l *link) connect(ctx context.Context) (*conn, error) {
+func (l *link) connect(ctx context.Context, r *route) (*conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(r.ctx, cancel)()
 	m := l.mesh
-	nc, err := m.dial(ctx, l.address())
+	nc, err := m.dialVia(ctx, r.via, l.node.id)
 	if err != nil {
 		return nil, err
 	}
@@ -193,8 +199,8 @@ func (l *link) check(h Hello) error {
 	return nil
 }
 
-// serve runs a connection until it ends.
-func (l *link) serve(ctx context.Context, c *conn) {
+// serve runs a connection until it ends, or its route is left.
+func (l *link) serve(ctx context.Context, c *conn, r *route) {
 	stop := context.AfterFunc(ctx, func() { c.close(errClosing) })
 	defer stop()
 	go c.run()
@@ -202,7 +208,15 @@ func (l *link) serve(ctx context.Context, c *conn) {
 		l.awaitBulk(ctx, c)
 	}
 	l.up(ctx, c)
+	select {
+	case <-c.done:
+	case <-r.ctx.Done():
+		c.leaveRoute(ctx, context.Cause(r.ctx))
+	}
 	<-c.done
+	if l.lane == Urgent && c.isSilent() {
+		l.mesh.endSilent(l.node)
+	}
 	l.mesh.unregister(c)
 }
 
@@ -330,6 +344,9 @@ func (m *Mesh) sayHello(nc net.Conn, own Hello, lane Lane, nonce [16]byte) error
 	g := greeting{
 		typ: greetHello, hello: own, lane: lane, capabilities: capabilities,
 		nonce: nonce, maxFrame: m.cfg.MaxFrameBytes,
+	}
+	if m.cfg.Relay {
+		g.capabilities = append([]string{canRelay}, capabilities...)
 	}
 	return g.send(nc)
 }

@@ -69,6 +69,14 @@ type Config struct {
 	// Dial connects to an address. If it is nil, TCP is used.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 
+	// Relay lets this node reach a peer through a third node while the direct link is broken,
+	// and lets it be that third node for its peers. All three nodes need it.
+	Relay bool
+
+	// Encryption encrypts connections through a third node from end to end. It is needed if
+	// Listener and Dial encrypt, and is nil otherwise.
+	Encryption Encryption
+
 	// Identify returns an error if a connection does not belong to the node that speaks on it.
 	// It is called at each handshake, on both sides, for strangers too. If it is nil, nodes
 	// are believed.

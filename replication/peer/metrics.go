@@ -1,6 +1,10 @@
 package peer
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"strconv"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
 
 // metrics has what a Mesh counts, by lane. The last entry is for connections that exist for
 // a single request.
@@ -29,7 +33,7 @@ func newMetrics(reg prometheus.Registerer, m *Mesh) *metrics {
 			Name: "fanfold_peer_garbage_total", Help: "Connections to and from other nodes that were closed because of bytes that make no sense.",
 		}),
 	}
-	collectors := []prometheus.Collector{frames, bytes, connections, v.refusals, v.garbage}
+	collectors := []prometheus.Collector{frames, bytes, connections, v.refusals, v.garbage, brokenLinks{m}}
 	for l := range lanes + 1 {
 		lane := Lane(l)
 		v.framesSent[l] = frames.WithLabelValues(lane.String(), "sent")
@@ -46,6 +50,31 @@ func newMetrics(reg prometheus.Registerer, m *Mesh) *metrics {
 		reg.MustRegister(collectors...)
 	}
 	return v
+}
+
+// brokenLinks is a metric with a series for each peer.
+type brokenLinks struct{ mesh *Mesh }
+
+var relayedDesc = prometheus.NewDesc("fanfold_peer_relayed",
+	"1 if the link to this peer is broken and its traffic goes through a third node, otherwise 0.", []string{"peer"}, nil)
+
+func (brokenLinks) Describe(to chan<- *prometheus.Desc) { to <- relayedDesc }
+
+func (b brokenLinks) Collect(to chan<- prometheus.Metric) {
+	values := map[int32]float64{}
+	b.mesh.mu.RLock()
+	for id, n := range b.mesh.mu.nodes {
+		if n.wanted {
+			values[id] = 0
+		}
+	}
+	b.mesh.mu.RUnlock()
+	for id := range b.mesh.Relays() {
+		values[id] = 1
+	}
+	for id, value := range values {
+		to <- prometheus.MustNewConstMetric(relayedDesc, prometheus.GaugeValue, value, strconv.Itoa(int(id)))
+	}
 }
 
 // queuedBytes returns how many bytes wait to be written on a lane.

@@ -21,6 +21,9 @@ type node struct {
 	id          int32
 	wanted      bool // it is one of the peers
 	address     string
+	route       *route
+	silent      chan struct{} // capacity 1: it does not answer on its route
+	tunnels     map[int32]int // how many this node relays to it, by the node that they come from
 	links       [lanes]*link
 	stop        context.CancelFunc // stops the running links; nil: none ran
 	linksDone   chan struct{}      // closed when they have ended
@@ -37,13 +40,26 @@ type node struct {
 func (m *Mesh) node(id int32) *node {
 	n := m.mu.nodes[id]
 	if n == nil {
-		n = &node{id: id, log: wire.NewRateLog(m.cfg.Logger.With("peer", id)), changed: make(chan struct{})}
+		n = &node{
+			id: id, log: wire.NewRateLog(m.cfg.Logger.With("peer", id)), changed: make(chan struct{}),
+			route: newRoute(direct), silent: make(chan struct{}, 1), tunnels: map[int32]int{},
+		}
 		for l := range n.links {
 			n.links[l] = &link{mesh: m, node: n, lane: Lane(l), wake: make(chan struct{}, 1)}
 		}
 		m.mu.nodes[id] = n
 	}
 	return n
+}
+
+// addressOf returns the address of a peer. It is empty for any other node.
+func (m *Mesh) addressOf(id int32) string {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	if n := m.mu.nodes[id]; n != nil {
+		return n.address
+	}
+	return ""
 }
 
 // conns returns the node's connections.

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -58,9 +57,9 @@ func (cfg *PublishConfig) prepareTopic(ctx context.Context, connect Connect, par
 		if int(partition) >= partitions {
 			return noPartition(topic, partitions, partition)
 		}
-		takes = acceptedBy(ctx, c, topic)
+		takes, err = acceptedBy(ctx, c, topic)
 		takes.partitions, takes.created = partitions, created
-		return nil
+		return err
 	})
 	if cfg.BatchBytes > 0 {
 		takes.limit = cfg.BatchBytes
@@ -103,33 +102,37 @@ func awaitTopic(ctx context.Context, c *admin.Client, topic string, create bool)
 	}
 }
 
-// acceptedBy returns what the topic takes, by its configs. If the broker does not tell them,
-// Kafka's defaults count.
-func acceptedBy(ctx context.Context, c *admin.Client, topic string) accepts {
+// acceptedBy returns what the topic takes, by its configs. Fanfold tells these three to every user who may
+// write the topic. If other brokers refuse, Kafka's defaults count.
+func acceptedBy(ctx context.Context, c *admin.Client, topic string) (accepts, error) {
 	takes := accepts{limit: defaultMaxMessageBytes}
-	resources, err := c.Admin.DescribeTopicConfigs(ctx, topic)
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic,
+		ConfigNames: []string{"max.message.bytes", "cleanup.policy", "message.timestamp.type"},
+	}}
+	resp, err := req.RequestWith(ctx, c.Client)
 	if err != nil {
-		return takes
+		return takes, c.Explain(ctx, "describe the configs of topic "+topic, err)
 	}
-	resource, err := resources.On(topic, nil)
-	if err != nil || resource.Err != nil {
-		return takes
-	}
-	for _, config := range resource.Configs {
-		switch config.Key {
-		case "max.message.bytes":
-			takes.limit = parseLimit(config)
-		case "cleanup.policy":
-			takes.keyed = strings.Contains(config.MaybeValue(), "compact")
-		case "message.timestamp.type":
-			takes.restamps = config.MaybeValue() == "LogAppendTime"
+	for _, resource := range resp.Resources {
+		for _, config := range resource.Configs {
+			switch {
+			case config.Value == nil:
+			case config.Name == "max.message.bytes":
+				takes.limit = parseLimit(*config.Value)
+			case config.Name == "cleanup.policy":
+				takes.keyed = strings.Contains(*config.Value, "compact")
+			case config.Name == "message.timestamp.type":
+				takes.restamps = *config.Value == "LogAppendTime"
+			}
 		}
 	}
-	return takes
+	return takes, nil
 }
 
-func parseLimit(config kadm.Config) int32 {
-	n, err := strconv.ParseInt(config.MaybeValue(), 10, 32)
+func parseLimit(value string) int32 {
+	n, err := strconv.ParseInt(value, 10, 32)
 	if err != nil || n < 1 {
 		return defaultMaxMessageBytes
 	}

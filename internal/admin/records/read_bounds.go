@@ -3,17 +3,11 @@ package records
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"time"
-
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/text/units"
-	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // bounds has the offsets of a plan's positions in each of its partitions.
@@ -29,26 +23,17 @@ func findBounds(ctx context.Context, c *admin.Client, plan *Reading) (*bounds, e
 	if err != nil {
 		return nil, err
 	}
-	giveUp := time.Now().Add(min(electionPatience, c.Timeout()/2))
-	look := func(list func(context.Context, ...string) (kadm.ListedOffsets, error)) (kadm.ListedOffsets, error) {
-		for {
-			listed, err := list(ctx, plan.Topics...)
-			if !electing(listed, err, partitions) || time.Now().After(giveUp) || !wait.For(ctx, electionPause) {
-				return listed, c.Explain(ctx, "list offsets", err)
-			}
-		}
-	}
-	starts, err := look(c.Admin.ListStartOffsets)
+	starts, err := c.Admin.ListStartOffsets(ctx, plan.Topics...)
 	if err != nil {
-		return nil, err
+		return nil, c.Explain(ctx, "list offsets", err)
 	}
 	listEnds := c.Admin.ListEndOffsets
 	if plan.Committed {
 		listEnds = c.Admin.ListCommittedOffsets
 	}
-	ends, err := look(listEnds)
+	ends, err := listEnds(ctx, plan.Topics...)
 	if err != nil {
-		return nil, err
+		return nil, c.Explain(ctx, "list offsets", err)
 	}
 	from, err := admin.Resolve(ctx, c, plan.Topics, plan.From, starts, ends)
 	if err != nil {
@@ -66,22 +51,6 @@ func findBounds(ctx context.Context, c *admin.Client, plan *Reading) (*bounds, e
 		b.to, err = admin.Resolve(ctx, c, plan.Topics, *plan.To, starts, ends)
 	}
 	return b, err
-}
-
-// How long the reader waits at its start for the election of a leader, and how often it asks.
-const (
-	electionPatience = 5 * time.Second
-	electionPause    = 100 * time.Millisecond
-)
-
-// electing reports whether a partition has no leader, or a new one that does not know its offsets
-// yet. The client library does not ask again then.
-func electing(listed kadm.ListedOffsets, err error, partitions []admin.TopicPartition) bool {
-	for _, p := range partitions {
-		o, _ := listed.Lookup(p.Topic, p.Partition)
-		err = errors.Join(err, o.Err)
-	}
-	return errors.Is(err, kerr.OffsetNotAvailable) || errors.Is(err, kerr.LeaderNotAvailable)
 }
 
 // ranges are what lies between the bounds.

@@ -24,6 +24,9 @@ type Source struct {
 	Delimiter    []byte             // ends a line
 	KeyDelimiter []byte             // parts the key from the value in a line; empty: nothing does
 
+	// Decode wraps the input and each file before it is read. file is "" for the input. It may be nil.
+	Decode func(file string, r io.Reader) io.Reader
+
 	// With JSON, records have the partitions and the timestamps that their lines name.
 	KeepPartitions, KeepTimestamps bool
 
@@ -69,13 +72,20 @@ func (s *Source) records(ctx context.Context, limit int) iter.Seq2[*kgo.Record, 
 		case s.FromDisk():
 			s.fromFiles(limit, yield)
 		case s.JSON:
-			s.fromJSON(s.Input(ctx), limit, yield)
+			s.fromJSON(s.decoded("", s.Input(ctx)), limit, yield)
 		case s.Format != nil:
-			s.fromFormat(s.Input(ctx), limit, yield)
+			s.fromFormat(s.decoded("", s.Input(ctx)), limit, yield)
 		default:
-			s.fromLines(s.Input(ctx), limit, yield)
+			s.fromLines(s.decoded("", s.Input(ctx)), limit, yield)
 		}
 	}
+}
+
+func (s *Source) decoded(file string, r io.Reader) io.Reader {
+	if s.Decode == nil {
+		return r
+	}
+	return s.Decode(file, r)
 }
 
 // fromLines reads a record a line.
@@ -179,7 +189,7 @@ func (s *Source) fromFile(reader *recordtext.FileReader, file recordtext.File, y
 		return false, err
 	}
 	defer content.Close()
-	for text, err := range reader.Records([]byte(file.Key), content) {
+	for text, err := range reader.Records([]byte(file.Key), s.decoded(file.Path, content)) {
 		at := place{file: file.Path, line: reader.Line()}
 		if err != nil {
 			return false, &inputError{at, err}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 func (s *Source) hasHeader(name string) bool {
@@ -60,10 +61,10 @@ func (s *Source) ignoredHeaders(ctx context.Context, c *admin.Client, topic stri
 		has                bool
 		config, what, flag string
 	}{
-		{s.HasDelay(), queuewire.ConfigDelays, "delays, so its readers get the records at once", "--delays"},
-		{s.hasHeader(queuewire.HeaderPriority), queuewire.ConfigPriorities, "priorities", "--priorities"},
-		{s.hasHeader(queuewire.HeaderTTL), queuewire.ConfigTTLHeaders, "the time to live of a record", "--ttl-headers"},
-		{s.hasHeader(queuewire.HeaderID), queuewire.ConfigDedupWindow, "ids, so duplicates become jobs too", "--dedup-window 5m"},
+		{s.HasDelay(), setting.Delays, "delays, so its readers get the records at once", "--delays"},
+		{s.hasHeader(queuewire.HeaderPriority), setting.Priorities, "priorities", "--priorities"},
+		{s.hasHeader(queuewire.HeaderTTL), setting.TTLHeaders, "the time to live of a record", "--ttl-headers"},
+		{s.hasHeader(queuewire.HeaderID), setting.DedupWindow, "ids, so duplicates become jobs too", "--dedup-window 5m"},
 	} {
 		if h.has && admin.NoQueueHas(ctx, c, topic, h.config) {
 			warnings = append(warnings, fmt.Sprintf("no queue of topic %[1]s honours %[2]s; change that with: fanfold queue create %[1]s %[3]s", topic, h.what, h.flag))

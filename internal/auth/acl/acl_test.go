@@ -179,7 +179,7 @@ func TestValidate(t *testing.T) {
 // TestAgainstModel compares the image with Explain, which looks at each rule by itself, on
 // random rules whose names, hosts and principals often meet.
 func TestAgainstModel(t *testing.T) {
-	seed := longtest.Seed(t, "FANFOLD_SEED")
+	seed := longtest.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	pick := func(of ...string) string { return of[random.IntN(len(of))] }
 	name := func() string {

@@ -32,6 +32,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/fanfold/fanfold/internal/auth/certs"
+	"github.com/fanfold/fanfold/internal/errno"
 	"github.com/fanfold/fanfold/internal/wire"
 )
 
@@ -92,7 +93,7 @@ func (i *Identity) client() *tls.Config {
 }
 
 // Dial connects to an address.
-type Dial func(ctx context.Context, address string) (net.Conn, error)
+type Dial = func(ctx context.Context, address string) (net.Conn, error)
 
 // TCP connects over TCP.
 func TCP(ctx context.Context, address string) (net.Conn, error) {
@@ -110,7 +111,7 @@ func (i *Identity) Dial(dial Dial) Dial {
 		if err := secured.HandshakeContext(ctx); err == nil {
 			return secured, nil
 		} else if _ = nc.Close(); i.required || ctx.Err() != nil {
-			if _, plain := errors.AsType[tls.RecordHeaderError](err); plain || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+			if _, plain := errors.AsType[tls.RecordHeaderError](err); plain || errors.Is(err, io.EOF) || errno.Is(err, syscall.ECONNRESET) {
 				return nil, fmt.Errorf("the node at %s does not use TLS: start it with --peer-tls", address)
 			}
 			return nil, fmt.Errorf("TLS with the node at %s: %w", address, err)
@@ -133,10 +134,15 @@ func (l *listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !l.identity.required {
-		return &either{Conn: nc, config: l.identity.files.Config()}, nil
+	return l.identity.Accept(nc), nil
+}
+
+// Accept encrypts one accepted connection, as Listen does.
+func (i *Identity) Accept(nc net.Conn) net.Conn {
+	if !i.required {
+		return &either{Conn: nc, config: i.files.Config()}
 	}
-	return &conn{wire.EncryptedServer(nc, l.identity.files.Config())}, nil
+	return &conn{wire.EncryptedServer(nc, i.files.Config())}
 }
 
 // conn is an encrypted connection. Close sends no close_notify alert, because that write could

@@ -20,6 +20,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/fanfold/fanfold/internal/machine"
+	"github.com/fanfold/fanfold/internal/stall"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/simnet"
 	"github.com/fanfold/fanfold/log"
@@ -43,6 +44,7 @@ type node struct {
 	c       *cluster
 	id      int32
 	disk    *crashfs.Mem
+	stalls  stall.Clock
 	full    atomic.Bool // the disk: see setFull
 	room    *log.DiskReserve
 	gate    *crashfs.Gate // holds back what is synced of the replica, where it is shut
@@ -190,7 +192,7 @@ func (n *node) open() {
 	n.batches = prometheus.NewCounter(prometheus.CounterOpts{Name: "batches"})
 	n.records = prometheus.NewCounter(prometheus.CounterOpts{Name: "records"})
 	n.shard = New(Config[*counters]{
-		Replica: n.replica, New: newCounters, MaxBatchBytes: 1 << 20,
+		Replica: n.replica, New: newCounters, MaxBatchBytes: 1 << 20, Stalls: &n.stalls,
 		Confirm: func(done func(bool)) { done(!n.unsure.Load()) },
 		Damaged: func() { n.damaged.Add(1) },
 		Call: func(call any) {

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/machine"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // TestFaults adds to counters while nodes crash, leaders change, disks are full and the
@@ -20,7 +21,7 @@ import (
 // asked for; and all replicas have the same state, be it from steps or from the log.
 // The seed is the subtest's name.
 func TestFaults(t *testing.T) {
-	for seed := uint64(1); seed <= 12; seed++ {
+	for seed := uint64(1); seed <= longtest.Size[uint64](t, 3, 12, 12); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inCluster(t, 3, func(t *testing.T, c *cluster) { testFaults(t, c, rand.New(rand.NewPCG(seed, 0))) })
 		})

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/machine"
+	"github.com/fanfold/fanfold/internal/stall"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -84,6 +85,8 @@ type Config[M Machine] struct {
 
 	// Began is called when the machine begins to take requests. It may be nil.
 	Began func()
+	// Stalls has the time in which the process stood still. It may be nil.
+	Stalls *stall.Clock
 
 	// Call begins what the machine asked for with Effects.Call. It may be nil if the
 	// machine never does that.
@@ -120,8 +123,9 @@ type Shard[M Machine] struct {
 		gathered []*batch                   // batches to be proposed, in this order
 		parked   map[machine.Token]struct{} // requests that the machine has not answered
 		timer    *time.Timer
-		armed    time.Time // when timer runs out
-		halted   time.Time // since when the log refuses writes; zero: it accepts them
+		armed    time.Time     // when timer runs out
+		halted   time.Time     // since when the log refuses writes; zero: it accepts them
+		stalled  time.Duration // the sum of the stalls that halt has seen
 
 		pausedUntil time.Time // see steppingDownPause
 	}

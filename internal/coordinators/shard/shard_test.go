@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/machine"
+	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -168,6 +169,22 @@ func TestFullDisk(t *testing.T) {
 		if log := n.notes.String(); strings.Count(log, "counters cannot change for now") != 1 || strings.Contains(log, "stops on this node") {
 			t.Errorf("the log says:\n%s", log)
 		}
+	})
+}
+
+func TestAStallPostponesDeadlines(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		n := c.leader()
+		n.add("a", 3).want(3)
+		waits := n.await("a", 10, time.Minute)
+		n.stalls.Beat(time.Now())
+		wait.For(t.Context(), 50*time.Second) // without beats
+		go n.stalls.Run(t.Context())
+		if wait.For(t.Context(), 50*time.Second); waits.told.Load() != 0 {
+			t.Error("the time of the stall counts")
+		}
+		wait.For(t.Context(), 11*time.Second)
+		waits.want(3)
 	})
 }
 

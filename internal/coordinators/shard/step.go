@@ -131,7 +131,8 @@ const haltedPause = time.Second
 // halt returns why the machine must not step now, or nil. While the log refuses writes, a step
 // would only fail and discard the machine. The machine's deadlines are postponed by that time.
 // Otherwise it would expire members whose heartbeats it had refused. Reads still work. When the log
-// accepts writes, halt activates or resumes the machine. The caller holds mu.
+// accepts writes, halt activates or resumes the machine. A stall of the process counts like such a halt.
+// The caller holds mu.
 func (s *Shard[M]) halt(now time.Time) error {
 	if err := s.cfg.Replica.Refusal(); err != nil {
 		if s.mu.halted.IsZero() {
@@ -142,6 +143,12 @@ func (s *Shard[M]) halt(now time.Time) error {
 		return err
 	}
 	halted := s.mu.halted
+	if s.cfg.Stalls != nil {
+		before := s.mu.stalled
+		if s.mu.stalled = max(before, s.cfg.Stalls.Total(now)); s.mu.stalled > before && halted.IsZero() {
+			halted = now.Add(before - s.mu.stalled)
+		}
+	}
 	s.mu.halted = time.Time{}
 	if !s.mu.active {
 		s.mu.active = true

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/auth/principal"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -37,23 +37,30 @@ func (g *Gateway) accept() {
 }
 
 func (g *Gateway) admit(nc net.Conn) {
-	if open := g.Connections(); open >= min(maxConnections, g.port.Room()) || g.strangers.Load() >= maxStrangers {
-		g.log.Warn("a connection of AMQP is refused: there are too many; the limit of open files may be too low", "open", open, "without_login", g.strangers.Load())
+	if g.isCutOff() { // clients try their next address only if they cannot connect
+		g.log.Warn("a connection of AMQP is refused: this node hears no majority of its cluster")
+		_ = nc.Close() // nothing was written
+		return
+	}
+	open := g.Connections()
+	full := open >= min(maxConnections, g.port.Room()) || g.strangers.Len() >= maxStrangers
+	if full && !g.strangers.CloseOldest() {
+		g.log.Warn("a connection of AMQP is refused: there are too many; the limit of open files may be too low", "open", open, "without_login", g.strangers.Len())
 		_ = nc.Close() // nothing was written
 		return
 	}
 	address, _ := netip.ParseAddrPort(nc.RemoteAddr().String()) // no ACL for an address fits an invalid one
 	c := &conn{
 		g: g, socket: nc, nc: nc, frameMax: loginFrameMax, progress: make(chan struct{}, 1),
-		caller:   front.Caller{Principal: principal.Anonymous, Address: address, Listener: listenerName},
-		channels: map[uint16]*channel{}, exclusive: map[*memoryQueue]struct{}{},
+		caller:   queueapi.Caller{Principal: principal.Anonymous, Address: address, Listener: listenerName},
+		channels: map[uint16]*channel{}, exclusive: map[*memoryQueue]struct{}{}, replies: map[*memoryQueue]struct{}{},
 	}
 	if g.port.TLS != nil {
 		c.nc = tls.Server(nc, g.port.TLS())
 	}
 	c.ctx, c.cancel = context.WithCancel(g.open)
 	g.connections.Add(1)
-	g.strangers.Add(1)
+	g.strangers.Add(nc)
 	g.mu.Lock()
 	g.mu.conns[c] = struct{}{}
 	g.mu.Unlock()

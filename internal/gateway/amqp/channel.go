@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -25,7 +25,7 @@ type channel struct {
 	confirming bool
 	published  uint64       // since confirm.select
 	tx         *transaction // nil: it is not transactional
-	reply      *consumer    // of direct reply-to
+	reply      *memoryQueue // of direct reply-to
 	// unsettled has the feeds that may not have stored its settlements yet, and whether any was a rejection.
 	unsettled map[*feed]bool
 
@@ -37,10 +37,12 @@ type channel struct {
 		consumers   map[string]*consumer
 		unacked     unacked
 		lastTag     uint64
-		counted     int // deliveries to consumers that are not settled
-		prefetch    int // for each consumer; 0: no limit
-		prefetchAll int // for all of them together
-		flying      int // published messages that are not stored yet
+		counted     int       // deliveries to consumers that are not settled
+		prefetch    int       // for each consumer; 0: no limit
+		prefetchAll int       // for all of them together
+		contended   bool      // prefetchAll has held a message back since the last turns
+		turn        *consumer // if set, no other gets a message
+		flying      int       // published messages that are not stored yet
 		refused     bool
 		unconfirmed []*post
 	}
@@ -111,12 +113,20 @@ func (ch *channel) handle(f frame.Frame, a *frame.Args) error {
 			return err
 		}
 	}
-	if class := c.method.Class(); class == frame.ExchangeDeclare.Class() || class == frame.QueueDeclare.Class() {
-		if err := c.g.queues.Recent(c.ctx); err != nil { // what seems to exist may just have been deleted
-			return err
-		}
+	class := c.method.Class()
+	declares := class == frame.ExchangeDeclare.Class() || class == frame.QueueDeclare.Class()
+	if !declares && c.method != frame.BasicConsume && c.method != frame.BasicGet {
+		return m.handle(ch, a)
 	}
-	return m.handle(ch, a)
+	return c.g.despiteStalls(func() error {
+		if declares {
+			if err := c.g.queues.Recent(c.ctx); err != nil { // what seems to exist may just have been deleted
+				return err
+			}
+		}
+		unread := *a
+		return m.handle(ch, &unread)
+	})
 }
 
 // answer sends a method without arguments, unless there is an error or the client wants no answer.
@@ -212,7 +222,7 @@ func (c *conn) release(ctx context.Context, channels ...*channel) {
 	for i, ch := range channels {
 		ch.dropIncoming()
 		ch.undoTransaction()
-		ch.settle(ch.takeAll(), front.Release) // first, so that the next consumer gets them before later ones
+		ch.settle(ch.takeAll(), queueapi.Release) // first, so that the next consumer gets them before later ones
 		for _, k := range consumers[i] {
 			k.stop()
 		}
@@ -257,7 +267,7 @@ func patiently(ctx context.Context, call func() error) error {
 
 // throttledFor returns how long to wait after an error, or 0 if it is not about a quota.
 func throttledFor(err error) time.Duration {
-	if e, ok := err.(*front.Error); ok && e.Kind == front.Throttled { //nolint:errorlint // the service does not wrap them
+	if e, ok := err.(*queueapi.Error); ok && e.Kind == queueapi.Throttled { //nolint:errorlint // the service does not wrap them
 		return cmp.Or(e.RetryAfter, 100*time.Millisecond)
 	}
 	return 0

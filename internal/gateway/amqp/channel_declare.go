@@ -7,7 +7,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // The methods of the classes exchange and queue. Each begins with a short that is not used any more.
@@ -41,7 +41,7 @@ func (ch *channel) declareExchange(a *frame.Args) error {
 	case name == "":
 		err = errDefaultExchange
 	default:
-		if err = c.g.queues.Allow(c.caller, need(front.OpDescribe, c.virtualHost, name)); err == nil {
+		if err = c.g.queues.Allow(c.caller, need(queueapi.OpDescribe, c.virtualHost, name)); err == nil {
 			_, err = c.g.findExchange(c.ctx, c.virtualHost, name)
 		}
 	}
@@ -135,7 +135,7 @@ func (ch *channel) declared(q *Queue, passive bool) (none QueueState, err error)
 			created, err = g.declareQueue(c.ctx, c.caller, c, q, false)
 		}
 		if err == nil && !created {
-			has, err = g.existingQueue(c.ctx, c.caller, c, front.OpDescribe, q.ID())
+			has, err = g.existingQueue(c.ctx, c.caller, c, queueapi.OpDescribe, q.ID())
 			if err != nil && !passive && attempt < mostAttempts && asError(err).Code == NotFound {
 				continue
 			}
@@ -143,22 +143,20 @@ func (ch *channel) declared(q *Queue, passive bool) (none QueueState, err error)
 		if err != nil {
 			return none, err
 		}
-		switch kept, err := g.keep(c.ctx, has); {
-		case err != nil:
-			return none, err
-		case !kept && attempt < mostAttempts:
-			continue
-		case created:
-			return none, nil
-		}
-		state := g.stateOf(c.ctx, c.caller, has)
-		if g.touch(has); state.Err == nil || passive || attempt == mostAttempts || asError(state.Err).Code != NotFound {
-			return state, state.Err
-		}
-		if attempt == mostAttempts-1 { // keep has waited for any deletion, so this one was interrupted, or an operator's
-			if err := g.beginAgain(c.ctx, c.caller, has); err != nil {
-				return none, err
+		if created && q.Entry.Works() && q.Entry.Version > 0 && q.Rules.Expires <= 0 {
+			g.touch(q)
+			if q.Entry.Start != nil { // it may begin with records that its topic has kept
+				none.Ready = g.stateOf(c.ctx, c.caller, q).Ready
 			}
+			return none, nil // only another client can have deleted it since, and that must not be undone
+		}
+		state := QueueState{Err: g.keep(c.ctx, has)}
+		if state.Err == nil && !created {
+			state = g.stateOf(c.ctx, c.caller, has)
+			g.touch(has)
+		}
+		if state.Err == nil || passive || attempt == mostAttempts || asError(state.Err).Code != NotFound {
+			return state, state.Err
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net"
 	"net/url"
 	"strings"
 	"testing"
@@ -14,7 +15,7 @@ import (
 	rabbit "github.com/rabbitmq/amqp091-go"
 
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/server"
 )
 
@@ -50,29 +51,30 @@ type client struct {
 	t    *testing.T
 	url  string
 	conn *rabbit.Connection
+	dial func(network, address string) (net.Conn, error) // nil outside of simulations
 }
 
 func newClient(t *testing.T, s *server.Server, number int) *client {
 	t.Helper()
 	host := fmt.Sprint("test", number)
-	_, err := s.Exchanges.DeclareVirtualHost(t.Context(), front.Caller{}, host, false)
+	_, err := s.Exchanges.DeclareVirtualHost(t.Context(), queueapi.Caller{}, host, false)
 	must(t, err)
 	return (&client{t: t, url: "amqp://guest:guest@" + s.AMQP.Addr().String() + "/" + url.PathEscape(host)}).connect()
 }
 
 // connect returns a client with another connection.
 func (c *client) connect() *client {
-	conn, err := rabbit.Dial(c.url)
+	conn, err := rabbit.DialConfig(c.url, rabbit.Config{Dial: c.dial})
 	must(c.t, err)
 	c.t.Cleanup(func() { _ = conn.Close() })
-	return (&client{t: c.t, url: c.url, conn: conn}).channel()
+	return (&client{t: c.t, url: c.url, conn: conn, dial: c.dial}).channel()
 }
 
 // channel returns a client with another channel of the same connection.
 func (c *client) channel() *client {
 	ch, err := c.conn.Channel()
 	must(c.t, err)
-	return &client{ch, c.t, c.url, c.conn}
+	return &client{ch, c.t, c.url, c.conn, c.dial}
 }
 
 func errOf[T any](_ T, err error) error { return err }

@@ -3,13 +3,14 @@ package amqp
 import (
 	"cmp"
 	"maps"
-	"slices"
 	"strconv"
 	"time"
 
+	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 const (
@@ -17,27 +18,23 @@ const (
 	maxBodyBytes = 16 << 20
 	// instantTTL stands for a time to live of 0: a stored message needs some time to reach a free consumer.
 	instantTTL = 250 * time.Millisecond
-
-	configDeadLetters = "errors.deadletterqueue.topic.name"
-	configDeliveries  = "share.delivery.count.limit"
-	configPriorities  = "fanfold.delivery.priorities"
 )
 
 // topicConfigs are those of a topic that is made for a queue. Finished messages leave the disk with their segment.
 var topicConfigs = map[string]string{
-	"fanfold.delete.finished": "true", "cleanup.policy": "delete",
+	setting.DeleteFinished: "true", "cleanup.policy": "delete",
 	"segment.bytes": strconv.Itoa(64 << 20), "segment.ms": "600000",
 	"max.message.bytes": strconv.Itoa(maxBodyBytes + 2<<20), // with room for the headers
 }
 
 // newQueueConfigs make a new queue behave as one of RabbitMQ does without arguments.
 var newQueueConfigs = map[string]string{
-	"fanfold.delivery.paced": "false", "fanfold.retry.backoff.ms": "0", configDeliveries: "-1",
-	"fanfold.delivery.delays": "true", queuewire.ConfigTTLHeaders: "true",
-	"share.partition.max.record.locks": "120000", // prefetch is the limit
+	setting.Paced: "false", setting.Backoff: "0", setting.Deliveries: "-1",
+	setting.Delays: "true", setting.TTLHeaders: "true",
+	setting.MaxLocks: "120000", // prefetch is the limit
 
-	configDeadLetters: "", configPriorities: "false", queuewire.ConfigTTL: "0",
-	queuewire.ConfigMaxJobs: "-1", queuewire.ConfigMaxBytes: "-1",
+	setting.DeadLetters: "", setting.Priorities: "false", setting.TTL: "0",
+	setting.MaxJobs: "-1", setting.MaxBytes: "-1",
 }
 
 // configsOf returns the configs of the group that a queue's arguments stand for.
@@ -45,48 +42,83 @@ func configsOf(q *Queue) map[string]string {
 	r, configs := q.Rules, map[string]string{}
 	number := func(name string, n int64) { configs[name] = strconv.FormatInt(n, 10) }
 	if r.TTL >= 0 {
-		number(queuewire.ConfigTTL, cmp.Or(r.TTL, instantTTL).Milliseconds())
+		number(setting.TTL, cmp.Or(r.TTL, instantTTL).Milliseconds())
 	}
 	if r.MaxLength >= 0 {
-		number(queuewire.ConfigMaxJobs, r.MaxLength)
+		number(setting.MaxJobs, r.MaxLength)
 	}
 	if r.MaxBytes >= 0 {
-		number(queuewire.ConfigMaxBytes, r.MaxBytes)
+		number(setting.MaxBytes, r.MaxBytes)
 	}
 	if r.MaxLength >= 0 || r.MaxBytes >= 0 {
-		configs[queuewire.ConfigOverflow] = map[bool]string{false: "refuse", true: "drop-oldest"}[r.Overflow == route.DropHead]
+		configs[setting.Overflow] = map[bool]string{false: "refuse", true: "drop-oldest"}[r.Overflow == route.DropHead]
 	}
 	if r.DeliveryLimit >= 0 {
-		number(configDeliveries, r.DeliveryLimit+1)
+		number(setting.Deliveries, r.DeliveryLimit+1)
 	}
 	if r.MaxPriority > 0 {
-		configs[configPriorities] = "true"
+		configs[setting.Priorities] = "true"
 	}
 	if r.DeadExchange != nil {
-		configs[configDeadLetters], configs[queuewire.ConfigDeadLettersTo] = deadLetterNeed(q).Topic, "router"
+		configs[setting.DeadLetters], configs[setting.DeadLettersTo] = deadLetterNeed(q).Topic, setting.ToRouter
 	}
 	return configs
 }
 
 // deadLetterNeed returns the right to name a queue's dead-letter exchange. With the default exchange and
 // a key, that is the right to publish to one queue.
-func deadLetterNeed(q *Queue) front.Need {
+func deadLetterNeed(q *Queue) queueapi.Need {
 	name := *q.Rules.DeadExchange
 	if name == "" && q.Rules.DeadKey != nil {
 		name = *q.Rules.DeadKey
 	}
-	return need(front.OpPublish, q.VirtualHost, name)
+	return need(queueapi.OpPublish, q.VirtualHost, name)
 }
 
-// withConfigs adds configs to a spec. Later ones win.
-func withConfigs(spec front.Spec, all ...map[string]string) front.Spec {
-	configs := map[string]string{}
-	for _, some := range all {
-		maps.Copy(configs, some)
+// newSpec returns the queue of Fanfold that a declaration creates.
+func newSpec(q *Queue, at queueapi.Queue) queuewire.Spec {
+	configs := maps.Clone(newQueueConfigs)
+	maps.Copy(configs, configsOf(q))
+	return queuewire.Spec{Queue: at, Mode: queuewire.OnlyCreate, Configs: configs, Partitions: 1, TopicConfigs: topicConfigs}
+}
+
+// contradiction returns the first argument of a declaration that the configs of a queue do not fulfil, or "".
+func contradiction(q *Queue, has *configs.ShareGroupConfig) string {
+	r := q.Rules
+	namesOverflow := q.Arguments["x-overflow"] != nil || q.Policy["x-overflow"] != nil
+	switch {
+	case r.TTL >= 0 && cmp.Or(r.TTL, instantTTL).Milliseconds() != has.TTLMillis:
+		return "x-message-ttl"
+	case r.DeadExchange != nil && (deadLetterNeed(q).Topic != has.DeadLetterTopic || r.TTL >= 0 && has.DropExpired):
+		return "x-dead-letter-exchange"
+	case r.MaxLength >= 0 && r.MaxLength != has.MaxJobs:
+		return "x-max-length"
+	case r.MaxBytes >= 0 && r.MaxBytes != has.MaxBytes:
+		return "x-max-length-bytes"
+	case r.MaxPriority > 0 && !has.Priorities:
+		return "x-max-priority"
+	case namesOverflow && max(has.MaxJobs, has.MaxBytes) >= 0 && (r.Overflow == route.DropHead) != has.DropOldest:
+		return "x-overflow"
+	case r.DeliveryLimit >= 0 && r.DeliveryLimit+1 != int64(has.DeliveryCountLimit):
+		return "x-delivery-limit"
 	}
-	spec.Configs = slices.Clip(spec.Configs)
-	for _, name := range slices.Sorted(maps.Keys(configs)) {
-		spec.Configs = append(spec.Configs, front.Setting{Name: name, Value: configs[name]})
+	return ""
+}
+
+// onlyOfAMQP returns the first argument that a queue of another protocol cannot have, or "".
+func onlyOfAMQP(r *route.Rules, has *configs.ShareGroupConfig) string {
+	routed := has.DeadLettersTo == setting.ToRouter
+	switch {
+	case r.Expires > 0:
+		return "x-expires"
+	case r.DeadExchange != nil && *r.DeadExchange != "" && !routed:
+		return "x-dead-letter-exchange"
+	case r.DeadKey != nil && routed:
+		return "x-dead-letter-routing-key"
+	case r.Overflow == route.RejectPublishDLX:
+		return "x-overflow"
+	case r.SingleActive:
+		return "x-single-active-consumer"
 	}
-	return spec
+	return ""
 }

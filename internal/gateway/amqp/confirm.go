@@ -21,6 +21,9 @@ func (ch *channel) selectConfirms(a *frame.Args) error {
 func (ch *channel) finish(posts []*post) {
 	c, s := ch.c, &ch.shared
 	for _, p := range posts {
+		if p.queues == 0 {
+			ch.unroutable(p)
+		}
 		s.flying--
 		c.mu.flying -= p.cost
 		s.refused = s.refused || p.failed
@@ -63,5 +66,15 @@ func (ch *channel) confirm(p *post, withEarlier bool) {
 	}
 	if c := ch.c; !ch.shared.silent {
 		c.put(frame.Begin(c.buffer(), ch.id, m).Uint64(p.number).Bits(withEarlier).End())
+	}
+}
+
+// unroutable counts a message that has reached no queue, and returns a mandatory one. The caller holds conn.mu.
+func (ch *channel) unroutable(p *post) {
+	c, m := ch.c, p.message
+	c.g.metrics.unroutable.Add(1)
+	if p.mandatory && !ch.shared.silent {
+		w := frame.Begin(c.buffer(), ch.id, frame.BasicReturn).Uint16(noRoute).Short("NO_ROUTE").Short(m.Exchange).Short(m.Key)
+		c.put(frame.AppendContent(w.End(), ch.id, &m.Properties, m.Body, c.frameMax))
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // conn is a connection. Fields that are neither atomic nor under mu belong to its reader, or do not change
@@ -24,19 +24,25 @@ type conn struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
-	caller                  front.Caller
+	caller                  queueapi.Caller
 	user, virtualHost       string
+	name                    string // that the client has given it
 	frameMax, channelMax    int
 	tellCancel, tellBlocked bool // the client's capabilities
 
-	in        input
-	method    frame.Method // that is being carried out, or 0
-	channels  map[uint16]*channel
-	corked    []parcel                  // go to their outboxes before the reader waits
-	partial   int64                     // its part of Gateway.partial
-	exclusive map[*memoryQueue]struct{} // guarded by Gateway.mu
+	in         input
+	method     frame.Method // that is being carried out, or 0
+	channels   map[uint16]*channel
+	corked     []parcel // go to their outboxes before the reader waits
+	unfinished unfinished
+	exclusive  map[*memoryQueue]struct{} // guarded by Gateway.mu
+	replies    map[*memoryQueue]struct{} // of direct reply-to; guarded by Gateway.mu
+	inMemory   atomic.Int64              // bytes of the messages in both
+	behind     atomic.Bool               // they are more than its share
 
-	interrupted    atomic.Bool   // the connection or one of its channels has a failure
+	loggedIn       atomic.Bool // others may read caller
+	interrupted    atomic.Bool // the connection or one of its channels has a failure
+	dismissed      atomic.Bool
 	reading, heard atomic.Bool   // for heartbeats
 	progress       chan struct{} // capacity 1: something that the reader may wait for has happened
 	writers        sync.WaitGroup
@@ -71,10 +77,11 @@ const (
 func (c *conn) run() {
 	defer c.writers.Wait()
 	defer c.cut()
-	deadline := time.AfterFunc(loginWithin, c.cut)
+	stopDeadline := afterRunning(loginWithin, c.cut)
 	err := c.login()
-	deadline.Stop()
-	c.g.strangers.Add(-1)
+	stopDeadline()
+	c.g.strangers.Remove(c.socket)
+	c.loggedIn.Store(err == nil)
 	for err == nil {
 		c.method = 0
 		var f frame.Frame
@@ -234,7 +241,9 @@ func (c *conn) close(why error) {
 	c.g.mu.Unlock()
 	if len(queues) > 0 {
 		c.g.removeExclusive(ctx, queues...)
-		c.g.deleteUnbound(ctx)
+		if c.g.queues.HearsMajority() { // otherwise the janitor does it
+			c.g.deleteUnbound(ctx)
+		}
 	}
 	c.sayGoodbye(why)
 }
@@ -252,8 +261,8 @@ func (c *conn) sayGoodbye(why error) {
 		}
 	}
 	c.endOutput(last)
-	deadline := time.AfterFunc(closeOkWithin, c.cut)
-	defer deadline.Stop()
+	stopDeadline := afterRunning(closeOkWithin, c.cut)
+	defer stopDeadline()
 	// Closing a socket with unread bytes would reset it, and the client might lose the reason.
 	for why != errGone && why != errClosed {
 		f, err := c.read()

@@ -9,7 +9,8 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/register"
 )
 
 const (
@@ -35,6 +36,11 @@ func (ch *channel) qos(a *frame.Args) error {
 		ch.shared.prefetch, ch.shared.prefetchAll = count, 0 // as RabbitMQ does
 	}
 	ch.c.send(w)
+	for _, k := range ch.consumers() {
+		if f, ok := k.source.(*feed); ok {
+			f.notePrefetch(k.worker)
+		}
+	}
 	ch.wakeConsumers()
 	return nil
 }
@@ -47,9 +53,7 @@ func (ch *channel) consumers() []*consumer {
 
 func (ch *channel) wakeConsumers() {
 	for _, k := range ch.consumers() {
-		if k.source != nil {
-			k.source.wake()
-		}
+		k.source.wake()
 	}
 }
 
@@ -73,6 +77,7 @@ func (ch *channel) consume(a *frame.Args) error {
 	_, reused := ch.shared.consumers[tag]
 	c.mu.Unlock()
 	k := &consumer{channel: ch, tag: tag, noAck: bits[1], exclusive: bits[2]}
+	k.worker = newWorker(ch, k)
 	var err error
 	switch {
 	case reused:
@@ -103,8 +108,10 @@ func (ch *channel) addConsumer(k *consumer, queue string, arguments Table) error
 	if err != nil {
 		return err
 	}
-	defer g.lockName(name)() // the queue must not be deleted for having no consumer meanwhile
-	if k.queue, err = g.existingQueue(c.ctx, c.caller, c, front.OpTake, name); err != nil {
+	if g.memoryQueue(name) != nil {
+		defer g.lockName(name)() // it must not expire meanwhile
+	}
+	if k.queue, err = g.existingQueue(c.ctx, c.caller, c, queueapi.OpTake, name); err != nil {
 		return err
 	}
 	if err := k.configure(arguments); err != nil {
@@ -115,20 +122,35 @@ func (ch *channel) addConsumer(k *consumer, queue string, arguments Table) error
 		k.source = m
 		return m.add(k)
 	}
+	// An exclusive one waits for silent nodes before it is added, or their consumers would take it for a rival.
+	if k.exclusive && g.awaitUnused(c.ctx, k.queue, register.InUse) != nil {
+		return errExclusiveUse(k.queue)
+	}
 	if err := g.withFeed(k.queue, func(f *feed) error { return f.add(k) }); err != nil {
 		return err
 	}
 	// Each node adds its consumer before it asks the others, so of two in conflict at least one is refused.
-	uses, _ := g.usesOf(c.ctx, []*Queue{k.queue})
-	if u := uses[0]; u.exclusive > 0 && u.consumers > 1 {
-		err = errExclusiveUse(k.queue)
-	} else if k.queue.AutoDelete {
-		err = g.markConsumed(c.ctx, name)
+	if err = g.checkRivals(c.ctx, k); err == nil {
+		err = g.keepStored(c.ctx, k.queue)
+	}
+	if err == nil && k.queue.AutoDelete {
+		err = g.markConsumed(c.ctx, k.queue)
 	}
 	if err != nil {
 		k.source.remove(k)
 	}
 	return err
+}
+
+// checkRivals refuses a consumer if it or another one is exclusive.
+func (g *Gateway) checkRivals(ctx context.Context, k *consumer) error {
+	switch uses, all := g.usesOf(ctx, []*Queue{k.queue}); {
+	case uses[0].exclusive > 0 && uses[0].consumers > 1:
+		return errExclusiveUse(k.queue)
+	case k.exclusive && !all.answered:
+		return errorf(AccessRefused, "%s may be in use at a node that does not answer; try again", k.queue)
+	}
+	return nil
 }
 
 func (k *consumer) configure(arguments Table) error {
@@ -178,9 +200,8 @@ func (ch *channel) cancel(a *frame.Args) error {
 // stop takes a consumer from its channel and its queue. Its unacknowledged messages stay with the channel.
 func (k *consumer) stop() {
 	k.end(false)
-	if k.source != nil {
-		k.source.remove(k)
-	} else if k.channel.reply == k {
+	k.source.remove(k)
+	if k.source == k.channel.reply {
 		k.channel.removeReplyConsumer()
 	}
 }
@@ -190,7 +211,7 @@ func (k *consumer) afterStop(ctx context.Context) {
 	g := k.channel.c.g
 	k.sync(ctx)
 	if g.touch(k.queue); k.queue.AutoDelete && g.open.Err() == nil {
-		g.deleteIfUnused(ctx, k.queue.ID())
+		g.removeUnused(ctx, k.queue, 0)
 	}
 }
 
@@ -210,11 +231,13 @@ func (ch *channel) get(a *frame.Args) error {
 	if err != nil {
 		return err
 	}
-	q, err := g.existingQueue(c.ctx, c.caller, c, front.OpTake, name)
+	q, err := g.existingQueue(c.ctx, c.caller, c, queueapi.OpTake, name)
 	if err != nil {
 		return err
 	}
-	g.touch(q)
+	if err := g.keep(c.ctx, q); err != nil {
+		return err
+	}
 	found := false
 	if m := g.memoryQueue(name); m != nil && q.Exclusive {
 		found = m.get(ch, noAck)

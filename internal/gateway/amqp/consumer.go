@@ -7,7 +7,7 @@ import (
 	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // source is a queue as the channels of this node see it: a feed or a memoryQueue. Its methods do not wait,
@@ -17,28 +17,31 @@ type source interface {
 	// wake says that a consumer may have room again.
 	wake()
 	// settle applies a verdict, and calls channel.free before anything else is delivered.
-	settle(*channel, []delivery, front.Verdict)
+	settle(*channel, []delivery, queueapi.Verdict)
 }
 
 // job is a message that a source hands out.
 type job struct {
 	message    *message.Message
-	place      front.Place
+	place      queueapi.Place
 	deliveries int // with this one
 }
 
-// consumer is a consumer. conn.mu guards started, ended and unacked.
+// consumer is a consumer. conn.mu guards started, ended, unacked and lastTag.
 type consumer struct {
 	channel          *channel
 	tag              string
 	queue            *Queue
-	source           source // nil: it is for direct reply-to
+	worker           *worker
+	source           source
 	noAck, exclusive bool
 	priority         int64
 	timeout          time.Duration
 
 	started, ended bool
 	unacked        int
+	lastTag        uint64    // of its last delivery
+	nextTurn       time.Time // until then the reader does not wait for its queue, which had nothing
 }
 
 // start sends basic.consume-ok, and lets messages follow. It returns false if the queue is gone.
@@ -56,10 +59,15 @@ func (k *consumer) start(noWait bool) bool {
 		c.put(frame.Begin(c.buffer(), ch.id, frame.BasicConsumeOk).Short(k.tag).End())
 	}
 	c.mu.Unlock()
-	if c.g.metrics.consumers.Add(1); k.source != nil {
-		k.source.wake()
-	}
+	c.g.metrics.consumers.Add(1)
+	k.source.wake()
 	return true
+}
+
+func (k *consumer) isStarted() bool {
+	k.channel.c.mu.Lock()
+	defer k.channel.c.mu.Unlock()
+	return k.started
 }
 
 // end takes a consumer from its channel. With tell, the client learns of it.
@@ -80,14 +88,17 @@ func (k *consumer) end(tell bool) {
 // room returns how many more messages the consumer may get, if its connection's backlog is below a limit.
 // The caller holds conn.mu.
 func (k *consumer) room(backlog int) int {
-	s, n := &k.channel.shared, front.MaxHeld
-	if !k.started || k.ended || s.stopped {
+	s, n := &k.channel.shared, queueapi.MaxHeld
+	if !k.started || k.ended || s.stopped || k.channel.c.mu.ended {
 		return 0
 	}
 	if s.prefetch > 0 && !k.noAck {
 		n = min(n, s.prefetch-k.unacked)
 	}
-	if s.prefetchAll > 0 && k.source != nil {
+	if s.prefetchAll > 0 && !isReplyName(k.queue.Name) {
+		if s.turn != nil && s.turn != k {
+			return 0
+		}
 		n = min(n, s.prefetchAll-s.counted)
 	}
 	if n <= 0 || k.channel.c.starves(k.source, backlog) {
@@ -108,16 +119,18 @@ func (k *consumer) deliver(j *job) (tag uint64, sent bool) {
 	ch, c := k.channel, k.channel.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	s, m := &ch.shared, j.message
 	if k.room(fullBacklog) == 0 {
+		s.contended = s.contended || s.prefetchAll > 0 && s.counted >= s.prefetchAll
 		return 0, false
 	}
-	s, m := &ch.shared, j.message
 	if s.lastTag++; !k.noAck {
 		s.unacked.add(delivery{s.lastTag, k.source, k, j.place})
 		s.counted++
 		k.unacked++
 	}
 	ch.sendMessage(frame.Begin(c.buffer(), ch.id, frame.BasicDeliver).Short(k.tag).Uint64(s.lastTag).Bits(j.deliveries > 1).Short(m.Exchange).Short(m.Key), k.queue, j)
+	k.lastTag = s.lastTag
 	return s.lastTag, true
 }
 
@@ -126,7 +139,7 @@ func (ch *channel) answerGet(from source, q *Queue, j *job, left int64, noAck bo
 	c, s, m := ch.c, &ch.shared, j.message
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.stopped {
+	if s.stopped || c.mu.ended {
 		return 0, false
 	}
 	if s.lastTag++; !noAck {
@@ -144,7 +157,11 @@ func (ch *channel) sendMessage(w frame.Writer, q *Queue, j *job) {
 		counted.SetHeaders(Table{"x-delivery-count": int64(j.deliveries - 1)})
 		m = &counted
 	}
+	before := len(ch.c.mu.out)
 	ch.c.put(frame.AppendContent(w.End(), ch.id, &m.Properties, m.Body, ch.c.frameMax))
+	if q.Exclusive {
+		ch.c.mu.fromMemory += len(ch.c.mu.out) - before
+	}
 	ch.c.g.metrics.delivered.Add(1)
 }
 

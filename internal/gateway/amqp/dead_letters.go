@@ -11,8 +11,9 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -27,7 +28,7 @@ func (g *Gateway) deadLetter(virtualHost string, m *message.Message, d message.D
 	keys, _ := dead.MoreKeys("CC") // a header that is no array has none
 	routes := v.Route(x, append(keys, dead.Key), dead.Properties[headersProperty])
 	if routes.Delayed {
-		p.delay = time.Duration(min(dead.TakeDelay(), front.MaxDelay.Milliseconds())) * time.Millisecond
+		p.delay = time.Duration(min(dead.TakeDelay(), queueapi.MaxDelay.Milliseconds())) * time.Millisecond
 	}
 	names := slices.DeleteFunc(routes.Queues, func(name string) bool { return slices.Contains(cycle, name) })
 	return p, g.targets(v, virtualHost, names)
@@ -47,16 +48,16 @@ func (g *Gateway) giveUp(from *Queue, m *message.Message, reason string) {
 	g.send(g.dispatch(nil, p, to))
 }
 
-// router routes the dead letters of the queues whose partitions this node leads (front.Router). The queue
+// router routes the dead letters of the queues whose partitions this node leads (queueapi.Router). The queue
 // keeps each until the topics have it.
 type router struct{ g *Gateway }
 
 var reasons = map[string]string{"expired": message.Expired, "overflow": message.MaxLength, "delivery_limit": message.DeliveryLimit}
 
 // Route takes the cause and the time from the dead letter's trail, and adds them to x-death.
-func (r router) Route(_ *cluster.Image, name, group string, rec *record.Record) (routes front.Routes, _ error) {
+func (r router) Route(_ *cluster.Image, name string, from queueapi.Queue, rec *record.Record) (routes queueapi.Routes, _ error) {
 	g := r.g
-	virtualHost, d, err := g.deathIn(name, group)
+	virtualHost, d, err := g.deathIn(name, from)
 	if err != nil {
 		return routes, err
 	}
@@ -80,6 +81,9 @@ func (r router) Route(_ *cluster.Image, name, group string, rec *record.Record) 
 	var inMemory []*Queue
 	priority := uint8(0)
 	for _, q := range to {
+		if g.isBehind(q) {
+			return queueapi.Routes{}, fmt.Errorf("the client of exclusive %s reads too slowly", q)
+		}
 		if q.Exclusive {
 			inMemory = append(inMemory, q)
 		} else {
@@ -89,31 +93,82 @@ func (r router) Route(_ *cluster.Image, name, group string, rec *record.Record) 
 	_, headers := p.message.Record()
 	rec.Headers = append(queueHeaders(headers, priority, -1, p.delay), kept...)
 	if len(inMemory) > 0 {
-		routes.Pass = func(ctx context.Context) {
-			g.outboxes.awaitRoom(ctx)
-			g.send(g.dispatch(nil, p, inMemory))
-		}
+		routes.Pass = func(ctx context.Context) func() error { return g.passDeadLetter(ctx, p, inMemory) }
 	}
 	return routes, nil
 }
 
-// deathIn says where the dead letters of a group go. name is its config: if an operator has changed that,
+// passDeadLetter sends a dead letter to queues in memory. arrived waits until each has it, has refused it, or is gone.
+func (g *Gateway) passDeadLetter(ctx context.Context, p *post, to []*Queue) (arrived func() error) {
+	g.awaitRoom(ctx, p.message.Size(), to)
+	p.results = make(chan error, len(to))
+	parcels := g.dispatch(nil, p, to)
+	g.send(parcels)
+	return func() error {
+		for range parcels {
+			select {
+			case err := <-p.results:
+				if kind := kindOf(err); err != nil && kind != queueapi.NotFound && kind != queueapi.Full {
+					return err
+				}
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+		return nil
+	}
+}
+
+// DeadLetterTopics returns the sorted topics to which the dead letters of a queue may be routed, as far as
+// the caller may describe their queues.
+func (g *Gateway) DeadLetterTopics(c queueapi.Caller, from queueapi.Queue) (topics []string) {
+	virtualHost, d, err := g.deathIn(g.queues.Config(from).DeadLetterTopic, from)
+	v := g.current()
+	x := v.Exchange(virtualHost, d.Exchange)
+	if err != nil || x == nil {
+		return nil
+	}
+	names := v.Reachable(x)
+	if d.Key != nil {
+		if routes := v.Route(x, []string{*d.Key}, nil); !routes.ByHeaders {
+			names = routes.Queues
+		}
+	} else if x.Name == "" { // the key by which a message has come names the next queue
+		for _, b := range g.Bindings(c, virtualHost) {
+			if !b.ToExchange && b.Destination == d.Queue {
+				names = append(names, b.Key)
+			}
+		}
+	}
+	for _, q := range g.targets(v, virtualHost, names) {
+		if !q.Exclusive && g.queues.May(c, queueapi.Need{Op: queueapi.OpCount, Queue: fanfoldQueue(q)}) {
+			topics = append(topics, q.Topic)
+		}
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics)
+}
+
+// deathIn says where the dead letters of a queue go. name is its config: if an operator has changed that,
 // it names the exchange.
-func (g *Gateway) deathIn(name, group string) (virtualHost string, d message.Death, _ error) {
-	from, ok := g.nameOf(group)
-	if !ok {
-		from = route.Name{Name: group}
+func (g *Gateway) deathIn(name string, source queueapi.Queue) (virtualHost string, d message.Death, _ error) {
+	v, from := g.current(), route.Name{Name: source.Group}
+	e := v.defs.Queue(source)
+	if e.Works() {
+		from = inAMQP(e.FullName())
 	}
 	d = message.Death{Queue: from.Name, Reason: message.Rejected, Time: time.Now()}
-	if q := g.current().Queue(from); q != nil && q.Rules.DeadExchange != nil && deadLetterNeed(q).Topic == name {
+	if q := v.Queue(from); q != nil && q.Rules.DeadExchange != nil && deadLetterNeed(q).Topic == name {
 		d.Exchange, d.Key = *q.Rules.DeadExchange, q.Rules.DeadKey
 		return from.VirtualHost, d, nil
-	} else if q == nil && g.current().defs.HasOwnTopic(group) {
-		return "", d, fmt.Errorf("the declaration of queue %q was not finished; declare it again", from.Name)
+	} else if q == nil && madeByAMQP(e) {
+		return "", d, fmt.Errorf("the declaration of queue %q was not finished, or was deleted with its topic; declare it again", from.Name)
 	}
-	x, ok := g.nameOf(name)
-	if !ok {
-		return "", d, fmt.Errorf("%q is not the name of an exchange; change the group's config %s", name, configDeadLetters)
+	// The right to write was checked for name. So it must be the name that the ACLs have for the exchange.
+	parsed, ok := v.defs.NameOf(name)
+	x := inAMQP(parsed)
+	if !ok || aclOf(x).Topic != name {
+		return "", d, fmt.Errorf("%q is not the name of an exchange; change the group's config %s", name, setting.DeadLetters)
 	}
 	if x.Name != defaultExchangeName {
 		d.Exchange = x.Name

@@ -4,16 +4,14 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 
-	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // DeclareQueue makes a queue that is not exclusive, or checks that the one with its name is equivalent.
-func (g *Gateway) DeclareQueue(ctx context.Context, c front.Caller, q Queue, dryRun bool) (created bool, err error) {
+func (g *Gateway) DeclareQueue(ctx context.Context, c queueapi.Caller, q Queue, dryRun bool) (created bool, err error) {
 	if q.Exclusive || q.Name == "" {
 		return false, errorf(PreconditionFailed, "only a connection can declare a queue that is exclusive or has no name")
 	}
@@ -40,22 +38,29 @@ func (g *Gateway) checkOwner(q *Queue, by *conn) error {
 }
 
 // declareQueue is DeclareQueue for any queue. by is the caller's connection, if it has one.
-func (g *Gateway) declareQueue(ctx context.Context, c front.Caller, by *conn, q *Queue, dryRun bool) (created bool, err error) {
+func (g *Gateway) declareQueue(ctx context.Context, c queueapi.Caller, by *conn, q *Queue, dryRun bool) (created bool, err error) {
 	invalid := unmet(q.Check()) // RabbitMQ first compares with the queue that exists
 	q.Topic, q.Node, q.Consumed, q.Declarer, q.From = "", 0, false, c.Principal, c.Address
-	defer g.lockName(q.ID())()
+	if q.Exclusive {
+		g.awaitFormerOwner(ctx, q.ID())
+		defer g.lockName(q.ID())()
+	}
 	return repeated(func() (bool, error) {
 		v := g.current()
 		has := g.queueIn(v, q.ID())
-		if has == nil && invalid != nil {
+		err := g.mayDeclare(c, q.ID(), has != nil)
+		switch {
+		case err != nil:
+			return false, err
+		case has == nil && invalid != nil:
 			return false, invalid
-		}
-		if has == nil {
-			return true, g.createQueue(ctx, c, by, v, q, dryRun)
-		}
-		if !g.queues.May(c, g.needOf(front.OpCreate, q.ID())) {
-			if err := g.queues.Allow(c, g.needOf(front.OpDescribe, q.ID())); err != nil {
-				return false, err
+		case has == nil && dryRun:
+			return true, g.queues.Allow(c, creationNeeds(q, v.defs.Free(queueapi.Name(q.ID())))...)
+		case has == nil && q.Exclusive:
+			return true, g.createExclusive(ctx, by, v, q)
+		case has == nil, !has.Exclusive && !q.Exclusive && invalid == nil && !dryRun:
+			if has, err = g.createStored(ctx, c, v, q); has == nil {
+				return true, err
 			}
 		}
 		switch err := g.checkOwner(has, by); {
@@ -63,172 +68,135 @@ func (g *Gateway) declareQueue(ctx context.Context, c front.Caller, by *conn, q 
 			return false, err
 		case has.Exclusive != q.Exclusive:
 			return false, errLocked(q)
-		case has.Version != 0:
+		case has.Version != 0 && (!has.Foreign || has.Equivalent(q) == nil):
 			return false, cmp.Or(unmet(has.Equivalent(q)), invalid)
 		case invalid != nil:
 			return false, invalid
-		case v.defs.HasOwnTopic(has.Topic): // a declaration was interrupted, or is under way on another node
-			return true, g.createQueue(ctx, c, by, v, q, dryRun)
 		}
-		return false, g.adopt(ctx, c, has, q, dryRun)
+		return false, g.declareUndefined(ctx, c, has, q, dryRun)
 	})
 }
 
+// mayDeclare refuses a caller who may neither create a queue nor learn that it exists.
+func (g *Gateway) mayDeclare(c queueapi.Caller, name route.Name, exists bool) error {
+	create, describe := g.needOf(queueapi.OpCreate, name), g.needOf(queueapi.OpDescribe, name)
+	if !exists {
+		create.Queue = g.current().defs.Free(queueapi.Name(name))
+	}
+	switch {
+	case g.queues.May(c, create), g.queues.May(c, describe):
+		return nil
+	case exists:
+		return g.queues.Allow(c, describe)
+	}
+	return g.queues.Allow(c, create)
+}
+
 // creationNeeds returns the rights to make a queue with that topic.
-func creationNeeds(q *Queue, at front.Queue) []front.Need {
-	needs := []front.Need{{Op: front.OpCreate, Queue: at}}
+func creationNeeds(q *Queue, at queueapi.Queue) []queueapi.Need {
+	needs := []queueapi.Need{{Op: queueapi.OpCreate, Queue: at}}
 	if q.Rules.DeadExchange != nil {
-		needs = append(needs, front.Need{Op: front.OpRead, Queue: at}, deadLetterNeed(q))
+		needs = append(needs, queueapi.Need{Op: queueapi.OpRead, Queue: at}, deadLetterNeed(q))
 	}
 	if !q.Exclusive && (q.AutoDelete || q.Rules.Expires > 0) {
-		needs = append(needs, front.Need{Op: front.OpDelete, Queue: at}, front.Need{Op: front.OpDiscard, Queue: at})
+		needs = append(needs, queueapi.Need{Op: queueapi.OpDelete, Queue: at}, queueapi.Need{Op: queueapi.OpDiscard, Queue: at})
 	}
 	return needs
 }
 
-func (g *Gateway) createQueue(ctx context.Context, c front.Caller, by *conn, v *view, q *Queue, dryRun bool) error {
-	if !dryRun {
-		if err := g.checkHost(ctx, q.VirtualHost); err != nil {
-			return err
-		}
-	}
-	if q.Exclusive {
-		return g.createExclusive(ctx, by, v, q)
-	}
-	spec := v.defs.FreeSpec(front.Name(q.ID()), topicConfigs)
-	needs := creationNeeds(q, spec.Queue)
-	if err := g.queues.Allow(c, needs...); err != nil || dryRun {
-		return err
-	}
-	if err := g.queues.CanDefine(); err != nil {
-		return err
-	}
-	if t := v.defs.Topic(spec.Topic); t == nil {
-		spec.Partitions = 1
-	} else if v.topicOf(spec.Topic) == nil { // a new queue is empty, and has no bindings
-		spec.From = &admin.Position{Kind: admin.AtEnd}
-		if err := g.forget(ctx, t); err != nil {
-			return err
-		}
-	}
-	replaced := replace(g.current(), q)
-	if has := g.queueIn(g.current(), q.ID()); has != nil && has.Version != 0 {
-		return &front.Error{Kind: front.Outdated, Text: "the queue was just declared on another node; try again"}
-	}
-	if _, err := g.queues.Create(ctx, c, withConfigs(spec, newQueueConfigs, configsOf(q))); err != nil {
-		return err
-	}
-	err := g.defineQueue(ctx, c, needs, q, spec.Topic, replaced)
-	if first := g.current().Queue(q.ID()); kindOf(err) == front.Outdated && first != nil && first.Topic == spec.Topic && first.Equivalent(q) != nil {
-		// Another node was first with other arguments, whose configs this one may have overwritten.
-		if _, err := g.queues.Create(ctx, c, withConfigs(front.Spec{Queue: spec.Queue}, newQueueConfigs, configsOf(first))); err != nil {
-			return err
-		}
-	}
-	return err
-}
+var errJustChanged = &queueapi.Error{Kind: queueapi.Outdated, Text: "another call has changed the queue while it was declared; try again"}
 
-// beginAgain gives a queue a group again, after an operator or an interrupted deletion has removed only that. The
-// configs and the bindings are still there, so messages were confirmed meanwhile: it begins with the oldest record.
-func (g *Gateway) beginAgain(ctx context.Context, c front.Caller, q *Queue) error {
-	defer g.lockName(q.ID())()
-	v := g.current()
-	if v.topicOf(q.Topic) == nil {
-		return nil
+// createStored creates a queue of Fanfold with its definition, and sets q.Entry. If the queue exists, it returns that.
+func (g *Gateway) createStored(ctx context.Context, c queueapi.Caller, v *view, q *Queue) (existing *Queue, _ error) {
+	if err := g.checkHost(ctx, q.VirtualHost); err != nil {
+		return nil, err
 	}
-	var defaults map[string]string
-	if v.defs.HasOwnTopic(q.Topic) {
-		defaults = newQueueConfigs
+	name := queueapi.Name(q.ID())
+	if _, hasGroup := name.WithGroup(); hasGroup { // such a name finds the queue of a group, and never creates one
+		if has, err := g.findQueue(ctx, q.ID()); err != nil || has != nil && fanfoldQueue(has) != name.Queue() {
+			return has, err
+		}
 	}
-	spec := front.Spec{Queue: fanfoldQueue(q), Partitions: 1, TopicConfigs: topicConfigs}
-	_, err := g.queues.Create(ctx, c, withConfigs(spec, defaults, v.defs.GroupConfigs(q.Topic)))
-	return translate(err)
+	at := v.defs.Free(name)
+	if has := v.stored(q.ID()); has != nil && has.Entry.Group == has.Topic {
+		at = has.Entry.Key()
+	}
+	q.Topic = at.Topic
+	d := queueapi.Declaration{Spec: newSpec(q, at), Name: name, Empty: true, Definitions: writing(v, q), Needs: creationNeeds(q, at)}
+	e, made, err := g.queues.Declare(ctx, c, d)
+	if err != nil || !made.Existed {
+		q.Entry = e
+		return nil, err
+	}
+	if existing = g.queueIn(g.current(), q.ID()); existing == nil {
+		return nil, errJustChanged
+	}
+	return existing, nil
 }
 
 // replace returns the change that makes room for a queue's definition. It removes that of a queue which
 // does not count any more, and fails if there is another one by then.
-func replace(v *view, q *Queue) front.Change {
+func replace(v *view, q *Queue) queueapi.Change {
 	old, _ := v.defs.Get(q.DefinitionKey())
-	return front.Change{Key: q.DefinitionKey(), Remove: true, Checked: true, Version: old.Version}
+	return queueapi.Change{Key: q.DefinitionKey(), Remove: true, Checked: true, Version: old.Version}
 }
 
-// defineQueue writes the definition of a queue of Fanfold.
-func (g *Gateway) defineQueue(ctx context.Context, c front.Caller, needs []front.Need, q *Queue, topic string, replaced front.Change) error {
-	t, err := find(ctx, g, func(v *view) *cluster.Topic { return v.topicOf(topic) })
-	if err != nil {
-		return err
+// writing returns the changes that define a queue. They fail if another call defines it first.
+func writing(v *view, q *Queue, owners ...queueapi.Owner) []queueapi.Change {
+	write := queueapi.Change{Key: q.DefinitionKey(), Value: q.DefinitionValue(), Owners: hostOwners(q.VirtualHost, owners...), Checked: true}
+	if old := v.Queue(q.ID()); old != nil && (old.Exclusive || old.Topic != q.Topic) {
+		return []queueapi.Change{replace(v, q), write}
 	}
-	if t == nil {
-		return &front.Error{Kind: front.Outdated, Text: "the queue was deleted while it was declared; try again"}
-	}
-	q.Topic = topic
-	return g.define(ctx, c, needs, false, writing(replaced, q, cluster.TopicOwner(t.ID))...)
+	return []queueapi.Change{write}
 }
 
-// writing returns the changes that put a queue's definition in the place that replace has found.
-func writing(replaced front.Change, q *Queue, owner front.Owner) []front.Change {
-	write := front.Change{Key: replaced.Key, Value: q.DefinitionValue(), Owners: hostOwners(q.VirtualHost, owner), Checked: true}
-	if replaced.Version == 0 {
-		return []front.Change{write}
-	}
-	return []front.Change{replaced, write}
-}
+// madeByAMQP reports whether a queue without a definition was created by a declaration.
+func madeByAMQP(e queueapi.Entry) bool { return e.MayLackDefinition() && e.Configs[setting.Name] != "" }
 
-// adopt declares a queue that another protocol has made. It keeps its configs, except those that the
-// arguments name. It never goes by itself.
-func (g *Gateway) adopt(ctx context.Context, c front.Caller, has, q *Queue, dryRun bool) error {
-	like := *q
-	like.Durable, like.AutoDelete = true, false
-	if err := like.Equivalent(q); err != nil {
-		return unmet(err)
+// declareUndefined compares a declaration with a queue that has no definition of its own. It never changes its configs.
+func (g *Gateway) declareUndefined(ctx context.Context, c queueapi.Caller, existing, q *Queue, dryRun bool) error {
+	e := existing.Entry
+	has, needs := g.queues.Config(e.Key()), creationNeeds(q, e.Key())
+	argument := contradiction(q, &has)
+	if !madeByAMQP(e) {
+		like := *q
+		like.Durable, like.AutoDelete = q.Durable || !e.CameByJoining(), false // nobody has asked for such a group to be durable
+		if err := like.Equivalent(q); err != nil {
+			return unmet(err)
+		}
+		argument = cmp.Or(argument, onlyOfAMQP(q.Rules, &has))
+		needs = append(needs, queueapi.Need{Op: queueapi.OpConfigure, Queue: e.Key()})
 	}
-	if q.Rules.Expires > 0 {
-		return errorf(PreconditionFailed, "inequivalent arg 'x-expires' for %s: it was not declared over AMQP, so it does not expire", q)
+	if argument != "" {
+		return errorf(PreconditionFailed, "inequivalent arg '%s' for %s: it was not declared over AMQP, and has another setting; "+
+			"leave the argument out, or see: fanfold queue describe %s", argument, q, e.Key().Args())
 	}
-	configs, at := configsOf(q), fanfoldQueue(has)
-	if len(configs) == 0 && !q.Rules.SingleActive && q.Rules.ConsumerTimeout < 0 {
+	// The first declaration with arguments is kept, so that it still fits after an operator has changed a setting.
+	keeps := existing.Version == 0 && len(configsOf(q)) > 0 && !slices.ContainsFunc(needs, func(n queueapi.Need) bool { return !g.queues.May(c, n) })
+	if !madeByAMQP(e) && !keeps && q.Rules.ConsumerTimeout < 0 { // that argument concerns only AMQP's consumers, and has no config
 		return nil
 	}
-	needs := append(creationNeeds(q, at), front.Need{Op: front.OpConfigure, Queue: at})
-	if err := g.queues.Allow(c, needs...); err != nil || dryRun {
-		return err
+	if existing.Version != 0 {
+		return unmet(existing.Equivalent(q))
 	}
-	replaced := replace(g.current(), q)
-	if _, err := g.queues.Create(ctx, c, withConfigs(front.Spec{Queue: at}, configs)); err != nil {
-		return err
-	}
-	return g.defineQueue(ctx, c, needs, q, has.Topic, replaced)
-}
-
-// forget removes what AMQP has defined for a topic whose queue is deleted.
-func (g *Gateway) forget(ctx context.Context, t *cluster.Topic) error {
-	var changes []front.Change
-	for key := range g.queues.Definitions().OwnedBy(cluster.TopicOwner(t.ID)) {
-		if strings.HasPrefix(key, route.Prefix) {
-			changes = append(changes, front.Change{Key: key, Remove: true})
-		}
-	}
-	for some := range slices.Chunk(changes, mostChanges) {
-		if err := g.define(ctx, front.Caller{}, nil, false, some...); err != nil {
-			return err
-		}
-	}
-	return nil
+	kept := *q
+	kept.Topic, kept.Foreign = e.Topic, !madeByAMQP(e)
+	return g.define(ctx, c, needs, dryRun, writing(g.current(), &kept, e.Owners()...)...)
 }
 
 // markConsumed notes that an auto-delete queue has had a consumer, so that it also goes if this node dies.
-func (g *Gateway) markConsumed(ctx context.Context, name route.Name) error {
+func (g *Gateway) markConsumed(ctx context.Context, of *Queue) error {
 	_, err := repeated(func() (bool, error) {
 		v := g.current()
-		q := v.Queue(name)
-		if q == nil || q.Exclusive || !q.AutoDelete || q.Consumed {
+		q := v.stored(of.ID())
+		if q == nil || q.Entry.ID != of.Entry.ID || !q.AutoDelete || q.Consumed {
 			return false, nil
 		}
 		marked := *q
 		marked.Consumed = true
 		old, _ := v.defs.Get(q.DefinitionKey())
-		return true, g.define(ctx, front.Caller{}, nil, false,
-			front.Change{Key: q.DefinitionKey(), Value: marked.DefinitionValue(), Owners: old.Owners, Checked: true, Version: old.Version})
+		return true, g.define(ctx, queueapi.Caller{}, nil, false,
+			queueapi.Change{Key: q.DefinitionKey(), Value: marked.DefinitionValue(), Owners: old.Owners, Checked: true, Version: old.Version})
 	})
 	return err
 }

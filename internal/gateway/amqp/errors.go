@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // The reply codes. Those from 403 to 406 close a channel, and the others the connection.
@@ -68,15 +68,15 @@ func malformed(err error) error {
 	return errorf(FrameError, "cannot decode a frame: %v", err)
 }
 
-var codeOfKind = map[front.Kind]uint16{
-	front.Unauthenticated: AccessRefused, front.Denied: AccessRefused, front.NotFound: NotFound,
-	front.Invalid: PreconditionFailed, front.Conflict: PreconditionFailed, front.TooLarge: PreconditionFailed, front.Full: PreconditionFailed,
-	front.Throttled: ResourceError,
+var codeOfKind = map[queueapi.Kind]uint16{
+	queueapi.Unauthenticated: AccessRefused, queueapi.Denied: AccessRefused, queueapi.NotFound: NotFound,
+	queueapi.Invalid: PreconditionFailed, queueapi.Conflict: PreconditionFailed, queueapi.TooLarge: PreconditionFailed, queueapi.Full: PreconditionFailed,
+	queueapi.Throttled: ResourceError,
 }
 
 // kindOf returns the kind of an error of the queue's service, or "".
-func kindOf(err error) front.Kind {
-	if e, ok := errors.AsType[*front.Error](err); ok {
+func kindOf(err error) queueapi.Kind {
+	if e, ok := errors.AsType[*queueapi.Error](err); ok {
 		return e.Kind
 	}
 	return ""

@@ -8,7 +8,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // reservedPrefix begins the names that only the broker gives.
@@ -27,22 +27,22 @@ func checkName(kind, name string) error {
 }
 
 // DeclareExchange makes an exchange, or checks that the one with its name is equivalent.
-func (g *Gateway) DeclareExchange(ctx context.Context, c front.Caller, x Exchange, dryRun bool) (created bool, err error) {
+func (g *Gateway) DeclareExchange(ctx context.Context, c queueapi.Caller, x Exchange, dryRun bool) (created bool, err error) {
 	if err := x.CheckType(); err != nil {
 		return false, unmet(err)
 	}
 	if x.Name == "" {
 		return false, errDefaultExchange
 	}
-	needs := []front.Need{need(front.OpCreate, x.VirtualHost, x.Name)}
+	needs := []queueapi.Need{need(queueapi.OpCreate, x.VirtualHost, x.Name)}
 	if alternate, has := x.Alternate(); has {
-		needs = append(needs, need(front.OpRead, x.VirtualHost, x.Name), need(front.OpPublish, x.VirtualHost, alternate))
+		needs = append(needs, need(queueapi.OpRead, x.VirtualHost, x.Name), need(queueapi.OpPublish, x.VirtualHost, alternate))
 	}
 	x.Bound = false
 	return repeated(func() (bool, error) {
 		if has := g.current().Exchange(x.VirtualHost, x.Name); has != nil {
 			if !g.queues.May(c, needs[0]) {
-				if err := g.queues.Allow(c, need(front.OpDescribe, x.VirtualHost, x.Name)); err != nil {
+				if err := g.queues.Allow(c, need(queueapi.OpDescribe, x.VirtualHost, x.Name)); err != nil {
 					return false, err
 				}
 			}
@@ -59,19 +59,19 @@ func (g *Gateway) DeclareExchange(ctx context.Context, c front.Caller, x Exchang
 	})
 }
 
-func writeExchange(x *Exchange, version uint64) front.Change {
-	return front.Change{Key: x.DefinitionKey(), Value: x.DefinitionValue(), Owners: hostOwners(x.VirtualHost), Checked: true, Version: version}
+func writeExchange(x *Exchange, version uint64) queueapi.Change {
+	return queueapi.Change{Key: x.DefinitionKey(), Value: x.DefinitionValue(), Owners: hostOwners(x.VirtualHost), Checked: true, Version: version}
 }
 
 // DeleteExchange deletes an exchange with its bindings. A missing one is no error.
-func (g *Gateway) DeleteExchange(ctx context.Context, c front.Caller, virtualHost, name string, ifUnused bool) error {
+func (g *Gateway) DeleteExchange(ctx context.Context, c queueapi.Caller, virtualHost, name string, ifUnused bool) error {
 	switch {
 	case name == "":
 		return errDefaultExchange
 	case strings.HasPrefix(name, reservedPrefix):
 		return errorf(AccessRefused, "deletion of system %s not allowed", route.Describe("exchange", virtualHost, name))
 	}
-	needs := []front.Need{need(front.OpDelete, virtualHost, name)}
+	needs := []queueapi.Need{need(queueapi.OpDelete, virtualHost, name)}
 	if err := g.queues.Allow(c, needs...); err != nil {
 		return translate(err)
 	}
@@ -83,7 +83,7 @@ func (g *Gateway) DeleteExchange(ctx context.Context, c front.Caller, virtualHos
 		case ifUnused && v.IsSource(x):
 			return false, errorf(PreconditionFailed, "%s in use", x)
 		default:
-			return true, g.define(ctx, c, needs, false, front.Change{Key: x.DefinitionKey(), Remove: true, Checked: true, Version: x.Version})
+			return true, g.define(ctx, c, needs, false, queueapi.Change{Key: x.DefinitionKey(), Remove: true, Checked: true, Version: x.Version})
 		}
 	})
 	g.deleteUnbound(ctx)
@@ -94,16 +94,16 @@ func (g *Gateway) DeleteExchange(ctx context.Context, c front.Caller, virtualHos
 // chain. After a failure the janitor tries again.
 func (g *Gateway) deleteUnbound(ctx context.Context) (done bool) {
 	for {
-		var changes []front.Change
+		var changes []queueapi.Change
 		for x := range g.current().Unbound() {
-			if changes = append(changes, front.Change{Key: x.DefinitionKey(), Remove: true, Checked: true, Version: x.Version}); len(changes) == mostChanges {
+			if changes = append(changes, queueapi.Change{Key: x.DefinitionKey(), Remove: true, Checked: true, Version: x.Version}); len(changes) == mostChanges {
 				break
 			}
 		}
 		if len(changes) == 0 {
 			return true
 		}
-		if err := g.define(ctx, front.Caller{}, nil, false, changes...); err != nil && kindOf(err) != front.Outdated {
+		if err := g.define(ctx, queueapi.Caller{}, nil, false, changes...); err != nil && kindOf(err) != queueapi.Outdated {
 			return false
 		}
 	}
@@ -113,21 +113,21 @@ func (g *Gateway) deleteUnbound(ctx context.Context) (done bool) {
 const mostChanges = 200
 
 // bindingNeeds returns the rights for a route: to read its source, and to write to its target.
-func (g *Gateway) bindingNeeds(b *Binding) []front.Need {
-	target := need(front.OpPublish, b.VirtualHost, b.Destination)
+func (g *Gateway) bindingNeeds(b *Binding) []queueapi.Need {
+	target := need(queueapi.OpPublish, b.VirtualHost, b.Destination)
 	if !b.ToExchange {
-		target = g.needOf(front.OpPublish, route.Name{VirtualHost: b.VirtualHost, Name: b.Destination})
+		target = g.needOf(queueapi.OpPublish, route.Name{VirtualHost: b.VirtualHost, Name: b.Destination})
 	}
-	return []front.Need{need(front.OpRead, b.VirtualHost, b.Source), target}
+	return []queueapi.Need{need(queueapi.OpRead, b.VirtualHost, b.Source), target}
 }
 
 // Bind makes a binding, unless it exists. It holds on every node when Bind returns.
-func (g *Gateway) Bind(ctx context.Context, c front.Caller, b Binding, dryRun bool) (created bool, err error) {
+func (g *Gateway) Bind(ctx context.Context, c queueapi.Caller, b Binding, dryRun bool) (created bool, err error) {
 	return g.bind(ctx, c, nil, &b, dryRun)
 }
 
 // checkBinding is what Bind and Unbind refuse.
-func (g *Gateway) checkBinding(c front.Caller, b *Binding) error {
+func (g *Gateway) checkBinding(c queueapi.Caller, b *Binding) error {
 	if b.Source == "" || b.ToExchange && b.Destination == "" {
 		return errDefaultExchange
 	}
@@ -145,7 +145,7 @@ func (g *Gateway) checkDestination(by *conn, b *Binding) error {
 	return g.checkOwner(g.queueIn(g.current(), route.Name{VirtualHost: b.VirtualHost, Name: b.Destination}), by)
 }
 
-func (g *Gateway) bind(ctx context.Context, c front.Caller, by *conn, b *Binding, dryRun bool) (created bool, err error) {
+func (g *Gateway) bind(ctx context.Context, c queueapi.Caller, by *conn, b *Binding, dryRun bool) (created bool, err error) {
 	if err := g.checkBinding(c, b); err != nil {
 		return false, err
 	}
@@ -176,7 +176,7 @@ func (g *Gateway) bind(ctx context.Context, c front.Caller, by *conn, b *Binding
 			g.queues.Spread(ctx) // another client may still wait for that
 			return false, nil
 		}
-		changes := []front.Change{{Key: b.DefinitionKey(), Value: b.DefinitionValue(), Owners: append(owners, exchangeOwners(source)...)}}
+		changes := []queueapi.Change{{Key: b.DefinitionKey(), Value: b.DefinitionValue(), Owners: append(owners, exchangeOwners(source)...)}}
 		if source.AutoDelete { // its new version also stops a deletion that is under way
 			bound := *source
 			bound.Bound = true
@@ -186,15 +186,15 @@ func (g *Gateway) bind(ctx context.Context, c front.Caller, by *conn, b *Binding
 	})
 }
 
-func exchangeOwners(x *Exchange) []front.Owner {
+func exchangeOwners(x *Exchange) []queueapi.Owner {
 	if x.Version == 0 {
 		return hostOwners(x.VirtualHost)
 	}
-	return []front.Owner{cluster.DefinitionOwner(x.DefinitionKey())}
+	return []queueapi.Owner{cluster.DefinitionOwner(x.DefinitionKey())}
 }
 
 // destinationOwners returns what takes a binding along when its destination goes.
-func (g *Gateway) destinationOwners(ctx context.Context, b *Binding) ([]front.Owner, error) {
+func (g *Gateway) destinationOwners(ctx context.Context, b *Binding) ([]queueapi.Owner, error) {
 	if b.ToExchange {
 		x, err := g.findExchange(ctx, b.VirtualHost, b.Destination)
 		if err != nil {
@@ -207,22 +207,20 @@ func (g *Gateway) destinationOwners(ctx context.Context, b *Binding) ([]front.Ow
 		return nil, err
 	}
 	if q != nil && q.Exclusive {
-		return []front.Owner{cluster.DefinitionOwner(q.DefinitionKey())}, nil
+		return []queueapi.Owner{cluster.DefinitionOwner(q.DefinitionKey())}, nil
 	}
 	if q != nil {
-		if t := g.current().topicOf(q.Topic); t != nil {
-			return []front.Owner{cluster.TopicOwner(t.ID)}, nil
-		}
+		return q.Entry.Owners(), nil
 	}
 	return nil, missing("queue", b.VirtualHost, b.Destination)
 }
 
 // Unbind removes a binding. A missing one is no error.
-func (g *Gateway) Unbind(ctx context.Context, c front.Caller, b Binding) error {
+func (g *Gateway) Unbind(ctx context.Context, c queueapi.Caller, b Binding) error {
 	return g.unbind(ctx, c, nil, &b)
 }
 
-func (g *Gateway) unbind(ctx context.Context, c front.Caller, by *conn, b *Binding) error {
+func (g *Gateway) unbind(ctx context.Context, c queueapi.Caller, by *conn, b *Binding) error {
 	if err := g.checkBinding(c, b); err != nil {
 		return err
 	}
@@ -232,7 +230,7 @@ func (g *Gateway) unbind(ctx context.Context, c front.Caller, by *conn, b *Bindi
 	if err := g.checkDestination(by, b); err != nil {
 		return err
 	}
-	err := g.define(ctx, c, g.bindingNeeds(b), false, front.Change{Key: b.DefinitionKey(), Remove: true})
+	err := g.define(ctx, c, g.bindingNeeds(b), false, queueapi.Change{Key: b.DefinitionKey(), Remove: true})
 	g.deleteUnbound(ctx)
 	return translate(err)
 }

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // maxExclusive is how many exclusive queues a node has.
@@ -22,6 +22,9 @@ func (g *Gateway) memoryQueue(name route.Name) *memoryQueue {
 // createExclusive makes a queue in memory, and a definition by which other nodes find it. The caller holds
 // the lock of the name.
 func (g *Gateway) createExclusive(ctx context.Context, owner *conn, v *view, q *Queue) error {
+	if err := g.checkHost(ctx, q.VirtualHost); err != nil {
+		return err
+	}
 	needs := creationNeeds(q, aclOf(q.ID()))
 	if err := g.queues.Allow(owner.caller, needs...); err != nil {
 		return err
@@ -34,14 +37,15 @@ func (g *Gateway) createExclusive(ctx context.Context, owner *conn, v *view, q *
 	if full {
 		return errorf(ResourceError, "this node has %d exclusive queues, which is the limit; connect to another node", maxExclusive)
 	}
-	if old != nil { // another node has taken its name meanwhile
+	if old != nil { // another node has fenced it, or taken its name
+		old.closeFenced()
 		g.dropExclusive(old)
 	}
 	g.mu.Lock()
 	g.mu.exclusive[q.ID()], owner.exclusive[m] = m, struct{}{}
 	g.mu.Unlock()
 	_, run := g.queues.ThisRun()
-	if err := g.define(ctx, owner.caller, needs, false, writing(replace(v, q), q, run)...); err != nil {
+	if err := g.define(ctx, owner.caller, needs, false, writing(v, q, run)...); err != nil {
 		g.dropExclusive(m)
 		g.leaveOver(q.ID())
 		return err
@@ -60,15 +64,6 @@ func (g *Gateway) dropExclusive(m *memoryQueue) {
 	m.end()
 }
 
-// checkExclusive drops a queue whose name another node has taken, because it took this node for dead.
-func (g *Gateway) checkExclusive(name route.Name) {
-	if m := g.memoryQueue(name); m != nil && m.defined.Load() {
-		if q := g.current().Queue(name); q == nil || !q.Exclusive || q.Node != g.node {
-			g.dropExclusive(m)
-		}
-	}
-}
-
 // removeExclusive deletes queues. If their definitions cannot be removed now, the janitor does that.
 func (g *Gateway) removeExclusive(ctx context.Context, queues ...*memoryQueue) {
 	names := make([]route.Name, len(queues))
@@ -76,7 +71,10 @@ func (g *Gateway) removeExclusive(ctx context.Context, queues ...*memoryQueue) {
 		g.dropExclusive(m)
 		names[i] = m.queue.ID()
 	}
-	if g.open.Err() == nil { // otherwise they count no more, and go with this run of the node
+	switch {
+	case !g.queues.HearsMajority(): // the client must not wait for that
+		g.leaveOver(names...)
+	case g.open.Err() == nil, g.queues.NumNodes() > 1: // publishers on other nodes would wait for a node that has stopped
 		g.undefine(ctx, names)
 	}
 }
@@ -85,14 +83,14 @@ func (g *Gateway) removeExclusive(ctx context.Context, queues ...*memoryQueue) {
 func (g *Gateway) undefine(ctx context.Context, names []route.Name) (done bool) {
 	done = true
 	for some := range slices.Chunk(names, mostChanges) {
-		var changes []front.Change
+		var changes []queueapi.Change
 		v := g.current() // first, because a queue is in memory before it is defined
 		for _, name := range some {
 			if q := v.Queue(name); q != nil && q.Exclusive && q.Node == g.node && g.memoryQueue(name) == nil {
 				changes = append(changes, replace(v, q))
 			}
 		}
-		if len(changes) > 0 && g.define(ctx, front.Caller{}, nil, false, changes...) != nil {
+		if len(changes) > 0 && g.define(ctx, queueapi.Caller{}, nil, false, changes...) != nil {
 			g.leaveOver(some...)
 			done = false
 		}
@@ -132,18 +130,16 @@ func (g *Gateway) removeLeftovers(ctx context.Context) (done bool) {
 	return g.undefine(ctx, names)
 }
 
-// pushHere gives a message to an exclusive queue or a consumer of direct reply-to on this node. It returns
-// false if that refuses it. A message for one that is gone is dropped.
-func (g *Gateway) pushHere(to route.Name, m *message.Message, delay time.Duration) bool {
-	g.mu.Lock()
-	q, k := g.mu.exclusive[to], g.mu.replies[to]
-	g.mu.Unlock()
-	switch {
-	case q != nil:
-		return q.push(m, delay)
-	case k != nil:
-		_, sent := k.deliver(&job{message: m, deliveries: 1})
-		return sent
+// formerOwnerWithin is how long a node takes to remove the exclusive queues of a client that it has dismissed.
+const formerOwnerWithin = 2 * time.Second
+
+// awaitFormerOwner waits a moment while an exclusive queue may be that of a connection which has just been closed.
+// Its client may be the one that declares it again.
+func (g *Gateway) awaitFormerOwner(ctx context.Context, name route.Name) {
+	for until := time.Now().Add(formerOwnerWithin); time.Now().Before(until); {
+		q, m := g.queueIn(g.current(), name), g.memoryQueue(name)
+		if q == nil || !q.Exclusive || m != nil && m.owner.ctx.Err() == nil || !wait.For(ctx, tidyPause) {
+			return
+		}
 	}
-	return true
 }

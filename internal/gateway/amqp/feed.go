@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -16,16 +16,18 @@ import (
 type feed struct {
 	g      *Gateway
 	queue  *Queue
-	topic  cluster.TopicID
-	holder *front.Holder // only for its goroutine
-	woken  chan struct{} // capacity 1
-	claim  claim         // only for its goroutine
+	key    feedKey
+	holder *queueapi.Holder // only for its goroutine
+	woken  chan struct{}    // capacity 1
+	claim  claim            // only for its goroutine
 
 	mu struct {
 		sync.Mutex
 		roster
-		held     map[front.Place]hold
-		pending  []front.Settlement
+		getters  map[*channel]*worker
+		claimed  bool // as claim.held
+		held     map[queueapi.Place]hold
+		pending  []queueapi.Settlement
 		settleAt time.Time // when pending must be sent
 		renewAt  time.Time // when to look at held; zero: it is empty
 		gets     []*getting
@@ -34,17 +36,32 @@ type feed struct {
 	}
 }
 
+// feedKey is the place of a queue's feed. A later queue on the same topic takes it over.
+type feedKey struct {
+	topic cluster.TopicID
+	group string // empty: it has the topic's name
+}
+
+func feedKeyOf(e queueapi.Entry) feedKey {
+	if e.Group == e.Topic {
+		return feedKey{topic: e.Log.ID}
+	}
+	return feedKey{e.Log.ID, e.Group}
+}
+
 // hold is a message that a channel has.
 type hold struct {
-	channel  *channel
-	tag      uint64
-	extended time.Time
-	deadline time.Time // for the client's answer
+	by        *worker
+	tag       uint64
+	since     int64     // in milliseconds since 1970
+	confirmed time.Time // the beginning of the last round that has stored its lease
+	deadline  time.Time // for the client's answer, by Gateway.now
 }
 
 // getting is a basic.get that waits for its answer.
 type getting struct {
 	channel *channel
+	worker  *worker
 	noAck   bool
 	until   time.Time
 	found   bool
@@ -58,10 +75,10 @@ const (
 	answerWithin = 20 * time.Second
 )
 
-func (g *Gateway) feedAt(topic cluster.TopicID) *feed {
+func (g *Gateway) feedAt(key feedKey) *feed {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.mu.feeds[topic]
+	return g.mu.feeds[key]
 }
 
 // feedOf returns the feed of a queue, or nil. q may be nil.
@@ -69,8 +86,8 @@ func (g *Gateway) feedOf(q *Queue) *feed {
 	if q == nil || q.Exclusive {
 		return nil
 	}
-	if t := g.queues.Definitions().Topic(q.Topic); t != nil {
-		return g.feedAt(t.ID)
+	if f := g.feedAt(feedKeyOf(q.Entry)); f != nil && f.queue.Entry.ID == q.Entry.ID {
+		return f
 	}
 	return nil
 }
@@ -79,20 +96,24 @@ func (g *Gateway) feedOf(q *Queue) *feed {
 func (g *Gateway) withFeed(q *Queue, use func(*feed) error) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	t := g.current().topicOf(q.Topic)
-	if t == nil || g.mu.stopped {
+	if g.mu.stopped || q.Exclusive || !g.queues.Definitions().Current(q.Entry).Works() {
 		return missing("queue", q.VirtualHost, q.Name)
 	}
-	f := g.mu.feeds[t.ID]
+	key := feedKeyOf(q.Entry)
+	f := g.mu.feeds[key]
 	if f != nil {
+		if f.queue.Entry.ID != q.Entry.ID {
+			f.end()
+		}
 		if f.mu.Lock(); f.mu.gone {
 			f.mu.Unlock()
 			f = nil
 		}
 	}
 	if f == nil {
-		f = &feed{g: g, queue: q, topic: t.ID, holder: g.queues.NewHolder(t, q.Topic), woken: make(chan struct{}, 1)}
-		f.mu.held, g.mu.feeds[t.ID] = map[front.Place]hold{}, f
+		f = &feed{g: g, queue: q, key: key, holder: g.queues.NewHolder(q.Entry), woken: make(chan struct{}, 1)}
+		f.mu.held, g.mu.feeds[key], g.mu.unchecked[f] = map[queueapi.Place]hold{}, f, true
+		f.mu.getters = map[*channel]*worker{}
 		f.mu.Lock()
 		g.tasks.Go(f.run)
 	}
@@ -119,7 +140,9 @@ func (f *feed) wake() { signal(f.woken) }
 func (f *feed) use() use {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.mu.use()
+	u := f.mu.use()
+	u.unacknowledged = int64(len(f.mu.held))
+	return u
 }
 
 func (f *feed) anyRoom() bool {
@@ -128,12 +151,14 @@ func (f *feed) anyRoom() bool {
 	return f.mu.anyRoom()
 }
 
-func (f *feed) settle(ch *channel, deliveries []delivery, verdict front.Verdict) {
+func (f *feed) settle(ch *channel, deliveries []delivery, verdict queueapi.Verdict) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	ch.free(deliveries)
+	now := time.Now()
 	for _, d := range deliveries {
-		if h := f.mu.held[d.place]; h.channel == ch && h.tag == d.tag { // otherwise its lease was lost
+		if h, ok := f.mu.held[d.place]; ok && h.by.channel == ch && h.tag == d.tag { // otherwise its lease was lost
+			h.by.finish(now, h.tag)
 			delete(f.mu.held, d.place)
 			f.toSettle(d.place, verdict)
 		}
@@ -142,14 +167,14 @@ func (f *feed) settle(ch *channel, deliveries []delivery, verdict front.Verdict)
 }
 
 // toSettle adds a settlement to the next round. The caller holds mu.
-func (f *feed) toSettle(place front.Place, verdict front.Verdict) {
+func (f *feed) toSettle(place queueapi.Place, verdict queueapi.Verdict) {
 	switch {
-	case verdict != front.Ack || f.queue.Version == 0: // in another protocol's queue, the next job may wait for it
+	case verdict != queueapi.Ack || f.queue.Version == 0 || f.queue.Foreign: // in another protocol's queue, the next job may wait for it
 		f.mu.settleAt = time.Time{}
 	case len(f.mu.pending) == 0:
 		f.mu.settleAt = time.Now().Add(ackLinger)
 	}
-	f.mu.pending = append(f.mu.pending, front.Settlement{Place: place, Verdict: verdict})
+	f.mu.pending = append(f.mu.pending, queueapi.Settlement{Place: place, Verdict: verdict})
 }
 
 // sync waits until the settlements so far are stored, and the consumers have got what is ready for them.
@@ -180,7 +205,7 @@ func (g *Gateway) syncFeed(ctx context.Context, q *Queue) {
 
 // awaitDeadLetters gives the queue a moment to route its dead letters, so that a client which has rejected
 // a message finds it in the next queue.
-func (f *feed) awaitDeadLetters(ctx context.Context, c front.Caller) {
+func (f *feed) awaitDeadLetters(ctx context.Context, c queueapi.Caller) {
 	for pause := time.Millisecond; f.queue.Rules.DeadExchange != nil && pause < 200*time.Millisecond; pause *= 2 {
 		if n, err := f.g.queues.Count(ctx, c, fanfoldQueue(f.queue)); err != nil || n.Dead == 0 || !wait.For(ctx, pause) {
 			return
@@ -194,8 +219,9 @@ func (g *Gateway) getStored(ch *channel, q *Queue, noAck bool) (found bool, _ er
 	if f := g.feedOf(q); f != nil && f.anyRoom() { // consumers come first
 		f.sync(ctx)
 	}
-	get := &getting{channel: ch, noAck: noAck, until: time.Now().Add(answerWithin), done: make(chan error, 1)}
+	get := &getting{channel: ch, noAck: noAck, until: g.now().Add(answerWithin), done: make(chan error, 1)}
 	err := g.withFeed(q, func(f *feed) error {
+		get.worker = f.getter(ch, noAck)
 		if f.mu.gets = append(f.mu.gets, get); noAck {
 			ch.awaits(f, false)
 		}
@@ -206,7 +232,7 @@ func (g *Gateway) getStored(ch *channel, q *Queue, noAck bool) (found bool, _ er
 	}
 	select {
 	case err := <-get.done:
-		if err == nil && !get.found && g.queues.Rules(q.Topic).DropOldest {
+		if err == nil && !get.found && g.queues.Config(q.Entry.Key()).DropOldest {
 			g.syncFeed(ctx, q) // otherwise the queue takes the get for a free consumer, and exceeds its length for it
 		}
 		return get.found, err
@@ -215,12 +241,10 @@ func (g *Gateway) getStored(ch *channel, q *Queue, noAck bool) (found bool, _ er
 	}
 }
 
-// metadataChanged ends the feed of a queue that is deleted.
-func (f *feed) metadataChanged(v *view) {
-	if t := v.topicOf(f.queue.Topic); t == nil || t.ID != f.topic {
+// endIfDeleted ends the feed if its queue is deleted.
+func (f *feed) endIfDeleted() {
+	if !f.g.queues.Definitions().Current(f.queue.Entry).Works() {
 		f.end()
-	} else if f.queue.Rules.SingleActive {
-		f.wake()
 	}
 }
 

@@ -4,14 +4,15 @@ import (
 	"slices"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
 const (
-	// renewEvery is how often leases are extended. One is at most twice as old then.
-	renewEvery = front.HoldFor / 5
+	// renewEvery is how often leases are extended. Those of less than half that age are left for the next time.
+	renewEvery = queueapi.HoldFor / 5
 	// feedStays is how long a feed without work waits for the next get or consumer.
 	feedStays = 2 * time.Second
 	// turnPause is how long a feed lets other nodes take their share, before it asks again.
@@ -24,18 +25,20 @@ var roundBackoff = wait.Backoff{First: 10 * time.Millisecond, Max: 250 * time.Mi
 
 // round is one call to the queue.
 type round struct {
-	settlements []front.Settlement
-	demand      front.Demand
-	caller      front.Caller // for whom it takes
-	gets        int          // it takes for so many of the first gets, and not for consumers
-	syncs       int          // so many of the first syncs were there before it
+	began       time.Time
+	settlements []queueapi.Settlement
+	demand      queueapi.Demand
+	caller      queueapi.Caller // for whom it takes
+	gets        int             // it takes for so many of the first gets, and not for consumers
+	syncs       int             // so many of the first syncs were there before it
 }
 
 // pace is what a feed's goroutine knows of its last rounds.
 type pace struct {
-	drained    bool      // nothing was left, so the next take waits for Holder.Ready
-	leftAt     time.Time // when it last got none of the ready jobs, which may be for other nodes
-	notBefore  time.Time // a quota allows no take for consumers until then
+	drained    bool                              // nothing was left, so the next take waits for Holder.Ready
+	leftAt     time.Time                         // when it last got none of the ready jobs, which may be for other nodes
+	throttled  map[principal.Principal]time.Time // until when their quotas allow no take for these users
+	sweptAt    time.Time                         // when it last called forgetGetters
 	idleSince  time.Time
 	failures   int
 	syncRounds int
@@ -45,15 +48,16 @@ func (f *feed) run() {
 	defer f.retire()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
-	for p := (pace{idleSince: time.Now()}); f.g.running.Err() == nil; {
+	for p := (pace{idleSince: time.Now(), throttled: map[principal.Principal]time.Time{}}); f.g.running.Err() == nil; {
+		began := time.Now() // before the claim is looked at, which a stall can make outdated
 		active, look := f.followClaim()
 		r, due, next, over := f.plan(&p, active)
 		if over {
 			return
 		}
-		if due {
+		if r.began = began; due {
 			result, err := f.holder.Round(f.g.running, r.caller, r.settlements, r.demand)
-			if kindOf(err) == front.NotFound {
+			if kindOf(err) == queueapi.NotFound {
 				return
 			}
 			if f.apply(&p, &r, &result, err); p.failures > 0 {
@@ -96,8 +100,9 @@ func (f *feed) retire() {
 	f.end()
 	f.g.mu.Lock()
 	defer f.g.mu.Unlock()
-	if f.g.mu.feeds[f.topic] == f {
-		delete(f.g.mu.feeds, f.topic)
+	delete(f.g.mu.unchecked, f)
+	if f.g.mu.feeds[f.key] == f {
+		delete(f.g.mu.feeds, f.key)
 	}
 }
 
@@ -107,8 +112,14 @@ func (f *feed) plan(p *pace, active bool) (r round, due bool, next time.Time, ov
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	m, now := &f.mu, time.Now()
+	if m.claimed = f.claim.held; now.Sub(p.sweptAt) >= feedStays {
+		p.sweptAt = now
+		f.forgetGetters(now)
+	}
 	if len(m.consumers)+len(m.held)+len(m.pending)+len(m.gets)+len(m.syncs) > 0 || f.claim.held {
 		p.idleSince = now
+	} else if len(m.getters) > 0 {
+		next = p.sweptAt.Add(feedStays)
 	} else if next = p.idleSince.Add(feedStays); !now.Before(next) {
 		m.gone = true
 	}
@@ -121,14 +132,13 @@ func (f *feed) plan(p *pace, active bool) (r round, due bool, next time.Time, ov
 	switch {
 	case len(m.gets) > 0:
 		r.caller = m.gets[0].channel.c.caller
-		for r.gets < min(len(m.gets), front.MaxHeld) && m.gets[r.gets].channel.c.caller.Principal == r.caller.Principal {
+		for r.gets < min(len(m.gets), queueapi.MaxHeld) && m.gets[r.gets].channel.c.caller.Principal == r.caller.Principal {
 			r.gets++
 		}
 		r.demand.Most = r.gets
-	case now.Before(p.notBefore):
-		next = earliest(next, p.notBefore)
 	case active:
-		r.caller, r.demand = f.demand()
+		next = earliest(next, p.endThrottles(now))
+		r.caller, r.demand = f.demand(p.throttled)
 	}
 	settle := len(m.pending) > 0 && !now.Before(m.settleAt)
 	if due = settle || len(r.settlements)+len(m.gets)+len(m.syncs) > 0 || r.demand.Most > 0 && !p.drained; due {
@@ -139,37 +149,50 @@ func (f *feed) plan(p *pace, active bool) (r round, due bool, next time.Time, ov
 	return r, due, earliest(next, m.renewAt), false
 }
 
+// endThrottles forgets the users that may take again, and returns when the next one may, or zero.
+func (p *pace) endThrottles(now time.Time) (next time.Time) {
+	for user, until := range p.throttled {
+		if now.Before(until) {
+			next = earliest(next, until)
+		} else {
+			delete(p.throttled, user)
+		}
+	}
+	return next
+}
+
 // demand returns the room of the consumer whose turn it is, and of the others with its user and priority.
 // Rights and quotas are a user's, so one take is for one user. The caller holds mu.
-func (f *feed) demand() (c front.Caller, d front.Demand) {
+func (f *feed) demand(throttled map[principal.Principal]time.Time) (c queueapi.Caller, d queueapi.Demand) {
 	var first *consumer
 	for _, k := range f.mu.active() {
-		if first != nil && (k.priority != first.priority || d.Consumers == front.MaxHeld) {
+		if first != nil && (k.priority != first.priority || d.Consumers == queueapi.MaxHeld) {
 			break
 		}
-		if first != nil && k.channel.c.caller.Principal != c.Principal {
+		user := k.channel.c.caller.Principal
+		if _, waits := throttled[user]; waits || first != nil && user != c.Principal {
 			continue
 		}
 		room := k.free()
 		if first == nil && room > 0 {
 			first, c, d.Priority = k, k.channel.c.caller, k.priority
 		}
-		d.Most, d.Consumers = min(d.Most+room, front.MaxHeld), d.Consumers+min(room, 1)
+		d.Most, d.Consumers = min(d.Most+room, queueapi.MaxHeld), d.Consumers+min(room, 1)
 	}
 	return c, d
 }
 
 // renewals returns the leases to extend, and closes the channels that have kept a message for too long.
 // The caller holds mu.
-func (f *feed) renewals(now time.Time) (all []front.Settlement) {
+func (f *feed) renewals(now time.Time) (all []queueapi.Settlement) {
+	ran := f.g.now()
 	for place, h := range f.mu.held {
-		if now.After(h.deadline) {
-			h.channel.fail(errorf(PreconditionFailed, "delivery acknowledgement on channel %d timed out for %s. "+
-				"The time can be set with x-consumer-timeout; the default is 30 minutes", h.channel.id, f.queue))
+		if ran.After(h.deadline) {
+			h.by.channel.fail(errorf(PreconditionFailed, "delivery acknowledgement on channel %d timed out for %s. "+
+				"The time can be set with x-consumer-timeout; the default is 30 minutes", h.by.channel.id, f.queue))
 		}
-		if now.Sub(h.extended) >= renewEvery {
-			h.extended = now
-			f.mu.held[place], all = h, append(all, front.Settlement{Place: place, Verdict: front.Extend})
+		if now.Sub(h.confirmed) >= renewEvery/2 {
+			all = append(all, queueapi.Settlement{Place: place, Verdict: queueapi.Extend})
 		}
 	}
 	if f.mu.renewAt = now.Add(renewEvery); len(f.mu.held) == 0 {
@@ -179,23 +202,19 @@ func (f *feed) renewals(now time.Time) (all []front.Settlement) {
 }
 
 // apply takes the result of a round.
-func (f *feed) apply(p *pace, r *round, result *front.Round, err error) {
+func (f *feed) apply(p *pace, r *round, result *queueapi.Round, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	m, now := &f.mu, time.Now()
 	if m.gone {
 		return
 	}
-	for _, s := range result.Unsettled {
-		if s.Verdict != front.Extend {
-			f.toSettle(s.Place, s.Verdict)
-		} else if h, ok := m.held[s.Place]; ok {
-			h.extended = time.Time{}
-			m.held[s.Place], m.renewAt = h, now
+	f.noteSettled(r, result, now)
+	if len(result.Jobs) > 0 && now.Sub(r.began) >= giveUpAfter { // others may have them by now
+		for i := range result.Jobs {
+			f.toSettle(queueapi.Place{Partition: result.Jobs[i].Partition, Offset: result.Jobs[i].Offset}, queueapi.Return)
 		}
-	}
-	for _, place := range result.Lost {
-		f.lose(place)
+		result.Jobs, err = nil, errorf(InternalError, "%s has answered too late; try again", f.queue)
 	}
 	returned := f.handOut(r, result, err, now)
 	if p.failures++; err == nil || len(result.Jobs) > 0 {
@@ -205,7 +224,7 @@ func (f *feed) apply(p *pace, r *round, result *front.Round, err error) {
 	case r.gets > 0:
 		p.drained = false
 	case pause > 0:
-		p.notBefore = now.Add(pause)
+		p.throttled[r.caller.Principal] = now.Add(pause)
 	case result.Refused != nil:
 		f.refuse(r.caller, result.Refused)
 	case r.demand.Most > 0:
@@ -227,40 +246,66 @@ func (f *feed) apply(p *pace, r *round, result *front.Round, err error) {
 	}
 }
 
+// noteSettled notes which leases a round has extended or lost, and repeats what it could not store. The caller holds mu.
+func (f *feed) noteSettled(r *round, result *queueapi.Round, now time.Time) {
+	failed := map[int32]bool{} // a partition stores all of its settlements, or none
+	for _, s := range result.Unsettled {
+		if failed[s.Partition] = true; s.Verdict == queueapi.Extend {
+			f.mu.renewAt = now
+		} else {
+			f.toSettle(s.Place, s.Verdict)
+		}
+	}
+	for _, place := range result.Lost {
+		f.lose(place)
+	}
+	for _, s := range r.settlements {
+		if s.Verdict != queueapi.Extend || failed[s.Partition] {
+			continue
+		}
+		if h, ok := f.mu.held[s.Place]; ok {
+			h.confirmed = r.began
+			f.mu.held[s.Place] = h
+		}
+	}
+}
+
 // handOut gives the jobs of a round to gets or consumers. It reports whether some have to go back. The caller holds mu.
-func (f *feed) handOut(r *round, result *front.Round, err error, now time.Time) (returned bool) {
+func (f *feed) handOut(r *round, result *queueapi.Round, err error, now time.Time) (returned bool) {
 	m := &f.mu
 	var msg message.Message
-	answered := 0
+	answered, ran := 0, f.g.now()
 	for i := range result.Jobs {
 		taken := &result.Jobs[i]
 		msg.FromRecord(f.queue.Name, taken.Key, taken.Value, taken.Headers)
-		j := &job{&msg, front.Place{Partition: taken.Partition, Offset: taken.Offset}, int(taken.Deliveries)}
+		j := &job{&msg, queueapi.Place{Partition: taken.Partition, Offset: taken.Offset}, int(taken.Deliveries)}
 		f.lose(j.place)
-		h, noAck := hold{extended: now}, false
+		h, noAck := hold{since: now.UnixMilli(), confirmed: r.began}, false
 		if r.gets > 0 {
 			get := m.gets[answered]
 			answered++
 			if h.tag, get.found = get.channel.answerGet(f, f.queue, j, result.Ready+int64(len(result.Jobs)-i-1), get.noAck); get.found {
-				h.channel, h.deadline, noAck = get.channel, now.Add(timeoutOf(f.queue)), get.noAck
+				h.by, h.deadline, noAck = get.worker, ran.Add(timeoutOf(f.queue)), get.noAck
 			}
 			get.done <- nil
 		} else if !returned { // later ones must not pass one that goes back
 			if k, tag := m.offer(j, &r.caller.Principal); k != nil {
-				h.channel, h.tag, h.deadline, noAck = k.channel, tag, now.Add(k.timeout), k.noAck
+				h.by, h.tag, h.deadline, noAck = k.worker, tag, ran.Add(k.timeout), k.noAck
 			}
 		}
 		switch {
-		case h.channel == nil:
-			f.toSettle(j.place, front.Return)
+		case h.by == nil:
+			f.toSettle(j.place, queueapi.Return)
 			returned = true
 		case noAck:
-			f.toSettle(j.place, front.Ack)
+			h.by.finished++
+			f.toSettle(j.place, queueapi.Ack)
 		default:
-			m.held[j.place], m.renewAt = h, earliest(m.renewAt, now.Add(renewEvery))
+			h.by.begin(now, h.tag)
+			m.held[j.place], m.renewAt = h, earliest(m.renewAt, r.began.Add(renewEvery))
 		}
 	}
-	for ; len(result.Jobs) == 0 && answered < r.gets && (err == nil || now.After(m.gets[answered].until)); answered++ {
+	for ; len(result.Jobs) == 0 && answered < r.gets && (err == nil || ran.After(m.gets[answered].until)); answered++ {
 		if result.Refused != nil {
 			err = result.Refused
 		}
@@ -270,17 +315,8 @@ func (f *feed) handOut(r *round, result *front.Round, err error, now time.Time) 
 	return returned
 }
 
-// lose tells a channel that has a message that its lease has run out. The caller holds mu.
-func (f *feed) lose(place front.Place) {
-	if h, ok := f.mu.held[place]; ok {
-		delete(f.mu.held, place)
-		h.channel.fail(errorf(PreconditionFailed, "delivery %d on channel %d is not this client's any more: its node could not reach %s for %v, or an operator has removed it",
-			h.tag, h.channel.id, f.queue, front.HoldFor))
-	}
-}
-
 // refuse closes the channels of a caller that has lost its right to consume. The caller holds mu.
-func (f *feed) refuse(c front.Caller, why error) {
+func (f *feed) refuse(c queueapi.Caller, why error) {
 	for _, k := range f.mu.consumers {
 		if k.channel.c.caller == c {
 			k.channel.fail(why)

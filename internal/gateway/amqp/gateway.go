@@ -4,16 +4,16 @@ import (
 	"context"
 	"hash/maphash"
 	"log/slog"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
 	"github.com/fanfold/fanfold/internal/lock"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/wire"
 )
 
@@ -22,6 +22,8 @@ type (
 	Table = frame.Table
 	// Exchange is an exchange.
 	Exchange = route.Exchange
+	// Name is a name with its virtual host.
+	Name = route.Name
 	// Queue is a queue.
 	Queue = route.Queue
 	// Binding leads from an exchange to a queue or to another exchange.
@@ -30,7 +32,7 @@ type (
 
 // Gateway is AMQP on one node. All methods may be called from any goroutine, and their errors are an [*Error].
 type Gateway struct {
-	queues  *front.Service
+	queues  *queueapi.Service
 	node    int32
 	version string // of Fanfold
 	log     *wire.RateLog
@@ -50,36 +52,45 @@ type Gateway struct {
 	seed     maphash.Seed
 	tidy     chan struct{} // capacity 1: wakes the janitor
 
-	connections, strangers atomic.Int32 // strangers have not logged in yet
-	partial                atomic.Int64 // bytes of messages that are incomplete or not committed
-	inMemory               atomic.Int64 // bytes of messages in exclusive queues
-	outboxes               outboxes
+	connections atomic.Int32
+	strangers   gateway.Strangers
+	inMemory    atomic.Int64 // bytes of messages in exclusive queues, and of direct replies
+	behind      atomic.Int32 // connections that are behind (readers.go), and other nodes that have some
+	remotes     remotes
+	outboxes    outboxes
 
 	mu struct {
 		sync.Mutex
 		stopped   bool // no goroutine may start
 		conns     map[*conn]struct{}
-		feeds     map[cluster.TopicID]*feed
+		feeds     map[feedKey]*feed
+		unchecked map[*feed]bool // those whose entries follow has not seen yet
+		inboxes   map[uint64]*inbox
 		exclusive map[route.Name]*memoryQueue
-		replies   map[route.Name]*consumer // of direct reply-to, by the name that others publish to
-		used      map[route.Name]time.Time // the last use of queues that expire
-		removing  map[route.Name]bool      // queues that this node may be deleting because they are not used
-		leftovers map[route.Name]bool      // exclusive queues whose definitions may not be removed yet
+		replies   map[route.Name]*memoryQueue // of direct reply-to, by the name that others publish to
+		used      map[route.Name]time.Time    // the last use of queues that expire, by Gateway.now
+		firstUsed []route.Name                // the keys of used that the janitor has not seen yet
+		removing  map[route.Name]int64        // see markRemoving
+		leftovers map[route.Name]bool         // exclusive queues whose definitions may not be removed yet
 	}
 }
 
 // New returns a Gateway that routes the node's dead letters, and answers other nodes. It starts nothing.
 // Close it before the service.
-func New(queues *front.Service, version string, log *slog.Logger) *Gateway {
+func New(queues *queueapi.Service, version string, log *slog.Logger) *Gateway {
 	g := &Gateway{queues: queues, version: version, log: wire.NewRateLog(log), seed: maphash.MakeSeed(), tidy: make(chan struct{}, 1)}
 	g.node, _ = queues.ThisRun()
 	g.running, g.abort = context.WithCancel(context.Background())
 	g.open, g.close = context.WithCancel(g.running)
-	g.mu.conns, g.mu.feeds, g.mu.exclusive = map[*conn]struct{}{}, map[cluster.TopicID]*feed{}, map[route.Name]*memoryQueue{}
-	g.mu.replies, g.mu.used = map[route.Name]*consumer{}, map[route.Name]time.Time{}
+	g.mu.conns, g.mu.feeds, g.mu.exclusive = map[*conn]struct{}{}, map[feedKey]*feed{}, map[route.Name]*memoryQueue{}
+	g.mu.replies, g.mu.used = map[route.Name]*memoryQueue{}, map[route.Name]time.Time{}
+	g.mu.inboxes = map[uint64]*inbox{}
+	g.remotes = remotes{run: rand.Uint64() | 1, silent: map[int32]bool{}, behind: map[int32]map[route.Name]bool{}}
+	g.outboxes.limit = queues.Memory.Outboxes
 	g.outboxes.all = map[destination]*outbox{}
-	g.mu.leftovers, g.mu.removing = map[route.Name]bool{}, map[route.Name]bool{}
+	g.mu.leftovers, g.mu.removing, g.mu.unchecked = map[route.Name]bool{}, map[route.Name]int64{}, map[*feed]bool{}
 	queues.SetRouter(router{g})
+	queues.SetConsumers(g.workersHere)
 	queues.AnswerGateways(g.answerPeer)
 	return g
 }
@@ -93,8 +104,11 @@ func (g *Gateway) Serve(port gateway.Port) *Gateway {
 	g.registerMetrics()
 	g.serving.Store(true)
 	g.readers.Go(g.accept)
+	g.spawn(g.watchFences)
 	g.spawn(g.follow)
 	g.spawn(g.janitor)
+	g.spawn(g.watchLeases)
+	g.spawn(g.recheckRights)
 	return g
 }
 
@@ -116,7 +130,8 @@ func (g *Gateway) ConnectionMemory() int64 {
 	g.mu.Lock()
 	feeds := len(g.mu.feeds)
 	g.mu.Unlock()
-	return int64(g.Connections())*connectionBytes + int64(feeds)*feedBytes + g.partial.Load() + g.inMemory.Load() + g.outboxes.bytes.Load()
+	waiting := min(g.outboxes.bytes.Load(), g.outboxes.limit) // they count a message once for each queue, but share it
+	return int64(g.Connections())*connectionBytes + int64(feeds)*feedBytes + g.inMemory.Load() + waiting
 }
 
 // Close closes all connections with the code 320, after their messages are stored and their unacknowledged
@@ -160,12 +175,15 @@ func (g *Gateway) spawn(task func()) {
 	}
 }
 
-// lockName makes this node's declarations and deletions of a queue wait for each other.
+// lockName makes this node's changes of an exclusive queue, or of an auto-delete exchange, wait for each other.
 func (g *Gateway) lockName(name route.Name) (unlock func()) {
 	m := &g.names[maphash.Comparable(g.seed, name)%uint64(len(g.names))]
 	m.Lock()
 	return m.Unlock
 }
+
+// now returns the time by a clock that stands still with the process.
+func (g *Gateway) now() time.Time { return g.queues.Clock().Now() }
 
 // signal wakes whoever waits on a channel of capacity 1.
 func signal(c chan struct{}) {

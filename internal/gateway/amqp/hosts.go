@@ -5,7 +5,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // A virtual host has the ACLs of its default exchange.
@@ -20,21 +20,21 @@ func (g *Gateway) checkHost(ctx context.Context, name string) error {
 }
 
 // DeclareVirtualHost makes a virtual host, unless it exists.
-func (g *Gateway) DeclareVirtualHost(ctx context.Context, c front.Caller, name string, dryRun bool) (created bool, err error) {
+func (g *Gateway) DeclareVirtualHost(ctx context.Context, c queueapi.Caller, name string, dryRun bool) (created bool, err error) {
 	if name == "" || len(name) > frame.MaxShort {
 		return false, errorf(PreconditionFailed, "the name of a virtual host has from 1 to %d bytes", frame.MaxShort)
 	}
-	needs := []front.Need{need(front.OpCreate, name, "")}
+	needs := []queueapi.Need{need(queueapi.OpCreate, name, "")}
 	return repeated(func() (bool, error) {
 		if g.current().HasHost(name) {
 			return false, nil
 		}
-		return true, g.define(ctx, c, needs, dryRun, front.Change{Key: route.HostKey(name), Checked: true})
+		return true, g.define(ctx, c, needs, dryRun, queueapi.Change{Key: route.HostKey(name), Checked: true})
 	})
 }
 
 // define changes definitions, or with dryRun only checks the rights.
-func (g *Gateway) define(ctx context.Context, c front.Caller, needs []front.Need, dryRun bool, changes ...front.Change) error {
+func (g *Gateway) define(ctx context.Context, c queueapi.Caller, needs []queueapi.Need, dryRun bool, changes ...queueapi.Change) error {
 	if dryRun {
 		return g.queues.Allow(c, needs...)
 	}
@@ -43,8 +43,8 @@ func (g *Gateway) define(ctx context.Context, c front.Caller, needs []front.Need
 }
 
 // DeleteVirtualHost deletes a virtual host with its exchanges. It is refused while there are queues.
-func (g *Gateway) DeleteVirtualHost(ctx context.Context, c front.Caller, name string) error {
-	needs := []front.Need{need(front.OpDelete, name, "")}
+func (g *Gateway) DeleteVirtualHost(ctx context.Context, c queueapi.Caller, name string) error {
+	needs := []queueapi.Need{need(queueapi.OpDelete, name, "")}
 	if name == route.DefaultHost {
 		return errorf(AccessRefused, "the virtual host / cannot be deleted")
 	}
@@ -59,5 +59,5 @@ func (g *Gateway) DeleteVirtualHost(ctx context.Context, c front.Caller, name st
 	if n := len(g.allQueues(name)); n > 0 {
 		return errorf(PreconditionFailed, "vhost '%s' has %d queues; delete them first", name, n)
 	}
-	return translate(g.define(ctx, c, needs, false, front.Change{Key: route.HostKey(name), Remove: true}))
+	return translate(g.define(ctx, c, needs, false, queueapi.Change{Key: route.HostKey(name), Remove: true}))
 }

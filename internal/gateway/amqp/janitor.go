@@ -2,11 +2,10 @@ package amqp
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -15,27 +14,46 @@ import (
 func (g *Gateway) follow() {
 	for last := g.queues.Definitions(); ; {
 		changed := g.queues.Changed()
-		if v := g.current(); v.defs != last {
-			for key := range v.defs.ChangedSince(last) {
-				if name, ok := route.QueueOfKey(key); ok {
-					g.checkExclusive(name)
+		now := g.checkNewFeeds()
+		for key := range now.ChangedSince(last) {
+			if name, ok := route.QueueOfKey(key); ok {
+				g.checkExclusive(name)
+			} else if of, ok := feedOfClaim(key); ok {
+				if f := g.feedAt(of); f != nil {
+					f.wake()
 				}
 			}
-			g.mu.Lock()
-			feeds := slices.Collect(maps.Values(g.mu.feeds))
-			g.mu.Unlock()
-			for _, f := range feeds {
-				f.metadataChanged(g.current())
+		}
+		for _, e := range now.GoneSince(last) {
+			if f := g.feedAt(feedKeyOf(e)); f != nil {
+				f.endIfDeleted()
 			}
-			last = v.defs
+		}
+		if now != last {
 			signal(g.tidy)
 		}
+		last = now
 		select {
 		case <-changed:
 		case <-g.open.Done():
 			return
 		}
 	}
+}
+
+// checkNewFeeds returns definitions from which on GoneSince reports the queues of all feeds but the unchecked ones.
+func (g *Gateway) checkNewFeeds() queueapi.Definitions {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	now := g.queues.Definitions()
+	for f := range g.mu.unchecked {
+		if e := now.Current(f.queue.Entry); !e.Works() {
+			f.end()
+		} else if e.Version != 0 {
+			delete(g.mu.unchecked, f)
+		}
+	}
+	return now
 }
 
 const (
@@ -49,13 +67,10 @@ const (
 // janitor deletes queues that have expired, and what could not be deleted at its time. It sleeps while
 // there is nothing of the kind.
 func (g *Gateway) janitor() {
-	var others []int32
+	plan := newExpiries()
 	for wait.For(g.open, tidyPause) {
-		// Consumers that have gone with their node get time to come back to another one.
-		now := g.queues.OtherNodes()
-		lost := slices.ContainsFunc(others, func(node int32) bool { return !slices.Contains(now, node) })
-		others = now
-		next := g.expire(g.open, lost)
+		g.planExpiries(plan)
+		next := g.expire(g.open, plan)
 		if removed := g.removeLeftovers(g.open); !g.deleteUnbound(g.open) || !removed {
 			next = tidyAgain
 		}
@@ -86,39 +101,41 @@ func (g *Gateway) touch(q *Queue) {
 	if goesUnused(q) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		g.mu.used[q.ID()] = time.Now()
+		if _, known := g.mu.used[q.ID()]; !known {
+			g.mu.firstUsed = append(g.mu.firstUsed, q.ID())
+			signal(g.tidy)
+		}
+		g.mu.used[q.ID()] = g.now()
 	}
 }
 
-// expire deletes the queues whose time is over, and returns when to look again, or -1. renew starts all times anew.
-func (g *Gateway) expire(ctx context.Context, renew bool) (next time.Duration) {
-	due, next := g.dueQueues(renew)
-	if len(due) == 0 {
-		return next
-	}
+// expire deletes the queues whose time is over, and returns when to look again, or -1.
+func (g *Gateway) expire(ctx context.Context, plan *expiries) (next time.Duration) {
+	due := g.dueQueues(plan)
 	uses, all := g.usesOf(ctx, due)
+	decides := all.answered && all.first
 	for i, q := range due {
+		again := tidyAgain
 		switch u := uses[i]; {
 		case u.consumers > 0:
 			g.touch(q)
+			again = lifetime(q)
 		case u.idle < lifetime(q):
+			again = lifetime(q) - u.idle
 			g.mu.Lock()
-			if at := time.Now().Add(-u.idle); at.After(g.mu.used[q.ID()]) {
+			if at := g.now().Add(-u.idle); at.After(g.mu.used[q.ID()]) {
 				g.mu.used[q.ID()] = at
 			}
 			g.mu.Unlock()
-		case q.Exclusive || all.answered && all.first && !g.owesDeadLetters(ctx, q, u.idle-lifetime(q)):
-			unlock := g.lockName(q.ID())
-			if now := g.current().Queue(q.ID()); now != nil && now.Version == q.Version {
-				g.removeUnused(ctx, q, lifetime(q))
-			}
-			unlock()
+		case q.Exclusive || decides && !g.owesDeadLetters(ctx, q, u.idle-lifetime(q)):
+			g.removeUnused(ctx, q, lifetime(q))
 		}
+		plan.set(q.ID(), g.now().Add(again))
 	}
-	if due, next = g.dueQueues(false); len(due) > 0 && (next < 0 || next > tidyAgain) {
-		return tidyAgain
+	if first, ok := plan.byTime.Min(); ok {
+		return max(0, first.at.Sub(g.now()))
 	}
-	return next
+	return -1
 }
 
 // owesDeadLetters reports whether a stored queue whose time is over must stay for its messages. In a delay
@@ -133,26 +150,4 @@ func (g *Gateway) owesDeadLetters(ctx context.Context, q *Queue, overdue time.Du
 	n, err := g.queues.Count(ctx, declarerOf(q), fanfoldQueue(q))
 	delays := q.Rules.TTL >= 0 && q.Rules.TTL < q.Rules.Expires
 	return n.Dead > 0 || overdue < orphanFor && (err != nil || delays && n.Ready > 0)
-}
-
-// dueQueues returns the queues that this node has not used for their lifetime, and when the next one is due, or -1.
-func (g *Gateway) dueQueues(renew bool) (due []*Queue, next time.Duration) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	v, now, next := g.current(), time.Now(), time.Duration(-1)
-	maps.DeleteFunc(g.mu.used, func(name route.Name, _ time.Time) bool { return v.Queue(name) == nil })
-	for q := range v.Expiring() {
-		if q.Exclusive && g.mu.exclusive[q.ID()] == nil || !q.Exclusive && v.topicOf(q.Topic) == nil {
-			continue
-		}
-		if _, known := g.mu.used[q.ID()]; !known || renew && !q.Exclusive {
-			g.mu.used[q.ID()] = now
-		}
-		if left := lifetime(q) - now.Sub(g.mu.used[q.ID()]); left <= 0 {
-			due = append(due, q)
-		} else if next < 0 || left < next {
-			next = left
-		}
-	}
-	return due, next
 }

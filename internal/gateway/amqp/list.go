@@ -6,14 +6,14 @@ import (
 	"slices"
 
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // The lists have what the caller may describe. An empty virtual host means all.
 
 // VirtualHosts returns the virtual hosts in which the caller may describe something.
-func (g *Gateway) VirtualHosts(c front.Caller) []string {
+func (g *Gateway) VirtualHosts(c queueapi.Caller) []string {
 	return slices.DeleteFunc(g.current().Hosts(), func(name string) bool {
 		return name != route.DefaultHost && len(g.Exchanges(c, name)) == 0 && len(g.Queues(c, name)) == 0
 	})
@@ -24,11 +24,11 @@ func (v *view) hosts(virtualHost string) []string {
 }
 
 // Exchanges returns exchanges, with the predeclared ones.
-func (g *Gateway) Exchanges(c front.Caller, virtualHost string) (all []Exchange) {
+func (g *Gateway) Exchanges(c queueapi.Caller, virtualHost string) (all []Exchange) {
 	v := g.current()
 	for _, host := range v.hosts(virtualHost) {
 		for x := range v.Exchanges(host) {
-			if g.queues.May(c, need(front.OpDescribe, host, x.Name)) {
+			if g.queues.May(c, need(queueapi.OpDescribe, host, x.Name)) {
 				all = append(all, *x)
 			}
 		}
@@ -40,12 +40,12 @@ func (g *Gateway) Exchanges(c front.Caller, virtualHost string) (all []Exchange)
 }
 
 // Bindings returns bindings, without those of the default exchange.
-func (g *Gateway) Bindings(c front.Caller, virtualHost string) (all []Binding) {
+func (g *Gateway) Bindings(c queueapi.Caller, virtualHost string) (all []Binding) {
 	v, sources := g.current(), g.Exchanges(c, virtualHost)
 	for i := range sources {
 		for b := range v.Bindings(&sources[i]) {
 			exists := b.ToExchange || g.queueIn(v, route.Name{VirtualHost: b.VirtualHost, Name: b.Destination}) != nil
-			if exists && g.queues.May(c, front.Need{Op: front.OpDescribe, Queue: g.bindingNeeds(b)[1].Queue}) {
+			if exists && g.queues.May(c, queueapi.Need{Op: queueapi.OpDescribe, Queue: g.bindingNeeds(b)[1].Queue}) {
 				all = append(all, *b)
 			}
 		}
@@ -54,9 +54,9 @@ func (g *Gateway) Bindings(c front.Caller, virtualHost string) (all []Binding) {
 }
 
 // Queues returns queues, also those that other protocols have made.
-func (g *Gateway) Queues(c front.Caller, virtualHost string) (all []Queue) {
+func (g *Gateway) Queues(c queueapi.Caller, virtualHost string) (all []Queue) {
 	for _, q := range g.allQueues(virtualHost) {
-		if g.queues.May(c, front.Need{Op: front.OpCount, Queue: fanfoldQueue(q)}) {
+		if g.queues.May(c, queueapi.Need{Op: queueapi.OpCount, Queue: fanfoldQueue(q)}) {
 			all = append(all, *q)
 		}
 	}
@@ -79,18 +79,15 @@ func (g *Gateway) allQueues(virtualHost string) (all []*Queue) {
 	for q := range v.Queues() {
 		add(q.ID())
 	}
-	for t := range v.defs.TopicsFrom("") {
-		if name, ok := g.nameOf(t.Name); ok {
-			add(name)
-		}
+	for e := range v.defs.Queues(queueapi.Queue{}) {
+		add(inAMQP(e.FullName()))
 	}
 	return all
 }
 
-// nameOf returns the name that a topic has in AMQP.
-func (g *Gateway) nameOf(topic string) (route.Name, bool) {
-	name, ok := g.queues.NameOf(topic)
-	return route.Name{VirtualHost: cmp.Or(name.VirtualHost, route.DefaultHost), Name: name.Name}, ok
+// inAMQP returns a name with AMQP's spelling of the default virtual host.
+func inAMQP(name queueapi.Name) route.Name {
+	return route.Name{VirtualHost: cmp.Or(name.VirtualHost, route.DefaultHost), Name: name.Name}
 }
 
 // QueueState is a queue with its counts.
@@ -103,9 +100,9 @@ type QueueState struct {
 }
 
 // Queue returns one queue with its counts.
-func (g *Gateway) Queue(ctx context.Context, c front.Caller, virtualHost, name string) (QueueState, error) {
+func (g *Gateway) Queue(ctx context.Context, c queueapi.Caller, virtualHost, name string) (QueueState, error) {
 	id := route.Name{VirtualHost: virtualHost, Name: name}
-	if err := g.queues.Allow(c, g.needOf(front.OpCount, id)); err != nil {
+	if err := g.queues.Allow(c, g.needOf(queueapi.OpCount, id)); err != nil {
 		return QueueState{}, translate(err)
 	}
 	q, err := g.findQueue(ctx, id)
@@ -117,7 +114,7 @@ func (g *Gateway) Queue(ctx context.Context, c front.Caller, virtualHost, name s
 }
 
 // stateOf is States for one queue, after this node's consumers have got what they can take.
-func (g *Gateway) stateOf(ctx context.Context, c front.Caller, q *Queue) QueueState {
+func (g *Gateway) stateOf(ctx context.Context, c queueapi.Caller, q *Queue) QueueState {
 	g.syncFeed(ctx, q)
 	return g.States(ctx, c, []Queue{*q})[0]
 }
@@ -126,7 +123,7 @@ func (g *Gateway) stateOf(ctx context.Context, c front.Caller, q *Queue) QueueSt
 const countedTogether = 16
 
 // States returns the counts of queues that Queues has returned.
-func (g *Gateway) States(ctx context.Context, c front.Caller, queues []Queue) []QueueState {
+func (g *Gateway) States(ctx context.Context, c queueapi.Caller, queues []Queue) []QueueState {
 	states, asked := make([]QueueState, len(queues)), make([]*Queue, len(queues))
 	for i := range queues {
 		asked[i] = &queues[i]
@@ -143,7 +140,7 @@ func (g *Gateway) States(ctx context.Context, c front.Caller, queues []Queue) []
 			s.Err = translate(patiently(ctx, func() error {
 				n, err := g.queues.Count(ctx, c, fanfoldQueue(&s.Queue))
 				s.Ready, s.Unacknowledged, s.Delayed, s.Published = n.Ready+n.Blocked, n.Locked, n.Delayed, n.Offsets
-				if kindOf(err) == front.NotFound {
+				if kindOf(err) == queueapi.NotFound {
 					return missing("queue", s.VirtualHost, s.Name)
 				}
 				return err

@@ -10,9 +10,11 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/errno"
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/register"
 )
 
 // What a connection may do before it is open, and what is offered for afterwards.
@@ -113,7 +115,7 @@ func (c *conn) handshake() error {
 	}
 	if _, plain := errors.AsType[tls.RecordHeaderError](err); plain {
 		c.g.log.Warn(wrongProtocol, "peer", c.caller.Address, "cause", "the port has TLS, and the client has not; use amqps://")
-	} else if c.ctx.Err() == nil && !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
+	} else if c.ctx.Err() == nil && !errors.Is(err, io.EOF) && !errno.Is(err, syscall.ECONNRESET) {
 		c.g.log.Warn(wrongProtocol, "peer", c.caller.Address, "cause", "TLS has failed; check that each side trusts the other's certificate: "+err.Error())
 	}
 	return errGone
@@ -160,6 +162,8 @@ func (c *conn) startOk() error {
 	if err := a.End(); err != nil {
 		return malformed(err)
 	}
+	name, _ := properties["connection_name"].(string)
+	c.name = strings.Clone(register.CleanName(name))
 	can, _ := properties["capabilities"].(Table)
 	c.tellCancel, c.tellBlocked = can["consumer_cancel_notify"] == true, can["connection.blocked"] == true //nolint:staticcheck // they are no bools
 	caller, user, err := c.authenticate(mechanism, response)
@@ -173,8 +177,8 @@ func (c *conn) startOk() error {
 	return nil
 }
 
-var errNoGuests = &front.Error{
-	Kind: front.Unauthenticated, Text: "this needs a user of the cluster; to allow guest, start the broker with amqp.anonymous=true",
+var errNoGuests = &queueapi.Error{
+	Kind: queueapi.Unauthenticated, Text: "this needs a user of the cluster; to allow guest, start the broker with amqp.anonymous=true",
 }
 
 func (c *conn) certificates() []*x509.Certificate {
@@ -185,7 +189,7 @@ func (c *conn) certificates() []*x509.Certificate {
 }
 
 // authenticate returns who logs in, and the name that its messages may have as user_id.
-func (c *conn) authenticate(mechanism string, response []byte) (_ front.Caller, user string, _ error) {
+func (c *conn) authenticate(mechanism string, response []byte) (_ queueapi.Caller, user string, _ error) {
 	var password string
 	switch chain := c.certificates(); {
 	case mechanism == "PLAIN":
@@ -203,13 +207,13 @@ func (c *conn) authenticate(mechanism string, response []byte) (_ front.Caller, 
 		caller, err := c.g.queues.LoginCertificate(c.caller, chain)
 		return caller, caller.Principal.Name, err
 	default:
-		return c.caller, "", &front.Error{Kind: front.Unauthenticated, Text: "this mechanism was not offered"}
+		return c.caller, "", &queueapi.Error{Kind: queueapi.Unauthenticated, Text: "this mechanism was not offered"}
 	}
 	return c.checkSecret(user, password)
 }
 
 // checkSecret checks a password, or a token of an identity provider in its place.
-func (c *conn) checkSecret(user, secret string) (_ front.Caller, name string, _ error) {
+func (c *conn) checkSecret(user, secret string) (_ queueapi.Caller, name string, _ error) {
 	isGuest := user == guest && secret == guest
 	switch {
 	case isGuest && c.g.port.Anonymous != gateway.Nobody:
@@ -248,7 +252,7 @@ func (c *conn) updateSecret(a *frame.Args) error {
 	if err := a.End(); err != nil {
 		return malformed(err)
 	}
-	if caller, _, err := c.checkSecret(c.user, string(secret)); err != nil || caller != c.caller {
+	if caller, _, err := c.checkSecret(c.user, string(secret)); err != nil || caller.Principal != c.caller.Principal {
 		return errorf(NotAllowed, "New secret was refused by one of the backends")
 	}
 	c.send(c.begin(0, frame.ConnectionUpdateSecretOk))

@@ -2,24 +2,19 @@ package amqp
 
 import (
 	"container/heap"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
-// Limits of the messages in exclusive queues. When the node has half of its limit, only queues that are
-// nearly empty take more.
-const (
-	maxQueueBytes    = 64 << 20
-	maxInMemoryBytes = 512 << 20
-	nearlyEmpty      = 64 << 10
-)
-
-// memoryQueue is an exclusive queue. It has no goroutine: whoever changes it serves its consumers.
+// memoryQueue is an exclusive queue, or holds the answers for a consumer of direct reply-to. It has no
+// goroutine: whoever changes it serves its consumers.
 type memoryQueue struct {
 	g       *Gateway
 	queue   *Queue
@@ -33,7 +28,6 @@ type memoryQueue struct {
 		out        map[int64]*item // unacknowledged, by number
 		delayed    map[*item]*time.Timer
 		next       int64 // the number of the next message
-		bytes      int64 // of all its messages
 		readyBytes int64 // of the bodies of the ready ones
 		timer      *time.Timer
 		dead       []deadItem // to be passed on without mu
@@ -44,6 +38,7 @@ type memoryQueue struct {
 // item is a message in a memoryQueue.
 type item struct {
 	message    *message.Message
+	body       *sharedBody
 	number     int64
 	expires    time.Time // zero: never
 	deliveries int
@@ -73,28 +68,27 @@ func (s *items) Pop() any {
 	return last
 }
 
-// push adds a message, and returns false if the queue refuses it.
-func (q *memoryQueue) push(m *message.Message, delay time.Duration) bool {
+func (q *memoryQueue) isReply() bool { return isReplyName(q.queue.Name) }
+
+// push adds a message.
+func (q *memoryQueue) push(m *message.Message, body *sharedBody, delay time.Duration) outcome {
 	q.mu.Lock()
 	defer q.unlock()
-	r, size, all := q.queue.Rules, int64(m.Size()), q.g.inMemory.Load()
+	r := q.queue.Rules
 	switch {
 	case q.mu.gone:
-		return true
-	case q.mu.bytes+size > maxQueueBytes, all+size > maxInMemoryBytes, all > maxInMemoryBytes/2 && q.mu.bytes > nearlyEmpty:
-		// The connection that does not keep up is closed, and not that of the publisher.
-		q.owner.fail(errorf(ResourceError, "exclusive %s has too many messages for the node's memory; consume faster, or set x-max-length", q.queue))
-		return false
+		return pushGone
 	case r.Overflow != route.DropHead && q.tooLong(1, len(m.Body)):
 		if r.Overflow == route.RejectPublishDLX {
 			q.mu.dead = append(q.mu.dead, deadItem{m, message.MaxLength})
 		}
-		return false
+		return pushRefused
 	}
-	it := &item{message: m, priority: min(m.Priority(), r.MaxPriority)}
-	if q.count(size); delay <= 0 {
+	it := &item{message: m, body: body, priority: min(m.Priority(), r.MaxPriority)}
+	q.owner.count(it, 1)
+	if delay <= 0 {
 		q.enqueue(it)
-		return true
+		return pushed
 	}
 	if q.mu.delayed == nil {
 		q.mu.delayed = map[*item]*time.Timer{}
@@ -106,12 +100,7 @@ func (q *memoryQueue) push(m *message.Message, delay time.Duration) bool {
 			q.enqueue(it)
 		}
 	})
-	return true
-}
-
-func (q *memoryQueue) count(bytes int64) {
-	q.mu.bytes += bytes
-	q.g.inMemory.Add(bytes)
+	return pushed
 }
 
 // enqueue gives a new message to a free consumer, even if it has no time to live, or lets it wait.
@@ -120,7 +109,7 @@ func (q *memoryQueue) enqueue(it *item) {
 	if own := q.queue.Rules.TTL; own >= 0 && (ttl < 0 || own < ttl) {
 		ttl = own
 	}
-	if ttl >= 0 {
+	if ttl >= 0 && !q.isReply() {
 		it.expires = time.Now().Add(ttl)
 	}
 	it.number = q.mu.next
@@ -157,12 +146,12 @@ func (q *memoryQueue) tooLong(more, moreBytes int) bool {
 }
 
 func (q *memoryQueue) giveUp(it *item, reason string) {
-	q.count(-int64(it.message.Size()))
+	q.owner.count(it, -1)
 	q.mu.dead = append(q.mu.dead, deadItem{it.message, reason})
 }
 
 func (it *item) job() *job {
-	return &job{message: it.message, place: front.Place{Offset: it.number}, deliveries: it.deliveries + 1}
+	return &job{message: it.message, place: queueapi.Place{Offset: it.number}, deliveries: it.deliveries + 1}
 }
 
 func (q *memoryQueue) offer(it *item) bool {
@@ -175,7 +164,7 @@ func (q *memoryQueue) offer(it *item) bool {
 
 func (q *memoryQueue) delivered(it *item, noAck bool) {
 	if it.deliveries++; noAck {
-		q.count(-int64(it.message.Size()))
+		q.owner.count(it, -1)
 		return
 	}
 	if q.mu.out == nil {
@@ -227,7 +216,7 @@ func (q *memoryQueue) remove(k *consumer) {
 	q.mu.remove(k)
 }
 
-func (q *memoryQueue) settle(ch *channel, deliveries []delivery, verdict front.Verdict) {
+func (q *memoryQueue) settle(ch *channel, deliveries []delivery, verdict queueapi.Verdict) {
 	q.mu.Lock()
 	defer q.unlock()
 	ch.free(deliveries)
@@ -235,9 +224,9 @@ func (q *memoryQueue) settle(ch *channel, deliveries []delivery, verdict front.V
 		it, limit := q.mu.out[d.place.Offset], q.queue.Rules.DeliveryLimit
 		switch delete(q.mu.out, d.place.Offset); {
 		case it == nil:
-		case verdict == front.Ack:
-			q.count(-int64(it.message.Size()))
-		case verdict == front.Reject:
+		case verdict == queueapi.Ack:
+			q.owner.count(it, -1)
+		case verdict == queueapi.Reject:
 			q.giveUp(it, message.Rejected)
 		case limit >= 0 && int64(it.deliveries) > limit:
 			q.giveUp(it, message.DeliveryLimit)
@@ -266,7 +255,7 @@ func (q *memoryQueue) purge() (messages int64) {
 	q.mu.Lock()
 	defer q.unlock()
 	for ; len(q.mu.ready) > 0; messages++ {
-		q.count(-int64(q.pop().message.Size()))
+		q.owner.count(q.pop(), -1)
 	}
 	return messages
 }
@@ -281,15 +270,27 @@ func (q *memoryQueue) use() use {
 
 // end frees the messages, and cancels the consumers.
 func (q *memoryQueue) end() {
+	q.discard()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.count(-q.mu.bytes)
-	for _, t := range q.mu.delayed {
+	q.mu.cancelAll()
+}
+
+// discard frees the messages, and returns their number. The queue takes no more.
+func (q *memoryQueue) discard() (messages int64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	all := slices.AppendSeq(q.mu.ready, maps.Values(q.mu.out))
+	for it, t := range q.mu.delayed {
 		t.Stop()
+		all = append(all, it)
+	}
+	for _, it := range all {
+		q.owner.count(it, -1)
 	}
 	if q.mu.timer != nil {
 		q.mu.timer.Stop()
 	}
 	q.mu.gone, q.mu.ready, q.mu.readyBytes, q.mu.out, q.mu.delayed = true, nil, 0, nil, nil
-	q.mu.cancelAll()
+	return int64(len(all))
 }

@@ -24,12 +24,12 @@ func (g *Gateway) registerMetrics() {
 		counter("fanfold_amqp_unroutable_total", "Published messages that have reached no queue.", &m.unroutable),
 		counter("fanfold_amqp_failed_total", "Messages that a queue has refused, or could not store.", &m.failed),
 		counter("fanfold_amqp_delivered_total", "Messages that were sent to clients of AMQP.", &m.delivered),
-		counter("fanfold_amqp_dropped_total", "Messages that exclusive queues have given up, and that no dead-letter exchange has routed.", &m.dropped),
+		counter("fanfold_amqp_dropped_total", "Messages that exclusive queues or direct reply-to have given up, and that no dead-letter exchange has routed.", &m.dropped),
 		gauge("fanfold_amqp_connections", "Open connections of AMQP.", func() int64 { return int64(g.Connections()) }),
 		gauge("fanfold_amqp_blocked_connections", "Connections that are not read because a disk is full.", m.blocked.Load),
 		gauge("fanfold_amqp_channels", "Open channels.", m.channels.Load),
 		gauge("fanfold_amqp_consumers", "Consumers on this node.", m.consumers.Load),
-		gauge("fanfold_amqp_exclusive_bytes", "Memory for the messages of exclusive queues.", g.inMemory.Load),
+		gauge("fanfold_amqp_exclusive_bytes", "Memory for the messages of exclusive queues, and for direct replies.", g.inMemory.Load),
 		gauge("fanfold_amqp_exclusive_queues", "Exclusive queues in this node's memory.", func() int64 {
 			g.mu.Lock()
 			defer g.mu.Unlock()

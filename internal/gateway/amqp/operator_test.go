@@ -60,8 +60,9 @@ func TestAQueueAsItsOperatorSeesIt(t *testing.T) {
 
 	_, failures, err := admin.DeleteGroups(t.Context(), operator, []string{"q"}, false)
 	must(t, errors.Join(err, errors.Join(failures...)))
-	c.send("C")
+	c.fails(rabbit.NotFound, errOf(c.channel().passive("q")))
 	c.declare("q", arguments)
+	c.send("C")
 	c.ready(3)
 	d := c.get("A")
 

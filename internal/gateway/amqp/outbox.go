@@ -3,15 +3,17 @@ package amqp
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/wait"
 )
@@ -21,8 +23,8 @@ import (
 
 const (
 	maxBatchBytes = 384 << 10
-	// maxOutboxBytes is how much all outboxes hold. Then no connection that publishes is read.
-	maxOutboxBytes = 64 << 20
+	// shortOutbox is how many bytes an outbox may have and still use the reserve.
+	shortOutbox = 2 << 20
 	// diskFullPause is the time between two attempts to store messages on a full disk.
 	diskFullPause = 500 * time.Millisecond
 )
@@ -30,17 +32,19 @@ const (
 // post is a message on its way to its queues. After dispatch, conn.mu guards what changes in it.
 type post struct {
 	message   *message.Message
-	key       []byte         // of its record
-	headers   []front.Header // of its record
+	key       []byte            // of its record
+	headers   []queueapi.Header // of its record
 	delay     time.Duration
-	pass      front.Pass
-	channel   *channel // nil: it is a dead letter
+	pass      queueapi.Pass
+	channel   *channel   // nil: it is a dead letter
+	results   chan error // of a dead letter whose queue waits: gets the result of each parcel
 	mandatory bool
 	size      int // of the message in memory
 	cost      int // what its parcels count for its connection
 
 	number             uint64 // for its confirm; 0: it gets none
 	left               int    // parcels that are under way
+	queues             int32  // that it was routed to, without those that were deleted before they had it
 	failed, done, told bool
 }
 
@@ -59,42 +63,67 @@ type destination struct {
 type outbox struct {
 	to      destination
 	waiting []parcel // guarded by outboxes.mu
+	bytes   int      // of waiting and the batch under way; guarded by outboxes.mu
 }
 
 type outboxes struct {
 	bytes atomic.Int64
+	limit int64 // the second half is a reserve for short outboxes, so that a queue that stands still stops no others
 
 	mu   sync.Mutex
 	all  map[destination]*outbox
-	room chan struct{} // closed when they are not full any more; nil: nobody waits
+	room chan struct{} // closed when there may be room again; nil: nobody waits
 }
 
-func (o *outboxes) full() bool { return o.bytes.Load() >= maxOutboxBytes }
+func (o *outboxes) full() bool { return o.bytes.Load() >= o.limit/2 }
 
-func (o *outboxes) awaitRoom(ctx context.Context) {
+// awaitRoom waits until a message of that size may go to some queues, or until ctx ends.
+func (g *Gateway) awaitRoom(ctx context.Context, size int, to []*Queue) {
+	changed := g.outboxes.lackOfRoom(size, to)
+	if changed != nil {
+		g.queues.Memory.OutboxWaits.Add(1)
+	}
+	for ; changed != nil; changed = g.outboxes.lackOfRoom(size, to) {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// lackOfRoom returns nil if there is room, or else a channel that says when to ask again.
+func (o *outboxes) lackOfRoom(size int, to []*Queue) <-chan struct{} {
 	o.mu.Lock()
-	if !o.full() {
-		o.mu.Unlock()
-		return
+	defer o.mu.Unlock()
+	long := func(q *Queue) bool {
+		box := o.all[destination{q.Topic, q.Node}]
+		return box != nil && box.bytes > shortOutbox
+	}
+	if !o.full() || o.bytes.Load() < o.limit && int64(size)*int64(len(to)) <= o.limit/2 && !slices.ContainsFunc(to, long) {
+		return nil
 	}
 	if o.room == nil {
 		o.room = make(chan struct{})
 	}
-	room := o.room
-	o.mu.Unlock()
-	select {
-	case <-room:
-	case <-ctx.Done():
-	}
+	return o.room
 }
 
 // dispatch gives a message to those of its queues that are in this node's memory, and appends parcels for the others.
 func (g *Gateway) dispatch(parcels []parcel, p *post, to []*Queue) []parcel {
+	p.queues = int32(len(to))
+	var body *sharedBody
 	for _, q := range to {
 		if q.Exclusive && q.Node == g.node {
-			if !g.pushHere(q.ID(), p.message, p.delay) {
+			if body == nil {
+				body = &sharedBody{bytes: p.message.Body}
+			}
+			switch g.pushHere(q.ID(), p.message, body, p.delay) {
+			case pushRefused:
 				p.failed = true
 				g.metrics.failed.Add(1)
+			case pushGone:
+				p.queues--
 			}
 			continue
 		}
@@ -121,6 +150,7 @@ func (g *Gateway) send(parcels []parcel) {
 			o.all[to], fresh = box, append(fresh, box)
 		}
 		box.waiting, bytes = append(box.waiting, p), bytes+p.post.size
+		box.bytes += p.post.size
 	}
 	o.bytes.Add(int64(bytes))
 	o.mu.Unlock()
@@ -130,15 +160,18 @@ func (g *Gateway) send(parcels []parcel) {
 }
 
 // next returns the next batch of an outbox, after one of that many bytes. If there is none, the outbox is gone.
-func (o *outboxes) next(box *outbox, after int) (batch []parcel, bytes int) {
+func (o *outboxes) next(box *outbox, after, most int) (batch []parcel, bytes int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.bytes.Add(-int64(after)); o.room != nil && !o.full() {
+	wasClosed := box.bytes > shortOutbox || o.bytes.Load() >= o.limit
+	box.bytes -= after
+	o.bytes.Add(-int64(after))
+	if o.room != nil && (wasClosed || !o.full()) {
 		close(o.room)
 		o.room = nil
 	}
 	n := 0
-	for ; n < len(box.waiting) && bytes < maxBatchBytes; n++ {
+	for ; n < len(box.waiting) && bytes < most; n++ {
 		bytes += box.waiting[n].post.size
 	}
 	if batch, box.waiting = box.waiting[:n:n], box.waiting[n:]; n == 0 {
@@ -149,33 +182,36 @@ func (o *outboxes) next(box *outbox, after int) (batch []parcel, bytes int) {
 
 // empty sends the batches of an outbox until it has none.
 func (g *Gateway) empty(box *outbox) {
-	for batch, bytes := g.outboxes.next(box, 0); len(batch) > 0; batch, bytes = g.outboxes.next(box, bytes) {
+	batch, bytes := g.outboxes.next(box, 0, maxBatchBytes)
+	for len(batch) > 0 {
 		errs := make([]error, len(batch))
 		if box.to.topic == "" {
 			g.passOn(box.to.node, batch, errs)
 		} else {
 			g.store(box, batch, errs)
 		}
+		most := maxBatchBytes
+		if box.to.topic != "" && slices.ContainsFunc(errs, isUnavailable) {
+			most = math.MaxInt // all wait for the leader together, and not one batch after the other
+		}
 		g.landed(batch, errs)
+		batch, bytes = g.outboxes.next(box, bytes, most)
 	}
 }
 
+func isUnavailable(err error) bool { return err != nil && kindOf(err) == queueapi.Unavailable }
+
 // store appends a batch to its topic. On a full disk it blocks the publishers, and tries until there is space.
 func (g *Gateway) store(box *outbox, batch []parcel, errs []error) {
-	messages := make([]front.Message, len(batch))
+	messages := make([]queueapi.Message, len(batch))
 	for i, p := range batch {
 		m := p.post.message
-		messages[i] = front.Message{Key: p.post.key, Value: m.Body, Headers: queueHeaders(p.post.headers, priorityIn(p.to, m), g.ttlIn(p.to, m), p.post.delay)}
+		messages[i] = queueapi.Message{Key: p.post.key, Value: m.Body, Headers: queueHeaders(p.post.headers, priorityIn(p.to, m), g.ttlIn(p.to, m), p.post.delay)}
 	}
 	for from := 0; ; {
-		results, err := batch[from].post.pass.Forward(g.running, box.to.topic, messages[from:])
-		for i := range errs[from:] {
-			if errs[from+i] = err; err == nil {
-				errs[from+i] = results[i].Err
-			}
-		}
+		g.appendBatch(batch[from:], messages[from:], errs[from:])
 		from = slices.IndexFunc(errs, func(err error) bool {
-			e, ok := errors.AsType[*front.Error](err)
+			e, ok := errors.AsType[*queueapi.Error](err)
 			return ok && e.DiskFull
 		})
 		if from < 0 {
@@ -195,6 +231,54 @@ func (g *Gateway) store(box *outbox, batch []parcel, errs []error) {
 			return
 		}
 	}
+}
+
+var errDeleted = &queueapi.Error{Kind: queueapi.NotFound, Text: "the queue was deleted"}
+
+// appendBatch makes one attempt to store the messages of parcels. Those for a deleted queue are not written,
+// because a later queue may have its name or its topic.
+func (g *Gateway) appendBatch(batch []parcel, messages []queueapi.Message, errs []error) {
+	var to int
+	for from := 0; from < len(batch); from = to {
+		defs := g.queues.Definitions()
+		t := logOf(defs, batch[from].to)
+		for to = from + 1; to < len(batch) && (batch[to].to == batch[to-1].to || logOf(defs, batch[to].to) == t); {
+			to++
+		}
+		var results []queueapi.Published
+		var err, missed error = errDeleted, nil
+		if t != nil {
+			results, err = batch[from].post.pass.Append(g.running, t, messages[from:to])
+		}
+		for i := from; i < to; i++ {
+			if errs[i] = err; err != nil {
+				continue
+			}
+			if i == from || batch[i].to != batch[i-1].to {
+				missed = g.reached(batch[i].to)
+			}
+			if errs[i] = missed; missed == nil {
+				errs[i] = results[i-from].Err
+			}
+		}
+	}
+}
+
+// logOf returns the topic of a queue, or nil if the queue and its siblings are deleted.
+func logOf(defs queueapi.Definitions, q *Queue) (t *cluster.Topic) {
+	for ; q != nil && t == nil; q = q.Sibling {
+		t = defs.Current(q.Entry).Log
+	}
+	return t
+}
+
+// reached returns nil if a queue or one of its siblings has what was just written to their topic.
+func (g *Gateway) reached(q *Queue) error {
+	err := g.queues.Reached(g.running, q.Entry)
+	if err != nil && q.Sibling != nil && kindOf(err) == queueapi.NotFound {
+		return g.reached(q.Sibling)
+	}
+	return err
 }
 
 // priorityIn returns the priority that a message has in a queue.
@@ -218,9 +302,9 @@ func (g *Gateway) ttlIn(q *Queue, m *message.Message) time.Duration {
 }
 
 // queueHeaders adds the headers on which a queue acts.
-func queueHeaders(headers []front.Header, priority uint8, ttl, delay time.Duration) []front.Header {
+func queueHeaders(headers []queueapi.Header, priority uint8, ttl, delay time.Duration) []queueapi.Header {
 	add := func(name string, n int64) {
-		headers = append(slices.Clip(headers), front.Header{Key: []byte(name), Value: strconv.AppendInt(nil, n, 10)})
+		headers = append(slices.Clip(headers), queueapi.Header{Key: []byte(name), Value: strconv.AppendInt(nil, n, 10)})
 	}
 	if priority > 0 {
 		add(queuewire.HeaderPriority, int64(priority))
@@ -234,33 +318,14 @@ func queueHeaders(headers []front.Header, priority uint8, ttl, delay time.Durati
 	return headers
 }
 
-var errRefused = &front.Error{Kind: front.Full, Text: "the queue is full"}
-
-// passOn sends a batch to queues in the memory of another node, once. If that node has died, they are gone.
-func (g *Gateway) passOn(node int32, batch []parcel, errs []error) {
-	ctx, cancel := context.WithTimeout(g.running, 2*askWithin)
-	defer cancel()
-	refused, err := g.queues.AskGateway(ctx, node, publishRequest(batch))
-	for end := time.Now().Add(askWithin); err != nil && time.Now().Before(end); {
-		if !g.queues.Alive(node) {
-			return
-		}
-		if !wait.For(g.running, 50*time.Millisecond) {
-			break
-		}
-	}
-	for i := range errs {
-		if errs[i] = err; i < len(refused) && refused[i] != 0 {
-			errs[i] = errRefused
-		}
-	}
-}
-
 // landed takes the results of a batch.
 func (g *Gateway) landed(batch []parcel, errs []error) {
 	for i, p := range batch {
 		if errs[i] != nil {
-			errs[i] = g.notStored(p, errs[i])
+			g.notStored(p, errs[i])
+		}
+		if p.post.results != nil {
+			p.post.results <- errs[i]
 		}
 	}
 	var finished []*post
@@ -276,8 +341,12 @@ func (g *Gateway) landed(batch []parcel, errs []error) {
 		finished = finished[:0]
 		for i := from; i < to; i++ {
 			p, kind := batch[i].post, kindOf(errs[i])
+			if kind == queueapi.NotFound {
+				p.queues--
+				errs[i] = nil
+			}
 			// A nack says that a message is not stored. Without confirms, only closing can.
-			if p.failed = p.failed || errs[i] != nil; errs[i] != nil && kind != front.Full && (p.number == 0 || kind == front.TooLarge || kind == front.Invalid) {
+			if p.failed = p.failed || errs[i] != nil; errs[i] != nil && kind != queueapi.Full && (p.number == 0 || kind == queueapi.TooLarge || kind == queueapi.Invalid) {
 				e := asError(errs[i])
 				ch.failLocked(errorf(e.Code, "a message for %s may not be stored: %v", batch[i].to, errs[i]))
 			}
@@ -291,16 +360,15 @@ func (g *Gateway) landed(batch []parcel, errs []error) {
 	clear(batch)
 }
 
-// notStored counts and reports a message that a queue does not have. It returns nil if the queue is gone.
-func (g *Gateway) notStored(p parcel, err error) error {
+// notStored counts and reports a message that a queue does not have.
+func (g *Gateway) notStored(p parcel, err error) {
 	switch kind := kindOf(err); {
-	case kind == front.NotFound:
-		return nil
-	case kind != front.Full:
+	case kind == queueapi.NotFound:
+		return
+	case kind != queueapi.Full:
 		g.log.Warn("a message of AMQP may not be stored", "queue", p.to.String(), "error", err)
 	case !p.to.Exclusive && p.to.Rules.Overflow == route.RejectPublishDLX:
 		g.giveUp(p.to, p.post.message, message.MaxLength)
 	}
 	g.metrics.failed.Add(1)
-	return err
 }

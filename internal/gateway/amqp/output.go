@@ -13,18 +13,19 @@ const (
 	busyBacklog = 256 << 10
 	fullBacklog = 4 << 20
 	// Above maxBacklog the connection is not read.
-	maxBacklog = fullBacklog + maxBodyBytes + 4<<20
+	maxBacklog = 2*fullBacklog + maxBodyBytes + 4<<20
 )
 
 // output is what is to be written to a connection.
 type output struct {
-	out       []byte
-	writing   int  // bytes that the writer has
-	active    bool // the writer runs
-	ended     bool // nothing more is written
-	wrote     bool // since the last heartbeat was due
-	starved   map[source]struct{}
-	heartbeat *time.Timer
+	out        []byte
+	writing    int  // bytes that the writer has
+	fromMemory int  // bytes of out and writing that are messages of queues in memory
+	active     bool // the writer runs
+	ended      bool // nothing more is written
+	wrote      bool // since the last heartbeat was due
+	starved    map[source]struct{}
+	heartbeat  *time.Timer
 }
 
 func (o *output) backlog() int { return len(o.out) + o.writing }
@@ -67,7 +68,7 @@ func (c *conn) send(w frame.Writer) {
 func (c *conn) write() {
 	c.mu.Lock()
 	for len(c.mu.out) > 0 {
-		b := c.mu.out
+		b, fromMemory := c.mu.out, c.mu.fromMemory
 		c.mu.out, c.mu.writing = nil, len(b)
 		c.mu.Unlock()
 		_, err := c.nc.Write(b)
@@ -78,10 +79,11 @@ func (c *conn) write() {
 			c.cut()
 		}
 		c.mu.Lock()
+		c.mu.fromMemory -= fromMemory
 		if c.mu.writing = 0; err != nil {
 			c.mu.out, c.mu.ended = nil, true
 		}
-		if starved := c.mu.starved; starved != nil && len(c.mu.out) < busyBacklog {
+		if starved := c.mu.starved; starved != nil {
 			c.mu.starved = nil
 			c.mu.Unlock()
 			for s := range starved {
@@ -95,17 +97,20 @@ func (c *conn) write() {
 	signal(c.progress)
 }
 
-// starves reports whether the backlog is above a limit. If so, s is woken when it has gone. The caller holds mu.
+// starves reports whether the backlog is above a limit. If so, s is woken after the next write. Stored queues
+// and those in memory count apart, or the faster kind would take all room. The caller holds mu.
 func (c *conn) starves(s source, limit int) bool {
-	if c.mu.backlog() < limit {
+	backlog := c.mu.fromMemory
+	if _, stored := s.(*feed); stored {
+		backlog = c.mu.backlog() - backlog
+	}
+	if backlog < limit {
 		return false
 	}
 	if c.mu.starved == nil {
 		c.mu.starved = map[source]struct{}{}
 	}
-	if s != nil {
-		c.mu.starved[s] = struct{}{}
-	}
+	c.mu.starved[s] = struct{}{}
 	return true
 }
 

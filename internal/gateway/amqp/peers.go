@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/binread"
-	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
 	"github.com/fanfold/fanfold/internal/peercall"
 )
@@ -21,10 +20,15 @@ const askWithin = 3 * time.Second
 func (g *Gateway) answerPeer(request []byte, reply peercall.Reply) {
 	r := binread.Reader{Rest: request[1:], Short: peercall.ErrMalformed}
 	var answer []byte
-	if peercall.Call(request[0]) == peercall.QueueUse {
-		answer = g.answerUse(&r)
-	} else {
+	switch peercall.Call(request[0]) {
+	case peercall.PublishInMemory:
 		answer = g.answerPublish(&r)
+	case peercall.PublishNumbered:
+		answer = g.answerNumbered(&r)
+	case peercall.ReadersBehind:
+		answer = g.answerBehind(&r)
+	default:
+		answer = g.answerUse(&r)
 	}
 	reply(answer, r.Err)
 }
@@ -51,9 +55,9 @@ func byteOf(yes bool) byte {
 // use is what nodes know of a queue in their memory.
 type use struct {
 	consumers, exclusive  int64
-	ready, unacknowledged int64         // of an exclusive queue
-	idle                  time.Duration // since the last use of a queue that expires
-	removing              int64         // so many nodes may be deleting it because it is not used
+	ready, unacknowledged int64         // in memory
+	idle                  time.Duration // since its last use; register.InUse: it has a worker of another protocol
+	removing              int64         // so many nodes have the mark of markRemoving
 }
 
 // useHere returns this node's use of a queue, or of a name of direct reply-to.
@@ -65,17 +69,24 @@ func (g *Gateway) useHere(name route.Name) use {
 	} else if f := g.feedOf(q); f != nil {
 		u = f.use()
 	}
+	others := time.Duration(math.MaxInt64)
+	if q != nil && !q.Exclusive {
+		if others = g.queues.Idle(q.Entry); u.unacknowledged > 0 && !q.AutoDelete { // it does not expire under a worker
+			others = min(others, 0)
+		}
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	u.removing = int64(byteOf(g.mu.removing[name]))
+	u.removing = min(g.mu.removing[name], 1)
 	if g.mu.replies[name] != nil {
 		u.consumers = 1
 	}
 	if at, known := g.mu.used[name]; known {
-		u.idle = time.Since(at)
+		u.idle = max(0, g.now().Sub(at))
 	} else if !g.Serving() || q != nil && q.Exclusive && q.Node != g.node {
 		u.idle = math.MaxInt64
 	}
+	u.idle = min(u.idle, others)
 	return u
 }
 
@@ -90,22 +101,23 @@ func (g *Gateway) answerUse(r *binread.Reader) []byte {
 	return b
 }
 
-// asked says how the other living nodes have answered.
+// asked says how the other nodes have answered.
 type asked struct {
-	answered bool // all of them
+	answered bool // all that are not absent
 	first    bool // none with a lower id serves AMQP
 }
 
-// usesOf returns the uses of queues on all living nodes together.
+// usesOf returns the uses of queues on all nodes together. A stored queue counts as used up to the moment
+// at which a node became absent, so that the consumers of that node have time to come to another one.
 func (g *Gateway) usesOf(ctx context.Context, queues []*Queue) ([]use, asked) {
+	others := g.queues.OtherNodes()
 	uses, all := make([]use, len(queues)), asked{true, true}
 	request, elsewhere := []byte{byte(peercall.QueueUse)}, false
 	for i, q := range queues {
 		uses[i], request = g.useHere(q.ID()), appendName(request, q.ID())
 		elsewhere = elsewhere || !q.Exclusive || q.Node != g.node
 	}
-	others := g.queues.OtherNodes()
-	if !elsewhere || len(others) == 0 {
+	if !elsewhere || g.queues.NumNodes() <= 1 {
 		return uses, all
 	}
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
@@ -116,6 +128,7 @@ func (g *Gateway) usesOf(ctx context.Context, queues []*Queue) ([]use, asked) {
 		wg.Go(func() { answers[i].Rest, answers[i].Err = g.queues.AskGateway(ctx, node, request) })
 	}
 	wg.Wait()
+	var answered []int32
 	for i := range answers {
 		r := &answers[i]
 		if r.Uint8() == 1 && others[i] < g.node {
@@ -130,38 +143,16 @@ func (g *Gateway) usesOf(ctx context.Context, queues []*Queue) ([]use, asked) {
 				}
 			}
 		}
-		all.answered = all.answered && r.Err == nil
+		if r.Err == nil {
+			answered = append(answered, others[i])
+		}
+	}
+	unheard, idle := g.queues.Unheard(answered)
+	all.answered = len(unheard) == 0
+	for i, q := range queues {
+		if !q.Exclusive {
+			uses[i].idle = min(uses[i].idle, idle)
+		}
 	}
 	return uses, all
-}
-
-// publishRequest returns the request that brings parcels to queues in the memory of another node.
-func publishRequest(parcels []parcel) []byte {
-	b := []byte{byte(peercall.PublishInMemory)}
-	var properties []byte
-	for _, p := range parcels {
-		m := p.post.message
-		properties = m.Properties.Append(properties[:0])
-		b = appendBytes(appendBytes(appendName(b, p.to.ID()), m.Exchange), m.Key)
-		b = binary.AppendVarint(append(b, byteOf(m.Died)), p.post.delay.Milliseconds())
-		b = appendBytes(appendBytes(b, properties), m.Body)
-	}
-	return b
-}
-
-// answerPublish answers with a byte for each message: 1 if its queue has refused it.
-func (g *Gateway) answerPublish(r *binread.Reader) (refused []byte) {
-	for len(r.Rest) > 0 {
-		to := readName(r)
-		m := &message.Message{Exchange: string(r.Prefixed()), Key: string(r.Prefixed()), Died: r.Uint8() == 1}
-		delay := time.Duration(r.Varint()) * time.Millisecond
-		// Copies, so that one message does not keep the whole request in memory.
-		if err := m.Properties.Parse(append([]byte{}, r.Prefixed()...)); err != nil {
-			r.Fail(err)
-		}
-		if m.Body = append([]byte{}, r.Prefixed()...); r.Err == nil {
-			refused = append(refused, byteOf(!g.pushHere(to, m, delay)))
-		}
-	}
-	return refused
 }

@@ -8,16 +8,13 @@ import (
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 const headersProperty = frame.Headers
 
-// Limits of the messages that are incomplete, or in a transaction that is not committed.
-const (
-	maxPartialOfConnection = 128 << 20
-	maxPartialOfNode       = 512 << 20
-)
+// maxHeaders is how many entries the headers of a message have. Two bytes make one, and it takes 48 in a record.
+const maxHeaders = 4096
 
 // incoming is a message of which some frames have arrived.
 type incoming struct {
@@ -59,19 +56,21 @@ func (ch *channel) content(f frame.Frame) (err error) {
 		return errorf(FrameError, "the body has more than the %d bytes that its header names", in.size)
 	}
 	if ch.c.method = frame.BasicPublish; in.hasHeader {
-		err = ch.addToBody(f.Payload)
+		m.Body = append(m.Body, f.Payload...)
+		ch.c.unfinished.noteArrived(len(f.Payload))
 	} else {
-		err = in.header(f.Payload)
+		err = ch.header(f.Payload)
 	}
 	if err != nil || len(m.Body) < in.size {
 		return err
 	}
-	mandatory := in.mandatory
-	ch.dropIncoming()
-	return ch.accept(m, mandatory)
+	defer ch.dropIncoming() // it keeps its room while it waits for the outboxes
+	return ch.accept(m, in.mandatory)
 }
 
-func (in *incoming) header(payload []byte) error {
+// header takes the room for the whole message, so that publishers do not block each other with half of theirs.
+func (ch *channel) header(payload []byte) error {
+	in, m := &ch.incoming, ch.incoming.message
 	class, size, properties, err := frame.ParseHeader(payload)
 	switch {
 	case err != nil:
@@ -81,40 +80,54 @@ func (in *incoming) header(payload []byte) error {
 	case size > maxBodyBytes:
 		return errorf(PreconditionFailed, "message size %d is larger than configured max size %d", size, maxBodyBytes)
 	}
-	in.hasHeader, in.size, in.message.Body = true, int(size), []byte{}
-	return malformed(in.message.Properties.Parse(slices.Clone(properties)))
+	bytes := int64(m.Size()+len(properties)) + int64(size)
+	if roomFor(ch.c.unfinished.bytes+bytes) > 0 {
+		if err := ch.mayPublish(m); err != nil {
+			return err
+		}
+		if err := ch.c.awaitReadersOf(m); err != nil {
+			return err
+		}
+	}
+	if err := ch.c.reserve(bytes, ch.tx == nil); err != nil {
+		return err
+	}
+	in.hasHeader, in.size, in.reserved = true, int(size), bytes
+	m.Body = make([]byte, 0, size)
+	if err := m.Properties.Parse(slices.Clone(properties)); err != nil {
+		return malformed(err)
+	}
+	return checkHeaderCount(m.Properties[frame.Headers])
 }
 
-// addToBody takes memory as the bytes arrive, and not as the header claims.
-func (ch *channel) addToBody(part []byte) error {
-	in, m := &ch.incoming, ch.incoming.message
-	if n := len(m.Body) + len(part); n > cap(m.Body) {
-		room := min(in.size, 4*n)
-		if n < in.size {
-			more := int64(room) - in.reserved
-			if in.reserved += more; !ch.c.reserve(more) {
-				return errPartial
-			}
-		}
-		m.Body = append(make([]byte, 0, room), m.Body...)
+// mayPublish keeps a user without rights from taking room. accept checks all rights.
+func (ch *channel) mayPublish(m *message.Message) error {
+	c, g := ch.c, ch.c.g
+	switch {
+	case m.Exchange != "":
+		return g.queues.Allow(c.caller, need(queueapi.OpPublish, c.virtualHost, m.Exchange))
+	case isReplyName(m.Key):
+		return nil
 	}
-	m.Body = append(m.Body, part...)
+	return g.queues.Allow(c.caller, g.needOf(queueapi.OpPublish, route.Name{VirtualHost: c.virtualHost, Name: m.Key}))
+}
+
+func checkHeaderCount(table []byte) error {
+	if len(table) <= 2*maxHeaders {
+		return nil
+	}
+	n := 0
+	for range frame.Fields(table) {
+		n++
+	}
+	if n > maxHeaders {
+		return errorf(PreconditionFailed, "the message has %d headers; the limit is %d", n, maxHeaders)
+	}
 	return nil
 }
 
-var errPartial = errorf(ResourceError, "too many bytes of messages are incomplete or not committed; the limit is %d MiB for a connection, and %d MiB for the node",
-	maxPartialOfConnection>>20, maxPartialOfNode>>20)
-
-// reserve counts bytes, which may be negative, and reports whether they are within the limits.
-func (c *conn) reserve(bytes int64) bool {
-	c.partial += bytes
-	return c.g.partial.Add(bytes) <= maxPartialOfNode && c.partial <= maxPartialOfConnection
-}
-
 func (ch *channel) dropIncoming() {
-	if n := ch.incoming.reserved; n != 0 {
-		ch.c.reserve(-n)
-	}
+	ch.c.unreserve(ch.incoming.reserved)
 	ch.incoming = incoming{}
 }
 
@@ -163,7 +176,7 @@ func (ch *channel) checkProperties(p *post, delayed bool) error {
 	}
 	if delayed {
 		ms := m.TakeDelay()
-		if p.delay = time.Duration(ms) * time.Millisecond; ms > front.MaxDelay.Milliseconds() {
+		if p.delay = time.Duration(ms) * time.Millisecond; ms > queueapi.MaxDelay.Milliseconds() {
 			return errorf(PreconditionFailed, "x-delay is %d ms; the longest delay is 365 days", ms)
 		}
 	}
@@ -192,7 +205,7 @@ func (ch *channel) route(m *message.Message) (*routed, error) {
 	if _, has := frame.Find(m.Properties[frame.Headers], "BCC"); has {
 		m.SetHeaders(nil, "BCC")
 	}
-	if err := c.g.queues.Recent(c.ctx); err != nil {
+	if err := c.g.despiteStalls(func() error { return c.g.queues.Recent(c.ctx) }); err != nil {
 		return nil, err
 	}
 	more := append(cc, bcc...)
@@ -217,7 +230,7 @@ func (ch *channel) findRoute(m *message.Message, more []string) error {
 	*r = routed{exchange: m.Exchange, key: m.Key}
 	v, keys := g.current(), append(more, m.Key)
 	if m.Exchange != "" {
-		source := need(front.OpPublish, c.virtualHost, m.Exchange)
+		source := need(queueapi.OpPublish, c.virtualHost, m.Exchange)
 		if r.sources = []string{source.Topic}; !g.queues.May(c.caller, source) { // first, so that it does not learn what exists
 			return g.queues.Allow(c.caller, source)
 		}
@@ -234,10 +247,10 @@ func (ch *channel) findRoute(m *message.Message, more []string) error {
 	r.queues, r.delayed = g.targets(now, c.virtualHost, routes.Queues), routes.Delayed
 	for _, name := range routes.Queues {
 		if m.Exchange == "" && !isReplyName(name) {
-			r.sources = append(r.sources, g.needOf(front.OpPublish, route.Name{VirtualHost: c.virtualHost, Name: name}).Topic)
+			r.sources = append(r.sources, g.needOf(queueapi.OpPublish, route.Name{VirtualHost: c.virtualHost, Name: name}).Topic)
 		}
 	}
-	// Exclusive queues come and go with their nodes, without a change of the metadata.
+	// Queues in memory can go without a change of the metadata.
 	if !routes.ByHeaders && len(more) == 0 && len(r.queues) == len(routes.Queues) && !slices.ContainsFunc(r.queues, func(q *Queue) bool { return q.Exclusive }) {
 		r.view = v
 	}
@@ -248,36 +261,64 @@ func (ch *channel) findRoute(m *message.Message, more []string) error {
 func (g *Gateway) targets(v *view, virtualHost string, names []string) (queues []*Queue) {
 	for _, name := range names {
 		id := route.Name{VirtualHost: virtualHost, Name: name}
-		if q := cmp.Or(g.replyTarget(id), g.queueIn(v, id)); q != nil {
+		if q := v.Queue(id); q != nil && q.Exclusive && q.Node != g.node { // even if its node is silent: see fence.go
+			queues = append(queues, q)
+		} else if q := cmp.Or(g.replyTarget(id), g.queueIn(v, id)); q != nil {
 			queues = append(queues, q)
 		}
 	}
+	if len(queues) > 1 && slices.ContainsFunc(queues, func(q *Queue) bool { return !q.Exclusive && q.Entry.Group != q.Topic }) {
+		return oncePerTopic(queues)
+	}
 	return queues
+}
+
+// oncePerTopic makes siblings of the queues that share a topic. Otherwise each would get the others' copies too.
+func oncePerTopic(queues []*Queue) (merged []*Queue) {
+	places := map[string]int{}
+	for _, q := range queues {
+		if at, seen := places[q.Topic]; seen && !q.Exclusive {
+			both := *q
+			both.Sibling, merged[at] = merged[at], &both
+		} else {
+			places[q.Topic], merged = len(merged), append(merged, q)
+		}
+	}
+	return merged
 }
 
 // maxFlying is how many bytes of a connection's messages may wait to be stored. Then it is not read.
 const maxFlying = 2 << 20
 
+// littleFlying is how many may wait also while the outboxes are full, so that a large fan-out does not stop all publishers.
+const littleFlying = 32 << 10
+
+func (c *conn) hasLittleFlying(more int) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.flying+more <= littleFlying
+}
+
 // post sends a message on its way to its queues, or back.
 func (ch *channel) post(p *post, to []*Queue) error {
 	c, g := ch.c, ch.c.g
-	if len(to) == 0 {
-		g.metrics.unroutable.Add(1)
+	if err := c.awaitReaders(to); err != nil {
+		return err
 	}
-	if g.outboxes.full() {
+	if g.outboxes.full() && !c.hasLittleFlying(p.message.Size()*len(to)) {
 		c.uncork()
-		g.outboxes.awaitRoom(c.ctx)
+		g.awaitRoom(c.ctx, p.message.Size(), to)
+		defer c.uncork() // others that wait must see that the room is taken
 	}
 	if err := c.await(c.ctx, func() bool { return c.mu.flying < maxFlying && !c.mu.blocked }); err != nil {
 		return err
 	}
 	c.corked = g.dispatch(c.corked, p, to)
+	if p.cost > maxFlying {
+		defer c.uncork() // the outboxes count it before its room is given back
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if m := p.message; len(to) == 0 && p.mandatory {
-		w := frame.Begin(c.buffer(), ch.id, frame.BasicReturn).Uint16(noRoute).Short("NO_ROUTE").Short(m.Exchange).Short(m.Key)
-		c.put(frame.AppendContent(w.End(), ch.id, &m.Properties, m.Body, c.frameMax))
-	}
 	if ch.confirming {
 		ch.published++
 		p.number, ch.shared.unconfirmed = ch.published, append(ch.shared.unconfirmed, p)

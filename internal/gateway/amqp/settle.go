@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // delivery is a message that a channel has not settled.
@@ -13,7 +13,7 @@ type delivery struct {
 	tag    uint64
 	source source    // nil: it is settled
 	by     *consumer // nil: it answered basic.get
-	place  front.Place
+	place  queueapi.Place
 }
 
 // unacked is the deliveries of a channel, by ascending tag. Settled ones leave holes, until these are half of all.
@@ -58,7 +58,7 @@ func (u *unacked) restore(taken []delivery) {
 
 func (ch *channel) ack(a *frame.Args) error {
 	tag, bits := a.Uint64(), a.Bits()
-	return ch.decide(a, tag, bits[0], front.Ack)
+	return ch.decide(a, tag, bits[0], queueapi.Ack)
 }
 
 func (ch *channel) nack(a *frame.Args) error {
@@ -71,14 +71,14 @@ func (ch *channel) reject(a *frame.Args) error {
 	return ch.decide(a, tag, false, refusal(bits[0]))
 }
 
-func refusal(requeue bool) front.Verdict {
+func refusal(requeue bool) queueapi.Verdict {
 	if requeue {
-		return front.Release
+		return queueapi.Release
 	}
-	return front.Reject
+	return queueapi.Reject
 }
 
-func (ch *channel) decide(a *frame.Args, tag uint64, multiple bool, verdict front.Verdict) error {
+func (ch *channel) decide(a *frame.Args, tag uint64, multiple bool, verdict queueapi.Verdict) error {
 	if err := a.End(); err != nil {
 		return malformed(err)
 	}
@@ -115,14 +115,18 @@ func (ch *channel) recover(a *frame.Args) error {
 	ch.syncConsumers()
 	deliveries := ch.takeAll()
 	err := ch.answer(frame.BasicRecoverOk, ch.c.method == frame.BasicRecoverAsync, nil) // before they come again
-	ch.settle(deliveries, front.Release)
+	ch.settle(deliveries, queueapi.Release)
 	return err
 }
 
 // settle passes a verdict to the sources of deliveries, to each at once, so that requeued messages keep their order.
-func (ch *channel) settle(deliveries []delivery, verdict front.Verdict) {
+func (ch *channel) settle(deliveries []delivery, verdict queueapi.Verdict) {
 	if len(deliveries) == 0 {
 		return
+	}
+	if ch.shared.prefetchAll > 0 { // only the reader changes it
+		line := ch.beginTurns()
+		defer ch.giveTurns(line)
 	}
 	if first := deliveries[0].source; !slices.ContainsFunc(deliveries, func(d delivery) bool { return d.source != first }) {
 		ch.settleAt(first, deliveries, verdict)
@@ -135,15 +139,12 @@ func (ch *channel) settle(deliveries []delivery, verdict front.Verdict) {
 			ch.settleAt(s, own, verdict)
 		}
 	}
-	if ch.shared.prefetchAll > 0 { // only the reader changes it
-		ch.wakeConsumers()
-	}
 }
 
-func (ch *channel) settleAt(s source, deliveries []delivery, verdict front.Verdict) {
+func (ch *channel) settleAt(s source, deliveries []delivery, verdict queueapi.Verdict) {
 	s.settle(ch, deliveries, verdict)
 	if f, ok := s.(*feed); ok {
-		ch.awaits(f, verdict == front.Reject)
+		ch.awaits(f, verdict == queueapi.Reject)
 	}
 }
 

@@ -6,11 +6,11 @@ import (
 
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // Sources returns the exchanges that have bindings, as far as the caller may describe both ends.
-func (g *Gateway) Sources(c front.Caller) (all []gateway.Source) {
+func (g *Gateway) Sources(c queueapi.Caller) (all []gateway.Source) {
 	routes := map[route.Name][]gateway.Route{}
 	for _, b := range g.Bindings(c, "") {
 		source := route.Name{VirtualHost: b.VirtualHost, Name: b.Source}
@@ -31,7 +31,7 @@ func (g *Gateway) Sources(c front.Caller) (all []gateway.Source) {
 	return all
 }
 
-func (g *Gateway) routeOf(c front.Caller, b *Binding) gateway.Route {
+func (g *Gateway) routeOf(c queueapi.Caller, b *Binding) gateway.Route {
 	r := gateway.Route{Kind: "exchange", Target: b.Destination, Rule: b.Key}
 	if len(b.Arguments) > 0 {
 		r.Rule = fmt.Sprint(b.Key, " ", b.Arguments)
@@ -41,7 +41,7 @@ func (g *Gateway) routeOf(c front.Caller, b *Binding) gateway.Route {
 	}
 	r.Kind = "queue"
 	q := g.queueIn(g.current(), route.Name{VirtualHost: b.VirtualHost, Name: b.Destination})
-	if q == nil || !g.queues.May(c, front.Need{Op: front.OpCount, Queue: fanfoldQueue(q)}) {
+	if q == nil || !g.queues.May(c, queueapi.Need{Op: queueapi.OpCount, Queue: fanfoldQueue(q)}) {
 		return r
 	}
 	if q.Exclusive {

@@ -1,8 +1,10 @@
 package amqp
 
 import (
+	"slices"
+
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // transaction is what a channel has sent since its last commit. As in RabbitMQ, a commit is not atomic:
@@ -20,14 +22,24 @@ type routedPost struct {
 
 type settled struct {
 	deliveries []delivery
-	verdict    front.Verdict
+	verdict    queueapi.Verdict
 }
 
 func (t *transaction) add(p *post, to []*Queue) error {
-	size := int64(p.message.Size() + 8*len(to))
-	if t.reserved += size; !p.channel.c.reserve(size) {
-		return errPartial
+	// A queue would refuse it only during the commit, when other messages are stored already.
+	if slices.ContainsFunc(to, func(q *Queue) bool { return !q.Exclusive }) {
+		_, headers := p.message.Record()
+		if err := (&queueapi.Message{Headers: headers}).Check(); err != nil {
+			return unmet(err)
+		}
 	}
+	// The transaction takes over the message's room.
+	in, more := &p.channel.incoming, int64(8*len(to))
+	if err := p.channel.c.reserve(more, false); err != nil {
+		return err
+	}
+	t.reserved += in.reserved + more
+	in.reserved = 0
 	t.posts = append(t.posts, routedPost{p, to})
 	return nil
 }
@@ -100,6 +112,6 @@ func (ch *channel) undoTransaction() {
 	ch.c.mu.Lock()
 	ch.shared.unacked.restore(deliveries)
 	ch.c.mu.Unlock()
-	ch.c.reserve(-t.reserved)
+	ch.c.unreserve(t.reserved)
 	*t = transaction{}
 }

@@ -1,20 +1,21 @@
 package amqp
 
 import (
+	"cmp"
 	"context"
+	"sync"
 	"time"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
-	"github.com/fanfold/fanfold/internal/queue/front"
-	"github.com/fanfold/fanfold/internal/queue/queuemake"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // view is the metadata at one moment.
 type view struct {
 	*route.View
-	defs front.Definitions
+	defs  queueapi.Definitions
+	found sync.Map // by route.Name: the *Queue that stored has returned
 }
 
 // current returns the newest view that this node has.
@@ -54,33 +55,47 @@ func find[T comparable](ctx context.Context, g *Gateway, look func(*view) T) (fo
 	return look(g.current()), nil
 }
 
-// topicOf returns the topic of a queue of Fanfold, or nil if the topic or its group is missing.
-func (v *view) topicOf(name string) *cluster.Topic {
-	if reset := v.defs.GroupConfigs(name)[queuewire.ConfigReset]; reset == "" || reset == queuemake.ResetDeleted {
+// stored returns the queue of Fanfold with a name, or nil. It may have been made by another protocol.
+func (v *view) stored(name route.Name) *Queue {
+	if q, ok := v.found.Load(name); ok {
+		return q.(*Queue)
+	}
+	e := v.defs.Named(queueapi.Name(name))
+	declared := v.Queue(name)
+	if declared != nil && !declared.Exclusive && e.Works() && e.Topic != declared.Topic { // a later topic has taken the plain name
+		e = cmp.Or(v.defs.Queue(queueapi.Queue{Topic: declared.Topic, Group: declared.Topic}), e)
+	}
+	// Below feature level 8, some nodes would not route to topic~group.
+	if name.Name == "" || !e.Works() || e.Group != e.Topic && e.Version == 0 {
 		return nil
 	}
-	return v.defs.Topic(name)
+	q := &Queue{VirtualHost: name.VirtualHost, Name: name.Name, Durable: true, Topic: e.Topic, Rules: route.NoRules}
+	if declared != nil && declared.Topic == e.Topic {
+		*q = *declared
+	}
+	q.Entry = e
+	v.found.Store(name, q)
+	return q
 }
 
-// queueIn returns the queue with a name, or nil. It may have been made by another protocol. An exclusive
-// queue counts only while its node is heard from.
+// queueIn returns the queue with a name, or nil. An exclusive queue counts only while its node is heard from.
 func (g *Gateway) queueIn(v *view, name route.Name) *Queue {
-	switch q := v.Queue(name); {
-	case q == nil:
-	case q.Exclusive && (q.Node == g.node && g.memoryQueue(name) != nil || q.Node != g.node && g.queues.Alive(q.Node)):
-		return q
-	case !q.Exclusive && v.topicOf(q.Topic) != nil:
+	q := v.Queue(name)
+	if q != nil && q.Exclusive && (q.Node == g.node && g.memoryQueue(name) != nil || q.Node != g.node && g.queues.Alive(q.Node)) {
 		return q
 	}
-	if topic := aclOf(name).Topic; name.Name != "" && v.topicOf(topic) != nil {
-		return &Queue{VirtualHost: name.VirtualHost, Name: name.Name, Durable: true, Topic: topic, Rules: route.NoRules}
-	}
-	return nil
+	return v.stored(name)
 }
 
 // findQueue is queueIn for a queue that is said to be missing for good.
 func (g *Gateway) findQueue(ctx context.Context, name route.Name) (*Queue, error) {
-	return find(ctx, g, func(v *view) *Queue { return g.queueIn(v, name) })
+	if q := g.queueIn(g.current(), name); q != nil {
+		return q, nil
+	}
+	if err := g.queues.CatchUpWith(ctx, queueapi.Name(name)); err != nil {
+		return nil, err
+	}
+	return g.queueIn(g.current(), name), nil
 }
 
 // findExchange returns an exchange, or the error that it is missing.
@@ -96,35 +111,35 @@ func (g *Gateway) findExchange(ctx context.Context, virtualHost, name string) (*
 const defaultExchangeName = "amq.default"
 
 // aclOf returns the topic and the group whose ACLs hold for a name.
-func aclOf(name route.Name) front.Queue {
+func aclOf(name route.Name) queueapi.Queue {
 	if name.Name == "" {
 		name.Name = defaultExchangeName
 	}
-	return front.Name(name).Queue()
+	return queueapi.Name(name).Queue()
 }
 
 // fanfoldQueue returns the topic and the group of a queue. An exclusive one has only their ACLs.
-func fanfoldQueue(q *Queue) front.Queue {
+func fanfoldQueue(q *Queue) queueapi.Queue {
 	if q.Topic == "" {
 		return aclOf(q.ID())
 	}
-	return front.Queue{Topic: q.Topic, Group: q.Topic}
+	return q.Entry.Key()
 }
 
-func need(op front.Operation, virtualHost, name string) front.Need {
-	return front.Need{Op: op, Queue: aclOf(route.Name{VirtualHost: virtualHost, Name: name})}
+func need(op queueapi.Operation, virtualHost, name string) queueapi.Need {
+	return queueapi.Need{Op: op, Queue: aclOf(route.Name{VirtualHost: virtualHost, Name: name})}
 }
 
 // needOf is need for a queue that may exist, whose topic may then be another one.
-func (g *Gateway) needOf(op front.Operation, name route.Name) front.Need {
-	if q := g.current().Queue(name); q != nil {
-		return front.Need{Op: op, Queue: fanfoldQueue(q)}
+func (g *Gateway) needOf(op queueapi.Operation, name route.Name) queueapi.Need {
+	if q := g.current().stored(name); q != nil {
+		return queueapi.Need{Op: op, Queue: fanfoldQueue(q)}
 	}
-	return front.Need{Op: op, Queue: aclOf(name)}
+	return queueapi.Need{Op: op, Queue: aclOf(name)}
 }
 
 // hostOwners returns the owners of all that is in a virtual host.
-func hostOwners(virtualHost string, more ...front.Owner) []front.Owner {
+func hostOwners(virtualHost string, more ...queueapi.Owner) []queueapi.Owner {
 	if virtualHost == route.DefaultHost {
 		return more
 	}
@@ -140,8 +155,8 @@ func repeated(attempt func() (bool, error)) (done bool, err error) {
 	for n, until := 1, time.Now().Add(answerWithin); ; n++ {
 		done, err = attempt()
 		switch kind := kindOf(err); {
-		case n < mostAttempts && (kind == front.Outdated || kind == front.NotFound):
-		case kind == front.Outdated && time.Now().Before(until):
+		case n < mostAttempts && (kind == queueapi.Outdated || kind == queueapi.NotFound):
+		case kind == queueapi.Outdated && time.Now().Before(until):
 			time.Sleep(roundBackoff.Pause(0))
 		default:
 			return done && err == nil, translate(err)

@@ -15,7 +15,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
@@ -191,14 +191,14 @@ func isBrokers(name string) bool {
 }
 
 // AppendHeaders appends the headers of a record that stand for attributes.
-func AppendHeaders(headers []front.Header, all []Attribute) []front.Header {
+func AppendHeaders(headers []queueapi.Header, all []Attribute) []queueapi.Header {
 	for _, a := range all {
 		name := a.Name
 		if isBrokers(name) {
 			name = escapedHeader + name
 		}
-		if headers = append(headers, front.Header{Key: []byte(name), Value: a.Value}); a.Type != "String" {
-			headers = append(headers, front.Header{Key: []byte(typeHeader + a.Name), Value: []byte(a.Type)})
+		if headers = append(headers, queueapi.Header{Key: []byte(name), Value: a.Value}); a.Type != "String" {
+			headers = append(headers, queueapi.Header{Key: []byte(typeHeader + a.Name), Value: []byte(a.Type)})
 		}
 	}
 	return headers
@@ -206,7 +206,7 @@ func AppendHeaders(headers []front.Header, all []Attribute) []front.Header {
 
 // AttributesOf returns the attributes of any record, sorted by name. It leaves out the headers that are
 // empty or have no valid name. Of several with one name the last counts.
-func AttributesOf(headers []front.Header) (all []Attribute) {
+func AttributesOf(headers []queueapi.Header) (all []Attribute) {
 	var types map[string]string
 	for _, h := range slices.Backward(headers) {
 		if name, ok := bytes.CutPrefix(h.Key, []byte(typeHeader)); ok {

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // Kind is a kind of error, as programs tell them apart.
@@ -73,7 +73,7 @@ func (s *Service) ErrorOf(err error) *Error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e
 	}
-	if e, ok := errors.AsType[*front.Error](err); ok && s.Errors[e.Kind] != nil {
+	if e, ok := errors.AsType[*queueapi.Error](err); ok && s.Errors[e.Kind] != nil {
 		return &Error{s.Errors[e.Kind], e.Text}
 	}
 	return &Error{ServiceUnavailable, err.Error()}

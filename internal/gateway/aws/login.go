@@ -7,13 +7,13 @@ import (
 
 	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/gateway"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // Verify checks the signature of a request that has credentials. It returns who calls, and the region
 // of the signature. body is as it was received. from is the anonymous caller, and mayBeAnonymous says that
 // the request would be served without credentials. The error is an [*Error].
-type Verify func(r *http.Request, body []byte, from front.Caller, mayBeAnonymous bool) (c front.Caller, region string, err error)
+type Verify func(r *http.Request, body []byte, from queueapi.Caller, mayBeAnonymous bool) (c queueapi.Caller, region string, err error)
 
 const (
 	// listenerName is the port's name in the audit log, and the client id of its callers for quotas.
@@ -54,7 +54,7 @@ func hasCertificate(r *http.Request) bool { return r.TLS != nil && len(r.TLS.Ver
 // notAnonymous is the result of refuseAnonymous.
 func (s *Server) login(r *Request, notAnonymous error) (err error) {
 	address, _ := netip.ParseAddrPort(r.HTTP.RemoteAddr) // no ACL for an address fits an invalid one
-	from := front.Caller{Principal: principal.Anonymous, Address: address, Listener: listenerName}
+	from := queueapi.Caller{Principal: principal.Anonymous, Address: address, Listener: listenerName, Agent: r.HTTP.UserAgent()}
 	_, region, signed := Credential(r.HTTP)
 	switch r.Caller = from; {
 	case hasCertificate(r.HTTP):

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/internal/gateway"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // Request is one call of an action. It is valid until the action returns.
@@ -16,7 +16,7 @@ type Request struct {
 	Params
 	Out    Writer // for the fields of the result
 	HTTP   *http.Request
-	Caller front.Caller
+	Caller queueapi.Caller
 	Region string
 	Action string
 	JSON   bool // it is no Query request
@@ -48,6 +48,14 @@ func (r *Request) Polling() (_ context.Context, stop func()) {
 // Err returns an error if one of the parameters that were read so far has the wrong type. An action
 // calls it before it changes anything. It also takes the place of any error that the action returns.
 func (r *Request) Err() error { return r.tree.wrong }
+
+// Reserve takes room for a copy of some of the request's bytes, until it is answered.
+func (r *Request) Reserve(bytes int) error {
+	if err := r.body.Reserve(r.Context(), int64(bytes)); err != nil {
+		return ServiceUnavailable.Errorf("%v", err)
+	}
+	return nil
+}
 
 // ARN returns the ARN of a resource in the caller's region.
 func (r *Request) ARN(service, resource string) string {

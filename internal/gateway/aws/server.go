@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"io"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -15,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/fanfold/fanfold/internal/gateway"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -24,8 +23,8 @@ type Service struct {
 	Name      string // in metrics
 	Namespace string // of its XML
 	Actions   map[string]Action
-	// Errors has the kinds for the errors of package front. Those that it lacks are [ServiceUnavailable].
-	Errors map[front.Kind]*Kind
+	// Errors has the kinds for the errors of package queueapi. Those that it lacks are [ServiceUnavailable].
+	Errors map[queueapi.Kind]*Kind
 	// Close, if it is not nil, ends the service's own goroutines, after the last request.
 	Close func(context.Context)
 }
@@ -39,7 +38,7 @@ type Action struct {
 
 // Config is what a port serves.
 type Config struct {
-	Queues    *front.Service
+	Queues    *queueapi.Service
 	SQS, SNS  *Service // a nil SNS knows no action
 	PublicURL string   // empty: each request says it, see Request.BaseURL
 	Verify    Verify   // nil: credentials are not looked at
@@ -55,7 +54,6 @@ type Server struct {
 	anonymous  gateway.Anonymous
 	address    string // for requests without Host
 	publicHost string
-	bodies     gateway.Bodies
 	requests   sync.Pool // of *Request
 	answers    *prometheus.CounterVec
 
@@ -66,9 +64,6 @@ type Server struct {
 const (
 	// maxBody leaves room for a message of 1 MiB in which each byte is escaped as \u00XX.
 	maxBody = 7 << 20
-	// maxDrained is how much of a body that is too large is read and dropped. Most clients read the answer
-	// only after they have sent all, and would see a broken connection.
-	maxDrained = 64 << 20
 	// maxKept is the largest buffer that is used again.
 	maxKept = 64 << 10
 
@@ -127,7 +122,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, from *http.Request) {
 	if crossOrigin {
 		err = AccessDenied.Errorf("Pages of other origins may not call this port. Call it from a server.")
 	} else {
-		err = s.read(r)
+		err = s.read(w, r)
 	}
 	service := s.cfg.SQS
 	if r.JSON {
@@ -164,17 +159,20 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, from *http.Request) {
 
 // read reads the body, finds out who calls, and parses the parameters. It leaves an error of the login
 // in r.NoLogin, because some actions need none.
-func (s *Server) read(r *Request) error {
+func (s *Server) read(w http.ResponseWriter, r *Request) error {
 	from, most := r.HTTP, int64(maxBody)
 	notAnonymous := s.refuseAnonymous(from)
-	if notAnonymous != nil && !hasCertificate(from) {
-		if _, _, signed := Credential(from); !signed {
-			most, r.NoLogin = gateway.SmallBody, notAnonymous
+	r.body.Unproven = notAnonymous != nil && !hasCertificate(from)
+	if r.body.Unproven {
+		// A signature covers the body. Without a user's key, the login fails whatever that is.
+		if key, _, _ := Credential(from); !s.cfg.Queues.HasAccessKey(key) {
+			most = gateway.SmallBody
 		}
 	}
-	if err := r.body.Read(&s.bodies, from, most); err != nil {
-		if from.Header.Get("Expect") == "" {
-			_, _ = io.CopyN(io.Discard, from.Body, maxDrained) // if that fails, the connection is closed
+	if err := r.body.Read(s.cfg.Queues.Memory.Bodies, w, from, most); err != nil {
+		gateway.Drain(from)
+		if most == gateway.SmallBody {
+			r.NoLogin = s.login(r, notAnonymous)
 		}
 		switch {
 		case errors.Is(err, gateway.ErrTooLarge):
@@ -185,14 +183,31 @@ func (s *Server) read(r *Request) error {
 		return Serialization.Errorf("%v", err)
 	}
 	r.NoLogin = s.login(r, notAnonymous) // before parsing changes the body
+	if r.NoLogin == nil {
+		gateway.Admitted(from)
+	}
 	if r.JSON {
 		return r.tree.parseJSON(r.body.Bytes)
 	}
 	return cmp.Or(r.tree.parseQuery([]byte(from.URL.RawQuery)), r.tree.parseQuery(r.body.Bytes))
 }
 
+// takesPolicies has the actions whose attributes may be JSON, which they decode.
+var takesPolicies = map[string]bool{
+	"CreateQueue": true, "SetQueueAttributes": true,
+	"CreateTopic": true, "SetTopicAttributes": true,
+	"Subscribe": true, "SetSubscriptionAttributes": true,
+}
+
 // run calls an action, and puts the envelope around its result.
 func (r *Request) run(service *Service, action *Action) error {
+	if takesPolicies[r.Action] && len(r.body.Bytes) > gateway.SmallBody {
+		room, err := r.server.cfg.Queues.Memory.Decoded.Take(r.Context(), "", queueapi.JSONCost*len(r.body.Bytes))
+		if err != nil {
+			return err
+		}
+		defer room.Release()
+	}
 	w := &r.Out
 	if r.begin(r.Action, service); !r.JSON && !action.NoResult {
 		w.Open(r.Action + "Result")
@@ -249,7 +264,7 @@ func (r *Request) send(w http.ResponseWriter, status int, body []byte) {
 	}
 	values := []string{strconv.Itoa(len(body)), r.id}
 	h["Content-Length"], h["X-Amzn-Requestid"] = values[:1], values[1:]
-	w.WriteHeader(status)
+	gateway.BeginAnswer(w, status)
 	_, err := w.Write(body)
 	if r.Unsent != nil && (err != nil || status != http.StatusOK || http.NewResponseController(w).Flush() != nil) {
 		r.Unsent()

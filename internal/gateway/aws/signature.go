@@ -5,13 +5,13 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/auth/sigv4"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // AccessKeys returns the Verify that checks Signature Version 4 against the access keys of the cluster's
 // users. A request that names such a key needs the right signature, also where anybody may call.
-func AccessKeys(queues *front.Service) Verify {
-	return func(r *http.Request, body []byte, from front.Caller, mayBeAnonymous bool) (front.Caller, string, error) {
+func AccessKeys(queues *queueapi.Service) Verify {
+	return func(r *http.Request, body []byte, from queueapi.Caller, mayBeAnonymous bool) (queueapi.Caller, string, error) {
 		id, region, _ := Credential(r)
 		if mayBeAnonymous && !queues.HasAccessKey(id) {
 			return from, region, nil

@@ -3,26 +3,27 @@ package httpapi
 import (
 	"net/http"
 
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // job is a taken job in JSON.
 type job struct {
 	Receipt    string `json:"receipt"`
 	Deliveries int16  `json:"deliveries"`
-	front.Record
+	admin.Record
 }
 
-func jobOf(topic string, j *front.Job) job {
-	r := front.Record{Topic: topic, Partition: j.Partition, Offset: j.Offset, Timestamp: j.Timestamp, TimestampType: "create"}
+func jobOf(topic string, j *queueapi.Job) job {
+	r := admin.Record{Topic: topic, Partition: j.Partition, Offset: j.Offset, Timestamp: j.Timestamp, TimestampType: "create"}
 	if j.AppendTime {
 		r.TimestampType = "append"
 	}
-	r.Key, r.KeyEncoding = front.TextOf(j.Key)
-	r.Value, r.ValueEncoding = front.TextOf(j.Value)
+	r.Key, r.KeyEncoding = admin.TextOf(j.Key)
+	r.Value, r.ValueEncoding = admin.TextOf(j.Value)
 	for _, h := range j.Headers {
-		header := front.RecordHeader{Key: string(h.Key)}
-		header.Value, header.ValueEncoding = front.TextOf(h.Value)
+		header := admin.Header{Key: string(h.Key)}
+		header.Value, header.ValueEncoding = admin.TextOf(h.Value)
 		r.Headers = append(r.Headers, header)
 	}
 	return job{j.Receipt, j.Deliveries, r}
@@ -34,7 +35,7 @@ type messages[T any] struct {
 }
 
 func (r *request) take() error {
-	take := front.Take{Max: r.most(1, front.MaxBatch), Wait: r.duration("wait", r.text("wait")), Visibility: r.visibility(r.text("visibility"))}
+	take := queueapi.Take{Max: r.most(1, queueapi.MaxBatch), Wait: r.duration("wait", r.text("wait")), Visibility: r.visibility(r.text("visibility"))}
 	if r.wrong != nil {
 		return r.wrong
 	}
@@ -63,7 +64,7 @@ func (r *request) ack() error {
 	if err := r.decode(&body); err != nil {
 		return err
 	}
-	return r.settle(body, front.Outcome{Verdict: front.Ack})
+	return r.settle(body, queueapi.Outcome{Verdict: queueapi.Ack})
 }
 
 func (r *request) nack() error {
@@ -76,14 +77,14 @@ func (r *request) nack() error {
 	if err := r.decode(&body); err != nil {
 		return err
 	}
-	o := front.Outcome{Verdict: front.Release, Time: r.duration("delay", body.Delay), Reason: body.Reason}
+	o := queueapi.Outcome{Verdict: queueapi.Release, Time: r.duration("delay", body.Delay), Reason: body.Reason}
 	switch {
 	case body.NotStarted && (o.Time > 0 || o.Reason != ""):
 		r.fail("a job that was not started is ready again at once: leave out delay and reason")
 	case body.NotStarted:
-		o.Verdict = front.Return
+		o.Verdict = queueapi.Return
 	case body.Delay != nil && o.Time.Milliseconds() == 0:
-		o.Time = front.NoDelay
+		o.Time = queueapi.NoDelay
 	}
 	return r.settle(body.receipts, o)
 }
@@ -96,7 +97,7 @@ func (r *request) reject() error {
 	if err := r.decode(&body); err != nil {
 		return err
 	}
-	return r.settle(body.receipts, front.Outcome{Verdict: front.Reject, Reason: body.Reason})
+	return r.settle(body.receipts, queueapi.Outcome{Verdict: queueapi.Reject, Reason: body.Reason})
 }
 
 func (r *request) extend() error {
@@ -107,10 +108,10 @@ func (r *request) extend() error {
 	if err := r.decode(&body); err != nil {
 		return err
 	}
-	return r.settle(body.receipts, front.Outcome{Verdict: front.Extend, Time: r.visibility(body.Visibility)})
+	return r.settle(body.receipts, queueapi.Outcome{Verdict: queueapi.Extend, Time: r.visibility(body.Visibility)})
 }
 
-func (r *request) settle(body receipts, o front.Outcome) error {
+func (r *request) settle(body receipts, o queueapi.Outcome) error {
 	if r.wrong != nil {
 		return r.wrong
 	}

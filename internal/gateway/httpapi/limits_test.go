@@ -5,10 +5,12 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 func TestLimitOfBodies(t *testing.T) {
-	a := &api{}
+	a := &api{queues: &queueapi.Service{Memory: queueapi.NewMemory(0)}}
 	read := func(size int, chunked bool) (*request, error) {
 		r := &request{api: a, http: &http.Request{ContentLength: int64(size), Body: io.NopCloser(strings.NewReader(strings.Repeat("x", size)))}}
 		if chunked {

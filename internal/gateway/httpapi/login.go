@@ -6,28 +6,28 @@ import (
 
 	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/gateway"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // listenerName is the API's name in the audit log, and the client id of its callers for quotas.
 const listenerName = "HTTP"
 
 // Login finds out who sends a request to the HTTP port. A login that fails never falls back to the
-// anonymous user. The error is a *front.Error.
-func Login(r *http.Request, queues *front.Service, anonymous gateway.Anonymous) (none front.Caller, _ error) {
+// anonymous user. The error is a *queueapi.Error.
+func Login(r *http.Request, queues *queueapi.Service, anonymous gateway.Anonymous) (none queueapi.Caller, _ error) {
 	if gateway.CrossOrigin(r) {
-		return none, refuse(front.Denied, "pages of other origins may not call this API; call it from a server")
+		return none, refuse(queueapi.Denied, "pages of other origins may not call this API; call it from a server")
 	}
 	address, _ := netip.ParseAddrPort(r.RemoteAddr) // no ACL for an address fits an invalid one
-	from := front.Caller{Principal: principal.Anonymous, Address: address, Listener: listenerName}
+	from := queueapi.Caller{Principal: principal.Anonymous, Address: address, Listener: listenerName, Agent: r.UserAgent()}
 	switch {
 	case r.Header.Get("Authorization") != "" || gateway.HasCertificate(r):
 		return gateway.Login(r, queues, from)
 	case anonymous == gateway.Nobody:
-		return none, refuse(front.Unauthenticated,
+		return none, refuse(queueapi.Unauthenticated,
 			"this needs a login: a user's password, a token or a certificate; to allow callers without one, start the broker with http.api.anonymous=true")
 	case gateway.MayBeRebound(r, anonymous):
-		return none, refuse(front.Denied, "without a login, call this node as localhost or by its IP address")
+		return none, refuse(queueapi.Denied, "without a login, call this node as localhost or by its IP address")
 	}
 	return from, nil
 }

@@ -9,41 +9,41 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // problem is an error as RFC 9457 has it. Its type is about:blank, and Code tells the kinds apart.
 type problem struct {
-	Title   string     `json:"title"`
-	Status  int        `json:"status"`
-	Code    front.Kind `json:"code"`
-	Detail  string     `json:"detail"`
-	Results []result   `json:"results,omitempty"` // of a batch in which everything has failed
+	Title   string        `json:"title"`
+	Status  int           `json:"status"`
+	Code    queueapi.Kind `json:"code"`
+	Detail  string        `json:"detail"`
+	Results []result      `json:"results,omitempty"` // of a batch in which everything has failed
 
 	retryAfter time.Duration
 }
 
-var statuses = map[front.Kind]int{
-	front.Invalid:         http.StatusBadRequest,
-	front.Unauthenticated: http.StatusUnauthorized,
-	front.Denied:          http.StatusForbidden,
-	front.NotFound:        http.StatusNotFound,
-	front.Conflict:        http.StatusConflict,
-	front.LeaseEnded:      http.StatusConflict,
-	front.TooLarge:        http.StatusRequestEntityTooLarge,
-	front.Throttled:       http.StatusTooManyRequests,
-	front.Full:            http.StatusTooManyRequests,
-	front.Unavailable:     http.StatusServiceUnavailable,
+var statuses = map[queueapi.Kind]int{
+	queueapi.Invalid:         http.StatusBadRequest,
+	queueapi.Unauthenticated: http.StatusUnauthorized,
+	queueapi.Denied:          http.StatusForbidden,
+	queueapi.NotFound:        http.StatusNotFound,
+	queueapi.Conflict:        http.StatusConflict,
+	queueapi.LeaseEnded:      http.StatusConflict,
+	queueapi.TooLarge:        http.StatusRequestEntityTooLarge,
+	queueapi.Throttled:       http.StatusTooManyRequests,
+	queueapi.Full:            http.StatusTooManyRequests,
+	queueapi.Unavailable:     http.StatusServiceUnavailable,
 }
 
-func refuse(kind front.Kind, format string, args ...any) error {
-	return &front.Error{Kind: kind, Text: fmt.Sprintf(format, args...)}
+func refuse(kind queueapi.Kind, format string, args ...any) error {
+	return &queueapi.Error{Kind: kind, Text: fmt.Sprintf(format, args...)}
 }
 
 func problemOf(err error) *problem {
-	e, ok := errors.AsType[*front.Error](err)
+	e, ok := errors.AsType[*queueapi.Error](err)
 	if !ok {
-		e = &front.Error{Kind: front.Unavailable, Text: err.Error()}
+		e = &queueapi.Error{Kind: queueapi.Unavailable, Text: err.Error()}
 	}
 	status := statuses[e.Kind]
 	return &problem{Title: http.StatusText(status), Status: status, Code: e.Kind, Detail: e.Text, retryAfter: e.RetryAfter}

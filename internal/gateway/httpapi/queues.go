@@ -1,59 +1,82 @@
 package httpapi
 
 import (
+	"cmp"
 	"encoding/base64"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
+	"reflect"
 	"slices"
 	"strings"
 
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/admin/inprocess"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
-// spec is the body of a PUT. What is left out stays as it is, or gets its default.
+// spec is the body of a PUT, without the settings. What is left out stays as it is, or gets its default.
 type spec struct {
-	Partitions  *int32            `json:"partitions"`
-	Replicas    *int16            `json:"replicas"`
-	Visibility  *string           `json:"visibility"`
-	Deliveries  *int              `json:"max_deliveries"`
-	Backoff     *string           `json:"backoff"`
-	MaxBackoff  *string           `json:"max_backoff"`
-	OrderByKey  *bool             `json:"order_by_key"`
-	Priorities  *bool             `json:"priorities"`
-	Fair        *bool             `json:"fair"`
-	DeadLetters *string           `json:"dead_letter_topic"`
-	Configs     map[string]string `json:"configs"`
-
-	TTL        *string `json:"ttl"`
-	TTLHeaders *bool   `json:"ttl_headers"`
-	OnExpiry   string  `json:"on_expiry"`
-	MaxLength  string  `json:"max_length"`
-	Overflow   string  `json:"overflow"`
-
-	DeadLetterQueue string `json:"dead_letter_queue"`
-
-	Rate           *string `json:"rate"`
-	KeyRate        *string `json:"key_rate"`
-	Concurrency    *int    `json:"concurrency"`
-	KeyConcurrency *int    `json:"key_concurrency"`
-	DedupWindow    *string `json:"dedup_window"`
+	Partitions      *int32            `json:"partitions"`
+	Replicas        *int16            `json:"replicas"`
+	From            *string           `json:"from"`
+	DeadLetters     *string           `json:"dead_letter_topic"`
+	DeadLetterQueue string            `json:"dead_letter_queue"`
+	Configs         map[string]string `json:"configs"`
 }
 
-func (r *request) parseSpec() (front.Spec, error) {
-	var body spec
-	if len(r.body) > 0 {
-		if err := r.decode(&body); err != nil {
-			return front.Spec{}, err
+// settings are those that have a field.
+var settings = slices.CompactFunc(
+	slices.DeleteFunc(slices.Clone(setting.All), func(s setting.Setting) bool { return s.Field == "" }),
+	func(a, b setting.Setting) bool { return a.Field == b.Field })
+
+// wholeSpec is a struct with a pointer for each of the settings, and then the fields of spec.
+var wholeSpec = func() reflect.Type {
+	types := map[setting.Kind]reflect.Type{setting.Switch: reflect.TypeFor[*bool](), setting.Number: reflect.TypeFor[*int]()}
+	var fields []reflect.StructField
+	for _, s := range settings {
+		fields = append(fields, reflect.StructField{
+			Name: strings.ToUpper(s.Field), Type: cmp.Or(types[s.Kind], reflect.TypeFor[*string]()), Tag: reflect.StructTag(`json:"` + s.Field + `"`),
+		})
+	}
+	return reflect.StructOf(append(fields, reflect.VisibleFields(reflect.TypeFor[spec]())...))
+}()
+
+// decodeSpec reads the body, and adds its settings to configs.
+func (r *request) decodeSpec(configs map[string]string) (body spec, _ error) {
+	if len(r.body) == 0 {
+		return body, nil
+	}
+	whole := reflect.New(wholeSpec)
+	if err := r.decode(whole.Interface()); err != nil {
+		return body, err
+	}
+	for i, s := range settings {
+		field := whole.Elem().Field(i).Elem()
+		if !field.IsValid() {
+			continue
+		}
+		value := field.Interface()
+		if s.Kind == setting.Duration {
+			value = r.duration(s.Field, new(field.String()))
+		}
+		if err := s.Put(configs, value); err != nil {
+			r.fail("%v", err)
 		}
 	}
-	s := front.Spec{
-		Queue: r.queue(), Deliveries: body.Deliveries, OrderByKey: body.OrderByKey, Priorities: body.Priorities, Fair: body.Fair,
-		Lock: r.given("visibility", body.Visibility), Backoff: r.given("backoff", body.Backoff), MaxBackoff: r.given("max_backoff", body.MaxBackoff),
+	err := json.Unmarshal(r.body, &body)
+	return body, err
+}
+
+func (r *request) parseSpec() (queuewire.Spec, error) {
+	s := queuewire.Spec{Queue: r.queue(), Configs: map[string]string{}}
+	body, err := r.decodeSpec(s.Configs)
+	if err != nil {
+		return s, err
 	}
-	s.Removal = front.Removal{TTL: r.given("ttl", body.TTL), TTLHeaders: body.TTLHeaders, OnExpiry: body.OnExpiry, MaxLength: body.MaxLength, Overflow: body.Overflow}
-	s.Rate, s.KeyRate, s.Concurrency, s.KeyConcurrency = body.Rate, body.KeyRate, body.Concurrency, body.KeyConcurrency
-	s.DedupWindow = r.given("dedup_window", body.DedupWindow)
 	if body.Partitions != nil {
 		s.Partitions = *body.Partitions
 	}
@@ -63,11 +86,19 @@ func (r *request) parseSpec() (front.Spec, error) {
 	if body.Partitions != nil && s.Partitions < 1 || body.Replicas != nil && s.Replicas < 1 {
 		r.fail("partitions and replicas must be at least 1")
 	}
-	if s.DeadLetterQueue = body.DeadLetterQueue; body.DeadLetters != nil {
+	s.DeadLetterQueue = body.DeadLetterQueue
+	if body.DeadLetters != nil {
 		s.DeadLetters, s.NoDeadLetters = *body.DeadLetters, *body.DeadLetters == ""
 	}
+	if body.From != nil {
+		if s.From, err = admin.ParseFrom("from", *body.From); err != nil {
+			r.fail("%.300s", err.Error())
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(body.Configs)) {
-		s.Configs = append(s.Configs, front.Setting{Name: name, Value: body.Configs[name]})
+		if err := admin.AddConfig(&s, name, body.Configs[name]); err != nil {
+			r.fail("%s", admin.PlainText(err))
+		}
 	}
 	return s, r.wrong
 }
@@ -78,14 +109,19 @@ func (r *request) create() error {
 		return err
 	}
 	made, err := r.queues.Create(r.http.Context(), r.caller, s)
-	if err == nil && !made.Existed {
-		return r.answer(http.StatusCreated, made)
+	if err != nil {
+		e := *queueapi.ErrorOf(err, queueapi.Invalid)
+		e.Text += admin.PlainHint(e.Cause)
+		return &e
 	}
-	return r.reply(made, err)
+	if made.Existed {
+		return r.answer(http.StatusOK, admin.MadeQueueOf(s, made))
+	}
+	return r.answer(http.StatusCreated, admin.MadeQueueOf(s, made))
 }
 
 func (r *request) describe() error {
-	return r.reply(r.queues.Describe(r.http.Context(), r.caller, r.queue()))
+	return r.reply(r.admin.Describe(r.http.Context(), r.caller, r.queue()))
 }
 
 func (r *request) remove() error {
@@ -93,7 +129,12 @@ func (r *request) remove() error {
 	if r.wrong != nil {
 		return r.wrong
 	}
-	return r.reply(r.queues.Delete(r.http.Context(), r.caller, r.queue(), topics))
+	d := queuewire.Delete{Queue: r.queue(), Topics: admin.FateOfTopics(topics)}
+	deleted, err := r.queues.Delete(r.http.Context(), r.caller, queueapi.Deletion{Delete: d})
+	if err != nil {
+		return err
+	}
+	return r.answer(http.StatusOK, admin.DeletedQueueOf(d.Queue, deleted))
 }
 
 // listed is a queue in a list.
@@ -107,14 +148,12 @@ type listed struct {
 	Blocked *int64 `json:"blocked"`
 	Oldest  *int64 `json:"oldest_timestamp"`
 	Warning string `json:"warning,omitempty"`
+	NoTopic bool   `json:"without_topic,omitempty"`
 }
-
-// maxPage is how many queues a page of the list may have.
-const maxPage = 1000
 
 // list names the end of a page by its last queue: topic/group in base64url.
 func (r *request) list() error {
-	most := r.most(100, maxPage)
+	most := r.most(100, queuewire.MaxPage)
 	last, err := base64.RawURLEncoding.DecodeString(r.query.Get("after"))
 	if err != nil {
 		r.fail("after must be the value of next in an earlier page")
@@ -123,14 +162,14 @@ func (r *request) list() error {
 		return r.wrong
 	}
 	topic, group, _ := strings.Cut(string(last), "/")
-	queues, more, err := r.queues.List(r.http.Context(), r.caller, front.Queue{Topic: topic, Group: group}, most)
+	queues, more, err := r.admin.List(r.http.Context(), r.caller, queueapi.Queue{Topic: topic, Group: group}, most)
 	page := struct {
 		Queues []listed `json:"queues"`
 		Next   string   `json:"next,omitempty"`
 	}{Queues: make([]listed, len(queues))}
 	for i := range queues {
 		q := &queues[i]
-		page.Queues[i] = listed{q.Topic, q.Group, q.Paused, q.Ready, q.Locked, q.Delayed, q.Blocked, q.Oldest, ""}
+		page.Queues[i] = listed{q.Topic, q.Group, q.Paused, q.Ready, q.Locked, q.Delayed, q.Blocked, q.Oldest, "", q.NoTopic}
 		for _, p := range q.Partitions {
 			if p.Note != "" {
 				page.Queues[i].Warning = fmt.Sprintf("the jobs of partition %d are not counted: %s", p.Partition, p.Note)
@@ -144,14 +183,14 @@ func (r *request) list() error {
 }
 
 func (r *request) peek() error {
-	states, most := r.query["state"], r.most(10, front.MaxBatch)
+	states, most := r.query["state"], r.most(10, queueapi.MaxBatch)
 	if r.wrong != nil {
 		return r.wrong
 	}
 	if states == nil {
-		states = slices.DeleteFunc(front.States(), func(state string) bool { return state == "dead" })
+		states = slices.DeleteFunc(inprocess.States(), func(state string) bool { return state == "dead" })
 	}
-	jobs, err := r.queues.Peek(r.http.Context(), r.caller, r.queue(), states, most)
+	jobs, err := r.admin.Peek(r.http.Context(), r.caller, r.queue(), states, most)
 	return r.reply(map[string]any{"messages": jobs}, err)
 }
 
@@ -160,13 +199,17 @@ func (r *request) purge() error {
 	if r.wrong != nil {
 		return r.wrong
 	}
-	return r.reply(r.queues.Purge(r.http.Context(), r.caller, r.queue(), dead))
+	if dead {
+		return r.reply(r.admin.PurgeDeadLetters(r.http.Context(), r.caller, r.queue()))
+	}
+	purged, err := r.queues.Purge(r.http.Context(), r.caller, r.queue())
+	return r.reply(admin.PurgedQueueOf(queuewire.Purge{Queue: r.queue()}, purged), err)
 }
 
 func (r *request) redrive() error {
-	redrive := front.Redrive{Queue: r.queue(), Most: r.most(1000, front.MaxRedrive), Reason: r.query.Get("reason"), Key: r.text("key")}
+	redrive := admin.Redrive{Queue: r.queue(), Most: r.most(1000, inprocess.MaxRedrive), Reason: r.query.Get("reason"), Key: r.text("key")}
 	if r.wrong != nil {
 		return r.wrong
 	}
-	return r.reply(r.queues.Redrive(r.http.Context(), r.caller, redrive))
+	return r.reply(r.admin.Redrive(r.http.Context(), r.caller, redrive))
 }

@@ -17,20 +17,21 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // request is one call of the API.
 type request struct {
 	*api
-	w      http.ResponseWriter
-	http   *http.Request
-	caller front.Caller
-	query  url.Values
-	body   []byte
-	buffer gateway.Body
-	wrong  error // the first parameter or field that cannot be read
+	w       http.ResponseWriter
+	http    *http.Request
+	caller  queueapi.Caller
+	query   url.Values
+	body    []byte
+	buffer  gateway.Body
+	decoded queueapi.Room
+	wrong   error // the first parameter or field that cannot be read
 }
 
 func (r *request) parseQuery(known []string) (err error) {
@@ -38,14 +39,14 @@ func (r *request) parseQuery(known []string) (err error) {
 		return nil
 	}
 	if r.query, err = url.ParseQuery(r.http.URL.RawQuery); err != nil {
-		return refuse(front.Invalid, "the query cannot be read: %v", err)
+		return refuse(queueapi.Invalid, "the query cannot be read: %v", err)
 	}
 	for name, values := range r.query {
 		switch {
 		case !slices.Contains(known, name):
-			return refuse(front.Invalid, "there is no parameter %.50q here; there are: %s", name, cmp.Or(strings.Join(known, ", "), "none"))
+			return refuse(queueapi.Invalid, "there is no parameter %.50q here; there are: %s", name, cmp.Or(strings.Join(known, ", "), "none"))
 		case len(values) > 1 && name != "header" && name != "state":
-			return refuse(front.Invalid, "the parameter %s is given more than once", name)
+			return refuse(queueapi.Invalid, "the parameter %s is given more than once", name)
 		}
 	}
 	return nil
@@ -54,14 +55,15 @@ func (r *request) parseQuery(known []string) (err error) {
 // readBody reads a body of at most so many bytes. With 0 it accepts only an empty JSON object, which
 // many libraries send with each POST.
 func (r *request) readBody(most int64) error {
-	err := r.buffer.Read(&r.bodies, r.http, max(most, int64(len(emptyObject))))
+	err := r.buffer.Read(r.queues.Memory.Bodies, r.w, r.http, max(most, int64(len(emptyObject))))
 	switch r.body = r.buffer.Bytes; {
 	case errors.Is(err, gateway.ErrNoRoom):
-		return refuse(front.Throttled, "%v", err)
+		gateway.Drain(r.http)
+		return refuse(queueapi.Throttled, "%v", err)
 	case errors.Is(err, gateway.ErrTooLarge), err == nil && int64(len(r.body)) > most && string(r.body) != emptyObject:
 		return bodyTooLarge(most)
 	case err != nil:
-		return refuse(front.Invalid, "%v", err)
+		return refuse(queueapi.Invalid, "%v", err)
 	}
 	return nil
 }
@@ -70,31 +72,34 @@ const emptyObject = "{}"
 
 func bodyTooLarge(most int64) error {
 	if most == 0 {
-		return refuse(front.Invalid, "this call takes no body; its parameters belong in the query")
+		return refuse(queueapi.Invalid, "this call takes no body; its parameters belong in the query")
 	}
-	return refuse(front.TooLarge, "the body of this call has at most %s", units.FormatBytes(most))
+	return refuse(queueapi.TooLarge, "the body of this call has at most %s", units.FormatBytes(most))
 }
 
 // decode reads the body as JSON, whatever its Content-Type is. Unknown fields are refused. A field
 // that is null counts as left out.
 func (r *request) decode(into any) error {
 	if !bytes.HasPrefix(bytes.TrimSpace(r.body), []byte("{")) {
-		return refuse(front.Invalid, "the body must be a JSON object; /v1/openapi.json describes it")
+		return refuse(queueapi.Invalid, "the body must be a JSON object; /v1/openapi.json describes it")
+	}
+	if err := r.roomToDecode(); err != nil {
+		return err
 	}
 	d := json.NewDecoder(bytes.NewReader(r.body))
 	d.DisallowUnknownFields()
 	err := d.Decode(into)
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return refuse(front.Invalid, "%s has a JSON %.50s where %s is expected", cmp.Or(wrong.Field, "the body"), wrong.Value, expected(wrong))
+		return refuse(queueapi.Invalid, "%s has a JSON %.50s where %s is expected", cmp.Or(wrong.Field, "the body"), wrong.Value, expected(wrong))
 	}
 	if err != nil {
-		return refuse(front.Invalid, "the body is not the JSON that /v1/openapi.json describes: %.200s", strings.TrimPrefix(err.Error(), "json: "))
+		return refuse(queueapi.Invalid, "the body is not the JSON that /v1/openapi.json describes: %.200s", strings.TrimPrefix(err.Error(), "json: "))
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return refuse(front.Invalid, "the body has more than one JSON value")
+		return refuse(queueapi.Invalid, "the body has more than one JSON value")
 	}
 	if name, ok := repeatedField(r.body); ok {
-		return refuse(front.Invalid, "an object in the body has the field %.50q twice; give it once", name)
+		return refuse(queueapi.Invalid, "an object in the body has the field %.50q twice; give it once", name)
 	}
 	return nil
 }
@@ -133,7 +138,7 @@ func repeatedField(text []byte) (name string, ok bool) {
 func expected(wrong *json.UnmarshalTypeError) string {
 	field := wrong.Field[strings.LastIndex(wrong.Field, ".")+1:]
 	switch t := wrong.Type; {
-	case slices.Contains([]string{"delay", "visibility", "backoff", "max_backoff"}, field):
+	case slices.Contains([]string{"delay", "ttl", "visibility", "backoff", "max_backoff"}, field):
 		return `a duration such as "30s"`
 	case t.Kind() == reflect.String:
 		return "a string"
@@ -143,6 +148,10 @@ func expected(wrong *json.UnmarshalTypeError) string {
 		return "an array"
 	case reflect.Zero(t).CanInt():
 		return fmt.Sprint("a whole number up to ", uint64(1)<<(t.Bits()-1)-1)
+	case reflect.Zero(t).CanUint():
+		return fmt.Sprint("a whole number from 0 to ", uint64(1)<<t.Bits()-1)
+	case reflect.Zero(t).CanFloat():
+		return "a number"
 	}
 	return "an object"
 }
@@ -151,12 +160,12 @@ func expected(wrong *json.UnmarshalTypeError) string {
 
 func (r *request) fail(format string, args ...any) {
 	if r.wrong == nil {
-		r.wrong = refuse(front.Invalid, format, args...)
+		r.wrong = refuse(queueapi.Invalid, format, args...)
 	}
 }
 
-func (r *request) queue() front.Queue {
-	q := front.Queue{Topic: r.http.PathValue("name"), Group: r.http.PathValue("name")}
+func (r *request) queue() queueapi.Queue {
+	q := queueapi.Queue{Topic: r.http.PathValue("name"), Group: r.http.PathValue("name")}
 	if r.query.Has("group") {
 		q.Group = r.query.Get("group")
 	}
@@ -222,7 +231,7 @@ func (r *request) given(name string, text *string) *time.Duration {
 func (r *request) visibility(text *string) time.Duration {
 	d := r.duration("visibility", text)
 	if text != nil && d < time.Millisecond {
-		return front.StayVisible
+		return queueapi.StayVisible
 	}
 	return d
 }
@@ -246,7 +255,7 @@ func (r *request) send(status int, contentType string, body []byte) {
 	h := r.w.Header()
 	h["Content-Type"], h["Content-Length"] = []string{contentType}, []string{strconv.Itoa(len(body))}
 	h["Cache-Control"], h["X-Content-Type-Options"] = noStore, noSniff
-	r.w.WriteHeader(status)
+	gateway.BeginAnswer(r.w, status)
 	_, _ = r.w.Write(body)
 }
 

@@ -7,8 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/fanfold/fanfold/internal/admin/inprocess"
 	"github.com/fanfold/fanfold/internal/gateway"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // route is one operation of the API.
@@ -56,14 +57,14 @@ func (r *request) document() error {
 
 // api is the handler of all routes.
 type api struct {
-	queues    *front.Service
+	queues    *queueapi.Service
+	admin     *inprocess.Service
 	anonymous gateway.Anonymous
-	bodies    gateway.Bodies
 }
 
 // New returns the handler of the API.
-func New(queues *front.Service, anonymous gateway.Anonymous) http.Handler {
-	a := &api{queues: queues, anonymous: anonymous}
+func New(queues *queueapi.Service, admin *inprocess.Service, anonymous gateway.Anonymous) http.Handler {
+	a := &api{queues: queues, admin: admin, anonymous: anonymous}
 	mux, methods := http.NewServeMux(), map[string][]string{}
 	for i := range routes {
 		r := &routes[i]
@@ -78,7 +79,7 @@ func New(queues *front.Service, anonymous gateway.Anonymous) http.Handler {
 		}
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Allow", allow)
-			p := problem{Status: http.StatusMethodNotAllowed, Code: front.Invalid, Detail: detail}
+			p := problem{Status: http.StatusMethodNotAllowed, Code: queueapi.Invalid, Detail: detail}
 			p.send(w)
 		})
 	}
@@ -93,17 +94,22 @@ func New(queues *front.Service, anonymous gateway.Anonymous) http.Handler {
 }
 
 func noSuchPath(w http.ResponseWriter, _ *http.Request) {
-	problemOf(refuse(front.NotFound, "there is no such path; /v1/openapi.json lists all")).send(w)
+	problemOf(refuse(queueapi.NotFound, "there is no such path; /v1/openapi.json lists all")).send(w)
 }
 
 func (a *api) handler(to *route) http.HandlerFunc {
 	return func(w http.ResponseWriter, from *http.Request) {
 		r := request{api: a, w: w, http: from}
 		defer r.buffer.Release()
+		defer r.decoded.Release()
 		var err error
 		r.caller, err = Login(from, a.queues, a.anonymous)
 		if err == nil {
+			gateway.Admitted(from)
 			err = r.parseQuery(to.query)
+		}
+		if err == nil && to.body == maxMessagesBody {
+			err = r.mayPublish()
 		}
 		if err == nil {
 			err = r.readBody(to.body)

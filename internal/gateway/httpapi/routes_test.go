@@ -11,14 +11,6 @@ import (
 	"testing"
 )
 
-// Routes returns the method and the path of each route, for the external tests.
-func Routes() (all []string) {
-	for _, r := range routes {
-		all = append(all, r.method+" "+r.path)
-	}
-	return all
-}
-
 type parameter struct {
 	Name, In string
 	Ref      string `json:"$ref"`
@@ -62,7 +54,7 @@ func TestDocumentHasTheRoutes(t *testing.T) {
 			t.Errorf("%s %s takes %v and a body of %d bytes; the document says %+v", r.method, r.path, r.query, r.body, op)
 		}
 	}
-	for name, value := range map[string]any{"Spec": spec{}, "Message": message{}, "Counts": listed{}, "Problem": problem{}, "Result": result{}} {
+	for name, value := range map[string]any{"Spec": reflect.Zero(wholeSpec).Interface(), "Message": message{}, "Counts": listed{}, "Problem": problem{}, "Result": result{}} {
 		var fields []string
 		for f := range reflect.TypeOf(value).Fields() {
 			if field, _, _ := strings.Cut(f.Tag.Get("json"), ","); field != "" {

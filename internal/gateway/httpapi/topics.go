@@ -11,12 +11,13 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // publish takes the body as the value of one message, whatever its Content-Type is.
 func (r *request) publish() error {
-	m := front.Message{Value: r.body, Key: r.bytesOf("key", r.text("key"), ""), Delay: r.duration("delay", r.text("delay"))}
+	m := queueapi.Message{Value: r.body, Key: r.bytesOf("key", r.text("key"), ""), Delay: r.duration("delay", r.text("delay"))}
 	m.TTL = r.given("ttl", r.text("ttl"))
 	m.ID = r.bytesOf("id", r.text("id"), "")
 	for _, header := range r.query["header"] {
@@ -24,7 +25,7 @@ func (r *request) publish() error {
 		if !ok || !utf8.ValidString(name) {
 			r.fail("header is %.50q; write name:value, with a name in UTF-8", header)
 		}
-		m.Headers = append(m.Headers, front.Header{Key: []byte(name), Value: []byte(value)})
+		m.Headers = append(m.Headers, queueapi.Header{Key: []byte(name), Value: []byte(value)})
 	}
 	m.Priority = uint8(r.number("priority", r.text("priority"), 0, 0, math.MaxUint8))
 	if text := r.text("partition"); text != nil {
@@ -33,14 +34,14 @@ func (r *request) publish() error {
 	if r.wrong != nil {
 		return r.wrong
 	}
-	published, err := r.queues.Publish(r.http.Context(), r.caller, r.http.PathValue("name"), []front.Message{m})
+	published, err := r.queues.Publish(r.http.Context(), r.caller, r.http.PathValue("name"), []queueapi.Message{m})
 	if err != nil {
 		return err
 	}
 	return r.reply(publishedOf(&published[0]), published[0].Err)
 }
 
-func publishedOf(p *front.Published) result {
+func publishedOf(p *queueapi.Published) result {
 	one := resultOf(p.Err)
 	if one.OK {
 		one.Partition, one.Offset, one.Warning, one.Duplicate = &p.Partition, &p.Offset, p.Warning, p.Duplicate
@@ -50,39 +51,39 @@ func publishedOf(p *front.Published) result {
 
 // message is a message of a batch. Its fields are those of a record in an answer.
 type message struct {
-	Key           *string               `json:"key"`
-	KeyEncoding   string                `json:"key_encoding"`
-	Value         *string               `json:"value"`
-	ValueEncoding string                `json:"value_encoding"`
-	Headers       []*front.RecordHeader `json:"headers"`
-	Delay         *string               `json:"delay"`
-	Priority      uint8                 `json:"priority"`
-	TTL           *string               `json:"ttl"`
-	Partition     *int32                `json:"partition"`
-	ID            *string               `json:"id"`
+	Key           *string         `json:"key"`
+	KeyEncoding   string          `json:"key_encoding"`
+	Value         *string         `json:"value"`
+	ValueEncoding string          `json:"value_encoding"`
+	Headers       []*admin.Header `json:"headers"`
+	Delay         *string         `json:"delay"`
+	Priority      uint8           `json:"priority"`
+	TTL           *string         `json:"ttl"`
+	Partition     *int32          `json:"partition"`
+	ID            *string         `json:"id"`
 }
 
-func (r *request) parseBatch() ([]front.Message, error) {
+func (r *request) parseBatch() ([]queueapi.Message, error) {
 	var body messages[*message]
 	if err := r.decode(&body); err != nil {
 		return nil, err
 	}
 	if !isUnicode(r.body) {
-		return nil, refuse(front.Invalid, `the body is not UTF-8, or has half of a surrogate pair; send such bytes as base64, with "value_encoding": "base64"`)
+		return nil, refuse(queueapi.Invalid, `the body is not UTF-8, or has half of a surrogate pair; send such bytes as base64, with "value_encoding": "base64"`)
 	}
-	batch := make([]front.Message, len(body.Messages))
+	batch := make([]queueapi.Message, len(body.Messages))
 	for i, m := range body.Messages {
 		if m == nil || slices.Contains(m.Headers, nil) {
-			return nil, refuse(front.Invalid, "message %d or one of its headers is null; each must be an object", i)
+			return nil, refuse(queueapi.Invalid, "message %d or one of its headers is null; each must be an object", i)
 		}
-		batch[i] = front.Message{
+		batch[i] = queueapi.Message{
 			Key: r.bytesOf("key", m.Key, m.KeyEncoding), Value: r.bytesOf("value", m.Value, m.ValueEncoding),
 			Delay: r.duration("delay", m.Delay), Priority: m.Priority, Partition: m.Partition,
 		}
 		batch[i].TTL = r.given("ttl", m.TTL)
 		batch[i].ID = r.bytesOf("id", m.ID, "")
 		for _, h := range m.Headers {
-			batch[i].Headers = append(batch[i].Headers, front.Header{Key: []byte(h.Key), Value: r.bytesOf("the value of a header", h.Value, h.ValueEncoding)})
+			batch[i].Headers = append(batch[i].Headers, queueapi.Header{Key: []byte(h.Key), Value: r.bytesOf("the value of a header", h.Value, h.ValueEncoding)})
 		}
 	}
 	return batch, r.wrong
@@ -132,9 +133,13 @@ func (r *request) bytesOf(name string, text *string, encoding string) []byte {
 }
 
 func (r *request) publishBatch() error {
+	noLeader := r.awaitLeader()
 	batch, err := r.parseBatch()
 	if err != nil {
 		return err
+	}
+	if noLeader != nil && len(batch) > 0 && len(batch) <= queueapi.MaxBatch {
+		return r.answerBatch(slices.Repeat([]result{publishedOf(&queueapi.Published{Err: noLeader})}, len(batch)))
 	}
 	published, err := r.queues.Publish(r.http.Context(), r.caller, r.http.PathValue("name"), batch)
 	if err != nil {
@@ -149,11 +154,11 @@ func (r *request) publishBatch() error {
 
 func (r *request) read() error {
 	partition := r.number("partition", new(r.http.PathValue("partition")), 0, 0, math.MaxInt32)
-	offset, most := r.number("offset", r.text("offset"), -1, 0, math.MaxInt64), r.most(front.MaxBatch, front.MaxBatch)
+	offset, most := r.number("offset", r.text("offset"), -1, 0, math.MaxInt64), r.most(queueapi.MaxBatch, queueapi.MaxBatch)
 	if r.wrong != nil {
 		return r.wrong
 	}
-	page, err := r.queues.Read(r.http.Context(), r.caller, r.http.PathValue("name"), int32(partition), offset, most)
+	page, err := r.admin.Read(r.http.Context(), r.caller, r.http.PathValue("name"), int32(partition), offset, most)
 	if err != nil {
 		return err
 	}

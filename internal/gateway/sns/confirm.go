@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // An endpoint of HTTP has no login. It proves with a token that it has got a message of the gateway.
@@ -70,7 +70,7 @@ func (g *Gateway) askToConfirm(ctx context.Context, t *topic, s *subscription) e
 		return err
 	}
 	body := envelope(append(fields, signed.fields(g.baseURL(s))...), nil)
-	results, err := g.Queues.Publish(ctx, itself, ownQueue(s.names()).Topic, []front.Message{post{kind: kind, id: id, body: body}.record()})
+	results, err := g.Queues.Publish(ctx, itself, ownQueue(s.names()).Topic, []queueapi.Message{post{kind: kind, id: id, body: body}.record()})
 	if err != nil {
 		return err
 	}
@@ -100,7 +100,7 @@ func (g *Gateway) confirmSubscription(r *aws.Request) error {
 			r.Out.Text("SubscriptionArn", s.arn(t))
 			return nil
 		}
-		if t == nil && r.NoLogin == nil && g.Queues.May(r.Caller, need(front.OpDescribe, name)) {
+		if t == nil && r.NoLogin == nil && g.Queues.May(r.Caller, need(queueapi.OpDescribe, name)) {
 			return errNoTopic
 		}
 		return invalid("Token")

@@ -1,6 +1,7 @@
 package sns
 
 import (
+	"bufio"
 	"context"
 	"crypto"
 	"crypto/rand"
@@ -19,7 +20,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 type field struct{ name, value string }
@@ -67,9 +68,13 @@ func (g *Gateway) sign(ctx context.Context, t *topic, fields []field) (signature
 		version, algorithm = "2", crypto.SHA256
 	}
 	hash := algorithm.New()
+	pieces := bufio.NewWriterSize(hash, 512) // so that a long message is not copied whole
 	for _, f := range slices.SortedFunc(slices.Values(fields), func(a, b field) int { return strings.Compare(a.name, b.name) }) {
-		fmt.Fprintf(hash, "%s\n%s\n", f.name, f.value)
+		for _, text := range []string{f.name, "\n", f.value, "\n"} {
+			_, _ = pieces.WriteString(text) // a hash does not fail
+		}
 	}
+	_ = pieces.Flush()
 	signed, err := rsa.SignPKCS1v15(nil, key.private, algorithm, hash.Sum(nil))
 	return signature{version, base64.StdEncoding.EncodeToString(signed), key.path}, err
 }
@@ -123,7 +128,7 @@ func (g *Gateway) signerOf(ctx context.Context) (*signer, error) {
 	}
 	made, err := newSigner()
 	if err == nil {
-		_, err = g.Queues.Define(ctx, itself, nil, front.Change{Key: signerKey, Value: encode(made), Checked: true})
+		_, err = g.Queues.Define(ctx, itself, nil, queueapi.Change{Key: signerKey, Value: encode(made), Checked: true})
 	}
 	if s, _ := g.storedSigner(); s != nil {
 		return s, nil

@@ -6,9 +6,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -28,14 +30,13 @@ const (
 
 var copyBackoff = wait.Backoff{First: 100 * time.Millisecond, Max: 2 * time.Second}
 
-// adjustQueue makes a queue that of this FIFO topic.
-func (t *topic) adjustQueue(spec *front.Spec) {
+// queueConfigs returns the configs of the queue of this FIFO topic.
+func (t *topic) queueConfigs() map[string]string {
 	scope := "queue"
 	if t.Attributes[throughputScope] == "MessageGroup" {
 		scope = "key"
 	}
-	spec.OrderByKey, spec.DedupWindow = new(true), new(dedupWindow)
-	spec.Configs = append(spec.Configs, front.Setting{Name: "fanfold.dedup.scope", Value: scope})
+	return map[string]string{setting.Order: "key", setting.DedupWindow: strconv.FormatInt(dedupWindow.Milliseconds(), 10), setting.DedupScope: scope}
 }
 
 // number gives a message the ids that follow from its place in the topic's queue. A duplicate gets those of the first.
@@ -45,20 +46,24 @@ func (m *message) number(t *topic, offset int64) {
 }
 
 // sendInOrder stores messages in the topic's queue, and has them copied.
-func (g *Gateway) sendInOrder(ctx context.Context, pass front.Pass, t *topic, messages []*message, routes []*route) error {
+func (g *Gateway) sendInOrder(ctx context.Context, pass queueapi.Pass, t *topic, messages []*message, routes []*route) error {
 	for _, r := range routes {
 		for _, m := range r.messages {
 			m.To = append(m.To, r.to.id())
 		}
 	}
-	records := make([]front.Message, len(messages))
+	records := make([]queueapi.Message, len(messages))
 	for i, m := range messages {
-		records[i] = front.Message{
+		records[i] = queueapi.Message{
 			Key: []byte(m.group), Value: []byte(m.textFor(protocolSQS)), ID: []byte(m.DedupID),
-			Headers: []front.Header{{Key: []byte(messageHeader), Value: []byte(encode(m))}},
+			Headers: []queueapi.Header{{Key: []byte(messageHeader), Value: []byte(encode(m))}},
 		}
 	}
-	results, err := pass.Forward(ctx, ownQueue(t.name(), "").Topic, records)
+	e := g.Queues.Definitions().Queue(ownQueue(t.name(), ""))
+	if !e.Works() {
+		return errNoTopic
+	}
+	results, err := pass.ForwardTo(ctx, e, records)
 	if err != nil {
 		return err
 	}
@@ -85,7 +90,7 @@ func (g *Gateway) sendInOrder(ctx context.Context, pass front.Pass, t *topic, me
 
 // resumeCopying is the worker of a FIFO topic.
 func (g *Gateway) resumeCopying(ctx context.Context, name string) {
-	for again := true; again; again = wait.For(ctx, resumeEvery) {
+	for again := wait.For(ctx, time.Second); again; again = wait.For(ctx, resumeEvery) { // a new topic first elects its leader
 		g.copyAll(ctx, name, func(int64) {})
 	}
 }
@@ -95,11 +100,11 @@ func (g *Gateway) resumeCopying(ctx context.Context, name string) {
 func (g *Gateway) copyAll(ctx context.Context, name string, copied func(offset int64)) {
 	q := ownQueue(name, "")
 	for ctx.Err() == nil {
-		jobs, err := g.Queues.Take(ctx, itself, q, front.Take{Max: maxEntries, Visibility: copyLease, SameKey: true})
+		jobs, err := g.Queues.Take(ctx, itself, q, queueapi.Take{Max: maxEntries, Visibility: copyLease, SameKey: true})
 		if len(jobs) > 0 {
 			err = g.copyJobs(ctx, name, jobs)
 		}
-		if err != nil && ctx.Err() == nil && kindOf(err) != front.NotFound {
+		if err != nil && ctx.Err() == nil && kindOf(err) != queueapi.NotFound {
 			g.troubles.Warn("the messages of a FIFO topic cannot be delivered for now", "topic", name, "cause", err)
 		}
 		if err != nil || len(jobs) == 0 {
@@ -113,7 +118,7 @@ func (g *Gateway) copyAll(ctx context.Context, name string, copied func(offset i
 
 // copyJobs keeps its jobs until all queues have them. If it gave them back, the queues that have them
 // already would get them with each retry.
-func (g *Gateway) copyJobs(ctx context.Context, name string, jobs []front.Job) error {
+func (g *Gateway) copyJobs(ctx context.Context, name string, jobs []queueapi.Job) error {
 	q := ownQueue(name, "")
 	pass, err := g.Queues.Enter(itself, q.Topic, 0)
 	if err != nil {
@@ -122,23 +127,23 @@ func (g *Gateway) copyJobs(ctx context.Context, name string, jobs []front.Job) e
 	t, routes, err := g.routesOf(ctx, name, jobs)
 	for try := 0; err == nil; try++ {
 		if routes = g.deliverAll(ctx, pass, t, routes); len(routes) == 0 {
-			return g.settle(ctx, q, front.Outcome{Verdict: front.Ack}, jobs...)
+			return g.settle(ctx, q, queueapi.Outcome{Verdict: queueapi.Ack}, jobs...)
 		}
 		if !wait.For(ctx, copyBackoff.Pause(try)) {
 			break
 		}
-		err = g.settle(ctx, q, front.Outcome{Verdict: front.Extend, Time: copyLease}, jobs...)
+		err = g.settle(ctx, q, queueapi.Outcome{Verdict: queueapi.Extend, Time: copyLease}, jobs...)
 		routes = slices.DeleteFunc(routes, func(r *route) bool { // it may have ended, or have got a dead-letter queue
 			r.to = g.subscriptionIn(g.Queues.Definitions(), name, r.to.id())
 			return r.to == nil
 		})
 	}
-	_ = g.settle(ctx, q, front.Outcome{Verdict: front.Return}, jobs...) // otherwise the lease runs out
+	_ = g.settle(ctx, q, queueapi.Outcome{Verdict: queueapi.Return}, jobs...) // otherwise the lease runs out
 	return err
 }
 
 // routesOf reads the messages of jobs, and returns the routes to their subscriptions that still exist.
-func (g *Gateway) routesOf(ctx context.Context, name string, jobs []front.Job) (t *topic, routes []*route, err error) {
+func (g *Gateway) routesOf(ctx context.Context, name string, jobs []queueapi.Job) (t *topic, routes []*route, err error) {
 	if t, err = g.findTopic(ctx, name); err != nil {
 		return nil, nil, err
 	}
@@ -168,7 +173,7 @@ func (g *Gateway) routesOf(ctx context.Context, name string, jobs []front.Job) (
 	return t, routes, nil
 }
 
-func headerOf(j *front.Job, name string) []byte {
+func headerOf(j *queueapi.Job, name string) []byte {
 	for _, h := range j.Headers {
 		if string(h.Key) == name {
 			return h.Value
@@ -181,7 +186,7 @@ func headerOf(j *front.Job, name string) []byte {
 const settleWithin = 3 * time.Second
 
 // settle applies an outcome to jobs of one of the gateway's own queues, also while the gateway closes.
-func (g *Gateway) settle(ctx context.Context, q front.Queue, o front.Outcome, jobs ...front.Job) error {
+func (g *Gateway) settle(ctx context.Context, q queueapi.Queue, o queueapi.Outcome, jobs ...queueapi.Job) error {
 	receipts := make([]string, len(jobs))
 	for i := range jobs {
 		receipts[i] = jobs[i].Receipt

@@ -13,13 +13,13 @@ import (
 	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/gateway/sns/outbound"
 	"github.com/fanfold/fanfold/internal/gateway/sqs"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/wire"
 )
 
 // Config is what a Gateway is built on.
 type Config struct {
-	Queues     *front.Service
+	Queues     *queueapi.Service
 	SQS        *sqs.Gateway
 	Outbound   *outbound.Client
 	PublicURL  string // empty: links name the host at which the subscriber has called
@@ -80,7 +80,7 @@ func (g *Gateway) start(run func()) {
 // follow runs a worker for each of the gateway's own queues, and forgets what was parsed of changed definitions.
 func (g *Gateway) follow() {
 	workers := map[string]context.CancelFunc{}
-	for last := (front.Definitions{}); ; {
+	for last := (queueapi.Definitions{}); ; {
 		changed, now := g.Queues.Changed(), g.Queues.Definitions()
 		for key := range now.ChangedSince(last) {
 			if !strings.HasPrefix(key, keyPrefix) {
@@ -95,6 +95,7 @@ func (g *Gateway) follow() {
 			case work == nil && stop != nil:
 				stop()
 				delete(workers, key)
+				g.deleteOrphan(now, key)
 			}
 		}
 		select {
@@ -106,8 +107,23 @@ func (g *Gateway) follow() {
 	}
 }
 
+// deleteOrphan deletes the queue of a subscription that has gone without it, because it was made while
+// DeleteTopic ran.
+func (g *Gateway) deleteOrphan(defs queueapi.Definitions, key string) {
+	path, isSubscription := strings.CutPrefix(key, subscriptionPrefix)
+	name, id, _ := strings.Cut(path, "/")
+	_, defined := defs.Get(key)
+	if e := defs.Queue(ownQueue(name, id)); isSubscription && !defined && e.Works() {
+		g.start(func() {
+			if err := g.deleteQueue(g.open, e); err != nil && g.open.Err() == nil {
+				g.troubles.Warn("the queue of a deleted subscription stays; remove it with fanfold queue delete", "queue", e.Topic, "cause", err)
+			}
+		})
+	}
+}
+
 // workerOf returns the worker that a definition needs, or nil.
-func (g *Gateway) workerOf(defs front.Definitions, key string) func(context.Context) {
+func (g *Gateway) workerOf(defs queueapi.Definitions, key string) func(context.Context) {
 	if name, ok := strings.CutPrefix(key, topicPrefix); ok && isFIFO(name) && g.topicIn(defs, name) != nil {
 		return func(ctx context.Context) { g.resumeCopying(ctx, name) }
 	}
@@ -121,7 +137,7 @@ func (g *Gateway) workerOf(defs front.Definitions, key string) func(context.Cont
 }
 
 // itself is the caller for the gateway's own queues.
-var itself = front.Itself("SNS")
+var itself = queueapi.Itself("SNS")
 
 // The errors of SNS.
 var (
@@ -143,10 +159,10 @@ var (
 	errNoTopic        = notFound.Errorf("Topic does not exist")
 	errNoSubscription = notFound.Errorf("Subscription does not exist")
 
-	// errorKinds translates the errors of package front.
-	errorKinds = map[front.Kind]*aws.Kind{
-		front.Invalid: invalidParameter, front.TooLarge: invalidParameter, front.Conflict: invalidParameter, front.Denied: notAuthorized,
-		front.NotFound: notFound, front.Throttled: throttled, front.Full: throttled, front.Outdated: concurrentAccess,
+	// errorKinds translates the errors of package queueapi.
+	errorKinds = map[queueapi.Kind]*aws.Kind{
+		queueapi.Invalid: invalidParameter, queueapi.TooLarge: invalidParameter, queueapi.Conflict: invalidParameter, queueapi.Denied: notAuthorized,
+		queueapi.NotFound: notFound, queueapi.Throttled: throttled, queueapi.Full: throttled, queueapi.Outdated: concurrentAccess,
 	}
 )
 

@@ -11,7 +11,9 @@ import (
 	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/gateway/sns/outbound"
 	"github.com/fanfold/fanfold/internal/gateway/sqs"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -36,15 +38,15 @@ type post struct {
 	attributes []aws.Attribute // of a raw message, for the dead-letter queue
 }
 
-func (p post) record() front.Message {
-	headers := []front.Header{{Key: []byte(kindHeader), Value: []byte(p.kind)}, {Key: []byte(idHeader), Value: []byte(p.id)}}
+func (p post) record() queueapi.Message {
+	headers := []queueapi.Header{{Key: []byte(kindHeader), Value: []byte(p.kind)}, {Key: []byte(idHeader), Value: []byte(p.id)}}
 	if p.raw {
-		headers = append(headers, front.Header{Key: []byte(rawHeader), Value: []byte("true")})
+		headers = append(headers, queueapi.Header{Key: []byte(rawHeader), Value: []byte("true")})
 	}
-	return front.Message{Value: p.body, Headers: aws.AppendHeaders(headers, p.attributes)}
+	return queueapi.Message{Value: p.body, Headers: aws.AppendHeaders(headers, p.attributes)}
 }
 
-func postOf(j *front.Job) post {
+func postOf(j *queueapi.Job) post {
 	return post{
 		kind: cmp.Or(string(headerOf(j, kindHeader)), notification), id: string(headerOf(j, idHeader)),
 		body: j.Value, raw: headerOf(j, rawHeader) != nil, attributes: aws.AttributesOf(j.Headers),
@@ -52,12 +54,12 @@ func postOf(j *front.Job) post {
 }
 
 // toOwnQueue is toQueue for a subscription of HTTP.
-func toOwnQueue(ctx context.Context, pass front.Pass, s *subscription, parcels []parcel) []error {
-	records, errs := make([]front.Message, len(parcels)), make([]error, len(parcels))
+func (g *Gateway) toOwnQueue(ctx context.Context, pass queueapi.Pass, s *subscription, parcels []parcel) []error {
+	records, errs := make([]queueapi.Message, len(parcels)), make([]error, len(parcels))
 	for i, p := range parcels {
 		records[i] = post{kind: notification, id: p.id, body: p.Body, raw: s.isRaw(), attributes: p.Attributes}.record()
 	}
-	forward(ctx, pass, ownQueue(s.names()).Topic, records, errs)
+	forward(ctx, pass, g.Queues.Definitions().Queue(ownQueue(s.names())), records, errs)
 	return errs
 }
 
@@ -72,8 +74,9 @@ func rateOf(t *topic, s *subscription) string {
 // applyRate follows a change of a delivery policy.
 func (g *Gateway) applyRate(ctx context.Context, t *topic, s *subscription) (err error) {
 	q, rate := ownQueue(s.names()), rateOf(t, s)
-	if s.isHTTP() && cmp.Or(g.Queues.Definitions().GroupConfigs(q.Group)["fanfold.limit.rate"], "none") != rate {
-		_, err = g.makeQueue(ctx, q, func(spec *front.Spec) { spec.Rate = &rate })
+	if e := g.Queues.Definitions().Queue(q); e.Works() && cmp.Or(e.Configs[setting.Rate], "none") != rate {
+		spec := queuewire.Spec{Queue: q, Mode: queuewire.OnlyChange, Configs: map[string]string{setting.Rate: rate}}
+		_, _, err = g.Queues.Declare(ctx, itself, queueapi.Declaration{Spec: spec, Of: e})
 	}
 	return err
 }
@@ -86,7 +89,7 @@ func (g *Gateway) postAll(ctx context.Context, name, id string) {
 	for failures := 0; ctx.Err() == nil; {
 		slots <- struct{}{} // waits until one is free
 		<-slots
-		jobs, err := g.Queues.Take(ctx, itself, q, front.Take{Max: postsAtOnce - len(slots), Wait: front.MaxWait, Visibility: postLease})
+		jobs, err := g.Queues.Take(ctx, itself, q, queueapi.Take{Max: postsAtOnce - len(slots), Wait: queueapi.MaxWait, Visibility: postLease})
 		for _, j := range jobs {
 			slots <- struct{}{}
 			posting.Go(func() {
@@ -98,10 +101,10 @@ func (g *Gateway) postAll(ctx context.Context, name, id string) {
 			failures = 0
 			continue
 		}
-		if err == nil || kindOf(err) == front.NotFound { // a removal that was interrupted has deleted the group
+		if err == nil || kindOf(err) == queueapi.NotFound { // below feature level 8, a removal may end after the group
 			err = cmp.Or(g.removeIfExpired(ctx, name, id), err)
 		}
-		if err != nil && ctx.Err() == nil && kindOf(err) != front.NotFound {
+		if err != nil && ctx.Err() == nil && kindOf(err) != queueapi.NotFound {
 			g.troubles.Warn("the messages for an endpoint of SNS cannot be taken for now", "topic", name, "subscription", id, "cause", err)
 		}
 		if failures++; err == nil {
@@ -113,22 +116,23 @@ func (g *Gateway) postAll(ctx context.Context, name, id string) {
 
 // removeIfExpired removes a subscription whose token was not used in time.
 func (g *Gateway) removeIfExpired(ctx context.Context, name, id string) error {
-	expired := func(defs front.Definitions) bool {
+	expired := func(defs queueapi.Definitions) bool {
 		s := g.subscriptionIn(defs, name, id)
 		return s != nil && s.State != "" && time.Now().After(s.Until)
 	}
 	if !expired(g.Queues.Definitions()) {
 		return nil
 	}
-	if defs, err := g.Queues.CatchUp(ctx); err != nil || !expired(defs) {
+	defs, err := g.Queues.CatchUp(ctx)
+	if err != nil || !expired(defs) {
 		return err
 	}
-	return g.deleteQueue(g.open, ownQueue(name, id)) // ctx ends with the subscription
+	return g.deleteQueue(g.open, defs.Queue(ownQueue(name, id))) // ctx ends with the subscription
 }
 
 // postOne sends the request of a job, and returns what becomes of the job.
-func (g *Gateway) postOne(ctx context.Context, name, id string, j *front.Job) front.Outcome {
-	done, later := front.Outcome{Verdict: front.Ack}, front.Outcome{Verdict: front.Release, Time: 10 * time.Second}
+func (g *Gateway) postOne(ctx context.Context, name, id string, j *queueapi.Job) queueapi.Outcome {
+	done, later := queueapi.Outcome{Verdict: queueapi.Ack}, queueapi.Outcome{Verdict: queueapi.Release, Time: 10 * time.Second}
 	p, defs := postOf(j), g.Queues.Definitions()
 	if s := g.subscriptionIn(defs, name, id); s == nil || s.State != "" && p.kind == notification {
 		var err error
@@ -152,11 +156,11 @@ func (g *Gateway) postOne(ctx context.Context, name, id string, j *front.Job) fr
 		}
 		return done
 	case ctx.Err() != nil:
-		return front.Outcome{Verdict: front.Return}
+		return queueapi.Outcome{Verdict: queueapi.Return}
 	case !isFinal(err) && tries <= policy.Retry.Retries:
 		g.count(s, failed)
 		g.troubles.Warn("a request to an endpoint of SNS has failed, and is sent again", "subscription", s.arn(t), "type", p.kind, "cause", err)
-		return front.Outcome{Verdict: front.Release, Time: cmp.Or(policy.Retry.delay(tries), front.NoDelay)}
+		return queueapi.Outcome{Verdict: queueapi.Release, Time: cmp.Or(policy.Retry.delay(tries), queueapi.NoDelay)}
 	case p.kind != notification:
 		g.count(s, dropped)
 		g.lost.Warn("an endpoint of SNS has not got its token; subscribe again to send it once more", "subscription", s.arn(t), "cause", err)

@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // message is what a publisher has sent. The job in a FIFO topic's queue has the exported fields.
@@ -41,7 +41,10 @@ func (m *message) textFor(protocol string) string {
 }
 
 // readMessage checks the parameters of Publish, or of an entry of a batch.
-func readMessage(r *aws.Request, p aws.Params, t *topic) (*message, error) {
+func (g *Gateway) readMessage(r *aws.Request, p aws.Params, t *topic) (*message, error) {
+	if err := r.Reserve(len(p.Bytes("Message"))); err != nil {
+		return nil, err
+	}
 	m := &message{
 		Subject: p.Text("Subject"), DedupID: p.Text("MessageDeduplicationId"), Sender: r.Caller.Principal.String(),
 		text: p.Text("Message"), group: p.Text("MessageGroupId"), id: aws.NewID(), at: time.Now(),
@@ -62,7 +65,16 @@ func readMessage(r *aws.Request, p aws.Params, t *topic) (*message, error) {
 	case p.Has("Subject") && (m.Subject == "" || utf8.RuneCountInString(m.Subject) > 100 || !utf8.ValidString(m.Subject) || strings.ContainsFunc(m.Subject, unicode.IsControl)):
 		return nil, invalid("Subject")
 	}
-	return m, cmp.Or(m.readIDs(p, t), m.readStructure(p.Text("MessageStructure")))
+	structure := p.Text("MessageStructure")
+	if err := m.readIDs(p, t); err != nil || structure == "" || m.bytes > t.maxBytes() { // the caller refuses a long one
+		return m, err
+	}
+	room, err := g.Queues.Memory.Decoded.Take(r.Context(), t.name(), queueapi.JSONCost*len(m.text))
+	if err != nil {
+		return nil, err
+	}
+	defer room.Release()
+	return m, m.readStructure(structure)
 }
 
 func (m *message) readIDs(p aws.Params, t *topic) error {
@@ -86,9 +98,7 @@ func (m *message) readIDs(p aws.Params, t *topic) error {
 }
 
 func (m *message) readStructure(structure string) error {
-	if structure == "" {
-		return nil
-	} else if structure != "json" {
+	if structure != "json" {
 		return invalid("MessageStructure Reason: It can only be json")
 	}
 	var texts map[string]any
@@ -124,11 +134,11 @@ func (g *Gateway) publish(r *aws.Request) error {
 	case r.Text("TopicArn") == "":
 		parameter = "TargetArn"
 	}
-	t, err := g.topicFor(r, parameter, front.OpPublish)
+	t, err := g.topicFor(r, parameter, queueapi.OpPublish)
 	if err != nil {
 		return err
 	}
-	m, err := readMessage(r, r.Params, t)
+	m, err := g.readMessage(r, r.Params, t)
 	if err != nil {
 		return err
 	} else if m.bytes > t.maxBytes() {
@@ -160,13 +170,13 @@ func checkEntries(entries []aws.Params) error {
 // publishBatch refuses the whole batch if one entry is wrong. Entries fail alone if they cannot be stored.
 func (g *Gateway) publishBatch(r *aws.Request) error {
 	entries := r.List("", "PublishBatchRequestEntries.member")
-	t, err := g.topicFor(r, "TopicArn", front.OpPublish)
+	t, err := g.topicFor(r, "TopicArn", queueapi.OpPublish)
 	if err = cmp.Or(err, checkEntries(entries)); err != nil {
 		return err
 	}
 	messages, bytes := make([]*message, len(entries)), 0
 	for i, e := range entries {
-		if messages[i], err = readMessage(r, e, t); err != nil {
+		if messages[i], err = g.readMessage(r, e, t); err != nil {
 			return err
 		}
 		bytes += messages[i].bytes
@@ -207,14 +217,17 @@ func (g *Gateway) send(r *aws.Request, t *topic, messages []*message) error {
 	for _, m := range messages {
 		bytes += m.bytes
 	}
-	pass, err := g.Queues.Enter(r.Caller, need(front.OpPublish, t.name()).Topic, bytes)
+	pass, err := g.Queues.Enter(r.Caller, need(queueapi.OpPublish, t.name()).Topic, bytes)
 	if err = cmp.Or(r.Err(), err); err != nil {
 		return err
 	}
 	if err := g.Queues.Recent(r.Context()); err != nil {
 		return err
 	}
-	routes := g.match(t, messages)
+	routes, err := g.match(r.Context(), t, messages)
+	if err != nil {
+		return err
+	}
 	if isFIFO(t.name()) {
 		return g.sendInOrder(r.Context(), pass, t, messages, routes)
 	}

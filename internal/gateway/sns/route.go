@@ -11,7 +11,7 @@ import (
 	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/gateway/sns/filter"
 	"github.com/fanfold/fanfold/internal/gateway/sqs"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -35,15 +35,40 @@ type route struct {
 	err      error // why they are not delivered yet
 }
 
+// parsedBytes returns how many bytes of some messages the filters parse.
+func parsedBytes(subscriptions []*subscription, messages []*message) (bytes int) {
+	if !slices.ContainsFunc(subscriptions, func(s *subscription) bool { return s.filter != nil }) {
+		return 0
+	}
+	onBody := slices.ContainsFunc(subscriptions, func(s *subscription) bool { return s.filter != nil && s.filter.OnBody() })
+	for _, m := range messages {
+		if onBody {
+			bytes += m.bytes
+		} else {
+			bytes += aws.AttributeBytes(m.Attributes)
+		}
+	}
+	return bytes
+}
+
 // match returns the routes that have messages.
-func (g *Gateway) match(t *topic, messages []*message) (routes []*route) {
+func (g *Gateway) match(ctx context.Context, t *topic, messages []*message) (routes []*route, err error) {
+	subscriptions := slices.Collect(g.subscriptionsIn(g.Queues.Definitions(), t.name()))
+	room, err := g.Queues.Memory.Decoded.Take(ctx, t.name(), queueapi.JSONCost*parsedBytes(subscriptions, messages)) // for the views
+	if err != nil {
+		return nil, err
+	}
+	defer room.Release()
 	type view struct {
 		*message
-		protocol string
+		protocol string // empty if it has no text of its own
 	}
 	views := map[view]*filter.Message{}
 	passes := func(s *subscription, m *message) bool {
-		v := view{m, s.Protocol}
+		v := view{message: m}
+		if _, own := m.byProtocol[s.Protocol]; own {
+			v.protocol = s.Protocol
+		}
 		if views[v] == nil {
 			views[v] = &filter.Message{Body: m.textFor(s.Protocol)}
 			for _, a := range m.Attributes {
@@ -52,7 +77,7 @@ func (g *Gateway) match(t *topic, messages []*message) (routes []*route) {
 		}
 		return s.filter.Matches(views[v])
 	}
-	for s := range g.subscriptionsIn(g.Queues.Definitions(), t.name()) {
+	for _, s := range subscriptions {
 		if s.State != "" {
 			continue
 		}
@@ -68,7 +93,7 @@ func (g *Gateway) match(t *topic, messages []*message) (routes []*route) {
 			routes = append(routes, r)
 		}
 	}
-	return routes
+	return routes, nil
 }
 
 const notification = "Notification"
@@ -104,7 +129,7 @@ func (g *Gateway) signFor(ctx context.Context, t *topic, routes []*route) (err e
 type parcel struct {
 	sqs.Message
 	id     string
-	sender front.Caller
+	sender queueapi.Caller
 }
 
 func (g *Gateway) pack(t *topic, s *subscription, m *message) parcel {
@@ -126,7 +151,7 @@ func (g *Gateway) pack(t *topic, s *subscription, m *message) parcel {
 const fanOut = 32
 
 // deliverAll writes the messages of routes to their queues. It returns what is left to try again.
-func (g *Gateway) deliverAll(ctx context.Context, pass front.Pass, t *topic, routes []*route) []*route {
+func (g *Gateway) deliverAll(ctx context.Context, pass queueapi.Pass, t *topic, routes []*route) []*route {
 	wait.Each(routes, fanOut, func(r *route) error {
 		g.deliver(ctx, pass, t, r)
 		return nil
@@ -134,8 +159,27 @@ func (g *Gateway) deliverAll(ctx context.Context, pass front.Pass, t *topic, rou
 	return slices.DeleteFunc(routes, func(r *route) bool { return len(r.messages) == 0 })
 }
 
+// packCost is about how many times its size a message takes while it is escaped and put into an envelope.
+const packCost = 6
+
 // deliver leaves in a route the messages that are worth another try.
-func (g *Gateway) deliver(ctx context.Context, pass front.Pass, t *topic, r *route) {
+func (g *Gateway) deliver(ctx context.Context, pass queueapi.Pass, t *topic, r *route) {
+	if err := g.awaitLeader(ctx, r.to); err != nil { // without room that other queues need
+		for range r.messages {
+			r.err = g.failedForNow(t, r.to, err)
+		}
+		return
+	}
+	bytes := 0
+	for _, m := range r.messages {
+		bytes += len(m.textFor(r.to.Protocol)) + aws.AttributeBytes(m.Attributes)
+	}
+	room, err := g.Queues.Memory.Decoded.Take(ctx, r.to.Endpoint, packCost*bytes)
+	if err != nil {
+		r.err = err
+		return
+	}
+	defer room.Release()
 	s, parcels := r.to, make([]parcel, len(r.messages))
 	for i, m := range r.messages {
 		parcels[i] = g.pack(t, s, m)
@@ -144,27 +188,48 @@ func (g *Gateway) deliver(ctx context.Context, pass front.Pass, t *topic, r *rou
 	if name, ok := queueName(s.Endpoint); ok {
 		errs = g.toQueue(ctx, pass, name, parcels)
 	} else {
-		errs = toOwnQueue(ctx, pass, s, parcels)
+		errs = g.toOwnQueue(ctx, pass, s, parcels)
 	}
 	var left []*message
 	for i, err := range errs {
 		if err == nil && !s.isHTTP() {
 			g.count(s, delivered)
-		} else if isFinal(err) || kindOf(err) == front.Full && s.deadLetterQueue() != "" {
+		} else if isFinal(err) || kindOf(err) == queueapi.Full && s.deadLetterQueue() != "" {
 			err = g.giveUp(ctx, pass, t, s, parcels[i], err)
 		}
 		if err != nil {
-			g.count(s, failed)
-			g.troubles.Warn("a queue does not take a message of SNS for now", "subscription", s.arn(t), "cause", err)
-			left, r.err = append(left, r.messages[i]), forPublisher(s.arn(t), err)
+			left, r.err = append(left, r.messages[i]), g.failedForNow(t, s, err)
 		}
 	}
 	r.messages = left
 }
 
+// awaitLeader waits while the queue of a subscription has no leader.
+func (g *Gateway) awaitLeader(ctx context.Context, s *subscription) error {
+	name, ok := queueName(s.Endpoint)
+	if !ok {
+		return g.Queues.AwaitLeader(ctx, ownQueue(s.names()).Topic)
+	}
+	q, err := g.SQS.Find(ctx, name)
+	if err == nil {
+		return g.Queues.AwaitLeader(ctx, q.Topic)
+	}
+	if errors.Is(err, sqs.ErrNoQueue) || isFinal(err) {
+		return nil // deliver gives the messages up
+	}
+	return err
+}
+
+// failedForNow counts and logs a message that is worth another try, and returns the error for its publisher.
+func (g *Gateway) failedForNow(t *topic, s *subscription, err error) error {
+	g.count(s, failed)
+	g.troubles.Warn("a queue does not take a message of SNS for now", "subscription", s.arn(t), "cause", err)
+	return forPublisher(s.arn(t), err)
+}
+
 // forPublisher returns an error without the name of the queue, which a publisher may have no right to know.
 func forPublisher(subscription string, err error) error {
-	if kindOf(err) == front.Full {
+	if kindOf(err) == queueapi.Full {
 		return throttled.Errorf("The queue of subscription %s is full. Other subscriptions may have got the message. Try again later.", subscription)
 	}
 	return aws.ServiceUnavailable.Errorf("The queue of subscription %s cannot be reached. Other subscriptions may have got the message. Try again.", subscription)
@@ -174,11 +239,11 @@ func forPublisher(subscription string, err error) error {
 type finalError struct{ error }
 
 func isFinal(err error) bool {
-	return errors.As(err, new(finalError)) || slices.Contains([]front.Kind{front.NotFound, front.TooLarge, front.Invalid}, kindOf(err))
+	return errors.As(err, new(finalError)) || slices.Contains([]queueapi.Kind{queueapi.NotFound, queueapi.TooLarge, queueapi.Invalid}, kindOf(err))
 }
 
 // toQueue writes to a queue of SQS, and returns an error or nil for each parcel.
-func (g *Gateway) toQueue(ctx context.Context, pass front.Pass, name string, parcels []parcel) []error {
+func (g *Gateway) toQueue(ctx context.Context, pass queueapi.Pass, name string, parcels []parcel) []error {
 	q, err := g.SQS.Find(ctx, name)
 	if errors.Is(err, sqs.ErrNoQueue) {
 		err = finalError{fmt.Errorf("queue %s does not exist", name)}
@@ -187,7 +252,7 @@ func (g *Gateway) toQueue(ctx context.Context, pass front.Pass, name string, par
 	if err != nil {
 		return errs
 	}
-	records := make([]front.Message, len(parcels))
+	records := make([]queueapi.Message, len(parcels))
 	for i, p := range parcels {
 		if !q.FIFO && p.DeduplicationID != "" { // only a standard topic passes groups on to a standard queue
 			p.GroupID, p.DeduplicationID = "", ""
@@ -196,13 +261,13 @@ func (g *Gateway) toQueue(ctx context.Context, pass front.Pass, name string, par
 			errs[i] = finalError{err}
 		}
 	}
-	forward(ctx, pass, q.Topic, records, errs)
+	forward(ctx, pass, q.Entry, records, errs)
 	return errs
 }
 
 // forward writes the records that have no error yet, and fills in their errors.
-func forward(ctx context.Context, pass front.Pass, topic string, records []front.Message, errs []error) {
-	var valid []front.Message
+func forward(ctx context.Context, pass queueapi.Pass, to queueapi.Entry, records []queueapi.Message, errs []error) {
+	var valid []queueapi.Message
 	var places []int
 	for i := range records {
 		if errs[i] == nil {
@@ -212,7 +277,11 @@ func forward(ctx context.Context, pass front.Pass, topic string, records []front
 	if len(valid) == 0 {
 		return
 	}
-	results, err := pass.Forward(ctx, topic, valid)
+	var results []queueapi.Published
+	var err error = finalError{errUnsubscribed}
+	if to.Works() {
+		results, err = pass.ForwardTo(ctx, to, valid)
+	}
 	for i, place := range places {
 		if errs[place] = err; err == nil {
 			errs[place] = results[i].Err
@@ -221,7 +290,7 @@ func forward(ctx context.Context, pass front.Pass, topic string, records []front
 }
 
 // giveUp puts a parcel into the subscription's dead-letter queue, or else drops it. After an error it has done neither.
-func (g *Gateway) giveUp(ctx context.Context, pass front.Pass, t *topic, s *subscription, p parcel, why error) error {
+func (g *Gateway) giveUp(ctx context.Context, pass queueapi.Pass, t *topic, s *subscription, p parcel, why error) error {
 	notKept := errors.New("the subscription has no RedrivePolicy")
 	if name := s.deadLetterQueue(); name != "" {
 		if notKept = g.toQueue(ctx, pass, name, []parcel{p})[0]; notKept == nil {

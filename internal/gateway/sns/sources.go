@@ -7,16 +7,16 @@ import (
 
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/sqs"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // Sources returns the topics that have subscriptions, as far as the caller may describe them. It needs no
 // Gateway, so it works on a node without the port too.
-func Sources(queues *front.Service, c front.Caller) (all []gateway.Source) {
+func Sources(queues *queueapi.Service, c queueapi.Caller) (all []gateway.Source) {
 	for key, d := range queues.Definitions().Prefix(subscriptionPrefix) {
 		s := &subscription{stored: stored{key: key}}
 		name, _ := s.names()
-		if !queues.May(c, need(front.OpDescribe, name)) || json.Unmarshal([]byte(d.Value), s) != nil || s.State == deleted {
+		if !queues.May(c, need(queueapi.OpDescribe, name)) || json.Unmarshal([]byte(d.Value), s) != nil || s.State == deleted {
 			continue
 		}
 		if len(all) == 0 || all[len(all)-1].Name != name {
@@ -28,7 +28,7 @@ func Sources(queues *front.Service, c front.Caller) (all []gateway.Source) {
 	return all
 }
 
-func (s *subscription) route(queues *front.Service, c front.Caller) gateway.Route {
+func (s *subscription) route(queues *queueapi.Service, c queueapi.Caller) gateway.Route {
 	r := gateway.Route{Kind: strings.ToUpper(s.Protocol) + " endpoint", Target: s.shownEndpoint(), Rule: s.Attributes[filterPolicy]}
 	q := ownQueue(s.names())
 	if name, ok := queueName(s.Endpoint); ok {
@@ -36,7 +36,7 @@ func (s *subscription) route(queues *front.Service, c front.Caller) gateway.Rout
 	}
 	if s.State == pending {
 		r.Rule = "none, until the endpoint confirms"
-	} else if queues.May(c, front.Need{Op: front.OpCount, Queue: q}) {
+	} else if queues.May(c, queueapi.Need{Op: queueapi.OpCount, Queue: q}) {
 		r.Queue, r.Backlog = q, func(ctx context.Context) (int64, error) {
 			n, err := queues.Count(ctx, c, q)
 			return n.Ready + n.Locked + n.Delayed + n.Blocked, err

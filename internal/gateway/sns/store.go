@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,7 +16,9 @@ import (
 	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/gateway/sns/filter"
 	"github.com/fanfold/fanfold/internal/gateway/sqs"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // The keys of definitions. Their values are JSON: see docs/format.md.
@@ -32,14 +33,14 @@ const (
 type stored struct {
 	key     string
 	version uint64
-	owners  []front.Owner
+	owners  []queueapi.Owner
 }
 
 func (s *stored) place() *stored { return s }
 
 // write returns the change that stores a value, unless another call has changed it first.
-func (s *stored) write(value any) front.Change {
-	return front.Change{Key: s.key, Value: encode(value), Owners: s.owners, Checked: true, Version: s.version}
+func (s *stored) write(value any) queueapi.Change {
+	return queueapi.Change{Key: s.key, Value: encode(value), Owners: s.owners, Checked: true, Version: s.version}
 }
 
 // encode returns JSON without the escapes that are only for HTML.
@@ -89,8 +90,8 @@ func isTopicName(name string) bool {
 }
 
 // need returns a right on a topic of SNS. It has the ACLs of the queue with its name.
-func need(op front.Operation, topic string) front.Need {
-	return front.Need{Op: op, Queue: front.Name{Name: topic}.Queue()}
+func need(op queueapi.Operation, topic string) queueapi.Need {
+	return queueapi.Need{Op: op, Queue: queueapi.Name{Name: topic}.Queue()}
 }
 
 // The protocols of subscriptions.
@@ -152,7 +153,7 @@ func parse[T any, P interface {
 	*T
 	place() *stored
 	prepare()
-}](g *Gateway, key string, d front.Definition) P {
+}](g *Gateway, key string, d queueapi.Definition) P {
 	if d.Version == 0 {
 		return nil
 	}
@@ -170,17 +171,17 @@ func parse[T any, P interface {
 	return value
 }
 
-func (g *Gateway) topicIn(defs front.Definitions, name string) *topic {
+func (g *Gateway) topicIn(defs queueapi.Definitions, name string) *topic {
 	d, _ := defs.Get(topicPrefix + name)
 	return parse[topic](g, topicPrefix+name, d)
 }
 
-func (g *Gateway) subscriptionIn(defs front.Definitions, topic, id string) *subscription {
+func (g *Gateway) subscriptionIn(defs queueapi.Definitions, topic, id string) *subscription {
 	d, _ := defs.Get(subscriptionKey(topic, id))
 	return parse[subscription](g, subscriptionKey(topic, id), d)
 }
 
-func (g *Gateway) subscriptionsIn(defs front.Definitions, topic string) iter.Seq[*subscription] {
+func (g *Gateway) subscriptionsIn(defs queueapi.Definitions, topic string) iter.Seq[*subscription] {
 	return func(yield func(*subscription) bool) {
 		for key, d := range defs.Prefix(subscriptionKey(topic, "")) {
 			if s := parse[subscription](g, key, d); s != nil && !yield(s) {
@@ -191,7 +192,7 @@ func (g *Gateway) subscriptionsIn(defs front.Definitions, topic string) iter.Seq
 }
 
 // definitionsWith returns definitions that have a key, or else current ones.
-func (g *Gateway) definitionsWith(ctx context.Context, key string) (front.Definitions, error) {
+func (g *Gateway) definitionsWith(ctx context.Context, key string) (queueapi.Definitions, error) {
 	defs := g.Queues.Definitions()
 	if _, found := defs.Get(key); found {
 		return defs, nil
@@ -223,8 +224,8 @@ func (g *Gateway) findSubscription(ctx context.Context, name, id string) (*topic
 	return nil, nil, errNoSubscription
 }
 
-func kindOf(err error) front.Kind {
-	if e, ok := errors.AsType[*front.Error](err); ok {
+func kindOf(err error) queueapi.Kind {
+	if e, ok := errors.AsType[*queueapi.Error](err); ok {
 		return e.Kind
 	}
 	return ""
@@ -233,7 +234,7 @@ func kindOf(err error) front.Kind {
 // untilCurrent repeats a change while other calls get in before it.
 func untilCurrent(change func() error) (err error) {
 	for range 100 {
-		if err = change(); kindOf(err) != front.Outdated {
+		if err = change(); kindOf(err) != queueapi.Outdated {
 			break
 		}
 	}
@@ -241,45 +242,73 @@ func untilCurrent(change func() error) (err error) {
 }
 
 // ownQueue returns the queue of a FIFO topic, or with an id that of a subscription of HTTP.
-func ownQueue(topic, id string) front.Queue {
-	return front.Name{VirtualHost: "fanfold.sns", Name: strings.TrimSuffix(topic+"."+id, ".")}.Queue()
+func ownQueue(topic, id string) queueapi.Queue {
+	return queueapi.Name{VirtualHost: "fanfold.sns", Name: strings.TrimSuffix(topic+"."+id, ".")}.Queue()
 }
 
-// makeQueue makes one of the gateway's own queues, or changes it. It returns the owner that goes with it.
-func (g *Gateway) makeQueue(ctx context.Context, q front.Queue, adjust func(*front.Spec)) (front.Owner, error) {
-	if err := g.Queues.CanDefine(); err != nil {
-		return "", err
-	}
-	spec := sqs.Spec(q, false)
-	spec.Configs = slices.DeleteFunc(spec.Configs, func(s front.Setting) bool { return strings.HasPrefix(s.Name, "fanfold.expiry.") })
-	spec.Partitions, spec.TopicConfigs = 1, maps.Clone(spec.TopicConfigs)
-	spec.TopicConfigs["max.message.bytes"] = strconv.Itoa(7 * maxMessageBytes) // JSON has up to six bytes for one
-	adjust(&spec)
-	if _, err := g.Queues.Create(ctx, itself, spec); err != nil {
-		return "", fmt.Errorf("create %s: %w", q, err)
-	}
-	defs, err := g.Queues.CatchUp(ctx)
-	if err != nil {
-		return "", err
-	}
-	if t := defs.Topic(q.Topic); t != nil {
-		return cluster.TopicOwner(t.ID), nil
-	}
-	return "", concurrentAccess.Errorf("Another call has deleted it at the same time. Try again.")
-}
-
-// finishDeletion removes the configs that an interrupted deletion has left of one of the gateway's own queues.
-func (g *Gateway) finishDeletion(ctx context.Context, q front.Queue) error {
-	if defs := g.Queues.Definitions(); defs.Topic(q.Topic) != nil || len(defs.GroupConfigs(q.Group)) == 0 {
-		return nil
-	}
-	return g.deleteQueue(ctx, q)
-}
-
-// deleteQueue deletes one of the gateway's own queues. The definition that it belongs to goes with it.
-func (g *Gateway) deleteQueue(ctx context.Context, q front.Queue) error {
-	if _, err := g.Queues.Delete(ctx, itself, q, true); err != nil && g.Queues.Definitions().Topic(q.Topic) != nil {
+// defineWithQueue writes a definition, and creates or changes the queue that it belongs to, in one step.
+func (g *Gateway) defineWithQueue(r *aws.Request, needs []queueapi.Need, change queueapi.Change, q queueapi.Queue, configs map[string]string) error {
+	if err := g.Queues.Allow(r.Caller, needs...); err != nil {
 		return err
 	}
+	spec := sqs.Spec(q, false)
+	for _, name := range []string{setting.TTL, setting.TTLFrom, setting.OnExpiry} {
+		delete(spec.Configs, name)
+	}
+	maps.Copy(spec.Configs, configs)
+	spec.Partitions = 1
+	spec.TopicConfigs["max.message.bytes"] = strconv.Itoa(7 * maxMessageBytes) // JSON has up to six bytes for one
+	if change.Version != 0 && g.Queues.Definitions().Queue(q).Works() {        // its other configs stay
+		spec.Configs = configs
+	}
+	if _, _, err := g.Queues.Declare(r.Context(), itself, queueapi.Declaration{Spec: spec, Definitions: []queueapi.Change{change}}); err != nil {
+		return fmt.Errorf("create %s: %w", q, err)
+	}
+	g.Queues.Audit(r.Caller, change)
 	return nil
+}
+
+// writeTopic stores a topic, with its queue if it has one.
+func (g *Gateway) writeTopic(r *aws.Request, op queueapi.Operation, t *topic) error {
+	needs, change := []queueapi.Need{need(op, t.name())}, t.write(t)
+	if isFIFO(t.name()) {
+		change.Owners = nil
+		return g.defineWithQueue(r, needs, change, ownQueue(t.name(), ""), t.queueConfigs())
+	}
+	_, err := g.Queues.Define(r.Context(), r.Caller, needs, change)
+	return err
+}
+
+// writeSubscription stores a subscription, with its queue if it has one.
+func (g *Gateway) writeSubscription(r *aws.Request, needs []queueapi.Need, t *topic, s *subscription) error {
+	change := s.write(s)
+	if s.isHTTP() {
+		change.Owners = []queueapi.Owner{cluster.DefinitionOwner(t.key)}
+		return g.defineWithQueue(r, needs, change, ownQueue(s.names()), map[string]string{setting.Rate: rateOf(t, s)})
+	}
+	_, err := g.Queues.Define(r.Context(), r.Caller, needs, change)
+	return err
+}
+
+// remove removes a definition. If q exists, which is its own queue, that goes in the same step.
+func (g *Gateway) remove(r *aws.Request, right queueapi.Need, key string, q queueapi.Queue) (err error) {
+	change := queueapi.Change{Key: key, Remove: true}
+	if e := g.Queues.Definitions().Queue(q); !e.Works() {
+		_, err = g.Queues.Define(r.Context(), r.Caller, []queueapi.Need{right}, change)
+	} else if err = g.deleteQueue(r.Context(), e); err == nil {
+		g.Queues.Audit(r.Caller, change)
+	}
+	return err
+}
+
+// deleteQueue deletes one of the gateway's own queues, if it exists. The definition that it owns goes with it.
+func (g *Gateway) deleteQueue(ctx context.Context, e queueapi.Entry) error {
+	if e.Queue == nil {
+		return nil
+	}
+	_, err := g.Queues.Delete(ctx, itself, queueapi.Deletion{Delete: queuewire.Delete{Queue: e.Key(), ID: e.ID, Topics: queuewire.DeleteTopics}})
+	if kindOf(err) == queueapi.NotFound {
+		return nil
+	}
+	return err
 }

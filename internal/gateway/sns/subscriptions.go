@@ -10,7 +10,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/gateway/sqs"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // Limits of one topic. Publish waits for all its subscriptions, and each of HTTP has a queue.
@@ -22,26 +22,26 @@ const (
 )
 
 // routeNeeds returns the rights for making a subscription: to read the topic, and to write to its queues.
-func (s *subscription) routeNeeds() []front.Need {
+func (s *subscription) routeNeeds() []queueapi.Need {
 	topic, _ := s.names()
-	needs := []front.Need{need(front.OpRead, topic)}
+	needs := []queueapi.Need{need(queueapi.OpRead, topic)}
 	if name, ok := queueName(s.Endpoint); ok {
-		needs = append(needs, front.Need{Op: front.OpPublish, Queue: sqs.QueueOf(name)})
+		needs = append(needs, queueapi.Need{Op: queueapi.OpPublish, Queue: sqs.QueueOf(name)})
 	}
 	if name := s.deadLetterQueue(); name != "" {
-		needs = append(needs, front.Need{Op: front.OpPublish, Queue: sqs.QueueOf(name)})
+		needs = append(needs, queueapi.Need{Op: queueapi.OpPublish, Queue: sqs.QueueOf(name)})
 	}
 	return needs
 }
 
 // changeNeed returns the right for changing or ending a subscription. That of another user needs the right
 // to configure the topic.
-func (s *subscription) changeNeed(c front.Caller) front.Need {
+func (s *subscription) changeNeed(c queueapi.Caller) queueapi.Need {
 	topic, _ := s.names()
 	if s.Principal == c.Principal.String() {
-		return need(front.OpRead, topic)
+		return need(queueapi.OpRead, topic)
 	}
-	return need(front.OpConfigure, topic)
+	return need(queueapi.OpConfigure, topic)
 }
 
 // askedSubscription returns the subscription that Subscribe describes, and the names of the attributes that it gives.
@@ -71,7 +71,7 @@ func (g *Gateway) askedSubscription(r *aws.Request, t *topic) (s *subscription, 
 	if len(s.Endpoint) > maxEndpointBytes || !aws.IsText([]byte(s.Endpoint)) {
 		return nil, nil, invalid("Endpoint")
 	}
-	s.key, s.owners = subscriptionKey(t.name(), t.idOf(target)), []front.Owner{cluster.DefinitionOwner(t.key)}
+	s.key, s.owners = subscriptionKey(t.name(), t.idOf(target)), []queueapi.Owner{cluster.DefinitionOwner(t.key)}
 	attributes := attributesOf(r)
 	given = slices.Sorted(maps.Keys(attributes))
 	for _, name := range given {
@@ -87,7 +87,7 @@ func (g *Gateway) subscribe(r *aws.Request) error {
 	var t *topic
 	var s *subscription
 	err := untilCurrent(func() (err error) {
-		if t, err = g.topicFor(r, "TopicArn", front.OpRead); err == nil {
+		if t, err = g.topicFor(r, "TopicArn", queueapi.OpRead); err == nil {
 			s, err = g.addSubscription(r, t)
 		}
 		return err
@@ -135,19 +135,15 @@ func (g *Gateway) addSubscription(r *aws.Request, t *topic) (*subscription, erro
 	}
 	if s.isHTTP() {
 		s.awaitConfirmation(pending)
-		owner, err := g.makeQueue(r.Context(), ownQueue(s.names()), func(spec *front.Spec) { spec.Rate = new(rateOf(t, s)) })
-		if s.owners = []front.Owner{cluster.DefinitionOwner(t.key), owner}; err != nil {
-			return nil, err
-		}
 	}
-	_, err = g.Queues.Define(r.Context(), r.Caller, needs, s.write(s))
-	if kindOf(err) == front.NotFound && s.isHTTP() { // the topic was just deleted
-		err = cmp.Or(g.deleteQueue(r.Context(), ownQueue(s.names())), errNoTopic)
+	err = g.writeSubscription(r, needs, t, s)
+	if kindOf(err) == queueapi.NotFound && s.isHTTP() { // the topic was just deleted; below feature level 8 the queue is made by then
+		err = cmp.Or(g.deleteQueue(r.Context(), g.Queues.Definitions().Queue(ownQueue(s.names()))), errNoTopic)
 	}
 	return s, err
 }
 
-func (g *Gateway) checkRoom(defs front.Definitions, t *topic, s *subscription) error {
+func (g *Gateway) checkRoom(defs queueapi.Definitions, t *topic, s *subscription) error {
 	all, ofHTTP := 0, 0
 	for other := range g.subscriptionsIn(defs, t.name()) {
 		if all++; other.isHTTP() {
@@ -177,7 +173,7 @@ func subscriptionNames(r *aws.Request) (topic, id string, _ error) {
 func (g *Gateway) subscriptionFor(r *aws.Request) (*topic, *subscription, error) {
 	name, id, err := subscriptionNames(r)
 	if err == nil {
-		err = g.Queues.Allow(r.Caller, need(front.OpDescribe, name))
+		err = g.Queues.Allow(r.Caller, need(queueapi.OpDescribe, name))
 	}
 	if err != nil {
 		return nil, nil, err
@@ -193,8 +189,7 @@ func (g *Gateway) unsubscribe(r *aws.Request) error {
 	}
 	_, s, err := g.subscriptionFor(r)
 	if errors.Is(err, errNoSubscription) {
-		name, id, _ := subscriptionNames(r) // subscriptionFor has checked them
-		return g.finishDeletion(r.Context(), ownQueue(name, id))
+		return nil
 	} else if err != nil {
 		return err
 	}
@@ -202,11 +197,8 @@ func (g *Gateway) unsubscribe(r *aws.Request) error {
 	if err = g.Queues.Allow(r.Caller, right); err == nil && s.State == pending {
 		err = invalid("SubscriptionArn Reason: Cannot unsubscribe a subscription that is pending confirmation")
 	}
-	if err == nil && s.isHTTP() {
-		err = g.deleteQueue(r.Context(), ownQueue(s.names()))
-	}
 	if err == nil {
-		_, err = g.Queues.Define(r.Context(), r.Caller, []front.Need{right}, front.Change{Key: s.key, Remove: true})
+		err = g.remove(r, right, s.key, ownQueue(s.names()))
 	}
 	return err
 }
@@ -230,10 +222,7 @@ func (g *Gateway) setSubscriptionAttributes(r *aws.Request) error {
 		if err := cmp.Or(s.set(name, value, isFIFO(t.name())), s.checkFilter()); err != nil {
 			return invalid("%v", err)
 		}
-		if _, err = g.Queues.Define(r.Context(), r.Caller, append(s.routeNeeds(), s.changeNeed(r.Caller)), s.write(s)); err == nil && name == deliveryPolicy {
-			err = g.applyRate(r.Context(), t, s)
-		}
-		return err
+		return g.writeSubscription(r, append(s.routeNeeds(), s.changeNeed(r.Caller)), t, s)
 	})
 }
 
@@ -242,7 +231,7 @@ func (g *Gateway) listSubscriptions(r *aws.Request) error {
 }
 
 func (g *Gateway) listSubscriptionsByTopic(r *aws.Request) error {
-	t, err := g.topicFor(r, "TopicArn", front.OpDescribe)
+	t, err := g.topicFor(r, "TopicArn", queueapi.OpDescribe)
 	if err != nil {
 		return err
 	}
@@ -257,7 +246,7 @@ func (g *Gateway) writeSubscriptions(r *aws.Request, prefix string) error {
 	return writePage(r, "Subscriptions", defs.Prefix(prefix), func(key string) func() {
 		name, id, _ := strings.Cut(key[len(subscriptionPrefix):], "/")
 		t, s := g.topicIn(defs, name), g.subscriptionIn(defs, name, id)
-		if t == nil || s == nil || !g.Queues.May(r.Caller, need(front.OpDescribe, name)) {
+		if t == nil || s == nil || !g.Queues.May(r.Caller, need(queueapi.OpDescribe, name)) {
 			return nil
 		}
 		return func() {

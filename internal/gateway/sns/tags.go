@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 const maxTags = 50
@@ -52,7 +52,7 @@ func (g *Gateway) untagResource(r *aws.Request) error {
 }
 
 func (g *Gateway) listTags(r *aws.Request) error {
-	t, err := g.topicFor(r, "ResourceArn", front.OpDescribe)
+	t, err := g.topicFor(r, "ResourceArn", queueapi.OpDescribe)
 	if err != nil {
 		return ofResource(err)
 	}

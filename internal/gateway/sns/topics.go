@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // topicName returns the name in a parameter with a topic's ARN. Its region and account do not count.
@@ -28,7 +28,7 @@ func topicName(r *aws.Request, parameter string) (string, error) {
 }
 
 // topicFor returns the topic that a parameter names, if the caller may do the operation to it.
-func (g *Gateway) topicFor(r *aws.Request, parameter string, op front.Operation) (*topic, error) {
+func (g *Gateway) topicFor(r *aws.Request, parameter string, op queueapi.Operation) (*topic, error) {
 	name, err := topicName(r, parameter)
 	if err = cmp.Or(r.Err(), err); err == nil {
 		err = g.Queues.Allow(r.Caller, need(op, name))
@@ -42,7 +42,7 @@ func (g *Gateway) topicFor(r *aws.Request, parameter string, op front.Operation)
 // changeTopic stores what change does to the topic that a parameter names.
 func (g *Gateway) changeTopic(r *aws.Request, parameter string, change func(*topic) error) error {
 	return untilCurrent(func() error {
-		t, err := g.topicFor(r, parameter, front.OpConfigure)
+		t, err := g.topicFor(r, parameter, queueapi.OpConfigure)
 		if err != nil {
 			return err
 		}
@@ -50,8 +50,7 @@ func (g *Gateway) changeTopic(r *aws.Request, parameter string, change func(*top
 		if err := cmp.Or(change(t), r.Err()); err != nil {
 			return err
 		}
-		_, err = g.Queues.Define(r.Context(), r.Caller, []front.Need{need(front.OpConfigure, t.name())}, t.write(t))
-		return err
+		return g.writeTopic(r, queueapi.OpConfigure, t)
 	})
 }
 
@@ -83,7 +82,7 @@ func (g *Gateway) createTopic(r *aws.Request) error {
 	if err != nil {
 		return err
 	}
-	create := need(front.OpCreate, t.name())
+	create := need(queueapi.OpCreate, t.name())
 	if err := g.Queues.Allow(r.Caller, create); err != nil {
 		return err
 	}
@@ -95,14 +94,7 @@ func (g *Gateway) createTopic(r *aws.Request) error {
 		} else if !errors.Is(err, errNoTopic) {
 			return err
 		}
-		if isFIFO(t.name()) {
-			owner, err := g.makeQueue(r.Context(), ownQueue(t.name(), ""), t.adjustQueue)
-			if t.owners = []front.Owner{owner}; err != nil {
-				return err
-			}
-		}
-		_, err = g.Queues.Define(r.Context(), r.Caller, []front.Need{create}, t.write(t))
-		return err
+		return g.writeTopic(r, queueapi.OpCreate, t)
 	})
 	r.Out.Text("TopicArn", t.arn())
 	return err
@@ -122,32 +114,26 @@ func sameTopic(has, asked *topic, given []string) error {
 
 // deleteTopic deletes the queues first. If the node dies in between, the call can be repeated.
 func (g *Gateway) deleteTopic(r *aws.Request) error {
-	t, err := g.topicFor(r, "TopicArn", front.OpDelete)
+	t, err := g.topicFor(r, "TopicArn", queueapi.OpDelete)
 	if errors.Is(err, errNoTopic) {
-		name, _ := topicName(r, "TopicArn") // topicFor has checked it
-		return g.finishDeletion(r.Context(), ownQueue(name, ""))
+		return nil
 	} else if err != nil {
 		return err
 	}
-	for s := range g.subscriptionsIn(g.Queues.Definitions(), t.name()) {
-		if s.isHTTP() {
-			err = cmp.Or(err, g.deleteQueue(r.Context(), ownQueue(s.names())))
+	defs := g.Queues.Definitions()
+	for s := range g.subscriptionsIn(defs, t.name()) {
+		if err := g.deleteQueue(r.Context(), defs.Queue(ownQueue(s.names()))); err != nil {
+			return err
 		}
 	}
-	if isFIFO(t.name()) {
-		err = g.deleteQueue(r.Context(), ownQueue(t.name(), ""))
-	}
-	if err == nil {
-		_, err = g.Queues.Define(r.Context(), r.Caller, []front.Need{need(front.OpDelete, t.name())}, front.Change{Key: t.key, Remove: true})
-	}
-	return err
+	return g.remove(r, need(queueapi.OpDelete, t.name()), t.key, ownQueue(t.name(), ""))
 }
 
 const pageSize = 100
 
 // writePage writes one page of a list. all yields keys in ascending order, and item returns what writes
 // the fields of a key's member, or nil if it is not shown.
-func writePage(r *aws.Request, list string, all iter.Seq2[string, front.Definition], item func(key string) func()) error {
+func writePage(r *aws.Request, list string, all iter.Seq2[string, queueapi.Definition], item func(key string) func()) error {
 	after, err := base64.RawURLEncoding.DecodeString(r.Text("NextToken"))
 	if err != nil || len(after) > 0 && !strings.HasPrefix(string(after), keyPrefix) {
 		return invalid("NextToken")
@@ -180,7 +166,7 @@ func (g *Gateway) listTopics(r *aws.Request) error {
 	defs := g.Queues.Definitions()
 	return writePage(r, "Topics", defs.Prefix(topicPrefix), func(key string) func() {
 		t := g.topicIn(defs, key[len(topicPrefix):])
-		if t == nil || !g.Queues.May(r.Caller, need(front.OpDescribe, t.name())) {
+		if t == nil || !g.Queues.May(r.Caller, need(queueapi.OpDescribe, t.name())) {
 			return nil
 		}
 		return func() { r.Out.Text("TopicArn", t.arn()) }
@@ -198,7 +184,7 @@ func writeAttributes(r *aws.Request, attributes map[string]string) {
 }
 
 func (g *Gateway) getTopicAttributes(r *aws.Request) error {
-	t, err := g.topicFor(r, "TopicArn", front.OpDescribe)
+	t, err := g.topicFor(r, "TopicArn", queueapi.OpDescribe)
 	if err != nil {
 		return err
 	}
@@ -225,10 +211,7 @@ func (g *Gateway) setTopicAttributes(r *aws.Request) error {
 		}
 		return nil
 	})
-	switch {
-	case err == nil && name == throughputScope && isFIFO(changed.name()):
-		_, err = g.makeQueue(r.Context(), ownQueue(changed.name(), ""), changed.adjustQueue)
-	case err == nil && name == deliveryPolicy:
+	if err == nil && name == deliveryPolicy {
 		for s := range g.subscriptionsIn(g.Queues.Definitions(), changed.name()) {
 			err = cmp.Or(err, g.applyRate(r.Context(), changed, s))
 		}
@@ -244,11 +227,11 @@ func refuseDataProtection(r *aws.Request) error {
 }
 
 func (g *Gateway) getDataProtectionPolicy(r *aws.Request) error {
-	_, err := g.topicFor(r, "ResourceArn", front.OpDescribe)
+	_, err := g.topicFor(r, "ResourceArn", queueapi.OpDescribe)
 	return err
 }
 
 func (g *Gateway) putDataProtectionPolicy(r *aws.Request) error {
-	_, err := g.topicFor(r, "ResourceArn", front.OpConfigure)
+	_, err := g.topicFor(r, "ResourceArn", queueapi.OpConfigure)
 	return cmp.Or(err, refuseDataProtection(r))
 }

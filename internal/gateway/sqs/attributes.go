@@ -11,8 +11,9 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // The attributes of a queue.
@@ -39,14 +40,6 @@ const (
 
 	// keptTarget is no attribute. Among the stored ones it has the ARN of the dead-letter queue as it was given.
 	keptTarget = "deadLetterTargetArn"
-)
-
-// The configs of a group that are attributes, beside those in package queuewire.
-const (
-	configLock        = "share.record.lock.duration.ms"
-	configDeliveries  = "share.delivery.count.limit"
-	configDeadLetters = "errors.deadletterqueue.topic.name"
-	configScope       = "fanfold.dedup.scope"
 )
 
 // Limits and defaults of attributes.
@@ -146,15 +139,15 @@ func (r request) parseAttributes(queue string, given map[string]string) (*settin
 		case name == attrFIFO && value != "true":
 			return nil, invalidAttributeValue.Errorf("Invalid value for the parameter FifoQueue. Reason: Modifying queue type is not supported.")
 		case name == attrVisibility && value == "0":
-			set.configs[configLock] = strconv.Itoa(shortestLockMillis)
+			set.configs[setting.Visibility] = strconv.Itoa(shortestLockMillis)
 		case name == attrVisibility:
-			set.configs[configLock] = value + "000"
+			set.configs[setting.Visibility] = value + "000"
 		case name == attrRetention:
-			set.configs[queuewire.ConfigTTL] = value + "000"
+			set.configs[setting.TTL] = value + "000"
 		case name == attrScope && value == "queue":
-			set.configs[configScope] = "queue"
+			set.configs[setting.DedupScope] = "queue"
 		case name == attrScope:
-			set.configs[configScope] = "key"
+			set.configs[setting.DedupScope] = "key"
 		}
 	}
 	if set.values[attrKey] != "" && set.values[attrManagedSSE] == "true" {
@@ -196,24 +189,12 @@ func (q *Queue) scope() string {
 	return "queue"
 }
 
-// changed returns the Spec that gives the queue these configs, and changes nothing else.
-func (q *Queue) changed(configs map[string]string) front.Spec {
-	if q.rules.DeadLetterTopic == "" { // otherwise it would get a dead-letter topic
-		configs[queuewire.ConfigDeadLettersTo] = "queue"
-	}
-	// These equal the brokers' defaults, so they are not stored. A group that has not begun would get others.
-	if !q.rules.Paced {
-		configs["fanfold.delivery.paced"] = "false"
-	}
-	if q.rules.BackoffMillis == 0 {
-		configs["fanfold.retry.backoff.ms"] = "0"
-	}
-	return specOf(q.Queue, configs)
-}
+func (r request) setAttributes() error { return untilCurrent(r.trySetAttributes) }
 
-func (r request) setAttributes() error {
+// trySetAttributes changes the configs and the definition in one step.
+func (r request) trySetAttributes() error {
 	given := r.givenAttributes()
-	q, err := r.queue(front.OpConfigure)
+	q, err := r.queue(queueapi.OpConfigure)
 	if err != nil {
 		return err
 	}
@@ -224,21 +205,20 @@ func (r request) setAttributes() error {
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(r.Err(), set.keep(&stored{Attributes: maps.Clone(q.stored.Attributes)}, q.scope())); err != nil {
+	s := q.stored
+	s.Attributes, s.Modified = maps.Clone(s.Attributes), time.Now().Unix()
+	if err := cmp.Or(r.Err(), set.keep(&s, q.scope())); err != nil {
 		return err
 	}
 	if set.values[attrRetention] != "" && q.rules.TTLMillis == 0 {
-		set.configs[queuewire.ConfigOnExpiry] = "drop"
+		set.configs[setting.OnExpiry] = "drop"
 	}
-	if len(set.configs) > 0 {
-		if _, err := r.queues.Create(r.Context(), r.Caller, q.changed(set.configs)); err != nil {
-			return err
-		}
-	}
-	return r.update(q, front.OpConfigure, func(s *stored) error {
-		s.Modified = time.Now().Unix()
-		return set.keep(s, q.scope())
+	_, _, err = r.queues.Declare(r.Context(), r.Caller, queueapi.Declaration{
+		Spec: queuewire.Spec{Queue: q.Queue, Mode: queuewire.OnlyChange, Configs: set.configs}, Of: q.Entry,
+		Definitions: []queueapi.Change{{Key: queueKey + q.Name, Value: encode(s), Checked: true, Version: q.version}},
+		Needs:       []queueapi.Need{{Op: queueapi.OpConfigure, Queue: q.Queue}},
 	})
+	return err
 }
 
 // attributesOf returns all attributes of a queue but its counts.
@@ -270,7 +250,7 @@ func (r request) attributesOf(q *Queue) map[string]string {
 }
 
 func (r request) getAttributes() error {
-	q, err := r.queue(front.OpDescribe)
+	q, err := r.queue(queueapi.OpDescribe)
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/auth/sigv4"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/testing/simtest"
 	"github.com/fanfold/fanfold/internal/wait"
 )
@@ -54,16 +54,25 @@ type client struct {
 	key, secret string // empty: it does not sign
 
 	cluster *simtest.Cluster // nil outside of simulations
-	queues  *front.Service
+	queues  *queueapi.Service
 }
 
-var anonymous = front.Caller{Principal: principal.Anonymous}
+var anonymous = queueapi.Caller{Principal: principal.Anonymous}
 
 // simulate runs a test on a cluster in virtual time, with a client of AWS JSON at node 1.
 func simulate(t *testing.T, nodes int, test func(*client)) {
 	t.Helper()
+	simulateAt(t, nodes, 0, test)
+}
+
+// simulateAt is simulate for a cluster that is held at a feature level.
+func simulateAt(t *testing.T, nodes int, level uint16, test func(*client)) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		cluster := simtest.New(simtest.Config{Seed: 1, Nodes: nodes, SQS: true})
+		for id := range int32(nodes) {
+			cluster.Node(id + 1).MaxFeatureLevel = level
+		}
 		transport := &http.Transport{DialContext: cluster.ClientHost(1).Dialer()}
 		defer func() {
 			transport.CloseIdleConnections()

@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 func badRequest(code, jsonType string) *aws.Kind {
@@ -45,15 +45,15 @@ var (
 // ErrNoQueue says that there is no queue of a name.
 var ErrNoQueue = queueDoesNotExist.Errorf("The specified queue does not exist.")
 
-// errorKinds translates the errors of package front.
-var errorKinds = aws.Service{Errors: map[front.Kind]*aws.Kind{
-	front.Invalid: invalidValue, front.TooLarge: invalidValue, front.Conflict: unsupportedOperation,
-	front.Denied: aws.AccessDenied, front.NotFound: queueDoesNotExist, front.Throttled: requestThrottled, front.Full: overLimit,
+// errorKinds translates the errors of package queueapi.
+var errorKinds = aws.Service{Errors: map[queueapi.Kind]*aws.Kind{
+	queueapi.Invalid: invalidValue, queueapi.TooLarge: invalidValue, queueapi.Conflict: unsupportedOperation,
+	queueapi.Denied: aws.AccessDenied, queueapi.NotFound: queueDoesNotExist, queueapi.Throttled: requestThrottled, queueapi.Full: overLimit,
 }}
 
-// kindOf returns the kind of an error of package front, or "".
-func kindOf(err error) front.Kind {
-	if e, ok := errors.AsType[*front.Error](err); ok {
+// kindOf returns the kind of an error of package queueapi, or "".
+func kindOf(err error) queueapi.Kind {
+	if e, ok := errors.AsType[*queueapi.Error](err); ok {
 		return e.Kind
 	}
 	return ""

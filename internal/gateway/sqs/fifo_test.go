@@ -84,6 +84,7 @@ func TestReceiveRequestAttemptID(t *testing.T) {
 		spec.Partitions = 3
 		_, err := c.queues.Create(c.t.Context(), anonymous, spec)
 		must(c.t, err)
+		c.on("f.fifo").set("ContentBasedDeduplication", "true").has()
 		f := c.create("f.fifo", "VisibilityTimeout", "30")
 		const attempt = `"ReceiveRequestAttemptId":"one","MaxNumberOfMessages":2`
 		f.send("a1", "a2")

@@ -8,18 +8,17 @@ import (
 	"sync/atomic"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
-	"github.com/fanfold/fanfold/internal/lock"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // Gateway is SQS on one node.
 type Gateway struct {
-	queues *front.Service
+	queues *queueapi.Service
 	log    *slog.Logger
 
 	known         atomic.Pointer[knownQueues]
 	firstReceives firstReceives
-	managing      [64]lock.Mutex // by the hash of a queue's name: see lockName
+	swept         atomic.Int64 // when sweepMarks last ran, in milliseconds since 1970
 
 	movers struct {
 		sync.Mutex // orders Go before Wait
@@ -30,7 +29,7 @@ type Gateway struct {
 }
 
 // New returns a Gateway. Nothing runs until its Service is served.
-func New(queues *front.Service, log *slog.Logger) *Gateway {
+func New(queues *queueapi.Service, log *slog.Logger) *Gateway {
 	g := &Gateway{queues: queues, log: log}
 	g.movers.open, g.movers.close = context.WithCancel(context.Background())
 	return g
@@ -83,7 +82,7 @@ func (g *Gateway) Service() *aws.Service {
 		s.Actions[a.name] = aws.Action{NoResult: a.noResult, Serve: func(r *aws.Request) error {
 			err := a.serve(request{r, g})
 			switch {
-			case !errors.Is(err, ErrNoQueue) && kindOf(err) != front.NotFound:
+			case !errors.Is(err, ErrNoQueue) && kindOf(err) != queueapi.NotFound:
 				return err
 			case r.JSON:
 				return ErrNoQueue

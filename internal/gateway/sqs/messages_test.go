@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 func attribute(name, dataType, field, value string) string {
@@ -100,7 +102,7 @@ func TestRecordsOfOtherProtocols(t *testing.T) {
 	both(t, func(c *client) {
 		q := c.create("q")
 		q.call("SendMessage", `"MessageBody":"b","MessageGroupId":"g","MessageAttributes":{"s":{"DataType":"String","StringValue":"v"},"n":{"DataType":"Number","StringValue":"7"}}`).has()
-		peeked, err := c.queues.Peek(c.t.Context(), anonymous, front.Queue{Topic: "q", Group: "q"}, []string{"ready"}, 1)
+		peeked, err := c.cluster.Node(1).Admin().Peek(c.t.Context(), anonymous, queueapi.Queue{Topic: "q", Group: "q"}, []string{"ready"}, 1)
 		must(c.t, err)
 		var headers []string
 		for _, h := range peeked[0].Headers[1:] {
@@ -111,8 +113,10 @@ func TestRecordsOfOtherProtocols(t *testing.T) {
 		}
 		q.receive("", "b")
 
-		header := func(key, value string) front.Header { return front.Header{Key: []byte(key), Value: []byte(value)} }
-		_, err = c.queues.Publish(c.t.Context(), anonymous, "q", []front.Message{{Key: []byte("a key"), Value: []byte("\xff\x00"), Headers: []front.Header{
+		header := func(key, value string) queueapi.Header {
+			return queueapi.Header{Key: []byte(key), Value: []byte(value)}
+		}
+		_, err = c.queues.Publish(c.t.Context(), anonymous, "q", []queueapi.Message{{Key: []byte("a key"), Value: []byte("\xff\x00"), Headers: []queueapi.Header{
 			header("twice", "1"), header("twice", "2"), header("raw", "\x00"), header("no name!", "v"), header("\xff", "v"), header("empty", ""), {Key: []byte("null")},
 			header("fanfold.deliver.after", "0"), header("aws.type.twice", "Nonsense"), header("aws.message.id", "\x00"), header("aws.trace", "\x00"),
 		}}})
@@ -124,7 +128,7 @@ func TestRecordsOfOtherProtocols(t *testing.T) {
 			c.t.Errorf("the message is %v", got)
 		}
 		q.call("ReceiveMessage", "").has("Messages.0.MessageId", got["Messages.0.MessageId"], a+"fanfold.body.encoding.StringValue", "base64", a+"twice.DataType", "")
-		_, err = c.queues.Publish(c.t.Context(), anonymous, "q", []front.Message{{}})
+		_, err = c.queues.Publish(c.t.Context(), anonymous, "q", []queueapi.Message{{}})
 		must(c.t, err)
 		q.receive("", "")
 	})
@@ -230,11 +234,11 @@ func TestLimitOfMessagesInFlight(t *testing.T) {
 	both(t, func(c *client) {
 		for name, code := range map[string]string{"q": "OverLimit", "f.fifo": ""} {
 			q := c.create(name)
-			if most := c.queues.Rules(name).MaxAcquired; most != 120_000 {
+			if most := c.queues.Config(queueapi.Queue{Topic: name, Group: name}).MaxAcquired; most != 120_000 {
 				c.t.Errorf("%d messages may be in flight", most)
 			}
-			_, err := c.queues.Create(c.t.Context(), anonymous, front.Spec{
-				Queue: front.Queue{Topic: name, Group: name}, Configs: []front.Setting{{Name: "share.partition.max.record.locks", Value: "2"}},
+			_, err := c.queues.Create(c.t.Context(), anonymous, queuewire.Spec{
+				Queue: queueapi.Queue{Topic: name, Group: name}, Configs: map[string]string{setting.MaxLocks: "2"},
 			})
 			must(c.t, err)
 			q.send("a", "b", "c")

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/wait"
 )
@@ -25,7 +25,7 @@ const (
 // copy is stored, so a failure may leave a message in both queues, and never in none.
 type mover struct {
 	*Gateway
-	caller front.Caller
+	caller queueapi.Caller
 	source *Queue
 	task   task
 }
@@ -96,7 +96,7 @@ func (m *mover) report(ctx context.Context) error {
 		}
 		return tasks, nil
 	})
-	if err == nil || errors.Is(err, errNoTask) || kindOf(err) == front.NotFound {
+	if err == nil || errors.Is(err, errNoTask) || kindOf(err) == queueapi.NotFound {
 		m.task.Reported, err = now, nil
 	}
 	return err
@@ -112,7 +112,7 @@ func (m *mover) wanted() bool {
 func (m *mover) moveAll(ctx context.Context) error {
 	for worked := time.Now(); m.task.Moved < m.task.ToMove && m.wanted(); {
 		began, before := time.Now(), m.task.Moved
-		most := min(m.task.ToMove-before, front.MaxBatch)
+		most := min(m.task.ToMove-before, queueapi.MaxBatch)
 		if m.task.Rate > 0 {
 			most = min(most, int64(m.task.Rate+9)/10)
 		}
@@ -144,7 +144,7 @@ func (m *mover) moveAll(ctx context.Context) error {
 }
 
 func mayPass(err error) bool {
-	return errors.Is(err, errUnavailable) || slices.Contains([]front.Kind{front.Unavailable, front.Throttled, front.Full}, kindOf(err))
+	return errors.Is(err, errUnavailable) || slices.Contains([]queueapi.Kind{queueapi.Unavailable, queueapi.Throttled, queueapi.Full}, kindOf(err))
 }
 
 // checkEmpty returns an error if messages wait that a take does not get: the queue is paused, or they are
@@ -159,7 +159,7 @@ func (m *mover) checkEmpty(ctx context.Context) error {
 
 // moveSome moves the next messages, if there are any.
 func (m *mover) moveSome(ctx context.Context, most int) error {
-	jobs, err := m.queues.Take(ctx, m.caller, m.source.Queue, front.Take{Max: most, Wait: time.Second, Visibility: moveLock, SameKey: m.source.FIFO})
+	jobs, err := m.queues.Take(ctx, m.caller, m.source.Queue, queueapi.Take{Max: most, Wait: time.Second, Visibility: moveLock, SameKey: m.source.FIFO})
 	for len(jobs) > 0 && err == nil {
 		n, to := 1, m.destination(&jobs[0])
 		for n < len(jobs) && m.destination(&jobs[n]) == to {
@@ -172,21 +172,24 @@ func (m *mover) moveSome(ctx context.Context, most int) error {
 }
 
 // destination returns the name of the queue that a job goes to, or "".
-func (m *mover) destination(j *front.Job) string {
+func (m *mover) destination(j *queueapi.Job) string {
 	if name, ok := nameIn(m.task.Destination); ok {
 		return name
 	}
-	if source := m.source.read(j).source; source.Topic != "" {
+	// Whoever may write to the dead-letter queue can set these headers. So they must name one of the queues
+	// that sourcesOf lists. With the topic of another group, the copy would reach all readers of that topic.
+	source := m.source.read(j).source
+	if source.Topic == source.Group && m.source.isDeadLetterQueueOf(m.queues.Definitions().Queue(source)) {
 		return m.nameOf(source)
 	}
 	return ""
 }
 
 // moveTo copies jobs to a queue, and deletes them. It gives back those that it cannot copy.
-func (m *mover) moveTo(ctx context.Context, name string, jobs []front.Job) error {
+func (m *mover) moveTo(ctx context.Context, name string, jobs []queueapi.Job) error {
 	results, err := m.copyTo(ctx, name, jobs)
 	var copied []string
-	var left []front.Job
+	var left []queueapi.Job
 	for i := range jobs {
 		if results != nil && results[i].Err == nil {
 			copied = append(copied, jobs[i].Receipt)
@@ -201,12 +204,12 @@ func (m *mover) moveTo(ctx context.Context, name string, jobs []front.Job) error
 		return err
 	}
 	m.task.Moved += int64(len(copied))
-	errs, notDeleted := m.queues.Settle(ctx, m.caller, m.source.Queue, copied, front.Outcome{Verdict: front.Ack, Exact: true, Late: true})
-	errs = slices.DeleteFunc(errs, func(err error) bool { return kindOf(err) == front.Finished })
+	errs, notDeleted := m.queues.Settle(ctx, m.caller, m.source.Queue, copied, queueapi.Outcome{Verdict: queueapi.Ack, Exact: true, Late: true})
+	errs = slices.DeleteFunc(errs, func(err error) bool { return kindOf(err) == queueapi.Finished })
 	return cmp.Or(err, notDeleted, cmp.Or(errs...))
 }
 
-func (m *mover) copyTo(ctx context.Context, name string, jobs []front.Job) ([]front.Published, error) {
+func (m *mover) copyTo(ctx context.Context, name string, jobs []queueapi.Job) ([]queueapi.Published, error) {
 	if name == "" {
 		return nil, errNoSource
 	}
@@ -214,18 +217,19 @@ func (m *mover) copyTo(ctx context.Context, name string, jobs []front.Job) ([]fr
 	if err != nil {
 		return nil, err
 	}
-	copies := make([]front.Message, len(jobs))
+	copies := make([]queueapi.Message, len(jobs))
 	for i := range jobs {
 		j := &jobs[i]
-		copies[i] = front.Message{Key: j.Key, Value: j.Value, Headers: slices.DeleteFunc(slices.Clone(j.Headers), func(h front.Header) bool {
+		copies[i] = queueapi.Message{Key: j.Key, Value: j.Value, Headers: slices.DeleteFunc(slices.Clone(j.Headers), func(h queueapi.Header) bool {
 			name := string(h.Key)
-			return name == headerID || name == queuewire.HeaderID || strings.HasPrefix(name, queuewire.DeadPrefix) || queuewire.IsTimeHeader(name)
+			return name == headerID || name == headerSender || name == queuewire.HeaderID || strings.HasPrefix(name, queuewire.DeadPrefix) || queuewire.IsTimeHeader(name)
 		})}
+		copies[i].Headers = appendSender(copies[i].Headers, m.caller)
 		if to.rules.DedupMillis > 0 { // the old id may still be taken, and this one makes a second copy harmless
 			copies[i].ID = []byte(derivedID(m.source.place(j.Partition, j.Offset, j.Timestamp), nil))
 		} else {
 			copies[i].Headers = append(copies[i].Headers, newIDHeader())
 		}
 	}
-	return m.queues.Publish(ctx, m.caller, to.Topic, copies)
+	return m.queues.PublishTo(ctx, m.caller, to.Entry, copies)
 }

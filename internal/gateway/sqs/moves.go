@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // The states of a move task.
@@ -77,7 +77,7 @@ func (r request) writeHandle(t *task) {
 }
 
 // queueIn is find for the ARN in a parameter.
-func (r request) queueIn(arn, parameter string, op front.Operation) (*Queue, error) {
+func (r request) queueIn(arn, parameter string, op queueapi.Operation) (*Queue, error) {
 	name, ok := nameIn(arn)
 	switch {
 	case arn == "":
@@ -98,7 +98,7 @@ func (r request) startMove() (err error) {
 	if t.Rate, err = number(r.Params, "MaxNumberOfMessagesPerSecond", 0, 1, maxMoveRate); err != nil {
 		return err
 	}
-	source, err := r.queueIn(t.Source, "SourceArn", front.OpTake)
+	source, err := r.queueIn(t.Source, "SourceArn", queueapi.OpTake)
 	if err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (r request) startMove() (err error) {
 		return invalidValue.Errorf("Source queue must be configured as a Dead Letter Queue.")
 	}
 	if t.Destination != "" {
-		switch destination, err := r.queueIn(t.Destination, "DestinationArn", front.OpPublish); {
+		switch destination, err := r.queueIn(t.Destination, "DestinationArn", queueapi.OpPublish); {
 		case err != nil:
 			return err
 		case destination.FIFO != source.FIFO || destination.Topic == source.Topic:
@@ -118,7 +118,7 @@ func (r request) startMove() (err error) {
 		return err
 	}
 	t.ToMove = counts.Ready + counts.Blocked
-	err = r.change(r.Context(), r.Caller, []front.Need{{Op: front.OpTake, Queue: source.Queue}}, source, movesKey, func(value string) (any, error) {
+	err = r.change(r.Context(), r.Caller, []queueapi.Need{{Op: queueapi.OpTake, Queue: source.Queue}}, source, movesKey, func(value string) (any, error) {
 		tasks := parseTasks(value)
 		if len(tasks) > 0 && tasks[0].active() {
 			return nil, invalidValue.Errorf("There is already a task running. Only one active task is allowed for a source queue arn at a given time.")
@@ -137,7 +137,7 @@ func (r request) listMoves() error {
 	if err != nil {
 		return err
 	}
-	source, err := r.queueIn(r.Text("SourceArn"), "SourceArn", front.OpDescribe)
+	source, err := r.queueIn(r.Text("SourceArn"), "SourceArn", queueapi.OpDescribe)
 	if err != nil {
 		return err
 	}
@@ -176,12 +176,12 @@ func (r request) cancelMove() error {
 	if b, err := base64.StdEncoding.DecodeString(text); err != nil || json.Unmarshal(b, &handle) != nil || handle.Source == "" {
 		return invalidValue.Errorf("Value for parameter TaskHandle is invalid.")
 	}
-	source, err := r.queueIn(handle.Source, "SourceArn", front.OpTake)
+	source, err := r.queueIn(handle.Source, "SourceArn", queueapi.OpTake)
 	if err != nil {
 		return err
 	}
 	var moved int64
-	err = r.change(r.Context(), r.Caller, []front.Need{{Op: front.OpTake, Queue: source.Queue}}, source, movesKey, func(value string) (any, error) {
+	err = r.change(r.Context(), r.Caller, []queueapi.Need{{Op: queueapi.OpTake, Queue: source.Queue}}, source, movesKey, func(value string) (any, error) {
 		tasks := parseTasks(value)
 		at := slices.IndexFunc(tasks, func(t task) bool { return t.ID == handle.ID })
 		switch {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // The attribute Policy is only stored. ACLs decide who may do what.
@@ -36,7 +36,7 @@ func oneOrMany(prefix string, texts []string, suffix string) any {
 }
 
 func (r request) addPermission() error {
-	q, err := r.queue(front.OpConfigure)
+	q, err := r.queue(queueapi.OpConfigure)
 	if err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func (r request) addPermission() error {
 }
 
 func (r request) removePermission() error {
-	q, err := r.queue(front.OpConfigure)
+	q, err := r.queue(queueapi.OpConfigure)
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (r request) removePermission() error {
 
 // editPolicy changes the statements of a queue's policy. at is the one with the label, or -1.
 func (r request) editPolicy(q *Queue, label string, edit func(statements []any, at int) ([]any, error)) error {
-	return r.update(q, front.OpConfigure, func(s *stored) error {
+	return r.update(q, queueapi.OpConfigure, func(s *stored) error {
 		policy, _ := parsePolicy(s.Attributes[attrPolicy])
 		if policy == nil {
 			policy = map[string]any{"Version": "2008-10-17", "Id": r.ARN("sqs", q.Name) + "/SQSDefaultPolicy"}

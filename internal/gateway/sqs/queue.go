@@ -4,19 +4,15 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"hash/crc32"
 	"net/url"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/gateway/aws"
-	"github.com/fanfold/fanfold/internal/queue/front"
-	"github.com/fanfold/fanfold/internal/queue/queuemake"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 const (
@@ -32,11 +28,11 @@ const (
 
 // Queue is a queue as it was at one moment.
 type Queue struct {
-	front.Queue
-	Name string
-	FIFO bool
+	queueapi.Queue
+	Name  string
+	FIFO  bool
+	Entry queueapi.Entry
 
-	topicID cluster.TopicID
 	rules   configs.ShareGroupConfig
 	stored  stored
 	version uint64 // of the definition; 0: there is none
@@ -73,30 +69,24 @@ func encode(value any) string {
 }
 
 // QueueOf returns the topic and the group of a name, whether they exist or not.
-func QueueOf(name string) front.Queue {
+func QueueOf(name string) queueapi.Queue {
 	if topic, group, other := strings.Cut(name, groupSeparator); other {
-		return front.Queue{Topic: topic, Group: group}
+		return queueapi.Queue{Topic: topic, Group: group}
 	}
-	return front.Name{Name: name}.Queue()
+	return queueapi.Name{Name: name}.Queue()
 }
 
 // nameOf undoes QueueOf.
-func (g *Gateway) nameOf(q front.Queue) string {
-	if n, ok := g.queues.NameOf(q.Topic); ok && QueueOf(n.Name) == q {
+func (g *Gateway) nameOf(q queueapi.Queue) string {
+	if n, ok := g.queues.Definitions().NameOf(q.Topic); ok && QueueOf(n.Name) == q {
 		return n.Name
 	}
 	return q.Topic + groupSeparator + q.Group
 }
 
-// isQueue reports whether a group has the config that every queue gets.
-func isQueue(d front.Definitions, group string) bool {
-	reset := d.GroupConfigs(group)[queuewire.ConfigReset]
-	return reset != "" && reset != queuemake.ResetDeleted
-}
-
 // knownQueues has the queues that were asked for since the metadata has last changed.
 type knownQueues struct {
-	of     front.Definitions
+	of     queueapi.Definitions
 	byName sync.Map // of *Queue
 }
 
@@ -111,11 +101,11 @@ func (g *Gateway) lookUp(name string) *Queue {
 		return q.(*Queue)
 	}
 	of := QueueOf(name)
-	t := d.Topic(of.Topic)
-	if t == nil || !isQueue(d, of.Group) {
+	e := d.Queue(of)
+	if !e.Works() {
 		return nil
 	}
-	q := &Queue{Queue: of, Name: g.nameOf(of), topicID: t.ID, rules: g.queues.Rules(of.Group)}
+	q := &Queue{Queue: of, Name: g.nameOf(of), Entry: e, rules: g.queues.Config(of)}
 	definition, _ := d.Get(queueKey + q.Name)
 	q.FIFO, q.version = strings.HasSuffix(q.Name, fifoSuffix), definition.Version
 	q.use(parseStored(definition.Value))
@@ -145,7 +135,7 @@ func (g *Gateway) Find(ctx context.Context, name string) (*Queue, error) {
 	if q := g.lookUp(name); q != nil {
 		return q, nil
 	}
-	if _, err := g.queues.CatchUp(ctx); err != nil { // another node may just have made it
+	if err := g.queues.CatchUpWith(ctx, queueapi.Name{Name: name}); err != nil { // another node may just have made it
 		return nil, err
 	}
 	if q := g.lookUp(name); q != nil {
@@ -158,18 +148,29 @@ func (g *Gateway) Find(ctx context.Context, name string) (*Queue, error) {
 const maxNameBytes = 512
 
 // find returns a queue, if the caller may do an operation with it.
-func (r request) find(name string, op front.Operation) (*Queue, error) {
+func (r request) find(name string, op queueapi.Operation) (*Queue, error) {
 	if len(name) > maxNameBytes {
 		return nil, ErrNoQueue
 	}
-	if err := r.queues.Allow(r.Caller, front.Need{Op: op, Queue: QueueOf(name)}); err != nil {
+	if err := r.queues.Allow(r.Caller, queueapi.Need{Op: op, Queue: QueueOf(name)}); err != nil {
+		return nil, err
+	}
+	// A node that lags may know a queue that was deleted, or created again since.
+	var err error
+	switch op {
+	case queueapi.OpDelete, queueapi.OpConfigure:
+		_, err = r.queues.CatchUp(r.Context())
+	case queueapi.OpPublish:
+		r.queues.RecentWithin(r.Context(), queueapi.SendPatience)
+	}
+	if err != nil {
 		return nil, err
 	}
 	return r.Find(r.Context(), name)
 }
 
 // queue is find for the queue that the request names.
-func (r request) queue(op front.Operation) (*Queue, error) {
+func (r request) queue(op queueapi.Operation) (*Queue, error) {
 	name, err := r.queueName()
 	if err != nil {
 		return nil, err
@@ -210,43 +211,43 @@ func nameIn(arn string) (name string, ok bool) {
 	return parsed.Resource, ok && parsed.Service == "sqs"
 }
 
-// lockName keeps this node's other calls from creating or deleting a queue meanwhile.
-func (g *Gateway) lockName(name string) (unlock func()) {
-	mu := &g.managing[crc32.ChecksumIEEE([]byte(name))%uint32(len(g.managing))]
-	mu.Lock()
-	return mu.Unlock
-}
-
 // definition returns the change that replaces a version of one of the queue's definitions.
-func (q *Queue) definition(key string, value any, version uint64) front.Change {
-	return front.Change{Key: key + q.Name, Value: encode(value), Owners: []front.Owner{cluster.TopicOwner(q.topicID)}, Checked: true, Version: version}
+func (q *Queue) definition(key string, value any, version uint64) queueapi.Change {
+	return queueapi.Change{Key: key + q.Name, Value: encode(value), Owners: q.Entry.Owners(), Checked: true, Version: version}
 }
 
 // mostConflicts is how often a change of a definition is tried, while others change it too.
 const mostConflicts = 20
 
-// change replaces a definition that belongs to a queue with what edit makes of its value, which is empty if
-// there is none. edit may be called again.
-func (g *Gateway) change(ctx context.Context, c front.Caller, needs []front.Need, q *Queue, key string, edit func(string) (any, error)) (err error) {
+// untilCurrent repeats a change while other calls get in before it.
+func untilCurrent(change func() error) (err error) {
 	for range mostConflicts {
-		before, _ := g.queues.Definitions().Get(key + q.Name)
-		var after any
-		if after, err = edit(before.Value); err != nil {
-			return err
-		}
-		if _, err = g.queues.Define(ctx, c, needs, q.definition(key, after, before.Version)); kindOf(err) != front.Outdated {
+		if err = change(); kindOf(err) != queueapi.Outdated {
 			break
 		}
 	}
 	return err
 }
 
+// change replaces a definition that belongs to a queue with what edit makes of its value, which is empty if
+// there is none. edit may be called again.
+func (g *Gateway) change(ctx context.Context, c queueapi.Caller, needs []queueapi.Need, q *Queue, key string, edit func(string) (any, error)) error {
+	return untilCurrent(func() error {
+		before, _ := g.queues.Definitions().Get(key + q.Name)
+		after, err := edit(before.Value)
+		if err == nil {
+			_, err = g.queues.Define(ctx, c, needs, q.definition(key, after, before.Version))
+		}
+		return err
+	})
+}
+
 // update is change for the queue's own definition.
-func (r request) update(q *Queue, op front.Operation, edit func(*stored) error) error {
+func (r request) update(q *Queue, op queueapi.Operation, edit func(*stored) error) error {
 	if err := r.Err(); err != nil {
 		return err
 	}
-	return r.change(r.Context(), r.Caller, []front.Need{{Op: op, Queue: q.Queue}}, q, queueKey, func(value string) (any, error) {
+	return r.change(r.Context(), r.Caller, []queueapi.Need{{Op: op, Queue: q.Queue}}, q, queueKey, func(value string) (any, error) {
 		s := parseStored(value)
 		err := edit(&s)
 		return s, err

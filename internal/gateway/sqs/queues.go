@@ -4,17 +4,17 @@ import (
 	"cmp"
 	"encoding/base64"
 	"errors"
+	"iter"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/gateway/aws"
-	"github.com/fanfold/fanfold/internal/queue/front"
-	"github.com/fanfold/fanfold/internal/queue/queuemake"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 const (
@@ -24,34 +24,26 @@ const (
 )
 
 // Spec returns a queue with the defaults of SQS.
-func Spec(q front.Queue, fifo bool) front.Spec { return specOf(q, defaultConfigs(fifo)) }
+func Spec(q queueapi.Queue, fifo bool) queuewire.Spec {
+	return queuewire.Spec{Queue: q, Configs: defaultConfigs(fifo), TopicConfigs: maps.Clone(topicConfigs)}
+}
 
 func defaultConfigs(fifo bool) map[string]string {
 	c := map[string]string{
-		configLock: "30000", configDeliveries: "-1", "fanfold.delivery.limit.at": "take", queuewire.ConfigDeadLettersTo: "queue",
-		queuewire.ConfigTTL: "345600000", queuewire.ConfigOnExpiry: "drop", "share.partition.max.record.locks": "120000",
-		"fanfold.delivery.paced": "false", "fanfold.retry.backoff.ms": "0", queuewire.ConfigDelays: "true", "fanfold.delivery.fair": "true",
+		setting.Visibility: "30000", setting.Deliveries: "-1", setting.LimitAt: "take", setting.DeadLettersTo: setting.ToQueue,
+		setting.TTL: "345600000", setting.OnExpiry: "drop", setting.MaxLocks: "120000",
+		setting.Paced: "false", setting.Backoff: "0", setting.Delays: "true", setting.Fair: "true",
 	}
 	if fifo {
-		c["fanfold.delivery.order"], c[queuewire.ConfigDedupWindow] = "key", "300000"
+		c[setting.Order], c[setting.DedupWindow] = "key", "300000"
 	} else {
-		c["fanfold.expiry.from"] = "published"
+		c[setting.TTLFrom] = "published"
 	}
 	return c
 }
 
-const configDeleteFinished = "fanfold.delete.finished"
-
 // topicConfigs let deleted messages leave the disk soon. Only whole segments go.
-var topicConfigs = map[string]string{configDeleteFinished: "true", "segment.bytes": strconv.Itoa(64 << 20)}
-
-func specOf(q front.Queue, configs map[string]string) front.Spec {
-	spec := front.Spec{Queue: q, TopicConfigs: topicConfigs}
-	for _, name := range slices.Sorted(maps.Keys(configs)) {
-		spec.Configs = append(spec.Configs, front.Setting{Name: name, Value: configs[name]})
-	}
-	return spec
-}
+var topicConfigs = map[string]string{setting.DeleteFinished: "true", "segment.bytes": strconv.Itoa(64 << 20)}
 
 func checkName(name string, fifo bool) error {
 	base, suffixed := strings.CutSuffix(name, fifoSuffix)
@@ -78,16 +70,12 @@ func (r request) createQueue() error {
 	if err := cmp.Or(r.Err(), r.notAtQueue(), checkName(name, fifo), checkTags(tags)); err != nil {
 		return err
 	}
-	defer r.lockName(name)()
-	q, err := r.find(name, front.OpCreate)
-	if err != nil && !errors.Is(err, ErrNoQueue) {
+	if err := r.queues.Allow(r.Caller, queueapi.Need{Op: queueapi.OpCreate, Queue: QueueOf(name)}); err != nil {
 		return err
 	}
 	set, err := r.parseAttributes(name, given)
-	if err == nil && q == nil {
-		err = r.create(name, set, tags)
-	} else if err == nil {
-		err = r.createAgain(q, set, tags)
+	if err == nil {
+		err = untilCurrent(func() error { return r.create(name, set, tags) })
 	}
 	r.Out.Text("QueueUrl", urlOf(r.BaseURL(), name))
 	return err
@@ -99,70 +87,49 @@ func newStored(set *settings, tags map[string]string) (stored, error) {
 	return s, set.keep(&s, "queue")
 }
 
+// create makes a queue with its definition, or compares the attributes with those of the queue that exists.
 func (r request) create(name string, set *settings, tags map[string]string) error {
-	d := r.queues.Definitions()
-	if deleted, ok := d.Get(deletedKey + name); ok && isRecent(deleted) {
-		return queueDeletedRecently.Errorf("You must wait 60 seconds after deleting a queue before you can create another with the same name.")
+	s, refusal := newStored(set, tags)
+	mark, marked := r.queues.Definitions().Get(deletedKey + name)
+	if marked && isRecent(mark) {
+		refusal = queueDeletedRecently.Errorf("You must wait 60 seconds after deleting a queue before you can create another with the same name.")
 	}
-	s, err := newStored(set, tags)
-	if err != nil {
-		return err
+	d := queueapi.Declaration{
+		Spec: Spec(QueueOf(name), strings.HasSuffix(name, fifoSuffix)), Needs: []queueapi.Need{{Op: queueapi.OpCreate, Queue: QueueOf(name)}},
+		Definitions: []queueapi.Change{
+			{Key: deletedKey + name, Remove: true, Checked: true, Version: mark.Version},
+			{Key: queueKey + name, Value: encode(s), Checked: true},
+		},
 	}
-	of, configs := QueueOf(name), defaultConfigs(strings.HasSuffix(name, fifoSuffix))
-	maps.Copy(configs, set.configs)
-	spec := specOf(of, configs)
-	if d.GroupConfigs(of.Group)[queuewire.ConfigReset] == queuemake.ResetDeleted { // the topic may have the messages of a deleted queue
-		spec.From = &admin.Position{Kind: admin.AtEnd}
-	}
-	left, _ := d.Get(queueKey + name) // by such a queue
-	return r.makeAndDefine(name, spec, s, left.Version, set)
-}
-
-// createAgain succeeds if a queue has the attributes that are given. One without a definition gets it now:
-// it is from `fanfold queue create`, or from a call that has not finished.
-func (r request) createAgain(q *Queue, set *settings, tags map[string]string) error {
-	if q.version != 0 {
-		if err := r.compare(q, set); err != nil {
+	d.Mode = queuewire.OnlyCreate
+	maps.Copy(d.Configs, set.configs)
+	if refusal == nil {
+		if _, made, err := r.queues.Declare(r.Context(), r.Caller, d); err != nil || !made.Existed {
 			return err
 		}
-		return r.beginAgain(q)
-	}
-	s, err := newStored(set, tags)
-	defined := *q
-	defined.use(s)
-	if err := cmp.Or(err, r.compare(&defined, set)); err != nil {
-		return err
-	}
-	return r.makeAndDefine(q.Name, q.changed(map[string]string{}), s, 0, set)
-}
-
-// beginAgain gives a queue a group again, if an operator or an interrupted deletion has removed only that.
-// Messages were confirmed meanwhile, so it begins with the oldest record.
-func (r request) beginAgain(q *Queue) error {
-	if _, err := r.queues.Count(r.Context(), front.Itself(r.Caller.Listener), q.Queue); kindOf(err) != front.NotFound {
-		return nil
-	}
-	_, err := r.queues.Create(r.Context(), r.Caller, q.changed(map[string]string{}))
-	return err
-}
-
-// makeAndDefine makes a queue, and writes its definition unless another call has been faster.
-func (r request) makeAndDefine(name string, spec front.Spec, s stored, version uint64, set *settings) error {
-	if _, err := r.queues.Create(r.Context(), r.Caller, spec); err != nil {
+	} else if _, err := r.queues.CatchUp(r.Context()); err != nil {
 		return err
 	}
 	q, err := r.Find(r.Context(), name)
-	if err != nil {
+	switch {
+	case errors.Is(err, ErrNoQueue):
+		return cmp.Or[error](refusal, &queueapi.Error{Kind: queueapi.Outdated, Text: "the queue was deleted while it was created; try again"})
+	case err != nil:
 		return err
-	}
-	_, err = r.queues.Define(r.Context(), r.Caller, []front.Need{{Op: front.OpCreate, Queue: q.Queue}}, q.definition(queueKey, s, version))
-	if kindOf(err) != front.Outdated {
-		return err
-	}
-	if q, err = r.Find(r.Context(), name); err != nil {
-		return err
+	case refusal == nil && q.version == 0 && q.Entry.MayLackDefinition() && q.rules.LimitAtTake:
+		return r.define(*q, s, set, d.Needs)
 	}
 	return r.compare(q, set)
+}
+
+// define gives a queue of SQS the definition that it lacks.
+func (r request) define(q Queue, s stored, set *settings, needs []queueapi.Need) error {
+	q.use(s)
+	if err := r.compare(&q, set); err != nil {
+		return err
+	}
+	_, err := r.queues.Define(r.Context(), r.Caller, needs, q.definition(queueKey, s, 0))
+	return err
 }
 
 // compare returns an error unless a queue has the attributes that are given.
@@ -184,60 +151,58 @@ func (r request) getURL() error {
 	if name == "" {
 		return missing("QueueName")
 	}
-	_, err := r.find(name, front.OpDescribe)
+	_, err := r.find(name, queueapi.OpDescribe)
 	r.Out.Text("QueueUrl", urlOf(r.BaseURL(), name))
 	return err
 }
 
-func isRecent(deleted front.Definition) bool {
+func isRecent(deleted queueapi.Definition) bool {
 	millis, _ := strconv.ParseInt(deleted.Value, 10, 64) // deleteQueue has written it
 	return within(millis, pause)
 }
 
-// halfDeleted reports whether a queue's topic is gone, and its group still has the configs that CreateQueue sets.
-func halfDeleted(d front.Definitions, q front.Queue) bool {
-	return q.Topic == q.Group && d.Topic(q.Topic) == nil && isQueue(d, q.Group) && d.GroupConfigs(q.Group)[queuewire.ConfigDeadLettersTo] == "queue"
+func (r request) deleteQueue() error {
+	q, err := r.queue(queueapi.OpDelete)
+	if err != nil {
+		return err
+	}
+	d := queueapi.Deletion{
+		Delete:      queuewire.Delete{Queue: q.Queue, ID: q.Entry.ID},
+		Definitions: []queueapi.Change{{Key: deletedKey + q.Name, Value: strconv.FormatInt(time.Now().UnixMilli(), 10)}},
+	}
+	// A topic that keeps finished records may be a stream that was there before the queue.
+	if strings.EqualFold(q.Entry.Log.Configs[setting.DeleteFinished], "true") {
+		d.Topics = queuewire.DeleteUnread
+	}
+	if _, err := r.queues.Delete(r.Context(), r.Caller, d); err != nil {
+		return err
+	}
+	r.sweepMarks()
+	return nil
 }
 
-func (r request) deleteQueue() error {
-	name, err := r.queueName()
-	if err != nil {
-		return err
+// sweptTogether is how many marks one command removes.
+const sweptTogether = 500
+
+// sweepMarks removes the marks of deletions that are not recent any more. It walks all, so it runs once in a pause.
+func (r request) sweepMarks() {
+	last := r.swept.Load()
+	if within(last, pause) || !r.swept.CompareAndSwap(last, time.Now().UnixMilli()) {
+		return
 	}
-	q, err := r.find(name, front.OpDelete)
-	if errors.Is(err, ErrNoQueue) && halfDeleted(r.queues.Definitions(), QueueOf(name)) {
-		q, err = &Queue{Queue: QueueOf(name), Name: name}, nil
-	}
-	if err != nil {
-		return err
-	}
-	defer r.lockName(q.Name)()
-	// A topic that keeps finished records may be a stream that was there before the queue.
-	t := r.queues.Definitions().Topic(q.Topic)
-	keep := t != nil && !strings.EqualFold(t.Configs[configDeleteFinished], "true")
-	if !keep {
-		_, err = r.queues.Drop(r.Context(), r.Caller, q.Queue)
-	}
-	if keep || kindOf(err) == front.Conflict { // or other queues work on the topic
-		_, err = r.queues.Delete(r.Context(), r.Caller, q.Queue, false)
-	}
-	if err != nil {
-		return err
-	}
-	var changes []front.Change
-	for key, deleted := range r.queues.Definitions().Prefix(deletedKey) {
-		if !isRecent(deleted) && len(changes) < 100 {
-			changes = append(changes, front.Change{Key: key, Remove: true})
+	var changes []queueapi.Change
+	for key, mark := range r.queues.Definitions().Prefix(deletedKey) {
+		if !isRecent(mark) {
+			changes = append(changes, queueapi.Change{Key: key, Remove: true, Checked: true, Version: mark.Version})
 		}
 	}
-	changes = append(changes, front.Change{Key: queueKey + q.Name, Remove: true}, front.Change{Key: movesKey + q.Name, Remove: true},
-		front.Change{Key: deletedKey + q.Name, Value: strconv.FormatInt(time.Now().UnixMilli(), 10)})
-	_, err = r.queues.Define(r.Context(), r.Caller, nil, changes...)
-	return err
+	for some := range slices.Chunk(changes, sweptTogether) {
+		_, _ = r.queues.Define(r.Context(), r.Caller, nil, some...) // otherwise the next sweep removes them
+	}
 }
 
 func (r request) purge() error {
-	q, err := r.queue(front.OpDiscard)
+	q, err := r.queue(queueapi.OpDiscard)
 	if err != nil {
 		return err
 	}
@@ -247,20 +212,18 @@ func (r request) purge() error {
 	if err := r.queues.Clear(r.Context(), r.Caller, q.Queue); err != nil { // first, so that it can be repeated if it fails
 		return err
 	}
-	return r.update(q, front.OpDiscard, func(s *stored) error {
+	return r.update(q, queueapi.OpDiscard, func(s *stored) error {
 		s.Purged = time.Now().UnixMilli()
 		return nil
 	})
 }
 
-// allQueues returns the queues whose group has the name of their topic, by their names.
-func (g *Gateway) allQueues(d front.Definitions) map[string]front.Queue {
-	all := map[string]front.Queue{}
-	for t := range d.TopicsFrom("") {
-		if q := (front.Queue{Topic: t.Name, Group: t.Name}); isQueue(d, q.Group) {
-			if name := g.nameOf(q); !strings.Contains(name, groupSeparator) { // not those of AMQP's virtual hosts
-				all[name] = q
-			}
+// byName returns those of some queues that pass a test, without those of AMQP's other virtual hosts.
+func byName(queues iter.Seq[queueapi.Entry], passes func(name string, e queueapi.Entry) bool) map[string]queueapi.Queue {
+	all := map[string]queueapi.Queue{}
+	for e := range queues {
+		if name := e.FullName().Name; e.Works() && e.VirtualHost == "" && passes(name, e) && QueueOf(name) == e.Key() {
+			all[name] = e.Key()
 		}
 	}
 	return all
@@ -270,24 +233,22 @@ func (r request) listQueues() error {
 	if err := r.notAtQueue(); err != nil {
 		return err
 	}
-	all, prefix := r.allQueues(r.queues.Definitions()), r.Text("QueueNamePrefix")
-	maps.DeleteFunc(all, func(name string, _ front.Queue) bool { return !strings.HasPrefix(name, prefix) })
+	prefix := r.Text("QueueNamePrefix")
+	all := byName(r.queues.Definitions().Queues(queueapi.Queue{}), func(name string, _ queueapi.Entry) bool { return strings.HasPrefix(name, prefix) })
 	return r.list("QueueUrls", all)
 }
 
 // sourcesOf returns the queues that have their dead letters in q.
-func (g *Gateway) sourcesOf(q *Queue) map[string]front.Queue {
-	d := g.queues.Definitions()
-	all := g.allQueues(d)
-	maps.DeleteFunc(all, func(_ string, source front.Queue) bool {
-		c := d.GroupConfigs(source.Group)
-		return c[configDeadLetters] != q.Topic || c[queuewire.ConfigDeadLettersTo] == "router"
-	})
-	return all
+func (g *Gateway) sourcesOf(q *Queue) map[string]queueapi.Queue {
+	return byName(g.queues.Definitions().WithTarget(q.Topic), func(_ string, e queueapi.Entry) bool { return q.isDeadLetterQueueOf(e) })
+}
+
+func (q *Queue) isDeadLetterQueueOf(source queueapi.Entry) bool {
+	return source.Queue != nil && source.DeadLetterTarget() == q.Topic && source.Configs[setting.DeadLettersTo] != setting.ToRouter
 }
 
 func (r request) listSources() error {
-	q, err := r.queue(front.OpDescribe)
+	q, err := r.queue(queueapi.OpDescribe)
 	if err != nil {
 		return err
 	}
@@ -297,7 +258,7 @@ func (r request) listSources() error {
 const maxListed = 1000
 
 // list answers with a page of the URLs of those queues that the caller may see.
-func (r request) list(field string, queues map[string]front.Queue) error {
+func (r request) list(field string, queues map[string]queueapi.Queue) error {
 	most, err := number(r.Params, "MaxResults", maxListed, 1, maxListed)
 	if err != nil {
 		return err
@@ -306,8 +267,12 @@ func (r request) list(field string, queues map[string]front.Queue) error {
 	if err != nil {
 		return invalidValue.Errorf("Invalid NextToken value. If you are passing in NextToken, you must not change the other request parameters.")
 	}
-	maps.DeleteFunc(queues, func(name string, q front.Queue) bool {
-		return name <= string(after) || !r.queues.May(r.Caller, front.Need{Op: front.OpDescribe, Queue: q})
+	maps.DeleteFunc(queues, func(name string, q queueapi.Queue) bool {
+		need := queueapi.Need{Op: queueapi.OpDescribe, Queue: q}
+		if q.Group != q.Topic { // its name shows the group
+			need.Op = queueapi.OpCount
+		}
+		return name <= string(after) || !r.queues.May(r.Caller, need)
 	})
 	names, base := slices.Sorted(maps.Keys(queues)), r.BaseURL()
 	r.Out.OpenList(field, "QueueUrl")

@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 func TestNamesOfQueues(t *testing.T) {
@@ -217,33 +219,33 @@ func TestPurge(t *testing.T) {
 // A queue from `fanfold queue create` has a URL, and its configs are its attributes.
 func TestQueuesOfOtherProtocols(t *testing.T) {
 	both(t, func(c *client) {
-		create := func(spec front.Spec) {
+		create := func(spec queuewire.Spec) {
 			_, err := c.queues.Create(c.t.Context(), anonymous, spec)
 			must(c.t, err)
 		}
-		mail := front.Queue{Topic: "mail.out", Group: "mail.out"}
-		create(front.Spec{Queue: mail, Lock: new(time.Minute)})
-		create(front.Spec{Queue: front.Queue{Topic: "mail.out", Group: "audit"}})
+		mail := queueapi.Queue{Topic: "mail.out", Group: "mail.out"}
+		create(queuewire.Spec{Queue: mail, Configs: map[string]string{setting.Visibility: "60000"}})
+		create(queuewire.Spec{Queue: queueapi.Queue{Topic: "mail.out", Group: "audit"}})
 		q, audit := c.on("mail.out"), c.on("mail.out~audit")
 		c.call("GetQueueUrl", `"QueueName":"mail.out"`).has("QueueUrl", q.url())
-		c.call("ListQueues", "").has("QueueUrls.#", "2", "QueueUrls.0", c.on("dlq.mail.out").url(), "QueueUrls.1", q.url())
+		c.call("ListQueues", "").has("QueueUrls.#", "3", "QueueUrls.0", c.on("dlq.mail.out").url(), "QueueUrls.1", q.url(), "QueueUrls.2", audit.url())
 		q.shows("VisibilityTimeout", "60", "RedrivePolicy", redrive(c.on("dlq.mail.out"), 5), "MessageRetentionPeriod", "1209600")
 		q.send("hello")
 		audit.delete(q.receive("", "hello").handle(0)).fails("ReceiptHandleIsInvalid")
 		audit.receive("", "hello")
 		q.set("VisibilityTimeout", "0").has()
 		q.shows("VisibilityTimeout", "0", "RedrivePolicy", redrive(c.on("dlq.mail.out"), 5))
-		create(front.Spec{Queue: mail, Lock: new(9 * time.Second), Delays: new(false)})
+		create(queuewire.Spec{Queue: mail, Configs: map[string]string{setting.Visibility: "9000", setting.Delays: "false"}})
 		q.shows("VisibilityTimeout", "9")
 		q.call("SendMessage", `"MessageBody":"x","DelaySeconds":1`).fails(sqsCode+"UnsupportedOperation", "--delays")
-		create(front.Spec{Queue: front.Queue{Topic: "x.fifo", Group: "x.fifo"}})
+		create(queuewire.Spec{Queue: queueapi.Queue{Topic: "x.fifo", Group: "x.fifo"}})
 		c.on("x.fifo").call("SendMessage", `"MessageBody":"x","MessageGroupId":"g","MessageDeduplicationId":"d"`).fails(sqsCode+"UnsupportedOperation", "--order-by-key")
 
 		// A queue of SQS stays as it is if the command line changes it, and its topic stays for another group.
 		own := c.create("own")
-		create(front.Spec{Queue: front.Queue{Topic: "own", Group: "own"}, Lock: new(5 * time.Second)})
+		create(queuewire.Spec{Queue: queueapi.Queue{Topic: "own", Group: "own"}, Configs: map[string]string{setting.Visibility: "5000"}})
 		own.shows("VisibilityTimeout", "5", "RedrivePolicy", "")
-		create(front.Spec{Queue: front.Queue{Topic: "own", Group: "second"}, NoDeadLetters: true})
+		create(queuewire.Spec{Queue: queueapi.Queue{Topic: "own", Group: "second"}, NoDeadLetters: true})
 		own.send("for both")
 		own.call("DeleteQueue", "").has()
 		own.call("GetQueueAttributes", "").fails(noQueue)
@@ -256,8 +258,8 @@ func TestQueuesOfOtherProtocols(t *testing.T) {
 func TestDeleteQueueKeepsATopicThatItDidNotMake(t *testing.T) {
 	t.Parallel()
 	simulate(t, 1, func(c *client) {
-		stream := front.Queue{Topic: "stream", Group: "stream"}
-		_, err := c.queues.Create(c.t.Context(), front.Itself("test"), front.Spec{Queue: stream, NoDeadLetters: true})
+		stream := queueapi.Queue{Topic: "stream", Group: "stream"}
+		_, err := c.queues.Create(c.t.Context(), queueapi.Itself("test"), queuewire.Spec{Queue: stream, NoDeadLetters: true})
 		must(c.t, err)
 		c.on("stream").send("kept")
 		c.on("stream").call("DeleteQueue", "").has()

@@ -11,15 +11,15 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // takeOf reads what a receive asks for.
-func (r request) takeOf(q *Queue) (front.Take, error) {
+func (r request) takeOf(q *Queue) (queueapi.Take, error) {
 	most, errMost := number(r.Params, "MaxNumberOfMessages", 1, 1, maxEntries)
 	wait, errWait := number(r.Params, "WaitTimeSeconds", int(q.wait/time.Second), 0, maxWaitSeconds)
 	visibility, errVisibility := q.visibility(r.Params)
-	take := front.Take{Max: most, Wait: seconds(wait), Visibility: visibility, SameKey: q.FIFO, Thorough: true}
+	take := queueapi.Take{Max: most, Wait: seconds(wait), Visibility: visibility, SameKey: q.FIFO, Thorough: true}
 	if q.FIFO {
 		if take.Attempt = r.Text("ReceiveRequestAttemptId"); take.Attempt != "" && !aws.IsGroupID(take.Attempt) {
 			return take, invalid(take.Attempt, "ReceiveRequestAttemptId", idRule, "ReceiveRequestAttemptId")
@@ -28,18 +28,18 @@ func (r request) takeOf(q *Queue) (front.Take, error) {
 	return take, cmp.Or(errMost, errWait, errVisibility)
 }
 
-// visibility returns the parameter VisibilityTimeout as package front takes it.
+// visibility returns the parameter VisibilityTimeout as package queueapi takes it.
 func (q *Queue) visibility(p aws.Params) (time.Duration, error) {
 	const queues = -1
 	n, err := number(p, attrVisibility, queues, 0, maxVisibilitySeconds)
 	if n == 0 || n == queues && q.zeroVisibility {
-		return front.StayVisible, err
+		return queueapi.StayVisible, err
 	}
 	return seconds(max(n, 0)), err
 }
 
 func (r request) receive() error {
-	q, err := r.queue(front.OpTake)
+	q, err := r.queue(queueapi.OpTake)
 	if err != nil {
 		return err
 	}
@@ -56,7 +56,7 @@ func (r request) receive() error {
 		ctx = polling
 	}
 	jobs, err := r.queues.Take(ctx, r.Caller, q.Queue, take)
-	if err != nil && ctx.Err() == nil && (!q.FIFO || kindOf(err) != front.Full) {
+	if err != nil && ctx.Err() == nil && (!q.FIFO || kindOf(err) != queueapi.Full) {
 		return err
 	}
 	if len(jobs) > 0 && take.Attempt == "" {
@@ -75,7 +75,7 @@ func (r request) receive() error {
 var encodingMark = aws.Attribute{Name: "fanfold.body.encoding", Type: "String", Value: []byte("base64")}
 
 // writeMessage writes a job with those system attributes and attributes that are asked for.
-func (r request) writeMessage(q *Queue, j *front.Job, system, names []string) {
+func (r request) writeMessage(q *Queue, j *queueapi.Job, system, names []string) {
 	m, body, w := q.read(j), j.Value, &r.Out
 	var attributes []aws.Attribute
 	if len(names) > 0 {
@@ -121,7 +121,7 @@ func isAsked(name string, patterns []string) bool {
 	})
 }
 
-func (r request) writeSystemAttributes(q *Queue, j *front.Job, m *received, firstReceive int64, names []string) {
+func (r request) writeSystemAttributes(q *Queue, j *queueapi.Job, m *received, firstReceive int64, names []string) {
 	all := slices.Contains(names, "All")
 	write := func(name, value string) {
 		if value != "" && (all || slices.Contains(names, name)) {

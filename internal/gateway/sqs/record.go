@@ -9,7 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/gateway/aws"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
@@ -79,16 +79,16 @@ func (q *Queue) check(m *Message) error {
 }
 
 // Record checks a message, and returns it as the queue stores it. The result shares the message's bytes.
-func (q *Queue) Record(sender front.Caller, m *Message) (front.Message, error) {
+func (q *Queue) Record(sender queueapi.Caller, m *Message) (queueapi.Message, error) {
 	if err := q.check(m); err != nil {
-		return front.Message{}, err
+		return queueapi.Message{}, err
 	}
-	r := front.Message{Value: m.Body, Delay: q.delay}
+	r := queueapi.Message{Value: m.Body, Delay: q.delay}
 	if m.Delay != nil && !q.FIFO {
 		r.Delay = *m.Delay
 	}
 	if r.Delay > 0 && !q.rules.Delays {
-		return front.Message{}, unsupportedOperation.Errorf("This queue would ignore the delay. Run: fanfold queue create %s --delays", q.Args())
+		return queueapi.Message{}, unsupportedOperation.Errorf("This queue would ignore the delay. Run: fanfold queue create %s --delays", q.Args())
 	}
 	if m.GroupID != "" {
 		r.Key = []byte(m.GroupID)
@@ -102,17 +102,22 @@ func (q *Queue) Record(sender front.Caller, m *Message) (front.Message, error) {
 	default:
 		r.Headers = append(r.Headers, newIDHeader())
 	}
-	if sender.Principal != principal.Anonymous {
-		r.Headers = append(r.Headers, front.Header{Key: keySender, Value: []byte(sender.Principal.Name)})
-	}
+	r.Headers = appendSender(r.Headers, sender)
 	if m.TraceHeader != "" {
-		r.Headers = append(r.Headers, front.Header{Key: keyTrace, Value: []byte(m.TraceHeader)})
+		r.Headers = append(r.Headers, queueapi.Header{Key: keyTrace, Value: []byte(m.TraceHeader)})
 	}
 	r.Headers = aws.AppendHeaders(r.Headers, m.Attributes)
 	return r, nil
 }
 
-func newIDHeader() front.Header { return front.Header{Key: keyID, Value: []byte(aws.NewID())} }
+func appendSender(headers []queueapi.Header, sender queueapi.Caller) []queueapi.Header {
+	if sender.Principal == principal.Anonymous {
+		return headers
+	}
+	return append(headers, queueapi.Header{Key: keySender, Value: []byte(sender.Principal.Name)})
+}
+
+func newIDHeader() queueapi.Header { return queueapi.Header{Key: keyID, Value: []byte(aws.NewID())} }
 
 // derivedID returns the MessageId of a record that has none in its headers. A duplicate must get the id of
 // the first message, of which it learns only the place. A restored log has other records in the same
@@ -127,7 +132,7 @@ func derivedID(first queuewire.Origin, deduplicationID []byte) string {
 }
 
 func (q *Queue) place(partition int32, offset, timestamp int64) queuewire.Origin {
-	return queuewire.Origin{TopicID: queuewire.TopicIDText(q.topicID), Partition: partition, Offset: offset, Timestamp: timestamp}
+	return queuewire.Origin{TopicID: queuewire.TopicIDText(q.Entry.Log.ID), Partition: partition, Offset: offset, Timestamp: timestamp}
 }
 
 // sequenceNumber has 20 digits, as at AWS, so that it also grows as text.
@@ -139,13 +144,13 @@ func sequenceNumber(partition int32, offset int64) string {
 type received struct {
 	id                             string
 	sender, trace, deduplicationID []byte
-	source                         front.Queue // of a dead letter
-	sent                           int64       // in milliseconds since 1970
-	receives                       int64       // in this queue and earlier ones
+	source                         queueapi.Queue // of a dead letter
+	sent                           int64          // in milliseconds since 1970
+	receives                       int64          // in this queue and earlier ones
 }
 
 // read looks at the headers of any record.
-func (q *Queue) read(j *front.Job) received {
+func (q *Queue) read(j *queueapi.Job) received {
 	m := received{sent: max(j.Timestamp, 0), receives: int64(j.Deliveries)}
 	var trail queuewire.Trail
 	hasTrail := false

@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/fanfold/fanfold/internal/queue/front"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // redrivePolicy is the attribute RedrivePolicy.
@@ -20,9 +20,9 @@ type redrivePolicy struct {
 
 // parseRedrive checks the RedrivePolicy of the queue with a name, and adds it to set.
 func (r request) parseRedrive(queue, value string, set *settings) error {
-	set.configs[queuewire.ConfigDeadLettersTo] = "queue"
+	set.configs[setting.DeadLettersTo] = setting.ToQueue
 	if value == "" {
-		set.values[attrRedrive], set.configs[configDeadLetters], set.configs[configDeliveries] = "", "", "-1"
+		set.values[attrRedrive], set.configs[setting.DeadLetters], set.configs[setting.Deliveries] = "", "", "-1"
 		return nil
 	}
 	refuse := func(reason string, args ...any) error { return invalid(value, attrRedrive, reason, args...) }
@@ -43,7 +43,7 @@ func (r request) parseRedrive(queue, value string, set *settings) error {
 	case name == queue:
 		return refuse("A queue cannot be its own dead-letter queue.")
 	}
-	target, err := r.find(name, front.OpPublish)
+	target, err := r.find(name, queueapi.OpPublish)
 	switch {
 	case errors.Is(err, ErrNoQueue):
 		return refuse("Dead letter target does not exist.")
@@ -57,19 +57,19 @@ func (r request) parseRedrive(queue, value string, set *settings) error {
 	}
 	p.Receives = json.Number(receives)
 	set.values[attrRedrive], set.target = encode(p), p.Target
-	set.configs[configDeadLetters], set.configs[configDeliveries] = target.Topic, receives
+	set.configs[setting.DeadLetters], set.configs[setting.Deliveries] = target.Topic, receives
 	return nil
 }
 
 // redriveOf returns the RedrivePolicy that the configs of a queue stand for, or "".
 func (r request) redriveOf(q *Queue) string {
 	topic, limit := q.rules.DeadLetterTopic, int(q.rules.DeliveryCountLimit)
-	if topic == "" || limit <= 0 || q.rules.DeadLettersTo == "router" {
+	if topic == "" || limit <= 0 || q.rules.DeadLettersTo == setting.ToRouter {
 		return ""
 	}
 	arn := q.stored.Attributes[keptTarget]
 	if name, ok := nameIn(arn); !ok || QueueOf(name).Topic != topic {
-		arn = r.ARN("sqs", r.nameOf(front.Queue{Topic: topic, Group: topic}))
+		arn = r.ARN("sqs", r.nameOf(queueapi.Queue{Topic: topic, Group: topic}))
 	}
 	return encode(redrivePolicy{arn, json.Number(strconv.Itoa(limit))})
 }

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // outgoing is a message of a request.
@@ -44,7 +44,7 @@ func (r request) parseMessage(p aws.Params) (m outgoing, err error) {
 }
 
 // writeSent writes the fields of a message that is stored.
-func (r request) writeSent(q *Queue, m *outgoing, record *front.Message, at *front.Published) {
+func (r request) writeSent(q *Queue, m *outgoing, record *queueapi.Message, at *queueapi.Published) {
 	w := &r.Out
 	if record.ID == nil {
 		w.Bytes("MessageId", record.Headers[0].Value)
@@ -66,7 +66,7 @@ func (r request) writeSent(q *Queue, m *outgoing, record *front.Message, at *fro
 func (r request) writeMD5(field string, sum aws.MD5) { r.Out.Bytes(field, sum[:]) }
 
 func (r request) send() error {
-	q, err := r.queue(front.OpPublish)
+	q, err := r.queue(queueapi.OpPublish)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (r request) send() error {
 	if err != nil {
 		return err
 	}
-	results, err := r.queues.Publish(r.Context(), r.Caller, q.Topic, []front.Message{record})
+	results, err := r.queues.PublishTo(r.Context(), r.Caller, q.Entry, []queueapi.Message{record})
 	if err != nil {
 		return err
 	}
@@ -87,7 +87,7 @@ func (r request) send() error {
 }
 
 func (r request) sendBatch() error {
-	q, err := r.queue(front.OpPublish)
+	q, err := r.queue(queueapi.OpPublish)
 	if err != nil {
 		return err
 	}
@@ -97,9 +97,9 @@ func (r request) sendBatch() error {
 	}
 	var messages [maxEntries]outgoing
 	var places [maxEntries]int // in records
-	records, bytes := make([]front.Message, 0, len(b.entries)), 0
+	records, bytes := make([]queueapi.Message, 0, len(b.entries)), 0
 	for i, entry := range b.entries {
-		var record front.Message
+		var record queueapi.Message
 		if messages[i], err = r.parseMessage(entry); err == nil {
 			record, err = q.Record(r.Caller, &messages[i].Message)
 		}
@@ -113,9 +113,9 @@ func (r request) sendBatch() error {
 	if bytes > maxMessageBytes {
 		return batchRequestTooLong.Errorf("Batch requests cannot be longer than %d bytes. You have sent %d bytes.", maxMessageBytes, bytes)
 	}
-	var results []front.Published
+	var results []queueapi.Published
 	if err = r.Err(); err == nil && len(records) > 0 {
-		results, err = r.queues.Publish(r.Context(), r.Caller, q.Topic, records)
+		results, err = r.queues.PublishTo(r.Context(), r.Caller, q.Entry, records)
 	}
 	if err != nil {
 		return err

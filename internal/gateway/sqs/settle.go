@@ -4,19 +4,19 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // outcomeOf reads what a request, or an entry of its batch, says about a message.
-type outcomeOf func(*Queue, aws.Params) (front.Outcome, error)
+type outcomeOf func(*Queue, aws.Params) (queueapi.Outcome, error)
 
-func deletion(*Queue, aws.Params) (front.Outcome, error) {
-	return front.Outcome{Verdict: front.Ack}, nil
+func deletion(*Queue, aws.Params) (queueapi.Outcome, error) {
+	return queueapi.Outcome{Verdict: queueapi.Ack}, nil
 }
 
-func newVisibility(q *Queue, p aws.Params) (front.Outcome, error) {
+func newVisibility(q *Queue, p aws.Params) (queueapi.Outcome, error) {
 	d, err := q.visibility(p)
-	return front.Outcome{Verdict: front.Extend, Time: d}, err
+	return queueapi.Outcome{Verdict: queueapi.Extend, Time: d}, err
 }
 
 func (r request) deleteMessage() error         { return r.settleOne(deletion) }
@@ -24,16 +24,16 @@ func (r request) deleteBatch() error           { return r.settleBatch(deletion) 
 func (r request) changeVisibilityBatch() error { return r.settleBatch(newVisibility) }
 
 func (r request) changeVisibility() error {
-	return r.settleOne(func(q *Queue, p aws.Params) (front.Outcome, error) {
+	return r.settleOne(func(q *Queue, p aws.Params) (queueapi.Outcome, error) {
 		if !p.Has(attrVisibility) {
-			return front.Outcome{}, missing(attrVisibility)
+			return queueapi.Outcome{}, missing(attrVisibility)
 		}
 		return newVisibility(q, p)
 	})
 }
 
 func (r request) settleOne(of outcomeOf) error {
-	q, err := r.queue(front.OpTake)
+	q, err := r.queue(queueapi.OpTake)
 	if err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func (r request) settleOne(of outcomeOf) error {
 }
 
 func (r request) settleBatch(of outcomeOf) error {
-	q, err := r.queue(front.OpTake)
+	q, err := r.queue(queueapi.OpTake)
 	if err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func (r request) settleBatch(of outcomeOf) error {
 
 // settle makes one call for the entries with the same outcome, and fills b.errs.
 func (r request) settle(q *Queue, b *batch, of outcomeOf) error {
-	var outcomes [maxEntries]front.Outcome // the zero value: nothing is left to do
+	var outcomes [maxEntries]queueapi.Outcome // the zero value: nothing is left to do
 	var all [maxEntries]string
 	for i, entry := range b.entries {
 		o, err := of(q, entry)
@@ -84,7 +84,7 @@ func (r request) settle(q *Queue, b *batch, of outcomeOf) error {
 		handles, places := make([]string, 0, maxEntries), make([]int, 0, maxEntries)
 		for i := first; i < len(b.entries); i++ {
 			if outcomes[i] == o {
-				handles, places, outcomes[i] = append(handles, all[i]), append(places, i), front.Outcome{}
+				handles, places, outcomes[i] = append(handles, all[i]), append(places, i), queueapi.Outcome{}
 			}
 		}
 		errs, err := r.queues.Settle(r.Context(), r.Caller, q.Queue, handles, o)
@@ -99,17 +99,17 @@ func (r request) settle(q *Queue, b *batch, of outcomeOf) error {
 }
 
 // settleError returns what became of a handle as SQS tells it.
-func (q *Queue) settleError(err error, handle string, o front.Outcome) error {
+func (q *Queue) settleError(err error, handle string, o queueapi.Outcome) error {
 	switch kind := kindOf(err); {
-	case kind == front.Invalid:
+	case kind == queueapi.Invalid:
 		return receiptHandleIsInvalid.Errorf(`The input receipt handle "%.1024s" is not a valid receipt handle.`, handle)
-	case kind == front.Conflict && q.rules.Renew:
+	case kind == queueapi.Conflict && q.rules.Renew:
 		return invalid(int(o.Time/time.Second), attrVisibility, "Total VisibilityTimeout for the message is beyond the limit [43200 seconds]")
-	case kind == front.LeaseEnded && (q.FIFO || q.rules.OrderByKey):
+	case kind == queueapi.LeaseEnded && (q.FIFO || q.rules.OrderByKey):
 		return invalid(handle, "ReceiptHandle", "The receipt handle has expired.")
-	case kind != front.LeaseEnded && kind != front.Finished:
+	case kind != queueapi.LeaseEnded && kind != queueapi.Finished:
 		return err
-	case o.Verdict == front.Ack:
+	case o.Verdict == queueapi.Ack:
 		return nil
 	}
 	return invalid(handle, "ReceiptHandle", "Message does not exist or is not available for visibility timeout change.")

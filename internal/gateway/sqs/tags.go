@@ -6,7 +6,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 const maxTags = 50
@@ -26,7 +26,7 @@ func checkTags(tags map[string]string) error {
 func (r request) givenTags() map[string]string { return r.TextMap("Tags", "Tag", "Key", "Value") }
 
 func (r request) tag() error {
-	q, err := r.queue(front.OpConfigure)
+	q, err := r.queue(queueapi.OpConfigure)
 	if err != nil {
 		return err
 	}
@@ -34,14 +34,14 @@ func (r request) tag() error {
 	if len(tags) == 0 {
 		return missing("Tags")
 	}
-	return r.update(q, front.OpConfigure, func(s *stored) error {
+	return r.update(q, queueapi.OpConfigure, func(s *stored) error {
 		maps.Copy(s.Tags, tags)
 		return checkTags(s.Tags)
 	})
 }
 
 func (r request) untag() error {
-	q, err := r.queue(front.OpConfigure)
+	q, err := r.queue(queueapi.OpConfigure)
 	if err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func (r request) untag() error {
 	if len(keys) == 0 {
 		return missing("TagKeys")
 	}
-	return r.update(q, front.OpConfigure, func(s *stored) error {
+	return r.update(q, queueapi.OpConfigure, func(s *stored) error {
 		for _, key := range keys {
 			delete(s.Tags, key)
 		}
@@ -58,7 +58,7 @@ func (r request) untag() error {
 }
 
 func (r request) listTags() error {
-	q, err := r.queue(front.OpDescribe)
+	q, err := r.queue(queueapi.OpDescribe)
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,10 @@
 package advice
 
-import "time"
+import (
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/share"
+)
 
 // Advice says how many consumers a group needs and why. Users get it as JSON.
 type Advice struct {
@@ -29,6 +33,8 @@ type Advice struct {
 	Blocked   int64   `json:"blocked"`           // behind a record with their key, or behind an open transaction
 	Limited   int64   `json:"limited,omitempty"` // they wait for a limit of rate or concurrency, and are not in Waiting
 	Oldest    float64 `json:"oldest_seconds"`    // age of the oldest record that is not finished
+	// Prefetched is the part of Waiting that workers hold and have not started. It is an estimate.
+	Prefetched int64 `json:"prefetched,omitempty"`
 
 	// Processing and Processing95 are the average processing time of a record and the time
 	// that 95 % do not exceed. They are nil if that is not known yet.
@@ -68,23 +74,30 @@ var States = []State{Unknown, Paused, Nobody, Stuck, Poison, Growing, Old, Idle,
 type Sample struct {
 	At time.Time
 
-	Came    int64 // arrivals: records published without a delay, and records whose delay has ended
-	Done    int64 // records that are finished for good
-	Failed  int64 // deliveries that failed: released, rejected or not acknowledged in time
-	Ended   int64 // all deliveries that ended
-	Work    Work
-	Ready   int64 // records that wait for a consumer
-	Locked  int64 // records that consumers work on
-	Delayed int64 // records that wait for their delay or backoff
-	Blocked int64 // records behind another with their key, or behind an open transaction
-	Limited int64 // records that wait for a limit of rate or concurrency
-	Renewed int64 // the part of Locked whose locks were renewed
-	// Running is the total time, in seconds, for which the Locked records have been locked.
-	Running float64
-	Oldest  time.Duration
+	Came     int64 // arrivals: records published without a delay, and records whose delay has ended
+	Done     int64 // records that are finished for good
+	Failed   int64 // deliveries that failed: released, rejected or not acknowledged in time
+	TimedOut int64 // the part of Failed whose locks ran out
+	Ended    int64 // all deliveries that ended
+	Work     Work
+	Ready    int64 // records that wait for a consumer
+	Locked   int64 // records that consumers hold
+	Delayed  int64 // records that wait for their delay or backoff
+	Blocked  int64 // records behind another with their key, or behind an open transaction
+	Limited  int64 // records that wait for a limit of rate or concurrency
+	Renewed  int64 // the part of Locked whose locks were renewed
+	Served   share.Served
+	Serving  share.Serving
+	// prefetched is how many records the Tracker has moved from Locked to Ready.
+	prefetched int64
+	Oldest     time.Duration
 
 	Consumers int
-	Busy      int // consumers that work on something
+	Busy      int  // consumers that work on something
+	Takes     int  // the part of Busy that is takes over HTTP or SQS
+	AutoAck   int  // consumers that do not acknowledge
+	Standby   int  // they wait to become the single active consumer, and are not in Consumers
+	Single    bool // only one consumer gets records
 	// Partitions is how many partitions a consumer group reads. Each is read by one consumer
 	// at a time. 0 means that the group is a share group, which has no such limit.
 	Partitions int
@@ -97,5 +110,6 @@ type Sample struct {
 	// Stalled describes a partition whose committed offset stands still while others advance.
 	Stalled string
 	// Missing says which data could not be collected. If it is set, only Consumers is valid.
-	Missing string
+	Missing   string
+	Uncounted bool // as in Reading
 }

@@ -5,7 +5,7 @@
 //
 //	Reading ─► Meter ─► Sample ─► Tracker ─► Advice
 //
-// A [Reading] is what brokers know of a group at a moment: totals, offsets and members. A
+// A [Reading] is what brokers know of a group at a moment: totals, offsets and workers. A
 // [Meter] works out what has happened since the reading before, which is a [Sample]. A
 // [Tracker] remembers the samples of the last minutes.
 //

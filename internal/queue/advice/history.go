@@ -13,17 +13,17 @@ type history struct {
 
 // slot is the sum of the samples of a short period.
 type slot struct {
-	seconds      float64
-	came, done   float64
-	failed       float64
-	ended        float64
-	worked, work float64 // records whose processing time is known, and the seconds that they took
-	// The sums of Sample.Locked and Sample.Busy. Their ratio is how many records a consumer
-	// processes at once.
-	locked, busy float64
+	seconds              float64
+	came, done           float64
+	failed               float64
+	ended                float64
+	worked, work         float64 // finished records, and the seconds for which workers held them
+	served, service      float64 // finished records, and their service time
+	firsts, firstSeconds float64 // as in share.Served
+	spent                float64 // the service time in this period, including that of unfinished records
+	serving, busy        float64 // the sums of Sample.Serving.Jobs and Sample.Busy
 	// These count only while the consumers were saturated, that is, records waited all the time:
-	// the elapsed seconds times the number of consumers, the finished records, and the processing
-	// seconds, including those of unfinished records.
+	// the elapsed seconds times the number of consumers, the finished records, and spent.
 	fullSeconds, fullDone, fullWork float64
 }
 
@@ -35,7 +35,7 @@ const (
 )
 
 // add adds a sample. took is the time since the previous one. full is the number of consumers if
-// they were saturated during that time, or else 0. spent is the processing time in it, in seconds.
+// they were saturated during that time, or else 0. spent is the service time in it, in seconds.
 func (h *history) add(s *Sample, took time.Duration, full int, spent float64) {
 	if n := len(h.slots); n == 0 || h.slots[n-1].seconds >= slotSeconds {
 		if n == slotsOfHistory {
@@ -51,7 +51,12 @@ func (h *history) add(s *Sample, took time.Duration, full int, spent float64) {
 	l.ended += float64(s.Ended)
 	l.worked += float64(s.Work.total())
 	l.work += s.Work.Seconds
-	l.locked += float64(s.Locked)
+	l.served += float64(s.Served.Jobs)
+	l.service += s.Served.Seconds
+	l.firsts += float64(s.Served.FirstJobs)
+	l.firstSeconds += s.Served.FirstSeconds
+	l.spent += spent
+	l.serving += float64(s.Serving.Jobs)
 	l.busy += float64(s.Busy)
 	if full > 0 {
 		l.fullSeconds += took.Seconds() * float64(full)
@@ -96,6 +101,9 @@ func (h *history) failing(minutes int) (n int) {
 	return n
 }
 
+// inService returns how many records a busy consumer had in service on average.
+func (s *slot) inService() float64 { return max(1, s.serving/max(1, s.busy)) }
+
 func (s *slot) add(o *slot) {
 	s.seconds += o.seconds
 	s.came += o.came
@@ -104,7 +112,12 @@ func (s *slot) add(o *slot) {
 	s.ended += o.ended
 	s.worked += o.worked
 	s.work += o.work
-	s.locked += o.locked
+	s.served += o.served
+	s.service += o.service
+	s.firsts += o.firsts
+	s.firstSeconds += o.firstSeconds
+	s.spent += o.spent
+	s.serving += o.serving
 	s.busy += o.busy
 	s.fullSeconds += o.fullSeconds
 	s.fullDone += o.fullDone

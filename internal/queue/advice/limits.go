@@ -41,3 +41,16 @@ func (t *Tracker) limitQueue(a *Advice, s *Sample) {
 		a.Limit = fmt.Sprintf("The limits of the queue leave work for %s", consumers(most))
 	}
 }
+
+// limitWorkers explains in a.Limit how the workers' own settings keep more consumers from helping.
+func (t *Tracker) limitWorkers(a *Advice, s *Sample) {
+	switch {
+	case s.Single && (a.Needed > 1 || s.Standby > 0):
+		a.Needed, a.Limit = min(a.Needed, 1), "Only one consumer is active at a time"
+	case a.Limit != "":
+	case t.hoarded(s) && s.Ready == s.prefetched:
+		a.Limit = waits(s.prefetched) + " in busy consumers, where no other can get them: lower the prefetch"
+	case s.AutoAck > 0:
+		a.Limit = "Consumers with auto-ack do not show how long they work: let them acknowledge"
+	}
+}

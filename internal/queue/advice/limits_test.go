@@ -14,6 +14,7 @@ func TestLimitsLeaveNoWorkerIdle(t *testing.T) {
 		for i := range 200 {
 			s := Sample{At: epoch.Add(time.Duration(i) * 10 * time.Second), Came: 500, Done: 50, Ended: 50, Locked: 5, Limited: 100_000, Consumers: 20, Busy: 5, Limits: limits}
 			s.Work.Add(50, time.Second)
+			s.Served = s.Work.served()
 			if a = tracker.Add(s); a.Needed > 20 {
 				t.Fatalf("%s: %s", name, a.Text)
 			}

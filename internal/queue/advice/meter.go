@@ -2,21 +2,27 @@ package advice
 
 import (
 	"fmt"
+	"slices"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
 )
 
 // Reading is what brokers know of a group at a moment.
 type Reading struct {
 	At         time.Time
-	Consumers  int
+	Consumers  int                // members of the group
+	Workers    []queuewire.Worker // its other workers, from the register
 	Partitions []PartitionReading
 	// Leaders are the nodes that lead partitions of a share group. Nil means that it is a
 	// consumer group.
-	Leaders []LeaderReading
-	Limits  Limits
-	Paused  bool
-	Drain   time.Duration // the target time to clear a backlog; 0: DefaultDrain
-	Missing string        // the data that could not be collected; empty: none is missing
+	Leaders   []LeaderReading
+	Limits    Limits
+	Paused    bool
+	Drain     time.Duration // the target time to clear a backlog; 0: DefaultDrain
+	Missing   string        // the data that could not be collected; empty: none is missing
+	Uncounted bool          // what is missing is some of Workers
 }
 
 // PartitionReading is a partition that the group reads.
@@ -35,6 +41,7 @@ type LeaderReading struct {
 	Node int32
 	// Totals since the node started.
 	Done, Failed, Ended int64
+	TimedOut            int64 `json:",omitzero"` // the part of Failed whose locks ran out
 	Work                Work
 
 	Ready, Locked, Delayed int64
@@ -50,6 +57,13 @@ type LeaderReading struct {
 	// jobs, and Leasing says that one has asked for jobs lately.
 	Leases  int
 	Leasing bool
+	// Gateways has the entry of Busy for each of these leases that stands for AMQP's consumers.
+	Gateways []uint64 `json:",omitempty"`
+
+	// Timed says that the node measures service times. Older versions do not.
+	Timed   bool
+	Served  share.Served  `json:",omitzero"` // since the node started
+	Serving share.Serving `json:",omitzero"`
 }
 
 // Meter turns the totals of consecutive readings into samples. The zero value is ready to use. It
@@ -60,6 +74,11 @@ type Meter struct {
 	leaders    map[int32]LeaderReading
 	notDue     int64 // records that could not be delivered yet at the last reading
 	overcount  int64 // how much more notDue grew than records arrived; subtracted from the next arrivals
+
+	workers   int                     // how many consumers were no members
+	consumers map[string]share.Served // the totals of AMQP's consumers, by their ids
+	backlog   bool                    // records were ready
+	single    bool                    // the last consumers allowed only one to be active
 }
 
 type place struct {
@@ -76,7 +95,8 @@ type progress struct {
 
 // Read returns the sample for the time from the previous reading to r.
 func (m *Meter) Read(r *Reading) Sample {
-	s := Sample{At: r.At, Consumers: r.Consumers, Limits: r.Limits, Paused: r.Paused, Drain: r.Drain, Missing: r.Missing}
+	s := Sample{At: r.At, Consumers: r.Consumers, Limits: r.Limits, Paused: r.Paused, Drain: r.Drain, Missing: r.Missing, Uncounted: r.Uncounted}
+	m.countWorkers(r, &s)
 	if r.Missing != "" {
 		return s // the next complete reading covers this period too
 	}
@@ -95,6 +115,7 @@ func (m *Meter) Read(r *Reading) Sample {
 	}
 	if r.Leaders != nil {
 		m.readLeaders(r, &s)
+		m.readConsumers(r, &s, took)
 		return s
 	}
 	s.Partitions = len(r.Partitions)
@@ -109,6 +130,7 @@ func (m *Meter) Read(r *Reading) Sample {
 			s.Work.Add(moved, took*time.Duration(s.Busy)/time.Duration(moved))
 		}
 	}
+	s.Served = s.Work.served()
 	if s.Done > 0 {
 		s.Stalled, s.Standing = w.stalled, w.blocked
 	}
@@ -169,12 +191,12 @@ func (w *walk) partition(p *PartitionReading, last *progress) *progress {
 // have fallen, it has restarted, and its events are left out of this sample.
 func (m *Meter) readLeaders(r *Reading, s *Sample) {
 	busy, leaders := map[uint64]bool{}, make(map[int32]LeaderReading, len(r.Leaders))
-	unread, leases, fewest := int64(0), 0, 0
+	unread := int64(0)
 	for _, l := range r.Leaders {
-		leaders[l.Node] = l
-		if leases += l.Leases; l.Leasing {
-			fewest = 1
+		if !l.Timed {
+			l.Served, l.Serving = l.Work.served(), share.Serving{Jobs: l.Locked, Seconds: l.Running}
 		}
+		leaders[l.Node] = l
 		s.Ready += l.Ready - l.Limited
 		s.Limited += l.Limited
 		s.Locked += l.Locked
@@ -182,12 +204,15 @@ func (m *Meter) readLeaders(r *Reading, s *Sample) {
 		s.Blocked += l.Blocked
 		s.Renewed += l.Renewed
 		unread += min(l.Unread, l.Ready-l.Limited)
-		s.Running += l.Running
+		s.Serving.Add(l.Serving)
+		s.Takes += l.Leases - len(l.Gateways)
 		if !l.Oldest.IsZero() {
 			s.Oldest = max(s.Oldest, r.At.Sub(l.Oldest))
 		}
 		for _, member := range l.Busy {
-			busy[member] = true
+			if !slices.Contains(l.Gateways, member) {
+				busy[member] = true
+			}
 		}
 		last, known := m.leaders[l.Node]
 		if m.leaders == nil { // first reading: start with the processing times since the node started
@@ -195,24 +220,26 @@ func (m *Meter) readLeaders(r *Reading, s *Sample) {
 				s.Work.Records[i] += n
 			}
 			s.Work.Seconds += l.Work.Seconds
+			s.Served.Add(l.Served)
 		}
 		if !known || l.Done < last.Done || l.Failed < last.Failed || l.Work.Seconds < last.Work.Seconds {
 			continue
 		}
 		s.Done += l.Done - last.Done
 		s.Failed += l.Failed - last.Failed
+		s.TimedOut += max(0, l.TimedOut-last.TimedOut)
 		s.Ended += max(0, l.Ended-last.Ended)
 		for i := range s.Work.Records {
 			s.Work.Records[i] += max(0, l.Work.Records[i]-last.Work.Records[i])
 		}
 		s.Work.Seconds += l.Work.Seconds - last.Work.Seconds
+		s.Served.Add(l.Served.Since(last.Served))
 	}
 	for node, l := range m.leaders { // keep the totals of former leaders, which may lead again
 		if _, still := leaders[node]; !still {
 			leaders[node] = l
 		}
 	}
-	s.Consumers += max(leases, fewest)
 	m.leaveOutLater(s, unread)
 	m.leaders, s.Busy = leaders, len(busy)
 }

@@ -54,13 +54,13 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 	minutes := t.history.last(failureMinutes * slotsOfMinute)
 	still := s.At.Sub(t.moved)
 	switch {
-	case s.Missing != "" && s.At.Sub(t.began) >= stateAfter:
+	case s.Missing != "" && (s.Uncounted || s.At.Sub(t.began) >= stateAfter):
 		return Unknown, s.Missing
 	case s.Paused:
 		return Paused, fmt.Sprintf("the queue is paused, and %s", waits(s.Ready))
 	case s.Consumers == 0 && s.Ready+s.Locked > 0:
 		return Nobody, waits(s.Ready+s.Locked) + ", and there are no consumers"
-	case still >= max(stuckFor, seconds(10*t.work)):
+	case still >= max(stuckFor, seconds(10*t.finished.work)):
 		return Stuck, fmt.Sprintf("%s, and no record was finished for %s", waits(s.Ready+s.Locked), age(still))
 	case s.Stalled != "":
 		return Poison, s.Stalled
@@ -72,6 +72,8 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 		return Growing, t.tooFew(a, s)
 	case s.Oldest >= oldAfter*s.Drain && s.Ready > 0 && s.Delayed+s.Renewed+s.Limited == 0:
 		return Old, fmt.Sprintf("the oldest record that is not finished is %s old", age(s.Oldest))
+	case t.hoarded(s) && s.Busy < s.Consumers:
+		return Old, t.slow(s)
 	case s.Limited > s.Ready && a.Needed < s.Consumers:
 		return Idle, waits(s.Limited) + " for a limit of rate or concurrency"
 	case s.Limited > s.Ready:
@@ -83,16 +85,31 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 		return Idle, fmt.Sprintf("nothing has had to wait for %s", age(s.At.Sub(t.behind)))
 	case s.Blocked > s.Ready+s.Locked:
 		return OK, waits(s.Blocked) + " for earlier ones with the same key, or for an open transaction"
+	case s.Ready > 0 && (t.overdue() && t.work >= soon.Seconds() || t.hoarded(s) || float64(s.Ready)*t.pace > float64(s.Consumers)*soon.Seconds()):
+		return OK, t.slow(s)
 	case s.Ready+s.Locked == 0 && a.Arriving == 0:
 		return OK, "nothing comes, and nothing waits"
+	case s.AutoAck > 0: // nothing shows whether they keep up
+		return OK, comes(a.Arriving)
 	case s.Ready+s.Locked == 0 && s.Consumers == 0:
 		return OK, comes(a.Arriving) + ", and nothing waits"
 	}
 	return OK, fmt.Sprintf("%s, and the consumers keep up", comes(a.Arriving))
 }
 
+// slow describes a backlog behind slow records.
+func (t *Tracker) slow(s *Sample) string {
+	if t.overdue() && t.work >= 1 {
+		return fmt.Sprintf("%s, and those that run have taken %s so far", waits(s.Ready), age(seconds(t.work)))
+	}
+	return fmt.Sprintf("%s, and a consumer can do %s", waits(s.Ready), often(1/t.pace))
+}
+
 // tooFew says why there are too few consumers.
 func (t *Tracker) tooFew(a *Advice, s *Sample) string {
+	if t.overdue() && t.work >= soon.Seconds() {
+		return t.slow(s)
+	}
 	can := float64(s.Consumers) / t.pace
 	if a.Arriving >= can {
 		return fmt.Sprintf("%s, and %s can do %s", comes(a.Arriving), consumers(s.Consumers), often(can))
@@ -139,10 +156,10 @@ func sentence(a *Advice, now State) string {
 		return "No consumer is needed at the moment: " + a.Reason + "."
 	case a.Needed > a.Consumers:
 		lead = fmt.Sprintf("Run %s instead of %d", consumers(a.Needed), a.Consumers)
-	case a.Needed < a.Consumers:
-		lead = fmt.Sprintf("%s would do instead of %d", consumers(a.Needed), a.Consumers)
 	case now == Growing:
 		lead = "More consumers would not help"
+	case a.Needed < a.Consumers:
+		lead = fmt.Sprintf("%s would do instead of %d", consumers(a.Needed), a.Consumers)
 	default:
 		lead = "Keep " + consumers(a.Needed)
 	}

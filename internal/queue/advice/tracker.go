@@ -1,6 +1,7 @@
 package advice
 
 import (
+	"cmp"
 	"math"
 	"time"
 )
@@ -25,28 +26,30 @@ const (
 	// unsureRecords is the weight, in records, of the initial guess for the variance of processing
 	// times. The measured variance takes over as more records finish.
 	unsureRecords = 3
+	// guessGrowth is how many times the busy consumers the advice may be because of records that still run.
+	// They may hang, and then no number of consumers helps.
+	guessGrowth = 2
+	// mostSurplus limits the error margin above the estimate. With long records the samples never become
+	// many, and a number that was too high once would stay.
+	mostSurplus = 0.3
 )
 
 // Tracker turns a group's samples into advice. The zero value is ready to use. It is not safe for
 // concurrent use.
 type Tracker struct {
 	history history
-	recent  recentWork
 	began   time.Time
-	last    time.Time
+	last    time.Time // of the newest complete sample
 	wants   []want
 	needed  int
 
-	pace         float64 // seconds that a consumer takes for a record; 0: not known
-	work         float64 // average processing time
-	atOnce       float64
-	came, worked float64 // the sample sizes, in records, of the arrival rate and of pace
-	full         struct {
-		pace, work, pause float64 // as last measured while the consumers were saturated
-	}
+	finished gauge
+	speed            // that of finished, or slower if the running records show that
+	came     float64 // the sample size, in records, of the arrival rate
 
 	before    Sample
 	behind    time.Time // when all consumers were last busy and more records waited
+	timedOut  time.Time // when a lock last ran out
 	moved     time.Time // when a record was last finished, or there was none to finish
 	now, next verdict
 }
@@ -55,6 +58,7 @@ type Tracker struct {
 type want struct {
 	at              time.Time
 	low, best, high float64 // low and high are the error margin of best
+	ready           int64   // the backlog at that time
 }
 
 // Add takes a sample and returns the advice.
@@ -65,31 +69,23 @@ func (t *Tracker) Add(s Sample) Advice {
 	if s.Missing != "" { // keep showing the last known counts
 		before := t.before
 		s.Ready, s.Locked, s.Delayed, s.Oldest, s.Partitions = before.Ready, before.Locked, before.Delayed, before.Oldest, before.Partitions
-		s.Blocked, s.Renewed, s.Limited = before.Blocked, before.Renewed, before.Limited
+		s.Blocked, s.Renewed, s.Limited, s.prefetched = before.Blocked, before.Renewed, before.Limited, before.prefetched
 	}
-	first := t.began.IsZero()
-	if first {
-		t.began, t.last, t.behind = s.At, s.At, s.At
+	if t.began.IsZero() {
+		t.began, t.behind = s.At, s.At
+	}
+	if t.last.IsZero() {
 		t.needed = max(1, s.Consumers)
 	}
-	if took := s.At.Sub(t.last); s.Missing == "" && (took > 0 || first) {
-		t.last = s.At
-		full := t.saturated(&s)
-		if full > 0 || s.Behind > 0 || s.Consumers == 0 || s.Ready > 0 && s.Busy >= s.Consumers {
-			t.behind = s.At
-		}
-		spent := max(0, s.Work.Seconds+s.Running-t.before.Running)
-		t.before = s
-		t.history.add(&s, took, full, spent)
-		t.recent.add(&s.Work, took)
-		t.measure()
+	if s.Missing == "" && s.At.After(t.last) {
+		t.learn(&s)
 	}
 	rate := t.rate()
 	if s.Missing == "" {
 		t.decide(&s, rate)
 	}
 	a := Advice{
-		Consumers: s.Consumers, Needed: t.needed, Partitions: s.Partitions, Drain: s.Drain.Seconds(),
+		Consumers: s.Consumers + s.Standby, Needed: t.needed, Partitions: s.Partitions, Drain: s.Drain.Seconds(), Prefetched: s.prefetched,
 		Arriving: rate, Waiting: s.Ready, InFlight: s.Locked, Delayed: s.Delayed, Blocked: s.Blocked, Limited: s.Limited, Oldest: s.Oldest.Seconds(),
 	}
 	if s.Consumers == 0 && s.Ready+s.Locked+s.Limited == 0 && rate == 0 && s.Missing == "" {
@@ -99,15 +95,49 @@ func (t *Tracker) Add(s Sample) Advice {
 		a.Processed = minute.done / minute.seconds
 	}
 	if t.pace > 0 {
-		p95 := t.recent.quantile(0.95)
+		p95 := t.finished.recent.quantile(0.95)
+		if p95 == 0 || t.overdue() {
+			p95 = max(p95, t.work)
+		}
 		work, atOnce, each := t.work, t.atOnce, 1/t.pace
 		a.Processing, a.Processing95, a.AtOnce, a.Each = &work, &p95, &atOnce, &each
 	}
 	t.limit(&a, &s)
 	t.limitQueue(&a, &s)
+	t.limitWorkers(&a, &s)
 	t.judge(&a, &s)
 	a.Text = sentence(&a, t.next.state)
 	return a
+}
+
+// learn adds a complete sample to the estimates. It moves the sample's prefetched records to its backlog.
+func (t *Tracker) learn(s *Sample) {
+	took := s.At.Sub(cmp.Or(t.last, s.At))
+	t.leaveOutAbandoned(s)
+	full := t.saturated(s)
+	// A worker that gives its records back takes their time from the sum. The others have still worked.
+	throughout := min(s.Serving.Jobs, t.before.Serving.Jobs) - s.Served.Jobs
+	spent := max(0, s.Served.Seconds+s.Serving.Seconds-t.before.Serving.Seconds, float64(throughout)*took.Seconds())
+	t.history.add(s, took, full, spent)
+	t.finished.measure(&t.history, s, took)
+	t.speed = t.finished.withRunning(&t.history, s)
+
+	s.prefetched = t.finished.prefetched(s)
+	s.Ready, s.Locked = s.Ready+s.prefetched, s.Locked-s.prefetched
+	// prefetched is an estimate, so it proves a lack of consumers only if it is large.
+	waiting := s.Ready > s.prefetched || float64(s.prefetched)*t.pace > float64(s.Busy)*soon.Seconds()
+	if full > 0 || s.Behind > 0 || s.Consumers == 0 || waiting && s.Busy >= s.Consumers || t.hoarded(s) {
+		t.behind = s.At
+	}
+	t.last, t.before = s.At, *s
+}
+
+// overdue reports whether the running records take longer than the finished ones did.
+func (t *Tracker) overdue() bool { return t.work > t.finished.work }
+
+// hoarded reports whether workers have prefetched more records than they can finish in the drain time.
+func (t *Tracker) hoarded(s *Sample) bool {
+	return s.prefetched > int64(s.Busy) && float64(s.prefetched)*t.pace > float64(s.Busy)*s.Drain.Seconds()
 }
 
 // saturated returns the number of a share group's consumers if they had work all the time since the
@@ -115,8 +145,9 @@ func (t *Tracker) Add(s Sample) Advice {
 // consumer groups, Sample.Behind serves this purpose.
 func (t *Tracker) saturated(s *Sample) int {
 	consumers := min(t.before.Consumers, s.Consumers)
-	begun := s.Done + s.Failed + max(0, s.Locked-t.before.Locked)
-	if s.Partitions > 0 || t.before.Ready <= begun || min(t.before.Ready, s.Ready) < int64(consumers) {
+	ready, locked := t.before.Ready-t.before.prefetched, t.before.Locked+t.before.prefetched
+	begun := s.Done + s.Failed + max(0, s.Locked-locked)
+	if s.Partitions > 0 || ready <= begun || min(ready, s.Ready) < int64(consumers) {
 		return 0
 	}
 	return consumers
@@ -124,34 +155,12 @@ func (t *Tracker) saturated(s *Sample) int {
 
 // rate returns how many records come in a second.
 func (t *Tracker) rate() float64 {
+	if t.came == 0 && t.before.Came == 0 {
+		return 0 // over a longer time, an old burst would look like a rate again
+	}
 	came, seconds := t.history.arrivals()
 	t.came = came
 	return came / max(1, seconds)
-}
-
-// measure estimates pace, the seconds that one consumer needs per record. The best estimate comes
-// from saturated consumers, because it includes their parallelism and their pauses between records.
-// It is kept for the times when they are not saturated. By Little's law, pace is the processing
-// time divided by the average number of records that a consumer holds. That average is known long
-// before the first records finish.
-func (t *Tracker) measure() {
-	minute := t.history.last(slotsOfMinute)
-	worked := t.history.sinceChange(minute, func(s *slot) (float64, float64) { return s.worked, s.work })
-	if worked.worked == 0 {
-		return // keep the previous estimate
-	}
-	t.worked = worked.worked
-	t.work, t.atOnce = worked.work/worked.worked, max(1, worked.locked/max(1, worked.busy))
-	t.pace = t.work / t.atOnce
-	if minute.fullWork > 0 {
-		full := t.history.sinceChange(minute, func(s *slot) (float64, float64) { return s.fullDone, s.fullSeconds })
-		tries := max(1, full.ended/max(1, full.done))
-		t.full.pace, t.full.work = t.work*tries*full.fullSeconds/full.fullWork, t.work
-		t.full.pause = max(0, t.full.pace-t.pace)
-		t.pace = t.full.pace
-	} else if t.full.pace > 0 {
-		t.pace = min(t.pace+t.full.pause, t.full.pace*max(1, t.work/t.full.work))
-	}
 }
 
 // decide updates the advised number of consumers. The number changes only if it is outside the
@@ -175,34 +184,58 @@ func (t *Tracker) decide(s *Sample, rate float64) {
 		fewer.high, fewer.best = max(fewer.high, w.high), max(fewer.best, w.best)
 	}
 	drained := float64(s.Ready-s.Standing)*t.pace <= float64(s.Consumers)*soon.Seconds()
+	pressed := s.Busy >= s.Consumers && s.Ready > s.Standing && s.Ready >= min(t.wants[0].ready, t.wants[max(0, len(t.wants)-2)].ready)
 	switch {
 	case count(more.low, s.Partitions) > t.needed:
 		t.needed = count(more.best, s.Partitions)
+	case pressed: // all are busy, and the backlog does not shrink
 	case drained && s.At.Sub(t.wants[0].at) >= lowerAfter && count(fewer.high, s.Partitions) < t.needed:
-		t.needed = count((fewer.best+fewer.high)/2, s.Partitions)
+		t.needed = min(t.needed, count(max((fewer.best+fewer.high)/2, t.occupied(s)), s.Partitions))
 	}
 }
 
-// want returns how many consumers the present work needs.
-func (t *Tracker) want(s *Sample, rate float64) want {
-	spread := 1.0
+// estimate returns how many consumers of some speed the arrivals and the backlog need.
+func (t *Tracker) estimate(s *Sample, rate float64, v speed) want {
+	spread, records := 1.0, t.finished.records
 	if s.Partitions == 0 { // with few records, the measured variance is unreliable
-		spread = (t.recent.spread()*t.worked + unsureRecords) / (t.worked + unsureRecords)
+		spread = (t.finished.recent.spread()*records + unsureRecords) / (records + unsureRecords)
 	}
-	chance := 2 * math.Sqrt(1/max(t.came, 1)+spread/max(t.worked, 1)) // two standard deviations
-	steady := rate * t.pace * headroom
+	chance := 2 * math.Sqrt(1/max(t.came, 1)+spread/max(records, 1)) // two standard deviations
+	steady := rate * v.pace * headroom
 	ready := float64(s.Ready + s.Blocked + s.Limited - s.Standing) // more consumers do not help a partition that stands still
 	ready -= min(ready, steady, waitByChance)
-	backlog := min(ready*t.pace/s.Drain.Seconds(), ready/max(1, t.atOnce))
+	each := min(v.pace/s.Drain.Seconds(), 1/max(1, v.atOnce)) // consumers for one waiting record
+	// New consumers cannot get prefetched records. They only relieve the busy ones of new records.
+	prefetched := min(ready, float64(s.prefetched))
+	backlog := (ready-prefetched)*each + min(prefetched*each, float64(s.Busy+1))
 	if s.Partitions > 0 {
 		backlog = min(backlog, float64(s.Behind)) // at most one consumer for each partition that is behind
 	}
-	w := want{s.At, steady*max(0, 1-chance) + backlog, steady + backlog, steady*(1+chance) + backlog}
+	taken := v.occupied(s) * min(1, v.work/lowerAfter.Seconds()) // long records need their consumers, even if no more come
+	with := func(arrivals float64) float64 { return max(arrivals, taken) + backlog }
+	w := want{s.At, with(steady * (1 - chance)), with(steady), with(steady * (1 + min(chance, mostSurplus))), s.Ready}
 	if ready > 0 {
 		w.low = w.best // the queue itself shows that more are needed
 	}
+	return w
+}
+
+// want returns how many consumers the present work needs, and can use.
+func (t *Tracker) want(s *Sample, rate float64) want {
+	w := t.estimate(s, rate, t.speed)
+	if t.overdue() {
+		sure := t.estimate(s, rate, t.finished.speed)
+		most := min(float64(guessGrowth*s.Busy), float64(s.Ready+s.Locked)/t.atOnce)
+		if s.Ready == 0 && t.mayBeAbandoned(s) {
+			most = min(most, float64(t.needed))
+		}
+		w.low, w.best, w.high = max(sure.low, min(w.low, most)), max(sure.best, min(w.best, most)), max(sure.high, min(w.high, most))
+	}
+	if rate > 0 { // nothing shows whether these consumers could do more
+		w.low, w.best, w.high = max(w.low, float64(s.AutoAck)), max(w.best, float64(s.AutoAck)), max(w.high, float64(s.AutoAck))
+	}
 	enough := math.Inf(1)
-	if s.At.Sub(t.behind) >= watchFor { // consumers that keep up are enough
+	if s.At.Sub(t.behind) >= watchFor || t.finished.parallel && s.Ready == 0 { // consumers that keep up are enough
 		enough = float64(s.Consumers)
 	}
 	if s.Blocked > 0 { // with order by key, more consumers than unblocked records cannot help

@@ -23,6 +23,9 @@ func (w *Work) Add(records int64, each time.Duration) {
 	w.Seconds += each.Seconds() * float64(records)
 }
 
+// served returns the times as service times.
+func (w *Work) served() share.Served { return share.Served{Jobs: w.total(), Seconds: w.Seconds} }
+
 func (w *Work) total() (n int64) {
 	for _, count := range w.Records {
 		n += count
@@ -70,6 +73,9 @@ func (r *recentWork) quantile(q float64) float64 {
 	all := 0.0
 	for _, n := range r {
 		all += n
+	}
+	if all == 0 {
+		return 0
 	}
 	rank := q * all
 	for i, n := range r {

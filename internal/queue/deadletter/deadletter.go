@@ -13,6 +13,7 @@ import (
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 )
@@ -31,14 +32,14 @@ type Writer struct {
 	host  *host.Host
 	node  Node
 	peers *peercall.Peers
-	group func(id string) configs.ShareGroupConfig
+	group func(share.Key) configs.ShareGroupConfig
 
 	router atomic.Pointer[Router]
 }
 
 // New returns a Writer, which also answers the Writers of other nodes. group returns the configs
-// of a share group.
-func New(h *host.Host, n Node, peers *peercall.Peers, group func(id string) configs.ShareGroupConfig) *Writer {
+// of a share partition's queue.
+func New(h *host.Host, n Node, peers *peercall.Peers, group func(share.Key) configs.ShareGroupConfig) *Writer {
 	w := &Writer{host: h, node: n, peers: peers, group: group}
 	peers.Handle(w.answerPeer, peercall.LastDeadLetter, peercall.WriteDeadLetters, peercall.DeadLetterOrigins)
 	return w
@@ -52,7 +53,7 @@ func (w *Writer) Place(ctx context.Context, k share.Key) (sharehub.Place, error)
 	if err != nil {
 		return sharehub.Place{}, err
 	}
-	group, set := w.group(k.Group), w.host.Settings().Share
+	group, set := w.group(k), w.host.Settings().Share
 	name := group.DeadLetterTopic
 	t, from := image.Topic(name), sharehub.Place{Source: source.Name, Copy: group.CopyDeadLetters, Queue: group.DeadLettersTo != "topic"}
 	switch {
@@ -63,7 +64,7 @@ func (w *Writer) Place(ctx context.Context, k share.Key) (sharehub.Place, error)
 	case name == source.Name:
 		return sharehub.Place{}, fmt.Errorf("topic %q cannot have its own dead letters: the group would read them again", name)
 	case from.Queue:
-		return placeInQueue(image, k, name, from)
+		return w.placeInQueue(k, name, from)
 	case t != nil && !w.takes(t):
 		return sharehub.Place{}, fmt.Errorf("topic %q takes no dead letters: set its config errors.deadletterqueue.group.enable to true", name)
 	case !strings.HasPrefix(name, set.DeadLetterPrefix):
@@ -73,7 +74,7 @@ func (w *Writer) Place(ctx context.Context, k share.Key) (sharehub.Place, error)
 	case t == nil:
 		spec := cluster.TopicSpec{
 			Name: name, Partitions: -1, ReplicationFactor: -1,
-			Configs: map[string]string{"errors.deadletterqueue.group.enable": "true"},
+			Configs: map[string]string{setting.TakesDeadLetters: "true"},
 		}
 		if t, err = w.host.CreateTopic(ctx, spec); err != nil {
 			return sharehub.Place{}, fmt.Errorf("create topic %q: %w", name, err)
@@ -89,12 +90,12 @@ func (w *Writer) takes(t *cluster.Topic) bool {
 
 // NewProducer returns a producer that has written nothing yet.
 func (w *Writer) NewProducer(ctx context.Context, p sharehub.Place) (share.Producer, error) {
-	end, err := w.peers.AwaitLeader(ctx, peercall.LeaderRequest{Call: peercall.HighWatermark, Key: peercall.Key{Topic: p.Topic, Partition: p.Partition}})
+	end, err := peercall.HighWatermark.Await(ctx, w.peers, peercall.Key{Topic: p.Topic, Partition: p.Partition})
 	if err != nil {
 		return share.Producer{}, err
 	}
 	id, err := w.node.AllocateProducerID(ctx)
-	return share.Producer{ID: id, Topic: p.Topic, Partition: p.Partition, From: end.Number}, err
+	return share.Producer{ID: id, Topic: p.Topic, Partition: p.Partition, From: end.HighWatermark}, err
 }
 
 // Last asks for the last record that a producer has written.

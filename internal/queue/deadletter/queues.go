@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/protocol/record"
@@ -15,18 +17,18 @@ import (
 // config fanfold.dead.letters.to is router. Whoever adds a route must check that its user may write to
 // the topic, because the broker does not.
 type Router interface {
-	// Route says where a dead letter of a group goes. name is the group's config
+	// Route says where a dead letter of a queue goes. name is the queue's config
 	// errors.deadletterqueue.topic.name, and image is the current metadata. Without a topic that exists
 	// or a Pass, the dead letter is dropped and counted. After an error it stays, and Route is called
 	// again. Route must not block. It may keep r's bytes, and replace its headers.
-	Route(image *cluster.Image, name, group string, r *record.Record) (Routes, error)
+	Route(image *cluster.Image, name string, from queuewire.Queue, r *record.Record) (Routes, error)
 }
 
 // Routes is where one dead letter goes.
 type Routes struct {
 	Topics []string
 	// Pass, if not nil, hands it to queues that are no topics. It is called when the topics have it.
-	Pass func(context.Context)
+	Pass sharehub.Pass
 }
 
 // SetRouter sets the router of this node. All nodes need the same one.
@@ -37,9 +39,11 @@ func (w *Writer) HasRouter() bool { return w.router.Load() != nil }
 
 // placeInQueue is Place for a group whose dead letters become jobs of another queue. Kafka's rules
 // for the topic's name and configs do not hold. The rights were checked when the queue was named.
-func placeInQueue(image *cluster.Image, k share.Key, name string, from sharehub.Place) (sharehub.Place, error) {
+func (w *Writer) placeInQueue(k share.Key, name string, from sharehub.Place) (sharehub.Place, error) {
+	image := w.node.Image()
 	t := image.Topic(name)
-	if t == nil || t.Internal {
+	// The next queue on the topic of a deleted one may begin at the end, and would skip them.
+	if t == nil || t.Internal || !catalog.FirstOnTopic(image, name).Works() && catalog.WasDeleted(image, queuewire.Queue{Topic: name, Group: name}) {
 		return sharehub.Place{}, fmt.Errorf("there is no queue %q: create it with: fanfold queue create %[1]s", name)
 	}
 	return placeIn(image, t, k, from), nil
@@ -55,10 +59,14 @@ func (w *Writer) placeRouted(ctx context.Context, k share.Key, name string, from
 	if err != nil {
 		return sharehub.Place{}, err
 	}
+	source := image.TopicByID(k.Topic)
+	if source == nil {
+		return sharehub.Place{}, fmt.Errorf("the topic of group %q was deleted", k.Group)
+	}
 	routed := from
 	routed.Name, routed.Fingerprint = name, "router"
-	routed.Route = func(r *record.Record) (places []sharehub.Place, pass func(context.Context), err error) {
-		routes, err := (*router).Route(image, name, k.Group, r)
+	routed.Route = func(r *record.Record) (places []sharehub.Place, pass sharehub.Pass, err error) {
+		routes, err := (*router).Route(image, name, queuewire.Queue{Topic: source.Name, Group: k.Group}, r)
 		if err != nil {
 			return nil, nil, fmt.Errorf("route through %q: %w", name, err)
 		}

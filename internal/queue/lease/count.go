@@ -40,13 +40,13 @@ var errUnread = errors.New("the broker is still reading them")
 func (l *Leases) countPartition(ctx context.Context, key peercall.Key) (queuewire.Counts, error) {
 	end := time.Now().Add(callWithin)
 	for failures := 0; ; failures++ {
-		answer, err := l.Peers.AwaitLeaderOnce(ctx, attemptWithin, peercall.LeaderRequest{Call: peercall.Count, Key: key}, nil)
+		answer, err := peercall.Count.AwaitOnce(ctx, l.Peers, attemptWithin, key, nil)
 		var v queuewire.View
 		if err == nil {
-			answer.Body, err = peercall.Decode(answer.Body)
+			answer.Result, err = peercall.Decode(answer.Result)
 		}
 		if err == nil {
-			v, err = queuewire.Decode(answer.Body)
+			v, err = queuewire.Decode(answer.Result)
 		}
 		switch {
 		case l.Node.Image().TopicByID(key.Topic) == nil:

@@ -3,8 +3,8 @@ package lease
 import (
 	"cmp"
 	"context"
-	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/peercall"
@@ -57,7 +57,9 @@ type Holder struct {
 }
 
 // NewHolder returns a Holder without jobs.
-func (l *Leases) NewHolder(q Queue) *Holder { return &Holder{leases: l, queue: q, lease: rand.Int64()} }
+func (l *Leases) NewHolder(q Queue) *Holder {
+	return &Holder{leases: l, queue: q, lease: OfHolder.newLease()}
+}
 
 // Ready returns a channel that is closed when jobs may be ready. Call Round or Rest soon after that,
 // because other takes of this node wait for it.
@@ -101,10 +103,17 @@ func (h *Holder) Round(ctx context.Context, settlements []Settlement, d Demand) 
 	slices.SortFunc(settlements, func(a, b Settlement) int {
 		return cmp.Or(cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Offset, b.Offset))
 	})
+	if n := len(settlements); n > 0 && settlements[0].Partition != settlements[n-1].Partition {
+		failure, settlements = h.settleTogether(ctx, settlements, &r), nil
+	}
+	until := time.Now().Add(searchWithin)
 	first, partitions, missing := h.next, int32(len(t.Partitions)), int32(0)
 	for i := range partitions {
 		number := (first + i) % partitions
 		own := ofPartition(settlements, number)
+		if i > 0 && d.Most > 0 && d.Consumers > 0 && time.Now().After(until) {
+			d.Most, h.next = 0, number
+		}
 		if len(own) == 0 && d.Most == 0 && partitions > 1 {
 			continue
 		}
@@ -127,6 +136,27 @@ func (h *Holder) Round(ctx context.Context, settlements []Settlement, d Demand) 
 	return r, failure
 }
 
+// settleTogether asks all partitions of sorted settlements at once, so that no lease waits for the leader of another.
+func (h *Holder) settleTogether(ctx context.Context, settlements []Settlement, r *Round) (failure error) {
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	for len(settlements) > 0 {
+		own := ofPartition(settlements, settlements[0].Partition)
+		settlements = settlements[len(own):]
+		all.Go(func() {
+			var part Round
+			err := h.ask(ctx, own[0].Partition, own, Demand{}, &part)
+			mu.Lock()
+			defer mu.Unlock()
+			if r.Lost = append(r.Lost, part.Lost...); err != nil && !isNoQueue(err) {
+				failure, r.Unsettled = unavailable("settle jobs", err), append(r.Unsettled, own...)
+			}
+		})
+	}
+	all.Wait()
+	return failure
+}
+
 // ofPartition returns the part of sorted settlements that is for one partition.
 func ofPartition(all []Settlement, number int32) []Settlement {
 	byPartition := func(s Settlement, number int32) int { return cmp.Compare(s.Partition, number) }
@@ -142,17 +172,17 @@ func (h *Holder) ask(ctx context.Context, number int32, settlements []Settlement
 	if leader := l.Node.Leader(h.queue.Topic.ID, number).Node; leader < 0 || !l.Node.Alive(leader) {
 		return peercall.ErrNoLeader
 	}
-	req := peercall.LeaderRequest{
-		Call: peercall.Hold, Key: h.queue.key(number), Offset: h.lease, Number: int64(d.Most), Millis: HoldFor.Milliseconds(), Body: holdBody(settlements, d),
+	req := peercall.HoldRequest{
+		Key: h.queue.key(number), Lease: h.lease, MaxJobs: int64(d.Most), LockMillis: HoldFor.Milliseconds(), Round: holdBody(settlements, d),
 	}
-	answer, err := l.Peers.AwaitLeaderOnce(ctx, holdAttemptWithin, req, nil)
+	answer, err := peercall.Hold.AwaitOnce(ctx, l.Peers, holdAttemptWithin, req, nil)
 	if err == nil {
-		answer.Body, err = peercall.Decode(answer.Body)
+		answer.Result, err = peercall.Decode(answer.Result)
 	}
 	if err != nil {
 		return err
 	}
-	lost, jobs, err := parseHoldAnswer(answer.Body)
+	lost, jobs, err := parseHoldAnswer(answer.Result)
 	if err != nil {
 		return err
 	}
@@ -162,7 +192,7 @@ func (h *Holder) ask(ctx context.Context, number int32, settlements []Settlement
 	for i := range jobs {
 		jobs[i].Partition = number
 	}
-	if r.Ready += answer.Number; len(jobs) > 0 {
+	if r.Ready += answer.Ready; len(jobs) > 0 {
 		r.Jobs = jobs
 	}
 	return nil
@@ -170,3 +200,6 @@ func (h *Holder) ask(ctx context.Context, number int32, settlements []Settlement
 
 // holdAttemptWithin leaves time to extend the locks at the next leader, if one does not answer.
 const holdAttemptWithin = 4 * time.Second
+
+// searchWithin is how long a round looks for jobs for consumers, because no lease is extended meanwhile. Ready finds the rest.
+const searchWithin = time.Second

@@ -11,21 +11,21 @@ import (
 )
 
 // holdHere answers one round of a Holder, when all that it has changed is stored.
-func (l *Leases) holdHere(ctx context.Context, p *sharehub.Partition, req peercall.LeaderRequest) peercall.LeaderAnswer {
+func (l *Leases) holdHere(ctx context.Context, p *sharehub.Partition, req peercall.HoldRequest) peercall.ReadyAnswer {
 	body, err := l.settleAndTake(ctx, p, req)
 	if err != nil {
-		return peercall.LeaderAnswer{Body: peercall.Failure(err)}
+		return peercall.ReadyAnswer{Result: peercall.Failure(err)}
 	}
-	return peercall.LeaderAnswer{Number: p.Ready(), Body: body}
+	return peercall.ReadyAnswer{Ready: p.Ready(), Result: body}
 }
 
-func (l *Leases) settleAndTake(ctx context.Context, p *sharehub.Partition, req peercall.LeaderRequest) ([]byte, error) {
-	settlements, demand, err := parseHoldBody(req.Body)
+func (l *Leases) settleAndTake(ctx context.Context, p *sharehub.Partition, req peercall.HoldRequest) ([]byte, error) {
+	settlements, demand, err := parseHoldBody(req.Round)
 	if err != nil {
 		return nil, err
 	}
-	member, lock := memberOf(req.Offset), units.Millis(req.Millis)
-	demand.Most = int(min(max(req.Number, 0), MaxHeld))
+	member, lock := memberOf(req.Lease), units.Millis(req.LockMillis)
+	demand.Most = int(min(max(req.MaxJobs, 0), MaxHeld))
 	acks, releases := acknowledgementsOf(settlements, lock)
 	lost, renews, err := p.SettleHeld(ctx, member, acks)
 	if err == nil && len(lost) > 0 { // a node that has lost the partition does not know the newest locks

@@ -15,6 +15,7 @@ import (
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/text/units"
@@ -22,34 +23,61 @@ import (
 	"github.com/fanfold/fanfold/replication"
 )
 
-// answer carries out a call at the leader of a partition. An error after which something may have
-// changed is part of the answer (peercall.AskLeaderOnce).
-func (l *Leases) answer(req peercall.LeaderRequest, r node.Replica, done func(peercall.LeaderAnswer, error)) {
+func (l *Leases) answerTake(req peercall.TakeRequest, r node.Replica, done func(peercall.TakeAnswer, error)) {
+	fail := func(result []byte, err error) { done(peercall.TakeAnswer{Result: result}, err) }
+	l.withPartition(req.Key, r, fail, func(ctx context.Context, p *sharehub.Partition) {
+		done(takeOrRefer(ctx, p, req), nil)
+	})
+}
+
+func (l *Leases) answerWatch(req peercall.WatchRequest, r node.Replica, done func(peercall.ReadyAnswer, error)) {
+	fail := func(result []byte, err error) { done(peercall.ReadyAnswer{Result: result}, err) }
+	l.withPartition(req.Key, r, fail, func(_ context.Context, p *sharehub.Partition) {
+		p.Watch(units.Millis(req.WaitMillis), func(ready int64, err error) {
+			done(peercall.ReadyAnswer{Ready: ready, Result: peercall.Success()}, err)
+		})
+	})
+}
+
+func (l *Leases) answerHold(req peercall.HoldRequest, r node.Replica, done func(peercall.ReadyAnswer, error)) {
+	fail := func(result []byte, err error) { done(peercall.ReadyAnswer{Result: result}, err) }
+	l.withPartition(req.Key, r, fail, func(ctx context.Context, p *sharehub.Partition) {
+		done(l.holdHere(ctx, p, req), nil)
+	})
+}
+
+func (l *Leases) answerSettle(req peercall.SettleRequest, r node.Replica, done func(peercall.ResultAnswer, error)) {
+	fail := func(result []byte, err error) { done(peercall.ResultAnswer{Result: result}, err) }
+	l.withPartition(req.Key, r, fail, func(ctx context.Context, p *sharehub.Partition) {
+		done(peercall.ResultAnswer{Result: peercall.Encode(l.settleHere(ctx, p, req))}, nil)
+	})
+}
+
+func (l *Leases) answerCount(k peercall.Key, r node.Replica, done func(peercall.ResultAnswer, error)) {
+	fail := func(result []byte, err error) { done(peercall.ResultAnswer{Result: result}, err) }
+	l.withPartition(k, r, fail, func(ctx context.Context, p *sharehub.Partition) {
+		done(peercall.ResultAnswer{Result: peercall.Encode(l.countHere(ctx, p))}, nil)
+	})
+}
+
+// withPartition opens a share partition on another goroutine, and calls either use or fail. An error
+// after which something may have changed must be part of the answer (peercall.LeaderCall.AskOnce).
+func (l *Leases) withPartition(k peercall.Key, r node.Replica, fail peercall.Reply, use func(context.Context, *sharehub.Partition)) {
 	if l.Host.UntilStop().Err() != nil {
-		done(peercall.LeaderAnswer{}, errors.New("the node is stopping"))
+		fail(nil, errors.New("the node is stopping"))
 		return
 	}
 	l.Host.Go(func() {
 		ctx, cancel := context.WithTimeout(l.Host.Context(), attemptWithin)
 		defer cancel()
-		p, err := l.open(ctx, share.Key(req.Key), r)
+		p, err := l.open(ctx, share.Key(k), r)
 		switch {
 		case isNoQueue(err):
-			done(peercall.LeaderAnswer{Body: peercall.Failure(err)}, nil)
+			fail(peercall.Failure(err), nil)
 		case err != nil:
-			done(peercall.LeaderAnswer{}, err)
-		case req.Call == peercall.Watch:
-			p.Watch(units.Millis(req.Millis), func(ready int64, err error) {
-				done(peercall.LeaderAnswer{Number: ready, Body: peercall.Success()}, err)
-			})
-		case req.Call == peercall.Take:
-			done(takeOrRefer(ctx, p, req), nil)
-		case req.Call == peercall.Hold:
-			done(l.holdHere(ctx, p, req), nil)
-		case req.Call == peercall.Count:
-			done(peercall.LeaderAnswer{Body: peercall.Encode(l.countHere(ctx, p))}, nil)
+			fail(nil, err)
 		default:
-			done(peercall.LeaderAnswer{Body: peercall.Encode(l.settleHere(ctx, p, req))}, nil)
+			use(ctx, p)
 		}
 	})
 }
@@ -69,35 +97,32 @@ func (l *Leases) open(ctx context.Context, k share.Key, r node.Replica) (*shareh
 	return l.Hub.Existing(k, r)
 }
 
-// takeOrRefer answers a take with jobs, or with the number plus one of a partition on this node that
+// takeOrRefer answers a take with jobs, or with a partition on this node that
 // has more urgent ones.
-func takeOrRefer(ctx context.Context, p *sharehub.Partition, req peercall.LeaderRequest) peercall.LeaderAnswer {
-	flags := takeFlags(req.Body)
-	if flags&takeAgain != 0 {
+func takeOrRefer(ctx context.Context, p *sharehub.Partition, req peercall.TakeRequest) peercall.TakeAnswer {
+	if req.Flags&peercall.TakeAgain != 0 {
 		body := peercall.Success()
-		err := p.LeaseAgain(ctx, memberOf(req.Offset), units.Millis(req.Millis), func(h *record.Header, r *record.Record, deliveries int16) {
+		err := p.LeaseAgain(ctx, memberOf(req.Lease), units.Millis(req.LockMillis), func(h *record.Header, r *record.Record, deliveries int16) {
 			body = appendJob(body, h, r, deliveries)
 		})
 		if err != nil {
-			return peercall.LeaderAnswer{Body: peercall.Failure(err)}
+			return peercall.TakeAnswer{Result: peercall.Failure(err)}
 		}
-		if !isEmpty(body) || flags&takeOnlyAgain != 0 {
-			return peercall.LeaderAnswer{Body: body}
+		if !isEmpty(body) || req.Flags&peercall.TakeOnlyAgain != 0 {
+			return peercall.TakeAnswer{Result: body}
 		}
 	}
-	if flags&takeAnyway == 0 {
+	if req.Flags&peercall.TakeAnyway == 0 {
 		if other, ok := p.MoreUrgent(); ok {
-			return peercall.LeaderAnswer{Number: int64(other) + 1, Body: peercall.Success()}
+			return peercall.TakeAnswer{Referred: true, MoreUrgent: other, Result: peercall.Success()}
 		}
 	}
 	for end := time.Now().Add(deadLettersWithin); ; {
-		a := peercall.LeaderAnswer{Body: takeHere(ctx, p, req)}
-		if flags&takeThorough == 0 || !isEmpty(a.Body) {
+		a := peercall.TakeAnswer{Result: takeHere(ctx, p, req)}
+		if req.Flags&peercall.TakeThorough == 0 || !isEmpty(a.Result) {
 			return a
 		}
-		if p.AllLocked() {
-			a.Number = answerAllLocked
-		}
+		a.AllLocked = p.AllLocked()
 		if !p.AwaitDeadLetters(ctx, end) || time.Now().After(end) { // the next job with the key of one may be ready now
 			return a
 		}
@@ -111,13 +136,13 @@ const deadLettersWithin = time.Second
 func isEmpty(body []byte) bool { return bytes.Equal(body, peercall.Success()) }
 
 // takeHere locks jobs for a lease, and returns the answer when the locks are stored.
-func takeHere(ctx context.Context, p *sharehub.Partition, req peercall.LeaderRequest) []byte {
-	member, most := memberOf(req.Offset), int(min(req.Number, MaxJobs))
+func takeHere(ctx context.Context, p *sharehub.Partition, req peercall.TakeRequest) []byte {
+	member, most := memberOf(req.Lease), int(min(req.MaxJobs, MaxJobs))
 	fetch := sharehub.Fetch{
 		Member: member, MaxBytes: MaxBytes,
-		Limits: share.Limits{MaxRecords: most, Exact: true, BatchRecords: most, Lock: units.Millis(req.Millis)},
+		Limits: share.Limits{MaxRecords: most, Exact: true, BatchRecords: most, Lock: units.Millis(req.LockMillis)},
 	}
-	fetch.Limits.SameKey = takeFlags(req.Body)&takeSameKey != 0
+	fetch.Limits.SameKey = req.Flags&peercall.TakeSameKey != 0
 	body, _, err := lockJobs(ctx, p, fetch, peercall.Success())
 	if err != nil {
 		return peercall.Failure(err)
@@ -234,16 +259,20 @@ func (a *takeAnswer) leaveOut(offset int64, t share.Type, o share.Options) {
 }
 
 // settleHere returns the share.Standing of the lease for each offset of the request.
-func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peercall.LeaderRequest) ([]byte, error) {
-	offsets, reason, err := parseSettleBody(req.Body)
+func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peercall.SettleRequest) ([]byte, error) {
+	offsets, reason, err := parseSettleBody(req.Jobs)
 	if err != nil {
 		return nil, err
 	}
 	if len(offsets) == 0 {
-		return nil, p.ReturnLease(ctx, memberOf(req.Offset))
+		return nil, p.ReturnLease(ctx, memberOf(req.Lease))
 	}
-	t, options := Outcome{Verdict: Verdict(req.Number), Time: time.Duration(req.Millis) * time.Millisecond, Reason: reason}.acknowledgement()
-	standings, err := p.Settle(ctx, memberOf(req.Offset), offsets, t, options, settleTerms(req.Number))
+	t, options := Outcome{Verdict: Verdict(req.Verdict), Time: time.Duration(req.TimeMillis) * time.Millisecond, Reason: reason}.acknowledgement()
+	var terms share.Terms
+	if req.Exact {
+		terms = share.Terms{Deliveries: req.Deliveries, Late: req.Late, Longest: queuewire.MaxLock}
+	}
+	standings, err := p.Settle(ctx, memberOf(req.Lease), offsets, t, options, terms)
 	if err != nil {
 		return nil, err
 	}

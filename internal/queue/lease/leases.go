@@ -3,6 +3,7 @@ package lease
 import (
 	"context"
 	"errors"
+	"strconv"
 	"sync"
 	"time"
 
@@ -32,7 +33,7 @@ type Config struct {
 	Node  Node
 	Peers *peercall.Peers
 	Hub   *sharehub.Hub
-	// Begun reports whether a group has a stored state of a partition.
+	// Begun reports whether a group has begun with a partition, or begins there without a member.
 	Begun func(ctx context.Context, k share.Key) (bool, error)
 }
 
@@ -50,7 +51,11 @@ type Leases struct {
 func New(cfg Config) *Leases {
 	l := &Leases{Config: cfg}
 	l.mu.lines = map[queueKey]*line{}
-	cfg.Peers.HandleLeader(l.answer, peercall.Take, peercall.Watch, peercall.Settle, peercall.Count, peercall.Hold)
+	peercall.Take.Handle(cfg.Peers, l.answerTake)
+	peercall.Watch.Handle(cfg.Peers, l.answerWatch)
+	peercall.Settle.Handle(cfg.Peers, l.answerSettle)
+	peercall.Count.Handle(cfg.Peers, l.answerCount)
+	peercall.Hold.Handle(cfg.Peers, l.answerHold)
 	return l
 }
 
@@ -58,6 +63,15 @@ func New(cfg Config) *Leases {
 type Queue struct {
 	Topic *cluster.Topic
 	Group string
+	ID    uint64 // tells its receipts from those of an earlier queue on the topic; it may be 0
+}
+
+// signedName returns the name for which its receipts are signed.
+func (q Queue) signedName() string {
+	if q.ID == 0 {
+		return q.Group
+	}
+	return q.Group + "\x00" + strconv.FormatUint(q.ID, 16)
 }
 
 func (q Queue) key(partition int32) peercall.Key {

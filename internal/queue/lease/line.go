@@ -132,20 +132,20 @@ func (l *Leases) ask(n *line, w *watch) {
 		return
 	}
 	key := peercall.Key{Group: n.key.group, Topic: n.key.topic, Partition: w.partition}
-	l.Peers.AskLeaderOnce(peercall.LeaderRequest{Call: peercall.Watch, Key: key, Millis: watchFor.Milliseconds()}, func(a peercall.LeaderAnswer, err error) {
+	peercall.Watch.AskOnce(l.Peers, peercall.WatchRequest{Key: key, WaitMillis: watchFor.Milliseconds()}, func(a peercall.ReadyAnswer, err error) {
 		if err == nil {
-			_, err = peercall.Decode(a.Body)
+			_, err = peercall.Decode(a.Result)
 		}
 		if isNoQueue(err) || l.Node.Image().TopicByID(key.Topic) == nil {
-			a.Number = mostWoken // the takes find out themselves, and end
+			a.Ready = mostWoken // the takes find out themselves, and end
 		}
 		l.mu.Lock()
-		if a.Number > 0 || err != nil {
+		if a.Ready > 0 || err != nil {
 			n.misses[w.partition]++ // until a take gets jobs
 		} else {
 			n.misses[w.partition] = 0
 		}
-		for w.woken < int(min(a.Number, mostWoken)) && n.waiters.Len() > 0 {
+		for w.woken < int(min(a.Ready, mostWoken)) && n.waiters.Len() > 0 {
 			next := n.waiters.Remove(n.waiters.Front()).(*waiter)
 			next.by, next.partition = w, w.partition
 			close(next.woken)

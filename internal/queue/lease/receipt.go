@@ -19,7 +19,7 @@ import (
 //	version 1 (1) | topic id (16) | partition (4) | offset (8) | deliveries (2) | lease (8) | MAC (15)
 //
 // The MAC is the beginning of HMAC-SHA256, with the cluster's key, of the bytes before it and the
-// name of the group. The caller names the group again when it uses the receipt.
+// name of the group (Queue.signedName). The caller names the group again when it uses the receipt.
 type receipt struct {
 	topic      [16]byte
 	partition  int32

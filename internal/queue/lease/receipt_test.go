@@ -57,12 +57,12 @@ func TestJobsKeepNullAndEmptyApart(t *testing.T) {
 
 func FuzzBodies(f *testing.F) {
 	f.Add(appendJob(nil, &record.Header{}, &record.Record{Key: []byte("k"), Headers: []record.RecordHeader{{}}}, 1))
-	f.Add([]byte(settleBody([]int64{1, 1 << 40}, "why")))
+	f.Add(settleBody([]int64{1, 1 << 40}, "why"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if jobs, _ := parseJobs(b); len(jobs) > len(b) {
 			t.Errorf("%d jobs", len(jobs))
 		}
-		if offsets, reason, err := parseSettleBody(string(b)); err == nil {
+		if offsets, reason, err := parseSettleBody(b); err == nil {
 			if again, why, err := parseSettleBody(settleBody(offsets, reason)); err != nil || why != reason || !slices.Equal(again, offsets) {
 				t.Errorf("%v %q became %v %q, %v", offsets, reason, again, why, err)
 			}

@@ -68,7 +68,7 @@ func (l *Leases) Settle(ctx context.Context, q Queue, receipts []string, o Outco
 	leases := map[receipt][]int{} // the places in receipts, by partition and lease
 	offsets := make([]int64, len(receipts))
 	for i, text := range receipts {
-		switch r, ok := parseReceipt(key, q.Group, text); {
+		switch r, ok := parseReceipt(key, q.signedName(), text); {
 		case err != nil:
 			errs[i] = err
 		case !ok:
@@ -126,19 +126,20 @@ func (l *Leases) otherTopic(ctx context.Context, q Queue, id [16]byte) error {
 
 // settleLease repeats the call for the jobs of one lease until their leader answers.
 func (l *Leases) settleLease(ctx context.Context, key peercall.Key, of receipt, offsets []int64, o Outcome) []error {
-	req := peercall.LeaderRequest{
-		Call: peercall.Settle, Key: key, Offset: of.lease, Number: settleNumber(o, of.deliveries), Millis: o.Time.Milliseconds(), Body: settleBody(offsets, o.Reason),
+	req := peercall.SettleRequest{
+		Key: key, Lease: of.lease, Verdict: int8(o.Verdict), Exact: o.Exact, Late: o.Late, Deliveries: of.deliveries,
+		TimeMillis: o.Time.Milliseconds(), Jobs: settleBody(offsets, o.Reason),
 	}
 	ended, end := error(ErrEnded), time.Now().Add(callWithin)
 	for failures := 0; ; failures++ {
-		answer, err := l.Peers.AwaitLeaderOnce(ctx, attemptWithin, req, nil)
+		answer, err := peercall.Settle.AwaitOnce(ctx, l.Peers, attemptWithin, req, nil)
 		if err == nil {
-			answer.Body, err = peercall.Decode(answer.Body)
+			answer.Result, err = peercall.Decode(answer.Result)
 		}
 		switch {
-		case err == nil && len(answer.Body) == len(offsets):
+		case err == nil && len(answer.Result) == len(offsets):
 			errs := make([]error, len(offsets))
-			for i, standing := range answer.Body {
+			for i, standing := range answer.Result {
 				switch share.Standing(standing) {
 				case share.Held:
 				case share.Finished:

@@ -24,6 +24,8 @@ type Take struct {
 	// Attempt, if it is not empty, names the lease. While that has jobs, a take with the same Attempt gets
 	// them again, with the same receipts. So they do not go back if the caller leaves. It needs feature level 7.
 	Attempt string
+	// Mark says who takes. The lease of an Attempt has none, because another program may repeat it.
+	Mark Mark
 }
 
 // taking is one call of Take.
@@ -45,7 +47,7 @@ func (l *Leases) Take(ctx context.Context, q Queue, take Take) ([]Job, error) {
 	}
 	t := taking{Leases: l, Take: take, queue: q, key: key}
 	for i := 0; take.Attempt != "" && len(q.Topic.Partitions) > 1 && i < len(q.Topic.Partitions); i++ {
-		if jobs, _ := t.ask(ctx, int32(i), takeOnlyAgain); len(jobs) > 0 { // a partition that fails is asked again below
+		if jobs, _ := t.ask(ctx, int32(i), peercall.TakeOnlyAgain); len(jobs) > 0 { // a partition that fails is asked again below
 			return jobs, nil
 		}
 	}
@@ -125,10 +127,10 @@ func (t *taking) from(ctx context.Context, partition int32) ([]Job, error) {
 	if !referred {
 		return jobs, err
 	}
-	if jobs, _ = t.ask(ctx, int32(urgent), takeAnyway); len(jobs) > 0 {
+	if jobs, _ = t.ask(ctx, int32(urgent), peercall.TakeAnyway); len(jobs) > 0 {
 		return jobs, nil
 	}
-	return t.ask(ctx, partition, takeAnyway)
+	return t.ask(ctx, partition, peercall.TakeAnyway)
 }
 
 // referral is the answer of a leader that has more urgent jobs in this partition.
@@ -137,7 +139,7 @@ type referral int32
 func (referral) Error() string { return "another partition has more urgent jobs" }
 
 // ask asks one partition, once.
-func (t *taking) ask(ctx context.Context, partition int32, flags byte) ([]Job, error) {
+func (t *taking) ask(ctx context.Context, partition int32, flags peercall.TakeFlags) ([]Job, error) {
 	id := t.queue.Topic.ID
 	if t.Node.Image().TopicByID(id) == nil {
 		return nil, ErrNoQueue
@@ -145,34 +147,33 @@ func (t *taking) ask(ctx context.Context, partition int32, flags byte) ([]Job, e
 	if leader := t.Node.Leader(id, partition).Node; leader < 0 || !t.Node.Alive(leader) {
 		return nil, peercall.ErrNoLeader
 	}
-	key, lease := t.queue.key(partition), rand.Int64()
-	req := peercall.LeaderRequest{Call: peercall.Take, Key: key, Offset: lease, Number: int64(t.Max), Millis: t.Visibility.Milliseconds()}
+	key, lease := t.queue.key(partition), t.Mark.newLease()
 	if t.SameKey {
-		flags |= takeSameKey
+		flags |= peercall.TakeSameKey
 	}
 	if t.Thorough {
-		flags |= takeThorough
+		flags |= peercall.TakeThorough
 	}
 	giveBack := func() { t.returnLease(key, lease) }
 	if t.Attempt != "" {
 		lease = int64(binary.BigEndian.Uint64(sign(t.key, t.queue.Group, []byte("attempt "+t.Attempt+" "))) >> 1)
-		req.Offset, flags, giveBack = lease, flags|takeAgain, func() {}
+		flags, giveBack = flags|peercall.TakeAgain, func() {}
 	}
-	req.Body = string([]byte{flags})
-	answer, err := t.Peers.AwaitLeaderOnce(ctx, attemptWithin, req, giveBack)
+	req := peercall.TakeRequest{Key: key, Lease: lease, MaxJobs: int64(t.Max), LockMillis: t.Visibility.Milliseconds(), Flags: flags}
+	answer, err := peercall.Take.AwaitOnce(ctx, t.Peers, attemptWithin, req, giveBack)
 	if errors.Is(err, peercall.ErrNotDone) || errors.Is(err, peercall.ErrNoAnswer) {
 		return nil, err
 	}
-	if err == nil && answer.Number > 0 {
-		return nil, referral(answer.Number - 1)
+	if err == nil && answer.Referred {
+		return nil, referral(answer.MoreUrgent)
 	}
-	t.allLocked = t.allLocked || answer.Number == answerAllLocked
+	t.allLocked = t.allLocked || answer.AllLocked
 	var jobs []Job
 	if err == nil {
-		answer.Body, err = peercall.Decode(answer.Body)
+		answer.Result, err = peercall.Decode(answer.Result)
 	}
 	if err == nil {
-		jobs, err = parseJobs(answer.Body)
+		jobs, err = parseJobs(answer.Result)
 	}
 	if err == nil && len(jobs) > 0 {
 		err = ctx.Err()
@@ -185,7 +186,7 @@ func (t *taking) ask(ctx context.Context, partition int32, flags byte) ([]Job, e
 	}
 	for i := range jobs {
 		j := &jobs[i]
-		j.Partition, j.Receipt = partition, (&receipt{id, partition, j.Offset, j.Deliveries, lease}).text(t.key, t.queue.Group)
+		j.Partition, j.Receipt = partition, (&receipt{id, partition, j.Offset, j.Deliveries, lease}).text(t.key, t.queue.signedName())
 	}
 	return jobs, nil
 }
@@ -194,6 +195,6 @@ func (t *taking) ask(ctx context.Context, partition int32, flags byte) ([]Job, e
 // wait. If it fails, their locks run out.
 func (l *Leases) returnLease(key peercall.Key, lease int64) {
 	ctx, cancel := context.WithTimeout(l.Host.UntilStop(), callWithin)
-	req := peercall.LeaderRequest{Call: peercall.Settle, Key: key, Offset: lease, Body: settleBody(nil, "")}
-	l.Peers.AskLeader(ctx, req, func(peercall.LeaderAnswer, error) { cancel() })
+	req := peercall.SettleRequest{Key: key, Lease: lease, Jobs: settleBody(nil, "")}
+	peercall.Settle.Ask(ctx, l.Peers, req, func(peercall.ResultAnswer, error) { cancel() })
 }

@@ -6,56 +6,10 @@ import (
 
 	"github.com/fanfold/fanfold/internal/binread"
 	"github.com/fanfold/fanfold/internal/peercall"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
-	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
 // The bodies of the calls. docs/peer-protocol.md describes them.
-
-// The bits of the byte that is the body of a Take request.
-const (
-	takeSameKey   = 1 << iota // see Take.SameKey
-	takeAnyway                // even if another partition has more urgent jobs
-	takeThorough              // see Take.Thorough
-	takeAgain                 // if the lease has jobs already, it gets those
-	takeOnlyAgain             // and no others
-)
-
-// answerAllLocked is the Number of the answer to a thorough take, if no more jobs may be locked.
-const answerAllLocked = -1
-
-// The Number of a Settle request has the verdict in its lowest byte. Then come these bits, and from
-// bit 16 on the delivery of the receipts, if they are Exact.
-const (
-	settleExact = 1 << (8 + iota)
-	settleLate
-)
-
-func settleNumber(o Outcome, deliveries int16) int64 {
-	n := int64(o.Verdict)
-	if o.Exact {
-		n |= settleExact | int64(deliveries)<<16
-	}
-	if o.Late {
-		n |= settleLate
-	}
-	return n
-}
-
-func settleTerms(number int64) share.Terms {
-	if number&settleExact == 0 {
-		return share.Terms{}
-	}
-	return share.Terms{Deliveries: int16(number >> 16), Late: number&settleLate != 0, Longest: queuewire.MaxLock}
-}
-
-func takeFlags(body string) byte {
-	if body == "" {
-		return 0
-	}
-	return body[0]
-}
 
 // appendJob appends a record to the answer of a take.
 func appendJob(b []byte, h *record.Header, r *record.Record, deliveries int16) []byte {
@@ -108,28 +62,28 @@ func readBytes(r *binread.Reader) []byte {
 }
 
 // settleBody returns the body of a Settle request.
-func settleBody(offsets []int64, reason string) string {
-	return string(append(appendOffsets(nil, offsets), reason...))
+func settleBody(offsets []int64, reason string) []byte {
+	return append(appendOffsets(nil, offsets), reason...)
 }
 
-func parseSettleBody(body string) (offsets []int64, reason string, err error) {
-	r := binread.Reader{Rest: []byte(body), Short: peercall.ErrMalformed}
+func parseSettleBody(body []byte) (offsets []int64, reason string, err error) {
+	r := binread.Reader{Rest: body, Short: peercall.ErrMalformed}
 	offsets = readOffsets(&r)
 	return offsets, string(r.Rest), r.Err
 }
 
 // holdBody returns the body of a Hold request.
-func holdBody(settlements []Settlement, d Demand) string {
+func holdBody(settlements []Settlement, d Demand) []byte {
 	b, last := make([]byte, 0, 16+2*len(settlements)), int64(0)
 	b = binary.AppendVarint(binary.AppendUvarint(b, uint64(d.Consumers)), d.Priority)
 	for _, s := range settlements {
 		b, last = append(binary.AppendVarint(b, s.Offset-last), byte(s.Verdict)), s.Offset
 	}
-	return string(b)
+	return b
 }
 
-func parseHoldBody(body string) ([]Settlement, Demand, error) {
-	r, last := binread.Reader{Rest: []byte(body), Short: peercall.ErrMalformed}, int64(0)
+func parseHoldBody(body []byte) ([]Settlement, Demand, error) {
+	r, last := binread.Reader{Rest: body, Short: peercall.ErrMalformed}, int64(0)
 	d := Demand{Consumers: int(min(r.Uvarint(), MaxHeld)), Priority: r.Varint()}
 	settlements := make([]Settlement, 0, len(body)/2)
 	for len(r.Rest) > 0 {

@@ -197,7 +197,9 @@ func TestPermitsAgainstLeaders(t *testing.T) {
 			}
 		}
 		r.now = r.now.Add(time.Minute)
-		r.step(func(out *machine.Effects) { r.m.Sweep(r.now, nil, "g", limits, 0, out) })
+		r.step(func(out *machine.Effects) {
+			r.m.Sweep(r.now, nil, "g", limits, func([16]byte) time.Duration { return 0 }, out)
+		})
 		if r.failOverAnywhere(t); len(r.m.groups) > 0 {
 			t.Fatalf("%+v is left", r.m.groups["g"])
 		}
@@ -278,7 +280,7 @@ func heap() int64 {
 }
 
 func TestMemoryOfKeys(t *testing.T) {
-	n, before, w := longtest.Count(t, "FANFOLD_IDS", 100_000), heap(), &window{}
+	n, before, w := longtest.Count(t, 100_000, 100_000, 1_000_000), heap(), &window{}
 	for key := range uint64(n) {
 		w.add([]start{{key: key, jobs: 1}})
 	}
@@ -288,9 +290,8 @@ func TestMemoryOfKeys(t *testing.T) {
 	}
 }
 
-// FANFOLD_IDS says how many.
 func TestMemoryOfIDs(t *testing.T) {
-	n := longtest.Count(t, "FANFOLD_IDS", 100_000)
+	n := longtest.Count(t, 100_000, 100_000, 1_000_000)
 	r, before := newRig(t), heap()
 	claim := func(i, offset int) Place {
 		r.log = nil

@@ -106,7 +106,7 @@ const silentAfter = 3 * time.Second
 
 // Sweep removes what has expired from the state of a group, and answers with Chores. It should be
 // called every few seconds, with the group's current limits and window of deduplication.
-func (m *Machine) Sweep(now time.Time, t machine.Token, name string, l Limits, window time.Duration, out *machine.Effects) {
+func (m *Machine) Sweep(now time.Time, t machine.Token, name string, l Limits, windowOf func(topic [16]byte) time.Duration, out *machine.Effects) {
 	g, ms := m.group(name), now.UnixMilli()
 	defer m.forgetIfEmpty(g)
 	g.expire(ms, &l, out)
@@ -120,7 +120,7 @@ func (m *Machine) Sweep(now time.Time, t machine.Token, name string, l Limits, w
 		}
 	}
 	for topic, s := range g.ids {
-		if s.hasOld(now, window) {
+		if s.hasOld(now, windowOf(topic)) {
 			c.OldIDs = append(c.OldIDs, topic)
 		}
 	}

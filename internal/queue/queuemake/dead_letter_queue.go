@@ -6,14 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
-)
-
-// The config that says what a group's dead-letter topic is, and two of its values.
-const (
-	configDeadTo = queuewire.ConfigDeadLettersTo
-	toTopic      = "topic"
-	toQueue      = "queue"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // deadTarget returns the name of where the dead letters go, and sets m.deadTo. Unlike a dead-letter
@@ -24,21 +17,21 @@ func (m *maker) deadTarget(ctx context.Context, has map[string]config) (string, 
 	case s.DeadLetterQueue != "" && ownTopic:
 		return "", errors.New("dead letters can go to another queue, to a topic of their own, or nowhere; choose one")
 	case s.DeadLetterQueue != "":
-		m.deadTo = toQueue
+		m.deadTo = setting.ToQueue
 	case ownTopic:
-		m.deadTo = cmp.Or(s.Configs[configDeadTo], toTopic)
+		m.deadTo = cmp.Or(s.Configs[setting.DeadLettersTo], setting.ToTopic)
 	default:
-		m.deadTo = cmp.Or(s.Configs[configDeadTo], has[configDeadTo].value, toTopic)
+		m.deadTo = cmp.Or(s.Configs[setting.DeadLettersTo], has[setting.DeadLettersTo].value, setting.ToTopic)
 	}
-	if m.deadTo == toTopic || s.NoDeadLetters {
+	if m.deadTo == setting.ToTopic || s.NoDeadLetters {
 		return m.deadTopic(ctx, has)
 	}
-	now := has[configDeadTopic].value
-	name, named := s.Configs[configDeadTopic]
+	now := has[setting.DeadLetters].value
+	name, named := s.Configs[setting.DeadLetters]
 	if !named {
 		name = now
 	}
-	if name = cmp.Or(s.DeadLetterQueue, s.DeadLetters, name); m.deadTo != toQueue || name == "" || name == now && has[configDeadTo].value == toQueue {
+	if name = cmp.Or(s.DeadLetterQueue, s.DeadLetters, name); m.deadTo != setting.ToQueue || name == "" || name == now && has[setting.DeadLettersTo].value == setting.ToQueue {
 		return name, nil
 	}
 	if name == s.Topic {

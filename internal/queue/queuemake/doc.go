@@ -1,4 +1,4 @@
-// Package queuemake makes a queue: a topic, a share group with safe settings, and a topic for the
-// group's dead letters. The command line, the Go library and its test broker all call [Make], so
-// their queues are the same. It only sends Kafka's requests, and imports nothing of the broker.
+// Package queuemake makes a queue from outside the brokers: a topic, a share group with safe settings, and a
+// topic for dead letters. Fanfold does that itself, in one step. Apache Kafka and clusters below feature level 8
+// do not, and get Kafka's requests one after the other. The package imports nothing of the broker.
 package queuemake

@@ -13,149 +13,154 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
-const (
-	configReset     = queuewire.ConfigReset
-	configKeep      = "fanfold.retention.spare"
-	configOrder     = "fanfold.delivery.order"
-	configDeadTopic = "errors.deadletterqueue.topic.name"
-	configTakesDead = "errors.deadletterqueue.group.enable" // of a topic
+const maxTopicName = 249
 
-	maxTopicName = 249
-)
+var errDeleted = queuewire.Fail(kerr.PolicyViolation, queuewire.WasDeleted, "the queue was deleted")
 
-// ResetDeleted is the value of share.auto.offset.reset that a deleted queue leaves behind if its
-// topic stays. It means "begin now", so a worker that comes later does not run finished jobs again.
-const ResetDeleted = "by_duration:PT0S"
+// answerMillis is how long a broker may take for a change.
+const answerMillis = 15_000
 
-// ErrDeleted says that the group has [ResetDeleted].
-var ErrDeleted = errors.New("the queue was deleted")
-
-// DeadNameError says why the dead-letter topic needs another name. The caller adds how to choose one.
-type DeadNameError string
-
-func (e DeadNameError) Error() string { return string(e) }
-
-// keepJobs are the configs that prevent the loss of jobs. Every queue gets them, unless its group
-// has values of its own.
-var keepJobs = map[string]string{configReset: "earliest", configKeep: "true"}
-
-// newDefaults are the additional configs of a new group. An existing group does not get them, so
-// that its behaviour does not change.
-var newDefaults = map[string]string{
-	"fanfold.delivery.delays":         "true",
-	"fanfold.delivery.delays.invalid": "reject",
-	"fanfold.delivery.paced":          "true",
-	"fanfold.retry.backoff.ms":        "1000",
-	"share.isolation.level":           "read_committed",
+// Make asks the brokers for a queue. If they do not take that call, it runs [InSteps].
+func Make(ctx context.Context, to kmsg.Requestor, spec queuewire.Spec) (*queuewire.Made, error) {
+	switch a, err := (queuewire.Call{Create: &spec, TimeoutMillis: answerMillis}).Ask(ctx, to); {
+	case err != nil:
+		return nil, err
+	case a == nil:
+		return InSteps(ctx, to, spec)
+	case a.Failure != nil:
+		return nil, a.Failure
+	default:
+		return &a.Made, nil
+	}
 }
 
-// Spec describes the queue to make. A zero field keeps the existing value, or selects the default.
-type Spec struct {
-	Topic, Group         string
-	Partitions, Replicas int32
-	Configs              map[string]string // of the group
-	TopicConfigs         map[string]string // of the topic, if that is new
-	DeadLetters          string            // the name of the dead-letter topic
-	NoDeadLetters        bool
-	DeadLetterQueue      string          // in place of DeadLetters: a queue that exists, where dead letters become jobs
-	First                map[int32]int64 // start offsets for partitions that the group has no state of; no entry: the oldest record; nil: as Configs say
-	// ForWorker is set by a worker that is about to join. Make then leaves an existing group
-	// unchanged, lets a new one start where its config says, and returns [ErrDeleted] for a deleted
-	// queue.
-	ForWorker bool
-	// KeepDeleted makes Make return [ErrDeleted] for a deleted queue whose topic still exists,
-	// unless Configs say where the group starts.
-	KeepDeleted bool
-}
-
-// Made reports what [Make] has done.
-type Made struct {
-	DeadTopic string  // "": none
-	Existed   bool    // the group had offsets in the topic already
-	Created   []Topic // the topics that are new
-	Changes   []Change
-	Notes     []string // where the queue differs from what was asked for
-}
-
-// Change is a group config that Make has set, with its old and new value.
-type Change struct{ Name, Before, After string }
-
-// maker holds the progress of one call of Make.
+// maker holds the progress of one call of InSteps.
 type maker struct {
 	brokers
-	spec   Spec
-	made   Made
+	spec   queuewire.Spec
+	made   queuewire.Made
 	deadTo string // what made.DeadTopic names: topic, queue or router
 }
 
-// Make creates a queue that starts at the oldest record of its topic. It keeps what exists and
-// changes only what the spec names, so it can be called again after a failure. If a broker refuses
-// a request, the error is a [*Refusal].
-func Make(ctx context.Context, to kmsg.Requestor, spec Spec) (*Made, error) {
-	m := &maker{brokers: brokers{to}, spec: spec}
+// InSteps makes a queue with Kafka's requests. It keeps what exists and changes only what the spec names, so it can
+// be called again after a failure. The configs are those of the whole group. If a broker refuses a request, the
+// error is a [*Refusal].
+func InSteps(ctx context.Context, to kmsg.Requestor, spec queuewire.Spec) (*queuewire.Made, error) {
+	spec.Configs = maps.Clone(spec.Configs)
+	m := &maker{brokers: brokers{to, spec.DryRun}, spec: spec}
 	topic, err := m.topic(ctx, spec.Topic)
-	if err == nil && topic == nil { // validate only, so that a bad spec leaves nothing half made
-		_, err = m.createTopic(ctx, Topic{Name: spec.Topic, Partitions: spec.Partitions, Replicas: spec.Replicas}, spec.TopicConfigs, true)
+	if err == nil && topic == nil && spec.Mode != queuewire.OnlyChange { // validate only, so that a bad spec leaves nothing half made
+		_, err = m.createTopic(ctx, queuewire.Topic{Name: spec.Topic, Partitions: spec.Partitions, Replicas: spec.Replicas}, spec.TopicConfigs, true)
 	}
 	if err != nil {
 		return nil, err
 	}
-	begun, err := m.begun(ctx, spec.Group)
+	begun, access, err := m.begun(ctx, spec.Group)
 	if err != nil {
 		return nil, err
 	}
-	if m.made.Existed = len(begun[spec.Topic]) > 0; spec.ForWorker && len(begun) > 0 {
+	m.made.Existed = len(begun[spec.Topic]) > 0
+	groupIsNew, forWorker := len(begun) == 0 && !access.HiddenTopics, spec.Mode == queuewire.ForWorker
+	if forWorker && !groupIsNew {
 		return &m.made, nil
+	}
+	if forWorker && access.Lacks(kmsg.ACLOperationAlterConfigs) {
+		return nil, m.refuseWorker(ctx)
 	}
 	has, err := m.configs(ctx, kmsg.ConfigResourceTypeGroupConfig, spec.Group)
 	if err != nil {
 		return nil, err
 	}
-	if has[configReset].value == ResetDeleted {
-		if spec.ForWorker || spec.KeepDeleted && topic != nil && !m.made.Existed && spec.Configs[configReset] == "" {
-			return nil, ErrDeleted
+	if has[setting.Reset].value == setting.ResetDeleted {
+		if forWorker || spec.KeepDeleted && topic != nil && !m.made.Existed && spec.From == nil && spec.Configs[setting.Reset] == "" {
+			return nil, errDeleted
 		}
-		has[configReset] = config{value: "latest"} // as if it were not set
+		has[setting.Reset] = config{value: "latest"} // as if it were not set
 	}
+	switch wasMade := has[setting.Reset].own; {
+	case spec.Mode == queuewire.OnlyCreate && m.made.Existed && wasMade:
+		return &m.made, nil
+	case spec.Mode == queuewire.OnlyChange && (topic == nil || !m.made.Existed && !wasMade):
+		return nil, queuewire.Fail(kerr.GroupIDNotFound, "", "there is no %s; create it first", spec.Queue)
+	}
+	first, begins, err := m.firstOffsets(ctx, topic)
+	if err != nil {
+		return nil, fmt.Errorf("look for where the queue begins in topic %s: %w", spec.Topic, err)
+	}
+	if topic, err = m.configure(ctx, topic, has, groupIsNew); err != nil || !begins {
+		return &m.made, err
+	}
+	return &m.made, m.begin(ctx, topic, spec.Group, begun[spec.Topic], first)
+}
+
+// configure makes the topics that are missing, and then sets the configs. It returns the queue's topic.
+func (m *maker) configure(ctx context.Context, topic *queuewire.Topic, has map[string]config, groupIsNew bool) (*queuewire.Topic, error) {
+	change := setting.Change{Asked: m.spec.Configs, Has: func(name string) string { return has[name].value }}
+	notes, err := change.FitBackoff()
+	if err != nil {
+		return nil, queuewire.Fail(kerr.InvalidConfig, queuewire.BadBackoff, "%v", err)
+	}
+	m.made.Notes = slices.Concat(m.made.Notes, notes, change.Surprises())
 	if m.made.DeadTopic, err = m.deadTarget(ctx, has); err != nil {
 		return nil, err
 	}
-	changes, err := m.changes(ctx, has, len(begun) == 0)
+	changes, err := m.changes(ctx, has, groupIsNew)
 	if err != nil {
 		return nil, err
 	}
-	m.noteSurprises(has)
-	topicIsNew := topic == nil
-	if topic, err = m.ensureTopic(ctx, topic, cmp.Or(changes[configOrder], has[configOrder].value) == "key"); err != nil {
+	if topic, err = m.ensureTopic(ctx, topic, cmp.Or(changes[setting.Order], has[setting.Order].value) == "key"); err != nil {
 		return nil, err
 	}
-	if m.made.DeadTopic != "" && m.deadTo == toTopic {
+	if m.made.DeadTopic != "" && m.deadTo == setting.ToTopic && (m.spec.Mode != queuewire.OnlyChange || changes[setting.DeadLetters] != "") {
 		if err := m.ensureDeadTopic(ctx, topic.Partitions); err != nil {
 			return nil, err
 		}
 	}
-	if err := m.setConfigs(ctx, kmsg.ConfigResourceTypeGroupConfig, spec.Group, changes, false); err != nil {
-		return nil, err
-	}
 	for _, name := range slices.Sorted(maps.Keys(changes)) {
-		m.made.Changes = append(m.made.Changes, Change{name, has[name].value, changes[name]})
+		m.made.Changes = append(m.made.Changes, queuewire.ConfigChange{Name: name, Before: has[name].value, After: changes[name]})
 	}
-	if spec.ForWorker {
-		return &m.made, nil
-	}
-	first := spec.First
-	switch reset := strings.ToLower(spec.Configs[configReset]); {
-	case first != nil || topicIsNew || m.made.Existed:
+	unset := slices.DeleteFunc(slices.Clone(m.spec.Unset), func(name string) bool {
+		_, asked := m.spec.Configs[name]
+		_, changed := changes[name]
+		return asked || changed
+	})
+	return topic, m.setConfigs(ctx, kmsg.ConfigResourceTypeGroupConfig, m.spec.Group, changes, false, unset...)
+}
+
+// firstOffsets returns where a new queue begins on a topic that exists. A partition without an entry begins with
+// its oldest record. begins is false if the brokers look up the offsets when the first worker joins.
+func (m *maker) firstOffsets(ctx context.Context, t *queuewire.Topic) (first map[int32]int64, begins bool, err error) {
+	s := &m.spec
+	switch reset := strings.ToLower(s.Configs[setting.Reset]); {
+	case s.Mode == queuewire.ForWorker, s.Mode == queuewire.OnlyChange && m.made.Existed:
+		return nil, false, nil
+	case m.made.Existed && s.From != nil:
+		m.note("the queue has begun before, so --from does not count; move it with: fanfold queue rewind %s --to POSITION", s.Args())
+	case m.made.Existed || t == nil:
+	case s.From != nil:
+		first, err = m.offsetsAt(ctx, t, *s.From)
 	case reset == "latest":
-		if first, err = m.offsets(ctx, topic, atEnd); err != nil {
-			return nil, fmt.Errorf("look for the end of topic %s: %w", spec.Topic, err)
-		}
-	case strings.HasPrefix(reset, "by_duration:"): // the brokers look up that offset when the first worker joins
-		return &m.made, nil
+		first, err = m.offsets(ctx, t, atEnd)
+	case strings.HasPrefix(reset, "by_duration:"):
+		return nil, false, nil
 	}
-	return &m.made, m.begin(ctx, topic, spec.Group, begun[spec.Topic], first)
+	return first, true, err
+}
+
+// refuseWorker returns why a worker that may not configure its new group gets no queue.
+func (m *maker) refuseWorker(ctx context.Context) error {
+	has, err := m.configs(ctx, kmsg.ConfigResourceTypeGroupConfig, m.spec.Group, setting.Reset)
+	switch {
+	case err != nil:
+		return err
+	case has[setting.Reset].value == setting.ResetDeleted:
+		return errDeleted
+	}
+	return refusal("set configs of", kmsg.ConfigResourceTypeGroupConfig, m.spec.Group, kerr.GroupAuthorizationFailed.Code, new("that needs the right to alter-configs"))
 }
 
 func (m *maker) note(format string, args ...any) {
@@ -166,26 +171,29 @@ func (m *maker) note(format string, args ...any) {
 // current one, else the default. It is empty if the queue gets none.
 func (m *maker) deadTopic(ctx context.Context, has map[string]config) (string, error) {
 	s := &m.spec
-	asked := cmp.Or(s.DeadLetters, s.Configs[configDeadTopic])
-	now, known := has[configDeadTopic]
-	_, named := s.Configs[configDeadTopic]
+	asked := cmp.Or(s.DeadLetters, s.Configs[setting.DeadLetters])
+	now, known := has[setting.DeadLetters]
+	_, named := s.Configs[setting.DeadLetters]
 	switch {
 	case s.NoDeadLetters, named && asked == "":
 		return "", nil
-	case asked == "" && now.own:
+	case asked == "" && (now.own || s.Mode == queuewire.OnlyChange || m.made.Existed && has[setting.Spare].own):
 		return now.value, nil
 	case asked == s.Topic:
-		return "", DeadNameError("topic " + s.Topic + " cannot have its own dead letters: the workers would get them again")
+		return "", queuewire.Fail(kerr.InvalidRequest, queuewire.BadDeadName, "topic %s cannot have its own dead letters: the workers would get them again", s.Topic)
 	case !known && asked != "":
 		return "", errors.New("these brokers keep no dead letters of share groups (KIP-1191)")
 	case !known:
 		m.note("these brokers keep no dead letters of share groups (KIP-1191), so jobs that are given up are lost")
 		return "", nil
 	}
-	prefix := DeadPrefix(ctx, m.to)
+	prefix, err := DeadPrefix(ctx, m.to)
+	if err != nil {
+		return "", err
+	}
 	if asked == "" {
 		if len(prefix+s.Topic) > maxTopicName {
-			return "", DeadNameError("the name of the topic for dead letters, " + prefix + s.Topic + ", would be too long")
+			return "", queuewire.Fail(kerr.InvalidRequest, queuewire.BadDeadName, "the name of the topic for dead letters, %s%s, would be too long", prefix, s.Topic)
 		}
 		return prefix + s.Topic, nil
 	}
@@ -195,23 +203,25 @@ func (m *maker) deadTopic(ctx context.Context, has map[string]config) (string, e
 	return asked, nil
 }
 
-// DeadPrefix returns the prefix that the brokers require in the names of dead-letter topics.
-func DeadPrefix(ctx context.Context, to kmsg.Requestor) string {
-	if prefix, told := (brokers{to}).setting(ctx, "errors.deadletterqueue.topic.name.prefix"); told {
-		return prefix.value
+// DeadPrefix returns the prefix that the brokers require in the names of dead-letter topics. If they keep
+// it from the user, it is Kafka's default.
+func DeadPrefix(ctx context.Context, to kmsg.Requestor) (string, error) {
+	prefix, told, err := brokers{to: to}.setting(ctx, "errors.deadletterqueue.topic.name.prefix")
+	if !told {
+		return "dlq.", err
 	}
-	return "dlq."
+	return prefix.value, nil
 }
 
 // changes returns the configs of the group to set. The brokers have checked them.
 func (m *maker) changes(ctx context.Context, has map[string]config, isNew bool) (map[string]string, error) {
 	asked := map[string]string{}
 	maps.Copy(asked, m.spec.Configs)
-	if has[configDeadTopic].value != m.made.DeadTopic || m.spec.NoDeadLetters && asked[configDeadTopic] != "" {
-		asked[configDeadTopic] = m.made.DeadTopic
+	if has[setting.DeadLetters].value != m.made.DeadTopic || m.spec.NoDeadLetters && asked[setting.DeadLetters] != "" {
+		asked[setting.DeadLetters] = m.made.DeadTopic
 	}
-	if m.deadTo != cmp.Or(has[configDeadTo].value, toTopic) {
-		asked[configDeadTo] = m.deadTo
+	if m.deadTo != cmp.Or(has[setting.DeadLettersTo].value, setting.ToTopic) {
+		asked[setting.DeadLettersTo] = m.deadTo
 	}
 	changes := map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(asked)) {
@@ -226,12 +236,12 @@ func (m *maker) changes(ctx context.Context, has map[string]config, isNew bool) 
 	check := func(values map[string]string) error {
 		return m.setConfigs(ctx, kmsg.ConfigResourceTypeGroupConfig, m.spec.Group, values, true)
 	}
-	if err := check(changes); err != nil {
-		return nil, err
+	if err := check(changes); err != nil || m.spec.Mode == queuewire.OnlyChange {
+		return changes, err
 	}
-	defaults := maps.Clone(keepJobs)
+	defaults := setting.ForNew(setting.KeepsJobs)
 	if isNew {
-		maps.Copy(defaults, newDefaults)
+		defaults = setting.ForNew(0)
 	}
 	var leftOut []string
 	for _, name := range slices.Sorted(maps.Keys(defaults)) {
@@ -258,7 +268,7 @@ func (m *maker) changes(ctx context.Context, has map[string]config, isNew bool) 
 }
 
 // ensureTopic makes the queue's topic if t is nil.
-func (m *maker) ensureTopic(ctx context.Context, t *Topic, ordered bool) (*Topic, error) {
+func (m *maker) ensureTopic(ctx context.Context, t *queuewire.Topic, ordered bool) (*queuewire.Topic, error) {
 	s := &m.spec
 	if t == nil {
 		t, _, err := m.create(ctx, s.Topic, s.Partitions, s.TopicConfigs)
@@ -269,27 +279,24 @@ func (m *maker) ensureTopic(ctx context.Context, t *Topic, ordered bool) (*Topic
 		if ordered {
 			when = "; do that while the queue is empty, because more partitions break the order by key of jobs that wait"
 		}
-		m.note("topic %s has %s, not %d; add some with: fanfold topic alter %s --partitions NUMBER%s", s.Topic, plural(t.Partitions, "partition"), s.Partitions, s.Topic, when)
+		m.note("topic %s has %s, not %d; add some with: fanfold topic alter %s --partitions NUMBER%s", s.Topic, units.Plural(int64(t.Partitions), "partition"), s.Partitions, s.Topic, when)
 	}
 	if s.Replicas > 0 && t.Replicas != s.Replicas {
-		m.note("topic %s has %s of each partition, not %d", s.Topic, plural(t.Replicas, "replica"), s.Replicas)
+		m.note("topic %s has %s of each partition, not %d", s.Topic, units.Plural(int64(t.Replicas), "replica"), s.Replicas)
 	}
 	return t, nil
 }
 
-func plural(n int32, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return fmt.Sprintf("%d %s", n, noun)
-}
-
 // create creates a topic. isNew is false if another client was faster. If neither the spec nor the
 // brokers name a replication factor, the topic gets three replicas where the cluster has the nodes.
-func (m *maker) create(ctx context.Context, name string, partitions int32, configs map[string]string) (t *Topic, isNew bool, err error) {
-	want := Topic{Name: name, Partitions: partitions, Replicas: m.spec.Replicas}
+func (m *maker) create(ctx context.Context, name string, partitions int32, configs map[string]string) (t *queuewire.Topic, isNew bool, err error) {
+	want := queuewire.Topic{Name: name, Partitions: partitions, Replicas: m.spec.Replicas}
 	if want.Replicas == 0 {
-		if factor, _ := m.setting(ctx, "default.replication.factor"); !factor.own {
+		factor, _, err := m.setting(ctx, "default.replication.factor")
+		if err != nil {
+			return nil, false, err
+		}
+		if !factor.own {
 			if usual, _ := m.createTopic(ctx, want, configs, true); usual == nil || usual.Replicas < 3 {
 				want.Replicas = 3
 			}
@@ -304,7 +311,7 @@ func (m *maker) create(ctx context.Context, name string, partitions int32, confi
 		return nil, false, err
 	}
 	if t != nil {
-		if t.Partitions <= 0 || t.Replicas <= 0 {
+		if !m.dryRun && (t.Partitions <= 0 || t.Replicas <= 0) {
 			if t, err = m.awaitTopic(ctx, name); err != nil {
 				return nil, false, err
 			}
@@ -322,7 +329,7 @@ func (m *maker) create(ctx context.Context, name string, partitions int32, confi
 // letters. It also gives the topic a share group of the same name, whose state records which dead
 // letters have been dealt with.
 func (m *maker) ensureDeadTopic(ctx context.Context, partitions int32) error {
-	name, takes := m.made.DeadTopic, map[string]string{configTakesDead: "true"}
+	name, takes := m.made.DeadTopic, map[string]string{setting.TakesDeadLetters: "true"}
 	t, err := m.topic(ctx, name)
 	isNew := false
 	if err == nil && t == nil {
@@ -333,14 +340,14 @@ func (m *maker) ensureDeadTopic(ctx context.Context, partitions int32) error {
 	}
 	if !isNew {
 		has, err := m.configs(ctx, kmsg.ConfigResourceTypeTopic, name)
-		if err == nil && has[configTakesDead].value != "true" {
+		if err == nil && has[setting.TakesDeadLetters].value != "true" {
 			err = m.setConfigs(ctx, kmsg.ConfigResourceTypeTopic, name, takes, false)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	begun, err := m.begun(ctx, name)
+	begun, _, err := m.begun(ctx, name)
 	if err != nil || len(begun[name]) > 0 {
 		return err
 	}
@@ -348,7 +355,7 @@ func (m *maker) ensureDeadTopic(ctx context.Context, partitions int32) error {
 	if err != nil {
 		return err
 	}
-	changes := maps.Clone(keepJobs)
+	changes := setting.ForNew(setting.KeepsJobs)
 	maps.DeleteFunc(changes, func(name, _ string) bool { _, known := has[name]; return !known })
 	if err := m.setConfigs(ctx, kmsg.ConfigResourceTypeGroupConfig, name, changes, false); err != nil {
 		return err

@@ -13,6 +13,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // Refusal is a broker's error about a topic or a group.
@@ -47,18 +49,14 @@ func refusal(verb string, kind kmsg.ConfigResourceType, name string, code int16,
 	return r
 }
 
-// Topic describes a topic. When a topic is created, 0 selects the brokers' default.
-type Topic struct {
-	Name                 string
-	ID                   [16]byte
-	Partitions, Replicas int32
+// brokers sends the requests that make a queue.
+type brokers struct {
+	to     kmsg.Requestor
+	dryRun bool // they only validate changes
 }
 
-// brokers sends the requests that make a queue.
-type brokers struct{ to kmsg.Requestor }
-
 // topic describes a topic. It returns nil if the topic does not exist.
-func (b brokers) topic(ctx context.Context, name string) (*Topic, error) {
+func (b brokers) topic(ctx context.Context, name string) (*queuewire.Topic, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
 	resp, err := req.RequestWith(ctx, b.to)
@@ -70,7 +68,7 @@ func (b brokers) topic(ctx context.Context, name string) (*Topic, error) {
 			return nil, refusal("describe", kmsg.ConfigResourceTypeTopic, name, t.ErrorCode, nil)
 		}
 		if t.ErrorCode == 0 && len(t.Partitions) > 0 {
-			return &Topic{name, t.TopicID, int32(len(t.Partitions)), int32(len(t.Partitions[0].Replicas))}, nil
+			return &queuewire.Topic{Name: name, ID: t.TopicID, Partitions: int32(len(t.Partitions)), Replicas: int32(len(t.Partitions[0].Replicas))}, nil
 		}
 	}
 	return nil, nil
@@ -78,7 +76,7 @@ func (b brokers) topic(ctx context.Context, name string) (*Topic, error) {
 
 // awaitTopic describes a topic that was just created. It polls, because the broker that answers may
 // not know the topic yet.
-func (b brokers) awaitTopic(ctx context.Context, name string) (*Topic, error) {
+func (b brokers) awaitTopic(ctx context.Context, name string) (*queuewire.Topic, error) {
 	again := time.NewTicker(50 * time.Millisecond)
 	defer again.Stop()
 	for {
@@ -95,7 +93,7 @@ func (b brokers) awaitTopic(ctx context.Context, name string) (*Topic, error) {
 
 // createTopic creates a topic, or only validates the request. It returns nil if the topic exists
 // already.
-func (b brokers) createTopic(ctx context.Context, t Topic, configs map[string]string, validateOnly bool) (*Topic, error) {
+func (b brokers) createTopic(ctx context.Context, t queuewire.Topic, configs map[string]string, validateOnly bool) (*queuewire.Topic, error) {
 	asked := kmsg.NewCreateTopicsRequestTopic()
 	asked.Topic, asked.NumPartitions, asked.ReplicationFactor = t.Name, -1, -1
 	if t.Partitions != 0 {
@@ -108,7 +106,7 @@ func (b brokers) createTopic(ctx context.Context, t Topic, configs map[string]st
 		asked.Configs = append(asked.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Topics, req.ValidateOnly, req.TimeoutMillis = append(req.Topics, asked), validateOnly, 15_000
+	req.Topics, req.ValidateOnly, req.TimeoutMillis = append(req.Topics, asked), validateOnly || b.dryRun, answerMillis
 	resp, err := req.RequestWith(ctx, b.to)
 	if err != nil {
 		return nil, fmt.Errorf("create topic %s: %w", t.Name, err)
@@ -125,7 +123,7 @@ func (b brokers) createTopic(ctx context.Context, t Topic, configs map[string]st
 	}
 	// The response has the numbers of partitions and replicas only if the user may describe the
 	// topic's configs.
-	return &Topic{t.Name, r.TopicID, max(r.NumPartitions, t.Partitions), max(int32(r.ReplicationFactor), t.Replicas)}, nil
+	return &queuewire.Topic{Name: t.Name, ID: r.TopicID, Partitions: max(r.NumPartitions, t.Partitions), Replicas: max(int32(r.ReplicationFactor), t.Replicas)}, nil
 }
 
 // config is the value of a config, and whether somebody has set it for this resource.
@@ -158,34 +156,39 @@ func (b brokers) configs(ctx context.Context, kind kmsg.ConfigResourceType, name
 	return found, nil
 }
 
-// setting returns a broker config, from the first broker that answers. told is false if none does,
-// for example because the user may not read broker configs.
-func (b brokers) setting(ctx context.Context, name string) (c config, told bool) {
+// setting returns a broker config, from the first broker that answers. Fanfold tells those that a queue
+// needs to every user. told is false if other brokers do not know it, or refuse the user.
+func (b brokers) setting(ctx context.Context, name string) (c config, told bool, err error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{}
 	resp, err := req.RequestWith(ctx, b.to)
 	if err != nil {
-		return c, false
+		return c, false, fmt.Errorf("ask for the config %s: %w", name, err)
 	}
 	for _, broker := range resp.Brokers {
-		if found, err := b.configs(ctx, kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(broker.NodeID)), name); err == nil {
+		var found map[string]config
+		found, err = b.configs(ctx, kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(broker.NodeID)), name)
+		if err == nil || errors.Is(err, kerr.ClusterAuthorizationFailed) {
 			c, told = found[name]
-			break
+			return c, told, nil
 		}
 	}
-	return c, told
+	return c, false, err
 }
 
-func (b brokers) setConfigs(ctx context.Context, kind kmsg.ConfigResourceType, name string, values map[string]string, validateOnly bool) error {
-	if len(values) == 0 {
+func (b brokers) setConfigs(ctx context.Context, kind kmsg.ConfigResourceType, name string, values map[string]string, validateOnly bool, unset ...string) error {
+	if len(values)+len(unset) == 0 {
 		return nil
 	}
 	asked := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kind, ResourceName: name}
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		asked.Configs = append(asked.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Value: kmsg.StringPtr(values[key])})
 	}
+	for _, key := range unset {
+		asked.Configs = append(asked.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Op: kmsg.IncrementalAlterConfigOpDelete})
+	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.Resources, req.ValidateOnly = append(req.Resources, asked), validateOnly
+	req.Resources, req.ValidateOnly = append(req.Resources, asked), validateOnly || b.dryRun
 	resp, err := req.RequestWith(ctx, b.to)
 	if err != nil {
 		return fmt.Errorf("set configs of %s: %w", name, err)
@@ -198,31 +201,25 @@ func (b brokers) setConfigs(ctx context.Context, kind kmsg.ConfigResourceType, n
 	return nil
 }
 
-// NotShareError says that the name is in use by a group that is not a share group.
-type NotShareError struct{ Group, Type string }
-
-func (e *NotShareError) Error() string {
-	return fmt.Sprintf("group %q exists and is no share group, but of the type %s", e.Group, e.Type)
-}
-
 // begun returns the partitions for which a share group has offsets, or may have, by topic. The brokers
 // also list a partition if setting its first offset was interrupted. That one is left out, but not its topic.
-func (b brokers) begun(ctx context.Context, group string) (map[string][]int32, error) {
+func (b brokers) begun(ctx context.Context, group string) (_ map[string][]int32, access queuewire.GroupAccess, _ error) {
 	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
 	req.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: group}}
 	resp, err := req.RequestWith(ctx, b.to)
 	if errors.Is(err, kerr.GroupAuthorizationFailed) { // the FindCoordinator request was refused
-		return nil, refusal("describe", kmsg.ConfigResourceTypeGroupConfig, group, kerr.GroupAuthorizationFailed.Code, nil)
+		return nil, access, refusal("describe", kmsg.ConfigResourceTypeGroupConfig, group, kerr.GroupAuthorizationFailed.Code, nil)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("look at group %s: %w", group, err)
+		return nil, access, fmt.Errorf("look at group %s: %w", group, err)
 	}
 	found := map[string][]int32{}
 	for i := range resp.Groups {
 		g := &resp.Groups[i]
 		if g.ErrorCode != 0 && g.ErrorCode != kerr.GroupIDNotFound.Code {
-			return nil, refusal("describe", kmsg.ConfigResourceTypeGroupConfig, group, g.ErrorCode, g.ErrorMessage)
+			return nil, access, refusal("describe", kmsg.ConfigResourceTypeGroupConfig, group, g.ErrorCode, g.ErrorMessage)
 		}
+		access = queuewire.GroupAccessOf(&g.UnknownTags)
 		for _, t := range g.Topics {
 			partitions := found[t.Topic]
 			for _, p := range t.Partitions {
@@ -233,13 +230,13 @@ func (b brokers) begun(ctx context.Context, group string) (map[string][]int32, e
 			found[t.Topic] = partitions
 		}
 	}
-	if len(found) > 0 {
-		return found, nil
+	if len(found) > 0 || access.HiddenTopics {
+		return found, access, nil
 	}
-	return nil, b.refuseOtherType(ctx, group)
+	return nil, access, b.refuseOtherType(ctx, group)
 }
 
-// refuseOtherType returns a [*NotShareError] if a group of another type has that name.
+// refuseOtherType returns an error if a group of another type has that name.
 func (b brokers) refuseOtherType(ctx context.Context, group string) error {
 	// The error code is the same for a group of another type and for none, and only the message tells
 	// them apart. If it is not the known one, the list of all groups decides.
@@ -257,7 +254,7 @@ func (b brokers) refuseOtherType(ctx context.Context, group string) error {
 	}
 	for _, g := range resp.Groups {
 		if g.Group == group && g.GroupType != "" && !strings.EqualFold(g.GroupType, "share") {
-			return &NotShareError{group, strings.ToLower(g.GroupType)}
+			return queuewire.Fail(kerr.InvalidRequest, queuewire.NotShareGroup, "group %q exists and is no share group, but of the type %s", group, strings.ToLower(g.GroupType))
 		}
 	}
 	return nil
@@ -269,9 +266,9 @@ const (
 	atOldest = -2
 )
 
-// offsets returns the first or the end offset of each partition, as at says. With an error, it
+// offsets returns the offset of each partition at a timestamp, or −1. With an error, it
 // still returns the offsets that it got.
-func (b brokers) offsets(ctx context.Context, t *Topic, at int64) (map[int32]int64, error) {
+func (b brokers) offsets(ctx context.Context, t *queuewire.Topic, at int64) (map[int32]int64, error) {
 	list := kmsg.NewListOffsetsRequestTopic()
 	list.Topic = t.Name
 	for p := range t.Partitions {
@@ -286,8 +283,31 @@ func (b brokers) offsets(ctx context.Context, t *Topic, at int64) (map[int32]int
 	if listed != nil {
 		for _, topic := range listed.Topics {
 			for _, p := range topic.Partitions {
-				found[p.Partition], err = max(p.Offset, 0), cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
+				found[p.Partition], err = p.Offset, cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
 			}
+		}
+	}
+	return found, err
+}
+
+// offsetsAt returns the offsets of a position. They may be below the oldest record, but not beyond the end.
+func (b brokers) offsetsAt(ctx context.Context, t *queuewire.Topic, at queuewire.Position) (map[int32]int64, error) {
+	if at.Kind == queuewire.AtBeginning {
+		return nil, nil
+	}
+	found, err := b.offsets(ctx, t, atEnd)
+	var atTime map[int32]int64
+	if err == nil && at.Kind == queuewire.AtTime {
+		atTime, err = b.offsets(ctx, t, max(at.N, 0))
+	}
+	for p, end := range found {
+		switch {
+		case at.Kind == queuewire.AtOffset:
+			found[p] = min(at.N, end)
+		case at.Kind == queuewire.BeforeEnd:
+			found[p] = end - at.N
+		case at.Kind == queuewire.AtTime && atTime[p] >= 0:
+			found[p] = atTime[p]
 		}
 	}
 	return found, err
@@ -296,14 +316,14 @@ func (b brokers) offsets(ctx context.Context, t *Topic, at int64) (map[int32]int
 // begin sets the group's start offset in the partitions that are not in begun: to the offset in
 // first, or else to the oldest record. If the group has members, the broker refuses that. This is
 // no error, because their first fetch sets the offsets.
-func (b brokers) begin(ctx context.Context, t *Topic, group string, begun []int32, first map[int32]int64) error {
+func (b brokers) begin(ctx context.Context, t *queuewire.Topic, group string, begun []int32, first map[int32]int64) error {
 	moved := kmsg.AlterShareGroupOffsetsRequestTopic{Topic: t.Name}
 	for p := range t.Partitions {
 		if !slices.Contains(begun, p) {
 			moved.Partitions = append(moved.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p})
 		}
 	}
-	if len(moved.Partitions) == 0 {
+	if len(moved.Partitions) == 0 || b.dryRun {
 		return nil
 	}
 	// Ignore errors: a new partition may have no leader yet, and offset 0 then means the oldest
@@ -311,7 +331,7 @@ func (b brokers) begin(ctx context.Context, t *Topic, group string, begun []int3
 	starts, _ := b.offsets(ctx, t, atOldest)
 	for i := range moved.Partitions {
 		p := &moved.Partitions[i]
-		p.StartOffset = max(starts[p.Partition], first[p.Partition])
+		p.StartOffset = max(0, starts[p.Partition], first[p.Partition])
 	}
 	req := kmsg.NewPtrAlterShareGroupOffsetsRequest()
 	req.GroupID, req.Topics = group, append(req.Topics, moved)

@@ -21,7 +21,7 @@ func (l listedOffsets) Request(context.Context, kmsg.Request) (kmsg.Response, er
 // A creation that is repeated must set the offset that the first one has not. It must leave a partition
 // alone of which nothing is known now, or finished jobs would run again.
 func TestPartitionWithoutOffsetHasNotBegun(t *testing.T) {
-	begun, err := brokers{listedOffsets{
+	begun, _, err := brokers{to: listedOffsets{
 		{Partition: 0, StartOffset: 0},
 		{Partition: 1, StartOffset: -1},
 		{Partition: 2, StartOffset: -1, ErrorCode: kerr.LeaderNotAvailable.Code},

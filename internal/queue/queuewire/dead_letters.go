@@ -1,6 +1,8 @@
 package queuewire
 
-import "encoding/base64"
+import (
+	"encoding/base64"
+)
 
 // The headers that say where a dead letter comes from. All of them are text. The first six are
 // Kafka's (KIP-1191).
@@ -22,9 +24,6 @@ const (
 	// DeadNoCopy says why a dead letter has no copy of a record that is still in its topic.
 	DeadNoCopy = DeadPrefix + "copy.error"
 )
-
-// ConfigDeadLettersTo is the config of a group that says what its dead-letter topic is: topic, queue or router.
-const ConfigDeadLettersTo = "fanfold.dead.letters.to"
 
 // TopicIDText returns a topic's id as DeadTopicID has it, which is how Kafka's tools print it.
 func TopicIDText(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }

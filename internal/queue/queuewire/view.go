@@ -52,7 +52,7 @@ type Counts struct {
 	Dead    int64 // given up, but not in the dead-letter topic yet
 	// Oldest is the timestamp of the first unfinished record, as its batch says. It is zero
 	// if there is none.
-	Oldest time.Time
+	Oldest time.Time `json:"-"` // JSON has no years beyond 9999, and a record may
 
 	Blocked int64 // behind a record with their key, or behind an open transaction
 	// Unread is how many offsets the broker has yet to read for their delays and keys. Their
@@ -111,6 +111,7 @@ type Run struct {
 	Until       time.Time // when a Locked or Delayed state ends
 	Member      string    // for Locked: the member that holds the lock
 	Reason      string    // why it is Dead, or for which limit a Ready one waits
+	Worker      string    // who that member is, if that is known; it is not encoded
 }
 
 // Look asks for a View of each partition of a group. Each lists no more than runs ranges of
@@ -208,7 +209,7 @@ func ViewOf(partition *kmsg.Tags) (v View, ok bool, err error) {
 			}
 			v.Runs = make([]Run, n)
 			for i := range v.Runs {
-				v.Runs[i] = Run{r.int64(), r.int64(), State(r.Uint8()), int16(r.Uint16()), r.time(), r.text(), r.text()}
+				v.Runs[i] = Run{r.int64(), r.int64(), State(r.Uint8()), int16(r.Uint16()), r.time(), r.text(), r.text(), ""}
 				r.tags()
 			}
 			if len(r.Rest) > 0 {

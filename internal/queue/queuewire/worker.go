@@ -15,11 +15,8 @@ const (
 	tagBackoff     = 10001 // int8 of such a group too: 0
 )
 
-// ConfigReset is the config of a group that says where it begins.
-const ConfigReset = "share.auto.offset.reset"
-
 // BeginOldest marks a group in an IncrementalAlterConfigs request that sets no configs for it. The
-// broker then sets [ConfigReset] to earliest, unless the group has a value of its own, and marks
+// broker then sets setting.Reset to earliest, unless the group has a value of its own, and marks
 // the group in its response too. Other brokers ignore the mark.
 func BeginOldest(resource *kmsg.Tags) { resource.Set(tagBeginOldest, []byte{0}) }
 

@@ -66,6 +66,8 @@ type Limits struct {
 	// Exact is Kafka's acquire mode record_limit: never more than MaxRecords. Otherwise whole
 	// record batches are added until MaxRecords is reached or passed.
 	Exact bool
+	// Prefetches says that the member may take records long before it starts them (service.go).
+	Prefetches bool
 	// BatchRecords is the preferred size of a Delivery. A Delivery ends with the first record batch
 	// that brings it to this size. Clients acknowledge a Delivery as a whole.
 	BatchRecords int
@@ -172,7 +174,7 @@ func (p *Partition) owner(h holder) *owner {
 	if p.idle != nil && p.idle.holder == h {
 		return p.idle
 	}
-	return &owner{holder: h, runs: map[*run]struct{}{}}
+	return &owner{holder: h, runs: map[*run]struct{}{}, service: newService(h.member)}
 }
 
 // acquisition holds the progress of one call of Acquire.
@@ -296,6 +298,7 @@ func (a *acquisition) lock(r *run, first, last int64) int64 {
 	a.alone = most > 0
 	last = first + n - 1
 	count := min(r.deliveries, maxDeliveries-1) + 1
+	a.owner.beginService(a.p.now, first, a.limits.Prefetches)
 	a.p.changeInMemory(first, last, func(r *run) {
 		r.status, r.deliveries, r.owner, r.lock, r.since = Acquired, count, a.owner, a.p.after(cmp.Or(a.limits.Lock, a.p.cfg.LockDuration)), a.p.now
 	})

@@ -20,6 +20,7 @@ type Counters struct {
 	// up to and including WorkBounds[i]. The last entry counts longer times.
 	Work        [len(WorkBounds) + 1]int64
 	WorkSeconds float64 // the sum of those times
+	Served      Served
 }
 
 // WorkBounds are the upper bounds, in seconds, of the time from acquiring a record to
@@ -46,6 +47,7 @@ func (c *Counters) Add(d *Counters) {
 		c.Work[i] += n
 	}
 	c.WorkSeconds += d.WorkSeconds
+	c.Served.Add(d.Served)
 }
 
 // TakeCounters returns the counters and sets them to 0.
@@ -91,11 +93,14 @@ func (p *Partition) count(first, last int64, t Type) {
 		return
 	}
 	for r := range overlapping(p.runs.at, first, last) {
+		if r.owner != nil {
+			p.countService(r, max(r.first, first), min(r.last, last))
+		}
 		if r.since == 0 {
 			continue // acquired before this node became the leader
 		}
 		records := min(r.last, last) - max(r.first, first) + 1
-		seconds := time.Duration(p.now - r.since).Seconds()
+		seconds := p.secondsSince(r.since)
 		i := 0
 		for i < len(WorkBounds) && seconds > WorkBounds[i] {
 			i++

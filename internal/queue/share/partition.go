@@ -47,10 +47,12 @@ type Partition struct {
 	pages *spill.Store
 	err   error // the first error from reading a page
 
-	born     time.Time     // instant 0
-	now      instant       // the time of the last call
-	wallZero int64         // the wall-clock time of instant 0 as of that call, in Unix nanoseconds
-	step     time.Duration // see StepClock
+	born     time.Time                     // instant 0
+	now      instant                       // the time of the last call
+	wallZero int64                         // the wall-clock time of instant 0 as of that call, in Unix nanoseconds
+	step     time.Duration                 // see StepClock
+	stalls   func(time.Time) time.Duration // see FollowStalls
+	stalled  time.Duration                 // its last result
 
 	start, end   int64
 	logStart     int64 // the log has no records below this offset
@@ -115,6 +117,7 @@ type owner struct {
 	runs      map[*run]struct{}
 	records   int64
 	unrenewed int64 // records whose locks it has not extended
+	service   service
 }
 
 // New makes a partition from its stored state. Records between the batches of the state,

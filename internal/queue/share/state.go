@@ -116,3 +116,11 @@ func (b Batch) from(offset int64) Batch {
 	}
 	return b
 }
+
+// Removal returns the first save of a session, which deletes the state unless a later session has begun.
+func Removal(k Key, epoch int32, session uint64) Save {
+	return Save{Key: k, Epoch: epoch, Session: session, Number: 1, Reset: true, Changes: State{Start: -1}}
+}
+
+// Removes reports whether s is a [Removal].
+func (s *Save) Removes() bool { return s.Reset && s.Changes.Start < 0 }

@@ -64,6 +64,12 @@ func (p *Partition) heldFor(d time.Duration) int64 {
 // cannot set the machine's clock.
 func (p *Partition) StepClock(by time.Duration) { p.step = by }
 
+// FollowStalls has locks last longer by the time in which the process stands still from now on. No member can
+// renew or acknowledge meanwhile. total returns the sum of all stalls up to a time.
+func (p *Partition) FollowStalls(now time.Time, total func(time.Time) time.Duration) {
+	p.stalls, p.stalled = total, total(now)
+}
+
 // longestSleep limits how far ahead Deadline may be, because the wall clock may be set meanwhile.
 const longestSleep = time.Hour
 
@@ -126,6 +132,12 @@ func (p *Partition) endDelay(r *run, wall int64) {
 }
 
 func (p *Partition) setClock(now time.Time) {
+	if p.stalls != nil {
+		if total := p.stalls(now); total > p.stalled {
+			p.ExtendLocks(total - p.stalled)
+			p.stalled = total
+		}
+	}
 	before := p.wallZero
 	p.now = max(1, instant(now.Sub(p.born)))
 	p.wallZero = now.UnixNano() + int64(p.step) - int64(p.now)

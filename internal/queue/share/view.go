@@ -32,6 +32,18 @@ func (p *Partition) Has(member string) (all, unrenewed int64) {
 	return 0, 0
 }
 
+// HasSince returns when a member acquired the first of its records. For a lock of an earlier leader, that is
+// when this partition was made.
+func (p *Partition) HasSince(member string) time.Time {
+	first := p.now
+	if o := p.owners[holder{member: member}]; o != nil {
+		for r := range o.runs {
+			first = min(first, r.since)
+		}
+	}
+	return p.wall(first)
+}
+
 // Renewed returns how many acquired records have locks that their members have extended.
 func (p *Partition) Renewed() (records int64) {
 	for h, o := range p.owners {

@@ -12,6 +12,11 @@ func (h *Hub) now() time.Time { return time.Now().Add(time.Duration(h.ahead.Load
 // Now returns the time by the hub's clock.
 func (h *Hub) Now() time.Time { return h.now() }
 
+// stalled returns for how long the process has stood still, up to a time by the hub's clock.
+func (h *Hub) stalled(now time.Time) time.Duration {
+	return h.cfg.Stalls.Total(now.Add(-time.Duration(h.ahead.Load())))
+}
+
 // Advance moves the hub's clock forward by d, so that tests need not wait for locks and delays. The
 // delay of a record that is published afterwards starts at the new time.
 func (h *Hub) Advance(d time.Duration) {

@@ -17,6 +17,22 @@ import (
 // A router may send each dead letter to other topics, so no single producer can number them. They are
 // written at least once: a new leader writes again what its predecessor has not confirmed.
 
+// Pass sends a dead letter to queues that are no topics. The dead letter stays until arrived has returned nil.
+type Pass func(context.Context) (arrived func() error)
+
+func passAll(ctx context.Context, passes []Pass) error {
+	results := make([]func() error, len(passes))
+	for i, pass := range passes {
+		results[i] = pass(ctx)
+	}
+	for _, arrived := range results {
+		if err := arrived(); err != nil {
+			return fmt.Errorf("pass to a queue in memory: %w", err)
+		}
+	}
+	return nil
+}
+
 // routed is the dead letters of one step that go to one partition.
 type routed struct {
 	to      Place
@@ -54,8 +70,8 @@ func (p *Partition) route(ctx context.Context, place Place, pr share.Producer, d
 			return false, fmt.Errorf("topic %q: %w", one.to.Name, err)
 		}
 	}
-	for _, pass := range passes {
-		pass(ctx)
+	if err := passAll(ctx, passes); err != nil {
+		return false, err
 	}
 	last := dead[n-1].Number
 	p.withShare(func(s *share.Partition) {
@@ -69,7 +85,7 @@ func (p *Partition) route(ctx context.Context, place Place, pr share.Producer, d
 
 // routes asks the router about the first n dead letters, as many as fit into a batch. unrouted is how
 // many of them go nowhere.
-func (p *Partition) routes(place Place, dead []share.DeadLetter, now int64) (all []*routed, passes []func(context.Context), n int, unrouted int64, err error) {
+func (p *Partition) routes(place Place, dead []share.DeadLetter, now int64) (all []*routed, passes []Pass, n int, unrouted int64, err error) {
 	var source recordReader
 	defer source.close()
 	byTopic := map[[16]byte]*routed{}

@@ -48,7 +48,7 @@ type Place struct {
 	Queue bool
 	// Route, if not nil, returns the places of each dead letter. Topic and Partition do not count then.
 	// pass, if not nil, hands the dead letter to something that is no topic.
-	Route func(*record.Record) (places []Place, pass func(context.Context), err error)
+	Route func(*record.Record) (places []Place, pass Pass, err error)
 }
 
 // deadLetterWriter is the progress of writing one share partition's dead letters. It is not stored.

@@ -265,10 +265,10 @@ func deadLetterHub(t testing.TB, store Store, deadTopic DeadLetters) *Hub {
 	t.Helper()
 	return New(Config{
 		Store: store, DeadLetters: deadTopic, MaxPartitions: 10, Logger: slog.New(slog.DiscardHandler),
-		Group: func(string) share.Config {
+		Rules: func(share.Key) share.Config {
 			return share.Config{LockDuration: time.Minute, DeliveryLimit: 2, MaxAcquired: 1000, DeadLetters: true}
 		},
-		Begin: func(context.Context, share.Key, Log) (int64, error) { return 0, nil },
+		Begin: func(context.Context, share.Key, Log, bool) (int64, error) { return 0, nil },
 	})
 }
 

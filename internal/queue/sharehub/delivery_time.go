@@ -46,6 +46,22 @@ func deliveryTime(headers []record.RecordHeader, published time.Time) (at time.T
 	return at.Add(laterStep - time.Nanosecond).Truncate(laterStep), err
 }
 
+// CheckDelay returns why a queue could not read the delay in a record's headers, or nil.
+func CheckDelay(headers []record.RecordHeader) error {
+	for _, h := range headers {
+		if string(h.Key) != deliverAt {
+			continue
+		}
+		if n, err := strconv.ParseInt(string(h.Value), 10, 64); err == nil && n >= 1e15 { // a queue would wait for maxLater
+			return fmt.Errorf("header %s: %d looks like microseconds or nanoseconds since 1970; write milliseconds", h.Key, n)
+		}
+	}
+	if _, err := deliveryTime(headers, time.Now()); !errors.Is(err, errTooLate) {
+		return err
+	}
+	return nil
+}
+
 // longestTime limits the bytes of a delay header's value, because error messages quote it.
 const longestTime = 100
 

@@ -84,7 +84,7 @@ func delayedJobs(t *testing.T, jobs *testLog, codec record.Codec, records int, d
 func workOnce(t *testing.T, jobs *testLog, store *testStore) (got []int64, held int64) {
 	t.Helper()
 	hub := deadLetterHub(t, store, nil)
-	hub.cfg.Group = func(string) share.Config {
+	hub.cfg.Rules = func(share.Key) share.Config {
 		return share.Config{LockDuration: time.Minute, DeliveryLimit: 5, MaxAcquired: 1000, Later: true}
 	}
 	p, err := hub.Partition(share.Key{Group: "workers"}, jobs)

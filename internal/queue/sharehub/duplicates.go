@@ -189,7 +189,7 @@ func (p *Partition) freeLostIDs(from int64) error { return p.freeIDs(from, p.epo
 
 // freeIDs frees the ids of the records from an offset on. A second call with the same number does nothing.
 func (p *Partition) freeIDs(from int64, number int32) error {
-	window := p.hub.cfg.Group(p.key.Group).Dedup.Window
+	window := p.hub.cfg.Rules(p.key).Dedup.Window
 	if window == 0 {
 		return nil
 	}

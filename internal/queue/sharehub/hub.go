@@ -13,6 +13,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/spill"
+	"github.com/fanfold/fanfold/internal/stall"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -46,14 +47,17 @@ type Config struct {
 	DeadLetters DeadLetters
 	// Limiter may be nil if no group has limits or deduplication.
 	Limiter Limiter
-	// Group returns the current configs of a group.
-	Group func(group string) share.Config
-	// Begin returns the offset at which a group begins if it has no state of a partition.
-	Begin func(ctx context.Context, k share.Key, l Log) (int64, error)
+	// Rules returns the current configs of a share partition's queue.
+	Rules func(share.Key) share.Config
+	// Begin returns the offset at which a group begins if it has no state of a partition, or
+	// ErrReset if it does not begin. member says that a member of the group has asked.
+	Begin func(ctx context.Context, k share.Key, l Log, member bool) (int64, error)
 	// TransactionOpen finds out whether a transaction that acknowledges records is still open, and
 	// tries until ctx ends. If it returns false, all share partitions have been told the
 	// transaction's outcome.
 	TransactionOpen func(ctx context.Context, k share.Key, t share.Transaction) (bool, error)
+	// Stalls has the time that does not count against locks. It may be nil.
+	Stalls *stall.Clock
 	// MaxPartitions is how many share partitions a node may have.
 	MaxPartitions int
 	Logger        *slog.Logger
@@ -158,9 +162,8 @@ func (h *Hub) all() []*Partition {
 // not exist yet, it is created, and its state is loaded.
 func (h *Hub) Partition(k share.Key, l Log) (*Partition, error) { return h.partition(k, l, false) }
 
-// Existing is like Partition, but the group does not begin with the partition if it has no state of
-// it. The share partition is discarded then. So a caller that is no member of the group cannot bring
-// a deleted queue back.
+// Existing is like Partition, for a caller that is no member of the group. It cannot bring a deleted
+// queue back: see Config.Begin.
 func (h *Hub) Existing(k share.Key, l Log) (*Partition, error) { return h.partition(k, l, true) }
 
 func (h *Hub) partition(k share.Key, l Log, existing bool) (*Partition, error) {
@@ -204,14 +207,15 @@ func (h *Hub) Find(k share.Key) *Partition {
 	return h.mu.partitions[k]
 }
 
-var errReset = protocol.Errorf(kerr.LeaderNotAvailable, "an administrator has changed the state of the group in the partition")
+// ErrReset is why a share partition is discarded after its queue was rewound or deleted.
+var ErrReset = protocol.Errorf(kerr.LeaderNotAvailable, "an administrator has changed the state of the group in the partition")
 
 // Reset throws a share partition away, because its state was changed in the store. The next
 // request loads it again.
 func (h *Hub) Reset(k share.Key) {
 	if p := h.Find(k); p != nil {
 		p.mu.Lock()
-		p.discard(errReset)
+		p.discard(ErrReset)
 		p.unlock()
 	}
 }
@@ -255,16 +259,10 @@ func (h *Hub) ofGroup(group string) []*Partition {
 }
 
 func (h *Hub) reconfigure(all []*Partition) {
-	of := map[string]share.Config{}
 	for _, p := range all {
-		cfg, known := of[p.key.Group]
-		if !known {
-			cfg = h.cfg.Group(p.key.Group)
-			of[p.key.Group] = cfg
-		}
 		p.mu.Lock()
 		if p.mu.share != nil {
-			p.configure(cfg)
+			p.configure(h.cfg.Rules(p.key))
 		}
 		p.unlock()
 	}

@@ -3,6 +3,7 @@ package sharehub
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -18,11 +19,11 @@ func (p *Partition) load() {
 	case err != nil:
 	case known:
 		err = p.checkState(state)
-	case p.existing:
-		err = errReset
 	default:
 		var start int64
-		start, err = p.hub.cfg.Begin(p.ctx, p.key, p.log)
+		if start, err = p.hub.cfg.Begin(p.ctx, p.key, p.log, !p.existing); errors.Is(err, ErrReset) {
+			p.hub.cfg.Store.Save(p.ctx, share.Removal(p.key, p.epoch, p.session), func(error) {}) // the load has left an empty state
+		}
 		state = &share.Stored{Pages: p.hub.cfg.Pages}
 		state.Apply(share.State{Start: start})
 	}
@@ -31,14 +32,17 @@ func (p *Partition) load() {
 	defer p.unlock()
 	switch {
 	case p.mu.gone != nil:
-	case err == errReset:
+	case errors.Is(err, ErrReset):
 		p.discard(err)
 	case err != nil:
 		// After this error clients look for the leader again, and come back.
 		p.discard(protocol.Errorf(kerr.KafkaStorageError, "the state of the share group cannot be read: %v", err))
 	default:
-		cfg := p.hub.cfg.Group(p.key.Group)
+		cfg := p.hub.cfg.Rules(p.key)
 		p.mu.share = share.Restore(p.hub.now(), p.hub.clockStep(), cfg, state)
+		if p.hub.cfg.Stalls != nil {
+			p.mu.share.FollowStalls(p.hub.now(), p.hub.stalled)
+		}
 		p.configure(cfg)
 		if !known || state.Epoch != 0 && state.Epoch != p.epoch {
 			p.mu.share.Begin() // this also stores that the state was checked in this epoch
@@ -64,7 +68,7 @@ func (p *Partition) Refresh(ctx context.Context) error {
 	err := p.usable()
 	if err == nil {
 		p.mu.stuckAt = 0 // the log may be readable again
-		p.configure(p.hub.cfg.Group(p.key.Group))
+		p.configure(p.hub.cfg.Rules(p.key))
 	}
 	return err
 }

@@ -43,7 +43,7 @@ func newRig(t *testing.T, store *testStore, l Log, cfg share.Config) *rig {
 	cfg.LockDuration, cfg.MaxAcquired = 30*time.Second, 2000
 	r := &rig{t: t, cfg: cfg}
 	hub := deadLetterHub(t, store, &testDeadTopic{t: t, logs: [2]*testLog{newTestLog(t), newTestLog(t)}, takes: 1 << 20, last: map[int64]int32{}})
-	hub.cfg.Group = func(string) share.Config { return r.cfg }
+	hub.cfg.Rules = func(share.Key) share.Config { return r.cfg }
 	t.Cleanup(hub.Close)
 	var err error
 	if r.Partition, err = hub.Partition(share.Key{Group: "workers"}, l); err != nil {
@@ -145,7 +145,7 @@ func TestRestoreFreesIDs(t *testing.T) {
 			hub := deadLetterHub(t, store, nil)
 			defer hub.Close()
 			hub.cfg.Limiter = claimed
-			hub.cfg.Group = func(string) share.Config {
+			hub.cfg.Rules = func(share.Key) share.Config {
 				return share.Config{LockDuration: time.Minute, MaxAcquired: 10, Dedup: limiter.Dedup{Window: time.Hour}}
 			}
 			if _, err := hub.Partition(share.Key{Group: "workers"}, restoredLog{jobs, 1}); err != nil {

@@ -50,7 +50,7 @@ func orderByKey(t *testing.T, seed uint64) {
 			t.Fatalf("%d of %d records are done", done, batches*size)
 		}
 		hub := deadLetterHub(t, store, nil)
-		hub.cfg.Group = func(string) share.Config {
+		hub.cfg.Rules = func(share.Key) share.Config {
 			return share.Config{LockDuration: time.Minute, MaxAcquired: 1000, Ordered: true}
 		}
 		p, err := hub.Partition(share.Key{Group: "workers"}, jobs)

@@ -138,6 +138,7 @@ const memberGone = 30 * time.Second
 // mu.
 func (p *Partition) limits(now time.Time, f *Fetch) share.Limits {
 	l := f.Limits
+	l.Prefetches = f.Pace != nil
 	if !p.mu.config.Paced {
 		return l
 	}

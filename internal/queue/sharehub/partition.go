@@ -39,7 +39,7 @@ type Partition struct {
 
 	session uint64 // random; lets the store refuse late writes of a discarded Partition
 
-	// existing is set if the state must be stored already: see Hub.Existing.
+	// existing is set if no member has asked for it: see Hub.Existing.
 	existing bool
 
 	counters *counters

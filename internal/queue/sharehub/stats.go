@@ -3,7 +3,6 @@ package sharehub
 import (
 	"hash/fnv"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,6 +38,9 @@ type Stats struct {
 	// Leases is how many of these members are leases. Leasing says that one has asked for jobs lately.
 	Leases  int
 	Leasing bool
+	// Gateways has the hash of each of these leases that stands for AMQP's consumers. Serving lacks their jobs.
+	Gateways []uint64
+	Serving  share.Serving
 }
 
 // leasingFor is how long a take shows that there is a worker. It is longer than a long poll.
@@ -148,7 +150,7 @@ func (p *Partition) timeOfStart(start int64) time.Time {
 	return at
 }
 
-// stats returns the partition's counts and start offset, and adds Running, Renewed, Busy and Leases to s.
+// stats returns the partition's counts and start offset, and adds what workers hold to s.
 func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
 	p.mu.Lock()
 	defer p.unlock()
@@ -164,12 +166,17 @@ func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
 	s.Running += p.mu.share.Running(p.hub.now())
 	if s.Busy != nil {
 		s.Renewed += p.mu.share.Renewed()
+		s.Serving.Add(p.mu.share.Serving())
 		for member := range p.mu.share.Owners {
 			h := fnv.New64a()
 			_, _ = h.Write([]byte(member)) // never fails
 			s.Busy[h.Sum64()] = true
-			if strings.HasPrefix(member, queuewire.LeasePrefix) {
+			kind := share.KindOf(member)
+			if kind != share.Member {
 				s.Leases++
+			}
+			if kind == share.Gateway {
+				s.Gateways = append(s.Gateways, h.Sum64())
 			}
 		}
 	}

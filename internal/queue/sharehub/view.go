@@ -210,3 +210,19 @@ func (p *Partition) changeDurably(ctx context.Context, change func(s *share.Part
 		return errors.New("the change is not stored yet")
 	}
 }
+
+// EachOwner calls visit for each member that has records of a queue, in each partition that this node leads.
+// visit must not block.
+func (h *Hub) EachOwner(q Queue, visit func(member string, records int64, since time.Time)) {
+	for _, p := range h.ofGroup(q.Group) {
+		if p.key.Topic != q.Topic || !p.Current() {
+			continue
+		}
+		p.mu.Lock()
+		for member := range p.mu.share.Owners {
+			records, _ := p.mu.share.Has(member)
+			visit(member, records, p.mu.share.HasSince(member))
+		}
+		p.mu.Unlock()
+	}
+}

@@ -248,6 +248,18 @@ func (m *Machine) Peek(t machine.Token, key share.Key, out *machine.Effects) {
 	out.Answer(t, p.loaded())
 }
 
+// Abandoned reports whether a state was loaded before some time, and has never begun. The Save removes it,
+// unless a leader uses it first.
+func (m *Machine) Abandoned(key share.Key, before time.Time) (share.Save, bool) {
+	p := m.partitions[key]
+	if p == nil || p.state.Start() != notBegun || p.created >= before.UnixMilli() {
+		return share.Save{}, false
+	}
+	removal := share.Removal(key, p.leaderEpoch, p.session)
+	removal.Number += p.saved
+	return removal, true
+}
+
 // notBegun is the start offset of a share partition until its leader has chosen one.
 const notBegun = -1
 
@@ -259,18 +271,18 @@ func (m *Machine) Save(now time.Time, t machine.Token, s share.Save, out *machin
 	case changeBytes(&s.Changes) > maxRecordBytes:
 		out.Answer(t, protocol.Errorf(kerr.MessageTooLarge, "%d changes of a share partition are too many for one write", len(s.Changes.Batches)))
 		return
-	case p == nil:
+	case s.Removes() && (p == nil || p.session == s.Session && p.saved < s.Number):
+		m.Delete(t, s.Key, out)
+		return
+	case p == nil: // each session begins with a Load
+		out.Answer(t, protocol.Errorf(kerr.FencedStateEpoch, "the state was deleted since the partition's leader has loaded it"))
+		return
 	case s.Epoch < p.leaderEpoch:
 		out.Answer(t, p.fenced(s.Epoch))
 		return
-	case s.Epoch == p.leaderEpoch && p.session != 0 && s.Session != p.session:
+	case s.Removes(), s.Epoch == p.leaderEpoch && p.session != 0 && s.Session != p.session:
 		out.Answer(t, protocol.Errorf(kerr.FencedStateEpoch, "the partition's leader has loaded the state anew since"))
 		return
-	}
-	if p == nil {
-		p = m.begin(s.Key)
-		p.created = now.UnixMilli()
-		s.Reset = true
 	}
 	if s.Epoch == p.leaderEpoch && s.Number <= p.saved {
 		out.Answer(t, nil)

@@ -1,6 +1,7 @@
 package sharestate
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -55,7 +56,15 @@ func (l *topic) loadAs(k share.Key, epoch int32, session uint64) Loaded {
 	return l.step(func(out *machine.Effects) { l.m.Load(l.now, token{}, k, epoch, session, out) }).(Loaded)
 }
 
+// save loads a state first if there is none, as a leader does.
 func (l *topic) save(s share.Save) error {
+	if l.m.partitions[s.Key] == nil {
+		l.loadAs(s.Key, s.Epoch, s.Session)
+	}
+	return l.saveLate(s)
+}
+
+func (l *topic) saveLate(s share.Save) error {
 	err, _ := l.step(func(out *machine.Effects) { l.m.Save(l.now, token{}, s, out) }).(error)
 	return err
 }
@@ -322,5 +331,32 @@ func TestLoadWaitsForAMajority(t *testing.T) {
 		if l.loadAs(key(1), 5, session+1); len(l.records) == before {
 			t.Errorf("session %d is answered at once", session+1)
 		}
+	}
+}
+
+// Neither a late save of a deleted queue nor its late removal reaches the next queue.
+func TestRemovalNeedsItsSession(t *testing.T) {
+	l, k := newTopic(t), key(0)
+	save := func(session uint64) error {
+		return l.saveLate(share.Save{Key: k, Epoch: 1, Session: session, Number: 1, Changes: share.State{Start: 5}})
+	}
+	l.loadAs(k, 1, 1)
+	l.loadAs(k, 1, 2)
+	ask, err := ParseAsk(AppendSave(nil, share.Removal(k, 1, 2)))
+	if err := cmp.Or(err, l.saveLate(ask.Save)); err != nil {
+		t.Fatal(err)
+	}
+	if save(1) == nil || len(l.m.partitions) > 0 {
+		t.Error("a late save has brought the state back")
+	}
+	l.loadAs(k, 1, 3)
+	if err := save(3); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		if l.saveLate(ask.Save) == nil || len(l.m.partitions) == 0 {
+			t.Error("a late removal has deleted the next state")
+		}
+		l.replay()
 	}
 }

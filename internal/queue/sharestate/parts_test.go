@@ -111,7 +111,7 @@ func TestChangeLargerThanABatchIsRefused(t *testing.T) {
 	for offset := range int64(2300) {
 		s.Changes.Batches = append(s.Changes.Batches, share.Batch{First: offset, Last: offset, Status: share.Archiving, Reason: reason})
 	}
-	if err := l.save(s); !errors.Is(err, kerr.MessageTooLarge) || len(l.records) > 0 {
+	if err := l.saveLate(s); !errors.Is(err, kerr.MessageTooLarge) || len(l.records) > 0 {
 		t.Errorf("%v, and %d records", err, len(l.records))
 	}
 }

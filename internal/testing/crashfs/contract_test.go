@@ -19,6 +19,7 @@ import (
 func eachFS(t *testing.T, test func(t *testing.T, fsys vfs.FS, dir string)) {
 	noErrors := func(crashfs.Op) error { return nil }
 	t.Run("fs=os", func(t *testing.T) { test(t, vfs.OS, t.TempDir()) })
+	t.Run("fs=rooted", func(t *testing.T) { test(t, vfs.Rooted, t.TempDir()) })
 	t.Run("fs=mem", func(t *testing.T) {
 		m := crashfs.NewMem(crashfs.MemOptions{})
 		must(t, m.MkdirAll("/data"))

@@ -33,6 +33,9 @@ type MemOptions struct {
 
 	// Now is the clock of the modification times; nil means time.Now.
 	Now func() time.Time
+
+	// Unix allows the calls that otherwise fail with ErrWindows.
+	Unix bool
 }
 
 // Mem is a file system in memory that knows what would survive a loss of power. For each
@@ -57,6 +60,8 @@ type Mem struct {
 	dirtyFiles dirtyList
 	dirtyDirs  dirtyList
 	locked     []*memNode
+
+	handles map[*memNode]int // how often each file is open
 
 	volumes []memVolume
 }
@@ -131,6 +136,9 @@ func (m *Mem) findParent(name string) (*memNode, string, error) {
 	if !dir.isDir() {
 		return nil, "", syscall.ENOTDIR
 	}
+	if m.windowsRefusesName(parts[last]) {
+		return nil, "", ErrWindows
+	}
 	return dir, parts[last], m.works(dir)
 }
 
@@ -145,7 +153,15 @@ func (m *Mem) Create(name string) (vfs.File, error) {
 	if dir.entries[base] != nil {
 		return nil, pathError("create", name, fs.ErrExist)
 	}
-	return &memFile{fs: m, node: m.addFile(dir, base), name: name, writable: true}, nil
+	return m.newHandle(m.addFile(dir, base), name, true), nil
+}
+
+func (m *Mem) newHandle(n *memNode, name string, writable bool) *memFile {
+	if m.handles == nil {
+		m.handles = map[*memNode]int{}
+	}
+	m.handles[n]++
+	return &memFile{fs: m, node: n, name: name, writable: writable}
 }
 
 func (m *Mem) addFile(dir *memNode, base string) *memNode {
@@ -161,8 +177,8 @@ func (m *Mem) Open(name string) (vfs.File, error) { return m.open(name, false) }
 func (m *Mem) OpenReadWrite(name string) (vfs.File, error) { return m.open(name, true) }
 
 func (m *Mem) open(name string, writable bool) (vfs.File, error) {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	n, err := m.find(name)
 	if err == nil && n.isDir() {
 		err = syscall.EISDIR
@@ -172,7 +188,7 @@ func (m *Mem) open(name string, writable bool) (vfs.File, error) {
 	if err != nil {
 		return nil, pathError("open", name, err)
 	}
-	return &memFile{fs: m, node: n, name: name, writable: writable}, nil
+	return m.newHandle(n, name, writable), nil
 }
 
 // Remove implements [vfs.FS].
@@ -188,6 +204,8 @@ func (m *Mem) Remove(name string) error {
 			err = syscall.EBUSY
 		case len(n.entries) > 0:
 			err = syscall.ENOTEMPTY
+		case m.windowsRefusesRemove(n):
+			err = ErrWindows
 		}
 	}
 	if err != nil {
@@ -224,6 +242,9 @@ func (m *Mem) removeTree(dir *memNode, name string) (err error) {
 	}
 	for _, below := range n.names() {
 		err = cmp.Or(m.removeTree(n, below), err)
+	}
+	if m.windowsRefusesRemove(n) {
+		return ErrWindows
 	}
 	if n.mounted {
 		return syscall.EBUSY
@@ -269,6 +290,8 @@ func (m *Mem) rename(oldName, newName string) error {
 		return syscall.ENOTDIR
 	case n.isDir() && n.holds(newDir):
 		return fs.ErrInvalid
+	case m.windowsRefusesRename(n, target, oldDir == newDir):
+		return ErrWindows
 	}
 	m.change(
 		nameChange{dir: oldDir, name: oldBase},
@@ -288,6 +311,9 @@ func (m *Mem) MkdirAll(dir string) error {
 	for _, part := range splitPath(dir) {
 		next := n.entries[part]
 		if next == nil {
+			if m.windowsRefusesName(part) {
+				return pathError("mkdir", dir, ErrWindows)
+			}
 			if err := m.works(n); err != nil {
 				return pathError("mkdir", dir, err)
 			}

@@ -109,6 +109,9 @@ func (f *memFile) Sync() error {
 	if err := f.usable("sync", false, 0); err != nil {
 		return err
 	}
+	if !f.writable && !f.fs.opts.Unix {
+		return pathError("sync", f.name, ErrWindows)
+	}
 	f.fs.syncFile(f.node)
 	return nil
 }
@@ -131,5 +134,9 @@ func (f *memFile) Close() error {
 		return err
 	}
 	f.closed = true
+	f.fs.handles[f.node]--
+	if f.fs.handles[f.node] == 0 {
+		delete(f.fs.handles, f.node)
+	}
 	return nil
 }

@@ -339,7 +339,7 @@ func describeModel(n *modelNode, path string) string {
 func TestMemAgainstModel(t *testing.T) {
 	longtest.Check(t, func(t *rapid.T) {
 		s := &machine{
-			mem:  crashfs.NewMem(crashfs.MemOptions{SectorBytes: modelSector}),
+			mem:  crashfs.NewMem(crashfs.MemOptions{SectorBytes: modelSector, Unix: true}),
 			root: newModelDir(),
 		}
 		t.Repeat(map[string]func(*rapid.T){

@@ -41,6 +41,27 @@ func sources(t *testing.T, dir string) string {
 	return all.String()
 }
 
+// testSources is the text of all tests of the main module.
+func testSources(t *testing.T) string {
+	t.Helper()
+	var all strings.Builder
+	err := filepath.WalkDir(repository, func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.Name() == "interop" {
+			return fs.SkipDir
+		}
+		if err != nil || d.IsDir() || !strings.HasSuffix(path, "_test.go") {
+			return err
+		}
+		text, err := os.ReadFile(path)
+		all.Write(text)
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all.String()
+}
+
 // found is the set of what a pattern's first group matches.
 func found(text, pattern string) map[string]bool {
 	set := map[string]bool{}
@@ -86,8 +107,8 @@ var documents = func() []string {
 // TestNamedTestsExist checks the tests and their variables that documents tell
 // to run.
 func TestNamedTestsExist(t *testing.T) {
-	all := testSources(t)
-	tests, variables := found(all, `(?m)^func (Test\w+)\(`), found(all, `"(FANFOLD_[A-Z_]+)"`)
+	tests := found(testSources(t), `(?m)^func (Test\w+)\(`)
+	variables := found(sources(t, "internal/testing/longtest"), `"(FANFOLD_[A-Z_]+)"`)
 	for _, document := range documents {
 		text := codeOf(readText(t, document))
 		for name := range found(text, `\b(Test[A-Z]\w+)`) {

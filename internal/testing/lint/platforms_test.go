@@ -24,11 +24,9 @@ var platforms = []string{"linux/amd64", "linux/arm64", "darwin/amd64", "darwin/a
 
 // TestOtherPlatforms checks the types of all packages and their tests as the
 // compiler would for each platform, from source: that takes seconds, where to
-// build what they depend on takes minutes. FANFOLD_PLATFORMS asks for it.
+// build what they depend on takes minutes.
 func TestOtherPlatforms(t *testing.T) {
-	if !longtest.Full("FANFOLD_PLATFORMS") {
-		t.Skip("set FANFOLD_PLATFORMS")
-	}
+	longtest.FromCI(t, "it reads all source five times")
 	for _, platform := range platforms {
 		if platform == runtime.GOOS+"/"+runtime.GOARCH {
 			continue // the compiler does it
@@ -59,7 +57,7 @@ type listed struct {
 // listPackages returns the packages of the module, their tests, and all that
 // they import, which come before them.
 func listPackages(system, arch string) (packages []listed, err error) {
-	cmd := exec.Command("go", "list", "-deps", "-test", "-json=ImportPath,Dir,GoFiles,ImportMap,Module", "./...")
+	cmd := exec.Command("go", "list", "-tags=processes", "-deps", "-test", "-json=ImportPath,Dir,GoFiles,ImportMap,Module", "./...")
 	cmd.Dir = repository
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+system, "GOARCH="+arch)
 	var stderr strings.Builder

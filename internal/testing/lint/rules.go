@@ -22,9 +22,9 @@ var layers = [][]string{
 	{"broker"},
 	{"internal/web"},
 	{"internal/gateway"},
-	{"internal/queue/front"},
+	{"internal/admin/inprocess"},
 	{"bench", "internal/queue/worker"},
-	{"client", "internal/admin"},
+	{"client", "internal/admin", "internal/queue/queueapi"},
 	{"internal/queue"},
 	{"internal/coordinators"},
 	{"internal/peercall"},
@@ -33,8 +33,10 @@ var layers = [][]string{
 	{"cluster", "coordinator", "partition", "replication"},
 	{"log", "internal/auth", "internal/machine", "internal/telemetry"},
 	{"protocol", "internal/files", "internal/queue/queuewire"},
-	{"internal/text", "internal/vfs", "internal/wire"},
-	{"internal/binread", "internal/invariants", "internal/lock", "internal/wait"},
+	{"internal/queue/setting"},
+	{"internal/stall", "internal/text", "internal/vfs", "internal/wire"},
+	{"internal/binread", "internal/budget", "internal/errno", "internal/invariants", "internal/lock", "internal/wait"},
+	{"internal/stress"},
 }
 
 // testTools is the tree that every test may import.
@@ -69,7 +71,7 @@ var barriers = []struct {
 	{
 		from:   []string{"client"},
 		to:     []string{"cluster", "coordinator", "internal/auth", "internal/queue"},
-		except: []string{"client/fanfoldtest", "internal/queue/queuemake", "internal/queue/queuewire"},
+		except: []string{"client/fanfoldtest", "internal/queue/queuemake", "internal/queue/queuewire", "internal/queue/setting"},
 		why:    "a program that uses the library should not link the broker",
 	},
 	{

@@ -7,51 +7,49 @@ import (
 )
 
 func TestHowMuch(t *testing.T) {
-	t.Setenv("FANFOLD_KILLS", "")
-	want := map[bool]int{false: 6, true: 2}[invariants.Enabled]
-	if n := Count(t, "FANFOLD_KILLS", 6); n != want {
-		t.Errorf("%d without the variable, want %d", n, want)
-	}
-	if n := Times(t, "FANFOLD_KILLS", 6); n != want {
-		t.Errorf("%d times without the variable, want %d", n, want)
-	}
-	if Full("FANFOLD_KILLS") {
-		t.Error("full without the variable")
-	}
-	t.Setenv("FANFOLD_KILLS", "50")
-	if !Full("FANFOLD_KILLS") {
-		t.Error("not full with the variable")
-	}
-	if n := Count(t, "FANFOLD_KILLS", 6); n != 50 {
-		t.Errorf("%d with the variable, want its 50", n)
-	}
-	if n := Times(t, "FANFOLD_KILLS", 6); n != 300 {
-		t.Errorf("%d with the variable, want 50 times 6", n)
+	for tier, want := range map[string]struct{ size, underRace, ran int }{
+		"": {6, 2, 0}, "quick": {6, 2, 0}, "ci": {20, 4, 1}, "long": {50, 50, 2},
+	} {
+		t.Setenv(tierVariable, tier)
+		if n := Size(t, 6, 20, 50); n != want.size {
+			t.Errorf("tier %q: the size is %d, want %d", tier, n, want.size)
+		}
+		count := want.size
+		if invariants.Enabled {
+			count = want.underRace
+		}
+		if n := Count(t, 6, 20, 50); n != count {
+			t.Errorf("tier %q: the count is %d, want %d", tier, n, count)
+		}
+		s := &skipCounter{TB: t}
+		FromCI(s, "it is slow")
+		OnlyLong(s, "it is slower")
+		if ran := 2 - s.skips; ran != want.ran || Long() != (tier == "long") {
+			t.Errorf("tier %q: %d of two slow tests run, want %d; Long is %t", tier, ran, want.ran, Long())
+		}
 	}
 }
 
+type skipCounter struct {
+	testing.TB
+	skips int
+}
+
+func (s *skipCounter) Skipf(string, ...any) { s.skips++ }
+
 func TestSeed(t *testing.T) {
-	t.Setenv("FANFOLD_SEED", "")
-	t.Setenv(runSeed, "")
-	if a, b := Seed(t, "FANFOLD_SEED"), Seed(t, "FANFOLD_SEED"); a != b {
-		t.Errorf("the seeds %d and %d without a variable, want the same each time", a, b)
-	}
-	t.Setenv(runSeed, "7")
-	first := Seed(t, "FANFOLD_SEED")
-	if again := Seed(t, "FANFOLD_SEED"); again != first {
-		t.Errorf("%d, then %d, in the same run", first, again)
+	t.Setenv(seedVariable, "")
+	first := Seed(t)
+	if again := Seed(t); again != first {
+		t.Errorf("the seeds %d and %d without the variable, want the same each time", first, again)
 	}
 	t.Run("another test", func(t *testing.T) {
-		if other := Seed(t, "FANFOLD_SEED"); other == first {
+		if other := Seed(t); other == first {
 			t.Errorf("it has the seed %d too", other)
 		}
 	})
-	t.Setenv(runSeed, "8")
-	if other := Seed(t, "FANFOLD_SEED"); other == first {
-		t.Errorf("another run has the seed %d too", other)
-	}
-	t.Setenv("FANFOLD_SEED", "12345678901234567890")
-	if seed := Seed(t, "FANFOLD_SEED"); seed != 12345678901234567890 {
+	t.Setenv(seedVariable, "12345678901234567890")
+	if seed := Seed(t); seed != 12345678901234567890 {
 		t.Errorf("%d is not the variable's", seed)
 	}
 }

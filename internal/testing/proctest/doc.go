@@ -17,4 +17,6 @@
 // [Links] are proxies in front of such processes. They imitate networks that lose or delay what is
 // sent, in one direction or both. They own one goroutine for each proxy and five for each
 // connection. Close waits for all of them.
+//
+// [ReleaseBinary] builds the program of an earlier release from the history of git.
 package proctest

@@ -2,6 +2,7 @@ package proctest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -43,14 +44,15 @@ func Main(program func()) {
 
 // Options says what Start starts.
 type Options struct {
-	Args   []string      // without the program's name
-	Via    []string      // a program that turns into this one, with its arguments, such as ip netns exec NAME; empty: none
-	Env    []string      // NAME=VALUE, in addition to those of this process
-	Drop   string        // the process does not get variables with this prefix; empty: it gets all
-	Dir    string        // working directory; empty: the present one
-	Limit  time.Duration // after this time the process ends itself; zero means two minutes
-	Stdin  io.Reader     // nil: empty
-	Stderr io.Writer     // gets a copy of standard error; may be nil
+	Program string        // another program, which ignores Limit; empty: this test binary
+	Args    []string      // without the program's name
+	Via     []string      // a program that turns into this one, with its arguments, such as ip netns exec NAME; empty: none
+	Env     []string      // NAME=VALUE, in addition to those of this process
+	Drop    string        // the process does not get variables with this prefix; empty: it gets all
+	Dir     string        // working directory; empty: the present one
+	Limit   time.Duration // after this time the process ends itself; zero means two minutes
+	Stdin   io.Reader     // nil: empty
+	Stderr  io.Writer     // gets a copy of standard error; may be nil
 }
 
 // Process is a running or ended process.
@@ -69,7 +71,7 @@ func Start(opts Options) (*Process, error) {
 	if opts.Limit == 0 {
 		opts.Limit = 2 * time.Minute
 	}
-	line := slices.Concat(opts.Via, []string{self}, opts.Args)
+	line := slices.Concat(opts.Via, []string{cmp.Or(opts.Program, self)}, opts.Args)
 	p := &Process{cmd: exec.Command(line[0], line[1:]...), done: make(chan struct{})}
 	p.stdout.changed, p.stderr.changed = make(chan struct{}), make(chan struct{})
 	p.stderr.next = opts.Stderr
@@ -84,7 +86,7 @@ func Start(opts Options) (*Process, error) {
 	}
 	p.cmd.Env = append(append(p.cmd.Env, opts.Env...), limitVariable+"="+opts.Limit.String())
 	if err := p.cmd.Start(); err != nil {
-		return nil, fmt.Errorf("start %s: %w", self, err)
+		return nil, fmt.Errorf("start %s: %w", line[0], err)
 	}
 	go func() {
 		defer close(p.done)

@@ -8,6 +8,8 @@ import (
 	context "context"
 	bench "github.com/fanfold/fanfold/bench"
 	kgo "github.com/twmb/franz-go/pkg/kgo"
+	kmsg "github.com/twmb/franz-go/pkg/kmsg"
+	io "io"
 	net "net"
 	atomic "sync/atomic"
 	time "time"
@@ -21,40 +23,50 @@ var (
 	_ func(ctx context.Context, w bench.Watch, readers [][]bench.Follower, records int64) (bench.Result, error) = bench.ConsumeWith
 	_                                                                                                           = (*bench.Distribution)(nil)
 	_ map[bench.Distribution]bool
-	_ *int64                                                                                                                                                         = &new(bench.Distribution).Count
-	_ *float64                                                                                                                                                       = &new(bench.Distribution).Mean
-	_ *float64                                                                                                                                                       = &new(bench.Distribution).Min
-	_ *float64                                                                                                                                                       = &new(bench.Distribution).P50
-	_ *float64                                                                                                                                                       = &new(bench.Distribution).P90
-	_ *float64                                                                                                                                                       = &new(bench.Distribution).P99
-	_ *float64                                                                                                                                                       = &new(bench.Distribution).P999
-	_ *float64                                                                                                                                                       = &new(bench.Distribution).P9999
-	_ *float64                                                                                                                                                       = &new(bench.Distribution).Max
-	_ func(ctx context.Context, l bench.Load) (bench.Result, error)                                                                                                  = bench.Exchange
-	_ func(ctx context.Context, l bench.Load, dial func(ctx context.Context, number int) (bench.Exchanger, error)) (bench.Result, error)                             = bench.ExchangeWith
-	_                                                                                                                                                                = (*bench.Exchanger)(nil)
-	_ func(bench.Exchanger) error                                                                                                                                    = bench.Exchanger.Close
-	_ func(bench.Exchanger, []byte) error                                                                                                                            = bench.Exchanger.Exchange
-	_ func(ctx context.Context, l bench.Load) (dial func(ctx context.Context, number int) (bench.Exchanger, error), err error)                                       = bench.Exchangers
-	_ func(ctx context.Context, q bench.Queue, records int, every int) error                                                                                         = bench.FillDelayed
-	_ func(ctx context.Context, address string, topic string, partition int32, create bool) error                                                                    = bench.FirstAck
-	_ func(ctx context.Context, q bench.Queue) (time.Duration, error)                                                                                                = bench.FirstDelivery
-	_ func(ctx context.Context, brokers []string, topic string, group string) (time.Duration, error)                                                                 = bench.FirstRecord
-	_                                                                                                                                                                = (*bench.Follower)(nil)
-	_ func(bench.Follower) error                                                                                                                                     = bench.Follower.Close
-	_ func(bench.Follower) (value []byte, err error)                                                                                                                 = bench.Follower.Next
-	_                                                                                                                                                                = (*bench.GroupLoad)(nil)
-	_ *[]string                                                                                                                                                      = &new(bench.GroupLoad).Brokers
-	_ *string                                                                                                                                                        = &new(bench.GroupLoad).Group
-	_ *string                                                                                                                                                        = &new(bench.GroupLoad).Topic
-	_ *int32                                                                                                                                                         = &new(bench.GroupLoad).Partitions
-	_ *int                                                                                                                                                           = &new(bench.GroupLoad).Members
-	_ *int                                                                                                                                                           = &new(bench.GroupLoad).Rounds
-	_ *bench.Watch                                                                                                                                                   = &new(bench.GroupLoad).Watch
-	_                                                                                                                                                                = (*bench.GroupResult)(nil)
-	_ *time.Duration                                                                                                                                                 = &new(bench.GroupResult).Join
-	_ *[]time.Duration                                                                                                                                               = &new(bench.GroupResult).Rebalances
+	_ *int64                                                                                                                             = &new(bench.Distribution).Count
+	_ *float64                                                                                                                           = &new(bench.Distribution).Mean
+	_ *float64                                                                                                                           = &new(bench.Distribution).Min
+	_ *float64                                                                                                                           = &new(bench.Distribution).P50
+	_ *float64                                                                                                                           = &new(bench.Distribution).P90
+	_ *float64                                                                                                                           = &new(bench.Distribution).P99
+	_ *float64                                                                                                                           = &new(bench.Distribution).P999
+	_ *float64                                                                                                                           = &new(bench.Distribution).P9999
+	_ *float64                                                                                                                           = &new(bench.Distribution).Max
+	_ func(ctx context.Context, l bench.Load) (bench.Result, error)                                                                      = bench.Exchange
+	_ func(ctx context.Context, l bench.Load, dial func(ctx context.Context, number int) (bench.Exchanger, error)) (bench.Result, error) = bench.ExchangeWith
+	_                                                                                                                                    = (*bench.Exchanger)(nil)
+	_ func(bench.Exchanger) error                                                                                                        = bench.Exchanger.Close
+	_ func(bench.Exchanger, []byte) error                                                                                                = bench.Exchanger.Exchange
+	_ func(ctx context.Context, l bench.Load) (dial func(ctx context.Context, number int) (bench.Exchanger, error), err error)           = bench.Exchangers
+	_ func(ctx context.Context, q bench.Queue, records int, every int) error                                                             = bench.FillDelayed
+	_ func(ctx context.Context, address string, topic string, partition int32, create bool) error                                        = bench.FirstAck
+	_ func(ctx context.Context, q bench.Queue) (time.Duration, error)                                                                    = bench.FirstDelivery
+	_ func(ctx context.Context, brokers []string, topic string, group string) (time.Duration, error)                                     = bench.FirstRecord
+	_                                                                                                                                    = (*bench.Follower)(nil)
+	_ func(bench.Follower) error                                                                                                         = bench.Follower.Close
+	_ func(bench.Follower) (value []byte, err error)                                                                                     = bench.Follower.Next
+	_                                                                                                                                    = (*bench.GroupLoad)(nil)
+	_ *[]string                                                                                                                          = &new(bench.GroupLoad).Brokers
+	_ *string                                                                                                                            = &new(bench.GroupLoad).Group
+	_ *string                                                                                                                            = &new(bench.GroupLoad).Topic
+	_ *int32                                                                                                                             = &new(bench.GroupLoad).Partitions
+	_ *int                                                                                                                               = &new(bench.GroupLoad).Members
+	_ *int                                                                                                                               = &new(bench.GroupLoad).Rounds
+	_ *bench.Watch                                                                                                                       = &new(bench.GroupLoad).Watch
+	_                                                                                                                                    = (*bench.GroupResult)(nil)
+	_ *time.Duration                                                                                                                     = &new(bench.GroupResult).Join
+	_ *[]time.Duration                                                                                                                   = &new(bench.GroupResult).Rebalances
+	_                                                                                                                                    = (*bench.HTTPQueue)(nil)
+	_ map[bench.HTTPQueue]bool
+	_ *string                                                                                                                                                        = &new(bench.HTTPQueue).Address
+	_ *string                                                                                                                                                        = &new(bench.HTTPQueue).Name
+	_ func(*bench.HTTPQueue, context.Context, int) error                                                                                                             = (*bench.HTTPQueue).Create
+	_ func(*bench.HTTPQueue, context.Context) (io.Closer, error)                                                                                                     = (*bench.HTTPQueue).Poll
+	_ func(*bench.HTTPQueue, context.Context, int) (bench.Exchanger, error)                                                                                          = (*bench.HTTPQueue).Publisher
+	_ func(*bench.HTTPQueue, context.Context, int) ([]bench.Follower, error)                                                                                         = (*bench.HTTPQueue).Workers
 	_ func(ctx context.Context, l bench.MembersLoad) error                                                                                                           = bench.HoldGroup
+	_                                                                                                                                                                = (*bench.Job)(nil)
+	_                                                                                                                                                                = (*func(number int64) (key []byte, headers []kmsg.Header))((*bench.Job)(nil))
 	_ func(ctx context.Context, l bench.Load, readerCount int, background ...bench.Load) (bench.Result, error)                                                       = bench.Latency
 	_ func(ctx context.Context, l bench.Load, dial func(ctx context.Context, number int) (bench.Exchanger, error), readers [][]bench.Follower) (bench.Result, error) = bench.LatencyWith
 	_                                                                                                                                                                = (*bench.Live)(nil)
@@ -75,6 +87,7 @@ var (
 	_ *int32                                                                  = &new(bench.Load).BatchBytes
 	_ *int                                                                    = &new(bench.Load).InFlight
 	_ *bool                                                                   = &new(bench.Load).RoundRobin
+	_ *bench.Job                                                              = &new(bench.Load).Job
 	_ *time.Duration                                                          = &new(bench.Load).Warmup
 	_ *time.Duration                                                          = &new(bench.Load).Duration
 	_ *bench.Watch                                                            = &new(bench.Load).Watch
@@ -111,6 +124,8 @@ var (
 	_ *int                                                                    = &new(bench.Queue).Poll
 	_ *bool                                                                   = &new(bench.Queue).Delays
 	_ *bool                                                                   = &new(bench.Queue).Paced
+	_ *map[string]string                                                      = &new(bench.Queue).Configs
+	_ *bench.Job                                                              = &new(bench.Queue).Job
 	_                                                                         = (*bench.Reading)(nil)
 	_ *[]string                                                               = &new(bench.Reading).Brokers
 	_ *[]kgo.Opt                                                              = &new(bench.Reading).Options

@@ -61,6 +61,7 @@ var (
 	_                                        = (*broker.HTTPConfig)(nil)
 	_ map[broker.HTTPConfig]bool
 	_ *string               = &new(broker.HTTPConfig).Address
+	_ *net.Listener         = &new(broker.HTTPConfig).Listener
 	_ **prometheus.Registry = &new(broker.HTTPConfig).Registry
 	_ **slog.Logger         = &new(broker.HTTPConfig).Logger
 	_ *string               = &new(broker.HTTPConfig).Keystore
@@ -144,7 +145,7 @@ var (
 	_                                                                                                                           = (*broker.Node)(nil)
 	_ func(broker.Node, int32) bool                                                                                             = broker.Node.Alive
 	_ func(broker.Node, context.Context) (int64, error)                                                                         = broker.Node.AllocateProducerID
-	_ func(broker.Node, context.Context, int32, []broker.Position) []broker.Backlog                                             = broker.Node.Backlogs
+	_                                                                                                                           = broker.Node.Backlogs
 	_ func(broker.Node) <-chan struct{}                                                                                         = broker.Node.Changed
 	_ func(broker.Node) string                                                                                                  = broker.Node.ClusterID
 	_ func(broker.Node) configs.BrokerConfig                                                                                    = broker.Node.Configs
@@ -156,15 +157,15 @@ var (
 	_ func(broker.Node, context.Context, [16]byte, int32) error                                                                 = broker.Node.Force
 	_ func(broker.Node, context.Context, [16]byte, int32) error                                                                 = broker.Node.ForceEmpty
 	_ func(broker.Node) *cluster.Image                                                                                          = broker.Node.Image
-	_ func(broker.Node, [16]byte, int32) broker.Leadership                                                                      = broker.Node.Leader
-	_ func(broker.Node) []broker.LogDir                                                                                         = broker.Node.LogDirs
+	_                                                                                                                           = broker.Node.Leader
+	_                                                                                                                           = broker.Node.LogDirs
 	_ func(broker.Node, [16]byte, int32) error                                                                                  = broker.Node.Lost
 	_ func(broker.Node) int32                                                                                                   = broker.Node.NodeID
 	_ func(broker.Node, context.Context, cluster.Command) (cluster.Result, error)                                               = broker.Node.Propose
-	_ func(broker.Node, context.Context, [16]byte, int32) (broker.Quorum, error)                                                = broker.Node.Quorum
+	_                                                                                                                           = broker.Node.Quorum
 	_ func(broker.Node, [16]byte, int32, int32, int64) bool                                                                     = broker.Node.Reaches
 	_ func(broker.Node) error                                                                                                   = broker.Node.Ready
-	_ func(broker.Node, [16]byte, int32) (broker.Replica, error)                                                                = broker.Node.Replica
+	_                                                                                                                           = broker.Node.Replica
 	_ func(broker.Node, context.Context, int32, []replication.GroupID) (left int64, sizes []int64, err error)                   = broker.Node.Room
 	_ func(broker.Node, context.Context, [16]byte, int32) error                                                                 = broker.Node.WaitReady
 	_                                                                                                                           = (*broker.NodeOptions)(nil)
@@ -176,6 +177,7 @@ var (
 	_ *map[string]string                                                                                                        = &new(broker.NodeOptions).Static
 	_                                                                                                                           = &new(broker.NodeOptions).Peers
 	_                                                                                                                           = &new(broker.NodeOptions).FS
+	_ *int                                                                                                                      = &new(broker.NodeOptions).MaxOpenFiles
 	_ *func(dir string) (total int64, free int64, err error)                                                                    = &new(broker.NodeOptions).Space
 	_ *func() time.Time                                                                                                         = &new(broker.NodeOptions).Now
 	_ *func(what string)                                                                                                        = &new(broker.NodeOptions).Waits
@@ -232,99 +234,29 @@ var (
 	_ func(broker.Replica, partition.Waiter, int64)                                          = broker.Replica.Watch
 	_                                                                                        = (*broker.ReplicaLog)(nil)
 	_ map[broker.ReplicaLog]bool
-	_ *uint64                                     = &new(broker.ReplicaLog).Incarnation
-	_ *uint64                                     = &new(broker.ReplicaLog).LastTerm
-	_ *uint64                                     = &new(broker.ReplicaLog).Index
-	_                                             = (*broker.Server)(nil)
-	_ func(*broker.Server, string) net.Addr       = (*broker.Server).Addr
-	_ func(*broker.Server, context.Context) error = (*broker.Server).Close
-	_ func(*broker.Server) int64                  = (*broker.Server).ConnectionMemory
-	_ func(*broker.Server) int                    = (*broker.Server).Connections
-	_ func(*broker.Server) int64                  = (*broker.Server).QueueMemory
-	_ func(*broker.Server) <-chan struct{}        = (*broker.Server).QueueMemoryChanged
-	_ func(*broker.Server, broker.Node)           = (*broker.Server).Serve
-	_ func(*broker.Server, context.Context) error = (*broker.Server).WaitTokenKeys
-	_ func(*broker.Server, context.Context)       = (*broker.Server).WatchCertificates
-	_                                             = (*broker.StoppedMetadata)(nil)
+	_ *uint64                                            = &new(broker.ReplicaLog).Incarnation
+	_ *uint64                                            = &new(broker.ReplicaLog).LastTerm
+	_ *uint64                                            = &new(broker.ReplicaLog).Index
+	_                                                    = (*broker.Server)(nil)
+	_ func(*broker.Server, string) net.Addr              = (*broker.Server).Addr
+	_ func(*broker.Server, context.Context) error        = (*broker.Server).Close
+	_ func(*broker.Server) int64                         = (*broker.Server).ConnectionMemory
+	_ func(*broker.Server) int                           = (*broker.Server).Connections
+	_                                                    = (*broker.Server).ForWeb
+	_                                                    = (*broker.Server).Gate
+	_ func(*broker.Server) int64                         = (*broker.Server).QueueMemory
+	_ func(*broker.Server) <-chan struct{}               = (*broker.Server).QueueMemoryChanged
+	_                                                    = (*broker.Server).Queues
+	_ func(*broker.Server, broker.Node)                  = (*broker.Server).Serve
+	_ func(*broker.Server, func() int) (room func() int) = (*broker.Server).ShareFiles
+	_ func(*broker.Server, context.Context) error        = (*broker.Server).WaitTokenKeys
+	_ func(*broker.Server, context.Context)              = (*broker.Server).WatchCertificates
+	_                                                    = (*broker.StoppedMetadata)(nil)
 	_ map[broker.StoppedMetadata]bool
 	_ *int32  = &new(broker.StoppedMetadata).NodeID
 	_ *uint64 = &new(broker.StoppedMetadata).Term
 	_ *uint64 = &new(broker.StoppedMetadata).Index
 )
-
-type brokerNode struct{}
-
-var _ broker.Node = brokerNode{}
-
-func (brokerNode) Alive(node int32) bool { panic("never called") }
-
-func (brokerNode) AllocateProducerID(ctx context.Context) (int64, error) { panic("never called") }
-
-func (brokerNode) Backlogs(ctx context.Context, node int32, from []broker.Position) []broker.Backlog {
-	panic("never called")
-}
-
-func (brokerNode) Changed() <-chan struct{} { panic("never called") }
-
-func (brokerNode) ClusterID() string { panic("never called") }
-
-func (brokerNode) Configs() configs.BrokerConfig { panic("never called") }
-
-func (brokerNode) Confirmed(topic [16]byte, partition int32) bool { panic("never called") }
-
-func (brokerNode) Controller() int32 { panic("never called") }
-
-func (brokerNode) Doubt(topic [16]byte, partition int32) { panic("never called") }
-
-func (brokerNode) Elect(ctx context.Context, topic [16]byte, partition int32) error {
-	panic("never called")
-}
-
-func (brokerNode) Fetched(topic [16]byte, partition int32) int64 { panic("never called") }
-
-func (brokerNode) Force(ctx context.Context, topic [16]byte, partition int32) error {
-	panic("never called")
-}
-
-func (brokerNode) ForceEmpty(ctx context.Context, topic [16]byte, partition int32) error {
-	panic("never called")
-}
-
-func (brokerNode) Image() *cluster.Image { panic("never called") }
-
-func (brokerNode) Leader(topic [16]byte, partition int32) broker.Leadership { panic("never called") }
-
-func (brokerNode) LogDirs() []broker.LogDir { panic("never called") }
-
-func (brokerNode) Lost(topic [16]byte, partition int32) error { panic("never called") }
-
-func (brokerNode) NodeID() int32 { panic("never called") }
-
-func (brokerNode) Propose(ctx context.Context, cmd cluster.Command) (cluster.Result, error) {
-	panic("never called")
-}
-
-func (brokerNode) Quorum(ctx context.Context, topic [16]byte, partition int32) (broker.Quorum, error) {
-	panic("never called")
-}
-
-func (brokerNode) Reaches(topic [16]byte, partition int32, node int32, offset int64) bool {
-	panic("never called")
-}
-
-func (brokerNode) Ready() error { panic("never called") }
-
-func (brokerNode) Replica(topic [16]byte, partition int32) (broker.Replica, error) {
-	panic("never called")
-}
-
-func (brokerNode) Room(ctx context.Context, node int32, of []replication.GroupID) (left int64, sizes []int64, err error) {
-	panic("never called")
-}
-
-func (brokerNode) WaitReady(ctx context.Context, topic [16]byte, from int32) error {
-	panic("never called")
-}
 
 type brokerReplica struct{}
 

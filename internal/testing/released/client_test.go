@@ -67,6 +67,7 @@ var (
 	_ *string                                                                                       = &new(client.Envelope).Correlation
 	_ *string                                                                                       = &new(client.Envelope).Causation
 	_ *error                                                                                        = &client.ErrLost
+	_ *error                                                                                        = &client.ErrQueueFull
 	_ *error                                                                                        = &client.ErrUncertain
 	_ func(ctx context.Context, topic string, e client.Envelope, value any) (client.Message, error) = client.Event
 	_                                                                                               = (*client.Failed)(nil)
@@ -98,6 +99,8 @@ var (
 	_ *[]client.Header                                                                          = &new(client.Message).Headers
 	_ *string                                                                                   = &new(client.Message).ID
 	_ *time.Duration                                                                            = &new(client.Message).Delay
+	_ *uint8                                                                                    = &new(client.Message).Priority
+	_ *time.Duration                                                                            = &new(client.Message).TTL
 	_ *int32                                                                                    = &new(client.Message).Partition
 	_ *int64                                                                                    = &new(client.Message).Offset
 	_ *time.Time                                                                                = &new(client.Message).Time
@@ -131,7 +134,21 @@ var (
 	_ *int                                                                                      = &new(client.QueueOptions).Partitions
 	_ *int                                                                                      = &new(client.QueueOptions).Replicas
 	_ *map[string]string                                                                        = &new(client.QueueOptions).Configs
+	_ *string                                                                                   = &new(client.QueueOptions).Rate
+	_ *string                                                                                   = &new(client.QueueOptions).KeyRate
+	_ *int                                                                                      = &new(client.QueueOptions).Concurrency
+	_ *int                                                                                      = &new(client.QueueOptions).KeyConcurrency
+	_ *time.Duration                                                                            = &new(client.QueueOptions).DedupWindow
 	_ *bool                                                                                     = &new(client.QueueOptions).NoDeadLetters
+	_ *string                                                                                   = &new(client.QueueOptions).DeadLetterQueue
+	_ *time.Duration                                                                            = &new(client.QueueOptions).TTL
+	_ *bool                                                                                     = &new(client.QueueOptions).TTLHeaders
+	_ *bool                                                                                     = &new(client.QueueOptions).DropExpired
+	_ *int64                                                                                    = &new(client.QueueOptions).MaxMessages
+	_ *int64                                                                                    = &new(client.QueueOptions).MaxBytes
+	_ *bool                                                                                     = &new(client.QueueOptions).DropOldest
+	_ *bool                                                                                     = &new(client.QueueOptions).Priorities
+	_ *bool                                                                                     = &new(client.QueueOptions).Fair
 	_                                                                                           = (*client.Receiver)(nil)
 	_ map[client.Receiver]bool
 	_ func(*client.Receiver, context.Context) error                    = (*client.Receiver).Close

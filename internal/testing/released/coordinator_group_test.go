@@ -168,6 +168,8 @@ var (
 	_ *bool                                            = &new(group.Topic).Internal
 	_ *[][]string                                      = &new(group.Topic).Racks
 	_ func(*group.Topic) int32                         = (*group.Topic).Partitions
+	_                                                  = (*group.TopicHistory)(nil)
+	_ func(group.TopicHistory, group.Topics) bool      = group.TopicHistory.OnlyAdded
 	_                                                  = (*group.Topics)(nil)
 	_ func(group.Topics, func(name string) bool)       = group.Topics.Names
 	_ func(group.Topics, string) (group.Topic, bool)   = group.Topics.Topic
@@ -192,6 +194,12 @@ func (groupLogs) CheckWanted() { panic("never called") }
 func (groupLogs) LeaderEpoch(topic [16]byte, partition int32) (epoch int32, awaited bool) {
 	panic("never called")
 }
+
+type groupTopicHistory struct{}
+
+var _ group.TopicHistory = groupTopicHistory{}
+
+func (groupTopicHistory) OnlyAdded(earlier group.Topics) bool { panic("never called") }
 
 type groupTopics struct{}
 

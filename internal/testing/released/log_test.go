@@ -158,12 +158,13 @@ var (
 	_ func(*log.Import, log.FilePart, []byte) error = (*log.Import).Write
 	_                                               = (*log.IndexItem)(nil)
 	_ map[log.IndexItem]bool
-	_ *int64  = &new(log.IndexItem).Offset
-	_ *int64  = &new(log.IndexItem).Position
-	_ *uint64 = &new(log.IndexItem).Index
-	_ *int32  = &new(log.IndexItem).LeaderEpoch
-	_ *int64  = &new(log.IndexItem).MaxTimestamp
-	_         = (*log.Item)(nil)
+	_ *int64                 = &new(log.IndexItem).Offset
+	_ *int64                 = &new(log.IndexItem).Position
+	_ *uint64                = &new(log.IndexItem).Index
+	_ *int32                 = &new(log.IndexItem).LeaderEpoch
+	_ *int64                 = &new(log.IndexItem).MaxTimestamp
+	_ func(name string) bool = log.IsWALName
+	_                        = (*log.Item)(nil)
 	_ map[log.Item]bool
 	_ *string                = &new(log.Item).File
 	_ *int64                 = &new(log.Item).Pos
@@ -266,6 +267,7 @@ var (
 	_                  = (*string)((*log.ProblemKind)(nil))
 	_                  = (*log.Range)(nil)
 	_ map[log.Range]bool
+	_ func(*log.Range) *os.File                            = (*log.Range).BorrowFile
 	_ func(*log.Range) int64                               = (*log.Range).EndOffset
 	_ func(*log.Range) (again log.Range, ok bool)          = (*log.Range).Hold
 	_ func(*log.Range, log.Range) (log.Range, bool)        = (*log.Range).Join
@@ -275,12 +277,14 @@ var (
 	_ func(*log.Range) int64                               = (*log.Range).Pos
 	_ func(*log.Range, []byte, int64) (int, error)         = (*log.Range).ReadAt
 	_ func(*log.Range)                                     = (*log.Range).Release
+	_ func(*log.Range)                                     = (*log.Range).ReturnFile
 	_                                                      = (*log.RecordItem)(nil)
 	_ *int64                                               = &new(log.RecordItem).Offset
 	_ *int64                                               = &new(log.RecordItem).Timestamp
 	_ *[]byte                                              = &new(log.RecordItem).Key
 	_ *[]byte                                              = &new(log.RecordItem).Value
 	_ *[]record.RecordHeader                               = &new(log.RecordItem).Headers
+	_                                                      = log.ReplayWAL
 	_                                                      = (*log.Report)(nil)
 	_ *string                                              = &new(log.Report).Dir
 	_ *uint64                                              = &new(log.Report).First
@@ -341,12 +345,13 @@ var (
 	_                                                              = &new(log.SyncConfig).FS
 	_ *string                                                      = &new(log.SyncConfig).Dir
 	_ *int                                                         = &new(log.SyncConfig).InFlight
-	_ *int                                                         = &new(log.SyncConfig).WholeFrom
-	_ *bool                                                        = &new(log.SyncConfig).ZeroFill
+	_ *int64                                                       = &new(log.SyncConfig).WALBytes
 	_ *func(d time.Duration, files int)                            = &new(log.SyncConfig).Observe
 	_ *func() time.Time                                            = &new(log.SyncConfig).Now
+	_ *int                                                         = &new(log.SyncConfig).WholeFrom
+	_ *bool                                                        = &new(log.SyncConfig).ZeroFill
 	_                                                              = (*log.SyncScheduler)(nil)
-	_ func(*log.SyncScheduler) error                               = (*log.SyncScheduler).Close
+	_ func(*log.SyncScheduler) (err error)                         = (*log.SyncScheduler).Close
 	_ func(*log.SyncScheduler, string) (*log.SyncScheduler, error) = (*log.SyncScheduler).On
 	_                                                              = (*log.SyncScheduler).Sync
 	_ func(*log.SyncScheduler, int) error                          = (*log.SyncScheduler).SyncWhole

@@ -25,7 +25,9 @@ const (
 )
 
 var (
-	_ = (*partition.Cleanable)(nil)
+	_                                                                                                            = (*partition.Admission)(nil)
+	_ func(partition.Admission, *record.Header, []byte, partition.ProduceSink) (done func(end int64), err error) = partition.Admission.Admit
+	_                                                                                                            = (*partition.Cleanable)(nil)
 	_ map[partition.Cleanable]bool
 	_ *int64                             = &new(partition.Cleanable).UpTo
 	_ *int64                             = &new(partition.Cleanable).CleanBytes
@@ -82,6 +84,7 @@ var (
 	_ func(partition.Group, context.Context, int64) error                                                    = partition.Group.Settle
 	_ func(identity string, cfg partition.Config, now func() time.Time, changed func()) *partition.Partition = partition.New
 	_                                                                                                        = (*partition.Partition)(nil)
+	_ func(*partition.Partition, partition.Admission) (remove func())                                        = (*partition.Partition).AddAdmission
 	_ func(*partition.Partition)                                                                             = (*partition.Partition).AnnounceMore
 	_ func(*partition.Partition)                                                                             = (*partition.Partition).Applied
 	_ func(*partition.Partition, log.EntryInfo, any)                                                         = (*partition.Partition).Apply
@@ -101,7 +104,7 @@ var (
 	_ func(*partition.Partition, error)                                                                      = (*partition.Partition).Failed
 	_ func(*partition.Partition) int64                                                                       = (*partition.Partition).HighWatermark
 	_ func(*partition.Partition) int64                                                                       = (*partition.Partition).Jumps
-	_ func(*partition.Partition, int64) (last int32, settled bool)                                           = (*partition.Partition).LastSequence
+	_ func(*partition.Partition, int64) (last int32, final bool)                                             = (*partition.Partition).LastSequence
 	_ func(*partition.Partition) int64                                                                       = (*partition.Partition).LastStableOffset
 	_ func(*partition.Partition, int32, int8) (offset int64, epoch int32, err error)                         = (*partition.Partition).LatestOffset
 	_ func(*partition.Partition) int32                                                                       = (*partition.Partition).LeaderEpoch
@@ -116,12 +119,13 @@ var (
 	_ func(*partition.Partition, []byte, int16, int, partition.ProduceSink)                                  = (*partition.Partition).Produce
 	_ func(*partition.Partition, []byte, int16, int, partition.ProduceSink)                                  = (*partition.Partition).ProduceAnySize
 	_ func(*partition.Partition, int32, []byte, int16, int, partition.ProduceSink)                           = (*partition.Partition).ProduceIn
+	_ func(*partition.Partition, int, int, []byte, int16, int, partition.ProduceSink)                        = (*partition.Partition).ProduceWithRoom
 	_ func(*partition.Partition) []partition.ProducerState                                                   = (*partition.Partition).Producers
 	_ func(*partition.Partition, partition.FetchRequest) partition.FetchResult                               = (*partition.Partition).Read
 	_ func(*partition.Partition) error                                                                       = (*partition.Partition).Refusal
 	_ func(*partition.Partition, []byte) (applied uint64, err error)                                         = (*partition.Partition).Restore
 	_ func(*partition.Partition) error                                                                       = (*partition.Partition).Retain
-	_ func(*partition.Partition, int64) (spared int64, err error)                                            = (*partition.Partition).RetainFrom
+	_ func(*partition.Partition, int64) (kept int64, err error)                                              = (*partition.Partition).RetainFrom
 	_ func(*partition.Partition) error                                                                       = (*partition.Partition).RollAged
 	_ func(*partition.Partition) bool                                                                        = (*partition.Partition).Serving
 	_ func(*partition.Partition, partition.Config)                                                           = (*partition.Partition).SetConfig
@@ -140,6 +144,7 @@ var (
 	_ *int64                                                    = &new(partition.ProduceResult).LogAppendTime
 	_ *int64                                                    = &new(partition.ProduceResult).LogStartOffset
 	_ *int32                                                    = &new(partition.ProduceResult).LeaderEpoch
+	_ *bool                                                     = &new(partition.ProduceResult).NotStored
 	_ *error                                                    = &new(partition.ProduceResult).Err
 	_                                                           = (*partition.ProduceSink)(nil)
 	_ func(partition.ProduceSink, int, partition.ProduceResult) = partition.ProduceSink.Produced
@@ -179,6 +184,14 @@ var (
 	_                                                               = (*partition.Waiter)(nil)
 	_ func(partition.Waiter, int)                                   = partition.Waiter.Advanced
 )
+
+type partitionAdmission struct{}
+
+var _ partition.Admission = partitionAdmission{}
+
+func (partitionAdmission) Admit(h *record.Header, batch []byte, from partition.ProduceSink) (done func(end int64), err error) {
+	panic("never called")
+}
 
 type partitionGroup struct{}
 

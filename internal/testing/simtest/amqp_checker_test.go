@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/testing/amqpwire"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/history"
@@ -39,10 +39,10 @@ type amqpFault struct {
 }
 
 // Nothing that was confirmed is lost, also as a dead letter. A message stays with its channel, and does not come
-// again after its acknowledgement, unless the client's own node fails. FANFOLD_SIM_LIMITS says how many seeds to try.
+// again after its acknowledgement, unless the client's own node fails.
 func TestAMQPKeepsItsPromises(t *testing.T) {
-	first := longtest.Seed(t, "FANFOLD_SIM_SEED")
-	for i := range longtest.Count(t, "FANFOLD_SIM_LIMITS", 1) {
+	first := longtest.Seed(t)
+	for i := range longtest.Count(t, 1, 1, 60) {
 		t.Run(fmt.Sprint("seed ", first+uint64(i)), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := &amqpStory{amqpCluster: newAMQPCluster(t, first+uint64(i), 3), began: time.Now(), at: map[uint32]int32{}}
@@ -92,9 +92,9 @@ func (s *amqpStory) tell() {
 	workers.Wait()
 }
 
-func (s *amqpStory) left(queue string) int64 {
-	n, err := s.Node(1).Queues().Count(s.t.Context(), front.Itself("test"), front.Queue{Topic: queue, Group: queue})
-	s.must(err)
+func (c amqpCluster) left(queue string) int64 {
+	n, err := c.Node(1).Queues().Count(c.t.Context(), queueapi.Itself("test"), queueapi.Queue{Topic: queue, Group: queue})
+	c.must(err)
 	return n.Ready + n.Locked + n.Delayed + n.Dead
 }
 
@@ -209,7 +209,7 @@ func (u *amqpUser) work(ctx context.Context, queue string) error {
 		}
 		u.s.note(e)
 		if wait.For(ctx, time.Duration(u.rng.Int64N(int64(50*time.Millisecond)))); u.rng.IntN(60) == 0 {
-			wait.For(ctx, front.HoldFor*3/2)
+			wait.For(ctx, queueapi.HoldFor*3/2)
 		}
 		e.Kind, e.Open, e.Verdict, e.Number = history.Settled, false, history.Renew, u.s.now()-got
 		u.s.note(e) // the gateway does that for it
@@ -232,7 +232,7 @@ func (u *amqpUser) work(ctx context.Context, queue string) error {
 			err = u.Do(ctx, prefetch)
 			e.Outcome = outcomeOf(err == nil)
 		}
-		e.End = u.s.now() + int64(front.HoldFor) // it may be on its way for so long
+		e.End = u.s.now() + int64(queueapi.HoldFor) // it may be on its way for so long
 		if e.Outcome == history.OK {
 			e.End = e.Start
 		}
@@ -245,7 +245,7 @@ func (u *amqpUser) work(ctx context.Context, queue string) error {
 // troubled reports whether a client's own node has failed around an event.
 func (s *amqpStory) troubled(e history.Event) bool {
 	return slices.ContainsFunc(s.faults, func(f amqpFault) bool {
-		return f.node == s.at[e.Client] && f.from <= e.End+e.Number+int64(front.HoldFor) && e.Start <= f.to+int64(2*front.HoldFor)
+		return f.node == s.at[e.Client] && f.from <= e.End+e.Number+int64(queueapi.HoldFor) && e.Start <= f.to+int64(2*queueapi.HoldFor)
 	})
 }
 
@@ -270,7 +270,7 @@ func (s *amqpStory) check() {
 			s.t.Errorf("%v of %s comes again, and is not marked", e.Job, e.Queue)
 		}
 	}
-	r := history.CheckPromises(history.PromiseOptions{Lock: front.HoldFor, MaxAnomalies: 10}, s.events)
+	r := history.CheckPromises(history.PromiseOptions{Lock: queueapi.HoldFor, MaxAnomalies: 10}, s.events)
 	for _, a := range r.Anomalies {
 		s.t.Error(a)
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/testing/amqpwire"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -211,7 +211,7 @@ func aMessageStaysThroughAFailover(c amqpCluster) {
 	tag, _ := c.receive(worker, "A").Delivery()
 	other := c.client((leader+1)%3+1, amqpwire.Consume("held", false))
 	c.Node(leader).Kill(crashfs.DropAll, true)
-	c.quiet(other, 3*front.HoldFor)
+	c.quiet(other, 3*queueapi.HoldFor)
 	worker.Send(amqpwire.Reject(tag, true))
 	c.must(worker.Do(c.t.Context(), amqpwire.Method(frame.ChannelClose).Uint16(200).Short("").Uint32(0)))
 	if _, again := c.receive(other, "A").Delivery(); !again {
@@ -352,7 +352,7 @@ func aFullDiskBlocks(c amqpCluster) {
 	worker := c.client(1, amqpwire.Consume("full", false))
 	tag, _ := c.receive(worker, "A").Delivery()
 	worker.Send(amqpwire.Ack(tag))
-	c.quiet(worker, 2*front.HoldFor)
+	c.quiet(worker, 2*queueapi.HoldFor)
 	c.used.Store(0)
 	for _, m := range []frame.Method{frame.BasicAck, frame.ConnectionUnblocked} {
 		_, err := c.next(client, m)

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/queue/queuemake"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
@@ -42,7 +43,7 @@ func withQueues(t *testing.T, cfg Config, test func(c *Cluster, cl *kgo.Client, 
 		made := 0
 		test(c, cl, func() {
 			made++
-			if _, err := queuemake.Make(ctx, cl, queuemake.Spec{Topic: fmt.Sprint("q", made), Group: fmt.Sprint("q", made)}); err != nil {
+			if _, err := queuemake.Make(ctx, cl, queuewire.Spec{Queue: queuewire.Queue{Topic: fmt.Sprint("q", made), Group: fmt.Sprint("q", made)}}); err != nil {
 				t.Fatal(err)
 			}
 		})
@@ -108,8 +109,10 @@ func TestCreatingAQueueIgnoresTheOthers(t *testing.T) {
 			runtime.ReadMemStats(&after)
 			bytes = append(bytes, after.TotalAlloc-before.TotalAlloc)
 		}
+		// The simulated disk copies the directory of all topics, and the metadata's trees get deeper.
+		const forEachOther = 500
 		early, late := slices.Min(bytes[5:20]), slices.Min(bytes[105:])
-		if t.Logf("%d bytes at first, %d at last", early, late); late > early+early/10 {
+		if t.Logf("%d bytes at first, %d at last", early, late); late > early+100*forEachOther {
 			t.Error("a creation allocates more if there are more queues")
 		}
 	})

@@ -53,14 +53,14 @@ type jobRun struct {
 	from, to            time.Time
 }
 
-// Without FANFOLD_SIM_LIMITS, a minute has ten seconds.
+// Below the long tier, a minute has ten seconds.
 func TestAnAPIThatAllows100CallsAMinuteIsNeverCalledMoreOften(t *testing.T) {
 	minute := 10 * time.Second
-	if longtest.Full("FANFOLD_SIM_LIMITS") {
+	if longtest.Long() {
 		minute = time.Minute
 	}
 	q := &limitedQueue{rate: 100, period: minute, copies: 1, jobs: 210, keys: 7, workers: 20, work: 100 * time.Millisecond, faults: 2, faultEvery: minute / 2}
-	q.tell(t, longtest.Seed(t, "FANFOLD_SIM_SEED"))
+	q.tell(t, longtest.Seed(t))
 	if took := q.runs[len(q.runs)-1].from.Sub(q.runs[0].from); took > 3*minute+30*time.Second {
 		t.Errorf("%d calls took %s", len(q.runs), took)
 	}
@@ -68,13 +68,12 @@ func TestAnAPIThatAllows100CallsAMinuteIsNeverCalledMoreOften(t *testing.T) {
 
 func TestAWebhookThatIsSentThreeTimesRunsOnce(t *testing.T) {
 	q := &limitedQueue{copies: 3, jobs: 60, keys: 5, workers: 3, work: 50 * time.Millisecond, faults: 3, faultEvery: 2 * time.Second}
-	q.tell(t, longtest.Seed(t, "FANFOLD_SIM_SEED"))
+	q.tell(t, longtest.Seed(t))
 }
 
-// FANFOLD_SIM_LIMITS says how many combinations to try.
 func TestLimitsInAnyCombination(t *testing.T) {
-	first := longtest.Seed(t, "FANFOLD_SIM_SEED")
-	for i := range longtest.Count(t, "FANFOLD_SIM_LIMITS", 1) {
+	first := longtest.Seed(t)
+	for i := range longtest.Count(t, 1, 1, 60) {
 		seed := first + uint64(i)
 		rng := rand.New(rand.NewPCG(seed, 1))
 		perhaps := func(most int) int { return rng.IntN(2) * (1 + rng.IntN(most)) }

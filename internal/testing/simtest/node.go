@@ -11,10 +11,11 @@ import (
 
 	"github.com/fanfold/fanfold/broker"
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/admin/inprocess"
 	"github.com/fanfold/fanfold/internal/auth/peertls"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/server"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/simnet"
@@ -24,6 +25,8 @@ import (
 // goroutine may call Start, Stop, Kill and the like.
 type Node struct {
 	ID int32
+	// MaxFeatureLevel is the highest one that the node offers from its next start on. Zero means all.
+	MaxFeatureLevel uint16
 
 	cluster *Cluster
 	host    *simnet.Host
@@ -62,7 +65,10 @@ func (n *Node) Running() bool { return n.current() != nil }
 func (n *Node) Local() *node.Node { return n.server().Node }
 
 // Queues returns what the node's gateways call, or nil while it is not open.
-func (n *Node) Queues() *front.Service { return n.server().Queues }
+func (n *Node) Queues() *queueapi.Service { return n.server().Queues }
+
+// Admin returns package admin inside the node.
+func (n *Node) Admin() *inprocess.Service { return n.server().Admin }
 
 // server returns an empty one while the node is not open.
 func (n *Node) server() *server.Server {
@@ -128,6 +134,7 @@ func (n *Node) config() (server.Config, error) {
 		Logger: slog.New(slog.DiscardHandler),
 		Wrap:   n.wrap,
 	}
+	cfg.Node.MaxFeatureLevel = n.MaxFeatureLevel
 	if t := n.cluster.cfg.Trace; t != nil {
 		cfg.Logger = slog.New(t.Handler(fmt.Sprintf("node %d", n.ID)))
 	}

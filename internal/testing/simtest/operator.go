@@ -17,6 +17,8 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/history"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -151,10 +153,10 @@ func (o *operator) createQueues(ctx context.Context) error {
 			err = client.CreateTopic(ctx, q.letters(), q.Partitions, -1, map[string]string{"max.message.bytes": strconv.Itoa(deadLetterBytes)})
 		}
 		if err == nil && o.steady != nil {
-			_, err = o.insist(q.create(admin.QueueSpec{Lock: new(steadyLock), Deliveries: new(100)}))
+			_, err = o.insist(q.create(settings{setting.Visibility: steadyLock, setting.Deliveries: 100}))
 		} else if err == nil && !q.late {
-			_, err = o.insist(q.create(admin.QueueSpec{
-				Lock: new(lockTime), Deliveries: new(4), OrderByKey: &q.ordered, Delays: &q.troubled, Priorities: &o.turns, Fair: &o.turns,
+			_, err = o.insist(q.create(settings{
+				setting.Visibility: lockTime, setting.Deliveries: 4, setting.Order: q.ordered, setting.Delays: q.troubled, setting.Priorities: o.turns, setting.Fair: o.turns,
 			}))
 		}
 		if err == nil && q.troubled {
@@ -167,11 +169,19 @@ func (o *operator) createQueues(ctx context.Context) error {
 	return nil
 }
 
+// settings has the values of flags by their configs.
+type settings map[string]any
+
 // create returns `queue create` with these flags.
-func (q *operatedQueue) create(spec admin.QueueSpec) func(context.Context, *admin.Client) error {
-	spec.Queue = q.queue()
+func (q *operatedQueue) create(flags settings) func(context.Context, *admin.Client) error {
 	return func(ctx context.Context, c *admin.Client) error {
-		_, err := admin.MakeQueue(ctx, c, spec)
+		spec := queuewire.Spec{Queue: q.queue(), Configs: map[string]string{}}
+		for name, value := range flags {
+			if err := setting.Of(name).Put(spec.Configs, value); err != nil {
+				return err
+			}
+		}
+		_, err := admin.CreateQueue(ctx, c, spec)
 		return err
 	}
 }
@@ -179,12 +189,12 @@ func (q *operatedQueue) create(spec admin.QueueSpec) func(context.Context, *admi
 // changeSettings runs `queue create` again, with one flag.
 func (o *operator) changeSettings() error {
 	q := o.pick(func(q *operatedQueue) bool { return !q.late && (q.ordered || o.rng.IntN(3) == 0) })
-	specs := []admin.QueueSpec{
-		{Delays: new(q.troubled || o.rng.IntN(2) == 0)},
-		{Delays: new(q.troubled || o.rng.IntN(2) == 0)},
-		{Lock: new(lockTime + time.Duration(o.rng.IntN(2))*time.Second)},
-		{Deliveries: new(3 + o.rng.IntN(4))},
-		{Backoff: new(time.Duration(o.rng.IntN(3)) * 50 * time.Millisecond), MaxBackoff: new(time.Second)},
+	specs := []settings{
+		{setting.Delays: q.troubled || o.rng.IntN(2) == 0},
+		{setting.Delays: q.troubled || o.rng.IntN(2) == 0},
+		{setting.Visibility: lockTime + time.Duration(o.rng.IntN(2))*time.Second},
+		{setting.Deliveries: 3 + o.rng.IntN(4)},
+		{setting.Backoff: time.Duration(o.rng.IntN(3)) * 50 * time.Millisecond, setting.MaxBackoff: time.Second},
 	}
 	_ = o.command(q.create(specs[o.rng.IntN(len(specs))])) // either result is right
 	return nil
@@ -250,7 +260,7 @@ func (o *operator) createAgain() error {
 		for began := false; !began; { // a node that lags may take the old topic for the queue's
 			start := o.w.history.Now()
 			atOnce, err := o.insist(func(ctx context.Context, c *admin.Client) error {
-				if err := g.create(admin.QueueSpec{})(ctx, c); err != nil {
+				if err := g.create(settings{})(ctx, c); err != nil {
 					return err
 				}
 				topics, err := c.Admin.ListTopics(ctx, g.Name)

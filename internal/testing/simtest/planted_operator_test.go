@@ -54,7 +54,7 @@ func (r poisonedReplica) Read(req partition.FetchRequest) partition.FetchResult 
 	return result
 }
 
-// Faults that are planted in runs with an operator. The slow ones need FANFOLD_SIM_PLANTED.
+// Faults that are planted in runs with an operator. The slow ones run in the long tier.
 func TestPlantedBrokenPromises(t *testing.T) {
 	type planted struct {
 		name string
@@ -81,7 +81,7 @@ func TestPlantedBrokenPromises(t *testing.T) {
 		{"a job that is given back uses a delivery", Simulation{Nodes: 1, Faults: []string{"clock step"}, Steady: &Steady{Silent: true}}, history.DeliveryUsedUp, false},
 		{"workers are not paced", Simulation{Nodes: 1, Faults: []string{"restart"}, Steady: &Steady{Unpaced: true}}, history.Hoarded, false},
 	} {
-		if p.slow && !longtest.Full("FANFOLD_SIM_PLANTED") {
+		if p.slow && !longtest.Long() {
 			continue
 		}
 		p.Operator, p.Phases = true, 1

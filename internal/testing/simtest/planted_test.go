@@ -51,6 +51,7 @@ func (f hastyFile) Sync() error {
 // where none does.
 func findPlanted(t *testing.T, s Simulation, anomalies ...history.AnomalyKind) {
 	t.Helper()
+	longtest.FromCI(t, "it runs simulations until one finds the fault")
 	const tries = 200 // the rarest is found in one run of fifteen
 	for i := range uint64(tries) {
 		s.Seed = 1 + i
@@ -175,9 +176,7 @@ func (forgetfulFile) Sync() error { return nil }
 // needsManySeeds leaves a fault that only few runs show to the long form.
 func needsManySeeds(t *testing.T) {
 	t.Helper()
-	if !longtest.Full("FANFOLD_SIM_PLANTED") {
-		t.Skip("the search takes many runs: set FANFOLD_SIM_PLANTED=1")
-	}
+	longtest.OnlyLong(t, "the search takes many runs")
 }
 
 func TestPlantedVoteNotPersisted(t *testing.T) {
@@ -207,6 +206,7 @@ func (l lazyFS) file(f vfs.File, err error) (vfs.File, error) {
 
 // Clients cannot see what one replica of three lacks.
 func TestPlantedBadCopy(t *testing.T) {
+	longtest.FromCI(t, "it runs a whole simulation to test the checker")
 	s := Simulation{Seed: 1, Nodes: 3, Phases: 1, OneTopic: true, Faults: []string{"cut"}}
 	s.FS = func(node int32, disk vfs.FS) vfs.FS {
 		if node == 2 {
@@ -246,6 +246,7 @@ func (n sulkingNode) Replica(topic [16]byte, number int32) (broker.Replica, erro
 }
 
 func TestPlantedStuckPartition(t *testing.T) {
+	longtest.FromCI(t, "it runs a whole simulation to test the checker")
 	s := Simulation{Seed: 1, Nodes: 1, Phases: 1, OneTopic: true, Faults: []string{"cut"}}
 	s.Serve = func(n *node.Node) node.Core { return sulkingNode{n} }
 	complained(t, s, "in plain-1")
@@ -259,6 +260,7 @@ func (r rashReplica) DeleteRecords(offset int64, done func(int64, error)) {
 }
 
 func TestPlantedDeletionTooFar(t *testing.T) {
+	longtest.FromCI(t, "it runs a whole simulation to test the checker")
 	s := Simulation{Seed: 1, Nodes: 1, Phases: 1, Faults: []string{"cut"}}
 	s.Serve = replacing(func(p *partition.Partition) broker.Replica { return rashReplica{p} })
 	complained(t, s, "and nothing was to be deleted from")

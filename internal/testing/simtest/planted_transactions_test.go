@@ -6,6 +6,7 @@ import (
 
 	"github.com/fanfold/fanfold/broker"
 	"github.com/fanfold/fanfold/internal/testing/listappend"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/partition"
 )
 
@@ -20,6 +21,7 @@ func (r rashReader) Read(req partition.FetchRequest) partition.FetchResult {
 }
 
 func TestPlantedUncommittedReads(t *testing.T) {
+	longtest.FromCI(t, "it runs a whole simulation to test the checker")
 	s := Simulation{Seed: 1, Nodes: 1, Phases: 1, OneTopic: true, Transactions: true, Faults: []string{"cut"}}
 	s.Serve = replacing(func(p *partition.Partition) broker.Replica { return rashReader{p} })
 	r := simulate(t, s)

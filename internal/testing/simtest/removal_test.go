@@ -19,11 +19,11 @@ import (
 // Login codes come faster than their worker sends them, and nodes are killed meanwhile. No code is
 // sent after its time. Each of the others is in the queue for late ones, once.
 func TestLateJobsThroughKills(t *testing.T) {
-	first := longtest.Seed(t, "FANFOLD_SIM_SEED")
-	until := time.Now().Add(time.Duration(longtest.Count(t, "FANFOLD_SIM_MINUTES", 0)) * time.Minute)
+	first := longtest.Seed(t)
+	until := time.Now().Add(longtest.Size(t, 0, 0, 2*time.Minute))
 	for seed := first; !t.Failed() && (seed < first+2 || time.Now().Before(until)); seed++ {
 		if synctest.Test(t, func(t *testing.T) { lateJobs(t, seed) }); t.Failed() {
-			t.Logf("again with FANFOLD_SIM_SEED=%d", seed)
+			t.Logf("again with FANFOLD_SEED=%d", seed)
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package simtest
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -82,16 +81,18 @@ func watch(s Simulation) (stop func()) {
 }
 
 // TestSimulation lets clusters, their clients and their faults run in virtual
-// time, and judges what the clients saw. FANFOLD_SIM_MINUTES is for how many
-// real minutes seeds are tried, in as many bubbles at once as there are cores;
-// FANFOLD_SIM_SEED is the first seed, and FANFOLD_SIM_NODES the number of nodes,
-// which otherwise depends on the seed. Without any of them there is one run of a
-// cluster of three.
-func TestSimulation(t *testing.T) { simulateSeeds(t, simulationOf) }
+// time, and judges what the clients saw.
+func TestSimulation(t *testing.T) {
+	length := longtest.Size(t, 0, time.Minute, 10*time.Minute)
+	if invariants.Enabled && !longtest.Long() { // under the race detector, one run takes that long
+		length = 0
+	}
+	simulateSeeds(t, length, simulationOf)
+}
 
 // TestOperatedQueues is the same with queues and an operator.
 func TestOperatedQueues(t *testing.T) {
-	simulateSeeds(t, func(seed uint64, nodes int) Simulation {
+	simulateSeeds(t, longtest.Size(t, 0, 0, 5*time.Minute), func(seed uint64, nodes int) Simulation {
 		return Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 2, Operator: true, Turns: seed%3 == 1}
 	})
 }
@@ -99,7 +100,7 @@ func TestOperatedQueues(t *testing.T) {
 // TestSlowJobs is the same with workers that keep their jobs while brokers restart and fail. Connections
 // are not cut: a broker that sees a worker's connection end takes its jobs back.
 func TestSlowJobs(t *testing.T) {
-	simulateSeeds(t, func(seed uint64, nodes int) Simulation {
+	simulateSeeds(t, longtest.Size(t, 0, 0, 5*time.Minute), func(seed uint64, nodes int) Simulation {
 		return Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 2, Operator: true, Turns: seed%3 == 1, Steady: &Steady{}, Faults: []string{
 			"kill", "blackout", "power loss of all", "restart", "pause", "disk errors", "lagging metadata", "isolation", "split",
 			"succession", "lost replica", "clock step",
@@ -110,7 +111,7 @@ func TestSlowJobs(t *testing.T) {
 // TestQueuesOverHTTP is the same with callers of the HTTP API beside Kafka's clients. Each request goes
 // to another node than the one before.
 func TestQueuesOverHTTP(t *testing.T) {
-	simulateSeeds(t, func(seed uint64, nodes int) Simulation {
+	simulateSeeds(t, longtest.Size(t, 0, 0, 5*time.Minute), func(seed uint64, nodes int) Simulation {
 		s := Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 1, HTTP: true, Operator: seed%2 == 0, Turns: seed%3 == 0}
 		s.OneTopic, s.Queues = !s.Operator, !s.Operator
 		return s
@@ -119,30 +120,31 @@ func TestQueuesOverHTTP(t *testing.T) {
 
 // TestQueuesOverSQS is the same with workers that receive and delete over SQS.
 func TestQueuesOverSQS(t *testing.T) {
-	simulateSeeds(t, func(seed uint64, nodes int) Simulation {
+	simulateSeeds(t, longtest.Size(t, 0, 0, 5*time.Minute), func(seed uint64, nodes int) Simulation {
 		return Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 1, SQS: true, OneTopic: true, Queues: true}
 	})
 }
 
-func simulateSeeds(t *testing.T, simulationOf func(seed uint64, nodes int) Simulation) {
+// simulateSeeds tries one seed after the other for a real time, in as many bubbles at once as there are cores.
+// The number of nodes depends on the seed. If length is zero, there is one run of a cluster of three.
+func simulateSeeds(t *testing.T, length time.Duration, simulationOf func(seed uint64, nodes int) Simulation) {
 	t.Helper()
-	seed := longtest.Seed(t, "FANFOLD_SIM_SEED")
-	minutes, nodes := longtest.Count(t, "FANFOLD_SIM_MINUTES", 0), longtest.Count(t, "FANFOLD_SIM_NODES", 0)
+	seed := longtest.Seed(t)
 	total, began, busy := &ledger{faults: map[string]int{}}, time.Now(), cpuSeconds()
-	if minutes == 0 {
-		s := simulationOf(seed, cmp.Or(nodes, 3))
-		if invariants.Enabled { // the race detector is slow, and looks for something else
+	if length == 0 {
+		s := simulationOf(seed, 3)
+		if longtest.Size(t, true, false, false) || invariants.Enabled { // the race detector is slow, and looks for something else
 			s.Phases = 1
 		}
 		total.add(t, simulate(t, s))
 	} else {
-		many(t, simulationOf, total, seed, nodes, began.Add(time.Duration(minutes)*time.Minute))
+		many(t, simulationOf, total, seed, began.Add(length))
 	}
 	t.Log(total.figures(time.Since(began), cpuSeconds()-busy))
 }
 
 // many runs seeds side by side until then, or until one has failed.
-func many(t *testing.T, simulationOf func(uint64, int) Simulation, total *ledger, seed uint64, nodes int, until time.Time) {
+func many(t *testing.T, simulationOf func(uint64, int) Simulation, total *ledger, seed uint64, until time.Time) {
 	t.Helper()
 	var next atomic.Uint64
 	next.Store(seed)
@@ -151,7 +153,7 @@ func many(t *testing.T, simulationOf func(uint64, int) Simulation, total *ledger
 		wg.Go(func() {
 			for time.Now().Before(until) && !t.Failed() {
 				seed := next.Add(1) - 1
-				total.add(t, simulate(t, simulationOf(seed, cmp.Or(nodes, []int{3, 1, 3, 5, 3, 7, 3, 5}[seed%8]))))
+				total.add(t, simulate(t, simulationOf(seed, []int{3, 1, 3, 5, 3, 7, 3, 5}[seed%8])))
 			}
 		})
 	}
@@ -198,7 +200,7 @@ func (l *ledger) add(t *testing.T, r *Result) {
 	}
 	l.virtual += r.Virtual
 	if !r.OK() {
-		t.Errorf("%v\nhistory and trace are in %s; again with FANFOLD_SIM_SEED=%d", r, r.Dir, r.Seed)
+		t.Errorf("%v\nhistory and trace are in %s; again in the same tier with FANFOLD_SEED=%d", r, r.Dir, r.Seed)
 	}
 }
 

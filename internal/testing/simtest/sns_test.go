@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -22,11 +22,11 @@ import (
 // A node loses its power right after it has confirmed a publish to a topic of SNS, or while it works on
 // one. Each confirmed message is in every subscribed queue, and in the FIFO queue once and in order.
 func TestPublishThroughKills(t *testing.T) {
-	first := longtest.Seed(t, "FANFOLD_SIM_SEED")
-	until := time.Now().Add(time.Duration(longtest.Count(t, "FANFOLD_SIM_MINUTES", 0)) * time.Minute)
+	first := longtest.Seed(t)
+	until := time.Now().Add(longtest.Size(t, 0, 0, 2*time.Minute))
 	for seed := first; !t.Failed() && (seed == first || time.Now().Before(until)); seed++ {
 		if synctest.Test(t, func(t *testing.T) { publishThroughKills(t, seed) }); t.Failed() {
-			t.Logf("again with FANFOLD_SIM_SEED=%d", seed)
+			t.Logf("again with FANFOLD_SEED=%d", seed)
 		}
 	}
 }
@@ -125,13 +125,13 @@ func publishThroughKills(t *testing.T, seed uint64) {
 	heal()
 
 	// Here the node dies in the middle of a publish, if possible while it has a job of the FIFO topic.
-	own := front.Name{VirtualHost: "fanfold.sns", Name: "t.fifo"}.Queue()
+	own := queueapi.Name{VirtualHost: "fanfold.sns", Name: "t.fifo"}.Queue()
 	victim = c.Node(1 + rng.Int32N(3))
 	killed := make(chan struct{})
 	go func() {
 		defer close(killed)
 		for range 200 {
-			if counts, _ := victim.Queues().Count(t.Context(), front.Itself("test"), own); counts.Locked > 0 {
+			if counts, _ := victim.Queues().Count(t.Context(), queueapi.Itself("test"), own); counts.Locked > 0 {
 				break
 			}
 			wait.For(t.Context(), 100*time.Microsecond)

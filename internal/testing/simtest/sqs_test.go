@@ -35,10 +35,10 @@ const (
 )
 
 // Nothing that was confirmed is lost, nothing that was deleted comes again, groups keep their order, and
-// deduplication holds. FANFOLD_SIM_LIMITS says how many seeds to try.
+// deduplication holds.
 func TestSQSKeepsItsPromises(t *testing.T) {
-	first := longtest.Seed(t, "FANFOLD_SIM_SEED")
-	for i := range longtest.Count(t, "FANFOLD_SIM_LIMITS", 1) {
+	first := longtest.Seed(t)
+	for i := range longtest.Count(t, 1, 1, 60) {
 		t.Run(fmt.Sprint("seed ", first+uint64(i)), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := &sqsStory{t: t, ids: map[string]string{}, deletes: map[string]bool{}, deleted: map[string]time.Time{}}

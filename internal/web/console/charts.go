@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/queue/front"
 	"github.com/fanfold/fanfold/internal/queue/hour"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -112,7 +112,7 @@ type charts struct {
 	Missing string  // which nodes have sent nothing
 }
 
-func chartsOf(h front.Hour, all ...chart) (c charts) {
+func chartsOf(h queueapi.Hour, all ...chart) (c charts) {
 	if len(h.Silent) > 0 {
 		c.Missing = fmt.Sprintf("The figures of %s are missing. A node sends none if it is down, runs an older release, or has console.enable=false.", admin.NodesText(h.Silent))
 	}
@@ -124,14 +124,14 @@ func chartsOf(h front.Hour, all ...chart) (c charts) {
 	return c
 }
 
-func clusterCharts(h front.Hour) charts {
+func clusterCharts(h queueapi.Hour) charts {
 	return chartsOf(h,
 		chart{Title: "Records per second", Unit: inRate, Lines: []chartLine{inLine.called("Published", "busy"), outLine, failedLine}},
 		chart{Title: "Backlog", Unit: inCount, Lines: []chartLine{readyLine.called("Jobs ready", "busy"), lagLine.called("Lag of groups", "")}},
 		chart{Title: "Stored", Unit: inBytes, Lines: []chartLine{storedLine}})
 }
 
-func queueCharts(h front.Hour) charts {
+func queueCharts(h queueapi.Hour) charts {
 	return chartsOf(h,
 		chart{Title: "Depth", Unit: inCount, Lines: []chartLine{readyLine, laterLine, lockedLine}},
 		chart{Title: "Jobs per second", Unit: inRate, Lines: []chartLine{inLine, outLine, failedLine}},

@@ -10,17 +10,21 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/fanfold/fanfold/internal/admin/inprocess"
 	"github.com/fanfold/fanfold/internal/gateway"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/web/console/session"
 )
 
 // Config configures a Console.
 type Config struct {
-	Queues    *front.Service
+	Queues    *queueapi.Service
+	Admin     *inprocess.Service
 	Anonymous gateway.Anonymous
 	// Sources returns the exchanges of AMQP and the topics of SNS that a caller may describe.
-	Sources func(front.Caller) []gateway.Source
+	Sources func(queueapi.Caller) []gateway.Source
+	// DeadLetterTopics returns the sorted topics to which AMQP may route the dead letters of a queue.
+	DeadLetterTopics func(c queueapi.Caller, q queueapi.Queue) []string
 	// Prefix is the path under which a proxy shows the console, such as /fanfold. Empty: there is none.
 	Prefix string
 	// Hosts are DNS names of the console that the operator controls.
@@ -36,7 +40,6 @@ type Console struct {
 	mux       func() *http.ServeMux
 	templates func() *template.Template
 	sessions  session.Store
-	attempts  session.Attempts
 	tasks     tasks
 	kept      keptQueues
 	serving   chan struct{} // has one entry for each request that uses the broker
@@ -59,6 +62,7 @@ func New(cfg Config) *Console {
 	cfg.Prefix = strings.TrimSuffix(cfg.Prefix, "/")
 	c := &Console{cfg: cfg, serving: make(chan struct{}, maxServing), downloads: make(chan struct{}, maxDownloads)}
 	c.open, c.close = context.WithCancel(context.Background())
+	c.sessions.Queues = cfg.Queues
 	// A console that nobody opens should cost nothing.
 	c.mux, c.templates = sync.OnceValue(c.newMux), sync.OnceValue(c.parseTemplates)
 	return c
@@ -85,7 +89,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 	h.Set("Cache-Control", "no-store")
 	if c.fromOtherOrigin(r) {
-		h.Set("Fanfold-Error", string(front.Denied)) // the console's script shows only such texts
+		h.Set("Fanfold-Error", string(queueapi.Denied)) // the console's script shows only such texts
 		http.Error(w, "Pages of other origins may not use the console. If a proxy changes the header Host, add the name in your address bar to console.hosts.", http.StatusForbidden)
 		return
 	}

@@ -10,7 +10,7 @@
 //	tasks.go                long actions, with progress
 //	charts.go, fanout.go    charts of the last hour; pictures of who gets a topic's records
 //	templates/              all HTML
-//	assets/, session/       packages: scripts and styles; sessions and the limit on guessing
+//	assets/, session/       packages: scripts and styles; sessions
 //
 // The other files are pages. These rules hold for all of them:
 //

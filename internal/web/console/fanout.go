@@ -8,8 +8,9 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/admin/inprocess"
 	"github.com/fanfold/fanfold/internal/gateway"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -123,7 +124,7 @@ func (r *request) treesOf(sources []gateway.Source, currentTopic string) (trees 
 				counts = append(counts, func() {
 					if n, err := b.count(ctx); err == nil { // otherwise it is shown as not known
 						b.Backlog = &n
-					} else if front.ErrorOf(err, front.Unavailable).Kind == front.NotFound {
+					} else if inprocess.ErrorOf(err, queueapi.Unavailable).Kind == queueapi.NotFound {
 						b.Kind, b.URL = b.Kind+" that does not exist", ""
 					}
 				})

@@ -60,7 +60,7 @@ func (r *request) groupsPage() error {
 	if share {
 		tabs = r.groupTabs(1)
 	}
-	groups, failures := admin.ListGroups(r.ctx, r.admin, nil, nil)
+	groups, failures := admin.DescribableGroups(r.ctx, r.admin)
 	groups = slices.DeleteFunc(groups, func(g admin.ListedGroup) bool { return (g.Type == admin.TypeShare) != share })
 	l := listOf(r, groups, listing[admin.ListedGroup]{
 		Noun: "group", Text: func(g admin.ListedGroup) string { return g.Name }, Default: "name",

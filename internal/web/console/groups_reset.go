@@ -7,7 +7,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -83,7 +83,7 @@ func (r *request) resetPreview() (err error) {
 func (r *request) resetOffsets() error {
 	plan := &admin.ResetPlan{Group: r.get("name"), Target: admin.ToSaved, File: "the preview", Saved: map[admin.TopicPartition]int64{}, Execute: true}
 	// Every consumer may commit offsets. A reset by hand needs more, as a purge does.
-	if err := r.queues.Allow(r.caller, front.Need{Op: queue.OpDiscard, Queue: front.Queue{Group: plan.Group}}); err != nil {
+	if err := r.queues.Allow(r.caller, queueapi.Need{Op: queue.OpDiscard, Queue: queueapi.Queue{Group: plan.Group}}); err != nil {
 		return err
 	}
 	var topics []string

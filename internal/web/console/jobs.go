@@ -9,7 +9,8 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/admin/inprocess"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/text/payload"
 )
 
@@ -28,8 +29,11 @@ const maxSelected = 1000
 // jobs returns the jobs that the parameters state, q and job select.
 func (r *request) jobs(q queueLink) (jobs admin.Jobs, err error) {
 	jobs = admin.Jobs{Queue: q.Queue, State: r.get("state"), DeadIn: q.DeadIn, TopicID: r.get("topic-id")}
-	if !slices.Contains(front.States(), jobs.State) {
-		return jobs, invalid("the state of a job is one of %s", strings.Join(front.States(), ", "))
+	if !slices.Contains(inprocess.States(), jobs.State) {
+		return jobs, invalid("the state of a job is one of %s", strings.Join(inprocess.States(), ", "))
+	}
+	if jobs.State == admin.DeadState && q.misleads() {
+		return jobs, invalid("the dead letters of %s do not go to %.255q, or you may not describe that queue; if a binding was removed, add it again", q.Title(), q.DeadIn)
 	}
 	if jobs.Filter, err = admin.ParseFilter(r.get("q")); err != nil {
 		return jobs, invalid("%v", err)
@@ -100,8 +104,8 @@ func (r *request) jobsPage() error {
 		}
 	}
 	if err := r.findJobs(&view); err != nil {
-		e := front.ErrorOf(err, front.Conflict)
-		if e.Kind == front.Unavailable {
+		e := inprocess.ErrorOf(err, queueapi.Conflict)
+		if e.Kind == queueapi.Unavailable {
 			return err
 		}
 		view.Error, p.status, p.Live = sentence(e.Text), failures[e.Kind].status, false
@@ -166,7 +170,7 @@ func (r *request) jobPage() error {
 	view := dict("Head", h, "State", jobs.State)
 	p := page{Template: "job", Title: "Job of " + h.Title(), Section: "queues"}
 	if len(found.Jobs) == 0 {
-		p.status = failures[front.NotFound].status
+		p.status = failures[queueapi.NotFound].status
 	} else {
 		view["Job"], view["TopicID"] = jobRow{&found.Jobs[0]}, found.TopicID
 	}

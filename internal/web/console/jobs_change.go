@@ -92,8 +92,7 @@ func (r *request) suggestsCopies(q admin.Queue) bool {
 	if move, err := admin.DeadLettersMove(r.ctx, r.admin, q); err != nil || !move || !r.may(queue.OpPublish, q.Topic, "") {
 		return false
 	}
-	readers, err := admin.Readers(r.ctx, r.admin, q.Topic)
-	return err == nil && len(readers) == 1
+	return admin.HasOneReader(r.ctx, r.admin, q.Topic)
 }
 
 func (a jobAction) run(r *request) error {

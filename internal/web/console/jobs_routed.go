@@ -12,6 +12,21 @@ type routedDead struct {
 	Queues []tab
 }
 
+// deadTopics returns the topics that get the dead letters of a queue. Headers do not tell: whoever may
+// write to a topic can claim that a record has failed in any queue.
+func (r *request) deadTopics(q admin.Queue) []string {
+	rules := r.queues.Config(q)
+	if rules.DeadLettersTo == "router" {
+		return r.console.cfg.DeadLetterTopics(r.caller, q)
+	}
+	return []string{rules.DeadLetterTopic}
+}
+
+// misleads reports whether the link looks for dead letters in a topic that gets none from its queue.
+func (q queueLink) misleads() bool {
+	return q.DeadIn != "" && !slices.Contains(q.r.deadTopics(q.Queue), q.DeadIn)
+}
+
 // FailedIn returns the other queues whose dead letters are among the rows.
 func (v jobsView) FailedIn() (queues []queueLink) {
 	for _, row := range v.Rows {
@@ -20,7 +35,7 @@ func (v jobsView) FailedIn() (queues []queueLink) {
 			queues = append(queues, link)
 		}
 	}
-	return queues
+	return slices.DeleteFunc(queues, queueLink.misleads)
 }
 
 // routedDead returns the queues that may have the dead letters. If there is only one, it sets DeadIn to it.
@@ -28,20 +43,12 @@ func (r *request) routedDead(h *queueHead) *routedDead {
 	router := h.State.DeadRouter()
 	named := r.queueLink(admin.Queue{Topic: router, Group: router})
 	routed := &routedDead{Router: named.Name()}
-	var topics []string
-	if _, err := admin.FindQueue(r.ctx, r.admin, named.Queue); err == nil {
-		topics = append(topics, router)
-	}
 	for _, s := range r.console.cfg.Sources(r.caller) {
 		if s.Topic == router {
 			routed.Router = s.Name
-			for _, to := range s.Routes {
-				topics = append(topics, to.Queue.Topic)
-			}
 		}
 	}
-	slices.Sort(topics)
-	topics = slices.DeleteFunc(slices.Compact(topics), func(topic string) bool { return topic == "" || topic == h.Topic })
+	topics := slices.DeleteFunc(r.deadTopics(h.Queue), func(topic string) bool { return topic == h.Topic })
 	if len(topics) == 1 && h.DeadIn == "" {
 		h.DeadIn = topics[0]
 	}

@@ -14,10 +14,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/admin/inprocess"
 	"github.com/fanfold/fanfold/internal/admin/records"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
 	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/payload"
 	"github.com/fanfold/fanfold/internal/text/units"
@@ -209,17 +210,17 @@ func (r *request) publishFile() error {
 
 // publishLines publishes records that are lines of JSON. Partition -1 lets their keys choose.
 func (r *request) publishLines(topic string, partition int32, lines io.Reader) (sent records.Summary, err error) {
-	if err := r.queues.Allow(r.caller, front.Need{Op: queue.OpPublish, Queue: front.Queue{Topic: topic}}); err != nil {
+	if err := r.queues.Allow(r.caller, queueapi.Need{Op: queue.OpPublish, Queue: queueapi.Queue{Topic: topic}}); err != nil {
 		return sent, err
 	}
 	source := &records.Source{JSON: true, Partition: partition, Input: func(context.Context) io.Reader { return lines }}
 	p, err := records.NewPublisher(r.ctx, r.connect, records.PublishConfig{Topic: topic, Compression: kgo.NoCompression(), Idempotent: true}, source)
 	if err != nil {
-		return sent, front.ErrorOf(err, front.Invalid)
+		return sent, inprocess.ErrorOf(err, queueapi.Invalid)
 	}
 	defer p.Close()
 	if err = p.Run(r.ctx); err != nil {
-		err = front.ErrorOf(err, front.Invalid)
+		err = inprocess.ErrorOf(err, queueapi.Invalid)
 	}
 	return p.Summary(err), err
 }

@@ -44,7 +44,7 @@ func (q queueLink) OwnGroup() string {
 
 // Name returns what the queue is called in the protocol that has made it.
 func (q queueLink) Name() string {
-	if name, ok := q.r.queues.NameOf(q.Topic); ok && name.VirtualHost != "" {
+	if name, ok := q.r.queues.Definitions().NameOf(q.Topic); ok && name.VirtualHost != "" {
 		return name.VirtualHost + "/" + name.Name
 	} else if ok {
 		return name.Name
@@ -141,11 +141,7 @@ var queueListing = listing[queueRow]{
 	},
 }
 
-func (r *request) queuesPage() error {
-	queues, counted, err := r.listedQueues()
-	if err != nil {
-		return err
-	}
+func (r *request) queueRows(queues []admin.QueueSummary) []queueRow {
 	rows := make([]queueRow, len(queues))
 	for i, s := range queues {
 		rows[i] = queueRow{QueueSummary: s, Link: r.queueLink(admin.Queue{Topic: s.Topic, Group: s.Group})}
@@ -153,7 +149,57 @@ func (r *request) queuesPage() error {
 			rows[i].Workers, rows[i].In, rows[i].Out = a.Consumers, a.Arriving, a.Processed
 		}
 	}
-	return r.page(page{Template: "queues", Title: "Queues", Section: "queues", Live: true}, dict("List", listOf(r, rows, queueListing), "Tabs", r.queuesTabs(0), "Counted", counted))
+	return rows
+}
+
+func (r *request) queuesPage() error {
+	l, err := r.pageByName()
+	byName, counted := l != nil, time.Time{}
+	if err == nil && !byName {
+		var queues []admin.QueueSummary
+		queues, counted, err = r.listedQueues()
+		l = listOf(r, r.queueRows(queues), queueListing)
+	}
+	if err != nil {
+		return err
+	}
+	return r.page(page{Template: "queues", Title: "Queues", Section: "queues", Live: true}, dict("List", l, "Tabs", r.queuesTabs(0), "Counted", counted, "ByName", byName))
+}
+
+// manyQueues is from how many queues on the list is sorted by name at first. Any other order needs the counts of all.
+const manyQueues = 200
+
+// pageByName returns a page of a long list, and counts only its queues. It is nil if all have to be counted.
+func (r *request) pageByName() (*list[queueRow], error) {
+	how := queueListing
+	how.Default = "name"
+	if order := strings.TrimPrefix(r.get("sort"), "-"); order != "" && order != how.Default || !r.queues.HasEntries() {
+		return nil, nil
+	}
+	index, err := admin.IndexQueues(r.ctx, r.admin)
+	if err != nil || len(index) < manyQueues {
+		return nil, err
+	}
+	active, _, err := r.queues.ActiveGroups(r.ctx, r.caller)
+	if err != nil {
+		return nil, err
+	}
+	l := listOf(r, r.queueRows(index.Summarize(active)), how)
+	shown, row := make([]admin.QueueSummary, len(l.Rows)), map[*admin.QueueState]int{}
+	for i, q := range l.Rows {
+		shown[i], row[q.QueueState] = q.QueueSummary, i
+	}
+	if err := index.Count(r.ctx, r.admin, shown); err != nil {
+		return nil, err
+	}
+	all := index.Summarize(active)
+	r.findHolders(all)
+	for _, s := range all {
+		if i, found := row[s.QueueState]; found {
+			l.Rows[i].QueueSummary = s
+		}
+	}
+	return l, nil
 }
 
 // queueHead is what every page of a queue begins with.
@@ -164,15 +210,6 @@ type queueHead struct {
 	Tabs   []tab
 	// These hide buttons.
 	MayPublish, MayDiscard, MayConfigure bool
-}
-
-// WorkerOf returns who has locked a job: its client and host, if it is a member.
-func (h *queueHead) WorkerOf(job jobRow) string {
-	if i := slices.IndexFunc(h.State.Members, func(m admin.GroupMember) bool { return m.ID == job.Member }); i >= 0 {
-		m := &h.State.Members[i]
-		return m.ClientID + " on " + groupView{}.Address(m.Host) + " (" + m.ID + ")"
-	}
-	return job.Worker()
 }
 
 // stateCount is how many jobs are in a state.
@@ -191,7 +228,7 @@ func (r *request) queueHead(current string) (*queueHead, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := admin.LookAtQueue(r.ctx, r.admin, q.Queue, true)
+	s, err := admin.LookAtQueue(r.ctx, r.admin, q.Queue, true, func(dead admin.Queue) bool { return r.may(queue.OpCount, dead.Topic, dead.Group) })
 	if err != nil {
 		return nil, err
 	}
@@ -203,6 +240,9 @@ func (r *request) queueHead(current string) (*queueHead, error) {
 		{admin.DeadState, "Dead", "given up", s.Dead},
 	}}
 	h.MayPublish, h.MayDiscard = r.may(queue.OpPublish, q.Topic, ""), r.may(queue.OpDiscard, q.Topic, q.Group)
+	if s.NoTopic {
+		h.MayPublish, h.MayDiscard = false, false
+	}
 	h.MayConfigure = len(s.Configs) > 0 && r.may(queue.OpConfigureGroup, "", q.Group)
 	h.Tabs = []tab{{Label: "Summary", URL: q.URL("/queue"), Current: current == "Summary"}}
 	for _, c := range h.Counts {
@@ -231,9 +271,9 @@ func (r *request) queuePage() error {
 		Advice     *advice.Advice
 		Trouble    *admin.Trouble
 		FailedIn   []queueLink // it only holds their dead letters
-		Workers    []admin.GroupMember
+		Workers    []admin.WorkerRow
 		Partitions []admin.QueuePartition
-	}{Head: h, Workers: s.Members[:min(len(s.Members), maxQueueRows)], Partitions: s.Partitions}
+	}{Head: h, Workers: s.WorkerRows(time.Now())[:min(len(s.Workers), maxQueueRows)], Partitions: s.Partitions}
 	if len(s.Partitions) > maxQueueRows {
 		view.Partitions = slices.SortedStableFunc(slices.Values(s.Partitions), func(x, y admin.QueuePartition) int { return compareKnown(y.Ready, x.Ready) })[:maxQueueRows]
 	}

@@ -9,7 +9,9 @@ import (
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -28,13 +30,18 @@ var queueChangeRoutes = []route{
 func (r *request) createQueue() error {
 	topic := strings.TrimSpace(r.get("topic"))
 	q := r.queueLink(admin.Queue{Topic: topic, Group: cmp.Or(strings.TrimSpace(r.get("group")), topic)})
-	if _, err := admin.FindQueue(r.ctx, r.admin, q.Queue); err == nil {
-		return &front.Error{Kind: front.Conflict, Text: q.String() + " exists already"}
-	}
-	if _, err := r.queues.Create(r.ctx, r.caller, front.Spec{Queue: q.Queue}); err != nil {
+	made, err := r.queues.Create(r.ctx, r.caller, queuewire.Spec{Queue: q.Queue, Mode: queuewire.OnlyCreate})
+	if err != nil {
 		return err
 	}
-	return r.done(fmt.Sprintf("Queue %s is created.", q.Title()), q.URL("/queue"))
+	if made.Existed {
+		return &queueapi.Error{Kind: queueapi.Conflict, Text: q.String() + " exists already"}
+	}
+	message := fmt.Sprintf("Queue %s is created.", q.Title())
+	for _, note := range made.Notes {
+		message += " " + sentence(note)
+	}
+	return r.done(message, q.URL("/queue"))
 }
 
 func (r *request) pauseQueue(pause bool, message string) error {
@@ -55,7 +62,7 @@ func (r *request) queueToDiscard() (queueLink, error) {
 	if err != nil {
 		return q, err
 	}
-	return q, r.queues.Allow(r.caller, front.Need{Op: queue.OpDiscard, Queue: q.Queue})
+	return q, r.queues.Allow(r.caller, queueapi.Need{Op: queue.OpDiscard, Queue: q.Queue})
 }
 
 // ends returns the offsets at which an action ends, because its page or question has shown no later jobs.
@@ -112,7 +119,7 @@ func (r *request) purgeQueue() error {
 	return r.done(fmt.Sprintf("Queue %s is purged.", q.Title()), "")
 }
 
-// queueSetting is a config of a queue's group.
+// queueSetting is a config of a queue.
 type queueSetting struct {
 	admin.DescribedConfig
 	Label, Doc, Shown, Allowed string
@@ -120,24 +127,27 @@ type queueSetting struct {
 
 // mainSettings are the configs that people change most, with what the manual calls them.
 var mainSettings = [][2]string{
-	{admin.ConfigLock, "Lock time"},
-	{admin.ConfigDeliveries, "Deliveries"},
-	{"fanfold.retry.backoff.ms", "Backoff"},
-	{"fanfold.retry.backoff.max.ms", "Longest backoff"},
-	{"errors.deadletterqueue.topic.name", "Dead letters"},
-	{"fanfold.delivery.order", "Order"},
-	{"fanfold.delivery.delays", "Delays"},
-	{"fanfold.delivery.priorities", "Priorities"},
-	{"fanfold.delivery.fair", "Fairness"},
-	{"fanfold.limit.rate", "Rate limit"},
-	{"fanfold.limit.concurrency", "Concurrency limit"},
-	{"fanfold.expiry.ttl.ms", "Time to live"},
-	{"fanfold.length.max.jobs", "Maximum length"},
-	{"fanfold.dedup.window.ms", "No duplicates"},
+	{setting.Visibility, "Lock time"},
+	{setting.Deliveries, "Deliveries"},
+	{setting.Backoff, "Backoff"},
+	{setting.MaxBackoff, "Longest backoff"},
+	{setting.DeadLetters, "Dead letters"},
+	{setting.Order, "Order"},
+	{setting.Delays, "Delays"},
+	{setting.Priorities, "Priorities"},
+	{setting.Fair, "Fairness"},
+	{setting.Rate, "Rate limit"},
+	{setting.Concurrency, "Concurrency limit"},
+	{setting.TTL, "Time to live"},
+	{setting.MaxJobs, "Maximum length"},
+	{setting.DedupWindow, "No duplicates"},
 }
 
 // noLimit has the numbers that turn a limit off.
-var noLimit = map[string]string{"fanfold.limit.concurrency": "0", "fanfold.limit.key.concurrency": "0", "fanfold.expiry.ttl.ms": "0", "fanfold.length.max.jobs": "-1"}
+var noLimit = map[string]string{setting.Concurrency: "0", setting.KeyConcurrency: "0", setting.TTL: "0", setting.MaxJobs: "-1"}
+
+// OfGroup reports whether the setting holds for all queues of the group.
+func (s queueSetting) OfGroup() bool { return setting.Of(s.Name).Is(setting.WholeGroup) }
 
 // settings returns the main settings, and then the others that count for a share group.
 func (h *queueHead) settings() (all []queueSetting, _ error) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -24,6 +25,9 @@ func (r *request) failedIn(s *admin.QueueState) (queues []queueLink) {
 		return nil
 	}
 	holder := admin.Queue{Topic: s.Topic, Group: s.Group}
+	if !r.may(queue.OpRead, s.Topic, "") {
+		return nil
+	}
 	jobs := admin.Jobs{Queue: holder, State: "ready"}
 	found, err := jobs.Scan(r.ctx, r.admin, admin.Scan{Most: sampledJobs, Within: sampleWithin})
 	if err != nil {
@@ -38,24 +42,19 @@ func (r *request) failedIn(s *admin.QueueState) (queues []queueLink) {
 			queues = append(queues, link)
 		}
 	}
+	if slices.ContainsFunc(queues, queueLink.misleads) {
+		return nil
+	}
 	return queues
 }
 
 // findHolders replaces the trouble "no workers" of the queues that hold dead letters of AMQP.
 func (r *request) findHolders(queues []admin.QueueSummary) {
-	reached := map[string]bool{} // by dead letters: routers, and the queues that they lead to
+	reached := map[string]bool{} // by dead letters
 	for _, s := range queues {
-		if router := s.DeadRouter(); router != "" {
-			reached[router] = true
-		}
-	}
-	if len(reached) == 0 {
-		return
-	}
-	for _, source := range r.console.cfg.Sources(r.caller) {
-		for _, to := range source.Routes {
-			if reached[source.Topic] && to.Queue.Topic != "" {
-				reached[to.Queue.Topic] = true
+		if s.DeadRouter() != "" {
+			for _, topic := range r.console.cfg.DeadLetterTopics(r.caller, admin.Queue{Topic: s.Topic, Group: s.Group}) {
+				reached[topic] = true
 			}
 		}
 	}

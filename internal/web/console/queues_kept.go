@@ -7,7 +7,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // Counting thousands of queues takes seconds. So a list that took longer than slowList is kept for
@@ -19,7 +19,7 @@ const (
 
 // keptList is a list of queues as one caller has seen it. It is never changed.
 type keptList struct {
-	caller front.Caller
+	caller queueapi.Caller
 	at     time.Time
 	queues []admin.QueueSummary
 }
@@ -35,7 +35,7 @@ func (k *keptQueues) keep(list *keptList) {
 }
 
 // of returns the list if it is the caller's. ACLs may name addresses, so the address counts too.
-func (k *keptQueues) of(c front.Caller) *keptList {
+func (k *keptQueues) of(c queueapi.Caller) *keptList {
 	if list := k.Load(); list != nil && list.caller.Principal == c.Principal && list.caller.Address.Addr() == c.Address.Addr() {
 		return list
 	}

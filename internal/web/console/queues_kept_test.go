@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/auth/principal"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 func TestOnlyASlowListIsKeptAndOnlyForItsUser(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var kept keptQueues
-		ada, ken := front.Caller{Principal: principal.User("ada")}, front.Caller{Principal: principal.User("ken")}
+		ada, ken := queueapi.Caller{Principal: principal.User("ada")}, queueapi.Caller{Principal: principal.User("ken")}
 		if kept.keep(&keptList{caller: ada, at: time.Now()}); kept.of(ada) != nil {
 			t.Error("a quick list is kept")
 		}

@@ -14,8 +14,9 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/fanfold/fanfold/internal/admin/inprocess"
 	"github.com/fanfold/fanfold/internal/auth/principal"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 //go:embed templates
@@ -60,7 +61,7 @@ func (r *request) page(p page, data any) error {
 	}
 	l := layout{page: p, Node: r.console.cfg.NodeID, Version: r.console.cfg.Version, SignOut: r.signedIn}
 	l.Content = template.HTML(content.String()) //nolint:gosec // a template has written it
-	l.Tasks = r.console.tasks.runningFor(r.caller.Principal)
+	l.Tasks = r.askTasks(tasksCall{}, noticesWithin)
 	if r.fromScript() {
 		return r.render(p.status, "main", l)
 	}
@@ -121,7 +122,7 @@ func (r *request) download(name, contentType string) error {
 		<-r.turn
 		r.turn = r.console.downloads
 	default:
-		return &front.Error{Kind: front.Throttled, Text: "too many downloads run on this node; try again when one has finished"}
+		return &queueapi.Error{Kind: queueapi.Throttled, Text: "too many downloads run on this node; try again when one has finished"}
 	}
 	r.downloading = true
 	r.limit(downloadWithin)
@@ -135,17 +136,17 @@ func (r *request) download(name, contentType string) error {
 type bug struct{ error }
 
 // failures has the status and the heading for each kind of error.
-var failures = map[front.Kind]struct {
+var failures = map[queueapi.Kind]struct {
 	status int
 	title  string
 }{
-	front.Invalid:         {http.StatusBadRequest, "This is not valid"},
-	front.Unauthenticated: {http.StatusUnauthorized, "Sign in"},
-	front.Denied:          {http.StatusForbidden, "A right is missing"},
-	front.NotFound:        {http.StatusNotFound, "Not found"},
-	front.TooLarge:        {http.StatusRequestEntityTooLarge, "This is too large"},
-	front.Throttled:       {http.StatusTooManyRequests, "Too many requests"},
-	front.Unavailable:     {http.StatusServiceUnavailable, "The cluster does not answer"},
+	queueapi.Invalid:         {http.StatusBadRequest, "This is not valid"},
+	queueapi.Unauthenticated: {http.StatusUnauthorized, "Sign in"},
+	queueapi.Denied:          {http.StatusForbidden, "A right is missing"},
+	queueapi.NotFound:        {http.StatusNotFound, "Not found"},
+	queueapi.TooLarge:        {http.StatusRequestEntityTooLarge, "This is too large"},
+	queueapi.Throttled:       {http.StatusTooManyRequests, "Too many requests"},
+	queueapi.Unavailable:     {http.StatusServiceUnavailable, "The cluster does not answer"},
 }
 
 // fail answers with an error: as text for the script, or as a page.
@@ -153,7 +154,7 @@ func (r *request) fail(err error) {
 	if r.downloading {
 		panic(http.ErrAbortHandler) // the browser must not take a part of a file for the whole
 	}
-	e := front.ErrorOf(err, front.Conflict)
+	e := inprocess.ErrorOf(err, queueapi.Conflict)
 	failure, known := failures[e.Kind]
 	if _, ours := err.(*bug); ours { //nolint:errorlint // it is never wrapped
 		r.console.cfg.Logger.Error("a page of the console cannot be shown", "path", r.http.URL.Path, "cause", err)
@@ -163,11 +164,11 @@ func (r *request) fail(err error) {
 	}
 	switch {
 	case r.fromScript() || r.http.Method != http.MethodGet:
-	case e.Kind == front.Unauthenticated:
+	case e.Kind == queueapi.Unauthenticated:
 		http.Redirect(r.w, r.http, r.url("/signin", "next", r.here()), http.StatusSeeOther)
 		return
 	default:
-		p := page{Template: "error", Title: failure.title, status: failure.status, Live: e.Kind == front.Unavailable}
+		p := page{Template: "error", Title: failure.title, status: failure.status, Live: e.Kind == queueapi.Unavailable}
 		if r.page(p, map[string]string{"Title": failure.title, "Text": sentence(e.Text)}) == nil {
 			return
 		}
@@ -193,4 +194,4 @@ func sentence(text string) string {
 }
 
 // errorText returns an error as a sentence for a page.
-func errorText(err error) string { return sentence(front.ErrorOf(err, front.Conflict).Text) }
+func errorText(err error) string { return sentence(inprocess.ErrorOf(err, queueapi.Conflict).Text) }

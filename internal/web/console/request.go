@@ -1,9 +1,11 @@
 package console
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net/http"
 	"net/url"
@@ -15,8 +17,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/admin/inprocess"
+	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -30,12 +34,12 @@ const (
 // request is what a handler gets.
 type request struct {
 	console *Console
-	queues  *front.Service
+	queues  *queueapi.Service
 	w       http.ResponseWriter
 	http    *http.Request
 	ctx     context.Context
 
-	caller   front.Caller
+	caller   queueapi.Caller
 	signedIn bool          // by the form, so that the user can sign out
 	admin    *admin.Client // has the caller's rights
 
@@ -62,7 +66,10 @@ func (r *request) asCaller(serve func(*request) error) (err error) {
 	if err := r.login(); err != nil {
 		return err
 	}
-	if err := r.readForm(maxBody); err != nil {
+	gateway.Admitted(r.http)
+	var body gateway.Body
+	defer body.Release()
+	if err := r.readLargeForm(&body); err != nil {
 		return err
 	}
 	select {
@@ -70,7 +77,7 @@ func (r *request) asCaller(serve func(*request) error) (err error) {
 		r.turn = r.console.serving
 		defer func() { <-r.turn }()
 	case <-r.ctx.Done():
-		return &front.Error{Kind: front.Unavailable, Text: "this node's console is busy with other requests; try again"}
+		return &queueapi.Error{Kind: queueapi.Unavailable, Text: "this node's console is busy with other requests; try again"}
 	}
 	if r.admin, err = r.connect(r.ctx); err != nil {
 		return err
@@ -84,7 +91,29 @@ func (r *request) asCaller(serve func(*request) error) (err error) {
 
 // connect opens one more client with the caller's rights. It is a records.Connect.
 func (r *request) connect(ctx context.Context, opts ...kgo.Opt) (*admin.Client, error) {
-	return r.queues.Connect(ctx, r.caller, opts...)
+	return r.console.cfg.Admin.Connect(ctx, r.caller, opts...)
+}
+
+// formCopies is how many copies of a body the parsing of a form makes.
+const formCopies = 3
+
+// readLargeForm reads a form within the node's budget for bodies.
+func (r *request) readLargeForm(body *gateway.Body) error {
+	err := body.Read(r.queues.Memory.Bodies, r.w, r.http, maxBody)
+	if err == nil {
+		err = body.Reserve(r.http.Context(), formCopies*int64(len(body.Bytes)))
+	}
+	switch {
+	case errors.Is(err, gateway.ErrTooLarge):
+		gateway.Drain(r.http)
+		return formTooLarge(maxBody)
+	case errors.Is(err, gateway.ErrNoRoom):
+		return inprocess.ErrorOf(err, queueapi.Throttled)
+	case err != nil:
+		return invalid("%v", err)
+	}
+	r.http.Body = io.NopCloser(bytes.NewReader(body.Bytes))
+	return r.readForm(maxBody)
 }
 
 func (r *request) readForm(most int64) error {
@@ -94,12 +123,16 @@ func (r *request) readForm(most int64) error {
 		err = r.http.ParseMultipartForm(most) // so nothing goes to a temporary file
 	}
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
-		return &front.Error{Kind: front.TooLarge, Text: "the console takes at most " + units.FormatBytes(most) + " at a time, and this is more"}
+		return formTooLarge(most)
 	}
 	if err != nil && !errors.Is(err, http.ErrNotMultipart) {
 		return invalid("the request cannot be read: %v", err)
 	}
 	return nil
+}
+
+func formTooLarge(most int64) error {
+	return &queueapi.Error{Kind: queueapi.TooLarge, Text: "the console takes at most " + units.FormatBytes(most) + " at a time, and this is more"}
 }
 
 // get returns a parameter of the form or the query.
@@ -150,7 +183,7 @@ func (r *request) zone() *time.Location {
 
 // may reports whether the caller has a right. It is for hiding buttons.
 func (r *request) may(op queue.Operation, topic, group string) bool {
-	return r.queues.May(r.caller, front.Need{Op: op, Queue: front.Queue{Topic: topic, Group: group}})
+	return r.queues.May(r.caller, queueapi.Need{Op: op, Queue: queueapi.Queue{Topic: topic, Group: group}})
 }
 
 // url returns the address of a route. pairs are names and values for the query. Empty values are left out.
@@ -184,9 +217,9 @@ func encodeQuery(base url.Values, pairs []any) string {
 func (r *request) fromScript() bool { return r.http.Header.Get("HX-Request") != "" }
 
 func invalid(format string, args ...any) error {
-	return &front.Error{Kind: front.Invalid, Text: fmt.Sprintf(format, args...)}
+	return &queueapi.Error{Kind: queueapi.Invalid, Text: fmt.Sprintf(format, args...)}
 }
 
 func notFound(format string, args ...any) error {
-	return &front.Error{Kind: front.NotFound, Text: fmt.Sprintf(format, args...)}
+	return &queueapi.Error{Kind: queueapi.NotFound, Text: fmt.Sprintf(format, args...)}
 }

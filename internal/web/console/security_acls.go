@@ -11,6 +11,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -55,7 +56,7 @@ func (r *request) aclsPage() error {
 	if errors.Is(err, kerr.SecurityDisabled) {
 		v.Note, err = errorText(err), nil
 	}
-	return r.securityPage("ACLs", acl.Alter, v, err)
+	return r.securityPage("ACLs", queue.OpAlterCluster, v, err)
 }
 
 // aclWords reads the fields of a rule.

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/queue"
 )
 
 var quotaRoutes = []route{
@@ -44,7 +44,7 @@ func (r *request) quotasPage() error {
 		rows = append(rows, newQuotaView(q))
 	}
 	l := listOf(r, rows, listing[quotaView]{Noun: "quota", Text: func(q quotaView) string { return q.For }})
-	return r.securityPage("Quotas", acl.AlterConfigs, securityView{List: l}, err)
+	return r.securityPage("Quotas", queue.OpConfigureCluster, securityView{List: l}, err)
 }
 
 func (r *request) quotaEntity() *admin.QuotaEntity {

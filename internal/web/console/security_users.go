@@ -8,9 +8,10 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/admin/inprocess"
 	"github.com/fanfold/fanfold/internal/auth/accesskey"
-	"github.com/fanfold/fanfold/internal/auth/acl"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 var userRoutes = []route{
@@ -35,18 +36,18 @@ type securityView struct {
 
 // securityPage shows a list. change is the right to the cluster that its buttons need. The tabs stay if
 // the list is refused, because each of them needs another right.
-func (r *request) securityPage(title string, change acl.Operation, v securityView, err error) error {
+func (r *request) securityPage(title string, change queue.Operation, v securityView, err error) error {
 	p := page{Template: "security-" + strings.ToLower(title), Title: title, Section: "security", Live: true}
 	if err != nil {
-		if front.ErrorOf(err, front.Conflict).Kind != front.Denied {
+		if inprocess.ErrorOf(err, queueapi.Conflict).Kind != queueapi.Denied {
 			return err
 		}
-		v.Note, p.status, p.Live = errorText(err), failures[front.Denied].status, false
+		v.Note, p.status, p.Live = errorText(err), failures[queueapi.Denied].status, false
 	}
 	for _, t := range [][2]string{{"Users", "/security"}, {"ACLs", "/security/acls"}, {"Quotas", "/security/quotas"}} {
 		v.Tabs = append(v.Tabs, tab{Label: t[0], URL: r.url(t[1]), Current: t[0] == title})
 	}
-	v.MayChange = v.Note == "" && admin.ClusterRights(r.ctx, r.admin).Has(change)
+	v.MayChange = v.Note == "" && r.may(change, "", "")
 	return r.page(p, v)
 }
 
@@ -63,7 +64,10 @@ func (r *request) usersPage() error {
 		for _, u := range users {
 			byName[u.Name] = userRow{ListedUser: u}
 		}
-		keys, _ := admin.AccessKeys(r.ctx, r.admin, "") // a cluster that is being upgraded has none yet
+		var keys []accesskey.Key
+		if r.may(queue.OpAlterCluster, "", "") {
+			keys, _ = admin.AccessKeys(r.ctx, r.admin, "") // a cluster that is being upgraded has none yet
+		}
 		for _, key := range keys {
 			row := byName[key.User]
 			row.Name, row.Keys = key.User, append(row.Keys, key)
@@ -74,7 +78,7 @@ func (r *request) usersPage() error {
 		Noun: "user", Text: func(u userRow) string { return u.Name }, Default: "name",
 		Sort: map[string]func(a, b userRow) int{"name": func(a, b userRow) int { return cmp.Compare(a.Name, b.Name) }},
 	})
-	return r.securityPage("Users", acl.Alter, securityView{List: l}, err)
+	return r.securityPage("Users", queue.OpAlterCluster, securityView{List: l}, err)
 }
 
 // saveUser creates the user "new", or changes the password of the user "name".

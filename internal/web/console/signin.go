@@ -6,12 +6,11 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
-	"time"
 
+	"github.com/fanfold/fanfold/internal/admin/inprocess"
 	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/gateway"
-	"github.com/fanfold/fanfold/internal/queue/front"
-	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/web/console/session"
 )
 
@@ -21,12 +20,14 @@ const listenerName = "CONSOLE"
 // maxSignInBody has room for a token.
 const maxSignInBody = 16 << 10
 
-func unauthenticated(text string) error { return &front.Error{Kind: front.Unauthenticated, Text: text} }
+func unauthenticated(text string) error {
+	return &queueapi.Error{Kind: queueapi.Unauthenticated, Text: text}
+}
 
 // stranger returns the caller before a login.
-func (r *request) stranger() front.Caller {
+func (r *request) stranger() queueapi.Caller {
 	address, _ := netip.ParseAddrPort(r.http.RemoteAddr) // no ACL for an address fits an invalid one
-	return front.Caller{Principal: principal.Anonymous, Address: address, Listener: listenerName}
+	return queueapi.Caller{Principal: principal.Anonymous, Address: address, Listener: listenerName}
 }
 
 // login finds out who calls. A login that fails never falls back to the anonymous user.
@@ -35,8 +36,7 @@ func (r *request) login() error {
 		return r.resume(cookie.Value)
 	}
 	if r.http.Header.Get("Authorization") != "" || gateway.HasCertificate(r.http) {
-		user, _, _ := r.http.BasicAuth()
-		return r.attempt(user, func() (front.Caller, error) { return gateway.Login(r.http, r.queues, r.stranger()) })
+		return r.admit(gateway.Login(r.http, r.queues, r.stranger()))
 	}
 	if why := r.whyNotAnonymous(); why != "" {
 		return unauthenticated(why)
@@ -58,34 +58,32 @@ func (r *request) whyNotAnonymous() string {
 
 // resume checks the login of a session again.
 func (r *request) resume(key string) error {
-	if login, ok := r.console.sessions.Find(time.Now(), key); ok {
-		if caller, err := r.check(login); err == nil {
+	if login, ok := r.console.sessions.Find(r.ctx, key); ok {
+		caller, err := r.check(login)
+		if err == nil {
 			r.caller, r.signedIn = caller, true
 			return nil
 		}
+		if inprocess.ErrorOf(err, queueapi.Unauthenticated).Kind == queueapi.Throttled {
+			return err // somebody else's guesses end no session
+		}
+		_ = r.console.sessions.End(r.ctx, key) // its login fails anyway
 	}
-	r.console.sessions.End(key)
 	r.setCookie("")
 	return unauthenticated("the session has ended; sign in again")
 }
 
-func (r *request) check(login session.Login) (front.Caller, error) {
+func (r *request) check(login session.Login) (queueapi.Caller, error) {
 	if login.User == "" {
 		return r.queues.LoginToken(r.stranger(), login.Secret)
 	}
 	return r.queues.LoginPassword(r.ctx, r.stranger(), login.User, login.Secret)
 }
 
-// attempt sets the caller to what login returns, unless too many logins have failed.
-func (r *request) attempt(user string, login func() (front.Caller, error)) error {
-	succeeded, wait := r.console.attempts.Begin(time.Now(), r.stranger().Address.Addr(), user)
-	if wait > 0 {
-		return &front.Error{Kind: front.Throttled, Text: "too many sign-ins have failed; try again in " + units.Plural(int64(wait/time.Second)+1, "second")}
-	}
-	caller, err := login()
+// admit sets the caller after a login, unless that has failed.
+func (r *request) admit(caller queueapi.Caller, err error) error {
 	if err == nil {
 		r.caller = caller
-		succeeded()
 	}
 	return err
 }
@@ -157,24 +155,27 @@ func (r *request) signIn() error {
 	if login.User == "" {
 		login.Secret = strings.TrimSpace(r.http.PostForm.Get("token"))
 	}
-	if err := r.attempt(login.User, func() (front.Caller, error) { return r.check(login) }); err != nil {
-		return r.showSignIn(failures[front.ErrorOf(err, front.Unauthenticated).Kind].status, errorText(err))
+	if err := r.admit(r.check(login)); err != nil {
+		return r.showSignIn(failures[inprocess.ErrorOf(err, queueapi.Unauthenticated).Kind].status, errorText(err))
 	}
-	r.endSession()
-	r.setCookie(r.console.sessions.Begin(time.Now(), r.caller.Principal.String(), login))
+	_ = r.endSession() // the browser forgets its key
+	r.setCookie(r.console.sessions.Begin(r.ctx, r.caller, login))
 	http.Redirect(r.w, r.http, r.next(), http.StatusSeeOther)
 	return nil
 }
 
-func (r *request) endSession() {
+func (r *request) endSession() error {
 	if cookie, err := r.http.Cookie(r.cookieName()); err == nil {
-		r.console.sessions.End(cookie.Value)
+		return r.console.sessions.End(r.ctx, cookie.Value)
 	}
+	return nil
 }
 
 func (r *request) signOut() error {
-	r.endSession()
 	r.setCookie("")
+	if err := r.endSession(); err != nil {
+		return &queueapi.Error{Kind: queueapi.Unavailable, Text: "this browser is signed out, but a copy of its cookie would work until the session expires: " + err.Error()}
+	}
 	http.Redirect(r.w, r.http, r.url("/signin"), http.StatusSeeOther)
 	return nil
 }

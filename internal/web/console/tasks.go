@@ -9,7 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/auth/principal"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 var taskRoutes = []route{
@@ -52,21 +52,6 @@ type tasks struct {
 	all []*taskState
 }
 
-func (t *tasks) where(keep func(*taskState) bool) (found []taskState) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, s := range t.all {
-		if keep(s) {
-			found = append(found, *s)
-		}
-	}
-	return found
-}
-
-func (t *tasks) runningFor(owner principal.Principal) []taskState {
-	return t.where(func(s *taskState) bool { return s.owner == owner && !s.Finished })
-}
-
 func (t *tasks) change(do func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -85,7 +70,7 @@ func (r *request) startTask(t task) error {
 		defer close(finished)
 		defer stop()
 		var client *admin.Client
-		if client, failure = c.cfg.Queues.Connect(ctx, caller); failure == nil {
+		if client, failure = c.cfg.Admin.Connect(ctx, caller); failure == nil {
 			defer client.Close()
 			message, failure = t.Run(ctx, client, func(done int64) { c.tasks.change(func() { s.Done = done }) })
 		}
@@ -111,7 +96,7 @@ func (r *request) startTask(t task) error {
 		}
 	case <-time.After(quickTask):
 	}
-	return r.showTask("task", s.ID)
+	return r.showTask("task", tasksCall{ID: s.ID})
 }
 
 // addTask runs a task, unless too many run.
@@ -126,9 +111,9 @@ func (c *Console) addTask(s *taskState, run func()) error {
 	}
 	switch {
 	case c.open.Err() != nil:
-		return &front.Error{Kind: front.Unavailable, Text: "the node is stopping; use another one"}
+		return &queueapi.Error{Kind: queueapi.Unavailable, Text: "the node is stopping; use another one"}
 	case running >= maxRunningTasks:
-		return &front.Error{Kind: front.Throttled, Text: "too many long actions run on this node; try again when one has finished"}
+		return &queueapi.Error{Kind: queueapi.Throttled, Text: "too many long actions run on this node; try again when one has finished"}
 	case len(c.tasks.all) >= maxKeptTasks:
 		oldest := slices.IndexFunc(c.tasks.all, func(other *taskState) bool { return other.Finished })
 		c.tasks.all = slices.Delete(c.tasks.all, oldest, oldest+1)
@@ -138,33 +123,24 @@ func (c *Console) addTask(s *taskState, run func()) error {
 	return nil
 }
 
-func (r *request) findTask(id string) (taskState, error) {
-	found := r.console.tasks.where(func(s *taskState) bool { return s.ID == id && s.owner == r.caller.Principal })
+func (r *request) showTask(template string, call tasksCall) error {
+	var found []taskState
+	if call.ID != "" {
+		found = r.askTasks(call, oneTaskWithin)
+	}
 	if len(found) == 0 {
-		return taskState{}, notFound("this node does not know the action; if the node was restarted, the action has stopped")
+		return notFound("no node that answers knows the action; if its node was restarted, the action has stopped")
 	}
-	return found[0], nil
-}
-
-func (r *request) showTask(template, id string) error {
-	s, err := r.findTask(id)
-	if err != nil {
-		return err
-	}
-	if s.Finished {
+	if found[0].Finished {
 		r.w.Header().Set("Fanfold-Finished", "true")
 	}
-	return r.part(template, s)
+	return r.part(template, found[0])
 }
 
-func (r *request) taskDialog() error   { return r.showTask("task", r.get("id")) }
-func (r *request) taskProgress() error { return r.showTask("task-progress", r.get("id")) }
+func (r *request) taskDialog() error { return r.showTask("task", tasksCall{ID: r.get("id")}) }
 
-func (r *request) stopTask() error {
-	s, err := r.findTask(r.get("id"))
-	if err != nil {
-		return err
-	}
-	s.stop()
-	return r.taskDialog()
+func (r *request) taskProgress() error {
+	return r.showTask("task-progress", tasksCall{ID: r.get("id")})
 }
+
+func (r *request) stopTask() error { return r.showTask("task", tasksCall{ID: r.get("id"), Stop: true}) }

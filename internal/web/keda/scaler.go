@@ -118,10 +118,11 @@ func (s *Scaler) call(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if method == "IsActive" {
+	if method == "IsActive" && (active(a) || a.State != advice.Unknown) { // not seen is not absent
 		return writeMessage(w, isActive(active(a)))
 	}
-	if a.State == advice.Unknown {
+	// A new coordinator only has a head count, perhaps from the middle of a restart. After an error KEDA keeps its pods.
+	if a.State == advice.Unknown || a.State == advice.Watching && a.Consumers > 0 {
 		return &status{unavailable, a.Reason}
 	}
 	return writeMessage(w, metric(name, a.Needed))
@@ -140,10 +141,11 @@ func (s *Scaler) advice(ctx context.Context, group string) (*advice.Advice, erro
 // active reports whether a workload should have at least one replica. While that is not known, the
 // current replicas are kept.
 func active(a *advice.Advice) bool {
+	jobs := a.Waiting + a.InFlight + a.Limited
 	if a.State == advice.Unknown || a.State == advice.Watching {
-		return a.Consumers+int(a.Waiting) > 0
+		return a.Consumers > 0 || jobs > 0
 	}
-	return a.State != advice.Paused && (a.Waiting+a.InFlight > 0 || a.Arriving > 0)
+	return a.State != advice.Paused && (jobs > 0 || a.Arriving > 0)
 }
 
 // stream tells KEDA whether a group is active, and again after each change.

@@ -97,6 +97,17 @@ func TestScaler(t *testing.T) {
 	if _, _, text := call(t, s, "IsActive", ref("group", "none")); text != "100 %25 unknown" {
 		t.Errorf("the error is %q", text)
 	}
+	now = advice.Advice{State: advice.Watching, Consumers: 2, Needed: 2}
+	if _, status, _ := call(t, s, "GetMetrics", metrics); status != "14" {
+		t.Errorf("a group that was only counted: status %s", status)
+	}
+	now = advice.Advice{State: advice.Unknown}
+	if _, status, _ := call(t, s, "IsActive", workers); status != "14" {
+		t.Errorf("a group of which nothing is known: status %s", status)
+	}
+	if !active(&advice.Advice{State: advice.OK, Limited: 5}) {
+		t.Error("jobs that wait for a rate limit get no worker")
+	}
 }
 
 // A stream tells of changes only, and ends with the broker.

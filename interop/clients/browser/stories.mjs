@@ -325,7 +325,13 @@ await story("a broker that dies leaves the page, which says how old it is", admi
   } finally {
     await fetch(new URL("/start", settings.url), { method: "POST" });
   }
-  // The session has ended with the node. After a sign-in the same page is back.
+  // The session outlives the restart.
+  await page.getByText(/These figures are from/).waitFor({ state: "hidden" });
+  await button(page, "Sign out").waitFor();
+  // When it ends, a sign-in leads back to the same page. A page rests long after a slow answer, so this one is new.
+  await open(page, "/queues");
+  const sessions = (await page.context().cookies()).filter(({ name }) => name.startsWith("fanfold-session"));
+  await page.context().addCookies(sessions.map((cookie) => ({ ...cookie, value: "ended" })));
   await page.getByLabel("User").fill("admin");
   await page.getByLabel("Password").fill("admin");
   await button(page, "Sign in").click();

@@ -203,3 +203,9 @@ func (d *Detector) Take() []Change {
 	}
 	return changes
 }
+
+// HeardWithin reports whether a node's process was heard lately, and has refused no connection since.
+func (d *Detector) HeardWithin(node int32, within time.Duration, now time.Time) bool {
+	h := d.Nodes[node]
+	return h != nil && h.Incarnation != 0 && h.refusedAt.IsZero() && now.Sub(h.Heard) < within
+}

@@ -15,13 +15,14 @@ type ballot struct {
 	rank       int       // how many replicas should stand before this one; −1: it must not stand
 }
 
-func (e *Elector) ballot(s *seat, v View, now time.Time) ballot {
+// ballot sums up the reports of all voters but the node without, which may be −1.
+func (e *Elector) ballot(s *seat, v View, without int32, now time.Time) ballot {
 	r := s.race
 	b := ballot{complete: true, leaderless: 1, behind: 1}
 	self := e.own(s, v, true, now)
 	place := slices.Index(v.Voters, e.self)
 	for i, node := range v.Voters {
-		if node == e.self {
+		if node == e.self || node == without {
 			continue
 		}
 		rep, ok := r.reports[node]
@@ -74,7 +75,14 @@ func better(a Report, i int, b Report, j int) bool {
 // evaluate makes the replica stand, or decides when to go on.
 func (e *Elector) evaluate(s *seat, v View, now time.Time) {
 	r := s.race
-	b := e.ballot(s, v, now)
+	b := e.ballot(s, v, -1, now)
+	if r.cause == causeRestarted {
+		// The leader's new process reports that it is about to stand, but must not vote so soon after
+		// its start. If the others do not need its vote, they go on as if it were still away.
+		if rest := e.ballot(s, v, v.Leader, now); rest.leaderless >= Majority(len(v.Voters)) {
+			b.rank, b.standing = rest.rank, rest.standing
+		}
+	}
 	if until := r.asked.Add(e.patience(v)); !b.complete && !r.asked.IsZero() && now.Before(until) {
 		r.next = until
 		return

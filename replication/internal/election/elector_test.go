@@ -219,6 +219,7 @@ func TestElectorRestart(t *testing.T) {
 	began := w.now
 	w.after(200*time.Millisecond, func() {
 		n := w.boot(1)
+		n.bound = w.now + 300*time.Millisecond
 		for _, id := range w.groups {
 			n.reopen(old.replicas[id])
 			for _, other := range w.nodes {
@@ -235,6 +236,38 @@ func TestElectorRestart(t *testing.T) {
 	w.awaitLeaders(time.Second)
 	if took := w.now - began; took > 350*time.Millisecond || len(w.stands) != 3 {
 		t.Errorf("it took %s; stood: %+v", took, w.stands)
+	}
+}
+
+// A leader is back before anybody has missed it. It is the preferred voter, but must not stand yet.
+func TestElectorDoesNotWaitForRestartedLeader(t *testing.T) {
+	for name, c := range map[string]struct {
+		third  bool // the third node runs
+		within time.Duration
+		leader int32
+	}{
+		"the others are a majority": {true, answerWait, 2},
+		"they need its vote":        {false, 400 * time.Millisecond, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newElectionWorld(t, 1, 3)
+			w.form(1, 3)
+			id, old := w.groups[0], w.nodes[1]
+			old.dead = true
+			n := w.boot(1)
+			n.bound = w.now + 300*time.Millisecond
+			if !c.third {
+				w.kill(3, 0, 0)
+			}
+			n.reopen(old.replicas[id])
+			w.nodes[2].suspect(1, detector.Restarted)
+			w.nodes[3].suspect(1, detector.Restarted)
+			w.awaitLeaders(c.within)
+			w.run(time.Second)
+			if w.leader(id) != c.leader || len(w.stands) != 1 {
+				t.Errorf("node %d leads; stood: %+v", w.leader(id), w.stands)
+			}
+		})
 	}
 }
 

@@ -45,6 +45,7 @@ type worldNode struct {
 	id       int32
 	e        *Elector
 	dead     bool
+	bound    time.Duration // its replicas refuse to stand until then, as after a start
 	suspects map[int32]bool
 	replicas map[codec.GroupID]*worldReplica
 	wake     time.Duration // when due is called next; 0: it is not
@@ -204,6 +205,9 @@ func (r *worldReplica) newTerm(term uint64) {
 // Stand asks for votes as Raft does: it goes on as candidate where it gets none.
 func (r *worldReplica) Stand(above uint64, cause string) bool {
 	w := r.n.w
+	if w.now < r.n.bound {
+		return false
+	}
 	w.stands = append(w.stands, worldStand{r.id, r.n.id, w.now, cause})
 	if r.leads == r.term && r.gaveUp < r.term {
 		w.t.Errorf("%s: node %d stands for %v, which it leads", w.now, r.n.id, r.id)

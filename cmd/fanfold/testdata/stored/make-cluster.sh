@@ -3,7 +3,8 @@
 #
 #   bash cmd/fanfold/testdata/stored/make-cluster.sh /tmp/old-fanfold cluster-format-1.tar.gz
 #
-# It needs free ports: 19592 and 19593, 19692 and 19693, 19792 and 19793.
+# With a third argument it also has the entries of queues and tombstones, both in the metadata's snapshot and in its
+# log. It needs free ports: 19592 to 19594, 19692 to 19694, and 19792 to 19794.
 set -euo pipefail
 
 fanfold=$(realpath "$1") archive=$(realpath "$2") work=$(mktemp -d)
@@ -14,16 +15,16 @@ trap 'kill -9 "${pids[@]}" 2>/dev/null || true; rm -rf "$work"' EXIT
 
 start() { # ID
   mkdir -p "node-$1"
-  "$fanfold" serve --node-id "$1" --data-dir "node-$1/data" --listen "127.0.0.1:19$((4 + $1))92" --http-listen off \
+  "$fanfold" serve --node-id "$1" --data-dir "node-$1/data" --listen "127.0.0.1:19$((4 + $1))92" --http-listen "127.0.0.1:19$((4 + $1))94" \
     --peer-listen "127.0.0.1:19$((4 + $1))93" --seeds 127.0.0.1:19593,127.0.0.1:19693,127.0.0.1:19793 \
-    --set default.replication.factor=3 --set offsets.topic.num.partitions=2 >/dev/null &
+    --set default.replication.factor=3 --set offsets.topic.num.partitions=2 --set share.coordinator.state.topic.num.partitions=2 >/dev/null &
   pids[$1]=$!
 }
 well() { until "$fanfold" cluster status >/dev/null 2>&1; do sleep 0.2; done; }
 list() { "$fanfold" consume "$@" -q -e -f '%t %p %o %T %K %k %S %s %h\n'; }
 
 for id in 1 2 3; do start $id; done
-well
+for port in 19592 19692 19792; do FANFOLD_BROKERS=127.0.0.1:$port well; done
 "$fanfold" topic create orders --partitions 3 -c retention.ms=-1 -c min.insync.replicas=2
 "$fanfold" topic create customers -c cleanup.policy=compact
 seq 40 | "$fanfold" produce orders -q -z lz4
@@ -35,10 +36,39 @@ printf 'a:1\nb:2\na:3\n' | "$fanfold" produce customers -q -K :
 "$fanfold" cluster reassign orders:0 --to 1,2,3 --execute --wait >/dev/null
 well
 
+api=127.0.0.1:19594/v1/queues
+change() { # TIMES
+  for i in $(seq "$1"); do printf 'next\nurl=%s\nrequest=PUT\ndata={"max_length":"%d"}\n' "$api/changed" "$i"; done | tail -n +2 | curl -sS -K - >/dev/null
+}
+queue() { # TOPIC GROUP FLAGS...; it has five records, and two jobs are done
+  "$fanfold" topic create "$1" --if-not-exists -c retention.ms=-1
+  "$fanfold" queue create "$1" --group "$2" "${@:3}"
+  seq 5 | "$fanfold" produce "$1" -q
+  "$fanfold" queue work "$1" --group "$2" --exec true -n 2 -q
+}
+if [ -n "${3:-}" ]; then
+  queue mail service --max-length 100 --rate 1000/s
+  queue sms service --max-deliveries 7 --no-dead-letters
+  for name in deleted-early deleted-late; do # without node 3, their tombstones stay
+    "$fanfold" topic create $name --partitions 3 --replicas 1 -c retention.ms=-1
+    queue $name $name --no-dead-letters
+  done
+  change 3900 # a snapshot needs 8,192 entries; a change writes two, and is slower while a node is down
+fi
+
 # Node 3 lacks the last records.
 kill -9 "${pids[3]}"
 wait "${pids[3]}" || true
 seq 41 60 | "$fanfold" produce orders -q -z zstd
+
+if [ -n "${3:-}" ]; then
+  curl -fsS -X DELETE $api/deleted-early
+  until [ -e node-1/data/metadata/manifest ] && [ -e node-2/data/metadata/manifest ]; do change 20; done
+  curl -fsS -X DELETE $api/deleted-late
+  "$fanfold" queue create mail --group service --max-length 200
+  "$fanfold" queue create mail --group audit --from end --no-dead-letters
+  for name in 'mail?group=service' 'sms?group=service' 'mail?group=audit'; do curl -fsS "$api/$name"; done >queues.txt
+fi
 
 list orders customers | sort >records.txt
 "$fanfold" group reset-offsets billing --all-topics --export | sort >offsets-billing.csv
@@ -46,5 +76,5 @@ list orders customers | sort >records.txt
 kill "${pids[1]}" "${pids[2]}"
 wait "${pids[1]}" "${pids[2]}" || true
 
-tar -czf "$archive" --owner=0 --group=0 node-* records.txt offsets-*.csv topics.json
+tar -czf "$archive" --owner=0 --group=0 node-* ./*.txt offsets-*.csv topics.json
 du -h "$archive"

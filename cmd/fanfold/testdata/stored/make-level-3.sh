@@ -6,7 +6,8 @@
 #
 # With a number as third argument it also has a queue whose state is large: of twice that many
 # jobs, every other one was delayed, and the others are done. With a fourth it also has a job that was
-# taken over HTTP, and with a fifth what SQS, SNS and AMQP store. It needs the free ports 19592, 19594, 19524 and 19572.
+# taken over HTTP, and with a fifth what SQS, SNS and AMQP store. With a sixth, the last records of a topic are
+# only in the write-ahead log, as after a loss of power. It needs the free ports 19592, 19594, 19524 and 19572.
 set -euo pipefail
 
 fanfold=$(realpath "$1") archive=$(realpath "$2") here=$(cd "$(dirname "$0")" && pwd) work=$(mktemp -d)
@@ -73,12 +74,22 @@ fi
 kill -9 "$broker"
 wait "$broker" || true
 start
+if [ -n "${6:-}" ]; then
+  replica=$(dirname "$(grep -lx payments data/topics/*/name)")/0
+  until compgen -G "$replica/in-wal-*" >/dev/null; do echo 'in the segment' | "$fanfold" produce payments -p 0 -q; done
+  cp -r "$replica" synced
+  for i in 1 2 3; do echo "only in the write-ahead log $i" | "$fanfold" produce payments -p 0 -q -z none; done
+fi
 list orders payments | sort >records.txt
 "$fanfold" group reset-offsets billing --all-topics --export | sort >offsets-billing.csv
 "$fanfold" topic describe orders payments -o json >topics.json
 for verb in user acl quota; do "$fanfold" "$verb" list >"$verb.txt"; done
 kill -9 "$broker"
 wait "$broker" || true
+if [ -n "${6:-}" ]; then
+  cp synced/* "$replica"
+  for i in 1 2 3; do grep -q "only in the write-ahead log $i" data/wal-*; done
+fi
 cp -r data before
 start
 "$fanfold" queue work jobs --exec 'cat; echo' --exit | sort >jobs.txt

@@ -10,6 +10,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -24,7 +25,7 @@ func (r *request) declare(into any, do func(dryRun bool) (created bool, err erro
 	}
 	var body gateway.Body
 	defer body.Release()
-	switch err := body.Read(&r.bodies, r.http, maxBody); {
+	switch err := body.Read(r.service.Memory.Bodies, r.w, r.http, maxBody); {
 	case errors.Is(err, gateway.ErrNoRoom):
 		return err
 	case errors.Is(err, gateway.ErrTooLarge):
@@ -32,6 +33,11 @@ func (r *request) declare(into any, do func(dryRun bool) (created bool, err erro
 	case err != nil:
 		return refuse(http.StatusBadRequest, "%v", err)
 	}
+	room, err := r.service.Memory.Decoded.Take(r.http.Context(), "", queueapi.JSONCost*len(body.Bytes))
+	if err != nil {
+		return err
+	}
+	defer room.Release()
 	in := json.NewDecoder(bytes.NewReader(body.Bytes))
 	in.UseNumber()
 	if err := in.Decode(into); err != nil && err != io.EOF {

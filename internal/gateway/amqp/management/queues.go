@@ -37,6 +37,9 @@ type shownQueue struct {
 	Delayed   int64  `json:"messages_delayed"`
 	Consumers int    `json:"consumers"`
 	Stats     *stats `json:"message_stats,omitempty"`
+	// Only the answer for one queue has these.
+	Details []shownConsumer `json:"consumer_details,omitzero"`
+	Unheard []int32         `json:"unheard_nodes,omitempty"`
 }
 
 func (r *request) queues() error {
@@ -61,6 +64,8 @@ func (r *request) queue() error {
 	case len(shown) == 0:
 		return refuse(http.StatusNotFound, "the queue has just been deleted")
 	}
+	workers, unheard := r.amqp.Workers(r.http.Context(), []amqp.Queue{state.Queue})
+	shown[0].Details, shown[0].Unheard = showConsumers(&state.Queue, workers[0]), unheard
 	return r.answer(http.StatusOK, shown[0])
 }
 

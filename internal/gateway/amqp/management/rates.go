@@ -30,7 +30,7 @@ func sampleOf(s *amqp.QueueState, now time.Time) sample {
 type rates struct {
 	mu struct {
 		sync.Mutex
-		topics map[string]struct{ base, next sample }
+		queues map[amqp.Name]struct{ base, next sample }
 		swept  time.Time
 	}
 }
@@ -40,11 +40,11 @@ func (r *rates) note(states []amqp.QueueState, now time.Time) (missing time.Dura
 	type pair = struct{ base, next sample }
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.mu.topics == nil {
-		r.mu.topics = map[string]pair{}
+	if r.mu.queues == nil {
+		r.mu.queues = map[amqp.Name]pair{}
 	}
 	if now.Sub(r.mu.swept) > mostSpan {
-		maps.DeleteFunc(r.mu.topics, func(_ string, p pair) bool { return now.Sub(p.next.at) > mostSpan })
+		maps.DeleteFunc(r.mu.queues, func(_ amqp.Name, p pair) bool { return now.Sub(p.next.at) > mostSpan })
 		r.mu.swept = now
 	}
 	for i := range states {
@@ -52,14 +52,14 @@ func (r *rates) note(states []amqp.QueueState, now time.Time) (missing time.Dura
 		if s.Err != nil || s.Topic == "" {
 			continue
 		}
-		p, now := r.mu.topics[s.Topic], sampleOf(s, now)
+		p, now := r.mu.queues[s.ID()], sampleOf(s, now)
 		switch age := now.at.Sub(p.next.at); {
 		case age > mostSpan, now.published < p.next.published: // the second: the queue was made anew
 			p = pair{now, now}
 		case age >= usualSpan:
 			p = pair{p.next, now}
 		}
-		r.mu.topics[s.Topic] = p
+		r.mu.queues[s.ID()] = p
 		missing = max(missing, leastSpan-now.at.Sub(p.base.at))
 	}
 	return missing
@@ -68,7 +68,7 @@ func (r *rates) note(states []amqp.QueueState, now time.Time) (missing time.Dura
 // of returns the counts and rates of a queue, or nil if note has not seen it.
 func (r *rates) of(s *amqp.QueueState, at time.Time) *stats {
 	r.mu.Lock()
-	p, ok := r.mu.topics[s.Topic]
+	p, ok := r.mu.queues[s.ID()]
 	r.mu.Unlock()
 	if !ok {
 		return nil

@@ -32,7 +32,7 @@ func TestRates(t *testing.T) {
 			t.Errorf("request %d waits %v, and has %+v", i, missing, got)
 		}
 	}
-	if r.note(nil, began.Add(time.Hour)); len(r.mu.topics) > 0 {
+	if r.note(nil, began.Add(time.Hour)); len(r.mu.queues) > 0 {
 		t.Error("a queue that nobody asks for is kept")
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/gateway/httpapi"
-	"github.com/fanfold/fanfold/internal/queue/front"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // route is one call. Each * in its path stands for a name, and the first name is the virtual host.
@@ -41,6 +41,8 @@ var routes = []route{
 	{"GET", "queues/*", ofList, (*request).queues},
 	{"GET", "queues/*/*", ofStats, (*request).queue},
 	{"PUT", "queues/*/*", ofDeclare, (*request).declareQueue},
+	{"GET", "consumers", ofStats, (*request).consumers},
+	{"GET", "consumers/*", ofStats, (*request).consumers},
 	{"GET", "exchanges", ofList, (*request).exchanges},
 	{"GET", "exchanges/*", ofList, (*request).exchanges},
 	{"PUT", "exchanges/*/*", ofDeclare, (*request).declareExchange},
@@ -52,14 +54,13 @@ var routes = []route{
 
 type api struct {
 	amqp      *amqp.Gateway
-	service   *front.Service
+	service   *queueapi.Service
 	anonymous gateway.Anonymous
-	bodies    gateway.Bodies
 	rates     rates
 }
 
 // New returns the handler of all paths below /api. anonymous is that of the HTTP API.
-func New(g *amqp.Gateway, service *front.Service, anonymous gateway.Anonymous) http.Handler {
+func New(g *amqp.Gateway, service *queueapi.Service, anonymous gateway.Anonymous) http.Handler {
 	return &api{amqp: g, service: service, anonymous: anonymous}
 }
 
@@ -68,7 +69,7 @@ type request struct {
 	*api
 	w      http.ResponseWriter
 	http   *http.Request
-	caller front.Caller
+	caller queueapi.Caller
 	names  []string // from the path
 	query  url.Values
 }
@@ -92,6 +93,7 @@ func (r *request) serve() (err error) {
 	if r.caller, err = httpapi.Login(r.http, r.service, r.anonymous); err != nil {
 		return err
 	}
+	gateway.Admitted(r.http)
 	to, err := r.route()
 	if err != nil {
 		return err
@@ -170,11 +172,11 @@ func statusOf(err error) int {
 		}
 		return http.StatusBadRequest
 	}
-	if e, ok := errors.AsType[*front.Error](err); ok {
+	if e, ok := errors.AsType[*queueapi.Error](err); ok {
 		switch e.Kind {
-		case front.Unauthenticated:
+		case queueapi.Unauthenticated:
 			return http.StatusUnauthorized
-		case front.Denied:
+		case queueapi.Denied:
 			return http.StatusForbidden
 		}
 	}

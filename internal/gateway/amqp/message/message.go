@@ -71,6 +71,9 @@ func (m *Message) TTL() (time.Duration, error) {
 	return time.Duration(ms) * time.Millisecond, nil
 }
 
+// maxMoreKeys is how many keys CC or BCC has. Each is routed like a message of its own.
+const maxMoreKeys = 1024
+
 // MoreKeys returns the routing keys in a header, which is CC or BCC.
 func (m *Message) MoreKeys(header string) (keys []string, err error) {
 	value, found := m.Header(header)
@@ -78,8 +81,15 @@ func (m *Message) MoreKeys(header string) (keys []string, err error) {
 	if found && !isArray {
 		return nil, fmt.Errorf("invalid message: {unacceptable_type_in_header,%q,%s}", header, frame.TypeName(value))
 	}
+	if len(all) > maxMoreKeys {
+		return nil, fmt.Errorf("invalid message: the header %s has %d routing keys; the limit is %d", header, len(all), maxMoreKeys)
+	}
 	for _, one := range all {
-		if key, ok := one.(string); ok {
+		key, ok := one.(string)
+		if len(key) > frame.MaxShort {
+			return nil, fmt.Errorf("invalid message: the header %s has a routing key of %d bytes; the limit is %d", header, len(key), frame.MaxShort)
+		}
+		if ok {
 			keys = append(keys, key)
 		}
 	}

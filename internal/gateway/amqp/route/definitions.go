@@ -9,6 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // DefaultHost is the virtual host that always exists.
@@ -36,11 +37,16 @@ type Queue struct {
 	// Policy has arguments that take effect in place of those above. A later declaration need not repeat them.
 	Policy frame.Table
 
-	Topic string // the name of its topic and its group; empty: it is in the memory of Node
+	Topic string // the name of its topic; empty: it is in the memory of Node
 	Node  int32
+	// Entry is the stored queue that the name stood for when the gateway looked it up. It is zero in a View.
+	Entry queueapi.Entry
+	// Sibling is the next queue on the same topic that a message is routed to. One record serves both.
+	Sibling *Queue
 
 	Rules    *Rules // what Arguments and Policy say
 	Consumed bool   // it has had a consumer; kept only with AutoDelete
+	Foreign  bool   // another protocol has made it, so this is only one of the declarations that fit
 	// Declarer and From are the user in whose name a queue that goes by itself is deleted.
 	Declarer principal.Principal
 	From     netip.AddrPort
@@ -82,6 +88,14 @@ func HostKey(virtualHost string) string { return keyOf("v", virtualHost) }
 // QueueOfKey returns the queue that a key stands for, if it is that of a queue.
 func QueueOfKey(key string) (Name, bool) {
 	if kind, parts := splitKey(key); kind == "q" && len(parts) == 2 {
+		return Name{parts[0], parts[1]}, true
+	}
+	return Name{}, false
+}
+
+// SourceOfKey returns the exchange from which a binding leads, if the key is that of a binding.
+func SourceOfKey(key string) (Name, bool) {
+	if kind, parts := splitKey(key); kind == "b" && len(parts) == 6 {
 		return Name{parts[0], parts[1]}, true
 	}
 	return Name{}, false
@@ -131,6 +145,9 @@ func (x *Exchange) DefinitionValue() string {
 // DefinitionValue returns the value of the queue's definition.
 func (q *Queue) DefinitionValue() string {
 	t := frame.Table{"durable": q.Durable, "auto-delete": q.AutoDelete, "topic": q.Topic, "consumed": q.Consumed}
+	if q.Foreign {
+		t["foreign"] = true
+	}
 	if q.Exclusive {
 		t["node"] = q.Node
 	} else if q.AutoDelete || q.Rules.Expires > 0 {
@@ -171,6 +188,7 @@ func parseQueue(virtualHost, name string, d Definition) *Queue {
 		Arguments: tableOf(get[string](t, "arguments")), Declarer: principal.Principal{Type: get[string](t, "user-type"), Name: get[string](t, "user")},
 	}
 	q.Exclusive, q.Policy = q.Topic == "", tableOf(get[string](t, "policy"))
+	q.Foreign = get[bool](t, "foreign")
 	q.From, _ = netip.ParseAddrPort(get[string](t, "address")) // no ACL for an address fits an invalid one
 	q.Rules, _ = rulesOf(overlaid(q.Arguments, q.Policy))      // they were checked when it was declared
 	return q

@@ -49,6 +49,24 @@ func (v *View) Route(x *Exchange, keys []string, headers []byte) Routes {
 	return r.Routes
 }
 
+// Reachable returns the queues to which bindings lead from an exchange, whatever a message's keys and headers are.
+func (v *View) Reachable(x *Exchange) (queues []string) {
+	r := routing{view: v, next: []*Exchange{x}}
+	for i := 0; i < len(r.next); i++ {
+		if alternate, has := r.next[i].Alternate(); has {
+			r.reach(alternate)
+		}
+		for b := range v.Bindings(r.next[i]) {
+			if b.ToExchange {
+				r.reach(b.Destination)
+			} else {
+				queues = append(queues, b.Destination)
+			}
+		}
+	}
+	return queues
+}
+
 // Alternate returns the exchange that gets what finds no binding.
 func (x *Exchange) Alternate() (name string, has bool) {
 	if name, has = x.Policy["alternate-exchange"].(string); !has {
@@ -77,7 +95,17 @@ func (r *routing) reach(name string) {
 
 // match follows the bindings of one exchange, and reports whether any has matched.
 func (r *routing) match(x *Exchange) (matched bool) {
+	var followed map[*Binding]bool // many keys may each match the same many bindings
+	if len(r.keys) > 1 {
+		followed = map[*Binding]bool{}
+	}
 	follow := func(b *Binding) {
+		if followed[b] {
+			return
+		}
+		if followed != nil {
+			followed[b] = true
+		}
 		if matched = true; b.ToExchange {
 			r.reach(b.Destination)
 		} else {

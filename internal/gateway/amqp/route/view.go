@@ -20,7 +20,6 @@ type View struct {
 	exchanges *btree.BTreeG[named[Exchange]]
 	queues    *btree.BTreeG[named[Queue]]
 	bindings  *btree.BTreeG[bound]
-	expiring  *btree.BTreeG[named[Queue]]    // the queues that go when they are not used
 	unbound   *btree.BTreeG[named[Exchange]] // the auto-delete exchanges that have lost their last binding
 }
 
@@ -55,7 +54,7 @@ func newNamed[T any]() *btree.BTreeG[named[T]] {
 // NewView returns a View in which nothing is declared.
 func NewView() *View {
 	return &View{
-		hosts: newTree(cmp.Less[string]), exchanges: newNamed[Exchange](), queues: newNamed[Queue](), expiring: newNamed[Queue](), unbound: newNamed[Exchange](),
+		hosts: newTree(cmp.Less[string]), exchanges: newNamed[Exchange](), queues: newNamed[Queue](), unbound: newNamed[Exchange](),
 		bindings: newTree(func(a, b bound) bool {
 			return cmp.Or(compareNames(a.source, b.source), strings.Compare(a.key, b.key), strings.Compare(a.definition, b.definition)) < 0
 		}),
@@ -69,7 +68,7 @@ func (v *View) With(changes iter.Seq2[string, Definition]) *View {
 	for key, d := range changes {
 		kind, parts := splitKey(key)
 		if kind != "" && next == v {
-			next = &View{v.hosts.Copy(), v.exchanges.Copy(), v.queues.Copy(), v.bindings.Copy(), v.expiring.Copy(), v.unbound.Copy()}
+			next = &View{v.hosts.Copy(), v.exchanges.Copy(), v.queues.Copy(), v.bindings.Copy(), v.unbound.Copy()}
 		}
 		switch exists := d.Version != 0; {
 		case kind == "v" && len(parts) == 1:
@@ -81,7 +80,6 @@ func (v *View) With(changes iter.Seq2[string, Definition]) *View {
 		case kind == "q" && len(parts) == 2:
 			q := parseQueue(parts[0], parts[1], d)
 			put(next.queues, named[Queue]{q.ID(), q}, exists)
-			put(next.expiring, named[Queue]{q.ID(), q}, exists && (q.Rules.Expires > 0 || q.Consumed))
 		case kind == "b" && len(parts) == 6:
 			b := &Binding{parts[0], parts[1], parts[3], parts[2] == "x", parts[4], tableOf(d.Value)}
 			source := Name{b.VirtualHost, b.Source}
@@ -155,10 +153,6 @@ func (v *View) Exchanges(virtualHost string) iter.Seq[*Exchange] {
 
 // Queues walks the queues that have definitions.
 func (v *View) Queues() iter.Seq[*Queue] { return values(v.queues) }
-
-// Expiring walks the queues that go when they are not used: those with x-expires, and the auto-delete
-// ones that have had a consumer.
-func (v *View) Expiring() iter.Seq[*Queue] { return values(v.expiring) }
 
 // Unbound walks the auto-delete exchanges that have lost their last binding.
 func (v *View) Unbound() iter.Seq[*Exchange] { return values(v.unbound) }

@@ -37,6 +37,9 @@ func (m *Message) AddAttribute(name, dataType, value string) {
 	m.attributes[name] = v
 }
 
+// OnBody reports whether Matches parses the body.
+func (p *Policy) OnBody() bool { return p.onBody }
+
 // Matches reports whether a subscription with this policy gets a message. As at AWS, a message that
 // has no attributes, or whose body is no JSON object, matches only the empty policy.
 func (p *Policy) Matches(m *Message) bool {
@@ -47,31 +50,34 @@ func (p *Policy) Matches(m *Message) bool {
 			if json.Unmarshal([]byte(m.Body), &m.body) != nil {
 				m.body = nil
 			}
-			splitDottedKeys(m.body)
 		}
 		top = m.body
 	}
 	return p.IsEmpty() || top != nil && p.root.matches(top)
 }
 
-// splitDottedKeys turns {"a.b":1} into {"a":{"b":1}}, at all levels.
-func splitDottedKeys(value any) {
-	switch value := value.(type) {
-	case []any:
-		for _, v := range value {
-			splitDottedKeys(v)
+// alreadySplit marks a large object as the value of its key ".", so that it is not searched again for each policy.
+type alreadySplit struct{}
+
+// splitDottedKeys turns {"a.b.c":1} into {"a":{"b.c":1}}. It is called for the objects that a policy looks
+// into. Splitting all levels would make a map for each two bytes of a key.
+func splitDottedKeys(members map[string]any) {
+	if _, done := members["."].(alreadySplit); done {
+		return
+	}
+	var dotted []string
+	for key := range members {
+		if strings.Contains(key, ".") {
+			dotted = append(dotted, key)
 		}
-	case map[string]any:
-		var dotted []string
-		for key, v := range value {
-			if splitDottedKeys(v); strings.Contains(key, ".") {
-				dotted = append(dotted, key)
-			}
-		}
-		slices.Sort(dotted)
-		for _, key := range dotted {
-			put(value, strings.SplitN(key, ".", maxDepth), value[key])
-		}
+	}
+	slices.Sort(dotted)
+	for _, key := range dotted {
+		put(members, strings.SplitN(key, ".", 2), members[key])
+		delete(members, key)
+	}
+	if len(members) > 8 {
+		members["."] = alreadySplit{}
 	}
 }
 
@@ -117,6 +123,9 @@ func (f *field) matches(value any, path []string) bool {
 	members, isObject := value.(map[string]any)
 	switch {
 	case len(path) > 0:
+		if f.onBody {
+			splitDottedKeys(members)
+		}
 		next, has := members[path[0]]
 		if !has {
 			next = absent{}

@@ -32,6 +32,7 @@ type object struct {
 // field has conditions, or an object.
 type field struct {
 	path       []string
+	onBody     bool // dots in the keys of a message separate levels
 	conditions []condition
 	inner      *object
 }
@@ -130,7 +131,7 @@ func (p *Policy) alternatives(list []any, level, depth int) (all []object, c cos
 }
 
 func (p *Policy) field(key string, value any, level, depth int) (f field, c cost, _ error) {
-	f.path = []string{key}
+	f.path, f.onBody = []string{key}, p.onBody
 	if p.onBody {
 		if f.path = strings.SplitN(key, ".", maxDepth+1); len(f.path) > maxDepth {
 			return f, c, errTooComplex

@@ -1,0 +1,260 @@
+# shellcheck shell=bash disable=SC2154 # .ci/run sets long, tmp and cores
+# The steps of .ci/run. A step goes on after a failed `check`, and ends at any other failed command.
+
+staticcheck_version=v0.8.2
+golangci_version=v2.15.0
+actionlint_version=v1.7.12
+
+# .golangci.yml holds for the lines that were written after this commit.
+lint_since=c8d568a22869
+
+# modules are the folders with a go.mod: the product, the other clients, the
+# checks of what deploys it, and the program of `make dist`.
+modules=(. interop deploy/check deploy/dist)
+
+# Packages whose goroutines share memory. The race detector repeats their tests;
+# in its long form, those of all packages. The slowest come first.
+race_packages=(./internal/node ./log ./partition ./replication/... ./broker ./internal/coordinators/shard ./internal/testing/simnet ./internal/lock ./internal/wait ./internal/wire ./internal/gateway/amqp)
+
+# Tests that take a minute and more under the race detector, and give it nothing
+# new: they try each call or byte of a log in one goroutine, or plant a fault to
+# see that the simulation finds it. Only the long form repeats them.
+exhaustive_tests='^Test(EveryCallFails|EveryCallOfACompactionFails|DamageOfACompactedLog|TruncatedFiles|FlippedBits|Planted.*)$'
+
+# Trees that parse what a client can send before its login. Their fuzz targets run each time;
+# those of the others in the long form, and with their stored inputs in `go test`.
+exposed_trees=(./broker ./protocol ./internal/gateway ./internal/auth/jwt ./internal/auth/scram)
+
+# Packages whose fuzz targets run a server or a log for each input. They get a tenth of the inputs.
+slow_fuzzers=(./broker ./internal/gateway/httpapi ./log ./replication/peer)
+
+# by_form SHORT LONG prints the one for this run.
+by_form() { if [ -z "$long" ]; then echo "$1"; else echo "$2"; fi; }
+
+# inside DIR COMMAND... runs the command there.
+inside() (
+  cd "$1" || exit
+  "${@:2}"
+)
+
+# go_test TIER ARGUMENT... runs tests. It takes no results from Go's cache.
+go_test() {
+  FANFOLD_TIER=$1 check follow go test -json -count=1 -timeout "$(by_form 30m 4h)" "${@:2}"
+}
+
+# packages TEMPLATE prints what `go list` makes of the template for each package, as words for go_test.
+packages() { go list -e -tags processes -f "$1" ./... | sed 's|^github.com/fanfold/fanfold|.|'; }
+
+# tagged PATTERN prints the packages that have a file with such a build constraint.
+tagged() {
+  { grep -rlE --include='*.go' --exclude-dir={.work,interop,deploy,testdata} "^//go:build.*$1" . || true; } | sed 's|/[^/]*$||' | sort -u
+}
+
+# analyze TAGS_FLAG COMMAND... runs vet or a linter on the files of all modules and build tags. The tag
+# stress is set only for the packages that name it, because all others would be compiled again.
+analyze() {
+  local module package
+  for module in "${modules[@]}"; do check inside "$module" "${@:2}" "$1=processes" ./...; done
+  for package in $(tagged stress); do check "${@:2}" "$1=processes,stress" "$package"; done
+  for package in $(tagged '!processes'); do check "${@:2}" "$package"; done
+}
+
+step_build() {
+  check formatting
+  for module in "${modules[@]}"; do check inside "$module" go build ./...; done
+  analyze -tags go vet
+}
+
+formatting() {
+  local files
+  files=$(find . -name .git -prune -o -name .work -prune -o -name '*.go' -print0 | xargs -0 gofmt -l)
+  [ -z "$files" ] || die "gofmt would change these files; run gofmt -w on them:
+$files"
+}
+
+step_modules() {
+  for module in "${modules[@]}"; do
+    check inside "$module" go mod tidy -diff
+    check inside "$module" go mod verify
+  done
+  check no_test_clients
+}
+
+# no_test_clients: the clients that are only tested against stay out of the product's go.mod.
+no_test_clients() {
+  local foreign
+  foreign=$(go mod edit -json interop/go.mod | sed -n 's/^.*"Path": "\(.*\)".*$/\1/p' |
+    grep -E -i 'sarama|kafka-go|confluent' || true)
+  [ -n "$foreign" ] || die "interop/go.mod names no other client: the check of go.mod would check nothing"
+  while read -r path; do
+    if grep -F -q "$path" go.mod; then die "go.mod requires $path, which belongs to interop/go.mod alone"; fi
+  done <<<"$foreign"
+}
+
+step_lint() {
+  PATH=$tmp/bin:$PATH
+  for language in shell python javascript; do check bash .ci/lint-scripts.sh "$language"; done
+  check lint_workflows
+  check lint_all_go
+  check lint_new_go
+}
+
+lint_workflows() {
+  go_program "github.com/rhysd/actionlint/cmd/actionlint@$actionlint_version" "$tmp/bin"
+  actionlint .github/workflows/*.yml
+}
+
+lint_all_go() {
+  go_program "honnef.co/go/tools/cmd/staticcheck@$staticcheck_version" "$tmp/bin"
+  analyze -tags staticcheck
+}
+
+lint_new_go() {
+  if ! git cat-file -e "$lint_since^{commit}" 2>/dev/null; then
+    not_run "golangci-lint: it needs git and the commit $lint_since to tell new code from old. In a shallow clone, run: git fetch --unshallow"
+    return
+  fi
+  go_program "github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$golangci_version" "$tmp/bin"
+  analyze --build-tags golangci-lint run --config "$PWD/.golangci.yml" --new-from-rev "$lint_since"
+}
+
+step_test() {
+  go_test quick ./...
+}
+
+# step_processes runs the packages that have more than the quick tier: their tests import longtest, or
+# have the tag processes. The clusters of cmd/fanfold run before the other packages.
+step_processes() {
+  local sized others
+  sized=$(packages '{{.ImportPath}} {{.Imports}} {{.TestImports}} {{.XTestImports}}' | awk '/testing\/longtest/ { print $1 }')
+  others=$({ echo "$sized" && tagged processes; } | sort -u | grep -vx ./cmd/fanfold)
+  go_test "$(by_form ci long)" -tags processes ./cmd/fanfold
+  # shellcheck disable=SC2086 # one word for each package
+  go_test "$(by_form ci long)" -tags processes -p "$(by_form "$cores" 1)" $others
+}
+
+# step_stress runs all tests with the delays of internal/stress. The tags are in GOFLAGS, so that the
+# programs that tests build get the delays too.
+step_stress() {
+  GOFLAGS+=' -tags=processes,stress'
+  go_test ci -p 1 ./...
+}
+
+# with_race prepares a step for the race detector. Its tests get one thread (-cpu 1), except clusters of
+# processes: in the virtual time of testing/synctest, Go 1.26's race detector crashes if two threads fire
+# timers at once (https://go.dev/issue/78156). It finds races on one thread too.
+with_race() {
+  command -v "$(go env CC)" >/dev/null || die "$(go env CC) is not installed; the race detector needs a C compiler"
+  export CGO_ENABLED=1
+}
+
+# step_race_simulation is apart from step_race, because a busy machine does not disturb virtual time.
+step_race_simulation() {
+  with_race
+  go_test ci -race -cpu 1 -timeout 60m -skip "$(by_form "$exhaustive_tests" '')" ./internal/testing/simtest
+}
+
+# step_race: clusters of processes run after the other packages, since each process is ten times as slow.
+step_race() {
+  with_race
+  if [ -z "$long" ]; then
+    go_test quick -race -cpu 1 -skip "$exhaustive_tests" "${race_packages[@]}"
+    go_test quick -race -tags processes -run '^TestKilled(Broker|Nodes)' ./cmd/fanfold
+    return
+  fi
+  local others
+  others=$(packages '{{.ImportPath}}' | grep -vx -e ./cmd/fanfold -e ./internal/testing/simtest)
+  # shellcheck disable=SC2086 # one word for each package
+  go_test ci -race -cpu 1 -tags processes $others
+  go_test quick -race -tags processes ./cmd/fanfold
+}
+
+# fuzz_targets prints the package and the name of each fuzz target of this run.
+fuzz_targets() {
+  local trees=("${exposed_trees[@]}")
+  if [ -n "$long" ]; then trees=(.); fi
+  grep -roE --include='*_test.go' --exclude-dir=.work '^func Fuzz[A-Z][A-Za-z0-9_]*' "${trees[@]}" |
+    sed 's|/[^/]*:func||' | sort || die 'no fuzz target found'
+}
+
+# build_fuzzers builds their packages. Coverage guides the fuzzer through the module's
+# own packages; what they import stays as it was built before.
+build_fuzzers() {
+  local package all
+  all=$(fuzz_targets | cut -d ' ' -f 1 | sort -u)
+  for package in $all; do
+    check inside "$package" go test -c -tags processes -gcflags=github.com/fanfold/fanfold/...=-d=libfuzzer -o "$tmp/fuzz/$package/fuzzer"
+  done
+}
+
+# step_fuzz gives each core its share of the targets.
+step_fuzz() {
+  local core package target workers=()
+  build_fuzzers
+  for ((core = 0; core < cores; core++)); do
+    # `check` counts the failures of the whole step, so it sees the results afterwards, one at a time.
+    fuzz_targets | awk "NR % $cores == $core" | while read -r package target; do fuzz "$package" "$target"; done &
+    workers+=($!)
+  done
+  wait "${workers[@]}"
+  fuzz_targets | while read -r package target; do check fuzz_result "$package" "$target"; done
+}
+
+# fuzz PACKAGE TARGET tries a number of inputs. With a time instead, Go's fuzzer sometimes fails with
+# "context deadline exceeded" although it has found nothing.
+fuzz() {
+  local dir=$tmp/fuzz/$1 inputs
+  inputs=$(by_form 20000 500000)
+  if among "$1" "${slow_fuzzers[@]}"; then inputs=$((inputs / 10)); fi
+  mkdir -p "$dir"
+  if inside "$1" "$dir/fuzzer" -test.run='^$' -test.fuzz="^$2\$" -test.fuzztime="${inputs}x" \
+    -test.fuzzcachedir="$dir/corpus" -test.fuzzminimizetime=10x -test.parallel=1 </dev/null >"$dir/$2.out" 2>&1; then
+    touch "$dir/$2.passed"
+  fi
+}
+
+# fuzz_result PACKAGE TARGET also prints an input that failed, because CI keeps no files.
+fuzz_result() {
+  local out=$tmp/fuzz/$1/$2.out input
+  if [ -f "$tmp/fuzz/$1/$2.passed" ]; then
+    printf '%-34s %-26s %s\n' "$1" "$2" "$(grep 'execs:' "$out" | tail -n 1)"
+    return
+  fi
+  cat "$out"
+  input=$(sed -n 's/^ *Failing input written to //p' "$out")
+  if [ -n "$input" ]; then cat "$1/$input"; fi
+  return 1
+}
+
+# step_cross checks the types of everything on the other platforms, as step_processes does too. Its long
+# form also vets everything there. The long form of step_deploy builds the program there.
+step_cross() {
+  go_test ci -tags processes -run '^TestOtherPlatforms$' ./internal/testing/lint
+  [ -n "$long" ] || return 0
+  for os in darwin windows; do check env GOOS="$os" GOARCH=amd64 go vet -tags processes ./...; done
+}
+
+# step_bench runs workloads of the comparison for a second, and judges no time:
+# each reads back what it wrote. The long form runs all, the short one a few.
+step_bench() {
+  if [ -z "$long" ]; then
+    check go run ./bench/compare -quick -systems fanfold -out "$tmp/bench" \
+      -workloads produce-1k,exchange-64,consume-disk,transactions,recovery-10g,queue-single,queue-http,failover-kill
+    return
+  fi
+  check go run ./bench/compare -quick -workloads single -systems fanfold,floor -out "$tmp/bench"
+  check go run ./bench/compare -quick -workloads queue -systems fanfold -out "$tmp/bench-queue"
+  check go run ./bench/compare -quick -workloads cluster-produce,cluster-latency,failover-kill -systems fanfold -out "$tmp/bench-cluster"
+}
+
+# step_deploy builds a release for this machine, and runs a job with its Debian package
+# and with its image. It checks the compose file and the Kubernetes objects without
+# running them. The long form builds all platforms twice, and tries `go install`.
+step_deploy() {
+  for module in deploy/dist deploy/check; do inside "$module" go_test "$(by_form ci long)" -tags processes ./...; done
+}
+
+# step_interop sets a seed, because these tests would draw one.
+step_interop() {
+  FANFOLD_SEED=${FANFOLD_SEED:-1} check follow bash interop/run.sh "$(by_form --quick --full)" --json
+}

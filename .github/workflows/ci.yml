@@ -1,0 +1,24 @@
+# The steps of .ci/run, side by side, for each change.
+name: ci
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  short:
+    strategy:
+      fail-fast: false
+      matrix:
+        step: [build, modules, lint, test, processes, race-simulation, race, fuzz, bench, interop, deploy]
+    uses: ./.github/workflows/step.yml
+    with:
+      step: ${{ matrix.step }}

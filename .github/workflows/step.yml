@@ -1,0 +1,47 @@
+# One step of .ci/run on a machine of its own. ci.yml and nightly.yml call it.
+name: step
+
+on:
+  workflow_call:
+    inputs:
+      step:
+        type: string
+        required: true
+      long:
+        type: boolean
+        default: false
+
+permissions:
+  contents: read
+
+jobs:
+  run:
+    # The image has a C compiler, JDKs, Maven, Python, Node.js, jq, Chrome and ShellCheck.
+    runs-on: ubuntu-24.04
+    timeout-minutes: ${{ inputs.long && 360 || 60 }}
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0 # golangci-lint and the tests of upgrades need the history
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        id: go
+        with:
+          go-version: "1.26"
+          check-latest: true
+          cache: false # its one cache would serve only the step that ends first
+      - uses: actions/cache@v5
+        if: ${{ !inputs.long }}
+        with:
+          path: |
+            ~/go/pkg/mod
+            ~/.cache/go-build
+            ~/.cache/fanfold*
+          key: ${{ inputs.step }}-${{ steps.go.outputs.go-version }}-${{ hashFiles('**/go.sum', '.ci/*', 'interop/clients/**') }}
+      - uses: mamba-org/setup-micromamba@v2
+        if: inputs.long && inputs.step == 'interop'
+      - run: bash .ci/run ${LONG:+long} "$STEP"
+        env:
+          LONG: ${{ inputs.long && 'yes' || '' }}
+          STEP: ${{ inputs.step }}
+          CHROMIUM: /usr/bin/google-chrome

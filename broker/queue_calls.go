@@ -1,0 +1,36 @@
+package broker
+
+import (
+	"context"
+	"net/netip"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// AnswerQueueCalls sets who answers a queuewire.Call. Call it before Serve. Other programs cannot call it.
+func (s *Server) AnswerQueueCalls(_ queue.Internal, h queue.CallHandler) { s.queueCalls = h }
+
+// describeClusterOrCall answers DescribeCluster, and the call about queues that it may carry. The handler checks
+// the rights and writes the audit log, as it does for gateways.
+func describeClusterOrCall(ctx context.Context, k *call) answer {
+	c, req := k.conn, k.request.(*kmsg.DescribeClusterRequest)
+	resp := c.describeCluster(ctx, req).(*kmsg.DescribeClusterResponse)
+	var a *queuewire.Answer
+	switch asked, failure := queuewire.CallOf(&req.UnknownTags); {
+	case c.srv.queueCalls == nil:
+	case failure != nil:
+		a = &queuewire.Answer{Failure: failure}
+	case asked != nil:
+		from, _ := netip.ParseAddrPort(c.nc.RemoteAddr().String()) // only the audit log needs the port
+		a = c.srv.queueCalls(ctx, queue.Caller{
+			Principal: c.principal, Address: netip.AddrPortFrom(c.ip, from.Port()), Listener: c.listener.Name, ClientID: k.header.ClientID,
+		}, *asked)
+	}
+	if a != nil {
+		a.Set(&resp.UnknownTags)
+	}
+	return message{resp}
+}

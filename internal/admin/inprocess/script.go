@@ -1,0 +1,31 @@
+package inprocess
+
+import (
+	"context"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// Script returns what creates and deletes queues in a cluster below feature level 8.
+func (s *Service) Script() queueapi.Script { return script{s} }
+
+type script struct{ *Service }
+
+func (s script) Create(ctx context.Context, c queueapi.Caller, spec queuewire.Spec) (*queuewire.Made, error) {
+	return manage(ctx, s.Service, c, queueapi.Invalid, func(ctx context.Context, client *admin.Client) (*queuewire.Made, error) {
+		return admin.CreateQueue(ctx, client, spec)
+	})
+}
+
+func (s script) Delete(ctx context.Context, c queueapi.Caller, d queuewire.Delete) (*queuewire.Deleted, error) {
+	deleted, err := manage(ctx, s.Service, c, queueapi.Conflict, func(ctx context.Context, client *admin.Client) (*queuewire.Deleted, error) {
+		return admin.DeleteInSteps(ctx, client, d)
+	})
+	if err != nil && d.Topics == queuewire.DeleteUnread && ErrorOf(err, queueapi.Conflict).Kind == queueapi.Conflict { // a topic has to stay
+		d.Topics = queuewire.KeepTopics
+		return s.Delete(ctx, c, d)
+	}
+	return deleted, err
+}

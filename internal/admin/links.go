@@ -1,0 +1,87 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// BrokenLink is two running nodes that do not reach each other directly.
+type BrokenLink struct {
+	Nodes [2]int32 `json:"nodes"`
+	Via   []int32  `json:"via"` // the nodes that relay their traffic; empty: none does
+}
+
+// peerView is how one node reaches the others.
+type peerView struct {
+	relays  map[int32]int32 // by peer
+	unheard []int32
+}
+
+// gatherLinks asks each node how it reaches the others.
+func (v *Cluster) gatherLinks(ctx context.Context, c *Client) {
+	if len(v.nodes) == 1 || !v.serves[kmsg.DescribeCluster.Int16()] {
+		return
+	}
+	v.eachOf(func(n *Node) bool { return n.Up && n.Problem == "" }, func(n *Node) {
+		req := kmsg.NewPtrDescribeClusterRequest()
+		req.IncludeFencedBrokers = true
+		resp, err := c.ask(ctx, n.ID, req)
+		if err != nil {
+			n.Problem = noAnswer(err)
+			return
+		}
+		n.peers.relays = map[int32]int32{}
+		for _, b := range resp.(*kmsg.DescribeClusterResponse).Brokers {
+			if via, ok := queuewire.RelayOf(&b.UnknownTags); ok {
+				n.peers.relays[b.NodeID] = via
+			}
+			if b.IsFenced {
+				n.peers.unheard = append(n.peers.unheard, b.NodeID)
+			}
+		}
+	})
+}
+
+// linkBetween tells whether the link between two nodes is broken.
+func linkBetween(a, b *Node) (link BrokenLink, broken bool) {
+	link = BrokenLink{Nodes: [2]int32{a.ID, b.ID}, Via: []int32{}}
+	if via, ok := a.peers.relays[b.ID]; ok {
+		link.Via = append(link.Via, via)
+	}
+	if via, ok := b.peers.relays[a.ID]; ok && !slices.Contains(link.Via, via) {
+		link.Via = append(link.Via, via)
+	}
+	apart := slices.Contains(a.peers.unheard, b.ID) && slices.Contains(b.peers.unheard, a.ID)
+	return link, apart || len(link.Via) > 0
+}
+
+// judgeLinks reports broken links. One with a relay is a problem too, because the cluster may not
+// survive a restart of the relay.
+func (s *Status) judgeLinks(v *Cluster) {
+	const fix = "check the network and the firewalls between their peer addresses"
+	s.BrokenLinks = []BrokenLink{}
+	for i, a := range v.nodes {
+		for _, b := range v.nodes[i+1:] {
+			link, broken := linkBetween(a, b)
+			if !broken {
+				continue
+			}
+			s.BrokenLinks = append(s.BrokenLinks, link)
+			what := fmt.Sprintf("the link between nodes %d and %d is broken", a.ID, b.ID)
+			if len(link.Via) == 0 {
+				s.problem(fix, "%s, and no other node relays their traffic", what)
+				continue
+			}
+			relays := fmt.Sprintf("node %d", link.Via[0])
+			if len(link.Via) > 1 {
+				relays = fmt.Sprintf("nodes %d and %d", link.Via[0], link.Via[1])
+			}
+			s.problem(fix+"; until then, do not stop "+relays, "%s; their traffic goes through %s", what, relays)
+		}
+	}
+}

@@ -1,0 +1,172 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// call asks a broker about a queue. Both results are nil if the brokers take no such calls. The caller then does the
+// work with Kafka's requests.
+func (c *Client) call(ctx context.Context, q Queue, call queuewire.Call) (*queuewire.Answer, error) {
+	a, _, err := c.send(ctx, call)
+	if err == nil && a != nil && a.Failure != nil {
+		return nil, explainFailure(q, a.Failure)
+	}
+	return a, err
+}
+
+// send asks one broker after the other until one answers. repeated says that an earlier one may have got the call.
+func (c *Client) send(ctx context.Context, call queuewire.Call) (a *queuewire.Answer, repeated bool, err error) {
+	if c.options.Calls != nil {
+		return c.options.Calls(ctx, call), false, nil
+	}
+	call.TimeoutMillis = int32(min(answerTime(c.options.Timeout).Milliseconds(), math.MaxInt32))
+	c.Admin.elections.await(ctx, func() bool {
+		brokers := append(c.SeedBrokers(), c.DiscoveredBrokers()...)
+		if last := c.called.Swap(nil); last != nil {
+			brokers = slices.Insert(brokers, 0, last)
+		}
+		for _, b := range brokers {
+			a, err = call.Ask(ctx, b)
+			stopping := a != nil && a.Failure != nil && errors.Is(a.Failure, kerr.BrokerNotAvailable)
+			if err == nil && !stopping {
+				c.called.Store(b)
+				return false
+			}
+			repeated = true
+		}
+		return err == nil || electing(err)
+	})
+	return a, repeated, c.Explain(ctx, "ask about queues", err)
+}
+
+// hints has the remedy for a cause: on the command line, and elsewhere.
+var hints = map[queuewire.Cause][2]string{
+	queuewire.NotShareGroup: {"; choose another with --group", "; choose another group"},
+	queuewire.BadDeadName:   {"; choose another with --dead-letters", "; choose another dead-letter topic"},
+	queuewire.BadBackoff:    {"; change --backoff or --max-backoff", "; change one of them"},
+}
+
+// PlainHint returns what follows the text of an error with this cause, outside the command line.
+func PlainHint(cause queuewire.Cause) string { return hints[cause][1] }
+
+// explainFailure says what to do about the failure of a call.
+func explainFailure(q Queue, f *queuewire.Failure) error {
+	switch {
+	case f.Cause == queuewire.HasWorkers:
+		return hinted(f, " (who they are: fanfold group describe "+q.Group+")", "")
+	case errors.Is(f, kerr.GroupIDNotFound):
+		return noSuchQueue(q, f.Others)
+	case errors.Is(f, kerr.InvalidTopicException) && !strings.HasPrefix(f.Text, "topic "):
+		return TopicError(q.Topic, f, f.Text)
+	case f.Cause != "", errors.Is(f, kerr.InvalidRequest), errors.Is(f, kerr.PolicyViolation): // the code would add nothing
+		return hinted(f, hints[f.Cause][0], PlainHint(f.Cause))
+	}
+	return &refusal{text: ProtocolText(f, f.Text), err: f}
+}
+
+// stateOf returns what a broker has told of a queue.
+func stateOf(d *queuewire.Described) (*QueueState, error) {
+	s := &QueueState{Topic: d.Topic, Group: d.Group, State: d.State, Paused: d.Paused, NoTopic: d.NoTopic, ofDead: d.DeadLetters}
+	if w := d.Workers; w != nil {
+		s.Workers, s.NumWorkers, s.WorkerCount, s.Unheard, s.registered = w.Listed, w.Total, &w.Total, w.Unheard, true
+	}
+	if d.ConfigsHidden {
+		s.configsDenied = Denied(kerr.GroupAuthorizationFailed, "describe-configs group "+d.Group)
+	}
+	for _, c := range d.Configs {
+		s.configs = append(s.configs, kadm.Config{Key: c.Name, Value: c.Value, Source: kmsg.ConfigSource(c.Source)})
+	}
+	s.Partitions = make([]QueuePartition, len(d.Partitions))
+	for i, told := range d.Partitions {
+		p := &s.Partitions[i]
+		p.Partition, p.Start, p.paused = told.Partition, told.Start, &s.Paused
+		if told.Failure != nil {
+			p.Note = ProtocolText(told.Failure, told.Failure.Text)
+		} else if told.View != nil {
+			v, err := queuewire.Decode(told.View)
+			if err != nil {
+				return nil, fmt.Errorf("look at %s: %w", d.Queue, err)
+			}
+			for i := range min(len(v.Runs), len(told.Workers)) {
+				v.Runs[i].Worker = told.Workers[i]
+			}
+			p.setView(v)
+		}
+	}
+	s.sum()
+	return s, nil
+}
+
+// askQueue returns some details of a queue. It may be without its topic.
+func askQueue(ctx context.Context, c *Client, d queuewire.Describe) (*QueueState, error) {
+	switch a, err := c.call(ctx, d.Queue, queuewire.Call{Describe: &d}); {
+	case err != nil:
+		return nil, err
+	case a != nil:
+		return stateOf(&a.Described)
+	}
+	return queueOfGroup(ctx, c, d)
+}
+
+// PageOfQueues returns a page of the queues. more says that others follow. Brokers without the call have no pages,
+// so all their queues are read, and without l.Most all are returned.
+func PageOfQueues(ctx context.Context, c *Client, l queuewire.List) (queues []QueueState, more bool, _ error) {
+	a, err := c.call(ctx, Queue{}, queuewire.Call{List: &l})
+	if err != nil {
+		return nil, false, err
+	}
+	if a == nil {
+		return pageOfGroups(ctx, c, l)
+	}
+	queues = make([]QueueState, len(a.Page.Queues))
+	for i := range queues {
+		s, err := stateOf(&a.Page.Queues[i])
+		if err != nil {
+			return nil, false, err
+		}
+		queues[i] = *s
+	}
+	return queues, a.Page.More && len(queues) > 0, nil
+}
+
+// FindQueues returns the queues of all pages.
+func FindQueues(ctx context.Context, c *Client, l queuewire.List) ([]QueueState, error) {
+	all := []QueueState{}
+	for {
+		page, more, err := PageOfQueues(ctx, c, l)
+		all = append(all, page...)
+		if !more {
+			return all, err
+		}
+		l.After = page[len(page)-1].Key()
+	}
+}
+
+// KnownQueues returns the names of the queues, as far as the brokers tell them soon. It is for remarks of other verbs.
+func KnownQueues(ctx context.Context, c *Client) (all []Queue) {
+	ctx, cancel := context.WithTimeout(ctx, min(askTimeout, c.options.Timeout/4))
+	defer cancel()
+	for l := (queuewire.List{}); ; l.After = all[len(all)-1] {
+		a, _ := c.call(ctx, Queue{}, queuewire.Call{List: &l})
+		if a == nil || len(a.Page.Queues) == 0 {
+			return all
+		}
+		for i := range a.Page.Queues {
+			all = append(all, a.Page.Queues[i].Queue)
+		}
+		if !a.Page.More {
+			return all
+		}
+	}
+}

@@ -1,0 +1,397 @@
+package integration_test
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/x509/pkix"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/auth/principal"
+	"github.com/fanfold/fanfold/internal/auth/quota"
+	"github.com/fanfold/fanfold/internal/auth/scram"
+	"github.com/fanfold/fanfold/internal/server"
+	"github.com/fanfold/fanfold/internal/testing/certtest"
+)
+
+// broker is a node on loopback.
+type broker struct {
+	*server.Server
+	t         *testing.T
+	url       string
+	transport *http.Transport
+	audit     string
+}
+
+// elsewhere is a listener on loopback that says it is open to other machines.
+type elsewhere struct{ net.Listener }
+
+func (l elsewhere) Addr() net.Addr {
+	return &net.TCPAddr{IP: net.IPv4zero, Port: l.Listener.Addr().(*net.TCPAddr).Port}
+}
+
+func openBroker(t *testing.T, static map[string]string, change func(*server.Config)) *broker {
+	t.Helper()
+	all := map[string]string{
+		"listeners": "PLAINTEXT://127.0.0.1:0", "offsets.topic.num.partitions": "1", "share.coordinator.state.topic.num.partitions": "1",
+	}
+	maps.Copy(all, static)
+	settings, err := configs.EffectiveBroker(configs.BrokerConfig{Static: all})
+	must(t, err)
+	settings.DataDir, settings.NodeID, settings.HTTPListen, settings.MemoryLimitBytes = t.TempDir(), 1, "127.0.0.1:0", 0
+	b := &broker{t: t, transport: &http.Transport{}, audit: filepath.Join(t.TempDir(), "audit.log")}
+	settings.Access.AuditFile = b.audit
+	cfg := server.ConfigOf(settings, all, "test", slog.New(slog.DiscardHandler))
+	if change != nil {
+		change(&cfg)
+	}
+	b.Server, err = server.Open(t.Context(), cfg)
+	must(t, err)
+	t.Cleanup(func() {
+		b.transport.CloseIdleConnections()
+		must(t, b.Close(context.Background()))
+	})
+	must(t, b.WaitReady(t.Context()))
+	b.url = fmt.Sprint("http://127.0.0.1:", b.Web.Addr().(*net.TCPAddr).Port)
+	return b
+}
+
+// call sends a request with headers, given as names and values.
+func (b *broker) call(request, body string, headers ...string) (status int, a answer) {
+	b.t.Helper()
+	method, path, _ := strings.Cut(request, " ")
+	req, err := http.NewRequestWithContext(b.t.Context(), method, b.url+path, strings.NewReader(body))
+	must(b.t, err)
+	for pair := range slices.Chunk(headers, 2) {
+		req.Header.Set(pair[0], pair[1])
+	}
+	if host := req.Header.Get("Host"); host != "" {
+		req.Host = host
+	}
+	resp, err := b.transport.RoundTrip(req)
+	must(b.t, err)
+	defer resp.Body.Close()
+	if problem := resp.Header.Get("Content-Type") == "application/problem+json"; problem != (resp.StatusCode >= 400) {
+		b.t.Errorf("%s: status %d with %s", request, resp.StatusCode, resp.Header.Get("Content-Type"))
+	}
+	must(b.t, json.NewDecoder(resp.Body).Decode(&a))
+	return resp.StatusCode, a
+}
+
+func (b *broker) want(request, body string, status int, headers ...string) answer {
+	b.t.Helper()
+	got, a := b.call(request, body, headers...)
+	if got != status {
+		b.t.Errorf("%s with %q: status %d, %q; want %d", request, headers, got, a.Detail, status)
+	}
+	return a
+}
+
+func (b *broker) propose(cmd cluster.Command) {
+	b.t.Helper()
+	_, err := b.Node.Propose(b.t.Context(), cmd)
+	must(b.t, err)
+}
+
+func (b *broker) setPassword(user, password string) {
+	salt := scram.NewSalt()
+	credential := scram.NewCredential(scram.SHA256, scram.SaltedPassword(scram.SHA256, password, salt, 4096), salt, 4096)
+	b.propose(&cluster.AlterUsers{Secret: "secret", Items: []cluster.UserChange{{Name: user, Mechanism: scram.SHA256, Credential: &credential}}})
+}
+
+func basic(user, password string) []string {
+	return []string{"Authorization", "Basic " + base64.StdEncoding.EncodeToString([]byte(user+":"+password))}
+}
+
+func (b *broker) allow(user string, op acl.Operation, kind acl.ResourceType, names ...string) {
+	for _, name := range names {
+		b.propose(&cluster.CreateACLs{Rules: []acl.Rule{{
+			Type: kind, Name: name, Pattern: acl.Literal, Principal: principal.User(user), Host: "*", Operation: op, Permission: kmsg.ACLPermissionTypeAllow,
+		}}})
+	}
+}
+
+var withPasswords = map[string]string{"listeners": "SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms": "SCRAM-SHA-256"}
+
+func with(first map[string]string, more ...string) map[string]string {
+	all := maps.Clone(first)
+	for pair := range slices.Chunk(more, 2) {
+		all[pair[0]] = pair[1]
+	}
+	return all
+}
+
+func TestRoutesAndPrincipals(t *testing.T) {
+	b := openBroker(t, with(withPasswords, "authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users", "User:root"), nil)
+	users := []string{"stranger", "neighbour", "publisher", "worker", "viewer", "keeper", "root"}
+	for _, user := range users {
+		b.setPassword(user, "pw")
+	}
+	b.allow("neighbour", acl.All, acl.Topic, "other")
+	b.allow("neighbour", acl.All, acl.Group, "other")
+	b.allow("publisher", acl.Write, acl.Topic, "q")
+	b.allow("worker", acl.Read, acl.Topic, "q")
+	b.allow("worker", acl.Read, acl.Group, "q")
+	b.allow("viewer", acl.Describe, acl.Topic, "q", "dlq.q")
+	b.allow("viewer", acl.Describe, acl.Group, "q", "dlq.q")
+	b.allow("viewer", acl.DescribeConfigs, acl.Group, "q", "dlq.q")
+	b.allow("keeper", acl.All, acl.Topic, "q", "dlq.q")
+	b.allow("keeper", acl.All, acl.Group, "q", "dlq.q")
+	root := basic("root", "pw")
+
+	const workers, keepers = "worker keeper root", "keeper root"
+	allowed := map[string]string{ // by route: who may use it
+		"GET /v1/openapi.json":           strings.Join(users, " "),
+		"GET /v1/queues":                 strings.Join(users, " "),
+		"PUT /v1/queues/{name}":          keepers,
+		"GET /v1/queues/{name}":          "viewer keeper root",
+		"DELETE /v1/queues/{name}":       keepers,
+		"POST /v1/queues/{name}/take":    workers,
+		"POST /v1/queues/{name}/ack":     workers,
+		"POST /v1/queues/{name}/nack":    workers,
+		"POST /v1/queues/{name}/reject":  workers,
+		"POST /v1/queues/{name}/extend":  workers,
+		"GET /v1/queues/{name}/messages": workers,
+		"POST /v1/queues/{name}/purge":   keepers,
+		"POST /v1/queues/{name}/redrive": keepers,
+
+		"POST /v1/topics/{name}/messages":                       "publisher keeper root",
+		"POST /v1/topics/{name}/batch":                          "publisher keeper root",
+		"GET /v1/topics/{name}/partitions/{partition}/messages": workers,
+	}
+	for _, route := range documentedRoutes(t) {
+		may, listed := allowed[route]
+		if !listed {
+			t.Errorf("%s is missing in the matrix", route)
+		}
+		request := strings.NewReplacer("{name}", "q", "{partition}", "0").Replace(route)
+		b.want(request, "", http.StatusUnauthorized)
+		b.want(request, "", http.StatusForbidden, append([]string{"Origin", "https://example.com"}, root...)...)
+		body, ready := "", false
+		for _, user := range users {
+			if !ready { // a job is ready, and another one is taken
+				b.call("PUT /v1/queues/q", "", root...)
+				b.want("POST /v1/topics/q/batch", `{"messages":[{},{}]}`, http.StatusOK, root...)
+				taken := b.want("POST /v1/queues/q/take", "", http.StatusOK, root...).Messages[0]
+				switch verb := request[strings.LastIndex(request, "/")+1:]; verb {
+				case "ack", "nack", "reject", "extend":
+					body = fmt.Sprintf(`{"receipts":[%q]}`, taken.Receipt)
+				case "batch":
+					body = `{"messages":[{}]}`
+				}
+			}
+			want := http.StatusForbidden
+			if slices.Contains(strings.Fields(may), user) {
+				want = http.StatusOK
+			}
+			a := b.want(request, body, want, basic(user, "pw")...)
+			if sees := slices.Contains([]string{"worker", "viewer", "keeper", "root"}, user); route == "GET /v1/queues" && sees != (len(a.Queues) > 0) {
+				t.Errorf("%s sees the queues %+v", user, a.Queues)
+			}
+			ready = want != http.StatusOK || strings.HasPrefix(route, "GET")
+		}
+	}
+
+	b.want("POST /v1/queues/missing/take", "", http.StatusForbidden, basic("worker", "pw")...) // not 404, which would tell what exists
+	b.want("GET /v1/openapi.json", "", http.StatusUnauthorized, basic("worker", "wrong")...)
+	b.setPassword("worker", "new")
+	b.want("GET /v1/openapi.json", "", http.StatusUnauthorized, basic("worker", "pw")...)
+
+	b.propose(&cluster.AlterQuotas{Changes: []cluster.QuotaChange{{Of: quota.Entity{User: quota.One("publisher")}, Kind: quota.ProducerBytes, Value: 1000}}})
+	b.want("POST /v1/topics/q/messages", strings.Repeat("x", 100_000), http.StatusOK, basic("publisher", "pw")...)
+	b.want("POST /v1/topics/q/messages", "x", http.StatusTooManyRequests, basic("publisher", "pw")...)
+
+	log, err := os.ReadFile(b.audit)
+	must(t, err)
+	for _, want := range [][]string{{"refused", "User:stranger", "topic q"}, {"change", "User:keeper", "purge"}, {"failed", "User:worker"}} {
+		if !slices.ContainsFunc(strings.Split(string(log), "\n"), func(line string) bool {
+			return !slices.ContainsFunc(append(want, `"HTTP"`, "127.0.0.1"), func(part string) bool { return !strings.Contains(line, part) })
+		}) {
+			t.Errorf("the audit log has no line with %q", want)
+		}
+	}
+}
+
+func TestRefusedDeleteLeavesTheQueue(t *testing.T) {
+	b := openBroker(t, with(withPasswords, "authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users", "User:root"), nil)
+	b.setPassword("root", "pw")
+	b.setPassword("ada", "pw")
+	root, ada := basic("root", "pw"), basic("ada", "pw")
+	b.want("PUT /v1/queues/q", `{"configs":{"fanfold.paused":"true"}}`, http.StatusCreated, root...)
+	b.allow("ada", acl.Describe, acl.Topic, "q", "dlq.q")
+	b.allow("ada", acl.Describe, acl.Group, "q", "dlq.q")
+	if all := b.want("GET /v1/queues", "", http.StatusOK, ada...).Queues; len(all) != 2 || !all[1].Paused {
+		t.Errorf("without the right to see configs, the list is %+v", all)
+	}
+	b.allow("ada", acl.DescribeConfigs, acl.Group, "q", "dlq.q")
+	for _, missing := range []struct {
+		op   acl.Operation
+		kind acl.ResourceType
+		name string
+	}{
+		{acl.Delete, acl.Group, "q"}, {acl.Delete, acl.Group, "dlq.q"}, {acl.AlterConfigs, acl.Group, "q"},
+		{acl.AlterConfigs, acl.Group, "dlq.q"}, {acl.Delete, acl.Topic, "q"}, {acl.Delete, acl.Topic, "dlq.q"},
+	} {
+		b.want("DELETE /v1/queues/q?topics=true", "", http.StatusForbidden, ada...)
+		if all := b.want("GET /v1/queues", "", http.StatusOK, root...).Queues; len(all) != 2 || !all[1].Paused {
+			t.Fatalf("without %v, a refused delete has left %+v", missing, all)
+		}
+		b.allow("ada", missing.op, missing.kind, missing.name)
+	}
+	b.want("DELETE /v1/queues/q?topics=true", "", http.StatusOK, ada...)
+}
+
+func TestUpgradeOpensNothing(t *testing.T) {
+	open := func(t *testing.T) net.Listener {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		must(t, err)
+		return elsewhere{l}
+	}
+	for _, c := range []struct {
+		name                string
+		static              map[string]string
+		httpOpen, kafkaOpen bool
+		anonymous, password int
+	}{
+		{name: "both on loopback", anonymous: 200, password: 401},
+		{name: "HTTP is open for metrics", httpOpen: true, anonymous: 401, password: 401},
+		{name: "Kafka's listener is not on loopback", kafkaOpen: true, anonymous: 401, password: 401},
+		{name: "Kafka's listener asks for a login", static: withPasswords, anonymous: 401, password: 200},
+		{name: "HTTP asks for a login", static: map[string]string{"http.login.required": "true"}, anonymous: 401, password: 401},
+		{name: "the setting", static: with(withPasswords, "http.api.anonymous", "true"), httpOpen: true, anonymous: 200, password: 200},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			b := openBroker(t, c.static, func(cfg *server.Config) {
+				if c.httpOpen {
+					cfg.Web.Listener = open(t)
+				}
+				if c.kafkaOpen {
+					cfg.Broker.Listeners[0].Listener = open(t)
+				}
+			})
+			b.setPassword("ada", "pw")
+			const get = "GET /v1/openapi.json"
+			b.want(get, "", c.anonymous)
+			b.want(get, "", c.password, basic("ada", "pw")...)
+			b.want(get, "", 401, "Authorization", "Bearer x")
+			if c.anonymous != 200 {
+				return
+			}
+			b.want(get, "", 200, "Host", "localhost:1", "Origin", "http://localhost:1", "Sec-Fetch-Site", "same-origin")
+			b.want(get, "", 200, "Host", "[::1]:1")
+			b.want(get, "", 403, "Host", "rebound.example:1")
+			b.want(get, "", 403, "Host", "localhost.example", "Origin", "http://localhost.example")
+			b.want(get, "", 403, "Origin", "http://localhost:3000")
+			b.want(get, "", 403, "Origin", "null")
+			b.want(get, "", 403, "Sec-Fetch-Site", "same-site")
+		})
+	}
+}
+
+func TestTokensAndCertificates(t *testing.T) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	must(t, err)
+	encode := base64.RawURLEncoding.EncodeToString
+	point, err := key.PublicKey.Bytes()
+	must(t, err)
+	keys := filepath.Join(t.TempDir(), "keys.json")
+	must(t, os.WriteFile(keys, fmt.Appendf(nil, `{"keys":[{"kty":"EC","crv":"P-256","kid":"k","x":%q,"y":%q}]}`, encode(point[1:33]), encode(point[33:])), 0o600))
+	token := func(life time.Duration) []string {
+		text := encode([]byte(`{"alg":"ES256","kid":"k"}`)) + "." +
+			encode(fmt.Appendf(nil, `{"iss":"https://id.example","aud":"kafka","sub":"ada","iat":1,"exp":%d}`, time.Now().Add(life).Unix()))
+		digest := sha256.Sum256([]byte(text))
+		r, s, err := ecdsa.Sign(rand.Reader, key, digest[:])
+		must(t, err)
+		return []string{"Authorization", "Bearer " + text + "." + encode(append(r.FillBytes(make([]byte, 32)), s.FillBytes(make([]byte, 32))...))}
+	}
+
+	// The HTTP port trusts the monitoring's authority too. Kafka's listener does not.
+	clients, monitoring := certtest.NewAuthority(t), certtest.NewAuthority(t)
+	var both []byte
+	for _, file := range []string{clients.File, monitoring.File} {
+		pem, err := os.ReadFile(file)
+		must(t, err)
+		both = append(both, pem...)
+	}
+	trusted, own := filepath.Join(t.TempDir(), "both.pem"), clients.Issue(t, pkix.Name{CommonName: "broker"})
+	must(t, os.WriteFile(trusted, both, 0o600))
+	b := openBroker(t, map[string]string{
+		"listeners": "SSL://127.0.0.1:0,SASL_PLAINTEXT://localhost:0", "sasl.enabled.mechanisms": "OAUTHBEARER",
+		"sasl.oauthbearer.jwks.endpoint.url": "file://" + keys, "sasl.oauthbearer.expected.issuer": "https://id.example", "sasl.oauthbearer.expected.audience": "kafka",
+		"ssl.keystore.location": own, "ssl.truststore.location": clients.File, "ssl.client.auth": "required",
+		"http.ssl.keystore.location": own, "http.ssl.truststore.location": trusted,
+		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:root",
+	}, nil)
+	b.url = strings.Replace(b.url, "http", "https", 1)
+	show := func(certificate string) {
+		b.transport.CloseIdleConnections()
+		b.transport = &http.Transport{TLSClientConfig: clients.Client(t, certificate)}
+	}
+	wantUser := func(user string, headers ...string) {
+		t.Helper()
+		if a := b.want("POST /v1/queues/q/take", "", http.StatusForbidden, headers...); !strings.HasPrefix(a.Detail, user+" ") {
+			t.Errorf("%q; want a refusal of %s", a.Detail, user)
+		}
+	}
+	show("")
+	b.want("GET /v1/queues", "", http.StatusUnauthorized)
+	b.want("GET /v1/queues", "", http.StatusUnauthorized, token(-time.Hour)...)
+	wantUser("User:ada", token(time.Hour)...)
+	show(clients.Issue(t, pkix.Name{CommonName: "bob"}))
+	wantUser("User:CN=bob")
+	show(monitoring.Issue(t, pkix.Name{CommonName: "prometheus"}))
+	b.want("GET /v1/queues", "", http.StatusUnauthorized)
+}
+
+func TestCloseEndsPolls(t *testing.T) {
+	b := openBroker(t, nil, nil)
+	b.want("PUT /v1/queues/q", "", http.StatusCreated)
+	done := make(chan int)
+	go func() {
+		status, _ := b.call("POST /v1/queues/q/take?wait=30s", "")
+		done <- status
+	}()
+	b.want("GET /v1/queues/q", "", http.StatusOK)
+	began := time.Now()
+	b.Queues.Close(t.Context())
+	if status := <-done; status != http.StatusOK && status != http.StatusServiceUnavailable || time.Since(began) > 20*time.Second {
+		t.Errorf("status %d after %v", status, time.Since(began))
+	}
+	b.want("POST /v1/queues/q/take", "", http.StatusServiceUnavailable)
+}
+
+// documentedRoutes returns the method and the path of each route. TestDocumentHasTheRoutes sees to it that the
+// document has all.
+func documentedRoutes(t *testing.T) (all []string) {
+	text, err := os.ReadFile("../openapi.json")
+	must(t, err)
+	var doc struct{ Paths map[string]map[string]any }
+	must(t, json.Unmarshal(text, &doc))
+	for path, methods := range doc.Paths {
+		for method := range methods {
+			all = append(all, strings.ToUpper(method)+" "+path)
+		}
+	}
+	slices.Sort(all)
+	return all
+}

@@ -1,0 +1,66 @@
+package httpapi
+
+import (
+	"github.com/fanfold/fanfold/internal/gateway"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+)
+
+const (
+	// maxValues is how many fields and elements a body has.
+	maxValues = 100_000
+	// Decoding takes about valueCost bytes for each of them, and textCost times the bytes of the body.
+	valueCost = 256
+	textCost  = 4
+)
+
+// roomToDecode waits until the node has memory for the decoded body. It refuses a body with too many
+// values, without decoding it.
+func (r *request) roomToDecode() (err error) {
+	if len(r.body) <= gateway.SmallBody {
+		return nil
+	}
+	values := countValues(r.body)
+	if values > maxValues {
+		return refuse(queueapi.Invalid, "the body has more than %d JSON values; one call is for 1 to %d messages", maxValues, queueapi.MaxBatch)
+	}
+	r.decoded, err = r.queues.Memory.Decoded.Take(r.http.Context(), r.http.PathValue("name"), valueCost*values+textCost*len(r.body))
+	return err
+}
+
+// awaitLeader keeps a large batch from waiting for a leader with room that other queues need.
+func (r *request) awaitLeader() error {
+	if len(r.body) <= gateway.SmallBody {
+		return nil
+	}
+	return r.queues.AwaitLeader(r.http.Context(), r.http.PathValue("name"))
+}
+
+// countValues returns at least the number of fields and elements in JSON, which need not be valid.
+func countValues(text []byte) (n int) {
+	inString := false
+	for i := 0; i < len(text); i++ {
+		switch text[i] {
+		case '\\':
+			i++
+		case '"':
+			inString = !inString
+		case ',', '{', '[':
+			if !inString {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+// mayPublish refuses a large body before it is read, if the caller may not write to the topic.
+func (r *request) mayPublish() error {
+	if size := r.http.ContentLength; size >= 0 && size <= gateway.SmallBody {
+		return nil
+	}
+	err := r.queues.Allow(r.caller, queueapi.Need{Op: queueapi.OpPublish, Queue: r.queue()})
+	if err != nil {
+		gateway.Drain(r.http)
+	}
+	return err
+}

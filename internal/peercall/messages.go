@@ -1,0 +1,348 @@
+package peercall
+
+// The requests and answers of each [LeaderCall], and where their fields are on the wire.
+// A field with the name Result is made by [Encode] and read by [Decode].
+
+// Key names a partition, and perhaps a group that reads it. It converts to and from share.Key.
+// It is the whole request of the calls that need nothing more.
+type Key struct {
+	Group     string
+	Topic     [16]byte
+	Partition int32
+}
+
+func (k Key) key() Key         { return k }
+func (k Key) pack() frame      { return frame{key: k} }
+func (Key) unpack(f frame) Key { return f.key }
+
+// Done is an answer without content.
+type Done struct{}
+
+func (a Done) pack() (int64, []byte) { return 0, nil }
+
+func (Done) unpack(_ int64, _ []byte) Done { return Done{} }
+
+// Watermark is an answer that says only where the partition ends.
+type Watermark struct {
+	HighWatermark int64
+}
+
+func (a Watermark) pack() (int64, []byte) { return a.HighWatermark, nil }
+
+func (Watermark) unpack(n int64, _ []byte) Watermark { return Watermark{n} }
+
+// RewindRequest makes the group begin anew.
+type RewindRequest struct {
+	Key
+	Offset int64 // −1 deletes the group's state
+}
+
+func (q RewindRequest) pack() frame {
+	return frame{key: q.Key, offset: q.Offset}
+}
+
+func (RewindRequest) unpack(f frame) RewindRequest {
+	return RewindRequest{f.key, f.offset}
+}
+
+// ViewRequest asks what the group does with the records from an offset on.
+type ViewRequest struct {
+	Key
+	From    int64
+	MaxRuns int
+}
+
+func (q ViewRequest) pack() frame {
+	return frame{key: q.Key, offset: q.From, number: int64(q.MaxRuns)}
+}
+
+func (ViewRequest) unpack(f frame) ViewRequest {
+	return ViewRequest{f.key, f.offset, int(f.number)}
+}
+
+// ViewAnswer answers a ViewRequest.
+type ViewAnswer struct {
+	HighWatermark int64
+	View          []byte // as queuewire encodes it
+}
+
+func (a ViewAnswer) pack() (int64, []byte) { return a.HighWatermark, a.View }
+
+func (ViewAnswer) unpack(n int64, b []byte) ViewAnswer { return ViewAnswer{n, b} }
+
+// PurgeRequest makes the group discard records.
+type PurgeRequest struct {
+	Key
+	First, Last int64
+	All         bool // all records, locked ones too, and their ids
+}
+
+func (q PurgeRequest) pack() frame {
+	return frame{key: q.Key, offset: q.First, number: q.Last, millis: when(q.All, 1)}
+}
+
+func (PurgeRequest) unpack(f frame) PurgeRequest {
+	return PurgeRequest{f.key, f.offset, f.number, f.millis == 1}
+}
+
+// RedriveRequest has records delivered again.
+type RedriveRequest struct {
+	Key
+	First, Last int64
+	DelayMillis int64
+}
+
+func (q RedriveRequest) pack() frame {
+	return frame{key: q.Key, offset: q.First, number: q.Last, millis: q.DelayMillis}
+}
+
+func (RedriveRequest) unpack(f frame) RedriveRequest {
+	return RedriveRequest{f.key, f.offset, f.number, f.millis}
+}
+
+// RedriveAnswer answers a RedriveRequest.
+type RedriveAnswer struct {
+	HighWatermark int64
+	Failure       []byte // empty, or made by [Failure]
+}
+
+func (a RedriveAnswer) pack() (int64, []byte) { return a.HighWatermark, a.Failure }
+
+func (RedriveAnswer) unpack(n int64, b []byte) RedriveAnswer { return RedriveAnswer{n, b} }
+
+// EndTransactionRequest says that a transaction that accepts records has ended (share.End).
+type EndTransactionRequest struct {
+	Key
+	Producer       int64
+	Epoch          int16
+	Commit, Raised bool
+}
+
+func (q EndTransactionRequest) pack() frame {
+	return frame{key: q.Key, offset: q.Producer, number: int64(q.Epoch), millis: when(q.Commit, 1) | when(q.Raised, 2)}
+}
+
+func (EndTransactionRequest) unpack(f frame) EndTransactionRequest {
+	return EndTransactionRequest{f.key, f.offset, int16(f.number), f.millis&1 != 0, f.millis&2 != 0}
+}
+
+// EpochEndRequest asks where a leader epoch ends.
+type EpochEndRequest struct {
+	Key
+	Epoch int32
+}
+
+func (q EpochEndRequest) pack() frame {
+	return frame{key: q.Key, number: int64(q.Epoch)}
+}
+
+func (EpochEndRequest) unpack(f frame) EpochEndRequest {
+	return EpochEndRequest{f.key, int32(f.number)}
+}
+
+// EpochEndAnswer answers an EpochEndRequest.
+type EpochEndAnswer struct {
+	Offset int64 // where the next epoch begins
+}
+
+func (a EpochEndAnswer) pack() (int64, []byte) { return a.Offset, nil }
+
+func (EpochEndAnswer) unpack(n int64, _ []byte) EpochEndAnswer { return EpochEndAnswer{n} }
+
+// TransactionOpenRequest asks a coordinator whether it has a marker's transaction open.
+// Key names the coordinator's partition, and no group.
+type TransactionOpenRequest struct {
+	Key
+	Producer        int64
+	MarkerTopic     string
+	MarkerPartition int32
+}
+
+func (q TransactionOpenRequest) pack() frame {
+	q.Group = q.MarkerTopic
+	return frame{key: q.Key, offset: q.Producer, number: int64(q.MarkerPartition)}
+}
+
+func (TransactionOpenRequest) unpack(f frame) TransactionOpenRequest {
+	return TransactionOpenRequest{Key{"", f.key.Topic, f.key.Partition}, f.offset, f.key.Group, int32(f.number)}
+}
+
+// TransactionOpenAnswer answers a TransactionOpenRequest.
+type TransactionOpenAnswer struct {
+	Open bool
+}
+
+func (a TransactionOpenAnswer) pack() (int64, []byte) { return when(a.Open, 1), nil }
+
+func (TransactionOpenAnswer) unpack(n int64, _ []byte) TransactionOpenAnswer {
+	return TransactionOpenAnswer{n != 0}
+}
+
+// ChoreAnswer answers ReportPermits and ClaimAll.
+type ChoreAnswer struct {
+	NotBegun bool // the group has no state of the partition
+}
+
+func (a ChoreAnswer) pack() (int64, []byte) { return when(a.NotBegun, -1), nil }
+
+func (ChoreAnswer) unpack(n int64, _ []byte) ChoreAnswer { return ChoreAnswer{n == -1} }
+
+// PublishRequest appends a record batch.
+type PublishRequest struct {
+	Key
+	Headers uint8 // which queue.Headers its records have
+	Batch   []byte
+}
+
+func (q PublishRequest) pack() frame {
+	return frame{key: q.Key, number: int64(q.Headers), body: q.Batch}
+}
+
+func (PublishRequest) unpack(f frame) PublishRequest {
+	return PublishRequest{f.key, uint8(f.number), f.body}
+}
+
+// PublishAnswer answers a PublishRequest.
+type PublishAnswer struct {
+	BaseOffset int64
+	Result     []byte // which of the request's Headers a group ignores, if it has any
+}
+
+func (a PublishAnswer) pack() (int64, []byte) { return a.BaseOffset, a.Result }
+
+func (PublishAnswer) unpack(n int64, b []byte) PublishAnswer { return PublishAnswer{n, b} }
+
+// TakeFlags say which jobs a take gets.
+type TakeFlags byte
+
+// The flags, with their bits on the wire.
+const (
+	TakeSameKey   TakeFlags = 1 << iota // see lease.Take
+	TakeAnyway                          // even if another partition has more urgent jobs
+	TakeThorough                        // see lease.Take
+	TakeAgain                           // if the lease has jobs already, it gets those
+	TakeOnlyAgain                       // and no others
+)
+
+// TakeRequest locks jobs for a lease.
+type TakeRequest struct {
+	Key
+	Lease      int64
+	MaxJobs    int64
+	LockMillis int64 // 0: the group's lock duration
+	Flags      TakeFlags
+}
+
+func (q TakeRequest) pack() frame {
+	return frame{key: q.Key, offset: q.Lease, number: q.MaxJobs, millis: q.LockMillis, body: []byte{byte(q.Flags)}}
+}
+
+func (TakeRequest) unpack(f frame) TakeRequest {
+	var flags TakeFlags
+	if len(f.body) > 0 {
+		flags = TakeFlags(f.body[0])
+	}
+	return TakeRequest{f.key, f.offset, f.number, f.millis, flags}
+}
+
+// TakeAnswer answers a TakeRequest.
+type TakeAnswer struct {
+	Referred   bool // ask the partition MoreUrgent first
+	MoreUrgent int32
+	AllLocked  bool   // a thorough take has found that no more jobs may be locked
+	Result     []byte // the jobs
+}
+
+func (a TakeAnswer) pack() (int64, []byte) {
+	if a.Referred {
+		return int64(a.MoreUrgent) + 1, a.Result
+	}
+	return when(a.AllLocked, -1), a.Result
+}
+
+func (TakeAnswer) unpack(n int64, b []byte) TakeAnswer {
+	return TakeAnswer{n > 0, int32(max(n-1, 0)), n == -1, b}
+}
+
+// WatchRequest is answered when jobs are ready, or when the wait is over.
+type WatchRequest struct {
+	Key
+	WaitMillis int64
+}
+
+func (q WatchRequest) pack() frame {
+	return frame{key: q.Key, millis: q.WaitMillis}
+}
+
+func (WatchRequest) unpack(f frame) WatchRequest {
+	return WatchRequest{f.key, f.millis}
+}
+
+// HoldRequest settles jobs of a lease, and locks more for it.
+type HoldRequest struct {
+	Key
+	Lease      int64
+	MaxJobs    int64
+	LockMillis int64
+	Round      []byte // the consumers and the settlements, as package lease encodes them
+}
+
+func (q HoldRequest) pack() frame {
+	return frame{key: q.Key, offset: q.Lease, number: q.MaxJobs, millis: q.LockMillis, body: q.Round}
+}
+
+func (HoldRequest) unpack(f frame) HoldRequest {
+	return HoldRequest{f.key, f.offset, f.number, f.millis, f.body}
+}
+
+// ReadyAnswer answers Watch and Hold.
+type ReadyAnswer struct {
+	Ready  int64  // how many jobs can be taken now
+	Result []byte // of Hold: the offsets whose locks were lost, and the new jobs
+}
+
+func (a ReadyAnswer) pack() (int64, []byte) { return a.Ready, a.Result }
+
+func (ReadyAnswer) unpack(n int64, b []byte) ReadyAnswer { return ReadyAnswer{n, b} }
+
+// SettleRequest says what became of some jobs of a lease (lease.Outcome).
+type SettleRequest struct {
+	Key
+	Lease       int64
+	Verdict     int8
+	Exact, Late bool
+	Deliveries  int16 // of the receipts; only with Exact
+	TimeMillis  int64
+	Jobs        []byte // the offsets and the reason, as package lease encodes them
+}
+
+func (q SettleRequest) pack() frame {
+	number := int64(q.Verdict) | when(q.Exact, settleExact|int64(q.Deliveries)<<16) | when(q.Late, settleLate)
+	return frame{key: q.Key, offset: q.Lease, number: number, millis: q.TimeMillis, body: q.Jobs}
+}
+
+func (SettleRequest) unpack(f frame) SettleRequest {
+	return SettleRequest{f.key, f.offset, int8(f.number), f.number&settleExact != 0, f.number&settleLate != 0, int16(f.number >> 16), f.millis, f.body}
+}
+
+const (
+	settleExact = 1 << (8 + iota)
+	settleLate
+)
+
+// ResultAnswer answers Settle and Count.
+type ResultAnswer struct {
+	Result []byte // of Settle: a share.Standing for each job; of Count: a queuewire.View
+}
+
+func (a ResultAnswer) pack() (int64, []byte) { return 0, a.Result }
+
+func (ResultAnswer) unpack(_ int64, b []byte) ResultAnswer { return ResultAnswer{b} }
+
+// when returns n if yes is true, and 0 otherwise.
+func when(yes bool, n int64) int64 {
+	if yes {
+		return n
+	}
+	return 0
+}

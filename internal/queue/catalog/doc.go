@@ -1,0 +1,7 @@
+// Package catalog answers questions about queues from the metadata: whether one exists, what it is called
+// in other protocols, and which configs it has. It also makes the commands that adopt and remove entries.
+// It does no I/O, and checks no rights.
+//
+// [LookUp] is the only definition of "this queue exists". Below feature level 8, and until a group's
+// backfill is done, there are no entries, and it goes by the group's configs (backfill.go).
+package catalog

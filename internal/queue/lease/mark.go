@@ -1,0 +1,37 @@
+package lease
+
+import (
+	"math/rand/v2"
+	"strconv"
+	"strings"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
+)
+
+// Mark is the upper part of a lease's number, and says whose it is. So every leader can tell which caller has
+// a job, and nothing is stored for that. It is only shown, and decides about no receipt.
+type Mark uint32
+
+// OfHolder is the mark of all Holders.
+const OfHolder Mark = 0
+
+// randomBits is how many bits of a lease's 63 are not its mark.
+const randomBits = share.GatewayLeaseBits
+
+// NewMark returns the mark for a hash of a caller.
+func NewMark(hash uint64) Mark { return Mark(hash%(1<<(63-randomBits)-1) + 1) }
+
+func (m Mark) String() string { return "caller-" + strconv.FormatUint(uint64(m), 36) }
+
+func (m Mark) newLease() int64 { return int64(m)<<randomBits | rand.Int64N(1<<randomBits) }
+
+// MarkOf returns the mark in the name that a lease has in its share partition.
+func MarkOf(member string) (_ Mark, isLease bool) {
+	text, isLease := strings.CutPrefix(member, queuewire.LeasePrefix)
+	if !isLease {
+		return 0, false
+	}
+	lease, err := strconv.ParseUint(text, 36, 64)
+	return Mark(lease >> randomBits), err == nil
+}

@@ -1,0 +1,65 @@
+package queueapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+// Answer is the queue.CallHandler for the command line and the library.
+func (s *Service) Answer(ctx context.Context, c Caller, call queuewire.Call) *queuewire.Answer {
+	if !s.queues.HasEntries() {
+		return nil
+	}
+	if call.TimeoutMillis > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, units.Millis(int64(call.TimeoutMillis)))
+		defer cancel()
+	}
+	var a queuewire.Answer
+	var err error
+	switch {
+	case call.Create != nil:
+		a.Made, err = valueOf(s.Create(ctx, c, *call.Create))
+	case call.Delete != nil:
+		a.Deleted, err = valueOf(s.Delete(ctx, c, Deletion{Delete: *call.Delete}))
+	case call.Describe != nil:
+		a.Described, err = s.Describe(ctx, c, *call.Describe)
+	case call.List != nil:
+		a.Page, err = s.List(ctx, c, *call.List)
+	case call.Purge != nil:
+		a.Purged, err = s.purge(ctx, c, *call.Purge)
+	}
+	if errors.Is(err, errGroupName) { // Kafka's requests take longer names
+		return nil
+	}
+	if err != nil && s.open.Err() != nil {
+		err = errStopping
+	}
+	a.Failure = failureOf(err)
+	return &a
+}
+
+func valueOf[T any](result *T, err error) (none T, _ error) {
+	if err != nil {
+		return none, err
+	}
+	return *result, nil
+}
+
+// codes is for errors that have only a kind. All others are REQUEST_TIMED_OUT.
+var codes = map[Kind]*kerr.Error{Invalid: kerr.InvalidRequest, NotFound: kerr.ResourceNotFound, Conflict: kerr.PolicyViolation}
+
+// failureOf returns an error as clients get it, or nil.
+func failureOf(err error) *queuewire.Failure {
+	if err == nil {
+		return nil
+	}
+	e := ErrorOf(err, Unavailable)
+	return &queuewire.Failure{Code: cmp.Or(e.Code, codes[e.Kind], kerr.RequestTimedOut).Code, Text: e.Text, Cause: e.Cause, Others: e.Others}
+}

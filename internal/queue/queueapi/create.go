@@ -1,0 +1,184 @@
+package queueapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// Declaration is a queue of a gateway to create or to change, with the gateway's definitions for it.
+//
+// A queue that is new has only the configs that are named and the defaults, and it owns its topic if that is
+// new too. On the topic of a deleted queue it begins at the end.
+type Declaration struct {
+	queuewire.Spec
+	// Name is kept with a new queue, if it is set. The topic's name may be too short to tell it.
+	Name Name
+	// Empty has a new queue begin at the end of a topic that has not been its own before.
+	Empty bool
+	// Of is the only queue that queuewire.OnlyChange may change, if it is set.
+	Of Entry
+
+	// Definitions are applied in the same step, unless the mode leaves the queue as it is. They get the queue as a
+	// further owner. Needs are the rights for them. If a version is not as expected, the error is [Outdated].
+	Definitions []Change
+	Needs       []Need
+}
+
+// Create makes a queue with its dead letters, or changes what the spec names in one that exists. It is one
+// step: after any error, either all of it is done or nothing.
+func (s *Service) Create(ctx context.Context, c Caller, spec queuewire.Spec) (*queuewire.Made, error) {
+	_, made, err := s.create(ctx, c, Declaration{Spec: spec}, false)
+	return made, err
+}
+
+// Declare is Create for a gateway. It also returns the queue. To leave a queue as it is needs no rights, so the
+// gateway asks for its own before. What would surprise a person is logged, because the protocols cannot say it.
+func (s *Service) Declare(ctx context.Context, c Caller, d Declaration) (Entry, *queuewire.Made, error) {
+	if err := s.CanDefine(); err != nil {
+		return Entry{}, nil, err
+	}
+	e, made, err := s.create(ctx, c, d, true)
+	if err == nil && !d.DryRun && len(made.Notes) > 0 {
+		s.queues.Log().Warn("a queue is not quite as it was declared", "topic", d.Topic, "group", d.Group, "cause", strings.Join(made.Notes, "; also, "))
+	}
+	return e, made, err
+}
+
+// changeWithin is how long a call may take that creates, changes or deletes a queue.
+const changeWithin = queue.AdminWait
+
+// beginChange admits such a call. After nil, the caller calls end.
+func (s *Service) beginChange(ctx context.Context, q Queue) (_ context.Context, end func(), _ error) {
+	if err := checkNames(q); err != nil {
+		return nil, nil, err
+	}
+	if err := s.begin(); err != nil {
+		return nil, nil, err
+	}
+	ctx, stop := s.untilClose(ctx)
+	ctx, cancel := context.WithTimeout(ctx, changeWithin)
+	return ctx, func() {
+		cancel()
+		stop()
+		s.calls.Done()
+	}, nil
+}
+
+func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway bool) (Entry, *queuewire.Made, error) {
+	ctx, end, err := s.beginChange(ctx, d.Queue)
+	if err != nil {
+		return Entry{}, nil, err
+	}
+	defer end()
+	if err := checkSpec(&d.Spec); err != nil {
+		return Entry{}, nil, err
+	}
+	if !s.queues.HasEntries() {
+		return s.createByScript(c, d, ofGateway)
+	}
+	if !ofGateway {
+		if err := s.Allow(c, Need{OpCount, d.Queue}); err != nil {
+			return Entry{}, nil, err
+		}
+	}
+	var m *making
+	err = queue.Replan(ctx, func() error {
+		image, err := s.queues.CurrentImage(ctx)
+		if err != nil {
+			return err
+		}
+		m = &making{Plan: catalog.NewPlan(image), s: s, caller: c, d: d, ofGateway: ofGateway}
+		if err := m.plan(ctx); err != nil || m.Err != nil || d.DryRun {
+			return cmp.Or(m.Err, err)
+		}
+		return s.commit(ctx, c, m.Plan)
+	})
+	if err != nil {
+		return Entry{}, nil, classify(err, Unavailable)
+	}
+	e := catalog.LookUp(m.Image, d.Queue)
+	if !d.DryRun {
+		s.queues.AwaitEffects(ctx, m.Plan)
+		if !ofGateway && !m.made.Existed && e.Works() && e.Start != nil {
+			if n := s.roughCount(ctx, e); n != nil {
+				m.made.Jobs = new(n.Ready + n.Locked + n.Delayed + n.Blocked)
+			}
+		}
+	}
+	return e, &m.made, nil
+}
+
+// checkSpec refuses what is wrong whatever exists.
+func checkSpec(spec *queuewire.Spec) error {
+	switch {
+	case !slices.Contains([]queuewire.Mode{queuewire.CreateOrChange, queuewire.OnlyChange, queuewire.OnlyCreate, queuewire.ForWorker}, spec.Mode):
+		return errorf(Invalid, "%.50q is no way to create a queue", spec.Mode)
+	case spec.Partitions < 0 || spec.Replicas < 0 || spec.Replicas > math.MaxInt16:
+		return errorf(Invalid, "there cannot be %d partitions with %d replicas", spec.Partitions, spec.Replicas)
+	case spec.DeadLetterQueue != "" && (spec.DeadLetters != "" || spec.NoDeadLetters):
+		return errorf(Invalid, "dead letters can go to another queue, to a topic of their own, or nowhere; choose one")
+	case spec.From != nil && (spec.From.Kind < queuewire.AtBeginning || spec.From.Kind > queuewire.AtTime):
+		return errorf(Invalid, "%d is no kind of position", spec.From.Kind)
+	}
+	for _, name := range slices.Concat(slices.Sorted(maps.Keys(spec.Configs)), spec.Unset) {
+		if configs.Lookup(configs.Group, name) == nil {
+			return refusal(kerr.InvalidConfig, "", "these brokers do not know the config %s of share groups; check its spelling, and that it is no config of topics", host.Clip(name))
+		}
+	}
+	return nil
+}
+
+// commit counts a plan for the caller's quota, proposes it, and audits it. That is not interrupted if the caller
+// hangs up, so that the audit log has all changes.
+func (s *Service) commit(ctx context.Context, c Caller, p *catalog.Plan) error {
+	if p.Err != nil || len(p.Steps()) == 0 || ctx.Err() != nil {
+		return cmp.Or(p.Err, ctx.Err())
+	}
+	partitions := 0
+	for was, is := range p.Image.TopicsChangedSince(p.Before) {
+		if was == nil || is == nil {
+			partitions += len(cmp.Or(was, is).Partitions)
+		}
+	}
+	if pause := s.gate.ChargePartitions(c, partitions); pause > 0 {
+		return &Error{Kind: Throttled, Code: kerr.ThrottlingQuotaExceeded, RetryAfter: pause,
+			Text: fmt.Sprintf("the quota controller_mutation_rate is used up: try again in %s", pause.Round(time.Millisecond))}
+	}
+	deadline, _ := ctx.Deadline()
+	ctx, cancel := context.WithDeadline(s.open, deadline)
+	defer cancel()
+	err := s.queues.Commit(ctx, p)
+	if !errors.Is(err, kerr.InvalidUpdateVersion) {
+		s.gate.Changed(c, p, err)
+	}
+	return err
+}
+
+// roughCountWithin is how long the answer to a change waits for counts.
+const roughCountWithin = 2 * time.Second
+
+// roughCount returns the counts of a queue that works, or nil if a leader does not tell them soon.
+func (s *Service) roughCount(ctx context.Context, e Entry) *Counts {
+	ctx, cancel := context.WithTimeout(ctx, roughCountWithin)
+	defer cancel()
+	counts, err := s.queues.RoughCount(ctx, e)
+	if err != nil {
+		return nil
+	}
+	return &counts
+}

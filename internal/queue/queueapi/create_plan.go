@@ -1,0 +1,320 @@
+package queueapi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+// making is one attempt to plan a Declaration. It asks for each right when it finds that a step needs it.
+type making struct {
+	*catalog.Plan
+	s         *Service
+	caller    Caller
+	d         Declaration
+	ofGateway bool
+
+	has, wants map[string]string // the queue's own configs before and after
+	made       queuewire.Made
+}
+
+func (m *making) allow(q Queue, ops ...Operation) error {
+	for _, op := range ops {
+		if err := m.s.Allow(m.caller, Need{op, q}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *making) note(format string, args ...any) {
+	m.made.Notes = append(m.made.Notes, fmt.Sprintf(format, args...))
+}
+
+func (m *making) plan(ctx context.Context) error {
+	d := &m.d
+	if d.Mode == queuewire.OnlyChange && m.Before.Queue(cluster.QueueKey(d.Queue)) == nil {
+		if e, image, err := m.s.queues.Find(ctx, d.Queue); e.Queue == nil {
+			if err != nil {
+				return err
+			}
+			return m.s.missing(m.caller, image, d.Queue)
+		}
+	}
+	e, err := m.find(ctx, d.Queue)
+	if err != nil {
+		return err
+	}
+	m.made.Existed = e.Works() || d.Mode == queuewire.OnlyChange
+	switch {
+	case d.Mode == queuewire.OnlyChange && (e.Queue == nil || d.Of.Queue != nil && (d.Of.ID != e.ID || !e.Works())):
+		return noQueue(d.Queue)
+	case m.renews(e):
+		if err = m.renew(ctx, e); m.made.Existed {
+			return err
+		}
+	case e.Works() && (d.Mode == queuewire.OnlyCreate || d.Mode == queuewire.ForWorker):
+		m.made.DeadTopic = e.DeadLetterTarget()
+		if ops := m.protection(e); e.Closing || ops != nil {
+			m.Add(&cluster.ChangeQueue{ID: e.ID, Version: e.Version, Ops: ops})
+		}
+		return nil
+	case m.refusesDeleted():
+		return refusal(kerr.PolicyViolation, queuewire.WasDeleted, "the queue was deleted")
+	case d.Mode == queuewire.ForWorker && e.Queue == nil && catalog.HasQueues(m.Before, d.Group):
+		if m.s.May(m.caller, Need{OpTake, d.Queue}) {
+			m.Join(d.Queue)
+		}
+		return nil // otherwise it gets its entry when the worker joins
+	case d.Mode == queuewire.ForWorker && !m.s.May(m.caller, Need{queue.OpConfigureGroup, d.Queue}):
+		return refusal(kerr.GroupAuthorizationFailed, queuewire.OnlyWorker, "set configs of group %q: that needs the right to alter-configs", d.Group)
+	case m.made.Existed, d.Mode == queuewire.ForWorker && e.Queue != nil:
+		err = m.change(ctx, e)
+	default:
+		err = m.create(ctx, e)
+	}
+	if err != nil || m.Err != nil {
+		return err
+	}
+	if err := m.s.Allow(m.caller, d.Needs...); err != nil {
+		return err
+	}
+	m.Define(ownedBy(catalog.LookUp(m.Image, d.Queue), d.Definitions)...)
+	return nil
+}
+
+// ownedBy returns changes that have a queue as a further owner.
+func ownedBy(e Entry, changes []Change) []Change {
+	changes = slices.Clone(changes)
+	for i := range changes {
+		if !changes[i].Remove && e.Works() {
+			changes[i].Owners = append(e.Owners(), changes[i].Owners...)
+		}
+	}
+	return changes
+}
+
+func (m *making) refusesDeleted() bool {
+	d := &m.d
+	saysWhere := d.From != nil || d.Configs[setting.Reset] != ""
+	return catalog.WasDeleted(m.Before, d.Queue) && (d.Mode == queuewire.ForWorker || d.KeepDeleted && m.Before.Topic(d.Topic) != nil && !saysWhere)
+}
+
+// find returns the entry of a queue. If there is none, it makes sure that one can be created: the group is of no
+// other type, has not joined in Kafka's way, and no deleted queue is in the way.
+func (m *making) find(ctx context.Context, q Queue) (Entry, error) {
+	if found := m.Before.Queue(cluster.QueueKey(q)); found != nil {
+		return catalog.Of(m.Before, found), nil
+	}
+	if t := m.Before.Topic(q.Topic); t != nil && m.Before.DeletedQueue(q.Group, t.ID) != nil {
+		return Entry{}, cmp.Or[error](m.s.queues.AwaitPurged(ctx, q.Group, t), cluster.ErrChangedMeanwhile)
+	}
+	switch g, err := m.s.queues.SyncGroup(ctx, q.Group); {
+	case err != nil:
+		return Entry{}, err
+	case g.Type != "" && g.Type != "share":
+		return Entry{}, refusal(kerr.InvalidRequest, queuewire.NotShareGroup, "group %q exists and is no share group, but of the type %s", q.Group, g.Type)
+	}
+	return Entry{}, m.s.queues.Image().Validate(m.Before.GroupUnchanged(q.Group))
+}
+
+// create plans a new queue. old is the entry of an earlier one that has lost its topic, or zero.
+func (m *making) create(ctx context.Context, old Entry) error {
+	d, t := &m.d, m.Before.Topic(m.d.Topic)
+	if t == nil {
+		if err := m.allow(d.Queue, OpCreate); err != nil {
+			return err
+		}
+	}
+	begins := queue.OpBegin
+	if d.Mode == queuewire.ForWorker {
+		begins = OpTake
+	}
+	if err := m.allow(d.Queue, queue.OpConfigureGroup, begins); err != nil {
+		return err
+	}
+	if old.Queue != nil {
+		m.Delete(old, false)
+	}
+	m.has = m.inherited(t)
+	if err := m.configure(ctx, 0, true); err != nil {
+		return err
+	}
+	m.noteInherited()
+	if err := m.ensureTopics(ctx); err != nil {
+		return err
+	}
+	ownsTopic := m.ofGateway && d.makesTopic(m.Before)
+	if d.Name != (Name{}) && (ownsTopic || d.Name.Name != d.Topic) {
+		m.wants[setting.Name] = d.Name.Escaped()
+	}
+	q := catalog.NewQueue(m.Image, cluster.QueueKey(d.Queue), m.wants)
+	q.OwnsTopic = ownsTopic
+	if t != nil {
+		if err := m.takeOver(ctx, q, t); err != nil {
+			return err
+		}
+	}
+	_, ofGroup := m.changes()
+	if catalog.HasQueues(m.Image, d.Group) {
+		m.changeGroup(ofGroup)
+	}
+	m.Create(q)
+	return nil
+}
+
+// change plans the next version of a queue. A share group that has only joined gets what a queue needs to keep
+// its jobs, and dead letters.
+func (m *making) change(ctx context.Context, e Entry) error {
+	d := &m.d
+	if d.Mode == queuewire.OnlyChange && !m.ofGateway && !m.s.May(m.caller, Need{queue.OpDescribeConfigs, d.Queue}) {
+		if err := m.allow(d.Queue, queue.OpConfigureGroup); err != nil { // this right includes the other one
+			return err
+		}
+	}
+	if !m.ofGateway {
+		if err := m.allow(d.Queue, queue.OpDescribeConfigs); err != nil {
+			return err
+		}
+	}
+	m.has = e.Configs
+	movesIn := e.OnLaterTopic() && !e.OwnsTopic && m.s.May(m.caller, Need{queue.OpConfigureGroup, d.Queue})
+	if movesIn && d.Mode == queuewire.CreateOrChange {
+		d.Unset = append(m.outlived(e), d.Unset...)
+	}
+	completes := d.Mode != queuewire.OnlyChange && e.OnlyJoined() && !e.HoldsDeadLetters
+	if err := m.configure(ctx, setting.KeepsJobs, completes); err != nil {
+		return err
+	}
+	if d.From != nil {
+		m.note("the queue has begun before, so --from does not count; move it with: fanfold queue rewind %s --to POSITION", d.Args())
+	}
+	own, ofGroup := m.changes()
+	if len(own)+len(ofGroup) > 0 {
+		if err := m.allow(d.Queue, queue.OpConfigureGroup); err != nil {
+			return err
+		}
+	}
+	if d.Mode != queuewire.OnlyChange || m.changesTarget() && e.Works() {
+		if err := m.ensureTopics(ctx); err != nil {
+			return err
+		}
+	}
+	if len(own)+len(ofGroup)+len(d.Definitions)+len(m.Steps()) > 0 || e.Closing || movesIn {
+		m.Add(&cluster.ChangeQueue{ID: e.ID, Version: e.Version, Ops: own, MoveIn: movesIn})
+	}
+	m.changeGroup(ofGroup)
+	return nil
+}
+
+// configure sets m.wants. With defaults, the queue also gets those with these traits, and a dead-letter topic.
+func (m *making) configure(ctx context.Context, traits setting.Trait, defaults bool) error {
+	m.wants = map[string]string{}
+	maps.Copy(m.wants, m.has)
+	if defaults {
+		for name, value := range setting.ForNew(traits) {
+			if now, set := m.has[name]; !set || now == setting.ResetDeleted {
+				m.wants[name] = value
+			}
+		}
+	}
+	for _, name := range m.d.Unset {
+		delete(m.wants, name)
+	}
+	change := setting.Change{Asked: map[string]string{}, Has: m.wanted}
+	for name, value := range m.d.Configs {
+		change.Asked[name] = strings.TrimSpace(value)
+	}
+	notes, err := change.FitBackoff()
+	if err != nil {
+		return refusal(kerr.InvalidConfig, queuewire.BadBackoff, "%v", err)
+	}
+	if !m.ofGateway {
+		m.made.Notes = slices.Concat(m.made.Notes, notes, change.Surprises())
+	}
+	for name, value := range change.Asked {
+		m.want(name, value)
+	}
+	limit := setting.Of(setting.Deliveries)
+	beginsToGiveUp := m.has[limit.Config] == limit.Off && m.wants[limit.Config] != limit.Off && m.d.Mode == queuewire.CreateOrChange && !m.ofGateway
+	return m.chooseDeadLetters(ctx, defaults || beginsToGiveUp || m.d.SomeDeadLetters)
+}
+
+// wanted returns the value that a config will have.
+func (m *making) wanted(name string) string { return m.s.queues.ConfigValue(m.wants, name) }
+
+// want sets a config, unless it has that value by default.
+func (m *making) want(name, value string) {
+	if m.wanted(name) != value {
+		m.wants[name] = value
+	}
+}
+
+// changes reports the configs that change, and returns them as those of this queue and those of its whole group.
+func (m *making) changes() (own, ofGroup []cluster.ConfigOp) {
+	names := slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(m.has)), maps.Keys(m.wants))))
+	for _, name := range slices.Compact(names) {
+		before, had := m.has[name]
+		after, set := m.wants[name]
+		if had == set && before == after {
+			continue
+		}
+		if before = m.s.queues.ConfigValue(m.has, name); before == setting.ResetDeleted {
+			before = m.s.queues.ConfigValue(nil, name)
+		}
+		if before != m.wanted(name) {
+			m.made.Changes = append(m.made.Changes, queuewire.ConfigChange{Name: name, Before: before, After: m.wanted(name)})
+		}
+		op := cluster.ConfigOp{Name: name, Value: after}
+		if !set {
+			op.Kind = cluster.ConfigDelete
+		}
+		if setting.Of(name).Is(setting.WholeGroup) {
+			ofGroup = append(ofGroup, op)
+		} else {
+			own = append(own, op)
+		}
+	}
+	return own, ofGroup
+}
+
+// changeGroup changes configs that hold for the whole group, and notes which other queues get them.
+func (m *making) changeGroup(ops []cluster.ConfigOp) {
+	if len(ops) == 0 {
+		return
+	}
+	m.RestsOnGroup(m.d.Group)
+	m.Add(&cluster.AlterGroupConfigs{Group: m.d.Group, Ops: ops})
+	var names, others []string
+	for _, op := range ops {
+		names = append(names, op.Name)
+	}
+	hidden := int64(0)
+	for q := range m.Before.QueuesOfGroup(m.d.Group) {
+		switch {
+		case q.Topic == m.d.Topic:
+		case m.s.May(m.caller, Need{OpDescribe, Queue(q.QueueKey)}):
+			others = append(others, q.Topic)
+		default:
+			hidden++
+		}
+	}
+	if hidden > 0 {
+		others = append(others, units.Plural(hidden, "topic")+" that you may not describe")
+	}
+	if others != nil {
+		m.note("all queues of group %s share %s, so this also changes its queues on: %s", m.d.Group, strings.Join(names, " and "), strings.Join(others, ", "))
+	}
+}

@@ -1,0 +1,97 @@
+package queueapi
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"time"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+// The parts of a plan that say where a queue begins on a topic that exists.
+
+// takeOver sets where a new queue begins on a topic that exists, and notes what it gets less than on a new one.
+func (m *making) takeOver(ctx context.Context, q *cluster.Queue, t *cluster.Topic) error {
+	if has, usual := int32(len(t.Partitions[0].Wanted())), m.s.queues.UsualReplicas(m.Before); has < usual && m.d.Replicas == 0 {
+		m.note("topic %s has %s of each partition, and that of a new queue would have %d; its jobs are less safe against the loss of a node", t.Name, units.Plural(int64(has), "replica"), usual)
+	}
+	from := m.from()
+	if m.d.DryRun && from.Kind == queuewire.AtBeginning {
+		m.noteRecords(ctx, t)
+	}
+	if from.Kind == queuewire.AtBeginning { // this needs no leader
+		q.Start = []int64{0}
+		if ends := catalog.NotedEnds(m.Before, t.Name); ends != nil && m.ofGateway {
+			q.Start = ends
+		}
+		return nil
+	}
+	asking, cancel := m.s.queues.WhileExists(ctx, Entry{Log: t})
+	defer cancel()
+	offsets, skipped, err := m.s.queues.Offsets(asking, t, from)
+	if err != nil && m.s.queues.Image().TopicByID(t.ID) == nil {
+		return cluster.ErrChangedMeanwhile
+	}
+	if q.Start, q.StartEpochs = offsets, m.s.queues.LeaderEpochs(t); skipped > 0 {
+		m.note("the queue skips %s that topic %s has already; to get them, run: fanfold queue rewind %s --to beginning", units.Plural(skipped, "record"), t.Name, m.d.Args())
+	}
+	return err
+}
+
+// from returns where a new queue begins on a topic that exists.
+func (m *making) from() queuewire.Position {
+	d := &m.d
+	if d.From != nil {
+		return *d.From
+	}
+	if m.ofGateway {
+		return d.from(m.Before)
+	}
+	reset := d.Configs[setting.Reset]
+	if d.Mode == queuewire.ForWorker {
+		reset = m.wants[setting.Reset]
+	}
+	switch c, _ := configs.EffectiveGroup(configs.BrokerConfig{}, map[string]string{setting.Reset: cmp.Or(reset, "earliest")}); { // the plan refuses a wrong value
+	case c.Share.Earliest:
+		return queuewire.Position{Kind: queuewire.AtBeginning}
+	case c.Share.RecentMillis > 0:
+		return queuewire.Position{Kind: queuewire.AtTime, N: time.Now().UnixMilli() - c.Share.RecentMillis}
+	}
+	return queuewire.Position{Kind: queuewire.AtEnd}
+}
+
+// makesTopic reports whether the topic of a gateway's new queue is new, or was made for an earlier one like it.
+func (d *Declaration) makesTopic(image *cluster.Image) bool {
+	t := image.Topic(d.Topic)
+	return t == nil || len(t.Configs) > 0 && maps.Equal(t.Configs, d.TopicConfigs)
+}
+
+// from returns where a gateway's new queue begins on a topic that exists. Dead letters are never skipped.
+func (d *Declaration) from(image *cluster.Image) queuewire.Position {
+	deleted := catalog.WasDeleted(image, d.Queue)
+	skips := deleted || d.Empty && catalog.Configs(image, d.Queue)[setting.Reset] == ""
+	for source := range image.QueuesWithTarget(d.Topic) {
+		if catalog.OwnDeadTopic(source.Configs) != "" || source.Configs[setting.DeadLettersTo] == setting.ToQueue && !deleted { // for a deleted queue they wait
+			skips = false
+		}
+	}
+	if skips {
+		return queuewire.Position{Kind: queuewire.AtEnd}
+	}
+	return queuewire.Position{Kind: queuewire.AtBeginning}
+}
+
+// noteRecords tells a dry run how many jobs the queue would begin with, if the leaders say that soon.
+func (m *making) noteRecords(ctx context.Context, t *cluster.Topic) {
+	ctx, cancel := context.WithTimeout(ctx, roughCountWithin)
+	defer cancel()
+	if _, records, _ := m.s.queues.Offsets(ctx, t, queuewire.Position{Kind: queuewire.AtEnd}); records > 0 {
+		m.note("%s of topic %s would become jobs; to begin without them, add: --from end", units.Plural(records, "record"), t.Name)
+	}
+}

@@ -1,0 +1,192 @@
+package queueapi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+// The parts of a plan that concern a queue's topic and its dead letters.
+
+// chooseDeadLetters sets where the dead letters go: where the spec says, or where they go now. With byDefault,
+// a queue for which nobody has said that gets a dead-letter topic.
+func (m *making) chooseDeadLetters(ctx context.Context, byDefault bool) error {
+	d, prefix := &m.d, m.s.queues.Settings().Share.DeadLetterPrefix
+	_, named := d.Configs[setting.DeadLetters]
+	has, set := m.wants[setting.DeadLetters]
+	set = set && (has != "" || !d.SomeDeadLetters)
+	switch {
+	case d.DeadLetterQueue != "":
+		m.want(setting.DeadLettersTo, setting.ToQueue)
+		m.want(setting.DeadLetters, d.DeadLetterQueue)
+	case d.NoDeadLetters || d.DeadLetters != "":
+		m.want(setting.DeadLettersTo, cmp.Or(d.Configs[setting.DeadLettersTo], setting.ToTopic))
+		if m.want(setting.DeadLetters, d.DeadLetters); d.NoDeadLetters {
+			m.want(setting.DeadLetters, "")
+		}
+	case byDefault && !named && !set && m.wanted(setting.DeadLettersTo) == setting.ToTopic && !catalog.GetsDeadLetters(m.Before, d.Topic):
+		name := prefix + d.Topic
+		if m.Image.Queue(cluster.QueueKey(d.Queue)) == nil && catalog.HasQueues(m.Image, d.Group) { // older clients see only a topic that all queues of the group share
+			name = cmp.Or(catalog.OwnDeadTopic(m.Image.AgreedConfigs(d.Group)), name)
+		}
+		if len(name) > cluster.MaxTopicName {
+			return refusal(kerr.InvalidRequest, queuewire.BadDeadName, "the name of the topic for dead letters, %s, would be too long", name)
+		}
+		m.want(setting.DeadLetters, name)
+	}
+	m.made.DeadTopic = m.wanted(setting.DeadLetters)
+	if !m.changesTarget() {
+		if name := m.made.DeadTopic; name != "" && m.wanted(setting.DeadLettersTo) == setting.ToQueue && !catalog.FirstOnTopic(m.Before, name).Works() {
+			m.note("its dead letters wait, because there is no queue %s; create that queue again", name)
+		}
+		return nil
+	}
+	return m.checkTarget(ctx, m.made.DeadTopic, m.wanted(setting.DeadLettersTo), prefix)
+}
+
+// changesTarget reports whether dead letters will go where they have not gone before.
+func (m *making) changesTarget() bool {
+	changes := func(name string) bool { return m.s.queues.ConfigValue(m.has, name) != m.wanted(name) }
+	return m.made.DeadTopic != "" && (changes(setting.DeadLetters) || changes(setting.DeadLettersTo))
+}
+
+// checkTarget refuses a new target of dead letters unless it works, and the caller could copy the jobs itself.
+func (m *making) checkTarget(ctx context.Context, name, kind, prefix string) error {
+	switch {
+	case kind == setting.ToRouter && !m.s.queues.DeadLetters.HasRouter():
+		return refusal(kerr.InvalidConfig, "", "%s cannot be router, because no gateway of this node has one; choose queue or topic", setting.DeadLettersTo)
+	case kind == setting.ToQueue && name == m.d.Topic:
+		return errorf(Invalid, "queue %s cannot have its own dead letters: the workers would get them again; choose another queue", name)
+	case kind == setting.ToTopic && name == m.d.Topic:
+		return refusal(kerr.InvalidRequest, queuewire.BadDeadName, "topic %s cannot have its own dead letters: the workers would get them again", name)
+	case kind == setting.ToTopic && !strings.HasPrefix(name, prefix):
+		return errorf(Invalid, "the brokers write dead letters only to topics whose names begin with %q; take %[1]s%s, or change their config errors.deadletterqueue.topic.name.prefix", prefix, host.Clip(name))
+	}
+	target := Queue{Topic: name, Group: name}
+	if err := m.s.Allow(m.caller, Need{OpPublish, target}, Need{OpRead, m.d.Queue}); err != nil || kind != setting.ToQueue {
+		return err
+	}
+	if e := catalog.FirstOnTopic(m.Before, name); e.Works() {
+		m.RestsOnGroup(e.Group)
+		return nil
+	}
+	switch image, err := m.s.queues.AllEntries(ctx); {
+	case err != nil:
+		return err
+	case catalog.FirstOnTopic(image, name).Works():
+		return cluster.ErrChangedMeanwhile
+	case image.Topic(name) != nil:
+		return errorf(Invalid, "there is no queue %s for the dead letters, only a topic; create the queue first", name)
+	}
+	return errorf(Invalid, "there is no queue %s for the dead letters; create it first", host.Clip(name))
+}
+
+// ensureTopics creates the queue's topic and its dead-letter topic, if they are missing.
+func (m *making) ensureTopics(ctx context.Context) error {
+	d, configs := &m.d, m.d.TopicConfigs
+	if catalog.GetsDeadLetters(m.Before, d.Topic) {
+		configs = map[string]string{setting.TakesDeadLetters: "true"}
+		maps.Copy(configs, d.TopicConfigs)
+	}
+	if t := m.Before.Topic(d.Topic); t != nil {
+		m.noteShape(t)
+	} else if err := m.createTopic(d.Topic, d.Partitions, configs); err != nil {
+		return err
+	} else {
+		m.noteWoken()
+	}
+	if name := catalog.OwnDeadTopic(m.wants); name != "" && name != d.Topic {
+		return m.ensureDeadLetters(ctx, Queue{Topic: name, Group: name})
+	}
+	return nil
+}
+
+// noteShape notes where a topic that exists is not as it was asked for.
+func (m *making) noteShape(t *cluster.Topic) {
+	has := describeTopic(t)
+	if m.d.Partitions > 0 && has.Partitions != m.d.Partitions {
+		when := ""
+		if m.wanted(setting.Order) == "key" {
+			when = "; do that while the queue is empty, because more partitions break the order by key of jobs that wait"
+		}
+		m.note("topic %s has %s, not %d; add some with: fanfold topic alter %[1]s --partitions NUMBER%[4]s", t.Name, units.Plural(int64(has.Partitions), "partition"), m.d.Partitions, when)
+	}
+	if m.d.Replicas > 0 && has.Replicas != m.d.Replicas {
+		m.note("topic %s has %s of each partition, not %d", t.Name, units.Plural(int64(has.Replicas), "replica"), m.d.Replicas)
+	}
+}
+
+func describeTopic(t *cluster.Topic) queuewire.Topic {
+	return queuewire.Topic{Name: t.Name, ID: t.ID, Partitions: int32(len(t.Partitions)), Replicas: int32(len(t.Partitions[0].Wanted()))}
+}
+
+func (m *making) createTopic(name string, partitions int32, configs map[string]string) error {
+	if err := m.allow(Queue{Topic: name}, OpCreate); err != nil {
+		return err
+	}
+	step, err := m.s.queues.NewTopic(m.Image, cluster.TopicSpec{
+		Name: name, Partitions: cmp.Or(partitions, -1), ReplicationFactor: int16(cmp.Or(m.d.Replicas, m.s.queues.UsualReplicas(m.Image))), Configs: configs,
+	})
+	if err != nil {
+		e := ErrorOf(err, Invalid)
+		e.Text = fmt.Sprintf("topic %q: %s", host.Clip(name), e.Text)
+		return e
+	}
+	m.RestsOnTopic(name)
+	if m.Add(step); m.Err == nil {
+		m.made.Created = append(m.made.Created, describeTopic(m.Image.Topic(name)))
+	}
+	return m.Err
+}
+
+// ensureDeadLetters gives the dead letters a topic that takes them, and a queue whose state says which of them
+// have been dealt with.
+func (m *making) ensureDeadLetters(ctx context.Context, dead Queue) error {
+	t := m.Before.Topic(dead.Topic)
+	if t != nil && !m.ofGateway && m.d.Mode != queuewire.OnlyChange {
+		if err := m.allow(dead, queue.OpDescribeTopicConfigs); err != nil {
+			return err
+		}
+	}
+	if t == nil {
+		if old := catalog.Of(m.Before, m.Before.Queue(cluster.QueueKey(dead))); old.Queue != nil {
+			m.Delete(old, false)
+		}
+		partitions := describeTopic(m.Image.Topic(m.d.Topic)).Partitions
+		if err := m.createTopic(dead.Topic, partitions, map[string]string{setting.TakesDeadLetters: "true"}); err != nil {
+			return err
+		}
+	} else if t.Configs[setting.TakesDeadLetters] != "true" {
+		if err := m.allow(dead, OpConfigure); err != nil {
+			return err
+		}
+		m.RestsOnTopic(t.Name)
+		m.Add(&cluster.AlterTopicConfigs{ID: t.ID, Ops: []cluster.ConfigOp{{Name: setting.TakesDeadLetters, Value: "true"}}})
+	}
+	m.RestsOnGroup(dead.Group)
+	old, err := m.find(ctx, dead)
+	if err != nil || old.Works() {
+		return err
+	}
+	if err := m.allow(dead, queue.OpConfigureGroup, queue.OpBegin); err != nil {
+		return err
+	}
+	q := catalog.NewQueue(m.Image, cluster.QueueKey(dead), setting.ForNew(setting.KeepsJobs))
+	if t != nil {
+		q.Start = []int64{0}
+	}
+	m.Create(q)
+	return nil
+}

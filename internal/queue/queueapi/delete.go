@@ -1,0 +1,284 @@
+package queueapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
+	"github.com/fanfold/fanfold/internal/queue/lease"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+// Deletion is a queue to delete, with what a gateway adds.
+type Deletion struct {
+	queuewire.Delete
+	// If returns why the queue must stay, or nil. It may be called several times. If [Service.Keep] or a
+	// declaration begins after its last call, the queue stays, or that one learns that it is gone.
+	If func(context.Context, Entry) error
+	// Definitions are applied in the same step. Those that belong to the queue go by themselves.
+	Definitions []Change
+}
+
+// Delete deletes one queue with its settings and definitions, and its group if that has no other queue. It is
+// one step, and never hits a later queue of the same name.
+func (s *Service) Delete(ctx context.Context, c Caller, d Deletion) (*queuewire.Deleted, error) {
+	ctx, end, err := s.beginChange(ctx, d.Queue)
+	if err != nil {
+		return nil, err
+	}
+	defer end()
+	if !slices.Contains([]queuewire.TopicFate{queuewire.KeepTopics, queuewire.DeleteTopics, queuewire.DeleteUnread}, d.Topics) {
+		return nil, errorf(Invalid, "%.50q does not say what becomes of the topics", d.Topics)
+	}
+	if !s.queues.HasEntries() {
+		return s.deleteByScript(c, d)
+	}
+	e, err := s.Find(ctx, c, d.Queue)
+	if err != nil {
+		return nil, err
+	}
+	if d.ID = cmp.Or(d.ID, e.ID); d.ID != e.ID {
+		return nil, errReplaced(d.Queue)
+	}
+	if err := s.Allow(c, Need{OpDiscard, d.Queue}, Need{queue.OpConfigureGroup, d.Queue}); err != nil {
+		return nil, err
+	}
+	r := &removal{s: s, caller: c, d: d}
+	if err := queue.Replan(ctx, func() error { return r.attempt(ctx) }); err != nil {
+		if r.closing != nil {
+			_ = s.queues.Reopen(s.open, r.closing) // if this fails, all nodes try it a moment later
+		}
+		return nil, classify(err, Unavailable)
+	}
+	if !d.DryRun {
+		s.queues.AwaitEffects(ctx, r.Plan)
+	}
+	return &r.deleted, nil
+}
+
+func errReplaced(q Queue) error {
+	return refusal(kerr.GroupIDNotFound, "", "%s was deleted by another call meanwhile", q)
+}
+
+// removal is one call of Delete.
+type removal struct {
+	*catalog.Plan // of the last attempt
+	s             *Service
+	caller        Caller
+	d             Deletion
+
+	closing *cluster.Queue // the version that this call has made
+	deleted queuewire.Deleted
+}
+
+// attempt finds all that would refuse the deletion before it closes the queue, so that a refusal disturbs nobody.
+func (r *removal) attempt(ctx context.Context) (err error) {
+	image := r.s.queues.Image()
+	if r.d.Topics != queuewire.KeepTopics {
+		if image, err = r.s.queues.AllEntries(ctx); err != nil {
+			return err
+		}
+	}
+	e := catalog.Of(image, image.QueueByID(r.d.ID))
+	if e.Queue == nil {
+		return errReplaced(r.d.Queue)
+	}
+	if err := r.check(ctx, image, e); err != nil || r.d.DryRun {
+		return err
+	}
+	if e.Works() && (r.d.IfEmpty || r.d.If != nil) {
+		if e, err = r.close(ctx, e); err != nil {
+			return err
+		}
+		image = r.s.queues.Image() // its topic may be gone by now
+		if err := r.check(ctx, image, catalog.Of(image, e.Queue)); err != nil {
+			return err
+		}
+	}
+	return r.s.commit(ctx, r.caller, r.Plan)
+}
+
+// check plans the deletion of one version of the queue, and checks its conditions.
+func (r *removal) check(ctx context.Context, image *cluster.Image, e Entry) error {
+	if err := r.plan(ctx, image, e); err != nil || !e.Works() {
+		return err
+	}
+	ctx, cancel := r.s.queues.WhileExists(ctx, e)
+	defer cancel()
+	var err error
+	if r.d.IfEmpty && e.Sealed {
+		err = r.s.queues.AwaitSealed(ctx, e)
+	}
+	if err == nil {
+		r.deleted.Counts, err = r.s.checkConditions(ctx, &r.d, e)
+	}
+	if err != nil && !r.s.Definitions().Current(e).Works() {
+		return cluster.ErrChangedMeanwhile
+	}
+	return err
+}
+
+// checkConditions returns why a queue that works must stay, and its counts if they are known.
+func (s *Service) checkConditions(ctx context.Context, d *Deletion, e Entry) (counts *Counts, _ error) {
+	if d.IfEmpty {
+		n, err := s.queues.Leases.Count(ctx, lease.Queue{Topic: e.Log, Group: e.Group})
+		if err != nil && !errors.Is(err, kerr.GroupIDNotFound) { // a group that has not begun has no jobs
+			return nil, err
+		}
+		if left := n.Ready + n.Blocked + n.Delayed + n.Dead; left > 0 {
+			return nil, refusal(kerr.PolicyViolation, queuewire.NotEmpty, "%s has %s; nothing was deleted", d.Queue, units.Plural(left, "job"))
+		}
+		counts = &n
+	} else {
+		counts = s.roughCount(ctx, e)
+	}
+	if d.If != nil {
+		return counts, d.If(ctx, e)
+	}
+	return counts, nil
+}
+
+// close returns a version of the queue that all nodes know to be closing.
+func (r *removal) close(ctx context.Context, e Entry) (Entry, error) {
+	if e.Closing && (e.Sealed || !r.d.IfEmpty) { // two calls would make each other begin again
+		r.s.queues.Spread(ctx)
+		return e, nil
+	}
+	p := catalog.NewPlan(r.Before)
+	p.Add(&cluster.ChangeQueue{ID: e.ID, Version: e.Version, Closing: true, Sealed: r.d.IfEmpty})
+	if err := r.s.queues.Commit(ctx, p); err != nil {
+		return e, err
+	}
+	r.closing = p.Image.QueueByID(e.ID)
+	return catalog.Of(p.Image, r.closing), nil
+}
+
+func (r *removal) plan(ctx context.Context, image *cluster.Image, e Entry) error {
+	r.Plan, r.deleted = catalog.NewPlan(image), queuewire.Deleted{ID: e.ID}
+	of := queuewire.Deletion{Topic: e.Topic, Group: e.Group, DeadTopic: catalog.OwnDeadTopic(e.Configs), DeadLetterQueue: r.d.Topics == queuewire.DeleteUnread}
+	for q := range image.QueuesWithTarget(of.DeadTopic) {
+		if q.Group == e.Group && q.ID != e.ID && image.Topic(q.Topic) != nil { // the dead-letter topic goes with the last of them
+			r.deleted.Kept, of.DeadTopic = []string{of.DeadTopic}, ""
+			break
+		}
+	}
+	withTopics, err := r.takesTopics(of)
+	if err != nil {
+		return err
+	}
+	if err := r.remove(ctx, e, !withTopics); err != nil {
+		return err
+	}
+	other, _ := catalog.Harm(image, of)
+	r.deleted.Needed, r.deleted.GroupStays = other != nil || r.deleted.Kept != nil, catalog.HasQueues(r.Image, e.Group)
+	if r.Define(r.d.Definitions...); !withTopics {
+		r.deleted.Kept = slices.DeleteFunc(append(of.Topics(), r.deleted.Kept...), func(name string) bool { return image.Topic(name) == nil })
+		return r.Err
+	}
+	if dead := catalog.Of(image, r.Image.Queue(cluster.QueueKey{Topic: of.DeadTopic, Group: of.DeadTopic})); dead.Queue != nil {
+		if err := r.s.Allow(r.caller, Need{OpDiscard, dead.Key()}, Need{queue.OpConfigureGroup, dead.Key()}); err != nil {
+			return err
+		}
+		if err := r.remove(ctx, dead, false); err != nil {
+			return err
+		}
+	}
+	for _, name := range of.Topics() {
+		r.RestsOnTopic(name)
+		gone := queuewire.Topic{Name: name}
+		if t := r.Image.Topic(name); t != nil {
+			if err := r.s.Allow(r.caller, Need{OpDelete, Queue{Topic: name}}); err != nil {
+				return err
+			}
+			r.Add(&cluster.DeleteTopic{ID: t.ID, TimeMs: time.Now().UnixMilli()})
+			gone = describeTopic(t)
+		}
+		r.deleted.Topics = append(r.deleted.Topics, gone)
+	}
+	return r.Err
+}
+
+// remove plans the deletion of one entry, unless members of its group work on it.
+func (r *removal) remove(ctx context.Context, e Entry, topicStays bool) error {
+	g, err := r.s.queues.SyncGroup(ctx, e.Group)
+	if err != nil {
+		return err
+	}
+	if slices.Contains(g.Subscribed, e.Topic) {
+		return refusal(kerr.NonEmptyGroup, queuewire.HasWorkers, "group %q has members that work on topic %s; stop them first", e.Group, e.Topic)
+	}
+	r.Plan.Delete(e, topicStays)
+	if topicStays && e.Works() && e.Group == e.Topic && catalog.GetsDeadLetters(r.Image, e.Topic) {
+		ctx, cancel := context.WithTimeout(ctx, roughCountWithin)
+		defer cancel()
+		if ends, _, err := r.s.queues.Offsets(ctx, e.Log, queuewire.Position{Kind: queuewire.AtEnd}); err == nil { // otherwise the next queue has all
+			r.NoteEnds(e.Log, ends)
+		}
+	}
+	return r.Err
+}
+
+// takesTopics reports whether the topics go with the queue.
+func (r *removal) takesTopics(of queuewire.Deletion) (bool, error) {
+	if r.d.Topics == queuewire.KeepTopics {
+		return false, nil
+	}
+	other, harm := catalog.Harm(r.Before, of)
+	allowed := r.s.queues.Settings().DeleteTopics
+	switch {
+	case other == nil && allowed || r.d.Topics == queuewire.DeleteUnread:
+		return other == nil && allowed, nil
+	case !allowed:
+		return false, refusal(kerr.TopicDeletionDisabled, "", "delete.topic.enable is false on this broker; nothing was deleted")
+	case r.s.May(r.caller, Need{queue.OpDescribeGroup, Queue{Group: other.Group}}):
+		return false, refusal(kerr.PolicyViolation, "", "share group %q %s; nothing was deleted", host.Clip(other.Group), harm)
+	}
+	return false, refusal(kerr.PolicyViolation, "", "a share group that you may not describe %s; nothing was deleted", harm)
+}
+
+// Keep is for a gateway that has just noted a use of a queue which [Deletion].If would see. It returns nil if
+// no deletion can miss that use, and [NotFound] if the queue is gone.
+func (s *Service) Keep(ctx context.Context, e Entry) error {
+	return classify(queue.Replan(ctx, func() error {
+		if err := s.queues.Recent(ctx); err != nil {
+			return err
+		}
+		switch now := s.Definitions().Current(e); {
+		case !now.Works():
+			return noQueue(e.Key())
+		case now.Closing:
+			return s.queues.Reopen(ctx, now.Queue)
+		}
+		return nil
+	}), Unavailable)
+}
+
+// Reached returns nil if a message that was just committed to a queue's topic is in that queue. The error is
+// [NotFound] if the queue was deleted first, while its topic has stayed. A gateway calls it before it confirms.
+func (s *Service) Reached(ctx context.Context, e Entry) error {
+	now := s.Definitions().Current(e)
+	if now.Works() && now.Sealed {
+		ctx, cancel := context.WithTimeout(ctx, changeWithin)
+		defer cancel()
+		version := now.Version
+		if !s.queues.AwaitImage(ctx, func(image *cluster.Image) bool {
+			now = Definitions{image}.Current(e)
+			return !now.Works() || now.Version != version
+		}) {
+			return errorf(Unavailable, "it is not known whether %s has the message, because it may just have been deleted", e.Key())
+		}
+	}
+	if !now.Works() {
+		return noQueue(e.Key())
+	}
+	return nil
+}

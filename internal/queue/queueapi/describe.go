@@ -1,0 +1,167 @@
+package queueapi
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+// Describe returns one queue. It may be without its topic.
+func (s *Service) Describe(ctx context.Context, c Caller, d queuewire.Describe) (none queuewire.Described, _ error) {
+	ctx, end, err := s.beginChange(ctx, d.Queue)
+	if err != nil {
+		return none, err
+	}
+	defer end()
+	if !d.Counts && !d.State && !d.Workers && slices.Equal(d.ConfigNames, []string{setting.DeadLetters}) && s.May(c, Need{Op: queue.OpAlterCluster}) {
+		c = Itself(c.Listener) // a user who manages the ACLs needs this name to grant the role of an operator
+	}
+	if err := s.Allow(c, Need{OpCount, d.Queue}); err != nil {
+		return none, err
+	}
+	s.RecentWithin(ctx, queue.ElectionWait)
+	e := s.Definitions().Queue(d.Queue)
+	if !e.Works() || ctx.Err() != nil {
+		if e, err = s.Find(ctx, c, d.Queue); err != nil {
+			return none, err
+		}
+	}
+	return s.describe(ctx, c, []Entry{e}, d.Details, d.Runs)[0], nil
+}
+
+// SendPatience is how long a message for one queue waits for the metadata's leader. Its partition does not need that.
+const SendPatience = 200 * time.Millisecond
+
+// RecentWithin is Recent for a call that is of use while the metadata has no leader too.
+func (s *Service) RecentWithin(ctx context.Context, patience time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	_ = s.queues.Recent(ctx)
+}
+
+// HasEntries reports whether the cluster has the feature level that List needs.
+func (s *Service) HasEntries() bool { return s.queues.HasEntries() }
+
+// List returns a page of the queues that the caller may describe, and counts only these. The list of a topic
+// is for decisions about that topic, so it fails if a queue is hidden.
+func (s *Service) List(ctx context.Context, c Caller, l queuewire.List) (page queuewire.Page, err error) {
+	if l.Most = cmp.Or(l.Most, queuewire.MaxPage); l.Most < 1 || l.Most > queuewire.MaxPage {
+		return page, errorf(Invalid, "a page has 1 to %d queues, not %d", queuewire.MaxPage, l.Most)
+	}
+	if err := s.beginAt(cluster.QueueEntriesLevel); err != nil {
+		return page, err
+	}
+	defer s.calls.Done()
+	ctx, stop := s.untilClose(ctx)
+	defer stop()
+	ctx, cancel := context.WithTimeout(ctx, queue.AdminWait)
+	defer cancel()
+	if l.After != (Queue{}) && s.queues.Image().QueuesComplete() { // the first page has waited for the entries
+		s.RecentWithin(ctx, queue.ElectionWait)
+	} else if _, err := s.queues.AllEntries(ctx); err != nil {
+		return page, classify(err, Unavailable)
+	}
+	image := s.queues.Image()
+	queues := image.QueuesFrom(cluster.QueueKey(l.After))
+	if l.Topic != "" {
+		queues = image.QueuesOfTopic(l.Topic)
+	} else if l.Group != "" {
+		queues = image.QueuesOfGroup(l.Group)
+	}
+	var entries []Entry
+	for q := range queues {
+		follows := cmp.Or(cmp.Compare(q.Topic, l.After.Topic), cmp.Compare(q.Group, l.After.Group)) > 0
+		if !follows || q.Group != cmp.Or(l.Group, q.Group) {
+			continue
+		}
+		if !s.May(c, Need{OpCount, Queue(q.QueueKey)}) {
+			if l.Topic != "" && s.May(c, Need{OpDescribe, Queue{Topic: l.Topic}}) {
+				return page, refusal(kerr.GroupAuthorizationFailed, "", "a share group that you may not describe works on topic %s", l.Topic)
+			}
+			continue
+		}
+		if page.More = len(entries) == l.Most; page.More {
+			break
+		}
+		entries = append(entries, catalog.Of(image, q))
+	}
+	page.Queues = s.describe(ctx, c, entries, l.Details, nil)
+	for i := range page.Queues {
+		if w := page.Queues[i].Workers; w != nil {
+			w.Listed = nil
+		}
+	}
+	return page, nil
+}
+
+// askedTogether is how many leaders and coordinators one call asks at a time.
+const askedTogether = 64
+
+// describe returns the details of queues that the caller may describe. With runs, it counts only that partition.
+func (s *Service) describe(ctx context.Context, c Caller, entries []Entry, want queuewire.Details, runs *queuewire.RunsOf) []queuewire.Described {
+	patience := queue.AdminWait
+	if want.Partial {
+		patience = queue.ElectionWait
+	}
+	electing, stop := context.WithTimeout(ctx, patience)
+	defer stop()
+	all := make([]queuewire.Described, len(entries))
+	var questions []func()
+	for i, e := range entries {
+		d := &all[i]
+		d.Queue, d.ID, d.NoTopic = e.Key(), e.ID, !e.Works()
+		d.Paused, d.DeadLetters = setting.Of(setting.Paused).On(e.Configs), catalog.GetsDeadLetters(s.queues.Image(), e.Topic)
+		d.ConfigsHidden = want.Configs && !s.May(c, Need{queue.OpDescribeConfigs, d.Queue})
+		if want.Configs && !d.ConfigsHidden {
+			d.Configs = s.queues.DescribeConfigs(e, want.ConfigNames)
+		}
+		if want.State {
+			questions = append(questions, func() { d.State = s.queues.GroupState(ctx, electing, e.Group) })
+		}
+		if !want.Counts || !e.Works() {
+			continue
+		}
+		for number := range int32(len(e.Log.Partitions)) {
+			if of := *cmp.Or(runs, &queuewire.RunsOf{Partition: number}); of.Partition == number {
+				at := len(d.Partitions)
+				d.Partitions = append(d.Partitions, queuewire.Partition{})
+				questions = append(questions, func() { d.Partitions[at] = s.describePartition(ctx, electing, e, of) })
+			}
+		}
+	}
+	if want.Workers {
+		questions = append(questions, func() { s.describeWorkers(ctx, entries, all) })
+	}
+	wait.Parallel(questions, askedTogether)
+	return all
+}
+
+func (s *Service) describePartition(ctx, electing context.Context, e Entry, of queuewire.RunsOf) queuewire.Partition {
+	k := share.Key{Group: e.Group, Topic: e.Log.ID, Partition: of.Partition}
+	p := queuewire.Partition{Partition: of.Partition, Start: -1}
+	err := s.queues.AwaitElection(electing, k)
+	if err == nil {
+		var at queue.Progress
+		at, err = s.queues.Progress(ctx, k)
+		p.Start = at.Start
+	}
+	if p.Start >= 0 {
+		most := int(min(max(of.Most, 0), queuewire.MostRuns))
+		if p.View, err = s.queues.Peek(ctx, k, max(of.From, 0), most); err == nil && most > 0 {
+			err = s.nameWorkers(ctx, e, &p, most)
+		}
+	}
+	p.Failure = failureOf(err)
+	return p
+}

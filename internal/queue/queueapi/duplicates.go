@@ -1,0 +1,47 @@
+package queueapi
+
+import (
+	"context"
+	"slices"
+
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/limiter"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// withID returns headers with the message's ID added.
+func (m *Message) withID(headers []Header) []Header {
+	if m.ID == nil {
+		return headers
+	}
+	return append(slices.Clip(headers), Header{Key: []byte(queuewire.HeaderID), Value: m.ID})
+}
+
+// checkID refuses an id that a queue could not read.
+func (m *Message) checkID() error {
+	_, err := limiter.ReadID(m.withID(m.Headers))
+	return classify(err, Invalid)
+}
+
+// findDuplicates marks the messages that are duplicates in the queue which has the topic's name. It
+// comes after the messages are committed, so that a publish that fails never wins an id.
+func (p *publishing) findDuplicates(ctx context.Context) {
+	var stored []queue.Stored
+	var results []*Published
+	for i := range p.messages {
+		m, r := &p.messages[i], &p.results[i]
+		headers := m.withID(m.Headers)
+		if id, _ := limiter.ReadID(headers); id != nil && r.Err == nil {
+			stored = append(stored, queue.Stored{Partition: r.Partition, Offset: r.Offset, Timestamp: p.timestamps[i], Key: m.Key, Headers: headers})
+			results = append(results, r)
+		}
+	}
+	err := p.queues.FindFirsts(ctx, p.topic.Name, p.topic.ID, stored)
+	for i, r := range results {
+		if first := &stored[i]; err != nil {
+			r.Err = errorf(Unavailable, "the message is stored, but it is not known whether it is a duplicate: %v; it is safe to send it again", err)
+		} else if first.Partition != r.Partition || first.Offset != r.Offset {
+			r.Partition, r.Offset, r.Duplicate = first.Partition, first.Offset, true
+		}
+	}
+}

@@ -1,0 +1,111 @@
+package queueapi
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/lease"
+)
+
+type (
+	// Place is where a job is in its topic.
+	Place = lease.Place
+	// Settlement is a verdict about one job of a Holder.
+	Settlement = lease.Settlement
+	// Demand is what a Holder asks for.
+	Demand = lease.Demand
+)
+
+// Limits of a Holder.
+const (
+	HoldFor = lease.HoldFor // how long it has a job after it was taken or extended
+	MaxHeld = lease.MaxHeld // jobs that one round takes
+)
+
+// Round is the result of Holder.Round.
+type Round struct {
+	lease.Round
+	Refused error // why the caller may not take jobs: Denied or Throttled
+}
+
+// Holder takes jobs for a gateway whose clients have connections. The gateway extends the jobs for as
+// long as their clients live. Only one goroutine may use a Holder, and it calls Rest at the end.
+type Holder struct {
+	s      *Service
+	entry  Entry
+	holder *lease.Holder
+	again  chan struct{} // takes the place of Ready while the queue awaits its member
+}
+
+// NewHolder returns a Holder without jobs. It stays with this queue, and not with its name.
+func (s *Service) NewHolder(e Entry) *Holder {
+	return &Holder{s: s, entry: e, holder: s.queues.Leases.NewHolder(lease.Queue{Topic: e.Log, Group: e.Group})}
+}
+
+// Ready returns a channel that is closed when jobs may be ready. Call Round or Rest soon after that.
+func (h *Holder) Ready() <-chan struct{} {
+	if h.again != nil {
+		return h.again
+	}
+	return h.holder.Ready()
+}
+
+// Rest takes back Ready.
+func (h *Holder) Rest() { h.holder.Rest() }
+
+// Round stores settlements, and then takes its share of the jobs for a caller. It makes one attempt,
+// and does not wait for jobs. The result counts also with an error. Settlements need no rights, because
+// a Holder has only jobs that it was allowed to take.
+func (h *Holder) Round(ctx context.Context, c Caller, settlements []Settlement, d Demand) (r Round, err error) {
+	s := h.s
+	if err := s.beginAt(node.DefinitionsLevel); err != nil {
+		r.Unsettled = settlements
+		return r, err
+	}
+	defer s.calls.Done()
+	before := s.Definitions()
+	if !before.Current(h.entry).Works() {
+		return r, noQueue(h.entry.Key())
+	}
+	if d.Most > 0 {
+		if r.Refused = s.charge(c, queue.OpTake, h.entry.Key(), 0); r.Refused != nil {
+			d.Most = 0
+		}
+	}
+	h.again = nil
+	if r.Round, err = h.holder.Round(ctx, settlements, d); errors.Is(err, kerr.GroupIDNotFound) {
+		if !awaitsMember(s.Definitions().Current(h.entry)) {
+			return r, noQueue(h.entry.Key())
+		}
+		again := make(chan struct{})
+		h.again = again
+		time.AfterFunc(memberPause, func() { close(again) })
+		return r, nil
+	}
+	if now := s.Definitions(); now != before && !now.Current(h.entry).Works() {
+		h.giveBack(ctx, r.Jobs)
+		return Round{}, noQueue(h.entry.Key())
+	}
+	bytes := 0
+	for i := range r.Jobs {
+		bytes += sizeOf(r.Jobs[i].Key, r.Jobs[i].Value, r.Jobs[i].Headers)
+	}
+	if bytes > 0 {
+		s.gate.Charge(c, queue.OpSettle, bytes)
+	}
+	return r, classify(err, Unavailable)
+}
+
+// giveBack returns jobs that may be those of a later queue on the same topic.
+func (h *Holder) giveBack(ctx context.Context, jobs []Job) {
+	returns := make([]Settlement, len(jobs))
+	for i := range jobs {
+		returns[i] = Settlement{Place: Place{Partition: jobs[i].Partition, Offset: jobs[i].Offset}, Verdict: Return}
+	}
+	_, _ = h.holder.Round(ctx, returns, Demand{}) // otherwise their leases run out
+}

@@ -1,0 +1,210 @@
+package queueapi
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/lease"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+type (
+	// Take is what a caller asks for.
+	Take = lease.Take
+	// Job is a record that a caller has taken.
+	Job = lease.Job
+	// Outcome is what became of a job.
+	Outcome = lease.Outcome
+	// Verdict is the kind of an Outcome.
+	Verdict = lease.Verdict
+	// Counts says how many jobs are in each state.
+	Counts = queuewire.Counts
+)
+
+// The verdicts, and the Time of a Release that makes the job ready at once.
+const (
+	Ack     = lease.Ack
+	Release = lease.Release
+	Reject  = lease.Reject
+	Extend  = lease.Extend
+	Return  = lease.Return
+	NoDelay = lease.NoDelay
+)
+
+// StayVisible is a visibility time-out of 0 s, for a Take or as the Time of an Extend. The job is
+// ready again at once, and its delivery counts.
+const StayVisible = -time.Millisecond
+
+// Limits of calls.
+const (
+	MaxBatch      = lease.MaxJobs // messages, jobs or receipts in one call
+	MaxWait       = 30 * time.Second
+	MaxVisibility = queuewire.MaxLock
+	MaxDelay      = queuewire.MaxDelay
+	// MaxWaiting is how many long polls a node has at a time.
+	MaxWaiting = 16_000
+)
+
+func checkVisibility(d time.Duration) error {
+	if d != StayVisible && (d < 0 || d > MaxVisibility) {
+		return errorf(Invalid, "the visibility time-out is %v; it must be from 0s to 12h", d)
+	}
+	return nil
+}
+
+func CheckBatch(n int, what string) error {
+	if n < 1 || n > MaxBatch {
+		return errorf(Invalid, "one call is for 1 to %d %s, not for %d", MaxBatch, what, n)
+	}
+	return nil
+}
+
+// Take leases jobs. It returns none if the wait is over, or if the node stops. If ctx ends, no job
+// stays with the caller. A gateway that cannot pass the jobs on calls GiveBack.
+func (s *Service) Take(ctx context.Context, c Caller, q Queue, take Take) ([]Job, error) {
+	if err := errors.Join(CheckBatch(take.Max, "jobs"), checkVisibility(take.Visibility)); err != nil {
+		return nil, classify(err, Invalid)
+	}
+	if take.Wait < 0 || take.Wait > MaxWait {
+		return nil, errorf(Invalid, "a take waits from 0s to %v, not %v; take again when it ends", MaxWait, take.Wait)
+	}
+	if err := s.begin(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Done()
+	from, err := s.admit(ctx, c, queue.OpTake, q)
+	if err != nil {
+		return nil, err
+	}
+	if take.Wait > 0 {
+		defer s.waiting.Add(-1)
+		if s.waiting.Add(1) > MaxWaiting {
+			return nil, errorf(Throttled, "this node has %d long polls, which is the limit; ask another node, or take without waiting", MaxWaiting)
+		}
+		var stop func()
+		ctx, stop = s.untilClose(ctx)
+		defer stop()
+	}
+	stayVisible := take.Visibility == StayVisible
+	if stayVisible {
+		take.Visibility = time.Second // in case the release fails
+	}
+	jobs, err := s.takeAs(ctx, c, q, from, take)
+	switch {
+	case errors.Is(err, kerr.GroupIDNotFound) && awaitsMember(s.Definitions().Queue(q)):
+		wait.For(ctx, min(take.Wait, memberPause))
+		return nil, nil
+	case errors.Is(err, kerr.GroupIDNotFound):
+		return nil, noQueue(q)
+	case err != nil && s.open.Err() != nil:
+		return nil, nil
+	case len(jobs) == 0:
+		return nil, classify(err, Unavailable)
+	}
+	if err := s.gate.Allow(c, queue.OpTake, q.Topic, q.Group); err != nil { // it was taken away during the wait
+		s.settleAll(ctx, from, jobs, Outcome{Verdict: Return})
+		return nil, classify(err, Denied)
+	}
+	if s.Definitions().Queue(q).ReceiptID() != from.ID { // the jobs are of a later queue, which would refuse these receipts
+		s.settleAll(ctx, from, jobs, Outcome{Verdict: Return})
+		return nil, nil
+	}
+	if stayVisible {
+		s.settleAll(ctx, from, jobs, Outcome{Verdict: Release, Time: NoDelay})
+	}
+	bytes := 0
+	for i := range jobs {
+		bytes += sizeOf(jobs[i].Key, jobs[i].Value, jobs[i].Headers)
+	}
+	s.gate.Charge(c, queue.OpSettle, bytes)
+	return jobs, nil
+}
+
+// memberPause is how often a take asks whether a queue still awaits its member.
+const memberPause = time.Second
+
+// awaitsMember reports whether a queue that has no state is only empty: its group has joined in Kafka's way,
+// and begins with its first fetch.
+func awaitsMember(e Entry) bool {
+	_, known := e.Begins(0)
+	return e.Works() && e.Version != 0 && !known
+}
+
+// GiveBack returns jobs that have not reached their caller. Their deliveries do not count. If that
+// fails, their leases run out.
+func (s *Service) GiveBack(ctx context.Context, q Queue, jobs []Job) {
+	if t := s.queues.Image().Topic(q.Topic); t != nil && len(jobs) > 0 && s.begin() == nil {
+		defer s.calls.Done()
+		s.settleAll(ctx, lease.Queue{Topic: t, Group: q.Group, ID: s.Definitions().Queue(q).ReceiptID()}, jobs, Outcome{Verdict: Return})
+	}
+}
+
+func (s *Service) settleAll(ctx context.Context, q lease.Queue, jobs []Job, o Outcome) {
+	receipts := make([]string, len(jobs))
+	for i := range jobs {
+		receipts[i] = jobs[i].Receipt
+	}
+	s.queues.Leases.Settle(context.WithoutCancel(ctx), q, receipts, o)
+}
+
+// Settle applies an outcome to the jobs of receipts, and returns when that is stored. Unless the whole
+// call is refused, there is an error or nil for each receipt.
+func (s *Service) Settle(ctx context.Context, c Caller, q Queue, receipts []string, o Outcome) ([]error, error) {
+	err := CheckBatch(len(receipts), "receipts")
+	switch {
+	case err != nil:
+	case o.Verdict == Extend && o.Time == StayVisible:
+		o.Verdict, o.Time = Release, NoDelay
+	case o.Verdict == Extend:
+		err = checkVisibility(o.Time)
+	case o.Time < NoDelay || o.Time > MaxDelay:
+		err = errDelay
+	}
+	if err == nil {
+		err = s.begin()
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer s.calls.Done()
+	from, err := s.admit(ctx, c, queue.OpSettle, q)
+	if err != nil {
+		return nil, err
+	}
+	o.Reason = queuewire.ClipReason(o.Reason)
+	errs := s.settleAs(ctx, c, q, from, receipts, o)
+	for i := range errs {
+		errs[i] = classify(errs[i], Unavailable)
+	}
+	return errs, nil
+}
+
+// Count returns exact counts of a queue's jobs, with all that was published or settled before the
+// call. Unlike Describe, it is cheap enough to be called often, and fails if it cannot be exact.
+func (s *Service) Count(ctx context.Context, c Caller, q Queue) (Counts, error) {
+	if err := s.begin(); err != nil {
+		return Counts{}, err
+	}
+	defer s.calls.Done()
+	from, err := s.admit(ctx, c, queue.OpCount, q)
+	if err != nil {
+		return Counts{}, err
+	}
+	ctx, stop := s.untilClose(ctx)
+	defer stop()
+	counts, err := s.queues.Leases.Count(ctx, from)
+	if errors.Is(err, kerr.GroupIDNotFound) {
+		if awaitsMember(s.Definitions().Queue(q)) {
+			return Counts{}, nil
+		}
+		return Counts{}, noQueue(q)
+	}
+	return counts, classify(err, Unavailable)
+}
+
+var errDelay = errorf(Invalid, "a delay is from 0s to 365 days")

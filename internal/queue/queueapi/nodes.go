@@ -1,0 +1,65 @@
+package queueapi
+
+import (
+	"context"
+
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/deadletter"
+)
+
+// These are for a gateway that keeps something in the memory of one node, or has routes of its own.
+
+type (
+	// Router decides which queues get a dead letter.
+	Router = deadletter.Router
+	// Routes is the answer of a Router.
+	Routes = deadletter.Routes
+)
+
+// SetRouter sets the router for the dead letters of this node's partitions.
+func (s *Service) SetRouter(r Router) { s.queues.DeadLetters.SetRouter(r) }
+
+// RoutedByBroker returns the Pass for messages that no caller publishes, such as dead letters. Whoever
+// made their route needed the rights.
+func (s *Service) RoutedByBroker() Pass { return Pass{s} }
+
+// Alive reports whether a node is heard from.
+func (s *Service) Alive(node int32) bool { return s.queues.Alive(node) }
+
+// HasLeader reports whether a node that is heard from leads a partition of a queue that works.
+func (s *Service) HasLeader(e Entry, partition int32) bool {
+	return s.queues.HasLeader(e.Log.ID, partition)
+}
+
+// OtherNodes returns the other nodes that are heard from, in ascending order.
+func (s *Service) OtherNodes() []int32 { return s.queues.OtherNodes() }
+
+// NumNodes returns how many nodes the cluster has, heard from or not.
+func (s *Service) NumNodes() int { return len(s.queues.Image().Nodes()) }
+
+// HasNode reports whether a node belongs to the cluster.
+func (s *Service) HasNode(id int32) bool { return s.queues.Image().Node(id) != nil }
+
+// FencesMemory reports whether all nodes number their batches for queues in memory, and fence those that they cannot reach.
+func (s *Service) FencesMemory() bool {
+	return s.queues.Image().FeatureLevel() >= node.QueueEntriesLevel
+}
+
+// AnswerGateways sets the handler of the calls between AMQP gateways.
+func (s *Service) AnswerGateways(h peercall.Handler) { s.queues.AnswerGateways(h) }
+
+// AskGateway sends a request to the handler of another node, once.
+func (s *Service) AskGateway(ctx context.Context, node int32, request []byte) ([]byte, error) {
+	return s.queues.AskGateway(ctx, node, request)
+}
+
+// AnswerConsoles sets the function that answers AskConsoles. It must not block.
+func (s *Service) AnswerConsoles(answer func(request []byte) ([]byte, error)) {
+	s.queues.AnswerConsoles(answer)
+}
+
+// AskConsoles returns the answers of the other nodes' consoles that come before ctx ends.
+func (s *Service) AskConsoles(ctx context.Context, request []byte) [][]byte {
+	return s.queues.AskConsoles(ctx, request)
+}

@@ -1,0 +1,377 @@
+package queueapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/protocol"
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+// Header is a header of a message. A nil Value is null.
+type Header = record.RecordHeader
+
+// Message is a record to publish.
+type Message struct {
+	Key, Value []byte // nil: null
+	Headers    []Header
+	Delay      time.Duration  // before a queue delivers it
+	Priority   uint8          // 0 leaves it to the headers
+	TTL        *time.Duration // how long it may wait in a queue; nil: as the queue says
+	ID         []byte         // by which a queue finds duplicates; nil leaves it to the headers
+	Partition  *int32         // nil: the key decides, as with Kafka's producers
+}
+
+// Published is where a message is stored, or why it is not.
+type Published struct {
+	Partition int32
+	Offset    int64
+	Warning   string // the message is stored, but a queue will not treat it as asked
+	Err       error
+	// Duplicate says that the queue with the topic's name makes no job of the message. Partition and
+	// Offset are then those of the first message with its id.
+	Duplicate bool
+}
+
+func sizeOf(key, value []byte, headers []Header) int {
+	n := len(key) + len(value)
+	for _, h := range headers {
+		n += len(h.Key) + len(h.Value)
+	}
+	return n
+}
+
+// Publish appends messages to a topic, and returns when they are committed. Unless the whole call is
+// refused, there is a result for each. Messages of one partition keep their order.
+func (s *Service) Publish(ctx context.Context, c Caller, topic string, messages []Message) ([]Published, error) {
+	pass, err := s.enterWith(c, topic, messages)
+	if err != nil {
+		return nil, err
+	}
+	return pass.Forward(ctx, topic, messages)
+}
+
+// PublishTo is Publish for one queue. A message that the queue has not got before its deletion is [NotFound].
+func (s *Service) PublishTo(ctx context.Context, c Caller, e Entry, messages []Message) ([]Published, error) {
+	pass, err := s.enterWith(c, e.Topic, messages)
+	if err != nil {
+		return nil, err
+	}
+	return pass.ForwardTo(ctx, e, messages)
+}
+
+func (s *Service) enterWith(c Caller, topic string, messages []Message) (Pass, error) {
+	bytes := 0
+	for i := range messages {
+		bytes += record.HeaderBytes + sizeOf(messages[i].Key, messages[i].Value, messages[i].Headers)
+	}
+	if err := cmp.Or(CheckBatch(len(messages), "messages"), s.checkPublish(topic)); err != nil {
+		return Pass{}, err
+	}
+	return s.Enter(c, topic, bytes)
+}
+
+func (s *Service) checkPublish(topic string) error {
+	return cmp.Or(s.checkLevel(node.GatewaysLevel), checkNames(Queue{Topic: topic, Group: topic}))
+}
+
+// Pass says that a caller was allowed to publish to a source of routes. The zero value is not valid.
+type Pass struct{ s *Service }
+
+// Enter checks that a caller may publish to an exchange or a topic of SNS, and counts the bytes for
+// its quota. source is the topic of that [Name]. It need not exist.
+func (s *Service) Enter(c Caller, source string, bytes int) (Pass, error) {
+	if err := s.charge(c, queue.OpPublish, Queue{Topic: source, Group: source}, bytes); err != nil {
+		return Pass{}, err
+	}
+	return Pass{s}, nil
+}
+
+// Forward is Publish along a route, for any number of messages. The publisher needs no right to the topic:
+// whoever made the route needed it.
+func (pass Pass) Forward(ctx context.Context, topic string, messages []Message) ([]Published, error) {
+	t, err := pass.s.topicOf(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	return pass.Append(ctx, t, messages)
+}
+
+// ForwardTo is PublishTo along a route.
+func (pass Pass) ForwardTo(ctx context.Context, e Entry, messages []Message) ([]Published, error) {
+	results, err := pass.Append(ctx, e.Log, messages)
+	if err == nil {
+		err = pass.s.Reached(ctx, e)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return results, nil
+}
+
+// Append is Forward to this topic, and to no later one of its name.
+func (pass Pass) Append(ctx context.Context, t *cluster.Topic, messages []Message) ([]Published, error) {
+	s, topic := pass.s, t.Name
+	if err := s.checkPublish(topic); err != nil {
+		return nil, err
+	}
+	if err := s.begin(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Done()
+	p := publishing{queues: s.queues, copies: s.Memory.copies, topic: t, messages: messages, results: make([]Published, len(messages))}
+	if s.queues.Deduplicates(Queue{Topic: topic, Group: topic}) {
+		p.timestamps = make([]int64, len(messages))
+	}
+	byPartition := p.place(s.anyPartition(t))
+	var wg sync.WaitGroup
+	for number, places := range byPartition {
+		if len(byPartition) == 1 {
+			p.sendAll(ctx, number, places)
+		} else {
+			wg.Go(func() { p.sendAll(ctx, number, places) })
+		}
+	}
+	if wg.Wait(); p.timestamps != nil {
+		p.findDuplicates(ctx)
+	}
+	return p.results, nil
+}
+
+// AwaitLeader waits as Publish does while no partition of a topic has a leader. Call it before you take
+// room of [Memory] that other queues need. A missing topic is no error.
+func (s *Service) AwaitLeader(ctx context.Context, topic string) error {
+	t := s.Definitions().Topic(topic)
+	if t == nil {
+		return nil
+	}
+	return classify(s.queues.AwaitLeader(ctx, t.ID, s.anyPartition(t)), Unavailable)
+}
+
+// anyPartition returns the partition for the messages of one call that have no key. It is chosen at
+// random, and those without a leader are skipped.
+func (s *Service) anyPartition(t *cluster.Topic) (number int32) {
+	first := rand.N(len(t.Partitions))
+	for i := range t.Partitions {
+		if number = int32((first + i) % len(t.Partitions)); s.queues.HasLeader(t.ID, number) {
+			break
+		}
+	}
+	return number
+}
+
+// publishing is one call of Publish. A place is an index of messages and of results.
+type publishing struct {
+	queues     *queue.Service
+	copies     *Stage
+	topic      *cluster.Topic
+	messages   []Message
+	results    []Published
+	timestamps []int64 // nil unless the queue finds duplicates
+}
+
+// place returns the places of the valid messages by partition.
+func (p *publishing) place(withoutKey int32) map[int32][]int {
+	byPartition, partitions := map[int32][]int{}, len(p.topic.Partitions)
+	for i := range p.messages {
+		m, number := &p.messages[i], withoutKey
+		if m.Partition != nil {
+			number = *m.Partition
+		} else if m.Key != nil {
+			number = int32(kgo.StickyKeyPartitioner(nil).ForTopic(p.topic.Name).Partition(&kgo.Record{Key: m.Key}, partitions))
+		}
+		switch wrong := m.Check(); {
+		case wrong != nil:
+			p.results[i].Err = wrong
+		case number < 0 || int(number) >= partitions:
+			p.results[i].Err = errorf(NotFound, "topic %q has the partitions 0 to %d, and no partition %d", p.topic.Name, partitions-1, number)
+		case m.Delay < 0 || m.Delay > MaxDelay:
+			p.results[i].Err = errDelay
+		default:
+			byPartition[number] = append(byPartition[number], i)
+		}
+	}
+	return byPartition
+}
+
+// Check refuses a priority, delay header, time to live or id that a queue could not read.
+func (m *Message) Check() error {
+	return cmp.Or(checkPriority(m.Headers), classify(sharehub.CheckDelay(m.Headers), Invalid), m.checkTTL(), m.checkID())
+}
+
+// checkPriority refuses a priority that a queue could not read.
+func checkPriority(headers []Header) error {
+	for _, h := range headers {
+		if string(h.Key) != queuewire.HeaderPriority {
+			continue
+		}
+		if _, err := queuewire.ParsePriority(h.Value); err != nil {
+			return classify(err, Invalid)
+		}
+	}
+	return nil
+}
+
+// checkTTL refuses a time to live that a queue could not read.
+func (m *Message) checkTTL() error {
+	if m.TTL != nil && (*m.TTL < time.Millisecond || *m.TTL > queuewire.MaxTTL) {
+		return errorf(Invalid, "a time to live is from 1ms to ten years")
+	}
+	_, _, err := sharehub.TTLOf(m.Headers)
+	return classify(err, Invalid)
+}
+
+// batchBytes is the size up to which messages share a record batch.
+const batchBytes = 512 << 10
+
+// sendAll sends the messages of one partition, one batch after the other. If the partition fails, the
+// later ones are not sent, so that they do not pass a message that is sent again.
+func (p *publishing) sendAll(ctx context.Context, number int32, places []int) {
+	for alone := 0; len(places) > 0; alone-- {
+		n := 1
+		for bytes := p.size(places[0]); alone <= 0 && n < len(places); n++ {
+			if bytes += p.size(places[n]); bytes > batchBytes {
+				break
+			}
+		}
+		stored, err := p.send(ctx, number, places[:n])
+		ofMessage := errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.InvalidRecord)
+		full := errors.Is(err, kerr.PolicyViolation)
+		if (ofMessage || full) && n > 1 {
+			alone = n + 1 // find out which of them the topic refuses
+			continue
+		}
+		if full {
+			_, text := protocol.ErrorOf(err)
+			err = &Error{Kind: Full, Text: text}
+		}
+		if errors.Is(err, kerr.KafkaStorageError) {
+			_, text := protocol.ErrorOf(err)
+			err = &Error{Kind: Unavailable, Text: text, DiskFull: true}
+		}
+		if err != nil && !ofMessage {
+			n = len(places)
+		}
+		for i, place := range places[:n] {
+			p.results[place] = Published{Partition: number, Offset: stored.Offset + int64(i), Err: classify(err, Unavailable)}
+			p.results[place].Warning = warningOf(stored.Ignored & p.messages[place].asks())
+		}
+		places = places[n:]
+	}
+}
+
+func (p *publishing) size(place int) int {
+	return sizeOf(p.messages[place].Key, p.messages[place].Value, p.messages[place].Headers)
+}
+
+// delayHeader holds a record back for that many milliseconds after its timestamp.
+const delayHeader = "fanfold.deliver.after"
+
+// warnings name no group, because a publisher may have no right to know it.
+var warnings = []struct {
+	header queue.Headers
+	text   string
+}{
+	{queue.DelayHeader, "a group of this topic ignores the delay, and delivers the message at once; set its config fanfold.delivery.delays to true"},
+	{queue.TTLHeader, "a group of this topic ignores the time to live; set its config fanfold.expiry.headers to true"},
+	{queue.PriorityHeader, "a group of this topic ignores the priority; set its config fanfold.delivery.priorities to true"},
+	{queue.IDHeader, "a group of this topic ignores the id, and delivers duplicates too; set its config fanfold.dedup.window.ms"},
+}
+
+// warningOf names all headers that are ignored.
+func warningOf(ignored queue.Headers) string {
+	var texts []string
+	for _, w := range warnings {
+		if ignored&w.header != 0 {
+			texts = append(texts, w.text)
+		}
+	}
+	return strings.Join(texts, "; also, ")
+}
+
+// asks returns what the message asks of a queue, perhaps in headers that the caller has set.
+func (m *Message) asks() (all queue.Headers) {
+	has := func(name string) bool {
+		return slices.ContainsFunc(m.Headers, func(h Header) bool { return string(h.Key) == name })
+	}
+	if m.Delay > 0 || has(delayHeader) || has("fanfold.deliver.at") {
+		all |= queue.DelayHeader
+	}
+	if m.TTL != nil || has(queuewire.HeaderTTL) {
+		all |= queue.TTLHeader
+	}
+	if m.Priority > 0 || has(queuewire.HeaderPriority) {
+		all |= queue.PriorityHeader
+	}
+	if m.ID != nil || has(queuewire.HeaderID) {
+		all |= queue.IDHeader
+	}
+	return all
+}
+
+var builders = sync.Pool{New: func() any {
+	b, _ := record.NewBuilder(record.None, 0) // only a level can be wrong
+	return b
+}}
+
+// copiesOfBatch is how often a batch is in memory: in the builder, built, as a request, and at its partition.
+const copiesOfBatch = 4
+
+func (p *publishing) send(ctx context.Context, number int32, places []int) (none queue.Published, err error) {
+	bytes := record.HeaderBytes
+	for _, place := range places {
+		bytes += p.size(place) + 2*len(p.messages[place].Headers) // each has two lengths
+	}
+	if err := p.queues.AwaitLeader(ctx, p.topic.ID, number); err != nil { // without room that other queues need
+		return none, err
+	}
+	memory, err := p.copies.Take(ctx, p.topic.Name, copiesOfBatch*bytes)
+	if err != nil {
+		return none, err
+	}
+	defer memory.Release()
+	b := builders.Get().(*record.Builder)
+	b.Reset()
+	now, asked := time.Now().UnixMilli(), queue.Headers(0)
+	for _, place := range places {
+		m := &p.messages[place]
+		asked |= m.asks()
+		headers := m.Headers
+		if m.Delay > 0 {
+			headers = append(slices.Clip(headers), Header{Key: []byte(delayHeader), Value: strconv.AppendInt(nil, m.Delay.Milliseconds(), 10)})
+		}
+		if m.Priority > 0 {
+			headers = append(slices.Clip(headers), Header{Key: []byte(queuewire.HeaderPriority), Value: queuewire.FormatPriority(m.Priority)})
+		}
+		if m.TTL != nil {
+			headers = append(slices.Clip(headers), Header{Key: []byte(queuewire.HeaderTTL), Value: strconv.AppendInt(nil, m.TTL.Milliseconds(), 10)})
+		}
+		if p.timestamps != nil {
+			p.timestamps[place] = now
+		}
+		b.Append(now, m.Key, m.Value, m.withID(headers))
+	}
+	batch, err := b.Build(make([]byte, 0, b.Bytes()))
+	if err != nil {
+		return none, err
+	}
+	if len(batch) <= batchBytes {
+		builders.Put(b)
+	}
+	return p.queues.Publish(ctx, p.topic.ID, number, batch, asked)
+}

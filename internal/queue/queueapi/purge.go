@@ -1,0 +1,74 @@
+package queueapi
+
+import (
+	"cmp"
+	"context"
+	"math"
+
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/lease"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+// Purge gives up the jobs that no worker has. The caller of a gateway always needs the right to delete the group.
+func (s *Service) Purge(ctx context.Context, c Caller, q Queue) (queuewire.Purged, error) {
+	return s.purge(ctx, c, queuewire.Purge{Queue: q}, Need{OpDiscard, q})
+}
+
+func (s *Service) purge(ctx context.Context, c Caller, p queuewire.Purge, needs ...Need) (none queuewire.Purged, _ error) {
+	ctx, end, err := s.beginChange(ctx, p.Queue)
+	if err != nil {
+		return none, err
+	}
+	defer end()
+	if needs = append(needs, Need{OpCount, p.Queue}); !p.DryRun {
+		needs = append(needs, Need{queue.OpBegin, p.Queue})
+	}
+	if err := s.Allow(c, needs...); err != nil {
+		return none, err
+	}
+	q, err := s.working(ctx, p.Queue)
+	if err != nil && s.Definitions().Queue(p.Queue).Queue == nil && ErrorOf(err, Unavailable).Kind == NotFound {
+		return none, s.missing(c, s.queues.Image(), p.Queue)
+	} else if err != nil {
+		return none, err
+	}
+	n, err := s.queues.Leases.Count(ctx, q)
+	if err == nil && !p.DryRun {
+		err = eachPartition(q, func(k share.Key) error { return s.queues.Purge(ctx, k, 0, math.MaxInt64) })
+		s.gate.Purged(c, p.Queue, len(q.Topic.Partitions), err)
+	}
+	return queuewire.Purged{Jobs: n.Ready + n.Delayed + n.Blocked, Locked: n.Locked}, classify(err, Unavailable)
+}
+
+// eachPartition calls do for all partitions of a queue side by side, and returns the first error.
+func eachPartition(q lease.Queue, do func(share.Key) error) error {
+	keys := make([]share.Key, len(q.Topic.Partitions))
+	for i := range keys {
+		keys[i] = share.Key{Group: q.Group, Topic: q.Topic.ID, Partition: int32(i)}
+	}
+	return cmp.Or(wait.Each(keys, askedTogether, do)...)
+}
+
+// Clear is a purge as SQS has it: it also gives up the jobs that workers have, and the queue forgets
+// the ids of all.
+func (s *Service) Clear(ctx context.Context, c Caller, q Queue) error {
+	if err := s.beginAt(node.DefinitionsLevel); err != nil {
+		return err
+	}
+	defer s.calls.Done()
+	from, err := s.admit(ctx, c, queue.OpDiscard, q)
+	if err != nil {
+		return err
+	}
+	ctx, stop := s.untilClose(ctx)
+	defer stop()
+	ctx, cancel := context.WithTimeout(ctx, queue.AdminWait)
+	defer cancel()
+	err = eachPartition(from, func(k share.Key) error { return s.queues.Clear(ctx, k) })
+	s.gate.Purged(c, q, len(from.Topic.Partitions), err)
+	return classify(err, Unavailable)
+}

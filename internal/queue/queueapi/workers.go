@@ -1,0 +1,130 @@
+package queueapi
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/lease"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/register"
+	"github.com/fanfold/fanfold/internal/stall"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+type (
+	// Worker is a worker of a queue.
+	Worker = register.Worker
+	// Workplace names a queue in the register of workers.
+	Workplace = register.Queue
+)
+
+// WorkplaceOf returns the name of a queue that works.
+func WorkplaceOf(e Entry) Workplace { return Workplace{Group: e.Group, Topic: e.Log.ID} }
+
+// SetConsumers adds the AMQP gateway to the register.
+func (s *Service) SetConsumers(of queue.Consumers) { s.queues.SetConsumers(of) }
+
+// Workers returns the workers of queues on all nodes. The gateway checks that its caller may count them.
+func (s *Service) Workers(ctx context.Context, queues []Workplace) register.Roll {
+	return s.queues.Workers(ctx, queues)
+}
+
+// Idle returns for how long this node has seen no worker of a queue but those of AMQP, or [register.InUse].
+func (s *Service) Idle(e Entry) time.Duration { return s.queues.Idle(WorkplaceOf(e)) }
+
+// Unheard returns the nodes that may have workers, beside this one and those that have answered. All the
+// rest has had none for at least idle.
+func (s *Service) Unheard(answered []int32) (nodes []int32, idle time.Duration) {
+	return s.queues.Unheard(answered)
+}
+
+// HearsMajority reports whether this node hears a majority of the metadata's voters.
+func (s *Service) HearsMajority() bool { return s.queues.HearsMajority() }
+
+// Alone returns for how long this node has heard no majority, or 0.
+func (s *Service) Alone() time.Duration { return s.queues.Presence.Alone() }
+
+// Missed returns for how long this node has stood still or been alone, in all. Others may have gone on without it.
+func (s *Service) Missed() time.Duration {
+	return s.Clock().Total(time.Now()) + s.queues.Presence.Missed()
+}
+
+// Clock returns the clock that stands still with the process.
+func (s *Service) Clock() *stall.Clock { return s.queues.Clock() }
+
+// visit enters a call in the register. most is how many jobs it asks for.
+func (s *Service) visit(c Caller, q lease.Queue, most int) (register.Visit, register.Caller) {
+	product, _, _ := strings.Cut(c.Agent, " ") // AWS's libraries vary the rest from call to call
+	who := register.Caller{Protocol: c.Listener, User: c.Principal.Name, Name: register.CleanName(product), Address: c.Address.Addr().Unmap()}
+	return s.queues.Register.Begin(Workplace{Group: q.Group, Topic: q.Topic.ID}, who, most), who
+}
+
+// takeAs is Leases.Take for a caller that the register lists.
+func (s *Service) takeAs(ctx context.Context, c Caller, q Queue, from lease.Queue, take Take) (jobs []Job, err error) {
+	visit, who := s.visit(c, from, take.Max)
+	if e := s.Definitions().Queue(q); e.Works() && e.Closing && !e.Sealed { // it is about to be deleted as unused
+		err = s.Keep(ctx, e)
+	}
+	if take.Mark = who.Mark(); err == nil {
+		jobs, err = s.queues.Leases.Take(ctx, from, take)
+	}
+	if len(jobs) == 0 {
+		visit.End(0)
+	} else {
+		visit.End(s.lockOf(q, take.Visibility))
+	}
+	return jobs, err
+}
+
+// settleAs is Leases.Settle for such a caller.
+func (s *Service) settleAs(ctx context.Context, c Caller, q Queue, from lease.Queue, receipts []string, o Outcome) []error {
+	var holds time.Duration
+	if o.Verdict == Extend {
+		holds = s.lockOf(q, o.Time)
+	}
+	visit, _ := s.visit(c, from, 0)
+	defer visit.End(holds)
+	return s.queues.Leases.Settle(ctx, from, receipts, o)
+}
+
+// lockOf returns how long a lease lasts for which a caller has named a time, or 0.
+func (s *Service) lockOf(q Queue, named time.Duration) time.Duration {
+	if named > 0 {
+		return named
+	}
+	return units.Millis(int64(s.Config(q).LockMillis))
+}
+
+// describeWorkers adds the workers to the descriptions of entries.
+func (s *Service) describeWorkers(ctx context.Context, entries []Entry, all []queuewire.Described) {
+	places := make([]Workplace, len(entries))
+	for i, e := range entries {
+		if e.Works() {
+			places[i] = WorkplaceOf(e)
+		}
+	}
+	roll := s.queues.Workers(ctx, places)
+	for i, place := range places {
+		workers := roll.Workers[place]
+		all[i].Workers = &queuewire.Workers{Listed: workers[:min(len(workers), queuewire.MaxWorkers)], Total: len(workers), Unheard: roll.Unheard}
+	}
+}
+
+// nameWorkers adds to a partition who has its locked runs. It keeps at most so many runs.
+func (s *Service) nameWorkers(ctx context.Context, e Entry, p *queuewire.Partition, most int) error {
+	v, err := queuewire.Decode(p.View)
+	if err != nil || !slices.ContainsFunc(v.Runs, func(r queuewire.Run) bool { return r.State == queuewire.Locked }) {
+		return err
+	}
+	place := WorkplaceOf(e)
+	v.Runs = register.NameRuns(v.Runs, s.queues.WorkersWithJobs(ctx, []Workplace{place}, p.Partition).Workers[place])
+	v.Runs = v.Runs[:min(len(v.Runs), most)]
+	p.View = queuewire.Encode(v)
+	for _, run := range v.Runs {
+		p.Workers = append(p.Workers, run.Worker)
+	}
+	return nil
+}

@@ -1,0 +1,121 @@
+package queuewire
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kbin"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// tagCall has a Call in a DescribeCluster request, and its Answer in the response, as JSON in compact bytes. Every
+// broker answers that request for every user, and it changes nothing where the field is not known.
+const tagCall = 10000
+
+// MaxCallBytes is the largest size of a Call.
+const MaxCallBytes = 64 << 10
+
+// Call asks a broker to manage queues. Exactly one of its pointers is set.
+type Call struct {
+	Create   *Spec     `json:"create,omitempty"`
+	Delete   *Delete   `json:"delete,omitempty"`
+	Describe *Describe `json:"describe,omitempty"`
+	List     *List     `json:"list,omitempty"`
+	Purge    *Purge    `json:"purge,omitempty"`
+
+	TimeoutMillis int32 `json:"timeout_ms,omitempty"` // 0: the broker's limit
+}
+
+// Answer has a Failure, or the result of its Call.
+type Answer struct {
+	Failure   *Failure  `json:"error,omitempty"`
+	Made      Made      `json:"made,omitzero"`
+	Deleted   Deleted   `json:"deleted,omitzero"`
+	Described Described `json:"described,omitzero"`
+	Page      Page      `json:"page,omitzero"`
+	Purged    Purged    `json:"purged,omitzero"`
+}
+
+// Failure is why a call has failed. It wraps the *kerr.Error of its code.
+type Failure struct {
+	Code   int16   `json:"code"`
+	Text   string  `json:"message"`
+	Cause  Cause   `json:"cause,omitempty"`
+	Others []Queue `json:"others,omitempty"` // if there is no such queue: those with the same topic or group
+}
+
+// Fail returns a Failure. cause may be empty.
+func Fail(code *kerr.Error, cause Cause, format string, args ...any) *Failure {
+	return &Failure{Code: code.Code, Cause: cause, Text: fmt.Sprintf(format, args...)}
+}
+
+func (f *Failure) Error() string { return f.Text }
+
+func (f *Failure) Unwrap() error { return kerr.ErrorForCode(f.Code) }
+
+// CauseOf returns the cause of the Failure in an error, or "".
+func CauseOf(err error) Cause {
+	if f, ok := errors.AsType[*Failure](err); ok {
+		return f.Cause
+	}
+	return ""
+}
+
+// timedRequest has franz-go wait longer for the answer, on a connection where it holds up no other requests.
+type timedRequest struct {
+	*kmsg.DescribeClusterRequest
+	millis int32
+}
+
+func (r timedRequest) Timeout() int32 { return r.millis }
+
+// Ask sends the call. The Answer is nil if the broker does not take such calls; it has then done nothing.
+func (c Call) Ask(ctx context.Context, to kmsg.Requestor) (*Answer, error) {
+	req := timedRequest{kmsg.NewPtrDescribeClusterRequest(), c.TimeoutMillis}
+	setJSON(&req.UnknownTags, c)
+	resp, err := to.Request(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	r := kbin.Reader{Src: valueOf(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, tagCall)}
+	var a *Answer
+	if r.Src != nil {
+		err = json.Unmarshal(r.CompactBytes(), &a)
+	}
+	return a, err
+}
+
+// Set adds the field to a response.
+func (a *Answer) Set(response *kmsg.Tags) { setJSON(response, a) }
+
+func setJSON(tags *kmsg.Tags, value any) {
+	text, _ := json.Marshal(value) // these types cannot fail
+	tags.Set(tagCall, kbin.AppendCompactBytes(nil, text))
+}
+
+// CallOf reads the call of a request. Both results are nil if it has none. It refuses fields that it does not
+// know, because they may be conditions.
+func CallOf(request *kmsg.Tags) (*Call, *Failure) {
+	r := kbin.Reader{Src: valueOf(request, tagCall)}
+	if r.Src == nil {
+		return nil, nil
+	}
+	text := r.CompactBytes()
+	if len(text) > MaxCallBytes {
+		return nil, Fail(kerr.InvalidRequest, "", "a call about queues may have %d bytes, and this one has %d", MaxCallBytes, len(text))
+	}
+	var c Call
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	if err := d.Decode(&c); err != nil {
+		return nil, Fail(kerr.InvalidRequest, "", "the call about queues cannot be read: %.200s; is the client newer than the broker?", err.Error())
+	}
+	if byteOf(c.Create != nil)+byteOf(c.Delete != nil)+byteOf(c.Describe != nil)+byteOf(c.List != nil)+byteOf(c.Purge != nil) != 1 {
+		return nil, Fail(kerr.InvalidRequest, "", "a call about queues has exactly one of create, delete, describe, list and purge")
+	}
+	return &c, nil
+}

@@ -1,0 +1,89 @@
+package queuewire
+
+// The arguments and results of the calls that look at queues, and of a purge.
+
+// Details says what to tell of a queue beside its name.
+type Details struct {
+	Counts  bool `json:"counts,omitempty"`
+	Partial bool `json:"partial,omitempty"` // do not wait long for partitions without a leader
+	State   bool `json:"state,omitempty"`   // of its group
+	Workers bool `json:"workers,omitempty"`
+	Configs bool `json:"configs,omitempty"`
+	// ConfigNames narrows Configs.
+	ConfigNames []string `json:"config_names,omitempty"`
+}
+
+// Describe asks for one queue.
+type Describe struct {
+	Queue
+	Details
+	Runs *RunsOf `json:"runs,omitempty"` // count only this partition
+}
+
+// RunsOf asks for the states of records in a partition.
+type RunsOf struct {
+	Partition int32 `json:"partition"`
+	From      int64 `json:"from"`
+	Most      int32 `json:"most"` // at most MostRuns
+}
+
+// List asks for a page of the queues that the user may describe, by topic and then by group.
+type List struct {
+	Details
+	After Queue  `json:"after,omitzero"`
+	Most  int    `json:"most,omitempty"`  // 0: MaxPage
+	Topic string `json:"topic,omitempty"` // only its queues
+	Group string `json:"group,omitempty"` // only its queues
+}
+
+// MaxPage is how many queues a Page may have.
+const MaxPage = 1000
+
+// Page answers List.
+type Page struct {
+	Queues []Described `json:"queues"`
+	More   bool        `json:"more,omitempty"`
+}
+
+// Described is a queue with the details that were asked for.
+type Described struct {
+	Queue
+	ID          uint64 `json:"id,string"`
+	NoTopic     bool   `json:"without_topic,omitempty"` // its topic was deleted
+	Paused      bool   `json:"paused,omitempty"`
+	DeadLetters bool   `json:"dead_letters,omitempty"` // its topic is the dead-letter topic of some queue
+
+	State         string      `json:"state,omitempty"`   // empty if the coordinator does not answer
+	Workers       *Workers    `json:"workers,omitempty"` // a List has only their number
+	Partitions    []Partition `json:"partitions,omitempty"`
+	Configs       []Config    `json:"configs,omitempty"`
+	ConfigsHidden bool        `json:"configs_hidden,omitempty"` // the user may not describe them
+}
+
+// Partition is how a queue is in a partition.
+type Partition struct {
+	Partition int32    `json:"partition"`
+	Start     int64    `json:"start_offset"`      // −1: the queue has not begun with it
+	View      []byte   `json:"view,omitempty"`    // see Decode
+	Workers   []string `json:"workers,omitempty"` // Run.Worker for each run of the view
+	Failure   *Failure `json:"error,omitempty"`
+}
+
+// Config is a config of a queue.
+type Config struct {
+	Name   string  `json:"name"`
+	Value  *string `json:"value"`
+	Source int8    `json:"source"` // as in DescribeConfigs; the queue's own have that of a group
+}
+
+// Purge has a queue give up the jobs that no worker has.
+type Purge struct {
+	Queue
+	DryRun bool `json:"dry_run,omitempty"`
+}
+
+// Purged answers Purge.
+type Purged struct {
+	Jobs   int64 `json:"jobs"`
+	Locked int64 `json:"locked"` // these stay with their workers
+}

@@ -1,0 +1,197 @@
+//go:build processes
+
+package production
+
+import (
+	"context"
+	"strconv"
+	"strings"
+)
+
+// command runs the command line. Its input is one job.
+func command(line string, want ...string) step {
+	return func(c *caller) error {
+		args := strings.Fields(line)
+		for i := range args {
+			args[i] = c.expand(args[i])
+		}
+		env := []string{
+			"FANFOLD_BROKERS=" + c.at.kafka, "FANFOLD_API=https://" + c.at.http, "FANFOLD_TLS_CA=" + c.authority(),
+			"FANFOLD_USER=" + c.user, "FANFOLD_PASSWORD=" + c.password, "FANFOLD_PROFILE=none",
+		}
+		out, err := execute(c.ctx, c.client, env, args...)
+		return c.answered(line, out, err, want)
+	}
+}
+
+// The table "Rights of queues" in docs/security.md.
+const (
+	toPublish  = "write topic @"
+	toWork     = "read topic @; read group @"
+	toCount    = "describe topic @; describe group @"
+	toDescribe = "describe topic @; describe,describe-configs group @; describe topic dlq.@; describe group dlq.@"
+	toPeek     = "read topic @; describe,describe-configs group @; read topic dlq.@; describe group dlq.@"
+	toPause    = "describe topic @; describe,alter-configs group @"
+	toPurge    = "read topic @; read,delete group @"
+	toRedrive  = "read topic @; read,delete,describe-configs group @; read topic dlq.@; read,delete group dlq.@"
+	toCreate   = toCreateBare + "; create,read,write,describe-configs topic dlq.@; read,delete,alter-configs group dlq.@"
+	toDelete   = "describe topic @; delete,alter-configs group @"
+	toDestroy  = toDestroyBare + "; delete topic dlq.@; delete,alter-configs group dlq.@"
+
+	// For a queue without dead letters.
+	toCreateBare  = "create,read topic @; read,delete,alter-configs group @"
+	toDestroyBare = "delete topic @; delete,alter-configs group @"
+)
+
+const (
+	shortBench  = " --duration 200ms --warmup 0s --rate 100 -o json"
+	someRecords = `"records": [1-9]`
+	definitions = `{"exchanges":[{"vhost":"/","name":"@-x","type":"fanout","durable":true}],
+		"queues":[{"vhost":"/","name":"@","durable":true}],
+		"bindings":[{"vhost":"/","source":"@-x","destination":"@","destination_type":"queue","routing_key":""}]}`
+)
+
+var commandRows = []row{
+	{"topic create", "create topic @", nil, steps{command("topic create @ -p 2"), partitions("@", 2, 3)}},
+	{"topic list, topic describe", "describe topic @", topicWithJob, steps{
+		command("topic list", "@"), command("topic describe @ -o json", `"end_offset": 1\b`),
+	}},
+	{"topic alter (configs)", "describe,alter-configs topic @", topic("@"), steps{
+		command("topic alter @ -c retention.ms=1234567"), spread, command("topic describe @ -o json", "1234567"),
+	}},
+	{"topic alter (partitions)", "alter topic @", topic("@"), steps{command("topic alter @ -p 2 --yes"), partitions("@", 2, 3)}},
+	{"topic delete", "delete topic @", topic("@"), steps{command("topic delete @ --yes"), topicGone("@")}},
+	{"produce", toPublish, queue, steps{
+		command("produce @"), ready("@", 1), command("produce @ --delay 1h --priority 1 --ttl 2h --id one"), queueHas(`"delayed":1`),
+	}},
+	{"produce (to a new topic)", "create,write topic @", nil, steps{command("produce @ --auto-create"), stored("@", job)}},
+	{"consume", "read topic @", topicWithJob, steps{command("consume @ --exit", job)}},
+	{"consume (classic group)", toWork, topicWithJob, steps{command("consume @ -g @ -n 1", job), committed(1)}},
+	{"consume (consumer group)", toWork, topicWithJob, steps{command("consume @ -g @ --group-protocol consumer -n 1", job), committed(1)}},
+	{"consume (share group)", toWork, queueWithJob, steps{command("consume @ --share-group @ -n 1", job), ready("@", 0)}},
+
+	{"queue create", toCreate, nil, steps{
+		command("queue create @ -p 1"), wholeQueue, spread,
+		command("queue create @ --max-deliveries 7"), queueHas(config("share.delivery.count.limit", "7")),
+	}},
+	{"queue create (dry run) (unreleased)", toCreate, nil, steps{command("queue create @ --dry-run", "would create"), topicGone("@")}},
+	{"queue create (no dead letters)", toCreateBare, topicWithJob, steps{command("queue create @ --no-dead-letters"), ready("@", 1)}},
+	{"queue create (dead-letter queue)", strings.ReplaceAll(toCreate, "dlq.@", "@-dead"), bareQueue("@-dead"), steps{
+		command("queue create @ -p 1 --dead-letter-queue @-dead"), spread, asAdmin(publish, take, reject), ready("@-dead", 1),
+	}},
+	{"queue work", toWork, queueWithJob, steps{
+		command("queue work @ --exec cat --exit", job), ready("@", 0),
+	}},
+	{"queue list, queue advise", toCount, queueWithJob, steps{command("queue list", `@ +@ +1 `), command("queue advise @", `@ \(share\)`)}},
+	{"queue describe", toDescribe, all(deadJob, addJob), steps{command("queue describe @", `ready +1\b`, `dead +1 in dlq.@`)}},
+	{"queue peek", toPeek, all(deadJob, addJob), steps{command("queue peek @", job), command("queue peek @ --state dead", "bad-address")}},
+	{"queue pause, queue resume", toPause, queue, steps{command("queue pause @"), paused(true), command("queue resume @"), paused(false)}},
+	{"queue purge, queue rewind", toPurge, queueWithJob, steps{
+		command("queue purge @ --yes"), ready("@", 0), command("queue rewind @ --to beginning --yes"), ready("@", 1),
+	}},
+	{"queue purge (dead letters)", toRedrive, deadJob, steps{command("queue purge @ --dead-letters --yes"), dead(0)}},
+	{"queue redrive", toRedrive, deadJob, steps{command("queue redrive @ --yes"), ready("@", 1), dead(0)}},
+	{"queue redrive (republish)", toRedrive + "; write topic @", deadJob, steps{command("queue redrive @ --republish --yes"), ready("@", 1), dead(0)}},
+	{"queue delete", toDelete, queueWithJob, steps{command("queue delete @ --yes"), queueGone, stored("@", job)}},
+	{"queue delete (without a topic)", toDelete, all(queue, command("topic delete @ --yes"), spread), steps{
+		api("GET /v1/queues", "", `"without_topic":true`), command("queue delete @ --yes"), queueGone,
+	}},
+	{"queue delete (topics)", toDestroy, queue, steps{command("queue delete @ --topics --yes"), topicGone("@"), topicGone("dlq.@")}},
+
+	{"group list, group describe, group advise", toCount, groupBehind, steps{
+		command("group list", "@"), command("group describe @", `lag +1 record`), command("group advise @", `@ \(classic\)`),
+	}},
+	{"group reset-offsets", toWork, groupBehind, steps{command("group reset-offsets @ --topic @ --to-latest --execute"), committed(1)}},
+	{"group delete-offsets", "delete group @; read topic @", groupBehind, steps{command("group delete-offsets @ --topic @ --yes"), committed(-1)}},
+	{"group delete", "delete group @", groupBehind, steps{command("group delete @ --yes"), groupGone}},
+
+	{"transaction list, transaction describe", "describe transactional-id @; describe topic @", all(topic("@"), openTransaction), steps{
+		command("transaction list --open", "@"), command("transaction describe @", "Ongoing"),
+	}},
+	{"transaction find-hanging", "describe transactional-id @; read topic @", all(topic("@"), openTransaction), steps{
+		command("transaction find-hanging --topic @ --silent-for 1ms", "No transaction hangs"),
+	}},
+	{"transaction abort", "write transactional-id @", all(topic("@"), openTransaction), steps{command("transaction abort @ --yes"), aborted}},
+
+	{"user create, user password, user delete", "alter cluster", nil, steps{
+		command("user create @ --generate", `(?P<password>\S+)`), logsIn("{password}"),
+		command("user password @ --generate", `(?P<password>\S+)`), logsIn("{password}"),
+		command("user delete @ --yes"), soon(command("user list", "!@")),
+	}},
+	{"user list", "describe cluster", nil, steps{command("user list", "admin")}},
+	{"user key create, user key list, user key delete", "alter cluster", command("user create @ --generate"), steps{
+		command("user key create @", `KEY_ID=(?P<key>\w+)`), spread, command("user key list @", "{key}"),
+		command("user key delete {key} --yes"), soon(command("user key list @", "!{key}")),
+	}},
+	{"acl add, acl remove", "alter cluster", nil, steps{
+		command("acl add @ --operator @"), spread, asAdmin(command("acl list --user @", "topic dlq.@")),
+		command("acl remove @ --operator @ --yes"), soon(command("acl list --user @", "!allow")),
+	}},
+	{"acl list, acl check", "describe cluster", command("acl add @ read topic @"), steps{
+		command("acl list topic @", "User:@"), command("acl check @ read topic @", "^yes"),
+	}},
+	{"quota set, quota remove", "alter-configs cluster", nil, steps{
+		command("quota set --user @ produce=7MiB"), spread, asAdmin(command("quota list", "@.*7 ?MiB")),
+		command("quota remove --user @"), soon(command("quota list", "!@")),
+	}},
+	{"quota list", "describe-configs cluster", command("quota set --user @ produce=7MiB"), steps{command("quota list", "@.*7 ?MiB")}},
+	{"config describe", "describe-configs cluster", nil, steps{command("config describe", `min.insync.replicas +2`)}},
+	{"config alter", "alter-configs cluster", nil, steps{
+		command("config alter {node} -c log.cleaner.io.buffer.size=765432"), spread, command("config describe {node} -o json", "765432"),
+		command("config alter {node} --delete-config log.cleaner.io.buffer.size"), soon(command("config describe {node} -o json", "!765432")),
+	}},
+	{"health", "", file("http.listen={http}\nhttp.ssl.keystore.location=unread.pem\n"), steps{command("health --config {file} --live --within 30s", "ok")}},
+
+	{"amqp import", toCreateBare + "; write topic @; create,read topic @-x", file(definitions), steps{
+		command("amqp import {file}"), asAdmin(connected(amqpPublish("@-x", ""))), ready("@", 1),
+	}},
+	{"amqp vhost create, amqp vhost list", "create,describe topic v.@--.amq.default", nil, steps{
+		command("amqp vhost create @"), command("amqp vhost list", "@"),
+	}},
+	{"amqp vhost delete", "delete topic v.@--.amq.default", virtualHost, steps{command("amqp vhost delete @"), missing("/api/vhosts/@")}},
+
+	{"bench produce, bench consume, bench latency", "read,write topic @", topic("@"), steps{
+		command("bench produce --topic @"+shortBench, someRecords),
+		command("bench consume --topic @ -o json", someRecords),
+		command("bench latency --topic @"+shortBench, someRecords),
+	}},
+	{"bench mixed", "create,read,write,delete topic fanfold-bench-*", nil, steps{command("bench mixed -p 1 --behind-rate 100"+shortBench, someRecords)}},
+}
+
+const (
+	toSeeCluster    = "describe cluster"
+	toChangeCluster = "alter cluster"
+)
+
+// lopsided leaves node 3 with fewer replicas than the others.
+var lopsided = all(command("topic create @ -p 2 -r 2"), spread, well, command("cluster reassign @ --to 1,2 --execute --wait"), well)
+
+// clusterRows look at all partitions, so no other row may run beside them.
+var clusterRows = []row{
+	{"cluster status, cluster nodes", toSeeCluster, all(spread, well), steps{
+		command("cluster status", `state +well`, `nodes +3 up`, `partitions +[1-9]`), command("cluster nodes -o json", `"id": 3`, `"replicas": [1-9]`),
+	}},
+	{"cluster recover", toChangeCluster, all(spread, well), steps{command("cluster recover", "nothing to recover")}},
+	{"cluster reassign", toChangeCluster, all(topicWithJob, well), steps{
+		command("cluster reassign @ --to 1,2 --execute --wait"), partitions("@", 1, 2), stored("@", job),
+	}},
+	{"cluster rebalance", toChangeCluster, lopsided, steps{
+		command("cluster rebalance --execute --wait -o json", `"topic": "@"`), soon(command("cluster rebalance", "No replica has to move")),
+	}},
+	{"cluster add, cluster decommission", "alter,alter-configs cluster", all(spareNode, soon(command("cluster status", `nodes +4 up`))), steps{
+		command("cluster add {spare} --execute --wait -o json", `"topic": `, `"done": true`), spread, well,
+		command("cluster decommission {spare} --execute --wait"), soon(command("cluster status", `nodes +3 up`)),
+	}},
+}
+
+// spareNode starts the node {spare}. If the row fails, it removes the node, so that later rows find a healthy cluster.
+func spareNode(c *caller) error {
+	c.values["spare"] = strconv.Itoa(c.startNode(c.t, freeAddress(c.t)).id)
+	c.t.Cleanup(func() {
+		if c.t.Failed() {
+			c.ctx = context.WithoutCancel(c.ctx)
+			must(c.t, asAdmin(command("cluster decommission {spare} --execute --wait"))(c))
+		}
+	})
+	return nil
+}

@@ -1,0 +1,33 @@
+//go:build processes
+
+package production
+
+// library runs a case of testdata/library on the queue @.
+func library(name string, want ...string) step { return command(name+" @", want...) }
+
+var libraryRows = []row{
+	{"Publish, PublishAsync, PublishBatch", toPublish, queue, steps{library("Publish"), ready("@", 3)}},
+	{"CreateQueue", toCreate, nil, steps{library("CreateQueue"), wholeQueue, spread, library("CreateQueue")}},
+	{"Depth, Advice", toCount, queueWithJob, steps{library("Depth", "Ready:1 "), library("Advice", `State:\w`)}},
+	{"Subscribe", toWork, queueWithJob, steps{library("Subscribe", job), ready("@", 0)}},
+	{"Subscribe (new group)", toCreate, topicWithJob, steps{library("Subscribe", job), ready("@", 0), wholeQueue}},
+	{"Subscribe (no right to dead letters) (unreleased)", toCreateBare, topicWithJob, steps{fails(library("Subscribe"), "dlq.@"), queueGone}},
+	{"Subscribe (new group of a worker)", toWork, topicWithJob, steps{library("Subscribe", job)}},
+	{"Subscribe (deleted queue)", toWork, all(queue, command("queue delete @ --yes")), steps{fails(library("Subscribe"), "the queue was deleted")}},
+	{"SubscribeBatch", toWork, queueWithJob, steps{library("SubscribeBatch", job), ready("@", 0)}},
+	{"SubscribeInOrder", toWork, topicWithJob, steps{library("SubscribeInOrder", job), committed(1)}},
+	{"Receive, Next, Extend, Ack, Wait, Close", toWork, queueWithJob, steps{library("Ack", job), ready("@", 0)}},
+	{"GiveBack, Reject", toWork, queueWithJob, steps{library("GiveBack", job), ready("@", 1), library("Reject", job), dead(1)}},
+	{"Nack, Release", toWork, queueWithJob, steps{
+		library("Nack", job), queueHas(`"delayed":1`), asAdmin(publish), library("Release", job), queueHas(`"delayed":2`),
+	}},
+	{"AckWith, AckAllWith", toWork + "; write topic @-results", all(queueWithJob, bareQueue("@-results")), steps{
+		library("AckWith"), ready("@", 0), addJob, library("AckAllWith"), ready("@", 0), stored("@-results", job+".*"+job),
+	}},
+
+	{"(role producer)", "--producer @", queue, steps{balanced(library("Publish")), ready("@", 3)}},
+	{"(role worker)", "--worker @", queueWithJob, steps{balanced(library("Subscribe", job)), ready("@", 0)}},
+	{"(role operator)", "--operator @", nil, steps{
+		balanced(library("CreateQueue")), wholeQueue, spread, addJob, library("Depth", "Ready:1 "), library("Advice", `State:\w`),
+	}},
+}

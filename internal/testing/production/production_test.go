@@ -1,0 +1,118 @@
+//go:build processes
+
+package production
+
+import (
+	"cmp"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/fanfold/fanfold/internal/testing/proctest"
+)
+
+// sideBySide is how many rows run at a time. Rows mostly wait, so it does not depend on the cores.
+const sideBySide = 6
+
+type row struct {
+	name   string // the operations, separated by ", ", and perhaps a remark in brackets
+	rights string // arguments of `fanfold acl add USER`, separated by ";"
+	given  step   // the administrator's set-up; may be nil
+	steps  steps
+}
+
+// clients says how the rows of a table run.
+type clients struct {
+	program string // the command line, or the program that uses the library; empty: the nodes' program
+	alone   bool   // one row after the other
+	// released programs run each row at one node, and as the administrator: they ask for more than
+	// the manual's rights, and nobody can mend that.
+	released bool
+}
+
+func TestProduction(t *testing.T) {
+	program := *binary
+	if program == "" {
+		program = build(t, root, "./cmd/fanfold")
+	}
+	t.Run("complete", func(t *testing.T) { testEveryOperationHasARow(t, program) })
+	librarySource, err := filepath.Abs("testdata/library/main.go")
+	must(t, err)
+
+	cl := startCluster(t, program)
+	t.Run("checks", cl.testChecksAreNotLogged)
+	t.Run("command", func(t *testing.T) { cl.run(t, commandRows, clients{}) })
+	t.Run("library", func(t *testing.T) { cl.run(t, libraryRows, clients{program: build(t, root, librarySource)}) })
+	t.Run("http", func(t *testing.T) { cl.run(t, httpRows, clients{}) })
+	t.Run("sqs", func(t *testing.T) { cl.run(t, sqsRows, clients{}) })
+	t.Run("sns", func(t *testing.T) { cl.run(t, snsRows, clients{}) })
+	t.Run("amqp", func(t *testing.T) { cl.run(t, amqpRows, clients{}) })
+	t.Run("management", func(t *testing.T) { cl.run(t, managementRows, clients{}) })
+	t.Run("console", func(t *testing.T) { cl.run(t, consoleRows, clients{}) })
+	t.Run("roles", func(t *testing.T) { cl.run(t, roleRows, clients{}) })
+	t.Run("hidden", func(t *testing.T) {
+		cl.run(t, hiddenRows, clients{})
+		cl.run(t, hiddenClusterRows, clients{alone: true})
+	})
+	t.Run("cluster", func(t *testing.T) { cl.run(t, clusterRows, clients{alone: true}) })
+	t.Run("released", func(t *testing.T) {
+		old := build(t, proctest.ReleaseSource(t, proctest.LastRelease), "-trimpath", librarySource)
+		cl.run(t, libraryRows, clients{program: old, released: true})
+		old = proctest.ReleaseBinary(t, proctest.LastRelease)
+		cl.run(t, commandRows, clients{program: old, released: true})
+		cl.run(t, clusterRows, clients{program: old, released: true, alone: true})
+	})
+	cl.audit.checkLate(t, cl.nodes)
+}
+
+var words = regexp.MustCompile(`\w[\w-]*`)
+
+func (cl *cluster) run(t *testing.T, rows []row, with clients) {
+	var running sync.WaitGroup
+	turns := make(chan struct{}, sideBySide)
+	for i, r := range rows {
+		nodes := cl.nodes
+		if with.released {
+			if strings.HasSuffix(r.name, "(unreleased)") {
+				continue
+			}
+			nodes = []*node{nodes[i%len(nodes)]}
+		}
+		turns <- struct{}{}
+		running.Go(func() {
+			defer func() { <-turns }()
+			t.Run(strings.Join(words.FindAllString(r.name, -1), "_"), func(t *testing.T) {
+				for _, n := range nodes {
+					t.Run(fmt.Sprint("node", n.id), func(t *testing.T) { r.run(cl.newCaller(t, n), with) })
+				}
+			})
+		})
+		if with.alone {
+			running.Wait()
+		}
+	}
+	running.Wait()
+}
+
+func (r row) run(c *caller, with clients) {
+	c.t.Cleanup(c.removeAll)
+	if r.given != nil {
+		if err := r.given(c); err != nil {
+			c.t.Fatalf("set-up: %v", err)
+		}
+	}
+	if !with.released {
+		must(c.t, c.becomeUser(r.rights))
+	}
+	must(c.t, spread(c))
+	c.client = cmp.Or(with.program, c.program)
+	if err := all(r.steps...)(c); err != nil {
+		c.t.Errorf("as %s (%s): %v", c.user, c.expand(r.rights), err)
+	}
+	if !c.mayBeRefused {
+		c.audit.check(c.t, c.nodes, c.user)
+	}
+}

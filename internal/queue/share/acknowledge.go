@@ -254,6 +254,7 @@ func (p *Partition) awaitAll(token any) (done bool) {
 // release makes acquired records available again. Records that were delivered too often are
 // given up.
 func (p *Partition) release(first, last int64, o *Options) {
+	p.released = p.round
 	for offset := first; offset <= last; {
 		r := p.runs.at(offset)
 		end, expired := min(r.last, last), r.expired

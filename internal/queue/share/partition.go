@@ -83,6 +83,8 @@ type Partition struct {
 	waiting []any  // tokens that wait for the round that is being stored
 	write   State  // the result of the last Flush; its memory is reused
 
+	released uint64 // the round of the last release
+
 	unseen     spans  // records below end whose key or delay may still have to be read (see.go)
 	order      *order // nil: records with one key are delivered in any order
 	wasOrdered bool   // ordering is or was on, so records may be blocked

@@ -41,6 +41,10 @@ func (p *Partition) Flush() (changes State, ok bool) {
 // yet.
 func (p *Partition) Urgent() bool { return p.urgent && len(p.changed) > 0 }
 
+// Releasing reports whether some release is not stored yet. Its records count as ready, but later ones
+// are acquired before them.
+func (p *Partition) Releasing() bool { return p.released > p.written }
+
 // Written says that the changes of the last Flush are stored. It returns the tokens of the
 // acknowledgements that can be answered now.
 func (p *Partition) Written(now time.Time) (tokens []any) {

@@ -6,8 +6,10 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -89,4 +91,31 @@ func acceptEach(t *testing.T, hub *Hub, jobs *testLog) (p *Partition, answers ch
 		p.Acknowledge("a", []share.Acknowledgement{{First: offset, Last: offset, Types: []share.Type{share.Accept}}}, func(err error) { answers <- err })
 	}
 	return p, answers
+}
+
+// A single active consumer takes over when the count has no locked record. It must get that of the last consumer first.
+func TestCountWaitsForAnEndedLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		jobs := newTestLog(t)
+		jobs.publish(record.None, "a")
+		hub := deadLetterHub(t, lateStore{&testStore{known: true}, time.Second}, nil)
+		defer hub.Close()
+		p, err := hub.Partition(share.Key{Group: "workers"}, jobs)
+		if err != nil {
+			t.Fatal(err)
+		}
+		<-p.loaded
+		r := &rig{Partition: p, t: t}
+		r.want("last", 0)
+		jobs.publish(record.None, "b")
+		for locked := int64(1); locked > 0; {
+			wait.For(t.Context(), 250*time.Millisecond)
+			counts, err := p.Count(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			locked = counts.Locked
+		}
+		r.want("next", 0, 1)
+	})
 }

@@ -36,13 +36,17 @@ func (p *Partition) View(ctx context.Context, from int64, runs int) (queuewire.V
 }
 
 // Count returns the counts of a View, but reads ahead however long the backlog is. They are exact if
-// Unread is 0.
+// Unread is 0. It waits until the released records can be taken again: a consumer that begins when
+// nothing is locked any more must not pass them.
 func (p *Partition) Count(ctx context.Context) (queuewire.Counts, error) {
 	v, err := p.view(ctx, 0, 0, math.MaxInt64)
-	if err == nil {
-		v.Offsets = p.log.HighWatermark()
+	if err != nil {
+		return v.Counts, err
 	}
-	return v.Counts, err
+	v.Offsets = p.log.HighWatermark()
+	return v.Counts, p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
+		return !s.Releasing() || s.Stored(token)
+	})
 }
 
 func (p *Partition) view(ctx context.Context, from int64, runs int, plain int64) (queuewire.View, error) {

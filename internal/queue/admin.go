@@ -264,7 +264,7 @@ func (s *Service) GroupState(ctx, electing context.Context, group string) string
 
 // DescribeConfigs returns the configs of a queue with their sources: those that are named, or else all.
 func (s *Service) DescribeConfigs(e catalog.Entry, names []string) []queuewire.Config {
-	entries := configs.DescribeSome(configs.Group, s.node.Configs(), e.Configs, names)
+	entries := configs.DescribeSome(configs.Group, s.node.Configs(), catalog.WithImplied(s.node.Image(), e.Key(), e.Configs), names)
 	described := make([]queuewire.Config, len(entries))
 	for i, c := range entries {
 		described[i] = queuewire.Config{Name: c.Name, Value: c.Value, Source: int8(c.Source)}

@@ -40,7 +40,13 @@ func (s *Service) GroupConfig(group string) configs.ShareGroupConfig {
 
 // QueueConfig returns the configs of a queue.
 func (s *Service) QueueConfig(q queuewire.Queue) configs.ShareGroupConfig {
-	return s.effective(q, catalog.Configs(s.node.Image(), q)).Share
+	image := s.node.Image()
+	own := catalog.Configs(image, q)
+	c := s.effective(q, own).Share
+	if catalog.KeepsDeadLetters(image, q, own) { // also if the operator has lowered the highest limit
+		c.DeliveryCountLimit = -1
+	}
+	return c
 }
 
 // configOf returns the configs of a share partition's queue.
@@ -110,6 +116,11 @@ func (s *Service) followConfigs() func(*cluster.Image) {
 			for _, q := range image.QueuesChangedSince(last) {
 				if q != nil {
 					s.Hub.ReconfigureGroup(q.Group)
+				}
+			}
+			for before, t := range image.TopicsChangedSince(last) {
+				if t != nil && catalog.TakesDeadLetters(before) != catalog.TakesDeadLetters(t) {
+					s.Hub.ReconfigureGroup(t.Name)
 				}
 			}
 		} else {

@@ -187,6 +187,32 @@ func GetsDeadLetters(image *cluster.Image, topic string) bool {
 	return false
 }
 
+// KeepsDeadLetters reports whether a queue with these configs has no delivery limit although it does not say so.
+// That is the queue of a dead-letter topic, unless it has a limit or dead letters of its own. With the
+// default limit, a few looks at its jobs would remove them.
+func KeepsDeadLetters(image *cluster.Image, q queuewire.Queue, configs map[string]string) bool {
+	if q.Topic != q.Group || configs[setting.Deliveries] != "" || strings.TrimSpace(configs[setting.DeadLetters]) != "" {
+		return false
+	}
+	return TakesDeadLetters(image.Topic(q.Topic))
+}
+
+// TakesDeadLetters reports whether a topic is marked as one for dead letters. t may be nil.
+func TakesDeadLetters(t *cluster.Topic) bool {
+	return t != nil && strings.EqualFold(t.Configs[setting.TakesDeadLetters], "true")
+}
+
+// WithImplied returns the configs of a queue with the one that KeepsDeadLetters implies. The caller must not change them.
+func WithImplied(image *cluster.Image, q queuewire.Queue, configs map[string]string) map[string]string {
+	if !KeepsDeadLetters(image, q, configs) {
+		return configs
+	}
+	all := map[string]string{}
+	maps.Copy(all, configs)
+	all[setting.Deliveries] = setting.Of(setting.Deliveries).Off
+	return all
+}
+
 // FirstOnTopic returns some queue that works on a topic, or the zero Entry.
 func FirstOnTopic(image *cluster.Image, topic string) Entry {
 	for q := range image.QueuesOfTopic(topic) {

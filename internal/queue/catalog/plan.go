@@ -71,7 +71,7 @@ func NewQueue(image *cluster.Image, key cluster.QueueKey, configs map[string]str
 		q.VirtualHost, q.Name = name.VirtualHost, name.Name
 	}
 	if t := image.Topic(key.Topic); t != nil {
-		q.TopicID, q.HoldsDeadLetters = t.ID, key.Topic == key.Group && strings.EqualFold(t.Configs[setting.TakesDeadLetters], "true")
+		q.TopicID, q.HoldsDeadLetters = t.ID, key.Topic == key.Group && TakesDeadLetters(t)
 	}
 	return q
 }

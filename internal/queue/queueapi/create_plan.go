@@ -253,11 +253,17 @@ func (m *making) configure(ctx context.Context, traits setting.Trait, defaults b
 }
 
 // wanted returns the value that a config will have.
-func (m *making) wanted(name string) string { return m.s.queues.ConfigValue(m.wants, name) }
+func (m *making) wanted(name string) string { return m.valueWith(m.wants, name) }
 
-// want sets a config, unless it has that value by default.
+// valueWith returns the value of a config if the queue has these of its own.
+func (m *making) valueWith(own map[string]string, name string) string {
+	return m.s.queues.ConfigValue(catalog.WithImplied(m.Before, m.d.Queue, own), name)
+}
+
+// want sets a config, unless it has that value by default. An implied value is set too, because the
+// next change may end what implies it.
 func (m *making) want(name, value string) {
-	if m.wanted(name) != value {
+	if m.wanted(name) != value || m.s.queues.ConfigValue(m.wants, name) != value {
 		m.wants[name] = value
 	}
 }
@@ -271,7 +277,7 @@ func (m *making) changes() (own, ofGroup []cluster.ConfigOp) {
 		if had == set && before == after {
 			continue
 		}
-		if before = m.s.queues.ConfigValue(m.has, name); before == setting.ResetDeleted {
+		if before = m.valueWith(m.has, name); before == setting.ResetDeleted {
 			before = m.s.queues.ConfigValue(nil, name)
 		}
 		if before != m.wanted(name) {

@@ -31,6 +31,9 @@ const (
 // at once if the group has no dead-letter topic.
 func (p *Partition) giveUp(first, last int64, cause Cause, reason string) {
 	if !p.cfg.DeadLetters {
+		if cause == DeliveryLimitReached { // a rejection has a counter of its own
+			p.counters.Dropped += last - first + 1
+		}
 		p.change(first, last, (*run).finish)
 		return
 	}

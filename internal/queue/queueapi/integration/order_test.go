@@ -28,8 +28,17 @@ type gateway struct {
 
 func withQueue(t *testing.T, nodes int, spec queuewire.Spec, test func(*gateway)) {
 	t.Helper()
+	withQueueAt(t, nodes, 0, spec, test)
+}
+
+// withQueueAt is withQueue for a cluster that is held at a feature level.
+func withQueueAt(t *testing.T, nodes int, level uint16, spec queuewire.Spec, test func(*gateway)) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := simtest.New(simtest.Config{Seed: 1, Nodes: nodes, Trace: simtest.NewTrace(io.Discard)})
+		for id := range int32(nodes) {
+			c.Node(id + 1).MaxFeatureLevel = level
+		}
 		g := &gateway{t, c, 1, queueapi.Queue{Topic: "q", Group: "q"}}
 		defer func() { g.must(c.Close()) }()
 		g.must(c.Start())

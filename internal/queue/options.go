@@ -146,8 +146,23 @@ func (s *Service) Rules(k share.Key) share.Config {
 		Priorities: c.Priorities, Fair: c.Fair,
 		LimitAtTake: c.LimitAtTake, Paced: c.Paced, StrictDelays: c.RejectInvalidDelays,
 		Expiry: share.Expiry{TTL: units.Millis(c.TTLMillis), Headers: c.TTLHeaders, Drop: c.DropExpired, FromPublished: c.TTLFromPublished},
-		Length: lengthOf(&c),
+		Length: lengthOf(&c), BehindAfter: s.behindAfter(k),
 	}
+}
+
+// SetKeepsPlace tells the service for which queues a gateway promises that a job keeps its place, however
+// often it fails. keeps must not block.
+func (s *Service) SetKeepsPlace(keeps func(queuewire.Queue) bool) {
+	s.keepsPlace.Store(&keeps)
+	s.Hub.Reconfigure()
+}
+
+// behindAfter returns share.Config.BehindAfter. The number is that of SQS.
+func (s *Service) behindAfter(k share.Key) int {
+	if keeps := s.keepsPlace.Load(); keeps != nil && (*keeps)(queuewire.Queue{Topic: s.topicName(k.Topic), Group: k.Group}) {
+		return 0
+	}
+	return 3
 }
 
 // lengthOf returns the limits of the whole queue.

@@ -15,6 +15,7 @@ import (
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/deadletter"
 	"github.com/fanfold/fanfold/internal/queue/lease"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/register"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
@@ -77,6 +78,7 @@ type Service struct {
 	recency      recency
 	gateway      atomic.Pointer[peercall.Handler]
 	consumers    atomic.Pointer[Consumers]
+	keepsPlace   atomic.Pointer[func(queuewire.Queue) bool]
 	console      atomic.Pointer[func([]byte) ([]byte, error)]
 	groupConfigs atomic.Pointer[groupConfigs]
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -71,6 +72,30 @@ func TestDeclarationsAtOnceDisturbNoMessage(t *testing.T) {
 		s.pass(2 * queueapi.HoldFor)
 		s.at(1).ready(0)
 	})
+}
+
+// The queues are declared at the feature level of the last release, too.
+func TestOnlyAClassicQueueKeepsAFailingMessageInFront(t *testing.T) {
+	for _, level := range []uint16{node.QueueEntriesLevel - 1, 0} {
+		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
+			simulate(t, level, func(s simulation) {
+				c := s.at(1)
+				for _, kind := range [][2]string{{"classic", "bad bad bad bad bad bad"}, {"quorum", "bad bad bad A B bad"}} {
+					c.declare("q", rabbit.Table{"x-queue-type": kind[0]})
+					c.send("bad A B")
+					for want := range strings.FieldsSeq(kind[1]) {
+						s.pass(time.Second)
+						if d := c.get(want); want == "bad" {
+							c.ok(d.Reject(true))
+						} else {
+							c.ok(d.Ack(false))
+						}
+					}
+					c.ok(errOf(c.QueueDelete("q", false, false, false)))
+				}
+			})
+		})
+	}
 }
 
 // Each round shifts the two calls against each other, so that each of them wins some.

@@ -65,6 +65,20 @@ func configsOf(q *Queue) map[string]string {
 	return configs
 }
 
+// isClassic reports whether a queue was made by a declaration, and is no quorum queue. In such a queue,
+// RabbitMQ puts a requeued message back in its place.
+func (g *Gateway) isClassic(at queueapi.Queue) bool {
+	v := g.current()
+	e := v.defs.Queue(at)
+	if !e.Works() {
+		return false
+	}
+	if q := v.Queue(inAMQP(e.FullName())); q != nil && q.Topic == e.Topic {
+		return !q.Foreign && !q.Rules.Quorum
+	}
+	return madeByAMQP(e) && e.Configs[setting.LimitAt] != "take" // SQS gives its queues a name too
+}
+
 // deadLetterNeed returns the right to name a queue's dead-letter exchange. With the default exchange and
 // a key, that is the right to publish to one queue.
 func deadLetterNeed(q *Queue) queueapi.Need {

@@ -274,3 +274,21 @@ func TestAQuietTenantPassesANoisyOne(t *testing.T) {
 		q.receive(`"MaxNumberOfMessages":1`, "quiet").has("Messages.0.Attributes.MessageGroupId", "quiet")
 	})
 }
+
+func TestAFailingMessageGoesBehindOnlyInAStandardQueue(t *testing.T) {
+	t.Parallel()
+	simulate(t, 1, func(c *client) {
+		for _, queue := range [][2]string{{"q", "a0 a0 a0 a1 a2 a0"}, {"q.fifo", "a0 a0 a0 a0 a0"}} {
+			q := c.create(queue[0], "VisibilityTimeout", "5")
+			q.send("a0", "a1", "a2")
+			for want := range strings.FieldsSeq(queue[1]) {
+				a := q.call("ReceiveMessage", "").has("Messages.0.Body", want)
+				if want != "a0" {
+					q.delete(a.handle(0)).has()
+				}
+				c.pass(6 * time.Second)
+			}
+			q.shows("ApproximateNumberOfMessagesNotVisible", "0")
+		}
+	})
+}

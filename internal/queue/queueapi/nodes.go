@@ -20,6 +20,9 @@ type (
 // SetRouter sets the router for the dead letters of this node's partitions.
 func (s *Service) SetRouter(r Router) { s.queues.DeadLetters.SetRouter(r) }
 
+// SetKeepsPlace names the queues in which a job keeps its place, however often it fails. keeps must not block.
+func (s *Service) SetKeepsPlace(keeps func(Queue) bool) { s.queues.SetKeepsPlace(keeps) }
+
 // RoutedByBroker returns the Pass for messages that no caller publishes, such as dead letters. Whoever
 // made their route needed the rights.
 func (s *Service) RoutedByBroker() Pass { return Pass{s} }

@@ -274,10 +274,14 @@ func (p *Partition) release(first, last int64, o *Options) {
 			if wait == 0 && p.cfg.Backoff != nil {
 				wait = p.cfg.Backoff(int(r.deliveries))
 			}
+			behind := p.goesBehind(r)
 			p.change(offset, end, func(r *run) {
 				r.end(Available)
 				r.notBefore = p.heldFor(wait)
 			})
+			if behind {
+				p.putBehind(offset, end)
+			}
 		}
 		if expired {
 			p.expire(span{offset, end})

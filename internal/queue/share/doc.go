@@ -39,6 +39,7 @@
 //   - Only one member has a record at a time.
 //   - A record is finished once: acknowledged, given up, or in the dead letters.
 //   - Its delivery count only grows, except when a member returns a record unstarted.
+//   - Without order by key, a record that keeps failing neither stops the others nor starves (behind.go).
 //   - Start only grows, and records below it never come again, unless somebody brings them back
 //     ([Partition.BringBack]).
 package share

@@ -50,13 +50,16 @@ type model struct {
 	turns     modelTurns
 	running   modelRunning
 	open      int64 // deliveries that have not ended, by the counters
+
+	behind map[int64]bool // records that have failed often, and wait for the others
+	lapEnd int64          // the end of the log when the first of them went behind
 }
 
 var modelMembers = []string{"a", "b", "c"}
 
 func newModel(t *rapid.T) *model {
 	m := &model{
-		t: t, now: time.Unix(1_700_000_000, 0), answers: map[int]bool{}, stored: &Stored{},
+		t: t, now: time.Unix(1_700_000_000, 0), answers: map[int]bool{}, behind: map[int64]bool{}, stored: &Stored{},
 		deadTopic: deadTopic{last: map[int64]int64{}, records: map[int64]bool{}, again: map[int64]bool{}},
 		cfg: Config{
 			LockDuration:  30 * time.Second,
@@ -65,6 +68,7 @@ func newModel(t *rapid.T) *model {
 			DeadLetters:   rapid.Bool().Draw(t, "dead letters"),
 			Later:         true,
 			Ordered:       rapid.Bool().Draw(t, "ordered"),
+			BehindAfter:   rapid.IntRange(0, 2).Draw(t, "behind after"),
 		},
 	}
 	if rapid.Bool().Draw(t, "backoff") {
@@ -73,7 +77,30 @@ func newModel(t *rapid.T) *model {
 	m.drawTurns()
 	m.drawRemoval()
 	m.p = New(m.now, m.cfg, State{})
+	m.p.FollowLogEnd(m.logEnd)
 	return m
+}
+
+func (m *model) logEnd() int64 { return int64(len(m.records)) }
+
+// checkLap checks, after Next, that records stay behind for exactly as long as one waits that was in the
+// log when the first of them went there. A held key may end that earlier. After order by key was turned
+// off, a record may get its place back early.
+func (m *model) checkLap() {
+	if len(m.behind) == 0 {
+		return
+	}
+	waits := m.p.seenBelow() < m.lapEnd
+	for offset := m.p.Start(); offset < min(m.lapEnd, m.p.End()); offset++ {
+		waits = waits || !m.behind[offset] && m.p.at(offset).ready()
+	}
+	over := m.p.lap.records.lasts.Len() == 0
+	if over && waits && m.p.HeldKeys() == 0 || !over && !waits && !m.p.wasOrdered {
+		m.t.Fatalf("the lap of %v is over: %v; a record below %d waits: %v", m.behind, over, m.lapEnd, waits)
+	}
+	if over {
+		clear(m.behind)
+	}
 }
 
 // publish adds a record batch to the log, some with holes in front of them.
@@ -114,6 +141,7 @@ func (m *model) fetch() {
 	if !ok {
 		return
 	}
+	m.checkLap()
 	read := m.reading(first, last, 3)
 	member := rapid.SampledFrom(modelMembers).Draw(m.t, "member")
 	limits := Limits{
@@ -136,6 +164,9 @@ func (m *model) fetch() {
 			}
 			m.inOrder(offset, func(other int64) bool { return limits.SameKey && other < offset && delivered(deliveries, other) })
 			m.inTime(offset)
+			if m.behind[offset] && !m.p.wasOrdered {
+				m.t.Fatalf("offset %d is delivered, though it has gone behind the records below %d", offset, m.lapEnd)
+			}
 			if m.deadTopic.records[offset] && !m.deadTopic.again[offset] {
 				m.t.Fatalf("offset %d is delivered, though it is a dead letter", offset)
 			}
@@ -251,6 +282,12 @@ func (m *model) release(offset int64, delay time.Duration) {
 		}
 		if delay > 0 {
 			r.at = m.now.Add(delay)
+		}
+		if m.cfg.BehindAfter > 0 && r.deliveries >= m.cfg.BehindAfter && !m.cfg.Ordered {
+			if len(m.behind) == 0 {
+				m.lapEnd = m.logEnd()
+			}
+			m.behind[offset] = true
 		}
 	}
 }
@@ -473,6 +510,8 @@ func (m *model) fail() {
 	}
 	stored := m.stored.State()
 	m.p = Restore(m.now, 0, m.cfg, m.stored.Snapshot())
+	m.p.FollowLogEnd(m.logEnd)
+	clear(m.behind)
 	m.p.LogStarts(m.log)
 	m.writing, m.round = nil, nil
 	m.deadTopic.known = false
@@ -631,7 +670,7 @@ func (m *model) checkReady() {
 		return
 	}
 	for offset := max(m.p.Start(), m.log); offset < m.p.End(); offset++ {
-		if r := m.p.at(offset); r.status != Available || !r.blocked {
+		if r := m.p.at(offset); r.status != Available || !r.blocked || m.behind[offset] {
 			continue
 		}
 		key, reason := m.records[offset].key, false
@@ -713,6 +752,7 @@ func againstModel(t *testing.T, paging bool) {
 				if rapid.IntRange(0, 5).Draw(t, "seldom") == 0 {
 					m.cfg.Ordered = !m.cfg.Ordered
 					m.p.SetConfig(m.cfg)
+					clear(m.behind)
 					for i := range m.records { // nobody has to wait for what was finished before
 						r := &m.records[i]
 						r.finishedDurably = r.finishedDurably || r.status != Available && r.status != Acquired

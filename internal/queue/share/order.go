@@ -124,8 +124,8 @@ func (p *Partition) setBlocked(offset int64, blocked bool) {
 // unblock unblocks the records of a run after order by key was turned off.
 func (p *Partition) unblock(r *run) {
 	switch {
-	case p.order != nil:
-	case r.page != nil && r.page.blocked+r.page.held > 0 && p.wasOrdered:
+	case p.order != nil || !p.wasOrdered:
+	case r.page != nil && r.page.blocked+r.page.held > 0:
 		p.rewrite(r, func(b *Batch) { b.blocked = false })
 	case r.blocked:
 		p.block(r.first, r.last, false)

@@ -31,7 +31,7 @@ type tally struct {
 	// These count records. Records in gaps between batches are available and were never delivered.
 	finished, archiving int64
 	held                int64 // delayed
-	blocked             int64 // not delayed, but behind another record with their key
+	blocked             int64 // not delayed, but behind other records
 	tried               int64 // not delayed, and delivered before
 
 	// These count batches.

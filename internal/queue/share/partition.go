@@ -33,6 +33,9 @@ type Config struct {
 	// Backoff returns how long a record is held back after that many of its deliveries have
 	// failed. If it is nil, records are not held back.
 	Backoff func(deliveries int) time.Duration
+	// BehindAfter is after how many failed deliveries a record goes behind those that wait (behind.go).
+	// With 0, or with Ordered, it keeps its place.
+	BehindAfter int
 
 	Expiry Expiry
 	Length Length
@@ -53,6 +56,7 @@ type Partition struct {
 	step     time.Duration                 // see StepClock
 	stalls   func(time.Time) time.Duration // see FollowStalls
 	stalled  time.Duration                 // its last result
+	logEnd   func() int64                  // see FollowLogEnd
 
 	start, end   int64
 	logStart     int64 // the log has no records below this offset
@@ -66,7 +70,7 @@ type Partition struct {
 	idle         *owner               // the last owner that ran out of records; kept for reuse, as it usually acquires next
 	counts       [Archiving + 1]int64 // records between start and end, by status
 	held         int64                // available records that are held back
-	blocked      int64                // available records that are not held back, but wait for an earlier one with their key
+	blocked      int64                // available records that are not held back, but wait for an earlier one with their key, or for the end of the lap
 	acquireTimes acquireTimes
 
 	round   uint64 // the round of writes that collects the current changes; the first is 1
@@ -90,6 +94,7 @@ type Partition struct {
 	wasOrdered bool   // ordering is or was on, so records may be blocked
 	running    []span // records that were locked when their keys began to matter (see unseenRunning)
 	turns      *turns // nil: records are delivered in the order of their offsets
+	lap        lap    // records that have failed often; always empty with order
 
 	expiries    *expiries    // nil: no record expires
 	length      *length      // nil: any number of records may wait
@@ -197,6 +202,9 @@ func (p *Partition) SetConfig(cfg Config) {
 	before := p.cfg
 	if cfg.LockDuration != before.LockDuration {
 		p.timedOut = 0
+	}
+	if cfg.Ordered || cfg.BehindAfter == 0 {
+		p.endLap()
 	}
 	if p.cfg = cfg; cfg.Ordered != before.Ordered {
 		p.unseen.add(p.start, p.end-1)

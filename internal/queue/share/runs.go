@@ -22,7 +22,7 @@ type run struct {
 	cause      Cause
 	lockStored bool // the lock is stored
 	renewed    bool // the member has extended the lock
-	blocked    bool // another record with the same key comes first
+	blocked    bool // another record with the same key comes first, or it is in the lap (behind.go)
 	expired    bool // it has expired while a member holds it
 }
 

@@ -18,10 +18,15 @@ type Info struct {
 func (p *Partition) Held() int64 { return p.held }
 
 // Blocked returns how many other available records wait for a record with the same key.
-func (p *Partition) Blocked() int64 { return p.blocked }
+func (p *Partition) Blocked() int64 {
+	if p.order == nil { // the records of a lap count as ready
+		return 0
+	}
+	return p.blocked
+}
 
 // Ready returns how many records between Start and End are available now.
-func (p *Partition) Ready() int64 { return p.counts[Available] - p.held - p.blocked }
+func (p *Partition) Ready() int64 { return p.counts[Available] - p.held - p.Blocked() }
 
 // Has returns how many records a member has acquired, and how many of their locks it has not
 // renewed.
@@ -84,7 +89,7 @@ func (p *Partition) Look(now time.Time, from int64, most int) []Info {
 		case r.held():
 			i.Until = time.UnixMilli(r.notBefore)
 		default:
-			i.Blocked = r.blocked && r.status == Available
+			i.Blocked = r.blocked && r.status == Available && p.order != nil
 		}
 		if r.owner != nil {
 			if i.Member = r.owner.member; r.owner.in.ID != "" {

@@ -43,6 +43,7 @@ func (p *Partition) load() {
 		if p.hub.cfg.Stalls != nil {
 			p.mu.share.FollowStalls(p.hub.now(), p.hub.stalled)
 		}
+		p.mu.share.FollowLogEnd(p.stableEnd)
 		p.configure(cfg)
 		if !known || state.Epoch != 0 && state.Epoch != p.epoch {
 			p.mu.share.Begin() // this also stores that the state was checked in this epoch

@@ -98,6 +98,30 @@ func TestOnlyAClassicQueueKeepsAFailingMessageInFront(t *testing.T) {
 	}
 }
 
+func TestAFullQueueHoldsUpOnlyItsOwnDeadLetters(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		c := s.at(1)
+		c.declare("q", rabbit.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"})
+		c.declare("other", nil)
+		c.declare("wait", rabbit.Table{"x-message-ttl": int32(200), "x-dead-letter-exchange": ""})
+		c.ok(c.ExchangeDeclare("later", "fanout", true, false, false, false, nil))
+		c.ok(c.QueueBind("wait", "", "later", false, nil))
+		c.send("A")
+		for _, to := range []string{"q", "other", "other"} {
+			s.pass(5 * time.Second)
+			c.ok(c.publish("later", to, rabbit.Publishing{Body: []byte("B")}))
+		}
+		s.pass(5 * time.Second)
+		if q, err := c.passive("other"); err != nil || q.Messages != 2 {
+			s.t.Fatalf("the other queue is %+v, %v", q, err)
+		}
+		c.ok(c.get("A").Ack(false))
+		s.pass(time.Minute)
+		c.get("B")
+		c.get("")
+	})
+}
+
 // Each round shifts the two calls against each other, so that each of them wins some.
 func TestAConditionalDeleteAndAUseExcludeEachOther(t *testing.T) {
 	simulate(t, 0, func(s simulation) {

@@ -81,9 +81,6 @@ func (r router) Route(_ *cluster.Image, name string, from queueapi.Queue, rec *r
 	var inMemory []*Queue
 	priority := uint8(0)
 	for _, q := range to {
-		if g.isBehind(q) {
-			return queueapi.Routes{}, fmt.Errorf("the client of exclusive %s reads too slowly", q)
-		}
 		if q.Exclusive {
 			inMemory = append(inMemory, q)
 		} else {
@@ -93,9 +90,24 @@ func (r router) Route(_ *cluster.Image, name string, from queueapi.Queue, rec *r
 	_, headers := p.message.Record()
 	rec.Headers = append(queueHeaders(headers, priority, -1, p.delay), kept...)
 	if len(inMemory) > 0 {
-		routes.Pass = func(ctx context.Context) func() error { return g.passDeadLetter(ctx, p, inMemory) }
+		routes.Pass = g.handover(p, inMemory)
 	}
 	return routes, nil
+}
+
+// handover returns how a dead letter gets to queues in memory. It waits while one of their clients is behind.
+func (g *Gateway) handover(p *post, to []*Queue) *queueapi.Handover {
+	h := &queueapi.Handover{Send: func(ctx context.Context) func() error { return g.passDeadLetter(ctx, p, to) }}
+	names := make([]string, len(to))
+	for i, q := range to {
+		names[i] = q.DefinitionKey()
+		if g.isBehind(q) {
+			h.Busy = fmt.Errorf("the client of exclusive %s reads too slowly", q)
+		}
+	}
+	slices.Sort(names)
+	h.To = strings.Join(names, " ")
+	return h
 }
 
 // passDeadLetter sends a dead letter to queues in memory. arrived waits until each has it, has refused it, or is gone.

@@ -19,7 +19,7 @@ import (
 type Router interface {
 	// Route says where a dead letter of a queue goes. name is the queue's config
 	// errors.deadletterqueue.topic.name, and image is the current metadata. Without a topic that exists
-	// or a Pass, the dead letter is dropped and counted. After an error it stays, and Route is called
+	// or a Pass, the dead letter is dropped and counted. After an error it stays with all later ones, and Route is called
 	// again. Route must not block. It may keep r's bytes, and replace its headers.
 	Route(image *cluster.Image, name string, from queuewire.Queue, r *record.Record) (Routes, error)
 }
@@ -27,8 +27,8 @@ type Router interface {
 // Routes is where one dead letter goes.
 type Routes struct {
 	Topics []string
-	// Pass, if not nil, hands it to queues that are no topics. It is called when the topics have it.
-	Pass sharehub.Pass
+	// Pass, if not nil, hands it to queues that are no topics.
+	Pass *sharehub.Pass
 }
 
 // SetRouter sets the router of this node. All nodes need the same one.
@@ -65,7 +65,7 @@ func (w *Writer) placeRouted(ctx context.Context, k share.Key, name string, from
 	}
 	routed := from
 	routed.Name, routed.Fingerprint = name, "router"
-	routed.Route = func(r *record.Record) (places []sharehub.Place, pass sharehub.Pass, err error) {
+	routed.Route = func(r *record.Record) (places []sharehub.Place, pass *sharehub.Pass, err error) {
 		routes, err := (*router).Route(image, name, queuewire.Queue{Topic: source.Name, Group: k.Group}, r)
 		if err != nil {
 			return nil, nil, fmt.Errorf("route through %q: %w", name, err)

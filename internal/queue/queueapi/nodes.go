@@ -6,6 +6,7 @@ import (
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/deadletter"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 )
 
 // These are for a gateway that keeps something in the memory of one node, or has routes of its own.
@@ -15,6 +16,8 @@ type (
 	Router = deadletter.Router
 	// Routes is the answer of a Router.
 	Routes = deadletter.Routes
+	// Handover is the part of Routes for queues that are no topics.
+	Handover = sharehub.Pass
 )
 
 // SetRouter sets the router for the dead letters of this node's partitions.

@@ -147,6 +147,14 @@ func (p *Partition) SetAside(number int64, pr Producer) {
 	p.numberBacklog()
 }
 
+// SkipDeadLetters takes the numbers from the dead letters of some records, so that ConfirmDeadLetters leaves them.
+// They wait for SetProducer. The numbers get gaps, so this is only for dead letters without a producer.
+func (p *Partition) SkipDeadLetters(offsets []int64) {
+	for _, offset := range offsets {
+		p.change(offset, offset, func(r *run) { r.deadLetter = 0 })
+	}
+}
+
 // clearNumbers sets a new producer, removes the numbers of all dead letters, and returns the
 // records that had one. Renumbering takes two steps because the index is by number: two runs must
 // never share one, even for a moment.

@@ -48,7 +48,7 @@ type Place struct {
 	Queue bool
 	// Route, if not nil, returns the places of each dead letter. Topic and Partition do not count then.
 	// pass, if not nil, hands the dead letter to something that is no topic.
-	Route func(*record.Record) (places []Place, pass Pass, err error)
+	Route func(*record.Record) (places []Place, pass *Pass, err error)
 }
 
 // deadLetterWriter is the progress of writing one share partition's dead letters. It is not stored.
@@ -62,8 +62,7 @@ type deadLetterWriter struct {
 	pause       time.Duration
 	logged      string // the last error that was logged
 	why         string // the last reason why a dead letter was not written
-	// routed has, by topic, the number of the last dead letter that it got from the router.
-	routed map[[16]byte]int64
+	routing     routing
 }
 
 // deadLetterBackoff are the pauses after writes of dead letters that failed.
@@ -81,13 +80,31 @@ const (
 
 // reconfigured allows an immediate retry, because new configs may let the write succeed. The caller
 // holds mu.
-func (b *deadLetterWriter) reconfigured() { b.idle, b.retry = false, time.Time{} }
+func (b *deadLetterWriter) reconfigured() {
+	b.idle, b.retry = false, time.Time{}
+	if !b.routing.retry.IsZero() {
+		b.routing.retry = time.Unix(0, 0)
+	}
+}
+
+// nextAttempt returns when startDeadLetters must be called, or the zero time. The caller holds mu.
+func (p *Partition) nextAttempt() time.Time {
+	switch b := &p.mu.deadLetterWriter; {
+	case b.busy:
+		return time.Time{}
+	case !b.retry.IsZero() && b.retry.After(p.hub.now()):
+		return b.retry
+	default:
+		return b.routing.retry
+	}
+}
 
 // startDeadLetters starts the goroutine that writes dead letters, if there are any and it is not
 // running or backing off. The caller holds mu.
 func (p *Partition) startDeadLetters() {
 	b := &p.mu.deadLetterWriter
-	if b.busy || !p.mu.share.HasDeadLetters() && (!p.mu.share.HasUnnumberedDeadLetters() || b.idle) || p.hub.now().Before(b.retry) {
+	some := p.mu.share.HasDeadLetters() || p.mu.share.HasUnnumberedDeadLetters() && !b.idle || p.routingDue()
+	if b.busy || !some || p.hub.now().Before(b.retry) {
 		return
 	}
 	b.busy = true
@@ -115,7 +132,7 @@ func (p *Partition) writeDeadLetters() {
 	b.busy = false
 	if err == nil {
 		b.pause, b.retry, b.logged, b.idle = 0, time.Time{}, "", true
-		if !p.mu.share.HasUnnumberedDeadLetters() {
+		if !p.mu.share.HasUnnumberedDeadLetters() && b.routing.pause == 0 {
 			b.why = ""
 		}
 		return
@@ -126,8 +143,14 @@ func (p *Partition) writeDeadLetters() {
 	b.known, b.why = false, err.Error()
 	b.pause = deadLetterBackoff.Next(b.pause)
 	b.retry = p.hub.now().Add(b.pause)
-	if text := err.Error(); text != b.logged && b.pause > time.Second {
-		b.logged = text
+	p.warnOfDeadLetters(b.pause, &b.logged)
+}
+
+// warnOfDeadLetters logs why dead letters wait, if the pauses have grown and it is not what was logged
+// before. The caller holds mu.
+func (p *Partition) warnOfDeadLetters(pause time.Duration, logged *string) {
+	if text := p.mu.deadLetterWriter.why; text != *logged && pause > time.Second {
+		*logged = text
 		p.hub.cfg.Logger.Warn("dead letters cannot be written: their records stay in the queue",
 			"group", p.key.Group, "partition", p.key.Partition, "records", p.mu.share.Count(share.Archiving), "error", text)
 	}
@@ -148,7 +171,7 @@ func (p *Partition) deadLetterStep(ctx context.Context) (more bool, err error) {
 			most = max(1, min(b.most, mostDeadLetters))
 		}
 		dead = s.DeadLetters(most)
-		again = s.HasUnnumberedDeadLetters() && b.fingerprint != place.Fingerprint
+		again = s.HasUnnumberedDeadLetters() && b.fingerprint != place.Fingerprint || p.routingDue()
 	})
 	switch {
 	case ended:
@@ -166,7 +189,7 @@ func (p *Partition) deadLetterStep(ctx context.Context) (more bool, err error) {
 	case len(dead) == 0 && !again:
 		return false, nil
 	case place.Route != nil:
-		return p.route(ctx, place, producer, dead, again)
+		return p.route(place, producer, dead, again)
 	case again || producer.ID == 0 || producer.Topic != place.Topic || producer.Partition != place.Partition:
 		next, err := p.hub.cfg.DeadLetters.NewProducer(ctx, place)
 		if err != nil {
@@ -174,7 +197,7 @@ func (p *Partition) deadLetterStep(ctx context.Context) (more bool, err error) {
 		}
 		p.withShare(func(s *share.Partition) {
 			s.SetProducer(next)
-			p.mu.deadLetterWriter.fingerprint = place.Fingerprint
+			p.mu.deadLetterWriter.fingerprint, p.mu.deadLetterWriter.routing = place.Fingerprint, routing{}
 		})
 		return false, nil // writing starts again when the new producer is stored
 	}

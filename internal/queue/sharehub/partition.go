@@ -432,8 +432,8 @@ func (p *Partition) setMemory(bytes int64) {
 // arm sets the timer. The caller holds mu.
 func (p *Partition) arm() {
 	at, ok := p.mu.share.Deadline()
-	if b := &p.mu.deadLetterWriter; !b.busy && !b.retry.IsZero() && b.retry.After(p.hub.now()) && (!ok || b.retry.Before(at)) {
-		at, ok = b.retry, true
+	if retry := p.nextAttempt(); !retry.IsZero() && (!ok || retry.Before(at)) {
+		at, ok = retry, true
 	}
 	if l := p.mu.permits; l != nil {
 		at, ok = l.deadline(p.hub.now(), at, ok)

@@ -178,7 +178,7 @@ func (p *Partition) BringBack(ctx context.Context, first, last int64, hold time.
 	}
 	var refused error
 	err := p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
-		if s.HasUnconfirmedDeadLetter(first, last) {
+		if s.HasUnconfirmedDeadLetter(first, last) || p.mu.deadLetterWriter.routing.hasCopies(first, last) {
 			refused, p.mu.deadLetterWriter.retry = errUnconfirmed, time.Time{}
 			return true
 		}

@@ -308,26 +308,31 @@ func (ReadyAnswer) unpack(n int64, b []byte) ReadyAnswer { return ReadyAnswer{n,
 // SettleRequest says what became of some jobs of a lease (lease.Outcome).
 type SettleRequest struct {
 	Key
-	Lease       int64
-	Verdict     int8
-	Exact, Late bool
-	Deliveries  int16 // of the receipts; only with Exact
-	TimeMillis  int64
-	Jobs        []byte // the offsets and the reason, as package lease encodes them
+	Lease        int64
+	Verdict      int8
+	Exact, Late  bool
+	Fingerprints bool  // Jobs begins with those of the receipts; feature level 8
+	Deliveries   int16 // of the receipts; only with Exact
+	TimeMillis   int64
+	Jobs         []byte // the offsets and the reason, as package lease encodes them
 }
 
 func (q SettleRequest) pack() frame {
-	number := int64(q.Verdict) | when(q.Exact, settleExact|int64(q.Deliveries)<<16) | when(q.Late, settleLate)
+	number := int64(q.Verdict) | when(q.Exact, settleExact|int64(q.Deliveries)<<16) | when(q.Late, settleLate) | when(q.Fingerprints, settleFingerprints)
 	return frame{key: q.Key, offset: q.Lease, number: number, millis: q.TimeMillis, body: q.Jobs}
 }
 
 func (SettleRequest) unpack(f frame) SettleRequest {
-	return SettleRequest{f.key, f.offset, int8(f.number), f.number&settleExact != 0, f.number&settleLate != 0, int16(f.number >> 16), f.millis, f.body}
+	return SettleRequest{
+		Key: f.key, Lease: f.offset, Verdict: int8(f.number), Deliveries: int16(f.number >> 16), TimeMillis: f.millis, Jobs: f.body,
+		Exact: f.number&settleExact != 0, Late: f.number&settleLate != 0, Fingerprints: f.number&settleFingerprints != 0,
+	}
 }
 
 const (
 	settleExact = 1 << (8 + iota)
 	settleLate
+	settleFingerprints
 )
 
 // ResultAnswer answers Settle and Count.

@@ -205,3 +205,55 @@ func TestQueuesAndReceiptsOutlastTheRiseToEntries(t *testing.T) {
 		c.call("ListQueues", "").has("QueueUrls.#", "4")
 	})
 }
+
+// After the restore, a new message gets the offset that the old receipt names.
+func TestAReceiptFromBeforeARestoreTouchesNoOtherMessage(t *testing.T) {
+	t.Parallel()
+	simulate(t, 1, func(c *client) {
+		q := c.create("q", "VisibilityTimeout", "60")
+		q.send("kept")
+		kept := q.receive("", "kept").handle(0)
+		restore := c.cluster.Node(1).Backup()
+		q.send("lost")
+		lost := q.receive("", "lost").handle(0)
+		restore()
+		c.heal()
+		q = q.at(1)
+		q.send("new")
+		for _, state := range []string{"locked", "ready"} {
+			if state == "locked" {
+				q.receive("", "new")
+			} else {
+				c.pass(61 * time.Second)
+			}
+			q.hide(lost, 5).fails(ipv)
+			q.delete(lost).has()
+			errs, err := q.queues.Settle(c.t.Context(), anonymous, queueapi.Queue{Topic: "q", Group: "q"}, []string{lost}, queueapi.Outcome{Verdict: queueapi.Ack})
+			if must(c.t, err); errs[0] == nil { // as over HTTP
+				c.t.Errorf("the old receipt acknowledges a new message that is %s", state)
+			}
+		}
+		q.delete(kept).has()
+		q.receive("", "new")
+	})
+}
+
+func TestALateReceiptOutlastsTheRiseToFingerprints(t *testing.T) {
+	t.Parallel()
+	simulateAt(t, 1, node.QueueEntriesLevel-1, func(c *client) {
+		q := c.create("q")
+		q.send("a")
+		handle := q.receive("", "a").handle(0)
+		if len(handle) != 72 {
+			c.t.Errorf("the last release cannot read the receipt %s", handle)
+		}
+		must(c.t, c.cluster.Node(1).Stop())
+		c.cluster.Node(1).MaxFeatureLevel = 0
+		c.heal()
+		q.counts(0, 1, 0)
+		c.pass(time.Minute)
+		q.counts(1, 0, 0)
+		q.delete(handle).has()
+		q.counts(0, 0, 0)
+	})
+}

@@ -174,7 +174,7 @@ func lockJobs(ctx context.Context, p *sharehub.Partition, fetch sharehub.Fetch, 
 		if err := p.StoreLease(ctx, member); err != nil || !p.TooLate(&taken) {
 			return a.body, len(a.offsets), err
 		}
-		if _, err := p.Settle(ctx, member, a.offsets, share.Release, share.Options{NotStarted: true}, share.Terms{}); err != nil {
+		if _, err := p.Settle(ctx, member, a.offsets, nil, share.Release, share.Options{NotStarted: true}, share.Terms{}); err != nil {
 			return nil, 0, err
 		}
 	}
@@ -259,10 +259,19 @@ func (a *takeAnswer) leaveOut(offset int64, t share.Type, o share.Options) {
 }
 
 // settleHere returns the share.Standing of the lease for each offset of the request.
-func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peercall.SettleRequest) ([]byte, error) {
+func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peercall.SettleRequest) (_ []byte, err error) {
+	var fingerprints []uint64
+	if req.Fingerprints {
+		if fingerprints, req.Jobs, err = cutFingerprints(req.Jobs); err != nil {
+			return nil, err
+		}
+	}
 	offsets, reason, err := parseSettleBody(req.Jobs)
 	if err != nil {
 		return nil, err
+	}
+	if req.Fingerprints && len(fingerprints) != len(offsets) {
+		return nil, peercall.ErrMalformed
 	}
 	if len(offsets) == 0 {
 		return nil, p.ReturnLease(ctx, memberOf(req.Lease))
@@ -272,7 +281,7 @@ func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peer
 	if req.Exact {
 		terms = share.Terms{Deliveries: req.Deliveries, Late: req.Late, Longest: queuewire.MaxLock}
 	}
-	standings, err := p.Settle(ctx, memberOf(req.Lease), offsets, t, options, terms)
+	standings, err := p.Settle(ctx, memberOf(req.Lease), offsets, fingerprints, t, options, terms)
 	if err != nil {
 		return nil, err
 	}

@@ -17,8 +17,9 @@ import (
 // receipt names one delivery of a job. As text it is these bytes in base64url, without padding:
 //
 //	version 1 (1) | topic id (16) | partition (4) | offset (8) | deliveries (2) | lease (8) | MAC (15)
+//	version 2 (1) | the same five fields | fingerprint (8) | MAC (16)
 //
-// The MAC is the beginning of HMAC-SHA256, with the cluster's key, of the bytes before it and the
+// Version 2 is issued from feature level 8 on. The MAC is the beginning of HMAC-SHA256, with the cluster's key, of the bytes before it and the
 // name of the group (Queue.signedName). The caller names the group again when it uses the receipt.
 type receipt struct {
 	topic      [16]byte
@@ -26,13 +27,17 @@ type receipt struct {
 	offset     int64
 	deliveries int16
 	lease      int64
+	// fingerprint tells the job from one that gets its offset after a restore (sharehub.Fingerprint). It is 0
+	// in version 1.
+	fingerprint uint64
 }
 
-const (
-	receiptVersion = 1
-	signedBytes    = 1 + 16 + 4 + 8 + 2 + 8
-	receiptBytes   = signedBytes + 15 // a multiple of 3, so that one receipt has one text
-)
+// receiptForms has the sizes of a receipt by its version. All bytes are a multiple of 3, so that one receipt
+// has one text.
+var receiptForms = [...]struct{ signed, all int }{1: {39, 54}, 2: {47, 63}}
+
+// mostReceiptBytes is the size of the largest form.
+const mostReceiptBytes = 63
 
 // memberOf returns the name of a lease in its share partition.
 func memberOf(lease int64) string {
@@ -40,30 +45,43 @@ func memberOf(lease int64) string {
 }
 
 func (r *receipt) text(key, group string) string {
-	b := append(append(make([]byte, 0, receiptBytes), receiptVersion), r.topic[:]...)
+	b := append(append(make([]byte, 0, mostReceiptBytes), 1), r.topic[:]...)
 	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(b, uint32(r.partition)), uint64(r.offset))
 	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(b, uint16(r.deliveries)), uint64(r.lease))
-	return base64.RawURLEncoding.EncodeToString(append(b, sign(key, group, b)...))
+	if r.fingerprint != 0 {
+		b[0] = 2
+		b = binary.BigEndian.AppendUint64(b, r.fingerprint)
+	}
+	return base64.RawURLEncoding.EncodeToString(append(b, sign(key, group, b)[:receiptForms[b[0]].all-len(b)]...))
 }
 
 func sign(key, group string, signed []byte) []byte {
 	mac := hmac.New(sha256.New, []byte(key))
 	mac.Write(signed)
 	mac.Write([]byte(group))
-	return mac.Sum(nil)[:receiptBytes-signedBytes]
+	return mac.Sum(nil)
 }
 
 // parseReceipt returns false unless text was made with this key for this group.
 func parseReceipt(key, group, text string) (receipt, bool) {
-	if key == "" || len(text) != base64.RawURLEncoding.EncodedLen(receiptBytes) {
+	if key == "" || len(text) > base64.RawURLEncoding.EncodedLen(mostReceiptBytes) {
 		return receipt{}, false
 	}
 	b, err := base64.RawURLEncoding.DecodeString(text)
-	if err != nil || len(b) != receiptBytes || b[0] != receiptVersion || !hmac.Equal(b[signedBytes:], sign(key, group, b[:signedBytes])) {
+	if err != nil || len(b) == 0 || int(b[0]) >= len(receiptForms) {
+		return receipt{}, false
+	}
+	form := receiptForms[b[0]]
+	if len(b) != form.all || len(text) != base64.RawURLEncoding.EncodedLen(form.all) || // the decoder skips line breaks
+		!hmac.Equal(b[form.signed:], sign(key, group, b[:form.signed])[:form.all-form.signed]) {
 		return receipt{}, false
 	}
 	r := binread.Reader{Rest: b[1:]}
-	return receipt{r.UUID(), int32(r.Uint32()), int64(r.Uint64()), int16(r.Uint16()), int64(r.Uint64())}, true
+	parsed := receipt{topic: r.UUID(), partition: int32(r.Uint32()), offset: int64(r.Uint64()), deliveries: int16(r.Uint16()), lease: int64(r.Uint64())}
+	if b[0] == 2 {
+		parsed.fingerprint = r.Uint64()
+	}
+	return parsed, true
 }
 
 // receiptKey returns the cluster's key. A node that has none proposes one. That changes nothing if

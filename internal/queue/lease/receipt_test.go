@@ -3,8 +3,10 @@ package lease
 import (
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -37,10 +39,33 @@ func TestReceipt(t *testing.T) {
 	}
 }
 
+const fingerprintText = "AgECAAAAAAAAAAAAAAAAAAAAAAADAAABAAAAAAAABQAAAAAAAAAGb_jKkmkWTv_tUllzl94mqPZpkdt0YhPA"
+
+func TestReceiptWithAFingerprint(t *testing.T) {
+	want := sample
+	want.fingerprint = sharehub.Fingerprint(7, []byte("k"), []byte("v"), []record.RecordHeader{{Key: []byte("h"), Value: []byte("i")}})
+	if text := want.text("key", "g"); text != fingerprintText {
+		t.Errorf("the text is %s", text)
+	}
+	if r, ok := parseReceipt("key", "g", fingerprintText); !ok || r != want {
+		t.Errorf("it is read as %+v, %v", r, ok)
+	}
+	for i := range fingerprintText {
+		changed := []byte(fingerprintText)
+		changed[i] ^= 1
+		for _, text := range []string{string(changed), fingerprintText[:i], sampleText + strings.Repeat("\n", i+1)} {
+			if _, ok := parseReceipt("key", "g", text); ok {
+				t.Errorf("%q is accepted", text)
+			}
+		}
+	}
+}
+
 func FuzzReceipt(f *testing.F) {
 	f.Add("g", sampleText)
+	f.Add("g", fingerprintText)
 	f.Fuzz(func(t *testing.T, group, text string) {
-		if _, ok := parseReceipt("key", group, text); ok != (group == "g" && text == sampleText) {
+		if _, ok := parseReceipt("key", group, text); ok != (group == "g" && (text == sampleText || text == fingerprintText)) {
 			t.Errorf("accepted: %v", ok)
 		}
 	})
@@ -61,6 +86,9 @@ func FuzzBodies(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if jobs, _ := parseJobs(b); len(jobs) > len(b) {
 			t.Errorf("%d jobs", len(jobs))
+		}
+		if fingerprints, _, _ := cutFingerprints(b); 8*len(fingerprints) > len(b) {
+			t.Errorf("%d fingerprints", len(fingerprints))
 		}
 		if offsets, reason, err := parseSettleBody(b); err == nil {
 			if again, why, err := parseSettleBody(settleBody(offsets, reason)); err != nil || why != reason || !slices.Equal(again, offsets) {

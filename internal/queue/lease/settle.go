@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -38,7 +39,7 @@ type Outcome struct {
 	// [ErrFinished] from [ErrEnded]. It needs feature level 7.
 	Exact bool
 	// Late, with Exact, lets a receipt count after its time, as long as nobody else has the job. It has no
-	// effect in a queue with order by key.
+	// effect in a queue with order by key, or on another job that has got the receipt's offset after a restore.
 	Late bool
 }
 
@@ -66,7 +67,7 @@ func (l *Leases) Settle(ctx context.Context, q Queue, receipts []string, o Outco
 	errs := make([]error, len(receipts))
 	key, err := l.receiptKey(ctx)
 	leases := map[receipt][]int{} // the places in receipts, by partition and lease
-	offsets := make([]int64, len(receipts))
+	parsed := make([]receipt, len(receipts))
 	for i, text := range receipts {
 		switch r, ok := parseReceipt(key, q.signedName(), text); {
 		case err != nil:
@@ -80,21 +81,16 @@ func (l *Leases) Settle(ctx context.Context, q Queue, receipts []string, o Outco
 			if o.Exact {
 				of.deliveries = r.deliveries
 			}
-			leases[of], offsets[i] = append(leases[of], i), r.offset
+			leases[of], parsed[i] = append(leases[of], i), r
 		}
 	}
 	var wg sync.WaitGroup
 	for of, places := range leases {
 		settle := func() {
-			asked := make([]int64, len(places))
-			for i, place := range places {
-				asked[i] = offsets[place]
-			}
-			slices.Sort(asked)
-			asked = slices.Compact(asked)
-			results := l.settleLease(ctx, q.key(of.partition), of, asked, o)
+			asked, known := sortedJobs(places, parsed)
+			results := l.settleLease(ctx, q.key(of.partition), of, asked, known, o)
 			for _, place := range places {
-				i, _ := slices.BinarySearch(asked, offsets[place])
+				i, _ := slices.BinarySearch(asked, parsed[place].offset)
 				errs[place] = results[i]
 			}
 		}
@@ -106,6 +102,17 @@ func (l *Leases) Settle(ctx context.Context, q Queue, receipts []string, o Outco
 	}
 	wg.Wait()
 	return errs
+}
+
+// sortedJobs returns the offsets of the receipts at some places, each once and in order, with their fingerprints.
+func sortedJobs(places []int, receipts []receipt) (offsets []int64, fingerprints []uint64) {
+	slices.SortFunc(places, func(a, b int) int { return cmp.Compare(receipts[a].offset, receipts[b].offset) })
+	for _, place := range places {
+		if r := &receipts[place]; len(offsets) == 0 || offsets[len(offsets)-1] != r.offset {
+			offsets, fingerprints = append(offsets, r.offset), append(fingerprints, r.fingerprint)
+		}
+	}
+	return offsets, fingerprints
 }
 
 // otherTopic returns the error for a receipt with the id of another topic than the queue's. The topic
@@ -125,10 +132,13 @@ func (l *Leases) otherTopic(ctx context.Context, q Queue, id [16]byte) error {
 }
 
 // settleLease repeats the call for the jobs of one lease until their leader answers.
-func (l *Leases) settleLease(ctx context.Context, key peercall.Key, of receipt, offsets []int64, o Outcome) []error {
+func (l *Leases) settleLease(ctx context.Context, key peercall.Key, of receipt, offsets []int64, fingerprints []uint64, o Outcome) []error {
 	req := peercall.SettleRequest{
 		Key: key, Lease: of.lease, Verdict: int8(o.Verdict), Exact: o.Exact, Late: o.Late, Deliveries: of.deliveries,
 		TimeMillis: o.Time.Milliseconds(), Jobs: settleBody(offsets, o.Reason),
+	}
+	if o.Late && slices.Max(fingerprints) != 0 { // the cluster has had feature level 8
+		req.Fingerprints, req.Jobs = true, append(appendFingerprints(nil, fingerprints), req.Jobs...)
 	}
 	ended, end := error(ErrEnded), time.Now().Add(callWithin)
 	for failures := 0; ; failures++ {

@@ -7,7 +7,9 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 )
 
 // Take is what a caller asks for.
@@ -184,11 +186,21 @@ func (t *taking) ask(ctx context.Context, partition int32, flags peercall.TakeFl
 		}
 		return nil, err
 	}
+	t.addReceipts(jobs, partition, lease)
+	return jobs, nil
+}
+
+// addReceipts completes the jobs of a lease. Below feature level 8, some nodes cannot read a receipt with a fingerprint.
+func (t *taking) addReceipts(jobs []Job, partition int32, lease int64) {
+	fingerprints := t.Node.Image().FeatureLevel() >= node.QueueEntriesLevel
 	for i := range jobs {
 		j := &jobs[i]
-		j.Partition, j.Receipt = partition, (&receipt{id, partition, j.Offset, j.Deliveries, lease}).text(t.key, t.queue.signedName())
+		r := receipt{topic: t.queue.Topic.ID, partition: partition, offset: j.Offset, deliveries: j.Deliveries, lease: lease}
+		if fingerprints {
+			r.fingerprint = sharehub.Fingerprint(j.Timestamp, j.Key, j.Value, j.Headers)
+		}
+		j.Partition, j.Receipt = partition, r.text(t.key, t.queue.signedName())
 	}
-	return jobs, nil
 }
 
 // returnLease gives back the jobs of a lease that no caller has got, if there are any. It does not

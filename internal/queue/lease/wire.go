@@ -72,6 +72,24 @@ func parseSettleBody(body []byte) (offsets []int64, reason string, err error) {
 	return offsets, string(r.Rest), r.Err
 }
 
+// appendFingerprints appends what comes first in the body of a Settle request with Fingerprints.
+func appendFingerprints(b []byte, fingerprints []uint64) []byte {
+	b = binary.AppendUvarint(b, uint64(len(fingerprints)))
+	for _, f := range fingerprints {
+		b = binary.BigEndian.AppendUint64(b, f)
+	}
+	return b
+}
+
+func cutFingerprints(body []byte) (fingerprints []uint64, rest []byte, err error) {
+	r := binread.Reader{Rest: body, Short: peercall.ErrMalformed}
+	fingerprints = make([]uint64, r.Bound(r.Uvarint(), 8))
+	for i := range fingerprints {
+		fingerprints[i] = r.Uint64()
+	}
+	return fingerprints, r.Rest, r.Err
+}
+
 // holdBody returns the body of a Hold request.
 func holdBody(settlements []Settlement, d Demand) []byte {
 	b, last := make([]byte, 0, 16+2*len(settlements)), int64(0)

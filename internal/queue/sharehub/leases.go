@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/queue/share"
@@ -64,15 +65,22 @@ func (p *Partition) ReturnLease(ctx context.Context, member string) error {
 }
 
 // Settle applies one type of acknowledgement to those of the records that the member holds, and
-// returns its standing for each, when that is stored. offsets must ascend.
-func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, t share.Type, o share.Options, terms share.Terms) (standings []share.Standing, err error) {
+// returns its standing for each, when that is stored. offsets must ascend. fingerprints is nil, or has
+// for each the Fingerprint of the record that a late member means, or 0.
+func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, fingerprints []uint64, t share.Type, o share.Options, terms share.Terms) (standings []share.Standing, err error) {
 	standings = make([]share.Standing, len(offsets))
 	var refused error
 	err = p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
 		now, types := p.hub.now(), []share.Type{t}
 		terms.Late = terms.Late && (t != share.Renew || !p.mu.config.NoRenewal)
+		var others map[int64]bool
+		if others, refused = p.otherRecords(now, member, offsets, fingerprints); refused != nil {
+			return true
+		}
 		var acks []share.Acknowledgement
 		for i, offset := range offsets {
+			terms := terms
+			terms.Late = terms.Late && !others[offset]
 			if standings[i] = s.Stand(now, member, offset, t, &o, terms); standings[i] == share.Held {
 				acks = append(acks, share.Acknowledgement{First: offset, Last: offset, Types: types, Options: o})
 			}
@@ -87,6 +95,41 @@ func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, 
 		return done || wrong != nil
 	})
 	return standings, cmp.Or(err, refused)
+}
+
+// Fingerprint returns a hash of a record, which is never 0. After a restore or a recovery, new records get the
+// offsets of lost ones, and perhaps their leader epochs too. Receipts have this hash, so it must not change.
+func Fingerprint(timestamp int64, key, value []byte, headers []record.RecordHeader) uint64 {
+	const prime = 0x9E3779B185EBCA87
+	sum := (uint64(timestamp)*prime^xxhash.Sum64(key))*prime ^ xxhash.Sum64(value)
+	for _, h := range headers {
+		sum = (sum*prime^xxhash.Sum64(h.Key))*prime ^ xxhash.Sum64(h.Value)
+	}
+	return max(sum, 1)
+}
+
+// otherRecords returns the offsets whose records do not have the fingerprints. It reads only those that are
+// neither finished in order nor held by the member. The caller holds mu.
+func (p *Partition) otherRecords(now time.Time, member string, offsets []int64, fingerprints []uint64) (others map[int64]bool, _ error) {
+	var source recordReader
+	defer source.close()
+	for i, want := range fingerprints {
+		s, offset := p.mu.share, offsets[i]
+		if want == 0 || offset < s.Start() || offset >= s.End() || s.Holds(now, member, offset) {
+			continue
+		}
+		r, err := source.record(p.log, offset)
+		if err != nil {
+			return nil, protocol.Errorf(kerr.KafkaStorageError, "%v", err)
+		}
+		if Fingerprint(r.timestamp, r.Key, r.Value, r.Headers) != want {
+			if others == nil {
+				others = map[int64]bool{}
+			}
+			others[offset] = true
+		}
+	}
+	return others, nil
 }
 
 // LeaseAgain extends the locks that a member has, and calls visit with each of its records when that is stored.

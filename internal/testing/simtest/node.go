@@ -84,6 +84,16 @@ func (n *Node) server() *server.Server {
 	return &server.Server{}
 }
 
+// Backup copies the node's disk. restore ends the node's process, and puts the copy in the disk's place, as
+// for a node that runs alone.
+func (n *Node) Backup() (restore func()) {
+	files := n.disk.snapshot()
+	return func() {
+		n.Kill(crashfs.DropAll, false)
+		n.disk.replace(files)
+	}
+}
+
 // Ended reports whether the process could not open the node, and has ended.
 func (n *Node) Ended() bool { return n.Failure() != nil }
 

@@ -445,9 +445,23 @@ func (m *model) bringBack() {
 	}
 }
 
-func (m *model) leave() {
+// failAgain has deliveries fail a few times in a row, which single steps seldom achieve.
+func (m *model) failAgain() {
+	for range 3 {
+		m.fetch()
+		for _, member := range modelMembers {
+			m.leaveAs(member)
+		}
+		m.flush()
+		m.written()
+		m.check()
+	}
+}
+
+func (m *model) leave() { m.leaveAs(rapid.SampledFrom(modelMembers).Draw(m.t, "member")) }
+
+func (m *model) leaveAs(member string) {
 	m.time()
-	member := rapid.SampledFrom(modelMembers).Draw(m.t, "member")
 	m.p.Leave(m.now, member)
 	for offset := range m.records {
 		if r := &m.records[offset]; r.status == Acquired && r.member == member {
@@ -743,6 +757,7 @@ func againstModel(t *testing.T, paging bool) {
 			"fetch again": func(*rapid.T) { m.fetch() }, "acknowledge": func(*rapid.T) { m.acknowledge() },
 			"acknowledge again":       func(*rapid.T) { m.acknowledge() },
 			"accept in a transaction": func(*rapid.T) { m.acceptIn() }, "end a transaction": func(*rapid.T) { m.endTransaction() },
+			"fail again": func(*rapid.T) { m.failAgain() }, "publish more": func(*rapid.T) { m.publish() },
 			"leave": func(*rapid.T) { m.leave() }, "flush": func(*rapid.T) { m.flush() },
 			"written": func(*rapid.T) { m.written() }, "write dead letters": func(*rapid.T) { m.writeDeadLetters() }, "write more dead letters": func(*rapid.T) { m.writeDeadLetters() },
 			"move the dead letters": func(*rapid.T) { m.moveLetters() }, "set a dead letter aside": func(*rapid.T) { m.setAside() },

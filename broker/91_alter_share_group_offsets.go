@@ -71,9 +71,9 @@ func (c *conn) alterShareGroupOffsets(ctx context.Context, req *kmsg.AlterShareG
 				continue
 			}
 			k := share.Key{Group: req.GroupID, Topic: t.ID, Partition: p.Partition}
-			if how, last := queuewire.ChangeOf(&p.UnknownTags); how != queuewire.BeginAnew {
+			if how, _ := queuewire.ChangeOf(&p.UnknownTags); how != queuewire.BeginAnew {
 				running.Go(func() {
-					c.shareAltered(&out.Partitions[j], c.srv.purgeOrRedrive(ctx, k, &p, how == queuewire.BringsBack, last))
+					c.shareAltered(&out.Partitions[j], c.srv.changeRecords(ctx, k, &p))
 				})
 				continue
 			}
@@ -123,10 +123,15 @@ func rewindsNowhere(req *kmsg.AlterShareGroupOffsetsRequest) bool {
 	return some
 }
 
-// purgeOrRedrive does what Fanfold's tagged fields ask for a partition's records up to last.
-func (s *Server) purgeOrRedrive(ctx context.Context, k share.Key, p *kmsg.AlterShareGroupOffsetsRequestTopicPartition, redrive bool, last int64) error {
-	if !redrive {
+// changeRecords does what Fanfold's tagged fields ask for some records of a partition.
+func (s *Server) changeRecords(ctx context.Context, k share.Key, p *kmsg.AlterShareGroupOffsetsRequestTopicPartition) error {
+	how, last := queuewire.ChangeOf(&p.UnknownTags)
+	switch how {
+	case queuewire.GivesUp:
 		return s.queues.Purge(ctx, k, p.StartOffset, last)
+	case queuewire.Replays:
+		return s.queues.Replay(ctx, k, p.StartOffset, last)
+	default:
 	}
 	delay, ok := queuewire.Holds(&p.UnknownTags)
 	if !ok {

@@ -195,6 +195,7 @@ func shareChangeText(t *kmsg.AlterShareGroupOffsetsRequestTopic) string {
 			return fmt.Sprintf("%s partition %d to offset %d", verb, p.Partition, p.StartOffset)
 		case queuewire.GivesUp:
 			verb = "purge"
+		case queuewire.Replays: // a rewind of some records
 		default:
 			verb = "redrive"
 		}

@@ -133,14 +133,19 @@ go.`,
 }
 
 func newQueueRewind(a *app) *cobra.Command {
+	var r admin.Rewind
 	var to string
-	var yes, dryRun bool
+	var yes bool
 	cmd := &cobra.Command{
 		Use:   "rewind NAME --to POSITION",
 		Short: "Have a queue begin anew at an offset or a time",
 		Long: `Has the group of a queue begin anew elsewhere: records from there on are delivered,
-whether they were finished before or not, and those before are not. It must have no
-workers. Other groups are not touched.
+whether they were finished before or not. It must have no workers. Other groups are
+not touched.
+
+Going back to a time keeps the older jobs that are not finished, such as delayed ones,
+unless you add --skip-older. Every other position discards the unfinished jobs before
+it. The command says how many, also with --dry-run.
 
 Positions:
   beginning, end     the first record that is kept, and behind the last
@@ -157,7 +162,8 @@ Positions:
 	queue := addQueueGroup(a, cmd)
 	cmd.Flags().StringVar(&to, "to", "", "`position` to begin at")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing, and show where it would begin")
+	cmd.Flags().BoolVar(&r.SkipOlder, "skip-older", false, "with a time: discard the older jobs that are not finished")
+	cmd.Flags().BoolVar(&r.DryRun, "dry-run", false, "change nothing, and show where it would begin")
 	// The error is a flag that does not exist, and it was just added.
 	_ = cmd.RegisterFlagCompletionFunc("to", cobra.FixedCompletions([]string{"beginning", "end"}, cobra.ShellCompDirectiveNoFileComp))
 	isJSON := addOutput(cmd)
@@ -170,27 +176,46 @@ Positions:
 		if err != nil {
 			return usagef("--to: %s", err)
 		}
-		if err := a.confirmed(cmd.Context(), yes || dryRun, fmt.Sprintf("Have %s begin anew at %s? It forgets what is finished.", q, to), "nothing was changed"); err != nil {
+		r.Queue, r.To = q, at
+		question := fmt.Sprintf("Have %s begin anew at %s? It forgets what is finished.", q, to)
+		if r.Skips() && at.Kind != queuewire.AtBeginning {
+			question += " It discards the unfinished jobs before that."
+		}
+		if err := a.confirmed(cmd.Context(), yes || r.DryRun, question, "nothing was changed"); err != nil {
 			return err
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
-			moved, err := admin.RewindQueue(ctx, c, q, at, dryRun)
+			moved, err := r.Run(ctx, c)
 			if err != nil {
 				return err
 			}
 			if isJSON() {
 				return a.writeJSON(moved)
 			}
-			heading := "BEGINS AT"
-			if dryRun {
-				heading = "WOULD BEGIN AT"
-			}
-			t := a.newTable(table.Right("PARTITION"), table.Right("WAS AT"), table.Right(heading))
-			for _, m := range moved {
-				t.Row(m.Partition, m.Before, m.After)
-			}
-			return t.Write(a.stdout)
+			return a.printRewind(moved, r.DryRun)
 		})
 	}
 	return cmd
+}
+
+func (a *app) printRewind(moved []admin.RewoundPartition, dryRun bool) error {
+	heading, would := "BEGINS AT", ""
+	if dryRun {
+		heading, would = "WOULD BEGIN AT", "would be "
+	}
+	t := a.newTable(table.Right("PARTITION"), table.Right("WAS AT"), table.Right(heading))
+	var kept, skipped int64
+	for _, m := range moved {
+		t.Row(m.Partition, m.Before, m.After)
+		kept, skipped = kept+m.Kept, skipped+m.Skipped
+	}
+	switch err := t.Write(a.stdout); {
+	case err != nil:
+		return err
+	case kept > 0:
+		return a.say("%skept: %s", would, units.Plural(kept, "older unfinished job"))
+	case skipped > 0:
+		return a.say("%sskipped: %s", would, units.Plural(skipped, "unfinished job"))
+	}
+	return nil
 }

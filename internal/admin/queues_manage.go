@@ -158,11 +158,7 @@ func PurgeBefore(ctx context.Context, c *Client, q Queue, ends Cursor) error {
 			spans = append(spans, OffsetSpan{p.Partition, 0, end - 1})
 		}
 	}
-	if len(spans) == 0 {
-		return nil
-	}
-	failures, err := ChangeRecords(ctx, c, q, spans, queuewire.GiveUp)
-	return errors.Join(err, errors.Join(failures...))
+	return changeAll(ctx, c, q, spans, queuewire.GiveUp)
 }
 
 // waiting counts the records of a span as a partition's are counted.
@@ -187,10 +183,81 @@ type RewoundPartition struct {
 	Partition int32 `json:"partition"`
 	Before    int64 `json:"before_offset"` // the first record that was not finished
 	After     int64 `json:"after_offset"`
+	// The unfinished jobs below After are either kept or skipped.
+	Kept    int64 `json:"kept_jobs"`
+	Skipped int64 `json:"skipped_jobs"`
 }
 
-// RewindQueue has the group of a queue, which must have no workers, begin anew elsewhere.
-func RewindQueue(ctx context.Context, c *Client, q Queue, to Position, dryRun bool) ([]RewoundPartition, error) {
+// Rewind has the group of a queue, which must have no workers, begin anew elsewhere.
+type Rewind struct {
+	Queue Queue
+	To    Position
+	// SkipOlder discards the unfinished jobs before a time. Every other kind of position does that anyway.
+	SkipOlder bool
+	DryRun    bool
+}
+
+// Skips reports whether the unfinished jobs before the position are discarded.
+func (r Rewind) Skips() bool { return r.SkipOlder || r.To.Kind != queuewire.AtTime }
+
+// Run returns what has changed in each partition, or would change.
+func (r Rewind) Run(ctx context.Context, c *Client) ([]RewoundPartition, error) {
+	q := r.Queue
+	partitions, err := idleQueue(ctx, c, q)
+	if err != nil {
+		return nil, err
+	}
+	var numbers []int32
+	for _, p := range partitions {
+		numbers = append(numbers, p.Partition)
+	}
+	at, ends, err := offsetsAt(ctx, c, q.Topic, numbers, r.To)
+	if err != nil {
+		return nil, err
+	}
+	moved := []RewoundPartition{}
+	var replayed []OffsetSpan
+	for _, p := range partitions {
+		m := RewoundPartition{Partition: p.Partition, Before: p.Start, After: at[p.Partition]}
+		older, err := unfinishedBelow(ctx, c, q, p, m.After, ends[p.Partition])
+		switch {
+		case err != nil:
+			return nil, err
+		case r.Skips() || p.Start < 0 || p.Start >= m.After:
+			m.Skipped = older
+		case p.untold():
+			return nil, hinted(fmt.Errorf("%s has unfinished jobs before that time, and these brokers cannot keep them", q), "; to discard them, add --skip-older", "")
+		default:
+			m.Kept = older
+			delete(at, p.Partition)
+			if end := ends[p.Partition]; m.After < end {
+				replayed = append(replayed, OffsetSpan{p.Partition, m.After, end - 1})
+			}
+		}
+		moved = append(moved, m)
+	}
+	if r.DryRun {
+		return moved, nil
+	}
+	if err := moveQueue(ctx, c, q, at); errors.Is(err, kerr.NonEmptyGroup) {
+		return nil, GroupError(q.Group, err, "")
+	} else if err != nil {
+		return nil, err
+	}
+	return moved, changeAll(ctx, c, q, replayed, queuewire.Replay)
+}
+
+// changeAll is ChangeRecords for a caller that need not know which spans have failed.
+func changeAll(ctx context.Context, c *Client, q Queue, spans []OffsetSpan, how func(partition *kmsg.Tags, last int64)) error {
+	if len(spans) == 0 {
+		return nil
+	}
+	failures, err := ChangeRecords(ctx, c, q, spans, how)
+	return errors.Join(err, errors.Join(failures...))
+}
+
+// idleQueue returns the partitions of a queue, or an error if it has workers.
+func idleQueue(ctx context.Context, c *Client, q Queue) ([]QueuePartition, error) {
 	partitions, err := FindQueue(ctx, c, q)
 	if err != nil {
 		return nil, err
@@ -201,30 +268,33 @@ func RewindQueue(ctx context.Context, c *Client, q Queue, to Position, dryRun bo
 	} else if len(g.Members) > 0 {
 		return nil, GroupError(q.Group, kerr.NonEmptyGroup, "")
 	}
-	var numbers []int32
 	for _, p := range partitions {
+		if p.Note != "" { // it is not known which jobs it would lose
+			return nil, fmt.Errorf("%s, partition %d: %s; nothing was changed", q, p.Partition, p.Note)
+		}
 		if err := withoutLeases(ctx, c, q, p); err != nil {
 			return nil, err
 		}
-		numbers = append(numbers, p.Partition)
 	}
-	at, err := offsetsAt(ctx, c, q.Topic, numbers, to)
-	if err != nil {
-		return nil, err
+	return partitions, nil
+}
+
+// unfinishedBelow counts the unfinished jobs below an offset, in a partition that ends at end. If the brokers do not
+// tell their states, all records from the first unfinished one on count.
+func unfinishedBelow(ctx context.Context, c *Client, q Queue, p QueuePartition, offset, end int64) (n int64, err error) {
+	switch {
+	case p.Start < 0 || p.Start >= offset:
+		return 0, nil
+	case p.untold():
+		return offset - p.Start, nil
+	case offset >= end:
+		return *p.Ready + *p.Locked + *p.Delayed + *p.Blocked + *p.Dying, nil
 	}
-	moved := []RewoundPartition{}
-	for _, p := range partitions {
-		moved = append(moved, RewoundPartition{p.Partition, p.Start, at[p.Partition]})
-	}
-	if dryRun {
-		return moved, nil
-	}
-	if err := moveQueue(ctx, c, q, at); errors.Is(err, kerr.NonEmptyGroup) {
-		return nil, GroupError(q.Group, err, "")
-	} else if err != nil {
-		return nil, err
-	}
-	return moved, nil
+	err = eachRun(ctx, c, q, p, func(run queuewire.Run) (goOn bool, _ error) {
+		n += max(0, min(run.Last+1, offset)-run.First)
+		return run.Last+1 < offset, nil
+	})
+	return n, err
 }
 
 // withoutLeases returns an error if a worker that is no member of the group has a job of a partition.
@@ -246,26 +316,27 @@ func withoutLeases(ctx context.Context, c *Client, q Queue, p QueuePartition) er
 	})
 }
 
-// offsetsAt returns the offsets of a position in partitions of a topic, within their logs.
-func offsetsAt(ctx context.Context, c *Client, topic string, partitions []int32, to Position) (map[int32]int64, error) {
+// offsetsAt returns the offsets of a position in partitions of a topic, within their logs, and where these end.
+func offsetsAt(ctx context.Context, c *Client, topic string, partitions []int32, to Position) (at, endOf map[int32]int64, _ error) {
 	starts, ends, err := listLogs(ctx, c, []string{topic})
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	resolve, err := Resolve(ctx, c, []string{topic}, to, starts, ends)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	at := map[int32]int64{}
+	at, endOf = map[int32]int64{}, map[int32]int64{}
 	for _, p := range partitions {
 		offset, err := resolve(TopicPartition{topic, p})
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		if start, end := offsetOf(starts, topic, p), offsetOf(ends, topic, p); start != nil && end != nil {
-			offset = min(max(offset, *start), *end)
+		start, end := offsetOf(starts, topic, p), offsetOf(ends, topic, p)
+		if start == nil || end == nil {
+			return nil, nil, fmt.Errorf("partition %d of topic %s does not tell its offsets; try again", p, topic)
 		}
-		at[p] = offset
+		at[p], endOf[p] = min(max(offset, *start), *end), *end
 	}
-	return at, nil
+	return at, endOf, nil
 }

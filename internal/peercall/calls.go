@@ -63,6 +63,11 @@ const (
 	SyncPending Call                                    = 174 // SyncGroup for the node's groups that wait for it
 )
 
+// The calls for rewinds, redrives and dead letters, from feature level 8 on.
+const (
+	Replay LeaderCall[SpanRequest, Done] = 210 // a rewind that keeps the unfinished records
+)
+
 // Workers asks for a node's part of the register of workers.
 const Workers Call = 190
 
@@ -84,6 +89,7 @@ var names = [256]string{
 	Purge:               "purge",
 	Positions:           "positions",
 	Redrive:             "redrive",
+	Replay:              "replay",
 	EndTransaction:      "end transaction",
 	WriteMarkers:        "write markers",
 	AddToTransactions:   "add to transactions",

@@ -85,6 +85,16 @@ func (PurgeRequest) unpack(f frame) PurgeRequest {
 	return PurgeRequest{f.key, f.offset, f.number, f.millis == 1}
 }
 
+// SpanRequest names the records of a partition from First to Last.
+type SpanRequest struct {
+	Key
+	First, Last int64
+}
+
+func (q SpanRequest) pack() frame { return frame{key: q.Key, offset: q.First, number: q.Last} }
+
+func (SpanRequest) unpack(f frame) SpanRequest { return SpanRequest{f.key, f.offset, f.number} }
+
 // RedriveRequest has records delivered again.
 type RedriveRequest struct {
 	Key

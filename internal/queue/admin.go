@@ -118,6 +118,16 @@ func (s *Service) Redrive(ctx context.Context, k share.Key, first, last int64, d
 	return err
 }
 
+// Replay delivers the finished records from first to last to a group again. Unlike Rewind, it keeps all that
+// are not finished.
+func (s *Service) Replay(ctx context.Context, k share.Key, first, last int64) error {
+	if !s.HasEntries() {
+		return s.Redrive(ctx, k, first, last, 0)
+	}
+	_, err := peercall.Replay.Await(ctx, s.peers, peercall.SpanRequest{Key: peercall.Key(k), First: first, Last: last})
+	return err
+}
+
 // Rewind makes a group begin anew in several partitions. It returns an error or nil
 // for each. The group must have no members, and its coordinator must know the topics.
 func (s *Service) Rewind(ctx context.Context, keys []share.Key, offset func(i int) int64) []error {
@@ -223,6 +233,15 @@ func (s *Service) answerRedrive(ctx context.Context, req peercall.RedriveRequest
 		a.Failure, err = peercall.Failure(err), nil
 	}
 	return a, err
+}
+
+func (s *Service) answerReplay(ctx context.Context, req peercall.SpanRequest, r node.Replica) (peercall.Done, error) {
+	defer s.Retention.hold(replication.GroupID{Topic: req.Topic, Partition: req.Partition}, req.First)()
+	p, err := s.open(ctx, share.Key(req.Key), r)
+	if p != nil {
+		err = p.Replay(ctx, max(req.First, r.LogStartOffset()), req.Last)
+	}
+	return peercall.Done{}, err
 }
 
 func (s *Service) answerView(ctx context.Context, req peercall.ViewRequest, r node.Replica) (peercall.ViewAnswer, error) {

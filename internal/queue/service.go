@@ -125,6 +125,7 @@ func New(cfg Config) *Service {
 	peercall.View.Handle(s.peers, waiting(s, s.answerView))
 	peercall.Purge.Handle(s.peers, waiting(s, s.answerPurge))
 	peercall.Redrive.Handle(s.peers, waiting(s, s.answerRedrive))
+	peercall.Replay.Handle(s.peers, waiting(s, s.answerReplay))
 	peercall.EndTransaction.Handle(s.peers, waiting(s, s.answerEndTransaction))
 	peercall.Publish.Handle(s.peers, s.answerPublish)
 	registerShareMetrics(cfg.Registerer, s)

@@ -103,6 +103,7 @@ const (
 	tagGiveUp    = 10000
 	tagBringBack = 10001
 	tagHold      = 10002 // milliseconds
+	tagReplay    = 10003
 )
 
 // GiveUp changes what an AlterShareGroupOffsets request does to a partition. Instead of resetting
@@ -126,6 +127,13 @@ func BringBackLater(partition *kmsg.Tags, last int64, d time.Duration) {
 	partition.Set(tagHold, duration(d))
 }
 
+// Replay is like BringBack, for a rewind: the records may expire, and duplicates among them are skipped. A
+// broker that does not know the field does BringBack.
+func Replay(partition *kmsg.Tags, last int64) {
+	BringBack(partition, last)
+	partition.Set(tagReplay, binary.BigEndian.AppendUint64(nil, uint64(last)))
+}
+
 // Holds returns the delay that BringBackLater has set. ok is false if it exceeds MaxDelay.
 func Holds(partition *kmsg.Tags) (d time.Duration, ok bool) {
 	ms := uint64(0)
@@ -145,9 +153,10 @@ const (
 	BeginAnew Change = iota // Kafka's meaning: the group starts again at StartOffset
 	GivesUp
 	BringsBack
+	Replays
 )
 
-// ChangeOf reads what GiveUp or BringBack has set.
+// ChangeOf reads what one of the functions above has set. The highest tag counts.
 func ChangeOf(partition *kmsg.Tags) (how Change, last int64) {
 	partition.Each(func(tag uint32, value []byte) {
 		switch {
@@ -157,6 +166,8 @@ func ChangeOf(partition *kmsg.Tags) (how Change, last int64) {
 			how = GivesUp
 		case tag == tagBringBack:
 			how = BringsBack
+		case tag == tagReplay:
+			how = Replays
 		default: // another tag, such as tagHold
 			return
 		}

@@ -41,5 +41,5 @@
 //   - Its delivery count only grows, except when a member returns a record unstarted.
 //   - Without order by key, a record that keeps failing neither stops the others nor starves (behind.go).
 //   - Start only grows, and records below it never come again, unless somebody brings them back
-//     ([Partition.BringBack]).
+//     ([Partition.BringBack], [Partition.Replay]).
 package share

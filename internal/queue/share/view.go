@@ -116,8 +116,17 @@ func (p *Partition) Discard(now time.Time, first, last int64, token any) (done b
 // of their own. A hold of 0 also ends the delay of records in the range that were never delivered.
 // Written returns the token as for Acknowledge.
 func (p *Partition) BringBack(now time.Time, first, last int64, hold time.Duration, token any) (done bool) {
+	return p.reopen(now, span{first, last}, broughtBack, hold, token)
+}
+
+// Replay is BringBack for a rewind. The records are like new ones, so they may expire or be duplicates.
+func (p *Partition) Replay(now time.Time, first, last int64, token any) (done bool) {
+	return p.reopen(now, span{first, last}, NoCause, 0, token)
+}
+
+func (p *Partition) reopen(now time.Time, s span, cause Cause, hold time.Duration, token any) (done bool) {
 	p.Tick(now)
-	first, last = max(first, p.logStart), min(last, p.end-1)
+	first, last := max(s.first, p.logStart), min(s.last, p.end-1)
 	if first > last {
 		return true
 	}
@@ -131,8 +140,8 @@ func (p *Partition) BringBack(now time.Time, first, last int64, hold time.Durati
 		r := p.at(offset)
 		end := min(r.last, last)
 		if r.status.finished() {
-			p.change(offset, end, func(r *run) { r.status, r.cause, r.notBefore = Available, broughtBack, p.heldFor(hold) })
-		} else if hold == 0 && r.held() && r.deliveries == 0 {
+			p.change(offset, end, func(r *run) { r.status, r.cause, r.notBefore = Available, cause, p.heldFor(hold) })
+		} else if cause == broughtBack && hold == 0 && r.held() && r.deliveries == 0 {
 			p.change(offset, end, func(r *run) { r.notBefore = 0 })
 		}
 		offset = end + 1

@@ -187,6 +187,15 @@ func (p *Partition) BringBack(ctx context.Context, first, last int64, hold time.
 	return cmp.Or(err, refused)
 }
 
+// Replay makes the finished records from first to last available again, as a rewind does
+// (share.Partition.Replay). It returns when that is stored.
+func (p *Partition) Replay(ctx context.Context, first, last int64) error {
+	return p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
+		p.mu.claims.to = min(p.mu.claims.to, first) // the duplicates among them must be found again
+		return s.Replay(p.hub.now(), first, last, token)
+	})
+}
+
 // errUnconfirmed refuses to bring back a record whose dead letter may be written but is not
 // confirmed yet. The redrive would remove the dead letter, the confirmation would then finish the
 // record, and the job would be lost.

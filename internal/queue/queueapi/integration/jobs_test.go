@@ -96,13 +96,13 @@ func TestRewindWaitsForLeases(t *testing.T) {
 	must(t, err)
 	jobs, err := s.Queues.Take(t.Context(), anybody, q, queueapi.Take{Max: 1, Wait: queueapi.MaxWait, Visibility: time.Hour})
 	must(t, err)
-	earliest := admin.Position{Kind: admin.AtBeginning}
-	if _, err := admin.RewindQueue(t.Context(), client, q, earliest, false); err == nil {
+	rewind := admin.Rewind{Queue: q, To: admin.Position{Kind: admin.AtBeginning}}
+	if _, err := rewind.Run(t.Context(), client); err == nil {
 		t.Error("the rewind has taken a job from its worker")
 	}
 	errs, err := s.Queues.Settle(t.Context(), anybody, q, []string{jobs[0].Receipt}, queueapi.Outcome{Verdict: queueapi.Ack})
 	must(t, errors.Join(append(errs, err)...))
-	_, err = admin.RewindQueue(t.Context(), client, q, earliest, false)
+	_, err = rewind.Run(t.Context(), client)
 	must(t, err)
 }
 

@@ -45,7 +45,7 @@ func (c *conn) alterShareGroupOffsets(ctx context.Context, req *kmsg.AlterShareG
 			return refuse(kerr.CoordinatorNotAvailable)
 		}
 	}
-	change := group.ShareStates{Group: req.GroupID}
+	change, rights := group.ShareStates{Group: req.GroupID}, c.access()
 	var keys []share.Key
 	var offsets []int64
 	var places []place
@@ -59,21 +59,28 @@ func (c *conn) alterShareGroupOffsets(ctx context.Context, req *kmsg.AlterShareG
 		if t != nil {
 			out.TopicID = t.ID
 		}
-		begins := false
+		begins, foreign := false, rights.foreignDeadLetters(queuewire.Queue{Topic: asked.Topic, Group: req.GroupID})
 		for j, p := range asked.Partitions {
 			out.Partitions[j].Partition = p.Partition
+			how, last := queuewire.ChangeOf(&p.UnknownTags)
 			wrong := errors.Join(err, host.CheckPartition(t, p.Partition))
 			if wrong == nil && p.StartOffset < 0 {
 				wrong = protocol.Errorf(kerr.InvalidRequest, "a group cannot begin at offset %d", p.StartOffset)
+			} else if wrong == nil && how == queuewire.BeginAnew && len(foreign) > 0 {
+				wrong = rights.refuseDeadLetters(asked.Topic, foreign[0], (*access).refuse)
 			}
 			if wrong != nil {
 				c.shareAltered(&out.Partitions[j], wrong)
 				continue
 			}
 			k := share.Key{Group: req.GroupID, Topic: t.ID, Partition: p.Partition}
-			if how, _ := queuewire.ChangeOf(&p.UnknownTags); how != queuewire.BeginAnew {
+			if how != queuewire.BeginAnew {
 				running.Go(func() {
-					c.shareAltered(&out.Partitions[j], c.srv.changeRecords(ctx, k, &p))
+					err := rights.checkDeadLetters(ctx, k, p.StartOffset, last, foreign)
+					if err == nil {
+						err = c.srv.changeRecords(ctx, k, &p)
+					}
+					c.shareAltered(&out.Partitions[j], err)
 				})
 				continue
 			}

@@ -54,7 +54,7 @@ var needs = map[int16][]need{
 	35: {onCluster(acl.Describe)},
 	36: nothing, // SaslAuthenticate
 	37: {onEach("Topics", acl.Alter, acl.Topic)},
-	42: {onEach("Groups", acl.Delete, acl.Group)},
+	42: {onEach("Groups", acl.Delete, acl.Group), typed(ofDeadLetters, deleteGroupsNeeds)},
 	43: {onCluster(acl.Alter)},
 	44: {onConfigs(acl.AlterConfigs), byHandler("to name a dead-letter topic, WRITE it and READ the group's topics")},
 	45: {onCluster(acl.Alter)},
@@ -82,9 +82,11 @@ var needs = map[int16][]need{
 	78: {byHandler("READ group; READ topic")},
 	79: {onOne("GroupID", acl.Read, acl.Group), onEach("Topics", acl.Read, acl.Topic), byHandler("WRITE transactional id, to acknowledge in a transaction")},
 	90: {typed("DESCRIBE group; DESCRIBE topic", describeShareOffsetsNeeds)},
-	91: {onOne("GroupID", acl.Read, acl.Group), typed("with "+configs.PurgeRequiresDelete+", DELETE group", purgeNeeds), onEach("Topics", acl.Read, acl.Topic)},
-	92: {onOne("GroupID", acl.Delete, acl.Group), onEach("Topics", acl.Read, acl.Topic)},
+	91: {onOne("GroupID", acl.Read, acl.Group), typed("with "+configs.PurgeRequiresDelete+", DELETE group", purgeNeeds), onEach("Topics", acl.Read, acl.Topic), byHandler(ofDeadLetters)},
+	92: {onOne("GroupID", acl.Delete, acl.Group), onEach("Topics", acl.Read, acl.Topic), typed(ofDeadLetters, deleteShareOffsetsNeeds)},
 }
+
+const ofDeadLetters = "for dead letters, the right to purge their queues"
 
 // gatewayNeeds has the rights for those calls of gateways that are no requests of Kafka's protocol.
 // They are those of the keys in the comments. A purge or a redrive always needs the right to delete
@@ -111,6 +113,7 @@ var gatewayNeeds = [...][]struct {
 	queue.OpDescribeConfigs:      {{acl.DescribeConfigs, acl.Group}},             // 32
 	queue.OpDescribeTopicConfigs: {{acl.DescribeConfigs, acl.Topic}},             // 32
 	queue.OpBegin:                {{acl.Read, acl.Group}, {acl.Read, acl.Topic}}, // 91, with its right to delete
+	queue.OpPurge:                {{acl.Read, acl.Group}, {acl.Read, acl.Topic}}, // 91, likewise
 	queue.OpAlterCluster:         {{acl.Alter, acl.Cluster}},                     // 30
 	queue.OpConfigureCluster:     {{acl.AlterConfigs, acl.Cluster}},              // 49
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/auth/quota"
 	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // Gate returns logins, rights and quotas for Fanfold's other protocols. Other programs cannot call it.
@@ -52,7 +53,7 @@ func (g *gate) May(c queue.Caller, op queue.Operation, topic, group string) bool
 }
 
 // decide returns nil, or what refuse returns for the first right that is missing.
-func (g *gate) decide(c queue.Caller, op queue.Operation, topic, group string, refuse func(*access, acl.Operation, acl.ResourceType, string) error) error {
+func (g *gate) decide(c queue.Caller, op queue.Operation, topic, group string, refuse refuser) error {
 	if err := g.Revoked(c); err != nil {
 		return err
 	}
@@ -64,7 +65,7 @@ func (g *gate) decide(c queue.Caller, op queue.Operation, topic, group string, r
 		return nil
 	}
 	rights := gatewayNeeds[op]
-	if op == queue.OpBegin && g.srv.node.Configs().PurgeRequiresDelete() {
+	if (op == queue.OpBegin || op == queue.OpPurge) && g.srv.node.Configs().PurgeRequiresDelete() {
 		rights = slices.Concat(rights, gatewayNeeds[queue.OpDiscard])
 	}
 	for _, need := range rights {
@@ -79,6 +80,9 @@ func (g *gate) decide(c queue.Caller, op queue.Operation, topic, group string, r
 		if !a.may(need.op, need.kind, name) {
 			return refuse(&a, need.op, need.kind, name)
 		}
+	}
+	if op == queue.OpDiscard || op == queue.OpPurge {
+		return a.checkAllDeadLetters(queuewire.Queue{Topic: topic, Group: group}, refuse)
 	}
 	return nil
 }

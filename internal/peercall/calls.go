@@ -65,7 +65,8 @@ const (
 
 // The calls for rewinds, redrives and dead letters, from feature level 8 on.
 const (
-	Replay LeaderCall[SpanRequest, Done] = 210 // a rewind that keeps the unfinished records
+	Replay            LeaderCall[SpanRequest, Done]         = 210 // a rewind that keeps the unfinished records
+	DeadLetterSources LeaderCall[SpanRequest, ResultAnswer] = 211 // the queues whose dead letters are among some records
 )
 
 // Workers asks for a node's part of the register of workers.
@@ -90,6 +91,7 @@ var names = [256]string{
 	Positions:           "positions",
 	Redrive:             "redrive",
 	Replay:              "replay",
+	DeadLetterSources:   "dead letter sources",
 	EndTransaction:      "end transaction",
 	WriteMarkers:        "write markers",
 	AddToTransactions:   "add to transactions",

@@ -55,6 +55,7 @@ const (
 	OpDescribeConfigs // of a group
 	OpDescribeTopicConfigs
 	OpBegin // set where a group begins
+	OpPurge // as Kafka's clients do it; gateways also need OpDiscard
 
 	// These are only asked to hide buttons.
 	OpAlterCluster

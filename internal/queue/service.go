@@ -126,6 +126,7 @@ func New(cfg Config) *Service {
 	peercall.Purge.Handle(s.peers, waiting(s, s.answerPurge))
 	peercall.Redrive.Handle(s.peers, waiting(s, s.answerRedrive))
 	peercall.Replay.Handle(s.peers, waiting(s, s.answerReplay))
+	peercall.DeadLetterSources.Handle(s.peers, waiting(s, s.answerDeadLetterSources))
 	peercall.EndTransaction.Handle(s.peers, waiting(s, s.answerEndTransaction))
 	peercall.Publish.Handle(s.peers, s.answerPublish)
 	registerShareMetrics(cfg.Registerer, s)

@@ -179,12 +179,21 @@ func OwnDeadTopic(configs map[string]string) string {
 
 // GetsDeadLetters reports whether a topic is the dead-letter topic of some queue.
 func GetsDeadLetters(image *cluster.Image, topic string) bool {
-	for q := range image.QueuesWithTarget(topic) {
-		if OwnDeadTopic(q.Configs) != "" {
-			return true
-		}
+	for range DeadLetterSources(image, topic) {
+		return true
 	}
 	return false
+}
+
+// DeadLetterSources walks the queues that have a topic as their dead-letter topic.
+func DeadLetterSources(image *cluster.Image, topic string) iter.Seq[queuewire.Queue] {
+	return func(yield func(queuewire.Queue) bool) {
+		for q := range image.QueuesWithTarget(topic) {
+			if OwnDeadTopic(q.Configs) != "" && !yield(queuewire.Queue(q.QueueKey)) {
+				return
+			}
+		}
+	}
 }
 
 // KeepsDeadLetters reports whether a queue with these configs has no delivery limit although it does not say so.

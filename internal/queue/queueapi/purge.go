@@ -25,7 +25,7 @@ func (s *Service) purge(ctx context.Context, c Caller, p queuewire.Purge, needs 
 	}
 	defer end()
 	if needs = append(needs, Need{OpCount, p.Queue}); !p.DryRun {
-		needs = append(needs, Need{queue.OpBegin, p.Queue})
+		needs = append(needs, Need{queue.OpPurge, p.Queue})
 	}
 	if err := s.Allow(c, needs...); err != nil {
 		return none, err

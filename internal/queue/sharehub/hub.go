@@ -78,6 +78,7 @@ type Hub struct {
 	step            atomic.Int64  // by how much StepClock has moved the wall clock
 	changed         chan struct{} // see Changed
 	deadLetterSlots chan struct{} // a semaphore that limits how many partitions write dead letters at a time
+	inspections     chan struct{} // has an entry for each call of inspect that reads
 
 	mu struct {
 		sync.Mutex
@@ -92,7 +93,7 @@ type Hub struct {
 
 // New makes a Hub. Close it at the end.
 func New(cfg Config) *Hub {
-	h := &Hub{cfg: cfg, deadLetterSlots: make(chan struct{}, mostDeadLetterWriters), changed: make(chan struct{}, 1)}
+	h := &Hub{cfg: cfg, deadLetterSlots: make(chan struct{}, mostDeadLetterWriters), inspections: make(chan struct{}, mostInspections), changed: make(chan struct{}, 1)}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.mu.partitions = map[share.Key]*Partition{}
 	h.mu.byGroup = map[string][]share.Key{}

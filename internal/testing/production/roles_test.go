@@ -2,13 +2,18 @@
 
 package production
 
+// killIn has a group reject a job, and waits until the dead-letter topic has so many dead letters.
+func killIn(group string, deadLetters int) step {
+	return asAdmin(
+		api("POST /v1/queues/@/take?wait=30s&group="+group, "", `"receipt":"(?P<receipt>[^"]+)"`),
+		api("POST /v1/queues/@/reject?group="+group, `{"receipts":["{receipt}"]}`),
+		ready("dlq.@", deadLetters), soon(api("GET /v1/queues/@?group="+group, "", `"dying":0`)))
+}
+
 // operate uses every verb that the manual promises to an operator, on the queue of a group.
 func operate(group string) step {
 	q, path := " @ --group "+group, "@?group="+group
-	kill := asAdmin(
-		api("POST /v1/queues/@/take?wait=30s&group="+group, "", `"receipt":"(?P<receipt>[^"]+)"`),
-		api("POST /v1/queues/@/reject?group="+group, `{"receipts":["{receipt}"]}`),
-		ready("dlq.@", 1), soon(api("GET /v1/queues/"+path, "", `"dying":0`)))
+	kill := killIn(group, 1)
 	return all(
 		command("queue create -p 1"+q), spread, command("queue create --max-deliveries 7"+q), spread, asAdmin(publish), ready(path, 1),
 		command("queue list", "@ +"+group+" +1 "), command("queue advise"+q, `\(share\)`), command("queue peek"+q, job),
@@ -38,6 +43,10 @@ var roleRows = []row{
 	}},
 	{"operator (command line)", "--operator @", nil, steps{operate("@")}},
 	{"operator (group)", "--operator @ --group @-g", nil, steps{operate("@-g")}},
+	{"operator (dead letters of another group)", "--operator @ --group @-g", all(deadJob, command("queue create @ --group @-g"), spread), steps{
+		fails(command("queue purge dlq.@ --yes"), "may not purge"), fails(command("queue purge dlq.@ --partition 0 --offset 0 --yes"), "may not purge"),
+		killIn("@-g", 2), command("queue purge @ --group @-g --dead-letters --yes", "1 job"), ready("dlq.@", 1), dead(1),
+	}},
 	{"operator (prefix)", "--operator @*", nil, steps{command("queue create @-a -p 1"), ready("@-a", 0), ready("dlq.@-a", 0)}},
 	{"operator (HTTP)", "--operator @", nil, steps{balanced(
 		queue, wholeQueue, addJob, killJob,

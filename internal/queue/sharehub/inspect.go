@@ -1,0 +1,67 @@
+package sharehub
+
+import (
+	"context"
+	"slices"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// mostInspections is how many calls of inspect read at a time. Each holds a batch in memory.
+const mostInspections = 4
+
+// inspect calls visit with what a log has at each offset from first to last, until visit returns false.
+func (h *Hub) inspect(ctx context.Context, l Log, first, last int64, visit func(*sourceRecord) (more bool)) error {
+	select {
+	case h.inspections <- struct{}{}:
+		defer func() { <-h.inspections }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	var reader recordReader
+	defer reader.close()
+	for offset := first; offset <= last && ctx.Err() == nil; offset++ {
+		r, err := reader.record(l, offset)
+		if err != nil || !visit(&r) {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// Sources are the queues from which some dead letters say that they come.
+type Sources struct {
+	Queues []queuewire.Queue `json:"queues"`
+	Any    bool              `json:"any"` // there may be others: some records are not written yet, or the list would be too long
+}
+
+// mostSourceBytes limits the names in Sources, because any client can write these headers.
+const mostSourceBytes = 16 << 10
+
+// DeadLetterSources reads the records of a log from first to last.
+func (h *Hub) DeadLetterSources(ctx context.Context, l Log, first, last int64) (s Sources, _ error) {
+	if last >= l.HighWatermark() {
+		return Sources{Any: true}, nil
+	}
+	size := 0
+	err := h.inspect(ctx, l, max(first, l.LogStartOffset()), last, func(r *sourceRecord) (more bool) {
+		var q queuewire.Queue
+		for _, header := range r.Headers {
+			switch string(header.Key) {
+			case queuewire.DeadTopic:
+				q.Topic = string(header.Value)
+			case queuewire.DeadGroup:
+				q.Group = string(header.Value)
+			}
+		}
+		if slices.Contains(s.Queues, q) {
+			return true
+		}
+		size += len(q.Topic) + len(q.Group)
+		if s.Any = size > mostSourceBytes; !s.Any {
+			s.Queues = append(s.Queues, q)
+		}
+		return !s.Any
+	})
+	return s, err
+}

@@ -138,6 +138,8 @@ func (s *Server) changeRecords(ctx context.Context, k share.Key, p *kmsg.AlterSh
 		return s.queues.Purge(ctx, k, p.StartOffset, last)
 	case queuewire.Replays:
 		return s.queues.Replay(ctx, k, p.StartOffset, last)
+	case queuewire.MovesAhead:
+		return s.queues.MoveAhead(ctx, k, p.StartOffset, last)
 	default:
 	}
 	delay, ok := queuewire.Holds(&p.UnknownTags)

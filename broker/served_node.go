@@ -128,3 +128,8 @@ func (n *servedNode) SetRetainer(r node.Retainer) {
 		own.SetRetainer(r)
 	}
 }
+
+func (n *servedNode) Compacting(topic [16]byte, partition int32) bool {
+	own, ok := n.Core.(interface{ Compacting([16]byte, int32) bool })
+	return ok && own.Compacting(topic, partition)
+}

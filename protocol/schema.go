@@ -150,7 +150,7 @@ var requestSchemas = []requestSchema{
 	{90, 0, 1, 0, "DescribeShareGroupOffsets", `groups:[group_id:string topics:[name:string partitions:[int32]]
 		#10000:from_offset:int64 #10001:max_runs:int32 #10002:partial:int8 #10010:advise:int8]`},
 	{91, 0, 0, 0, "AlterShareGroupOffsets", `group_id:string topics:[name:string partitions:[index:int32 start_offset:int64
-		#10000:give_up_to:int64 #10001:bring_back_to:int64 #10002:hold_ms:int64 #10003:replay_to:int64]]`},
+		#10000:give_up_to:int64 #10001:bring_back_to:int64 #10002:hold_ms:int64 #10003:replay_to:int64 #10004:move_ahead_to:int64]]`},
 	{92, 0, 0, 0, "DeleteShareGroupOffsets", `group_id:string topics:[name:string]`},
 }
 

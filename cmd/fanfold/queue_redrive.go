@@ -25,10 +25,10 @@ what that was.
 It takes the dead letters that are there when it begins. A job that fails again stays
 a dead letter until the next redrive.
 
-A dead letter whose record the topic does not have any more stays where it is, since
-its copy is all that is left: after retention or compaction, or if the topic was
-created again or restored. With --republish the copy is published as a new job, which
-all groups of the topic get.
+If the topic does not have a job's record any more, the copy in its dead letter is
+published as a new job. That needs --republish if other groups read the topic, because
+they get the copy too, and if the topic is compacted or was created again. Without the
+flag such a dead letter stays where it is.
 
 Ended in the middle, or after a crash, redrive goes on where it was when it is run
 again. No job is lost. None is done twice either, if that is within 10 minutes: up
@@ -43,6 +43,7 @@ to 100 jobs of the last moment are held back for that long.`,
 	queue := addQueueGroup(a, cmd)
 	cmd.Flags().StringVar(&r.Reason, "reason", "", "keep dead letters whose reason holds this `text`")
 	cmd.Flags().StringVar(&key, "key", "", "keep dead letters with this `key`")
+	cmd.Flags().StringVar(&r.From, "from", "", "`queue` to take them from, if AMQP routes them to several")
 	cmd.Flags().IntVarP(&r.Most, "count", "n", 0, "`number` of jobs at most (default: all)")
 	cmd.Flags().Float64Var(&r.Rate, "rate", 0, "`number` of jobs a second (default: as fast as it goes)")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")

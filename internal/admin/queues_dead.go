@@ -104,12 +104,8 @@ func (l *deadLetter) isOf(r *kgo.Record) bool {
 	return copied || !r.Timestamp.After(l.record.Timestamp)
 }
 
-// splitDeadLetters returns the dead letters whose records the queue's topic still has, and the others.
-func splitDeadLetters(ctx context.Context, c *Client, q Queue, deadLetters []deadLetter) (present, lost []deadLetter, err error) {
-	topic, err := topicDetail(ctx, c, q.Topic)
-	if err != nil {
-		return nil, nil, err
-	}
+// splitDeadLetters returns the dead letters whose records their queue's topic still has, and the others.
+func splitDeadLetters(ctx context.Context, c *Client, topic kadm.TopicDetail, deadLetters []deadLetter) (present, lost []deadLetter, err error) {
 	var reader partitionReader
 	for _, l := range deadLetters {
 		_, there := topic.Partitions[l.partition]
@@ -136,17 +132,12 @@ func splitDeadLetters(ctx context.Context, c *Client, q Queue, deadLetters []dea
 	return present, lost, nil
 }
 
-// readDeadLetters reads the dead letters of a queue that nobody has finished with: of each
+// readDeadLetters reads the dead letters of a queue in a topic that nobody has finished with: of each
 // partition the first ones for which keep returns true, at most so many.
-func readDeadLetters(ctx context.Context, c *Client, q Queue, most int, keep func(*deadLetter) bool) ([]deadLetter, error) {
-	configs, err := queueConfigs(ctx, c, q)
-	name := configs.deadTopic()
-	if err != nil || name == "" {
-		return nil, err
-	}
+func readDeadLetters(ctx context.Context, c *Client, q Queue, topic string, most int, keep func(*deadLetter) bool) ([]deadLetter, error) {
 	var all []deadLetter
 	found := map[int32]int{}
-	err = eachDeadRecord(ctx, c, name, func(r *kgo.Record, state queuewire.State) (goOn bool) {
+	err := eachDeadRecord(ctx, c, topic, func(r *kgo.Record, state queuewire.State) (goOn bool) {
 		l, ok := deadLetterOf(r, q)
 		if l.state = state; ok && keep(&l) {
 			all = append(all, l)
@@ -242,55 +233,86 @@ func (s *QueueState) countOwnDead(ctx context.Context, c *Client) {
 // PurgeDeadLetters gives up the dead letters of one queue. Those of other queues in the same topic
 // stay, and so do those that somebody works on.
 func PurgeDeadLetters(ctx context.Context, c *Client, q Queue, dryRun bool) (*PurgedQueue, error) {
-	deadLetters, err := deadQueue(ctx, c, q)
+	holders, err := deadQueues(ctx, c, q)
 	if err != nil {
 		return nil, err
 	}
-	purged := &PurgedQueue{Topic: q.Topic, Group: q.Group, Result: "purged"}
-	var spans []OffsetSpan
-	err = eachDeadRecord(ctx, c, deadLetters.Topic, func(r *kgo.Record, state queuewire.State) (goOn bool) {
-		if _, ok := deadLetterOf(r, q); ok && state == queuewire.Locked {
-			purged.Locked++
-		} else if ok {
-			purged.Jobs, spans = purged.Jobs+1, withOffset(spans, r.Partition, r.Offset)
+	purged := PurgedQueueOf(queuewire.Purge{Queue: q, DryRun: dryRun}, queuewire.Purged{})
+	for _, holder := range holders {
+		var spans []OffsetSpan
+		err := eachDeadRecord(ctx, c, holder.Topic, func(r *kgo.Record, state queuewire.State) (goOn bool) {
+			if _, ok := deadLetterOf(r, q); ok && state == queuewire.Locked {
+				purged.Locked++
+			} else if ok {
+				purged.Jobs, spans = purged.Jobs+1, withOffset(spans, r.Partition, r.Offset)
+			}
+			return true
+		})
+		if err != nil {
+			return nil, err
+		} else if dryRun {
+			continue
 		}
-		return true
-	})
-	if err != nil {
-		return nil, err
-	}
-	if dryRun {
-		purged.Result = "would be purged"
-		return purged, nil
-	}
-	for step := range slices.Chunk(spans, redriveStep) {
-		if failures, err := ChangeRecords(ctx, c, deadLetters, step, queuewire.GiveUp); err != nil || len(failures) > 0 {
-			return nil, errors.Join(err, errors.Join(failures...))
+		for step := range slices.Chunk(spans, redriveStep) {
+			if err := changeAll(ctx, c, holder, step, queuewire.GiveUp); err != nil {
+				return nil, err
+			}
 		}
 	}
 	return purged, nil
 }
 
-// deadQueue returns the queue that has the dead letters of q, and knows which of them are finished.
-func deadQueue(ctx context.Context, c *Client, q Queue) (Queue, error) {
+// deadTopics returns the topics that get the dead letters of a queue. There can be several if AMQP routes them, and
+// then router is the name by which it does. The brokers say which they are: headers could claim anything.
+func deadTopics(ctx context.Context, c *Client, q Queue) (topics []string, router string, _ error) {
 	configs, err := queueConfigs(ctx, c, q)
-	if err != nil {
-		return Queue{}, err
+	if name := configs.deadTopic(); err == nil && name != "" {
+		return []string{name}, "", nil
+	} else if err != nil || configs.router() == "" {
+		return nil, "", err
 	}
-	name := configs.deadTopic()
-	if name == "" {
-		if to := configs.router(); to != "" {
-			return Queue{}, fmt.Errorf("%s keeps no dead letters: AMQP routes them to %s; take them from the queues there", q, to)
+	a, err := c.call(ctx, q, queuewire.Call{Describe: &queuewire.Describe{Queue: q, RoutedTo: true}})
+	if a != nil {
+		topics = a.Described.RoutedTo
+	}
+	return topics, configs.router(), err
+}
+
+// deadQueues returns the queues that have the dead letters of q, and know which of them are finished.
+func deadQueues(ctx context.Context, c *Client, q Queue) (holders []Queue, _ error) {
+	topics, router, err := deadTopics(ctx, c, q)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(topics) == 0 && router != "":
+		return nil, fmt.Errorf("%s keeps no dead letters: AMQP routes them to %s, and the brokers name no queue there that you may describe", q, router)
+	case len(topics) == 0:
+		return nil, fmt.Errorf("%s keeps no dead letters", q)
+	}
+	for _, name := range topics {
+		partitions, err := findDeadQueue(ctx, c, name, false)
+		if err != nil {
+			return nil, err
 		}
-		return Queue{}, fmt.Errorf("%s keeps no dead letters", q)
+		if len(partitions) == 0 {
+			return nil, hinted(fmt.Errorf("it is not known which dead letters in %s are new; have that noted from now on", name),
+				" with: fanfold queue create "+q.Args(), " by creating the queue again")
+		}
+		holders = append(holders, Queue{Topic: name, Group: name})
 	}
-	partitions, err := findDeadQueue(ctx, c, name, false)
+	return holders, nil
+}
+
+// deadQueue returns the one of deadQueues that has the topic from. from may be empty if there is only one.
+func deadQueue(ctx context.Context, c *Client, q Queue, from string) (Queue, error) {
+	holders, err := deadQueues(ctx, c, q)
 	if err != nil {
 		return Queue{}, err
 	}
-	if len(partitions) == 0 {
-		return Queue{}, hinted(fmt.Errorf("it is not known which dead letters in %s are new; have that noted from now on", name),
-			" with: fanfold queue create "+q.Args(), " by creating the queue again")
+	for _, holder := range holders {
+		if holder.Topic == from || from == "" && len(holders) == 1 {
+			return holder, nil
+		}
 	}
-	return Queue{Topic: name, Group: name}, nil
+	return Queue{}, hinted(fmt.Errorf("the dead letters of %s are in: %s; choose one of these queues", q, joinQueues(holders, Queue.Args)), " with --from", " with the parameter from")
 }

@@ -179,7 +179,7 @@ func (j Jobs) holder(ctx context.Context, c *Client) (Queue, []QueuePartition, e
 // deadQueue returns the queue that has the dead letters, and knows which of them are finished.
 func (j Jobs) deadQueue(ctx context.Context, c *Client) (Queue, error) {
 	if j.DeadIn == "" {
-		return deadQueue(ctx, c, j.Queue)
+		return deadQueue(ctx, c, j.Queue, "")
 	}
 	holder, _, err := j.holder(ctx, c)
 	return holder, err
@@ -380,13 +380,17 @@ func (j Jobs) Redrive(ctx context.Context, c *Client, republish bool, progress f
 	if err != nil {
 		return ChangedJobs{}, err
 	}
-	r := Redrive{Queue: j.Queue, Republish: republish}
+	d, err := beginRedrive(ctx, c, j.Queue, deadLetters, republish)
+	if err != nil {
+		return ChangedJobs{}, err
+	}
+	defer d.close()
 	return j.change(ctx, c, redriveStep, progress, func(jobs []Job, changed *ChangedJobs) error {
 		step := make([]deadLetter, len(jobs))
 		for i := range jobs {
 			step[i] = jobs[i].letter
 		}
-		back, gone, err := r.bringBack(ctx, c, deadLetters, step)
+		back, gone, err := d.bringBack(ctx, step)
 		changed.Done, changed.Gone = changed.Done+int64(back), changed.Gone+int64(gone)
 		return err
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
@@ -58,16 +59,36 @@ func PeekRecords(ctx context.Context, c *Client, q Queue, states []string, most 
 	}
 	notePriorities(records, partitions)
 	if slices.Contains(states, DeadState) {
-		deadLetters, err := readDeadLetters(ctx, c, q, most, func(*deadLetter) bool { return true })
+		dead, err := peekDead(ctx, c, q, most, len(states) > 1)
 		if err != nil {
 			return nil, err
 		}
-		for _, l := range deadLetters {
-			records = append(records, l.queued())
-		}
+		records = append(records, dead...)
 	}
 	slices.SortStableFunc(records, func(x, y QueuedRecord) int { return int(min(max(x.Timestamp-y.Timestamp, -1), 1)) })
 	return records[:min(len(records), most)], nil
+}
+
+// peekDead reads the first dead letters of a queue. With optional, it skips the queues of AMQP that the user may not read.
+func peekDead(ctx context.Context, c *Client, q Queue, most int, optional bool) (records []QueuedRecord, _ error) {
+	topics, router, err := deadTopics(ctx, c, q)
+	if err != nil {
+		return nil, err
+	}
+	if optional && router != "" {
+		unreadable := topicsWithout(ctx, c, kmsg.ACLOperationRead, topics...)
+		topics = slices.DeleteFunc(topics, func(topic string) bool { return unreadable[topic] })
+	}
+	for _, topic := range topics {
+		deadLetters, err := readDeadLetters(ctx, c, q, topic, most, func(*deadLetter) bool { return true })
+		if err != nil {
+			return nil, err
+		}
+		for i := range deadLetters {
+			records = append(records, deadLetters[i].queued())
+		}
+	}
+	return records, nil
 }
 
 // notePriorities says of ready records that others with a higher priority come first.

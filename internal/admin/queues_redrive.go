@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/internal/wait"
 )
@@ -26,8 +27,9 @@ type Redrive struct {
 	Most   int     // letters
 	Rate   float64 // letters a second; 0: as fast as it goes
 	DryRun bool
-	// Republish publishes the copies of records that the topic does not have any more. All groups
-	// of the topic get them.
+	From   string // the queue to take them from, if AMQP routes them to several
+	// Republish publishes the copies of records that the topic does not have any more, even if that affects
+	// other groups of the topic: they get them too.
 	Republish bool
 	// done is told after each step.
 	Done func(redriven int)
@@ -38,10 +40,11 @@ type RedrivenQueue struct {
 	Topic     string `json:"topic"`
 	Group     string `json:"group"`
 	DeadTopic string `json:"dead_letter_topic"`
-	Result    string `json:"result"`   // redriven, or would be redriven
-	Jobs      int    `json:"jobs"`     // that were, or would be
-	Gone      int    `json:"gone"`     // whose records the topic does not have any more: their dead letters stay
-	Complete  bool   `json:"complete"` // false: there may be more
+	Result    string `json:"result"`         // redriven, or would be redriven
+	Jobs      int    `json:"jobs"`           // that were, or would be
+	Gone      int    `json:"gone"`           // whose records the topic does not have any more: their dead letters stay
+	Complete  bool   `json:"complete"`       // false: there may be more
+	Note      string `json:"note,omitempty"` // what to do about Gone, outside the command line
 }
 
 const (
@@ -57,13 +60,15 @@ const (
 // not get them again. Dead letters that are written meanwhile stay, since they may be of the same
 // jobs. The comment of bringBack says what is left after a crash.
 func (r *Redrive) Run(ctx context.Context, c *Client) (*RedrivenQueue, error) {
-	deadLetters, err := deadQueue(ctx, c, r.Queue)
+	deadLetters, err := deadQueue(ctx, c, r.Queue, r.From)
 	if err != nil {
 		return nil, err
 	}
-	if err := mayFinish(ctx, c, deadLetters); err != nil {
+	d, err := beginRedrive(ctx, c, r.Queue, deadLetters, r.Republish)
+	if err != nil {
 		return nil, err
 	}
+	defer d.close()
 	result := &RedrivenQueue{Topic: r.Queue.Topic, Group: r.Queue.Group, DeadTopic: deadLetters.Topic, Result: "redriven"}
 	ends, err := c.Admin.ListEndOffsets(ctx, deadLetters.Topic)
 	if err == nil {
@@ -82,18 +87,18 @@ func (r *Redrive) Run(ctx context.Context, c *Client) (*RedrivenQueue, error) {
 		if r.Most > 0 {
 			most = min(most, r.Most-result.Jobs)
 		}
-		found, err := readDeadLetters(ctx, c, r.Queue, most, wanted)
+		found, err := readDeadLetters(ctx, c, r.Queue, deadLetters.Topic, most, wanted)
 		if err != nil {
 			return result, err
 		}
 		result.Complete = len(found) < most
 		found = found[:min(len(found), most)]
 		if r.DryRun {
-			return result, r.count(ctx, c, found, result)
+			return result, d.count(ctx, found, result)
 		}
 		for step := range slices.Chunk(found, r.step()) {
 			began := time.Now()
-			back, gone, err := r.bringBack(ctx, c, deadLetters, step)
+			back, gone, err := d.bringBack(ctx, step)
 			result.Jobs, result.Gone = result.Jobs+back, result.Gone+gone
 			if err != nil {
 				return result, err
@@ -110,17 +115,43 @@ func (r *Redrive) Run(ctx context.Context, c *Client) (*RedrivenQueue, error) {
 	return result, nil
 }
 
-// count says in result what a redrive would do with dead letters.
-func (r *Redrive) count(ctx context.Context, c *Client, deadLetters []deadLetter, result *RedrivenQueue) error {
-	present, lost, err := splitDeadLetters(ctx, c, r.Queue, deadLetters)
-	result.Result, result.Jobs = "would be redriven", len(present)
-	for i := range lost {
-		if r.Republish && lost[i].copied() != nil {
-			result.Jobs++
-		} else {
-			result.Gone++
-		}
+// redriving is a redrive that is under way. Every interface moves its dead letters with it.
+type redriving struct {
+	c                  *Client
+	queue, deadLetters Queue
+	ordered            bool // by key
+	republish          bool
+
+	private  *bool       // copies would affect nobody else, and the user may publish them; nil: not asked yet
+	producer *kgo.Client // for copies; nil until there is one
+}
+
+func beginRedrive(ctx context.Context, c *Client, q, deadLetters Queue, republish bool) (*redriving, error) {
+	if err := mayFinish(ctx, c, deadLetters); err != nil {
+		return nil, err
 	}
+	configs, err := queueConfigs(ctx, c, q)
+	if err != nil {
+		return nil, err
+	}
+	return &redriving{c: c, queue: q, deadLetters: deadLetters, ordered: configs.value(setting.Order) == "key", republish: republish}, nil
+}
+
+func (d *redriving) close() {
+	if d.producer != nil {
+		d.producer.Close()
+	}
+}
+
+// count says in result what a redrive would do with dead letters.
+func (d *redriving) count(ctx context.Context, deadLetters []deadLetter, result *RedrivenQueue) error {
+	result.Result = "would be redriven"
+	topic, present, lost, err := d.split(ctx, deadLetters)
+	if err != nil {
+		return err
+	}
+	copies, err := d.toCopy(ctx, topic, lost)
+	result.Jobs, result.Gone = len(present)+len(copies), len(lost)-len(copies)
 	return err
 }
 
@@ -159,12 +190,13 @@ func (r *Redrive) wait(ctx context.Context, began time.Time, count int) error {
 // the steps again. No worker had their records in the meantime, so none is done twice, if
 // that is within redriveHold. Without another redrive the records are ready after that time.
 //
-// A dead letter stays if the topic does not have its record any more, also if it has another
-// record at that offset. A step is not interrupted.
-func (r *Redrive) bringBack(ctx context.Context, c *Client, deadLetters Queue, step []deadLetter) (back, gone int, err error) {
+// If the topic does not have a record any more, or has another one at that offset, its dead letter is
+// published as a copy, or else stays. A step is not interrupted.
+func (d *redriving) bringBack(ctx context.Context, step []deadLetter) (back, gone int, err error) {
+	c, deadLetters := d.c, d.deadLetters
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*c.Timeout())
 	defer cancel()
-	step, lost, err := splitDeadLetters(ctx, c, r.Queue, step)
+	topic, step, lost, err := d.split(ctx, step)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -175,7 +207,7 @@ func (r *Redrive) bringBack(ctx context.Context, c *Client, deadLetters Queue, s
 	var failures Failures
 	if len(spans) > 0 {
 		hold := func(partition *kmsg.Tags, last int64) { queuewire.BringBackLater(partition, last, redriveHold) }
-		if failures, err = ChangeRecords(ctx, c, r.Queue, spans, hold); errors.Is(err, kerr.GroupAuthorizationFailed) {
+		if failures, err = ChangeRecords(ctx, c, d.queue, spans, hold); errors.Is(err, kerr.GroupAuthorizationFailed) {
 			return 0, 0, err
 		} else if err != nil {
 			return 0, 0, fmt.Errorf("%s may be both dead and delayed for %s; redrive again before that time is over: %w",
@@ -189,22 +221,23 @@ func (r *Redrive) bringBack(ctx context.Context, c *Client, deadLetters Queue, s
 			failed[span.span] = f
 		}
 	}
-	var finished, ready []OffsetSpan
+	var finished, ready, oldCopies []OffsetSpan
 	for i, l := range step {
 		switch f := failed[spans[i]]; {
 		case f == nil:
 			finished, ready = append(finished, l.span()), append(ready, spans[i])
+			if d.ordered && slices.ContainsFunc(l.record.Headers, marksCopy) {
+				oldCopies = append(oldCopies, spans[i])
+			}
 		case errors.Is(f, kerr.OffsetOutOfRange):
 			lost = append(lost, l)
 		default:
 			err = cmp.Or(err, f)
 		}
 	}
-	gone = len(lost)
-	if r.Republish && len(lost) > 0 {
-		n, failed := republish(ctx, c, deadLetters, lost)
-		back, gone, err = n, gone-n, cmp.Or(err, failed)
-	}
+	err = cmp.Or(err, changeAll(ctx, c, d.queue, oldCopies, queuewire.MoveAhead))
+	back, copyErr := d.publishCopies(ctx, topic, lost)
+	gone, err = len(lost)-back, cmp.Or(err, copyErr)
 	if len(finished) == 0 {
 		return back, gone, err
 	}
@@ -212,7 +245,7 @@ func (r *Redrive) bringBack(ctx context.Context, c *Client, deadLetters Queue, s
 		return back, gone, fmt.Errorf("%s held back for %s, because it is not known whether their dead letters are finished with; run this again before: %w",
 			units.Plural(int64(len(ready)), "job"), units.FormatMillis(redriveHold.Milliseconds()), cmp.Or(changeErr, errors.Join(failures...)))
 	}
-	failures, changeErr := ChangeRecords(ctx, c, r.Queue, ready, queuewire.BringBack)
+	failures, changeErr := ChangeRecords(ctx, c, d.queue, ready, queuewire.BringBack)
 	var again []OffsetSpan // dead letters whose records retention has removed at the last moment
 	for _, f := range failures {
 		var span *spanError
@@ -227,56 +260,6 @@ func (r *Redrive) bringBack(ctx context.Context, c *Client, deadLetters Queue, s
 		changeErr = cmp.Or(changeErr, failed, errors.Join(failures...))
 	}
 	return back + len(ready) - len(again), gone + len(again), cmp.Or(err, changeErr)
-}
-
-// republish publishes the copies in dead letters whose records are gone, and then removes these
-// dead letters from their queue. If the program is killed between, the next redrive publishes the
-// copies again.
-func republish(ctx context.Context, c *Client, deadLetters Queue, lost []deadLetter) (published int, err error) {
-	var records []*kgo.Record
-	spans := map[*kgo.Record]OffsetSpan{}
-	for i := range lost {
-		if r := lost[i].copied(); r != nil {
-			records = append(records, r)
-			spans[r] = lost[i].span()
-		}
-	}
-	if len(records) == 0 {
-		return 0, nil
-	}
-	var finished []OffsetSpan
-	for _, p := range c.ProduceSync(ctx, records...) {
-		if p.Err != nil {
-			err = cmp.Or(err, Denied(p.Err, "write topic "+p.Record.Topic), c.Explain(ctx, "publish jobs anew", p.Err))
-			continue
-		}
-		finished = append(finished, spans[p.Record])
-	}
-	if len(finished) == 0 {
-		return 0, err
-	}
-	failures, failed := ChangeRecords(ctx, c, deadLetters, finished, queuewire.GiveUp)
-	return len(finished), cmp.Or(err, failed, errors.Join(failures...))
-}
-
-// copied returns the record that a dead letter is a copy of, without the dead letter's own headers and
-// without a delay, which is over. It is nil if the dead letter has no copy.
-func (l *deadLetter) copied() *kgo.Record {
-	r := &kgo.Record{Topic: l.topic, Key: l.record.Key, Value: l.record.Value}
-	for _, h := range l.record.Headers {
-		if !isDeadLetterHeader(h.Key) && !strings.HasPrefix(h.Key, "fanfold.deliver.") {
-			r.Headers = append(r.Headers, h)
-		}
-	}
-	if r.Key == nil && r.Value == nil {
-		return nil
-	}
-	hasID := func(h kgo.RecordHeader) bool { return h.Key == queuewire.HeaderID || h.Key == queuewire.HeaderEventID }
-	marked := func(h kgo.RecordHeader) bool { return h.Key == queuewire.HeaderRedriven }
-	if slices.ContainsFunc(r.Headers, hasID) && !slices.ContainsFunc(r.Headers, marked) {
-		r.Headers = append(r.Headers, kgo.RecordHeader{Key: queuewire.HeaderRedriven, Value: []byte("true")})
-	}
-	return r
 }
 
 // mayFinish returns an error if the user may not remove dead letters. Their jobs would come back and stay dead too.

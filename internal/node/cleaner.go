@@ -41,6 +41,8 @@ type cleaner struct {
 	since int64 // bytes since it last waited
 
 	memory atomic.Int64 // bytes that are used now to tell keys apart
+
+	current atomic.Pointer[localReplica] // whose log is being compacted
 }
 
 // rest says how long a log is left alone, and whether that is because its compaction
@@ -93,6 +95,8 @@ func (c *cleaner) cleanNext(ctx context.Context, s configs.CleanerSettings) bool
 	if next.localReplica == nil {
 		return false
 	}
+	c.current.Store(next.localReplica)
+	defer c.current.Store(nil)
 	if t := c.node.Image().TopicByID(next.topic); t != nil && !t.Internal {
 		// A queue may have been created or rewound a moment ago.
 		c.node.refreshRetainer()
@@ -166,6 +170,13 @@ func (c *cleaner) clean(ctx context.Context, it candidate, s configs.CleanerSett
 		logger.Warn("compaction failed; it will be tried again", "error", err)
 	}
 	c.resting[it.localReplica] = rest{until: time.Now().Add(cleanerRetry), failed: true}
+}
+
+// Compacting reports whether this node's replica of a partition is being compacted. If not, the next
+// pass will first refresh the Retainer.
+func (n *Node) Compacting(topic [16]byte, partition int32) bool {
+	r := n.cleaner.current.Load()
+	return r != nil && r.topic == topic && r.number == partition
 }
 
 // CleanerMemory returns how many bytes compaction uses now to tell keys apart.

@@ -67,6 +67,9 @@ const (
 const (
 	Replay            LeaderCall[SpanRequest, Done]         = 210 // a rewind that keeps the unfinished records
 	DeadLetterSources LeaderCall[SpanRequest, ResultAnswer] = 211 // the queues whose dead letters are among some records
+	MoveAhead         LeaderCall[SpanRequest, Done]         = 212 // copies of dead letters come first in the order of their keys
+	HasRecords        Call                                  = 213 // whether compaction has left some records in the node's replica
+	TopicConsumers    Call                                  = 214 // Positions of the consumer groups of one topic
 )
 
 // Workers asks for a node's part of the register of workers.
@@ -92,6 +95,9 @@ var names = [256]string{
 	Redrive:             "redrive",
 	Replay:              "replay",
 	DeadLetterSources:   "dead letter sources",
+	MoveAhead:           "move ahead",
+	HasRecords:          "has records",
+	TopicConsumers:      "topic consumers",
 	EndTransaction:      "end transaction",
 	WriteMarkers:        "write markers",
 	AddToTransactions:   "add to transactions",

@@ -228,8 +228,11 @@ func (s *Service) answerRedrive(ctx context.Context, req peercall.RedriveRequest
 		return peercall.RedriveAnswer{Failure: peercall.Failure(lease.ErrNoQueue)}, err
 	}
 	err = p.BringBack(ctx, req.First, req.Last, units.Millis(req.DelayMillis))
+	if err == nil && req.DelayMillis > 0 {
+		err = s.confirmRecords(ctx, p, peercall.SpanRequest{Key: req.Key, First: req.First, Last: req.Last})
+	}
 	a := peercall.RedriveAnswer{HighWatermark: r.HighWatermark()}
-	if errors.Is(err, kerr.OffsetOutOfRange) { // another attempt would not help
+	if errors.Is(err, kerr.OffsetOutOfRange) || errors.Is(err, kerr.ReplicaNotAvailable) { // another attempt would not help
 		a.Failure, err = peercall.Failure(err), nil
 	}
 	return a, err

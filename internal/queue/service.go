@@ -38,6 +38,7 @@ type Node interface {
 	ScratchFile() (vfs.File, error)
 	SetLeases(node.Leases)
 	SetRetainer(node.Retainer)
+	Compacting(topic [16]byte, partition int32) bool
 }
 
 // Config is what a Service is built on.
@@ -127,6 +128,9 @@ func New(cfg Config) *Service {
 	peercall.Redrive.Handle(s.peers, waiting(s, s.answerRedrive))
 	peercall.Replay.Handle(s.peers, waiting(s, s.answerReplay))
 	peercall.DeadLetterSources.Handle(s.peers, waiting(s, s.answerDeadLetterSources))
+	peercall.MoveAhead.Handle(s.peers, waiting(s, s.answerMoveAhead))
+	s.peers.Handle(s.answerHasRecords, peercall.HasRecords)
+	s.peers.Handle(s.answerTopicConsumers, peercall.TopicConsumers)
 	peercall.EndTransaction.Handle(s.peers, waiting(s, s.answerEndTransaction))
 	peercall.Publish.Handle(s.peers, s.answerPublish)
 	registerShareMetrics(cfg.Registerer, s)

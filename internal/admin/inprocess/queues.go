@@ -82,7 +82,12 @@ func (s *Service) Redrive(ctx context.Context, c queueapi.Caller, r admin.Redriv
 		if err := s.gate.Allow(c, queue.OpDiscard, r.Queue.Topic, r.Queue.Group); err != nil {
 			return nil, err
 		}
-		return r.Run(ctx, client)
+		result, err := r.Run(ctx, client)
+		if err == nil && result.Gone > 0 && !r.Republish {
+			result.Note = "some dead letters stay, because the topic does not have their records any more; " +
+				"republish=true publishes their copies as new jobs, for all groups of the topic"
+		}
+		return result, err
 	})
 }
 

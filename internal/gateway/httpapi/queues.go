@@ -208,6 +208,7 @@ func (r *request) purge() error {
 
 func (r *request) redrive() error {
 	redrive := admin.Redrive{Queue: r.queue(), Most: r.most(1000, inprocess.MaxRedrive), Reason: r.query.Get("reason"), Key: r.text("key")}
+	redrive.From, redrive.Republish = r.query.Get("from"), r.flag("republish")
 	if r.wrong != nil {
 		return r.wrong
 	}

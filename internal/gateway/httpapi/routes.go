@@ -41,7 +41,7 @@ var routes = []route{
 	{"POST", "/v1/queues/{name}/extend", inGroup, maxOtherBody, (*request).extend},
 	{"GET", "/v1/queues/{name}/messages", []string{"group", "state", "max"}, 0, (*request).peek},
 	{"POST", "/v1/queues/{name}/purge", []string{"group", "dead"}, 0, (*request).purge},
-	{"POST", "/v1/queues/{name}/redrive", []string{"group", "max", "reason", "key"}, 0, (*request).redrive},
+	{"POST", "/v1/queues/{name}/redrive", []string{"group", "max", "reason", "key", "from", "republish"}, 0, (*request).redrive},
 	{"POST", "/v1/topics/{name}/messages", []string{"key", "id", "header", "delay", "priority", "ttl", "partition"}, maxMessagesBody, (*request).publish},
 	{"POST", "/v1/topics/{name}/batch", nil, maxMessagesBody, (*request).publishBatch},
 	{"GET", "/v1/topics/{name}/partitions/{partition}/messages", []string{"offset", "max"}, 0, (*request).read},

@@ -37,7 +37,12 @@ func (s *Service) Describe(ctx context.Context, c Caller, d queuewire.Describe) 
 			return none, err
 		}
 	}
-	return s.describe(ctx, c, []Entry{e}, d.Details, d.Runs)[0], nil
+	described := s.describe(ctx, c, []Entry{e}, d.Details, d.Runs)[0]
+	described.PrivateCopies = d.PrivateCopies && s.queues.CopiesStayPrivate(ctx, e)
+	if routes := s.routedTo.Load(); d.RoutedTo && routes != nil && e.Configs[setting.DeadLettersTo] == setting.ToRouter && s.May(c, Need{queue.OpDescribeConfigs, d.Queue}) {
+		described.RoutedTo = slices.DeleteFunc((*routes)(c, d.Queue), func(topic string) bool { return topic == d.Topic })
+	}
+	return described, nil
 }
 
 // SendPatience is how long a message for one queue waits for the metadata's leader. Its partition does not need that.

@@ -20,8 +20,12 @@ type (
 	Handover = sharehub.Pass
 )
 
-// SetRouter sets the router for the dead letters of this node's partitions.
-func (s *Service) SetRouter(r Router) { s.queues.DeadLetters.SetRouter(r) }
+// SetRouter sets the router for the dead letters of this node's partitions. routedTo returns the topics to which
+// it may send those of a queue, as far as the caller may know.
+func (s *Service) SetRouter(r Router, routedTo func(Caller, Queue) []string) {
+	s.queues.DeadLetters.SetRouter(r)
+	s.routedTo.Store(&routedTo)
+}
 
 // SetKeepsPlace names the queues in which a job keeps its place, however often it fails. keeps must not block.
 func (s *Service) SetKeepsPlace(keeps func(Queue) bool) { s.queues.SetKeepsPlace(keeps) }

@@ -36,7 +36,8 @@ type Service struct {
 	script    Script
 	scripting [64]lock.Mutex // by a hash of the group
 
-	waiting atomic.Int32 // long polls
+	waiting  atomic.Int32                                 // long polls
+	routedTo atomic.Pointer[func(Caller, Queue) []string] // see SetRouter
 
 	// Long polls and the calls that manage queues end with open.
 	open  context.Context

@@ -104,6 +104,7 @@ const (
 	tagBringBack = 10001
 	tagHold      = 10002 // milliseconds
 	tagReplay    = 10003
+	tagMoveAhead = 10004
 )
 
 // GiveUp changes what an AlterShareGroupOffsets request does to a partition. Instead of resetting
@@ -134,6 +135,13 @@ func Replay(partition *kmsg.Tags, last int64) {
 	partition.Set(tagReplay, binary.BigEndian.AppendUint64(nil, uint64(last)))
 }
 
+// MoveAhead makes an AlterShareGroupOffsets request put the unfinished records from StartOffset to last before
+// the others with their keys. A broker that does not know the field gives up an empty range, and so does nothing.
+func MoveAhead(partition *kmsg.Tags, last int64) {
+	GiveUp(partition, -1)
+	partition.Set(tagMoveAhead, binary.BigEndian.AppendUint64(nil, uint64(last)))
+}
+
 // Holds returns the delay that BringBackLater has set. ok is false if it exceeds MaxDelay.
 func Holds(partition *kmsg.Tags) (d time.Duration, ok bool) {
 	ms := uint64(0)
@@ -154,6 +162,7 @@ const (
 	GivesUp
 	BringsBack
 	Replays
+	MovesAhead
 )
 
 // ChangeOf reads what one of the functions above has set. The highest tag counts.
@@ -168,6 +177,8 @@ func ChangeOf(partition *kmsg.Tags) (how Change, last int64) {
 			how = BringsBack
 		case tag == tagReplay:
 			how = Replays
+		case tag == tagMoveAhead:
+			how = MovesAhead
 		default: // another tag, such as tagHold
 			return
 		}

@@ -18,6 +18,9 @@ type Describe struct {
 	Queue
 	Details
 	Runs *RunsOf `json:"runs,omitempty"` // count only this partition
+	// These ask for the fields of Described with the same names.
+	RoutedTo      bool `json:"routed_to,omitempty"`
+	PrivateCopies bool `json:"private_copies,omitempty"`
 }
 
 // RunsOf asks for the states of records in a partition.
@@ -58,6 +61,11 @@ type Described struct {
 	Partitions    []Partition `json:"partitions,omitempty"`
 	Configs       []Config    `json:"configs,omitempty"`
 	ConfigsHidden bool        `json:"configs_hidden,omitempty"` // the user may not describe them
+
+	// RoutedTo has the topics of the queues to which AMQP may route its dead letters, as far as the user may describe them.
+	RoutedTo []string `json:"routed_to,omitempty"`
+	// PrivateCopies says that a redrive can publish copies of its dead letters without an effect on anybody else.
+	PrivateCopies bool `json:"private_copies,omitempty"`
 }
 
 // Partition is how a queue is in a partition.

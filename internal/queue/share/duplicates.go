@@ -8,7 +8,7 @@ import "time"
 // mayBeDuplicate reports whether a run in memory waits for its first delivery. A record that was
 // delivered is a job already, and so is one that an operator has brought back.
 func (r *run) mayBeDuplicate() bool {
-	return r.available() && r.deliveries == 0 && r.cause != broughtBack
+	return r.available() && r.deliveries == 0 && !r.cause.redriven()
 }
 
 // MayBeDuplicate reports whether a record must claim its id.

@@ -113,7 +113,7 @@ func (p *Partition) expire(s span) {
 		}
 		last := min(r.last, s.last)
 		switch {
-		case r.page != nil, r.cause == broughtBack:
+		case r.page != nil, r.cause.redriven():
 		case r.status == Acquired:
 			p.changeInMemory(offset, last, func(r *run) { r.expired = true })
 		case r.status == Available:

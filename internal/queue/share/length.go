@@ -147,7 +147,7 @@ func (p *Partition) Trim(now time.Time) {
 			r = p.at(offset)
 		}
 		last := r.last
-		if r.available() && r.cause != broughtBack {
+		if r.available() && !r.cause.redriven() {
 			last = p.lastToTrim(offset, last)
 			p.counters.Overflowed += last - offset + 1
 			p.remove(r, span{offset, last}, Overflowed, false)

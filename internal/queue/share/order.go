@@ -2,6 +2,7 @@ package share
 
 import (
 	"math"
+	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/spill"
 )
@@ -15,6 +16,8 @@ type order struct {
 	// ahead has the records that are first in their line although an earlier offset is in it too.
 	// This happens if a worker holds a record when an earlier one with its key enters the line.
 	ahead map[int64]bool
+	// copies has the records that were moved ahead. They come next, in the order of their offsets.
+	copies map[int64]bool
 	// after is the round that must be stored before any record is delivered. That round may finish
 	// records of Partition.running whose keys were never read. Until it is stored, a crash could deliver them
 	// again.
@@ -23,15 +26,22 @@ type order struct {
 
 // newOrder starts with empty lines. They fill as the records are read again.
 func (p *Partition) newOrder() *order {
-	p.running = p.locked()
-	return &order{lines: spill.NewSet(p.pages), keys: spill.NewSet(p.pages), ahead: map[int64]bool{}}
+	p.running = append(p.locked(), p.movedAhead()...)
+	return &order{lines: spill.NewSet(p.pages), keys: spill.NewSet(p.pages), ahead: map[int64]bool{}, copies: map[int64]bool{}}
 }
 
+const (
+	offsetMask = math.MaxInt64 / 2 // the bits of a rank that have the record's offset
+	copyRank   = math.MinInt64 / 2
+)
+
 // place returns a record's entry in lines. Its rank is its offset, made negative if the record is
-// in ahead, so that it sorts first.
+// in ahead or in copies, so that it sorts first.
 func (o *order) place(key, offset int64) spill.Pair {
 	if o.ahead[offset] {
 		offset += math.MinInt64
+	} else if o.copies[offset] {
+		offset += copyRank
 	}
 	return spill.Pair{A: key, B: offset}
 }
@@ -39,7 +49,7 @@ func (o *order) place(key, offset int64) spill.Pair {
 // first returns the first record in the line of a key.
 func (o *order) first(key int64) (offset int64, ok bool) {
 	at, ok := o.lines.From(spill.Pair{A: key, B: math.MinInt64})
-	return at.B & math.MaxInt64, ok && at.A == key
+	return at.B & offsetMask, ok && at.A == key
 }
 
 // move puts a record into the line of its key, or at another place in it.
@@ -83,12 +93,17 @@ func (p *Partition) seeKeys(keys []Keyed, s span) {
 
 // enqueue puts a record into the line of its key, and reports whether another record is before it.
 func (p *Partition) enqueue(key, offset int64) (waits bool) {
-	o, status := p.order, p.at(offset).status
+	o, r := p.order, p.at(offset)
+	status := r.status
 	if status != Available && status != Acquired {
 		return false
 	}
 	before, some := o.first(key)
-	if some = some && before != offset; some && before > offset && !p.isAvailable(before) {
+	if r.cause == movedAhead && !o.copies[offset] {
+		o.lines.Remove(o.place(key, offset))
+		o.copies[offset] = true
+	}
+	if some = some && before != offset; some && o.place(key, before).B > o.place(key, offset).B && !p.isAvailable(before) {
 		o.move(key, before, true)
 	}
 	o.keys.Add(spill.Pair{A: offset, B: key})
@@ -144,6 +159,7 @@ func (p *Partition) advanceLines(first, last int64) {
 			o.lines.Remove(o.place(key, offset))
 			o.keys.Remove(at)
 			delete(o.ahead, offset)
+			delete(o.copies, offset)
 		case o.ahead[offset] && p.isAvailable(offset):
 			o.move(key, offset, false)
 			p.setBlocked(offset, true)
@@ -164,4 +180,38 @@ func (p *Partition) finishedDurably(offset int64) bool {
 	}
 	r := p.at(offset)
 	return r.round == 0 && (r.status.finished() || r.status == Archiving)
+}
+
+// MoveAhead puts the unfinished records from first to last before the other records with their keys, except one
+// that is locked. It is for the copy of a dead letter, which is at the end of the log but older than the records
+// that wait. Otherwise they are like records that were brought back. Written returns the token as for Acknowledge.
+func (p *Partition) MoveAhead(now time.Time, first, last int64, token any) (done bool) {
+	p.Tick(now)
+	if first = max(first, p.start, p.logStart); first > last {
+		return true
+	}
+	p.extend(last)
+	for offset := first; offset <= last; {
+		r := p.at(offset)
+		end := min(r.last, last)
+		if r.status == Available || r.status == Acquired {
+			p.change(offset, end, func(r *run) { r.cause = movedAhead })
+		}
+		offset = end + 1
+	}
+	if p.order != nil {
+		p.unseen.add(first, last)
+		p.running = append(p.running, span{first, last})
+	}
+	return p.awaitAll(token)
+}
+
+// movedAhead returns the records that were moved ahead, with the others in their pages.
+func (p *Partition) movedAhead() (all []span) {
+	for r := range overlapping(p.runs.at, p.start, p.end-1) {
+		if r.cause == movedAhead || r.page != nil && r.page.movedAhead > 0 {
+			all = append(all, span{r.first, r.last})
+		}
+	}
+	return all
 }

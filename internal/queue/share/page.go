@@ -40,6 +40,7 @@ type tally struct {
 	active       int // locked, in a transaction or with a numbered dead letter; Restore unpacks their pages
 	transactions int
 	retries      int // in backoff after a failed delivery
+	movedAhead   int
 }
 
 // The approximate size of a batch without its strings: packed, and as a Batch in memory.
@@ -60,6 +61,9 @@ func (t *tally) count(b *Batch, times int) {
 	}
 	if b.Transaction.ID != "" {
 		t.transactions += times
+	}
+	if b.Cause == movedAhead {
+		t.movedAhead += times
 	}
 	switch {
 	case b.Status.finished():
@@ -93,6 +97,7 @@ func (t *tally) add(u *tally, times int) {
 	t.active += times * u.active
 	t.transactions += times * u.transactions
 	t.retries += times * u.retries
+	t.movedAhead += times * u.movedAhead
 }
 
 // available returns how many records of the page are available, now or later.

@@ -92,7 +92,7 @@ type Partition struct {
 	unseen     spans  // records below end whose key or delay may still have to be read (see.go)
 	order      *order // nil: records with one key are delivered in any order
 	wasOrdered bool   // ordering is or was on, so records may be blocked
-	running    []span // records that were locked when their keys began to matter (see unseenRunning)
+	running    []span // records that were locked when their keys began to matter, or were moved ahead (see unseenRunning)
 	turns      *turns // nil: records are delivered in the order of their offsets
 	lap        lap    // records that have failed often; always empty with order
 

@@ -23,8 +23,14 @@ func (a *acquisition) takeKey(r *run, offset int64) int64 {
 		return 1
 	}
 	for key := at.B; a.more(); {
-		next, ok := o.lines.From(spill.Pair{A: key, B: offset + 1})
-		if !ok || next.A != key || next.B >= a.seen || a.read.batchOf(next.B) == nil {
+		rank := offset
+		if o.copies[offset] {
+			rank = copyRank + offset
+		}
+		next, ok := o.lines.From(spill.Pair{A: key, B: rank + 1})
+		next.B &= offsetMask
+		// After a copy, the next record may have a lower offset. The member would get that one first.
+		if !ok || next.A != key || next.B < offset || next.B >= a.seen || a.read.batchOf(next.B) == nil {
 			break
 		}
 		r := a.p.at(next.B)

@@ -82,6 +82,7 @@ func (p *Partition) seenBelow() int64 {
 
 // unseenRunning returns locked records whose keys are not known. They are read first, because no
 // other record with the same key may be delivered while they are locked, not even an earlier one.
+// The same holds for records that were moved ahead.
 func (p *Partition) unseenRunning() (span, bool) {
 	for ; len(p.running) > 0; p.running = p.running[1:] {
 		if s, ok := p.unseen.within(max(p.running[0].first, p.start, p.logStart), p.running[0].last); ok {

@@ -104,7 +104,13 @@ const (
 
 	// cameRound marks an available record that is a dead letter of this queue (Read.CameRound).
 	cameRound
+
+	// movedAhead marks the copy of a dead letter, which comes before the other records with its key (MoveAhead).
+	movedAhead
 )
+
+// redriven reports whether an operator has given the record back to its queue.
+func (c Cause) redriven() bool { return c == broughtBack || c == movedAhead }
 
 // from returns the part of the batch from offset on.
 func (b Batch) from(offset int64) Batch {

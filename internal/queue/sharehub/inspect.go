@@ -65,3 +65,13 @@ func (h *Hub) DeadLetterSources(ctx context.Context, l Log, first, last int64) (
 	})
 	return s, err
 }
+
+// HasRecords reports whether a log has a record at each offset from first to last that is below its end.
+func (h *Hub) HasRecords(ctx context.Context, l Log, first, last int64) (bool, error) {
+	has := true
+	err := h.inspect(ctx, l, first, min(last, l.HighWatermark()-1), func(r *sourceRecord) (more bool) {
+		has = r.timestamp != NoTimestamp || r.unreadable != nil
+		return has
+	})
+	return has, err
+}

@@ -196,6 +196,14 @@ func (p *Partition) Replay(ctx context.Context, first, last int64) error {
 	})
 }
 
+// MoveAhead puts the unfinished records from first to last before the others with their keys
+// (share.Partition.MoveAhead). It returns when that is stored.
+func (p *Partition) MoveAhead(ctx context.Context, first, last int64) error {
+	return p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
+		return s.MoveAhead(p.hub.now(), first, min(last, p.log.HighWatermark()-1), token)
+	})
+}
+
 // errUnconfirmed refuses to bring back a record whose dead letter may be written but is not
 // confirmed yet. The redrive would remove the dead letter, the confirmation would then finish the
 // record, and the job would be lost.

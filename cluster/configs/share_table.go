@@ -105,7 +105,7 @@ var shareGroupDefinitions = []Definition{
 	{Name: setting.LimitAt, Type: String, Default: "failure", Valid: oneOf("failure", "take"), Group: groupShare, Own: true,
 		Doc: "When the delivery limit ends a record: as soon as its last delivery fails (failure), or when it would be delivered again (take), as in SQS."},
 	{Name: setting.TTLFrom, Type: String, Default: "ready", Valid: oneOf("ready", "published"), Group: groupShare, Own: true,
-		Doc: "When the time to live begins. With ready, it begins when a record may first be delivered in this queue. With published, it begins when the record was first published, even if it is delayed or is a dead letter of another queue."},
+		Doc: "When the time to live begins. With ready, it begins when a record may first be delivered in this queue. With published, it begins when the record was first published, even if it is delayed or is a dead letter of another queue. If the record would then expire before it is due, it begins when the delay ends."},
 	{Name: setting.TTL, Type: Long, Unit: Milliseconds, Default: "0", Valid: between(0, maxTTLMillis), Group: groupShare, Own: true,
 		Doc: "How long a record may wait for a worker, from its timestamp or from the end of its delay. After that it expires. With 0 there is no limit."},
 	{Name: setting.TTLHeaders, Type: Boolean, Default: "false", Group: groupShare, Own: true,

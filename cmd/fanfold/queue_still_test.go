@@ -45,6 +45,19 @@ func TestQueueCreateOnRecords(t *testing.T) {
 	}
 }
 
+func TestProduceWarnsOfDelayBeyondRetention(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	s.start()
+	useBrokers(t, s.address)
+	succeed(t, "", "queue", "create", "q", "-c", "fanfold.retention.spare=false")
+	want(t, fanfold(t, "a\n", "produce", "q", "--delay", "30d").stderr, "deletes records after 7d")
+	succeed(t, "", "queue", "create", "q", "-c", "fanfold.retention.spare=true")
+	if r := fanfold(t, "a\n", "produce", "q", "--delay", "30d"); r.status != exitOK || strings.Contains(r.stderr, "warning") {
+		t.Errorf("a delay for a queue that keeps its jobs: %+v", r)
+	}
+}
+
 // TestQueueSaysWhyItStandsStill has a queue for each reason.
 func TestQueueSaysWhyItStandsStill(t *testing.T) {
 	t.Parallel()

@@ -86,7 +86,7 @@ func NewPublisher(ctx context.Context, connect Connect, cfg PublishConfig, sourc
 	}
 	p := &Publisher{client: c, cfg: cfg, source: source, timeout: c.Timeout(), accepts: takes}
 	p.mu.partitions = make(map[int32]*SentPartition)
-	p.Warnings = source.ignoredHeaders(ctx, c, cfg.Topic)
+	p.Warnings = append(source.ignoredHeaders(ctx, c, cfg.Topic), source.beyondRetention(ctx, c, cfg.Topic)...)
 	if source.KeepTimestamps && takes.restamps {
 		p.Warnings = append(p.Warnings, fmt.Sprintf("topic %q has message.timestamp.type=LogAppendTime, so the broker replaces the timestamps; set it to CreateTime to keep them", cfg.Topic))
 	}

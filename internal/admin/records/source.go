@@ -39,7 +39,8 @@ type Source struct {
 	Null      bool      // send empty keys and values as null
 	Timestamp time.Time // zero: now
 
-	sent    int // files read to their ends
+	delay   time.Duration // as given to Delay
+	sent    int           // files read to their ends
 	skipped []string
 }
 

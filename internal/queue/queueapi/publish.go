@@ -203,10 +203,22 @@ func (p *publishing) place(withoutKey int32) map[int32][]int {
 		case m.Delay < 0 || m.Delay > MaxDelay:
 			p.results[i].Err = errDelay
 		default:
-			byPartition[number] = append(byPartition[number], i)
+			p.results[i].Err = p.checkRetention(m)
+			if p.results[i].Err == nil {
+				byPartition[number] = append(byPartition[number], i)
+			}
 		}
 	}
 	return byPartition
+}
+
+// checkRetention refuses a message that would be deleted before it is due. SQS and AMQP could not pass a warning on.
+func (p *publishing) checkRetention(m *Message) error {
+	delay := cmp.Or(m.Delay, sharehub.DelayOf(m.Headers))
+	if delay == 0 {
+		return nil
+	}
+	return classify(p.queues.CheckRetention(p.topic.ID, delay), Invalid)
 }
 
 // Check refuses a priority, delay header, time to live or id that a queue could not read.

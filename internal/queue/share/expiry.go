@@ -14,7 +14,7 @@ type Expiry struct {
 	TTL     time.Duration // how long a record may wait; 0: without limit
 	Headers bool          // a record may have a shorter time of its own
 	Drop    bool          // an expired record does not become a dead letter
-	// FromPublished lets the time count during a delay, and in the queues that a dead letter comes from.
+	// FromPublished lets the time count in the queues that a dead letter comes from, and during a delay that is shorter.
 	FromPublished bool
 }
 

@@ -52,6 +52,7 @@ func (p *Partition) readContents(k *logScan, r log.Range) error {
 			}
 		}
 	}
+	p.checkRetention(&k.reading)
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -60,6 +61,33 @@ func CheckDelay(headers []record.RecordHeader) error {
 		return err
 	}
 	return nil
+}
+
+// DelayOf returns for how long the headers of a record that is published now hold it back.
+func DelayOf(headers []record.RecordHeader) time.Duration {
+	now := time.Now()
+	if at, _ := deliveryTime(headers, now); !at.IsZero() { // CheckDelay reports the error
+		return at.Sub(now)
+	}
+	return 0
+}
+
+// checkRetention warns if retention may delete a delayed record of a reading before it is due. The caller holds mu.
+func (p *Partition) checkRetention(r *share.Reading) {
+	var last share.Later
+	for i := range r.Batches {
+		for _, l := range r.Batches[i].Later {
+			if l.NotBefore.After(last.NotBefore) {
+				last = l
+			}
+		}
+	}
+	if last.NotBefore.IsZero() || p.hub.cfg.CheckRetention == nil {
+		return
+	}
+	if err := p.hub.cfg.CheckRetention(p.key.Topic, last.NotBefore.Sub(p.hub.now())); err != nil {
+		p.warn(last.Offset, err.Error())
+	}
 }
 
 // longestTime limits the bytes of a delay header's value, because error messages quote it.

@@ -12,8 +12,9 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// readExpiry notes when a record expires. Its time to live usually begins when it may first be delivered,
-// so that a delay does not use it up. The caller holds mu.
+// readExpiry notes when a record expires. Its time to live begins when it may first be delivered, so that
+// a delay does not use it up. With FromPublished that holds only if the record would otherwise expire
+// before it is due. The caller holds mu.
 func (p *Partition) readExpiry(b *share.Read, offset int64, h *record.Header, r *record.Record) {
 	cfg := &p.mu.config
 	ttl, limited := cfg.Expiry.TTL, cfg.Expiry.TTL > 0
@@ -31,18 +32,16 @@ func (p *Partition) readExpiry(b *share.Read, offset int64, h *record.Header, r 
 	if !limited {
 		return
 	}
-	from := p.hub.now() // for a record without a timestamp
-	published := h.RecordTimestamp(r)
+	published := p.timeOf(h.RecordTimestamp(r))
+	from := published
 	if cfg.Expiry.FromPublished {
 		if t, ok := trailOf(h, r); ok {
-			published = t.First.Timestamp
+			from = p.timeOf(t.First.Timestamp)
 		}
 	}
-	if published >= 0 {
-		from = p.hub.onClock(time.UnixMilli(min(published, latestTimestamp)))
-	}
-	if cfg.Later && !cfg.Expiry.FromPublished {
-		if due, _ := deliveryTime(r.Headers, from); due.After(from) { // readDelay reports the error
+	if cfg.Later {
+		due, _ := deliveryTime(r.Headers, published) // readDelay reports the error
+		if due.After(published) && (!cfg.Expiry.FromPublished || !due.Before(from.Add(ttl))) {
 			from = due
 		}
 	}
@@ -52,6 +51,14 @@ func (p *Partition) readExpiry(b *share.Read, offset int64, h *record.Header, r 
 		return
 	}
 	b.Expiries = append(b.Expiries, share.Expiring{First: offset, Last: offset, At: at})
+}
+
+// timeOf returns the time of a record's timestamp. A record without one counts as new.
+func (p *Partition) timeOf(timestamp int64) time.Time {
+	if timestamp < 0 {
+		return p.hub.now()
+	}
+	return p.hub.onClock(time.UnixMilli(min(timestamp, latestTimestamp)))
 }
 
 // removals counts the records that rules of the queue have removed since the partition was loaded.

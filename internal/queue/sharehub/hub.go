@@ -56,6 +56,8 @@ type Config struct {
 	// tries until ctx ends. If it returns false, all share partitions have been told the
 	// transaction's outcome.
 	TransactionOpen func(ctx context.Context, k share.Key, t share.Transaction) (bool, error)
+	// CheckRetention returns why a topic would not keep a record for a delay. It may be nil.
+	CheckRetention func(topic [16]byte, delay time.Duration) error
 	// Stalls has the time that does not count against locks. It may be nil.
 	Stalls *stall.Clock
 	// MaxPartitions is how many share partitions a node may have.

@@ -3,6 +3,7 @@ package partition
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -73,6 +74,28 @@ func (p *Partition) RetainFrom(offset int64) (kept int64, err error) {
 		}
 	}
 	return kept, p.retain(segments, min(start, offset))
+}
+
+// SealedSegments returns the segments that have records, and to which nothing is appended any more. It is
+// empty if the topic's cleanup.policy does not allow the deletion of records.
+func (p *Partition) SealedSegments() []log.SegmentInfo {
+	l := p.log.Load()
+	if l == nil || p.config.Load().KeepRecords {
+		return nil
+	}
+	start := p.logStart.Load()
+	return slices.DeleteFunc(l.Segments(), func(s log.SegmentInfo) bool { return s.Active || s.Bytes == 0 || s.EndOffset <= start })
+}
+
+// BeyondRetention returns the segments that Retain would delete.
+func (p *Partition) BeyondRetention() []log.SegmentInfo {
+	l := p.log.Load()
+	if l == nil {
+		return nil
+	}
+	segments := l.Segments()
+	start := p.retained(segments)
+	return slices.DeleteFunc(segments, func(s log.SegmentInfo) bool { return s.Bytes == 0 || s.EndOffset > start })
 }
 
 func (p *Partition) retain(segments []log.SegmentInfo, start int64) error {

@@ -73,6 +73,7 @@ type QueuePartition struct {
 	Dying     *int64 `json:"dying"`
 	Oldest    *int64 `json:"oldest_timestamp"`
 	Priority  uint8  `json:"next_priority,omitempty"`
+	Spared    int64  `json:"spared_bytes,omitempty"` // of finished records that stay on disk because the one at Start is not finished
 	Note      string `json:"note,omitempty"`
 	Warning   string `json:"warning,omitempty"` // about dead letters that cannot be written, a delay that does not count, or a lock that ran out
 
@@ -89,7 +90,7 @@ func (p QueuePartition) untold() bool { return p.Ready == nil && p.Note == "" &&
 func (p *QueuePartition) setView(v queuewire.View) {
 	p.Ready, p.Locked, p.Delayed, p.Dying = &v.Ready, &v.Locked, &v.Delayed, &v.Dead
 	p.Blocked, p.Unread, p.Warning, p.runs = &v.Blocked, &v.Unread, v.Warning, v.Runs
-	p.Priority = v.Priority
+	p.Priority, p.Spared = v.Priority, v.SparedBytes
 	p.removed = v.Removed
 	if v.Limited > 0 {
 		p.Limited = &v.Limited

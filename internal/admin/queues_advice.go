@@ -41,6 +41,7 @@ func (s *QueueState) advise(now time.Time) {
 	}
 	s.adviseOnWaiting()
 	s.adviseOnDeadLetters()
+	s.adviseOnDisk()
 	if own := s.configs.find(setting.Spare); own != nil && own.MaybeValue() != "true" {
 		s.add("the retention or compaction of the topic removes records that nobody has worked on yet; keep them with: fanfold queue create %s", q.Args())
 	}
@@ -98,6 +99,16 @@ func (s *QueueState) adviseOnDeadLetters() {
 	}
 	if s.configs.value(setting.DeadLetters) == "" && s.DeadTopic == "" && s.configsDenied == nil {
 		s.add(noDeadTopic+": what is rejected, or delivered too often, is lost; give it one with: fanfold queue create %s --dead-letters dlq.%s", q.Args(), s.Topic)
+	}
+}
+
+// adviseOnDisk names the jobs that keep finished ones on disk.
+func (s *QueueState) adviseOnDisk() {
+	for _, p := range s.Partitions {
+		if p.Spared > 0 {
+			s.add("partition %d: about %s of finished jobs stay on disk because of unfinished ones, first the job at offset %d; see them with: fanfold queue peek %s",
+				p.Partition, units.FormatBytes(p.Spared), p.Start, s.Key().Args())
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"strconv"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -19,6 +20,7 @@ type shareMetrics struct {
 
 	records, oldest, delivered, ended, work, kept *prometheus.Desc
 	limited, duplicates                           *prometheus.Desc
+	spared, sparedFrom                            *prometheus.Desc
 	removed, dropped, refused                     *prometheus.Desc
 }
 
@@ -43,13 +45,15 @@ func registerShareMetrics(reg prometheus.Registerer, s *Service) {
 		work:       desc("fanfold_share_work_seconds", "Time from when a record was delivered to when it was acknowledged.", "group", "topic"),
 		limited:    desc("fanfold_share_limited_records", "Ready records that wait for a limit of rate or concurrency.", "group", "topic"),
 		duplicates: desc("fanfold_share_duplicates_total", "Records that were not delivered because another one has their id.", "group", "topic"),
+		spared:     desc("fanfold_share_spared_bytes", "About how many bytes of finished records stay on disk only because a share group has not finished with an earlier one.", "group", "topic", "partition"),
+		sparedFrom: desc("fanfold_share_spared_from_offset", "The offset of the oldest unfinished record, which keeps these bytes.", "group", "topic", "partition"),
 		kept:       desc("fanfold_retention_spared_bytes", "Bytes that retention leaves there since a share group has not finished with them."),
 	})
 }
 
 // Describe names the metrics (prometheus.Collector).
 func (m *shareMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.priority, m.records, m.limited, m.duplicates, m.oldest, m.delivered, m.ended, m.work, m.kept, m.removed, m.dropped, m.refused} {
+	for _, d := range []*prometheus.Desc{m.priority, m.records, m.limited, m.duplicates, m.oldest, m.delivered, m.ended, m.work, m.kept, m.spared, m.sparedFrom, m.removed, m.dropped, m.refused} {
 		ch <- d
 	}
 }
@@ -72,8 +76,12 @@ func (m *shareMetrics) Collect(ch chan<- prometheus.Metric) {
 			sum.Blocked += s.Blocked
 			sum.Dead += s.Dead
 			sum.Limited += s.Limited
+			sum.SparedBytes += s.SparedBytes
 			sum.Priority = max(sum.Priority, s.Priority)
 			sum.Add(&s.Counters)
+		}
+		if sum.SparedBytes > 0 {
+			ch <- prometheus.MustNewConstMetric(m.spared, prometheus.GaugeValue, float64(sum.SparedBytes), "", "", "")
 		}
 		m.collect(ch, "", "", &sum)
 		return
@@ -97,6 +105,11 @@ func (m *shareMetrics) collect(ch chan<- prometheus.Metric, group, topic string,
 	}
 	if s.Limited > 0 {
 		ch <- prometheus.MustNewConstMetric(m.limited, prometheus.GaugeValue, float64(s.Limited), group, topic)
+	}
+	for number, job := range s.Spared {
+		partition := strconv.Itoa(int(number))
+		ch <- prometheus.MustNewConstMetric(m.spared, prometheus.GaugeValue, float64(job.Bytes), group, topic, partition)
+		ch <- prometheus.MustNewConstMetric(m.sparedFrom, prometheus.GaugeValue, float64(job.Offset), group, topic, partition)
 	}
 	if s.Duplicates > 0 {
 		ch <- prometheus.MustNewConstMetric(m.duplicates, prometheus.CounterValue, float64(s.Duplicates), group, topic)

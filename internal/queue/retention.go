@@ -20,6 +20,8 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharestate"
+	"github.com/fanfold/fanfold/log"
+	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/replication"
 )
 
@@ -92,11 +94,37 @@ func (s *Service) wantedPositions(image *cluster.Image) wanted {
 		}
 	}
 	for t := range image.Topics() {
-		if strings.EqualFold(strings.TrimSpace(t.Configs[setting.DeleteFinished]), "true") && !t.Internal {
+		if deletesFinished(t) {
 			w.finished[t.ID] = t
 		}
 	}
 	return w
+}
+
+// deletesFinished reports whether a topic deletes the records that all groups have finished with. t may be nil.
+func deletesFinished(t *cluster.Topic) bool {
+	return t != nil && !t.Internal && strings.EqualFold(strings.TrimSpace(t.Configs[setting.DeleteFinished]), "true")
+}
+
+// deletable returns the segments that a topic would delete if a group had finished their records (sharehub.Config.Deletable).
+func (s *Service) deletable(k share.Key) []log.SegmentInfo {
+	r := s.localPartition(k.Topic, k.Partition)
+	switch {
+	case r == nil:
+	case deletesFinished(s.node.Image().TopicByID(k.Topic)):
+		return r.SealedSegments()
+	case s.configOf(k).SpareRecords:
+		return r.BeyondRetention()
+	}
+	return nil
+}
+
+// localPartition returns this node's replica of a partition. It is nil if there is none, or if another
+// program has replicas of its own.
+func (s *Service) localPartition(topic [16]byte, number int32) *partition.Partition {
+	r, _ := s.node.Replica(topic, number) // nil after an error
+	p, _ := r.(*partition.Partition)
+	return p
 }
 
 // positionsHere returns what this node's coordinators know.
@@ -376,13 +404,14 @@ func (r *Retention) Spared(topic [16]byte, partition int32, bytes int64) {
 		return
 	}
 	r.bytes[id] = bytes
-	if k := r.known.Load(); k == nil || !k.complete || time.Since(r.told[id]) < reportKeptEvery {
+	k := r.known.Load()
+	if k == nil || !k.complete || time.Since(r.told[id]) < reportKeptEvery {
 		return // this will pass, or was reported already
 	}
 	r.told[id] = time.Now()
 	if t := r.srv.node.Image().TopicByID(topic); t != nil {
 		r.srv.host.Log.Warn("retention or compaction keeps records because a share group has not finished with them: process them, purge the queue, or set the group's config fanfold.retention.spare to false",
-			"topic", t.Name, "partition", partition, "bytes", bytes)
+			"topic", t.Name, "partition", partition, "offset", k.from(id), "bytes", bytes)
 	}
 }
 

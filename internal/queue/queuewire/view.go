@@ -65,6 +65,8 @@ type Counts struct {
 	// Offsets is how many offsets the log has used so far, also for records that are finished or deleted.
 	// Only the counts for gateways have it.
 	Offsets int64
+	// SparedBytes is about how many bytes of finished records stay on disk only because an earlier one is unfinished.
+	SparedBytes int64
 }
 
 // Include adds the counts of another partition.
@@ -77,6 +79,7 @@ func (c *Counts) Include(d *Counts) {
 	c.Limited += d.Limited
 	c.Dead += d.Dead
 	c.Offsets += d.Offsets
+	c.SparedBytes += d.SparedBytes
 	c.Priority = max(c.Priority, d.Priority)
 	if !d.Oldest.IsZero() && (c.Oldest.IsZero() || d.Oldest.Before(c.Oldest)) {
 		c.Oldest = d.Oldest
@@ -174,7 +177,7 @@ func Encode(v View) []byte {
 	// older clients ignore them.
 	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(v.Blocked)), uint64(v.Unread))
 	b = append(appendText(b, v.Warning), v.Priority)
-	for _, n := range []int64{v.Removed.Expired, v.Removed.Overflowed, v.Removed.Dropped, v.Limited, v.Offsets} {
+	for _, n := range []int64{v.Removed.Expired, v.Removed.Overflowed, v.Removed.Dropped, v.Limited, v.Offsets, v.SparedBytes} {
 		b = binary.BigEndian.AppendUint64(b, uint64(n))
 	}
 	return b
@@ -223,6 +226,9 @@ func ViewOf(partition *kmsg.Tags) (v View, ok bool, err error) {
 			}
 			if len(r.Rest) > 0 {
 				v.Offsets = r.int64()
+			}
+			if len(r.Rest) > 0 {
+				v.SparedBytes = r.int64()
 			}
 		default:
 			return

@@ -10,7 +10,7 @@ import (
 
 func testView() View {
 	at := time.UnixMilli(1_790_000_000_123)
-	return View{Counts{Ready: 1, Locked: 2, Delayed: 3, Dead: 1 << 40, Blocked: 5, Unread: 6, Offsets: 7, Oldest: at}, []Run{
+	return View{Counts{Ready: 1, Locked: 2, Delayed: 3, Dead: 1 << 40, Blocked: 5, Unread: 6, Offsets: 7, SparedBytes: 8, Oldest: at}, []Run{
 		{First: 1 << 40, Last: 1<<40 + 5, State: Locked, Deliveries: 2, Until: at, Member: "m-1"},
 		{First: 1<<40 + 6, Last: 1<<40 + 6, State: Dead, Deliveries: 5, Reason: "no such customer"},
 		{First: 1<<40 + 7, Last: 1<<40 + 7, State: Delayed, Until: at.Add(time.Hour)},

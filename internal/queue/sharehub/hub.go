@@ -15,6 +15,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/spill"
 	"github.com/fanfold/fanfold/internal/stall"
 	"github.com/fanfold/fanfold/internal/wait"
+	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -58,6 +59,8 @@ type Config struct {
 	TransactionOpen func(ctx context.Context, k share.Key, t share.Transaction) (bool, error)
 	// CheckRetention returns why a topic would not keep a record for a delay. It may be nil.
 	CheckRetention func(topic [16]byte, delay time.Duration) error
+	// Deletable returns the segments that a topic would delete if the group had finished their records. It may be nil.
+	Deletable func(share.Key) []log.SegmentInfo
 	// Stalls has the time that does not count against locks. It may be nil.
 	Stalls *stall.Clock
 	// MaxPartitions is how many share partitions a node may have.

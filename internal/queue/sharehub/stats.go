@@ -41,6 +41,8 @@ type Stats struct {
 	// Gateways has the hash of each of these leases that stands for AMQP's consumers. Serving lacks their jobs.
 	Gateways []uint64
 	Serving  share.Serving
+	// Spared has the partitions in which an unfinished job keeps finished ones on disk. StatsOf does not fill it.
+	Spared map[int32]Spared
 }
 
 // leasingFor is how long a take shows that there is a worker. It is longer than a long poll.
@@ -105,6 +107,8 @@ func (h *Hub) stats(ages bool, wanted func(Queue) bool) (map[Queue]*Stats, share
 				continue
 			}
 			s.Busy = map[uint64]bool{}
+		} else {
+			s.Spared = map[int32]Spared{}
 		}
 		c.Lock()
 		s.Counters = c.Counters
@@ -164,6 +168,11 @@ func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
 	c.Unread, c.Limited = p.unread(), p.limited(c.Ready)
 	c.Priority, _ = p.mu.share.NextPriority()
 	s.Running += p.mu.share.Running(p.hub.now())
+	if s.Spared != nil {
+		if c.SparedBytes = p.spared(); c.SparedBytes > 0 {
+			s.Spared[p.key.Partition] = Spared{Offset: p.mu.share.Start(), Bytes: c.SparedBytes}
+		}
+	}
 	if s.Busy != nil {
 		s.Renewed += p.mu.share.Renewed()
 		s.Serving.Add(p.mu.share.Serving())

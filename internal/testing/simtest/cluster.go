@@ -63,6 +63,9 @@ type Config struct {
 	// AMQP gives them the port of AMQP, where guest may log in.
 	AMQP bool
 
+	// Metrics makes the nodes keep their metrics: see Node.Metrics.
+	Metrics bool
+
 	// Trace gets what happens. It may be nil.
 	Trace *Trace
 }

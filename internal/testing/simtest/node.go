@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/fanfold/fanfold/broker"
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/admin/inprocess"
@@ -40,10 +42,11 @@ type Node struct {
 
 // process is one process of a node.
 type process struct {
-	cancel context.CancelFunc
-	opened chan struct{} // closed when server or err is set
-	server *server.Server
-	err    error
+	metrics *prometheus.Registry // nil without Config.Metrics
+	cancel  context.CancelFunc
+	opened  chan struct{} // closed when server or err is set
+	server  *server.Server
+	err     error
 }
 
 func (n *Node) current() *process {
@@ -69,6 +72,9 @@ func (n *Node) Queues() *queueapi.Service { return n.server().Queues }
 
 // Admin returns package admin inside the node.
 func (n *Node) Admin() *inprocess.Service { return n.server().Admin }
+
+// Metrics returns the metrics of a running node, if Config.Metrics is set.
+func (n *Node) Metrics() prometheus.Gatherer { return n.current().metrics }
 
 // server returns an empty one while the node is not open.
 func (n *Node) server() *server.Server {
@@ -119,7 +125,7 @@ func (n *Node) Start() error {
 		return fmt.Errorf("start node %d: %w", n.ID, err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &process{cancel: cancel, opened: make(chan struct{})}
+	p := &process{cancel: cancel, opened: make(chan struct{}), metrics: cfg.Registry}
 	n.setProcess(p)
 	n.cluster.trace("node %d starts", n.ID)
 	go func() {
@@ -145,6 +151,9 @@ func (n *Node) config() (server.Config, error) {
 		Wrap:   n.wrap,
 	}
 	cfg.Node.MaxFeatureLevel = n.MaxFeatureLevel
+	if n.cluster.cfg.Metrics {
+		cfg.Registry = prometheus.NewRegistry()
+	}
 	if t := n.cluster.cfg.Trace; t != nil {
 		cfg.Logger = slog.New(t.Handler(fmt.Sprintf("node %d", n.ID)))
 	}

@@ -35,7 +35,7 @@ func withQueue(t *testing.T, nodes int, spec queuewire.Spec, test func(*gateway)
 func withQueueAt(t *testing.T, nodes int, level uint16, spec queuewire.Spec, test func(*gateway)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c := simtest.New(simtest.Config{Seed: 1, Nodes: nodes, Trace: simtest.NewTrace(io.Discard)})
+		c := simtest.New(simtest.Config{Seed: 1, Nodes: nodes, Metrics: true, Trace: simtest.NewTrace(io.Discard)})
 		for id := range int32(nodes) {
 			c.Node(id + 1).MaxFeatureLevel = level
 		}

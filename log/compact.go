@@ -353,13 +353,17 @@ func (c *compactor) groupFrom(i int) int {
 	c.l.mu.Unlock()
 	first, bytes, n := c.segs[i], c.segs[i].size, 1
 	for ; i+n < len(c.segs) && c.segs[i+n].base <= c.last; n++ {
-		next, behind := c.segs[i+n], c.startAfter(i+n)
-		bytes += next.size
-		if bytes > limit || behind.base-first.base > maxRelative || behind.firstIndex-first.firstIndex > maxRelative {
+		bytes += c.segs[i+n].size
+		if bytes > limit || !first.reaches(c.startAfter(i+n)) {
 			break
 		}
 	}
 	return n
+}
+
+// reaches reports whether a segment's index could count the offsets and entries up to another start.
+func (s segmentStart) reaches(behind segmentStart) bool {
+	return behind.base-s.base <= maxRelative && behind.firstIndex-s.firstIndex <= maxRelative
 }
 
 // keepsHeader reports whether a batch stays although it has lost all its records. This is so for

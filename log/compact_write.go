@@ -34,10 +34,15 @@ func (c *compactor) rewrite(i, n int) error {
 	if w.seg == nil {
 		return nil
 	}
+	return w.install()
+}
+
+// install ends the new segment, and puts it in the place of the old ones.
+func (w *segmentWriter) install() error {
 	if err := w.finish(); err != nil {
 		return errors.Join(err, w.remove())
 	}
-	err := c.l.replace(old, w.seg)
+	err := w.c.l.replace(w.old, w.seg)
 	if errors.Is(err, errDropped) {
 		if failed := w.remove(); failed != nil {
 			return failed
@@ -49,8 +54,8 @@ func (c *compactor) rewrite(i, n int) error {
 		// files stay.
 		return err
 	}
-	c.stats.Segments += n
-	c.stats.Into++
+	w.c.stats.Segments += len(w.old)
+	w.c.stats.Into++
 	return nil
 }
 

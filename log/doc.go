@@ -91,6 +91,8 @@
 //   - The offset that a pass came to is written when its last group is replaced.
 //     A pass that was interrupted begins again at the old offset.
 //
+// [Log.EmptySegments] replaces settled segments in the same way, by one without records.
+//
 // # Recovery
 //
 //  1. Remove *.deleted and *.tmp. If there is a marker: write its records of the

@@ -16,14 +16,19 @@ import (
 // A Range keeps the file open until Release, even if the segment is dropped. So release
 // it exactly once, and do not use it afterwards, except for Hold.
 type Range struct {
-	seg *segment
-	pos int64
-	n   int
-	end int64 // offset, where Read made the Range
+	seg  *segment
+	pos  int64
+	n    int
+	end  int64 // offset, where Read made the Range
+	from int64 // see FromOffset
 }
 
 // Len is the size in bytes.
 func (r Range) Len() int { return r.n }
+
+// FromOffset returns the offset that Read was given, or the start of a later segment if there was no
+// batch before that. It is 0 if Read found nothing.
+func (r Range) FromOffset() int64 { return r.from }
 
 // EndOffset returns the offset behind the last batch that Read found. It is 0 if Read
 // found nothing, and for other Ranges.
@@ -274,6 +279,7 @@ func (l *Log) readSegment(offset, maxOffset int64, maxBytes int, minOne, again b
 		_ = s.seg.release()
 		return Range{}, next, s.cuts, err
 	}
+	r.from = offset
 	return r, 0, s.cuts, nil
 }
 

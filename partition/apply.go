@@ -11,7 +11,7 @@ import (
 	"github.com/fanfold/fanfold/protocol"
 )
 
-// pendingStart is a proposed move of the log start.
+// pendingStart is a proposed move of the log start, or another deletion of records.
 type pendingStart struct {
 	done func(lowWatermark int64, err error) // nil for retention
 }
@@ -62,6 +62,8 @@ func (p *Partition) Apply(e log.EntryInfo, request any) {
 		p.applyLeaderStart(e, request != nil)
 	case KindLogStart:
 		p.applyLogStart(e, request)
+	case kindFree:
+		p.applyFree(e, request)
 	}
 }
 
@@ -95,6 +97,7 @@ func (p *Partition) applyLeaderStart(e log.EntryInfo, current bool) {
 	p.mu.epochs = appendEpoch(p.mu.epochs, epochStart{epoch, e.OffsetAt})
 	p.mu.producers.dropSpeculative()
 	p.dropVerifications()
+	p.mu.freeing = nil
 	p.epoch.Store(epoch)
 	if current && string(e.Data) == p.identity {
 		p.hw.Store(max(p.hw.Load(), p.run.hw)) // it serves: what others committed is shown
@@ -113,16 +116,14 @@ func (p *Partition) applyLogStart(e log.EntryInfo, request any) {
 			p.mu.logStart = offset
 			p.mu.epochs = trimEpochs(p.mu.epochs, offset)
 			p.mu.transactions.trim(offset)
+			p.setFreed(*p.freed.Load())
 		}
 		if offset > p.logStart.Load() {
 			p.logStart.Store(offset)
 		}
 	}
-	if ps, ok := request.(*pendingStart); ok {
-		p.run.moved = append(p.run.moved, ps)
-	} else {
-		p.run.moved = append(p.run.moved, nil)
-	}
+	ps, _ := request.(*pendingStart) // nil if this replica has not proposed it
+	p.run.moved = append(p.run.moved, ps)
 }
 
 // Applied makes visible what was applied. The high watermark comes first, then the

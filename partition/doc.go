@@ -11,6 +11,8 @@
 //     with acks=1 is durable in the leader's log.
 //   - The leader's log assigns offsets, never this package. It learns them when the
 //     group says that an entry was stored.
+//   - Records are deleted by entries of the log, and are unreadable once these are applied.
+//     Their files go later.
 //   - Producer state follows the log. It comes from applied entries, or it is
 //     speculative: from entries that were proposed in this term. Speculative state
 //     is dropped when the term ends.

@@ -27,6 +27,9 @@ const (
 	// and DeleteRecords go through the log, because otherwise deleted records would come
 	// back after a failover.
 	KindLogStart log.Kind = 18
+
+	// kindFree deletes records after the log start (free.go). The payload is a list of spans.
+	kindFree log.Kind = 19
 )
 
 // Proposer is the replica's Raft group as a partition needs it.
@@ -104,6 +107,7 @@ type Partition struct {
 	writing  atomic.Uint64 // term in which this replica leads and serves; 0: none
 	caughtUp atomic.Bool   // it served once: the high watermark is what it was, or more
 	jumps    atomic.Int64
+	freed    atomic.Pointer[spans] // as of the applied entries; it changes under mu
 
 	transactional atomic.Bool  // there was a transaction; never false again
 	unstable      atomic.Int64 // first offset of the earliest open transaction, MaxInt64: none is open
@@ -123,6 +127,7 @@ type Partition struct {
 		epochs    []epochStart
 
 		admissions []Admission
+		freeing    spans // what this leader has proposed to free last
 
 		transactions  transactions
 		verifications map[producerEpoch]*Verification // that are under way
@@ -158,6 +163,7 @@ func New(identity string, cfg Config, now func() time.Time, changed func()) *Par
 	p.replicas.Store(1)
 	p.inSync.Store(1)
 	p.epoch.Store(-1)
+	p.freed.Store(new(spans))
 	p.unstable.Store(math.MaxInt64)
 	p.mu.producers.init()
 	p.mu.verifications = map[producerEpoch]*Verification{}

@@ -66,27 +66,28 @@ func (r *FetchResult) end(req *FetchRequest) int64 {
 }
 
 // readBeside is readLog for records that may belong to aborted transactions. Below the cleaned
-// offset there were no such records any more before this read.
+// offset there were no such records any more before this read. A transaction whose marker the read has
+// skipped is left out, or the reader would take the producer's later records for aborted.
 func (p *Partition) readBeside(aborted []abortedTransaction, l *log.Log, req FetchRequest, r *FetchResult) {
 	cleaned := l.CleanedOffset()
 	p.readLog(l, req, r)
 	if r.Records.Len() == 0 {
 		return
 	}
-	abortedWithin(aborted, max(req.Offset, cleaned), r.Records.EndOffset(), func(a *abortedTransaction) {
+	abortedWithin(aborted, max(r.Records.FromOffset(), cleaned), r.Records.EndOffset(), func(a *abortedTransaction) {
 		r.Aborted = append(r.Aborted, protocol.AbortedTransaction{ProducerID: a.producerID, FirstOffset: a.first, LastOffset: a.marker})
 	})
 }
 
 func (p *Partition) readLog(l *log.Log, req FetchRequest, r *FetchResult) {
+	from, end := p.freed.Load().around(req.Offset, r.end(&req))
 	read := func(l *log.Log, end int64) (log.Range, error) {
 		if req.Again {
-			return l.ReadAgain(req.Offset, end, clampInt(req.MaxBytes), req.AtLeastOne)
+			return l.ReadAgain(from, end, clampInt(req.MaxBytes), req.AtLeastOne)
 		}
-		return l.Read(req.Offset, end, clampInt(req.MaxBytes), req.AtLeastOne)
+		return l.Read(from, end, clampInt(req.MaxBytes), req.AtLeastOne)
 	}
 	var err error
-	end := r.end(&req)
 	r.Records, err = read(l, end)
 	if now := p.log.Load(); errors.Is(err, log.ErrClosed) && now != l {
 		// The replica was started again meanwhile.

@@ -83,8 +83,7 @@ func (p *Partition) SealedSegments() []log.SegmentInfo {
 	if l == nil || p.config.Load().KeepRecords {
 		return nil
 	}
-	start := p.logStart.Load()
-	return slices.DeleteFunc(l.Segments(), func(s log.SegmentInfo) bool { return s.Active || s.Bytes == 0 || s.EndOffset <= start })
+	return slices.DeleteFunc(l.Segments(), func(s log.SegmentInfo) bool { return s.Active || !p.hasRecords(&s) })
 }
 
 // BeyondRetention returns the segments that Retain would delete.
@@ -95,7 +94,12 @@ func (p *Partition) BeyondRetention() []log.SegmentInfo {
 	}
 	segments := l.Segments()
 	start := p.retained(segments)
-	return slices.DeleteFunc(segments, func(s log.SegmentInfo) bool { return s.Bytes == 0 || s.EndOffset > start })
+	return slices.DeleteFunc(segments, func(s log.SegmentInfo) bool { return s.EndOffset > start || !p.hasRecords(&s) })
+}
+
+// hasRecords reports whether a segment has records that are not deleted.
+func (p *Partition) hasRecords(s *log.SegmentInfo) bool {
+	return s.Bytes > 0 && s.EndOffset > p.logStart.Load() && !p.freed.Load().cover(s)
 }
 
 func (p *Partition) retain(segments []log.SegmentInfo, start int64) error {

@@ -19,10 +19,12 @@ import (
 //	  batches: count uint8, each first and last sequence int32, offset int64
 //
 // Version 2 has the transactions behind that: see appendTransactions. It is written only where
-// there are any, so that earlier releases can read what they can understand.
+// there are any, so that earlier releases can read what they can understand. Version 3 has
+// the freed offsets behind these (spans.encode), and is written only where there are any.
 const (
 	plainStateVersion = 1
 	stateVersion      = 2
+	freedStateVersion = 3
 )
 
 const (
@@ -58,9 +60,14 @@ func (p *Partition) Snapshot() []byte {
 		}
 	}
 	binary.BigEndian.PutUint32(b[countAt:], count)
-	if t := &p.mu.transactions; len(marked)+len(t.open)+len(t.aborted) > 0 {
+	freed := *p.freed.Load()
+	if t := &p.mu.transactions; len(marked)+len(t.open)+len(t.aborted)+len(freed) > 0 {
 		binary.BigEndian.PutUint16(b, stateVersion)
 		b = t.encode(appendMarked(b, marked))
+	}
+	if len(freed) > 0 {
+		binary.BigEndian.PutUint16(b, freedStateVersion)
+		b = freed.encode(b)
 	}
 	return b
 }
@@ -86,6 +93,7 @@ type state struct {
 	epochs       []epochStart
 	producers    producerTable
 	transactions transactions
+	freed        spans
 }
 
 var (
@@ -104,8 +112,8 @@ func decodeState(b []byte) (state, error) {
 		return s, errStateShort
 	}
 	version := binary.BigEndian.Uint16(b)
-	if version < plainStateVersion || version > stateVersion {
-		return s, fmt.Errorf("partition state has format version %d, this program knows %d: use a newer fanfold", version, stateVersion)
+	if version < plainStateVersion || version > freedStateVersion {
+		return s, fmt.Errorf("partition state has format version %d, this program knows %d: use a newer fanfold", version, freedStateVersion)
 	}
 	s.applied = binary.BigEndian.Uint64(b[2:])
 	s.hw = int64(binary.BigEndian.Uint64(b[10:]))
@@ -128,6 +136,9 @@ func decodeState(b []byte) (state, error) {
 	b, err := s.decodeProducers(b)
 	if err == nil && version > plainStateVersion {
 		b, err = s.decodeTransactions(b)
+	}
+	if err == nil && version == freedStateVersion {
+		s.freed, b, err = decodeSpans(b, s.hw)
 	}
 	if err == nil && len(b) > 0 {
 		err = fmt.Errorf("partition state has %d bytes too many", len(b))
@@ -181,6 +192,7 @@ func (p *Partition) Restore(data []byte) (applied uint64, err error) {
 	p.mu.epochs, p.mu.producers = s.epochs, s.producers
 	p.run.hw = s.hw
 	p.restoreTransactions(s.transactions)
+	p.freed.Store(&s.freed)
 	if s.hw > p.hw.Load() {
 		p.hw.Store(s.hw)
 	}

@@ -59,6 +59,7 @@ func newCleaner(n *Node, reg prometheus.Registerer) *cleaner {
 // run compacts logs until the node stops.
 func (c *cleaner) run(ctx context.Context) {
 	for {
+		c.emptyFreed(ctx)
 		s := c.settings()
 		for s.Enable && ctx.Err() == nil && c.cleanNext(ctx, s) {
 			s = c.settings()
@@ -67,6 +68,21 @@ func (c *cleaner) run(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// emptyFreed removes the records of freed segments from the disks. They are deleted already, so it does
+// not ask whether compaction is enabled.
+func (c *cleaner) emptyFreed(ctx context.Context) {
+	c.node.eachReplica(func(r *localReplica) {
+		if err := r.part.EmptyFreed(ctx); err != nil && !interrupted(ctx, err) {
+			c.node.opts.Logger.Warn("deleted records could not be removed from the disk; it will be tried again", "dir", r.dir, "error", err)
+		}
+	})
+}
+
+// interrupted reports whether work on a log has ended because the replica is starting again or stopping.
+func interrupted(ctx context.Context, err error) bool {
+	return ctx.Err() != nil || errors.Is(err, log.ErrClosed) || errors.Is(err, replication.ErrStopped)
 }
 
 func (c *cleaner) settings() configs.CleanerSettings {
@@ -160,8 +176,8 @@ func (c *cleaner) clean(ctx context.Context, it candidate, s configs.CleanerSett
 		logger.Debug("compacted", "from", stats.From, "to", stats.To, "records", stats.Records, "removed", stats.Removed,
 			"segments", stats.Segments, "into", stats.Into, "undecoded", stats.Opaque)
 		return
-	case err == nil || ctx.Err() != nil || errors.Is(err, log.ErrClosed) || errors.Is(err, replication.ErrStopped):
-		// The snapshot did not cover it yet, or the replica is starting again or stopping.
+	case err == nil || interrupted(ctx, err):
+		// Without an error, the snapshot did not cover it yet.
 		c.resting[it.localReplica] = rest{until: time.Now().Add(units.Millis(s.BackoffMillis))}
 		return
 	case errors.As(err, &corrupt):

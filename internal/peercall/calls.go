@@ -20,6 +20,7 @@ const (
 	Advice              Call = 83  // the advice for a group that the node coordinates
 	DeadLetterOrigins   Call = 110 // the records that the dead letters of a producer stand for
 	PositionsAndReaders Call = 111 // Positions, and which share groups read which topics
+	ReadersOfTopics     Call = 112 // PositionsAndReaders for some topics, with the positions of consumer groups only
 	ClientRequest       Call = 124 // a request of Kafka's protocol, with its principal
 	AwaitMetadata       Call = 141 // answers when the node's metadata has reached an index
 	AskPermits          Call = 130 // a partition's leader reports its permits, and asks for more
@@ -108,6 +109,7 @@ var names = [256]string{
 	TransactionOpen:     "transaction open",
 	DeadLetterOrigins:   "dead letter origins",
 	PositionsAndReaders: "positions and readers",
+	ReadersOfTopics:     "readers of topics",
 	Take:                "take",
 	Watch:               "watch",
 	Settle:              "settle",

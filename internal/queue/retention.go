@@ -72,6 +72,8 @@ type wanted struct {
 	entries  map[cluster.QueueKey]bool // all queues, and whether retention keeps their jobs
 	keep     map[string]bool           // the groups for which it does on some topic
 	finished map[cluster.TopicID]*cluster.Topic
+
+	onlyOffsets bool // the states of share groups are listed, and do not count in the positions
 }
 
 // keeps reports whether retention keeps the records of a topic that a group has not finished with.
@@ -81,7 +83,7 @@ func (w *wanted) keeps(group, topic string) bool {
 }
 
 func (s *Service) wantedPositions(image *cluster.Image) wanted {
-	w := wanted{make(map[cluster.QueueKey]bool, image.NumQueues()), map[string]bool{}, map[cluster.TopicID]*cluster.Topic{}}
+	w := wanted{entries: make(map[cluster.QueueKey]bool, image.NumQueues()), keep: map[string]bool{}, finished: map[cluster.TopicID]*cluster.Topic{}}
 	spare := setting.Of(setting.Spare)
 	for group, set := range image.AllGroupConfigs() {
 		if spare.On(set) {
@@ -145,9 +147,12 @@ func (s *Service) positionsHere(image *cluster.Image, w *wanted) *positions {
 					if w.finished[k.Topic] != nil {
 						at.done = start
 					}
-					if at != noPosition {
+					if at == noPosition {
+						continue
+					}
+					p.begun[k] = true
+					if !w.onlyOffsets {
 						p.add(k.Topic, k.Partition, at)
-						p.begun[k] = true
 					}
 				}
 			})
@@ -262,21 +267,26 @@ func (s *Service) askPositions(ctx context.Context, image *cluster.Image, w *wan
 	if image.FeatureLevel() < node.QueueStateLevel {
 		call, merge = peercall.Positions, all.merge
 	}
-	var others []int32
-	for _, n := range image.Nodes() {
-		if n.ID != s.node.NodeID() && s.node.Alive(n.ID) {
-			others = append(others, n.ID)
-		}
-	}
-	s.peers.AskEach(ctx, others, []byte{byte(call)}, func(_ int32, b []byte) {
-		_ = merge(b) // then its coordinators have not answered
-	})
+	s.askCoordinators(ctx, image, []byte{byte(call)}, merge)
 	if call == peercall.PositionsAndReaders {
 		s.keepUnread(all, cmp.Or(s.Retention.known.Load(), &keepPlan{}).positions, image, w)
 	} else if !all.complete(image) {
 		return nil
 	}
 	return all
+}
+
+// askCoordinators sends a request about positions to the other nodes that are alive, and merges their answers.
+func (s *Service) askCoordinators(ctx context.Context, image *cluster.Image, request []byte, merge func([]byte) error) {
+	var others []int32
+	for _, n := range image.Nodes() {
+		if n.ID != s.node.NodeID() && s.node.Alive(n.ID) {
+			others = append(others, n.ID)
+		}
+	}
+	s.peers.AskEach(ctx, others, request, func(_ int32, b []byte) {
+		_ = merge(b) // then its coordinators have not answered
+	})
 }
 
 // answerPositions answers askPositions of another node.
@@ -298,6 +308,7 @@ func (s *Service) runPositions() {
 	s.followPositions()
 	for s.host.Sleep(s.positionsPause()) {
 		s.followPositions()
+		s.freeFinished()
 		s.CheckStates()
 	}
 }
@@ -358,6 +369,8 @@ type Retention struct {
 	bytes map[replication.GroupID]int64     // bytes that retention would delete otherwise
 	told  map[replication.GroupID]time.Time // when the log last reported it
 	holds []*hold
+
+	freeings map[replication.GroupID]*freeing // that are under way
 }
 
 // keepPlan says what retention must keep for groups.

@@ -21,8 +21,9 @@ type hold struct {
 func (r *Retention) hold(id replication.GroupID, offset int64) (stored func()) {
 	h := &hold{id: id, offset: offset}
 	r.mu.Lock()
-	defer r.mu.Unlock()
 	r.holds = append(r.holds, h)
+	r.mu.Unlock()
+	r.stopFreeing(id)
 	return func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()

@@ -91,7 +91,7 @@ func New(cfg Config) *Service {
 	s.Register = register.New(s.Clock())
 	s.limiters = newLimiters(s, cfg.Registerer)
 	s.Store = newStore(s, cfg.Registerer)
-	s.Retention = &Retention{srv: s, bytes: map[replication.GroupID]int64{}, told: map[replication.GroupID]time.Time{}}
+	s.Retention = &Retention{srv: s, bytes: map[replication.GroupID]int64{}, told: map[replication.GroupID]time.Time{}, freeings: map[replication.GroupID]*freeing{}}
 	s.adviser = newAdviser(s)
 	s.loader = newLoader(s)
 	s.keeper = newKeeper(s)
@@ -107,6 +107,7 @@ func New(cfg Config) *Service {
 	s.transactions.HandleMarkers(StateTopic, s.writeMarker)
 	s.peers.Handle(s.Store.answerPeer, peercall.LoadState, peercall.SaveState, peercall.DeleteState, peercall.PeekState, peercall.LoadStatePart, peercall.StateSummary)
 	s.peers.Handle(s.answerPositions, peercall.Positions, peercall.PositionsAndReaders)
+	s.peers.Handle(s.answerReaders, peercall.ReadersOfTopics)
 	s.peers.Handle(s.answerQueues, peercall.QueueReports)
 	s.peers.Handle(s.answerAwaitMetadata, peercall.AwaitMetadata)
 	s.peers.Handle(s.answerAdvice, peercall.Advice)

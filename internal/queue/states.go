@@ -17,6 +17,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/queue/sharestate"
 	"github.com/fanfold/fanfold/internal/wait"
+	"github.com/fanfold/fanfold/replication"
 )
 
 // The state of a share partition follows from its queue's entry: it begins where the entry says, and it is
@@ -73,6 +74,7 @@ func beforeRestore(l sharehub.Log, offset int64, epoch int32) (int64, error) {
 // the entry says it, the config share.auto.offset.reset does, and only for a member.
 func (s *Service) Begin(ctx context.Context, k share.Key, l sharehub.Log, member bool) (int64, error) {
 	end := l.HighWatermark() // records that arrive during the wait are the group's
+	s.Retention.stopFreeing(replication.GroupID{Topic: k.Topic, Partition: k.Partition})
 	image, err := s.host.CurrentImage(ctx)
 	if err != nil {
 		return 0, err

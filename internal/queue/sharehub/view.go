@@ -176,6 +176,9 @@ func (p *Partition) BringBack(ctx context.Context, first, last int64, hold time.
 	if start, end := p.log.LogStartOffset(), p.log.HighWatermark(); first < start || last >= end || first > last {
 		return protocol.Errorf(kerr.OffsetOutOfRange, "the log has the offsets %d to %d, not all from %d to %d", start, end-1, first, last)
 	}
+	if p.freed(first, last) {
+		return protocol.Errorf(kerr.OffsetOutOfRange, "records from offset %d to %d were deleted, because all groups had finished with them", first, last)
+	}
 	var refused error
 	err := p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
 		if s.HasUnconfirmedDeadLetter(first, last) || p.mu.deadLetterWriter.routing.hasCopies(first, last) {

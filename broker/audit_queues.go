@@ -70,6 +70,15 @@ func (g *gate) Purged(c queue.Caller, q queuewire.Queue, partitions int, err err
 	g.auditChange(c, "AlterShareGroupOffsets", "group "+q.Group, shareChangeText(&t), err)
 }
 
+// ChangedJob writes the action and the job's name, and nothing that the job says.
+func (g *gate) ChangedJob(c queue.Caller, call *queuewire.JobCall, err error) {
+	action := string(call.Action)
+	if call.Edit != nil {
+		action = "edit and " + action
+	}
+	g.auditChange(c, "ChangeJob", "group "+call.Group, action+" "+call.Name.String(), err)
+}
+
 func (g *gate) auditChange(c queue.Caller, request, resource, detail string, err error) {
 	e := audit.Entry{Event: audit.Change, Client: host.Clip(cmp.Or(c.ClientID, c.Listener)), Request: request, Resource: resource, Detail: detail}
 	if code, _ := protocol.ErrorOf(err); code != 0 {

@@ -71,6 +71,10 @@ func (t *traced) result(err error) {
 type place struct {
 	results *results
 	index   int
+
+	// Where it is stored, once its result is nil.
+	partition int32
+	offset    int64
 }
 
 func (p *place) result(err error) { p.results.set(p.index, err) }
@@ -250,8 +254,8 @@ func finished(r *kgo.Record, err error) {
 	if err != nil {
 		err = fmt.Errorf("publish to %s: %w", r.Topic, withRight(o.client.dials.explain(err), "write", r.Topic, ""))
 	}
-	if t, ok := o.to.(*traced); ok && err == nil {
-		t.span.SetAttributes(placeAttributes(r.Partition, r.Offset)...)
+	if err == nil {
+		noteStored(o.to, r)
 	}
 	to, c, copied := o.to, o.client, o.copied
 	c.room.free(o.size)
@@ -263,6 +267,17 @@ func finished(r *kgo.Record, err error) {
 		c.reuse(o)
 	}
 	to.result(err)
+}
+
+// noteStored tells the listeners that want to know it where a record is stored.
+func noteStored(to listener, r *kgo.Record) {
+	switch to := to.(type) {
+	case *traced:
+		to.span.SetAttributes(placeAttributes(r.Partition, r.Offset)...)
+		noteStored(to.to, r)
+	case *place:
+		to.partition, to.offset = r.Partition, r.Offset
+	}
 }
 
 // sendAgain gives a message to a new producer, once, if its topic was deleted since the last one.
@@ -328,14 +343,18 @@ func (c *Client) PublishBatch(ctx context.Context, messages []Message) []error {
 }
 
 func (c *Client) publishWith(ctx context.Context, producer *kgo.Client, messages []Message) []error {
+	return c.publishAt(ctx, producer, messages, make([]place, len(messages)))
+}
+
+// publishAt fills in a place for each message.
+func (c *Client) publishAt(ctx context.Context, producer *kgo.Client, messages []Message, places []place) []error {
 	w := &results{client: c, over: make(chan struct{})}
 	w.mu.errs, w.mu.left = slices.Repeat([]error{errPending}, len(messages)), len(messages)
 	if len(messages) == 0 {
 		return w.mu.errs
 	}
-	places := make([]place, len(messages))
 	for i := range messages {
-		places[i] = place{w, i}
+		places[i] = place{results: w, index: i}
 		if err := c.send(ctx, producer, &messages[i], &places[i], ctx.Done() != nil); err != nil {
 			w.set(i, err)
 		}

@@ -324,6 +324,9 @@ func (a *app) noteSent(s records.Summary, m *records.Meter, verbose bool) {
 	if s.Files != nil {
 		line += ", from " + units.Plural(int64(*s.Files), "file")
 	}
+	if s.Job != "" {
+		line += ", as " + s.Job
+	}
 	a.note(line)
 	if n := len(s.Skipped); n > 0 {
 		a.note(fmt.Sprintf("skipped what is no regular file: %s of them, the first: %s", units.FormatCount(int64(n)), s.Skipped[0]))

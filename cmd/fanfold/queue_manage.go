@@ -64,9 +64,10 @@ func newQueuePurge(a *app) *cobra.Command {
 		Use:   "purge NAME",
 		Short: "Give up all jobs that no worker has",
 		Long: `Has a queue give up all jobs that are ready, delayed or blocked: no worker gets them,
-and they become no dead letters. What a worker has stays with it. With --partition and
---offset, which peek shows, it gives up that one job. The records stay in the topic,
-for other groups, and can be worked on again after: fanfold queue rewind
+and they become no dead letters. What a worker has stays with it. The records stay in
+the topic, for other groups, and can be worked on again after: fanfold queue rewind
+
+For one job, give its name to: fanfold job cancel, or if it is dead: fanfold job delete
 
 With --dead-letters it gives up the dead letters of the queue instead. Those of other
 groups in the same dead-letter topic stay.
@@ -76,7 +77,6 @@ does not ask: it purges at once. --dry-run gives up nothing and shows how much w
 go.`,
 		Example: `  fanfold queue purge emails --dry-run
   fanfold queue purge emails --yes
-  fanfold queue purge emails --partition 0 --offset 17
   fanfold queue purge emails --dead-letters
   fanfold queue purge dlq.emails                     # the dead letters of all groups`,
 		Args:              withUsage(cobra.ExactArgs(1)),
@@ -85,7 +85,7 @@ go.`,
 	queue := addQueueGroup(a, cmd)
 	cmd.Flags().Int32VarP(&only.Partition, "partition", "p", 0, "`number` of the partition of a single job")
 	cmd.Flags().BoolVar(&dead, "dead-letters", false, "give up the dead letters of this queue, and no jobs")
-	cmd.Flags().Int64Var(&only.First, "offset", 0, "`offset` of a single job")
+	cmd.Flags().Int64Var(&only.First, "offset", 0, "`offset` of a single record in this queue's own topic")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "give up nothing, and show how much would go")
 	isJSON := addOutput(cmd)

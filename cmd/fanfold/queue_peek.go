@@ -60,10 +60,10 @@ delivered. It takes none, and counts as no delivery.`,
 }
 
 func (a *app) writePeeked(records []admin.QueuedRecord) error {
-	t := a.newTable(table.Right("PARTITION"), table.Right("OFFSET"), table.Left("STATE"), table.Right("DELIVERIES"), table.Right("AGE"), table.Left("KEY"), table.Left("VALUE"))
+	t := a.newTable(table.Left("JOB"), table.Left("STATE"), table.Right("DELIVERIES"), table.Right("AGE"), table.Left("KEY"), table.Left("VALUE"))
 	for i := range records {
 		r := &records[i]
-		t.Row(r.Partition, r.Offset, recordState(r), r.Deliveries, ageSince(&r.Timestamp), shortText(r.Key, 40), shortText(r.Value, 80))
+		t.Row(r.Name.String(), recordState(r), r.Deliveries, ageSince(&r.Timestamp), shortText(r.Key, 40), shortText(r.Value, 80))
 	}
 	return t.Write(a.stdout)
 }

@@ -37,7 +37,7 @@ func newQueueWork(a *app) *cobra.Command {
 without a shell. Start as many of these workers as you like, on any machines.
 
 The value of the record is the command's standard input. Variables tell the rest:
-JOB_KEY, JOB_HEADER_NAME for the header "name", JOB_TOPIC, JOB_PARTITION,
+JOB_KEY, JOB_HEADER_NAME for the header "name", JOB_NAME, JOB_TOPIC, JOB_PARTITION,
 JOB_OFFSET, JOB_TIMESTAMP (ms since 1970), JOB_GROUP, and JOB_DELIVERY: 1 for the
 first delivery of the job, 2 for the second. JOB_LEFT_OUT names what is too large,
 and a name ends with _BASE64 where the text has a NUL byte.

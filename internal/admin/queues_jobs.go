@@ -20,10 +20,11 @@ import (
 // For dead jobs they are those of the dead-letter topic.
 type Jobs struct {
 	Queue  Queue
-	State  string       // ready, locked, delayed, blocked or dead
-	Filter *Filter      // nil: all
-	Only   []OffsetSpan // single offsets; nil: all
-	Ends   Cursor       // for each partition, the offset from which jobs are left out; nil: its end now
+	State  string          // ready, locked, delayed, blocked or dead
+	Filter *Filter         // nil: all
+	Match  func(*Job) bool // nil: all
+	Only   []OffsetSpan    // single offsets; nil: all
+	Ends   Cursor          // for each partition, the offset from which jobs are left out; nil: its end now
 	// DeadIn is the queue in which to look for dead jobs, if AMQP routes them. It is ignored otherwise.
 	DeadIn string
 	// TopicID is that of the page which has shown the offsets. Empty: they are of the topic as it is now.
@@ -110,7 +111,7 @@ func (j Jobs) scan(ctx context.Context, c *Client, scan Scan, countBefore bool) 
 	}
 	scan.Match = func(r *kgo.Record) bool {
 		job, ok := found.jobOf(r)
-		return ok && (j.Filter == nil || j.Filter.Match(ctx, job.Record, job.Reason))
+		return ok && (j.Filter == nil || j.Filter.Match(ctx, job.Record, job.Reason)) && (j.Match == nil || j.Match(&job))
 	}
 	records, err := ScanRecords(ctx, c, scan)
 	if err != nil {
@@ -216,7 +217,7 @@ func (f *jobRuns) gather(ctx context.Context, c *Client, holder Queue, p QueuePa
 		p.Start, end = max(p.Start, only[0].First), min(end, only[len(only)-1].First+1)
 	}
 	// If every record is a job that matches, one more than a page of them is enough.
-	all := f.State != DeadState && (f.Filter == nil || len(f.Filter.terms) == 0)
+	all := f.State != DeadState && f.Match == nil && (f.Filter == nil || len(f.Filter.terms) == 0)
 	var runs []queuewire.Run
 	var ahead int64
 	err := eachRun(ctx, c, holder, p, func(run queuewire.Run) (goOn bool, _ error) {

@@ -17,6 +17,8 @@ import (
 
 // QueuedRecord is a record of a queue, and what it is doing there.
 type QueuedRecord struct {
+	Name queuewire.JobName `json:"job"`
+
 	State      string `json:"state"` // ready, locked, delayed, blocked or dead
 	Deliveries int16  `json:"deliveries"`
 	Until      *int64 `json:"until,omitempty"`      // when a lock or a delay ends, in ms since 1970
@@ -64,6 +66,9 @@ func PeekRecords(ctx context.Context, c *Client, q Queue, states []string, most 
 			return nil, err
 		}
 		records = append(records, dead...)
+	}
+	for i := range records {
+		records[i].Name = queuewire.JobName{Topic: q.Topic, Partition: records[i].Partition, Offset: records[i].Offset}
 	}
 	slices.SortStableFunc(records, func(x, y QueuedRecord) int { return int(min(max(x.Timestamp-y.Timestamp, -1), 1)) })
 	return records[:min(len(records), most)], nil

@@ -124,6 +124,7 @@ type redriving struct {
 
 	private  *bool       // copies would affect nobody else, and the user may publish them; nil: not asked yet
 	producer *kgo.Client // for copies; nil until there is one
+	lastCopy *queuewire.JobName
 }
 
 func beginRedrive(ctx context.Context, c *Client, q, deadLetters Queue, republish bool) (*redriving, error) {

@@ -89,6 +89,7 @@ func (d *redriving) publishCopies(ctx context.Context, topic kadm.TopicDetail, l
 			continue
 		}
 		finished = append(finished, spans[p.Record])
+		d.lastCopy = &queuewire.JobName{Topic: p.Record.Topic, Partition: p.Record.Partition, Offset: p.Record.Offset}
 		written[p.Record.Partition] = withOffset(written[p.Record.Partition], p.Record.Partition, p.Record.Offset)
 	}
 	if d.ordered {
@@ -115,6 +116,9 @@ func (d *redriving) moveAhead(ctx context.Context, copies map[int32][]OffsetSpan
 	return nil
 }
 
+// delayHeaders is how the names of the headers for a delay begin.
+const delayHeaders = "fanfold.deliver."
+
 func marksCopy(h kgo.RecordHeader) bool { return h.Key == queuewire.HeaderRedriven }
 
 // copied returns the record that a dead letter is a copy of, without the dead letter's own headers and
@@ -125,7 +129,7 @@ func (l *deadLetter) copied(topic kadm.TopicDetail, ordered bool) *kgo.Record {
 		r.Partition = int32(kgo.StickyKeyPartitioner(nil).ForTopic(l.topic).Partition(r, len(topic.Partitions)))
 	}
 	for _, h := range l.record.Headers {
-		if !isDeadLetterHeader(h.Key) && !strings.HasPrefix(h.Key, "fanfold.deliver.") {
+		if !isDeadLetterHeader(h.Key) && !strings.HasPrefix(h.Key, delayHeaders) {
 			r.Headers = append(r.Headers, h)
 		}
 	}

@@ -76,6 +76,13 @@ const (
 // Workers asks for a node's part of the register of workers.
 const Workers Call = 190
 
+// The calls about single jobs.
+const (
+	Jobs      LeaderCall[JobsRequest, ResultAnswer]      = 200 // the states of some
+	ChangeJob LeaderCall[ChangeJobRequest, ResultAnswer] = 201
+	Due       LeaderCall[ViewRequest, ViewAnswer]        = 202 // View, with the delayed records in the order in which they are due
+)
+
 // names has each call at its number, so two calls with one number do not compile. A call that is
 // missing here cannot get a handler.
 var names = [256]string{
@@ -134,4 +141,7 @@ var names = [256]string{
 	OffsetAt:            "offset at",
 	Seal:                "seal",
 	SyncPending:         "sync pending",
+	Jobs:                "jobs",
+	ChangeJob:           "change job",
+	Due:                 "due",
 }

@@ -54,14 +54,16 @@ func (c LeaderCall[Q, A]) encode(req Q) []byte {
 	return append(b, f.body...)
 }
 
+// hasBody has the calls whose requests may go on after the key.
+var hasBody = [256]bool{Take: true, Settle: true, Publish: true, Hold: true, Jobs: true, ChangeJob: true}
+
 // parse returns a request that shares the memory of b.
 func (c LeaderCall[Q, A]) parse(b []byte) (req Q, err error) {
 	if len(b) < leaderHead || Call(b[25]) != DeleteState {
 		return req, ErrMalformed
 	}
 	end, size := leaderHead+int64(binary.BigEndian.Uint32(b[26:])), int64(len(b))
-	hasBody := Call(c) == Call(Take) || Call(c) == Call(Settle) || Call(c) == Call(Publish) || Call(c) == Call(Hold)
-	if end > size || end < size && !hasBody {
+	if end > size || end < size && !hasBody[c] {
 		return req, ErrMalformed
 	}
 	k, err := stored.ParseShareStateKey(b[leaderHead:end])

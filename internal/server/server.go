@@ -161,7 +161,7 @@ func (s *Server) assembleQueues() {
 	s.Queues = queueapi.New(queues, gate, s.gatewayMemory)
 	s.Admin = inprocess.New(s.Queues, queues, gate)
 	s.Queues.SetScript(s.Admin.Script())
-	s.Broker.AnswerQueueCalls(queue.Internal{}, s.Queues.Answer)
+	s.Broker.AnswerQueueCalls(queue.Internal{}, s.Admin.Answer)
 }
 
 // webAnonymous returns who may use an API or the console without a login. allowed is its setting for that.

@@ -15,6 +15,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -81,7 +82,31 @@ func (s *Service) answer(ctx context.Context, c queueapi.Caller, call queuewire.
 	if pause := s.gate.Charge(c, queue.OpCount, 0); pause > 0 && !wait.For(ctx, min(pause, time.Second)) {
 		return &queuewire.Answer{Failure: queuewire.Fail(kerr.ThrottlingQuotaExceeded, "", "your quota is used up; try again later")}
 	}
-	return s.api.Answer(ctx, c, call)
+	return s.Answer(ctx, c, call)
+}
+
+// Answer is the queue.CallHandler for the command line and the library.
+func (s *Service) Answer(ctx context.Context, c queueapi.Caller, call queuewire.Call) *queuewire.Answer {
+	if call.Job == nil && call.Find == nil || !s.api.HasEntries() {
+		return s.api.Answer(ctx, c, call)
+	}
+	if call.TimeoutMillis > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, units.Millis(int64(call.TimeoutMillis)))
+		defer cancel()
+	}
+	if call.Job != nil {
+		job, err := s.Job(ctx, c, *call.Job)
+		if err != nil {
+			return &queuewire.Answer{Failure: queueapi.FailureOf(err)}
+		}
+		return &queuewire.Answer{Job: *job}
+	}
+	found, err := s.FindJobs(ctx, c, *call.Find)
+	if err != nil {
+		return &queuewire.Answer{Failure: queueapi.FailureOf(err)}
+	}
+	return &queuewire.Answer{Found: *found}
 }
 
 // addressOf returns the address of a node's first listener for Kafka's clients, or "".

@@ -4,12 +4,15 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // A Summary is the result of a Publisher. `fanfold produce -o json` writes it, so the JSON names
 // must not change.
 type Summary struct {
 	Topic            string          `json:"topic"`
+	Job              string          `json:"job,omitempty"` // the name of a single record
 	Records          int64           `json:"records"`
 	Bytes            int64           `json:"bytes"`
 	Failed           int64           `json:"failed"`
@@ -50,6 +53,9 @@ func (p *Publisher) Summary(failure error) Summary {
 	defer p.mu.Unlock()
 	for _, partition := range slices.Sorted(maps.Keys(p.mu.partitions)) {
 		s.Partitions = append(s.Partitions, *p.mu.partitions[partition])
+	}
+	if s.Acknowledged && s.Records == 1 && len(s.Partitions) == 1 {
+		s.Job = queuewire.JobName{Topic: s.Topic, Partition: s.Partitions[0].Partition, Offset: s.Partitions[0].First}.String()
 	}
 	return s
 }

@@ -5,10 +5,12 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // job is a taken job in JSON.
 type job struct {
+	Name       string `json:"job"`
 	Receipt    string `json:"receipt"`
 	Deliveries int16  `json:"deliveries"`
 	admin.Record
@@ -26,7 +28,7 @@ func jobOf(topic string, j *queueapi.Job) job {
 		header.Value, header.ValueEncoding = admin.TextOf(h.Value)
 		r.Headers = append(r.Headers, header)
 	}
-	return job{j.Receipt, j.Deliveries, r}
+	return job{queuewire.JobName{Topic: topic, Partition: j.Partition, Offset: j.Offset}.String(), j.Receipt, j.Deliveries, r}
 }
 
 // messages is an answer with a list of records.

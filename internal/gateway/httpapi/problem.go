@@ -64,6 +64,7 @@ func (p *problem) send(w http.ResponseWriter) {
 // result is what became of one message or receipt of a batch.
 type result struct {
 	OK        bool     `json:"ok"`
+	Job       string   `json:"job,omitempty"`
 	Partition *int32   `json:"partition,omitempty"`
 	Offset    *int64   `json:"offset,omitempty"`
 	Warning   string   `json:"warning,omitempty"`

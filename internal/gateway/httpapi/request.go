@@ -164,8 +164,10 @@ func (r *request) fail(format string, args ...any) {
 	}
 }
 
-func (r *request) queue() queueapi.Queue {
-	q := queueapi.Queue{Topic: r.http.PathValue("name"), Group: r.http.PathValue("name")}
+func (r *request) queue() queueapi.Queue { return r.queueOf(r.http.PathValue("name")) }
+
+func (r *request) queueOf(topic string) queueapi.Queue {
+	q := queueapi.Queue{Topic: topic, Group: topic}
 	if r.query.Has("group") {
 		q.Group = r.query.Get("group")
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/fanfold/fanfold/internal/admin/inprocess"
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // route is one operation of the API.
@@ -42,6 +43,13 @@ var routes = []route{
 	{"GET", "/v1/queues/{name}/messages", []string{"group", "state", "max"}, 0, (*request).peek},
 	{"POST", "/v1/queues/{name}/purge", []string{"group", "dead"}, 0, (*request).purge},
 	{"POST", "/v1/queues/{name}/redrive", []string{"group", "max", "reason", "key", "from", "republish"}, 0, (*request).redrive},
+	{"GET", "/v1/queues/{name}/jobs", []string{"group", "q", "id", "key", "state", "max", "after"}, 0, (*request).findJobs},
+	{"GET", "/v1/jobs/{job}", inGroup, 0, onJob(queuewire.ShowJob)},
+	{"DELETE", "/v1/jobs/{job}", inGroup, 0, onJob(queuewire.DeleteJob)},
+	{"POST", "/v1/jobs/{job}/cancel", inGroup, 0, onJob(queuewire.CancelJob)},
+	{"POST", "/v1/jobs/{job}/run", inGroup, 0, onJob(queuewire.RunJob)},
+	{"POST", "/v1/jobs/{job}/reschedule", []string{"group", "at", "delay"}, 0, (*request).rescheduleJob},
+	{"POST", "/v1/jobs/{job}/retry", []string{"group", "republish"}, maxMessagesBody, (*request).retryJob},
 	{"POST", "/v1/topics/{name}/messages", []string{"key", "id", "header", "delay", "priority", "ttl", "partition"}, maxMessagesBody, (*request).publish},
 	{"POST", "/v1/topics/{name}/batch", nil, maxMessagesBody, (*request).publishBatch},
 	{"GET", "/v1/topics/{name}/partitions/{partition}/messages", []string{"offset", "max"}, 0, (*request).read},
@@ -109,7 +117,7 @@ func (a *api) handler(to *route) http.HandlerFunc {
 			err = r.parseQuery(to.query)
 		}
 		if err == nil && to.body == maxMessagesBody {
-			err = r.mayPublish()
+			err = r.maySend()
 		}
 		if err == nil {
 			err = r.readBody(to.body)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // publish takes the body as the value of one message, whatever its Content-Type is.
@@ -34,17 +35,19 @@ func (r *request) publish() error {
 	if r.wrong != nil {
 		return r.wrong
 	}
+	m.Headers = withTrace(m.Headers, r.traceHeaders())
 	published, err := r.queues.Publish(r.http.Context(), r.caller, r.http.PathValue("name"), []queueapi.Message{m})
 	if err != nil {
 		return err
 	}
-	return r.reply(publishedOf(&published[0]), published[0].Err)
+	return r.reply(r.publishedOf(&published[0]), published[0].Err)
 }
 
-func publishedOf(p *queueapi.Published) result {
+func (r *request) publishedOf(p *queueapi.Published) result {
 	one := resultOf(p.Err)
 	if one.OK {
 		one.Partition, one.Offset, one.Warning, one.Duplicate = &p.Partition, &p.Offset, p.Warning, p.Duplicate
+		one.Job = queuewire.JobName{Topic: r.http.PathValue("name"), Partition: p.Partition, Offset: p.Offset}.String()
 	}
 	return one
 }
@@ -69,9 +72,9 @@ func (r *request) parseBatch() ([]queueapi.Message, error) {
 		return nil, err
 	}
 	if !isUnicode(r.body) {
-		return nil, refuse(queueapi.Invalid, `the body is not UTF-8, or has half of a surrogate pair; send such bytes as base64, with "value_encoding": "base64"`)
+		return nil, errNotUnicode
 	}
-	batch := make([]queueapi.Message, len(body.Messages))
+	batch, trace := make([]queueapi.Message, len(body.Messages)), r.traceHeaders()
 	for i, m := range body.Messages {
 		if m == nil || slices.Contains(m.Headers, nil) {
 			return nil, refuse(queueapi.Invalid, "message %d or one of its headers is null; each must be an object", i)
@@ -85,9 +88,12 @@ func (r *request) parseBatch() ([]queueapi.Message, error) {
 		for _, h := range m.Headers {
 			batch[i].Headers = append(batch[i].Headers, queueapi.Header{Key: []byte(h.Key), Value: r.bytesOf("the value of a header", h.Value, h.ValueEncoding)})
 		}
+		batch[i].Headers = withTrace(batch[i].Headers, trace)
 	}
 	return batch, r.wrong
 }
+
+var errNotUnicode = refuse(queueapi.Invalid, `the body is not UTF-8, or has half of a surrogate pair; send such bytes as base64, with "value_encoding": "base64"`)
 
 // isUnicode reports whether the strings of valid JSON are decoded without loss. Package json replaces
 // what is not Unicode by U+FFFD, and does not say so.
@@ -139,7 +145,7 @@ func (r *request) publishBatch() error {
 		return err
 	}
 	if noLeader != nil && len(batch) > 0 && len(batch) <= queueapi.MaxBatch {
-		return r.answerBatch(slices.Repeat([]result{publishedOf(&queueapi.Published{Err: noLeader})}, len(batch)))
+		return r.answerBatch(slices.Repeat([]result{r.publishedOf(&queueapi.Published{Err: noLeader})}, len(batch)))
 	}
 	published, err := r.queues.Publish(r.http.Context(), r.caller, r.http.PathValue("name"), batch)
 	if err != nil {
@@ -147,7 +153,7 @@ func (r *request) publishBatch() error {
 	}
 	results := make([]result, len(published))
 	for i := range published {
-		results[i] = publishedOf(&published[i])
+		results[i] = r.publishedOf(&published[i])
 	}
 	return r.answerBatch(results)
 }

@@ -2,7 +2,6 @@ package sqs
 
 import (
 	"crypto/sha256"
-	"encoding/binary"
 	"encoding/hex"
 	"strconv"
 	"time"
@@ -15,7 +14,7 @@ import (
 
 // The headers of a record that have system attributes.
 const (
-	headerID     = "aws.message.id"
+	headerID     = queuewire.HeaderSQSID
 	headerSender = "aws.sender"
 	headerTrace  = "aws.trace"
 )
@@ -119,16 +118,9 @@ func appendSender(headers []queueapi.Header, sender queueapi.Caller) []queueapi.
 
 func newIDHeader() queueapi.Header { return queueapi.Header{Key: keyID, Value: []byte(aws.NewID())} }
 
-// derivedID returns the MessageId of a record that has none in its headers. A duplicate must get the id of
-// the first message, of which it learns only the place. A restored log has other records in the same
-// places, so the id also depends on the deduplication id, or without one on the timestamp.
+// derivedID returns the MessageId of a record that has none in its headers.
 func derivedID(first queuewire.Origin, deduplicationID []byte) string {
-	b := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32([]byte(first.TopicID), uint32(first.Partition)), uint64(first.Offset))
-	if b = append(b, deduplicationID...); len(deduplicationID) == 0 {
-		b = binary.BigEndian.AppendUint64(b, uint64(first.Timestamp))
-	}
-	sum := sha256.Sum256(b)
-	return aws.IDOf([16]byte(sum[:]))
+	return aws.IDOf(queuewire.DerivedID(first, deduplicationID))
 }
 
 func (q *Queue) place(partition int32, offset, timestamp int64) queuewire.Origin {

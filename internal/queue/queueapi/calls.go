@@ -41,7 +41,7 @@ func (s *Service) Answer(ctx context.Context, c Caller, call queuewire.Call) *qu
 	if err != nil && s.open.Err() != nil {
 		err = errStopping
 	}
-	a.Failure = failureOf(err)
+	a.Failure = FailureOf(err)
 	return &a
 }
 
@@ -55,8 +55,8 @@ func valueOf[T any](result *T, err error) (none T, _ error) {
 // codes is for errors that have only a kind. All others are REQUEST_TIMED_OUT.
 var codes = map[Kind]*kerr.Error{Invalid: kerr.InvalidRequest, NotFound: kerr.ResourceNotFound, Conflict: kerr.PolicyViolation}
 
-// failureOf returns an error as clients get it, or nil.
-func failureOf(err error) *queuewire.Failure {
+// FailureOf returns an error as clients get it, or nil.
+func FailureOf(err error) *queuewire.Failure {
 	if err == nil {
 		return nil
 	}

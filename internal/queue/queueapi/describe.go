@@ -163,10 +163,12 @@ func (s *Service) describePartition(ctx, electing context.Context, e Entry, of q
 	}
 	if p.Start >= 0 {
 		most := int(min(max(of.Most, 0), queuewire.MostRuns))
-		if p.View, err = s.queues.Peek(ctx, k, max(of.From, 0), most); err == nil && most > 0 {
+		if of.Due {
+			p.View, err = s.queues.Due(ctx, k, most)
+		} else if p.View, err = s.queues.Peek(ctx, k, max(of.From, 0), most); err == nil && most > 0 {
 			err = s.nameWorkers(ctx, e, &p, most)
 		}
 	}
-	p.Failure = failureOf(err)
+	p.Failure = FailureOf(err)
 	return p
 }

@@ -16,6 +16,9 @@ import (
 // broker answers that request for every user, and it changes nothing where the field is not known.
 const tagCall = 10000
 
+// tagEditedValue has the bytes of JobEdit.Value.
+const tagEditedValue = 10001
+
 // MaxCallBytes is the largest size of a Call.
 const MaxCallBytes = 64 << 10
 
@@ -26,6 +29,8 @@ type Call struct {
 	Describe *Describe `json:"describe,omitempty"`
 	List     *List     `json:"list,omitempty"`
 	Purge    *Purge    `json:"purge,omitempty"`
+	Job      *JobCall  `json:"job,omitempty"`
+	Find     *FindJobs `json:"find,omitempty"`
 
 	TimeoutMillis int32 `json:"timeout_ms,omitempty"` // 0: the broker's limit
 }
@@ -38,6 +43,8 @@ type Answer struct {
 	Described Described `json:"described,omitzero"`
 	Page      Page      `json:"page,omitzero"`
 	Purged    Purged    `json:"purged,omitzero"`
+	Job       Job       `json:"job,omitzero"`
+	Found     FoundJobs `json:"found,omitzero"`
 }
 
 // Failure is why a call has failed. It wraps the *kerr.Error of its code.
@@ -77,6 +84,9 @@ func (r timedRequest) Timeout() int32 { return r.millis }
 func (c Call) Ask(ctx context.Context, to kmsg.Requestor) (*Answer, error) {
 	req := timedRequest{kmsg.NewPtrDescribeClusterRequest(), c.TimeoutMillis}
 	setJSON(&req.UnknownTags, c)
+	if c.Job != nil && c.Job.Edit != nil && c.Job.Edit.Value != nil {
+		req.UnknownTags.Set(tagEditedValue, kbin.AppendCompactBytes(nil, c.Job.Edit.Value))
+	}
 	resp, err := to.Request(ctx, req)
 	if err != nil {
 		return nil, err
@@ -114,8 +124,14 @@ func CallOf(request *kmsg.Tags) (*Call, *Failure) {
 	if err := d.Decode(&c); err != nil {
 		return nil, Fail(kerr.InvalidRequest, "", "the call about queues cannot be read: %.200s; is the client newer than the broker?", err.Error())
 	}
-	if byteOf(c.Create != nil)+byteOf(c.Delete != nil)+byteOf(c.Describe != nil)+byteOf(c.List != nil)+byteOf(c.Purge != nil) != 1 {
-		return nil, Fail(kerr.InvalidRequest, "", "a call about queues has exactly one of create, delete, describe, list and purge")
+	if byteOf(c.Create != nil)+byteOf(c.Delete != nil)+byteOf(c.Describe != nil)+byteOf(c.List != nil)+byteOf(c.Purge != nil)+
+		byteOf(c.Job != nil)+byteOf(c.Find != nil) != 1 {
+		return nil, Fail(kerr.InvalidRequest, "", "a call about queues has exactly one of create, delete, describe, list, purge, job and find")
+	}
+	if r.Src = valueOf(request, tagEditedValue); r.Src != nil && c.Job != nil && c.Job.Edit != nil {
+		if c.Job.Edit.Value = append([]byte{}, r.CompactBytes()...); r.Complete() != nil {
+			return nil, Fail(kerr.InvalidRequest, "", "the new value of the job cannot be read")
+		}
 	}
 	return &c, nil
 }

@@ -1,5 +1,10 @@
 package queuewire
 
+import (
+	"crypto/sha256"
+	"encoding/binary"
+)
+
 // The headers that decide whether a record is a duplicate.
 const (
 	HeaderID = "fanfold.id"
@@ -9,3 +14,22 @@ const (
 	// HeaderRedriven marks a copy that a redrive has published. It is no duplicate of its original.
 	HeaderRedriven = "fanfold.redriven"
 )
+
+// The headers that have the message ids of SQS and of AMQP.
+const (
+	HeaderSQSID  = "aws.message.id"
+	HeaderAMQPID = "amqp.message-id"
+)
+
+// DerivedID returns the bits of SQS's MessageId for a record that has none in its headers. A duplicate must get the id of
+// the first message, of which it learns only the place. A restored log has other records in the same
+// places, so the id also depends on the deduplication id, or without one on the timestamp.
+func DerivedID(first Origin, deduplicationID []byte) [16]byte {
+	b := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32([]byte(first.TopicID), uint32(first.Partition)), uint64(first.Offset))
+	if b = append(b, deduplicationID...); len(deduplicationID) == 0 {
+		b = binary.BigEndian.AppendUint64(b, uint64(first.Timestamp))
+	}
+	sum := sha256.Sum256(b)
+	sum[6], sum[8] = sum[6]&0x0f|0x40, sum[8]&0x3f|0x80 // a UUID of version 4
+	return [16]byte(sum[:])
+}

@@ -28,6 +28,8 @@ type RunsOf struct {
 	Partition int32 `json:"partition"`
 	From      int64 `json:"from"`
 	Most      int32 `json:"most"` // at most MostRuns
+	// Due asks for the delayed records, in the order in which they are due. From is ignored.
+	Due bool `json:"due,omitempty"`
 }
 
 // List asks for a page of the queues that the user may describe, by topic and then by group.

@@ -157,6 +157,7 @@ const (
 	OnlyWorker    Cause = "only_worker"      // with ForWorker: the user may not configure the new group, and may still join it
 	NotEmpty      Cause = "not_empty"        // see Delete.IfEmpty
 	HasWorkers    Cause = "workers"          // members of the share group work on the queue
+	OtherState    Cause = "job_state"        // the state of a job does not allow the change
 )
 
 // ParsePosition reads a position as people write it.

@@ -34,7 +34,7 @@ type Acknowledgement struct {
 type Options struct {
 	Delay  time.Duration // for Release: how long the record is held back; 0: the group's backoff
 	Lock   time.Duration // for Renew: the new duration of the lock; 0: the group's
-	Reason string        // for Reject, and for Release of the last delivery: the error text of the dead letter
+	Reason string        // for Reject and Release: why the delivery has failed
 	// NotStarted is for Release: the member has not begun the work. The delivery does not count,
 	// and the record is not held back.
 	NotStarted bool
@@ -274,10 +274,11 @@ func (p *Partition) release(first, last int64, o *Options) {
 			if wait == 0 && p.cfg.Backoff != nil {
 				wait = p.cfg.Backoff(int(r.deliveries))
 			}
+			reason := p.failureOf(o.Reason)
 			behind := p.goesBehind(r)
 			p.change(offset, end, func(r *run) {
 				r.end(Available)
-				r.notBefore = p.heldFor(wait)
+				r.notBefore, r.reason = p.heldFor(wait), reason
 			})
 			if behind {
 				p.putBehind(offset, end)

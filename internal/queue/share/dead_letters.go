@@ -3,7 +3,6 @@ package share
 import (
 	"math"
 	"slices"
-	"strings"
 )
 
 // DeadLetter identifies a record that has to be written to the dead-letter topic.
@@ -39,8 +38,8 @@ func (p *Partition) giveUp(first, last int64, cause Cause, reason string) {
 	}
 	p.change(first, last, func(r *run) {
 		r.end(Archiving)
-		if p.reasons += len(reason); p.reasons > mostReasons && len(reason) > shortReason {
-			reason = strings.ToValidUTF8(reason[:shortReason], "") + "…"
+		if p.reasons += len(reason); p.reasons > mostReasons {
+			reason = shorten(reason, shortReason)
 		}
 		r.cause, r.reason = cause, reason
 		if p.backlog == noBacklog && p.numbered < sizes.numberedRuns {

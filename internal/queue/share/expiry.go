@@ -104,7 +104,7 @@ func (p *Partition) nextExpiry() instant {
 }
 
 // expire ends the available records in s, and marks the locked ones. Records that an operator has
-// brought back do not expire, or a redrive of expired records would be of no use.
+// brought back or rescheduled do not expire, or that would be of no use.
 func (p *Partition) expire(s span) {
 	for offset := max(s.first, p.start); offset <= s.last; {
 		r := p.runs.at(offset)
@@ -113,7 +113,7 @@ func (p *Partition) expire(s span) {
 		}
 		last := min(r.last, s.last)
 		switch {
-		case r.page != nil, r.cause.redriven():
+		case r.page != nil, r.cause.redriven(), r.cause.isRescheduled():
 		case r.status == Acquired:
 			p.changeInMemory(offset, last, func(r *run) { r.expired = true })
 		case r.status == Available:
@@ -130,7 +130,7 @@ func (c *Config) removes() bool { return c.Expiry.On() || c.Length.On }
 // remove gives up available records of the run r by a rule of the queue. Those that have gone round a
 // cycle of dead letters without a delivery are dropped, so that the cycle ends.
 func (p *Partition) remove(r *run, s span, cause Cause, drop bool) {
-	if drop || !p.cfg.DeadLetters || r.cause == cameRound && r.deliveries == 0 {
+	if drop || !p.cfg.DeadLetters || r.cause.is(cameRound) && r.deliveries == 0 {
 		p.counters.Dropped += s.last - s.first + 1
 		p.change(s.first, s.last, (*run).finish)
 		return

@@ -25,6 +25,8 @@ type modelRecord struct {
 	key             uint64    // 0: none
 	priority        uint8
 	redriven        bool // an operator has brought it back
+	rescheduled     bool // an operator has set its time
+	failure         string
 	finishedDurably bool // it was done with, and that stored, or it was discarded: nobody waits for it
 }
 
@@ -159,7 +161,7 @@ func (m *model) fetch() {
 			if r.status != Available || !r.stored && r.deliveries > 0 || r.at.After(m.now) || offset < first && m.p.turns == nil {
 				m.t.Fatalf("offset %d is delivered, though it is %+v", offset, *r)
 			}
-			if r.deliveries == 0 && r.later.After(m.now) {
+			if r.deliveries == 0 && r.later.After(m.now) && !r.rescheduled {
 				m.t.Fatalf("offset %d is delivered %v early", offset, r.later.Sub(m.now))
 			}
 			m.inOrder(offset, func(other int64) bool { return limits.SameKey && other < offset && delivered(deliveries, other) })
@@ -276,7 +278,7 @@ func (m *model) release(offset int64, delay time.Duration) {
 	case r.deliveries >= m.cfg.DeliveryLimit:
 		m.giveUp(offset)
 	default:
-		r.status, r.at = Available, time.Time{}
+		r.status, r.at, r.failure = Available, time.Time{}, ""
 		if delay == 0 && m.cfg.Backoff != nil {
 			delay = m.cfg.Backoff(r.deliveries)
 		}
@@ -324,6 +326,7 @@ func (m *model) acknowledge() {
 		Delay: rapid.SampledFrom([]time.Duration{0, 0, None, 45 * time.Second}).Draw(m.t, "delay"),
 		Lock:  rapid.SampledFrom([]time.Duration{0, None, 10 * time.Second, 2 * time.Minute}).Draw(m.t, "lock"),
 
+		Reason:     rapid.SampledFrom([]string{"", "timeout", "no such user"}).Draw(m.t, "reason"),
 		NotStarted: rapid.IntRange(0, 3).Draw(m.t, "not started") == 0,
 	}
 	done, err := m.p.Acknowledge(m.now, member, []Acknowledgement{{First: first, Last: last, Types: types, Options: options}}, m.token)
@@ -366,6 +369,7 @@ func (m *model) acknowledge() {
 				break
 			}
 			m.release(first+i, options.Delay)
+			r.failure = options.Reason
 			continue
 		}
 		m.round = append(m.round, first+i)
@@ -542,7 +546,8 @@ func (m *model) fail() {
 		for offset := b.First; offset <= b.Last; offset++ {
 			r := &m.records[offset]
 			r.status, r.deliveries, r.at = b.Status, int(b.Deliveries), b.NotBefore
-			if r.redriven = b.Cause == broughtBack; b.Owner != "" {
+			r.rescheduled, r.failure = b.Cause.isRescheduled(), b.Reason
+			if r.redriven = b.Cause.is(broughtBack); b.Owner != "" {
 				r.status, r.member, r.lockStored = Acquired, b.Owner, true
 				if grace := m.now.Add(failoverGrace); r.at.Before(grace) {
 					r.at = grace
@@ -762,7 +767,9 @@ func againstModel(t *testing.T, paging bool) {
 			"written": func(*rapid.T) { m.written() }, "write dead letters": func(*rapid.T) { m.writeDeadLetters() }, "write more dead letters": func(*rapid.T) { m.writeDeadLetters() },
 			"move the dead letters": func(*rapid.T) { m.moveLetters() }, "set a dead letter aside": func(*rapid.T) { m.setAside() },
 			"discard": func(*rapid.T) { m.discard() }, "bring back": func(*rapid.T) { m.bringBack() },
-			"configure": func(*rapid.T) { m.configure() }, "see": func(*rapid.T) { m.see() }, "hand over": func(*rapid.T) { m.handOver() },
+			"reschedule": func(*rapid.T) { m.reschedule() }, "show a job": func(*rapid.T) { m.showJob() },
+			"list the delayed": func(*rapid.T) { m.listDue() },
+			"configure":        func(*rapid.T) { m.configure() }, "see": func(*rapid.T) { m.see() }, "hand over": func(*rapid.T) { m.handOver() },
 			"order or not": func(t *rapid.T) {
 				if rapid.IntRange(0, 5).Draw(t, "seldom") == 0 {
 					m.cfg.Ordered = !m.cfg.Ordered

@@ -99,7 +99,7 @@ func (p *Partition) enqueue(key, offset int64) (waits bool) {
 		return false
 	}
 	before, some := o.first(key)
-	if r.cause == movedAhead && !o.copies[offset] {
+	if r.cause.is(movedAhead) && !o.copies[offset] {
 		o.lines.Remove(o.place(key, offset))
 		o.copies[offset] = true
 	}
@@ -195,7 +195,7 @@ func (p *Partition) MoveAhead(now time.Time, first, last int64, token any) (done
 		r := p.at(offset)
 		end := min(r.last, last)
 		if r.status == Available || r.status == Acquired {
-			p.change(offset, end, func(r *run) { r.cause = movedAhead })
+			p.change(offset, end, func(r *run) { r.cause = movedAhead | r.cause&rescheduled })
 		}
 		offset = end + 1
 	}
@@ -209,7 +209,7 @@ func (p *Partition) MoveAhead(now time.Time, first, last int64, token any) (done
 // movedAhead returns the records that were moved ahead, with the others in their pages.
 func (p *Partition) movedAhead() (all []span) {
 	for r := range overlapping(p.runs.at, p.start, p.end-1) {
-		if r.cause == movedAhead || r.page != nil && r.page.movedAhead > 0 {
+		if r.cause.is(movedAhead) || r.page != nil && r.page.movedAhead > 0 {
 			all = append(all, span{r.first, r.last})
 		}
 	}

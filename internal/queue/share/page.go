@@ -62,7 +62,7 @@ func (t *tally) count(b *Batch, times int) {
 	if b.Transaction.ID != "" {
 		t.transactions += times
 	}
-	if b.Cause == movedAhead {
+	if b.Cause.is(movedAhead) {
 		t.movedAhead += times
 	}
 	switch {

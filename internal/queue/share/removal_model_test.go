@@ -43,7 +43,7 @@ func (m *model) limit(b *Read) {
 // expired reports whether a record must not wait any longer.
 func (m *model) expired(offset int64) bool {
 	at, expires := m.removal.expires[offset]
-	return expires && m.cfg.Expiry.On() && !at.After(m.now) && !m.records[offset].redriven
+	return expires && m.cfg.Expiry.On() && !at.After(m.now) && !m.records[offset].redriven && !m.records[offset].rescheduled
 }
 
 // inTime checks that a record that is delivered has not expired.

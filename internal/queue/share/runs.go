@@ -52,7 +52,8 @@ func (r *run) follows(before *run) bool {
 		return r.deliveries == before.deliveries && r.cause == before.cause && r.reason == before.reason &&
 			(r.deadLetter == 0 && before.deadLetter == 0 || before.deadLetter != 0 && r.deadLetter == before.deadLetter+before.size())
 	}
-	return r.deliveries == before.deliveries && r.notBefore == before.notBefore && r.blocked == before.blocked && r.cause == before.cause
+	return r.deliveries == before.deliveries && r.notBefore == before.notBefore && r.blocked == before.blocked &&
+		r.cause == before.cause && r.reason == before.reason
 }
 
 // end sets the run's status, and clears its owner, lock and delay.

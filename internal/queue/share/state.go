@@ -73,7 +73,7 @@ type Batch struct {
 	DeadLetter int64
 	// Cause is why the records became dead letters.
 	Cause Cause
-	// Reason is the error text that the client gave when it rejected or released the records.
+	// Reason is the error text that the client gave when it last rejected or released the records.
 	Reason string
 
 	blocked bool // as in run; it is never stored
@@ -109,8 +109,16 @@ const (
 	movedAhead
 )
 
+// rescheduled is added to the cause of a record for which an operator has set the time (Reschedule).
+const rescheduled Cause = 64
+
+func (c Cause) isRescheduled() bool { return c&rescheduled != 0 }
+
+// is compares a cause without regard to rescheduled.
+func (c Cause) is(other Cause) bool { return c&^rescheduled == other }
+
 // redriven reports whether an operator has given the record back to its queue.
-func (c Cause) redriven() bool { return c == broughtBack || c == movedAhead }
+func (c Cause) redriven() bool { return c.is(broughtBack) || c.is(movedAhead) }
 
 // from returns the part of the batch from offset on.
 func (b Batch) from(offset int64) Batch {

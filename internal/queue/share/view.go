@@ -80,25 +80,29 @@ func (p *Partition) Look(now time.Time, from int64, most int) []Info {
 		if r.status.finished() {
 			continue
 		}
-		i := Info{
-			First: max(r.first, from), Last: r.last, Status: r.status, Deliveries: r.deliveries, Cause: r.cause, Reason: r.reason,
-		}
-		switch {
-		case r.lock != 0:
-			i.Until = p.wall(r.lock)
-		case r.held():
-			i.Until = time.UnixMilli(r.notBefore)
-		default:
-			i.Blocked = r.blocked && r.status == Available && p.order != nil
-		}
-		if r.owner != nil {
-			if i.Member = r.owner.member; r.owner.in.ID != "" {
-				i.Member = "transaction " + r.owner.in.ID
-			}
-		}
+		i := p.infoOf(r)
+		i.First = max(i.First, from)
 		all = append(all, i)
 	}
 	return all
+}
+
+func (p *Partition) infoOf(r *run) Info {
+	i := Info{First: r.first, Last: r.last, Status: r.status, Deliveries: r.deliveries, Cause: r.cause, Reason: r.reason}
+	switch {
+	case r.lock != 0:
+		i.Until = p.wall(r.lock)
+	case r.held():
+		i.Until = time.UnixMilli(r.notBefore)
+	default:
+		i.Blocked = r.blocked && r.status == Available && p.order != nil
+	}
+	if r.owner != nil {
+		if i.Member = r.owner.member; r.owner.in.ID != "" {
+			i.Member = "transaction " + r.owner.in.ID
+		}
+	}
+	return i
 }
 
 // Discard finishes the available records from first to last, including those that are delayed or

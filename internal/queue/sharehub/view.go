@@ -125,15 +125,12 @@ func (p *Partition) unread() int64 {
 }
 
 func runOf(i share.Info) queuewire.Run {
-	r := queuewire.Run{First: i.First, Last: i.Last, Deliveries: i.Deliveries, Until: i.Until, Member: i.Member, Reason: i.Reason}
+	r := queuewire.Run{First: i.First, Last: i.Last, Deliveries: i.Deliveries, Until: i.Until, Member: i.Member}
 	switch {
 	case i.Status == share.Acquired:
 		r.State = queuewire.Locked
 	case i.Status == share.Archiving:
-		r.State = queuewire.Dead
-		if r.Reason == "" {
-			r.Reason = causes[i.Cause]
-		}
+		r.State, r.Reason = queuewire.Dead, cmp.Or(i.Reason, causes[i.Cause])
 	case !i.Until.IsZero():
 		r.State = queuewire.Delayed
 	case i.Blocked:

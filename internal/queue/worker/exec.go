@@ -64,6 +64,7 @@ func runJob(ctx context.Context, g *guard, command string, job *client.Message, 
 func jobVariables(job *client.Message, group string) []string {
 	left, leftOut := environmentBytes, []string{}
 	variables := []string{
+		"JOB_NAME=" + job.Name(),
 		"JOB_TOPIC=" + job.Topic, "JOB_PARTITION=" + strconv.Itoa(int(job.Partition)), "JOB_OFFSET=" + strconv.FormatInt(job.Offset, 10),
 		"JOB_TIMESTAMP=" + strconv.FormatInt(job.Time.UnixMilli(), 10), "JOB_GROUP=" + group, "JOB_DELIVERY=" + strconv.Itoa(job.Deliveries()),
 	}

@@ -38,6 +38,10 @@ const (
 	toDelete   = "describe topic @; delete,alter-configs group @"
 	toDestroy  = toDestroyBare + "; delete topic dlq.@; delete,alter-configs group dlq.@"
 
+	// For single jobs.
+	toChangeJob = "describe topic @; delete group @"
+	toEditJob   = toRedrive + "; write topic @"
+
 	// For a queue without dead letters.
 	toCreateBare  = "create,read topic @; read,delete,alter-configs group @"
 	toDestroyBare = "delete topic @; delete,alter-configs group @"
@@ -92,6 +96,19 @@ var commandRows = []row{
 	{"queue purge (dead letters)", toRedrive, deadJob, steps{command("queue purge @ --dead-letters --yes"), dead(0)}},
 	{"queue redrive", toRedrive, deadJob, steps{command("queue redrive @ --yes"), ready("@", 1), dead(0)}},
 	{"queue redrive (republish)", toRedrive + "; write topic @", deadJob, steps{command("queue redrive @ --republish --yes"), ready("@", 1), dead(0)}},
+	{"job show, job find (unreleased)", toPeek, all(deadJob, addJob), steps{
+		command("job show @:0:0", "dead", "bad-address", job, "!note"), command("job find @ "+job, `@:0:0 +dead`, `@:0:1 +ready`),
+	}},
+	{"job reschedule, job run, job cancel (unreleased)", toChangeJob, queueWithJob, steps{
+		command("job reschedule @:0:0 +1h", "delayed"), queueHas(`"delayed":1`), command("job run @:0:0", "ready"), ready("@", 1),
+		command("job cancel @:0:0", "cancelled"), ready("@", 0),
+	}},
+	{"job retry, job delete (unreleased)", toRedrive, deadJob, steps{
+		command("job retry @:0:0"), ready("@", 1), dead(0), killJob, command("job delete @:0:0"), dead(0), ready("@", 0),
+	}},
+	{"job retry (edit) (unreleased)", toEditJob, deadJob, steps{
+		command("job retry @:0:0 --value corrected", "as @:0:1"), ready("@", 1), dead(0), stored("@", "corrected"),
+	}},
 	{"queue delete", toDelete, queueWithJob, steps{command("queue delete @ --yes"), queueGone, stored("@", job)}},
 	{"queue delete (without a topic)", toDelete, all(queue, command("topic delete @ --yes"), spread), steps{
 		api("GET /v1/queues", "", `"without_topic":true`), command("queue delete @ --yes"), queueGone,

@@ -100,5 +100,18 @@ var httpRows = []row{
 	{"POST /v1/queues/{name}/purge", toPurge, queueWithJob, steps{api("POST /v1/queues/@/purge", ""), ready("@", 0)}},
 	{"POST /v1/queues/{name}/purge (dead letters)", toRedrive, deadJob, steps{api("POST /v1/queues/@/purge?dead=true", ""), dead(0)}},
 	{"POST /v1/queues/{name}/redrive", toRedrive, deadJob, steps{api("POST /v1/queues/@/redrive", ""), ready("@", 1), dead(0)}},
+	{"GET /v1/jobs/{job}, GET /v1/queues/{name}/jobs", toPeek, all(deadJob, addJob), steps{
+		api("GET /v1/jobs/@:0:0", "", `"state":"dead"`, "bad-address", "!notes"), api("GET /v1/queues/@/jobs?q="+job, "", "@:0:0", "@:0:1", "!notes"),
+	}},
+	{"POST /v1/jobs/{job}/reschedule, POST /v1/jobs/{job}/run, POST /v1/jobs/{job}/cancel", toChangeJob, queueWithJob, steps{
+		api("POST /v1/jobs/@:0:0/reschedule?delay=1h", "", "delayed"), api("POST /v1/jobs/@:0:0/run", "", "ready"),
+		api("POST /v1/jobs/@:0:0/cancel", "", "finished"), ready("@", 0),
+	}},
+	{"POST /v1/jobs/{job}/retry, DELETE /v1/jobs/{job}", toRedrive, deadJob, steps{
+		api("POST /v1/jobs/@:0:0/retry", ""), ready("@", 1), dead(0), killJob, api("DELETE /v1/jobs/@:0:0", ""), dead(0),
+	}},
+	{"POST /v1/jobs/{job}/retry (edit)", toEditJob, deadJob, steps{
+		api("POST /v1/jobs/@:0:0/retry", `{"value":"corrected"}`, "@:0:1"), ready("@", 1), dead(0), stored("@", "corrected"),
+	}},
 	{"GET /v1/topics/{name}/partitions/{partition}/messages", "read topic @", topicWithJob, steps{api("GET /v1/topics/@/partitions/0/messages", "", job)}},
 }

@@ -24,6 +24,15 @@ var libraryRows = []row{
 	{"AckWith, AckAllWith", toWork + "; write topic @-results", all(queueWithJob, bareQueue("@-results")), steps{
 		library("AckWith"), ready("@", 0), addJob, library("AckAllWith"), ready("@", 0), stored("@-results", job+".*"+job),
 	}},
+	{"PublishJob (unreleased)", toPublish, queue, steps{library("PublishJob", "@:0:0")}},
+	{"Jobs, Get, Find, Name (unreleased)", toPeek, all(deadJob, addJob), steps{
+		library("Get", "State:dead .*bad-address"), library("Find", "@:0:0 dead", "@:0:1 ready"),
+	}},
+	{"Reschedule, RunNow, Cancel (unreleased)", toChangeJob, queueWithJob, steps{
+		library("Reschedule", "State:delayed"), library("RunNow", "State:ready"), library("Cancel", "State:finished"), ready("@", 0),
+	}},
+	{"Retry, Delete (unreleased)", toRedrive, deadJob, steps{library("Retry", "State:ready"), dead(0), killJob, library("Delete"), dead(0)}},
+	{"Retry (edit) (unreleased)", toEditJob, deadJob, steps{library("Edit", "@:0:1"), dead(0), stored("@", "corrected")}},
 
 	{"(role producer)", "--producer @", queue, steps{balanced(library("Publish")), ready("@", 3)}},
 	{"(role worker)", "--worker @", queueWithJob, steps{balanced(library("Subscribe", job)), ready("@", 0)}},

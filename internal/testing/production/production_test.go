@@ -45,7 +45,9 @@ func TestProduction(t *testing.T) {
 	cl := startCluster(t, program)
 	t.Run("checks", cl.testChecksAreNotLogged)
 	t.Run("command", func(t *testing.T) { cl.run(t, commandRows, clients{}) })
-	t.Run("library", func(t *testing.T) { cl.run(t, libraryRows, clients{program: build(t, root, librarySource)}) })
+	t.Run("library", func(t *testing.T) {
+		cl.run(t, libraryRows, clients{program: build(t, root, "./internal/testing/production/testdata/library")})
+	})
 	t.Run("http", func(t *testing.T) { cl.run(t, httpRows, clients{}) })
 	t.Run("sqs", func(t *testing.T) { cl.run(t, sqsRows, clients{}) })
 	t.Run("sns", func(t *testing.T) { cl.run(t, snsRows, clients{}) })

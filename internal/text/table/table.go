@@ -40,7 +40,7 @@ func New(columns ...Column) *Table { return &Table{columns: columns} }
 func (t *Table) Row(cells ...any) {
 	row := make([]string, len(t.columns))
 	for i := range min(len(cells), len(row)) {
-		row[i] = strings.Map(printable, fmt.Sprint(cells[i]))
+		row[i] = Printable(fmt.Sprint(cells[i]))
 	}
 	t.rows = append(t.rows, row)
 }
@@ -48,11 +48,14 @@ func (t *Table) Row(cells ...any) {
 // Len is the number of rows.
 func (t *Table) Len() int { return len(t.rows) }
 
-func printable(r rune) rune {
-	if unicode.IsControl(r) {
-		return ' '
-	}
-	return r
+// Printable replaces control characters by spaces, so that a terminal takes none for a command.
+func Printable(text string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return ' '
+		}
+		return r
+	}, text)
 }
 
 // Write writes headings and rows, two spaces between columns and none at the

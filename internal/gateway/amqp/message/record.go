@@ -25,7 +25,7 @@ const (
 var propertyNames = [len(frame.Properties{})]string{
 	frame.ContentType: "content-type", frame.ContentEncoding: "amqp.content-encoding", frame.DeliveryMode: "amqp.delivery-mode",
 	frame.Priority: "amqp.priority", frame.CorrelationID: "amqp.correlation-id", frame.ReplyTo: "amqp.reply-to",
-	frame.Expiration: "amqp.expiration", frame.MessageID: "amqp.message-id", frame.Time: "amqp.timestamp", frame.Type: "amqp.type",
+	frame.Expiration: "amqp.expiration", frame.MessageID: queuewire.HeaderAMQPID, frame.Time: "amqp.timestamp", frame.Type: "amqp.type",
 	frame.UserID: "amqp.user-id", frame.AppID: "amqp.app-id", frame.ClusterID: "amqp.cluster-id",
 }
 

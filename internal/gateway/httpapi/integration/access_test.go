@@ -140,6 +140,22 @@ func with(first map[string]string, more ...string) map[string]string {
 	return all
 }
 
+// requestAboutJob returns a request of the route for a new job, which is dead if the route needs that.
+func (b *broker) requestAboutJob(route string, root []string) string {
+	b.want("POST /v1/queues/q/purge", "", http.StatusOK, root...)
+	name := b.want("POST /v1/topics/q/messages", "a job", http.StatusOK, root...).Job
+	switch request := strings.Replace(route, "{job}", name, 1); {
+	case strings.HasSuffix(route, "/reschedule"):
+		return request + "?delay=1h"
+	case strings.HasSuffix(route, "/retry"), strings.HasPrefix(route, "DELETE"):
+		taken := b.want("POST /v1/queues/q/take?wait=30s", "", http.StatusOK, root...).Messages[0]
+		b.want("POST /v1/queues/q/reject", fmt.Sprintf(`{"receipts":[%q]}`, taken.Receipt), http.StatusOK, root...)
+		fallthrough
+	default:
+		return request
+	}
+}
+
 func TestRoutesAndPrincipals(t *testing.T) {
 	b := openBroker(t, with(withPasswords, "authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users", "User:root"), nil)
 	users := []string{"stranger", "neighbour", "publisher", "worker", "viewer", "keeper", "root"}
@@ -174,6 +190,14 @@ func TestRoutesAndPrincipals(t *testing.T) {
 		"POST /v1/queues/{name}/purge":   keepers,
 		"POST /v1/queues/{name}/redrive": keepers,
 
+		"GET /v1/queues/{name}/jobs":     workers,
+		"GET /v1/jobs/{job}":             workers,
+		"DELETE /v1/jobs/{job}":          keepers,
+		"POST /v1/jobs/{job}/cancel":     keepers,
+		"POST /v1/jobs/{job}/run":        keepers,
+		"POST /v1/jobs/{job}/reschedule": keepers,
+		"POST /v1/jobs/{job}/retry":      keepers,
+
 		"POST /v1/topics/{name}/messages":                       "publisher keeper root",
 		"POST /v1/topics/{name}/batch":                          "publisher keeper root",
 		"GET /v1/topics/{name}/partitions/{partition}/messages": workers,
@@ -183,7 +207,7 @@ func TestRoutesAndPrincipals(t *testing.T) {
 		if !listed {
 			t.Errorf("%s is missing in the matrix", route)
 		}
-		request := strings.NewReplacer("{name}", "q", "{partition}", "0").Replace(route)
+		request := strings.NewReplacer("{name}", "q", "{partition}", "0", "{job}", "q:0:0").Replace(route)
 		b.want(request, "", http.StatusUnauthorized)
 		b.want(request, "", http.StatusForbidden, append([]string{"Origin", "https://example.com"}, root...)...)
 		body, ready := "", false
@@ -202,6 +226,9 @@ func TestRoutesAndPrincipals(t *testing.T) {
 			want := http.StatusForbidden
 			if slices.Contains(strings.Fields(may), user) {
 				want = http.StatusOK
+			}
+			if !ready && strings.Contains(route, "{job}") {
+				request = b.requestAboutJob(route, root)
 			}
 			a := b.want(request, body, want, basic(user, "pw")...)
 			if sees := slices.Contains([]string{"worker", "viewer", "keeper", "root"}, user); route == "GET /v1/queues" && sees != (len(a.Queues) > 0) {

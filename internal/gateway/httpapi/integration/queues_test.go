@@ -32,22 +32,36 @@ func must(t *testing.T, err error) {
 
 // answer has the fields of all answers.
 type answer struct {
-	Code, Detail, Next, Warning  string
-	Messages                     []job
-	Advice                       []string
-	Results                      []answer
-	Error                        *answer
-	Queues                       []answer
-	OK, Paused, Duplicate        bool
-	Topic, Group                 string
-	Partition                    int32
-	Offset                       int64
-	Ready, Locked, Limited, Jobs int64
-	NextOffset                   int64 `json:"next_offset"`
+	Code, Detail, Next, Warning string
+	Messages                    []job
+	Advice                      []string
+	Results                     []answer
+	Error                       *answer
+	Queues                      []answer
+	OK, Paused, Duplicate       bool
+	Topic, Group, Job           string
+	Partition                   int32
+	Offset                      int64
+	Ready, Locked, Limited      int64
+	Jobs                        number
+	NextOffset                  int64 `json:"next_offset"`
+}
+
+// number is a number, or the length of a list.
+type number int64
+
+func (n *number) UnmarshalJSON(text []byte) error {
+	var list []any
+	if json.Unmarshal(text, &list) == nil {
+		*n = number(len(list))
+		return nil
+	}
+	return json.Unmarshal(text, (*int64)(n))
 }
 
 type job struct {
 	Receipt, State, Reason string
+	Job                    string
 	Key, Value             *string
 	ValueEncoding          string `json:"value_encoding"`
 	Headers                []struct{ Key, Value string }

@@ -1,4 +1,4 @@
-// Command library makes the calls of the library's rows: library CASE QUEUE. It is also compiled
+// Command library makes the calls of the library's rows: library CASE QUEUE. This file is also compiled
 // against the last release, so it may use only what that has.
 package main
 
@@ -38,9 +38,17 @@ func run(name, queue string) error {
 	return errors.Join(call(c, name, queue), c.Close())
 }
 
+// newer has the cases that the last release lacks, or is nil.
+var newer func(ctx context.Context, c *client.Client, name, queue string) (ok bool, _ error)
+
 func call(c *client.Client, name, queue string) error {
 	ctx, stop := context.WithTimeout(context.Background(), 45*time.Second)
 	defer stop()
+	if newer != nil {
+		if ok, err := newer(ctx, c, name, queue); ok {
+			return err
+		}
+	}
 	handleOne := func(_ context.Context, m *client.Message) error {
 		stop()
 		return show(string(m.Value), nil)

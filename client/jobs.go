@@ -1,0 +1,223 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// Errors of the calls about single jobs.
+var (
+	// ErrNoJob says that no job has the name.
+	ErrNoJob = errors.New("there is no such job")
+	// ErrJobState says that the job's state does not allow the change, for example because a worker has it.
+	ErrJobState = errors.New("the job is in another state")
+)
+
+// Name returns the name of a delivered message as a job, such as "emails:0:17": its topic, partition and offset.
+func (m *Message) Name() string {
+	return queuewire.JobName{Topic: m.Topic, Partition: m.Partition, Offset: m.Offset}.String()
+}
+
+// PublishJob is [Client.Publish], and returns the name of the job.
+func (c *Client) PublishJob(ctx context.Context, m Message) (name string, _ error) {
+	places := make([]place, 1)
+	if err := c.publishAt(ctx, nil, []Message{m}, places)[0]; err != nil {
+		return "", err
+	}
+	m.Partition, m.Offset = places[0].partition, places[0].offset
+	return m.Name(), nil
+}
+
+// JobState is what one group does with a job.
+type JobState struct {
+	Group string
+	// State is ready, locked, delayed, blocked, dead or finished. Nothing more is known of a finished job:
+	// it may be done, cancelled or purged.
+	State       string
+	Deliveries  int
+	Until       time.Time // when its lock or its delay ends; zero: it has none
+	Worker      string    // who has it
+	WaitsFor    string    // why it is not delivered
+	LastFailure string    // the reason of its last failed delivery, or why it is dead
+}
+
+// Job is a message of a queue, with what has become of it.
+type Job struct {
+	Name string
+	JobState
+	// Message is what the job says. It is nil after a change, and if the record is deleted. It cannot be acknowledged.
+	Message *Message
+	Others  []JobState // in the other queues of its topic; only [Jobs.Get] tells them
+	Notes   []string   // what could not be found out
+}
+
+// Jobs shows and changes single jobs of one group. To show and to find jobs, a user needs the rights of
+// `fanfold queue peek`. A change needs those of an operator. Apache Kafka has none of these calls.
+type Jobs struct {
+	client *Client
+	group  string
+}
+
+// Jobs returns the calls about the jobs of a group. An empty group means the name of each job's topic.
+func (c *Client) Jobs(group string) Jobs { return Jobs{c, group} }
+
+// Get returns a job in any state. The error is [ErrNoJob] if there is none of that name.
+func (j Jobs) Get(ctx context.Context, name string) (*Job, error) {
+	return j.call(ctx, name, queuewire.JobCall{})
+}
+
+// Cancel finishes a job that waits, so that no worker gets it. Like all changes, it returns the job as it is afterwards,
+// or [ErrJobState] if the job's state does not allow it.
+func (j Jobs) Cancel(ctx context.Context, name string) (*Job, error) {
+	return j.call(ctx, name, queuewire.JobCall{Action: queuewire.CancelJob})
+}
+
+// RunNow ends the delay or the backoff of a job. Earlier jobs with its key still come first.
+func (j Jobs) RunNow(ctx context.Context, name string) (*Job, error) {
+	return j.call(ctx, name, queuewire.JobCall{Action: queuewire.RunJob})
+}
+
+// Reschedule sets when a job that waits is due, at most 365 days from now. Later jobs with its key wait for it.
+func (j Jobs) Reschedule(ctx context.Context, name string, at time.Time) (*Job, error) {
+	if at.IsZero() {
+		return nil, fmt.Errorf("reschedule job %s: the time is zero; to run it at once, call RunNow", name)
+	}
+	return j.call(ctx, name, queuewire.JobCall{Action: queuewire.RescheduleJob, AtMillis: new(at.UnixMilli())})
+}
+
+// RetryOptions correct a dead job. With the zero value it stays as it is. Its key always does.
+type RetryOptions struct {
+	Value   []byte   // nil: it stays
+	Headers []Header // they replace those with their names; one with a nil value is removed
+	// Republish allows a copy although other groups of the topic get it too, or although the topic is compacted.
+	Republish bool
+}
+
+// Retry has a dead job delivered again, as if it were new. If the job is corrected, or its record is deleted, a copy
+// takes its place. That has a new name, and needs the right to write the topic.
+func (j Jobs) Retry(ctx context.Context, name string, o RetryOptions) (*Job, error) {
+	call := queuewire.JobCall{Action: queuewire.RetryJob, Republish: o.Republish}
+	if o.Value != nil || len(o.Headers) > 0 {
+		call.Edit = &queuewire.JobEdit{Value: o.Value}
+	}
+	for _, h := range o.Headers {
+		call.Edit.Headers = append(call.Edit.Headers, queuewire.JobHeader(h))
+	}
+	return j.call(ctx, name, call)
+}
+
+// Delete removes the dead letter of a dead job.
+func (j Jobs) Delete(ctx context.Context, name string) (*Job, error) {
+	return j.call(ctx, name, queuewire.JobCall{Action: queuewire.DeleteJob})
+}
+
+// Search selects jobs. All of its conditions must hold.
+type Search struct {
+	ID     string   // [Message.ID], the header fanfold.id, or the message id of SQS or AMQP
+	Key    []byte   // nil: any
+	Filter string   // text in key, value or headers, or a term such as order.id=17; see docs/jobs.md
+	States []string // nil: all
+	After  string   // [Found.Next] of the page before
+	Most   int      // jobs on a page, up to 100; 0: 100
+}
+
+// Found is one page of a search. It may have no jobs although more follow.
+type Found struct {
+	Jobs           []*Job
+	Searched, Left int64    // offsets that were searched so far, and that are left
+	Next           string   // empty: the search is complete
+	Notes          []string // what could not be searched
+}
+
+// Find searches the jobs of a queue in all states for about two seconds: first the dead ones, then the others from
+// the newest on.
+func (j Jobs) Find(ctx context.Context, queue string, s Search) (*Found, error) {
+	a, err := j.ask(ctx, queuewire.Call{Find: &queuewire.FindJobs{
+		Queue: queuewire.Queue{Topic: queue, Group: cmp.Or(j.group, queue)},
+		ID:    s.ID, Key: s.Key, Filter: s.Filter, States: s.States, After: s.After, Most: s.Most,
+	}})
+	if err != nil {
+		return nil, fmt.Errorf("search the jobs of queue %s: %w", queue, err)
+	}
+	found := &Found{Searched: a.Found.Searched, Left: a.Found.Left, Next: a.Found.Next, Notes: a.Found.Notes}
+	for i := range a.Found.Jobs {
+		found.Jobs = append(found.Jobs, jobOf(&a.Found.Jobs[i]))
+	}
+	return found, nil
+}
+
+func (j Jobs) call(ctx context.Context, name string, call queuewire.JobCall) (_ *Job, err error) {
+	if call.Name, err = queuewire.ParseJobName(name); err != nil {
+		return nil, err
+	}
+	call.Group = cmp.Or(j.group, call.Name.Topic)
+	a, err := j.ask(ctx, queuewire.Call{Job: &call})
+	switch {
+	case err == nil:
+		return jobOf(&a.Job), nil
+	case errors.Is(err, kerr.ResourceNotFound):
+		err = taggedError{err, ErrNoJob}
+	case queuewire.CauseOf(err) == queuewire.OtherState:
+		err = taggedError{err, ErrJobState}
+	}
+	return nil, fmt.Errorf("%s job %s: %w", cmp.Or(call.Action, "show"), name, err)
+}
+
+// taggedError is an error that errors.Is also takes for its tag.
+type taggedError struct {
+	error
+	tag error
+}
+
+func (e taggedError) Unwrap() []error { return []error{e.error, e.tag} }
+
+// jobCallMillis is how long a broker may take for a call about jobs.
+const jobCallMillis = 25_000
+
+func (j Jobs) ask(ctx context.Context, call queuewire.Call) (*queuewire.Answer, error) {
+	call.TimeoutMillis = jobCallMillis
+	switch a, err := call.Ask(ctx, j.client.producer); {
+	case err != nil:
+		return nil, j.client.dials.explain(err)
+	case a == nil:
+		return nil, errors.New(queuewire.NoJobCalls)
+	case a.Failure != nil:
+		return nil, a.Failure
+	default:
+		return a, nil
+	}
+}
+
+func jobOf(w *queuewire.Job) *Job {
+	j := &Job{Name: w.Name.String(), JobState: jobStateOf(&w.JobState), Notes: w.Notes}
+	for i := range w.Others {
+		j.Others = append(j.Others, jobStateOf(&w.Others[i]))
+	}
+	if r := w.Record; r != nil {
+		m := &Message{Topic: w.Name.Topic, Partition: w.Name.Partition, Offset: w.Name.Offset, Key: r.Key, Value: r.Value, Time: time.UnixMilli(r.Timestamp)}
+		for _, h := range r.Headers {
+			m.Headers = append(m.Headers, Header(h))
+		}
+		m.ID, m.Priority = cmp.Or(m.Header(queuewire.HeaderID), m.Header(headerID)), priorityOf(m.Headers)
+		j.Message = m
+	}
+	return j
+}
+
+func jobStateOf(w *queuewire.JobState) JobState {
+	s := JobState{
+		Group: w.Group, State: w.State.String(), Deliveries: int(w.Deliveries), Worker: cmp.Or(w.Worker, w.Member),
+		WaitsFor: w.WaitsFor, LastFailure: w.Failure,
+	}
+	if w.UntilMillis != 0 {
+		s.Until = time.UnixMilli(w.UntilMillis)
+	}
+	return s
+}

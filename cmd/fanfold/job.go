@@ -1,0 +1,326 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/admin/records"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/text/table"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+func newJob(a *app) *cobra.Command {
+	cmd := markClient(&cobra.Command{
+		Use:   "job",
+		Short: "Single jobs: find one, see what became of it, cancel it, retry it",
+		Long: `Verbs for single jobs of a queue. A job has one name in all states: its topic,
+partition and offset, such as emails:0:17. produce prints it for a single record,
+and so do queue peek and job find.
+
+  a job that waits   cancel, run, reschedule
+  a locked job       belongs to its worker
+  a dead job         retry, delete
+
+If the queue's group is not named as its topic, add --group.`,
+		Example: `  fanfold job find orders order.id=17    # what happened to order 17?
+  fanfold job show orders:0:41
+  fanfold job run orders:0:41            # do not wait for its delay or its retry
+  fanfold job retry orders:0:41          # a dead job`,
+		Args: cobra.ArbitraryArgs,
+		RunE: groupOf,
+	})
+	cmd.AddCommand(newJobFind(a), newJobShow(a), newJobCancel(a), newJobRun(a), newJobReschedule(a), newJobRetry(a), newJobDelete(a))
+	return cmd
+}
+
+// jobVerb completes a command whose first argument names a job. fill, if not nil, adds what its flags and other
+// arguments say. done is the first word of the result.
+func (a *app) jobVerb(cmd *cobra.Command, action queuewire.JobAction, done string, fill func(*queuewire.JobCall, []string) error) *cobra.Command {
+	if cmd.Args == nil {
+		cmd.Args = withUsage(cobra.ExactArgs(1))
+	}
+	cmd.ValidArgsFunction = cobra.NoFileCompletions
+	queue, isJSON := addQueueGroup(a, cmd), addOutput(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		name, err := queuewire.ParseJobName(args[0])
+		if err != nil {
+			return usagef("%v; to search by id, key or content, use: fanfold job find", err)
+		}
+		call := queuewire.JobCall{Name: name, Group: queue(name.Topic).Group, Action: action}
+		if fill != nil {
+			if err := fill(&call, args[1:]); err != nil {
+				return err
+			}
+		}
+		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
+			job, err := admin.CallJob(ctx, c, call)
+			if err != nil {
+				return err
+			}
+			shown := admin.ShownJobOf(job)
+			if isJSON() {
+				return a.writeJSON(shown)
+			} else if action == queuewire.ShowJob {
+				return a.writeJob(shown)
+			}
+			return a.writeChangedJob(done, name, shown)
+		})
+	}
+	return cmd
+}
+
+func newJobShow(a *app) *cobra.Command {
+	return a.jobVerb(&cobra.Command{
+		Use:   "show JOB",
+		Short: "Show what became of a job",
+		Long: `Shows a job's state, how often it was delivered, when it is due, who has it, and why
+its last delivery has failed; its state in the other queues of its topic; and its
+key, headers and value.
+
+Of a finished job the queue knows nothing more: it is done, or was cancelled, purged
+or dropped.`,
+		Example: `  fanfold job show emails:0:17
+  fanfold job show orders:2:41 --group billing
+  fanfold job show emails:0:17 -o json | jq -j .record.value`,
+	}, queuewire.ShowJob, "", nil)
+}
+
+func newJobCancel(a *app) *cobra.Command {
+	return a.jobVerb(&cobra.Command{
+		Use:   "cancel JOB",
+		Short: "Finish a job that waits, so that no worker gets it",
+		Long: `Finishes a job that is ready, delayed or blocked. No worker gets it, and it becomes no
+dead letter. Other groups of the topic still get it.
+
+If a worker has the job, or has finished it, nothing changes, and the exit status is 1.`,
+		Example: `  fanfold job cancel emails:0:17`,
+	}, queuewire.CancelJob, "cancelled", nil)
+}
+
+func newJobRun(a *app) *cobra.Command {
+	return a.jobVerb(&cobra.Command{
+		Use:   "run JOB",
+		Short: "Make a delayed job ready now",
+		Long: `Ends the delay of a job, or its wait for a retry. It is then delivered like any ready
+job: earlier jobs with its key come first if the queue keeps their order, and the
+queue's limits hold. The job does not expire any more.`,
+		Example: `  fanfold job run reminders:0:17`,
+	}, queuewire.RunJob, "due now", nil)
+}
+
+func newJobReschedule(a *app) *cobra.Command {
+	return a.jobVerb(&cobra.Command{
+		Use:   "reschedule JOB TIME",
+		Short: "Set when a job that waits is due",
+		Long: `Sets when a job that is ready, delayed or blocked is due, at most 365 days from now.
+TIME is a time such as 2027-01-31T08:00:00Z or '2027-01-31 08:00', or +2h from now.
+
+If the queue keeps the order by key, later jobs with its key wait for it. The job
+does not expire any more.`,
+		Example: `  fanfold job reschedule reminders:0:17 +2h
+  fanfold job reschedule reminders:0:17 '2027-01-31 08:00'`,
+		Args: withUsage(cobra.ExactArgs(2)),
+	}, queuewire.RescheduleJob, "rescheduled", func(call *queuewire.JobCall, args []string) error {
+		if delay, err := units.ParseDuration(args[0]); err == nil && delay >= 0 {
+			call.DelayMillis = new(delay.Milliseconds())
+			return nil
+		}
+		at, err := units.ParseTime(args[0], time.Now())
+		if err != nil {
+			return usagef("%v", err)
+		}
+		call.AtMillis = new(units.UnixMillis(at))
+		return nil
+	})
+}
+
+func newJobDelete(a *app) *cobra.Command {
+	return a.jobVerb(&cobra.Command{
+		Use:     "delete JOB",
+		Short:   "Remove the dead letter of a dead job",
+		Long:    `Removes a dead job for good, so that no redrive brings it back. To stop a job that waits, cancel it.`,
+		Example: `  fanfold job delete emails:0:17`,
+	}, queuewire.DeleteJob, "deleted", nil)
+}
+
+func newJobRetry(a *app) *cobra.Command {
+	var value, file string
+	var headers, without []string
+	var republish bool
+	cmd := &cobra.Command{
+		Use:   "retry JOB",
+		Short: "Deliver a dead job again, as it is or corrected",
+		Long: `Has a dead job delivered again, as if it were new, and removes its dead letter.
+
+With --value, --value-file, --header or --remove-header, a corrected copy takes its
+place. So does a plain copy if the topic has deleted the job's record. A copy has the
+same key and a new name, and needs the right to write the topic. If another group
+would get it too, or the topic is compacted, it also needs --republish.`,
+		Example: `  fanfold job retry emails:0:17
+  fanfold job retry emails:0:17 --value 'to: ada@example.com'
+  fanfold job show orders:0:41 -o json | jq -j .record.value | jq -cj '.count = 1' |
+    fanfold job retry orders:0:41 --value-file -`,
+	}
+	cmd.Flags().StringVar(&value, "value", "", "new `value` of the job")
+	cmd.Flags().StringVar(&file, "value-file", "", "`file` whose bytes are the new value; - is standard input")
+	cmd.Flags().StringArrayVarP(&headers, "header", "H", nil, "`name=value` of a header to set; repeat it for more")
+	cmd.Flags().StringArrayVar(&without, "remove-header", nil, "`name` of a header to remove; repeat it for more")
+	cmd.Flags().BoolVar(&republish, "republish", false, "publish a copy although all groups of the topic get it")
+	return a.jobVerb(cmd, queuewire.RetryJob, "retried", func(call *queuewire.JobCall, _ []string) (err error) {
+		var edit queuewire.JobEdit
+		switch hasValue, hasFile := cmd.Flags().Changed("value"), cmd.Flags().Changed("value-file"); {
+		case hasValue && hasFile:
+			return usagef("--value and --value-file cannot be used together")
+		case hasValue:
+			edit.Value = []byte(value)
+		case hasFile:
+			if edit.Value, err = a.readValue(cmd.Context(), file); err != nil {
+				return err
+			}
+		}
+		for _, text := range headers {
+			h, err := records.ParseHeader(text)
+			if err != nil {
+				return usagef("%v", err)
+			}
+			edit.Headers = append(edit.Headers, queuewire.JobHeader{Key: h.Key, Value: append([]byte{}, h.Value...)})
+		}
+		for _, name := range without {
+			edit.Headers = append(edit.Headers, queuewire.JobHeader{Key: name})
+		}
+		if edit.Value != nil || edit.Headers != nil {
+			call.Edit = &edit
+		}
+		call.Republish = republish
+		return nil
+	})
+}
+
+// readValue returns the bytes of a file, or with "-" of standard input. It refuses none, because that is what a failed
+// command in a pipe gives.
+func (a *app) readValue(ctx context.Context, path string) ([]byte, error) {
+	var in io.Reader = newInput(ctx, a.stdin)
+	if path != "-" {
+		f, err := os.Open(path) //nolint:gosec // the user names the file
+		if err != nil {
+			return nil, fmt.Errorf("read the value: %w", err)
+		}
+		defer func() { _ = f.Close() }() // it is only read
+		in = f
+	}
+	value, err := io.ReadAll(io.LimitReader(in, queuewire.MaxEditedBytes+1))
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("read the value: %w", err)
+	case len(value) == 0:
+		return nil, usagef("--value-file %s is empty; for an empty value, use --value ''", path)
+	case len(value) > queuewire.MaxEditedBytes:
+		return nil, usagef("--value-file %s has more than %s", path, units.FormatBytes(queuewire.MaxEditedBytes))
+	}
+	return value, nil
+}
+
+func (a *app) writeChangedJob(done string, asked queuewire.JobName, job *admin.ShownJob) error {
+	text := fmt.Sprintf("%s: %s", done, asked)
+	if job.Name != asked {
+		text += fmt.Sprintf(", as %s", job.Name)
+	}
+	if job.State != queuewire.Finished.String() {
+		text += "; it is " + jobStateText(&job.JobInGroup)
+	}
+	for _, note := range job.Notes {
+		a.note(note)
+	}
+	return a.say("%s", text)
+}
+
+// jobStateText is a job's state with what there is to say of it, but not why it has failed.
+func jobStateText(j *admin.JobInGroup) string {
+	text := j.State
+	if j.Worker != "" {
+		text += " by " + j.Worker
+	}
+	if j.Until != 0 {
+		text += fmt.Sprintf(" until %s (%s)", time.UnixMilli(j.Until).Format(time.DateTime), admin.AgeText(max(0, j.Until-time.Now().UnixMilli())))
+	}
+	if j.WaitsFor != "" {
+		text += ": " + j.WaitsFor
+	}
+	return text
+}
+
+func (a *app) writeJob(j *admin.ShownJob) error {
+	var out strings.Builder
+	line := func(label, text string) {
+		if text != "" {
+			fmt.Fprintf(&out, "  %-13s %s\n", label, strings.ReplaceAll(printableLines(text), "\n", "\n"+strings.Repeat(" ", 16)))
+		}
+	}
+	fmt.Fprintln(&out, a.outStyle.heading(j.Name.String()))
+	line("group", j.Group)
+	line("state", jobStateText(&j.JobInGroup))
+	if j.State != queuewire.Finished.String() {
+		line("deliveries", fmt.Sprint(j.Deliveries))
+	}
+	line("last failure", j.LastFailure)
+	if j.DeadLetter != nil {
+		line("dead letter", "in "+j.DeadLetter.Topic)
+	}
+	for i := range j.Others {
+		other := &j.Others[i]
+		text := other.Group + ": " + jobStateText(other)
+		if other.LastFailure != "" {
+			text += "; last failure: " + shortText(&other.LastFailure, 80)
+		}
+		line("other group", text)
+	}
+	if r := j.Record; r != nil {
+		line("published", fmt.Sprintf("%s (%s ago)", time.UnixMilli(r.Timestamp).Format(time.DateTime), ageSince(&r.Timestamp)))
+		line("key", encodedText(r.Key, r.KeyEncoding))
+		for _, h := range r.Headers {
+			line("header", h.Key+"="+encodedText(h.Value, h.ValueEncoding))
+		}
+		line("value", encodedText(r.Value, r.ValueEncoding))
+	}
+	for _, note := range j.Notes {
+		line("note", note)
+	}
+	_, err := io.WriteString(a.stdout, out.String())
+	return err
+}
+
+// shownBytes is how much of a key, header or value is shown. JSON has all.
+const shownBytes = 4000
+
+// encodedText returns the beginning of a text of an admin.Record. It is empty for null.
+func encodedText(text *string, encoding string) string {
+	if text == nil {
+		return ""
+	}
+	shown := cmp.Or(*text, "''")
+	if len(shown) > shownBytes {
+		shown = strings.ToValidUTF8(shown[:shownBytes], "") + "…"
+	}
+	if encoding != "" {
+		shown = "(" + encoding + ") " + shown
+	}
+	return shown
+}
+
+// printableLines keeps a terminal from taking a user's text for commands.
+func printableLines(text string) string {
+	lines := strings.Split(strings.TrimRight(text, "\r\n"), "\n")
+	for i, line := range lines {
+		lines[i] = table.Printable(strings.TrimSuffix(line, "\r"))
+	}
+	return strings.Join(lines, "\n")
+}

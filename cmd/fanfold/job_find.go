@@ -1,0 +1,147 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/text/table"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+func newJobFind(a *app) *cobra.Command {
+	var find queuewire.FindJobs
+	var key string
+	most := 10
+	cmd := &cobra.Command{
+		Use:   "find QUEUE [TERM...]",
+		Short: "Search the jobs of a queue by id, key or content, in all states",
+		Long: `Searches the dead jobs of a queue, and then all others from the newest on, also the
+finished ones that its topic still has. All terms and flags must match.
+
+  timeout            this text in key, value or headers, in any letter case
+  '"no such user"'   text with spaces
+  order.id=17        a field of JSON, or a header, has exactly this value
+  /ord-[0-9]+/       a regular expression
+  value:ada          text or expression in one place: key, value, header,
+                     or error, which is the reason of a dead job
+
+There is no index: it reads the records until it has --count jobs. Then, or after
+Ctrl-C, it says how far it has looked and how to go on. If it finds no job, the exit
+status is 1.`,
+		Example: `  fanfold job find orders order.id=17
+  fanfold job find orders --id 5fea7756-0ea4-451a-a703-a558b933e274
+  fanfold job find orders --key customer-7 --state ready,delayed -n 100
+  fanfold job find orders error:timeout -o json | jq -r '.jobs[].job'`,
+		Args:              withUsage(cobra.MinimumNArgs(1)),
+		ValidArgsFunction: a.completeQueues,
+	}
+	queue := addQueueGroup(a, cmd)
+	cmd.Flags().StringVar(&find.ID, "id", "", "keep jobs with this `id`: that of produce --id, or the message id of SQS or AMQP")
+	cmd.Flags().StringVarP(&key, "key", "k", "", "keep jobs with this `key`")
+	cmd.Flags().StringSliceVar(&find.States, "state", nil, "keep jobs in this `state`: "+strings.Join(queuewire.JobStates(), ", ")+"; repeat it for more")
+	cmd.Flags().StringVar(&find.After, "after", "", "go on at the `place` that an earlier search has named")
+	cmd.Flags().IntVarP(&most, "count", "n", most, "`number` of jobs to show at most")
+	// The error is a flag that does not exist, and it was just added.
+	_ = cmd.RegisterFlagCompletionFunc("state", cobra.FixedCompletions(queuewire.JobStates(), cobra.ShellCompDirectiveNoFileComp))
+	isJSON := addOutput(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if find.States, err = canonical("--state", find.States, queuewire.JobStates()); err != nil {
+			return err
+		}
+		if most < 1 || most > 100_000 {
+			return usagef("--count must be from 1 to 100000")
+		}
+		if cmd.Flags().Changed("id") && find.ID == "" {
+			return usagef("--id is empty; leave it out to search jobs with any id")
+		}
+		if find.Queue, find.Filter = queue(args[0]), strings.Join(args[1:], " "); cmd.Flags().Changed("key") {
+			find.Key = []byte(key)
+		}
+		return a.withOpenClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
+			found, err := a.findJobs(ctx, c, find, most)
+			if found == nil {
+				return err
+			}
+			return a.writeFound(admin.ShownJobsOf(found), isJSON(), err)
+		})
+	}
+	return cmd
+}
+
+// findJobs joins the pages of a search. After an error it returns the earlier pages, if there are any.
+func (a *app) findJobs(ctx context.Context, c *admin.Client, find queuewire.FindJobs, most int) (all *queuewire.FoundJobs, _ error) {
+	var jobs []queuewire.Job
+	var notes []string
+	for {
+		find.Most = min(most-len(jobs), queuewire.MaxFound)
+		asking, cancel := context.WithTimeout(ctx, a.timeout)
+		page, err := admin.FindJobs(asking, c, find)
+		cancel()
+		if all != nil && a.errTerminal {
+			fmt.Fprint(a.stderr, "\r\x1b[K")
+		}
+		if err != nil {
+			return all, err
+		}
+		for _, note := range page.Notes {
+			if !slices.Contains(notes, note) {
+				notes = append(notes, note)
+			}
+		}
+		jobs = append(jobs, page.Jobs...)
+		all, find.After = page, page.Next
+		all.Jobs, all.Notes = jobs, notes
+		if page.Next == "" || len(jobs) >= most {
+			return all, nil
+		}
+		if a.errTerminal {
+			fmt.Fprintf(a.stderr, "%s; found %d", searchedText(page.Searched, page.Left), len(jobs))
+		}
+	}
+}
+
+func searchedText(searched, left int64) string {
+	return fmt.Sprintf("searched %s of %s", units.FormatCount(searched), units.Plural(searched+left, "record"))
+}
+
+// writeFound writes what a search has found, and returns why it has ended too early or failed.
+func (a *app) writeFound(found *admin.ShownJobs, asJSON bool, failure error) error {
+	if failure == nil && len(found.Jobs) == 0 {
+		failure = errors.New("no job matches")
+	}
+	if asJSON {
+		return cmp.Or(a.writeJSON(found), failure)
+	}
+	if len(found.Jobs) > 0 {
+		t := a.newTable(table.Left("JOB"), table.Left("STATE"), table.Right("DELIVERIES"), table.Right("AGE"), table.Left("KEY"), table.Left("VALUE"))
+		for _, j := range found.Jobs {
+			state, deliveries := jobStateText(&j.JobInGroup), any(j.Deliveries)
+			if j.LastFailure != "" {
+				state += ": " + shortText(&j.LastFailure, 80)
+			}
+			if j.State == queuewire.Finished.String() {
+				deliveries = "-"
+			}
+			t.Row(j.Name.String(), state, deliveries, ageSince(&j.Record.Timestamp), shortText(j.Record.Key, 40), shortText(j.Record.Value, 80))
+			found.Notes = append(found.Notes, j.Notes...)
+		}
+		failure = cmp.Or(t.Write(a.stdout), failure)
+	}
+	for _, note := range slices.Compact(found.Notes) {
+		a.note(note)
+	}
+	text := searchedText(found.Searched, found.Left)
+	if found.Next != "" {
+		text += "; to go on, add: --after " + found.Next
+	}
+	a.note(text)
+	return failure
+}

@@ -1,0 +1,103 @@
+package httpapi
+
+import (
+	"slices"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+// onJob returns the handler of an action that has no parameters.
+func onJob(action queuewire.JobAction) func(*request) error {
+	return func(r *request) error { return r.callJob(queuewire.JobCall{Action: action}) }
+}
+
+func (r *request) callJob(call queuewire.JobCall) (err error) {
+	if call.Name, err = queuewire.ParseJobName(r.http.PathValue("job")); err != nil {
+		r.fail("%v", err)
+	}
+	if r.wrong != nil {
+		return r.wrong
+	}
+	call.Group = r.queueOf(call.Name.Topic).Group
+	job, err := r.admin.Job(r.http.Context(), r.caller, call)
+	if err != nil {
+		return err
+	}
+	return r.reply(admin.ShownJobOf(job), nil)
+}
+
+func (r *request) rescheduleJob() error {
+	call := queuewire.JobCall{Action: queuewire.RescheduleJob}
+	if delay := r.given("delay", r.text("delay")); delay != nil {
+		call.DelayMillis = new(delay.Milliseconds())
+	}
+	if text := r.text("at"); text != nil {
+		at, err := time.Parse(time.RFC3339, *text)
+		if err != nil {
+			r.fail("at is %.50q; write a time with its zone, such as 2027-01-31T08:00:00Z, and a + as %%2B", *text)
+		}
+		call.AtMillis = new(units.UnixMillis(at))
+	}
+	return r.callJob(call)
+}
+
+// retryJob takes an optional body that edits the job.
+func (r *request) retryJob() error {
+	call := queuewire.JobCall{Action: queuewire.RetryJob, Republish: r.flag("republish")}
+	if len(r.body) == 0 || string(r.body) == emptyObject {
+		return r.callJob(call)
+	}
+	var body struct {
+		Value         *string         `json:"value"`
+		ValueEncoding string          `json:"value_encoding"`
+		Headers       []*admin.Header `json:"headers"`
+	}
+	if err := r.decode(&body); err != nil {
+		return err
+	}
+	if !isUnicode(r.body) {
+		return errNotUnicode
+	}
+	if slices.Contains(body.Headers, nil) {
+		return refuse(queueapi.Invalid, "a header is null; each must be an object")
+	}
+	call.Edit = &queuewire.JobEdit{Value: r.bytesOf("value", body.Value, body.ValueEncoding)}
+	for _, h := range body.Headers {
+		call.Edit.Headers = append(call.Edit.Headers, queuewire.JobHeader{Key: h.Key, Value: r.bytesOf("the value of a header", h.Value, h.ValueEncoding)})
+	}
+	return r.callJob(call)
+}
+
+// maySend checks the right for a large body, before that is read.
+func (r *request) maySend() error {
+	if r.http.PathValue("job") == "" {
+		return r.mayPublish()
+	}
+	name, err := queuewire.ParseJobName(r.http.PathValue("job"))
+	if err != nil {
+		return refuse(queueapi.Invalid, "%v", err)
+	}
+	return r.queues.Allow(r.caller, queueapi.Need{Op: queueapi.OpDiscard, Queue: r.queueOf(name.Topic)})
+}
+
+func (r *request) findJobs() error {
+	find := queuewire.FindJobs{
+		Queue: r.queue(), ID: r.query.Get("id"), Key: r.bytesOf("key", r.text("key"), ""), Filter: r.query.Get("q"),
+		States: r.query["state"], After: r.query.Get("after"), Most: r.most(10, queuewire.MaxFound),
+	}
+	if r.query.Has("id") && find.ID == "" {
+		r.fail("id is empty; leave it out to search jobs with any id")
+	}
+	if r.wrong != nil {
+		return r.wrong
+	}
+	found, err := r.admin.FindJobs(r.http.Context(), r.caller, find)
+	if err != nil {
+		return err
+	}
+	return r.reply(admin.ShownJobsOf(found), nil)
+}

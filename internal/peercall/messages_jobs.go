@@ -1,0 +1,44 @@
+package peercall
+
+import "encoding/binary"
+
+// The calls about single jobs. They begin at feature level 8.
+
+// JobsRequest asks for the states of jobs.
+type JobsRequest struct {
+	Key
+	Offsets []int64
+}
+
+func (q JobsRequest) pack() frame {
+	f := frame{key: q.Key}
+	for _, offset := range q.Offsets {
+		f.body = binary.BigEndian.AppendUint64(f.body, uint64(offset))
+	}
+	return f
+}
+
+func (JobsRequest) unpack(f frame) JobsRequest {
+	q := JobsRequest{Key: f.key}
+	for b := f.body; len(b) >= 8; b = b[8:] {
+		q.Offsets = append(q.Offsets, int64(binary.BigEndian.Uint64(b)))
+	}
+	return q
+}
+
+// ChangeJobRequest cancels a job, or sets its time.
+type ChangeJobRequest struct {
+	Key
+	Offset      int64
+	Action      string
+	AtMillis    int64 // since 1970; 0: after the delay
+	DelayMillis int64
+}
+
+func (q ChangeJobRequest) pack() frame {
+	return frame{key: q.Key, offset: q.Offset, number: q.AtMillis, millis: q.DelayMillis, body: []byte(q.Action)}
+}
+
+func (ChangeJobRequest) unpack(f frame) ChangeJobRequest {
+	return ChangeJobRequest{f.key, f.offset, string(f.body), f.number, f.millis}
+}

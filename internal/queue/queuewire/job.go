@@ -1,0 +1,156 @@
+package queuewire
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+)
+
+// The arguments and results of the calls about single jobs.
+
+// JobName names a job in all states and interfaces, by the place of its record: emails:0:17. A dead job keeps it.
+type JobName struct {
+	Topic     string
+	Partition int32
+	Offset    int64
+}
+
+func (n JobName) String() string {
+	return n.Topic + ":" + strconv.Itoa(int(n.Partition)) + ":" + strconv.FormatInt(n.Offset, 10)
+}
+
+// ParseJobName reads what String wrote.
+func ParseJobName(text string) (JobName, error) {
+	if parts := strings.Split(strings.TrimSpace(text), ":"); len(parts) == 3 && parts[0] != "" {
+		partition, partitionErr := strconv.ParseUint(parts[1], 10, 31)
+		offset, offsetErr := strconv.ParseUint(parts[2], 10, 62)
+		if partitionErr == nil && offsetErr == nil {
+			return JobName{parts[0], int32(partition), int64(offset)}, nil
+		}
+	}
+	return JobName{}, fmt.Errorf("%.300q is not the name of a job; write its topic, partition and offset, as in emails:0:17", text)
+}
+
+// MarshalText is String.
+func (n JobName) MarshalText() ([]byte, error) { return []byte(n.String()), nil }
+
+// UnmarshalText is ParseJobName.
+func (n *JobName) UnmarshalText(text []byte) (err error) {
+	*n, err = ParseJobName(string(text))
+	return err
+}
+
+// JobAction is what to do with a job.
+type JobAction string
+
+// The actions. The last two are for dead jobs, and the three before them for jobs that wait.
+const (
+	ShowJob       JobAction = ""
+	CancelJob     JobAction = "cancel"
+	RunJob        JobAction = "run"
+	RescheduleJob JobAction = "reschedule"
+	RetryJob      JobAction = "retry"
+	DeleteJob     JobAction = "delete"
+)
+
+// HoldJob is RescheduleJob, unless an operator has delayed the job already. Brokers use it on a dead letter, so that no worker
+// and no other call takes it while its job is retried.
+const HoldJob JobAction = "hold"
+
+// JobCall shows or changes one job of a group. Its answer is the job afterwards.
+type JobCall struct {
+	Name   JobName   `json:"job"`
+	Group  string    `json:"group"`
+	Action JobAction `json:"action,omitempty"`
+
+	// RescheduleJob has one of these. The delay counts by the brokers' clock.
+	AtMillis    *int64 `json:"at,omitempty"` // since 1970
+	DelayMillis *int64 `json:"delay_ms,omitempty"`
+
+	// These are for RetryJob. Republish allows a copy that affects others.
+	Edit      *JobEdit `json:"edit,omitempty"`
+	Republish bool     `json:"republish,omitempty"`
+}
+
+// Queue returns the queue of the job.
+func (c *JobCall) Queue() Queue { return Queue{Topic: c.Name.Topic, Group: c.Group} }
+
+// JobEdit corrects a dead job. Its key stays.
+type JobEdit struct {
+	Value []byte `json:"-"` // nil: it stays. It has a field of its own beside the Call, which is too small for it
+	// Headers replace those with their names. One with a nil value is removed.
+	Headers []JobHeader `json:"headers,omitempty"`
+}
+
+// MaxEditedBytes is the largest JobEdit.Value. The topic's limit holds too.
+const MaxEditedBytes = 16 << 20
+
+// JobHeader is a header of a job.
+type JobHeader struct {
+	Key   string `json:"key"`
+	Value []byte `json:"value"`
+}
+
+// JobState is what one group does with a job.
+type JobState struct {
+	Group       string `json:"group"`
+	State       State  `json:"state"`
+	Deliveries  int16  `json:"deliveries,omitempty"`
+	UntilMillis int64  `json:"until,omitempty"` // when its lock or its delay ends, since 1970
+	Member      string `json:"member,omitempty"`
+	Worker      string `json:"worker,omitempty"`
+	WaitsFor    string `json:"waits_for,omitempty"`
+	Failure     string `json:"failure,omitempty"` // why its last delivery has failed, or why it is dead
+	// DeadLetter is where its dead letter is. It is nil while that is being written.
+	DeadLetter *JobName `json:"dead_letter,omitempty"`
+}
+
+// Job is a job with its state.
+type Job struct {
+	Name JobName `json:"job"`
+	JobState
+	Record *JobRecord `json:"record,omitempty"` // nil: it is deleted, or the user may not read it
+	Others []JobState `json:"others,omitempty"` // the other groups of its topic; a search leaves them out
+	Notes  []string   `json:"notes,omitempty"`  // what could not be found out
+}
+
+// JobRecord is what a job says.
+type JobRecord struct {
+	Timestamp  int64       `json:"timestamp"` // in milliseconds since 1970
+	AppendTime bool        `json:"append_time,omitempty"`
+	Key        []byte      `json:"key"`
+	Value      []byte      `json:"value"`
+	Headers    []JobHeader `json:"headers,omitempty"`
+}
+
+// FindJobs searches the jobs of a queue in all states. All conditions must hold.
+type FindJobs struct {
+	Queue
+	ID     string   `json:"id,omitempty"`
+	Key    []byte   `json:"key,omitzero"`
+	Filter string   `json:"filter,omitempty"` // see admin.Filter
+	States []string `json:"states,omitempty"` // nil: all
+	After  string   `json:"after,omitempty"`  // FoundJobs.Next of the page before
+	Most   int      `json:"most,omitempty"`   // 0: MaxFound
+}
+
+// MaxFound is how many jobs a page of a search may have.
+const MaxFound = 100
+
+// FoundJobs is a page of a search. It may be empty although more follow.
+type FoundJobs struct {
+	Jobs []Job `json:"jobs"`
+	// Searched and Left count offsets, on all pages so far and on those that follow.
+	Searched int64    `json:"searched"`
+	Left     int64    `json:"left"`
+	Next     string   `json:"next,omitempty"`  // empty: the search is complete
+	Notes    []string `json:"notes,omitempty"` // what could not be searched
+}
+
+// JobStates returns the names of the states that a job can have.
+func JobStates() []string {
+	return []string{Ready.String(), Locked.String(), Delayed.String(), Blocked.String(), Dead.String(), Finished.String()}
+}
+
+// NoJobCalls says why brokers give no answer to these calls.
+const NoJobCalls = "these brokers know no single jobs: that needs Fanfold with feature level 8 on all nodes"

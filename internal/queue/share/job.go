@@ -1,0 +1,115 @@
+package share
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Job is the state of one record.
+type Job struct {
+	Info
+	// Unseen says that its key and its headers have not been read yet, so it may be blocked.
+	Unseen bool
+	// OwnDelay says that a delay in its headers applies, and may not be in Until yet.
+	OwnDelay bool
+	// Rescheduled says that an operator has set its time.
+	Rescheduled bool
+}
+
+// Job returns the state of a record that the log has, or has had.
+func (p *Partition) Job(now time.Time, offset int64) Job {
+	p.Tick(now)
+	r := p.at(offset)
+	if offset >= p.end {
+		r = &run{first: offset, last: offset}
+	} else if r == nil || r.status.finished() {
+		return Job{Info: Info{First: offset, Last: offset, Status: Acknowledged}}
+	}
+	j := Job{Info: p.infoOf(r), OwnDelay: p.cfg.Later && r.fresh(), Rescheduled: r.cause.isRescheduled()}
+	j.First, j.Last = offset, offset
+	_, j.Unseen = p.Unseen(offset, offset)
+	return j
+}
+
+// Reschedule sets when an available record may be acquired, in place of its delay or backoff. It keeps its
+// place among the records with its key, and it does not expire any more. Other records are not changed.
+// Written returns the token as for Acknowledge.
+func (p *Partition) Reschedule(now time.Time, offset int64, at time.Time, token any) (done bool) {
+	p.Tick(now)
+	p.extend(offset)
+	if p.isAvailable(offset) {
+		notBefore := p.heldFor(at.Sub(p.wall(p.now)))
+		p.change(offset, offset, func(r *run) {
+			r.notBefore, r.cause = notBefore, r.cause|rescheduled
+			r.blocked = r.blocked && p.order != nil // it does not stay behind the others (behind.go)
+		})
+	}
+	return p.awaitAll(token)
+}
+
+// Due returns the delayed records in the order in which they are due, and by offset if that is the same
+// millisecond. It returns no more than most runs.
+func (p *Partition) Due(now time.Time, most int) []Info {
+	p.Tick(now)
+	var all []Info
+	add := func(r *run) {
+		if r.held() {
+			all = append(all, p.infoOf(r))
+		}
+	}
+	latest := int64(math.MaxInt64) // no later run is among the first ones
+	keepFirst := func() {
+		slices.SortFunc(all, func(a, b Info) int { return cmp.Or(a.Until.Compare(b.Until), cmp.Compare(a.First, b.First)) })
+		if len(all) >= most {
+			all = all[:most]
+			latest = all[most-1].Until.UnixMilli()
+		}
+	}
+	k := newScratch()
+	defer scratches.Put(k)
+	p.delays.Scan(func(t timer) bool {
+		if t.at > latest {
+			return false
+		}
+		if r := p.runs.at(t.first); r.page == nil {
+			add(r)
+		} else { // its timer is that of its earliest record
+			k.batches = k.batches[:0]
+			p.read(k, r.page)
+			for _, b := range k.batches {
+				add(new(p.runOf(b)))
+			}
+		}
+		if len(all) >= 2*most {
+			keepFirst()
+		}
+		return true
+	})
+	keepFirst()
+	return all
+}
+
+// The reason of a failed delivery stays with its record until the next failure. It is cut to keptReason bytes,
+// and to shortReason while more than manyRetries records are delayed, so that an outage does not fill the state.
+const (
+	keptReason  = 256
+	manyRetries = 10_000
+)
+
+// failureOf returns what is kept of the reason of a release.
+func (p *Partition) failureOf(reason string) string {
+	if p.held > manyRetries {
+		return shorten(reason, shortReason)
+	}
+	return shorten(reason, keptReason)
+}
+
+func shorten(reason string, bytes int) string {
+	if len(reason) <= bytes {
+		return reason
+	}
+	return strings.ToValidUTF8(reason[:bytes], "") + "…"
+}

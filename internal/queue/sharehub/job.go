@@ -1,0 +1,145 @@
+package sharehub
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/protocol"
+)
+
+// JobChange is what to do with a job that waits.
+type JobChange struct {
+	Action queuewire.JobAction // CancelJob; any other sets its time
+	At     time.Time           // zero: after Delay
+	Delay  time.Duration
+}
+
+// Jobs returns the states of records, when these are stored. It does not wait until earlier records are read. The error is
+// OFFSET_OUT_OF_RANGE if one has not been published.
+func (p *Partition) Jobs(ctx context.Context, offsets []int64) ([]queuewire.JobState, error) {
+	delays, err := p.ownDelays(offsets)
+	if err != nil {
+		return nil, err
+	}
+	states := make([]queuewire.JobState, len(offsets))
+	err = p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
+		finished := false
+		for i, offset := range offsets {
+			states[i] = p.jobState(offset, delays[i])
+			finished = finished || states[i].State == queuewire.Finished
+		}
+		return !finished || s.Stored(token)
+	})
+	return states, err
+}
+
+// ChangeJob changes a job if it waits, in one step: no worker can take it between the check and the change. It returns
+// the job's state when that is stored.
+func (p *Partition) ChangeJob(ctx context.Context, offset int64, c JobChange) (state queuewire.JobState, changed bool, _ error) {
+	delays, err := p.ownDelays([]int64{offset})
+	if err != nil {
+		return state, false, err
+	}
+	err = p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
+		now := p.hub.now()
+		switch state = p.jobState(offset, delays[0]); {
+		case state.State != queuewire.Ready && state.State != queuewire.Delayed && state.State != queuewire.Blocked:
+			return s.Stored(token)
+		case c.Action == queuewire.HoldJob && state.State == queuewire.Delayed && s.Job(now, offset).Rescheduled:
+			return true
+		case c.Action == queuewire.CancelJob:
+			done = s.Discard(now, offset, offset, token)
+		default:
+			done = s.Reschedule(now, offset, cmp.Or(c.At, now.Add(p.hub.clockStep()+c.Delay)), token)
+		}
+		state, changed = p.jobState(offset, delays[0]), true
+		return done
+	})
+	return state, changed, err
+}
+
+// ownDelay is what a record says about its first delivery.
+type ownDelay struct {
+	at      time.Time // zero: at once
+	missing bool      // the offset has no job, or not any more
+}
+
+func (p *Partition) ownDelays(offsets []int64) ([]ownDelay, error) {
+	var source recordReader
+	defer source.close()
+	delays := make([]ownDelay, len(offsets))
+	for i, offset := range offsets {
+		if end := p.log.HighWatermark(); offset >= end {
+			return nil, protocol.Errorf(kerr.OffsetOutOfRange, "the next job of its partition gets the offset %d", end)
+		}
+		r, err := source.record(p.log, offset)
+		if err != nil {
+			return nil, err
+		}
+		found := source.ahead != nil && source.head.RecordOffset(source.ahead) == offset
+		if delays[i].missing = !found && r.unreadable == nil || found && source.head.IsControl(); found {
+			delays[i].at, _ = deliveryTime(r.Headers, p.hub.onClock(time.UnixMilli(r.timestamp))) // as in readDelay, a wrong one does not count
+		}
+	}
+	return delays, nil
+}
+
+// jobState returns the state of a record. The caller holds mu.
+func (p *Partition) jobState(offset int64, delay ownDelay) queuewire.JobState {
+	s, now := p.mu.share, p.hub.now()
+	s.LogStarts(p.log.LogStartOffset())
+	j := s.Job(now, offset)
+	if j.Unseen && p.mu.config.Ordered && p.mu.aheadTo == 0 {
+		p.readAhead(0)
+		j = s.Job(now, offset)
+	}
+	if j.Status == share.Acknowledged || j.Status == share.Available && delay.missing {
+		return queuewire.JobState{Group: p.key.Group, State: queuewire.Finished}
+	}
+	if j.OwnDelay && delay.at.After(now) {
+		j.Until = delay.at
+	}
+	run := p.markLimited([]queuewire.Run{runOf(j.Info)}, 1)[0]
+	state := queuewire.JobState{Group: p.key.Group, State: run.State, Deliveries: run.Deliveries, Member: run.Member, Failure: j.Reason}
+	if !run.Until.IsZero() {
+		state.UntilMillis = run.Until.UnixMilli()
+	}
+	switch {
+	case run.State == queuewire.Dead:
+		state.Failure = run.Reason
+	case run.State == queuewire.Blocked:
+		state.WaitsFor = "it waits for an earlier job with its key"
+	case run.State != queuewire.Ready:
+	case offset >= p.committedEnd():
+		state.State, state.WaitsFor = queuewire.Blocked, "it waits for an open transaction"
+	case p.mu.config.Paused:
+		state.WaitsFor = "the queue is paused"
+	case j.Unseen && p.mu.config.Ordered:
+		state.WaitsFor = "it may wait for an earlier job with its key: the broker has not read that far yet"
+	default:
+		state.WaitsFor = run.Reason
+	}
+	return state
+}
+
+// Due returns a View whose runs are delayed records, in the order in which they are due (share.Partition.Due).
+func (p *Partition) Due(ctx context.Context, runs int) (queuewire.View, error) {
+	v, err := p.View(ctx, 0, 0) // it reads ahead
+	if err != nil {
+		return v, err
+	}
+	p.mu.Lock()
+	defer p.unlock()
+	if err := p.usable(); err != nil {
+		return v, err
+	}
+	for _, i := range p.mu.share.Due(p.hub.now(), runs) {
+		v.Runs = append(v.Runs, runOf(i))
+	}
+	return v, nil
+}

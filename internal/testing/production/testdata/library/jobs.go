@@ -1,0 +1,44 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/fanfold/fanfold/client"
+)
+
+// The last release is compiled without this file.
+func init() { newer = callJobs }
+
+// callJobs acts on the first job of the queue. ok is false if there is no such case.
+func callJobs(ctx context.Context, c *client.Client, name, queue string) (ok bool, err error) {
+	var job *client.Job
+	switch jobs, first := c.Jobs(""), queue+":0:0"; name {
+	case "PublishJob":
+		return true, show(c.PublishJob(ctx, client.Message{Topic: queue, Value: []byte("hello-job")}))
+	case "Find":
+		found, err := jobs.Find(ctx, queue, client.Search{Filter: "hello"})
+		for i := 0; err == nil && i < len(found.Jobs); i++ {
+			fmt.Println(found.Jobs[i].Message.Name(), found.Jobs[i].State)
+		}
+		return true, err
+	case "Get":
+		job, err = jobs.Get(ctx, first)
+	case "Cancel":
+		job, err = jobs.Cancel(ctx, first)
+	case "RunNow":
+		job, err = jobs.RunNow(ctx, first)
+	case "Reschedule":
+		job, err = jobs.Reschedule(ctx, first, time.Now().Add(time.Hour))
+	case "Retry":
+		job, err = jobs.Retry(ctx, first, client.RetryOptions{})
+	case "Edit":
+		job, err = jobs.Retry(ctx, first, client.RetryOptions{Value: []byte("corrected")})
+	case "Delete":
+		job, err = jobs.Delete(ctx, first)
+	default:
+		return false, nil
+	}
+	return true, show(job, err)
+}

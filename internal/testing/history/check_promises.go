@@ -36,6 +36,7 @@ func CheckPromises(opts PromiseOptions, events []Event) *Report {
 		c.count()
 		c.noJobVanishes()
 		c.doneJobsStayDone()
+		c.cancelledJobsStayCancelled()
 		if slices.Contains(opts.Ordered, q.name) {
 			c.orderByKeyHolds()
 		}
@@ -110,7 +111,7 @@ func (j *jobStory) done() bool {
 func (c *promiseChecker) removed(j *jobStory) bool {
 	p := j.published
 	for _, e := range slices.Concat(c.events[Purged], c.events[Deleted], c.events[Restored]) {
-		if j.deliveredAfter(e.End) != nil || c.deadThroughout(j, e) {
+		if j.deliveredAfter(e.End) != nil || e.Job == 0 && c.deadThroughout(j, e) {
 			continue
 		}
 		switch e.Kind {
@@ -153,6 +154,20 @@ func (c *promiseChecker) doneJobsStayDone() {
 				c.found(Redelivered, s.Job, "worker %d got it after worker %d accepted it", d.Client, s.Client)
 				break
 			}
+		}
+	}
+}
+
+// cancelledJobsStayCancelled checks that no worker gets a job after an operator was told that it is cancelled. A job
+// with a dead letter may have a copy too.
+func (c *promiseChecker) cancelledJobsStayCancelled() {
+	for _, e := range c.events[Purged] {
+		j := c.byJob[e.Job]
+		if j == nil || e.Outcome != OK || len(j.letters) > 0 {
+			continue
+		}
+		if d := j.deliveredAfter(e.End); d != nil && !c.during(e.Start, d.End, Restored, Rewound) {
+			c.found(Redelivered, e.Job, "worker %d got it after it was cancelled", d.Client)
 		}
 	}
 }

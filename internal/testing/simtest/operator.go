@@ -66,6 +66,7 @@ func (o *operator) faultKinds() []faultKind {
 	return []faultKind{
 		kind("changed settings", 10, o.changeSettings),
 		kind("redrive", 10, o.redrive),
+		kind("single jobs", 10, o.changeJobs),
 		kind("purge", 3, o.purge),
 		kind("topic created again", 3, o.createAgain),
 		kind("no workers", 4, o.restWorkers),

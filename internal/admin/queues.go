@@ -103,7 +103,12 @@ func (p *QueuePartition) setView(v queuewire.View) {
 
 // lookAtPartition asks for runs of records of one partition, from an offset on.
 func lookAtPartition(ctx context.Context, c *Client, q Queue, partition int32, from int64, runs int32) (QueuePartition, error) {
-	s, err := askQueue(ctx, c, queuewire.Describe{Queue: q, Details: queuewire.Details{Counts: true}, Runs: &queuewire.RunsOf{Partition: partition, From: from, Most: runs}})
+	return askForRuns(ctx, c, q, queuewire.RunsOf{Partition: partition, From: from, Most: runs})
+}
+
+func askForRuns(ctx context.Context, c *Client, q Queue, of queuewire.RunsOf) (QueuePartition, error) {
+	partition := of.Partition
+	s, err := askQueue(ctx, c, queuewire.Describe{Queue: q, Details: queuewire.Details{Counts: true}, Runs: &of})
 	if err == nil && len(s.Partitions) != 1 {
 		err = fmt.Errorf("%s has not begun with partition %d", q, partition)
 	}

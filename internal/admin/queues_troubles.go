@@ -156,10 +156,19 @@ func (s *QueueSummary) findTroubles() {
 	slices.SortStableFunc(s.Troubles, CompareTroubles)
 }
 
-// CompareTroubles puts grave troubles first.
-func CompareTroubles(x, y Trouble) int {
-	rank := map[bool]int{false: 1}
-	return cmp.Compare(rank[x.Grave], rank[y.Grave])
+// CompareTroubles puts grave troubles first. A queue without workers comes before dead jobs, because none of its jobs is done.
+func CompareTroubles(x, y Trouble) int { return cmp.Compare(x.rank(), y.rank()) }
+
+func (t Trouble) rank() int {
+	switch {
+	case t.State == DeadState:
+		return 2
+	case t.Label == NoWorkersLabel:
+		return 1
+	case t.Grave:
+		return 0
+	}
+	return 3
 }
 
 // GroupTrouble returns what the advice says is wrong with a group. a may be nil.

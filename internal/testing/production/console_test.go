@@ -113,6 +113,11 @@ var consoleRows = []row{
 		page("/jobs?topic=@&state=ready", job), page("/job?topic=@&state=ready&job=0-0", "/record/body"), page("/jobs/download?topic=@&state=ready", job),
 	}},
 	{"/jobs (dead)", toPeek, deadJob, steps{page("/jobs?topic=@&state=dead", "bad-address"), page("/job?topic=@&state=dead&job=0-0", "bad-address")}},
+	{"/jobs/search", toPeek, all(deadJob, addJob), steps{page("/jobs/search?topic=@&q="+job, "@:0:0", "bad-address", "@:0:1")}},
+	{"/job/change", toEditJob, deadJob, steps{
+		page("/job?name=@:0:0"), press(`/job/change\?action=edit`), submit("value=corrected"), ready("@", 1), dead(0),
+		page("/job?name=@:0:1"), press(`/job/change\?action=reschedule`), submit("at=+1h"), page("/jobs?topic=@&state=delayed", "corrected"),
+	}},
 	{"/jobs/redrive, /jobs/delete (dead)", toRedrive, deadJob, steps{
 		consoleRedrive, killJob, page("/jobs?topic=@&state=dead"), press(`/jobs/delete\?all=1`), submit(""), dead(0),
 	}},

@@ -11,13 +11,14 @@ import (
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/admin/inprocess"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/payload"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 var jobRoutes = []route{
 	{"GET /jobs", (*request).jobsPage},
 	{"GET /jobs/download", (*request).downloadJobs},
-	{"GET /job", (*request).jobPage},
 }
 
 // searchWithin is how long one page searches. It then offers to go on.
@@ -82,6 +83,7 @@ type jobsView struct {
 	Rows                  []jobRow
 	Searched, All         int64
 	InState               *int64
+	ByDue                 bool // otherwise the oldest come first
 	PreviousURL, NextURL  string
 	ContinueURL, FirstURL string
 }
@@ -118,6 +120,9 @@ func (r *request) findJobs(view *jobsView) error {
 	if err != nil {
 		return err
 	}
+	if jobs.State == queuewire.Delayed.String() && view.Query == "" && r.get("before")+r.get("after") == "" && r.queues.HasEntries() {
+		return r.findDue(view)
+	}
 	scan := admin.Scan{Backward: r.get("before") != "", Most: rowsOfPage, Within: searchWithin}
 	if scan.Cursor, err = admin.ParseCursor(cmp.Or(r.get("before"), r.get("after"))); err != nil {
 		return invalid("%v", err)
@@ -150,31 +155,25 @@ func (r *request) findJobs(view *jobsView) error {
 	return nil
 }
 
-func (r *request) jobPage() error {
-	h, err := r.queueHead("")
-	if err != nil {
+// findDue lists the delayed jobs in the order in which they are due.
+func (r *request) findDue(view *jobsView) error {
+	skip, err := r.number("skip", 0)
+	if err != nil || skip < 0 || skip+rowsOfPage > admin.MaxDue {
+		return invalid("this list has the %s delayed jobs that are due first; to find another one, search for it", units.FormatCount(admin.MaxDue))
+	}
+	if view.JobPage, err = admin.DueJobs(r.ctx, r.admin, view.Head.Queue, int(skip), rowsOfPage); err != nil {
 		return err
 	}
-	jobs, err := r.jobs(h.queueLink)
-	if err != nil {
-		return err
-	} else if len(jobs.Only) != 1 {
-		return invalid("the address must name one job")
+	for i := range view.Jobs {
+		view.Rows = append(view.Rows, jobRow{&view.Jobs[i]})
 	}
-	found, err := jobs.Scan(r.ctx, r.admin, admin.Scan{})
-	if err != nil {
-		return err
-	} else if len(found.Problems) > 0 {
-		return found.Problems[0]
+	if view.ByDue = true; skip > 0 {
+		view.FirstURL, view.PreviousURL = r.here("skip", ""), r.here("skip", max(0, skip-rowsOfPage))
 	}
-	view := dict("Head", h, "State", jobs.State)
-	p := page{Template: "job", Title: "Job of " + h.Title(), Section: "queues"}
-	if len(found.Jobs) == 0 {
-		p.status = failures[queueapi.NotFound].status
-	} else {
-		view["Job"], view["TopicID"] = jobRow{&found.Jobs[0]}, found.TopicID
+	if view.After > 0 {
+		view.NextURL = r.here("skip", skip+rowsOfPage)
 	}
-	return r.page(p, view)
+	return nil
 }
 
 func (r *request) downloadJobs() error {

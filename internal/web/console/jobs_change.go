@@ -75,7 +75,7 @@ func (a jobAction) ask(r *request) error {
 		return notFound("none of these jobs is %s now", jobs.State)
 	}
 	fields, amount := url.Values{}, units.Plural(n, jobs.State+" job")
-	for _, name := range []string{"state", "q", "job", "all", "ends", "topic-id", "leave"} {
+	for _, name := range []string{"state", "q", "job", "all", "ends", "topic-id"} {
 		fields[name] = r.all(name)
 	}
 	if complete {
@@ -112,15 +112,7 @@ func (a jobAction) run(r *request) error {
 		}
 		return a.result(changed, err == nil && changed.Done+changed.Locked+changed.Gone < total), err
 	}
-	if r.get("leave") == "" {
-		return r.startTask(task{Title: fmt.Sprintf("%s %s jobs of %s", a.Verb, jobs.State, q.Title()), Total: total, Run: run})
-	}
-	// The page of a single job cannot be shown again.
-	message, err := run(r.ctx, r.admin, func(int64) {})
-	if err != nil {
-		return err
-	}
-	return r.done(message, q.JobsURL(jobs.State))
+	return r.startTask(task{Title: fmt.Sprintf("%s %s jobs of %s", a.Verb, jobs.State, q.Title()), Total: total, Run: run})
 }
 
 // result says what was done. fewer says that the question had counted more jobs.

@@ -16,7 +16,7 @@ type route struct {
 // routes returns all that needs a caller.
 func routes() []route {
 	return slices.Concat(
-		overviewRoutes, chartRoutes, queueRoutes, queueChangeRoutes, jobRoutes, jobChangeRoutes, fanoutRoutes,
+		overviewRoutes, chartRoutes, queueRoutes, queueChangeRoutes, jobRoutes, jobChangeRoutes, singleJobRoutes, fanoutRoutes,
 		taskRoutes,
 		topicRoutes, topicChangeRoutes, recordsRoutes, recordRoutes, publishRoutes,
 		groupRoutes, transactionRoutes,

@@ -41,12 +41,14 @@ await story("the one failed job is found, read and redriven", admin, async (page
   await page.getByRole("searchbox").fill("error:mailbox");
   await button(page, "Search").click();
   await sees(page, "1 found");
-  await link(page, `0:${middle}`).click();
+  await link(page, `emails:0:${middle}`).click();
   await sees(page.locator(".reason"), "550 5.1.1 mailbox unavailable");
   await sees(value(page), `.${middle}@example.com`);
   await accessible(page);
-  await button(page, "Redrive…").click();
-  await button(dialog(page), "Redrive 1 dead job").click();
+  await button(page, "Retry…").click();
+  await button(dialog(page), "Retry job").click();
+  await sees(page, "is retried");
+  await open(page, pages.jobs);
   await sees(page, "There are no dead jobs");
   const { messages } = await api("POST", "/queues/emails/take?max=100&wait=10s");
   assert.ok(messages.some((/** @type {{ key: string }} */ job) => job.key === `order-${middle}`), "a worker gets the job again");
@@ -65,8 +67,8 @@ await story("jobs say who has them and until when, and ticked ones are deleted",
   await open(page, "/jobs?topic=thumbnails&state=locked");
   await sees(row(page, "products/0.jpg"), /in \d+m/);
   await open(page, "/jobs?topic=webhooks&state=delayed");
-  await page.getByLabel("Select job 0:1", { exact: true }).check();
-  await page.getByLabel("Select job 0:2", { exact: true }).check();
+  await page.getByLabel("Select job webhooks:0:1", { exact: true }).check();
+  await page.getByLabel("Select job webhooks:0:2", { exact: true }).check();
   await api("POST", "/topics/webhooks/messages?delay=1h", "a late one");
   await sees(page, "a late one"); // the refresh keeps the ticks
   await button(page, "Delete selected…").click();

@@ -17,7 +17,7 @@ func TestAnswerDoesNotChangeATopicThatWasCreatedAgain(t *testing.T) {
 	questions := []answer{
 		b.get(list.dialogOf("delete-all")),
 		b.get(list.dialogOf("delete-selected") + "&job=0-1"),
-		b.get(b.get(q.path("/job", "state", "ready", "job", "0-0")).find(`hx-get="(/jobs/delete[^"]*)"`)),
+		b.get(b.get(q.path("/job", "state", "ready", "job", "0-0")).find(`hx-get="(/job/change\?action=cancel[^"]*)"`)),
 		b.get(q.path("/queue/purge")),
 		b.get("/group/reset/preview?name=again-readers&topic=created-again&from=newest"),
 		b.get("/topic/delete?name=created-again"),

@@ -160,16 +160,17 @@ func TestFromTheOverviewToADeadJobAndBack(t *testing.T) {
 	list := b.get("/overview/health").want(200, "it has 1 dead job", "!Nothing is stuck", "!Node 1").find(`href="(/jobs[^"]*)"`)
 	b.get("/queues").want(200, "story", "dead jobs", "!dlq.story", "1 queue")
 	job := b.get(b.get(list).want(200, "SMTP 550", "job 0.", "!job 1.").find(`href="(/job\?[^"]*)"`)).want(200, "Why it failed", "SMTP 550: no such user")
-	dialog := b.get(job.find(`hx-get="(/jobs/redrive[^"]*)"`)).want(200, "Redrive 1 dead job of queue story?")
-	if next := b.agree(dialog).want(200, "1 job redriven.").header.Get("Fanfold-Done"); next != list {
+	dialog := b.get(job.find(`hx-get="(/job/change\?action=retry[^"]*)"`)).want(200, "Retry job story:0:0?")
+	if next := b.agree(dialog).want(200, "Job story:0:0 is retried.").header.Get("Fanfold-Done"); "GET "+next != job.request {
 		t.Errorf("the browser goes to %s", next)
 	}
 	q.wantReady(3)
 	b.get(list).want(200, "There are no dead jobs")
-	b.get(strings.TrimPrefix(job.request, "GET ")).want(404, "This job is not dead now")
+	b.get(strings.TrimPrefix(job.request, "GET ")).want(200, "ready", "!SMTP 550")
+	b.get(q.path("/job", "state", "dead", "job", "0-0")).want(404, "This job is not dead now")
 	log, err := os.ReadFile(shared(t).audit)
 	must(t, err)
-	if !regexp.MustCompile(`(?m)^.*story-operator.*AlterShareGroupOffsets.*$`).Match(log) || !strings.Contains(string(log), "CONSOLE") {
+	if !regexp.MustCompile(`(?m)^.*story-operator.*ChangeJob.*retry story:0:0.*$`).Match(log) || !strings.Contains(string(log), "CONSOLE") {
 		t.Errorf("the audit log has no line for the redrive:\n%s", log)
 	}
 }
@@ -187,7 +188,7 @@ func TestJobsByState(t *testing.T) {
 	b.get(q.path("/jobs", "state", "delayed")).want(200, "is for later", "Delayed until", "!is free")
 	b.get(q.path("/jobs", "state", "ready", "q", "header:ABC")).want(200, "is free", "a free worker")
 	b.get(q.path("/jobs", "state", "ready", "q", "key:abc")).want(200, "No ready job matches")
-	b.get(q.path("/job", "state", "delayed", "job", "0-2")).want(200, "Job 0:2")
+	b.get(q.path("/job", "state", "delayed", "job", "0-2")).want(200, "Job states:0:2")
 	b.get(q.path("/queue")).want(200, "Earlier jobs with the same key hold up 1 job", "!fanfold queue peek")
 	b.get(q.path("/jobs/download", "state", "ready")).want(200, `"value":"is free"`, "!is behind")
 	if n := q.counts(); n.Ready != 1 || n.Locked != 1 {
@@ -299,6 +300,7 @@ func TestCountsPayloadsAndChangesAreThreeRights(t *testing.T) {
 	}
 	counter.get("/queues").want(200, "fenced", "!/jobs?")
 	counter.get(q.path("/queue")).want(200, "Dead jobs are not counted", "!Purge", "!Pause", "!Publish", "!no dead-letter topic")
+	counter.get(q.path("/jobs/search", "q", "job")).want(403, "!job 1.", "!secret reason")
 	for _, path := range []string{"/jobs", "/jobs/download", "/job"} {
 		counter.get(q.path(path, "state", "ready", "job", "0-1")).want(403, "!job 1.")
 		counter.get(q.path(path, "state", "dead", "job", "0-0")).want(403, "!secret reason")
@@ -308,6 +310,7 @@ func TestCountsPayloadsAndChangesAreThreeRights(t *testing.T) {
 		for _, action := range []string{"/queue/purge", "/queue/pause", "/queue/setting", "/jobs/delete", "/jobs/redrive"} {
 			b.post(q.path(action), "state", "dead", "all", "1", "ends", "9", "config", "fanfold.paused", "value", "true").want(403)
 		}
+		b.post("/job/change?name=fenced:0:1", "action", "cancel").want(403)
 	}
 	worker.post("/queue/create", "topic", "fenced-too").want(403)
 	q.wantReady(1)
@@ -323,6 +326,7 @@ func TestWhatUsersStoredStaysText(t *testing.T) {
 	for _, path := range []string{
 		"/queues?q=escaping", q.path("/queue"), q.path("/queue/settings"), q.path("/queue/purge"), q.path("/fanout"), q.path("/jobs", "state", "ready"),
 		q.path("/jobs", "state", "dead", "q", "<script>"), q.path("/job", "state", "dead", "job", "0-0"), q.path("/jobs/delete", "state", "dead", "job", "0-0"),
+		q.path("/jobs/search", "q", "<script>"), q.path("/job/change", "name", "escaping:0:0", "action", "edit"),
 	} {
 		b.get(path).want(200, evil, "!<script>")
 	}

@@ -140,6 +140,11 @@ func (s *Server) changeRecords(ctx context.Context, k share.Key, p *kmsg.AlterSh
 		return s.queues.Replay(ctx, k, p.StartOffset, last)
 	case queuewire.MovesAhead:
 		return s.queues.MoveAhead(ctx, k, p.StartOffset, last)
+	case queuewire.BeginsHold, queuewire.EndsHold:
+		if last != p.StartOffset {
+			return protocol.Errorf(kerr.InvalidRequest, "a hold is for one record")
+		}
+		return s.queues.Hold(ctx, k, last, how == queuewire.BeginsHold)
 	default:
 	}
 	delay, ok := queuewire.Holds(&p.UnknownTags)

@@ -195,6 +195,8 @@ func shareChangeText(t *kmsg.AlterShareGroupOffsetsRequestTopic) string {
 			return fmt.Sprintf("%s partition %d to offset %d", verb, p.Partition, p.StartOffset)
 		case queuewire.GivesUp:
 			verb = "purge"
+		case queuewire.BeginsHold, queuewire.EndsHold:
+			verb = "hold"
 		case queuewire.Replays: // a rewind of some records
 		default:
 			verb = "redrive"

@@ -98,12 +98,14 @@ type RetryOptions struct {
 	Headers []Header // they replace those with their names; one with a nil value is removed
 	// Republish allows a copy although other groups of the topic get it too, or although the topic is compacted.
 	Republish bool
+	// From is the queue with the job's dead letter. It is needed only if AMQP has routed that to several.
+	From string
 }
 
 // Retry has a dead job delivered again, as if it were new. If the job is corrected, or its record is deleted, a copy
 // takes its place. That has a new name, and needs the right to write the topic.
 func (j Jobs) Retry(ctx context.Context, name string, o RetryOptions) (*Job, error) {
-	call := queuewire.JobCall{Action: queuewire.RetryJob, Republish: o.Republish}
+	call := queuewire.JobCall{Action: queuewire.RetryJob, Republish: o.Republish, From: o.From}
 	if o.Value != nil || len(o.Headers) > 0 {
 		call.Edit = &queuewire.JobEdit{Value: o.Value}
 	}

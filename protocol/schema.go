@@ -118,7 +118,7 @@ var requestSchemas = []requestSchema{
 	{57, 0, 2, 0, "UpdateFeatures", `timeout_ms:int32 feature_updates:[feature:string max_version_level:int16
 		allow_downgrade:bool@-0 upgrade_type:int8@1+] validate_only:bool@1+`},
 	{60, 0, 2, 0, "DescribeCluster", `include_cluster_authorized_operations:bool endpoint_type:int8@1+ include_fenced_brokers:bool@2+
-		#10000:queue_call:bytes`},
+		#10000:queue_call:bytes #10001:edited_value:bytes`},
 	{61, 0, 0, 0, "DescribeProducers", `topics:[name:string partitions:[int32]]`},
 	{64, 0, 0, 0, "UnregisterBroker", `broker_id:int32`},
 	{65, 0, 0, 0, "DescribeTransactions", `transactional_ids:[string]`},
@@ -150,7 +150,7 @@ var requestSchemas = []requestSchema{
 	{90, 0, 1, 0, "DescribeShareGroupOffsets", `groups:[group_id:string topics:[name:string partitions:[int32]]
 		#10000:from_offset:int64 #10001:max_runs:int32 #10002:partial:int8 #10010:advise:int8]`},
 	{91, 0, 0, 0, "AlterShareGroupOffsets", `group_id:string topics:[name:string partitions:[index:int32 start_offset:int64
-		#10000:give_up_to:int64 #10001:bring_back_to:int64 #10002:hold_ms:int64 #10003:replay_to:int64 #10004:move_ahead_to:int64]]`},
+		#10000:give_up_to:int64 #10001:bring_back_to:int64 #10002:hold_ms:int64 #10003:replay_to:int64 #10004:move_ahead_to:int64 #10005:hold:int64 #10006:end_hold:int64]]`},
 	{92, 0, 0, 0, "DeleteShareGroupOffsets", `group_id:string topics:[name:string]`},
 }
 

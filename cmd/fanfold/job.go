@@ -130,26 +130,29 @@ does not expire any more.`,
   fanfold job reschedule reminders:0:17 '2027-01-31 08:00'`,
 		Args: withUsage(cobra.ExactArgs(2)),
 	}, queuewire.RescheduleJob, "rescheduled", func(call *queuewire.JobCall, args []string) error {
-		if delay, err := units.ParseDuration(args[0]); err == nil && delay >= 0 {
-			call.DelayMillis = new(delay.Milliseconds())
-			return nil
-		}
-		at, err := units.ParseTime(args[0], time.Now())
-		if err != nil {
+		if err := call.SetTime(args[0], time.Now()); err != nil {
 			return usagef("%v", err)
 		}
-		call.AtMillis = new(units.UnixMillis(at))
 		return nil
 	})
 }
 
 func newJobDelete(a *app) *cobra.Command {
-	return a.jobVerb(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:     "delete JOB",
 		Short:   "Remove the dead letter of a dead job",
 		Long:    `Removes a dead job for good, so that no redrive brings it back. To stop a job that waits, cancel it.`,
 		Example: `  fanfold job delete emails:0:17`,
-	}, queuewire.DeleteJob, "deleted", nil)
+	}
+	from := fromFlag(cmd)
+	return a.jobVerb(cmd, queuewire.DeleteJob, "deleted", func(call *queuewire.JobCall, _ []string) error {
+		call.From = *from
+		return nil
+	})
+}
+
+func fromFlag(cmd *cobra.Command) *string {
+	return cmd.Flags().String("from", "", "`queue` with the dead letter, if AMQP has routed it to several")
 }
 
 func newJobRetry(a *app) *cobra.Command {
@@ -175,6 +178,7 @@ would get it too, or the topic is compacted, it also needs --republish.`,
 	cmd.Flags().StringArrayVarP(&headers, "header", "H", nil, "`name=value` of a header to set; repeat it for more")
 	cmd.Flags().StringArrayVar(&without, "remove-header", nil, "`name` of a header to remove; repeat it for more")
 	cmd.Flags().BoolVar(&republish, "republish", false, "publish a copy although all groups of the topic get it")
+	from := fromFlag(cmd)
 	return a.jobVerb(cmd, queuewire.RetryJob, "retried", func(call *queuewire.JobCall, _ []string) (err error) {
 		var edit queuewire.JobEdit
 		switch hasValue, hasFile := cmd.Flags().Changed("value"), cmd.Flags().Changed("value-file"); {
@@ -200,7 +204,7 @@ would get it too, or the topic is compacted, it also needs --republish.`,
 		if edit.Value != nil || edit.Headers != nil {
 			call.Edit = &edit
 		}
-		call.Republish = republish
+		call.From, call.Republish = *from, republish
 		return nil
 	})
 }

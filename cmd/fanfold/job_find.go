@@ -56,6 +56,9 @@ status is 1.`,
 		if find.States, err = canonical("--state", find.States, queuewire.JobStates()); err != nil {
 			return err
 		}
+		if _, err := queuewire.ParseJobName(args[0]); err == nil {
+			return usagef("%s is the name of a job, and not of a queue; to see it, use: fanfold job show %[1]s", args[0])
+		}
 		if most < 1 || most > 100_000 {
 			return usagef("--count must be from 1 to 100000")
 		}

@@ -28,6 +28,16 @@ func (j *Job) Published() int64 {
 // IsOf reports whether a dead job is that of the record which its topic has at its offset now.
 func (j *Job) IsOf(r *kgo.Record) bool { return j.letter.isOf(r) }
 
+// IsFrom reports whether a dead job is known to be of the topic with that id.
+func (j *Job) IsFrom(topicID string) bool { return j.letter.topicID == topicID }
+
+// FailedAs returns the job whose dead letter a record says that it is.
+func FailedAs(r *kgo.Record) (name queuewire.JobName, ok bool) {
+	q, ok := (&Job{Record: r}).DeadOf()
+	l, parsed := deadLetterOf(r, q)
+	return queuewire.JobName{Topic: q.Topic, Partition: l.partition, Offset: l.offset}, ok && parsed
+}
+
 // HasID reports whether the job has an id of Fanfold, CloudEvents, SQS or AMQP. topicID is that of its queue's topic.
 func (j *Job) HasID(id, topicID string) bool {
 	first := queuewire.Origin{TopicID: topicID, Partition: j.Partition, Offset: j.Offset, Timestamp: j.Published()}
@@ -40,6 +50,9 @@ func (j *Job) HasID(id, topicID string) bool {
 		case queuewire.HeaderSQSID:
 			derived = false
 		case queuewire.HeaderEventID, queuewire.HeaderAMQPID:
+		case queuewire.HeaderRedriven:
+			first.Offset = queuewire.OriginalOffset(h.Value, first.Offset)
+			continue
 		case queuewire.DeadTrail:
 			if trail, ok := queuewire.ParseTrail(h.Value, first.Timestamp); ok {
 				first = trail.First

@@ -89,6 +89,11 @@ func ownHeaders(r *kgo.Record) []kgo.RecordHeader {
 	return slices.DeleteFunc(slices.Clone(r.Headers), func(h kgo.RecordHeader) bool { return isDeadLetterHeader(h.Key) || queuewire.IsTimeHeader(h.Key) })
 }
 
+// routed reports whether an exchange of AMQP has routed the dead letter.
+func (l *deadLetter) routed() bool {
+	return slices.ContainsFunc(l.record.Headers, func(h kgo.RecordHeader) bool { return h.Key == queuewire.HeaderAMQPDied })
+}
+
 // isOf reports whether the record that is now at the dead letter's offset is the one that was given
 // up. It may be another one, if the topic was created again or restored.
 func (l *deadLetter) isOf(r *kgo.Record) bool {
@@ -96,6 +101,8 @@ func (l *deadLetter) isOf(r *kgo.Record) bool {
 	copied := l.record.Key != nil || l.record.Value != nil || len(headers) > 0
 	sameHeader := func(x, y kgo.RecordHeader) bool { return x.Key == y.Key && bytes.Equal(x.Value, y.Value) }
 	switch {
+	case l.topicID != "" && l.routed(): // its route has changed headers, and perhaps the key
+		return l.timestamp == strconv.FormatInt(r.Timestamp.UnixMilli(), 10) && bytes.Equal(l.record.Value, r.Value)
 	case copied && (!bytes.Equal(l.record.Key, r.Key) || !bytes.Equal(l.record.Value, r.Value) || !slices.EqualFunc(headers, ownHeaders(r), sameHeader)):
 		return false
 	case l.topicID != "":

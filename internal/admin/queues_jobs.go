@@ -391,7 +391,7 @@ func (j Jobs) Redrive(ctx context.Context, c *Client, republish bool, progress f
 		for i := range jobs {
 			step[i] = jobs[i].letter
 		}
-		back, gone, err := d.bringBack(ctx, step)
+		back, gone, err := d.redrive(ctx, step)
 		changed.Done, changed.Gone = changed.Done+int64(back), changed.Gone+int64(gone)
 		return err
 	})

@@ -223,7 +223,7 @@ func (r Rewind) Run(ctx context.Context, c *Client) ([]RewoundPartition, error) 
 		switch {
 		case err != nil:
 			return nil, err
-		case r.Skips() || p.Start < 0 || p.Start >= m.After:
+		case r.Skips() || p.Start < 0 || p.Start >= m.After && count(p.Delayed) == 0: // beginning anew would forget when jobs are due
 			m.Skipped = older
 		case p.untold():
 			return nil, hinted(fmt.Errorf("%s has unfinished jobs before that time, and these brokers cannot keep them", q), "; to discard them, add --skip-older", "")

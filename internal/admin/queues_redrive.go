@@ -98,7 +98,7 @@ func (r *Redrive) Run(ctx context.Context, c *Client) (*RedrivenQueue, error) {
 		}
 		for step := range slices.Chunk(found, r.step()) {
 			began := time.Now()
-			back, gone, err := d.bringBack(ctx, step)
+			back, gone, err := d.redrive(ctx, step)
 			result.Jobs, result.Gone = result.Jobs+back, result.Gone+gone
 			if err != nil {
 				return result, err
@@ -122,9 +122,10 @@ type redriving struct {
 	ordered            bool // by key
 	republish          bool
 
-	private  *bool       // copies would affect nobody else, and the user may publish them; nil: not asked yet
-	producer *kgo.Client // for copies; nil until there is one
-	lastCopy *queuewire.JobName
+	private    *bool       // copies would affect nobody else, and the user may publish them; nil: not asked yet
+	producer   *kgo.Client // for copies; nil until there is one
+	batchBytes int         // of the producer
+	lastCopy   *queuewire.JobName
 }
 
 func beginRedrive(ctx context.Context, c *Client, q, deadLetters Queue, republish bool) (*redriving, error) {
@@ -237,8 +238,8 @@ func (d *redriving) bringBack(ctx context.Context, step []deadLetter) (back, gon
 		}
 	}
 	err = cmp.Or(err, changeAll(ctx, c, d.queue, oldCopies, queuewire.MoveAhead))
-	back, copyErr := d.publishCopies(ctx, topic, lost)
-	gone, err = len(lost)-back, cmp.Or(err, copyErr)
+	back, gone, copyErr := d.publishCopies(ctx, topic, lost)
+	err = cmp.Or(err, copyErr)
 	if len(finished) == 0 {
 		return back, gone, err
 	}

@@ -3,10 +3,15 @@ package admin
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -65,25 +70,29 @@ func (d *redriving) toCopy(ctx context.Context, topic kadm.TopicDetail, lost []d
 
 // publishCopies publishes the copies in dead letters whose records are gone, and then removes these
 // dead letters from their queue. If the program is killed between, the next redrive publishes the
-// copies again.
-func (d *redriving) publishCopies(ctx context.Context, topic kadm.TopicDetail, lost []deadLetter) (published int, err error) {
+// copies again. gone counts those that it may not publish.
+func (d *redriving) publishCopies(ctx context.Context, topic kadm.TopicDetail, lost []deadLetter) (published, gone int, err error) {
 	copies, err := d.toCopy(ctx, topic, lost)
-	if len(copies) == 0 {
-		return 0, err
-	}
-	if d.producer == nil {
-		if d.producer, err = kgo.NewClient(append(slices.Clone(d.c.Opts()), kgo.RecordPartitioner(kgo.ManualPartitioner()))...); err != nil {
-			return 0, err
-		}
+	if err != nil {
+		return 0, 0, err
+	} else if gone = len(lost) - len(copies); len(copies) == 0 {
+		return 0, gone, nil
 	}
 	records, spans := make([]*kgo.Record, len(copies)), map[*kgo.Record]OffsetSpan{}
 	for i := range copies {
 		records[i] = copies[i].copied(topic, d.ordered)
 		spans[records[i]] = copies[i].span()
 	}
+	if err := d.connectFor(records); err != nil {
+		return 0, gone, err
+	}
 	var finished []OffsetSpan
 	written := map[int32][]OffsetSpan{}
 	for _, p := range d.producer.ProduceSync(ctx, records...) {
+		if errors.Is(p.Err, kerr.PolicyViolation) {
+			p.Err = withCode(p.Err, fmt.Errorf("a queue of topic %s is full, so the dead letters stay", p.Record.Topic))
+			err = cmp.Or(err, p.Err)
+		}
 		if p.Err != nil {
 			err = cmp.Or(err, Denied(p.Err, "write topic "+p.Record.Topic), d.c.Explain(ctx, "publish jobs anew", p.Err))
 			continue
@@ -95,7 +104,28 @@ func (d *redriving) publishCopies(ctx context.Context, topic kadm.TopicDetail, l
 	if d.ordered {
 		err = cmp.Or(err, d.moveAhead(ctx, written))
 	}
-	return len(finished), cmp.Or(err, changeAll(ctx, d.c, d.deadLetters, finished, queuewire.GiveUp))
+	return len(finished), gone, cmp.Or(err, changeAll(ctx, d.c, d.deadLetters, finished, queuewire.GiveUp))
+}
+
+// connectFor makes sure that there is a producer whose batches take each of the records. They are no larger than
+// that, because the topic may take no more.
+func (d *redriving) connectFor(records []*kgo.Record) (err error) {
+	const usual, overhead = 1_000_012, 256 // of franz-go's batches; for the heads of a batch and a record
+	needed := usual
+	for _, r := range records {
+		size := overhead + len(r.Key) + len(r.Value)
+		for _, h := range r.Headers {
+			size += len(h.Key) + len(h.Value) + 2*binary.MaxVarintLen32
+		}
+		needed = max(needed, size)
+	}
+	if needed <= d.batchBytes {
+		return nil
+	}
+	d.close()
+	d.batchBytes = needed
+	d.producer, err = kgo.NewClient(append(slices.Clone(d.c.Opts()), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchMaxBytes(int32(needed)))...)
+	return err
 }
 
 // moveAhead empties copies. A request has one span of each partition, because a broker handles its spans in any order.
@@ -125,7 +155,9 @@ func marksCopy(h kgo.RecordHeader) bool { return h.Key == queuewire.HeaderRedriv
 // without a delay, which is over. It goes to the partition of the original, whoever has chosen that.
 func (l *deadLetter) copied(topic kadm.TopicDetail, ordered bool) *kgo.Record {
 	r := &kgo.Record{Topic: l.topic, Partition: l.partition, Key: l.record.Key, Value: l.record.Value}
+	original := strconv.FormatInt(l.offset, 10)
 	if _, exists := topic.Partitions[l.partition]; !exists || l.topicID != "" && l.topicID != queuewire.TopicIDText(topic.ID) {
+		original = "true"
 		r.Partition = int32(kgo.StickyKeyPartitioner(nil).ForTopic(l.topic).Partition(r, len(topic.Partitions)))
 	}
 	for _, h := range l.record.Headers {
@@ -135,7 +167,7 @@ func (l *deadLetter) copied(topic kadm.TopicDetail, ordered bool) *kgo.Record {
 	}
 	hasID := func(h kgo.RecordHeader) bool { return h.Key == queuewire.HeaderID || h.Key == queuewire.HeaderEventID }
 	if (ordered || slices.ContainsFunc(r.Headers, hasID)) && !slices.ContainsFunc(r.Headers, marksCopy) {
-		r.Headers = append(r.Headers, kgo.RecordHeader{Key: queuewire.HeaderRedriven, Value: []byte("true")})
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: queuewire.HeaderRedriven, Value: []byte(original)})
 	}
 	return r
 }

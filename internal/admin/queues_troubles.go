@@ -37,6 +37,9 @@ type Trouble struct {
 // NoWorkersLabel is the label of a queue whose ready jobs nobody takes.
 const NoWorkersLabel = "no workers"
 
+// DeadJobsLabel is the label of a queue with dead jobs.
+const DeadJobsLabel = "dead jobs"
+
 // SummarizeQueues is ListQueues for people. A queue of dead letters is counted in the queues that it
 // serves, and is not listed unless it has workers or is a queue in its own right, as in SQS. active has the
 // advice by group.
@@ -134,9 +137,9 @@ func (s *QueueSummary) findTroubles() {
 		s.Troubles = append(s.Troubles, t)
 	}
 	if n := count(s.Dead); n > 0 && s.DeadShared {
-		add(true, "dead jobs", DeadState, fmt.Sprintf("%s has %s of this queue or others", s.DeadTopic, units.Plural(n, "dead letter")), "see why they failed, and then redrive or delete them")
+		add(true, DeadJobsLabel, DeadState, fmt.Sprintf("%s has %s of this queue or others", s.DeadTopic, units.Plural(n, "dead letter")), "see why they failed, and then redrive or delete them")
 	} else if n > 0 {
-		add(true, "dead jobs", DeadState, "it has "+units.Plural(n, "dead job"), "see why, and then redrive or delete")
+		add(true, DeadJobsLabel, DeadState, "it has "+units.Plural(n, "dead job"), "see why, and then redrive or delete")
 	}
 	waiting := count(s.Ready) - count(s.Limited)
 	switch {
@@ -161,7 +164,7 @@ func CompareTroubles(x, y Trouble) int { return cmp.Compare(x.rank(), y.rank()) 
 
 func (t Trouble) rank() int {
 	switch {
-	case t.State == DeadState:
+	case t.Label == DeadJobsLabel:
 		return 2
 	case t.Label == NoWorkersLabel:
 		return 1

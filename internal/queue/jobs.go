@@ -16,6 +16,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/replication"
 )
 
@@ -23,6 +24,8 @@ import (
 type jobsResult struct {
 	States  []queuewire.JobState `json:"states"`
 	Changed bool                 `json:"changed,omitempty"`
+
+	stored bool // a write has shown that this node leads
 }
 
 // JobStates returns what a group does with some records of a partition. The error is OFFSET_OUT_OF_RANGE if one
@@ -41,6 +44,25 @@ func (s *Service) ChangeJob(ctx context.Context, req peercall.ChangeJobRequest) 
 		return state, false, err
 	}
 	return r.States[0], r.Changed, nil
+}
+
+// Hold begins or ends the hold of a record (queuewire.Hold). Below feature level 8 it does nothing.
+func (s *Service) Hold(ctx context.Context, k share.Key, offset int64, begin bool) error {
+	if !s.HasEntries() {
+		return nil
+	}
+	req := peercall.ChangeJobRequest{Key: peercall.Key(k), Offset: offset, Action: string(queuewire.EndHoldJob)}
+	if begin {
+		req.Action = string(queuewire.HoldJob)
+	}
+	switch state, changed, err := s.ChangeJob(ctx, req); {
+	case err != nil || changed || !begin:
+		return err
+	case state.State == queuewire.Delayed:
+		return protocol.Errorf(kerr.OperationNotAttempted, "somebody else holds offset %d", offset)
+	default:
+		return protocol.Errorf(kerr.InvalidRecordState, "offset %d is %s", offset, state.State)
+	}
 }
 
 // Due returns a view whose runs are delayed records, in the order in which they are due, as queuewire encodes it.
@@ -68,12 +90,13 @@ func (s *Service) answerJobs(ctx context.Context, req peercall.JobsRequest, r no
 
 func (s *Service) answerChangeJob(ctx context.Context, req peercall.ChangeJobRequest, r node.Replica) (peercall.ResultAnswer, error) {
 	change := sharehub.JobChange{Action: queuewire.JobAction(req.Action), Delay: units.Millis(req.DelayMillis)}
+	change.CheckDelay = func(d time.Duration) error { return s.CheckRetention(req.Topic, d) }
 	if req.AtMillis != 0 {
 		change.At = time.UnixMilli(req.AtMillis)
 	}
 	return s.answerAboutJobs(ctx, req.Key, r, func(p *sharehub.Partition) (jobsResult, error) {
 		state, changed, err := p.ChangeJob(ctx, req.Offset, change)
-		return jobsResult{[]queuewire.JobState{state}, changed}, err
+		return jobsResult{[]queuewire.JobState{state}, changed, changed && change.Action != queuewire.HoldJob}, err
 	})
 }
 
@@ -85,9 +108,9 @@ func (s *Service) answerAboutJobs(ctx context.Context, k peercall.Key, r node.Re
 	}
 	result, err := do(p)
 	switch {
-	case err != nil && !errors.Is(err, kerr.OffsetOutOfRange):
+	case err != nil && !errors.Is(err, kerr.OffsetOutOfRange) && !errors.Is(err, kerr.PolicyViolation):
 		return a, err
-	case !result.Changed && !s.host.ConfirmLeading([]replication.GroupID{{Topic: k.Topic, Partition: k.Partition}})[0]:
+	case !result.stored && !s.host.ConfirmLeading([]replication.GroupID{{Topic: k.Topic, Partition: k.Partition}})[0]:
 		return a, host.ErrOutdated
 	}
 	text, _ := json.Marshal(result) // this type cannot fail

@@ -16,6 +16,7 @@ import (
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/management"
+	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
 	"github.com/fanfold/fanfold/internal/gateway/httpapi"
 	"github.com/fanfold/fanfold/internal/gateway/sns/outbound"
 	"github.com/fanfold/fanfold/internal/node"
@@ -159,7 +160,7 @@ func (s *Server) serve(cfg *Config) {
 func (s *Server) assembleQueues() {
 	queues, gate := s.Broker.Queues(queue.Internal{}), s.Broker.Gate(queue.Internal{})
 	s.Queues = queueapi.New(queues, gate, s.gatewayMemory)
-	s.Admin = inprocess.New(s.Queues, queues, gate)
+	s.Admin = inprocess.New(s.Queues, queues, gate, message.KeepTypes)
 	s.Queues.SetScript(s.Admin.Script())
 	s.Broker.AnswerQueueCalls(queue.Internal{}, s.Admin.Answer)
 }

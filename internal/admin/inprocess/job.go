@@ -53,8 +53,12 @@ func checkJobCall(call *queuewire.JobCall) error {
 	switch reschedules := call.Action == queuewire.RescheduleJob; {
 	case reschedules && at == delay:
 		return invalid("to reschedule a job, give either a time or a delay")
+	case at && *call.AtMillis < time.Now().Add(-time.Minute).UnixMilli():
+		return invalid("%s is in the past; give a later time, or run the job now", time.UnixMilli(*call.AtMillis).UTC().Format(time.RFC3339))
 	case !reschedules && (at || delay):
 		return invalid("only reschedule takes a time or a delay")
+	case call.From != "" && call.Action != queuewire.RetryJob && call.Action != queuewire.DeleteJob:
+		return invalid("only retry and delete take the queue of a dead letter")
 	case (call.Edit != nil || call.Republish) && call.Action != queuewire.RetryJob:
 		return invalid("only the retry of a dead job can edit it or publish a copy")
 	case call.Edit != nil:
@@ -69,53 +73,39 @@ func (s *Service) showJob(ctx context.Context, c queueapi.Caller, call *queuewir
 	if err := s.api.Allow(c, queueapi.Need{Op: queue.OpCount, Queue: call.Queue()}, queueapi.Need{Op: queue.OpRead, Queue: call.Queue()}); err != nil {
 		return nil, err
 	}
-	job, err := manage(ctx, s, c, queueapi.Conflict, func(ctx context.Context, client *admin.Client) (*queuewire.Job, error) {
-		found, err := s.lookUp(ctx, c, client, call.Queue(), call.Name)
-		return &found.Job, err
-	})
-	if err != nil {
-		return nil, err
-	}
-	others, complete, err := s.api.JobInOtherQueues(ctx, c, call.Name, call.Group)
-	if err != nil || !complete {
-		job.Notes = append(job.Notes, "Some queues of its topic are left out: you may not describe them, they do not answer, or there are more than 100.")
-	}
-	job.Others = others
-	return s.withDeadOfOthers(ctx, c, job)
-}
-
-// withDeadOfOthers finds out in which of the other queues a finished job is dead.
-func (s *Service) withDeadOfOthers(ctx context.Context, c queueapi.Caller, job *queuewire.Job) (*queuewire.Job, error) {
-	var finished []*queuewire.JobState
-	for i := range job.Others {
-		if job.Others[i].State == queuewire.Finished {
-			finished = append(finished, &job.Others[i])
-		}
-	}
-	if len(finished) == 0 {
-		return job, nil
-	}
 	return manage(ctx, s, c, queueapi.Conflict, func(ctx context.Context, client *admin.Client) (*queuewire.Job, error) {
-		deadline := time.Now().Add(deadSearchWithin)
-		for _, other := range finished {
-			one := foundJob{Job: queuewire.Job{Name: job.Name, JobState: *other}}
-			s.addDeadLetters(ctx, client, admin.Queue{Topic: job.Name.Topic, Group: other.Group}, deadline, &one)
-			*other, job.Notes = one.JobState, append(job.Notes, one.Notes...)
+		found, err := s.lookUp(ctx, c, client, call, deadSearchWithin)
+		if err != nil {
+			return nil, err
 		}
-		return job, nil
+		others, complete, err := s.api.JobInOtherQueues(ctx, c, call.Name, call.Group)
+		if err != nil || !complete {
+			found.Notes = append(found.Notes, "Some queues of its topic are left out: you may not describe them, they do not answer, or there are more than 100.")
+		}
+		deadline := time.Now().Add(deadSearchWithin)
+		for _, state := range others {
+			other := foundJob{Job: queuewire.Job{Name: call.Name, JobState: state}, record: found.record}
+			if state.State == queuewire.Finished {
+				s.findDeadLetter(ctx, client, &other, deadline)
+			}
+			found.Others, found.Notes = append(found.Others, other.JobState), append(found.Notes, other.Notes...)
+		}
+		return &found.Job, nil
 	})
 }
 
 // foundJob is a job with the records from which it is known.
 type foundJob struct {
 	queuewire.Job
-	record  *kgo.Record // in its topic; nil: not there
-	letters []admin.Job // a job that was rewound can have several
-	unsure  error       // why it is not known whether a finished job is dead
+	record *kgo.Record // in its topic; nil: not there
+	letter *admin.Job  // nil: it is not dead
+	letters []*admin.Job // one for each topic that has one
+	unsure error       // why it is not known whether a finished job is dead
 }
 
 // lookUp finds a job in its queue, and else among the dead letters.
-func (s *Service) lookUp(ctx context.Context, c queueapi.Caller, client *admin.Client, q admin.Queue, name queuewire.JobName) (*foundJob, error) {
+func (s *Service) lookUp(ctx context.Context, c queueapi.Caller, client *admin.Client, call *queuewire.JobCall, within time.Duration) (*foundJob, error) {
+	q, name := call.Queue(), call.Name
 	found := &foundJob{Job: queuewire.Job{Name: name, JobState: queuewire.JobState{Group: q.Group, State: queuewire.Finished}}}
 	states, missing := s.api.JobStates(ctx, c, q, name.Partition, name.Offset)
 	if missing == nil {
@@ -127,7 +117,7 @@ func (s *Service) lookUp(ctx context.Context, c queueapi.Caller, client *admin.C
 		return found, missing
 	}
 	if found.State == queuewire.Finished {
-		s.addDeadLetters(ctx, client, q, time.Now().Add(deadSearchWithin), found)
+		s.findDeadLetter(ctx, client, found, time.Now().Add(within))
 	}
 	switch {
 	case found.State != queuewire.Finished:
@@ -149,7 +139,7 @@ func (j *foundJob) readRecord(ctx context.Context, client *admin.Client) (err er
 	switch {
 	case errors.As(err, new(*admin.UndecodableError)):
 		j.Notes = append(j.Notes, "Its batch cannot be decoded.")
-	case !errors.Is(err, kerr.OffsetOutOfRange):
+	case admin.CodeOf(err) != kerr.OffsetOutOfRange:
 		return err
 	}
 	return nil
@@ -171,34 +161,44 @@ func (s *Service) changeWaiting(ctx context.Context, c queueapi.Caller, call *qu
 	if err != nil {
 		return nil, err
 	}
-	job := &queuewire.Job{Name: call.Name, JobState: state}
+	job := &foundJob{Job: queuewire.Job{Name: call.Name, JobState: state}}
 	if changed {
-		return job, nil
+		return &job.Job, nil
 	}
-	if state.State == queuewire.Finished && s.api.May(c, queueapi.Need{Op: queue.OpRead, Queue: call.Queue()}) {
-		// The answer is a refusal in any case. If the job is dead, it can say what to do.
-		_, _ = manage(ctx, s, c, queueapi.Conflict, func(ctx context.Context, client *admin.Client) (none struct{}, _ error) {
-			if found, err := s.lookUp(ctx, c, client, call.Queue(), call.Name); err == nil && found.State == queuewire.Dead {
-				job = &found.Job
-			}
-			return none, nil
+	if state.State != queuewire.Finished {
+		return nil, otherState(job)
+	}
+	// The answer is a refusal in any case. If the job is dead, it can say what to do.
+	job.unsure = errors.ErrUnsupported
+	if s.api.May(c, queueapi.Need{Op: queue.OpRead, Queue: call.Queue()}) {
+		found, err := manage(ctx, s, c, queueapi.Conflict, func(ctx context.Context, client *admin.Client) (*foundJob, error) {
+			return s.lookUp(ctx, c, client, call, time.Second)
 		})
+		if err == nil && (found.State == queuewire.Dead || found.State == queuewire.Finished) {
+			job = found
+		}
 	}
 	return nil, otherState(job)
 }
 
 // otherState says that the state of a job does not allow a change, and what does.
-func otherState(job *queuewire.Job) error {
+func otherState(job *foundJob) error {
 	text := fmt.Sprintf("it is %s, and not dead; such a job can be cancelled, run now or rescheduled", job.State)
 	switch {
 	case job.State == queuewire.Locked:
-		text = "it belongs to its worker until that finishes or fails: " + admin.ShownJobOf(job).Worker
+		text = "it belongs to its worker until that finishes or fails: " + admin.ShownJobOf(&job.Job).Worker
+	case job.State == queuewire.Finished && job.unsure != nil:
+		text = "it is finished or dead"
 	case job.State == queuewire.Finished:
 		text = "it is finished: done, cancelled or removed"
 	case job.State == queuewire.Dead && job.DeadLetter == nil:
 		text = "it is dead, and its dead letter is still being written; try again"
 	case job.State == queuewire.Dead:
 		text = "it is dead; retry it or delete it"
+	case job.record != nil:
+		if failed, ok := admin.FailedAs(job.record); ok {
+			text = fmt.Sprintf("it is the dead letter of job %s; retry or delete that one", failed)
+		}
 	}
 	return refuseChange(job.Name, text)
 }

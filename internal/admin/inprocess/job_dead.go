@@ -5,66 +5,110 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/wait"
+	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// deadSearchWithin is how long a call reads dead letters to tell dead jobs from finished ones.
-const deadSearchWithin = 5 * time.Second
+// How long a call reads dead letters to tell dead jobs from finished ones: one that only looks, and one that changes a job.
+const (
+	deadSearchWithin    = 5 * time.Second
+	deadSearchForChange = 20 * time.Second
+)
 
 // deadJobs returns the dead jobs of a queue, once for each topic that may have some.
 func (s *Service) deadJobs(ctx context.Context, client *admin.Client, q admin.Queue) ([]admin.Jobs, error) {
-	if rules := s.api.Config(q); rules.DeadLetterTopic == "" && rules.DeadLettersTo != "router" {
+	if rules := s.api.Config(q); rules.DeadLetterTopic == "" && rules.DeadLettersTo != setting.ToRouter {
 		return nil, nil
 	}
 	return admin.DeadJobs(ctx, client, q)
 }
 
-var errTooManyDead = errors.New("there are too many dead letters to read them all")
+var (
+	errTooManyDead = errors.New("there are too many dead letters to read them all")
+	errFound       = errors.New("the search is over")
+)
 
-// addDeadLetters finds out which of some finished jobs are dead.
-func (s *Service) addDeadLetters(ctx context.Context, client *admin.Client, q admin.Queue, deadline time.Time, jobs ...*foundJob) {
-	if len(jobs) == 0 {
-		return
-	}
-	byName := map[queuewire.JobName]*foundJob{}
-	for _, j := range jobs {
-		byName[j.Name] = j
-	}
-	all, err := s.deadJobs(ctx, client, q)
+// eachDead calls got for the dead jobs of a queue until the deadline. If got returns false, it goes on with the next topic.
+func (s *Service) eachDead(ctx context.Context, client *admin.Client, q admin.Queue, deadline time.Time, got func(*admin.Job) (goOn bool)) error {
+	all, failure := s.deadJobs(ctx, client, q)
 	for _, dead := range all {
-		dead.Match = func(letter *admin.Job) bool {
-			j := byName[letter.Name(q.Topic)]
-			return j != nil && (j.record == nil || letter.IsOf(j.record))
-		}
-		err = cmp.Or(err, dead.Each(ctx, client, func(letters []admin.Job) error {
-			for _, letter := range letters {
-				byName[letter.Name(q.Topic)].addLetter(letter)
+		err := dead.Each(ctx, client, func(letters []admin.Job) error {
+			for i := range letters {
+				if !got(&letters[i]) {
+					return errFound
+				}
 			}
 			if time.Now().After(deadline) {
 				return errTooManyDead
 			}
 			return nil
-		}))
-	}
-	for _, j := range jobs {
-		if err != nil && j.letters == nil {
-			j.unsure, j.Notes = err, append(j.Notes, fmt.Sprintf("It may be dead in group %s: %s.", q.Group, admin.PlainText(err)))
+		})
+		if !errors.Is(err, errFound) {
+			failure = cmp.Or(failure, err)
 		}
+	}
+	return failure
+}
+
+// findDeadLetter finds out whether a finished job is dead. A topic that was created again has the names of its old jobs
+// again. The dead letter of such a job counts only if there is no new job, or nothing is left of that.
+func (s *Service) findDeadLetter(ctx context.Context, client *admin.Client, j *foundJob, deadline time.Time) {
+	q := admin.Queue{Topic: j.Name.Topic, Group: j.Group}
+	topicID := ""
+	if t := s.api.Definitions().Topic(q.Topic); t != nil {
+		topicID = queuewire.TopicIDText(t.ID)
+	}
+	err := s.eachDead(ctx, client, q, deadline, func(letter *admin.Job) (goOn bool) {
+		if letter.Name(q.Topic) != j.Name || j.record != nil && !letter.IsOf(j.record) {
+			return true
+		}
+		j.letters = append(slices.DeleteFunc(j.letters, inTopic(letter.Record.Topic)), letter)
+		return j.record == nil && !letter.IsFrom(topicID)
+	})
+	if len(j.letters) > 0 {
+		j.setDead(j.letters[0])
+	} else if err != nil {
+		j.unsure, j.Notes = err, append(j.Notes, mayBeDead(q, err))
 	}
 }
 
-// addLetter makes the job a dead one.
-func (j *foundJob) addLetter(letter admin.Job) {
+func inTopic(topic string) func(*admin.Job) bool {
+	return func(letter *admin.Job) bool { return letter.Record.Topic == topic }
+}
+
+// chooseLetter decides which of a job's dead letters a change is for. The others stay.
+func (j *foundJob) chooseLetter(from string) error {
+	if i := slices.IndexFunc(j.letters, inTopic(from)); i >= 0 {
+		j.letter = j.letters[i]
+	} else if from != "" || len(j.letters) > 1 {
+		var topics []string
+		for _, letter := range j.letters {
+			topics = append(topics, letter.Record.Topic)
+		}
+		slices.Sort(topics)
+		return refuseChange(j.Name, "its dead letter is in "+strings.Join(topics, ", ")+"; choose one with --from (from=)")
+	}
+	return nil
+}
+
+func mayBeDead(q admin.Queue, why error) string {
+	return fmt.Sprintf("It may be dead in group %s: %s.", q.Group, admin.PlainText(why))
+}
+
+func (j *foundJob) setDead(letter *admin.Job) {
 	r := letter.Record
-	j.letters = append(j.letters, letter)
-	j.State, j.Deliveries, j.Failure = queuewire.Dead, letter.Deliveries, letter.Reason
-	j.DeadLetter = &queuewire.JobName{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset}
+	j.letter, j.State, j.Deliveries, j.Failure = letter, queuewire.Dead, letter.Deliveries, letter.Reason
+	j.UntilMillis, j.DeadLetter = 0, &queuewire.JobName{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset}
 	if j.Record == nil {
 		j.Record = jobRecordOf(r)
 		j.Record.Timestamp = letter.Published()
@@ -78,127 +122,80 @@ func (s *Service) changeDead(ctx context.Context, c queueapi.Caller, call *queue
 		if err != nil {
 			return nil, err
 		}
-		letters := deadLetters{s: s, caller: c, job: call.Name}
-		if err := letters.hold(ctx, found.letters); err != nil {
-			return nil, err
-		}
 		job := &queuewire.Job{Name: call.Name, JobState: queuewire.JobState{Group: call.Group, State: queuewire.Finished}}
 		if call.Action == queuewire.DeleteJob {
-			return job, letters.change(ctx, queuewire.CancelJob)
+			return job, refusalOf(call.Name, found.letter.DeleteDead(ctx, client, call.Queue()))
 		}
-		letter := &found.letters[len(found.letters)-1]
-		job.Name, err = letter.Retry(ctx, client, call.Queue(), call.Edit, call.Republish)
+		corrected, err := s.corrected(found, call.Edit)
 		if err != nil {
-			return nil, letters.giveUp(ctx, err)
+			return nil, err
 		}
-		if err := letters.change(ctx, queuewire.CancelJob); err != nil {
-			job.Notes = append(job.Notes, "An earlier dead letter of the job may be left: "+err.Error()+".")
+		if job.Name, err = found.letter.Retry(ctx, client, call.Queue(), corrected, call.Republish); err != nil {
+			return nil, refusalOf(call.Name, err)
 		}
-		job.JobState = s.afterRetry(ctx, c, &queuewire.JobCall{Name: job.Name, Group: call.Group, Action: queuewire.RunJob}, letter.Deliveries)
+		states, err := s.api.JobStates(ctx, c, call.Queue(), job.Name.Partition, job.Name.Offset)
+		if job.State = queuewire.Ready; err == nil { // the retry has succeeded in any case
+			job.JobState = states[0]
+		}
 		return job, nil
 	})
 }
 
-// afterRetry returns the state of a job that is back in its queue. If it had been run before its own delay was over,
-// that delay does not hold again. deliveries are those before the retry.
-func (s *Service) afterRetry(ctx context.Context, c queueapi.Caller, run *queuewire.JobCall, deliveries int16) queuewire.JobState {
-	states, err := s.api.JobStates(ctx, c, run.Queue(), run.Name.Partition, run.Name.Offset)
-	if err != nil { // the retry has succeeded in any case
-		return queuewire.JobState{Group: run.Group, State: queuewire.Ready}
+func refusalOf(name queuewire.JobName, err error) error {
+	if errors.Is(err, admin.ErrNotDead) || errors.Is(err, admin.ErrNoCopy) {
+		return refuseChange(name, err.Error())
 	}
-	if deliveries > 0 && states[0].State == queuewire.Delayed && states[0].Deliveries == 0 {
-		if state, _, err := s.api.ChangeJob(ctx, c, run); err == nil {
-			return state
-		}
+	return err
+}
+
+// corrected returns a dead job after an edit, or nil without one. It begins with the job's own record if that is
+// there, because a dead letter may have less, or may have been changed on its route.
+func (s *Service) corrected(j *foundJob, edit *queuewire.JobEdit) (*kgo.Record, error) {
+	if edit == nil {
+		return nil, nil
 	}
-	return states[0]
+	before := cmp.Or(j.record, j.letter.Record)
+	after, err := admin.Edited(before, edit)
+	if err != nil {
+		return nil, err
+	}
+	headers := StoredHeaders(after.Headers)
+	s.keepTypes(StoredHeaders(before.Headers), headers)
+	for i := range headers {
+		after.Headers[i].Value = headers[i].Value
+	}
+	return after, nil
+}
+
+// StoredHeaders returns the headers of a client's record in the broker's form.
+func StoredHeaders(headers []kgo.RecordHeader) []record.RecordHeader {
+	all := make([]record.RecordHeader, len(headers))
+	for i, h := range headers {
+		all[i] = record.RecordHeader{Key: []byte(h.Key), Value: h.Value}
+	}
+	return all
 }
 
 // writtenWithin is how long a change waits for the dead letter of a job that has just been given up.
 const writtenWithin = 3 * time.Second
 
-// lookUpDead returns a job that has dead letters, or why it cannot be changed.
+// lookUpDead returns a job that has a dead letter, or why it cannot be changed.
 func (s *Service) lookUpDead(ctx context.Context, c queueapi.Caller, client *admin.Client, call *queuewire.JobCall) (*foundJob, error) {
 	for end := time.Now().Add(writtenWithin); ; {
-		found, err := s.lookUp(ctx, c, client, call.Queue(), call.Name)
+		found, err := s.lookUp(ctx, c, client, call, deadSearchForChange)
 		if err != nil {
 			return nil, err
 		}
 		if call.Action == queuewire.RetryJob && call.Edit == nil && found.State == queuewire.Delayed && found.Deliveries == 0 {
-			// An interrupted retry leaves the job held back, and dead too.
-			s.addDeadLetters(ctx, client, call.Queue(), time.Now().Add(deadSearchWithin), found)
+			s.findDeadLetter(ctx, client, found, time.Now().Add(deadSearchForChange)) // an interrupted retry leaves the job held back, and dead too
 		}
 		switch {
-		case found.letters != nil:
-			return found, nil
+		case found.letter != nil:
+			return found, found.chooseLetter(call.From)
 		case found.unsure != nil && found.State == queuewire.Finished:
 			return nil, fmt.Errorf("look for the dead letter of job %s: %w", call.Name, found.unsure)
 		case found.State != queuewire.Dead || time.Now().After(end) || !wait.For(ctx, 20*time.Millisecond):
-			return nil, otherState(&found.Job)
+			return nil, otherState(found)
 		}
 	}
-}
-
-// letterHold is how long the dead letter of a job is kept from workers and other calls. It is longer than a call may take.
-const letterHold = time.Minute
-
-// deadLetters changes the dead letters of one job, each in one step at its leader.
-type deadLetters struct {
-	s      *Service
-	caller queueapi.Caller
-	job    queuewire.JobName
-	held   []queuewire.JobName
-}
-
-// hold keeps all of the dead letters for this call, or none.
-func (d *deadLetters) hold(ctx context.Context, letters []admin.Job) error {
-	for _, l := range letters {
-		name := queuewire.JobName{Topic: l.Record.Topic, Partition: l.Record.Partition, Offset: l.Record.Offset}
-		if err := d.s.api.Allow(d.caller, queueapi.Need{Op: queue.OpBegin, Queue: admin.Queue{Topic: name.Topic, Group: name.Topic}}); err != nil {
-			return d.giveUp(ctx, err)
-		}
-		state, changed, err := d.call(ctx, name, queuewire.HoldJob)
-		switch {
-		case err != nil:
-			return d.giveUp(ctx, err)
-		case state.State == queuewire.Locked:
-			return d.giveUp(ctx, refuseChange(d.job, "a worker of "+name.Topic+" has its dead letter"))
-		case state.State == queuewire.Delayed && !changed:
-			return d.giveUp(ctx, refuseChange(d.job, "another call retries or deletes it, or has failed to; look again in a minute"))
-		case !changed:
-			return d.giveUp(ctx, refuseChange(d.job, "it is not dead any more"))
-		}
-		d.held = append(d.held, name)
-	}
-	return nil
-}
-
-// call acts as the broker. The caller may purge the job's queue, and has the rights to the queue of the dead letter. It
-// may lack those for the other dead letters there.
-func (d *deadLetters) call(ctx context.Context, letter queuewire.JobName, action queuewire.JobAction) (state queuewire.JobState, changed bool, _ error) {
-	call := queuewire.JobCall{Name: letter, Group: letter.Topic, Action: action}
-	if action == queuewire.HoldJob {
-		call.DelayMillis = new(letterHold.Milliseconds())
-	}
-	return d.s.api.ChangeJob(ctx, queueapi.Itself(d.caller.Listener), &call)
-}
-
-// change does the same with all dead letters that are held. A finished one stays as it is.
-func (d *deadLetters) change(ctx context.Context, action queuewire.JobAction) (failure error) {
-	for _, name := range d.held {
-		_, _, err := d.call(context.WithoutCancel(ctx), name, action)
-		failure = cmp.Or(failure, err)
-	}
-	return failure
-}
-
-// giveUp returns the error for a failed call. It frees the dead letters, unless a step may still be under way.
-func (d *deadLetters) giveUp(ctx context.Context, cause error) error {
-	if errors.Is(cause, admin.ErrNoCopy) {
-		cause = refuseChange(d.job, cause.Error())
-	}
-	if ErrorOf(cause, queueapi.Unavailable).Kind != queueapi.Unavailable {
-		_ = d.change(ctx, queuewire.RunJob) // otherwise their hold runs out
-	}
-	return cause
 }

@@ -58,6 +58,8 @@ type search struct {
 	topicID  string
 	deadline time.Time
 
+	dead map[deadJob]bool // nil: the dead letters were not needed yet
+
 	page  queuewire.FoundJobs
 	bytes int
 }
@@ -117,7 +119,7 @@ func (f *search) run(ctx context.Context) error {
 	if f.wants(queuewire.Dead) {
 		var err error
 		if dead, err = f.s.deadJobs(ctx, f.client, f.Queue); err != nil {
-			f.note("The dead jobs are not searched: " + admin.PlainText(err) + ".")
+			f.note("Dead jobs may be left out: " + admin.PlainText(err) + ".")
 		}
 	}
 	parts := len(dead) + 1
@@ -185,9 +187,10 @@ func (f *search) searchDead(ctx context.Context, dead admin.Jobs) error {
 	} else if err != nil {
 		scanned = &admin.JobPage{ScanPage: admin.ScanPage{Problems: []error{err}}}
 	}
-	for _, letter := range scanned.Jobs {
+	for i := range scanned.Jobs {
+		letter := &scanned.Jobs[i]
 		found := foundJob{Job: queuewire.Job{Name: letter.Name(f.Topic), JobState: queuewire.JobState{Group: f.Group}}}
-		found.addLetter(letter)
+		found.setDead(letter)
 		f.add(found.Job)
 	}
 	f.advance(&scanned.ScanPage, scanned.Newer, scanned.After)
@@ -198,7 +201,7 @@ func (f *search) searchTopic(ctx context.Context) error {
 	scan := f.scan()
 	scan.Topic, scan.From, scan.Backward, scan.Uncommitted = f.Topic, admin.Position{Kind: admin.AtEnd}, true, true
 	scan.Match = func(r *kgo.Record) bool {
-		return f.matches(ctx, &admin.Job{Record: r, Partition: r.Partition, Offset: r.Offset})
+		return !f.isDead(r) && f.matches(ctx, &admin.Job{Record: r, Partition: r.Partition, Offset: r.Offset})
 	}
 	scanned, err := admin.ScanRecords(ctx, f.client, scan)
 	if err != nil {
@@ -206,7 +209,13 @@ func (f *search) searchTopic(ctx context.Context) error {
 	}
 	jobs, err := f.jobsOf(ctx, scanned.Records)
 	for _, j := range jobs {
-		if j.letters == nil && f.wants(j.State) { // the search has been through the dead letters
+		if !f.wants(j.State) {
+			continue
+		}
+		if j.State == queuewire.Finished && f.dead == nil {
+			f.readDead(ctx)
+		}
+		if j.State != queuewire.Finished || !f.isDead(j.record) {
 			f.add(j.Job)
 		}
 	}
@@ -222,7 +231,6 @@ func (f *search) jobsOf(ctx context.Context, records []*kgo.Record) ([]*foundJob
 		jobs[i] = &foundJob{Job: queuewire.Job{Name: queuewire.JobName{Topic: f.Topic, Partition: r.Partition, Offset: r.Offset}, Record: jobRecordOf(r)}, record: r}
 		byPartition[r.Partition] = append(byPartition[r.Partition], jobs[i])
 	}
-	var finished []*foundJob
 	for partition, some := range byPartition {
 		slices.Reverse(some) // the leader reads ascending offsets faster
 		offsets := make([]int64, len(some))
@@ -234,11 +242,32 @@ func (f *search) jobsOf(ctx context.Context, records []*kgo.Record) ([]*foundJob
 			return nil, err
 		}
 		for i, j := range some {
-			if j.JobState = states[i]; j.State == queuewire.Finished && f.wants(j.State) {
-				finished = append(finished, j)
-			}
+			j.JobState = states[i]
 		}
 	}
-	f.s.addDeadLetters(ctx, f.client, f.Queue, time.Now().Add(deadSearchWithin), finished...)
 	return jobs, nil
+}
+
+// deadJob tells a dead job from a later one with its name.
+type deadJob struct {
+	partition         int32
+	offset, published int64
+}
+
+// readDead notes which jobs are dead. The search has been through them, and their queue calls them finished.
+func (f *search) readDead(ctx context.Context) {
+	began := time.Now()
+	f.dead = map[deadJob]bool{}
+	err := f.s.eachDead(ctx, f.client, f.Queue, began.Add(deadSearchWithin), func(j *admin.Job) (goOn bool) {
+		f.dead[deadJob{j.Partition, j.Offset, j.Published()}] = true
+		return true
+	})
+	if err != nil {
+		f.note("Some finished jobs may be dead: " + admin.PlainText(err) + ".")
+	}
+	f.deadline = f.deadline.Add(time.Since(began))
+}
+
+func (f *search) isDead(r *kgo.Record) bool {
+	return f.dead[deadJob{r.Partition, r.Offset, r.Timestamp.UnixMilli()}]
 }

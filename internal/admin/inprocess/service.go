@@ -18,6 +18,7 @@ import (
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
+	"github.com/fanfold/fanfold/protocol/record"
 )
 
 const (
@@ -33,11 +34,13 @@ type Service struct {
 	queues   *queue.Service
 	gate     queue.Gate
 	managing chan struct{} // has one entry for each call
+
+	keepTypes func(original, edited []record.RecordHeader)
 }
 
-// New returns a Service.
-func New(api *queueapi.Service, queues *queue.Service, gate queue.Gate) *Service {
-	return &Service{api: api, queues: queues, gate: gate, managing: make(chan struct{}, maxManaging)}
+// New returns a Service. keepTypes mends what AMQP notes about the types of a job's headers, after these were edited.
+func New(api *queueapi.Service, queues *queue.Service, gate queue.Gate, keepTypes func(original, edited []record.RecordHeader)) *Service {
+	return &Service{api: api, queues: queues, gate: gate, keepTypes: keepTypes, managing: make(chan struct{}, maxManaging)}
 }
 
 // manage calls do with a client that has the caller's rights. otherwise is the kind of an error that

@@ -22,7 +22,7 @@ func (r *request) callJob(call queuewire.JobCall) (err error) {
 	if r.wrong != nil {
 		return r.wrong
 	}
-	call.Group = r.queueOf(call.Name.Topic).Group
+	call.Group, call.From = r.queueOf(call.Name.Topic).Group, r.query.Get("from")
 	job, err := r.admin.Job(r.http.Context(), r.caller, call)
 	if err != nil {
 		return err

@@ -145,7 +145,7 @@ type received struct {
 func (q *Queue) read(j *queueapi.Job) received {
 	m := received{sent: max(j.Timestamp, 0), receives: int64(j.Deliveries)}
 	var trail queuewire.Trail
-	hasTrail := false
+	hasTrail, offset := false, j.Offset
 	for _, h := range j.Headers {
 		switch string(h.Key) {
 		case headerID:
@@ -156,6 +156,8 @@ func (q *Queue) read(j *queueapi.Job) received {
 			m.trace = h.Value
 		case queuewire.HeaderID:
 			m.deduplicationID = h.Value
+		case queuewire.HeaderRedriven: // a copy keeps the id
+			offset = queuewire.OriginalOffset(h.Value, offset)
 		case queuewire.DeadTopic:
 			m.source.Topic = string(h.Value)
 		case queuewire.DeadGroup:
@@ -172,7 +174,7 @@ func (q *Queue) read(j *queueapi.Job) received {
 	case hasTrail:
 		m.id = derivedID(trail.First, m.deduplicationID)
 	default:
-		m.id = derivedID(q.place(j.Partition, j.Offset, j.Timestamp), m.deduplicationID)
+		m.id = derivedID(q.place(j.Partition, offset, j.Timestamp), m.deduplicationID)
 	}
 	return m
 }

@@ -105,6 +105,8 @@ const (
 	tagHold      = 10002 // milliseconds
 	tagReplay    = 10003
 	tagMoveAhead = 10004
+	tagHoldOne   = 10005
+	tagEndHold   = 10006
 )
 
 // GiveUp changes what an AlterShareGroupOffsets request does to a partition. Instead of resetting
@@ -142,6 +144,23 @@ func MoveAhead(partition *kmsg.Tags, last int64) {
 	partition.Set(tagMoveAhead, binary.BigEndian.AppendUint64(nil, uint64(last)))
 }
 
+// HoldFor is how long a Hold lasts.
+const HoldFor = 10 * time.Second
+
+// Hold makes an AlterShareGroupOffsets request keep the record at StartOffset, which is also last, from workers and from
+// other holds. The error is OPERATION_NOT_ATTEMPTED if somebody else holds it, and INVALID_RECORD_STATE if it is locked or
+// finished. A broker that does not know the field does nothing.
+func Hold(partition *kmsg.Tags, last int64) {
+	GiveUp(partition, -1)
+	partition.Set(tagHoldOne, binary.BigEndian.AppendUint64(nil, uint64(last)))
+}
+
+// EndHold undoes Hold.
+func EndHold(partition *kmsg.Tags, last int64) {
+	GiveUp(partition, -1)
+	partition.Set(tagEndHold, binary.BigEndian.AppendUint64(nil, uint64(last)))
+}
+
 // Holds returns the delay that BringBackLater has set. ok is false if it exceeds MaxDelay.
 func Holds(partition *kmsg.Tags) (d time.Duration, ok bool) {
 	ms := uint64(0)
@@ -163,6 +182,8 @@ const (
 	BringsBack
 	Replays
 	MovesAhead
+	BeginsHold
+	EndsHold
 )
 
 // ChangeOf reads what one of the functions above has set. The highest tag counts.
@@ -179,6 +200,10 @@ func ChangeOf(partition *kmsg.Tags) (how Change, last int64) {
 			how = Replays
 		case tag == tagMoveAhead:
 			how = MovesAhead
+		case tag == tagHoldOne:
+			how = BeginsHold
+		case tag == tagEndHold:
+			how = EndsHold
 		default: // another tag, such as tagHold
 			return
 		}

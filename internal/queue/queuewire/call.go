@@ -83,10 +83,14 @@ func (r timedRequest) Timeout() int32 { return r.millis }
 // Ask sends the call. The Answer is nil if the broker does not take such calls; it has then done nothing.
 func (c Call) Ask(ctx context.Context, to kmsg.Requestor) (*Answer, error) {
 	req := timedRequest{kmsg.NewPtrDescribeClusterRequest(), c.TimeoutMillis}
-	setJSON(&req.UnknownTags, c)
 	if c.Job != nil && c.Job.Edit != nil && c.Job.Edit.Value != nil {
+		if len(c.Job.Edit.Value) > MaxEditedBytes {
+			return &Answer{Failure: Fail(kerr.MessageTooLarge, "", "the new value has %d bytes, and can have %d", len(c.Job.Edit.Value), MaxEditedBytes)}, nil
+		}
+		c.Job.Edit.HasValue = true
 		req.UnknownTags.Set(tagEditedValue, kbin.AppendCompactBytes(nil, c.Job.Edit.Value))
 	}
+	setJSON(&req.UnknownTags, c)
 	resp, err := to.Request(ctx, req)
 	if err != nil {
 		return nil, err
@@ -128,7 +132,7 @@ func CallOf(request *kmsg.Tags) (*Call, *Failure) {
 		byteOf(c.Job != nil)+byteOf(c.Find != nil) != 1 {
 		return nil, Fail(kerr.InvalidRequest, "", "a call about queues has exactly one of create, delete, describe, list, purge, job and find")
 	}
-	if r.Src = valueOf(request, tagEditedValue); r.Src != nil && c.Job != nil && c.Job.Edit != nil {
+	if r.Src = valueOf(request, tagEditedValue); c.Job != nil && c.Job.Edit != nil && c.Job.Edit.HasValue {
 		if c.Job.Edit.Value = append([]byte{}, r.CompactBytes()...); r.Complete() != nil {
 			return nil, Fail(kerr.InvalidRequest, "", "the new value of the job cannot be read")
 		}

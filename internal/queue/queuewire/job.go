@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // The arguments and results of the calls about single jobs.
@@ -53,9 +56,11 @@ const (
 	DeleteJob     JobAction = "delete"
 )
 
-// HoldJob is RescheduleJob, unless an operator has delayed the job already. Brokers use it on a dead letter, so that no worker
-// and no other call takes it while its job is retried.
-const HoldJob JobAction = "hold"
+// These are between nodes, for Hold and EndHold.
+const (
+	HoldJob    JobAction = "hold"
+	EndHoldJob JobAction = "end hold"
+)
 
 // JobCall shows or changes one job of a group. Its answer is the job afterwards.
 type JobCall struct {
@@ -70,20 +75,37 @@ type JobCall struct {
 	// These are for RetryJob. Republish allows a copy that affects others.
 	Edit      *JobEdit `json:"edit,omitempty"`
 	Republish bool     `json:"republish,omitempty"`
+	// From is the topic with the dead letter to retry or delete. It is needed if AMQP has routed that to several.
+	From string `json:"from,omitempty"`
 }
 
 // Queue returns the queue of the job.
 func (c *JobCall) Queue() Queue { return Queue{Topic: c.Name.Topic, Group: c.Group} }
 
+// SetTime reads when the job is due, as people write it: a duration from now, or a time in the zone of now.
+func (c *JobCall) SetTime(text string, now time.Time) error {
+	if delay, err := units.ParseDuration(strings.TrimSpace(text)); err == nil && delay >= 0 {
+		c.DelayMillis = new(delay.Milliseconds())
+		return nil
+	}
+	at, err := units.ParseTime(text, now)
+	if err != nil {
+		return fmt.Errorf("%.100q is not a time; write +2h for two hours from now, or a time such as %s", text, now.Add(24*time.Hour).Format("'2006-01-02 15:04'"))
+	}
+	c.AtMillis = new(units.UnixMillis(at))
+	return nil
+}
+
 // JobEdit corrects a dead job. Its key stays.
 type JobEdit struct {
-	Value []byte `json:"-"` // nil: it stays. It has a field of its own beside the Call, which is too small for it
+	Value    []byte `json:"-"`                   // nil: it stays. It has a field of its own beside the Call, which is too small for it
+	HasValue bool   `json:"has_value,omitempty"` // Ask sets it, so that the value cannot be lost in silence
 	// Headers replace those with their names. One with a nil value is removed.
 	Headers []JobHeader `json:"headers,omitempty"`
 }
 
 // MaxEditedBytes is the largest JobEdit.Value. The topic's limit holds too.
-const MaxEditedBytes = 16 << 20
+const MaxEditedBytes = 8 << 20
 
 // JobHeader is a header of a job.
 type JobHeader struct {

@@ -15,8 +15,6 @@ type Job struct {
 	Unseen bool
 	// OwnDelay says that a delay in its headers applies, and may not be in Until yet.
 	OwnDelay bool
-	// Rescheduled says that an operator has set its time.
-	Rescheduled bool
 }
 
 // Job returns the state of a record that the log has, or has had.
@@ -28,7 +26,7 @@ func (p *Partition) Job(now time.Time, offset int64) Job {
 	} else if r == nil || r.status.finished() {
 		return Job{Info: Info{First: offset, Last: offset, Status: Acknowledged}}
 	}
-	j := Job{Info: p.infoOf(r), OwnDelay: p.cfg.Later && r.fresh(), Rescheduled: r.cause.isRescheduled()}
+	j := Job{Info: p.infoOf(r), OwnDelay: p.cfg.Later && r.fresh()}
 	j.First, j.Last = offset, offset
 	_, j.Unseen = p.Unseen(offset, offset)
 	return j
@@ -43,11 +41,35 @@ func (p *Partition) Reschedule(now time.Time, offset int64, at time.Time, token 
 	if p.isAvailable(offset) {
 		notBefore := p.heldFor(at.Sub(p.wall(p.now)))
 		p.change(offset, offset, func(r *run) {
-			r.notBefore, r.cause = notBefore, r.cause|rescheduled
+			r.notBefore, r.cause = notBefore, r.cause&^onHold|rescheduled
 			r.blocked = r.blocked && p.order != nil // it does not stay behind the others (behind.go)
 		})
 	}
 	return p.awaitAll(token)
+}
+
+// Hold delays an available record by d, in place of any other delay, and reports whether it has done so. It does not
+// if an earlier Hold still lasts. No write is made for it, so it may end with a change of the leader.
+func (p *Partition) Hold(now time.Time, offset int64, d time.Duration) bool {
+	p.Tick(now)
+	p.extend(offset)
+	if !p.isAvailable(offset) {
+		return false
+	}
+	until := p.heldFor(d)
+	if r := p.at(offset); r.cause&onHold != 0 && r.held() && r.notBefore <= until { // a later end is from before the clock was set back
+		return false
+	}
+	p.changeInMemory(offset, offset, func(r *run) { r.notBefore, r.cause = until, r.cause|onHold })
+	return true
+}
+
+// EndHold makes a record ready if its delay is that of Hold.
+func (p *Partition) EndHold(now time.Time, offset int64) {
+	p.Tick(now)
+	if offset < p.end && p.isAvailable(offset) && p.at(offset).cause&onHold != 0 {
+		p.changeInMemory(offset, offset, (*run).endDelay)
+	}
 }
 
 // Due returns the delayed records in the order in which they are due, and by offset if that is the same

@@ -108,3 +108,22 @@ func TestReasonsOfRetriesAreBounded(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyOneCallerHoldsARecord(t *testing.T) {
+	now := time.Unix(1_700_000_000, 0)
+	p := New(now, Config{LockDuration: time.Minute, MaxAcquired: 10}, State{})
+	take := func() []Delivery {
+		return p.Acquire(now, "a", Reading{To: 1, Batches: []Read{{}}}, Limits{MaxRecords: 1})
+	}
+	if !p.Hold(now, 0, time.Second) || p.Hold(now, 0, time.Second) || take() != nil {
+		t.Fatal("the first hold does not keep the record")
+	}
+	now = now.Add(time.Second)
+	if !p.Hold(now, 0, time.Second) {
+		t.Fatal("a hold does not run out")
+	}
+	p.EndHold(now, 0)
+	if got := take(); len(got) != 1 || got[0].Deliveries != 1 || p.Hold(now, 0, time.Second) {
+		t.Errorf("after the hold a worker gets %v, or does not keep it", got)
+	}
+}

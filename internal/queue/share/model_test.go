@@ -161,7 +161,7 @@ func (m *model) fetch() {
 			if r.status != Available || !r.stored && r.deliveries > 0 || r.at.After(m.now) || offset < first && m.p.turns == nil {
 				m.t.Fatalf("offset %d is delivered, though it is %+v", offset, *r)
 			}
-			if r.deliveries == 0 && r.later.After(m.now) && !r.rescheduled {
+			if r.deliveries == 0 && r.later.After(m.now) && !r.rescheduled && !r.redriven {
 				m.t.Fatalf("offset %d is delivered %v early", offset, r.later.Sub(m.now))
 			}
 			m.inOrder(offset, func(other int64) bool { return limits.SameKey && other < offset && delivered(deliveries, other) })

@@ -64,6 +64,8 @@ func (r *run) end(s Status) {
 	}
 }
 
+func (r *run) endDelay() { r.notBefore, r.cause = 0, r.cause&^onHold }
+
 // finish marks the run as finished. It clears the other fields, so that the run can merge with
 // finished neighbours.
 func (r *run) finish() { *r = run{first: r.first, last: r.last, round: r.round, status: Acknowledged} }

@@ -140,9 +140,10 @@ func (p *Partition) mustSee(r *run) bool {
 	return p.cfg.readsAll() && (r.status == Available || r.status == Acquired) || p.cfg.Later && r.fresh()
 }
 
-// fresh reports whether a run is available, has never been delivered, and has got no time yet.
+// fresh reports whether a run is available, has never been delivered, and has got no time yet. An operator
+// has decided on the time of one that is redriven or rescheduled.
 func (r *run) fresh() bool {
-	return r.available() && r.deliveries == 0 && !r.held() && !r.cause.isRescheduled()
+	return r.available() && r.deliveries == 0 && !r.held() && !r.cause.isRescheduled() && !r.cause.redriven()
 }
 
 // See notes the keys and delays of the records in read, without delivering any. After that, Ready,

@@ -109,13 +109,16 @@ const (
 	movedAhead
 )
 
-// rescheduled is added to the cause of a record for which an operator has set the time (Reschedule).
-const rescheduled Cause = 64
+// These are added to a cause.
+const (
+	onHold      Cause = 32 // the record's delay is that of Hold
+	rescheduled Cause = 64 // an operator has set its time (Reschedule)
+)
 
 func (c Cause) isRescheduled() bool { return c&rescheduled != 0 }
 
-// is compares a cause without regard to rescheduled.
-func (c Cause) is(other Cause) bool { return c&^rescheduled == other }
+// is compares a cause without what is added to it.
+func (c Cause) is(other Cause) bool { return c&^(onHold|rescheduled) == other }
 
 // redriven reports whether an operator has given the record back to its queue.
 func (c Cause) redriven() bool { return c.is(broughtBack) || c.is(movedAhead) }

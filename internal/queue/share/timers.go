@@ -121,12 +121,12 @@ func (p *Partition) TimedOutWithin(d time.Duration) bool {
 func (p *Partition) endDelay(r *run, wall int64) {
 	if r.page == nil {
 		p.due = p.due || r.round == p.round
-		p.changeInMemory(r.first, r.last, func(r *run) { r.notBefore = 0 })
+		p.changeInMemory(r.first, r.last, (*run).endDelay)
 		return
 	}
 	p.rewrite(r, func(b *Batch) {
 		if b.NotBefore.UnixMilli() <= wall {
-			b.NotBefore = time.Time{}
+			b.NotBefore, b.Cause = time.Time{}, b.Cause&^onHold
 		}
 	})
 }

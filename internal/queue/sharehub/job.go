@@ -14,9 +14,11 @@ import (
 
 // JobChange is what to do with a job that waits.
 type JobChange struct {
-	Action queuewire.JobAction // CancelJob; any other sets its time
+	Action queuewire.JobAction // one that is not known sets its time
 	At     time.Time           // zero: after Delay
 	Delay  time.Duration
+	// CheckDelay returns why the job cannot wait for so long after it was published, or nil.
+	CheckDelay func(time.Duration) error
 }
 
 // Jobs returns the states of records, when these are stored. It does not wait until earlier records are read. The error is
@@ -41,21 +43,27 @@ func (p *Partition) Jobs(ctx context.Context, offsets []int64) ([]queuewire.JobS
 // ChangeJob changes a job if it waits, in one step: no worker can take it between the check and the change. It returns
 // the job's state when that is stored.
 func (p *Partition) ChangeJob(ctx context.Context, offset int64, c JobChange) (state queuewire.JobState, changed bool, _ error) {
+	if c.Action == queuewire.HoldJob || c.Action == queuewire.EndHoldJob {
+		return p.hold(ctx, offset, c.Action == queuewire.HoldJob)
+	}
 	delays, err := p.ownDelays([]int64{offset})
 	if err != nil {
 		return state, false, err
 	}
+	at := cmp.Or(c.At, p.hub.now().Add(p.hub.clockStep()+c.Delay))
+	if c.Action == queuewire.RescheduleJob && !delays[0].published.IsZero() {
+		if err := c.CheckDelay(at.Sub(delays[0].published)); err != nil {
+			return state, false, protocol.Errorf(kerr.PolicyViolation, "%v", err)
+		}
+	}
 	err = p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
-		now := p.hub.now()
 		switch state = p.jobState(offset, delays[0]); {
 		case state.State != queuewire.Ready && state.State != queuewire.Delayed && state.State != queuewire.Blocked:
 			return s.Stored(token)
-		case c.Action == queuewire.HoldJob && state.State == queuewire.Delayed && s.Job(now, offset).Rescheduled:
-			return true
 		case c.Action == queuewire.CancelJob:
-			done = s.Discard(now, offset, offset, token)
+			done = s.Discard(p.hub.now(), offset, offset, token)
 		default:
-			done = s.Reschedule(now, offset, cmp.Or(c.At, now.Add(p.hub.clockStep()+c.Delay)), token)
+			done = s.Reschedule(p.hub.now(), offset, at, token)
 		}
 		state, changed = p.jobState(offset, delays[0]), true
 		return done
@@ -63,10 +71,29 @@ func (p *Partition) ChangeJob(ctx context.Context, offset int64, c JobChange) (s
 	return state, changed, err
 }
 
+// hold begins or ends the hold of a record. changed says that a hold has begun.
+func (p *Partition) hold(ctx context.Context, offset int64, begin bool) (state queuewire.JobState, changed bool, _ error) {
+	if offset >= p.log.HighWatermark() {
+		return state, false, protocol.Errorf(kerr.OffsetOutOfRange, "the log has no offset %d", offset)
+	}
+	err := p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
+		if !begin {
+			s.EndHold(p.hub.now(), offset)
+			return true
+		}
+		s.LogStarts(p.log.LogStartOffset())
+		changed = s.Hold(p.hub.now(), offset, queuewire.HoldFor)
+		state = p.jobState(offset, ownDelay{})
+		return state.State != queuewire.Finished || s.Stored(token)
+	})
+	return state, changed, err
+}
+
 // ownDelay is what a record says about its first delivery.
 type ownDelay struct {
-	at      time.Time // zero: at once
-	missing bool      // the offset has no job, or not any more
+	at        time.Time // zero: at once
+	published time.Time // zero: not known
+	missing   bool      // the offset has no job, or not any more
 }
 
 func (p *Partition) ownDelays(offsets []int64) ([]ownDelay, error) {
@@ -83,7 +110,8 @@ func (p *Partition) ownDelays(offsets []int64) ([]ownDelay, error) {
 		}
 		found := source.ahead != nil && source.head.RecordOffset(source.ahead) == offset
 		if delays[i].missing = !found && r.unreadable == nil || found && source.head.IsControl(); found {
-			delays[i].at, _ = deliveryTime(r.Headers, p.hub.onClock(time.UnixMilli(r.timestamp))) // as in readDelay, a wrong one does not count
+			delays[i].published = p.hub.onClock(time.UnixMilli(r.timestamp))
+			delays[i].at, _ = deliveryTime(r.Headers, delays[i].published) // as in readDelay, a wrong one does not count
 		}
 	}
 	return delays, nil

@@ -14,7 +14,6 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/payload"
-	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 var singleJobRoutes = []route{
@@ -180,6 +179,7 @@ func (r *request) jobDialog() error {
 	}
 	a := jobActions[action]
 	return r.part("job-question", dict("Action", action, "Verb", a.verb, "Text", a.text, "Danger", a.danger, "Name", call.Name, "Value", value, "Editable", editable,
+		"Zone", cmp.Or(r.zone().String(), "of this page"),
 		"URL", q.JobURL("/job/change", call.Name), "Fields", url.Values{"action": {action}, "topic-id": r.all("topic-id")}))
 }
 
@@ -188,11 +188,9 @@ func (r *request) changeJob() error {
 	switch action := r.get("action"); {
 	case err != nil:
 	case action == "reschedule":
-		var at time.Time
-		if at, err = r.time("at"); err == nil && at.IsZero() {
-			err = invalid("say when the job is due")
+		if err = call.SetTime(r.get("at"), time.Now().In(r.zone())); err != nil {
+			err = invalid("%v", err)
 		}
-		call.AtMillis = new(units.UnixMillis(at))
 	case action == "edit":
 		call.Edit, err = r.jobEdit(call)
 	}

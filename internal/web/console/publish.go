@@ -152,8 +152,8 @@ func (r *request) draftRecord(d *draft) (*kgo.Record, error) {
 		record.Headers = slices.Insert(record.Headers, min(d.keptAt[i], len(record.Headers)), h)
 	}
 	if d.Original != nil {
-		edited := storedHeaders(record.Headers)
-		message.KeepTypes(storedHeaders(d.Original.Headers), edited)
+		edited := inprocess.StoredHeaders(record.Headers)
+		message.KeepTypes(inprocess.StoredHeaders(d.Original.Headers), edited)
 		for i, h := range edited {
 			record.Headers[i].Value = h.Value
 		}

@@ -67,7 +67,7 @@ func (r *request) findHolders(queues []admin.QueueSummary) {
 		samples = append(samples, func() {
 			if from := r.failedIn(s.QueueState); len(from) > 0 {
 				others := map[bool]string{true: " and others"}[len(from) > 1]
-				s.Troubles[i] = admin.Trouble{Label: "dead jobs", Grave: true, State: "ready", Finding: admin.Finding{
+				s.Troubles[i] = admin.Trouble{Label: admin.DeadJobsLabel, Grave: true, State: "ready", Finding: admin.Finding{
 					What: "it holds dead letters of " + from[0].Title() + others, Fix: "see why they failed, and then redrive or delete them",
 				}}
 				slices.SortStableFunc(s.Troubles, admin.CompareTroubles)

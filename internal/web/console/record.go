@@ -9,10 +9,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/admin/inprocess"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/text/payload"
-	wire "github.com/fanfold/fanfold/protocol/record"
 )
 
 var recordRoutes = []route{
@@ -60,7 +60,7 @@ func newRecordView(record *kgo.Record) *recordView {
 		recordPlace: at, Time: record.Timestamp, MoreHeaders: max(0, len(record.Headers)-shownHeaders),
 		Key: payloadView{at, payload.ViewOf(record.Key), "key"}, Value: payloadView{at, payload.ViewOf(record.Value), "value"},
 	}
-	readable := message.Readable(storedHeaders(record.Headers))
+	readable := message.Readable(inprocess.StoredHeaders(record.Headers))
 	for i, h := range record.Headers[:len(record.Headers)-v.MoreHeaders] {
 		if text, ok := readable[i]; ok {
 			h.Value = text
@@ -68,14 +68,6 @@ func newRecordView(record *kgo.Record) *recordView {
 		v.Headers = append(v.Headers, recordHeader{payload.Line([]byte(h.Key), headerLineLength), payload.Line(h.Value, headerLineLength)})
 	}
 	return v
-}
-
-func storedHeaders(headers []kgo.RecordHeader) []wire.RecordHeader {
-	all := make([]wire.RecordHeader, len(headers))
-	for i, h := range headers {
-		all[i] = wire.RecordHeader{Key: []byte(h.Key), Value: h.Value}
-	}
-	return all
 }
 
 // recordPartition returns the parameter partition, or -1 if it is empty.
@@ -109,7 +101,7 @@ func (r *request) recordView() (*recordView, error) {
 		return nil, err
 	}
 	v := newRecordView(record)
-	v.MayPublish = r.may(queue.OpPublish, record.Topic, "")
+	v.MayPublish = r.get("dead") == "" && r.may(queue.OpPublish, record.Topic, "") // the page of a dead job offers an edit
 	if record.Attrs.IsTransactional() {
 		committed, err := admin.ReadRecords(r.ctx, r.admin, record.Topic, record.Partition, record.Offset, 1)
 		switch {

@@ -15,7 +15,7 @@ const (
 	headerExchange = "amqp.exchange"
 	headerKey      = "amqp.routing-key" // every record of this gateway has it
 	headerTypes    = "amqp.types"       // a letter for each entry; left out if there are some, and all are strings
-	headerDied     = "amqp.dead-letter"
+	headerDied     = queuewire.HeaderAMQPDied
 	escapePrefix   = "amqp.header." // before the name of an entry that the broker would take for its own
 
 	// keyEntry is the entry of a message's headers that stands for the key of the record.

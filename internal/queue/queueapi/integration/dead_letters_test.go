@@ -27,7 +27,7 @@ func (g *gateway) fail(job string, times int) {
 	}
 }
 
-func (g *gateway) describe() queuewire.Described {
+func (g *gateway) described() queuewire.Described {
 	g.t.Helper()
 	details := queuewire.Details{Counts: true, Configs: true, ConfigNames: []string{setting.Deliveries}}
 	d, err := g.service().Describe(g.t.Context(), anybody, queuewire.Describe{Queue: g.queue, Details: details})
@@ -47,7 +47,7 @@ func TestLookingKeepsDeadLetters(t *testing.T) {
 			wait.For(g.t.Context(), 10*time.Second) // the level rises
 			g.fail("a", 7)
 			g.count(1, 0, 0, 0)
-			if shown := g.describe().Configs[0].Value; *shown != "-1" {
+			if shown := g.described().Configs[0].Value; *shown != "-1" {
 				g.t.Errorf("from level %d: the limit is shown as %s", level, *shown)
 			}
 		})
@@ -62,7 +62,7 @@ func TestALimitThatWasSetForDeadLettersHoldsAndIsCounted(t *testing.T) {
 		g.must(err)
 		g.fail("a", 5)
 		g.count(0, 0, 0, 0)
-		if v, err := queuewire.Decode(g.describe().Partitions[0].View); err != nil || v.Removed.Dropped != 1 {
+		if v, err := queuewire.Decode(g.described().Partitions[0].View); err != nil || v.Removed.Dropped != 1 {
 			g.t.Errorf("removed: %+v, %v", v.Removed, err)
 		}
 	})

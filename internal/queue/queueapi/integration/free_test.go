@@ -110,7 +110,7 @@ func TestFinishedSegmentsAreFreed(t *testing.T) {
 		g.keepsLarge(3+1, 1, 2, 3)
 
 		g.withClient(func(ctx context.Context, c *admin.Client) error {
-			_, err := admin.RewindQueue(ctx, c, g.queue, admin.Position{Kind: admin.AtBeginning}, false)
+			_, err := admin.Rewind{Queue: g.queue, To: admin.Position{Kind: admin.AtBeginning}}.Run(ctx, c)
 			return err
 		})
 		g.takeEach("large-job. large-job. large-job. large-job.")

@@ -63,7 +63,7 @@ func (g *gateway) wantDead(jobs string) {
 
 // deleteBelow removes the records of a partition below an offset.
 func (g *gateway) deleteBelow(partition int32, offset int64) {
-	g.withClient(func(c *admin.Client) {
+	g.asCommand(func(c *admin.Client) {
 		var below kadm.Offsets
 		below.AddOffset(g.queue.Topic, partition, offset, -1)
 		deleted, err := c.Admin.DeleteRecords(g.t.Context(), below)
@@ -76,7 +76,7 @@ func TestRedriveWhereFinishedRecordsAreDeleted(t *testing.T) {
 		g.publish("a1")
 		g.kill("a1")
 		g.pass(30 * time.Second)
-		g.withClient(func(c *admin.Client) {
+		g.asCommand(func(c *admin.Client) {
 			page, err := admin.ReadRecords(g.t.Context(), c, "q", 0, -1, 1)
 			g.must(err)
 			if page.Start != 1 {
@@ -93,7 +93,7 @@ func TestCopiesThatOthersWouldGetNeedConsent(t *testing.T) {
 	for name, add := range map[string]func(*gateway){
 		"another queue": func(g *gateway) { g.create(queuewire.Spec{Queue: queueapi.Queue{Topic: "q", Group: "other"}}) },
 		"a consumer group": func(g *gateway) {
-			g.withClient(func(c *admin.Client) {
+			g.asCommand(func(c *admin.Client) {
 				var at kadm.Offsets
 				at.AddOffset("q", 0, 1, -1)
 				g.must(c.Admin.CommitAllOffsets(g.t.Context(), "consumers", at))
@@ -157,7 +157,7 @@ func TestRedriveKeepsTheDeadLetterIfAFollowerHasCompactedTheJob(t *testing.T) {
 			g.publish("b1")
 			g.finishEach("b1")
 		}
-		g.withClient(func(c *admin.Client) {
+		g.asCommand(func(c *admin.Client) {
 			page, err := admin.ReadRecords(g.t.Context(), c, "q", 0, 0, 1)
 			g.must(err)
 			if page.Records[0].Offset != 0 {
@@ -232,6 +232,10 @@ func TestDeadLettersThatAMQPRoutes(t *testing.T) {
 		if _, err := s.Admin.Redrive(ctx, anybody, admin.Redrive{Queue: q, Most: 1, From: from}); err == nil || !strings.Contains(err.Error(), "copies, parked") {
 			t.Errorf("from %q: %v", from, err)
 		}
+	}
+	call := queuewire.JobCall{Name: jobs[0].Name(q.Topic), Group: q.Group, Action: queuewire.RetryJob}
+	if _, err := s.Admin.Job(ctx, anybody, call); err == nil || !strings.Contains(err.Error(), "copies, parked") {
+		t.Errorf("a retry that names no queue: %v", err)
 	}
 	r, err := s.Admin.Redrive(ctx, anybody, admin.Redrive{Queue: q, Most: 1, From: "parked"})
 	must(t, err)

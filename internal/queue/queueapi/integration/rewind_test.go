@@ -1,6 +1,7 @@
 package integration_test
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -11,13 +12,13 @@ import (
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-// withClient does something as the command line would.
-func (g *gateway) withClient(do func(*admin.Client)) {
+// asCommand is withClient for a caller that checks the errors itself.
+func (g *gateway) asCommand(do func(*admin.Client)) {
 	g.t.Helper()
-	c, err := g.cluster.Node(g.node).Admin().Connect(g.t.Context(), anybody)
-	g.must(err)
-	defer c.Close()
-	do(c)
+	g.withClient(func(_ context.Context, c *admin.Client) error {
+		do(c)
+		return nil
+	})
 }
 
 // pass lets virtual time go by.
@@ -26,7 +27,7 @@ func (g *gateway) pass(d time.Duration) { wait.For(g.t.Context(), d) }
 func (g *gateway) rewind(r admin.Rewind, kept, skipped int64) {
 	g.t.Helper()
 	r.Queue = g.queue
-	g.withClient(func(c *admin.Client) {
+	g.asCommand(func(c *admin.Client) {
 		moved, err := r.Run(g.t.Context(), c)
 		g.must(err)
 		if len(moved) != 1 || moved[0].Kept != kept || moved[0].Skipped != skipped {

@@ -35,6 +35,8 @@ type Read struct {
 	Later []Later
 	// Keys has the records with a key, in the order of their offsets.
 	Keys []Keyed
+	// Copies has those of Keys that name an original, in the order of their offsets.
+	Copies []Copy
 	// Priorities has the records with a priority above 0, in the order of their offsets.
 	Priorities []Prioritized
 	// Expiries has the records that expire, in the order of their offsets.
@@ -54,6 +56,7 @@ func (b *Read) Reuse(first, last int64) {
 	b.First, b.Last, b.Unreadable = first, last, ""
 	b.Later = b.Later[:0]
 	b.Keys = b.Keys[:0]
+	b.Copies = b.Copies[:0]
 	b.Expiries = b.Expiries[:0]
 	b.Sizes = b.Sizes[:0]
 	b.CameRound = b.CameRound[:0]

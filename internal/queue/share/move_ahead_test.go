@@ -1,6 +1,7 @@
 package share
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -42,7 +43,7 @@ func TestCopiesAreNotDeliveredTogetherWithOriginals(t *testing.T) {
 	}
 }
 
-// Whatever happens between, a key has one job running, its copies come first, and no job is left behind.
+// Whatever happens between, a key has one job running, its copies have the places of their originals, and no job is left behind.
 func TestMovingAheadAtRandom(t *testing.T) {
 	usual := sizes
 	t.Cleanup(func() { sizes = usual })
@@ -56,10 +57,25 @@ func TestMovingAheadAtRandom(t *testing.T) {
 func moveAheadAtRandom(t *testing.T, rng *rand.Rand) {
 	const records, keys = 60, 3
 	l := newLeader(t, Config{Ordered: true, Fair: rng.IntN(2) == 0}, records)
-	l.keyed(func(offset int64) uint64 { return uint64(1 + offset%keys) })
+	originals := make([]int64, records)
+	for offset := range int64(records) {
+		originals[offset] = max(unknownOriginal, rng.Int64N(offset+20)-20)
+	}
+	l.fill = func(offset int64, b *Read) {
+		b.Keys = append(b.Keys, Keyed{offset, uint64(1 + offset%keys)})
+		if originals[offset] != unknownOriginal {
+			b.Copies = append(b.Copies, Copy{offset, originals[offset]})
+		}
+	}
 	var open, locked, copies []int64
 	for offset := range int64(records) {
 		open = append(open, offset)
+	}
+	rank := func(offset int64) int64 {
+		if slices.Contains(copies, offset) {
+			return originals[offset]
+		}
+		return offset
 	}
 	firstOfKey := func(among []int64, offset int64) int {
 		return slices.IndexFunc(among, func(other int64) bool { return other%keys == offset%keys })
@@ -81,7 +97,8 @@ func moveAheadAtRandom(t *testing.T, rng *rand.Rand) {
 		default:
 			l.seeAll()
 			l.store()
-			got, line := l.take("a", 1), slices.Concat(copies, open)
+			got, line := l.take("a", 1), slices.Clone(open)
+			slices.SortStableFunc(line, func(a, b int64) int { return cmp.Compare(rank(a), rank(b)) })
 			if len(got) == 0 && len(locked) == 0 || len(got) > 0 && (firstOfKey(locked, got[0]) >= 0 || line[firstOfKey(line, got[0])] != got[0]) {
 				t.Fatalf("the member gets %v; locked: %v, copies: %v, open: %v", got, locked, copies, open)
 			}
@@ -90,4 +107,82 @@ func moveAheadAtRandom(t *testing.T, rng *rand.Rand) {
 		l.now = l.now.Add(time.Millisecond)
 		l.store()
 	}
+}
+
+// copied gives all records one key, and lets some of them name an original.
+func (l *leader) copied(originals map[int64]int64) {
+	l.fill = func(offset int64, b *Read) {
+		b.Keys = append(b.Keys, Keyed{offset, 1})
+		if original, ok := originals[offset]; ok {
+			b.Copies = append(b.Copies, Copy{offset, original})
+		}
+	}
+}
+
+// The records 0 to 2 are finished, and 3 waits. Then some come back in place, and others as the copies 4 and 5.
+func TestCopyTakesThePlaceOfItsOriginal(t *testing.T) {
+	for name, c := range map[string]struct {
+		originals map[int64]int64
+		retries   []int64
+		want      []int64
+	}{
+		"between originals":      {map[int64]int64{4: 1}, []int64{0, 4, 2}, []int64{0, 4, 2, 3, 5}},
+		"later job copied first": {map[int64]int64{4: 2, 5: 0}, []int64{4, 5, 1}, []int64{5, 1, 4, 3}},
+		"two copies of one job":  {map[int64]int64{4: 1, 5: 1}, []int64{0, 4, 5}, []int64{0, 4, 5, 3}},
+		"original is back too":   {map[int64]int64{4: 1}, []int64{1, 4, 2}, []int64{1, 4, 2, 3, 5}},
+		"original not known":     {map[int64]int64{4: 0}, []int64{0, 4, 5}, []int64{5, 0, 4, 3}},
+		"not an earlier offset":  {map[int64]int64{4: 4, 5: 1 << 62}, []int64{0, 4, 5}, []int64{4, 5, 0, 3}},
+		"negative offset":        {map[int64]int64{5: -1 << 63}, []int64{0, 4, 5}, []int64{4, 5, 0, 3}},
+		"not moved ahead":        {map[int64]int64{4: 0, 5: 1}, []int64{2}, []int64{2, 3, 4, 5}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for variant := range 4 {
+				l := newLeader(t, Config{Ordered: true}, 6)
+				l.copied(c.originals)
+				l.wantWork(0, 1, 2)
+				retries := slices.Clone(c.retries)
+				if variant%2 == 1 {
+					slices.Reverse(retries)
+				}
+				for _, offset := range retries {
+					if offset < 3 {
+						l.BringBack(l.now, offset, offset, 0, nil)
+					} else {
+						l.MoveAhead(l.now, offset, offset, nil)
+					}
+					l.seeAll()
+					l.store()
+				}
+				if variant >= 2 {
+					l.failOver()
+				}
+				l.wantWork(c.want...)
+			}
+		})
+	}
+}
+
+func TestRecordsOfAKeyAreTakenTogetherUpToACopy(t *testing.T) {
+	l := newLeader(t, Config{Ordered: true}, 6)
+	l.copied(map[int64]int64{4: 1, 5: 1})
+	l.Discard(l.now, 1, 1, nil)
+	l.MoveAhead(l.now, 4, 5, nil)
+	l.seeAll()
+	l.store()
+	takes := func(verdict Type, want ...Delivery) {
+		t.Helper()
+		got := l.Acquire(l.now, "a", Reading{0, 6, []Read{{First: 0, Last: 5}}}, Limits{MaxRecords: 6, BatchRecords: 6, SameKey: true})
+		if !slices.Equal(got, want) {
+			t.Fatalf("the member gets %v, want %v", got, want)
+		}
+		for _, d := range got {
+			for offset := d.First; offset <= d.Last; offset++ {
+				l.say("a", offset, verdict, Options{})
+			}
+		}
+		l.store()
+	}
+	takes(Release, Delivery{0, 0, 1}, Delivery{4, 5, 1})
+	takes(Accept, Delivery{0, 0, 2}, Delivery{4, 5, 2})
+	takes(Accept, Delivery{2, 3, 1})
 }

@@ -1,8 +1,12 @@
 package share
 
 import (
+	"cmp"
 	"math"
+	"slices"
 	"time"
+
+	"github.com/tidwall/btree"
 
 	"github.com/fanfold/fanfold/internal/queue/spill"
 )
@@ -11,13 +15,16 @@ import (
 // form a queue, called a line here, and all but the first are blocked. A record enters its line
 // when its key has been read (see.go).
 type order struct {
-	lines *spill.Set // (key, position in the line) of each record; see place
-	keys  *spill.Set // (offset, key) of the same records, to find a record's line
-	// ahead has the records that are first in their line although an earlier offset is in it too.
+	lines *spill.Set // (key, rank) of each record that is not in copyLines; see place
+	keys  *spill.Set // (offset, key) of all records, to find a record's line
+	// ahead has the records that are first in their line although one with an earlier place is in it too.
 	// This happens if a worker holds a record when an earlier one with its key enters the line.
 	ahead map[int64]bool
-	// copies has the records that were moved ahead. They come next, in the order of their offsets.
-	copies map[int64]bool
+	// copies has the rank of each record that was moved ahead: the offset of its original, or unknownOriginal.
+	copies map[int64]int64
+	// copyLines has the places of these records, unless they are in ahead. They do not fit into lines,
+	// because several records may have the same rank. It is nil until there is a copy.
+	copyLines *btree.BTreeG[place]
 	// after is the round that must be stored before any record is delivered. That round may finish
 	// records of Partition.running whose keys were never read. Until it is stored, a crash could deliver them
 	// again.
@@ -27,45 +34,103 @@ type order struct {
 // newOrder starts with empty lines. They fill as the records are read again.
 func (p *Partition) newOrder() *order {
 	p.running = append(p.locked(), p.movedAhead()...)
-	return &order{lines: spill.NewSet(p.pages), keys: spill.NewSet(p.pages), ahead: map[int64]bool{}, copies: map[int64]bool{}}
+	return &order{lines: spill.NewSet(p.pages), keys: spill.NewSet(p.pages), ahead: map[int64]bool{}, copies: map[int64]int64{}}
 }
 
 const (
-	offsetMask = math.MaxInt64 / 2 // the bits of a rank that have the record's offset
-	copyRank   = math.MinInt64 / 2
+	offsetMask      = math.MaxInt64 // the bits of a rank in order.lines that have the record's offset
+	unknownOriginal = -1            // the rank of a copy that comes before all originals
 )
 
-// place returns a record's entry in lines. Its rank is its offset, made negative if the record is
-// in ahead or in copies, so that it sorts first.
-func (o *order) place(key, offset int64) spill.Pair {
+// place is where a record is in the line of its key. A line is sorted by rank, and then by offset. So an
+// original that is in the line again comes before its copies, and an older copy before a newer one.
+type place struct{ key, rank, offset int64 }
+
+func (a place) before(b place) bool {
+	return cmp.Or(cmp.Compare(a.key, b.key), cmp.Compare(a.rank, b.rank), cmp.Compare(a.offset, b.offset)) < 0
+}
+
+// ofCopy reports whether the place belongs into order.copyLines.
+func (a place) ofCopy() bool { return a.rank&offsetMask != a.offset }
+
+// place returns where a record is now. If it is in ahead, its rank is its offset made negative, so that
+// it sorts first.
+func (o *order) place(key, offset int64) place {
 	if o.ahead[offset] {
-		offset += math.MinInt64
-	} else if o.copies[offset] {
-		offset += copyRank
+		return place{key, offset + math.MinInt64, offset}
 	}
-	return spill.Pair{A: key, B: offset}
+	return place{key, o.rank(offset), offset}
+}
+
+// rank returns the rank that a record has while it is not in ahead.
+func (o *order) rank(offset int64) int64 {
+	if original, ok := o.copies[offset]; ok {
+		return original
+	}
+	return offset
+}
+
+func (o *order) add(at place) {
+	if !at.ofCopy() {
+		o.lines.Add(spill.Pair{A: at.key, B: at.rank})
+		return
+	}
+	if o.copyLines == nil {
+		o.copyLines = btree.NewBTreeGOptions(place.before, btree.Options{NoLocks: true})
+	}
+	o.copyLines.Set(at)
+}
+
+func (o *order) remove(at place) {
+	if !at.ofCopy() {
+		o.lines.Remove(spill.Pair{A: at.key, B: at.rank})
+	} else if o.copyLines != nil {
+		o.copyLines.Delete(at)
+	}
 }
 
 // first returns the first record in the line of a key.
 func (o *order) first(key int64) (offset int64, ok bool) {
-	at, ok := o.lines.From(spill.Pair{A: key, B: math.MinInt64})
-	return at.B & offsetMask, ok && at.A == key
+	return o.earliest(math.MinInt64, place{key: key, rank: math.MinInt64})
+}
+
+// next returns the record that follows another in the line of its key, without regard to ahead.
+func (o *order) next(key, after int64) (offset int64, ok bool) {
+	rank := o.rank(after)
+	return o.earliest(rank+1, place{key, rank, after + 1})
+}
+
+// earliest looks in lines from rank on, and in copyLines from the place from on. It returns the
+// record with the key of from that comes first.
+func (o *order) earliest(rank int64, from place) (offset int64, ok bool) {
+	at, ok := o.lines.From(spill.Pair{A: from.key, B: rank})
+	offset, ok = at.B&offsetMask, ok && at.A == from.key
+	if len(o.copies) == 0 || o.copyLines == nil {
+		return offset, ok
+	}
+	o.copyLines.Ascend(from, func(c place) bool {
+		if c.key == from.key && (!ok || c.rank < at.B) {
+			offset, ok = c.offset, true
+		}
+		return false
+	})
+	return offset, ok
 }
 
 // move puts a record into the line of its key, or at another place in it.
 func (o *order) move(key, offset int64, ahead bool) {
 	if ahead != o.ahead[offset] {
-		o.lines.Remove(o.place(key, offset))
+		o.remove(o.place(key, offset))
 		if delete(o.ahead, offset); ahead {
 			o.ahead[offset] = true
 		}
 	}
-	o.lines.Add(o.place(key, offset))
+	o.add(o.place(key, offset))
 }
 
 // seeKeys puts the unfinished records of a span into their lines, if the group delivers in order by
 // key.
-func (p *Partition) seeKeys(keys []Keyed, s span) {
+func (p *Partition) seeKeys(b *Read, s span) {
 	for offset := s.first; offset <= s.last && p.wasOrdered; { // they may still be blocked from before ordering was turned off
 		r := p.at(offset)
 		last := min(r.last, s.last)
@@ -78,8 +143,8 @@ func (p *Partition) seeKeys(keys []Keyed, s span) {
 		return
 	}
 	waiting := span{0, -1} // neighbours are blocked together
-	for _, k := range keys {
-		if k.Offset < s.first || k.Offset > s.last || !p.enqueue(int64(k.Key), k.Offset) {
+	for _, k := range b.Keys {
+		if k.Offset < s.first || k.Offset > s.last || !p.enqueue(int64(k.Key), k.Offset, b.Copies) {
 			continue
 		}
 		if k.Offset != waiting.last+1 {
@@ -92,18 +157,18 @@ func (p *Partition) seeKeys(keys []Keyed, s span) {
 }
 
 // enqueue puts a record into the line of its key, and reports whether another record is before it.
-func (p *Partition) enqueue(key, offset int64) (waits bool) {
+func (p *Partition) enqueue(key, offset int64, copies []Copy) (waits bool) {
 	o, r := p.order, p.at(offset)
 	status := r.status
 	if status != Available && status != Acquired {
 		return false
 	}
 	before, some := o.first(key)
-	if r.cause.is(movedAhead) && !o.copies[offset] {
-		o.lines.Remove(o.place(key, offset))
-		o.copies[offset] = true
+	if r.cause.is(movedAhead) && o.rank(offset) == offset {
+		o.remove(o.place(key, offset))
+		o.copies[offset] = originalOf(copies, offset)
 	}
-	if some = some && before != offset; some && o.place(key, before).B > o.place(key, offset).B && !p.isAvailable(before) {
+	if some = some && before != offset; some && o.place(key, offset).before(o.place(key, before)) && !p.isAvailable(before) {
 		o.move(key, before, true)
 	}
 	o.keys.Add(spill.Pair{A: offset, B: key})
@@ -116,6 +181,19 @@ func (p *Partition) enqueue(key, offset int64) (waits bool) {
 	}
 	p.setBlocked(before, true)
 	return false
+}
+
+// Copy is a record that claims to be the copy of an earlier one in its partition. Any client can claim
+// that, so it counts only for a record that MoveAhead has marked.
+type Copy struct{ Offset, Original int64 }
+
+// originalOf returns the rank of a record that was moved ahead. It is always below the record's offset.
+func originalOf(copies []Copy, offset int64) int64 {
+	i, ok := slices.BinarySearchFunc(copies, offset, func(c Copy, offset int64) int { return cmp.Compare(c.Offset, offset) })
+	if !ok || copies[i].Original < 0 || copies[i].Original >= offset {
+		return unknownOriginal
+	}
+	return copies[i].Original
 }
 
 func (p *Partition) isAvailable(offset int64) bool {
@@ -149,14 +227,14 @@ func (p *Partition) unblock(r *run) {
 
 // advanceLines updates the lines after changes to the records from first to last were stored.
 // Finished records leave their lines, which unblocks the next record of each key. A released record
-// that was in ahead moves back to the place of its offset.
+// that was in ahead moves back to the place of its rank.
 func (p *Partition) advanceLines(first, last int64) {
 	o := p.order
 	for at, ok := o.keys.From(spill.Pair{A: first, B: math.MinInt64}); ok && at.A <= last; at, ok = o.keys.From(spill.Pair{A: at.A + 1, B: math.MinInt64}) {
 		offset, key := at.A, at.B
 		switch {
 		case p.finishedDurably(offset):
-			o.lines.Remove(o.place(key, offset))
+			o.remove(o.place(key, offset))
 			o.keys.Remove(at)
 			delete(o.ahead, offset)
 			delete(o.copies, offset)
@@ -182,9 +260,10 @@ func (p *Partition) finishedDurably(offset int64) bool {
 	return r.round == 0 && (r.status.finished() || r.status == Archiving)
 }
 
-// MoveAhead puts the unfinished records from first to last before the other records with their keys, except one
-// that is locked. It is for the copy of a dead letter, which is at the end of the log but older than the records
-// that wait. Otherwise they are like records that were brought back. Written returns the token as for Acknowledge.
+// MoveAhead gives the unfinished records from first to last the places of their originals (Read.Copies) among the
+// records with their keys. A record whose original is not known comes first. None passes a record that is locked.
+// It is for the copy of a dead letter, which is at the end of the log but older than the records that wait.
+// Otherwise they are like records that were brought back. Written returns the token as for Acknowledge.
 func (p *Partition) MoveAhead(now time.Time, first, last int64, token any) (done bool) {
 	p.Tick(now)
 	if first = max(first, p.start, p.logStart); first > last {

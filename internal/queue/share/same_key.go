@@ -23,26 +23,21 @@ func (a *acquisition) takeKey(r *run, offset int64) int64 {
 		return 1
 	}
 	for key := at.B; a.more(); {
-		rank := offset
-		if o.copies[offset] {
-			rank = copyRank + offset
-		}
-		next, ok := o.lines.From(spill.Pair{A: key, B: rank + 1})
-		next.B &= offsetMask
+		next, ok := o.next(key, offset)
 		// After a copy, the next record may have a lower offset. The member would get that one first.
-		if !ok || next.A != key || next.B < offset || next.B >= a.seen || a.read.batchOf(next.B) == nil {
+		if !ok || next < offset || next >= a.seen || a.read.batchOf(next) == nil {
 			break
 		}
-		r := a.p.at(next.B)
+		r := a.p.at(next)
 		if r == nil || !r.available() || r.held() || r.round != 0 || a.p.cfg.LimitAtTake && a.p.usedUp(r) {
 			break
 		}
-		if a.lock(r, next.B, next.B) == 0 {
+		if a.lock(r, next, next) == 0 {
 			break
 		}
 		o.move(key, offset, true)
-		o.move(key, next.B, true)
-		offset = next.B
+		o.move(key, next, true)
+		offset = next
 	}
 	return 1
 }

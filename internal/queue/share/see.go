@@ -173,7 +173,7 @@ func (p *Partition) see(read Reading) {
 			}
 			p.seeCycles(b.CameRound, s)
 			p.seeTimes(b, s)
-			p.seeKeys(b.Keys, s)
+			p.seeKeys(b, s)
 			p.seeLanes(b, s)
 			p.seeSizes(b.Sizes, s)
 			p.seeExpiries(b.Expiries, s)

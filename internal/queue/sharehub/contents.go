@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -115,6 +116,9 @@ func (p *Partition) note(b *share.Read, offset int64, h *record.Header, r *recor
 	cfg := &p.mu.config
 	if cfg.ReadsKeys() && r.Key != nil {
 		b.Keys = append(b.Keys, share.Keyed{Offset: offset, Key: share.KeyOf(r.Key)})
+		if cfg.Ordered && len(r.Headers) > 0 {
+			readOriginal(b, offset, r.Headers)
+		}
 	}
 	if cfg.Length.CountsBytes() {
 		b.Sizes = append(b.Sizes, share.Sized{Offset: offset, Bytes: int64(len(r.Value))})
@@ -132,6 +136,25 @@ func (p *Partition) note(b *share.Read, offset int64, h *record.Header, r *recor
 		p.readPriority(b, offset, r.Headers)
 	}
 }
+
+// readOriginal notes of which record a redriven job is the copy. If the header is repeated, the last one
+// counts. A value that is no offset, such as "true", says that the original is not known.
+func readOriginal(b *share.Read, offset int64, headers []record.RecordHeader) {
+	for i := len(headers) - 1; i >= 0; i-- {
+		if string(headers[i].Key) != queuewire.HeaderRedriven {
+			continue
+		}
+		if value := headers[i].Value; len(value) <= offsetDigits {
+			if original, err := strconv.ParseInt(string(value), 10, 64); err == nil {
+				b.Copies = append(b.Copies, share.Copy{Offset: offset, Original: original})
+			}
+		}
+		return
+	}
+}
+
+// offsetDigits is the length of the largest offset in decimal.
+const offsetDigits = 19
 
 // readDelay notes when a record is to be delivered. The caller holds mu.
 func (p *Partition) readDelay(b *share.Read, offset int64, headers []record.RecordHeader, published time.Time) {

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -109,4 +110,35 @@ func nextOf(keyOf []int, key int, after int64) int64 {
 		}
 	}
 	return -1
+}
+
+func TestHeaderOfACopyNamesItsPlace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		jobs := newTestLog(t)
+		jobs.publish(record.None, "same", "same", "same")
+		for _, values := range [][]string{{"2", "1"}, {"true"}, {"99999999999999999999"}, {"0"}} {
+			b, err := record.NewBuilder(record.None, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var headers []record.RecordHeader
+			for _, v := range values {
+				headers = append(headers, record.RecordHeader{Key: []byte(queuewire.HeaderRedriven), Value: []byte(v)})
+			}
+			b.Append(time.Now().UnixMilli(), []byte("key same"), nil, headers)
+			raw, err := b.Build(nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			jobs.append(raw)
+		}
+		r := newRig(t, &testStore{}, jobs, share.Config{Ordered: true})
+		if err := r.MoveAhead(t.Context(), 3, 5); err != nil { // a producer has written the header of 6
+			t.Fatal(err)
+		}
+		for _, offset := range []int64{4, 5, 0, 1, 3, 2, 6} {
+			r.want("a", offset)
+			r.mustAccept("a", offset)
+		}
+	})
 }

@@ -196,7 +196,7 @@ func (p *Partition) Replay(ctx context.Context, first, last int64) error {
 	})
 }
 
-// MoveAhead puts the unfinished records from first to last before the others with their keys
+// MoveAhead gives the unfinished records from first to last the places of their originals
 // (share.Partition.MoveAhead). It returns when that is stored.
 func (p *Partition) MoveAhead(ctx context.Context, first, last int64) error {
 	return p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {

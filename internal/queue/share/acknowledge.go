@@ -275,13 +275,13 @@ func (p *Partition) release(first, last int64, o *Options) {
 				wait = p.cfg.Backoff(int(r.deliveries))
 			}
 			reason := p.failureOf(o.Reason)
-			behind := p.goesBehind(r)
+			behind, since, together := p.goesBehind(r), r.since, r.owner.records > 1
 			p.change(offset, end, func(r *run) {
 				r.end(Available)
 				r.notBefore, r.reason = p.heldFor(wait), reason
 			})
 			if behind {
-				p.putBehind(offset, end)
+				p.putBehind(offset, end, since, together)
 			}
 		}
 		if expired {

@@ -102,8 +102,8 @@ func (p *Partition) Next(now time.Time) (first, last int64, ok bool) {
 	if p.cfg.Paused || p.counts[Acquired] >= int64(p.cfg.MaxAcquired) || p.Full() {
 		return 0, 0, false
 	}
-	if p.lapIsOver() {
-		p.endLap()
+	if !p.lap.empty() || !p.tail.empty() {
+		p.advanceLaps()
 	}
 	if p.turns != nil {
 		if _, s, ok := p.nextTurn(); ok {
@@ -311,6 +311,7 @@ func (a *acquisition) lock(r *run, first, last int64) int64 {
 	a.taken += n
 	a.p.counters.Delivered += n
 	a.p.lap.deliveries -= n
+	a.p.tail.deliveries -= n
 	a.room -= n
 	if k := len(a.out); k > 0 && !a.ended && a.out[k-1].Last+1 == first && a.out[k-1].Deliveries == count {
 		a.out[k-1].Last = last

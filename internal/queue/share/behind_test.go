@@ -1,6 +1,7 @@
 package share
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -136,6 +137,121 @@ func TestManyFailingRecordsTakeTurns(t *testing.T) {
 		for _, want := range bad {
 			if got := f.work(bad...); got != want {
 				t.Fatalf("offset %d is delivered, want %d", got, want)
+			}
+		}
+	}
+}
+
+// crasher is a worker that holds up to ten records, works on them in the order in which it got them, and
+// dies at a bad one.
+type crasher struct {
+	fetch   int           // how many records it asks for at a time
+	fills   bool          // it asks again until it has ten
+	step    time.Duration // how long a fetch takes
+	timeOut bool          // its locks run out; otherwise it leaves
+}
+
+// live runs the worker until it dies or has no more records. It returns the records that it got.
+func (c crasher) live(l *leader, bad ...int64) (got []int64) {
+	for len(got) < 10 {
+		l.now = l.now.Add(c.step)
+		more := l.take("a", min(c.fetch, 10-len(got)))
+		if got = append(got, more...); len(more) == 0 || !c.fills {
+			break
+		}
+	}
+	for _, offset := range got {
+		if slices.Contains(bad, offset) {
+			break
+		}
+		l.say("a", offset, Accept, Options{})
+	}
+	if c.timeOut {
+		l.now = l.now.Add(l.cfg.LockDuration)
+	} else {
+		l.Leave(l.now, "a")
+	}
+	l.Next(l.now) // an idle worker asks before the release is stored, and during the backoff
+	l.store()
+	l.Next(l.now)
+	if l.cfg.Backoff != nil {
+		l.now = l.now.Add(l.cfg.Backoff(0))
+	}
+	return got
+}
+
+func TestBatchMatesOfBadRecordsAreDone(t *testing.T) {
+	workers := map[string]crasher{
+		"batch":                   {fetch: 10, step: time.Millisecond, timeOut: true},
+		"prefetch":                {fetch: 10, fills: true, step: time.Millisecond},
+		"one by one":              {fetch: 1, fills: true, step: time.Millisecond},
+		"clock that stands still": {fetch: 1, fills: true},
+	}
+	configs := map[string]Config{
+		"plain": {}, "delays": {Later: true}, "fair": {Fair: true}, "priorities": {Priorities: true},
+		"backoff": {Backoff: func(int) time.Duration { return time.Minute }},
+	}
+	for worker, c := range workers {
+		for config, cfg := range configs {
+			t.Run(fmt.Sprint(worker, ", ", config), func(t *testing.T) {
+				for pair := range int64(100) {
+					if pair/10 <= pair%10 {
+						batchMatesAreDone(t, c, cfg, slices.Compact([]int64{pair / 10, pair % 10}))
+					}
+				}
+			})
+		}
+	}
+}
+
+func batchMatesAreDone(t *testing.T, c crasher, cfg Config, bad []int64) {
+	cfg.BehindAfter = 3
+	l := newLeader(t, cfg, 10)
+	var deliveries [10]int
+	for range 20 {
+		for _, offset := range c.live(l, bad...) {
+			deliveries[offset]++
+		}
+	}
+	for offset, n := range deliveries {
+		done := l.Job(l.now, int64(offset)).Status == Acknowledged
+		if slices.Contains(bad, int64(offset)) {
+			if done || n < 8 {
+				t.Fatalf("of the bad records %v, %d is done (%v) or starves: the deliveries are %v", bad, offset, done, deliveries)
+			}
+		} else if !done || n > cfg.BehindAfter+len(bad) {
+			t.Fatalf("with the bad records %v, %d is done late or never: the deliveries are %v", bad, offset, deliveries)
+		}
+	}
+}
+
+// Many batches are in one lap, and part of them is paged out.
+func TestBatchMatesInALongLapAreDone(t *testing.T) {
+	tinyPages(t)
+	const records = 300
+	var bad []int64
+	for offset := int64(0); offset < records; offset += 13 {
+		bad = append(bad, offset, offset+2)
+	}
+	bad = bad[:len(bad)-1] // it is beyond the log
+	for _, c := range []crasher{{fetch: 10, step: 1}, {fetch: 1, fills: true, step: 1}} {
+		l := newLeader(t, Config{BehindAfter: 3, Later: true}, records)
+		l.FollowLogEnd(func() int64 { return records })
+		for range 1000 {
+			c.live(l, bad...)
+		}
+		if left := l.Count(Available); l.End() != records || left != int64(len(bad)) {
+			t.Errorf("%+v leaves %d records below %d, want the %d bad ones", c, left, l.End(), len(bad))
+		}
+	}
+}
+
+func TestBatchIsNotRotatedWhereRecordsKeepTheirPlace(t *testing.T) {
+	for _, cfg := range []Config{{}, {Ordered: true, BehindAfter: 3}} {
+		l := newLeader(t, cfg, 3)
+		for range 6 {
+			if got := (crasher{fetch: 10}).live(l, 0); !slices.Equal(got, []int64{0, 1, 2}) {
+				t.Fatalf("the worker gets %v", got)
 			}
 		}
 	}

@@ -39,7 +39,8 @@
 //   - Only one member has a record at a time.
 //   - A record is finished once: acknowledged, given up, or in the dead letters.
 //   - Its delivery count only grows, except when a member returns a record unstarted.
-//   - Without order by key, a record that keeps failing neither stops the others nor starves (behind.go).
+//   - Without order by key, a record that keeps failing neither stops the others nor starves,
+//     also if the others are delivered together with it (behind.go).
 //   - Start only grows, and records below it never come again, unless somebody brings them back
 //     ([Partition.BringBack], [Partition.Replay]).
 package share

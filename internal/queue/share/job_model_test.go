@@ -35,6 +35,9 @@ func (m *model) reschedule() {
 		if m.behind[offset] {
 			m.behind[offset] = false // its lap goes on
 		}
+		if m.tail[offset] {
+			m.tail[offset] = false
+		}
 		if done {
 			m.t.Fatalf("the new time of offset %d is confirmed before it is stored", offset)
 		}

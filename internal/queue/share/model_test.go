@@ -53,15 +53,17 @@ type model struct {
 	running   modelRunning
 	open      int64 // deliveries that have not ended, by the counters
 
-	behind map[int64]bool // records that have failed often, and wait for the others
-	lapEnd int64          // the end of the log when the first of them went behind
+	behind  map[int64]bool // records that have failed often, and wait for the others
+	lapEnd  int64          // the end of the log when the first of them went behind
+	tail    map[int64]bool // records of the previous lap that wait for its other records
+	tailEnd int64          // the offset after the last record of that lap
 }
 
 var modelMembers = []string{"a", "b", "c"}
 
 func newModel(t *rapid.T) *model {
 	m := &model{
-		t: t, now: time.Unix(1_700_000_000, 0), answers: map[int]bool{}, behind: map[int64]bool{}, stored: &Stored{},
+		t: t, now: time.Unix(1_700_000_000, 0), answers: map[int]bool{}, behind: map[int64]bool{}, tail: map[int64]bool{}, stored: &Stored{},
 		deadTopic: deadTopic{last: map[int64]int64{}, records: map[int64]bool{}, again: map[int64]bool{}},
 		cfg: Config{
 			LockDuration:  30 * time.Second,
@@ -87,22 +89,70 @@ func (m *model) logEnd() int64 { return int64(len(m.records)) }
 
 // checkLap checks, after Next, that records stay behind for exactly as long as one waits that was in the
 // log when the first of them went there. A held key may end that earlier. After order by key was turned
-// off, a record may get its place back early.
+// off, a record may get its place back early. A lap also waits for the tail of the previous one, and until
+// it can be rotated.
 func (m *model) checkLap() {
+	over := m.p.lap.empty()
+	if len(m.tail) > 0 {
+		m.checkTail(m.p.tail.empty() || over && len(m.behind) > 0)
+	}
 	if len(m.behind) == 0 {
 		return
 	}
-	waits := m.p.seenBelow() < m.lapEnd
-	for offset := m.p.Start(); offset < min(m.lapEnd, m.p.End()); offset++ {
-		waits = waits || !m.behind[offset] && m.p.at(offset).ready()
-	}
-	over := m.p.lap.records.lasts.Len() == 0
-	if over && waits && m.p.HeldKeys() == 0 || !over && !waits && !m.p.wasOrdered {
+	waits := m.waitsBelow(m.lapEnd)
+	if over && waits && m.p.HeldKeys() == 0 || !over && !waits && !m.p.wasOrdered && len(m.tail) == 0 && !m.awaitsRotation() {
 		m.t.Fatalf("the lap of %v is over: %v; a record below %d waits: %v", m.behind, over, m.lapEnd, waits)
 	}
-	if over {
-		clear(m.behind)
+	if !over {
+		return
 	}
+	m.tailEnd = 0
+	for offset, behind := range m.behind {
+		if _, ok := m.p.tail.records.within(offset, offset); ok {
+			m.tail[offset] = behind
+		}
+		m.tailEnd = max(m.tailEnd, offset+1)
+	}
+	clear(m.behind)
+	if len(m.tail) > 0 {
+		m.checkTail(false)
+	}
+}
+
+// checkTail checks that the tail of a lap waits for exactly as long as a record below the lap's last one does.
+func (m *model) checkTail(over bool) {
+	waits := m.waitsBelow(m.tailEnd)
+	if over && waits && m.p.HeldKeys() == 0 || !over && !waits && !m.p.wasOrdered {
+		m.t.Fatalf("the tail %v is over: %v; a record below %d waits: %v", m.tail, over, m.tailEnd, waits)
+	}
+	if over {
+		clear(m.tail)
+	}
+}
+
+// waitsBelow reports whether a record below end is unseen, or is ready and has not gone behind.
+func (m *model) waitsBelow(end int64) bool {
+	waits := m.p.seenBelow() < end
+	for offset := m.p.Start(); offset < min(end, m.p.End()); offset++ {
+		waits = waits || !m.behind[offset] && !m.tail[offset] && m.p.at(offset).ready()
+	}
+	return waits
+}
+
+// awaitsRotation reports whether the suspect of a lap is not stored yet, or no record of the lap is due.
+func (m *model) awaitsRotation() bool {
+	due := func(offset int64) bool {
+		return m.records[offset].status == Available && !m.records[offset].at.After(m.now)
+	}
+	if suspect := m.p.lap.suspect.offset; due(suspect) {
+		return m.p.lap.together && !m.records[suspect].stored
+	}
+	for offset, behind := range m.behind {
+		if behind && due(offset) {
+			return false
+		}
+	}
+	return m.p.lap.together
 }
 
 // publish adds a record batch to the log, some with holes in front of them.
@@ -166,7 +216,7 @@ func (m *model) fetch() {
 			}
 			m.inOrder(offset, func(other int64) bool { return limits.SameKey && other < offset && delivered(deliveries, other) })
 			m.inTime(offset)
-			if m.behind[offset] && !m.p.wasOrdered {
+			if (m.behind[offset] || m.tail[offset]) && !m.p.wasOrdered {
 				m.t.Fatalf("offset %d is delivered, though it has gone behind the records below %d", offset, m.lapEnd)
 			}
 			if m.deadTopic.records[offset] && !m.deadTopic.again[offset] {
@@ -290,6 +340,7 @@ func (m *model) release(offset int64, delay time.Duration) {
 				m.lapEnd = m.logEnd()
 			}
 			m.behind[offset] = true
+			delete(m.tail, offset)
 		}
 	}
 }
@@ -530,6 +581,7 @@ func (m *model) fail() {
 	m.p = Restore(m.now, 0, m.cfg, m.stored.Snapshot())
 	m.p.FollowLogEnd(m.logEnd)
 	clear(m.behind)
+	clear(m.tail)
 	m.p.LogStarts(m.log)
 	m.writing, m.round = nil, nil
 	m.deadTopic.known = false
@@ -689,7 +741,7 @@ func (m *model) checkReady() {
 		return
 	}
 	for offset := max(m.p.Start(), m.log); offset < m.p.End(); offset++ {
-		if r := m.p.at(offset); r.status != Available || !r.blocked || m.behind[offset] {
+		if r := m.p.at(offset); r.status != Available || !r.blocked || m.behind[offset] || m.tail[offset] {
 			continue
 		}
 		key, reason := m.records[offset].key, false
@@ -775,6 +827,7 @@ func againstModel(t *testing.T, paging bool) {
 					m.cfg.Ordered = !m.cfg.Ordered
 					m.p.SetConfig(m.cfg)
 					clear(m.behind)
+					clear(m.tail)
 					for i := range m.records { // nobody has to wait for what was finished before
 						r := &m.records[i]
 						r.finishedDurably = r.finishedDurably || r.status != Available && r.status != Acquired

@@ -95,6 +95,8 @@ type Partition struct {
 	running    []span // records that were locked when their keys began to matter, or were moved ahead (see unseenRunning)
 	turns      *turns // nil: records are delivered in the order of their offsets
 	lap        lap    // records that have failed often; always empty with order
+	tail       lap    // records of the previous lap that wait for its other records
+	lapStart   int64  // the offset at which the last rotated lap started
 
 	expiries    *expiries    // nil: no record expires
 	length      *length      // nil: any number of records may wait
@@ -204,7 +206,8 @@ func (p *Partition) SetConfig(cfg Config) {
 		p.timedOut = 0
 	}
 	if cfg.Ordered || cfg.BehindAfter == 0 {
-		p.endLap()
+		p.endLap(&p.tail)
+		p.endLap(&p.lap)
 	}
 	if p.cfg = cfg; cfg.Ordered != before.Ordered {
 		p.unseen.add(p.start, p.end-1)

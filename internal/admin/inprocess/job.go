@@ -97,10 +97,10 @@ func (s *Service) showJob(ctx context.Context, c queueapi.Caller, call *queuewir
 // foundJob is a job with the records from which it is known.
 type foundJob struct {
 	queuewire.Job
-	record *kgo.Record // in its topic; nil: not there
-	letter *admin.Job  // nil: it is not dead
+	record  *kgo.Record  // in its topic; nil: not there
+	letter  *admin.Job   // nil: it is not dead
 	letters []*admin.Job // one for each topic that has one
-	unsure error       // why it is not known whether a finished job is dead
+	unsure  error        // why it is not known whether a finished job is dead
 }
 
 // lookUp finds a job in its queue, and else among the dead letters.

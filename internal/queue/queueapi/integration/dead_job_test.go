@@ -62,7 +62,7 @@ func TestRetryOfALargeJobWhoseRecordIsGone(t *testing.T) {
 	withQueue(t, 1, queuewire.Spec{}, func(g *gateway) {
 		value := bytes.Repeat([]byte("x"), 1_040_000) // more than a producer's usual batch
 		g.send(queueapi.Message{Value: value})
-		g.kill(string(value))
+		g.kill("xxxxxxxxxx")
 		g.deleteBelow(0, 1)
 		g.job(0, retry, queuewire.Ready)
 		g.count(1, 0, 0, 0)
@@ -117,12 +117,12 @@ func TestSlowRedriveLeavesOutWhatOthersHaveChanged(t *testing.T) {
 		g.kill("a1 b1 c1 d1")
 		var redrive sync.WaitGroup
 		redrive.Go(func() {
-			r, err := g.cluster.Node(2).Admin().Redrive(g.t.Context(), anybody, admin.Redrive{Queue: g.queue, Most: 100, Rate: 0.1})
+			r, err := g.cluster.Node(2).Admin().Redrive(g.t.Context(), anybody, admin.Redrive{Queue: g.queue, Most: 100, Rate: 0.25})
 			if err != nil || r.Jobs != 1 {
 				g.t.Errorf("%+v, %v", r, err)
 			}
 		})
-		g.pass(2 * time.Second)
+		g.pass(time.Second)
 		g.job(1, drop, queuewire.Finished)
 		g.job(2, edit("fixed"), queuewire.Ready)
 		g.job(3, retry, queuewire.Ready)
@@ -156,7 +156,7 @@ func TestRewindToATimeKeepsWhenAJobIsDue(t *testing.T) {
 }
 
 func TestTimesAtWhichAJobCannotRun(t *testing.T) {
-	withQueue(t, 1, queuewire.Spec{TopicConfigs: map[string]string{"retention.ms": "3600000", "fanfold.retention.spare": "false"}}, func(g *gateway) {
+	withQueue(t, 1, queuewire.Spec{TopicConfigs: map[string]string{"retention.ms": "3600000"}, Configs: map[string]string{"fanfold.retention.spare": "false"}}, func(g *gateway) {
 		g.publish("a1")
 		for want, at := range map[string]time.Duration{"in the past": -time.Hour, "retention": 2 * time.Hour} {
 			_, err := g.tryJob(0, queuewire.JobCall{Action: queuewire.RescheduleJob, AtMillis: new(time.Now().Add(at).UnixMilli())})

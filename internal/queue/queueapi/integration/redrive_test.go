@@ -233,7 +233,7 @@ func TestDeadLettersThatAMQPRoutes(t *testing.T) {
 			t.Errorf("from %q: %v", from, err)
 		}
 	}
-	call := queuewire.JobCall{Name: jobs[0].Name(q.Topic), Group: q.Group, Action: queuewire.RetryJob}
+	call := queuewire.JobCall{Name: queuewire.JobName{Topic: q.Topic, Partition: jobs[0].Partition}, Group: q.Group, Action: queuewire.RetryJob}
 	if _, err := s.Admin.Job(ctx, anybody, call); err == nil || !strings.Contains(err.Error(), "copies, parked") {
 		t.Errorf("a retry that names no queue: %v", err)
 	}

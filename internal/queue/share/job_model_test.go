@@ -32,12 +32,7 @@ func (m *model) reschedule() {
 	if r := &m.records[offset]; r.status == Available {
 		r.at, r.stored, r.rescheduled = at, false, true
 		m.round = append(m.round, offset)
-		if m.behind[offset] {
-			m.behind[offset] = false // its lap goes on
-		}
-		if m.tail[offset] {
-			m.tail[offset] = false
-		}
+		m.leaveLap(offset)
 		if done {
 			m.t.Fatalf("the new time of offset %d is confirmed before it is stored", offset)
 		}

@@ -130,6 +130,16 @@ func (m *model) checkTail(over bool) {
 	}
 }
 
+// leaveLap notes that an operator has given a record its place back. Its lap goes on.
+func (m *model) leaveLap(offset int64) {
+	if m.behind[offset] {
+		m.behind[offset] = false
+	}
+	if m.tail[offset] {
+		m.tail[offset] = false
+	}
+}
+
 // waitsBelow reports whether a record below end is unseen, or is ready and has not gone behind.
 func (m *model) waitsBelow(end int64) bool {
 	waits := m.p.seenBelow() < end
@@ -490,6 +500,7 @@ func (m *model) bringBack() {
 				}
 			}
 			m.deadTopic.again[offset] = true
+			m.leaveLap(offset)
 		default:
 			r.status, r.stored = Acknowledged, false
 		}

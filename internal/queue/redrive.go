@@ -23,7 +23,7 @@ import (
 
 // Package admin runs a redrive. These are its steps that only a broker can take. All begin at feature level 8.
 
-// MoveAhead puts the copies of dead letters from first to last before the other records with their keys. Below
+// MoveAhead gives the copies of dead letters from first to last the places of their originals. Below
 // feature level 8 it does nothing.
 func (s *Service) MoveAhead(ctx context.Context, k share.Key, first, last int64) error {
 	if !s.HasEntries() {

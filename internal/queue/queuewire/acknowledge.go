@@ -137,8 +137,8 @@ func Replay(partition *kmsg.Tags, last int64) {
 	partition.Set(tagReplay, binary.BigEndian.AppendUint64(nil, uint64(last)))
 }
 
-// MoveAhead makes an AlterShareGroupOffsets request put the unfinished records from StartOffset to last before
-// the others with their keys. A broker that does not know the field gives up an empty range, and so does nothing.
+// MoveAhead makes an AlterShareGroupOffsets request give the copies from StartOffset to last the places of
+// their originals. A broker that does not know the field gives up an empty range, and so does nothing.
 func MoveAhead(partition *kmsg.Tags, last int64) {
 	GiveUp(partition, -1)
 	partition.Set(tagMoveAhead, binary.BigEndian.AppendUint64(nil, uint64(last)))

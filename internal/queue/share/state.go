@@ -105,7 +105,7 @@ const (
 	// cameRound marks an available record that is a dead letter of this queue (Read.CameRound).
 	cameRound
 
-	// movedAhead marks the copy of a dead letter, which comes before the other records with its key (MoveAhead).
+	// movedAhead marks the copy of a dead letter, which has the place of its original among the records with its key (MoveAhead).
 	movedAhead
 )
 

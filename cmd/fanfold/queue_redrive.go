@@ -43,7 +43,7 @@ to 100 jobs of the last moment are held back for that long.`,
 	queue := addQueueGroup(a, cmd)
 	cmd.Flags().StringVar(&r.Reason, "reason", "", "keep dead letters whose reason holds this `text`")
 	cmd.Flags().StringVar(&key, "key", "", "keep dead letters with this `key`")
-	cmd.Flags().StringVar(&r.From, "from", "", "`queue` to take them from, if AMQP routes them to several")
+	cmd.Flags().StringVar(&r.From, "from", "", "`queue` to take them from: a former dead-letter topic, or one of several to which AMQP routes them")
 	cmd.Flags().IntVarP(&r.Most, "count", "n", 0, "`number` of jobs at most (default: all)")
 	cmd.Flags().Float64Var(&r.Rate, "rate", 0, "`number` of jobs a second (default: as fast as it goes)")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // Several queues can have one dead-letter topic, as the groups of a topic do by default. Only the
@@ -311,7 +312,11 @@ func deadQueues(ctx context.Context, c *Client, q Queue) (holders []Queue, _ err
 }
 
 // deadQueue returns the one of deadQueues that has the topic from. from may be empty if there is only one.
+// It may also be any dead-letter topic, because q may have had that before.
 func deadQueue(ctx context.Context, c *Client, q Queue, from string) (Queue, error) {
+	if isDeadTopic(ctx, c, from) {
+		return Queue{Topic: from, Group: from}, nil
+	}
 	holders, err := deadQueues(ctx, c, q)
 	if err != nil {
 		return Queue{}, err
@@ -322,4 +327,15 @@ func deadQueue(ctx context.Context, c *Client, q Queue, from string) (Queue, err
 		}
 	}
 	return Queue{}, hinted(fmt.Errorf("the dead letters of %s are in: %s; choose one of these queues", q, joinQueues(holders, Queue.Args)), " with --from", " with the parameter from")
+}
+
+// isDeadTopic reports whether a topic is known to be marked as one for dead letters.
+func isDeadTopic(ctx context.Context, c *Client, topic string) bool {
+	if topic == "" {
+		return false
+	}
+	described, err := c.Admin.DescribeTopicConfigs(ctx, topic)
+	return err == nil && len(described) == 1 && slices.ContainsFunc(described[0].Configs, func(config kadm.Config) bool {
+		return config.Key == setting.TakesDeadLetters && strings.EqualFold(config.MaybeValue(), "true")
+	})
 }

@@ -27,7 +27,7 @@ type Redrive struct {
 	Most   int     // letters
 	Rate   float64 // letters a second; 0: as fast as it goes
 	DryRun bool
-	From   string // the queue to take them from, if AMQP routes them to several
+	From   string // the queue to take them from; see deadQueue
 	// Republish publishes the copies of records that the topic does not have any more, even if that affects
 	// other groups of the topic: they get them too.
 	Republish bool

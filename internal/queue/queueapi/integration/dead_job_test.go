@@ -167,3 +167,15 @@ func TestTimesAtWhichAJobCannotRun(t *testing.T) {
 		g.count(1, 0, 0, 0)
 	})
 }
+
+func TestRedriveFromAFormerDeadLetterTopic(t *testing.T) {
+	withQueue(t, 1, queuewire.Spec{}, func(g *gateway) {
+		g.publish("a1")
+		g.kill("a1")
+		g.create(queuewire.Spec{Queue: g.queue, Configs: map[string]string{setting.DeadLetters: "dlq.other"}})
+		g.wantDead("")
+		_, err := g.cluster.Node(g.node).Admin().Redrive(g.t.Context(), anybody, admin.Redrive{Queue: g.queue, Most: 1, From: "dlq.q"})
+		g.must(err)
+		g.finishEach("a1")
+	})
+}

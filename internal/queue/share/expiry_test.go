@@ -62,3 +62,26 @@ func TestFinishedRecordsLeaveTheExpiries(t *testing.T) {
 		t.Errorf("one record has %d blocks", p.expiries.byTime.Len())
 	}
 }
+
+// A record expires while a member holds it, and ends when it is released. The next record of its key
+// waits until that end is stored.
+func TestNextOfAKeyWaitsUntilAnExpiryIsStored(t *testing.T) {
+	now := time.Unix(1_700_000_000, 0)
+	p := New(now, Config{LockDuration: time.Minute, MaxAcquired: 10, Ordered: true, Expiry: Expiry{Headers: true}}, State{})
+	log := Reading{To: 2, Batches: []Read{{
+		Last: 1, Keys: []Keyed{{0, 7}, {1, 7}}, Expiries: []Expiring{{At: now.Add(time.Second).UnixMilli()}},
+	}}}
+	p.Acquire(now, "a", log, Limits{MaxRecords: 1})
+	now = now.Add(time.Second)
+	p.Leave(now, "a")
+	if changes, ok := p.Flush(); !ok || changes.Start != 1 {
+		t.Fatalf("the write of the release does not end the record: %+v", changes)
+	}
+	if d := p.Acquire(now, "b", log, Limits{MaxRecords: 1}); len(d) != 0 {
+		t.Fatalf("delivered during the write: %+v", d)
+	}
+	p.Written(now)
+	if d := p.Acquire(now, "b", log, Limits{MaxRecords: 1}); len(d) != 1 || d[0].First != 1 {
+		t.Errorf("the next record of the key is not delivered: %+v", d)
+	}
+}

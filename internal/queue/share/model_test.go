@@ -534,6 +534,7 @@ func (m *model) leaveAs(member string) {
 			m.release(int64(offset), 0)
 		}
 	}
+	m.expiries() // a record that has expired under its lock ends in the same write as its release
 }
 
 func (m *model) flush() {

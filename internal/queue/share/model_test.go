@@ -563,6 +563,9 @@ func (m *model) written() {
 		r := &m.records[offset]
 		r.stored = !again[offset]
 		r.finishedDurably = r.finishedDurably || r.stored && (r.status.finished() || r.status == Archiving)
+		// If an earlier record was brought back during the write, this one is written again. It is
+		// finished in both writes, so no crash delivers it.
+		r.finishedDurably = r.finishedDurably || offset < m.flying.Start && r.status.finished()
 	}
 	for _, b := range m.flying.Batches { // a dead letter that only gets a new number stays one
 		for offset := b.First; offset <= b.Last && b.Status == Archiving; offset++ {

@@ -1,6 +1,7 @@
 package share
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
@@ -26,5 +27,30 @@ func TestRecordBelowTheStoredStartLeavesItsLine(t *testing.T) {
 	p.Written(now)
 	if d := p.Acquire(now, "a", log(2), Limits{MaxRecords: 1}); len(d) != 1 || d[0].First != 2 {
 		t.Errorf("the next record of the key is not delivered: %+v", d)
+	}
+}
+
+// The start moves back over a finished record while the write that finishes it is under way, so the
+// record is written again. Whichever write is the last before a crash, the record stays finished.
+func TestRecordStaysFinishedWhenTheStartMovesBackOverIt(t *testing.T) {
+	now, stored := time.Unix(1_700_000_000, 0), &Stored{}
+	cfg := Config{LockDuration: time.Minute, MaxAcquired: 10, Ordered: true}
+	p := New(now, cfg, State{})
+	log := Reading{To: 3, Batches: []Read{{Last: 2, Keys: []Keyed{{1, 7}, {2, 7}}}}}
+	p.Acquire(now, "a", log, Limits{MaxRecords: 2})
+	if _, err := p.Acknowledge(now, "a", []Acknowledgement{{Last: 1, Types: []Type{Accept}}}, nil); err != nil {
+		t.Fatal(err)
+	}
+	for write, want := range [][]Delivery{{{2, 2, 1}}, {{0, 0, 1}, {2, 2, 1}}} {
+		changes, _ := p.Flush()
+		stored.Apply(changes)
+		if write == 0 {
+			p.BringBack(now, 0, 0, 0, nil)
+		}
+		p.Written(now)
+		next := Restore(now, 0, cfg, stored.Snapshot())
+		if d := next.Acquire(now, "b", log, Limits{MaxRecords: 3}); !slices.Equal(d, want) {
+			t.Errorf("a crash after write %d delivers %+v, want %+v", write, d, want)
+		}
 	}
 }

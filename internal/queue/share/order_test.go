@@ -54,3 +54,25 @@ func TestRecordStaysFinishedWhenTheStartMovesBackOverIt(t *testing.T) {
 		}
 	}
 }
+
+// A record is accepted while its lock is being stored, so the start passes it before the stored start
+// does. The next record of its key waits for the write after that.
+func TestNextOfAKeyWaitsForTheStoredStart(t *testing.T) {
+	now := time.Unix(1_700_000_000, 0)
+	p := New(now, Config{LockDuration: time.Minute, MaxAcquired: 10, Ordered: true}, State{})
+	log := Reading{To: 2, Batches: []Read{{Last: 1, Keys: []Keyed{{0, 7}, {1, 7}}}}}
+	p.Acquire(now, "a", log, Limits{MaxRecords: 1})
+	p.KeepLocks(now, nil)
+	p.Flush()
+	if _, err := p.Acknowledge(now, "a", []Acknowledgement{{Types: []Type{Accept}}}, nil); err != nil {
+		t.Fatal(err)
+	}
+	p.Written(now)
+	if d := p.Acquire(now, "b", log, Limits{MaxRecords: 1}); len(d) != 0 {
+		t.Fatalf("delivered before the acknowledgement is stored: %+v", d)
+	}
+	store(p, now)
+	if d := p.Acquire(now, "b", log, Limits{MaxRecords: 1}); len(d) != 1 || d[0].First != 1 {
+		t.Errorf("the next record of the key is not delivered: %+v", d)
+	}
+}

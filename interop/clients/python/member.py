@@ -34,6 +34,8 @@ class Member:
     def __init__(self, o):
         self.o = o
         self.next = {}  # handled and not committed: the next offset, by partition
+        self.last: dict[int, int] = {}  # the offset that was handled last, by partition
+        self.before_pause: dict[int, int] = {}  # self.last at a rebalance; see repeats
         self.leaving = threading.Event()
 
     def run(self):
@@ -58,9 +60,20 @@ class Member:
             if m.error():
                 print(f"poll: {m.error()}", file=sys.stderr)
                 continue
+            if self.repeats(m.partition(), m.offset()):
+                continue
+            self.last[m.partition()] = m.offset()
             self.next[m.partition()] = m.offset() + 1
             self.print("record", partition=m.partition(), offset=m.offset(), number=int(m.value()))
             timeout = 0
+
+    def repeats(self, partition: int, offset: int) -> bool:
+        """Tells whether librdkafka returns the record that it returned last before a rebalance.
+
+        Its own thread pauses all partitions for a rebalance, also those that stay, and notes where to
+        resume. A record that poll is returning at that moment is not counted yet, so it comes again.
+        """
+        return self.before_pause.pop(partition, None) == offset
 
     def commit(self, c):
         """What cannot be committed just now (the group rebalances, the broker is away) is later."""
@@ -78,6 +91,7 @@ class Member:
         self.next = {}
 
     def assigned(self, _, partitions):
+        self.before_pause = dict(self.last)
         self.print("assigned", partitions=ids(partitions))
 
     def revoked(self, c, partitions):
@@ -90,6 +104,8 @@ class Member:
     def drop(self, event, partitions):
         for p in ids(partitions):
             self.next.pop(p, None)
+            self.last.pop(p, None)
+        self.before_pause = dict(self.last)
         self.print(event, partitions=ids(partitions))
 
     def commands(self):

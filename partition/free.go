@@ -166,7 +166,7 @@ func (p *Partition) Freed(first, last int64) bool {
 func (p *Partition) EmptyFreed(ctx context.Context) error {
 	freed, l, g := *p.freed.Load(), p.log.Load(), p.group.Load()
 	if len(freed) == 0 || l == nil || g == nil || p.Offline() != nil {
-		return nil
+		return nil //nolint:nilerr // an offline replica has nothing to do, and reports its failure elsewhere
 	}
 	var due spans
 	for _, s := range l.Segments() {

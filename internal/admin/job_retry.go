@@ -38,7 +38,7 @@ var (
 func (j *Job) Retry(ctx context.Context, c *Client, q Queue, corrected *kgo.Record, republish bool) (queuewire.JobName, error) {
 	name := j.Name(q.Topic)
 	err := j.whileHeld(ctx, c, q, republish, func(d *redriving) (err error) {
-		back := 0
+		var back int
 		if corrected == nil {
 			back, _, err = d.bringBack(ctx, []deadLetter{j.letter})
 		} else {

@@ -51,7 +51,10 @@ func (r *testRouter) Write(ctx context.Context, p share.Producer, batch []byte) 
 		}
 		return 0, err
 	}
-	for l := range record.Records(batch, record.Limits{}) {
+	for l, err := range record.Records(batch, record.Limits{}) {
+		if err != nil {
+			return 0, err
+		}
 		if ctx.Err() == nil {
 			r.add(p.Topic[0], l)
 		}

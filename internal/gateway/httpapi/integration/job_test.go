@@ -151,7 +151,8 @@ func TestChangesOfAJobAtOnce(t *testing.T) {
 			var all sync.WaitGroup
 			for i, request := range append(requests, "take") {
 				all.Go(func() {
-					node, won := int32((round+i)%3+1), false
+					node := int32((round+i)%3 + 1)
+					var won bool
 					if request == "take" {
 						s.pass(time.Duration(round) * 2 * time.Millisecond)
 						taken := s.want(node, "POST /v1/queues/"+queue+"/take?visibility=1h", "", http.StatusOK).Messages

@@ -356,7 +356,7 @@ func (n *Node) registration() (*cluster.RegisterNode, error) {
 // docs/upgrades.md says what each of them begins.
 const (
 	LowestFeatureLevel = 1
-	FeatureLevel       = 8
+	FeatureLevel       = 9
 
 	ShareGroupsLevel   = 2
 	ClientMetricsLevel = 2

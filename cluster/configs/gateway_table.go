@@ -15,6 +15,12 @@ var gatewayDefinitions = slices.Concat(
 			Doc: "Where clients of SQS and SNS connect. serve --sqs sets it to 127.0.0.1:9324. See [sqs.md](sqs.md)."},
 		{Name: "sqs.public.url", Type: String, NoDefault: true, Valid: webAddress, Group: groupGateways, Own: true,
 			Doc: "How queue URLs and the links in SNS's messages begin, such as https://queues.example.com. Without it, they name the host that the request has named."},
+		{Name: "sqs.hosts", Type: List, NoDefault: true, Group: groupGateways, Own: true,
+			Doc: "Further host names by which callers without an access key may address sqs.listener, such as sqs or *.queues.test. Localhost, the names below it and IP addresses are always allowed. List only names whose DNS you trust."},
+		{Name: "sqs.waits.ms", Type: Int, Unit: Milliseconds, NoDefault: true, Valid: atLeast(0), Group: groupGateways, Own: true,
+			Doc: "How long SQS refuses a second purge of a queue, and a new queue with the name of a deleted one. Without it, that is 0 on a development node, and otherwise 60 seconds, as at AWS."},
+		{Name: "sqs.home.region", Type: String, NoDefault: true, Group: groupGateways, Own: true,
+			Doc: "Keeps the queues and topics of SQS and SNS apart by region. The existing ones belong to this region, such as us-east-1. Without it, all regions share one set. See [sqs.md](sqs.md#regions)."},
 		{Name: "sns.http.allowed.hosts", Type: List, NoDefault: true, Group: groupGateways, Own: true,
 			Doc: "The hosts to which SNS may deliver by HTTP or HTTPS. Without it there are none. See [sns.md](sns.md)."},
 	},
@@ -61,6 +67,9 @@ var webAddress = Validator{Text: "http://host:port or https://host:port", Check:
 type GatewaySettings struct {
 	SQS, AMQP       GatewayPort
 	SQSPublicURL    string
+	SQSHosts        []string
+	SQSHomeRegion   string // empty: all regions share their queues
+	SQSWaitsMillis  *int32 // nil: it depends on whether this is a development node
 	SNSAllowedHosts []string
 	MaxBytes        int64 // 0: the default
 }
@@ -86,7 +95,12 @@ func (v values) gatewaySettings() GatewaySettings {
 			KeystorePassword: text(".ssl.keystore.password"), KeyPassword: text(".ssl.key.password"), TruststorePassword: text(".ssl.truststore.password"),
 		}
 	}
+	var waits *int32
+	if v["sqs.waits.ms"] != nil {
+		waits = new(get[int32](v, "sqs.waits.ms"))
+	}
 	return GatewaySettings{
+		SQSHosts: get[[]string](v, "sqs.hosts"), SQSHomeRegion: get[string](v, "sqs.home.region"), SQSWaitsMillis: waits,
 		SQS: port("sqs"), AMQP: port("amqp"), MaxBytes: get[int64](v, "gateways.max.bytes"),
 		SQSPublicURL: get[string](v, "sqs.public.url"), SNSAllowedHosts: get[[]string](v, "sns.http.allowed.hosts"),
 	}

@@ -38,12 +38,13 @@ type channel struct {
 		unacked     unacked
 		lastTag     uint64
 		counted     int       // deliveries to consumers that are not settled
-		prefetch    int       // for each consumer; 0: no limit
+		prefetch    int       // for each new consumer; 0: no limit
 		prefetchAll int       // for all of them together
 		contended   bool      // prefetchAll has held a message back since the last turns
 		turn        *consumer // if set, no other gets a message
 		flying      int       // published messages that are not stored yet
 		refused     bool
+		change      prefetchChange
 		unconfirmed []*post
 	}
 }
@@ -217,6 +218,7 @@ func (c *conn) release(ctx context.Context, channels ...*channel) {
 	c.mu.Lock()
 	for i, ch := range channels {
 		ch.shared.stopped, consumers[i] = true, slices.Collect(maps.Values(ch.shared.consumers))
+		ch.shared.change.stopTimer()
 	}
 	c.mu.Unlock()
 	for i, ch := range channels {

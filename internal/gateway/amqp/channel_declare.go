@@ -120,6 +120,7 @@ func (ch *channel) declared(q *Queue, passive bool) (none QueueState, err error)
 	case strings.HasPrefix(q.Name, replyQueue):
 		return QueueState{Consumers: 1}, g.checkReplyQueue(c.ctx, q.ID())
 	case passive:
+		ch.raiseBeforeCounting(q.Name)
 	case q.Name == "":
 		q.Name = "amq.gen-" + rand.Text()
 	default:

@@ -20,31 +20,6 @@ const (
 	maxConsumers = 200_000
 )
 
-func (ch *channel) qos(a *frame.Args) error {
-	size, count, global := a.Uint32(), int(a.Uint16()), a.Bits()[0]
-	if err := a.End(); err != nil {
-		return malformed(err)
-	}
-	if size != 0 {
-		return errorf(NotImplemented, "prefetch_size!=0 (%d)", size)
-	}
-	ch.syncConsumers()
-	w := ch.c.begin(ch.id, frame.BasicQosOk)
-	if global {
-		ch.shared.prefetchAll = count
-	} else {
-		ch.shared.prefetch, ch.shared.prefetchAll = count, 0 // as RabbitMQ does
-	}
-	ch.c.send(w)
-	for _, k := range ch.consumers() {
-		if f, ok := k.source.(*feed); ok {
-			f.notePrefetch(k.worker)
-		}
-	}
-	ch.wakeConsumers()
-	return nil
-}
-
 func (ch *channel) consumers() []*consumer {
 	ch.c.mu.Lock()
 	defer ch.c.mu.Unlock()
@@ -76,8 +51,9 @@ func (ch *channel) consume(a *frame.Args) error {
 	c.mu.Lock()
 	_, reused := ch.shared.consumers[tag]
 	c.mu.Unlock()
-	k := &consumer{channel: ch, tag: tag, noAck: bits[1], exclusive: bits[2]}
+	k := &consumer{channel: ch, tag: tag, noAck: bits[1], exclusive: bits[2], prefetch: ch.takePrefetch()}
 	k.worker = newWorker(ch, k)
+	k.worker.leastPrefetch = int64(k.limit())
 	var err error
 	switch {
 	case reused:

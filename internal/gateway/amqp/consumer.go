@@ -27,7 +27,7 @@ type job struct {
 	deliveries int // with this one
 }
 
-// consumer is a consumer. conn.mu guards started, ended, unacked and lastTag.
+// consumer is a consumer. conn.mu guards the fields from prefetch to lastTag.
 type consumer struct {
 	channel          *channel
 	tag              string
@@ -37,6 +37,8 @@ type consumer struct {
 	noAck, exclusive bool
 	priority         int64
 	timeout          time.Duration
+
+	prefetch, previousPrefetch int // 0: no limit
 
 	started, ended bool
 	unacked        int
@@ -92,8 +94,8 @@ func (k *consumer) room(backlog int) int {
 	if !k.started || k.ended || s.stopped || k.channel.c.mu.ended {
 		return 0
 	}
-	if s.prefetch > 0 && !k.noAck {
-		n = min(n, s.prefetch-k.unacked)
+	if k.prefetch > 0 && !k.noAck {
+		n = min(n, k.prefetch-k.unacked)
 	}
 	if s.prefetchAll > 0 && !isReplyName(k.queue.Name) {
 		if s.turn != nil && s.turn != k {

@@ -40,20 +40,14 @@ type worker struct {
 }
 
 func newWorker(ch *channel, k *consumer) *worker {
-	return &worker{channel: ch, consumer: k, id: rand.Uint64() >> 16, since: time.Now(), leastPrefetch: int64(ch.prefetch())}
+	return &worker{channel: ch, consumer: k, id: rand.Uint64() >> 16, since: time.Now()}
 }
 
-// prefetch returns the lower of the channel's two limits, or 0. The caller holds conn.mu, or is the reader.
-func (ch *channel) prefetch() int {
-	own, all := ch.shared.prefetch, ch.shared.prefetchAll
-	return min(cmp.Or(own, all), cmp.Or(all, own))
-}
-
-// notePrefetch is called by the reader after basic.qos.
+// notePrefetch is called when a consumer's limit may have changed.
 func (f *feed) notePrefetch(w *worker) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	prefetch, wasBusy := int64(w.channel.prefetch()), w.isBusy()
+	prefetch, wasBusy := int64(w.consumer.limit()), w.isBusy()
 	w.leastPrefetch = min(cmp.Or(w.leastPrefetch, prefetch), prefetch)
 	if w.parked = min(prefetch-w.leastPrefetch, w.held); !wasBusy || !w.isBusy() {
 		w.progress, w.firstTag = time.Now(), 0
@@ -103,7 +97,7 @@ func (w *worker) describe(now time.Time) *queueapi.Worker {
 	defer c.mu.Unlock()
 	d.Tag, d.AutoAck, d.Exclusive = register.CleanName(k.tag), k.noAck, k.exclusive
 	d.Single, d.Cancelled, d.Timeout = k.queue.Rules.SingleActive, k.ended, k.timeout.Milliseconds()
-	if d.Prefetch = ch.prefetch(); k.noAck {
+	if d.Prefetch = lowerLimit(k.prefetch, ch.shared.prefetchAll); k.noAck {
 		d.Prefetch = 0
 	}
 	if k.queue.Exclusive {

@@ -24,7 +24,7 @@ import (
 // gets a connection of its own, in memory, whose client is that caller.
 
 // gatewayHost begins the host by which such connections know a node. The node's id follows.
-const gatewayHost = "node-"
+const gatewayHost = queue.NodeHost
 
 // gatewayAnswerWithin is how long a node has for one request of a gateway.
 const gatewayAnswerWithin = time.Minute

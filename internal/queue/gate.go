@@ -107,5 +107,8 @@ type Gate interface {
 // the work itself, with Kafka's requests.
 type CallHandler func(context.Context, Caller, queuewire.Call) *queuewire.Answer
 
+// NodeHost begins the host at which Gate.Dial reaches any node. The node's id follows.
+const NodeHost = "node-"
+
 // ThisNode is the address at which Gate.Dial reaches the node itself.
 const ThisNode = "this-node:1"

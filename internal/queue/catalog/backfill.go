@@ -80,6 +80,9 @@ func ofGateway(configs map[string]string) bool {
 	return configs[setting.Name] != "" || configs[setting.LimitAt] == "take"
 }
 
+// StreamPrefix begins the key of a definition which says that a topic is a stream. It belongs to no queue of that topic.
+const StreamPrefix = "stream/"
+
 // LooseDefinitions returns the changes that remove what gateways have defined for a queue before it had an
 // entry. Such definitions have only its topic as their owner. If the group has a name of its own, their keys
 // end in topic~group.
@@ -94,7 +97,8 @@ func LooseDefinitions(image *cluster.Image, q queuewire.Queue) (removals []clust
 		if !named {
 			group = q.Topic
 		}
-		if group == q.Group && !strings.HasPrefix(key, deletedPrefix) && !slices.ContainsFunc(d.Owners, cluster.Owner.IsQueue) {
+		isMark := strings.HasPrefix(key, deletedPrefix) || strings.HasPrefix(key, StreamPrefix)
+		if group == q.Group && !isMark && !slices.ContainsFunc(d.Owners, cluster.Owner.IsQueue) {
 			removals = append(removals, cluster.DefinitionChange{Key: key, Remove: true})
 		}
 	}

@@ -66,6 +66,9 @@ func (s *Service) ChangeJob(ctx context.Context, c Caller, call *queuewire.JobCa
 		return state, false, err
 	}
 	defer end()
+	if IsDelayQueue(e) && (call.Action == queuewire.RunJob || call.Action == queuewire.RescheduleJob) { // it would never expire
+		return state, false, errorf(Conflict, "job %s waits in a delayed exchange, so its time cannot be changed; cancel it, and publish it again", call.Name)
+	}
 	req := peercall.ChangeJobRequest{
 		Key: peercall.Key{Group: e.Group, Topic: e.Log.ID, Partition: call.Name.Partition}, Offset: call.Name.Offset, Action: string(call.Action),
 	}

@@ -2,6 +2,7 @@ package queueapi
 
 import (
 	"context"
+	"strings"
 
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
@@ -25,6 +26,15 @@ type (
 func (s *Service) SetRouter(r Router, routedTo func(Caller, Queue) []string) {
 	s.queues.DeadLetters.SetRouter(r)
 	s.routedTo.Store(&routedTo)
+}
+
+// DelayHost is the virtual host of the queues that keep messages until they are due, and then pass them to the
+// Router. A dot and another virtual host may follow.
+const DelayHost = "fanfold.delayed"
+
+// IsDelayQueue reports whether a queue works, and is one of these.
+func IsDelayQueue(e Entry) bool {
+	return e.Works() && e.Group == e.Topic && strings.HasPrefix(e.VirtualHost+".", DelayHost+".")
 }
 
 // SetKeepsPlace names the queues in which a job keeps its place, however often it fails. keeps must not block.

@@ -1,0 +1,113 @@
+package queueapi
+
+import (
+	"context"
+	"encoding/binary"
+	"io"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+// A stream is read with Kafka's Fetch in the caller's name, which brings rights, quotas, transactions and long polls.
+
+const (
+	// streamFetchBytes is how much one read takes, unless a single batch is larger.
+	streamFetchBytes = 128 << 10
+	// fetchVersion is the first that names the topic by its id.
+	fetchVersion = 13
+	// fetchAnswerWithin is how long a leader has for its answer, after the long poll.
+	fetchAnswerWithin = 10 * time.Second
+	// leaderCheckEvery is how often a read that waits checks that its node still leads.
+	leaderCheckEvery = time.Second
+)
+
+// StreamPage is the result of ReadStream.
+type StreamPage struct {
+	Records []*kgo.Record
+	Next    int64         // the offset of the next read
+	Pause   time.Duration // before that, for the caller's quota
+}
+
+// ReadStream returns committed records from an offset on, whichever node leads. It makes one attempt, and waits
+// up to patience for the first record. If the log does not have the offset, the error's Code is OFFSET_OUT_OF_RANGE.
+func (s *Service) ReadStream(ctx context.Context, c Caller, t *cluster.Topic, offset int64, patience time.Duration) (none StreamPage, _ error) {
+	if err := s.Allow(c, Need{OpRead, Queue{Topic: t.Name}}); err != nil {
+		return none, err
+	}
+	at := kmsg.NewFetchRequestTopicPartition()
+	at.FetchOffset, at.PartitionMaxBytes = offset, streamFetchBytes
+	req := kmsg.NewPtrFetchRequest()
+	req.Version, req.IsolationLevel = fetchVersion, 1
+	req.MinBytes, req.MaxWaitMillis = 1, int32(patience.Milliseconds())
+	req.Topics = []kmsg.FetchRequestTopic{{TopicID: t.ID, Partitions: []kmsg.FetchRequestTopicPartition{at}}}
+	ctx, cancel := context.WithTimeout(ctx, patience+fetchAnswerWithin)
+	defer cancel()
+	resp, err := s.fetchAtLeader(ctx, c, req)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
+	if err != nil {
+		return none, errorf(Unavailable, "read topic %q: %v", t.Name, err)
+	}
+	page := StreamPage{Next: offset, Pause: time.Duration(resp.ThrottleMillis) * time.Millisecond}
+	if len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 { // a quota is used up
+		return page, nil
+	}
+	answer := &resp.Topics[0].Partitions[0]
+	if err := kerr.ErrorForCode(answer.ErrorCode); err != nil {
+		return none, classify(err, Unavailable)
+	}
+	opts := kgo.ProcessFetchPartitionOpts{Offset: offset, IsolationLevel: kgo.ReadCommitted()}
+	fetched, next := kgo.ProcessFetchPartition(opts, answer, decompressor, nil)
+	if fetched.Err != nil && next <= offset {
+		return none, errorf(Invalid, "the batch at offset %d of topic %q cannot be read, so go on behind it: %v", offset, t.Name, fetched.Err)
+	}
+	page.Records, page.Next = fetched.Records, max(next, offset)
+	return page, nil
+}
+
+var decompressor = kgo.DefaultDecompressor()
+
+// fetchAtLeader gives up when another node leads, because a silent one would never say so.
+func (s *Service) fetchAtLeader(ctx context.Context, c Caller, req *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {
+	topic := req.Topics[0].TopicID
+	leader := s.queues.LeaderAddress(topic, 0)
+	if leader == "" {
+		return nil, kerr.LeaderNotAvailable
+	}
+	conn, err := s.gate.Dial(c, leader)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	closed := make(chan error)
+	go func() {
+		for leads := true; leads && wait.For(ctx, leaderCheckEvery); {
+			leads = s.queues.LeaderAddress(topic, 0) == leader
+		}
+		closed <- conn.Close()
+	}()
+	defer func() {
+		cancel()
+		<-closed
+	}()
+	if _, err := conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.Listener)).AppendRequest(nil, req, 0)); err != nil {
+		return nil, err
+	}
+	var head [4 + 4 + 1]byte // the size, the correlation id, and no tags
+	if _, err := io.ReadFull(conn, head[:]); err != nil {
+		return nil, err
+	}
+	body := make([]byte, 4+int(binary.BigEndian.Uint32(head[:]))-len(head))
+	if _, err := io.ReadFull(conn, body); err != nil {
+		return nil, err
+	}
+	resp := &kmsg.FetchResponse{Version: req.Version}
+	return resp, resp.ReadFrom(body)
+}

@@ -134,6 +134,7 @@ func (ch *channel) declared(q *Queue, passive bool) (none QueueState, err error)
 		has, created := q, false
 		if !passive {
 			created, err = g.declareQueue(c.ctx, c.caller, c, q, false)
+			created = created && !q.Foreign // the topic of such a stream has messages already
 		}
 		if err == nil && !created {
 			has, err = g.existingQueue(c.ctx, c.caller, c, queueapi.OpDescribe, q.ID())

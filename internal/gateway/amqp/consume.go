@@ -87,11 +87,14 @@ func (ch *channel) addConsumer(k *consumer, queue string, arguments Table) error
 	if g.memoryQueue(name) != nil {
 		defer g.lockName(name)() // it must not expire meanwhile
 	}
-	if k.queue, err = g.existingQueue(c.ctx, c.caller, c, queueapi.OpTake, name); err != nil {
+	if k.queue, err = ch.queueToConsume(name, arguments); err != nil {
 		return err
 	}
 	if err := k.configure(arguments); err != nil {
 		return err
+	}
+	if k.queue.IsStream() {
+		return ch.addStreamConsumer(k, arguments)
 	}
 	g.touch(k.queue)
 	if m := g.memoryQueue(name); m != nil && k.queue.Exclusive {
@@ -210,6 +213,9 @@ func (ch *channel) get(a *frame.Args) error {
 	q, err := g.existingQueue(c.ctx, c.caller, c, queueapi.OpTake, name)
 	if err != nil {
 		return err
+	}
+	if q.IsStream() {
+		return errNotOfStreams("basic.get", q)
 	}
 	if err := g.keep(c.ctx, q); err != nil {
 		return err

@@ -10,8 +10,8 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
-// source is a queue as the channels of this node see it: a feed or a memoryQueue. Its methods do not wait,
-// and must not be called with conn.mu.
+// source is a queue as the channels of this node see it: a feed, a memoryQueue or a streamReader. Its methods
+// do not wait, and must not be called with conn.mu.
 type source interface {
 	remove(*consumer)
 	// wake says that a consumer may have room again.

@@ -19,19 +19,20 @@ import (
 
 // deadLetter returns the dead letter of a message, and the queues that it reaches. The exchange is looked up now.
 func (g *Gateway) deadLetter(virtualHost string, m *message.Message, d message.Death) (*post, []*Queue) {
+	d.CountsOn = g.hasRoutingLevel()
 	dead, cycle := m.DeadLetter(d)
 	p, v := &post{message: dead, pass: g.queues.RoutedByBroker()}, g.current()
 	x := v.Exchange(virtualHost, d.Exchange)
 	if x == nil {
 		return p, nil
 	}
-	keys, _ := dead.MoreKeys("CC") // a header that is no array has none
-	routes := v.Route(x, append(keys, dead.Key), dead.Properties[headersProperty])
+	p.moreKeys, _ = dead.MoreKeys("CC") // a header that is no array has none
+	routes, waits := g.routeNow(v, x, append(slices.Clip(p.moreKeys), dead.Key), dead)
 	if routes.Delayed {
-		p.delay = time.Duration(min(dead.TakeDelay(), queueapi.MaxDelay.Milliseconds())) * time.Millisecond
+		p.delayInTargets(waits)
 	}
 	names := slices.DeleteFunc(routes.Queues, func(name string) bool { return slices.Contains(cycle, name) })
-	return p, g.targets(v, virtualHost, names)
+	return p, append(g.targets(v, virtualHost, names), waits...)
 }
 
 // giveUp passes on a message that is in no topic: one of an exclusive queue, or one that a full queue has refused.
@@ -56,7 +57,10 @@ var reasons = map[string]string{"expired": message.Expired, "overflow": message.
 
 // Route takes the cause and the time from the dead letter's trail, and adds them to x-death.
 func (r router) Route(_ *cluster.Image, name string, from queueapi.Queue, rec *record.Record) (routes queueapi.Routes, _ error) {
-	g := r.g
+	g, v := r.g, r.g.current()
+	if x, ok := exchangeOfDelays(v.defs.Queue(from)); ok {
+		return g.routeDue(v, x, rec), nil
+	}
 	virtualHost, d, err := g.deathIn(name, from)
 	if err != nil {
 		return routes, err
@@ -78,30 +82,39 @@ func (r router) Route(_ *cluster.Image, name string, from queueapi.Queue, rec *r
 	var m message.Message
 	m.FromRecord(d.Queue, rec.Key, rec.Value, own)
 	p, to := g.deadLetter(virtualHost, &m, d)
-	var inMemory []*Queue
+	routes = g.routesTo(p, to, rec)
+	rec.Headers = append(rec.Headers, kept...)
+	return routes, nil
+}
+
+// routesTo returns the router's answer for a message, and gives its record the headers for those queues.
+func (g *Gateway) routesTo(p *post, to []*Queue, rec *record.Record) (routes queueapi.Routes) {
+	var others []*Queue
 	priority := uint8(0)
 	for _, q := range to {
-		if q.Exclusive {
-			inMemory = append(inMemory, q)
+		if q.Exclusive || q.DelaysFor != nil {
+			others = append(others, q)
 		} else {
 			routes.Topics, priority = append(routes.Topics, q.Topic), max(priority, priorityIn(q, p.message))
 		}
 	}
 	_, headers := p.message.Record()
-	rec.Headers = append(queueHeaders(headers, priority, -1, p.delay), kept...)
-	if len(inMemory) > 0 {
-		routes.Pass = g.handover(p, inMemory)
+	ttl, _ := p.message.TTL() // it was checked when it was published
+	rec.Headers = queueHeaders(headers, priority, cmp.Or(ttl, instantTTL), p.delay)
+	if len(others) > 0 {
+		routes.Pass = g.handover(p, others)
 	}
-	return routes, nil
+	return routes
 }
 
-// handover returns how a dead letter gets to queues in memory. It waits while one of their clients is behind.
+// handover returns how a dead letter gets to queues in memory, and to delay queues, which need other headers.
+// It waits while one of their clients is behind.
 func (g *Gateway) handover(p *post, to []*Queue) *queueapi.Handover {
 	h := &queueapi.Handover{Send: func(ctx context.Context) func() error { return g.passDeadLetter(ctx, p, to) }}
 	names := make([]string, len(to))
 	for i, q := range to {
 		names[i] = q.DefinitionKey()
-		if g.isBehind(q) {
+		if q.Exclusive && g.isBehind(q) {
 			h.Busy = fmt.Errorf("the client of exclusive %s reads too slowly", q)
 		}
 	}
@@ -110,7 +123,7 @@ func (g *Gateway) handover(p *post, to []*Queue) *queueapi.Handover {
 	return h
 }
 
-// passDeadLetter sends a dead letter to queues in memory. arrived waits until each has it, has refused it, or is gone.
+// passDeadLetter sends a dead letter to such queues. arrived waits until each has it, has refused it, or is gone.
 func (g *Gateway) passDeadLetter(ctx context.Context, p *post, to []*Queue) (arrived func() error) {
 	g.awaitRoom(ctx, p.message.Size(), to)
 	p.results = make(chan error, len(to))
@@ -153,7 +166,7 @@ func (g *Gateway) DeadLetterTopics(c queueapi.Caller, from queueapi.Queue) (topi
 		}
 	}
 	for _, q := range g.targets(v, virtualHost, names) {
-		if !q.Exclusive && g.queues.May(c, queueapi.Need{Op: queueapi.OpCount, Queue: fanfoldQueue(q)}) {
+		if !q.Exclusive && !q.IsStream() && g.queues.May(c, queueapi.Need{Op: queueapi.OpCount, Queue: fanfoldQueue(q)}) {
 			topics = append(topics, q.Topic)
 		}
 	}

@@ -52,6 +52,8 @@ func (g *Gateway) declareQueue(ctx context.Context, c queueapi.Caller, by *conn,
 		switch {
 		case err != nil:
 			return false, err
+		case has.IsStream() || q.IsStream():
+			return g.declareStream(ctx, c, v, has, q, invalid, dryRun)
 		case has == nil && invalid != nil:
 			return false, invalid
 		case has == nil && dryRun:

@@ -19,7 +19,7 @@ func (g *Gateway) usableQueue(ctx context.Context, c queueapi.Caller, by *conn, 
 	}
 	q, err := g.findQueue(ctx, name)
 	if q != nil && fanfoldQueue(q) != asked.Queue {
-		err = g.queues.Allow(c, queueapi.Need{Op: op, Queue: fanfoldQueue(q)})
+		err = g.queues.Allow(c, needOn(op, q))
 	}
 	if err != nil {
 		return nil, err
@@ -75,6 +75,9 @@ func (g *Gateway) remove(ctx context.Context, c queueapi.Caller, q *Queue, when 
 	defer g.deleteUnbound(ctx)
 	if q.Exclusive {
 		return g.removeFromMemory(ctx, q, when)
+	}
+	if q.IsStream() {
+		return g.removeStream(ctx, c, q, when.empty)
 	}
 	d := queueapi.Deletion{Delete: queuewire.Delete{Queue: q.Entry.Key(), ID: q.Entry.ID, IfEmpty: when.empty}}
 	if q.Entry.HasOwnTopic() {
@@ -134,6 +137,9 @@ func (g *Gateway) purgeQueue(ctx context.Context, c queueapi.Caller, by *conn, n
 	q, err := g.existingQueue(ctx, c, by, queueapi.OpDiscard, name)
 	if err != nil {
 		return 0, err
+	}
+	if q.IsStream() {
+		return 0, errNotOfStreams("queue.purge", q)
 	}
 	g.syncFeed(ctx, q)
 	purged, err := g.queues.Purge(ctx, c, fanfoldQueue(q))

@@ -5,7 +5,8 @@
 // (outbox.go), and this node's consumers through its feed (feed.go). An exclusive queue is in the memory
 // of its connection's node (memory.go), within a budget (readers.go). Other nodes send to it (remote.go), or
 // end it if they cannot (fence.go). Exchanges, bindings and what else is declared are definitions in
-// the metadata (package route).
+// the metadata (package route). A stream is a topic without a queue (streams.go). A delayed exchange has a queue of
+// its own (delayed.go).
 //
 // Every node has a [Gateway], also if it has no listener, because dead letters are routed where their
 // partition is led.
@@ -18,6 +19,7 @@
 // An outbox has a goroutine while it has messages, and a feed while it has consumers or unacknowledged
 // messages. One watches each connection that has room for unfinished messages. With a listener, one
 // follows the metadata, one checks rights again, and one deletes what is not used any more.
+// Each consumer of a stream has one, and one deletes delay queues.
 // One watches the leases (cut_off.go). [Gateway.Close] waits for all of them.
 //
 // # Locks

@@ -31,6 +31,9 @@ func (g *Gateway) DeclareExchange(ctx context.Context, c queueapi.Caller, x Exch
 	if err := x.CheckType(); err != nil {
 		return false, unmet(err)
 	}
+	if x.Matching() == route.Hash && !g.hasRoutingLevel() {
+		return false, unmet(g.queues.NeedsLevel(routingLevel))
+	}
 	if x.Name == "" {
 		return false, errDefaultExchange
 	}
@@ -206,7 +209,7 @@ func (g *Gateway) destinationOwners(ctx context.Context, b *Binding) ([]queueapi
 	if err != nil {
 		return nil, err
 	}
-	if q != nil && q.Exclusive {
+	if q != nil && q.Exclusive || q.IsStream() {
 		return []queueapi.Owner{cluster.DefinitionOwner(q.DefinitionKey())}, nil
 	}
 	if q != nil {

@@ -52,12 +52,13 @@ type Gateway struct {
 	seed     maphash.Seed
 	tidy     chan struct{} // capacity 1: wakes the janitor
 
-	connections atomic.Int32
-	strangers   gateway.Strangers
-	inMemory    atomic.Int64 // bytes of messages in exclusive queues, and of direct replies
-	behind      atomic.Int32 // connections that are behind (readers.go), and other nodes that have some
-	remotes     remotes
-	outboxes    outboxes
+	connections     atomic.Int32
+	streamConsumers atomic.Int32
+	strangers       gateway.Strangers
+	inMemory        atomic.Int64 // bytes of messages in exclusive queues, and of direct replies
+	behind          atomic.Int32 // connections that are behind (readers.go), and other nodes that have some
+	remotes         remotes
+	outboxes        outboxes
 
 	mu struct {
 		sync.Mutex
@@ -65,6 +66,7 @@ type Gateway struct {
 		conns     map[*conn]struct{}
 		feeds     map[feedKey]*feed
 		unchecked map[*feed]bool // those whose entries follow has not seen yet
+		streams   map[route.Name][]*streamReader
 		inboxes   map[uint64]*inbox
 		exclusive map[route.Name]*memoryQueue
 		replies   map[route.Name]*memoryQueue // of direct reply-to, by the name that others publish to
@@ -84,6 +86,7 @@ func New(queues *queueapi.Service, version string, log *slog.Logger) *Gateway {
 	g.open, g.close = context.WithCancel(g.running)
 	g.mu.conns, g.mu.feeds, g.mu.exclusive = map[*conn]struct{}{}, map[feedKey]*feed{}, map[route.Name]*memoryQueue{}
 	g.mu.replies, g.mu.used = map[route.Name]*memoryQueue{}, map[route.Name]time.Time{}
+	g.mu.streams = map[route.Name][]*streamReader{}
 	g.mu.inboxes = map[uint64]*inbox{}
 	g.remotes = remotes{run: rand.Uint64() | 1, silent: map[int32]bool{}, behind: map[int32]map[route.Name]bool{}}
 	g.outboxes.limit = queues.Memory.Outboxes
@@ -108,6 +111,7 @@ func (g *Gateway) Serve(port gateway.Port) *Gateway {
 	g.spawn(g.watchFences)
 	g.spawn(g.follow)
 	g.spawn(g.janitor)
+	g.spawn(g.sweepDelayQueues)
 	g.spawn(g.watchLeases)
 	g.spawn(g.recheckRights)
 	return g
@@ -129,7 +133,7 @@ const (
 // ConnectionMemory returns about how many bytes the connections and their messages take.
 func (g *Gateway) ConnectionMemory() int64 {
 	g.mu.Lock()
-	feeds := len(g.mu.feeds)
+	feeds := len(g.mu.feeds) + int(g.streamConsumers.Load())
 	g.mu.Unlock()
 	waiting := min(g.outboxes.bytes.Load(), g.outboxes.limit) // they count a message once for each queue, but share it
 	return int64(g.Connections())*connectionBytes + int64(feeds)*feedBytes + g.inMemory.Load() + waiting

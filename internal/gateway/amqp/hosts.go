@@ -59,5 +59,8 @@ func (g *Gateway) DeleteVirtualHost(ctx context.Context, c queueapi.Caller, name
 	if n := len(g.allQueues(name)); n > 0 {
 		return errorf(PreconditionFailed, "vhost '%s' has %d queues; delete them first", name, n)
 	}
+	if err := g.deleteDelayQueues(ctx, name); err != nil {
+		return translate(err)
+	}
 	return translate(g.define(ctx, c, needs, false, queueapi.Change{Key: route.HostKey(name), Remove: true}))
 }

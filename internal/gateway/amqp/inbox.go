@@ -112,7 +112,10 @@ func (g *Gateway) pushBatch(in *inbox, r *binread.Reader) (outcomes []byte) {
 	body := in.body.Value()
 	for len(r.Rest) > 0 {
 		to := readName(r)
-		m := &message.Message{Exchange: string(r.Prefixed()), Key: string(r.Prefixed()), Died: r.Uint8() == 1}
+		m := &message.Message{Exchange: string(r.Prefixed()), Key: string(r.Prefixed())}
+		if died := r.Uint8(); died > 0 {
+			m.Died, m.OldDeaths = true, died-1
+		}
 		delay := time.Duration(r.Varint()) * time.Millisecond
 		// Copies, so that one message does not keep the whole request in memory.
 		if err := m.Properties.Parse(append([]byte{}, r.Prefixed()...)); err != nil {

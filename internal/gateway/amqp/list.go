@@ -56,7 +56,7 @@ func (g *Gateway) Bindings(c queueapi.Caller, virtualHost string) (all []Binding
 // Queues returns queues, also those that other protocols have made.
 func (g *Gateway) Queues(c queueapi.Caller, virtualHost string) (all []Queue) {
 	for _, q := range g.allQueues(virtualHost) {
-		if g.queues.May(c, queueapi.Need{Op: queueapi.OpCount, Queue: fanfoldQueue(q)}) {
+		if g.queues.May(c, needOn(queueapi.OpCount, q)) {
 			all = append(all, *q)
 		}
 	}
@@ -134,6 +134,10 @@ func (g *Gateway) States(ctx context.Context, c queueapi.Caller, queues []Queue)
 		s := &states[i]
 		*s = QueueState{Queue: queues[i], Ready: u.ready, Unacknowledged: u.unacknowledged, Consumers: int(u.consumers)}
 		if s.Exclusive {
+			continue
+		}
+		if s.IsStream() {
+			counts = append(counts, func() { g.countStream(ctx, c, s) })
 			continue
 		}
 		counts = append(counts, func() {

@@ -34,7 +34,8 @@ type post struct {
 	message   *message.Message
 	key       []byte            // of its record
 	headers   []queueapi.Header // of its record
-	delay     time.Duration
+	delay     time.Duration     // in its queues
+	moreKeys  []string          // of CC and BCC, for delay queues
 	pass      queueapi.Pass
 	channel   *channel   // nil: it is a dead letter
 	results   chan error // of a dead letter whose queue waits: gets the result of each parcel
@@ -206,7 +207,12 @@ func (g *Gateway) store(box *outbox, batch []parcel, errs []error) {
 	messages := make([]queueapi.Message, len(batch))
 	for i, p := range batch {
 		m := p.post.message
-		messages[i] = queueapi.Message{Key: p.post.key, Value: m.Body, Headers: queueHeaders(p.post.headers, priorityIn(p.to, m), g.ttlIn(p.to, m), p.post.delay)}
+		messages[i] = queueapi.Message{Key: p.post.key, Value: m.Body}
+		if p.to.DelaysFor != nil {
+			messages[i].Headers = p.post.delayHeaders()
+		} else {
+			messages[i].Headers = queueHeaders(p.post.headers, priorityIn(p.to, m), g.ttlIn(p.to, m), p.post.delay)
+		}
 	}
 	for from := 0; ; {
 		g.appendBatch(batch[from:], messages[from:], errs[from:])
@@ -238,6 +244,10 @@ var errDeleted = &queueapi.Error{Kind: queueapi.NotFound, Text: "the queue was d
 // appendBatch makes one attempt to store the messages of parcels. Those for a deleted queue are not written,
 // because a later queue may have its name or its topic.
 func (g *Gateway) appendBatch(batch []parcel, messages []queueapi.Message, errs []error) {
+	if q := batch[0].to; q.DelaysFor != nil {
+		g.appendDelayed(q, messages, errs)
+		return
+	}
 	var to int
 	for from := 0; from < len(batch); from = to {
 		defs := g.queues.Definitions()
@@ -267,13 +277,20 @@ func (g *Gateway) appendBatch(batch []parcel, messages []queueapi.Message, errs 
 // logOf returns the topic of a queue, or nil if the queue and its siblings are deleted.
 func logOf(defs queueapi.Definitions, q *Queue) (t *cluster.Topic) {
 	for ; q != nil && t == nil; q = q.Sibling {
-		t = defs.Current(q.Entry).Log
+		if q.IsStream() {
+			t = streamTopic(defs, q)
+		} else {
+			t = defs.Current(q.Entry).Log
+		}
 	}
 	return t
 }
 
 // reached returns nil if a queue or one of its siblings has what was just written to their topic.
 func (g *Gateway) reached(q *Queue) error {
+	if q.IsStream() {
+		return nil
+	}
 	err := g.queues.Reached(g.running, q.Entry)
 	if err != nil && q.Sibling != nil && kindOf(err) == queueapi.NotFound {
 		return g.reached(q.Sibling)

@@ -101,7 +101,7 @@ func (c *conn) write() {
 // and those in memory count apart, or the faster kind would take all room. The caller holds mu.
 func (c *conn) starves(s source, limit int) bool {
 	backlog := c.mu.fromMemory
-	if _, stored := s.(*feed); stored {
+	if _, inMemory := s.(*memoryQueue); !inMemory {
 		backlog = c.mu.backlog() - backlog
 	}
 	if backlog < limit {

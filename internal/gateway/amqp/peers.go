@@ -66,6 +66,8 @@ func (g *Gateway) useHere(name route.Name) use {
 	q := g.queueIn(v, name)
 	if m := g.memoryQueue(name); m != nil {
 		u = m.use()
+	} else if q.IsStream() {
+		u.consumers = int64(len(g.streamReaders(name)))
 	} else if f := g.feedOf(q); f != nil {
 		u = f.use()
 	}

@@ -11,8 +11,6 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
-const headersProperty = frame.Headers
-
 // maxHeaders is how many entries the headers of a message have. Two bytes make one, and it takes 48 in a record.
 const maxHeaders = 4096
 
@@ -143,6 +141,10 @@ func (ch *channel) accept(m *message.Message, mandatory bool) error {
 	if err != nil {
 		return err
 	}
+	if r.delayed {
+		p.moreKeys = r.moreKeys
+		p.delayInTargets(r.queues)
+	}
 	for _, source := range r.sources {
 		err := patiently(c.ctx, func() (err error) {
 			if p.pass, err = c.g.queues.Enter(c.caller, source, len(m.Body)+len(m.Properties[frame.Headers])); err != nil {
@@ -175,10 +177,7 @@ func (ch *channel) checkProperties(p *post, delayed bool) error {
 		m.Properties[frame.ReplyTo] = []byte(ch.reply.queue.Name)
 	}
 	if delayed {
-		ms := m.TakeDelay()
-		if p.delay = time.Duration(ms) * time.Millisecond; ms > queueapi.MaxDelay.Milliseconds() {
-			return errorf(PreconditionFailed, "x-delay is %d ms; the longest delay is 365 days", ms)
-		}
+		return checkDelayed(m)
 	}
 	return nil
 }
@@ -190,6 +189,7 @@ type routed struct {
 	queues        []*Queue
 	sources       []string // the topics to which the publisher needs the right to write
 	delayed       bool
+	moreKeys      []string
 }
 
 // catchUpEvery limits how often messages for a missing queue make a channel ask the other nodes.
@@ -227,7 +227,7 @@ func (ch *channel) route(m *message.Message) (*routed, error) {
 // findRoute sets ch.routed.
 func (ch *channel) findRoute(m *message.Message, more []string) error {
 	c, g, r := ch.c, ch.c.g, &ch.routed
-	*r = routed{exchange: m.Exchange, key: m.Key}
+	*r = routed{exchange: m.Exchange, key: m.Key, moreKeys: more}
 	v, keys := g.current(), append(more, m.Key)
 	if m.Exchange != "" {
 		source := need(queueapi.OpPublish, c.virtualHost, m.Exchange)
@@ -243,15 +243,15 @@ func (ch *channel) findRoute(m *message.Message, more []string) error {
 		return errorf(AccessRefused, "cannot publish to internal %s", x)
 	}
 	now := g.current()
-	routes := now.Route(x, keys, m.Properties[frame.Headers])
-	r.queues, r.delayed = g.targets(now, c.virtualHost, routes.Queues), routes.Delayed
+	routes, waits := g.routeNow(now, x, keys, m)
+	r.queues, r.delayed = append(g.targets(now, c.virtualHost, routes.Queues), waits...), routes.Delayed
 	for _, name := range routes.Queues {
 		if m.Exchange == "" && !isReplyName(name) {
 			r.sources = append(r.sources, g.needOf(queueapi.OpPublish, route.Name{VirtualHost: c.virtualHost, Name: name}).Topic)
 		}
 	}
 	// Queues in memory can go without a change of the metadata.
-	if !routes.ByHeaders && len(more) == 0 && len(r.queues) == len(routes.Queues) && !slices.ContainsFunc(r.queues, func(q *Queue) bool { return q.Exclusive }) {
+	if !routes.ByHeaders && !routes.Delayed && len(more) == 0 && len(r.queues) == len(routes.Queues) && !slices.ContainsFunc(r.queues, func(q *Queue) bool { return q.Exclusive }) {
 		r.view = v
 	}
 	return nil

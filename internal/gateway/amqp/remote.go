@@ -130,7 +130,7 @@ func appendParcels(b []byte, parcels []parcel) []byte {
 		m := p.post.message
 		properties = m.Properties.Append(properties[:0])
 		b = appendBytes(appendBytes(appendName(b, p.to.ID()), m.Exchange), m.Key)
-		b = binary.AppendVarint(append(b, byteOf(m.Died)), p.post.delay.Milliseconds())
+		b = binary.AppendVarint(append(b, byteOf(m.Died)+m.OldDeaths), p.post.delay.Milliseconds())
 		b = appendBytes(appendBytes(b, properties), m.Body)
 	}
 	return b

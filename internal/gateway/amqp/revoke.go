@@ -25,6 +25,7 @@ func (g *Gateway) recheckRights() {
 		g.recheckLogins()
 		g.recheckConsumers()
 		g.recheckBindings()
+		g.recheckStreams()
 		select {
 		case <-changed:
 		case <-g.open.Done():

@@ -41,11 +41,13 @@ func (g *Gateway) routeOf(c queueapi.Caller, b *Binding) gateway.Route {
 	}
 	r.Kind = "queue"
 	q := g.queueIn(g.current(), route.Name{VirtualHost: b.VirtualHost, Name: b.Destination})
-	if q == nil || !g.queues.May(c, queueapi.Need{Op: queueapi.OpCount, Queue: fanfoldQueue(q)}) {
+	if q == nil || !g.queues.May(c, needOn(queueapi.OpCount, q)) {
 		return r
 	}
 	if q.Exclusive {
 		r.Kind = "exclusive queue"
+	} else if q.IsStream() {
+		r.Kind = "stream"
 	} else {
 		r.Queue = fanfoldQueue(q)
 	}

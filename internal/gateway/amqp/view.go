@@ -62,6 +62,12 @@ func (v *view) stored(name route.Name) *Queue {
 	}
 	e := v.defs.Named(queueapi.Name(name))
 	declared := v.Queue(name)
+	if declared.IsStream() {
+		return streamOn(v.defs.Topic(declared.Topic), declared)
+	}
+	if queueapi.IsDelayQueue(e) { // only its exchange writes to it
+		return nil
+	}
 	if declared != nil && !declared.Exclusive && e.Works() && e.Topic != declared.Topic { // a later topic has taken the plain name
 		e = cmp.Or(v.defs.Queue(queueapi.Queue{Topic: declared.Topic, Group: declared.Topic}), e)
 	}
@@ -133,7 +139,7 @@ func need(op queueapi.Operation, virtualHost, name string) queueapi.Need {
 // needOf is need for a queue that may exist, whose topic may then be another one.
 func (g *Gateway) needOf(op queueapi.Operation, name route.Name) queueapi.Need {
 	if q := g.current().stored(name); q != nil {
-		return queueapi.Need{Op: op, Queue: fanfoldQueue(q)}
+		return needOn(op, q)
 	}
 	return queueapi.Need{Op: op, Queue: aclOf(name)}
 }

@@ -100,7 +100,7 @@ func (w *worker) describe(now time.Time) *queueapi.Worker {
 	if d.Prefetch = lowerLimit(k.prefetch, ch.shared.prefetchAll); k.noAck {
 		d.Prefetch = 0
 	}
-	if k.queue.Exclusive {
+	if k.queue.Exclusive || k.queue.IsStream() {
 		d.Held = int64(k.unacked)
 	}
 	return d
@@ -157,9 +157,9 @@ func (f *feed) workers(partition int32) []queueapi.Worker {
 	return all
 }
 
-// workplaceOf returns the name of a queue in the register. An exclusive one has no topic, and its name for a group.
+// workplaceOf returns the name of a queue in the register. An exclusive one or a stream has only its name for a group.
 func workplaceOf(q *Queue) queueapi.Workplace {
-	if q.Exclusive {
+	if q.Exclusive || q.IsStream() {
 		return queueapi.Workplace{Group: string(appendName(nil, q.ID()))}
 	}
 	return queueapi.WorkplaceOf(q.Entry)
@@ -174,7 +174,13 @@ func (g *Gateway) workersHere(q queueapi.Workplace, partition int32) (all []queu
 		if f := g.feedAt(feedKey{topic: q.Topic}); f != nil && f.queue.Entry.Group == q.Group {
 			return f.workers(partition)
 		}
-	} else if m := g.memoryQueue(readName(&binread.Reader{Rest: []byte(q.Group)})); m != nil {
+		return nil
+	}
+	name := readName(&binread.Reader{Rest: []byte(q.Group)})
+	for _, r := range g.streamReaders(name) {
+		all = append(all, *r.k.worker.describe(time.Now()))
+	}
+	if m := g.memoryQueue(name); m != nil {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		for _, k := range m.mu.consumers {

@@ -24,12 +24,13 @@ type Death struct {
 	Time          time.Time
 	Exchange      string  // where the dead letter goes
 	Key           *string // nil: it keeps its routing keys
+	CountsOn      bool    // in an x-death that a client has published; otherwise that is replaced
 }
 
 // DeadLetter returns the message as the dead-letter exchange gets it. cycle has the queues that it must
-// not reach again, because no client has rejected it since it was there.
+// not reach again, because no client has rejected or published it since it was there.
 func (m *Message) DeadLetter(d Death) (dead *Message, cycle []string) {
-	deaths := m.deaths()
+	deaths, recent := m.deaths(d.CountsOn)
 	set := frame.Table{"x-last-death-queue": d.Queue, "x-last-death-reason": d.Reason, "x-last-death-exchange": m.Exchange}
 	if len(deaths) == 0 {
 		set["x-first-death-queue"], set["x-first-death-reason"], set["x-first-death-exchange"] = d.Queue, d.Reason, m.Exchange
@@ -39,17 +40,21 @@ func (m *Message) DeadLetter(d Death) (dead *Message, cycle []string) {
 		count, _ := frame.Integer(deaths[i]["count"])
 		entry = deaths[i]
 		entry["count"], deaths = count+1, slices.Delete(deaths, i, i+1)
+		if i < recent {
+			recent--
+		}
 	}
 	var all []any
 	rejected := false
-	for _, t := range slices.Insert(deaths[:min(len(deaths), mostDeaths-1)], 0, entry) {
+	for i, t := range slices.Insert(deaths[:min(len(deaths), mostDeaths-1)], 0, entry) {
 		all, rejected = append(all, t), rejected || t["reason"] == Rejected
-		if queue, ok := t["queue"].(string); ok && !rejected {
+		if queue, ok := t["queue"].(string); ok && !rejected && i <= recent {
 			cycle = append(cycle, queue)
 		}
 	}
 	set["x-death"] = all
 	dead = &Message{Exchange: d.Exchange, Key: m.Key, Properties: m.Properties, Body: m.Body, Died: true}
+	dead.OldDeaths = uint8(max(0, len(all)-1-recent))
 	dead.Properties[frame.Expiration] = nil
 	if d.Key == nil {
 		dead.SetHeaders(set)
@@ -60,10 +65,11 @@ func (m *Message) DeadLetter(d Death) (dead *Message, cycle []string) {
 	return dead, cycle
 }
 
-// deaths returns the entries of x-death, if the broker has written them.
-func (m *Message) deaths() (all []frame.Table) {
-	if !m.Died {
-		return nil
+// deaths returns the entries of x-death, and how many of the first ones the broker has written since the message
+// was published.
+func (m *Message) deaths(ofClient bool) (all []frame.Table, recent int) {
+	if !m.Died && !ofClient {
+		return nil, 0
 	}
 	value, _ := m.Header("x-death")
 	entries, _ := value.([]any)
@@ -72,7 +78,10 @@ func (m *Message) deaths() (all []frame.Table) {
 			all = append(all, t)
 		}
 	}
-	return all
+	if m.Died {
+		recent = max(0, len(all)-int(m.OldDeaths))
+	}
+	return all, recent
 }
 
 func (m *Message) entryOf(d Death) frame.Table {

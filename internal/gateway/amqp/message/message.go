@@ -14,8 +14,10 @@ type Message struct {
 	Exchange, Key string
 	Properties    frame.Properties
 	Body          []byte
-	// Died says that the broker has written the header x-death. That of a client does not count.
+	// Died says that the broker has written the header x-death.
 	Died bool
+	// OldDeaths is how many entries at the end of that header are from before a client has published the message.
+	OldDeaths uint8
 }
 
 // MaxTTL is the longest time to live: ten years, as RabbitMQ counts them.
@@ -96,9 +98,8 @@ func (m *Message) MoreKeys(header string) (keys []string, err error) {
 	return keys, nil
 }
 
-// TakeDelay returns the header x-delay in milliseconds, or 0. It negates the header, as RabbitMQ's plugin
-// does, so that the message is not delayed again.
-func (m *Message) TakeDelay() int64 {
+// Delay returns the header x-delay in milliseconds, or 0.
+func (m *Message) Delay() int64 {
 	value, _ := m.Header("x-delay")
 	ms, _ := frame.Integer(value)
 	switch v := value.(type) {
@@ -109,9 +110,14 @@ func (m *Message) TakeDelay() int64 {
 	case float64:
 		ms = int64(min(v, 1<<62))
 	}
-	if ms <= 0 {
-		return 0
+	return max(ms, 0)
+}
+
+// TakeDelay is Delay. It also negates the header, as RabbitMQ's plugin does, so that the message is not delayed again.
+func (m *Message) TakeDelay() int64 {
+	ms := m.Delay()
+	if ms > 0 {
+		m.SetHeaders(frame.Table{"x-delay": -ms})
 	}
-	m.SetHeaders(frame.Table{"x-delay": -ms})
 	return ms
 }

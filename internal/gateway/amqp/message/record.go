@@ -79,7 +79,9 @@ func (m *Message) Record() (key []byte, headers []record.RecordHeader) {
 	if m.Exchange != "" {
 		add(headerExchange, []byte(m.Exchange))
 	}
-	if m.Died {
+	if m.OldDeaths > 0 {
+		add(headerDied, strconv.AppendUint(nil, uint64(m.OldDeaths), 10))
+	} else if m.Died {
 		add(headerDied, []byte("true"))
 	}
 	add(headerKey, append([]byte{}, m.Key...))
@@ -141,7 +143,8 @@ func (m *Message) setFrom(h record.RecordHeader, own bool) bool {
 		m.Exchange = string(h.Value)
 		return true
 	case headerDied:
-		m.Died = true
+		old, _ := strconv.ParseUint(string(h.Value), 10, 8) // "true" is 0
+		m.Died, m.OldDeaths = true, uint8(min(old, mostDeaths))
 		return true
 	case queuewire.HeaderPriority:
 		if own { // it is cut to the queue's highest priority

@@ -25,6 +25,7 @@ type Rules struct {
 	TTL, Expires, ConsumerTimeout      time.Duration
 	MaxLength, MaxBytes, DeliveryLimit int64
 	MaxPriority                        uint8
+	Stream                             *Retention // nil: it is no stream
 	Overflow                           string
 	DeadExchange, DeadKey              *string
 	SingleActive, Quorum               bool
@@ -145,12 +146,16 @@ func rulesOf(t frame.Table) (*Rules, *wrongArgument) {
 		return NoRules, nil
 	}
 	a := &arguments{table: t}
+	if get[string](t, "x-queue-type") == "stream" {
+		r := a.streamRules()
+		return r, a.wrong
+	}
 	r := &Rules{
 		Expires: a.millis("x-expires", 1), TTL: a.millis("x-message-ttl", 0), ConsumerTimeout: a.millis("x-consumer-timeout", 0),
 		DeadExchange: a.exchange("x-dead-letter-exchange"), DeadKey: a.name("x-dead-letter-routing-key"),
 		MaxLength: a.number("x-max-length", 0, math.MaxInt64), MaxBytes: a.number("x-max-length-bytes", 0, math.MaxInt64),
 		MaxPriority: uint8(max(0, a.number("x-max-priority", 0, math.MaxUint8))), DeliveryLimit: a.number("x-delivery-limit", -1, maxDeliveryLimit),
-		Overflow: a.choice("x-overflow", DropHead, RejectPublish, RejectPublishDLX), Quorum: a.choice("x-queue-type", "classic", "quorum") == "quorum",
+		Overflow: a.choice("x-overflow", DropHead, RejectPublish, RejectPublishDLX), Quorum: a.choice("x-queue-type", "classic", "quorum", "stream") == "quorum",
 	}
 	if single := typed[bool](a, "x-single-active-consumer"); single != nil {
 		r.SingleActive = *single
@@ -187,7 +192,7 @@ func (q *Queue) Check() error {
 	}
 	property := ""
 	switch {
-	case !q.Rules.Quorum:
+	case !q.Rules.Quorum && !q.IsStream():
 	case q.AutoDelete:
 		property = "auto-delete"
 	case q.Exclusive:
@@ -203,7 +208,7 @@ func (q *Queue) Check() error {
 
 // CheckType says why there can be no exchange of this type, or nil.
 func (x *Exchange) CheckType() error {
-	switch kinds := []string{Direct, Fanout, Topic, Headers}; {
+	switch kinds := []string{Direct, Fanout, Topic, Headers, Hash}; {
 	case slices.Contains(kinds, x.Matching()):
 		return nil
 	case x.Type == Delayed:
@@ -216,11 +221,19 @@ func (x *Exchange) CheckType() error {
 func (x *Exchange) Check() error {
 	a := &arguments{table: overlaid(x.Arguments, x.Policy)}
 	a.exchange("alternate-exchange")
+	if x.Matching() == Hash {
+		a.checkHashing()
+	}
 	return cmp.Or(a.wrong.failure(x.String()), checkSize(x.Arguments), checkSize(x.Policy))
 }
 
 // Check says why a binding cannot have this source, or nil.
 func (b *Binding) Check(source *Exchange) error {
+	if source.Matching() == Hash {
+		if _, err := b.weight(); err != nil {
+			return err
+		}
+	}
 	modes := []string{"all", "any", "all-with-x", "any-with-x"}
 	if mode, set := b.Arguments["x-match"]; set && source.Matching() == Headers {
 		if text, _ := mode.(string); !slices.Contains(modes, text) {

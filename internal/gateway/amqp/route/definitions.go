@@ -43,6 +43,8 @@ type Queue struct {
 	Entry queueapi.Entry
 	// Sibling is the next queue on the same topic that a message is routed to. One record serves both.
 	Sibling *Queue
+	// DelaysFor is set in the queue in which the messages of that delayed exchange wait.
+	DelaysFor *Name
 
 	Rules    *Rules // what Arguments and Policy say
 	Consumed bool   // it has had a consumer; kept only with AutoDelete

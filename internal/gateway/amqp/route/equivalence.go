@@ -16,7 +16,7 @@ func (q *Queue) Equivalent(asked *Queue) error {
 	}
 	kind := typeIn(asked.Policy, asked.Arguments, q.Policy) // the last: it was the default of its virtual host in RabbitMQ
 	return cmp.Or(differIn(q, asked.Arguments, q.Arguments, compared...), differs(q, "x-queue-type", kind, typeIn(q.Policy, q.Arguments)),
-		otherPolicy(q, asked.Policy, q.Policy))
+		q.sameRetention(asked), otherPolicy(q, asked.Policy, q.Policy))
 }
 
 // typeIn returns the type of queue that the first of some tables names.

@@ -14,32 +14,55 @@ const (
 	Topic   = "topic"
 	Headers = "headers"
 	Delayed = "x-delayed-message" // routes as its argument x-delayed-type says
+	Hash    = "x-consistent-hash"
 )
 
 // Routes is where a message goes.
 type Routes struct {
 	Queues    []string // sorted, each once. Those that the default exchange names may not exist
-	Delayed   bool     // it has passed a delayed exchange
-	ByHeaders bool     // the headers were looked at
+	Delayed   bool     // it has reached a delayed exchange
+	WaitsIn   []string // the delayed exchanges at which RouteUntilDelayed has stopped
+	ByHeaders bool     // the headers or other properties were looked at
 }
 
 // routing is one call of Route.
 type routing struct {
 	Routes
-	view    *View
-	keys    []string
-	headers []byte
-	next    []*Exchange // all that it has reached
-	seen    map[string]bool
+	view       *View
+	keys       []string
+	properties *frame.Properties
+	waits      bool        // at delayed exchanges
+	next       []*Exchange // all that it has reached
+	seen       map[string]bool
 }
 
-// Route returns the queues that a message reaches from an exchange. headers is the entries of its table.
-func (v *View) Route(x *Exchange, keys []string, headers []byte) Routes {
-	r := routing{view: v, keys: keys, headers: headers, next: []*Exchange{x}}
+// Route returns the queues that a message reaches from an exchange. keys end with its own routing key.
+// properties may be nil.
+func (v *View) Route(x *Exchange, keys []string, properties *frame.Properties) Routes {
+	r := routing{view: v, keys: keys, properties: properties, next: []*Exchange{x}}
+	return r.run()
+}
+
+// RouteUntilDelayed is Route for a message that is not due yet.
+func (v *View) RouteUntilDelayed(x *Exchange, keys []string, properties *frame.Properties) Routes {
+	r := routing{view: v, keys: keys, properties: properties, next: []*Exchange{x}, waits: true}
+	return r.run()
+}
+
+func (r *routing) property(number int) []byte {
+	if r.properties == nil {
+		return nil
+	}
+	return r.properties[number]
+}
+
+func (r *routing) run() Routes {
 	for i := 0; i < len(r.next); i++ {
 		x := r.next[i]
 		if x.Name == "" && i == 0 { // as an alternate exchange it has no bindings
-			r.Queues = append(r.Queues, keys...)
+			r.Queues = append(r.Queues, r.keys...)
+		} else if x.Type == Delayed && r.waits {
+			r.Delayed, r.WaitsIn = true, append(r.WaitsIn, x.Name)
 		} else if alternate, has := x.Alternate(); !r.match(x) && has {
 			r.reach(alternate)
 		}
@@ -122,10 +145,14 @@ func (r *routing) match(x *Exchange) (matched bool) {
 		for _, key := range r.keys {
 			r.view.matchTopic(x, key, follow)
 		}
+	case Hash:
+		if b := r.byHash(x); b != nil {
+			follow(b)
+		}
 	default:
 		r.ByHeaders = r.ByHeaders || kind == Headers
 		for b := range r.view.Bindings(x) {
-			if kind == Fanout || matchHeaders(b.Arguments, r.headers) {
+			if kind == Fanout || matchHeaders(b.Arguments, r.property(frame.Headers)) {
 				follow(b)
 			}
 		}

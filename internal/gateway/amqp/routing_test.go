@@ -1,0 +1,186 @@
+package amqp_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	rabbit "github.com/rabbitmq/amqp091-go"
+
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
+)
+
+const delayTopic = "v.fanfold.delayed--.later"
+
+// declareLater declares the delayed exchange later, and binds q to it with the key k.
+func (c *client) declareLater(autoDelete bool) {
+	c.t.Helper()
+	c.ok(c.ExchangeDeclare("later", "x-delayed-message", true, autoDelete, false, false, rabbit.Table{"x-delayed-type": "direct"}))
+	c.declare("q", nil)
+	c.ok(c.QueueBind("q", "k", "later", false, nil))
+}
+
+func delayed(body string, d time.Duration) rabbit.Publishing {
+	return rabbit.Publishing{Body: []byte(body), Headers: rabbit.Table{"x-delay": d.Milliseconds()}}
+}
+
+func (s simulation) leaderOf(topic string) int32 {
+	n := s.Node(1).Local()
+	return n.Leader(n.Image().Topic(topic).ID, 0).Node
+}
+
+func TestADelayedMessageIsRoutedWhenItIsDue(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		c := s.at(1)
+		c.declareLater(true)
+		c.ok(c.ExchangeBind("later", "", "amq.fanout", false, nil))
+		c.declare("beside", nil)
+		c.ok(c.QueueBind("beside", "", "amq.fanout", false, nil))
+		hidden := delayed("A", 70*time.Second)
+		hidden.Headers["BCC"], hidden.Headers["fanfold.ttl"], hidden.Expiration = []any{"k"}, "30s", "30000"
+		c.ok(c.publish("amq.fanout", "other", hidden))
+		if _, found, err := c.Get("beside", true); err != nil || !found {
+			s.t.Fatalf("the queue beside the exchange has nothing: %v", err)
+		}
+		brief := delayed("expires", 69*time.Second)
+		brief.Expiration = "100"
+		c.ok(c.publish("later", "k", brief))
+		c.ok(errOf(c.QueueDelete("q", false, false, false))) // the exchange goes too
+		s.pass(65 * time.Second)
+		run := &queuewire.JobCall{Name: queuewire.JobName{Topic: delayTopic}, Group: delayTopic, Action: queuewire.RunJob}
+		if _, changed, _ := s.Node(1).Queues().ChangeJob(s.t.Context(), queueapi.Itself("test"), run); changed {
+			s.t.Error("an operator has changed the time of a message")
+		}
+		c.declareLater(true)
+		c.get("")
+		s.pass(6 * time.Second)
+		d := c.get("A")
+		if got := fmt.Sprintln(d.Exchange, d.RoutingKey, d.Expiration, d.Headers); got != "amq.fanout other 30000 map[fanfold.ttl:30s x-delay:-70000]\n" {
+			s.t.Errorf("the message is %s", got)
+		}
+		c.get("")
+		c.ok(c.ExchangeDelete("later", false, false))
+		s.pass(time.Minute)
+		if s.Node(1).Local().Image().Topic(delayTopic) != nil {
+			s.t.Error("the delay queue stays")
+		}
+	})
+}
+
+func TestDelayedMessagesOutlastCrashes(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		const n = 300
+		c := s.at(1)
+		c.declareLater(false)
+		for i := range n {
+			c.ok(c.publish("later", "k", delayed(fmt.Sprint(i), time.Second+time.Duration(i)*100*time.Millisecond)))
+		}
+		c.ready(0)
+		s.pass(2 * time.Second)
+		s.Node(s.leaderOf(delayTopic)).Kill(crashfs.DropAll, true)
+		s.pass(8 * time.Second)
+		s.heal()
+		for id := range int32(3) {
+			s.Node(id+1).Kill(crashfs.DropAll, true)
+		}
+		s.heal()
+		deliveries := s.at(2).consume("k")
+		for got := map[string]bool{}; len(got) < n; {
+			got[string(next(s.t, deliveries).Body)] = true
+		}
+	})
+}
+
+func TestADeadLetterWaitsInADelayedExchangeForAnExclusiveQueue(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		c := s.at(1)
+		c.declareLater(false)
+		c.declare("source", rabbit.Table{"x-message-ttl": 1, "x-dead-letter-exchange": "later", "x-dead-letter-routing-key": "k"})
+		c.ok(c.publish("", "source", delayed("A", 5*time.Second)))
+		s.pass(3 * time.Second)
+		c.ok(errOf(c.QueueDelete("q", false, true, false)))
+		c.ok(errOf(c.QueueDeclare("q", false, false, true, false, nil)))
+		c.ok(c.QueueBind("q", "k", "later", false, nil))
+		s.pass(4 * time.Second)
+		if d := c.get("A"); d.Headers["x-last-death-queue"] != "source" {
+			s.t.Errorf("the headers are %v", d.Headers)
+		}
+	})
+}
+
+func TestRoutingAtAnEarlierFeatureLevel(t *testing.T) {
+	simulate(t, node.QueueEntriesLevel, func(s simulation) {
+		c := s.at(1)
+		c.fails(rabbit.PreconditionFailed, c.channel().ExchangeDeclare("x", "x-consistent-hash", true, false, false, false, nil))
+		c.fails(rabbit.PreconditionFailed, c.declareStream("s", nil))
+		c.declareLater(false)
+		c.ok(c.publish("later", "k", delayed("A", time.Second)))
+		c.get("")
+		s.pass(2 * time.Second)
+		c.get("A")
+		if s.Node(1).Local().Image().Topic(delayTopic) != nil {
+			s.t.Error("there is a delay queue")
+		}
+	})
+}
+
+// The message passes a queue in the memory of another node, and two stored ones.
+func TestDeathsCountOnAndOldOnesAreNoCycle(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		c := s.at(1)
+		expiresTo := func(queue string) rabbit.Table {
+			return rabbit.Table{"x-message-ttl": 500, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}
+		}
+		c.declare("first", expiresTo("second"))
+		c.ok(errOf(s.at(int(s.leaderOf("first"))%3+1).QueueDeclare("second", false, false, true, false, expiresTo("third"))))
+		c.declare("third", expiresTo("fourth"))
+		c.declare("fourth", expiresTo("q"))
+		c.declare("q", expiresTo("first"))
+		deliveries := c.consume("k")
+		var headers rabbit.Table
+		for round := range int64(3) {
+			c.ok(c.publish("", "first", rabbit.Publishing{Headers: headers}))
+			headers = next(s.t, deliveries).Headers
+			for i, queue := range []string{"fourth", "third", "second", "first"} {
+				if death := headers["x-death"].([]any)[i].(rabbit.Table); death["queue"] != queue || death["count"] != round+1 {
+					s.t.Fatalf("round %d: %v", round, headers)
+				}
+			}
+		}
+		c.ok(c.Cancel("k", false)) // now it is a cycle
+		c.ok(c.publish("", "first", rabbit.Publishing{Headers: headers}))
+		s.pass(5 * time.Second)
+		select {
+		case d := <-c.consume("again"):
+			s.t.Errorf("the cycle goes on: %v", d.Headers)
+		case <-time.After(5 * time.Second):
+		}
+	})
+}
+
+func TestAConsistentHashExchangeRoutesEachMessageByItself(t *testing.T) {
+	t.Parallel()
+	c := newClient(t, openNode(t, nil), 0)
+	declare := func(arguments rabbit.Table) error {
+		return c.channel().ExchangeDeclare("x", "x-consistent-hash", true, false, false, false, arguments)
+	}
+	c.fails(rabbit.PreconditionFailed, declare(rabbit.Table{"hash-property": "type"}))
+	c.fails(rabbit.PreconditionFailed, declare(rabbit.Table{"hash-property": "message_id", "hash-header": "h"}))
+	c.ok(declare(rabbit.Table{"hash-property": "message_id"}))
+	for queue, wrong := range map[string]string{"q": "0", "other": "k"} {
+		c.declare(queue, nil)
+		c.fails(rabbit.PreconditionFailed, c.channel().QueueBind(queue, wrong, "x", false, nil))
+		c.ok(c.QueueBind(queue, "1", "x", false, nil))
+	}
+	for i := range 40 {
+		c.ok(c.publish("x", "", rabbit.Publishing{MessageId: fmt.Sprint(i)}))
+	}
+	other, err := c.passive("other")
+	if err != nil || other.Messages < 10 || other.Messages > 30 {
+		t.Fatalf("the other queue is %+v, %v", other, err)
+	}
+	c.ready(40 - other.Messages)
+}

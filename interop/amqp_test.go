@@ -58,6 +58,8 @@ func TestAMQPJobs(t *testing.T) {
 		"amqplib":   {"node", filepath.Join(suite.work, "js", "amqplib.mjs"), b.url()},
 	}
 	if suite.full {
+		jobs["oslo"] = python("oslo", "oslo_jobs.py")
+		jobs["symfony"] = []string{"php", abs(t, "clients/amqp/php/messenger.php"), b.url()}
 		jobs["spring"] = []string{
 			filepath.Join(jdk, "bin", "java"), "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
 			"-cp", filepath.Join(suite.work, "spring-amqp-classes") + ":" + inCache(t, "spring-amqp", "lib", "*"), "SpringJobs", b.url(),

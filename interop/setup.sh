@@ -37,6 +37,8 @@ fi
 command -v jq >/dev/null || from_debian jq || missing+=(jq)
 if [ "${FANFOLD_TIER:-}" = long ]; then
   command -v micromamba >/dev/null || missing+=('micromamba, for the full run')
+  symfony=(php-cli php-amqp php-symfony-amqp-messenger php-symfony-messenger php-symfony-event-dispatcher php-symfony-dependency-injection)
+  php clients/amqp/php/messenger.php >/dev/null 2>&1 || from_debian "${symfony[@]}" || missing+=("${symfony[*]}, for the full run")
 fi
 if [ ${#missing[@]} -gt 0 ]; then
   echo "interop/setup.sh: these are missing and must be installed first:" >&2
@@ -95,6 +97,7 @@ if [ "${FANFOLD_TIER:-}" = long ]; then
 
   # RabbitMQ, the reference for AMQP, and the frameworks that are written for it.
   from_conda rabbitmq-4.2.5 rabbitmq-server=4.2.5
+  python_packages clients/amqp/python/oslo-requirements.txt "$work/oslo"
   python_packages clients/amqp/python/celery-requirements.txt "$work/celery-amqp"
   java_programs clients/amqp/spring spring-amqp spring-amqp-classes
 fi

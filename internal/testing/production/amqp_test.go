@@ -116,11 +116,24 @@ func basicRecover(ch *amqp.Channel, _ uint64) error {
 	return ch.Recover(true) //nolint:staticcheck // the same
 }
 
-func consumeOne(c *caller) error {
+func delayedHashExchange(c *caller) error {
+	err := c.channel.ExchangeDeclare(c.name+"-x", "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": "x-consistent-hash"})
+	return errors.Join(err, c.channel.QueueBind(c.name, "1", c.name+"-x", false, nil))
+}
+
+func publishDelayed(c *caller) error {
+	m := amqp.Publishing{Body: []byte(job), Headers: amqp.Table{"x-delay": 100}}
+	return errors.Join(c.channel.Tx(), c.channel.Publish(c.name+"-x", "", false, false, m), c.channel.TxCommit())
+}
+
+func consumeOne(c *caller) error { return consumeWith(c, nil) }
+func readStream(c *caller) error { return consumeWith(c, amqp.Table{"x-stream-offset": "first"}) }
+
+func consumeWith(c *caller, arguments amqp.Table) error {
 	if err := c.channel.Qos(1, 0, false); err != nil {
 		return err
 	}
-	deliveries, err := c.channel.Consume(c.name, "worker", false, false, false, false, nil)
+	deliveries, err := c.channel.Consume(c.name, "worker", false, false, false, false, arguments)
 	if err != nil {
 		return err
 	}
@@ -171,6 +184,7 @@ func exchanges(want string) step { return soon(api("GET /api/exchanges", "", wan
 
 var (
 	amqpQueue    = all(connected(declare("@", "")), spread)
+	amqpStream   = connected(declare("@", "x-queue-type=stream"))
 	unboundQueue = connected(declare("@", ""), exchange("@-x"))
 	boundQueue   = connected(declare("@", ""), exchange("@-x"), exchange("@-y"), bindQueue)
 )
@@ -193,6 +207,16 @@ var amqpRows = []row{
 		}},
 	{"QueueDeclare (dead-letter queue)", toCreateBare + "; write topic @-dead", connected(declare("@-dead", "")), steps{
 		connected(declare("@", "x-dead-letter-exchange= x-dead-letter-routing-key=@-dead"), spread, addJob, get(basicReject)), ready("@-dead", 1),
+	}},
+	{"QueueDeclare (stream)", "create topic @", nil, steps{amqpStream, partitions("@", 1, 3)}},
+	{"BasicConsume (stream)", "read topic @", all(amqpStream, connected(amqpPublish("", "@"))), steps{amqpStream, connected(readStream)}},
+	{"BasicConsume (topic as a stream)", "read topic @", all(bareQueue("@?group=@-g"), publish), steps{
+		connected(readStream), amqpStream, ready("@?group=@-g", 1),
+	}},
+	{"BasicPublish (stream)", toPublish, amqpStream, steps{connected(amqpPublish("", "@")), asAdmin(connected(readStream))}},
+	{"QueueDelete (stream)", "delete topic @", amqpStream, steps{connected(deleteQueue), topicGone("@")}},
+	{"BasicPublish (delayed consistent-hash exchange)", "write topic @-x", connected(declare("@", ""), delayedHashExchange), steps{
+		connected(publishDelayed), asAdmin(connected(consumeOne)),
 	}},
 	{"QueuePurge", toPurge, all(amqpQueue, addJob), steps{connected(purgeQueue), ready("@", 0)}},
 	{"QueueDelete", toDestroyBare, boundQueue, steps{connected(deleteQueue), topicGone("@")}},

@@ -24,7 +24,8 @@ const failedPasswordDelay = 100 * time.Millisecond
 func (g *gate) Password(ctx context.Context, from queue.Caller, user, password string) (principal.Principal, error) {
 	const mechanism = "Basic"
 	s, client := g.srv, gatewayClient{g.srv, from}
-	if !slices.ContainsFunc(s.listenerRules, (*listener).takesPasswords) {
+	givesNoRight := from.LoginOptional && s.cfg.Authorizer == nil
+	if !givesNoRight && !slices.ContainsFunc(s.listenerRules, (*listener).takesPasswords) {
 		return client.refuseLogin(mechanism, "", errors.New("none of the broker's listeners takes passwords; add one with SASL_PLAINTEXT or SASL_SSL"))
 	}
 	if err := s.checkPassword(ctx, guesses.Attempt{From: from.Address.Addr(), User: user, Password: password}); err != nil {

@@ -6,10 +6,13 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -142,7 +145,20 @@ func (c *CreateQueue) validate(i *Image) error {
 	if i.NumQueues() >= maxQueues {
 		return protocol.Errorf(kerr.PolicyViolation, "the cluster has %d queues, which is the limit; delete some that are not used", i.NumQueues())
 	}
-	return invalidConfig(configs.ValidateGroup(c.Queue.Configs))
+	return i.groupConfigsError(c.Queue.Configs)
+}
+
+// highDeliveryLimitsLevel begins delivery limits above 1000. Older nodes would use the default of 5 in their place.
+const highDeliveryLimitsLevel = 9
+
+// groupConfigsError says why a group or a queue cannot have these configs, or nil.
+func (i *Image) groupConfigsError(all map[string]string) error {
+	limit, _ := strconv.Atoi(strings.TrimSpace(all[setting.Deliveries])) // ValidateGroup refuses what is no number
+	if limit > 1000 && i.FeatureLevel() < highDeliveryLimitsLevel {
+		return protocol.Errorf(kerr.InvalidConfig, "a delivery limit above 1000 needs feature level %d, and the cluster has %d; it works once every node runs this release",
+			highDeliveryLimitsLevel, i.FeatureLevel())
+	}
+	return invalidConfig(configs.ValidateGroup(all))
 }
 
 func (c *CreateQueue) apply(i *Image) Result {
@@ -174,7 +190,7 @@ func (c *ChangeQueue) validate(i *Image) error {
 	if err := opsError(c.Ops, groupOps); err != nil || len(c.Ops) == 0 {
 		return err
 	}
-	return invalidConfig(configs.ValidateGroup(alter(i.QueueByID(c.ID).Configs, false, c.Ops)))
+	return i.groupConfigsError(alter(i.QueueByID(c.ID).Configs, false, c.Ops))
 }
 
 func (c *ChangeQueue) apply(i *Image) Result {

@@ -28,6 +28,10 @@ var gatewayDefinitions = slices.Concat(
 	[]Definition{
 		{Name: "amqp.listener", Type: String, Default: "off", Valid: hostPortOrOff, Group: groupGateways, Own: true,
 			Doc: "Where clients of AMQP 0-9-1 connect. serve --amqp sets it to 127.0.0.1:5672. See [amqp.md](amqp.md)."},
+		{Name: "amqp.consumer.timeout.ms", Type: Long, Unit: Milliseconds, Default: "1800000", Valid: between(1000, maxTTLMillis), Group: groupGateways, Own: true,
+			Doc: "How long a client of AMQP may keep a message without acknowledging it. Then its channel is closed. The argument x-consumer-timeout and the policy key consumer-timeout override it. RabbitMQ calls it consumer_timeout."},
+		{Name: "amqp.message.max.bytes", Type: Int, Unit: Bytes, Default: "16777216", Valid: between(1024, 512<<20), Group: groupGateways, Own: true,
+			Doc: "How large the body of a message of AMQP may be. gateways.max.bytes must be at least twice as large. RabbitMQ calls it max_message_size."},
 	},
 	portDefinitions("amqp"),
 )
@@ -72,6 +76,14 @@ type GatewaySettings struct {
 	SQSWaitsMillis  *int32 // nil: it depends on whether this is a development node
 	SNSAllowedHosts []string
 	MaxBytes        int64 // 0: the default
+
+	AMQPLimits AMQPLimits
+}
+
+// AMQPLimits limits what clients of AMQP may do.
+type AMQPLimits struct {
+	ConsumerTimeoutMillis int64
+	MessageBytes          int32
 }
 
 // GatewayPort is the listener of one gateway.
@@ -101,6 +113,9 @@ func (v values) gatewaySettings() GatewaySettings {
 	}
 	return GatewaySettings{
 		SQSHosts: get[[]string](v, "sqs.hosts"), SQSHomeRegion: get[string](v, "sqs.home.region"), SQSWaitsMillis: waits,
+
+		AMQPLimits: AMQPLimits{get[int64](v, "amqp.consumer.timeout.ms"), get[int32](v, "amqp.message.max.bytes")},
+
 		SQS: port("sqs"), AMQP: port("amqp"), MaxBytes: get[int64](v, "gateways.max.bytes"),
 		SQSPublicURL: get[string](v, "sqs.public.url"), SNSAllowedHosts: get[[]string](v, "sns.http.allowed.hosts"),
 	}

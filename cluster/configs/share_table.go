@@ -10,6 +10,7 @@ const (
 	maxAcquiredCount = 120_000
 	maxBackoffMillis = 7 * day
 	maxTTLMillis     = 3653 * day
+	maxDeliveries    = 32767 // Kafka's protocol counts them in 16 bits
 )
 
 // shareDefinitions are the configs of a node that govern share groups. Those of groups
@@ -31,11 +32,11 @@ var shareDefinitions = []Definition{
 		Doc: "The shortest lock duration that a group may set for itself. A shorter duration is raised to this value."},
 	{Name: "group.share.max.record.lock.duration.ms", Type: Int, Unit: Milliseconds, Default: "43200000", Valid: between(1000, maxLockMillis), Group: groupShare,
 		Doc: "The longest lock duration that a group may set for itself. A longer duration is reduced to this value."},
-	{Name: "group.share.delivery.count.limit", Type: Int, Default: "5", Valid: between(1, 1000), Group: groupShare,
+	{Name: "group.share.delivery.count.limit", Type: Int, Default: "5", Valid: between(1, maxDeliveries), Group: groupShare,
 		Doc: "How often a record is delivered, if every delivery fails, before the group gives it up."},
 	{Name: "group.share.min.delivery.count.limit", Type: Int, Default: "1", Valid: between(1, 1000), Group: groupShare,
 		Doc: "The lowest limit of deliveries that a group may set for itself. A lower limit is raised to this value."},
-	{Name: "group.share.max.delivery.count.limit", Type: Int, Default: "1000", Valid: between(1, 1000), Group: groupShare,
+	{Name: "group.share.max.delivery.count.limit", Type: Int, Default: "32767", Valid: between(1, maxDeliveries), Group: groupShare,
 		Doc: "The highest limit of deliveries that a group may set for itself. A higher limit is reduced to this value. A value below 1000 also applies to groups without a limit."},
 	{Name: "group.share.partition.max.record.locks", Type: Int, Default: "2000", Valid: between(1, maxAcquiredCount), Group: groupShare,
 		Doc: "How many records of one partition a share group may work on at a time."},
@@ -66,7 +67,7 @@ var shareGroupDefinitions = []Definition{
 	{Name: setting.Visibility, Type: Int, Unit: Milliseconds, Default: "30000", Valid: between(1000, maxLockMillis), Group: groupShare,
 		Synonyms: []string{"group.share.record.lock.duration.ms"},
 		Doc:      "How long a member has for a record that was delivered to it (the visibility timeout). After that the record is delivered again."},
-	{Name: setting.Deliveries, Type: Int, Default: "5", Valid: orNone(between(1, 1000), "no limit"), Group: groupShare,
+	{Name: setting.Deliveries, Type: Int, Default: "5", Valid: orNone(between(1, maxDeliveries), "no limit"), Group: groupShare,
 		Synonyms: []string{"group.share.delivery.count.limit"},
 		Doc:      "How often a record is delivered, if every delivery fails, before the group gives it up."},
 	{Name: setting.MaxLocks, Type: Int, Default: "2000", Valid: between(1, maxAcquiredCount), Group: groupShare,

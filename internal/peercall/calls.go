@@ -29,6 +29,7 @@ const (
 	QueueUse            Call = 152 // the node's AMQP consumers of some queues
 	PublishNumbered     Call = 180 // PublishInMemory that may be repeated
 	ReadersBehind       Call = 181 // whether the publishers of such queues must wait
+	Connections         Call = 185 // list the node's connections of AMQP, or close one
 	Figures             Call = 160 // the node's last hour, or the advice for its groups
 	ConsoleTasks        Call = 161 // the long actions of a user in the node's console
 )
@@ -134,6 +135,7 @@ var names = [256]string{
 	QueueUse:            "queue use",
 	PublishNumbered:     "publish numbered",
 	ReadersBehind:       "readers behind",
+	Connections:         "connections",
 	Figures:             "figures",
 	ConsoleTasks:        "console tasks",
 	SyncGroup:           "sync group",

@@ -20,6 +20,8 @@ type Caller struct {
 	Listener  string         // such as HTTP: its name in the audit log, and the client id for quotas
 	ClientID  string         // of a client of Kafka's protocol: it counts for quotas in place of Listener
 	Agent     string         // its User-Agent, which names it in the list of workers
+	// LoginOptional says that its port would also serve it without a login.
+	LoginOptional bool
 
 	// What the login rests on. The caller loses all rights when that is deleted.
 	PasswordIndex uint64 // the metadata's index when a user of the cluster gave its password
@@ -57,7 +59,7 @@ const (
 	OpBegin // set where a group begins
 	OpPurge // as Kafka's clients do it; gateways also need OpDiscard
 
-	// These are only asked to hide buttons.
+	// These are for what concerns the whole cluster.
 	OpAlterCluster
 	OpConfigureCluster
 )
@@ -66,7 +68,8 @@ const (
 // it with what Kafka's requests use.
 type Gate interface {
 	// Password, Token and Certificate return who has logged in. Each accepts only what one of Kafka's
-	// listeners accepts, so that a gateway lets nobody in who could not get in before. The error is
+	// listeners accepts, so that a gateway lets nobody in who could not get in before. The exception is a password
+	// that gives no further right, because the login is optional and there are no ACLs. The error is
 	// SASL_AUTHENTICATION_FAILED, or THROTTLING_QUOTA_EXCEEDED after too many wrong passwords.
 	Password(ctx context.Context, from Caller, user, password string) (principal.Principal, error)
 	Token(from Caller, token string) (principal.Principal, error)

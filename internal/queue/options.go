@@ -17,8 +17,8 @@ import (
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
-// highestDeliveryLimit is the default of group.share.max.delivery.count.limit.
-const highestDeliveryLimit = 1000
+// Below lowDeliveryLimit, group.share.max.delivery.count.limit also applies to groups without a limit.
+const lowDeliveryLimit = 1000
 
 // groupConfigs has the configs that were worked out under the node's present settings. Gateways ask
 // for them with each call.
@@ -94,7 +94,7 @@ func (s *Service) effectiveConfig(id string, own map[string]string) configs.Grou
 	switch limit := &c.Share.DeliveryCountLimit; {
 	case *limit > 0:
 		*limit = min(max(*limit, set.MinDeliveries), set.MaxDeliveries)
-	case set.MaxDeliveries < highestDeliveryLimit: // the operator has lowered it
+	case set.MaxDeliveries < lowDeliveryLimit: // the operator has lowered it
 		*limit = set.MaxDeliveries
 	}
 	return c

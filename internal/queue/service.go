@@ -113,7 +113,7 @@ func New(cfg Config) *Service {
 	s.peers.Handle(s.answerAdvice, peercall.Advice)
 	s.peers.Handle(s.answerWorkers, peercall.Workers)
 	s.peers.Handle(s.answerFigures, peercall.Figures)
-	s.peers.Handle(s.answerGateway, peercall.PublishInMemory, peercall.PublishNumbered, peercall.ReadersBehind, peercall.QueueUse)
+	s.peers.Handle(s.answerGateway, peercall.PublishInMemory, peercall.PublishNumbered, peercall.ReadersBehind, peercall.QueueUse, peercall.Connections)
 	s.peers.Handle(s.answerConsole, peercall.ConsoleTasks)
 	s.peers.Handle(s.keeper.answerSyncPending, peercall.SyncPending)
 	peercall.SyncGroup.Handle(s.peers, waiting(s, s.answerSyncGroup))

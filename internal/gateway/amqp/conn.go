@@ -27,6 +27,7 @@ type conn struct {
 	caller                  queueapi.Caller
 	user, virtualHost       string
 	name                    string // that the client has given it
+	hasToken                bool   // it has logged in with one
 	frameMax, channelMax    int
 	tellCancel, tellBlocked bool // the client's capabilities
 

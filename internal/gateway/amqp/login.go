@@ -51,6 +51,7 @@ func (c *conn) login() error {
 	if err := c.greet(); err != nil {
 		return err
 	}
+	c.caller.LoginOptional = c.g.port.Anonymous != gateway.Nobody
 	mechanisms := "PLAIN AMQPLAIN"
 	if len(c.certificates()) > 0 {
 		mechanisms += " EXTERNAL"
@@ -219,6 +220,7 @@ func (c *conn) checkSecret(user, secret string) (_ queueapi.Caller, name string,
 	case isGuest && c.g.port.Anonymous != gateway.Nobody:
 		return c.caller, guest, nil
 	case strings.HasPrefix(secret, "eyJ") && strings.Count(secret, ".") == 2:
+		c.hasToken = true
 		caller, err := c.g.queues.LoginToken(c.caller, secret)
 		return caller, caller.Principal.Name, err
 	}
@@ -247,13 +249,16 @@ func (c *conn) tuneOk() error {
 	return nil
 }
 
+// updateSecret takes a fresh token. As in RabbitMQ, it has no effect on other logins, which do not expire.
 func (c *conn) updateSecret(a *frame.Args) error {
 	secret, _ := a.Long(), a.Short()
 	if err := a.End(); err != nil {
 		return malformed(err)
 	}
-	if caller, _, err := c.checkSecret(c.user, string(secret)); err != nil || caller.Principal != c.caller.Principal {
-		return errorf(NotAllowed, "New secret was refused by one of the backends")
+	if c.hasToken {
+		if caller, err := c.g.queues.LoginToken(c.caller, string(secret)); err != nil || caller.Principal != c.caller.Principal {
+			return errorf(NotAllowed, "New secret was refused by one of the backends")
+		}
 	}
 	c.send(c.begin(0, frame.ConnectionUpdateSecretOk))
 	return nil

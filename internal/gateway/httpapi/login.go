@@ -20,6 +20,7 @@ func Login(r *http.Request, queues *queueapi.Service, anonymous gateway.Anonymou
 	}
 	address, _ := netip.ParseAddrPort(r.RemoteAddr) // no ACL for an address fits an invalid one
 	from := queueapi.Caller{Principal: principal.Anonymous, Address: address, Listener: listenerName, Agent: r.UserAgent()}
+	from.LoginOptional = anonymous != gateway.Nobody && !gateway.MayBeRebound(r, anonymous)
 	switch {
 	case r.Header.Get("Authorization") != "" || gateway.HasCertificate(r):
 		return gateway.Login(r, queues, from)

@@ -32,6 +32,8 @@ type Declaration struct {
 	Empty bool
 	// Of is the only queue that queuewire.OnlyChange may change, if it is set.
 	Of Entry
+	// TargetAllowed says that somebody else, who had the rights for it, has chosen the route of the dead letters.
+	TargetAllowed bool
 
 	// Definitions are applied in the same step, unless the mode leaves the queue as it is. They get the queue as a
 	// further owner. Needs are the rights for them. If a version is not as expected, the error is [Outdated].

@@ -67,6 +67,8 @@ func (m *making) checkTarget(ctx context.Context, name, kind, prefix string) err
 	switch {
 	case kind == setting.ToRouter && !m.s.queues.DeadLetters.HasRouter():
 		return refusal(kerr.InvalidConfig, "", "%s cannot be router, because no gateway of this node has one; choose queue or topic", setting.DeadLettersTo)
+	case kind == setting.ToRouter && m.d.TargetAllowed:
+		return nil
 	case kind == setting.ToQueue && name == m.d.Topic:
 		return errorf(Invalid, "queue %s cannot have its own dead letters: the workers would get them again; choose another queue", name)
 	case kind == setting.ToTopic && name == m.d.Topic:

@@ -97,6 +97,9 @@ const (
 	OpConfigure = queue.OpConfigure
 	OpDelete    = queue.OpDelete
 	OpRead      = queue.OpRead // the source of a route
+
+	OpDescribeCluster = queue.OpDescribeCluster
+	OpAlterCluster    = queue.OpAlterCluster
 )
 
 // Need is an operation on a queue. An exchange or a topic of SNS has the ACLs of the queue that its

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 type imported struct {
 	DryRun  bool                  `json:"dry_run"`
 	Created int                   `json:"created"`
+	Changed int                   `json:"changed"`
 	Exists  int                   `json:"exists"`
 	Failed  int                   `json:"failed"`
 	Skipped int                   `json:"skipped"`
@@ -26,25 +28,27 @@ type imported struct {
 
 func (i *imported) add(e admin.ImportedEntry) {
 	i.Entries = append(i.Entries, e)
-	*map[string]*int{admin.ImportCreated: &i.Created, admin.ImportExists: &i.Exists, admin.ImportFailed: &i.Failed, admin.ImportSkipped: &i.Skipped}[e.Result]++
+	*map[string]*int{
+		admin.ImportCreated: &i.Created, admin.ImportChanged: &i.Changed, admin.ImportExists: &i.Exists, admin.ImportFailed: &i.Failed, admin.ImportSkipped: &i.Skipped,
+	}[e.Result]++
 }
 
 func newAMQPImport(a *app) *cobra.Command {
 	result := imported{Entries: []admin.ImportedEntry{}}
 	cmd := &cobra.Command{
 		Use:   "import FILE",
-		Short: "Declare the queues, exchanges and bindings that RabbitMQ has exported",
+		Short: "Declare the queues, exchanges, bindings and policies that RabbitMQ has exported",
 		Long: `Reads the definitions that RabbitMQ exports as JSON, and declares their virtual
 hosts, exchanges, queues and bindings. FILE - is standard input. Messages are not
 in the file: let consumers empty the old queues, or move them with a shovel.
 
-Policies become the arguments that they stand for, such as x-max-length. Programs
-go on declaring their queues without those. Everything else, such as users,
-permissions, shovels and streams, is listed as skipped, with what to do about it.
+Policies are stored, and also apply to the queues that programs declare later.
+Users are created if the file has their passwords in clear. Everything else, such
+as permissions and shovels, is listed as skipped, with what to do about it.
 
-Nothing that exists is changed or deleted, so you can run it again. An entry fails
-if it exists with other settings, or if you lack a right. The other entries are
-still declared, and the exit status is 1.`,
+A policy replaces the one with its name. No queue, exchange or user is replaced or
+deleted, so you can run it again. An entry fails if it exists with other settings,
+or if you lack a right. The others are still declared, and the exit status is 1.`,
 		Example: `  rabbitmqctl export_definitions definitions.json   # on the old broker
   fanfold amqp import definitions.json --dry-run
   fanfold amqp import definitions.json --api https://node1:9094 --user admin
@@ -109,22 +113,21 @@ func (a *app) readDefinitions(ctx context.Context, file, virtualHost string) (pl
 
 // writeImported puts what needs attention at the end.
 func (a *app) writeImported(i *imported) error {
-	created := "created"
+	created, changed := "created", "changed"
 	if i.DryRun {
-		created = "would create"
+		created, changed = "would create", "would change"
 	}
+	words := map[string]string{admin.ImportCreated: created, admin.ImportChanged: changed}
 	t := a.newTable(table.Left("RESULT"), table.Left("KIND"), table.Left("VHOST"), table.Left("NAME"), table.Left("DETAIL"))
-	for _, result := range []string{admin.ImportExists, admin.ImportCreated, admin.ImportSkipped, admin.ImportFailed} {
+	for _, result := range []string{admin.ImportExists, admin.ImportCreated, admin.ImportChanged, admin.ImportSkipped, admin.ImportFailed} {
 		for _, e := range i.Entries {
-			if e.Result == result && result == admin.ImportCreated {
-				t.Row(created, e.Kind, e.VirtualHost, e.Name, "")
-			} else if e.Result == result {
-				t.Row(result, e.Kind, e.VirtualHost, e.Name, e.Detail)
+			if e.Result == result {
+				t.Row(cmp.Or(words[result], result), e.Kind, e.VirtualHost, e.Name, e.Detail)
 			}
 		}
 	}
 	if err := t.Write(a.stdout); err != nil {
 		return err
 	}
-	return a.say("\n%s: %d, exists: %d, skipped: %d, failed: %d", created, i.Created, i.Exists, i.Skipped, i.Failed)
+	return a.say("\n%s: %d, exists: %d, skipped: %d, failed: %d, %s: %d", created, i.Created, i.Exists, i.Skipped, i.Failed, changed, i.Changed)
 }

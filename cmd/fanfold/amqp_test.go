@@ -34,8 +34,8 @@ func TestAMQPImport(t *testing.T) {
 		return append(append([]string{"amqp"}, args...), "--api", "http://"+web)
 	}
 
-	want(t, succeed(t, "", verb("import", exportedDefinitions, "--dry-run")...), "would create: 15, exists: 1,", "fanfold user create NAME", "it is a stream")
-	for _, counts := range [][2]int{{15, 1}, {0, 16}} {
+	want(t, succeed(t, "", verb("import", exportedDefinitions, "--dry-run")...), "would create: 24, exists: 1,", "fanfold user create NAME", "no shovels")
+	for _, counts := range [][2]int{{24, 1}, {0, 25}} {
 		if got := decode[imported](t, succeed(t, "", verb("import", exportedDefinitions, "-o", "json")...)); [2]int{got.Created, got.Exists} != counts || got.Skipped == 0 {
 			t.Errorf("got %+v", got)
 		}

@@ -20,7 +20,8 @@ type AMQP struct {
 	base      string // up to and with /api
 	security  Security
 	timeout   time.Duration // of each call
-	transport *http.Transport
+	transport http.RoundTripper
+	exposed   bool // others can read the calls
 }
 
 // RefusedError says that the broker has understood a call, and does not do it.
@@ -41,11 +42,13 @@ func ConnectAMQP(ctx context.Context, address string, s Security, timeout time.D
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || u.RawQuery != "" {
 		return nil, &OptionsError{errors.New("--api is a URL such as http://localhost:9094, without a user or a password")}
 	}
-	if ip, _ := netip.ParseAddr(u.Hostname()); u.Scheme == "http" && (s.User != "" || s.Tokens != nil) && !ip.IsLoopback() && u.Hostname() != "localhost" {
+	ip, _ := netip.ParseAddr(u.Hostname()) // a name is no loopback address
+	exposed := u.Scheme == "http" && !ip.IsLoopback() && u.Hostname() != "localhost"
+	if exposed && (s.User != "" || s.Tokens != nil) {
 		return nil, &OptionsError{fmt.Errorf("%s would get the login without encryption; use https, or run this on the node with --api http://localhost:%s", address, cmp.Or(u.Port(), "9094"))}
 	}
 	base := strings.TrimSuffix(strings.TrimRight(u.String(), "/"), "/api") + "/api"
-	c := &AMQP{base: base, security: s, timeout: timeout, transport: &http.Transport{TLSClientConfig: s.TLS}}
+	c := &AMQP{base: base, security: s, timeout: timeout, exposed: exposed, transport: &http.Transport{TLSClientConfig: s.TLS}}
 	// RabbitMQ has the same calls, and would do what a dry run only asks about.
 	var overview struct {
 		Product string `json:"product_name"`
@@ -60,8 +63,13 @@ func ConnectAMQP(ctx context.Context, address string, s Security, timeout time.D
 	return c, nil
 }
 
+// AMQPOver returns a client whose calls a node serves in its own process.
+func AMQPOver(transport http.RoundTripper, timeout time.Duration) *AMQP {
+	return &AMQP{base: "/api", timeout: timeout, transport: transport}
+}
+
 // Close closes the connections.
-func (c *AMQP) Close() { c.transport.CloseIdleConnections() }
+func (c *AMQP) Close() { (&http.Client{Transport: c.transport}).CloseIdleConnections() }
 
 // call sends and receives JSON. created is false if a declaration has found the same thing.
 func (c *AMQP) call(ctx context.Context, method, path string, body, into any) (created bool, err error) {

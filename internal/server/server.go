@@ -147,7 +147,9 @@ func (s *Server) serve(cfg *Config) {
 	}
 	if s.Web != nil {
 		s.Web.SetAPI(httpapi.New(s.Queues, s.Admin, s.webAnonymous(cfg, cfg.AnonymousAPI)))
-		s.Web.SetManagement(management.New(s.Exchanges, s.Queues, s.webAnonymous(cfg, cfg.AnonymousAPI)))
+		s.Web.SetManagement(management.New(s.Exchanges, s.Queues, management.Config{
+			Node: s.Node, Admin: s.Admin, Anonymous: s.webAnonymous(cfg, cfg.AnonymousAPI), HasACLs: cfg.Broker.Authorizer != nil, Log: s.log,
+		}))
 		s.serveConsole(cfg)
 		s.Web.SetBroker(s.Broker.ForWeb())
 		set, _ := configs.EffectiveBroker(s.Node.Configs()) // an invalid value counts as the default

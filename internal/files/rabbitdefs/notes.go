@@ -58,7 +58,6 @@ func (r *reader) noteTheRest() {
 			return nil
 		})
 	}
-	noteEach("users", "user", "the file has only a hash of the password; create the user with: fanfold user create NAME")
 	noteEach("permissions", "permission", "Fanfold's ACLs name queues and prefixes, not patterns; grant them with: fanfold acl --help")
 	noteEach("topic_permissions", "topic permission", "Fanfold's ACLs do not look at routing keys; use one exchange for each set of rights")
 	noteEach("global_parameters", "global parameter", "it is for RabbitMQ or a plugin; see whether your programs depend on it")

@@ -1,159 +1,171 @@
 package rabbitdefs
 
 import (
-	"encoding/json"
 	"fmt"
-	"regexp"
+	"maps"
 	"slices"
+	"strconv"
 	"strings"
 )
 
-// policy gives settings to the queues or exchanges whose names match.
-type policy struct {
+// Policy gives settings to the queues or exchanges whose names match.
+type Policy struct {
 	VirtualHost string    `json:"vhost"`
 	Name        string    `json:"name"`
 	Pattern     string    `json:"pattern"`
 	ApplyTo     string    `json:"apply-to"`
 	Priority    int64     `json:"priority"`
 	Definition  Arguments `json:"definition"`
+	// Operator says that it is an operator policy. That sets upper limits, and applies beside an ordinary one.
+	Operator bool `json:"-"`
 
-	kind    string         // policy or operator policy
-	pattern *regexp.Regexp // nil: Go cannot read it
-	used    int            // by so many queues and exchanges
+	pattern pattern // set by Compile
 }
 
-// policies has both kinds. One of each kind applies to an object.
-type policies struct{ users, operators []*policy }
+// MaxPolicies is how many policies a virtual host has, and how many of each kind a file has.
+const MaxPolicies = 1000
 
-// The keys of policies that are arguments too. Of limits the lowest counts, whoever has set it.
+// Exchange is the type of all exchanges, where a type of queue could stand.
+const Exchange = "exchange"
+
 var (
-	limitKeys = []string{"message-ttl", "expires", "max-length", "max-length-bytes", "delivery-limit"}
-	queueKeys = append([]string{"dead-letter-exchange", "dead-letter-routing-key", "overflow", "consumer-timeout"}, limitKeys...)
+	// limitKeys are those of which the lowest value counts, whoever has set it.
+	limitKeys = []string{"message-ttl", "expires", "max-length", "max-length-bytes", "delivery-limit", "max-age"}
+	queueKeys = []string{"message-ttl", "expires", "max-length", "max-length-bytes", "dead-letter-exchange", "dead-letter-routing-key", "overflow", "consumer-timeout"}
 )
 
-const exchangeKey = "alternate-exchange"
+// types has the values of apply-to that reach each type, and the keys that have an effect on it.
+var types = map[string]struct{ applyTo, keys []string }{
+	Exchange:  {[]string{"all", "exchanges"}, []string{"alternate-exchange"}},
+	"classic": {[]string{"all", "queues", "classic_queues"}, queueKeys},
+	"quorum":  {[]string{"all", "queues", "quorum_queues"}, append([]string{"delivery-limit"}, queueKeys...)},
+	"stream":  {[]string{"all", "queues", "streams"}, []string{"max-age", "max-length-bytes", "stream-max-segment-size-bytes"}},
+}
 
 // needlessKeys begin the keys that say how RabbitMQ stores and replicates. Fanfold replicates every queue.
 var needlessKeys = []string{
 	"ha-", "queue-mode", "queue-version", "queue-master-locator", "queue-leader-locator", "max-in-memory-", "target-group-size", "dead-letter-strategy",
+	"initial-cluster-size", "stream-filter-size-bytes",
 }
 
-// maxPatternBytes bounds the time that matching takes.
-const maxPatternBytes = 4096
-
-func (r *reader) readPolicies() *policies {
-	var all policies
-	add := func(to *[]*policy, kind string, p policy) error {
-		if len(*to) == maxPolicies {
-			return fmt.Errorf("a file has at most %d", maxPolicies)
-		}
-		if p.kind = kind; len(p.Pattern) <= maxPatternBytes {
-			p.pattern, _ = regexp.Compile(p.Pattern) // notePolicies reports it
-		}
-		*to = append(*to, &p)
-		return r.place(&p.VirtualHost, p.Name)
-	}
-	each(r, "policies", policy{ApplyTo: "all"}, func(p policy) error { return add(&all.users, "policy", p) })
-	type parameter struct {
-		VirtualHost     string `json:"vhost"`
-		Component, Name string
-		Value           json.RawMessage // may have passwords
-	}
-	each(r, "parameters", parameter{}, func(one parameter) error {
-		if one.Component != "operator_policy" {
-			r.noteParameter(one.Component, one.VirtualHost, one.Name)
-			return nil
-		}
-		p := policy{VirtualHost: one.VirtualHost, Name: one.Name, ApplyTo: "all"}
-		in := json.NewDecoder(strings.NewReader(string(one.Value)))
-		if in.UseNumber(); in.Decode(&p) != nil {
-			return fmt.Errorf("the value of %q is no policy", one.Name)
-		}
-		return add(&all.operators, "operator policy", p)
-	})
-	return &all
+func isNeedless(key string) bool {
+	return slices.ContainsFunc(needlessKeys, func(start string) bool { return strings.HasPrefix(key, start) })
 }
 
-// choose returns the definition of the matching policy with the highest priority.
-func choose(among []*policy, o *Object, kind string) Arguments {
-	var best *policy
+// Kind returns "policy" or "operator policy".
+func (p *Policy) Kind() string {
+	if p.Operator {
+		return "operator policy"
+	}
+	return "policy"
+}
+
+// Compile prepares a policy for matching, or says what is wrong with it. It does not check the values of the definition.
+func (p *Policy) Compile() (err error) {
+	if p.pattern, err = compilePattern(p.Pattern); err != nil {
+		return err
+	}
+	if unknown := p.unknownKeys(); unknown != nil {
+		return fmt.Errorf("there is nothing for %.200s in Fanfold's %s; leave that out", strings.Join(unknown, ", "), p.Kind())
+	}
+	if len(p.Types()) == 0 {
+		return fmt.Errorf("apply-to is all, exchanges, queues, classic_queues, quorum_queues or streams, and not %.40q", p.ApplyTo)
+	}
+	return nil
+}
+
+// Types returns the types of queues that the policy applies to, with [Exchange].
+func (p *Policy) Types() []string {
+	return slices.DeleteFunc(sortedKeys(types), func(kind string) bool { return !slices.Contains(types[kind].applyTo, p.ApplyTo) })
+}
+
+func (p *Policy) unknownKeys() (unknown []string) {
+	for _, key := range sortedKeys(p.Definition) {
+		known := isNeedless(key) || slices.Contains(limitKeys, key)
+		for _, t := range types {
+			known = known || !p.Operator && slices.Contains(t.keys, key)
+		}
+		if !known {
+			unknown = append(unknown, key)
+		}
+	}
+	return unknown
+}
+
+// Matches reports whether the policy can apply to a queue of some type, or to an [Exchange].
+func (p *Policy) Matches(kind, name string) bool {
+	return slices.Contains(types[kind].applyTo, p.ApplyTo) && p.pattern.matches(name)
+}
+
+// Choice is the policies that apply to a queue or an exchange. Each may be nil.
+type Choice struct{ Policy, Operator *Policy }
+
+// Choose returns the matching policy of each kind with the highest priority. Among equals the first name wins.
+func Choose(among []*Policy, kind, virtualHost, name string) (c Choice) {
 	for _, p := range among {
-		applies := p.ApplyTo == "all" || p.ApplyTo == kind || p.ApplyTo == "queues" && kind != "exchanges"
-		if applies && p.VirtualHost == o.VirtualHost && (best == nil || p.Priority > best.Priority) && p.pattern != nil && p.pattern.MatchString(o.Name) {
-			best = p
+		best := &c.Policy
+		if p.Operator {
+			best = &c.Operator
+		}
+		wins := *best == nil || p.Priority > (*best).Priority || p.Priority == (*best).Priority && p.Name < (*best).Name
+		if wins && p.VirtualHost == virtualHost && p.Matches(kind, name) {
+			*best = p
 		}
 	}
-	if best == nil {
-		return nil
-	}
-	best.used++
-	return best.Definition
+	return c
 }
 
-// apply sets o.Policy. kind is exchanges, classic_queues or quorum_queues.
-func (p *policies) apply(o *Object, kind string) {
-	keys, prefix := queueKeys, "x-"
-	if kind == "exchanges" {
-		keys, prefix = []string{exchangeKey}, ""
+// Definition returns what both policies say together.
+func (c Choice) Definition() Arguments {
+	both := Arguments{}
+	if c.Policy != nil {
+		maps.Copy(both, c.Policy.Definition)
 	}
-	o.Policy = Arguments{}
-	for _, definition := range []Arguments{choose(p.operators, o, kind), choose(p.users, o, kind)} {
-		for _, key := range keys {
-			if kind == "classic_queues" && key == "delivery-limit" { // RabbitMQ ignores it there
-				continue
+	if c.Operator != nil {
+		for key, value := range c.Operator.Definition {
+			if overrides(key, value, both[key]) {
+				both[key] = value
 			}
-			name := prefix + key
-			before := o.Policy[name]
-			if before == nil {
-				before = o.Arguments[name]
-			}
-			if value := definition[key]; value != nil && (before == nil || slices.Contains(limitKeys, key) && isLower(value, before)) {
-				o.Policy[name] = value
-			}
+		}
+	}
+	return both
+}
+
+// Arguments returns the arguments that the policies add to the declared ones, or put in their place.
+func (c Choice) Arguments(kind string, declared Arguments) Arguments {
+	prefix := "x-"
+	if kind == Exchange {
+		prefix = ""
+	}
+	added := Arguments{}
+	for key, value := range c.Definition() {
+		if slices.Contains(types[kind].keys, key) && overrides(key, value, declared[prefix+key]) {
+			added[prefix+key] = value
 		}
 	}
 	// In RabbitMQ a key without an exchange has no effect. As an argument it would be refused.
-	if o.Policy["x-dead-letter-exchange"] == nil && o.Arguments["x-dead-letter-exchange"] == nil {
-		delete(o.Policy, "x-dead-letter-routing-key")
+	if added["x-dead-letter-exchange"] == nil && declared["x-dead-letter-exchange"] == nil {
+		delete(added, "x-dead-letter-routing-key")
 	}
+	return added
 }
 
-// isLower compares limits. A negative one means none.
-func isLower(limit, than any) bool {
-	number := func(v any) float64 {
-		n, _ := v.(json.Number)
-		f, _ := n.Float64() // the broker refuses what is no number
-		return f
+// overrides reports whether a value takes the place of another one, which may be nil. A negative limit means none.
+func overrides(key string, value, other any) bool {
+	if other == nil || !slices.Contains(limitKeys, key) {
+		return other == nil
 	}
-	a, b := number(limit), number(than)
+	a, b := amount(value), amount(other)
 	return a >= 0 && (a < b || b < 0)
 }
 
-func (r *reader) notePolicies(all *policies) {
-	for _, p := range slices.Concat(all.users, all.operators) {
-		if p.pattern == nil {
-			r.note(p.kind, p.VirtualHost, p.Name, "its pattern is not in Go's syntax, which has no (?!…) or (?=…); rewrite it in the file before you import")
-			continue
-		}
-		var without, needless []string
-		for _, key := range sortedKeys(p.Definition) {
-			switch {
-			case key == exchangeKey || slices.Contains(queueKeys, key):
-			case slices.ContainsFunc(needlessKeys, func(start string) bool { return strings.HasPrefix(key, start) }):
-				needless = append(needless, key)
-			default:
-				without = append(without, key)
-			}
-		}
-		if len(without) > 0 {
-			r.note(p.kind, p.VirtualHost, p.Name, "Fanfold has nothing for "+strings.Join(without, ", ")+"; see whether your programs depend on that")
-		}
-		if len(needless) > 0 {
-			r.note(p.kind, p.VirtualHost, p.Name, strings.Join(needless, ", ")+": not needed, because Fanfold stores and replicates every queue in one way")
-		}
-		if len(without)+len(needless) < len(p.Definition) {
-			r.note(p.kind, p.VirtualHost, p.Name, fmt.Sprintf(
-				"it is applied to what matches in this file (%d), and not to what programs declare later; give those the arguments", p.used))
-		}
-	}
+// ageUnits has the seconds of the units of max-age.
+var ageUnits = map[string]float64{"": 1, "s": 1, "m": 60, "h": 3600, "D": 86400, "M": 30 * 86400, "Y": 365 * 86400}
+
+// amount returns a limit as a number, whatever its type is.
+func amount(limit any) float64 {
+	text := fmt.Sprint(limit)
+	digits := strings.TrimRight(text, "smhDMY")
+	n, _ := strconv.ParseFloat(digits, 64) // the broker refuses what is no number
+	return n * ageUnits[text[len(digits):]]
 }

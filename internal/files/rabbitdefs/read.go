@@ -17,10 +17,9 @@ import (
 
 // The limits of a file.
 const (
-	MaxBytes    = 64 << 20
-	maxEntries  = 500_000 // of each part
-	maxPolicies = 1000    // of each kind
-	maxName     = 255     // bytes, as in AMQP
+	MaxBytes   = 64 << 20
+	maxEntries = 500_000 // of each part
+	maxName    = 255     // bytes, as in AMQP
 )
 
 // Arguments are those of a queue, an exchange or a binding. Numbers are json.Number.
@@ -35,8 +34,11 @@ type Object struct {
 	AutoDelete  bool      `json:"auto_delete"`
 	Internal    bool      `json:"internal"`
 	Arguments   Arguments `json:"arguments"`
-	// Policy has the arguments that policies add or override. Programs do not name them when they declare.
+	// Policy has the arguments that programs do not name when they declare: those of Implied, and those that the file's
+	// policies add or override. It is for a cluster that cannot store policies yet.
 	Policy Arguments `json:"policy_arguments,omitempty"`
+	// Implied has the default type of the virtual host, and what an export of Fanfold has as policy_arguments.
+	Implied Arguments `json:"-"`
 }
 
 // Binding leads from an exchange to a queue or to another exchange.
@@ -49,13 +51,39 @@ type Binding struct {
 	Arguments       Arguments `json:"arguments"`
 }
 
+// User is one whose password is in the file in clear.
+type User struct{ Name, Password string }
+
 // Plan is what to declare for a file, in this order.
 type Plan struct {
+	Users        []User
 	VirtualHosts []string
+	QueueTypes   map[string]string // the default of each virtual host that names one
+	Policies     []*Policy
 	Exchanges    []Object
 	Queues       []Object
 	Bindings     []Binding
 	Notes        []Note
+}
+
+// MoveTo puts all entries of one virtual host into another one.
+func (p *Plan) MoveTo(virtualHost string) error {
+	if len(p.VirtualHosts) > 1 {
+		return fmt.Errorf("it has %d virtual hosts; import it without naming one", len(p.VirtualHosts))
+	}
+	p.VirtualHosts = []string{virtualHost}
+	for _, policy := range p.Policies {
+		policy.VirtualHost = virtualHost
+	}
+	for _, objects := range [][]Object{p.Exchanges, p.Queues} {
+		for i := range objects {
+			objects[i].VirtualHost = virtualHost
+		}
+	}
+	for i := range p.Bindings {
+		p.Bindings[i].VirtualHost = virtualHost
+	}
+	return nil
 }
 
 // ErrNoVirtualHost says that a file is the export of one virtual host, which does not have its name.
@@ -67,16 +95,16 @@ func Read(from io.Reader, virtualHost string) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &reader{parts: parts, virtualHost: virtualHost, skipped: map[reference]bool{}, queueTypes: map[string]string{}}
+	r := &reader{parts: parts, virtualHost: virtualHost, skipped: map[reference]bool{}, Plan: Plan{QueueTypes: map[string]string{}}}
 	if virtualHost == "" { // RabbitMQ 4 names it here
 		_ = json.Unmarshal(parts["original_vhost_name"], &r.virtualHost) // it may be missing
 	}
 	r.readVirtualHosts()
-	policies := r.readPolicies()
-	r.readExchanges(policies)
-	r.readQueues(policies)
+	r.readUsers()
+	r.readPolicies()
+	r.readExchanges()
+	r.readQueues()
 	r.readBindings()
-	r.notePolicies(policies)
 	r.noteTheRest()
 	if r.err != nil {
 		return nil, r.err
@@ -123,7 +151,6 @@ type reader struct {
 	parts       map[string]json.RawMessage // that are not read yet
 	virtualHost string
 	skipped     map[reference]bool
-	queueTypes  map[string]string // the default of each virtual host
 	err         error
 }
 
@@ -179,6 +206,22 @@ func (r *reader) place(virtualHost *string, names ...string) error {
 	return nil
 }
 
+func (r *reader) readUsers() {
+	each(r, "users", User{}, func(u User) error {
+		switch {
+		case u.Password == "":
+			r.note("user", "", u.Name, "the file has only a hash of the password; create the user with: fanfold user create NAME")
+		case u == User{"guest", "guest"}: // RabbitMQ keeps it to loopback, and a user of Fanfold can come from anywhere
+			r.note("user", "", u.Name, "guest needs no user where a login is optional, and everybody knows its password")
+		case u.Name == "":
+			return errors.New("a name is missing")
+		default:
+			r.Users = append(r.Users, u)
+		}
+		return nil
+	})
+}
+
 func (r *reader) readVirtualHosts() {
 	type metadata struct {
 		QueueType string `json:"default_queue_type"`
@@ -191,9 +234,9 @@ func (r *reader) readVirtualHosts() {
 	}
 	var only metadata
 	_ = json.Unmarshal(r.parts["metadata"], &only) // only the export of one virtual host has it
-	r.queueTypes[r.virtualHost] = only.QueueType
+	r.QueueTypes[r.virtualHost] = only.QueueType
 	each(r, "vhosts", virtualHost{}, func(v virtualHost) error {
-		r.queueTypes[v.Name] = cmp.Or(v.Metadata.QueueType, v.QueueType)
+		r.QueueTypes[v.Name] = cmp.Or(v.Metadata.QueueType, v.QueueType)
 		if !isEmpty(v.Limits) {
 			r.note("vhost-limits", v.Name, v.Name, advice["vhost-limits"])
 		}
@@ -201,9 +244,9 @@ func (r *reader) readVirtualHosts() {
 	})
 }
 
-var exchangeTypes = []string{"direct", "fanout", "topic", "headers", "x-delayed-message"}
+var exchangeTypes = []string{"direct", "fanout", "topic", "headers", "x-delayed-message", "x-consistent-hash"}
 
-func (r *reader) readExchanges(p *policies) {
+func (r *reader) readExchanges() {
 	each(r, "exchanges", Object{Type: "direct", Durable: true}, func(x Object) error {
 		if x.Name == "" && x.VirtualHost != "" { // the default exchange is always there
 			return nil
@@ -217,7 +260,7 @@ func (r *reader) readExchanges(p *policies) {
 		case !slices.Contains(exchangeTypes, x.Type):
 			r.skip("exchange", x, fmt.Sprintf("its type %s is from a plugin; route with one of %s", x.Type, strings.Join(exchangeTypes, ", ")))
 		default:
-			p.apply(&x, "exchanges")
+			r.applyPolicies(&x, Exchange)
 			r.Exchanges = append(r.Exchanges, x)
 		}
 		return nil
@@ -226,29 +269,27 @@ func (r *reader) readExchanges(p *policies) {
 
 // queueType returns the type of the queues that are declared without one.
 func (r *reader) queueType(virtualHost string) string {
-	if kind := r.queueTypes[virtualHost]; kind != "" && kind != "undefined" {
+	if kind := r.QueueTypes[virtualHost]; kind != "" && kind != "undefined" {
 		return kind
 	}
 	return "classic"
 }
 
-func (r *reader) readQueues(p *policies) {
+func (r *reader) readQueues() {
 	each(r, "queues", Object{Durable: true}, func(q Object) error {
 		if err := r.place(&q.VirtualHost, q.Name); err != nil {
 			return err
 		}
 		named, _ := q.Arguments["x-queue-type"].(string)
 		switch kind := cmp.Or(named, q.Type, r.queueType(q.VirtualHost)); {
-		case kind == "stream":
-			r.skip("queue", q, "it is a stream; create a topic (fanfold topic create), and read it with a Kafka client")
-		case kind != "classic" && kind != "quorum":
+		case kind != "classic" && kind != "quorum" && kind != "stream":
 			r.skip("queue", q, fmt.Sprintf("its type %s is from a plugin; let its program declare a classic queue", kind))
 		case strings.HasPrefix(q.Name, "amq."):
 			r.skip("queue", q, "RabbitMQ has made up its name; its program will declare a new one")
 		default:
-			p.apply(&q, kind+"_queues")
-			if q.Type = kind; kind == "quorum" && (named == "" || r.queueType(q.VirtualHost) == kind) { // its programs need not name the type
-				q.Policy["x-queue-type"] = kind
+			r.applyPolicies(&q, kind)
+			if q.Type = kind; kind != "classic" && (named == "" || r.queueType(q.VirtualHost) == kind) { // its programs need not name the type
+				q.Policy["x-queue-type"], q.Implied["x-queue-type"] = kind, kind
 			}
 			r.Queues = append(r.Queues, q)
 		}

@@ -48,6 +48,9 @@ func lines(p *rabbitdefs.Plan) (all []string) {
 	for _, o := range slices.Concat(p.Exchanges, p.Queues) {
 		all = append(all, fmt.Sprint(o.Type, " ", o.VirtualHost, " ", o.Name, " ", asJSON(o.Arguments), " ", asJSON(o.Policy)))
 	}
+	for _, one := range p.Policies {
+		all = append(all, fmt.Sprint(one.Kind(), " ", one.VirtualHost, " ", one.Name))
+	}
 	for _, b := range p.Bindings {
 		all = append(all, fmt.Sprint("binding ", b.VirtualHost, " ", b))
 	}
@@ -65,35 +68,35 @@ binding / by header -> größe/1
 binding / dead -> dead
 binding / events -> by header (parcel.#)
 binding / events -> emails (user.*)
+binding / events -> history (#)
+binding / spread -> emails (1)
 binding shop events -> orders (order.#)
 classic / dead {"x-queue-type":"classic"} {}
 classic / emails {"x-max-length":5000,"x-message-ttl":60000,"x-queue-type":"classic"} {"x-dead-letter-exchange":"dead","x-max-length":2}
 classic / größe/1 {"x-max-priority":5,"x-queue-type":"classic"} {}
 fanout / dead {} {}
 headers / by header {"alternate-exchange":"dead"} {}
-note binding / events -> history (#)
-note binding / spread -> emails (1)
-note exchange / spread
-note operator policy shop ceiling
 note permission / guest
 note permission shop ada
 note permission shop guest
-note policy / limits
-note policy / limits
-note policy / unrouted
 note policy shop copies
-note policy shop retries
-note queue / history
 note shovel / archive
 note topic permission shop ada
 note user  ada
 note user  guest
 note vhost-limits shop limits
+operator policy shop ceiling
+policy / limits
+policy / unrouted
+policy shop copies
+policy shop retries
 quorum shop orders {"x-queue-type":"quorum"} {"x-delivery-limit":5,"x-max-length":100000,"x-queue-type":"quorum"}
+stream / history {"x-queue-type":"stream"} {}
 topic / events {} {"alternate-exchange":"dead"}
 topic shop events {} {}
 vhost /
-vhost shop`
+vhost shop
+x-consistent-hash / spread {} {}`
 	if got := strings.Join(lines(plan), "\n"); got != want {
 		t.Errorf("got:\n%s", got)
 	}
@@ -138,22 +141,22 @@ func TestPolicies(t *testing.T) {
 	}
 	all := func(definition string) string { return policy(0, "", "all", definition) }
 	for name, c := range map[string]struct{ arguments, policies, operator, want, note string }{
-		"the lower limit counts":  {`"x-max-length":5,"x-expires":5`, all(`"max-length":9,"expires":2`), "", `{"x-expires":2}`, "declare later"},
-		"else the argument":       {`"x-overflow":"drop-head"`, all(`"overflow":"reject-publish"`), "", `{}`, "declare later"},
-		"only one policy":         {"", all(`"max-length":1`) + "," + policy(1, "ob", "queues", `"expires":2`), "", `{"x-expires":2}`, "(0)"},
-		"another name":            {"", policy(0, "^ob", "all", `"expires":2`), "", `{}`, "(0)"},
-		"another kind":            {"", policy(0, "", "exchanges", `"expires":2`) + "," + policy(0, "", "quorum_queues", `"expires":2`), "", `{}`, "(0)"},
-		"the operator's too":      {"", all(`"max-length":1,"expires":9`), `"max-length":2,"expires":3`, `{"x-expires":3,"x-max-length":1}`, "(1)"},
-		"a negative one is none":  {`"x-queue-type":"quorum","x-delivery-limit":-1`, all(`"delivery-limit":3`), "", `{"x-delivery-limit":3}`, "(1)"},
-		"classic counts nothing":  {"", all(`"delivery-limit":3`), "", `{}`, "(1)"},
-		"a key needs an exchange": {"", all(`"dead-letter-routing-key":"k"`), "", `{}`, "(1)"},
-		"mirrors":                 {"", all(`"ha-mode":"all"`), "", `{}`, "ha-mode: not needed"},
+		"the lower limit counts":  {`"x-max-length":5,"x-expires":5`, all(`"max-length":9,"expires":2`), "", `{"x-expires":2}`, ""},
+		"else the argument":       {`"x-overflow":"drop-head"`, all(`"overflow":"reject-publish"`), "", `{}`, ""},
+		"only one policy":         {"", all(`"max-length":1`) + "," + policy(1, "ob", "queues", `"expires":2`), "", `{"x-expires":2}`, ""},
+		"another name":            {"", policy(0, "^ob", "all", `"expires":2`), "", `{}`, ""},
+		"another kind":            {"", policy(0, "", "exchanges", `"expires":2`) + "," + policy(0, "", "quorum_queues", `"expires":2`), "", `{}`, ""},
+		"the operator's too":      {"", all(`"max-length":1,"expires":9`), `"max-length":2,"expires":3`, `{"x-expires":3,"x-max-length":1}`, ""},
+		"a negative one is none":  {`"x-queue-type":"quorum","x-delivery-limit":-1`, all(`"delivery-limit":3`), "", `{"x-delivery-limit":3}`, ""},
+		"classic counts nothing":  {"", all(`"delivery-limit":3`), "", `{}`, ""},
+		"a key needs an exchange": {"", all(`"dead-letter-routing-key":"k"`), "", `{}`, ""},
+		"mirrors":                 {"", all(`"ha-mode":"all"`), "", `{}`, ""},
 		"an unknown key":          {"", all(`"federation-upstream":"x"`), "", `{}`, "nothing for federation-upstream"},
-		"a pattern of Perl":       {"", policy(0, "^(?!amq)", "all", `"expires":2`), "", `{}`, "rewrite it"},
+		"a pattern of Perl":       {"", policy(0, "s(?!amq)", "all", `"expires":2`), "", `{}`, "rewrite it"},
 	} {
 		plan := read(t, fmt.Sprintf(`{"queues":[{"vhost":"/","name":"jobs","arguments":{%s}}],"policies":[%s],
 			"parameters":[{"vhost":"/","component":"operator_policy","name":"o","value":{"pattern":".","definition":{%s}}}]}`, c.arguments, c.policies, c.operator))
-		if got := asJSON(plan.Queues[0].Policy); got != c.want || !strings.Contains(asJSON(plan.Notes), c.note) {
+		if got := asJSON(plan.Queues[0].Policy); got != c.want || (plan.Notes == nil) != (c.note == "") || !strings.Contains(asJSON(plan.Notes), c.note) {
 			t.Errorf("%s: %s, with the notes %v", name, got, plan.Notes)
 		}
 	}
@@ -230,4 +233,11 @@ func FuzzRead(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestBindingsAreSkippedWithTheirExchange(t *testing.T) {
+	got := lines(read(t, `{"exchanges":[{"vhost":"/","name":"x","type":"x-random"}],"bindings":[{"vhost":"/","source":"x","destination":"q"}]}`))
+	if want := []string{"note binding / x -> q", "note exchange / x", "vhost /"}; !slices.Equal(got, want) {
+		t.Errorf("got %q", got)
+	}
 }

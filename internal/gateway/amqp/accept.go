@@ -50,15 +50,10 @@ func (g *Gateway) admit(nc net.Conn) {
 		return
 	}
 	address, _ := netip.ParseAddrPort(nc.RemoteAddr().String()) // no ACL for an address fits an invalid one
-	c := &conn{
-		g: g, socket: nc, nc: nc, frameMax: loginFrameMax, progress: make(chan struct{}, 1),
-		caller:   queueapi.Caller{Principal: principal.Anonymous, Address: address, Listener: listenerName},
-		channels: map[uint16]*channel{}, exclusive: map[*memoryQueue]struct{}{}, replies: map[*memoryQueue]struct{}{},
-	}
+	c := g.newConn(nc, queueapi.Caller{Principal: principal.Anonymous, Address: address, Listener: listenerName})
 	if g.port.TLS != nil {
 		c.nc = tls.Server(nc, g.port.TLS())
 	}
-	c.ctx, c.cancel = context.WithCancel(g.open)
 	g.connections.Add(1)
 	g.strangers.Add(nc)
 	g.mu.Lock()
@@ -74,4 +69,13 @@ func (g *Gateway) admit(nc net.Conn) {
 		g.mu.Unlock()
 		g.connections.Add(-1)
 	})
+}
+
+func (g *Gateway) newConn(nc net.Conn, caller queueapi.Caller) *conn {
+	c := &conn{
+		g: g, socket: nc, nc: nc, frameMax: loginFrameMax, progress: make(chan struct{}, 1), caller: caller,
+		channels: map[uint16]*channel{}, exclusive: map[*memoryQueue]struct{}{}, replies: map[*memoryQueue]struct{}{},
+	}
+	c.ctx, c.cancel = context.WithCancel(g.open)
+	return c
 }

@@ -208,7 +208,9 @@ func (ch *channel) close() error {
 }
 
 func (ch *channel) forget() {
+	ch.c.mu.Lock()
 	delete(ch.c.channels, ch.id)
+	ch.c.mu.Unlock()
 	ch.c.g.metrics.channels.Add(-1)
 }
 

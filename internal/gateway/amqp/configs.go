@@ -14,8 +14,11 @@ import (
 )
 
 const (
-	// maxBodyBytes is the largest message.
-	maxBodyBytes = 16 << 20
+	maxBatchConfig = "max.message.bytes"
+	// headersRoom is what a topic allows beyond the largest body.
+	headersRoom = 2 << 20
+	// usualBatchLimit fits the default of amqp.message.max.bytes.
+	usualBatchLimit = 16<<20 + headersRoom
 	// instantTTL stands for a time to live of 0: a stored message needs some time to reach a free consumer.
 	instantTTL = 250 * time.Millisecond
 )
@@ -24,7 +27,11 @@ const (
 var topicConfigs = map[string]string{
 	setting.DeleteFinished: "true", "cleanup.policy": "delete",
 	"segment.bytes": strconv.Itoa(64 << 20), "segment.ms": "600000",
-	"max.message.bytes": strconv.Itoa(maxBodyBytes + 2<<20), // with room for the headers
+}
+
+// batchLimit returns the value of maxBatchConfig for the topics of queues.
+func (g *Gateway) batchLimit() int {
+	return max(int(g.limits.MessageBytes)+headersRoom, usualBatchLimit)
 }
 
 // newQueueConfigs make a new queue behave as one of RabbitMQ does without arguments.
@@ -89,11 +96,21 @@ func deadLetterNeed(q *Queue) queueapi.Need {
 	return need(queueapi.OpPublish, q.VirtualHost, name)
 }
 
-// newSpec returns the queue of Fanfold that a declaration creates.
-func newSpec(q *Queue, at queueapi.Queue) queuewire.Spec {
+// allConfigsOf returns the configs of a queue that a declaration has made.
+func allConfigsOf(q *Queue) map[string]string {
 	configs := maps.Clone(newQueueConfigs)
 	maps.Copy(configs, configsOf(q))
-	return queuewire.Spec{Queue: at, Mode: queuewire.OnlyCreate, Configs: configs, Partitions: 1, TopicConfigs: topicConfigs}
+	if q.Rules.Quorum {
+		configs[setting.Priorities] = "true"
+	}
+	return configs
+}
+
+// newSpec returns the queue of Fanfold that a declaration creates.
+func (g *Gateway) newSpec(q *Queue, at queueapi.Queue) queuewire.Spec {
+	ofTopic := maps.Clone(topicConfigs)
+	ofTopic[maxBatchConfig] = strconv.Itoa(g.batchLimit())
+	return queuewire.Spec{Queue: at, Mode: queuewire.OnlyCreate, Configs: allConfigsOf(q), Partitions: 1, TopicConfigs: ofTopic}
 }
 
 // contradiction returns the first argument of a declaration that the configs of a queue do not fulfil, or "".

@@ -32,9 +32,9 @@ type conn struct {
 	tellCancel, tellBlocked bool // the client's capabilities
 
 	in         input
-	method     frame.Method // that is being carried out, or 0
-	channels   map[uint16]*channel
-	corked     []parcel // go to their outboxes before the reader waits
+	method     frame.Method        // that is being carried out, or 0
+	channels   map[uint16]*channel // changed with mu, so that others may read it
+	corked     []parcel            // go to their outboxes before the reader waits
 	unfinished unfinished
 	exclusive  map[*memoryQueue]struct{} // guarded by Gateway.mu
 	replies    map[*memoryQueue]struct{} // of direct reply-to; guarded by Gateway.mu
@@ -76,12 +76,17 @@ const (
 )
 
 func (c *conn) run() {
-	defer c.writers.Wait()
-	defer c.cut()
 	stopDeadline := afterRunning(loginWithin, c.cut)
 	err := c.login()
 	stopDeadline()
 	c.g.strangers.Remove(c.socket)
+	c.serve(err)
+}
+
+// serve carries out the frames that follow the login, and closes the connection. err is why the login has failed.
+func (c *conn) serve(err error) {
+	defer c.writers.Wait()
+	defer c.cut()
 	c.loggedIn.Store(err == nil)
 	for err == nil {
 		c.method = 0
@@ -144,7 +149,9 @@ func (c *conn) openChannel(id uint16) error {
 	case c.method != frame.ChannelOpen:
 		return errorf(ChannelError, "expected 'channel.open'")
 	}
+	c.mu.Lock()
 	c.channels[id] = &channel{c: c, id: id}
+	c.mu.Unlock()
 	c.g.metrics.channels.Add(1)
 	c.send(c.begin(id, frame.ChannelOpenOk).Long(""))
 	return nil

@@ -14,8 +14,6 @@ import (
 )
 
 const (
-	// ackWithin is how long a client may keep a message of a stored queue, unless x-consumer-timeout says otherwise.
-	ackWithin = 30 * time.Minute
 	// maxConsumers is how many consumers a node has.
 	maxConsumers = 200_000
 )
@@ -133,7 +131,6 @@ func (g *Gateway) checkRivals(ctx context.Context, k *consumer) error {
 }
 
 func (k *consumer) configure(arguments Table) error {
-	k.timeout = timeoutOf(k.queue)
 	for _, name := range []string{"x-priority", "x-consumer-timeout"} {
 		value, set := arguments[name]
 		switch n, ok := frame.Integer(value); {
@@ -149,11 +146,12 @@ func (k *consumer) configure(arguments Table) error {
 	return nil
 }
 
-func timeoutOf(q *Queue) time.Duration {
-	if q.Rules.ConsumerTimeout > 0 {
-		return q.Rules.ConsumerTimeout
+// timeoutOf returns how long a client may keep a message of a stored queue, unless its consumer has a time of its own.
+func (g *Gateway) timeoutOf(q *Queue) time.Duration {
+	if own := g.latest(q).Rules.ConsumerTimeout; own > 0 {
+		return own
 	}
-	return ackWithin
+	return time.Duration(g.limits.ConsumerTimeoutMillis) * time.Millisecond
 }
 
 func (ch *channel) cancel(a *frame.Args) error {

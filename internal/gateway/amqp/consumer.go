@@ -36,7 +36,7 @@ type consumer struct {
 	source           source
 	noAck, exclusive bool
 	priority         int64
-	timeout          time.Duration
+	timeout          time.Duration // 0: that of its queue
 
 	prefetch, previousPrefetch int // 0: no limit
 

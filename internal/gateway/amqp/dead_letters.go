@@ -189,6 +189,9 @@ func (g *Gateway) deathIn(name string, source queueapi.Queue) (virtualHost strin
 	} else if q == nil && madeByAMQP(e) {
 		return "", d, fmt.Errorf("the declaration of queue %q was not finished, or was deleted with its topic; declare it again", from.Name)
 	}
+	if e.Works() && e.DeadLetterTarget() != name { // with the old name, the routing key of a policy would be lost
+		return "", d, fmt.Errorf("the dead-letter exchange of queue %q has just changed", from.Name)
+	}
 	// The right to write was checked for name. So it must be the name that the ACLs have for the exchange.
 	parsed, ok := v.defs.NameOf(name)
 	x := inAMQP(parsed)

@@ -124,7 +124,9 @@ func (g *Gateway) createStored(ctx context.Context, c queueapi.Caller, v *view, 
 		at = has.Entry.Key()
 	}
 	q.Topic = at.Topic
-	d := queueapi.Declaration{Spec: newSpec(q, at), Name: name, Empty: true, Definitions: writing(v, q), Needs: creationNeeds(q, at)}
+	ruled := g.current().asDeclared(q)
+	d := queueapi.Declaration{Spec: g.newSpec(ruled, at), Name: name, Empty: true, Definitions: writing(v, ruled), Needs: creationNeeds(q, at)}
+	d.TargetAllowed = len(ruled.Applied) > 0 // Needs has the rights for the declaration's own route
 	e, made, err := g.queues.Declare(ctx, c, d)
 	if err != nil || !made.Existed {
 		q.Entry = e

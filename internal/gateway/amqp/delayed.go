@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -116,13 +115,18 @@ func (g *Gateway) appendDelayed(q *Queue, messages []queueapi.Message, errs []er
 
 func (g *Gateway) ensureDelayQueue(ctx context.Context, q *Queue) (queueapi.Entry, error) {
 	at := aclOf(q.ID())
-	if e := g.queues.Definitions().Queue(at); e.Works() {
+	defs := g.queues.Definitions()
+	if e := defs.Queue(at); e.Works() {
+		if ops := g.roomForMessages(e); ops != nil {
+			if err := g.queues.Reconfigure(ctx, defs, []queueapi.Reconfiguration{{Of: e, TopicOps: ops}}); err != nil {
+				return e, err
+			}
+		}
 		return e, g.queues.Keep(ctx, e)
 	}
 	rules := *route.NoRules
 	rules.DeadExchange = &q.DelaysFor.Name
-	spec := newSpec(&Queue{VirtualHost: q.DelaysFor.VirtualHost, Rules: &rules}, at)
-	spec.TopicConfigs = maps.Clone(spec.TopicConfigs)
+	spec := g.newSpec(&Queue{VirtualHost: q.DelaysFor.VirtualHost, Rules: &rules}, at)
 	spec.TopicConfigs["retention.ms"], spec.TopicConfigs["retention.bytes"] = "-1", "-1"
 	e, _, err := g.queues.Declare(ctx, delayCaller, queueapi.Declaration{Spec: spec, Name: queueapi.Name(q.ID())})
 	return e, err

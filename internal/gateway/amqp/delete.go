@@ -36,9 +36,12 @@ func (g *Gateway) existingQueue(ctx context.Context, c queueapi.Caller, by *conn
 	return q, err
 }
 
-// DeleteQueue deletes a queue with its bindings, and returns how many messages were ready. A missing one is no error.
+// DeleteQueue deletes a queue with its bindings, and returns how many messages were ready.
 func (g *Gateway) DeleteQueue(ctx context.Context, c queueapi.Caller, virtualHost, name string, ifUnused, ifEmpty bool) (messages int64, err error) {
-	messages, err = g.deleteQueue(ctx, c, nil, route.Name{VirtualHost: virtualHost, Name: name}, ifUnused, ifEmpty)
+	id := route.Name{VirtualHost: virtualHost, Name: name}
+	if _, err = g.existingQueue(ctx, c, nil, queueapi.OpDelete, id); err == nil {
+		messages, err = g.deleteQueue(ctx, c, nil, id, ifUnused, ifEmpty)
+	}
 	return messages, translate(err)
 }
 

@@ -31,6 +31,7 @@ func (g *Gateway) createExclusive(ctx context.Context, owner *conn, v *view, q *
 	}
 	q.Node = g.node
 	m := &memoryQueue{g: g, queue: q, owner: owner}
+	m.mu.ruled = v.Ruled(q)
 	g.mu.Lock()
 	old, full := g.mu.exclusive[q.ID()], len(g.mu.exclusive) >= maxExclusive
 	g.mu.Unlock()

@@ -55,7 +55,7 @@ type hold struct {
 	tag       uint64
 	since     int64     // in milliseconds since 1970
 	confirmed time.Time // the beginning of the last round that has stored its lease
-	deadline  time.Time // for the client's answer, by Gateway.now
+	delivered time.Time // by Gateway.now
 }
 
 // getting is a basic.get that waits for its answer.
@@ -206,7 +206,7 @@ func (g *Gateway) syncFeed(ctx context.Context, q *Queue) {
 // awaitDeadLetters gives the queue a moment to route its dead letters, so that a client which has rejected
 // a message finds it in the next queue.
 func (f *feed) awaitDeadLetters(ctx context.Context, c queueapi.Caller) {
-	for pause := time.Millisecond; f.queue.Rules.DeadExchange != nil && pause < 200*time.Millisecond; pause *= 2 {
+	for pause := time.Millisecond; f.g.latest(f.queue).Rules.DeadExchange != nil && pause < 200*time.Millisecond; pause *= 2 {
 		if n, err := f.g.queues.Count(ctx, c, fanfoldQueue(f.queue)); err != nil || n.Dead == 0 || !wait.For(ctx, pause) {
 			return
 		}

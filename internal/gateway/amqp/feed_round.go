@@ -185,11 +185,15 @@ func (f *feed) demand(throttled map[principal.Principal]time.Time) (c queueapi.C
 // renewals returns the leases to extend, and closes the channels that have kept a message for too long.
 // The caller holds mu.
 func (f *feed) renewals(now time.Time) (all []queueapi.Settlement) {
-	ran := f.g.now()
+	ran, ofQueue := f.g.now(), f.g.timeoutOf(f.queue)
 	for place, h := range f.mu.held {
-		if ran.After(h.deadline) {
-			h.by.channel.fail(errorf(PreconditionFailed, "delivery acknowledgement on channel %d timed out for %s. "+
-				"The time can be set with x-consumer-timeout; the default is 30 minutes", h.by.channel.id, f.queue))
+		timeout := ofQueue
+		if k := h.by.consumer; k != nil && k.timeout > 0 {
+			timeout = k.timeout
+		}
+		if ran.Sub(h.delivered) > timeout {
+			h.by.channel.fail(errorf(PreconditionFailed, "delivery acknowledgement on channel %d timed out for %s after %v. "+
+				"Raise x-consumer-timeout, a policy's consumer-timeout, or amqp.consumer.timeout.ms", h.by.channel.id, f.queue, timeout))
 		}
 		if now.Sub(h.confirmed) >= renewEvery/2 {
 			all = append(all, queueapi.Settlement{Place: place, Verdict: queueapi.Extend})
@@ -280,17 +284,17 @@ func (f *feed) handOut(r *round, result *queueapi.Round, err error, now time.Tim
 		msg.FromRecord(f.queue.Name, taken.Key, taken.Value, taken.Headers)
 		j := &job{&msg, queueapi.Place{Partition: taken.Partition, Offset: taken.Offset}, int(taken.Deliveries)}
 		f.lose(j.place)
-		h, noAck := hold{since: now.UnixMilli(), confirmed: r.began}, false
+		h, noAck := hold{since: now.UnixMilli(), confirmed: r.began, delivered: ran}, false
 		if r.gets > 0 {
 			get := m.gets[answered]
 			answered++
 			if h.tag, get.found = get.channel.answerGet(f, f.queue, j, result.Ready+int64(len(result.Jobs)-i-1), get.noAck); get.found {
-				h.by, h.deadline, noAck = get.worker, ran.Add(timeoutOf(f.queue)), get.noAck
+				h.by, noAck = get.worker, get.noAck
 			}
 			get.done <- nil
 		} else if !returned { // later ones must not pass one that goes back
 			if k, tag := m.offer(j, &r.caller.Principal); k != nil {
-				h.by, h.tag, h.deadline, noAck = k.worker, tag, ran.Add(k.timeout), k.noAck
+				h.by, h.tag, noAck = k.worker, tag, k.noAck
 			}
 		}
 		switch {

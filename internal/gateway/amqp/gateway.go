@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
@@ -35,6 +36,7 @@ type Gateway struct {
 	queues  *queueapi.Service
 	node    int32
 	version string // of Fanfold
+	limits  configs.AMQPLimits
 	log     *wire.RateLog
 	port    gateway.Port // set by Serve
 	serving atomic.Bool
@@ -81,6 +83,7 @@ type Gateway struct {
 // Close it before the service.
 func New(queues *queueapi.Service, version string, log *slog.Logger) *Gateway {
 	g := &Gateway{queues: queues, version: version, log: wire.NewRateLog(log), seed: maphash.MakeSeed(), tidy: make(chan struct{}, 1)}
+	g.limits = queues.AMQPLimits()
 	g.node, _ = queues.ThisRun()
 	g.running, g.abort = context.WithCancel(context.Background())
 	g.open, g.close = context.WithCancel(g.running)
@@ -116,6 +119,9 @@ func (g *Gateway) Serve(port gateway.Port) *Gateway {
 	g.spawn(g.recheckRights)
 	return g
 }
+
+// Port returns what Serve was given.
+func (g *Gateway) Port() gateway.Port { return g.port }
 
 // Serving reports whether this node has a listener for AMQP.
 func (g *Gateway) Serving() bool { return g.serving.Load() }

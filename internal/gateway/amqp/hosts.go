@@ -33,6 +33,31 @@ func (g *Gateway) DeclareVirtualHost(ctx context.Context, c queueapi.Caller, nam
 	})
 }
 
+// DefaultQueueType returns the type of a virtual host's queues that name none. It is empty for classic.
+func (g *Gateway) DefaultQueueType(virtualHost string) string {
+	return g.current().defaultQueueType(virtualHost)
+}
+
+func (v *view) defaultQueueType(virtualHost string) string {
+	d, _ := v.defs.Get(route.QueueTypeKey(virtualHost))
+	return d.Value
+}
+
+// SetDefaultQueueType chooses between classic and quorum for the later queues of a virtual host that name no type.
+func (g *Gateway) SetDefaultQueueType(ctx context.Context, c queueapi.Caller, virtualHost string, quorum, dryRun bool) error {
+	change := queueapi.Change{Key: route.QueueTypeKey(virtualHost), Remove: !quorum}
+	if quorum {
+		change.Value, change.Owners = "quorum", hostOwners(virtualHost)
+	}
+	if g.DefaultQueueType(virtualHost) == change.Value {
+		return nil
+	}
+	if err := g.queues.NeedsLevel(queueapi.PoliciesLevel); err != nil {
+		return unmet(err)
+	}
+	return translate(g.define(ctx, c, []queueapi.Need{need(queueapi.OpCreate, virtualHost, "")}, dryRun, change))
+}
+
 // define changes definitions, or with dryRun only checks the rights.
 func (g *Gateway) define(ctx context.Context, c queueapi.Caller, needs []queueapi.Need, dryRun bool, changes ...queueapi.Change) error {
 	if dryRun {

@@ -60,7 +60,7 @@ func (c *conn) read() (frame.Frame, error) {
 // fill reads once, into a buffer that has room for a frame of that size.
 func (c *conn) fill(size int) error {
 	c.uncork()
-	if err := c.await(c.ctx, func() bool { return c.mu.backlog() < maxBacklog }); err != nil {
+	if err := c.await(c.ctx, func() bool { return c.mu.backlog() < c.maxBacklog() }); err != nil {
 		return errGone
 	}
 	in, rest := &c.in, c.in.buf[c.in.from:c.in.to]

@@ -64,14 +64,15 @@ const (
 	tidyAgain = time.Second
 )
 
-// janitor deletes queues that have expired, and what could not be deleted at its time. It sleeps while
-// there is nothing of the kind.
+// janitor deletes queues that have expired, and what could not be deleted at its time. It also passes
+// policies on to queues. It sleeps while there is nothing of the kind.
 func (g *Gateway) janitor() {
-	plan := newExpiries()
+	plan, reconfigured := newExpiries(), queueapi.Definitions{}
 	for wait.For(g.open, tidyPause) {
+		followed := g.followPolicies(&reconfigured)
 		g.planExpiries(plan)
 		next := g.expire(g.open, plan)
-		if removed := g.removeLeftovers(g.open); !g.deleteUnbound(g.open) || !removed {
+		if removed := g.removeLeftovers(g.open); !g.deleteUnbound(g.open) || !removed || !followed {
 			next = tidyAgain
 		}
 		if next >= 0 {
@@ -98,7 +99,7 @@ func goesUnused(q *Queue) bool { return q.Rules.Expires > 0 || q.AutoDelete && !
 
 // touch notes that a queue is used.
 func (g *Gateway) touch(q *Queue) {
-	if goesUnused(q) {
+	if goesUnused(g.latest(q)) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		if _, known := g.mu.used[q.ID()]; !known {

@@ -66,6 +66,18 @@ func (g *Gateway) Queues(c queueapi.Caller, virtualHost string) (all []Queue) {
 	return all
 }
 
+// MayDescribe refuses a caller from whom the lists would hide one of these. It does not say which one.
+func (g *Gateway) MayDescribe(c queueapi.Caller, exchanges []Exchange, queues []Queue) error {
+	hidesExchange := func(x Exchange) bool { return !g.queues.May(c, need(queueapi.OpDescribe, x.VirtualHost, x.Name)) }
+	hidesQueue := func(q Queue) bool {
+		return !g.queues.May(c, needOn(queueapi.OpCount, &q))
+	}
+	if slices.ContainsFunc(exchanges, hidesExchange) || slices.ContainsFunc(queues, hidesQueue) {
+		return errorf(AccessRefused, "this needs the right to describe the topics and groups of all queues and exchanges")
+	}
+	return nil
+}
+
 func (g *Gateway) allQueues(virtualHost string) (all []*Queue) {
 	v, seen := g.current(), map[route.Name]bool{}
 	add := func(name route.Name) {

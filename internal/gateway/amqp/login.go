@@ -32,13 +32,14 @@ const (
 
 // What the gateway announces. Version is that of the RabbitMQ whose behaviour this is, because clients choose theirs by it.
 const (
-	Product = "Fanfold"
-	Version = "3.13.7"
+	Product     = "Fanfold"
+	Version     = "3.13.7"
+	ClusterName = "fanfold"
 )
 
 func (g *Gateway) serverProperties() Table {
 	return Table{
-		"product": Product, "version": Version, "product_version": g.version, "platform": "Go", "cluster_name": "fanfold",
+		"product": Product, "version": Version, "product_version": g.version, "platform": "Go", "cluster_name": ClusterName,
 		"capabilities": Table{
 			"publisher_confirms": true, "exchange_exchange_bindings": true, "basic.nack": true, "consumer_cancel_notify": true, "connection.blocked": true,
 			"consumer_priorities": true, "authentication_failure_close": true, "per_consumer_qos": true, "direct_reply_to": true,

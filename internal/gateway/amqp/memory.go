@@ -24,6 +24,7 @@ type memoryQueue struct {
 	mu struct {
 		sync.Mutex
 		roster
+		ruled      *Queue // with its policies; nil: it gets none
 		ready      items
 		out        map[int64]*item // unacknowledged, by number
 		delayed    map[*item]*time.Timer
@@ -74,7 +75,7 @@ func (q *memoryQueue) isReply() bool { return isReplyName(q.queue.Name) }
 func (q *memoryQueue) push(m *message.Message, body *sharedBody, delay time.Duration) outcome {
 	q.mu.Lock()
 	defer q.unlock()
-	r := q.queue.Rules
+	r := q.ruled().Rules
 	switch {
 	case q.mu.gone:
 		return pushGone
@@ -106,7 +107,7 @@ func (q *memoryQueue) push(m *message.Message, body *sharedBody, delay time.Dura
 // enqueue gives a new message to a free consumer, even if it has no time to live, or lets it wait.
 func (q *memoryQueue) enqueue(it *item) {
 	ttl, _ := it.message.TTL() // it was checked when it was published
-	if own := q.queue.Rules.TTL; own >= 0 && (ttl < 0 || own < ttl) {
+	if own := q.ruled().Rules.TTL; own >= 0 && (ttl < 0 || own < ttl) {
 		ttl = own
 	}
 	if ttl >= 0 && !q.isReply() {
@@ -141,7 +142,7 @@ func (q *memoryQueue) head() *item {
 }
 
 func (q *memoryQueue) tooLong(more, moreBytes int) bool {
-	r := q.queue.Rules
+	r := q.ruled().Rules
 	return r.MaxLength >= 0 && int64(len(q.mu.ready)+more) > r.MaxLength || r.MaxBytes >= 0 && q.mu.readyBytes+int64(moreBytes) > r.MaxBytes
 }
 
@@ -178,7 +179,7 @@ func (q *memoryQueue) unlock() {
 	for it := q.head(); it != nil && q.offer(it); it = q.head() {
 		q.pop()
 	}
-	for q.queue.Rules.Overflow == route.DropHead && q.tooLong(0, 0) {
+	for q.ruled().Rules.Overflow == route.DropHead && q.tooLong(0, 0) {
 		q.giveUp(q.pop(), message.MaxLength)
 	}
 	switch it := q.head(); {
@@ -188,11 +189,11 @@ func (q *memoryQueue) unlock() {
 	default:
 		q.mu.timer.Reset(time.Until(it.expires))
 	}
-	dead := q.mu.dead
+	dead, from := q.mu.dead, q.ruled()
 	q.mu.dead = nil
 	q.mu.Unlock()
 	for _, d := range dead {
-		q.g.giveUp(q.queue, d.message, d.reason)
+		q.g.giveUp(from, d.message, d.reason)
 	}
 }
 
@@ -221,7 +222,7 @@ func (q *memoryQueue) settle(ch *channel, deliveries []delivery, verdict queueap
 	defer q.unlock()
 	ch.free(deliveries)
 	for _, d := range deliveries {
-		it, limit := q.mu.out[d.place.Offset], q.queue.Rules.DeliveryLimit
+		it, limit := q.mu.out[d.place.Offset], q.ruled().Rules.DeliveryLimit
 		switch delete(q.mu.out, d.place.Offset); {
 		case it == nil:
 		case verdict == queueapi.Ack:

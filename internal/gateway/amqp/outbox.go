@@ -298,10 +298,16 @@ func (g *Gateway) reached(q *Queue) error {
 	return err
 }
 
+// A quorum queue has two priorities, as in RabbitMQ 4.2: up to normalPriority, and above it.
+const normalPriority = 4
+
 // priorityIn returns the priority that a message has in a queue.
 func priorityIn(q *Queue, m *message.Message) uint8 {
 	if q.Version == 0 { // its config decides
 		return m.Priority()
+	}
+	if q.Rules.Quorum && q.Rules.MaxPriority == 0 {
+		return byteOf(m.Priority() > normalPriority)
 	}
 	return min(m.Priority(), q.Rules.MaxPriority)
 }

@@ -12,9 +12,10 @@ const (
 	// Above busyBacklog no message is taken for its consumers, and above fullBacklog they get none that were taken.
 	busyBacklog = 256 << 10
 	fullBacklog = 4 << 20
-	// Above maxBacklog the connection is not read.
-	maxBacklog = 2*fullBacklog + maxBodyBytes + 4<<20
 )
+
+// maxBacklog returns the backlog above which the connection is not read.
+func (c *conn) maxBacklog() int { return 2*fullBacklog + c.g.batchLimit() + headersRoom }
 
 // output is what is to be written to a connection.
 type output struct {
@@ -139,7 +140,7 @@ func (c *conn) startHeartbeats(interval time.Duration) {
 	c.mu.heartbeat = time.AfterFunc(interval/2, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if silent++; c.heard.Swap(false) || !c.reading.Load() && c.mu.backlog() < maxBacklog {
+		if silent++; c.heard.Swap(false) || !c.reading.Load() && c.mu.backlog() < c.maxBacklog() {
 			silent = 0
 		}
 		switch {

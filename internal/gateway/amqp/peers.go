@@ -27,6 +27,8 @@ func (g *Gateway) answerPeer(request []byte, reply peercall.Reply) {
 		answer = g.answerNumbered(&r)
 	case peercall.ReadersBehind:
 		answer = g.answerBehind(&r)
+	case peercall.Connections:
+		answer = g.answerConnections(&r)
 	default:
 		answer = g.answerUse(&r)
 	}

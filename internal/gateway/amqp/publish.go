@@ -75,8 +75,8 @@ func (ch *channel) header(payload []byte) error {
 		return malformed(err)
 	case class != frame.BasicPublish.Class():
 		return errorf(UnexpectedFrame, "expected content header for class 60, got one for class %d instead", class)
-	case size > maxBodyBytes:
-		return errorf(PreconditionFailed, "message size %d is larger than configured max size %d", size, maxBodyBytes)
+	case size > uint64(ch.c.g.limits.MessageBytes):
+		return errorf(PreconditionFailed, "message size %d is larger than configured max size %d", size, ch.c.g.limits.MessageBytes)
 	}
 	bytes := int64(m.Size()+len(properties)) + int64(size)
 	if roomFor(ch.c.unfinished.bytes+bytes) > 0 {

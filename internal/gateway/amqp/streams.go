@@ -78,7 +78,7 @@ func (g *Gateway) declareStream(ctx context.Context, c queueapi.Caller, v *view,
 		return false, err
 	}
 	q.Topic = v.defs.Free(queueapi.Name(q.ID())).Topic
-	n := queueapi.NewStream{Topic: q.Topic, Existing: v.defs.Topic(q.Topic), Configs: streamConfigs(q)}
+	n := queueapi.NewStream{Topic: q.Topic, Existing: v.defs.Topic(q.Topic)}
 	q.Foreign = n.Existing != nil
 	err := g.queues.Allow(c, n.Need())
 	if err == nil && q.Foreign {
@@ -90,13 +90,14 @@ func (g *Gateway) declareStream(ctx context.Context, c queueapi.Caller, v *view,
 	if err := g.checkHost(ctx, q.VirtualHost); err != nil {
 		return false, err
 	}
-	n.Definitions = writing(v, q)
+	ruled := v.Ruled(q)
+	n.Configs, n.Definitions = g.streamConfigs(ruled), writing(v, ruled)
 	return true, g.queues.CreateStream(ctx, c, n)
 }
 
 // streamConfigs returns the configs of a topic that is made for a stream.
-func streamConfigs(q *Queue) map[string]string {
-	configs := map[string]string{"cleanup.policy": "delete", "max.message.bytes": topicConfigs["max.message.bytes"]}
+func (g *Gateway) streamConfigs(q *Queue) map[string]string {
+	configs := map[string]string{"cleanup.policy": "delete", maxBatchConfig: strconv.Itoa(g.batchLimit())}
 	maps.Copy(configs, retentionConfigs(q.Rules.Stream))
 	return configs
 }

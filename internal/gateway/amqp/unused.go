@@ -57,6 +57,9 @@ func (g *Gateway) removeIfUnused(ctx context.Context, q *Queue, idle time.Durati
 }
 
 func declarerOf(q *Queue) queueapi.Caller {
+	if q.Applied["x-expires"] != nil { // its declarer has needed no right to delete it
+		return queueapi.Itself(listenerName)
+	}
 	return queueapi.Caller{Principal: q.Declarer, Address: q.From, Listener: listenerName}
 }
 

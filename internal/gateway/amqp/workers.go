@@ -96,7 +96,7 @@ func (w *worker) describe(now time.Time) *queueapi.Worker {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	d.Tag, d.AutoAck, d.Exclusive = register.CleanName(k.tag), k.noAck, k.exclusive
-	d.Single, d.Cancelled, d.Timeout = k.queue.Rules.SingleActive, k.ended, k.timeout.Milliseconds()
+	d.Single, d.Cancelled, d.Timeout = k.queue.Rules.SingleActive, k.ended, cmp.Or(k.timeout, c.g.timeoutOf(k.queue)).Milliseconds()
 	if d.Prefetch = lowerLimit(k.prefetch, ch.shared.prefetchAll); k.noAck {
 		d.Prefetch = 0
 	}

@@ -8,12 +8,12 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/catalog"
 )
 
-// Reconfiguration changes the configs of a queue and of its topic, together with the definition that says why.
+// Reconfiguration changes the configs of a queue and of its topic, together with the definitions that say why.
 type Reconfiguration struct {
-	Of           Entry // without Ops it needs only its topic
-	Ops          []cluster.ConfigOp
-	TopicOps     []cluster.ConfigOp
-	Redefinition Change
+	Of          Entry // without Ops it needs only its topic
+	Ops         []cluster.ConfigOp
+	TopicOps    []cluster.ConfigOp
+	Definitions []Change
 }
 
 // Reconfigure applies all changes or none. A gateway calls it by itself, for rules whose rights were checked when they
@@ -28,7 +28,7 @@ func (s *Service) Reconfigure(ctx context.Context, base Definitions, changes []R
 	defer cancel()
 	p := catalog.NewPlan(base.image)
 	for _, c := range changes {
-		p.Define(c.Redefinition)
+		p.Define(c.Definitions...)
 		if len(c.Ops) > 0 {
 			p.Add(&cluster.ChangeQueue{ID: c.Of.ID, Version: c.Of.Version, Ops: c.Ops})
 		}
@@ -45,9 +45,6 @@ func (s *Service) Reconfigure(ctx context.Context, base Definitions, changes []R
 
 // PoliciesLevel begins the policies of AMQP, and the call with which its gateways ask each other for their connections.
 const PoliciesLevel = 9
-
-// CanKeepPolicies returns why the cluster is not at [PoliciesLevel] yet, or nil.
-func (s *Service) CanKeepPolicies() error { return s.checkLevel(PoliciesLevel) }
 
 // AMQPLimits returns the settings of this node that limit the clients of AMQP.
 func (s *Service) AMQPLimits() configs.AMQPLimits { return s.queues.Settings().Gateways.AMQPLimits }

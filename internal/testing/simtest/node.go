@@ -15,6 +15,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/admin/inprocess"
 	"github.com/fanfold/fanfold/internal/auth/peertls"
+	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -69,6 +70,9 @@ func (n *Node) Local() *node.Node { return n.server().Node }
 
 // Queues returns what the node's gateways call, or nil while it is not open.
 func (n *Node) Queues() *queueapi.Service { return n.server().Queues }
+
+// Exchanges returns the node's gateway for AMQP.
+func (n *Node) Exchanges() *amqp.Gateway { return n.server().Exchanges }
 
 // Admin returns package admin inside the node.
 func (n *Node) Admin() *inprocess.Service { return n.server().Admin }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/netip"
-	"strconv"
 
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -51,7 +50,7 @@ func showConsumers(q *amqp.Queue, workers []queueapi.Worker) []shownConsumer {
 		w, c := &workers[i], &shown[i]
 		*c = shownConsumer{
 			Tag: cmp.Or(w.Tag, w.ID), Queue: queueName{q.Name, q.VirtualHost}, Prefetch: w.Prefetch,
-			Channel: channelDetails{Connection: w.Address, Number: w.Channel, User: w.User, Host: w.Address, Node: strconv.Itoa(int(w.Node))},
+			Channel: channelDetails{Connection: w.Address, Number: w.Channel, User: w.User, Host: w.Address, Node: nodeName(w.Node)},
 			Acks:    !w.AutoAck, Exclusive: w.Exclusive, Active: !w.Standby && !w.Cancelled, Status: "up", Timeout: w.Timeout,
 			Protocol: w.Protocol, Name: w.Label(), Held: w.Held, HeldSince: w.HeldSince,
 		}

@@ -1,6 +1,7 @@
 package management
 
 import (
+	"fmt"
 	"math"
 	"net/http"
 	"regexp"
@@ -43,8 +44,20 @@ func answerList[T, Shown any](r *request, all []T, nameOf func(T) string, show f
 	case "name":
 		slices.SortStableFunc(all, func(a, b T) int { return strings.Compare(nameOf(a), nameOf(b)) })
 	default:
-		return refuse(http.StatusBadRequest, "Fanfold sorts by name or by vhost only")
+		shown, err := show(all)
+		if err == nil {
+			shown, err = sortedBy(by, shown)
+		}
+		if err != nil {
+			return err
+		}
+		return answerPage(r, p, shown, asTheyAre)
 	}
+	return answerPage(r, p, all, show)
+}
+
+// answerPage is answerList for entries that are filtered and sorted.
+func answerPage[T, Shown any](r *request, p page, all []T, show func([]T) ([]Shown, error)) error {
 	if r.query.Get("sort_reverse") == "true" {
 		slices.Reverse(all)
 	}
@@ -98,6 +111,18 @@ func each[T, Shown any](show func(T) Shown) func([]T) ([]Shown, error) {
 	}
 }
 
+func asTheyAre[T any](all []T) ([]T, error) { return append([]T{}, all...), nil }
+
+// object is an answer that no request sends back.
+type object = map[string]any
+
+func (r *request) answerObjects(all []object) error {
+	return answerList(r, all, func(o object) string { return fmt.Sprint(o["name"]) }, asTheyAre)
+}
+
+// nothing lists a kind of things that Fanfold does not have.
+func (r *request) nothing() error { return r.answerObjects(nil) }
+
 // listed returns the virtual host of a list, or "" for all.
 func (r *request) listed() (string, error) {
 	if len(r.names) == 0 {
@@ -110,12 +135,16 @@ func (r *request) listed() (string, error) {
 }
 
 type shownVirtualHost struct {
-	Name string `json:"name"`
+	Name      string `json:"name"`
+	QueueType string `json:"default_queue_type,omitempty"`
+}
+
+func (r *request) showVirtualHost(name string) shownVirtualHost {
+	return shownVirtualHost{name, r.amqp.DefaultQueueType(name)}
 }
 
 func (r *request) virtualHosts() error {
-	return answerList(r, r.amqp.VirtualHosts(r.caller), func(name string) string { return name },
-		each(func(name string) shownVirtualHost { return shownVirtualHost{name} }))
+	return answerList(r, r.amqp.VirtualHosts(r.caller), func(name string) string { return name }, each(r.showVirtualHost))
 }
 
 func (r *request) virtualHost() error {
@@ -123,7 +152,7 @@ func (r *request) virtualHost() error {
 	if err != nil {
 		return err
 	}
-	return r.answer(http.StatusOK, shownVirtualHost{name})
+	return r.answer(http.StatusOK, r.showVirtualHost(name))
 }
 
 // declared is what queues and exchanges have in common, in answers and in declarations.
@@ -131,15 +160,16 @@ type declared struct {
 	Name        string         `json:"name"`
 	VirtualHost string         `json:"vhost"`
 	Type        string         `json:"type"`
-	Durable     bool           `json:"durable"`
-	AutoDelete  bool           `json:"auto_delete"`
+	Durable     flag           `json:"durable"`
+	AutoDelete  flag           `json:"auto_delete"`
 	Arguments   map[string]any `json:"arguments"`
 	Policy      map[string]any `json:"policy_arguments,omitempty"`
 }
 
 type shownExchange struct {
 	declared
-	Internal bool `json:"internal"`
+	Internal flag `json:"internal"`
+	policyNames
 }
 
 func (r *request) exchanges() error {
@@ -147,32 +177,37 @@ func (r *request) exchanges() error {
 	if err != nil {
 		return err
 	}
-	return answerList(r, r.amqp.Exchanges(r.caller, virtualHost), func(x amqp.Exchange) string { return x.Name }, each(func(x amqp.Exchange) shownExchange {
-		return shownExchange{declared{x.Name, x.VirtualHost, x.Type, x.Durable, x.AutoDelete, shownTable(x.Arguments), shownTable(x.Policy)}, x.Internal}
-	}))
+	return answerList(r, r.amqp.Exchanges(r.caller, virtualHost), func(x amqp.Exchange) string { return x.Name }, each(r.showExchange))
 }
 
-type shownBinding struct {
-	VirtualHost     string         `json:"vhost"`
-	Source          string         `json:"source"`
-	Destination     string         `json:"destination"`
-	DestinationType string         `json:"destination_type"`
-	Key             string         `json:"routing_key"`
-	Arguments       map[string]any `json:"arguments"`
+func (r *request) showExchange(x amqp.Exchange) shownExchange {
+	d := declared{x.Name, x.VirtualHost, x.Type, flag(x.Durable), flag(x.AutoDelete), shownTable(x.Arguments), shownTable(x.Policy)}
+	return shownExchange{d, flag(x.Internal), namesOf(r.amqp.PoliciesOfExchange(&x))}
 }
 
-func (r *request) bindings() error {
-	virtualHost, err := r.listed()
+// exchangeName reads the name in a path, where that of the default exchange cannot be empty.
+func exchangeName(inPath string) string {
+	if inPath == "amq.default" {
+		return ""
+	}
+	return inPath
+}
+
+func (r *request) namedExchange() (none amqp.Exchange, _ error) {
+	for _, x := range r.amqp.Exchanges(r.caller, r.names[0]) {
+		if x.Name == exchangeName(r.names[1]) {
+			return x, nil
+		}
+	}
+	return none, refuse(http.StatusNotFound, "there is no exchange %.255q that you may see", r.names[1])
+}
+
+func (r *request) exchange() error {
+	x, err := r.namedExchange()
 	if err != nil {
 		return err
 	}
-	return answerList(r, r.amqp.Bindings(r.caller, virtualHost), func(b amqp.Binding) string { return b.Source }, each(func(b amqp.Binding) shownBinding {
-		shown := shownBinding{b.VirtualHost, b.Source, b.Destination, "queue", b.Key, shownTable(b.Arguments)}
-		if b.ToExchange {
-			shown.DestinationType = "exchange"
-		}
-		return shown
-	}))
+	return r.answer(http.StatusOK, r.showExchange(x))
 }
 
 // shownTable returns a table that JSON can hold. One client's NaN must not spoil a list for all.

@@ -1,7 +1,6 @@
 package management
 
 import (
-	"cmp"
 	"errors"
 	"net/http"
 	"slices"
@@ -37,9 +36,16 @@ type shownQueue struct {
 	Delayed   int64  `json:"messages_delayed"`
 	Consumers int    `json:"consumers"`
 	Stats     *stats `json:"message_stats,omitempty"`
+	policyNames
+	Effective     map[string]any `json:"effective_policy_definition"`
+	DeliveryLimit any            `json:"delivery_limit,omitempty"` // of a quorum queue: a number, or unlimited
 	// Only the answer for one queue has these.
 	Details []shownConsumer `json:"consumer_details,omitzero"`
 	Unheard []int32         `json:"unheard_nodes,omitempty"`
+}
+
+func declarationOf(q amqp.Queue) declared {
+	return declared{q.Name, q.VirtualHost, q.Type(), flag(q.Durable), flag(q.AutoDelete), shownTable(q.Arguments), shownTable(q.Policy)}
 }
 
 func (r *request) queues() error {
@@ -86,11 +92,16 @@ func (r *request) show(states []amqp.QueueState) ([]shownQueue, error) {
 		} else if s.Err != nil {
 			return nil, refuse(http.StatusServiceUnavailable, "count queue %q: %v", s.Name, s.Err)
 		}
-		kind, _ := s.Arguments["x-queue-type"].(string)
+		policies := r.amqp.PoliciesOf(&s.Queue)
 		q := shownQueue{
-			declared:  declared{s.Name, s.VirtualHost, cmp.Or(kind, "classic"), s.Durable, s.AutoDelete, shownTable(s.Arguments), shownTable(s.Policy)},
+			declared: declarationOf(s.Queue), policyNames: namesOf(policies), Effective: shownTable(policies.Definition()),
 			Exclusive: s.Exclusive, State: "running", Topic: s.Topic, Delayed: s.Delayed, Consumers: s.Consumers,
 			totals: totals{s.Ready + s.Unacknowledged, s.Ready, s.Unacknowledged},
+		}
+		if s.Rules.DeliveryLimit >= 0 {
+			q.DeliveryLimit = s.Rules.DeliveryLimit
+		} else if s.Rules.Quorum {
+			q.DeliveryLimit = "unlimited"
 		}
 		if withStats && s.Topic != "" {
 			q.Stats = r.rates.of(&s, now)
@@ -108,6 +119,9 @@ func (r *request) overview() error {
 		Version           string `json:"rabbitmq_version"`
 		ManagementVersion string `json:"management_version"`
 		RatesMode         string `json:"rates_mode"`
+		ClusterName       string `json:"cluster_name"`
+		Node              string `json:"node"`
+		DisableStats      bool   `json:"disable_stats"`
 		Objects           struct {
 			Queues      int `json:"queues"`
 			Exchanges   int `json:"exchanges"`
@@ -118,7 +132,7 @@ func (r *request) overview() error {
 		Stats  stats  `json:"message_stats"`
 	}
 	o.Product, o.Version, o.ManagementVersion, o.RatesMode = amqp.Product, amqp.Version, amqp.Version, "basic"
-	o.ProductVersion = r.amqp.ProductVersion()
+	o.ProductVersion, o.ClusterName, o.Node = r.amqp.ProductVersion(), amqp.ClusterName, nodeName(r.Node.NodeID())
 	if r.query.Get("columns") == "product_name" { // this needs no counts
 		return r.answer(http.StatusOK, map[string]string{"product_name": o.Product})
 	}

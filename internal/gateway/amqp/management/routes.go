@@ -4,11 +4,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 
+	"github.com/fanfold/fanfold/internal/admin/inprocess"
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/gateway/httpapi"
@@ -41,37 +43,120 @@ var routes = []route{
 	{"GET", "queues/*", ofList, (*request).queues},
 	{"GET", "queues/*/*", ofStats, (*request).queue},
 	{"PUT", "queues/*/*", ofDeclare, (*request).declareQueue},
+	{"DELETE", "queues/*/*", []string{"if-empty", "if-unused"}, (*request).deleteQueue},
+	{"DELETE", "queues/*/*/contents", nil, (*request).purge},
+	{"POST", "queues/*/*/get", nil, (*request).get},
 	{"GET", "consumers", ofStats, (*request).consumers},
 	{"GET", "consumers/*", ofStats, (*request).consumers},
 	{"GET", "exchanges", ofList, (*request).exchanges},
 	{"GET", "exchanges/*", ofList, (*request).exchanges},
 	{"PUT", "exchanges/*/*", ofDeclare, (*request).declareExchange},
-	{"GET", "bindings", nil, (*request).bindings},
-	{"GET", "bindings/*", nil, (*request).bindings},
-	{"POST", "bindings/*/e/*/q/*", ofDeclare, func(r *request) error { return r.bind(false) }},
-	{"POST", "bindings/*/e/*/e/*", ofDeclare, func(r *request) error { return r.bind(true) }},
+	{"GET", "exchanges/*/*", ofStats, (*request).exchange},
+	{"DELETE", "exchanges/*/*", []string{"if-unused"}, (*request).deleteExchange},
+	{"POST", "exchanges/*/*/publish", nil, (*request).publish},
+
+	{"GET", "bindings", ofList, listBindings(anyBinding)},
+	{"GET", "bindings/*", ofList, listBindings(anyBinding)},
+	{"GET", "queues/*/*/bindings", ofList, listBindings(toQueue.named)},
+	{"GET", "exchanges/*/*/bindings/source", ofList, listBindings(fromExchange)},
+	{"GET", "exchanges/*/*/bindings/destination", ofList, listBindings(toExchange.named)},
+	{"GET", "bindings/*/e/*/q/*", ofList, listBindings(toQueue.between)},
+	{"GET", "bindings/*/e/*/e/*", ofList, listBindings(toExchange.between)},
+	{"POST", "bindings/*/e/*/q/*", ofDeclare, toQueue.bind},
+	{"POST", "bindings/*/e/*/e/*", ofDeclare, toExchange.bind},
+	{"DELETE", "bindings/*/e/*/q/*/*", nil, toQueue.unbind},
+	{"DELETE", "bindings/*/e/*/e/*/*", nil, toExchange.unbind},
+
+	{"GET", "policies", ofList, ordinary.list},
+	{"GET", "policies/*", ofList, ordinary.list},
+	{"GET", "policies/*/*", ofStats, ordinary.get},
+	{"PUT", "policies/*/*", ofDeclare, ordinary.set},
+	{"DELETE", "policies/*/*", nil, ordinary.delete},
+	{"GET", "operator-policies", ofList, operators.list},
+	{"GET", "operator-policies/*", ofList, operators.list},
+	{"GET", "operator-policies/*/*", ofStats, operators.get},
+	{"PUT", "operator-policies/*/*", ofDeclare, operators.set},
+	{"DELETE", "operator-policies/*/*", nil, operators.delete},
+
+	{"GET", "definitions", nil, (*request).export},
+	{"GET", "definitions/*", nil, (*request).export},
+	{"POST", "definitions", nil, (*request).importDefinitions},
+	{"POST", "definitions/*", nil, (*request).importDefinitions},
+
+	{"GET", "whoami", nil, (*request).whoAmI},
+	{"GET", "users", ofList, (*request).users},
+	{"GET", "users/*", ofStats, (*request).user},
+	{"PUT", "users/*", ofDeclare, (*request).declareUser},
+	{"DELETE", "users/*", nil, (*request).deleteUser},
+	{"GET", "permissions", ofList, (*request).permissions},
+	{"PUT", "permissions/*/*", nil, (*request).declarePermission},
+
+	{"GET", "nodes", ofList, (*request).nodes},
+	{"GET", "connections", ofList, (*request).connections},
+	{"DELETE", "connections/*", nil, (*request).closeConnection},
+	{"GET", "channels", ofList, (*request).channels},
+	{"GET", "feature-flags", ofList, (*request).featureFlags},
+	{"GET", "parameters", ofList, (*request).nothing},
+	{"GET", "vhost-limits", ofList, (*request).nothing},
+
+	{"GET", "aliveness-test/*", nil, (*request).aliveness},
+	{"GET", "healthchecks/node", nil, check((*request).hasNoAlarm)},
+	{"GET", "health/checks/alarms", nil, check((*request).hasNoAlarm)},
+	{"GET", "health/checks/local-alarms", nil, check((*request).hasNoAlarm)},
+	{"GET", "health/checks/virtual-hosts", nil, check((*request).isReady)},
+	{"GET", "health/checks/is-in-service", nil, check((*request).isReady)},
+	{"GET", "health/checks/ready-to-serve-clients", nil, check((*request).isReady)},
+	{"GET", "health/checks/node-is-quorum-critical", nil, check((*request).mayStop)},
+	{"GET", "health/checks/port-listener/*", nil, check((*request).listensAtPort)},
+	{"GET", "health/checks/protocol-listener/*", nil, check((*request).listensForProtocol)},
+}
+
+// lacking says why calls that begin so are missing. The status is 400, because rabbitmqadmin shows no reason for 404.
+var lacking = map[string]error{
+	"permissions":  errPermissions,
+	"parameters":   refuse(http.StatusBadRequest, "Fanfold has no shovels, federation or other parameters; a RabbitMQ can run a shovel with Fanfold at either end"),
+	"vhost-limits": refuse(http.StatusBadRequest, "virtual hosts have no limits; give their users quotas (fanfold quota --help)"),
+}
+
+// Config is what the API needs beside the gateway.
+type Config struct {
+	Node      Node
+	Admin     *inprocess.Service
+	Anonymous gateway.Anonymous // that of the HTTP API
+	HasACLs   bool
+	Log       *slog.Logger
 }
 
 type api struct {
-	amqp      *amqp.Gateway
-	service   *queueapi.Service
-	anonymous gateway.Anonymous
-	rates     rates
+	Config
+	amqp    *amqp.Gateway
+	service *queueapi.Service
+	routes  []route // an import calls them, so it cannot name the table
+	rates   rates
+	// These have an entry for each call that holds messages or a file outside the node's budget.
+	transfers, imports chan struct{}
 }
 
-// New returns the handler of all paths below /api. anonymous is that of the HTTP API.
-func New(g *amqp.Gateway, service *queueapi.Service, anonymous gateway.Anonymous) http.Handler {
-	return &api{amqp: g, service: service, anonymous: anonymous}
+// How many of these calls a node serves at a time.
+const (
+	maxTransfers = 8
+	maxImports   = 2
+)
+
+// New returns the handler of all paths below /api.
+func New(g *amqp.Gateway, service *queueapi.Service, cfg Config) http.Handler {
+	return &api{Config: cfg, amqp: g, service: service, routes: routes, transfers: make(chan struct{}, maxTransfers), imports: make(chan struct{}, maxImports)}
 }
 
 // request is a call that is being served.
 type request struct {
 	*api
-	w      http.ResponseWriter
-	http   *http.Request
-	caller queueapi.Caller
-	names  []string // from the path
-	query  url.Values
+	w        http.ResponseWriter
+	http     *http.Request
+	caller   queueapi.Caller
+	names    []string // from the path
+	query    url.Values
+	answered bool
 }
 
 func (a *api) ServeHTTP(w http.ResponseWriter, from *http.Request) {
@@ -86,14 +171,19 @@ func (r *request) serve() (err error) {
 		return refuse(http.StatusNotFound, "AMQP is off on this node, and so is this API; start the node with --amqp")
 	}
 	// RabbitMQ's tools log in as guest unless they are told otherwise. That counts as no login, as it does by AMQP.
-	if user, password, _ := r.http.BasicAuth(); user == "guest" && password == "guest" && r.anonymous != gateway.Nobody {
+	if user, password, _ := r.http.BasicAuth(); user == "guest" && password == "guest" && r.Anonymous != gateway.Nobody {
 		r.http = r.http.Clone(r.http.Context())
 		r.http.Header.Del("Authorization")
 	}
-	if r.caller, err = httpapi.Login(r.http, r.service, r.anonymous); err != nil {
+	if r.caller, err = httpapi.Login(r.http, r.service, r.Anonymous); err != nil {
 		return err
 	}
 	gateway.Admitted(r.http)
+	return r.dispatch()
+}
+
+// dispatch serves a caller who has logged in.
+func (r *request) dispatch() error {
 	to, err := r.route()
 	if err != nil {
 		return err
@@ -106,7 +196,23 @@ func (r *request) serve() (err error) {
 			return refuse(http.StatusBadRequest, "this call has no parameter %.50q; it takes %q", name, to.query)
 		}
 	}
+	if to.method != http.MethodGet { // what it changes may just have been declared at another node
+		if err := r.service.Recent(r.http.Context()); err != nil {
+			return err
+		}
+	}
 	return to.serve(r)
+}
+
+// inTurn calls do when there is a free place.
+func (r *request) inTurn(places chan struct{}, do func() error) error {
+	select {
+	case places <- struct{}{}:
+		defer func() { <-places }()
+		return do()
+	case <-r.http.Context().Done():
+		return r.http.Context().Err()
+	}
 }
 
 // route finds the call, and sets r.names. A ServeMux would redirect names such as "..", and the
@@ -114,6 +220,7 @@ func (r *request) serve() (err error) {
 func (r *request) route() (*route, error) {
 	parts := strings.Split(strings.TrimRight(r.http.URL.EscapedPath(), "/"), "/")
 	var allowed []string
+	routes := r.routes
 	for i := range routes {
 		names, ok := match(routes[i].path, parts[min(2, len(parts)):])
 		switch {
@@ -125,12 +232,14 @@ func (r *request) route() (*route, error) {
 			allowed = append(allowed, routes[i].method)
 		}
 	}
+	if len(parts) > 2 && lacking[parts[2]] != nil {
+		return nil, lacking[parts[2]]
+	}
 	if allowed != nil {
 		r.w.Header().Set("Allow", strings.Join(allowed, ", "))
 		return nil, refuse(http.StatusMethodNotAllowed, "Fanfold takes only %s at this path", strings.Join(allowed, " and "))
 	}
-	return nil, refuse(http.StatusNotFound, "Fanfold does not have this call of RabbitMQ's API. It has those for overview, vhosts, queues, exchanges and bindings; "+
-		"in a path, write the default virtual host as %%2F")
+	return nil, refuse(http.StatusNotFound, "Fanfold does not have this call of RabbitMQ's API; in a path, write the default virtual host as %%2F")
 }
 
 func match(pattern string, parts []string) (names []string, ok bool) {
@@ -178,12 +287,17 @@ func statusOf(err error) int {
 			return http.StatusUnauthorized
 		case queueapi.Denied:
 			return http.StatusForbidden
+		case queueapi.Invalid:
+			return http.StatusBadRequest
 		}
 	}
 	return http.StatusServiceUnavailable
 }
 
 func (r *request) fail(err error) {
+	if r.answered { // only a broken connection can still tell the client
+		panic(http.ErrAbortHandler)
+	}
 	status := statusOf(err)
 	name := strings.ReplaceAll(strings.ToLower(http.StatusText(status)), " ", "_")
 	switch status {
@@ -198,6 +312,14 @@ func (r *request) fail(err error) {
 	_ = r.answer(status, map[string]string{"error": name, "reason": err.Error()}) // texts can be encoded
 }
 
+// done answers with 204, unless there is an error.
+func (r *request) done(err error) error {
+	if err == nil {
+		r.w.WriteHeader(http.StatusNoContent)
+	}
+	return err
+}
+
 func (r *request) answer(status int, v any) error {
 	body, err := json.Marshal(v)
 	if err != nil {
@@ -207,6 +329,7 @@ func (r *request) answer(status int, v any) error {
 	r.w.Header().Set("Cache-Control", "no-store")
 	r.w.Header().Set("X-Content-Type-Options", "nosniff")
 	r.w.WriteHeader(status)
+	r.answered = true
 	_, _ = r.w.Write(append(body, '\n')) // it does not matter if the client has left
 	return nil
 }

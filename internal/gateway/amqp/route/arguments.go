@@ -35,8 +35,8 @@ type Rules struct {
 var NoRules = &Rules{TTL: -1, Expires: -1, ConsumerTimeout: -1, MaxLength: -1, MaxBytes: -1, DeliveryLimit: -1, Overflow: DropHead}
 
 const (
-	// maxDeliveryLimit allows the 1000 deliveries that a queue can count to.
-	maxDeliveryLimit = 999
+	// maxDeliveryLimit allows the deliveries that a queue can count to. A higher limit is never reached.
+	maxDeliveryLimit = math.MaxInt16 - 1
 	// maxArgumentBytes limits the arguments of a queue, an exchange or a binding.
 	maxArgumentBytes = 16 << 10
 )
@@ -154,8 +154,11 @@ func rulesOf(t frame.Table) (*Rules, *wrongArgument) {
 		Expires: a.millis("x-expires", 1), TTL: a.millis("x-message-ttl", 0), ConsumerTimeout: a.millis("x-consumer-timeout", 0),
 		DeadExchange: a.exchange("x-dead-letter-exchange"), DeadKey: a.name("x-dead-letter-routing-key"),
 		MaxLength: a.number("x-max-length", 0, math.MaxInt64), MaxBytes: a.number("x-max-length-bytes", 0, math.MaxInt64),
-		MaxPriority: uint8(max(0, a.number("x-max-priority", 0, math.MaxUint8))), DeliveryLimit: a.number("x-delivery-limit", -1, maxDeliveryLimit),
+		MaxPriority: uint8(max(0, a.number("x-max-priority", 0, math.MaxUint8))), DeliveryLimit: a.number("x-delivery-limit", -1, math.MaxInt64),
 		Overflow: a.choice("x-overflow", DropHead, RejectPublish, RejectPublishDLX), Quorum: a.choice("x-queue-type", "classic", "quorum", "stream") == "quorum",
+	}
+	if r.DeliveryLimit > maxDeliveryLimit {
+		r.DeliveryLimit = -1
 	}
 	if single := typed[bool](a, "x-single-active-consumer"); single != nil {
 		r.SingleActive = *single

@@ -35,7 +35,10 @@ type Queue struct {
 	Durable, Exclusive, AutoDelete bool
 	Arguments                      frame.Table
 	// Policy has arguments that take effect in place of those above. A later declaration need not repeat them.
+	// They never change: they are the default type of the virtual host, or what an import has set below feature level 9.
 	Policy frame.Table
+	// Applied has the arguments of the stored policies. They take effect in place of both.
+	Applied frame.Table
 
 	Topic string // the name of its topic; empty: it is in the memory of Node
 	Node  int32
@@ -46,7 +49,7 @@ type Queue struct {
 	// DelaysFor is set in the queue in which the messages of that delayed exchange wait.
 	DelaysFor *Name
 
-	Rules    *Rules // what Arguments and Policy say
+	Rules    *Rules // what Arguments, Policy and Applied say
 	Consumed bool   // it has had a consumer; kept only with AutoDelete
 	Foreign  bool   // another protocol has made it, so this is only one of the declarations that fit
 	// Declarer and From are the user in whose name a queue that goes by itself is deleted.
@@ -86,6 +89,9 @@ func splitKey(key string) (kind string, parts []string) {
 
 // HostKey returns the key of a virtual host.
 func HostKey(virtualHost string) string { return keyOf("v", virtualHost) }
+
+// QueueTypeKey returns the key of the default type of a virtual host's queues.
+func QueueTypeKey(virtualHost string) string { return keyOf("type", virtualHost) }
 
 // QueueOfKey returns the queue that a key stands for, if it is that of a queue.
 func QueueOfKey(key string) (Name, bool) {
@@ -147,6 +153,7 @@ func (x *Exchange) DefinitionValue() string {
 // DefinitionValue returns the value of the queue's definition.
 func (q *Queue) DefinitionValue() string {
 	t := frame.Table{"durable": q.Durable, "auto-delete": q.AutoDelete, "topic": q.Topic, "consumed": q.Consumed}
+	t["applied"] = string(q.Applied.Append(nil))
 	if q.Foreign {
 		t["foreign"] = true
 	}
@@ -190,8 +197,8 @@ func parseQueue(virtualHost, name string, d Definition) *Queue {
 		Arguments: tableOf(get[string](t, "arguments")), Declarer: principal.Principal{Type: get[string](t, "user-type"), Name: get[string](t, "user")},
 	}
 	q.Exclusive, q.Policy = q.Topic == "", tableOf(get[string](t, "policy"))
-	q.Foreign = get[bool](t, "foreign")
+	q.Foreign, q.Applied = get[bool](t, "foreign"), tableOf(get[string](t, "applied"))
 	q.From, _ = netip.ParseAddrPort(get[string](t, "address")) // no ACL for an address fits an invalid one
-	q.Rules, _ = rulesOf(overlaid(q.Arguments, q.Policy))      // they were checked when it was declared
+	q.Rules, _ = rulesOf(q.inEffect())                         // they were checked when it was declared
 	return q
 }

@@ -11,5 +11,6 @@
 //	amqp/v/HOST                                     a virtual host other than "/"
 //	amqp/x/HOST/NAME                                an exchange
 //	amqp/q/HOST/NAME                                a queue
+//	amqp/p/HOST/NAME, amqp/op/HOST/NAME             a policy, an operator policy
 //	amqp/b/HOST/SOURCE/q|x/DESTINATION/KEY/HASH     a binding; the value is its arguments, and HASH is theirs
 package route

@@ -38,7 +38,7 @@ func (x *Exchange) Equivalent(asked *Exchange) error {
 }
 
 func otherPolicy(of fmt.Stringer, received, current frame.Table) error {
-	if len(received) == 0 || frame.Equal(received, current) {
+	if len(received) == 0 || frame.Equal(overlaid(current, received), current) {
 		return nil
 	}
 	return inequivalent(of, "policy", fmt.Sprint(received), fmt.Sprint(current))

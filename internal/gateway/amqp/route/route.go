@@ -63,8 +63,10 @@ func (r *routing) run() Routes {
 			r.Queues = append(r.Queues, r.keys...)
 		} else if x.Type == Delayed && r.waits {
 			r.Delayed, r.WaitsIn = true, append(r.WaitsIn, x.Name)
-		} else if alternate, has := x.Alternate(); !r.match(x) && has {
-			r.reach(alternate)
+		} else if !r.match(x) {
+			if alternate, has := r.view.alternateOf(x); has {
+				r.reach(alternate)
+			}
 		}
 	}
 	slices.Sort(r.Queues)
@@ -76,7 +78,7 @@ func (r *routing) run() Routes {
 func (v *View) Reachable(x *Exchange) (queues []string) {
 	r := routing{view: v, next: []*Exchange{x}}
 	for i := 0; i < len(r.next); i++ {
-		if alternate, has := r.next[i].Alternate(); has {
+		if alternate, has := v.alternateOf(r.next[i]); has {
 			r.reach(alternate)
 		}
 		for b := range v.Bindings(r.next[i]) {

@@ -21,6 +21,7 @@ type View struct {
 	queues    *btree.BTreeG[named[Queue]]
 	bindings  *btree.BTreeG[bound]
 	unbound   *btree.BTreeG[named[Exchange]] // the auto-delete exchanges that have lost their last binding
+	policies  map[string][]*Policy           // by virtual host
 }
 
 type named[T any] struct {
@@ -65,10 +66,11 @@ func NewView() *View {
 // one goroutine may call it at a time.
 func (v *View) With(changes iter.Seq2[string, Definition]) *View {
 	next, touched := v, map[Name]bool{}
+	policiesChanged := false
 	for key, d := range changes {
 		kind, parts := splitKey(key)
 		if kind != "" && next == v {
-			next = &View{v.hosts.Copy(), v.exchanges.Copy(), v.queues.Copy(), v.bindings.Copy(), v.unbound.Copy()}
+			next = &View{v.hosts.Copy(), v.exchanges.Copy(), v.queues.Copy(), v.bindings.Copy(), v.unbound.Copy(), v.policies}
 		}
 		switch exists := d.Version != 0; {
 		case kind == "v" && len(parts) == 1:
@@ -79,13 +81,22 @@ func (v *View) With(changes iter.Seq2[string, Definition]) *View {
 			touched[name] = true
 		case kind == "q" && len(parts) == 2:
 			q := parseQueue(parts[0], parts[1], d)
+			if q.Exclusive {
+				q = next.Ruled(q)
+			}
 			put(next.queues, named[Queue]{q.ID(), q}, exists)
+		case isPolicy(kind, parts):
+			next.putPolicy(kind, parts[0], parts[1], d)
+			policiesChanged = true
 		case kind == "b" && len(parts) == 6:
 			b := &Binding{parts[0], parts[1], parts[3], parts[2] == "x", parts[4], tableOf(d.Value)}
 			source := Name{b.VirtualHost, b.Source}
 			put(next.bindings, bound{source, b.Key, key, b}, exists)
 			touched[source] = true
 		}
+	}
+	if policiesChanged {
+		next.ruleExclusive()
 	}
 	for name := range touched {
 		x, exists := next.exchanges.Get(named[Exchange]{Name: name})

@@ -155,7 +155,7 @@ func TestWhatKEDAAndFlowerAsk(t *testing.T) {
 	n.want("GET queues/none", 404, "fanfold amqp vhost create")
 	n.want("GET overview?disable_stats=true", 200, `"rabbitmq_version":"3.13`, `"queues":4`, `"connections":1`, `"queue_totals":{"messages":4`)
 	n.want("GET queues?colour=red", 400, "colour")
-	n.want("GET nodes", 404, "does not have this call")
+	n.want("GET shovels", 404, "does not have this call")
 	n.want("DELETE overview", 405)
 }
 

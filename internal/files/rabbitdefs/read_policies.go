@@ -1,0 +1,70 @@
+package rabbitdefs
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"strings"
+)
+
+// OperatorPolicies is the component of the parameters that are operator policies.
+const OperatorPolicies = "operator_policy"
+
+func (r *reader) readPolicies() {
+	counts := map[bool]int{}
+	add := func(p Policy) error {
+		if counts[p.Operator] == MaxPolicies {
+			return fmt.Errorf("a file has at most %d", MaxPolicies)
+		}
+		counts[p.Operator]++
+		return r.addPolicy(&p)
+	}
+	each(r, "policies", Policy{ApplyTo: "all"}, add)
+	type parameter struct {
+		VirtualHost     string `json:"vhost"`
+		Component, Name string
+		Value           json.RawMessage // may have passwords
+	}
+	each(r, "parameters", parameter{}, func(one parameter) error {
+		if one.Component != OperatorPolicies {
+			r.noteParameter(one.Component, one.VirtualHost, one.Name)
+			return nil
+		}
+		p := Policy{VirtualHost: one.VirtualHost, Name: one.Name, ApplyTo: "all", Operator: true}
+		in := json.NewDecoder(bytes.NewReader(one.Value))
+		in.UseNumber()
+		if in.Decode(&p) != nil {
+			return fmt.Errorf("the value of %q is no policy", one.Name)
+		}
+		return add(p)
+	})
+}
+
+// addPolicy leaves out the keys that Fanfold lacks. The policy stays even if none is left, because it hides those
+// with a lower priority.
+func (r *reader) addPolicy(p *Policy) error {
+	if err := r.place(&p.VirtualHost, p.Name); err != nil {
+		return err
+	}
+	if unknown := p.unknownKeys(); unknown != nil {
+		r.note(p.Kind(), p.VirtualHost, p.Name, "Fanfold has nothing for "+strings.Join(unknown, ", ")+"; see whether your programs depend on that")
+		for _, key := range unknown {
+			delete(p.Definition, key)
+		}
+	}
+	if wrong := p.Compile(); wrong != nil {
+		r.note(p.Kind(), p.VirtualHost, p.Name, wrong.Error())
+	} else {
+		r.Policies = append(r.Policies, p)
+	}
+	return nil
+}
+
+// applyPolicies sets o.Implied and o.Policy.
+func (r *reader) applyPolicies(o *Object, kind string) {
+	o.Implied = Arguments{}
+	maps.Copy(o.Implied, o.Policy)
+	o.Policy = maps.Clone(o.Implied)
+	maps.Copy(o.Policy, Choose(r.Policies, kind, o.VirtualHost, o.Name).Arguments(kind, o.Arguments))
+}

@@ -1,0 +1,125 @@
+package management
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+)
+
+// Node is what the health checks ask.
+type Node interface {
+	NodeID() int32
+	Image() *cluster.Image
+	// Ready returns why clients should not come, and Full which disks have no room.
+	Ready() error
+	Full() error
+}
+
+// check answers a health check with 200, or with 503 if test finds a problem.
+func check(test func(*request) error) func(*request) error {
+	return func(r *request) error {
+		if problem := test(r); problem != nil {
+			return r.answer(http.StatusServiceUnavailable, map[string]string{"status": "failed", "reason": problem.Error()})
+		}
+		return r.answer(http.StatusOK, map[string]string{"status": "ok"})
+	}
+}
+
+func (r *request) isReady() error { return r.Node.Ready() }
+
+func (r *request) hasNoAlarm() error { return cmp.Or(r.Node.Ready(), r.Node.Full()) }
+
+// aliveness checks what a publisher needs, without writing a message.
+func (r *request) aliveness() error {
+	if _, err := r.listed(); err != nil {
+		return err
+	}
+	return check(func(r *request) error { return cmp.Or(r.hasNoAlarm(), r.service.Recent(r.http.Context())) })(r)
+}
+
+// listeners returns the ports of AMQP and of this API, by RabbitMQ's names of their protocols.
+func (r *request) listeners() map[string]string {
+	portOf := func(address any) string {
+		_, port, _ := net.SplitHostPort(fmt.Sprint(address)) // without one no check passes
+		return port
+	}
+	own, web := "amqp", "http"
+	if r.amqp.Port().TLS != nil {
+		own = "amqp/ssl"
+	}
+	if r.http.TLS != nil {
+		web = "https"
+	}
+	return map[string]string{own: portOf(r.amqp.Port().Listener.Addr()), web: portOf(r.http.Context().Value(http.LocalAddrContextKey))}
+}
+
+func (r *request) listensAtPort() error {
+	for _, port := range r.listeners() {
+		if port == r.names[0] {
+			return nil
+		}
+	}
+	return fmt.Errorf("no active listener; this node has %v", r.listeners())
+}
+
+var protocolAliases = map[string]string{"amqp091": "amqp", "amqp0-9-1": "amqp", "amqps": "amqp/ssl"}
+
+func (r *request) listensForProtocol() error {
+	for name := range strings.SplitSeq(strings.ToLower(r.names[0]), ",") {
+		if r.listeners()[cmp.Or(protocolAliases[name], name)] == "" {
+			return fmt.Errorf("no active listener; this node has %v", r.listeners())
+		}
+	}
+	return nil
+}
+
+// mayStop fails if a partition would have no majority without this node. A single node passes, as in RabbitMQ.
+func (r *request) mayStop() error {
+	others, critical := r.service.OtherNodes(), 0
+	isHere := func(one cluster.Replica) bool { return one.Node == r.Node.NodeID() }
+	for t := range r.Node.Image().TopicsFrom("") {
+		for i := range t.Partitions {
+			replicas := t.Partitions[i].Wanted()
+			left := slices.DeleteFunc(slices.Clone(replicas), func(one cluster.Replica) bool { return !slices.Contains(others, one.Node) })
+			if slices.ContainsFunc(replicas, isHere) && 2*len(left) <= len(replicas) {
+				critical++
+			}
+		}
+	}
+	if critical > 0 && r.service.NumNodes() > 1 {
+		return fmt.Errorf("%d partitions would have no majority without this node; see: fanfold status", critical)
+	}
+	return nil
+}
+
+func nodeName(id int32) string { return strconv.Itoa(int(id)) }
+
+func (r *request) nodes() error {
+	if err := r.service.Allow(r.caller, queueapi.Need{Op: queueapi.OpDescribeCluster}); err != nil {
+		return err
+	}
+	var all []object
+	for _, n := range r.Node.Image().Nodes() {
+		all = append(all, object{"name": nodeName(n.ID), "type": "disc", "running": n.ID == r.Node.NodeID() || r.service.Alive(n.ID)})
+	}
+	return r.answerObjects(all)
+}
+
+// featureFlags has the flags of RabbitMQ that clients ask for, and the one that an import needs.
+func (r *request) featureFlags() error {
+	newest := "enabled"
+	if r.service.NeedsLevel(queueapi.PoliciesLevel) != nil {
+		newest = "disabled"
+	}
+	return r.answerObjects([]object{
+		{"name": "quorum_queue", "state": "enabled"}, {"name": "stream_queue", "state": newest}, {"name": admin.PoliciesFlag, "state": newest},
+	})
+}

@@ -1,0 +1,86 @@
+package management
+
+import (
+	"net/http"
+
+	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
+	"github.com/fanfold/fanfold/internal/gateway/amqp"
+)
+
+// policyKind serves the calls for ordinary policies, or for operator policies.
+type policyKind struct{ operator bool }
+
+var ordinary, operators = policyKind{}, policyKind{operator: true}
+
+// all returns the policies of the request's virtual host.
+func (k policyKind) all(r *request) ([]amqp.Policy, error) {
+	virtualHost := ""
+	if len(r.names) > 0 {
+		virtualHost = r.names[0]
+	}
+	both, err := r.amqp.Policies(r.caller, virtualHost)
+	shown := []amqp.Policy{}
+	for _, p := range both {
+		if p.Operator == k.operator {
+			shown = append(shown, *p)
+			shown[len(shown)-1].Definition = shownTable(p.Definition)
+		}
+	}
+	return shown, err
+}
+
+func (k policyKind) list(r *request) error {
+	all, err := k.all(r)
+	if err != nil {
+		return err
+	}
+	return answerList(r, all, func(p amqp.Policy) string { return p.Name }, asTheyAre)
+}
+
+func (k policyKind) get(r *request) error {
+	all, err := k.all(r)
+	if err != nil {
+		return err
+	}
+	for _, p := range all {
+		if p.Name == r.names[1] {
+			return r.answer(http.StatusOK, p)
+		}
+	}
+	return refuse(http.StatusNotFound, "there is no policy %.255q", r.names[1])
+}
+
+func (k policyKind) set(r *request) error {
+	body := struct {
+		amqp.Policy
+		Pattern *string `json:"pattern"` // a missing one must not match all names
+	}{Policy: amqp.Policy{ApplyTo: "all", Operator: k.operator}}
+	return r.declare(&body, func(dryRun bool) (bool, error) {
+		if body.Pattern == nil || body.Definition == nil {
+			return false, refuse(http.StatusBadRequest, `a policy needs a pattern and a definition, as in {"pattern": "^mail", "definition": {"max-length": 1000}}`)
+		}
+		p := body.Policy
+		p.VirtualHost, p.Name, p.Pattern, p.Definition = r.names[0], r.names[1], *body.Pattern, tableOf(p.Definition)
+		return r.amqp.SetPolicy(r.http.Context(), r.caller, p, dryRun)
+	})
+}
+
+func (k policyKind) delete(r *request) error {
+	return r.done(r.amqp.DeletePolicy(r.http.Context(), r.caller, amqp.Policy{VirtualHost: r.names[0], Name: r.names[1], Operator: k.operator}))
+}
+
+// policyNames names the policies that apply to a queue or an exchange.
+type policyNames struct {
+	Ordinary string `json:"policy,omitempty"`
+	Operator string `json:"operator_policy,omitempty"`
+}
+
+func namesOf(c rabbitdefs.Choice) (names policyNames) {
+	if c.Policy != nil {
+		names.Ordinary = c.Policy.Name
+	}
+	if c.Operator != nil {
+		names.Operator = c.Operator.Name
+	}
+	return names
+}

@@ -1,0 +1,195 @@
+package amqp_test
+
+import (
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	rabbit "github.com/rabbitmq/amqp091-go"
+
+	"github.com/fanfold/fanfold/internal/gateway/amqp"
+	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+)
+
+func policy(name, pattern string, priority int64, definition amqp.Table) amqp.Policy {
+	return amqp.Policy{VirtualHost: "/", Name: name, Pattern: pattern, ApplyTo: "all", Priority: priority, Definition: definition}
+}
+
+var keepDeadLetters = policy("keep", "^q", 0, amqp.Table{"dead-letter-exchange": "", "dead-letter-routing-key": "dead"})
+
+// set sets a policy at node 3, and gives the exclusive queues of the others time to follow.
+func (s simulation) set(p amqp.Policy) {
+	s.t.Helper()
+	must(s.t, errOf(s.Node(3).Exchanges().SetPolicy(s.t.Context(), queueapi.Caller{}, p, false)))
+	s.pass(time.Second)
+}
+
+func (s simulation) unset(name string) {
+	s.t.Helper()
+	must(s.t, s.Node(3).Exchanges().DeletePolicy(s.t.Context(), queueapi.Caller{}, amqp.Policy{VirtualHost: "/", Name: name}))
+	s.pass(time.Second)
+}
+
+func TestPoliciesReachLaterAndPresentQueues(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		s.set(keepDeadLetters)
+		inBothKinds(nil, func(c *client) {
+			c.send("A B C D")
+			c.ok(c.get("A").Reject(false))
+			c.dies("A", "rejected")
+
+			s.set(policy("short", "^q$", 1, amqp.Table{"max-length": int64(2)})) // it hides the other one
+			c.ready(2)
+			c.has("dead", 0)
+
+			s.unset("short")
+			c.send("E F")
+			c.ready(4)
+			c.ok(c.get("C").Reject(false))
+			c.dies("C", "rejected")
+		})(s.at(1))
+	})
+}
+
+// Its node has died after it stored the policy, while programs declare queues at all nodes.
+func TestJanitorsFinishAPolicy(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		c := s.at(1)
+		c.declare("dead", nil)
+		c.fill("A")
+		var wg sync.WaitGroup
+		for i := range 6 {
+			other := s.at(i%3 + 1)
+			wg.Go(func() { other.declare(fmt.Sprint("q", i), nil) })
+		}
+		stored := queueapi.Change{Key: route.PolicyKey(&keepDeadLetters), Value: route.PolicyValue(&keepDeadLetters)}
+		must(t, errOf(s.Node(3).Queues().Define(t.Context(), queueapi.Caller{}, nil, stored)))
+		wg.Wait()
+		s.cutOff(3)
+		s.pass(20 * time.Second)
+		for i := range 6 {
+			if target := s.Node(2).Queues().Definitions().Named(queueapi.Name{Name: fmt.Sprint("q", i)}).DeadLetterTarget(); target != "dead" {
+				t.Errorf("the dead letters of q%d go to %q", i, target)
+			}
+		}
+		c.ok(c.get("A").Reject(false))
+		c.dies("A", "rejected")
+	})
+}
+
+func TestNoDeadLetterIsLostWhileItsPolicyChanges(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		c := s.at(1)
+		for _, name := range []string{"q", "dead0", "dead1"} {
+			c.declare(name, nil)
+		}
+		change := func(i int) {
+			p := policy("p", "^q$", 0, amqp.Table{"message-ttl": int64(5), "dead-letter-exchange": "", "dead-letter-routing-key": fmt.Sprint("dead", i%2)})
+			must(t, errOf(s.Node(3).Exchanges().SetPolicy(t.Context(), queueapi.Caller{}, p, false)))
+		}
+		const rounds = 20
+		for i := range rounds {
+			c.send("A B C")
+			change(i)
+		}
+		s.pass(20 * time.Second)
+		first, err := c.passive("dead0")
+		c.ok(err)
+		c.has("dead1", 3*rounds-first.Messages)
+	})
+}
+
+func TestPolicyChangesTheTimeForAMessageThatIsOut(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		allow := func(ms int64) { s.set(policy("p", "q", 0, amqp.Table{"consumer-timeout": ms})) }
+		allow(5000)
+		c := s.at(1)
+		c.fill("A")
+		next(t, c.consume("worker"))
+		allow(86_400_000)
+		s.pass(15 * time.Second)
+		c.ready(0)
+		c.closes(406, func() error {
+			allow(5000)
+			return nil
+		})
+	})
+}
+
+func TestExpiryOfAPolicyCountsFromTheLastConsumer(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		inBothKinds(nil, func(c *client) {
+			c.consume("worker")
+			s.set(policy("p", "^q$", 0, amqp.Table{"expires": int64(10_000)}))
+			s.pass(17 * time.Second)
+			c.ok(c.Cancel("worker", false))
+			s.pass(8 * time.Second)
+			c.ready(0)
+			s.pass(15 * time.Second)
+			c.fails(404, errOf(c.channel().passive("q")))
+			s.unset("p")
+		})(s.at(1))
+	})
+}
+
+func TestPolicyGivesAnAlternateExchange(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		c := s.at(1)
+		c.declare("q", nil)
+		c.ok(c.QueueBind("q", "", "amq.fanout", false, nil))
+		s.set(policy("p", `^(?!amq\.topic)`, 0, amqp.Table{"alternate-exchange": "amq.fanout"}))
+		c.ok(c.ExchangeDeclare("later", "direct", true, false, false, false, nil))
+		c.ok(c.ExchangeDeclare("own", "direct", true, false, false, false, rabbit.Table{"alternate-exchange": "missing"}))
+		for _, x := range []string{"own", "amq.topic", "later", "amq.direct"} {
+			c.ok(c.publish(x, "nowhere", rabbit.Publishing{Body: []byte(x)}))
+		}
+		c.get("later")
+		c.get("amq.direct")
+		s.unset("p")
+		c.ok(c.publish("later", "nowhere", rabbit.Publishing{}))
+		c.ready(0)
+	})
+}
+
+func TestPoliciesAndHighLimitsWaitForTheirLevel(t *testing.T) {
+	simulate(t, queueapi.PoliciesLevel-1, func(s simulation) {
+		c := s.at(1)
+		c.says("feature level 9", errOf(s.Node(3).Exchanges().SetPolicy(t.Context(), queueapi.Caller{}, keepDeadLetters, false)))
+		c.declare("low", rabbit.Table{"x-delivery-limit": 999})
+		c.says("feature level 9", errOf(c.QueueDeclare("high", true, false, false, false, rabbit.Table{"x-delivery-limit": 1000})))
+	})
+}
+
+func TestPoliciesLeaveOtherProtocolsQueuesAlone(t *testing.T) {
+	t.Parallel()
+	s := openNode(t, nil)
+	_, c := operatorAndClient(t, s)
+	queueCreate(t, s, "q", "q", nil)
+	c.declare("q", rabbit.Table{"x-consumer-timeout": 60_000}) // this gives it a definition
+	must(t, errOf(s.Exchanges.SetPolicy(t.Context(), queueapi.Caller{}, policy("p", ".*", 0, amqp.Table{"max-length": int64(0)}), false)))
+	c.send("A")
+	c.ready(1)
+}
+
+func TestPoliciesSetTheRetentionOfStreams(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		keeps := func(topic, want string) {
+			t.Helper()
+			configs := s.Node(2).Queues().Definitions().Topic(topic).Configs
+			if got := configs["retention.ms"] + " " + configs["retention.bytes"]; got != want {
+				t.Errorf("%s keeps %s, want %s", topic, got, want)
+			}
+		}
+		c := s.at(1)
+		c.declare("present", rabbit.Table{"x-queue-type": "stream", "x-max-age": "1D"})
+		s.set(policy("p", "", 0, amqp.Table{"max-age": "2h", "max-length-bytes": int64(5000), "message-ttl": int64(1)}))
+		c.declare("later", rabbit.Table{"x-queue-type": "stream", "x-max-age": "60s"})
+		keeps("present", "7200000 5000")
+		keeps("later", "60000 5000")
+		s.unset("p")
+		keeps("present", "86400000 -1")
+		c.says("max-age", errOf(s.Node(3).Exchanges().SetPolicy(t.Context(), queueapi.Caller{}, policy("p", "", 0, amqp.Table{"max-age": "soon"}), false)))
+	})
+}

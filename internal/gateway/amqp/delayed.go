@@ -148,7 +148,9 @@ func (g *Gateway) routeDue(v *view, exchange route.Name, rec *record.Record) que
 	m.FromRecord("", rec.Key, rec.Value, rec.Headers)
 	names := v.Route(x, append(keys, m.Key), &m.Properties).Queues
 	m.TakeDelay()
-	return g.routesTo(&post{message: m, pass: g.queues.RoutedByBroker()}, g.targets(v, x.VirtualHost, names), rec)
+	routes := g.routesTo(&post{message: m, pass: g.queues.RoutedByBroker()}, g.targets(v, x.VirtualHost, names), rec)
+	routes.ByKey = true
+	return routes
 }
 
 // sweepDelaysEvery is the time between two attempts to delete the delay queues of deleted exchanges.

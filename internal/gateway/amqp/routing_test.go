@@ -111,6 +111,45 @@ func TestADeadLetterWaitsInADelayedExchangeForAnExclusiveQueue(t *testing.T) {
 	})
 }
 
+func TestADelayedMessageGoesToThePartitionOfItsKey(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		c, queues, itself, q := s.at(1), s.Node(1).Queues(), queueapi.Itself("test"), queueapi.Name{Name: "q"}.Queue()
+		c.ok(errOf(queues.Create(s.t.Context(), itself, queuewire.Spec{Queue: q, Partitions: 3})))
+		c.declareLater(false)
+		for i := range 10 {
+			m := delayed("", time.Duration(i%2)*time.Second)
+			m.Headers["fanfold.key"] = fmt.Sprint(i / 2)
+			c.ok(c.publish("later", "k", m))
+		}
+		s.pass(5 * time.Second)
+		c.ready(10)
+		partitions := map[string]int32{}
+		for range 10 {
+			jobs, err := queues.Take(s.t.Context(), itself, q, queueapi.Take{Max: 1, Wait: time.Second, Visibility: time.Minute})
+			c.ok(err)
+			if other, seen := partitions[string(jobs[0].Key)]; seen && other != jobs[0].Partition {
+				s.t.Errorf("key %s is in the partitions %d and %d", jobs[0].Key, other, jobs[0].Partition)
+			}
+			partitions[string(jobs[0].Key)] = jobs[0].Partition
+		}
+	})
+}
+
+func TestADeletedVirtualHostTakesItsDelayedMessages(t *testing.T) {
+	t.Parallel()
+	s := openNode(t, nil)
+	c := newClient(t, s, 0)
+	c.declareLater(false)
+	c.ok(c.publish("later", "k", delayed("A", time.Hour)))
+	c.ok(errOf(c.QueueDelete("q", false, false, false)))
+	const topic = "v.fanfold.delayed.test0--.later"
+	before := s.Queues.Definitions().Topic(topic)
+	c.ok(s.Exchanges.DeleteVirtualHost(t.Context(), queueapi.Caller{}, "test0"))
+	if after := s.Queues.Definitions().Topic(topic); before == nil || after != nil {
+		t.Errorf("the topic was %v, and is %v", before, after)
+	}
+}
+
 func TestRoutingAtAnEarlierFeatureLevel(t *testing.T) {
 	simulate(t, node.QueueEntriesLevel, func(s simulation) {
 		c := s.at(1)

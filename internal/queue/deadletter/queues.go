@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -27,6 +29,8 @@ type Router interface {
 // Routes is where one dead letter goes.
 type Routes struct {
 	Topics []string
+	// ByKey lets a key choose the partition, as it does for a message that is published.
+	ByKey bool
 	// Pass, if not nil, hands it to queues that are no topics.
 	Pass *sharehub.Pass
 }
@@ -72,7 +76,11 @@ func (w *Writer) placeRouted(ctx context.Context, k share.Key, name string, from
 		}
 		for _, topic := range slices.Compact(slices.Sorted(slices.Values(routes.Topics))) {
 			if t := image.Topic(topic); t != nil && !t.Internal {
-				places = append(places, placeIn(image, t, k, from))
+				place := placeIn(image, t, k, from)
+				if routes.ByKey && r.Key != nil {
+					place.Partition = int32(kgo.StickyKeyPartitioner(nil).ForTopic(topic).Partition(&kgo.Record{Key: r.Key}, len(t.Partitions)))
+				}
+				places = append(places, place)
 			}
 		}
 		return places, routes.Pass, nil

@@ -31,10 +31,11 @@ type Pass struct {
 	Send func(context.Context) (arrived func() error)
 }
 
-// destination is a topic, or the To of a Pass.
+// destination is a partition, or the To of a Pass.
 type destination struct {
-	topic [16]byte
-	pass  string
+	topic     [16]byte
+	partition int32
+	pass      string
 }
 
 // routing is what a deadLetterWriter knows of the dead letters that it has skipped.
@@ -223,7 +224,7 @@ func (p *Partition) routes(place Place, dead []share.DeadLetter) (*routingStep, 
 			return nil, err
 		}
 		for _, to := range places {
-			add(own, destination{topic: to.Topic}, to)
+			add(own, destination{topic: to.Topic, partition: to.Partition}, to)
 		}
 		if own.pass != nil {
 			add(own, destination{pass: own.pass.To}, Place{})

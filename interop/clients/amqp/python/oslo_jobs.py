@@ -3,6 +3,7 @@
 import queue
 import sys
 from typing import Any
+from urllib.parse import urlencode
 
 import kombu
 import oslo_messaging
@@ -20,12 +21,8 @@ SETTINGS = {
 
 
 def transport() -> Any:
-    conf = cfg.ConfigOpts()
-    url = URL.replace("amqp://", "rabbit://") + "/"
-    made = oslo_messaging.get_rpc_transport(conf, url)  # it registers the settings, and connects later
-    for name, value in SETTINGS.items():
-        conf.set_override(name, value, group="oslo_messaging_rabbit")
-    return made
+    url = URL.replace("amqp://", "rabbit://") + "/?" + urlencode(SETTINGS)
+    return oslo_messaging.get_rpc_transport(cfg.ConfigOpts(), url)
 
 
 class Agent:

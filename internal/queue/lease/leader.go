@@ -19,6 +19,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol/record"
 	"github.com/fanfold/fanfold/replication"
 )
@@ -159,8 +160,8 @@ func lockJobs(ctx context.Context, p *sharehub.Partition, fetch sharehub.Fetch, 
 			return head, 0, err
 		}
 		a := takeAnswer{deliveries: map[int64]int16{}, body: slices.Clip(head)}
-		err = a.read(taken)
-		taken.Records.Release()
+		err = a.read(&taken)
+		taken.Release()
 		if err != nil {
 			p.Return(member, taken.Deliveries)
 			return nil, 0, err
@@ -185,6 +186,7 @@ type takeAnswer struct {
 	deliveries map[int64]int16 // the acquired offsets that are not dealt with yet
 	body       []byte
 	offsets    []int64                 // of the jobs in body
+	begins     []int                   // where each of them begins in body; only kept for listByKey
 	full       bool                    // a job did not fit; later ones are left out too, as they may have its key
 	others     []share.Acknowledgement // for the acquired offsets that are not in the answer
 }
@@ -192,18 +194,48 @@ type takeAnswer struct {
 // readRooms has buffers for the batches of a take. Its answer has copies.
 var readRooms = sync.Pool{New: func() any { return new([]byte) }}
 
-func (a *takeAnswer) read(taken sharehub.Taken) error {
+func (a *takeAnswer) read(taken *sharehub.Taken) error {
 	for _, d := range taken.Deliveries {
 		for offset := d.First; offset <= d.Last; offset++ {
 			a.deliveries[offset] = d.Deliveries
 		}
 	}
+	if taken.ByKey != nil {
+		a.begins = make([]int, 0, len(a.deliveries)+1)
+	}
+	for part := range taken.Parts {
+		if err := a.readPart(part); err != nil {
+			return err
+		}
+	}
+	for offset := range a.deliveries { // compaction has removed these
+		a.leaveOut(offset, share.Gap, share.Options{})
+	}
+	if taken.ByKey != nil {
+		a.listByKey(taken.ByKey)
+	}
+	return nil
+}
+
+// listByKey puts the jobs in body into the order of some deliveries.
+func (a *takeAnswer) listByKey(order []share.Delivery) {
+	a.begins = append(a.begins, len(a.body))
+	listed := append(make([]byte, 0, len(a.body)), a.body[:a.begins[0]]...)
+	for _, d := range order {
+		from, _ := slices.BinarySearch(a.offsets, d.First)
+		to, _ := slices.BinarySearch(a.offsets, d.Last+1)
+		listed = append(listed, a.body[a.begins[from]:a.begins[to]]...)
+	}
+	a.body = listed
+}
+
+func (a *takeAnswer) readPart(part log.Range) error {
 	room := readRooms.Get().(*[]byte)
-	raw := slices.Grow((*room)[:0], taken.Records.Len())[:taken.Records.Len()]
+	raw := slices.Grow((*room)[:0], part.Len())[:part.Len()]
 	if *room = raw; cap(raw) <= 2*maxHeldBytes {
 		defer readRooms.Put(room)
 	}
-	if _, err := taken.Records.ReadAt(raw, 0); err != nil && !errors.Is(err, io.EOF) {
+	if _, err := part.ReadAt(raw, 0); err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read jobs: %w", err)
 	}
 	a.body = slices.Grow(a.body, min(len(raw)+16*len(a.deliveries), 2<<10*len(a.deliveries)))
@@ -214,9 +246,6 @@ func (a *takeAnswer) read(taken sharehub.Taken) error {
 		}
 		a.readBatch(&h, raw[:h.Bytes()])
 		raw = raw[h.Bytes():]
-	}
-	for offset := range a.deliveries { // compaction has removed these
-		a.leaveOut(offset, share.Gap, share.Options{})
 	}
 	return nil
 }
@@ -245,6 +274,9 @@ func (a *takeAnswer) readBatch(h *record.Header, batch []byte) {
 			a.leaveOut(offset, share.Release, share.Options{NotStarted: true})
 		} else {
 			a.offsets = append(a.offsets, offset)
+			if a.begins != nil {
+				a.begins = append(a.begins, before)
+			}
 			delete(a.deliveries, offset)
 		}
 		if len(a.deliveries) == 0 {

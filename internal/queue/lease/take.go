@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/node"
@@ -17,8 +18,8 @@ type Take struct {
 	Max        int           // jobs, from 1 to MaxJobs
 	Wait       time.Duration // how long to wait if there is no job
 	Visibility time.Duration // how long the lease lasts; 0: the group's lock duration
-	// SameKey lets a queue with order by key give several jobs of one key, in their order. No other
-	// take gets a job of that key until all of them are settled.
+	// SameKey lets a queue with order by key give several jobs of one key, in their order and key by key.
+	// While one of them is leased, no other take gets a later job of that key.
 	SameKey bool
 	// Thorough is for callers that conclude something from an empty answer. That then waits for the dead
 	// letters which are on their way. Without Wait, it is [ErrAllLocked] if that is the reason.
@@ -186,8 +187,20 @@ func (t *taking) ask(ctx context.Context, partition int32, flags peercall.TakeFl
 		}
 		return nil, err
 	}
+	if t.SameKey && t.Attempt != "" { // a repeated attempt gets them by offset
+		groupByKey(jobs)
+	}
 	t.addReceipts(jobs, partition, lease)
 	return jobs, nil
+}
+
+// groupByKey moves each job behind the previous one with its key.
+func groupByKey(jobs []Job) {
+	first := map[string]int{}
+	for i := len(jobs) - 1; i >= 0; i-- {
+		first[string(jobs[i].Key)] = i
+	}
+	slices.SortStableFunc(jobs, func(a, b Job) int { return first[string(a.Key)] - first[string(b.Key)] })
 }
 
 // addReceipts completes the jobs of a lease. Below feature level 8, some nodes cannot read a receipt with a fingerprint.

@@ -80,7 +80,11 @@ type Limits struct {
 	// Lock is the lock duration of these records. 0 means Config.LockDuration.
 	Lock time.Duration
 	// SameKey lets a group with order by key deliver several records of one key together.
+	// The deliveries are then listed key by key, and not by offset.
 	SameKey bool
+	// Find, if not nil, is asked for a seen record that is next, but not in the reading. It reports whether
+	// the caller can deliver it, and the records up to last. Otherwise a fetch ends at such a record.
+	Find func(offset int64) (last int64, ok bool)
 	// Admit, if not nil, is asked before n records with one key are acquired in a group with
 	// Config.KeyLimits. As many are acquired as it returns. If that is 0, the key is held (HoldKey).
 	// If it is negative, no more records are acquired.
@@ -154,6 +158,9 @@ func (p *Partition) Acquire(now time.Time, member string, read Reading, l Limits
 	if l.Most > 0 {
 		a.room = min(a.room, l.Most)
 	}
+	if l.SameKey {
+		p.beginBatches()
+	}
 	if p.cfg.ReadsRecords() {
 		p.see(read)
 		a.seen = p.seenBelow()
@@ -163,7 +170,7 @@ func (p *Partition) Acquire(now time.Time, member string, read Reading, l Limits
 	} else {
 		a.byOffset()
 	}
-	if p.turns != nil || l.SameKey {
+	if p.turns != nil && (!l.SameKey || p.order == nil) {
 		a.sort()
 	}
 	if p.advance(); p.Err() != nil {
@@ -205,6 +212,17 @@ func (a *acquisition) full() bool {
 // more reports whether more of a record batch may be taken.
 func (a *acquisition) more() bool {
 	return !a.alone && a.room > 0 && (!a.limits.Exact || a.taken < int64(a.limits.MaxRecords))
+}
+
+// readable reports whether the caller can deliver the records from offset to last.
+func (a *acquisition) readable(offset int64) (last int64, ok bool) {
+	if b := a.read.batchOf(offset); b != nil {
+		return b.Last, true
+	}
+	if a.limits.Find == nil {
+		return 0, false
+	}
+	return a.limits.Find(offset)
 }
 
 // byOffset acquires records in the order of their offsets.

@@ -213,8 +213,14 @@ func (m *model) fetch() {
 		Most:         rapid.Int64Range(0, 12).Draw(m.t, "most"),
 		SameKey:      rapid.Bool().Draw(m.t, "same key"),
 	}
+	if rapid.Bool().Draw(m.t, "finds other batches") {
+		limits.Find = func(offset int64) (int64, bool) { return offset, m.records[offset].exists }
+	}
 	total := 0
 	deliveries := m.p.Acquire(m.now, member, read, limits)
+	if limits.SameKey && m.cfg.Ordered {
+		slices.SortFunc(deliveries, func(a, b Delivery) int { return int(a.First - b.First) })
+	}
 	for _, d := range deliveries {
 		for offset := d.First; offset <= d.Last; offset++ {
 			r := &m.records[offset]
@@ -253,12 +259,24 @@ func delivered(deliveries []Delivery, offset int64) bool {
 }
 
 // inOrder checks that a record is delivered after all earlier ones with its key are done, and
-// while nobody has a later one. Earlier ones may come along with it.
+// while nobody has a later one. Earlier ones may come along with it. If keys are taken in batches, a
+// retry and the records that come along with it need not wait for later ones.
 func (m *model) inOrder(offset int64, along func(other int64) bool) {
 	key := m.records[offset].key
+	retry := m.records[offset].deliveries > 0
 	for other := m.log; other < int64(len(m.records)) && m.cfg.Ordered && key != 0; other++ {
 		r := &m.records[other]
-		if r.exists && r.key == key && !along(other) && (other < offset && !r.finishedDurably || other != offset && r.status == Acquired) {
+		if !r.exists || r.key != key {
+			continue
+		}
+		if along(other) {
+			retry = retry || r.deliveries > 1
+			continue
+		}
+		if other > offset && retry && m.p.inBatches() {
+			return
+		}
+		if other < offset && !r.finishedDurably || other != offset && r.status == Acquired {
 			m.t.Fatalf("offset %d is delivered, though %d has the same key and is %+v", offset, other, *r)
 		}
 	}

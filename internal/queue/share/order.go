@@ -29,12 +29,18 @@ type order struct {
 	// records of Partition.running whose keys were never read. Until it is stored, a crash could deliver them
 	// again.
 	after uint64
+	// batches says that members take several records of a key together (same_key.go). It is not stored, so
+	// it is set from the start for a queue of SQS: a new leader finds batches that are already locked.
+	batches bool
 }
 
 // newOrder starts with empty lines. They fill as the records are read again.
 func (p *Partition) newOrder() *order {
 	p.running = append(p.locked(), p.movedAhead()...)
-	return &order{lines: spill.NewSet(p.pages), keys: spill.NewSet(p.pages), ahead: map[int64]bool{}, copies: map[int64]int64{}}
+	return &order{
+		lines: spill.NewSet(p.pages), keys: spill.NewSet(p.pages), ahead: map[int64]bool{}, copies: map[int64]int64{},
+		batches: p.cfg.LimitAtTake,
+	}
 }
 
 const (
@@ -163,12 +169,13 @@ func (p *Partition) enqueue(key, offset int64, copies []Copy) (waits bool) {
 	if status != Available && status != Acquired {
 		return false
 	}
-	before, some := o.first(key)
+	before, some := p.unblocked(key)
 	if r.cause.is(movedAhead) && o.rank(offset) == offset {
 		o.remove(o.place(key, offset))
 		o.copies[offset] = originalOf(copies, offset)
 	}
-	if some = some && before != offset; some && o.place(key, offset).before(o.place(key, before)) && !p.isAvailable(before) {
+	some = some && before != offset
+	if some && o.place(key, offset).before(o.place(key, before)) && !p.isAvailable(before) {
 		o.move(key, before, true)
 	}
 	o.keys.Add(spill.Pair{A: offset, B: key})
@@ -176,11 +183,11 @@ func (p *Partition) enqueue(key, offset int64, copies []Copy) (waits bool) {
 	if !some {
 		return false
 	}
-	if first, _ := o.first(key); first != offset {
-		return true
+	first, _ := p.unblocked(key)
+	if first != before {
+		p.setBlocked(before, true)
 	}
-	p.setBlocked(before, true)
-	return false
+	return first != offset
 }
 
 // Copy is a record that claims to be the copy of an earlier one in its partition. Any client can claim
@@ -244,7 +251,7 @@ func (p *Partition) advanceLines(first, last int64) {
 		default:
 			continue
 		}
-		if next, ok := o.first(key); ok {
+		if next, ok := p.unblocked(key); ok {
 			p.setBlocked(next, false)
 			p.pageOutIfMany()
 		}

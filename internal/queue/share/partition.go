@@ -221,6 +221,9 @@ func (p *Partition) SetConfig(cfg Config) {
 		}
 	}
 	if !cfg.Ordered {
+		if p.inBatches() {
+			p.restartTurns()
+		}
 		p.order = nil
 	} else if p.order == nil {
 		p.order, p.wasOrdered = p.newOrder(), true

@@ -7,12 +7,56 @@ import (
 )
 
 // With Limits.SameKey, a member gets the first record of a key together with those behind it. All of
-// them are then ahead in their line (see order). So a record that is released waits for those that the
-// member still has, and after that the first unfinished record of the key comes first again.
+// them are then ahead in their line (see order). A group that is read like this follows two more rules
+// of SQS's FIFO queues:
+//
+//   - A locked record hides only the records behind it. If the first of a batch fails, it is delivered
+//     again although the others are still locked: clients skip those, and let their locks run out.
+//   - If the group is fair, keys have their turns in the order in which they became ready.
+
+// inBatches reports whether the group follows these rules.
+func (p *Partition) inBatches() bool { return p.order != nil && p.order.batches }
+
+// beginBatches is called for each fetch with Limits.SameKey.
+func (p *Partition) beginBatches() {
+	if p.order != nil && !p.order.batches {
+		p.order.batches = true
+		p.restartTurns()
+	}
+}
+
+// unblocked returns the record of a key that may be delivered: the first in its line, or a retry that
+// belongs before all records in order.ahead. A redriven record has no deliveries, so it waits for those.
+func (p *Partition) unblocked(key int64) (offset int64, ok bool) {
+	o := p.order
+	first, ok := o.first(key)
+	if !ok || !o.batches || !o.ahead[first] {
+		return first, ok
+	}
+	retry, ok := o.earliest(0, place{key: key, rank: unknownOriginal})
+	if !ok || retry < p.start || !o.place(key, retry).before(o.fence(key)) || p.at(retry).deliveries == 0 {
+		return first, true
+	}
+	return retry, true
+}
+
+// fence returns the earliest place that the key's records in ahead would have otherwise. Without such
+// records it is behind the whole line.
+func (o *order) fence(key int64) place {
+	fence := place{key, math.MaxInt64, math.MaxInt64}
+	at, ok := o.lines.From(spill.Pair{A: key, B: math.MinInt64})
+	for ; ok && at.A == key && at.B < 0; at, ok = o.lines.From(spill.Pair{A: key, B: at.B + 1}) {
+		offset := at.B & offsetMask
+		if own := (place{key, o.rank(offset), offset}); own.before(fence) {
+			fence = own
+		}
+	}
+	return fence
+}
 
 // takeKey acquires the record at offset, which is ready and in r, and the next ones with its key. It
-// stops at one that is held back or not in the reading. It returns how many records of r it has dealt
-// with.
+// stops at one that is locked, held back or cannot be read. It returns how many records of r it has
+// dealt with.
 func (a *acquisition) takeKey(r *run, offset int64) int64 {
 	if a.lock(r, offset, offset) == 0 {
 		return 0
@@ -22,17 +66,18 @@ func (a *acquisition) takeKey(r *run, offset int64) int64 {
 	if !ok || at.A != offset {
 		return 1
 	}
-	for key := at.B; a.more(); {
+	key, fence := at.B, o.fence(at.B)
+	for a.more() {
 		next, ok := o.next(key, offset)
 		// After a copy, the next record may have a lower offset. The member would get that one first.
-		if !ok || next < offset || next >= a.seen || a.read.batchOf(next) == nil {
+		if !ok || next < offset || next >= a.seen || fence.before(o.place(key, next)) {
 			break
 		}
 		r := a.p.at(next)
 		if r == nil || !r.available() || r.held() || r.round != 0 || a.p.cfg.LimitAtTake && a.p.usedUp(r) {
 			break
 		}
-		if a.lock(r, next, next) == 0 {
+		if _, ok := a.readable(next); !ok || a.lock(r, next, next) == 0 {
 			break
 		}
 		o.move(key, offset, true)

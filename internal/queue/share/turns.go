@@ -57,6 +57,14 @@ func (t *turns) empty(pages *spill.Store) {
 	t.rounds = [256]int64{}
 }
 
+// restartTurns forgets whose turn it is.
+func (p *Partition) restartTurns() {
+	if t := p.turns; t != nil {
+		t.empty(p.pages)
+		t.offers.add(p.start, t.listedTo-1)
+	}
+}
+
 func (t *turns) err() error {
 	return cmp.Or(t.lanes.ranges.Err(), t.starts.Err(), t.heads.Err(), t.parked.Err())
 }
@@ -84,6 +92,9 @@ func fairRank(round, offset int64) int64 { return round<<offsetBits | offset&(1<
 // enter puts a lane whose first record is at offset into heads.
 func (p *Partition) enter(l lane, offset int64) {
 	if p.cfg.Fair {
+		if p.inBatches() { // a round of its own puts it behind all lanes that wait
+			p.turns.rounds[l.priority()]++
+		}
 		offset = fairRank(p.turns.rounds[l.priority()]+1, offset)
 	}
 	p.turns.heads.Add(spill.Pair(headOf(l, offset)))
@@ -257,12 +268,17 @@ func (p *Partition) nextTurn() (h head, s span, ok bool) {
 func (p *Partition) endTurn(h head, records, offset int64) {
 	t, l, round := p.turns, h.lane(), h.rank()>>offsetBits
 	if round >= lastRound {
-		t.empty(p.pages)
-		t.offers.add(p.start, t.listedTo-1)
+		p.restartTurns()
+		return
+	}
+	t.heads.Remove(spill.Pair(h))
+	if p.inBatches() {
+		if s, ready := p.firstOfLane(l); ready {
+			p.enter(l, s.first)
+		}
 		return
 	}
 	t.rounds[l.priority()] = round
-	t.heads.Remove(spill.Pair(h))
 	if _, listed := t.firstStart(l); listed { // otherwise listFound enters it, and it would have two turns
 		t.heads.Add(spill.Pair(headOf(l, fairRank(round+records, offset))))
 	}
@@ -281,10 +297,10 @@ func (p *Partition) NextPriority() (priority uint8, ok bool) {
 }
 
 // fairShares is into how many turns a fair group divides a fetch at most. More would be finer, but a
-// fetch has only one part of the log, and so often ends after its first turn.
+// fetch of Kafka has only one part of the log, and so often ends after its first turn.
 const fairShares = 8
 
-// inTurns acquires records in the order of turns, until the next one is not in the reading or has
+// inTurns acquires records in the order of turns, until the next one cannot be read or has
 // another priority. A member works on the records of a fetch in the order of their offsets, so it
 // would get to urgent ones last.
 func (a *acquisition) inTurns() {
@@ -292,7 +308,10 @@ func (a *acquisition) inTurns() {
 	a.limits.Exact = true
 	for a.more() {
 		h, s, ok := p.nextTurn()
-		if !ok || a.taken > 0 && h.lane().priority() != priority || a.read.batchOf(s.first) == nil {
+		if !ok || a.taken > 0 && h.lane().priority() != priority {
+			return
+		}
+		if _, ok := a.readable(s.first); !ok {
 			return
 		}
 		priority = h.lane().priority()
@@ -312,11 +331,11 @@ func (a *acquisition) inTurns() {
 	}
 }
 
-// takeRead acquires up to most records from the start of s, if they are in the reading.
+// takeRead acquires up to most records from the start of s, if they can be read.
 func (a *acquisition) takeRead(s span, most int64) int64 {
-	b := a.read.batchOf(s.first)
-	if b == nil {
+	last, ok := a.readable(s.first)
+	if !ok {
 		return 0
 	}
-	return a.take(a.p.runs.at(s.first), s.first, s.first+min(most-1, s.last-s.first, b.Last-s.first))
+	return a.take(a.p.runs.at(s.first), s.first, s.first+min(most-1, s.last-s.first, last-s.first))
 }

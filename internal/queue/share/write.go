@@ -79,6 +79,9 @@ func (p *Partition) Written(now time.Time) (tokens []any) {
 	}
 	if p.turns != nil {
 		p.forgetLanes(p.write.Batches)
+		if p.inBatches() { // keys get their places now, before others become ready
+			p.listOffers(p.seenBelow())
+		}
 	}
 	p.forgetExpiries()
 	if n := len(p.write.Batches); n > sizes.liveRuns/4 {

@@ -108,6 +108,10 @@ type Taken struct {
 	Records    log.Range // must be released; the batches with the deliveries, and perhaps others
 	// Limited says that there are no deliveries because of a limit of the whole queue.
 	Limited bool
+	// ByKey has the deliveries key by key, if Limits.SameKey has taken them in another order than by offset.
+	ByKey []share.Delivery
+
+	before, after []log.Range // further batches, only for a lease: see Parts
 
 	at    time.Time // when they were taken, if the group has a rate: see TooLate
 	ready int64     // for a watch: how many records may be available
@@ -200,7 +204,7 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 		few := from >= 0 || last-first < int64(limits.MaxRecords)
 		from = first
 		span := f
-		if limits.SameKey && p.mu.config.Ordered { // the later records of a key are blocked, and lie among others
+		if limits.SameKey && p.mu.config.Ordered && !p.mu.config.FollowsLog() { // the later records of a key may be unseen
 			last, span = math.MaxInt64, &Fetch{MaxBytes: f.MaxBytes, Limits: share.Limits{MaxRecords: sameKeySpan}}
 		}
 		records, err := p.read(k, first, last, span, few)
@@ -210,12 +214,9 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 		if err != nil {
 			return Taken{}, err
 		}
-		if d := p.mu.share.Acquire(now, f.Member, k.reading, limits); len(d) > 0 {
-			p.measure(now, f.Member, 0)
-			p.sample(now, k, records, d[0])
-			return Taken{Deliveries: d, Records: k.part(records, d), at: p.delivered(d)}, nil
+		if taken := p.acquire(now, f, limits, k, records); len(taken.Deliveries) > 0 {
+			return taken, nil
 		}
-		records.Release()
 		if cost += k.bytes() + seeBytes*k.decoded; cost > scanBytes {
 			p.mu.further = true
 			return Taken{}, nil

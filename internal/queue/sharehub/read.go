@@ -169,5 +169,5 @@ func (k *logScan) part(r log.Range, deliveries []share.Delivery) log.Range {
 			from, to = min(from, k.begins[i]), max(to, k.ends[i])
 		}
 	}
-	return r.Part(from, to-from)
+	return r.Part(from, max(0, to-from))
 }

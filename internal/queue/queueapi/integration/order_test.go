@@ -138,13 +138,15 @@ func TestSeveralJobsOfAKey(t *testing.T) {
 			a := g.take(three, "a1 a2 a3")
 			g.settle(queueapi.Ack, g.take(three, "b1 b2")...)
 			g.settle(queueapi.Release, a[0])
-			g.take(three, "") // a2 and a3 are not settled
+			again := g.take(three, "a1") // a2 and a3 hide only a4
 			g.failOver()
 			g.take(three, "")
-			g.count(0, 2, 2, 0)
+			g.count(0, 1, 3, 0)
 			g.settle(queueapi.Return, a[2])
 			g.take(three, "")
 			g.settle(queueapi.Release, a[1])
+			g.take(three, "")
+			g.settle(queueapi.Release, again...)
 			a = g.take(three, "a1 a2 a3")
 			g.settle(queueapi.Ack, a[0], a[2])
 			g.take(three, "")

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"time"
+
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/gateway/sns"
@@ -10,8 +12,11 @@ import (
 
 // serveAWS starts SQS and SNS, which share a port.
 func (s *Server) serveAWS(port gateway.Port, cfg *Config) gateway.Server {
-	served := aws.Config{Queues: s.Queues, PublicURL: cfg.Gateways.SQSPublicURL, Verify: aws.AccessKeys(s.Queues)}
-	queues := sqs.New(s.Queues, port.Logger)
+	served := aws.Config{
+		Queues: s.Queues, PublicURL: cfg.Gateways.SQSPublicURL, Verify: aws.AccessKeys(s.Queues),
+		Hosts: cfg.Gateways.SQSHosts, Home: aws.HomeRegion(cfg.Gateways.SQSHomeRegion),
+	}
+	queues := sqs.New(s.Queues, port.Logger, sqsPause(port, cfg))
 	served.SQS = queues.Service()
 
 	topics := sns.New(sns.Config{
@@ -22,8 +27,25 @@ func (s *Server) serveAWS(port gateway.Port, cfg *Config) gateway.Server {
 	return aws.Serve(port, served)
 }
 
-// readAllowedHosts refuses a wrong list while the node starts.
-func (s *Server) readAllowedHosts(cfg *Config) (err error) {
+// sqsPause returns sqs.waits.ms. A development node has no waits, because tests clean their queues all the time.
+func sqsPause(port gateway.Port, cfg *Config) time.Duration {
+	switch millis := cfg.Gateways.SQSWaitsMillis; {
+	case millis != nil:
+		return time.Duration(*millis) * time.Millisecond
+	case port.Anonymous == gateway.ThisMachine:
+		return 0
+	}
+	return time.Minute
+}
+
+// readAWSSettings refuses wrong values while the node starts.
+func (s *Server) readAWSSettings(cfg *Config) (err error) {
+	if err := aws.CheckHosts(cfg.Gateways.SQSHosts); err != nil {
+		return badSetting("sqs.hosts: %v", err)
+	}
+	if home := cfg.Gateways.SQSHomeRegion; home != "" && !aws.IsRegion(home) {
+		return badSetting("sqs.home.region: %q is not a region; write it as us-east-1", home)
+	}
 	if s.allowedHosts, err = outbound.ParseHosts(cfg.Gateways.SNSAllowedHosts); err != nil {
 		return badSetting("sns.http.allowed.hosts: %v", err)
 	}

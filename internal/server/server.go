@@ -100,7 +100,7 @@ func (s *Server) open(ctx context.Context, cfg Config) (err error) {
 		s.run(s.Web.WatchCertificate)
 		cfg.Node.Waits = s.Web.Starting
 	}
-	if err := s.readAllowedHosts(&cfg); err != nil {
+	if err := s.readAWSSettings(&cfg); err != nil {
 		return err
 	}
 	s.gatewayMemory = queueapi.NewMemory(cfg.Gateways.MaxBytes)

@@ -1,6 +1,7 @@
 package aws
 
 import (
+	"cmp"
 	"net/http"
 	"net/netip"
 	"strings"
@@ -21,19 +22,24 @@ const (
 	defaultRegion = "us-east-1"
 )
 
-// Credential returns the access key and the region that a request names, unchecked. signed says that it
-// has credentials, even if they cannot be read.
-func Credential(r *http.Request) (key, region string, signed bool) {
+// credential is what the signature of a request names, unchecked.
+type credential struct {
+	key, region, service string
+	signed               bool // the request has credentials, even if they cannot be read
+}
+
+func credentialOf(r *http.Request) (c credential) {
 	authorization := r.Header.Get("Authorization")
 	_, scope, _ := strings.Cut(authorization, "Credential=")
 	if authorization == "" && r.URL.RawQuery != "" {
 		scope = r.URL.Query().Get("X-Amz-Credential")
 	}
-	signed = authorization != "" || scope != ""
-	key, scope, _ = strings.Cut(scope, "/")
+	c.signed = authorization != "" || scope != ""
+	c.key, scope, _ = strings.Cut(scope, "/")
 	_, scope, _ = strings.Cut(scope, "/")
-	region, _, _ = strings.Cut(scope, "/")
-	return key, region, signed
+	c.region, scope, _ = strings.Cut(scope, "/")
+	c.service, _, _ = strings.Cut(scope, "/")
+	return c
 }
 
 // refuseAnonymous returns why a request is not served without a login, or nil.
@@ -42,8 +48,9 @@ func (s *Server) refuseAnonymous(r *http.Request) error {
 	case s.anonymous == gateway.Nobody:
 		return MissingAuthenticationToken.Errorf("The request must be signed with the access key of a user: see fanfold user key create. " +
 			"To allow callers without one, start the broker with sqs.anonymous=true.")
-	case gateway.MayBeRebound(r, s.anonymous) && (s.publicHost == "" || !strings.EqualFold(r.Host, s.publicHost)):
-		return AccessDenied.Errorf("Without a user's access key, call this node as localhost, by its IP address, or by the name in sqs.public.url.")
+	case gateway.MayBeRebound(r, s.anonymous) && !s.isOwnHost(r.Host):
+		return AccessDenied.Errorf("The host name %.253q is not allowed without a user's access key. "+
+			"Call this node as localhost or by its IP address, or add the name to the broker's setting sqs.hosts.", gateway.HostName(r.Host))
 	}
 	return nil
 }
@@ -55,13 +62,16 @@ func hasCertificate(r *http.Request) bool { return r.TLS != nil && len(r.TLS.Ver
 func (s *Server) login(r *Request, notAnonymous error) (err error) {
 	address, _ := netip.ParseAddrPort(r.HTTP.RemoteAddr) // no ACL for an address fits an invalid one
 	from := queueapi.Caller{Principal: principal.Anonymous, Address: address, Listener: listenerName, Agent: r.HTTP.UserAgent()}
-	_, region, signed := Credential(r.HTTP)
+	named := credentialOf(r.HTTP)
+	region := named.region
 	switch r.Caller = from; {
 	case hasCertificate(r.HTTP):
 		if r.Caller, err = s.cfg.Queues.LoginCertificate(from, r.HTTP.TLS.PeerCertificates); err != nil {
 			err = InvalidClientTokenID.Errorf("%v", err)
 		}
-	case signed && s.cfg.Verify != nil:
+	case notAnonymous != nil && s.anonymous != gateway.Nobody && !s.cfg.Queues.HasAccessKey(named.key):
+		err = notAnonymous // under another host name its dummy key would do
+	case named.signed && s.cfg.Verify != nil:
 		r.Caller, region, err = s.cfg.Verify(r.HTTP, r.body.Bytes, from, notAnonymous == nil)
 	default:
 		err = notAnonymous
@@ -69,8 +79,8 @@ func (s *Server) login(r *Request, notAnonymous error) (err error) {
 	if err != nil {
 		r.Caller = from
 	}
-	if r.Region = region; !IsName(region, 64) {
-		r.Region = defaultRegion
+	if r.Region = region; !IsRegion(region) {
+		r.Region = cmp.Or(string(s.cfg.Home), defaultRegion)
 	}
 	return err
 }

@@ -57,11 +57,6 @@ func (r *Request) Reserve(bytes int) error {
 	return nil
 }
 
-// ARN returns the ARN of a resource in the caller's region.
-func (r *Request) ARN(service, resource string) string {
-	return ARN{service, r.Region, Account, resource}.String()
-}
-
 // BaseURL returns where the client reaches this port, without a slash at the end. Unless a setting says
 // it, the request does: by the headers of a proxy, or else by Host. These are the client's words, so they
 // must not decide on rights.

@@ -18,7 +18,7 @@ import (
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
-// Service is SQS or SNS.
+// Service is SQS, SNS or STS.
 type Service struct {
 	Name      string // in metrics
 	Namespace string // of its XML
@@ -41,7 +41,9 @@ type Config struct {
 	Queues    *queueapi.Service
 	SQS, SNS  *Service // a nil SNS knows no action
 	PublicURL string   // empty: each request says it, see Request.BaseURL
-	Verify    Verify   // nil: credentials are not looked at
+	Hosts     []string // further names by which callers without a login may address the port
+	Home      HomeRegion
+	Verify    Verify // nil: credentials are not looked at
 	// Files, if it is not nil, gets each GET first, without a login. It reports whether it has answered.
 	Files func(http.ResponseWriter, *http.Request) bool
 }
@@ -68,7 +70,6 @@ const (
 	maxKept = 64 << 10
 
 	targetPrefix = "AmazonSQS."
-	snsVersion   = "2010-03-31"
 )
 
 // Serve begins to answer on a port, and returns.
@@ -109,6 +110,9 @@ func (s *Server) Close(ctx context.Context) error {
 
 func (s *Server) ServeHTTP(w http.ResponseWriter, from *http.Request) {
 	crossOrigin := gateway.CrossOrigin(from)
+	if !crossOrigin && s.serveHealth(w, from) {
+		return
+	}
 	if from.Method == http.MethodGet && !crossOrigin && s.cfg.Files != nil && s.cfg.Files(w, from) {
 		return
 	}
@@ -127,8 +131,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, from *http.Request) {
 	service := s.cfg.SQS
 	if r.JSON {
 		r.Action = strings.TrimPrefix(target, targetPrefix)
-	} else if r.Action = r.Text("Action"); string(r.Bytes("Version")) == snsVersion {
-		service = s.cfg.SNS
+	} else {
+		r.Action = r.Text("Action")
+		service = s.serviceOf(r)
 	}
 	action, known := service.Actions[r.Action]
 	if !action.Unsigned {
@@ -165,7 +170,7 @@ func (s *Server) read(w http.ResponseWriter, r *Request) error {
 	r.body.Unproven = notAnonymous != nil && !hasCertificate(from)
 	if r.body.Unproven {
 		// A signature covers the body. Without a user's key, the login fails whatever that is.
-		if key, _, _ := Credential(from); !s.cfg.Queues.HasAccessKey(key) {
+		if !s.cfg.Queues.HasAccessKey(credentialOf(from).key) {
 			most = gateway.SmallBody
 		}
 	}
@@ -201,6 +206,9 @@ var takesPolicies = map[string]bool{
 
 // run calls an action, and puts the envelope around its result.
 func (r *Request) run(service *Service, action *Action) error {
+	if err := r.server.checkRegions(); err != nil {
+		return err
+	}
 	if takesPolicies[r.Action] && len(r.body.Bytes) > gateway.SmallBody {
 		room, err := r.server.cfg.Queues.Memory.Decoded.Take(r.Context(), "", queueapi.JSONCost*len(r.body.Bytes))
 		if err != nil {

@@ -12,8 +12,9 @@ import (
 // users. A request that names such a key needs the right signature, also where anybody may call.
 func AccessKeys(queues *queueapi.Service) Verify {
 	return func(r *http.Request, body []byte, from queueapi.Caller, mayBeAnonymous bool) (queueapi.Caller, string, error) {
-		id, region, _ := Credential(r)
-		if mayBeAnonymous && !queues.HasAccessKey(id) {
+		named := credentialOf(r)
+		region := named.region
+		if mayBeAnonymous && !queues.HasAccessKey(named.key) {
 			return from, region, nil
 		}
 		s, wrong := sigv4.Parse(r)
@@ -22,8 +23,8 @@ func AccessKeys(queues *queueapi.Service) Verify {
 			return from, region, IncompleteSignature.Errorf("%v", wrong)
 		case s == nil:
 			return from, region, IncompleteSignature.Errorf("The URL has X-Amz-Credential, but no X-Amz-Signature.")
-		case s.Service != "sqs" && s.Service != "sns":
-			return from, region, SignatureDoesNotMatch.Errorf("Credential should be scoped to correct service: 'sqs' or 'sns'.")
+		case s.Service != "sqs" && s.Service != "sns" && s.Service != "sts":
+			return from, region, SignatureDoesNotMatch.Errorf("Credential should be scoped to correct service: 'sqs', 'sns' or 'sts'.")
 		}
 		c, err := queues.LoginAccessKey(from, s.KeyID, func(secret string) error {
 			if wrong = s.Check(r, body, secret, time.Now()); wrong != nil {

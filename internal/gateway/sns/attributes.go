@@ -96,7 +96,7 @@ func (s *subscription) set(name, value string, fifo bool) (err error) {
 		var queue string
 		if onlyEmpty(value) == nil {
 			value = ""
-		} else if queue, err = parseRedrive(value); err == nil && isFIFO(queue) && !fifo {
+		} else if queue, err = parseRedrive(s.Home, value); err == nil && isFIFO(queue) && !fifo {
 			err = errors.New("must use a standard queue as DLQ for a subscription to a standard topic")
 		} else if err == nil && !isFIFO(queue) && isFIFO(s.Endpoint) && !s.isHTTP() {
 			err = errors.New("must use a FIFO queue as DLQ for a FIFO Subscription to a FIFO Topic")
@@ -189,19 +189,19 @@ func sameValue(a, b string) bool {
 	return a == b || decodeObject(a, &x) == nil && decodeObject(b, &y) == nil && reflect.DeepEqual(x, y)
 }
 
-// queueName returns the name in the ARN of a queue.
-func queueName(text string) (string, bool) {
+// queueName returns the full name in the ARN of a queue.
+func queueName(home aws.HomeRegion, text string) (string, bool) {
 	arn, ok := aws.ParseARN(text)
-	return arn.Resource, ok && arn.Service == "sqs" && len(arn.Resource) <= 256 && arn.Resource != "" && !strings.Contains(arn.Resource, ":")
+	return home.FullName(arn.Region, arn.Resource), ok && arn.Service == "sqs" && len(arn.Resource) <= 256 && arn.Resource != "" && !strings.Contains(arn.Resource, ":")
 }
 
 // parseRedrive returns the name of the dead-letter queue.
-func parseRedrive(text string) (string, error) {
+func parseRedrive(home aws.HomeRegion, text string) (string, error) {
 	var policy struct{ DeadLetterTargetArn string }
 	if err := decodeObject(text, &policy); err != nil {
 		return "", err
 	}
-	if name, ok := queueName(policy.DeadLetterTargetArn); ok {
+	if name, ok := queueName(home, policy.DeadLetterTargetArn); ok {
 		return name, nil
 	}
 	return "", errors.New("deadLetterTargetArn is an invalid arn")
@@ -209,7 +209,7 @@ func parseRedrive(text string) (string, error) {
 
 // deadLetterQueue returns the name of the queue for what cannot be delivered, or "".
 func (s *subscription) deadLetterQueue() string {
-	name, _ := parseRedrive(s.Attributes[redrivePolicy])
+	name, _ := parseRedrive(s.Home, s.Attributes[redrivePolicy])
 	return name
 }
 

@@ -38,9 +38,16 @@ func sameToken(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), 
 
 func (g *Gateway) baseURL(s *subscription) string { return cmp.Or(g.PublicURL, s.BaseURL) }
 
+// plainLinksLevel is the feature level from which all nodes serve links without a Version, as AWS's are.
+const plainLinksLevel = 9
+
 // link returns the URL of an action. All characters of the parameters are allowed in a query.
 func (g *Gateway) link(s *subscription, action, parameters string) string {
-	return g.baseURL(s) + "/?Action=" + action + "&Version=2010-03-31&" + parameters
+	version := ""
+	if g.Queues.NeedLevel(plainLinksLevel) != nil { // the link may reach a node of an older release
+		version = "&Version=2010-03-31"
+	}
+	return g.baseURL(s) + "/?Action=" + action + version + "&" + parameters
 }
 
 func (g *Gateway) unsubscribeURL(t *topic, s *subscription) string {

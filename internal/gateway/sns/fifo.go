@@ -39,14 +39,20 @@ func (t *topic) queueConfigs() map[string]string {
 	return map[string]string{setting.Order: "key", setting.DedupWindow: strconv.FormatInt(dedupWindow.Milliseconds(), 10), setting.DedupScope: scope}
 }
 
+// ownNumbersLevel is the feature level from which all nodes know topic.FirstSequence.
+const ownNumbersLevel = 9
+
 // number gives a message the ids that follow from its place in the topic's queue. A duplicate gets those of the first.
 func (m *message) number(t *topic, offset int64) {
-	m.sequence = fmt.Sprintf("1%019d", offset)
+	m.sequence = fmt.Sprintf("1%019d", t.FirstSequence+offset)
 	m.id = t.idOf(m.sequence)
 }
 
 // sendInOrder stores messages in the topic's queue, and has them copied.
 func (g *Gateway) sendInOrder(ctx context.Context, pass queueapi.Pass, t *topic, messages []*message, routes []*route) error {
+	if len(messages) == 0 {
+		return nil
+	}
 	for _, r := range routes {
 		for _, m := range r.messages {
 			m.To = append(m.To, r.to.id())

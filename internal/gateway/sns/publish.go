@@ -229,11 +229,13 @@ func (g *Gateway) send(r *aws.Request, t *topic, messages []*message) error {
 		return err
 	}
 	if isFIFO(t.name()) {
-		return g.sendInOrder(r.Context(), pass, t, messages, routes)
+		routes = g.refuseOversized(r.Context(), t, routes)
+		return g.sendInOrder(r.Context(), pass, t, slices.DeleteFunc(slices.Clone(messages), (*message).hasFailed), routes)
 	}
 	if err := g.signFor(r.Context(), t, routes); err != nil {
 		return err
 	}
+	routes = g.refuseOversized(r.Context(), t, routes)
 	for _, failed := range g.deliverAll(r.Context(), pass, t, routes) {
 		for _, m := range failed.messages {
 			m.err = failed.err

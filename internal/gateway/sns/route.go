@@ -1,7 +1,6 @@
 package sns
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -181,11 +180,13 @@ func (g *Gateway) deliver(ctx context.Context, pass queueapi.Pass, t *topic, r *
 	}
 	defer room.Release()
 	s, parcels := r.to, make([]parcel, len(r.messages))
+	anyContent := !g.hasDeadLetterQueue(s)
 	for i, m := range r.messages {
 		parcels[i] = g.pack(t, s, m)
+		parcels[i].AnyContent = anyContent
 	}
 	var errs []error
-	if name, ok := queueName(s.Endpoint); ok {
+	if name, ok := queueName(s.Home, s.Endpoint); ok {
 		errs = g.toQueue(ctx, pass, name, parcels)
 	} else {
 		errs = g.toOwnQueue(ctx, pass, s, parcels)
@@ -194,8 +195,10 @@ func (g *Gateway) deliver(ctx context.Context, pass queueapi.Pass, t *topic, r *
 	for i, err := range errs {
 		if err == nil && !s.isHTTP() {
 			g.count(s, delivered)
-		} else if isFinal(err) || kindOf(err) == queueapi.Full && s.deadLetterQueue() != "" {
+		} else if isGone(err) {
 			err = g.giveUp(ctx, pass, t, s, parcels[i], err)
+		} else if isFinal(err) || kindOf(err) == queueapi.Full {
+			err = g.keepRefused(ctx, pass, t, s, parcels[i], err)
 		}
 		if err != nil {
 			left, r.err = append(left, r.messages[i]), g.failedForNow(t, s, err)
@@ -206,7 +209,7 @@ func (g *Gateway) deliver(ctx context.Context, pass queueapi.Pass, t *topic, r *
 
 // awaitLeader waits while the queue of a subscription has no leader.
 func (g *Gateway) awaitLeader(ctx context.Context, s *subscription) error {
-	name, ok := queueName(s.Endpoint)
+	name, ok := queueName(s.Home, s.Endpoint)
 	if !ok {
 		return g.Queues.AwaitLeader(ctx, ownQueue(s.names()).Topic)
 	}
@@ -232,6 +235,9 @@ func forPublisher(subscription string, err error) error {
 	if kindOf(err) == queueapi.Full {
 		return throttled.Errorf("The queue of subscription %s is full. Other subscriptions may have got the message. Try again later.", subscription)
 	}
+	if isFinal(err) {
+		return invalid("Message Reason: The queue of subscription %s cannot store it; the broker's log says why. Other subscriptions may have got the message.", subscription)
+	}
 	return aws.ServiceUnavailable.Errorf("The queue of subscription %s cannot be reached. Other subscriptions may have got the message. Try again.", subscription)
 }
 
@@ -246,7 +252,7 @@ func isFinal(err error) bool {
 func (g *Gateway) toQueue(ctx context.Context, pass queueapi.Pass, name string, parcels []parcel) []error {
 	q, err := g.SQS.Find(ctx, name)
 	if errors.Is(err, sqs.ErrNoQueue) {
-		err = finalError{fmt.Errorf("queue %s does not exist", name)}
+		err = finalError{fmt.Errorf("queue %s %w", name, errMissing)}
 	}
 	errs := slices.Repeat([]error{err}, len(parcels))
 	if err != nil {
@@ -287,21 +293,4 @@ func forward(ctx context.Context, pass queueapi.Pass, to queueapi.Entry, records
 			errs[place] = results[i].Err
 		}
 	}
-}
-
-// giveUp puts a parcel into the subscription's dead-letter queue, or else drops it. After an error it has done neither.
-func (g *Gateway) giveUp(ctx context.Context, pass queueapi.Pass, t *topic, s *subscription, p parcel, why error) error {
-	notKept := errors.New("the subscription has no RedrivePolicy")
-	if name := s.deadLetterQueue(); name != "" {
-		if notKept = g.toQueue(ctx, pass, name, []parcel{p})[0]; notKept == nil {
-			g.count(s, deadLettered)
-			g.troubles.Warn("a message of SNS cannot be delivered, and is in the dead-letter queue", "subscription", s.arn(t), "message", p.id, "cause", why)
-			return nil
-		} else if !isFinal(notKept) {
-			return cmp.Or(ctx.Err(), notKept)
-		}
-	}
-	g.count(s, dropped)
-	g.lost.Warn("a message of SNS cannot be delivered, and is dropped", "subscription", s.arn(t), "message", p.id, "cause", why, "dead_letter_queue", notKept)
-	return nil
 }

@@ -31,7 +31,7 @@ func Sources(queues *queueapi.Service, c queueapi.Caller) (all []gateway.Source)
 func (s *subscription) route(queues *queueapi.Service, c queueapi.Caller) gateway.Route {
 	r := gateway.Route{Kind: strings.ToUpper(s.Protocol) + " endpoint", Target: s.shownEndpoint(), Rule: s.Attributes[filterPolicy]}
 	q := ownQueue(s.names())
-	if name, ok := queueName(s.Endpoint); ok {
+	if name, ok := queueName(s.Home, s.Endpoint); ok {
 		r.Kind, r.Target, q = "queue", name, sqs.QueueOf(name)
 	}
 	if s.State == pending {

@@ -59,6 +59,8 @@ type topic struct {
 	Region     string            `json:"region"`
 	Attributes map[string]string `json:"attributes"` // the ones that were set
 	Tags       map[string]string `json:"tags"`
+	// FirstSequence is added to the sequence numbers of a FIFO topic, so that they differ from a queue's.
+	FirstSequence int64 `json:"first_sequence,omitempty"`
 }
 
 func (t *topic) prepare() {}
@@ -72,7 +74,7 @@ func (t *topic) clone() *topic {
 func (t *topic) name() string { return t.key[len(topicPrefix):] }
 
 func (t *topic) arn() string {
-	return aws.ARN{Service: "sns", Region: t.Region, Account: aws.Account, Resource: t.name()}.String()
+	return aws.ARN{Service: "sns", Region: t.Region, Account: aws.Account, Resource: aws.NameIn(t.Region, t.name())}.String()
 }
 
 // idOf returns the same UUID for the same text, as long as the topic exists.
@@ -115,6 +117,9 @@ type subscription struct {
 	Attributes map[string]string `json:"attributes"`
 	Principal  string            `json:"principal"` // who has subscribed
 	BaseURL    string            `json:"base_url"`  // where that caller has reached the port
+	// Home says which queues the ARNs mean. It is stored, so that a change of the setting does not send the
+	// messages to other queues, for which no rights were checked.
+	Home aws.HomeRegion `json:"home_region,omitempty"`
 	// Authenticated says that the link in messages does not suffice to unsubscribe.
 	Authenticated bool      `json:"authenticated,omitempty"`
 	State         string    `json:"state,omitempty"`

@@ -25,7 +25,7 @@ const (
 func (s *subscription) routeNeeds() []queueapi.Need {
 	topic, _ := s.names()
 	needs := []queueapi.Need{need(queueapi.OpRead, topic)}
-	if name, ok := queueName(s.Endpoint); ok {
+	if name, ok := queueName(s.Home, s.Endpoint); ok {
 		needs = append(needs, queueapi.Need{Op: queueapi.OpPublish, Queue: sqs.QueueOf(name)})
 	}
 	if name := s.deadLetterQueue(); name != "" {
@@ -48,11 +48,12 @@ func (s *subscription) changeNeed(c queueapi.Caller) queueapi.Need {
 func (g *Gateway) askedSubscription(r *aws.Request, t *topic) (s *subscription, given []string, err error) {
 	s = &subscription{
 		Protocol: r.Text("Protocol"), Endpoint: r.Text("Endpoint"), Attributes: map[string]string{}, Principal: r.Caller.Principal.String(), BaseURL: r.BaseURL(),
+		Home: r.Home(),
 	}
 	target, fifo := s.Endpoint, isFIFO(t.name())
 	switch s.Protocol {
 	case protocolSQS:
-		if target, s.Authenticated = queueName(s.Endpoint); !s.Authenticated {
+		if target, s.Authenticated = queueName(s.Home, s.Endpoint); !s.Authenticated {
 			return nil, nil, invalid("SQS endpoint ARN")
 		} else if isFIFO(target) && !fifo {
 			return nil, nil, invalid("Invalid parameter: Endpoint Reason: FIFO SQS Queues can not be subscribed to standard SNS topics")
@@ -123,6 +124,9 @@ func (g *Gateway) addSubscription(r *aws.Request, t *topic) (*subscription, erro
 		}
 	case has.State == deleted:
 		s.version = has.version
+	case has.Endpoint != s.Endpoint:
+		return nil, invalid("Endpoint Reason: %s is subscribed already, and on this broker %s is the same queue. "+
+			"Give the queues different names, or keep regions apart with the broker's setting sqs.home.region.", has.Endpoint, s.Endpoint)
 	default:
 		is, want := has.shown(t), s.shown(t)
 		if slices.ContainsFunc(given, func(name string) bool { return !sameValue(is[name], want[name]) }) {
@@ -166,7 +170,7 @@ func subscriptionNames(r *aws.Request) (topic, id string, _ error) {
 	if topic, id, _ = strings.Cut(arn.Resource, ":"); arn.Service != "sns" || !isTopicName(topic) || !aws.IsName(id, 100) {
 		return "", "", invalid("SubscriptionId")
 	}
-	return topic, id, r.Err()
+	return r.Home().FullName(arn.Region, topic), id, r.Err()
 }
 
 // subscriptionFor returns the subscription of a request, if the caller may describe its topic.
@@ -246,7 +250,7 @@ func (g *Gateway) writeSubscriptions(r *aws.Request, prefix string) error {
 	return writePage(r, "Subscriptions", defs.Prefix(prefix), func(key string) func() {
 		name, id, _ := strings.Cut(key[len(subscriptionPrefix):], "/")
 		t, s := g.topicIn(defs, name), g.subscriptionIn(defs, name, id)
-		if t == nil || s == nil || !g.Queues.May(r.Caller, need(queueapi.OpDescribe, name)) {
+		if t == nil || s == nil || !g.isListed(r, t) {
 			return nil
 		}
 		return func() {

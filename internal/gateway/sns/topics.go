@@ -10,12 +10,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
-// topicName returns the name in a parameter with a topic's ARN. Its region and account do not count.
+// topicName returns the full name in a parameter with a topic's ARN. Its account does not count.
 func topicName(r *aws.Request, parameter string) (string, error) {
 	arn, ok := aws.ParseARN(r.Text(parameter))
 	if !ok {
@@ -24,7 +25,7 @@ func topicName(r *aws.Request, parameter string) (string, error) {
 	if arn.Service != "sns" || !isTopicName(arn.Resource) {
 		return "", invalid("%s", parameter)
 	}
-	return arn.Resource, nil
+	return r.Home().FullName(arn.Region, arn.Resource), nil
 }
 
 // topicFor returns the topic that a parameter names, if the caller may do the operation to it.
@@ -67,7 +68,7 @@ func askedTopic(r *aws.Request) (t *topic, given []string, err error) {
 	} else if !isTopicName(name) || isFIFO(name) != fifo {
 		return nil, nil, invalid("Topic Name")
 	}
-	t = &topic{stored: stored{key: topicPrefix + name}, Salt: rand.Text(), Region: r.Region, Attributes: map[string]string{}, Tags: map[string]string{}}
+	t = &topic{stored: stored{key: topicPrefix + r.FullName(name)}, Salt: rand.Text(), Region: r.Region, Attributes: map[string]string{}, Tags: map[string]string{}}
 	given = slices.Sorted(maps.Keys(attributes))
 	for _, attribute := range given {
 		if err := t.set(attribute, attributes[attribute]); err != nil {
@@ -94,6 +95,9 @@ func (g *Gateway) createTopic(r *aws.Request) error {
 		} else if !errors.Is(err, errNoTopic) {
 			return err
 		}
+		if isFIFO(t.name()) && g.Queues.NeedLevel(ownNumbersLevel) == nil {
+			t.FirstSequence = time.Now().UnixNano() // so they also grow if the topic is created again
+		}
 		return g.writeTopic(r, queueapi.OpCreate, t)
 	})
 	r.Out.Text("TopicArn", t.arn())
@@ -106,8 +110,10 @@ func sameTopic(has, asked *topic, given []string) error {
 	if slices.ContainsFunc(given, func(name string) bool { return !sameValue(is[name], want[name]) }) {
 		return invalid("Attributes Reason: Topic already exists with different attributes")
 	}
-	if len(asked.Tags) > 0 && !maps.Equal(has.Tags, asked.Tags) {
-		return invalid("Tags Reason: Topic already exists with different tags")
+	for key, value := range asked.Tags {
+		if its, ok := has.Tags[key]; !ok || its != value {
+			return invalid("Tags Reason: Topic already exists with different tags")
+		}
 	}
 	return nil
 }
@@ -162,11 +168,17 @@ func writePage(r *aws.Request, list string, all iter.Seq2[string, queueapi.Defin
 	return nil
 }
 
+// isListed reports whether the lists of a request show a topic and its subscriptions.
+func (g *Gateway) isListed(r *aws.Request, t *topic) bool {
+	_, here := r.InRegion(t.name())
+	return (here || r.Has("TopicArn")) && g.Queues.May(r.Caller, need(queueapi.OpDescribe, t.name()))
+}
+
 func (g *Gateway) listTopics(r *aws.Request) error {
 	defs := g.Queues.Definitions()
 	return writePage(r, "Topics", defs.Prefix(topicPrefix), func(key string) func() {
 		t := g.topicIn(defs, key[len(topicPrefix):])
-		if t == nil || !g.Queues.May(r.Caller, need(queueapi.OpDescribe, t.name())) {
+		if t == nil || !g.isListed(r, t) {
 			return nil
 		}
 		return func() { r.Out.Text("TopicArn", t.arn()) }

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -15,6 +16,8 @@ import (
 type Gateway struct {
 	queues *queueapi.Service
 	log    *slog.Logger
+	// pause is how long a name cannot be used after its queue is deleted, and the time between two purges.
+	pause time.Duration
 
 	known         atomic.Pointer[knownQueues]
 	firstReceives firstReceives
@@ -29,8 +32,8 @@ type Gateway struct {
 }
 
 // New returns a Gateway. Nothing runs until its Service is served.
-func New(queues *queueapi.Service, log *slog.Logger) *Gateway {
-	g := &Gateway{queues: queues, log: log}
+func New(queues *queueapi.Service, log *slog.Logger, pause time.Duration) *Gateway {
+	g := &Gateway{queues: queues, log: log, pause: pause}
 	g.movers.open, g.movers.close = context.WithCancel(context.Background())
 	return g
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -25,6 +26,7 @@ const (
 // copy is stored, so a failure may leave a message in both queues, and never in none.
 type mover struct {
 	*Gateway
+	home   aws.HomeRegion
 	caller queueapi.Caller
 	source *Queue
 	task   task
@@ -173,7 +175,7 @@ func (m *mover) moveSome(ctx context.Context, most int) error {
 
 // destination returns the name of the queue that a job goes to, or "".
 func (m *mover) destination(j *queueapi.Job) string {
-	if name, ok := nameIn(m.task.Destination); ok {
+	if name, ok := nameIn(m.home, m.task.Destination); ok {
 		return name
 	}
 	// Whoever may write to the dead-letter queue can set these headers. So they must name one of the queues

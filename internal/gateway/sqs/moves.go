@@ -78,7 +78,7 @@ func (r request) writeHandle(t *task) {
 
 // queueIn is find for the ARN in a parameter.
 func (r request) queueIn(arn, parameter string, op queueapi.Operation) (*Queue, error) {
-	name, ok := nameIn(arn)
+	name, ok := nameIn(r.Home(), arn)
 	switch {
 	case arn == "":
 		return nil, missing(parameter)
@@ -126,7 +126,7 @@ func (r request) startMove() (err error) {
 		return slices.Insert(tasks[:min(len(tasks), keptTasks-1)], 0, t), nil
 	})
 	if err == nil {
-		r.startMover(&mover{Gateway: r.Gateway, caller: r.Caller, source: source, task: t})
+		r.startMover(&mover{Gateway: r.Gateway, home: r.Home(), caller: r.Caller, source: source, task: t})
 		r.writeHandle(&t)
 	}
 	return err

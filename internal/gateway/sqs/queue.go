@@ -29,7 +29,7 @@ const (
 // Queue is a queue as it was at one moment.
 type Queue struct {
 	queueapi.Queue
-	Name  string
+	Name  string // the full name: see aws.HomeRegion
 	FIFO  bool
 	Entry queueapi.Entry
 
@@ -192,7 +192,7 @@ func (r request) queueName() (string, error) {
 	if err != nil {
 		return "", ErrNoQueue
 	}
-	return name, nil
+	return r.FullName(name), nil
 }
 
 // notAtQueue refuses an action of the whole service that was sent to the URL of a queue.
@@ -203,12 +203,16 @@ func (r request) notAtQueue() error {
 	return nil
 }
 
-func urlOf(base, name string) string { return base + "/" + aws.Account + "/" + url.PathEscape(name) }
+// urlOf returns a URL without the region, because programs take its last segment for the queue's name.
+func (r request) urlOf(base, fullName string) string {
+	name, _ := r.InRegion(fullName)
+	return base + "/" + aws.Account + "/" + url.PathEscape(name)
+}
 
-// nameIn returns the name of the queue in an ARN. Its region and account do not matter.
-func nameIn(arn string) (name string, ok bool) {
+// nameIn returns the full name of the queue in an ARN. Its account does not matter.
+func nameIn(home aws.HomeRegion, arn string) (name string, ok bool) {
 	parsed, ok := aws.ParseARN(arn)
-	return parsed.Resource, ok && parsed.Service == "sqs"
+	return home.FullName(parsed.Region, parsed.Resource), ok && parsed.Service == "sqs"
 }
 
 // definition returns the change that replaces a version of one of the queue's definitions.

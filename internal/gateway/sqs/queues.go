@@ -17,11 +17,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
-const (
-	maxQueueName = 80
-	// pause is how long a name cannot be used after its queue is deleted, and the time between two purges.
-	pause = 60 * time.Second
-)
+const maxQueueName = 80
 
 // Spec returns a queue with the defaults of SQS.
 func Spec(q queueapi.Queue, fifo bool) queuewire.Spec {
@@ -70,6 +66,7 @@ func (r request) createQueue() error {
 	if err := cmp.Or(r.Err(), r.notAtQueue(), checkName(name, fifo), checkTags(tags)); err != nil {
 		return err
 	}
+	name = r.FullName(name)
 	if err := r.queues.Allow(r.Caller, queueapi.Need{Op: queueapi.OpCreate, Queue: QueueOf(name)}); err != nil {
 		return err
 	}
@@ -77,7 +74,7 @@ func (r request) createQueue() error {
 	if err == nil {
 		err = untilCurrent(func() error { return r.create(name, set, tags) })
 	}
-	r.Out.Text("QueueUrl", urlOf(r.BaseURL(), name))
+	r.Out.Text("QueueUrl", r.urlOf(r.BaseURL(), name))
 	return err
 }
 
@@ -91,8 +88,8 @@ func newStored(set *settings, tags map[string]string) (stored, error) {
 func (r request) create(name string, set *settings, tags map[string]string) error {
 	s, refusal := newStored(set, tags)
 	mark, marked := r.queues.Definitions().Get(deletedKey + name)
-	if marked && isRecent(mark) {
-		refusal = queueDeletedRecently.Errorf("You must wait 60 seconds after deleting a queue before you can create another with the same name.")
+	if marked && r.isRecent(mark) {
+		refusal = queueDeletedRecently.Errorf("You must wait %g seconds after deleting a queue before you can create another with the same name.", r.pause.Seconds())
 	}
 	d := queueapi.Declaration{
 		Spec: Spec(QueueOf(name), strings.HasSuffix(name, fifoSuffix)), Needs: []queueapi.Need{{Op: queueapi.OpCreate, Queue: QueueOf(name)}},
@@ -151,14 +148,15 @@ func (r request) getURL() error {
 	if name == "" {
 		return missing("QueueName")
 	}
+	name = r.FullName(name)
 	_, err := r.find(name, queueapi.OpDescribe)
-	r.Out.Text("QueueUrl", urlOf(r.BaseURL(), name))
+	r.Out.Text("QueueUrl", r.urlOf(r.BaseURL(), name))
 	return err
 }
 
-func isRecent(deleted queueapi.Definition) bool {
+func (g *Gateway) isRecent(deleted queueapi.Definition) bool {
 	millis, _ := strconv.ParseInt(deleted.Value, 10, 64) // deleteQueue has written it
-	return within(millis, pause)
+	return within(millis, g.pause)
 }
 
 func (r request) deleteQueue() error {
@@ -184,15 +182,15 @@ func (r request) deleteQueue() error {
 // sweptTogether is how many marks one command removes.
 const sweptTogether = 500
 
-// sweepMarks removes the marks of deletions that are not recent any more. It walks all, so it runs once in a pause.
+// sweepMarks removes the marks of deletions that are not recent any more. It walks all, so it runs once a minute.
 func (r request) sweepMarks() {
 	last := r.swept.Load()
-	if within(last, pause) || !r.swept.CompareAndSwap(last, time.Now().UnixMilli()) {
+	if within(last, time.Minute) || !r.swept.CompareAndSwap(last, time.Now().UnixMilli()) {
 		return
 	}
 	var changes []queueapi.Change
 	for key, mark := range r.queues.Definitions().Prefix(deletedKey) {
-		if !isRecent(mark) {
+		if !r.isRecent(mark) {
 			changes = append(changes, queueapi.Change{Key: key, Remove: true, Checked: true, Version: mark.Version})
 		}
 	}
@@ -206,8 +204,8 @@ func (r request) purge() error {
 	if err != nil {
 		return err
 	}
-	if within(q.stored.Purged, pause) {
-		return purgeInProgress.Errorf("Only one PurgeQueue operation on %s is allowed every 60 seconds.", q.Name)
+	if within(q.stored.Purged, r.pause) {
+		return purgeInProgress.Errorf("Only one PurgeQueue operation on %s is allowed every %g seconds.", q.Name, r.pause.Seconds())
 	}
 	if err := r.queues.Clear(r.Context(), r.Caller, q.Queue); err != nil { // first, so that it can be repeated if it fails
 		return err
@@ -234,7 +232,10 @@ func (r request) listQueues() error {
 		return err
 	}
 	prefix := r.Text("QueueNamePrefix")
-	all := byName(r.queues.Definitions().Queues(queueapi.Queue{}), func(name string, _ queueapi.Entry) bool { return strings.HasPrefix(name, prefix) })
+	all := byName(r.queues.Definitions().Queues(queueapi.Queue{}), func(name string, _ queueapi.Entry) bool {
+		name, here := r.InRegion(name)
+		return here && strings.HasPrefix(name, prefix)
+	})
 	return r.list("QueueUrls", all)
 }
 
@@ -277,7 +278,7 @@ func (r request) list(field string, queues map[string]queueapi.Queue) error {
 	names, base := slices.Sorted(maps.Keys(queues)), r.BaseURL()
 	r.Out.OpenList(field, "QueueUrl")
 	for _, name := range names[:min(most, len(names))] {
-		r.Out.Item(urlOf(base, name))
+		r.Out.Item(r.urlOf(base, name))
 	}
 	if r.Out.Close(); len(names) > most && r.Has("MaxResults") {
 		r.Out.Binary("NextToken", []byte(names[most-1]))

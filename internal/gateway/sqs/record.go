@@ -28,6 +28,9 @@ type Message struct {
 	GroupID, DeduplicationID string
 	TraceHeader              string
 	Delay                    *time.Duration // nil: the queue's
+	// AnyContent lifts SQS's rules for body, size and number of attributes. The message is then received
+	// like a record of another producer.
+	AnyContent bool
 }
 
 func (m *Message) size() int { return len(m.Body) + aws.AttributeBytes(m.Attributes) }
@@ -53,6 +56,7 @@ func (q *Queue) check(m *Message) error {
 		return errNoGroup
 	case q.FIFO && m.DeduplicationID == "" && !q.contentBased:
 		return errNoDeduplicationID
+	case m.AnyContent:
 	case len(m.Body) == 0:
 		return missing("MessageBody")
 	case m.size() > q.maxBytes:
@@ -61,6 +65,8 @@ func (q *Queue) check(m *Message) error {
 		return invalidValue.Errorf("Number of message attributes [%d] exceeds the allowed maximum [%d].", len(m.Attributes), aws.MaxAttributes)
 	case !aws.IsText(m.Body):
 		return invalidMessageContents.Errorf("Invalid characters found. Valid unicode characters are #x9 | #xA | #xD | #x20 to #xD7FF | #xE000 to #xFFFD | #x10000 to #x10FFFF")
+	}
+	switch {
 	case m.GroupID != "" && !aws.IsGroupID(m.GroupID):
 		return invalid(m.GroupID, "MessageGroupId", idRule, "MessageGroupId")
 	case m.DeduplicationID != "" && !q.FIFO && q.rules.DedupMillis == 0:

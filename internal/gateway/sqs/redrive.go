@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
@@ -34,7 +35,7 @@ func (r request) parseRedrive(queue, value string, set *settings) error {
 	if !ok {
 		return refuse("Invalid value for maxReceiveCount: %.20s, valid values are from 1 to 1000 both inclusive.", p.Receives)
 	}
-	name, ok := nameIn(p.Target)
+	name, ok := nameIn(r.Home(), p.Target)
 	switch {
 	case p.Target == "":
 		return refuse("Redrive policy does not contain mandatory attribute: deadLetterTargetArn.")
@@ -42,6 +43,9 @@ func (r request) parseRedrive(queue, value string, set *settings) error {
 		return refuse("Invalid value for deadLetterTargetArn.")
 	case name == queue:
 		return refuse("A queue cannot be its own dead-letter queue.")
+	}
+	if _, here := r.InRegion(name); !here {
+		return refuse("Dead-letter target must be in same region as the source.")
 	}
 	target, err := r.find(name, queueapi.OpPublish)
 	switch {
@@ -52,7 +56,7 @@ func (r request) parseRedrive(queue, value string, set *settings) error {
 	case target.FIFO != strings.HasSuffix(queue, fifoSuffix):
 		return refuse("Dead-letter queue must be same type of queue as the source.")
 	}
-	if allowed, _ := parseAllowPolicy(target.stored.Attributes[attrRedriveAllow]); !allowed.allows(queue) {
+	if allowed, _ := parseAllowPolicy(target.stored.Attributes[attrRedriveAllow]); !allowed.allows(r.Home(), queue) {
 		return refuse("The RedriveAllowPolicy of the dead-letter queue does not allow this queue.")
 	}
 	p.Receives = json.Number(receives)
@@ -68,7 +72,7 @@ func (r request) redriveOf(q *Queue) string {
 		return ""
 	}
 	arn := q.stored.Attributes[keptTarget]
-	if name, ok := nameIn(arn); !ok || QueueOf(name).Topic != topic {
+	if name, ok := nameIn(r.Home(), arn); !ok || QueueOf(name).Topic != topic {
 		arn = r.ARN("sqs", r.nameOf(queueapi.Queue{Topic: topic, Group: topic}))
 	}
 	return encode(redrivePolicy{arn, json.Number(strconv.Itoa(limit))})
@@ -89,14 +93,14 @@ func parseAllowPolicy(value string) (p allowPolicy, ok bool) {
 		return p, len(p.Sources) == 0 && (p.Permission == "allowAll" || p.Permission == "denyAll")
 	}
 	return p, len(p.Sources) >= 1 && len(p.Sources) <= 10 && !slices.ContainsFunc(p.Sources, func(arn string) bool {
-		_, ok := nameIn(arn)
+		_, ok := nameIn("", arn)
 		return !ok
 	})
 }
 
-func (p allowPolicy) allows(queue string) bool {
+func (p allowPolicy) allows(home aws.HomeRegion, queue string) bool {
 	return p.Permission == "" || p.Permission == "allowAll" || slices.ContainsFunc(p.Sources, func(arn string) bool {
-		name, _ := nameIn(arn)
+		name, _ := nameIn(home, arn)
 		return name == queue
 	})
 }

@@ -15,11 +15,15 @@ import (
 
 // sns calls an operation over AWS Query.
 func sns(action, fields string, want ...string) step {
+	return awsQuery("sns", action, "Version=2010-03-31 "+fields, want...)
+}
+
+func awsQuery(service, action, fields string, want ...string) step {
 	return func(c *caller) error {
-		body := c.form("Version=2010-03-31 Action=" + action + " " + fields).Encode()
+		body := c.form("Action=" + action + " " + fields).Encode()
 		answer, err := c.send(c.at.sqs, "POST /", body, func(r *http.Request) {
 			r.Header.Set("Content-Type", formType)
-			sigv4.Sign(r, []byte(body), c.key.ID, c.key.Secret, "us-east-1", "sns", time.Now())
+			sigv4.Sign(r, []byte(body), c.key.ID, c.key.Secret, "us-east-1", service, time.Now())
 		})
 		return c.answered(action, answer, err, want)
 	}
@@ -104,6 +108,11 @@ var snsRows = []row{
 	{"Unsubscribe (another user)", "read,alter-configs topic @-t", snsSubscribed, steps{sns("Unsubscribe", ofSubscription), unsubscribed}},
 	{"Publish, PublishBatch", "write topic @-t", snsSubscribed, steps{
 		snsPublish, sns("PublishBatch", ofTopic+" PublishBatchRequestEntries.member.1.Id=a PublishBatchRequestEntries.member.1.Message=b"), ready("@", 2),
+	}},
+	{"GetCallerIdentity, Publish (no version, content that SQS refuses)", "write topic @-t", all(snsTopic, sqsQueue,
+		sns("Subscribe", ofTopic+" Protocol=sqs Attributes.entry.1.key=RawMessageDelivery Attributes.entry.1.value=true Endpoint="+queueARN)), steps{
+		awsQuery("sts", "GetCallerIdentity", "Version=2011-06-15", ":user/", "!ANONYMOUS"),
+		awsQuery("sns", "Publish", ofTopic+" Message=\x1b"), ready("@", 1),
 	}},
 	{"Publish (FIFO)", "write topic @-t.fifo", all(snsFIFO, sqsFIFO, sns("Subscribe", ofTopic+".fifo Protocol=sqs Endpoint="+queueARN+".fifo")), steps{
 		sns("Publish", ofTopic+".fifo MessageGroupId=g MessageDeduplicationId=d Message="+job), ready("@.fifo", 1),

@@ -71,6 +71,11 @@ var sqsRows = []row{
 		sqs("SendMessage", fifoURL+`,"MessageGroupId":"g","MessageDeduplicationId":"d",`+messageBody),
 		sqsReceive(fifoURL), sqs("DeleteMessage", fifoURL+","+handle), ready("@.fifo", 0),
 	}},
+	{"ChangeMessageVisibility (FIFO retry)", "read topic @.fifo; read group @.fifo", all(sqsFIFO,
+		sqs("SendMessage", fifoURL+`,"MessageGroupId":"g","MessageDeduplicationId":"1",`+messageBody),
+		sqs("SendMessage", fifoURL+`,"MessageGroupId":"g","MessageDeduplicationId":"2","MessageBody":"second"`)), steps{
+		sqsReceive(fifoURL + `,"MaxNumberOfMessages":2`), sqs("ChangeMessageVisibility", fifoURL+","+handle+`,"VisibilityTimeout":0`), sqsReceive(fifoURL),
+	}},
 	{"ReceiveMessage, ChangeMessageVisibility, DeleteMessage", toWork, all(sqsQueue, addJob), steps{
 		sqsReceive(queueURL), sqsRelease, sqsReceive(queueURL), sqsDelete, ready("@", 0),
 	}},

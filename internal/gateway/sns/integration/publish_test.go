@@ -60,7 +60,7 @@ func TestRawAndEnvelope(t *testing.T) {
   "SignatureVersion" : "1",
   "Signature" : "`+fields["Signature"]+`",
   "SigningCertURL" : "`+fields["SigningCertURL"]+`",
-  "UnsubscribeURL" : "`+node.url+"/?Action=Unsubscribe&Version=2010-03-31&"+subscription+`",
+  "UnsubscribeURL" : "`+node.url+"/?Action=Unsubscribe&"+subscription+`",
   "MessageAttributes" : {
     "a" : {"Type":"String","Value":"b"}
   }

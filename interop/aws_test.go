@@ -30,7 +30,7 @@ func startAWSBroker(t *testing.T, dir string) awsBroker {
 	if err != nil {
 		t.Fatal(err)
 	}
-	kind.Flags = []string{"--sqs=" + address, "--set", "offsets.topic.num.partitions=2"}
+	kind.Flags = []string{"--sqs=" + address, "--set", "offsets.topic.num.partitions=2", "--set", "sqs.waits.ms=60000"}
 	b, err := broker.Start(t.Context(), kind, dir)
 	if err != nil {
 		t.Fatal(err)
@@ -60,6 +60,7 @@ func (b awsBroker) run(t *testing.T, credentials []string, argv ...string) {
 	cmd.Env = append([]string{
 		"HOME=" + cmd.Dir, "PATH=" + inCache(t, "aws-tools", "bin") + ":" + os.Getenv("PATH"), "LANG=C.UTF-8", "AWS_PAGER=",
 		"AWS_ENDPOINT_URL=" + b.endpoint, "AWS_EC2_METADATA_DISABLED=true", "AWS_REGION=us-east-1", "AWS_DEFAULT_REGION=us-east-1",
+		"AWS_EC2_METADATA_SERVICE_ENDPOINT=" + b.endpoint,
 	}, credentials...)
 	out, err := cmd.CombinedOutput()
 	passed := 0

@@ -7,3 +7,5 @@ tofu init -no-color -plugin-dir "$1"
 tofu apply -no-color -auto-approve
 tofu plan -no-color -detailed-exitcode
 echo ok plan
+[ "$(tofu output -raw caller)" = arn:aws:iam::000000000000:user/alice ]
+echo ok identity

@@ -8,11 +8,7 @@ variable "endpoint" { type = string }
 
 # The provider calls nothing but the endpoint.
 provider "aws" {
-  region                      = "us-east-1"
-  skip_credentials_validation = true
-  skip_metadata_api_check     = true
-  skip_region_validation      = true
-  skip_requesting_account_id  = true
+  region = "us-east-1"
   endpoints {
     iam = var.endpoint
     sns = var.endpoint
@@ -20,6 +16,10 @@ provider "aws" {
     sts = var.endpoint
   }
 }
+
+data "aws_caller_identity" "own" {}
+
+output "caller" { value = data.aws_caller_identity.own.arn }
 
 resource "aws_sqs_queue" "dead" {
   name = "tofu-dead"

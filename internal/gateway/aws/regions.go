@@ -62,7 +62,7 @@ func (s *Server) checkRegions() error {
 	if s.cfg.Home == "" {
 		return nil
 	}
-	if err := s.cfg.Queues.NeedLevel(RegionsLevel); err != nil {
+	if err := s.cfg.Queues.NeedsLevel(RegionsLevel); err != nil {
 		return ServiceUnavailable.Errorf("sqs.home.region is set: %v", err)
 	}
 	return nil

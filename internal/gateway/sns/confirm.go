@@ -44,7 +44,7 @@ const plainLinksLevel = 9
 // link returns the URL of an action. All characters of the parameters are allowed in a query.
 func (g *Gateway) link(s *subscription, action, parameters string) string {
 	version := ""
-	if g.Queues.NeedLevel(plainLinksLevel) != nil { // the link may reach a node of an older release
+	if g.Queues.NeedsLevel(plainLinksLevel) != nil { // the link may reach a node of an older release
 		version = "&Version=2010-03-31"
 	}
 	return g.baseURL(s) + "/?Action=" + action + version + "&" + parameters

@@ -81,9 +81,6 @@ func (s *Service) checkLevel(needed uint16) error {
 	return nil
 }
 
-// NeedLevel returns why the cluster cannot do what begins at a feature level, or nil.
-func (s *Service) NeedLevel(level uint16) error { return s.checkLevel(level) }
-
 // beginAt is begin for a call that needs a feature level.
 func (s *Service) beginAt(level uint16) error {
 	if err := s.checkLevel(level); err != nil {

@@ -99,7 +99,12 @@ func TestAStreamsConsumerFollowsTheLeader(t *testing.T) {
 				s.pass(time.Second)
 				leader := s.leaderOf("q")
 				c := s.at(int(leader)%3 + 1)
+				leaves := c.connect() // it begins the fetch that both share
+				leaves.readFrom("first")
+				s.pass(time.Second)
 				deliveries := c.readFrom("first")
+				s.pass(time.Second)
+				c.ok(leaves.conn.Close())
 				c.send("A")
 				c.reads(deliveries, "A0")
 				s.pass(time.Second)

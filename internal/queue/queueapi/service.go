@@ -36,6 +36,8 @@ type Service struct {
 	script    Script
 	scripting [64]lock.Mutex // by a hash of the group
 
+	streamReads sync.Map // by streamRead: the *sharedRead that is under way
+
 	waiting  atomic.Int32                                 // long polls
 	routedTo atomic.Pointer[func(Caller, Queue) []string] // see SetRouter
 

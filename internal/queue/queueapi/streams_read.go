@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/auth/principal"
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -29,9 +31,10 @@ const (
 
 // StreamPage is the result of ReadStream.
 type StreamPage struct {
-	Records []*kgo.Record
+	Records []*kgo.Record // other callers may have them too
 	Next    int64         // the offset of the next read
 	Pause   time.Duration // before that, for the caller's quota
+	bytes   int
 }
 
 // ReadStream returns committed records from an offset on, whichever node leads. It makes one attempt, and waits
@@ -40,6 +43,41 @@ func (s *Service) ReadStream(ctx context.Context, c Caller, t *cluster.Topic, of
 	if err := s.Allow(c, Need{OpRead, Queue{Topic: t.Name}}); err != nil {
 		return none, err
 	}
+	key := streamRead{c.Principal, t.ID, offset, patience}
+	found, joins := s.streamReads.LoadOrStore(key, &sharedRead{done: make(chan struct{})})
+	read := found.(*sharedRead)
+	if !joins {
+		read.page, read.err = s.fetchPage(ctx, c, t, offset, patience)
+		s.streamReads.Delete(key)
+		close(read.done)
+		return read.page, read.err
+	}
+	select {
+	case <-read.done:
+	case <-ctx.Done():
+		return none, classify(ctx.Err(), Unavailable)
+	}
+	s.gate.Charge(c, queue.OpSettle, read.page.bytes)
+	return read.page, read.err
+}
+
+// streamRead is what calls must have in common to share a fetch. Otherwise each of the many consumers at the end
+// of a stream would have its own long poll, and its own copy of each batch.
+type streamRead struct {
+	user     principal.Principal
+	topic    cluster.TopicID
+	offset   int64
+	patience time.Duration
+}
+
+// sharedRead is such a fetch. If its first caller hangs up, it fails with [Unavailable] for all.
+type sharedRead struct {
+	done chan struct{}
+	page StreamPage
+	err  error
+}
+
+func (s *Service) fetchPage(ctx context.Context, c Caller, t *cluster.Topic, offset int64, patience time.Duration) (none StreamPage, _ error) {
 	at := kmsg.NewFetchRequestTopicPartition()
 	at.FetchOffset, at.PartitionMaxBytes = offset, streamFetchBytes
 	req := kmsg.NewPtrFetchRequest()
@@ -68,7 +106,7 @@ func (s *Service) ReadStream(ctx context.Context, c Caller, t *cluster.Topic, of
 	if fetched.Err != nil && next <= offset {
 		return none, errorf(Invalid, "the batch at offset %d of topic %q cannot be read, so go on behind it: %v", offset, t.Name, fetched.Err)
 	}
-	page.Records, page.Next = fetched.Records, max(next, offset)
+	page.Records, page.Next, page.bytes = fetched.Records, max(next, offset), len(answer.RecordBatches)
 	return page, nil
 }
 

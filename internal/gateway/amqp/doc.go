@@ -5,7 +5,7 @@
 // (outbox.go), and this node's consumers through its feed (feed.go). An exclusive queue is in the memory
 // of its connection's node (memory.go), within a budget (readers.go). Other nodes send to it (remote.go), or
 // end it if they cannot (fence.go). Exchanges, bindings and what else is declared are definitions in
-// the metadata (package route). A stream is a topic without a queue (streams.go). A delayed exchange has a queue of
+// the metadata (package route). So are policies, which reconfigure.go passes on to the configs of queues. A stream is a topic without a queue (streams.go). A delayed exchange has a queue of
 // its own (delayed.go).
 //
 // Every node has a [Gateway], also if it has no listener, because dead letters are routed where their

@@ -50,7 +50,7 @@ func TestDeliveryLimitAbove999(t *testing.T) {
 		c.send("A")
 		deliveries := c.consume("worker")
 		for range 1003 {
-			c.ok(next(t, deliveries).Reject(true))
+			c.ok(next(s.t, deliveries).Reject(true))
 		}
 		c.channel().dies("A", "delivery_limit")
 	})

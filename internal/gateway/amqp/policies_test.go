@@ -65,13 +65,13 @@ func TestJanitorsFinishAPolicy(t *testing.T) {
 			wg.Go(func() { other.declare(fmt.Sprint("q", i), nil) })
 		}
 		stored := queueapi.Change{Key: route.PolicyKey(&keepDeadLetters), Value: route.PolicyValue(&keepDeadLetters)}
-		must(t, errOf(s.Node(3).Queues().Define(t.Context(), queueapi.Caller{}, nil, stored)))
+		must(s.t, errOf(s.Node(3).Queues().Define(s.t.Context(), queueapi.Caller{}, nil, stored)))
 		wg.Wait()
 		s.cutOff(3)
 		s.pass(20 * time.Second)
 		for i := range 6 {
 			if target := s.Node(2).Queues().Definitions().Named(queueapi.Name{Name: fmt.Sprint("q", i)}).DeadLetterTarget(); target != "dead" {
-				t.Errorf("the dead letters of q%d go to %q", i, target)
+				s.t.Errorf("the dead letters of q%d go to %q", i, target)
 			}
 		}
 		c.ok(c.get("A").Reject(false))
@@ -87,7 +87,7 @@ func TestNoDeadLetterIsLostWhileItsPolicyChanges(t *testing.T) {
 		}
 		change := func(i int) {
 			p := policy("p", "^q$", 0, amqp.Table{"message-ttl": int64(5), "dead-letter-exchange": "", "dead-letter-routing-key": fmt.Sprint("dead", i%2)})
-			must(t, errOf(s.Node(3).Exchanges().SetPolicy(t.Context(), queueapi.Caller{}, p, false)))
+			must(s.t, errOf(s.Node(3).Exchanges().SetPolicy(s.t.Context(), queueapi.Caller{}, p, false)))
 		}
 		const rounds = 20
 		for i := range rounds {
@@ -107,7 +107,7 @@ func TestPolicyChangesTheTimeForAMessageThatIsOut(t *testing.T) {
 		allow(5000)
 		c := s.at(1)
 		c.fill("A")
-		next(t, c.consume("worker"))
+		next(s.t, c.consume("worker"))
 		allow(86_400_000)
 		s.pass(15 * time.Second)
 		c.ready(0)
@@ -156,7 +156,7 @@ func TestPolicyGivesAnAlternateExchange(t *testing.T) {
 func TestPoliciesAndHighLimitsWaitForTheirLevel(t *testing.T) {
 	simulate(t, queueapi.PoliciesLevel-1, func(s simulation) {
 		c := s.at(1)
-		c.says("feature level 9", errOf(s.Node(3).Exchanges().SetPolicy(t.Context(), queueapi.Caller{}, keepDeadLetters, false)))
+		c.says("feature level 9", errOf(s.Node(3).Exchanges().SetPolicy(s.t.Context(), queueapi.Caller{}, keepDeadLetters, false)))
 		c.declare("low", rabbit.Table{"x-delivery-limit": 999})
 		c.says("feature level 9", errOf(c.QueueDeclare("high", true, false, false, false, rabbit.Table{"x-delivery-limit": 1000})))
 	})
@@ -176,10 +176,10 @@ func TestPoliciesLeaveOtherProtocolsQueuesAlone(t *testing.T) {
 func TestPoliciesSetTheRetentionOfStreams(t *testing.T) {
 	simulate(t, 0, func(s simulation) {
 		keeps := func(topic, want string) {
-			t.Helper()
+			s.t.Helper()
 			configs := s.Node(2).Queues().Definitions().Topic(topic).Configs
 			if got := configs["retention.ms"] + " " + configs["retention.bytes"]; got != want {
-				t.Errorf("%s keeps %s, want %s", topic, got, want)
+				s.t.Errorf("%s keeps %s, want %s", topic, got, want)
 			}
 		}
 		c := s.at(1)
@@ -190,6 +190,6 @@ func TestPoliciesSetTheRetentionOfStreams(t *testing.T) {
 		keeps("later", "60000 5000")
 		s.unset("p")
 		keeps("present", "86400000 -1")
-		c.says("max-age", errOf(s.Node(3).Exchanges().SetPolicy(t.Context(), queueapi.Caller{}, policy("p", "", 0, amqp.Table{"max-age": "soon"}), false)))
+		c.says("max-age", errOf(s.Node(3).Exchanges().SetPolicy(s.t.Context(), queueapi.Caller{}, policy("p", "", 0, amqp.Table{"max-age": "soon"}), false)))
 	})
 }

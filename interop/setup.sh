@@ -98,6 +98,7 @@ if [ "${FANFOLD_TIER:-}" = long ]; then
   # RabbitMQ, the reference for AMQP, and the frameworks that are written for it.
   from_conda rabbitmq-4.2.5 rabbitmq-server=4.2.5
   python_packages clients/amqp/python/oslo-requirements.txt "$work/oslo"
+  js_programs clients/amqp/nest nest
   python_packages clients/amqp/python/celery-requirements.txt "$work/celery-amqp"
   java_programs clients/amqp/spring spring-amqp spring-amqp-classes
 fi

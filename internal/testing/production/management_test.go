@@ -31,7 +31,8 @@ func closeOwnConnection(c *caller) error {
 // passing returns the row for health checks, which need no right.
 func passing(paths ...string) (r row) {
 	for _, path := range paths {
-		r.steps = append(r.steps, api("GET /api/"+path, "", `"ok"`))
+		passes := api("GET /api/"+path, "", `"ok"`)
+		r.steps = append(r.steps, func(c *caller) error { return poll(func() error { return passes(c) }) }) // a busy node may be unheard for a moment
 	}
 	r.name = "GET " + strings.Join(paths, ", GET ")
 	return r
@@ -93,7 +94,7 @@ var managementRows = []row{
 		fails(api("GET /api/definitions", ""), "right to describe"),
 	}},
 	{"PUT operator-policies/*/*, GET operator-policies, GET operator-policies/*, GET operator-policies/*/*, DELETE operator-policies/*/*",
-		"alter cluster", all(amqpQueue, addJob, addJob), steps{
+		"alter cluster", all(amqpQueue, addJob, publish), steps{
 			api("PUT /api/operator-policies/%2F/@", `{"pattern":"^@$","definition":{"max-length":1}}`), ready("@", 1), api("GET /api/operator-policies", "", "@"),
 			api("GET /api/operator-policies/%2F", "", "@"), api("GET /api/operator-policies/%2F/@", "", "@"), api("DELETE /api/operator-policies/%2F/@", ""),
 		}},

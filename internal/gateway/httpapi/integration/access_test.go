@@ -21,6 +21,7 @@ import (
 	"testing"
 	"time"
 
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
@@ -366,7 +367,7 @@ func TestTokensAndCertificates(t *testing.T) {
 		"listeners": "SSL://127.0.0.1:0,SASL_PLAINTEXT://localhost:0", "sasl.enabled.mechanisms": "OAUTHBEARER",
 		"sasl.oauthbearer.jwks.endpoint.url": "file://" + keys, "sasl.oauthbearer.expected.issuer": "https://id.example", "sasl.oauthbearer.expected.audience": "kafka",
 		"ssl.keystore.location": own, "ssl.truststore.location": clients.File, "ssl.client.auth": "required",
-		"http.ssl.keystore.location": own, "http.ssl.truststore.location": trusted,
+		"http.ssl.keystore.location": own, "http.ssl.truststore.location": trusted, "amqp.listener": "127.0.0.1:0",
 		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:root",
 	}, nil)
 	b.url = strings.Replace(b.url, "http", "https", 1)
@@ -388,6 +389,15 @@ func TestTokensAndCertificates(t *testing.T) {
 	wantUser("User:CN=bob")
 	show(monitoring.Issue(t, pkix.Name{CommonName: "prometheus"}))
 	b.want("GET /v1/queues", "", http.StatusUnauthorized)
+
+	// AMQP takes the same tokens, and checks each new one.
+	secret := func(life time.Duration) string { return strings.TrimPrefix(token(life)[1], "Bearer ") }
+	conn, err := amqp091.Dial(fmt.Sprint("amqp://ada:", secret(time.Hour), "@", b.AMQP.Addr()))
+	must(t, err)
+	must(t, conn.UpdateSecret(secret(2*time.Hour), "fresh"))
+	if conn.UpdateSecret(secret(-time.Hour), "expired") == nil {
+		t.Error("update-secret takes an expired token")
+	}
 }
 
 func TestCloseEndsPolls(t *testing.T) {

@@ -1,0 +1,55 @@
+package amqp_test
+
+import (
+	"errors"
+	"log/slog"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/gateway"
+	"github.com/fanfold/fanfold/internal/gateway/amqp/management"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+)
+
+// manage calls the management API of node 1, and checks that the answer has a text.
+func (s simulation) manage(health management.Node, method, path, body, want string) {
+	s.t.Helper()
+	n, w := s.Node(1), httptest.NewRecorder()
+	api := management.New(n.Exchanges(), n.Queues(), management.Config{Node: health, Anonymous: gateway.Everybody, Log: slog.New(slog.DiscardHandler)})
+	api.ServeHTTP(w, httptest.NewRequestWithContext(s.t.Context(), method, "http://localhost/api/"+path, strings.NewReader(body)))
+	if !strings.Contains(w.Body.String(), want) {
+		s.t.Errorf("%s: %d %s; want %s", path, w.Code, w.Body, want)
+	}
+}
+
+type withFullDisk struct{ management.Node }
+
+func (withFullDisk) Full() error { return errors.New("a disk is full") }
+
+func TestHealthChecksFail(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		n := s.Node(1).Local()
+		s.at(1).declare("q", nil)
+		s.manage(withFullDisk{n}, "GET", "health/checks/alarms", "", "a disk is full")
+		s.manage(n, "GET", "health/checks/node-is-quorum-critical", "", `"ok"`)
+		s.cutOff(3)
+		s.pass(20 * time.Second)
+		s.manage(n, "GET", "health/checks/node-is-quorum-critical", "", "no majority")
+		s.manage(n, "GET", "aliveness-test/%2F", "", `"ok"`)
+		s.cutOff(2)
+		s.pass(20 * time.Second)
+		s.manage(n, "GET", "aliveness-test/%2F", "", `"failed"`)
+	})
+}
+
+func TestImportAppliesPoliciesOnceBelowTheirLevel(t *testing.T) {
+	simulate(t, queueapi.PoliciesLevel-1, func(s simulation) {
+		const file = `{"queues":[{"name":"q"}],"policies":[{"name":"p","pattern":"q","definition":{"max-length":1}}]}`
+		s.manage(s.Node(1).Local(), "POST", "definitions/%2F", file, "import again after the upgrade")
+		c := s.at(2)
+		c.fill("A B")
+		c.get("B")
+	})
+}

@@ -36,7 +36,7 @@ type ImportedEntry struct {
 const importTries = 5
 
 // PoliciesFlag is the feature flag of the management API which says that it stores policies, users and default types.
-const PoliciesFlag = "fanfold_policies"
+const PoliciesFlag = "stored_policies"
 
 // importing is one call of Import.
 type importing struct {

@@ -14,13 +14,21 @@ const listenerName = "HTTP"
 
 // Login finds out who sends a request to the HTTP port. A login that fails never falls back to the
 // anonymous user. The error is a *queueapi.Error.
-func Login(r *http.Request, queues *queueapi.Service, anonymous gateway.Anonymous) (none queueapi.Caller, _ error) {
+func Login(r *http.Request, queues *queueapi.Service, anonymous gateway.Anonymous) (queueapi.Caller, error) {
+	return login(r, queues, anonymous, false)
+}
+
+// LoginLikeAMQP is Login for RabbitMQ's tools, which always send a password. See Caller.LoginOptional.
+func LoginLikeAMQP(r *http.Request, queues *queueapi.Service, anonymous gateway.Anonymous) (queueapi.Caller, error) {
+	return login(r, queues, anonymous, anonymous != gateway.Nobody && !gateway.MayBeRebound(r, anonymous))
+}
+
+func login(r *http.Request, queues *queueapi.Service, anonymous gateway.Anonymous, optional bool) (none queueapi.Caller, _ error) {
 	if gateway.CrossOrigin(r) {
 		return none, refuse(queueapi.Denied, "pages of other origins may not call this API; call it from a server")
 	}
 	address, _ := netip.ParseAddrPort(r.RemoteAddr) // no ACL for an address fits an invalid one
-	from := queueapi.Caller{Principal: principal.Anonymous, Address: address, Listener: listenerName, Agent: r.UserAgent()}
-	from.LoginOptional = anonymous != gateway.Nobody && !gateway.MayBeRebound(r, anonymous)
+	from := queueapi.Caller{Principal: principal.Anonymous, Address: address, Listener: listenerName, Agent: r.UserAgent(), LoginOptional: optional}
 	switch {
 	case r.Header.Get("Authorization") != "" || gateway.HasCertificate(r):
 		return gateway.Login(r, queues, from)

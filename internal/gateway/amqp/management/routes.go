@@ -175,7 +175,7 @@ func (r *request) serve() (err error) {
 		r.http = r.http.Clone(r.http.Context())
 		r.http.Header.Del("Authorization")
 	}
-	if r.caller, err = httpapi.Login(r.http, r.service, r.Anonymous); err != nil {
+	if r.caller, err = httpapi.LoginLikeAMQP(r.http, r.service, r.Anonymous); err != nil {
 		return err
 	}
 	gateway.Admitted(r.http)

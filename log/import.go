@@ -27,7 +27,6 @@ type Import struct {
 	state *journalState
 	files []SegmentFile   // parallel to state.segs
 	end   point           // behind the last entry: its index, term and offset
-	size  int64           // of the journal
 	found map[int64]int64 // by base offset, how much an earlier import left of a segment
 
 	next  int // number of the segment that open is of, or of the one to be opened
@@ -132,7 +131,7 @@ func (im *Import) readExport(x Export) error {
 	case damage != nil || size != int64(len(x.Journal)) || size != state.header.bytes || state.begun != nil:
 		return fmt.Errorf("journal ends at byte %d of %d: %w", size, len(x.Journal), errors.Join(damage, errNotExported))
 	}
-	im.state, im.size = state, size
+	im.state = state
 	im.end = point{index: x.Index, term: x.Term, offset: x.EndOffset}
 	return im.checkFiles()
 }
@@ -343,25 +342,30 @@ func (im *Import) Finish() error {
 	}
 	end := im.at
 	end.index, end.term = im.end.index, im.end.term
-	f, err := openMark(im.fs, im.dir)
-	if err != nil {
+	if err := markClean(im.fs, im.dir, end, im.state.header); err != nil {
 		return fmt.Errorf("import log: %w", err)
 	}
+	return nil
+}
+
+// markClean makes the synced files in dir a log that was closed cleanly. Its journal was written in one piece.
+func markClean(fsys vfs.FS, dir string, end point, journal journalHeader) error {
+	f, err := openMark(fsys, dir)
+	if err != nil {
+		return err
+	}
 	w := markWriter{file: f}
-	err = w.writeBoth(mark{at: end, clean: true, generation: im.state.header.generation, journalBytes: im.size})
+	err = w.writeBoth(mark{at: end, clean: true, generation: journal.generation, journalBytes: journal.bytes})
 	if closeErr := f.Close(); err == nil {
 		err = closeErr
 	}
 	// The directory's own name too: who made it may have been killed since.
-	for _, dir := range []string{im.dir, filepath.Dir(im.dir)} {
+	for _, dir := range []string{dir, filepath.Dir(dir)} {
 		if err == nil {
-			err = im.fs.SyncDir(dir)
+			err = fsys.SyncDir(dir)
 		}
 	}
-	if err != nil {
-		return fmt.Errorf("import log: %w", err)
-	}
-	return nil
+	return err
 }
 
 // Close gives up the files. What is there stays for the next import.

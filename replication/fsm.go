@@ -111,6 +111,9 @@ func (g *Group) apply(info log.EntryInfo, request any) {
 	if info.Index <= g.appliedIndex.Load() {
 		return
 	}
+	if cut := g.cut.Load(); cut != nil {
+		g.captureBefore(cut, info.Index, info.Term)
+	}
 	g.cfg.Machine.Apply(info, request)
 	g.noticeTerm.Store(info.Term)
 	g.appliedIndex.Store(info.Index)

@@ -116,6 +116,10 @@ type Group struct {
 
 	// applyMu is held during each run of Apply calls. It is the first lock to take.
 	applyMu sync.Mutex
+	// The newest proposal that was stored, and its index. Guarded by applyMu.
+	storedSeq, storedIndex uint64
+
+	cut atomic.Pointer[groupCut] // waits to be captured; mostly nil
 
 	follows    *following    // used by the owner: the leader that the last instance followed
 	fetchPause time.Duration // used by the owner: wait before the next attempt to fetch segments

@@ -301,11 +301,15 @@ func (g *Group) founding() []log.Entry {
 	if len(founders) == 0 {
 		founders = []string{g.cfg.ServerID}
 	}
-	conf := raft.Configuration{}
-	for _, id := range founders {
+	return []log.Entry{{Index: 1, Term: firstTerm, Kind: KindConfiguration, Data: raft.EncodeConfiguration(votersOf(founders))}}
+}
+
+// votersOf returns the configuration in which these replicas vote.
+func votersOf(ids []string) (conf raft.Configuration) {
+	for _, id := range ids {
 		conf.Servers = append(conf.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
 	}
-	return []log.Entry{{Index: 1, Term: firstTerm, Kind: KindConfiguration, Data: raft.EncodeConfiguration(conf)}}
+	return conf
 }
 
 // bootstrap gives these entries to a log that exists without them. It stores the term

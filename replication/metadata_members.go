@@ -37,10 +37,14 @@ func (g *MetadataGroup) address(m Member) raft.ServerAddress {
 	if m.Node == g.cfg.NodeID {
 		id = g.cfg.ServerID
 	}
-	if m.Directory == [16]byte{} {
+	return memberAddress(id, m.Directory)
+}
+
+func memberAddress(id string, directory [16]byte) raft.ServerAddress {
+	if directory == [16]byte{} {
 		return raft.ServerAddress(id)
 	}
-	return raft.ServerAddress(id + "@" + hex.EncodeToString(m.Directory[:]))
+	return raft.ServerAddress(id + "@" + hex.EncodeToString(directory[:]))
 }
 
 // keepMembers makes the group's configuration equal to the members, while this node leads.

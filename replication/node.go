@@ -92,9 +92,10 @@ type Node struct {
 	elections  *elections // nil: there are no peers
 	stats      *stats
 	installs   *installs
-	awaited    atomic.Int64  // requests of all groups that are stored and not committed yet
-	noticesDue chan struct{} // capacity 1: mu.notices is not empty
-	reviving   lock.Mutex    // held while the vote file is opened again; taken before mu
+	awaited    atomic.Int64        // requests of all groups that are stored and not committed yet
+	holding    atomic.Pointer[Cut] // no group gives raft a proposal; mostly nil
+	noticesDue chan struct{}       // capacity 1: mu.notices is not empty
+	reviving   lock.Mutex          // held while the vote file is opened again; taken before mu
 
 	mu struct {
 		sync.Mutex
@@ -229,6 +230,26 @@ func (n *Node) SetOpening(opening bool) {
 	}
 	n.cfg.Router.opening.Store(opening)
 	n.elections.post(func(e *election.Elector, _ time.Time) { e.Opening = opening })
+}
+
+// AwaitAllCopies says that this node is a restored copy, and that all other copies run. The first election of each
+// group then waits for all its voters, so that the newest copy wins.
+func (n *Node) AwaitAllCopies() {
+	n.elections.post(func(e *election.Elector, _ time.Time) { e.RaisedBy = termsOfLost })
+}
+
+// EndOffset returns where the log of this node's replica ends, or 0 if none is open.
+func (n *Node) EndOffset(id GroupID) int64 {
+	g := n.group(id)
+	if g == nil {
+		return 0
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.mu.log == nil {
+		return 0
+	}
+	return g.mu.log.EndOffset()
 }
 
 // Votes returns the stable store of all groups.

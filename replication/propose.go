@@ -158,6 +158,9 @@ func (g *Group) committed() {
 // handOverNow gives raft as many waiting proposals as its channel has room for. The caller
 // holds g.mu.
 func (g *Group) handOverNow() {
+	if g.node.holding.Load() != nil {
+		return
+	}
 	q := &g.mu.queue
 	n := min(len(q.waiting), maxInRaft-len(q.inRaft), q.room())
 	for _, p := range q.waiting[:n] {

@@ -375,6 +375,7 @@ func (g *Group) restart(ctx context.Context) error {
 // shutdown is the clean stop. The newest state goes into a snapshot, so that the next start
 // has nothing to replay. If there is nothing new, nothing is written.
 func (g *Group) shutdown() {
+	g.captureIfApplied() // its topic may be deleted just after a cut
 	g.mu.Lock()
 	r, l, s, failure := g.mu.raft, g.mu.log, g.mu.store, g.mu.failure
 	g.mu.term = 0

@@ -384,6 +384,9 @@ func (s *store) stored(entries []log.Entry, tokens []*proposal, before uint64, o
 		}
 		info := infoOf(e, offset)
 		offset = info.NextOffset()
+		if p := tokens[i]; p != nil {
+			g.noteStored(p.seq, e.Index)
+		}
 		request := s.tell(info, tokens[i])
 		if t := raftType(e.Kind); t == raft.LogCommand || t == raft.LogConfiguration {
 			s.due.Store(e.Index)

@@ -104,6 +104,10 @@ func (e *Elector) evaluate(s *seat, v View, now time.Time) {
 		r.next = now.Add(jitter(turnPause))
 		return
 	}
+	if e.awaitsCopies(r, v, now) && b.behind < len(v.Voters) {
+		r.next = now.Add(jitter(turnPause))
+		return
+	}
 	turn := r.decided.Add(time.Duration(b.rank) * jitter(turnOf(v)))
 	if turn = latest(turn, r.hold); now.Before(turn) {
 		r.next = turn
@@ -120,4 +124,12 @@ func (e *Elector) evaluate(s *seat, v View, now time.Time) {
 	}
 	s.queued = true
 	e.queue = append(e.queue, s)
+}
+
+// copyPatience is how long the first election of a restored group waits for all voters. One of them may be damaged.
+const copyPatience = 15 * time.Second
+
+// awaitsCopies reports whether a replica stands only if its log is the newest of all voters, and not only of a majority.
+func (e *Elector) awaitsCopies(r *race, v View, now time.Time) bool {
+	return e.RaisedBy > 0 && v.Term >= v.LastTerm+e.RaisedBy && now.Sub(r.began) < copyPatience
 }

@@ -143,6 +143,8 @@ type Elector struct {
 	stood    func(cause Cause)
 	Retiring bool // this node is about to stop, so its replicas do not stand
 	Opening  bool // this node does not serve clients yet, so others stand first
+	// RaisedBy is how much a restore has added to the terms, if all copies run. It is mostly 0.
+	RaisedBy uint64
 
 	Seats    map[codec.GroupID]*seat
 	races    map[codec.GroupID]*seat

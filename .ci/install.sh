@@ -71,6 +71,11 @@ npm_install() {
   (cd "$2" && npm "$verb" --ignore-scripts --no-audit --no-fund --loglevel=error)
 }
 
+# from_conda NAME PACKAGE... installs packages of conda-forge into NAME in the cache.
+from_conda() {
+  once "$cache/$1" "${*:2}" micromamba create --quiet --yes --prefix "$cache/$1" --override-channels --channel conda-forge "${@:2}"
+}
+
 # from_debian PACKAGE... installs packages, but only as root on Debian, as in a container.
 # It may be called in a condition.
 from_debian() (

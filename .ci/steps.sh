@@ -4,6 +4,7 @@
 staticcheck_version=v0.8.2
 golangci_version=v2.15.0
 actionlint_version=v1.7.12
+seaweedfs_version=4.18
 
 # .golangci.yml holds for the lines that were written after this commit.
 lint_since=c8d568a22869
@@ -128,9 +129,17 @@ step_processes() {
   local sized others
   sized=$(packages '{{.ImportPath}} {{.Imports}} {{.TestImports}} {{.XTestImports}}' | awk '/testing\/longtest/ { print $1 }')
   others=$({ echo "$sized" && tagged processes; } | sort -u | grep -vx ./cmd/fanfold)
+  check install_seaweedfs
+  PATH=$PATH:$cache/seaweedfs/bin
   go_test "$(by_form ci long)" -tags processes ./cmd/fanfold
   # shellcheck disable=SC2086 # one word for each package
   go_test "$(by_form ci long)" -tags processes -p "$(by_form "$cores" 1)" $others
+}
+
+# install_seaweedfs: the tests of backups start it as their store.
+install_seaweedfs() {
+  command -v micromamba >/dev/null || die 'micromamba is not installed; it installs SeaweedFS for the tests of S3'
+  from_conda seaweedfs "seaweedfs=$seaweedfs_version"
 }
 
 # step_stress runs all tests with the delays of internal/stress. The tags are in GOFLAGS, so that the

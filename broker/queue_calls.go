@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/backup/backupwire"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
@@ -18,6 +19,10 @@ func (s *Server) AnswerQueueCalls(_ queue.Internal, h queue.CallHandler) { s.que
 func describeClusterOrCall(ctx context.Context, k *call) answer {
 	c, req := k.conn, k.request.(*kmsg.DescribeClusterRequest)
 	resp := c.describeCluster(ctx, req).(*kmsg.DescribeClusterResponse)
+	backupwire.SetHold(&resp.UnknownTags, c.srv.node.Image().Hold())
+	if asked, ok := backupwire.CallOf(&req.UnknownTags); ok {
+		return c.answerBackupCall(ctx, k, asked, resp)
+	}
 	var a *queuewire.Answer
 	switch asked, failure := queuewire.CallOf(&req.UnknownTags); {
 	case c.srv.queueCalls == nil:

@@ -3,9 +3,11 @@ package broker
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/internal/backup/cuts"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
@@ -26,6 +28,7 @@ type wholeNode interface {
 	host.Node
 	peercall.Node
 	queue.Node
+	cuts.Node
 	LeadsAlone(id replication.GroupID) bool
 	Relays() map[int32]int32
 	AnswerPeers(answer func(request []byte, reply peercall.Reply))
@@ -132,4 +135,16 @@ func (n *servedNode) SetRetainer(r node.Retainer) {
 func (n *servedNode) Compacting(topic [16]byte, partition int32) bool {
 	own, ok := n.Core.(interface{ Compacting([16]byte, int32) bool })
 	return ok && own.Compacting(topic, partition)
+}
+
+func (n *servedNode) Hold(most time.Duration) (*replication.Cut, error) {
+	if own, ok := n.Core.(cuts.Node); ok {
+		return own.Hold(most)
+	}
+	return nil, errors.New("the node has no data directory")
+}
+
+func (n *servedNode) NeverWritten(id replication.GroupID) bool {
+	own, ok := n.Core.(cuts.Node)
+	return ok && own.NeverWritten(id)
 }

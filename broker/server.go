@@ -14,6 +14,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/auth/guesses"
 	"github.com/fanfold/fanfold/internal/auth/quota"
+	"github.com/fanfold/fanfold/internal/backup/cuts"
 	"github.com/fanfold/fanfold/internal/budget"
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/host"
@@ -58,6 +59,7 @@ type Server struct {
 	transactions *coordinators.Transactions
 	verifier     coordinators.Verifier // transactions, except in tests
 	queues       *queue.Service
+	cuts         *cuts.Service
 
 	mu struct {
 		sync.Mutex
@@ -129,6 +131,7 @@ func newServer(cfg Config) *Server {
 	s.queues = queue.New(queue.Config{
 		Host: s.host, Node: &s.node, Peers: s.peers, Groups: s.groups, Transactions: s.transactions, Registerer: cfg.Registerer,
 	})
+	s.cuts = cuts.New(s.host, &s.node, s.peers, cfg.Registerer)
 	s.peers.Handle(s.answerClientRequest, peercall.ClientRequest)
 	s.shareSessions = newShareSessions(s)
 	s.telemetry = newTelemetry(cfg)

@@ -67,11 +67,6 @@ java_programs() {
     "$jdk/bin/javac" --release 17 -proc:none -d "$work/$3" -cp "$cache/$2/lib/*" "${files[@]}"
 }
 
-# from_conda NAME PACKAGE... installs packages of conda-forge into NAME in the cache.
-from_conda() {
-  once "$cache/$1" "${*:2}" micromamba create --quiet --yes --prefix "$cache/$1" --override-channels --channel conda-forge "${@:2}"
-}
-
 echo "$jdk" >"$work/jdk"
 python_packages clients/python/requirements.txt "$work/venv"
 js_programs clients/js js

@@ -39,7 +39,7 @@ jobs:
             ~/.cache/fanfold*
           key: ${{ inputs.step }}-${{ steps.go.outputs.go-version }}-${{ hashFiles('**/go.sum', '.ci/*', 'interop/clients/**') }}
       - uses: mamba-org/setup-micromamba@v2
-        if: inputs.long && inputs.step == 'interop'
+        if: inputs.step == 'processes' || (inputs.long && inputs.step == 'interop')
       - run: bash .ci/run ${LONG:+long} "$STEP"
         env:
           LONG: ${{ inputs.long && 'yes' || '' }}

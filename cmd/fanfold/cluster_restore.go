@@ -15,7 +15,9 @@ func newClusterRestore(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore --data-dir DIR --seeds HOST:PORT,...",
 		Short: "Make copies of a cluster's nodes a cluster of their own",
-		Long: `Prepares the copy of a node's data directory, as a backup has it, to be started.
+		Long: `Prepares the copy of a node's data directory to be started. For a backup of
+"fanfold backup create", use "fanfold backup restore" instead.
+
 Run it once for the copy of each node, where that copy is, with the same --seeds:
 the addresses for other nodes (--peer-listen) that the copies are going to have.
 Then start all copies with these seeds. They are a cluster of their own, with the
@@ -72,4 +74,5 @@ func (a *app) tellCopy(dir string, c node.Copy) {
 		fmt.Fprint(a.stdout, "Start it:\n\n")
 	}
 	fmt.Fprintf(a.stdout, "  fanfold serve --node-id %d --data-dir %s --listen HOST:PORT --http-listen HOST:PORT \\\n    --peer-listen HOST:PORT --seeds %s\n", c.NodeID, dir, strings.Join(c.Seeds, ","))
+	fmt.Fprint(a.stdout, "\nThe restored cluster posts to no endpoint until you run: fanfold cluster resume\n")
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
@@ -58,6 +59,9 @@ func (a *app) writeStatus(s *admin.Status) error {
 	state := "well"
 	if !s.Well {
 		state = a.outStyle.alert(units.Plural(int64(len(s.Problems)), "problem"))
+	}
+	if s.Hold != cluster.NoHold {
+		state += ", " + a.outStyle.alert("restored and not resumed")
 	}
 	up := 0
 	for _, n := range s.Nodes {

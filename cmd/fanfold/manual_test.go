@@ -56,7 +56,7 @@ var chapters = map[string]func(*manual){
 var slowChapters = []string{"Growing", "Shrinking", "A node that died", "Losing a majority", "Full disk"}
 
 // drillChapters are run by TestRestoreDrillsDisturbNobody: beside a cluster under load.
-var drillChapters = []string{"Backup", "Restoring a cluster"}
+var drillChapters = []string{"Copies of data directories", "Restoring a cluster"}
 
 // A manual runs printed commands, in a folder of its own and with addresses of its own.
 type manual struct {

@@ -72,6 +72,7 @@ Kafka broker.`,
 	register(root, groupClient, newUser(a))
 	register(root, groupClient, newQuota(a))
 	register(root, groupClient, newCluster(a))
+	register(root, groupClient, newBackup(a))
 	register(root, groupClient, newBench(a))
 	register(root, groupOther, newProfile(a))
 	register(root, groupOther, newVersion(a))

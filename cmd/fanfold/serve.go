@@ -219,6 +219,9 @@ func (a *app) banner(r *running, began time.Time, admin string) {
 	if r.AMQP != nil {
 		fmt.Fprintf(out, "  AMQP 0-9-1       %s\n", r.amqpURL())
 	}
+	if hold := r.Node.Image().Hold().Text(); hold != "" {
+		fmt.Fprintf(out, "\n%s %s.\nIf this is no drill: %s cluster resume%s\n", a.outStyle.alert("On hold:"), hold, self, r.howToConnect())
+	}
 	brokers := r.howToConnect()
 	fmt.Fprintf(out, "\nIn another terminal:\n\n")
 	fmt.Fprintf(out, "  echo 'hello, log' | %s produce greetings%s\n", self, brokers)

@@ -161,6 +161,9 @@ type Config struct {
 	Logs Logs
 	// NewID returns text that makes a member id unique.
 	NewID func() string
+
+	// KeepOffsets reports whether offsets must not expire for now. It may be nil.
+	KeepOffsets func() bool
 }
 
 // GroupConfig are a group's own configs.

@@ -35,6 +35,9 @@ func (m *Machine) expireOffsets(now time.Time) {
 }
 
 func (m *Machine) expireGroup(now time.Time, g *group) {
+	if m.cfg.KeepOffsets != nil && m.cfg.KeepOffsets() {
+		return
+	}
 	if g.share != nil {
 		return // what it has done with its topics stays until somebody deletes it
 	}

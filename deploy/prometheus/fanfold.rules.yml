@@ -3,6 +3,22 @@
 groups:
   - name: fanfold
     rules:
+      - alert: FanfoldBackupIsOld
+        expr: min without (instance, pod) (fanfold_backup_age_seconds) > 26 * 3600
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The newest backup is more than 26 hours old"
+          description: "See why fanfold backup create does not run, or fails."
+
+      - alert: FanfoldClusterOnHold
+        expr: max without (instance, pod) (fanfold_cluster_held) == 1
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "A restored cluster was not resumed"
+          description: "It posts nothing, and may delete nothing. If it is no drill, run fanfold cluster resume."
+
       - alert: FanfoldNodeDown
         expr: up{job="fanfold"} == 0
         for: 2m

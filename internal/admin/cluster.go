@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/backup/backupwire"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -27,6 +29,7 @@ const drainingConfig = "node.draining"
 // Cluster is what the brokers tell about a cluster, as plain data.
 type Cluster struct {
 	clusterID string
+	hold      cluster.Hold
 	nodes     []*Node
 	quorum    *quorumView // of the metadata's group; nil: the brokers do not tell
 	quorumErr error       // why they do not tell, if they should
@@ -135,6 +138,7 @@ func (v *Cluster) gatherFenced(ctx context.Context, c *Client) error {
 	if err := answerError("describe the cluster", resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return err
 	}
+	v.hold = backupwire.HoldOf(&resp.UnknownTags)
 	for _, b := range resp.Brokers {
 		n := v.addNode(b.NodeID)
 		n.Up, n.Address = !b.IsFenced, addressText(b.Host, b.Port)

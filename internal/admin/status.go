@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -16,6 +17,7 @@ import (
 type Status struct {
 	ClusterID       string               `json:"cluster_id"`
 	Well            bool                 `json:"well"`
+	Hold            cluster.Hold         `json:"hold,omitempty"` // of a restored cluster
 	Problems        []Finding            `json:"problems"`
 	Notes           []Finding            `json:"notes"`
 	Nodes           []*Node              `json:"nodes"`
@@ -123,6 +125,10 @@ func (s *Status) judgeFilled() {
 }
 
 func (s *Status) takeNotes(v *Cluster) {
+	s.Hold = v.hold
+	if v.hold != cluster.NoHold {
+		s.note("if it takes the original's place, and is no drill: fanfold cluster resume", "%s", v.hold.Text())
+	}
 	for _, n := range v.nodes {
 		if n.draining() {
 			s.note(fmt.Sprintf("go on with: fanfold cluster decommission %d --execute; keep it after all: fanfold cluster add %d --execute", n.ID, n.ID),

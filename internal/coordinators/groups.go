@@ -121,6 +121,7 @@ func (g *Groups) config(memory *groupMemory) group.Config {
 
 		OffsetMetadataMaxBytes: int(set.OffsetMetadataMaxBytes),
 		OffsetsRetention:       time.Duration(set.OffsetsRetentionMinutes) * time.Minute,
+		KeepOffsets:            func() bool { return g.node.Image().Hold() == cluster.HoldAll },
 		OffsetsCheckInterval:   units.Millis(set.OffsetsRetentionCheckIntervalMillis),
 
 		ConsumerSessionTimeout:    units.Millis(int64(set.GroupConsumerSessionTimeoutMillis)),

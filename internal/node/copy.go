@@ -42,6 +42,7 @@ type copyOrigin struct {
 	Seeds []string  `json:"seeds"`
 	Name  string    `json:"name,omitempty"`
 	State copyState `json:"state,omitempty"`
+	New   bool      `json:"new,omitempty"` // it is a copy of a directory, and has not served yet
 }
 
 func (o *copyOrigin) state() copyState {
@@ -180,6 +181,6 @@ func (o copyOrigin) change(fsys vfs.FS, dir string, known knownCluster) error {
 	if err := fsys.Remove(filepath.Join(dir, startsFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	o.State = copyAlone
+	o.State, o.New = copyAlone, true
 	return next.write(fsys, dir)
 }

@@ -44,12 +44,12 @@ const (
 // openDataDir locks the directory, and reads or creates its description. If the lock was
 // taken, it is returned even with an error.
 func openDataDir(fsys vfs.FS, dir string, nodeID int32) (io.Closer, dataDir, error) {
-	if err := fsys.MkdirAll(dir); err != nil {
-		return nil, dataDir{}, DirError(dir, err)
-	}
-	lock, err := fsys.Lock(filepath.Join(dir, lockFileName))
+	lock, err := lockDataDir(fsys, dir)
 	if err != nil {
-		return nil, dataDir{}, DirError(dir, err)
+		return nil, dataDir{}, err
+	}
+	if _, err := fsys.Stat(filepath.Join(dir, restoringFile)); err == nil {
+		return lock, dataDir{}, fmt.Errorf("data directory %s has only a part of a backup: run fanfold backup restore with it again", dir)
 	}
 	d, err := readDataDir(fsys, dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -61,6 +61,28 @@ func openDataDir(fsys vfs.FS, dir string, nodeID int32) (io.Closer, dataDir, err
 		err = fmt.Errorf("data directory %s belongs to node %d, this is node %d: set node.id=%d, or choose another directory with --data-dir", dir, d.NodeID, nodeID, d.NodeID)
 	}
 	return lock, d, err
+}
+
+// lockDataDir locks the directory, and creates it if it is missing.
+func lockDataDir(fsys vfs.FS, dir string) (io.Closer, error) {
+	if err := fsys.MkdirAll(dir); err != nil {
+		return nil, DirError(dir, err)
+	}
+	lock, err := fsys.Lock(filepath.Join(dir, lockFileName))
+	if err != nil {
+		return nil, DirError(dir, err)
+	}
+	return lock, nil
+}
+
+// firstForeign returns the first of the names in dir that a new data directory must not have, or "".
+func firstForeign(fsys vfs.FS, dir string, names []string) string {
+	for _, name := range names {
+		if name != lockFileName && name != dataDirFile+".tmp" && name != lostAndFound && name != SecurityDir && !isEmptyTopicsDir(fsys, dir, name) {
+			return name
+		}
+	}
+	return ""
 }
 
 // lostAndFound is a directory at the top of many file systems.
@@ -111,10 +133,8 @@ func makeDataDir(fsys vfs.FS, dir string, nodeID int32) (dataDir, error) {
 	if err != nil {
 		return dataDir{}, DirError(dir, err)
 	}
-	for _, name := range names {
-		if name != lockFileName && name != dataDirFile+".tmp" && name != lostAndFound && name != SecurityDir && !isEmptyTopicsDir(fsys, dir, name) {
-			return dataDir{}, fmt.Errorf("data directory %s is not empty and not Fanfold's (it holds %q, and no %s): choose another with --data-dir", dir, name, dataDirFile)
-		}
+	if name := firstForeign(fsys, dir, names); name != "" {
+		return dataDir{}, fmt.Errorf("data directory %s is not empty and not Fanfold's (it holds %q, and no %s): choose another with --data-dir", dir, name, dataDirFile)
 	}
 	if err := vfs.SyncParents(fsys, dir); err != nil {
 		return dataDir{}, DirError(dir, err)

@@ -198,11 +198,15 @@ func (n *Node) open(ctx context.Context) (err error) {
 			return err
 		}
 		n.connectPeers(n.known.Peers)
+		n.awaitCopies(ctx)
 	}
 	if err := n.openMetadata(ctx); err != nil {
 		return err
 	}
 	if err := n.register(ctx); err != nil {
+		return err
+	}
+	if err := n.holdCopy(ctx); err != nil {
 		return err
 	}
 	n.removeOrphans()
@@ -388,6 +392,9 @@ const (
 
 	// QueueEntriesLevel begins the entries of queues in the metadata.
 	QueueEntriesLevel = cluster.QueueEntriesLevel
+
+	// BackupsLevel begins the calls between nodes that take the cut of a backup.
+	BackupsLevel = 9
 )
 
 // newClusterID returns 16 random bytes in the form that Kafka uses.

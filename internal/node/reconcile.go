@@ -443,6 +443,9 @@ func (n *Node) keepFrom(r *localReplica) int64 {
 	if t := image.TopicByID(r.topic); t != nil && t.Internal {
 		return math.MaxInt64
 	}
+	if image.Hold() == cluster.HoldAll {
+		return 0
+	}
 	if keep := n.retainer.Load(); keep != nil {
 		return (*keep).From(r.topic, r.number)
 	}
@@ -453,6 +456,9 @@ func (n *Node) keepFrom(r *localReplica) int64 {
 }
 
 func (n *Node) retain() {
+	if n.Image().Hold() == cluster.HoldAll {
+		return
+	}
 	n.refreshRetainer()
 	n.eachReplica(func(r *localReplica) {
 		from := n.keepFrom(r)

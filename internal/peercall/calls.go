@@ -74,6 +74,9 @@ const (
 	TopicConsumers    Call                                  = 214 // Positions of the consumer groups of one topic
 )
 
+// CutStep is a step of the cut of a backup.
+const CutStep Call = 240
+
 // Workers asks for a node's part of the register of workers.
 const Workers Call = 190
 
@@ -110,6 +113,7 @@ var names = [256]string{
 	EndTransaction:      "end transaction",
 	WriteMarkers:        "write markers",
 	AddToTransactions:   "add to transactions",
+	CutStep:             "cut step",
 	Workers:             "workers",
 	QueueReports:        "queue reports",
 	Advice:              "advice",

@@ -106,7 +106,7 @@ func (s *Service) followConfigs() func(*cluster.Image) {
 	var last *cluster.Image
 	sameForNode := func(a, b *cluster.Image) bool {
 		x, y := a.BrokerConfig(s.node.NodeID(), nil), b.BrokerConfig(s.node.NodeID(), nil)
-		return maps.Equal(x.Dynamic, y.Dynamic) && maps.Equal(x.DynamicDefault, y.DynamicDefault)
+		return maps.Equal(x.Dynamic, y.Dynamic) && maps.Equal(x.DynamicDefault, y.DynamicDefault) && a.Hold() == b.Hold()
 	}
 	return func(image *cluster.Image) {
 		if last != nil && sameForNode(last, image) {
@@ -145,7 +145,10 @@ func (s *Service) Rules(k share.Key) share.Config {
 		Paused: c.Paused, Later: c.Delays, Ordered: c.OrderByKey, Committed: c.ReadCommitted || c.DedupMillis > 0,
 		Priorities: c.Priorities, Fair: c.Fair,
 		LimitAtTake: c.LimitAtTake, Paced: c.Paced, StrictDelays: c.RejectInvalidDelays,
-		Expiry: share.Expiry{TTL: units.Millis(c.TTLMillis), Headers: c.TTLHeaders, Drop: c.DropExpired, FromPublished: c.TTLFromPublished},
+		Expiry: share.Expiry{
+			TTL: units.Millis(c.TTLMillis), Headers: c.TTLHeaders, Drop: c.DropExpired, FromPublished: c.TTLFromPublished,
+			Held: s.node.Image().Hold() == cluster.HoldAll,
+		},
 		Length: lengthOf(&c), BehindAfter: s.behindAfter(k),
 	}
 }

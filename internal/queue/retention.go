@@ -344,6 +344,9 @@ func (s *Service) followPositions() {
 	if !complete {
 		return // any group may read a topic whose finished records are deleted
 	}
+	if image.Hold() == cluster.HoldAll {
+		return
+	}
 	for id, at := range p.of {
 		if w.finished[id.Topic] == nil || at.done == math.MaxInt64 {
 			continue

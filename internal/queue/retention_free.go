@@ -49,6 +49,9 @@ func (f *freeing) keepFrom(offset int64) {
 
 // freeFinished makes one round over the partitions that this node leads.
 func (s *Service) freeFinished() {
+	if s.node.Image().Hold() == cluster.HoldAll {
+		return
+	}
 	ctx, cancel := context.WithTimeout(s.host.UntilStop(), positionsInterval)
 	defer cancel()
 	attempts := s.beginFreeings()

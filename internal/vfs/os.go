@@ -25,8 +25,10 @@ func (f *osFile) Size() (int64, error) {
 	return info.Size(), nil
 }
 
-func openOS(name string, flag int) (File, error) {
-	f, err := os.OpenFile(name, flag, 0o640)
+func openOS(name string, flag int) (File, error) { return openWithMode(name, flag, 0o640) }
+
+func openWithMode(name string, flag int, mode fs.FileMode) (File, error) {
+	f, err := os.OpenFile(name, flag, mode)
 	if err != nil {
 		return nil, err
 	}
@@ -56,3 +58,14 @@ func (osFS) List(dir string) ([]string, error) {
 	}
 	return names, nil
 }
+
+// Private is the operating system's file system, where only their owner can read new files and directories.
+var Private FS = privateFS{}
+
+type privateFS struct{ osFS }
+
+func (privateFS) Create(name string) (File, error) {
+	return openWithMode(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+}
+
+func (privateFS) MkdirAll(dir string) error { return os.MkdirAll(dir, 0o700) }

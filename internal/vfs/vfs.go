@@ -134,7 +134,11 @@ func ReadFile(fsys FS, name string, limit int64) ([]byte, error) {
 // WriteFileAtomic replaces the file name by one with data, durably and all at once:
 // temporary file, sync, rename, sync of the directory dir.
 func WriteFileAtomic(fsys FS, dir, name string, data []byte) error {
-	tmp := name + ".tmp"
+	return WriteFileThrough(fsys, dir, name+".tmp", name, data)
+}
+
+// WriteFileThrough is WriteFileAtomic with the temporary file tmp.
+func WriteFileThrough(fsys FS, dir, tmp, name string, data []byte) error {
 	if err := fsys.Remove(tmp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

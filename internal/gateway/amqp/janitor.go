@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -121,6 +122,8 @@ func (g *Gateway) expire(ctx context.Context, plan *expiries) (next time.Duratio
 		case u.consumers > 0:
 			g.touch(q)
 			again = lifetime(q)
+		case !q.Exclusive && g.queues.Definitions().Hold() == cluster.HoldAll:
+			again = max(lifetime(q), tidyAgain)
 		case u.idle < lifetime(q):
 			again = lifetime(q) - u.idle
 			g.mu.Lock()

@@ -83,6 +83,9 @@ func (g *Gateway) applyRate(ctx context.Context, t *topic, s *subscription) (err
 
 // postAll is the worker of a subscription of HTTP. It takes only as many jobs as it can start.
 func (g *Gateway) postAll(ctx context.Context, name, id string) {
+	if !g.Queues.AwaitResume(ctx) {
+		return
+	}
 	q, slots := ownQueue(name, id), make(chan struct{}, postsAtOnce)
 	var posting sync.WaitGroup
 	defer posting.Wait()

@@ -56,6 +56,25 @@ func (s *Service) ThisRun() (int32, Owner) {
 	return id, ""
 }
 
+// Hold returns what a restored cluster does not do yet.
+func (d Definitions) Hold() cluster.Hold { return d.image.Hold() }
+
+// AwaitResume waits until the cluster has no hold. It returns false if ctx ends first. A cluster that serves never
+// gets a hold again.
+func (s *Service) AwaitResume(ctx context.Context) bool {
+	for {
+		changed := s.Changed()
+		if s.Definitions().Hold() == cluster.NoHold {
+			return true
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
 // Get returns the definition with a key. If there is none, its Version is 0.
 func (d Definitions) Get(key string) (Definition, bool) { return d.image.Definition(key) }
 

@@ -72,17 +72,22 @@ func CauseOf(err error) Cause {
 	return ""
 }
 
-// timedRequest has franz-go wait longer for the answer, on a connection where it holds up no other requests.
-type timedRequest struct {
+// TimedRequest has franz-go wait longer for the answer, on a connection where it holds up no other requests.
+type TimedRequest struct {
 	*kmsg.DescribeClusterRequest
 	millis int32
 }
 
-func (r timedRequest) Timeout() int32 { return r.millis }
+// NewTimedRequest returns one whose answer may take that many milliseconds longer.
+func NewTimedRequest(millis int32) TimedRequest {
+	return TimedRequest{kmsg.NewPtrDescribeClusterRequest(), millis}
+}
+
+func (r TimedRequest) Timeout() int32 { return r.millis }
 
 // Ask sends the call. The Answer is nil if the broker does not take such calls; it has then done nothing.
 func (c Call) Ask(ctx context.Context, to kmsg.Requestor) (*Answer, error) {
-	req := timedRequest{kmsg.NewPtrDescribeClusterRequest(), c.TimeoutMillis}
+	req := NewTimedRequest(c.TimeoutMillis)
 	if c.Job != nil && c.Job.Edit != nil && c.Job.Edit.Value != nil {
 		if len(c.Job.Edit.Value) > MaxEditedBytes {
 			return &Answer{Failure: Fail(kerr.MessageTooLarge, "", "the new value has %d bytes, and can have %d", len(c.Job.Edit.Value), MaxEditedBytes)}, nil
@@ -95,7 +100,7 @@ func (c Call) Ask(ctx context.Context, to kmsg.Requestor) (*Answer, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := kbin.Reader{Src: valueOf(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, tagCall)}
+	r := kbin.Reader{Src: TagValue(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, tagCall)}
 	var a *Answer
 	if r.Src != nil {
 		err = json.Unmarshal(r.CompactBytes(), &a)
@@ -114,7 +119,7 @@ func setJSON(tags *kmsg.Tags, value any) {
 // CallOf reads the call of a request. Both results are nil if it has none. It refuses fields that it does not
 // know, because they may be conditions.
 func CallOf(request *kmsg.Tags) (*Call, *Failure) {
-	r := kbin.Reader{Src: valueOf(request, tagCall)}
+	r := kbin.Reader{Src: TagValue(request, tagCall)}
 	if r.Src == nil {
 		return nil, nil
 	}
@@ -132,7 +137,7 @@ func CallOf(request *kmsg.Tags) (*Call, *Failure) {
 		byteOf(c.Job != nil)+byteOf(c.Find != nil) != 1 {
 		return nil, Fail(kerr.InvalidRequest, "", "a call about queues has exactly one of create, delete, describe, list, purge, job and find")
 	}
-	if r.Src = valueOf(request, tagEditedValue); c.Job != nil && c.Job.Edit != nil && c.Job.Edit.HasValue {
+	if r.Src = TagValue(request, tagEditedValue); c.Job != nil && c.Job.Edit != nil && c.Job.Edit.HasValue {
 		if c.Job.Edit.Value = append([]byte{}, r.CompactBytes()...); r.Complete() != nil {
 			return nil, Fail(kerr.InvalidRequest, "", "the new value of the job cannot be read")
 		}

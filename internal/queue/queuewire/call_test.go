@@ -40,12 +40,12 @@ func FuzzCall(f *testing.F) {
 		}
 		var first, second kmsg.Tags
 		setJSON(&first, c)
-		if c == nil || len(valueOf(&first, tagCall)) > MaxCallBytes {
+		if c == nil || len(TagValue(&first, tagCall)) > MaxCallBytes {
 			return
 		}
 		again, failure := CallOf(&first)
 		setJSON(&second, again)
-		if !slices.Equal(valueOf(&first, tagCall), valueOf(&second, tagCall)) {
+		if !slices.Equal(TagValue(&first, tagCall), TagValue(&second, tagCall)) {
 			t.Errorf("%+v became %+v, %v", c, again, failure)
 		}
 	})

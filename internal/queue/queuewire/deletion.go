@@ -54,7 +54,7 @@ func (d Deletion) Set(request *kmsg.Tags) {
 // DeletionOf reads what Set has added, from a request that was checked against its schema. It returns nil
 // if the request does not have the field.
 func DeletionOf(request *kmsg.Tags) *Deletion {
-	r := kbin.Reader{Src: valueOf(request, tagDeletion)}
+	r := kbin.Reader{Src: TagValue(request, tagDeletion)}
 	if r.Src == nil {
 		return nil
 	}

@@ -15,8 +15,8 @@ const (
 	tagDescribable = 10003 // int8 0 in a ListGroups request
 )
 
-// valueOf returns the value of a tagged field, or nil.
-func valueOf(tags *kmsg.Tags, wanted uint32) (found []byte) {
+// TagValue returns the value of a tagged field, or nil.
+func TagValue(tags *kmsg.Tags, wanted uint32) (found []byte) {
 	tags.Each(func(tag uint32, value []byte) {
 		if tag == wanted {
 			found = value
@@ -37,7 +37,7 @@ func byteOf(b bool) byte {
 func AskAllTopics(request *kmsg.Tags) { request.Set(tagAllTopics, []byte{0}) }
 
 // AsksAllTopics reports whether AskAllTopics was called.
-func AsksAllTopics(request *kmsg.Tags) bool { return valueOf(request, tagAllTopics) != nil }
+func AsksAllTopics(request *kmsg.Tags) bool { return TagValue(request, tagAllTopics) != nil }
 
 // SetTopicsHidden answers AskAllTopics.
 func SetTopicsHidden(response *kmsg.Tags, hidden bool) {
@@ -46,7 +46,7 @@ func SetTopicsHidden(response *kmsg.Tags, hidden bool) {
 
 // TopicsHidden reads what SetTopicsHidden has set. told is false if the broker did not send the field.
 func TopicsHidden(response *kmsg.Tags) (hidden, told bool) {
-	value := valueOf(response, tagAllTopics)
+	value := TagValue(response, tagAllTopics)
 	return len(value) == 1 && value[0] == 1, len(value) == 1
 }
 
@@ -68,7 +68,7 @@ func (a GroupAccess) Set(group *kmsg.Tags) {
 
 // GroupAccessOf reads what Set has added.
 func GroupAccessOf(group *kmsg.Tags) GroupAccess {
-	value := valueOf(group, tagGroupAccess)
+	value := TagValue(group, tagGroupAccess)
 	if len(value) != 5 {
 		return GroupAccess{}
 	}
@@ -80,7 +80,7 @@ func GroupAccessOf(group *kmsg.Tags) GroupAccess {
 func AskDescribable(request *kmsg.Tags) { request.Set(tagDescribable, []byte{0}) }
 
 // AsksDescribable reports whether AskDescribable was called.
-func AsksDescribable(request *kmsg.Tags) bool { return valueOf(request, tagDescribable) != nil }
+func AsksDescribable(request *kmsg.Tags) bool { return TagValue(request, tagDescribable) != nil }
 
 // Coverage says for how many of the cluster's group coordinators a node has answered ListGroups. The lists
 // of all nodes together are complete if their Answered add up to Total.
@@ -90,7 +90,7 @@ type Coverage struct{ Answered, Total int32 }
 func AskCoverage(request *kmsg.Tags) { request.Set(tagCoverage, []byte{0}) }
 
 // AsksCoverage reports whether AskCoverage was called.
-func AsksCoverage(request *kmsg.Tags) bool { return valueOf(request, tagCoverage) != nil }
+func AsksCoverage(request *kmsg.Tags) bool { return TagValue(request, tagCoverage) != nil }
 
 // Set adds the field to a response.
 func (c Coverage) Set(response *kmsg.Tags) {
@@ -99,7 +99,7 @@ func (c Coverage) Set(response *kmsg.Tags) {
 
 // CoverageOf reads what Set has added. told is false if the broker did not send the field.
 func CoverageOf(response *kmsg.Tags) (c Coverage, told bool) {
-	value := valueOf(response, tagCoverage)
+	value := TagValue(response, tagCoverage)
 	if len(value) != 8 {
 		return c, false
 	}

@@ -16,7 +16,7 @@ func SetRelay(broker *kmsg.Tags, via int32) {
 
 // RelayOf reads what SetRelay has set.
 func RelayOf(broker *kmsg.Tags) (via int32, ok bool) {
-	value := valueOf(broker, tagRelay)
+	value := TagValue(broker, tagRelay)
 	if len(value) != 4 {
 		return 0, false
 	}

@@ -16,10 +16,11 @@ type Expiry struct {
 	Drop    bool          // an expired record does not become a dead letter
 	// FromPublished lets the time count in the queues that a dead letter comes from, and during a delay that is shorter.
 	FromPublished bool
+	Held          bool // nothing expires for now, because the cluster was restored
 }
 
 // On reports whether records can expire.
-func (e Expiry) On() bool { return e.TTL > 0 || e.Headers }
+func (e Expiry) On() bool { return (e.TTL > 0 || e.Headers) && !e.Held }
 
 // Expiring is neighbouring records that expire at the same time.
 type Expiring struct {
@@ -36,7 +37,8 @@ const expiryStep = 100 * time.Millisecond
 // configureExpiry forgets all times of expiry if they may have changed, and has the records read again.
 func (p *Partition) configureExpiry(before *Config) {
 	now, was := p.cfg.Expiry, before.Expiry
-	if now.TTL == was.TTL && now.Headers == was.Headers && now.FromPublished == was.FromPublished && (p.cfg.Later == before.Later || !now.On()) {
+	was.Drop = now.Drop // it changes no time
+	if now == was && (p.cfg.Later == before.Later || !now.On()) {
 		return
 	}
 	for _, o := range p.owners {

@@ -14,8 +14,8 @@ import (
 
 // Headers of a record that is to be delivered later. Their values are text.
 const (
-	deliverAt    = "fanfold.deliver.at"    // milliseconds since 1970, or a time; without a zone it is UTC
-	deliverAfter = "fanfold.deliver.after" // after the record's timestamp: milliseconds, or a duration such as 90m
+	HeaderDeliverAt = "fanfold.deliver.at"    // milliseconds since 1970, or a time; without a zone it is UTC
+	deliverAfter    = "fanfold.deliver.after" // after the record's timestamp: milliseconds, or a duration such as 90m
 )
 
 // maxLater is the longest time after its timestamp that a record can be held back.
@@ -31,7 +31,7 @@ var errTooLate = errors.New("its delay is longer than 365 days, and counts as 36
 // header cannot be read. With errTooLate, at is valid: it is cut to maxLater.
 func deliveryTime(headers []record.RecordHeader, published time.Time) (at time.Time, err error) {
 	for _, h := range headers {
-		if string(h.Key) != deliverAt && string(h.Key) != deliverAfter {
+		if string(h.Key) != HeaderDeliverAt && string(h.Key) != deliverAfter {
 			continue
 		}
 		if at, err = headerTime(string(h.Key), string(h.Value), published); err != nil {
@@ -50,7 +50,7 @@ func deliveryTime(headers []record.RecordHeader, published time.Time) (at time.T
 // CheckDelay returns why a queue could not read the delay in a record's headers, or nil.
 func CheckDelay(headers []record.RecordHeader) error {
 	for _, h := range headers {
-		if string(h.Key) != deliverAt {
+		if string(h.Key) != HeaderDeliverAt {
 			continue
 		}
 		if n, err := strconv.ParseInt(string(h.Value), 10, 64); err == nil && n >= 1e15 { // a queue would wait for maxLater
@@ -99,11 +99,11 @@ func headerTime(key, text string, published time.Time) (time.Time, error) {
 	}
 	ms, notNumber := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
 	switch {
-	case key == deliverAt && notNumber == nil && ms >= 1e9 && ms < 1e10: // read as milliseconds, this would be in 1970
+	case key == HeaderDeliverAt && notNumber == nil && ms >= 1e9 && ms < 1e10: // read as milliseconds, this would be in 1970
 		return time.Time{}, fmt.Errorf("%d looks like seconds since 1970; write milliseconds", ms)
-	case key == deliverAt && notNumber == nil:
+	case key == HeaderDeliverAt && notNumber == nil:
 		return time.UnixMilli(ms), nil
-	case key == deliverAt:
+	case key == HeaderDeliverAt:
 		return units.ParseTime(text, published.UTC()) // not the local zone, so that all nodes read the same time
 	case notNumber == nil:
 		return published.Add(units.Millis(ms)), nil

@@ -45,7 +45,7 @@ func TestDeliveryTimes(t *testing.T) {
 }
 
 func TestDeliveryTimeInSeconds(t *testing.T) {
-	if _, err := headerTime(deliverAt, "1800000000", time.Now()); err == nil {
+	if _, err := headerTime(HeaderDeliverAt, "1800000000", time.Now()); err == nil {
 		t.Error("a time in seconds counts as one in 1970")
 	}
 }

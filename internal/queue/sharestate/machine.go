@@ -240,12 +240,16 @@ func (m *Machine) Load(now time.Time, t machine.Token, key share.Key, epoch int3
 // Peek answers with the state of a share partition, like Load, but begins no session and fences
 // nobody. It is for read-only callers.
 func (m *Machine) Peek(t machine.Token, key share.Key, out *machine.Effects) {
+	out.Answer(t, m.Stored(key))
+}
+
+// Stored returns what Peek answers.
+func (m *Machine) Stored(key share.Key) Loaded {
 	p := m.partitions[key]
 	if p == nil || p.state.Start() == notBegun {
-		out.Answer(t, Loaded{})
-		return
+		return Loaded{}
 	}
-	out.Answer(t, p.loaded())
+	return p.loaded()
 }
 
 // Abandoned reports whether a state was loaded before some time, and has never begun. The Save removes it,

@@ -65,7 +65,7 @@ func (c *promiseChecker) count() {
 		} else {
 			r.Unknown++
 		}
-		if j.done() {
+		if c.done(j) {
 			r.Accepted++
 		}
 	}
@@ -94,17 +94,22 @@ func (c *promiseChecker) noJobVanishes() {
 	for _, j := range c.jobs {
 		p := j.published
 		dead := slices.ContainsFunc(j.letters, func(l *Event) bool { return l.Open })
-		if (p.Outcome == OK || len(j.deliveries) > 0) && !p.Open && !j.done() && !dead && !c.removed(j) {
+		if (p.Outcome == OK || len(j.deliveries) > 0) && !p.Open && !c.done(j) && !dead && !c.removed(j) {
 			c.found(Vanished, p.Job, "it had %d deliveries and %d dead letters, and is neither done nor dead", len(j.deliveries), len(j.letters))
 		}
 	}
 }
 
 // done reports whether a worker has accepted the job, or may have, and nobody got it later.
-func (j *jobStory) done() bool {
+func (c *promiseChecker) done(j *jobStory) bool {
 	return slices.ContainsFunc(j.settled, func(s *Event) bool {
-		return s.Verdict == Accept && s.Outcome != Refused && j.deliveredAfter(s.End) == nil
+		return s.Verdict == Accept && s.Outcome != Refused && j.deliveredAfter(s.End) == nil && !c.undone(s)
 	})
+}
+
+// undone reports whether an event came after the moment of a backup, and before its restore.
+func (c *promiseChecker) undone(e *Event) bool {
+	return slices.ContainsFunc(c.events[Restored], func(r *Event) bool { return r.Number != 0 && e.Start > r.Number && e.End <= r.End })
 }
 
 // removed reports whether an operator may have removed the job for good.
@@ -124,9 +129,9 @@ func (c *promiseChecker) removed(j *jobStory) bool {
 				return true
 			}
 		default:
-			// A backup has what was confirmed before it began. A job that is given up meanwhile may be in
-			// neither the copy of its queue nor that of its dead letters.
-			if p.Start < e.End && (p.Outcome != OK || p.End > e.Start || j.mayBeGivenUp()) {
+			// A backup has what was confirmed before it began. Among copies of different moments, a job that is
+			// given up meanwhile may be in neither the copy of its queue nor that of its dead letters.
+			if p.Start < e.End && (p.Outcome != OK || p.End > e.Start || e.Number == 0 && j.mayBeGivenUp()) {
 				return true
 			}
 		}
@@ -144,13 +149,21 @@ func (c *promiseChecker) deadThroughout(j *jobStory, e *Event) bool {
 	return e.Kind != Restored && slices.ContainsFunc(j.letters, func(l *Event) bool { return l.End < e.Start && !c.during(l.End, e.End, Redriven) })
 }
 
+// mayBeUndone reports whether a restore before the event later may have undone e. A backup of one moment has all that
+// was confirmed before it.
+func (c *promiseChecker) mayBeUndone(e, later *Event) bool {
+	return slices.ContainsFunc(c.events[Restored], func(r *Event) bool {
+		return r.End >= e.Start && r.Start <= later.End && (r.Number == 0 || e.End >= r.Start)
+	})
+}
+
 // doneJobsStayDone checks that a job is not delivered after a worker was told that it is accepted. That
 // says nothing of a job with a dead letter, because a late worker gets no error.
 func (c *promiseChecker) doneJobsStayDone() {
 	for _, j := range c.jobs {
 		for _, s := range j.settled {
 			d := j.deliveredAfter(s.End)
-			if s.Verdict == Accept && s.Outcome == OK && d != nil && len(j.letters) == 0 && !c.during(s.Start, d.End, Restored, Rewound) {
+			if s.Verdict == Accept && s.Outcome == OK && d != nil && len(j.letters) == 0 && !c.during(s.Start, d.End, Rewound) && !c.mayBeUndone(s, d) {
 				c.found(Redelivered, s.Job, "worker %d got it after worker %d accepted it", d.Client, s.Client)
 				break
 			}
@@ -166,7 +179,7 @@ func (c *promiseChecker) cancelledJobsStayCancelled() {
 		if j == nil || e.Outcome != OK || len(j.letters) > 0 {
 			continue
 		}
-		if d := j.deliveredAfter(e.End); d != nil && !c.during(e.Start, d.End, Restored, Rewound) {
+		if d := j.deliveredAfter(e.End); d != nil && !c.during(e.Start, d.End, Rewound) && !c.mayBeUndone(e, d) {
 			c.found(Redelivered, e.Job, "worker %d got it after it was cancelled", d.Client)
 		}
 	}

@@ -44,7 +44,8 @@ const (
 	// Redriven brought dead letters back. Unless its Outcome is OK, some may still be held back.
 	Redriven
 
-	// Restored is a backup whose first copy was made at Start, and that runs from End on.
+	// Restored is a backup whose first copy was made at Start, and that runs from End on. If it is of one moment,
+	// that lies between Start and Number.
 	Restored
 
 	// Calm is a time without faults, in which the queue had workers and was not paused.

@@ -188,6 +188,12 @@ var clusterRows = []row{
 	{"cluster status, cluster nodes", toSeeCluster, all(spread, well), steps{
 		command("cluster status", `state +well`, `nodes +3 up`, `partitions +[1-9]`), command("cluster nodes -o json", `"id": 3`, `"replicas": [1-9]`),
 	}},
+	{"backup create, backup verify, cluster resume", "alter cluster", all(topicWithJob, well, backupFolder), steps{
+		command("backup create {folder}", `Backup \d+`), command("backup verify {folder}", "is whole"), command("cluster resume", "holds nothing back"),
+	}},
+	{"backup restore", "alter cluster; create,write topic @-again", all(topicWithJob, well, backupFolder), steps{
+		command("backup create {folder}"), command("backup restore {folder} --topic @ --as @-again", "has 1 record"), stored("@-again", job),
+	}},
 	{"cluster recover", toChangeCluster, all(spread, well), steps{command("cluster recover", "nothing to recover")}},
 	{"cluster reassign", toChangeCluster, all(topicWithJob, well), steps{
 		command("cluster reassign @ --to 1,2 --execute --wait"), partitions("@", 1, 2), stored("@", job),
@@ -199,6 +205,12 @@ var clusterRows = []row{
 		command("cluster add {spare} --execute --wait -o json", `"topic": `, `"done": true`), spread, well,
 		command("cluster decommission {spare} --execute --wait"), soon(command("cluster status", `nodes +3 up`)),
 	}},
+}
+
+// backupFolder makes the empty folder {folder}.
+func backupFolder(c *caller) error {
+	c.values["folder"] = c.t.TempDir()
+	return nil
 }
 
 // spareNode starts the node {spare}. If the row fails, it removes the node, so that later rows find a healthy cluster.

@@ -14,7 +14,7 @@ import (
 
 // withoutRow has the operations that need no row, by reason.
 var withoutRow = map[string]string{
-	"it talks to no cluster": "completion, version, config show, log dump, log verify, log accept-loss, cluster restore, " +
+	"it talks to no cluster": "completion, version, config show, log dump, log verify, log accept-loss, cluster restore, backup list, backup prune, " +
 		"profile create, profile delete, profile list, profile show, profile use, " +
 		"Kafka, Envelope, Header, SetHeader, Deliveries, Deadline, LogValue",
 	"the start of the cluster uses it":         "serve, cluster init-tls, GET /readyz",

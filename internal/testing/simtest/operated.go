@@ -73,6 +73,10 @@ func (s Simulation) runOperated(ctx context.Context, w *workload, f *faults) err
 		f.run(context.Background(), phaseLasts, cmp.Or(s.FaultEvery, faultEvery))
 		err := s.heal(w.cluster)
 		o.acting.Wait()
+		if err == nil && o.backedUp != nil {
+			f.counts["restored backup"]++
+			err = o.restoreBackup(func() error { return s.heal(w.cluster) })
+		}
 		if err == nil && f.restores && (phase == 0 || f.rng.IntN(2) == 0) {
 			f.counts[restoreFault]++
 			if err = o.restore(f.shuffled()); err == nil {

@@ -16,7 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/backup"
+	"github.com/fanfold/fanfold/internal/objectstore"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
@@ -44,11 +45,15 @@ type operator struct {
 	workers    map[*operatedQueue]*clients
 	lateBegun  bool
 	held       bool // a redrive has failed
+
+	backups  objectstore.Store
+	backedUp *backup.Created // nil: there is none that the run can go on with
 }
 
 func newOperator(w *workload, steady *Steady) *operator {
 	w.events = &history.Events{}
 	o := &operator{w: w, rng: w.derive(), queues: operatedQueues(), steady: steady, workers: map[*operatedQueue]*clients{}}
+	o.backups = objectstore.NewFolder(crashfs.NewMem(crashfs.MemOptions{}), "/backup")
 	if steady != nil {
 		o.queues = []*operatedQueue{{Topic: Topic{Name: "slow", Partitions: 1}}}
 	}
@@ -74,6 +79,7 @@ func (o *operator) faultKinds() []faultKind {
 		{"poison batch", 3, 1, func(*faults, time.Duration) bool { return !o.poison.Swap(true) }},
 		{"large jobs", 3, 1, func(*faults, time.Duration) bool { return !o.large.Swap(true) }},
 		{"clock step", 4, 1, (*faults).stepClocks},
+		kind(backupFault, 6, o.backUp),
 	}
 }
 
@@ -238,6 +244,7 @@ func (o *operator) restWorkers() error {
 
 // createAgain deletes a topic and creates it again. Publishers go on at once, and workers later.
 func (o *operator) createAgain() error {
+	o.backedUp = nil // the clients cannot go back to a deleted topic
 	q := o.pick(func(q *operatedQueue) bool { return q.disposable })
 	groups := o.groupsOf(q)
 	for _, g := range groups {
@@ -305,6 +312,7 @@ func (cl *Client) replaceTopic(ctx context.Context, t *Topic) (old [16]byte, err
 
 // addGroup sets the configs of a new group, and starts its workers as soon as that is confirmed.
 func (o *operator) addGroup() error {
+	o.backedUp = nil // it lacks the group
 	if o.lateBegun {
 		return nil
 	}
@@ -324,19 +332,16 @@ func (o *operator) addGroup() error {
 // is lost, and the snapshots become the disks of a restored one. The caller starts it.
 func (o *operator) restore(nodes []*Node) error {
 	c := o.w.cluster
-	start, copies := o.w.history.Now(), map[*Node]*crashfs.Mem{}
+	start, copies := o.w.history.Now(), map[*Node]func() error{}
 	for _, n := range nodes {
 		c.trace("node %d is copied", n.ID)
-		copies[n] = n.disk.snapshot()
+		copies[n] = n.Copy(strconv.FormatInt(start, 10))
 		wait.For(context.Background(), time.Duration(o.rng.IntN(2000))*time.Millisecond)
 	}
 	o.stopClients()
 	var errs []error
 	for _, n := range nodes {
-		n.Kill(crashfs.DropAll, false)
-		_, err := node.MakeCopy(node.CopyConfig{DataDir: "/data", Seeds: c.seeds(), Name: strconv.FormatInt(start, 10), FS: copies[n]})
-		n.disk.replace(copies[n])
-		errs = append(errs, err)
+		errs = append(errs, copies[n]())
 	}
 	for _, q := range o.queues {
 		o.note(q, history.Event{Kind: history.Restored, Start: start})

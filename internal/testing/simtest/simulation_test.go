@@ -97,6 +97,15 @@ func TestOperatedQueues(t *testing.T) {
 	})
 }
 
+// TestBackedUpQueues has the operator take backups during faults, and go on with the last one.
+func TestBackedUpQueues(t *testing.T) {
+	longtest.FromCI(t, "TestOperatedQueues has some backups too")
+	simulateSeeds(t, longtest.Size(t, 0, 0, 5*time.Minute), func(seed uint64, nodes int) Simulation {
+		faults := []string{backupFault, "redrive", "single jobs", "kill", "restart", "cut", "pause", "paused machine", "isolation", "disk errors", "lagging metadata"}
+		return Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 2, Operator: true, Faults: faults}
+	})
+}
+
 // TestSlowJobs is the same with workers that keep their jobs while brokers restart and fail. Connections
 // are not cut: a broker that sees a worker's connection end takes its jobs back.
 func TestSlowJobs(t *testing.T) {

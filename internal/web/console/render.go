@@ -38,6 +38,7 @@ type page struct {
 type layout struct {
 	page
 	Content  template.HTML
+	Hold     string      // what a restored cluster does not do yet
 	Tasks    []taskState // those of the user that still run
 	User     string      // empty: nobody has logged in
 	SignOut  bool
@@ -61,6 +62,7 @@ func (r *request) page(p page, data any) error {
 	}
 	l := layout{page: p, Node: r.console.cfg.NodeID, Version: r.console.cfg.Version, SignOut: r.signedIn}
 	l.Content = template.HTML(content.String()) //nolint:gosec // a template has written it
+	l.Hold = r.queues.Definitions().Hold().Text()
 	l.Tasks = r.askTasks(tasksCall{}, noticesWithin)
 	if r.fromScript() {
 		return r.render(p.status, "main", l)

@@ -1,0 +1,140 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/backup"
+	"github.com/fanfold/fanfold/internal/objectstore"
+	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+func newBackup(a *app) *cobra.Command {
+	cmd := markClient(&cobra.Command{
+		Use:   "backup",
+		Short: "Back up a running cluster, and restore it or one queue",
+		Long: `A backup is one moment of the whole cluster: records, jobs, groups, users and
+settings. It is kept in a folder of this machine, or in s3://BUCKET/PREFIX.
+
+For S3, set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION. For a store
+other than Amazon's, also set AWS_ENDPOINT_URL. The brokers need none of these.`,
+		Example: `  fanfold backup create /backup/shop
+  fanfold backup list /backup/shop
+  fanfold backup prune /backup/shop --keep 7
+  fanfold backup restore /backup/shop --data-dir /restore
+  fanfold backup restore /backup/shop --queue emails --as emails-again`,
+		Args: cobra.ArbitraryArgs,
+		RunE: groupOf,
+	})
+	cmd.AddCommand(newBackupCreate(a), newBackupList(a), newBackupVerify(a), newBackupPrune(a), newBackupRestore(a))
+	return cmd
+}
+
+// onStore makes a verb whose argument is a store. work returns the result for -o json, and tell writes it for people.
+// An error that comes with a result is returned after it.
+func onStore[T any](a *app, cmd *cobra.Command, doing string, work func(context.Context, objectstore.Store, *backup.Progress) (*T, error), tell func(*T) error) *cobra.Command {
+	isJSON := addOutput(cmd)
+	cmd.Args = withUsage(cobra.ExactArgs(1))
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		store, err := objectstore.Open(args[0])
+		if err != nil {
+			return usagef("%v", err)
+		}
+		defer store.Close()
+		defer debug.SetGCPercent(debug.SetGCPercent(40)) // the heap is a few large buffers, which are cheap to collect
+		progress, stop := a.showBytes(doing)
+		result, failure := work(cmd.Context(), store, progress)
+		stop()
+		switch {
+		case failure != nil && cmd.Context().Err() != nil:
+			return fmt.Errorf("%w: %w", admin.ErrInterrupted, failure)
+		case result == nil:
+		case isJSON():
+			err = a.writeJSON(result)
+		default:
+			err = tell(result)
+		}
+		if err != nil {
+			return err
+		}
+		return failure
+	}
+	return cmd
+}
+
+// showBytes shows progress as one line on a terminal, and elsewhere with a new line every ten seconds.
+func (a *app) showBytes(doing string) (p *backup.Progress, stop func()) {
+	var writing sync.Mutex
+	p = &backup.Progress{Note: func(format string, args ...any) {
+		writing.Lock()
+		defer writing.Unlock()
+		if a.errTerminal {
+			fmt.Fprint(a.stderr, "\r\x1b[K")
+		}
+		fmt.Fprintf(a.stderr, format+"\n", args...)
+	}}
+	began := time.Now()
+	line := func() string {
+		return fmt.Sprintf("%s: %s of %s, %s", doing, units.FormatBytes(p.Done.Load()), units.FormatBytes(p.Total.Load()), units.FormatElapsed(time.Since(began)))
+	}
+	if a.errTerminal {
+		return p, showProgress(a.stderr, line)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var showing sync.WaitGroup
+	showing.Go(func() {
+		for wait.For(ctx, 10*time.Second) {
+			p.Note("%s", line())
+		}
+	})
+	return p, func() {
+		cancel()
+		showing.Wait()
+	}
+}
+
+func newBackupCreate(a *app) *cobra.Command {
+	var opts backup.CreateOptions
+	var rate sizeFlag
+	cmd := &cobra.Command{
+		Use:   "create TARGET",
+		Short: "Write a backup of the whole cluster",
+		Long: `Writes one moment of the running cluster to a folder or to s3://BUCKET/PREFIX.
+Writers wait for that moment, at most a quarter of a second. Records that the
+target has already are not copied again. An interrupted run leaves the earlier
+backups as they are.
+
+It needs the right to alter the cluster, and must reach every node. A backup has
+all records and secret keys: protect the target as you protect the nodes' disks.`,
+		Example: `  fanfold backup create /backup/shop
+  fanfold backup create s3://backups/shop --rate 50MiB`,
+	}
+	cmd.Flags().BoolVar(&opts.Full, "full", false, "copy all records again, for example after verify has found damage")
+	cmd.Flags().BoolVar(&opts.NewCluster, "new-cluster", false, "go on in a target that has the backups of another cluster, as after a restore")
+	cmd.Flags().Var(&rate, "rate", "copy at most this `SIZE` a second")
+	return onStore(a, cmd, "backing up", func(ctx context.Context, store objectstore.Store, progress *backup.Progress) (*backup.Created, error) {
+		c, err := a.connect(ctx, kgo.BrokerMaxReadBytes(1<<30))
+		if err != nil {
+			return nil, err
+		}
+		defer c.Close()
+		opts.BytesPerSecond = int64(rate)
+		made, err := backup.Create(ctx, c, store, opts, progress)
+		if err != nil {
+			return nil, fmt.Errorf("no backup was made: %w", err)
+		}
+		return made, nil
+	}, func(b *backup.Created) error {
+		_, err := fmt.Fprintf(a.stdout, "Backup %s has %s with %s, of which %s are new. Writers waited %d ms.\n",
+			b.ID, units.Plural(int64(b.Partitions), "partition"), units.FormatBytes(b.Bytes), units.FormatBytes(b.AddedBytes), b.HeldMillis)
+		return err
+	})
+}

@@ -1,0 +1,111 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fanfold/fanfold/internal/backup"
+	"github.com/fanfold/fanfold/internal/objectstore"
+	"github.com/fanfold/fanfold/internal/text/table"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+func newBackupList(a *app) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "list SOURCE",
+		Short: "List the backups in a folder or bucket",
+		Long: `Lists backups, the oldest first. SIZE is all that a backup needs, and NEW is
+what it has added to the earlier ones. No broker is asked.`,
+		Example: `  fanfold backup list s3://backups/shop`,
+	}
+	return onStore(a, cmd, "listing", func(ctx context.Context, store objectstore.Store, _ *backup.Progress) (*[]*backup.Summary, error) {
+		all, err := backup.List(ctx, store)
+		if err != nil {
+			return nil, err
+		}
+		return &all, nil
+	}, func(all *[]*backup.Summary) error {
+		if len(*all) == 0 {
+			_, err := fmt.Fprintln(a.stdout, "There is no backup here. Make one with: fanfold backup create")
+			return err
+		}
+		t := a.newTable(table.Left("BACKUP"), table.Left("TIME"), table.Right("PARTITIONS"), table.Right("SIZE"), table.Right("NEW"), table.Left("CLUSTER"))
+		for _, s := range *all {
+			if s.Problem != "" {
+				t.Row(s.ID, s.Time.Format(time.RFC3339), "-", "-", "-", s.Problem)
+			} else {
+				t.Row(s.ID, s.Time.Format(time.RFC3339), s.Partitions, units.FormatBytes(s.Bytes), units.FormatBytes(s.AddedBytes), s.ClusterID)
+			}
+		}
+		return t.Write(a.stdout)
+	})
+}
+
+func newBackupVerify(a *app) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "verify SOURCE",
+		Short: "Read backups, and name what is missing or damaged",
+		Long: `Reads every byte of all backups, or of one, and compares it with its hash.
+Exit status 1 means that a backup cannot be restored. No broker is asked.`,
+		Example: `  fanfold backup verify /backup/shop`,
+	}
+	id := cmd.Flags().String("backup", "", "verify only the backup with this `ID`")
+	return onStore(a, cmd, "verifying", func(ctx context.Context, store objectstore.Store, progress *backup.Progress) (*[]backup.Verified, error) {
+		all, err := backup.Verify(ctx, store, *id, progress)
+		if err != nil {
+			return nil, err
+		}
+		for _, v := range all {
+			if len(v.Problems) > 0 {
+				err = fmt.Errorf("not all backups are whole, and later ones would use the same objects: run fanfold backup create %s --full", store)
+			}
+		}
+		return &all, err
+	}, func(all *[]backup.Verified) error {
+		for _, v := range *all {
+			if len(v.Problems) == 0 {
+				fmt.Fprintf(a.stdout, "backup %s is whole\n", v.ID)
+			}
+			for _, problem := range v.Problems {
+				fmt.Fprintln(a.stdout, a.outStyle.alert(problem))
+			}
+		}
+		return nil
+	})
+}
+
+func newBackupPrune(a *app) *cobra.Command {
+	var opts backup.PruneOptions
+	cmd := &cobra.Command{
+		Use:   "prune TARGET --keep N",
+		Short: "Remove old backups",
+		Long: `Removes backups, and the records that no other backup needs. A backup stays if
+--keep or --keep-within asks for it. The backups that stay remain whole, also if
+this is interrupted. It refuses to run while a backup is being written.`,
+		Example: `  fanfold backup prune /backup/shop --keep 7 --dry-run
+  fanfold backup prune s3://backups/shop --keep 3 --keep-within 30d`,
+	}
+	cmd.Flags().IntVar(&opts.Keep, "keep", 0, "keep the newest `N` backups")
+	cmd.Flags().Var((*durationFlag)(&opts.Within), "keep-within", "keep those that are at most this `DURATION` older than the newest")
+	cmd.Flags().StringSliceVar(&opts.Remove, "remove", nil, "remove only the backups with these `IDS`")
+	cmd.Flags().BoolVar(&opts.DryRun, "dry-run", false, "only show what would be removed")
+	return onStore(a, cmd, "pruning", func(ctx context.Context, store objectstore.Store, progress *backup.Progress) (*backup.Pruned, error) {
+		if keeps := opts.Keep > 0 || opts.Within > 0; keeps == (len(opts.Remove) > 0) || opts.Keep < 0 || opts.Within < 0 {
+			return nil, usagef("say which backups stay, with --keep N or --keep-within DURATION above 0, or which go, with --remove ID")
+		}
+		return backup.Prune(ctx, store, opts, progress)
+	}, func(p *backup.Pruned) error {
+		verb := "removed"
+		if opts.DryRun {
+			verb = "would remove"
+		}
+		for _, id := range p.Removed {
+			fmt.Fprintf(a.stdout, "%s backup %s\n", verb, id)
+		}
+		_, err := fmt.Fprintf(a.stdout, "%s %s with %s; kept %s\n", verb, units.Plural(int64(p.Objects), "object"), units.FormatBytes(p.Bytes), units.Plural(int64(len(p.Kept)), "backup"))
+		return err
+	})
+}

@@ -1,0 +1,163 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/backup"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/objectstore"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+// restoreFlags are those of `backup restore`.
+type restoreFlags struct {
+	id                      string
+	node                    node.RestoreConfig
+	nodes                   []string
+	topic, queue, group, as string
+}
+
+// restoreResult has the backup, and one of the other two.
+type restoreResult struct {
+	Backup *backup.Summary `json:"backup"`
+	*backup.Restored
+	*backup.Republished
+}
+
+func newBackupRestore(a *app) *cobra.Command {
+	var f restoreFlags
+	cmd := &cobra.Command{
+		Use:   "restore SOURCE",
+		Short: "Make a node of a backup, or bring back one topic or queue",
+		Long: `With --data-dir, makes the data directory of a single node. With --node-id and
+--seeds it is one node of a cluster: run it for each node, with the same seeds.
+The new cluster serves clients, but posts, expires and deletes nothing until
+"fanfold cluster resume". The original may run meanwhile.
+
+With --topic or --queue, publishes the records of one topic, or the unfinished
+jobs of one queue, into a running cluster under the new name --as.`,
+		Example: `  fanfold backup restore /backup/shop --data-dir /restore
+  fanfold backup restore s3://backups/shop --data-dir /var/lib/fanfold \
+    --node-id 1 --seeds a:9093,b:9093,c:9093
+  fanfold backup restore /backup/shop --queue emails --as emails-again`,
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&f.id, "backup", "", "`ID` of the backup; the newest if it is not given")
+	flags.StringVar(&f.node.DataDir, "data-dir", "", "`DIR` of the new node; it must be empty")
+	flags.Int32Var(&f.node.NodeID, "node-id", 1, "`ID` of the new node")
+	flags.StringSliceVar(&f.node.Seeds, "seeds", nil, "the peer addresses of all new nodes, as `HOST:PORT,...`")
+	flags.StringSliceVar(&f.nodes, "nodes", nil, "the `IDS` of all new nodes, if they are not 1 to the number of seeds")
+	flags.StringVar(&f.topic, "topic", "", "bring back the records of the topic with this `NAME`")
+	flags.StringVar(&f.queue, "queue", "", "bring back the unfinished jobs of the queue with this `NAME`")
+	flags.StringVar(&f.group, "group", "", "the queue's `GROUP`, if it differs from its name")
+	flags.StringVar(&f.as, "as", "", "the new `NAME` of the topic or queue")
+	_ = cmd.MarkFlagDirname("data-dir")
+	return onStore(a, cmd, "restoring", func(ctx context.Context, store objectstore.Store, progress *backup.Progress) (*restoreResult, error) {
+		if err := f.check(flags.Changed("node-id")); err != nil {
+			return nil, err
+		}
+		return a.restore(ctx, store, &f, progress)
+	}, func(r *restoreResult) error {
+		if r.Restored != nil {
+			a.tellRestored(r, &f.node)
+		} else {
+			a.tellRepublished(r, f.queue != "")
+		}
+		return nil
+	})
+}
+
+func (f *restoreFlags) check(hasNodeID bool) (err error) {
+	ofNode := f.node.DataDir != "" || hasNodeID || len(f.node.Seeds)+len(f.nodes) > 0
+	switch {
+	case ofNode == (f.topic+f.queue+f.group+f.as != "") || ofNode && f.node.DataDir == "":
+		return usagef("name either --data-dir DIR for a new node, or --topic or --queue and --as for a running cluster")
+	case !ofNode && (f.as == "" || (f.topic == "") == (f.queue == "") || f.topic != "" && f.group != ""):
+		return usagef("write --topic NAME --as NEW-NAME, or --queue NAME [--group GROUP] --as NEW-NAME")
+	case f.node.NodeID < 0 || len(f.node.Seeds) > 1 && !hasNodeID:
+		return usagef("say which node this is, with a --node-id of 0 or more")
+	}
+	f.node.Nodes, err = parseNodes(f.nodes)
+	if seeds := slices.Compact(slices.Sorted(slices.Values(f.node.Seeds))); len(f.nodes) == 0 && len(seeds) > 1 {
+		for i := range seeds {
+			f.node.Nodes = append(f.node.Nodes, int32(i+1))
+		}
+	}
+	return err
+}
+
+func (a *app) restore(ctx context.Context, store objectstore.Store, f *restoreFlags, progress *backup.Progress) (*restoreResult, error) {
+	s, err := backup.Find(ctx, store, f.id)
+	if err != nil {
+		return nil, err
+	}
+	b, err := backup.Open(ctx, store, s)
+	if err != nil {
+		return nil, err
+	}
+	r := &restoreResult{Backup: s}
+	if f.node.DataDir != "" {
+		r.Restored, err = b.Restore(ctx, f.node, progress)
+	} else {
+		r.Republished, err = a.republish(ctx, b, f, progress)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+func (a *app) republish(ctx context.Context, b *backup.Backup, f *restoreFlags, progress *backup.Progress) (*backup.Republished, error) {
+	plan, err := b.PlanRepublish(admin.Queue{Topic: cmp.Or(f.topic, f.queue), Group: cmp.Or(f.group, f.queue)}, f.as)
+	if err != nil {
+		return nil, err
+	}
+	c, err := a.connect(ctx, plan.ClientOptions()...)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	return plan.Run(ctx, c, progress)
+}
+
+func (a *app) tellRestored(r *restoreResult, cfg *node.RestoreConfig) {
+	fmt.Fprintf(a.stdout, "%s is now node %d of the cluster %s, as of %s: %s with %s.\n\n",
+		cfg.DataDir, r.NodeID, r.ClusterID, r.Backup.Time.Format(time.RFC3339), units.Plural(int64(r.Replicas), "replica"), units.FormatBytes(r.Bytes))
+	serve := fmt.Sprintf("fanfold serve --node-id %d --data-dir %s", r.NodeID, cfg.DataDir)
+	if len(cfg.Seeds) > 0 {
+		serve += " --listen HOST:PORT --peer-listen HOST:PORT \\\n    --seeds " + strings.Join(cfg.Seeds, ",")
+	}
+	if len(cfg.Nodes) > 1 {
+		fmt.Fprintf(a.stdout, "Restore each of the nodes %s, with --backup %s. Then start all of them:\n\n", admin.JoinIDs(cfg.Nodes), r.Backup.ID)
+	} else {
+		fmt.Fprint(a.stdout, "Start it:\n\n")
+	}
+	fmt.Fprintf(a.stdout, "  %s\n\n", serve)
+	if r.Secured {
+		fmt.Fprint(a.stdout, "It has users or ACLs. Add the original's settings for TLS and logins, or every client gets in.\n")
+	}
+	fmt.Fprint(a.stdout, "It posts, expires and deletes nothing until you run: fanfold cluster resume\n")
+}
+
+func (a *app) tellRepublished(r *restoreResult, isQueue bool) {
+	kind, item := "Topic", "record"
+	if isQueue {
+		kind, item = "Queue", "unfinished job"
+	}
+	fmt.Fprintf(a.stdout, "%s %s has %s, as of %s. Nothing in it expires.\n", kind, r.Name, units.Plural(r.Records, item), r.Backup.Time.Format(time.RFC3339))
+	if len(r.LeftOut) > 0 {
+		fmt.Fprintln(a.stdout, "These configs of the original are left out, because they could remove or refuse old records:")
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.LeftOut)) {
+		fmt.Fprintf(a.stdout, "  %s=%s\n", name, r.LeftOut[name])
+	}
+}

@@ -1,0 +1,153 @@
+package backupwire
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kbin"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+const (
+	tagCall = 10010 // a Call in the request, and its Answer in the response
+	tagHold = 10011 // the cluster's hold, in each response while there is one
+	// TagBatches has the answer to Read. It is the last field of its response.
+	TagBatches = 10012
+
+	maxCallBytes = 4 << 10
+	// MaxReadBytes limits the answer to Read, unless that is one batch.
+	MaxReadBytes = 8 << 20
+	// Lease is how long a node keeps a cut without a call about it.
+	Lease = time.Minute
+)
+
+// Verb says what a Call asks for.
+type Verb string
+
+// The verbs. All need the right to alter the cluster, because a backup has all records and secrets.
+const (
+	Take   Verb = "take"   // any node has all nodes take a cut
+	Parts  Verb = "parts"  // the node's partitions of a cut
+	Read   Verb = "read"   // batches of one of them
+	Renew  Verb = "renew"  // the lease
+	End    Verb = "end"    // the node lets the cut go
+	Done   Verb = "done"   // the cluster notes the time of a whole backup
+	Resume Verb = "resume" // the cluster ends its hold
+)
+
+// Call is one request.
+type Call struct {
+	Verb Verb   `json:"verb"`
+	Cut  uint64 `json:"cut,omitempty"`
+	// Read returns batches of one segment, from the one that has From, and below End.
+	Of       PartitionID `json:"of,omitzero"`
+	From     int64       `json:"from,omitempty"`
+	End      int64       `json:"end,omitempty"`
+	MaxBytes int         `json:"max_bytes,omitempty"`
+
+	Time time.Time `json:"time,omitzero"` // for Done
+}
+
+// PartitionID names a partition.
+type PartitionID struct {
+	Topic     [16]byte `json:"topic"`
+	Partition int32    `json:"partition"`
+}
+
+// Answer has a Failure, or the result of its Call.
+type Answer struct {
+	Failure *queuewire.Failure `json:"error,omitempty"`
+	Cut     Cut                `json:"cut,omitzero"`
+	Parts   []Part             `json:"parts,omitempty"`
+	Ended   cluster.Hold       `json:"ended,omitempty"` // by Resume
+	Batches []byte             `json:"-"`
+}
+
+// Cut is one moment of a cluster.
+type Cut struct {
+	ID       uint64        `json:"id"`
+	Time     time.Time     `json:"time"`
+	Held     time.Duration `json:"held"` // how long writers have waited at most
+	Metadata []byte        `json:"metadata"`
+	Nodes    []int32       `json:"nodes"` // those that keep Parts
+	Empty    []PartitionID `json:"empty"` // they have no leader, and never had a record
+}
+
+// Part is a partition at a cut.
+type Part struct {
+	PartitionID
+	Term     uint64    `json:"term"`
+	State    []byte    `json:"state"`
+	Segments []Segment `json:"segments"`
+}
+
+// Segment is log.PinnedSegment. A backup stores it.
+type Segment struct {
+	BaseOffset     int64  `json:"base"`
+	EndOffset      int64  `json:"end"`
+	Bytes          int64  `json:"bytes"`
+	Compacted      bool   `json:"compacted,omitempty"`
+	Sum            uint32 `json:"sum,omitempty"`
+	ModifiedMillis int64  `json:"modified_ms,omitempty"`
+}
+
+// ErrNotServed says that a broker has ignored a call.
+var ErrNotServed = errors.New("the broker takes no backups: it is Apache Kafka, or an older release of Fanfold")
+
+// Ask sends the call. A Failure is returned as the error.
+func (c Call) Ask(ctx context.Context, to kmsg.Requestor) (*Answer, error) {
+	req := queuewire.NewTimedRequest(int32(Lease.Milliseconds() / 3))
+	text, _ := json.Marshal(c) // this type cannot fail
+	req.UnknownTags.Set(tagCall, kbin.AppendCompactBytes(nil, text))
+	resp, err := to.Request(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	tags := &resp.(*kmsg.DescribeClusterResponse).UnknownTags
+	if text = queuewire.TagValue(tags, tagCall); text == nil {
+		return nil, ErrNotServed
+	}
+	a := &Answer{Batches: queuewire.TagValue(tags, TagBatches)}
+	if err := json.Unmarshal(text, a); err != nil {
+		return nil, err
+	}
+	if a.Failure != nil {
+		return nil, a.Failure
+	}
+	return a, nil
+}
+
+// CallOf reads the call of a request. One that cannot be read has no verb.
+func CallOf(request *kmsg.Tags) (c Call, found bool) {
+	r := kbin.Reader{Src: queuewire.TagValue(request, tagCall)}
+	if r.Src == nil {
+		return Call{}, false
+	}
+	if text := r.CompactBytes(); len(text) > maxCallBytes || json.Unmarshal(text, &c) != nil {
+		return Call{}, true
+	}
+	return c, true
+}
+
+// Set adds the answer to a response, without its batches.
+func (a *Answer) Set(response *kmsg.Tags) {
+	text, _ := json.Marshal(a) // this type cannot fail
+	response.Set(tagCall, text)
+}
+
+// SetHold adds a cluster's hold to a response.
+func SetHold(response *kmsg.Tags, h cluster.Hold) {
+	if h != cluster.NoHold {
+		response.Set(tagHold, []byte(h))
+	}
+}
+
+// HoldOf reads what SetHold has set.
+func HoldOf(response *kmsg.Tags) cluster.Hold {
+	return cluster.Hold(queuewire.TagValue(response, tagHold))
+}

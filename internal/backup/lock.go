@@ -1,0 +1,95 @@
+package backup
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/objectstore"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+// A running backup relies on objects that no summary names yet, so nobody may prune meanwhile. Each side writes its
+// lock, and then looks for the other side's. At least one of them sees the other. Ages go by the store's clock.
+const (
+	locksDir = "locks"
+	creating = locksDir + "/create-"
+	pruning  = locksDir + "/prune-"
+
+	renewLockEvery = 15 * time.Second
+	// lockLapses is when others take a lock for that of a killed program. Its owner gives up after half of that.
+	lockLapses = 3 * time.Minute
+)
+
+var errLockLapsed = errors.New("the lock in the store was not renewed in time, because this program or the store stood still; run the command again")
+
+type lock struct {
+	store    objectstore.Store
+	key      string
+	renewed  atomic.Int64 // Unix nanoseconds. The wall clock also counts the time in which a machine sleeps
+	stop     context.CancelFunc
+	renewing sync.WaitGroup
+}
+
+// takeLock writes a lock of a kind, and renews it until release. It is empty, so that a full disk can be pruned.
+func takeLock(ctx context.Context, store objectstore.Store, kind string) (*lock, error) {
+	l := &lock{store: store, key: kind + rand.Text()}
+	l.renewed.Store(time.Now().UnixNano())
+	if err := store.Put(ctx, l.key, nil); err != nil {
+		return nil, err
+	}
+	ctx, l.stop = context.WithCancel(ctx)
+	l.renewing.Go(func() {
+		for wait.For(ctx, renewLockEvery) && l.check() == nil {
+			began := time.Now()
+			if store.Put(ctx, l.key, nil) == nil && l.check() == nil {
+				l.renewed.Store(began.UnixNano())
+			}
+		}
+	})
+	return l, nil
+}
+
+// check returns an error if others may soon ignore the lock, or may have done so.
+func (l *lock) check() error {
+	if time.Since(time.Unix(0, l.renewed.Load())) > lockLapses/2 {
+		return errLockLapsed
+	}
+	return nil
+}
+
+// meets reports whether somebody has a lock of a kind. It removes those that have lapsed.
+func (l *lock) meets(ctx context.Context, kind string) (bool, error) {
+	all, err := l.store.List(ctx, locksDir)
+	if err != nil {
+		return false, err
+	}
+	own := slices.IndexFunc(all, func(info objectstore.Info) bool { return info.Key == l.key })
+	if own < 0 {
+		return false, fmt.Errorf("%s does not list the object %s, which was just written", l.store, l.key)
+	}
+	for _, other := range all {
+		if !strings.HasPrefix(other.Key, kind) {
+			continue
+		}
+		if all[own].Modified.Sub(other.Modified) < lockLapses {
+			return true, nil
+		}
+		_ = l.store.Delete(ctx, other.Key) // it is in nobody's way
+	}
+	return false, nil
+}
+
+func (l *lock) release() {
+	l.stop()
+	l.renewing.Wait()
+	ctx, cancel := context.WithTimeout(context.Background(), tidyWithin)
+	defer cancel()
+	_ = l.store.Delete(ctx, l.key) // otherwise it lapses
+}

@@ -1,0 +1,199 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+// Republish brings one topic of a backup into a running cluster, or the unfinished jobs of one queue.
+type Republish struct {
+	from  *Backup
+	topic *cluster.Topic
+	queue *cluster.Queue // nil: all records of the topic
+	name  string
+}
+
+// Republished says what the new topic or queue has got.
+type Republished struct {
+	Name       string `json:"name"`
+	Records    int64  `json:"records"`
+	Unreadable int64  `json:"unreadable_records"`
+	// LeftOut has the original's configs that would have removed or refused the old records.
+	LeftOut map[string]string `json:"configs_left_out"`
+}
+
+// PlanRepublish finds a topic in the backup, or a queue if q has a group. name is the new one's.
+func (b *Backup) PlanRepublish(q queuewire.Queue, name string) (*Republish, error) {
+	p := &Republish{from: b, topic: b.image.Topic(q.Topic), queue: b.image.Queue(cluster.QueueKey(q)), name: name}
+	if p.topic == nil || p.topic.Internal {
+		return nil, fmt.Errorf("backup %s has no topic or queue %q; if it was deleted before, choose an older backup with --backup", b.ID, q.Topic)
+	}
+	if q.Group != "" && p.queue == nil {
+		return nil, fmt.Errorf("backup %s has the topic %q, and no queue of the group %q on it: name the group with --group, or take all records with --topic", b.ID, q.Topic, q.Group)
+	}
+	return p, nil
+}
+
+// batchBytes returns the largest batch that the new topic must take. Its records may be compressed in another way than before.
+func (p *Republish) batchBytes() int32 {
+	set, _ := configs.EffectiveTopic(p.from.image.BrokerConfig(-1, nil), p.topic.Configs) // an invalid value counts as the default
+	return min(max(set.MaxMessageBytes, record.DefaultMaxDecompressedBytes), record.MaxBytes)
+}
+
+// ClientOptions returns what the client for Run needs.
+func (p *Republish) ClientOptions() []kgo.Opt {
+	return []kgo.Opt{
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchMaxBytes(p.batchBytes()), kgo.BrokerMaxWriteBytes(1 << 30),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
+	}
+}
+
+// Run creates the topic, and publishes the records with their partitions, order and timestamps. A queue is created
+// last, so it exists only with all its jobs.
+func (p *Republish) Run(ctx context.Context, c *admin.Client, progress *Progress) (*Republished, error) {
+	r, err := p.from.newReader(ctx)
+	states := make([]share.State, len(p.topic.Partitions))
+	if err == nil && p.queue != nil {
+		states, err = r.queueStates(ctx, p.queue, p.topic)
+	}
+	if err != nil {
+		return nil, err
+	}
+	out := &Republished{Name: p.name, LeftOut: map[string]string{}}
+	if err := p.createTopic(ctx, c, out); err != nil {
+		return nil, err
+	}
+	for number := range states {
+		progress.Total.Add(r.partOf(p.topic, number).bytes())
+	}
+	for number := 0; number < len(states) && err == nil; number++ {
+		err = p.publish(ctx, c, r, r.partOf(p.topic, number), &states[number], out, progress)
+	}
+	if err == nil && p.queue != nil {
+		err = p.createQueue(ctx, c, out)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s is not complete, so remove it (fanfold topic delete %[1]s) and begin again: %w", p.name, err)
+	}
+	return out, nil
+}
+
+func (p *Republish) createTopic(ctx context.Context, c *admin.Client, out *Republished) error {
+	all := map[string]*string{}
+	for name, value := range p.topic.Configs {
+		all[name] = &value
+	}
+	delete(all, setting.TakesDeadLetters)
+	for name, value := range map[string]string{
+		"retention.ms": "-1", "retention.bytes": "-1", "max.message.bytes": strconv.Itoa(int(p.batchBytes())),
+		"message.timestamp.type": "CreateTime", "message.timestamp.before.max.ms": "9223372036854775807",
+	} {
+		if old := all[name]; old != nil && *old != value {
+			out.LeftOut[name] = *old
+		}
+		all[name] = &value
+	}
+	if policy := all["cleanup.policy"]; policy != nil && *policy != "delete" && p.queue != nil { // no queue protects the jobs yet
+		out.LeftOut["cleanup.policy"], *policy = *policy, "delete"
+	}
+	_, failures, err := admin.CreateTopics(ctx, c, admin.NewTopics{Names: []string{p.name}, Partitions: int32(len(p.topic.Partitions)), Replicas: -1, Configs: all})
+	return cmp.Or(err, errors.Join(failures...))
+}
+
+func (p *Republish) createQueue(ctx context.Context, c *admin.Client, out *Republished) error {
+	spec := queuewire.Spec{Queue: queuewire.Queue{Topic: p.name, Group: p.name}, Configs: map[string]string{}}
+	maps.Copy(spec.Configs, p.queue.Configs)
+	for _, name := range []string{setting.TTL, setting.TTLHeaders, setting.OnExpiry, setting.MaxJobs, setting.MaxBytes, setting.Overflow} {
+		if value, ok := spec.Configs[name]; ok && value != "false" {
+			out.LeftOut[name] = value
+		}
+		delete(spec.Configs, name)
+	}
+	for _, name := range []string{setting.Name, setting.Reset, setting.DeadLetters, setting.DeadLettersTo, setting.CopyDeadLetters} {
+		delete(spec.Configs, name) // the new queue has its own
+	}
+	spec.Configs[setting.TTLHeaders] = "false"
+	_, err := admin.CreateQueue(ctx, c, spec)
+	return err
+}
+
+// publishBytes is how much is published at a time.
+const publishBytes = 512 << 10
+
+func (p *Republish) publish(ctx context.Context, c *admin.Client, r *reader, from *part, state *share.State, out *Republished, progress *Progress) error {
+	var pending []*kgo.Record
+	size := 0
+	flush := func() error {
+		err := produce(ctx, c, pending)
+		out.Records += int64(len(pending))
+		pending, size = nil, 0
+		return err
+	}
+	err := r.records(ctx, from, state.Start, progress, func(h *record.Header, rec *record.Record) error {
+		job, finished := r.jobAt(state, h.RecordOffset(rec))
+		if finished {
+			return nil
+		}
+		next, n := p.copyOf(h, rec, job)
+		next.Partition = from.Partition
+		if size+n > publishBytes {
+			if err := flush(); err != nil {
+				return err
+			}
+		}
+		pending, size = append(pending, next), size+n
+		return nil
+	}, func(h *record.Header, err error) {
+		out.Unreadable += int64(h.Records)
+		progress.note("%s: the batch at offset %d cannot be decoded, and is left out: %v", r.nameOf(from), h.BaseOffset, err)
+	})
+	if err != nil {
+		return err
+	}
+	return flush()
+}
+
+// produce gives up after the client's time. The library would wait for ever for the outcome of a batch that it has sent.
+func produce(ctx context.Context, c *admin.Client, records []*kgo.Record) error {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout())
+	defer cancel()
+	first := kgo.AbortingFirstErrPromise(c.Client)
+	for _, r := range records {
+		c.Produce(ctx, r, first.Promise())
+	}
+	if err := c.Flush(ctx); err != nil {
+		return c.Explain(ctx, "publish", err)
+	}
+	return first.Err()
+}
+
+// copyOf returns a record to publish, and about its size. A job that waits for a retry or was rescheduled keeps its time.
+func (p *Republish) copyOf(h *record.Header, rec *record.Record, job share.Batch) (_ *kgo.Record, size int) {
+	const overhead = 64
+	r := &kgo.Record{Topic: p.name, Key: bytes.Clone(rec.Key), Value: bytes.Clone(rec.Value), Timestamp: time.UnixMilli(h.RecordTimestamp(rec))}
+	for _, header := range rec.Headers {
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: string(header.Key), Value: bytes.Clone(header.Value)})
+		size += overhead + len(header.Key) + len(header.Value)
+	}
+	if job.Owner == "" && !job.NotBefore.IsZero() {
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: sharehub.HeaderDeliverAt, Value: strconv.AppendInt(nil, job.NotBefore.UnixMilli(), 10)})
+	}
+	return r, size + overhead + len(r.Key) + len(r.Value)
+}

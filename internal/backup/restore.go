@@ -1,0 +1,103 @@
+package backup
+
+import (
+	"context"
+	"sync"
+
+	"github.com/fanfold/fanfold/internal/backup/backupwire"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/log"
+	"github.com/fanfold/fanfold/partition"
+	"github.com/fanfold/fanfold/protocol/record"
+	"github.com/fanfold/fanfold/replication"
+)
+
+// Restored is a data directory that was made of a backup.
+type Restored struct {
+	NodeID    int32  `json:"node"`
+	ClusterID string `json:"cluster_id"`
+	Replicas  int    `json:"replicas"`
+	Bytes     int64  `json:"bytes"`
+	Secured   bool   `json:"secured"` // it has users or ACLs
+}
+
+// Restore makes the data directory of one node. It changes nothing in the store.
+func (b *Backup) Restore(ctx context.Context, cfg node.RestoreConfig, progress *Progress) (*Restored, error) {
+	plan, err := node.PlanRestore(cfg, b.image, b.ID)
+	if err != nil {
+		return nil, err
+	}
+	r := &Restored{NodeID: cfg.NodeID, ClusterID: plan.Image.ClusterID(), Secured: b.image.NumACLs()+b.image.NumUsers() > 0}
+	for id := range plan.Replicas {
+		r.Replicas++
+		r.Bytes += b.parts[backupwire.PartitionID(id)].bytes()
+	}
+	progress.Total.Store(r.Bytes)
+	return r, plan.Write(ctx, func(ctx context.Context, id replication.GroupID, to *log.Builder) (*partition.State, uint64, error) {
+		p := b.parts[backupwire.PartitionID(id)]
+		state, err := partition.ParseState(p.State)
+		for i := 0; i < len(p.Segments) && err == nil; i++ {
+			err = b.build(ctx, &p.Segments[i], state.LogStart, to, progress)
+		}
+		return state, p.Term, err
+	})
+}
+
+// bytes returns how much is read to restore a partition.
+func (p *part) bytes() (n int64) {
+	for _, s := range p.Segments {
+		for _, o := range s.Objects {
+			n += o.Bytes
+		}
+	}
+	return n
+}
+
+// build writes one segment. The one with the log start begins at the batch that has it, unless it may have holes.
+func (b *Backup) build(ctx context.Context, s *segment, logStart int64, to *log.Builder, progress *Progress) error {
+	begun := s.Compacted || s.BaseOffset >= logStart
+	if begun {
+		if err := to.Begin(log.PinnedSegment(s.Segment)); err != nil {
+			return err
+		}
+	}
+	return b.readSegment(ctx, s, logStart, progress, func(batches []byte) error {
+		if !begun {
+			h, err := record.ParseHeader(batches)
+			if err != nil {
+				return err
+			}
+			if err := to.Begin(log.PinnedSegment{BaseOffset: min(h.BaseOffset, logStart)}); err != nil {
+				return err
+			}
+			begun = true
+		}
+		return to.Append(batches)
+	})
+}
+
+var buffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// readSegment passes on the batches of a segment from an offset on, in pieces. They are valid during the call of use.
+func (b *Backup) readSegment(ctx context.Context, s *segment, from int64, progress *Progress, use func(batches []byte) error) (err error) {
+	buf := buffers.Get().(*[]byte)
+	defer buffers.Put(buf)
+	from = max(from, s.BaseOffset)
+	for _, o := range s.Objects {
+		if min(o.End, s.EndOffset) > from {
+			if *buf, err = o.read(ctx, b.store, *buf); err != nil {
+				return err
+			}
+			batches, err := between(*buf, from, s.EndOffset)
+			if err == nil {
+				err = use(batches)
+			}
+			if err != nil {
+				return err
+			}
+			from = o.End
+		}
+		progress.Done.Add(o.Bytes)
+	}
+	return nil
+}

@@ -1,0 +1,67 @@
+package objectstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/vfs"
+)
+
+// Store has objects. Its methods may be called from any goroutine.
+type Store interface {
+	// Put writes or replaces an object, durably. After an error there is the whole object, or what was there before.
+	Put(ctx context.Context, key string, data []byte) error
+	// Get reads a whole object, which must have the size of into. Errors may wrap ErrMissing or ErrDamaged.
+	Get(ctx context.Context, key string, into []byte) error
+	// Delete removes an object, if it exists.
+	Delete(ctx context.Context, key string) error
+	// List returns all objects of a directory, or an error.
+	List(ctx context.Context, dir string) ([]Info, error)
+	// String names the store in messages.
+	String() string
+	Close()
+}
+
+// Info describes an object.
+type Info struct {
+	Key      string
+	Bytes    int64
+	Modified time.Time // by the store's clock
+}
+
+// Errors of Get.
+var (
+	ErrMissing = errors.New("is missing")
+	ErrDamaged = errors.New("is damaged")
+)
+
+func wrongSize(key string, size int64, into []byte) error {
+	return fmt.Errorf("object %s %w: it has %d bytes, and should have %d", key, ErrDamaged, size, len(into))
+}
+
+// Open returns the store at a path, at file:///PATH, or at s3://BUCKET/PREFIX. It does not reach the store yet.
+func Open(location string) (Store, error) {
+	scheme, _, isURL := strings.Cut(location, "://")
+	if location == "" || !isURL && strings.HasPrefix(strings.ToLower(location), "s3:") {
+		return nil, fmt.Errorf("%q names no store: write a folder, or s3://BUCKET/PREFIX", location)
+	}
+	if !isURL {
+		return NewFolder(vfs.Private, location), nil
+	}
+	u, err := url.Parse(location)
+	if err != nil || u.User != nil { // it is not repeated, because it may have a key
+		return nil, errors.New("the store's address is not valid: write s3://BUCKET/PREFIX, and put keys into AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+	}
+	switch {
+	case u.Scheme == "s3":
+		return openBucket(u)
+	case u.Scheme == "file" && u.Host == "" && u.Path != "":
+		return NewFolder(vfs.Private, filepath.FromSlash(u.Path)), nil
+	}
+	return nil, fmt.Errorf("%s://%s names no store: write a folder, file:///FOLDER or s3://BUCKET/PREFIX", scheme, u.Host)
+}

@@ -75,7 +75,7 @@ func (h Hold) Text() string {
 	case NoHold:
 		return ""
 	case HoldPosts:
-		return "this cluster was restored from copies: it posts to no endpoint until it is resumed"
+		return "this cluster was restored from copies: it posts to no endpoint and fires no schedule until it is resumed"
 	}
-	return "this cluster was restored from a backup: it posts, expires and deletes nothing until it is resumed"
+	return "this cluster was restored from a backup: it fires no schedule, and posts, expires and deletes nothing until it is resumed"
 }

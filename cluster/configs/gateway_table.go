@@ -23,6 +23,8 @@ var gatewayDefinitions = slices.Concat(
 			Doc: "Keeps the queues and topics of SQS and SNS apart by region. The existing ones belong to this region, such as us-east-1. Without it, all regions share one set. See [sqs.md](sqs.md#regions)."},
 		{Name: "sns.http.allowed.hosts", Type: List, NoDefault: true, Group: groupGateways, Own: true,
 			Doc: "The hosts to which SNS may deliver by HTTP or HTTPS. Without it there are none. See [sns.md](sns.md)."},
+		{Name: "push.allowed.hosts", Type: List, NoDefault: true, Group: groupGateways, Own: true,
+			Doc: "The hosts to which queues may post their jobs. Without it there are none. See [push.md](push.md#allowed-hosts)."},
 	},
 	portDefinitions("sqs"),
 	[]Definition{
@@ -69,13 +71,14 @@ var webAddress = Validator{Text: "http://host:port or https://host:port", Check:
 
 // GatewaySettings is what these configs say, typed.
 type GatewaySettings struct {
-	SQS, AMQP       GatewayPort
-	SQSPublicURL    string
-	SQSHosts        []string
-	SQSHomeRegion   string // empty: all regions share their queues
-	SQSWaitsMillis  *int32 // nil: it depends on whether this is a development node
-	SNSAllowedHosts []string
-	MaxBytes        int64 // 0: the default
+	SQS, AMQP        GatewayPort
+	SQSPublicURL     string
+	SQSHosts         []string
+	SQSHomeRegion    string // empty: all regions share their queues
+	SQSWaitsMillis   *int32 // nil: it depends on whether this is a development node
+	SNSAllowedHosts  []string
+	PushAllowedHosts []string
+	MaxBytes         int64 // 0: the default
 
 	AMQPLimits AMQPLimits
 }
@@ -118,5 +121,6 @@ func (v values) gatewaySettings() GatewaySettings {
 
 		SQS: port("sqs"), AMQP: port("amqp"), MaxBytes: get[int64](v, "gateways.max.bytes"),
 		SQSPublicURL: get[string](v, "sqs.public.url"), SNSAllowedHosts: get[[]string](v, "sns.http.allowed.hosts"),
+		PushAllowedHosts: get[[]string](v, "push.allowed.hosts"),
 	}
 }

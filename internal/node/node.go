@@ -395,6 +395,8 @@ const (
 
 	// BackupsLevel begins the calls between nodes that take the cut of a backup.
 	BackupsLevel = 9
+	// PushLevel begins queues that post their jobs.
+	PushLevel = 9
 )
 
 // newClusterID returns 16 random bytes in the form that Kafka uses.

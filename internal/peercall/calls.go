@@ -74,6 +74,9 @@ const (
 	TopicConsumers    Call                                  = 214 // Positions of the consumer groups of one topic
 )
 
+// PushStatus asks the node that posts the jobs of a queue how that goes.
+const PushStatus Call = 241
+
 // CutStep is a step of the cut of a backup.
 const CutStep Call = 240
 
@@ -113,6 +116,7 @@ var names = [256]string{
 	EndTransaction:      "end transaction",
 	WriteMarkers:        "write markers",
 	AddToTransactions:   "add to transactions",
+	PushStatus:          "push status",
 	CutStep:             "cut step",
 	Workers:             "workers",
 	QueueReports:        "queue reports",

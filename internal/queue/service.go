@@ -78,6 +78,7 @@ type Service struct {
 	caughtUp     sync.Map // by partition of __consumer_offsets: the leader epoch in which this node has caught up with the metadata
 	recency      recency
 	gateway      atomic.Pointer[peercall.Handler]
+	pusher       atomic.Pointer[func(queuewire.Queue) queuewire.PushStatus]
 	consumers    atomic.Pointer[Consumers]
 	keepsPlace   atomic.Pointer[func(queuewire.Queue) bool]
 	console      atomic.Pointer[func([]byte) ([]byte, error)]
@@ -114,6 +115,7 @@ func New(cfg Config) *Service {
 	s.peers.Handle(s.answerWorkers, peercall.Workers)
 	s.peers.Handle(s.answerFigures, peercall.Figures)
 	s.peers.Handle(s.answerGateway, peercall.PublishInMemory, peercall.PublishNumbered, peercall.ReadersBehind, peercall.QueueUse, peercall.Connections)
+	s.peers.Handle(s.answerPushStatus, peercall.PushStatus)
 	s.peers.Handle(s.answerConsole, peercall.ConsoleTasks)
 	s.peers.Handle(s.keeper.answerSyncPending, peercall.SyncPending)
 	peercall.SyncGroup.Handle(s.peers, waiting(s, s.answerSyncGroup))

@@ -68,6 +68,8 @@ type Described struct {
 	RoutedTo []string `json:"routed_to,omitempty"`
 	// PrivateCopies says that a redrive can publish copies of its dead letters without an effect on anybody else.
 	PrivateCopies bool `json:"private_copies,omitempty"`
+
+	Push *PushStatus `json:"push,omitempty"` // with Workers, if the brokers post its jobs
 }
 
 // Partition is how a queue is in a partition.

@@ -46,6 +46,8 @@ type Spec struct {
 	NoDeadLetters   bool   `json:"no_dead_letters,omitempty"`
 	DeadLetterQueue string `json:"dead_letter_queue,omitempty"` // a queue that exists, where dead letters become jobs
 
+	Push Push `json:"push,omitzero"`
+
 	// These are for topics that are new.
 	Partitions   int32             `json:"partitions,omitempty"`
 	Replicas     int32             `json:"replicas,omitempty"`
@@ -96,6 +98,8 @@ type Made struct {
 	Changes   []ConfigChange `json:"changes,omitempty"`
 	Jobs      *int64         `json:"jobs,omitempty"`  // that a new queue has from the records of its topic
 	Notes     []string       `json:"notes,omitempty"` // where it differs from what was asked for
+
+	PushSecret string `json:"push_secret,omitempty"` // that was just made; no later answer has it
 }
 
 // Topic describes a topic.

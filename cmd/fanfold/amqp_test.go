@@ -56,6 +56,7 @@ func TestAMQPImport(t *testing.T) {
 	check(ch.ExchangeDeclare("events", "topic", true, false, false, false, nil))
 	_, err = ch.QueueDeclare("emails", true, false, false, false, amqp.Table{"x-max-length": 5000, "x-message-ttl": 60000})
 	check(err)
+	check(ch.QueueUnbind("history", "#", "events", nil)) // this stream would leave no message unrouted
 	for _, key := range []string{"nowhere", "user.1", "user.2", "user.3", "parcel.sent"} {
 		check(ch.Publish("events", key, false, false, amqp.Publishing{Body: []byte(key), Headers: amqp.Table{"size": 1}}))
 	}

@@ -48,7 +48,7 @@ def lists() -> None:
     shows("list policies", "amq.fanout")
     shows("list operator_policies", "ceiling")
     shows("list exchanges", "events\ttopic")
-    shows("list queues name type policy", "work\tquorum\tkeep")
+    shows("--format kvp list queues name type policy", 'name="work" type="quorum" policy="keep"')
     shows("list bindings", "events\twork\torder.#")
     shows("list nodes", "disc")
     shows("show overview", "rabbitmq_version")
@@ -88,7 +88,7 @@ def export_and_import() -> None:
     with tempfile.TemporaryDirectory() as folder:
         admin(f"export {folder}/definitions.json")
         admin(f"import {folder}/definitions.json", "copy")
-    shows("list queues name type policy", "work\tquorum\tkeep", "copy")
+    shows("--format kvp list queues name type policy", 'name="work" type="quorum" policy="keep"', "copy")
     shows("list bindings", "events\twork\torder.#", "copy")
 
 

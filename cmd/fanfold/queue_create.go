@@ -16,6 +16,7 @@ import (
 type createQueueFlags struct {
 	queue                func(topic string) admin.Queue
 	settings             func(configs map[string]string) error
+	push                 func() (queuewire.Push, error)
 	partitions, replicas int32
 	deadLetters          string
 	noDeadLetters        bool
@@ -51,6 +52,7 @@ To turn a feature off, write --priorities=false, --ttl 0, --rate 0 or
   fanfold queue create codes --ttl 10m                           # jobs expire
   fanfold queue create imports --max-length 1000                 # then publishers are refused
   fanfold queue create webhooks --dedup-window 5m                # one job for each id
+  fanfold queue create hooks --push https://app.example/job      # post each job, with no worker
   fanfold queue create orders --group billing                    # work on a topic that exists
   fanfold queue create orders --group audit --from end           # only its new records
   fanfold queue create reports -c fanfold.drain.ms=8h            # any config of the queue
@@ -60,6 +62,7 @@ To turn a feature off, write --priorities=false, --ttl 0, --rate 0 or
 	}
 	f.queue = addQueueGroup(a, cmd)
 	f.settings = addSettingFlags(cmd)
+	f.push = addPushFlags(cmd)
 	flags := cmd.Flags()
 	flags.Int32VarP(&f.partitions, "partitions", "p", 0, "`number` of partitions of a new topic (default: the broker's num.partitions)")
 	flags.Int32VarP(&f.replicas, "replicas", "r", 0, "`number` of replicas of each partition of a new topic (default: the broker's if it is set; else 3 with three or more nodes)")
@@ -119,6 +122,9 @@ func (f *createQueueFlags) check(cmd *cobra.Command, topic string) (queuewire.Sp
 func (f *createQueueFlags) parse(spec *queuewire.Spec) error {
 	configs, err := parseSettings(f.configs)
 	if err != nil {
+		return err
+	}
+	if spec.Push, err = f.push(); err != nil {
 		return err
 	}
 	from := f.from
@@ -183,6 +189,9 @@ func (a *app) writeMadeQueue(m *admin.MadeQueue, asJSON bool) error {
 	}
 	for _, note := range m.Notes {
 		fmt.Fprintf(&out, "note: %s\n", note)
+	}
+	if m.PushSecret != "" {
+		fmt.Fprintf(&out, "\nRequests are signed with this secret. It is shown only now:\n\n  %s\n", m.PushSecret)
 	}
 	if !m.DryRun {
 		fmt.Fprintf(&out, "\npublish:  echo 'a job' | fanfold produce %s\nwork:     fanfold queue work %s --exec 'COMMAND'\nlook:     fanfold queue describe %s\n", m.Topic, q.Args(), q.Args())

@@ -69,6 +69,7 @@ func (a *app) writeQueue(s *admin.QueueState) error {
 	}
 	fmt.Fprintf(&out, "  group    %s\n  ready    %s\n  locked   %s\n  delayed  %s\n  blocked  %s\n  dead     %s\n  oldest   %s\n  workers  %d\n",
 		s.Group, orDash(s.Ready)+unreadText(s.Unread)+priorityText(s.Priority), orDash(s.Locked), orDash(s.Delayed), orDash(s.Blocked), dead, ageSince(s.Oldest), s.NumWorkers)
+	writePush(&out, s.Push)
 	if s.Removed != nil {
 		fmt.Fprintf(&out, "  removed  %s\n", s.Removed)
 	}

@@ -48,6 +48,8 @@ type QueueState struct {
 	Advice      []string           `json:"advice"`
 	Hidden      error              `json:"-"` // the right that is missing for Configs or Dead
 
+	Push *queuewire.PushStatus `json:"push,omitempty"`
+
 	registered    bool  // the brokers have told its workers
 	deadMissing   bool  // the dead-letter topic does not exist
 	ofDead        bool  // it has the dead letters of another queue

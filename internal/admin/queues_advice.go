@@ -30,9 +30,11 @@ func (s *QueueState) advise(now time.Time) {
 	if s.Paused {
 		s.add("it is paused, and delivers nothing; go on with: fanfold queue resume %s", q.Args())
 	}
-	if len(s.Unheard) > 0 {
+	if s.Push != nil && s.Push.Problem != "" {
+		s.add("%s", s.Push.Problem)
+	} else if len(s.Unheard) > 0 {
 		s.add("there may be more workers at nodes that do not answer (%s); look at them with: fanfold cluster status", NumbersText(s.Unheard))
-	} else if count(s.Ready) > count(s.Limited) && s.NumWorkers == 0 && count(s.Locked) == 0 {
+	} else if s.Push == nil && count(s.Ready) > count(s.Limited) && s.NumWorkers == 0 && count(s.Locked) == 0 {
 		text := ""
 		if s.Oldest != nil && count(s.Delayed) == 0 {
 			text = ", the oldest for " + AgeText(now.UnixMilli()-*s.Oldest)
@@ -153,6 +155,9 @@ func (s *QueueState) Status() string {
 	var parts []string
 	if s.NoTopic {
 		parts = append(parts, withoutTopic)
+	}
+	if s.Push != nil && s.Push.Problem != "" {
+		parts = append(parts, notPushed)
 	}
 	if s.Paused {
 		parts = append(parts, "paused")

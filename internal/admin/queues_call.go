@@ -77,7 +77,7 @@ func explainFailure(q Queue, f *queuewire.Failure) error {
 
 // stateOf returns what a broker has told of a queue.
 func stateOf(d *queuewire.Described) (*QueueState, error) {
-	s := &QueueState{Topic: d.Topic, Group: d.Group, State: d.State, Paused: d.Paused, NoTopic: d.NoTopic, ofDead: d.DeadLetters}
+	s := &QueueState{Topic: d.Topic, Group: d.Group, State: d.State, Paused: d.Paused, NoTopic: d.NoTopic, Push: d.Push, ofDead: d.DeadLetters}
 	if w := d.Workers; w != nil {
 		s.Workers, s.NumWorkers, s.WorkerCount, s.Unheard, s.registered = w.Listed, w.Total, &w.Total, w.Unheard, true
 	}

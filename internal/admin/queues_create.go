@@ -27,13 +27,15 @@ type MadeQueue struct {
 	Changes   []TopicChanged `json:"changes"`        // of configs
 	Notes     []string       `json:"notes"`          // where it differs from what was asked for
 	DryRun    bool           `json:"dry_run,omitempty"`
+
+	PushSecret string `json:"push_secret,omitempty"` // if it was just made
 }
 
 // MadeQueueOf returns what to tell of the result of a spec.
 func MadeQueueOf(spec queuewire.Spec, made *queuewire.Made) *MadeQueue {
 	m := &MadeQueue{
 		Topic: spec.Topic, Group: spec.Group, DeadTopic: made.DeadTopic, Existed: made.Existed, Jobs: made.Jobs, DryRun: spec.DryRun,
-		Created: []CreatedTopic{}, Changes: []TopicChanged{}, Notes: append([]string{}, made.Notes...),
+		Created: []CreatedTopic{}, Changes: []TopicChanged{}, Notes: append([]string{}, made.Notes...), PushSecret: made.PushSecret,
 	}
 	for _, t := range made.Created {
 		created := CreatedTopic{Name: t.Name, Result: "would be created", Partitions: t.Partitions, Replicas: int16(t.Replicas)}
@@ -55,6 +57,8 @@ func CreateQueue(ctx context.Context, c *Client, spec queuewire.Spec) (*queuewir
 		return nil, err
 	case a != nil:
 		return &a.Made, nil
+	case spec.Push != queuewire.Push{}:
+		return nil, errors.New("these brokers cannot push: they are Apache Kafka, or not all of them run this release")
 	}
 	made, err := queuemake.InSteps(ctx, explaining{c}, spec)
 	if err != nil {

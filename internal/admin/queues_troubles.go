@@ -37,6 +37,9 @@ type Trouble struct {
 // NoWorkersLabel is the label of a queue whose ready jobs nobody takes.
 const NoWorkersLabel = "no workers"
 
+// notPushed is the label of a queue whose jobs cannot be posted.
+const notPushed = "push waits"
+
 // DeadJobsLabel is the label of a queue with dead jobs.
 const DeadJobsLabel = "dead jobs"
 
@@ -129,6 +132,9 @@ func (s *QueueSummary) findTroubles() {
 	}
 	if i := slices.IndexFunc(s.Partitions, func(p QueuePartition) bool { return p.Note != "" }); i >= 0 {
 		add(true, "unavailable", "", fmt.Sprintf("partition %d: %s", s.Partitions[i].Partition, s.Partitions[i].Note), "")
+	}
+	if s.Push != nil && s.Push.Problem != "" {
+		add(true, notPushed, "", s.Push.Problem, "")
 	}
 	if s.NoTopic {
 		add(false, withoutTopic, "", topicDeleted, withoutTopicFix(s.Key()))

@@ -60,6 +60,9 @@ func (s *QueueState) WorkerRows(now time.Time) []WorkerRow {
 
 // lacksWorkers reports whether a queue of a list is known to have none.
 func (s *QueueState) lacksWorkers() bool {
+	if s.Push != nil {
+		return false
+	}
 	if s.registered {
 		return s.NumWorkers+len(s.Unheard) == 0
 	}

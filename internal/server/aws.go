@@ -5,8 +5,8 @@ import (
 
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/aws"
+	"github.com/fanfold/fanfold/internal/gateway/outbound"
 	"github.com/fanfold/fanfold/internal/gateway/sns"
-	"github.com/fanfold/fanfold/internal/gateway/sns/outbound"
 	"github.com/fanfold/fanfold/internal/gateway/sqs"
 )
 
@@ -46,7 +46,7 @@ func (s *Server) readAWSSettings(cfg *Config) (err error) {
 	if home := cfg.Gateways.SQSHomeRegion; home != "" && !aws.IsRegion(home) {
 		return badSetting("sqs.home.region: %q is not a region; write it as us-east-1", home)
 	}
-	if s.allowedHosts, err = outbound.ParseHosts(cfg.Gateways.SNSAllowedHosts); err != nil {
+	if s.allowedHosts, err = outbound.ParseHosts("sns.http.allowed.hosts", cfg.Gateways.SNSAllowedHosts); err != nil {
 		return badSetting("sns.http.allowed.hosts: %v", err)
 	}
 	return nil

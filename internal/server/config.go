@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"net"
@@ -55,6 +56,9 @@ type Config struct {
 	// Wrap, if not nil, returns the node that the broker serves. Tests use it to plant faults and to
 	// reach the clock of the queues.
 	Wrap func(*Server) node.Core
+
+	// PushDial connects to the endpoints of queues that push. If it is nil, TCP is used.
+	PushDial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // ConfigOf returns the Config of a process that has one node. static is the configs that the process

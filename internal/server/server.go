@@ -18,7 +18,8 @@ import (
 	"github.com/fanfold/fanfold/internal/gateway/amqp/management"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
 	"github.com/fanfold/fanfold/internal/gateway/httpapi"
-	"github.com/fanfold/fanfold/internal/gateway/sns/outbound"
+	"github.com/fanfold/fanfold/internal/gateway/outbound"
+	"github.com/fanfold/fanfold/internal/gateway/push"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -52,6 +53,7 @@ type Server struct {
 	gatewaysMu    sync.Mutex // guards their servers
 
 	allowedHosts outbound.Hosts // for SNS
+	pushHosts    outbound.Hosts
 
 	audit *audit.Log // nil: there is none
 	log   *slog.Logger
@@ -103,6 +105,9 @@ func (s *Server) open(ctx context.Context, cfg Config) (err error) {
 	if err := s.readAWSSettings(&cfg); err != nil {
 		return err
 	}
+	if s.pushHosts, err = outbound.ParseHosts("push.allowed.hosts", cfg.Gateways.PushAllowedHosts); err != nil {
+		return badSetting("push.allowed.hosts: %v", err)
+	}
 	s.gatewayMemory = queueapi.NewMemory(cfg.Gateways.MaxBytes)
 	if cfg.Registry != nil {
 		s.registerGatewayMemory(cfg.Registry)
@@ -135,12 +140,14 @@ func (s *Server) serve(cfg *Config) {
 	}
 	s.run(s.Broker.WatchCertificates)
 	s.assembleQueues()
+	pusher := push.New(s.Queues, &outbound.Client{Hosts: s.pushHosts, Dial: cfg.PushDial}, s.log, cfg.Broker.Registerer)
 	if cfg.Wrap != nil {
 		s.Broker.Serve(cfg.Wrap(s))
 	} else {
 		s.Broker.Serve(s.Node)
 	}
 	s.Exchanges = amqp.New(s.Queues, cfg.Node.Version, s.log)
+	s.run(pusher.Run)
 	s.serveGateways(cfg)
 	if cfg.Console.Enabled && (s.Web != nil || s.PeerAddr != nil) { // the console of another node shows them too
 		s.Broker.Queues(queue.Internal{}).KeepHour()

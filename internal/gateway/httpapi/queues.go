@@ -26,6 +26,10 @@ type spec struct {
 	DeadLetters     *string           `json:"dead_letter_topic"`
 	DeadLetterQueue string            `json:"dead_letter_queue"`
 	Configs         map[string]string `json:"configs"`
+	Push            *string           `json:"push"`
+	PushTimeout     *string           `json:"push_timeout"`
+	PushSecret      string            `json:"push_secret"`
+	NewPushSecret   bool              `json:"new_push_secret"`
 }
 
 // settings are those that have a field.
@@ -86,7 +90,7 @@ func (r *request) parseSpec() (queuewire.Spec, error) {
 	if body.Partitions != nil && s.Partitions < 1 || body.Replicas != nil && s.Replicas < 1 {
 		r.fail("partitions and replicas must be at least 1")
 	}
-	s.DeadLetterQueue = body.DeadLetterQueue
+	s.DeadLetterQueue, s.Push = body.DeadLetterQueue, r.parsePush(&body)
 	if body.DeadLetters != nil {
 		s.DeadLetters, s.NoDeadLetters = *body.DeadLetters, *body.DeadLetters == ""
 	}
@@ -101,6 +105,17 @@ func (r *request) parseSpec() (queuewire.Spec, error) {
 		}
 	}
 	return s, r.wrong
+}
+
+func (r *request) parsePush(body *spec) queuewire.Push {
+	p := queuewire.Push{Secret: body.PushSecret, NewSecret: body.NewPushSecret, TimeoutMillis: r.duration("push_timeout", body.PushTimeout).Milliseconds()}
+	if body.Push != nil {
+		p.URL = *body.Push
+	}
+	if body.Push != nil && p.URL == "" || body.PushTimeout != nil && p.TimeoutMillis <= 0 {
+		r.fail("push is a URL or none, and push_timeout is from 1ms to 1h")
+	}
+	return p
 }
 
 func (r *request) create() error {

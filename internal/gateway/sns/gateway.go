@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
-	"github.com/fanfold/fanfold/internal/gateway/sns/outbound"
+	"github.com/fanfold/fanfold/internal/gateway/outbound"
 	"github.com/fanfold/fanfold/internal/gateway/sqs"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/wire"
@@ -66,6 +66,7 @@ func (g *Gateway) Close(context.Context) {
 	g.close()
 	g.mu.Unlock()
 	g.running.Wait()
+	g.Outbound.Close()
 }
 
 // start runs a goroutine, unless the gateway is closed.

@@ -5,30 +5,26 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
-	"github.com/fanfold/fanfold/internal/gateway/sns/outbound"
+	"github.com/fanfold/fanfold/internal/gateway/push"
 	"github.com/fanfold/fanfold/internal/gateway/sqs"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
-	"github.com/fanfold/fanfold/internal/wait"
 )
 
 const (
 	// postsAtOnce is how many requests one node has open at one subscription's endpoint.
 	postsAtOnce = 10
-	// postLease is how long a request waits if the node that sends it dies.
-	postLease = 2 * outbound.Timeout
+	// postTimeout is how long an endpoint has for its answer, as at AWS.
+	postTimeout = 15 * time.Second
 
 	kindHeader = "aws.sns.type"
 	idHeader   = "aws.sns.message.id"
 	rawHeader  = "aws.sns.raw"
 )
-
-var takeBackoff = wait.Backoff{First: 100 * time.Millisecond, Max: 10 * time.Second}
 
 // post is a job in the queue of a subscription of HTTP.
 type post struct {
@@ -81,40 +77,22 @@ func (g *Gateway) applyRate(ctx context.Context, t *topic, s *subscription) (err
 	return err
 }
 
-// postAll is the worker of a subscription of HTTP. It takes only as many jobs as it can start.
+// postAll is the worker of a subscription of HTTP. Each failure counts, as at AWS.
 func (g *Gateway) postAll(ctx context.Context, name, id string) {
-	if !g.Queues.AwaitResume(ctx) {
-		return
-	}
-	q, slots := ownQueue(name, id), make(chan struct{}, postsAtOnce)
-	var posting sync.WaitGroup
-	defer posting.Wait()
-	for failures := 0; ctx.Err() == nil; {
-		slots <- struct{}{} // waits until one is free
-		<-slots
-		jobs, err := g.Queues.Take(ctx, itself, q, queueapi.Take{Max: postsAtOnce - len(slots), Wait: queueapi.MaxWait, Visibility: postLease})
-		for _, j := range jobs {
-			slots <- struct{}{}
-			posting.Go(func() {
-				defer func() { <-slots }()
-				_ = g.settle(ctx, q, g.postOne(ctx, name, id, &j), j) // otherwise the lease runs out, and it is sent again
-			})
-		}
-		if len(jobs) > 0 {
-			failures = 0
-			continue
-		}
-		if err == nil || kindOf(err) == queueapi.NotFound { // below feature level 8, a removal may end after the group
-			err = cmp.Or(g.removeIfExpired(ctx, name, id), err)
-		}
-		if err != nil && ctx.Err() == nil && kindOf(err) != queueapi.NotFound {
-			g.troubles.Warn("the messages for an endpoint of SNS cannot be taken for now", "topic", name, "subscription", id, "cause", err)
-		}
-		if failures++; err == nil {
-			failures = 0
-		}
-		wait.For(ctx, takeBackoff.Pause(failures)) // also without an error: a take ends at once while the node stops
-	}
+	push.NewWorker(push.WorkerConfig{
+		Queues: g.Queues, Caller: itself, Queue: ownQueue(name, id), Most: func() int { return postsAtOnce },
+		Post: func(ctx context.Context, j *queueapi.Job) push.Result {
+			return push.Result{Outcome: g.postOne(ctx, name, id, j)}
+		},
+		Idle: func(ctx context.Context, err error) {
+			if err == nil || kindOf(err) == queueapi.NotFound { // below feature level 8, a removal may end after the group
+				err = cmp.Or(g.removeIfExpired(ctx, name, id), err)
+			}
+			if err != nil && ctx.Err() == nil && kindOf(err) != queueapi.NotFound {
+				g.troubles.Warn("the messages for an endpoint of SNS cannot be taken for now", "topic", name, "subscription", id, "cause", err)
+			}
+		},
+	}).Run(ctx, ctx)
 }
 
 // removeIfExpired removes a subscription whose token was not used in time.
@@ -148,9 +126,10 @@ func (g *Gateway) postOne(ctx context.Context, name, id string, j *queueapi.Job)
 		return later // its queue is being deleted
 	}
 	policy := effectiveDelivery(t, s)
+	var retryAfter time.Duration
 	var err error = finalError{errUnsubscribed}
 	if s.State == "" || p.kind != notification {
-		err = g.request(ctx, t, s, p, policy.Request.ContentType)
+		retryAfter, err = g.request(ctx, t, s, p, policy.Request.ContentType)
 	}
 	switch tries := int(j.Deliveries); {
 	case err == nil:
@@ -163,7 +142,7 @@ func (g *Gateway) postOne(ctx context.Context, name, id string, j *queueapi.Job)
 	case !isFinal(err) && tries <= policy.Retry.Retries:
 		g.count(s, failed)
 		g.troubles.Warn("a request to an endpoint of SNS has failed, and is sent again", "subscription", s.arn(t), "type", p.kind, "cause", err)
-		return queueapi.Outcome{Verdict: queueapi.Release, Time: cmp.Or(policy.Retry.delay(tries), queueapi.NoDelay)}
+		return queueapi.Outcome{Verdict: queueapi.Release, Time: cmp.Or(max(policy.Retry.delay(tries), retryAfter), queueapi.NoDelay)}
 	case p.kind != notification:
 		g.count(s, dropped)
 		g.lost.Warn("an endpoint of SNS has not got its token; subscribe again to send it once more", "subscription", s.arn(t), "cause", err)
@@ -180,8 +159,8 @@ func (g *Gateway) postOne(ctx context.Context, name, id string, j *queueapi.Job)
 	return done
 }
 
-// request returns nil if the endpoint has accepted a post.
-func (g *Gateway) request(ctx context.Context, t *topic, s *subscription, p post, contentType string) error {
+// request returns no error if the endpoint has accepted a post.
+func (g *Gateway) request(ctx context.Context, t *topic, s *subscription, p post, contentType string) (retryAfter time.Duration, _ error) {
 	header := map[string][]string{ // in lower case, as AWS sends them
 		"Content-Type": {contentType}, "User-Agent": {"Amazon Simple Notification Service Agent"},
 		"x-amz-sns-message-type": {p.kind}, "x-amz-sns-message-id": {p.id}, "x-amz-sns-topic-arn": {t.arn()},
@@ -192,12 +171,13 @@ func (g *Gateway) request(ctx context.Context, t *topic, s *subscription, p post
 	if p.raw {
 		header["x-amz-sns-rawdelivery"] = []string{"true"}
 	}
-	status, err := g.Outbound.Post(ctx, s.Endpoint, header, string(p.body))
-	if err != nil || status/100 == 2 {
-		return err
+	answer, err := g.Outbound.Post(ctx, s.Endpoint, header, p.body, postTimeout)
+	if err != nil || answer.Status/100 == 2 {
+		return 0, err
 	}
-	if err = fmt.Errorf("the endpoint has answered with status %d", status); status < http.StatusInternalServerError && status != http.StatusTooManyRequests {
-		return finalError{err}
+	err = fmt.Errorf("the endpoint has answered with status %d", answer.Status)
+	if answer.Status < http.StatusInternalServerError && answer.Status != http.StatusTooManyRequests {
+		return 0, finalError{err}
 	}
-	return err
+	return answer.RetryAfter(), err
 }

@@ -87,7 +87,7 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway
 		return Entry{}, nil, err
 	}
 	defer end()
-	if err := checkSpec(&d.Spec); err != nil {
+	if err := cmp.Or(checkSpec(&d.Spec), s.checkPush(c, d.Queue, d.Push)); err != nil {
 		return Entry{}, nil, err
 	}
 	if !s.queues.HasEntries() {

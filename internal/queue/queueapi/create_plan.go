@@ -62,7 +62,7 @@ func (m *making) plan(ctx context.Context) error {
 	case d.Mode == queuewire.OnlyChange && (e.Queue == nil || d.Of.Queue != nil && (d.Of.ID != e.ID || !e.Works())):
 		return noQueue(d.Queue)
 	case m.renews(e):
-		if err = m.renew(ctx, e); m.made.Existed {
+		if err = cmp.Or(m.planPush(), m.renew(ctx, e)); m.made.Existed {
 			return err
 		}
 	case e.Works() && (d.Mode == queuewire.OnlyCreate || d.Mode == queuewire.ForWorker):
@@ -81,9 +81,9 @@ func (m *making) plan(ctx context.Context) error {
 	case d.Mode == queuewire.ForWorker && !m.s.May(m.caller, Need{queue.OpConfigureGroup, d.Queue}):
 		return refusal(kerr.GroupAuthorizationFailed, queuewire.OnlyWorker, "set configs of group %q: that needs the right to alter-configs", d.Group)
 	case m.made.Existed, d.Mode == queuewire.ForWorker && e.Queue != nil:
-		err = m.change(ctx, e)
+		err = cmp.Or(m.planPush(), m.change(ctx, e))
 	default:
-		err = m.create(ctx, e)
+		err = cmp.Or(m.planPush(), m.create(ctx, e))
 	}
 	if err != nil || m.Err != nil {
 		return err

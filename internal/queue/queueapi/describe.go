@@ -131,6 +131,9 @@ func (s *Service) describe(ctx context.Context, c Caller, entries []Entry, want 
 		if want.Configs && !d.ConfigsHidden {
 			d.Configs = s.queues.DescribeConfigs(e, want.ConfigNames)
 		}
+		if _, pushes := s.Definitions().Get(pushKey(d.Queue)); pushes && (want.Workers || want.Counts && runs == nil) {
+			questions = append(questions, func() { d.Push = s.describePush(ctx, c, e) })
+		}
 		if want.State {
 			questions = append(questions, func() { d.State = s.queues.GroupState(ctx, electing, e.Group) })
 		}

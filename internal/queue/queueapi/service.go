@@ -46,6 +46,8 @@ type Service struct {
 	close context.CancelFunc
 	mu    sync.RWMutex // orders calls.Add before Close's Wait
 	calls sync.WaitGroup
+
+	checkPushURL func(url string) error
 }
 
 // New returns a Service. Close it before the broker.

@@ -89,6 +89,9 @@ var commandRows = []row{
 	{"queue list, queue advise", toCount, queueWithJob, steps{command("queue list", `@ +@ +1 `), command("queue advise @", `@ \(share\)`)}},
 	{"queue describe", toDescribe, all(deadJob, addJob), steps{command("queue describe @", `ready +1\b`, `dead +1 in dlq.@`)}},
 	{"queue peek", toPeek, all(deadJob, addJob), steps{command("queue peek @", job), command("queue peek @ --state dead", "bad-address")}},
+	{"queue create (push)", toCreateBare, all(topicWithJob, endpoint), steps{
+		command("queue create @ --no-dead-letters --push {endpoint}", "whsec_"), endpointGot(job), soon(command("queue describe @", "answer +200 OK")),
+	}},
 	{"queue pause, queue resume", toPause, queue, steps{command("queue pause @"), paused(true), command("queue resume @"), paused(false)}},
 	{"queue purge, queue rewind", toPurge, queueWithJob, steps{
 		command("queue purge @ --yes"), ready("@", 0), command("queue rewind @ --to beginning --yes"), ready("@", 1),

@@ -130,6 +130,9 @@ func (c *Cluster) ClientHost(number uint32) *simnet.Host {
 	return c.Net.Host(clientHosts + int(number))
 }
 
+// EndpointHost returns the only host to which queues may push.
+func (c *Cluster) EndpointHost() *simnet.Host { return c.Net.Host(clientHosts - 1) }
+
 // seeds returns the nodes that form the cluster, and through which others join it.
 func (c *Cluster) seeds() []string {
 	var addresses []string

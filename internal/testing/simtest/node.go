@@ -174,6 +174,7 @@ func (n *Node) config() (server.Config, error) {
 			return cfg, errors.Join(err, kafka.Close())
 		}
 	}
+	cfg.Gateways.PushAllowedHosts, cfg.PushDial = []string{n.cluster.EndpointHost().IP()}, n.host.Dialer()
 	if cfg.Gateways.SQS.Anonymous = n.cluster.cfg.SQS; n.cluster.cfg.SQS {
 		if cfg.SQSListener, err = n.host.Listen(SQSPort); err != nil {
 			return cfg, errors.Join(err, kafka.Close())

@@ -1,7 +1,7 @@
-// Package outbound sends the HTTP requests that subscribers of SNS ask for, and only to the hosts that
+// Package outbound sends the HTTP requests of SNS and of queues that push, and only to the hosts that
 // the operator has allowed. Without it, anybody who may subscribe could reach whatever the node can reach.
 //
-// A name is resolved for each request. Its addresses are checked, and the connection goes to a checked
+// A name is resolved for each connection. Its addresses are checked, and the connection goes to a checked
 // address. Redirects are not followed, and no proxy is used.
 package outbound
 
@@ -10,7 +10,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/netip"
@@ -18,14 +17,22 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
+	"sync"
 )
 
 // ErrNotAllowed is in the error for a host or an address that is not on the list.
-var ErrNotAllowed = errors.New("not allowed by sns.http.allowed.hosts")
+var ErrNotAllowed = errors.New("not allowed")
+
+// ErrNotSent is in the error for a request of which the endpoint has got nothing.
+var ErrNotSent = errors.New("no connection")
+
+var errNoURL = errors.New("this is no URL of HTTP or HTTPS")
 
 // Hosts is a list of allowed hosts. The zero value allows nothing.
-type Hosts struct{ entries []entry }
+type Hosts struct {
+	setting string // that has the list
+	entries []entry
+}
 
 // entry has a name or a block of addresses.
 type entry struct {
@@ -36,7 +43,8 @@ type entry struct {
 
 // ParseHosts reads names, "*.domain", "*", addresses and blocks such as 10.1.0.0/16. All but blocks may
 // have a port.
-func ParseHosts(list []string) (h Hosts, _ error) {
+func ParseHosts(setting string, list []string) (h Hosts, _ error) {
+	h.setting = setting
 	for _, text := range list {
 		var e entry
 		host := strings.TrimSpace(text)
@@ -109,7 +117,7 @@ func (h Hosts) check(host, portText string) (port uint16, _ error) {
 	if address, err := netip.ParseAddr(host); err == nil && h.allows(address, port, false) || err != nil && h.hasName(plainName(host), port) {
 		return port, nil
 	}
-	return 0, fmt.Errorf("%.300s is %w", net.JoinHostPort(host, portText), ErrNotAllowed)
+	return 0, fmt.Errorf("%.300s is %w by %s", net.JoinHostPort(host, portText), ErrNotAllowed, h.setting)
 }
 
 // Client sends requests. Its fields do not change after its first use.
@@ -118,13 +126,16 @@ type Client struct {
 	Resolve func(ctx context.Context, network, host string) ([]netip.Addr, error) // nil: the system's resolver
 	Dial    func(ctx context.Context, network, address string) (net.Conn, error)  // gets addresses, never names; nil: TCP
 	TLS     *tls.Config                                                           // nil: the system's authorities
+
+	made sync.Once
+	pool *http.Transport
 }
 
 // Check returns why requests to a URL would be refused. It resolves no name.
 func (c *Client) Check(endpoint string) error {
 	u, err := url.Parse(endpoint)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" {
-		return errors.New("this is no URL of HTTP or HTTPS")
+		return errNoURL
 	}
 	port := u.Port()
 	if port == "" {
@@ -148,7 +159,7 @@ func (c *Client) dial(ctx context.Context, _, hostPort string) (net.Conn, error)
 		resolve = net.DefaultResolver.LookupNetIP
 	}
 	if dial == nil {
-		dial = (&net.Dialer{Timeout: Timeout / 3}).DialContext
+		dial = (&net.Dialer{Timeout: connectTimeout}).DialContext
 	}
 	literal, err := netip.ParseAddr(host)
 	addresses, named := []netip.Addr{literal}, err != nil
@@ -158,7 +169,7 @@ func (c *Client) dial(ctx context.Context, _, hostPort string) (net.Conn, error)
 		}
 	}
 	addresses = slices.DeleteFunc(slices.Clone(addresses), func(a netip.Addr) bool { return !c.Hosts.allows(a, port, named) })
-	err = fmt.Errorf("%s has only loopback, private or link-local addresses, which are %w unless they are listed by themselves", host, ErrNotAllowed)
+	err = fmt.Errorf("%s has only loopback, private or link-local addresses, which are %w by %s unless they are listed by themselves", host, ErrNotAllowed, c.Hosts.setting)
 	for _, address := range addresses {
 		var conn net.Conn
 		if conn, err = dial(ctx, "tcp", netip.AddrPortFrom(address.Unmap(), port).String()); err == nil {
@@ -166,39 +177,4 @@ func (c *Client) dial(ctx context.Context, _, hostPort string) (net.Conn, error)
 		}
 	}
 	return nil, err
-}
-
-// Timeout is how long an endpoint has for its answer, as at AWS.
-const Timeout = 15 * time.Second
-
-// Post sends a body, and returns the status of the answer. A user and password in the URL are sent by
-// HTTP's Basic scheme. Errors do not have the URL.
-func (c *Client) Post(ctx context.Context, endpoint string, header http.Header, body string) (status int, _ error) {
-	if err := c.Check(endpoint); err != nil {
-		return 0, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, Timeout)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, endpoint, strings.NewReader(body))
-	if err != nil {
-		return 0, errors.New("this is no URL of HTTP or HTTPS")
-	}
-	if req.Header = header.Clone(); req.URL.User != nil {
-		password, _ := req.URL.User.Password()
-		req.SetBasicAuth(req.URL.User.Username(), password)
-	}
-	// A transport by itself follows no redirect, and has no proxy unless it is given one.
-	transport := &http.Transport{
-		DialContext: func(_ context.Context, network, address string) (net.Conn, error) {
-			return c.dial(ctx, network, address)
-		},
-		TLSClientConfig: c.TLS, TLSHandshakeTimeout: Timeout, DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: 64 << 10,
-	}
-	resp, err := transport.RoundTrip(req)
-	if err != nil {
-		return 0, err
-	}
-	defer resp.Body.Close()
-	_, _ = io.CopyN(io.Discard, resp.Body, 4<<10) // so that the endpoint's write does not fail; the status alone counts
-	return resp.StatusCode, nil
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
 var errNotDialled = errors.New("the test's dialer connects to nothing")
@@ -18,7 +19,7 @@ var errNotDialled = errors.New("the test's dialer connects to nothing")
 // is where the client wanted to connect.
 func recording(t *testing.T, list string, resolved, dialled *string) *Client {
 	t.Helper()
-	hosts, err := ParseHosts(strings.Fields(list))
+	hosts, err := ParseHosts("hosts", strings.Fields(list))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +64,7 @@ func TestWhatIsDialled(t *testing.T) {
 		{"a.test 10.1.0.0/16", "http://a.test/", "10.2.2.3", ""},
 	} {
 		var dialled string
-		if _, err := recording(t, c.list, &c.resolved, &dialled).Post(t.Context(), c.url, http.Header{}, ""); dialled != c.want || errors.Is(err, errNotDialled) != (c.want != "") {
+		if _, err := recording(t, c.list, &c.resolved, &dialled).Post(t.Context(), c.url, http.Header{}, nil, time.Minute); dialled != c.want || errors.Is(err, errNotDialled) != (c.want != "") {
 			t.Errorf("%+v: dialled %q: %v", c, dialled, err)
 		}
 	}
@@ -75,7 +76,7 @@ func TestInnerAddressesMustBeListedByThemselves(t *testing.T) {
 		var dialled string
 		c := recording(t, "* a.test 0.0.0.0/0 ::/0", &address, &dialled)
 		for _, host := range []string{"a.test", net.JoinHostPort(strings.ReplaceAll(address, "%", "%25"), "80")} {
-			if _, err := c.Post(t.Context(), "http://"+host, http.Header{}, ""); dialled != "" || !errors.Is(err, ErrNotAllowed) {
+			if _, err := c.Post(t.Context(), "http://"+host, http.Header{}, nil, time.Minute); dialled != "" || !errors.Is(err, ErrNotAllowed) {
 				t.Errorf("%s as %s: dialled %q: %v", address, host, dialled, err)
 			}
 		}
@@ -85,9 +86,9 @@ func TestInnerAddressesMustBeListedByThemselves(t *testing.T) {
 func TestNameCountsWithItsAddressOfTheMoment(t *testing.T) {
 	resolved, dialled := "203.0.113.7", ""
 	c := recording(t, "a.test", &resolved, &dialled)
-	_, before := c.Post(t.Context(), "http://a.test", http.Header{}, "")
+	_, before := c.Post(t.Context(), "http://a.test", http.Header{}, nil, time.Minute)
 	resolved = "127.0.0.1"
-	if _, after := c.Post(t.Context(), "http://a.test", http.Header{}, ""); !errors.Is(before, errNotDialled) || !errors.Is(after, ErrNotAllowed) {
+	if _, after := c.Post(t.Context(), "http://a.test", http.Header{}, nil, time.Minute); !errors.Is(before, errNotDialled) || !errors.Is(after, ErrNotAllowed) {
 		t.Errorf("before: %v; after: %v", before, after)
 	}
 }
@@ -107,14 +108,15 @@ func TestNoRedirectAndNoProxy(t *testing.T) {
 	c.Dial = func(context.Context, string, string) (net.Conn, error) {
 		return net.Dial("tcp", server.Listener.Addr().String())
 	}
-	if status, err := c.Post(t.Context(), "http://u:p@a.test/first", http.Header{}, "x"); status != http.StatusTemporaryRedirect || err != nil {
-		t.Errorf("got %d, %v", status, err)
+	defer c.Close()
+	if answer, err := c.Post(t.Context(), "http://u:p@a.test/first", http.Header{}, []byte("x"), time.Minute); answer.Status != http.StatusTemporaryRedirect || err != nil {
+		t.Errorf("got %d, %v", answer.Status, err)
 	}
 }
 
 func TestBadLists(t *testing.T) {
 	for _, text := range []string{"", "http://a.test", "a.test/x", "a.test:0", "a.*.test", "10.0.0.0/33", "a.test:http"} {
-		if _, err := ParseHosts([]string{text}); err == nil {
+		if _, err := ParseHosts("hosts", []string{text}); err == nil {
 			t.Errorf("%q is accepted", text)
 		}
 	}

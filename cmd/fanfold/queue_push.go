@@ -1,0 +1,54 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/text/table"
+)
+
+// addPushFlags adds the flags of `queue create` for a queue that posts its jobs.
+func addPushFlags(cmd *cobra.Command) (read func() (queuewire.Push, error)) {
+	var p queuewire.Push
+	var timeout time.Duration
+	flags := cmd.Flags()
+	flags.StringVar(&p.URL, "push", "", "the brokers post each job to this `URL`; none ends that")
+	flags.Var((*durationFlag)(&timeout), "push-timeout", "`duration` for which the URL may work on one job (default: 5m)")
+	flags.BoolVar(&p.NewSecret, "new-push-secret", false, "make another secret for the requests' signatures, and show it once")
+	secretFile := flags.String("push-secret-file", "", "`file` with a secret of your own for them")
+	return func() (queuewire.Push, error) {
+		p.TimeoutMillis = timeout.Milliseconds()
+		switch {
+		case flags.Changed("push") && p.URL == "":
+			return p, usagef("--push needs a URL, or none")
+		case flags.Changed("push-timeout") && p.TimeoutMillis <= 0:
+			return p, usagef("--push-timeout must be from 1ms to 1h")
+		case *secretFile == "":
+			return p, nil
+		}
+		data, err := os.ReadFile(*secretFile)
+		if err == nil {
+			p.Secret, err = onlyLine(string(data))
+		}
+		if err != nil {
+			return p, usagef("--push-secret-file %s: %v", *secretFile, err)
+		}
+		return p, nil
+	}
+}
+
+func writePush(out io.Writer, p *queuewire.PushStatus) {
+	if p == nil {
+		return
+	}
+	answer := "none yet"
+	if p.LastAnswer != "" {
+		answer = fmt.Sprintf("%s, %s ago", table.Printable(p.LastAnswer), ageSince(new(p.LastAnswerAt.UnixMilli())))
+	}
+	fmt.Fprintf(out, "  push     %s\n  answer   %s\n", table.Printable(p.URL), answer)
+}

@@ -1,0 +1,322 @@
+package integration
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	webhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
+	"go.uber.org/goleak"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
+	"github.com/fanfold/fanfold/internal/testing/simtest"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// request is one that the endpoint has got.
+type request struct {
+	*http.Request
+	body string
+	at   time.Time
+}
+
+// rig is a cluster in virtual time with the queue jobs, which pushes to a simulated host.
+type rig struct {
+	*simtest.Cluster
+	t      *testing.T
+	api    *simtest.HTTPClient
+	asked  int32 // the node that gets the calls
+	url    string
+	secret string
+
+	mu  sync.Mutex
+	got []request
+}
+
+func simulate(t *testing.T, nodes int, settings string, test func(*rig)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := simtest.New(simtest.Config{Seed: longtest.Seed(t), Nodes: nodes, HTTP: true, Static: map[string]string{"log.cleaner.backoff.ms": "60000"}})
+		r := &rig{Cluster: c, t: t, api: c.NewHTTPClient(0), asked: 1, url: fmt.Sprintf("http://user:hidden@%s/jobs?token=hidden", c.EndpointHost().IP())}
+		defer func() {
+			r.api.Close()
+			r.must(c.Close())
+		}()
+		r.must(errors.Join(c.Start(), c.AwaitHealthy(t.Context())))
+		r.secret = r.put(fmt.Sprintf(`"push":%q%s`, r.url, settings)).PushSecret
+		test(r)
+	})
+}
+
+func (r *rig) must(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *rig) call(method, path, body string, answer any) {
+	r.t.Helper()
+	var text json.RawMessage
+	if status, err := r.api.Call(r.t.Context(), r.asked, method, "/v1/"+path, []byte(body), &text); err != nil || status > 299 {
+		r.t.Fatalf("%s %s: %d %s, %v", method, path, status, text, err)
+	}
+	if strings.Contains(string(text), "hidden") || r.secret != "" && strings.Contains(string(text), r.secret) {
+		r.t.Errorf("an answer has a secret: %s", text)
+	}
+	r.must(json.Unmarshal(text, answer))
+}
+
+func (r *rig) put(fields string) (made admin.MadeQueue) {
+	r.call(http.MethodPut, "queues/jobs", "{"+fields+"}", &made)
+	return made
+}
+
+func (r *rig) publish(values ...string) {
+	for _, value := range values {
+		r.call(http.MethodPost, "topics/jobs/messages?key=k&header=traceparent:00-ab", value, &struct{}{})
+	}
+}
+
+func (r *rig) describe() (s admin.QueueState) {
+	r.call(http.MethodGet, "queues/jobs", "", &s)
+	return s
+}
+
+// serve starts the endpoint. handle returns the status.
+func (r *rig) serve(handle func(request, http.Header) int) {
+	l, err := r.EndpointHost().Listen(80)
+	r.must(err)
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		body, _ := io.ReadAll(req.Body)
+		got := request{req, string(body), time.Now()}
+		r.mu.Lock()
+		r.got = append(r.got, got)
+		r.mu.Unlock()
+		w.WriteHeader(handle(got, w.Header()))
+	})}
+	go func() { _ = server.Serve(l) }()
+	r.t.Cleanup(func() { _ = server.Close() })
+}
+
+func accept(request, http.Header) int { return http.StatusOK }
+
+func (r *rig) requests() []request {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.got)
+}
+
+// drain waits until no job is left, and checks the number of dead letters.
+func (r *rig) drain(dead int64) {
+	r.t.Helper()
+	ctx, cancel := context.WithTimeout(r.t.Context(), 10*time.Minute)
+	defer cancel()
+	for pause := time.Second; wait.For(ctx, pause); pause += time.Second {
+		if s := r.describe(); s.Ready != nil && *s.Ready+*s.Locked+*s.Delayed+*s.Blocked+*s.Dying == 0 {
+			if *s.Dead != dead {
+				r.t.Errorf("there are %d dead letters, want %d", *s.Dead, dead)
+			}
+			return
+		}
+	}
+	r.t.Fatalf("jobs are left after %d requests: %+v", len(r.requests()), r.describe().Push)
+}
+
+func numbers(n int) (all []string) {
+	for i := range n {
+		all = append(all, fmt.Sprint(i))
+	}
+	return all
+}
+
+func (q request) signedWith(secret string) bool {
+	verifier, err := webhooks.NewWebhook(secret)
+	return err == nil && verifier.Verify([]byte(q.body), q.Header) == nil
+}
+
+func TestJobsArePostedInOrderAndSigned(t *testing.T) {
+	simulate(t, 3, `,"order_by_key":true`, func(r *rig) {
+		r.serve(accept)
+		r.publish(numbers(20)...)
+		r.drain(0)
+		got := r.requests()
+		for i, q := range got {
+			if _, password, _ := q.BasicAuth(); q.body != fmt.Sprint(i) || !q.signedWith(r.secret) || q.RemoteAddr != got[0].RemoteAddr || password != "hidden" || q.Header.Get("Traceparent") != "00-ab" {
+				t.Errorf("request %d is %q from %s, with %v", i, q.body, q.RemoteAddr, q.Header)
+			}
+		}
+		for r.asked = 1; r.asked <= 3; r.asked++ {
+			if s := r.describe(); s.Push.LastAnswer != "200 OK" || len(s.Workers) != 1 || s.Workers[0].Protocol != "push" {
+				t.Errorf("node %d describes %+v and %+v", r.asked, s.Push, s.Workers)
+			}
+		}
+		r.asked = 1
+		if again := r.put(fmt.Sprintf(`"push":%q`, r.url)); len(again.Changes) > 0 || again.PushSecret != "" {
+			t.Errorf("the same declaration has done %+v", again)
+		}
+		next := r.put(`"new_push_secret":true`).PushSecret
+		r.publish("both")
+		r.drain(0)
+		if q := r.requests()[20]; !q.signedWith(next) || !q.signedWith(r.secret) || got[0].signedWith(next) {
+			t.Errorf("after a change of the secret, a request has %v", q.Header)
+		}
+		r.put(`"push":"none"`)
+		r.publish("stays")
+		wait.For(r.t.Context(), 5*time.Second)
+		if s := r.describe(); *s.Ready != 1 || s.Push != nil {
+			t.Errorf("without push, %d jobs are ready", *s.Ready)
+		}
+	})
+}
+
+func TestOutageUsesNoDeliveries(t *testing.T) {
+	simulate(t, 1, `,"max_deliveries":2`, func(r *rig) {
+		half := longtest.Size(t, 5*time.Minute, 5*time.Minute, 30*time.Minute)
+		r.publish(numbers(30)...)
+		wait.For(r.t.Context(), half)
+		if advice := strings.Join(r.describe().Advice, "\n"); !strings.Contains(advice, "connection refused") {
+			t.Errorf("while nothing listens, the advice is %q", advice)
+		}
+		var status atomic.Int64
+		status.Store(http.StatusServiceUnavailable)
+		r.serve(func(request, http.Header) int { return int(status.Load()) })
+		wait.For(r.t.Context(), half)
+		probes := len(r.requests())
+		status.Store(http.StatusNoContent)
+		r.drain(0)
+		got := r.requests()
+		if probes > int(half/(25*time.Second)) || len(got) != probes+30 || slices.ContainsFunc(got, func(q request) bool { return q.Header.Get("Fanfold-Deliveries") != "1" }) {
+			t.Errorf("there were %d probes and %d requests, or one has counted", probes, len(got))
+		}
+	})
+}
+
+func TestBadJobsStillDie(t *testing.T) {
+	simulate(t, 1, `,"max_deliveries":2,"push_timeout":"3s"`, func(r *rig) {
+		r.serve(func(q request, answer http.Header) int {
+			switch q.body {
+			case "reject":
+				answer.Set("Fanfold-Reject", "no such customer")
+			case "hang":
+				<-q.Context().Done()
+			case "redirect":
+				answer.Set("Location", "/elsewhere")
+			}
+			return map[string]int{"good": 200, "reject": 422, "hang": 200, "redirect": 307, "fail": 500, "crash": 502}[q.body]
+		})
+		r.publish(append(slices.Repeat([]string{"crash"}, 20), "reject", "hang", "redirect", "fail")...)
+		for range 100 {
+			r.publish("good")
+			wait.For(r.t.Context(), 10*time.Second)
+		}
+		r.drain(24)
+		tries, ids := map[string]int{}, map[string]bool{}
+		for _, q := range r.requests() {
+			tries[q.URL.Path+" "+q.body]++
+			ids[q.Header.Get("Webhook-Id")] = true
+		}
+		if len(tries) != 6 || tries["/jobs good"] != 100 || tries["/jobs reject"] != 1 || tries["/jobs fail"] != 2 || len(ids) != 124 {
+			t.Errorf("the requests are %v, with %d ids", tries, len(ids))
+		}
+	})
+}
+
+func TestRetryAfterAndGone(t *testing.T) {
+	simulate(t, 1, "", func(r *rig) {
+		r.serve(func(q request, answer http.Header) int {
+			n := len(r.requests()) - 1
+			answer.Set("Retry-After", []string{"100", q.at.Add(101 * time.Second).UTC().Format(http.TimeFormat), "100", "", ""}[n])
+			return []int{429, 503, 500, 410, 200}[n]
+		})
+		r.publish("one")
+		wait.For(r.t.Context(), 6*time.Minute)
+		if s := r.describe(); !s.Paused || !strings.Contains(s.Push.Problem, "410") {
+			t.Fatalf("after 410 the queue is %+v", s.Push)
+		}
+		r.put(`"configs":{"fanfold.paused":"false"}`)
+		r.drain(0)
+		got := r.requests()
+		for i := range 3 {
+			if gap := got[i+1].at.Sub(got[i].at); gap < 100*time.Second || gap > 104*time.Second {
+				t.Errorf("request %d comes after %v", i+2, gap)
+			}
+		}
+	})
+}
+
+func TestConcurrencyHoldsForLongRequests(t *testing.T) {
+	simulate(t, 3, `,"concurrency":5,"partitions":3`, func(r *rig) {
+		var open, full, finished atomic.Int64
+		r.serve(func(q request, _ http.Header) int {
+			defer open.Add(-1)
+			if n := open.Add(1); n > 5 {
+				t.Errorf("%d requests are open", n)
+			} else if n == 5 {
+				full.Add(1)
+			}
+			if wait.For(q.Context(), longtest.Size(t, 40*time.Second, 2*time.Minute, 2*time.Minute)) {
+				finished.Add(1)
+			}
+			return http.StatusOK
+		})
+		r.publish(numbers(8)...)
+		wait.For(r.t.Context(), 10*time.Second)
+		pusher := r.describe().Push.Node
+		r.Node(pusher).Kill(crashfs.DropAll, false)
+		r.asked = pusher%3 + 1
+		r.drain(0)
+		if finished.Load() != 8 || len(r.requests()) != 13 || full.Load() < 2 {
+			t.Errorf("%d of %d requests have finished, and five were open %d times", finished.Load(), len(r.requests()), full.Load())
+		}
+	})
+}
+
+func TestHeldClusterPostsNothing(t *testing.T) {
+	simulate(t, 1, "", func(r *rig) {
+		hold := func(h cluster.Hold) {
+			_, err := r.Node(1).Queues().Define(r.t.Context(), queueapi.Itself("test"), nil, h.Change()...)
+			r.must(err)
+		}
+		hold(cluster.HoldPosts)
+		r.must(errors.Join(r.Node(1).Stop(), r.Start(), r.AwaitHealthy(r.t.Context())))
+		r.serve(accept)
+		r.publish("one")
+		wait.For(r.t.Context(), time.Minute)
+		if s := r.describe(); len(r.requests()) > 0 || !strings.Contains(s.Push.Problem, "restored") {
+			t.Errorf("on hold there are %d requests, and %+v", len(r.requests()), s.Push)
+		}
+		hold(cluster.NoHold)
+		r.drain(0)
+	})
+}
+
+func TestWrongTargetsAreRefused(t *testing.T) {
+	simulate(t, 1, "", func(r *rig) {
+		for fields, want := range map[string]string{
+			`"push":"http://other.test"`: "push.allowed.hosts", `"push":"other.test"`: "no URL", `"new_push_secret":true`: "does not push",
+			`"push_secret":"short"`: "24 to 64 bytes", `"push_timeout":"2h"`: "one hour",
+		} {
+			var refusal struct{ Detail string }
+			status, err := r.api.Call(r.t.Context(), 1, http.MethodPut, "/v1/queues/other", []byte("{"+fields+"}"), &refusal)
+			if status != http.StatusBadRequest || !strings.Contains(refusal.Detail, want) || r.Node(1).Local().Image().Topic("other") != nil {
+				t.Errorf("%s: %d %q, %v", fields, status, refusal.Detail, err)
+			}
+		}
+	})
+}

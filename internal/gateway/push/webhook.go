@@ -1,0 +1,128 @@
+package push
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	webhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
+
+	"github.com/fanfold/fanfold/internal/gateway/outbound"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+const (
+	// rejectHeader in an answer makes the job a dead letter at once. Its value is the reason.
+	rejectHeader = "Fanfold-Reject"
+	// headerPrefix keeps a job's headers from standing for those of the request, such as Authorization or Host.
+	headerPrefix = "Fanfold-Header-"
+)
+
+// plainHeaders are those of a job that the request also has under their own names.
+var plainHeaders = map[string]bool{"content-type": true, "traceparent": true, "tracestate": true}
+
+// headerOf returns the header of a request, signed now.
+func headerOf(q queueapi.Queue, j *queueapi.Job, t *queueapi.PushTarget, now time.Time) (http.Header, error) {
+	h := http.Header{"User-Agent": {"Fanfold"}, "Fanfold-Queue": {q.Topic}, "Fanfold-Deliveries": {strconv.Itoa(int(j.Deliveries))}}
+	if j.Key != nil {
+		h.Set("Fanfold-Key", escape(j.Key, inValue))
+	}
+	for _, own := range j.Headers {
+		value := escape(own.Value, inValue)
+		h.Add(headerPrefix+escape(own.Key, inName), value)
+		if name := strings.ToLower(string(own.Key)); plainHeaders[name] {
+			h.Set(name, value)
+		}
+	}
+	if h.Get("Content-Type") == "" {
+		h.Set("Content-Type", typeOf(j.Value))
+	}
+	id, secrets := idOf(q, j), []string{t.Secret}
+	if now.Before(t.OldUntil) {
+		secrets = append(secrets, t.OldSecret)
+	}
+	signatures := make([]string, len(secrets))
+	for i, secret := range secrets {
+		signer, err := webhooks.NewWebhook(secret)
+		if err == nil {
+			signatures[i], err = signer.Sign(id, now, j.Value)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	h.Set(webhooks.HeaderWebhookID, id)
+	h.Set(webhooks.HeaderWebhookTimestamp, strconv.FormatInt(now.Unix(), 10))
+	h.Set(webhooks.HeaderWebhookSignature, strings.Join(signatures, " "))
+	return h, nil
+}
+
+func typeOf(body []byte) string {
+	if json.Valid(body) {
+		return "application/json"
+	}
+	return "application/octet-stream"
+}
+
+// idOf is the same for each attempt. Without an id of the job it has the timestamp, because offsets are used again after a restore.
+func idOf(q queueapi.Queue, j *queueapi.Job) string {
+	job := fmt.Appendf(nil, "%d %d %d", j.Partition, j.Offset, j.Timestamp)
+	for _, h := range j.Headers {
+		if string(h.Key) == queuewire.HeaderID && len(h.Value) > 0 {
+			job = fmt.Appendf(job[:0], "%q %q", j.Key, h.Value)
+		}
+	}
+	sum := sha256.Sum256(fmt.Appendf(job, " %s %s", q.Topic, q.Group))
+	return fmt.Sprintf("msg_%x", sum[:16])
+}
+
+func inValue(c byte) bool { return c >= ' ' && c <= '~' && c != '%' }
+
+func inName(c byte) bool {
+	return c >= '0' && c <= '9' || c|0x20 >= 'a' && c|0x20 <= 'z' || c == '-' || c == '_' || c == '.'
+}
+
+// escape writes the bytes that are not plain as %XX, and also blanks at the ends, which HTTP would drop.
+func escape(text []byte, plain func(byte) bool) string {
+	var out strings.Builder
+	for i, c := range text {
+		if plain(c) && (c != ' ' || i > 0 && i < len(text)-1) {
+			out.WriteByte(c)
+		} else {
+			fmt.Fprintf(&out, "%%%02X", c)
+		}
+	}
+	return out.String()
+}
+
+// judge returns what an answer means, and says it in words.
+func judge(a outbound.Answer, err error) (r Result, text string) {
+	r.Verdict, r.Time, r.RetryAfter = queueapi.Release, a.RetryAfter(), a.RetryAfter()
+	text = strings.TrimSpace(fmt.Sprint(a.Status, " ", http.StatusText(a.Status)))
+	reason, rejected := a.Header[rejectHeader]
+	switch {
+	case errors.Is(err, outbound.ErrNotSent):
+		r.Outage, text = CertainOutage, err.Error()
+	case err != nil:
+		r.Outage, text = MaybeOutage, err.Error()
+	case rejected:
+		return Result{Outcome: queueapi.Outcome{Verdict: queueapi.Reject, Reason: cmp.Or(reason[0], "rejected by the endpoint")}}, text + ", rejected"
+	case a.Status/100 == 2:
+		return Result{Outcome: queueapi.Outcome{Verdict: queueapi.Ack}}, text
+	case a.Status/100 == 3:
+		text += ": redirects are not followed"
+	case a.Status == http.StatusTooManyRequests, a.Status == http.StatusGone:
+		r.Outage = CertainOutage
+	case a.Status > http.StatusNotImplemented: // what proxies answer, some with numbers of their own
+		r.Outage = MaybeOutage
+	}
+	r.Reason = "push: " + text
+	return r, text
+}

@@ -1,0 +1,161 @@
+package push
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+const (
+	// lease is how long a job waits if the node that posts it dies. It is renewed during the request.
+	lease      = 30 * time.Second
+	renewEvery = 5 * time.Second
+	// settleWithin limits the last call for a job while the node stops.
+	settleWithin = time.Second
+	// othersWithin is how long a take looks for other jobs before the parked ones go back.
+	othersWithin = time.Second
+)
+
+var takeBackoff = wait.Backoff{First: 100 * time.Millisecond, Max: 10 * time.Second}
+
+// Result is what an answer means.
+type Result struct {
+	queueapi.Outcome // unless the failure does not count
+	Outage           Outage
+	RetryAfter       time.Duration // in an outage, the endpoint gets no request for so long
+}
+
+func (r Result) succeeded() bool { return r.Verdict == queueapi.Ack }
+
+// WorkerConfig says what a Worker does. All fields are required.
+type WorkerConfig struct {
+	Queues *queueapi.Service
+	Caller queueapi.Caller
+	Queue  queueapi.Queue
+	// Most returns how many requests may be open.
+	Most func() int
+	// Post sends a job. Its context ends if the job's lease is lost.
+	Post func(context.Context, *queueapi.Job) Result
+	// Idle is called after a take without jobs, with its error if it had one.
+	Idle func(context.Context, error)
+}
+
+// Worker posts the jobs of one queue. It takes only as many as it can start.
+type Worker struct {
+	WorkerConfig
+	flow *flow
+}
+
+// NewWorker returns a Worker that does not run yet.
+func NewWorker(cfg WorkerConfig) *Worker { return &Worker{cfg, newFlow()} }
+
+// Run takes jobs until taking ends, and returns when their requests have ended. Those are cut off when posting ends. In a
+// restored cluster it begins when that is resumed.
+func (w *Worker) Run(taking, posting context.Context) {
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	w.Queues.AwaitResume(taking)
+	for failures := 0; taking.Err() == nil; {
+		room, pause := w.flow.room(w.Most())
+		if room == 0 {
+			wait.OrWake(taking, pause, w.flow.changed)
+			continue
+		}
+		jobs, err := w.take(taking, room)
+		for _, j := range jobs {
+			w.flow.begin()
+			requests.Go(func() { w.work(taking, posting, &j) })
+		}
+		if err == nil {
+			failures = 0
+		}
+		if len(jobs) == 0 && taking.Err() == nil {
+			w.flow.unpark()
+			w.Idle(taking, err)
+			wait.For(taking, takeBackoff.Pause(failures)) // also without an error: a take ends at once while the node stops
+			failures++
+		}
+	}
+}
+
+func (w *Worker) take(ctx context.Context, room int) ([]queueapi.Job, error) {
+	take := queueapi.Take{Max: min(room, queueapi.MaxBatch), Wait: queueapi.MaxWait, Visibility: lease}
+	if busy, _ := w.flow.troubled(); busy {
+		take.Wait = othersWithin
+	}
+	jobs, err := w.Queues.Take(ctx, w.Caller, w.Queue, take)
+	if room, _ = w.flow.room(w.Most()); room < len(jobs) { // an outage has begun meanwhile
+		w.Queues.GiveBack(ctx, w.Queue, jobs[room:])
+		jobs = jobs[:room]
+	}
+	return jobs, err
+}
+
+// work posts one job, and settles it.
+func (w *Worker) work(taking, posting context.Context, j *queueapi.Job) {
+	receipts := []string{j.Receipt}
+	held, stop := w.keep(posting, receipts)
+	result := w.Post(held, j)
+	if held.Err() != nil && !result.succeeded() {
+		result = Result{Outcome: queueapi.Outcome{Verdict: queueapi.Return}}
+	}
+	if counts, park := w.flow.end(place{j.Partition, j.Offset}, result, w.Most()); !counts {
+		*j, result.Outcome = queueapi.Job{}, queueapi.Outcome{Verdict: queueapi.Return} // a parked job needs only its receipt
+		select {
+		case <-park:
+		case <-held.Done():
+		case <-taking.Done():
+		}
+	}
+	stop()
+	if w.settle(posting, receipts, result.Outcome) != nil && posting.Err() != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), settleWithin)
+		defer cancel()
+		_ = w.settle(ctx, receipts, result.Outcome) // otherwise the lease runs out, and the job is posted again
+	}
+}
+
+func (w *Worker) settle(ctx context.Context, receipts []string, o queueapi.Outcome) error {
+	errs, err := w.Queues.Settle(ctx, w.Caller, w.Queue, receipts, o)
+	return cmp.Or(append(errs, err)...)
+}
+
+// keep renews a lease until stop. The context ends before another worker can get the job. A short request costs only a timer.
+func (w *Worker) keep(ctx context.Context, receipts []string) (_ context.Context, stop func()) {
+	ctx, lose := context.WithCancel(ctx)
+	renewed, done := time.Now(), make(chan struct{})
+	timer := time.AfterFunc(renewEvery, func() {
+		defer close(done)
+		defer lose()
+		for w.renew(ctx, receipts, &renewed) && wait.For(ctx, renewEvery) {
+			continue
+		}
+	})
+	return ctx, func() {
+		lose()
+		if !timer.Stop() {
+			<-done
+		}
+	}
+}
+
+// renew tries until the lease is about to end, and reports whether it goes on.
+func (w *Worker) renew(ctx context.Context, receipts []string, renewed *time.Time) bool {
+	ctx, cancel := context.WithDeadline(ctx, renewed.Add(lease-renewEvery))
+	defer cancel()
+	for {
+		asked := time.Now()
+		err := w.settle(ctx, receipts, queueapi.Outcome{Verdict: queueapi.Extend, Time: lease})
+		if err == nil {
+			*renewed = asked
+			return true
+		}
+		if queueapi.ErrorOf(err, queueapi.Unavailable).Kind != queueapi.Unavailable || !wait.For(ctx, takeBackoff.First) {
+			return false
+		}
+	}
+}

@@ -1,0 +1,196 @@
+package queueapi
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+const (
+	pushPrefix         = "push/"
+	maxPushURL         = 2048
+	defaultPushTimeout = 5 * time.Minute
+	maxPushTimeout     = time.Hour
+	// oldSecretFor is how long requests are also signed with the secret before.
+	oldSecretFor = 24 * time.Hour
+	// A secret of Standard Webhooks is this prefix, and 24 to 64 bytes in Base64.
+	secretPrefix = "whsec_"
+)
+
+// PushTarget is where the jobs of a queue are posted. It is a definition, because configs can be described.
+type PushTarget struct {
+	URL           string    `json:"url"`
+	TimeoutMillis int64     `json:"timeout_ms"`
+	Secret        string    `json:"secret"`
+	OldSecret     string    `json:"old_secret,omitempty"`
+	OldUntil      time.Time `json:"old_until,omitzero"`
+}
+
+// shownURL leaves out the parts that may have a password or a token.
+func (t *PushTarget) shownURL() string {
+	u, err := url.Parse(t.URL)
+	if err != nil {
+		return ""
+	}
+	u.User = nil
+	if u.RawQuery != "" {
+		u.RawQuery = "…"
+	}
+	return u.String()
+}
+
+func pushKey(q Queue) string { return pushPrefix + q.Topic + "/" + q.Group }
+
+// PushQueue returns the queue whose PushTarget has a key.
+func PushQueue(key string) (q Queue, ok bool) {
+	names, ok := strings.CutPrefix(key, pushPrefix)
+	q.Topic, q.Group, _ = strings.Cut(names, "/")
+	return q, ok
+}
+
+// PushTarget returns that of a queue. Its URL is empty if there is none.
+func (d Definitions) PushTarget(q Queue) (t PushTarget) {
+	if found, ok := d.Get(pushKey(q)); ok {
+		_ = json.Unmarshal([]byte(found.Value), &t) // planPush has written it
+	}
+	return t
+}
+
+// SetPusher connects the pusher, before the node serves. check returns why a URL may not be called.
+func (s *Service) SetPusher(check func(url string) error, status func(Queue) queuewire.PushStatus) {
+	s.checkPushURL = check
+	s.queues.SetPusher(status)
+}
+
+// PushesHere reports whether this node has to post the jobs of a queue.
+func (s *Service) PushesHere(q Queue) bool {
+	e := s.Definitions().Queue(q)
+	return e.Works() && s.queues.PushNode(e.Log) == s.queues.NodeID()
+}
+
+// checkPush refuses what is wrong whatever exists. It tells which hosts are allowed only to a caller who may use them.
+func (s *Service) checkPush(c Caller, q Queue, p queuewire.Push) error {
+	if p == (queuewire.Push{}) {
+		return nil
+	}
+	if err := cmp.Or(s.Allow(c, Need{OpTake, q}, Need{queue.OpConfigureGroup, q}), s.checkLevel(node.PushLevel)); err != nil {
+		return err
+	}
+	key, notBase64 := base64.StdEncoding.DecodeString(strings.TrimPrefix(p.Secret, secretPrefix))
+	switch {
+	case p.URL == queuewire.NoPush && p != queuewire.Push{URL: p.URL}:
+		return errorf(Invalid, "a queue that does not push has no secret and no time-out for it")
+	case p.TimeoutMillis < 0 || p.TimeoutMillis > maxPushTimeout.Milliseconds():
+		return errorf(Invalid, "the time-out of a push can be at most one hour")
+	case p.Secret != "" && p.NewSecret:
+		return errorf(Invalid, "either give a secret, or ask for a new one")
+	case p.Secret != "" && (notBase64 != nil || len(key) < 24 || len(key) > 64):
+		return errorf(Invalid, "a secret is %s and 24 to 64 bytes in Base64; leave it out, and the broker makes one", secretPrefix)
+	case len(p.URL) > maxPushURL:
+		return errorf(Invalid, "the URL has %d bytes, and may have %d", len(p.URL), maxPushURL)
+	case p.URL == "" || p.URL == queuewire.NoPush:
+		return nil
+	}
+	if err := s.checkPushURL(p.URL); err != nil {
+		return errorf(Invalid, "cannot push there: %v (see docs/push.md)", err)
+	}
+	return nil
+}
+
+// planPush adds the change of the queue's PushTarget, if there is one, to its definitions.
+func (m *making) planPush() error {
+	asked, key := m.d.Push, pushKey(m.d.Queue)
+	before := Definitions{m.Before}.PushTarget(m.d.Queue)
+	after := before
+	switch {
+	case asked == queuewire.Push{}:
+	case asked.URL == queuewire.NoPush:
+		after = PushTarget{}
+	case asked.URL == "" && before.URL == "":
+		return errorf(Invalid, "the queue does not push: name the URL too")
+	default:
+		after.URL = cmp.Or(asked.URL, before.URL)
+		after.TimeoutMillis = cmp.Or(asked.TimeoutMillis, before.TimeoutMillis, defaultPushTimeout.Milliseconds())
+		m.chooseSecret(&after, asked)
+	}
+	if after == before {
+		return nil
+	}
+	m.tellPush(&before, &after)
+	value, _ := json.Marshal(after) // this type cannot fail
+	has, _ := m.Before.Definition(key)
+	m.d.Definitions = append(slices.Clip(m.d.Definitions), Change{Key: key, Value: string(value), Remove: after.URL == "", Checked: true, Version: has.Version})
+	return nil
+}
+
+func (m *making) chooseSecret(t *PushTarget, asked queuewire.Push) {
+	next := cmp.Or(asked.Secret, t.Secret)
+	if next == "" || asked.NewSecret {
+		var key [32]byte
+		_, _ = rand.Read(key[:]) // never fails
+		next = secretPrefix + base64.StdEncoding.EncodeToString(key[:])
+		if !m.d.DryRun {
+			m.made.PushSecret = next
+		}
+	}
+	if t.Secret != "" && t.Secret != next {
+		t.OldSecret, t.OldUntil = t.Secret, time.Now().Add(oldSecretFor).UTC()
+	}
+	t.Secret = next
+}
+
+func (m *making) tellPush(before, after *PushTarget) {
+	tell := func(name, before, after string) {
+		m.made.Changes = append(m.made.Changes, queuewire.ConfigChange{Name: name, Before: before, After: after})
+	}
+	if after.URL != before.URL {
+		tell("push", before.shownURL(), after.shownURL())
+	}
+	if before.URL == "" || after.URL == "" {
+		return
+	}
+	if after.TimeoutMillis != before.TimeoutMillis {
+		tell("push time-out", units.FormatMillis(before.TimeoutMillis), units.FormatMillis(after.TimeoutMillis))
+	}
+	if after.Secret != before.Secret {
+		tell("push secret", "the old one, which signs for 24 more hours", "a new one")
+	}
+}
+
+// describePush returns nil if the queue does not push. Some URLs are secrets, so it takes the right to describe configs to see one.
+func (s *Service) describePush(ctx context.Context, c Caller, e Entry) *queuewire.PushStatus {
+	t := s.Definitions().PushTarget(e.Key())
+	if t.URL == "" || !e.Works() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, roughCountWithin)
+	defer cancel()
+	at := s.queues.PushNode(e.Log)
+	status, err := s.queues.AskPusher(ctx, at, e.Key())
+	switch hold := s.Definitions().Hold(); {
+	case hold != cluster.NoHold:
+		status.Problem = hold.Text()
+	case at < 0:
+		status.Problem = "no partition of the queue has a leader, so no node posts its jobs"
+	case err != nil:
+		status.Problem = fmt.Sprintf("node %d, which posts the jobs, does not answer", at)
+	}
+	status.URL, status.TimeoutMillis, status.Node = "(hidden)", t.TimeoutMillis, at
+	if s.May(c, Need{queue.OpDescribeConfigs, e.Key()}) {
+		status.URL = t.shownURL()
+	}
+	return &status
+}

@@ -70,6 +70,11 @@ func (g *gate) Purged(c queue.Caller, q queuewire.Queue, partitions int, err err
 	g.auditChange(c, "AlterShareGroupOffsets", "group "+q.Group, shareChangeText(&t), err)
 }
 
+// ChangedSchedule writes the action and the schedule's name, and nothing that its jobs say.
+func (g *gate) ChangedSchedule(c queue.Caller, call *queuewire.ScheduleCall, topic string, err error) {
+	g.auditChange(c, "ChangeSchedule", "topic "+topic, string(call.Action)+" "+call.Name, err)
+}
+
 // ChangedJob writes the action and the job's name, and nothing that the job says.
 func (g *gate) ChangedJob(c queue.Caller, call *queuewire.JobCall, err error) {
 	action := string(call.Action)

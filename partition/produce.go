@@ -282,6 +282,9 @@ func (p *Partition) proposeLocked(epoch int32, batch []byte, pd *pending) error 
 // before, or it waits for the coordinator of its transaction. The caller holds mu.
 func (p *Partition) admit(epoch int32, batch []byte, pd *pending) (done bool, err error) {
 	h, producers := &pd.header, &p.mu.producers
+	if isTickProducer(h.ProducerID) {
+		return false, producers.checkTick(epoch, h)
+	}
 	transactional := h.IsTransactional()
 	if transactional && epoch != AnyEpoch {
 		return false, producers.checkEpoch(h)
@@ -323,7 +326,7 @@ func proposeError(err error) error {
 // capProducers forgets the producers that were silent for longest, if there are far too many. The
 // caller holds mu.
 func (p *Partition) capProducers() {
-	if cfg := p.config.Load(); cfg.MaxProducers > 0 && len(p.mu.producers.byID) > 2*cfg.MaxProducers {
+	if cfg := p.config.Load(); cfg.MaxProducers > 0 && len(p.mu.producers.byID)-p.mu.producers.reserved > 2*cfg.MaxProducers {
 		p.mu.producers.expire(p.now().UnixMilli(), cfg.ProducerExpiration, cfg.MaxProducers)
 	}
 }

@@ -49,6 +49,7 @@ func (pr *producer) isKnown() bool {
 type producerTable struct {
 	byID       map[int64]*producer
 	beginnings map[beginningKey]beginning // of producers that are not known
+	reserved   int                        // how many were of schedules at the last expiry; they count for no limit
 }
 
 func (t *producerTable) init() {
@@ -233,15 +234,19 @@ func (t *producerTable) dropSpeculative() {
 // longest silent ones where there are more than most. One with an open transaction stays.
 func (t *producerTable) expire(now int64, ttl time.Duration, most int) {
 	t.expireBeginnings(now)
+	t.reserved = 0
 	for id, pr := range t.byID {
-		if pr.isIdle() && now-pr.touched > ttl.Milliseconds() {
+		if isTickProducer(id) {
+			t.reserved++
+		} else if pr.isIdle() && now-pr.touched > ttl.Milliseconds() {
 			delete(t.byID, id)
 		}
 	}
-	if most <= 0 || len(t.byID) <= most {
+	if most <= 0 || len(t.byID)-t.reserved <= most {
 		return
 	}
 	all := t.sorted(func(a, b *producer) int { return cmp.Compare(a.touched, b.touched) })
+	all = slices.DeleteFunc(all, func(pr *producer) bool { return isTickProducer(pr.id) })
 	for _, pr := range all[:len(all)-most] {
 		if pr.isIdle() {
 			delete(t.byID, pr.id)

@@ -25,16 +25,16 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/internal/queue/schedule"
 	"github.com/fanfold/fanfold/internal/server"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 // Broker is a broker that runs until its test ends.
 type Broker struct {
-	t      testing.TB
-	addr   string
-	queues *sharehub.Hub
+	t     testing.TB
+	addr  string
+	clock *schedule.Scheduler
 }
 
 // settings are for a broker that begins anew each time and holds little.
@@ -90,7 +90,7 @@ func start(t testing.TB) (*Broker, error) {
 			t.Errorf("stop the broker: %v", err)
 		}
 	})
-	return &Broker{t: t, addr: addr.String(), queues: s.Broker.Queues(queue.Internal{}).Hub}, nil
+	return &Broker{t: t, addr: addr.String(), clock: s.Broker.Queues(queue.Internal{}).Schedules}, nil
 }
 
 // Addr returns the address for Kafka clients.
@@ -113,5 +113,6 @@ func (b *Broker) Client() *client.Client {
 
 // Advance moves the clock of the queues on. Locks run out as if their workers had hung for so
 // long, and messages come that were delayed. The delay of a message that is published afterwards
-// begins at the new time. Everything else keeps the time of the machine.
-func (b *Broker) Advance(d time.Duration) { b.queues.Advance(d) }
+// begins at the new time. When it returns, each schedule has published the jobs of its ticks in that
+// time, or of the last 1,000. Everything else keeps the time of the machine.
+func (b *Broker) Advance(d time.Duration) { b.clock.Advance(d) }

@@ -149,6 +149,8 @@ var names = [256]string{
 	SyncGroup:           "sync group",
 	RemoveState:         "remove state",
 	OffsetAt:            "offset at",
+	Schedule:            "schedule",
+	Clock:               "clock",
 	Seal:                "seal",
 	SyncPending:         "sync pending",
 	Jobs:                "jobs",

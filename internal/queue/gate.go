@@ -95,6 +95,8 @@ type Gate interface {
 	Purged(c Caller, q queuewire.Queue, partitions int, err error)
 	// ChangedJob writes a change of one job to the audit log, or the attempt.
 	ChangedJob(c Caller, call *queuewire.JobCall, err error)
+	// ChangedSchedule does the same for a schedule.
+	ChangedSchedule(c Caller, call *queuewire.ScheduleCall, topic string, err error)
 	// ChargePartitions is Charge for partitions that are created or deleted.
 	ChargePartitions(c Caller, partitions int) time.Duration
 	// Charge counts bytes of records for the caller's quotas. If the caller has to wait first, it counts

@@ -17,6 +17,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/lease"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/register"
+	"github.com/fanfold/fanfold/internal/queue/schedule"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/vfs"
@@ -60,6 +61,7 @@ type Service struct {
 	Hub       *sharehub.Hub // runs the share partitions that this node leads
 	Store     *Store
 	Retention *Retention
+	Schedules *schedule.Scheduler
 	Leases    *lease.Leases      // hands out jobs to callers without a connection
 	Register  *register.Register // has the workers that this node sees
 	Presence  register.Presence
@@ -104,6 +106,7 @@ func New(cfg Config) *Service {
 		TopicDeleted: func(id [16]byte) bool { return s.node.Image().TopicByID(id) == nil },
 	})
 	s.Leases = lease.New(lease.Config{Host: s.host, Node: s.node, Peers: s.peers, Hub: s.Hub, Begun: s.begun})
+	s.Schedules = newScheduler(s, cfg.Registerer)
 	s.groups.BeginShare, s.groups.ShareRead, s.groups.Began = s.beginAdded, s.keeper.joined, s.keeper.lookAtPartition
 	s.transactions.HandleMarkers(StateTopic, s.writeMarker)
 	s.peers.Handle(s.Store.answerPeer, peercall.LoadState, peercall.SaveState, peercall.DeleteState, peercall.PeekState, peercall.LoadStatePart, peercall.StateSummary)
@@ -152,6 +155,7 @@ func (s *Service) Start() {
 	s.host.Go(s.runPositions)
 	s.host.Go(s.runRegister)
 	s.host.Go(s.adviser.run)
+	s.Schedules.Start()
 	s.host.Go(func() {
 		defer s.Store.pages.Close()
 		defer s.Hub.Close()

@@ -90,13 +90,17 @@ func (s *Service) answer(ctx context.Context, c queueapi.Caller, call queuewire.
 
 // Answer is the queue.CallHandler for the command line and the library.
 func (s *Service) Answer(ctx context.Context, c queueapi.Caller, call queuewire.Call) *queuewire.Answer {
-	if call.Job == nil && call.Find == nil || !s.api.HasEntries() {
+	if call.Job == nil && call.Find == nil && call.Schedule == nil || !s.api.HasEntries() {
 		return s.api.Answer(ctx, c, call)
 	}
 	if call.TimeoutMillis > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, units.Millis(int64(call.TimeoutMillis)))
 		defer cancel()
+	}
+	if call.Schedule != nil {
+		schedules, err := s.Schedules(ctx, c, *call.Schedule)
+		return &queuewire.Answer{Schedules: schedules, Failure: queueapi.FailureOf(err)}
 	}
 	if call.Job != nil {
 		job, err := s.Job(ctx, c, *call.Job)

@@ -12,6 +12,9 @@ func (h *Hub) now() time.Time { return time.Now().Add(time.Duration(h.ahead.Load
 // Now returns the time by the hub's clock.
 func (h *Hub) Now() time.Time { return h.now() }
 
+// Wall is Now by the wall clock, which may be set forward or back.
+func (h *Hub) Wall() time.Time { return h.now().Add(h.clockStep()).Round(0) }
+
 // stalled returns for how long the process has stood still, up to a time by the hub's clock.
 func (h *Hub) stalled(now time.Time) time.Duration {
 	return h.cfg.Stalls.Total(now.Add(-time.Duration(h.ahead.Load())))

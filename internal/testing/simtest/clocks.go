@@ -44,3 +44,11 @@ func (c *Cluster) advanceQueues(d time.Duration) {
 		h.Advance(d)
 	}
 }
+
+// StepClock sets the wall clock of a node's queues forward or back, until the node starts again.
+func (n *Node) StepClock(d time.Duration) {
+	c := &n.cluster.clocks
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.hubs[n.ID].StepClock(d)
+}

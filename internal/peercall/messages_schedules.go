@@ -1,0 +1,17 @@
+package peercall
+
+// The calls for schedules. They begin at feature level 9.
+const (
+	Schedule LeaderCall[ScheduleRequest, ResultAnswer] = 230
+	Clock    Call                                      = 231 // the node's time
+)
+
+// ScheduleRequest asks for the status of a schedule, whose name is in the place of the key's group.
+type ScheduleRequest struct {
+	Key
+	RunMillis int64 // if not 0, a job with this tick is published first, unless it exists
+}
+
+func (q ScheduleRequest) pack() frame { return frame{key: q.Key, millis: q.RunMillis} }
+
+func (ScheduleRequest) unpack(f frame) ScheduleRequest { return ScheduleRequest{f.key, f.millis} }

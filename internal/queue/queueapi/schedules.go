@@ -1,0 +1,121 @@
+package queueapi
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/schedule"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+const (
+	schedulesOfPage = 200
+	shownTicks      = 5
+	scheduleWithin  = 20 * time.Second // for a whole call
+	statusWithin    = 3 * time.Second  // for the answers of partitions' leaders
+)
+
+// Schedules shows or changes schedules. To see one, the caller must be allowed to describe its topic, and to change
+// it, to publish there.
+func (s *Service) Schedules(ctx context.Context, c Caller, call queuewire.ScheduleCall) (none queuewire.Schedules, _ error) {
+	if err := s.beginAt(schedule.Level); err != nil {
+		return none, err
+	}
+	defer s.calls.Done()
+	ctx, stop := s.untilClose(ctx)
+	defer stop()
+	ctx, cancel := context.WithTimeout(ctx, scheduleWithin)
+	defer cancel()
+	one := s.changeSchedule
+	switch {
+	case call.Action == queuewire.ListSchedules:
+		return s.listSchedules(ctx, c, call.After)
+	case cluster.ValidateTopicName(call.Name) != nil:
+		return none, errorf(Invalid, "%.300q is not a name for a schedule; use 1 to %d letters, digits, dots, hyphens and underscores", call.Name, cluster.MaxTopicName)
+	case call.Action == queuewire.DescribeSchedule:
+		one = s.describeSchedule
+	}
+	for {
+		d, err := one(ctx, c, &call)
+		if err == nil {
+			return queuewire.Schedules{Schedules: []queuewire.Schedule{d}}, nil
+		}
+		if e := ErrorOf(err, Unavailable); e.Kind != Outdated { // otherwise another caller was faster
+			return none, e
+		}
+	}
+}
+
+func onTopic(op Operation, topic string) Need { return Need{op, Queue{Topic: topic, Group: topic}} }
+
+// findSchedule does not name the topic to a caller who may not describe it.
+func (s *Service) findSchedule(c Caller, name string) (*schedule.Stored, error) {
+	def, err := schedule.Find(s.queues.Image(), name)
+	if err == nil && s.Allow(c, onTopic(OpDescribe, def.Topic)) != nil {
+		return nil, refusal(kerr.TopicAuthorizationFailed, "", "schedule %q belongs to a topic that you may not describe", name)
+	}
+	return def, err
+}
+
+func (s *Service) listSchedules(ctx context.Context, c Caller, after string) (page queuewire.Schedules, _ error) {
+	s.RecentWithin(ctx, SendPatience)
+	image := s.queues.Image()
+	var defs []*schedule.Stored
+	for key := range image.Definitions(schedule.Prefix) {
+		name := strings.TrimPrefix(key, schedule.Prefix)
+		if name <= after {
+			continue
+		}
+		if len(defs) == schedulesOfPage {
+			page.Next = defs[len(defs)-1].Name
+			break
+		}
+		def, err := schedule.Find(image, name)
+		if err != nil {
+			return page, classify(err, Unavailable)
+		}
+		if s.May(c, onTopic(OpDescribe, def.Topic)) {
+			defs = append(defs, def)
+		}
+	}
+	page.Schedules = s.withStatus(ctx, 1, defs...)
+	return page, nil
+}
+
+func (s *Service) withStatus(ctx context.Context, ticks int, defs ...*schedule.Stored) []queuewire.Schedule {
+	ctx, cancel := context.WithTimeout(ctx, statusWithin)
+	defer cancel()
+	all, questions := make([]queuewire.Schedule, len(defs)), make([]func(), len(defs))
+	for i, def := range defs {
+		questions[i] = func() { all[i] = s.queues.Schedules.Describe(ctx, def, ticks) }
+	}
+	wait.Parallel(questions, askedTogether)
+	return all
+}
+
+func (s *Service) describeSchedule(ctx context.Context, c Caller, call *queuewire.ScheduleCall) (d queuewire.Schedule, _ error) {
+	s.RecentWithin(ctx, SendPatience)
+	def, err := s.findSchedule(c, call.Name)
+	if err != nil {
+		return d, err
+	}
+	d = s.withStatus(ctx, shownTicks, def)[0]
+	if s.May(c, onTopic(OpRead, def.Topic)) {
+		d.Message = &def.Message
+	}
+	for q := range s.queues.Image().QueuesOfTopic(def.Topic) {
+		key := Queue{Topic: def.Topic, Group: q.Group}
+		if d.LastJob == nil || len(d.LastStates) == maxOtherQueues || !s.May(c, Need{OpCount, key}) {
+			continue
+		}
+		if states, err := s.JobStates(ctx, c, key, def.Partition, d.LastJob.Offset); err == nil { // the rest is still of use
+			d.LastStates = append(d.LastStates, states...)
+		}
+	}
+	return d, nil
+}

@@ -184,12 +184,17 @@ func (e taggedError) Unwrap() []error { return []error{e.error, e.tag} }
 const jobCallMillis = 25_000
 
 func (j Jobs) ask(ctx context.Context, call queuewire.Call) (*queuewire.Answer, error) {
+	return j.client.call(ctx, call, queuewire.NoJobCalls)
+}
+
+// call asks any broker. unknown is the error if the brokers take no such calls.
+func (c *Client) call(ctx context.Context, call queuewire.Call, unknown string) (*queuewire.Answer, error) {
 	call.TimeoutMillis = jobCallMillis
-	switch a, err := call.Ask(ctx, j.client.producer); {
+	switch a, err := call.Ask(ctx, c.producer); {
 	case err != nil:
-		return nil, j.client.dials.explain(err)
+		return nil, c.dials.explain(err)
 	case a == nil:
-		return nil, errors.New(queuewire.NoJobCalls)
+		return nil, errors.New(unknown)
 	case a.Failure != nil:
 		return nil, a.Failure
 	default:

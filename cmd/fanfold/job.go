@@ -262,13 +262,26 @@ func jobStateText(j *admin.JobInGroup) string {
 	return text
 }
 
-func (a *app) writeJob(j *admin.ShownJob) error {
-	var out strings.Builder
-	line := func(label, text string) {
+// factLines returns a function that writes a text with its label, unless the text is empty.
+func factLines(out *strings.Builder) func(label, text string) {
+	return func(label, text string) {
 		if text != "" {
-			fmt.Fprintf(&out, "  %-13s %s\n", label, strings.ReplaceAll(printableLines(text), "\n", "\n"+strings.Repeat(" ", 16)))
+			fmt.Fprintf(out, "  %-13s %s\n", label, strings.ReplaceAll(printableLines(text), "\n", "\n"+strings.Repeat(" ", 16)))
 		}
 	}
+}
+
+func jobInGroupText(j *admin.JobInGroup) string {
+	text := j.Group + ": " + jobStateText(j)
+	if j.LastFailure != "" {
+		text += "; last failure: " + shortText(&j.LastFailure, 80)
+	}
+	return text
+}
+
+func (a *app) writeJob(j *admin.ShownJob) error {
+	var out strings.Builder
+	line := factLines(&out)
 	fmt.Fprintln(&out, a.outStyle.heading(j.Name.String()))
 	line("group", j.Group)
 	line("state", jobStateText(&j.JobInGroup))
@@ -280,12 +293,7 @@ func (a *app) writeJob(j *admin.ShownJob) error {
 		line("dead letter", "in "+j.DeadLetter.Topic)
 	}
 	for i := range j.Others {
-		other := &j.Others[i]
-		text := other.Group + ": " + jobStateText(other)
-		if other.LastFailure != "" {
-			text += "; last failure: " + shortText(&other.LastFailure, 80)
-		}
-		line("other group", text)
+		line("other group", jobInGroupText(&j.Others[i]))
 	}
 	if r := j.Record; r != nil {
 		line("published", fmt.Sprintf("%s (%s ago)", time.UnixMilli(r.Timestamp).Format(time.DateTime), ageSince(&r.Timestamp)))

@@ -65,6 +65,7 @@ Kafka broker.`,
 	register(root, groupClient, newConsume(a))
 	register(root, groupClient, newQueue(a))
 	register(root, groupClient, newJob(a))
+	register(root, groupClient, newSchedule(a))
 	register(root, groupClient, newAMQP(a))
 	register(root, groupClient, newGroup(a))
 	register(root, groupClient, newTransaction(a))

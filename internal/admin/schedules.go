@@ -1,8 +1,10 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -65,11 +67,7 @@ func ShownScheduleOf(s *queuewire.Schedule) ShownSchedule {
 // NextTexts returns the next ticks in plain words, in the schedule's zone.
 func (s ShownSchedule) NextTexts() (texts []string) {
 	for _, t := range s.Next {
-		zone := s.Zone
-		if zone == "" {
-			zone = "UTC"
-		}
-		texts = append(texts, t.Format("Monday, 2 January 2006 at 15:04:05 ")+zone+", in "+AgeText(max(0, time.Until(t).Milliseconds())))
+		texts = append(texts, t.Format("Monday, 2 January 2006 at 15:04:05 ")+cmp.Or(s.Zone, "UTC")+", in "+AgeText(max(0, time.Until(t).Milliseconds())))
 	}
 	return texts
 }
@@ -87,4 +85,22 @@ func (s ShownSchedule) OutcomeText() string {
 		text += "; it is " + s.State
 	}
 	return text
+}
+
+// MissedText returns the rule for missed ticks, and what it has done.
+func (s ShownSchedule) MissedText() string {
+	rule := map[string]string{
+		queuewire.MissedLatest: "the latest gets a job",
+		queuewire.MissedNone:   "none gets a job",
+		queuewire.MissedAll:    fmt.Sprintf("the last %d get jobs", s.MaxMissed),
+	}[s.Missed]
+	return fmt.Sprintf("%s; %d skipped so far", rule, s.MissedTicks)
+}
+
+// OverlapText returns the rule for overlap, and what it has done.
+func (s ShownSchedule) OverlapText() string {
+	if s.Overlap == queuewire.OverlapAllow {
+		return "allowed"
+	}
+	return fmt.Sprintf("no job while the last one is unfinished; %d skipped so far", s.Overlaps)
 }

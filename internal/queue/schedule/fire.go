@@ -205,6 +205,7 @@ func (s *Stored) batch(producer int64, tick time.Time) ([]byte, error) {
 	}
 	headers := []record.RecordHeader{
 		{Key: []byte(queuewire.HeaderID), Value: []byte(id)},
+		{Key: []byte(queuewire.HeaderEventID), Value: []byte(id)}, // the library reads this one
 		{Key: []byte(queuewire.HeaderSchedule), Value: []byte(s.Name)},
 		{Key: []byte(queuewire.HeaderTick), Value: []byte(at)},
 	}

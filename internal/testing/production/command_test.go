@@ -176,6 +176,20 @@ var commandRows = []row{
 		command("bench latency --topic @"+shortBench, someRecords),
 	}},
 	{"bench mixed", "create,read,write,delete topic fanfold-bench-*", nil, steps{command("bench mixed -p 1 --behind-rate 100"+shortBench, someRecords)}},
+
+	{"schedule create, schedule pause, schedule resume, schedule run, schedule reset, schedule delete (unreleased)", toPublish, queue, steps{
+		command("schedule create @ --topic @ --every 24h --value "+job, "is created"), command("schedule pause @", "is paused"),
+		command("schedule run @", "@:0:0"), ready("@", 1), command("schedule resume @", "is resumed"), command("schedule reset @", "is unchanged"),
+		command("schedule create @ --topic @ --every 1s --value ticked", "is changed"), stored("@", "ticked"), command("schedule delete @ --yes"), scheduleGone,
+	}},
+	{"schedule list, schedule describe (unreleased)", "describe topic @", scheduled, steps{
+		command("schedule list", "@ +@ +every 24h +active"), command("schedule describe @", "@:0:0", "!"+job), fails(command("schedule pause @"), "(?i)write"),
+	}},
+	{"schedule describe (dead job) (unreleased)", toPeek, all(scheduled, killJob), steps{command("schedule describe @", job, "@: dead")}},
+	{"schedule list (another topic) (unreleased)", "write topic @-own", all(scheduled, bareQueue("@-own")), steps{
+		command("schedule list", "!every"), fails(command("schedule describe @"), "may not describe"),
+		fails(command("schedule create @ --topic @-own --every 1h"), "may not describe"), fails(command("schedule create @-new --topic @ --every 1h"), "(?i)write"),
+	}},
 }
 
 const (

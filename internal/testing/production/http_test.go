@@ -114,4 +114,13 @@ var httpRows = []row{
 		api("POST /v1/jobs/@:0:0/retry", `{"value":"corrected"}`, "@:0:1"), ready("@", 1), dead(0), stored("@", "corrected"),
 	}},
 	{"GET /v1/topics/{name}/partitions/{partition}/messages", "read topic @", topicWithJob, steps{api("GET /v1/topics/@/partitions/0/messages", "", job)}},
+
+	{"PUT /v1/schedules/{name}, DELETE /v1/schedules/{name}", toPublish, queue, steps{putSchedule, api("DELETE /v1/schedules/@", ""), scheduleGone}},
+	{"GET /v1/schedules, GET /v1/schedules/{name}", toCount, scheduled, steps{
+		api("GET /v1/schedules", "", `"name":"@"`), api("GET /v1/schedules/@", "", `"state":"ready"`),
+	}},
+	{"POST /v1/schedules/{name}/pause, POST /v1/schedules/{name}/resume, POST /v1/schedules/{name}/run, POST /v1/schedules/{name}/reset", toPublish, scheduled, steps{
+		api("POST /v1/schedules/@/pause", "", `"state":"paused"`), api("POST /v1/schedules/@/resume", "", `"state":"active"`),
+		api("POST /v1/schedules/@/reset", "", "unchanged"), api("POST /v1/schedules/@/run", ""), ready("@", 2),
+	}},
 }

@@ -39,4 +39,8 @@ var libraryRows = []row{
 	{"(role operator)", "--operator @", nil, steps{
 		balanced(library("CreateQueue")), wholeQueue, spread, addJob, library("Depth", "Ready:1 "), library("Advice", `State:\w`),
 	}},
+
+	{"Schedules, Create, List, Pause, Resume, Reset (unreleased)", toPublish, queue, steps{
+		library("Schedules", "State:paused", "LastJob:@:0:0", "1 listed"), ready("@", 1), scheduleGone,
+	}},
 }

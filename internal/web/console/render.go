@@ -73,7 +73,7 @@ func (r *request) page(p page, data any) error {
 		l.SignIn = r.url("/signin", "next", r.here())
 	}
 	if p.Template != "signin" {
-		for _, label := range []string{"Overview", "Queues", "Topics", "Groups", "Security"} {
+		for _, label := range []string{"Overview", "Queues", "Schedules", "Topics", "Groups", "Security"} {
 			name := strings.ToLower(label)
 			l.Sections = append(l.Sections, tab{Label: label, URL: r.url("/" + strings.TrimPrefix(name, "overview")), Current: name == p.Section})
 		}

@@ -17,7 +17,7 @@ type route struct {
 func routes() []route {
 	return slices.Concat(
 		overviewRoutes, chartRoutes, queueRoutes, queueChangeRoutes, jobRoutes, jobChangeRoutes, singleJobRoutes, fanoutRoutes,
-		taskRoutes,
+		scheduleRoutes, taskRoutes,
 		topicRoutes, topicChangeRoutes, recordsRoutes, recordRoutes, publishRoutes,
 		groupRoutes, transactionRoutes,
 		userRoutes, aclRoutes, quotaRoutes,

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -17,6 +18,8 @@ func callJobs(ctx context.Context, c *client.Client, name, queue string) (ok boo
 	switch jobs, first := c.Jobs(""), queue+":0:0"; name {
 	case "PublishJob":
 		return true, show(c.PublishJob(ctx, client.Message{Topic: queue, Value: []byte("hello-job")}))
+	case "Schedules":
+		return true, callSchedules(ctx, c.Schedules(), queue)
 	case "Find":
 		found, err := jobs.Find(ctx, queue, client.Search{Filter: "hello"})
 		for i := 0; err == nil && i < len(found.Jobs); i++ {
@@ -41,4 +44,13 @@ func callJobs(ctx context.Context, c *client.Client, name, queue string) (ok boo
 		return false, nil
 	}
 	return true, show(job, err)
+}
+
+func callSchedules(ctx context.Context, s client.Schedules, name string) error {
+	err := errors.Join(
+		show(s.Create(ctx, client.Schedule{Name: name, Topic: name, Every: time.Hour})),
+		show(s.Pause(ctx, name)), show(s.Resume(ctx, name)), show(s.Reset(ctx, name)), show(s.RunNow(ctx, name)), show(s.Get(ctx, name)))
+	all, listErr := s.List(ctx)
+	fmt.Println(len(all), "listed")
+	return errors.Join(err, listErr, s.Delete(ctx, name))
 }

@@ -204,8 +204,7 @@ func (s *Stored) batch(producer int64, tick time.Time) ([]byte, error) {
 		id += "/run"
 	}
 	headers := []record.RecordHeader{
-		{Key: []byte(queuewire.HeaderID), Value: []byte(id)},
-		{Key: []byte(queuewire.HeaderEventID), Value: []byte(id)}, // the library reads this one
+		{Key: []byte(queuewire.HeaderEventID), Value: []byte(id)}, // a queue without deduplication would warn of HeaderID
 		{Key: []byte(queuewire.HeaderSchedule), Value: []byte(s.Name)},
 		{Key: []byte(queuewire.HeaderTick), Value: []byte(at)},
 	}

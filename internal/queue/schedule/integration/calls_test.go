@@ -1,4 +1,4 @@
-package integration
+package integration_test
 
 import (
 	"errors"
@@ -74,7 +74,7 @@ func TestPauseRunChangeAndDelete(t *testing.T) {
 
 func TestFullQueueDelaysTheTick(t *testing.T) {
 	simulate(t, 1, func(r *rig) {
-		r.api("PUT /v1/queues/jobs", `{"max_length":1}`, nil)
+		r.api("PUT /v1/queues/jobs", `{"max_length":"1"}`, nil)
 		r.call(declaration("poll", rules{Every: "20s"}))
 		pass(42 * time.Second)
 		r.wantState("poll", "failing", "the queue is full")

@@ -1,4 +1,4 @@
-package integration
+package integration_test
 
 import (
 	"math/rand/v2"
@@ -17,6 +17,7 @@ func TestOneJobForEachTickThroughKills(t *testing.T) {
 	simulate(t, 3, func(r *rig) {
 		rng := rand.New(rand.NewPCG(longtest.Seed(r.T), 0))
 		tick := r.call(declaration("each", rules{Every: "1s", Missed: "all"})).Next[0]
+		r.call(declaration("usual", rules{Every: "1s"}))
 		for range longtest.Size(r.T, 5, 20, 100) {
 			leader := r.leader()
 			// The kill comes while a job is on its way.
@@ -37,6 +38,9 @@ func TestOneJobForEachTickThroughKills(t *testing.T) {
 				r.Fatalf("the next job is %s, want %s", id, want)
 			}
 			tick = tick.Add(time.Second)
+		}
+		if s := r.wantState("usual", "active", ""); s.MissedTicks != 0 {
+			r.Errorf("with the default rule, failovers have cost %d ticks", s.MissedTicks)
 		}
 		if tick.Before(end) {
 			r.Errorf("the jobs end at %v, before %v", tick, end)
@@ -127,8 +131,9 @@ func TestOverlapIsSkippedUntilDeadLetter(t *testing.T) {
 		if s.Overlaps != 1 || s.LastJob.Offset != 0 || s.LastStates[0].State != queuewire.Dead {
 			r.Errorf("want one skipped tick after a dead job: %+v", s)
 		}
+		r.deleteRecords()
 		tick()
-		r.wantJobs("slow", 2)
+		r.wantJobs("slow", 1)
 	})
 }
 

@@ -45,6 +45,8 @@ var accessDefinitions = []Definition{
 		Doc: "Like ssl.truststore.password, for http.listen."},
 	{Name: "http.login.required", Type: Boolean, Default: "false", Group: groupSecurity, Own: true,
 		Doc: "Whether http.listen asks for the name and password of a user (HTTP Basic) before it shows more than the health. With an authorizer, the user needs the right to describe the cluster. Use it with TLS."},
+	{Name: "http.profiler.enable", Type: Boolean, Default: "false", Group: groupSecurity, Own: true,
+		Doc: "Whether http.listen serves Go's profiles at /debug/pprof/, to callers that may alter the cluster. See [performance.md](performance.md#profiling)."},
 	{Name: "http.api.anonymous", Type: Boolean, Default: "false", Group: groupSecurity, Own: true,
 		Doc: "Whether the HTTP API for queues serves callers without a login, as User:ANONYMOUS. If it is false, it does so only if http.listen and a listener without login are both on loopback, and http.listen asks for no login or certificate."},
 	{Name: "audit.log.file", Type: String, NoDefault: true, Group: groupSecurity, Own: true,
@@ -99,6 +101,7 @@ type AccessSettings struct {
 	HTTPTruststore string
 	HTTPLogin      bool
 	HTTPAnonymous  bool
+	HTTPProfiler   bool
 
 	HTTPKeystorePassword, HTTPKeyPassword, HTTPTruststorePassword string
 
@@ -117,6 +120,7 @@ func (v values) accessSettings() AccessSettings {
 		HTTPTruststore:         get[string](v, "http.ssl.truststore.location"),
 		HTTPLogin:              get[bool](v, "http.login.required"),
 		HTTPAnonymous:          get[bool](v, "http.api.anonymous"),
+		HTTPProfiler:           get[bool](v, "http.profiler.enable"),
 		HTTPKeystorePassword:   get[string](v, "http.ssl.keystore.password"),
 		HTTPKeyPassword:        get[string](v, "http.ssl.key.password"),
 		HTTPTruststorePassword: get[string](v, "http.ssl.truststore.password"),

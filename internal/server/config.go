@@ -26,6 +26,8 @@ type Config struct {
 	Web web.Config
 	// AnonymousAPI lets everybody call the HTTP API without a login (http.api.anonymous).
 	AnonymousAPI bool
+	// Profiler serves Go's profiles to administrators (http.profiler.enable).
+	Profiler bool
 	// Console is served on the port of Web.
 	Console configs.ConsoleSettings
 	// Gateways has the settings of SQS and AMQP. A listener that is set is used in place of the address,
@@ -75,7 +77,7 @@ func ConfigOf(s configs.Settings, static map[string]string, version string, logg
 			Keystore: access.HTTPKeystore, Key: access.HTTPKey, Truststore: access.HTTPTruststore, Login: access.HTTPLogin,
 			KeystorePassword: access.HTTPKeystorePassword, KeyPassword: access.HTTPKeyPassword, TruststorePassword: access.HTTPTruststorePassword,
 		},
-		AnonymousAPI: access.HTTPAnonymous, Console: s.Console, Gateways: s.Gateways,
+		AnonymousAPI: access.HTTPAnonymous, Profiler: access.HTTPProfiler, Console: s.Console, Gateways: s.Gateways,
 		PeerAddress: s.PeerListener, PeerTLSDirectory: s.PeerTLSDirectory, PeerTLSRequired: s.PeerTLSRequired,
 		AuditFile: access.AuditFile, AuditMaxBytes: access.AuditMaxBytes,
 		Logger: logger, Registry: prometheus.NewRegistry(),

@@ -157,6 +157,9 @@ func (s *Server) serve(cfg *Config) {
 		s.Web.SetManagement(management.New(s.Exchanges, s.Queues, management.Config{
 			Node: s.Node, Admin: s.Admin, Anonymous: s.webAnonymous(cfg, cfg.AnonymousAPI), HasACLs: cfg.Broker.Authorizer != nil, Log: s.log,
 		}))
+		if cfg.Profiler { // http.api.anonymous opens the queues, and not this
+			s.Web.SetProfiler(httpapi.NewProfiler(s.Queues, s.webAnonymous(cfg, false), s.Web.Closing()))
+		}
 		s.serveConsole(cfg)
 		s.Web.SetBroker(s.Broker.ForWeb())
 		set, _ := configs.EffectiveBroker(s.Node.Configs()) // an invalid value counts as the default

@@ -32,10 +32,20 @@ func (s *Server) routes() http.Handler {
 			serveAPI(s.api.Load(), w, r)
 		case strings.HasPrefix(r.URL.Path+"/", "/api/"):
 			serveAPI(s.management.Load(), w, r)
+		case strings.HasPrefix(r.URL.Path, "/debug/pprof/"):
+			s.serveProfiler(w, r)
 		default:
 			s.serveOthers(mux, w, r)
 		}
 	})
+}
+
+func (s *Server) serveProfiler(w http.ResponseWriter, r *http.Request) {
+	if profiler := s.profiler.Load(); profiler != nil {
+		(*profiler).ServeHTTP(w, r)
+		return
+	}
+	writeText(w, http.StatusNotFound, "profiles need a node that has started with http.profiler.enable=true")
 }
 
 // serveOthers gives a request to the port's own routes, or else to the console. That too checks logins itself.

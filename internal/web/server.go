@@ -48,6 +48,7 @@ type Server struct {
 	api        atomic.Pointer[http.Handler] // nil until SetAPI
 	management atomic.Pointer[http.Handler] // nil until SetManagement
 	console    atomic.Pointer[http.Handler] // nil until SetConsole
+	profiler   atomic.Pointer[http.Handler] // nil until SetProfiler
 	room       atomic.Pointer[func() int]   // nil until SetRoom
 	closing    chan struct{}                // closed when Close begins; it ends KEDA's streams
 	beginClose sync.Once
@@ -115,6 +116,12 @@ func serveAPI(api *http.Handler, w http.ResponseWriter, r *http.Request) {
 
 // SetConsole gives the console all paths that have no other use.
 func (s *Server) SetConsole(console http.Handler) { s.console.Store(&console) }
+
+// SetProfiler makes Go's profiles available.
+func (s *Server) SetProfiler(profiler http.Handler) { s.profiler.Store(&profiler) }
+
+// Closing returns a channel that is closed when Close begins.
+func (s *Server) Closing() <-chan struct{} { return s.closing }
 
 // SetRoom lowers the number of connections to what room returns when one comes.
 func (s *Server) SetRoom(room func() int) { s.room.Store(&room) }

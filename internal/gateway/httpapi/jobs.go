@@ -36,13 +36,42 @@ type messages[T any] struct {
 	Messages []T `json:"messages"`
 }
 
+type takeAnswer struct {
+	Messages []job    `json:"messages"`
+	Acks     []result `json:"acks,omitempty"`
+}
+
+// finishedJobs returns the receipts that a take acknowledges. It frees the body, because the take may wait for long.
+func (r *request) finishedJobs() ([]string, error) {
+	if len(r.body) == 0 {
+		return nil, nil
+	}
+	var body struct {
+		Ack []string `json:"ack"`
+	}
+	if err := r.decode(&body); err != nil {
+		if problemOf(err).Code == queueapi.Invalid {
+			err = refuse(queueapi.Invalid, "%v; the body has only ack, and other parameters belong in the query", err)
+		}
+		return nil, err
+	}
+	r.buffer.Release()
+	r.decoded.Release()
+	r.body, r.buffer.Bytes = nil, nil
+	return body.Ack, nil
+}
+
 func (r *request) take() error {
 	take := queueapi.Take{Max: r.most(1, queueapi.MaxBatch), Wait: r.duration("wait", r.text("wait")), Visibility: r.visibility(r.text("visibility"))}
 	if r.wrong != nil {
 		return r.wrong
 	}
+	finished, err := r.finishedJobs()
+	if err != nil {
+		return err
+	}
 	ctx, q := r.http.Context(), r.queue()
-	jobs, err := r.queues.Take(ctx, r.caller, q, take)
+	acks, jobs, err := r.queues.AckAndTake(ctx, r.caller, q, finished, take)
 	if err != nil {
 		return err
 	}
@@ -51,7 +80,7 @@ func (r *request) take() error {
 		taken[i] = jobOf(q.Topic, &jobs[i])
 	}
 	// After a failed write the caller cannot have the whole answer, so it has begun no job.
-	if err = r.answer(http.StatusOK, messages[job]{taken}); err != nil || http.NewResponseController(r.w).Flush() != nil {
+	if err = r.answer(http.StatusOK, takeAnswer{taken, resultsOf(acks)}); err != nil || http.NewResponseController(r.w).Flush() != nil {
 		r.queues.GiveBack(ctx, q, jobs)
 	}
 	return err
@@ -121,9 +150,13 @@ func (r *request) settle(body receipts, o queueapi.Outcome) error {
 	if err != nil {
 		return err
 	}
+	return r.answerBatch(resultsOf(errs))
+}
+
+func resultsOf(errs []error) []result {
 	results := make([]result, len(errs))
 	for i := range errs {
 		results[i] = resultOf(errs[i])
 	}
-	return r.answerBatch(results)
+	return results
 }

@@ -35,7 +35,7 @@ var routes = []route{
 	{"PUT", "/v1/queues/{name}", inGroup, maxOtherBody, (*request).create},
 	{"GET", "/v1/queues/{name}", inGroup, 0, (*request).describe},
 	{"DELETE", "/v1/queues/{name}", []string{"group", "topics"}, 0, (*request).remove},
-	{"POST", "/v1/queues/{name}/take", []string{"group", "max", "wait", "visibility"}, 0, (*request).take},
+	{"POST", "/v1/queues/{name}/take", []string{"group", "max", "wait", "visibility"}, maxOtherBody, (*request).take},
 	{"POST", "/v1/queues/{name}/ack", inGroup, maxOtherBody, (*request).ack},
 	{"POST", "/v1/queues/{name}/nack", inGroup, maxOtherBody, (*request).nack},
 	{"POST", "/v1/queues/{name}/reject", inGroup, maxOtherBody, (*request).reject},

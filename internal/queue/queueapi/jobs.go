@@ -64,14 +64,21 @@ func CheckBatch(n int, what string) error {
 	return nil
 }
 
+func checkTake(take Take) error {
+	if err := errors.Join(CheckBatch(take.Max, "jobs"), checkVisibility(take.Visibility)); err != nil {
+		return classify(err, Invalid)
+	}
+	if take.Wait < 0 || take.Wait > MaxWait {
+		return errorf(Invalid, "a take waits from 0s to %v, not %v; take again when it ends", MaxWait, take.Wait)
+	}
+	return nil
+}
+
 // Take leases jobs. It returns none if the wait is over, or if the node stops. If ctx ends, no job
 // stays with the caller. A gateway that cannot pass the jobs on calls GiveBack.
 func (s *Service) Take(ctx context.Context, c Caller, q Queue, take Take) ([]Job, error) {
-	if err := errors.Join(CheckBatch(take.Max, "jobs"), checkVisibility(take.Visibility)); err != nil {
-		return nil, classify(err, Invalid)
-	}
-	if take.Wait < 0 || take.Wait > MaxWait {
-		return nil, errorf(Invalid, "a take waits from 0s to %v, not %v; take again when it ends", MaxWait, take.Wait)
+	if err := checkTake(take); err != nil {
+		return nil, err
 	}
 	if err := s.begin(); err != nil {
 		return nil, err

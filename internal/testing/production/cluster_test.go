@@ -160,7 +160,7 @@ func (cl *cluster) startNode(t *testing.T, peer string) *node {
 		"--peer-tls", own, "--peer-listen", peer, "--seeds", strings.Join(cl.seeds, ","),
 		"--listen", n.kafka, "--http-listen", n.http, "--sqs=" + n.sqs, "--amqp=" + n.amqp,
 		"--set=default.replication.factor=3", "--set=min.insync.replicas=2",
-		"--set=http.login.required=true", "--set=sns.http.allowed.hosts=127.0.0.1", "--set=push.allowed.hosts=127.0.0.1",
+		"--set=http.login.required=true", "--set=http.profiler.enable=true", "--set=sns.http.allowed.hosts=127.0.0.1", "--set=push.allowed.hosts=127.0.0.1",
 		// These only save time.
 		"--set=offsets.topic.num.partitions=6", "--set=group.initial.rebalance.delay.ms=0",
 	}

@@ -77,6 +77,7 @@ var httpRows = []row{
 	{"GET /metrics, GET /v1/groups/{group}/advice, KEDA", "describe cluster", queueWithJob, steps{
 		api("GET /metrics", "", "fanfold_logins_total"), api("GET /v1/groups/@/advice", "", `"group":"@"`), kedaIsActive,
 	}},
+	{"GET /debug/pprof/", "alter cluster", nil, steps{api("GET /debug/pprof/goroutine?debug=1", "", "goroutine profile")}},
 	{"PUT /v1/queues/{name}", toCreate, nil, steps{
 		queue, wholeQueue, api("PUT /v1/queues/@", `{"max_deliveries":7}`), queueHas(config("share.delivery.count.limit", "7")),
 	}},
@@ -89,6 +90,9 @@ var httpRows = []row{
 		publish, api("POST /v1/topics/@/batch", `{"messages":[{"value":"a","id":"one"},{"value":"b","priority":1}]}`), ready("@", 3),
 	}},
 	{"POST /v1/queues/{name}/take, POST /v1/queues/{name}/ack", toWork, queueWithJob, steps{take, ack, ready("@", 0)}},
+	{"POST /v1/queues/{name}/take (ack)", toWork, all(queueWithJob, addJob), steps{
+		take, api("POST /v1/queues/@/take?wait=30s", `{"ack":["{receipt}"]}`, job, `"ok":true`), ready("@", 0),
+	}},
 	{"POST /v1/queues/{name}/extend, POST /v1/queues/{name}/nack", toWork, queueWithJob, steps{
 		take, api("POST /v1/queues/@/extend", `{"receipts":["{receipt}"],"visibility":"0s"}`), ready("@", 1),
 		take, api("POST /v1/queues/@/nack", `{"receipts":["{receipt}"],"delay":"1h"}`), queueHas(`"delayed":1`),

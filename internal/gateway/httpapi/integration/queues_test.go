@@ -35,7 +35,7 @@ type answer struct {
 	Code, Detail, Next, Warning string
 	Messages                    []job
 	Advice                      []string
-	Results                     []answer
+	Results, Acks               []answer
 	Error                       *answer
 	Queues                      []answer
 	OK, Paused, Duplicate       bool

@@ -1,0 +1,57 @@
+package queueapi
+
+import (
+	"context"
+	"time"
+)
+
+// ackLagsAtMost is how long new jobs wait for the acknowledgement of earlier ones. Their leases run meanwhile.
+const ackLagsAtMost = 250 * time.Millisecond
+
+// AckAndTake acknowledges jobs and takes the next ones. Both are stored at the same time, so they can share a
+// sync. acks has nil or [LeaseEnded] for each receipt. Any other error of a receipt fails the call.
+// After a failure the caller has no new jobs, and some receipts may be acknowledged.
+func (s *Service) AckAndTake(ctx context.Context, c Caller, q Queue, receipts []string, take Take) (acks []error, jobs []Job, err error) {
+	if len(receipts) == 0 {
+		jobs, err = s.Take(ctx, c, q, take)
+		return nil, jobs, err
+	}
+	if err := checkTake(take); err != nil {
+		return nil, nil, err
+	}
+	acked := make(chan error, 1)
+	go func() {
+		var err error
+		acks, err = s.ackAll(ctx, c, q, receipts)
+		acked <- err
+	}()
+	if take.Visibility != StayVisible { // such jobs cannot be given back
+		atOnce := take
+		atOnce.Wait = 0
+		jobs, _ = s.Take(ctx, c, q, atOnce) // the second take reports an error that lasts
+	}
+	select {
+	case err = <-acked:
+	case <-time.After(ackLagsAtMost):
+		s.GiveBack(ctx, q, jobs)
+		jobs, err = nil, <-acked
+	}
+	if err != nil {
+		s.GiveBack(ctx, q, jobs)
+		return nil, nil, err
+	}
+	if len(jobs) == 0 { // with order by key or a limit of concurrency, the next job is ready only now
+		jobs, err = s.Take(ctx, c, q, take)
+	}
+	return acks, jobs, err
+}
+
+func (s *Service) ackAll(ctx context.Context, c Caller, q Queue, receipts []string) ([]error, error) {
+	errs, err := s.Settle(ctx, c, q, receipts, Outcome{Verdict: Ack})
+	for _, failure := range errs {
+		if failure != nil && ErrorOf(failure, Unavailable).Kind != LeaseEnded {
+			return nil, failure
+		}
+	}
+	return errs, err
+}

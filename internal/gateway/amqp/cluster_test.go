@@ -28,7 +28,7 @@ type simulation struct {
 func simulate(t *testing.T, level uint16, test func(simulation)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := simulation{simtest.New(simtest.Config{Seed: 1, Nodes: 3, AMQP: true}), t}
+		s := simulation{simtest.New(simtest.Config{Seed: 1, Nodes: 3, AMQP: true, Metrics: true}), t}
 		t.Cleanup(func() { must(t, s.Close()) })
 		for id := range int32(3) {
 			s.Node(id + 1).MaxFeatureLevel = level

@@ -27,6 +27,7 @@ type feed struct {
 		getters  map[*channel]*worker
 		claimed  bool // as claim.held
 		held     map[queueapi.Place]hold
+		ahead    ahead
 		pending  []queueapi.Settlement
 		settleAt time.Time // when pending must be sent
 		renewAt  time.Time // when to look at held; zero: it is empty
@@ -125,6 +126,7 @@ func (g *Gateway) withFeed(q *Queue, use func(*feed) error) error {
 // add adds a consumer. The caller holds mu.
 func (f *feed) add(k *consumer) error {
 	k.source = f
+	f.returnAhead()
 	return f.mu.add(k)
 }
 
@@ -132,6 +134,7 @@ func (f *feed) remove(k *consumer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.remove(k)
+	f.returnAhead()
 	f.wake()
 }
 
@@ -155,15 +158,22 @@ func (f *feed) settle(ch *channel, deliveries []delivery, verdict queueapi.Verdi
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	ch.free(deliveries)
-	now := time.Now()
+	now, ran, lingering := time.Now(), f.g.now(), len(f.mu.pending) > 0
 	for _, d := range deliveries {
 		if h, ok := f.mu.held[d.place]; ok && h.by.channel == ch && h.tag == d.tag { // otherwise its lease was lost
 			h.by.finish(now, h.tag)
 			delete(f.mu.held, d.place)
 			f.toSettle(d.place, verdict)
+			f.mu.ahead.noteAck(ran.Sub(h.delivered))
 		}
 	}
-	f.wake()
+	if verdict == queueapi.Release { // later messages must not pass these
+		f.returnAhead()
+	}
+	f.deliverAhead(now)
+	if verdict != queueapi.Ack || !lingering || !f.mu.ahead.enough() { // otherwise its timer is set
+		f.wake()
+	}
 }
 
 // toSettle adds a settlement to the next round. The caller holds mu.
@@ -253,6 +263,7 @@ func (f *feed) end() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.cancelAll()
+	f.mu.ahead = ahead{}
 	for _, get := range f.mu.gets {
 		get.done <- missing("queue", f.queue.VirtualHost, f.queue.Name)
 	}

@@ -31,6 +31,10 @@ type round struct {
 	caller      queueapi.Caller // for whom it takes
 	gets        int             // it takes for so many of the first gets, and not for consumers
 	syncs       int             // so many of the first syncs were there before it
+
+	ahead    bool           // its jobs go to feed.mu.ahead
+	returns  int            // as ahead.returns when it was planned
+	reserved []*reservation // at the connections of its consumers
 }
 
 // pace is what a feed's goroutine knows of its last rounds.
@@ -42,13 +46,27 @@ type pace struct {
 	idleSince  time.Time
 	failures   int
 	syncRounds int
+
+	ready    int64 // about how many jobs the last take has left
+	jobBytes int   // the average size of the last jobs; 0: there were none yet
+	expected int   // bytes that the next take may bring for each consumer
+}
+
+// noteTake remembers the size of a take.
+func (p *pace) noteTake(r *round, result *queueapi.Round, err error) {
+	p.ready = result.Ready
+	if jobs := len(result.Jobs); jobs > 0 {
+		p.jobBytes, p.expected = max(result.Bytes/jobs, 1), result.Bytes/max(r.demand.Consumers, 1)
+	} else if err != nil || p.jobBytes == 0 {
+		p.expected = 0
+	}
 }
 
 func (f *feed) run() {
 	defer f.retire()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
-	for p := (pace{idleSince: time.Now(), throttled: map[principal.Principal]time.Time{}}); f.g.running.Err() == nil; {
+	for p := (pace{idleSince: time.Now(), expected: queueapi.MaxHeldBytes, throttled: map[principal.Principal]time.Time{}}); f.g.running.Err() == nil; {
 		began := time.Now() // before the claim is looked at, which a stall can make outdated
 		active, look := f.followClaim()
 		r, due, next, over := f.plan(&p, active)
@@ -56,11 +74,10 @@ func (f *feed) run() {
 			return
 		}
 		if r.began = began; due {
-			result, err := f.holder.Round(f.g.running, r.caller, r.settlements, r.demand)
-			if kindOf(err) == queueapi.NotFound {
+			if !f.carryOut(&p, &r) {
 				return
 			}
-			if f.apply(&p, &r, &result, err); p.failures > 0 {
+			if p.failures > 0 {
 				wait.For(f.g.running, roundBackoff.Pause(p.failures-1))
 			}
 			continue
@@ -85,6 +102,21 @@ func (f *feed) run() {
 		case <-f.g.running.Done():
 		}
 	}
+}
+
+// carryOut does a round. It returns false if the queue is gone.
+func (f *feed) carryOut(p *pace, r *round) (exists bool) {
+	result, err := f.holder.Round(f.g.running, r.caller, r.settlements, r.demand)
+	if r.demand.Most > 0 {
+		p.noteTake(r, &result, err)
+	}
+	if exists = kindOf(err) != queueapi.NotFound; exists {
+		f.apply(p, r, &result, err)
+	}
+	for _, reserved := range r.reserved {
+		reserved.release()
+	}
+	return exists
 }
 
 // earliest ignores a time that is zero.
@@ -129,6 +161,11 @@ func (f *feed) plan(p *pace, active bool) (r round, due bool, next time.Time, ov
 	if !m.renewAt.IsZero() && !now.Before(m.renewAt) {
 		r.settlements = f.renewals(now)
 	}
+	if len(m.gets)+len(m.syncs) > 0 || !active {
+		f.returnAhead()
+	}
+	f.deliverAhead(now)
+	due = len(m.pending) > 0 && !now.Before(m.settleAt) || len(r.settlements)+len(m.gets)+len(m.syncs) > 0
 	switch {
 	case len(m.gets) > 0:
 		r.caller = m.gets[0].channel.c.caller
@@ -138,10 +175,11 @@ func (f *feed) plan(p *pace, active bool) (r round, due bool, next time.Time, ov
 		r.demand.Most = r.gets
 	case active:
 		next = earliest(next, p.endThrottles(now))
-		r.caller, r.demand = f.demand(p.throttled)
+		next = earliest(next, f.demand(p, &r, due || !p.drained, now))
+		f.planAhead(p, &r, due)
+		next = earliest(next, m.ahead.deadline())
 	}
-	settle := len(m.pending) > 0 && !now.Before(m.settleAt)
-	if due = settle || len(r.settlements)+len(m.gets)+len(m.syncs) > 0 || r.demand.Most > 0 && !p.drained; due {
+	if due = due || r.demand.Most > 0 && !p.drained; due {
 		r.settlements, r.syncs, m.pending = append(m.pending, r.settlements...), len(m.syncs), nil
 	} else if len(m.pending) > 0 {
 		next = earliest(next, m.settleAt)
@@ -161,25 +199,36 @@ func (p *pace) endThrottles(now time.Time) (next time.Time) {
 	return next
 }
 
-// demand returns the room of the consumer whose turn it is, and of the others with its user and priority.
-// Rights and quotas are a user's, so one take is for one user. The caller holds mu.
-func (f *feed) demand(throttled map[principal.Principal]time.Time) (c queueapi.Caller, d queueapi.Demand) {
+// demand asks for the room of the consumer whose turn it is, and of the others with its user and priority.
+// Rights and quotas are a user's, so one take is for one user. takes says that a round follows if there is
+// room. again is when to ask again at the latest, or zero. The caller holds mu.
+func (f *feed) demand(p *pace, r *round, takes bool, now time.Time) (again time.Time) {
+	d := &r.demand
+	reserves := takes && p.expected >= leastReserved && len(f.mu.syncs) == 0 // a sync must not end without a take
 	var first *consumer
 	for _, k := range f.mu.active() {
 		if first != nil && (k.priority != first.priority || d.Consumers == queueapi.MaxHeld) {
 			break
 		}
 		user := k.channel.c.caller.Principal
-		if _, waits := throttled[user]; waits || first != nil && user != c.Principal {
+		if _, waits := p.throttled[user]; waits || first != nil && user != r.caller.Principal {
 			continue
 		}
 		room := k.free()
+		if reserves && room > 0 {
+			reserved := k.channel.c.reserveBacklog(f, p.expected, now)
+			if reserved == nil {
+				again = now.Add(reservedFor)
+				continue
+			}
+			r.reserved = append(r.reserved, reserved)
+		}
 		if first == nil && room > 0 {
-			first, c, d.Priority = k, k.channel.c.caller, k.priority
+			first, r.caller, d.Priority = k, k.channel.c.caller, k.priority
 		}
 		d.Most, d.Consumers = min(d.Most+room, queueapi.MaxHeld), d.Consumers+min(room, 1)
 	}
-	return c, d
+	return again
 }
 
 // renewals returns the leases to extend, and closes the channels that have kept a message for too long.
@@ -216,7 +265,7 @@ func (f *feed) apply(p *pace, r *round, result *queueapi.Round, err error) {
 	f.noteSettled(r, result, now)
 	if len(result.Jobs) > 0 && now.Sub(r.began) >= giveUpAfter { // others may have them by now
 		for i := range result.Jobs {
-			f.toSettle(queueapi.Place{Partition: result.Jobs[i].Partition, Offset: result.Jobs[i].Offset}, queueapi.Return)
+			f.toSettle(placeOf(&result.Jobs[i]), queueapi.Return)
 		}
 		result.Jobs, err = nil, errorf(InternalError, "%s has answered too late; try again", f.queue)
 	}
@@ -276,37 +325,33 @@ func (f *feed) noteSettled(r *round, result *queueapi.Round, now time.Time) {
 
 // handOut gives the jobs of a round to gets or consumers. It reports whether some have to go back. The caller holds mu.
 func (f *feed) handOut(r *round, result *queueapi.Round, err error, now time.Time) (returned bool) {
+	if r.ahead {
+		return f.keepAhead(r, result.Jobs, now)
+	}
 	m := &f.mu
 	var msg message.Message
 	answered, ran := 0, f.g.now()
 	for i := range result.Jobs {
-		taken := &result.Jobs[i]
-		msg.FromRecord(f.queue.Name, taken.Key, taken.Value, taken.Headers)
-		j := &job{&msg, queueapi.Place{Partition: taken.Partition, Offset: taken.Offset}, int(taken.Deliveries)}
+		j := f.jobOf(&result.Jobs[i], &msg)
 		f.lose(j.place)
-		h, noAck := hold{since: now.UnixMilli(), confirmed: r.began, delivered: ran}, false
+		h, noAck := hold{confirmed: r.began, delivered: ran}, false
 		if r.gets > 0 {
 			get := m.gets[answered]
 			answered++
-			if h.tag, get.found = get.channel.answerGet(f, f.queue, j, result.Ready+int64(len(result.Jobs)-i-1), get.noAck); get.found {
+			if h.tag, get.found = get.channel.answerGet(f, f.queue, &j, result.Ready+int64(len(result.Jobs)-i-1), get.noAck); get.found {
 				h.by, noAck = get.worker, get.noAck
 			}
 			get.done <- nil
 		} else if !returned { // later ones must not pass one that goes back
-			if k, tag := m.offer(j, &r.caller.Principal); k != nil {
+			if k, tag := m.offer(&j, &r.caller.Principal); k != nil {
 				h.by, h.tag, noAck = k.worker, tag, k.noAck
 			}
 		}
-		switch {
-		case h.by == nil:
+		if h.by != nil {
+			f.noteDelivered(j.place, h, noAck, now)
+		} else {
 			f.toSettle(j.place, queueapi.Return)
 			returned = true
-		case noAck:
-			h.by.finished++
-			f.toSettle(j.place, queueapi.Ack)
-		default:
-			h.by.begin(now, h.tag)
-			m.held[j.place], m.renewAt = h, earliest(m.renewAt, r.began.Add(renewEvery))
 		}
 	}
 	for ; len(result.Jobs) == 0 && answered < r.gets && (err == nil || ran.After(m.gets[answered].until)); answered++ {
@@ -319,8 +364,31 @@ func (f *feed) handOut(r *round, result *queueapi.Round, err error, now time.Tim
 	return returned
 }
 
+func placeOf(j *queueapi.Job) queueapi.Place {
+	return queueapi.Place{Partition: j.Partition, Offset: j.Offset}
+}
+
+// jobOf decodes a record into m.
+func (f *feed) jobOf(taken *queueapi.Job, m *message.Message) job {
+	m.FromRecord(f.queue.Name, taken.Key, taken.Value, taken.Headers)
+	return job{m, placeOf(taken), int(taken.Deliveries)}
+}
+
+// noteDelivered notes that a message was sent. The caller holds mu.
+func (f *feed) noteDelivered(place queueapi.Place, h hold, noAck bool, now time.Time) {
+	if noAck {
+		h.by.finished++
+		f.toSettle(place, queueapi.Ack)
+		return
+	}
+	h.since = now.UnixMilli()
+	h.by.begin(now, h.tag)
+	f.mu.held[place], f.mu.renewAt = h, earliest(f.mu.renewAt, h.confirmed.Add(renewEvery))
+}
+
 // refuse closes the channels of a caller that has lost its right to consume. The caller holds mu.
 func (f *feed) refuse(c queueapi.Caller, why error) {
+	f.returnAhead()
 	for _, k := range f.mu.consumers {
 		if k.channel.c.caller == c {
 			k.channel.fail(why)

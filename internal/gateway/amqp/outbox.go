@@ -202,9 +202,16 @@ func (g *Gateway) empty(box *outbox) {
 
 func isUnavailable(err error) bool { return err != nil && kindOf(err) == queueapi.Unavailable }
 
+// messageLists has empty lists for store. With small messages, such a list is larger than their bodies.
+var messageLists = sync.Pool{New: func() any { return new([]queueapi.Message) }}
+
 // store appends a batch to its topic. On a full disk it blocks the publishers, and tries until there is space.
 func (g *Gateway) store(box *outbox, batch []parcel, errs []error) {
-	messages := make([]queueapi.Message, len(batch))
+	list := messageLists.Get().(*[]queueapi.Message)
+	*list = slices.Grow(*list, len(batch))
+	messages := (*list)[:len(batch)]
+	defer messageLists.Put(list)
+	defer clear(messages)
 	for i, p := range batch {
 		m := p.post.message
 		messages[i] = queueapi.Message{Key: p.post.key, Value: m.Body}

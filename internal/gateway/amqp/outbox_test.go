@@ -1,6 +1,12 @@
 package amqp
 
-import "testing"
+import (
+	"context"
+	"strconv"
+	"testing"
+
+	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
+)
 
 func TestQueueThatStandsStillLeavesRoomForOthers(t *testing.T) {
 	const size = 900_000
@@ -26,4 +32,32 @@ func TestQueueThatStandsStillLeavesRoomForOthers(t *testing.T) {
 	default:
 		t.Error("a message for both queues did not wait, or is not woken")
 	}
+}
+
+// fanOutBatch returns how many messages of one publisher gather for each queue while its batch is being written.
+func fanOutBatch(t *testing.T, queues int) int {
+	g := &Gateway{outboxes: outboxes{limit: 32 << 20, all: map[destination]*outbox{}}}
+	to := make([]*Queue, queues)
+	for i := range to {
+		to[i] = &Queue{}
+		to[i].Topic = strconv.Itoa(i)
+		g.outboxes.all[destination{topic: to[i].Topic}] = &outbox{}
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel() // so post fails where it would wait
+	ch := &channel{c: &conn{g: g, ctx: ctx}}
+	for ch.post(&post{message: &message.Message{Body: make([]byte, 100)}, channel: ch}, to) == nil {
+		ch.c.uncork()
+	}
+	if bytes := g.outboxes.bytes.Load(); bytes > g.outboxes.limit*6/10 {
+		t.Errorf("one publisher to %d queues takes %d bytes of the outboxes", queues, bytes)
+	}
+	return len(g.outboxes.all[destination{topic: "0"}].waiting)
+}
+
+func TestTheBatchesOfAFanOutDoNotShrinkWithItsQueues(t *testing.T) {
+	if few, many := fanOutBatch(t, 20), fanOutBatch(t, 200); few == 0 || many < few*3/4 {
+		t.Errorf("a batch has %d messages with 20 queues, and %d with 200", few, many)
+	}
+	fanOutBatch(t, 2000)
 }

@@ -26,6 +26,7 @@ type output struct {
 	ended      bool // nothing more is written
 	wrote      bool // since the last heartbeat was due
 	starved    map[source]struct{}
+	reserved   *reservation // nil: no round is under way
 	heartbeat  *time.Timer
 }
 
@@ -73,7 +74,7 @@ func (c *conn) write() {
 		c.mu.out, c.mu.writing = nil, len(b)
 		c.mu.Unlock()
 		_, err := c.nc.Write(b)
-		if b = b[:0]; cap(b) <= 4*busyBacklog {
+		if b = b[:0]; cap(b) <= fullBacklog {
 			buffers.Put(&b)
 		}
 		if signal(c.progress); err != nil {
@@ -84,14 +85,7 @@ func (c *conn) write() {
 		if c.mu.writing = 0; err != nil {
 			c.mu.out, c.mu.ended = nil, true
 		}
-		if starved := c.mu.starved; starved != nil {
-			c.mu.starved = nil
-			c.mu.Unlock()
-			for s := range starved {
-				s.wake()
-			}
-			c.mu.Lock()
-		}
+		c.wakeStarved()
 	}
 	c.mu.active = false
 	c.mu.Unlock()
@@ -108,11 +102,29 @@ func (c *conn) starves(s source, limit int) bool {
 	if backlog < limit {
 		return false
 	}
-	if c.mu.starved == nil {
-		c.mu.starved = map[source]struct{}{}
-	}
-	c.mu.starved[s] = struct{}{}
+	c.mu.starve(s)
 	return true
+}
+
+func (o *output) starve(s source) {
+	if o.starved == nil {
+		o.starved = map[source]struct{}{}
+	}
+	o.starved[s] = struct{}{}
+}
+
+// wakeStarved wakes the sources that have found no room. The caller holds mu, which is released meanwhile.
+func (c *conn) wakeStarved() {
+	starved := c.mu.starved
+	if starved == nil {
+		return
+	}
+	c.mu.starved = nil
+	c.mu.Unlock()
+	defer c.mu.Lock()
+	for s := range starved {
+		s.wake()
+	}
 }
 
 // endOutput writes the last bytes.

@@ -290,6 +290,15 @@ func oncePerTopic(queues []*Queue) (merged []*Queue) {
 // maxFlying is how many bytes of a connection's messages may wait to be stored. Then it is not read.
 const maxFlying = 2 << 20
 
+// flyingPerQueue raises maxFlying for a message with many queues, while the outboxes have room. Otherwise ten times
+// the queues would get batches of a tenth the size, which makes a hundred times the writes.
+const flyingPerQueue = 96 << 10
+
+// mayFly reports whether the connection may send a message to so many queues. The caller holds mu.
+func (c *conn) mayFly(queues int) bool {
+	return !c.mu.blocked && (c.mu.flying < maxFlying || c.mu.flying/flyingPerQueue < queues && !c.g.outboxes.full())
+}
+
 // littleFlying is how many may wait also while the outboxes are full, so that a large fan-out does not stop all publishers.
 const littleFlying = 32 << 10
 
@@ -310,7 +319,7 @@ func (ch *channel) post(p *post, to []*Queue) error {
 		g.awaitRoom(c.ctx, p.message.Size(), to)
 		defer c.uncork() // others that wait must see that the room is taken
 	}
-	if err := c.await(c.ctx, func() bool { return c.mu.flying < maxFlying && !c.mu.blocked }); err != nil {
+	if err := c.await(c.ctx, func() bool { return c.mayFly(len(to)) }); err != nil {
 		return err
 	}
 	c.corked = g.dispatch(c.corked, p, to)

@@ -17,8 +17,8 @@ const (
 	HoldFor = 8 * time.Second
 	// MaxHeld is how many jobs one round takes.
 	MaxHeld = 1000
-	// maxHeldBytes limits the bytes of these jobs. The first one may be larger.
-	maxHeldBytes = 512 << 10
+	// MaxHeldBytes limits the bytes of these jobs. The first one may be larger.
+	MaxHeldBytes = 512 << 10
 )
 
 // Place is where a job is in its topic.

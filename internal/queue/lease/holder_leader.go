@@ -44,7 +44,7 @@ func (l *Leases) settleAndTake(ctx context.Context, p *sharehub.Partition, req p
 	body, jobs := head, 0
 	if most := p.ShareOf(member, demand); most > 0 {
 		fetch := sharehub.Fetch{
-			Member: member, MaxBytes: maxHeldBytes, Holder: true,
+			Member: member, MaxBytes: MaxHeldBytes, Holder: true,
 			Limits: share.Limits{MaxRecords: most, Exact: true, BatchRecords: most, Lock: lock},
 		}
 		body, jobs, err = lockJobs(ctx, p, fetch, head)

@@ -232,13 +232,16 @@ func (a *takeAnswer) listByKey(order []share.Delivery) {
 func (a *takeAnswer) readPart(part log.Range) error {
 	room := readRooms.Get().(*[]byte)
 	raw := slices.Grow((*room)[:0], part.Len())[:part.Len()]
-	if *room = raw; cap(raw) <= 2*maxHeldBytes {
+	if *room = raw; cap(raw) <= 2*MaxHeldBytes {
 		defer readRooms.Put(room)
 	}
 	if _, err := part.ReadAt(raw, 0); err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read jobs: %w", err)
 	}
-	a.body = slices.Grow(a.body, min(len(raw)+16*len(a.deliveries), 2<<10*len(a.deliveries)))
+	if h, err := record.ParseHeader(raw); err == nil { // the first batch shows how large the jobs are
+		each, jobs := int64(h.Bytes())/max(h.NextOffset()-h.BaseOffset, 1)+1, len(a.deliveries)
+		a.body = slices.Grow(a.body, int(min(int64(len(raw)), each*int64(jobs)))+16*jobs)
+	}
 	for len(raw) > 0 && len(a.deliveries) > 0 {
 		h, err := record.ParseHeader(raw)
 		if err != nil || h.Bytes() > len(raw) {

@@ -23,13 +23,15 @@ type (
 
 // Limits of a Holder.
 const (
-	HoldFor = lease.HoldFor // how long it has a job after it was taken or extended
-	MaxHeld = lease.MaxHeld // jobs that one round takes
+	HoldFor      = lease.HoldFor      // how long it has a job after it was taken or extended
+	MaxHeld      = lease.MaxHeld      // jobs that one round takes
+	MaxHeldBytes = lease.MaxHeldBytes // of these jobs, unless the first one is larger
 )
 
 // Round is the result of Holder.Round.
 type Round struct {
 	lease.Round
+	Bytes   int   // of the jobs
 	Refused error // why the caller may not take jobs: Denied or Throttled
 }
 
@@ -91,12 +93,11 @@ func (h *Holder) Round(ctx context.Context, c Caller, settlements []Settlement, 
 		h.giveBack(ctx, r.Jobs)
 		return Round{}, noQueue(h.entry.Key())
 	}
-	bytes := 0
 	for i := range r.Jobs {
-		bytes += sizeOf(r.Jobs[i].Key, r.Jobs[i].Value, r.Jobs[i].Headers)
+		r.Bytes += sizeOf(r.Jobs[i].Key, r.Jobs[i].Value, r.Jobs[i].Headers)
 	}
-	if bytes > 0 {
-		s.gate.Charge(c, queue.OpSettle, bytes)
+	if r.Bytes > 0 {
+		s.gate.Charge(c, queue.OpSettle, r.Bytes)
 	}
 	return r, classify(err, Unavailable)
 }

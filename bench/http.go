@@ -27,6 +27,8 @@ type httpConn struct {
 	queue           HTTPQueue
 	reader          *bufio.Reader
 	request, answer bytes.Buffer
+	acksWithTake    bool
+	ack             []byte // the body of the next take
 }
 
 func (q HTTPQueue) dial(ctx context.Context) (*httpConn, error) {
@@ -86,6 +88,15 @@ func (c *httpConn) Exchange(value []byte) error { return c.call("POST", "topics"
 
 // Workers connects workers that take one job with each request, and acknowledge it with another.
 func (q HTTPQueue) Workers(ctx context.Context, count int) ([]Follower, error) {
+	return q.workers(ctx, count, false)
+}
+
+// AckAndTakeWorkers connects workers that acknowledge a job and take the next with one request.
+func (q HTTPQueue) AckAndTakeWorkers(ctx context.Context, count int) ([]Follower, error) {
+	return q.workers(ctx, count, true)
+}
+
+func (q HTTPQueue) workers(ctx context.Context, count int, acksWithTake bool) ([]Follower, error) {
 	var workers []Follower
 	for range count {
 		c, err := q.dial(ctx)
@@ -93,12 +104,13 @@ func (q HTTPQueue) Workers(ctx context.Context, count int) ([]Follower, error) {
 			closeAll([][]Follower{workers})
 			return nil, err
 		}
+		c.acksWithTake = acksWithTake
 		workers = append(workers, c)
 	}
 	return workers, nil
 }
 
-// Next takes a job and acknowledges it (Follower).
+// Next takes a job and acknowledges it, at once or with the next call (Follower).
 func (c *httpConn) Next() ([]byte, error) {
 	var taken struct {
 		Messages []struct {
@@ -107,14 +119,19 @@ func (c *httpConn) Next() ([]byte, error) {
 		}
 	}
 	for len(taken.Messages) == 0 {
-		if err := c.call("POST", "queues", "/take?wait=500ms", nil); err != nil {
+		if err := c.call("POST", "queues", "/take?wait=500ms", c.ack); err != nil {
 			return nil, err
 		}
+		c.ack = nil
 		if err := json.Unmarshal(c.answer.Bytes(), &taken); err != nil {
 			return nil, err
 		}
 	}
 	job := &taken.Messages[0]
+	if c.acksWithTake {
+		c.ack = []byte(`{"ack":["` + job.Receipt + `"]}`)
+		return job.Value, nil
+	}
 	return job.Value, c.call("POST", "queues", "/ack", []byte(`{"receipts":["`+job.Receipt+`"]}`))
 }
 

@@ -16,6 +16,12 @@ var amqpSystems = []string{fanfold, rabbitmq, rabbitmqClassic}
 var amqpWorkloads = []workload{
 	perfTestWorkload("amqp-1", "one durable queue", 1),
 	perfTestWorkload("amqp-100", "100 durable queues", 100),
+	perfTestOnNodes("amqp-1-cluster", "32 publishers and 32 consumers, at one of three nodes", 3, manyClients(1), against(recordsPerSecond, rabbitmq, 3)),
+	perfTestOnNodes("amqp-worker", "one consumer with prefetch 1", 1, oneAtATime(1), against(recordsPerSecond, rabbitmqClassic, 1)),
+	perfTestOnNodes("amqp-workers-8", "eight consumers with prefetch 1", 1, oneAtATime(8), against(recordsPerSecond, rabbitmqClassic, 1.2)),
+	perfTestOnNodes("amqp-worker-cluster", "one consumer with prefetch 1, at one of three nodes", 3, oneAtATime(1), against(recordsPerSecond, rabbitmq, 2)),
+	growthWorkload("amqp-backlogs", "AMQP: one connection consumes 10 backlogs of 5 MB, and then 100", 10, consumeBacklogs),
+	growthWorkload("amqp-fanout", "AMQP: 10,000 messages of 100 bytes go to 20 queues, and then to 200", 20, fanOutSmallMessages),
 	{
 		name: "amqp-replies", title: "AMQP: 10,000 reply queues on 100 connections, each with a consumer and one reply", systems: []string{fanfold},
 		amqp: true, cold: true, runs: 1, targets: []target{limit(residentMiB, 100)}, plots: []string{residentMiB}, run: replyQueues,
@@ -34,7 +40,20 @@ func perfTestWorkload(name, on string, queues int) workload {
 			against(recordsPerSecond, rabbitmq, 2), against(recordsPerSecond, rabbitmqClassic, 1.5),
 			against(peakMiB, rabbitmq, 0.3), against(peakMiB, rabbitmqClassic, 0.3),
 		},
-		run: func(t *turn) (measured, error) { return t.perfTest(queues) },
+		run: func(t *turn) (measured, error) { return t.perfTest(queues, manyClients(queues)) },
+	}
+}
+
+// perfTestOnNodes is a workload on one queue. Classic queues have no replicas, so they take no part in a cluster.
+func perfTestOnNodes(name, title string, nodes int, clients []string, aim target) workload {
+	systems := amqpSystems
+	if nodes > 1 {
+		systems = []string{fanfold, rabbitmq}
+	}
+	return workload{
+		name: name, title: "AMQP with RabbitMQ's PerfTest, persistent messages of 1 KiB with confirms: " + title, nodes: nodes,
+		systems: systems, amqp: true, warm: true, bare: true, targets: []target{aim}, plots: []string{recordsPerSecond, cpuPerRecord},
+		run: func(t *turn) (measured, error) { return t.perfTest(1, clients) },
 	}
 }
 

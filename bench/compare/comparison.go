@@ -50,6 +50,9 @@ func (c *comparison) open(ctx context.Context) error {
 	}
 	c.versions, c.leftOut = map[string]string{}, map[string]string{}
 	for _, s := range allSystems(tree, c.before, c.work) {
+		if g, ok := s.(*goProgram); ok && (g.id == fanfold || g.id == fanfoldUnsynced) {
+			g.tree = cmp.Or(c.program, tree)
+		}
 		if s.name() == fanfoldBefore && c.before == "" {
 			continue
 		}

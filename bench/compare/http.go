@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -16,7 +17,13 @@ var httpWorkloads = []workload{
 	{
 		name: "queue-http", title: "64 connections publish, and then take and acknowledge, messages of 1 KiB one by one: HTTP beside Kafka's protocol",
 		systems: []string{fanfold}, warm: true, targets: []target{limit(httpPublishRatio, 0.6), limit(httpWorkRatio, 0.4)},
-		plots: []string{httpPublishRatio, httpWorkRatio}, run: queueOverHTTP, bare: true,
+		plots: []string{httpPublishRatio, httpWorkRatio}, bare: true,
+		run: func(t *turn) (measured, error) { return queueOverHTTP(t, bench.HTTPQueue.Workers) },
+	},
+	{
+		name: "queue-http-ack-take", title: "As queue-http, but one request acknowledges a job and takes the next",
+		systems: []string{fanfold}, warm: true, targets: []target{limit(httpWorkRatio, 0.6)}, plots: []string{httpWorkRatio, httpWorked}, bare: true,
+		run: func(t *turn) (measured, error) { return queueOverHTTP(t, bench.HTTPQueue.AckAndTakeWorkers) },
 	},
 	{
 		name: "queue-http-polls", title: "10,000 long polls wait for a job", systems: []string{fanfold}, cold: true, runs: 3,
@@ -29,7 +36,7 @@ func (t *turn) httpQueue(name string) bench.HTTPQueue {
 }
 
 // queueOverHTTP does the same work by both protocols, on queues of their own.
-func queueOverHTTP(t *turn) (measured, error) {
+func queueOverHTTP(t *turn, connect func(bench.HTTPQueue, context.Context, int) ([]bench.Follower, error)) (measured, error) {
 	m, q := measured{Values: sample{}}, t.httpQueue(t.topic+"-http")
 	if err := errors.Join(t.createTopic(t.topic, queuePartitions), q.Create(t.ctx, queuePartitions)); err != nil {
 		return m, err
@@ -59,7 +66,7 @@ func queueOverHTTP(t *turn) (measured, error) {
 		kafkaWorked, err = work(byKafka.Acked, workers)
 	}
 	if err == nil {
-		workers, err = q.Workers(t.ctx, 64)
+		workers, err = connect(q, t.ctx, 64)
 	}
 	if err == nil {
 		m.Values[httpWorked], err = work(byHTTP.Acked, workers)

@@ -34,12 +34,12 @@ func main() {
 // options are the command line.
 type options struct {
 	settings
-	workloads, systems string
-	out, dir, before   string
-	warmRuns           int
-	fillCache          bool
-	list, report, keep bool
-	quick, short       bool
+	workloads, systems        string
+	out, dir, before, program string
+	warmRuns                  int
+	fillCache                 bool
+	list, report, keep        bool
+	quick, short              bool
 }
 
 func parse(args []string) (options, error) {
@@ -65,7 +65,8 @@ func parse(args []string) (options, error) {
 	flags.BoolVar(&o.short, "short", false, "Fanfold and Apache Kafka with its defaults alone, runs of a second, and the page cache as it is: produce-1k takes a minute")
 	flags.StringVar(&o.out, "out", "", "`DIRECTORY` of the results (default: "+publishedDir+" without flags or with -report, and otherwise "+scratchDir+")")
 	flags.StringVar(&o.dir, "dir", "", "`DIRECTORY` for the servers' data, on the disk to measure (default: a new one under the system's for temporary files)")
-	flags.StringVar(&o.before, "before", "", "another source `TREE`, whose Fanfold takes part in every workload: did a change make anything slower?")
+	flags.StringVar(&o.before, "before", "", "another source `TREE` or program, whose Fanfold takes part in every workload: did a change make anything slower?")
+	flags.StringVar(&o.program, "program", "", "a `FILE` with Fanfold, to measure in place of this source tree")
 	flags.BoolVar(&o.keep, "keep", false, "keep the servers' data and output")
 	flags.BoolVar(&o.list, "list", false, "list workloads, their systems and targets")
 	flags.BoolVar(&o.report, "report", false, "write plots and RESULTS.md from the results that are there")

@@ -62,6 +62,8 @@ const (
 	openFiles        = "open_files"
 	httpPublished    = "http_published_per_second"
 	httpPublishRatio = "http_publish_ratio"
+	cpuGrowth        = "cpu_growth"
+	cpuOfMany        = "cpu_seconds_many"
 	httpWorked       = "http_worked_per_second"
 	httpWorkRatio    = "http_work_ratio"
 	sqsSent          = "sqs_sent_per_second"
@@ -137,6 +139,8 @@ var metrics = []metric{
 	{openFiles, "open files", "", 0, false},
 	{httpPublished, "published over HTTP", "1/s", 0, true},
 	{httpPublishRatio, "publishing: HTTP / Kafka's protocol", "", 2, true},
+	{cpuGrowth, "growth of broker CPU with ten times the queues", "", 1, false},
+	{cpuOfMany, "broker CPU with all queues", "s", 2, false},
 	{httpWorked, "taken and acknowledged over HTTP", "1/s", 0, true},
 	{httpWorkRatio, "taking and acknowledging: HTTP / Kafka's protocol", "", 2, true},
 	{sqsSent, "sent", "1/s", 0, true},

@@ -69,7 +69,7 @@ type node struct {
 	cmd    *exec.Cmd
 	gone   chan struct{} // closed when the process has ended, by exit
 	exit   error
-	beside *exec.Cmd // a process that the system needs beside each node; nil: none, or it does not run
+	beside *exec.Cmd // a process that the system needs beside its first node; nil: none, or it does not run
 }
 
 // accompanied is a system whose nodes need another process beside them.
@@ -84,7 +84,7 @@ func (n *node) launch() error {
 		return err
 	}
 	defer log.Close()
-	if s, ok := n.system.(accompanied); ok && n.beside == nil {
+	if s, ok := n.system.(accompanied); ok && n.number == 1 && n.beside == nil {
 		beside := s.beside(n.place)
 		if err := beside.Start(); err != nil {
 			return fmt.Errorf("start what %s needs: %w", n.system.name(), err)

@@ -23,17 +23,32 @@ const perfTestVersion = "2.22.1"
 // perfTestLine is what PerfTest prints each second.
 var perfTestLine = regexp.MustCompile(`time ([\d.]+) s.*confirmed: ([\d.]+) msg/s, nacked: ([\d.]+) msg/s, received: ([\d.]+) msg/s`)
 
+// manyClients returns PerfTest's flags for clients that keep a broker busy.
+func manyClients(queues int) []string {
+	channels := strconv.Itoa((queues + 31) / 32) // each channel uses one queue
+	return []string{
+		"--producers", "32", "--producer-channel-count", channels, "--consumers", "32", "--consumer-channel-count", channels,
+		"--confirm", "10", "--qos", "50",
+	}
+}
+
+// oneAtATime returns those for consumers with prefetch 1, beside a publisher of at most 8,000 messages a second.
+func oneAtATime(consumers int) []string {
+	return []string{"--producers", "1", "--confirm", "100", "--rate", "8000", "--consumers", strconv.Itoa(consumers), "--qos", "1"}
+}
+
 // perfTest runs RabbitMQ's load generator. The lesser of confirmed and received messages counts. PerfTest
 // keeps no checksum, so these runs are not verified by one.
-func (t *turn) perfTest(queues int) (m measured, err error) {
+func (t *turn) perfTest(queues int, clients []string) (m measured, err error) {
 	warmup, duration := javaWarmup, max(2*t.settings.duration, 4*time.Second)
 	if t.settings.warmRun == 0 {
-		warmup, duration = time.Second, time.Second
+		warmup, duration = max(t.settings.warmup, time.Second), max(t.settings.duration, time.Second)
 	}
 	cmd, err := t.perfTestCommand(queues, warmup+duration+time.Second)
 	if err != nil {
 		return m, err
 	}
+	cmd.Args = append(cmd.Args, clients...)
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return m, err
@@ -80,13 +95,11 @@ func (t *turn) perfTestCommand(queues int, duration time.Duration) (*exec.Cmd, e
 	if err := fetchJars(t.ctx, lib, perfTestPOM); err != nil {
 		return nil, fmt.Errorf("fetch PerfTest: %w", err)
 	}
-	channels := strconv.Itoa((queues + 31) / 32) // each channel uses one queue
 	return exec.CommandContext(t.ctx, filepath.Join(jdk, "bin", "java"), "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Duser.language=en",
 		"-cp", filepath.Join(lib, "*"), "com.rabbitmq.perf.PerfTest", "--uri", "amqp://guest:guest@"+t.amqpAddress(),
-		"--producers", "32", "--producer-channel-count", channels, "--consumers", "32", "--consumer-channel-count", channels,
 		"--queue-pattern", t.topic+"-%d", "--queue-pattern-from", "1", "--queue-pattern-to", strconv.Itoa(queues),
 		"--queue-args", "x-queue-type="+t.queueType(), "--auto-delete", "false", "--flag", "persistent",
-		"--size", "1024", "--confirm", "10", "--qos", "50", "--time", strconv.Itoa(int(duration.Seconds())),
+		"--size", "1024", "--time", strconv.Itoa(int(duration.Seconds())),
 	), nil
 }
 

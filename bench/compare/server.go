@@ -98,6 +98,9 @@ func (s *server) start(ctx context.Context) error {
 			return err
 		}
 	}
+	if r, ok := s.system.(*rabbitServer); ok && len(s.nodes) > 1 {
+		return r.awaitCluster(ctx, s.nodes[0].place)
+	}
 	return nil
 }
 

@@ -21,6 +21,10 @@ var sqsWorkloads = []workload{
 		systems: sqsSystems, warm: true, sqs: true, bare: true, targets: sqsTargets, plots: sqsPlots, run: sendAndReceive(1),
 	},
 	{
+		name: "sqs-single-cluster", title: "As sqs-single, at one of three nodes", nodes: 3,
+		systems: []string{fanfold}, warm: true, sqs: true, bare: true, targets: []target{limit(sqsReceived, 4000)}, plots: sqsPlots, run: sendAndReceive(1),
+	},
+	{
 		name: "sqs-batch", title: "SQS: 64 connections send, and then receive and delete, messages of 1 KiB in batches of ten",
 		systems: sqsSystems, warm: true, sqs: true, bare: true, targets: sqsTargets, plots: sqsPlots, run: sendAndReceive(10),
 	},

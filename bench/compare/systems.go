@@ -108,7 +108,7 @@ func cacheDir() string {
 	return filepath.Join(dir, "fanfold")
 }
 
-// goProgram is built from the source tree.
+// goProgram is built from a source tree. If tree is a file, that is the program.
 type goProgram struct {
 	kafkaProtocol
 	id, text           string
@@ -120,6 +120,10 @@ func (g *goProgram) name() string  { return g.id }
 func (g *goProgram) title() string { return g.text }
 
 func (g *goProgram) install(ctx context.Context) (string, error) {
+	if info, err := os.Stat(g.tree); err == nil && !info.IsDir() {
+		g.binary, err = filepath.Abs(g.tree)
+		return "the program " + info.Name(), err
+	}
 	if _, err := os.Stat(g.binary); err != nil {
 		build := exec.CommandContext(ctx, "go", "build", "-o", g.binary, g.path)
 		build.Dir = g.tree

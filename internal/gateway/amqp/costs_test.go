@@ -110,6 +110,15 @@ func TestAFastWorkerDoesNotWaitForAWriteAfterEachJob(t *testing.T) {
 	})
 }
 
+func TestAnAckAndTheNextDeliveryShareAWrite(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		s.fastWorker(rabbit.Table{"x-queue-type": "quorum", "x-delivery-limit": 5})
+		if writes := s.counter("fanfold_share_state_batches_total"); writes < fastJobs || writes > fastJobs*5/4 {
+			s.t.Errorf("%d jobs took %d writes", fastJobs, writes)
+		}
+	})
+}
+
 // The requeues come at changing distances, so that some meet a round under way.
 func TestMessagesThatWereTakenAheadDoNotPassARequeuedOne(t *testing.T) {
 	simulate(t, 0, func(s simulation) {

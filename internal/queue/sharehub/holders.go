@@ -13,14 +13,20 @@ import (
 // A holder is a lease that takes again and again, for the consumers of a gateway (lease.Holder).
 
 // SettleHeld applies acknowledgements of one type each to the records whose locks the member has. Call
-// StoreLease to wait until that is stored. lost has the offsets that were to be renewed, and are not
+// StoreLease to have that stored. lost has the offsets that were to be renewed, and are not
 // the member's. renews is false if the group allows no renewals; they are left out then.
 func (p *Partition) SettleHeld(ctx context.Context, member string, acks []share.Acknowledgement) (lost []int64, renews bool, err error) {
 	if err := p.await(ctx); err != nil {
 		return nil, false, err
 	}
 	p.mu.Lock()
-	defer p.unlock()
+	defer func() {
+		if err != nil || len(lost) > 0 || p.mu.permits != nil {
+			p.unlock()
+		} else { // the write begins with the caller's next step, so that the locks of its take share it
+			p.mu.Unlock()
+		}
+	}()
 	if err := p.usable(); err != nil {
 		return nil, false, err
 	}

@@ -33,6 +33,9 @@ func (p *Partition) Lease(ctx context.Context, f Fetch) (taken Taken, err error)
 		if err = p.usable(); err == nil {
 			taken, err = p.take(p.hub.now(), &f)
 		}
+		if f.Holder && len(taken.Deliveries) > 0 { // in one write with what it has settled
+			p.mu.share.StoreLocks(p.hub.now(), f.Member, func(error) {})
+		}
 		further = p.mu.further && err == nil
 		if further || !p.mu.undecided || err != nil || len(taken.Deliveries) > 0 {
 			p.unlock()

@@ -194,7 +194,11 @@ func (a *app) writeMadeQueue(m *admin.MadeQueue, asJSON bool) error {
 		fmt.Fprintf(&out, "\nRequests are signed with this secret. It is shown only now:\n\n  %s\n", m.PushSecret)
 	}
 	if !m.DryRun {
-		fmt.Fprintf(&out, "\npublish:  echo 'a job' | fanfold produce %s\nwork:     fanfold queue work %s --exec 'COMMAND'\nlook:     fanfold queue describe %s\n", m.Topic, q.Args(), q.Args())
+		fmt.Fprintf(&out, "\npublish:  echo 'a job' | fanfold produce %s\n", m.Topic)
+		if m.PushSecret == "" {
+			fmt.Fprintf(&out, "work:     fanfold queue work %s --exec 'COMMAND'\n", q.Args())
+		}
+		fmt.Fprintf(&out, "look:     fanfold queue describe %s\n", q.Args())
 	}
 	_, err := a.stdout.Write([]byte(out.String()))
 	return err

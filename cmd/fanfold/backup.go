@@ -12,6 +12,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/backup"
+	"github.com/fanfold/fanfold/internal/backup/backupwire"
 	"github.com/fanfold/fanfold/internal/objectstore"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -83,6 +84,9 @@ func (a *app) showBytes(doing string) (p *backup.Progress, stop func()) {
 	}}
 	began := time.Now()
 	line := func() string {
+		if p.Total.Load() == 0 {
+			return fmt.Sprintf("%s: preparing, %s", doing, units.FormatElapsed(time.Since(began)))
+		}
 		return fmt.Sprintf("%s: %s of %s, %s", doing, units.FormatBytes(p.Done.Load()), units.FormatBytes(p.Total.Load()), units.FormatElapsed(time.Since(began)))
 	}
 	if a.errTerminal {
@@ -119,6 +123,7 @@ all records and secret keys: protect the target as you protect the nodes' disks.
 	}
 	cmd.Flags().BoolVar(&opts.Full, "full", false, "copy all records again, for example after verify has found damage")
 	cmd.Flags().BoolVar(&opts.NewCluster, "new-cluster", false, "go on in a target that has the backups of another cluster, as after a restore")
+	cmd.Flags().DurationVar(&opts.MaxPause, "max-pause", backupwire.DefaultPause, "how long writers may wait, up to 5s; the nodes need five round trips")
 	cmd.Flags().Var(&rate, "rate", "copy at most this `SIZE` a second")
 	return onStore(a, cmd, "backing up", func(ctx context.Context, store objectstore.Store, progress *backup.Progress) (*backup.Created, error) {
 		c, err := a.connect(ctx, kgo.BrokerMaxReadBytes(1<<30))

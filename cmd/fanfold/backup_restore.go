@@ -154,8 +154,11 @@ func (a *app) tellRepublished(r *restoreResult, isQueue bool) {
 		kind, item = "Queue", "unfinished job"
 	}
 	fmt.Fprintf(a.stdout, "%s %s has %s, as of %s. Nothing in it expires.\n", kind, r.Name, units.Plural(r.Records, item), r.Backup.Time.Format(time.RFC3339))
+	if isQueue {
+		fmt.Fprintln(a.stdout, "It has dead letters of its own, and no push URL, bindings, subscriptions or attributes that only SQS or AMQP know.")
+	}
 	if len(r.LeftOut) > 0 {
-		fmt.Fprintln(a.stdout, "These configs of the original are left out, because they could remove or refuse old records:")
+		fmt.Fprintln(a.stdout, "These configs of the original are left out:")
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.LeftOut)) {
 		fmt.Fprintf(a.stdout, "  %s=%s\n", name, r.LeftOut[name])

@@ -87,8 +87,8 @@ type cut struct {
 	taken  backupwire.Cut
 }
 
-func takeCut(ctx context.Context, c *admin.Client) (k *cut, _ error) {
-	err := insist(ctx, c, backupwire.Call{Verb: backupwire.Take}, func(a *backupwire.Answer) error {
+func takeCut(ctx context.Context, c *admin.Client, maxPause time.Duration) (k *cut, _ error) {
+	err := insist(ctx, c, backupwire.Call{Verb: backupwire.Take, MaxPause: maxPause}, func(a *backupwire.Answer) error {
 		k = &cut{client: c, taken: a.Cut}
 		err := k.gather(ctx)
 		if err != nil {

@@ -17,9 +17,10 @@ const copyAttempts = 8
 
 // CreateOptions say how a backup is made. The zero value adds what is new, as fast as it can.
 type CreateOptions struct {
-	Full           bool  // write all objects again, and trust none that the store has
-	NewCluster     bool  // the store's newest backup may be of another cluster
-	BytesPerSecond int64 // limits what is read from the nodes
+	Full           bool          // write all objects again, and trust none that the store has
+	NewCluster     bool          // the store's newest backup may be of another cluster
+	BytesPerSecond int64         // limits what is read from the nodes
+	MaxPause       time.Duration // how long writers may wait for the cut
 }
 
 // Created is a backup that was just made.
@@ -111,7 +112,7 @@ func (c *creation) buildOn(b *Backup, unreadable error) {
 // copyACut returns a cut whose batches are all in the store.
 func (c *creation) copyACut(ctx context.Context) (*cut, error) {
 	for attempt := 1; ; attempt++ {
-		k, err := takeCut(ctx, c.client)
+		k, err := takeCut(ctx, c.client, c.MaxPause)
 		if err != nil {
 			return nil, fmt.Errorf("take the cut: %w", err)
 		}

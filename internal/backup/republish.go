@@ -10,11 +10,13 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/queue/share"
@@ -35,12 +37,15 @@ type Republished struct {
 	Name       string `json:"name"`
 	Records    int64  `json:"records"`
 	Unreadable int64  `json:"unreadable_records"`
-	// LeftOut has the original's configs that would have removed or refused the old records.
+	// LeftOut has the original's configs that would have removed, refused or held up the old records, or that name other queues.
 	LeftOut map[string]string `json:"configs_left_out"`
 }
 
 // PlanRepublish finds a topic in the backup, or a queue if q has a group. name is the new one's.
 func (b *Backup) PlanRepublish(q queuewire.Queue, name string) (*Republish, error) {
+	if e := catalog.LookUpName(b.image, catalog.Name{Name: q.Topic}); q.Group == q.Topic && e.Works() { // a name of AMQP or SQS
+		q = e.Key()
+	}
 	p := &Republish{from: b, topic: b.image.Topic(q.Topic), queue: b.image.Queue(cluster.QueueKey(q)), name: name}
 	if p.topic == nil || p.topic.Internal {
 		return nil, fmt.Errorf("backup %s has no topic or queue %q; if it was deleted before, choose an older backup with --backup", b.ID, q.Topic)
@@ -114,19 +119,25 @@ func (p *Republish) createTopic(ctx context.Context, c *admin.Client, out *Repub
 		out.LeftOut["cleanup.policy"], *policy = *policy, "delete"
 	}
 	_, failures, err := admin.CreateTopics(ctx, c, admin.NewTopics{Names: []string{p.name}, Partitions: int32(len(p.topic.Partitions)), Replicas: -1, Configs: all})
+	if errors.Is(errors.Join(failures...), kerr.TopicAlreadyExists) {
+		return fmt.Errorf("%q exists already: choose a new name for --as", p.name)
+	}
 	return cmp.Or(err, errors.Join(failures...))
 }
 
 func (p *Republish) createQueue(ctx context.Context, c *admin.Client, out *Republished) error {
 	spec := queuewire.Spec{Queue: queuewire.Queue{Topic: p.name, Group: p.name}, Configs: map[string]string{}}
 	maps.Copy(spec.Configs, p.queue.Configs)
-	for _, name := range []string{setting.TTL, setting.TTLHeaders, setting.OnExpiry, setting.MaxJobs, setting.MaxBytes, setting.Overflow} {
+	for _, name := range []string{
+		setting.TTL, setting.TTLHeaders, setting.OnExpiry, setting.MaxJobs, setting.MaxBytes, setting.Overflow,
+		setting.Paused, setting.DeadLetters, setting.DeadLettersTo,
+	} {
 		if value, ok := spec.Configs[name]; ok && value != "false" {
 			out.LeftOut[name] = value
 		}
 		delete(spec.Configs, name)
 	}
-	for _, name := range []string{setting.Name, setting.Reset, setting.DeadLetters, setting.DeadLettersTo, setting.CopyDeadLetters} {
+	for _, name := range []string{setting.Name, setting.Reset, setting.CopyDeadLetters} {
 		delete(spec.Configs, name) // the new queue has its own
 	}
 	spec.Configs[setting.TTLHeaders] = "false"

@@ -330,7 +330,7 @@ func (n *Node) sayWaits(err error) {
 	n.knownMu.Unlock()
 	what, args := "waiting for the cluster's metadata; a majority of the nodes that vote on it must run", []any{"error", err}
 	if origin.state() == copyAlone {
-		what = "waiting for the other nodes of the restored cluster; restore the copy of each with the same seeds, and start them"
+		what = "waiting for the other nodes of the restored cluster; restore each from the same backup with the same seeds, and start them"
 		args = append(args, "seeds", origin.Seeds)
 	}
 	n.opts.Logger.Warn(what, args...)

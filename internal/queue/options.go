@@ -4,6 +4,7 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -147,10 +148,24 @@ func (s *Service) Rules(k share.Key) share.Config {
 		LimitAtTake: c.LimitAtTake, Paced: c.Paced, StrictDelays: c.RejectInvalidDelays,
 		Expiry: share.Expiry{
 			TTL: units.Millis(c.TTLMillis), Headers: c.TTLHeaders, Drop: c.DropExpired, FromPublished: c.TTLFromPublished,
-			Held: s.node.Image().Hold() == cluster.HoldAll,
+			Held: s.holdsExpiry(k),
 		},
 		Length: lengthOf(&c), BehindAfter: s.behindAfter(k),
 	}
+}
+
+// DelayHost is the virtual host of delay queues. A dot and another virtual host may follow.
+const DelayHost = "fanfold.delayed"
+
+// IsDelayQueue reports whether a queue only keeps messages until they are due.
+func IsDelayQueue(e catalog.Entry) bool {
+	return e.Works() && e.Group == e.Topic && strings.HasPrefix(e.VirtualHost+".", DelayHost+".")
+}
+
+// holdsExpiry reports whether no job may expire until the cluster is resumed. In a delay queue, to expire is to be delivered.
+func (s *Service) holdsExpiry(k share.Key) bool {
+	image := s.node.Image()
+	return image.Hold() == cluster.HoldAll && !IsDelayQueue(catalog.LookUp(image, queuewire.Queue{Topic: s.topicName(k.Topic), Group: k.Group}))
 }
 
 // SetKeepsPlace tells the service for which queues a gateway promises that a job keeps its place, however

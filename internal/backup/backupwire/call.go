@@ -24,6 +24,10 @@ const (
 	MaxReadBytes = 8 << 20
 	// Lease is how long a node keeps a cut without a call about it.
 	Lease = time.Minute
+	// DefaultPause is how long writers wait for a cut at most. It leaves a write time for its sync within a quarter of a second.
+	DefaultPause = 200 * time.Millisecond
+	// LongestPause is the most that a call can ask for.
+	LongestPause = 5 * time.Second
 )
 
 // Verb says what a Call asks for.
@@ -50,7 +54,8 @@ type Call struct {
 	End      int64       `json:"end,omitempty"`
 	MaxBytes int         `json:"max_bytes,omitempty"`
 
-	Time time.Time `json:"time,omitzero"` // for Done
+	Time     time.Time     `json:"time,omitzero"`       // for Done
+	MaxPause time.Duration `json:"max_pause,omitempty"` // for Take; zero means DefaultPause
 }
 
 // PartitionID names a partition.

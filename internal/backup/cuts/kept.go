@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// holdMost leaves a held write time for its sync within a quarter of a second.
-	holdMost = 200 * time.Millisecond
+	// metadataWithin is how long a node waits for the metadata's leader. If it is cut off, the caller soon asks another.
+	metadataWithin = 5 * time.Second
 	// commitWithin is how long the entries before a cut may take to be committed.
 	commitWithin = 5 * time.Second
 	// mostKept limits the cuts of one node.
@@ -35,18 +35,18 @@ type kept struct {
 }
 
 // hold begins to keep a cut. Its first lease is short, because the request may have come after the attempt was given up.
-func (s *Service) hold(id uint64) error {
+func (s *Service) hold(id uint64, most time.Duration) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.mu.kept) >= mostKept || s.mu.kept[id] != nil {
 		return fmt.Errorf("%d backups are running", len(s.mu.kept))
 	}
-	cut, err := s.node.Hold(holdMost)
+	cut, err := s.node.Hold(most)
 	if err != nil {
 		return err
 	}
 	ctx, end := context.WithCancel(s.host.UntilStop())
-	k := &kept{Cut: cut, lease: time.AfterFunc(2*holdMost, end), end: end}
+	k := &kept{Cut: cut, lease: time.AfterFunc(2*most, end), end: end}
 	s.mu.kept[id] = k
 	s.host.Go(func() {
 		<-ctx.Done()

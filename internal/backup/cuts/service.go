@@ -1,6 +1,7 @@
 package cuts
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"strconv"
@@ -55,7 +56,7 @@ func New(h *host.Host, n Node, peers *peercall.Peers, metrics prometheus.Registe
 func (s *Service) Answer(ctx context.Context, c backupwire.Call) (a backupwire.Answer, batches log.Range, err error) {
 	switch c.Verb {
 	case backupwire.Take:
-		a.Cut, err = s.take(ctx)
+		a.Cut, err = s.take(ctx, cmp.Or(c.MaxPause, backupwire.DefaultPause))
 	case backupwire.Parts:
 		a.Parts, err = s.parts(ctx, c.Cut)
 	case backupwire.Read:
@@ -92,7 +93,7 @@ func (s *Service) done(ctx context.Context, at time.Time) error {
 }
 
 func (s *Service) resume(ctx context.Context) (cluster.Hold, error) {
-	image, err := s.host.CurrentImage(ctx)
+	image, err := s.currentImage(ctx)
 	if err != nil || image.Hold() == cluster.NoHold {
 		return cluster.NoHold, err
 	}
@@ -100,6 +101,14 @@ func (s *Service) resume(ctx context.Context) (cluster.Hold, error) {
 }
 
 func (s *Service) define(ctx context.Context, changes []cluster.DefinitionChange) error {
+	ctx, cancel := context.WithTimeout(ctx, metadataWithin)
+	defer cancel()
 	_, err := s.node.Propose(ctx, &cluster.Define{ID: rand.Uint64() | 1, Changes: changes})
 	return err
+}
+
+func (s *Service) currentImage(ctx context.Context) (*cluster.Image, error) {
+	ctx, cancel := context.WithTimeout(ctx, metadataWithin)
+	defer cancel()
+	return s.host.CurrentImage(ctx)
 }

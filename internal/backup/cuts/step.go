@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/fanfold/fanfold/internal/binread"
 	"github.com/fanfold/fanfold/internal/peercall"
@@ -14,12 +15,13 @@ import (
 
 // step is what one node asks the others for while it takes a cut. The answer is a list of partitions.
 //
-//	request   the call (uint8), kind (uint8), the cut's id (uint64), partitions
+//	request   the call (uint8), kind (uint8), the cut's id (uint64), the longest pause in ms (uint16), partitions
 //	partition topic id (16 bytes), number (int32)
 type step struct {
-	kind byte
-	cut  uint64
-	of   []replication.GroupID
+	kind  byte
+	cut   uint64
+	pause time.Duration
+	of    []replication.GroupID
 }
 
 // The kinds of steps.
@@ -30,18 +32,20 @@ const (
 	stepEnd
 )
 
-var errTooSlow = fmt.Errorf("the nodes have not agreed within %v, which is as long as writers may wait; the machines, disks or links are too busy", holdMost)
+var errTooSlow = errors.New("the nodes have not agreed in the time that writers may wait; if they are busy or far apart, raise --max-pause")
 
 func (st step) encode() []byte {
-	return appendGroups(binary.BigEndian.AppendUint64([]byte{byte(peercall.CutStep), st.kind}, st.cut), st.of)
+	b := binary.BigEndian.AppendUint64([]byte{byte(peercall.CutStep), st.kind}, st.cut)
+	return appendGroups(binary.BigEndian.AppendUint16(b, uint16(st.pause.Milliseconds())), st.of)
 }
 
 func decodeStep(request []byte) (st step, err error) {
-	const head = 1 + 1 + 8
+	const head = 1 + 1 + 8 + 2
 	if len(request) < head {
 		return st, peercall.ErrMalformed
 	}
 	st.kind, st.cut = request[1], binary.BigEndian.Uint64(request[2:])
+	st.pause = time.Duration(binary.BigEndian.Uint16(request[10:])) * time.Millisecond
 	st.of, err = decodeGroups(request[head:])
 	return st, err
 }
@@ -93,7 +97,7 @@ func (s *Service) answerPeer(request []byte, reply peercall.Reply) {
 
 func (s *Service) do(st step) ([]replication.GroupID, error) {
 	if st.kind == stepHold {
-		return nil, s.hold(st.cut)
+		return nil, s.hold(st.cut, st.pause)
 	}
 	k, err := s.find(st.cut)
 	if err != nil {

@@ -20,11 +20,14 @@ import (
 )
 
 // take makes one attempt at a cut. After LEADER_NOT_AVAILABLE another one may succeed.
-func (s *Service) take(ctx context.Context) (backupwire.Cut, error) {
+func (s *Service) take(ctx context.Context, pause time.Duration) (backupwire.Cut, error) {
 	if err := s.checkLevel(); err != nil {
 		return backupwire.Cut{}, err
 	}
-	image, err := s.host.CurrentImage(ctx) // no writer waits while the metadata has no leader
+	if pause < time.Millisecond || pause > backupwire.LongestPause {
+		return backupwire.Cut{}, protocol.Errorf(kerr.InvalidRequest, "--max-pause is %v, and must be from 1ms to %v", pause, backupwire.LongestPause)
+	}
+	image, err := s.currentImage(ctx) // no writer waits while the metadata has no leader
 	if err != nil {
 		return backupwire.Cut{}, err
 	}
@@ -34,10 +37,10 @@ func (s *Service) take(ctx context.Context) (backupwire.Cut, error) {
 			alive = append(alive, n.ID)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, holdMost)
+	ctx, cancel := context.WithTimeout(ctx, pause)
 	defer cancel()
 	cut := backupwire.Cut{ID: rand.Uint64(), Time: time.Now()}
-	if err := s.agree(ctx, &cut, alive); err != nil {
+	if err := s.agree(ctx, &cut, alive, pause); err != nil {
 		_, _ = s.askAll(ctx, alive, step{kind: stepEnd, cut: cut.ID}) // it is sent even if ctx has ended; a lease does the rest
 		return backupwire.Cut{}, protocol.Errorf(kerr.LeaderNotAvailable, "%v", err)
 	}
@@ -46,8 +49,8 @@ func (s *Service) take(ctx context.Context) (backupwire.Cut, error) {
 
 // agree goes through the steps. A node that refuses to hold, for example because it is starting, is left out. That
 // is safe if the others lead all partitions.
-func (s *Service) agree(ctx context.Context, cut *backupwire.Cut, alive []int32) error {
-	holding, refusal := s.askAll(ctx, alive, step{kind: stepHold, cut: cut.ID})
+func (s *Service) agree(ctx context.Context, cut *backupwire.Cut, alive []int32, pause time.Duration) error {
+	holding, refusal := s.askAll(ctx, alive, step{kind: stepHold, cut: cut.ID, pause: pause})
 	if ctx.Err() != nil {
 		return cmp.Or(refusal, errTooSlow)
 	}

@@ -205,6 +205,22 @@ func TestPartitionWithoutLeaderFailsTheBackup(t *testing.T) {
 	})
 }
 
+func TestDistantNodesNeedALongerPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := start(t, 3, nil)
+		r.createTopic("orders", 3)
+		for i := range 9 {
+			r.Net.Slow(r.Net.Host(1+i/3), r.Net.Host(1+i%3), 50*time.Millisecond)
+		}
+		_, err := r.create(newStore(), backup.CreateOptions{})
+		wantError(t, err, "raise --max-pause")
+		_, err = r.create(newStore(), backup.CreateOptions{MaxPause: time.Minute})
+		wantError(t, err, "from 1ms to 5s")
+		_, err = r.create(newStore(), backup.CreateOptions{MaxPause: time.Second})
+		must(t, err)
+	})
+}
+
 func TestLaterBackupsAddOnlyWhatIsNew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, store := start(t, 3, nil), newStore()

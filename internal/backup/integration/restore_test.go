@@ -13,6 +13,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/backup"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/testing/httpwire"
 	"github.com/fanfold/fanfold/internal/wait"
 )
@@ -143,6 +144,23 @@ func TestOldBackupKeepsAllUntilResumed(t *testing.T) {
 		must(t, err)
 		r.await("all has expired", func() bool { return state() == "0 0 1" })
 		r.wantJobs("again", "old:1 ")
+	})
+}
+
+func TestPausedQueueComesBackByItsOwnName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := start(t, 1, nil)
+		topic := catalog.Name{Name: "my jobs:1"}.Queue().Topic
+		r.call(http.MethodPut, "queues/"+topic, `{"partitions":1}`)
+		r.call(http.MethodPost, "queues/"+topic+"/pause", "")
+		r.call(http.MethodPost, "topics/"+topic+"/messages", "old")
+		b, q := r.backUp(newStore()), admin.Queue{Topic: "my jobs:1", Group: "my jobs:1"}
+		r.republish(b, q, "again")
+		r.wantJobs("again", "old:1 ")
+		plan, err := b.PlanRepublish(q, "again")
+		must(t, err)
+		_, err = plan.Run(t.Context(), r.client, &backup.Progress{})
+		wantError(t, err, "choose a new name")
 	})
 }
 

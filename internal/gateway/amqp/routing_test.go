@@ -7,6 +7,7 @@ import (
 
 	rabbit "github.com/rabbitmq/amqp091-go"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -67,6 +68,17 @@ func TestADelayedMessageIsRoutedWhenItIsDue(t *testing.T) {
 		if s.Node(1).Local().Image().Topic(delayTopic) != nil {
 			s.t.Error("the delay queue stays")
 		}
+	})
+}
+
+func TestARestoredClusterDeliversDelayedMessages(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		c := s.at(1)
+		c.ok(errOf(s.Node(1).Queues().Define(s.t.Context(), queueapi.Itself("test"), nil, cluster.HoldAll.Change()...)))
+		c.declareLater(true)
+		c.ok(c.publish("later", "k", delayed("A", time.Second)))
+		s.pass(5 * time.Second)
+		c.get("A")
 	})
 }
 

@@ -2,10 +2,10 @@ package queueapi
 
 import (
 	"context"
-	"strings"
 
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/deadletter"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 )
@@ -28,14 +28,11 @@ func (s *Service) SetRouter(r Router, routedTo func(Caller, Queue) []string) {
 	s.routedTo.Store(&routedTo)
 }
 
-// DelayHost is the virtual host of the queues that keep messages until they are due, and then pass them to the
-// Router. A dot and another virtual host may follow.
-const DelayHost = "fanfold.delayed"
+// DelayHost is the virtual host of the queues that keep messages until they are due, and then pass them to the Router.
+const DelayHost = queue.DelayHost
 
 // IsDelayQueue reports whether a queue works, and is one of these.
-func IsDelayQueue(e Entry) bool {
-	return e.Works() && e.Group == e.Topic && strings.HasPrefix(e.VirtualHost+".", DelayHost+".")
-}
+func IsDelayQueue(e Entry) bool { return queue.IsDelayQueue(e) }
 
 // SetKeepsPlace names the queues in which a job keeps its place, however often it fails. keeps must not block.
 func (s *Service) SetKeepsPlace(keeps func(Queue) bool) { s.queues.SetKeepsPlace(keeps) }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"time"
 
@@ -30,6 +31,7 @@ type Republish struct {
 	topic *cluster.Topic
 	queue *cluster.Queue // nil: all records of the topic
 	name  string
+	codec *sameCodec
 }
 
 // Republished says what the new topic or queue has got.
@@ -46,7 +48,7 @@ func (b *Backup) PlanRepublish(q queuewire.Queue, name string) (*Republish, erro
 	if e := catalog.LookUpName(b.image, catalog.Name{Name: q.Topic}); q.Group == q.Topic && e.Works() { // a name of AMQP or SQS
 		q = e.Key()
 	}
-	p := &Republish{from: b, topic: b.image.Topic(q.Topic), queue: b.image.Queue(cluster.QueueKey(q)), name: name}
+	p := &Republish{from: b, topic: b.image.Topic(q.Topic), queue: b.image.Queue(cluster.QueueKey(q)), name: name, codec: newSameCodec()}
 	if p.topic == nil || p.topic.Internal {
 		return nil, fmt.Errorf("backup %s has no topic or queue %q; if it was deleted before, choose an older backup with --backup", b.ID, q.Topic)
 	}
@@ -66,7 +68,7 @@ func (p *Republish) batchBytes() int32 {
 func (p *Republish) ClientOptions() []kgo.Opt {
 	return []kgo.Opt{
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchMaxBytes(p.batchBytes()), kgo.BrokerMaxWriteBytes(1 << 30),
-		kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.WithCompressor(p.codec),
 	}
 }
 
@@ -107,16 +109,13 @@ func (p *Republish) createTopic(ctx context.Context, c *admin.Client, out *Repub
 	}
 	delete(all, setting.TakesDeadLetters)
 	for name, value := range map[string]string{
-		"retention.ms": "-1", "retention.bytes": "-1", "max.message.bytes": strconv.Itoa(int(p.batchBytes())),
+		"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1", "max.message.bytes": strconv.Itoa(int(p.batchBytes())),
 		"message.timestamp.type": "CreateTime", "message.timestamp.before.max.ms": "9223372036854775807",
 	} {
 		if old := all[name]; old != nil && *old != value {
 			out.LeftOut[name] = *old
 		}
 		all[name] = &value
-	}
-	if policy := all["cleanup.policy"]; policy != nil && *policy != "delete" && p.queue != nil { // no queue protects the jobs yet
-		out.LeftOut["cleanup.policy"], *policy = *policy, "delete"
 	}
 	_, failures, err := admin.CreateTopics(ctx, c, admin.NewTopics{Names: []string{p.name}, Partitions: int32(len(p.topic.Partitions)), Replicas: -1, Configs: all})
 	if errors.Is(errors.Join(failures...), kerr.TopicAlreadyExists) {
@@ -157,9 +156,10 @@ func (p *Republish) publish(ctx context.Context, c *admin.Client, r *reader, fro
 		pending, size = nil, 0
 		return err
 	}
-	err := r.records(ctx, from, state.Start, progress, func(h *record.Header, rec *record.Record) error {
+	ahead := slices.ContainsFunc(state.Batches, share.Batch.MovedAhead) // those jobs go first, in a pass of their own
+	add := func(h *record.Header, rec *record.Record) error {
 		job, finished := r.jobAt(state, h.RecordOffset(rec))
-		if finished {
+		if finished || job.MovedAhead() != ahead {
 			return nil
 		}
 		next, n := p.copyOf(h, rec, job)
@@ -169,9 +169,19 @@ func (p *Republish) publish(ctx context.Context, c *admin.Client, r *reader, fro
 				return err
 			}
 		}
+		if pending == nil || h.Codec() != 0 {
+			p.codec.use(h.Codec())
+		}
 		pending, size = append(pending, next), size+n
 		return nil
-	}, func(h *record.Header, err error) {
+	}
+	if ahead {
+		if err := r.records(ctx, from, state.Start, &Progress{}, add, func(*record.Header, error) {}); err != nil {
+			return err
+		}
+		ahead = false
+	}
+	err := r.records(ctx, from, state.Start, progress, add, func(h *record.Header, err error) {
 		out.Unreadable += int64(h.Records)
 		progress.note("%s: the batch at offset %d cannot be decoded, and is left out: %v", r.nameOf(from), h.BaseOffset, err)
 	})

@@ -152,7 +152,8 @@ func TestPausedQueueComesBackByItsOwnName(t *testing.T) {
 		r := start(t, 1, nil)
 		topic := catalog.Name{Name: "my jobs:1"}.Queue().Topic
 		r.call(http.MethodPut, "queues/"+topic, `{"partitions":1}`)
-		r.call(http.MethodPost, "queues/"+topic+"/pause", "")
+		_, err := admin.PauseQueue(t.Context(), r.client, admin.Queue{Topic: topic, Group: topic}, true)
+		must(t, err)
 		r.call(http.MethodPost, "topics/"+topic+"/messages", "old")
 		b, q := r.backUp(newStore()), admin.Queue{Topic: "my jobs:1", Group: "my jobs:1"}
 		r.republish(b, q, "again")
@@ -161,6 +162,23 @@ func TestPausedQueueComesBackByItsOwnName(t *testing.T) {
 		must(t, err)
 		_, err = plan.Run(t.Context(), r.client, &backup.Progress{})
 		wantError(t, err, "choose a new name")
+	})
+}
+
+func TestTopicComesBackCompressedAndNotCompacted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := start(t, 1, nil)
+		r.createTopic("orders", 1)
+		gzip, err := kgo.DefaultCompressor(kgo.GzipCompression())
+		must(t, err)
+		writer := r.connect(kgo.WithCompressor(gzip), kgo.DisableIdempotentWrite())
+		must(t, writer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: make([]byte, 4096)}).FirstErr())
+		_, err = r.client.Admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")}}, "orders")
+		must(t, err)
+		r.republish(r.backUp(newStore()), admin.Queue{Topic: "orders"}, "again")
+		if got := r.read("again"); len(got) != 1 || got[0].Attrs.CompressionType() != uint8(kgo.CodecGzip) {
+			t.Errorf("the new topic has %+v", got)
+		}
 	})
 }
 

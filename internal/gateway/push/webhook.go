@@ -74,9 +74,11 @@ func typeOf(body []byte) string {
 // idOf is the same for each attempt. Without an id of the job it has the timestamp, because offsets are used again after a restore.
 func idOf(q queueapi.Queue, j *queueapi.Job) string {
 	job := fmt.Appendf(nil, "%d %d %d", j.Partition, j.Offset, j.Timestamp)
-	for _, h := range j.Headers {
-		if string(h.Key) == queuewire.HeaderID && len(h.Value) > 0 {
-			job = fmt.Appendf(job[:0], "%q %q", j.Key, h.Value)
+	for _, name := range []string{queuewire.HeaderEventID, queuewire.HeaderID} { // the last one counts
+		for _, h := range j.Headers {
+			if string(h.Key) == name && len(h.Value) > 0 {
+				job = fmt.Appendf(job[:0], "%q %q", j.Key, h.Value)
+			}
 		}
 	}
 	sum := sha256.Sum256(fmt.Appendf(job, " %s %s", q.Topic, q.Group))

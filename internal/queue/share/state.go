@@ -79,6 +79,9 @@ type Batch struct {
 	blocked bool // as in run; it is never stored
 }
 
+// MovedAhead reports whether the records are copies that a redrive has put before the others of their keys.
+func (b Batch) MovedAhead() bool { return b.Cause.is(movedAhead) }
+
 // Transaction names a transaction of a producer.
 type Transaction struct {
 	ID       string // the transactional id; empty: no transaction

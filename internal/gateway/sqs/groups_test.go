@@ -5,6 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
@@ -31,6 +34,23 @@ func TestAMessageHidesOnlyThoseBehindIt(t *testing.T) {
 		f.receive("")
 		f.delete(batch.handle(2)).has()
 		f.receive("", "a4", "a5")
+	})
+}
+
+func TestARetryComesAfterAFailoverWithoutTheConfigsOfSQS(t *testing.T) {
+	t.Parallel()
+	simulate(t, 3, func(c *client) {
+		f := c.create("f.fifo", "VisibilityTimeout", "900")
+		spec := queuewire.Spec{Queue: queuewire.Queue{Topic: "f.fifo", Group: "f.fifo"}, Configs: map[string]string{setting.LimitAt: "failure"}}
+		if _, err := c.queues.Create(c.t.Context(), queueapi.Itself("test"), spec); err != nil {
+			c.t.Fatal(err)
+		}
+		f.send("a1", "a2")
+		f.hide(f.receive("", "a1", "a2").handle(0), 0).has()
+		leader := c.cluster.Node(1).Local().Leader(c.queues.Definitions().Topic("f.fifo").ID, 0).Node
+		c.cluster.Node(leader).Kill(crashfs.DropAll, false)
+		c.pass(15 * time.Second)
+		f.at(leader%3+1).receive("", "a1")
 	})
 }
 

@@ -159,7 +159,7 @@ func (p *Partition) Acquire(now time.Time, member string, read Reading, l Limits
 		a.room = min(a.room, l.Most)
 	}
 	if l.SameKey {
-		p.beginBatches()
+		p.BeginBatches()
 	}
 	if p.cfg.ReadsRecords() {
 		p.see(read)

@@ -1,7 +1,9 @@
 package share
 
 import (
+	"maps"
 	"math"
+	"slices"
 
 	"github.com/fanfold/fanfold/internal/queue/spill"
 )
@@ -17,12 +19,22 @@ import (
 // inBatches reports whether the group follows these rules.
 func (p *Partition) inBatches() bool { return p.order != nil && p.order.batches }
 
-// beginBatches is called for each fetch with Limits.SameKey.
-func (p *Partition) beginBatches() {
-	if p.order != nil && !p.order.batches {
-		p.order.batches = true
-		p.restartTurns()
+// BeginBatches is called for each fetch with Limits.SameKey, before Next. Until the first one, a new leader
+// may have blocked a retry behind the rest of its batch.
+func (p *Partition) BeginBatches() {
+	o := p.order
+	if o == nil || o.batches {
+		return
 	}
+	o.batches = true
+	for _, offset := range slices.Sorted(maps.Keys(o.ahead)) {
+		at, _ := o.keys.From(spill.Pair{A: offset, B: math.MinInt64}) // each record in ahead has a key
+		if next, ok := p.unblocked(at.B); ok && !o.ahead[next] {
+			p.setBlocked(next, false)
+			p.pageOutIfMany()
+		}
+	}
+	p.restartTurns()
 }
 
 // unblocked returns the record of a key that may be delivered: the first in its line, or a retry that

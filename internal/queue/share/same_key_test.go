@@ -46,7 +46,7 @@ func nextBatch(records []modelRecord, most int) (batch []int64) {
 func TestBatchesOfAKeyAtRandom(t *testing.T) {
 	const size = 6
 	longtest.Check(t, func(rt *rapid.T) {
-		l := newLeader(t, Config{Ordered: true, LimitAtTake: true, Fair: rapid.Bool().Draw(rt, "fair")}, size)
+		l := newLeader(t, Config{Ordered: true, LimitAtTake: rapid.Bool().Draw(rt, "ofSQS"), Fair: rapid.Bool().Draw(rt, "fair")}, size)
 		l.cfg.DeliveryLimit = 0
 		l.SetConfig(l.cfg)
 		l.keyed(func(int64) uint64 { return 1 })

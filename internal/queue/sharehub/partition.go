@@ -187,6 +187,9 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 	defer scanPool.Put(k)
 	// The batches that are read may have nothing to deliver, for example if all their records are
 	// delayed. Then read on, but only up to scanBytes, because mu is held.
+	if limits.SameKey {
+		p.mu.share.BeginBatches()
+	}
 	cost := 0
 	for from := int64(-1); ; {
 		limits := limits

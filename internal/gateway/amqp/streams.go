@@ -167,5 +167,9 @@ func (ch *channel) queueToConsume(name route.Name, arguments Table) (*Queue, err
 			return streamOn(t, &Queue{VirtualHost: name.VirtualHost, Name: name.Name, Rules: route.PlainStream}), nil
 		}
 	}
-	return g.existingQueue(c.ctx, c.caller, c, queueapi.OpTake, name)
+	q, err := g.existingQueue(c.ctx, c.caller, c, queueapi.OpTake, name)
+	if byOffset && err != nil && asError(err).Code == AccessRefused { // a right on a group would not help
+		err = cmp.Or(g.queues.Allow(c.caller, g.needOf(queueapi.OpRead, name)), err)
+	}
+	return q, err
 }

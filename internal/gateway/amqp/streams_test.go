@@ -200,3 +200,27 @@ func TestAStreamAndAQueueShareATopic(t *testing.T) {
 	c.reads(c.readFrom("first"), "A0")
 	c.get("A")
 }
+
+func TestAPageOfAStreamIsLimitedAfterDecompression(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		ctx, c, itself := s.t.Context(), s.at(1), queueapi.Itself("test")
+		c.ok(c.declareStream("q", nil))
+		kafka, err := s.Node(1).Admin().Connect(ctx, itself, kgo.TransactionalID("t"), kgo.DefaultProduceTopic("q"),
+			kgo.ProducerBatchCompression(kgo.GzipCompression()))
+		c.ok(err)
+		defer kafka.Close()
+		for _, body := range []string{"aborted", "A", "B", "aborted", "C"} {
+			r := kgo.StringRecord(body)
+			r.Headers = []kgo.RecordHeader{{Key: "padding", Value: make([]byte, 100_000)}}
+			c.ok(kafka.BeginTransaction())
+			c.ok(kafka.ProduceSync(ctx, r).FirstErr())
+			c.ok(kafka.EndTransaction(ctx, kgo.TransactionEndTry(body != "aborted")))
+		}
+		c.reads(c.readFrom("first"), "A2 B4 C8")
+		page, err := s.Node(1).Queues().ReadStream(ctx, itself, s.Node(1).Local().Image().Topic("q"), 2, 0)
+		c.ok(err)
+		if len(page.Records) != 2 {
+			s.t.Errorf("a page has %d records of 100 kB", len(page.Records))
+		}
+	})
+}

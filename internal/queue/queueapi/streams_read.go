@@ -3,6 +3,7 @@ package queueapi
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"io"
 	"time"
 
@@ -19,7 +20,7 @@ import (
 // A stream is read with Kafka's Fetch in the caller's name, which brings rights, quotas, transactions and long polls.
 
 const (
-	// streamFetchBytes is how much one read takes, unless a single batch is larger.
+	// streamFetchBytes is how much one read takes, and how much it decompresses. A single batch may exceed both.
 	streamFetchBytes = 128 << 10
 	// fetchVersion is the first that names the topic by its id.
 	fetchVersion = 13
@@ -102,7 +103,7 @@ func (s *Service) fetchPage(ctx context.Context, c Caller, t *cluster.Topic, off
 		return none, classify(err, Unavailable)
 	}
 	opts := kgo.ProcessFetchPartitionOpts{Offset: offset, IsolationLevel: kgo.ReadCommitted()}
-	fetched, next := kgo.ProcessFetchPartition(opts, answer, decompressor, nil)
+	fetched, next := kgo.ProcessFetchPartition(opts, answer, &pageDecompressor{}, nil)
 	if fetched.Err != nil && next <= offset {
 		return none, errorf(Invalid, "the batch at offset %d of topic %q cannot be read, so go on behind it: %v", offset, t.Name, fetched.Err)
 	}
@@ -111,6 +112,20 @@ func (s *Service) fetchPage(ctx context.Context, c Caller, t *cluster.Topic, off
 }
 
 var decompressor = kgo.DefaultDecompressor()
+
+var errPageFull = errors.New("the page is full")
+
+// pageDecompressor ends a page when it is full. Events often compress fifty to one, and each consumer has a page.
+type pageDecompressor struct{ bytes int }
+
+func (d *pageDecompressor) Decompress(records []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+	if d.bytes >= streamFetchBytes {
+		return nil, errPageFull
+	}
+	plain, err := decompressor.Decompress(records, codec)
+	d.bytes += len(plain)
+	return plain, err
+}
 
 // fetchAtLeader gives up when another node leads, because a silent one would never say so.
 func (s *Service) fetchAtLeader(ctx context.Context, c Caller, req *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {

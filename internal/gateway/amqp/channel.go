@@ -119,6 +119,9 @@ func (ch *channel) handle(f frame.Frame, a *frame.Args) error {
 	if !declares && c.method != frame.BasicConsume && c.method != frame.BasicGet {
 		return m.handle(ch, a)
 	}
+	if c.method != frame.BasicGet && ch.pauseRaise() {
+		defer ch.resumeRaise()
+	}
 	return c.g.despiteStalls(func() error {
 		if declares {
 			if err := c.g.queues.Recent(c.ctx); err != nil { // what seems to exist may just have been deleted

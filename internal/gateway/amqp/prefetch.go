@@ -90,6 +90,23 @@ func (ch *channel) raisePrefetch() {
 	}
 }
 
+// pauseRaise stops the timer while the channel declares, binds or consumes: in a cluster, setting up the next
+// consumer's queue can take longer than raiseAfter. If it returns true, call resumeRaise afterwards.
+func (ch *channel) pauseRaise() bool {
+	ch.c.mu.Lock()
+	defer ch.c.mu.Unlock()
+	change := &ch.shared.change
+	return change.raise != nil && time.Since(change.at) < consumeFollowsWithin && change.raise.Stop()
+}
+
+func (ch *channel) resumeRaise() {
+	ch.c.mu.Lock()
+	defer ch.c.mu.Unlock()
+	if timer := ch.shared.change.raise; timer != nil {
+		timer.Reset(raiseAfter)
+	}
+}
+
 // raiseBeforeCounting makes the count of a queue that the channel consumes show the effect of basic.qos.
 func (ch *channel) raiseBeforeCounting(queue string) {
 	if slices.ContainsFunc(ch.consumers(), func(k *consumer) bool { return k.queue.Name == queue }) {

@@ -36,3 +36,26 @@ func TestAPrefetchIsForTheConsumerThatFollowsIt(t *testing.T) {
 		readyAfter(100*time.Millisecond, 3)
 	})
 }
+
+func TestAPrefetchWaitsWhileTheNextQueueIsDeclared(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		c, observer := s.at(1), s.at(2)
+		declareOften := func(times int) {
+			for range times {
+				c.declare("other", nil)
+				s.pass(300 * time.Millisecond)
+			}
+		}
+		c.fill("A B C D E")
+		c.ok(c.Qos(1, 0, false))
+		c.consume("first")
+		c.ok(c.Qos(100, 0, false))
+		declareOften(5)
+		c.ok(errOf(c.Consume("other", "", false, false, false, false, nil)))
+		observer.ready(4)
+
+		c.ok(c.Qos(3, 0, false))
+		declareOften(40) // no consumer follows
+		observer.ready(2)
+	})
+}

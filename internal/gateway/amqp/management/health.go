@@ -95,7 +95,7 @@ func (r *request) mayStop() error {
 		}
 	}
 	if critical > 0 && r.service.NumNodes() > 1 {
-		return fmt.Errorf("%d partitions would have no majority without this node; see: fanfold status", critical)
+		return fmt.Errorf("%d partitions would have no majority without this node; see: fanfold cluster status", critical)
 	}
 	return nil
 }

@@ -82,9 +82,8 @@ func (r router) Route(_ *cluster.Image, name string, from queueapi.Queue, rec *r
 	var m message.Message
 	m.FromRecord(d.Queue, rec.Key, rec.Value, own)
 	p, to := g.deadLetter(virtualHost, &m, d)
-	routes = g.routesTo(p, to, rec)
-	rec.Headers = append(rec.Headers, kept...)
-	return routes, nil
+	p.trail = kept
+	return g.routesTo(p, to, rec), nil
 }
 
 // routesTo returns the router's answer for a message, and gives its record the headers for those queues.
@@ -100,7 +99,7 @@ func (g *Gateway) routesTo(p *post, to []*Queue, rec *record.Record) (routes que
 	}
 	_, headers := p.message.Record()
 	ttl, _ := p.message.TTL() // it was checked when it was published
-	rec.Headers = queueHeaders(headers, priority, cmp.Or(ttl, instantTTL), p.delay)
+	rec.Headers = append(queueHeaders(headers, priority, cmp.Or(ttl, instantTTL), p.delay), p.trail...)
 	if len(others) > 0 {
 		routes.Pass = g.handover(p, others)
 	}

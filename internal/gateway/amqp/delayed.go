@@ -29,6 +29,9 @@ func (g *Gateway) hasRoutingLevel() bool { return g.queues.NeedsLevel(routingLev
 // headerMoreKey has one key of CC or BCC in a delay queue. The message itself has lost its BCC.
 const headerMoreKey = "amqp.more-key"
 
+// trailPrefix is before the names of a dead letter's __dlq headers in a delay queue, which would replace them with its own.
+const trailPrefix = "amqp.trail."
+
 // delayCaller is the caller for delay queues.
 var delayCaller = queueapi.Itself(listenerName)
 
@@ -93,6 +96,9 @@ func (p *post) delayHeaders() []queueapi.Header {
 	for _, key := range p.moreKeys {
 		headers = append(headers, queueapi.Header{Key: []byte(headerMoreKey), Value: []byte(key)})
 	}
+	for _, h := range p.trail {
+		headers = append(headers, queueapi.Header{Key: append([]byte(trailPrefix), h.Key...), Value: h.Value})
+	}
 	return queueHeaders(headers, 0, 0, delayOf(p.message.Delay()))
 }
 
@@ -139,16 +145,19 @@ func (g *Gateway) routeDue(v *view, exchange route.Name, rec *record.Record) que
 		return queueapi.Routes{}
 	}
 	var keys []string
+	var trail []queueapi.Header
 	for _, h := range rec.Headers {
 		if string(h.Key) == headerMoreKey {
 			keys = append(keys, string(h.Value))
+		} else if name, ok := bytes.CutPrefix(h.Key, []byte(trailPrefix)); ok {
+			trail = append(trail, queueapi.Header{Key: name, Value: h.Value})
 		}
 	}
 	m := &message.Message{}
 	m.FromRecord("", rec.Key, rec.Value, rec.Headers)
 	names := v.Route(x, append(keys, m.Key), &m.Properties).Queues
 	m.TakeDelay()
-	routes := g.routesTo(&post{message: m, pass: g.queues.RoutedByBroker()}, g.targets(v, x.VirtualHost, names), rec)
+	routes := g.routesTo(&post{message: m, trail: trail, pass: g.queues.RoutedByBroker()}, g.targets(v, x.VirtualHost, names), rec)
 	routes.ByKey = true
 	return routes
 }

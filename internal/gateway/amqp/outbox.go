@@ -36,6 +36,7 @@ type post struct {
 	headers   []queueapi.Header // of its record
 	delay     time.Duration     // in its queues
 	moreKeys  []string          // of CC and BCC, for delay queues
+	trail     []queueapi.Header // the __dlq headers of a dead letter
 	pass      queueapi.Pass
 	channel   *channel   // nil: it is a dead letter
 	results   chan error // of a dead letter whose queue waits: gets the result of each parcel

@@ -123,6 +123,30 @@ func TestADeadLetterWaitsInADelayedExchangeForAnExclusiveQueue(t *testing.T) {
 	})
 }
 
+// A redrive finds the dead letters of a queue by these headers.
+func TestADelayedDeadLetterKeepsItsOrigin(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		c := s.at(1)
+		c.declareLater(false)
+		c.declare("source", rabbit.Table{"x-message-ttl": 1, "x-dead-letter-exchange": "later", "x-dead-letter-routing-key": "k"})
+		c.ok(c.publish("", "source", delayed("A", time.Second)))
+		s.pass(5 * time.Second)
+		c.ready(1)
+		take := queueapi.Take{Max: 1, Wait: time.Second, Visibility: time.Minute}
+		jobs, err := s.Node(1).Queues().Take(s.t.Context(), queueapi.Itself("test"), queueapi.Name{Name: "q"}.Queue(), take)
+		c.ok(err)
+		var origins []string
+		for _, h := range jobs[0].Headers {
+			if string(h.Key) == queuewire.DeadTopic {
+				origins = append(origins, string(h.Value))
+			}
+		}
+		if fmt.Sprint(origins) != "[source]" {
+			s.t.Errorf("its origins are %q", origins)
+		}
+	})
+}
+
 func TestADelayedMessageGoesToThePartitionOfItsKey(t *testing.T) {
 	simulate(t, 0, func(s simulation) {
 		c, queues, itself, q := s.at(1), s.Node(1).Queues(), queueapi.Itself("test"), queueapi.Name{Name: "q"}.Queue()

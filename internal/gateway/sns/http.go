@@ -13,6 +13,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 const (
@@ -25,6 +26,9 @@ const (
 	idHeader   = "aws.sns.message.id"
 	rawHeader  = "aws.sns.raw"
 )
+
+// notKeptBackoff is for a message that neither the endpoint nor the dead-letter queue takes. Each attempt posts it again.
+var notKeptBackoff = wait.Backoff{First: 10 * time.Second, Max: time.Hour}
 
 // post is a job in the queue of a subscription of HTTP.
 type post struct {
@@ -154,7 +158,7 @@ func (g *Gateway) postOne(ctx context.Context, name, id string, j *queueapi.Job)
 	}
 	if notKept != nil {
 		g.troubles.Warn("a dead-letter queue does not take a message of SNS for now", "subscription", s.arn(t), "cause", notKept)
-		return later
+		return queueapi.Outcome{Verdict: queueapi.Release, Time: notKeptBackoff.Pause(int(j.Deliveries) - policy.Retry.Retries - 1)}
 	}
 	return done
 }

@@ -39,9 +39,13 @@ func TestStoredDataOpens(t *testing.T) {
 	for _, archive := range archives {
 		name := strings.TrimSuffix(filepath.Base(archive), ".tar.gz")
 		t.Run(name, func(t *testing.T) {
-			if strings.HasPrefix(name, "cluster-") {
+			switch {
+			case strings.HasPrefix(name, "cluster-"):
 				openStoredCluster(t, archive)
-			} else {
+			case name == "level-9":
+				t.Run("directory", func(t *testing.T) { openStoredLevel9(t, archive, false) })
+				t.Run("backup", func(t *testing.T) { openStoredLevel9(t, archive, true) })
+			default:
 				openStoredNode(t, archive)
 			}
 		})

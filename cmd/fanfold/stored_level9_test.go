@@ -32,7 +32,7 @@ func openStoredLevel9(t *testing.T, archive string, fromBackup bool) {
 
 	ask := func(args ...string) string { return succeed(t, "", append(args, "--brokers", s.address)...) }
 	checkStoredRoutes(t, address)
-	want(t, ask("queue", "describe", "shortlist"), "fanfold.max.jobs") // from the policy
+	want(t, ask("queue", "describe", "shortlist"), "fanfold.length.max.jobs") // from the policy
 	want(t, ask("queue", "describe", "hooks"), "http://127.0.0.1:19599/hooks", "2000")
 	ask("cluster", "resume")
 	then, err := os.ReadFile(filepath.Join(s.root, "schedule.json"))

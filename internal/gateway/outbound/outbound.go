@@ -26,6 +26,9 @@ var ErrNotAllowed = errors.New("not allowed")
 // ErrNotSent is in the error for a request of which the endpoint has got nothing.
 var ErrNotSent = errors.New("no connection")
 
+// ErrTimeout is in the error for a request that was sent, and not answered in time.
+var ErrTimeout = errors.New("no answer")
+
 var errNoURL = errors.New("this is no URL of HTTP or HTTPS")
 
 // Hosts is a list of allowed hosts. The zero value allows nothing.

@@ -77,7 +77,7 @@ func (c *Client) Post(ctx context.Context, endpoint string, header http.Header, 
 	case err != nil && !connected.Load():
 		return Answer{}, fmt.Errorf("%w: %w", ErrNotSent, err)
 	case errors.Is(err, context.DeadlineExceeded):
-		return Answer{}, fmt.Errorf("no answer within %v", timeout)
+		return Answer{}, fmt.Errorf("%w within %v", ErrTimeout, timeout)
 	case err != nil:
 		return Answer{}, fmt.Errorf("no answer: %.200s", err.Error())
 	}

@@ -15,7 +15,11 @@ const (
 	NoOutage Outage = iota
 	// MaybeOutage counts as a delivery only if the job has failed in this way before, and another has succeeded since.
 	MaybeOutage
-	// CertainOutage never counts: the endpoint has not seen the job, or asks for fewer requests.
+	// TimedOut is like MaybeOutage. It also counts if the job fails alone again and again, because the handler may do its work each time.
+	TimedOut
+	// Throttled never counts. Other jobs are tried, because the endpoint's limit may be that of one customer.
+	Throttled
+	// CertainOutage never counts, and has nothing to do with the job.
 	CertainOutage
 )
 
@@ -25,6 +29,8 @@ const (
 	mostParked = 100
 	// mostSuspects limits the jobs whose last failure is remembered.
 	mostSuspects = 10_000
+	// aloneAfter is how many failures of one job in a row show that the queue gives no other.
+	aloneAfter = 3
 )
 
 // probeBackoff are the pauses between the probes of an endpoint that is down.
@@ -49,6 +55,8 @@ type flow struct {
 
 	successes int64
 	suspects  map[place]int64 // the successes at the job's last failure
+	last      place           // the job that has failed last
+	repeats   int             // its failures in a row that may be its own
 
 	parked   int
 	unparked chan struct{} // closed when the parked jobs go back
@@ -83,6 +91,7 @@ func (f *flow) end(job place, r Result, most int) (counts bool, park <-chan stru
 	defer f.mu.Unlock()
 	defer f.wake()
 	f.open--
+	f.noteRepeat(job, r.Outage)
 	before, suspect := f.suspects[job]
 	delete(f.suspects, job)
 	if until := time.Now().Add(r.RetryAfter); r.Outage != NoOutage && until.After(f.until) {
@@ -92,7 +101,7 @@ func (f *flow) end(job place, r Result, most int) (counts bool, park <-chan stru
 		f.answered(r.succeeded(), most)
 		return true, nil
 	}
-	if r.Outage == MaybeOutage {
+	if r.Outage == MaybeOutage || r.Outage == TimedOut {
 		if len(f.suspects) >= mostSuspects {
 			clear(f.suspects)
 		}
@@ -100,6 +109,10 @@ func (f *flow) end(job place, r Result, most int) (counts bool, park <-chan stru
 		if suspect && f.successes > before {
 			return true, nil
 		}
+	}
+	if r.Outage == TimedOut && f.repeats >= aloneAfter {
+		f.answered(false, most)
+		return true, nil
 	}
 	f.slowDown(most)
 	park = f.unparked
@@ -109,6 +122,24 @@ func (f *flow) end(job place, r Result, most int) (counts bool, park <-chan stru
 		f.parked++
 	}
 	return false, park
+}
+
+func (f *flow) noteRepeat(job place, o Outage) {
+	switch {
+	case o == NoOutage || o == CertainOutage:
+		f.repeats = 0
+	case job == f.last:
+		f.repeats++
+	default:
+		f.last, f.repeats = job, 1
+	}
+}
+
+// failsAlone returns the job that keeps failing while no other is tried, if there is one.
+func (f *flow) failsAlone() (job place, ok bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.last, f.repeats >= aloneAfter
 }
 
 func (f *flow) answered(success bool, most int) {

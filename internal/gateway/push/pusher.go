@@ -194,9 +194,13 @@ func (p *Pusher) status(q queueapi.Queue) queuewire.PushStatus {
 	switch _, until := e.flow.troubled(); {
 	case last.status == http.StatusGone && p.queues.Config(q).Paused:
 		s.Problem = "the endpoint has answered 410 Gone, so the queue was paused; when it is back: fanfold queue resume " + q.Args()
-	case !until.IsZero():
+	case !until.IsZero() && (last.status/100 != 2 || time.Until(until) > time.Second): // a short pause among successes is no outage
 		s.Problem = fmt.Sprintf("the endpoint is unavailable (%s), so the jobs wait and use up no deliveries; the next attempt is in %v",
 			last.text, max(0, time.Until(until)).Round(time.Second))
+		if job, ok := e.flow.failsAlone(); ok {
+			name := queuewire.JobName{Topic: q.Topic, Partition: job.partition, Offset: job.offset}
+			s.Problem += fmt.Sprintf("; only job %s can be tried: if it is the cause, pause the queue, cancel the job, and resume", name)
+		}
 	}
 	return s
 }

@@ -112,6 +112,8 @@ func judge(a outbound.Answer, err error) (r Result, text string) {
 	switch {
 	case errors.Is(err, outbound.ErrNotSent):
 		r.Outage, text = CertainOutage, err.Error()
+	case errors.Is(err, outbound.ErrTimeout):
+		r.Outage, text = TimedOut, err.Error()
 	case err != nil:
 		r.Outage, text = MaybeOutage, err.Error()
 	case rejected:
@@ -120,7 +122,11 @@ func judge(a outbound.Answer, err error) (r Result, text string) {
 		return Result{Outcome: queueapi.Outcome{Verdict: queueapi.Ack}}, text
 	case a.Status/100 == 3:
 		text += ": redirects are not followed"
-	case a.Status == http.StatusTooManyRequests, a.Status == http.StatusGone:
+	case a.Status == http.StatusGatewayTimeout:
+		r.Outage = TimedOut
+	case a.Status == http.StatusTooManyRequests:
+		r.Outage = Throttled
+	case a.Status == http.StatusGone:
 		r.Outage = CertainOutage
 	case a.Status > http.StatusNotImplemented: // what proxies answer, some with numbers of their own
 		r.Outage = MaybeOutage

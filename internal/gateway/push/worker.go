@@ -62,7 +62,10 @@ func (w *Worker) Run(taking, posting context.Context) {
 	for failures := 0; taking.Err() == nil; {
 		room, pause := w.flow.room(w.Most())
 		if room == 0 {
-			wait.OrWake(taking, pause, w.flow.changed)
+			if w.Queues.Config(w.Queue).Paused {
+				w.flow.unpark() // so that they can be purged or cancelled
+			}
+			wait.OrWake(taking, min(pause, time.Second), w.flow.changed)
 			continue
 		}
 		jobs, err := w.take(taking, room)

@@ -320,3 +320,37 @@ func TestWrongTargetsAreRefused(t *testing.T) {
 		}
 	})
 }
+
+func TestThrottledJobLetsOthersPass(t *testing.T) {
+	simulate(t, 1, `,"max_deliveries":2`, func(r *rig) {
+		r.serve(func(q request, _ http.Header) int { return map[string]int{"good": 200, "throttled": 429}[q.body] })
+		r.publish("throttled")
+		wait.For(r.t.Context(), 15*time.Second)
+		if problem := r.describe().Push.Problem; !strings.Contains(problem, "only job jobs:") {
+			t.Errorf("the problem does not name the job: %q", problem)
+		}
+		r.publish("good")
+		wait.For(r.t.Context(), 40*time.Second)
+		if !slices.ContainsFunc(r.requests(), func(q request) bool { return q.body == "good" }) {
+			t.Error("the other job was not posted")
+		}
+		r.put(`"configs":{"fanfold.paused":"true"}`)
+		wait.For(r.t.Context(), 3*time.Second)
+		if s := r.describe(); *s.Locked != 0 || *s.Dead != 0 {
+			t.Errorf("the paused queue has %d locked and %d dead jobs", *s.Locked, *s.Dead)
+		}
+	})
+}
+
+func TestJobThatTimesOutAloneDies(t *testing.T) {
+	simulate(t, 1, `,"max_deliveries":2,"push_timeout":"3s","concurrency":1`, func(r *rig) {
+		r.serve(func(q request, _ http.Header) int {
+			if q.body == "hang" {
+				<-q.Context().Done()
+			}
+			return http.StatusOK
+		})
+		r.publish("hang", "good")
+		r.drain(1)
+	})
+}

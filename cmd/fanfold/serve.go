@@ -131,6 +131,7 @@ func (a *app) serve(ctx context.Context, s settings, secure *secureFlags, logger
 		expelled = context.Cause(r.Node.Membership())
 	}
 	logger.Info("stopping")
+	r.Drain()
 	return errors.Join(expelled, r.stop())
 }
 

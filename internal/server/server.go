@@ -54,6 +54,7 @@ type Server struct {
 
 	allowedHosts outbound.Hosts // for SNS
 	pushHosts    outbound.Hosts
+	pusher       *push.Pusher
 
 	audit *audit.Log // nil: there is none
 	log   *slog.Logger
@@ -140,14 +141,14 @@ func (s *Server) serve(cfg *Config) {
 	}
 	s.run(s.Broker.WatchCertificates)
 	s.assembleQueues()
-	pusher := push.New(s.Queues, &outbound.Client{Hosts: s.pushHosts, Dial: cfg.PushDial}, s.log, cfg.Broker.Registerer)
+	s.pusher = push.New(s.Queues, &outbound.Client{Hosts: s.pushHosts, Dial: cfg.PushDial}, s.log, cfg.Broker.Registerer)
 	if cfg.Wrap != nil {
 		s.Broker.Serve(cfg.Wrap(s))
 	} else {
 		s.Broker.Serve(s.Node)
 	}
 	s.Exchanges = amqp.New(s.Queues, cfg.Node.Version, s.log)
-	s.run(pusher.Run)
+	s.run(s.pusher.Run)
 	s.serveGateways(cfg)
 	if cfg.Console.Enabled && (s.Web != nil || s.PeerAddr != nil) { // the console of another node shows them too
 		s.Broker.Queues(queue.Internal{}).KeepHour()
@@ -199,6 +200,16 @@ func (s *Server) WaitReady(ctx context.Context) error {
 		return err
 	}
 	return s.Node.WaitAllReady(ctx)
+}
+
+// drainWithin leaves time for Close within the 30 seconds that Kubernetes gives a pod by default.
+const drainWithin = 20 * time.Second
+
+// Drain lets the open requests of queues that push finish. It comes before Close, and the node serves meanwhile.
+func (s *Server) Drain() {
+	ctx, cancel := context.WithTimeout(context.Background(), drainWithin)
+	defer cancel()
+	s.pusher.Drain(ctx)
 }
 
 // Close hands the node's leaderships to other nodes, lets requests finish, and closes everything.

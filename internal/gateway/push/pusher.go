@@ -38,6 +38,10 @@ type Pusher struct {
 	log      *wire.RateLog
 	requests *prometheus.CounterVec
 	working  sync.Map // *endpoint by queueapi.Queue
+
+	draining context.Context // ends at Drain
+	drain    context.CancelFunc
+	ended    chan struct{} // closed when Run returns
 }
 
 // endpoint is a queue that this node serves.
@@ -59,6 +63,8 @@ func New(queues *queueapi.Service, client *outbound.Client, log *slog.Logger, me
 	p := &Pusher{queues: queues, client: client, log: wire.NewRateLog(log), requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "fanfold_push_requests_total", Help: "Requests of queues that push, by result: acked, rejected, failed or unavailable.",
 	}, []string{"result"})}
+	p.draining, p.drain = context.WithCancel(context.Background())
+	p.ended = make(chan struct{})
 	p.requests.WithLabelValues("failed") // an alert needs the 0 before the first one
 	if metrics != nil {
 		metrics.MustRegister(p.requests, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
@@ -72,7 +78,30 @@ func New(queues *queueapi.Service, client *outbound.Client, log *slog.Logger, me
 // Run follows the queues and their leaders until ctx ends. If another node takes over a queue, its open requests are finished here.
 func (p *Pusher) Run(ctx context.Context) {
 	posting, cutOff := context.WithCancel(context.Background())
+	defer close(p.ended)
 	defer cutOff()
+	defer context.AfterFunc(ctx, func() {
+		p.drain()
+		wait.For(posting, stopGrace)
+		cutOff()
+	})()
+	p.followAll(p.draining, posting)
+	p.client.Close()
+}
+
+// Drain takes no more jobs, and waits until the open requests have ended or ctx ends. A handler goes on when its request is
+// cut off, so the next node would have the job run a second time beside it.
+func (p *Pusher) Drain(ctx context.Context) {
+	p.drain()
+	select {
+	case <-p.ended:
+	case <-ctx.Done():
+		p.log.Warn("some pushes are cut off because the node stops; their jobs will be posted again")
+	}
+}
+
+// followAll runs the workers until ctx ends, and returns when their requests have ended.
+func (p *Pusher) followAll(ctx, posting context.Context) {
 	var workers sync.WaitGroup
 	targets := map[queueapi.Queue]*queueapi.PushTarget{}
 	for last := (queueapi.Definitions{}); wait.For(ctx, followPause); {
@@ -98,9 +127,7 @@ func (p *Pusher) Run(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}
-	defer time.AfterFunc(stopGrace, cutOff).Stop()
 	workers.Wait()
-	p.client.Close()
 }
 
 // follow stops or changes the endpoint of a queue, or returns a new one to run.

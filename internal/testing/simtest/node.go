@@ -71,6 +71,9 @@ func (n *Node) Local() *node.Node { return n.server().Node }
 // Queues returns what the node's gateways call, or nil while it is not open.
 func (n *Node) Queues() *queueapi.Service { return n.server().Queues }
 
+// Drain does what the program does before it stops the node.
+func (n *Node) Drain() { n.server().Drain() }
+
 // Exchanges returns the node's gateway for AMQP.
 func (n *Node) Exchanges() *amqp.Gateway { return n.server().Exchanges }
 

@@ -354,3 +354,21 @@ func TestJobThatTimesOutAloneDies(t *testing.T) {
 		r.drain(1)
 	})
 }
+
+func TestOrderlyStopRepeatsNoJob(t *testing.T) {
+	simulate(t, 1, `,"order_by_key":true`, func(r *rig) {
+		r.serve(func(q request, _ http.Header) int {
+			wait.For(q.Context(), 12*time.Second)
+			return http.StatusOK
+		})
+		r.publish("one", "two")
+		wait.For(r.t.Context(), 3*time.Second)
+		r.Node(1).Drain()
+		before := len(r.requests())
+		r.must(errors.Join(r.Node(1).Stop(), r.Start(), r.AwaitHealthy(r.t.Context())))
+		r.drain(0)
+		if all := len(r.requests()); before != 1 || all != 2 {
+			t.Errorf("there were %d requests before the stop and %d in all, want 1 and 2", before, all)
+		}
+	})
+}

@@ -83,6 +83,9 @@ func ofGateway(configs map[string]string) bool {
 // StreamPrefix begins the key of a definition which says that a topic is a stream. It belongs to no queue of that topic.
 const StreamPrefix = "stream/"
 
+// SchedulePrefix begins the key of a schedule, which also belongs to its topic and to no queue.
+const SchedulePrefix = "schedule/"
+
 // LooseDefinitions returns the changes that remove what gateways have defined for a queue before it had an
 // entry. Such definitions have only its topic as their owner. If the group has a name of its own, their keys
 // end in topic~group.
@@ -97,8 +100,8 @@ func LooseDefinitions(image *cluster.Image, q queuewire.Queue) (removals []clust
 		if !named {
 			group = q.Topic
 		}
-		isMark := strings.HasPrefix(key, deletedPrefix) || strings.HasPrefix(key, StreamPrefix)
-		if group == q.Group && !isMark && !slices.ContainsFunc(d.Owners, cluster.Owner.IsQueue) {
+		ofTopic := strings.HasPrefix(key, deletedPrefix) || strings.HasPrefix(key, StreamPrefix) || strings.HasPrefix(key, SchedulePrefix)
+		if group == q.Group && !ofTopic && !slices.ContainsFunc(d.Owners, cluster.Owner.IsQueue) {
 			removals = append(removals, cluster.DefinitionChange{Key: key, Remove: true})
 		}
 	}

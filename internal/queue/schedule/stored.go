@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/schedule/ticks"
 	"github.com/fanfold/fanfold/internal/text/units"
@@ -24,7 +25,7 @@ const Level = 9
 
 // The keys of definitions. A schedule's name follows.
 const (
-	Prefix      = "schedule/"
+	Prefix      = catalog.SchedulePrefix
 	skipsPrefix = "schedule-skips/"
 )
 

@@ -72,6 +72,17 @@ func TestPauseRunChangeAndDelete(t *testing.T) {
 	})
 }
 
+func TestScheduleOutlastsTheQueuesOfItsTopic(t *testing.T) {
+	simulate(t, 1, func(r *rig) {
+		r.call(declaration("poll", rules{Every: "1m"}))
+		r.api("DELETE /v1/queues/jobs", "", nil)
+		r.wantState("poll", "active", "")
+		r.api("PUT /v1/queues/jobs", "{}", nil)
+		pass(time.Minute)
+		r.wantJobs("poll", 1)
+	})
+}
+
 func TestFullQueueDelaysTheTick(t *testing.T) {
 	simulate(t, 1, func(r *rig) {
 		r.api("PUT /v1/queues/jobs", `{"max_length":"1"}`, nil)

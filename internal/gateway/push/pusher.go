@@ -27,6 +27,8 @@ const (
 	mostOpen    = 1000
 	// followPause is the least time between two looks at all queues that push.
 	followPause = 100 * time.Millisecond
+	// leastBackoff is for queues without a backoff, as AMQP and SQS make them. A job that fails would flood the endpoint.
+	leastBackoff = time.Second
 	// stopGrace is how long open requests may go on when the node stops.
 	stopGrace = time.Second
 )
@@ -172,10 +174,14 @@ func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job) Result 
 	if t.URL == "" {
 		return Result{Outcome: queueapi.Outcome{Verdict: queueapi.Release}, Outage: CertainOutage}
 	}
+	config, timeout := p.queues.Config(e.Queue), units.Millis(t.TimeoutMillis)
+	if !config.Renew {
+		timeout = min(timeout, lease-2*renewEvery)
+	}
 	var got outbound.Answer
 	header, err := headerOf(e.Queue, j, &t, time.Now())
 	if err == nil {
-		got, err = p.client.Post(ctx, t.URL, header, j.Value, units.Millis(t.TimeoutMillis))
+		got, err = p.client.Post(ctx, t.URL, header, j.Value, timeout)
 	}
 	result, text := judge(got, err)
 	if ctx.Err() != nil {
@@ -187,6 +193,9 @@ func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job) Result 
 		p.log.Warn("a push has failed", "topic", e.Queue.Topic, "group", e.Queue.Group, "answer", text)
 		if got.Status == http.StatusGone {
 			p.pause(ctx, e)
+		}
+		if config.BackoffMillis == 0 {
+			result.Time = max(result.Time, leastBackoff)
 		}
 	}
 	return result

@@ -150,6 +150,9 @@ func (w *Worker) keep(ctx context.Context, receipts []string) (_ context.Context
 func (w *Worker) renew(ctx context.Context, receipts []string, renewed *time.Time) bool {
 	ctx, cancel := context.WithDeadline(ctx, renewed.Add(lease-renewEvery))
 	defer cancel()
+	if !w.Queues.Config(w.Queue).Renew {
+		return ctx.Err() == nil
+	}
 	for {
 		asked := time.Now()
 		err := w.settle(ctx, receipts, queueapi.Outcome{Verdict: queueapi.Extend, Time: lease})

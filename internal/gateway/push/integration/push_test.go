@@ -372,3 +372,17 @@ func TestOrderlyStopRepeatsNoJob(t *testing.T) {
 		}
 	})
 }
+
+func TestQueueWithoutBackoffAndRenewals(t *testing.T) {
+	simulate(t, 1, `,"max_deliveries":2,"configs":{"fanfold.retry.backoff.ms":"0","share.renew.acknowledge.enable":"false"}`, func(r *rig) {
+		r.serve(func(q request, _ http.Header) int {
+			wait.For(q.Context(), 7*time.Second)
+			return http.StatusInternalServerError
+		})
+		r.publish("one")
+		r.drain(1)
+		if got := r.requests(); len(got) != 2 || got[1].at.Sub(got[0].at) < 8*time.Second {
+			t.Errorf("there are %d requests, want two with a pause of a second", len(got))
+		}
+	})
+}

@@ -140,7 +140,8 @@ func (c *copier) copyObject(ctx context.Context, p *part, s *segment, from, end 
 	}
 	o, err := newObject(p, s, from, end, data)
 	if err != nil {
-		return o, passingError{fmt.Errorf("node %d has sent damaged records from offset %d on: %w", p.node, from, err)}
+		_, _ = askNode(ctx, c.cut.client, p.node, backupwire.Call{Verb: backupwire.Doubt, Of: p.PartitionID}) // the next attempt asks again
+		return o, passingError{fmt.Errorf("node %d has sent damaged records from offset %d on, and checks its replica; if there is another one, that takes over: %w", p.node, from, err)}
 	}
 	c.puts.Go(func() {
 		defer c.memory.Release(room)

@@ -38,6 +38,7 @@ const (
 	Take   Verb = "take"   // any node has all nodes take a cut
 	Parts  Verb = "parts"  // the node's partitions of a cut
 	Read   Verb = "read"   // batches of one of them
+	Doubt  Verb = "doubt"  // they were damaged, so the node checks its replica
 	Renew  Verb = "renew"  // the lease
 	End    Verb = "end"    // the node lets the cut go
 	Done   Verb = "done"   // the cluster notes the time of a whole backup

@@ -61,6 +61,8 @@ func (s *Service) Answer(ctx context.Context, c backupwire.Call) (a backupwire.A
 		a.Parts, err = s.parts(ctx, c.Cut)
 	case backupwire.Read:
 		batches, err = s.read(c)
+	case backupwire.Doubt:
+		s.node.Doubt(c.Of.Topic, c.Of.Partition)
 	case backupwire.Renew:
 		err = s.renew(c.Cut)
 	case backupwire.End:

@@ -34,6 +34,9 @@ const (
 // that writes them.
 var zeros [64 << 10]byte
 
+// largeRounds has the buffers that are too large to keep for ever. Hundreds of busy logs need one for each round.
+var largeRounds sync.Pool
+
 // errWALFull says that the current file is full, and the checkpoint of the one before still runs.
 var errWALFull = errors.New("the write-ahead log is full")
 
@@ -102,6 +105,8 @@ func (w *wal) commit(m *walMember, rec *walRecord) bool {
 		r = &walRound{done: make(chan struct{})}
 		if n := len(w.mu.buffers); n > 0 {
 			r.buf, w.mu.buffers = w.mu.buffers[n-1], w.mu.buffers[:n-1]
+		} else if large, ok := largeRounds.Get().(*[]byte); ok {
+			r.buf = *large
 		}
 		r.buf = append(r.buf[:0], zeros[:walBlockBytes]...)
 		w.mu.next = r
@@ -136,6 +141,8 @@ func (w *wal) lead(r *walRound) {
 	}
 	if cap(r.buf) <= 1<<20 {
 		w.mu.buffers = append(w.mu.buffers, r.buf)
+	} else {
+		largeRounds.Put(new(r.buf))
 	}
 	w.mu.Unlock()
 	if first {

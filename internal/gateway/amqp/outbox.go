@@ -185,8 +185,9 @@ func (o *outboxes) next(box *outbox, after, most int) (batch []parcel, bytes int
 // empty sends the batches of an outbox until it has none.
 func (g *Gateway) empty(box *outbox) {
 	batch, bytes := g.outboxes.next(box, 0, maxBatchBytes)
+	var errs []error
 	for len(batch) > 0 {
-		errs := make([]error, len(batch))
+		errs = append(errs[:0], make([]error, len(batch))...)
 		if box.to.topic == "" {
 			g.passOn(box.to.node, batch, errs)
 		} else {

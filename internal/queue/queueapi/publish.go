@@ -188,6 +188,7 @@ type publishing struct {
 // place returns the places of the valid messages by partition.
 func (p *publishing) place(withoutKey int32) map[int32][]int {
 	byPartition, partitions := map[int32][]int{}, len(p.topic.Partitions)
+	expected := len(p.messages)/max(partitions, 1) + 1
 	for i := range p.messages {
 		m, number := &p.messages[i], withoutKey
 		if m.Partition != nil {
@@ -205,7 +206,11 @@ func (p *publishing) place(withoutKey int32) map[int32][]int {
 		default:
 			p.results[i].Err = p.checkRetention(m)
 			if p.results[i].Err == nil {
-				byPartition[number] = append(byPartition[number], i)
+				places := byPartition[number]
+				if places == nil {
+					places = make([]int, 0, expected)
+				}
+				byPartition[number] = append(places, i)
 			}
 		}
 	}

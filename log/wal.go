@@ -27,15 +27,15 @@ const (
 
 	// walPause is how long a write-ahead log is not used after it could not be written.
 	walPause = time.Second
+
+	// keptRoundBytes limits the two buffers of rounds that are used again. Hundreds of busy logs fill megabytes in each round.
+	keptRoundBytes = 8 << 20
 )
 
 // zeros is what a file grows by at most. A sync that only overwrites does not have to store a new
 // length and new blocks, which can take longer than the data. More at once would delay the round
 // that writes them.
 var zeros [64 << 10]byte
-
-// largeRounds has the buffers that are too large to keep for ever. Hundreds of busy logs need one for each round.
-var largeRounds sync.Pool
 
 // errWALFull says that the current file is full, and the checkpoint of the one before still runs.
 var errWALFull = errors.New("the write-ahead log is full")
@@ -105,8 +105,6 @@ func (w *wal) commit(m *walMember, rec *walRecord) bool {
 		r = &walRound{done: make(chan struct{})}
 		if n := len(w.mu.buffers); n > 0 {
 			r.buf, w.mu.buffers = w.mu.buffers[n-1], w.mu.buffers[:n-1]
-		} else if large, ok := largeRounds.Get().(*[]byte); ok {
-			r.buf = *large
 		}
 		r.buf = append(r.buf[:0], zeros[:walBlockBytes]...)
 		w.mu.next = r
@@ -139,10 +137,8 @@ func (w *wal) lead(r *walRound) {
 	if w.mu.paused = (time.Time{}); failed {
 		w.mu.paused = w.s.cfg.Now()
 	}
-	if cap(r.buf) <= 1<<20 {
+	if cap(r.buf) <= keptRoundBytes {
 		w.mu.buffers = append(w.mu.buffers, r.buf)
-	} else {
-		largeRounds.Put(new(r.buf))
 	}
 	w.mu.Unlock()
 	if first {

@@ -23,6 +23,8 @@ import (
 
 const (
 	maxBatchBytes = 384 << 10
+	// After a batch of longBatch messages, the next one is likely to be as long.
+	longBatch = 16
 	// shortOutbox is how many bytes an outbox may have and still use the reserve.
 	shortOutbox = 2 << 20
 	// diskFullPause is the time between two attempts to store messages on a full disk.
@@ -178,6 +180,8 @@ func (o *outboxes) next(box *outbox, after, most int) (batch []parcel, bytes int
 	}
 	if batch, box.waiting = box.waiting[:n:n], box.waiting[n:]; n == 0 {
 		delete(o.all, box.to)
+	} else if n >= longBatch && len(box.waiting) == 0 {
+		box.waiting = slices.Grow(box.waiting, n)
 	}
 	return batch, bytes
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
@@ -44,11 +45,18 @@ func wrongSize(key string, size int64, into []byte) error {
 	return fmt.Errorf("object %s %w: it has %d bytes, and should have %d", key, ErrDamaged, size, len(into))
 }
 
+// notLocal matches the HOST:PATH of scp and rclone, and a ~ that no shell has expanded. As the name of a folder,
+// each would put the objects where nobody expects them. One letter before the colon is a drive of Windows.
+var notLocal = regexp.MustCompile(`^([A-Za-z][\w.@-]+:|[0-9.]{7,}:|~(/|$))`)
+
 // Open returns the store at a path, at file:///PATH, or at s3://BUCKET/PREFIX. It does not reach the store yet.
 func Open(location string) (Store, error) {
 	scheme, _, isURL := strings.Cut(location, "://")
 	if location == "" || !isURL && strings.HasPrefix(strings.ToLower(location), "s3:") {
 		return nil, fmt.Errorf("%q names no store: write a folder, or s3://BUCKET/PREFIX", location)
+	}
+	if !isURL && notLocal.MatchString(location) {
+		return nil, fmt.Errorf("%q names no store: HOST:PATH and ~ are not supported; write the full path of a folder on this machine, or s3://BUCKET/PREFIX", location)
 	}
 	if !isURL {
 		return NewFolder(vfs.Private, location), nil

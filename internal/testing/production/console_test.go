@@ -102,6 +102,10 @@ var consoleRows = []row{
 	{"/queues, /queue, /fanout", toCount, queueWithJob, steps{
 		page("/"), page("/overview/health"), page("/queues", "@"), page("/queue?topic=@", "(?i)ready"), page("/fanout?topic=@", "@"),
 	}},
+	{"/queue (push)", toCount, all(topicWithJob, endpoint), steps{
+		asAdmin(command("queue create @ --no-dead-letters --push {endpoint}"), spread), endpointGot(job),
+		soon(page("/queue?topic=@", `\(hidden\)`, "200 OK")),
+	}},
 	{"/routes", toCount + "; describe topic @-x; describe topic @-t", all(boundQueue, snsTopic, snsSubscribe), steps{page("/routes", "@-x", "@-t")}},
 	{"/queue/create", toCreate, nil, steps{consoleCreate}},
 	{"/queue/settings", toCount + "; describe-configs group @", queue, steps{page("/queue/settings?topic=@", "dlq.@")}},

@@ -66,7 +66,8 @@ func (p *Policy) Compile() (err error) {
 		return err
 	}
 	if unknown := p.unknownKeys(); unknown != nil {
-		return fmt.Errorf("there is nothing for %.200s in Fanfold's %s; leave that out", strings.Join(unknown, ", "), p.Kind())
+		return fmt.Errorf("there is nothing for %.200s in Fanfold's %s; its keys are %s",
+			strings.Join(unknown, ", "), p.Kind(), strings.Join(p.knownKeys(), ", "))
 	}
 	if len(p.Types()) == 0 {
 		return fmt.Errorf("apply-to is all, exchanges, queues, classic_queues, quorum_queues or streams, and not %.40q", p.ApplyTo)
@@ -79,13 +80,22 @@ func (p *Policy) Types() []string {
 	return slices.DeleteFunc(sortedKeys(types), func(kind string) bool { return !slices.Contains(types[kind].applyTo, p.ApplyTo) })
 }
 
-func (p *Policy) unknownKeys() (unknown []string) {
-	for _, key := range sortedKeys(p.Definition) {
-		known := isNeedless(key) || slices.Contains(limitKeys, key)
+// knownKeys returns the keys that have an effect in this kind of policy, sorted.
+func (p *Policy) knownKeys() []string {
+	keys := slices.Clone(limitKeys)
+	if !p.Operator {
 		for _, t := range types {
-			known = known || !p.Operator && slices.Contains(t.keys, key)
+			keys = append(keys, t.keys...)
 		}
-		if !known {
+	}
+	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
+func (p *Policy) unknownKeys() (unknown []string) {
+	known := p.knownKeys()
+	for _, key := range sortedKeys(p.Definition) {
+		if !isNeedless(key) && !slices.Contains(known, key) {
 			unknown = append(unknown, key)
 		}
 	}

@@ -33,6 +33,7 @@ func TestPolicies(t *testing.T) {
 		`{"pattern":"(","definition":{}}`:                           "Go's syntax",
 		`{"pattern":"","apply-to":"queue","definition":{}}`:         "apply-to is",
 		`{"pattern":"","definition":{"max-lenght":1}}`:              "nothing for max-lenght",
+		`{"pattern":"","definition":{"x-expires":1}}`:               "delivery-limit, expires",
 		`{"pattern":"","definition":{"max-length":"1"}}`:            "max-length",
 		`{"pattern":"","definition":{"expires":null}}`:              "expires",
 		`{"pattern":"","definition":{"alternate-exchange":1}}`:      "alternate-exchange",

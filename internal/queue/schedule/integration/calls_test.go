@@ -102,6 +102,7 @@ func TestRefusals(t *testing.T) {
 		for why, with := range map[string]rules{
 			"five fields":        {Cron: "* * * * * *"},
 			"61":                 {Cron: "61 * * * *"},
+			"SUN-SAT":            {Cron: "0 0 * * monday"},
 			"never fires":        {Cron: "0 0 30 2 *"},
 			"no time zone \"Eur": {Cron: "@daily", Zone: "Europe/Berln"},
 			"no time zone \"Loc": {Cron: "@daily", Zone: "Local"},

@@ -38,11 +38,13 @@ func Cron(text, zoneName string) (Series, error) {
 	fields := strings.Fields(cmp.Or(shorthands[text], text))
 	if len(fields) != 5 || strings.Contains(text, "=") {
 		return nil, fmt.Errorf("cron expression %.100q: write five fields (minute, hour, day, month, weekday), as in '30 2 * * *'; "+
-			"the zone is given apart, and seconds need an interval", text)
+			"set the time zone separately, and use an interval (every) for seconds", text)
 	}
 	wall, err := parser.Parse("TZ=UTC " + strings.Join(fields, " "))
 	if err != nil {
-		return nil, fmt.Errorf("cron expression %.100q: %w; its fields are minute, hour, day, month and weekday", text, err)
+		cause, _, _ := strings.Cut(err.Error(), ": strconv.") // the rest repeats it in Go's terms
+		return nil, fmt.Errorf("cron expression %.100q: %s; its fields are minute (0-59), hour (0-23), day (1-31), "+
+			"month (1-12 or JAN-DEC) and weekday (0-7 or SUN-SAT)", text, cause)
 	}
 	zone, err := loadZone(zoneName)
 	if err != nil {

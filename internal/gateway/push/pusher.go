@@ -44,6 +44,7 @@ type Pusher struct {
 	draining context.Context // ends at Drain
 	drain    context.CancelFunc
 	ended    chan struct{} // closed when Run returns
+	open     atomic.Int64  // requests of all queues
 }
 
 // endpoint is a queue that this node serves.
@@ -95,10 +96,20 @@ func (p *Pusher) Run(ctx context.Context) {
 // cut off, so the next node would have the job run a second time beside it.
 func (p *Pusher) Drain(ctx context.Context) {
 	p.drain()
-	select {
-	case <-p.ended:
-	case <-ctx.Done():
-		p.log.Warn("some pushes are cut off because the node stops; their jobs will be posted again")
+	// Without a quorum the last jobs cannot be settled, so they get only one or two seconds.
+	for quiet := 0; quiet < 2; {
+		select {
+		case <-p.ended:
+			return
+		case <-ctx.Done():
+			p.log.Warn("some pushes are cut off because the node stops; their jobs will be posted again")
+			return
+		case <-time.After(settleWithin):
+			quiet++
+		}
+		if p.open.Load() > 0 {
+			quiet = 0
+		}
 	}
 }
 
@@ -170,6 +181,8 @@ func (p *Pusher) newEndpoint(q queueapi.Queue, t *queueapi.PushTarget) *endpoint
 }
 
 func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job) Result {
+	p.open.Add(1)
+	defer p.open.Add(-1)
 	t := p.queues.Definitions().PushTarget(e.Queue) // Run may not have seen a change yet
 	if t.URL == "" {
 		return Result{Outcome: queueapi.Outcome{Verdict: queueapi.Release}, Outage: CertainOutage}

@@ -386,3 +386,23 @@ func TestQueueWithoutBackoffAndRenewals(t *testing.T) {
 		}
 	})
 }
+
+func TestStopWithoutQuorumWaitsOnlyForRequests(t *testing.T) {
+	simulate(t, 3, "", func(r *rig) {
+		r.serve(func(q request, _ http.Header) int {
+			wait.For(q.Context(), 4*time.Second)
+			return http.StatusOK
+		})
+		r.publish("one")
+		wait.For(r.t.Context(), 2*time.Second)
+		last := r.describe().Push.Node
+		r.Node(last%3+1).Kill(crashfs.DropAll, false)
+		r.Node((last+1)%3+1).Kill(crashfs.DropAll, false)
+		began := time.Now()
+		r.Node(last).Drain()
+		if took := time.Since(began); took > 7*time.Second {
+			t.Errorf("the node has waited for %v of virtual time", took)
+		}
+		r.must(errors.Join(r.Start(), r.AwaitHealthy(r.t.Context())))
+	})
+}

@@ -141,7 +141,7 @@ func (s *Server) serve(cfg *Config) {
 	}
 	s.run(s.Broker.WatchCertificates)
 	s.assembleQueues()
-	s.pusher = push.New(s.Queues, &outbound.Client{Hosts: s.pushHosts, Dial: cfg.PushDial}, s.log, cfg.Broker.Registerer)
+	s.pusher = push.New(s.Queues, &outbound.Client{Hosts: s.pushHosts, Dial: cfg.PushDial, WholeAnswer: true}, s.log, cfg.Broker.Registerer)
 	if cfg.Wrap != nil {
 		s.Broker.Serve(cfg.Wrap(s))
 	} else {

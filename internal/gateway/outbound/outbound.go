@@ -130,6 +130,9 @@ type Client struct {
 	Dial    func(ctx context.Context, network, address string) (net.Conn, error)  // gets addresses, never names; nil: TCP
 	TLS     *tls.Config                                                           // nil: the system's authorities
 
+	// WholeAnswer makes Post wait for the end of a 2xx answer. A handler that streams it may still be working.
+	WholeAnswer bool
+
 	made sync.Once
 	pool *http.Transport
 }

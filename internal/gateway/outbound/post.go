@@ -22,6 +22,8 @@ const (
 	mostBodyBytes  = 64 << 10
 	bodyTimeout    = time.Second
 	mostRetryAfter = time.Hour
+	// mostWholeBytes limits a body that is read to its end.
+	mostWholeBytes = 64 << 20
 )
 
 // Answer is what counts of a response.
@@ -58,6 +60,7 @@ func (c *Client) transport() *http.Transport {
 func (c *Client) Close() { c.transport().CloseIdleConnections() }
 
 // Post sends a body, and takes over the header. A user and password in the URL are sent by HTTP's Basic scheme. Errors do not have the URL.
+// With WholeAnswer, an incomplete answer is returned together with an error.
 func (c *Client) Post(ctx context.Context, endpoint string, header http.Header, body []byte, timeout time.Duration) (Answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -82,9 +85,24 @@ func (c *Client) Post(ctx context.Context, endpoint string, header http.Header, 
 		return Answer{}, fmt.Errorf("no answer: %.200s", err.Error())
 	}
 	defer resp.Body.Close()
+	if c.WholeAnswer && resp.StatusCode/100 == 2 && resp.ContentLength != 0 {
+		return Answer{resp.StatusCode, resp.Header}, discardAll(resp.Body, timeout)
+	}
 	if resp.ContentLength != 0 && resp.StatusCode != http.StatusSwitchingProtocols {
 		defer time.AfterFunc(bodyTimeout, cancel).Stop()
 		_, _ = io.CopyN(io.Discard, resp.Body, mostBodyBytes) // the status alone counts
 	}
 	return Answer{resp.StatusCode, resp.Header}, nil
+}
+
+func discardAll(body io.Reader, timeout time.Duration) error {
+	switch n, err := io.Copy(io.Discard, io.LimitReader(body, mostWholeBytes+1)); {
+	case errors.Is(err, context.DeadlineExceeded):
+		return fmt.Errorf("the answer has not ended within %v", timeout)
+	case err != nil:
+		return fmt.Errorf("the answer is incomplete: %.200s", err.Error())
+	case n > mostWholeBytes:
+		return fmt.Errorf("the answer has more than %d MiB", mostWholeBytes>>20)
+	}
+	return nil
 }

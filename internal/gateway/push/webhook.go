@@ -114,6 +114,8 @@ func judge(a outbound.Answer, err error) (r Result, text string) {
 		r.Outage, text = CertainOutage, err.Error()
 	case errors.Is(err, outbound.ErrTimeout):
 		r.Outage, text = TimedOut, err.Error()
+	case err != nil && a.Status != 0: // the handler has run, so this is no outage
+		text += ", but " + err.Error()
 	case err != nil:
 		r.Outage, text = MaybeOutage, err.Error()
 	case rejected:

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -31,6 +32,8 @@ const (
 	mostSuspects = 10_000
 	// aloneAfter is how many failures of one job in a row show that the queue gives no other.
 	aloneAfter = 3
+	// chooseAfter is how many probes fail before the next one is chosen among several jobs.
+	chooseAfter = 4
 )
 
 // probeBackoff are the pauses between the probes of an endpoint that is down.
@@ -140,6 +143,27 @@ func (f *flow) failsAlone() (job place, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.last, f.repeats >= aloneAfter
+}
+
+// choosesProbe reports whether the probes keep failing in a way that may be the fault of their jobs.
+func (f *flow) choosesProbe() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	_, suspect := f.suspects[f.last]
+	return suspect && f.repeats > 0 && f.probes >= chooseAfter
+}
+
+// moveProbeFirst puts the last job that has not failed at the front. Bad jobs often come in a row, and each
+// one that serves as a probe holds the good ones up for a whole pause.
+func (f *flow) moveProbeFirst(jobs []queueapi.Job) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for i := len(jobs) - 1; i > 0; i-- {
+		if _, suspect := f.suspects[place{jobs[i].Partition, jobs[i].Offset}]; !suspect {
+			jobs[0], jobs[i] = jobs[i], jobs[0]
+			return
+		}
+	}
 }
 
 func (f *flow) answered(success bool, most int) {

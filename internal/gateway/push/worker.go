@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/wait"
 )
@@ -44,7 +45,7 @@ type WorkerConfig struct {
 	Idle func(context.Context, error)
 }
 
-// Worker posts the jobs of one queue. It takes only as many as it can start.
+// Worker posts the jobs of one queue. It keeps only as many as it can start.
 type Worker struct {
 	WorkerConfig
 	flow *flow
@@ -90,12 +91,24 @@ func (w *Worker) take(ctx context.Context, room int) ([]queueapi.Job, error) {
 	if busy, _ := w.flow.troubled(); busy {
 		take.Wait = othersWithin
 	}
+	choose := w.flow.choosesProbe() && !w.hasRate() // the jobs that go back would use up the rate
+	if choose {
+		take.Max = queueapi.MaxBatch
+	}
 	jobs, err := w.Queues.Take(ctx, w.Caller, w.Queue, take)
-	if room, _ = w.flow.room(w.Most()); room < len(jobs) { // an outage has begun meanwhile
+	if choose {
+		w.flow.moveProbeFirst(jobs)
+	}
+	if room, _ = w.flow.room(w.Most()); room < len(jobs) { // a probe was chosen, or an outage has begun meanwhile
 		w.Queues.GiveBack(ctx, w.Queue, jobs[room:])
 		jobs = jobs[:room]
 	}
 	return jobs, err
+}
+
+func (w *Worker) hasRate() bool {
+	c := w.Queues.Config(w.Queue)
+	return c.Rate != configs.Rate{} || c.KeyRate != configs.Rate{}
 }
 
 // work posts one job, and settles it.

@@ -237,6 +237,19 @@ func TestBadJobsStillDie(t *testing.T) {
 	})
 }
 
+func TestGoodJobWaitsForOneProbeOnly(t *testing.T) {
+	simulate(t, 1, "", func(r *rig) {
+		r.serve(func(q request, _ http.Header) int { return map[string]int{"good": 200, "crash": 502}[q.body] })
+		r.publish(slices.Repeat([]string{"crash"}, 40)...)
+		wait.For(r.t.Context(), 40*time.Second)
+		r.publish("good")
+		wait.For(r.t.Context(), 35*time.Second)
+		if !slices.ContainsFunc(r.requests(), func(q request) bool { return q.body == "good" }) {
+			t.Error("the good job still waits behind the bad ones")
+		}
+	})
+}
+
 func TestRetryAfterAndGone(t *testing.T) {
 	simulate(t, 1, "", func(r *rig) {
 		r.serve(func(q request, answer http.Header) int {

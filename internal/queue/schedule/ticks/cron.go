@@ -24,6 +24,18 @@ var shorthands = map[string]string{
 	"@monthly": "0 0 1 * *", "@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *",
 }
 
+// fullSteps has, for each field, the step that is as long as its range, and the one value that it means.
+// Crontabs often have these, and the library refuses them.
+var fullSteps = [5]map[string]string{0: {"*/60": "0"}, 1: {"*/24": "0"}, 3: {"*/12": "1"}}
+
+func splitFields(text string) []string {
+	fields := strings.Fields(cmp.Or(shorthands[text], text))
+	for i := range min(len(fields), len(fullSteps)) {
+		fields[i] = cmp.Or(fullSteps[i][fields[i]], fields[i])
+	}
+	return fields
+}
+
 // expression is a cron expression in a zone. The library repeats a fixed time when summer time ends. So it is
 // asked only about wall times, which are written as UTC, and these are mapped to the zone here.
 type expression struct {
@@ -35,7 +47,7 @@ type expression struct {
 // Cron returns the ticks of an expression. A fixed time that the zone repeats runs once, and one that it skips
 // runs right after the gap. With * in the minute or the hour, every time that the clock shows runs.
 func Cron(text, zoneName string) (Series, error) {
-	fields := strings.Fields(cmp.Or(shorthands[text], text))
+	fields := splitFields(text)
 	if len(fields) != 5 || strings.Contains(text, "=") {
 		return nil, fmt.Errorf("cron expression %.100q: write five fields (minute, hour, day, month, weekday), as in '30 2 * * *'; "+
 			"set the time zone separately, and use an interval (every) for seconds", text)

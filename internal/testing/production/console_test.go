@@ -104,7 +104,7 @@ var consoleRows = []row{
 	}},
 	{"/queue (push)", toCount, all(topicWithJob, endpoint), steps{
 		asAdmin(command("queue create @ --no-dead-letters --push {endpoint}"), spread), endpointGot(job),
-		soon(page("/queue?topic=@", `\(hidden\)`, "200 OK")),
+		soon(command("queue describe @", "answer +200 OK")), page("/queue?topic=@", `\(hidden\)`, "200 OK"),
 	}},
 	{"/routes", toCount + "; describe topic @-x; describe topic @-t", all(boundQueue, snsTopic, snsSubscribe), steps{page("/routes", "@-x", "@-t")}},
 	{"/queue/create", toCreate, nil, steps{consoleCreate}},

@@ -118,7 +118,7 @@ func (p *Republish) createTopic(ctx context.Context, c *admin.Client, out *Repub
 		all[name] = &value
 	}
 	_, failures, err := admin.CreateTopics(ctx, c, admin.NewTopics{Names: []string{p.name}, Partitions: int32(len(p.topic.Partitions)), Replicas: -1, Configs: all})
-	if errors.Is(errors.Join(failures...), kerr.TopicAlreadyExists) {
+	if errors.Is(admin.CodeOf(errors.Join(failures...)), kerr.TopicAlreadyExists) {
 		return fmt.Errorf("%q exists already: choose a new name for --as", p.name)
 	}
 	return cmp.Or(err, errors.Join(failures...))

@@ -21,7 +21,7 @@ func newQueueDelete(a *app) *cobra.Command {
 Kafka workers first. Workers over AMQP, HTTP and SQS lose their jobs. Its share
 group goes too, unless that has queues on other topics.
 The records stay in the topic, where others may read them; --topics deletes the
-topic and the dead letters too, if no other queue needs them.
+topic, its schedules and the dead letters too, if no other queue needs them.
 
 On a terminal it asks first; --yes answers. Without a terminal, as in a script, it
 does not ask: it deletes at once. --dry-run deletes nothing and shows what would go.`,

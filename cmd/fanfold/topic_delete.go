@@ -14,7 +14,8 @@ func newTopicDelete(a *app) *cobra.Command {
 		Short:   "Delete topics and their records",
 		Long: `Deletes topics with all their records, which cannot be undone. On a terminal it
 asks first; --yes answers. Without a terminal, as in a script, it does not ask:
-it deletes at once. --dry-run deletes nothing and shows what would go.`,
+it deletes at once. --dry-run deletes nothing and shows what would go.
+Schedules that publish to a topic are deleted with it.`,
 		Example: `  fanfold topic delete orders
   fanfold topic delete orders --dry-run
   fanfold topic delete orders clicks --yes

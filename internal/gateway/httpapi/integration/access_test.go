@@ -175,7 +175,7 @@ func TestRoutesAndPrincipals(t *testing.T) {
 	b.allow("keeper", acl.All, acl.Group, "q", "dlq.q")
 	root := basic("root", "pw")
 
-	const workers, keepers = "worker keeper root", "keeper root"
+	const workers, keepers, writers = "worker keeper root", "keeper root", "publisher keeper root"
 	allowed := map[string]string{ // by route: who may use it
 		"GET /v1/openapi.json":           strings.Join(users, " "),
 		"GET /v1/queues":                 strings.Join(users, " "),
@@ -198,6 +198,15 @@ func TestRoutesAndPrincipals(t *testing.T) {
 		"POST /v1/jobs/{job}/run":        keepers,
 		"POST /v1/jobs/{job}/reschedule": keepers,
 		"POST /v1/jobs/{job}/retry":      keepers,
+
+		"GET /v1/schedules":                strings.Join(users, " "),
+		"GET /v1/schedules/{name}":         "worker viewer " + writers,
+		"PUT /v1/schedules/{name}":         writers,
+		"DELETE /v1/schedules/{name}":      writers,
+		"POST /v1/schedules/{name}/pause":  writers,
+		"POST /v1/schedules/{name}/resume": writers,
+		"POST /v1/schedules/{name}/reset":  writers,
+		"POST /v1/schedules/{name}/run":    writers,
 
 		"POST /v1/topics/{name}/messages":                       "publisher keeper root",
 		"POST /v1/topics/{name}/batch":                          "publisher keeper root",
@@ -230,6 +239,15 @@ func TestRoutesAndPrincipals(t *testing.T) {
 			}
 			if !ready && strings.Contains(route, "{job}") {
 				request = b.requestAboutJob(route, root)
+			}
+			if strings.Contains(route, "/schedules/") {
+				const schedule = `{"topic":"q","cron":"@yearly"}`
+				b.call("PUT /v1/schedules/q", schedule, root...)
+				if strings.HasPrefix(route, "PUT") {
+					body = schedule
+				} else if user == "stranger" || user == "neighbour" {
+					want = http.StatusNotFound // as for a schedule that does not exist
+				}
 			}
 			a := b.want(request, body, want, basic(user, "pw")...)
 			if sees := slices.Contains([]string{"worker", "viewer", "keeper", "root"}, user); route == "GET /v1/queues" && sees != (len(a.Queues) > 0) {

@@ -32,19 +32,20 @@ func must(t *testing.T, err error) {
 
 // answer has the fields of all answers.
 type answer struct {
-	Code, Detail, Next, Warning string
-	Messages                    []job
-	Advice                      []string
-	Results, Acks               []answer
-	Error                       *answer
-	Queues                      []answer
-	OK, Paused, Duplicate       bool
-	Topic, Group, Job           string
-	Partition                   int32
-	Offset                      int64
-	Ready, Locked, Limited      int64
-	Jobs                        number
-	NextOffset                  int64 `json:"next_offset"`
+	Code, Detail, Warning  string
+	Next                   any // the next page, or the next times of a schedule
+	Messages               []job
+	Advice                 []string
+	Results, Acks          []answer
+	Error                  *answer
+	Queues                 []answer
+	OK, Paused, Duplicate  bool
+	Topic, Group, Job      string
+	Partition              int32
+	Offset                 int64
+	Ready, Locked, Limited int64
+	Jobs                   number
+	NextOffset             int64 `json:"next_offset"`
 }
 
 // number is a number, or the length of a list.
@@ -202,7 +203,8 @@ func TestBatchesAndPages(t *testing.T) {
 			for _, q := range page.Queues {
 				names = append(names, q.Topic+" "+q.Group)
 			}
-			after = "after=" + page.Next
+			next, _ := page.Next.(string)
+			after = "after=" + next
 		}
 		if want := []string{"dlq.q dlq.q", "q a/b", "q q"}; !slices.Equal(names, want) {
 			s.t.Errorf("the list is %q; want %q", names, want)

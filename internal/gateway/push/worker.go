@@ -19,6 +19,8 @@ const (
 	settleWithin = time.Second
 	// othersWithin is how long a take looks for other jobs before the parked ones go back.
 	othersWithin = time.Second
+	// mostTakes limits the takes for one probe, and so their memory.
+	mostTakes = 8
 )
 
 var takeBackoff = wait.Backoff{First: 100 * time.Millisecond, Max: 10 * time.Second}
@@ -97,6 +99,7 @@ func (w *Worker) take(ctx context.Context, room int) ([]queueapi.Job, error) {
 	}
 	jobs, err := w.Queues.Take(ctx, w.Caller, w.Queue, take)
 	if choose {
+		jobs = w.takeMore(ctx, jobs)
 		w.flow.moveProbeFirst(jobs)
 	}
 	if room, _ = w.flow.room(w.Most()); room < len(jobs) { // a probe was chosen, or an outage has begun meanwhile
@@ -104,6 +107,15 @@ func (w *Worker) take(ctx context.Context, room int) ([]queueapi.Job, error) {
 		jobs = jobs[:room]
 	}
 	return jobs, err
+}
+
+// takeMore adds jobs to choose a probe from. One take may end with those that went back, before any new one.
+func (w *Worker) takeMore(ctx context.Context, jobs []queueapi.Job) []queueapi.Job {
+	for takes, more := 1, jobs; takes < mostTakes && len(more) > 0 && len(jobs) < queueapi.MaxBatch; takes++ {
+		more, _ = w.Queues.Take(ctx, w.Caller, w.Queue, queueapi.Take{Max: queueapi.MaxBatch - len(jobs), Visibility: lease}) // those at hand will do
+		jobs = append(jobs, more...)
+	}
+	return jobs
 }
 
 func (w *Worker) hasRate() bool {

@@ -245,8 +245,6 @@ func TestRoutesAndPrincipals(t *testing.T) {
 				b.call("PUT /v1/schedules/q", schedule, root...)
 				if strings.HasPrefix(route, "PUT") {
 					body = schedule
-				} else if user == "stranger" || user == "neighbour" {
-					want = http.StatusNotFound // as for a schedule that does not exist
 				}
 			}
 			a := b.want(request, body, want, basic(user, "pw")...)

@@ -92,7 +92,7 @@ const (
 // gcPercentFor returns by how many percent a heap may grow of which that many bytes are in use. It has
 // few steps, because each change stops the world.
 func gcPercentFor(live uint64) int {
-	return min(max(100*int(smallHeap/max(live, 1<<20))-100, defaultGCPercent), largestGCPercent)
+	return min(max(100*int((smallHeap+live/2)/max(live, 1<<20))-100, defaultGCPercent), largestGCPercent)
 }
 
 // paceCollector applies gcPercentFor, unless the environment has set the pace.

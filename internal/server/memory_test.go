@@ -7,7 +7,7 @@ import (
 )
 
 func TestOnlySmallHeapsGrowMore(t *testing.T) {
-	for live, want := range map[uint64]int{0: 400, 3 << 20: 400, 5 << 20: 300, 6 << 20: 200, 7 << 20: 100, 1 << 40: 100} {
+	for live, want := range map[uint64]int{0: 400, 3 << 20: 400, 5 << 20: 300, 6 << 20: 200, 7 << 20: 200, 9 << 20: 100, 1 << 40: 100} {
 		if got := gcPercentFor(live); got != want {
 			t.Errorf("%d bytes in use: %d %%, want %d", live, got, want)
 		}

@@ -90,11 +90,11 @@ func (r *streamReader) seek(ctx context.Context, to queuewire.Position) error {
 		if n := len(page.Records); n > 0 {
 			r.next = min(offset, page.Records[n-1].Offset)
 		}
-		if err != nil || len(page.Records) > 0 { // run meets an error again, and knows what to do
+		if err != nil || len(page.Records) > 0 {
 			break
 		}
 	}
-	return nil
+	return nil //nolint:nilerr // run meets the error again, and knows what to do
 }
 
 // streamFilter says which messages a consumer wants, by their header x-stream-filter-value.

@@ -139,12 +139,13 @@ func (s *Service) fetchAtLeader(ctx context.Context, c Caller, req *kmsg.FetchRe
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	closed := make(chan error)
+	closed := make(chan struct{})
 	go func() {
 		for leads := true; leads && wait.For(ctx, leaderCheckEvery); {
 			leads = s.queues.LeaderAddress(topic, 0) == leader
 		}
-		closed <- conn.Close()
+		_ = conn.Close() // the request has its own result
+		close(closed)
 	}()
 	defer func() {
 		cancel()

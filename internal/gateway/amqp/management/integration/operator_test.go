@@ -32,7 +32,7 @@ func TestPolicies(t *testing.T) {
 		`{"definition":{"expires":1}}`:                              "needs a pattern",
 		`{"pattern":"(","definition":{}}`:                           "Go's syntax",
 		`{"pattern":"","apply-to":"queue","definition":{}}`:         "apply-to is",
-		`{"pattern":"","definition":{"max-lenght":1}}`:              "nothing for max-lenght",
+		`{"pattern":"","definition":{"max_length":1}}`:              "nothing for max_length",
 		`{"pattern":"","definition":{"x-expires":1}}`:               "delivery-limit, expires",
 		`{"pattern":"","definition":{"max-length":"1"}}`:            "max-length",
 		`{"pattern":"","definition":{"expires":null}}`:              "expires",

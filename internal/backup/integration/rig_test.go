@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -79,9 +80,16 @@ func (r *rig) heal() {
 	must(r.t, errors.Join(r.Heal(), r.AwaitHealthy(ctx)))
 }
 
+// dial gives up as the real dialer does. A machine without power never answers.
+func (r *rig) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	return r.ClientHost(1).Dialer()(ctx, network, address)
+}
+
 func (r *rig) connect(opts ...kgo.Opt) *admin.Client {
 	r.t.Helper()
-	options := admin.Options{Brokers: r.Addresses(), Timeout: 30 * time.Second, Version: "test", Dial: r.ClientHost(1).Dialer()}
+	options := admin.Options{Brokers: r.Addresses(), Timeout: 30 * time.Second, Version: "test", Dial: r.dial}
 	c, err := admin.Connect(r.t.Context(), options, append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
 	must(r.t, err)
 	r.t.Cleanup(c.Close)

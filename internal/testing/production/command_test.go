@@ -89,7 +89,7 @@ var commandRows = []row{
 	{"queue list, queue advise", toCount, queueWithJob, steps{command("queue list", `@ +@ +1 `), command("queue advise @", `@ \(share\)`)}},
 	{"queue describe", toDescribe, all(deadJob, addJob), steps{command("queue describe @", `ready +1\b`, `dead +1 in dlq.@`)}},
 	{"queue peek", toPeek, all(deadJob, addJob), steps{command("queue peek @", job), command("queue peek @ --state dead", "bad-address")}},
-	{"queue create (push)", toCreateBare, all(topicWithJob, endpoint), steps{
+	{"queue create (push) (unreleased)", toCreateBare, all(topicWithJob, endpoint), steps{
 		command("queue create @ --no-dead-letters --push {endpoint}", "whsec_"), endpointGot(job), soon(command("queue describe @", "answer +200 OK")),
 	}},
 	{"queue pause, queue resume", toPause, queue, steps{command("queue pause @"), paused(true), command("queue resume @"), paused(false)}},
@@ -205,10 +205,10 @@ var clusterRows = []row{
 	{"cluster status, cluster nodes", toSeeCluster, all(spread, well), steps{
 		command("cluster status", `state +well`, `nodes +3 up`, `partitions +[1-9]`), command("cluster nodes -o json", `"id": 3`, `"replicas": [1-9]`),
 	}},
-	{"backup create, backup verify, cluster resume", "alter cluster", all(topicWithJob, well, backupFolder), steps{
+	{"backup create, backup verify, cluster resume (unreleased)", "alter cluster", all(topicWithJob, well, backupFolder), steps{
 		command("backup create {folder}", `Backup \d+`), command("backup verify {folder}", "is whole"), command("cluster resume", "holds nothing back"),
 	}},
-	{"backup restore", "alter cluster; create,write topic @-again", all(topicWithJob, well, backupFolder), steps{
+	{"backup restore (unreleased)", "alter cluster; create,write topic @-again", all(topicWithJob, well, backupFolder), steps{
 		command("backup create {folder}"), command("backup restore {folder} --topic @ --as @-again", "has 1 record"), stored("@-again", job),
 	}},
 	{"cluster recover", toChangeCluster, all(spread, well), steps{command("cluster recover", "nothing to recover")}},

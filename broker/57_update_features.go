@@ -20,7 +20,7 @@ import (
 // version.
 //
 // The cluster's feature level sets the level of each feature. It rises by itself and never
-// falls (docs/upgrades.md). So a request succeeds if it asks for the current level. Any
+// falls (docs/operation/upgrades.md). So a request succeeds if it asks for the current level. Any
 // other gets an error that says why.
 
 // Kinds of change.

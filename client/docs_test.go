@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// The program in docs/client.md compiles, and its fragments are lines of the tests here.
+// The program in docs/guides/go.md compiles, and its fragments are lines of the tests here.
 func TestDocumentedCode(t *testing.T) {
-	page, err := os.ReadFile("../docs/client.md")
+	page, err := os.ReadFile("../docs/guides/go.md")
 	must(t, err)
 	var code strings.Builder
 	files, err := filepath.Glob("*_test.go")

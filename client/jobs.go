@@ -124,7 +124,7 @@ func (j Jobs) Delete(ctx context.Context, name string) (*Job, error) {
 type Search struct {
 	ID     string   // [Message.ID], the header fanfold.id, or the message id of SQS or AMQP
 	Key    []byte   // nil: any
-	Filter string   // text in key, value or headers, or a term such as order.id=17; see docs/jobs.md
+	Filter string   // text in key, value or headers, or a term such as order.id=17; see docs/guides/jobs.md
 	States []string // nil: all
 	After  string   // [Found.Next] of the page before
 	Most   int      // jobs on a page, up to 100; 0: 100

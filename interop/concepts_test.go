@@ -31,7 +31,7 @@ func blocksOf(text string) (all []block) {
 // readPage reads a page of docs, with each printed address replaced by the one that follows it.
 func readPage(t *testing.T, name string, addresses ...string) string {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join("..", "docs", name))
+	page, err := os.ReadFile(filepath.Join("..", "docs", "guides", name))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,14 +59,14 @@ func runPrinted(t *testing.T, b block, env []string, args ...string) string {
 	return string(out)
 }
 
-// An example is what docs/concepts.md has for one concept and one protocol.
+// An example is what docs/guides/concepts.md has for one concept and one protocol.
 type example struct {
 	name   string
 	blocks []block // each with the set-up of its protocol
 	prints string  // what the last block must print
 }
 
-// examplesOf reads docs/concepts.md. Each <details> is an example. A block of text is the output of the
+// examplesOf reads docs/guides/concepts.md. Each <details> is an example. A block of text is the output of the
 // examples of its chapter, or of the one that it stands in.
 func examplesOf(page string) (all []example) {
 	setUp := map[[2]string]string{} // by protocol and language
@@ -95,7 +95,7 @@ func examplesOf(page string) (all []example) {
 	return all
 }
 
-// TestConcepts runs every program of docs/concepts.md on one broker. Each prints what the page says,
+// TestConcepts runs every program of docs/guides/concepts.md on one broker. Each prints what the page says,
 // and has finished its jobs.
 func TestConcepts(t *testing.T) {
 	kind, ok := suite.kind.(broker.Fanfold)

@@ -121,7 +121,7 @@ func (w *connectWorker) ask(ctx context.Context, method, path, body string) (str
 }
 
 // earlyCommit is the error of Java's producer when it has sent a commit before the records, which
-// it does now and then (docs/transactions.md). Errors of Produce have other texts.
+// it does now and then (docs/guides/transactions.md). Errors of Produce have other texts.
 const earlyCommit = "InvalidTxnStateException: The producer attempted a transactional operation in an invalid state"
 
 // restartAfterEarlyCommit does what an operator does if a task has ended with that error, and

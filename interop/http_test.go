@@ -65,9 +65,9 @@ func callHTTP(t *testing.T, method, url, body string) []byte {
 	return answer
 }
 
-// TestHTTPManual runs the workers of docs/http.md: two share the jobs, and a bad one becomes a dead letter.
+// TestHTTPManual runs the workers of docs/guides/http.md: two share the jobs, and a bad one becomes a dead letter.
 func TestHTTPManual(t *testing.T) {
-	page, err := os.ReadFile("../docs/http.md")
+	page, err := os.ReadFile("../docs/guides/http.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,7 +78,7 @@ func TestHTTPManual(t *testing.T) {
 		t.Run(language, func(t *testing.T) {
 			_, program, ok := strings.Cut(string(page), "\n```"+language+"\n")
 			if program, _, _ = strings.Cut(program, "\n```\n"); !ok || strings.Count(program, "\n") >= 20 {
-				t.Fatalf("docs/http.md has no worker in %s of at most 20 lines", language)
+				t.Fatalf("docs/guides/http.md has no worker in %s of at most 20 lines", language)
 			}
 			queue := "http://" + address + "/v1/queues/" + language
 			program = strings.NewReplacer("http://localhost:9094/v1/queues/numbers", queue, "wait=20s", "wait=1s").Replace(program) // the end waits for curl

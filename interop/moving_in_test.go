@@ -17,19 +17,19 @@ import (
 	"github.com/fanfold/fanfold/interop/broker"
 )
 
-// printedBlock is the first block of docs/moving-in.md in a language, with the test's addresses.
+// printedBlock is the first block of docs/guides/moving-in.md in a language, with the test's addresses.
 func printedBlock(t *testing.T, language string, addresses ...string) block {
 	t.Helper()
 	all := blocksOf(readPage(t, "moving-in.md", addresses...))
 	i := slices.IndexFunc(all, func(b block) bool { return b.language == language })
 	if i < 0 {
-		t.Fatalf("docs/moving-in.md has no block of %s", language)
+		t.Fatalf("docs/guides/moving-in.md has no block of %s", language)
 	}
 	return all[i]
 }
 
 // TestMirrorMaker moves from Apache Kafka to three nodes, with the settings and the steps of
-// docs/moving-in.md. All committed records arrive as they were. A group that had finished goes on with
+// docs/guides/moving-in.md. All committed records arrive as they were. A group that had finished goes on with
 // the first new record, and one that was behind skips none.
 func TestMirrorMaker(t *testing.T) {
 	if !suite.full {
@@ -227,7 +227,7 @@ func ordersRead(t *testing.T, b *broker.Broker, group string, end int) (numbers 
 	return numbers
 }
 
-// TestMovingFromSQS runs the program of docs/moving-in.md. A second Fanfold stands in for SQS.
+// TestMovingFromSQS runs the program of docs/guides/moving-in.md. A second Fanfold stands in for SQS.
 func TestMovingFromSQS(t *testing.T) {
 	if !suite.full {
 		t.Skip("belongs to the full run")

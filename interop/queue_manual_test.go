@@ -18,10 +18,10 @@ import (
 	"github.com/fanfold/fanfold/interop/broker"
 )
 
-// TestQueueManual runs the workers that docs/queue-workers.md has for other languages: three of one group
+// TestQueueManual runs the workers that docs/guides/queue-workers.md has for other languages: three of one group
 // share the jobs, another group gets all of them, and a bad one becomes a dead letter alone.
 func TestQueueManual(t *testing.T) {
-	page, err := os.ReadFile("../docs/queue-workers.md")
+	page, err := os.ReadFile("../docs/guides/queue-workers.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,7 +121,7 @@ func printedWorker(t *testing.T, page, language string) string {
 	_, program, ok := strings.Cut(chapter, "\n```"+language+"\n")
 	program, _, _ = strings.Cut(program, "\n```\n")
 	if !ok {
-		t.Fatalf("docs/queue-workers.md has no worker in %s", language)
+		t.Fatalf("docs/guides/queue-workers.md has no worker in %s", language)
 	}
 	return program + "\n"
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/fanfold/fanfold/interop/broker"
 )
 
-// TestQueuePromises runs three workers of docs/queue-workers.md, and of franz-go, at their defaults. They get
+// TestQueuePromises runs three workers of docs/guides/queue-workers.md, and of franz-go, at their defaults. They get
 // a burst of slow jobs, and then ten deploys under load. Each job runs once, and none is a dead letter.
 func TestQueuePromises(t *testing.T) {
 	fanfold, ok := suite.kind.(broker.Fanfold)
@@ -74,7 +74,7 @@ func (s *jobStory) starter(language string) func(io.Writer) (stop func()) {
 	if language == "franz-go" {
 		return s.startFranz
 	}
-	page, err := os.ReadFile("../docs/queue-workers.md")
+	page, err := os.ReadFile("../docs/guides/queue-workers.md")
 	if err != nil {
 		s.t.Fatal(err)
 	}

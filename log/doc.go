@@ -4,7 +4,7 @@
 // Entries are numbered by index, from 1 and without holes, and carry a term.
 // Record batches live in segment files exactly as clients send and fetch them;
 // all other entries live in a journal beside the segments and take no offset.
-// docs/format.md draws every byte.
+// docs/internals/format.md draws every byte.
 //
 // # Order
 //

@@ -24,7 +24,7 @@ func (b BrokerConfig) PurgeRequiresDelete() bool {
 // accessDefinitions say who may do what, beside the ACLs.
 var accessDefinitions = []Definition{
 	{Name: "authorizer.class.name", Type: String, Default: "", Valid: authorizerClass, Group: groupSecurity,
-		Doc: "With " + StandardAuthorizer + ", or just StandardAuthorizer, clients may only do what ACLs allow. Without it they may do everything. Set it on all nodes, together with super.users: at first nobody else may do anything. See [security.md](security.md#acls)."},
+		Doc: "With " + StandardAuthorizer + ", or just StandardAuthorizer, clients may only do what ACLs allow. Without it they may do everything. Set it on all nodes, together with super.users: at first nobody else may do anything. See [security.md](../operation/security.md#acls)."},
 	{Name: "super.users", Type: String, Default: "", Valid: principals, Group: groupSecurity,
 		Doc: "Who may do everything, whatever the ACLs say: principals separated by semicolons, such as User:admin;User:ops."},
 	{Name: "allow.everyone.if.no.acl.found", Type: Boolean, Default: "false", Group: groupSecurity,
@@ -46,7 +46,7 @@ var accessDefinitions = []Definition{
 	{Name: "http.login.required", Type: Boolean, Default: "false", Group: groupSecurity, Own: true,
 		Doc: "Whether http.listen asks for the name and password of a user (HTTP Basic) before it shows more than the health. With an authorizer, the user needs the right to describe the cluster. Use it with TLS."},
 	{Name: "http.profiler.enable", Type: Boolean, Default: "false", Group: groupSecurity, Own: true,
-		Doc: "Whether http.listen serves Go's profiles at /debug/pprof/, to callers that may alter the cluster. See [performance.md](performance.md#profiling)."},
+		Doc: "Whether http.listen serves Go's profiles at /debug/pprof/, to callers that may alter the cluster. See [performance.md](../operation/performance.md#profiling)."},
 	{Name: "http.api.anonymous", Type: Boolean, Default: "false", Group: groupSecurity, Own: true,
 		Doc: "Whether the HTTP API for queues serves callers without a login, as User:ANONYMOUS. If it is false, it does so only if http.listen and a listener without login are both on loopback, and http.listen asks for no login or certificate."},
 	{Name: "audit.log.file", Type: String, NoDefault: true, Group: groupSecurity, Own: true,

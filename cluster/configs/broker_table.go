@@ -17,7 +17,7 @@ var nodeDefinitions = []Definition{
 	{Name: "node.draining", Type: Boolean, Default: "false", Mode: PerBroker, Group: groupNode, Own: true,
 		Doc: "Whether the node is being emptied. It gets no new replicas then, unless there are too few other nodes. This only works if it is set at run time. Decommissioning a node sets it."},
 	{Name: "listeners", Type: List, Default: "PLAINTEXT://127.0.0.1:9092", Valid: addresses, Group: groupNode,
-		Doc: "Where Kafka clients connect. A name before an address says how it is secured: PLAINTEXT (not at all), SSL, SASL_PLAINTEXT or SASL_SSL, or a name that listener.security.protocol.map has. By default only this machine can connect. See [security.md](security.md)."},
+		Doc: "Where Kafka clients connect. A name before an address says how it is secured: PLAINTEXT (not at all), SSL, SASL_PLAINTEXT or SASL_SSL, or a name that listener.security.protocol.map has. By default only this machine can connect. See [security.md](../operation/security.md)."},
 	{Name: "advertised.listeners", Type: List, NoDefault: true, Valid: addresses, Group: groupNode,
 		Doc: "The address that clients are told to connect to. Set it if they cannot reach that of their listener, for example behind a proxy or in a container. A single address without a name serves all listeners. Otherwise each listener needs one: NAME://host:port."},
 	{Name: "peer.listener", Type: String, Default: "off", Valid: hostPortOrOff, Group: groupNode, Own: true,

@@ -4,7 +4,7 @@
 // A [Definition] says everything about a config once: type, unit, default,
 // allowed values, the broker configs that govern a topic config's default, and
 // when it can change. Parsing, validation, DescribeConfigs, the command line's
-// help and docs/configuration.md all come from it.
+// help and docs/reference/configuration.md all come from it.
 //
 // Two rules hold for the table. A name is here only if something in Fanfold obeys
 // it. A value is valid only if Fanfold then does what Kafka would do; any other value

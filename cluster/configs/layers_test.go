@@ -191,13 +191,13 @@ func TestSensitiveValuesAreHidden(t *testing.T) {
 
 //go:generate env FANFOLD_REWRITE=1 go test -run TestDocumentation .
 
-// TestDocumentation holds docs/configuration.md to the table; with
+// TestDocumentation holds docs/reference/configuration.md to the table; with
 // FANFOLD_REWRITE set it writes the page anew.
 func TestDocumentation(t *testing.T) {
-	const page = "../../docs/configuration.md"
+	const page = "../../docs/reference/configuration.md"
 	want := Markdown()
 	if os.Getenv("FANFOLD_REWRITE") != "" {
-		if err := os.MkdirAll("../../docs", 0o755); err != nil {
+		if err := os.MkdirAll("../../docs/reference", 0o755); err != nil {
 			t.Fatal(err)
 		}
 		if err := os.WriteFile(page, []byte(want), 0o644); err != nil {

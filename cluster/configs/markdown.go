@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Markdown returns the table of configs as the text of docs/configuration.md.
+// Markdown returns the table of configs as the text of docs/reference/configuration.md.
 func Markdown() string {
 	var b strings.Builder
 	b.WriteString(`# Configuration
@@ -33,7 +33,7 @@ Configs marked * are Fanfold's own.
 	for _, group := range groupOrder {
 		writeGroup(&b, Group, group)
 	}
-	b.WriteString("\n## Client metrics\n\nEach can be set for a subscription to the metrics of clients (resource type CLIENT_METRICS, KIP-714). See [monitoring.md](monitoring.md#metrics-of-clients).\n")
+	b.WriteString("\n## Client metrics\n\nEach can be set for a subscription to the metrics of clients (resource type CLIENT_METRICS, KIP-714). See [monitoring.md](../operation/monitoring.md#metrics-of-clients).\n")
 	for _, group := range groupOrder {
 		writeGroup(&b, ClientMetrics, group)
 	}

@@ -4,7 +4,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
-// Bounds of share groups. They are wider than Kafka's: see docs/queue-settings.md.
+// Bounds of share groups. They are wider than Kafka's: see docs/reference/queue-settings.md.
 const (
 	maxLockMillis    = 12 * 60 * 60 * 1000
 	maxAcquiredCount = 120_000

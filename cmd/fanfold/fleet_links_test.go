@@ -26,7 +26,7 @@ type wiring interface {
 }
 
 // helloNode is the node id that a node tells another first of all
-// (docs/peer-protocol.md).
+// (docs/internals/peer-protocol.md).
 func helloNode(sent []byte) (id int32, known bool) {
 	const head, tagNodeID = 16, 2
 	if len(sent) < head {

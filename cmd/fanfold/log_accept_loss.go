@@ -30,7 +30,7 @@ A cluster does not need this: it copies such a partition from its other replicas
 There, use it with --force, and only for partitions that stay without a leader
 because most of their replicas are damaged. Try it on a copy of each damaged
 node first, and begin with the node that keeps the most: the other damaged
-replicas are then discarded. docs/disks.md has the steps.`,
+replicas are then discarded. docs/operation/disks.md has the steps.`,
 		Example: `  fanfold log accept-loss ./fanfold-data`,
 		Args:    withUsage(cobra.MinimumNArgs(1)),
 		RunE: func(cmd *cobra.Command, dirs []string) error {
@@ -55,7 +55,7 @@ func (a *app) logAcceptLoss(ctx context.Context, dirs []string, force bool) (err
 	for _, l := range found {
 		if !force && exists(filepath.Join(l.dir, "..", "..", ".."), "cluster.json") {
 			return errors.New("this node is part of a cluster: start it, and it copies damaged partitions from their other replicas; " +
-				"if most replicas of a partition are damaged, add --force (docs/disks.md)")
+				"if most replicas of a partition are damaged, add --force (docs/operation/disks.md)")
 		}
 	}
 	changed := false

@@ -124,7 +124,7 @@ func (a *app) logVerify(ctx context.Context, dirs []string, opts log.VerifyOptio
 		err = a.showVerified(all)
 	}
 	if err == nil && damaged > 0 {
-		return fmt.Errorf("%d places are damaged; see docs/disks.md, \"Damaged files\"", damaged)
+		return fmt.Errorf("%d places are damaged; see docs/operation/disks.md, \"Damaged files\"", damaged)
 	}
 	return err
 }

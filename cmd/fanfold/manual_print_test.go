@@ -28,11 +28,12 @@ type printed struct {
 // README.md starts a broker, and the page on clusters a cluster for all that follow.
 func manualFiles(t *testing.T) []string {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join("..", "..", "docs", "*.md"))
+	files, err := filepath.Glob(filepath.Join("..", "..", "docs", "*", "*.md"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("%d documents, %v", len(files), err)
 	}
-	clusters := filepath.Join("..", "..", "docs", "clusters.md")
+	slices.SortFunc(files, func(a, b string) int { return strings.Compare(filepath.Base(a), filepath.Base(b)) })
+	clusters := filepath.Join("..", "..", "docs", "operation", "clusters.md")
 	files = slices.DeleteFunc(files, func(file string) bool { return file == clusters })
 	files = append([]string{filepath.Join("..", "..", "README.md"), clusters}, files...)
 	return append(files, filepath.Join("..", "..", "deploy", "README.md"))
@@ -157,7 +158,7 @@ func TestManualNamesCommandsThatExist(t *testing.T) {
 // The page about the command line names every verb.
 func TestManualHasAllVerbs(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "command-line.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "reference", "command-line.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -170,7 +171,7 @@ func TestManualHasAllVerbs(t *testing.T) {
 			}
 			name := regexp.MustCompile("[` ]" + regexp.QuoteMeta(c.Name()) + "[` ]")
 			if rows := rowsWith(row, name); rows == "" {
-				t.Errorf("docs/command-line.md does not name %s", c.CommandPath())
+				t.Errorf("docs/reference/command-line.md does not name %s", c.CommandPath())
 			} else if c.HasSubCommands() {
 				check(c.Commands(), rows)
 			}

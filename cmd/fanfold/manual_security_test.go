@@ -17,11 +17,11 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
-// securedChapters are those of docs/security.md whose commands lead to something that runs. Each
+// securedChapters are those of docs/operation/security.md whose commands lead to something that runs. Each
 // begins with nothing, but for "Users and passwords", which goes on with the broker before it.
 var securedChapters = []string{"A secured broker in one command", "A secured cluster", "With certificates of your own", "Users and passwords", "Between nodes"}
 
-// TestSecurityManual follows docs/security.md as a new user does: it runs the commands as they are
+// TestSecurityManual follows docs/operation/security.md as a new user does: it runs the commands as they are
 // printed, but for addresses, and writes the files that the page shows.
 func TestSecurityManual(t *testing.T) {
 	t.Parallel()
@@ -30,7 +30,7 @@ func TestSecurityManual(t *testing.T) {
 			t.Skip(err)
 		}
 	}
-	file := filepath.Join("..", "..", "docs", "security.md")
+	file := filepath.Join("..", "..", "docs", "operation", "security.md")
 	files := printedFiles(t, file)
 	ran := map[string]int{}
 	var r *reader

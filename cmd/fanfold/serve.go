@@ -157,7 +157,7 @@ func (r *running) stop() error {
 func (a *app) warnOpen(r *running) {
 	for _, address := range broker.ConfigOf(r.settings).OpenListeners() {
 		fmt.Fprintf(a.stderr, "%s clients reach %s from other machines, and there is no authentication: whoever connects can read and write everything; "+
-			"to change that, set listeners=SASL_SSL://%[2]s and ssl.keystore.location (docs/security.md)\n", a.errStyle.alert("warning:"), address)
+			"to change that, set listeners=SASL_SSL://%[2]s and ssl.keystore.location (docs/operation/security.md)\n", a.errStyle.alert("warning:"), address)
 	}
 	sqs, amqp, web := r.settings.Gateways.SQS, r.settings.Gateways.AMQP, r.settings.HTTPListen
 	for _, port := range []struct {
@@ -171,13 +171,13 @@ func (a *app) warnOpen(r *running) {
 	} {
 		if port.anonymous && broker.IsOpen(port.address) {
 			fmt.Fprintf(a.stderr, "%s %s reach %s from other machines, and need no %s: whoever connects can do all that User:ANONYMOUS may; "+
-				"to change that, remove %s (docs/%s.md)\n", a.errStyle.alert("warning:"), port.who, port.address, port.login, port.name, port.guide)
+				"to change that, remove %s (docs/guides/%s.md)\n", a.errStyle.alert("warning:"), port.who, port.address, port.login, port.name, port.guide)
 		}
 	}
 	known := r.settings.PeerTLSDirectory != "" && r.settings.PeerTLSRequired
 	if peers := r.settings.PeerListener; peers != "" && broker.IsOpen(peers) && !known {
 		fmt.Fprintf(a.stderr, "%s nodes reach %s from other machines, and there is no authentication: whoever connects can take part in the cluster; "+
-			"keep others away from that port, or set --peer-tls (docs/security.md)\n", a.errStyle.alert("warning:"), peers)
+			"keep others away from that port, or set --peer-tls (docs/operation/security.md)\n", a.errStyle.alert("warning:"), peers)
 	}
 }
 

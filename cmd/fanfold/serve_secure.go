@@ -114,7 +114,7 @@ func (f *secureFlags) complete(s *settings, w io.Writer) error {
 		if effective.PeerTLSDirectory != "" {
 			s.preset("peer.tls.required", "false") // its cluster has nodes without TLS
 		}
-		fmt.Fprintf(w, "fanfold: the data in %s is that of a node without security, and --secure=new leaves it so; to change that: docs/security.md\n", effective.DataDir)
+		fmt.Fprintf(w, "fanfold: the data in %s is that of a node without security, and --secure=new leaves it so; to change that: docs/operation/security.md\n", effective.DataDir)
 		return nil
 	}
 	if peers := effective.PeerListener; peers != "" && effective.PeerTLSDirectory == "" && broker.IsOpen(peers) {
@@ -176,7 +176,7 @@ func shareCertificate(s *settings, effective *configs.Settings) error {
 		}
 	}
 	return usagef("with --secure, the nodes of a cluster need certificates of one authority for clients: " +
-		"make them with fanfold cluster init-tls --hosts NAMES, and add --peer-tls, or set ssl.keystore.location (docs/security.md)")
+		"make them with fanfold cluster init-tls --hosts NAMES, and add --peer-tls, or set ssl.keystore.location (docs/operation/security.md)")
 }
 
 // preset sets what nobody else has set.

@@ -81,7 +81,7 @@ type ShareExtension struct {
 	// not 0 after a new leader has only loaded the state.
 	EpochsBehind int32
 	Part         SharePart
-	// Packed has more batches, in the form that docs/format.md describes. After parsing, it is a
+	// Packed has more batches, in the form that docs/internals/format.md describes. After parsing, it is a
 	// part of the value's bytes.
 	Packed []byte
 }

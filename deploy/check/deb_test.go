@@ -46,7 +46,7 @@ func TestDebianPackage(t *testing.T) {
 	contains(t, "the installation", dpkg("--install", deb), "systemctl enable --now fanfold")
 	contains(t, "the status", dpkg("--status", "fanfold"), "install ok installed", "Version: 1.2.3~rc.1\n", "Conffiles:\n /"+conffile)
 	equal(t, "what dpkg --verify finds", dpkg("--verify", "fanfold"), "")
-	present(true, "usr/share/doc/fanfold/THIRD-PARTY-LICENSES", "usr/share/doc/fanfold/docs/upgrades.md", "usr/share/zsh/vendor-completions/_fanfold")
+	present(true, "usr/share/doc/fanfold/THIRD-PARTY-LICENSES", "usr/share/doc/fanfold/docs/operation/upgrades.md", "usr/share/zsh/vendor-completions/_fanfold")
 	present(false, enabled)
 	contains(t, "the completion", read(t, filepath.Join(root, "usr/share/bash-completion/completions/fanfold")), "__start_fanfold")
 	n := startService(t, root)

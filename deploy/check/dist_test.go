@@ -104,7 +104,7 @@ func TestArchives(t *testing.T) {
 			licenses = append(licenses, "\n"+library.Path+"@"+library.Version+": ")
 		}
 		contains(t, "THIRD-PARTY-LICENSES", read(t, filepath.Join(folder, "THIRD-PARTY-LICENSES")), licenses...)
-		for _, name := range []string{"LICENSE", "README.md", "docs/install.md", "deploy/systemd/fanfold.service"} {
+		for _, name := range []string{"LICENSE", "README.md", "docs/operation/install.md", "deploy/systemd/fanfold.service"} {
 			equal(t, "whether the archive has the checkout's "+name, read(t, filepath.Join(folder, name)) == read(t, "../../"+name), true)
 		}
 	}

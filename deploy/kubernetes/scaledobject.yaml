@@ -1,4 +1,4 @@
-# KEDA runs as many consumers as Fanfold advises. docs/scaling.md explains it, and
+# KEDA runs as many consumers as Fanfold advises. docs/guides/scaling.md explains it, and
 # ../README.md how KEDA gets its certificate. Nodes without logins need none: leave out
 # authenticationRef and the TriggerAuthentication then.
 #

@@ -115,7 +115,7 @@ groups:
           summary: "Group {{ $labels.consumergroup }} has left records of {{ $labels.topic }} unread for {{ $value | humanizeDuration }}"
           description: "fanfold group describe says which partitions, and who reads them."
 
-      # docs/scaling.md explains the states of groups.
+      # docs/guides/scaling.md explains the states of groups.
       - alert: FanfoldTooFewConsumers
         expr: max by (group) (fanfold_group_state{job="fanfold", state="growing"}) > 0
         for: 10m

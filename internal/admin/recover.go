@@ -63,7 +63,7 @@ func RecoverPartitions(ctx context.Context, c *Client, specs []TopicSpec, anew, 
 	for _, p := range l.Gone(anew) {
 		p.Error = "no replica is left: " + AreNodes(p.Lost) + " down"
 		if up := without(p.Lost, without(p.Lost, l.Up)); len(up) > 0 {
-			p.Error = "no replica is left that opens: " + AreNodes(up) + " up, so look at the log there first; a damaged replica may still have its records (docs/disks.md)"
+			p.Error = "no replica is left that opens: " + AreNodes(up) + " up, so look at the log there first; a damaged replica may still have its records (docs/operation/disks.md)"
 		}
 	}
 	return l, nil

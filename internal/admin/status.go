@@ -82,7 +82,7 @@ func (s *Status) judgePartitions(v *Cluster) {
 	for _, group := range byReason(v, s.Offline) {
 		fix := "start these nodes: a partition needs a majority of its replicas; if they never come back: fanfold cluster recover"
 		if !slices.ContainsFunc(group[0].Replicas, func(id int32) bool { return !v.up(id) }) {
-			fix = `if that lasts, most replicas may be damaged: look for "replica is offline" in the nodes' logs, and see docs/disks.md and fanfold cluster recover`
+			fix = `if that lasts, most replicas may be damaged: look for "replica is offline" in the nodes' logs, and see docs/operation/disks.md and fanfold cluster recover`
 		}
 		s.problem(fix, "%s, neither read nor written: %s: %s", leaderless(len(group)), namePartitions(group), group[0].reason(v))
 	}

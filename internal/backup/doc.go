@@ -10,7 +10,7 @@
 //	locks/…           who is creating or pruning
 //
 // The key of an object in data ends with the hash of its bytes, so it never gets other contents. Backups share
-// objects, and each names all that it needs. docs/format.md has the fields.
+// objects, and each names all that it needs. docs/internals/format.md has the fields.
 //
 // All goroutines end before their call returns.
 package backup

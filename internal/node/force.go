@@ -177,7 +177,7 @@ func (n *Node) bestLeft(ctx context.Context, p *cluster.PartitionMeta, id replic
 // advice differs, because nobody is left when that node stops.
 func (n *Node) wayWithout(id replication.GroupID) string {
 	if len(n.machine.Image().Nodes()) > 1 || n.Lost(id.Topic, id.Partition) == nil {
-		return "stop that node, or see docs/disks.md if the replica is damaged"
+		return "stop that node, or see docs/operation/disks.md if the replica is damaged"
 	}
 	return "delete the topic (one of the broker's own is created anew at its next use)"
 }

@@ -357,7 +357,7 @@ func (n *Node) registration() (*cluster.RegisterNode, error) {
 }
 
 // The feature levels that this program supports. A new cluster runs at the highest one.
-// docs/upgrades.md says what each of them begins.
+// docs/operation/upgrades.md says what each of them begins.
 const (
 	LowestFeatureLevel = 1
 	FeatureLevel       = 9
@@ -371,7 +371,7 @@ const (
 
 	// QueueTransactionsLevel begins acknowledgements of share groups in transactions.
 	QueueTransactionsLevel = 4
-	// QueueStateLevel begins the stored forms and the calls between nodes that docs/upgrades.md
+	// QueueStateLevel begins the stored forms and the calls between nodes that docs/operation/upgrades.md
 	// lists for level 5.
 	QueueStateLevel = 5
 	// CheckedOffsetsLevel stores committed offsets with the leader epoch of their partition, and

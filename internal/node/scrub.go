@@ -115,7 +115,7 @@ func (n *Node) foundDamage(r *localReplica, err error) {
 	n.stats.corruptions.Inc()
 	r.damaged.Store(&err)
 	n.suspects.add(r)
-	n.opts.Logger.Error("stored data is damaged; see docs/disks.md, \"Damaged files\"", "dir", r.dir, "error", err)
+	n.opts.Logger.Error("stored data is damaged; see docs/operation/disks.md, \"Damaged files\"", "dir", r.dir, "error", err)
 }
 
 // If another node says that a log is damaged, it is read faster than by the scrubber. If

@@ -84,7 +84,7 @@ func (n *Node) startSyncer(ctx context.Context, walBytes int64) {
 	if n.crashed = n.dir.Format >= walFormat; n.crashed {
 		logs, err := n.dir.replayWAL(ctx, n.opts.FS, n.opts.DataDir)
 		if errors.As(err, new(*log.CorruptionError)) {
-			n.opts.Logger.Error("the write-ahead log is damaged, and the replicas that used it stay offline; see docs/disks.md, \"A damaged write-ahead log\"", "error", err)
+			n.opts.Logger.Error("the write-ahead log is damaged, and the replicas that used it stay offline; see docs/operation/disks.md, \"A damaged write-ahead log\"", "error", err)
 		} else if err != nil {
 			n.opts.Logger.Warn("the write-ahead log is not fully replayed; each partition tries again when it is opened", "error", err)
 		} else if logs > 0 {

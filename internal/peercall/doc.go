@@ -1,11 +1,11 @@
 // Package peercall carries the calls that the servers of nodes make to each other above Raft:
 // about share groups, dead letters, transactions and advice. It has their numbers ([Call]), passes
 // a request to its handler ([Peers.Answer]), encodes errors ([Encode]), and repeats a call until
-// the leader of a partition answers ([Retry]). docs/peer-protocol.md has the bytes. Nodes of
+// the leader of a partition answers ([Retry]). docs/internals/peer-protocol.md has the bytes. Nodes of
 // different releases exchange them, so they never change.
 //
 // To add a call, give it a number in calls.go, register its handler in the constructor of the
-// service that answers it, and describe it in docs/peer-protocol.md. Ask it only from the
+// service that answers it, and describe it in docs/internals/peer-protocol.md. Ask it only from the
 // feature level on at which all nodes know it. A call to the leader of a partition is a
 // [LeaderCall], with its request and answer in messages.go.
 //

@@ -32,7 +32,7 @@ type answer[A any] interface {
 	unpack(int64, []byte) A
 }
 
-// frame is a request on the wire. Its fields have the names of docs/peer-protocol.md.
+// frame is a request on the wire. Its fields have the names of docs/internals/peer-protocol.md.
 type frame struct {
 	key                    Key
 	offset, number, millis int64

@@ -52,13 +52,13 @@ func FuzzCodec(f *testing.F) {
 }
 
 func TestEachCallIsDocumented(t *testing.T) {
-	doc, err := os.ReadFile("../../docs/peer-protocol.md")
+	doc, err := os.ReadFile("../../docs/internals/peer-protocol.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for number, name := range names {
 		if row := fmt.Sprintf("\n| %d | %s |", number, name); name != "" && !bytes.Contains(doc, []byte(row)) {
-			t.Errorf("docs/peer-protocol.md has no row for call %d, %s", number, name)
+			t.Errorf("docs/internals/peer-protocol.md has no row for call %d, %s", number, name)
 		}
 	}
 }

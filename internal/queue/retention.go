@@ -206,7 +206,7 @@ func (p *positions) addOffsets(m *coordinators.GroupMachine, image *cluster.Imag
 	}
 }
 
-// encode returns the answer to peercall.Positions (docs/peer-protocol.md).
+// encode returns the answer to peercall.Positions (docs/internals/peer-protocol.md).
 func (p *positions) encode() []byte {
 	var b []byte
 	for _, of := range []map[int32]bool{p.offsets, p.states} {

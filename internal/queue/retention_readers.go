@@ -100,7 +100,7 @@ func (s *Service) guessReaders(p, last *positions, image *cluster.Image, w *want
 	}
 }
 
-// encodeWithReaders returns the answer to peercall.PositionsAndReaders (docs/peer-protocol.md).
+// encodeWithReaders returns the answer to peercall.PositionsAndReaders (docs/internals/peer-protocol.md).
 func (p *positions) encodeWithReaders() []byte {
 	b := appendPart(nil, p.encode())
 	for r := range p.readers {

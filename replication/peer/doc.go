@@ -31,7 +31,7 @@
 // Unknown tags are ignored. Because of the nonce, a recorded stream is useless: none of it is
 // taken for a frame, and it replaces no connection. If the name of a capability begins with !,
 // the other side must have it. So a later version can demand encryption or authentication, and
-// old nodes refuse with a text. docs/peer-protocol.md says what the tags mean.
+// old nodes refuse with a text. docs/internals/peer-protocol.md says what the tags mean.
 //
 // # Frames
 //

@@ -1,4 +1,4 @@
-// Package amqp serves clients of RabbitMQ: AMQP 0-9-1 with RabbitMQ's extensions. docs/amqp.md is its
+// Package amqp serves clients of RabbitMQ: AMQP 0-9-1 with RabbitMQ's extensions. docs/guides/amqp.md is its
 // manual. It translates to calls of [queueapi.Service].
 //
 // A queue that can outlive its connection is a queue of Fanfold. Publishes reach it through its outbox

@@ -12,7 +12,7 @@ import (
 	"github.com/fanfold/fanfold/internal/peercall"
 )
 
-// The calls between gateways. docs/peer-protocol.md has their bytes.
+// The calls between gateways. docs/internals/peer-protocol.md has their bytes.
 
 // askWithin is how long another node has for an answer.
 const askWithin = 3 * time.Second

@@ -1,4 +1,4 @@
-// Package httpapi is the HTTP API for queues (docs/http.md). It only translates: requests into calls
+// Package httpapi is the HTTP API for queues (docs/guides/http.md). It only translates: requests into calls
 // of package queueapi, and results into JSON. Rules, rights and quotas are behind that package.
 //
 // All routes are in routes.go, and openapi.json describes them. Every request passes the same steps

@@ -1,5 +1,5 @@
 // Package sns is the gateway for Amazon SNS: topics that copy each message to their subscriptions.
-// Package aws has the port and the wire protocol. docs/sns.md tells what users see.
+// Package aws has the port and the wire protocol. docs/guides/sns.md tells what users see.
 //
 // Topics and subscriptions are definitions in the metadata (store.go). A standard topic stores no
 // message. Publish writes to all subscribed queues, and answers when they have committed (route.go).

@@ -21,7 +21,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
-// The keys of definitions. Their values are JSON: see docs/format.md.
+// The keys of definitions. Their values are JSON: see docs/internals/format.md.
 const (
 	keyPrefix          = "sns/"
 	topicPrefix        = keyPrefix + "topic/"        // and the name

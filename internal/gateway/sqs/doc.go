@@ -1,4 +1,4 @@
-// Package sqs is the gateway for Amazon SQS (docs/sqs.md). It translates actions into calls of package
+// Package sqs is the gateway for Amazon SQS (docs/guides/sqs.md). It translates actions into calls of package
 // queueapi. Package aws has the port and the wire protocols.
 //
 // A queue is a topic and a share group. Where an attribute is a config of the queue, that config is the

@@ -20,7 +20,7 @@ const (
 	// groupSeparator is in the name of a queue whose group has another name than its topic.
 	groupSeparator = "~"
 
-	// The keys of definitions end in the name of a queue. docs/format.md has their values.
+	// The keys of definitions end in the name of a queue. docs/internals/format.md has their values.
 	queueKey   = "sqs/queue/"
 	movesKey   = "sqs/moves/"
 	deletedKey = "sqs/deleted/"

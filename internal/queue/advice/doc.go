@@ -11,5 +11,5 @@
 //
 //	consumers = (rate + backlog ÷ time to drain it) × processing time ÷ what a consumer works on at once
 //
-// docs/scaling.md explains the rest to users.
+// docs/guides/scaling.md explains the rest to users.
 package advice

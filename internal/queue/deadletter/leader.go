@@ -20,7 +20,7 @@ import (
 	"github.com/fanfold/fanfold/replication"
 )
 
-// request is a call to the leader of a dead-letter partition. docs/peer-protocol.md has its bytes.
+// request is a call to the leader of a dead-letter partition. docs/internals/peer-protocol.md has its bytes.
 type request struct {
 	call     peercall.Call
 	producer share.Producer

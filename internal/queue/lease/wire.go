@@ -9,7 +9,7 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// The bodies of the calls. docs/peer-protocol.md describes them.
+// The bodies of the calls. docs/internals/peer-protocol.md describes them.
 
 // appendJob appends a record to the answer of a take.
 func appendJob(b []byte, h *record.Header, r *record.Record, deliveries int16) []byte {

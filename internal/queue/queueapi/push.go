@@ -105,7 +105,7 @@ func (s *Service) checkPush(c Caller, q Queue, p queuewire.Push) error {
 		return nil
 	}
 	if err := s.checkPushURL(p.URL); err != nil {
-		return errorf(Invalid, "cannot push there: %v (see docs/push.md)", err)
+		return errorf(Invalid, "cannot push there: %v (see docs/guides/push.md)", err)
 	}
 	return nil
 }

@@ -71,22 +71,22 @@ func found(text, pattern string) map[string]bool {
 	return set
 }
 
-// TestMetricsAreDocumented holds the list in docs/monitoring.md against the
+// TestMetricsAreDocumented holds the list in docs/operation/monitoring.md against the
 // names in the code, both ways.
 func TestMetricsAreDocumented(t *testing.T) {
 	code := found(sources(t, "broker")+sources(t, "internal")+sources(t, "replication"), `"(fanfold_[a-z0-9_]+)"`)
-	documented := found(readText(t, "docs/monitoring.md"), "`(fanfold_[a-z0-9_]+)`")
+	documented := found(readText(t, "docs/operation/monitoring.md"), "`(fanfold_[a-z0-9_]+)`")
 	if len(code) == 0 {
 		t.Fatal("no metric found in the code")
 	}
 	for name := range code {
 		if !documented[name] {
-			t.Errorf("docs/monitoring.md does not name the metric %s", name)
+			t.Errorf("docs/operation/monitoring.md does not name the metric %s", name)
 		}
 	}
 	for name := range documented {
 		if !code[name] {
-			t.Errorf("docs/monitoring.md names %s, which is no metric in the code", name)
+			t.Errorf("docs/operation/monitoring.md names %s, which is no metric in the code", name)
 		}
 	}
 }
@@ -94,12 +94,12 @@ func TestMetricsAreDocumented(t *testing.T) {
 // documents are the pages that people read, from the root.
 var documents = func() []string {
 	all := []string{"README.md", "CONTRIBUTING.md", "CHANGELOG.md", "deploy/README.md", "bench/RESULTS.md"}
-	pages, err := filepath.Glob(filepath.Join(repository, "docs", "*.md"))
-	if err != nil || len(pages) == 0 {
-		panic(fmt.Sprintf("%d pages in docs, %v", len(pages), err))
-	}
-	for _, page := range pages {
-		all = append(all, "docs/"+filepath.Base(page))
+	for _, pattern := range []string{"docs/*.md", "docs/*/*.md"} {
+		pages, err := fs.Glob(os.DirFS(repository), pattern)
+		if err != nil || len(pages) == 0 {
+			panic(fmt.Sprintf("%s: %d pages, %v", pattern, len(pages), err))
+		}
+		all = append(all, pages...)
 	}
 	return all
 }()
@@ -116,7 +116,7 @@ func TestNamedTestsExist(t *testing.T) {
 				t.Errorf("%s: there is no test %s", document, name)
 			}
 		}
-		if document != "docs/reliability.md" {
+		if document != "docs/operation/reliability.md" {
 			continue // variables of the program are settings
 		}
 		for name := range found(text, `\b(FANFOLD_[A-Z_]+)=`) {
@@ -158,7 +158,7 @@ func TestDocumentedCommandsExist(t *testing.T) {
 // notFiles look like paths of this repository, and are none.
 var notFiles = []string{"cluster/hold", "cluster/held-copy", "cluster/last-backup", "broker/NN_name.go", "log/slog"}
 
-// TestNamedFilesExist checks paths in backticks, such as those in the map of docs/architecture.md.
+// TestNamedFilesExist checks paths in backticks, such as those in the map of docs/internals/architecture.md.
 // They may have wildcards.
 func TestNamedFilesExist(t *testing.T) {
 	checked := 0
@@ -185,9 +185,9 @@ func TestNamedFilesExist(t *testing.T) {
 	}
 }
 
-// TestPackagesAreInTheMap checks that docs/architecture.md names every package below internal.
+// TestPackagesAreInTheMap checks that docs/internals/architecture.md names every package below internal.
 func TestPackagesAreInTheMap(t *testing.T) {
-	page := readText(t, "docs/architecture.md")
+	page := readText(t, "docs/internals/architecture.md")
 	var dirs []string
 	for _, pattern := range []string{"internal/*/*.go", "internal/*/*/*.go"} {
 		some, err := filepath.Glob(filepath.Join(repository, filepath.FromSlash(pattern)))
@@ -200,7 +200,7 @@ func TestPackagesAreInTheMap(t *testing.T) {
 	}
 	for _, dir := range slices.Compact(dirs) {
 		if name := filepath.Base(dir); !strings.Contains(page, "/"+name+"`") && !strings.Contains(page, "`"+name+"`") {
-			t.Errorf("docs/architecture.md does not name %s: add it to the tables of packages", dir)
+			t.Errorf("docs/internals/architecture.md does not name %s: add it to the tables of packages", dir)
 		}
 	}
 }
@@ -241,10 +241,10 @@ var notOurs = []string{
 // TestDocumentedSettingsExist checks names of settings in backticks against
 // the generated page of all of them.
 func TestDocumentedSettingsExist(t *testing.T) {
-	page := readText(t, "docs/configuration.md")
+	page := readText(t, "docs/reference/configuration.md")
 	known := found(page, "`([a-z]+(?:\\.[a-z]+)+)`")
 	for _, document := range documents {
-		if document == "docs/format.md" {
+		if document == "docs/internals/format.md" {
 			continue // its dotted names are files and fields
 		}
 		for name := range found(readText(t, document), "`([a-z]+(?:\\.[a-z]+)+)(?:=[^`]*)?`") {

@@ -26,7 +26,7 @@ func TestQueueSettingsAreSpelledOnce(t *testing.T) {
 }
 
 func TestQueueSettingsAreDocumented(t *testing.T) {
-	page, _, _ := strings.Cut(readText(t, "docs/queue-settings.md"), "\n### ")
+	page, _, _ := strings.Cut(readText(t, "docs/reference/queue-settings.md"), "\n### ")
 	for _, s := range setting.All {
 		row := regexp.MustCompile("(?m)^\\|.*`" + regexp.QuoteMeta(s.Config) + "`.*").FindString(page)
 		if s.Flag != "" && !found(row, "`--([a-z-]+)")[s.Flag] {

@@ -42,7 +42,7 @@ type node struct {
 	startLog int // bytes that it has logged before the balancer started
 }
 
-// cluster is what "A secured cluster" in docs/security.md describes.
+// cluster is what "A secured cluster" in docs/operation/security.md describes.
 type cluster struct {
 	dir, program string
 	seeds        []string

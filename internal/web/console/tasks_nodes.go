@@ -10,7 +10,7 @@ import (
 
 // A task runs on the node that has started it. Behind a balancer, the next request comes to another node.
 
-// tasksCall asks a node for the tasks of a user (docs/peer-protocol.md).
+// tasksCall asks a node for the tasks of a user (docs/internals/peer-protocol.md).
 type tasksCall struct {
 	Owner principal.Principal
 	ID    string // "": all that run

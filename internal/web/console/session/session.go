@@ -53,7 +53,7 @@ type Store struct {
 	local map[string]queueapi.Definition // those that the metadata has not taken
 }
 
-// session is the value of a definition (docs/format.md).
+// session is the value of a definition (docs/internals/format.md).
 type session struct {
 	Principal string    `json:"principal"`
 	User      string    `json:"user"`

@@ -1,4 +1,4 @@
-/* What the worker in docs/queue-workers.md uses of librdkafka's interface. Python's package has the library and
+/* What the worker in docs/guides/queue-workers.md uses of librdkafka's interface. Python's package has the library and
  * no headers, and the distribution's headers know no share groups yet. */
 #include <stddef.h>
 #include <stdint.h>

@@ -169,7 +169,7 @@ func TestDeletedAdminStaysDeleted(t *testing.T) {
 	want(t, s.Stderr(), "was secured with --secure, and this start is without it")
 }
 
-// Each row has the rights that the table in docs/operation/security.md names.
+// Each row has the rights that the table in docs/reference/rights.md names.
 func TestRightsOfTheManualAreEnough(t *testing.T) {
 	t.Parallel()
 	s := newSecuredServer(t, []string{"bob"})

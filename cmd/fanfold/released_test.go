@@ -129,7 +129,7 @@ func releasedSettings(t *testing.T) {
 // releasedMetricNames holds the names of all metrics, also of those that appear only after a fault or with
 // time. It takes them from the manual, which TestMetricsAreDocumented holds to the code.
 func releasedMetricNames(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "operation", "monitoring.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "reference", "metrics.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -34,7 +34,7 @@ func newUser(t *testing.T, s *server.Server, name string, r rights) *client {
 	return (&client{t: t, url: "amqp://" + name + ":pw@" + s.AMQP.Addr().String()}).connect()
 }
 
-// Each user has the least rights that docs/guides/amqp.md names.
+// Each user has the least rights that docs/reference/rights.md names.
 func TestLoginsAndRights(t *testing.T) {
 	t.Parallel()
 	s := openNode(t, map[string]string{

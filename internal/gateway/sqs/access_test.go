@@ -69,7 +69,7 @@ func (b broker) user(name string, onTopic, onGroup []acl.Operation) *client {
 	return c
 }
 
-// Each user has the least rights that docs/guides/sqs.md names.
+// Each user has the least rights that docs/reference/rights.md names.
 func TestRightsAndQuotas(t *testing.T) {
 	t.Parallel()
 	b := openBroker(t, map[string]string{

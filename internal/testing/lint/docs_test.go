@@ -71,22 +71,22 @@ func found(text, pattern string) map[string]bool {
 	return set
 }
 
-// TestMetricsAreDocumented holds the list in docs/operation/monitoring.md against the
+// TestMetricsAreDocumented holds the list in docs/reference/metrics.md against the
 // names in the code, both ways.
 func TestMetricsAreDocumented(t *testing.T) {
 	code := found(sources(t, "broker")+sources(t, "internal")+sources(t, "replication"), `"(fanfold_[a-z0-9_]+)"`)
-	documented := found(readText(t, "docs/operation/monitoring.md"), "`(fanfold_[a-z0-9_]+)`")
+	documented := found(readText(t, "docs/reference/metrics.md"), "`(fanfold_[a-z0-9_]+)`")
 	if len(code) == 0 {
 		t.Fatal("no metric found in the code")
 	}
 	for name := range code {
 		if !documented[name] {
-			t.Errorf("docs/operation/monitoring.md does not name the metric %s", name)
+			t.Errorf("docs/reference/metrics.md does not name the metric %s", name)
 		}
 	}
 	for name := range documented {
 		if !code[name] {
-			t.Errorf("docs/operation/monitoring.md names %s, which is no metric in the code", name)
+			t.Errorf("docs/reference/metrics.md names %s, which is no metric in the code", name)
 		}
 	}
 }
@@ -130,7 +130,7 @@ func TestNamedTestsExist(t *testing.T) {
 // TestDocumentedCommandsExist checks each `fanfold VERB --flag` of the
 // documents: verbs are commands, flags are flags of some verb.
 func TestDocumentedCommandsExist(t *testing.T) {
-	code := sources(t, "cmd/fanfold")
+	code := sources(t, "cmd/fanfold") + sources(t, "internal/queue/setting")
 	verbs := found(code, `Use:\s+"([a-z]+)`)
 	verbs["help"] = true
 	flags := found(code, `"([a-z][a-z-]+)"`) // among other texts
@@ -284,16 +284,49 @@ func TestLinksOfDocuments(t *testing.T) {
 	}
 }
 
-// TestReleasedAnchors holds docs/operations.md to the chapters that it had when it was one
-// page: links and messages of older versions lead there.
-func TestReleasedAnchors(t *testing.T) {
-	anchors := headings(readText(t, "docs/operations.md"))
-	for anchor := range strings.FieldsSeq(`starting settings the-data-directory stopping health metrics consumer-groups
+// releasedPages are the pages of docs that released programs name in messages and in the texts of
+// settings, each with its anchors.
+var releasedPages = map[string]string{
+	"amqp.md":          "",
+	"configuration.md": "",
+	"console.md":       "",
+	"disks.md":         "damaged-files a-damaged-write-ahead-log",
+	"http.md":          "",
+	"jobs.md":          "",
+	"monitoring.md":    "metrics-of-clients",
+	"performance.md":   "profiling",
+	"push.md":          "allowed-hosts",
+	"scaling.md":       "",
+	"security.md":      "acls memory-of-the-gateways",
+	"sns.md":           "",
+	"sqs.md":           "regions",
+	"upgrades.md":      "from-an-installation-by-hand",
+	"operations.md": `starting settings the-data-directory stopping health metrics consumer-groups
 		clusters how-large forming how-many-replicas-acknowledge reading-the-status growing shrinking a-node-that-died
 		racks-and-reading-nearby planned-restarts a-disk-that-fails-or-hangs catching-up losing-a-majority logs compaction
-		full-disk damaged-files backup restoring-a-cluster moving-records-to-another-cluster upgrading sizing`) {
-		if !anchors[anchor] {
-			t.Errorf("docs/operations.md has no #%s: name the page that has this chapter", anchor)
+		full-disk damaged-files backup restoring-a-cluster moving-records-to-another-cluster upgrading sizing`,
+}
+
+// TestReleasedAnchors checks that the addresses in releasedPages exist. TestLinksOfDocuments
+// checks where they lead.
+func TestReleasedAnchors(t *testing.T) {
+	for page, released := range releasedPages {
+		anchors := headings(readText(t, "docs/"+page))
+		for anchor := range strings.FieldsSeq(released) {
+			if !anchors[anchor] {
+				t.Errorf("docs/%s has no #%s: name the page that has this chapter", page, anchor)
+			}
+		}
+	}
+}
+
+// TestIndexHasAllPages checks that a reader can find each page of the manual.
+func TestIndexHasAllPages(t *testing.T) {
+	index := readText(t, "docs/README.md")
+	for _, document := range documents {
+		page, inManual := strings.CutPrefix(document, "docs/")
+		if inManual && strings.Contains(page, "/") && !strings.Contains(index, "]("+page+")") {
+			t.Errorf("docs/README.md has no link to %s: add one", page)
 		}
 	}
 }

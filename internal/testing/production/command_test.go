@@ -24,7 +24,7 @@ func command(line string, want ...string) step {
 	}
 }
 
-// The table "Rights of queues" in docs/operation/security.md.
+// The table in docs/reference/rights.md.
 const (
 	toPublish  = "write topic @"
 	toWork     = "read topic @; read group @"

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -9,17 +10,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
 )
 
 // UnregisterBroker (64), version 0. It removes a node from the cluster for good. The node
-// must not have any replica. If it comes back later, it is refused.
+// must not have any replica. If it comes back later, it is refused. With Fanfold's tag, only the
+// node's data directory is removed, so that an empty one can take its place.
 
 func (c *conn) unregisterBroker(ctx context.Context, req *kmsg.UnregisterBrokerRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.UnregisterBrokerResponse)
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
+	if queuewire.IsReplace(&req.UnknownTags) {
+		queuewire.SetReplace(&resp.UnknownTags)
+		fillError(&resp.ErrorCode, &resp.ErrorMessage, c.srv.replaceNode(ctx, req.BrokerID))
+		return resp
+	}
 	var err error
 	if c.srv.node.Image().Node(req.BrokerID) != nil {
 		cmd := &cluster.RemoveNode{ID: req.BrokerID, TimeMs: time.Now().UnixMilli()}
@@ -34,6 +42,24 @@ func (c *conn) unregisterBroker(ctx context.Context, req *kmsg.UnregisterBrokerR
 	}
 	fillError(&resp.ErrorCode, &resp.ErrorMessage, err)
 	return resp
+}
+
+// replaceNode gives up the data directory of a node that is down.
+func (s *Server) replaceNode(ctx context.Context, id int32) error {
+	image := s.node.Image()
+	n := image.Node(id)
+	if n == nil {
+		return protocol.Errorf(kerr.BrokerIDNotRegistered, "node %d is not registered", id)
+	}
+	if s.node.Alive(id) {
+		return protocol.Errorf(kerr.InvalidRequest, "node %d is up: stop it before you give up its data", id)
+	}
+	cmd := &cluster.ReplaceNode{ID: id, Directory: n.Directory, TimeMs: time.Now().UnixMilli()}
+	if err := cmp.Or(image.Validate(cmd), cmd.CheckMajorities(image, s.node.Alive)); err != nil {
+		return err
+	}
+	_, err := s.node.Propose(ctx, cmd)
+	return err
 }
 
 // voteless waits until a removed node no longer has a vote on the metadata. Only then may

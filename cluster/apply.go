@@ -21,6 +21,9 @@ func (c *RegisterNode) apply(i *Image) Result {
 		n.replicas, n.leaders, n.hosted = old.replicas, old.leaders, old.hosted
 		i.nodes = slices.Clone(i.nodes)
 		i.nodes[at] = &n
+		if old.Directory != n.Directory {
+			i.renewReplicas(n.ID)
+		}
 	} else {
 		i.nodes = slices.Insert(slices.Clone(i.nodes), at, &n)
 	}

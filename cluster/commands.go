@@ -263,6 +263,7 @@ const (
 	kindDeleteQueue         commandKind = 28
 	kindQueuePurged         commandKind = 29
 	kindQueuesBackfilled    commandKind = 30
+	kindReplaceNode         commandKind = 31
 )
 
 func newCommand(k commandKind) Command {
@@ -295,6 +296,8 @@ func newCommand(k commandKind) Command {
 		return new(ReplaceReplica)
 	case kindRemoveNode:
 		return new(RemoveNode)
+	case kindReplaceNode:
+		return new(ReplaceNode)
 	case kindForceReplica:
 		return new(ForceReplica)
 	case kindAlterClientMetrics:

@@ -441,6 +441,7 @@ func seedCommands() []Command {
 		&ReplaceReplica{Topic: TopicID{1}, Partition: 1, Replica: Replica{2, 1}},
 		&ForceReplica{Topic: TopicID{1}, Partition: 1, Survivor: Replica{2, 1}},
 		&RemoveNode{ID: 2, TimeMs: 9},
+		&ReplaceNode{ID: 2, Directory: [16]byte{7}, TimeMs: 9},
 		&RaiseFeatureLevel{Level: 3},
 		&AlterClientMetrics{Subscription: "s", Replace: true, Ops: []ConfigOp{{ConfigSet, "a", "b", ""}}},
 		&CreateACLs{Rules: testACLs()},

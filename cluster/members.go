@@ -41,12 +41,8 @@ func (c *RemoveNode) validate(*Image) error { return nil }
 
 func (c *RemoveNode) apply(i *Image) Result {
 	at, _ := i.findNode(c.ID)
-	n := i.nodes[at]
-	i.dropOwned(RunOwner(n))
+	i.removeDirectory(i.nodes[at], c.TimeMs)
 	i.nodes = slices.Delete(slices.Clone(i.nodes), at, at+1)
-	gone := RemovedNode{ID: n.ID, Directory: n.Directory, Incarnation: n.Incarnation, RemovedMs: c.TimeMs}
-	place, _ := i.findRemoved(n.Directory)
-	i.removed = slices.Insert(slices.Clone(i.removed), place, gone)
 	if i.brokerConfigs[c.ID] != nil {
 		i.brokerConfigs = maps.Clone(i.brokerConfigs)
 		delete(i.brokerConfigs, c.ID)

@@ -211,13 +211,10 @@ func (c *ReplaceReplica) validate(*Image) error { return nil }
 func (c *ReplaceReplica) apply(i *Image) Result {
 	all := newChanges(i)
 	p := all.partition(c.Topic, c.Partition)
-	at := slices.Index(p.Wanted(), c.Replica)
-	if at < 0 {
+	if !slices.Contains(p.Wanted(), c.Replica) {
 		return Result{}
 	}
-	target := slices.Clone(p.Wanted())
-	target[at].Incarnation = p.Incarnations + 1
-	all.set(c.Topic, c.Partition, p.toward(target, p.Incarnations+1))
+	all.set(c.Topic, c.Partition, p.renewed(c.Replica))
 	all.done()
 	return Result{}
 }

@@ -59,10 +59,10 @@ func (c *RegisterNode) check(i *Image) error {
 		return protocol.Errorf(kerr.InvalidRequest,
 			"this data directory was node %d's, which was removed from the cluster for good: start node %d with an empty directory", gone.ID, n.ID)
 	}
-	if known := i.Node(n.ID); known != nil && known.Directory != n.Directory {
+	if known := i.Node(n.ID); known != nil && known.Directory != n.Directory && !i.isRemoved(known.Directory) {
 		return protocol.Errorf(kerr.DuplicateBrokerRegistration,
-			"node id %d belongs to another data directory: start node %[1]d with that one; if it is lost for good, start this node "+
-				"under a new id, and then run: fanfold cluster decommission %[1]d --execute", n.ID)
+			"node id %d belongs to another data directory: start node %[1]d with that one; if it is lost for good, "+
+				"run: fanfold cluster replace %[1]d --execute", n.ID)
 	}
 	if n.MinFeatureLevel > i.featureLevel || n.MaxFeatureLevel < i.featureLevel {
 		return protocol.Errorf(kerr.UnsupportedVersion,

@@ -222,11 +222,12 @@ func (n *Node) answer(m *peer.Message, err error, within time.Duration, carryOut
 	})
 }
 
-// stillVotes reports whether a node has a vote on the metadata. A node that was removed
-// keeps it until the others can go on without it. It may even be the only voter.
+// stillVotes reports whether a node that was removed has a vote on the metadata. It keeps that
+// until the others can go on without it, and may even be the only voter. If the id is still
+// registered, only a data directory was given up, and that has no vote.
 func (n *Node) stillVotes(node int32) bool {
 	m := n.started.Load()
-	return m != nil && m.Votes(node)
+	return m != nil && m.Votes(node) && n.machine.Image().Node(node) == nil
 }
 
 // setPeers connects to the nodes that the metadata has, and remembers them for the next

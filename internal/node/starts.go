@@ -193,7 +193,7 @@ func (n *Node) outdated(h peer.Hello) error {
 
 // copyAdvice says what to do with copies that do not start.
 const copyAdvice = "To start copies of all nodes as a cluster of their own, first run for each of them: fanfold cluster restore --data-dir DIR --seeds HOST:PORT,... " +
-	"A single node that has lost its data joins again with an empty directory and a new id"
+	"A single node that has lost its data joins again with an empty directory, after: fanfold cluster replace"
 
 // runSteps notes now and then that this node has written something, and tells the others.
 // What the others told is also stored at a stop, so that a copy made then knows it.

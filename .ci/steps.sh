@@ -248,12 +248,12 @@ step_cross() {
 step_bench() {
   if [ -z "$long" ]; then
     check go run ./bench/compare -quick -systems fanfold -out "$tmp/bench" \
-      -workloads produce-1k,exchange-64,consume-disk,transactions,recovery-10g,queue-single,queue-http,failover-kill
+      -workloads produce-1k,exchange-64,consume-disk,transactions-16,recovery,queue-single,queue-http,failover-kill
     return
   fi
   check go run ./bench/compare -quick -workloads single -systems fanfold,floor -out "$tmp/bench"
   check go run ./bench/compare -quick -workloads queue -systems fanfold -out "$tmp/bench-queue"
-  check go run ./bench/compare -quick -workloads cluster-produce,cluster-latency,failover-kill -systems fanfold -out "$tmp/bench-cluster"
+  check go run ./bench/compare -quick -workloads cluster-queue,cluster-produce,cluster-latency,failover-kill -systems fanfold -out "$tmp/bench-cluster"
 }
 
 # step_deploy builds a release for this machine, and runs a job with its Debian package

@@ -183,7 +183,7 @@ func (*rabbitServer) produce(context.Context, bench.Load) (bench.Result, error) 
 	return bench.Result{}, errOnlyQueues
 }
 
-func (*rabbitServer) latency(context.Context, bench.Load, int, ...bench.Load) (bench.Result, error) {
+func (*rabbitServer) latency(context.Context, bench.Load) (bench.Result, error) {
 	return bench.Result{}, errOnlyQueues
 }
 
@@ -191,6 +191,6 @@ func (*rabbitServer) consume(context.Context, bench.Reading) (bench.Result, erro
 	return bench.Result{}, errOnlyQueues
 }
 
-func (*rabbitServer) firstAck(context.Context, string, string, int32, bool) error {
+func (*rabbitServer) firstAck(context.Context, string, string, int32) error {
 	return errOnlyQueues
 }

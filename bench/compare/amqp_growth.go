@@ -15,7 +15,7 @@ import (
 func growthWorkload(name, title string, queues int, work func(*turn, amqpClient, []string) (*span, error)) workload {
 	return workload{
 		name: name, title: title, systems: []string{fanfold}, amqp: true, bare: true,
-		targets: []target{limit(cpuGrowth, 12)}, plots: []string{cpuGrowth, cpuOfMany},
+		runs: 1, plots: []string{cpuGrowth, cpuOfMany},
 		run: func(t *turn) (m measured, _ error) {
 			var seconds []float64
 			for _, n := range []int{queues, 10 * queues} {

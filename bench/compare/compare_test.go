@@ -3,10 +3,13 @@
 package main
 
 import (
+	"bufio"
+	"io"
 	"math"
 	"os"
-	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/fanfold/fanfold/bench"
 )
@@ -36,62 +39,15 @@ func rounds(metric string, values map[string][]float64) *results {
 	return r
 }
 
-// TestRatioIsOfTheSameRound: a slow minute of the machine slows both systems,
-// and their ratio stays.
-func TestRatioIsOfTheSameRound(t *testing.T) {
-	r := rounds(mbPerSecond, map[string][]float64{fanfold: {200, 20, 180}, kafka: {100, 10, 100}})
-	if v, ok := r.ratio(mbPerSecond, kafka); !ok || v != 2 {
-		t.Errorf("got %v, %v", v, ok)
-	}
-	if _, ok := r.ratio(mbPerSecond, floor); ok {
-		t.Error("a ratio to a system that did not run")
-	}
-}
-
-func TestTargets(t *testing.T) {
-	fast := map[string][]float64{fanfold: {190}, kafka: {200}, floor: {200}}
-	slow := map[string][]float64{fanfold: {170}, kafka: {200}, floor: {200}}
-	for _, c := range []struct {
-		name   string
-		target target
-		metric string
-		values map[string][]float64
-		want   outcome
-	}{
-		{"the lesser of two, one kept", lesserOf, mbPerSecond, fast, hit},
-		{"the lesser of two, none kept", lesserOf, mbPerSecond, slow, missed},
-		{"one of two not measured", lesserOf, mbPerSecond, map[string][]float64{fanfold: {190}, kafka: {200}}, missed},
-		{"nothing measured", lesserOf, mbPerSecond, nil, unknown},
-		{"less is better", against(cpuPerGB, kafka, 0.5), cpuPerGB, map[string][]float64{fanfold: {1}, kafka: {2}}, hit},
-		{"less is better, missed", against(cpuPerGB, kafka, 0.5), cpuPerGB, map[string][]float64{fanfold: {1.1}, kafka: {2}}, missed},
-		{"a limit", limit(peakMiB, 120), peakMiB, map[string][]float64{fanfold: {119, 120, 300}}, hit},
-		{"the worst round", never(peakMiB, 120), peakMiB, map[string][]float64{fanfold: {100, 120}}, hit},
-		{"the worst round, missed", never(peakMiB, 120), peakMiB, map[string][]float64{fanfold: {100, 110, 121}}, missed},
-		{"a limit, missed", limit(peakMiB, 120), peakMiB, map[string][]float64{fanfold: {121}}, missed},
-	} {
-		if got := c.target.check(rounds(c.metric, c.values)); got != c.want {
-			t.Errorf("%s: %v, want %v", c.name, got, c.want)
-		}
-	}
-}
-
 func TestWorkloadsAreWhole(t *testing.T) {
 	seen := map[string]bool{}
 	for _, w := range workloads {
-		if seen[w.name] || w.run == nil || w.title == "" || len(w.targets) == 0 || len(w.plots) == 0 {
+		if seen[w.name] || w.run == nil || w.title == "" || len(w.plots) == 0 {
 			t.Errorf("%s: twice, or not whole", w.name)
 		}
 		seen[w.name] = true
-		if w.warm && w.cold {
+		if w.warm > 0 && w.cold {
 			t.Errorf("%s: it is warmed up, but no server runs", w.name)
-		}
-		for _, target := range w.targets {
-			_ = target.text() // panics for a metric that does not exist
-			for _, b := range target.bounds {
-				if b.rival != "" && !slices.Contains(w.systems, b.rival) {
-					t.Errorf("%s: a target against %s, which does not take part", w.name, b.rival)
-				}
-			}
 		}
 	}
 }
@@ -103,5 +59,44 @@ func TestUsageOfThisProcess(t *testing.T) {
 	}
 	if u.resident <= 0 || u.peak < u.resident/2 {
 		t.Errorf("%+v", u)
+	}
+}
+
+func TestAContinuedRunKeepsOnlyResultsOfItsCommit(t *testing.T) {
+	dir := t.TempDir()
+	for name, commit := range map[string]string{"done": "new", "stale": "old"} {
+		r := results{Workload: name, Versions: map[string]string{fanfold: commit}}
+		if err := r.save(dir); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c := &comparison{options: options{out: dir, resume: true}, versions: map[string]string{fanfold: "new"}}
+	left, err := c.remaining([]workload{{name: "done"}, {name: "stale"}, {name: "missing"}})
+	if err != nil || len(left) != 2 || left[0].name != "stale" {
+		t.Errorf("left are %v; %v", left, err)
+	}
+	if files, err := os.ReadDir(dir); err != nil || len(files) != 1 || files[0].Name() != "done.json" {
+		t.Errorf("the results are %v; %v", files, err)
+	}
+}
+
+func TestARunGoesOnAfterAFailure(t *testing.T) {
+	c := &comparison{options: options{out: t.TempDir()}, out: io.Discard}
+	err := c.measure(t.Context(), []workload{{name: "first"}, {name: "second"}})
+	if err == nil || !strings.Contains(err.Error(), "first: ") || !strings.Contains(err.Error(), "second: ") {
+		t.Errorf("the run ends with %v", err)
+	}
+}
+
+func TestPerfTestRates(t *testing.T) {
+	r := perfTestReport{lines: bufio.NewScanner(strings.NewReader(`starting
+time 1.000 s, confirmed: 900 msg/s, nacked: 0 msg/s, received: 100 msg/s
+time 2.000 s, confirmed: 900 msg/s, nacked: 0 msg/s, received: 300 msg/s
+time 4.000 s, confirmed: 50 msg/s, nacked: 0 msg/s, received: 300 msg/s
+time 6.000 s, confirmed: 50 msg/s, nacked: 1 msg/s, received: 300 msg/s`))}
+	for _, want := range []float64{200, 50, 0, 0} {
+		if got, err := r.rate(2 * time.Second); got != want || (err != nil) != (want == 0) {
+			t.Errorf("the rate is %v, want %v; %v", got, want, err)
+		}
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -27,6 +26,7 @@ type comparison struct {
 	work     string     // binaries, and data below it
 	memory   *pageCache // nil: it is left as it is
 	systems  []system
+	servers  map[string]*server // by workload.serverName
 	versions map[string]string
 	leftOut  map[string]string // and why
 }
@@ -48,6 +48,7 @@ func (c *comparison) open(ctx context.Context) error {
 			return err
 		}
 	}
+	c.servers = map[string]*server{}
 	c.versions, c.leftOut = map[string]string{}, map[string]string{}
 	for _, s := range allSystems(tree, c.before, c.work) {
 		if g, ok := s.(*goProgram); ok && (g.id == fanfold || g.id == fanfoldUnsynced) {
@@ -90,42 +91,82 @@ func (c *comparison) close() {
 	os.RemoveAll(c.work)
 }
 
+// measure runs workloads, and saves the results of each. It goes on after a failure.
+func (c *comparison) measure(ctx context.Context, chosen []workload) (failed error) {
+	start := time.Now()
+	for i, w := range chosen {
+		began := time.Now()
+		fmt.Fprintf(c.out, "%s: %s\n", w.name, w.title)
+		err := c.workload(ctx, &w)
+		if err != nil {
+			failed = errors.Join(failed, fmt.Errorf("%s: %w", w.name, err))
+			fmt.Fprintf(c.out, "%s: FAILED: %v\n", w.name, err)
+		}
+		failed = errors.Join(failed, c.endServers(func(name string) bool {
+			suspect := err != nil && w.uses(name)
+			return !suspect && slices.ContainsFunc(chosen[i+1:], func(later workload) bool { return later.uses(name) })
+		}))
+		fmt.Fprintf(c.out, "  took %s; %d of %d after %s\n", time.Since(began).Round(time.Second), i+1, len(chosen), time.Since(start).Round(time.Second))
+		if ctx.Err() != nil {
+			break
+		}
+	}
+	return errors.Join(failed, c.endServers(func(string) bool { return false }))
+}
+
+// remaining returns the workloads that are still to measure. A whole run, and one that is continued, first
+// remove their older results: if the run is interrupted, the page must not mix two commits.
+func (c *comparison) remaining(chosen []workload) (left []workload, _ error) {
+	if !c.whole && !c.resume {
+		return chosen, nil
+	}
+	for _, w := range chosen {
+		r, err := loadResults(c.options.out, w.name)
+		if err != nil {
+			return nil, err
+		}
+		if c.resume && r != nil && r.Versions[fanfold] == c.versions[fanfold] {
+			continue
+		}
+		if err := w.removeResults(c.options.out); err != nil {
+			return nil, err
+		}
+		left = append(left, w)
+	}
+	return left, nil
+}
+
+func (w *workload) removeResults(dir string) error {
+	err := os.RemoveAll(resultsFile(dir, w.name))
+	for _, name := range w.plots {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, plotFile(w, metricNamed(name)))))
+	}
+	return err
+}
+
 // contender is a system in a workload.
 type contender struct {
 	*server
 	kept kept
 }
 
-func (c *comparison) workload(ctx context.Context, w *workload) (err error) {
+func (c *comparison) workload(ctx context.Context, w *workload) error {
 	r := &results{
 		Workload: w.name, Title: w.title, Started: time.Now().Truncate(time.Second), Command: c.command,
 		Machine: describeMachine(c.work), Versions: map[string]string{}, LeftOut: map[string]string{},
-		Warmups: map[string]warmup{},
 	}
 	// If this run fails, the page must not show the result of another one.
-	if err := os.Remove(resultsFile(c.options.out, w.name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := w.removeResults(c.options.out); err != nil {
 		return err
 	}
-	dir := filepath.Join(c.work, w.name)
 	var contenders []*contender
-	defer func() {
-		for _, s := range contenders {
-			err = errors.Join(err, s.stop())
-		}
-		if !c.keep {
-			err = errors.Join(err, os.RemoveAll(dir))
-		}
-	}()
 	for _, s := range c.systems {
 		if !slices.Contains(w.systems, s.name()) && s.name() != fanfoldBefore {
 			continue
 		}
 		r.Versions[s.name()] = c.versions[s.name()]
-		one, err := newServer(ctx, s, filepath.Join(dir, s.name()), max(1, w.nodes), w.encrypted)
+		one, err := c.serverFor(ctx, w, s)
 		if err != nil {
-			return err
-		}
-		if err := w.openGateways(one.nodes[0].place); err != nil {
 			return err
 		}
 		contenders = append(contenders, &contender{server: one})
@@ -138,15 +179,10 @@ func (c *comparison) workload(ctx context.Context, w *workload) (err error) {
 	if contenders == nil {
 		return fmt.Errorf("none of its systems takes part: %s", strings.Join(w.systems, ", "))
 	}
-	fmt.Fprintf(c.out, "%s: %s\n", w.name, w.title)
 	if err := c.rounds(ctx, w, contenders, r); err != nil {
 		return err
 	}
-	if err := r.save(c.options.out); err != nil {
-		return err
-	}
-	summarize(c.out, w, r)
-	return nil
+	return r.save(c.options.out)
 }
 
 // openGateways finds the ports that a workload needs and a system does not have yet.
@@ -161,11 +197,10 @@ func (w *workload) openGateways(at *place) (err error) {
 }
 
 // usualRuns are the rounds of a workload that does not say.
-const usualRuns = 5
+const usualRuns = 3
 
 // rounds sets the systems up, warms them up, and has them take turns.
 func (c *comparison) rounds(ctx context.Context, w *workload, contenders []*contender, r *results) error {
-	var all shared
 	settings := c.settings
 	if settings.runs == 0 {
 		settings.runs = cmp.Or(w.runs, usualRuns)
@@ -174,16 +209,11 @@ func (c *comparison) rounds(ctx context.Context, w *workload, contenders []*cont
 	turnOf := func(s *contender, round int) *turn {
 		turns++
 		return &turn{
-			ctx: ctx, server: s.server, settings: settings, round: round, kept: &s.kept, shared: &all,
+			ctx: ctx, server: s.server, settings: settings, round: round, kept: &s.kept,
 			topic: fmt.Sprintf("%s-%d", w.name, turns),
 		}
 	}
 	for _, s := range contenders {
-		if !w.cold {
-			if err := s.start(ctx); err != nil {
-				return err
-			}
-		}
 		if w.setUp != nil {
 			settle()
 			if err := w.setUp(turnOf(s, 0)); err != nil {
@@ -191,15 +221,9 @@ func (c *comparison) rounds(ctx context.Context, w *workload, contenders []*cont
 			}
 		}
 	}
-	if w.warm && c.warmRun > 0 {
-		for _, s := range contenders {
-			done, err := c.warm(w, func() *turn { return turnOf(s, 0) })
-			if err != nil {
-				return err
-			}
-			r.Warmups[s.name()] = done
-			fmt.Fprintf(c.out, "  %s  %s\n", done, s.title())
-		}
+	var err error
+	if r.Warmups, err = c.warm(w, contenders, func(s *contender) *turn { return turnOf(s, 0) }); err != nil {
+		return err
 	}
 	for round := 1; round <= settings.runs; round++ {
 		for i := range contenders {
@@ -208,9 +232,14 @@ func (c *comparison) rounds(ctx context.Context, w *workload, contenders []*cont
 			if err != nil {
 				return err
 			}
-			m.System, m.Round = s.name(), round
-			r.Runs = append(r.Runs, m)
-			fmt.Fprintf(c.out, "  round %d  %-22s %s\n", round, s.title(), m.text(w))
+			for later, values := range append([]sample{m.Values}, m.later...) {
+				m.System, m.Round, m.Values = s.name(), round+later, values
+				r.Runs = append(r.Runs, m)
+				fmt.Fprintf(c.out, "  round %d  %-22s %s\n", m.Round, s.title(), m.text(w))
+			}
+		}
+		if w.series {
+			break
 		}
 	}
 	return nil
@@ -218,14 +247,22 @@ func (c *comparison) rounds(ctx context.Context, w *workload, contenders []*cont
 
 // settle keeps one system's unwritten pages from being another's burden.
 func settle() {
-	time.Sleep(1200 * time.Millisecond) // deleted files go after a second
+	time.Sleep(200 * time.Millisecond) // until the files of deleted topics are gone
 	unix.Sync()
 }
+
+// turnWithin, and a multiple of the time that counts, ends a turn that hangs.
+const turnWithin = 90 * time.Second
 
 // take is one turn with what belongs around it.
 func (c *comparison) take(w *workload, t *turn) (m measured, err error) {
 	failed := func(err error) (measured, error) {
 		return m, fmt.Errorf("%s, round %d: %w", t.server.name(), t.round, err)
+	}
+	if !w.cold {
+		var cancel context.CancelFunc
+		t.ctx, cancel = context.WithTimeout(t.ctx, turnWithin+time.Duration(10+t.settings.runs)*t.settings.duration)
+		defer cancel()
 	}
 	settle()
 	// Filling takes long, and matters only where a turn moves much.

@@ -20,61 +20,84 @@ import (
 //go:embed java/ProduceLoad.java
 var javaLoad []byte
 
-// javaWarmup is how long Java's client writes before what counts: it starts
-// cold each time.
-const javaWarmup = 5 * time.Second
+// javaWarmup is how long Java's client writes before the first round.
+const javaWarmup = 8 * time.Second
 
 // produceJava has Java's own client write with its defaults.
 func produceJava(t *turn) (measured, error) {
-	kafka := &kafkaServer{cache: cacheDir()}
-	if _, err := kafka.install(t.ctx); err != nil {
-		return measured{}, err
-	}
-	r, s, err := t.runJava(kafka.java, kafka.lib(), "ProduceLoad.java", javaLoad,
-		strings.Join(t.server.seeds(), ","), t.topic, "1024", fmt.Sprint(max(t.settings.warmup, javaWarmup).Milliseconds()), fmt.Sprint(t.settings.duration.Milliseconds()))
+	cmd, err := t.javaCommand()
 	if err != nil {
 		return measured{}, err
 	}
-	if r.Acked == nil {
-		return measured{}, errors.New("no checksum from Java's client")
-	}
-	m, err := t.produced(r, s)
-	delete(m.Values, clientCores) // they are another process's
-	return m, err
-}
-
-// runJava runs a program of one source file with the jars of a folder. It prints "begin" and
-// "end" around what counts, and its result in the last line.
-func (t *turn) runJava(java, lib, name string, program []byte, args ...string) (r bench.Result, s *span, err error) {
-	source := filepath.Join(t.server.dir, name)
-	if err := os.WriteFile(source, program, 0o644); err != nil {
-		return r, nil, err
-	}
-	cmd := exec.CommandContext(t.ctx, java, append([]string{"-Xmx512m", "-cp", filepath.Join(lib, "*"), source}, args...)...)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {
-		return r, nil, err
+		return measured{}, err
 	}
 	if err := cmd.Start(); err != nil {
-		return r, nil, err
+		return measured{}, err
 	}
-	s, w := watch(t.server.pids()...)
-	var last string
-	for lines := bufio.NewScanner(out); lines.Scan(); {
-		switch last = lines.Text(); last {
-		case "begin":
-			w.Begin()
-		case "end":
-			w.End()
+	m, err := t.javaRounds(bufio.NewScanner(out))
+	if err := errors.Join(err, cmd.Wait()); err != nil {
+		return m, fmt.Errorf("run Java's client: %w\n%s", err, &stderr)
+	}
+	return m, t.verify(t.topic, *m.Verified)
+}
+
+func (t *turn) javaCommand() (*exec.Cmd, error) {
+	kafka := &kafkaServer{cache: cacheDir()}
+	if _, err := kafka.install(t.ctx); err != nil {
+		return nil, err
+	}
+	warmup := javaWarmup
+	if t.settings.quick {
+		warmup = time.Second
+	}
+	source := filepath.Join(t.server.dir, "ProduceLoad.java")
+	cmd := exec.CommandContext(t.ctx, kafka.java, "-Xmx512m", "-cp", filepath.Join(kafka.lib(), "*"), source,
+		strings.Join(t.server.seeds(), ","), t.topic, "1024",
+		fmt.Sprint(warmup.Milliseconds()), fmt.Sprint(t.settings.duration.Milliseconds()), fmt.Sprint(t.settings.runs))
+	return cmd, os.WriteFile(source, javaLoad, 0o644)
+}
+
+// javaRounds follows the output that ProduceLoad.java describes.
+func (t *turn) javaRounds(lines *bufio.Scanner) (measured, error) {
+	next := func(into any) error {
+		for lines.Scan() {
+			if strings.HasPrefix(lines.Text(), "{") { // the rest is its log
+				return json.Unmarshal(lines.Bytes(), into)
+			}
 		}
+		return errors.New("its output ends early")
 	}
-	if err := cmd.Wait(); err != nil {
-		return r, nil, fmt.Errorf("run %s: %w\n%s", name, err, stderr.String())
+	var r bench.Result
+	if err := next(&r); err != nil {
+		return measured{}, err
 	}
-	if err := json.Unmarshal([]byte(last), &r); err != nil {
-		return r, nil, fmt.Errorf("read the result %q of %s: %w", last, name, err)
+	m, err := t.series(func() (sample, error) {
+		s, w := watch(t.server.pids()...)
+		w.Begin()
+		err := next(&r)
+		w.End()
+		values := sample{mbPerSecond: float64(r.Bytes) / r.Seconds / 1e6}
+		s.into(values, r.Bytes)
+		return values, errors.Join(err, s.err)
+	})
+	m.Verified = &bench.Sum{}
+	return m, errors.Join(err, next(m.Verified))
+}
+
+// series measures all rounds of a workload whose client is one other process.
+func (t *turn) series(round func() (sample, error)) (measured, error) {
+	var all []sample
+	for range t.settings.runs {
+		values, err := round()
+		if err != nil {
+			return measured{}, err
+		}
+		delete(values, clientCores) // they are this process's
+		all = append(all, values)
 	}
-	return r, s, nil
+	return measured{Values: all[0], later: all[1:]}, nil
 }

@@ -20,7 +20,6 @@ type kafkaServer struct {
 	kafkaProtocol
 	id, text string
 	cache    string
-	synced   bool
 	java     string
 }
 
@@ -128,9 +127,6 @@ func (k *kafkaServer) prepare(ctx context.Context, at *place) error {
 	replicas := min(3, len(at.all))
 	properties := fmt.Sprintf(kafkaProperties, at.number, strings.Join(voters, ","), at.listeners(), at.innerAddress(),
 		at.data(), replicas, max(1, replicas-1))
-	if k.synced {
-		properties += "log.flush.interval.messages=1\n"
-	}
 	if at.tlsPort != 0 {
 		properties += at.kafkaTLS()
 	}

@@ -39,42 +39,48 @@ type options struct {
 	warmRuns                  int
 	fillCache                 bool
 	list, report, keep        bool
-	quick, short              bool
+	short, resume             bool
+	warmFactor                float64
+	whole                     bool // it is the run that is published
 }
 
 func parse(args []string) (options, error) {
 	var o options
-	fill, read, catchUp := "10GiB", "2GiB", "10GiB"
+	fill, read := "1GiB", "512MiB"
 	flags := flag.NewFlagSet("compare", flag.ContinueOnError)
 	for _, name := range []string{"workloads", "workload"} {
 		flags.StringVar(&o.workloads, name, "published", "`NAMES` of workloads, with commas; published (in bench/RESULTS.md), all, single (of one node), queue (share groups), sqs, amqp and cluster (of three)")
 	}
 	flags.StringVar(&o.systems, "systems", "all", "`NAMES` of systems, with commas")
-	flags.IntVar(&o.runs, "runs", 0, "rounds that count; each system has its turn in each (default: 5, of failovers 9, of slow workloads fewer)")
+	flags.IntVar(&o.runs, "runs", 0, "rounds that count; each system has its turn in each (default: 3, of slow workloads 1)")
 	flags.DurationVar(&o.duration, "duration", 2*time.Second, "what counts of a run")
 	flags.DurationVar(&o.warmup, "warmup", 500*time.Millisecond, "load before that, in each run")
-	flags.DurationVar(&o.warmRun, "warm-run", 6*time.Second, "a run that warms a system in Java up, before the first round; there are more until it gets no faster and Java has compiled what it runs")
+	flags.DurationVar(&o.warmRun, "warm-run", 4*time.Second, "a run that warms a system in Java up, before the first round; there are more until it gets no faster and Java has compiled what it runs")
 	flags.IntVar(&o.warmRuns, "warm-runs", 60, "the most runs that warm a system up")
-	flags.StringVar(&fill, "fill", fill, "`SIZE` of the data for start and recovery")
+	flags.Float64Var(&o.warmFactor, "warm", 1, "`FACTOR` for the time limits of the warm-ups, which -list shows")
+	flags.BoolVar(&o.resume, "continue", false, "skip the workloads that have results of this commit")
+	flags.StringVar(&fill, "fill", fill, "`SIZE` of the data for recovery")
 	flags.StringVar(&read, "read", read, "`SIZE` of the data for reading")
-	flags.StringVar(&catchUp, "catch-up", catchUp, "`SIZE` of the data that empty replicas catch up on; beside a live load a tenth of it")
 	flags.IntVar(&o.queues, "queues", 5000, "how many queues the workload queues-idle creates")
 	o.feature.addFlags(flags)
 	flags.BoolVar(&o.fillCache, "fill-cache", true, "fill the page cache before each run that measures MB/s, as it is on a server that has run for a day; free memory of a virtual machine may be slow when it is first used")
 	flags.BoolVar(&o.quick, "quick", false, "check that every workload works, with little data and one short round: the numbers say nothing")
 	flags.BoolVar(&o.short, "short", false, "Fanfold and Apache Kafka with its defaults alone, runs of a second, and the page cache as it is: produce-1k takes a minute")
-	flags.StringVar(&o.out, "out", "", "`DIRECTORY` of the results (default: "+publishedDir+" without flags or with -report, and otherwise "+scratchDir+")")
+	flags.StringVar(&o.out, "out", "", "`DIRECTORY` of the results (default: "+publishedDir+" with -report, or with no other flags than -continue and -warm, and otherwise "+scratchDir+")")
 	flags.StringVar(&o.dir, "dir", "", "`DIRECTORY` for the servers' data, on the disk to measure (default: a new one under the system's for temporary files)")
 	flags.StringVar(&o.before, "before", "", "another source `TREE` or program, whose Fanfold takes part in every workload: did a change make anything slower?")
 	flags.StringVar(&o.program, "program", "", "a `FILE` with Fanfold, to measure in place of this source tree")
 	flags.BoolVar(&o.keep, "keep", false, "keep the servers' data and output")
-	flags.BoolVar(&o.list, "list", false, "list workloads, their systems and targets")
-	flags.BoolVar(&o.report, "report", false, "write plots and RESULTS.md from the results that are there")
+	flags.BoolVar(&o.list, "list", false, "list the workloads and their systems")
+	flags.BoolVar(&o.report, "report", false, "write plots, RESULTS.md and the README's table from the results that are there")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
+	o.whole = true
+	flags.Visit(func(f *flag.Flag) { o.whole = o.whole && (f.Name == "continue" || f.Name == "warm") })
 	if o.out == "" {
-		if o.out = scratchDir; len(args) == 0 || o.report {
+		o.out = scratchDir
+		if o.whole || o.report {
 			o.out = publishedDir
 		}
 	}
@@ -82,19 +88,18 @@ func parse(args []string) (options, error) {
 	if o.quick {
 		o.queues, o.idle = 20, 500*time.Millisecond
 		o.runs, o.duration, o.warmup, o.warmRun = 1, time.Second, 100*time.Millisecond, 0
-		fill, read, catchUp, o.fillCache = "32MiB", "32MiB", "32MiB", false
+		fill, read, o.fillCache = "32MiB", "32MiB", false
 	}
 	if o.short {
 		o.duration, o.warmup, o.warmRun, o.warmRuns = time.Second, 250*time.Millisecond, 2*time.Second, 8
-		fill, read, o.fillCache = "1GiB", "512MiB", false
+		o.fillCache = false
 		if o.systems == "all" {
 			o.systems = fanfold + "," + kafka
 		}
 	}
-	var err1, err2, err3 error
+	var err1, err2 error
 	o.fillBytes, err1 = units.ParseBytes(fill)
 	o.readBytes, err2 = units.ParseBytes(read)
-	o.catchUpBytes, err3 = units.ParseBytes(catchUp)
 	if o.systems != "all" {
 		for name := range strings.SplitSeq(o.systems, ",") {
 			if titleOf(name) == name {
@@ -111,7 +116,7 @@ func parse(args []string) (options, error) {
 	if flags.NArg() > 0 {
 		return o, fmt.Errorf("%q is no flag", flags.Arg(0))
 	}
-	return o, errors.Join(err1, err2, err3)
+	return o, errors.Join(err1, err2)
 }
 
 func run(ctx context.Context, args []string, out io.Writer) error {
@@ -142,21 +147,13 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err := c.open(ctx); err != nil {
 		return err
 	}
-	var failed []error
-	for _, w := range chosen {
-		began := time.Now()
-		if err := c.workload(ctx, &w); err != nil {
-			failed = append(failed, fmt.Errorf("%s: %w", w.name, err))
-			fmt.Fprintf(out, "%s: FAILED: %v\n", w.name, err)
-		}
-		fmt.Fprintf(out, "  took %s\n", time.Since(began).Round(time.Second))
-		if ctx.Err() != nil {
-			break
-		}
+	if chosen, err = c.remaining(chosen); err != nil {
+		return err
 	}
+	failed := c.measure(ctx, chosen)
 	page, _ := reportPath(o.out)
 	fmt.Fprintln(out, "the results are in", page)
-	return errors.Join(errors.Join(failed...), writeReport(o.out))
+	return errors.Join(failed, writeReport(o.out))
 }
 
 func chooseWorkloads(names string) ([]workload, error) {
@@ -190,8 +187,8 @@ func chooseWorkloads(names string) ([]workload, error) {
 func list(out io.Writer) {
 	for _, w := range workloads {
 		fmt.Fprintf(out, "%-20s %s\n%20s systems: %s\n", w.name, w.title, "", strings.Join(w.systems, ", "))
-		for _, t := range w.targets {
-			fmt.Fprintf(out, "%20s target:  %s\n", "", t.text())
+		if w.warm > 0 {
+			fmt.Fprintf(out, "%20s warm-up: %s for a broker in Java\n", "", w.warm)
 		}
 	}
 }

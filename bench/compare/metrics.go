@@ -27,32 +27,15 @@ const (
 	firstRecord      = "first_record_ms"
 	firstOfGroup     = "first_of_group_ms"
 	firstOfStart     = "first_of_start_ms"
-	rebalance        = "rebalance_ms"
-	joinAll          = "join_all_ms"
 	gap              = "gap_ms"
 	gapOld           = "gap_old_ms"
 	gapDefaults      = "gap_defaults_ms"
-	moved            = "moved_ms"
-	created          = "created_ms"
-	catchUpRate      = "catch_up_mb_s"
-	p99Alone         = "p99_alone_ms"
-	p99Growth        = "p99_growth"
-	commitsPerSecond = "commits_s"
-	cpuPerCommit     = "cpu_us_commit"
 	cpuPerRecord     = "cpu_us_record"
 	transactionsRate = "transactions_s"
 	transactionP99   = "transaction_p99_ms"
 	commitP50        = "commit_p50_ms"
 	commitP99        = "commit_p99_ms"
-	records1         = "records_s_1"
-	records4         = "records_s_4"
-	records16        = "records_s_16"
-	records64        = "records_s_64"
-	records256       = "records_s_256"
-	queueGrowth      = "growth"
-	pacedRatio       = "paced_ratio"
 	featureRatio     = "feature_ratio"
-	delaysRatio      = "paced_delays_ratio"
 	createEarly      = "create_early_ms"
 	createLate       = "create_late_ms"
 	createGrowth     = "create_growth"
@@ -66,9 +49,10 @@ const (
 	cpuOfMany        = "cpu_seconds_many"
 	httpWorked       = "http_worked_per_second"
 	httpWorkRatio    = "http_work_ratio"
+	httpAckTake      = "http_ack_take_per_second"
+	httpAckTakeRatio = "http_ack_take_ratio"
 	sqsSent          = "sqs_sent_per_second"
 	sqsReceived      = "sqs_received_per_second"
-	idlePercent      = "idle_cpu_percent"
 	declareTime      = "declare_ms"
 	declareAndDelete = "declare_delete_ms"
 	peakMiB          = "peak_mib"
@@ -104,32 +88,15 @@ var metrics = []metric{
 	{firstRecord, "first record", "ms", 1, false},
 	{firstOfGroup, "first record of a new group", "ms", 1, false},
 	{firstOfStart, "first record right after a start", "ms", 1, false},
-	{rebalance, "rebalance", "ms", 1, false},
-	{joinAll, "all joined", "ms", 0, false},
 	{gap, "longest without an ack", "ms", 0, false},
 	{gapOld, "longest without an ack, client without KIP-951", "ms", 0, false},
 	{gapDefaults, "longest without an ack, franz-go's defaults", "ms", 0, false},
-	{moved, "all led elsewhere", "ms", 0, false},
-	{created, "all have leaders", "ms", 0, false},
-	{catchUpRate, "catching up", "MB/s", 0, true},
-	{p99Alone, "p99 before", "ms", 2, false},
-	{p99Growth, "p99 / p99 before", "", 2, false},
-	{commitsPerSecond, "commits", "1/s", 0, true},
-	{cpuPerCommit, "broker CPU", "µs/commit", 1, false},
 	{cpuPerRecord, "broker CPU", "µs/record", 2, false},
 	{transactionsRate, "transactions", "1/s", 0, true},
 	{transactionP99, "transaction p99", "ms", 2, false},
 	{commitP50, "commit p50", "ms", 2, false},
 	{commitP99, "commit p99", "ms", 2, false},
-	{records1, "1 worker", "1/s", 0, true},
-	{records4, "4 workers", "1/s", 0, true},
-	{records16, "16 workers", "1/s", 0, true},
-	{records64, "64 workers", "1/s", 0, true},
-	{records256, "256 workers", "1/s", 0, true},
-	{queueGrowth, "least growth from one number of workers to the next", "", 2, true},
 	{featureRatio, "with the feature / plain", "", 2, true},
-	{pacedRatio, "paced / plain", "", 2, true},
-	{delaysRatio, "paced with delays, as a new queue / plain", "", 2, true},
 	{createEarly, "creating the 100th queue", "ms", 1, false},
 	{createLate, "creating the last queue", "ms", 1, false},
 	{createGrowth, "creating the last queue / the 100th", "", 2, false},
@@ -143,9 +110,10 @@ var metrics = []metric{
 	{cpuOfMany, "broker CPU with all queues", "s", 2, false},
 	{httpWorked, "taken and acknowledged over HTTP", "1/s", 0, true},
 	{httpWorkRatio, "taking and acknowledging: HTTP / Kafka's protocol", "", 2, true},
+	{httpAckTake, "taken over HTTP with the last job's ack", "1/s", 0, true},
+	{httpAckTakeRatio, "taking with the last job's ack: HTTP / Kafka's protocol", "", 2, true},
 	{sqsSent, "sent", "1/s", 0, true},
 	{sqsReceived, "received and deleted", "1/s", 0, true},
-	{idlePercent, "CPU while nothing arrives", "% of a core", 1, false},
 	{declareTime, "declare", "ms", 1, false},
 	{declareAndDelete, "declare and delete", "ms", 1, false},
 	{peakMiB, "peak memory", "MiB", 0, false},

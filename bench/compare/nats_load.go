@@ -163,22 +163,14 @@ func (n *natsServer) exchangers(_ context.Context, l bench.Load) (dialExchanger,
 
 // latency has one connection publish on time, without waiting for
 // acknowledgements, while others follow the streams.
-func (n *natsServer) latency(ctx context.Context, l bench.Load, readers int, background ...bench.Load) (bench.Result, error) {
-	following, err := n.follow(ctx, l.Brokers[0], l.Topic, fromEnd, readers)
+func (n *natsServer) latency(ctx context.Context, l bench.Load) (bench.Result, error) {
+	following, err := n.follow(ctx, l.Brokers[0], l.Topic, fromEnd, 1)
 	if err != nil {
 		return bench.Result{}, err
 	}
-	behind := make([]bench.Result, len(background))
-	failed := make([]error, len(background))
-	var running sync.WaitGroup
-	for i, b := range background {
-		b.Warmup, b.Duration, b.Watch = l.Warmup, l.Duration, bench.Watch{}
-		running.Go(func() { behind[i], failed[i] = n.produce(ctx, b) })
-	}
 	r, err := bench.LatencyWith(ctx, l, n.pipelines(l, true), following)
-	running.Wait()
-	r.Ack, r.Background = nil, behind
-	return r, errors.Join(append(failed, err)...)
+	r.Ack = nil
+	return r, err
 }
 
 // follow connects readers, each with a connection for each stream: the server cuts
@@ -216,11 +208,11 @@ func (n *natsServer) consume(ctx context.Context, r bench.Reading) (bench.Result
 	return bench.ConsumeWith(ctx, r.Watch, readers, records)
 }
 
-// firstAck makes a stream and writes to it, as soon as it can.
-func (n *natsServer) firstAck(ctx context.Context, address, topic string, partition int32, create bool) error {
+// firstAck writes to a stream, as soon as it can.
+func (n *natsServer) firstAck(ctx context.Context, address, topic string, partition int32) error {
 	value := make([]byte, 100)
 	for {
-		err := n.tryFirst(ctx, address, topic, partition, value, create)
+		err := n.tryFirst(ctx, address, topic, partition, value)
 		if err == nil {
 			return nil
 		}
@@ -230,17 +222,12 @@ func (n *natsServer) firstAck(ctx context.Context, address, topic string, partit
 	}
 }
 
-func (n *natsServer) tryFirst(ctx context.Context, address, topic string, partition int32, value []byte, create bool) error {
+func (n *natsServer) tryFirst(ctx context.Context, address, topic string, partition int32, value []byte) error {
 	c, err := dialNATS(ctx, address)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	stream := streamsOf(topic, int(partition)+1)[partition]
-	if create {
-		if err := c.createStream(stream); err != nil {
-			return err
-		}
-	}
 	return natsExchanger{c, stream}.Exchange(value)
 }

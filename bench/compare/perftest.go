@@ -7,6 +7,7 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
+	"io"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -23,70 +24,98 @@ const perfTestVersion = "2.22.1"
 // perfTestLine is what PerfTest prints each second.
 var perfTestLine = regexp.MustCompile(`time ([\d.]+) s.*confirmed: ([\d.]+) msg/s, nacked: ([\d.]+) msg/s, received: ([\d.]+) msg/s`)
 
-// manyClients returns PerfTest's flags for clients that keep a broker busy.
-func manyClients(queues int) []string {
-	channels := strconv.Itoa((queues + 31) / 32) // each channel uses one queue
-	return []string{
-		"--producers", "32", "--producer-channel-count", channels, "--consumers", "32", "--consumer-channel-count", channels,
-		"--confirm", "10", "--qos", "50",
-	}
-}
+// manyClients are PerfTest's flags for clients that keep a broker busy.
+var manyClients = []string{"--producers", "32", "--consumers", "32", "--confirm", "10", "--qos", "50"}
+
+// perfTestWarmup is how long PerfTest runs before the first round.
+const perfTestWarmup = 4 * time.Second
 
 // oneAtATime returns those for consumers with prefetch 1, beside a publisher of at most 8,000 messages a second.
 func oneAtATime(consumers int) []string {
 	return []string{"--producers", "1", "--confirm", "100", "--rate", "8000", "--consumers", strconv.Itoa(consumers), "--qos", "1"}
 }
 
-// perfTest runs RabbitMQ's load generator. The lesser of confirmed and received messages counts. PerfTest
-// keeps no checksum, so these runs are not verified by one.
-func (t *turn) perfTest(queues int, clients []string) (m measured, err error) {
-	warmup, duration := javaWarmup, max(2*t.settings.duration, 4*time.Second)
-	if t.settings.warmRun == 0 {
-		warmup, duration = max(t.settings.warmup, time.Second), max(t.settings.duration, time.Second)
+// perfTest runs RabbitMQ's load generator on one queue. PerfTest keeps no checksum, so these runs are not verified by one.
+func (t *turn) perfTest(clients []string) (measured, error) {
+	warmup, each := perfTestWarmup, max(t.settings.duration.Round(time.Second), time.Second)
+	if t.settings.quick {
+		warmup = time.Second
 	}
-	cmd, err := t.perfTestCommand(queues, warmup+duration+time.Second)
+	// It is ended after the last round, long before this time.
+	cmd, err := t.perfTestCommand(warmup + time.Duration(t.settings.runs)*each + amqpWithin)
 	if err != nil {
-		return m, err
+		return measured{}, err
 	}
 	cmd.Args = append(cmd.Args, clients...)
 	out, err := cmd.StdoutPipe()
 	if err != nil {
-		return m, err
+		return measured{}, err
 	}
 	cmd.Stderr = cmd.Stdout
 	if err := cmd.Start(); err != nil {
-		return m, err
+		return measured{}, err
 	}
-	s, w := watch(t.server.pids()...)
 	var printed strings.Builder
-	var began, last, confirmed, nacked, received float64
-	for lines := bufio.NewScanner(out); lines.Scan(); {
-		fmt.Fprintln(&printed, lines.Text())
-		var v [5]float64
-		for i, text := range perfTestLine.FindStringSubmatch(lines.Text()) {
-			v[i], _ = strconv.ParseFloat(text, 64) // the first one is the whole match
-		}
-		switch now := v[1]; {
-		case now < warmup.Seconds()-0.1 || last-began > duration.Seconds()-0.1: // its clock is not exact
-		case began == 0:
-			began, last = now, now
-			w.Begin()
-		default:
-			confirmed, nacked, received, last = confirmed+v[2]*(now-last), nacked+v[3], received+v[4]*(now-last), now
-			w.End()
-		}
+	report := &perfTestReport{lines: bufio.NewScanner(io.TeeReader(out, &printed))}
+	m, err := t.perfTestRounds(report, warmup, each)
+	_ = cmd.Process.Kill() // it may have ended
+	_ = cmd.Wait()         // it says that it was killed
+	if err != nil {
+		return m, fmt.Errorf("%w:\n%s", err, &printed)
 	}
-	if err := cmd.Wait(); err != nil || nacked > 0 || min(confirmed, received) == 0 {
-		return m, errors.Join(err, fmt.Errorf("PerfTest has failed, got nacks, or got no messages:\n%s", &printed))
-	}
-	m.Values = sample{recordsPerSecond: min(confirmed, received) / (last - began)}
-	s.into(m.Values, 0)
-	delete(m.Values, clientCores) // they are another process's
-	m.Values[cpuPerRecord] = m.Values[cpuCores] / m.Values[recordsPerSecond] * 1e6
-	return m, errors.Join(s.err, t.deleteAMQPQueues(queues))
+	return m, t.deleteAMQPQueues(1)
 }
 
-func (t *turn) perfTestCommand(queues int, duration time.Duration) (*exec.Cmd, error) {
+func (t *turn) perfTestRounds(report *perfTestReport, warmup, each time.Duration) (measured, error) {
+	if _, err := report.rate(warmup); err != nil {
+		return measured{}, err
+	}
+	return t.series(func() (sample, error) {
+		s, w := watch(t.server.pids()...)
+		w.Begin()
+		rate, err := report.rate(each)
+		w.End()
+		values := sample{recordsPerSecond: rate}
+		s.into(values, 0)
+		values[cpuPerRecord] = values[cpuCores] / rate * 1e6
+		return values, errors.Join(err, s.err)
+	})
+}
+
+// perfTestReport reads PerfTest's output.
+type perfTestReport struct {
+	lines   *bufio.Scanner
+	seconds float64 // PerfTest's time in the last line
+}
+
+// rate reads the lines of a duration, or more until a message has passed. It returns the lesser
+// of confirmed and received messages a second.
+func (r *perfTestReport) rate(d time.Duration) (float64, error) {
+	began := r.seconds
+	var confirmed, received float64
+	for r.lines.Scan() {
+		match := perfTestLine.FindStringSubmatch(r.lines.Text())
+		if match == nil {
+			continue
+		}
+		var v [4]float64
+		for i, text := range match[1:] {
+			v[i], _ = strconv.ParseFloat(text, 64) // the pattern has only numbers
+		}
+		if v[2] > 0 {
+			return 0, errors.New("PerfTest got nacks")
+		}
+		confirmed += v[1] * (v[0] - r.seconds)
+		received += v[3] * (v[0] - r.seconds)
+		r.seconds = v[0]
+		if passed := min(confirmed, received); passed > 0 && r.seconds-began > d.Seconds()-0.2 { // its clock is not exact
+			return passed / (r.seconds - began), nil
+		}
+	}
+	return 0, errors.New("PerfTest has failed, or got no messages")
+}
+
+func (t *turn) perfTestCommand(duration time.Duration) (*exec.Cmd, error) {
 	jdk, _, err := newestJDK(t.ctx)
 	if err != nil {
 		return nil, err
@@ -97,7 +126,7 @@ func (t *turn) perfTestCommand(queues int, duration time.Duration) (*exec.Cmd, e
 	}
 	return exec.CommandContext(t.ctx, filepath.Join(jdk, "bin", "java"), "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Duser.language=en",
 		"-cp", filepath.Join(lib, "*"), "com.rabbitmq.perf.PerfTest", "--uri", "amqp://guest:guest@"+t.amqpAddress(),
-		"--queue-pattern", t.topic+"-%d", "--queue-pattern-from", "1", "--queue-pattern-to", strconv.Itoa(queues),
+		"--queue-pattern", t.topic+"-%d", "--queue-pattern-from", "1", "--queue-pattern-to", "1",
 		"--queue-args", "x-queue-type="+t.queueType(), "--auto-delete", "false", "--flag", "persistent",
 		"--size", "1024", "--time", strconv.Itoa(int(duration.Seconds())),
 	), nil

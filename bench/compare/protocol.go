@@ -21,7 +21,7 @@ type protocol interface {
 	produce(ctx context.Context, l bench.Load) (bench.Result, error)
 	// exchange has each connection wait for one acknowledgement before the next record.
 	exchange(ctx context.Context, l bench.Load) (bench.Result, error)
-	latency(ctx context.Context, l bench.Load, readers int, background ...bench.Load) (bench.Result, error)
+	latency(ctx context.Context, l bench.Load) (bench.Result, error)
 	consume(ctx context.Context, r bench.Reading) (bench.Result, error)
 	// exchangers returns what connects those of exchange.
 	exchangers(ctx context.Context, l bench.Load) (dialExchanger, error)
@@ -31,7 +31,7 @@ type protocol interface {
 	workers(ctx context.Context, q bench.Queue) ([]bench.Follower, error)
 	// firstAck tries until one record is acknowledged, by a server that may not
 	// even listen yet.
-	firstAck(ctx context.Context, address, topic string, partition int32, create bool) error
+	firstAck(ctx context.Context, address, topic string, partition int32) error
 }
 
 type dialExchanger = func(ctx context.Context, number int) (bench.Exchanger, error)
@@ -47,16 +47,16 @@ func (kafkaProtocol) exchange(ctx context.Context, l bench.Load) (bench.Result, 
 	return bench.Exchange(ctx, l)
 }
 
-func (kafkaProtocol) latency(ctx context.Context, l bench.Load, readers int, background ...bench.Load) (bench.Result, error) {
-	return bench.Latency(ctx, l, readers, background...)
+func (kafkaProtocol) latency(ctx context.Context, l bench.Load) (bench.Result, error) {
+	return bench.Latency(ctx, l, 1)
 }
 
 func (kafkaProtocol) consume(ctx context.Context, r bench.Reading) (bench.Result, error) {
 	return bench.Consume(ctx, r)
 }
 
-func (kafkaProtocol) firstAck(ctx context.Context, address, topic string, partition int32, create bool) error {
-	return bench.FirstAck(ctx, address, topic, partition, create)
+func (kafkaProtocol) firstAck(ctx context.Context, address, topic string, partition int32) error {
+	return bench.FirstAck(ctx, address, topic, partition, false)
 }
 
 func (kafkaProtocol) workers(ctx context.Context, q bench.Queue) ([]bench.Follower, error) {

@@ -2,13 +2,15 @@
 
 package main
 
-// published are the workloads that a user decides by, in the order of bench/RESULTS.md. A run
-// without flags measures them, and must fit into two hours on two cores.
+// published are the workloads that a user decides by, the most important first. A run without flags
+// measures them in this order, and should fit into half an hour on two cores. Their warm-ups
+// rely on the order: Kafka gets its longest one in the first workload, and then keeps running.
 var published = []string{
-	"queue-single", "queue-16", "queue-latency", "queue-http",
-	"amqp-1", "amqp-declare", "sqs-single",
-	"produce-1k", "produce-java", "exchange-64", "latency-1k", "consume-disk", "transactions-16", "recovery-10g",
-	"failover-kill",
+	"queue-single", "queue-16", "queue-latency", "amqp-1", "amqp-worker",
+	"exchange-64", "produce-1k", "latency-1k", "transactions-16", "sqs-single",
+	"cluster-queue", "amqp-1-cluster", "amqp-worker-cluster", "cluster-latency", "cluster-produce", "failover-kill",
+	"queue-http", "produce-java", "consume-disk", "amqp-workers-8", "amqp-declare",
+	"sqs-single-cluster", "amqp-backlogs", "amqp-fanout", "recovery",
 }
 
 // wholeRun is the command that measures them.

@@ -60,7 +60,7 @@ func loadReport(dir string) (*report, error) {
 	return p, nil
 }
 
-// writeReport writes plots and RESULTS.md.
+// writeReport writes plots and RESULTS.md, and for the published results the table of the README.
 func writeReport(dir string) error {
 	p, err := loadReport(dir)
 	if err != nil || len(p.sections) == 0 {
@@ -74,7 +74,10 @@ func writeReport(dir string) error {
 		}
 	}
 	path, plots := reportPath(dir)
-	return os.WriteFile(path, []byte(p.text(plots)), 0o644)
+	if err := os.WriteFile(path, []byte(p.text(plots)), 0o644); err != nil || filepath.Clean(dir) != publishedDir {
+		return err
+	}
+	return replaceTable("README.md", p.headline(path))
 }
 
 // text is the page. plots is the way from it to their files.
@@ -91,6 +94,9 @@ func (p *report) text(plots string) string {
 	fmt.Fprintf(b, "Measured on %s with `%s`. Brokers and clients share one machine: %s, %d cores, %.0f GiB of memory, %s, %s, Go %s.\n\n",
 		first.Started.UTC().Format("2006-01-02"), strings.Join(p.commands(), "` and `"), m.CPU, m.Cores, float64(m.MemoryMiB)/1024, m.Kernel, m.FileSystem, m.Go)
 	fmt.Fprintf(b, "Versions: %s.\n", strings.Join(p.versions(), ", "))
+	if missing := p.missing(); len(missing) > 0 {
+		fmt.Fprintf(b, "\nNot measured in this run: %s.\n", strings.Join(missing, ", "))
+	}
 
 	var losses [][]string
 	for _, s := range p.sections {
@@ -109,6 +115,13 @@ func (p *report) text(plots string) string {
 		s.write(b, plots)
 	}
 	return b.String() + p.closing
+}
+
+// missing are the published workloads without a result.
+func (p *report) missing() []string {
+	return slices.DeleteFunc(slices.Clone(published), func(name string) bool {
+		return slices.ContainsFunc(p.sections, func(s section) bool { return s.name == name })
+	})
 }
 
 // commands are those that made the results, each once.

@@ -47,7 +47,8 @@ func TestReport(t *testing.T) {
 	}
 	r := rounds(mbPerSecond, map[string][]float64{fanfold: {100, 120, 110}, kafka: {200, 210, 190}, floor: {1300, 1400, 1500}})
 	r.LeftOut = map[string]string{kafkaSynced: "no Java"}
-	r.Warmups = map[string]warmup{fanfold: {2, true}, kafka: {60, false}}
+	r.Warmups = map[string]warmup{kafka: {Runs: 3, Seconds: 15}}
+	r.Runs[3].Values[compilerCores] = 0.25
 	noted := "## Method\n\nIn turns.\n\n## produce-1k\n\nThe disk is slow.\n"
 	if err := errors.Join(r.save(out), os.WriteFile(filepath.Join(out, notes), []byte(noted), 0o644), writeReport(out)); err != nil {
 		t.Fatal(err)
@@ -55,9 +56,9 @@ func TestReport(t *testing.T) {
 	text := readText(t, filepath.Dir(out), "RESULTS.md")
 	rest := text
 	for _, want := range []string{
-		"(#produce-1k) | 110 |  | Kafka 200 |\n",
+		"(#produce-1k) | 110 |  | Kafka 200 (not warm) |\n", "Not measured in this run: queue-single, ",
 		"| [produce-1k](#produce-1k) | throughput, MB/s | 110 | Kafka unsynced 200 |\n", // the floor is no rival
-		"110 (100–120)", "1,400 (1,300–1,500)", "Left out: Kafka synced (no Java)", "Kafka unsynced was not warm after 60 runs.",
+		"110 (100–120)", "1,400 (1,300–1,500)", "Left out: Kafka synced (no Java)", "a warm-up of 15 seconds", "still took 0.25 cores",
 		"The disk is slow.", "results/produce-1k-mb_s.svg", "## Method\n\nIn turns.\n",
 	} {
 		var found bool
@@ -91,6 +92,7 @@ func TestARunOfNothingFailsAndLeavesNoOlderResult(t *testing.T) {
 
 func TestOnlyAWholeRunReplacesWhatIsPublished(t *testing.T) {
 	for args, want := range map[string]string{
+		"-continue -warm 5": publishedDir, "-continue -quick": scratchDir,
 		"": publishedDir, "-report": publishedDir, "-quick": scratchDir, "-workloads produce-1k": scratchDir, "-quick -out here": "here",
 	} {
 		if o, err := parse(strings.Fields(args)); err != nil || o.out != want {
@@ -99,27 +101,23 @@ func TestOnlyAWholeRunReplacesWhatIsPublished(t *testing.T) {
 	}
 }
 
-// TestPublishedFiguresAgree checks that there is one set of figures: all of one commit and beside
-// warm rivals, and the same in the results, their page and the README.
+// TestPublishedFiguresAgree checks that there is one set of figures: all of one commit,
+// and the same in the results, their page and the README.
 func TestPublishedFiguresAgree(t *testing.T) {
 	const root = "../.."
 	p, err := loadReport(filepath.Join(root, publishedDir))
 	if err != nil {
 		t.Fatal(err)
 	}
-	var names []string
 	for _, s := range p.sections {
-		names = append(names, s.name)
+		if !slices.Contains(published, s.name) {
+			t.Errorf("%s is no published workload", s.name)
+		}
 		if v := s.Versions[fanfold]; v != p.sections[0].Versions[fanfold] || strings.Contains(v, " ") {
 			t.Errorf("%s is of %q: all must be of one commit, without changes", s.name, v)
 		}
 		if len(s.LeftOut) > 0 {
 			t.Errorf("%s leaves out %v", s.name, s.LeftOut)
-		}
-		for _, system := range s.systems {
-			if s.warm && !s.Warmups[system].Warm {
-				t.Errorf("%s: %s was not warm", s.name, system)
-			}
 		}
 		if s.losses() != nil && s.note == "" {
 			t.Errorf("%s: %s does not explain the loss", s.name, notes)
@@ -130,18 +128,28 @@ func TestPublishedFiguresAgree(t *testing.T) {
 			}
 		}
 	}
-	if !slices.Equal(names, published) {
-		t.Fatalf("there are results of %v, want %v", names, published)
-	}
 	page, plots := reportPath(publishedDir)
 	if readText(t, root, page) != p.text(plots) {
 		t.Errorf("%s is out of date: run %s -report", page, wholeRun)
 	}
 	headline := p.headline(page)
-	if rows := strings.Count(headline, "\n") - 2; rows != len(headlineRows) {
-		t.Errorf("only %d of the headline's %d rows were measured", rows, len(headlineRows))
+	for _, row := range headlineRows {
+		if !strings.Contains(headline, row.text) && !slices.Contains(p.missing(), row.workload) {
+			t.Errorf("the headline lacks %q, and the page does not say why", row.text)
+		}
 	}
 	if !strings.Contains(readText(t, root, "README.md"), headline) {
-		t.Errorf("README.md must have this table:\n%s", headline)
+		t.Errorf("the table in README.md is out of date: run %s -report", wholeRun)
+	}
+}
+
+func TestReplaceTable(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "README.md")
+	err := errors.Join(os.WriteFile(path, []byte("Before\n\n| a |\n| 1 |\n| 2 |\n\nAfter\n"), 0o644), replaceTable(path, "| a |\n| 3 |\n"))
+	if got := readText(t, path); err != nil || got != "Before\n\n| a |\n| 3 |\n\nAfter\n" {
+		t.Errorf("the page is %q; %v", got, err)
+	}
+	if replaceTable(path, "| b |\n") == nil {
+		t.Error("a page without the table is no error")
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -43,6 +42,8 @@ type measured struct {
 
 	Ack      *bench.Distribution `json:"ack,omitempty"`
 	EndToEnd *bench.Distribution `json:"end_to_end,omitempty"`
+
+	later []sample // the further rounds of a series
 }
 
 type machine struct {
@@ -64,25 +65,6 @@ func (r *results) values(system, metric string) []float64 {
 		}
 	}
 	return v
-}
-
-// ratio is the median of Fanfold's ratios to a rival in the same rounds.
-func (r *results) ratio(metric, rival string) (float64, bool) {
-	other := map[int]float64{}
-	for _, run := range r.Runs {
-		if x, ok := run.Values[metric]; ok && run.System == rival {
-			other[run.Round] = x
-		}
-	}
-	var ratios []float64
-	for _, run := range r.Runs {
-		x, ok := run.Values[metric]
-		if y := other[run.Round]; ok && run.System == fanfold && y > 0 {
-			ratios = append(ratios, x/y)
-		}
-	}
-	m := median(ratios)
-	return m, !math.IsNaN(m)
 }
 
 // save writes the results' file in one step.
@@ -170,12 +152,12 @@ func firstField(path, key string) string {
 	return ""
 }
 
-// text is a run in one line: what the workload's targets are about.
+// text is a run in one line: what the workload plots.
 func (r measured) text(w *workload) string {
 	var parts []string
 	for _, m := range metrics {
 		v, ok := r.Values[m.name]
-		if ok && (slices.Contains(w.plots, m.name) || slices.ContainsFunc(w.targets, func(t target) bool { return t.metric == m.name })) {
+		if ok && slices.Contains(w.plots, m.name) {
 			parts = append(parts, strings.TrimSpace(fmt.Sprintf("%s %s %s", m.text, m.number(v), m.unit)))
 		}
 	}

@@ -18,14 +18,13 @@ type section struct {
 
 // alsoShown are in a table even without a plot. The files of results have still more.
 var alsoShown = []string{
-	peakMiB, cpuPerRecord, diskP50, diskP99, httpPublished, httpWorked, createLate, readyTime, scrapeTime, openFiles,
+	peakMiB, cpuPerRecord, diskP50, diskP99, httpPublished, httpWorked, httpAckTake, createLate, readyTime, scrapeTime, openFiles,
 }
 
 // shown are the metrics of the table.
 func (s section) shown() []metric {
 	return slices.DeleteFunc(slices.Clone(metrics), func(m metric) bool {
-		wanted := slices.Contains(s.plots, m.name) || slices.Contains(alsoShown, m.name) ||
-			!slices.Contains(published, s.name) && slices.ContainsFunc(s.targets, func(t target) bool { return t.metric == m.name })
+		wanted := slices.Contains(s.plots, m.name) || slices.Contains(alsoShown, m.name)
 		return !wanted || s.having(m.name) == nil
 	})
 }
@@ -63,9 +62,9 @@ func (s section) write(b *strings.Builder, plots string) {
 	for _, name := range slices.Sorted(maps.Keys(s.LeftOut)) {
 		fmt.Fprintf(b, "\nLeft out: %s (%s).\n", titleOf(name), s.LeftOut[name])
 	}
-	for _, name := range slices.Sorted(maps.Keys(s.Warmups)) {
-		if !s.Warmups[name].Warm {
-			fmt.Fprintf(b, "\n%s was %s.\n", titleOf(name), s.Warmups[name])
+	for _, name := range s.systems {
+		if text := s.warmupText(name); text != "" {
+			fmt.Fprintf(b, "\n%s\n", text)
 		}
 	}
 	if s.note != "" {

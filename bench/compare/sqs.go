@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,25 +17,20 @@ import (
 var sqsWorkloads = []workload{
 	{
 		name: "sqs-single", title: "SQS: 64 connections send, and then receive and delete, messages of 1 KiB one by one",
-		systems: sqsSystems, warm: true, sqs: true, bare: true, targets: sqsTargets, plots: sqsPlots, run: sendAndReceive(1),
+		systems: sqsSystems, warm: 100 * time.Second, sqs: true, bare: true, plots: sqsPlots, run: sendAndReceive(1),
 	},
 	{
 		name: "sqs-single-cluster", title: "As sqs-single, at one of three nodes", nodes: 3,
-		systems: []string{fanfold}, warm: true, sqs: true, bare: true, targets: []target{limit(sqsReceived, 4000)}, plots: sqsPlots, run: sendAndReceive(1),
+		systems: []string{fanfold}, sqs: true, bare: true, plots: sqsPlots, run: sendAndReceive(1),
 	},
 	{
 		name: "sqs-batch", title: "SQS: 64 connections send, and then receive and delete, messages of 1 KiB in batches of ten",
-		systems: sqsSystems, warm: true, sqs: true, bare: true, targets: sqsTargets, plots: sqsPlots, run: sendAndReceive(10),
-	},
-	{
-		name: "sqs-create", title: "SQS: 50 queues are created one after the other",
-		systems: sqsSystems, warm: true, sqs: true, bare: true, targets: []target{limit(p50, 20)}, plots: []string{p50}, run: createSQSQueues,
+		systems: sqsSystems, warm: 100 * time.Second, sqs: true, bare: true, plots: sqsPlots, run: sendAndReceive(10),
 	},
 }
 
 var (
 	sqsSystems = []string{fanfold, elasticmq}
-	sqsTargets = []target{against(sqsSent, elasticmq, 2), against(sqsReceived, elasticmq, 2), against(peakMiB, elasticmq, 0.2)}
 	sqsPlots   = []string{sqsSent, sqsReceived, peakMiB}
 )
 
@@ -108,26 +102,4 @@ func onEach(ctx context.Context, conns []*sqsConn, step func(*sqsConn, *bench.Su
 		all.Join(sum)
 	}
 	return all, float64(all.Records) / time.Since(began).Seconds(), context.Cause(ctx)
-}
-
-func createSQSQueues(t *turn) (m measured, err error) {
-	c, err := t.dialSQS()
-	if err != nil {
-		return m, err
-	}
-	defer c.Close()
-	var urls []string
-	var millis []float64
-	for range min(50, t.settings.queues) {
-		began := time.Now()
-		url, err := c.createQueue(fmt.Sprint(t.topic, "-", began.UnixNano()))
-		if err != nil {
-			return m, err
-		}
-		urls, millis = append(urls, url), append(millis, float64(time.Since(began).Microseconds())/1000)
-	}
-	for _, url := range urls {
-		err = errors.Join(err, c.deleteQueue(url))
-	}
-	return measured{Values: sample{p50: median(millis), p99: slices.Max(millis)}}, err
 }

@@ -42,7 +42,7 @@ func allSystems(tree, before, work string) []system {
 			args: floorArgs},
 		&elasticServer{cache: cache},
 		&kafkaServer{id: kafka, text: "Kafka unsynced", cache: cache},
-		&kafkaServer{id: kafkaSynced, text: "Kafka synced", cache: cache, synced: true},
+		&kafkaServer{id: kafkaSynced, text: "Kafka synced", cache: cache},
 		&natsServer{id: jetstreamSynced, text: "JetStream synced", cache: cache, synced: true, streams: map[string]int{}},
 		&natsServer{id: jetstream, text: "JetStream unsynced", cache: cache, streams: map[string]int{}},
 		&rabbitServer{id: rabbitmq, queueType: "quorum", cache: cache, queues: map[string]int{}},

@@ -40,8 +40,8 @@ func (kafkaProtocol) answers(ctx context.Context, address string, nodes int) err
 // replicas is how many a topic has.
 func (s *server) replicas() int { return min(3, len(s.nodes)) }
 
-// requestTopic makes a topic and does not wait for its leaders. Its files go a
-// second after it is deleted.
+// requestTopic makes a topic and does not wait for its leaders. Its files go
+// soon after it is deleted.
 func (s *server) requestTopic(ctx context.Context, topic string, partitions int) error {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(s.seeds()...))
 	if err != nil {
@@ -50,7 +50,10 @@ func (s *server) requestTopic(ctx context.Context, topic string, partitions int)
 	defer cl.Close()
 	admin := kadm.NewClient(cl)
 	admin.SetTimeoutMillis(int32(readyWithin.Milliseconds()))
-	configs := map[string]*string{"file.delete.delay.ms": kadm.StringPtr("1000")}
+	configs := map[string]*string{"file.delete.delay.ms": kadm.StringPtr("100")}
+	if s.name() == kafkaSynced {
+		configs["flush.messages"] = kadm.StringPtr("1")
+	}
 	_, err = admin.CreateTopic(ctx, int32(partitions), int16(s.replicas()), configs, topic)
 	// A busy cluster goes on creating it after a time-out, and a request that is repeated finds it there.
 	if err != nil && !errors.Is(err, kerr.RequestTimedOut) && !errors.Is(err, kerr.TopicAlreadyExists) {
@@ -71,7 +74,7 @@ func (kafkaProtocol) createTopic(ctx context.Context, s *server, topic string, p
 	}
 	defer p.close()
 	if err := p.until(ctx, "topic "+topic+" has no leaders", 20*time.Millisecond, func(ctx context.Context) error {
-		return p.ledBut(ctx, 0, topic, partitions, nobody)
+		return p.allLed(ctx, topic, partitions)
 	}); err != nil || len(s.nodes) == 1 {
 		return err
 	}
@@ -151,13 +154,9 @@ func deref(s *string) string {
 	return *s
 }
 
-// nobody is no node's id.
-const nobody = -1
-
-// ledBut fails unless every partition of a topic has a leader that answers and
-// is not the node except, by what the node with an index knows.
-func (p *panel) ledBut(ctx context.Context, index int, topic string, partitions int, except int32) error {
-	meta, err := p.metadata(ctx, index, topic)
+// allLed fails unless every partition of a topic has a leader that answers.
+func (p *panel) allLed(ctx context.Context, topic string, partitions int) error {
+	meta, err := p.metadata(ctx, 0, topic)
 	if err != nil {
 		return err
 	}
@@ -165,7 +164,7 @@ func (p *panel) ledBut(ctx context.Context, index int, topic string, partitions 
 	known := 0
 	for _, t := range meta.Topics {
 		for _, part := range t.Partitions {
-			if part.Leader < 0 || part.Leader == except {
+			if part.Leader < 0 {
 				return fmt.Errorf("partition %d is led by node %d", part.Partition, part.Leader)
 			}
 			led[part.Leader] = append(led[part.Leader], part.Partition)

@@ -8,8 +8,6 @@ import (
 	"github.com/fanfold/fanfold/bench"
 )
 
-var transactionTargets = []target{against(transactionsRate, kafka, 1.2), against(commitP99, kafka, 0.5)}
-
 // transactionRecords are those of one transaction.
 const transactionRecords = 100
 

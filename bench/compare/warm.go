@@ -24,42 +24,52 @@ const (
 	quietRuns     = 3    // for so many runs, because they work in waves
 )
 
-// warmup is how a system was warmed up.
+// warmup is how a broker in Java was warmed up.
 type warmup struct {
-	Runs int  `json:"runs"`
-	Warm bool `json:"warm"` // false: it got no more runs
+	Runs    int  `json:"runs"`
+	Seconds int  `json:"seconds,omitempty"`
+	Warm    bool `json:"warm"` // false: its time was over
 }
 
-func (w warmup) String() string {
-	if !w.Warm {
-		return fmt.Sprintf("not warm after %d runs", w.Runs)
-	}
-	return fmt.Sprintf("warm after %d runs", w.Runs)
-}
-
-// warm warms up the system of the turns.
-func (c *comparison) warm(w *workload, next func() *turn) (warmup, error) {
-	return warmUp(metricNamed(w.plots[0]), c.warmRuns, func() (measured, error) {
-		t := next()
-		// Only Java needs long runs.
-		if compiled, err := compilerTime(t.server.pids()); err != nil || compiled > 0 {
+// warm warms up the brokers in Java. The others are compiled before they run, and need only the
+// load at the start of each round.
+func (c *comparison) warm(w *workload, contenders []*contender, next func(*contender) *turn) (map[string]warmup, error) {
+	all, limit := map[string]warmup{}, time.Duration(c.warmFactor*float64(w.warm))
+	for _, s := range contenders {
+		if limit <= 0 || c.warmRun <= 0 || !inJava(s.name()) {
+			continue
+		}
+		if done, ok := all[processOf(s.name())]; ok {
+			all[s.name()] = done
+			continue
+		}
+		done, err := warmUp(metricNamed(w.plots[0]), c.warmRuns, limit, func() (measured, error) {
+			t := next(s)
 			t.settings.duration = c.warmRun
+			m, err := c.takeCompiling(w, t)
+			if err == nil {
+				fmt.Fprintf(c.out, "  warm-up  %-22s %s, compilers %.2f cores\n", s.title(), m.text(w), m.Values[compilerCores])
+			}
+			return m, err
+		})
+		if err != nil {
+			return nil, err
 		}
-		m, err := c.takeCompiling(w, t)
-		if err == nil {
-			fmt.Fprintf(c.out, "  warm-up  %-22s %s, compilers %.2f cores\n", t.server.title(), m.text(w), m.Values[compilerCores])
-		}
-		return m, err
-	})
+		all[s.name()] = done
+	}
+	return all, nil
 }
+
+func inJava(system string) bool { return processOf(system) == kafka || system == elasticmq }
 
 // warmUp repeats a run until it is no better than the one before, and compilers have little to do.
-func warmUp(by metric, most int, run func() (measured, error)) (warmup, error) {
-	last, compiled := math.NaN(), -quietRuns
-	for runs := 1; runs <= most; runs++ {
+// Otherwise it stops after most runs, or with the run that ends nearest to the limit.
+func warmUp(by metric, most int, limit time.Duration, run func() (measured, error)) (warmup, error) {
+	last, compiled, began := math.NaN(), -quietRuns, time.Now()
+	for runs := 1; ; runs++ {
 		m, err := run()
 		if err != nil {
-			return warmup{Runs: runs}, err
+			return warmup{}, err
 		}
 		value := m.Values[by.name]
 		gain := value/last - 1
@@ -69,18 +79,37 @@ func warmUp(by metric, most int, run func() (measured, error)) (warmup, error) {
 		if m.Values[compilerCores] > warmCompiling {
 			compiled = runs
 		}
-		if gain <= warmGain && runs-compiled >= quietRuns {
-			return warmup{Runs: runs, Warm: true}, nil
+		warm, took := gain <= warmGain && runs-compiled >= quietRuns, time.Since(began)
+		if warm || runs == most || took+took/time.Duration(2*runs) >= limit {
+			return warmup{Runs: runs, Seconds: int(took.Seconds()), Warm: warm}, nil
 		}
 		last = value
 	}
-	return warmup{Runs: most}, nil
+}
+
+// warming tells whether a system may have been still getting faster: its warm-up did not
+// finish, and its compilers were busy in the rounds that count.
+func (r *results) warming(system string) bool {
+	return !r.Warmups[system].Warm && r.median(system, compilerCores) > warmCompiling
+}
+
+// warmupText says how warm a system was. It is empty if there is nothing to say.
+func (r *results) warmupText(system string) string {
+	var sentences []string
+	if seconds := r.Warmups[system].Seconds; seconds > 0 && processOf(system) == system {
+		sentences = append(sentences, fmt.Sprintf("%s had a warm-up of %d seconds.", titleOf(system), seconds))
+	}
+	if r.warming(system) {
+		sentences = append(sentences, fmt.Sprintf("%s was **not warm**: Java's compilers still took %.2f cores, so expect it to get faster.",
+			titleOf(system), r.median(system, compilerCores)))
+	}
+	return strings.Join(sentences, " ")
 }
 
 // takeCompiling is take, and adds what Java's compilers used in the whole turn. It adds nothing if the
 // turn has started a process: a new one always compiles.
 func (c *comparison) takeCompiling(w *workload, t *turn) (measured, error) {
-	if !w.warm {
+	if w.cold || !inJava(t.server.name()) {
 		return c.take(w, t)
 	}
 	pids, began := t.server.pids(), time.Now()

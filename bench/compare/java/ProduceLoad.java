@@ -10,9 +10,9 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
  * Writes to a topic as fast as Java's client does with its defaults. Arguments:
- * broker, topic, bytes of a value, milliseconds of warm-up, milliseconds that
- * count. Prints "begin" and "end" around the time that counts, then one line of
- * JSON with the count and checksum of all that was acknowledged.
+ * broker, topic, bytes of a value, milliseconds of warm-up, milliseconds of a round,
+ * rounds. Prints a line of JSON after the warm-up and after each round, and then one
+ * with the count and checksum of all that was acknowledged.
  */
 public final class ProduceLoad {
     public static void main(String[] args) throws Exception {
@@ -24,29 +24,21 @@ public final class ProduceLoad {
         new Random(2026).nextBytes(noise);
         AtomicLong records = new AtomicLong(), hash = new AtomicLong();
         AtomicReference<Exception> failure = new AtomicReference<>();
-        long[] at = new long[2];
-        double seconds;
         try (KafkaProducer<byte[], byte[]> producer =
                 new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer())) {
             long number = 0;
-            number = write(producer, args[1], size, noise, number, warmup, records, hash, failure);
-            say("begin");
-            at[0] = records.get();
-            long began = System.nanoTime();
-            write(producer, args[1], size, noise, number, counted, records, hash, failure);
-            at[1] = records.get();
-            seconds = (System.nanoTime() - began) / 1e9;
-            say("end");
+            for (int round = 0; round <= Integer.parseInt(args[5]); round++) {
+                long before = records.get(), began = System.nanoTime();
+                number = write(producer, args[1], size, noise, number, round == 0 ? warmup : counted, records, hash, failure);
+                double seconds = (System.nanoTime() - began) / 1e9;
+                say("{\"bytes\":" + (records.get() - before) * size + ",\"seconds\":" + seconds + "}");
+            }
             producer.flush();
         }
         if (failure.get() != null) {
             throw failure.get();
         }
-        long n = at[1] - at[0];
-        say(String.format(
-                "{\"clients\":1,\"seconds\":%f,\"records\":%d,\"bytes\":%d,\"records_per_second\":%f,\"mb_per_second\":%f,"
-                        + "\"acked\":{\"records\":%d,\"checksum\":\"%016x\"}}",
-                seconds, n, n * size, n / seconds, n * size / seconds / 1e6, records.get(), hash.get()));
+        say(String.format("{\"records\":%d,\"checksum\":\"%016x\"}", records.get(), hash.get()));
     }
 
     private static long write(KafkaProducer<byte[], byte[]> producer, String topic, int size, byte[] noise, long number,

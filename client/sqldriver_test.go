@@ -19,10 +19,14 @@ type table struct {
 	rows map[string][]string
 }
 
-func openTable(t *testing.T) *sql.DB {
+func newDatabase() *sql.DB {
 	d := &table{free: make(chan struct{}, 1), rows: map[string][]string{}}
 	d.free <- struct{}{}
-	db := sql.OpenDB(d)
+	return sql.OpenDB(d)
+}
+
+func openTable(t *testing.T) *sql.DB {
+	db := newDatabase()
 	t.Cleanup(func() { must(t, db.Close()) })
 	return db
 }

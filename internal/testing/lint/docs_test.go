@@ -93,7 +93,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 
 // documents are the pages that people read, from the root.
 var documents = func() []string {
-	all := []string{"README.md", "CONTRIBUTING.md", "CHANGELOG.md", "deploy/README.md", "bench/RESULTS.md"}
+	all := []string{"README.md", "CONTRIBUTING.md", "CHANGELOG.md", "deploy/README.md", "bench/RESULTS.md", "examples/README.md"}
 	for _, pattern := range []string{"docs/*.md", "docs/*/*.md"} {
 		pages, err := fs.Glob(os.DirFS(repository), pattern)
 		if err != nil || len(pages) == 0 {

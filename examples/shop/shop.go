@@ -1,0 +1,125 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/fanfold/fanfold/client"
+)
+
+// Order is what the shop publishes, as JSON.
+type Order struct {
+	ID    int    `json:"id"`
+	Item  string `json:"item"`
+	Cents int64  `json:"cents"`
+	Email string `json:"email"`
+}
+
+// shop has all services in one process. Each could be a program on a machine of its own.
+type shop struct {
+	client *client.Client
+	log    *slog.Logger
+	cents  atomic.Int64 // sales since the last report
+}
+
+// declare creates what is missing, so it is safe at each start.
+func (s *shop) declare(ctx context.Context) error {
+	// Three queues on one topic: each gets every order, and has dead letters of its own.
+	for _, group := range []string{"inventory", "analytics", "mail"} {
+		configs := map[string]string{"errors.deadletterqueue.topic.name": "dlq." + group}
+		if err := s.client.CreateQueue(ctx, "orders", client.QueueOptions{Group: group, Configs: configs}); err != nil {
+			return err
+		}
+	}
+	if err := s.client.CreateQueue(ctx, "reports", client.QueueOptions{}); err != nil {
+		return err
+	}
+	_, err := s.client.Schedules().Create(ctx, client.Schedule{Name: "nightly-report", Topic: "reports", Cron: "0 2 * * *"})
+	return err
+}
+
+// run places orders and works on them, until ctx ends or a service fails.
+func (s *shop) run(ctx context.Context, every time.Duration) error {
+	running, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	var services sync.WaitGroup
+	work := func(topic, group string, handler client.Handler) {
+		services.Go(func() { fail(s.client.Subscribe(running, topic, handler, client.Options{Group: group})) })
+	}
+	// Two workers of one queue compete: each order goes to one of them.
+	work("orders", "inventory", s.pack("north"))
+	work("orders", "inventory", s.pack("south"))
+	// A job can come twice, and a sale must count once.
+	work("orders", "analytics", client.Idempotent(client.NewMemoryStore(10_000), client.Handle(s.count)))
+	work("orders", "mail", client.Handle(s.mail))
+	work("reports", "reports", s.report)
+	fail(s.sell(running, every))
+
+	services.Wait() // jobs that have begun are finished
+	if ctx.Err() != nil {
+		return nil
+	}
+	return context.Cause(running)
+}
+
+// sell plays the customers. One in ten mistypes the address.
+func (s *shop) sell(ctx context.Context, every time.Duration) error {
+	for id := 1; ; id++ {
+		order := Order{ID: id, Item: "book", Cents: 1250, Email: "customer@example.com"}
+		if id%10 == 5 {
+			order.Email = "customer.example.com"
+		}
+		m, err := client.JSON("orders", order)
+		if err != nil {
+			return err
+		}
+		if err := s.client.Publish(ctx, m); err != nil {
+			return err
+		}
+		if id == 8 { // so that you need not wait for the night
+			if _, err := s.client.Schedules().RunNow(ctx, "nightly-report"); err != nil {
+				return err
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(every):
+		}
+	}
+}
+
+func (s *shop) pack(warehouse string) client.Handler {
+	return client.Handle(func(_ context.Context, o Order, _ *client.Message) error {
+		s.log.Info("inventory: packed", "order", o.ID, "warehouse", warehouse)
+		return nil // the ack
+	})
+}
+
+func (s *shop) count(_ context.Context, o Order, _ *client.Message) error {
+	s.cents.Add(o.Cents)
+	s.log.Info("analytics: counted", "order", o.ID)
+	return nil
+}
+
+func (s *shop) mail(_ context.Context, o Order, m *client.Message) error {
+	if !strings.Contains(o.Email, "@") {
+		return client.Reject(fmt.Errorf("%q is no address", o.Email)) // no retry can help: a dead letter
+	}
+	if o.ID%10 == 3 && m.Deliveries() == 1 {
+		return errors.New("the mail server is busy") // a nack: the job comes again after a backoff
+	}
+	s.log.Info("mail: sent", "order", o.ID, "delivery", m.Deliveries())
+	return nil
+}
+
+func (s *shop) report(context.Context, *client.Message) error {
+	s.log.Info("report: sales since the last one", "cents", s.cents.Swap(0))
+	return nil
+}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -18,7 +19,8 @@ import (
 type access struct {
 	t         *testing.T
 	addresses []string
-	replicas  int16 // of each topic
+	replicas  int16     // of each topic
+	login     []kgo.Opt // TLS and SASL; nil: none
 }
 
 // promising is the least number of acks that a producer asks for whose
@@ -43,14 +45,14 @@ func (a *access) client(opts ...kgo.Opt) *kgo.Client {
 }
 
 func (a *access) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(append([]kgo.Opt{
+	return kgo.NewClient(slices.Concat([]kgo.Opt{
 		kgo.SeedBrokers(a.addresses...),
 		kgo.AlwaysRetryEOF(),
 		kgo.MetadataMinAge(20 * time.Millisecond),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }),
 		kgo.RequestTimeoutOverhead(5 * time.Second),
 		kgo.FetchMaxWait(200 * time.Millisecond),
-	}, opts...)...)
+	}, a.login, opts)...)
 }
 
 // admin is an administrator's client of the servers.

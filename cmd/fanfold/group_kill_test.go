@@ -164,6 +164,11 @@ func (l *groupLoad) complain(format string, args ...any) {
 func (l *groupLoad) begin() {
 	l.t.Helper()
 	l.brokers.createTopic(groupTopic, groupPartitions)
+	l.startClients()
+}
+
+func (l *groupLoad) startClients() {
+	l.t.Helper()
 	l.running.Go(l.produce)
 	for i, g := range l.groups {
 		for member := range 2 {

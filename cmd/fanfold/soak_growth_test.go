@@ -173,6 +173,10 @@ func TestGrowthIsToldFromNoise(t *testing.T) {
 
 // checkGrowth prints the growth of each node, and judges it.
 func (s *soak) checkGrowth(length time.Duration) {
+	if length < growthNeeds {
+		s.t.Logf("growth is not judged in less than %v", growthNeeds)
+		return
+	}
 	var table []byte
 	for i, samples := range s.samples {
 		for _, one := range samples {
@@ -259,22 +263,30 @@ func (s *soak) profile(when string) {
 	}
 }
 
-// get returns a page.
+// get returns a page of a node or of its probe.
 func (s *soak) get(address, path string) ([]byte, error) {
+	via := s.webAs("viewer")
+	if slices.ContainsFunc(s.ports, func(p soakPorts) bool { return p.probe == address }) {
+		via = s.web
+	}
+	return s.fetch(&http.Client{Transport: via}, "http://"+address+path)
+}
+
+func (s *soak) fetch(c *http.Client, url string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(s.life, soakStall)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := s.web.RoundTrip(req)
+	resp, err := c.Do(req)
 	if err != nil {
 		return nil, err
 	}
 	defer resp.Body.Close()
 	page, err := io.ReadAll(resp.Body)
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s has the status %d", path, resp.StatusCode)
+		return nil, fmt.Errorf("%s has the status %d", url, resp.StatusCode)
 	}
 	return page, err
 }

@@ -7,7 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
+	"net/http/cookiejar"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -32,7 +35,7 @@ type soakLogs struct {
 
 func (s *soak) beginLogs() *soakLogs {
 	l := &soakLogs{soak: s, groups: newGroupLoad(s.t, s.fleet.target(), s.seed, s.fleet.wait), copying: newCopying(s.fleet)}
-	for topic, partitions := range map[string]int32{plainTopic: loadTopics[plainTopic].partitions, copyFrom: copyPartitions, copyTo: copyPartitions, visitsTopic: 1} {
+	for topic, partitions := range map[string]int32{plainTopic: loadTopics[plainTopic].partitions, copyFrom: copyPartitions, copyTo: copyPartitions, groupTopic: groupPartitions} {
 		s.fleet.createTopic(topic, partitions)
 	}
 	s.pace, s.rules = 20, history.Options{Followed: true, MaxAnomalies: 20}
@@ -46,8 +49,8 @@ func (s *soak) beginLogs() *soakLogs {
 	s.watch("Kafka produced", s.produced.Load)
 	s.watch("Kafka consumed", s.consumed.Load)
 
-	l.groups.pace = 100
-	l.groups.begin()
+	l.groups.pace, l.groups.brokers = 100, s.as("member")
+	l.groups.startClients()
 	for _, g := range l.groups.groups {
 		s.watch("Kafka commits of group "+g.name, func() int64 {
 			g.mu.Lock()
@@ -56,6 +59,7 @@ func (s *soak) beginLogs() *soakLogs {
 		})
 	}
 
+	l.copying.writer, l.copying.authority = s.as("copier"), s.logins.authority
 	for i := range copiers {
 		l.copying.start(i)
 	}
@@ -82,7 +86,7 @@ func (s *soak) watch(name string, count func() int64) {
 // readCopies begins to read the committed copies, until the test ends. Each partition must have the numbers
 // from 0 on: a copy that was lost, made twice or aborted would break the sequence.
 func (l *soakLogs) readCopies() {
-	c := l.brokers.client(kgo.ConsumeTopics(copyTo), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	c := l.as("copier").client(kgo.ConsumeTopics(copyTo), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	done := make(chan struct{})
 	l.t.Cleanup(func() {
 		c.Close()
@@ -108,7 +112,7 @@ func (l *soakLogs) visit(uint32, *rand.Rand) {
 	l.progress.add(name, 0)
 	for n := 0; pause(l.ctx, time.Second); n++ {
 		id := fmt.Sprint("visitor-", n)
-		c, err := l.brokers.newClient(kgo.TransactionalID(id), kgo.ClientID(id), kgo.TransactionTimeout(10*time.Second))
+		c, err := l.as("visitor").newClient(kgo.TransactionalID(id), kgo.ClientID(id), kgo.TransactionTimeout(10*time.Second))
 		if err != nil {
 			l.complain("%v", err)
 			return
@@ -190,12 +194,39 @@ var consolePages = []string{
 // browse opens one page of the console after the other. Each must come from some node in time.
 func (s *soak) browse(_ uint32, random *rand.Rand) {
 	s.progress.add("console pages", 0)
+	jar, _ := cookiejar.New(nil) // it never fails
+	browser := &http.Client{
+		Transport: s.web, Jar: jar, Timeout: callWithin,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // the sign-in page is no success
+	}
 	for i := 0; pause(s.ctx, time.Second); i++ {
 		if s.eventually("the console", func() error {
-			_, err := s.get(s.anyNode(random).http, consolePages[i%len(consolePages)])
+			node := "https://" + s.anyNode(random).http
+			_, err := s.fetch(browser, node+consolePages[i%len(consolePages)])
+			if err != nil {
+				err = errors.Join(err, signIn(s.life, browser, node))
+			}
 			return err
 		}) {
 			s.progress.add("console pages", 1)
 		}
 	}
+}
+
+func signIn(ctx context.Context, browser *http.Client, node string) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, node+"/signin", strings.NewReader("user=viewer&password="+soakPassword))
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Origin", node)
+	req.Header.Set("HX-Request", "true")
+	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	resp, err := browser.Do(req)
+	if err != nil {
+		return err
+	}
+	if len(resp.Cookies()) == 0 {
+		err = fmt.Errorf("signing in has the status %d, and gives no cookie", resp.StatusCode)
+	}
+	return errors.Join(err, resp.Body.Close())
 }

@@ -3,13 +3,12 @@
 package main
 
 import (
-	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"slices"
@@ -96,16 +95,6 @@ func connectKafka(s *soakQueues, q soakQueue, _ soakPorts) (queueClient, error) 
 	return &kafkaClient{soakQueues: s, q: q}, nil
 }
 
-func (c *kafkaClient) command(args ...string) error {
-	ctx, cancel := context.WithTimeout(c.life, callWithin)
-	defer cancel()
-	var stderr bytes.Buffer
-	if run(ctx, append(args, "--brokers", strings.Join(c.fleet.addresses, ",")), strings.NewReader(""), io.Discard, &stderr) != exitOK {
-		return errors.New(stderr.String())
-	}
-	return nil
-}
-
 func (c *kafkaClient) create() error {
 	args := []string{"queue", "create", c.q.name, "--visibility", soakLock.String()}
 	switch {
@@ -114,17 +103,17 @@ func (c *kafkaClient) create() error {
 	case c.q.deadOf != "":
 		args = append(args, "--no-dead-letters", "--max-deliveries", "1000")
 	}
-	return c.command(args...)
+	return c.commandAs(c.q.user, args...)
 }
 
 func (c *kafkaClient) remove() error {
-	return c.command("queue", "delete", c.q.name, "--topics", "--if-exists", "--yes")
+	return c.commandAs(c.q.user, "queue", "delete", c.q.name, "--topics", "--if-exists", "--yes")
 }
 
 func (c *kafkaClient) open(opts ...kgo.Opt) (err error) {
 	if c.kafka == nil {
 		c.began = c.history.Now()
-		c.kafka, err = c.brokers.newClient(opts...)
+		c.kafka, err = c.as(c.q.user).newClient(opts...)
 	}
 	return err
 }
@@ -212,7 +201,7 @@ func (c *httpClient) call(method, path string, body map[string]any) (status int,
 	if body != nil {
 		text, _ = json.Marshal(body) // texts and numbers can be encoded
 	}
-	status, err = httpwire.Call(ctx, c.web, method, c.url+path, text, &answer)
+	status, err = httpwire.Call(ctx, c.webAs(c.q.user), method, c.url+path, text, &answer)
 	if err != nil || status == http.StatusOK || status == http.StatusCreated {
 		return status, answer, err
 	}
@@ -290,7 +279,7 @@ func (c *sqsClient) call(action string, params map[string]any) (httpwire.SQSAnsw
 	ctx, cancel := context.WithTimeout(c.life, callWithin)
 	defer cancel()
 	params["QueueUrl"] = c.q.name
-	status, answer := httpwire.CallSQS(ctx, c.web, c.url, action, params)
+	status, answer := httpwire.CallSQS(ctx, c.webAs(c.q.user), c.url, action, params)
 	if entries, _ := params["Entries"].([]any); status == http.StatusOK && len(answer.Successful) == len(entries) {
 		return answer, nil
 	}
@@ -385,8 +374,13 @@ func connectAMQP(s *soakQueues, q soakQueue, node soakPorts) (queueClient, error
 	if err != nil {
 		return nil, err
 	}
+	user, password := "guest", "guest"
+	if s.logins != nil {
+		conn = tls.Client(conn, s.logins.tls)
+		user, password = q.user, soakPassword
+	}
 	c := &amqpClient{soakQueues: s, q: q, wire: amqpwire.New(conn)}
-	if err = c.wire.Open(ctx, 0); err == nil {
+	if err = c.wire.OpenAs(ctx, user, password, 0); err == nil {
 		err = c.do(amqpwire.Confirms(), amqpwire.Declare("", amqpwire.Exclusive, nil))
 	}
 	if err != nil {

@@ -41,6 +41,12 @@ type soakQueue struct {
 	dead     string // the queue for its dead letters; "": the protocol's default
 	deadOf   string // the queue whose dead letters it gets
 	ordered  bool   // by key
+	user     string // who connects, if the cluster is secured
+}
+
+func (q soakQueue) as(user string) soakQueue {
+	q.user = user
+	return q
 }
 
 // soakQueues is the part of a soak that uses queues.
@@ -86,7 +92,7 @@ func (s *soak) beginQueues() *soakQueues {
 // begin creates a queue that stays, and starts its workers.
 func (s *soakQueues) begin(q soakQueue, workers int) {
 	random := rand.New(rand.NewPCG(s.seed, uint64(s.clients.Add(1))))
-	if !s.manage("create", q, random, queueClient.create) {
+	if !s.manage("create", q.as("operator"), random, queueClient.create) {
 		s.t.FailNow()
 	}
 	s.setTopicConfig(q.name, "segment.ms", "20000") // AMQP's queues have ten minutes
@@ -94,7 +100,7 @@ func (s *soakQueues) begin(q soakQueue, workers int) {
 	for range workers {
 		random := rand.New(rand.NewPCG(s.seed, uint64(s.clients.Add(1))))
 		s.workers.Go(func() {
-			s.reconnect(s.working, q, random, func(c queueClient, number uint32) error {
+			s.reconnect(s.working, q.as("worker"), random, func(c queueClient, number uint32) error {
 				_, err := s.work(q, c, number, random)
 				pause(s.working, 30*time.Millisecond)
 				return err
@@ -140,7 +146,7 @@ func (s *soakQueues) publish(q soakQueue, producer uint32, random *rand.Rand) {
 	for _, what := range []string{" confirmed", " accepted", " dead letters"} {
 		s.progress.add(q.name+what, 0)
 	}
-	s.reconnect(s.ctx, q, random, func(c queueClient, _ uint32) error {
+	s.reconnect(s.ctx, q.as("publisher"), random, func(c queueClient, _ uint32) error {
 		pause(s.ctx, time.Duration(random.IntN(400))*time.Millisecond)
 		if s.ledger.backlog(q.name) >= 10*count {
 			return nil
@@ -225,16 +231,16 @@ func (s *soakQueues) churn(p queueProtocol, producer uint32, random *rand.Rand) 
 	s.progress.add(activity, 0)
 	for n := 0; pause(s.ctx, time.Duration(random.IntN(4000))*time.Millisecond); n++ {
 		q := soakQueue{name: fmt.Sprint(passingPrefix, p.name, "-", n), protocol: p}
-		if !s.manage("create", q, random, queueClient.create) {
+		if !s.manage("create", q.as("operator"), random, queueClient.create) {
 			return
 		}
 		s.progress.add(activity, 1)
 		var waiting []history.Value
-		s.manage("publish to", q, random, func(c queueClient) (err error) {
+		s.manage("publish to", q.as("publisher"), random, func(c queueClient) (err error) {
 			waiting, err = s.send(q, c, producer, &seq, 5)
 			return err
 		})
-		s.manage("work on", q, random, func(c queueClient) error {
+		s.manage("work on", q.as("worker"), random, func(c queueClient) error {
 			for worker, began := s.clients.Add(1), time.Now(); len(waiting) > 0; {
 				accepted, err := s.work(q, c, worker, random)
 				waiting = slices.DeleteFunc(waiting, func(v history.Value) bool { return slices.Contains(accepted, v) })
@@ -244,12 +250,12 @@ func (s *soakQueues) churn(p queueProtocol, producer uint32, random *rand.Rand) 
 			}
 			return nil
 		})
-		s.manage("publish to", q, random, func(c queueClient) error {
+		s.manage("publish to", q.as("publisher"), random, func(c queueClient) error {
 			_, err := s.send(q, c, producer, &seq, 3)
 			return err
 		})
 		s.ledger.abandon(q.name)
-		s.manage("delete", q, random, queueClient.remove)
+		s.manage("delete", q.as("operator"), random, queueClient.remove)
 		s.progress.add(activity, 1)
 	}
 }
@@ -277,7 +283,7 @@ func (s *soakQueues) end() {
 	for _, q := range slices.Backward(s.staying) { // each before the one with its dead letters
 		s.eventually("empty queue "+q.name, func() error {
 			var answer struct{ Ready, Locked, Delayed, Blocked *int64 }
-			status, err := httpwire.Call(s.life, s.web, http.MethodGet, "http://"+s.ports[0].http+"/v1/queues/"+q.name, nil, &answer)
+			status, err := httpwire.Call(s.life, s.webAs("viewer"), http.MethodGet, "http://"+s.ports[0].http+"/v1/queues/"+q.name, nil, &answer)
 			if err != nil || status != http.StatusOK || answer.Ready == nil {
 				return errors.Join(err, fmt.Errorf("no counts; the status is %d", status))
 			}

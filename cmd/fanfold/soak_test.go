@@ -3,6 +3,7 @@
 package main
 
 import (
+	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -25,9 +26,9 @@ const (
 	// soakRetention is how long topics keep their records. Readers must keep up with that.
 	soakRetention = 2 * time.Minute
 
-	// soakLength is at least 20 minutes, to judge growth. Some things stay for up to ten minutes
+	// growthNeeds is the shortest run whose growth is judged. Some things stay for up to ten minutes
 	// whatever the settings are, such as the ids of a FIFO queue, and advice for a group that is empty.
-	soakLength = time.Hour
+	growthNeeds = 20 * time.Minute
 
 	// soakExtra is the time that go test must allow for the start, the end, and the checks.
 	soakExtra = 5 * time.Minute
@@ -36,6 +37,8 @@ const (
 	// shows no leak.
 	survivor = 1
 )
+
+var soakLength = flag.Duration("soak", time.Hour, "how long TestSoak runs")
 
 // soakSettings shorten what would outlast the run, so that the cluster is in a steady state after
 // some minutes.
@@ -48,17 +51,19 @@ var soakSettings = []string{
 	"group.share.session.timeout.ms=10000", "group.share.heartbeat.interval.ms=1000",
 }
 
-// TestSoak runs three nodes for an hour, under a steady load of all four protocols,
-// with restarts and kills. Nothing may be lost, everything must make progress all the time, and nothing
+// TestSoak runs three secured nodes for an hour, under a steady load of all four protocols, with schedules, backups
+// and a tiered topic, and with restarts and kills. Nothing may be lost, everything must make progress all the time, and nothing
 // may grow in the second half. docs/operation/reliability.md describes it.
 func TestSoak(t *testing.T) {
 	longtest.OnlyLong(t, "it takes an hour")
-	const length = soakLength
+	length := *soakLength
 	if end, limited := t.Deadline(); limited && time.Until(end) < length+soakExtra {
 		t.Fatalf("go test would end this run before it is done: add -timeout %v", length+2*soakExtra)
 	}
 	s := newSoak(t, longtest.Seed(t))
 	logs, queues := s.beginLogs(), s.beginQueues()
+	archive, schedules := s.beginArchive(), s.beginSchedules()
+	backups := s.beginBackups(min(length/8, 2*time.Minute), archive, schedules)
 	s.client(s.browse)
 	s.run(length, s.newFaults(logs), queues.ledger)
 
@@ -66,6 +71,9 @@ func TestSoak(t *testing.T) {
 	s.stop()
 	logs.end(length)
 	queues.end()
+	schedules.end()
+	archive.end()
+	backups.end()
 	s.checkDirectories()
 	s.checkGrowth(length)
 	t.Logf("figures: %v; %s", length, s.chaos)
@@ -80,6 +88,7 @@ type soak struct {
 	chaos    *chaos
 	ports    []soakPorts // of the nodes 1, 2 and 3
 	web      *http.Transport
+	logins   *soakLogins // nil: the cluster is not secured
 	progress progress
 	samples  [][]sample // of each node
 }
@@ -91,7 +100,7 @@ type soakPorts struct {
 }
 
 func newSoak(t *testing.T, seed uint64) *soak {
-	args := slices.Clone(groupArgs)
+	args := append(slices.Clone(groupArgs), "--set=min.insync.replicas=2")
 	for _, setting := range soakSettings {
 		args = append(args, "--set", setting)
 	}
@@ -99,9 +108,13 @@ func newSoak(t *testing.T, seed uint64) *soak {
 	for i, node := range s.fleet.nodes {
 		s.ports[i].probe = unusedAddress(t)
 		node.program = []string{probedCommand, s.ports[i].probe}
+		node.args = append(node.args, s.remoteStorage()...)
 	}
+	s.secure()
 	s.fleet.start()
 	s.load, s.chaos = newLoad(t, s.fleet.target(), seed, plainTopic), newChaos(s.fleet, seed)
+	s.createUsers()
+	s.brokers = s.as("streamer")
 	return s
 }
 
@@ -238,6 +251,13 @@ func (s *soak) eventually(what string, try func() error) bool {
 			s.complain("%s, after %v: %v", what, time.Since(began).Round(time.Second), err)
 			return false
 		}
+	}
+}
+
+// require is eventually for a step of the set-up: the test ends if it fails.
+func (s *soak) require(what string, try func() error) {
+	if !s.eventually(what, try) {
+		s.t.FailNow()
 	}
 }
 

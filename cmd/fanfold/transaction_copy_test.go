@@ -68,27 +68,32 @@ func TestKilledNodesAndCopiersCopyOnce(t *testing.T) {
 type copying struct {
 	t       *testing.T
 	fleet   *fleet
+	writer  *access // of the input
 	client  *kgo.Client
 	copiers [copiers]*proctest.Process
 	killed  int
 
+	authority string // with this file, the processes log in as the soak's user copier
+
 	commits, aborts int // that were begun by processes that have been killed
 }
 
-func newCopying(f *fleet) *copying { return &copying{t: f.t, fleet: f, client: f.client()} }
+func newCopying(f *fleet) *copying {
+	return &copying{t: f.t, fleet: f, writer: &f.access, client: f.client()}
+}
 
 func copierID(i int) string { return fmt.Sprint("copier-", i) }
 
 func (c *copying) start(i int) {
 	c.copiers[i] = startProgram(c.t, proctest.Options{
-		Args: []string{copierCommand, copierID(i), strings.Join(c.fleet.addresses, ",")}, Limit: processLimit(),
+		Args: []string{copierCommand, copierID(i), strings.Join(c.fleet.addresses, ","), c.authority}, Limit: processLimit(),
 	})
 }
 
 // write writes the numbers from 0 on to each partition of the input, until stop is called. That waits
 // until all are acknowledged.
 func (c *copying) write(every time.Duration) (stop func()) {
-	producer := c.fleet.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic(copyFrom))
+	producer := c.writer.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic(copyFrom))
 	ctx, cancel := context.WithCancel(c.t.Context())
 	done := make(chan struct{})
 	go func() {
@@ -283,21 +288,29 @@ func (c *copying) values(topic string) map[int32][]string {
 // the brokers. Before each commit it writes a dot. It aborts some transactions on purpose, and
 // writes an x for those.
 func copyInTransactions() {
+	var login []kgo.Opt
+	if authority := os.Args[4]; authority != "" {
+		config, err := trusting(authority)
+		if err != nil {
+			panic(err)
+		}
+		login = soakLogin(config, "copier")
+	}
 	for {
-		if err := copyWith(context.Background(), os.Args[2], strings.Split(os.Args[3], ",")); err != nil {
+		if err := copyWith(context.Background(), os.Args[2], strings.Split(os.Args[3], ","), login); err != nil {
 			fmt.Fprintf(os.Stderr, "%s begins anew: %v\n", os.Args[2], err)
 		}
 	}
 }
 
 // copyWith copies with one client, until that has an error.
-func copyWith(ctx context.Context, id string, brokers []string) error {
-	session, err := kgo.NewGroupTransactSession(
+func copyWith(ctx context.Context, id string, brokers []string, login []kgo.Opt) error {
+	session, err := kgo.NewGroupTransactSession(append(login,
 		kgo.SeedBrokers(brokers...), kgo.TransactionalID(id), kgo.TransactionTimeout(20*time.Second), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ConsumerGroup(copyGroup), kgo.InstanceID(id), kgo.ConsumeTopics(copyFrom), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(200*time.Millisecond),
 		kgo.MetadataMinAge(20*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }),
-	)
+	)...)
 	if err != nil {
 		return err
 	}

@@ -167,9 +167,14 @@ func (c *Client) Do(ctx context.Context, methods ...frame.Writer) error {
 
 // Open logs in as guest, and opens the channel. heartbeat is in seconds; the client sends none.
 func (c *Client) Open(ctx context.Context, heartbeat uint16) error {
+	return c.OpenAs(ctx, "guest", "guest", heartbeat)
+}
+
+// OpenAs is Open for another user.
+func (c *Client) OpenAs(ctx context.Context, user, password string, heartbeat uint16) error {
 	_, err := c.Write([]byte(frame.Greeting))
 	can := frame.Table{"connection.blocked": true, "consumer_cancel_notify": true, "authentication_failure_close": true}
-	c.Send(Method(frame.ConnectionStartOk).Table(frame.Table{"capabilities": can}).Short("PLAIN").Long("\x00guest\x00guest").Short("en_US"))
+	c.Send(Method(frame.ConnectionStartOk).Table(frame.Table{"capabilities": can}).Short("PLAIN").Long("\x00" + user + "\x00" + password).Short("en_US"))
 	c.Send(Method(frame.ConnectionTuneOk).Uint16(2047).Uint32(FrameMax).Uint16(heartbeat))
 	return errors.Join(err, c.Do(ctx, Method(frame.ConnectionOpen).Short("/").Short("").Bits(), Method(frame.ChannelOpen).Short("")))
 }

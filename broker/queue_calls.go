@@ -14,6 +14,9 @@ import (
 // AnswerQueueCalls sets who answers a queuewire.Call. Call it before Serve. Other programs cannot call it.
 func (s *Server) AnswerQueueCalls(_ queue.Internal, h queue.CallHandler) { s.queueCalls = h }
 
+// HoldClients lets connections wait until a channel is closed. Call it before Serve. Other programs cannot call it.
+func (s *Server) HoldClients(_ queue.Internal, until <-chan struct{}) { s.admitted = until }
+
 // describeClusterOrCall answers DescribeCluster, and the call about queues that it may carry. The handler checks
 // the rights and writes the audit log, as it does for gateways.
 func describeClusterOrCall(ctx context.Context, k *call) answer {

@@ -46,6 +46,7 @@ type Server struct {
 	listeners     []net.Listener
 	listenerRules []*listener // what holds for them, in the same order
 	meters        quota.Meters
+	admitted      <-chan struct{}   // nil: clients do not wait
 	queueCalls    queue.CallHandler // nil: clients manage queues with Kafka's requests
 	placing       chan struct{}     // has one entry while a request places partitions
 
@@ -217,6 +218,12 @@ func (s *Server) cutAt(ctx context.Context) {
 
 // accept accepts connections from one listener until the listener is closed.
 func (s *Server) accept(ln net.Listener, name string) {
+	if s.admitted != nil {
+		select {
+		case <-s.admitted:
+		case <-s.host.UntilStop().Done():
+		}
+	}
 	backoff := wait.Backoff{First: 5 * time.Millisecond, Max: time.Second}
 	pause := time.Duration(0)
 	for {

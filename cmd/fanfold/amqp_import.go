@@ -5,12 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
+	"io"
 	"sync/atomic"
 
 	"github.com/spf13/cobra"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
 	"github.com/fanfold/fanfold/internal/text/table"
 )
@@ -29,7 +30,7 @@ type imported struct {
 func (i *imported) add(e admin.ImportedEntry) {
 	i.Entries = append(i.Entries, e)
 	*map[string]*int{
-		admin.ImportCreated: &i.Created, admin.ImportChanged: &i.Changed, admin.ImportExists: &i.Exists, admin.ImportFailed: &i.Failed, admin.ImportSkipped: &i.Skipped,
+		declared.Created: &i.Created, declared.Changed: &i.Changed, declared.Exists: &i.Exists, declared.Failed: &i.Failed, declared.Skipped: &i.Skipped,
 	}[e.Result]++
 }
 
@@ -89,26 +90,14 @@ or if you lack a right. The others are still declared, and the exit status is 1.
 }
 
 func (a *app) readDefinitions(ctx context.Context, file, virtualHost string) (plan *rabbitdefs.Plan, err error) {
-	if file == "-" {
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel()
-		file = "standard input"
-		plan, err = rabbitdefs.Read(newInput(ctx, a.stdin), virtualHost)
-	} else {
-		f, missing := os.Open(file)
-		if missing != nil {
-			return nil, usagef("%v", missing)
-		}
-		defer f.Close()
-		plan, err = rabbitdefs.Read(f, virtualHost)
+	name, err := a.readFrom(ctx, file, func(from io.Reader) (err error) {
+		plan, err = rabbitdefs.Read(from, virtualHost)
+		return err
+	})
+	if errors.Is(err, rabbitdefs.ErrNoVirtualHost) {
+		err = fmt.Errorf("%w; name it with --vhost, such as: --vhost /", err)
 	}
-	switch {
-	case errors.Is(err, rabbitdefs.ErrNoVirtualHost):
-		return nil, usagef("%s: %v; name it with --vhost, such as: --vhost /", file, err)
-	case err != nil:
-		return nil, usagef("%s: %v", file, err)
-	}
-	return plan, nil
+	return plan, fileError(name, err)
 }
 
 // writeImported puts what needs attention at the end.
@@ -117,9 +106,9 @@ func (a *app) writeImported(i *imported) error {
 	if i.DryRun {
 		created, changed = "would create", "would change"
 	}
-	words := map[string]string{admin.ImportCreated: created, admin.ImportChanged: changed}
+	words := map[string]string{declared.Created: created, declared.Changed: changed}
 	t := a.newTable(table.Left("RESULT"), table.Left("KIND"), table.Left("VHOST"), table.Left("NAME"), table.Left("DETAIL"))
-	for _, result := range []string{admin.ImportExists, admin.ImportCreated, admin.ImportChanged, admin.ImportSkipped, admin.ImportFailed} {
+	for _, result := range []string{declared.Exists, declared.Created, declared.Changed, declared.Skipped, declared.Failed} {
 		for _, e := range i.Entries {
 			if e.Result == result {
 				t.Row(cmp.Or(words[result], result), e.Kind, e.VirtualHost, e.Name, e.Detail)

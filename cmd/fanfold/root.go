@@ -67,6 +67,8 @@ Kafka broker.`,
 	register(root, groupClient, newJob(a))
 	register(root, groupClient, newSchedule(a))
 	register(root, groupClient, newAMQP(a))
+	register(root, groupClient, newApply(a))
+	register(root, groupClient, newExport(a))
 	register(root, groupClient, newGroup(a))
 	register(root, groupClient, newTransaction(a))
 	register(root, groupClient, newACL(a))

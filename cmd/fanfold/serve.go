@@ -40,6 +40,7 @@ through any of them. fanfold cluster shows and changes what they are.
 
 All settings, with units and defaults, are shown by: fanfold config show`,
 		Example: `  fanfold serve
+  fanfold serve --sqs --amqp --apply queues.yaml
   fanfold serve --data-dir /var/lib/fanfold --listen 0.0.0.0:9092 --advertise kafka.example:9092
   fanfold serve --node-id 2 --listen b.example:9092 --peer-listen b.example:9093 \
     --seeds a.example:9093,b.example:9093,c.example:9093
@@ -51,6 +52,7 @@ All settings, with units and defaults, are shown by: fanfold config show`,
 	}
 	flags.add(cmd.Flags())
 	secure.add(cmd.Flags())
+	file := cmd.Flags().String("apply", "", "a `FILE` of fanfold apply, which is applied once, before clients are served")
 	addChoice(cmd, logLevel, "log-level", "", "how much is logged to standard error")
 	addChoice(cmd, logFormat, "log-format", "", "how it is written")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -66,7 +68,7 @@ All settings, with units and defaults, are shown by: fanfold config show`,
 		if err != nil {
 			return err
 		}
-		return a.serve(cmd.Context(), s, &secure, a.newLogger(logLevel.value, logFormat.value), began)
+		return a.serve(cmd.Context(), s, &secure, *file, a.newLogger(logLevel.value, logFormat.value), began)
 	}
 	return cmd
 }
@@ -98,7 +100,7 @@ type running struct {
 	settings configs.Settings
 }
 
-func (a *app) serve(ctx context.Context, s settings, secure *secureFlags, logger *slog.Logger, began time.Time) error {
+func (a *app) serve(ctx context.Context, s settings, secure *secureFlags, file string, logger *slog.Logger, began time.Time) error {
 	static := configs.BrokerConfig{Static: s.static}
 	effective, err := configs.EffectiveBroker(static)
 	if err != nil {
@@ -107,7 +109,13 @@ func (a *app) serve(ctx context.Context, s settings, secure *secureFlags, logger
 	slog.SetDefault(logger)
 	nodeserver.SetThreads()
 	r := &running{settings: effective}
-	if r.Server, err = nodeserver.Open(ctx, nodeserver.ConfigOf(effective, s.static, readVersion().Version, logger)); err != nil {
+	wanted, err := a.readStartFile(ctx, file, effective.DataDir, logger)
+	if err != nil {
+		return err
+	}
+	cfg := nodeserver.ConfigOf(effective, s.static, readVersion().Version, logger)
+	cfg.HoldClients = wanted != nil
+	if r.Server, err = nodeserver.Open(ctx, cfg); err != nil {
 		return startError(ctx, err)
 	}
 	if err := r.WaitReady(ctx); err != nil {
@@ -122,6 +130,13 @@ func (a *app) serve(ctx context.Context, s settings, secure *secureFlags, logger
 	admin := ""
 	if password != "" {
 		admin = r.adminText(password, secure.passwordFile)
+	}
+	if wanted != nil {
+		if err := r.Apply(ctx, wanted, len(effective.ClusterSeeds), secure.when != secureNever); err != nil {
+			fmt.Fprint(a.stdout, admin) // the next start would not show the password
+			return errors.Join(startError(ctx, fmt.Errorf("%s: %w", file, err)), r.stop())
+		}
+		r.AdmitClients()
 	}
 	a.banner(r, began, admin)
 	var expelled error

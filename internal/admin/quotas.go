@@ -101,6 +101,10 @@ func ListQuotas(ctx context.Context, c *Client) ([]Quota, error) {
 
 // AlterQuota sets limits of an entity. A limit of 0 is removed.
 func AlterQuota(ctx context.Context, c *Client, of QuotaEntity, limits map[string]float64) error {
+	return alterQuota(ctx, c, of, limits, false)
+}
+
+func alterQuota(ctx context.Context, c *Client, of QuotaEntity, limits map[string]float64, validateOnly bool) error {
 	const doing = "change quotas"
 	entry := kmsg.NewAlterClientQuotasRequestEntry()
 	for i, part := range of.parts() {
@@ -117,7 +121,7 @@ func AlterQuota(ctx context.Context, c *Client, of QuotaEntity, limits map[strin
 		entry.Ops = append(entry.Ops, kmsg.AlterClientQuotasRequestEntryOp{Key: key, Value: value, Remove: value == 0})
 	}
 	req := kmsg.NewPtrAlterClientQuotasRequest()
-	req.Entries = append(req.Entries, entry)
+	req.Entries, req.ValidateOnly = append(req.Entries, entry), validateOnly
 	kresp, err := c.change(ctx, req)
 	if err != nil {
 		return c.Explain(ctx, doing, err)

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway"
@@ -24,6 +25,11 @@ func (s *Server) serveAWS(port gateway.Port, cfg *Config) gateway.Server {
 		Logger: port.Logger, Registerer: port.Registerer,
 	})
 	served.SNS, served.Files = topics.Service(), topics.ServeCertificate
+	scheme := "http://"
+	if port.TLS != nil {
+		scheme = "https://"
+	}
+	s.declare.SNS, s.declare.AWS.BaseURL = topics, cmp.Or(topics.PublicURL, scheme+port.Listener.Addr().String())
 	return aws.Serve(port, served)
 }
 

@@ -19,6 +19,9 @@ import (
 // Config configures a Server. The program gets it from [ConfigOf]. Tests fill it themselves, with
 // their own listeners, file system and clock.
 type Config struct {
+	// HoldClients lets clients wait until AdmitClients is called. Other nodes are served at once.
+	HoldClients bool
+
 	Broker broker.Config
 	// Node gets its Listeners from those of the broker if it has none.
 	Node node.Options

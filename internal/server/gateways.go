@@ -76,6 +76,7 @@ func (s *Server) serveGateways(cfg *Config) {
 		s.Web.SetRoom(func() int { return max(roomFor(s.Web.Connections)(), leastWebConnections) })
 	}
 	open := func(g *Gateway, set configs.GatewayPort) gateway.Port {
+		g.Listener = heldListener{g.Listener, s.admitted, s.tasksCtx.Done()}
 		g.Room = roomFor(func() int { return s.connectionsOf(g) })
 		switch {
 		case set.Anonymous:

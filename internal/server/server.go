@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"net/http"
 	"sync"
 	"time"
 
@@ -17,6 +18,8 @@ import (
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/management"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
+	"github.com/fanfold/fanfold/internal/gateway/aws"
+	"github.com/fanfold/fanfold/internal/gateway/declare"
 	"github.com/fanfold/fanfold/internal/gateway/httpapi"
 	"github.com/fanfold/fanfold/internal/gateway/outbound"
 	"github.com/fanfold/fanfold/internal/gateway/push"
@@ -48,6 +51,11 @@ type Server struct {
 	// Advertised has the address that clients are told, by the name of their listener.
 	Advertised map[string]string
 
+	// AdmitClients ends Config.HoldClients.
+	AdmitClients func()
+	admitted     chan struct{}
+	declare      declare.Service
+
 	gateways      []*Gateway // those that are on
 	gatewayMemory *queueapi.Memory
 	gatewaysMu    sync.Mutex // guards their servers
@@ -71,7 +79,7 @@ const StopWithin = 3 * time.Second
 // Open binds the addresses, opens the data directory and begins to serve. In a new cluster it waits
 // for the other seeds, until ctx ends. After an error nothing is left open.
 func Open(ctx context.Context, cfg Config) (*Server, error) {
-	s := &Server{log: cfg.Logger}
+	s := &Server{log: cfg.Logger, admitted: make(chan struct{})}
 	s.tasksCtx, s.stopTasks = context.WithCancel(context.Background())
 	if err := s.open(ctx, cfg); err != nil {
 		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), StopWithin)
@@ -153,11 +161,27 @@ func (s *Server) serve(cfg *Config) {
 	if cfg.Console.Enabled && (s.Web != nil || s.PeerAddr != nil) { // the console of another node shows them too
 		s.Broker.Queues(queue.Internal{}).KeepHour()
 	}
+	anonymous := gateway.Nobody
+	if s.Web != nil {
+		anonymous = s.webAnonymous(cfg, cfg.AnonymousAPI)
+	}
+	api := management.New(s.Exchanges, s.Queues, management.Config{
+		Node: s.Node, Admin: s.Admin, Anonymous: anonymous, HasACLs: cfg.Broker.Authorizer != nil, Log: s.log,
+	})
+	s.declare.Queues, s.declare.Image, s.declare.AMQP, s.declare.Management = s.Queues, s.Node.Image, s.Exchanges, api.As
+	s.declare.AWS.Home = aws.HomeRegion(cfg.Gateways.SQSHomeRegion)
+	s.AdmitClients = sync.OnceFunc(func() { s.admitClients(cfg, api) })
+	if !cfg.HoldClients {
+		s.AdmitClients()
+	}
+}
+
+// admitClients accepts connections, and has the HTTP port say that the node is ready.
+func (s *Server) admitClients(cfg *Config, api http.Handler) {
+	close(s.admitted)
 	if s.Web != nil {
 		s.Web.SetAPI(httpapi.New(s.Queues, s.Admin, s.webAnonymous(cfg, cfg.AnonymousAPI)))
-		s.Web.SetManagement(management.New(s.Exchanges, s.Queues, management.Config{
-			Node: s.Node, Admin: s.Admin, Anonymous: s.webAnonymous(cfg, cfg.AnonymousAPI), HasACLs: cfg.Broker.Authorizer != nil, Log: s.log,
-		}))
+		s.Web.SetManagement(api)
 		if cfg.Profiler { // http.api.anonymous opens the queues, and not this
 			s.Web.SetProfiler(httpapi.NewProfiler(s.Queues, s.webAnonymous(cfg, false), s.Web.Closing()))
 		}
@@ -175,6 +199,8 @@ func (s *Server) assembleQueues() {
 	s.Queues = queueapi.New(queues, gate, s.gatewayMemory)
 	s.Admin = inprocess.New(s.Queues, queues, gate, message.KeepTypes)
 	s.Queues.SetScript(s.Admin.Script())
+	s.Admin.AnswerFileCalls(s.declare.Answer)
+	s.Broker.HoldClients(queue.Internal{}, s.admitted)
 	s.Broker.AnswerQueueCalls(queue.Internal{}, s.Admin.Answer)
 }
 

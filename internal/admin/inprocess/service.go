@@ -35,6 +35,7 @@ type Service struct {
 	gate     queue.Gate
 	managing chan struct{} // has one entry for each call
 
+	fileCalls queue.CallHandler
 	keepTypes func(original, edited []record.RecordHeader)
 }
 
@@ -88,15 +89,21 @@ func (s *Service) answer(ctx context.Context, c queueapi.Caller, call queuewire.
 	return s.Answer(ctx, c, call)
 }
 
+// AnswerFileCalls sets who answers the calls of `fanfold apply`, before the node serves.
+func (s *Service) AnswerFileCalls(h queue.CallHandler) { s.fileCalls = h }
+
 // Answer is the queue.CallHandler for the command line and the library.
 func (s *Service) Answer(ctx context.Context, c queueapi.Caller, call queuewire.Call) *queuewire.Answer {
-	if call.Job == nil && call.Find == nil && call.Schedule == nil || !s.api.HasEntries() {
+	if call.Job == nil && call.Find == nil && call.Schedule == nil && call.File == nil || !s.api.HasEntries() {
 		return s.api.Answer(ctx, c, call)
 	}
 	if call.TimeoutMillis > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, units.Millis(int64(call.TimeoutMillis)))
 		defer cancel()
+	}
+	if call.File != nil {
+		return s.fileCalls(ctx, c, call)
 	}
 	if call.Schedule != nil {
 		schedules, err := s.Schedules(ctx, c, *call.Schedule)

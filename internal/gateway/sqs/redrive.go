@@ -27,7 +27,33 @@ func (r request) parseRedrive(queue, value string, set *settings) error {
 		return nil
 	}
 	refuse := func(reason string, args ...any) error { return invalid(value, attrRedrive, reason, args...) }
-	var p redrivePolicy
+	p, name, err := r.readRedrive(queue, value)
+	if err != nil {
+		return err
+	}
+	target, err := r.find(name, queueapi.OpPublish)
+	switch {
+	case errors.Is(err, ErrNoQueue):
+		return refuse("Dead letter target does not exist.")
+	case err != nil:
+		return err
+	}
+	if err := checkSameType(queue, target.FIFO, value); err != nil {
+		return err
+	}
+	if allowed, _ := parseAllowPolicy(target.stored.Attributes[attrRedriveAllow]); !allowed.allows(r.Home(), queue) {
+		return refuse("The RedriveAllowPolicy of the dead-letter queue does not allow this queue.")
+	}
+	set.values[attrRedrive], set.target = encode(p), p.Target
+	set.configs[setting.DeadLetters], set.configs[setting.Deliveries] = target.Topic, string(p.Receives)
+	return nil
+}
+
+// readRedrive checks what does not depend on the dead-letter queue, and returns its full name.
+func (r request) readRedrive(queue, value string) (p redrivePolicy, target string, _ error) {
+	refuse := func(reason string, args ...any) (redrivePolicy, string, error) {
+		return p, "", invalid(value, attrRedrive, reason, args...)
+	}
 	if len(value) > maxPolicyBytes || json.Unmarshal([]byte(value), &p) != nil {
 		return refuse("Redrive policy is not a valid JSON map.")
 	}
@@ -47,21 +73,14 @@ func (r request) parseRedrive(queue, value string, set *settings) error {
 	if _, here := r.InRegion(name); !here {
 		return refuse("Dead-letter target must be in same region as the source.")
 	}
-	target, err := r.find(name, queueapi.OpPublish)
-	switch {
-	case errors.Is(err, ErrNoQueue):
-		return refuse("Dead letter target does not exist.")
-	case err != nil:
-		return err
-	case target.FIFO != strings.HasSuffix(queue, fifoSuffix):
-		return refuse("Dead-letter queue must be same type of queue as the source.")
-	}
-	if allowed, _ := parseAllowPolicy(target.stored.Attributes[attrRedriveAllow]); !allowed.allows(r.Home(), queue) {
-		return refuse("The RedriveAllowPolicy of the dead-letter queue does not allow this queue.")
-	}
 	p.Receives = json.Number(receives)
-	set.values[attrRedrive], set.target = encode(p), p.Target
-	set.configs[setting.DeadLetters], set.configs[setting.Deliveries] = target.Topic, receives
+	return p, name, nil
+}
+
+func checkSameType(queue string, targetIsFIFO bool, policy string) error {
+	if targetIsFIFO != strings.HasSuffix(queue, fifoSuffix) {
+		return invalid(policy, attrRedrive, "Dead-letter queue must be same type of queue as the source.")
+	}
 	return nil
 }
 

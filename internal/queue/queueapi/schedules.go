@@ -32,11 +32,11 @@ func (s *Service) Schedules(ctx context.Context, c Caller, call queuewire.Schedu
 	ctx, cancel := context.WithTimeout(ctx, scheduleWithin)
 	defer cancel()
 	one := s.changeSchedule
-	switch {
+	switch badName := checkScheduleName(call.Name); {
 	case call.Action == queuewire.ListSchedules:
 		return s.listSchedules(ctx, c, call.After)
-	case cluster.ValidateTopicName(call.Name) != nil:
-		return none, errorf(Invalid, "%.300q is not a name for a schedule; use 1 to %d letters, digits, dots, hyphens and underscores", call.Name, cluster.MaxTopicName)
+	case badName != nil:
+		return none, badName
 	case call.Action == queuewire.DescribeSchedule:
 		one = s.describeSchedule
 	}
@@ -49,6 +49,13 @@ func (s *Service) Schedules(ctx context.Context, c Caller, call queuewire.Schedu
 			return none, e
 		}
 	}
+}
+
+func checkScheduleName(name string) error {
+	if cluster.ValidateTopicName(name) != nil {
+		return errorf(Invalid, "%.300q is not a name for a schedule; use 1 to %d letters, digits, dots, hyphens and underscores", name, cluster.MaxTopicName)
+	}
+	return nil
 }
 
 func onTopic(op Operation, topic string) Need { return Need{op, Queue{Topic: topic, Group: topic}} }

@@ -33,6 +33,8 @@ type Call struct {
 	Find     *FindJobs `json:"find,omitempty"`
 
 	Schedule *ScheduleCall `json:"schedule,omitempty"`
+	// File is an admin.FileCall. Programs that use the library do not link its types.
+	File json.RawMessage `json:"file,omitempty"`
 
 	TimeoutMillis int32 `json:"timeout_ms,omitempty"` // 0: the broker's limit
 }
@@ -48,6 +50,8 @@ type Answer struct {
 	Job       Job       `json:"job,omitzero"`
 	Found     FoundJobs `json:"found,omitzero"`
 	Schedules Schedules `json:"schedules,omitzero"`
+
+	File json.RawMessage `json:"file,omitempty"` // an admin.FileAnswer
 }
 
 // Failure is why a call has failed. It wraps the *kerr.Error of its code.
@@ -137,8 +141,8 @@ func CallOf(request *kmsg.Tags) (*Call, *Failure) {
 		return nil, Fail(kerr.InvalidRequest, "", "the call about queues cannot be read: %.200s; is the client newer than the broker?", err.Error())
 	}
 	if byteOf(c.Create != nil)+byteOf(c.Delete != nil)+byteOf(c.Describe != nil)+byteOf(c.List != nil)+byteOf(c.Purge != nil)+
-		byteOf(c.Job != nil)+byteOf(c.Find != nil)+byteOf(c.Schedule != nil) != 1 {
-		return nil, Fail(kerr.InvalidRequest, "", "a call about queues has exactly one of create, delete, describe, list, purge, schedule, job and find")
+		byteOf(c.Job != nil)+byteOf(c.Find != nil)+byteOf(c.Schedule != nil)+byteOf(c.File != nil) != 1 {
+		return nil, Fail(kerr.InvalidRequest, "", "a call about queues has exactly one of create, delete, describe, list, purge, schedule, file, job and find")
 	}
 	if r.Src = TagValue(request, tagEditedValue); c.Job != nil && c.Job.Edit != nil && c.Job.Edit.HasValue {
 		if c.Job.Edit.Value = append([]byte{}, r.CompactBytes()...); r.Complete() != nil {

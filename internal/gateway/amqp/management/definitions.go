@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	applied "github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -76,17 +77,17 @@ func (r *request) importDefinitions() error {
 			return err
 		}
 		entries := []admin.ImportedEntry{}
-		err = admin.AMQPOver(ownCalls{r}, entryWithin).Import(r.http.Context(), plan, false, func(e admin.ImportedEntry) {
+		err = r.As(r.caller).Import(r.http.Context(), plan, false, func(e admin.ImportedEntry) {
 			entries = append(entries, e)
 			_ = http.NewResponseController(r.w).SetWriteDeadline(time.Now().Add(2 * entryWithin)) // it fails if the client has left
 		})
 		if err != nil {
 			return fmt.Errorf("the import is not complete, so send it again: %w", err)
 		}
-		if skipped := summary(entries, admin.ImportSkipped); skipped != "" { // tools do not show the answer to a success
+		if skipped := summary(entries, applied.Skipped); skipped != "" { // tools do not show the answer to a success
 			r.Log.Warn("an import of definitions has skipped entries; fanfold amqp import --dry-run lists them", "cause", skipped)
 		}
-		if failed := summary(entries, admin.ImportFailed); failed != "" {
+		if failed := summary(entries, applied.Failed); failed != "" {
 			return r.answer(http.StatusBadRequest, object{"error": "bad_request", "reason": failed, "entries": entries})
 		}
 		return r.answer(http.StatusOK, object{"entries": entries})
@@ -122,15 +123,20 @@ func summary(entries []admin.ImportedEntry, result string) string {
 	return fmt.Sprintf("%s: %d of %d entries, first %s %s: %s", result, len(some), len(entries), some[0].Kind, some[0].Name, some[0].Detail)
 }
 
-// ownCalls serves further calls of a request's caller, without a connection.
-type ownCalls struct{ of *request }
+func (a *api) As(c queueapi.Caller) *admin.AMQP { return admin.AMQPOver(ownCalls{a, c}, entryWithin) }
+
+// ownCalls serves the calls of a caller without a connection.
+type ownCalls struct {
+	api    *api
+	caller queueapi.Caller
+}
 
 func (o ownCalls) RoundTrip(call *http.Request) (*http.Response, error) {
 	if err := context.Cause(call.Context()); err != nil {
 		return nil, err
 	}
 	w := &recorder{header: http.Header{}}
-	r := &request{api: o.of.api, w: w, http: call, caller: o.of.caller}
+	r := &request{api: o.api, w: w, http: call, caller: o.caller}
 	if err := r.dispatch(); err != nil {
 		r.fail(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/admin/inprocess"
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
@@ -143,8 +144,15 @@ const (
 	maxImports   = 2
 )
 
-// New returns the handler of all paths below /api.
-func New(g *amqp.Gateway, service *queueapi.Service, cfg Config) http.Handler {
+// API is the handler of all paths below /api.
+type API interface {
+	http.Handler
+	// As returns a client within this process, for a caller who has logged in elsewhere.
+	As(queueapi.Caller) *admin.AMQP
+}
+
+// New returns the API of a node.
+func New(g *amqp.Gateway, service *queueapi.Service, cfg Config) API {
 	return &api{Config: cfg, amqp: g, service: service, routes: routes, transfers: make(chan struct{}, maxTransfers), imports: make(chan struct{}, maxImports)}
 }
 

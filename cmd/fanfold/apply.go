@@ -1,0 +1,163 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/files/declared"
+)
+
+type applyFlags struct {
+	file               string
+	dryRun, check, yes bool
+}
+
+// appliedFile is the JSON of apply.
+type appliedFile struct {
+	Applied     bool         `json:"applied"` // false: the entries say what would happen
+	Differences int          `json:"differences"`
+	Failed      int          `json:"failed"`
+	Entries     admin.Report `json:"entries"`
+}
+
+func newApply(a *app) *cobra.Command {
+	var f applyFlags
+	cmd := markClient(&cobra.Command{
+		Use:   "apply -f FILE",
+		Short: "Create and change queues, topics and users as a file says",
+		Long: `Makes the cluster as a YAML file says. The smallest one is:
+
+  queues:
+    - name: emails
+      max_deliveries: 7
+
+It can also have topics, queues of SQS and AMQP, exchanges, bindings, policies, SNS,
+schedules, users, ACLs and quotas; fanfold export shows how. RabbitMQ's
+definitions.json is taken too.
+
+All entries are checked before anything is changed, and a second run changes nothing.
+What the file leaves out stays. To delete something, give it absent: true. A user's
+list of ACLs is exact: a line that you remove is revoked.`,
+		Example: `  fanfold apply -f queues.yaml --dry-run
+  fanfold apply -f queues.yaml
+  fanfold apply -f queues.yaml --check    # in CI: does the cluster differ?`,
+		Args:              withUsage(cobra.NoArgs),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	})
+	files := cmd.Flags().StringArrayP("file", "f", nil, "the `FILE` to apply; - is standard input")
+	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "change nothing, and show the differences")
+	cmd.Flags().BoolVar(&f.check, "check", false, "like --dry-run, and exit with 1 if there are differences")
+	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "accept lower limits that can remove jobs or records, and more partitions under order by key")
+	isJSON := addOutput(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if len(*files) != 1 {
+			return usagef("name one file, as in: fanfold apply -f queues.yaml")
+		}
+		f.file = (*files)[0]
+		wanted, err := a.readDeclared(cmd.Context(), f.file)
+		if err != nil {
+			return err
+		}
+		return a.withOpenClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
+			report, applied, err := a.apply(ctx, c, wanted, f)
+			if isJSON() {
+				return errors.Join(a.writeJSON(appliedFile{applied, report.Differences(), report.Count(declared.Failed), append(admin.Report{}, report...)}), err)
+			}
+			return errors.Join(a.writeReport(report, applied), err)
+		})
+	}
+	return cmd
+}
+
+// apply returns the plan, unless it has begun to apply that.
+func (a *app) apply(ctx context.Context, c *admin.Client, wanted *declared.Wanted, f applyFlags) (_ admin.Report, applied bool, _ error) {
+	declare, stop := a.withProgress(c.Declarer())
+	defer stop()
+	plan, err := declare.Plan(ctx, wanted)
+	switch err = cmp.Or(err, plan.Err()); {
+	case err != nil:
+		return plan, false, fmt.Errorf("nothing was changed: %s: %w", f.file, err)
+	case f.check && plan.Differences() > 0:
+		return plan, false, errSaidNo
+	case f.check || f.dryRun:
+		return plan, false, nil
+	case plan.Risks() != nil && !f.yes:
+		return plan, false, fmt.Errorf("nothing was changed: %s; to accept that, add --yes", strings.Join(plan.Risks(), "; "))
+	}
+	done, err := declare.Apply(ctx, wanted, plan)
+	if err != nil {
+		return done, true, fmt.Errorf("only a part is applied, so run it again: %s: %w", f.file, err)
+	}
+	if err := admin.RememberFile(ctx, c, wanted); err != nil {
+		fmt.Fprintf(a.stderr, "%s the cluster has not noted the file, so serve --apply would apply it again: %v\n", a.errStyle.alert("warning:"), err)
+	}
+	return done, true, nil
+}
+
+// withProgress counts the steps on a terminal, until stop is called.
+func (a *app) withProgress(declare admin.Declarer) (_ admin.Declarer, stop func()) {
+	if !a.errTerminal {
+		return declare, func() {}
+	}
+	var steps atomic.Int64
+	stop = showProgress(a.stderr, func() string { return fmt.Sprint("steps so far: ", steps.Load()) })
+	return func(ctx context.Context, e declared.Entry, m declared.Mode) (declared.Outcome, error) {
+		steps.Add(1)
+		return declare(ctx, e, m)
+	}, stop
+}
+
+var resultSigns = map[string]string{declared.Created: "+", declared.Changed: "~", declared.Deleted: "-", declared.Failed: "!", declared.Skipped: "?"}
+
+// writeReport shows the differences, and counts the rest.
+func (a *app) writeReport(r admin.Report, applied bool) error {
+	var out strings.Builder
+	for i := range r {
+		if r[i].Differs() || r[i].Detail != "" {
+			writeApplied(&out, &r[i])
+		}
+	}
+	summary := "to create: %d, to change: %d, to delete: %d, unchanged: %d"
+	if applied {
+		summary = "created: %d, changed: %d, deleted: %d, unchanged: %d"
+	}
+	fmt.Fprintf(&out, summary, r.Count(declared.Created), r.Count(declared.Changed), r.Count(declared.Deleted), r.Count(declared.Exists, declared.Absent))
+	for _, result := range []string{declared.Skipped, declared.Failed} {
+		if n := r.Count(result); n > 0 {
+			fmt.Fprintf(&out, ", %s: %d", result, n)
+		}
+	}
+	return a.say("%s", out.String())
+}
+
+func writeApplied(out *strings.Builder, e *admin.Applied) {
+	fmt.Fprintf(out, "%s %s\n", cmp.Or(resultSigns[e.Result], "="), e.Ref)
+	for _, c := range e.Changes {
+		switch {
+		case c.Before == "":
+			fmt.Fprintf(out, "    + %s: %s\n", c.What, c.After)
+		case c.After == "":
+			fmt.Fprintf(out, "    - %s: %s\n", c.What, c.Before)
+		default:
+			fmt.Fprintf(out, "    ~ %s: %s -> %s\n", c.What, c.Before, c.After)
+		}
+	}
+	for _, risk := range e.Risks {
+		fmt.Fprintf(out, "    risk: %s\n", risk)
+	}
+	if e.Result == declared.Failed && e.Line > 0 {
+		fmt.Fprintf(out, "    line %d: %s\n", e.Line, e.Detail)
+	} else if e.Detail != "" {
+		fmt.Fprintf(out, "    %s\n", e.Detail)
+	}
+	if e.PushSecret != "" {
+		fmt.Fprintf(out, "    its push secret, shown this once: %s\n", e.PushSecret)
+	}
+}

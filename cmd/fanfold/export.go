@@ -1,0 +1,49 @@
+package main
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/files/declared"
+)
+
+func newExport(a *app) *cobra.Command {
+	cmd := markClient(&cobra.Command{
+		Use:   "export",
+		Short: "Write what the cluster has as a file for fanfold apply",
+		Long: `Writes the topics, queues, exchanges, bindings, policies, SNS topics and subscriptions,
+schedules, users, ACLs and quotas of the cluster to standard output.
+
+It has no jobs or records, for which there is fanfold backup, and no passwords or other
+secrets. It fails if you may not see everything.`,
+		Example: `  fanfold export > queues.yaml
+  fanfold export --schema > fanfold.schema.json`,
+		Args:              withUsage(cobra.NoArgs),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	})
+	output := choice("yaml", "json")
+	addChoice(cmd, output, "output", "o", "how to write the result")
+	schema := cmd.Flags().Bool("schema", false, "write the JSON Schema of such files, for editors; this needs no broker")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *schema {
+			return a.writeJSON(declared.Schema())
+		}
+		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
+			file, notes, err := admin.Export(ctx, c)
+			if err != nil {
+				return err
+			}
+			for _, note := range notes {
+				fmt.Fprintln(a.stderr, "note:", note)
+			}
+			if output.value == "json" {
+				return a.writeJSON(file)
+			}
+			return file.WriteYAML(a.stdout)
+		})
+	}
+	return cmd
+}

@@ -1,0 +1,22 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/fanfold/fanfold/internal/files/declared"
+	nodeserver "github.com/fanfold/fanfold/internal/server"
+)
+
+// readStartFile reads the file of --apply. It returns nil if there is nothing to apply. A wrong file stops only a node
+// that has no data yet.
+func (a *app) readStartFile(ctx context.Context, path, dataDir string, logger *slog.Logger) (wanted *declared.Wanted, err error) {
+	if path != "" {
+		wanted, err = a.readDeclared(ctx, path)
+	}
+	if err != nil && exists(dataDir, "fanfold.json") {
+		logger.Error(nodeserver.NotApplied, "error", err)
+		err = nil
+	}
+	return wanted, err
+}

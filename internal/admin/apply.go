@@ -1,0 +1,141 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/fanfold/fanfold/internal/files/declared"
+)
+
+// Declarer makes the cluster as one entry says. What the cluster refuses is an outcome. It returns an error only if
+// further entries would fail too.
+type Declarer func(context.Context, declared.Entry, declared.Mode) (declared.Outcome, error)
+
+// Applied is an entry of a file with its outcome.
+type Applied struct {
+	declared.Ref
+	declared.Outcome
+	Line int `json:"line,omitempty"`
+}
+
+// Report has the outcomes of a file's entries.
+type Report []Applied
+
+// Count returns how many entries have one of these results.
+func (r Report) Count(results ...string) (n int) {
+	for i := range r {
+		if slices.Contains(results, r[i].Result) {
+			n++
+		}
+	}
+	return n
+}
+
+// Differences returns how many entries the cluster has differed from.
+func (r Report) Differences() int {
+	return r.Count(declared.Created, declared.Changed, declared.Deleted)
+}
+
+// Risks returns the harm that a person has to accept.
+func (r Report) Risks() (all []string) {
+	for i := range r {
+		for _, risk := range r[i].Risks {
+			all = append(all, fmt.Sprintf("%s: %s", r[i].Ref, risk))
+		}
+	}
+	return all
+}
+
+// Err names the first entry that has failed, or is nil.
+func (r Report) Err() error {
+	i := slices.IndexFunc(r, func(a Applied) bool { return a.Result == declared.Failed })
+	if i < 0 {
+		return nil
+	}
+	text := fmt.Sprintf("%s: %s", r[i].Ref, r[i].Detail)
+	if r[i].Line > 0 {
+		text = fmt.Sprintf("line %d: %s", r[i].Line, text)
+	}
+	if others := r.Count(declared.Failed) - 1; others > 0 {
+		text += fmt.Sprintf(" (and %d more)", others)
+	}
+	return errors.New(text)
+}
+
+// Plan returns what applying a file would do, and changes nothing.
+func (d Declarer) Plan(ctx context.Context, w *declared.Wanted) (r Report, err error) {
+	err = d.walk(ctx, w, true, func(a Applied) { r = append(r, a) })
+	return r, err
+}
+
+// Apply carries out the plan of a file. Each entry is compared again, so a repeat finishes an interrupted run.
+func (d Declarer) Apply(ctx context.Context, w *declared.Wanted, plan Report) (r Report, err error) {
+	var differing Declarer = func(ctx context.Context, e declared.Entry, m declared.Mode) (declared.Outcome, error) {
+		if planned := plan[len(r)].Outcome; !planned.Differs() {
+			return planned, nil
+		}
+		return d(ctx, e, m)
+	}
+	err = differing.walk(ctx, w, false, func(a Applied) { r = append(r, a) })
+	if err != nil {
+		return r, err
+	}
+	return r, r.Err()
+}
+
+// walk declares the entries one by one. After one that fails, it goes on with those that do not need it.
+func (d Declarer) walk(ctx context.Context, w *declared.Wanted, dryRun bool, done func(Applied)) (err error) {
+	results := map[declared.Ref]string{}
+	for _, e := range w.Entries {
+		var o declared.Outcome
+		if o, err = d.after(ctx, results, e, dryRun); err != nil {
+			break
+		}
+		for _, ref := range e.Gives {
+			results[ref] = o.Result
+		}
+		done(Applied{e.Ref, o, e.Line(o.Detail)})
+	}
+	for _, n := range w.Notes {
+		done(Applied{
+			Ref:     declared.Ref{Kind: n.Kind, VirtualHost: n.VirtualHost, Name: n.Name},
+			Outcome: declared.Outcome{Result: declared.Skipped, Detail: n.Advice},
+		})
+	}
+	return err
+}
+
+// after declares an entry, given the results of the earlier ones.
+func (d Declarer) after(ctx context.Context, results map[declared.Ref]string, e declared.Entry, dryRun bool) (declared.Outcome, error) {
+	mode := declared.Mode{DryRun: dryRun}
+	for _, ref := range slices.Backward(e.Needs) {
+		switch result := results[ref]; {
+		case result == declared.Failed: // a queue that exists with other arguments is not the one that the file means
+			return declared.Outcome{Result: declared.Failed, Detail: fmt.Sprintf("%s %s has failed", ref.Kind, ref.Name)}, nil
+		case result == declared.Created && dryRun:
+			mode.Planned = append(mode.Planned, ref)
+		}
+	}
+	o, err := d(ctx, e, mode)
+	for _, ref := range e.Needs {
+		if o.Result == declared.Failed && e.Line("") > 0 && results[ref] == "" && strings.Contains(o.Detail, "no "+ref.String()) {
+			o.Detail += suggestRef(ref, results)
+		}
+	}
+	return o, err
+}
+
+func suggestRef(missing declared.Ref, known map[declared.Ref]string) string {
+	var names []string
+	for ref := range maps.Keys(known) {
+		if ref.Kind == missing.Kind && ref.VirtualHost == missing.VirtualHost {
+			names = append(names, ref.Name)
+		}
+	}
+	slices.Sort(names)
+	return declared.Suggest(missing.Name, names)
+}

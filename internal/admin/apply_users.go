@@ -1,0 +1,216 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/auth/scram"
+	"github.com/fanfold/fanfold/internal/files/declared"
+)
+
+func (c *Client) declareUser(ctx context.Context, u *declared.User, m declared.Mode) (o declared.Outcome, _ error) {
+	exists, matches, err := c.checkPassword(ctx, u)
+	if err != nil {
+		return o, err
+	}
+	grant, revoke, err := c.compareACLs(ctx, u)
+	if err != nil {
+		return o, err
+	}
+	switch o = u.Outcome(exists); {
+	case u.Absent && len(revoke) > 0:
+		o.Result = declared.Deleted
+	case u.Absent:
+	case !exists && u.Password == "":
+		o = declared.Outcome{Result: declared.Exists, Detail: "it has no password, so it can log in only with a certificate or a token"}
+	case exists && !matches:
+		o.Compare("password", "the old one", "a new one")
+	}
+	var filters []acl.Filter
+	for _, r := range grant {
+		o.Compare("acl", "", ruleText(r))
+	}
+	for _, r := range revoke {
+		o.Compare("acl", ruleText(r), "")
+		filters = append(filters, OnlyACL(r))
+	}
+	// A new password comes after the ACLs, so that it never has the old rights. A deleted user goes before them,
+	// because they may deny something.
+	return m.Do(o, func() (err error) {
+		if u.Absent && exists {
+			err = DeleteUser(ctx, c, u.Name)
+		}
+		if err == nil && len(grant) > 0 {
+			err = CreateACLs(ctx, c, grant)
+		}
+		if err == nil && len(revoke) > 0 {
+			_, err = DeleteACLs(ctx, c, filters)
+		}
+		if err == nil && !matches {
+			err = setPassword(ctx, c, u.Name, u.Password)
+		}
+		return err
+	})
+}
+
+// checkPassword also fails if the caller may not change users. An entry without a password matches.
+func (c *Client) checkPassword(ctx context.Context, u *declared.User) (exists, matches bool, _ error) {
+	call := FileCall{User: u.Name, Salted: map[scram.Mechanism][]byte{}}
+	a, err := c.callFile(ctx, call)
+	if err != nil || len(a.Salts) == 0 || u.Password == "" {
+		return len(a.Salts) > 0, u.Password == "", err
+	}
+	for _, m := range scram.Mechanisms {
+		if s, ok := a.Salts[m]; ok {
+			call.Salted[m] = scram.SaltedPassword(m, u.Password, s.Salt, s.Iterations)
+		}
+	}
+	a, err = c.callFile(ctx, call)
+	return true, a.Matches, err
+}
+
+func ruleText(r acl.Rule) string {
+	a := ACLOf(&r)
+	return strings.TrimSuffix(fmt.Sprintf("%s %s %s from %s", a.Permission, a.Operation, a.Resource(), a.Host), " from "+acl.Any)
+}
+
+func (c *Client) compareACLs(ctx context.Context, u *declared.User) (grant, revoke []acl.Rule, err error) {
+	var wanted []acl.Rule
+	if !u.Absent {
+		if wanted, err = c.rulesOf(ctx, u); err != nil || u.ACLs == nil {
+			return nil, nil, err
+		}
+	}
+	filter := EveryACL()
+	filter.Principal = new(ACLUser(u.Name).String())
+	has, err := ListACLs(ctx, c, filter)
+	if errors.Is(err, kerr.SecurityDisabled) && len(wanted) == 0 {
+		return nil, nil, nil
+	}
+	without := func(all, others []acl.Rule) []acl.Rule {
+		return slices.DeleteFunc(slices.Clone(all), func(r acl.Rule) bool { return slices.Contains(others, r) })
+	}
+	return without(wanted, has), without(has, wanted), err
+}
+
+// aclNames returns the fields of an ACL that name a resource, by its type.
+func aclNames(a *declared.ACL) map[string]*string {
+	return map[string]*string{"topic": &a.Topic, "group": &a.Group, "transactional-id": &a.TransactionalID}
+}
+
+func (c *Client) rulesOf(ctx context.Context, u *declared.User) ([]acl.Rule, error) {
+	var all []ACLWords
+	for _, a := range u.ACLs {
+		w := ACLWords{User: u.Name, Host: a.Host, Operations: strings.ReplaceAll(cmp.Or(a.Allow, a.Deny), " ", ""), Deny: a.Deny != "", Type: "cluster"}
+		for kind, name := range aclNames(a) {
+			if *name != "" {
+				w.Type, w.Name = kind, *name
+			}
+		}
+		if w.Operations != "" {
+			all = append(all, w)
+			continue
+		}
+		ofRole, err := Roles{Producer: a.Producer, Worker: a.Worker, Operator: a.Operator, Group: a.Group}.Rights(ctx, c, w)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, ofRole...)
+	}
+	return RulesOf(all)
+}
+
+func (c *Client) exportUsers(ctx context.Context, into *FileAnswer) error {
+	users, err := Users(ctx, c)
+	if err != nil {
+		return err
+	}
+	rules, err := ListACLs(ctx, c, EveryACL())
+	if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
+		return err
+	}
+	byName := map[string][]*declared.ACL{}
+	for _, u := range users {
+		byName[u.Name] = nil
+	}
+	for _, r := range rules {
+		a := declaredACL(r)
+		back, _ := c.rulesOf(ctx, &declared.User{Name: r.Principal.Name, ACLs: []*declared.ACL{a}}) // after an error it differs too
+		if slices.Equal(back, []acl.Rule{r}) {
+			byName[r.Principal.Name] = append(byName[r.Principal.Name], a)
+		} else {
+			into.Notes = append(into.Notes, fmt.Sprintf("a file cannot have this ACL of %s: %s", r.Principal, ruleText(r)))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		into.File.Add(&declared.User{Name: name, ACLs: byName[name]})
+	}
+	if len(users) > 0 {
+		into.Notes = append(into.Notes, "passwords and access keys are left out; for another cluster, give each user a password_file")
+	}
+	return nil
+}
+
+func declaredACL(r acl.Rule) *declared.ACL {
+	words := ACLOf(&r)
+	a := &declared.ACL{Allow: words.Operation, Host: strings.TrimPrefix(r.Host, acl.Any), Cluster: r.Type == acl.Cluster}
+	if r.Permission == acl.Deny {
+		a.Allow, a.Deny = "", words.Operation
+	}
+	if name := aclNames(a)[words.Type]; name != nil {
+		*name = strings.TrimPrefix(words.Resource(), words.Type+" ")
+	}
+	return a
+}
+
+func (c *Client) declareQuota(ctx context.Context, q *declared.Quota, m declared.Mode) (o declared.Outcome, _ error) {
+	all, err := ListQuotas(ctx, c)
+	if err != nil {
+		return o, err
+	}
+	var has Quota
+	wanted := Quota{QuotaEntityOf(q.User, q.ClientID, q.Address), map[string]float64{}}
+	if i := slices.IndexFunc(all, func(other Quota) bool { return other.Words() == wanted.Words() }); i >= 0 {
+		has = all[i]
+	}
+	o = q.Outcome(has.Limits != nil)
+	for _, l := range QuotaLimits {
+		value := has.Limits[l.Key]
+		if q.Absent {
+			value = 0
+		} else if text := *q.Limits()[l.Name]; text != "" {
+			if value, err = l.Parse(text); err != nil {
+				return o, fmt.Errorf("%s: %w", l.Name, err)
+			}
+		}
+		if value != has.Limits[l.Key] {
+			wanted.Limits[l.Key] = value
+			o.Compare(l.Name, l.Of(has), l.Of(wanted))
+		}
+	}
+	if len(wanted.Limits) == 0 {
+		return q.Outcome(!q.Absent), nil
+	}
+	return o, alterQuota(ctx, c, wanted.QuotaEntity, wanted.Limits, m.DryRun)
+}
+
+func (c *Client) exportQuotas(ctx context.Context, into *declared.File) error {
+	all, err := ListQuotas(ctx, c)
+	for _, has := range all {
+		words := has.Words()
+		q := &declared.Quota{User: words[0], ClientID: words[1], Address: words[2]}
+		for _, l := range QuotaLimits {
+			*q.Limits()[l.Name] = l.Of(has)
+		}
+		into.Add(q)
+	}
+	return err
+}

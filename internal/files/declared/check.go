@@ -1,0 +1,121 @@
+package declared
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/fanfold/fanfold/internal/queue/setting"
+)
+
+// complete checks the fields of a struct against each other, and reads its secrets.
+func (r *reader) complete(filled any) (err error) {
+	switch t := filled.(type) {
+	case *Topic:
+		return t.checkShape(t.Partitions, t.Replicas)
+	case *Queue:
+		for _, s := range setting.All { // the broker's refusals name the config
+			if line := t.lines[s.Field]; line > 0 {
+				t.lines[s.Config] = line
+			}
+		}
+		_, wrong := t.AsConfigs()
+		t.PushSecret, err = r.secret(&t.Mark, "push_secret", t.PushSecretFile, t.PushSecretEnv)
+		return cmp.Or(wrong, err, t.checkShape(t.Partitions, t.Replicas))
+	case *User:
+		t.Password, err = r.secret(&t.Mark, "password", t.PasswordFile, t.PasswordEnv)
+		return err
+	case *Binding:
+		return require(given(t.Queue, t.Exchange) == 1, "a binding needs either queue or exchange")
+	case *Subscription:
+		return require(given(t.Queue, t.URL) == 1, "a subscription needs either queue or url")
+	case *Policy:
+		return require(t.Absent || t.Pattern != nil && t.Definition != nil, "a policy needs a pattern and a definition")
+	case *Schedule:
+		return require(t.Absent || t.Topic != "", "a schedule needs a topic")
+	case *Quota:
+		return require(given(t.User, t.ClientID, t.Address) > 0, "a quota needs user, client_id or address")
+	case *ACL:
+		return t.check()
+	}
+	return nil
+}
+
+func require(ok bool, text string) error {
+	if ok {
+		return nil
+	}
+	return errors.New(text)
+}
+
+// given counts the texts that are not empty.
+func given(texts ...string) int {
+	return len(slices.DeleteFunc(texts, func(text string) bool { return text == "" }))
+}
+
+func (m *Mark) checkShape(partitions int32, replicas int16) error {
+	return cmp.Or(
+		require(partitions > 0 || m.lines["partitions"] == 0, "partitions: there must be at least 1"),
+		require(replicas > 0 || m.lines["replicas"] == 0, "replicas: there must be at least 1"))
+}
+
+func (a *ACL) check() error {
+	resources := given(a.Topic, a.Group, a.TransactionalID)
+	if a.Cluster {
+		resources++
+	}
+	switch {
+	case given(a.Producer, a.Worker, a.Operator, a.Allow, a.Deny) != 1:
+		return errors.New("an ACL needs exactly one of producer, worker, operator, allow and deny")
+	case given(a.Allow, a.Deny) == 1:
+		return require(resources == 1, "allow and deny need exactly one of topic, group, transactional_id and cluster")
+	}
+	return require(resources == 0 || resources == given(a.Group) && a.Producer == "", "a role names its queue itself; only worker and operator also take a group")
+}
+
+func (r *reader) secret(of *Mark, name, file, variable string) (string, error) {
+	switch {
+	case of.Absent || given(file, variable) == 0:
+		return "", nil
+	case given(file, variable) == 2:
+		return "", fmt.Errorf("%s_file and %[1]s_env are both given; remove one", name)
+	case file != "":
+		name += "_file"
+	default:
+		name += "_env"
+	}
+	secret, err := r.secrets(file, variable)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", name, err)
+	}
+	return secret, nil
+}
+
+// checkTogether refuses entries that contradict each other.
+func (r *reader) checkTogether(entries []Entry) {
+	type identity struct {
+		Ref
+		variant string
+	}
+	first, deleted := map[identity]int{}, map[Ref]int{}
+	for _, e := range entries {
+		id := identity{e.Ref, e.variant}
+		if line := first[id]; line > 0 {
+			r.fail(e.line, "%s is on line %d too; make one entry of them", e.Ref, line)
+		}
+		first[id] = e.line
+		for _, ref := range e.Gives {
+			if e.Absent {
+				deleted[ref] = e.line
+			}
+		}
+	}
+	for _, e := range entries {
+		for _, ref := range slices.Concat(e.Needs, e.Gives) {
+			if line := deleted[ref]; line > 0 && !e.Absent {
+				r.fail(e.line, "%s needs %s, which line %d deletes; remove one of the entries", e.Ref, ref, line)
+			}
+		}
+	}
+}

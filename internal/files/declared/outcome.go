@@ -1,0 +1,106 @@
+package declared
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+)
+
+// What has become of an entry. In a dry run, it is what would.
+const (
+	Created = "created"
+	Changed = "changed"
+	Deleted = "deleted"
+	Exists  = "exists" // as the file says
+	Absent  = "absent" // likewise
+	Failed  = "failed"
+	Skipped = "skipped" // Fanfold has no such thing, or only a part of it
+)
+
+// Mode says how to apply one entry.
+type Mode struct {
+	DryRun bool `json:"dry_run,omitempty"`
+	// Planned has what the entry needs and earlier entries of a dry run would have created.
+	Planned []Ref `json:"planned,omitempty"`
+}
+
+// Plans reports whether a thing of this kind is among Planned.
+func (m Mode) Plans(kind string) bool {
+	return slices.ContainsFunc(m.Planned, func(r Ref) bool { return r.Kind == kind })
+}
+
+// Do makes the change that an outcome tells, unless there is none or this is a dry run.
+func (m Mode) Do(o Outcome, change func() error) (Outcome, error) {
+	if m.DryRun || !o.Differs() {
+		return o, nil
+	}
+	return o, change()
+}
+
+// Outcome is what applying an entry has done, or would do.
+type Outcome struct {
+	Result     string   `json:"result"`
+	Detail     string   `json:"detail,omitempty"` // why it has failed or is skipped, or a remark
+	Changes    []Change `json:"changes,omitempty"`
+	Risks      []string `json:"risks,omitempty"`       // harm that a person has to accept
+	PushSecret string   `json:"push_secret,omitempty"` // that was just made; it is never shown again
+}
+
+// Change is a value that differs. An empty text means none.
+type Change struct {
+	What   string `json:"what"`
+	Before string `json:"before"`
+	After  string `json:"after"`
+}
+
+// Outcome returns the outcome for a thing that exists or not, before its fields are compared.
+func (m *Mark) Outcome(exists bool) Outcome {
+	switch {
+	case m.Absent && exists:
+		return Outcome{Result: Deleted}
+	case m.Absent:
+		return Outcome{Result: Absent}
+	case exists:
+		return Outcome{Result: Exists}
+	}
+	return Outcome{Result: Created}
+}
+
+// Differs reports whether the cluster was not as the entry says.
+func (o Outcome) Differs() bool {
+	return o.Result == Created || o.Result == Changed || o.Result == Deleted
+}
+
+// Compare notes a change, if the values differ.
+func (o *Outcome) Compare(what, before, after string) {
+	if before == after {
+		return
+	}
+	o.Changes = append(o.Changes, Change{what, before, after})
+	if o.Result == Exists {
+		o.Result = Changed
+	}
+}
+
+// CompareAll compares the values that are wanted. same, if it is not nil, accepts other spellings of a value.
+func (o *Outcome) CompareAll(prefix string, has, wanted Texts, same func(a, b string) bool) {
+	for _, name := range slices.Sorted(maps.Keys(wanted)) {
+		if same == nil || !same(has[name], wanted[name]) {
+			o.Compare(prefix+name, has[name], wanted[name])
+		}
+	}
+}
+
+// GuardLimits notes a risk for each of these limits that gets lower. none is the value for no limit.
+func (o *Outcome) GuardLimits(none string, names ...string) {
+	for _, c := range o.Changes {
+		if !slices.Contains(names, c.What) || c.After == none {
+			continue
+		}
+		before, unknown := strconv.ParseInt(c.Before, 10, 64)
+		after, _ := strconv.ParseInt(c.After, 10, 64) // what is no number counts as lower
+		if c.Before == none || unknown != nil || after < before {
+			o.Risks = append(o.Risks, "a lower "+c.What+" can remove what is stored")
+		}
+	}
+}

@@ -1,0 +1,143 @@
+package declared
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"reflect"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
+	"github.com/fanfold/fanfold/internal/files/textfile"
+	"github.com/fanfold/fanfold/internal/text/spelling"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+// The limits of a file. RabbitMQ's definitions have their own.
+const (
+	maxBytes         = 4 << 20
+	maxExpandedBytes = 32 << 20 // with aliases replaced, and valueBytes for each value
+	valueBytes       = 16
+	maxDepth         = 32
+	maxMistakes      = 20
+)
+
+// Wanted is what a file asks for.
+type Wanted struct {
+	Entries []Entry           // in the order in which to apply them
+	Notes   []rabbitdefs.Note // what is left out of RabbitMQ's definitions
+	Hash    string            // of the text, without its secrets
+}
+
+// Mistake is something wrong in a file.
+type Mistake struct {
+	Line int
+	Text string
+}
+
+// Mistakes are those of one file, by line.
+type Mistakes []Mistake
+
+func (all Mistakes) Error() string {
+	lines := make([]string, len(all))
+	for i, m := range all {
+		lines[i] = fmt.Sprintf("line %d: %s", m.Line, m.Text)
+	}
+	return strings.Join(lines, "\n")
+}
+
+// Secrets returns the secret in a file, or else in an environment variable.
+type Secrets func(file, variable string) (string, error)
+
+// Read reads YAML, JSON or RabbitMQ's definitions, and checks all that needs no cluster.
+func Read(from io.Reader, secrets Secrets) (*Wanted, error) {
+	data, err := io.ReadAll(io.LimitReader(from, rabbitdefs.MaxBytes+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(data) > rabbitdefs.MaxBytes {
+		return nil, errTooLarge
+	}
+	text, err := textfile.Decode(data)
+	if err = cmp.Or(err, textfile.CheckUTF8(text)); err != nil {
+		return nil, err
+	}
+	w, err := parse(text, secrets)
+	if err != nil {
+		return nil, err
+	}
+	w.Hash = fmt.Sprintf("%x", sha256.Sum256([]byte(strings.TrimSpace(text))))
+	return w, nil
+}
+
+var errTooLarge = fmt.Errorf("it has more than %s; split it into several files", units.FormatBytesExact(maxBytes))
+
+func parse(text string, secrets Secrets) (*Wanted, error) {
+	if isOfRabbitMQ(text) {
+		plan, err := rabbitdefs.Read(strings.NewReader(text), "")
+		if err != nil {
+			return nil, err
+		}
+		return FromRabbitMQ(plan), nil
+	}
+	if len(text) > maxBytes {
+		return nil, errTooLarge
+	}
+	var file File
+	r := &reader{secrets: secrets}
+	for documents := yaml.NewDecoder(strings.NewReader(text)); ; {
+		var document yaml.Node
+		err := documents.Decode(&document)
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return nil, syntaxError(text, err)
+		}
+		if root := document.Content[0]; !isNull(root) && r.withinLimits(root, 0) {
+			r.fill(reflect.ValueOf(&file).Elem(), root, "the file")
+		}
+	}
+	entries := file.Entries()
+	if r.mistakes == nil {
+		r.checkTogether(entries)
+	}
+	if r.mistakes != nil {
+		slices.SortStableFunc(r.mistakes, func(a, b Mistake) int { return a.Line - b.Line })
+		return nil, r.mistakes
+	}
+	return &Wanted{Entries: inOrder(entries)}, nil
+}
+
+// syntaxError adds the usual remedies to an error of the YAML library.
+func syntaxError(text string, err error) error {
+	for i, line := range strings.Split(text, "\n") {
+		if strings.HasPrefix(strings.TrimLeft(line, " "), "\t") && !strings.HasPrefix(text, "{") {
+			return Mistakes{{i + 1, "YAML is not indented with tabs; use spaces"}}
+		}
+	}
+	return fmt.Errorf("%.300s; check the indentation there, and put quotes around a text that has a colon or begins with a sign such as *",
+		strings.TrimPrefix(err.Error(), "yaml: "))
+}
+
+// Suggest returns "; did you mean X?" for the known name that is closest to a wrong one, or "" if none is close.
+func Suggest(wrong string, known []string) string {
+	best, least := "", min(len(wrong)/3+1, 3)+1
+	for _, name := range known {
+		if len(wrong) > len(name)+least {
+			continue
+		}
+		if d := spelling.Distance(strings.ToLower(wrong), strings.ToLower(name)); d < least {
+			best, least = name, d
+		}
+	}
+	if best == "" {
+		return ""
+	}
+	return "; did you mean " + best + "?"
+}

@@ -1,0 +1,28 @@
+package amqp
+
+import (
+	"slices"
+
+	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+)
+
+// Has reports whether a virtual host, an exchange or a queue exists. The caller checks the rights.
+func (g *Gateway) Has(r declared.Ref) bool {
+	switch v := g.current(); r.Kind {
+	case declared.KindExchange:
+		return v.Exchange(r.VirtualHost, r.Name) != nil
+	case declared.KindQueue:
+		return g.queueIn(v, Name{VirtualHost: r.VirtualHost, Name: r.Name}) != nil
+	default:
+		return slices.Contains(g.VirtualHosts(queueapi.Itself("")), r.Name)
+	}
+}
+
+// OwnTopic returns the topic of a queue or a stream that AMQP has made. It is empty for those of other protocols.
+func (g *Gateway) OwnTopic(name Name) string {
+	if q := g.current().stored(name); q != nil && q.Version != 0 && !q.Foreign {
+		return fanfoldQueue(q).Topic
+	}
+	return ""
+}

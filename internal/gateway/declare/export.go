@@ -1,0 +1,167 @@
+package declare
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/gateway/amqp"
+	"github.com/fanfold/fanfold/internal/gateway/sns"
+	"github.com/fanfold/fanfold/internal/gateway/sqs"
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/setting"
+)
+
+// usualReplicas is left out of an export, so that the file also fits a cluster of another size.
+const usualReplicas = 3
+
+// exporting is one export.
+type exporting struct {
+	*Service
+	admin.FileAnswer
+	caller queueapi.Caller
+	image  *cluster.Image
+	ofAMQP map[string]bool // topics
+}
+
+func (s *Service) export(ctx context.Context, c queueapi.Caller) (none admin.FileAnswer, _ error) {
+	if err := s.Queues.Allow(c, queueapi.Need{Op: queueapi.OpDescribeCluster}); err != nil {
+		return none, err
+	}
+	if _, err := s.Queues.CatchUp(ctx); err != nil {
+		return none, err
+	}
+	x := &exporting{Service: s, caller: c, image: s.Image(), ofAMQP: map[string]bool{}}
+	if !x.seesAll() {
+		return none, errors.New("a part would pass for the whole, so an export needs describe and describe-configs on all topics and groups")
+	}
+	l := s.AWS
+	l.Caller = c
+	var err error
+	x.Notes, err = sns.Export(s.Queues, l, &x.File)
+	if err = cmp.Or(err, x.amqp(ctx), x.schedules()); err != nil {
+		return none, err
+	}
+	for t := range x.image.TopicsFrom("") {
+		if !t.Internal {
+			x.topic(ctx, t)
+		}
+	}
+	return x.FileAnswer, nil
+}
+
+func (x *exporting) seesAll() bool {
+	for t := range x.image.TopicsFrom("") {
+		if !t.Internal && !x.Queues.May(x.caller, queueapi.Need{Op: queue.OpDescribeTopicConfigs, Queue: queueapi.Queue{Topic: t.Name}}) {
+			return false
+		}
+	}
+	for e := range catalog.From(x.image, queueapi.Queue{}) {
+		if !x.Queues.May(x.caller, queueapi.Need{Op: queue.OpDescribeConfigs, Queue: e.Key()}) {
+			return false
+		}
+	}
+	return true
+}
+
+func (x *exporting) amqp(ctx context.Context) error {
+	all, err := x.Management(x.caller).Definitions(ctx)
+	if err != nil {
+		return err
+	}
+	for _, e := range all.Entries {
+		switch t := e.Thing.(type) {
+		case *declared.VirtualHost:
+			if t.Name == "/" && t.QueueType == "" {
+				continue
+			}
+		case *declared.AMQPQueue:
+			topic := x.AMQP.OwnTopic(amqp.Name{VirtualHost: e.VirtualHost, Name: e.Name})
+			if topic == "" {
+				continue
+			}
+			x.ofAMQP[topic] = true
+		}
+		x.File.Add(e.Thing)
+	}
+	return nil
+}
+
+// topic adds the queues of a topic, and the topic itself unless they would create it as it is.
+func (x *exporting) topic(ctx context.Context, t *cluster.Topic) {
+	out := &declared.Topic{Name: t.Name, Partitions: int32(len(t.Partitions)), Configs: maps.Clone(t.Configs)}
+	if n := len(t.Partitions[0].Wanted()); n != min(usualReplicas, len(x.image.Nodes())) {
+		out.Replicas = int16(n)
+	}
+	isDead := catalog.GetsDeadLetters(x.image, t.Name)
+	implied := x.ofAMQP[t.Name] || isDead && len(t.Configs) == 1
+	for stored := range x.image.QueuesOfTopic(t.Name) {
+		e := catalog.Of(x.image, stored)
+		switch ofSQS := sqs.Export(ctx, x.Queues, x.AWS, e); {
+		case ofSQS != nil:
+			implied = implied || e.HasOwnTopic()
+			x.File.Add(ofSQS)
+			x.additions(e)
+		case x.ofAMQP[t.Name] && e.Group == t.Name:
+			x.additions(e)
+		case e.HasOwnTopic() && (e.VirtualHost != "" || x.AMQP.OwnTopic(amqp.Name{VirtualHost: "/", Name: e.FullName().Name}) != ""):
+			implied = true // it belongs to a subscription, an exchange or a connection
+		case isDead && e.Group == t.Name && maps.Equal(e.Configs, setting.ForNew(setting.KeepsJobs)):
+		default:
+			q := x.queue(e)
+			if len(t.Configs) == 0 {
+				q.Partitions, q.Replicas, implied = out.Partitions, out.Replicas, true
+			}
+			x.File.Add(q)
+		}
+	}
+	if !implied {
+		x.File.Add(out)
+	}
+}
+
+func (x *exporting) queue(e queueapi.Entry) *declared.Queue {
+	q := x.withConfigs(e, func(s setting.Setting) bool {
+		isTarget := s.Config == setting.DeadLetters || s.Config == setting.DeadLettersTo
+		return !isTarget && s.Config != setting.Paused && e.Configs[s.Config] != s.New
+	})
+	if target := e.DeadLetterTarget(); target != "" && e.Configs[setting.DeadLettersTo] == setting.ToQueue {
+		q.DeadLetterQueue = target
+	} else {
+		q.DeadLetterTopic = &target
+	}
+	return q
+}
+
+// additions adds an entry for the limits and the push of a gateway's queue, which its protocol cannot say.
+func (x *exporting) additions(e queueapi.Entry) {
+	q := x.withConfigs(e, func(s setting.Setting) bool { return s.Is(setting.WholeGroup) && s.Field != "" })
+	if q.Push != "" || q.Settings != (declared.Settings{}) {
+		x.File.Add(q)
+	}
+}
+
+// withConfigs returns a queue with its push, and with the configs that pass a test.
+func (x *exporting) withConfigs(e queueapi.Entry, passes func(setting.Setting) bool) *declared.Queue {
+	q := &declared.Queue{Name: e.Topic}
+	if e.Group != e.Topic {
+		q.Group = e.Group
+	}
+	configs := maps.Clone(e.Configs)
+	maps.DeleteFunc(configs, func(name, _ string) bool { return !passes(setting.Of(name)) })
+	q.SetConfigs(configs)
+	switch push := x.Queues.Definitions().PushTarget(e.Key()); {
+	case push.URL != declared.PublicURL(push.URL):
+		x.Notes = append(x.Notes, fmt.Sprintf("the push of %s is left out, because its URL may have a secret", e.Key()))
+	case push.URL != "":
+		q.Push, q.PushTimeout = push.URL, declared.DurationText(push.TimeoutMillis)
+	}
+	return q
+}

@@ -1,0 +1,120 @@
+package declare
+
+import (
+	"context"
+	"crypto/subtle"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/auth/scram"
+	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/gateway/amqp"
+	"github.com/fanfold/fanfold/internal/gateway/aws"
+	"github.com/fanfold/fanfold/internal/gateway/sns"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// Service serves one node.
+type Service struct {
+	Queues     *queueapi.Service
+	Image      func() *cluster.Image
+	AMQP       *amqp.Gateway
+	Management func(queueapi.Caller) *admin.AMQP
+	SNS        *sns.Gateway // nil: SQS and SNS are off
+	AWS        aws.Local    // without a caller
+}
+
+// Answer answers a call that has an admin.FileCall.
+func (s *Service) Answer(ctx context.Context, c queueapi.Caller, call queuewire.Call) *queuewire.Answer {
+	var asked admin.FileCall
+	var answer admin.FileAnswer
+	var text []byte
+	err := declared.DecodeJSON(call.File, &asked)
+	if err == nil {
+		answer, err = s.answer(ctx, c, &asked)
+	}
+	if err == nil {
+		text, err = json.Marshal(answer)
+	}
+	if err != nil {
+		return &queuewire.Answer{Failure: queueapi.FailureOf(queueapi.ErrorOf(err, queueapi.Invalid))}
+	}
+	return &queuewire.Answer{File: text}
+}
+
+var alterCluster = queueapi.Need{Op: queueapi.OpAlterCluster}
+
+func (s *Service) answer(ctx context.Context, c queueapi.Caller, call *admin.FileCall) (a admin.FileAnswer, _ error) {
+	ctx, end, err := s.Queues.Begin(ctx)
+	if err != nil {
+		return a, err
+	}
+	defer end()
+	if err := s.Queues.Recent(ctx); err != nil {
+		return a, err
+	}
+	switch {
+	case call.Export:
+		return s.export(ctx, c)
+	case call.User != "":
+		return s.checkPassword(c, call)
+	case call.Applied != "":
+		return a, s.remember(ctx, c, call.Applied)
+	case call.Entry == nil || len(call.Entry.Entries()) != 1:
+		return a, errors.New("a call declares exactly one thing")
+	}
+	a.Outcome, err = s.declare(ctx, c, call.Entry.Entries()[0], call.Mode)
+	return a, err
+}
+
+// checkPassword is only for callers who could also set the password.
+func (s *Service) checkPassword(c queueapi.Caller, call *admin.FileCall) (a admin.FileAnswer, _ error) {
+	if err := s.Queues.Allow(c, alterCluster); err != nil {
+		return a, err
+	}
+	a.Salts = map[scram.Mechanism]admin.Salt{}
+	matching := 0
+	for _, has := range s.Image().Credentials(call.User) {
+		a.Salts[has.Mechanism] = admin.Salt{Salt: has.Salt, Iterations: has.Iterations}
+		given := scram.NewCredential(has.Mechanism, call.Salted[has.Mechanism], has.Salt, has.Iterations)
+		matching += subtle.ConstantTimeCompare(given.StoredKey, has.StoredKey)
+	}
+	a.Matches = matching == len(scram.Mechanisms) // an interrupted run may have set only one
+	return a, nil
+}
+
+func (s *Service) declare(ctx context.Context, c queueapi.Caller, e declared.Entry, m declared.Mode) (none declared.Outcome, _ error) {
+	switch t := e.Thing.(type) {
+	case *declared.Schedule:
+		return s.declareSchedule(ctx, c, t, m)
+	case *declared.SQSQueue:
+		return s.inRegion(c, t.Region, func(l aws.Local) (declared.Outcome, error) { return s.SNS.SQS.Declare(ctx, l, t, m) })
+	case *declared.SNSTopic:
+		return s.inRegion(c, t.Region, func(l aws.Local) (declared.Outcome, error) { return s.SNS.DeclareTopic(ctx, l, t, m) })
+	case *declared.Subscription:
+		return s.inRegion(c, t.Region, func(l aws.Local) (declared.Outcome, error) { return s.SNS.DeclareSubscription(ctx, l, t, m) })
+	case *declared.VirtualHost, *declared.Policy, *declared.Exchange, *declared.AMQPQueue, *declared.Binding:
+		return s.declareAMQP(ctx, c, e, m)
+	}
+	return none, fmt.Errorf("a %s is declared with Kafka's requests", e.Kind)
+}
+
+func (s *Service) inRegion(c queueapi.Caller, region string, declare func(aws.Local) (declared.Outcome, error)) (none declared.Outcome, _ error) {
+	switch {
+	case s.SNS == nil:
+		return none, errors.New("SQS and SNS are off on this node; start it with --sqs")
+	case region != "" && !aws.IsRegion(region):
+		return none, errors.New("region: write it as us-east-1")
+	case s.AWS.Home != "":
+		if err := s.Queues.NeedsLevel(aws.RegionsLevel); err != nil {
+			return none, err
+		}
+	}
+	l := s.AWS
+	l.Caller, l.Region = c, region
+	return declare(l)
+}

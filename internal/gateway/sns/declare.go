@@ -1,0 +1,186 @@
+package sns
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/gateway/aws"
+	"github.com/fanfold/fanfold/internal/gateway/sqs"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+)
+
+func localARN(l aws.Local, service, name string) string {
+	return aws.ARN{Service: service, Region: cmp.Or(l.Region, l.DefaultRegion()), Account: aws.Account, Resource: name}.String()
+}
+
+func attributeParams(attributes map[string]string) []string {
+	return aws.MapParams(attributes, "Attributes.entry", "key", "value")
+}
+
+// compareAttributes compares those that a file gives.
+func compareAttributes(o *declared.Outcome, has, wanted map[string]string, given []string) {
+	for _, name := range given {
+		if !sameValue(has[name], wanted[name]) {
+			o.Compare(name, has[name], wanted[name])
+		}
+	}
+}
+
+// withSuggestion adds one to an error about a misspelt attribute.
+func withSuggestion(err error, given map[string]string, known ...string) error {
+	for name := range given {
+		if hint := declared.Suggest(name, known); hint != "" && !slices.Contains(known, name) {
+			return fmt.Errorf("%w%s", err, hint)
+		}
+	}
+	return err
+}
+
+// DeclareTopic applies an entry of a file, with the actions that a client would call.
+func (g *Gateway) DeclareTopic(ctx context.Context, l aws.Local, wanted *declared.SNSTopic, m declared.Mode) (o declared.Outcome, _ error) {
+	attributes, arn := map[string]string{fifoTopic: strconv.FormatBool(isFIFO(wanted.Name))}, localARN(l, "sns", wanted.Name)
+	maps.Copy(attributes, wanted.Attributes)
+	params := slices.Concat(attributeParams(attributes), aws.MapParams(wanted.Tags, "Tags.member", "Key", "Value"))
+	r := l.Request(ctx, append(params, "Name", wanted.Name, "TopicArn", arn, "ResourceArn", arn)...)
+	asked, given, err := askedTopic(r)
+	if err != nil {
+		return o, withSuggestion(err, attributes, accessPolicy, contentDedup, deliveryPolicy, maximumSize, signatureVersion, throughputScope, "DisplayName")
+	}
+	has, err := g.topicFor(r, "TopicArn", queueapi.OpDescribe)
+	if err != nil && !errors.Is(err, errNoTopic) {
+		return o, err
+	}
+	o = wanted.Outcome(err == nil)
+	op, action := queueapi.OpDelete, g.deleteTopic
+	var changes []declared.Change // of attributes
+	switch o.Result {
+	case declared.Created:
+		op, action = queueapi.OpCreate, g.createTopic
+	case declared.Exists:
+		compareAttributes(&o, has.shown(), asked.shown(), given)
+		op, action, changes = queueapi.OpConfigure, g.tagResource, o.Changes
+		o.CompareAll("tag ", has.Tags, asked.Tags, nil)
+	}
+	if m.DryRun && o.Differs() {
+		return o, g.Queues.Allow(l.Caller, need(op, asked.name()))
+	}
+	return m.Do(o, func() error {
+		for _, c := range changes {
+			if err := g.setTopicAttributes(l.Request(ctx, "TopicArn", arn, "AttributeName", c.What, "AttributeValue", attributes[c.What])); err != nil {
+				return err
+			}
+		}
+		return action(r)
+	})
+}
+
+func subscribeRequest(ctx context.Context, l aws.Local, wanted *declared.Subscription) *aws.Request {
+	protocol, endpoint := protocolSQS, wanted.Queue
+	if wanted.URL != "" {
+		protocol, _, _ = strings.Cut(wanted.URL, ":")
+		endpoint = wanted.URL
+	} else if !strings.HasPrefix(endpoint, "arn:") {
+		endpoint = localARN(l, "sqs", endpoint)
+	}
+	return l.Request(ctx, append(attributeParams(wanted.Attributes), "TopicArn", localARN(l, "sns", wanted.Topic), "Protocol", protocol, "Endpoint", endpoint)...)
+}
+
+// DeclareSubscription applies an entry of a file.
+func (g *Gateway) DeclareSubscription(ctx context.Context, l aws.Local, wanted *declared.Subscription, m declared.Mode) (o declared.Outcome, _ error) {
+	r := subscribeRequest(ctx, l, wanted)
+	t, err := g.topicFor(r, "TopicArn", queueapi.OpRead)
+	switch missing := errors.Is(err, errNoTopic); {
+	case missing && (wanted.Absent || m.Plans(declared.KindSNSTopic)):
+		t = &topic{stored: stored{key: topicPrefix + r.FullName(wanted.Topic)}}
+	case missing:
+		return o, fmt.Errorf("there is no sns topic %s in the file or the cluster", wanted.Topic)
+	case err != nil:
+		return o, err
+	}
+	asked, given, err := g.askedSubscription(r, t)
+	if err != nil {
+		return o, withSuggestion(err, wanted.Attributes, filterPolicy, filterScope, rawDelivery, redrivePolicy, deliveryPolicy)
+	}
+	has := g.subscriptionIn(g.Queues.Definitions(), t.name(), asked.id())
+	o = wanted.Outcome(has != nil && has.State != deleted)
+	needs, change := asked.routeNeeds(), func() error { return g.subscribe(r) }
+	switch o.Result {
+	case declared.Created:
+		err = g.checkSubscriber(ctx, l, asked, m)
+	case declared.Deleted:
+		needs = []queueapi.Need{has.changeNeed(l.Caller)}
+		change = func() error { return g.remove(r, needs[0], has.key, ownQueue(has.names())) }
+	case declared.Exists:
+		after := has.clone()
+		for _, name := range given {
+			err = cmp.Or(err, after.set(name, wanted.Attributes[name], isFIFO(t.name())))
+		}
+		err = cmp.Or(err, after.checkFilter())
+		compareAttributes(&o, has.shown(t), after.shown(t), given)
+		needs = append(after.routeNeeds(), has.changeNeed(l.Caller))
+		change = func() error { return g.writeSubscription(r, needs, t, after) }
+		if has.State == pending {
+			o.Detail = "its endpoint has not confirmed it yet"
+		}
+	}
+	if err == nil && o.Differs() {
+		err = g.Queues.Allow(l.Caller, needs...)
+	}
+	if err != nil {
+		return o, err
+	}
+	return m.Do(o, change)
+}
+
+// checkSubscriber refuses a queue that is missing. SNS takes that, but in a file it is a typing error that loses messages.
+func (g *Gateway) checkSubscriber(ctx context.Context, l aws.Local, s *subscription, m declared.Mode) error {
+	name, isQueue := queueName(l.Home, s.Endpoint)
+	if err := g.Queues.Allow(l.Caller, s.routeNeeds()...); err != nil || !isQueue || m.Plans(declared.KindQueue) {
+		return err
+	}
+	_, err := g.SQS.Find(ctx, name)
+	if errors.Is(err, sqs.ErrNoQueue) {
+		return fmt.Errorf("there is no queue %s in the file or the cluster", name)
+	}
+	return err
+}
+
+// Export adds all topics and subscriptions to a file, and returns notes on what it leaves out.
+func Export(queues *queueapi.Service, l aws.Local, into *declared.File) (notes []string, _ error) {
+	g, defs := &Gateway{}, queues.Definitions()
+	for key := range defs.Prefix(topicPrefix) {
+		t := g.topicIn(defs, key[len(topicPrefix):])
+		if t == nil {
+			continue
+		}
+		if !queues.May(l.Caller, need(queueapi.OpDescribe, t.name())) {
+			return nil, errors.New("an export needs the right to describe all topics of SNS")
+		}
+		l.Region = t.Region
+		name := aws.NameIn(t.Region, t.name())
+		into.Add(&declared.SNSTopic{Resource: declared.Resource{Name: name, Region: t.Region, Attributes: t.Attributes, Tags: t.Tags}})
+		for _, s := range slices.SortedFunc(g.subscriptionsIn(defs, t.name()), func(a, b *subscription) int { return cmp.Compare(a.Endpoint, b.Endpoint) }) {
+			out := &declared.Subscription{Topic: name, Region: t.Region, Attributes: s.Attributes}
+			switch public := declared.PublicURL(s.Endpoint); {
+			case s.State == deleted:
+				continue
+			case !s.isHTTP():
+				out.Queue = strings.TrimPrefix(s.Endpoint, localARN(l, "sqs", ""))
+			case public == s.Endpoint:
+				out.URL = public
+			default:
+				notes = append(notes, fmt.Sprintf("subscription %s -> %s is left out, because its URL may have a secret", name, public))
+				continue
+			}
+			into.Add(out)
+		}
+	}
+	return notes, nil
+}

@@ -1,0 +1,44 @@
+package queueapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/schedule"
+)
+
+// PlanSchedule checks a call that creates or deletes a schedule, and changes nothing. It returns the schedule before
+// and after the call, or nil for none. These have the message, so the caller must also be allowed to read the topic.
+// planned says that the topic or its queue will be created first.
+func (s *Service) PlanSchedule(ctx context.Context, c Caller, call *queuewire.ScheduleCall, planned bool) (before, after *schedule.Stored, err error) {
+	if err := cmp.Or(s.checkLevel(schedule.Level), checkScheduleName(call.Name)); err != nil {
+		return nil, nil, err
+	}
+	deletes := call.Action == queuewire.DeleteSchedule
+	after, err = s.scheduleToChange(ctx, c, call)
+	if deletes && errors.Is(err, kerr.ResourceNotFound) {
+		return nil, nil, nil
+	}
+	if err == nil {
+		err = s.Allow(c, onTopic(OpRead, after.Topic))
+	}
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case deletes:
+		return after, nil, nil
+	case after.Version != 0:
+		before = new(*after)
+	case planned:
+		_, err := scheduledMessage(&call.Message)
+		return nil, after, cmp.Or(err, after.SetRules(call.Rules, s.queues.Schedules.Now()))
+	}
+	if s.Definitions().Topic(after.Topic) == nil {
+		return nil, nil, errorf(NotFound, "there is no topic %s", after.Topic)
+	}
+	return before, after, s.declareSchedule(ctx, after, call)
+}

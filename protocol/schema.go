@@ -120,7 +120,7 @@ var requestSchemas = []requestSchema{
 	{60, 0, 2, 0, "DescribeCluster", `include_cluster_authorized_operations:bool endpoint_type:int8@1+ include_fenced_brokers:bool@2+
 		#10000:queue_call:bytes #10001:edited_value:bytes #10010:backup_call:bytes`},
 	{61, 0, 0, 0, "DescribeProducers", `topics:[name:string partitions:[int32]]`},
-	{64, 0, 0, 0, "UnregisterBroker", `broker_id:int32`},
+	{64, 0, 0, 0, "UnregisterBroker", `broker_id:int32 #10000:replace:int8`},
 	{65, 0, 0, 0, "DescribeTransactions", `transactional_ids:[string]`},
 	{66, 0, 2, 0, "ListTransactions", `state_filters:[string] producer_id_filters:[int64] duration_filter:int64@1+ transactional_id_pattern:?string@2+`},
 	{68, 0, 1, 0, "ConsumerGroupHeartbeat", `group_id:string member_id:string member_epoch:int32 instance_id:?string

@@ -164,12 +164,7 @@ func (f *fleet) decommission(c *chaos, id int32) {
 	f.away = id
 	s := f.node(id)
 	s.Kill()
-	s.launch()
-	ctx, cancel := context.WithTimeout(context.Background(), readyWithin)
-	defer cancel()
-	if status, err := s.Wait(ctx); status != exitFailed || err != nil || !strings.Contains(s.Stderr(), "was removed from the cluster") {
-		f.t.Errorf("the node that was taken out ends with status %d, %v: %s", status, err, s.tail())
-	}
+	s.isRefused("was removed from the cluster")
 }
 
 // comeBack lets a node that was taken out join with an empty data directory, and

@@ -39,6 +39,7 @@ type node struct {
 	id       int
 	dir      string
 	process  *proctest.Process
+	options  proctest.Options
 	startLog int // bytes that it has logged before the balancer started
 }
 
@@ -169,7 +170,8 @@ func (cl *cluster) startNode(t *testing.T, peer string) *node {
 			"--set="+port+".ssl.keystore.location="+filepath.Join(own, "tls.crt"),
 			"--set="+port+".ssl.key.location="+filepath.Join(own, "tls.key"))
 	}
-	n.process, err = proctest.Start(proctest.Options{Program: cl.program, Args: args, Drop: "FANFOLD_"})
+	n.options = proctest.Options{Program: cl.program, Args: args, Drop: "FANFOLD_"}
+	n.process, err = proctest.Start(n.options)
 	must(t, err)
 	t.Cleanup(func() {
 		n.process.Kill()

@@ -4,8 +4,11 @@ package production
 
 import (
 	"context"
+	"os"
 	"strconv"
 	"strings"
+
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 // command runs the command line. Its input is one job.
@@ -218,6 +221,8 @@ var clusterRows = []row{
 	{"cluster rebalance", toChangeCluster, lopsided, steps{
 		command("cluster rebalance --execute --wait -o json", `"topic": "@"`), soon(command("cluster rebalance", "No replica has to move")),
 	}},
+	{"cluster can-stop (unreleased)", "describe cluster", all(topicWithJob, well), steps{command("cluster can-stop 2 --wait", "Node 2 can stop")}},
+	{"cluster replace (unreleased)", toChangeCluster, all(topicWithJob, well), steps{replacedDisk, well, stored("@", job)}},
 	{"cluster add, cluster decommission", "alter,alter-configs cluster", all(spareNode, soon(command("cluster status", `nodes +4 up`))), steps{
 		command("cluster add {spare} --execute --wait -o json", `"topic": `, `"done": true`), spread, well,
 		command("cluster decommission {spare} --execute --wait"), soon(command("cluster status", `nodes +3 up`)),
@@ -228,6 +233,26 @@ var clusterRows = []row{
 func backupFolder(c *caller) error {
 	c.values["folder"] = c.t.TempDir()
 	return nil
+}
+
+// replacedDisk gives a fourth node a replica, replaces that node's disk, and removes the node again.
+func replacedDisk(c *caller) error {
+	n := c.startNode(c.t, freeAddress(c.t))
+	c.values["spare"] = strconv.Itoa(n.id)
+	lose := func(*caller) error {
+		n.process.Kill()
+		return os.RemoveAll(n.dir)
+	}
+	start := func(*caller) (err error) {
+		n.process, err = proctest.Start(n.options)
+		return err
+	}
+	joined := asAdmin(soon(command("cluster status", `nodes +4 up`)))
+	return all(
+		joined, asAdmin(command("cluster reassign @ --to {spare},1,2 --execute --wait")), lose,
+		soon(command("cluster replace {spare} --execute", "It will copy")), start, joined,
+		asAdmin(command("cluster decommission {spare} --execute --wait")), asAdmin(soon(command("cluster status", `nodes +3 up`))),
+	)(c)
 }
 
 // spareNode starts the node {spare}. If the row fails, it removes the node, so that later rows find a healthy cluster.

@@ -5,6 +5,9 @@ staticcheck_version=v0.8.2
 golangci_version=v2.15.0
 actionlint_version=v1.7.12
 seaweedfs_version=4.18
+helm_version=4.2.0
+kubernetes_version=1.34.3
+etcd_version=3.4.16
 
 # .golangci.yml holds for the lines that were written after this commit.
 lint_since=c8d568a22869
@@ -257,10 +260,19 @@ step_bench() {
 }
 
 # step_deploy builds a release for this machine, and runs a job with its Debian package
-# and with its image. It checks the compose file and the Kubernetes objects without
-# running them. The long form builds all platforms twice, and tries `go install`.
+# and with its image. It checks the compose file and the Helm chart without running them. The long
+# form builds all platforms twice, tries `go install`, and runs the chart on a control plane.
 step_deploy() {
+  check install_kubernetes
+  PATH=$cache/helm/bin:$cache/kubernetes/bin:$PATH
   for module in deploy/dist deploy/check; do inside "$module" go_test "$(by_form ci long)" -tags processes ./...; done
+}
+
+install_kubernetes() {
+  command -v micromamba >/dev/null || die 'micromamba is not installed; it installs Helm and Kubernetes for the tests of the chart'
+  from_conda helm "kubernetes-helm=$helm_version"
+  [ -n "$long" ] || return 0
+  from_conda kubernetes "kubernetes-server=$kubernetes_version" "kubernetes-client=$kubernetes_version" "etcd=$etcd_version"
 }
 
 # step_interop sets a seed, because these tests would draw one.

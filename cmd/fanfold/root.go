@@ -60,6 +60,7 @@ Kafka broker.`,
 	register(root, groupBroker, newConfig(a))
 	register(root, groupBroker, newLog(a))
 	register(root, groupBroker, newHealth(a))
+	register(root, groupBroker, newChart(a))
 	register(root, groupClient, newTopic(a))
 	register(root, groupClient, newProduce(a))
 	register(root, groupClient, newConsume(a))

@@ -53,6 +53,7 @@ All settings, with units and defaults, are shown by: fanfold config show`,
 	flags.add(cmd.Flags())
 	secure.add(cmd.Flags())
 	file := cmd.Flags().String("apply", "", "a `FILE` of fanfold apply, which is applied once, before clients are served")
+	cmd.Flags().BoolVar(&secure.checkOnly, "check", false, "only check flags, settings and the file of --apply: write nothing, and do not start")
 	addChoice(cmd, logLevel, "log-level", "", "how much is logged to standard error")
 	addChoice(cmd, logFormat, "log-format", "", "how it is written")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -68,9 +69,22 @@ All settings, with units and defaults, are shown by: fanfold config show`,
 		if err != nil {
 			return err
 		}
+		if secure.checkOnly {
+			return a.finishCheck(cmd.Context(), *file)
+		}
 		return a.serve(cmd.Context(), s, &secure, *file, a.newLogger(logLevel.value, logFormat.value), began)
 	}
 	return cmd
+}
+
+// finishCheck ends serve --check, after the settings have passed. file is that of --apply.
+func (a *app) finishCheck(ctx context.Context, file string) error {
+	if file != "" {
+		if _, err := a.readDeclared(ctx, file); err != nil {
+			return err
+		}
+	}
+	return a.say("The settings are valid.")
 }
 
 // noServeArgs refuses arguments. One may be meant as the value of a flag that also works without one.

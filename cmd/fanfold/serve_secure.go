@@ -38,6 +38,7 @@ type secureFlags struct {
 	when         secureWhen
 	newPassword  bool
 	passwordFile string
+	checkOnly    bool // no file is written
 	wasOpen      bool // the data is that of a node that ran without --secure until now
 }
 
@@ -138,7 +139,7 @@ func (f *secureFlags) complete(s *settings, w io.Writer) error {
 			}
 		}
 	}
-	if effective, err = secureListeners(s); err != nil {
+	if effective, err = secureListeners(s); err != nil || f.checkOnly {
 		return err
 	}
 	if err := os.MkdirAll(dir, 0o750); err != nil {

@@ -170,6 +170,9 @@ func TestKubernetesSecrets(t *testing.T) {
 	container, readme := pod.Containers[0], read(t, "../README.md")
 	files := map[string]string{} // by path, the secret
 	for _, volume := range pod.Volumes {
+		if volume.Secret == nil {
+			continue
+		}
 		if !strings.Contains(readme, "create secret generic "+volume.Secret.SecretName+" ") {
 			t.Errorf("README.md does not make the secret %s", volume.Secret.SecretName)
 		}

@@ -38,7 +38,7 @@ func below(folder string, files []file) []file {
 // documentTrees are the manual, and the files that it tells people to install or apply.
 var documentTrees = []string{
 	"README.md", "CHANGELOG.md", "docs", "deploy/README.md", "deploy/compose.yaml", "deploy/compose.sqs-amqp.yaml",
-	"deploy/grafana", "deploy/kubernetes", "deploy/local-cluster.sh", "deploy/prometheus", "deploy/systemd",
+	"deploy/chart", "deploy/grafana", "deploy/kubernetes", "deploy/local-cluster.sh", "deploy/prometheus", "deploy/systemd",
 }
 
 // documents reads documentTrees. In a checkout it leaves out the files that git does not track: trying the

@@ -1,5 +1,5 @@
 # Looks at one node's metadata after a majority of them was lost for good, while no
-# node runs, and prints what it has. See README.md, "Recovery".
+# node runs, and prints what it has. See docs/operation/kubernetes.md, "Recovery".
 #
 # For another node, change the name of the claim; to make the node's metadata those
 # of the cluster, add --execute to the arguments.

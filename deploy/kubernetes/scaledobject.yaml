@@ -1,6 +1,6 @@
 # KEDA runs as many consumers as Fanfold advises. docs/guides/scaling.md explains it, and
-# ../README.md how KEDA gets its certificate. Nodes without logins need none: leave out
-# authenticationRef and the TriggerAuthentication then.
+# docs/operation/kubernetes.md how KEDA gets its certificate. Nodes without logins need none:
+# leave out authenticationRef and the TriggerAuthentication then.
 #
 #   kubectl apply -f deploy/kubernetes/scaledobject.yaml
 apiVersion: keda.sh/v1alpha1

@@ -28,7 +28,7 @@ var layers = [][]string{
 	{"internal/queue"},
 	{"internal/backup/cuts", "internal/coordinators"},
 	{"internal/peercall"},
-	{"internal/host"},
+	{"internal/host", "internal/kube"},
 	{"internal/backup/backupwire", "internal/node"},
 	{"cluster", "coordinator", "partition", "replication"},
 	{"log", "internal/auth", "internal/machine", "internal/telemetry"},

@@ -1,0 +1,34 @@
+{{- include "fanfold.render" (list . "fanfold.finish") }}
+
+{{- define "fanfold.finish" }}
+{{- if or .Values.declared (gt (int .Values.replicas) 3) }}
+{{- $brokers := printf "--brokers=%s:9092" (include "fanfold.host" .) }}
+# Gives new nodes their replicas, and applies the declared file without a restart.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $.Release.Name }}-finish
+  labels: {{ include "fanfold.labels" $ }}
+  {{- include "fanfold.hook" (list "post-install,post-upgrade,post-rollback" 0) | nindent 2 }}
+spec:
+  backoffLimit: 2 # nodes may be restarting
+  activeDeadlineSeconds: 3600
+  template:
+    spec:
+      {{- include "fanfold.jobPod" . | nindent 6 }}
+        {{- if .Values.declared }}
+        - {name: declared, configMap: {name: {{ $.Release.Name }}-declared}}
+        {{- end }}
+      {{ empty .Values.declared | ternary "containers" "initContainers" }}:
+        - name: nodes
+          args: [chart, post-upgrade, {{ quote $brokers }}, --nodes={{ .Values.replicas }}, --timeout=2m]
+          {{- include "fanfold.jobContainer" . | nindent 10 }}
+      {{- if .Values.declared }}
+      containers:
+        - name: apply
+          args: [apply, -f, /declared/declared.yaml, {{ quote $brokers }}, --yes={{ .Values.upgrade.confirmDeclared }}]
+          {{- include "fanfold.jobContainer" . | nindent 10 }}
+            - {name: declared, mountPath: /declared, readOnly: true}
+      {{- end }}
+{{- end }}
+{{- end }}

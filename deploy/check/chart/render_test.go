@@ -1,0 +1,126 @@
+package chart
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/yaml"
+)
+
+func render(t *testing.T, args ...string) string {
+	t.Helper()
+	return succeed(t, "helm", append([]string{"template", "fanfold", chartDir, "--namespace=shop"}, args...)...)
+}
+
+// objects decodes the objects of T's kind. An unknown or repeated field is an error.
+func objects[T any](t *testing.T, rendered string) (all []T) {
+	t.Helper()
+	for document := range strings.SplitSeq(rendered, "\n---\n") {
+		var meta metav1.TypeMeta
+		must(t, yaml.Unmarshal([]byte(document), &meta))
+		if meta.Kind == reflect.TypeFor[T]().Name() {
+			var object T
+			must(t, yaml.UnmarshalStrict([]byte(document), &object))
+			all = append(all, object)
+		}
+	}
+	return all
+}
+
+func nodePod(t *testing.T, args ...string) corev1.PodTemplateSpec {
+	t.Helper()
+	return objects[appsv1.StatefulSet](t, render(t, args...))[0].Spec.Template
+}
+
+func TestExamples(t *testing.T) {
+	files, err := os.ReadDir(filepath.Join(chartDir, "examples"))
+	must(t, err)
+	for _, file := range files {
+		t.Run(file.Name(), func(t *testing.T) {
+			values := example(strings.TrimSuffix(file.Name(), ".yaml"))
+			succeed(t, "helm", "lint", "--strict", chartDir, values)
+			rendered := render(t, values)
+			if rendered != render(t, values) {
+				t.Error("rendering twice gives different objects")
+			}
+			objects[corev1.Service](t, rendered)
+			checkNodeArguments(t, rendered)
+			checkJobArguments(t, rendered)
+		})
+	}
+}
+
+func checkNodeArguments(t *testing.T, rendered string) {
+	dir := t.TempDir()
+	succeed(t, *binary, "cluster", "init-tls", dir, "--nodes=all", "--hosts=localhost")
+	for _, config := range objects[corev1.ConfigMap](t, rendered) {
+		must(t, os.WriteFile(filepath.Join(dir, "declared.yaml"), []byte(config.Data["declared.yaml"]), 0o600))
+	}
+	here := strings.NewReplacer("$(POD_NAME)", "fanfold-0", "$(POD_NAMESPACE)", "shop", "=hostname", "=0",
+		"=/data", "="+dir, "=/declared/", "="+dir+"/", "=/secrets/tls", "="+dir+"/node-all")
+	args := objects[appsv1.StatefulSet](t, rendered)[0].Spec.Template.Spec.Containers[0].Args
+	for i := range args {
+		args[i] = here.Replace(args[i])
+	}
+	succeed(t, *binary, append(args, "--check")...)
+}
+
+func checkJobArguments(t *testing.T, rendered string) {
+	jobs := objects[batchv1.Job](t, rendered)
+	for _, cron := range objects[batchv1.CronJob](t, rendered) {
+		jobs = append(jobs, batchv1.Job{Spec: cron.Spec.JobTemplate.Spec})
+	}
+	for _, job := range jobs {
+		pod := job.Spec.Template.Spec
+		for _, c := range append(pod.InitContainers, pod.Containers...) {
+			succeed(t, *binary, append(c.Args, "--help")...)
+		}
+	}
+}
+
+func TestWrongValuesAreNamed(t *testing.T) {
+	for values, reason := range map[string]string{
+		"replica=3":                                 "'replica' not allowed",
+		"backup.shedule=@daily":                     "'shedule' not allowed",
+		"merge.Statefulset.spec.replicas=1":         "'Statefulset' does not match",
+		"replicas=2":                                "two nodes survive no failure",
+		"backup.schedule=@daily":                    "either backup.url or",
+		"secure=false,external.domain=example.com":  "needs secure: true",
+		"tls.certManager=true,tls.existingSecret=a": "excludes",
+	} {
+		_, err := output(tool(t.Context(), "helm", "template", "fanfold", chartDir, "--set", values))
+		contains(t, fmt.Sprint(err), reason)
+	}
+}
+
+func TestValuesReachThePods(t *testing.T) {
+	pod := nodePod(t, example("production"), "--set=merge.StatefulSet/fanfold.spec.template.spec.priorityClassName=high").Spec
+	contains(t, fmt.Sprint(pod.Containers[0].Args), "--set=log.retention.ms=604800000 ")
+	contains(t, pod.Containers[0].EnvFrom[0].SecretRef.Name, "aws")
+	contains(t, pod.PriorityClassName, "high")
+	contains(t, render(t, example("operators")), `up{job="fanfold",namespace="shop"} == 0`)
+}
+
+func TestScalingAndDeclaringChangeNoPod(t *testing.T) {
+	if !reflect.DeepEqual(nodePod(t, example("production")), nodePod(t, example("production"), "--set=replicas=5,declared.topics[0].name=new")) {
+		t.Error("all nodes would restart")
+	}
+}
+
+func TestGeneratedFilesAreCurrent(t *testing.T) {
+	dir := t.TempDir()
+	succeed(t, "bash", filepath.Join(chartDir, "generate.sh"), dir)
+	for _, name := range []string{"kubernetes/fanfold.yaml", "chart/files/alerts.yaml"} {
+		if _, err := output(tool(t.Context(), "diff", filepath.Join("../..", name), filepath.Join(dir, name))); err != nil {
+			t.Errorf("run: bash deploy/chart/generate.sh\n%v", err)
+		}
+	}
+}

@@ -20,6 +20,7 @@ func TestCanStop(t *testing.T) {
 func TestReplaceLeavesOtherBrokersAlone(t *testing.T) {
 	t.Parallel()
 	threeNodes(t).kill(3)
+	fail(t, exitFailed, "node 1 is up", "", "cluster", "replace", "1", "--execute")
 	want(t, succeed(t, "", "cluster", "replace", "3"), "copy 3 replicas (30.0 MiB)", "Nothing was changed")
 	fail(t, exitFailed, "needs Fanfold at feature level 10", "", "cluster", "replace", "3", "--execute")
 }

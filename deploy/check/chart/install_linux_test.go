@@ -32,6 +32,10 @@ func (p *plane) testDevelopment(t *testing.T) {
 	l := r.startLoad()
 	r.upgrade("--set=replicas=3")
 	r.await("cluster reassign jobs __consumer_offsets --replicas 3 --execute --wait", "")
+	if _, err := output(tool(t.Context(), "helm", "rollback", "fanfold", "--namespace="+r.namespace)); err == nil {
+		t.Error("a rollback has dropped two nodes")
+	}
+	r.awaitLog("fanfold-check", "replicas=1 would stop nodes")
 	l.check()
 }
 

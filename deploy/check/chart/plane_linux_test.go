@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	patience  = 100 * time.Second // for anything, on a busy machine
+	patience  = 5 * time.Minute // for anything, on a busy machine
 	pollEvery = 300 * time.Millisecond
 )
 

@@ -90,6 +90,7 @@ func (s *sandbox) mounts() map[string]corev1.Volume {
 
 // refresh brings host names and the files of volumes up to date.
 func (s *sandbox) refresh(ctx context.Context, current *corev1.Pod) error {
+	failed := s.write("/etc", files{"hosts": fmt.Appendf(nil, "%s localhost pod\n%s", s.address(ordinal(s.pod)), s.hosts.Load())})
 	for path, volume := range s.mounts() {
 		if volume.PersistentVolumeClaim != nil {
 			continue
@@ -98,11 +99,9 @@ func (s *sandbox) refresh(ctx context.Context, current *corev1.Pod) error {
 		if err == nil {
 			err = s.write(path, content)
 		}
-		if err != nil {
-			return err
-		}
+		failed = errors.Join(failed, err)
 	}
-	return s.write("/etc", files{"hosts": fmt.Appendf(nil, "%s localhost pod\n%s", s.address(ordinal(s.pod)), s.hosts.Load())})
+	return failed
 }
 
 func (s *sandbox) content(ctx context.Context, pod *corev1.Pod, v corev1.Volume) (content files, err error) {

@@ -4,6 +4,7 @@ import (
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/admin/records"
 	"github.com/fanfold/fanfold/internal/auth/accesskey"
+	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/advice"
 	"github.com/fanfold/fanfold/log"
@@ -19,6 +20,8 @@ var jsonOutputs = map[string]any{
 	"amqp vhost create":           virtualHostResult{},
 	"amqp vhost delete":           virtualHostResult{},
 	"amqp vhost list":             []virtualHostResult{},
+	"apply":                       appliedFile{},
+	"export":                      declared.File{},
 	"bench":                       benchReport{},
 	"cluster add":                 admin.PlanResult{},
 	"cluster decommission":        admin.PlanResult{},

@@ -15,7 +15,7 @@ import (
 // FileCall asks a node for the part of applying a file that Kafka's requests cannot do. It has one of Entry, User,
 // Applied and Export.
 type FileCall struct {
-	Entry *declared.File `json:"entry,omitempty"` // with one thing of a gateway, or one schedule
+	Entry *declared.File `json:"entry,omitempty"` // with exactly one thing
 	declared.Mode
 
 	// User asks for the salts of a user's password. With Salted it asks whether that is the password, which so is never
@@ -87,6 +87,10 @@ func (c *Client) declare(ctx context.Context, thing declared.Thing, m declared.M
 	case *declared.Quota:
 		return c.declareQuota(ctx, t, m)
 	}
+	return c.declareAtNode(ctx, thing, m)
+}
+
+func (c *Client) declareAtNode(ctx context.Context, thing declared.Thing, m declared.Mode) (declared.Outcome, error) {
 	call := FileCall{Entry: &declared.File{}, Mode: m}
 	call.Entry.Add(thing)
 	a, err := c.callFile(ctx, call)

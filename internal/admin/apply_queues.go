@@ -46,6 +46,8 @@ func (c *Client) declareTopic(ctx context.Context, t *declared.Topic, m declared
 	}
 	o = t.Outcome(err == nil)
 	switch {
+	case o.Result == declared.Deleted && m.DryRun:
+		return c.declareAtNode(ctx, t, m)
 	case t.Absent:
 		return m.Do(o, func() error {
 			_, failures, err := DeleteTopics(ctx, c, []string{t.Name}, true)

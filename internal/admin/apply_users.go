@@ -108,7 +108,7 @@ func aclNames(a *declared.ACL) map[string]*string {
 
 func (c *Client) rulesOf(ctx context.Context, u *declared.User) ([]acl.Rule, error) {
 	var all []ACLWords
-	for _, a := range u.ACLs {
+	for i, a := range u.ACLs {
 		w := ACLWords{User: u.Name, Host: a.Host, Operations: strings.ReplaceAll(cmp.Or(a.Allow, a.Deny), " ", ""), Deny: a.Deny != "", Type: "cluster"}
 		for kind, name := range aclNames(a) {
 			if *name != "" {
@@ -116,6 +116,9 @@ func (c *Client) rulesOf(ctx context.Context, u *declared.User) ([]acl.Rule, err
 			}
 		}
 		if w.Operations != "" {
+			if _, err := w.Rules(); err != nil {
+				return nil, fmt.Errorf("acls[%d]: %w", i, err)
+			}
 			all = append(all, w)
 			continue
 		}

@@ -23,22 +23,22 @@ const (
 //
 // Only a new cluster returns an error. One that is in use logs it, because a wrong file must not stop its nodes.
 func (s *Server) Apply(ctx context.Context, w *declared.Wanted, seeds int, needsAdmin bool) error {
-	if !s.declare.IsNew() {
-		ctx, cancel := context.WithTimeout(ctx, applyLaterWithin)
+	if s.declare.IsNew() {
+		forming, cancel := context.WithTimeout(ctx, formWithin)
 		defer cancel()
-		if err := s.applyOnce(ctx, w); err != nil {
-			s.log.Error(NotApplied, "error", err)
+		for forming.Err() == nil && (!s.hasFormed(seeds) || needsAdmin && !s.Node.Image().EverHadUsers()) {
+			wait.For(forming, 10*time.Millisecond)
 		}
-		return nil
+		if s.Node.Image().FeatureLevel() >= declare.Level { // otherwise it is an empty cluster that is being upgraded
+			return s.applyOnce(ctx, w)
+		}
 	}
-	forming, cancel := context.WithTimeout(ctx, formWithin)
+	ctx, cancel := context.WithTimeout(ctx, applyLaterWithin)
 	defer cancel()
-	for !s.hasFormed(seeds) || needsAdmin && !s.Node.Image().EverHadUsers() {
-		if !wait.For(forming, 10*time.Millisecond) {
-			break
-		}
+	if err := s.applyOnce(ctx, w); err != nil {
+		s.log.Error(NotApplied, "error", err)
 	}
-	return s.applyOnce(ctx, w)
+	return nil
 }
 
 // NotApplied is logged by a node that serves although its file has failed.

@@ -119,3 +119,17 @@ func (r *reader) checkTogether(entries []Entry) {
 		}
 	}
 }
+
+// checkPartitions refuses two numbers for one topic.
+func (r *reader) checkPartitions(f *File) {
+	numbers := map[string]int32{}
+	for _, t := range f.Topics {
+		numbers[t.Name] = t.Partitions
+	}
+	for _, q := range f.Queues {
+		numbers[q.Name] = cmp.Or(numbers[q.Name], q.Partitions)
+		if q.Partitions > 0 && q.Partitions != numbers[q.Name] {
+			r.fail(q.lines["partitions"], "another entry gives topic %s %d partitions; say it once", q.Name, numbers[q.Name])
+		}
+	}
+}

@@ -134,7 +134,9 @@ func (r *reader) fillList(v reflect.Value, n *yaml.Node, what string) {
 	if v.IsNil() {
 		v.Set(reflect.MakeSlice(v.Type(), 0, 0))
 	}
-	for _, child := range n.Content {
+	lines := r.lines
+	for i, child := range n.Content {
+		lines[fmt.Sprintf("%s[%d]", what, i)] = child.Line
 		if len(r.mistakes) == maxMistakes {
 			return
 		}

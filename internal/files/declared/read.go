@@ -106,6 +106,7 @@ func parse(text string, secrets Secrets) (*Wanted, error) {
 	entries := file.Entries()
 	if r.mistakes == nil {
 		r.checkTogether(entries)
+		r.checkPartitions(&file)
 	}
 	if r.mistakes != nil {
 		slices.SortStableFunc(r.mistakes, func(a, b Mistake) int { return a.Line - b.Line })

@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/fanfold/fanfold/internal/files/declared"
@@ -25,4 +26,19 @@ func (g *Gateway) OwnTopic(name Name) string {
 		return fanfoldQueue(q).Topic
 	}
 	return ""
+}
+
+// AllowDelete returns why a caller may not delete the thing of an entry, or nil.
+func (g *Gateway) AllowDelete(c queueapi.Caller, e declared.Entry) error {
+	switch t := e.Thing.(type) {
+	case *declared.VirtualHost:
+		return g.queues.Allow(c, need(queueapi.OpDelete, e.Name, ""))
+	case *declared.Exchange:
+		return g.queues.Allow(c, need(queueapi.OpDelete, e.VirtualHost, e.Name))
+	case *declared.AMQPQueue:
+		return g.queues.Allow(c, g.needOf(queueapi.OpDelete, Name{VirtualHost: e.VirtualHost, Name: e.Name}))
+	case *declared.Binding:
+		return g.checkBinding(c, &Binding{VirtualHost: e.VirtualHost, Source: t.Source, Destination: cmp.Or(t.Exchange, t.Queue), ToExchange: t.Exchange != ""})
+	}
+	return g.queues.Allow(c, alterCluster)
 }

@@ -24,6 +24,9 @@ func (s *Service) declareAMQP(ctx context.Context, c queueapi.Caller, e declared
 	if o, err = declare(ctx, e, m); err != nil || !m.DryRun || !o.Differs() {
 		return o, err
 	}
+	if e.Absent {
+		return o, s.AMQP.AllowDelete(c, e)
+	}
 	for _, ref := range slices.Backward(e.Needs) {
 		if !slices.Contains(m.Planned, ref) && !s.AMQP.Has(ref) {
 			return o, fmt.Errorf("there is no %s in the file or the cluster", ref)

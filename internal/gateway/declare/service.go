@@ -89,6 +89,10 @@ func (s *Service) checkPassword(c queueapi.Caller, call *admin.FileCall) (a admi
 
 func (s *Service) declare(ctx context.Context, c queueapi.Caller, e declared.Entry, m declared.Mode) (none declared.Outcome, _ error) {
 	switch t := e.Thing.(type) {
+	case *declared.Topic:
+		if t.Absent && m.DryRun { // DeleteTopics has no dry run
+			return t.Outcome(true), s.Queues.Allow(c, queueapi.Need{Op: queueapi.OpDelete, Queue: queueapi.Queue{Topic: t.Name}})
+		}
 	case *declared.Schedule:
 		return s.declareSchedule(ctx, c, t, m)
 	case *declared.SQSQueue:

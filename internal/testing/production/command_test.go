@@ -165,6 +165,34 @@ var commandRows = []row{
 	}},
 	{"health", "", file("http.listen={http}\nhttp.ssl.keystore.location=unread.pem\n"), steps{command("health --config {file} --live --within 30s", "ok")}},
 
+	{"apply (queue) (unreleased)", toCreate, nil, steps{
+		applies("queues: [{name: @, partitions: 1}]"), wholeQueue,
+		applies("queues: [{name: @, max_deliveries: 7}]"), queueHas(config("share.delivery.count.limit", "7")),
+	}},
+	{"apply (topic) (unreleased)", "create,alter,alter-configs topic @", nil, steps{
+		applies("topics: [{name: @}]"), applies("topics: [{name: @, partitions: 5, configs: {retention.ms: 30d}}]"), partitions("@", 5, 3),
+	}},
+	{"apply (absent) (unreleased)", toDestroyBare, bareQueue("@"), steps{
+		applies("{queues: [{name: @, absent: true}], topics: [{name: @, absent: true}]}"), topicGone("@"),
+	}},
+	{"apply (AMQP) (unreleased)", toCreateBare + "; write topic @; create,read topic @-x", nil, steps{
+		applies(definitions), asAdmin(connected(amqpPublish("@-x", ""))), ready("@", 1),
+	}},
+	{"apply (SQS and SNS) (unreleased)", toCreateBare + "; write topic @; create,read topic @-t", nil, steps{
+		applies("{sqs_queues: [{name: @}], sns_topics: [{name: @-t}], sns_subscriptions: [{topic: @-t, queue: @}]}"), asAdmin(snsPublish), ready("@", 1),
+	}},
+	{"apply (schedule) (unreleased)", "read,write topic @", queue, steps{
+		applies("schedules: [{name: @, topic: @, every: 24h}]"), applies("schedules: [{name: @, absent: true}]"),
+	}},
+	{"apply (user) (unreleased)", "alter cluster", nil, steps{
+		applies("users: [{name: @-u, password_env: FANFOLD_PASSWORD, acls: [{operator: @}]}]"), applies("users: [{name: @-u, absent: true}]"),
+	}},
+	{"apply (quota) (unreleased)", "alter-configs cluster", nil, steps{
+		applies("quotas: [{user: @, produce: 7MiB}]"), applies("quotas: [{user: @, absent: true}]"),
+	}},
+	{"export (unreleased)", "describe,describe-configs cluster; read,describe-configs topic *; describe,describe-configs group *", queue, steps{
+		command("export", "dead_letter_topic: dlq.@"),
+	}},
 	{"amqp import", toCreateBare + "; write topic @; create,read topic @-x", file(definitions), steps{
 		command("amqp import {file}"), asAdmin(connected(amqpPublish("@-x", ""))), ready("@", 1),
 	}},

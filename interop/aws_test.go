@@ -20,7 +20,7 @@ type awsBroker struct {
 	binary, endpoint string
 }
 
-func startAWSBroker(t *testing.T, dir string) awsBroker {
+func startAWSBroker(t *testing.T, dir string, flags ...string) awsBroker {
 	t.Helper()
 	kind, ok := suite.kind.(broker.Fanfold)
 	if !ok {
@@ -30,7 +30,7 @@ func startAWSBroker(t *testing.T, dir string) awsBroker {
 	if err != nil {
 		t.Fatal(err)
 	}
-	kind.Flags = []string{"--sqs=" + address, "--set", "offsets.topic.num.partitions=2", "--set", "sqs.waits.ms=60000"}
+	kind.Flags = append([]string{"--sqs=" + address, "--set", "offsets.topic.num.partitions=2", "--set", "sqs.waits.ms=60000"}, flags...)
 	b, err := broker.Start(t.Context(), kind, dir)
 	if err != nil {
 		t.Fatal(err)

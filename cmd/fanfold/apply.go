@@ -65,6 +65,9 @@ list of ACLs is exact: a line that you remove is revoked.`,
 		if err != nil {
 			return err
 		}
+		if f.file == "-" {
+			f.file = "standard input"
+		}
 		return a.withOpenClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
 			report, applied, err := a.apply(ctx, c, wanted, f)
 			if isJSON() {

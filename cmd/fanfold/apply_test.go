@@ -12,6 +12,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 var declaringArgs = []string{
@@ -182,6 +183,7 @@ func TestApplyChangesAndDeletesEveryKind(t *testing.T) {
 
 // Each run makes one change. Then the node is killed, and the run does not learn whether it has worked.
 func TestApplyIsMendedByARepeat(t *testing.T) {
+	longtest.FromCI(t, "it starts a node 17 times")
 	t.Parallel()
 	file := fileOfAllKinds(t)
 	s, _ := startDeclaring(t)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -28,8 +29,10 @@ secrets. It fails if you may not see everything.`,
 	addChoice(cmd, output, "output", "o", "how to write the result")
 	schema := cmd.Flags().Bool("schema", false, "write the JSON Schema of such files, for editors; this needs no broker")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		asJSON := json.NewEncoder(a.stdout) // writeJSON would respell names such as retention.ms
+		asJSON.SetIndent("", "  ")
 		if *schema {
-			return a.writeJSON(declared.Schema())
+			return asJSON.Encode(declared.Schema())
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
 			file, notes, err := admin.Export(ctx, c)
@@ -40,7 +43,7 @@ secrets. It fails if you may not see everything.`,
 				fmt.Fprintln(a.stderr, "note:", note)
 			}
 			if output.value == "json" {
-				return a.writeJSON(file)
+				return asJSON.Encode(file)
 			}
 			return file.WriteYAML(a.stdout)
 		})

@@ -10,10 +10,13 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 func TestApplyWhileAClusterForms(t *testing.T) {
 	t.Parallel()
+	longtest.FromCI(t, "it forms a cluster")
+	takeTurn(t)
 	file := fileOfAllKinds(t)
 	f := newFleet(t, 3, append([]string{"--apply", file, "--log-level", "info"}, declaringArgs...)...)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*readyWithin)

@@ -117,7 +117,7 @@ func (r *reader) fillScalar(v reflect.Value, n *yaml.Node, what string) {
 			r.fail(n.Line, "%s is %.50q; write true or false", what, n.Value)
 		}
 	default:
-		number, err := strconv.ParseInt(n.Value, 10, v.Type().Bits())
+		number, err := strconv.ParseInt(strings.TrimSuffix(n.Value, ".0"), 10, v.Type().Bits())
 		if err != nil {
 			r.fail(n.Line, "%s is %.50q; write a whole number of at most %d bits", what, n.Value, v.Type().Bits())
 		}

@@ -3,11 +3,14 @@ package declared
 import (
 	"cmp"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"reflect"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -90,7 +93,7 @@ func parse(text string, secrets Secrets) (*Wanted, error) {
 	}
 	var file File
 	r := &reader{secrets: secrets}
-	for documents := yaml.NewDecoder(strings.NewReader(text)); ; {
+	for documents := yaml.NewDecoder(strings.NewReader(asYAML(text))); ; {
 		var document yaml.Node
 		err := documents.Decode(&document)
 		if errors.Is(err, io.EOF) {
@@ -115,10 +118,30 @@ func parse(text string, secrets Secrets) (*Wanted, error) {
 	return &Wanted{Entries: inOrder(entries)}, nil
 }
 
+// jsonEscape matches the escapes of JSON that the YAML library lacks, and a backslash that would hide one.
+var jsonEscape = regexp.MustCompile(`(?i)\\(\\|/|ud[89ab]..\\ud[c-f]..)`)
+
+// asYAML rewrites these escapes, if a text is JSON.
+func asYAML(text string) string {
+	if !json.Valid([]byte(text)) {
+		return text
+	}
+	return jsonEscape.ReplaceAllStringFunc(text, func(escape string) string {
+		var character string
+		_ = json.Unmarshal([]byte(`"`+escape+`"`), &character) // the text is valid
+		return strings.Trim(strconv.QuoteToASCII(character), `"`)
+	})
+}
+
 // syntaxError adds the usual remedies to an error of the YAML library.
 func syntaxError(text string, err error) error {
 	for i, line := range strings.Split(text, "\n") {
-		if strings.HasPrefix(strings.TrimLeft(line, " "), "\t") && !strings.HasPrefix(text, "{") {
+		switch line = strings.TrimLeft(line, " "); {
+		case strings.HasPrefix(line, "```"), strings.HasPrefix(line, "//"):
+			return Mistakes{{i + 1, "this is neither YAML nor JSON; remove the line, or make it a comment with #"}}
+		case strings.HasPrefix(line, "\u00a0"), strings.Contains(line, ":\u00a0"):
+			return Mistakes{{i + 1, "there is a no-break space, as from a web page; use a plain one"}}
+		case strings.HasPrefix(line, "\t") && !strings.HasPrefix(text, "{"):
 			return Mistakes{{i + 1, "YAML is not indented with tabs; use spaces"}}
 		}
 	}

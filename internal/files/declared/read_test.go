@@ -66,6 +66,7 @@ var mistakes = map[string]string{
 	"users:\n- name: a\n  password_file: missing":                            "line 3: password_file: no such file",
 	"users:\n- name: a\n  acls:\n  - allow: read":                            "line 4: allow and deny need exactly one",
 	"policies: [{name: a, definition: {}}]":                                  "needs a pattern",
+	"```yaml\nqueues: []":                                                    "line 1: this is neither",
 	"x-a: &a [*a]":                                                           "contains itself",
 	"topics: [{name: a, absent: true}]\nqueues: [{name: a}]":                 "line 2: queue a needs topic a, which line 1 deletes",
 	"topics: [{name: a, partitions: 2}]\nqueues: [{name: a, partitions: 3}]": "line 2: another entry gives topic a 2 partitions",
@@ -106,6 +107,12 @@ func TestWaysToWriteOneFile(t *testing.T) {
 		if got := asJSON(t, text); got != want {
 			t.Errorf("%q is read as %s", text, got)
 		}
+	}
+}
+
+func TestJSONOfOtherPrograms(t *testing.T) {
+	if got := asJSON(t, `{"topics": [{"name": "\ud83d\ude00\/\\/", "partitions": 2.0}]}`); got != `{"topics":[{"name":"😀/\\/","partitions":2}]}` {
+		t.Error(got)
 	}
 }
 

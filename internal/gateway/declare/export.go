@@ -114,6 +114,8 @@ func (x *exporting) topic(ctx context.Context, t *cluster.Topic) {
 		case e.HasOwnTopic() && (e.VirtualHost != "" || x.AMQP.OwnTopic(amqp.Name{VirtualHost: "/", Name: e.FullName().Name}) != ""):
 			implied = true // it belongs to a subscription, an exchange or a connection
 		case isDead && e.Group == t.Name && maps.Equal(e.Configs, setting.ForNew(setting.KeepsJobs)):
+		case e.OnlyJoined(): // declaring it would change it
+			x.Notes = append(x.Notes, fmt.Sprintf("%s is left out, because it is a share group that has only joined", e.Key()))
 		default:
 			q := x.queue(e)
 			if len(t.Configs) == 0 {

@@ -58,6 +58,11 @@ const (
 		"bindings":[{"vhost":"/","source":"@-x","destination":"@","destination_type":"queue","routing_key":""}]}`
 )
 
+// applies applies a file that makes a difference, and checks that none is left.
+func applies(text string) step {
+	return all(file(text), command("apply -f {file} --yes", `(?m)^[-+~] `), spread, command("apply -f {file} --check"))
+}
+
 var commandRows = []row{
 	{"topic create", "create topic @", nil, steps{command("topic create @ -p 2"), partitions("@", 2, 3)}},
 	{"topic list, topic describe", "describe topic @", topicWithJob, steps{

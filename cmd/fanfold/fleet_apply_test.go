@@ -18,7 +18,11 @@ func TestApplyWhileAClusterForms(t *testing.T) {
 	longtest.FromCI(t, "it forms a cluster")
 	takeTurn(t)
 	file := fileOfAllKinds(t)
-	f := newFleet(t, 3, append([]string{"--apply", file, "--log-level", "info"}, declaringArgs...)...)
+	f := newFleet(t, 0)
+	f.args = append([]string{"--apply", file, "--log-level", "info"}, declaringArgs...) // without a setting for replicas
+	for range 3 {
+		f.add()
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*readyWithin)
 	defer cancel()
 	var clients sync.WaitGroup

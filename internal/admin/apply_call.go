@@ -13,7 +13,7 @@ import (
 )
 
 // FileCall asks a node for the part of applying a file that Kafka's requests cannot do. It has one of Entry, User,
-// Applied and Export.
+// Applied, Export and Replicas.
 type FileCall struct {
 	Entry *declared.File `json:"entry,omitempty"` // with exactly one thing
 	declared.Mode
@@ -23,17 +23,19 @@ type FileCall struct {
 	User   string                     `json:"user,omitempty"`
 	Salted map[scram.Mechanism][]byte `json:"salted,omitempty"`
 
-	Applied string `json:"applied,omitempty"` // the hash of a file to remember
-	Export  bool   `json:"export,omitempty"`
+	Applied  string `json:"applied,omitempty"` // the hash of a file to remember
+	Export   bool   `json:"export,omitempty"`
+	Replicas bool   `json:"replicas,omitempty"` // how many the topic of a new queue gets
 }
 
 // FileAnswer answers a FileCall.
 type FileAnswer struct {
-	Outcome declared.Outcome         `json:"outcome,omitzero"`
-	Salts   map[scram.Mechanism]Salt `json:"salts,omitempty"`
-	Matches bool                     `json:"matches,omitempty"`
-	File    declared.File            `json:"file,omitzero"`
-	Notes   []string                 `json:"notes,omitempty"` // what File leaves out
+	Outcome  declared.Outcome         `json:"outcome,omitzero"`
+	Salts    map[scram.Mechanism]Salt `json:"salts,omitempty"`
+	Matches  bool                     `json:"matches,omitempty"`
+	Replicas int16                    `json:"replicas,omitempty"`
+	File     declared.File            `json:"file,omitzero"`
+	Notes    []string                 `json:"notes,omitempty"` // what File leaves out
 }
 
 // Salt is what SCRAM tells everybody who begins to log in.

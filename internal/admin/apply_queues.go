@@ -56,8 +56,13 @@ func (c *Client) declareTopic(ctx context.Context, t *declared.Topic, m declared
 	case err == nil:
 		return c.changeTopic(ctx, has, t, wanted, m)
 	}
+	// Kafka's default is one replica, and the file may put a queue on this topic.
+	usual, err := c.callFile(ctx, FileCall{Replicas: true})
+	if err != nil {
+		return o, err
+	}
 	create := NewTopics{
-		Names: []string{t.Name}, Partitions: cmp.Or(t.Partitions, -1), Replicas: cmp.Or(t.Replicas, -1),
+		Names: []string{t.Name}, Partitions: cmp.Or(t.Partitions, -1), Replicas: cmp.Or(t.Replicas, usual.Replicas),
 		Configs: map[string]*string{}, IfNotExists: true, ValidateOnly: m.DryRun,
 	}
 	for name, value := range wanted {

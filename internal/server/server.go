@@ -199,6 +199,7 @@ func (s *Server) assembleQueues() {
 	s.Queues = queueapi.New(queues, gate, s.gatewayMemory)
 	s.Admin = inprocess.New(s.Queues, queues, gate, message.KeepTypes)
 	s.Queues.SetScript(s.Admin.Script())
+	s.declare.UsualReplicas = queues.UsualReplicas
 	s.Admin.AnswerFileCalls(s.declare.Answer)
 	s.Broker.HoldClients(queue.Internal{}, s.admitted)
 	s.Broker.AnswerQueueCalls(queue.Internal{}, s.Admin.Answer)

@@ -35,7 +35,7 @@ type Mark struct {
 type Topic struct {
 	Name       string `json:"name" doc:"Its name."`
 	Partitions int32  `json:"partitions,omitempty" doc:"The number of partitions. It can only grow."`
-	Replicas   int16  `json:"replicas,omitempty" doc:"The number of replicas of each partition."`
+	Replicas   int16  `json:"replicas,omitempty" doc:"The number of replicas of each partition. Default: default.replication.factor if it is set, or 3 from three nodes on."`
 	Configs    Texts  `json:"configs,omitempty" doc:"Configs of the topic, such as retention.ms: 7d."`
 	Mark
 }
@@ -45,7 +45,7 @@ type Queue struct {
 	Name       string `json:"name" doc:"The name of its topic."`
 	Group      string `json:"group,omitempty" doc:"Its share group. Default: its name."`
 	Partitions int32  `json:"partitions,omitempty" doc:"The number of partitions. It can only grow."`
-	Replicas   int16  `json:"replicas,omitempty" doc:"The number of replicas of each partition."`
+	Replicas   int16  `json:"replicas,omitempty" doc:"The number of replicas of each partition. Default: default.replication.factor if it is set, or 3 from three nodes on."`
 	From       string `json:"from,omitempty" doc:"Where a new queue begins on a topic with records: beginning, end or a time."`
 	Settings
 	DeadLetterTopic *string `json:"dead_letter_topic,omitempty" doc:"The topic for dead letters. An empty text means none."`

@@ -19,16 +19,14 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
-// usualReplicas is left out of an export, so that the file also fits a cluster of another size.
-const usualReplicas = 3
-
 // exporting is one export.
 type exporting struct {
 	*Service
 	admin.FileAnswer
-	caller queueapi.Caller
-	image  *cluster.Image
-	ofAMQP map[string]bool // topics
+	caller   queueapi.Caller
+	image    *cluster.Image
+	ofAMQP   map[string]bool // topics
+	replicas int             // the usual number is left out, so that the file also fits a cluster of another size
 }
 
 func (s *Service) export(ctx context.Context, c queueapi.Caller) (none admin.FileAnswer, _ error) {
@@ -39,6 +37,7 @@ func (s *Service) export(ctx context.Context, c queueapi.Caller) (none admin.Fil
 		return none, err
 	}
 	x := &exporting{Service: s, caller: c, image: s.Image(), ofAMQP: map[string]bool{}}
+	x.replicas = int(s.UsualReplicas(x.image))
 	if !x.seesAll() {
 		return none, errors.New("a part would pass for the whole, so an export needs describe and describe-configs on all topics and groups")
 	}
@@ -97,7 +96,7 @@ func (x *exporting) amqp(ctx context.Context) error {
 // topic adds the queues of a topic, and the topic itself unless they would create it as it is.
 func (x *exporting) topic(ctx context.Context, t *cluster.Topic) {
 	out := &declared.Topic{Name: t.Name, Partitions: int32(len(t.Partitions)), Configs: maps.Clone(t.Configs)}
-	if n := len(t.Partitions[0].Wanted()); n != min(usualReplicas, len(x.image.Nodes())) {
+	if n := len(t.Partitions[0].Wanted()); n != x.replicas {
 		out.Replicas = int16(n)
 	}
 	isDead := catalog.GetsDeadLetters(x.image, t.Name)

@@ -20,12 +20,13 @@ import (
 
 // Service serves one node.
 type Service struct {
-	Queues     *queueapi.Service
-	Image      func() *cluster.Image
-	AMQP       *amqp.Gateway
-	Management func(queueapi.Caller) *admin.AMQP
-	SNS        *sns.Gateway // nil: SQS and SNS are off
-	AWS        aws.Local    // without a caller
+	Queues        *queueapi.Service
+	Image         func() *cluster.Image
+	UsualReplicas func(*cluster.Image) int32
+	AMQP          *amqp.Gateway
+	Management    func(queueapi.Caller) *admin.AMQP
+	SNS           *sns.Gateway // nil: SQS and SNS are off
+	AWS           aws.Local    // without a caller
 }
 
 // Answer answers a call that has an admin.FileCall.
@@ -60,6 +61,8 @@ func (s *Service) answer(ctx context.Context, c queueapi.Caller, call *admin.Fil
 	switch {
 	case call.Export:
 		return s.export(ctx, c)
+	case call.Replicas:
+		return admin.FileAnswer{Replicas: int16(s.UsualReplicas(s.Image()))}, nil
 	case call.User != "":
 		return s.checkPassword(c, call)
 	case call.Applied != "":

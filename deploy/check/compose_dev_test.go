@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"os/exec"
@@ -43,6 +44,13 @@ func startDevelopment(t *testing.T) map[uint32]string {
 	for name, value := range service.Environment {
 		environment[name] = *value
 	}
+	// Loopback needs none of these, but a container's address does.
+	given := maps.Clone(environment)
+	delete(given, "APP_PASSWORD")
+	shown := settings(t, given)
+	for _, name := range []string{"http.api.anonymous", "console.anonymous", "sqs.anonymous", "amqp.anonymous"} {
+		equal(t, name, shown[name], "true")
+	}
 	for name, value := range environment {
 		cmd.Env = append(cmd.Env, here.Replace(name+"="+value))
 	}
@@ -76,7 +84,6 @@ func TestComposeForDevelopment(t *testing.T) {
 		t.Helper()
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+at[port]+path, strings.NewReader(body))
 		check(err)
-		req.Host = "fanfold" // as another container calls it; by its address, loopback would need no setting
 		resp, err := http.DefaultClient.Do(req)
 		check(err)
 		defer resp.Body.Close()

@@ -35,10 +35,11 @@ func below(folder string, files []file) []file {
 	return moved
 }
 
-// documentTrees are the manual, and the files that it tells people to install or apply.
+// documentTrees are the manual, and the files that it links to or tells people to install.
 var documentTrees = []string{
 	"README.md", "CHANGELOG.md", "docs", "deploy/README.md", "deploy/compose.yaml", "deploy/compose.sqs-amqp.yaml",
 	"deploy/chart", "deploy/grafana", "deploy/kubernetes", "deploy/local-cluster.sh", "deploy/prometheus", "deploy/systemd",
+	"deploy/compose.dev.yaml", "CONTRIBUTING.md", "SECURITY.md", "bench/RESULTS.md", "bench/results", "examples",
 }
 
 // documents reads documentTrees. In a checkout it leaves out the files that git does not track: trying the

@@ -26,11 +26,7 @@ func TestDocumentedCode(t *testing.T) {
 	for i, block := range blocks {
 		block, _, _ = strings.Cut(block, "```")
 		if i == 0 {
-			program := filepath.Join(t.TempDir(), "main.go")
-			must(t, os.WriteFile(program, []byte(block), 0o600))
-			if out, err := exec.CommandContext(t.Context(), "go", "vet", program).CombinedOutput(); err != nil {
-				t.Errorf("the first program: %v\n%s", err, out)
-			}
+			vet(t, block)
 			continue
 		}
 		if !strings.Contains(code.String(), unindented(block)) {
@@ -39,6 +35,32 @@ func TestDocumentedCode(t *testing.T) {
 	}
 	if len(blocks) < 2 {
 		t.Errorf("the page has %d blocks of Go", len(blocks))
+	}
+}
+
+// The worker in README.md is the body of a function.
+func TestWorkerOfTheReadme(t *testing.T) {
+	page, err := os.ReadFile("../README.md")
+	must(t, err)
+	_, worker, _ := strings.Cut(string(page), "```go\n")
+	worker, _, _ = strings.Cut(worker, "```")
+	if lines := strings.Count(worker, "\n"); lines != 10 {
+		t.Errorf("the worker has %d lines, and the README says ten", lines)
+	}
+	const head = `package worker
+import ("context"; "fmt"; "github.com/fanfold/fanfold/client")
+func work(ctx context.Context) error {
+`
+	vet(t, head+worker+"}\n")
+}
+
+// vet checks that a file of Go compiles.
+func vet(t *testing.T, source string) {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "main.go")
+	must(t, os.WriteFile(file, []byte(source), 0o600))
+	if out, err := exec.CommandContext(t.Context(), "go", "vet", file).CombinedOutput(); err != nil {
+		t.Errorf("go vet: %v\n%s", err, out)
 	}
 }
 

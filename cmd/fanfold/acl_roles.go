@@ -25,7 +25,7 @@ func (r *roleFlags) add(cmd *cobra.Command) {
 	flags.Func("producer", "the rules to publish to this `queue`", oneQueue(&r.producer))
 	flags.Func("worker", "the rules to work on this `queue`", oneQueue(&r.worker))
 	flags.Func("operator", "the rules to manage this `queue` and its dead letters", oneQueue(&r.operator))
-	flags.StringVarP(&r.group, "group", "g", "", "share `group` of the queue (default: named as the topic)")
+	flags.StringVarP(&r.group, "group", "g", "", "`group` of the queue (default: named as the topic)")
 }
 
 // oneQueue sets a role's flag. It refuses a second value, which would replace the first in silence.

@@ -75,8 +75,8 @@ written, and leaves the group at its end. --from is then where a partition
 begins for which nothing is committed yet, and -e ends once the group has read
 up to the present ends. More members, on any machine, share the partitions.
 
---share-group makes it a member of a share group instead (a queue, KIP-932): each
-record goes to one member, which accepts it once it is written. -e ends when none
+--share-group makes it a worker of a queue instead: each
+job goes to one worker, which acks it once it is written. -e ends when none
 is ready. To run a command for each record: fanfold queue work
 
 --rebuild writes the files that produce --tree or --files sent, each record's
@@ -116,7 +116,7 @@ func (f *consumeFlags) add(a *app, cmd *cobra.Command) {
 	flags.BoolVarP(&f.null, "null", "Z", false, "write NULL for null keys and values")
 	flags.StringVar(&f.rebuild, "rebuild", "", "write the files that were sent into this new `directory`; implies --exit")
 	flags.StringVarP(&f.group, "group", "g", "", "read as a member of this consumer `group`, and commit")
-	flags.StringVar(&f.shareGroup, "share-group", "", "read as a member of this share `group`, and acknowledge")
+	flags.StringVar(&f.shareGroup, "share-group", "", "work on the queue of this `group`, and ack")
 	addChoice(cmd, f.protocol, "group-protocol", "", "the group's protocol: consumer is KIP-848's")
 	addChoice(cmd, f.assignor, "assignor", "", "who gets which partitions of the group")
 	addChoice(cmd, f.output, "output", "o", "how to write records")

@@ -309,7 +309,7 @@ func TestHelpTeaches(t *testing.T) {
 			}
 		}
 	}
-	want(t, succeed(t, ""), "Topics, records and groups", "produce", "Every verb explains itself")
+	want(t, succeed(t, ""), "Client verbs", "produce", "Every verb explains itself")
 	want(t, succeed(t, "", "help", "topic", "create"), "fanfold topic create NAME...")
 	if strings.Contains(succeed(t, "", "version", "--help"), "--brokers") {
 		t.Error("version shows the client flags")

@@ -155,6 +155,17 @@ func TestManualNamesCommandsThatExist(t *testing.T) {
 	}
 }
 
+func TestManualAndHelpSayWhatFanfoldIs(t *testing.T) {
+	t.Parallel()
+	readme, err := os.ReadFile(filepath.Join("..", "..", "README.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, text := range []string{string(readme), succeed(t, "", "--help")} {
+		want(t, text, whatItIs, "queue create emails", "queue work emails")
+	}
+}
+
 // The page about the command line names every verb.
 func TestManualHasAllVerbs(t *testing.T) {
 	t.Parallel()

@@ -14,9 +14,9 @@ func newQueue(a *app) *cobra.Command {
 	cmd := markClient(&cobra.Command{
 		Use:   "queue",
 		Short: "Queues: jobs that are each done by one worker",
-		Long: `Verbs for queues. A queue is a topic and a share group (KIP-932) that works on it:
-each record goes to one worker at a time, who acknowledges it. One that is not
-acknowledged in time comes again, for another worker. One that keeps failing
+		Long: `Verbs for queues. A queue is a topic and a group that works on it. Each job goes
+to one worker at a time, which answers with ack, nack or reject. After a nack or
+the visibility time-out, the job is retried. One that is rejected or keeps failing
 becomes a dead letter.
 
 The group is named as the topic is, unless --group says otherwise. Several groups
@@ -38,7 +38,7 @@ on one topic each get all records.`,
 // that no topic can have is one of AMQP.
 func addQueueGroup(a *app, cmd *cobra.Command) func(topic string) admin.Queue {
 	var group string
-	cmd.Flags().StringVarP(&group, "group", "g", "", "share `group` that works on the topic (default: named as the topic)")
+	cmd.Flags().StringVarP(&group, "group", "g", "", "`group` that works on the topic (default: named as the topic)")
 	// The error is a flag that does not exist, and it was just added.
 	_ = cmd.RegisterFlagCompletionFunc("group", a.completeGroups(0))
 	return func(topic string) admin.Queue {

@@ -31,7 +31,7 @@ func newQueueCreate(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Create a queue: topic, group and dead letters",
-		Long: `Creates a topic, or takes one that exists; a share group that works on it,
+		Long: `Creates a topic, or takes one that exists; a group that works on it,
 beginning with the oldest record; and a topic for dead letters, dlq.NAME. Jobs may
 be published before the first worker comes, and the retention of the topic keeps
 those that are not finished.
@@ -67,9 +67,9 @@ To turn a feature off, write --priorities=false, --ttl 0, --rate 0 or
 	flags.Int32VarP(&f.partitions, "partitions", "p", 0, "`number` of partitions of a new topic (default: the broker's num.partitions)")
 	flags.Int32VarP(&f.replicas, "replicas", "r", 0, "`number` of replicas of each partition of a new topic (default: the broker's if it is set; else 3 with three or more nodes)")
 	flags.Int32Var(&f.replicas, "replication-factor", 0, "the same as --replicas")
-	flags.StringVar(&f.deadLetters, "dead-letters", "", "`topic` for jobs that are given up (default: dlq.NAME)")
-	flags.StringVar(&f.deadLetterQueue, "dead-letter-queue", "", "another `queue`, in which the jobs that are given up become jobs again")
-	flags.BoolVar(&f.noDeadLetters, "no-dead-letters", false, "forget jobs that are given up")
+	flags.StringVar(&f.deadLetters, "dead-letters", "", "`topic` for dead letters (default: dlq.NAME)")
+	flags.StringVar(&f.deadLetterQueue, "dead-letter-queue", "", "another `queue`, in which dead letters become jobs again")
+	flags.BoolVar(&f.noDeadLetters, "no-dead-letters", false, "drop jobs that are rejected or fail too often")
 	flags.StringArrayVarP(&f.configs, "config", "c", nil, "`name=value` of a config of the queue; repeat it for more")
 	flags.StringVar(&f.from, "from", "", "`position` at which a new queue begins in a topic that has records (default: beginning)")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "change nothing, and show what would be created or changed")
@@ -173,7 +173,7 @@ func (a *app) writeMadeQueue(m *admin.MadeQueue, asJSON bool) error {
 	}
 	fmt.Fprintf(&out, "  topic         %s\n  share group   %s\n", state(m.Topic), m.Group)
 	if m.DeadTopic == "" {
-		fmt.Fprintln(&out, "  dead letters  none: jobs that are given up are lost")
+		fmt.Fprintln(&out, "  dead letters  none: jobs that are rejected or fail too often are lost")
 	} else {
 		fmt.Fprintf(&out, "  dead letters  %s\n", state(m.DeadTopic))
 	}

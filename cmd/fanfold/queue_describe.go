@@ -24,7 +24,7 @@ func newQueueDescribe(a *app) *cobra.Command {
   locked   by a worker who has not finished yet
   delayed  until a later time
   blocked  behind a job with the same key, or behind an open transaction
-  dead     given up: rejected, or delivered too often
+  dead     a dead letter: rejected, or delivered too often
 
 who works on it, its settings, and advice where something is in its way.
 

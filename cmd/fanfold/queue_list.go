@@ -18,7 +18,7 @@ func newQueueList(a *app) *cobra.Command {
 		Use:     "list [PATTERN]",
 		Aliases: []string{"ls"},
 		Short:   "List queues, and what waits in them",
-		Long: `Lists the topics that share groups work on, with how many jobs are ready for a
+		Long: `Lists the queues, with how many jobs are ready for a
 worker, locked by one, delayed for later, or blocked by an earlier job with their key
 or by an open transaction, and how old the oldest is that is not finished.
 A pattern keeps the names that match it: * stands for any text, ? for one

@@ -62,18 +62,18 @@ func newQueuePurge(a *app) *cobra.Command {
 	only := admin.OffsetSpan{}
 	cmd := &cobra.Command{
 		Use:   "purge NAME",
-		Short: "Give up all jobs that no worker has",
-		Long: `Has a queue give up all jobs that are ready, delayed or blocked: no worker gets them,
+		Short: "Discard all jobs that no worker has",
+		Long: `Discards all jobs that are ready, delayed or blocked: no worker gets them,
 and they become no dead letters. What a worker has stays with it. The records stay in
 the topic, for other groups, and can be worked on again after: fanfold queue rewind
 
 For one job, give its name to: fanfold job cancel, or if it is dead: fanfold job delete
 
-With --dead-letters it gives up the dead letters of the queue instead. Those of other
+With --dead-letters it discards the dead letters of the queue instead. Those of other
 groups in the same dead-letter topic stay.
 
 On a terminal it asks first; --yes answers. Without a terminal, as in a script, it
-does not ask: it purges at once. --dry-run gives up nothing and shows how much would
+does not ask: it purges at once. --dry-run discards nothing and shows how much would
 go.`,
 		Example: `  fanfold queue purge emails --dry-run
   fanfold queue purge emails --yes
@@ -84,10 +84,10 @@ go.`,
 	}
 	queue := addQueueGroup(a, cmd)
 	cmd.Flags().Int32VarP(&only.Partition, "partition", "p", 0, "`number` of the partition of a single job")
-	cmd.Flags().BoolVar(&dead, "dead-letters", false, "give up the dead letters of this queue, and no jobs")
+	cmd.Flags().BoolVar(&dead, "dead-letters", false, "discard the dead letters of this queue, and no jobs")
 	cmd.Flags().Int64Var(&only.First, "offset", 0, "`offset` of a single record in this queue's own topic")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "give up nothing, and show how much would go")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "discard nothing, and show how much would go")
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q, job := queue(args[0]), (*admin.OffsetSpan)(nil)
@@ -98,7 +98,7 @@ go.`,
 				return usagef("--partition and --offset must be 0 or more")
 			}
 		}
-		question := fmt.Sprintf("Give up the jobs of %s that no worker has?", q)
+		question := fmt.Sprintf("Discard the jobs of %s that no worker has?", q)
 		purge := func(ctx context.Context, c *admin.Client) (*admin.PurgedQueue, error) {
 			return admin.PurgeQueue(ctx, c, q, job, dryRun)
 		}
@@ -106,7 +106,7 @@ go.`,
 			if job != nil {
 				return usagef("--dead-letters cannot be used with --partition and --offset")
 			}
-			question = fmt.Sprintf("Give up the dead letters of %s?", q)
+			question = fmt.Sprintf("Discard the dead letters of %s?", q)
 			purge = func(ctx context.Context, c *admin.Client) (*admin.PurgedQueue, error) {
 				return admin.PurgeDeadLetters(ctx, c, q, dryRun)
 			}

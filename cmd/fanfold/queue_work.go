@@ -29,28 +29,28 @@ type workFlags struct {
 }
 
 func newQueueWork(a *app) *cobra.Command {
-	f := workFlags{Config: worker.Config{Concurrency: 1}, onFailure: choice("release", "reject")}
+	f := workFlags{Config: worker.Config{Concurrency: 1}, onFailure: choice("nack", "reject", "release")}
 	cmd := &cobra.Command{
 		Use:   "work NAME --exec COMMAND",
 		Short: "Run a command for each job of a queue",
 		Long: `Takes one job after the other and runs a command for it: by /bin/sh, on Windows
 without a shell. Start as many of these workers as you like, on any machines.
 
-The value of the record is the command's standard input. Variables tell the rest:
+The value of the job is the command's standard input. Variables tell the rest:
 JOB_KEY, JOB_HEADER_NAME for the header "name", JOB_NAME, JOB_TOPIC, JOB_PARTITION,
 JOB_OFFSET, JOB_TIMESTAMP (ms since 1970), JOB_GROUP, and JOB_DELIVERY: 1 for the
 first delivery of the job, 2 for the second. JOB_LEFT_OUT names what is too large,
 and a name ends with _BASE64 where the text has a NUL byte.
 
 What the command's exit status does to the job:
-  0          it is done
-  75         it is released: it comes again, for any worker
-  126, 127   there is no such command: it is released, and the worker ends
-  other      it is released, or rejected with --on-failure reject
+  0          ack: it is done
+  75         nack: it is retried, by any worker
+  126, 127   nack, and the worker ends: there is no such command
+  other      nack, or reject with --on-failure reject
 
 A command that fails can say more about this one job. It writes into the files that
 two variables name:
-  JOB_DELAY_FILE   30s, 10m or 2d: the job is released, and comes again after that time
+  JOB_DELAY_FILE   30s, 10m or 2d: a nack, and the job is retried after that time
   JOB_REASON_FILE  why it failed, for the dead letter: 'fanfold queue peek' shows it
 
 After --max-deliveries of the queue (see: fanfold queue create) a job becomes a dead
@@ -75,7 +75,7 @@ worker ends. A second one ends the running jobs too, which come again.`,
 	flags.StringVarP(&f.Command, "exec", "x", "", "`command` to run for each job")
 	flags.IntVarP(&f.Concurrency, "concurrency", "j", f.Concurrency, "`number` of jobs at a time")
 	flags.Var((*durationFlag)(&f.TimeLimit), "time-limit", "end a command that runs longer, which is a failure (default: no limit)")
-	addChoice(cmd, f.onFailure, "on-failure", "", "what becomes of a job whose command fails")
+	addChoice(cmd, f.onFailure, "on-failure", "", "the answer if a command fails; release is Kafka's word for nack")
 	flags.Int64VarP(&f.Count, "count", "n", 0, "end after this `number` of jobs")
 	flags.BoolVarP(&f.ExitWhenEmpty, "exit", "e", false, "end when no job is ready, running, or due for a retry within 10s")
 	flags.BoolVar(&f.Prefix, "prefix", false, "write the job's topic, partition and offset before each line that its command writes")

@@ -21,23 +21,26 @@ const (
 
 var groupTitles = map[string]string{
 	groupBroker: "The broker:",
-	groupClient: "Topics, records and groups, on any Kafka broker:",
+	groupClient: "Client verbs, for a running broker:",
 	groupOther:  "This program:",
 }
+
+// whatItIs opens the help, the banner and README.md.
+const whatItIs = "Fanfold is a message broker for background jobs and event streams, in one binary."
 
 // newRoot builds the tree of verbs.
 func newRoot(a *app) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "fanfold",
-		Short: "A Kafka-compatible, Raft-replicated log broker in one binary",
-		Long: `Fanfold is a Kafka-compatible log broker: topics are split into partitions, a
-partition is one append-only log, and what was acknowledged is on disk.
-Any Kafka client works with it, and the client verbs below work with any
-Kafka broker.`,
-		Example: `  fanfold topic create orders --partitions 8        a topic of 8 logs
-  echo 'order 1' | fanfold produce orders           a record for each line
-  fanfold consume orders --exit                     read them all, then stop
-  fanfold topic describe orders                     where it lies, and how safe`,
+		Short: whatItIs,
+		Long: whatItIs + `
+Programs for Kafka, Amazon SQS and RabbitMQ connect with the clients that they
+have, and any other program by HTTP.`,
+		Example: `  fanfold serve                                 a broker; then, in another terminal:
+  fanfold queue create emails                   a queue
+  echo 'to: ada' | fanfold produce emails       a job for each line
+  fanfold queue work emails --exec 'cat; echo'  a worker: a command for each job
+  fanfold consume emails --exit                 the log still has the jobs`,
 		Version:           readVersion().Version,
 		Args:              cobra.ArbitraryArgs,
 		RunE:              groupOf,

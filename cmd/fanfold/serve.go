@@ -218,7 +218,7 @@ func (a *app) banner(r *running, began time.Time, admin string) {
 		dir = r.settings.DataDir
 	}
 	out := &strings.Builder{}
-	fmt.Fprintf(out, "%s is ready after %d ms.\n\n", a.outStyle.heading("Fanfold "+readVersion().Version), time.Since(began).Milliseconds())
+	fmt.Fprintf(out, "%s is ready after %d ms.\n%s\n\n", a.outStyle.heading("Fanfold "+readVersion().Version), time.Since(began).Milliseconds(), whatItIs)
 	for i, l := range r.settings.ClientListeners {
 		switch same := func(o configs.Listener) bool { return o.Name == l.Name }; {
 		case i == 0:
@@ -254,8 +254,9 @@ func (a *app) banner(r *running, began time.Time, admin string) {
 	}
 	brokers := r.howToConnect()
 	fmt.Fprintf(out, "\nIn another terminal:\n\n")
-	fmt.Fprintf(out, "  echo 'hello, log' | %s produce greetings%s\n", self, brokers)
-	fmt.Fprintf(out, "  %s consume greetings --from beginning%s\n\n", self, brokers)
+	fmt.Fprintf(out, "  %s queue create emails%s\n", self, brokers)
+	fmt.Fprintf(out, "  echo 'to: ada' | %s produce emails%s\n", self, brokers)
+	fmt.Fprintf(out, "  %s queue work emails --exec 'cat; echo' --exit%s\n\n", self, brokers)
 	out.WriteString(r.firstSQSCommand(self))
 	out.WriteString(admin)
 	fmt.Fprintf(out, "Ctrl-C stops it.\n")

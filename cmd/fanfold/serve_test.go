@@ -40,14 +40,16 @@ func TestServeSaysWhereEverythingIs(t *testing.T) {
 	s.start()
 	out := s.Stdout()
 	want(t, out, "is ready after ", "Kafka clients    "+s.address+"\n", "data directory   "+s.dataDir+"\n",
-		"an acknowledged record is on disk", "http://127.0.0.1:", "produce greetings --brokers "+s.address, "consume greetings --from beginning --brokers "+s.address)
+		"an acknowledged record is on disk", "http://127.0.0.1:", whatItIs, "queue create emails --brokers "+s.address,
+		"produce emails --brokers "+s.address, "queue work emails --exec 'cat; echo' --exit --brokers "+s.address)
 	if text := s.Stderr(); text != "" {
 		t.Errorf("standard error is not quiet: %s", text)
 	}
-	// The two commands work as they stand there.
-	succeed(t, "hello, log\n", "produce", "greetings", "--brokers", s.address)
-	if got := succeed(t, "", "consume", "greetings", "--from", "beginning", "--brokers", s.address, "-e"); got != "hello, log\n" {
-		t.Errorf("consumed %q", got)
+	// The three commands work as they stand there.
+	succeed(t, "", "queue", "create", "emails", "--brokers", s.address)
+	succeed(t, "to: ada\n", "produce", "emails", "--brokers", s.address)
+	if got := succeed(t, "", "queue", "work", "emails", "--exec", "cat; echo", "--exit", "--brokers", s.address); got != "to: ada\n" {
+		t.Errorf("the worker printed %q", got)
 	}
 	s.stop()
 	s.args = append(s.args, "--set", "log.flush.interval.messages=1000", "--set", "log.flush.interval.ms=1s")
@@ -67,7 +69,7 @@ func TestServeWarnsWhereOthersCanConnect(t *testing.T) {
 	s.start()
 	s.Kill() // then all that it wrote was read
 	want(t, s.Stderr(), "warning:", "from other machines", "no authentication")
-	want(t, s.Stdout(), ", told to connect to 127.0.0.1:"+port+"\n", "produce greetings --brokers localhost:"+port)
+	want(t, s.Stdout(), ", told to connect to 127.0.0.1:"+port+"\n", "produce emails --brokers localhost:"+port)
 }
 
 func TestServeRefusesSecondProcess(t *testing.T) {

@@ -40,6 +40,8 @@ var documentTrees = []string{
 	"README.md", "CHANGELOG.md", "docs", "deploy/README.md", "deploy/compose.yaml", "deploy/compose.sqs-amqp.yaml",
 	"deploy/chart", "deploy/grafana", "deploy/kubernetes", "deploy/local-cluster.sh", "deploy/prometheus", "deploy/systemd",
 	"deploy/compose.dev.yaml", "CONTRIBUTING.md", "SECURITY.md", "bench/RESULTS.md", "bench/results", "examples",
+	"client/example_test.go", "client/jobs_example_test.go", "client/queues_example_test.go",
+	"client/schedules_example_test.go", "client/workers_example_test.go",
 }
 
 // documents reads documentTrees. In a checkout it leaves out the files that git does not track: trying the

@@ -65,8 +65,9 @@ func (b *soakBackups) end() {
 	if err != nil || len(listed) != min(b.made, keptBackups) {
 		b.t.Errorf("of %d backups, %d are left; %v", b.made, len(listed), err)
 	}
-	restored := newServer(b.t, b.remoteStorage()...)
-	succeed(b.t, "", "backup", "restore", b.dir, "--data-dir", restored.dataDir)
+	store := "file://" + filepath.Join(b.fleet.root, "remote-restored") // a new one, so all must come from the backup
+	restored := newServer(b.t, "--set=remote.storage.url="+store)
+	succeed(b.t, "", "backup", "restore", b.dir, "--data-dir", restored.dataDir, "--remote-storage-url", store)
 	restored.start()
 	defer restored.Kill()
 

@@ -74,16 +74,17 @@ type fetchCall struct {
 	version int16
 	request kmsg.FetchRequest // its texts are part of frame
 
-	may      access // what the client may do as of the last read
-	session  sessionUse
-	code     int16 // of the whole answer
-	items    []fetchItem
-	most     int  // bytes of records to read; the first batch may be larger
-	bytes    int  // of records read
-	more     bool // there are more committed records, or some did not fit
-	failed   bool
-	wait     *fetchWait
-	watching int // how many partitions it watches, for Server.watched
+	may       access // what the client may do as of the last read
+	session   sessionUse
+	code      int16 // of the whole answer
+	items     []fetchItem
+	most      int  // bytes of records to read; the first batch may be larger
+	bytes     int  // of records read
+	more      bool // there are more committed records, or some did not fit
+	failed    bool
+	downloads bool // some records are on their way from tiered storage
+	wait      *fetchWait
+	watching  int // how many partitions it watches, for Server.watched
 
 	answer  protocol.FetchResponse
 	encoder protocol.FetchEncoder
@@ -134,7 +135,7 @@ func (f *fetchCall) read() {
 	image := f.srv.node.Image()
 	f.may = f.conn.access()
 	room := f.most
-	f.bytes, f.more, f.failed = 0, false, false
+	f.bytes, f.more, f.failed, f.downloads = 0, false, false, false
 	var unknown error // of the topic
 	for i := range f.items {
 		it := &f.items[i]
@@ -148,7 +149,9 @@ func (f *fetchCall) read() {
 		f.bytes += n
 		room = max(0, room-n)
 		f.more = f.more || max(it.params.offset, it.result.Records.EndOffset()) < f.end(&it.result)
-		if it.result.Err != nil || it.result.DivergingEpoch >= 0 || it.nearest >= 0 {
+		if it.download() != nil {
+			f.downloads = true // also a failed one is waited for, or the client would ask again at once
+		} else if it.result.Err != nil || it.result.DivergingEpoch >= 0 || it.nearest >= 0 {
 			f.failed = true
 		}
 	}
@@ -285,11 +288,14 @@ func unknownPartition(err error) partition.FetchResult {
 // cut the data short, waiting would not bring more.
 func (f *fetchCall) ready() bool {
 	return f.code != 0 || len(f.items) == 0 || f.failed || f.more && f.bytes > 0 ||
-		f.bytes >= int(f.request.MinBytes) || f.request.MaxWaitMillis <= 0
+		!f.downloads && (f.bytes >= int(f.request.MinBytes) || f.impatient())
 }
 
 // maxWait returns the longest time that the fetch may wait.
 func (f *fetchCall) maxWait() time.Duration {
+	if f.impatient() {
+		return downloadWait
+	}
 	return min(time.Duration(f.request.MaxWaitMillis)*time.Millisecond, longestWait)
 }
 
@@ -301,6 +307,9 @@ func (f *fetchCall) send(w *answerWriter, k *call) error {
 	}
 	if f.failed {
 		f.confirm()
+	}
+	if f.downloads {
+		f.hideDownloads()
 	}
 	f.respond()
 	f.answer.ThrottleMillis = k.throttleMillis

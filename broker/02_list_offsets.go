@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/replication"
@@ -47,7 +48,10 @@ func (c *conn) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest) km
 	resp.Topics = make([]kmsg.ListOffsetsResponseTopic, len(req.Topics))
 	list := c.listed(req, resp)
 	c.srv.confirmListed(list)
-	for _, l := range list {
+	answer := func(l listedPartition) {
+		if l.err == nil && l.asked.Timestamp == earliestLocalTimestamp {
+			c.srv.node.TierStatusOf(l.id).Set(&l.out.UnknownTags)
+		}
 		found := partition.TimestampOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
 		if l.err == nil {
 			found, l.err = listedOffset(ctx, l.replica, l.asked, req)
@@ -61,8 +65,19 @@ func (c *conn) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest) km
 			l.out.OldStyleOffsets = []int64{found.Offset}
 		}
 	}
+	var remote []func() // they wait for downloads side by side
+	for _, l := range list {
+		if p, ok := l.replica.(*partition.Partition); ok && p.Manifest().HasObjects() {
+			remote = append(remote, func() { answer(l) })
+		} else {
+			answer(l)
+		}
+	}
+	wait.Parallel(remote, lookUpsAtOnce)
 	return resp
 }
+
+const lookUpsAtOnce = 8
 
 // listedPartition is a partition that a request asks about.
 type listedPartition struct {
@@ -137,13 +152,12 @@ func listedOffset(ctx context.Context, r Replica, a *kmsg.ListOffsetsRequestTopi
 	switch a.Timestamp {
 	case latestTimestamp:
 		found.Offset, found.LeaderEpoch, err = r.LatestOffset(a.CurrentLeaderEpoch, req.IsolationLevel)
-	case earliestTimestamp, earliestLocalTimestamp:
+	case earliestTimestamp:
 		found.Offset, found.LeaderEpoch, err = r.EarliestOffset(a.CurrentLeaderEpoch)
 	case maxTimestamp:
 		found, err = r.MaxTimestamp(ctx, a.CurrentLeaderEpoch)
-	case latestTieredTimestamp, earliestPendingUpload:
-		// Nothing is in remote storage, and nothing waits to get there.
-		_, _, err = r.LatestOffset(a.CurrentLeaderEpoch, req.IsolationLevel)
+	case earliestLocalTimestamp, latestTieredTimestamp, earliestPendingUpload:
+		found.Offset, found.LeaderEpoch, err = tieredOffset(r, a)
 	default:
 		found, err = r.OffsetForTimestamp(ctx, a.CurrentLeaderEpoch, a.Timestamp)
 		if err == nil && found.Offset < 0 && req.Version == 0 {

@@ -187,7 +187,11 @@ func (cc *configChange) command(kind kmsg.ConfigResourceType, name string, ops [
 		if err != nil {
 			return nil, err
 		}
-		return orNone(cluster.NewAlterTopicConfigs(image, t, cc.replace, ops, s.node.Configs()))
+		cmd, err := cluster.NewAlterTopicConfigs(image, t, cc.replace, ops, s.node.Configs())
+		if err == nil {
+			err = s.host.CheckTiering(t, image.With(cmd).TopicByID(t.ID).Configs)
+		}
+		return orNone(cmd, err)
 	case kmsg.ConfigResourceTypeBroker:
 		node := cluster.AllNodes
 		if name != "" {

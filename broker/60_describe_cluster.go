@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -45,6 +46,9 @@ func (c *conn) describeCluster(_ context.Context, req *kmsg.DescribeClusterReque
 	var relays map[int32]int32
 	if req.IncludeFencedBrokers {
 		nodes, relays = s.node.Image().Nodes(), s.node.Relays()
+		if may := c.access(); may.mayCluster(acl.Describe) {
+			s.node.TierStatus().Set(&resp.UnknownTags)
+		}
 	}
 	for _, n := range nodes {
 		if host, port, ok := c.address(n); ok {

@@ -33,7 +33,10 @@ func (c *conn) answerBackupCall(ctx context.Context, k *call, asked backupwire.C
 		c.audit(audit.Entry{Event: audit.Change, Request: "Backup", Resource: "cluster", Detail: detail, Client: k.header.ClientID})
 	}
 	a.Set(&resp.UnknownTags)
-	resp.UnknownTags.Set(backupwire.TagBatches, nil)
+	resp.UnknownTags.Set(backupwire.TagBatches, a.Batches)
+	if len(a.Batches) > 0 {
+		return message{resp}
+	}
 	return withBatches{message{resp}, batches}
 }
 

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"math"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -53,7 +54,16 @@ func (f *fetchCall) await(c *conn, k *call) bool {
 	f.wait = w
 	f.slim()
 	for i := range f.items {
-		f.items[i].replica.Watch(w, f.end(&f.items[i].result))
+		it := &f.items[i]
+		d := it.download()
+		if d == nil {
+			it.replica.Watch(w, f.end(&it.result))
+			continue
+		}
+		it.replica.Watch(w, math.MaxInt64) // new records do not help it
+		if d.Ended() {
+			w.wake()
+		}
 	}
 	w.timer = time.AfterFunc(f.maxWait(), w.timeUp)
 	c.mu.Lock()

@@ -205,6 +205,7 @@ type Log struct {
 	markMu lock.Mutex
 	mark   markWriter
 
+	pins       atomic.Int32 // that are not released
 	deletions  deletions
 	compaction compactionSlot
 	open       context.Context // ends when the log is closed

@@ -29,12 +29,16 @@ func (l *Log) Pin() (*Pin, error) {
 	if l.mu.closed {
 		return nil, ErrClosed
 	}
+	l.pins.Add(1)
 	p := &Pin{l: l, segs: make([]snapshot, len(l.mu.segs))}
 	for i := range p.segs {
 		p.segs[i] = l.snap(i)
 	}
 	return p, nil
 }
+
+// Pinned reports whether a Pin is not released yet.
+func (l *Log) Pinned() bool { return l.pins.Load() > 0 }
 
 // Segments returns the segments in the order of their offsets.
 func (p *Pin) Segments() []PinnedSegment {
@@ -81,6 +85,7 @@ func (p *Pin) KeepsRemoved() bool {
 
 // Release lets the files go. Call it once. Ranges that were read stay valid.
 func (p *Pin) Release() {
+	p.l.pins.Add(-1)
 	for _, s := range p.segs {
 		_ = s.seg.release() // it was only read
 	}

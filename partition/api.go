@@ -57,7 +57,7 @@ type FetchResult struct {
 	Aborted          []protocol.AbortedTransaction // whose records may be among Records; if Committed was asked for
 	DivergingEpoch   int32                         // −1: none
 	DivergingOffset  int64
-	Err              error // *protocol.Error
+	Err              error // *protocol.Error, or a *DownloadError that wraps one
 }
 
 // Waiter is a fetch that waits for data. Advanced is called when committed bytes were

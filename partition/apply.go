@@ -11,7 +11,7 @@ import (
 	"github.com/fanfold/fanfold/protocol"
 )
 
-// pendingStart is a proposed move of the log start, or another deletion of records.
+// pendingStart is a proposed move of the log start, another deletion of records, or a manifest.
 type pendingStart struct {
 	done func(lowWatermark int64, err error) // nil for retention
 }
@@ -64,6 +64,8 @@ func (p *Partition) Apply(e log.EntryInfo, request any) {
 		p.applyLogStart(e, request)
 	case kindFree:
 		p.applyFree(e, request)
+	case kindManifest:
+		p.applyManifest(e, request)
 	}
 }
 
@@ -255,7 +257,9 @@ type watch struct {
 }
 
 // LeaderMoved wakes the fetches that wait, because another replica leads.
-func (p *Partition) LeaderMoved() {
+func (p *Partition) LeaderMoved() { p.wakeAll() }
+
+func (p *Partition) wakeAll() {
 	p.watch.Lock()
 	waiters := slices.Clone(p.watch.waiters)
 	p.watch.Unlock()

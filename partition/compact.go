@@ -27,14 +27,14 @@ func (c Cleanable) Ratio() float64 {
 
 // Cleanable returns what compaction may do: sealed segments of committed records, in which all
 // transactions are decided, and none younger than min.compaction.lag.ms. A segment that is partly
-// compacted counts as dirty. ok is false if the topic is not compacted, or the replica is
+// compacted counts as dirty. ok is false if the topic is not compacted, if it has records only in tiered storage, or if the replica is
 // offline.
 func (p *Partition) Cleanable() (c Cleanable, ok bool) { return p.CleanableBelow(math.MaxInt64) }
 
 // CleanableBelow is Cleanable, but leaves out the segments that have records from an offset on.
 func (p *Partition) CleanableBelow(offset int64) (c Cleanable, ok bool) {
 	cfg, l := p.config.Load(), p.log.Load()
-	if !cfg.Compact || l == nil || p.Offline() != nil {
+	if !cfg.Compact || p.LocalStartOffset() > p.logStart.Load() || l == nil || p.Offline() != nil {
 		return c, false
 	}
 	now, stable, cleaned := p.now().UnixMilli(), p.LastStableOffset(), l.CleanedOffset()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/internal/tier/manifest"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/protocol/record"
@@ -30,6 +31,8 @@ const (
 
 	// kindFree deletes records after the log start (free.go). The payload is a list of spans.
 	kindFree log.Kind = 19
+	// kindManifest replaces the list of the objects in tiered storage (remote.go).
+	kindManifest log.Kind = 20
 )
 
 // Proposer is the replica's Raft group as a partition needs it.
@@ -74,6 +77,7 @@ type Config struct {
 	RetentionBytes           int64 // −1: no limit
 	Compact                  bool  // cleanup.policy holds compact
 	KeepRecords              bool  // it does not hold delete
+	Tiered                   bool  // remote.storage.enable
 	MinCleanableDirtyRatio   float64
 	MinCompactionLagMillis   int64
 	MaxCompactionLagMillis   int64
@@ -94,6 +98,7 @@ type Partition struct {
 	identity string // of the replica: tells its own leader-start from others'
 	now      func() time.Time
 	changed  func()
+	remote   Remote // nil: there is none
 	config   atomic.Pointer[Config]
 	group    atomic.Pointer[Proposer]
 
@@ -108,6 +113,7 @@ type Partition struct {
 	caughtUp atomic.Bool   // it served once: the high watermark is what it was, or more
 	jumps    atomic.Int64
 	freed    atomic.Pointer[spans] // as of the applied entries; it changes under mu
+	manifest atomic.Pointer[manifest.Manifest]
 
 	transactional atomic.Bool  // there was a transaction; never false again
 	unstable      atomic.Int64 // first offset of the earliest open transaction, MaxInt64: none is open
@@ -121,8 +127,9 @@ type Partition struct {
 	mu struct {
 		sync.Mutex
 		applied   uint64
-		hw        int64 // as of applied; shown by Applied
-		logStart  int64 // as of applied; behind what is shown while a log is applied again
+		hw        int64              // as of applied; shown by Applied
+		logStart  int64              // as of applied; behind what is shown while a log is applied again
+		manifest  *manifest.Manifest // likewise
 		producers producerTable
 		epochs    []epochStart
 
@@ -164,6 +171,8 @@ func New(identity string, cfg Config, now func() time.Time, changed func()) *Par
 	p.inSync.Store(1)
 	p.epoch.Store(-1)
 	p.freed.Store(new(spans))
+	p.manifest.Store(neverTiered)
+	p.mu.manifest = neverTiered
 	p.unstable.Store(math.MaxInt64)
 	p.mu.producers.init()
 	p.mu.verifications = map[producerEpoch]*Verification{}

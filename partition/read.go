@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/internal/tier/manifest"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -48,6 +49,12 @@ func (p *Partition) Read(req FetchRequest) FetchResult {
 	case req.Offset < r.LogStartOffset, req.Offset > max(end, r.HighWatermark):
 		r.Err = protocol.Errorf(kerr.OffsetOutOfRange, "offset %d is outside of %d–%d", req.Offset, r.LogStartOffset, end)
 	case req.Offset < r.end(&req) && (req.MaxBytes > 0 || req.AtLeastOne):
+		if m := p.Manifest(); req.Offset < m.LocalStart { // after aborted was taken, which a new manifest shortens
+			var done bool
+			if req.Offset, done = p.readRemote(m, req, &r); done {
+				break
+			}
+		}
 		if n := len(aborted); n > 0 && aborted[n-1].marker >= req.Offset {
 			p.readBeside(aborted, l, req, &r)
 		} else {
@@ -93,7 +100,9 @@ func (p *Partition) readLog(l *log.Log, req FetchRequest, r *FetchResult) {
 		// The replica was started again meanwhile.
 		r.Records, err = read(now, min(end, p.hw.Load()))
 	}
-	if errors.Is(err, log.ErrOffsetOutOfRange) {
+	if errors.Is(err, log.ErrOffsetOutOfRange) && p.tiered() && req.Offset >= p.logStart.Load() {
+		r.Err = protocol.Errorf(kerr.OffsetNotAvailable, "offset %d has just moved to tiered storage", req.Offset)
+	} else if errors.Is(err, log.ErrOffsetOutOfRange) {
 		// Retention deleted the offset during the read.
 		r.LogStartOffset = p.logStart.Load()
 		r.Err = protocol.Errorf(kerr.OffsetOutOfRange, "offset %d is below the log start %d", req.Offset, r.LogStartOffset)
@@ -170,19 +179,32 @@ func (p *Partition) LatestOffset(currentLeaderEpoch int32, isolation int8) (offs
 // OffsetForTimestamp returns the first record with a timestamp of ts (milliseconds) or
 // later.
 func (p *Partition) OffsetForTimestamp(ctx context.Context, currentLeaderEpoch int32, ts int64) (TimestampOffset, error) {
-	return p.lookUp(ctx, currentLeaderEpoch, func(l *log.Log, start, end int64) (log.TimestampOffset, bool, error) {
-		return l.OffsetForTimestamp(ctx, ts, start, end)
+	return p.lookUp(ctx, currentLeaderEpoch, func(m *manifest.Manifest, start, end int64) (log.TimestampOffset, bool, error) {
+		if start < m.LocalStart {
+			if found, ok, err := p.remote.OffsetForTimestamp(ctx, m, ts, start, m.LocalStart); ok || err != nil {
+				return found, ok, err
+			}
+		}
+		return p.log.Load().OffsetForTimestamp(ctx, ts, max(start, m.LocalStart), end)
 	})
 }
 
 // MaxTimestamp returns the record with the largest timestamp (KIP-734).
 func (p *Partition) MaxTimestamp(ctx context.Context, currentLeaderEpoch int32) (TimestampOffset, error) {
-	return p.lookUp(ctx, currentLeaderEpoch, func(l *log.Log, start, end int64) (log.TimestampOffset, bool, error) {
-		return l.MaxTimestamp(ctx, start, end)
+	return p.lookUp(ctx, currentLeaderEpoch, func(m *manifest.Manifest, start, end int64) (log.TimestampOffset, bool, error) {
+		local, ok, err := p.log.Load().MaxTimestamp(ctx, max(start, m.LocalStart), end)
+		if err != nil || start >= m.LocalStart || ok && local.Timestamp > m.Essential("", start).Roots.Sum().MaxTime {
+			return local, ok, err
+		}
+		remote, found, err := p.remote.MaxTimestamp(ctx, m, start, end)
+		if found && (!ok || remote.Timestamp >= local.Timestamp) {
+			return remote, true, err
+		}
+		return local, ok, err
 	})
 }
 
-func (p *Partition) lookUp(ctx context.Context, currentLeaderEpoch int32, find func(l *log.Log, start, end int64) (log.TimestampOffset, bool, error)) (TimestampOffset, error) {
+func (p *Partition) lookUp(ctx context.Context, currentLeaderEpoch int32, find func(m *manifest.Manifest, start, end int64) (log.TimestampOffset, bool, error)) (TimestampOffset, error) {
 	none := TimestampOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
 	if err := p.confirmed(currentLeaderEpoch); err != nil {
 		return none, err
@@ -191,8 +213,14 @@ func (p *Partition) lookUp(ctx context.Context, currentLeaderEpoch int32, find f
 	if start >= end {
 		return none, nil
 	}
-	found, ok, err := find(p.log.Load(), start, end)
+	m := p.Manifest()
+	if start < m.LocalStart && p.remote == nil {
+		return none, remoteError(errNoRemote)
+	}
+	found, ok, err := find(m, start, end)
 	switch {
+	case err == nil && p.Manifest().LocalStart > m.LocalStart: // files may have gone during the search
+		return p.lookUp(ctx, currentLeaderEpoch, find)
 	case err != nil && ctx.Err() != nil:
 		return none, ctx.Err()
 	case err != nil:

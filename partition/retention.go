@@ -68,7 +68,7 @@ func (p *Partition) RetainFrom(offset int64) (kept int64, err error) {
 	}
 	segments := l.Segments()
 	start := p.retained(segments)
-	for _, s := range segments {
+	for _, s := range p.withRemote(segments) {
 		if s.EndOffset > offset && s.EndOffset <= start {
 			kept += s.Bytes
 		}
@@ -114,11 +114,17 @@ func (p *Partition) retain(segments []log.SegmentInfo, start int64) error {
 	return p.proposeStart(start, &pendingStart{})
 }
 
-// retained returns the first offset that stays. As in Kafka, the age of a segment is that of its
+// retained returns the first offset of the log that stays.
+func (p *Partition) retained(local []log.SegmentInfo) int64 {
+	cfg := p.config.Load()
+	return p.RetainedBy(p.withRemote(local), cfg.RetentionMillis, cfg.RetentionBytes)
+}
+
+// RetainedBy returns the first offset of some segments that stays under limits such as retention.ms and retention.bytes.
+// As in Kafka, the age of a segment is that of its
 // newest record. If no record has a timestamp, it is the age of the file.
-func (p *Partition) retained(segments []log.SegmentInfo) int64 {
-	cfg, hw := p.config.Load(), p.hw.Load()
-	oldest := p.now().UnixMilli() - cfg.RetentionMillis
+func (p *Partition) RetainedBy(segments []log.SegmentInfo, millis, bytes int64) int64 {
+	hw, oldest := p.hw.Load(), p.now().UnixMilli()-millis
 	var total int64
 	for _, s := range segments {
 		total += s.Bytes
@@ -129,8 +135,8 @@ func (p *Partition) retained(segments []log.SegmentInfo) int64 {
 		if newest < 0 {
 			newest = s.Modified.UnixMilli()
 		}
-		byTime := cfg.RetentionMillis >= 0 && newest < oldest
-		byBytes := cfg.RetentionBytes >= 0 && total-s.Bytes >= cfg.RetentionBytes
+		byTime := millis >= 0 && newest < oldest
+		byBytes := bytes >= 0 && total-s.Bytes >= bytes
 		if isEmpty(&s) || s.EndOffset > hw || (!byTime && !byBytes) {
 			break
 		}

@@ -1,10 +1,13 @@
 package partition
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
+
+	"github.com/fanfold/fanfold/internal/tier/manifest"
 )
 
 // The state in a snapshot manifest, all numbers big-endian:
@@ -20,11 +23,13 @@ import (
 //
 // Version 2 has the transactions behind that: see appendTransactions. It is written only where
 // there are any, so that earlier releases can read what they can understand. Version 3 has
-// the freed offsets behind these (spans.encode), and is written only where there are any.
+// the freed offsets behind these (spans.encode), and is written only where there are any. Version 4 is that of a
+// partition that was tiered: its list of freed offsets may be empty, and the manifest follows.
 const (
-	plainStateVersion = 1
-	stateVersion      = 2
-	freedStateVersion = 3
+	plainStateVersion  = 1
+	stateVersion       = 2
+	freedStateVersion  = 3
+	tieredStateVersion = 4
 )
 
 const (
@@ -60,14 +65,18 @@ func (p *Partition) Snapshot() []byte {
 		}
 	}
 	binary.BigEndian.PutUint32(b[countAt:], count)
-	freed := *p.freed.Load()
-	if t := &p.mu.transactions; len(marked)+len(t.open)+len(t.aborted)+len(freed) > 0 {
+	freed, tiered := *p.freed.Load(), p.mu.manifest.Version > 0
+	if t := &p.mu.transactions; len(marked)+len(t.open)+len(t.aborted)+len(freed) > 0 || tiered {
 		binary.BigEndian.PutUint16(b, stateVersion)
 		b = t.encode(appendMarked(b, marked))
 	}
-	if len(freed) > 0 {
+	if len(freed) > 0 || tiered {
 		binary.BigEndian.PutUint16(b, freedStateVersion)
 		b = freed.encode(b)
+	}
+	if tiered {
+		binary.BigEndian.PutUint16(b, tieredStateVersion)
+		b = p.mu.manifest.Append(b)
 	}
 	return b
 }
@@ -88,12 +97,14 @@ func (pr *producer) encode(b []byte) []byte {
 
 // state is a decoded snapshot.
 type state struct {
-	applied      uint64
-	hw, logStart int64
-	epochs       []epochStart
-	producers    producerTable
-	transactions transactions
-	freed        spans
+	applied       uint64
+	hw, logStart  int64
+	epochs        []epochStart
+	producers     producerTable
+	transactions  transactions
+	freed         spans
+	manifest      *manifest.Manifest
+	manifestBytes int // at the end of the snapshot
 }
 
 var (
@@ -103,7 +114,7 @@ var (
 
 // decodeState reads what Snapshot wrote; nil is the state of a new replica.
 func decodeState(b []byte) (state, error) {
-	s := state{}
+	s := state{manifest: neverTiered}
 	s.producers.init()
 	if b == nil {
 		return s, nil
@@ -112,8 +123,8 @@ func decodeState(b []byte) (state, error) {
 		return s, errStateShort
 	}
 	version := binary.BigEndian.Uint16(b)
-	if version < plainStateVersion || version > freedStateVersion {
-		return s, fmt.Errorf("partition state has format version %d, this program knows %d: use a newer fanfold", version, freedStateVersion)
+	if version < plainStateVersion || version > tieredStateVersion {
+		return s, fmt.Errorf("partition state has format version %d, this program knows %d: use a newer fanfold", version, tieredStateVersion)
 	}
 	s.applied = binary.BigEndian.Uint64(b[2:])
 	s.hw = int64(binary.BigEndian.Uint64(b[10:]))
@@ -140,10 +151,26 @@ func decodeState(b []byte) (state, error) {
 	if err == nil && version == freedStateVersion {
 		s.freed, b, err = decodeSpans(b, s.hw)
 	}
+	if err == nil && version == tieredStateVersion {
+		b, err = nil, s.decodeTiered(b)
+	}
 	if err == nil && len(b) > 0 {
 		err = fmt.Errorf("partition state has %d bytes too many", len(b))
 	}
 	return s, err
+}
+
+// decodeTiered reads the freed offsets and the manifest.
+func (s *state) decodeTiered(b []byte) (err error) {
+	b, noneFreed := bytes.CutPrefix(b, spans{}.encode(nil))
+	if !noneFreed {
+		if s.freed, b, err = decodeSpans(b, s.hw); err != nil {
+			return err
+		}
+	}
+	s.manifestBytes = len(b)
+	s.manifest, err = manifest.Decode(b)
+	return err
 }
 
 // decodeProducers returns what follows the producers.
@@ -191,6 +218,7 @@ func (p *Partition) Restore(data []byte) (applied uint64, err error) {
 	p.mu.applied, p.mu.hw, p.mu.logStart = s.applied, s.hw, s.logStart
 	p.mu.epochs, p.mu.producers = s.epochs, s.producers
 	p.run.hw = s.hw
+	p.setManifest(s.manifest)
 	p.restoreTransactions(s.transactions)
 	p.freed.Store(&s.freed)
 	if s.hw > p.hw.Load() {

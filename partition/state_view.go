@@ -5,14 +5,17 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/fanfold/fanfold/internal/tier/manifest"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
 // State is what [Partition.Snapshot] has returned, for a program that has the batches and runs no replica.
 type State struct {
 	LogStart, HighWatermark int64
+	// Manifest lists the records in tiered storage. SnapshotAt writes it as it is then.
+	Manifest *manifest.Manifest
 
-	encoded []byte
+	encoded []byte // without the manifest
 	freed   spans
 	open    []openTransaction
 	aborted map[int64][]abortedTransaction // by producer, in the order of their offsets
@@ -31,13 +34,32 @@ func ParseState(snapshot []byte) (*State, error) {
 	for _, a := range s.transactions.aborted {
 		aborted[a.producerID] = append(aborted[a.producerID], a)
 	}
-	return &State{LogStart: s.logStart, HighWatermark: s.hw, encoded: snapshot, freed: s.freed, open: s.transactions.open, aborted: aborted}, nil
+	return &State{
+		LogStart: s.logStart, HighWatermark: s.hw, Manifest: s.manifest,
+		encoded: snapshot[:len(snapshot)-s.manifestBytes], freed: s.freed, open: s.transactions.open, aborted: aborted,
+	}, nil
+}
+
+// LocalStart returns the first offset that the segments must have.
+func (s *State) LocalStart() int64 { return max(s.LogStart, s.Manifest.LocalStart) }
+
+// OfRun returns the state whose Hides is right for the batches of a run in tiered storage.
+func (s *State) OfRun(run *manifest.Index) *State {
+	of := *s
+	of.aborted = map[int64][]abortedTransaction{}
+	for _, a := range run.Aborted {
+		of.aborted[a.ProducerID] = append(of.aborted[a.ProducerID], abortedTransaction{first: a.FirstOffset, marker: a.LastOffset})
+	}
+	return &of
 }
 
 // SnapshotAt returns the snapshot for a log that has the same records, and another last index.
 func (s *State) SnapshotAt(index uint64) []byte {
 	b := slices.Clone(s.encoded)
 	binary.BigEndian.PutUint64(b[2:], index)
+	if s.Manifest.Version > 0 {
+		b = s.Manifest.Append(b)
+	}
 	return b
 }
 

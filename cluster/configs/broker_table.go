@@ -89,8 +89,17 @@ var nodeDefinitions = []Definition{
 	{Name: "log.wal.bytes", Type: Long, Unit: Bytes, Default: "16777216", Valid: atLeast(0), Group: groupUpkeep, Own: true,
 		Doc: "Size of one of the two files of each disk's write-ahead log, through which small writes of all partitions share a sync. With 0 there is none: small writes reach the disk once and not twice, and each partition syncs its own files."},
 	{Name: "remote.log.storage.system.enable", Type: Boolean, Default: "false", Group: groupTiering,
-		Valid: only("false", "there is no tiered storage"),
-		Doc:   "Whether old segments can move to a remote store."},
+		Doc: "Kafka's switch for tiered storage. It need not be set: remote.storage.url turns it on."},
+	{Name: "remote.storage.url", Type: String, Default: "", Group: groupTiering, Own: true,
+		Doc: "The store for tiered topics, the same on all nodes: s3://BUCKET/PREFIX, or file:///FOLDER for one node or a shared file system. Keys, region and endpoint are found as for a backup."},
+	{Name: "remote.storage.cache.bytes", Type: Long, Unit: Bytes, Default: "1073741824", Valid: atLeast(16 << 20), Group: groupTiering, Own: true,
+		Doc: "How much of the data directory the downloads from the store may take. Allow 16 MiB for each partition that is read from the store at the same time."},
+	{Name: "remote.log.manager.task.interval.ms", Type: Long, Unit: Milliseconds, Default: "30000", Valid: atLeast(10), Group: groupTiering,
+		Doc: "How often a node looks for segments to copy or to drop, and for objects to delete."},
+	{Name: "remote.log.manager.copy.max.bytes.per.second", Type: Long, Unit: Bytes, Default: maxLong, Valid: atLeast(1024), Group: groupTiering,
+		Doc: "How many bytes a second a node copies to the store at most."},
+	{Name: "remote.log.manager.fetch.max.bytes.per.second", Type: Long, Unit: Bytes, Default: maxLong, Valid: atLeast(1024), Group: groupTiering,
+		Doc: "How many bytes a second a node downloads from the store at most."},
 }
 
 // topicDefaults are the broker configs that govern the defaults of topic

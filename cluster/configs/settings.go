@@ -75,6 +75,7 @@ type Settings struct {
 	ZeroFill                     bool  // has no effect
 	WALBytes                     int64
 	Cleaner                      CleanerSettings
+	Tiering                      TieringSettings
 
 	Access   AccessSettings
 	Gateways GatewaySettings
@@ -101,7 +102,7 @@ func EffectiveBroker(b BrokerConfig) (Settings, error) {
 	if _, set := b.Static["socket.send.buffer.bytes"]; set {
 		s.TLSSendBufferBytes = s.SocketSendBufferBytes
 	}
-	errs := []error{ValidateAll(Broker, b.Static), ValidateAll(Broker, b.DynamicDefault), ValidateAll(Broker, b.Dynamic)}
+	errs := []error{ValidateAll(Broker, b.Static), ValidateAll(Broker, b.DynamicDefault), ValidateAll(Broker, b.Dynamic), s.Tiering.check(b)}
 	var err error
 	if s.ClientListeners, err = b.listeners(); errors.Join(errs...) == nil {
 		errs = append(errs, err)
@@ -176,6 +177,7 @@ func (v values) settings() Settings {
 		ZeroFill:                     get[bool](v, "log.zero.fill.enable"),
 		WALBytes:                     get[int64](v, "log.wal.bytes"),
 		Cleaner:                      v.cleanerSettings(),
+		Tiering:                      v.tieringSettings(),
 
 		Access:   v.accessSettings(),
 		Gateways: v.gatewaySettings(),

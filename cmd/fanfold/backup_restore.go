@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -20,7 +21,7 @@ import (
 
 // restoreFlags are those of `backup restore`.
 type restoreFlags struct {
-	id                      string
+	id, remoteURL           string
 	node                    node.RestoreConfig
 	nodes                   []string
 	topic, queue, group, as string
@@ -56,6 +57,7 @@ jobs of one queue, into a running cluster under the new name --as.`,
 	flags.Int32Var(&f.node.NodeID, "node-id", 1, "`ID` of the new node")
 	flags.StringSliceVar(&f.node.Seeds, "seeds", nil, "the peer addresses of all new nodes, as `HOST:PORT,...`")
 	flags.StringSliceVar(&f.nodes, "nodes", nil, "the `IDS` of all new nodes, if they are not 1 to the number of seeds")
+	flags.StringVar(&f.remoteURL, "remote-storage-url", "", "the new cluster's remote.storage.url, as `URL`, for tiered topics")
 	flags.StringVar(&f.topic, "topic", "", "bring back the records of the topic with this `NAME`")
 	flags.StringVar(&f.queue, "queue", "", "bring back the unfinished jobs of the queue with this `NAME`")
 	flags.StringVar(&f.group, "group", "", "the queue's `GROUP`, if it differs from its name")
@@ -68,7 +70,7 @@ jobs of one queue, into a running cluster under the new name --as.`,
 		return a.restore(ctx, store, &f, progress)
 	}, func(r *restoreResult) error {
 		if r.Restored != nil {
-			a.tellRestored(r, &f.node)
+			a.tellRestored(r, &f.node, f.remoteURL)
 		} else {
 			a.tellRepublished(r, f.queue != "")
 		}
@@ -104,6 +106,13 @@ func (a *app) restore(ctx context.Context, store objectstore.Store, f *restoreFl
 	if err != nil {
 		return nil, err
 	}
+	f.remoteURL = cmp.Or(f.remoteURL, os.Getenv("FANFOLD_REMOTE_STORAGE_URL"))
+	if f.remoteURL != "" && f.node.DataDir != "" {
+		if f.node.Store, err = objectstore.Open(f.remoteURL); err != nil {
+			return nil, err
+		}
+		defer f.node.Store.Close()
+	}
 	r := &restoreResult{Backup: s}
 	if f.node.DataDir != "" {
 		r.Restored, err = b.Restore(ctx, f.node, progress)
@@ -129,12 +138,15 @@ func (a *app) republish(ctx context.Context, b *backup.Backup, f *restoreFlags, 
 	return plan.Run(ctx, c, progress)
 }
 
-func (a *app) tellRestored(r *restoreResult, cfg *node.RestoreConfig) {
+func (a *app) tellRestored(r *restoreResult, cfg *node.RestoreConfig, remoteURL string) {
 	fmt.Fprintf(a.stdout, "%s is now node %d of the cluster %s, as of %s: %s with %s.\n\n",
 		cfg.DataDir, r.NodeID, r.ClusterID, r.Backup.Time.Format(time.RFC3339), units.Plural(int64(r.Replicas), "replica"), units.FormatBytes(r.Bytes))
 	serve := fmt.Sprintf("fanfold serve --node-id %d --data-dir %s", r.NodeID, cfg.DataDir)
 	if len(cfg.Seeds) > 0 {
 		serve += " --listen HOST:PORT --peer-listen HOST:PORT \\\n    --seeds " + strings.Join(cfg.Seeds, ",")
+	}
+	if remoteURL != "" {
+		serve += " \\\n    --set " + admin.ShellWord("remote.storage.url="+remoteURL)
 	}
 	if len(cfg.Nodes) > 1 {
 		fmt.Fprintf(a.stdout, "Restore each of the nodes %s, with --backup %s. Then start all of them:\n\n", admin.JoinIDs(cfg.Nodes), r.Backup.ID)

@@ -53,7 +53,8 @@ var kafkaReplaced = []struct{ names, advice, harmless string }{
 	{"delegation.token.*", "remove it. There are no delegation tokens; use SCRAM or OAUTHBEARER", ""},
 	{"max.connection.creation.rate max.connections.per.ip.overrides quota.* *.quota.window.*", "remove it. Limits are max.connections, max.connections.per.ip and: fanfold quota set", ""},
 	{"group.consumer.min.* group.consumer.max.*.ms group.share.min.*.ms group.share.max.*.ms", "remove it. What a group sets for itself has no such bounds; ACLs say who may set it (alter-configs)", ""},
-	{"remote.log.*", "remove it. There is no tiered storage", ""},
+	{"remote.log.storage.manager.* remote.log.metadata.* remote.log.reader.* remote.log.index.* remote.log.manager.*.size remote.log.manager.*.window.* remote.log.manager.task.retry.* remote.fetch.* remote.list.* rsm.config.* rlmm.config.*",
+		"remove it. Tiered storage needs no plug-in, only remote.storage.url=s3://BUCKET/PREFIX", ""},
 	{"log.message.timestamp.difference.max.ms", "use log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms", ""},
 }
 

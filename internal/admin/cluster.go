@@ -18,6 +18,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/backup/backupwire"
 	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/internal/tier/tierwire"
 )
 
 // metadataTopic is the name that the metadata's own group has in DescribeQuorum (KIP-595).
@@ -40,21 +41,22 @@ type Cluster struct {
 
 // Node is a node in the output of `cluster nodes`. Unknown values are null.
 type Node struct {
-	ID       int32   `json:"id"`
-	Address  string  `json:"address"`
-	Rack     string  `json:"rack"`
-	Up       bool    `json:"up"`
-	Draining *bool   `json:"draining"`
-	Role     string  `json:"metadata_role"` // leader, voter, observer or "" (unknown)
-	Behind   *int64  `json:"metadata_entries_behind"`
-	Replicas int     `json:"replicas"`
-	Leaders  int     `json:"leaders"`
-	First    int     `json:"preferred_leaders"`
-	Bytes    *int64  `json:"bytes"`
-	Free     *int64  `json:"disk_free_bytes"`
-	Disk     *int64  `json:"disk_bytes"`
-	Problem  string  `json:"problem,omitempty"`
-	onDisk   diskUse // by partition
+	ID       int32            `json:"id"`
+	Address  string           `json:"address"`
+	Rack     string           `json:"rack"`
+	Up       bool             `json:"up"`
+	Draining *bool            `json:"draining"`
+	Role     string           `json:"metadata_role"` // leader, voter, observer or "" (unknown)
+	Behind   *int64           `json:"metadata_entries_behind"`
+	Replicas int              `json:"replicas"`
+	Leaders  int              `json:"leaders"`
+	First    int              `json:"preferred_leaders"`
+	Bytes    *int64           `json:"bytes"`
+	Free     *int64           `json:"disk_free_bytes"`
+	Disk     *int64           `json:"disk_bytes"`
+	Problem  string           `json:"problem,omitempty"`
+	Tiered   *tierwire.Status `json:"tiered,omitempty"`
+	onDisk   diskUse          // by partition
 	peers    peerView
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/tier/tierwire"
 )
 
 // BrokenLink is two running nodes that do not reach each other directly.
@@ -22,9 +23,9 @@ type peerView struct {
 	unheard []int32
 }
 
-// gatherLinks asks each node how it reaches the others.
+// gatherLinks asks each node how it reaches the others, and its tiered storage.
 func (v *Cluster) gatherLinks(ctx context.Context, c *Client) {
-	if len(v.nodes) == 1 || !v.serves[kmsg.DescribeCluster.Int16()] {
+	if !v.serves[kmsg.DescribeCluster.Int16()] {
 		return
 	}
 	v.eachOf(func(n *Node) bool { return n.Up && n.Problem == "" }, func(n *Node) {
@@ -35,6 +36,7 @@ func (v *Cluster) gatherLinks(ctx context.Context, c *Client) {
 			n.Problem = noAnswer(err)
 			return
 		}
+		n.Tiered = tierwire.StatusOf(&resp.(*kmsg.DescribeClusterResponse).UnknownTags)
 		n.peers.relays = map[int32]int32{}
 		for _, b := range resp.(*kmsg.DescribeClusterResponse).Brokers {
 			if via, ok := queuewire.RelayOf(&b.UnknownTags); ok {

@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // Ranges has the offsets that still have to be read.
@@ -123,6 +125,9 @@ func (c *Client) fetch(ctx context.Context, topic kadm.TopicDetail, partition in
 	of.Partitions = append(of.Partitions, at)
 	req.Topics = append(req.Topics, of)
 	resp, err := req.RequestWith(ctx, c.Broker(int(topic.Partitions[partition].Leader)))
+	for err == nil && isDownloading(resp) && wait.For(ctx, 100*time.Millisecond) {
+		resp, err = req.RequestWith(ctx, c.Broker(int(topic.Partitions[partition].Leader)))
+	}
 	if err != nil {
 		return kgo.FetchPartition{}, offset, err
 	}

@@ -197,6 +197,7 @@ func diagnose(v *Cluster, offline, under, few []UnhealthyPartition) *Status {
 	s.judgeLinks(v)
 	s.judgeMetadata(v)
 	s.judgePartitions(v)
+	s.judgeTiering(v)
 	s.takeNotes(v)
 	s.Well = len(s.Problems) == 0
 	return s

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/internal/tier/tierwire"
 )
 
 // DescribedTopic is a topic in the output of `topic describe`. What a broker did not tell
@@ -45,10 +46,11 @@ type DescribedPartition struct {
 	Start       *int64           `json:"start_offset"`
 	End         *int64           `json:"end_offset"`
 	Size        *int64           `json:"size_bytes"`
+	Tiered      *tierwire.Status `json:"tiered,omitempty"`
 	Error       string           `json:"error,omitempty"`
 }
 
-// Notes returns a line for each replica that is not in sync, for refused writes, and for a move.
+// Notes returns a line for each replica that is not in sync, for refused writes, for a move, and for tiered storage.
 // minInSync is the topic's min.insync.replicas, or nil.
 func (p *DescribedPartition) Notes(minInSync *int) (lines []string) {
 	for _, m := range p.NotInSync {
@@ -62,7 +64,7 @@ func (p *DescribedPartition) Notes(minInSync *int) (lines []string) {
 	if len(p.Adding)+len(p.Removing) > 0 {
 		lines = append(lines, fmt.Sprintf("partition %d moves: to nodes %s, from %s (fanfold cluster reassign --watch)", p.Partition, JoinIDs(p.Adding), JoinIDs(p.Removing)))
 	}
-	return lines
+	return append(lines, p.tierNotes()...)
 }
 
 // DescribedConfig is a config of a DescribedTopic.
@@ -169,6 +171,7 @@ func gatherPartitions(ctx context.Context, c *Client, details kadm.TopicDetails,
 	}
 	sizes := leaderSizes(ctx, c, details, names)
 	replicas := gatherReplicas(ctx, c, details)
+	tiered := tierStatuses(ctx, c, ends)
 	topics := make([]DescribedTopic, 0, len(names))
 	for _, name := range names {
 		d := details[name]
@@ -180,6 +183,7 @@ func gatherPartitions(ctx context.Context, c *Client, details kadm.TopicDetails,
 			dp := describePartition(p)
 			replicas.describe(&dp, name, p)
 			dp.Start, dp.End = offsetOf(starts, name, p.Partition), offsetOf(ends, name, p.Partition)
+			dp.Tiered = tiered[TopicPartition{name, p.Partition}]
 			if size, ok := sizes[TopicPartition{name, p.Partition}]; ok {
 				dp.Size = &size
 			}

@@ -125,16 +125,16 @@ func (k *cut) gather(ctx context.Context) error {
 	return nil
 }
 
-// newPart leaves out what is below the log start, or after the cut.
+// newPart leaves out what is below the local start, or after the cut.
 func newPart(told backupwire.Part, node int32) (*part, error) {
 	state, err := partition.ParseState(told.State)
 	if err != nil {
 		return nil, err
 	}
-	p := &part{PartitionID: told.PartitionID, Term: told.Term, State: told.State, node: node, logStart: state.LogStart}
+	p := &part{PartitionID: told.PartitionID, Term: told.Term, State: told.State, node: node, logStart: state.LocalStart()}
 	for _, s := range told.Segments {
 		s.EndOffset = min(s.EndOffset, state.HighWatermark)
-		if s.EndOffset > max(s.BaseOffset, state.LogStart) {
+		if s.EndOffset > max(s.BaseOffset, state.LocalStart()) {
 			p.Segments = append(p.Segments, segment{Segment: s})
 		}
 	}

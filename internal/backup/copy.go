@@ -14,6 +14,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/backup/backupwire"
 	"github.com/fanfold/fanfold/internal/wait"
+	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -53,7 +54,11 @@ func (c *creation) copy(ctx context.Context, k *cut) (err error) {
 		}
 	}
 	wait.Each(k.Parts, requestsAtOnce, func(p *part) error {
-		if err := cp.copyPart(ctx, p); err != nil {
+		err := cp.copyPart(ctx, p)
+		if err == nil {
+			err = cp.copyTiered(ctx, p)
+		}
+		if err != nil {
 			cp.fail(fmt.Errorf("copy %s: %w", k.nameOf(p), err))
 		}
 		return nil
@@ -170,7 +175,7 @@ func (c *copier) pace(ctx context.Context, bytes int64) {
 func newObject(p *part, s *segment, from, end int64, data []byte) (object, error) {
 	o := object{From: from, End: from}
 	var last []byte
-	err := eachBatch(data, func(h *record.Header, batch []byte) error {
+	err := log.EachBatch(data, func(h *record.Header, batch []byte) error {
 		overlaps := h.BaseOffset < o.End && (last != nil || h.NextOffset() <= from)
 		if overlaps || h.BaseOffset > o.End && !s.Compacted || h.NextOffset() > end {
 			return fmt.Errorf("a batch has offset %d, expected %d", h.BaseOffset, o.End)
@@ -182,7 +187,7 @@ func newObject(p *part, s *segment, from, end int64, data []byte) (object, error
 	case err != nil:
 		return o, err
 	case last != nil:
-		o.blob, o.Last = newBlob(fmt.Sprintf("%x-%d-%d", p.Topic, p.Partition, o.From), data), hashOf(last[:record.HeaderBytes])
+		o.blob, o.Last = newBlob(p.objectName(o.From), data), hashOf(last[:record.HeaderBytes])
 	case s.Compacted:
 		o.End = end
 	default:

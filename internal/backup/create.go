@@ -162,7 +162,7 @@ func (c *creation) finish(ctx context.Context, k *cut) (*Summary, error) {
 	s := &Summary{
 		ID: fmt.Sprintf("%s-%04x", at.Format(idTime), uint16(k.taken.ID)), Time: at, ClusterID: k.image.ClusterID(),
 		Topics: k.image.NumTopics(), Partitions: len(k.Parts), contentsAt: newBlob("contents", data),
-		Bytes: int64(len(data)), AddedBytes: c.added + int64(len(data)),
+		Bytes: int64(len(data)), AddedBytes: c.added + int64(len(data)), tiered: slices.ContainsFunc(k.Parts, (*part).isTiered),
 	}
 	var last blob
 	for _, b := range k.blobs {

@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	formatVersion    = 1
+	plainFormat      = 1
+	formatVersion    = 2 // only with tiered objects, which an earlier release would prune
 	summariesDir     = "backups"
 	maxSummaryBytes  = 64 << 10
 	maxContentsBytes = 1 << 30 // decompressed
@@ -49,6 +50,7 @@ type Summary struct {
 	Problem string `json:"problem,omitempty"`
 
 	contentsAt blob
+	tiered     bool
 }
 
 func (s *Summary) key() string { return summariesDir + "/" + s.ID + ".json" }
@@ -68,7 +70,10 @@ func (s storedSummary) hash() string {
 }
 
 func (s *Summary) encode() []byte {
-	stored := storedSummary{Format: formatVersion, Summary: *s, Contents: s.contentsAt}
+	stored := storedSummary{Format: plainFormat, Summary: *s, Contents: s.contentsAt}
+	if s.tiered {
+		stored.Format = formatVersion
+	}
 	stored.Hash = stored.hash()
 	text, _ := json.MarshalIndent(stored, "", "  ")
 	return append(text, '\n')
@@ -154,7 +159,8 @@ type part struct {
 	backupwire.PartitionID
 	Term     uint64    `json:"term"`
 	State    []byte    `json:"state"`
-	Segments []segment `json:"segments"` // from the one with the log start, up to the cut
+	Segments []segment `json:"segments"`         // from the one with the local start, up to the cut
+	Tiered   []blob    `json:"tiered,omitempty"` // the objects with the earlier records, and their indexes
 
 	node     int32 // that has it, while the backup is made
 	logStart int64 // likewise
@@ -170,6 +176,11 @@ type segment struct {
 // blobs yields the objects of all partitions. Some may come twice.
 func (c *contents) blobs(yield func(*part, blob) bool) {
 	for _, p := range c.Parts {
+		for _, b := range p.Tiered {
+			if !yield(p, b) {
+				return
+			}
+		}
 		for _, s := range p.Segments {
 			for _, o := range s.Objects {
 				if !yield(p, o.blob) {
@@ -207,7 +218,7 @@ func Open(ctx context.Context, store objectstore.Store, s *Summary) (*Backup, er
 		return nil, fmt.Errorf("backup %s: %s", s.ID, s.Problem)
 	}
 	b := &Backup{Summary: s, store: store}
-	data, err := s.contentsAt.read(ctx, store, nil)
+	data, err := readBlob(ctx, store, s.contentsAt, nil)
 	if err == nil {
 		err = b.decodeContents(data)
 	}

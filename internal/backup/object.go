@@ -3,42 +3,28 @@ package backup
 import (
 	"context"
 	"fmt"
-	"slices"
-	"strings"
-
-	"github.com/cespare/xxhash/v2"
 
 	"github.com/fanfold/fanfold/internal/objectstore"
+	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
 const dataDir = "data"
 
-// blob names an object by its contents.
-type blob struct {
-	Key   string `json:"key"`
-	Bytes int64  `json:"bytes"`
-}
+type blob = objectstore.Blob
 
 func newBlob(name string, data []byte) blob {
-	return blob{Key: dataDir + "/" + name + "-" + hashOf(data), Bytes: int64(len(data))}
+	return objectstore.NewBlob(dataDir+"/"+name, objectstore.Hash(data), int64(len(data)))
 }
 
-func hashOf(data []byte) string { return fmt.Sprintf("%016x", xxhash.Sum64(data)) }
+func hashOf(data []byte) string { return fmt.Sprintf("%016x", objectstore.Hash(data)) }
 
-// read returns the checked bytes. It uses buf if that has room.
-func (b blob) read(ctx context.Context, store objectstore.Store, buf []byte) ([]byte, error) {
-	if !ownKey.MatchString(b.Key) || b.Bytes < 0 || b.Bytes > record.MaxBytes {
+// readBlob is [objectstore.Blob.Read] for an object that a backup names.
+func readBlob(ctx context.Context, store objectstore.Store, b blob, buf []byte) ([]byte, error) {
+	if !ownKey.MatchString(b.Key) {
 		return nil, fmt.Errorf("the backup %w: it names an object %.100q of %d bytes", objectstore.ErrDamaged, b.Key, b.Bytes)
 	}
-	buf = slices.Grow(buf[:0], int(b.Bytes))[:b.Bytes]
-	if err := store.Get(ctx, b.Key, buf); err != nil {
-		return nil, err
-	}
-	if !strings.HasSuffix(b.Key, hashOf(buf)) {
-		return nil, fmt.Errorf("object %s %w: its bytes have another hash", b.Key, objectstore.ErrDamaged)
-	}
-	return buf, nil
+	return b.Read(ctx, store, buf)
 }
 
 // object has all batches of a partition between two offsets.
@@ -50,28 +36,10 @@ type object struct {
 	Last string `json:"last"`
 }
 
-// eachBatch calls visit for each batch in data, until it returns an error.
-func eachBatch(data []byte, visit func(h *record.Header, batch []byte) error) (err error) {
-	var h record.Header
-	for len(data) > 0 {
-		if h, err = record.ParseHeader(data); err != nil {
-			return err
-		}
-		if h.Bytes() > len(data) {
-			return fmt.Errorf("the batch at offset %d is cut short", h.BaseOffset)
-		}
-		if err := visit(&h, data[:h.Bytes()]); err != nil {
-			return err
-		}
-		data = data[h.Bytes():]
-	}
-	return nil
-}
-
 // between returns the batches of data that have an offset from one up to, but not including, end.
 func between(data []byte, from, end int64) ([]byte, error) {
 	before, upTo := 0, 0
-	err := eachBatch(data, func(h *record.Header, batch []byte) error {
+	err := log.EachBatch(data, func(h *record.Header, batch []byte) error {
 		if h.BaseOffset < end {
 			upTo += len(batch)
 			if h.NextOffset() <= from {
@@ -88,7 +56,7 @@ func storedBlobs(ctx context.Context, store objectstore.Store) (map[blob]bool, e
 	list, err := store.List(ctx, dataDir)
 	stored := make(map[blob]bool, len(list))
 	for _, info := range list {
-		stored[blob{info.Key, info.Bytes}] = true
+		stored[blob{Key: info.Key, Bytes: info.Bytes}] = true
 	}
 	return stored, err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharestate"
+	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -60,7 +61,7 @@ func (r *reader) records(ctx context.Context, p *part, from int64, progress *Pro
 		return err
 	}
 	from = max(from, state.LogStart)
-	visitBatch := func(h *record.Header, batch []byte) error {
+	visitBatch := func(state *partition.State, h *record.Header, batch []byte) error {
 		if state.Hides(h) || state.Undecided(h) && !r.committing[h.ProducerID] {
 			return nil
 		}
@@ -78,10 +79,15 @@ func (r *reader) records(ctx context.Context, p *part, from int64, progress *Pro
 		}
 		return nil
 	}
-	for i := range p.Segments {
-		if err := r.readSegment(ctx, &p.Segments[i], from, progress, func(batches []byte) error { return eachBatch(batches, visitBatch) }); err != nil {
-			return fmt.Errorf("%s: %w", r.nameOf(p), err)
-		}
+	visitAll := func(state *partition.State, batches []byte) error {
+		return log.EachBatch(batches, func(h *record.Header, batch []byte) error { return visitBatch(state, h, batch) })
+	}
+	err = r.readTiered(ctx, p, state, from, progress, visitAll)
+	for i := 0; i < len(p.Segments) && err == nil; i++ {
+		err = r.readSegment(ctx, &p.Segments[i], max(from, state.LocalStart()), progress, func(batches []byte) error { return visitAll(state, batches) })
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", r.nameOf(p), err)
 	}
 	return nil
 }

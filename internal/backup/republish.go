@@ -117,7 +117,14 @@ func (p *Republish) createTopic(ctx context.Context, c *admin.Client, out *Repub
 		}
 		all[name] = &value
 	}
-	_, failures, err := admin.CreateTopics(ctx, c, admin.NewTopics{Names: []string{p.name}, Partitions: int32(len(p.topic.Partitions)), Replicas: -1, Configs: all})
+	topic := admin.NewTopics{Names: []string{p.name}, Partitions: int32(len(p.topic.Partitions)), Replicas: -1, Configs: all}
+	_, failures, err := admin.CreateTopics(ctx, c, topic)
+	const tiered = "remote.storage.enable"
+	if all[tiered] != nil && errors.Is(admin.CodeOf(errors.Join(failures...)), kerr.InvalidConfig) { // this cluster may have no store
+		out.LeftOut[tiered] = *all[tiered]
+		delete(all, tiered)
+		_, failures, err = admin.CreateTopics(ctx, c, topic)
+	}
 	if errors.Is(admin.CodeOf(errors.Join(failures...)), kerr.TopicAlreadyExists) {
 		return fmt.Errorf("%q exists already: choose a new name for --as", p.name)
 	}

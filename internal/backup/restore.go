@@ -21,10 +21,13 @@ type Restored struct {
 	Secured   bool   `json:"secured"` // it has users or ACLs
 }
 
-// Restore makes the data directory of one node. It changes nothing in the store.
+// Restore makes the data directory of one node. It changes nothing in the backup.
 func (b *Backup) Restore(ctx context.Context, cfg node.RestoreConfig, progress *Progress) (*Restored, error) {
 	plan, err := node.PlanRestore(cfg, b.image, b.ID)
 	if err != nil {
+		return nil, err
+	}
+	if err := b.checkTieredStore(ctx, cfg.Store); err != nil {
 		return nil, err
 	}
 	r := &Restored{NodeID: cfg.NodeID, ClusterID: plan.Image.ClusterID(), Secured: b.image.NumACLs()+b.image.NumUsers() > 0}
@@ -36,8 +39,11 @@ func (b *Backup) Restore(ctx context.Context, cfg node.RestoreConfig, progress *
 	return r, plan.Write(ctx, func(ctx context.Context, id replication.GroupID, to *log.Builder) (*partition.State, uint64, error) {
 		p := b.parts[backupwire.PartitionID(id)]
 		state, err := partition.ParseState(p.State)
+		if err == nil {
+			err = b.restoreTiered(ctx, p, state, r.ClusterID, cfg.Store, progress)
+		}
 		for i := 0; i < len(p.Segments) && err == nil; i++ {
-			err = b.build(ctx, &p.Segments[i], state.LogStart, to, progress)
+			err = b.build(ctx, &p.Segments[i], state.LocalStart(), to, progress)
 		}
 		return state, p.Term, err
 	})
@@ -45,6 +51,9 @@ func (b *Backup) Restore(ctx context.Context, cfg node.RestoreConfig, progress *
 
 // bytes returns how much is read to restore a partition.
 func (p *part) bytes() (n int64) {
+	for _, b := range p.Tiered {
+		n += b.Bytes
+	}
 	for _, s := range p.Segments {
 		for _, o := range s.Objects {
 			n += o.Bytes
@@ -85,7 +94,7 @@ func (b *Backup) readSegment(ctx context.Context, s *segment, from int64, progre
 	from = max(from, s.BaseOffset)
 	for _, o := range s.Objects {
 		if min(o.End, s.EndOffset) > from {
-			if *buf, err = o.read(ctx, b.store, *buf); err != nil {
+			if *buf, err = readBlob(ctx, b.store, o.blob, *buf); err != nil {
 				return err
 			}
 			batches, err := between(*buf, from, s.EndOffset)

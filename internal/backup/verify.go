@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -36,7 +35,7 @@ func Verify(ctx context.Context, store objectstore.Store, id string, progress *P
 		b, err := Open(ctx, store, s)
 		if err == nil {
 			err = b.verify(ctx, &v, results, progress)
-		} else if s.Problem != "" || isLost(err) {
+		} else if s.Problem != "" || objectstore.IsLost(err) {
 			v.Problems, err = append(v.Problems, err.Error()), nil
 		}
 		if err != nil {
@@ -45,10 +44,6 @@ func Verify(ctx context.Context, store objectstore.Store, id string, progress *P
 		all = append(all, v)
 	}
 	return all, nil
-}
-
-func isLost(err error) bool {
-	return errors.Is(err, objectstore.ErrMissing) || errors.Is(err, objectstore.ErrDamaged)
 }
 
 // verify reads the objects that have no result yet.
@@ -65,7 +60,7 @@ func (b *Backup) verify(ctx context.Context, v *Verified, results map[blob]error
 	errs := wait.Each(unread, readsAtOnce, func(o blob) (err error) {
 		buf := buffers.Get().(*[]byte)
 		defer buffers.Put(buf)
-		if *buf, err = o.read(ctx, b.store, *buf); err != nil && !isLost(err) {
+		if *buf, err = readBlob(ctx, b.store, o, *buf); err != nil && !objectstore.IsLost(err) {
 			fail(err)
 		}
 		progress.Done.Add(o.Bytes)

@@ -79,7 +79,14 @@ func (h *Host) NewCreateTopic(image *cluster.Image, spec cluster.TopicSpec) (*cl
 	if internalTopics[spec.Name] {
 		return nil, protocol.Errorf(kerr.InvalidTopicException, "topic name %q is reserved for the broker's own use", spec.Name)
 	}
-	return h.placedTopic(image, spec)
+	cmd, err := h.placedTopic(image, spec)
+	if err == nil {
+		err = h.CheckTiering(nil, cmd.Configs)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return cmd, nil
 }
 
 // placedTopic returns the command that creates a topic, which may have any name.

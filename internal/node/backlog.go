@@ -118,6 +118,9 @@ func BacklogHere(ctx context.Context, n Partitions, p Position) Backlog {
 // timestampAt returns the first timestamp of the batch that has an offset, or −1 if that is
 // not known.
 func timestampAt(r Replica, offset int64) int64 {
+	if p, ok := r.(*partition.Partition); ok && offset < p.Manifest().LocalStart {
+		return p.Manifest().TimeAt(offset) // metrics cause no download
+	}
 	got := r.Read(partition.FetchRequest{
 		Offset: offset, MaxBytes: record.HeaderBytes, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1,
 	})

@@ -22,7 +22,9 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/lock"
+	"github.com/fanfold/fanfold/internal/objectstore"
 	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/internal/tier"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/log"
@@ -41,6 +43,7 @@ type Options struct {
 	Static    map[string]string  // configs that the process was started with
 	Peers     PeerOptions        // to the other nodes
 	FS        vfs.FS             // nil: vfs.OS
+	Store     objectstore.Store  // for tiered storage; nil: that of remote.storage.url, if any
 
 	// MaxOpenFiles is how many files the process may open. Zero means what the operating system allows.
 	MaxOpenFiles int
@@ -88,6 +91,7 @@ type Node struct {
 	ids        producerIDs
 	stats      *nodeStats
 	cleaner    *cleaner
+	tiering    *tier.Service
 
 	mesh        *peer.Mesh          // nil: this node is a cluster of its own
 	router      *replication.Router // nil like mesh
@@ -173,6 +177,9 @@ func (n *Node) open(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := n.findStore(settings.Tiering.URL); err != nil {
+		return err
+	}
 	n.startSyncer(ctx, settings.WALBytes)
 	if err := n.startMesh(); err != nil {
 		return err
@@ -209,6 +216,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 	if err := n.holdCopy(ctx); err != nil {
 		return err
 	}
+	n.openTiering(settings.Tiering)
 	n.removeOrphans()
 	n.reconcile(ctx)
 	n.raft.SetOpening(false)
@@ -360,7 +368,7 @@ func (n *Node) registration() (*cluster.RegisterNode, error) {
 // docs/operation/upgrades.md says what each of them begins.
 const (
 	LowestFeatureLevel = 1
-	FeatureLevel       = 9
+	FeatureLevel       = 10
 
 	ShareGroupsLevel   = 2
 	ClientMetricsLevel = 2
@@ -397,6 +405,8 @@ const (
 	BackupsLevel = 9
 	// PushLevel begins queues that post their jobs.
 	PushLevel = 9
+	// TieringLevel begins tiered storage.
+	TieringLevel = 10
 )
 
 // newClusterID returns 16 random bytes in the form that Kafka uses.
@@ -591,6 +601,9 @@ func (n *Node) Close() error {
 	defer n.expel(nil)
 	n.done.Wait()
 	n.forPeers.Wait()
+	if n.tiering != nil {
+		n.tiering.Close()
+	}
 	var errs []error
 	if n.raft != nil {
 		errs = append(errs, n.raft.Close())

@@ -13,6 +13,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/internal/tier"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol"
@@ -44,6 +45,7 @@ type localReplica struct {
 	incarnation uint64
 	dir         string
 	part        *partition.Partition
+	tier        *tier.Replica
 	group       *replication.Group    // nil: it could not be opened
 	failed      atomic.Pointer[error] // why the replica could not be opened
 	damaged     atomic.Pointer[error] // damage that was found since it was opened
@@ -116,6 +118,8 @@ func (n *Node) openReplica(ctx context.Context, t *cluster.Topic, number int32, 
 		n.suspects.add(r)
 		n.replicaChanged()
 	})
+	logger := n.opts.Logger.With("topic", t.Name, "partition", number)
+	r.tier = n.tiering.NewReplica(tier.ReplicaConfig{Topic: t.ID, Partition: number, Part: r.part, Owner: tierOwner{n, r}, Logger: logger}, s.tier)
 	r.part.AddAdmission(&seal{machine: n.machine, topic: t.ID})
 	r.part.SetReplicas(p.ReplicationFactor())
 	r.part.SetInSync(len(p.Servers())/2 + 1) // a new leader always has a majority
@@ -134,7 +138,7 @@ func (n *Node) openReplica(ctx context.Context, t *cluster.Topic, number int32, 
 		Limits:   s.log,
 		Urgent:   t.Internal, // without groups nobody reads an internal topic
 		Flush:    s.flush,
-		Logger:   n.opts.Logger.With("topic", t.Name, "partition", number),
+		Logger:   logger,
 
 		Yielding: func(ctx context.Context) func() { return n.keepLeases(ctx, t.ID, number) },
 	})
@@ -171,6 +175,7 @@ type topicSettings struct {
 	partition partition.Config
 	log       log.Limits
 	flush     replication.FlushPolicy
+	tier      tier.Policy
 }
 
 // settings computes a topic's configuration. If a stored value is no longer valid, it logs
@@ -190,6 +195,7 @@ func (n *Node) settings(t *cluster.Topic, layers configs.BrokerConfig, node *con
 			RetentionMillis:          c.RetentionMillis,
 			RetentionBytes:           c.RetentionBytes,
 			Compact:                  c.CleanupCompact,
+			Tiered:                   c.RemoteStorage,
 			MinCleanableDirtyRatio:   c.MinCleanableDirtyRatio,
 			MinCompactionLagMillis:   c.MinCompactionLagMillis,
 			MaxCompactionLagMillis:   c.MaxCompactionLagMillis,
@@ -205,6 +211,7 @@ func (n *Node) settings(t *cluster.Topic, layers configs.BrokerConfig, node *con
 			IndexIntervalBytes:  max(1, c.IndexIntervalBytes),
 			FileDeleteDelay:     units.Millis(c.FileDeleteDelayMillis),
 		},
+		tier:  tier.PolicyOf(&c),
 		flush: replication.FlushPolicy{Messages: c.FlushMessages, Interval: units.Millis(c.FlushMillis)},
 	}
 	if !c.CleanupDelete {

@@ -17,6 +17,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/node/starts"
+	"github.com/fanfold/fanfold/internal/objectstore"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
@@ -33,9 +34,10 @@ const restorersInParallel = 4
 type RestoreConfig struct {
 	DataDir string
 	NodeID  int32
-	Nodes   []int32  // all of the new cluster, the same for each of them; empty: this one alone
-	Seeds   []string // where they will find each other; empty: the node has no peers
-	FS      vfs.FS   // nil: vfs.OS
+	Nodes   []int32           // all of the new cluster, the same for each of them; empty: this one alone
+	Seeds   []string          // where they will find each other; empty: the node has no peers
+	FS      vfs.FS            // nil: vfs.OS
+	Store   objectstore.Store // the new cluster's tiered storage; nil: it has none
 }
 
 // Restore is the plan of such a node. Each node of a cluster works it out by itself, with the same Image.

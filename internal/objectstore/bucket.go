@@ -16,6 +16,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
+	"golang.org/x/sync/errgroup"
 )
 
 const (
@@ -23,6 +24,8 @@ const (
 	objectTimeout = 5 * time.Minute
 	// bodyAttempts is how often an object is asked for if its connection breaks. The library repeats only requests.
 	bodyAttempts = 3
+	// deletesAtOnce is how many requests DeleteAll has under way. Not all stores can delete many objects with one.
+	deletesAtOnce = 8
 )
 
 type bucket struct {
@@ -117,6 +120,18 @@ func (b *bucket) Delete(ctx context.Context, key string) error {
 		return nil
 	}
 	return err
+}
+
+func (b *bucket) DeleteAll(ctx context.Context, dir string) error {
+	deletes, unfailed := errgroup.WithContext(ctx)
+	deletes.SetLimit(deletesAtOnce)
+	for o := range b.client.ListObjectsIter(unfailed, b.name, minio.ListObjectsOptions{Prefix: b.prefix + dir + "/", Recursive: true}) {
+		if o.Err != nil {
+			return cmp.Or(deletes.Wait(), b.explain("list", dir, o.Err))
+		}
+		deletes.Go(func() error { return b.Delete(unfailed, strings.TrimPrefix(o.Key, b.prefix)) })
+	}
+	return cmp.Or(deletes.Wait(), ctx.Err()) // as in List
 }
 
 func (b *bucket) List(ctx context.Context, dir string) ([]Info, error) {

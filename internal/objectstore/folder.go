@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/fanfold/fanfold/internal/errno"
@@ -18,7 +18,7 @@ import (
 type folder struct {
 	fs   vfs.FS
 	root string
-	made sync.Map // the directories that exist durably
+	made atomic.Value // the last directory that was made durable
 }
 
 // NewFolder returns the store in a directory, which the first Put creates.
@@ -43,19 +43,20 @@ func (f *folder) Put(ctx context.Context, key string, data []byte) error {
 
 func (f *folder) write(path string, data []byte) error {
 	dir := filepath.Dir(path)
-	if _, made := f.made.Load(dir); !made {
+	if f.made.Load() != dir {
 		if err := f.fs.MkdirAll(dir); err != nil {
 			return err
 		}
 		if err := vfs.SyncParents(f.fs, dir); err != nil {
 			return err
 		}
-		f.made.Store(dir, true)
+		f.made.Store(dir)
 	}
 	tmp := filepath.Join(dir, rand.Text()+".tmp") // another program may be writing the same key
 	err := vfs.WriteFileThrough(f.fs, dir, tmp, path, data)
 	if err != nil {
 		_ = f.fs.Remove(tmp) // err matters more
+		f.made.Store("")     // somebody may have removed it
 	}
 	return err
 }
@@ -97,6 +98,20 @@ func (f *folder) Delete(ctx context.Context, key string) error {
 		return err
 	}
 	return f.fs.SyncDir(filepath.Dir(f.path(key)))
+}
+
+func (f *folder) DeleteAll(ctx context.Context, dir string) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	f.made.Store("")
+	if err := f.fs.RemoveAll(f.path(dir)); err != nil {
+		return err
+	}
+	if err := f.fs.SyncDir(filepath.Dir(f.path(dir))); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 func (f *folder) List(ctx context.Context, dir string) ([]Info, error) {

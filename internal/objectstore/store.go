@@ -21,6 +21,8 @@ type Store interface {
 	Get(ctx context.Context, key string, into []byte) error
 	// Delete removes an object, if it exists.
 	Delete(ctx context.Context, key string) error
+	// DeleteAll removes all objects in a directory and below it. After an error some may be left.
+	DeleteAll(ctx context.Context, dir string) error
 	// List returns all objects of a directory, or an error.
 	List(ctx context.Context, dir string) ([]Info, error)
 	// String names the store in messages.
@@ -40,6 +42,9 @@ var (
 	ErrMissing = errors.New("is missing")
 	ErrDamaged = errors.New("is damaged")
 )
+
+// IsLost reports whether the store has answered, and has no good object of that key.
+func IsLost(err error) bool { return errors.Is(err, ErrMissing) || errors.Is(err, ErrDamaged) }
 
 func wrongSize(key string, size int64, into []byte) error {
 	return fmt.Errorf("object %s %w: it has %d bytes, and should have %d", key, ErrDamaged, size, len(into))

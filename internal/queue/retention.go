@@ -52,11 +52,12 @@ type positions struct {
 
 	readers map[topicReader]bool // of share groups for which positions are wanted
 	begun   map[share.Key]bool   // their states that count in of
+	starts  map[share.Key]int64  // of all states in tiered topics
 	heard   map[string]bool      // groups whose coordinator has answered, now or in an earlier round
 }
 
 func newPositions() *positions {
-	return &positions{map[int32]bool{}, map[int32]bool{}, map[replication.GroupID]position{}, map[topicReader]bool{}, map[share.Key]bool{}, map[string]bool{}}
+	return &positions{map[int32]bool{}, map[int32]bool{}, map[replication.GroupID]position{}, map[topicReader]bool{}, map[share.Key]bool{}, map[share.Key]int64{}, map[string]bool{}}
 }
 
 func (p *positions) add(topic cluster.TopicID, partition int32, at position) {
@@ -72,6 +73,7 @@ type wanted struct {
 	entries  map[cluster.QueueKey]bool // all queues, and whether retention keeps their jobs
 	keep     map[string]bool           // the groups for which it does on some topic
 	finished map[cluster.TopicID]*cluster.Topic
+	tiered   map[cluster.TopicID]bool // those with queues
 
 	onlyOffsets bool // the states of share groups are listed, and do not count in the positions
 }
@@ -84,6 +86,7 @@ func (w *wanted) keeps(group, topic string) bool {
 
 func (s *Service) wantedPositions(image *cluster.Image) wanted {
 	w := wanted{entries: make(map[cluster.QueueKey]bool, image.NumQueues()), keep: map[string]bool{}, finished: map[cluster.TopicID]*cluster.Topic{}}
+	w.tiered = map[cluster.TopicID]bool{}
 	spare := setting.Of(setting.Spare)
 	for group, set := range image.AllGroupConfigs() {
 		if spare.On(set) {
@@ -91,6 +94,9 @@ func (s *Service) wantedPositions(image *cluster.Image) wanted {
 		}
 	}
 	for q := range image.QueuesFrom(cluster.QueueKey{}) {
+		if t := image.Topic(q.Topic); mayHaveObjects(t) && image.FeatureLevel() >= node.TieringLevel {
+			w.tiered[t.ID] = true
+		}
 		if w.entries[q.QueueKey] = spare.On(q.Configs); w.entries[q.QueueKey] {
 			w.keep[q.Group] = true
 		}
@@ -139,6 +145,9 @@ func (s *Service) positionsHere(image *cluster.Image, w *wanted) *positions {
 				for k, start := range m.Starts {
 					if !s.stateChecked(m, k) {
 						start = 0
+					}
+					if w.tiered[k.Topic] {
+						p.starts[k] = start
 					}
 					at := noPosition
 					if w.keeps(k.Group, s.topicName(k.Topic)) {
@@ -332,7 +341,7 @@ func (s *Service) followPositions() {
 	defer s.Retention.release(s.Retention.storedHolds())
 	image := s.node.Image()
 	w := s.wantedPositions(image)
-	if image.FeatureLevel() < node.ShareGroupsLevel || len(w.keep)+len(w.finished) == 0 {
+	if image.FeatureLevel() < node.ShareGroupsLevel || len(w.keep)+len(w.finished)+len(w.tiered) == 0 {
 		s.Retention.known.Store(&keepPlan{})
 		return
 	}

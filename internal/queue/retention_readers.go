@@ -110,6 +110,10 @@ func (p *positions) encodeWithReaders() []byte {
 		state := binary.BigEndian.AppendUint32(append([]byte{hasState}, k.Topic[:]...), uint32(k.Partition))
 		b = appendPart(appendPart(b, []byte(k.Group)), state)
 	}
+	for k, start := range p.starts {
+		state := binary.BigEndian.AppendUint32(append([]byte{startsAt}, k.Topic[:]...), uint32(k.Partition))
+		b = appendPart(appendPart(b, []byte(k.Group)), binary.BigEndian.AppendUint64(state, uint64(start)))
+	}
 	return b
 }
 
@@ -117,6 +121,7 @@ func (p *positions) encodeWithReaders() []byte {
 const (
 	readsTopic byte = 0
 	hasState   byte = 1
+	startsAt   byte = 2
 )
 
 func appendPart(b, part []byte) []byte {
@@ -134,6 +139,9 @@ func (p *positions) mergeWithReaders(b []byte) error {
 			p.readers[topicReader{string(group), string(what[1:])}] = true
 		case len(what) == 1+16+4 && what[0] == hasState:
 			p.begun[share.Key{Group: string(group), Topic: [16]byte(what[1:]), Partition: int32(binary.BigEndian.Uint32(what[17:]))}] = true
+		case len(what) == 1+16+4+8 && what[0] == startsAt:
+			k := share.Key{Group: string(group), Topic: [16]byte(what[1:]), Partition: int32(binary.BigEndian.Uint32(what[17:]))}
+			p.starts[k] = int64(binary.BigEndian.Uint64(what[21:]))
 		default:
 			r.FailShort()
 		}

@@ -102,7 +102,8 @@ func New(cfg Config) *Service {
 	s.Hub = sharehub.New(sharehub.Config{
 		Store: s.Store, Pages: s.Store.pages, MaxPartitions: MaxPartitions, Logger: s.host.Log,
 		Rules: s.Rules, Begin: s.Begin, TransactionOpen: s.transactionOpen, TopicName: s.topicName, Partitions: s.partitions,
-		DeadLetters: s.DeadLetters, Limiter: s.limiters, Stalls: s.Clock(), CheckRetention: s.CheckRetention, Deletable: s.deletable,
+		DeadLetters: s.DeadLetters, Limiter: s.limiters, Stalls: s.Clock(), CheckRetention: s.CheckRetention, KeptLocal: s.keptLocal,
+		Deletable:    s.deletable,
 		TopicDeleted: func(id [16]byte) bool { return s.node.Image().TopicByID(id) == nil },
 	})
 	s.Leases = lease.New(lease.Config{Host: s.host, Node: s.node, Peers: s.peers, Hub: s.Hub, Begun: s.begun})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/tier/manifest"
 )
 
 const (
@@ -35,14 +36,15 @@ type Verb string
 
 // The verbs. All need the right to alter the cluster, because a backup has all records and secrets.
 const (
-	Take   Verb = "take"   // any node has all nodes take a cut
-	Parts  Verb = "parts"  // the node's partitions of a cut
-	Read   Verb = "read"   // batches of one of them
-	Doubt  Verb = "doubt"  // they were damaged, so the node checks its replica
-	Renew  Verb = "renew"  // the lease
-	End    Verb = "end"    // the node lets the cut go
-	Done   Verb = "done"   // the cluster notes the time of a whole backup
-	Resume Verb = "resume" // the cluster ends its hold
+	Take     Verb = "take"     // any node has all nodes take a cut
+	Parts    Verb = "parts"    // the node's partitions of a cut
+	Read     Verb = "read"     // batches of one of them
+	Download Verb = "download" // an object of its tiered storage
+	Doubt    Verb = "doubt"    // batches were damaged, so the node checks its replica
+	Renew    Verb = "renew"    // the lease
+	End      Verb = "end"      // the node lets the cut go
+	Done     Verb = "done"     // the cluster notes the time of a whole backup
+	Resume   Verb = "resume"   // the cluster ends its hold
 )
 
 // Call is one request.
@@ -54,6 +56,10 @@ type Call struct {
 	From     int64       `json:"from,omitempty"`
 	End      int64       `json:"end,omitempty"`
 	MaxBytes int         `json:"max_bytes,omitempty"`
+
+	// Download returns an object of the partition Of, whose manifest has this Home.
+	Object manifest.Ref `json:"object,omitzero"`
+	Home   string       `json:"home,omitempty"`
 
 	Time     time.Time     `json:"time,omitzero"`       // for Done
 	MaxPause time.Duration `json:"max_pause,omitempty"` // for Take; zero means DefaultPause

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/backup/backupwire"
+	"github.com/fanfold/fanfold/internal/tier"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/replication"
@@ -136,4 +138,20 @@ func (s *Service) read(call backupwire.Call) (log.Range, error) {
 		return log.Range{}, protocol.Errorf(kerr.KafkaStorageError, "%v", err)
 	}
 	return batches, nil
+}
+
+// download reads an object of tiered storage. If another leader has deleted it, the program takes a new cut.
+func (s *Service) download(ctx context.Context, call backupwire.Call) (object []byte, _ error) {
+	if _, err := s.find(call.Cut); err != nil {
+		return nil, err
+	}
+	at := tier.Place{Cluster: call.Home, Topic: call.Of.Topic, Partition: call.Of.Partition}
+	err := s.node.Tier().Download(ctx, at, call.Object, func(data []byte) error {
+		object = slices.Clone(data)
+		return nil
+	})
+	if err != nil {
+		return nil, protocol.Errorf(kerr.KafkaStorageError, "tiered storage: %v", err)
+	}
+	return object, nil
 }

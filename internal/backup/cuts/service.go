@@ -24,6 +24,7 @@ import (
 // Node is what the service needs. [node.Node] documents the methods.
 type Node interface {
 	node.Core
+	node.Tiering
 	Hold(most time.Duration) (*replication.Cut, error)
 	NeverWritten(id replication.GroupID) bool
 	Full() error
@@ -61,6 +62,8 @@ func (s *Service) Answer(ctx context.Context, c backupwire.Call) (a backupwire.A
 		a.Parts, err = s.parts(ctx, c.Cut)
 	case backupwire.Read:
 		batches, err = s.read(c)
+	case backupwire.Download:
+		a.Batches, err = s.download(ctx, c)
 	case backupwire.Doubt:
 		s.node.Doubt(c.Of.Topic, c.Of.Partition)
 	case backupwire.Renew:

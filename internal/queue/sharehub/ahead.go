@@ -2,6 +2,7 @@ package sharehub
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/share"
@@ -69,7 +70,7 @@ func (p *Partition) readOn() {
 		k := scanPool.Get().(*logScan)
 		defer scanPool.Put(k)
 		records, err := p.read(k, first, last, &Fetch{MaxBytes: fewBytes, Limits: share.Limits{MaxRecords: mostSeen}}, true)
-		if err == errLogStart {
+		if errors.Is(err, errLogStart) || downloadOf(err) != nil {
 			return
 		}
 		if records.Release(); err == nil && k.reading.To > first { // an error ends reading ahead; the next fetch reports it

@@ -37,7 +37,7 @@ const maxCopyBytes = record.MaxBytes - 4*deadLetterBatchBytes
 
 // deadLetterBatch builds a record batch of the first n dead letters, as many as fit.
 func (p *Partition) deadLetterBatch(place Place, pr share.Producer, dead []share.DeadLetter) (batch []byte, n int, err error) {
-	var source recordReader
+	source := recordReader{giveUp: p.ctx.Done()}
 	defer source.close()
 	var out *record.Builder
 	now := time.Now().UnixMilli()
@@ -125,6 +125,8 @@ type sourceRecord struct {
 // recordReader reads single records from the log. It keeps its position in the current batch,
 // because dead letters often have consecutive offsets.
 type recordReader struct {
+	giveUp <-chan struct{} // see readWaiting
+
 	codec record.Codec
 	next  func() (*record.Record, error, bool)
 	stop  func()
@@ -180,7 +182,7 @@ func (s *recordReader) step() {
 
 // open reads the batch that has an offset, if there is one.
 func (s *recordReader) open(from Log, offset int64) error {
-	r := from.Read(partition.FetchRequest{Offset: offset, AtLeastOne: true, MaxBytes: 1, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1})
+	r := readWaiting(from, partition.FetchRequest{Offset: offset, AtLeastOne: true, MaxBytes: 1, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1}, s.giveUp)
 	defer r.Records.Release()
 	if errors.Is(r.Err, kerr.OffsetOutOfRange) && offset < r.LogStartOffset || r.Err == nil && r.Records.Len() == 0 {
 		return nil

@@ -33,7 +33,7 @@ func Origins(ctx context.Context, l Log, p share.Producer, sequence int32) ([]Or
 	var origins []Origin
 	var failed error
 	err := eachBatchOf(ctx, l, p, func(h *record.Header) (more bool) {
-		var batch recordReader
+		batch := recordReader{giveUp: ctx.Done()}
 		defer batch.close()
 		for i := range h.Records {
 			if record.AddSequence(h.BaseSequence, i) != sequence {
@@ -81,7 +81,7 @@ func eachBatchOf(ctx context.Context, l Log, p share.Producer, f func(*record.He
 	defer scanPool.Put(k)
 	more := true
 	for from, end := max(p.From, l.LogStartOffset()), l.HighWatermark(); more && from < end && ctx.Err() == nil; {
-		r := l.Read(partition.FetchRequest{Offset: from, MaxBytes: scanBytes, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1})
+		r := readWaiting(l, partition.FetchRequest{Offset: from, MaxBytes: scanBytes, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1}, ctx.Done())
 		if errors.Is(r.Err, kerr.OffsetOutOfRange) && from < r.LogStartOffset {
 			from = r.LogStartOffset
 			continue

@@ -194,7 +194,7 @@ func (p *Partition) planRouting(step *routingStep) {
 
 // routes asks the router about the first dead letters, as many as fit into a batch.
 func (p *Partition) routes(place Place, dead []share.DeadLetter) (*routingStep, error) {
-	var source recordReader
+	source := recordReader{giveUp: p.ctx.Done()}
 	defer source.close()
 	step, byDestination := &routingStep{now: time.Now().UnixMilli()}, map[destination]*routed{}
 	add := func(r *routedRecord, to destination, place Place) {

@@ -255,7 +255,7 @@ func (p *Partition) countWritten(ctx context.Context, pr share.Producer, dead []
 	if err != nil {
 		return 0, err
 	}
-	var source recordReader
+	source := recordReader{giveUp: ctx.Done()}
 	defer source.close()
 	dead = dead[:min(len(dead), len(origins))]
 	for i, l := range dead {

@@ -116,9 +116,9 @@ func (p *Partition) nextClaims(part *claimPart) bool {
 
 // readClaims reads the ids of a part of the log, and sets where the part ends.
 func (p *Partition) readClaims(part *claimPart) error {
-	r := p.log.Read(partition.FetchRequest{
+	r := readWaiting(p.log, partition.FetchRequest{
 		Offset: part.from, MaxBytes: fewBytes, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, Committed: true,
-	})
+	}, p.ctx.Done())
 	if r.Err != nil {
 		return r.Err
 	}

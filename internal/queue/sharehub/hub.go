@@ -61,6 +61,8 @@ type Config struct {
 	CheckRetention func(topic [16]byte, delay time.Duration) error
 	// Deletable returns the segments that a topic would delete if the group had finished their records. It may be nil.
 	Deletable func(share.Key) []log.SegmentInfo
+	// KeptLocal returns how many bytes of a tiered partition stay on the disks because the group has not finished an offset. It may be nil.
+	KeptLocal func(k share.Key, start int64) int64
 	// Stalls has the time that does not count against locks. It may be nil.
 	Stalls *stall.Clock
 	// MaxPartitions is how many share partitions a node may have.

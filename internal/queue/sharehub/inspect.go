@@ -18,7 +18,7 @@ func (h *Hub) inspect(ctx context.Context, l Log, first, last int64, visit func(
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	var reader recordReader
+	reader := recordReader{giveUp: ctx.Done()}
 	defer reader.close()
 	for offset := first; offset <= last && ctx.Err() == nil; offset++ {
 		r, err := reader.record(l, offset)

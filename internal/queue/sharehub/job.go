@@ -97,7 +97,7 @@ type ownDelay struct {
 }
 
 func (p *Partition) ownDelays(offsets []int64) ([]ownDelay, error) {
-	var source recordReader
+	source := recordReader{giveUp: p.ctx.Done()}
 	defer source.close()
 	delays := make([]ownDelay, len(offsets))
 	for i, offset := range offsets {

@@ -142,7 +142,7 @@ func (p *Partition) LeaseAgain(ctx context.Context, member string, lock time.Dur
 		has, done = s.Renew(p.hub.now(), member, lock, token)
 		return done
 	})
-	var source recordReader
+	source := recordReader{giveUp: ctx.Done()}
 	defer source.close()
 	for _, d := range has {
 		for offset := d.First; offset <= d.Last && err == nil; offset++ {

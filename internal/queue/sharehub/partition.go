@@ -72,11 +72,12 @@ type Partition struct {
 		members map[string]member // by member id; only for a paced group
 		counted time.Time         // when inactive members were last removed
 
-		aheadTo  int64         // the offset up to which to read ahead; 0: not reading ahead
-		ahead    chan struct{} // closed when reading ahead ends; nil: nobody waits for it
-		recent   recentPlaces  // only for a group that follows the log
-		stuckAt  int64         // the end of the log when reading ahead last failed
-		watching bool          // the log calls Advanced
+		aheadTo  int64                    // the offset up to which to read ahead; 0: not reading ahead
+		ahead    chan struct{}            // closed when reading ahead ends; nil: nobody waits for it
+		recent   recentPlaces             // only for a group that follows the log
+		download *partition.DownloadError // see awaitDownload
+		stuckAt  int64                    // the end of the log when reading ahead last failed
+		watching bool                     // the log calls Advanced
 
 		removed   removals
 		admission *admission // nil: no batch is refused
@@ -214,6 +215,9 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 		if err == errLogStart {
 			continue
 		}
+		if downloadOf(err) != nil {
+			return Taken{}, nil
+		}
 		if err != nil {
 			return Taken{}, err
 		}
@@ -241,6 +245,9 @@ func (p *Partition) read(k *logScan, first, last int64, f *Fetch, few bool) (log
 	if start := p.log.LogStartOffset(); errors.Is(err, kerr.OffsetOutOfRange) && first < start {
 		p.mu.share.LogStarts(start)
 		return log.Range{}, errLogStart
+	}
+	if d := downloadOf(err); d != nil {
+		p.awaitDownload(d)
 	}
 	if err != nil {
 		return log.Range{}, err
@@ -407,7 +414,7 @@ func (p *Partition) unlock() {
 			p.save() // serving may have changed something, too
 		}
 		p.follow()
-		if p.mu.further && p.mu.line.Len() > 0 || p.mu.aheadTo != 0 && !p.mu.share.Full() {
+		if p.mu.further && p.mu.line.Len() > 0 || p.mu.aheadTo != 0 && !p.mu.share.Full() && !p.downloading() {
 			p.poke() // go on later, so that other callers can take mu
 		}
 		p.mu.further = false

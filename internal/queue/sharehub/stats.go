@@ -163,7 +163,9 @@ func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
 	}
 	p.mu.share.LogStarts(p.log.LogStartOffset()) // retention may have deleted records since the last fetch
 	p.mu.share.Tick(p.hub.now())
-	p.readAhead(plainAhead)
+	if first, _, _ := p.mu.share.NextUnseen(); !isRemote(p.log, first) { // metrics cause no download
+		p.readAhead(plainAhead)
+	}
 	c = p.counts()
 	c.Unread, c.Limited = p.unread(), p.limited(c.Ready)
 	c.Priority, _ = p.mu.share.NextPriority()

@@ -80,6 +80,7 @@ func (p *Partition) view(ctx context.Context, from int64, runs int, plain int64)
 	} else if p.limiterSilent() {
 		v.Warning = "jobs wait for the leader of a partition of __share_group_limits, which decides on limits and duplicates and does not answer"
 	}
+	v.Warning = p.tieringWarning(v.Warning)
 	if runs > 0 {
 		for _, i := range p.mu.share.Look(p.hub.now(), from, runs) {
 			v.Runs = append(v.Runs, runOf(i))
@@ -142,6 +143,12 @@ func runOf(i share.Info) queuewire.Run {
 // timeAt returns the first timestamp of the batch that has an offset, or of the next one.
 // It is zero if that is not known.
 func timeAt(l Log, offset int64) time.Time {
+	if isRemote(l, offset) {
+		if millis := l.(*partition.Partition).Manifest().TimeAt(max(offset, l.LogStartOffset())); millis >= 0 {
+			return time.UnixMilli(millis)
+		}
+		return time.Time{}
+	}
 	r := l.Read(partition.FetchRequest{Offset: max(offset, l.LogStartOffset()), MaxBytes: 1, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1})
 	defer r.Records.Release()
 	b := make([]byte, record.HeaderBytes)
@@ -176,6 +183,9 @@ func (p *Partition) BringBack(ctx context.Context, first, last int64, hold time.
 	if p.freed(first, last) {
 		return protocol.Errorf(kerr.OffsetOutOfRange, "records from offset %d to %d were deleted, because all groups had finished with them", first, last)
 	}
+	if err := p.checkReachable(ctx, first); err != nil {
+		return err
+	}
 	var refused error
 	err := p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
 		if s.HasUnconfirmedDeadLetter(first, last) || p.mu.deadLetterWriter.routing.hasCopies(first, last) {
@@ -190,6 +200,9 @@ func (p *Partition) BringBack(ctx context.Context, first, last int64, hold time.
 // Replay makes the finished records from first to last available again, as a rewind does
 // (share.Partition.Replay). It returns when that is stored.
 func (p *Partition) Replay(ctx context.Context, first, last int64) error {
+	if err := p.checkReachable(ctx, first); err != nil {
+		return err
+	}
 	return p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
 		p.mu.claims.to = min(p.mu.claims.to, first) // the duplicates among them must be found again
 		return s.Replay(p.hub.now(), first, last, token)

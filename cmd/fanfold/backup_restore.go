@@ -146,7 +146,7 @@ func (a *app) tellRestored(r *restoreResult, cfg *node.RestoreConfig, remoteURL 
 		serve += " --listen HOST:PORT --peer-listen HOST:PORT \\\n    --seeds " + strings.Join(cfg.Seeds, ",")
 	}
 	if remoteURL != "" {
-		serve += " \\\n    --set " + admin.ShellWord("remote.storage.url="+remoteURL)
+		serve += " \\\n    --set 'remote.storage.url=" + strings.ReplaceAll(remoteURL, "'", "%27") + "'"
 	}
 	if len(cfg.Nodes) > 1 {
 		fmt.Fprintf(a.stdout, "Restore each of the nodes %s, with --backup %s. Then start all of them:\n\n", admin.JoinIDs(cfg.Nodes), r.Backup.ID)

@@ -26,6 +26,15 @@ tests:
       - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 30m, exp_samples: []}
       - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 60m, exp_samples: []}
 
+  - name: the store fails, for a moment and for long
+    interval: 1m
+    input_series:
+      - {series: 'fanfold_tiered_failing{job="fanfold", instance="a"}', values: "0 1x3 0x5 1x50"}
+      - {series: 'fanfold_tiered_backlog_seconds{job="fanfold", instance="a"}', values: "0+60x4 0x5 0+60x50"}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertstate="firing", alertname=~"FanfoldTiered.*"})', eval_time: 4m, exp_samples: []}
+      - {expr: 'count(ALERTS{alertstate="firing", alertname=~"FanfoldTiered.*"})', eval_time: 50m, exp_samples: [{labels: '{}', value: 2}]}
+
   - name: everything goes wrong
     interval: 1m
     input_series:

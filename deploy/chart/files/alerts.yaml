@@ -12,6 +12,21 @@ groups:
           summary: "The newest backup is more than 26 hours old"
           description: "See why fanfold backup create does not run, or fails."
 
+      - alert: FanfoldTieredStorageFails
+        expr: fanfold_tiered_failing{job="fanfold"} > 0
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use tiered storage"
+          description: "Its disk fills, and readers of old records wait. fanfold cluster status says why."
+
+      - alert: FanfoldTieredBacklog
+        expr: fanfold_tiered_backlog_seconds{job="fanfold"} > 1800
+        labels: {severity: ticket}
+        annotations:
+          summary: "The uploads of {{ $labels.instance }} have been behind for half an hour"
+          description: "The store is too slow or fails, or a transaction hangs. Watch the free disk space."
+
       - alert: FanfoldClusterOnHold
         expr: max without (instance, pod) (fanfold_cluster_held) == 1
         for: 1h

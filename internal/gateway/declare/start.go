@@ -18,7 +18,7 @@ import (
 )
 
 // Level is the feature level from which the metadata remembers files.
-const Level = 9
+const Level = 10
 
 // The keys of definitions.
 const (

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/objectstore"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/testing/simnet"
 	"github.com/fanfold/fanfold/internal/vfs"
@@ -46,6 +47,9 @@ type Config struct {
 
 	// FS, if not nil, is put between a node and its disk.
 	FS func(node int32, disk vfs.FS) vfs.FS
+
+	// Store, if not nil, is the tiered storage of all nodes.
+	Store objectstore.Store
 
 	// Space, if not nil, is what each node is told about its disk.
 	Space func(dir string) (total, free int64, err error)

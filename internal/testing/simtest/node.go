@@ -157,7 +157,7 @@ func (n *Node) config() (server.Config, error) {
 		Logger: slog.New(slog.DiscardHandler),
 		Wrap:   n.wrap,
 	}
-	cfg.Node.MaxFeatureLevel = n.MaxFeatureLevel
+	cfg.Node.MaxFeatureLevel, cfg.Node.Store = n.MaxFeatureLevel, n.cluster.cfg.Store
 	if n.cluster.cfg.Metrics {
 		cfg.Registry = prometheus.NewRegistry()
 	}

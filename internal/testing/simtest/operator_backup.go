@@ -71,7 +71,7 @@ func (n *Node) Restore(b *backup.Backup) error {
 	if n.Running() {
 		n.Kill(crashfs.DropAll, false)
 	}
-	cfg := node.RestoreConfig{DataDir: "/data", NodeID: n.ID, FS: disk}
+	cfg := node.RestoreConfig{DataDir: "/data", NodeID: n.ID, FS: disk, Store: c.cfg.Store}
 	if len(c.nodes) > 1 {
 		cfg.Seeds = c.seeds()
 	}

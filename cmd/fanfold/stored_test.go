@@ -45,6 +45,9 @@ func TestStoredDataOpens(t *testing.T) {
 			case name == "level-9":
 				t.Run("directory", func(t *testing.T) { openStoredLevel9(t, archive, false) })
 				t.Run("backup", func(t *testing.T) { openStoredLevel9(t, archive, true) })
+			case name == "level-10":
+				t.Run("directory", func(t *testing.T) { openStoredLevel10(t, archive, false) })
+				t.Run("backup", func(t *testing.T) { openStoredLevel10(t, archive, true) })
 			default:
 				openStoredNode(t, archive)
 			}

@@ -3,10 +3,13 @@ package node
 import (
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
@@ -39,7 +42,7 @@ func (n *Node) findStore(url string) (err error) {
 // openTiering needs the cluster's id.
 func (n *Node) openTiering(settings configs.TieringSettings) {
 	n.tiering = tier.Open(tier.Config{
-		TieringSettings: settings, Store: n.opts.Store, ClusterID: n.ClusterID(), NodeID: n.opts.NodeID,
+		TieringSettings: settings, Store: n.opts.Store, ClusterID: n.ClusterID(), NodeID: n.opts.NodeID, Nodes: n.registeredIDs, Token: n.storeToken,
 		FS: n.files, CacheDir: filepath.Join(n.opts.DataDir, downloadsDir), Spare: n.disks.Spare, Now: n.opts.Now, Logger: n.opts.Logger,
 	})
 	if n.opts.Registerer != nil {
@@ -58,6 +61,31 @@ func (n *Node) openTiering(settings configs.TieringSettings) {
 			n.deleteTieredTopics(n.running, emptied)
 		}
 	})
+}
+
+func (n *Node) registeredIDs() (ids []int32) {
+	for _, other := range n.Image().Nodes() {
+		ids = append(ids, other.ID)
+	}
+	return ids
+}
+
+// storeToken is tier.Config.Token. A restored cluster has another id, and so draws its own.
+func (n *Node) storeToken(ctx context.Context) (string, error) {
+	key := "tiered-owner/" + n.ClusterID()
+	for {
+		if d, drawn := n.Image().Definition(key); drawn {
+			return d.Value, nil
+		}
+		draw := cluster.DefinitionChange{Key: key, Value: fmt.Sprintf("%016x", rand.Uint64()), Checked: true}
+		_, err := n.Propose(ctx, &cluster.Define{ID: rand.Uint64() | 1, Changes: []cluster.DefinitionChange{draw}})
+		if err == nil || errors.Is(err, kerr.InvalidUpdateVersion) { // another replica was first
+			err = n.CatchUp(ctx)
+		}
+		if err != nil {
+			return "", err
+		}
+	}
 }
 
 // deleteTieredTopics has the metadata's leader remove the objects of deleted topics. It does so twice, because an upload may

@@ -37,7 +37,7 @@ const (
 // The calls to the leader of a partition.
 const (
 	HighWatermark   LeaderCall[Key, Watermark]                                = 64
-	Rewind          LeaderCall[RewindRequest, Watermark]                      = 65
+	Rewind          LeaderCall[RewindRequest, RedriveAnswer]                  = 65
 	Wake            LeaderCall[Key, Watermark]                                = 68 // the share partition must act without a client's request
 	View            LeaderCall[ViewRequest, ViewAnswer]                       = 69
 	Purge           LeaderCall[PurgeRequest, Watermark]                       = 70
@@ -67,11 +67,11 @@ const (
 
 // The calls for rewinds, redrives and dead letters, from feature level 8 on.
 const (
-	Replay            LeaderCall[SpanRequest, Done]         = 210 // a rewind that keeps the unfinished records
-	DeadLetterSources LeaderCall[SpanRequest, ResultAnswer] = 211 // the queues whose dead letters are among some records
-	MoveAhead         LeaderCall[SpanRequest, Done]         = 212 // copies of dead letters come first in the order of their keys
-	HasRecords        Call                                  = 213 // whether compaction has left some records in the node's replica
-	TopicConsumers    Call                                  = 214 // Positions of the consumer groups of one topic
+	Replay            LeaderCall[SpanRequest, RedriveAnswer] = 210 // a rewind that keeps the unfinished records
+	DeadLetterSources LeaderCall[SpanRequest, ResultAnswer]  = 211 // the queues whose dead letters are among some records
+	MoveAhead         LeaderCall[SpanRequest, Done]          = 212 // copies of dead letters come first in the order of their keys
+	HasRecords        Call                                   = 213 // whether compaction has left some records in the node's replica
+	TopicConsumers    Call                                   = 214 // Positions of the consumer groups of one topic
 )
 
 // PushStatus asks the node that posts the jobs of a queue how that goes.

@@ -110,7 +110,7 @@ func (RedriveRequest) unpack(f frame) RedriveRequest {
 	return RedriveRequest{f.key, f.offset, f.number, f.millis}
 }
 
-// RedriveAnswer answers a RedriveRequest.
+// RedriveAnswer answers a RedriveRequest, a rewind or a replay.
 type RedriveAnswer struct {
 	HighWatermark int64
 	Failure       []byte // empty, or made by [Failure]

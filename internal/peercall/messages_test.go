@@ -38,7 +38,7 @@ func TestLeaderCallsStayAsReleased(t *testing.T) {
 	for _, check := range []func(*testing.T, []byte, []byte){
 		released(HighWatermark, k, Watermark{9}),
 		released(Wake, k, Watermark{9}),
-		released(Rewind, RewindRequest{Key: k, Offset: -1}, Watermark{9}),
+		released(Rewind, RewindRequest{Key: k, Offset: -1}, RedriveAnswer{HighWatermark: 9, Failure: []byte{}}),
 		released(View, ViewRequest{Key: k, From: 1, MaxRuns: 2}, ViewAnswer{HighWatermark: 9, View: []byte("v")}),
 		released(Purge, PurgeRequest{Key: k, First: 1, Last: 2}, Watermark{9}),
 		released(Purge, PurgeRequest{Key: k, Last: 2, All: true}, Watermark{9}),

@@ -18,6 +18,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/lease"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
@@ -111,7 +112,20 @@ func (s *Service) Redrive(ctx context.Context, k share.Key, first, last int64, d
 	if begun, err := s.begun(ctx, k); !begun {
 		return err
 	}
-	a, err := peercall.Redrive.Await(ctx, s.peers, peercall.RedriveRequest{Key: peercall.Key(k), First: first, Last: last, DelayMillis: delay.Milliseconds()})
+	return refusal(peercall.Redrive.Await(ctx, s.peers, peercall.RedriveRequest{Key: peercall.Key(k), First: first, Last: last, DelayMillis: delay.Milliseconds()}))
+}
+
+// refusing puts an error into the answer if another attempt would not help.
+func refusing(r node.Replica, err error) (peercall.RedriveAnswer, error) {
+	a := peercall.RedriveAnswer{HighWatermark: r.HighWatermark()}
+	if errors.Is(err, kerr.OffsetOutOfRange) || errors.Is(err, kerr.ReplicaNotAvailable) || errors.Is(err, kerr.PolicyViolation) {
+		a.Failure, err = peercall.Failure(err), nil
+	}
+	return a, err
+}
+
+// refusal returns the error that was given to refusing.
+func refusal(a peercall.RedriveAnswer, err error) error {
 	if err == nil && len(a.Failure) > 0 {
 		_, err = peercall.Decode(a.Failure)
 	}
@@ -124,8 +138,7 @@ func (s *Service) Replay(ctx context.Context, k share.Key, first, last int64) er
 	if !s.HasEntries() {
 		return s.Redrive(ctx, k, first, last, 0)
 	}
-	_, err := peercall.Replay.Await(ctx, s.peers, peercall.SpanRequest{Key: peercall.Key(k), First: first, Last: last})
-	return err
+	return refusal(peercall.Replay.Await(ctx, s.peers, peercall.SpanRequest{Key: peercall.Key(k), First: first, Last: last}))
 }
 
 // Rewind makes a group begin anew in several partitions. It returns an error or nil
@@ -143,8 +156,8 @@ func (s *Service) Rewind(ctx context.Context, keys []share.Key, offset func(i in
 			continue
 		}
 		wg.Add(1)
-		peercall.Rewind.Ask(ctx, s.peers, peercall.RewindRequest{Key: peercall.Key(k), Offset: offset(i)}, func(_ peercall.Watermark, err error) {
-			errs[i] = err
+		peercall.Rewind.Ask(ctx, s.peers, peercall.RewindRequest{Key: peercall.Key(k), Offset: offset(i)}, func(a peercall.RedriveAnswer, err error) {
+			errs[i] = refusal(a, err)
 			wg.Done()
 		})
 	}
@@ -198,15 +211,18 @@ func waiting[Q, A any](s *Service, answer func(context.Context, Q, node.Replica)
 	}
 }
 
-func (s *Service) answerRewind(ctx context.Context, req peercall.RewindRequest, r node.Replica) (peercall.Watermark, error) {
+func (s *Service) answerRewind(ctx context.Context, req peercall.RewindRequest, r node.Replica) (peercall.RedriveAnswer, error) {
 	if req.Offset != noState {
 		defer s.Retention.hold(replication.GroupID{Topic: req.Topic, Partition: req.Partition}, req.Offset)()
+		if err := sharehub.CheckReachable(ctx, r, req.Offset); err != nil {
+			return refusing(r, err)
+		}
 	}
 	err := s.rewindHere(ctx, share.Key(req.Key), r.LeaderEpoch(), req.Offset)
 	if err == nil && req.Offset != noState {
 		s.loadAfterRewind(ctx, share.Key(req.Key), r)
 	}
-	return watermark(r), err
+	return refusing(r, err)
 }
 
 func (s *Service) answerPurge(ctx context.Context, req peercall.PurgeRequest, r node.Replica) (peercall.Watermark, error) {
@@ -231,20 +247,16 @@ func (s *Service) answerRedrive(ctx context.Context, req peercall.RedriveRequest
 	if err == nil && req.DelayMillis > 0 {
 		err = s.confirmRecords(ctx, p, peercall.SpanRequest{Key: req.Key, First: req.First, Last: req.Last})
 	}
-	a := peercall.RedriveAnswer{HighWatermark: r.HighWatermark()}
-	if errors.Is(err, kerr.OffsetOutOfRange) || errors.Is(err, kerr.ReplicaNotAvailable) { // another attempt would not help
-		a.Failure, err = peercall.Failure(err), nil
-	}
-	return a, err
+	return refusing(r, err)
 }
 
-func (s *Service) answerReplay(ctx context.Context, req peercall.SpanRequest, r node.Replica) (peercall.Done, error) {
+func (s *Service) answerReplay(ctx context.Context, req peercall.SpanRequest, r node.Replica) (peercall.RedriveAnswer, error) {
 	defer s.Retention.hold(replication.GroupID{Topic: req.Topic, Partition: req.Partition}, req.First)()
 	p, err := s.open(ctx, share.Key(req.Key), r)
 	if p != nil {
 		err = p.Replay(ctx, max(req.First, r.LogStartOffset()), req.Last)
 	}
-	return peercall.Done{}, err
+	return refusing(r, err)
 }
 
 func (s *Service) answerView(ctx context.Context, req peercall.ViewRequest, r node.Replica) (peercall.ViewAnswer, error) {

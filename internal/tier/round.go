@@ -83,12 +83,20 @@ func (k *round) checkStore(ctx context.Context, m *manifest.Manifest) error {
 	return nil
 }
 
+// announce comes before anything is written.
+func (k *round) announce(ctx context.Context) error {
+	if err := k.claim(ctx); err != nil {
+		return err
+	}
+	return k.Owner.Announce(ctx)
+}
+
 // adopt gives the copy of a cluster objects of its own. Until then it only reads the original's.
 func (k *round) adopt(ctx context.Context, m *manifest.Manifest) error {
 	if m.Version == 0 || m.Home == k.cfg.ClusterID {
 		return nil
 	}
-	if err := k.Owner.Announce(ctx); err != nil {
+	if err := k.announce(ctx); err != nil {
 		return err
 	}
 	start := k.Part.LogStartOffset()
@@ -177,8 +185,11 @@ func (k *round) unfold(ctx context.Context, m *manifest.Manifest) error {
 // collect deletes the garbage that is due, unless a backup is reading the partition. Of the trees it takes one apart,
 // the lowest first, so that the list stays short.
 func (k *round) collect(ctx context.Context, m *manifest.Manifest) error {
-	if k.Part.Log().Pinned() {
+	if k.Part.Log().Pinned() || !m.HasObjects() {
 		return nil
+	}
+	if err := k.claim(ctx); err != nil { // also without garbage, so that a second owner learns it at once
+		return err
 	}
 	next, tree := m.Next(), -1
 	next.Garbage = nil

@@ -3,7 +3,6 @@ package tier
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
 	"math"
 	"math/rand/v2"
@@ -34,6 +33,8 @@ type Config struct {
 	Store     objectstore.Store // nil: there is none
 	ClusterID string
 	NodeID    int32
+	Nodes     func() []int32
+	Token     func(context.Context) (string, error) // random, and drawn once by the running cluster
 	FS        vfs.FS
 	CacheDir  string       // it is emptied at the start
 	Spare     func() int64 // how many more bytes its disk has for downloads
@@ -50,8 +51,9 @@ type Service struct {
 	indexes            *cache[*manifest.Index]
 	files              atomic.Uint64 // numbers the downloads
 
-	probed  chan struct{} // closed after the first probe
-	failure trouble       // of the probe
+	probed        chan struct{} // closed after the first probe
+	failure       trouble       // of the probe
+	shared, owned atomic.Bool   // what the marks have shown
 
 	ctx   context.Context
 	stop  context.CancelFunc
@@ -88,53 +90,14 @@ func (s *Service) Close() {
 	}
 }
 
-// probeUntilGood has a wrong key or bucket named at the start, and not at the first upload.
-func (s *Service) probeUntilGood() {
-	for attempt := 0; ; attempt++ {
-		err := s.probe()
-		if s.ctx.Err() == nil {
-			s.failure.set(s.cfg.Logger, err)
-		}
-		if attempt == 0 {
-			close(s.probed)
-		}
-		if err == nil || !wait.For(s.ctx, wait.Backoff{First: time.Second, Max: 10 * time.Second}.Pause(attempt)) {
-			return
-		}
-	}
-}
-
-// probe uses each right once. It lists first, because some stores would create a misspelt bucket at the first write.
-func (s *Service) probe() error {
-	dir := fmt.Sprintf("%s/probe-%d", clusterDir(s.cfg.ClusterID), s.cfg.NodeID)
-	key, data := dir+"/probe", []byte("probe")
-	if _, err := s.store.List(s.ctx, dir); err != nil {
-		return err
-	}
-	if err := s.store.Put(s.ctx, key, data); err != nil {
-		return err
-	}
-	return cmp.Or(s.store.Get(s.ctx, key, data), s.store.DeleteAll(s.ctx, dir))
-}
-
-// Usable returns why the store has not worked since the node's start, or nil. It waits for the first attempt.
-func (s *Service) Usable(ctx context.Context) error {
-	if s.cfg.Store == nil {
-		return errNoStore
-	}
-	select {
-	case <-s.probed:
-		return s.failure.get()
-	case <-ctx.Done():
-		return fmt.Errorf("%s has not answered since this node's start", s.store)
-	}
-}
-
 // Problem returns what is wrong with the store as a whole, or nil.
 func (s *Service) Problem() error { return cmp.Or(s.failure.get(), s.store.silence()) }
 
 // DeleteTopic removes all objects of a deleted topic.
 func (s *Service) DeleteTopic(ctx context.Context, topic [16]byte) error {
+	if err := s.claim(ctx); err != nil {
+		return err
+	}
 	return s.store.DeleteAll(ctx, Place{Cluster: s.cfg.ClusterID, Topic: topic}.topicDir())
 }
 

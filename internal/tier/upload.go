@@ -94,7 +94,7 @@ func (k *round) beginRun(ctx context.Context, m *manifest.Manifest) error {
 	if err := k.checkStore(ctx, m); err != nil {
 		return err
 	}
-	if err := k.Owner.Announce(ctx); err != nil {
+	if err := k.announce(ctx); err != nil {
 		return err
 	}
 	next := m.Next()

@@ -76,7 +76,7 @@ func (w *writers) churn(t *testing.T, c *admin.Client) {
 // counts returns the number of committed records in each partition, and in all.
 func (r *rig) counts(topic string) (each []int64, sum int64) {
 	each = make([]int64, partitions)
-	for _, rec := range r.read(topic) {
+	for _, rec := range r.Read(topic) {
 		each[rec.Partition]++
 		sum++
 	}
@@ -86,23 +86,23 @@ func (r *rig) counts(topic string) (each []int64, sum int64) {
 func TestBackupIsOneMoment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, store, w := start(t, 4, nil), newStore(), &writers{}
-		r.createTopic("chain", partitions)
-		r.createTopic("transactions", partitions)
-		chainer, transactor, churner := r.connect(kgo.DisableIdempotentWrite(), kgo.RequiredAcks(kgo.LeaderAck())), r.connect(kgo.TransactionalID("t")), r.connect()
+		r.CreateTopic("chain", partitions)
+		r.CreateTopic("transactions", partitions)
+		chainer, transactor, churner := r.Connect(kgo.DisableIdempotentWrite(), kgo.RequiredAcks(kgo.LeaderAck())), r.Connect(kgo.TransactionalID("t")), r.Connect()
 		_, _, err := transactor.ProducerID(t.Context())
 		must(t, err)
 		w.all.Go(func() { w.chain(t, chainer) })
 		w.all.Go(func() { w.transact(t, transactor) })
 		w.all.Go(func() { w.churn(t, churner) })
-		r.await("a transaction is committed", func() bool { return w.transactions.Load() > 0 })
+		r.Await("a transaction is committed", func() bool { return w.transactions.Load() > 0 })
 		confirmed := map[*backup.Backup][2]int64{}
 		for range longtest.Size(t, 6, 20, 100) {
 			before := [2]int64{w.chained.Load(), w.transactions.Load()}
-			confirmed[r.backUp(store)] = before
+			confirmed[r.BackUp(store)] = before
 		}
 		w.stop.Store(true)
 		w.all.Wait()
-		r.stop()
+		r.Stop()
 		if w.longest > 250*time.Millisecond {
 			t.Errorf("a writer has waited for %v", w.longest)
 		}
@@ -113,13 +113,13 @@ func TestBackupIsOneMoment(t *testing.T) {
 			if !slices.IsSorted(chain) || chain[partitions-1] > chain[0]+1 || sum < before[0] {
 				t.Errorf("the chain has %v records, from the last partition on; %d were confirmed", chain, before[0])
 			}
-			restored.republish(b, admin.Queue{Topic: "transactions"}, "again")
+			restored.Republish(b, admin.Queue{Topic: "transactions"}, "again")
 			whole, _ := restored.counts("transactions")
 			again, _ := restored.counts("again")
 			if slices.Min(whole) != slices.Max(whole) || whole[0] < before[1] || !slices.Equal(whole, again) {
 				t.Errorf("the partitions have %v transactions, and %v under a new name; %d were committed", whole, again, before[1])
 			}
-			restored.stop()
+			restored.Stop()
 		}
 	})
 }
@@ -127,53 +127,53 @@ func TestBackupIsOneMoment(t *testing.T) {
 func TestSlowCopyHasWhatIsDeletedMeanwhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, store := start(t, 3, nil), newStore()
-		r.createTopic("compacted", 1, "cleanup.policy=compact", "min.cleanable.dirty.ratio=0.01")
-		r.createTopic("cut", 1, "segment.ms=1")
-		r.createTopic("deleted", 1, "segment.ms=1")
+		r.CreateTopic("compacted", 1, "cleanup.policy=compact", "min.cleanable.dirty.ratio=0.01")
+		r.CreateTopic("cut", 1, "segment.ms=1")
+		r.CreateTopic("deleted", 1, "segment.ms=1")
 		want := map[string]string{"compacted": "", "cut": "", "deleted": ""}
 		for topic := range want {
-			r.publish(topic, 24) // more objects than a backup has in memory
+			r.Publish(topic, 24) // more objects than a backup has in memory
 		}
 		deleteBelow := func(offset int64) {
-			_, err := r.client.Admin.DeleteRecords(t.Context(), kadm.Offsets{"cut": {0: {Topic: "cut", At: offset}}})
+			_, err := r.Client.Admin.DeleteRecords(t.Context(), kadm.Offsets{"cut": {0: {Topic: "cut", At: offset}}})
 			must(t, err)
 		}
 		deleteBelow(5)
-		r.await("it is compacted", func() bool { return len(r.read("compacted")) == 21 })
+		r.Await("it is compacted", func() bool { return len(r.Read("compacted")) == 21 })
 		for topic := range want {
-			want[topic] = r.dump(topic)
+			want[topic] = r.Dump(topic)
 		}
 		gate, open := context.WithCancel(t.Context())
 		made := make(chan *backup.Backup, 1)
 		go func() {
 			defer close(made)
-			made <- r.backUp(watchedStore{store, func() { <-gate.Done() }})
+			made <- r.BackUp(watchedStore{store, func() { <-gate.Done() }})
 		}()
-		r.await("the cut is taken", func() bool { return r.gauge("fanfold_backups_running") == 3 })
+		r.Await("the cut is taken", func() bool { return r.Gauge("fanfold_backups_running") == 3 })
 		deleteBelow(-1)
-		_, err := r.client.Admin.DeleteTopic(t.Context(), "deleted")
+		_, err := r.Client.Admin.DeleteTopic(t.Context(), "deleted")
 		must(t, err)
-		r.publish("compacted", 10)
+		r.Publish("compacted", 10)
 		_, err = backup.Prune(t.Context(), store, backup.PruneOptions{Keep: 1}, &backup.Progress{})
 		wantError(t, err, "has no backup")
 		wait.For(t.Context(), 70*time.Second) // longer than a lease
 		open()
 		restored := start(t, 1, <-made)
 		for topic, dump := range want {
-			restored.wantDump(topic, dump)
+			restored.WantDump(topic, dump)
 		}
-		later := start(t, 1, r.backUp(store))
-		later.wantDump("compacted", r.dump("compacted"))
+		later := start(t, 1, r.BackUp(store))
+		later.WantDump("compacted", r.Dump("compacted"))
 	})
 }
 
 func TestBackupOutlastsANode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, rng := start(t, 3, nil), rand.New(rand.NewPCG(longtest.Seed(t), 0))
-		r.createTopic("orders", 1)
-		r.publish("orders", 20)
-		want, began := r.dump("orders"), time.Now()
-		r.backUp(newStore())
+		r.CreateTopic("orders", 1)
+		r.Publish("orders", 20)
+		want, began := r.Dump("orders"), time.Now()
+		r.BackUp(newStore())
 		takes, rounds := time.Since(began), longtest.Size(t, 6, 20, 100)
 		for round := range rounds {
 			victim := r.Node(1 + rng.Int32N(3))
@@ -182,25 +182,25 @@ func TestBackupOutlastsANode(t *testing.T) {
 				wait.For(t.Context(), takes*time.Duration(round)/time.Duration(rounds))
 				victim.Kill(crashfs.DropAll, round%2 == 0)
 			})
-			b := r.backUp(newStore())
+			b := r.BackUp(newStore())
 			killing.Wait()
-			r.heal()
+			r.Mend()
 			restored := start(t, 1, b)
-			restored.wantDump("orders", want)
-			restored.stop()
+			restored.WantDump("orders", want)
+			restored.Stop()
 		}
-		r.await("no node keeps files", func() bool { return r.gauge("fanfold_backups_running") == 0 })
+		r.Await("no node keeps files", func() bool { return r.Gauge("fanfold_backups_running") == 0 })
 	})
 }
 
 func TestPartitionWithoutLeaderFailsTheBackup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, 3, nil)
-		_, err := r.client.Admin.CreateTopic(t.Context(), 1, 1, nil, "lonely")
+		_, err := r.Client.Admin.CreateTopic(t.Context(), 1, 1, nil, "lonely")
 		must(t, err)
-		r.publish("lonely", 1)
-		must(t, r.leaderOf("lonely").Stop())
-		_, err = r.create(newStore(), backup.CreateOptions{})
+		r.Publish("lonely", 1)
+		must(t, r.LeaderOf("lonely").Stop())
+		_, err = r.CreateBackup(newStore(), backup.CreateOptions{})
 		wantError(t, err, "partition lonely-0 has no leader")
 	})
 }
@@ -208,15 +208,15 @@ func TestPartitionWithoutLeaderFailsTheBackup(t *testing.T) {
 func TestDistantNodesNeedALongerPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, 3, nil)
-		r.createTopic("orders", 3)
+		r.CreateTopic("orders", 3)
 		for i := range 9 {
 			r.Net.Slow(r.Net.Host(1+i/3), r.Net.Host(1+i%3), 50*time.Millisecond)
 		}
-		_, err := r.create(newStore(), backup.CreateOptions{})
+		_, err := r.CreateBackup(newStore(), backup.CreateOptions{})
 		wantError(t, err, "raise --max-pause")
-		_, err = r.create(newStore(), backup.CreateOptions{MaxPause: time.Minute})
+		_, err = r.CreateBackup(newStore(), backup.CreateOptions{MaxPause: time.Minute})
 		wantError(t, err, "from 1ms to 5s")
-		_, err = r.create(newStore(), backup.CreateOptions{MaxPause: time.Second})
+		_, err = r.CreateBackup(newStore(), backup.CreateOptions{MaxPause: time.Second})
 		must(t, err)
 	})
 }
@@ -224,51 +224,51 @@ func TestDistantNodesNeedALongerPause(t *testing.T) {
 func TestLaterBackupsAddOnlyWhatIsNew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, store := start(t, 3, nil), newStore()
-		r.createTopic("orders", 1, "segment.ms=3000", "segment.jitter.ms=2500") // replicas roll at their own places
-		r.publish("orders", 40)
-		first := r.backUp(store)
-		must(t, r.leaderOf("orders").Stop())
-		r.publish("orders", 1)
-		second := r.backUp(store)
+		r.CreateTopic("orders", 1, "segment.ms=3000", "segment.jitter.ms=2500") // replicas roll at their own places
+		r.Publish("orders", 40)
+		first := r.BackUp(store)
+		must(t, r.LeaderOf("orders").Stop())
+		r.Publish("orders", 1)
+		second := r.BackUp(store)
 		if second.AddedBytes > 6000 || second.Bytes < first.Bytes {
 			t.Errorf("3 KB are new, and the backups are %+v and %+v", first.Summary, second.Summary)
 		}
-		start(t, 1, second).wantDump("orders", r.dump("orders"))
+		start(t, 1, second).WantDump("orders", r.Dump("orders"))
 
 		// The first backup goes on with other records at the same offsets.
 		other := start(t, 1, first)
-		other.publish("orders", 2)
-		_, err := other.create(store, backup.CreateOptions{})
+		other.Publish("orders", 2)
+		_, err := other.CreateBackup(store, backup.CreateOptions{})
 		wantError(t, err, "--new-cluster")
-		_, err = other.create(store, backup.CreateOptions{NewCluster: true})
+		_, err = other.CreateBackup(store, backup.CreateOptions{NewCluster: true})
 		must(t, err)
-		start(t, 1, other.backUp(store)).wantDump("orders", other.dump("orders"))
+		start(t, 1, other.BackUp(store)).WantDump("orders", other.Dump("orders"))
 	})
 }
 
 func TestCopiesGoOnWithTheNewest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, 3, nil)
-		r.createTopic("orders", 1)
+		r.CreateTopic("orders", 1)
 		var restores []func() error
-		for id := range r.nodes {
-			r.publish("orders", 2)
+		for id := range r.Nodes {
+			r.Publish("orders", 2)
 			restores = append(restores, r.Node(id+1).Copy("drill"))
 		}
-		want := r.dump("orders")
+		want := r.Dump("orders")
 		for _, restore := range restores {
 			must(t, restore())
 		}
 		must(t, r.Node(1).Start())
 		must(t, r.Node(2).Start())
 		wait.For(t.Context(), 20*time.Second) // they are a majority
-		r.heal()
-		r.wantDump("orders", want)
-		ended, err := backup.Resume(t.Context(), r.connect())
+		r.Mend()
+		r.WantDump("orders", want)
+		ended, err := backup.Resume(t.Context(), r.Connect())
 		must(t, err)
 		must(t, r.Node(2).Stop())
-		r.heal()
-		if got := fmt.Sprint(ended, " ", r.gauge("fanfold_cluster_held")); got != "posts 0" {
+		r.Mend()
+		if got := fmt.Sprint(ended, " ", r.Gauge("fanfold_cluster_held")); got != "posts 0" {
 			t.Errorf("the hold, and what is left of it after a restart: %s", got)
 		}
 	})

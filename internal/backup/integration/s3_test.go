@@ -24,16 +24,16 @@ func TestBackupInSeaweedFS(t *testing.T) {
 		return store
 	}
 	r, store := start(t, 1, nil), open("s3://"+s3test.Bucket+"/shop/daily")
-	r.createTopic("orders", 1, "segment.ms=3600000")
+	r.CreateTopic("orders", 1, "segment.ms=3600000")
 	publish := func(c *admin.Client, records int) {
 		for range records {
 			must(t, c.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: make([]byte, 900_000)}).FirstErr())
 		}
 	}
-	publish(r.client, 11)
-	r.backUp(store)
-	publish(r.client, 1)
-	if b := r.backUp(store); b.AddedBytes > 1e6 || b.Bytes < 10e6 {
+	publish(r.Client, 11)
+	r.BackUp(store)
+	publish(r.Client, 1)
+	if b := r.BackUp(store); b.AddedBytes > 1e6 || b.Bytes < 10e6 {
 		t.Errorf("the second backup is %+v", b.Summary)
 	}
 	pruned, err := backup.Prune(t.Context(), store, backup.PruneOptions{Within: time.Nanosecond}, &backup.Progress{})
@@ -45,11 +45,11 @@ func TestBackupInSeaweedFS(t *testing.T) {
 		t.Errorf("%d records after %+v: %v", records, pruned, err)
 	}
 
-	_, err = r.create(open("s3://misspelt/shop"), backup.CreateOptions{})
+	_, err = r.CreateBackup(open("s3://misspelt/shop"), backup.CreateOptions{})
 	wantError(t, err, "create the bucket")
 	for _, name := range []string{"AWS_SECRET_ACCESS_KEY", "AWS_ACCESS_KEY_ID"} {
 		t.Setenv(name, "wrong")
-		_, err = r.create(open("s3://"+s3test.Bucket), backup.CreateOptions{})
+		_, err = r.CreateBackup(open("s3://"+s3test.Bucket), backup.CreateOptions{})
 		wantError(t, err, "check "+name)
 	}
 }

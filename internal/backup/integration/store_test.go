@@ -30,17 +30,17 @@ func failingFrom(fsys vfs.FS, call int64) vfs.FS {
 func TestEachFailureLeavesBackupsWhole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, disk, rng := start(t, 1, nil), crashfs.NewMem(crashfs.MemOptions{}), rand.New(rand.NewPCG(1, 2))
-		r.createTopic("old", 1)
-		r.publish("old", 1)
-		first := r.backUp(objectstore.NewFolder(disk, "/backup"))
-		_, err := r.client.Admin.DeleteTopic(t.Context(), "old")
+		r.CreateTopic("old", 1)
+		r.Publish("old", 1)
+		first := r.BackUp(objectstore.NewFolder(disk, "/backup"))
+		_, err := r.Client.Admin.DeleteTopic(t.Context(), "old")
 		must(t, err)
-		r.createTopic("new", 1)
-		r.publish("new", 1)
+		r.CreateTopic("new", 1)
+		r.Publish("new", 1)
 		for call := int64(1); ; call++ {
 			files := disk.CrashClone(crashfs.DropAll, rng)
 			store := objectstore.NewFolder(failingFrom(files, call), "/backup")
-			made, err := r.create(store, backup.CreateOptions{})
+			made, err := r.CreateBackup(store, backup.CreateOptions{})
 			kept := first.ID
 			var pruned *backup.Pruned
 			if err == nil {
@@ -66,9 +66,9 @@ func TestEachFailureLeavesBackupsWhole(t *testing.T) {
 func TestPruneAndCreateKeepApart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, store := start(t, 1, nil), newStore()
-		r.backUp(store)
+		r.BackUp(store)
 		var refusal error
-		r.backUp(watchedStore{store, func() {
+		r.BackUp(watchedStore{store, func() {
 			wait.For(t.Context(), 4*time.Minute) // a lock that is not renewed lapses
 			_, refusal = backup.Prune(t.Context(), store, backup.PruneOptions{Keep: 1}, &backup.Progress{})
 		}})
@@ -78,7 +78,7 @@ func TestPruneAndCreateKeepApart(t *testing.T) {
 			must(t, store.Put(t.Context(), key, nil))
 		}
 		began := time.Now()
-		if b := r.backUp(store); b.Time.Sub(began) < time.Minute {
+		if b := r.BackUp(store); b.Time.Sub(began) < time.Minute {
 			t.Error("a backup has not waited for a prune")
 		}
 		_, err := backup.Prune(t.Context(), store, backup.PruneOptions{Keep: 1}, &backup.Progress{})
@@ -90,9 +90,9 @@ func TestPruneAndCreateKeepApart(t *testing.T) {
 func TestDamageIsNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, store := start(t, 1, nil), newStore()
-		r.createTopic("orders", 1)
-		r.publish("orders", 10)
-		r.backUp(store)
+		r.CreateTopic("orders", 1)
+		r.Publish("orders", 10)
+		r.BackUp(store)
 		checkDamageIsNamed(t, store)
 
 		objects, err := store.List(t.Context(), "data")
@@ -102,12 +102,12 @@ func TestDamageIsNamed(t *testing.T) {
 		_, err = backup.Prune(t.Context(), store, backup.PruneOptions{Keep: 1}, &backup.Progress{})
 		wantError(t, err, "nothing was removed")
 		var puts atomic.Int64
-		r.backUp(watchedStore{store, func() { puts.Add(1) }})
+		r.BackUp(watchedStore{store, func() { puts.Add(1) }})
 		if err := problems(t, store); err != nil || puts.Load() != 2 {
 			t.Errorf("the next backup has written %d objects, and left: %v", puts.Load(), err)
 		}
 		must(t, store.Put(t.Context(), largest.Key, make([]byte, largest.Bytes)))
-		_, err = r.create(store, backup.CreateOptions{Full: true})
+		_, err = r.CreateBackup(store, backup.CreateOptions{Full: true})
 		must(t, err)
 		must(t, problems(t, store))
 	})
@@ -168,10 +168,10 @@ func restoredRecords(t *testing.T, disk vfs.FS) (int64, error) {
 func TestInterruptedRestoreNeverServes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, store, rng := start(t, 1, nil), newStore(), rand.New(rand.NewPCG(1, 2))
-		r.createTopic("orders", 1)
-		r.publish("orders", 10)
-		r.backUp(store)
-		r.stop()
+		r.CreateTopic("orders", 1)
+		r.Publish("orders", 10)
+		r.BackUp(store)
+		r.Stop()
 		for call, done := int64(1), false; !done; call++ {
 			files := crashfs.NewMem(crashfs.MemOptions{})
 			done = restoreTo(t, store, failingFrom(files, call)) == nil

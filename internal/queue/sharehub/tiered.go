@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/partition"
+	"github.com/fanfold/fanfold/protocol"
 )
 
 // Unfinished jobs are on the disk. But a redrive, a rewind or a new queue may need records that are only in tiered
@@ -15,6 +18,9 @@ import (
 
 // downloadWait limits how long a call waits for one download.
 const downloadWait = 20 * time.Second
+
+// reachWait is the same for an operator's call, which has less time.
+const reachWait = 8 * time.Second
 
 func downloadOf(err error) *partition.DownloadError {
 	d, _ := errors.AsType[*partition.DownloadError](err)
@@ -51,14 +57,21 @@ func isRemote(l Log, offset int64) bool {
 	return ok && offset < p.LocalStartOffset() && p.LogStartOffset() < p.LocalStartOffset()
 }
 
-// checkReachable comes before a group moves back to an offset. If the store is down, that would stop the later jobs too.
-func (p *Partition) checkReachable(ctx context.Context, offset int64) error {
-	if !isRemote(p.log, offset) {
+// CheckReachable comes before a group moves back to an offset. If the store is down, that would stop the later jobs too.
+// Callers do not retry its error, so that people get to see it.
+func CheckReachable(ctx context.Context, l Log, offset int64) error {
+	if !isRemote(l, offset) {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, reachWait)
+	defer cancel()
 	source := recordReader{giveUp: ctx.Done()}
 	defer source.close()
-	_, err := source.record(p.log, offset)
+	offset = max(offset, l.LogStartOffset())
+	_, err := source.record(l, offset)
+	if downloadOf(err) != nil {
+		return protocol.Errorf(kerr.PolicyViolation, "later jobs would wait for the one at offset %d, so try again when the store answers: %v", offset, err)
+	}
 	return err
 }
 

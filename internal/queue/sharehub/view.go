@@ -183,7 +183,7 @@ func (p *Partition) BringBack(ctx context.Context, first, last int64, hold time.
 	if p.freed(first, last) {
 		return protocol.Errorf(kerr.OffsetOutOfRange, "records from offset %d to %d were deleted, because all groups had finished with them", first, last)
 	}
-	if err := p.checkReachable(ctx, first); err != nil {
+	if err := CheckReachable(ctx, p.log, first); err != nil {
 		return err
 	}
 	var refused error
@@ -200,7 +200,7 @@ func (p *Partition) BringBack(ctx context.Context, first, last int64, hold time.
 // Replay makes the finished records from first to last available again, as a rewind does
 // (share.Partition.Replay). It returns when that is stored.
 func (p *Partition) Replay(ctx context.Context, first, last int64) error {
-	if err := p.checkReachable(ctx, first); err != nil {
+	if err := CheckReachable(ctx, p.log, first); err != nil {
 		return err
 	}
 	return p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {

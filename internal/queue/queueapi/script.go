@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/lease"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -103,8 +104,31 @@ func (s *Service) deleteByScript(c Caller, d Deletion) (*queuewire.Deleted, erro
 	if err != nil {
 		return nil, classify(err, Unavailable)
 	}
+	if e.Works() && image.QueueByID(e.ID) != nil {
+		if err := s.deleteBackfilled(ctx, c, e.ID); err != nil {
+			return nil, classify(err, Unavailable)
+		}
+	}
 	s.queues.Spread(ctx)
 	return deleted, s.defineAll(ctx, c, nil, append(catalog.LooseDefinitions(image, d.Queue), d.Definitions...))
+}
+
+// deleteBackfilled removes the entry that a queue has got while the script deleted it. If the feature level rises
+// after the script's first step, the backfill takes what is left for a half-made queue. It cannot do so after the
+// last step, because its command rests on the configs that this step removes.
+func (s *Service) deleteBackfilled(ctx context.Context, c Caller, id uint64) error {
+	var p *catalog.Plan
+	err := queue.Replan(ctx, func() error {
+		p = catalog.NewPlan(s.queues.Image())
+		if e := catalog.Of(p.Image, p.Image.QueueByID(id)); e.Queue != nil {
+			p.Delete(e, e.Works())
+		}
+		return s.commit(ctx, c, p)
+	})
+	if err == nil {
+		s.queues.AwaitEffects(ctx, p)
+	}
+	return err
 }
 
 // defineAll is Define for any number of changes.

@@ -1,0 +1,72 @@
+package integration_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
+)
+
+// upgradingScript takes the steps of a deletion, and upgrades the last old node after the first one.
+type upgradingScript struct {
+	queueapi.Script
+	g *gateway
+}
+
+func (s upgradingScript) Delete(ctx context.Context, _ queueapi.Caller, d queuewire.Delete) (*queuewire.Deleted, error) {
+	g, local := s.g, s.g.cluster.Node(1).Local()
+	g.withClient(func(ctx context.Context, c *admin.Client) error {
+		_, err := c.Admin.DeleteGroup(ctx, d.Group)
+		return err
+	})
+	g.upgrade(3)
+	for local.Image().Queue(cluster.QueueKey(d.Queue)) == nil {
+		g.must(ctx.Err())
+		g.pass(10 * time.Millisecond)
+	}
+	if d.Topics != queuewire.KeepTopics {
+		_, err := local.Propose(ctx, &cluster.DeleteTopic{ID: local.Image().Topic(d.Topic).ID})
+		g.must(err)
+	}
+	_, err := local.Propose(ctx, &cluster.AlterGroupConfigs{Group: d.Group, Replace: true})
+	return &queuewire.Deleted{}, err
+}
+
+func (g *gateway) upgrade(id int32) {
+	g.t.Helper()
+	g.must(g.cluster.Node(id).Stop())
+	g.cluster.Node(id).MaxFeatureLevel = 0
+	g.must(g.cluster.Heal())
+	g.must(g.cluster.AwaitHealthy(g.t.Context()))
+}
+
+func TestBackfillRevivesNoQueueThatIsBeingDeleted(t *testing.T) {
+	ofSQS := queuewire.Spec{
+		NoDeadLetters: true,
+		Configs:       map[string]string{setting.LimitAt: "take"},
+		TopicConfigs:  map[string]string{setting.DeleteFinished: "true"},
+	}
+	for _, topics := range []queuewire.TopicFate{queuewire.DeleteTopics, queuewire.KeepTopics} {
+		withQueueAt(t, 3, node.QueueEntriesLevel-1, ofSQS, func(g *gateway) {
+			g.upgrade(1)
+			g.upgrade(2)
+			g.service().SetScript(upgradingScript{g: g})
+			_, err := g.service().Delete(g.t.Context(), anybody, queueapi.Deletion{Delete: queuewire.Delete{Queue: g.queue, Topics: topics}})
+			g.must(err)
+			g.pass(time.Second)
+			g.withClient(func(ctx context.Context, c *admin.Client) error {
+				groups, err := c.Admin.ListGroups(ctx)
+				if queues := g.cluster.Node(1).Local().Image().NumQueues(); queues > 0 || len(groups) > 0 {
+					g.t.Errorf("topics %q: %d queues and the groups %v are left", topics, queues, groups.Groups())
+				}
+				return err
+			})
+		})
+	}
+}

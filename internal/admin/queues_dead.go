@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
@@ -209,33 +208,6 @@ func wholeTopic(ctx context.Context, c *Client, topic kadm.TopicDetail) ([]Queue
 		}
 	}
 	return partitions, nil
-}
-
-// How much of a dead-letter topic is read to count the dead letters of one queue.
-const (
-	countedDeadLetters = 100_000
-	countedBytes       = 64 << 20
-)
-
-// countOwnDead turns the number of all dead letters in the topic into that of the queue's own. Those
-// that it cannot read, or that are beyond its limits, count as the queue's.
-func (s *QueueState) countOwnDead(ctx context.Context, c *Client) {
-	if topicsWithout(ctx, c, kmsg.ACLOperationRead, s.DeadTopic)[s.DeadTopic] {
-		s.deadUnread = *s.Dead
-		return
-	}
-	var read, own, size int64
-	err := eachDeadRecord(ctx, c, s.DeadTopic, func(r *kgo.Record, _ queuewire.State) (goOn bool) {
-		if _, ok := deadLetterOf(r, Queue{Topic: s.Topic, Group: s.Group}); ok {
-			own++
-		}
-		read, size = read+1, size+int64(len(r.Key)+len(r.Value))
-		return read < countedDeadLetters && size < countedBytes
-	})
-	if err != nil || read >= countedDeadLetters || size >= countedBytes {
-		s.deadUnread = max(0, *s.Dead-read)
-	}
-	*s.Dead = own + s.deadUnread
 }
 
 // PurgeDeadLetters gives up the dead letters of one queue. Those of other queues in the same topic

@@ -17,7 +17,7 @@ import (
 // QueueSummary is a queue with its dead letters and its advice.
 type QueueSummary struct {
 	*QueueState
-	// DeadShared says that Dead counts the dead letters of other queues too.
+	// DeadShared says that Dead may count the dead letters of other queues too.
 	DeadShared bool
 	// Scaling is nil if the group has no workers, no jobs that move and no problem.
 	Scaling  *advice.Advice
@@ -51,7 +51,7 @@ func SummarizeQueues(ctx context.Context, c *Client, active map[string]*advice.A
 	if err != nil {
 		return nil, err
 	}
-	return summarize(queues, active), nil
+	return summarize(ctx, c, queues, active), nil
 }
 
 // QueueIndex is all queues without their counts.
@@ -63,8 +63,8 @@ func IndexQueues(ctx context.Context, c *Client) (QueueIndex, error) {
 }
 
 // Summarize is SummarizeQueues with the counts that Count has added.
-func (x QueueIndex) Summarize(active map[string]*advice.Advice) []QueueSummary {
-	return summarize(x, active)
+func (x QueueIndex) Summarize(ctx context.Context, c *Client, active map[string]*advice.Advice) []QueueSummary {
+	return summarize(ctx, c, x, active)
 }
 
 // countedTogether is how many queues Count asks for at a time.
@@ -93,7 +93,7 @@ func (x QueueIndex) Count(ctx context.Context, c *Client, some []QueueSummary) e
 	})...)
 }
 
-func summarize(queues []QueueState, active map[string]*advice.Advice) []QueueSummary {
+func summarize(ctx context.Context, c *Client, queues []QueueState, active map[string]*advice.Advice) []QueueSummary {
 	ofDead, users := map[string]*QueueState{}, map[string]int{}
 	likelyDead := map[string]bool{} // the default names, where the configs may not be seen
 	for i := range queues {
@@ -120,8 +120,11 @@ func summarize(queues []QueueState, active map[string]*advice.Advice) []QueueSum
 		if dead := ofDead[s.DeadTopic]; dead != nil && dead.Ready != nil {
 			s.Dead, s.DeadShared = new(dead.unfinished()), users[s.DeadTopic] > 1 || !dead.ofDead // anybody may send to a queue
 		}
-		s.findTroubles()
 		summaries = append(summaries, s)
+	}
+	splitSharedDead(ctx, c, summaries)
+	for i := range summaries {
+		summaries[i].findTroubles()
 	}
 	return summaries
 }

@@ -184,7 +184,7 @@ func (r *request) pageByName() (*list[queueRow], error) {
 	if err != nil {
 		return nil, err
 	}
-	l := listOf(r, r.queueRows(index.Summarize(active)), how)
+	l := listOf(r, r.queueRows(index.Summarize(r.ctx, r.admin, active)), how)
 	shown, row := make([]admin.QueueSummary, len(l.Rows)), map[*admin.QueueState]int{}
 	for i, q := range l.Rows {
 		shown[i], row[q.QueueState] = q.QueueSummary, i
@@ -192,7 +192,7 @@ func (r *request) pageByName() (*list[queueRow], error) {
 	if err := index.Count(r.ctx, r.admin, shown); err != nil {
 		return nil, err
 	}
-	all := index.Summarize(active)
+	all := index.Summarize(r.ctx, r.admin, active)
 	r.findHolders(all)
 	for _, s := range all {
 		if i, found := row[s.QueueState]; found {
@@ -237,7 +237,7 @@ func (r *request) queueHead(current string) (*queueHead, error) {
 		{"locked", "Locked", "by a worker", s.Locked},
 		{"delayed", "Delayed", "until later", s.Delayed},
 		{"blocked", "Blocked", "by key or transaction", s.Blocked},
-		{admin.DeadState, "Dead", "given up", s.Dead},
+		{admin.DeadState, "Dead", "failed for good", s.Dead},
 	}}
 	h.MayPublish, h.MayDiscard = r.may(queue.OpPublish, q.Topic, ""), r.may(queue.OpDiscard, q.Topic, q.Group)
 	if s.NoTopic {

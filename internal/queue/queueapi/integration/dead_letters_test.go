@@ -1,9 +1,11 @@
 package integration_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -65,5 +67,26 @@ func TestALimitThatWasSetForDeadLettersHoldsAndIsCounted(t *testing.T) {
 		if v, err := queuewire.Decode(g.described().Partitions[0].View); err != nil || v.Removed.Dropped != 1 {
 			g.t.Errorf("removed: %+v, %v", v.Removed, err)
 		}
+	})
+}
+
+func TestListCountsSharedDeadLettersForTheirOwnQueue(t *testing.T) {
+	withQueue(t, 1, queuewire.Spec{}, func(g *gateway) {
+		g.create(queuewire.Spec{Queue: queueapi.Queue{Topic: "q", Group: "healthy"}})
+		g.toDeadLetters("a")
+		g.pass(time.Second)
+		g.asCommand(func(c *admin.Client) {
+			queues, err := admin.SummarizeQueues(g.t.Context(), c, nil)
+			if err != nil || len(queues) != 2 {
+				g.t.Fatalf("%d queues, %v", len(queues), err)
+			}
+			for _, s := range queues {
+				want := map[string]int64{"q": 1}[s.Group]
+				marked := slices.ContainsFunc(s.Troubles, func(t admin.Trouble) bool { return t.Label == admin.DeadJobsLabel })
+				if *s.Dead != want || s.DeadShared || marked != (want > 0) {
+					g.t.Errorf("group %s has %d dead jobs, and the troubles %v", s.Group, *s.Dead, s.Troubles)
+				}
+			}
+		})
 	})
 }

@@ -59,7 +59,7 @@ func TestClusterWithANodeDown(t *testing.T) {
 	want(t, succeed(t, "", "cluster", "nodes"), "down")
 
 	threeNodes(t).kill(3) // whose partitions all have a majority
-	want(t, fanfold(t, "", "cluster", "status").stdout, "if it never comes back: fanfold cluster decommission 3 --execute\n")
+	want(t, fanfold(t, "", "cluster", "status").stdout, "fanfold cluster replace 3 --execute; if it never comes back: fanfold cluster decommission 3 --execute\n")
 }
 
 func TestClusterWithoutAMajorityOfTheMetadata(t *testing.T) {

@@ -44,11 +44,11 @@ func (s *Status) note(fix, format string, args ...any) {
 func (s *Status) judgeNodes(v *Cluster) {
 	for _, n := range v.nodes {
 		if !n.Up {
-			without := fmt.Sprintf("fanfold cluster decommission %d --execute", n.ID)
+			fix := fmt.Sprintf("if its disk is lost: fanfold cluster replace %d --execute; if it never comes back: fanfold cluster decommission %[1]d --execute", n.ID)
 			if _, stuck := v.judgeMetadata(); stuck || len(s.Offline) > 0 {
-				without = "fanfold cluster recover"
+				fix = "if it never comes back: fanfold cluster recover"
 			}
-			s.problem("start it again; if it never comes back: "+without,
+			s.problem("start it again; "+fix,
 				"node %d (%s) is down; it holds %s", n.ID, cmp.Or(n.Address, "of unknown address"), units.Plural(int64(n.Replicas), "replica"))
 			continue
 		}

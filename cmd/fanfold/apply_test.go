@@ -119,7 +119,7 @@ func TestApplyChangesNothingIfTheLastLineIsWrong(t *testing.T) {
 		"amqp_queues: [{name: a, vhost: other}]":                                     "no vhost other",
 		"exchanges: [{name: a, type: topics}]":                                       "topics",
 		"bindings: [{source: event, queue: emails}]":                                 "did you mean events?",
-		"policies: [{name: a, pattern: a, definition: {max-lenght: 1}}]":             "max-lenght",
+		"policies: [{name: a, pattern: a, definition: {max-lenxth: 1}}]":             "max-lenxth",
 		"sns_subscriptions: [{topic: news, queue: email}]":                           "did you mean emails?",
 		"schedules: [{name: a, topic: emails, cron: daily}]":                         "line 3: schedule a: ",
 		"schedules: [{name: a, topic: email, every: 1h}]":                            "did you mean emails?",

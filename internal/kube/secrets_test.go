@@ -62,11 +62,11 @@ func TestRepeatFinishesAnInterruptedRun(t *testing.T) {
 func TestRenewalKeepsTheAuthority(t *testing.T) {
 	f := &fakeAPI{stored: map[string]secret{}}
 	for _, step := range []struct {
-		days   time.Duration
+		days   int
 		hosts  string
 		writes int
 	}{{0, "a", 3}, {240, "a", 3}, {250, "a", 4}, {0, "a 127.0.0.1", 5}, {0, "127.0.0.1", 5}} {
-		if err := f.ensure(t, step.days*24*time.Hour, strings.Fields(step.hosts)...); err != nil || f.writes != step.writes {
+		if err := f.ensure(t, time.Duration(step.days)*24*time.Hour, strings.Fields(step.hosts)...); err != nil || f.writes != step.writes {
 			t.Fatalf("%+v: %d writes, %v", step, f.writes, err)
 		}
 		if own := f.stored["tls"].Data; !slices.Equal(own["ca.crt"], f.stored["tls-ca"].Data["ca.crt"]) || own["ca.key"] != nil {

@@ -47,7 +47,7 @@ func (p *plane) testProduction(t *testing.T) {
 	l := r.startLoad()
 	r.withoutRestart(func() {
 		r.awaitMonitoring("fanfold.production.svc.cluster.local")
-		r.refused("max_deliverys", "--set=declared.queues[0].name=a,declared.queues[0].max_deliverys=1")
+		r.refused("max_delivries", "--set=declared.queues[0].name=a,declared.queues[0].max_delivries=1")
 		r.upgrade("--set=tls.hosts={new.example.com},declared.topics[0].name=orders")
 		r.await("topic list", "orders")
 		r.awaitMonitoring("new.example.com")

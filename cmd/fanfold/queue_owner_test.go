@@ -138,7 +138,7 @@ func TestQueueWorkExit(t *testing.T) {
 	queueServer(t, "--order-by-key")
 	succeed(t, "tomorrow\n", "produce", "q", "-k", "ada", "--delay", "1d")
 	succeed(t, "ada:behind\nbob:now\n", "produce", "q", "-K", ":")
-	want(t, succeedQuietly(t, "queue", "work", "q", "-e", "--exec", `test "$JOB_DELIVERY" = 2`), "1 done, 1 released")
+	want(t, succeedQuietly(t, "queue", "work", "q", "-e", "--exec", `test "$JOB_DELIVERY" = 2`), "1 done, 1 nacked")
 	if states, _ := peek(t, "q"); states != "delayed:tomorrow blocked:behind" {
 		t.Errorf("the queue has %q", states)
 	}

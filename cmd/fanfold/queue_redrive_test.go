@@ -27,7 +27,7 @@ func TestQueueRedrive(t *testing.T) {
 	succeed(t, "k1:a\nk2:b\nk2:c\nk3:d\n", "produce", "q", "-K", ":")
 	want(t, succeedQuietly(t, "queue", "work", "q", "-g", "audit", "-e", "--exec", "true"), "4 done")
 	work := func(command string) string { return succeedQuietly(t, "queue", "work", "q", "-e", "--exec", command) }
-	want(t, work("exit 1"), "4 released")
+	want(t, work("exit 1"), "4 nacked")
 	awaitQueue(t, "four dead letters", func(q admin.QueueState) bool { return *q.Dead == 4 && *q.Dying == 0 }, "q")
 
 	want(t, succeed(t, "", "queue", "redrive", "q", "--dry-run"), "would be redriven: 4 jobs")

@@ -40,9 +40,9 @@ func TestQueueWork(t *testing.T) {
 	want(t, r.stderr, "3 jobs in ", ": 3 done")
 
 	succeed(t, "later\n", "produce", "q")
-	want(t, work(`test "$JOB_DELIVERY" = 2 || exit 75`).stderr, "exit status 75; released after delivery 1", "2 jobs in ", "1 done, 1 released")
+	want(t, work(`test "$JOB_DELIVERY" = 2 || exit 75`).stderr, "exit status 75; nacked after delivery 1", "2 jobs in ", "1 done, 1 nacked")
 	succeed(t, "bad\n", "produce", "q")
-	want(t, work("exit 3").stderr, "exit status 3; released after delivery 2", "0 done, 2 released")
+	want(t, work("exit 3").stderr, "exit status 3; nacked after delivery 2", "0 done, 2 nacked")
 	succeed(t, "bad\n", "produce", "q")
 	want(t, work("exit 3", "--on-failure", "reject").stderr, "rejected after delivery 1", "0 done, 1 rejected")
 	succeed(t, "hangs\n", "produce", "q")
@@ -155,7 +155,7 @@ func TestQueueWorkDrains(t *testing.T) {
 	awaitQueue(t, "the worker drains", func(admin.QueueState) bool { return strings.Contains(worker.Stderr(), "finishing 1 running job") }, "q")
 	terminate()
 	awaitEnd(t, worker)
-	want(t, worker.Stderr(), "ended by the second signal; released", "1 released")
+	want(t, worker.Stderr(), "ended by the second signal; nacked", "1 nacked")
 	if q := queueOf(t, "q"); *q.Ready != 1 {
 		t.Errorf("after the second signal: %+v", q)
 	}
@@ -190,7 +190,7 @@ func TestQueueWorkSays(t *testing.T) {
 	succeed(t, "call\n", on("produce", "q")...)
 	began := time.Now()
 	want(t, work(`test "$JOB_DELIVERY" = 2 || { echo 700ms > "$JOB_DELAY_FILE"; echo busy > "$JOB_REASON_FILE"; exit 1; }`, "-n", "2", "--on-failure", "reject"),
-		"q:0:0: exit status 1: busy; released for 700ms after delivery 1", "1 done, 1 released")
+		"q:0:0: exit status 1: busy; nacked for 700ms after delivery 1", "1 done, 1 nacked")
 	if took := time.Since(began); took < 700*time.Millisecond {
 		t.Errorf("the job came again after %v", took)
 	}
@@ -210,6 +210,6 @@ func TestQueueWorkSays(t *testing.T) {
 
 	// What cannot be read loses no job.
 	succeed(t, "unclear\n", on("produce", "q")...)
-	want(t, work(`echo soon > "$JOB_DELAY_FILE"; exit 3`, "-n", "1", "--on-failure", "reject"), `"soon" is not a duration`, "released after delivery 1")
+	want(t, work(`echo soon > "$JOB_DELAY_FILE"; exit 3`, "-n", "1", "--on-failure", "reject"), `"soon" is not a duration`, "nacked after delivery 1")
 	want(t, work(`echo 1h > "$JOB_DELAY_FILE"`, "-n", "1"), "the job is done, and the delay in JOB_DELAY_FILE does not count; end with 75", "1 done")
 }

@@ -27,7 +27,7 @@ import (
 
 const (
 	homepage = "https://github.com/fanfold/fanfold"
-	summary  = "Kafka-compatible message broker and work queue"
+	summary  = "Message broker for background jobs and event streams"
 
 	allPlatforms = "linux/amd64,linux/arm64,darwin/amd64,darwin/arm64,windows/amd64,windows/arm64"
 )

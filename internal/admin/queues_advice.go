@@ -86,12 +86,12 @@ func (s *QueueState) adviseOnWaiting() {
 func (s *QueueState) adviseOnDeadLetters() {
 	q := Queue{Topic: s.Topic, Group: s.Group}
 	if s.deadMissing && s.configs.ownDeadTopic() == "" {
-		s.add("its dead-letter queue %s does not exist, and records that are given up wait for it; create it with: fanfold queue create %[1]s", s.DeadTopic)
+		s.add("its dead-letter queue %s does not exist, and dead jobs wait for it; create it with: fanfold queue create %[1]s", s.DeadTopic)
 	} else if s.deadMissing {
-		s.add("its dead-letter topic %s does not exist, and records that are given up wait for it; create it with: fanfold queue create %s", s.DeadTopic, q.Args())
+		s.add("its dead-letter topic %s does not exist, and dead jobs wait for it; create it with: fanfold queue create %s", s.DeadTopic, q.Args())
 	}
 	if count(s.Dying) > 0 && !s.deadMissing {
-		s.add("%s given up and not among the dead letters yet", units.Plural(*s.Dying, "record"))
+		s.add("%s not among the dead letters yet", units.Plural(*s.Dying, "dead job"))
 	}
 	if count(s.Dead) > 0 {
 		s.add("there are dead letters; see why with: fanfold queue peek %[1]s --state dead; have them worked on again with: fanfold queue redrive %[1]s", q.Args())

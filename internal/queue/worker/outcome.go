@@ -11,7 +11,7 @@ type action string
 
 const (
 	jobDone     action = "done"
-	jobReleased action = "released"
+	jobNacked   action = "nacked"
 	jobRejected action = "rejected"
 )
 
@@ -19,14 +19,14 @@ const (
 type outcome struct {
 	action action
 	why    string
-	delay  time.Duration // of a released job; 0: the queue's own
+	delay  time.Duration // of a nacked job; 0: the queue's own
 	reason string        // in the command's words; empty: it has written none
 }
 
 // outcomeOf turns the end of a command into the outcome of its job. Only a failure of the job itself
-// can reject it: a job is released if its command was killed or could not be run.
+// can reject it: a job is nacked if its command was killed or could not be run.
 func (cfg *Config) outcomeOf(err error, timedOut, killed bool) outcome {
-	failure := jobReleased
+	failure := jobNacked
 	if cfg.RejectOnFailure {
 		failure = jobRejected
 	}
@@ -35,16 +35,16 @@ func (cfg *Config) outcomeOf(err error, timedOut, killed bool) outcome {
 	case err == nil:
 		return outcome{action: jobDone}
 	case killed:
-		return outcome{action: jobReleased, why: "ended by the second signal"}
+		return outcome{action: jobNacked, why: "ended by the second signal"}
 	case timedOut:
 		return outcome{action: failure, why: "ran for longer than --time-limit"}
 	case !ran, code == exitNotFound, code == exitNotAllowed, code == exitTryLater:
-		return outcome{action: jobReleased, why: err.Error()}
+		return outcome{action: jobNacked, why: err.Error()}
 	}
 	return outcome{action: failure, why: err.Error()}
 }
 
-// add applies what the command has written into its files. A job with a delay is released, not
+// add applies what the command has written into its files. A job with a delay is nacked, not
 // rejected. So is a job whose files cannot be read, because they may hold a delay.
 func (v *outcome) add(report jobReport) {
 	if v.action == jobDone {
@@ -55,7 +55,7 @@ func (v *outcome) add(report jobReport) {
 		v.why += "; " + report.err.Error()
 	}
 	if report.delay > 0 || report.err != nil {
-		v.action = jobReleased
+		v.action = jobNacked
 	}
 }
 

@@ -26,7 +26,7 @@ type Config struct {
 	Command         string        // for /bin/sh; on Windows a command line without a shell
 	Concurrency     int           // jobs at a time
 	TimeLimit       time.Duration // of one command; 0: no limit
-	RejectOnFailure bool          // reject a job whose command fails; false: release it
+	RejectOnFailure bool          // reject a job whose command fails; false: nack it
 	Count           int64         // end after so many jobs; 0: no limit
 	ExitWhenEmpty   bool          // end when no job is ready, running, or soon tried again
 	Prefix          bool          // write the job's name before each line of its command
@@ -76,8 +76,8 @@ type worker struct {
 	noFiles, late  sync.Once      // warnings that are given only once
 	mu             struct {
 		sync.Mutex
-		done, released, rejected, lost int64
-		retries                        map[jobPlace]bool // with ExitWhenEmpty: jobs that were released here
+		done, nacked, rejected, lost int64
+		retries                      map[jobPlace]bool // with ExitWhenEmpty: jobs that were nacked here
 	}
 }
 
@@ -222,7 +222,7 @@ func (w *worker) record(job *client.Message, v outcome, err error) {
 	switch {
 	case err != nil:
 		w.mu.lost++
-		w.Warn(fmt.Errorf("%s: not acknowledged: it is no longer this worker's, because its lock ran out or the connection closed; it comes again", jobName(job)))
+		w.Warn(fmt.Errorf("%s: not acknowledged: it is no longer this worker's, because its visibility time-out ended or the connection closed; it comes again", jobName(job)))
 		return
 	case v.action == jobDone:
 		w.mu.done++
@@ -230,7 +230,7 @@ func (w *worker) record(job *client.Message, v outcome, err error) {
 	case v.action == jobRejected:
 		w.mu.rejected++
 	default:
-		w.mu.released++
+		w.mu.nacked++
 		if w.ExitWhenEmpty {
 			w.mu.retries[jobPlace{job.Partition, job.Offset}] = true
 		}
@@ -248,11 +248,11 @@ func (w *worker) summary() string {
 	for _, p := range []struct {
 		n    int64
 		what string
-	}{{w.mu.released, "released"}, {w.mu.rejected, "rejected"}, {w.mu.lost, "not acknowledged"}} {
+	}{{w.mu.nacked, "nacked"}, {w.mu.rejected, "rejected"}, {w.mu.lost, "not acknowledged"}} {
 		if p.n > 0 {
 			parts = append(parts, units.FormatCount(p.n)+" "+p.what)
 		}
 	}
-	total := w.mu.done + w.mu.released + w.mu.rejected + w.mu.lost
+	total := w.mu.done + w.mu.nacked + w.mu.rejected + w.mu.lost
 	return fmt.Sprintf("%s in %s: %s", units.Plural(total, "job"), units.FormatElapsed(time.Since(w.began)), strings.Join(parts, ", "))
 }

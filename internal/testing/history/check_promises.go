@@ -103,7 +103,14 @@ func (c *promiseChecker) noJobVanishes() {
 // done reports whether a worker has accepted the job, or may have, and nobody got it later.
 func (c *promiseChecker) done(j *jobStory) bool {
 	return slices.ContainsFunc(j.settled, func(s *Event) bool {
-		return s.Verdict == Accept && s.Outcome != Refused && j.deliveredAfter(s.End) == nil && !c.undone(s)
+		return s.Verdict == Accept && s.Outcome != Refused && j.deliveredAfter(s.End) == nil && !c.undone(s) && !c.rewoundAfter(s)
+	})
+}
+
+// rewoundAfter reports whether all jobs had to be done again after an event.
+func (c *promiseChecker) rewoundAfter(e *Event) bool {
+	return slices.ContainsFunc(c.events[Rewound], func(r *Event) bool {
+		return r.Open && e.End < r.Start && !c.mayBeUndone(r, &Event{End: math.MaxInt64})
 	})
 }
 

@@ -38,7 +38,7 @@ const (
 	// Deleted deleted the topic TopicID.
 	Deleted
 
-	// Rewound may have made the queue begin anew.
+	// Rewound may have made the queue begin anew. If it is Open, it has, and all jobs must be done again.
 	Rewound
 
 	// Redriven brought dead letters back. Unless its Outcome is OK, some may still be held back.

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/fanfold/fanfold/broker"
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -43,10 +42,10 @@ func (d *decided) hides(h *record.Header) bool {
 	})
 }
 
-// decidedOf reads a whole replica as a reader of committed records, and returns which aborted
+// decidedOf reads the local part of a replica as a reader of committed records, and returns which aborted
 // transactions it was told of.
-func decidedOf(r broker.Replica) (d decided, err error) {
-	for from := r.LogStartOffset(); ; {
+func decidedOf(r *partition.Partition) (d decided, err error) {
+	for from := r.LocalStartOffset(); ; {
 		got := r.Read(partition.FetchRequest{
 			Offset: from, MaxBytes: 1 << 20, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, Committed: true,
 		})
@@ -97,7 +96,8 @@ func (c *Cluster) copies() ([]copies, error) {
 				if err != nil {
 					return nil, fmt.Errorf("%s on node %d: %w", p.partition, r.Node, err)
 				}
-				l := replica.(*partition.Partition).Log()
+				part := replica.(*partition.Partition)
+				l := part.Log()
 				if l == nil {
 					return nil, fmt.Errorf("%s on node %d has no log yet", p.partition, r.Node)
 				}
@@ -105,8 +105,8 @@ func (c *Cluster) copies() ([]copies, error) {
 				if end := replica.EndOffset(); end != synced || p.end >= 0 && end != p.end {
 					return nil, fmt.Errorf("%s on node %d ends at %d and is synced up to %d, another ends at %d", p.partition, r.Node, end, synced, p.end)
 				}
-				p.start, p.end = max(p.start, replica.LogStartOffset()), synced
-				d, err := decidedOf(replica)
+				p.start, p.end = max(p.start, part.LocalStartOffset()), synced
+				d, err := decidedOf(part)
 				if err != nil {
 					return nil, fmt.Errorf("read %s on node %d: %w", p.partition, r.Node, err)
 				}

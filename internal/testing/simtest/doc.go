@@ -24,6 +24,9 @@
 // restores the cluster from copies of different moments. history.CheckPromises judges that run. A
 // further promise needs a method there, and perhaps a kind of history.Event.
 //
+// With [Simulation.Tiered] old records are only in a store. It fails, hangs, answers slowly, and carries out writes
+// after it has reported an error. The checkers are the same, and the operator also rewinds a queue.
+//
 // A seed does not decide in which order goroutines run. So a failing run keeps its history and
 // its trace.
 //

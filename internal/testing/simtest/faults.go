@@ -75,6 +75,9 @@ func newFaults(c *Cluster, seed uint64) *faults {
 // takes only those.
 func (f *faults) choose(names []string) {
 	all := faultKinds()
+	if store, ok := f.cluster.cfg.Store.(*faultyStore); ok {
+		all = append(all, store.faultKinds()...)
+	}
 	if f.operator != nil {
 		// What a purge or a restore may remove hides other losses. So a run has only some actions.
 		some := func() bool { return len(names) > 0 || f.rng.IntN(3) > 0 }

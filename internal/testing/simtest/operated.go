@@ -25,8 +25,8 @@ type operatedQueue struct {
 	Topic
 	ordered bool
 
-	// The operator may purge it and create its topic again, or redrive it.
-	disposable, redrivable bool
+	// The operator may purge it and create its topic again, redrive it, or rewind it.
+	disposable, redrivable, rewindable bool
 
 	// troubled has a job for a time after the run. It may get jobs that are too large for its dead-letter
 	// topic, and batches that cannot be decoded.
@@ -88,7 +88,7 @@ func (s Simulation) runOperated(ctx context.Context, w *workload, f *faults) err
 		}
 		o.calm()
 	}
-	return o.finish()
+	return errors.Join(o.finish(), w.awaitUploads())
 }
 
 // clients are publishers or workers that end together.
@@ -183,12 +183,12 @@ func (o *operator) calm() {
 }
 
 // judgeOperated checks the promises, and writes the events as text.
-func (s Simulation) judgeOperated(r *Result, w *workload) error {
+func (s Simulation) judgeOperated(r *Result, w *workload, queues []*operatedQueue) error {
 	opts := history.PromiseOptions{Lock: lockTime, MaxAnomalies: 20}
 	if s.Steady != nil {
 		opts.Lock, opts.JobTime = steadyLock, steadyJob
 	}
-	for _, q := range operatedQueues() {
+	for _, q := range queues {
 		if q.ordered {
 			opts.Ordered = append(opts.Ordered, q.group())
 		}

@@ -57,6 +57,9 @@ func newOperator(w *workload, steady *Steady) *operator {
 	if steady != nil {
 		o.queues = []*operatedQueue{{Topic: Topic{Name: "slow", Partitions: 1}}}
 	}
+	if w.cluster.cfg.Store != nil {
+		o.tierQueues()
+	}
 	return o
 }
 
@@ -68,7 +71,7 @@ func (o *operator) faultKinds() []faultKind {
 	kind := func(name string, weight int, do func() error) faultKind {
 		return faultKind{name, weight, 1, func(*faults, time.Duration) bool { return o.begin(name, do) }}
 	}
-	return []faultKind{
+	all := []faultKind{
 		kind("changed settings", 10, o.changeSettings),
 		kind("redrive", 10, o.redrive),
 		kind("single jobs", 10, o.changeJobs),
@@ -81,6 +84,10 @@ func (o *operator) faultKinds() []faultKind {
 		{"clock step", 4, 1, (*faults).stepClocks},
 		kind(backupFault, 6, o.backUp),
 	}
+	if o.w.cluster.cfg.Store != nil {
+		all = append(all, kind(rewindFault, 6, o.rewind))
+	}
+	return all
 }
 
 // begin starts an action, unless one is under way.
@@ -158,6 +165,9 @@ func (o *operator) createQueues(ctx context.Context) error {
 		err := client.CreateTopic(ctx, q.Name, q.Partitions, -1, q.Configs)
 		if err == nil && q.troubled {
 			err = client.CreateTopic(ctx, q.letters(), q.Partitions, -1, map[string]string{"max.message.bytes": strconv.Itoa(deadLetterBytes)})
+		}
+		if err == nil && q.rewindable { // its dead letters are tiered too
+			err = client.CreateTopic(ctx, q.letters(), q.Partitions, -1, q.Configs)
 		}
 		if err == nil && o.steady != nil {
 			_, err = o.insist(q.create(settings{setting.Visibility: steadyLock, setting.Deliveries: 100}))

@@ -60,6 +60,9 @@ type Simulation struct {
 	// SQS has them use SQS instead. It cannot be combined with Operator.
 	SQS bool
 
+	// Tiered moves old records to a store, which has faults too. It cannot be combined with Steady.
+	Tiered bool
+
 	// TLS has the nodes encrypt what they say to each other.
 	TLS bool
 
@@ -83,6 +86,7 @@ type Result struct {
 	Failed   int64 // requests without an answer
 	Moves    int64 // of replicas, that were begun or taken back
 	Faults   map[string]int
+	Tiered   TieredFigures
 	Report   *history.Report
 
 	Transactions *listappend.Report
@@ -114,6 +118,9 @@ func (r *Result) String() string {
 		r.Seed, r.Nodes, r.Virtual.Round(time.Second), r.Ops, r.Requests, r.Refused, r.Failed, r.Moves, r.FaultCount())
 	for _, name := range slices.Sorted(maps.Keys(r.Faults)) {
 		fmt.Fprintf(&b, ", %s %d", name, r.Faults[name])
+	}
+	if r.Tiered.Runs > 0 {
+		fmt.Fprintf(&b, "\n%v", r.Tiered)
 	}
 	if r.Err != nil {
 		fmt.Fprintf(&b, "\n%v", r.Err)
@@ -195,25 +202,36 @@ func (s Simulation) topics() []*Topic {
 	if s.Transactions {
 		all = append(all, transactionTopics()...)
 	}
+	if s.Tiered {
+		tierTopics(all, s.Seed)
+	}
 	return all
+}
+
+// config describes the run's cluster.
+func (s Simulation) config(trace *Trace) Config {
+	cfg := Config{
+		Seed: s.Seed, Nodes: s.Nodes, FS: s.FS, Serve: s.Serve, Static: map[string]string{}, Trace: trace, HTTP: s.HTTP, SQS: s.SQS,
+		Network: simnet.Config{SlowOneIn: 500, SlowDelay: 30 * time.Millisecond, KeepBytes: 16 << 10},
+	}
+	if s.TLS {
+		cfg.Secrets = filepath.Join(s.Dir, "certificates")
+	}
+	if s.Operator || s.Tiered { // each check finds out which jobs are finished
+		cfg.Static["log.retention.check.interval.ms"] = "1000"
+	}
+	if s.Tiered {
+		cfg.Store = newFaultyStore(s.Seed)
+		cfg.Static["remote.log.manager.task.interval.ms"] = "300"
+	}
+	return cfg
 }
 
 // run is the run itself.
 func (s Simulation) run(r *Result, files runFiles) (err error) {
 	trace := NewTrace(files.trace)
 	trace.Add("seed %d, %d nodes, %d phases", s.Seed, s.Nodes, s.Phases)
-	var secrets string
-	if s.TLS {
-		secrets = filepath.Join(s.Dir, "certificates")
-	}
-	var static map[string]string
-	if s.Operator {
-		static = map[string]string{"log.retention.check.interval.ms": "1000"}
-	}
-	c := New(Config{
-		Seed: s.Seed, Nodes: s.Nodes, FS: s.FS, Serve: s.Serve, Static: static, Trace: trace, Secrets: secrets, HTTP: s.HTTP, SQS: s.SQS,
-		Network: simnet.Config{SlowOneIn: 500, SlowDelay: 30 * time.Millisecond, KeepBytes: 16 << 10},
-	})
+	c := New(s.config(trace))
 	defer func() {
 		err = errors.Join(err, c.Heal(), c.Close())
 	}()
@@ -229,12 +247,15 @@ func (s Simulation) run(r *Result, files runFiles) (err error) {
 		r.Faults = f.counts
 		r.Requests, r.Refused, r.Failed = w.requests.Load(), w.refusals.Load(), w.failedAsks.Load()
 		r.Moves = w.moves.Load()
+		if store, ok := c.cfg.Store.(*faultyStore); ok {
+			r.Tiered = TieredFigures{1, w.onlyStored, store.downloaded.Load(), store.disturbed.Load(), store.landedLate.Load()}
+		}
 		r.Complaints = w.mu.complaints
 		if r.Transactions = (&listappend.Report{}); err == nil {
 			err = s.judgeTransactions(r, w)
 		}
 		if s.Operator {
-			err = errors.Join(err, s.judgeOperated(r, w))
+			err = errors.Join(err, s.judgeOperated(r, w, f.operator.queues))
 		}
 		trace.Add("refusals: %v", w.mu.codes)
 	}()
@@ -315,7 +336,7 @@ func (s Simulation) heal(c *Cluster) error {
 func (s Simulation) readAll(c *Cluster, w *workload) error {
 	ctx, cancel := context.WithTimeout(context.Background(), readWithin)
 	defer cancel()
-	if err := errors.Join(w.readLists(ctx), w.readAll(ctx), w.checkCopies(ctx)); err != nil {
+	if err := errors.Join(w.awaitUploads(), w.readLists(ctx), w.readAll(ctx), w.checkCopies(ctx)); err != nil {
 		return err
 	}
 	for _, n := range c.nodes {

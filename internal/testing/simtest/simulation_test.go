@@ -93,7 +93,7 @@ func TestSimulation(t *testing.T) {
 // TestOperatedQueues is the same with queues and an operator.
 func TestOperatedQueues(t *testing.T) {
 	simulateSeeds(t, longtest.Size(t, 0, 0, 5*time.Minute), func(seed uint64, nodes int) Simulation {
-		return Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 2, Operator: true, Turns: seed%3 == 1}
+		return Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 2, Operator: true, Turns: seed%3 == 1, Tiered: isTiered(seed)}
 	})
 }
 
@@ -102,7 +102,7 @@ func TestBackedUpQueues(t *testing.T) {
 	longtest.FromCI(t, "TestOperatedQueues has some backups too")
 	simulateSeeds(t, longtest.Size(t, 0, 0, 5*time.Minute), func(seed uint64, nodes int) Simulation {
 		faults := []string{backupFault, "redrive", "single jobs", "kill", "restart", "cut", "pause", "paused machine", "isolation", "disk errors", "lagging metadata"}
-		return Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 2, Operator: true, Faults: faults}
+		return Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 2, Operator: true, Tiered: isTiered(seed), Faults: append(faults, storeFaults...)}
 	})
 }
 
@@ -173,9 +173,12 @@ func many(t *testing.T, simulationOf func(uint64, int) Simulation, total *ledger
 func simulationOf(seed uint64, nodes int) Simulation {
 	return Simulation{
 		Seed: seed, Nodes: nodes, Phases: 3, Kafka: seed%4 == 0, Queues: true, Transactions: true, TLS: seed%8 == 2 || seed%8 == 7,
-		Turns: seed%3 == 2,
+		Turns: seed%3 == 2, Tiered: isTiered(seed),
 	}
 }
+
+// isTiered picks two seeds of five. No other choice goes by five, so tiering meets all of them.
+func isTiered(seed uint64) bool { return seed%5%2 == 1 }
 
 // ledger adds up what several runs did.
 type ledger struct {
@@ -188,6 +191,7 @@ type ledger struct {
 	requests int64
 	moves    int64
 	faults   map[string]int
+	tiered   TieredFigures
 	virtual  time.Duration
 }
 
@@ -204,6 +208,7 @@ func (l *ledger) add(t *testing.T, r *Result) {
 	}
 	l.requests += r.Requests
 	l.moves += r.Moves
+	l.tiered.add(r.Tiered)
 	for name, n := range r.Faults {
 		l.faults[name] += n
 	}
@@ -223,7 +228,7 @@ func (l *ledger) figures(took time.Duration, busy float64) string {
 		kinds += fmt.Sprintf(", %s %d", name, l.faults[name])
 	}
 	return fmt.Sprintf("figures: %d runs up to seed %d in %v with %.0f s of CPU; %v of virtual time\n"+
-		"figures: %d operations: %s\nfigures: %d requests: %s\nfigures: %d faults: %s%s\nfigures: %d moves of replicas: %s\nfigures: %d records acknowledged, %d anomalies",
+		"figures: %d operations: %s\nfigures: %d requests: %s\nfigures: %d faults: %s%s\nfigures: %d moves of replicas: %s\nfigures: %d records acknowledged, %d anomalies\nfigures: %v",
 		l.runs, l.last, took.Round(time.Second), busy, l.virtual.Round(time.Second),
-		l.ops, perHour(float64(l.ops)), l.requests, perHour(float64(l.requests)), faults, perHour(float64(faults)), kinds, l.moves, perHour(float64(l.moves)), l.acked, l.wrong)
+		l.ops, perHour(float64(l.ops)), l.requests, perHour(float64(l.requests)), faults, perHour(float64(faults)), kinds, l.moves, perHour(float64(l.moves)), l.acked, l.wrong, l.tiered)
 }

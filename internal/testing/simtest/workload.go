@@ -46,6 +46,7 @@ type workload struct {
 	rng     *rand.Rand
 
 	transactions *transactionLog
+	onlyStored   int64 // see TieredFigures
 
 	requests   atomic.Int64 // sent
 	failedAsks atomic.Int64 // requests without an answer

@@ -16,7 +16,31 @@ import (
 // replica may take over.
 const damagePatience = 5 * time.Second
 
-// damaged returns an error if the next records of a range are damaged on their broker. It is nil
+// errUnreadable may pass, and the client library tries again for ever without an error.
+var errUnreadable = errors.New("the broker cannot read it from its disk or from tiered storage (KAFKA_STORAGE_ERROR)")
+
+// A stall is what a reader has found out since its last record came.
+type stall struct{ looked, warned bool }
+
+// look checks why no record has come since a time. If the next one is unreadable, the reading says so once, and
+// one with an end fails after --timeout.
+func (s *stall) look(ctx context.Context, c *admin.Client, plan *Reading, r *admin.Ranges, since time.Time) error {
+	if s.looked || time.Since(since) <= damagePatience {
+		return nil
+	}
+	err := damaged(ctx, c, r)
+	if !errors.Is(err, errUnreadable) || plan.bounded() && time.Since(since) > c.Timeout() {
+		s.looked = true
+		return err
+	}
+	if !s.warned {
+		plan.Warn(fmt.Errorf("%w; trying on", err))
+	}
+	s.looked, s.warned = !plan.bounded(), true
+	return nil
+}
+
+// damaged returns an error if the next records of a range are damaged or unreadable on their broker. It is nil
 // if that is not known.
 func damaged(ctx context.Context, c *admin.Client, r *admin.Ranges) error {
 	ends, err := c.Admin.ListEndOffsets(ctx, r.Topics()...)
@@ -33,6 +57,9 @@ func damaged(ctx context.Context, c *admin.Client, r *admin.Ranges) error {
 			continue
 		}
 		fetched, _, err := c.FetchOnce(ctx, topics[p.Topic], p.Partition, pending.From)
+		if errors.Is(fetched.Err, kerr.KafkaStorageError) {
+			return fmt.Errorf("topic %q, partition %d, offset %d: %w; see why with: fanfold cluster status", p.Topic, p.Partition, pending.From, errUnreadable)
+		}
 		if errors.Is(errors.Join(err, fetched.Err), kerr.CorruptMessage) {
 			return fmt.Errorf("topic %q, partition %d: the broker's files are damaged from offset %d on, and its log says where (CORRUPT_MESSAGE); to read what is behind that: -p %d --from OFFSET",
 				p.Topic, p.Partition, pending.From, p.Partition)

@@ -37,8 +37,8 @@ type groupReader struct {
 	plan   *Reading
 	sink   *countedSink
 	bounds *bounds
-	warned bool      // that no broker can be reached
-	looked bool      // for damage, since the last record came
+	warned bool // that no broker can be reached
+	stall  stall
 	told   bool      // that commits fail
 	heard  time.Time // when the last record came
 
@@ -174,7 +174,7 @@ func (r *groupReader) run(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return r.plan.interrupted()
 		case fetches.NumRecords() > 0:
-			r.heard, r.warned, r.looked = time.Now(), false, false
+			r.heard, r.warned, r.stall = time.Now(), false, stall{}
 			continue
 		}
 		if err := r.idle(ctx); err != nil {
@@ -389,13 +389,9 @@ func (r *groupReader) idle(ctx context.Context) error {
 	if dialErr == nil {
 		r.warned = false
 		r.finishEmpty(ctx)
-		if r.looked || time.Since(r.heard) <= damagePatience {
-			return nil
-		}
-		r.looked = true
 		asking, cancel := context.WithTimeout(ctx, r.client.Timeout())
 		defer cancel()
-		return damaged(asking, r.client, r.waiting())
+		return r.stall.look(asking, r.client, r.plan, r.waiting(), r.heard)
 	}
 	err := r.client.Explain(ctx, "wait for records", dialErr)
 	if r.plan.bounded() && time.Since(r.heard) > r.client.Timeout() {

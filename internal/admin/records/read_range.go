@@ -24,8 +24,8 @@ type rangeReader struct {
 	plan    *Reading
 	ranges  *admin.Ranges
 	sink    *countedSink
-	warned  bool      // that no broker can be reached
-	looked  bool      // for damage, since the last record came
+	warned  bool // that no broker can be reached
+	stall   stall
 	lastGot time.Time // when the last record came
 	listed  time.Time // when the topics' partitions were listed
 }
@@ -68,7 +68,7 @@ func (r *rangeReader) run(ctx context.Context) error {
 			return err
 		}
 		if fetches.NumRecords() > 0 {
-			r.lastGot, r.warned, r.looked = time.Now(), false, false
+			r.lastGot, r.warned, r.stall = time.Now(), false, stall{}
 		} else if err := r.idle(ctx); err != nil {
 			return err
 		}
@@ -164,9 +164,8 @@ func (r *rangeReader) idle(ctx context.Context) error {
 	_, dialErr := r.client.DialFailure()
 	asking, cancel := context.WithTimeout(ctx, r.client.Timeout())
 	defer cancel()
-	if dialErr == nil && !r.looked && time.Since(r.lastGot) > damagePatience {
-		r.looked = true
-		if err := damaged(asking, r.client, r.ranges); err != nil {
+	if dialErr == nil {
+		if err := r.stall.look(asking, r.client, r.plan, r.ranges, r.lastGot); err != nil {
 			return err
 		}
 	}

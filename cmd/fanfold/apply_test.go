@@ -110,26 +110,43 @@ func TestApplyChangesNothingIfTheLastLineIsWrong(t *testing.T) {
 	startDeclaring(t)
 	const right = "{topics: [{name: log}], queues: [{name: emails}], exchanges: [{name: events}], sns_topics: [{name: news}]}\n---\n"
 	for wrong, text := range map[string]string{
-		"topics:\n- name: a\n  configs: {retention.mss: 1}":                          "line 5: topic a: ",
-		"queues:\n- name: a\n  overflow: spill":                                      "line 5: queue a: ",
-		"queues: [{name: a, dead_letter_queue: email}]":                              "did you mean emails?",
-		"queues: [{name: a, dead_letter_queue: b}, {name: b, dead_letter_queue: a}]": "no queue a",
-		"sqs_queues:\n- name: a\n  attributes: {VisibiltyTimeout: 1}":                "line 5: sqs queue a: there is no attribute VisibiltyTimeout; did you mean VisibilityTimeout?",
-		"amqp_queues: [{name: a, arguments: {x-max-length: many}}]":                  "x-max-length",
-		"amqp_queues: [{name: a, vhost: other}]":                                     "no vhost other",
-		"exchanges: [{name: a, type: topics}]":                                       "topics",
-		"bindings: [{source: event, queue: emails}]":                                 "did you mean events?",
-		"policies: [{name: a, pattern: a, definition: {max-lenxth: 1}}]":             "max-lenxth",
-		"sns_subscriptions: [{topic: news, queue: email}]":                           "did you mean emails?",
-		"schedules: [{name: a, topic: emails, cron: daily}]":                         "line 3: schedule a: ",
-		"schedules: [{name: a, topic: email, every: 1h}]":                            "did you mean emails?",
-		"quotas: [{user: a, connections: 5}]":                                        "line 3: quota user a: ",
-		"users:\n- name: a\n  acls:\n  - {allow: reed, topic: emails}":               "line 6: user a: ",
+		"topics:\n- name: a\n  configs: {retention.mss: 1}":              "line 5: topic a: ",
+		"queues:\n- name: a\n  overflow: spill":                          "line 5: queue a: ",
+		"queues: [{name: a, dead_letter_queue: email}]":                  "did you mean emails?",
+		"queues: [{name: a, configs: {retention.ms: 1d}}]":               "is a config of the topic",
+		"sqs_queues:\n- name: a\n  attributes: {VisibiltyTimeout: 1}":    "line 5: sqs queue a: there is no attribute VisibiltyTimeout; did you mean VisibilityTimeout?",
+		"amqp_queues: [{name: a, arguments: {x-max-length: many}}]":      "x-max-length",
+		"amqp_queues: [{name: a, vhost: other}]":                         "no vhost other",
+		"exchanges: [{name: a, type: topics}]":                           "topics",
+		"bindings: [{source: event, queue: emails}]":                     "did you mean events?",
+		"policies: [{name: a, pattern: a, definition: {max-lenxth: 1}}]": "max-lenxth",
+		"sns_subscriptions: [{topic: news, queue: email}]":               "did you mean emails?",
+		"schedules: [{name: a, topic: emails, cron: daily}]":             "line 3: schedule a: ",
+		"schedules: [{name: a, topic: email, every: 1h}]":                "did you mean emails?",
+		"quotas: [{user: a, connections: 5}]":                            "line 3: quota user a: ",
+		"users:\n- name: a\n  acls:\n  - {allow: reed, topic: emails}":   "line 6: user a: ",
 	} {
 		fail(t, exitFailed, text, right+wrong, "apply", "-f", "-")
 	}
 	fail(t, exitUsage, "standard input: line 3: ", right+"user: []", "apply", "-f", "-")
 	wantExport(t, "{}\n")
+}
+
+func TestApplyMakesALoopOfDeadLetters(t *testing.T) {
+	t.Parallel()
+	startDeclaring(t)
+	const loop = "queues: [{name: work, partitions: 2, max_length: 9, dead_letter_queue: wait}, {name: wait, ttl: 1m, dead_letter_queue: work}]"
+	want(t, succeed(t, loop, "apply", "-f", "-", "--dry-run"), "to create: 2,")
+	wantExport(t, "{}\n")
+	want(t, succeed(t, loop, "apply", "-f", "-"), "created: 2,")
+	succeed(t, loop, "apply", "-f", "-", "--check")
+
+	// A change of one queue must not take the dead letters of the other away.
+	want(t, succeed(t, strings.Replace(loop, "1m", "2m", 1), "apply", "-f", "-"), "changed: 1,")
+	want(t, succeed(t, "", "export"), "dead_letter_queue: wait", "dead_letter_queue: work")
+	if topics := succeed(t, "", "topic", "list"); strings.Contains(topics, "dlq.") {
+		t.Errorf("there are topics that the file does not ask for:\n%s", topics)
+	}
 }
 
 func TestApplyChangesAndDeletesEveryKind(t *testing.T) {
@@ -142,6 +159,10 @@ func TestApplyChangesAndDeletesEveryKind(t *testing.T) {
 		risky       bool
 	}{
 		{"queues: [{name: emails, max_deliveries: 9, partitions: 2}]", "~ max_deliveries: 7 -> 9", false},
+		{"queues: [{name: emails, max_deliveries: none}]", "9 -> -1", false},
+		{"queues: [{name: emails, configs: {fanfold.retention.spare: false}}]", "true -> false", true},
+		{"amqp_queues: [{name: slip, arguments: {message-ttl: 5}}]", "did you mean x-message-ttl?", false},
+		{"amqp_queues: [{name: stray, arguments: {x-dead-letter-exchange: lost}}]", "the file has no exchange lost", false},
 		{"queues: [{name: emails, ttl: 1h}]", "ttl", true},
 		{"queues: [{name: emails, ttl: 2h}]", "ttl", false},
 		{"queues: [{name: hooks, push_timeout: 1m, dead_letter_queue: failed}, {name: failed}]", "30s -> 1m", false},

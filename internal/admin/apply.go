@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,10 +76,15 @@ func (d Declarer) Plan(ctx context.Context, w *declared.Wanted) (r Report, err e
 // Apply carries out the plan of a file. Each entry is compared again, so a repeat finishes an interrupted run.
 func (d Declarer) Apply(ctx context.Context, w *declared.Wanted, plan Report) (r Report, err error) {
 	var differing Declarer = func(ctx context.Context, e declared.Entry, m declared.Mode) (declared.Outcome, error) {
-		if planned := plan[len(r)].Outcome; !planned.Differs() {
+		planned := plan[len(r)].Outcome
+		if !planned.Differs() {
 			return planned, nil
 		}
-		return d(ctx, e, m)
+		o, err := d(ctx, e, m)
+		if planned.Result == declared.Created && o.Result == declared.Changed { // an earlier entry has made it as its Target
+			o.Result, o.Changes, o.Risks = planned.Result, planned.Changes, nil
+		}
+		return o, err
 	}
 	err = differing.walk(ctx, w, false, func(a Applied) { r = append(r, a) })
 	if err != nil {
@@ -111,6 +117,15 @@ func (d Declarer) walk(ctx context.Context, w *declared.Wanted, dryRun bool, don
 
 // after declares an entry, given the results of the earlier ones.
 func (d Declarer) after(ctx context.Context, results map[declared.Ref]string, e declared.Entry, dryRun bool) (declared.Outcome, error) {
+	if e.Target != nil {
+		target := declared.EntryOf(e.Target)
+		o, err := d(ctx, target, declared.Mode{DryRun: dryRun, OnlyCreate: true})
+		if err != nil || o.Result == declared.Failed {
+			o.Detail = fmt.Sprintf("%s: %s", target.Ref, o.Detail)
+			return o, err
+		}
+		results[target.Gives[0]] = o.Result
+	}
 	mode := declared.Mode{DryRun: dryRun}
 	for _, ref := range slices.Backward(e.Needs) {
 		switch result := results[ref]; {
@@ -121,6 +136,9 @@ func (d Declarer) after(ctx context.Context, results map[declared.Ref]string, e 
 		}
 	}
 	o, err := d(ctx, e, mode)
+	if o.Result == declared.Created {
+		o.Detail = cmp.Or(o.Detail, e.Remark)
+	}
 	for _, ref := range e.Needs {
 		if o.Result == declared.Failed && e.Line("") > 0 && results[ref] == "" && strings.Contains(o.Detail, "no "+ref.String()) {
 			o.Detail += suggestRef(ref, results)

@@ -24,6 +24,9 @@ func plainConfigs(kind configs.Kind, given declared.Texts) (plain declared.Texts
 	plain = declared.Texts{}
 	for _, name := range slices.Sorted(maps.Keys(given)) {
 		if _, err := configs.Find(kind, name); err != nil {
+			if _, unknown := configs.Find(configs.Topic, name); unknown == nil {
+				err = fmt.Errorf("%s is a config of the topic; put it into an entry of topics with the same name", name)
+			}
 			return nil, err
 		}
 		if plain[name], err = PlainValue(name, given[name]); err != nil {
@@ -151,6 +154,9 @@ func (c *Client) declareQueue(ctx context.Context, q *declared.Queue, m declared
 		o.Compare("dead_letter_queue", "", spec.DeadLetterQueue)
 		spec.DeadLetterQueue, spec.NoDeadLetters = "", true
 	}
+	if m.OnlyCreate {
+		spec.Mode = queuewire.OnlyCreate
+	}
 	spec.DryRun = m.DryRun
 	made, err := CreateQueue(ctx, c, spec)
 	if err != nil {
@@ -199,6 +205,9 @@ func compareQueue(o *declared.Outcome, made *queuewire.Made) {
 		o.GuardLimits(setting.Of(limit).Off, limit)
 	}
 	for i, c := range o.Changes {
+		if c.What == setting.Spare && strings.EqualFold(c.After, "false") {
+			o.Risks = append(o.Risks, "without "+c.What+", retention can remove unfinished jobs")
+		}
 		o.Changes[i] = declared.Change{What: cmp.Or(setting.Of(c.What).Field, c.What), Before: ReadableValue(c.What, c.Before), After: ReadableValue(c.What, c.After)}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
@@ -130,6 +131,24 @@ func (r *reader) checkPartitions(f *File) {
 		numbers[q.Name] = cmp.Or(numbers[q.Name], q.Partitions)
 		if q.Partitions > 0 && q.Partitions != numbers[q.Name] {
 			r.fail(q.lines["partitions"], "another entry gives topic %s %d partitions; say it once", q.Name, numbers[q.Name])
+		}
+	}
+}
+
+// checkTopicNames refuses two names that the broker takes for one. A dry run cannot find that, because it creates neither.
+func (r *reader) checkTopicNames(entries []Entry) {
+	first := map[string]string{}
+	for _, e := range entries {
+		_, escapes := e.Thing.(*AMQPQueue)
+		for _, ref := range e.Gives {
+			if ref.Kind != KindTopic || e.Absent || escapes || e.variant != "" {
+				continue
+			}
+			key := strings.ReplaceAll(ref.Name, ".", "_")
+			first[key] = cmp.Or(first[key], ref.Name)
+			if first[key] != ref.Name {
+				r.fail(e.line, "%s and %s differ only in . and _, which the names of topics must not; rename one", first[key], ref.Name)
+			}
 		}
 	}
 }

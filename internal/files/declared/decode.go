@@ -19,7 +19,8 @@ import (
 type reader struct {
 	secrets  Secrets
 	mistakes Mistakes
-	expanded int            // bytes
+	expanded int // bytes
+	entries  int
 	lines    map[string]int // of the thing that is being read
 }
 
@@ -107,6 +108,10 @@ func (r *reader) fillScalar(v reflect.Value, n *yaml.Node, what string) {
 	switch {
 	case isNull(n):
 		r.fail(n.Line, "%s has no value; give it one, or remove it", what)
+	case n.Kind == yaml.SequenceNode && (what == "allow" || what == "deny"):
+		r.fail(n.Line, `%s takes no list; write the operations as one text, such as "read,write"`, what)
+	case what == "max_deliveries" && n.Value == "none": // as the flag has it
+		v.SetInt(-1)
 	case n.Kind != yaml.ScalarNode:
 		r.fail(n.Line, "%s takes one value; put quotes around a text that begins with { or [", what)
 	case v.Kind() == reflect.String:
@@ -137,7 +142,11 @@ func (r *reader) fillList(v reflect.Value, n *yaml.Node, what string) {
 	lines := r.lines
 	for i, child := range n.Content {
 		lines[fmt.Sprintf("%s[%d]", what, i)] = child.Line
-		if len(r.mistakes) == maxMistakes {
+		r.entries++
+		if r.entries == maxEntries+1 {
+			r.fail(child.Line, "the file has more than %s entries and ACLs; split it into several files", units.FormatCount(maxEntries))
+		}
+		if len(r.mistakes) == maxMistakes || r.entries > maxEntries {
 			return
 		}
 		element := reflect.New(v.Type().Elem()).Elem()

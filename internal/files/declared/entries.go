@@ -48,6 +48,12 @@ type Entry struct {
 	Thing        Thing
 	Needs, Gives []Ref
 	variant      string // tells apart things with the same Ref
+
+	// Remark is shown when the thing is created.
+	Remark string
+	// Target is set if queues send dead letters in a loop, so that the entry of this one's target comes later.
+	// It is that queue without its settings, to be created first if it is missing.
+	Target *Queue
 }
 
 // EntryOf returns the entry of a thing.
@@ -104,7 +110,7 @@ func inOrder(entries []Entry) (sorted []Entry) {
 			givers[ref] = append(givers[ref], i)
 		}
 	}
-	visited := make([]bool, len(entries))
+	visited, placed := make([]bool, len(entries)), make([]bool, len(entries))
 	var visit func(int)
 	visit = func(i int) {
 		if visited[i] || entries[i].Absent {
@@ -114,8 +120,12 @@ func inOrder(entries []Entry) (sorted []Entry) {
 		for _, ref := range entries[i].Needs {
 			for _, giver := range givers[ref] {
 				visit(giver)
+				if q, ok := entries[giver].Thing.(*Queue); ok && !placed[giver] && giver != i {
+					entries[i].Target = &Queue{Name: q.Name, Partitions: q.Partitions, Replicas: q.Replicas, From: q.From, DeadLetterTopic: new("")}
+				}
 			}
 		}
+		placed[i] = true
 		sorted = append(sorted, entries[i])
 	}
 	for i := range entries {

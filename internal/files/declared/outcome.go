@@ -22,6 +22,8 @@ type Mode struct {
 	DryRun bool `json:"dry_run,omitempty"`
 	// Planned has what the entry needs and earlier entries of a dry run would have created.
 	Planned []Ref `json:"planned,omitempty"`
+	// OnlyCreate leaves the settings of a [Queue] that exists as they are.
+	OnlyCreate bool `json:"-"`
 }
 
 // Plans reports whether a thing of this kind is among Planned.

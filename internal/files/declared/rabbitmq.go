@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
+	"strings"
 
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
 )
@@ -12,8 +13,8 @@ import (
 func isOfRabbitMQ(text string) bool {
 	type object = map[string]json.RawMessage
 	var parts object
-	if json.Unmarshal([]byte(text), &parts) != nil {
-		return false
+	if json.Unmarshal([]byte(text), &parts) != nil { // then the syntax is the mistake, and not each of its fields
+		return strings.HasPrefix(text, "{") && strings.Contains(text, `"rabbit_version"`)
 	}
 	has := func(o object, names ...string) bool {
 		return slices.ContainsFunc(names, func(name string) bool { return o[name] != nil })

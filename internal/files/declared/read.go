@@ -26,6 +26,7 @@ const (
 	maxBytes         = 4 << 20
 	maxExpandedBytes = 32 << 20 // with aliases replaced, and valueBytes for each value
 	valueBytes       = 16
+	maxEntries       = 100_000 // with ACLs. Each takes kilobytes of memory, also if it is only an alias
 	maxDepth         = 32
 	maxMistakes      = 20
 )
@@ -81,6 +82,9 @@ func Read(from io.Reader, secrets Secrets) (*Wanted, error) {
 var errTooLarge = fmt.Errorf("it has more than %s; split it into several files", units.FormatBytesExact(maxBytes))
 
 func parse(text string, secrets Secrets) (*Wanted, error) {
+	if strings.TrimSpace(text) == "" { // as a failed export or template leaves it
+		return nil, errors.New("it is empty; to declare nothing, write {}")
+	}
 	if isOfRabbitMQ(text) {
 		plan, err := rabbitdefs.Read(strings.NewReader(text), "")
 		if err != nil {
@@ -110,11 +114,13 @@ func parse(text string, secrets Secrets) (*Wanted, error) {
 	if r.mistakes == nil {
 		r.checkTogether(entries)
 		r.checkPartitions(&file)
+		r.checkTopicNames(entries)
 	}
 	if r.mistakes != nil {
 		slices.SortStableFunc(r.mistakes, func(a, b Mistake) int { return a.Line - b.Line })
 		return nil, r.mistakes
 	}
+	addRemarks(entries)
 	return &Wanted{Entries: inOrder(entries)}, nil
 }
 

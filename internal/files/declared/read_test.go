@@ -47,6 +47,10 @@ func fileOf(w *Wanted) *File {
 }
 
 var mistakes = map[string]string{
+	"\n": "it is empty",
+	"topics: [{name: a.b}]\nqueues: [{name: a_b}]":          "line 2: a.b and a_b differ only",
+	"users: [{name: a, acls: [{allow: [read], topic: a}]}]": "allow takes no list",
+	`{"rabbit_version": "4", "queues": [{"vhost": "/"},]}`:  "JSON",
 	"queue:\n- name: a":                                                      `line 1: the file has no field "queue"; did you mean queues?`,
 	"queues:\n- name: a\n  maxDeliveries: 7":                                 `line 3: an entry of queues has no field "maxDeliveries"; did you mean max_deliveries?`,
 	"queues:\n- name: a\n  max_deliveries: 1.5":                              `line 3: max_deliveries is "1.5"; write a whole number`,
@@ -89,8 +93,9 @@ func TestLimits(t *testing.T) {
 		aliases += fmt.Sprintf("x-%d: &a%[1]d [%s]\n", i+1, strings.Repeat(fmt.Sprintf("*a%d, ", i), 9))
 	}
 	refuses(t, map[string]string{
-		aliases:                         "with its aliases replaced",
-		strings.Repeat("#", maxBytes+1): "more than 4MiB",
+		aliases: "with its aliases replaced",
+		"x-a: &a {name: a}\nvhosts: [" + strings.Repeat("*a,", maxEntries+1) + "]":  "more than 100,000 entries",
+		strings.Repeat("#", maxBytes+1):                                             "more than 4MiB",
 		"x-a: " + strings.Repeat("[", maxDepth+1) + strings.Repeat("]", maxDepth+1): "nested more than 32",
 	})
 }

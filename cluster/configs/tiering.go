@@ -3,6 +3,7 @@ package configs
 import (
 	"errors"
 	"fmt"
+	"strings"
 )
 
 // TieringSettings is what a node's configs say about tiered storage.
@@ -31,6 +32,14 @@ func (s TieringSettings) check(b BrokerConfig) error {
 		return errors.New("remote.log.storage.system.enable needs a store: set remote.storage.url to s3://BUCKET/PREFIX or file:///FOLDER")
 	case on.Value == "false" && s.URL != "" && on.Source != Default:
 		return errors.New("remote.storage.url is set, and remote.log.storage.system.enable is false: remove one of them")
+	}
+	return s.CheckURL()
+}
+
+// CheckURL refuses a bare path. It may be a bucket without s3://, and would put the only copy of records into the working directory.
+func (s TieringSettings) CheckURL() error {
+	if url := strings.ToLower(s.URL); url != "" && !strings.HasPrefix(url, "s3://") && !strings.HasPrefix(url, "file:///") {
+		return errors.New("remote.storage.url must be s3://BUCKET/PREFIX or file:///FOLDER")
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/backup"
 	"github.com/fanfold/fanfold/internal/node"
@@ -108,6 +109,9 @@ func (a *app) restore(ctx context.Context, store objectstore.Store, f *restoreFl
 	}
 	f.remoteURL = cmp.Or(f.remoteURL, os.Getenv("FANFOLD_REMOTE_STORAGE_URL"))
 	if f.remoteURL != "" && f.node.DataDir != "" {
+		if err := (configs.TieringSettings{URL: f.remoteURL}).CheckURL(); err != nil {
+			return nil, err
+		}
 		if f.node.Store, err = objectstore.Open(f.remoteURL); err != nil {
 			return nil, err
 		}

@@ -236,6 +236,9 @@ func (a *app) banner(r *running, began time.Time, admin string) {
 		fmt.Fprintf(out, "  cluster          %s\n", r.clusterText())
 	}
 	fmt.Fprintf(out, "  data directory   %s\n", dir)
+	if store, _, _ := strings.Cut(r.settings.Tiering.URL, "?"); store != "" {
+		fmt.Fprintf(out, "  tiered storage   %s\n", store)
+	}
 	fmt.Fprintf(out, "  durability       %s\n", r.durability())
 	if r.Console != nil {
 		fmt.Fprintf(out, "  console          %s%s/\n", httpURL(r.settings, localAddress(r.Web.Addr())), strings.TrimSuffix(r.settings.Console.Prefix, "/"))

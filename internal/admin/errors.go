@@ -46,6 +46,9 @@ func (c *Client) Explain(ctx context.Context, doing string, err error) error {
 	if ctx.Err() != nil && errors.Is(context.Cause(ctx), context.Canceled) {
 		return ErrInterrupted
 	}
+	if told, ok := errors.AsType[*refusal](err); ok && errors.Is(told, kerr.KafkaStorageError) {
+		return withCode(told, fmt.Errorf("%s%s", doing, told.text))
+	}
 	var answered *kerr.Error
 	if errors.As(err, &answered) {
 		return withCode(answered, fmt.Errorf("%s%s", doing, ProtocolText(err, "")))

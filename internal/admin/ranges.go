@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -141,6 +142,9 @@ func (c *Client) fetch(ctx context.Context, topic kadm.TopicDetail, partition in
 	fetched, next := kgo.ProcessFetchPartition(opts, &resp.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
 	if fetched.Err != nil && resp.Topics[0].Partitions[0].ErrorCode == 0 {
 		fetched.Err = &UndecodableError{fetched.Err, batchAt(resp.Topics[0].Partitions[0].RecordBatches, max(offset, next))}
+	}
+	if errors.Is(fetched.Err, kerr.KafkaStorageError) {
+		fetched.Err = c.explainStorageError(ctx, TopicPartition{topic.Topic, partition})
 	}
 	return fetched, next, nil
 }

@@ -92,3 +92,12 @@ func (s *Status) judgeTiering(v *Cluster) {
 func isDownloading(resp *kmsg.FetchResponse) bool {
 	return len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 1 && resp.Topics[0].Partitions[0].ErrorCode == kerr.OffsetNotAvailable.Code
 }
+
+// explainStorageError asks whether tiered storage is the cause, because the answer to a fetch has no text.
+func (c *Client) explainStorageError(ctx context.Context, p TopicPartition) error {
+	s := tierStatuses(ctx, c, kadm.ListedOffsets{p.Topic: {p.Partition: {Topic: p.Topic, Partition: p.Partition}}})[p]
+	if s == nil || s.Problem == "" {
+		return kerr.KafkaStorageError
+	}
+	return answerError("tiered storage fails", kerr.KafkaStorageError.Code, &s.Problem)
+}

@@ -119,7 +119,7 @@ func (b *Backup) checkTieredStore(ctx context.Context, store objectstore.Store) 
 		return nil
 	}
 	if store == nil {
-		return fmt.Errorf("%s has records in tiered storage: name the new cluster's store with --remote-storage-url; it may be the original's, or a folder", b.nameOf(b.Parts[i]))
+		return fmt.Errorf("%s has records in tiered storage: name the new cluster's store with --remote-storage-url; it may be the original's, or file:///FOLDER", b.nameOf(b.Parts[i]))
 	}
 	_, err := store.List(ctx, locksDir) // some stores would create a misspelt bucket at the first write
 	return err

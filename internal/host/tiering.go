@@ -16,7 +16,7 @@ import (
 )
 
 // probeWait is how long a client's request waits for the first answer of the store after the node's start.
-const probeWait = 3 * time.Second
+const probeWait = 12 * time.Second
 
 // CheckTiering returns why a topic cannot get the configs after, as INVALID_CONFIG. t is nil for a new topic.
 func (h *Host) CheckTiering(t *cluster.Topic, after map[string]string) error {

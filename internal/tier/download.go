@@ -47,7 +47,7 @@ func (s *Service) Download(ctx context.Context, at Place, ref manifest.Ref, use 
 // explain names the records of an object that cannot be read.
 func (s *Service) explain(ref manifest.Ref, err error) error {
 	if errors.Is(err, objectstore.ErrMissing) {
-		err = fmt.Errorf("%w from %s; all nodes must have the same store, and nothing else may delete there", err, s.store)
+		err = fmt.Errorf("%w from %s; check that all nodes have the right store; if the object is lost for good, delete the records before offset %d", err, s.store, ref.End)
 	}
 	return fmt.Errorf("offsets %d to %d: %w", ref.From, ref.End-1, err)
 }

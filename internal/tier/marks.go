@@ -58,7 +58,7 @@ func (s *Service) Usable(ctx context.Context) error {
 	select {
 	case <-s.probed:
 	case <-ctx.Done():
-		return fmt.Errorf("%s has not answered since this node's start", s.store)
+		return fmt.Errorf("%s has not answered since this node's start: check its endpoint, and try again", s.store)
 	}
 	if err := s.failure.get(); err != nil {
 		return err

@@ -3,6 +3,7 @@ package tier
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -125,6 +126,8 @@ func (r *Replica) beginRound() {
 	})
 }
 
+var errCompacted = errors.New("nothing is uploaded, because the brokers' log.cleanup.policy has become compact: give the topic cleanup.policy=delete")
+
 // Status returns nil if the partition is not tiered. A follower tells only its problem. It reads no file, and does not ask the store.
 func (r *Replica) Status() *tierwire.Status {
 	m := r.Part.Manifest()
@@ -138,6 +141,9 @@ func (r *Replica) Status() *tierwire.Status {
 		problem = cmp.Or(problem, d.cause)
 	}
 	r.mu.Unlock()
+	if c := r.Part.Config(); c.Tiered && c.Compact {
+		problem = errCompacted
+	}
 	s := &tierwire.Status{}
 	if problem = cmp.Or(problem, r.Problem()); problem != nil {
 		s.Problem = problem.Error()

@@ -23,6 +23,7 @@ type round struct {
 	Policy
 	epoch   int32
 	seen    manifest.Ref // the root that this round has found in the store
+	lost    manifest.Ref // the first one that it has not found
 	tookEnd bool         // it has uploaded from the active segment, which it would otherwise follow without end
 }
 
@@ -37,7 +38,7 @@ func (k *round) work(ctx context.Context) {
 		k.report(ctx, err)
 		return
 	}
-	steps := []func(context.Context, *manifest.Manifest) error{k.erase, k.retire, k.upload, k.raiseLocalStart, k.dropLocal, k.unfold, k.collect}
+	steps := []func(context.Context, *manifest.Manifest) error{k.erase, k.retire, k.upload, k.raiseLocalStart, k.forgetLost, k.dropLocal, k.unfold, k.collect}
 	for before := int64(-1); before < k.Part.Manifest().Version && k.leads() && ctx.Err() == nil; {
 		before = k.Part.Manifest().Version
 		var first error
@@ -76,11 +77,29 @@ func (k *round) checkStore(ctx context.Context, m *manifest.Manifest) error {
 	if last == k.seen {
 		return nil
 	}
-	if _, err := k.placeOf(m).blob(last).Read(ctx, k.store, nil); err != nil { // not in a lane: readers must not hold up uploads
+	_, err := k.placeOf(m).blob(last).Read(ctx, k.store, nil) // not in a lane: readers must not hold up uploads
+	if objectstore.IsLost(err) && k.lost.Level == 0 {
+		k.lost = last
+	}
+	if err != nil {
 		return k.explain(last, err)
 	}
 	k.seen = last
 	return nil
+}
+
+// forgetLost has the newest root uploaded again if the store has lost it, and the disks still have its records.
+func (k *round) forgetLost(ctx context.Context, m *manifest.Manifest) error {
+	last := len(m.Roots) - 1
+	if last < 0 || m.Roots[last] != k.lost || k.lost.From < m.LocalStart {
+		return nil
+	}
+	if err := k.claim(ctx); err != nil { // this node may have the wrong store
+		return err
+	}
+	next := m.Next()
+	next.Roots, next.Garbage, k.run = next.Roots[:last], append(next.Garbage, k.garbage(k.lost, k.DeleteDelay)), nil
+	return k.commit(ctx, next)
 }
 
 // announce comes before anything is written.

@@ -6,6 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/testing/storetest"
 	"github.com/fanfold/fanfold/internal/tier/manifest"
@@ -130,5 +132,15 @@ func TestStoreThatIsNotSharedIsRefused(t *testing.T) {
 			}
 		}
 		r.wantText(r.alter(tiered()...), "a folder must be shared")
+	})
+}
+
+func TestInheritedCompactionIsReported(t *testing.T) {
+	run(t, 1, func(r *rig) {
+		r.fill(2)
+		_, err := r.Client.Admin.AlterBrokerConfigs(r.T.Context(), []kadm.AlterConfig{{Name: "log.cleanup.policy", Value: new("compact")}})
+		r.Must(err)
+		r.Await("it is told", func() bool { return strings.Contains(r.problems(), "cleanup.policy=delete") })
+		r.wantFrom(0)
 	})
 }

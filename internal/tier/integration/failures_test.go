@@ -201,3 +201,18 @@ func (r *rig) produce(b *record.Builder) (offset int64) {
 	r.Must(kerr.ErrorForCode(answer.ErrorCode))
 	return answer.BaseOffset
 }
+
+func TestLostUploadIsRepeatedWhileRecordsAreLocal(t *testing.T) {
+	run(t, 1, func(r *rig) {
+		r.CreateTopic(topic, 1, tiered("local.retention.ms=60000")...)
+		r.write(16)
+		r.pass(5 * time.Second)
+		r.want("there are uploads", len(r.keys()) > 2, true)
+		for _, key := range r.keys() {
+			r.Must(r.store.Delete(r.T.Context(), key))
+		}
+		r.awaitDropped()
+		r.wantFrom(0)
+		r.wantTidy()
+	})
+}

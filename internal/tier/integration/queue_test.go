@@ -13,6 +13,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/testing/httpwire"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/testing/storetest"
 )
@@ -133,8 +134,14 @@ func TestGoingBackIsRefusedWhileStoreIsDown(t *testing.T) {
 		r.CreateTopic(topic, 1, tiered()...)
 		r.Call(http.MethodPut, queuePath, `{}`)
 		r.submit("old")
-		r.settle("ack", r.next("old"))
+		r.settle("reject", r.next("old"))
 		r.awaitDropped()
+		r.store.SetFault(storetest.Fail)
+		api, answer := r.NewHTTPClient(2), httpwire.Answer{}
+		defer api.Close()
+		_, err := api.Call(r.T.Context(), 1, http.MethodPost, "/v1/"+queuePath+"/redrive", []byte("{}"), &answer)
+		r.Must(err)
+		r.wantText(answer.Detail, "SlowDown")
 		rewind := admin.Rewind{Queue: admin.Queue{Topic: topic, Group: topic}, To: admin.Position{Kind: queuewire.AtBeginning}}
 		for _, fault := range []storetest.Fault{storetest.Fail, storetest.Hang} {
 			r.store.SetFault(fault)
@@ -145,7 +152,7 @@ func TestGoingBackIsRefusedWhileStoreIsDown(t *testing.T) {
 		}
 		r.store.SetFault(nil)
 		r.pass(time.Minute)
-		_, err := rewind.Run(r.T.Context(), r.Client)
+		_, err = rewind.Run(r.T.Context(), r.Client)
 		r.Must(err)
 		r.next("old")
 	})

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -109,8 +110,24 @@ func abs(t *testing.T, path string) string {
 	return a
 }
 
-// programTime is how long a program may run: far beyond what it needs.
+// programTime is how long a program may run, or take for each of its checks: far beyond what it needs.
 const programTime = 4 * time.Minute
+
+// checkWatch passes on what a program prints, and starts its time limit anew at each result of a check.
+// Other output does not count, because a client that retries for ever may log each attempt.
+type checkWatch struct {
+	out   *bytes.Buffer
+	limit *time.Timer
+}
+
+var checkResult = regexp.MustCompile(`(?m)^(ok|FAIL) `)
+
+func (w *checkWatch) Write(p []byte) (int, error) {
+	if checkResult.Match(p) {
+		w.limit.Reset(programTime)
+	}
+	return w.out.Write(p)
+}
 
 // process is a program that runs.
 type process struct {
@@ -128,9 +145,10 @@ func (p program) start(t *testing.T, b *broker.Broker, verb string, args ...stri
 
 func startProcess(t *testing.T, name string, argv []string) *process {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), programTime)
+	ctx, cancel := context.WithCancel(context.Background())
 	r := &process{name: name, cmd: exec.CommandContext(ctx, argv[0], argv[1:]...), done: make(chan error, 1)}
-	r.cmd.Stdout, r.cmd.Stderr = &r.out, &r.out
+	watch := &checkWatch{out: &r.out, limit: time.AfterFunc(programTime, cancel)}
+	r.cmd.Stdout, r.cmd.Stderr = watch, watch
 	// One that takes too long prints its stacks (Go, Java and Python do).
 	r.cmd.Cancel = func() error { return r.cmd.Process.Signal(syscall.SIGQUIT) }
 	r.cmd.WaitDelay = 3 * time.Second

@@ -76,6 +76,15 @@ from_conda() {
   once "$cache/$1" "${*:2}" micromamba create --quiet --yes --prefix "$cache/$1" --override-channels --channel conda-forge "${@:2}"
 }
 
+# install_seaweedfs: the tests of backups and of tiered storage start it as their S3 store.
+install_seaweedfs() {
+  if ! command -v micromamba >/dev/null; then
+    echo 'micromamba is not installed; it installs SeaweedFS for the tests of S3' >&2
+    return 1
+  fi
+  from_conda seaweedfs seaweedfs=4.18
+}
+
 # from_debian PACKAGE... installs packages, but only as root on Debian, as in a container.
 # It may be called in a condition.
 from_debian() (

@@ -4,7 +4,6 @@
 staticcheck_version=v0.8.2
 golangci_version=v2.15.0
 actionlint_version=v1.7.12
-seaweedfs_version=4.18
 helm_version=4.2.0
 kubernetes_version=1.34.3
 etcd_version=3.4.16
@@ -137,12 +136,6 @@ step_processes() {
   go_test "$(by_form ci long)" -tags processes ./cmd/fanfold
   # shellcheck disable=SC2086 # one word for each package
   go_test "$(by_form ci long)" -tags processes -p "$(by_form "$cores" 1)" $others
-}
-
-# install_seaweedfs: the tests of backups start it as their store.
-install_seaweedfs() {
-  command -v micromamba >/dev/null || die 'micromamba is not installed; it installs SeaweedFS for the tests of S3'
-  from_conda seaweedfs "seaweedfs=$seaweedfs_version"
 }
 
 # step_stress runs all tests with the delays of internal/stress. The tags are in GOFLAGS, so that the

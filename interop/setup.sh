@@ -23,7 +23,7 @@ newest_jdk() {
 jdk=$(newest_jdk || true)
 missing=()
 [ -n "$jdk" ] || missing+=('a JDK, 17 or newer (JAVA_HOME or /usr/lib/jvm)')
-for tool in go mvn node npm python3; do
+for tool in go micromamba mvn node npm python3; do
   command -v "$tool" >/dev/null || missing+=("$tool")
 done
 if command -v python3 >/dev/null && ! python3 -c 'import venv, ensurepip' 2>/dev/null; then
@@ -36,7 +36,6 @@ if ! command -v "${CHROMIUM:-chromium}" >/dev/null; then
 fi
 command -v jq >/dev/null || from_debian jq || missing+=(jq)
 if [ "${FANFOLD_TIER:-}" = long ]; then
-  command -v micromamba >/dev/null || missing+=('micromamba, for the full run')
   symfony=(php-cli php-amqp php-symfony-amqp-messenger php-symfony-messenger php-symfony-event-dispatcher php-symfony-dependency-injection)
   php clients/amqp/php/messenger.php >/dev/null 2>&1 || from_debian "${symfony[@]}" || missing+=("${symfony[*]}, for the full run")
 fi
@@ -77,6 +76,7 @@ link "$cache/$java_jars/lib" "$work/java-lib"
 java_programs clients/connect kafka-connect-4.4.0 connect-classes
 mkdir -p "$work/connect-classes/META-INF/services"
 echo LineSource >"$work/connect-classes/META-INF/services/org.apache.kafka.connect.source.SourceConnector"
+install_seaweedfs
 go build -o "$work/bin/" ./clients/...
 
 if [ "${FANFOLD_TIER:-}" = long ]; then

@@ -39,7 +39,7 @@ jobs:
             ~/.cache/fanfold*
           key: ${{ inputs.step }}-${{ steps.go.outputs.go-version }}-${{ hashFiles('**/go.sum', '.ci/*', 'interop/clients/**') }}
       - uses: mamba-org/setup-micromamba@v2
-        if: inputs.step == 'processes' || inputs.step == 'deploy' || (inputs.long && inputs.step == 'interop')
+        if: inputs.step == 'processes' || inputs.step == 'deploy' || inputs.step == 'interop'
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 # the chart's pods run in user namespaces
         if: inputs.long && inputs.step == 'deploy'
       - run: bash .ci/run ${LONG:+long} "$STEP"

@@ -8,8 +8,11 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Properties;
+import java.util.TreeMap;
 import java.util.concurrent.Future;
 import java.util.stream.Collectors;
+import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.OffsetSpec;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
@@ -41,6 +44,7 @@ public final class Driver {
                 case "consume" -> d.consume();
                 case "write" -> d.write();
                 case "read" -> d.read();
+                case "offsets" -> d.offsets();
                 case "checks" -> new AdminChecks(d).run();
                 case "member" -> new Member(d).run();
                 case "share" -> new Share(d).run();
@@ -95,12 +99,22 @@ public final class Driver {
             ends.entrySet().removeAll(c.beginningOffsets(partitions).entrySet()); // partitions without a record
             while (!ends.isEmpty()) {
                 for (ConsumerRecord<byte[], byte[]> r : c.poll(Duration.ofSeconds(1))) {
-                    TopicPartition tp = new TopicPartition(r.topic(), r.partition());
                     sink.add(r);
-                    if (ends.containsKey(tp) && r.offset() + 1 >= ends.get(tp)) {
-                        ends.remove(tp);
-                    }
                 }
+                ends.entrySet().removeIf(end -> c.position(end.getKey()) >= end.getValue()); // a log may end with a transaction's marker
+            }
+        }
+    }
+
+    /** Prints the offsets of partition 0 that tiered storage moves, and the first one at --time or later. */
+    void offsets() throws Exception {
+        TopicPartition first = new TopicPartition(flag("topic"), 0);
+        Map<String, OffsetSpec> specs = new TreeMap<>(Map.of(
+            "earliest", OffsetSpec.earliest(), "earliest-local", OffsetSpec.earliestLocal(),
+            "latest-tiered", OffsetSpec.latestTiered(), "time", OffsetSpec.forTimestamp(Long.parseLong(flag("time")))));
+        try (Admin admin = Admin.create(Map.of("bootstrap.servers", flag("brokers")))) {
+            for (Map.Entry<String, OffsetSpec> spec : specs.entrySet()) {
+                System.out.println(spec.getKey() + " " + admin.listOffsets(Map.of(first, spec.getValue())).partitionResult(first).get().offset());
             }
         }
     }

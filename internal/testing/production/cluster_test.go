@@ -46,6 +46,7 @@ type node struct {
 // cluster is what "A secured cluster" in docs/operation/security.md describes.
 type cluster struct {
 	dir, program string
+	store        string // the URL of tiered storage
 	seeds        []string
 	nodes        []*node // the three that stay
 	lastID       int
@@ -113,7 +114,7 @@ func execute(ctx context.Context, program string, env []string, args ...string) 
 
 func startCluster(t *testing.T, program string) *cluster {
 	t.Helper()
-	cl := &cluster{dir: t.TempDir(), program: program, seeds: []string{freeAddress(t), freeAddress(t), freeAddress(t)}}
+	cl := &cluster{dir: t.TempDir(), program: program, store: folderURL(t.TempDir()), seeds: []string{freeAddress(t), freeAddress(t), freeAddress(t)}}
 	must(t, os.WriteFile(filepath.Join(cl.dir, "password"), []byte(adminPassword), 0o600))
 	for _, peer := range cl.seeds {
 		cl.nodes = append(cl.nodes, cl.startNode(t, peer))
@@ -162,8 +163,9 @@ func (cl *cluster) startNode(t *testing.T, peer string) *node {
 		"--listen", n.kafka, "--http-listen", n.http, "--sqs=" + n.sqs, "--amqp=" + n.amqp,
 		"--set=default.replication.factor=3", "--set=min.insync.replicas=2",
 		"--set=http.login.required=true", "--set=http.profiler.enable=true", "--set=sns.http.allowed.hosts=127.0.0.1", "--set=push.allowed.hosts=127.0.0.1",
+		"--set=remote.storage.url=" + cl.store,
 		// These only save time.
-		"--set=offsets.topic.num.partitions=6", "--set=group.initial.rebalance.delay.ms=0",
+		"--set=offsets.topic.num.partitions=6", "--set=group.initial.rebalance.delay.ms=0", "--set=remote.log.manager.task.interval.ms=200",
 	}
 	for _, port := range []string{"http", "sqs", "amqp"} { // on loopback, --secure leaves them without TLS
 		args = append(args,

@@ -192,6 +192,9 @@ var commandRows = []row{
 	{"apply (user) (unreleased)", "alter cluster", nil, steps{
 		applies("users: [{name: @-u, password_env: FANFOLD_PASSWORD, acls: [{operator: @}]}]"), applies("users: [{name: @-u, absent: true}]"),
 	}},
+	{"apply (own password) (unreleased)", "alter cluster", nil, steps{
+		file("users: [{name: {user}, password_env: FANFOLD_USER}]"), fails(command("apply -f {file}"), "logged in.*--yes"), command("user list"),
+	}},
 	{"apply (quota) (unreleased)", "alter-configs cluster", nil, steps{
 		applies("quotas: [{user: @, produce: 7MiB}]"), applies("quotas: [{user: @, absent: true}]"),
 	}},
@@ -280,10 +283,12 @@ func replacedDisk(c *caller) error {
 		n.process, err = proctest.Start(n.options)
 		return err
 	}
+	replace := func(c *caller) error { // as the user; it is refused until the node counts as down
+		return poll(func() error { return command("cluster replace {spare} --execute", "It will copy")(c) })
+	}
 	joined := asAdmin(soon(command("cluster status", `nodes +4 up`)))
 	return all(
-		joined, asAdmin(command("cluster reassign @ --to {spare},1,2 --execute --wait")), lose,
-		soon(command("cluster replace {spare} --execute", "It will copy")), start, joined,
+		joined, asAdmin(command("cluster reassign @ --to {spare},1,2 --execute --wait")), lose, replace, start, joined,
 		asAdmin(command("cluster decommission {spare} --execute --wait")), asAdmin(soon(command("cluster status", `nodes +3 up`))),
 	)(c)
 }

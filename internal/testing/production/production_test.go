@@ -59,6 +59,10 @@ func TestProduction(t *testing.T) {
 		cl.run(t, hiddenRows, clients{})
 		cl.run(t, hiddenClusterRows, clients{alone: true})
 	})
+	t.Run("tiered", func(t *testing.T) {
+		cl.run(t, tieredRows, clients{})
+		cl.run(t, tieredClusterRows, clients{alone: true})
+	})
 	t.Run("cluster", func(t *testing.T) { cl.run(t, clusterRows, clients{alone: true}) })
 	t.Run("released", func(t *testing.T) {
 		old := build(t, proctest.ReleaseSource(t, proctest.LastRelease), "-trimpath", librarySource)

@@ -66,6 +66,8 @@ the directory with the token of the pod's service account.`,
 	return cmd
 }
 
+const repairAdvice = "if this upgrade is the repair, add: --set upgrade.checkCluster=false"
+
 func newChartPreUpgrade(a *app) *cobra.Command {
 	var nodes int32
 	within := time.Minute
@@ -83,14 +85,21 @@ in --brokers is not in DNS, there are no pods yet, and nothing is checked.`,
 		if !slices.ContainsFunc(a.brokers, func(address string) bool { return mayExist(cmd.Context(), address) }) {
 			return a.say("No node runs yet.")
 		}
-		err := a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error { return refuseShrinking(ctx, c, nodes) })
+		var ids []int32
+		err := a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) (err error) {
+			ids, err = admin.ListNodes(ctx, c)
+			return err
+		})
 		if err != nil {
+			return fmt.Errorf("%w; %s", err, repairAdvice)
+		}
+		if err := refuseShrinking(ids, nodes); err != nil {
 			return err
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), within)
 		defer cancel()
 		if err := a.awaitCluster(ctx, firstProblem); err != nil {
-			return fmt.Errorf("%w; if this upgrade is the repair, add: --set upgrade.checkCluster=false", err)
+			return fmt.Errorf("%w; %s", err, repairAdvice)
 		}
 		return a.say("The cluster is well.")
 	}
@@ -107,11 +116,7 @@ func mayExist(ctx context.Context, address string) bool {
 	return !failed || !dns.IsNotFound
 }
 
-func refuseShrinking(ctx context.Context, c *admin.Client, pods int32) error {
-	ids, err := admin.ListNodes(ctx, c)
-	if err != nil {
-		return err
-	}
+func refuseShrinking(ids []int32, pods int32) error {
 	var commands []string
 	for _, id := range slices.Backward(ids) {
 		if id >= pods {

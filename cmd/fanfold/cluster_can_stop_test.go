@@ -1,6 +1,7 @@
 package main
 
 import (
+	"net/http/httptest"
 	"os"
 	"testing"
 )
@@ -30,6 +31,9 @@ func TestChartRefusesUnsafeUpgrades(t *testing.T) {
 	threeNodes(t)
 	want(t, succeed(t, "", "chart", "pre-upgrade", "--nodes", "4"), "The cluster is well.")
 	fail(t, exitFailed, "first run: fanfold cluster decommission 3 --execute --wait", "", "chart", "pre-upgrade", "--nodes", "3")
+	noBroker := httptest.NewUnstartedServer(nil)
+	defer noBroker.Close()
+	fail(t, exitFailed, "upgrade.checkCluster=false", "", "chart", "pre-upgrade", "--brokers", noBroker.Listener.Addr().String(), "--timeout", "200ms")
 }
 
 func TestServeCheckWritesNothing(t *testing.T) {

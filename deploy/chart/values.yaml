@@ -1,5 +1,8 @@
-# The release's name is the name of the StatefulSet and its Service, and begins all other names.
 # docs/operation/kubernetes.md explains upgrades, scaling and repairs.
+
+# The NAME of the StatefulSet and its Service, which begins all other names. Empty: the release's
+# name, or RELEASE-fanfold as a subchart. Do not change it later: the volumes are found by it.
+fullnameOverride: ""
 
 # The image must be of the same release as this chart, because the hooks run in it.
 image:
@@ -35,13 +38,14 @@ settings: {}
 #  remote.storage.url: s3://bucket/fanfold
 
 # Environment and files for nodes, hooks and backups, as in a pod's spec. Keep keys and passwords
-# in Secrets, and name them here.
+# in Secrets, and name them here. They must exist before Helm runs, because its hooks read them.
 env: []
 envFrom: [] # [{secretRef: {name: aws}}]
 volumes: []
 volumeMounts: []
 
-# Topics, queues, users and so on, as in the file of `fanfold apply`. A change restarts nothing.
+# Topics, queues, users and so on, as in the file of `fanfold apply`. Changing it restarts nothing;
+# adding or removing it as a whole restarts the nodes in turn.
 # Write them here, or use: --set-file declared=queues.yaml
 declared:
 #  queues:
@@ -93,7 +97,7 @@ metrics:
   labels: {} # by which your Prometheus selects the two
 
 keda:
-  # Gives KEDA a client certificate, and a TriggerAuthentication with the release's name.
+  # Gives KEDA a client certificate, and a TriggerAuthentication called NAME.
   enabled: false
   # A ScaledObject for each Deployment of workers in this namespace.
   workers: [] # [{deployment: email-workers, group: emails, min: 0, max: 50}]

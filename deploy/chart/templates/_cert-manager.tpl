@@ -1,7 +1,7 @@
 {{/* An authority and a certificate for each Secret. Takes (list ROOT HOSTS_BY_SECRET). */}}
 {{- define "fanfold.certManager" }}
 {{- $labels := include "fanfold.labels" (first .) }}
-{{- $selfSigned := print (first .).Release.Name "-self-signed" }}
+{{- $selfSigned := print (include "fanfold.name" (first .)) "-self-signed" }}
 ---
 apiVersion: cert-manager.io/v1
 kind: Issuer

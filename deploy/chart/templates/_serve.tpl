@@ -1,6 +1,6 @@
 {{/* The flags of `fanfold serve`. From three nodes on they do not depend on the number, so scaling restarts no pod. */}}
 {{- define "fanfold.flags" }}
-{{- $name := .Release.Name }}
+{{- $name := include "fanfold.name" . }}
 {{- $host := printf "$(POD_NAME).%s-nodes.$(POD_NAMESPACE).svc.%s" $name .Values.clusterDomain }}
 {{- $seeds := list }}
 {{- range until (min 3 .Values.replicas | int) }}

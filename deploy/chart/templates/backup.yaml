@@ -12,7 +12,7 @@
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ $.Release.Name }}-backup
+  name: {{ include "fanfold.name" $ }}-backup
   labels: {{ include "fanfold.labels" $ }}
 spec:
   schedule: {{ quote .schedule }}

@@ -6,7 +6,7 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ $.Release.Name }}-check
+  name: {{ include "fanfold.name" $ }}-check
   labels: {{ include "fanfold.labels" $ }}
   {{- include "fanfold.hook" (list $events 2) | nindent 2 }}
 spec:
@@ -15,7 +15,7 @@ spec:
     spec:
       {{- include "fanfold.jobPod" . | nindent 6 }}
         {{- if .Values.declared }}
-        - {name: declared, configMap: {name: {{ $.Release.Name }}-check}}
+        - {name: declared, configMap: {name: {{ include "fanfold.name" $ }}-check}}
         {{- end }}
       containers:
         - name: settings
@@ -45,7 +45,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ $.Release.Name }}-check
+  name: {{ include "fanfold.name" $ }}-check
   labels: {{ include "fanfold.labels" $ }}
   {{- include "fanfold.hook" (list $events 0) | nindent 2 }}
 {{ include "fanfold.declared" . }}

@@ -2,7 +2,7 @@
 
 {{- define "fanfold.external" }}
 {{- if .Values.external.domain }}
-{{ include "fanfold.loadBalancer" (list . .Release.Name) }}
+{{ include "fanfold.loadBalancer" (list . (include "fanfold.name" .)) }}
     - {name: http, port: 9094, targetPort: http}
     {{- if .Values.sqs }}
     - {name: sqs, port: 9324, targetPort: sqs}
@@ -12,7 +12,7 @@
     {{- end }}
   selector: {{ include "fanfold.labels" $ }}
 {{- range until (int .Values.replicas) }}
-{{- $pod := printf "%s-%d" $.Release.Name . }}
+{{- $pod := printf "%s-%d" (include "fanfold.name" $) . }}
 ---
 {{ include "fanfold.loadBalancer" (list $ $pod) }}
   selector: {statefulset.kubernetes.io/pod-name: {{ $pod }}}

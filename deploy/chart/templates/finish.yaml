@@ -7,7 +7,7 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ $.Release.Name }}-finish
+  name: {{ include "fanfold.name" $ }}-finish
   labels: {{ include "fanfold.labels" $ }}
   {{- include "fanfold.hook" (list "post-install,post-upgrade,post-rollback" 0) | nindent 2 }}
 spec:
@@ -17,7 +17,7 @@ spec:
     spec:
       {{- include "fanfold.jobPod" . | nindent 6 }}
         {{- if .Values.declared }}
-        - {name: declared, configMap: {name: {{ $.Release.Name }}-declared}}
+        - {name: declared, configMap: {name: {{ include "fanfold.name" $ }}-declared}}
         {{- end }}
       {{ empty .Values.declared | ternary "containers" "initContainers" }}:
         - name: nodes

@@ -5,7 +5,7 @@
 apiVersion: keda.sh/v1alpha1
 kind: TriggerAuthentication
 metadata:
-  name: {{ $.Release.Name }}
+  name: {{ include "fanfold.name" $ }}
   labels: {{ include "fanfold.labels" $ }}
 spec:
   secretTargetRef:
@@ -30,7 +30,7 @@ spec:
         scalerAddress: {{ include "fanfold.host" $ }}:9094
         group: {{ quote .group }}
       {{- if $.Values.secure }}
-      authenticationRef: {name: {{ $.Release.Name }}}
+      authenticationRef: {name: {{ include "fanfold.name" $ }}}
       {{- end }}
   advanced:
     horizontalPodAutoscalerConfig:

@@ -6,7 +6,7 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ $.Release.Name }}
+  name: {{ include "fanfold.name" $ }}
   labels: {{ $labels }}
 spec:
   jobLabel: app.kubernetes.io/name
@@ -28,10 +28,10 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ $.Release.Name }}
+  name: {{ include "fanfold.name" $ }}
   labels: {{ $labels }}
 spec:
-  {{- $job := printf "job=%q,namespace=%q" .Release.Name .Release.Namespace }}
+  {{- $job := printf "job=%q,namespace=%q" (include "fanfold.name" .) .Release.Namespace }}
   {{- .Files.Get "files/alerts.yaml" | replace `job="fanfold"` $job | nindent 2 }}
 {{- end }}
 {{- end }}

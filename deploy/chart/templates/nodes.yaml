@@ -5,10 +5,10 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $.Release.Name }}
+  name: {{ include "fanfold.name" $ }}
   labels: {{ include "fanfold.labels" $ }}
 spec:
-  serviceName: {{ $.Release.Name }}-nodes
+  serviceName: {{ include "fanfold.name" $ }}-nodes
   replicas: {{ .Values.replicas }}
   # All at once: a cluster forms when all of its seeds are there.
   podManagementPolicy: Parallel
@@ -101,7 +101,7 @@ spec:
           secret: {secretName: {{ . }}, items: [{key: ca.crt, path: ca.crt}]}
         {{- end }}
         {{- if .Values.declared }}
-        - {name: declared, configMap: {name: {{ $.Release.Name }}-declared}}
+        - {name: declared, configMap: {name: {{ include "fanfold.name" $ }}-declared}}
         {{- end }}
         {{- range .Values.volumes }}
         - {{ toJson . }}
@@ -122,7 +122,7 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ $.Release.Name }}
+  name: {{ include "fanfold.name" $ }}
   labels: {{ include "fanfold.labels" $ }}
 spec:
   maxUnavailable: 1
@@ -134,7 +134,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ $.Release.Name }}-declared
+  name: {{ include "fanfold.name" $ }}-declared
   labels: {{ include "fanfold.labels" $ }}
 {{ include "fanfold.declared" . }}
 {{- end }}

@@ -16,7 +16,7 @@
 {{- $password := empty .Values.admin.existingSecret | ternary (include "fanfold.adminSecret" .) "" }}
 {{- if or $password $certificates }}
 {{- $events := "pre-install,pre-upgrade" }}
-{{- $job := dict "root" . "name" (print .Release.Name "-secrets") "password" $password "certificates" $certificates }}
+{{- $job := dict "root" . "name" (print (include "fanfold.name" .) "-secrets") "password" $password "certificates" $certificates }}
 {{- include "fanfold.secretsAccount" (set $job "hook" (include "fanfold.hook" (list $events 0))) }}
 ---
 # The Secrets do not belong to the release. Like the volumes, they stay when it is uninstalled.
@@ -29,7 +29,7 @@ metadata:
 spec: {{- include "fanfold.secretsJob" $job | nindent 2 }}
 {{- end }}
 {{- if $certificates }}
-{{- $job := dict "root" . "name" (print .Release.Name "-renew") "certificates" $certificates }}
+{{- $job := dict "root" . "name" (print (include "fanfold.name" .) "-renew") "certificates" $certificates }}
 {{- include "fanfold.secretsAccount" $job }}
 ---
 apiVersion: batch/v1

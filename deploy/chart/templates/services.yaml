@@ -1,12 +1,12 @@
 {{- include "fanfold.render" (list . "fanfold.services") }}
 
 {{- define "fanfold.services" }}
-# The nodes, each by its name: {{ $.Release.Name }}-0.{{ $.Release.Name }}-nodes. Clients and peers connect
+# The nodes, each by its name: {{ include "fanfold.name" $ }}-0.{{ include "fanfold.name" $ }}-nodes. Clients and peers connect
 # there. Names must be found before pods are ready: nodes become ready together.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $.Release.Name }}-nodes
+  name: {{ include "fanfold.name" $ }}-nodes
   labels: {{ include "fanfold.labels" $ }}
 spec:
   clusterIP: None
@@ -21,7 +21,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $.Release.Name }}
+  name: {{ include "fanfold.name" $ }}
   labels: {{ include "fanfold.labels" $ }}
 spec:
   selector: {{ include "fanfold.labels" $ }}
@@ -36,7 +36,7 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ $.Release.Name }}
+  name: {{ include "fanfold.name" $ }}
   labels: {{ include "fanfold.labels" $ }}
 spec:
   podSelector:

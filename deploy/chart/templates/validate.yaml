@@ -2,8 +2,8 @@
 {{- if eq (int .Values.replicas) 2 }}
 {{- fail "replicas: two nodes survive no failure; use 1, or 3 and more" }}
 {{- end }}
-{{- if not (regexMatch "^[a-z][a-z0-9-]{0,39}$" .Release.Name) }}
-{{- fail "the release's name must begin with a letter, and have at most 40 letters, digits and hyphens" }}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,39}$" (include "fanfold.name" .)) }}
+{{- fail "the release's name must begin with a letter, and have at most 40 letters, digits and hyphens; or set fullnameOverride to such a name" }}
 {{- end }}
 {{- if and .Values.external.domain (not .Values.secure) }}
 {{- fail "external.domain needs secure: true" }}
@@ -17,5 +17,13 @@
 {{- with .Values.backup }}
 {{- if ne (list .url .existingClaim | compact | len) (list .schedule | compact | len) }}
 {{- fail "backups need backup.schedule, and either backup.url or backup.existingClaim" }}
+{{- end }}
+{{- end }}
+{{- if and (kindIs "string" .Values.declared) (regexMatch `^[\w./-]+$` (toString .Values.declared)) }}
+{{- fail "declared is the name of a file; use --set-file in place of --set" }}
+{{- end }}
+{{- range $key, $fields := .Values.merge }}
+{{- if and (hasPrefix "StatefulSet" $key) (dig "spec" "template" "spec" "containers" false $fields) }}
+{{- fail "merge would replace the nodes' container; add a sidecar to initContainers, with restartPolicy: Always" }}
 {{- end }}
 {{- end }}

@@ -95,6 +95,10 @@ func TestWrongValuesAreNamed(t *testing.T) {
 		"backup.schedule=@daily":                    "either backup.url or",
 		"secure=false,external.domain=example.com":  "needs secure: true",
 		"tls.certManager=true,tls.existingSecret=a": "excludes",
+		"storage.size=20GB":                         "'20GB' does not match",
+		"declared=queues.yaml":                      "--set-file",
+
+		"merge.StatefulSet.spec.template.spec.containers[0].name=a": "would replace",
 	} {
 		_, err := output(tool(t.Context(), "helm", "template", "fanfold", chartDir, "--set", values))
 		contains(t, fmt.Sprint(err), reason)
@@ -107,6 +111,22 @@ func TestValuesReachThePods(t *testing.T) {
 	contains(t, pod.Containers[0].EnvFrom[0].SecretRef.Name, "aws")
 	contains(t, pod.PriorityClassName, "high")
 	contains(t, render(t, example("operators")), `up{job="fanfold",namespace="shop"} == 0`)
+}
+
+// An application's chart often has the release's name on its own objects and pods.
+func TestSubchartHasNamesOfItsOwn(t *testing.T) {
+	parent := t.TempDir()
+	must(t, os.CopyFS(filepath.Join(parent, "charts", "fanfold"), os.DirFS(chartDir)))
+	const chart = "{apiVersion: v2, name: shop, version: 1.0.0, dependencies: [{name: fanfold, version: '>=0.0.0-0', condition: fanfold.enabled}]}"
+	must(t, os.WriteFile(filepath.Join(parent, "Chart.yaml"), []byte(chart), 0o600))
+	nodes := objects[appsv1.StatefulSet](t, succeed(t, "helm", "template", "shop", parent, "--set=fanfold.enabled=true"))[0]
+	contains(t, nodes.Name, "shop-fanfold")
+	contains(t, nodes.Spec.Selector.MatchLabels["app.kubernetes.io/name"], "shop-fanfold")
+
+	renamed := succeed(t, "helm", "template", "other", chartDir, "--namespace=shop", "--set=fullnameOverride=fanfold", example("production"), example("operators"))
+	if renamed != render(t, example("production"), example("operators")) {
+		t.Error("an object has the release's name in spite of fullnameOverride")
+	}
 }
 
 func TestScalingAndDeclaringChangeNoPod(t *testing.T) {

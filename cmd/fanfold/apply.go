@@ -54,7 +54,7 @@ list of ACLs is exact: a line that you remove is revoked.`,
 	files := cmd.Flags().StringArrayP("file", "f", nil, "the `FILE` to apply; - is standard input")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "change nothing, and show the differences")
 	cmd.Flags().BoolVar(&f.check, "check", false, "like --dry-run, and exit with 1 if there are differences")
-	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "accept lower limits that can remove jobs or records, and more partitions under order by key")
+	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "accept lower limits that can remove jobs or records, more partitions under order by key, and the end of your own password")
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if len(*files) != 1 {

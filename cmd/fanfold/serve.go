@@ -70,21 +70,11 @@ All settings, with units and defaults, are shown by: fanfold config show`,
 			return err
 		}
 		if secure.checkOnly {
-			return a.finishCheck(cmd.Context(), *file)
+			return a.finishCheck(cmd.Context(), s, *file)
 		}
 		return a.serve(cmd.Context(), s, &secure, *file, a.newLogger(logLevel.value, logFormat.value), began)
 	}
 	return cmd
-}
-
-// finishCheck ends serve --check, after the settings have passed. file is that of --apply.
-func (a *app) finishCheck(ctx context.Context, file string) error {
-	if file != "" {
-		if _, err := a.readDeclared(ctx, file); err != nil {
-			return err
-		}
-	}
-	return a.say("The settings are valid.")
 }
 
 // noServeArgs refuses arguments. One may be meant as the value of a flag that also works without one.

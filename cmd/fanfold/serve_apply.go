@@ -4,6 +4,8 @@ import (
 	"context"
 	"log/slog"
 
+	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	nodeserver "github.com/fanfold/fanfold/internal/server"
 )
@@ -19,4 +21,22 @@ func (a *app) readStartFile(ctx context.Context, path, dataDir string, logger *s
 		err = nil
 	}
 	return wanted, err
+}
+
+// finishCheck ends serve --check, after the settings have passed. file is that of --apply.
+func (a *app) finishCheck(ctx context.Context, s settings, file string) error {
+	effective, err := configs.EffectiveBroker(configs.BrokerConfig{Static: s.static})
+	if err != nil {
+		return err
+	}
+	if file != "" {
+		wanted, err := a.readDeclared(ctx, file)
+		if err != nil {
+			return err
+		}
+		if err := admin.CheckFile(ctx, wanted, &effective); err != nil {
+			return fileError(file, err)
+		}
+	}
+	return a.say("The settings are valid.")
 }

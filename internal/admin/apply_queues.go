@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/files/declared"
@@ -81,18 +82,14 @@ func (c *Client) changeTopic(ctx context.Context, has kadm.TopicDetail, t *decla
 		return o, fmt.Errorf("replicas: the topic has %d, and a file moves no data; see: fanfold cluster reassign --help", replicas)
 	}
 	if len(wanted) > 0 {
-		values, err := configValues(ctx, c, t.Name)
+		values, err := configsByName(ctx, c, t.Name)
 		if err != nil {
 			return o, err
 		}
-		o.CompareAll("", values, wanted, strings.EqualFold)
-		o.GuardLimits("-1", "retention.ms", "retention.bytes")
+		compareTopicConfigs(&o, values, wanted)
 	}
 	for _, change := range o.Changes {
 		changes.Set = append(changes.Set, Setting{change.What, change.After})
-		if change.What == "cleanup.policy" || change.What == setting.DeleteFinished && strings.EqualFold(change.After, "true") {
-			o.Risks = append(o.Risks, "another "+change.What+" can remove what is stored")
-		}
 	}
 	if t.Partitions > 0 && int(t.Partitions) != len(has.Partitions) {
 		changes.Partitions = t.Partitions
@@ -106,6 +103,40 @@ func (c *Client) changeTopic(ctx context.Context, has kadm.TopicDetail, t *decla
 	}
 	_, err := AlterTopic(ctx, c, t.Name, changes)
 	return o, err
+}
+
+// compareTopicConfigs also notes a wanted value that the topic has only as the brokers' default, which may change later.
+func compareTopicConfigs(o *declared.Outcome, has map[string]kadm.Config, wanted declared.Texts) {
+	var inherited []string
+	for _, name := range slices.Sorted(maps.Keys(wanted)) {
+		config := has[name]
+		if usualSpelling(name, config.MaybeValue()) != usualSpelling(name, wanted[name]) {
+			o.Compare(name, config.MaybeValue(), wanted[name])
+		} else if config.Source != kmsg.ConfigSourceDynamicTopicConfig {
+			inherited = append(inherited, name)
+		}
+	}
+	o.GuardLimits("-1", "retention.ms", "retention.bytes")
+	for _, change := range o.Changes {
+		if change.What == "cleanup.policy" || change.What == setting.DeleteFinished && strings.EqualFold(change.After, "true") {
+			o.Risks = append(o.Risks, "another "+change.What+" can remove what is stored")
+		}
+	}
+	for _, name := range inherited {
+		o.Compare(name, "the default", wanted[name])
+	}
+}
+
+// usualSpelling returns one text for all ways to write a value of a topic config, such as 0.5 and 0.50.
+func usualSpelling(name, text string) string {
+	value, err := configs.Parse(configs.Lookup(configs.Topic, name), text)
+	if err != nil {
+		return text
+	}
+	if list, ok := value.([]string); ok {
+		slices.Sort(list)
+	}
+	return configs.Format(value)
 }
 
 func specOf(q *declared.Queue) (s queuewire.Spec, err error) {

@@ -34,6 +34,9 @@ func (c *Client) declareUser(ctx context.Context, u *declared.User, m declared.M
 	case exists && !matches:
 		o.Compare("password", "the old one", "a new one")
 	}
+	if exists && (u.Absent || !matches) && u.Name == c.options.Security.User { // RabbitMQ's definitions often have a user admin
+		o.Risks = append(o.Risks, "the password with which you are logged in stops working")
+	}
 	var filters []acl.Filter
 	for _, r := range grant {
 		o.Compare("acl", "", ruleText(r))

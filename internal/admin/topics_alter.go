@@ -149,6 +149,15 @@ func alterConfigs(ctx context.Context, alter func(context.Context, []kadm.AlterC
 
 // configValues returns a topic's configs with their values.
 func configValues(ctx context.Context, c *Client, name string) (map[string]string, error) {
+	all, err := configsByName(ctx, c, name)
+	values := make(map[string]string, len(all))
+	for key, config := range all {
+		values[key] = config.MaybeValue()
+	}
+	return values, err
+}
+
+func configsByName(ctx context.Context, c *Client, name string) (map[string]kadm.Config, error) {
 	resources, err := c.Admin.DescribeTopicConfigs(ctx, name)
 	if err != nil {
 		return nil, cmp.Or(Denied(err, "alter-configs topic "+name), c.Explain(ctx, "describe configs", err))
@@ -160,11 +169,11 @@ func configValues(ctx context.Context, c *Client, name string) (map[string]strin
 	if err != nil {
 		return nil, TopicError(name, err, resource.ErrMessage)
 	}
-	values := make(map[string]string, len(resource.Configs))
-	for i := range resource.Configs {
-		values[resource.Configs[i].Key] = resource.Configs[i].MaybeValue()
+	all := make(map[string]kadm.Config, len(resource.Configs))
+	for _, config := range resource.Configs {
+		all[config.Key] = config
 	}
-	return values, nil
+	return all, nil
 }
 
 // OrderWarning says why a topic should not grow to so many partitions, or is "" if nothing speaks

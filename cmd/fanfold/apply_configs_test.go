@@ -1,0 +1,46 @@
+//go:build processes
+
+package main
+
+import (
+	"path/filepath"
+	"testing"
+)
+
+func TestApplyKeepsAConfigThatEqualsTheDefault(t *testing.T) {
+	t.Parallel()
+	startDeclaring(t)
+	succeed(t, "", "topic", "create", "orders")
+	const file = "topics: [{name: orders, configs: {retention.ms: 7d, cleanup.policy: delete}}]"
+	succeed(t, file, "apply", "-f", "-")
+	succeed(t, "", "config", "alter", "-c", "log.retention.ms=3600000")
+	succeed(t, file, "apply", "-f", "-", "--check")
+}
+
+func TestApplyTakesOtherSpellingsOfAConfig(t *testing.T) {
+	t.Parallel()
+	startDeclaring(t)
+	const file = "topics: [{name: orders, configs: {min.cleanable.dirty.ratio: 0.10, cleanup.policy: 'compact, delete', preallocate: False}}]"
+	succeed(t, file, "apply", "-f", "-")
+	succeed(t, file, "apply", "-f", "-", "--check")
+	succeed(t, "topics: [{name: orders, configs: {cleanup.policy: 'delete,compact'}}]", "apply", "-f", "-", "--check")
+}
+
+func TestServeCheckRefusesAFileThatWouldStopANewCluster(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for wrong, text := range map[string]string{
+		"topics:\n- name: a\n  configs: {retention.mss: 1}": "line 3: topic a: ",
+		"topics: [{name: a, configs: {segment.bytes: 1}}]":  "segment.bytes",
+		"queues: [{name: a b}]":                             "queue a b",
+		"queues: [{name: a, overflow: spill}]":              "spill",
+		"exchanges: [{name: a}]":                            "--amqp",
+		"sqs_queues: [{name: a}]":                           "--sqs",
+		"users: [{name: a, acls: [{worker: a}]}]":           "--secure",
+	} {
+		fail(t, exitUsage, text, "", "serve", "--check", "--data-dir", dir, "--apply", saveText(t, filepath.Join(dir, "file"), wrong))
+	}
+	for _, right := range []string{fileOfAllKinds(t), exportedDefinitions} {
+		succeed(t, "", "serve", "--check", "--data-dir", dir, "--secure", "--sqs", "--amqp", "--apply", right)
+	}
+}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -35,6 +36,9 @@ func Resolve(ctx context.Context, c *Client, topics []string, at Position, start
 		}, nil
 	case AtTime:
 		times, err := c.Admin.ListOffsetsAfterMilli(ctx, at.N, topics...)
+		if err != nil || times.Error() != nil {
+			err = cmp.Or(c.storeFailure(ctx, ends), err)
+		}
 		if err != nil {
 			return nil, c.Explain(ctx, "list offsets", err)
 		}

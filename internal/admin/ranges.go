@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -144,7 +145,7 @@ func (c *Client) fetch(ctx context.Context, topic kadm.TopicDetail, partition in
 		fetched.Err = &UndecodableError{fetched.Err, batchAt(resp.Topics[0].Partitions[0].RecordBatches, max(offset, next))}
 	}
 	if errors.Is(fetched.Err, kerr.KafkaStorageError) {
-		fetched.Err = c.explainStorageError(ctx, TopicPartition{topic.Topic, partition})
+		fetched.Err = cmp.Or(c.storeFailure(ctx, kadm.ListedOffsets{topic.Topic: {partition: {Topic: topic.Topic, Partition: partition}}}), fetched.Err)
 	}
 	return fetched, next, nil
 }

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -54,6 +55,9 @@ func tierText(s *tierwire.Status) string {
 	if s.BacklogMillis >= 1000 {
 		text += " for " + units.FormatElapsed(units.Millis(s.BacklogMillis))
 	}
+	if s.OpenTransaction {
+		text += ", behind an open transaction"
+	}
 	if s.UnfinishedBytes > 0 {
 		text += "; unfinished jobs keep " + units.FormatBytes(s.UnfinishedBytes) + " on the disks beyond local retention"
 	}
@@ -93,11 +97,15 @@ func isDownloading(resp *kmsg.FetchResponse) bool {
 	return len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 1 && resp.Topics[0].Partitions[0].ErrorCode == kerr.OffsetNotAvailable.Code
 }
 
-// explainStorageError asks whether tiered storage is the cause, because the answer to a fetch has no text.
-func (c *Client) explainStorageError(ctx context.Context, p TopicPartition) error {
-	s := tierStatuses(ctx, c, kadm.ListedOffsets{p.Topic: {p.Partition: {Topic: p.Topic, Partition: p.Partition}}})[p]
-	if s == nil || s.Problem == "" {
-		return kerr.KafkaStorageError
+// storeFailure returns what is wrong with the tiered storage of some partitions, or nil. The answers to reads have no text
+// for that, and the read may have used up the caller's time.
+func (c *Client) storeFailure(ctx context.Context, partitions kadm.ListedOffsets) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+	defer cancel()
+	for _, s := range tierStatuses(ctx, c, partitions) {
+		if s != nil && s.Problem != "" {
+			return answerError("tiered storage fails", kerr.KafkaStorageError.Code, &s.Problem)
+		}
 	}
-	return answerError("tiered storage fails", kerr.KafkaStorageError.Code, &s.Problem)
+	return nil
 }

@@ -58,7 +58,7 @@ func (n *Node) openTiering(settings configs.TieringSettings) {
 	n.done.Go(func() {
 		emptied := map[string]time.Time{}
 		for wait.For(n.running, interval) {
-			n.deleteTieredTopics(n.running, emptied)
+			n.tiering.ReportDeletions(n.deleteTieredTopics(n.running, emptied))
 		}
 	})
 }
@@ -90,11 +90,11 @@ func (n *Node) storeToken(ctx context.Context) (string, error) {
 
 // deleteTieredTopics has the metadata's leader remove the objects of deleted topics. It does so twice, because an upload may
 // arrive late. emptied has the first times.
-func (n *Node) deleteTieredTopics(ctx context.Context, emptied map[string]time.Time) {
+func (n *Node) deleteTieredTopics(ctx context.Context, emptied map[string]time.Time) error {
 	image := n.Image()
 	if n.Controller() != n.opts.NodeID {
 		clear(emptied)
-		return
+		return nil
 	}
 	for key, d := range image.Definitions(tieredKey) {
 		id, _ := hex.DecodeString(key[len(tieredKey):]) // Announce has written it
@@ -105,15 +105,15 @@ func (n *Node) deleteTieredTopics(ctx context.Context, emptied map[string]time.T
 		err := n.tiering.DeleteTopic(ctx, [16]byte(id))
 		if err == nil && again {
 			delete(emptied, key)
-			_, err = n.Propose(ctx, &cluster.Define{ID: rand.Uint64() | 1, Changes: []cluster.DefinitionChange{{Key: key, Remove: true}}})
+			_, _ = n.Propose(ctx, &cluster.Define{ID: rand.Uint64() | 1, Changes: []cluster.DefinitionChange{{Key: key, Remove: true}}}) // or all is repeated
 		} else if err == nil {
 			emptied[key] = time.Now()
 		}
 		if err != nil && ctx.Err() == nil {
-			n.opts.Logger.Warn("a deleted topic still has objects in tiered storage; their removal goes on later", "topic", d.Value, "error", err)
-			return
+			return fmt.Errorf("remove the objects of the deleted topic %s: %w", d.Value, err)
 		}
 	}
+	return nil
 }
 
 // tierOwner implements tier.Owner.

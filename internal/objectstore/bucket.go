@@ -156,6 +156,7 @@ var remedies = map[string]string{
 	"AuthorizationHeaderMalformed": "check AWS_REGION",
 	"PermanentRedirect":            "check AWS_REGION",
 	"InternalError":                "see the store's log: it may be full",
+	"SlowDown":                     "the store is overloaded",
 }
 
 func (b *bucket) explain(verb, key string, err error) error {

@@ -86,6 +86,9 @@ func (r *Replica) OffsetForTimestamp(ctx context.Context, m *manifest.Manifest, 
 				return e.OffsetForTimestamp(ctx, ts, from, end)
 			})
 		}
+		if err != nil {
+			_ = r.demand(m, max(o.From, from)) // if that fails too, the status tells why
+		}
 		if ok || err != nil {
 			return found, ok, err
 		}

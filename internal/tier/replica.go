@@ -154,6 +154,9 @@ func (r *Replica) Status() *tierwire.Status {
 	p := r.plan(policy, m)
 	s.LocalStart, s.UploadedEnd, s.StoredBytes = r.Part.LocalStartOffset(), p.from, m.Roots.After(r.Part.LogStartOffset()).Sum().Bytes
 	s.UnfinishedBytes = p.unfinishedBytes
+	if stable := r.Part.LastStableOffset(); len(p.due) > 0 {
+		s.OpenTransaction = stable < min(p.due[0].EndOffset, r.Part.HighWatermark())
+	}
 	for _, due := range p.due {
 		waiting := float64(due.EndOffset-max(due.BaseOffset, p.from)) / float64(due.EndOffset-due.BaseOffset)
 		s.BacklogBytes += int64(waiting * float64(due.Bytes))
@@ -180,6 +183,11 @@ func (r *Replica) plan(policy Policy, m *manifest.Manifest) plan {
 	}
 	start := r.Part.LocalStartOffset()
 	segments := slices.DeleteFunc(r.Part.Log().Segments(), func(s log.SegmentInfo) bool { return s.EndOffset <= start })
+	for i, s := range segments {
+		if s.MaxTimestamp > r.cfg.Now().UnixMilli() { // one such record would keep all later ones on the disk
+			segments[i].MaxTimestamp = s.Modified.UnixMilli()
+		}
+	}
 	expired, unfinished := r.Part.RetainedBy(segments, policy.LocalMillis, policy.LocalBytes), r.Owner.Unfinished()
 	for _, s := range segments {
 		mayGo := s.EndOffset <= min(expired, unfinished)

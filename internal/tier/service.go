@@ -3,6 +3,7 @@ package tier
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"math"
 	"math/rand/v2"
@@ -53,6 +54,7 @@ type Service struct {
 
 	probed        chan struct{} // closed after the first probe
 	failure       trouble       // of the probe
+	deleting      trouble       // of the last topic
 	shared, owned atomic.Bool   // what the marks have shown
 
 	ctx   context.Context
@@ -91,7 +93,9 @@ func (s *Service) Close() {
 }
 
 // Problem returns what is wrong with the store as a whole, or nil.
-func (s *Service) Problem() error { return cmp.Or(s.failure.get(), s.store.silence()) }
+func (s *Service) Problem() error {
+	return cmp.Or(s.failure.get(), s.store.silence(), s.deleting.get())
+}
 
 // DeleteTopic removes all objects of a deleted topic.
 func (s *Service) DeleteTopic(ctx context.Context, topic [16]byte) error {
@@ -99,6 +103,13 @@ func (s *Service) DeleteTopic(ctx context.Context, topic [16]byte) error {
 		return err
 	}
 	return s.store.DeleteAll(ctx, Place{Cluster: s.cfg.ClusterID, Topic: topic}.topicDir())
+}
+
+// ReportDeletions makes an error of DeleteTopic the Problem, until it is called with nil.
+func (s *Service) ReportDeletions(err error) {
+	if !errors.Is(err, context.DeadlineExceeded) { // a large topic takes several calls
+		s.deleting.set(s.cfg.Logger, err)
+	}
 }
 
 // Figures are for metrics.

@@ -20,6 +20,8 @@ const (
 	maxStreamConsumers = 10_000
 	// mostLookedBack is how many offsets are searched for the last message of a stream.
 	mostLookedBack = 1024
+	// findTimeWithin is how long basic.consume waits for the offset of a time.
+	findTimeWithin = 2 * time.Second
 )
 
 // addStreamConsumer finds where a consumer begins, before the client can publish what it expects to get.
@@ -43,7 +45,7 @@ func (ch *channel) addStreamConsumer(k *consumer, arguments Table) error {
 	if err := r.check(); err != nil {
 		return err
 	}
-	if err := r.seek(ch.c.ctx, from); err != nil {
+	if err := r.begin(ch.c.ctx, from); err != nil {
 		return err
 	}
 	ctx, stop := context.WithCancel(ch.c.ctx)
@@ -74,6 +76,20 @@ func streamPosition(argument any) (_ queuewire.Position, ok bool) {
 
 var namedPositions = map[string]queuewire.Position{
 	"first": {Kind: queuewire.AtBeginning}, "last": {Kind: queuewire.BeforeEnd, N: 1}, "next": {Kind: queuewire.AtEnd},
+}
+
+// begin leaves a time to the reader's goroutine if it is not found soon. It may be in tiered storage, whose failure must
+// not end the connection.
+func (r *streamReader) begin(ctx context.Context, from queuewire.Position) error {
+	if from.Kind != queuewire.AtTime {
+		return r.seek(ctx, from)
+	}
+	ctx, cancel := context.WithTimeout(ctx, findTimeWithin)
+	defer cancel()
+	if r.seek(ctx, from) != nil {
+		r.sought = &from
+	}
+	return nil
 }
 
 // seek sets the next offset. For the last message it goes further back while it finds only the markers and the

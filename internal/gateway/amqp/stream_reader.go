@@ -30,7 +30,8 @@ type streamReader struct {
 	filter streamFilter
 	woken  chan struct{} // capacity 1
 	stop   context.CancelFunc
-	next   int64 // the offset to read; only for its goroutine
+	next   int64               // the offset to read; only for its goroutine
+	sought *queuewire.Position // likewise; not nil while next is unknown
 }
 
 func (r *streamReader) wake() { signal(r.woken) }
@@ -66,7 +67,7 @@ func (r *streamReader) run(ctx context.Context) {
 	r.g.streamConsumers.Add(1)
 	defer r.g.streamConsumers.Add(-1)
 	for failures := 0; r.awaitRoom(ctx, nil); {
-		page, err := r.g.queues.ReadStream(ctx, r.k.channel.c.caller, r.k.queue.Entry.Log, r.next, streamPoll)
+		page, err := r.read(ctx)
 		if err == nil {
 			failures = 0
 			r.deliver(ctx, page)
@@ -79,6 +80,16 @@ func (r *streamReader) run(ctx context.Context) {
 		wait.For(ctx, roundBackoff.Pause(failures))
 		failures++
 	}
+}
+
+func (r *streamReader) read(ctx context.Context) (queueapi.StreamPage, error) {
+	if r.sought != nil {
+		if err := r.seek(ctx, *r.sought); err != nil {
+			return queueapi.StreamPage{}, err
+		}
+		r.sought = nil
+	}
+	return r.g.queues.ReadStream(ctx, r.k.channel.c.caller, r.k.queue.Entry.Log, r.next, streamPoll)
 }
 
 // afterFailure returns nil if a read should be repeated.

@@ -97,6 +97,7 @@ func TestTopicIsDeletedWhileStoreIsDown(t *testing.T) {
 		r.fill(6)
 		r.store.SetFault(storetest.Fail)
 		r.deleteTopic()
+		r.Await("it is told", func() bool { return strings.Contains(r.problems(), "deleted topic orders") })
 		r.CreateTopic(topic, 1, tiered()...)
 		r.write(3)
 		r.blackOut()

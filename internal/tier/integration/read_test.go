@@ -3,10 +3,13 @@ package integration
 import (
 	"cmp"
 	"fmt"
+	"net"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -54,6 +57,7 @@ func TestAbortedTransactionOverManyObjects(t *testing.T) {
 		}
 		r.pass(30 * time.Second)
 		r.want("the last upload while it is open", r.offset(latestTiered), 1)
+		r.want("the status says why", r.Node(1).Local().TierStatus().OpenTransaction, true)
 		r.Must(r.alter("local.retention.ms=30000"))
 		r.Must(c.EndTransaction(r.T.Context(), kgo.TryAbort))
 		r.write(1)
@@ -107,4 +111,45 @@ func (r *rig) checkTimes(start int64) {
 		first := slices.IndexFunc(kept, func(k *kgo.Record) bool { return k.Timestamp.UnixMilli() >= at })
 		r.want(fmt.Sprint("the offset of ", at), r.offset(at), kept[first].Offset)
 	}
+}
+
+func TestRecordFromTheFutureLeavesTheDisk(t *testing.T) {
+	run(t, 1, func(r *rig) {
+		r.CreateTopic(topic, 1, tiered()...)
+		r.written = []*kgo.Record{{Topic: topic, Timestamp: time.Now().Add(50 * time.Minute)}}
+		r.Must(r.Client.ProduceSync(r.T.Context(), r.written...).FirstErr())
+		r.awaitDropped()
+		r.wantFrom(0)
+	})
+}
+
+func TestLookUpsByTimeWhileStoreIsDown(t *testing.T) {
+	run(t, 1, func(r *rig) {
+		r.fill(3)
+		r.pass(time.Minute)
+		since := time.Now().Add(-10 * time.Second)
+		r.write(3)
+		r.awaitDropped()
+		r.store.SetFault(storetest.Fail)
+		ctx := r.T.Context()
+		ends, err := r.Client.Admin.ListEndOffsets(ctx, topic)
+		r.Must(err)
+		_, err = admin.Resolve(ctx, r.Client, []string{topic}, admin.Position{Kind: admin.AtTime, N: since.UnixMilli()}, nil, ends)
+		r.wantText(err, "SlowDown")
+
+		host, _, _ := strings.Cut(r.Address(1), ":")
+		conn, err := amqp.DialConfig("amqp://"+host, amqp.Config{Dial: func(network, address string) (net.Conn, error) {
+			return r.ClientHost(3).Dialer()(ctx, network, address)
+		}})
+		r.Must(err)
+		defer conn.Close()
+		ch, err := conn.Channel()
+		r.Must(err)
+		r.Must(ch.Qos(1, 0, false))
+		deliveries, err := ch.Consume(topic, "", false, false, false, false, amqp.Table{"x-stream-offset": since})
+		r.Must(err)
+		r.pass(time.Minute)
+		r.store.SetFault(nil)
+		r.want("the stream's first offset", (<-deliveries).Headers["x-stream-offset"], 3)
+	})
 }

@@ -60,7 +60,7 @@ func run(t *testing.T, nodes int, test func(r *rig)) {
 
 func start(t *testing.T, nodes int, store *storetest.Store, from *backup.Backup) *rig {
 	t.Helper()
-	return &rig{store: store, Rig: simrig.Start(t, from, simtest.Config{Seed: longtest.Seed(t), Nodes: nodes, Store: store, Static: map[string]string{
+	return &rig{store: store, Rig: simrig.Start(t, from, simtest.Config{Seed: longtest.Seed(t), Nodes: nodes, Store: store, AMQP: true, Static: map[string]string{
 		"log.retention.check.interval.ms": "1000", "log.segment.delete.delay.ms": "1000", "auto.leader.rebalance.enable": "false",
 		"remote.log.manager.task.interval.ms": "500", "remote.storage.cache.bytes": "16777216",
 	}})}

@@ -19,8 +19,9 @@ type Status struct {
 	UploadedEnd int64 `json:"uploaded_end_offset"`
 	StoredBytes int64 `json:"stored_bytes"`
 	// The backlog is the segments that are due for an upload.
-	BacklogBytes  int64 `json:"backlog_bytes"`
-	BacklogMillis int64 `json:"backlog_age_ms"`
+	BacklogBytes    int64 `json:"backlog_bytes"`
+	BacklogMillis   int64 `json:"backlog_age_ms"`
+	OpenTransaction bool  `json:"backlog_waits_for_transaction,omitempty"`
 	// UnfinishedBytes are beyond local retention, and stay on the disks because a queue has not finished them.
 	UnfinishedBytes int64  `json:"unfinished_bytes"`
 	Problem         string `json:"problem,omitempty"`
@@ -31,6 +32,7 @@ func (s *Status) Add(p *Status) {
 	s.StoredBytes += p.StoredBytes
 	s.BacklogBytes += p.BacklogBytes
 	s.UnfinishedBytes += p.UnfinishedBytes
+	s.OpenTransaction = s.OpenTransaction || p.OpenTransaction
 	s.BacklogMillis, s.Problem = max(s.BacklogMillis, p.BacklogMillis), cmp.Or(s.Problem, p.Problem)
 }
 

@@ -80,19 +80,20 @@ func TestComposeForDevelopment(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	post := func(port uint32, path, body string) {
+	post := func(url, body string) {
 		t.Helper()
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+at[port]+path, strings.NewReader(body))
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url, strings.NewReader(body))
 		check(err)
 		resp, err := http.DefaultClient.Do(req)
 		check(err)
 		defer resp.Body.Close()
 		if text, _ := io.ReadAll(resp.Body); resp.StatusCode/100 != 2 {
-			t.Fatalf("%s: %s: %s", path, resp.Status, text)
+			t.Fatalf("%s: %s: %s", url, resp.Status, text)
 		}
 	}
-	post(9094, "/v1/topics/emails/messages", "by-http")
-	post(9324, "/000000000000/emails", "Action=SendMessage&MessageBody=by-sqs")
+	post("http://app:app@"+at[9094]+"/v1/topics/reports/messages", "with a login")
+	post("http://"+at[9094]+"/v1/topics/emails/messages", "by-http")
+	post("http://"+at[9324]+"/000000000000/emails", "Action=SendMessage&MessageBody=by-sqs")
 	conn, err := amqp.Dial("amqp://app:app@" + at[5672])
 	check(err)
 	defer conn.Close()
@@ -105,7 +106,9 @@ func TestComposeForDevelopment(t *testing.T) {
 	jobs, err := tell(ctx, nil, "consume", "emails", "--share-group", "emails", "-n", "3", "--brokers", at[9092])
 	check(err)
 	contains(t, "the jobs", string(jobs), "by-http", "by-sqs", "by-amqp")
-	file, err := tell(ctx, nil, "export", "--brokers", at[9092])
+	password := filepath.Join(t.TempDir(), "password")
+	write(t, password, "app")
+	file, err := tell(ctx, nil, "export", "--brokers", at[9095], "--user", "app", "--password-file", password)
 	check(err)
 	contains(t, "the export", string(file), "max_deliveries: 7", "name: reports", "name: app")
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/gateway/sns"
 	"github.com/fanfold/fanfold/internal/gateway/sqs"
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -125,6 +126,8 @@ func (x *exporting) topic(ctx context.Context, t *cluster.Topic) {
 	}
 	if !implied {
 		x.File.Add(out)
+	} else if host.IsTiered(t) {
+		x.Notes = append(x.Notes, fmt.Sprintf("the tiered storage of topic %s is left out, because its protocol cannot declare that; set it with: fanfold topic alter", t.Name))
 	}
 }
 

@@ -55,10 +55,14 @@ func (c *ReplaceNode) CheckMajorities(i *Image, alive func(node int32) bool) err
 			if _, holds := find(p.Replicas, c.ID); !holds {
 				continue
 			}
-			others := slices.DeleteFunc(nodesOf(p.Replicas), func(id int32) bool { return id == c.ID || !alive(id) })
+			others := slices.DeleteFunc(slices.Clone(p.Replicas), func(r Replica) bool {
+				held, _ := p.On(r.Node) // another incarnation, if that node has lost its files too and is still copying
+				return r.Node == c.ID || !alive(r.Node) || held != r
+			})
 			if 2*len(others) <= len(p.Replicas) {
 				return protocol.Errorf(kerr.InvalidRequest,
-					"partition %s:%d has no majority without node %d: start the other nodes, or see: fanfold cluster recover", t.Name, number, c.ID)
+					"partition %s:%d has no majority without node %d, because other replicas are down, still being copied, or too few: start the nodes that can run, or see: fanfold cluster recover",
+					t.Name, number, c.ID)
 			}
 		}
 	}

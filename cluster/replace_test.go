@@ -64,6 +64,16 @@ func TestReplacingNeedsMajorities(t *testing.T) {
 	wantError(t, c.apply(&ReplaceNode{ID: 4, Directory: replace.Directory}).Err, kerr.BrokerIDNotRegistered, "")
 }
 
+func TestReplicaThatIsStillCopiedMakesNoMajority(t *testing.T) {
+	c, replace, empty := replaceable(t)
+	c.onNodes("three", []int32{1, 2, 3})
+	c.must(replace)
+	c.must(empty)
+	second := &ReplaceNode{ID: 2, Directory: c.Image().Node(2).Directory}
+	wantError(t, c.apply(second).Err, kerr.InvalidRequest, "three:0 has no majority without node 2")
+	c.must(&ReplaceNode{ID: 3, Directory: empty.Node.Directory}) // the new disk may fail too
+}
+
 func TestReplacedNodeCanBeRemovedInstead(t *testing.T) {
 	c, replace, _ := replaceable(t)
 	c.must(replace)

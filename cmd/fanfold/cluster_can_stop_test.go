@@ -26,6 +26,12 @@ func TestReplaceLeavesOtherBrokersAlone(t *testing.T) {
 	fail(t, exitFailed, "needs Fanfold at feature level 10", "", "cluster", "replace", "3", "--execute")
 }
 
+func TestPlanOfReplaceNamesWhatWouldBeRefused(t *testing.T) {
+	t.Parallel()
+	threeNodes(t).kill(2)
+	fail(t, exitFailed, "no majority without node 2 for clicks:0", "", "cluster", "replace", "2")
+}
+
 func TestChartRefusesUnsafeUpgrades(t *testing.T) {
 	t.Parallel()
 	threeNodes(t)

@@ -17,7 +17,8 @@ func newClusterCanStop(a *app) *cobra.Command {
 		Short: "Tell whether the cluster goes on working without a node",
 		Long: `Tells whether a node can be stopped now. It cannot while other nodes are down or
 behind, and a partition or the metadata needs it for its majority or for
-min.insync.replicas, if you may read that. Exit status 0 means yes, 1 no.
+min.insync.replicas, if you may read that. Nor can it while it relays a broken
+link between two others. Exit status 0 means yes, 1 no.
 
 Partitions for which waiting would not help do not count: those whose majority
 is down already, and those that always need all replicas, as with one or two.

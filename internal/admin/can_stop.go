@@ -17,7 +17,8 @@ type StopCheck struct {
 	Reasons []string `json:"reasons"` // why it cannot
 }
 
-// CheckStop finds out what would stop working with a node, because other nodes are down or behind.
+// CheckStop finds out what would stop working with a node, because other nodes are down or behind, or reach each
+// other only through it.
 func CheckStop(ctx context.Context, c *Client, id int32) (*StopCheck, error) {
 	v, err := gatherCluster(ctx, c)
 	if err != nil {
@@ -38,6 +39,12 @@ func CheckStop(ctx context.Context, c *Client, id int32) (*StopCheck, error) {
 	v.gatherQuorum(ctx, c)
 	if v.metadataNeeds(id) {
 		check.Reasons = append(check.Reasons, "the metadata would have no majority")
+	}
+	v.gatherLinks(ctx, c)
+	for _, link := range v.brokenLinks() {
+		if slices.Contains(link.Via, id) {
+			check.Reasons = append(check.Reasons, fmt.Sprintf("it relays the broken link between nodes %d and %d", link.Nodes[0], link.Nodes[1]))
+		}
 	}
 	check.CanStop = len(check.Reasons) == 0
 	return check, ctx.Err()

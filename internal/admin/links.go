@@ -62,28 +62,33 @@ func linkBetween(a, b *Node) (link BrokenLink, broken bool) {
 	return link, apart || len(link.Via) > 0
 }
 
+func (v *Cluster) brokenLinks() []BrokenLink {
+	links := []BrokenLink{}
+	for i, a := range v.nodes {
+		for _, b := range v.nodes[i+1:] {
+			if link, broken := linkBetween(a, b); broken {
+				links = append(links, link)
+			}
+		}
+	}
+	return links
+}
+
 // judgeLinks reports broken links. One with a relay is a problem too, because the cluster may not
 // survive a restart of the relay.
 func (s *Status) judgeLinks(v *Cluster) {
 	const fix = "check the network and the firewalls between their peer addresses"
-	s.BrokenLinks = []BrokenLink{}
-	for i, a := range v.nodes {
-		for _, b := range v.nodes[i+1:] {
-			link, broken := linkBetween(a, b)
-			if !broken {
-				continue
-			}
-			s.BrokenLinks = append(s.BrokenLinks, link)
-			what := fmt.Sprintf("the link between nodes %d and %d is broken", a.ID, b.ID)
-			if len(link.Via) == 0 {
-				s.problem(fix, "%s, and no other node relays their traffic", what)
-				continue
-			}
-			relays := fmt.Sprintf("node %d", link.Via[0])
-			if len(link.Via) > 1 {
-				relays = fmt.Sprintf("nodes %d and %d", link.Via[0], link.Via[1])
-			}
-			s.problem(fix+"; until then, do not stop "+relays, "%s; their traffic goes through %s", what, relays)
+	s.BrokenLinks = v.brokenLinks()
+	for _, link := range s.BrokenLinks {
+		what := fmt.Sprintf("the link between nodes %d and %d is broken", link.Nodes[0], link.Nodes[1])
+		if len(link.Via) == 0 {
+			s.problem(fix, "%s, and no other node relays their traffic", what)
+			continue
 		}
+		relays := fmt.Sprintf("node %d", link.Via[0])
+		if len(link.Via) > 1 {
+			relays = fmt.Sprintf("nodes %d and %d", link.Via[0], link.Via[1])
+		}
+		s.problem(fix+"; until then, do not stop "+relays, "%s; their traffic goes through %s", what, relays)
 	}
 }

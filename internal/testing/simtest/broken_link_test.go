@@ -1,6 +1,7 @@
 package simtest
 
 import (
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -71,15 +72,19 @@ func (c amqpCluster) serveEverywhere(queues []string) {
 	}
 }
 
-// statusNames checks the broken links in the cluster's status, as each node tells it.
+// statusNames checks the broken links in the cluster's status, as each node tells it. Only a relay cannot stop.
 func (c amqpCluster) statusNames(links ...admin.BrokenLink) {
 	c.t.Helper()
 	for _, n := range c.nodes {
 		client, err := n.Admin().Connect(c.t.Context(), queueapi.Itself("test"))
 		c.must(err)
 		s, err := admin.CheckCluster(c.t.Context(), client)
+		stop, stopErr := admin.CheckStop(c.t.Context(), client, n.ID)
 		client.Close()
-		c.must(err)
+		c.must(errors.Join(err, stopErr))
+		if relays := len(links) > 0 && links[0].Via[0] == n.ID; stop.CanStop == relays {
+			c.t.Errorf("with the broken links %v: %+v", links, stop)
+		}
 		same := func(a, b admin.BrokenLink) bool { return reflect.DeepEqual(a, b) }
 		if !slices.EqualFunc(s.BrokenLinks, links, same) || len(s.Problems) != len(links) {
 			c.t.Errorf("node %d tells the broken links %v, want %v; the problems are %v", n.ID, s.BrokenLinks, links, s.Problems)

@@ -6,10 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/auth/scram"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // FileCall asks a node for the part of applying a file that Kafka's requests cannot do. It has one of Entry, User,
@@ -67,7 +71,7 @@ func (c *Client) Declarer() Declarer {
 	return func(ctx context.Context, e declared.Entry, m declared.Mode) (declared.Outcome, error) {
 		ctx, cancel := context.WithTimeout(ctx, c.Timeout())
 		defer cancel()
-		switch o, err := c.declare(ctx, e.Thing, m); {
+		switch o, err := c.declareBesideOthers(ctx, e.Thing, m); {
 		case err == nil:
 			return o, nil
 		case ctx.Err() != nil:
@@ -76,6 +80,25 @@ func (c *Client) Declarer() Declarer {
 			return declared.Outcome{Result: declared.Failed, Detail: PlainText(err)}, nil
 		}
 	}
+}
+
+// settleTime lets a node learn of a change that another one has just made.
+const settleTime = 250 * time.Millisecond
+
+// declareBesideOthers compares an entry once more if it fails. Another run of the same file may have made the change
+// between this one's look and its request.
+func (c *Client) declareBesideOthers(ctx context.Context, thing declared.Thing, m declared.Mode) (declared.Outcome, error) {
+	o, err := c.declare(ctx, thing, m)
+	if err == nil && o.Result != declared.Failed {
+		return o, nil
+	}
+	if !m.DryRun || errors.Is(CodeOf(err), kerr.InvalidPartitions) { // a plan with many mistakes stays fast
+		wait.For(ctx, settleTime)
+	}
+	if ctx.Err() != nil {
+		return o, err
+	}
+	return c.declare(ctx, thing, m)
 }
 
 func (c *Client) declare(ctx context.Context, thing declared.Thing, m declared.Mode) (declared.Outcome, error) {

@@ -121,6 +121,9 @@ func compareTopicConfigs(o *declared.Outcome, has map[string]kadm.Config, wanted
 		if change.What == "cleanup.policy" || change.What == setting.DeleteFinished && strings.EqualFold(change.After, "true") {
 			o.Risks = append(o.Risks, "another "+change.What+" can remove what is stored")
 		}
+		if change.What == "remote.storage.enable" && usualSpelling(change.What, change.Before) == "true" {
+			o.Risks = append(o.Risks, "turning remote.storage.enable off deletes the records that are only in the store")
+		}
 	}
 	for _, name := range inherited {
 		o.Compare(name, "the default", wanted[name])

@@ -3,8 +3,10 @@ package server
 import (
 	"context"
 	"net"
+	"slices"
 	"time"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/gateway/declare"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -35,6 +37,13 @@ func (s *Server) Apply(ctx context.Context, w *declared.Wanted, seeds int, needs
 	}
 	ctx, cancel := context.WithTimeout(ctx, applyLaterWithin)
 	defer cancel()
+	for ctx.Err() == nil && s.Node.Image().FeatureLevel() < declare.Level { // it rises moments after the last upgrade
+		if slices.ContainsFunc(s.Node.Image().Nodes(), func(n *cluster.Node) bool { return n.MaxFeatureLevel < declare.Level }) {
+			s.log.Warn("the file of --apply is left to the node that is upgraded last; if that one has no file, run fanfold apply")
+			return nil
+		}
+		wait.For(ctx, 10*time.Millisecond)
+	}
 	if err := s.applyOnce(ctx, w); err != nil {
 		s.log.Error(NotApplied, "error", err)
 	}

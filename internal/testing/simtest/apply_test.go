@@ -1,0 +1,102 @@
+package simtest
+
+import (
+	"cmp"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/gateway/declare"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/testing/storetest"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+// declaringCluster starts three nodes that offer feature levels up to a limit, or all if that is zero.
+func declaringCluster(t *testing.T, level uint16) amqpCluster {
+	c := amqpCluster{t: t, Cluster: New(Config{Seed: 1, Nodes: 3, SQS: true, Store: storetest.New()})}
+	t.Cleanup(func() { c.must(c.Close()) })
+	for _, n := range c.nodes {
+		n.MaxFeatureLevel = level
+	}
+	c.heal()
+	wait.For(t.Context(), 5*time.Second) // for the level to rise
+	return c
+}
+
+// apply is `fanfold apply --yes` at a node. It returns the plan.
+func (c amqpCluster) apply(n *Node, file string) (admin.Report, error) {
+	wanted, err := declared.Read(strings.NewReader(file), nil)
+	if err != nil {
+		return nil, err
+	}
+	client, err := n.Admin().Connect(c.t.Context(), queueapi.Itself("test"))
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close()
+	plan, err := client.Declarer().Plan(c.t.Context(), wanted)
+	if err = cmp.Or(err, plan.Err()); err == nil {
+		_, err = client.Declarer().Apply(c.t.Context(), wanted, plan)
+	}
+	return plan, err
+}
+
+func TestSameFileAtAllNodesAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := declaringCluster(t, 0)
+		for _, file := range []string{
+			"{topics: [{name: orders, partitions: 1}], sqs_queues: [{name: uploads}]}",
+			"topics: [{name: orders, partitions: 2}]",
+			"sqs_queues: [{name: uploads, absent: true}]",
+		} {
+			c.must(errors.Join(wait.Each(c.nodes, len(c.nodes), func(n *Node) error {
+				_, err := c.apply(n, file)
+				return err
+			})...))
+			wait.For(t.Context(), time.Second)
+			if plan, err := c.apply(c.Node(1), file); err != nil || plan.Differences() > 0 {
+				t.Errorf("after %s: %v, %v", file, plan, err)
+			}
+		}
+	})
+}
+
+func TestTurningTieringOffIsARisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := declaringCluster(t, 0)
+		for _, on := range []string{"true", "false", "true"} {
+			plan, err := c.apply(c.Node(1), "topics: [{name: orders, configs: {remote.log.delete.on.disable: true, remote.storage.enable: "+on+"}}]")
+			if err != nil || (plan.Risks() == nil) != (on == "true") {
+				t.Errorf("%s has the risks %v: %v", on, plan.Risks(), err)
+			}
+			wait.For(t.Context(), time.Second)
+		}
+	})
+}
+
+func TestLastUpgradedNodeAppliesItsFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := declaringCluster(t, declare.Level-1)
+		_, err := c.apply(c.Node(1), "topics: [{name: old}]")
+		c.must(err)
+		wanted, err := declared.Read(strings.NewReader("queues: [{name: emails}]"), nil)
+		c.must(err)
+		for _, n := range c.nodes {
+			c.must(n.Stop())
+			n.MaxFeatureLevel = 0
+			c.must(n.Start())
+			<-n.current().opened
+			c.must(n.Failure())
+			c.must(n.server().Apply(t.Context(), wanted, len(c.nodes), false))
+			c.heal()
+			if applied := n.Local().Image().Topic("emails") != nil; applied != (n.ID == 3) {
+				t.Errorf("after the upgrade of node %d, applied is %v", n.ID, applied)
+			}
+		}
+	})
+}

@@ -183,7 +183,7 @@ func (s *soak) run(length time.Duration, fault func(), jobs *ledger) {
 			fault()
 			faulted = time.Now()
 		}
-		s.fleet.wait(calm / 6)
+		s.fleet.wait(min(calm/6, 2*time.Second)) // enough samples also where faults take long
 		now := time.Since(began)
 		s.sample(now)
 		for _, name := range s.progress.stalled(soakStall) {

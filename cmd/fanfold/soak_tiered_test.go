@@ -29,7 +29,10 @@ type soakArchive struct {
 
 // remoteStorage returns the flags for a folder that all nodes share.
 func (s *soak) remoteStorage() []string {
-	return []string{"--set=remote.storage.url=file://" + filepath.Join(s.fleet.root, "remote"), "--set=remote.log.manager.task.interval.ms=2000"}
+	return []string{
+		"--set=remote.storage.url=file://" + filepath.Join(s.fleet.root, "remote"), "--set=remote.log.manager.task.interval.ms=2000",
+		"--set=remote.storage.cache.bytes=16777216", // it is full before growth is judged
+	}
 }
 
 func archived(offset int64) []byte {

@@ -139,6 +139,7 @@ func firstProblem(ctx context.Context, c *admin.Client) (string, error) {
 
 func newChartPostUpgrade(a *app) *cobra.Command {
 	var pods int
+	var needs []string
 	cmd := markClient(&cobra.Command{
 		Use:   "post-upgrade",
 		Short: "Wait for all nodes, and give new ones their replicas",
@@ -148,6 +149,7 @@ nodes after the first three that hold less than half of their share.`,
 		Args:    withUsage(cobra.NoArgs),
 	})
 	cmd.Flags().IntVar(&pods, "nodes", 3, "`NUMBER` of pods")
+	cmd.Flags().StringArrayVar(&needs, "needs", nil, "also wait until all nodes run with the setting `NAME=VALUE`")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return a.awaitCluster(cmd.Context(), func(ctx context.Context, c *admin.Client) (string, error) {
 			nodes, err := admin.DescribeNodes(ctx, c)
@@ -157,6 +159,9 @@ nodes after the first three that hold less than half of their share.`,
 			nodes = slices.DeleteFunc(nodes, func(n *admin.Node) bool { return !n.Up })
 			if len(nodes) < pods {
 				return fmt.Sprintf("%d of %d nodes are up; a pod cannot join with the claim of a decommissioned node", len(nodes), pods), nil
+			}
+			if missing, err := admin.MissingSetting(ctx, c, nodes, needs); missing != "" || err != nil {
+				return missing, err
 			}
 			ids := newNodes(nodes)
 			if len(ids) == 0 {

@@ -110,7 +110,7 @@ func compareTopicConfigs(o *declared.Outcome, has map[string]kadm.Config, wanted
 	var inherited []string
 	for _, name := range slices.Sorted(maps.Keys(wanted)) {
 		config := has[name]
-		if usualSpelling(name, config.MaybeValue()) != usualSpelling(name, wanted[name]) {
+		if !sameValue(configs.Lookup(configs.Topic, name), config.MaybeValue(), wanted[name]) {
 			o.Compare(name, config.MaybeValue(), wanted[name])
 		} else if config.Source != kmsg.ConfigSourceDynamicTopicConfig {
 			inherited = append(inherited, name)
@@ -121,7 +121,7 @@ func compareTopicConfigs(o *declared.Outcome, has map[string]kadm.Config, wanted
 		if change.What == "cleanup.policy" || change.What == setting.DeleteFinished && strings.EqualFold(change.After, "true") {
 			o.Risks = append(o.Risks, "another "+change.What+" can remove what is stored")
 		}
-		if change.What == "remote.storage.enable" && usualSpelling(change.What, change.Before) == "true" {
+		if change.What == "remote.storage.enable" && usualSpelling(configs.Lookup(configs.Topic, change.What), change.Before) == "true" {
 			o.Risks = append(o.Risks, "turning remote.storage.enable off deletes the records that are only in the store")
 		}
 	}
@@ -130,9 +130,13 @@ func compareTopicConfigs(o *declared.Outcome, has map[string]kadm.Config, wanted
 	}
 }
 
-// usualSpelling returns one text for all ways to write a value of a topic config, such as 0.5 and 0.50.
-func usualSpelling(name, text string) string {
-	value, err := configs.Parse(configs.Lookup(configs.Topic, name), text)
+func sameValue(d *configs.Definition, a, b string) bool {
+	return usualSpelling(d, a) == usualSpelling(d, b)
+}
+
+// usualSpelling returns one text for all ways to write a value, such as 0.5 and 0.50.
+func usualSpelling(d *configs.Definition, text string) string {
+	value, err := configs.Parse(d, text)
 	if err != nil {
 		return text
 	}

@@ -21,7 +21,22 @@ spec:
         {{- end }}
       {{ empty .Values.declared | ternary "containers" "initContainers" }}:
         - name: nodes
-          args: [chart, post-upgrade, {{ quote $brokers }}, --nodes={{ .Values.replicas }}, --timeout=2m]
+          args:
+            - chart
+            - post-upgrade
+            - {{ $brokers }}
+            - --nodes={{ .Values.replicas }}
+            - --timeout=2m
+            {{- /* Without --wait, Helm starts this Job while nodes still lack the settings that entries of the file need. */}}
+            {{- if .Values.sqs }}
+            - --needs=sqs.listener=0.0.0.0:9324
+            {{- end }}
+            {{- if .Values.amqp }}
+            - --needs=amqp.listener=0.0.0.0:5672
+            {{- end }}
+            {{- range $name, $value := pick .Values.settings "remote.storage.url" "push.allowed.hosts" "sns.http.allowed.hosts" }}
+            - {{ printf "--needs=%s=%s" $name $value | quote }}
+            {{- end }}
           {{- include "fanfold.jobContainer" . | nindent 10 }}
       {{- if .Values.declared }}
       containers:

@@ -22,6 +22,7 @@ func TestOnKubernetes(t *testing.T) {
 	t.Run("development", p.testDevelopment)
 	t.Run("production", p.testProduction)
 	t.Run("updates", p.testUpdates)
+	t.Run("gateway", p.testNewGateway)
 	t.Run("scaling", p.testScaling)
 }
 
@@ -139,6 +140,18 @@ func (p *plane) testUpdates(t *testing.T) {
 	r.await("cluster nodes", "down")
 	r.kubectl("annotate", "pod/fanfold-1", "fanfold/force-stop=true")
 	r.kubectl("delete", "pod/fanfold-1", "--timeout="+patience.String())
+}
+
+// One upgrade turns on a gateway and declares its entries. Helm does not wait for the pods, as by default.
+func (p *plane) testNewGateway(t *testing.T) {
+	const exchange = "--set=declared.exchanges[0].name=events"
+	r := p.newRelease(t, "gateway")
+	r.upgrade()
+	r.refused("--amqp", exchange)
+	r.upgrade("--wait=hookOnly", "--set=amqp=true,sqs=true", exchange, `--set=settings.push\.allowed\.hosts=localhost`)
+	r.await("export", "name: events")
+	succeed(t, "helm", "rollback", "fanfold", "1", "--namespace="+r.namespace)
+	r.settle()
 }
 
 // Three nodes become five, three and five. In between, one of three loses its volume.

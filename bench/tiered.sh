@@ -15,7 +15,7 @@ trap 'jobs -p | xargs -r kill -9; wait 2>/dev/null; rm -rf "$work"' EXIT
 s3() { curl -fs --no-progress-meter --aws-sigv4 aws:amz:us-east-1:s3 -u test:test -H x-amz-content-sha256:UNSIGNED-PAYLOAD "$@"; }
 uploaded() { curl -fs 127.0.0.1:19781/metrics | awk '/^fanfold_tiered_uploaded_bytes_total/ { printf "%.0f", $2 }'; }
 peak() { awk '/^VmHWM/ { print int($2 / 1024) }' "/proc/$broker/status"; }
-rate() { "$fanfold" bench "$@" -o json 2>>log | jq '.mb_per_second | floor'; }
+rate() { "$fanfold" bench "$@" -o json 2>>log | jq 'first(.. | .mb_per_second? | numbers) | floor'; }
 write() { rate produce --duration 4s --verify=false --partitions 4 "${segments[@]}" "$@"; }
 all_remote() { "$fanfold" topic describe "$1" -o json | jq -e '[.. | objects | select(.tiered)] | length > 0 and all(.tiered.local_start_offset == .end_offset)'; }
 
@@ -57,6 +57,8 @@ weed -logdir=store server -s3 -dir=store -ip=127.0.0.1 -ip.bind=127.0.0.1 -maste
   -s3.port.iceberg=0 -s3.port=19782 -s3.port.grpc=19783 -master.port=19784 -master.port.grpc=19785 -volume.port=19786 \
   -volume.port.grpc=19787 -filer.port=19788 -filer.port.grpc=19789 >store/log 2>&1 &
 await s3 -X PUT "$bucket"
+head -c 4M /dev/urandom >object
+await s3 -T object "$bucket/ready-[1-3]" # the first writes wait for new volumes
 restart
 fill one 1
 s3 "$bucket" | grep -o '<Key>[^<]*' | sed "s|<Key>\(.*\)|url=$bucket/\1\noutput=/dev/null|" >urls
@@ -70,7 +72,6 @@ for _ in 1 2 3; do
 done
 
 # curl uploads as much as the broker has, which shows what the store itself takes of the machine.
-head -c 4M /dev/urandom >object
 for round in 1 2 3; do
   restart
   alone=$(write)

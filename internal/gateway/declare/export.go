@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"strings"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/admin"
@@ -13,7 +14,6 @@ import (
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/gateway/sns"
 	"github.com/fanfold/fanfold/internal/gateway/sqs"
-	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -126,7 +126,7 @@ func (x *exporting) topic(ctx context.Context, t *cluster.Topic) {
 	}
 	if !implied {
 		x.File.Add(out)
-	} else if host.IsTiered(t) {
+	} else if strings.EqualFold(t.Configs["remote.storage.enable"], "true") {
 		x.Notes = append(x.Notes, fmt.Sprintf("the tiered storage of topic %s is left out, because its protocol cannot declare that; set it with: fanfold topic alter", t.Name))
 	}
 }

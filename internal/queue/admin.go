@@ -212,13 +212,14 @@ func waiting[Q, A any](s *Service, answer func(context.Context, Q, node.Replica)
 }
 
 func (s *Service) answerRewind(ctx context.Context, req peercall.RewindRequest, r node.Replica) (peercall.RedriveAnswer, error) {
+	epoch := r.LeaderEpoch() // after a wait for the store, it may be that of another leader
 	if req.Offset != noState {
 		defer s.Retention.hold(replication.GroupID{Topic: req.Topic, Partition: req.Partition}, req.Offset)()
 		if err := sharehub.CheckReachable(ctx, r, req.Offset); err != nil {
 			return refusing(r, err)
 		}
 	}
-	err := s.rewindHere(ctx, share.Key(req.Key), r.LeaderEpoch(), req.Offset)
+	err := s.rewindHere(ctx, share.Key(req.Key), epoch, req.Offset)
 	if err == nil && req.Offset != noState {
 		s.loadAfterRewind(ctx, share.Key(req.Key), r)
 	}

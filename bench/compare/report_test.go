@@ -109,6 +109,9 @@ func TestPublishedFiguresAgree(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if len(p.sections) != len(published) {
+		t.Errorf("%d workloads have results, want all %d", len(p.sections), len(published))
+	}
 	for _, s := range p.sections {
 		if !slices.Contains(published, s.name) {
 			t.Errorf("%s is no published workload", s.name)

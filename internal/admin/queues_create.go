@@ -57,7 +57,13 @@ func CreateQueue(ctx context.Context, c *Client, spec queuewire.Spec) (*queuewir
 		return nil, err
 	case a != nil:
 		return &a.Made, nil
-	case spec.Push != queuewire.Push{}:
+	}
+	return CreateInSteps(ctx, c, spec)
+}
+
+// CreateInSteps is CreateQueue with Kafka's requests.
+func CreateInSteps(ctx context.Context, c *Client, spec queuewire.Spec) (*queuewire.Made, error) {
+	if spec.Push != (queuewire.Push{}) {
 		return nil, errors.New("these brokers cannot push: they are Apache Kafka, or not all of them run this release")
 	}
 	made, err := queuemake.InSteps(ctx, explaining{c}, spec)

@@ -13,9 +13,10 @@ func (s *Service) Script() queueapi.Script { return script{s} }
 
 type script struct{ *Service }
 
+// Create takes the steps also if the level has just risen. The one request cannot say that a gateway's queue owns its topic.
 func (s script) Create(ctx context.Context, c queueapi.Caller, spec queuewire.Spec) (*queuewire.Made, error) {
 	return manage(ctx, s.Service, c, queueapi.Invalid, func(ctx context.Context, client *admin.Client) (*queuewire.Made, error) {
-		return admin.CreateQueue(ctx, client, spec)
+		return admin.CreateInSteps(ctx, client, spec)
 	})
 }
 

@@ -5,10 +5,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuemake"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
@@ -67,6 +70,64 @@ func TestBackfillRevivesNoQueueThatIsBeingDeleted(t *testing.T) {
 				}
 				return err
 			})
+		})
+	}
+}
+
+// crossingScript upgrades the last old node before a request of a creation. With 0 it does so before the node's own script.
+type crossingScript struct {
+	queueapi.Script
+	g      *gateway
+	client *admin.Client
+	before int
+}
+
+func (s *crossingScript) step() {
+	if s.before--; s.before != -1 {
+		return
+	}
+	s.g.upgrade(3)
+	for !s.g.service().HasEntries() {
+		s.g.pass(time.Millisecond)
+	}
+}
+
+func (s *crossingScript) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	s.step()
+	return s.client.Request(ctx, req)
+}
+
+func (s *crossingScript) Create(ctx context.Context, c queueapi.Caller, spec queuewire.Spec) (made *queuewire.Made, err error) {
+	if s.step(); s.before < 0 {
+		return s.Script.Create(ctx, c, spec)
+	}
+	s.g.withClient(func(ctx context.Context, client *admin.Client) error {
+		s.client = client
+		made, err = queuemake.InSteps(ctx, s, spec)
+		return nil
+	})
+	return made, err
+}
+
+func TestQueueOwnsItsTopicIfLevelRisesDuringItsCreation(t *testing.T) {
+	for before, reached := 0, true; reached; before++ {
+		reached = false
+		withQueueAt(t, 3, node.QueueEntriesLevel-1, queuewire.Spec{}, func(g *gateway) {
+			g.upgrade(1)
+			g.upgrade(2)
+			script, q := &crossingScript{Script: g.cluster.Node(1).Admin().Script(), g: g, before: before}, queueapi.Queue{Topic: "new", Group: "new"}
+			g.service().SetScript(script)
+			d := queueapi.Declaration{Name: queueapi.Name{VirtualHost: "/", Name: "new"}, Spec: queuewire.Spec{
+				Queue: q, Mode: queuewire.OnlyCreate, Partitions: 1, NoDeadLetters: true, TopicConfigs: map[string]string{setting.DeleteFinished: "true"},
+			}}
+			if _, _, err := g.service().Declare(g.t.Context(), anybody, d); err != nil { // the restart has moved a coordinator
+				_, _, err = g.service().Declare(g.t.Context(), anybody, d)
+				g.must(err)
+			}
+			g.pass(5 * time.Second)
+			if reached = script.before < 0; !g.service().Definitions().Queue(q).HasOwnTopic() {
+				g.t.Errorf("before request %d: the topic would stay after the queue", before)
+			}
 		})
 	}
 }

@@ -178,19 +178,10 @@ func (e *exchange) measure(connections []Exchanger) (Result, error) {
 	defer cut()
 	defer running.Wait()
 	defer e.stopped.Store(true)
-	if pause(e.going, time.Now().Add(l.Warmup), l.Watch.Done) != nil {
-		return Result{}, context.Cause(e.going)
+	records, took, err := e.counted.pass(e.going, l, &e.records)
+	if err != nil {
+		return Result{}, err
 	}
-	l.Watch.begin()
-	began, records := time.Now(), e.records.Load()
-	e.counted.from.Store(began.UnixNano())
-	e.counted.to.Store(began.Add(l.Duration).UnixNano())
-	if pause(e.going, began.Add(l.Duration), l.Watch.Done) != nil {
-		return Result{}, context.Cause(e.going)
-	}
-	records = e.records.Load() - records
-	took := time.Since(began)
-	l.Watch.end()
 	e.stopped.Store(true)
 	running.Wait()
 	if err := context.Cause(e.going); err != nil {
@@ -227,11 +218,9 @@ func (e *exchange) run(c Exchanger, number int) {
 			e.fail(fmt.Errorf("connection %d: %w", number, err))
 			return
 		}
-		if e.counted.holds(due) {
-			e.times.add(time.Since(due))
-		}
 		sum.Add(value)
 		e.records.Add(1)
+		e.counted.acked(due, e.times)
 		e.load.Watch.Live.Records.Add(1)
 		e.load.Watch.Live.Bytes.Add(int64(len(value)))
 	}

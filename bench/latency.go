@@ -33,13 +33,11 @@ func Latency(ctx context.Context, l Load, readerCount int, background ...Load) (
 		return Result{}, err
 	}
 	defer behind.close()
-	w, err := startWriters(ctx, l)
+	w, err := startWriters(ctx, l, &rs.counted)
 	if err != nil {
 		return Result{}, err
 	}
 	defer w.close()
-	rs.counted.from.Store(w.counted.from.Load())
-	rs.counted.to.Store(w.counted.to.Load())
 	if err := errors.Join(w.wait(), context.Cause(rs.going), behind.failure()); err != nil {
 		return Result{}, err
 	}
@@ -85,11 +83,13 @@ func startBackground(ctx context.Context, l Load, loads []Load) (behind, error) 
 	var b behind
 	for _, load := range loads {
 		load.Warmup, load.Duration, load.Watch = l.Warmup, l.Duration, Watch{}
-		w, err := startWriters(ctx, load)
+		w, err := startWriters(ctx, load, &span{})
 		if err != nil {
 			b.close()
 			return nil, fmt.Errorf("start background load: %w", err)
 		}
+		w.counted.from.Store(w.started.Add(l.Warmup).UnixNano())
+		w.counted.to.Store(w.started.Add(l.Warmup + l.Duration).UnixNano())
 		b = append(b, w)
 	}
 	return b, nil
@@ -111,7 +111,7 @@ func (b behind) finish(ctx context.Context, result *Result) error {
 		if err != nil {
 			return fmt.Errorf("background load: %w", err)
 		}
-		r.count(r.Acked.Records, w.bytes.Load(), time.Since(w.started))
+		r.count(r.Acked.Records, r.Acked.Records*int64(w.load.RecordBytes), time.Since(w.started))
 		result.Background = append(result.Background, r)
 	}
 	return nil

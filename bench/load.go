@@ -33,7 +33,7 @@ type Load struct {
 	Job         Job           // only Exchange uses it; nil: records have no key and no headers
 
 	Warmup   time.Duration // load that is not counted, before what is
-	Duration time.Duration // counted
+	Duration time.Duration // counted; it lasts up to 10 s longer while no record has been measured
 	Watch    Watch
 
 	transactionalID string // empty: no transactions
@@ -60,6 +60,15 @@ func (w Watch) begin() {
 func (w Watch) end() {
 	if w.End != nil {
 		w.End()
+	}
+}
+
+func (w Watch) done() bool {
+	select {
+	case <-w.Done:
+		return true
+	default:
+		return false
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 // Produce writes as the load says and returns when all that was sent is
 // acknowledged. Any record that is not is an error.
 func Produce(ctx context.Context, l Load) (Result, error) {
-	w, err := startWriters(ctx, l)
+	w, err := startWriters(ctx, l, &span{})
 	if err != nil {
 		return Result{}, err
 	}
@@ -37,21 +37,12 @@ type writers struct {
 	started time.Time
 	times   [16]*timings // of several writers each
 
-	counted        span
-	records, bytes atomic.Int64 // acknowledged so far
-	counting       struct {     // what was acknowledged within the span
-		records, bytes int64
-		took           time.Duration
+	counted  *span
+	records  atomic.Int64 // acknowledged so far
+	counting struct {     // what was acknowledged within the span
+		records int64
+		took    time.Duration
 	}
-}
-
-// span is the time that counts, in Unix nanoseconds; it is set while writers
-// already write.
-type span struct{ from, to atomic.Int64 }
-
-func (s *span) holds(at time.Time) bool {
-	n := at.UnixNano()
-	return n >= s.from.Load() && n < s.to.Load()
 }
 
 // writer is one client.
@@ -65,14 +56,14 @@ type writer struct {
 }
 
 // startWriters connects the clients and lets them begin.
-func startWriters(ctx context.Context, l Load) (*writers, error) {
+func startWriters(ctx context.Context, l Load, counted *span) (*writers, error) {
 	if err := l.check(); err != nil {
 		return nil, err
 	}
 	if l.Watch.Live == nil {
 		l.Watch.Live = &Live{}
 	}
-	w := &writers{load: l, filler: newFiller(l.Text)}
+	w := &writers{load: l, filler: newFiller(l.Text), counted: counted}
 	w.going, w.fail = context.WithCancelCause(ctx)
 	var scheduled context.Context
 	scheduled, w.stop = context.WithCancel(w.going)
@@ -94,8 +85,6 @@ func startWriters(ctx context.Context, l Load) (*writers, error) {
 		return nil, fmt.Errorf("connect producers: %w", err)
 	}
 	w.started = time.Now()
-	w.counted.from.Store(w.started.Add(l.Warmup).UnixNano())
-	w.counted.to.Store(w.started.Add(l.Warmup + l.Duration).UnixNano())
 	for _, one := range w.clients {
 		w.running.Go(func() { one.run(scheduled, w.started) })
 	}
@@ -161,39 +150,18 @@ func (o *writer) acked(r *kgo.Record, err error) {
 		w.fail(fmt.Errorf("produce to %s: %w", r.Topic, err))
 		return
 	}
-	due, _ := dueOf(r.Value)
-	if w.counted.holds(due) {
-		o.timings.add(time.Since(due))
-	}
 	o.sum.Add(r.Value)
 	w.records.Add(1)
-	w.bytes.Add(int64(len(r.Value)))
+	due, _ := dueOf(r.Value)
+	w.counted.acked(due, o.timings)
 	w.load.Watch.Live.Records.Add(1)
 	w.load.Watch.Live.Bytes.Add(int64(len(r.Value)))
 	o.records.Put(r)
 }
 
 // wait lets warm-up and the time that counts pass.
-func (w *writers) wait() error {
-	l := &w.load
-	until := func(nanos int64) error {
-		if pause(w.going, time.Unix(0, nanos), l.Watch.Done) != nil {
-			return context.Cause(w.going)
-		}
-		return nil
-	}
-	if err := until(w.counted.from.Load()); err != nil {
-		return err
-	}
-	l.Watch.begin()
-	began, records, bytes := time.Now(), w.records.Load(), w.bytes.Load()
-	w.counted.from.Store(began.UnixNano())
-	err := until(w.counted.to.Load())
-	ended := time.Now()
-	w.counted.to.Store(ended.UnixNano())
-	w.counting.records, w.counting.bytes = w.records.Load()-records, w.bytes.Load()-bytes
-	w.counting.took = ended.Sub(began)
-	l.Watch.end()
+func (w *writers) wait() (err error) {
+	w.counting.records, w.counting.took, err = w.counted.pass(w.going, &w.load, &w.records)
 	return err
 }
 
@@ -227,7 +195,7 @@ func (w *writers) finish(ctx context.Context) (Result, error) {
 	for _, t := range w.times {
 		times.join(t)
 	}
-	r.count(w.counting.records, w.counting.bytes, w.counting.took)
+	r.count(w.counting.records, w.counting.records*int64(w.load.RecordBytes), w.counting.took)
 	r.Ack = times.distribution()
 	return r, nil
 }

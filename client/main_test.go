@@ -154,6 +154,13 @@ func (*example) Fatal(args ...any)              { panic(fmt.Sprint(args...)) }
 func (*example) Fatalf(format string, a ...any) { panic(fmt.Sprintf(format, a...)) }
 func (*example) Errorf(format string, a ...any) { panic(fmt.Sprintf(format, a...)) }
 
+func (e *example) TempDir() string {
+	dir, err := os.MkdirTemp("", "example")
+	check(err)
+	e.Cleanup(func() { check(os.RemoveAll(dir)) })
+	return dir
+}
+
 func (e *example) end() {
 	for i := len(e.ends) - 1; i >= 0; i-- {
 		e.ends[i]()

@@ -42,13 +42,25 @@ func (p *Partition) Lease(ctx context.Context, f Fetch) (taken Taken, err error)
 			continue
 		}
 		decision := p.nextDecision()
+		batchEnd := min(p.committedEnd(), p.mu.claims.to+int64(f.Limits.MaxRecords))
 		p.unlock()
 		if end.IsZero() {
 			end = time.Now().Add(undecidedWait)
 		}
 		further = p.awaitDecision(ctx, decision, end)
+		if further && f.Limits.SameKey {
+			p.awaitBatch(ctx, batchEnd, end)
+		}
 	}
 	return taken, err
+}
+
+// awaitBatch waits until the records below an offset have claimed their ids, or until end. One answer of
+// the limiter may cover only the first record of a key, and a take of that would block the others.
+func (p *Partition) awaitBatch(ctx context.Context, below int64, end time.Time) {
+	ctx, cancel := context.WithDeadline(ctx, end)
+	defer cancel()
+	_ = p.awaitClaims(ctx, func() int64 { return below }) // the take then gets fewer records
 }
 
 // StoreLease returns when the locks of a member are stored. The store refuses that if another

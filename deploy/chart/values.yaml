@@ -109,7 +109,7 @@ backup:
   keep: 7
   envFrom: [] # only for backups
 
-# Merged into all objects of a KIND, or into the object KIND/NAME. Lists are replaced.
+# Merged into all objects of a KIND, or into the object KIND/NAME, which must exist. Lists are replaced.
 merge: {}
 #  StatefulSet: {spec: {template: {spec: {priorityClassName: brokers}}}}
 #  Service/fanfold: {metadata: {labels: {team: platform}}}

@@ -27,3 +27,16 @@
 {{- fail "merge would replace the nodes' container; add a sidecar to initContainers, with restartPolicy: Always" }}
 {{- end }}
 {{- end }}
+{{- /* KIND/NAME in merge must be an object that is rendered. The schema checks a KIND alone. */}}
+{{- $objects := list }}
+{{- range list "backup" "check" "external" "finish" "keda" "metrics" "nodes" "secrets" "services" }}
+{{- range include (print "fanfold." .) $ | splitList "\n---\n" }}
+{{- $object := fromYaml . }}
+{{- with $object.kind }}{{ $objects = append $objects (printf "%s/%s" . $object.metadata.name) }}{{ end }}
+{{- end }}
+{{- end }}
+{{- range keys (.Values.merge | default dict) }}
+{{- if and (contains "/" .) (not (has . $objects)) }}
+{{- fail (printf "merge: with these values there is no %s; the objects are: %s" . (uniq $objects | sortAlpha | join ", ")) }}
+{{- end }}
+{{- end }}

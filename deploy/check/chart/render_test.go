@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -91,6 +92,7 @@ func TestWrongValuesAreNamed(t *testing.T) {
 		"replica=3":                                 "'replica' not allowed",
 		"backup.shedule=@daily":                     "'shedule' not allowed",
 		"merge.Statefulset.spec.replicas=1":         "'Statefulset' does not match",
+		"merge.Service/fanfld.spec.type=NodePort":   "there is no Service/fanfld",
 		"replicas=2":                                "two nodes survive no failure",
 		"backup.schedule=@daily":                    "either backup.url or",
 		"secure=false,external.domain=example.com":  "needs secure: true",
@@ -102,6 +104,16 @@ func TestWrongValuesAreNamed(t *testing.T) {
 	} {
 		_, err := output(tool(t.Context(), "helm", "template", "fanfold", chartDir, "--set", values))
 		contains(t, fmt.Sprint(err), reason)
+	}
+}
+
+func TestMergeTakesTheNameOfEachObject(t *testing.T) {
+	for _, values := range []string{example("production"), example("operators")} {
+		args := []string{values}
+		for _, o := range regexp.MustCompile(`(?m)^kind: (\w+)\nmetadata:\n  name: ([\w-]+)`).FindAllStringSubmatch(render(t, values), -1) {
+			args = append(args, fmt.Sprintf("--set=merge.%s/%s.metadata.labels.team=platform", o[1], o[2]))
+		}
+		contains(t, render(t, args...), "team: platform")
 	}
 }
 

@@ -26,7 +26,7 @@ func (r *reader) complete(filled any) (err error) {
 		return cmp.Or(wrong, err, t.checkShape(t.Partitions, t.Replicas))
 	case *User:
 		t.Password, err = r.secret(&t.Mark, "password", t.PasswordFile, t.PasswordEnv)
-		return err
+		return cmp.Or(err, t.checkName())
 	case *Binding:
 		return require(given(t.Queue, t.Exchange) == 1, "a binding needs either queue or exchange")
 	case *Subscription:
@@ -59,6 +59,15 @@ func (m *Mark) checkShape(partitions int32, replicas int16) error {
 	return cmp.Or(
 		require(partitions > 0 || m.lines["partitions"] == 0, "partitions: there must be at least 1"),
 		require(replicas > 0 || m.lines["replicas"] == 0, "replicas: there must be at least 1"))
+}
+
+// checkName refuses a principal as a name. The password would be that of a user "User:a", and the ACLs those of "a".
+func (u *User) checkName() error {
+	name, isPrincipal := strings.CutPrefix(u.Name, "User:")
+	if isPrincipal && (u.Password != "" || u.ACLs != nil) {
+		return fmt.Errorf("name: write %.100q, without User: before it", name)
+	}
+	return nil
 }
 
 func (a *ACL) check() error {
@@ -121,17 +130,25 @@ func (r *reader) checkTogether(entries []Entry) {
 	}
 }
 
-// checkPartitions refuses two numbers for one topic.
-func (r *reader) checkPartitions(f *File) {
-	numbers := map[string]int32{}
+// checkShapes refuses two numbers of partitions or replicas for one topic. The topic's entry, which creates it, gets the
+// replicas of its queues, because they cannot change later.
+func (r *reader) checkShapes(f *File) {
+	partitions, replicas := map[string]int32{}, map[string]int16{}
 	for _, t := range f.Topics {
-		numbers[t.Name] = t.Partitions
+		partitions[t.Name], replicas[t.Name] = t.Partitions, t.Replicas
 	}
 	for _, q := range f.Queues {
-		numbers[q.Name] = cmp.Or(numbers[q.Name], q.Partitions)
-		if q.Partitions > 0 && q.Partitions != numbers[q.Name] {
-			r.fail(q.lines["partitions"], "another entry gives topic %s %d partitions; say it once", q.Name, numbers[q.Name])
+		partitions[q.Name] = cmp.Or(partitions[q.Name], q.Partitions)
+		if q.Partitions > 0 && q.Partitions != partitions[q.Name] {
+			r.fail(q.lines["partitions"], "another entry gives topic %s %d partitions; say it once", q.Name, partitions[q.Name])
 		}
+		replicas[q.Name] = cmp.Or(replicas[q.Name], q.Replicas)
+		if q.Replicas > 0 && q.Replicas != replicas[q.Name] {
+			r.fail(q.lines["replicas"], "another entry gives topic %s %d replicas; say it once", q.Name, replicas[q.Name])
+		}
+	}
+	for _, t := range f.Topics {
+		t.Replicas = replicas[t.Name]
 	}
 }
 

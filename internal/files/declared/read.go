@@ -27,6 +27,7 @@ const (
 	maxExpandedBytes = 32 << 20 // with aliases replaced, and valueBytes for each value
 	valueBytes       = 16
 	maxEntries       = 100_000 // with ACLs. Each takes kilobytes of memory, also if it is only an alias
+	maxSigns         = 500_000 // see countSigns. An export of maxBytes has about 300,000
 	maxDepth         = 32
 	maxMistakes      = 20
 )
@@ -95,6 +96,9 @@ func parse(text string, secrets Secrets) (*Wanted, error) {
 	if len(text) > maxBytes {
 		return nil, errTooLarge
 	}
+	if countSigns(text) > maxSigns {
+		return nil, fmt.Errorf("it has more than %s of the signs that begin a value or a comment (, : - ? [ { #); split it into several files", units.FormatCount(maxSigns))
+	}
 	var file File
 	r := &reader{secrets: secrets}
 	for documents := yaml.NewDecoder(strings.NewReader(asYAML(text))); ; {
@@ -113,7 +117,7 @@ func parse(text string, secrets Secrets) (*Wanted, error) {
 	entries := file.Entries()
 	if r.mistakes == nil {
 		r.checkTogether(entries)
-		r.checkPartitions(&file)
+		r.checkShapes(&file)
 		r.checkTopicNames(entries)
 	}
 	if r.mistakes != nil {
@@ -122,6 +126,23 @@ func parse(text string, secrets Secrets) (*Wanted, error) {
 	}
 	addRemarks(entries)
 	return &Wanted{Entries: inOrder(entries)}, nil
+}
+
+// countSigns counts the signs that can begin a value or a comment, also in texts. The YAML library builds all nodes of
+// a document before they can be counted. Each sign makes about two at most, of 200 bytes each.
+func countSigns(text string) (n int) {
+	for i := range len(text) {
+		switch text[i] {
+		case ',', ':', '?', '[', '{', '#':
+			n++
+		case '-':
+			inWord := i+1 < len(text) && text[i+1] > ' ' && text[i+1] <= '~'
+			if !inWord {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // jsonEscape matches the escapes of JSON that the YAML library lacks, and a backslash that would hide one.

@@ -66,6 +66,9 @@ var mistakes = map[string]string{
 	"queues:\n\t- name: a":                                                   "line 2: YAML is not indented with tabs",
 	"queues:\n- name: a: b":                                                  "line 2: ",
 	"queues:\n- name: caf\xe9":                                               "line 2",
+	"users:\n- name: User:a\n  password_file: a":                             `line 2: name: write "a", without User:`,
+	"users:\n- name: User:a\n  acls: []":                                     "without User:",
+	"topics: [{name: a, replicas: 2}]\nqueues: [{name: a, replicas: 3}]":     "line 2: another entry gives topic a 2 replicas",
 	"users:\n- name: a\n  password: x":                                       "use password_file or password_env",
 	"users:\n- name: a\n  password_file: missing":                            "line 3: password_file: no such file",
 	"users:\n- name: a\n  acls:\n  - allow: read":                            "line 4: allow and deny need exactly one",
@@ -100,6 +103,17 @@ func TestLimits(t *testing.T) {
 	})
 }
 
+// Each text ends with a syntax error, which would be named if it were parsed.
+func TestTooManyValuesAreRefusedBeforeParsing(t *testing.T) {
+	for _, value := range []string{"a,", "-\n", "-\u2028", "?\n", "a:\n", "[]", "{}", "#\n"} {
+		refuses(t, map[string]string{strings.Repeat(value, maxSigns+1) + "\n\t]": "more than 500,000 of the signs"})
+	}
+	const exported = "      - allow: read\n        topic: a-b-c\n"
+	if n := countSigns(strings.Repeat(exported, maxBytes/len(exported))); n > maxSigns {
+		t.Errorf("an export of the largest size has %d signs", n)
+	}
+}
+
 func TestWaysToWriteOneFile(t *testing.T) {
 	const plain = "queues:\n- name: 010\n  fair: true\n- name: no\n  group: é\n"
 	const want = `{"queues":[{"name":"010","fair":true},{"name":"no","group":"é"}]}`
@@ -123,6 +137,12 @@ func TestJSONOfOtherPrograms(t *testing.T) {
 
 func TestEmptyACLsAreNotMissingACLs(t *testing.T) {
 	if got := asJSON(t, "users:\n- name: a\n  acls:\n- name: b"); got != `{"users":[{"name":"a","acls":[]},{"name":"b"}]}` {
+		t.Error(got)
+	}
+}
+
+func TestATopicGetsTheReplicasOfItsQueue(t *testing.T) {
+	if got := asJSON(t, "topics: [{name: a}]\nqueues: [{name: a, replicas: 2}]"); !strings.Contains(got, `"topics":[{"name":"a","replicas":2}]`) {
 		t.Error(got)
 	}
 }

@@ -54,7 +54,7 @@ list of ACLs is exact: a line that you remove is revoked.`,
 	files := cmd.Flags().StringArrayP("file", "f", nil, "the `FILE` to apply; - is standard input")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "change nothing, and show the differences")
 	cmd.Flags().BoolVar(&f.check, "check", false, "like --dry-run, and exit with 1 if there are differences")
-	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "accept lower limits that can remove jobs or records, more partitions under order by key, and the end of your own password")
+	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "accept lower limits that can remove jobs or records, more partitions under order by key, and the end of your own password or right to alter the cluster")
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if len(*files) != 1 {
@@ -96,7 +96,7 @@ func (a *app) apply(ctx context.Context, c *admin.Client, wanted *declared.Wante
 	}
 	done, err := declare.Apply(ctx, wanted, plan)
 	if err != nil {
-		return done, true, fmt.Errorf("only a part is applied, so run it again: %s: %w", f.file, err)
+		return done, true, fmt.Errorf("only a part is applied: %s: %w; when that is solved, run it again", f.file, err)
 	}
 	if err := admin.RememberFile(ctx, c, wanted); err != nil {
 		fmt.Fprintf(a.stderr, "%s the cluster has not noted the file, so serve --apply would apply it again: %v\n", a.errStyle.alert("warning:"), err)

@@ -34,12 +34,20 @@ func TestServeCheckRefusesAFileThatWouldStopANewCluster(t *testing.T) {
 		"topics: [{name: a, configs: {segment.bytes: 1}}]":  "segment.bytes",
 		"queues: [{name: a b}]":                             "queue a b",
 		"queues: [{name: a, overflow: spill}]":              "spill",
+		"schedules: [{name: a, topic: a, cron: daily}]":     "line 1: schedule a: cron",
+		"schedules: [{name: a b, topic: a, every: 1h}]":     "not a name",
+		"quotas: [{user: a, produce: fast}]":                "produce: ",
 		"exchanges: [{name: a}]":                            "--amqp",
 		"sqs_queues: [{name: a}]":                           "--sqs",
 		"users: [{name: a, acls: [{worker: a}]}]":           "--secure",
 	} {
 		fail(t, exitUsage, text, "", "serve", "--check", "--data-dir", dir, "--apply", saveText(t, filepath.Join(dir, "file"), wrong))
 	}
+	check := []string{"serve", "--check", "--data-dir", dir, "--secure", "--apply", "-"}
+	fail(t, exitUsage, "reed", "users: [{name: a, acls: [{allow: reed, topic: a}]}]", check...)
+	const tiered = "topics: [{name: a, configs: {remote.storage.enable: true}}]"
+	fail(t, exitUsage, "remote.storage.url", tiered, check...)
+	succeed(t, tiered, append(check, "--set", "remote.storage.url=file:///store")...)
 	for _, right := range []string{fileOfAllKinds(t), exportedDefinitions} {
 		succeed(t, "", "serve", "--check", "--data-dir", dir, "--secure", "--sqs", "--amqp", "--apply", right)
 	}

@@ -5,8 +5,8 @@ import (
 	"log/slog"
 
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/gateway/declare"
 	nodeserver "github.com/fanfold/fanfold/internal/server"
 )
 
@@ -34,7 +34,7 @@ func (a *app) finishCheck(ctx context.Context, s settings, file string) error {
 		if err != nil {
 			return err
 		}
-		if err := admin.CheckFile(ctx, wanted, &effective); err != nil {
+		if err := declare.CheckFile(ctx, wanted, &effective); err != nil {
 			return fileError(file, err)
 		}
 	}

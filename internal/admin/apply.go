@@ -75,9 +75,11 @@ func (d Declarer) Plan(ctx context.Context, w *declared.Wanted) (r Report, err e
 
 // Apply carries out the plan of a file. Each entry is compared again, so a repeat finishes an interrupted run.
 func (d Declarer) Apply(ctx context.Context, w *declared.Wanted, plan Report) (r Report, err error) {
+	changes := plan.Differences() > 0
 	var differing Declarer = func(ctx context.Context, e declared.Entry, m declared.Mode) (declared.Outcome, error) {
 		planned := plan[len(r)].Outcome
-		if !planned.Differs() {
+		outdated := changes && isOperator(e.Thing) // an earlier entry may have given its queue another dead-letter topic
+		if !planned.Differs() && !outdated {
 			return planned, nil
 		}
 		o, err := d(ctx, e, m)

@@ -82,7 +82,7 @@ func (c *Client) changeTopic(ctx context.Context, has kadm.TopicDetail, t *decla
 		return o, fmt.Errorf("replicas: the topic has %d, and a file moves no data; see: fanfold cluster reassign --help", replicas)
 	}
 	if len(wanted) > 0 {
-		values, err := configsByName(ctx, c, t.Name)
+		values, err := configsByName(ctx, c, t.Name, "describe-configs")
 		if err != nil {
 			return o, err
 		}

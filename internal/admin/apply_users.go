@@ -37,6 +37,9 @@ func (c *Client) declareUser(ctx context.Context, u *declared.User, m declared.M
 	if exists && (u.Absent || !matches) && u.Name == c.options.Security.User { // RabbitMQ's definitions often have a user admin
 		o.Risks = append(o.Risks, "the password with which you are logged in stops working")
 	}
+	if u.Name == c.options.Security.User && slices.ContainsFunc(revoke, allowsChangingACLs) && !slices.ContainsFunc(grant, allowsChangingACLs) {
+		o.Risks = append(o.Risks, "you revoke your own right to alter the cluster, which you need to grant it again")
+	}
 	var filters []acl.Filter
 	for _, r := range grant {
 		o.Compare("acl", "", ruleText(r))
@@ -64,6 +67,10 @@ func (c *Client) declareUser(ctx context.Context, u *declared.User, m declared.M
 	})
 }
 
+func allowsChangingACLs(r acl.Rule) bool {
+	return r.Type == acl.Cluster && r.Permission == acl.Allow && (r.Operation == acl.Alter || r.Operation == acl.All)
+}
+
 // checkPassword also fails if the caller may not change users. An entry without a password matches.
 func (c *Client) checkPassword(ctx context.Context, u *declared.User) (exists, matches bool, _ error) {
 	call := FileCall{User: u.Name, Salted: map[scram.Mechanism][]byte{}}
@@ -88,7 +95,7 @@ func ruleText(r acl.Rule) string {
 func (c *Client) compareACLs(ctx context.Context, u *declared.User) (grant, revoke []acl.Rule, err error) {
 	var wanted []acl.Rule
 	if !u.Absent {
-		if wanted, err = c.rulesOf(ctx, u); err != nil || u.ACLs == nil {
+		if wanted, err = rulesOfUser(ctx, c, u); err != nil || u.ACLs == nil {
 			return nil, nil, err
 		}
 	}
@@ -109,7 +116,14 @@ func aclNames(a *declared.ACL) map[string]*string {
 	return map[string]*string{"topic": &a.Topic, "group": &a.Group, "transactional-id": &a.TransactionalID}
 }
 
-func (c *Client) rulesOf(ctx context.Context, u *declared.User) ([]acl.Rule, error) {
+// isOperator reports whether a thing is a user with that role, whose rules name the queue's dead-letter topic.
+func isOperator(thing declared.Thing) bool {
+	u, ok := thing.(*declared.User)
+	return ok && slices.ContainsFunc(u.ACLs, func(a *declared.ACL) bool { return a.Operator != "" })
+}
+
+// rulesOfUser returns the rules that an entry asks for. With a nil client it only checks them.
+func rulesOfUser(ctx context.Context, c *Client, u *declared.User) ([]acl.Rule, error) {
 	var all []ACLWords
 	for i, a := range u.ACLs {
 		w := ACLWords{User: u.Name, Host: a.Host, Operations: strings.ReplaceAll(cmp.Or(a.Allow, a.Deny), " ", ""), Deny: a.Deny != "", Type: "cluster"}
@@ -149,7 +163,7 @@ func (c *Client) exportUsers(ctx context.Context, into *FileAnswer) error {
 	}
 	for _, r := range rules {
 		a := declaredACL(r)
-		back, _ := c.rulesOf(ctx, &declared.User{Name: r.Principal.Name, ACLs: []*declared.ACL{a}}) // after an error it differs too
+		back, _ := rulesOfUser(ctx, c, &declared.User{Name: r.Principal.Name, ACLs: []*declared.ACL{a}}) // after an error it differs too
 		if slices.Equal(back, []acl.Rule{r}) {
 			byName[r.Principal.Name] = append(byName[r.Principal.Name], a)
 		} else {
@@ -177,7 +191,26 @@ func declaredACL(r acl.Rule) *declared.ACL {
 	return a
 }
 
+// limitsOf returns the limits that an entry sets, by Kafka's names. 0 removes one.
+func limitsOf(q *declared.Quota) (limits map[string]float64, err error) {
+	limits = map[string]float64{}
+	for _, l := range QuotaLimits {
+		if q.Absent {
+			limits[l.Key] = 0
+		} else if text := *q.Limits()[l.Name]; text != "" {
+			if limits[l.Key], err = l.Parse(text); err != nil {
+				return nil, fmt.Errorf("%s: %w", l.Name, err)
+			}
+		}
+	}
+	return limits, nil
+}
+
 func (c *Client) declareQuota(ctx context.Context, q *declared.Quota, m declared.Mode) (o declared.Outcome, _ error) {
+	limits, err := limitsOf(q)
+	if err != nil {
+		return o, err
+	}
 	all, err := ListQuotas(ctx, c)
 	if err != nil {
 		return o, err
@@ -189,15 +222,7 @@ func (c *Client) declareQuota(ctx context.Context, q *declared.Quota, m declared
 	}
 	o = q.Outcome(has.Limits != nil)
 	for _, l := range QuotaLimits {
-		value := has.Limits[l.Key]
-		if q.Absent {
-			value = 0
-		} else if text := *q.Limits()[l.Name]; text != "" {
-			if value, err = l.Parse(text); err != nil {
-				return o, fmt.Errorf("%s: %w", l.Name, err)
-			}
-		}
-		if value != has.Limits[l.Key] {
+		if value, given := limits[l.Key]; given && value != has.Limits[l.Key] {
 			wanted.Limits[l.Key] = value
 			o.Compare(l.Name, l.Of(has), l.Of(wanted))
 		}

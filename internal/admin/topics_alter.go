@@ -149,7 +149,7 @@ func alterConfigs(ctx context.Context, alter func(context.Context, []kadm.AlterC
 
 // configValues returns a topic's configs with their values.
 func configValues(ctx context.Context, c *Client, name string) (map[string]string, error) {
-	all, err := configsByName(ctx, c, name)
+	all, err := configsByName(ctx, c, name, "alter-configs")
 	values := make(map[string]string, len(all))
 	for key, config := range all {
 		values[key] = config.MaybeValue()
@@ -157,10 +157,11 @@ func configValues(ctx context.Context, c *Client, name string) (map[string]strin
 	return values, err
 }
 
-func configsByName(ctx context.Context, c *Client, name string) (map[string]kadm.Config, error) {
+// configsByName returns the configs of a topic. right is the one that a refusal asks for.
+func configsByName(ctx context.Context, c *Client, name, right string) (map[string]kadm.Config, error) {
 	resources, err := c.Admin.DescribeTopicConfigs(ctx, name)
 	if err != nil {
-		return nil, cmp.Or(Denied(err, "alter-configs topic "+name), c.Explain(ctx, "describe configs", err))
+		return nil, cmp.Or(Denied(err, right+" topic "+name), c.Explain(ctx, "describe configs", err))
 	}
 	resource, err := resources.On(name, nil)
 	if err == nil {

@@ -21,11 +21,14 @@ func (s *Service) declareAMQP(ctx context.Context, c queueapi.Caller, e declared
 	if err != nil {
 		return o, err
 	}
-	if o, err = declare(ctx, e, m); err != nil || !m.DryRun || !o.Differs() {
+	if o, err = declare(ctx, e, m); err != nil || !m.DryRun {
 		return o, err
 	}
-	if e.Absent {
+	if e.Absent && o.Result != declared.Failed { // also if it seems to be gone: ACLs may only hide it
 		return o, s.AMQP.AllowDelete(c, e)
+	}
+	if !o.Differs() {
+		return o, nil
 	}
 	for _, ref := range slices.Backward(e.Needs) {
 		if !slices.Contains(m.Planned, ref) && !s.AMQP.Has(ref) {

@@ -4,12 +4,19 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/schedule"
 )
+
+// CheckSchedule returns a mistake that shows without a cluster, in a call that creates a schedule.
+func CheckSchedule(call *queuewire.ScheduleCall, now time.Time) error {
+	_, err := scheduledMessage(&call.Message)
+	return cmp.Or(checkScheduleName(call.Name), err, new(schedule.Stored).SetRules(call.Rules, now))
+}
 
 // PlanSchedule checks a call that creates or deletes a schedule, and changes nothing. It returns the schedule before
 // and after the call, or nil for none. These have the message, so the caller must also be allowed to read the topic.

@@ -26,6 +26,15 @@ func TestApplyTakesOtherSpellingsOfAConfig(t *testing.T) {
 	succeed(t, "topics: [{name: orders, configs: {cleanup.policy: 'delete,compact'}}]", "apply", "-f", "-", "--check")
 }
 
+func TestApplyGivesAStreamNoDefaultRetention(t *testing.T) {
+	t.Parallel()
+	startDeclaring(t)
+	const stream = "amqp_queues: [{name: events, arguments: {x-queue-type: stream, x-max-age: 30D}}]\n"
+	fail(t, exitUsage, "line 2: this entry decides how long", stream+"topics: [{name: events}]", "apply", "-f", "-")
+	succeed(t, stream+"topics: [{name: events, configs: {retention.ms: 30d}}]", "apply", "-f", "-")
+	want(t, fanfold(t, "", "export").stderr, "stream events is exported only as a topic")
+}
+
 func TestServeCheckRefusesAFileThatWouldStopANewCluster(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -152,6 +152,22 @@ func (r *reader) checkShapes(f *File) {
 	}
 }
 
+// checkStreams refuses a topic's entry that would give a stream the default retention of topics. That entry is applied
+// first, and a stream does not change a topic that exists.
+func (r *reader) checkStreams(f *File) {
+	isStream := map[string]bool{}
+	for _, q := range f.AMQPQueues {
+		if cmp.Or(q.VirtualHost, "/") == "/" && !q.Absent {
+			isStream[q.Name] = q.Arguments["x-queue-type"] == "stream"
+		}
+	}
+	for _, t := range f.Topics {
+		if isStream[t.Name] && !t.Absent && t.Configs["retention.ms"] == "" {
+			r.fail(t.line, "this entry decides how long stream %s keeps its messages, so it needs the config retention.ms: the stream's x-max-age, or -1 for no limit", t.Name)
+		}
+	}
+}
+
 // checkTopicNames refuses two names that the broker takes for one. A dry run cannot find that, because it creates neither.
 func (r *reader) checkTopicNames(entries []Entry) {
 	first := map[string]string{}

@@ -118,6 +118,7 @@ func parse(text string, secrets Secrets) (*Wanted, error) {
 	if r.mistakes == nil {
 		r.checkTogether(entries)
 		r.checkShapes(&file)
+		r.checkStreams(&file)
 		r.checkTopicNames(entries)
 	}
 	if r.mistakes != nil {

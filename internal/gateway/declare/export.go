@@ -91,6 +91,11 @@ func (x *exporting) amqp(ctx context.Context) error {
 		}
 		x.File.Add(e.Thing)
 	}
+	for _, q := range x.AMQP.Queues(x.caller, "") {
+		if q.IsStream() && q.Foreign {
+			x.Notes = append(x.Notes, fmt.Sprintf("stream %s is exported only as a topic; to publish to it over AMQP, add it to amqp_queues", q.Name))
+		}
+	}
 	return nil
 }
 

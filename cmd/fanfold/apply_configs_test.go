@@ -35,6 +35,14 @@ func TestApplyGivesAStreamNoDefaultRetention(t *testing.T) {
 	want(t, fanfold(t, "", "export").stderr, "stream events is exported only as a topic")
 }
 
+func TestApplyAddsPartitionsToANewQueueOfAGateway(t *testing.T) {
+	t.Parallel()
+	startDeclaring(t)
+	const file = "sqs_queues: [{name: a}]\nqueues: [{name: a, partitions: 2}]"
+	succeed(t, file, "apply", "-f", "-")
+	succeed(t, file, "apply", "-f", "-", "--check")
+}
+
 func TestServeCheckRefusesAFileThatWouldStopANewCluster(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -217,6 +218,11 @@ func (c *Client) shapeQueue(ctx context.Context, spec *queuewire.Spec, m declare
 	if t.Partitions == 0 && t.Replicas == 0 {
 		return t.Outcome(true), nil
 	}
+	if !m.DryRun { // the client remembers that the plan found no topic, but an entry of SQS or AMQP may have created it since
+		if err := c.refreshTopic(ctx, t.Name); err != nil {
+			return declared.Outcome{}, err
+		}
+	}
 	switch has, err := topicDetail(ctx, c, t.Name); {
 	case lacksTopic(err):
 		return t.Outcome(true), nil
@@ -226,6 +232,14 @@ func (c *Client) shapeQueue(ctx context.Context, spec *queuewire.Spec, m declare
 		spec.Partitions = 0
 		return c.changeTopic(ctx, has, t, nil, m)
 	}
+}
+
+// refreshTopic replaces the metadata that the client has cached for a topic.
+func (c *Client) refreshTopic(ctx context.Context, name string) error {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
+	_, err := c.RequestCachedMetadata(ctx, req, time.Nanosecond) // 0 would mean the usual age
+	return c.Explain(ctx, "look for topic "+name, err)
 }
 
 // compareQueue notes the changes of a queue that exists, in the words of the file.

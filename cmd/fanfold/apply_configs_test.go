@@ -43,6 +43,17 @@ func TestApplyAddsPartitionsToANewQueueOfAGateway(t *testing.T) {
 	succeed(t, file, "apply", "-f", "-", "--check")
 }
 
+func TestServeCheckRefusesSettingsThatWouldStopANode(t *testing.T) {
+	t.Parallel()
+	for name, wrong := range map[string]string{
+		"remote.storage.url":     "s3://logs?endpoint=http://127.0.0.1:1&regoin=a",
+		"push.allowed.hosts":     "http://127.0.0.1/jobs",
+		"sns.http.allowed.hosts": "127.0.0.1/99",
+	} {
+		fail(t, exitUsage, name+": ", "", "serve", "--check", "--data-dir", t.TempDir(), "--set", name+"="+wrong)
+	}
+}
+
 func TestServeCheckRefusesAFileThatWouldStopANewCluster(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

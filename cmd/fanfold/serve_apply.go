@@ -29,6 +29,9 @@ func (a *app) finishCheck(ctx context.Context, s settings, file string) error {
 	if err != nil {
 		return err
 	}
+	if err := nodeserver.Check(&effective); err != nil {
+		return usagef("%v", err)
+	}
 	if file != "" {
 		wanted, err := a.readDeclared(ctx, file)
 		if err != nil {

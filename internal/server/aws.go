@@ -43,17 +43,3 @@ func sqsPause(port gateway.Port, cfg *Config) time.Duration {
 	}
 	return time.Minute
 }
-
-// readAWSSettings refuses wrong values while the node starts.
-func (s *Server) readAWSSettings(cfg *Config) (err error) {
-	if err := aws.CheckHosts(cfg.Gateways.SQSHosts); err != nil {
-		return badSetting("sqs.hosts: %v", err)
-	}
-	if home := cfg.Gateways.SQSHomeRegion; home != "" && !aws.IsRegion(home) {
-		return badSetting("sqs.home.region: %q is not a region; write it as us-east-1", home)
-	}
-	if s.allowedHosts, err = outbound.ParseHosts("sns.http.allowed.hosts", cfg.Gateways.SNSAllowedHosts); err != nil {
-		return badSetting("sns.http.allowed.hosts: %v", err)
-	}
-	return nil
-}

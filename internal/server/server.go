@@ -111,11 +111,8 @@ func (s *Server) open(ctx context.Context, cfg Config) (err error) {
 		s.run(s.Web.WatchCertificate)
 		cfg.Node.Waits = s.Web.Starting
 	}
-	if err := s.readAWSSettings(&cfg); err != nil {
+	if err := s.readGatewaySettings(&cfg); err != nil {
 		return err
-	}
-	if s.pushHosts, err = outbound.ParseHosts("push.allowed.hosts", cfg.Gateways.PushAllowedHosts); err != nil {
-		return badSetting("push.allowed.hosts: %v", err)
 	}
 	s.gatewayMemory = queueapi.NewMemory(cfg.Gateways.MaxBytes)
 	if cfg.Registry != nil {

@@ -96,7 +96,7 @@ func (a *app) apply(ctx context.Context, c *admin.Client, wanted *declared.Wante
 	}
 	done, err := declare.Apply(ctx, wanted, plan)
 	if err != nil {
-		return done, true, fmt.Errorf("only a part is applied: %s: %w; when that is solved, run it again", f.file, err)
+		return done, true, fmt.Errorf("only a part is applied, and the next run tries the rest: %s: %w", f.file, err)
 	}
 	if err := admin.RememberFile(ctx, c, wanted); err != nil {
 		fmt.Fprintf(a.stderr, "%s the cluster has not noted the file, so serve --apply would apply it again: %v\n", a.errStyle.alert("warning:"), err)

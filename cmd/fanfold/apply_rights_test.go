@@ -51,3 +51,10 @@ func TestApplyMovesAnOperatorToTheNewDeadLetterTopic(t *testing.T) {
 		succeed(t, file, "apply", "-f", "-", "--check")
 	}
 }
+
+func TestApplyRemarksOnAnACLThatMatchesNoTopic(t *testing.T) {
+	t.Parallel()
+	startDeclaring(t)
+	const file = `users: [{name: a, acls: [{deny: read, topic: "*.secret"}, {allow: read, topic: "*"}, {allow: write, topic: "a.*"}]}]`
+	want(t, succeed(t, file, "apply", "-f", "-"), `the ACL for "*.secret" has no effect`)
+}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/auth/scram"
 	"github.com/fanfold/fanfold/internal/files/declared"
@@ -43,6 +44,9 @@ func (c *Client) declareUser(ctx context.Context, u *declared.User, m declared.M
 	var filters []acl.Filter
 	for _, r := range grant {
 		o.Compare("acl", "", ruleText(r))
+		if r.Type == acl.Topic && r.Name != acl.Any && cluster.ValidateTopicName(r.Name) != nil {
+			o.Detail = fmt.Sprintf("the ACL for %.100q has no effect, because no topic can have that name; a * works only at the end", r.Name)
+		}
 	}
 	for _, r := range revoke {
 		o.Compare("acl", ruleText(r), "")

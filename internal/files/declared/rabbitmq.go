@@ -23,6 +23,9 @@ func isOfRabbitMQ(text string) bool {
 		var first [1]object
 		return json.Unmarshal(parts[part], &first) == nil && has(first[0], names...)
 	}
+	if has(parts, "topics", "amqp_queues", "sqs_queues", "sns_topics", "sns_subscriptions", "schedules", "quotas") {
+		return false // a field of RabbitMQ is then a mistake, and no reason to skip these parts
+	}
 	return has(parts, "rabbit_version", "rabbitmq_version", "permissions", "parameters", "global_parameters") ||
 		firstHas("queues", "vhost", "durable") || firstHas("bindings", "destination") ||
 		firstHas("policies", "apply-to") || firstHas("users", "password_hash", "tags")

@@ -60,6 +60,7 @@ var mistakes = map[string]string{
 	"queues:\n- name: a\n  partitions: 0":                                    "line 3: partitions: there must be at least 1",
 	"queues:\n- name: a\n  name: b":                                          `line 3: "name" is on line 2 too`,
 	"queues:\n- name: a\n- name: a":                                          "line 3: queue a is on line 2 too",
+	`{"queues": [{"name": "a", "vhost": "/"}], "topics": []}`:                `has no field "vhost"`,
 	"queues:\n- fair: true":                                                  "line 2: an entry of queues needs the field name",
 	"queues:\n- name: !env A":                                                "line 2: the tag !env",
 	"queues:\n  name: a":                                                     "line 2: queues is a list",

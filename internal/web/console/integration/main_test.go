@@ -73,7 +73,10 @@ func openNode(dir string, static map[string]string) (*node, error) {
 	n, ctx := &node{audit: filepath.Join(dir, "audit.log")}, context.Background()
 	settings.DataDir, settings.NodeID, settings.HTTPListen, settings.MemoryLimitBytes = filepath.Join(dir, "data"), 1, "127.0.0.1:0", 0
 	settings.Access.AuditFile = n.audit
-	if n.Server, err = server.Open(ctx, server.ConfigOf(settings, all, "test", slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})))); err != nil {
+	cfg := server.ConfigOf(settings, all, "test", slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})))
+	// The pages would report a disk of this machine that is nearly full.
+	cfg.Node.Space = func(string) (total, usable int64, err error) { return 100 << 30, 50 << 30, nil }
+	if n.Server, err = server.Open(ctx, cfg); err != nil {
 		return nil, err
 	}
 	n.url = fmt.Sprint("http://", n.Web.Addr())

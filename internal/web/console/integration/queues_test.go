@@ -140,7 +140,12 @@ func (v *visitor) agree(dialog answer) answer {
 	for _, field := range regexp.MustCompile(`type="hidden" name="([^"]*)" value="([^"]*)"`).FindAllStringSubmatch(dialog.body, -1) {
 		fields = append(fields, field[1], html.UnescapeString(field[2]))
 	}
-	a := v.post(dialog.find(`hx-post="([^"]*)"`), fields...)
+	return v.finished(v.post(dialog.find(`hx-post="([^"]*)"`), fields...))
+}
+
+// finished follows the progress of an action, if the answer shows one, and returns its result.
+func (v *visitor) finished(a answer) answer {
+	v.t.Helper()
 	if !strings.Contains(a.body, "/task/progress") {
 		return a
 	}
@@ -201,7 +206,7 @@ func TestJobsByState(t *testing.T) {
 	b.post(q.path("/jobs/redrive"), "state", "ready", "job", "0-3").want(400)
 	b.post(q.path("/jobs/delete"), "state", "ready").want(400, "Select some jobs")
 	b.post(q.path("/jobs/delete"), "state", "ready", "all", "1").want(400)
-	b.post(q.path("/jobs/delete"), "state", "ready", "job", "0-2", "job", "7-0", "total", "1").want(200, "0 jobs deleted", "changed their state")
+	b.finished(b.post(q.path("/jobs/delete"), "state", "ready", "job", "0-2", "job", "7-0", "total", "1")).want(200, "0 jobs deleted", "changed their state")
 	b.get("/queue?topic=missing").want(404, `There is no queue "missing"`)
 }
 

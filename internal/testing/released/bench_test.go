@@ -60,6 +60,7 @@ var (
 	_ map[bench.HTTPQueue]bool
 	_ *string                                                                                                                                                        = &new(bench.HTTPQueue).Address
 	_ *string                                                                                                                                                        = &new(bench.HTTPQueue).Name
+	_ func(*bench.HTTPQueue, context.Context, int) ([]bench.Follower, error)                                                                                         = (*bench.HTTPQueue).AckAndTakeWorkers
 	_ func(*bench.HTTPQueue, context.Context, int) error                                                                                                             = (*bench.HTTPQueue).Create
 	_ func(*bench.HTTPQueue, context.Context) (io.Closer, error)                                                                                                     = (*bench.HTTPQueue).Poll
 	_ func(*bench.HTTPQueue, context.Context, int) (bench.Exchanger, error)                                                                                          = (*bench.HTTPQueue).Publisher

@@ -11,6 +11,7 @@ import (
 	configs "github.com/fanfold/fanfold/cluster/configs"
 	partition "github.com/fanfold/fanfold/partition"
 	replication "github.com/fanfold/fanfold/replication"
+	peer "github.com/fanfold/fanfold/replication/peer"
 	prometheus "github.com/prometheus/client_golang/prometheus"
 	slog "log/slog"
 	net "net"
@@ -102,6 +103,7 @@ var (
 	_ func(*broker.LocalNode) int64                                                                                             = (*broker.LocalNode).CleanerMemory
 	_ func(*broker.LocalNode) error                                                                                             = (*broker.LocalNode).Close
 	_ func(*broker.LocalNode) string                                                                                            = (*broker.LocalNode).ClusterID
+	_ func(*broker.LocalNode, [16]byte, int32) bool                                                                             = (*broker.LocalNode).Compacting
 	_ func(*broker.LocalNode) configs.BrokerConfig                                                                              = (*broker.LocalNode).Configs
 	_ func(*broker.LocalNode, []replication.GroupID, func(leads []bool))                                                        = (*broker.LocalNode).Confirm
 	_ func(*broker.LocalNode, [16]byte, int32) bool                                                                             = (*broker.LocalNode).Confirmed
@@ -112,17 +114,22 @@ var (
 	_ func(*broker.LocalNode, context.Context, [16]byte, int32) error                                                           = (*broker.LocalNode).Force
 	_ func(*broker.LocalNode, context.Context, [16]byte, int32) error                                                           = (*broker.LocalNode).ForceEmpty
 	_ func(*broker.LocalNode) error                                                                                             = (*broker.LocalNode).Full
+	_ func(*broker.LocalNode) bool                                                                                              = (*broker.LocalNode).HearsMajority
+	_ func(*broker.LocalNode, time.Duration) (*replication.Cut, error)                                                          = (*broker.LocalNode).Hold
 	_ func(*broker.LocalNode) *cluster.Image                                                                                    = (*broker.LocalNode).Image
 	_                                                                                                                           = (*broker.LocalNode).Leader
 	_ func(*broker.LocalNode, replication.GroupID) bool                                                                         = (*broker.LocalNode).LeadsAlone
 	_                                                                                                                           = (*broker.LocalNode).LogDirs
 	_ func(*broker.LocalNode, [16]byte, int32) error                                                                            = (*broker.LocalNode).Lost
+	_ func(*broker.LocalNode, int32) bool                                                                                       = (*broker.LocalNode).MayBeAlive
 	_ func(*broker.LocalNode) context.Context                                                                                   = (*broker.LocalNode).Membership
+	_ func(*broker.LocalNode, replication.GroupID) bool                                                                         = (*broker.LocalNode).NeverWritten
 	_ func(*broker.LocalNode) int32                                                                                             = (*broker.LocalNode).NodeID
 	_ func(*broker.LocalNode, context.Context, cluster.Command) (cluster.Result, error)                                         = (*broker.LocalNode).Propose
 	_                                                                                                                           = (*broker.LocalNode).Quorum
 	_ func(*broker.LocalNode, [16]byte, int32, int32, int64) bool                                                               = (*broker.LocalNode).Reaches
 	_ func(*broker.LocalNode) error                                                                                             = (*broker.LocalNode).Ready
+	_ func(*broker.LocalNode) map[int32]int32                                                                                   = (*broker.LocalNode).Relays
 	_                                                                                                                           = (*broker.LocalNode).Replica
 	_ func(*broker.LocalNode, context.Context) error                                                                            = (*broker.LocalNode).Resign
 	_ func(*broker.LocalNode, context.Context, int32, []replication.GroupID) (left int64, sizes []int64, err error)             = (*broker.LocalNode).Room
@@ -130,6 +137,9 @@ var (
 	_                                                                                                                           = (*broker.LocalNode).SetLeases
 	_                                                                                                                           = (*broker.LocalNode).SetRetainer
 	_ func(*broker.LocalNode) error                                                                                             = (*broker.LocalNode).Settled
+	_                                                                                                                           = (*broker.LocalNode).Tier
+	_                                                                                                                           = (*broker.LocalNode).TierStatus
+	_                                                                                                                           = (*broker.LocalNode).TierStatusOf
 	_ func(*broker.LocalNode, context.Context) error                                                                            = (*broker.LocalNode).WaitAllReady
 	_ func(*broker.LocalNode, context.Context, [16]byte, int32) error                                                           = (*broker.LocalNode).WaitReady
 	_                                                                                                                           = (*broker.LogDir)(nil)
@@ -177,7 +187,9 @@ var (
 	_ *map[string]string                                                                                                        = &new(broker.NodeOptions).Static
 	_                                                                                                                           = &new(broker.NodeOptions).Peers
 	_                                                                                                                           = &new(broker.NodeOptions).FS
+	_                                                                                                                           = &new(broker.NodeOptions).Store
 	_ *int                                                                                                                      = &new(broker.NodeOptions).MaxOpenFiles
+	_ *uint16                                                                                                                   = &new(broker.NodeOptions).MaxFeatureLevel
 	_ *func(dir string) (total int64, free int64, err error)                                                                    = &new(broker.NodeOptions).Space
 	_ *func() time.Time                                                                                                         = &new(broker.NodeOptions).Now
 	_ *func(what string)                                                                                                        = &new(broker.NodeOptions).Waits
@@ -191,6 +203,7 @@ var (
 	_ *[]string                                                                                                                 = &new(broker.PeerOptions).Seeds
 	_ *func(ctx context.Context, address string) (net.Conn, error)                                                              = &new(broker.PeerOptions).Dial
 	_ *func(nc net.Conn, id int32, address string) error                                                                        = &new(broker.PeerOptions).Identify
+	_ *peer.Encryption                                                                                                          = &new(broker.PeerOptions).Encryption
 	_                                                                                                                           = (*broker.Position)(nil)
 	_ map[broker.Position]bool
 	_ *replication.GroupID          = &new(broker.Position).GroupID
@@ -239,11 +252,13 @@ var (
 	_ *uint64                                            = &new(broker.ReplicaLog).Index
 	_                                                    = (*broker.Server)(nil)
 	_ func(*broker.Server, string) net.Addr              = (*broker.Server).Addr
+	_                                                    = (*broker.Server).AnswerQueueCalls
 	_ func(*broker.Server, context.Context) error        = (*broker.Server).Close
 	_ func(*broker.Server) int64                         = (*broker.Server).ConnectionMemory
 	_ func(*broker.Server) int                           = (*broker.Server).Connections
 	_                                                    = (*broker.Server).ForWeb
 	_                                                    = (*broker.Server).Gate
+	_                                                    = (*broker.Server).HoldClients
 	_ func(*broker.Server) int64                         = (*broker.Server).QueueMemory
 	_ func(*broker.Server) <-chan struct{}               = (*broker.Server).QueueMemoryChanged
 	_                                                    = (*broker.Server).Queues

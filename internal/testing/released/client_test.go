@@ -15,6 +15,12 @@ import (
 	time "time"
 )
 
+const (
+	_ client.Missed = client.MissedAll
+	_ client.Missed = client.MissedLatest
+	_ client.Missed = client.MissedNone
+)
+
 var (
 	_ func(ctx context.Context, done []*client.Message, results ...client.Message) (err error) = client.AckAllWith
 	_                                                                                          = (*client.Advice)(nil)
@@ -33,11 +39,14 @@ var (
 	_ func(*client.Client) error                                                               = (*client.Client).Close
 	_ func(*client.Client, context.Context, string, client.QueueOptions) error                 = (*client.Client).CreateQueue
 	_ func(*client.Client, context.Context, string, string) (client.Depth, error)              = (*client.Client).Depth
+	_ func(*client.Client, string) client.Jobs                                                 = (*client.Client).Jobs
 	_ func(*client.Client) *kgo.Client                                                         = (*client.Client).Kafka
 	_ func(*client.Client, context.Context, client.Message) error                              = (*client.Client).Publish
 	_ func(*client.Client, context.Context, client.Message, func(error))                       = (*client.Client).PublishAsync
 	_ func(*client.Client, context.Context, []client.Message) []error                          = (*client.Client).PublishBatch
+	_ func(*client.Client, context.Context, client.Message) (name string, _ error)             = (*client.Client).PublishJob
 	_ func(*client.Client, context.Context, string, client.Options) (*client.Receiver, error)  = (*client.Client).Receive
+	_ func(*client.Client) client.Schedules                                                    = (*client.Client).Schedules
 	_ func(*client.Client, context.Context, string, client.Handler, client.Options) error      = (*client.Client).Subscribe
 	_ func(*client.Client, context.Context, string, client.BatchHandler, client.Options) error = (*client.Client).SubscribeBatch
 	_ func(*client.Client, context.Context, string, client.Handler, client.Options) error      = (*client.Client).SubscribeInOrder
@@ -66,12 +75,21 @@ var (
 	_ *time.Time                                                                                    = &new(client.Envelope).Time
 	_ *string                                                                                       = &new(client.Envelope).Correlation
 	_ *string                                                                                       = &new(client.Envelope).Causation
+	_ *error                                                                                        = &client.ErrJobState
 	_ *error                                                                                        = &client.ErrLost
+	_ *error                                                                                        = &client.ErrNoJob
+	_ *error                                                                                        = &client.ErrNoSchedule
 	_ *error                                                                                        = &client.ErrQueueFull
 	_ *error                                                                                        = &client.ErrUncertain
 	_ func(ctx context.Context, topic string, e client.Envelope, value any) (client.Message, error) = client.Event
 	_                                                                                               = (*client.Failed)(nil)
 	_                                                                                               = (*map[*client.Message]error)((*client.Failed)(nil))
+	_                                                                                               = (*client.Found)(nil)
+	_ *[]*client.Job                                                                                = &new(client.Found).Jobs
+	_ *int64                                                                                        = &new(client.Found).Searched
+	_ *int64                                                                                        = &new(client.Found).Left
+	_ *string                                                                                       = &new(client.Found).Next
+	_ *[]string                                                                                     = &new(client.Found).Notes
 	_                                                                                               = (*client.Handler)(nil)
 	_                                                                                               = (*func(ctx context.Context, m *client.Message) error)((*client.Handler)(nil))
 	_                                                                                               = (*client.Header)(nil)
@@ -79,7 +97,31 @@ var (
 	_ *[]byte                                                                                       = &new(client.Header).Value
 	_ func(store client.Store, handler client.Handler) client.Handler                               = client.Idempotent
 	_ func(topic string, value any) (client.Message, error)                                         = client.JSON
-	_                                                                                               = (*client.KeyStore)(nil)
+	_                                                                                               = (*client.Job)(nil)
+	_ *string                                                                                       = &new(client.Job).Name
+	_ *client.JobState                                                                              = &new(client.Job).JobState
+	_ **client.Message                                                                              = &new(client.Job).Message
+	_ *[]client.JobState                                                                            = &new(client.Job).Others
+	_ *[]string                                                                                     = &new(client.Job).Notes
+	_                                                                                               = (*client.JobState)(nil)
+	_ map[client.JobState]bool
+	_ *string    = &new(client.JobState).Group
+	_ *string    = &new(client.JobState).State
+	_ *int       = &new(client.JobState).Deliveries
+	_ *time.Time = &new(client.JobState).Until
+	_ *string    = &new(client.JobState).Worker
+	_ *string    = &new(client.JobState).WaitsFor
+	_ *string    = &new(client.JobState).LastFailure
+	_            = (*client.Jobs)(nil)
+	_ map[client.Jobs]bool
+	_ func(*client.Jobs, context.Context, string) (*client.Job, error)                      = (*client.Jobs).Cancel
+	_ func(*client.Jobs, context.Context, string) (*client.Job, error)                      = (*client.Jobs).Delete
+	_ func(*client.Jobs, context.Context, string, client.Search) (*client.Found, error)     = (*client.Jobs).Find
+	_ func(*client.Jobs, context.Context, string) (*client.Job, error)                      = (*client.Jobs).Get
+	_ func(*client.Jobs, context.Context, string, time.Time) (*client.Job, error)           = (*client.Jobs).Reschedule
+	_ func(*client.Jobs, context.Context, string, client.RetryOptions) (*client.Job, error) = (*client.Jobs).Retry
+	_ func(*client.Jobs, context.Context, string) (*client.Job, error)                      = (*client.Jobs).RunNow
+	_                                                                                       = (*client.KeyStore)(nil)
 	_ map[client.KeyStore]bool
 	_ *client.Keys                                                                              = &new(client.KeyStore).Keys
 	_ *string                                                                                   = &new(client.KeyStore).Prefix
@@ -114,10 +156,13 @@ var (
 	_ func(*client.Message, string) string                                                      = (*client.Message).Header
 	_ func(*client.Message) slog.Value                                                          = (*client.Message).LogValue
 	_ func(*client.Message, time.Duration)                                                      = (*client.Message).Nack
+	_ func(*client.Message) string                                                              = (*client.Message).Name
 	_ func(*client.Message, string)                                                             = (*client.Message).Reject
 	_ func(*client.Message, time.Duration, string)                                              = (*client.Message).Release
 	_ func(*client.Message, string, string)                                                     = (*client.Message).SetHeader
 	_ func(*client.Message, context.Context) error                                              = (*client.Message).Wait
+	_                                                                                           = (*client.Missed)(nil)
+	_                                                                                           = (*string)((*client.Missed)(nil))
 	_ func(cfg client.Config) (*client.Client, error)                                           = client.New
 	_ func(most int) *client.MemoryStore                                                        = client.NewMemoryStore
 	_                                                                                           = (*client.Options)(nil)
@@ -155,15 +200,59 @@ var (
 	_ func(*client.Receiver, context.Context) (*client.Message, error) = (*client.Receiver).Next
 	_ func(err error) error                                            = client.Reject
 	_ func(d time.Duration, err error) error                           = client.RetryAfter
+	_                                                                  = (*client.RetryOptions)(nil)
+	_ *[]byte                                                          = &new(client.RetryOptions).Value
+	_ *[]client.Header                                                 = &new(client.RetryOptions).Headers
+	_ *bool                                                            = &new(client.RetryOptions).Republish
+	_ *string                                                          = &new(client.RetryOptions).From
 	_                                                                  = (*client.SQLStore)(nil)
 	_ map[client.SQLStore]bool
 	_ **sql.DB                                                                           = &new(client.SQLStore).DB
 	_ *string                                                                            = &new(client.SQLStore).Table
 	_ *string                                                                            = &new(client.SQLStore).Placeholder
 	_ func(*client.SQLStore, context.Context, string, func(context.Context) error) error = (*client.SQLStore).Once
-	_                                                                                    = (*client.Store)(nil)
-	_ func(client.Store, context.Context, string, func(context.Context) error) error     = client.Store.Once
-	_ func(ctx context.Context) *sql.Tx                                                  = client.Tx
+	_                                                                                    = (*client.Schedule)(nil)
+	_ *string                                                                            = &new(client.Schedule).Name
+	_ *string                                                                            = &new(client.Schedule).Topic
+	_ *string                                                                            = &new(client.Schedule).Cron
+	_ *string                                                                            = &new(client.Schedule).Zone
+	_ *time.Duration                                                                     = &new(client.Schedule).Every
+	_ *client.Missed                                                                     = &new(client.Schedule).Missed
+	_ *int                                                                               = &new(client.Schedule).MaxMissed
+	_ *bool                                                                              = &new(client.Schedule).SkipOverlap
+	_ *[]byte                                                                            = &new(client.Schedule).Key
+	_ *[]byte                                                                            = &new(client.Schedule).Value
+	_ *[]client.Header                                                                   = &new(client.Schedule).Headers
+	_                                                                                    = (*client.ScheduleInfo)(nil)
+	_ *client.Schedule                                                                   = &new(client.ScheduleInfo).Schedule
+	_ *string                                                                            = &new(client.ScheduleInfo).State
+	_ *string                                                                            = &new(client.ScheduleInfo).Problem
+	_ *[]time.Time                                                                       = &new(client.ScheduleInfo).Next
+	_ *string                                                                            = &new(client.ScheduleInfo).LastJob
+	_ *time.Time                                                                         = &new(client.ScheduleInfo).LastTick
+	_ *[]client.JobState                                                                 = &new(client.ScheduleInfo).LastStates
+	_ *int64                                                                             = &new(client.ScheduleInfo).MissedTicks
+	_ *int64                                                                             = &new(client.ScheduleInfo).OverlappingTicks
+	_                                                                                    = (*client.Schedules)(nil)
+	_ map[client.Schedules]bool
+	_ func(*client.Schedules, context.Context, client.Schedule) (*client.ScheduleInfo, error) = (*client.Schedules).Create
+	_ func(*client.Schedules, context.Context, string) error                                  = (*client.Schedules).Delete
+	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)          = (*client.Schedules).Get
+	_ func(*client.Schedules, context.Context) (all []*client.ScheduleInfo, _ error)          = (*client.Schedules).List
+	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)          = (*client.Schedules).Pause
+	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)          = (*client.Schedules).Reset
+	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)          = (*client.Schedules).Resume
+	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)          = (*client.Schedules).RunNow
+	_                                                                                         = (*client.Search)(nil)
+	_ *string                                                                                 = &new(client.Search).ID
+	_ *[]byte                                                                                 = &new(client.Search).Key
+	_ *string                                                                                 = &new(client.Search).Filter
+	_ *[]string                                                                               = &new(client.Search).States
+	_ *string                                                                                 = &new(client.Search).After
+	_ *int                                                                                    = &new(client.Search).Most
+	_                                                                                         = (*client.Store)(nil)
+	_ func(client.Store, context.Context, string, func(context.Context) error) error          = client.Store.Once
+	_ func(ctx context.Context) *sql.Tx                                                       = client.Tx
 )
 
 type clientKeys struct{}

@@ -7,6 +7,7 @@ package released
 import (
 	cluster "github.com/fanfold/fanfold/cluster"
 	configs "github.com/fanfold/fanfold/cluster/configs"
+	protocol "github.com/fanfold/fanfold/protocol"
 	iter "iter"
 )
 
@@ -16,9 +17,14 @@ const (
 	_ cluster.ConfigOpKind = cluster.ConfigDelete
 	_ cluster.ConfigOpKind = cluster.ConfigSet
 	_ cluster.ConfigOpKind = cluster.ConfigSubtract
+	_ cluster.Hold         = cluster.HoldAll
+	_ cluster.Hold         = cluster.HoldPosts
 	_                      = cluster.ManyQueuesLevel
 	_                      = cluster.MaxTopicName
+	_ cluster.Hold         = cluster.NoHold
 	_                      = cluster.ProducerIDBlockSize
+	_                      = cluster.QueueEntriesLevel
+	_                      = cluster.ReplaceNodeLevel
 )
 
 var (
@@ -49,11 +55,18 @@ var (
 	_ *string                = &new(cluster.AlterUsers).Secret
 	_                        = (*cluster.BootstrapCluster)(nil)
 	_ map[cluster.BootstrapCluster]bool
-	_ *string = &new(cluster.BootstrapCluster).ClusterID
-	_ *uint16 = &new(cluster.BootstrapCluster).FeatureLevel
-	_ *int64  = &new(cluster.BootstrapCluster).TimeMs
-	_         = (*cluster.Command)(nil)
-	_         = (*cluster.ConfigOp)(nil)
+	_ *string             = &new(cluster.BootstrapCluster).ClusterID
+	_ *uint16             = &new(cluster.BootstrapCluster).FeatureLevel
+	_ *int64              = &new(cluster.BootstrapCluster).TimeMs
+	_                     = (*cluster.ChangeQueue)(nil)
+	_ *uint64             = &new(cluster.ChangeQueue).ID
+	_ *uint64             = &new(cluster.ChangeQueue).Version
+	_ *[]cluster.ConfigOp = &new(cluster.ChangeQueue).Ops
+	_ *bool               = &new(cluster.ChangeQueue).Closing
+	_ *bool               = &new(cluster.ChangeQueue).Sealed
+	_ *bool               = &new(cluster.ChangeQueue).MoveIn
+	_                     = (*cluster.Command)(nil)
+	_                     = (*cluster.ConfigOp)(nil)
 	_ map[cluster.ConfigOp]bool
 	_ *cluster.ConfigOpKind                                   = &new(cluster.ConfigOp).Kind
 	_ *string                                                 = &new(cluster.ConfigOp).Name
@@ -70,6 +83,8 @@ var (
 	_ *int32                                                  = &new(cluster.CreatePartitions).From
 	_ *[][]int32                                              = &new(cluster.CreatePartitions).Assignment
 	_ *cluster.Limits                                         = &new(cluster.CreatePartitions).Limits
+	_                                                         = (*cluster.CreateQueue)(nil)
+	_ *cluster.Queue                                          = &new(cluster.CreateQueue).Queue
 	_                                                         = (*cluster.CreateTopic)(nil)
 	_ *string                                                 = &new(cluster.CreateTopic).Name
 	_ *cluster.TopicID                                        = &new(cluster.CreateTopic).ID
@@ -101,10 +116,21 @@ var (
 	_ func(key string) cluster.Owner                          = cluster.DefinitionOwner
 	_                                                         = (*cluster.DeleteACLs)(nil)
 	_                                                         = &new(cluster.DeleteACLs).Rules
-	_                                                         = (*cluster.DeleteTopic)(nil)
+	_                                                         = (*cluster.DeleteQueue)(nil)
+	_ map[cluster.DeleteQueue]bool
+	_ *uint64 = &new(cluster.DeleteQueue).ID
+	_ *uint64 = &new(cluster.DeleteQueue).Version
+	_ *bool   = &new(cluster.DeleteQueue).KeepGroup
+	_         = (*cluster.DeleteTopic)(nil)
 	_ map[cluster.DeleteTopic]bool
-	_ *cluster.TopicID               = &new(cluster.DeleteTopic).ID
-	_ *int64                         = &new(cluster.DeleteTopic).TimeMs
+	_ *cluster.TopicID = &new(cluster.DeleteTopic).ID
+	_ *int64           = &new(cluster.DeleteTopic).TimeMs
+	_                  = (*cluster.DeletedQueue)(nil)
+	_ map[cluster.DeletedQueue]bool
+	_ *uint64                        = &new(cluster.DeletedQueue).ID
+	_ *cluster.QueueKey              = &new(cluster.DeletedQueue).QueueKey
+	_ *cluster.TopicID               = &new(cluster.DeletedQueue).TopicID
+	_ *bool                          = &new(cluster.DeletedQueue).KeepGroup
 	_                                = (*cluster.DeletedTopic)(nil)
 	_ *string                        = &new(cluster.DeletedTopic).Name
 	_ *cluster.TopicID               = &new(cluster.DeletedTopic).ID
@@ -112,6 +138,7 @@ var (
 	_ *[]int32                       = &new(cluster.DeletedTopic).Pending
 	_ *int64                         = &new(cluster.DeletedTopic).DeletedMs
 	_ func(c cluster.Command) []byte = cluster.Encode
+	_ **protocol.Error               = &cluster.ErrChangedMeanwhile
 	_ *error                         = &cluster.ErrCorruptCommand
 	_ *error                         = &cluster.ErrCorruptSnapshot
 	_ *error                         = &cluster.ErrUnknownCommand
@@ -121,15 +148,21 @@ var (
 	_ *cluster.TopicID                                                               = &new(cluster.ForceReplica).Topic
 	_ *int32                                                                         = &new(cluster.ForceReplica).Partition
 	_ *cluster.Replica                                                               = &new(cluster.ForceReplica).Survivor
+	_                                                                                = (*cluster.Hold)(nil)
+	_                                                                                = (*string)((*cluster.Hold)(nil))
+	_ func(*cluster.Hold) []cluster.DefinitionChange                                 = (*cluster.Hold).Change
+	_ func(*cluster.Hold) string                                                     = (*cluster.Hold).Text
 	_                                                                                = (*cluster.Image)(nil)
 	_                                                                                = (*cluster.Image).ACLRules
 	_                                                                                = (*cluster.Image).ACLs
+	_ func(*cluster.Image, string) map[string]string                                 = (*cluster.Image).AgreedConfigs
 	_ func(*cluster.Image) map[string]map[string]string                              = (*cluster.Image).AllClientMetrics
 	_ func(*cluster.Image) iter.Seq2[string, map[string]string]                      = (*cluster.Image).AllGroupConfigs
 	_ func(*cluster.Image, int32, map[string]string) configs.BrokerConfig            = (*cluster.Image).BrokerConfig
 	_ func(*cluster.Image, string) map[string]string                                 = (*cluster.Image).ClientMetrics
 	_ func(*cluster.Image) []string                                                  = (*cluster.Image).ClientMetricsSubscriptions
 	_ func(*cluster.Image) string                                                    = (*cluster.Image).ClusterID
+	_ func(*cluster.Image, string) bool                                              = (*cluster.Image).Collides
 	_                                                                                = (*cluster.Image).Credential
 	_                                                                                = (*cluster.Image).Credentials
 	_                                                                                = (*cluster.Image).Decoy
@@ -138,13 +171,19 @@ var (
 	_ func(*cluster.Image, *cluster.Image) iter.Seq[string]                          = (*cluster.Image).DefinitionsChangedSince
 	_ func(*cluster.Image, cluster.Owner) iter.Seq[string]                           = (*cluster.Image).DefinitionsOf
 	_ func(*cluster.Image, cluster.TopicID) *cluster.DeletedTopic                    = (*cluster.Image).Deleted
+	_ func(*cluster.Image, string, cluster.TopicID) (_ *cluster.DeletedQueue)        = (*cluster.Image).DeletedQueue
+	_ func(*cluster.Image) iter.Seq[*cluster.DeletedQueue]                           = (*cluster.Image).DeletedQueues
+	_ func(*cluster.Image, string) iter.Seq[*cluster.DeletedQueue]                   = (*cluster.Image).DeletedQueuesOf
 	_ func(*cluster.Image) iter.Seq[*cluster.DeletedTopic]                           = (*cluster.Image).DeletedTopics
 	_ func(*cluster.Image, int32) bool                                               = (*cluster.Image).Draining
 	_ func(*cluster.Image) bool                                                      = (*cluster.Image).EverHadUsers
 	_ func(*cluster.Image) uint16                                                    = (*cluster.Image).FeatureLevel
 	_ func(*cluster.Image, string) map[string]string                                 = (*cluster.Image).GroupConfigs
+	_ func(*cluster.Image, string) *cluster.Unchanged                                = (*cluster.Image).GroupUnchanged
 	_ func(*cluster.Image, *cluster.Image) iter.Seq[string]                          = (*cluster.Image).GroupsChangedSince
 	_ func(*cluster.Image) []string                                                  = (*cluster.Image).GroupsWithConfigs
+	_ func(*cluster.Image, string, uint64) bool                                      = (*cluster.Image).HasUserSince
+	_ func(*cluster.Image) cluster.Hold                                              = (*cluster.Image).Hold
 	_ func(*cluster.Image) uint64                                                    = (*cluster.Image).Index
 	_ func(*cluster.Image) int64                                                     = (*cluster.Image).NextProducerID
 	_ func(*cluster.Image, int32) *cluster.Node                                      = (*cluster.Image).Node
@@ -152,15 +191,28 @@ var (
 	_ func(*cluster.Image) int                                                       = (*cluster.Image).NumACLs
 	_ func(*cluster.Image) int                                                       = (*cluster.Image).NumGroupsWithConfigs
 	_ func(*cluster.Image) int                                                       = (*cluster.Image).NumPartitions
+	_ func(*cluster.Image) int                                                       = (*cluster.Image).NumQueues
 	_ func(*cluster.Image) int                                                       = (*cluster.Image).NumTopics
 	_ func(*cluster.Image) int                                                       = (*cluster.Image).NumUsers
+	_ func(*cluster.Image, cluster.QueueKey) *cluster.Queue                          = (*cluster.Image).Queue
+	_ func(*cluster.Image) []int32                                                   = (*cluster.Image).QueueBackfill
+	_ func(*cluster.Image, uint64) *cluster.Queue                                    = (*cluster.Image).QueueByID
+	_ func(*cluster.Image, *cluster.Image) iter.Seq2[*cluster.Queue, *cluster.Queue] = (*cluster.Image).QueuesChangedSince
+	_ func(*cluster.Image) bool                                                      = (*cluster.Image).QueuesComplete
+	_ func(*cluster.Image, *cluster.Image) iter.Seq[*cluster.DeletedQueue]           = (*cluster.Image).QueuesDeletedSince
+	_ func(*cluster.Image, cluster.QueueKey) iter.Seq[*cluster.Queue]                = (*cluster.Image).QueuesFrom
+	_ func(*cluster.Image, string) iter.Seq[*cluster.Queue]                          = (*cluster.Image).QueuesOfGroup
+	_ func(*cluster.Image, string) iter.Seq[*cluster.Queue]                          = (*cluster.Image).QueuesOfTopic
+	_ func(*cluster.Image, string) iter.Seq[*cluster.Queue]                          = (*cluster.Image).QueuesWithTarget
 	_                                                                                = (*cluster.Image).Quotas
 	_ func(*cluster.Image) uint16                                                    = (*cluster.Image).RaisableFeatureLevel
 	_ func(*cluster.Image) string                                                    = (*cluster.Image).ReceiptKey
 	_ func(*cluster.Image, [16]byte) (cluster.RemovedNode, bool)                     = (*cluster.Image).Removed
+	_ func(*cluster.Image, string, []cluster.Node) (_ *cluster.Image, _ error)       = (*cluster.Image).Restored
 	_ func(*cluster.Image) []byte                                                    = (*cluster.Image).Snapshot
 	_ func(*cluster.Image, string) *cluster.Topic                                    = (*cluster.Image).Topic
 	_ func(*cluster.Image, cluster.TopicID) *cluster.Topic                           = (*cluster.Image).TopicByID
+	_ func(*cluster.Image, string) *cluster.Unchanged                                = (*cluster.Image).TopicUnchanged
 	_ func(*cluster.Image) iter.Seq[*cluster.Topic]                                  = (*cluster.Image).Topics
 	_ func(*cluster.Image, *cluster.Image) iter.Seq2[*cluster.Topic, *cluster.Topic] = (*cluster.Image).TopicsChangedSince
 	_ func(*cluster.Image, string) iter.Seq[*cluster.Topic]                          = (*cluster.Image).TopicsFrom
@@ -178,6 +230,7 @@ var (
 	_ *int32  = &new(cluster.Listener).Port
 	_         = (*cluster.Machine)(nil)
 	_ map[cluster.Machine]bool
+	_ func(*cluster.Machine, *cluster.Together) bool                                                                                                      = (*cluster.Machine).Applied
 	_ func(*cluster.Machine, uint64, []byte) cluster.Result                                                                                               = (*cluster.Machine).Apply
 	_ func(*cluster.Machine) *cluster.Image                                                                                                               = (*cluster.Machine).Image
 	_ func(*cluster.Machine, []byte) error                                                                                                                = (*cluster.Machine).Restore
@@ -205,6 +258,7 @@ var (
 	_ func(*cluster.Node) int                                                                                                                             = (*cluster.Node).Replicas
 	_                                                                                                                                                     = (*cluster.Owner)(nil)
 	_                                                                                                                                                     = (*string)((*cluster.Owner)(nil))
+	_ func(*cluster.Owner) bool                                                                                                                           = (*cluster.Owner).IsQueue
 	_                                                                                                                                                     = (*cluster.PartitionMeta)(nil)
 	_ *[]cluster.Replica                                                                                                                                  = &new(cluster.PartitionMeta).Replicas
 	_ *[]cluster.Replica                                                                                                                                  = &new(cluster.PartitionMeta).Target
@@ -229,8 +283,36 @@ var (
 	_ func(i *cluster.Image, have []cluster.PartitionMeta, partitions int, replicationFactor int, away func(node int32) bool) ([][]int32, error)          = cluster.Place
 	_                                                                                                                                                     = (*cluster.ProducerIDBlock)(nil)
 	_ map[cluster.ProducerIDBlock]bool
-	_ *int64 = &new(cluster.ProducerIDBlock).First
-	_ *int32 = &new(cluster.ProducerIDBlock).Count
+	_ *int64                      = &new(cluster.ProducerIDBlock).First
+	_ *int32                      = &new(cluster.ProducerIDBlock).Count
+	_                             = (*cluster.Queue)(nil)
+	_ *uint64                     = &new(cluster.Queue).ID
+	_ *uint64                     = &new(cluster.Queue).Version
+	_ *cluster.QueueKey           = &new(cluster.Queue).QueueKey
+	_ *string                     = &new(cluster.Queue).VirtualHost
+	_ *string                     = &new(cluster.Queue).Name
+	_ *cluster.TopicID            = &new(cluster.Queue).TopicID
+	_ *[]int64                    = &new(cluster.Queue).Start
+	_ *[]int32                    = &new(cluster.Queue).StartEpochs
+	_ *bool                       = &new(cluster.Queue).OwnsTopic
+	_ *bool                       = &new(cluster.Queue).Adopted
+	_ *map[string]string          = &new(cluster.Queue).Configs
+	_ *bool                       = &new(cluster.Queue).HoldsDeadLetters
+	_ *bool                       = &new(cluster.Queue).Closing
+	_ *bool                       = &new(cluster.Queue).Sealed
+	_ func(*cluster.Queue) string = (*cluster.Queue).DeadLetterTarget
+	_                             = (*cluster.QueueKey)(nil)
+	_ map[cluster.QueueKey]bool
+	_ *string                       = &new(cluster.QueueKey).Topic
+	_ *string                       = &new(cluster.QueueKey).Group
+	_ func(id uint64) cluster.Owner = cluster.QueueOwner
+	_                               = (*cluster.QueuePurged)(nil)
+	_ map[cluster.QueuePurged]bool
+	_ *string = &new(cluster.QueuePurged).Group
+	_ *uint64 = &new(cluster.QueuePurged).ID
+	_         = (*cluster.QueuesBackfilled)(nil)
+	_ map[cluster.QueuesBackfilled]bool
+	_ *int32 = &new(cluster.QueuesBackfilled).Partition
 	_        = (*cluster.QuotaChange)(nil)
 	_ map[cluster.QuotaChange]bool
 	_          = &new(cluster.QuotaChange).Of
@@ -262,7 +344,13 @@ var (
 	_ *[16]byte = &new(cluster.RemovedNode).Directory
 	_ *uint64   = &new(cluster.RemovedNode).Incarnation
 	_ *int64    = &new(cluster.RemovedNode).RemovedMs
-	_           = (*cluster.ReplaceReplica)(nil)
+	_           = (*cluster.ReplaceNode)(nil)
+	_ map[cluster.ReplaceNode]bool
+	_ *int32                                                                      = &new(cluster.ReplaceNode).ID
+	_ *[16]byte                                                                   = &new(cluster.ReplaceNode).Directory
+	_ *int64                                                                      = &new(cluster.ReplaceNode).TimeMs
+	_ func(*cluster.ReplaceNode, *cluster.Image, func(node int32) bool) (_ error) = (*cluster.ReplaceNode).CheckMajorities
+	_                                                                             = (*cluster.ReplaceReplica)(nil)
 	_ map[cluster.ReplaceReplica]bool
 	_ *cluster.TopicID = &new(cluster.ReplaceReplica).Topic
 	_ *int32           = &new(cluster.ReplaceReplica).Partition
@@ -281,6 +369,9 @@ var (
 	_                                     = (*cluster.SetReceiptKey)(nil)
 	_ map[cluster.SetReceiptKey]bool
 	_ *string                                = &new(cluster.SetReceiptKey).Key
+	_                                        = (*cluster.Together)(nil)
+	_ *uint64                                = &new(cluster.Together).ID
+	_ *[]cluster.Command                     = &new(cluster.Together).Steps
 	_                                        = (*cluster.Topic)(nil)
 	_ *string                                = &new(cluster.Topic).Name
 	_ *cluster.TopicID                       = &new(cluster.Topic).ID
@@ -305,7 +396,12 @@ var (
 	_ *[]cluster.PartitionReplicas = &new(cluster.TopicSpec).Assignment
 	_ *map[string]string           = &new(cluster.TopicSpec).Configs
 	_ *bool                        = &new(cluster.TopicSpec).Internal
-	_                              = (*cluster.UserChange)(nil)
+	_                              = (*cluster.Unchanged)(nil)
+	_ map[cluster.Unchanged]bool
+	_ *bool   = &new(cluster.Unchanged).IsTopic
+	_ *string = &new(cluster.Unchanged).Name
+	_ *uint64 = &new(cluster.Unchanged).Fingerprint
+	_         = (*cluster.UserChange)(nil)
 	_ map[cluster.UserChange]bool
 	_ *string                         = &new(cluster.UserChange).Name
 	_                                 = &new(cluster.UserChange).Mechanism

@@ -55,11 +55,13 @@ var (
 	_ *func(id string) group.GroupConfig         = &new(group.Config).Group
 	_ *group.Logs                                = &new(group.Config).Logs
 	_ *func() string                             = &new(group.Config).NewID
+	_ *func() bool                               = &new(group.Config).KeepOffsets
 	_                                            = (*group.Effects)(nil)
 	_ *[]group.Record                            = &new(group.Effects).Records
 	_ *[]group.Answer                            = &new(group.Effects).Answers
 	_ *[]group.Note                              = &new(group.Effects).Notes
 	_ *[]group.ShareBegin                        = &new(group.Effects).Begin
+	_ *[]group.ShareRead                         = &new(group.Effects).Read
 	_                                            = (*group.Event)(nil)
 	_                                            = (*group.GroupConfig)(nil)
 	_ map[group.GroupConfig]bool
@@ -100,6 +102,7 @@ var (
 	_ func(*group.Machine, []byte, []byte, time.Time) error                                             = (*group.Machine).Replay
 	_ func(*group.Machine, record.Marker)                                                               = (*group.Machine).ReplayMarker
 	_ func(*group.Machine, []byte, []byte, group.Producer) error                                        = (*group.Machine).ReplayPending
+	_ func(*group.Machine, string) (kind string, members int, topics []string)                          = (*group.Machine).ShareMembers
 	_ func(*group.Machine, func(group string, topic string) bool)                                       = (*group.Machine).ShareReaders
 	_ func(*group.Machine, string) ([]stored.ShareTopicPartitions, *kerr.Error)                         = (*group.Machine).ShareTopics
 	_ func(*group.Machine, group.Topics)                                                                = (*group.Machine).ShowTopics
@@ -156,11 +159,20 @@ var (
 	_ *string              = &new(group.ShareBegun).Group
 	_ *[16]byte            = &new(group.ShareBegun).Topic
 	_ *[]int32             = &new(group.ShareBegun).Partitions
-	_                      = (*group.ShareStates)(nil)
-	_ *string              = &new(group.ShareStates).Group
-	_ *[]group.Topic       = &new(group.ShareStates).Made
-	_ *[][16]byte          = &new(group.ShareStates).Deleted
-	_                      = (*group.Tick)(nil)
+	_                      = (*group.ShareQueues)(nil)
+	_ *string              = &new(group.ShareQueues).Group
+	_ *[]group.Topic       = &new(group.ShareQueues).Made
+	_ *[]string            = &new(group.ShareQueues).Deleted
+	_ *bool                = &new(group.ShareQueues).Remove
+	_                      = (*group.ShareRead)(nil)
+	_ map[group.ShareRead]bool
+	_ *string        = &new(group.ShareRead).Group
+	_ *string        = &new(group.ShareRead).Topic
+	_                = (*group.ShareStates)(nil)
+	_ *string        = &new(group.ShareStates).Group
+	_ *[]group.Topic = &new(group.ShareStates).Made
+	_ *[][16]byte    = &new(group.ShareStates).Deleted
+	_                = (*group.Tick)(nil)
 	_ map[group.Tick]bool
 	_                                                  = (*group.Topic)(nil)
 	_ *[16]byte                                        = &new(group.Topic).ID
@@ -181,6 +193,7 @@ var (
 	_ *group.GroupInfo               = &new(group.Usage).GroupInfo
 	_ *[]group.OffsetInfo            = &new(group.Usage).Offsets
 	_ *[]stored.ShareTopicPartitions = &new(group.Usage).Begun
+	_ *[]stored.ShareTopicPartitions = &new(group.Usage).Others
 	_                                = (*group.Verification)(nil)
 	_ map[group.Verification]bool
 )

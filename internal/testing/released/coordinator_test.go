@@ -56,11 +56,13 @@ var (
 	_ *func(id string) group.GroupConfig         = &new(coordinator.Config).Group
 	_ *group.Logs                                = &new(coordinator.Config).Logs
 	_ *func() string                             = &new(coordinator.Config).NewID
+	_ *func() bool                               = &new(coordinator.Config).KeepOffsets
 	_                                            = (*coordinator.Effects)(nil)
 	_ *[]group.Record                            = &new(coordinator.Effects).Records
 	_ *[]group.Answer                            = &new(coordinator.Effects).Answers
 	_ *[]group.Note                              = &new(coordinator.Effects).Notes
 	_ *[]group.ShareBegin                        = &new(coordinator.Effects).Begin
+	_ *[]group.ShareRead                         = &new(coordinator.Effects).Read
 	_                                            = (*coordinator.Event)(nil)
 	_                                            = (*coordinator.GroupConfig)(nil)
 	_ map[coordinator.GroupConfig]bool
@@ -93,6 +95,7 @@ var (
 	_ func(*coordinator.Machine, []byte, []byte, time.Time) error                                             = (*coordinator.Machine).Replay
 	_ func(*coordinator.Machine, record.Marker)                                                               = (*coordinator.Machine).ReplayMarker
 	_ func(*coordinator.Machine, []byte, []byte, group.Producer) error                                        = (*coordinator.Machine).ReplayPending
+	_ func(*coordinator.Machine, string) (kind string, members int, topics []string)                          = (*coordinator.Machine).ShareMembers
 	_ func(*coordinator.Machine, func(group string, topic string) bool)                                       = (*coordinator.Machine).ShareReaders
 	_ func(*coordinator.Machine, string) ([]stored.ShareTopicPartitions, *kerr.Error)                         = (*coordinator.Machine).ShareTopics
 	_ func(*coordinator.Machine, group.Topics)                                                                = (*coordinator.Machine).ShowTopics

@@ -45,31 +45,36 @@ const (
 )
 
 var (
-	_                                                              = (*peer.Config)(nil)
-	_ *func() peer.Hello                                           = &new(peer.Config).Self
-	_ *net.Listener                                                = &new(peer.Config).Listener
-	_ *func(ctx context.Context, address string) (net.Conn, error) = &new(peer.Config).Dial
-	_ *func(nc net.Conn, h peer.Hello) error                       = &new(peer.Config).Identify
-	_ *func(peer.Hello) error                                      = &new(peer.Config).Admit
-	_ *func(peer.Hello) error                                      = &new(peer.Config).Claim
-	_ *func(node int32, incarnation uint64)                        = &new(peer.Config).Up
-	_ *func(node int32, refused bool)                              = &new(peer.Config).Down
-	_ *func(node int32)                                            = &new(peer.Config).Refused
-	_ *int                                                         = &new(peer.Config).MaxFrameBytes
-	_ *int64                                                       = &new(peer.Config).QueueBytes
-	_ **slog.Logger                                                = &new(peer.Config).Logger
-	_ *prometheus.Registerer                                       = &new(peer.Config).Registerer
-	_ *error                                                       = &peer.ErrLost
-	_ *error                                                       = &peer.ErrNotConnected
-	_ *error                                                       = &peer.ErrQueueFull
-	_ *error                                                       = &peer.ErrSelf
-	_ *error                                                       = &peer.ErrTooLarge
-	_ *error                                                       = &peer.ErrUnreadable
-	_                                                              = (*peer.Frame)(nil)
-	_ *peer.Kind                                                   = &new(peer.Frame).Kind
-	_ *[]byte                                                      = &new(peer.Frame).Head
-	_ *[]log.Range                                                 = &new(peer.Frame).Files
-	_                                                              = (*peer.Hello)(nil)
+	_                                                                                                                        = (*peer.Config)(nil)
+	_ *func() peer.Hello                                                                                                     = &new(peer.Config).Self
+	_ *net.Listener                                                                                                          = &new(peer.Config).Listener
+	_ *func(ctx context.Context, address string) (net.Conn, error)                                                           = &new(peer.Config).Dial
+	_ *bool                                                                                                                  = &new(peer.Config).Relay
+	_ *peer.Encryption                                                                                                       = &new(peer.Config).Encryption
+	_ *func(nc net.Conn, h peer.Hello) error                                                                                 = &new(peer.Config).Identify
+	_ *func(peer.Hello) error                                                                                                = &new(peer.Config).Admit
+	_ *func(peer.Hello) error                                                                                                = &new(peer.Config).Claim
+	_ *func(node int32, incarnation uint64)                                                                                  = &new(peer.Config).Up
+	_ *func(node int32, refused bool)                                                                                        = &new(peer.Config).Down
+	_ *func(node int32)                                                                                                      = &new(peer.Config).Refused
+	_ *int                                                                                                                   = &new(peer.Config).MaxFrameBytes
+	_ *int64                                                                                                                 = &new(peer.Config).QueueBytes
+	_ **slog.Logger                                                                                                          = &new(peer.Config).Logger
+	_ *prometheus.Registerer                                                                                                 = &new(peer.Config).Registerer
+	_                                                                                                                        = (*peer.Encryption)(nil)
+	_ func(peer.Encryption, net.Conn) net.Conn                                                                               = peer.Encryption.Accept
+	_ func(peer.Encryption, func(context.Context, string) (net.Conn, error)) func(context.Context, string) (net.Conn, error) = peer.Encryption.Dial
+	_ *error                                                                                                                 = &peer.ErrLost
+	_ *error                                                                                                                 = &peer.ErrNotConnected
+	_ *error                                                                                                                 = &peer.ErrQueueFull
+	_ *error                                                                                                                 = &peer.ErrSelf
+	_ *error                                                                                                                 = &peer.ErrTooLarge
+	_ *error                                                                                                                 = &peer.ErrUnreadable
+	_                                                                                                                        = (*peer.Frame)(nil)
+	_ *peer.Kind                                                                                                             = &new(peer.Frame).Kind
+	_ *[]byte                                                                                                                = &new(peer.Frame).Head
+	_ *[]log.Range                                                                                                           = &new(peer.Frame).Files
+	_                                                                                                                        = (*peer.Hello)(nil)
 	_ map[peer.Hello]bool
 	_ *string                                                                           = &new(peer.Hello).ClusterID
 	_ *int32                                                                            = &new(peer.Hello).NodeID
@@ -95,6 +100,7 @@ var (
 	_ func(*peer.Mesh, peer.Kind, func(*peer.Message))                                  = (*peer.Mesh).Handle
 	_ func(*peer.Mesh, int32, peer.Lane, peer.Frame) error                              = (*peer.Mesh).Notify
 	_ func(*peer.Mesh, int32) (incarnation uint64, connected bool)                      = (*peer.Mesh).Process
+	_ func(*peer.Mesh) map[int32]int32                                                  = (*peer.Mesh).Relays
 	_ func(*peer.Mesh, int32, peer.Lane, peer.Frame, func(resp []byte, err error))      = (*peer.Mesh).Request
 	_ func(*peer.Mesh, map[int32]string)                                                = (*peer.Mesh).SetPeers
 	_ func(*peer.Mesh, int32) (time.Duration, bool)                                     = (*peer.Mesh).SinceAck
@@ -114,3 +120,13 @@ var (
 	_ *string                         = &new(peer.RefusedError).Text
 	_ func(*peer.RefusedError) string = (*peer.RefusedError).Error
 )
+
+type peerEncryption struct{}
+
+var _ peer.Encryption = peerEncryption{}
+
+func (peerEncryption) Accept(nc net.Conn) net.Conn { panic("never called") }
+
+func (peerEncryption) Dial(dial func(context.Context, string) (net.Conn, error)) func(context.Context, string) (net.Conn, error) {
+	panic("never called")
+}

@@ -24,22 +24,31 @@ const (
 )
 
 var (
-	_                                                          = replication.CheckManifest
-	_                                                          = replication.CheckVotes
-	_                                                          = (*replication.CopyConfig)(nil)
-	_                                                          = &new(replication.CopyConfig).FS
-	_ *string                                                  = &new(replication.CopyConfig).Dir
-	_ *func(id replication.GroupID, incarnation uint64) string = &new(replication.CopyConfig).Replica
-	_ *func([]byte) ([]byte, error)                            = &new(replication.CopyConfig).Command
-	_ *func([]byte) ([]byte, error)                            = &new(replication.CopyConfig).State
-	_ *error                                                   = &replication.ErrMetadataUnavailable
-	_ *error                                                   = &replication.ErrNoTransfer
-	_ *error                                                   = &replication.ErrNotLeader
-	_ *error                                                   = &replication.ErrOutcomeUnknown
-	_ *error                                                   = &replication.ErrReplicaLost
-	_ *error                                                   = &replication.ErrStopped
-	_ *error                                                   = &replication.ErrTermOver
-	_                                                          = (*replication.FlushPolicy)(nil)
+	_                                                                                       = (*replication.Captured)(nil)
+	_ *uint64                                                                               = &new(replication.Captured).Term
+	_ *[]byte                                                                               = &new(replication.Captured).State
+	_ **log.Pin                                                                             = &new(replication.Captured).Log
+	_                                                                                       = replication.CheckManifest
+	_                                                                                       = replication.CheckVotes
+	_                                                                                       = (*replication.CopyConfig)(nil)
+	_                                                                                       = &new(replication.CopyConfig).FS
+	_ *string                                                                               = &new(replication.CopyConfig).Dir
+	_ *func(id replication.GroupID, incarnation uint64) string                              = &new(replication.CopyConfig).Replica
+	_ *func([]byte) ([]byte, error)                                                         = &new(replication.CopyConfig).Command
+	_ *func([]byte) ([]byte, error)                                                         = &new(replication.CopyConfig).State
+	_                                                                                       = (*replication.Cut)(nil)
+	_ func(*replication.Cut, context.Context) map[replication.GroupID]*replication.Captured = (*replication.Cut).Await
+	_ func(*replication.Cut)                                                                = (*replication.Cut).Close
+	_ func(*replication.Cut) []replication.GroupID                                          = (*replication.Cut).Confirm
+	_ func(*replication.Cut) bool                                                           = (*replication.Cut).Release
+	_ *error                                                                                = &replication.ErrMetadataUnavailable
+	_ *error                                                                                = &replication.ErrNoTransfer
+	_ *error                                                                                = &replication.ErrNotLeader
+	_ *error                                                                                = &replication.ErrOutcomeUnknown
+	_ *error                                                                                = &replication.ErrReplicaLost
+	_ *error                                                                                = &replication.ErrStopped
+	_ *error                                                                                = &replication.ErrTermOver
+	_                                                                                       = (*replication.FlushPolicy)(nil)
 	_ map[replication.FlushPolicy]bool
 	_ *int64         = &new(replication.FlushPolicy).Messages
 	_ *time.Duration = &new(replication.FlushPolicy).Interval
@@ -182,12 +191,16 @@ var (
 	_ func(mesh *peer.Mesh) *replication.Router                                                     = replication.NewSwitch
 	_                                                                                               = (*replication.Node)(nil)
 	_ func(*replication.Node, int32) bool                                                           = (*replication.Node).Alive
+	_ func(*replication.Node)                                                                       = (*replication.Node).AwaitAllCopies
 	_ func(*replication.Node) error                                                                 = (*replication.Node).Close
 	_ func(*replication.Node, []replication.GroupID, func(leads []bool))                            = (*replication.Node).Confirm
 	_ func(*replication.Node) (alive int, known int)                                                = (*replication.Node).Connected
+	_ func(*replication.Node, replication.GroupID) int64                                            = (*replication.Node).EndOffset
 	_ func(*replication.Node, context.Context, replication.ForceConfig) error                       = (*replication.Node).ForceReplica
 	_ func(*replication.Node, replication.GroupID)                                                  = (*replication.Node).ForgetLeader
 	_ func(*replication.Node, replication.GroupID) bool                                             = (*replication.Node).HasMajority
+	_ func(*replication.Node, int32, time.Duration) bool                                            = (*replication.Node).HeardWithin
+	_ func(*replication.Node, time.Duration) (*replication.Cut, error)                              = (*replication.Node).Hold
 	_ func(*replication.Node, replication.GroupID) (replication.Leadership, bool)                   = (*replication.Node).LeaderOf
 	_ func(*replication.Node) iter.Seq2[replication.GroupID, replication.Leadership]                = (*replication.Node).Leaderships
 	_ func(*replication.Node, replication.GroupID) bool                                             = (*replication.Node).LeadsAlone
@@ -229,6 +242,7 @@ var (
 	_ *int64                                    = &new(replication.Progress).Done
 	_ *int64                                    = &new(replication.Progress).Total
 	_ *time.Time                                = &new(replication.Progress).Since
+	_                                           = replication.RaiseTerms
 	_                                           = (*replication.RecoverConfig)(nil)
 	_                                           = &new(replication.RecoverConfig).FS
 	_ *string                                   = &new(replication.RecoverConfig).Dir
@@ -247,6 +261,13 @@ var (
 	_ *int64                                                         = &new(replication.Replica).Offset
 	_ *time.Time                                                     = &new(replication.Replica).Answered
 	_ *time.Time                                                     = &new(replication.Replica).CaughtUp
+	_                                                                = (*replication.RestoredReplica)(nil)
+	_ *string                                                        = &new(replication.RestoredReplica).Dir
+	_ *[]string                                                      = &new(replication.RestoredReplica).Servers
+	_ *uint64                                                        = &new(replication.RestoredReplica).Index
+	_ *uint64                                                        = &new(replication.RestoredReplica).Term
+	_ *[]byte                                                        = &new(replication.RestoredReplica).State
+	_                                                                = (*replication.RestoredReplica).Write
 	_                                                                = (*replication.Router)(nil)
 	_ func(*replication.Router, int32)                               = (*replication.Router).Up
 	_                                                                = (*replication.Switch)(nil)
@@ -256,6 +277,8 @@ var (
 	_ func(*replication.VoteFile, replication.GroupID, uint64) error = (*replication.VoteFile).Forget
 	_ func(*replication.VoteFile, [16]byte) error                    = (*replication.VoteFile).ForgetTopic
 	_ func(*replication.VoteFile) uint64                             = (*replication.VoteFile).Written
+	_                                                                = replication.WriteRestoredMetadata
+	_                                                                = replication.WriteRestoredVotes
 )
 
 type replicationMachine struct{}

@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -187,8 +188,11 @@ func (f *file) typed(t types.Type) string {
 	if !nameable(t) {
 		return ""
 	}
-	return types.TypeString(t, f.qualify)
+	return generatedName.ReplaceAllString(types.TypeString(t, f.qualify), "_")
 }
+
+// generatedName matches the names that the compiler gives to the results of a function that ranges over an iterator.
+var generatedName = regexp.MustCompile(`#rv\d+`)
 
 // qualify imports a package, and gives the name that it has in this file.
 func (f *file) qualify(pkg *types.Package) string {

@@ -75,16 +75,19 @@ that they have.`,
 	return cmd
 }
 
+// recoveredMetadata is what `cluster recover --metadata` writes with -o json.
+type recoveredMetadata struct {
+	node.StoppedMetadata
+	Recovered bool `json:"recovered"`
+}
+
 func (a *app) recoverMetadata(dir string, execute, asJSON bool) error {
 	m, err := node.LookAtMetadata(dir, execute)
 	if err != nil {
 		return err
 	}
 	if asJSON {
-		return a.writeJSON(struct {
-			node.StoppedMetadata
-			Recovered bool `json:"recovered"`
-		}{m, execute})
+		return a.writeJSON(recoveredMetadata{m, execute})
 	}
 	fmt.Fprintf(a.stdout, "Node %d has the cluster's metadata up to entry %d of term %d.\n", m.NodeID, m.Index, m.Term)
 	if execute {

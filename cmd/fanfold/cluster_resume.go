@@ -11,6 +11,11 @@ import (
 	"github.com/fanfold/fanfold/internal/backup"
 )
 
+// resumeResult is what `cluster resume` writes with -o json.
+type resumeResult struct {
+	Resumed bool `json:"resumed"` // false: the cluster was not on hold
+}
+
 func newClusterResume(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "resume",
@@ -32,7 +37,7 @@ Jobs and records that are too old by now are then removed. It cannot be undone.`
 			case err != nil:
 				return fmt.Errorf("resume the cluster: %w", err)
 			case isJSON():
-				return a.writeJSON(map[string]bool{"resumed": ended != cluster.NoHold})
+				return a.writeJSON(resumeResult{Resumed: ended != cluster.NoHold})
 			case ended == cluster.NoHold:
 				fmt.Fprintln(a.stdout, "The cluster holds nothing back.")
 			default:

@@ -4,9 +4,11 @@ import (
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/admin/records"
 	"github.com/fanfold/fanfold/internal/auth/accesskey"
+	"github.com/fanfold/fanfold/internal/backup"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/advice"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/log"
 )
 
@@ -21,9 +23,14 @@ var jsonOutputs = map[string]any{
 	"amqp vhost delete":           virtualHostResult{},
 	"amqp vhost list":             []virtualHostResult{},
 	"apply":                       appliedFile{},
-	"export":                      declared.File{},
+	"backup create":               backup.Created{},
+	"backup list":                 []backup.Summary{},
+	"backup prune":                backup.Pruned{},
+	"backup restore":              restoreResult{},
+	"backup verify":               []backup.Verified{},
 	"bench":                       benchReport{},
 	"cluster add":                 admin.PlanResult{},
+	"cluster can-stop":            admin.StopCheck{},
 	"cluster decommission":        admin.PlanResult{},
 	"cluster init-tls":            nodeCertificates{},
 	"cluster nodes":               []admin.Node{},
@@ -33,20 +40,30 @@ var jsonOutputs = map[string]any{
 	"cluster rebalance":           admin.PlanResult{},
 	"cluster rebalance --leaders": []admin.ElectedLeader{},
 	"cluster recover":             []admin.RecoveredPartition{},
-	"cluster recover --metadata":  node.StoppedMetadata{},
+	"cluster recover --metadata":  recoveredMetadata{},
+	"cluster replace":             admin.Replacement{},
 	"cluster restore":             node.Copy{},
+	"cluster resume":              resumeResult{},
 	"cluster status":              admin.Status{},
 	"config alter":                []admin.BrokerChange{},
 	"config describe":             []admin.BrokerConfigs{},
 	"config show":                 []shownConfig{},
 	"consume":                     admin.Record{},
 	"consume --rebuild":           rebuildSummary{},
+	"export":                      declared.File{},
 	"group advise":                []advice.Advice{},
 	"group delete":                []admin.DeletedGroup{},
 	"group delete-offsets":        []admin.DeletedOffset{},
 	"group describe":              []admin.Group{},
 	"group list":                  []admin.ListedGroup{},
 	"group reset-offsets":         admin.ResetResult{},
+	"job cancel":                  admin.ShownJob{},
+	"job delete":                  admin.ShownJob{},
+	"job find":                    admin.ShownJobs{},
+	"job reschedule":              admin.ShownJob{},
+	"job retry":                   admin.ShownJob{},
+	"job run":                     admin.ShownJob{},
+	"job show":                    admin.ShownJob{},
 	"log dump":                    log.Item{},
 	"log verify":                  []verified{},
 	"produce":                     records.Summary{},
@@ -62,6 +79,14 @@ var jsonOutputs = map[string]any{
 	"queue redrive":               admin.RedrivenQueue{},
 	"queue rewind":                []admin.RewoundPartition{},
 	"quota list":                  []admin.Quota{},
+	"schedule create":             admin.ShownSchedule{},
+	"schedule delete":             admin.ShownSchedule{},
+	"schedule describe":           admin.ShownSchedule{},
+	"schedule list":               []queuewire.Schedule{},
+	"schedule pause":              admin.ShownSchedule{},
+	"schedule reset":              admin.ShownSchedule{},
+	"schedule resume":             admin.ShownSchedule{},
+	"schedule run":                admin.ShownSchedule{},
 	"topic alter":                 admin.AlteredTopic{},
 	"topic create":                []admin.CreatedTopic{},
 	"topic delete":                []admin.DeletedTopic{},

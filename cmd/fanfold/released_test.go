@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding"
 	"fmt"
 	"io"
 	"maps"
@@ -16,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
 	"github.com/fanfold/fanfold/internal/files/settingsfile"
 )
 
@@ -69,6 +71,7 @@ func TestReleased(t *testing.T) {
 	t.Parallel()
 	t.Run("verbs", releasedVerbs)
 	t.Run("settings", releasedSettings)
+	t.Run("policies", releasedPolicyKeys)
 	t.Run("json", releasedJSON)
 	t.Run("metrics", releasedMetricNames)
 }
@@ -111,7 +114,7 @@ func releasedVerbs(t *testing.T) {
 }
 
 // releasedSettings holds the configs of brokers, with their environment variables, of
-// topics and of groups.
+// topics, of groups and of subscriptions to clients' metrics.
 func releasedSettings(t *testing.T) {
 	have := names{}
 	for _, def := range configs.All(configs.Broker) {
@@ -123,7 +126,26 @@ func releasedSettings(t *testing.T) {
 	for _, def := range configs.All(configs.Group) {
 		have.add("group %s", def.Name)
 	}
+	for _, def := range configs.All(configs.ClientMetrics) {
+		have.add("client-metrics %s", def.Name)
+	}
 	holdReleased(t, "settings", have)
+}
+
+// releasedPolicyKeys holds the keys of AMQP's policies. The refusal of an unknown key lists them.
+func releasedPolicyKeys(t *testing.T) {
+	have := names{}
+	for _, operator := range []bool{false, true} {
+		p := rabbitdefs.Policy{Pattern: ".", ApplyTo: "all", Operator: operator, Definition: rabbitdefs.Arguments{"absent": true}}
+		_, keys, found := strings.Cut(fmt.Sprint(p.Compile()), "its keys are ")
+		if !found {
+			t.Fatalf("the refusal of an unknown key lists no keys: %v", p.Compile())
+		}
+		for key := range strings.SplitSeq(keys, ", ") {
+			have.add("%s %s", p.Kind(), key)
+		}
+	}
+	holdReleased(t, "policies", have)
 }
 
 // releasedMetricNames holds the names of all metrics, also of those that appear only after a fault or with
@@ -162,6 +184,10 @@ func releasedJSON(t *testing.T) {
 // addJSON adds the names in the JSON of a type, each with what its value is. within are the
 // structs that it is in: one that holds itself is told once.
 func addJSON(have names, path string, of reflect.Type, within []reflect.Type) {
+	if of.Kind() == reflect.Struct && of.Implements(reflect.TypeFor[encoding.TextMarshaler]()) { // a time, or a job's name
+		have.add("%s string", path)
+		return
+	}
 	switch of.Kind() {
 	case reflect.Pointer:
 		addJSON(have, path, of.Elem(), within)

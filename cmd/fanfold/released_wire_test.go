@@ -7,6 +7,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -16,11 +17,12 @@ import (
 )
 
 // TestReleasedWire holds what a broker serves: requests of Kafka's protocol by version, operations of SQS
-// and SNS, methods of AMQP, HTTP routes, and metrics with their labels.
+// and SNS, methods of AMQP, HTTP routes, the headers of a push, and metrics with their labels.
 func TestReleasedWire(t *testing.T) {
 	t.Parallel()
 	peer := unusedAddress(t)
-	s := newServer(t, "--peer-listen", peer, "--seeds", peer)
+	hooks := newPushEndpoint(t)
+	s := newServer(t, "--peer-listen", peer, "--seeds", peer, hooks.allowed(), "--set=remote.storage.url=file://"+filepath.ToSlash(t.TempDir()))
 	at := s.openGateways()
 	s.start()
 	useBrokers(t, s.address)
@@ -50,8 +52,26 @@ func TestReleasedWire(t *testing.T) {
 	addOpenAPI(described, "", decode[any](t, string(fetchOK(t, "http://"+at.http+"/v1/openapi.json"))))
 	holdReleased(t, "openapi", described)
 
+	holdReleased(t, "push", pushedHeaders(t, hooks))
+
 	useQueues(t, at)
 	holdReleased(t, "metrics", awaitMetrics(t, at))
+}
+
+// pushedHeaders has a job pushed, and returns the names of the request's headers.
+func pushedHeaders(t *testing.T, hooks *pushEndpoint) names {
+	t.Helper()
+	succeed(t, "", "queue", "create", "hooks", "--partitions", "1", "--push", hooks.URL)
+	succeed(t, "job\n", "produce", "hooks", "--key", "k", "-H", "name=value",
+		"-H", "traceparent=00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", "-H", "tracestate=vendor=value")
+	have := names{}
+	for name := range hooks.await("job").header {
+		have.add("%s", name)
+	}
+	// These come from Go's client, and may change with it.
+	delete(have, "Accept-Encoding")
+	delete(have, "Content-Length")
+	return have
 }
 
 // useQueues does what some metrics need to appear. A queue has a duplicate, and a job with a priority that

@@ -40,6 +40,9 @@ func TestStoredDataOpens(t *testing.T) {
 		name := strings.TrimSuffix(filepath.Base(archive), ".tar.gz")
 		t.Run(name, func(t *testing.T) {
 			switch {
+			case strings.Contains(name, "release-"):
+				t.Run("directory", func(t *testing.T) { openStoredRelease(t, archive, false) })
+				t.Run("backup", func(t *testing.T) { openStoredRelease(t, archive, true) })
 			case strings.HasPrefix(name, "cluster-"):
 				openStoredCluster(t, archive)
 			case name == "level-9":
@@ -55,22 +58,26 @@ func TestStoredDataOpens(t *testing.T) {
 	}
 }
 
-// storedArgs are for samples that grow older: with time, offsets expire and logs are compacted.
+// storedArgs are for samples that grow older: with time, offsets and records expire, and logs are compacted.
 var storedArgs = []string{
 	"--set", "offsets.retention.minutes=2147483647", "--set", "log.cleaner.enable=false",
+	"--set", "log.retention.check.interval.ms=2147483647",
 	"--set", "authorizer.class.name=StandardAuthorizer", "--set", "super.users=User:ANONYMOUS",
 }
 
 func openStoredNode(t *testing.T, archive string) {
-	web, err := proctest.FreeAddress()
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := newServer(t, append([]string{"--http-listen", web}, storedArgs...)...)
+	s := newServer(t, storedArgs...)
 	unpack(t, archive, s.root)
 	if filepath.Base(archive) == "format-3.tar.gz" {
 		want(t, succeed(t, "", "log", "accept-loss", s.dataDir), "goes on at offset")
 	}
+	checkStoredNode(t, s)
+}
+
+// checkStoredNode starts a node on a sample, and leaves it running.
+func checkStoredNode(t *testing.T, s *server) {
+	web := unusedAddress(t)
+	s.args = append(s.args, "--http-listen", web)
 	if receipt, err := os.ReadFile(filepath.Join(s.root, "receipt.txt")); err == nil {
 		s.start()
 		checkStoredReceipt(t, web, strings.TrimSpace(string(receipt)))
@@ -170,6 +177,11 @@ func checkStoredReceipt(t *testing.T, web, receipt string) {
 func openStoredCluster(t *testing.T, archive string) {
 	f := newFleet(t, 3, storedArgs...)
 	unpack(t, archive, f.root)
+	checkStoredCluster(t, f)
+}
+
+// checkStoredCluster starts three nodes on a sample, and leaves them running.
+func checkStoredCluster(t *testing.T, f *fleet) {
 	stop := func() {
 		for _, s := range f.nodes {
 			s.stop()
@@ -240,7 +252,7 @@ func checkStored(t *testing.T, root, brokers string, start, stop func(), dataDir
 	compareLines(t, "records after a restart", records(), now)
 	if _, err := os.Stat(filepath.Join(root, "jobs.txt")); err == nil {
 		compareLines(t, "dead letters", sortedLines(ask("consume", "dlq.jobs", "-q", "-e")), sortedLines(listed("dead.txt")))
-		compareLines(t, "jobs that are left", sortedLines(ask("queue", "work", "jobs", "--exec", "cat; echo", "--exit")), sortedLines(listed("jobs.txt")))
+		checkStoredJobs(t, sortedLines(listed("jobs.txt")), ask)
 	}
 	if _, err := os.Stat(filepath.Join(root, "large.txt")); err == nil {
 		var large struct{ Ready, Delayed int }
@@ -248,6 +260,29 @@ func checkStored(t *testing.T, root, brokers string, start, stop func(), dataDir
 		if want := strings.TrimSpace(listed("large.txt")); err != nil || strconv.Itoa(large.Ready+large.Delayed) != want {
 			t.Errorf("the large queue has %+v, want %s jobs; %v", large, want, err)
 		}
+	}
+}
+
+// checkStoredJobs works off the jobs that were ready. One more job has the longest delay, of 365 days. Until then it
+// must wait, and from then on it is delivered.
+func checkStoredJobs(t *testing.T, ready []string, ask func(...string) string) {
+	t.Helper()
+	const late = "a late job\n"
+	stamp := regexp.MustCompile(`(\d+) ` + late).FindStringSubmatch(ask("consume", "jobs", "-q", "-e", "-f", `%T %s\n`))
+	if stamp == nil {
+		t.Fatal("the delayed job is gone")
+	}
+	due := time.UnixMilli(decode[int64](t, stamp[1])).Add(queuewire.MaxDelay)
+
+	done := sortedLines(ask("queue", "work", "jobs", "--exec", "cat; echo", "--exit"))
+	waiting := 1
+	if time.Now().After(due) && slices.Contains(done, late) {
+		ready = slices.Sorted(slices.Values(append(ready, late)))
+		waiting = 0
+	}
+	compareLines(t, "jobs that are left", done, ready)
+	if left := decode[struct{ Ready, Delayed int }](t, ask("queue", "describe", "jobs", "-o", "json")); left.Ready+left.Delayed != waiting {
+		t.Errorf("the queue has %+v, want %d jobs", left, waiting)
 	}
 }
 

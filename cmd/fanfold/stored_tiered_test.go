@@ -3,8 +3,6 @@
 package main
 
 import (
-	"errors"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,14 +11,9 @@ import (
 func openStoredLevel10(t *testing.T, archive string, fromBackup bool) {
 	s := newServer(t, storedArgs...)
 	unpack(t, archive, s.root)
-	store := filepath.Join(s.root, "store")
-	s.args = append(s.args, "--set", "remote.storage.url=file://"+store, "--apply", filepath.Join(s.root, "declared.yaml"))
-	if backups := filepath.Join(s.root, "backups"); fromBackup {
-		if err := errors.Join(os.RemoveAll(s.dataDir), os.RemoveAll(store)); err != nil {
-			t.Fatal(err)
-		}
-		succeed(t, "", "backup", "verify", backups)
-		succeed(t, "", "backup", "restore", backups, "--data-dir", s.dataDir, "--remote-storage-url", "file://"+store)
+	s.args = append(s.args, "--set", "remote.storage.url="+storeOf(s.root), "--apply", filepath.Join(s.root, "declared.yaml"))
+	if fromBackup {
+		restoreStored(t, s.root, []*server{s}, nil)
 	}
 	checkStored(t, s.root, s.address, s.start, func() { s.stop() }, s.dataDir)
 	want(t, succeed(t, "", "topic", "describe", "orders", "--brokers", s.address), "local from offset 70 on")

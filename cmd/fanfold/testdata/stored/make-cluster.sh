@@ -4,20 +4,27 @@
 #   bash cmd/fanfold/testdata/stored/make-cluster.sh /tmp/old-fanfold cluster-format-1.tar.gz
 #
 # With a third argument it also has the entries of queues and tombstones, both in the metadata's snapshot and in its
-# log. It needs free ports: 19592 to 19594, 19692 to 19694, and 19792 to 19794.
+# log. With a fourth it has what add-release.sh makes, and a backup.
+# It needs free ports: 19592 to 19594, 19692 to 19694, and 19792 to 19794.
 set -euo pipefail
 
-fanfold=$(realpath "$1") archive=$(realpath "$2") work=$(mktemp -d)
+fanfold=$(realpath "$1") archive=$(realpath "$2") here=$(cd "$(dirname "$0")" && pwd) work=$(mktemp -d)
 export FANFOLD_BROKERS=127.0.0.1:19592
 cd "$work"
-pids=()
+pids=() topics=(orders customers) settings=()
+if [ -n "${4:-}" ]; then
+  topics+=(archive)
+  settings=(--set "remote.storage.url=file://$work/store" --set remote.log.manager.task.interval.ms=20
+    --set log.segment.delete.delay.ms=0 --set push.allowed.hosts=127.0.0.1:19594)
+fi
 trap 'kill -9 "${pids[@]}" 2>/dev/null || true; rm -rf "$work"' EXIT
 
 start() { # ID
   mkdir -p "node-$1"
   "$fanfold" serve --node-id "$1" --data-dir "node-$1/data" --listen "127.0.0.1:19$((4 + $1))92" --http-listen "127.0.0.1:19$((4 + $1))94" \
     --peer-listen "127.0.0.1:19$((4 + $1))93" --seeds 127.0.0.1:19593,127.0.0.1:19693,127.0.0.1:19793 \
-    --set default.replication.factor=3 --set offsets.topic.num.partitions=2 --set share.coordinator.state.topic.num.partitions=2 >/dev/null &
+    --set default.replication.factor=3 --set offsets.topic.num.partitions=2 --set share.coordinator.state.topic.num.partitions=2 \
+    "${settings[@]}" >/dev/null &
   pids[$1]=$!
 }
 well() { until "$fanfold" cluster status >/dev/null 2>&1; do sleep 0.2; done; }
@@ -56,6 +63,8 @@ if [ -n "${3:-}" ]; then
   change 3900 # a snapshot needs 8,192 entries; a change writes two, and is slower while a node is down
 fi
 
+if [ -n "${4:-}" ]; then bash "$here/add-release.sh" "$fanfold"; fi
+
 # Node 3 lacks the last records.
 kill -9 "${pids[3]}"
 wait "${pids[3]}" || true
@@ -70,11 +79,12 @@ if [ -n "${3:-}" ]; then
   for name in 'mail?group=service' 'sms?group=service' 'mail?group=audit'; do curl -fsS "$api/$name"; done >queues.txt
 fi
 
-list orders customers | sort >records.txt
+list "${topics[@]}" | sort >records.txt
 "$fanfold" group reset-offsets billing --all-topics --export | sort >offsets-billing.csv
-"$fanfold" topic describe orders customers -o json >topics.json
+"$fanfold" topic describe "${topics[@]}" -o json >topics.json
+if [ -n "${4:-}" ]; then "$fanfold" backup create backups; fi
 kill "${pids[1]}" "${pids[2]}"
 wait "${pids[1]}" "${pids[2]}" || true
 
-tar -czf "$archive" --owner=0 --group=0 node-* ./*.txt offsets-*.csv topics.json
+tar -czf "$archive" --owner=0 --group=0 node-* ${4:+store backups} ./*.txt offsets-*.csv topics.json
 du -h "$archive"

@@ -7,20 +7,28 @@
 # With a number as third argument it also has a queue whose state is large: of twice that many
 # jobs, every other one was delayed, and the others are done. With a fourth it also has a job that was
 # taken over HTTP, and with a fifth what SQS, SNS and AMQP store. With a sixth, the last records of a topic are
-# only in the write-ahead log, as after a loss of power. It needs the free ports 19592, 19594, 19524 and 19572.
+# only in the write-ahead log, as after a loss of power. With a seventh it also has what add-release.sh makes, and
+# a backup. It needs the free ports 19592, 19594, 19524 and 19572.
 set -euo pipefail
 
 fanfold=$(realpath "$1") archive=$(realpath "$2") here=$(cd "$(dirname "$0")" && pwd) work=$(mktemp -d)
 export FANFOLD_BROKERS=127.0.0.1:19592
 cd "$work"
 broker='' sqs=${5:+127.0.0.1:19524}
+topics=(orders payments) settings=() folders=(data)
+if [ -n "${7:-}" ]; then
+  topics+=(archive)
+  folders+=(store)
+  settings=(--set "remote.storage.url=file://$work/store" --set remote.log.manager.task.interval.ms=20
+    --set log.segment.delete.delay.ms=0 --set push.allowed.hosts=127.0.0.1:19594)
+fi
 trap 'kill -9 $broker 2>/dev/null || true; rm -rf "$work"' EXIT
 
 start() {
   : >out
   "$fanfold" serve --data-dir data --listen "$FANFOLD_BROKERS" --http-listen 127.0.0.1:19594 --set offsets.topic.num.partitions=2 \
     --set transaction.state.log.num.partitions=2 --set share.coordinator.state.topic.num.partitions=2 \
-    --set authorizer.class.name=StandardAuthorizer --set super.users=User:ANONYMOUS ${sqs:+--sqs=$sqs --amqp=127.0.0.1:19572} >out &
+    --set authorizer.class.name=StandardAuthorizer --set super.users=User:ANONYMOUS "${settings[@]}" ${sqs:+--sqs=$sqs --amqp=127.0.0.1:19572} >out &
   broker=$!
   until grep -q 'Ctrl-C stops it' out; do sleep 0.1; done
 }
@@ -52,7 +60,7 @@ fi
 if [ -n "${4:-}" ]; then
   curl -fsS -o /dev/null -X PUT 127.0.0.1:19594/v1/queues/leased
   curl -fsS -o /dev/null 127.0.0.1:19594/v1/topics/leased/messages -d 'a job'
-  curl -fsS -X POST '127.0.0.1:19594/v1/queues/leased/take?visibility=12h' | cut -d '"' -f 6 >receipt.txt
+  curl -fsS -X POST '127.0.0.1:19594/v1/queues/leased/take?visibility=12h' | jq -r '.messages[0].receipt' >receipt.txt
 fi
 
 # Who may do what, and how much.
@@ -71,6 +79,8 @@ if [ -n "$sqs" ]; then
   "$fanfold" user key list >keys.txt
 fi
 
+if [ -n "${7:-}" ]; then bash "$here/add-release.sh" "$fanfold"; fi
+
 kill -9 "$broker"
 wait "$broker" || true
 start
@@ -80,23 +90,26 @@ if [ -n "${6:-}" ]; then
   cp -r "$replica" synced
   for i in 1 2 3; do echo "only in the write-ahead log $i" | "$fanfold" produce payments -p 0 -q -z none; done
 fi
-list orders payments | sort >records.txt
+list "${topics[@]}" | sort >records.txt
 "$fanfold" group reset-offsets billing --all-topics --export | sort >offsets-billing.csv
-"$fanfold" topic describe orders payments -o json >topics.json
+"$fanfold" topic describe "${topics[@]}" -o json >topics.json
 for verb in user acl quota; do "$fanfold" "$verb" list >"$verb.txt"; done
+if [ -n "${7:-}" ]; then "$fanfold" backup create backups; fi
 kill -9 "$broker"
 wait "$broker" || true
 if [ -n "${6:-}" ]; then
   cp synced/* "$replica"
   for i in 1 2 3; do grep -q "only in the write-ahead log $i" data/wal-*; done
 fi
-cp -r data before
+mkdir before
+cp -r "${folders[@]}" before
 start
 "$fanfold" queue work jobs --exec 'cat; echo' --exit | sort >jobs.txt
 "$fanfold" consume dlq.jobs -q -e >dead.txt
 kill -9 "$broker"
 wait "$broker" || true
-rm -rf data && mv before data
+rm -rf "${folders[@]}"
+mv before/* .
 
-tar -czf "$archive" --owner=0 --group=0 data ./*.txt offsets-*.csv topics.json
+tar -czf "$archive" --owner=0 --group=0 "${folders[@]}" ${7:+backups} ./*.txt offsets-*.csv topics.json
 du -h "$archive"

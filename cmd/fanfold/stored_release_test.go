@@ -1,0 +1,142 @@
+//go:build processes && unix
+
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// A storedRelease is a sample that also has what testdata/stored/add-release.sh makes, and a backup.
+type storedRelease struct {
+	t       *testing.T
+	root    string
+	brokers string
+	hooks   *pushEndpoint
+}
+
+// openStoredRelease opens the data directories of such a sample, or restores its backup.
+func openStoredRelease(t *testing.T, archive string, fromBackup bool) {
+	r := &storedRelease{t: t, hooks: newPushEndpoint(t)}
+	if strings.HasPrefix(filepath.Base(archive), "cluster-") {
+		r.openCluster(archive, fromBackup)
+	} else {
+		r.openNode(archive, fromBackup)
+	}
+	want(t, r.ask("topic", "describe", "archive"), "local from offset 3 on") // so the earlier ones have come from the store
+	if fromBackup {
+		r.ask("cluster", "resume")
+	}
+	r.checkSchedule()
+	r.checkPush()
+}
+
+func (r *storedRelease) openNode(archive string, fromBackup bool) {
+	s := newServer(r.t, append([]string{r.hooks.allowed()}, storedArgs...)...)
+	r.root, r.brokers = s.root, s.address
+	unpack(r.t, archive, s.root)
+	s.args = append(s.args, "--set", "remote.storage.url="+storeOf(s.root))
+	if fromBackup {
+		restoreStored(r.t, s.root, []*server{s}, nil)
+	}
+	checkStoredNode(r.t, s)
+}
+
+func (r *storedRelease) openCluster(archive string, fromBackup bool) {
+	f := newFleet(r.t, 3, append([]string{r.hooks.allowed()}, storedArgs...)...)
+	r.root, r.brokers = f.root, strings.Join(f.addresses, ",")
+	unpack(r.t, archive, f.root)
+	for _, s := range f.nodes {
+		s.args = append(s.args, "--set", "remote.storage.url="+storeOf(f.root))
+	}
+	if fromBackup {
+		restoreStored(r.t, f.root, f.nodes, f.seeds)
+	}
+	checkStoredCluster(r.t, f)
+}
+
+// storeOf returns the address of a sample's tiered storage.
+func storeOf(root string) string { return "file://" + filepath.Join(root, "store") }
+
+// restoreStored verifies a sample's backups, and restores the newest. It removes the data directories and the
+// tiered storage first, so that all must come from the backup. A single node has no seeds.
+func restoreStored(t *testing.T, root string, nodes []*server, seeds []string) {
+	t.Helper()
+	backups := filepath.Join(root, "backups")
+	succeed(t, "", "backup", "verify", backups)
+	if err := os.RemoveAll(filepath.Join(root, "store")); err != nil {
+		t.Fatal(err)
+	}
+	for i, s := range nodes {
+		if err := os.RemoveAll(s.dataDir); err != nil {
+			t.Fatal(err)
+		}
+		args := []string{"backup", "restore", backups, "--data-dir", s.dataDir, "--remote-storage-url", storeOf(root)}
+		if len(seeds) > 0 {
+			args = append(args, "--node-id", strconv.Itoa(i+1), "--seeds", strings.Join(seeds, ","))
+		}
+		succeed(t, "", args...)
+	}
+}
+
+func (r *storedRelease) ask(args ...string) string {
+	r.t.Helper()
+	return succeed(r.t, "", append(args, "--brokers", r.brokers)...)
+}
+
+func (r *storedRelease) listed(name string) string {
+	r.t.Helper()
+	text, err := os.ReadFile(filepath.Join(r.root, name))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return string(text)
+}
+
+var tickHeader = regexp.MustCompile(`fanfold\.schedule\.tick=([\dT:-]+Z)`)
+
+// checkSchedule waits for the job of a new tick. The stored jobs must still be there, and no tick may be repeated.
+func (r *storedRelease) checkSchedule() {
+	want(r.t, r.ask("schedule", "describe", "poll"), "ticks, partition 0", "every 1s", "go")
+	began := time.Now()
+	var jobs string
+	var ticks []string // in UTC, so they sort as their times do
+	for len(ticks) == 0 || ticks[len(ticks)-1] <= began.UTC().Format(time.RFC3339) {
+		if time.Since(began) > readyWithin {
+			r.t.Fatalf("the schedule does not fire:\n%s", r.ask("schedule", "describe", "poll"))
+		}
+		pause(r.t.Context(), 100*time.Millisecond)
+		jobs = r.ask("consume", "ticks", "-q", "-e", "-f", `%h\n`)
+		ticks = nil
+		for _, match := range tickHeader.FindAllStringSubmatch(jobs, -1) {
+			ticks = append(ticks, match[1])
+		}
+	}
+	if then := r.listed("ticks.txt"); !strings.HasPrefix(jobs, then) {
+		r.t.Errorf("the schedule's jobs were\n%sand are\n%s", then, jobs)
+	}
+	if !slices.Equal(ticks, slices.Compact(slices.Sorted(slices.Values(ticks)))) {
+		r.t.Errorf("ticks are repeated, or out of order: %q", ticks)
+	}
+}
+
+// checkPush has the queue push the job that waits, with its stored secret. The stored URL has a port that the
+// test does not own, so the queue gets another URL before it is resumed.
+func (r *storedRelease) checkPush() {
+	want(r.t, r.ask("queue", "describe", "hooks"), "http://127.0.0.1:19594/v1/topics/pushed/messages", "paused")
+	r.ask("queue", "create", "hooks", "--push", r.hooks.URL)
+	r.ask("queue", "resume", "hooks")
+	r.hooks.await("has waited")
+	r.hooks.checkSignatures(strings.TrimSpace(r.listed("push-secret.txt")))
+	for _, job := range r.hooks.jobs() {
+		if job.value != "has waited" {
+			r.t.Errorf("the finished job %q is pushed again", job.value)
+		}
+	}
+}

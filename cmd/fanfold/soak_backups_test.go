@@ -30,14 +30,24 @@ type soakBackups struct {
 	records, jobs int64
 }
 
+func (s *soak) newBackups(archive *soakArchive, schedules *soakSchedules) *soakBackups {
+	return &soakBackups{soak: s, archive: archive, schedules: schedules, dir: filepath.Join(s.fleet.root, "backups")}
+}
+
 func (s *soak) beginBackups(every time.Duration, archive *soakArchive, schedules *soakSchedules) *soakBackups {
-	b := &soakBackups{soak: s, archive: archive, schedules: schedules, dir: filepath.Join(s.fleet.root, "backups")}
+	b := s.newBackups(archive, schedules)
 	s.running.Go(func() {
 		for pause(s.ctx, every) {
 			b.take()
 		}
 	})
 	return b
+}
+
+// noteConfirmed is called before a backup begins. The backup must have all that is confirmed by then.
+func (b *soakBackups) noteConfirmed() {
+	b.records = b.archive.confirmed.Load()
+	b.jobs = b.schedules.jobs.Load()
 }
 
 // take does what a nightly job would do. It verifies last, to see that pruning has harmed nothing.
@@ -47,7 +57,7 @@ func (b *soakBackups) take() {
 	}
 	if !b.eventually("create a backup", func() error {
 		b.attempts++
-		b.records, b.jobs = b.archive.confirmed.Load(), b.schedules.jobs.Load()
+		b.noteConfirmed()
 		return verb("create", b.dir, "--max-pause=2s") // nodes and clients share few cores
 	}) {
 		return
@@ -58,18 +68,26 @@ func (b *soakBackups) take() {
 	}
 }
 
-// end restores the newest backup as one node, and checks it. The load has ended.
+// end checks which backups are left, and restores the newest. The load has ended.
 func (b *soakBackups) end() {
 	var listed []json.RawMessage
 	err := json.Unmarshal([]byte(succeed(b.t, "", "backup", "list", b.dir, "-o", "json")), &listed)
 	if err != nil || len(listed) != min(b.made, keptBackups) {
 		b.t.Errorf("of %d backups, %d are left; %v", b.made, len(listed), err)
 	}
+	restored := b.restore()
+	defer restored.Kill()
+	b.eventually("the restored transactions", func() error { return b.hasWholeTransactions(restored) })
+	b.checkComplaints(restored)
+	b.t.Logf("figures: %d backups in %d attempts", b.made, b.attempts)
+}
+
+// restore starts one node from the newest backup, and checks its tiered records and the jobs of its schedules.
+func (b *soakBackups) restore() *server {
 	store := "file://" + filepath.Join(b.fleet.root, "remote-restored") // a new one, so all must come from the backup
 	restored := newServer(b.t, "--set=remote.storage.url="+store)
 	succeed(b.t, "", "backup", "restore", b.dir, "--data-dir", restored.dataDir, "--remote-storage-url", store)
 	restored.start()
-	defer restored.Kill()
 
 	records, err1 := b.archive.read(&restored.access)
 	jobs, err2 := b.schedules.read(&restored.access, time.Time{})
@@ -77,11 +95,14 @@ func (b *soakBackups) end() {
 		b.t.Errorf("the restored node has %d of %d tiered records, and %d of %d jobs; %v", records, b.records, jobs, b.jobs, err)
 	}
 	b.eventually("the restored queue", func() error { return b.hasReadyJobs(restored, jobs) })
-	b.eventually("the restored transactions", func() error { return b.hasWholeTransactions(restored) })
+	b.t.Logf("figures: a backup was restored, with %d tiered records and %d jobs", records, jobs)
+	return restored
+}
+
+func (b *soakBackups) checkComplaints(restored *server) {
 	for _, line := range restored.complaints() {
 		b.t.Errorf("the restored node: %s", line)
 	}
-	b.t.Logf("figures: %d backups in %d attempts; the last one was restored, with %d tiered records and %d jobs", b.made, b.attempts, records, jobs)
 }
 
 func (b *soakBackups) hasReadyJobs(restored *server, want int64) error {

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/cluster"
 	amqp "github.com/fanfold/fanfold/internal/gateway/amqp/frame"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/testing/amqpwire"
@@ -27,6 +28,7 @@ type restingQueues struct {
 	release string // its program
 	all     []restingQueue
 	deleted []string
+	parts   bool // the release has left parts of queues
 
 	consumer *amqpwire.Client
 	held     uint64 // the tag of its message
@@ -162,15 +164,27 @@ func (r *restingQueues) create(node, other int, protocols ...queueProtocol) {
 	}
 }
 
-// beginResting needs a cluster of the release. It also leaves what interrupted calls leave there.
-func (s *soak) beginResting(release string) *restingQueues {
+// beginResting needs a cluster of the release, which has that feature level.
+func (s *soak) beginResting(release string, level int) *restingQueues {
 	r := &restingQueues{soakQueues: &soakQueues{soak: s}, release: release}
 	r.create(1, 2, overKafka, overHTTP, overSQS, overAMQP)
 	for _, topic := range []string{"shared-1", "shared-2"} {
 		r.released("queue create " + topic + " --group service --no-dead-letters --ttl 24h --rate 1000/s")
 		r.rest(restingQueue{topic: topic, group: "service"})
 	}
+	r.released("queue create kept-topic --no-dead-letters")
+	r.fill("kept-topic")
+	r.released("queue delete kept-topic --if-exists --yes")
+	r.deleted = append(r.deleted, "kept-topic")
+	if level < cluster.QueueEntriesLevel {
+		r.leaveParts()
+	}
+	return r
+}
 
+// leaveParts leaves what interrupted calls leave in a release that changes a queue in several steps.
+func (r *restingQueues) leaveParts() {
+	r.parts = true
 	r.brokers.createTopic("half-made", 1)
 	r.must("configure a group", func() error {
 		req := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
@@ -185,17 +199,14 @@ func (s *soak) beginResting(release string) *restingQueues {
 	})
 	r.at(1, overAMQP, "without-group", queueClient.create)
 	r.released("queue create without-topic --no-dead-letters --max-length 2")
-	r.released("queue create kept-topic --no-dead-letters")
-	for _, topic := range []string{"half-made", "without-group", "kept-topic"} {
+	for _, topic := range []string{"half-made", "without-group"} {
 		r.fill(topic)
 	}
 	r.released("group delete without-group --if-exists --yes")
 	r.released("topic delete without-topic --if-exists --yes")
-	r.released("queue delete kept-topic --if-exists --yes")
 	r.released("queue create group-deleted --no-dead-letters --max-length 2")
 	r.released("group delete group-deleted --if-exists --yes")
-	r.deleted = append(r.deleted, "kept-topic", "group-deleted")
-	return r
+	r.deleted = append(r.deleted, "group-deleted")
 }
 
 // upgraded is called when one more node has today's program.
@@ -241,7 +252,10 @@ func (r *restingQueues) checkBackfill() {
 		}
 		return nil
 	})
-	want(r.t, list, "\nwithout-group ", "\nwithout-topic ", "\n"+jobsTopic+" ")
+	want(r.t, list, "\n"+jobsTopic+" ")
+	if r.parts {
+		want(r.t, list, "\nwithout-group ", "\nwithout-topic ")
+	}
 	for _, q := range r.all {
 		want(r.t, list, "\n"+q.topic+" ")
 	}
@@ -288,21 +302,34 @@ func (r *restingQueues) checkAtEnd() {
 		r.awaitCounts(q, func(s queueState) bool { return s.Locked == q.state.Locked-1 && s.Ready > q.state.Ready == q.bound })
 	}
 
+	if r.parts {
+		r.checkParts()
+	}
+	r.released("queue create kept-topic --from beginning")
+	r.released("queue create later --max-deliveries 7")
+	r.fill("later")
+	r.checkFilled("kept-topic", "later")
+	r.checkReleasedCommands(restingQueue{topic: "later", group: "later"})
+	r.checkReleasedCommands(r.all[0])
+}
+
+// checkParts makes whole queues of what leaveParts has left.
+func (r *restingQueues) checkParts() {
 	r.fill("group-deleted") // its length limit has not come back
 	r.at(3, overHTTP, "half-made", queueClient.create)
 	r.at(3, overHTTP, "without-topic", queueClient.create)
 	r.fill("without-topic") // its length limit is gone
-	r.released("queue create kept-topic --from beginning")
-	r.released("queue create later --max-deliveries 7")
-	r.fill("later")
-	for _, name := range []string{"half-made", "without-group", "without-topic", "kept-topic", "later"} {
+	r.checkFilled("half-made", "without-group", "without-topic")
+	r.checkReleasedCommands(restingQueue{topic: "without-topic", group: "without-topic"})
+}
+
+// checkFilled checks that queues have the jobs of one fill, and deliver them.
+func (r *restingQueues) checkFilled(names ...string) {
+	for _, name := range names {
 		q := restingQueue{topic: name, group: name}
 		r.awaitCounts(q, func(s queueState) bool { return s.Ready == restingJobs })
 		r.acknowledge(q, r.lease(q))
 	}
-	r.checkReleasedCommands(restingQueue{topic: "later", group: "later"})
-	r.checkReleasedCommands(restingQueue{topic: "without-topic", group: "without-topic"})
-	r.checkReleasedCommands(r.all[0])
 }
 
 // checkReleasedCommands changes, lists and deletes a queue with the command line of the release.

@@ -30,11 +30,17 @@ import (
 // what both versions have stored. Nothing is lost, and nothing is done twice. If the release has
 // gateways, queues are also created, used and deleted by HTTP, SQS and AMQP, at old and new nodes. Others rest
 // meanwhile, and must keep their jobs, settings, bindings and leases when they get their entries.
+// If it has tiered storage, schedules also publish one job for each tick, a queue pushes, a tiered topic grows,
+// and today's program restores a backup of the release.
 func TestRollingUpgradeWithQueuesAndTransactions(t *testing.T) {
 	t.Parallel()
 	t.Run(proctest.LastRelease, func(t *testing.T) {
 		longtest.FromCI(t, "it builds the last release")
-		upgradeWithQueues(t, proctest.LastRelease, node.DefinitionsLevel)
+		upgradeWithQueues(t, proctest.LastRelease, node.TieringLevel)
+	})
+	t.Run(proctest.GatewaysRelease, func(t *testing.T) {
+		longtest.OnlyLong(t, "it builds an old release")
+		upgradeWithQueues(t, proctest.GatewaysRelease, node.DefinitionsLevel)
 	})
 	t.Run(queuesRelease, func(t *testing.T) {
 		longtest.OnlyLong(t, "it builds an old release")
@@ -57,6 +63,10 @@ func upgradeWithQueues(t *testing.T, release string, level int) {
 		metrics = unusedAddress(t)
 		f.node(1).args = append(f.node(1).args, "--http-listen", metrics)
 	}
+	var level10 *level10Load
+	if level >= node.TieringLevel {
+		level10 = gateways.prepareLevel10()
+	}
 	f.startRelease(release)
 	f.awaitFeatureLevel(metrics, level)
 
@@ -67,7 +77,10 @@ func upgradeWithQueues(t *testing.T, release string, level int) {
 	var resting *restingQueues
 	if gateways != nil {
 		gateways.load, gateways.chaos = l, newChaos(f, seed)
-		resting = gateways.beginResting(proctest.ReleaseBinary(t, release))
+		resting = gateways.beginResting(proctest.ReleaseBinary(t, release), level)
+	}
+	if level10 != nil {
+		level10.begin(resting.released)
 	}
 	l.begin()
 	l.client(func(client uint32, random *rand.Rand) {
@@ -84,9 +97,15 @@ func upgradeWithQueues(t *testing.T, release string, level int) {
 		if queues != nil {
 			queues.awaitProgress(when)
 		}
+		if level10 != nil {
+			level10.awaitProgress(when)
+		}
 	}
 
 	awaitProgress("with the release")
+	if level10 != nil {
+		level10.backUp(resting.released)
+	}
 	f.roll(l, func(s *server) { s.via = nil }, func(s *server) {
 		awaitProgress("after a node's upgrade")
 		if resting != nil {
@@ -108,6 +127,9 @@ func upgradeWithQueues(t *testing.T, release string, level int) {
 	if queues != nil {
 		queues.end()
 		resting.checkAtEnd()
+	}
+	if level10 != nil {
+		level10.end()
 	}
 	f.checkComplaints()
 }

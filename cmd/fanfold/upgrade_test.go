@@ -16,7 +16,7 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
-// The releases before proctest.LastRelease that clusters are upgraded from.
+// The releases before proctest.GatewaysRelease that clusters are upgraded from.
 const (
 	firstRelease  = "5d88dabfd094"
 	queuesRelease = "c8d568a22869" // it has queues and transactions, and no gateways

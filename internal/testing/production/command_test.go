@@ -86,7 +86,7 @@ var commandRows = []row{
 		command("queue create @ -p 1"), wholeQueue, spread,
 		command("queue create @ --max-deliveries 7"), queueHas(config("share.delivery.count.limit", "7")),
 	}},
-	{"queue create (dry run) (unreleased)", toCreate, nil, steps{command("queue create @ --dry-run", "would create"), topicGone("@")}},
+	{"queue create (dry run) (newer)", toCreate, nil, steps{command("queue create @ --dry-run", "would create"), topicGone("@")}},
 	{"queue create (no dead letters)", toCreateBare, topicWithJob, steps{command("queue create @ --no-dead-letters"), ready("@", 1)}},
 	{"queue create (dead-letter queue)", strings.ReplaceAll(toCreate, "dlq.@", "@-dead"), bareQueue("@-dead"), steps{
 		command("queue create @ -p 1 --dead-letter-queue @-dead"), spread, asAdmin(publish, take, reject), ready("@-dead", 1),
@@ -97,7 +97,7 @@ var commandRows = []row{
 	{"queue list, queue advise", toCount, queueWithJob, steps{command("queue list", `@ +@ +1 `), command("queue advise @", `@ \(share\)`)}},
 	{"queue describe", toDescribe, all(deadJob, addJob), steps{command("queue describe @", `ready +1\b`, `dead +1 in dlq.@`)}},
 	{"queue peek", toPeek, all(deadJob, addJob), steps{command("queue peek @", job), command("queue peek @ --state dead", "bad-address")}},
-	{"queue create (push) (unreleased)", toCreateBare, all(topicWithJob, endpoint), steps{
+	{"queue create (push) (newer)", toCreateBare, all(topicWithJob, endpoint), steps{
 		command("queue create @ --no-dead-letters --push {endpoint}", "whsec_"), endpointGot(job), soon(command("queue describe @", "answer +200 OK")),
 	}},
 	{"queue pause, queue resume", toPause, queue, steps{command("queue pause @"), paused(true), command("queue resume @"), paused(false)}},
@@ -107,17 +107,17 @@ var commandRows = []row{
 	{"queue purge (dead letters)", toRedrive, deadJob, steps{command("queue purge @ --dead-letters --yes"), dead(0)}},
 	{"queue redrive", toRedrive, deadJob, steps{command("queue redrive @ --yes"), ready("@", 1), dead(0)}},
 	{"queue redrive (republish)", toRedrive + "; write topic @", deadJob, steps{command("queue redrive @ --republish --yes"), ready("@", 1), dead(0)}},
-	{"job show, job find (unreleased)", toPeek, all(deadJob, addJob), steps{
+	{"job show, job find (newer)", toPeek, all(deadJob, addJob), steps{
 		command("job show @:0:0", "dead", "bad-address", job, "!note"), command("job find @ "+job, `@:0:0 +dead`, `@:0:1 +ready`),
 	}},
-	{"job reschedule, job run, job cancel (unreleased)", toChangeJob, queueWithJob, steps{
+	{"job reschedule, job run, job cancel (newer)", toChangeJob, queueWithJob, steps{
 		command("job reschedule @:0:0 +1h", "delayed"), queueHas(`"delayed":1`), command("job run @:0:0", "ready"), ready("@", 1),
 		command("job cancel @:0:0", "cancelled"), ready("@", 0),
 	}},
-	{"job retry, job delete (unreleased)", toRedrive, deadJob, steps{
+	{"job retry, job delete (newer)", toRedrive, deadJob, steps{
 		command("job retry @:0:0"), ready("@", 1), dead(0), killJob, command("job delete @:0:0"), dead(0), ready("@", 0),
 	}},
-	{"job retry (edit) (unreleased)", toEditJob, deadJob, steps{
+	{"job retry (edit) (newer)", toEditJob, deadJob, steps{
 		command("job retry @:0:0 --value corrected", "as @:0:1"), ready("@", 1), dead(0), stored("@", "corrected"),
 	}},
 	{"queue delete", toDelete, queueWithJob, steps{command("queue delete @ --yes"), queueGone, stored("@", job)}},
@@ -170,35 +170,35 @@ var commandRows = []row{
 	}},
 	{"health", "", file("http.listen={http}\nhttp.ssl.keystore.location=unread.pem\n"), steps{command("health --config {file} --live --within 30s", "ok")}},
 
-	{"apply (queue) (unreleased)", toCreate, nil, steps{
+	{"apply (queue) (newer)", toCreate, nil, steps{
 		applies("queues: [{name: @, partitions: 1}]"), wholeQueue,
 		applies("queues: [{name: @, max_deliveries: 7}]"), queueHas(config("share.delivery.count.limit", "7")),
 	}},
-	{"apply (topic) (unreleased)", "create,alter,alter-configs topic @", nil, steps{
+	{"apply (topic) (newer)", "create,alter,alter-configs topic @", nil, steps{
 		applies("topics: [{name: @}]"), applies("topics: [{name: @, partitions: 5, configs: {retention.ms: 30d}}]"), partitions("@", 5, 3),
 	}},
-	{"apply (absent) (unreleased)", toDestroyBare, bareQueue("@"), steps{
+	{"apply (absent) (newer)", toDestroyBare, bareQueue("@"), steps{
 		applies("{queues: [{name: @, absent: true}], topics: [{name: @, absent: true}]}"), topicGone("@"),
 	}},
-	{"apply (AMQP) (unreleased)", toCreateBare + "; write topic @; create,read topic @-x", nil, steps{
+	{"apply (AMQP) (newer)", toCreateBare + "; write topic @; create,read topic @-x", nil, steps{
 		applies(definitions), asAdmin(connected(amqpPublish("@-x", ""))), ready("@", 1),
 	}},
-	{"apply (SQS and SNS) (unreleased)", toCreateBare + "; write topic @; create,read topic @-t", nil, steps{
+	{"apply (SQS and SNS) (newer)", toCreateBare + "; write topic @; create,read topic @-t", nil, steps{
 		applies("{sqs_queues: [{name: @}], sns_topics: [{name: @-t}], sns_subscriptions: [{topic: @-t, queue: @}]}"), asAdmin(snsPublish), ready("@", 1),
 	}},
-	{"apply (schedule) (unreleased)", "read,write topic @", queue, steps{
+	{"apply (schedule) (newer)", "read,write topic @", queue, steps{
 		applies("schedules: [{name: @, topic: @, every: 24h}]"), applies("schedules: [{name: @, absent: true}]"),
 	}},
-	{"apply (user) (unreleased)", "alter cluster", nil, steps{
+	{"apply (user) (newer)", "alter cluster", nil, steps{
 		applies("users: [{name: @-u, password_env: FANFOLD_PASSWORD, acls: [{operator: @}]}]"), applies("users: [{name: @-u, absent: true}]"),
 	}},
-	{"apply (own password) (unreleased)", "alter cluster", nil, steps{
+	{"apply (own password) (newer)", "alter cluster", nil, steps{
 		file("users: [{name: {user}, password_env: FANFOLD_USER}]"), fails(command("apply -f {file}"), "logged in.*--yes"), command("user list"),
 	}},
-	{"apply (quota) (unreleased)", "alter-configs cluster", nil, steps{
+	{"apply (quota) (newer)", "alter-configs cluster", nil, steps{
 		applies("quotas: [{user: @, produce: 7MiB}]"), applies("quotas: [{user: @, absent: true}]"),
 	}},
-	{"export (unreleased)", "describe,describe-configs cluster; read,describe-configs topic *; describe,describe-configs group *", queue, steps{
+	{"export (newer)", "describe,describe-configs cluster; read,describe-configs topic *; describe,describe-configs group *", queue, steps{
 		command("export", "dead_letter_topic: dlq.@"),
 	}},
 	{"amqp import", toCreateBare + "; write topic @; create,read topic @-x", file(definitions), steps{
@@ -216,16 +216,16 @@ var commandRows = []row{
 	}},
 	{"bench mixed", "create,read,write,delete topic fanfold-bench-*", nil, steps{command("bench mixed -p 1 --behind-rate 100"+shortBench, someRecords)}},
 
-	{"schedule create, schedule pause, schedule resume, schedule run, schedule reset, schedule delete (unreleased)", toPublish, queue, steps{
+	{"schedule create, schedule pause, schedule resume, schedule run, schedule reset, schedule delete (newer)", toPublish, queue, steps{
 		command("schedule create @ --topic @ --every 24h --value "+job, "is created"), command("schedule pause @", "is paused"),
 		command("schedule run @", "@:0:0"), ready("@", 1), command("schedule resume @", "is resumed"), command("schedule reset @", "is unchanged"),
 		command("schedule create @ --topic @ --every 1s --value ticked", "is changed"), stored("@", "ticked"), command("schedule delete @ --yes"), scheduleGone,
 	}},
-	{"schedule list, schedule describe (unreleased)", "describe topic @", scheduled, steps{
+	{"schedule list, schedule describe (newer)", "describe topic @", scheduled, steps{
 		command("schedule list", "@ +@ +every 24h +active"), command("schedule describe @", "@:0:0", "!"+job), fails(command("schedule pause @"), "(?i)write"),
 	}},
-	{"schedule describe (dead job) (unreleased)", toPeek, all(scheduled, killJob), steps{command("schedule describe @", job, "@: dead")}},
-	{"schedule list (another topic) (unreleased)", "write topic @-own", all(scheduled, bareQueue("@-own")), steps{
+	{"schedule describe (dead job) (newer)", toPeek, all(scheduled, killJob), steps{command("schedule describe @", job, "@: dead")}},
+	{"schedule list (another topic) (newer)", "write topic @-own", all(scheduled, bareQueue("@-own")), steps{
 		command("schedule list", "!every"), fails(command("schedule describe @"), "may not describe"),
 		fails(command("schedule create @ --topic @-own --every 1h"), "may not describe"), fails(command("schedule create @-new --topic @ --every 1h"), "(?i)write"),
 	}},
@@ -244,10 +244,10 @@ var clusterRows = []row{
 	{"cluster status, cluster nodes", toSeeCluster, all(spread, well), steps{
 		command("cluster status", `state +well`, `nodes +3 up`, `partitions +[1-9]`), command("cluster nodes -o json", `"id": 3`, `"replicas": [1-9]`),
 	}},
-	{"backup create, backup verify, cluster resume (unreleased)", "alter cluster", all(topicWithJob, well, backupFolder), steps{
+	{"backup create, backup verify, cluster resume (newer)", "alter cluster", all(topicWithJob, well, backupFolder), steps{
 		command("backup create {folder}", `Backup \d+`), command("backup verify {folder}", "is whole"), command("cluster resume", "holds nothing back"),
 	}},
-	{"backup restore (unreleased)", "alter cluster; create,write topic @-again", all(topicWithJob, well, backupFolder), steps{
+	{"backup restore (newer)", "alter cluster; create,write topic @-again", all(topicWithJob, well, backupFolder), steps{
 		command("backup create {folder}"), command("backup restore {folder} --topic @ --as @-again", "has 1 record"), stored("@-again", job),
 	}},
 	{"cluster recover", toChangeCluster, all(spread, well), steps{command("cluster recover", "nothing to recover")}},
@@ -257,8 +257,8 @@ var clusterRows = []row{
 	{"cluster rebalance", toChangeCluster, lopsided, steps{
 		command("cluster rebalance --execute --wait -o json", `"topic": "@"`), soon(command("cluster rebalance", "No replica has to move")),
 	}},
-	{"cluster can-stop (unreleased)", "describe cluster", all(topicWithJob, well), steps{command("cluster can-stop 2 --wait", "Node 2 can stop")}},
-	{"cluster replace (unreleased)", toChangeCluster, all(topicWithJob, well), steps{replacedDisk, well, stored("@", job)}},
+	{"cluster can-stop (newer)", "describe cluster", all(topicWithJob, well), steps{command("cluster can-stop 2 --wait", "Node 2 can stop")}},
+	{"cluster replace (newer)", toChangeCluster, all(topicWithJob, well), steps{replacedDisk, well, stored("@", job)}},
 	{"cluster add, cluster decommission", "alter,alter-configs cluster", all(spareNode, soon(command("cluster status", `nodes +4 up`))), steps{
 		command("cluster add {spare} --execute --wait -o json", `"topic": `, `"done": true`), spread, well,
 		command("cluster decommission {spare} --execute --wait"), soon(command("cluster status", `nodes +3 up`)),

@@ -25,5 +25,6 @@
 // TestProduction/complete fails until a new verb, route or method is in a table.
 //
 // The rows of the command line and of the Go library also run with the programs of the last release.
-// If a row needs something newer, end its name with "(unreleased)".
+// If a row needs something newer, end its name with "(unreleased)". In the long tier they also run
+// with those of proctest.GatewaysRelease, except the rows whose names end with "(newer)".
 package production

@@ -11,7 +11,7 @@ var libraryRows = []row{
 	{"Depth, Advice", toCount, queueWithJob, steps{library("Depth", "Ready:1 "), library("Advice", `State:\w`)}},
 	{"Subscribe", toWork, queueWithJob, steps{library("Subscribe", job), ready("@", 0)}},
 	{"Subscribe (new group)", toCreate, topicWithJob, steps{library("Subscribe", job), ready("@", 0), wholeQueue}},
-	{"Subscribe (no right to dead letters) (unreleased)", toCreateBare, topicWithJob, steps{fails(library("Subscribe"), "dlq.@"), queueGone}},
+	{"Subscribe (no right to dead letters) (newer)", toCreateBare, topicWithJob, steps{fails(library("Subscribe"), "dlq.@"), queueGone}},
 	{"Subscribe (new group of a worker)", toWork, topicWithJob, steps{library("Subscribe", job)}},
 	{"Subscribe (deleted queue)", toWork, all(queue, command("queue delete @ --yes")), steps{fails(library("Subscribe"), "the queue was deleted")}},
 	{"SubscribeBatch", toWork, queueWithJob, steps{library("SubscribeBatch", job), ready("@", 0)}},
@@ -24,15 +24,15 @@ var libraryRows = []row{
 	{"AckWith, AckAllWith", toWork + "; write topic @-results", all(queueWithJob, bareQueue("@-results")), steps{
 		library("AckWith"), ready("@", 0), addJob, library("AckAllWith"), ready("@", 0), stored("@-results", job+".*"+job),
 	}},
-	{"PublishJob (unreleased)", toPublish, queue, steps{library("PublishJob", "@:0:0")}},
-	{"Jobs, Get, Find, Name (unreleased)", toPeek, all(deadJob, addJob), steps{
+	{"PublishJob (newer)", toPublish, queue, steps{library("PublishJob", "@:0:0")}},
+	{"Jobs, Get, Find, Name (newer)", toPeek, all(deadJob, addJob), steps{
 		library("Get", "State:dead .*bad-address"), library("Find", "@:0:0 dead", "@:0:1 ready"),
 	}},
-	{"Reschedule, RunNow, Cancel (unreleased)", toChangeJob, queueWithJob, steps{
+	{"Reschedule, RunNow, Cancel (newer)", toChangeJob, queueWithJob, steps{
 		library("Reschedule", "State:delayed"), library("RunNow", "State:ready"), library("Cancel", "State:finished"), ready("@", 0),
 	}},
-	{"Retry, Delete (unreleased)", toRedrive, deadJob, steps{library("Retry", "State:ready"), dead(0), killJob, library("Delete"), dead(0)}},
-	{"Retry (edit) (unreleased)", toEditJob, deadJob, steps{library("Edit", "@:0:1"), dead(0), stored("@", "corrected")}},
+	{"Retry, Delete (newer)", toRedrive, deadJob, steps{library("Retry", "State:ready"), dead(0), killJob, library("Delete"), dead(0)}},
+	{"Retry (edit) (newer)", toEditJob, deadJob, steps{library("Edit", "@:0:1"), dead(0), stored("@", "corrected")}},
 
 	{"(role producer)", "--producer @", queue, steps{balanced(library("Publish")), ready("@", 3)}},
 	{"(role worker)", "--worker @", queueWithJob, steps{balanced(library("Subscribe", job)), ready("@", 0)}},
@@ -40,7 +40,7 @@ var libraryRows = []row{
 		balanced(library("CreateQueue")), wholeQueue, spread, addJob, library("Depth", "Ready:1 "), library("Advice", `State:\w`),
 	}},
 
-	{"Schedules, Create, List, Pause, Resume, Reset (unreleased)", toPublish, queue, steps{
+	{"Schedules, Create, List, Pause, Resume, Reset (newer)", toPublish, queue, steps{
 		library("Schedules", "State:paused", "LastJob:@:0:0", "1 listed"), ready("@", 1), scheduleGone,
 	}},
 }

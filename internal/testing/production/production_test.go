@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
@@ -28,9 +29,15 @@ type row struct {
 type clients struct {
 	program string // the command line, or the program that uses the library; empty: the nodes' program
 	alone   bool   // one row after the other
-	// released programs run each row at one node, and as the administrator: they ask for more than
-	// the manual's rights, and nobody can mend that.
-	released bool
+	release string // the commit of the program; empty: today's. A released program runs each row at one node
+}
+
+// lacks reports whether the program is too old for a row.
+func (c clients) lacks(r row) bool {
+	if strings.HasSuffix(r.name, "(newer)") {
+		return c.release == proctest.GatewaysRelease
+	}
+	return strings.HasSuffix(r.name, "(unreleased)") && c.release != ""
 }
 
 func TestProduction(t *testing.T) {
@@ -39,8 +46,6 @@ func TestProduction(t *testing.T) {
 		program = build(t, root, "./cmd/fanfold")
 	}
 	t.Run("complete", func(t *testing.T) { testEveryOperationHasARow(t, program) })
-	librarySource, err := filepath.Abs("testdata/library/main.go")
-	must(t, err)
 
 	cl := startCluster(t, program)
 	t.Run("checks", cl.testChecksAreNotLogged)
@@ -64,14 +69,28 @@ func TestProduction(t *testing.T) {
 		cl.run(t, tieredClusterRows, clients{alone: true})
 	})
 	t.Run("cluster", func(t *testing.T) { cl.run(t, clusterRows, clients{alone: true}) })
-	t.Run("released", func(t *testing.T) {
-		old := build(t, proctest.ReleaseSource(t, proctest.LastRelease), "-trimpath", librarySource)
-		cl.run(t, libraryRows, clients{program: old, released: true})
-		old = proctest.ReleaseBinary(t, proctest.LastRelease)
-		cl.run(t, commandRows, clients{program: old, released: true})
-		cl.run(t, clusterRows, clients{program: old, released: true, alone: true})
+	t.Run("released", func(t *testing.T) { cl.runReleased(t, proctest.LastRelease, "main.go", "jobs.go") })
+	t.Run("older", func(t *testing.T) {
+		longtest.OnlyLong(t, "it builds an old release")
+		cl.runReleased(t, proctest.GatewaysRelease, "main.go")
 	})
 	cl.audit.checkLate(t, cl.nodes)
+}
+
+// runReleased runs the rows with the Go library and the command line of a release. files are those of
+// testdata/library that the release can compile.
+func (cl *cluster) runReleased(t *testing.T, release string, files ...string) {
+	args := []string{"-trimpath"}
+	for _, name := range files {
+		path, err := filepath.Abs(filepath.Join("testdata", "library", name))
+		must(t, err)
+		args = append(args, path)
+	}
+	old := build(t, proctest.ReleaseSource(t, release), args...)
+	cl.run(t, libraryRows, clients{program: old, release: release})
+	old = proctest.ReleaseBinary(t, release)
+	cl.run(t, commandRows, clients{program: old, release: release})
+	cl.run(t, clusterRows, clients{program: old, release: release, alone: true})
 }
 
 var words = regexp.MustCompile(`\w[\w-]*`)
@@ -80,11 +99,11 @@ func (cl *cluster) run(t *testing.T, rows []row, with clients) {
 	var running sync.WaitGroup
 	turns := make(chan struct{}, sideBySide)
 	for i, r := range rows {
+		if with.lacks(r) {
+			continue
+		}
 		nodes := cl.nodes
-		if with.released {
-			if strings.HasSuffix(r.name, "(unreleased)") {
-				continue
-			}
+		if with.release != "" {
 			nodes = []*node{nodes[i%len(nodes)]}
 		}
 		turns <- struct{}{}
@@ -110,7 +129,8 @@ func (r row) run(c *caller, with clients) {
 			c.t.Fatalf("set-up: %v", err)
 		}
 	}
-	if !with.released {
+	// That release asks for more than the manual's rights, and nobody can mend that. So it runs as the administrator.
+	if with.release != proctest.GatewaysRelease {
 		must(c.t, c.becomeUser(r.rights))
 	}
 	must(c.t, spread(c))

@@ -9,7 +9,7 @@ import (
 	"github.com/fanfold/fanfold/client"
 )
 
-// The last release is compiled without this file.
+// proctest.GatewaysRelease is compiled without this file. The last release is compiled with it, so it may use only what that has.
 func init() { newer = callJobs }
 
 // callJobs acts on the first job of the queue. ok is false if there is no such case.

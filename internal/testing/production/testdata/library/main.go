@@ -1,5 +1,5 @@
 // Command library makes the calls of the library's rows: library CASE QUEUE. This file is also compiled
-// against the last release, so it may use only what that has.
+// against proctest.GatewaysRelease, so it may use only what that has.
 package main
 
 import (
@@ -38,7 +38,7 @@ func run(name, queue string) error {
 	return errors.Join(call(c, name, queue), c.Close())
 }
 
-// newer has the cases that the last release lacks, or is nil.
+// newer has the cases that proctest.GatewaysRelease lacks, or is nil.
 var newer func(ctx context.Context, c *client.Client, name, queue string) (ok bool, _ error)
 
 func call(c *client.Client, name, queue string) error {

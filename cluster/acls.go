@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/cluster/internal/tree"
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/protocol"
@@ -16,15 +17,15 @@ const maxACLs = 50_000
 
 // aclSet has the rules about who may do what. A change makes a new one.
 type aclSet struct {
-	rules tree[acl.Rule, struct{}]
+	rules tree.Map[acl.Rule, struct{}]
 	// image is made when somebody asks for the first time, because nodes without an
 	// authorizer never do.
 	image func() *acl.Image
 }
 
-var noACLs = newACLSet(newTree[acl.Rule, struct{}](acl.Compare))
+var noACLs = newACLSet(tree.New[acl.Rule, struct{}](acl.Compare))
 
-func newACLSet(rules tree[acl.Rule, struct{}]) *aclSet {
+func newACLSet(rules tree.Map[acl.Rule, struct{}]) *aclSet {
 	s := &aclSet{rules: rules}
 	s.image = sync.OnceValue(func() *acl.Image { return acl.NewImage(s.all()) })
 	return s
@@ -32,7 +33,7 @@ func newACLSet(rules tree[acl.Rule, struct{}]) *aclSet {
 
 func (s *aclSet) all() iter.Seq[acl.Rule] {
 	return func(yield func(acl.Rule) bool) {
-		for r := range s.rules.all() {
+		for r := range tree.All(s.rules) {
 			if !yield(r) {
 				return
 			}
@@ -47,7 +48,7 @@ func (i *Image) ACLs() *acl.Image { return i.acls.image() }
 func (i *Image) ACLRules() iter.Seq[acl.Rule] { return i.acls.all() }
 
 // NumACLs is how many rules there are.
-func (i *Image) NumACLs() int { return i.acls.rules.len() }
+func (i *Image) NumACLs() int { return tree.Len(i.acls.rules) }
 
 // CreateACLs adds rules about who may do what. Those that exist already stay as they are.
 // It is proposed from feature level 3 on: older nodes do not know it.
@@ -77,7 +78,7 @@ func (c *DeleteACLs) validate(*Image) error { return nil }
 func (c *CreateACLs) apply(i *Image) Result {
 	rules := i.acls.rules
 	for _, r := range c.Rules {
-		rules = rules.with(r, struct{}{})
+		rules = tree.With(rules, r, struct{}{})
 	}
 	i.acls = newACLSet(rules)
 	return Result{}
@@ -86,7 +87,7 @@ func (c *CreateACLs) apply(i *Image) Result {
 func (c *DeleteACLs) apply(i *Image) Result {
 	rules := i.acls.rules
 	for _, r := range c.Rules {
-		rules = rules.without(r)
+		rules = tree.Without(rules, r)
 	}
 	i.acls = newACLSet(rules)
 	return Result{}

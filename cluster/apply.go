@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/fanfold/fanfold/cluster/internal/tree"
 )
 
 func (c *BootstrapCluster) apply(i *Image) Result {
@@ -62,24 +64,24 @@ func newPartitions(have []PartitionMeta, assignment [][]int32) []PartitionMeta {
 
 // addTopic and removeTopic keep all that the image derives from its topics.
 func (i *Image) addTopic(t *Topic) {
-	i.topics = i.topics.with(t.Name, t)
-	i.topicIDs = i.topicIDs.with(t.ID, t)
-	i.folded = i.folded.with(foldName(t.Name), t)
+	i.topics = tree.With(i.topics, t.Name, t)
+	i.topicIDs = tree.With(i.topicIDs, t.ID, t)
+	i.folded = tree.With(i.folded, foldName(t.Name), t)
 	i.countReplicas(t.Partitions, 1)
 }
 
 func (i *Image) removeTopic(t *Topic) {
-	i.topics = i.topics.without(t.Name)
-	i.topicIDs = i.topicIDs.without(t.ID)
-	i.folded = i.folded.without(foldName(t.Name))
+	i.topics = tree.Without(i.topics, t.Name)
+	i.topicIDs = tree.Without(i.topicIDs, t.ID)
+	i.folded = tree.Without(i.folded, foldName(t.Name))
 	i.countReplicas(t.Partitions, -1)
 }
 
 // changeTopic puts a changed topic in the old one's place.
 func (i *Image) changeTopic(t *Topic) {
-	i.folded = i.folded.with(foldName(t.Name), t)
-	i.topics = i.topics.with(t.Name, t)
-	i.topicIDs = i.topicIDs.with(t.ID, t)
+	i.folded = tree.With(i.folded, foldName(t.Name), t)
+	i.topics = tree.With(i.topics, t.Name, t)
+	i.topicIDs = tree.With(i.topicIDs, t.ID, t)
 }
 
 // countReplicas adds to (or, with −1, takes from) what the nodes hold.
@@ -134,7 +136,7 @@ func (c *DeleteTopic) apply(i *Image) Result {
 		}
 	}
 	gone.Pending = slices.Sorted(maps.Keys(pending))
-	i.deleted = i.deleted.with(gone.ID, gone)
+	i.deleted = tree.With(i.deleted, gone.ID, gone)
 	return Result{}
 }
 
@@ -153,12 +155,12 @@ func (i *Image) purged(t *DeletedTopic, node int32) {
 		return
 	}
 	if len(t.Pending) == 1 {
-		i.deleted = i.deleted.without(t.ID)
+		i.deleted = tree.Without(i.deleted, t.ID)
 		return
 	}
 	left := *t
 	left.Pending = slices.DeleteFunc(slices.Clone(t.Pending), func(id int32) bool { return id == node })
-	i.deleted = i.deleted.with(t.ID, &left)
+	i.deleted = tree.With(i.deleted, t.ID, &left)
 }
 
 func (c *CreatePartitions) apply(i *Image) Result {
@@ -202,9 +204,9 @@ func (c *AlterBrokerConfigs) apply(i *Image) Result {
 func (c *AlterGroupConfigs) apply(i *Image) Result {
 	c.alterQueues(i)
 	if altered := alter(i.GroupConfigs(c.Group), c.Replace, c.Ops); altered == nil {
-		i.groupConfigs = i.groupConfigs.without(c.Group)
+		i.groupConfigs = tree.Without(i.groupConfigs, c.Group)
 	} else {
-		i.groupConfigs = i.groupConfigs.with(c.Group, altered)
+		i.groupConfigs = tree.With(i.groupConfigs, c.Group, altered)
 	}
 	return Result{}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/cluster/internal/tree"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -70,7 +71,7 @@ func (i *Image) hasOwner(o Owner) bool {
 	case 'n':
 		return slices.ContainsFunc(i.nodes, func(n *Node) bool { return RunOwner(n) == o })
 	case 'd':
-		_, found := i.definitions.get(name)
+		_, found := tree.Get(i.definitions, name)
 		return found
 	}
 	return false
@@ -87,12 +88,12 @@ func compareOwnerships(a, b ownership) int {
 }
 
 // Definition returns the definition with a key.
-func (i *Image) Definition(key string) (Definition, bool) { return i.definitions.get(key) }
+func (i *Image) Definition(key string) (Definition, bool) { return tree.Get(i.definitions, key) }
 
 // Definitions walks the definitions whose keys begin with prefix, by ascending key.
 func (i *Image) Definitions(prefix string) iter.Seq2[string, Definition] {
 	return func(yield func(string, Definition) bool) {
-		for key, d := range i.definitions.from(prefix) {
+		for key, d := range tree.From(i.definitions, prefix) {
 			if !strings.HasPrefix(key, prefix) || !yield(key, d) {
 				return
 			}
@@ -103,7 +104,7 @@ func (i *Image) Definitions(prefix string) iter.Seq2[string, Definition] {
 // DefinitionsOf walks the keys of the definitions that name an owner, in ascending order.
 func (i *Image) DefinitionsOf(o Owner) iter.Seq[string] {
 	return func(yield func(string) bool) {
-		for entry := range i.ownerships.from(ownership{owner: o}) {
+		for entry := range tree.From(i.ownerships, ownership{owner: o}) {
 			if entry.owner != o || !yield(entry.key) {
 				return
 			}
@@ -118,7 +119,7 @@ func (i *Image) DefinitionsChangedSince(earlier *Image) iter.Seq[string] {
 		earlier = emptyImage()
 	}
 	return func(yield func(string) bool) {
-		for key := range i.definitions.differences(earlier.definitions) {
+		for key := range tree.Differences(i.definitions, earlier.definitions) {
 			was, _ := earlier.Definition(key)
 			if is, _ := i.Definition(key); was.Version != is.Version && !yield(key) {
 				return
@@ -183,7 +184,7 @@ func (c *Define) validate(i *Image) error {
 	}
 	// What shrinks the definitions is always allowed.
 	after := i.With(c)
-	if n := after.definitions.len(); n > max(maxDefinitions, i.definitions.len()) || after.definitionBytes > max(maxDefinitionsBytes, i.definitionBytes) {
+	if n := tree.Len(after.definitions); n > max(maxDefinitions, tree.Len(i.definitions)) || after.definitionBytes > max(maxDefinitionsBytes, i.definitionBytes) {
 		return protocol.Errorf(kerr.PolicyViolation, "the cluster keeps at most %d definitions with %d MiB; delete exchanges, bindings or subscriptions that are not used",
 			maxDefinitions, maxDefinitionsBytes>>20)
 	}
@@ -208,10 +209,10 @@ func (i *Image) changeDefinition(version uint64, c *DefinitionChange) {
 
 // addDefinition and dropDefinition keep the index of owners and the count of bytes.
 func (i *Image) addDefinition(key string, d Definition) {
-	i.definitions = i.definitions.with(key, d)
+	i.definitions = tree.With(i.definitions, key, d)
 	i.definitionBytes += len(key) + len(d.Value)
 	for _, o := range d.Owners {
-		i.ownerships = i.ownerships.with(ownership{o, key}, struct{}{})
+		i.ownerships = tree.With(i.ownerships, ownership{o, key}, struct{}{})
 	}
 }
 
@@ -220,10 +221,10 @@ func (i *Image) dropDefinition(key string) {
 	if !found {
 		return
 	}
-	i.definitions = i.definitions.without(key)
+	i.definitions = tree.Without(i.definitions, key)
 	i.definitionBytes -= len(key) + len(d.Value)
 	for _, o := range d.Owners {
-		i.ownerships = i.ownerships.without(ownership{o, key})
+		i.ownerships = tree.Without(i.ownerships, ownership{o, key})
 	}
 }
 
@@ -275,8 +276,8 @@ func (r *reader) definition() (key string, d Definition) {
 }
 
 func (i *Image) writeDefinitions(w *writer) {
-	w.count(i.definitions.len())
-	for key, d := range i.definitions.all() {
+	w.count(tree.Len(i.definitions))
+	for key, d := range tree.All(i.definitions) {
 		w.definition(key, d)
 	}
 }

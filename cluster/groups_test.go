@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/cluster/internal/tree"
 )
 
 func setConfig(name, value string) []ConfigOp {
@@ -73,7 +75,7 @@ func TestAlterGroupConfigs(t *testing.T) {
 func TestGroupsWithConfigsAreLimitedByLevel(t *testing.T) {
 	image := emptyImage()
 	for n := range 10_000 {
-		image.groupConfigs = image.groupConfigs.with(strconv.Itoa(n), map[string]string{"fanfold.retention.spare": "true"})
+		image.groupConfigs = tree.With(image.groupConfigs, strconv.Itoa(n), map[string]string{"fanfold.retention.spare": "true"})
 	}
 	for level, allowed := range map[uint16]bool{ManyQueuesLevel - 1: false, ManyQueuesLevel: true} {
 		image.featureLevel = level

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/cluster/internal/tree"
 	"github.com/fanfold/fanfold/internal/auth/quota"
 	"github.com/fanfold/fanfold/internal/auth/scram"
 )
@@ -23,28 +24,28 @@ type Image struct {
 
 	nodes    []*Node       // ascending ids
 	removed  []RemovedNode // ascending directories
-	topics   tree[string, *Topic]
-	topicIDs tree[TopicID, *Topic]
+	topics   tree.Map[string, *Topic]
+	topicIDs tree.Map[TopicID, *Topic]
 	// folded maps a name with its dots turned into underscores to the topic
 	// that holds it: two topics may not share one (their metrics would).
-	folded     tree[string, *Topic]
-	deleted    tree[TopicID, *DeletedTopic]
+	folded     tree.Map[string, *Topic]
+	deleted    tree.Map[TopicID, *DeletedTopic]
 	partitions int
 
 	brokerDefaults map[string]string           // dynamic, for all nodes
 	brokerConfigs  map[int32]map[string]string // dynamic, for one node
-	groupConfigs   tree[string, map[string]string]
+	groupConfigs   tree.Map[string, map[string]string]
 	clientMetrics  map[string]map[string]string // by subscription
 	nextProducerID int64
 	acls           *aclSet
-	users          tree[string, []scram.Credential] // by name; of each in the order of mechanisms
-	userCreated    tree[string, uint64]             // the index; not in snapshots, because it only matters to open connections
-	userSecret     string                           // for the decoys of users that do not exist
+	users          tree.Map[string, []scram.Credential] // by name; of each in the order of mechanisms
+	userCreated    tree.Map[string, uint64]             // the index; not in snapshots, because it only matters to open connections
+	userSecret     string                               // for the decoys of users that do not exist
 	quotas         quota.Set
 	receiptKey     string // authenticates the receipts of jobs
 
-	definitions     tree[string, Definition]
-	ownerships      tree[ownership, struct{}]
+	definitions     tree.Map[string, Definition]
+	ownerships      tree.Map[ownership, struct{}]
 	definitionBytes int
 
 	queues queueSet
@@ -137,17 +138,17 @@ type DeletedTopic struct {
 
 func emptyImage() *Image {
 	return &Image{
-		topics:       newTree[string, *Topic](strings.Compare),
-		topicIDs:     newTree[TopicID, *Topic](compareTopicIDs),
-		folded:       newTree[string, *Topic](strings.Compare),
-		deleted:      newTree[TopicID, *DeletedTopic](compareTopicIDs),
-		groupConfigs: newTree[string, map[string]string](strings.Compare),
+		topics:       tree.New[string, *Topic](strings.Compare),
+		topicIDs:     tree.New[TopicID, *Topic](compareTopicIDs),
+		folded:       tree.New[string, *Topic](strings.Compare),
+		deleted:      tree.New[TopicID, *DeletedTopic](compareTopicIDs),
+		groupConfigs: tree.New[string, map[string]string](strings.Compare),
 		queues:       emptyQueueSet(),
 		acls:         noACLs,
-		definitions:  newTree[string, Definition](strings.Compare),
-		ownerships:   newTree[ownership, struct{}](compareOwnerships),
-		userCreated:  newTree[string, uint64](strings.Compare),
-		users:        newTree[string, []scram.Credential](strings.Compare),
+		definitions:  tree.New[string, Definition](strings.Compare),
+		ownerships:   tree.New[ownership, struct{}](compareOwnerships),
+		userCreated:  tree.New[string, uint64](strings.Compare),
+		users:        tree.New[string, []scram.Credential](strings.Compare),
 	}
 }
 
@@ -206,10 +207,10 @@ func (i *Image) findNode(id int32) (int, bool) {
 }
 
 // Topic returns the topic of that name, nil if there is none.
-func (i *Image) Topic(name string) *Topic { t, _ := i.topics.get(name); return t }
+func (i *Image) Topic(name string) *Topic { t, _ := tree.Get(i.topics, name); return t }
 
 // TopicByID returns the topic of that id, nil if there is none (any more).
-func (i *Image) TopicByID(id TopicID) *Topic { t, _ := i.topicIDs.get(id); return t }
+func (i *Image) TopicByID(id TopicID) *Topic { t, _ := tree.Get(i.topicIDs, id); return t }
 
 // Topics walks all topics by ascending name.
 func (i *Image) Topics() iter.Seq[*Topic] { return i.TopicsFrom("") }
@@ -218,7 +219,7 @@ func (i *Image) Topics() iter.Seq[*Topic] { return i.TopicsFrom("") }
 // ascending name.
 func (i *Image) TopicsFrom(name string) iter.Seq[*Topic] {
 	return func(yield func(*Topic) bool) {
-		for _, t := range i.topics.from(name) {
+		for _, t := range tree.From(i.topics, name) {
 			if !yield(t) {
 				return
 			}
@@ -234,7 +235,7 @@ func (i *Image) TopicsChangedSince(earlier *Image) iter.Seq2[*Topic, *Topic] {
 		earlier = emptyImage()
 	}
 	return func(yield func(was, is *Topic) bool) {
-		for id := range i.topicIDs.differences(earlier.topicIDs) {
+		for id := range tree.Differences(i.topicIDs, earlier.topicIDs) {
 			if was, is := earlier.TopicByID(id), i.TopicByID(id); was != is && !yield(was, is) {
 				return
 			}
@@ -243,20 +244,20 @@ func (i *Image) TopicsChangedSince(earlier *Image) iter.Seq2[*Topic, *Topic] {
 }
 
 // NumTopics is how many topics exist.
-func (i *Image) NumTopics() int { return i.topics.len() }
+func (i *Image) NumTopics() int { return tree.Len(i.topics) }
 
 // NumPartitions is how many partitions all topics have together.
 func (i *Image) NumPartitions() int { return i.partitions }
 
 // Deleted returns the deleted topic of that id while files of it remain, nil
 // otherwise.
-func (i *Image) Deleted(id TopicID) *DeletedTopic { t, _ := i.deleted.get(id); return t }
+func (i *Image) Deleted(id TopicID) *DeletedTopic { t, _ := tree.Get(i.deleted, id); return t }
 
 // DeletedTopics walks the deleted topics of which files remain, by ascending
 // id.
 func (i *Image) DeletedTopics() iter.Seq[*DeletedTopic] {
 	return func(yield func(*DeletedTopic) bool) {
-		for _, t := range i.deleted.all() {
+		for _, t := range tree.All(i.deleted) {
 			if !yield(t) {
 				return
 			}
@@ -270,27 +271,29 @@ func (i *Image) NextProducerID() int64 { return i.nextProducerID }
 // GroupConfigs returns what was set for a consumer group, nil for nothing. The settings of
 // queues are in their entries: see [Image.AgreedConfigs].
 func (i *Image) GroupConfigs(group string) map[string]string {
-	set, _ := i.groupConfigs.get(group)
+	set, _ := tree.Get(i.groupConfigs, group)
 	return set
 }
 
 // GroupsWithConfigs returns the groups that have configs of their own, by name.
 func (i *Image) GroupsWithConfigs() []string {
 	var groups []string
-	for group := range i.groupConfigs.all() {
+	for group := range tree.All(i.groupConfigs) {
 		groups = append(groups, group)
 	}
 	return groups
 }
 
 // AllGroupConfigs walks the groups that have configs of their own, by name.
-func (i *Image) AllGroupConfigs() iter.Seq2[string, map[string]string] { return i.groupConfigs.all() }
+func (i *Image) AllGroupConfigs() iter.Seq2[string, map[string]string] {
+	return tree.All(i.groupConfigs)
+}
 
 // GroupsChangedSince yields the groups whose own configs differ from those of an earlier image. It
 // does not look at the other groups.
 func (i *Image) GroupsChangedSince(earlier *Image) iter.Seq[string] {
 	return func(yield func(string) bool) {
-		for group := range i.groupConfigs.differences(earlier.groupConfigs) {
+		for group := range tree.Differences(i.groupConfigs, earlier.groupConfigs) {
 			if !maps.Equal(i.GroupConfigs(group), earlier.GroupConfigs(group)) && !yield(group) {
 				return
 			}
@@ -299,7 +302,7 @@ func (i *Image) GroupsChangedSince(earlier *Image) iter.Seq[string] {
 }
 
 // NumGroupsWithConfigs is how many groups have configs of their own.
-func (i *Image) NumGroupsWithConfigs() int { return i.groupConfigs.len() }
+func (i *Image) NumGroupsWithConfigs() int { return tree.Len(i.groupConfigs) }
 
 // Draining reports whether the node is being emptied. It then gets no new replicas.
 func (i *Image) Draining(node int32) bool {

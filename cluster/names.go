@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/cluster/internal/tree"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -49,4 +50,7 @@ func legalInName(c byte) bool {
 func foldName(name string) string { return strings.ReplaceAll(name, ".", "_") }
 
 // Collides reports whether there is a topic whose name differs from this one at most in '.' and '_'.
-func (i *Image) Collides(name string) bool { _, found := i.folded.get(foldName(name)); return found }
+func (i *Image) Collides(name string) bool {
+	_, found := tree.Get(i.folded, foldName(name))
+	return found
+}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"strings"
 
+	"github.com/fanfold/fanfold/cluster/internal/tree"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
@@ -54,14 +55,14 @@ type DeletedQueue struct {
 
 // queueSet is the part of an image that has the queues.
 type queueSet struct {
-	byID       tree[uint64, *Queue]
-	byTopic    tree[QueueKey, *Queue]
-	byGroup    tree[QueueKey, *Queue]
-	byTarget   tree[namedID, *Queue]        // by DeadLetterTarget
-	tombstones tree[namedID, *DeletedQueue] // by group
+	byID       tree.Map[uint64, *Queue]
+	byTopic    tree.Map[QueueKey, *Queue]
+	byGroup    tree.Map[QueueKey, *Queue]
+	byTarget   tree.Map[namedID, *Queue]        // by DeadLetterTarget
+	tombstones tree.Map[namedID, *DeletedQueue] // by group
 	// purges counts the tombstones that are gone, by a hash of their group. So a group in which a
 	// queue has come and gone has another fingerprint than before.
-	purges tree[uint8, uint64]
+	purges tree.Map[uint8, uint64]
 	// backfill has the partitions of __consumer_offsets whose older queues may still lack entries.
 	backfill []int32
 }
@@ -88,35 +89,39 @@ func compareByGroup(a, b QueueKey) int {
 
 func emptyQueueSet() queueSet {
 	return queueSet{
-		byID:       newTree[uint64, *Queue](cmp.Compare[uint64]),
-		byTopic:    newTree[QueueKey, *Queue](compareByTopic),
-		byGroup:    newTree[QueueKey, *Queue](compareByGroup),
-		byTarget:   newTree[namedID, *Queue](compareNamedIDs),
-		tombstones: newTree[namedID, *DeletedQueue](compareNamedIDs),
-		purges:     newTree[uint8, uint64](cmp.Compare[uint8]),
+		byID:       tree.New[uint64, *Queue](cmp.Compare[uint64]),
+		byTopic:    tree.New[QueueKey, *Queue](compareByTopic),
+		byGroup:    tree.New[QueueKey, *Queue](compareByGroup),
+		byTarget:   tree.New[namedID, *Queue](compareNamedIDs),
+		tombstones: tree.New[namedID, *DeletedQueue](compareNamedIDs),
+		purges:     tree.New[uint8, uint64](cmp.Compare[uint8]),
 	}
 }
 
 // put adds a queue, or replaces the one with its id.
 func (s *queueSet) put(q *Queue) {
-	if old, found := s.byID.get(q.ID); found {
-		s.byTarget = s.byTarget.without(namedID{old.DeadLetterTarget(), old.ID})
+	if old, found := tree.Get(s.byID, q.ID); found {
+		s.byTarget = tree.Without(s.byTarget, namedID{old.DeadLetterTarget(), old.ID})
 	}
-	s.byID, s.byTopic, s.byGroup = s.byID.with(q.ID, q), s.byTopic.with(q.QueueKey, q), s.byGroup.with(q.QueueKey, q)
+	s.byID = tree.With(s.byID, q.ID, q)
+	s.byTopic = tree.With(s.byTopic, q.QueueKey, q)
+	s.byGroup = tree.With(s.byGroup, q.QueueKey, q)
 	if target := q.DeadLetterTarget(); target != "" {
-		s.byTarget = s.byTarget.with(namedID{target, q.ID}, q)
+		s.byTarget = tree.With(s.byTarget, namedID{target, q.ID}, q)
 	}
 }
 
 func (s *queueSet) remove(q *Queue) {
-	s.byID, s.byTopic, s.byGroup = s.byID.without(q.ID), s.byTopic.without(q.QueueKey), s.byGroup.without(q.QueueKey)
-	s.byTarget = s.byTarget.without(namedID{q.DeadLetterTarget(), q.ID})
+	s.byID = tree.Without(s.byID, q.ID)
+	s.byTopic = tree.Without(s.byTopic, q.QueueKey)
+	s.byGroup = tree.Without(s.byGroup, q.QueueKey)
+	s.byTarget = tree.Without(s.byTarget, namedID{q.DeadLetterTarget(), q.ID})
 }
 
 // valuesWhile walks the values of a tree from a key on, as long as their keys pass a test.
-func valuesWhile[K, V any](t tree[K, V], first K, passes func(K) bool) iter.Seq[V] {
+func valuesWhile[K, V any](t tree.Map[K, V], first K, passes func(K) bool) iter.Seq[V] {
 	return func(yield func(V) bool) {
-		for key, value := range t.from(first) {
+		for key, value := range tree.From(t, first) {
 			if !passes(key) || !yield(value) {
 				return
 			}
@@ -125,13 +130,13 @@ func valuesWhile[K, V any](t tree[K, V], first K, passes func(K) bool) iter.Seq[
 }
 
 // Queue returns the entry of a queue, or nil.
-func (i *Image) Queue(key QueueKey) *Queue { q, _ := i.queues.byTopic.get(key); return q }
+func (i *Image) Queue(key QueueKey) *Queue { q, _ := tree.Get(i.queues.byTopic, key); return q }
 
 // QueueByID returns the entry with an id, or nil.
-func (i *Image) QueueByID(id uint64) *Queue { q, _ := i.queues.byID.get(id); return q }
+func (i *Image) QueueByID(id uint64) *Queue { q, _ := tree.Get(i.queues.byID, id); return q }
 
 // NumQueues is how many queues have an entry.
-func (i *Image) NumQueues() int { return i.queues.byID.len() }
+func (i *Image) NumQueues() int { return tree.Len(i.queues.byID) }
 
 // QueuesFrom walks the queues from a key on, by topic and then by group.
 func (i *Image) QueuesFrom(first QueueKey) iter.Seq[*Queue] {
@@ -179,7 +184,7 @@ func (i *Image) QueuesChangedSince(earlier *Image) iter.Seq2[*Queue, *Queue] {
 		earlier = emptyImage()
 	}
 	return func(yield func(was, is *Queue) bool) {
-		for id := range i.queues.byID.differences(earlier.queues.byID) {
+		for id := range tree.Differences(i.queues.byID, earlier.queues.byID) {
 			if was, is := earlier.QueueByID(id), i.QueueByID(id); was != is && !yield(was, is) {
 				return
 			}
@@ -190,9 +195,9 @@ func (i *Image) QueuesChangedSince(earlier *Image) iter.Seq2[*Queue, *Queue] {
 // QueuesDeletedSince yields the tombstones that have come or gone since an earlier image.
 func (i *Image) QueuesDeletedSince(earlier *Image) iter.Seq[*DeletedQueue] {
 	return func(yield func(*DeletedQueue) bool) {
-		for key := range i.queues.tombstones.differences(earlier.queues.tombstones) {
-			was, _ := earlier.queues.tombstones.get(key)
-			if is, _ := i.queues.tombstones.get(key); was != is && !yield(cmp.Or(was, is)) {
+		for key := range tree.Differences(i.queues.tombstones, earlier.queues.tombstones) {
+			was, _ := tree.Get(earlier.queues.tombstones, key)
+			if is, _ := tree.Get(i.queues.tombstones, key); was != is && !yield(cmp.Or(was, is)) {
 				return
 			}
 		}

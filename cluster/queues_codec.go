@@ -3,6 +3,8 @@ package cluster
 import (
 	"errors"
 	"fmt"
+
+	"github.com/fanfold/fanfold/cluster/internal/tree"
 )
 
 func (c *Together) encodeBody(w *writer) {
@@ -107,24 +109,24 @@ func (r *reader) queue() *Queue {
 }
 
 func (s *queueSet) isEmpty() bool {
-	return s.byID.len()+s.tombstones.len()+s.purges.len()+len(s.backfill) == 0
+	return tree.Len(s.byID)+tree.Len(s.tombstones)+tree.Len(s.purges)+len(s.backfill) == 0
 }
 
 func (s *queueSet) write(w *writer) {
-	w.count(s.byID.len())
-	for _, q := range s.byID.all() {
+	w.count(tree.Len(s.byID))
+	for _, q := range tree.All(s.byID) {
 		w.queue(q)
 	}
-	w.count(s.tombstones.len())
-	for _, gone := range s.tombstones.all() {
+	w.count(tree.Len(s.tombstones))
+	for _, gone := range tree.All(s.tombstones) {
 		w.uint(gone.ID)
 		w.string(gone.Topic)
 		w.string(gone.Group)
 		w.id(gone.TopicID)
 		w.bool(gone.KeepGroup)
 	}
-	w.count(s.purges.len())
-	for slot, purges := range s.purges.all() {
+	w.count(tree.Len(s.purges))
+	for slot, purges := range tree.All(s.purges) {
 		w.byte(slot)
 		w.uint(purges)
 	}
@@ -145,10 +147,10 @@ func (r *reader) queues(i *Image) {
 	}
 	for range r.count(20) {
 		gone := &DeletedQueue{r.Uvarint(), QueueKey{r.string(), r.string()}, r.UUID(), r.bool()}
-		s.tombstones = s.tombstones.with(namedID{gone.Group, gone.ID}, gone)
+		s.tombstones = tree.With(s.tombstones, namedID{gone.Group, gone.ID}, gone)
 	}
 	for range r.count(2) {
-		s.purges = s.purges.with(r.Uint8(), r.Uvarint())
+		s.purges = tree.With(s.purges, r.Uint8(), r.Uvarint())
 	}
 	s.backfill = r.nodes()
 }

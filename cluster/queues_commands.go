@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/cluster/internal/tree"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -73,7 +74,7 @@ func (i *Image) GroupUnchanged(group string) *Unchanged {
 	for gone := range i.DeletedQueuesOf(group) {
 		w.uint(gone.ID)
 	}
-	purges, _ := i.queues.purges.get(purgeSlot(group))
+	purges, _ := tree.Get(i.queues.purges, purgeSlot(group))
 	w.uint(purges)
 	return &Unchanged{Name: group, Fingerprint: w.fingerprint()}
 }
@@ -231,7 +232,7 @@ func (c *DeleteQueue) apply(i *Image) Result {
 	i.queues.remove(q)
 	i.dropOwned(QueueOwner(q.ID))
 	gone := &DeletedQueue{ID: q.ID, QueueKey: q.QueueKey, TopicID: i.topicID(q.Topic), KeepGroup: c.KeepGroup}
-	i.queues.tombstones = i.queues.tombstones.with(namedID{q.Group, q.ID}, gone)
+	i.queues.tombstones = tree.With(i.queues.tombstones, namedID{q.Group, q.ID}, gone)
 	return Result{}
 }
 
@@ -246,9 +247,10 @@ func (c *QueuePurged) validate(*Image) error { return nil }
 
 func (c *QueuePurged) apply(i *Image) Result {
 	s, key, slot := &i.queues, namedID{c.Group, c.ID}, purgeSlot(c.Group)
-	if _, found := s.tombstones.get(key); found {
-		purges, _ := s.purges.get(slot)
-		s.tombstones, s.purges = s.tombstones.without(key), s.purges.with(slot, purges+1)
+	if _, found := tree.Get(s.tombstones, key); found {
+		purges, _ := tree.Get(s.purges, slot)
+		s.tombstones = tree.Without(s.tombstones, key)
+		s.purges = tree.With(s.purges, slot, purges+1)
 	}
 	return Result{}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/cluster/internal/tree"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -96,7 +97,7 @@ func (c *CreateTopic) check(i *Image) error {
 	if i.Topic(c.Name) != nil {
 		return protocol.Errorf(kerr.TopicAlreadyExists, "Topic '%s' already exists.", c.Name)
 	}
-	if other, ok := i.folded.get(foldName(c.Name)); ok {
+	if other, ok := tree.Get(i.folded, foldName(c.Name)); ok {
 		return protocol.Errorf(kerr.InvalidTopicException,
 			"Topic '%s' collides with existing topic: %s. Names may not differ only in '.' and '_'", c.Name, other.Name)
 	}
@@ -198,8 +199,8 @@ func (c *AlterGroupConfigs) check(i *Image) error {
 	if c.Group == "" || len(c.Group) > maxGroupName {
 		return protocol.Errorf(kerr.InvalidRequest, "a group's name has 1 to %d bytes, this one %d", maxGroupName, len(c.Group))
 	}
-	if i.GroupConfigs(c.Group) == nil && i.groupConfigs.len() >= i.maxGroupsWithConfigs() {
-		return protocol.Errorf(kerr.PolicyViolation, "%d groups have configs of their own, which is the limit", i.groupConfigs.len())
+	if i.GroupConfigs(c.Group) == nil && tree.Len(i.groupConfigs) >= i.maxGroupsWithConfigs() {
+		return protocol.Errorf(kerr.PolicyViolation, "%d groups have configs of their own, which is the limit", tree.Len(i.groupConfigs))
 	}
 	return nil
 }

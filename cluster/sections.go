@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/fanfold/fanfold/cluster/internal/tree"
 	"github.com/fanfold/fanfold/internal/auth/acl"
 )
 
@@ -40,7 +41,7 @@ func (i *Image) sections() (all []section) {
 			}
 		})
 	}
-	if i.users.len() > 0 || i.userSecret != "" {
+	if tree.Len(i.users) > 0 || i.userSecret != "" {
 		add(sectionUsers, i.writeUsers)
 	}
 	if len(i.quotas) > 0 {
@@ -49,7 +50,7 @@ func (i *Image) sections() (all []section) {
 	if i.receiptKey != "" {
 		add(sectionReceiptKey, func(w *writer) { w.string(i.receiptKey) })
 	}
-	if i.definitions.len() > 0 {
+	if tree.Len(i.definitions) > 0 {
 		add(sectionDefinitions, i.writeDefinitions)
 	}
 	if !i.queues.isEmpty() {
@@ -97,13 +98,13 @@ func (r *reader) sections(i *Image) {
 
 func (r *reader) aclSet() *aclSet {
 	rules := r.aclRules()
-	nodes := make([]*treeNode[acl.Rule, struct{}], len(rules))
+	entries := make([]tree.Entry[acl.Rule, struct{}], len(rules))
 	for at := range rules {
 		if at > 0 && acl.Compare(rules[at-1], rules[at]) >= 0 {
 			r.Fail(errors.New("an ACL is out of order"))
 			return noACLs
 		}
-		nodes[at] = &treeNode[acl.Rule, struct{}]{key: rules[at]}
+		entries[at] = tree.Entry[acl.Rule, struct{}]{Key: rules[at]}
 	}
-	return newACLSet(treeOf(acl.Compare, nodes))
+	return newACLSet(tree.FromSorted(acl.Compare, entries))
 }

@@ -9,6 +9,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/fanfold/fanfold/cluster/internal/tree"
 )
 
 const (
@@ -58,20 +60,20 @@ func (i *Image) Snapshot() []byte {
 		w.int(int64(id))
 		w.stringMap(i.brokerConfigs[id])
 	}
-	w.count(i.topics.len())
-	for _, t := range i.topics.all() {
+	w.count(tree.Len(i.topics))
+	for _, t := range tree.All(i.topics) {
 		w.topic(t)
 	}
-	w.count(i.deleted.len())
-	for _, t := range i.deleted.all() {
+	w.count(tree.Len(i.deleted))
+	for _, t := range tree.All(i.deleted) {
 		w.string(t.Name)
 		w.id(t.ID)
 		w.int(int64(t.Partitions))
 		w.nodes(t.Pending)
 		w.int(t.DeletedMs)
 	}
-	w.count(i.groupConfigs.len())
-	for group, set := range i.groupConfigs.all() {
+	w.count(tree.Len(i.groupConfigs))
+	for group, set := range tree.All(i.groupConfigs) {
 		w.string(group)
 		w.stringMap(set)
 	}
@@ -210,12 +212,12 @@ func (r *reader) image(version byte) *Image {
 	for range r.count(20) {
 		t := &DeletedTopic{Name: r.string(), ID: r.UUID(), Partitions: r.int32(), Pending: r.nodes(), DeletedMs: r.Varint()}
 		if r.Err == nil {
-			i.deleted = i.deleted.with(t.ID, t)
+			i.deleted = tree.With(i.deleted, t.ID, t)
 		}
 	}
 	if version >= 2 {
 		for group, set := range r.configsByName() {
-			i.groupConfigs = i.groupConfigs.with(group, set)
+			i.groupConfigs = tree.With(i.groupConfigs, group, set)
 		}
 	}
 	if version >= 3 {
@@ -254,35 +256,35 @@ func (r *reader) configsByName() (all map[string]map[string]string) {
 // topics reads the image's topics, which have to come by ascending name, and
 // all that is derived from them.
 func (r *reader) topics(i *Image, version byte) {
-	var names, folded []*treeNode[string, *Topic]
-	var ids []*treeNode[TopicID, *Topic]
+	var names, folded []tree.Entry[string, *Topic]
+	var ids []tree.Entry[TopicID, *Topic]
 	for range r.count(21) {
 		t := r.topic(version)
-		if r.Err == nil && len(names) > 0 && t.Name <= names[len(names)-1].key {
+		if r.Err == nil && len(names) > 0 && t.Name <= names[len(names)-1].Key {
 			r.Fail(fmt.Errorf("topic %q is out of order", t.Name))
 		}
 		if r.Err != nil {
 			return
 		}
-		names = append(names, &treeNode[string, *Topic]{key: t.Name, value: t})
-		folded = append(folded, &treeNode[string, *Topic]{key: foldName(t.Name), value: t})
-		ids = append(ids, &treeNode[TopicID, *Topic]{key: t.ID, value: t})
+		names = append(names, tree.Entry[string, *Topic]{Key: t.Name, Value: t})
+		folded = append(folded, tree.Entry[string, *Topic]{Key: foldName(t.Name), Value: t})
+		ids = append(ids, tree.Entry[TopicID, *Topic]{Key: t.ID, Value: t})
 		i.partitions += len(t.Partitions)
 		i.tally(t.Partitions, 1)
 	}
-	i.topics = treeOf(strings.Compare, names)
+	i.topics = tree.FromSorted(strings.Compare, names)
 	i.folded = sortedTree(r, strings.Compare, folded)
 	i.topicIDs = sortedTree(r, compareTopicIDs, ids)
 }
 
 // sortedTree returns the tree of entries in any order, of which no two may
 // have the same key.
-func sortedTree[K any](r *reader, compare func(K, K) int, entries []*treeNode[K, *Topic]) tree[K, *Topic] {
-	slices.SortFunc(entries, func(a, b *treeNode[K, *Topic]) int { return compare(a.key, b.key) })
+func sortedTree[K any](r *reader, compare func(K, K) int, entries []tree.Entry[K, *Topic]) tree.Map[K, *Topic] {
+	slices.SortFunc(entries, func(a, b tree.Entry[K, *Topic]) int { return compare(a.Key, b.Key) })
 	for at := 1; at < len(entries); at++ {
-		if compare(entries[at-1].key, entries[at].key) == 0 {
-			r.Fail(fmt.Errorf("topics %q and %q collide", entries[at-1].value.Name, entries[at].value.Name))
+		if compare(entries[at-1].Key, entries[at].Key) == 0 {
+			r.Fail(fmt.Errorf("topics %q and %q collide", entries[at-1].Value.Name, entries[at].Value.Name))
 		}
 	}
-	return treeOf(compare, entries)
+	return tree.FromSorted(compare, entries)
 }

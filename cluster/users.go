@@ -4,9 +4,11 @@ import (
 	"errors"
 	"iter"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/cluster/internal/tree"
 	"github.com/fanfold/fanfold/internal/auth/scram"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -39,14 +41,14 @@ type UserChange struct {
 // Credentials returns the credentials of a user, one for each mechanism. There are none if the
 // user does not exist.
 func (i *Image) Credentials(user string) []scram.Credential {
-	have, _ := i.users.get(user)
+	have, _ := tree.Get(i.users, user)
 	return have
 }
 
 // HasUserSince reports whether a user exists, and was not created after the image with that index. A user
 // that came with a snapshot counts as older than any index.
 func (i *Image) HasUserSince(user string, index uint64) bool {
-	created, _ := i.userCreated.get(user)
+	created, _ := tree.Get(i.userCreated, user)
 	return created <= index && len(i.Credentials(user)) > 0
 }
 
@@ -67,10 +69,10 @@ func (i *Image) Decoy(user string, m scram.Mechanism) scram.Credential {
 }
 
 // Users walks all users by ascending name.
-func (i *Image) Users() iter.Seq2[string, []scram.Credential] { return i.users.all() }
+func (i *Image) Users() iter.Seq2[string, []scram.Credential] { return tree.All(i.users) }
 
 // NumUsers is how many users there are.
-func (i *Image) NumUsers() int { return i.users.len() }
+func (i *Image) NumUsers() int { return tree.Len(i.users) }
 
 func (c *AlterUsers) check(*Image) error { return nil }
 
@@ -125,24 +127,25 @@ func (i *Image) alterUser(u *UserChange) error {
 	case u.Credential == nil && !found:
 		return protocol.Errorf(kerr.ResourceNotFound, "the user's credential for %s does not exist", u.Mechanism)
 	case u.Credential == nil && len(have) == 1:
-		i.users, i.userCreated = i.users.without(u.Name), i.userCreated.without(u.Name)
+		i.users = tree.Without(i.users, u.Name)
+		i.userCreated = tree.Without(i.userCreated, u.Name)
 		i.dropOwned(UserOwner(u.Name))
 		return nil
 	case u.Credential == nil:
-		i.users = i.users.with(u.Name, slices.Delete(slices.Clone(have), at, at+1))
+		i.users = tree.With(i.users, u.Name, slices.Delete(slices.Clone(have), at, at+1))
 		return nil
-	case len(have) == 0 && i.users.len() >= maxUsers:
-		return protocol.Errorf(kerr.PolicyViolation, "there are %d users, which is the limit", i.users.len())
+	case len(have) == 0 && tree.Len(i.users) >= maxUsers:
+		return protocol.Errorf(kerr.PolicyViolation, "there are %d users, which is the limit", tree.Len(i.users))
 	case found:
 		have = slices.Clone(have)
 		have[at] = *u.Credential
 	default:
 		if len(have) == 0 {
-			i.userCreated = i.userCreated.with(u.Name, i.index)
+			i.userCreated = tree.With(i.userCreated, u.Name, i.index)
 		}
 		have = slices.Insert(slices.Clone(have), at, *u.Credential)
 	}
-	i.users = i.users.with(u.Name, have)
+	i.users = tree.With(i.users, u.Name, have)
 	return nil
 }
 
@@ -191,8 +194,8 @@ func (r *reader) credential(m scram.Mechanism) scram.Credential {
 
 func (i *Image) writeUsers(w *writer) {
 	w.string(i.userSecret)
-	w.count(i.users.len())
-	for name, credentials := range i.users.all() {
+	w.count(tree.Len(i.users))
+	for name, credentials := range tree.All(i.users) {
 		w.string(name)
 		w.count(len(credentials))
 		for _, c := range credentials {
@@ -204,7 +207,7 @@ func (i *Image) writeUsers(w *writer) {
 
 func (r *reader) users(i *Image) {
 	i.userSecret = r.string()
-	var nodes []*treeNode[string, []scram.Credential]
+	var entries []tree.Entry[string, []scram.Credential]
 	for range r.count(3) {
 		name := r.string()
 		credentials := make([]scram.Credential, r.count(4))
@@ -217,15 +220,15 @@ func (r *reader) users(i *Image) {
 				return
 			}
 		}
-		if r.Err == nil && (len(nodes) > 0 && name <= nodes[len(nodes)-1].key || len(credentials) == 0) {
+		if r.Err == nil && (len(entries) > 0 && name <= entries[len(entries)-1].Key || len(credentials) == 0) {
 			r.Fail(errors.New("a user is out of order or has no credential"))
 		}
 		if r.Err != nil {
 			return
 		}
-		nodes = append(nodes, &treeNode[string, []scram.Credential]{key: name, value: credentials})
+		entries = append(entries, tree.Entry[string, []scram.Credential]{Key: name, Value: credentials})
 	}
-	i.users = treeOf(i.users.compare, nodes)
+	i.users = tree.FromSorted(strings.Compare, entries)
 }
 
 // EverHadUsers reports whether a user was ever made in this cluster, also if all are deleted.

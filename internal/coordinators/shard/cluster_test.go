@@ -41,26 +41,27 @@ type cluster struct {
 
 // node is one process with its disk.
 type node struct {
-	c       *cluster
-	id      int32
-	disk    *crashfs.Mem
-	stalls  stall.Clock
-	full    atomic.Bool // the disk: see setFull
-	room    *log.DiskReserve
-	gate    *crashfs.Gate // holds back what is synced of the replica, where it is shut
-	starts  uint64
-	mesh    *peer.Mesh // nil: it is alone
-	raft    *replication.Node
-	group   *replication.Group
-	replica *replica
-	shard   *Shard[*counters]
-	stop    context.CancelFunc
-	stopped chan struct{}
-	notes   *notes
-	batches prometheus.Counter
-	records prometheus.Counter
-	damaged atomic.Int32
-	unsure  atomic.Bool
+	c           *cluster
+	id          int32
+	disk        *crashfs.Mem
+	stalls      stall.Clock
+	full        atomic.Bool // the disk: see setFull
+	room        *log.DiskReserve
+	gate        *crashfs.Gate // holds back what is synced of the replica, where it is shut
+	starts      uint64
+	mesh        *peer.Mesh // nil: it is alone
+	raft        *replication.Node
+	group       *replication.Group
+	replica     *replica
+	shard       *Shard[*counters]
+	shardConfig Config[*counters]
+	stop        context.CancelFunc
+	stopped     chan struct{}
+	notes       *notes
+	batches     prometheus.Counter
+	records     prometheus.Counter
+	damaged     atomic.Int32
+	unsure      atomic.Bool
 
 	mu    sync.Mutex
 	calls []any
@@ -191,7 +192,7 @@ func (n *node) open() {
 	n.replica = &replica{Partition: part}
 	n.batches = prometheus.NewCounter(prometheus.CounterOpts{Name: "batches"})
 	n.records = prometheus.NewCounter(prometheus.CounterOpts{Name: "records"})
-	n.shard = New(Config[*counters]{
+	n.shardConfig = Config[*counters]{
 		Replica: n.replica, New: newCounters, MaxBatchBytes: 1 << 20, Stalls: &n.stalls,
 		Confirm: func(done func(bool)) { done(!n.unsure.Load()) },
 		Damaged: func() { n.damaged.Add(1) },
@@ -202,7 +203,8 @@ func (n *node) open() {
 		},
 		Batches: n.batches, Records: n.records,
 		Holds: "counters", Logger: slog.New(slog.NewTextHandler(n.notes, nil)),
-	})
+	}
+	n.shard = New(n.shardConfig)
 	var err error
 	n.group, err = n.raft.OpenGroup(context.Background(), replication.GroupConfig{
 		ID: replication.GroupID{Topic: [16]byte{1}}, Dir: "/node/replica", ServerID: identity(n.id), Founders: founders,

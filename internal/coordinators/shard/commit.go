@@ -52,7 +52,7 @@ func sizeOf(r *machine.Record) int {
 
 // gather adds a step's records to those that are proposed next. They stay in one batch,
 // unless they are too many for that. The caller holds mu.
-func (s *Shard[M]) gather(records []machine.Record) {
+func (s *core) gather(records []machine.Record) {
 	bytes := 0
 	for i := range records {
 		n := sizeOf(&records[i])
@@ -90,7 +90,7 @@ func together(a, b *machine.Record) bool {
 
 // await holds back a step's answers and calls until all records so far are committed, because the
 // step may have depended on any of them. The caller holds mu.
-func (s *Shard[M]) await(out *machine.Effects) {
+func (s *core) await(out *machine.Effects) {
 	for _, a := range out.Answers {
 		delete(s.mu.parked, a.Token)
 	}
@@ -110,7 +110,7 @@ func (s *Shard[M]) await(out *machine.Effects) {
 
 // runAfterCommit sends the answers, starts the calls and deletes the old records that waited for a
 // commit.
-func (s *Shard[M]) runAfterCommit(c afterCommit) {
+func (s *core) runAfterCommit(c afterCommit) {
 	for _, a := range c.answers {
 		a.Token.Answered(a.Answer)
 	}
@@ -128,7 +128,7 @@ func (s *Shard[M]) runAfterCommit(c afterCommit) {
 
 // gatheredBytes returns the approximate size of the records that have not been proposed
 // yet. The caller holds mu.
-func (s *Shard[M]) gatheredBytes() int {
+func (s *core) gatheredBytes() int {
 	n := 0
 	for _, b := range s.mu.gathered {
 		n += b.bytes
@@ -137,7 +137,7 @@ func (s *Shard[M]) gatheredBytes() int {
 }
 
 // end returns the offset that the next record of a step will get. The caller holds mu.
-func (s *Shard[M]) end() int64 {
+func (s *core) end() int64 {
 	end := s.mu.next
 	for _, b := range s.mu.inFlight {
 		end += int64(len(b.records))
@@ -148,10 +148,8 @@ func (s *Shard[M]) end() int64 {
 	return end
 }
 
-// BeforeNext reports whether a batch is in flight. If so, it calls f once, after that batch and
-// before the next is proposed. A caller that collects changes of its own can thus submit them at
-// the last moment. f may call the shard, and must not block.
-func (s *Shard[M]) BeforeNext(f func()) bool {
+// beforeNext keeps f for yield, if a batch is in flight.
+func (s *core) beforeNext(f func()) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.mu.inFlight) == 0 {
@@ -164,7 +162,7 @@ func (s *Shard[M]) BeforeNext(f func()) bool {
 // propose sends gathered batches to the log, up to batchBytes at a time. Several small batches go
 // together: each transaction needs its own batch, and they should share a sync. The caller holds
 // mu.
-func (s *Shard[M]) propose() {
+func (s *core) propose() {
 	bytes := 0
 	for len(s.mu.gathered) > 0 {
 		b := s.mu.gathered[0]
@@ -183,7 +181,7 @@ func (s *Shard[M]) propose() {
 
 // send proposes a batch. Its result may arrive during the call, and is always handled by the
 // goroutine of Run. The caller holds mu.
-func (s *Shard[M]) send(b *batch) {
+func (s *core) send(b *batch) {
 	if m := b.records[0].Marker; m != nil {
 		s.cfg.Replica.(Transactional).EndTransaction(s.mu.epoch, m.Marker, m.Version, 0, b)
 		return
@@ -230,7 +228,7 @@ func (b *batch) Released(int) {}
 const steppingDownPause = 10 * time.Millisecond
 
 // finish handles the results that have arrived for batches in flight, in their order.
-func (s *Shard[M]) finish() {
+func (s *core) finish() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for len(s.mu.inFlight) > 0 {
@@ -265,7 +263,7 @@ func (s *Shard[M]) finish() {
 // one batch. Otherwise the first would be proposed alone, and the others would wait for two syncs.
 // It first yields the processor, so that callers that were just answered can add their next
 // changes. The caller holds mu, which is released meanwhile.
-func (s *Shard[M]) yield() {
+func (s *core) yield() {
 	calls := s.mu.beforeNext
 	if len(calls) == 0 {
 		return
@@ -297,8 +295,7 @@ type Stats struct {
 	Answers  int   // answers that wait for them
 }
 
-// Stats returns how much there is to do now.
-func (s *Shard[M]) Stats() Stats {
+func (s *core) stats() Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st := Stats{Next: s.mu.next, Held: len(s.mu.parked), Gathered: len(s.mu.gathered), Bytes: s.gatheredBytes()}

@@ -18,7 +18,7 @@ type confirmed struct {
 }
 
 // confirm delays the answer to a read until this replica's leadership is confirmed.
-func (s *Shard[M]) confirm(r Request[M]) Request[M] {
+func confirm[M Machine](s *core, r Request[M]) Request[M] {
 	c := &confirmed{Token: r.Token}
 	c.left.Store(2)
 	s.cfg.Confirm(func(leads bool) {

@@ -146,7 +146,7 @@ func TestSet(t *testing.T) {
 				t.Errorf("a shard of partition %d of %v", number, topic)
 			}
 			made++
-			cfg := n.shard.cfg
+			cfg := n.shardConfig
 			cfg.Replica = r
 			return cfg
 		})
@@ -180,10 +180,11 @@ func TestSet(t *testing.T) {
 		c.leader()
 		get(1).want(0)
 		synctest.Wait()
-		if shards[0].mu.Lock(); !shards[0].mu.closed {
+		shards[0].core.mu.Lock()
+		if !shards[0].core.mu.closed {
 			t.Error("the shard of the replica that went goes on")
 		}
-		shards[0].mu.Unlock()
+		shards[0].core.mu.Unlock()
 		set.Place([16]byte{}, nil)
 		get(1).wantRefused(kerr.NotCoordinator)
 		if len(set.All()) != 0 || made != 2 {

@@ -11,7 +11,7 @@ import (
 
 // follow replays what is committed. When nothing is left and this replica leads, the
 // machine starts to step.
-func (s *Shard[M]) follow(ctx context.Context) error {
+func (s *core) follow(ctx context.Context) error {
 	replica := s.cfg.Replica
 	var buf []byte // often there is little to read, or nothing
 	for ctx.Err() == nil {
@@ -51,7 +51,7 @@ const readBytes = 256 << 10
 
 // replayFrom replays up to readBytes of the log from offset on. It reads into buf, and returns the
 // buffer for reuse.
-func (s *Shard[M]) replayFrom(offset int64, buf []byte) ([]byte, error) {
+func (s *core) replayFrom(offset int64, buf []byte) ([]byte, error) {
 	r := s.cfg.Replica.Read(partition.FetchRequest{
 		Offset: offset, MaxBytes: readBytes, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1,
 	})
@@ -91,7 +91,7 @@ func (s *Shard[M]) replayFrom(offset int64, buf []byte) ([]byte, error) {
 // replay passes the records of a batch to the machine. A record that the machine does not
 // understand is skipped and logged, so that one broken record does not make the whole partition
 // unavailable. The caller holds mu.
-func (s *Shard[M]) replay(h *record.Header, data []byte) {
+func (s *core) replay(h *record.Header, data []byte) {
 	for r, err := range record.Records(data, record.Limits{}) {
 		if err == nil {
 			err = s.mu.machine.Replay(h, r)

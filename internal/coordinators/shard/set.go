@@ -29,8 +29,8 @@ type table[M Machine] struct {
 
 // running is a shard with its goroutine.
 type running[M Machine] struct {
-	*Shard[M]
-	stop context.CancelFunc
+	shard *Shard[M]
+	stop  context.CancelFunc
 }
 
 // NewSet makes a set without shards. config returns the Config for the shard of a replica.
@@ -55,12 +55,12 @@ func (s *Set[M]) Place(topic [16]byte, replicas []Replica) {
 		}
 		switch {
 		case replica == nil:
-		case have != nil && have.cfg.Replica == replica:
+		case have != nil && have.shard.core.cfg.Replica == replica:
 			next.shards[i] = have
 		default:
 			ctx, stop := context.WithCancel(s.ctx)
 			r := &running[M]{New(s.config(topic, int32(i), replica)), stop}
-			next.shards[i], started = r, append(started, func() { r.Run(ctx) })
+			next.shards[i], started = r, append(started, func() { r.shard.Run(ctx) })
 		}
 		changed = changed || next.shards[i] != have
 	}
@@ -90,7 +90,7 @@ func (s *Set[M]) All() []*Shard[M] {
 	all := make([]*Shard[M], 0, len(t.shards))
 	for _, r := range t.shards {
 		if r != nil {
-			all = append(all, r.Shard)
+			all = append(all, r.shard)
 		}
 	}
 	return all
@@ -102,7 +102,7 @@ func (s *Set[M]) At(number int) *Shard[M] {
 	if number >= len(t.shards) || t.shards[number] == nil {
 		return nil
 	}
-	return t.shards[number].Shard
+	return t.shards[number].shard
 }
 
 // Submit passes a request to the shard to which a key belongs.
@@ -110,7 +110,7 @@ func (s *Set[M]) Submit(key string, r Request[M]) {
 	t := s.table.Load()
 	if n := len(t.shards); n > 0 {
 		if one := t.shards[PartitionOf(key, n)]; one != nil {
-			one.Submit(r)
+			one.shard.Submit(r)
 			return
 		}
 	}

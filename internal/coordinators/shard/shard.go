@@ -2,14 +2,10 @@ package shard
 
 import (
 	"context"
-	"errors"
 	"log/slog"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/internal/stall"
@@ -102,160 +98,61 @@ type Config[M Machine] struct {
 
 // Shard runs a machine over one replica. It is safe for concurrent use.
 type Shard[M Machine] struct {
-	cfg  Config[M]
-	wake waker
-
-	mu struct {
-		sync.Mutex
-		yields     bool     // yield is running, so nothing is proposed
-		beforeNext []func() // see BeforeNext; reset keeps them
-
-		machine  M
-		next     int64 // offset of the first record that has not been replayed
-		jumps    int64 // Replica.Jumps when this machine was created
-		leads    bool  // the replica leads in epoch, and all records are replayed
-		active   bool  // the machine was activated
-		closed   bool
-		broken   bool // the log cannot be read
-		epoch    int32
-		out      machine.Effects            // of the current step
-		inFlight []*batch                   // proposed batches
-		gathered []*batch                   // batches to be proposed, in this order
-		parked   map[machine.Token]struct{} // requests that the machine has not answered
-		timer    *time.Timer
-		armed    time.Time     // when timer runs out
-		halted   time.Time     // since when the log refuses writes; zero: it accepts them
-		stalled  time.Duration // the sum of the stalls that halt has seen
-
-		pausedUntil time.Time // see steppingDownPause
-	}
-}
-
-// waker wakes Run. It is the shard's watch on its replica.
-type waker chan struct{}
-
-// Advanced says that something was committed (partition.Waiter).
-func (w waker) Advanced(int) {
-	select {
-	case w <- struct{}{}:
-	default:
-	}
+	core *core // not embedded: each of its methods would get a generic wrapper
 }
 
 // New makes a shard. It does nothing until Run is called.
 func New[M Machine](cfg Config[M]) *Shard[M] {
-	s := &Shard[M]{cfg: cfg, wake: make(waker, 1)}
-	s.reset()
-	return s
+	newMachine := func() Machine { return cfg.New() }
+	// The fields have no names here, so that the compiler notices a new one.
+	return &Shard[M]{newCore(Config[Machine]{
+		cfg.Replica, newMachine, cfg.MaxBatchBytes, cfg.Confirm, cfg.Damaged, cfg.Began,
+		cfg.Stalls, cfg.Call, cfg.Batches, cfg.Records, cfg.Holds, cfg.Logger,
+	})}
 }
-
-// reset begins again with an empty machine. The caller holds mu, or nobody else has the
-// shard yet.
-func (s *Shard[M]) reset() {
-	s.mu.machine = s.cfg.New()
-	s.mu.next, s.mu.jumps = 0, s.cfg.Replica.Jumps()
-	s.mu.leads, s.mu.active, s.mu.halted = false, false, time.Time{}
-	s.mu.inFlight, s.mu.gathered = nil, nil
-	s.mu.parked = map[machine.Token]struct{}{}
-}
-
-// Wake makes the shard look at its replica, which may have started or stopped leading.
-func (s *Shard[M]) Wake() { s.wake.Advanced(0) }
 
 // Run replays the log, proposes gathered records and calls the machine's Tick. When ctx ends, it
 // refuses all waiting and future requests.
-func (s *Shard[M]) Run(ctx context.Context) {
-	s.cfg.Replica.Watch(s.wake, s.cfg.Replica.HighWatermark())
-	defer s.cfg.Replica.Unwatch(s.wake)
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
-	s.mu.Lock()
-	s.mu.timer = timer
-	s.mu.Unlock()
-	s.Wake()
-	for {
-		select {
-		case <-ctx.Done():
-			s.close()
-			return
-		case <-s.wake:
-		case <-timer.C:
-		}
-		s.turn(ctx)
-	}
-}
+func (s *Shard[M]) Run(ctx context.Context) { s.core.run(ctx) }
 
-// turn is one iteration of Run: it handles the results of batches, replays new records, and ticks.
-func (s *Shard[M]) turn(ctx context.Context) {
-	s.finish()
-	if !s.leads() {
-		err := s.follow(ctx)
-		if damage := (*record.Error)(nil); errors.As(err, &damage) && s.cfg.Damaged != nil {
-			s.cfg.Damaged()
-		}
-		s.mu.Lock()
-		s.mu.broken = err != nil
-		if err != nil && ctx.Err() == nil {
-			s.cfg.Logger.Warn(s.cfg.Holds+" cannot be read; trying again", "offset", s.mu.next, "error", err)
-			s.arm(time.Now(), time.Now().Add(time.Second))
-		}
-		s.mu.Unlock()
-	}
-	s.tick()
-}
-
-// leads reports whether the machine steps. If the replica's leadership has changed
-// meanwhile, it throws the machine away.
-func (s *Shard[M]) leads() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.mu.leads && !s.stillLeads() {
-		s.abandon("the leadership has changed", kerr.NotCoordinator)
-	}
-	return s.mu.leads
-}
-
-// stillLeads reports whether the replica still leads in the machine's epoch. The caller
-// holds mu.
-func (s *Shard[M]) stillLeads() bool {
-	return s.cfg.Replica.Serving() && s.cfg.Replica.LeaderEpoch() == s.mu.epoch
-}
+// Wake makes the shard look at its replica, which may have started or stopped leading.
+func (s *Shard[M]) Wake() { s.core.wake.Advanced(0) }
 
 // Leads reports whether the shard takes requests.
 func (s *Shard[M]) Leads() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.leads && s.stillLeads()
+	c := s.core
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.leads && c.stillLeads()
 }
 
-// abandon throws the machine away, because its state may be wrong. The caller holds mu.
-func (s *Shard[M]) abandon(why string, code *kerr.Error) {
-	s.cfg.Logger.Info("the coordinator stops on this node", "cause", why)
-	s.refuseAll(code)
-}
-
-// refuseAll replaces the machine by an empty one, and refuses all waiting requests. The caller
-// holds mu.
-func (s *Shard[M]) refuseAll(code *kerr.Error) {
-	batches := slices.Concat(s.mu.inFlight, s.mu.gathered)
-	parked := s.mu.parked
-	s.reset()
-	for _, b := range batches {
-		for _, a := range b.then.answers {
-			a.Token.Refused(code)
-		}
-	}
-	for t := range parked {
-		t.Refused(code)
-	}
+// Tell passes the machine data that is not in its log, such as new settings, on leaders and
+// followers alike. If the machine has to act on it, it must return a Deadline in the past and act
+// in Tick. A machine that is created later must get the data from Config.New.
+func (s *Shard[M]) Tell(f func(m M)) {
+	c := s.core
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f(c.mu.machine.(M))
 	s.Wake()
 }
 
-// close refuses all waiting and future requests.
-func (s *Shard[M]) close() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.mu.closed = true
-	s.refuseAll(kerr.NotCoordinator)
-	s.yield()
+// View calls f with the machine, for example for metrics. It returns false if this replica
+// does not lead. f must not change anything. What it sees may not be committed yet.
+func (s *Shard[M]) View(f func(m M)) bool {
+	c := s.core
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.leads {
+		f(c.mu.machine.(M))
+	}
+	return c.mu.leads
 }
+
+// BeforeNext reports whether a batch is in flight. If so, it calls f once, after that batch and
+// before the next is proposed. A caller that collects changes of its own can thus submit them at
+// the last moment. f may call the shard, and must not block.
+func (s *Shard[M]) BeforeNext(f func()) bool { return s.core.beforeNext(f) }
+
+// Stats returns how much there is to do now.
+func (s *Shard[M]) Stats() Stats { return s.core.stats() }

@@ -126,7 +126,7 @@ func TestReadsWaitForTheWord(t *testing.T) {
 		n := c.leader()
 		n.add("a", 3).want(3)
 		var word func(leads bool)
-		n.shard.cfg.Confirm = func(done func(bool)) { word = done }
+		n.shard.core.cfg.Confirm = func(done func(bool)) { word = done }
 		read := n.get("a")
 		synctest.Wait()
 		if read.told.Load() != 0 {
@@ -225,13 +225,13 @@ func TestMissedDeletions(t *testing.T) {
 				n.replica.DeleteRecords(1, func(_ int64, err error) { deleted <- err })
 				must(t, <-deleted)
 				// The same machine, as if it had followed as far as "a".
-				s := New(n.shard.cfg)
-				s.mu.next = 1
+				s := New(n.shardConfig)
+				s.core.mu.next = 1
 				if name == "the log begins later" {
 					n.replica.DeleteRecords(2, func(_ int64, err error) { deleted <- err })
 					must(t, <-deleted)
 				}
-				s.mu.machine.byName["a"] = &counter{sum: 1}
+				s.core.mu.machine.(*counters).byName["a"] = &counter{sum: 1}
 				miss(n)
 				n.shard = s
 				ctx, stop := context.WithCancel(context.Background())
@@ -404,7 +404,7 @@ func (w *witness) Replay(batch *record.Header, r *record.Record) error {
 // Headers are written and replayed; control records can be told apart.
 func TestRecordsAreWhole(t *testing.T) {
 	w := &witness{}
-	s := &Shard[*witness]{}
+	s := &core{}
 	s.mu.machine = w
 	b := batch{records: []machine.Record{
 		{Key: []byte("k"), Value: []byte("v"), Headers: []record.RecordHeader{{Key: []byte("h"), Value: []byte("x")}}}, {Key: []byte("gone")},

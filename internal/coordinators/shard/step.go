@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -36,42 +37,48 @@ type Request[M Machine] struct {
 // Submit passes a request to the machine, or refuses it. The token may be called before
 // Submit returns.
 func (s *Shard[M]) Submit(r Request[M]) {
-	if r.Read != nil && r.Token != nil && !r.Unconfirmed && s.cfg.Confirm != nil {
-		r = s.confirm(r)
+	c := s.core
+	if r.Read != nil && r.Token != nil && !r.Unconfirmed && c.cfg.Confirm != nil {
+		r = confirm(c, r)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err := s.take(time.Now(), r); err != nil && r.Token != nil {
-		r.Token.Refused(err)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := time.Now()
+	err := c.notLeading()
+	if err == nil && r.Read == nil {
+		err = c.noStep(now, r.Urgent, r.Halted)
 	}
+	if err != nil {
+		if r.Token != nil {
+			r.Token.Refused(err)
+		}
+		return
+	}
+	c.park(r.Token)
+	m := c.mu.machine.(M)
+	c.carryOut(now, func(out *machine.Effects) {
+		if r.Read != nil {
+			r.Read(m, out)
+		} else {
+			r.Step(m, now, out)
+		}
+	})
 }
 
-// take passes a request to the machine, or returns why not. The caller holds mu.
-func (s *Shard[M]) take(now time.Time, r Request[M]) *kerr.Error {
-	if err := s.notLeading(); err != nil {
-		return err
-	}
-	if r.Read != nil {
-		s.park(r.Token)
-		s.carryOut(now, func(out *machine.Effects) { r.Read(s.mu.machine, out) })
-		return nil
-	}
+// noStep returns why a shard that leads takes no step now, or nil. urgent and halted are those of the
+// Request. The caller holds mu.
+func (s *core) noStep(now time.Time, urgent bool, halted *kerr.Error) *kerr.Error {
 	if err := s.halt(now); err != nil {
-		if r.Halted != nil {
-			return r.Halted
-		}
-		return refusalOf(err)
+		return cmp.Or(halted, refusalOf(err))
 	}
-	if !r.Urgent && s.gatheredBytes() > MaxGatheredBytes {
+	if !urgent && s.gatheredBytes() > MaxGatheredBytes {
 		return kerr.CoordinatorLoadInProgress
 	}
-	s.park(r.Token)
-	s.step(now, r.Step)
 	return nil
 }
 
 // notLeading returns why the shard takes no requests, or nil. The caller holds mu.
-func (s *Shard[M]) notLeading() *kerr.Error {
+func (s *core) notLeading() *kerr.Error {
 	serving := s.cfg.Replica.Serving()
 	switch {
 	case s.mu.closed, s.mu.broken && serving:
@@ -88,35 +95,14 @@ func (s *Shard[M]) notLeading() *kerr.Error {
 }
 
 // park remembers a request until it is answered. The caller holds mu.
-func (s *Shard[M]) park(t machine.Token) {
+func (s *core) park(t machine.Token) {
 	if t != nil {
 		s.mu.parked[t] = struct{}{}
 	}
 }
 
-// Tell passes the machine data that is not in its log, such as new settings, on leaders and
-// followers alike. If the machine has to act on it, it must return a Deadline in the past and act
-// in Tick. A machine that is created later must get the data from Config.New.
-func (s *Shard[M]) Tell(f func(m M)) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	f(s.mu.machine)
-	s.Wake()
-}
-
-// View calls f with the machine, for example for metrics. It returns false if this replica
-// does not lead. f must not change anything. What it sees may not be committed yet.
-func (s *Shard[M]) View(f func(m M)) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.mu.leads {
-		f(s.mu.machine)
-	}
-	return s.mu.leads
-}
-
 // lead makes the machine take requests. The caller holds mu.
-func (s *Shard[M]) lead(epoch int32) {
+func (s *core) lead(epoch int32) {
 	s.mu.leads, s.mu.epoch = true, epoch
 	s.cfg.Logger.Debug("coordinator begins", "epoch", epoch, "offset", s.mu.next)
 	_ = s.halt(time.Now())
@@ -133,7 +119,7 @@ const haltedPause = time.Second
 // Otherwise it would expire members whose heartbeats it had refused. Reads still work. When the log
 // accepts writes, halt activates or resumes the machine. A stall of the process counts like such a halt.
 // The caller holds mu.
-func (s *Shard[M]) halt(now time.Time) error {
+func (s *core) halt(now time.Time) error {
 	if err := s.cfg.Replica.Refusal(); err != nil {
 		if s.mu.halted.IsZero() {
 			s.mu.halted = now
@@ -152,16 +138,16 @@ func (s *Shard[M]) halt(now time.Time) error {
 	s.mu.halted = time.Time{}
 	if !s.mu.active {
 		s.mu.active = true
-		s.step(now, M.Activate)
+		s.step(now, Machine.Activate)
 	} else if !halted.IsZero() {
 		s.mu.machine.Delay(now.Sub(halted))
-		s.step(now, M.Tick)
+		s.step(now, Machine.Tick)
 	}
 	return nil
 }
 
 // tick calls the machine's Tick if its deadline has passed.
-func (s *Shard[M]) tick() {
+func (s *core) tick() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.mu.leads {
@@ -172,19 +158,19 @@ func (s *Shard[M]) tick() {
 		return
 	}
 	if at, ok := s.mu.machine.Deadline(); ok && !at.After(now) {
-		s.step(now, M.Tick)
+		s.step(now, Machine.Tick)
 		return
 	}
 	s.rearm(now)
 }
 
 // step runs f as one step of the machine. The caller holds mu.
-func (s *Shard[M]) step(now time.Time, f func(m M, now time.Time, out *machine.Effects)) {
+func (s *core) step(now time.Time, f func(m Machine, now time.Time, out *machine.Effects)) {
 	s.carryOut(now, func(out *machine.Effects) { f(s.mu.machine, now, out) })
 }
 
 // carryOut calls f, and carries out the effects that f has collected in out. The caller holds mu.
-func (s *Shard[M]) carryOut(now time.Time, f func(out *machine.Effects)) {
+func (s *core) carryOut(now time.Time, f func(out *machine.Effects)) {
 	out := &s.mu.out
 	out.Reset()
 	out.Offset, out.Epoch = s.end(), s.mu.epoch
@@ -203,13 +189,13 @@ func (s *Shard[M]) carryOut(now time.Time, f func(out *machine.Effects)) {
 }
 
 // rearm sets the timer to the machine's deadline. The caller holds mu.
-func (s *Shard[M]) rearm(now time.Time) {
+func (s *core) rearm(now time.Time) {
 	if at, ok := s.mu.machine.Deadline(); ok && (s.mu.armed.IsZero() || at.Before(s.mu.armed) || !s.mu.armed.After(now)) {
 		s.arm(now, at)
 	}
 }
 
-func (s *Shard[M]) arm(now, at time.Time) {
+func (s *core) arm(now, at time.Time) {
 	s.mu.armed = at
 	if s.mu.timer != nil {
 		s.mu.timer.Reset(max(at.Sub(now), 0))

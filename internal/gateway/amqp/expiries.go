@@ -4,10 +4,9 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/tidwall/btree"
-
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // expiries says when the janitor looks at each queue that can expire. So a round costs as much as has
@@ -15,7 +14,7 @@ import (
 type expiries struct {
 	seen   queueapi.Definitions
 	byName map[route.Name]time.Time
-	byTime *btree.BTreeG[expiry]
+	byTime *sorted.TreeField[expiry]
 }
 
 type expiry struct {
@@ -24,7 +23,7 @@ type expiry struct {
 }
 
 func newExpiries() *expiries {
-	return &expiries{byName: map[route.Name]time.Time{}, byTime: btree.NewBTreeG(func(a, b expiry) bool {
+	return &expiries{byName: map[route.Name]time.Time{}, byTime: sorted.NewTree(func(a, b expiry) bool {
 		return cmp.Or(a.at.Compare(b.at), cmp.Compare(a.name.Name, b.name.Name), cmp.Compare(a.name.VirtualHost, b.name.VirtualHost)) < 0
 	})}
 }
@@ -32,11 +31,11 @@ func newExpiries() *expiries {
 func (e *expiries) set(name route.Name, at time.Time) {
 	e.remove(name)
 	e.byName[name] = at
-	e.byTime.Set(expiry{at, name})
+	sorted.Tree(e.byTime).Set(expiry{at, name})
 }
 
 func (e *expiries) remove(name route.Name) {
-	e.byTime.Delete(expiry{e.byName[name], name})
+	sorted.Tree(e.byTime).Delete(expiry{e.byName[name], name})
 	delete(e.byName, name)
 }
 
@@ -65,7 +64,7 @@ func (g *Gateway) planExpiries(plan *expiries) {
 // dueQueues takes from the plan the queues that this node has not used for their lifetime.
 func (g *Gateway) dueQueues(plan *expiries) (due []*Queue) {
 	for v, now := g.current(), g.now(); ; {
-		first, ok := plan.byTime.Min()
+		first, ok := sorted.Tree(plan.byTime).Min()
 		if !ok || first.at.After(now) {
 			return due
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/sorted"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -136,7 +137,7 @@ func (g *Gateway) expire(ctx context.Context, plan *expiries) (next time.Duratio
 		}
 		plan.set(q.ID(), g.now().Add(again))
 	}
-	if first, ok := plan.byTime.Min(); ok {
+	if first, ok := sorted.Tree(plan.byTime).Min(); ok {
 		return max(0, first.at.Sub(g.now()))
 	}
 	return -1

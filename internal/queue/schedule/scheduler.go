@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/tidwall/btree"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/internal/sorted"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/replication"
 )
@@ -57,7 +57,7 @@ type Scheduler struct {
 		image      *cluster.Image    // that entries agrees with
 		entries    map[string]*entry // all schedules of the cluster
 		partitions map[replication.GroupID]*target
-		timers     *btree.BTreeG[*entry] // by when they are due
+		timers     *sorted.TreeField[*entry] // by when they are due
 		firing     int
 	}
 }
@@ -85,7 +85,7 @@ type entry struct {
 func New(cfg Config) *Scheduler {
 	s := &Scheduler{cfg: cfg, wake: make(chan struct{}, 1), metrics: newMetrics(cfg.Registerer)}
 	s.mu.entries, s.mu.partitions = map[string]*entry{}, map[replication.GroupID]*target{}
-	s.mu.timers = btree.NewBTreeG(func(a, b *entry) bool {
+	s.mu.timers = sorted.NewTree(func(a, b *entry) bool {
 		return a.dueMillis < b.dueMillis || a.dueMillis == b.dueMillis && a.name < b.name
 	})
 	cfg.Peers.Handle(s.answerClock, peercall.Clock)
@@ -197,7 +197,7 @@ func (s *Scheduler) lookAtAll() {
 
 // lookAt sets the timer of an entry, if this node fires it. The caller holds mu.
 func (s *Scheduler) lookAt(e *entry, dueMillis int64) {
-	s.mu.timers.Delete(e)
+	sorted.Tree(s.mu.timers).Delete(e)
 	switch {
 	case e.firing:
 		e.again = true
@@ -208,7 +208,7 @@ func (s *Scheduler) lookAt(e *entry, dueMillis int64) {
 		s.report(e, nil)
 	default:
 		e.dueMillis = dueMillis
-		s.mu.timers.Set(e)
+		sorted.Tree(s.mu.timers).Set(e)
 	}
 }
 
@@ -217,14 +217,14 @@ func (s *Scheduler) fireDue() (pause time.Duration, firing bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for now := s.Now(); ; {
-		e, ok := s.mu.timers.Min()
+		e, ok := sorted.Tree(s.mu.timers).Min()
 		if !ok {
 			return time.Hour, s.mu.firing > 0
 		}
 		if pause := time.UnixMilli(e.dueMillis).Sub(now); pause > 0 {
 			return min(pause, time.Second), s.mu.firing > 0 // a timer does not notice a step of the clock
 		}
-		s.mu.timers.Delete(e)
+		sorted.Tree(s.mu.timers).Delete(e)
 		e.firing, e.again = true, false
 		s.mu.firing++
 		s.cfg.Host.Go(func() { s.fireEntry(e) })

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // Type is the kind of an acknowledgement. The numbers are those of Kafka's protocol.
@@ -219,7 +221,7 @@ func (p *Partition) storeLocks(first, last int64) {
 func (p *Partition) KeepLocks(now time.Time, token any) (done bool) {
 	p.Tick(now)
 	var young []span
-	p.locks.Scan(func(t timer) bool {
+	sorted.Tree(p.locks).Scan(func(t timer) bool {
 		if r := p.runs.at(t.first); !r.lockStored {
 			young = append(young, span{r.first, r.last})
 		}
@@ -233,7 +235,7 @@ func (p *Partition) KeepLocks(now time.Time, token any) (done bool) {
 
 // ExtendLocks adds by to the end of every lock, in memory only.
 func (p *Partition) ExtendLocks(by time.Duration) {
-	for _, t := range p.locks.Items() {
+	for _, t := range sorted.Tree(p.locks).Items() {
 		r := p.runs.at(t.first)
 		p.unindex(r)
 		r.lock += instant(by)

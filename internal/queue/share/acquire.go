@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // Reading describes the part of the log that was read for a member: the offsets from From up to,
@@ -133,7 +135,7 @@ func (p *Partition) Next(now time.Time) (first, last int64, ok bool) {
 // firstReady returns the first run that can be acquired, or nil.
 func (p *Partition) firstReady() *run {
 	for {
-		first, ok := p.ready.Min()
+		first, _, ok := sorted.Map(&p.ready).Min()
 		if !ok {
 			return nil
 		}

@@ -1,5 +1,7 @@
 package share
 
+import "github.com/fanfold/fanfold/internal/sorted"
+
 // A record that fails again and again would always be the next one, and stop the queue. So after
 // Config.BehindAfter deliveries it goes behind the records that wait.
 //
@@ -43,7 +45,7 @@ func (s suspect) before(other suspect) bool {
 	return s.offset < other.offset
 }
 
-func (l *lap) empty() bool { return l.records.lasts.Len() == 0 }
+func (l *lap) empty() bool { return sorted.Map(&l.records.lasts).Len() == 0 }
 
 // spareDeliveries are the deliveries that a lap has beyond those that the waiting records can use.
 const spareDeliveries = 1000
@@ -118,8 +120,8 @@ func (p *Partition) tooEarlyToRotate() bool {
 // record, it moves only that one.
 func (p *Partition) cutTail() {
 	l := &p.lap
-	first, _, _ := l.records.lasts.Min()
-	_, last, _ := l.records.lasts.Max()
+	first, _, _ := sorted.Map(&l.records.lasts).Min()
+	_, last, _ := sorted.Map(&l.records.lasts).Max()
 	if l.suspect.offset == last {
 		first = last
 	}
@@ -157,7 +159,7 @@ func (p *Partition) endLap(l *lap) {
 	records := l.records
 	*l = lap{}
 	next := p.start
-	records.lasts.Scan(func(first, last int64) bool {
+	sorted.Map(&records.lasts).Scan(func(first, last int64) bool {
 		for next = max(next, first); next <= last; {
 			r := p.runs.at(next)
 			if r.page != nil && !p.isBehind(r.first, r.last) {

@@ -3,6 +3,8 @@ package share
 import (
 	"math"
 	"slices"
+
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // DeadLetter identifies a record that has to be written to the dead-letter topic.
@@ -96,7 +98,7 @@ func (p *Partition) numberBacklog() {
 // them again until ConfirmDeadLetters confirms them.
 func (p *Partition) DeadLetters(most int) []DeadLetter {
 	var out []DeadLetter
-	p.deadLetters.Scan(func(_ int64, r *run) bool {
+	sorted.Map(&p.deadLetters).Scan(func(_ int64, r *run) bool {
 		for offset := r.first; offset <= r.last && len(out) < most; offset++ {
 			out = append(out, DeadLetter{offset, r.deadLetter + offset - r.first, r.deliveries, r.cause, r.reason})
 		}
@@ -106,12 +108,12 @@ func (p *Partition) DeadLetters(most int) []DeadLetter {
 }
 
 // HasDeadLetters reports whether there are dead letters to write now.
-func (p *Partition) HasDeadLetters() bool { return p.deadLetters.Len() > 0 }
+func (p *Partition) HasDeadLetters() bool { return sorted.Map(&p.deadLetters).Len() > 0 }
 
 // HasUnconfirmedDeadLetter reports whether a record from first to last has a numbered dead letter that is not
 // confirmed. That dead letter may be in the dead-letter topic already.
 func (p *Partition) HasUnconfirmedDeadLetter(first, last int64) bool {
-	return slices.ContainsFunc(p.deadLetters.Values(), func(r *run) bool { return r.first <= last && r.last >= first })
+	return slices.ContainsFunc(sorted.Map(&p.deadLetters).Values(), func(r *run) bool { return r.first <= last && r.last >= first })
 }
 
 // HasUnnumberedDeadLetters reports whether there are dead letters without a number. Those that were set aside get one
@@ -134,7 +136,7 @@ func (p *Partition) SetProducer(pr Producer) {
 // not wait for it. Sequence numbers cannot have gaps, so the others get new numbers and the new
 // producer pr.
 func (p *Partition) SetAside(number int64, pr Producer) {
-	for _, r := range p.deadLetters.Values() {
+	for _, r := range sorted.Map(&p.deadLetters).Values() {
 		if offset := r.first + number - r.deadLetter; offset >= r.first && offset <= r.last {
 			p.change(offset, offset, func(r *run) { r.deadLetter = 0 })
 			break
@@ -177,7 +179,7 @@ func (p *Partition) ConfirmDeadLetters(number, from int64) {
 	if from > 0 { // from may be lower than before, if the dead-letter partition was restored
 		p.producer.From = from
 	}
-	for _, r := range slices.Clone(p.deadLetters.Values()) {
+	for _, r := range slices.Clone(sorted.Map(&p.deadLetters).Values()) {
 		if r.deadLetter > number {
 			break
 		}

@@ -6,10 +6,9 @@ import (
 	"math"
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/fanfold/fanfold/internal/binread"
 	"github.com/fanfold/fanfold/internal/queue/spill"
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // expiry is the time, in Unix milliseconds, at which some records expire.
@@ -26,7 +25,7 @@ type expiries struct {
 	pages            *spill.Store
 	recent           []expiry // not in a block yet
 	recentAt         int64    // the earliest time in recent
-	byOffset, byTime *btree.BTreeG[*expiryBlock]
+	byOffset, byTime *sorted.TreeField[*expiryBlock]
 	blocks           int64 // how many were made
 	buf              []byte
 	err              error // the first error from reading a page
@@ -46,10 +45,10 @@ type expiryBlock struct {
 const expiryBlockMemory = 200
 
 func newExpiries(pages *spill.Store) *expiries {
-	index := func(key func(*expiryBlock) int64) *btree.BTreeG[*expiryBlock] {
-		return btree.NewBTreeGOptions(func(a, b *expiryBlock) bool {
+	index := func(key func(*expiryBlock) int64) *sorted.TreeField[*expiryBlock] {
+		return sorted.NewTree(func(a, b *expiryBlock) bool {
 			return key(a) < key(b) || key(a) == key(b) && a.number < b.number
-		}, btree.Options{NoLocks: true})
+		})
 	}
 	return &expiries{
 		pages: pages, recentAt: math.MaxInt64,
@@ -100,15 +99,15 @@ func (x *expiries) pack() {
 		before = e.at
 	}
 	b.page = x.pages.Put(x.buf)
-	x.byOffset.Set(b)
-	x.byTime.Set(b)
+	sorted.Tree(x.byOffset).Set(b)
+	sorted.Tree(x.byTime).Set(b)
 	x.recent, x.recentAt = x.recent[:0], math.MaxInt64
 }
 
 // next returns the earliest time.
 func (x *expiries) next() (at int64, ok bool) {
 	at = x.recentAt
-	if b, ok := x.byTime.Min(); ok {
+	if b, ok := sorted.Tree(x.byTime).Min(); ok {
 		at = min(at, b.at)
 	}
 	return at, at != math.MaxInt64
@@ -117,7 +116,7 @@ func (x *expiries) next() (at int64, ok bool) {
 // due calls expire with the records whose time is not after now, and removes them, until it returns
 // false.
 func (x *expiries) due(now int64, expire func(span) (done bool)) {
-	for b, ok := x.byTime.Min(); ok && b.at <= now; b, ok = x.byTime.Min() {
+	for b, ok := sorted.Tree(x.byTime).Min(); ok && b.at <= now; b, ok = sorted.Tree(x.byTime).Min() {
 		if !x.dueIn(b, now, expire) {
 			return
 		}
@@ -134,34 +133,34 @@ func (x *expiries) dueIn(b *expiryBlock, now int64, expire func(span) (done bool
 		x.err = cmp.Or(x.err, err)
 		return false
 	}
-	x.byTime.Delete(b)
+	sorted.Tree(x.byTime).Delete(b)
 	for r := (binread.Reader{Rest: packed[b.next:]}); b.at <= now; b.next = len(packed) - len(r.Rest) {
 		first := b.first + int64(r.Uvarint())
 		if !expire(span{first, first + int64(r.Uvarint())}) {
 			break
 		}
 		if len(r.Rest) == 0 {
-			x.byOffset.Delete(b)
+			sorted.Tree(x.byOffset).Delete(b)
 			return true
 		}
 		b.at += int64(r.Uvarint())
 	}
-	x.byTime.Set(b)
+	sorted.Tree(x.byTime).Set(b)
 	return b.at > now
 }
 
 // forget removes the blocks that have no records outside of s.
 func (x *expiries) forget(s span) {
 	var within []*expiryBlock
-	x.byOffset.Ascend(&expiryBlock{span: s}, func(b *expiryBlock) bool {
+	sorted.Tree(x.byOffset).Ascend(&expiryBlock{span: s}, func(b *expiryBlock) bool {
 		if b.last <= s.last {
 			within = append(within, b)
 		}
 		return b.first <= s.last
 	})
 	for _, b := range within {
-		x.byOffset.Delete(b)
-		x.byTime.Delete(b)
+		sorted.Tree(x.byOffset).Delete(b)
+		sorted.Tree(x.byTime).Delete(b)
 	}
 }
 
@@ -170,5 +169,5 @@ func (x *expiries) memory() int64 {
 	if x == nil {
 		return 0
 	}
-	return int64(x.byOffset.Len() * expiryBlockMemory)
+	return int64(sorted.Tree(x.byOffset).Len() * expiryBlockMemory)
 }

@@ -3,6 +3,8 @@ package share
 import (
 	"math"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // A record expires at a time that the caller reads from the log, with its key and delay (see.go).
@@ -142,7 +144,7 @@ func (p *Partition) remove(r *run, s span, cause Cause, drop bool) {
 
 // forgetExpiries frees the times of the records that the last write has finished.
 func (p *Partition) forgetExpiries() {
-	if p.expiries == nil || p.expiries.byOffset.Len() == 0 {
+	if p.expiries == nil || sorted.Tree(p.expiries.byOffset).Len() == 0 {
 		return
 	}
 	p.expiries.forget(span{0, p.start - 1})

@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // seeExpiring has p see records that expire at(offset), and stores what changes.
@@ -58,8 +60,8 @@ func TestFinishedRecordsLeaveTheExpiries(t *testing.T) {
 	p := New(now, Config{LockDuration: time.Minute, MaxAcquired: 10, Expiry: Expiry{Headers: true}}, State{})
 	seeExpiring(p, now, 20_000, func(offset int64) time.Time { return now.Add(time.Hour + time.Duration(offset)*time.Second) })
 	p.Discard(now, 1, p.End()-1, nil)
-	if store(p, now); p.expiries.byTime.Len() != 1 {
-		t.Errorf("one record has %d blocks", p.expiries.byTime.Len())
+	if store(p, now); sorted.Tree(p.expiries.byTime).Len() != 1 {
+		t.Errorf("one record has %d blocks", sorted.Tree(p.expiries.byTime).Len())
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // Job is the state of one record.
@@ -92,7 +94,7 @@ func (p *Partition) Due(now time.Time, most int) []Info {
 	}
 	k := newScratch()
 	defer scratches.Put(k)
-	p.delays.Scan(func(t timer) bool {
+	sorted.Tree(p.delays).Scan(func(t timer) bool {
 		if t.at > latest {
 			return false
 		}

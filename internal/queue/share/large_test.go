@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/spill"
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // leader is a partition whose writes are stored at once, over a log whose records are made up when
@@ -116,7 +117,7 @@ func TestManyDelayedRecordsHoldUpNothing(t *testing.T) {
 	l.want("a")
 	l.wantSmall(3 << 20)
 	l.Discard(l.now, 0, delayed, nil)
-	if l.store(); l.state.Start() != delayed+1 || l.state.Len() != 0 || l.runs.tree.Len() != 0 {
+	if l.store(); l.state.Start() != delayed+1 || l.state.Len() != 0 || sorted.Map(&l.runs.tree).Len() != 0 {
 		t.Errorf("after a purge the state begins at %d and has %d batches", l.state.Start(), l.state.Len())
 	}
 }
@@ -153,8 +154,8 @@ func TestFinishedRecordsMerge(t *testing.T) {
 		}
 		l.store()
 	}
-	if l.state.Len() != 2 || l.runs.tree.Len() != 2 || l.state.Finished() != l.records-1 {
-		t.Errorf("%d batches are stored and %d runs kept for %d finished records", l.state.Len(), l.runs.tree.Len(), l.state.Finished())
+	if l.state.Len() != 2 || sorted.Map(&l.runs.tree).Len() != 2 || l.state.Finished() != l.records-1 {
+		t.Errorf("%d batches are stored and %d runs kept for %d finished records", l.state.Len(), sorted.Map(&l.runs.tree).Len(), l.state.Finished())
 	}
 }
 

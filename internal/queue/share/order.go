@@ -6,9 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tidwall/btree"
-
 	"github.com/fanfold/fanfold/internal/queue/spill"
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // order delivers records with the same key one at a time, in order. The unfinished records of a key
@@ -24,7 +23,7 @@ type order struct {
 	copies map[int64]int64
 	// copyLines has the places of these records, unless they are in ahead. They do not fit into lines,
 	// because several records may have the same rank. It is nil until there is a copy.
-	copyLines *btree.BTreeG[place]
+	copyLines *sorted.TreeField[place]
 	// after is the round that must be stored before any record is delivered. That round may finish
 	// records of Partition.running whose keys were never read. Until it is stored, a crash could deliver them
 	// again.
@@ -82,16 +81,16 @@ func (o *order) add(at place) {
 		return
 	}
 	if o.copyLines == nil {
-		o.copyLines = btree.NewBTreeGOptions(place.before, btree.Options{NoLocks: true})
+		o.copyLines = sorted.NewTree(place.before)
 	}
-	o.copyLines.Set(at)
+	sorted.Tree(o.copyLines).Set(at)
 }
 
 func (o *order) remove(at place) {
 	if !at.ofCopy() {
 		o.lines.Remove(spill.Pair{A: at.key, B: at.rank})
 	} else if o.copyLines != nil {
-		o.copyLines.Delete(at)
+		sorted.Tree(o.copyLines).Delete(at)
 	}
 }
 
@@ -114,7 +113,7 @@ func (o *order) earliest(rank int64, from place) (offset int64, ok bool) {
 	if len(o.copies) == 0 || o.copyLines == nil {
 		return offset, ok
 	}
-	o.copyLines.Ascend(from, func(c place) bool {
+	sorted.Tree(o.copyLines).Ascend(from, func(c place) bool {
 		if c.key == from.key && (!ok || c.rank < at.B) {
 			offset, ok = c.offset, true
 		}

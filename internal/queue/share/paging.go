@@ -3,6 +3,8 @@ package share
 import (
 	"cmp"
 	"slices"
+
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // Millions of records may wait for their delay or their key, each in a run of its own. To save
@@ -131,14 +133,14 @@ func (l *linker) flush() {
 
 // pageOutIfMany pages runs out if too many are in memory. Pointers to runs are invalid afterwards.
 func (p *Partition) pageOutIfMany() {
-	live := p.runs.tree.Len() - p.paged
+	live := sorted.Map(&p.runs.tree).Len() - p.paged
 	if p.pageOutAt = min(p.pageOutAt, live+sizes.liveRuns); live < p.pageOutAt {
 		return
 	}
 	for _, group := range p.pageGroups() {
 		p.pageOut(group)
 	}
-	p.pageOutAt = p.runs.tree.Len() - p.paged + sizes.liveRuns
+	p.pageOutAt = sorted.Map(&p.runs.tree).Len() - p.paged + sizes.liveRuns
 }
 
 // pageGroups returns groups of consecutive idle runs, each small enough for one page. They include
@@ -153,7 +155,7 @@ func (p *Partition) pageGroups() (groups [][]*run) {
 		}
 		group, batches, bytes, hasPage = group[:0], 0, 0, false
 	}
-	p.runs.tree.Scan(func(_ int64, r *run) bool {
+	sorted.Map(&p.runs.tree).Scan(func(_ int64, r *run) bool {
 		if r.first == p.start || r.round != 0 || r.status == Acquired || r.deadLetter != 0 {
 			end()
 			return true
@@ -200,5 +202,5 @@ func (p *Partition) pageOut(group []*run) {
 // Memory returns about how many bytes the partition takes, without those of its pages.
 func (p *Partition) Memory() int64 {
 	const runMemory = 300 // including its index entries
-	return int64(p.runs.tree.Len()*runMemory+cap(p.write.Batches)*batchMemory) + p.expiries.memory()
+	return int64(sorted.Map(&p.runs.tree).Len()*runMemory+cap(p.write.Batches)*batchMemory) + p.expiries.memory()
 }

@@ -4,10 +4,9 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/tidwall/btree"
-
 	"github.com/fanfold/fanfold/internal/queue/limiter"
 	"github.com/fanfold/fanfold/internal/queue/spill"
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // Config says how a share group treats the records of a partition. It may change at any
@@ -61,9 +60,9 @@ type Partition struct {
 	start, end   int64
 	logStart     int64 // the log has no records below this offset
 	runs         runs
-	paged        int              // how many runs are paged out
-	pageOutAt    int              // page out when that many runs are in memory
-	ready        btree.Set[int64] // first offsets of runs that have records which can be acquired
+	paged        int                              // how many runs are paged out
+	pageOutAt    int                              // page out when that many runs are in memory
+	ready        sorted.MapField[int64, struct{}] // first offsets of runs that have records which can be acquired
 	locks        *timers
 	delays       *timers
 	owners       map[holder]*owner
@@ -105,10 +104,10 @@ type Partition struct {
 	counters Counters
 	timedOut instant // when a lock last expired; 0: none has since LockDuration changed
 
-	deadLetters    btree.Map[int64, *run] // dead letters that are ready to be written (their numbers are stored), by number
-	numbered       int                    // runs whose dead letters have numbers, stored or not
-	unnumbered     int64                  // dead letters without a number
-	backlog        int64                  // the offset at which numberBacklog goes on, or noBacklog
+	deadLetters    sorted.MapField[int64, *run] // dead letters that are ready to be written (their numbers are stored), by number
+	numbered       int                          // runs whose dead letters have numbers, stored or not
+	unnumbered     int64                        // dead letters without a number
+	backlog        int64                        // the offset at which numberBacklog goes on, or noBacklog
 	nextDeadLetter int64
 	producer       Producer
 }
@@ -148,7 +147,7 @@ func Restore(now time.Time, step time.Duration, cfg Config, s *Stored) *Partitio
 	}
 	p.setClock(now)
 	l := linker{p: p, next: s.start}
-	s.leaves.Scan(func(_ int64, leaf *leaf) bool {
+	sorted.Map(&s.leaves).Scan(func(_ int64, leaf *leaf) bool {
 		if leaf.page != nil && leaf.page.active == 0 {
 			l.page(leaf.page)
 			return true

@@ -1,6 +1,6 @@
 package share
 
-import "github.com/tidwall/btree"
+import "github.com/fanfold/fanfold/internal/sorted"
 
 // run is a range of consecutive records in the same state. A paged run (page != nil) stands for the
 // many runs in its page, and uses only first and last. The fields are ordered to avoid padding,
@@ -73,7 +73,7 @@ func (r *run) finish() { *r = run{first: r.first, last: r.last, round: r.round, 
 // runs holds all runs of a partition by their first offset, without gaps. Unlike Partition.at, its
 // methods do not page runs in.
 type runs struct {
-	tree   btree.Map[int64, *run]
+	tree   sorted.MapField[int64, *run]
 	recent *run // a cache: one change looks up the same run many times
 }
 
@@ -83,7 +83,7 @@ func (s *runs) at(offset int64) *run {
 		return r
 	}
 	var found *run
-	s.tree.Descend(offset, func(_ int64, r *run) bool {
+	sorted.Map(&s.tree).Descend(offset, func(_ int64, r *run) bool {
 		found = r
 		return false
 	})
@@ -95,12 +95,12 @@ func (s *runs) at(offset int64) *run {
 }
 
 func (s *runs) put(r *run) {
-	s.tree.Load(r.first, r)
+	sorted.Map(&s.tree).Load(r.first, r)
 	s.recent = r
 }
 
 func (s *runs) remove(r *run) {
-	s.tree.Delete(r.first)
+	sorted.Map(&s.tree).Delete(r.first)
 	s.recent = nil
 }
 
@@ -142,13 +142,13 @@ func (p *Partition) unlink(r *run) {
 func (p *Partition) index(r *run) {
 	p.sum(r, 1)
 	if r.ready() || r.page != nil && r.page.ready() {
-		p.ready.Load(r.first)
+		sorted.Map(&p.ready).Load(r.first, struct{}{})
 	}
 	if timers, t := p.timerOf(r); timers != nil {
-		timers.Load(t)
+		sorted.Tree(timers).Load(t)
 	}
 	if r.deadLetter != 0 && r.round == 0 {
-		p.deadLetters.Set(r.deadLetter, r)
+		sorted.Map(&p.deadLetters).Set(r.deadLetter, r)
 	}
 	if r.owner != nil {
 		if len(r.owner.runs) == 0 {
@@ -162,13 +162,13 @@ func (p *Partition) index(r *run) {
 func (p *Partition) unindex(r *run) {
 	p.sum(r, -1)
 	if r.ready() || r.page != nil && r.page.ready() {
-		p.ready.Delete(r.first)
+		sorted.Map(&p.ready).Delete(r.first)
 	}
 	if timers, t := p.timerOf(r); timers != nil {
-		timers.Delete(t)
+		sorted.Tree(timers).Delete(t)
 	}
 	if r.deadLetter != 0 && r.round == 0 {
-		p.deadLetters.Delete(r.deadLetter)
+		sorted.Map(&p.deadLetters).Delete(r.deadLetter)
 	}
 	if r.owner != nil {
 		delete(r.owner.runs, r)

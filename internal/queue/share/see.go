@@ -3,6 +3,8 @@ package share
 import (
 	"math"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // A group with delays, order by key, priorities or the like must know a record's headers and key
@@ -110,9 +112,9 @@ func (p *Partition) locked() (all []span) {
 // firstUnseen returns the first range of records that must be read. It skips unseen records whose
 // key and delay no longer matter. If no range is left, it returns an empty one that begins at End.
 func (p *Partition) firstUnseen() span {
-	for p.unseen.lasts.Len() > 0 {
+	for sorted.Map(&p.unseen.lasts).Len() > 0 {
 		p.unseen.remove(math.MinInt64, max(p.start, p.logStart)-1)
-		first, last, ok := p.unseen.lasts.Min()
+		first, last, ok := sorted.Map(&p.unseen.lasts).Min()
 		if !ok {
 			break
 		}

@@ -6,9 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tidwall/btree"
-
 	"github.com/fanfold/fanfold/internal/queue/spill"
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // Stored is the state of a share partition, built up from its stored changes. Its batches are in
@@ -24,9 +23,9 @@ type Stored struct {
 
 	start, nextDeadLetter int64
 	producer              Producer
-	leaves                btree.Map[int64, *leaf] // by their first offset
-	open                  []*leaf                 // in the order in which they were opened
-	unused                []Batch                 // memory for the next leaf that is opened
+	leaves                sorted.MapField[int64, *leaf] // by their first offset
+	open                  []*leaf                       // in the order in which they were opened
+	unused                []Batch                       // memory for the next leaf that is opened
 	total                 tally
 	err                   error
 }
@@ -60,7 +59,7 @@ func (s *Stored) Err() error { return s.err }
 // Apply applies changes. They must come in the order in which they were written.
 func (s *Stored) Apply(changes State) {
 	s.start, s.nextDeadLetter, s.producer = changes.Start, changes.NextDeadLetter, changes.Producer
-	if first, _, ok := s.leaves.Min(); ok && first < s.start {
+	if first, _, ok := sorted.Map(&s.leaves).Min(); ok && first < s.start {
 		s.Add(Batch{First: first, Last: s.start - 1})
 	}
 	for i := range changes.Batches {
@@ -121,10 +120,10 @@ func appendMerged(batches []Batch, b Batch) []Batch {
 func (s *Stored) gather(before, after int64) *leaf {
 	l := s.leafAt(before)
 	if l == nil {
-		if _, l, _ = s.leaves.Min(); l == nil {
+		if _, l, _ = sorted.Map(&s.leaves).Min(); l == nil {
 			l = &leaf{batches: s.room(1)}
 			s.open = append(s.open, l)
-			s.leaves.Set(l.first, l)
+			sorted.Map(&s.leaves).Set(l.first, l)
 			return l
 		}
 	}
@@ -132,7 +131,7 @@ func (s *Stored) gather(before, after int64) *leaf {
 	for next := s.after(l); next != nil && next.first <= after; next = s.after(l) {
 		if next.page != nil && next.last() < after {
 			s.total.add(&next.page.tally, -1)
-			s.leaves.Delete(next.first)
+			sorted.Map(&s.leaves).Delete(next.first)
 		} else {
 			s.join(l, next)
 		}
@@ -142,7 +141,7 @@ func (s *Stored) gather(before, after int64) *leaf {
 
 // leafAt returns the last leaf that begins at or before an offset, or nil.
 func (s *Stored) leafAt(offset int64) (found *leaf) {
-	s.leaves.Descend(offset, func(_ int64, l *leaf) bool {
+	sorted.Map(&s.leaves).Descend(offset, func(_ int64, l *leaf) bool {
 		found = l
 		return false
 	})
@@ -150,7 +149,7 @@ func (s *Stored) leafAt(offset int64) (found *leaf) {
 }
 
 func (s *Stored) after(l *leaf) (next *leaf) {
-	s.leaves.Ascend(l.first+1, func(_ int64, l *leaf) bool {
+	sorted.Map(&s.leaves).Ascend(l.first+1, func(_ int64, l *leaf) bool {
 		next = l
 		return false
 	})
@@ -163,7 +162,7 @@ func (s *Stored) opened(l *leaf) *leaf {
 		return l
 	}
 	open := &leaf{first: l.first, bytes: l.page.bytes, batches: s.read(s.room(l.page.batches+4), l)}
-	s.leaves.Set(open.first, open)
+	sorted.Map(&s.leaves).Set(open.first, open)
 	s.open = append(s.open, open)
 	return open
 }
@@ -188,7 +187,7 @@ func (s *Stored) join(l, next *leaf) {
 }
 
 func (s *Stored) drop(l *leaf) {
-	s.leaves.Delete(l.first)
+	sorted.Map(&s.leaves).Delete(l.first)
 	s.open = slices.DeleteFunc(s.open, func(other *leaf) bool { return other == l })
 	s.release(l)
 }
@@ -198,22 +197,22 @@ func (s *Stored) drop(l *leaf) {
 // it, so a split leaves l full.
 func (s *Stored) balance(l *leaf, atEnd bool) {
 	if len(l.batches) == 0 {
-		if s.drop(l); s.leaves.Len() == 0 && cap(s.unused) > sizes.pageBatches/4 {
+		if s.drop(l); sorted.Map(&s.leaves).Len() == 0 && cap(s.unused) > sizes.pageBatches/4 {
 			s.unused = nil
 		}
 		return
 	}
 	if first := l.batches[0].First; first != l.first {
-		s.leaves.Delete(l.first)
+		sorted.Map(&s.leaves).Delete(l.first)
 		l.first = first
-		s.leaves.Set(first, l)
+		sorted.Map(&s.leaves).Set(first, l)
 	}
 	switch n := len(l.batches); {
 	case n > 1 && (n > sizes.pageBatches || l.bytes > sizes.pageBytes) && atEnd && s.after(l) == nil:
 		s.split(l, n-1)
 	case n > 1 && (n > sizes.pageBatches*5/4 || l.bytes > sizes.pageBytes*5/4):
 		s.split(l, n/2)
-	case n <= sizes.pageBatches/4 && s.leaves.Len() > 1:
+	case n <= sizes.pageBatches/4 && sorted.Map(&s.leaves).Len() > 1:
 		if next := s.after(l); next != nil {
 			if batches, bytes := next.size(); n+batches <= sizes.pageBatches && l.bytes+bytes <= sizes.pageBytes {
 				s.join(l, next)
@@ -224,9 +223,9 @@ func (s *Stored) balance(l *leaf, atEnd bool) {
 		oldest, k := s.open[0], newScratch()
 		s.open = slices.Delete(s.open, 0, 1)
 		if len(oldest.batches) == 0 { // its page could not be read
-			s.leaves.Delete(oldest.first)
+			sorted.Map(&s.leaves).Delete(oldest.first)
 		} else {
-			s.leaves.Set(oldest.first, &leaf{first: oldest.first, page: k.pack(s.Pages, oldest.batches)})
+			sorted.Map(&s.leaves).Set(oldest.first, &leaf{first: oldest.first, page: k.pack(s.Pages, oldest.batches)})
 		}
 		scratches.Put(k)
 		s.release(oldest)
@@ -254,7 +253,7 @@ func (s *Stored) split(l *leaf, at int) {
 		rest.bytes += rest.batches[i].bytes()
 	}
 	l.batches, l.bytes = l.batches[:at], l.bytes-rest.bytes
-	s.leaves.Set(rest.first, rest)
+	sorted.Map(&s.leaves).Set(rest.first, rest)
 	s.open = append(s.open, rest)
 }
 
@@ -266,7 +265,7 @@ func (s *Stored) Has(fits func(Transaction) bool) (found bool) {
 	if s.total.transactions == 0 {
 		return false
 	}
-	s.leaves.Scan(func(_ int64, l *leaf) bool {
+	sorted.Map(&s.leaves).Scan(func(_ int64, l *leaf) bool {
 		batches := l.batches
 		if l.page != nil && l.page.transactions > 0 {
 			batches = s.read(nil, l)
@@ -282,7 +281,7 @@ func (s *Stored) Start() int64 { return s.start }
 
 // End returns the offset after the last batch, or Start if there is none.
 func (s *Stored) End() int64 {
-	if _, l, ok := s.leaves.Max(); ok {
+	if _, l, ok := sorted.Map(&s.leaves).Max(); ok {
 		return l.last() + 1
 	}
 	return s.start
@@ -305,7 +304,7 @@ func (s *Stored) Finished() int64 { return s.total.finished }
 // Memory returns about how many bytes the state takes, without those of its pages.
 func (s *Stored) Memory() int64 {
 	const leafMemory = 300
-	bytes := s.leaves.Len()*leafMemory + cap(s.unused)*batchMemory
+	bytes := sorted.Map(&s.leaves).Len()*leafMemory + cap(s.unused)*batchMemory
 	for _, l := range s.open {
 		bytes += cap(l.batches)*batchMemory + l.bytes
 	}
@@ -317,7 +316,7 @@ func (s *Stored) Memory() int64 {
 func (s *Stored) Part(from int64, bytes int) (part []Batch) {
 	l := s.leafAt(from)
 	if l == nil {
-		_, l, _ = s.leaves.Min()
+		_, l, _ = sorted.Map(&s.leaves).Min()
 	}
 	for ; l != nil && (bytes > 0 || len(part) == 0); l = s.after(l) {
 		if l.last() < from {
@@ -331,7 +330,7 @@ func (s *Stored) Part(from int64, bytes int) (part []Batch) {
 
 // Batches yields all batches, in the order of their offsets.
 func (s *Stored) Batches(yield func(Batch) bool) {
-	s.leaves.Scan(func(_ int64, l *leaf) bool {
+	sorted.Map(&s.leaves).Scan(func(_ int64, l *leaf) bool {
 		batches := l.batches
 		if l.page != nil {
 			batches = s.read(nil, l)
@@ -343,10 +342,12 @@ func (s *Stored) Batches(yield func(Batch) bool) {
 // Snapshot returns the state as it is now. The two share their pages.
 func (s *Stored) Snapshot() *Stored {
 	c := *s
-	c.leaves, c.open, c.unused = *s.leaves.IsoCopy(), nil, nil
+	*sorted.Map(&c.leaves) = *sorted.Map(&s.leaves).IsoCopy()
+	c.open = nil
+	c.unused = nil
 	for _, l := range s.open {
 		own := &leaf{first: l.first, batches: slices.Clone(l.batches), bytes: l.bytes}
-		c.leaves.Set(own.first, own)
+		sorted.Map(&c.leaves).Set(own.first, own)
 		c.open = append(c.open, own)
 	}
 	return &c

@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/tidwall/btree"
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // Locks use the monotonic clock, so that setting the machine's clock neither ends nor extends them.
@@ -19,12 +19,12 @@ type instant int64
 // lock, and Unix milliseconds for a delay.
 type timer struct{ at, first int64 }
 
-type timers = btree.BTreeG[timer]
+type timers = sorted.TreeField[timer]
 
 func newTimers() *timers {
-	return btree.NewBTreeGOptions(func(a, b timer) bool {
+	return sorted.NewTree(func(a, b timer) bool {
 		return a.at < b.at || a.at == b.at && a.first < b.first
-	}, btree.Options{NoLocks: true})
+	})
 }
 
 // storeLockAfter is the age at which a lock is stored, so that it survives a crash of the leader.
@@ -76,10 +76,10 @@ const longestSleep = time.Hour
 // Deadline returns when Tick should be called next. ok is false if there is no lock, delay or expiry.
 func (p *Partition) Deadline() (at time.Time, ok bool) {
 	next := p.nextExpiry()
-	if t, ok := p.locks.Min(); ok {
+	if t, ok := sorted.Tree(p.locks).Min(); ok {
 		next = min(next, instant(t.at))
 	}
-	if t, ok := p.delays.Min(); ok {
+	if t, ok := sorted.Tree(p.delays).Min(); ok {
 		next = min(next, p.after(min(time.UnixMilli(t.at).Sub(p.wall(p.now)), longestSleep)))
 	}
 	return p.born.Add(time.Duration(next)), next != math.MaxInt64
@@ -89,7 +89,7 @@ func (p *Partition) Deadline() (at time.Time, ok bool) {
 // expired ones.
 func (p *Partition) Tick(now time.Time) {
 	p.setClock(now)
-	for t, ok := p.locks.Min(); ok && instant(t.at) <= p.now; t, ok = p.locks.Min() {
+	for t, ok := sorted.Tree(p.locks).Min(); ok && instant(t.at) <= p.now; t, ok = sorted.Tree(p.locks).Min() {
 		if r := p.runs.at(t.first); r.lock > p.now {
 			p.storeLocks(r.first, r.last)
 		} else {
@@ -98,7 +98,7 @@ func (p *Partition) Tick(now time.Time) {
 			p.release(r.first, r.last, &Options{})
 		}
 	}
-	for t, ok := p.delays.Min(); ok; t, ok = p.delays.Min() {
+	for t, ok := sorted.Tree(p.delays).Min(); ok; t, ok = sorted.Tree(p.delays).Min() {
 		wall := p.wall(p.now).UnixMilli()
 		if t.at > wall {
 			break

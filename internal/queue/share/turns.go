@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/fanfold/fanfold/internal/queue/spill"
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // turns chooses the next record for a group with priorities, fairness or limits for each key. The
@@ -120,10 +121,10 @@ const mostOffers = 4096
 // as after a purge.
 func (p *Partition) tidyTurns() {
 	t := p.turns
-	if p.ready.Len() == 0 && t.starts.Len() > mostOffers && t.err() == nil {
+	if sorted.Map(&p.ready).Len() == 0 && t.starts.Len() > mostOffers && t.err() == nil {
 		t.empty(p.pages)
 	}
-	if t.offers.lasts.Len() > mostOffers {
+	if sorted.Map(&t.offers.lasts).Len() > mostOffers {
 		p.listOffers(p.seenBelow())
 	}
 }
@@ -131,7 +132,7 @@ func (p *Partition) tidyTurns() {
 // listOffers moves the offers below the offset seen into starts.
 func (p *Partition) listOffers(seen int64) {
 	t := p.turns
-	if t.offers.lasts.Len() == 0 {
+	if sorted.Map(&t.offers.lasts).Len() == 0 {
 		return
 	}
 	for s, ok := t.offers.within(0, seen-1); ok; s, ok = t.offers.within(0, seen-1) {
@@ -200,7 +201,7 @@ func (p *Partition) readyFrom(offset int64) (*run, int64) {
 			return r, offset
 		case r == nil || r.page == nil || !r.page.ready():
 			next := int64(-1)
-			p.ready.Ascend(offset, func(first int64) bool {
+			sorted.Map(&p.ready).Ascend(offset, func(first int64, _ struct{}) bool {
 				next = first
 				return false
 			})

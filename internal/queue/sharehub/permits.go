@@ -5,11 +5,10 @@ import (
 	"math"
 	"time"
 
-	"github.com/tidwall/btree"
-
 	"github.com/fanfold/fanfold/internal/queue/limiter"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // In a group with limits, a job is delivered only with permits of the group's limiter (package
@@ -43,7 +42,7 @@ type permits struct {
 	retry  time.Time // the limiter has refused the queue's permits until then
 	byRate bool      // because of the rate
 	// refused has the held keys that the limiter has refused, by the time at which to ask again.
-	refused *btree.BTreeG[refusal]
+	refused *sorted.TreeField[refusal]
 	wanted  int      // held keys that wait for an answer
 	ahead   int      // how many keys are worth asking for at a time
 	resume  []uint64 // held keys that resumeKeys lets go on
@@ -79,13 +78,13 @@ func (p *Partition) configureLimits(limits limiter.Limits) {
 	l := p.mu.permits
 	if l == nil && limits.On() {
 		less := func(a, b refusal) bool { return a.until < b.until || a.until == b.until && a.key < b.key }
-		l = &permits{began: p.hub.now(), keys: map[uint64]*permit{}, refused: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
+		l = &permits{began: p.hub.now(), keys: map[uint64]*permit{}, refused: sorted.NewTree(less)}
 		l.admit, l.count, p.mu.permits = p.admit, l.addRunning, l
 	}
 	if l == nil || l.limits == limits {
 		return
 	}
-	for r, ok := l.refused.PopMin(); ok; r, ok = l.refused.PopMin() {
+	for r, ok := sorted.Tree(l.refused).PopMin(); ok; r, ok = sorted.Tree(l.refused).PopMin() {
 		l.resume = append(l.resume, r.key)
 	}
 	for key, k := range l.keys {
@@ -285,8 +284,8 @@ func (p *Partition) resumeKeys(l *permits) {
 	s := p.mu.share
 	l.now = p.hub.now()
 	s.CountRunning(l.count)
-	for r, ok := l.refused.Min(); ok && r.until <= l.now.Sub(l.began); r, ok = l.refused.Min() {
-		l.refused.Delete(r)
+	for r, ok := sorted.Tree(l.refused).Min(); ok && r.until <= l.now.Sub(l.began); r, ok = sorted.Tree(l.refused).Min() {
+		sorted.Tree(l.refused).Delete(r)
 		s.ResumeKey(r.key)
 	}
 	for _, key := range l.resume {

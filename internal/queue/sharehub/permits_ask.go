@@ -9,6 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/queue/limiter"
 	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/sorted"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -141,7 +142,7 @@ func (l *permits) endWait(key uint64, k *permit, g limiter.Grant) {
 	case key == limiter.WholeQueue:
 		l.retry = time.Time{}
 	case g.Wait > 0:
-		l.refused.Set(refusal{l.now.Sub(l.began) + g.Wait, key})
+		sorted.Tree(l.refused).Set(refusal{l.now.Sub(l.began) + g.Wait, key})
 		if l.wanted--; g.Rate {
 			l.ahead = min(l.ahead+2, mostKeysAsked) // many more keys may have used up their rate
 		}
@@ -164,7 +165,7 @@ func (l *permits) deadline(now, at time.Time, ok bool) (time.Time, bool) {
 	if l.retry.After(l.now) {
 		earliest(l.retry)
 	}
-	if r, some := l.refused.Min(); some {
+	if r, some := sorted.Tree(l.refused).Min(); some {
 		earliest(l.began.Add(r.until))
 	}
 	return at, ok

@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/tidwall/btree"
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // Pair is a member of a Set. Pairs are sorted by A, and then by B.
@@ -24,10 +24,10 @@ func (p Pair) Compare(q Pair) int {
 // concurrent use.
 type Set struct {
 	store                 *Store
-	leaves                *btree.BTreeG[*leaf] // sorted by leaf.from
-	open                  []*leaf              // in the order in which they were opened
-	probe                 leaf                 // a reused key for searches in leaves
-	recent, next          *leaf                // a cache for leafOf: a leaf and the one after it; nil after leaves has changed
+	leaves                *sorted.TreeField[*leaf] // sorted by leaf.from
+	open                  []*leaf                  // in the order in which they were opened
+	probe                 leaf                     // a reused key for searches in leaves
+	recent, next          *leaf                    // a cache for leafOf: a leaf and the one after it; nil after leaves has changed
 	leafPairs, openLeaves int
 	len                   int
 	unused                []Pair // memory for the next leaf that is opened
@@ -54,7 +54,7 @@ const pairBytes = 16
 // NewSet makes an empty Set.
 func NewSet(store *Store) *Set {
 	less := func(a, b *leaf) bool { return a.from.Compare(b.from) < 0 }
-	return &Set{store: store, leaves: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true}), leafPairs: leafPairs, openLeaves: openLeaves}
+	return &Set{store: store, leaves: sorted.NewTree(less), leafPairs: leafPairs, openLeaves: openLeaves}
 }
 
 // NewScatteredSet is like NewSet for a Set that is used at many places at a time. Its pages are
@@ -76,13 +76,13 @@ func (s *Set) Err() error { return s.err }
 func (s *Set) Add(p Pair) {
 	l := s.leafOf(p)
 	if l == nil {
-		if l, _ = s.leaves.Min(); l == nil {
+		if l, _ = sorted.Tree(s.leaves).Min(); l == nil {
 			l = &leaf{pairs: []Pair{}}
 			s.opened(l)
 		}
-		s.leaves.Delete(l)
+		sorted.Tree(s.leaves).Delete(l)
 		l.from, s.recent = p, nil
-		s.leaves.Set(l)
+		sorted.Tree(s.leaves).Set(l)
 	}
 	i, found := slices.BinarySearchFunc(s.read(l), p, Pair.Compare)
 	if found {
@@ -99,7 +99,7 @@ func (s *Set) Add(p Pair) {
 	rest := &leaf{from: l.pairs[half]}
 	rest.set(slices.Clone(l.pairs[half:]))
 	l.set(l.pairs[:half])
-	s.leaves.Set(rest)
+	sorted.Tree(s.leaves).Set(rest)
 	s.recent = nil
 	s.opened(rest)
 }
@@ -116,7 +116,7 @@ func (s *Set) Remove(p Pair) {
 	}
 	s.len--
 	l.set(slices.Delete(l.pairs, i, i+1))
-	if l.len >= s.leafPairs/4 || s.leaves.Len() == 1 {
+	if l.len >= s.leafPairs/4 || sorted.Tree(s.leaves).Len() == 1 {
 		return
 	}
 	if l.len == 0 {
@@ -134,7 +134,7 @@ func (s *Set) Remove(p Pair) {
 func (s *Set) From(p Pair) (_ Pair, ok bool) {
 	l := s.leafOf(p)
 	if l == nil {
-		l, _ = s.leaves.Min()
+		l, _ = sorted.Tree(s.leaves).Min()
 	}
 	for ; l != nil; l = s.after(l) {
 		pairs := s.read(l)
@@ -153,7 +153,7 @@ func (s *Set) leafOf(p Pair) (found *leaf) {
 		return l
 	}
 	s.probe.from = p
-	s.leaves.Descend(&s.probe, func(l *leaf) bool {
+	sorted.Tree(s.leaves).Descend(&s.probe, func(l *leaf) bool {
 		found = l
 		return false
 	})
@@ -167,7 +167,7 @@ func (s *Set) after(l *leaf) (next *leaf) {
 	if l == s.recent {
 		return s.next
 	}
-	s.leaves.Ascend(l, func(other *leaf) bool {
+	sorted.Tree(s.leaves).Ascend(l, func(other *leaf) bool {
 		if other != l {
 			next = other
 		}
@@ -178,7 +178,7 @@ func (s *Set) after(l *leaf) (next *leaf) {
 
 // drop removes a leaf that is open.
 func (s *Set) drop(l *leaf) {
-	s.leaves.Delete(l)
+	sorted.Tree(s.leaves).Delete(l)
 	s.recent = nil
 	s.open = slices.DeleteFunc(s.open, func(other *leaf) bool { return other == l })
 }

@@ -36,7 +36,7 @@ var layers = [][]string{
 	{"protocol", "internal/files", "internal/objectstore", "internal/queue/queuewire"},
 	{"internal/queue/setting"},
 	{"internal/stall", "internal/text", "internal/vfs", "internal/wire"},
-	{"internal/binread", "internal/budget", "internal/errno", "internal/invariants", "internal/lock", "internal/wait"},
+	{"internal/binread", "internal/budget", "internal/errno", "internal/invariants", "internal/lock", "internal/sorted", "internal/wait"},
 	{"internal/stress"},
 }
 
@@ -101,6 +101,12 @@ var confined = []struct {
 		trees:    []string{"replication"},
 		testsToo: true,
 		why:      "only replication knows the Raft library",
+	},
+	{
+		path:     "github.com/tidwall/btree",
+		trees:    []string{"internal/sorted"},
+		testsToo: true,
+		why:      "a field that names a btree slows the build of every package above it",
 	},
 	{
 		path:     "github.com/spf13/",

@@ -7,6 +7,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // Policy gives settings to the queues or exchanges whose names match. Its definition has the values of a table.
@@ -79,9 +80,9 @@ func (v *View) putPolicy(kind, virtualHost, name string, d Definition) {
 // ruleExclusive applies the policies to the exclusive queues of a View that nobody reads yet. Their definitions
 // stay as they are, because no config depends on them.
 func (v *View) ruleExclusive() {
-	for _, q := range v.queues.Items() {
+	for _, q := range sorted.Tree(v.queues).Items() {
 		if q.value.Exclusive {
-			v.queues.Set(named[Queue]{q.Name, v.Ruled(q.value)})
+			sorted.Tree(v.queues).Set(named[Queue]{q.Name, v.Ruled(q.value)})
 		}
 	}
 }

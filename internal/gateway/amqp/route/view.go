@@ -5,7 +5,7 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/tidwall/btree"
+	"github.com/fanfold/fanfold/internal/sorted"
 )
 
 // Definition is the value of a key. Version is 0 if the key was removed.
@@ -16,12 +16,12 @@ type Definition struct {
 
 // View is all that is declared at one moment. Any goroutine may read it.
 type View struct {
-	hosts     *btree.BTreeG[string]
-	exchanges *btree.BTreeG[named[Exchange]]
-	queues    *btree.BTreeG[named[Queue]]
-	bindings  *btree.BTreeG[bound]
-	unbound   *btree.BTreeG[named[Exchange]] // the auto-delete exchanges that have lost their last binding
-	policies  map[string][]*Policy           // by virtual host
+	hosts     *sorted.TreeField[string]
+	exchanges *sorted.TreeField[named[Exchange]]
+	queues    *sorted.TreeField[named[Queue]]
+	bindings  *sorted.TreeField[bound]
+	unbound   *sorted.TreeField[named[Exchange]] // the auto-delete exchanges that have lost their last binding
+	policies  map[string][]*Policy               // by virtual host
 }
 
 type named[T any] struct {
@@ -44,19 +44,18 @@ func compareNames(a, b Name) int {
 	return strings.Compare(a.Name, b.Name)
 }
 
-func newTree[T any](less func(a, b T) bool) *btree.BTreeG[T] {
-	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true, Degree: 8}) // a change copies small nodes
-}
-
-func newNamed[T any]() *btree.BTreeG[named[T]] {
-	return newTree(func(a, b named[T]) bool { return compareNames(a.Name, b.Name) < 0 })
+func newNamed[T any]() *sorted.TreeField[named[T]] {
+	return sorted.NewTreeToCopy(func(a, b named[T]) bool { return compareNames(a.Name, b.Name) < 0 })
 }
 
 // NewView returns a View in which nothing is declared.
 func NewView() *View {
 	return &View{
-		hosts: newTree(cmp.Less[string]), exchanges: newNamed[Exchange](), queues: newNamed[Queue](), unbound: newNamed[Exchange](),
-		bindings: newTree(func(a, b bound) bool {
+		hosts:     sorted.NewTreeToCopy(cmp.Less[string]),
+		exchanges: newNamed[Exchange](),
+		queues:    newNamed[Queue](),
+		unbound:   newNamed[Exchange](),
+		bindings: sorted.NewTreeToCopy(func(a, b bound) bool {
 			return cmp.Or(compareNames(a.source, b.source), strings.Compare(a.key, b.key), strings.Compare(a.definition, b.definition)) < 0
 		}),
 	}
@@ -70,7 +69,7 @@ func (v *View) With(changes iter.Seq2[string, Definition]) *View {
 	for key, d := range changes {
 		kind, parts := splitKey(key)
 		if kind != "" && next == v {
-			next = &View{v.hosts.Copy(), v.exchanges.Copy(), v.queues.Copy(), v.bindings.Copy(), v.unbound.Copy(), v.policies}
+			next = &View{sorted.Copy(v.hosts), sorted.Copy(v.exchanges), sorted.Copy(v.queues), sorted.Copy(v.bindings), sorted.Copy(v.unbound), v.policies}
 		}
 		switch exists := d.Version != 0; {
 		case kind == "v" && len(parts) == 1:
@@ -99,28 +98,30 @@ func (v *View) With(changes iter.Seq2[string, Definition]) *View {
 		next.ruleExclusive()
 	}
 	for name := range touched {
-		x, exists := next.exchanges.Get(named[Exchange]{Name: name})
+		x, exists := sorted.Tree(next.exchanges).Get(named[Exchange]{Name: name})
 		put(next.unbound, named[Exchange]{name, x.value}, exists && x.value.Bound && !next.IsSource(x.value))
 	}
 	return next
 }
 
-func put[T any](tree *btree.BTreeG[T], item T, exists bool) {
+func put[T any](tree *sorted.TreeField[T], item T, exists bool) {
 	if exists {
-		tree.Set(item)
+		sorted.Tree(tree).Set(item)
 	} else {
-		tree.Delete(item)
+		sorted.Tree(tree).Delete(item)
 	}
 }
 
 // HasHost reports whether a virtual host exists.
 func (v *View) HasHost(name string) bool {
-	_, found := v.hosts.Get(name)
+	_, found := sorted.Tree(v.hosts).Get(name)
 	return found || name == DefaultHost
 }
 
 // Hosts returns the virtual hosts, the default one first.
-func (v *View) Hosts() []string { return append([]string{DefaultHost}, v.hosts.Items()...) }
+func (v *View) Hosts() []string {
+	return append([]string{DefaultHost}, sorted.Tree(v.hosts).Items()...)
+}
 
 // predeclared are the exchanges that every virtual host has, by name.
 var predeclared = []struct{ name, kind string }{
@@ -134,18 +135,18 @@ func (v *View) Exchange(virtualHost, name string) *Exchange {
 			return &Exchange{VirtualHost: virtualHost, Name: name, Type: p.kind, Durable: true}
 		}
 	}
-	x, _ := v.exchanges.Get(named[Exchange]{Name: Name{virtualHost, name}})
+	x, _ := sorted.Tree(v.exchanges).Get(named[Exchange]{Name: Name{virtualHost, name}})
 	return x.value
 }
 
 // Queue returns a queue that has a definition, or nil.
 func (v *View) Queue(name Name) *Queue {
-	q, _ := v.queues.Get(named[Queue]{Name: name})
+	q, _ := sorted.Tree(v.queues).Get(named[Queue]{Name: name})
 	return q.value
 }
 
-func values[T any](tree *btree.BTreeG[named[T]]) iter.Seq[*T] {
-	return func(yield func(*T) bool) { tree.Scan(func(n named[T]) bool { return yield(n.value) }) }
+func values[T any](tree *sorted.TreeField[named[T]]) iter.Seq[*T] {
+	return func(yield func(*T) bool) { sorted.Tree(tree).Scan(func(n named[T]) bool { return yield(n.value) }) }
 }
 
 // Exchanges walks the exchanges of a virtual host, the predeclared ones first.
@@ -156,7 +157,7 @@ func (v *View) Exchanges(virtualHost string) iter.Seq[*Exchange] {
 				return
 			}
 		}
-		v.exchanges.Ascend(named[Exchange]{Name: Name{VirtualHost: virtualHost}}, func(x named[Exchange]) bool {
+		sorted.Tree(v.exchanges).Ascend(named[Exchange]{Name: Name{VirtualHost: virtualHost}}, func(x named[Exchange]) bool {
 			return x.VirtualHost == virtualHost && yield(x.value)
 		})
 	}
@@ -174,7 +175,7 @@ func (v *View) Bindings(x *Exchange) iter.Seq[*Binding] { return v.bindingsFrom(
 func (v *View) bindingsFrom(x *Exchange, key string) iter.Seq[*Binding] {
 	source := Name{x.VirtualHost, x.Name}
 	return func(yield func(*Binding) bool) {
-		v.bindings.Ascend(bound{source: source, key: key}, func(b bound) bool { return b.source == source && yield(b.Binding) })
+		sorted.Tree(v.bindings).Ascend(bound{source: source, key: key}, func(b bound) bool { return b.source == source && yield(b.Binding) })
 	}
 }
 

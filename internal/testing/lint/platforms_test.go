@@ -34,13 +34,13 @@ func TestOtherPlatforms(t *testing.T) {
 		t.Run(platform, func(t *testing.T) {
 			t.Parallel()
 			system, arch, _ := strings.Cut(platform, "/")
-			packages, err := listPackages(system, arch)
+			packages, err := listPackages(system, arch, true)
 			if err != nil {
 				t.Fatal(err)
 			}
-			c := checker{t: t, arch: arch, files: token.NewFileSet(), checked: map[string]*types.Package{"unsafe": types.Unsafe}}
+			c := newChecker(t, arch)
 			for _, p := range packages {
-				c.check(p)
+				c.check(p, p.ours()) // the functions of other modules do not matter
 			}
 		})
 	}
@@ -54,10 +54,13 @@ type listed struct {
 	Module          *struct{ Main bool }
 }
 
-// listPackages returns the packages of the module, their tests, and all that
+// ours reports whether the package is of this module.
+func (p listed) ours() bool { return p.Module != nil && p.Module.Main }
+
+// listPackages returns the packages of the module, their tests if they are wanted, and all that
 // they import, which come before them.
-func listPackages(system, arch string) (packages []listed, err error) {
-	cmd := exec.Command("go", "list", "-tags=processes", "-deps", "-test", "-json=ImportPath,Dir,GoFiles,ImportMap,Module", "./...")
+func listPackages(system, arch string, tests bool) (packages []listed, err error) {
+	cmd := exec.Command("go", "list", "-tags=processes", "-deps", fmt.Sprint("-test=", tests), "-json=ImportPath,Dir,GoFiles,ImportMap,Module", "./...")
 	cmd.Dir = repository
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+system, "GOARCH="+arch)
 	var stderr strings.Builder
@@ -84,13 +87,15 @@ type checker struct {
 	checked map[string]*types.Package
 }
 
-// check checks a package whose imports have been. Of other modules the bodies of
-// functions do not matter.
-func (c *checker) check(p listed) {
+func newChecker(t *testing.T, arch string) *checker {
+	return &checker{t: t, arch: arch, files: token.NewFileSet(), checked: map[string]*types.Package{"unsafe": types.Unsafe}}
+}
+
+// check checks a package whose imports have been, with the bodies of its functions or without.
+func (c *checker) check(p listed, bodies bool) {
 	if c.checked[p.ImportPath] != nil || strings.HasSuffix(p.ImportPath, ".test") { // a generated main package
 		return
 	}
-	ours := p.Module != nil && p.Module.Main
 	var files []*ast.File
 	for _, name := range p.GoFiles {
 		f, err := parser.ParseFile(c.files, filepath.Join(p.Dir, name), nil, parser.SkipObjectResolution)
@@ -101,7 +106,7 @@ func (c *checker) check(p listed) {
 	}
 	config := types.Config{
 		Importer:         importer{c, p.ImportMap},
-		IgnoreFuncBodies: !ours,
+		IgnoreFuncBodies: !bodies,
 		Sizes:            types.SizesFor("gc", c.arch),
 		Error:            func(err error) { c.t.Error(err) },
 	}

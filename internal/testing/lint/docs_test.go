@@ -285,9 +285,9 @@ func TestLinksOfDocuments(t *testing.T) {
 	}
 }
 
-// releasedPages are the pages of docs that released programs name in messages and in the texts of
-// settings, each with its anchors.
-var releasedPages = map[string]string{
+// formerPages are the pages of docs that released programs name in messages and in the texts of
+// settings, and that have moved since. Each has the anchors that those programs name.
+var formerPages = map[string]string{
 	"amqp.md":          "",
 	"configuration.md": "",
 	"console.md":       "",
@@ -295,6 +295,7 @@ var releasedPages = map[string]string{
 	"http.md":          "",
 	"jobs.md":          "",
 	"monitoring.md":    "metrics-of-clients",
+	"operations.md":    "damaged-files",
 	"performance.md":   "profiling",
 	"push.md":          "allowed-hosts",
 	"scaling.md":       "",
@@ -302,21 +303,67 @@ var releasedPages = map[string]string{
 	"sns.md":           "",
 	"sqs.md":           "regions",
 	"upgrades.md":      "from-an-installation-by-hand",
-	"operations.md": `starting settings the-data-directory stopping health metrics consumer-groups
-		clusters how-large forming how-many-replicas-acknowledge reading-the-status growing shrinking a-node-that-died
-		racks-and-reading-nearby planned-restarts a-disk-that-fails-or-hangs catching-up losing-a-majority logs compaction
-		full-disk damaged-files backup restoring-a-cluster moving-records-to-another-cluster upgrading sizing`,
 }
 
-// TestReleasedAnchors checks that the addresses in releasedPages exist. TestLinksOfDocuments
-// checks where they lead.
-func TestReleasedAnchors(t *testing.T) {
-	for page, released := range releasedPages {
-		anchors := headings(readText(t, "docs/"+page))
-		for anchor := range strings.FieldsSeq(released) {
-			if !anchors[anchor] {
-				t.Errorf("docs/%s has no #%s: name the page that has this chapter", page, anchor)
+// formerNames reads the table "Former names" of the manual's index. It maps each name to today's
+// page, from the root. A row that links to a folder means the page of the same name there.
+func formerNames(t *testing.T) map[string]string {
+	t.Helper()
+	_, table, _ := strings.Cut(readText(t, "docs/README.md"), "\n## Former names\n")
+	pages := map[string]string{}
+	for _, row := range regexp.MustCompile(`(?m)^\|([^|]+)\|.*\]\(([^)#]+)`).FindAllStringSubmatch(table, -1) {
+		for name := range found(row[1], "`([^`]+)`") {
+			pages[name] = "docs/" + row[2]
+			if !strings.HasSuffix(row[2], ".md") {
+				pages[name] += "/" + name
 			}
+		}
+	}
+	return pages
+}
+
+// TestReleasedAnchors checks that the index leads from each address in formerPages to a page that
+// exists and has the chapter.
+func TestReleasedAnchors(t *testing.T) {
+	pages := formerNames(t)
+	for name := range formerPages {
+		if pages[name] == "" {
+			t.Errorf("docs/README.md does not have %s among the former names", name)
+		}
+	}
+	for name, page := range pages {
+		anchors := headings(readText(t, page))
+		for anchor := range strings.FieldsSeq(formerPages[name]) {
+			if !anchors[anchor] {
+				t.Errorf("%s has no #%s, which released programs name in %s", page, anchor, name)
+			}
+		}
+	}
+}
+
+// TestPrintedPagesExist checks the pages that today's program and the files in deploy name. A title in
+// quotes after a page must be one of its chapters.
+func TestPrintedPagesExist(t *testing.T) {
+	text := sources(t, "cmd") + sources(t, "internal") + sources(t, "cluster") + sources(t, "broker") + sources(t, "client")
+	err := filepath.WalkDir(filepath.Join(repository, "deploy"), func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() || strings.HasSuffix(path, "_test.go") {
+			return err
+		}
+		content, err := os.ReadFile(path)
+		text += string(content)
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	named := regexp.MustCompile(`\b(docs/[a-z/-]+\.md)(?:, \\?"([\w -]+)\\?")?`).FindAllStringSubmatch(text, -1)
+	if len(named) < 20 {
+		t.Errorf("%d pages found", len(named))
+	}
+	for _, match := range named {
+		anchors := headings(readText(t, match[1]))
+		if title := match[2]; title != "" && !anchors[anchorOf(title)] {
+			t.Errorf("%s: there is no such chapter", match[0])
 		}
 	}
 }
@@ -326,7 +373,7 @@ func TestIndexHasAllPages(t *testing.T) {
 	index := readText(t, "docs/README.md")
 	for _, document := range documents {
 		page, inManual := strings.CutPrefix(document, "docs/")
-		if inManual && strings.Contains(page, "/") && !strings.Contains(index, "]("+page+")") {
+		if inManual && page != "README.md" && !strings.Contains(index, "]("+page+")") {
 			t.Errorf("docs/README.md has no link to %s: add one", page)
 		}
 	}
@@ -336,8 +383,13 @@ func TestIndexHasAllPages(t *testing.T) {
 func headings(text string) map[string]bool {
 	anchors := found(text, `<a id="([^"]+)">`)
 	for title := range found(text, `(?m)^#+ (.*)$`) {
-		title = strings.ToLower(strings.ReplaceAll(title, " ", "-"))
-		anchors[regexp.MustCompile(`[^a-z0-9_-]`).ReplaceAllString(title, "")] = true
+		anchors[anchorOf(title)] = true
 	}
 	return anchors
+}
+
+// anchorOf returns the anchor that GitHub gives to a heading.
+func anchorOf(title string) string {
+	title = strings.ToLower(strings.ReplaceAll(title, " ", "-"))
+	return regexp.MustCompile(`[^a-z0-9_-]`).ReplaceAllString(title, "")
 }

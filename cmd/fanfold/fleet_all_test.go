@@ -15,7 +15,7 @@ const faultsBetweenChanges = 40
 // larger cluster, and lets their disks be full, hang and fail where disks of
 // their own can be made, while replicas move and nodes are taken out and come
 // back; it checks the history of many clients, and that groups go on and none of
-// their commits goes back. docs/operation/reliability.md has a long run of it.
+// their commits goes back. bench/README.md has a long run of it.
 func TestAllFaultsTogetherLoseNothing(t *testing.T) {
 	t.Parallel()
 	kills, seed := clusterKills(t, 0)

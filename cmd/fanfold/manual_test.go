@@ -20,7 +20,7 @@ import (
 // elsewhere are programs that do not run in a test. What they are told of fanfold is
 // checked by TestManualNamesCommandsThatExist.
 var elsewhere = []string{
-	"$EDITOR", "FANFOLD_TIER=ci", "FANFOLD_TIER=long", "bash", "cd", "docker", "go", "install", "journalctl",
+	"$EDITOR", "bash", "cd", "docker", "go", "install", "journalctl",
 	"kafka-client-metrics.sh", "kafka-configs.sh", "kill", "kubectl", "make",
 	"prometheus", "promtool", "systemctl", "useradd",
 }

@@ -53,7 +53,7 @@ var soakSettings = []string{
 
 // TestSoak runs three secured nodes for an hour, under a steady load of all four protocols, with schedules, backups
 // and a tiered topic, and with restarts and kills. Nothing may be lost, everything must make progress all the time, and nothing
-// may grow in the second half. docs/operation/reliability.md describes it.
+// may grow in the second half. bench/README.md describes it.
 func TestSoak(t *testing.T) {
 	longtest.OnlyLong(t, "it takes an hour")
 	length := *soakLength

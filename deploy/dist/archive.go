@@ -39,7 +39,7 @@ func below(folder string, files []file) []file {
 var documentTrees = []string{
 	"README.md", "CHANGELOG.md", "docs", "deploy/README.md", "deploy/compose.yaml", "deploy/compose.sqs-amqp.yaml",
 	"deploy/chart", "deploy/grafana", "deploy/kubernetes", "deploy/local-cluster.sh", "deploy/prometheus", "deploy/systemd",
-	"deploy/compose.dev.yaml", "CONTRIBUTING.md", "SECURITY.md", "bench/RESULTS.md", "bench/results", "examples",
+	"deploy/compose.dev.yaml", "CONTRIBUTING.md", "SECURITY.md", "bench/README.md", "bench/RESULTS.md", "bench/results", "examples",
 	"client/example_test.go", "client/jobs_example_test.go", "client/queues_example_test.go",
 	"client/schedules_example_test.go", "client/workers_example_test.go",
 }

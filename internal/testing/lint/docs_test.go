@@ -93,7 +93,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 
 // documents are the pages that people read, from the root.
 var documents = func() []string {
-	all := []string{"README.md", "CONTRIBUTING.md", "CHANGELOG.md", "deploy/README.md", "bench/RESULTS.md", "examples/README.md"}
+	all := []string{"README.md", "CONTRIBUTING.md", "CHANGELOG.md", "deploy/README.md", "bench/README.md", "bench/RESULTS.md", "examples/README.md"}
 	for _, pattern := range []string{"docs/*.md", "docs/*/*.md"} {
 		pages, err := fs.Glob(os.DirFS(repository), pattern)
 		if err != nil || len(pages) == 0 {
@@ -116,7 +116,7 @@ func TestNamedTestsExist(t *testing.T) {
 				t.Errorf("%s: there is no test %s", document, name)
 			}
 		}
-		if document != "docs/operation/reliability.md" {
+		if document != "bench/README.md" {
 			continue // variables of the program are settings
 		}
 		for name := range found(text, `\b(FANFOLD_[A-Z_]+)=`) {

@@ -45,7 +45,7 @@ var namedSettings = []struct{ flag, config, usage string }{
 	{"peer-advertise", "advertised.peer.listener", "`HOST:PORT` that other nodes are told to connect to, where it is another"},
 	{"peer-tls", "peer.tls.directory", "`DIR` of this node's certificate, key and authority: other nodes need TLS"},
 	{"seeds", "cluster.seeds", "`HOST:PORT,...` of some nodes' peer addresses, the same on all nodes"},
-	{"http-listen", "http.listen", "`HOST:PORT` of metrics and health, or off"},
+	{"http-listen", "http.listen", "`HOST:PORT` of the console, the HTTP API for queues, metrics and health, or off"},
 	{"sqs", "sqs.listener", "serve clients of SQS and SNS at `HOST:PORT`"},
 	{"amqp", "amqp.listener", "serve clients of RabbitMQ (AMQP 0-9-1) at `HOST:PORT`"},
 	{"node-id", "node.id", "`NUMBER` of this node, or hostname: the number behind the last - of the host's name"},

@@ -16,8 +16,8 @@ const maxLines = 800
 // package belongs to the longest tree that holds it. It may import its own group and the layers
 // below. Groups of one layer do not import each other.
 var layers = [][]string{
-	{"cmd", "interop", "deploy", "examples", "bench/compare", "internal/testing/released", "internal/tier/integration"},
-	{"client/fanfoldtest", "internal/testing/simtest"},
+	{"cmd", "interop", "deploy", "examples", "bench/compare", "internal/testing/released"},
+	{"client/fanfoldtest", "internal/testing/servertest", "internal/testing/simtest"},
 	{"internal/server", testTools},
 	{"broker"},
 	{"internal/web"},

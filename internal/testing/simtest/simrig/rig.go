@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -34,7 +35,7 @@ func Start(t *testing.T, from *backup.Backup, cfg simtest.Config) *Rig {
 	t.Helper()
 	cfg.HTTP, cfg.Metrics = true, true
 	cfg.Network = simnet.Config{MaxDelay: 2 * time.Millisecond, SlowOneIn: 10, SlowDelay: 15 * time.Millisecond}
-	r := &Rig{T: t, Nodes: int32(cfg.Nodes), Cluster: simtest.New(cfg)}
+	r := newRig(t, cfg)
 	t.Cleanup(r.Stop)
 	if from != nil {
 		r.Must(r.Restore(from))
@@ -42,6 +43,25 @@ func Start(t *testing.T, from *backup.Backup, cfg simtest.Config) *Rig {
 	r.Mend()
 	r.Client = r.Connect(kgo.DisableIdempotentWrite())
 	return r
+}
+
+// Run calls test in virtual time, with a healthy cluster and without Client. The cluster is held at a
+// feature level, unless level is 0.
+func Run(t *testing.T, cfg simtest.Config, level uint16, test func(*Rig)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, cfg)
+		defer r.Stop()
+		for id := range r.Nodes {
+			r.Node(id + 1).MaxFeatureLevel = level
+		}
+		r.Mend()
+		test(r)
+	})
+}
+
+func newRig(t *testing.T, cfg simtest.Config) *Rig {
+	return &Rig{T: t, Nodes: int32(cfg.Nodes), Cluster: simtest.New(cfg)}
 }
 
 // Must ends the test after an error.
@@ -67,6 +87,9 @@ func (r *Rig) Mend() {
 	defer cancel()
 	r.Must(errors.Join(r.Heal(), r.AwaitHealthy(ctx)))
 }
+
+// Pass lets virtual time go by.
+func (r *Rig) Pass(d time.Duration) { wait.For(r.T.Context(), d) }
 
 // dial gives up as the real dialer does. A machine without power never answers.
 func (r *Rig) dial(ctx context.Context, network, address string) (net.Conn, error) {

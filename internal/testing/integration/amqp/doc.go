@@ -1,0 +1,3 @@
+// Package amqp has only tests. They start a whole server, and call it by AMQP. They are apart from those
+// of the other gateways, because the race detector repeats them in each run.
+package amqp

@@ -1,0 +1,196 @@
+package gateways_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/fanfold/fanfold/internal/auth/acl"
+)
+
+// manager is a user who calls RabbitMQ's management API of a node.
+type manager struct {
+	*testNode
+	user, password string
+}
+
+func startManagement(t *testing.T, static map[string]string) manager {
+	t.Helper()
+	t.Parallel()
+	all := with(nil, "amqp.listener", "127.0.0.1:0")
+	maps.Copy(all, static)
+	return manager{startNode(t, all, nil), "guest", "guest"}
+}
+
+func (n manager) as(user, password string) manager {
+	n.user, n.password = user, password
+	return n
+}
+
+// want sends a request, such as "GET queues" or "PUT vhosts/a {}". The answer must have the status, and
+// all the texts. Those that begin with ! must be missing.
+func (n manager) want(request string, status int, texts ...string) []byte {
+	n.t.Helper()
+	return n.wantWith(nil, request, status, texts...)
+}
+
+func (n manager) wantWith(change func(*http.Request), request string, status int, texts ...string) []byte {
+	n.t.Helper()
+	parts := append(strings.SplitN(request, " ", 3), "")
+	req := newRequest(n.t, parts[0], n.url+"/api/"+parts[1], parts[2])
+	if n.user != "" {
+		req.SetBasicAuth(n.user, n.password)
+	}
+	if change != nil {
+		change(req)
+	}
+	resp, body := sendRequest(n.t, req)
+	if resp.StatusCode != status {
+		n.t.Errorf("%.80s as %s: status %d, %s; want %d", request, n.user, resp.StatusCode, body, status)
+	}
+	for _, text := range texts {
+		if text, missing := strings.CutPrefix(text, "!"); strings.Contains(body, text) == missing {
+			n.t.Errorf("%.80s as %s: look for %s in %s", request, n.user, text, body)
+		}
+	}
+	return []byte(body)
+}
+
+func (n manager) channel() *amqp091.Channel {
+	ch, _ := openChannel(n.t, fmt.Sprint("amqp://guest:guest@", n.AMQP.Addr()))
+	return ch
+}
+
+func TestWhatKEDAAndFlowerAsk(t *testing.T) {
+	n := startManagement(t, nil)
+	ch := n.channel()
+	for _, name := range []string{"mail/1", "mail/2", ".."} {
+		_, err := ch.QueueDeclare(name, true, false, false, false, amqp091.Table{"odd": []any{math.NaN()}})
+		must(t, err)
+	}
+	_, err := ch.QueueDeclare("mine", false, false, true, false, nil)
+	must(t, err)
+	n.want("GET queues/%2F/mail%2F1", 200, `"messages":0`, `"publish_details":{"rate":0}`, `"odd":["NaN"]`)
+	for _, queue := range []string{"mail/1", "mail/1", "mail/1", "mine"} {
+		must(t, ch.Publish("", queue, false, false, amqp091.Publishing{}))
+	}
+	_, _, err = ch.Get("mail/1", false)
+	must(t, err)
+	_, err = ch.Consume("mail/2", "", false, false, false, false, nil)
+	must(t, err)
+
+	var q struct {
+		Stats struct {
+			Publish struct{ Rate float64 } `json:"publish_details"`
+			Deliver struct{ Rate float64 } `json:"deliver_get_details"`
+		} `json:"message_stats"`
+	}
+	must(t, json.Unmarshal(n.want("GET queues/%2F/mail%2F1", 200, `"messages":3,"messages_ready":2,"messages_unacknowledged":1`, `"publish":3`), &q))
+	if s := q.Stats; s.Deliver.Rate <= 0 || s.Publish.Rate <= 2*s.Deliver.Rate || s.Publish.Rate > 6 { // three within half a second or more
+		t.Errorf("the rates are %+v", s)
+	}
+	keda := func(pattern string, size int) string {
+		return fmt.Sprintf("GET queues/%%2F?disable_stats=true&page=1&use_regex=true&pagination=false&name=%s&page_size=%d", url.QueryEscape(pattern), size)
+	}
+	n.want(keda(`^MAIL/\d$`, 100), 200, `"item_count":2`, `"page_count":1`, `"total_count":4`, `"consumers":1`, "!mine")
+	n.want(keda("mail", 1), 200, `"page_count":2`, "mail/1", "!mail/2")
+	n.want(keda("none", 100), 200, `"items":[]`, `"page_count":0`)
+	n.want(keda("(?!a)", 100), 400, "Go's syntax")
+	n.want(keda("a", 501), 400, "page_size is from 1 to 500")
+	n.want("GET queues?disable_stats=true&page=2&page_size=1&name=l/&sort=name&sort_reverse=true", 200, "mail/1", "!mail/2")
+	n.want("GET queues?page=2", 400, "page is from 1 to 1")
+	for _, flower := range []string{"queues/%2F", "queues/", "queues//"} {
+		n.want("GET "+flower+"?disable_stats=true", 200, `[{"name":".."`, `"exclusive":true`)
+	}
+	n.want("GET queues/%2F/..?disable_stats=true", 200, `"name":".."`)
+	n.want("GET queues/%2F/mine", 200, `"messages_ready":1`, "!message_stats")
+	n.want("GET queues/%2F/none", 404, `"error":"Object Not Found"`, "no queue 'none'")
+	n.want("GET queues/none", 404, "fanfold amqp vhost create")
+	n.want("GET overview?disable_stats=true", 200, `"rabbitmq_version":"3.13`, `"queues":4`, `"connections":1`, `"queue_totals":{"messages":4`)
+	n.want("GET queues?colour=red", 400, "colour")
+	n.want("GET shovels", 404, "does not have this call")
+	n.want("DELETE overview", 405)
+}
+
+func TestDeclarationsOfManagement(t *testing.T) {
+	n := startManagement(t, nil)
+	for _, request := range []string{
+		"PUT vhosts/a%2Fb? ",
+		`PUT exchanges/a%2Fb/x? {"type":"headers"}`,
+		`PUT queues/a%2Fb/q? {"durable":true,"arguments":{"x-max-length":5}}`,
+		`POST bindings/a%2Fb/e/x/q/q? {"arguments":{"size":1,"list":[0.5,{"a":null}]}}`,
+		`POST bindings/a%2Fb/e/x/e/amq.topic? {"routing_key":"k"}`,
+	} {
+		dry := strings.Replace(request, "?", "?dry_run=true", 1)
+		n.want(dry, 201)
+		n.want(request, 201)
+		n.want(request, 204)
+		n.want(dry, 204)
+	}
+	n.want("GET vhosts", 200, `[{"name":"/"},{"name":"a/b"}]`)
+	n.want("GET exchanges/a%2Fb", 200, `"name":"x","vhost":"a/b","type":"headers","durable":true`)
+	n.want("GET bindings", 200, `"arguments":{"list":[0.5,{"a":null}],"size":1}`, `"destination_type":"exchange"`)
+	n.want("PUT queues/a%2Fb/q {}", 400, "inequivalent arg 'x-max-length'")
+	n.want(`PUT queues/a%2Fb/r {"policy_arguments":{"x-max-length":"many"}}`, 400, "x-max-length")
+	n.want(`PUT queues/a%2Fb/r {"exclusive":true}`, 400, "belongs to a connection")
+	n.want(`PUT queues/a%2Fb/r {"durable":1}`, 400, "durable")
+	n.want(`PUT queues/a%2Fb/r {} {}`, 400, "more than one")
+	n.want(`PUT queues/a%2Fb/r?dry_run=yes {}`, 400, "true or false")
+	n.want("PUT queues/a%2Fb/r "+strings.Repeat(" ", 70_000), 413)
+	n.want("PUT queues/a%2Fb/"+strings.Repeat("r", 256), 400)
+	n.want("PUT queues/none/q", 404)
+	n.want("DELETE vhosts/a%2Fb", 400, "queues")
+	n.want("PUT vhosts/empty", 201)
+	n.want("DELETE vhosts/empty", 204)
+	n.want("GET vhosts/empty", 404)
+}
+
+func TestGuestIsAnonymous(t *testing.T) {
+	n := startManagement(t, nil)
+	n.as("", "").want("GET vhosts", 200)
+	n.as("guest", "wrong").want("GET vhosts", 401, "not_authorized")
+	n.wantWith(func(r *http.Request) { r.Host = "rebound.example" }, "GET vhosts", 403)
+	n.wantWith(func(r *http.Request) { r.Header.Set("Origin", "https://other.example") }, "PUT vhosts/a", 403)
+}
+
+func TestManagementIsOffWithoutAMQP(t *testing.T) {
+	startManagement(t, map[string]string{"amqp.listener": ""}).want("GET overview", 404, "--amqp")
+}
+
+func TestManagementNeedsRights(t *testing.T) {
+	n := startManagement(t, map[string]string{
+		"listeners": "SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms": "SCRAM-SHA-256", "amqp.anonymous": "true",
+		"authorizer.class.name": "StandardAuthorizer", "super.users": "User:root",
+	})
+	n.SetPassword("root", "pw")
+	n.SetPassword("keda", "pw")
+	n.Allow("keda", acl.Describe, acl.Topic, "seen")
+	n.Allow("keda", acl.Describe, acl.Group, "seen")
+	root, keda := n.as("root", "pw"), n.as("keda", "pw")
+	for _, path := range []string{"queues/%2F/seen", "queues/%2F/hidden", "exchanges/%2F/hidden", "vhosts/hidden"} {
+		root.want("PUT "+path, 201)
+		keda.want("PUT "+path+"2", 403)
+		keda.want("PUT "+path+"2?dry_run=true", 403)
+	}
+	root.want("POST bindings/%2F/e/hidden/q/hidden", 201)
+	keda.want("POST bindings/%2F/e/hidden/q/seen", 403)
+	keda.want("GET queues/%2F/seen?disable_stats=true", 200)
+	keda.want("GET queues/%2F/hidden", 403)
+	keda.want("GET queues/%2F/missing", 403)
+	keda.want("GET queues?disable_stats=true&page=1", 200, "seen", "!hidden", `"total_count":1`)
+	keda.want("GET overview?disable_stats=true", 200, `"queues":1`)
+	keda.want("DELETE vhosts/hidden", 404)
+	for _, list := range []string{"vhosts", "exchanges", "bindings"} {
+		root.want("GET "+list, 200, "hidden")
+		keda.want("GET "+list, 200, "!hidden")
+		n.want("GET "+list, 401) // amqp.anonymous does not open the HTTP port
+		n.as("", "").want("GET "+list, 401)
+	}
+}

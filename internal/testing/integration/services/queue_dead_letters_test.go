@@ -1,0 +1,91 @@
+package services_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
+)
+
+// toDeadLetters rejects a job, and goes on with the queue of the dead letters.
+func (g *queueRig) toDeadLetters(job string) {
+	g.T.Helper()
+	g.publish(job)
+	g.settle(queueapi.Reject, g.takeEach(job)...)
+	g.queue = queueapi.Queue{Topic: "dlq.q", Group: "dlq.q"}
+}
+
+// fail has that many deliveries of a job fail.
+func (g *queueRig) fail(job string, times int) {
+	g.T.Helper()
+	for range times {
+		g.settle(queueapi.Release, g.take(queueapi.Take{Max: 1, Wait: queueapi.MaxWait}, job)...)
+	}
+}
+
+func (g *queueRig) described() queuewire.Described {
+	g.T.Helper()
+	details := queuewire.Details{Counts: true, Configs: true, ConfigNames: []string{setting.Deliveries}}
+	d, err := g.service().Describe(g.T.Context(), anybody, queuewire.Describe{Queue: g.queue, Details: details})
+	g.Must(err)
+	return d
+}
+
+func TestLookingKeepsDeadLetters(t *testing.T) {
+	for _, level := range []uint16{node.QueueEntriesLevel - 1, node.QueueEntriesLevel} {
+		withQueueAt(t, 1, level, queuewire.Spec{}, func(g *queueRig) {
+			g.toDeadLetters("a")
+			g.fail("a", 7)
+			g.Must(g.Node(1).Stop())
+			g.Node(1).MaxFeatureLevel = 0
+			g.Must(g.Heal())
+			g.Must(g.AwaitHealthy(g.T.Context()))
+			g.Pass(10 * time.Second) // the level rises
+			g.fail("a", 7)
+			g.count(1, 0, 0, 0)
+			if shown := g.described().Configs[0].Value; *shown != "-1" {
+				g.T.Errorf("from level %d: the limit is shown as %s", level, *shown)
+			}
+		})
+	}
+}
+
+// The limit is the brokers' default, which other queues need not store.
+func TestALimitThatWasSetForDeadLettersHoldsAndIsCounted(t *testing.T) {
+	withQueue(t, 1, queuewire.Spec{}, func(g *queueRig) {
+		g.toDeadLetters("a")
+		_, err := g.service().Create(g.T.Context(), anybody, queuewire.Spec{Queue: g.queue, Configs: map[string]string{setting.Deliveries: "5"}})
+		g.Must(err)
+		g.fail("a", 5)
+		g.count(0, 0, 0, 0)
+		if v, err := queuewire.Decode(g.described().Partitions[0].View); err != nil || v.Removed.Dropped != 1 {
+			g.T.Errorf("removed: %+v, %v", v.Removed, err)
+		}
+	})
+}
+
+func TestListCountsSharedDeadLettersForTheirOwnQueue(t *testing.T) {
+	withQueue(t, 1, queuewire.Spec{}, func(g *queueRig) {
+		g.create(queuewire.Spec{Queue: queueapi.Queue{Topic: "q", Group: "healthy"}})
+		g.toDeadLetters("a")
+		g.Pass(time.Second)
+		g.asCommand(func(c *admin.Client) {
+			queues, err := admin.SummarizeQueues(g.T.Context(), c, nil)
+			if err != nil || len(queues) != 2 {
+				g.T.Fatalf("%d queues, %v", len(queues), err)
+			}
+			for _, s := range queues {
+				want := map[string]int64{"q": 1}[s.Group]
+				marked := slices.ContainsFunc(s.Troubles, func(t admin.Trouble) bool { return t.Label == admin.DeadJobsLabel })
+				if *s.Dead != want || s.DeadShared || marked != (want > 0) {
+					g.T.Errorf("group %s has %d dead jobs, and the troubles %v", s.Group, *s.Dead, s.Troubles)
+				}
+			}
+		})
+	})
+}

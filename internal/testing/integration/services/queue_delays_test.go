@@ -1,0 +1,80 @@
+package services_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
+)
+
+// withClient calls use with a Kafka client of the gateway's node.
+func (g *queueRig) withClient(use func(context.Context, *admin.Client) error) {
+	g.T.Helper()
+	c, err := g.Node(g.node).Admin().Connect(g.T.Context(), queueapi.Itself("TEST"))
+	g.Must(err)
+	defer c.Close()
+	g.Must(use(g.T.Context(), c))
+}
+
+// describe returns what `queue describe` shows.
+func (g *queueRig) describe() (s *admin.QueueState) {
+	g.T.Helper()
+	g.withClient(func(ctx context.Context, c *admin.Client) (err error) {
+		s, err = admin.DescribeQueue(ctx, c, g.queue, false)
+		return err
+	})
+	return s
+}
+
+// The time to live counts from the publish, as in a standard queue of SQS.
+func TestJobsDoNotExpireBeforeTheyAreDue(t *testing.T) {
+	spec := queuewire.Spec{Configs: map[string]string{setting.TTL: "10000", setting.TTLFrom: "published", setting.OnExpiry: "drop"}}
+	withQueue(t, 1, spec, func(g *queueRig) {
+		g.send(
+			queueapi.Message{Value: []byte("shorter"), Delay: 6 * time.Second},
+			queueapi.Message{Value: []byte("equal"), Delay: 10 * time.Second},
+			queueapi.Message{Value: []byte("longer"), Delay: 30 * time.Second},
+			queueapi.Message{Value: []byte("not-taken"), Delay: 30 * time.Second},
+		)
+		g.Pass(12 * time.Second)
+		g.take(queueapi.Take{Max: 10}, "equal")
+		g.Pass(23 * time.Second)
+		g.take(queueapi.Take{Max: 1}, "longer")
+		g.count(1, 0, 2, 0)
+		g.Pass(10 * time.Second)
+		g.count(0, 0, 2, 0)
+	})
+}
+
+func TestDelayBeyondTheRetentionOfTheTopic(t *testing.T) {
+	spec := queuewire.Spec{Configs: map[string]string{setting.Spare: "false"}, TopicConfigs: map[string]string{"retention.ms": "60000"}}
+	withQueue(t, 1, spec, func(g *queueRig) {
+		late := []queueapi.Message{{Delay: time.Minute}, {Headers: []queueapi.Header{{Key: []byte("fanfold.deliver.after"), Value: []byte("2h")}}}}
+		results, err := g.service().Publish(g.T.Context(), anybody, g.queue.Topic, late)
+		g.Must(err)
+		for _, r := range results {
+			wantKind(g.T, r.Err, queueapi.Invalid)
+		}
+		warned := func() bool { return strings.Contains(g.describe().Partitions[0].Warning, "retention of 1m") }
+		g.send(queueapi.Message{Delay: 59 * time.Second})
+		if warned() {
+			g.T.Error("a delay within the retention is reported")
+		}
+		g.withClient(func(ctx context.Context, c *admin.Client) error {
+			return c.ProduceSync(ctx, &kgo.Record{Topic: g.queue.Topic, Headers: []kgo.RecordHeader{{Key: "fanfold.deliver.after", Value: []byte("2h")}}}).FirstErr()
+		})
+		if !warned() {
+			g.T.Error("the delay of a Kafka producer is not reported")
+		}
+		_, err = g.service().Create(g.T.Context(), anybody, queuewire.Spec{Queue: queueapi.Queue{Topic: g.queue.Topic, Group: "keeps"}})
+		g.Must(err)
+		g.send(late...)
+	})
+}

@@ -765,6 +765,7 @@ func TestMembersOfAllGroupsAreBounded(t *testing.T) {
 
 // Members that are in a group are not thrown out for what others take.
 func TestMembersStayWhereThereIsNoRoom(t *testing.T) {
+	t.Parallel() // it mostly waits
 	c, members := boundedMembers(t)
 	sync := kmsg.NewPtrSyncGroupRequest()
 	sync.Version, sync.Group, sync.MemberID = 2, "g0", members[0]

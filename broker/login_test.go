@@ -497,6 +497,7 @@ func TestOpenListeners(t *testing.T) {
 }
 
 func TestCertificateIsReplaced(t *testing.T) {
+	t.Parallel() // it mostly waits
 	ca := certtest.NewAuthority(t)
 	file := ca.Issue(t, pkix.Name{CommonName: "first"})
 	s, _ := secureServer(t, newTestNode(t), configs.Listener{Protocol: configs.SSL, Keystore: file})
@@ -606,6 +607,7 @@ func TestCountsBeforeTheLogin(t *testing.T) {
 
 // A client has a session from before its authority was forgotten. It cannot go on with it.
 func TestForgottenAuthorityIsNotResumed(t *testing.T) {
+	t.Parallel() // it mostly waits
 	ca, old, next := certtest.NewAuthority(t), certtest.NewAuthority(t), certtest.NewAuthority(t)
 	s, _ := secureServer(t, newTestNode(t), configs.Listener{
 		Protocol: configs.SSL, Keystore: ca.Issue(t, pkix.Name{}), Truststore: old.File, ClientAuth: "required", PrincipalRules: "DEFAULT",

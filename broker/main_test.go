@@ -14,10 +14,14 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/fanfold/fanfold/internal/budget"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	longtest.SideBySide(6)
+	goleak.VerifyTestMain(m)
+}
 
 // patience is how long a test waits for what has to come. It is far more than that takes, since
 // others may use the machine.

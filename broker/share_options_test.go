@@ -50,6 +50,7 @@ func TestOptionsOfAcknowledgements(t *testing.T) {
 // A record that is released with a delay comes again after it, and one whose lock is given
 // up comes at once, whatever the group's configs say.
 func TestOptionsOnTheWire(t *testing.T) {
+	t.Parallel() // it mostly waits
 	s, topic := shareBroker(t)
 	beginEarliest(t, s)
 	wantCode(t, "produce", producedPartition(t, dial(t, s).ask(produceRequest("jobs", 0, -1, testBatch(t, "x", "y")))).ErrorCode, nil)

@@ -70,6 +70,7 @@ func (s *sharer) acceptIn(p *payer, offset int64) int16 {
 // What is accepted in a transaction is finished when the transaction commits, and comes again if it
 // is aborted, by its producer, by its time-out or by the next owner of the transactional id.
 func TestAcceptInTransaction(t *testing.T) {
+	t.Parallel() // it mostly waits
 	s, topic := shareBroker(t)
 	beginEarliest(t, s)
 	wantCode(t, "produce", producedPartition(t, dial(t, s).ask(produceRequest("jobs", 0, -1, testBatch(t, "x", "y")))).ErrorCode, nil)

@@ -164,6 +164,7 @@ func transactional(t *testing.T, version int16, producer int64, epoch int16, seq
 // A partition that its transaction does not have takes nothing, and says so in the words that
 // the client's version knows.
 func TestProduceToPartitionThatIsNotInTheTransaction(t *testing.T) {
+	t.Parallel() // it mostly waits
 	c := &coordinatorStub{}
 	s, node := transactionalServer(t, c)
 	client := dialPipe(t, s)

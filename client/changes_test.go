@@ -14,11 +14,13 @@ import (
 
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/client/fanfoldtest"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // A queue gets more partitions while workers are busy with it. They take what is published there,
 // the oldest message too.
 func TestAddedPartitionsAreWorkedOn(t *testing.T) {
+	longtest.FromCI(t, "a worker looks for new partitions every ten seconds")
 	t.Parallel()
 	b := fanfoldtest.Start(t)
 	b.MakeQueue("jobs")

@@ -19,6 +19,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuemake"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // ownConfigs returns the configs that are set for a group.
@@ -245,6 +246,7 @@ func TestGiveBackUsesNoDelivery(t *testing.T) {
 
 // Nobody waits for ever for a topic that is gone.
 func TestTopicIsGone(t *testing.T) {
+	longtest.FromCI(t, "a worker waits ten seconds before it gives up a topic")
 	t.Parallel()
 	b := fanfoldtest.Start(t)
 	b.MakeQueue("jobs")

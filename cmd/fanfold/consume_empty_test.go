@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -43,6 +44,7 @@ func emptyEnd(t *testing.T, cluster *kfake.Cluster, from, end int64) {
 }
 
 func TestConsumeEndsBehindBatchesThatCompactionEmptied(t *testing.T) {
+	longtest.FromCI(t, "each of its consumers waits for records that are gone")
 	t.Parallel()
 	cluster := newBroker(t, kfake.SeedTopics(1, "t"))
 	for _, r := range numbered("t", 0, 8) {

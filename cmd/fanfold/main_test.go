@@ -36,9 +36,12 @@ func TestMain(m *testing.M) {
 		}
 		main()
 	})
-	longtest.SideBySide(4)
+	longtest.SideBySide(sideBySide)
 	goleak.VerifyTestMain(m)
 }
+
+// sideBySide is how many tests run at a time. Those of the quick tier mostly wait for a client's timeouts.
+var sideBySide = 12
 
 // programs are others that tests run as processes, by their first argument.
 var programs = map[string]func(){}

@@ -16,6 +16,9 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
+// Processes need the processors, so fewer tests run at a time.
+func init() { sideBySide = 4 }
+
 // A server is `fanfold serve` as processes of their own, one after the other,
 // on one data directory and address.
 type server struct {

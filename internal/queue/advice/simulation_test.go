@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 const (
@@ -175,6 +177,7 @@ func TestSimulationBurst(t *testing.T) {
 
 // TestSimulationDay follows a load that rises and falls over a day.
 func TestSimulationDay(t *testing.T) {
+	longtest.FromCI(t, "it simulates each job of a whole day")
 	const work = 0.5
 	rate := daily(4, 40)
 	r := &run{plant: newPlant(4, work, 1, rate)}

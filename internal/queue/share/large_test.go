@@ -9,6 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/queue/spill"
 	"github.com/fanfold/fanfold/internal/sorted"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // leader is a partition whose writes are stored at once, over a log whose records are made up when
@@ -85,6 +86,7 @@ func (l *leader) wantSmall(bytes int64) {
 }
 
 func TestManyDelayedRecordsHoldUpNothing(t *testing.T) {
+	longtest.FromCI(t, "it stores and loads 300,000 delayed records")
 	const delayed = 300_000
 	l := newLeader(t, Config{Later: true}, delayed+1)
 	began := l.now

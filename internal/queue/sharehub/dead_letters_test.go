@@ -15,6 +15,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
@@ -275,7 +276,7 @@ func deadLetterHub(t testing.TB, store Store, deadTopic DeadLetters) *Hub {
 // Whatever is lost on the way, and whenever the leader of the share partition changes,
 // every rejected record becomes one dead letter.
 func TestDeadLettersComeOnce(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range longtest.Size[uint64](t, 5, 20, 20) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { lettersOf(t, seed) }) })
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // delayedBatches are that many batches, each for a time of its own.
@@ -70,6 +71,7 @@ func TestLargeStatesAreWrittenInParts(t *testing.T) {
 
 // A state beyond the size of a record batch does not stop the others, and the topic is still cut.
 func TestStateLargerThanABatch(t *testing.T) {
+	longtest.FromCI(t, "it writes and replays a state of 70 MB")
 	for _, extended := range []bool{true, false} {
 		l := newTopic(t)
 		l.m.Extended = extended

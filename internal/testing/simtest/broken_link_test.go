@@ -12,11 +12,13 @@ import (
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/testing/amqpwire"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // One end of the link leads the metadata. The nodes require TLS of each other.
 func TestQueuesGoOnWithASilentLink(t *testing.T) {
+	longtest.FromCI(t, "its simulation of a cluster with faults takes seconds")
 	synctest.Test(t, func(t *testing.T) {
 		c := amqpCluster{t: t, Cluster: New(Config{Seed: 1, Nodes: 3, AMQP: true, Secrets: t.TempDir()})}
 		t.Cleanup(func() { c.must(c.Close()) })

@@ -18,11 +18,13 @@ import (
 	"github.com/fanfold/fanfold/internal/coordinators/shard"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // The groups of a coordinator that is down do not count as absent: not in lists, not for a deletion, and not
 // for a worker that sets up its group.
 func TestGroupsOfACoordinatorThatIsDown(t *testing.T) {
+	longtest.FromCI(t, "its simulation of a cluster with faults takes seconds")
 	synctest.Test(t, func(t *testing.T) {
 		check := func(_ any, err error) {
 			t.Helper()

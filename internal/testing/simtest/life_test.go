@@ -28,6 +28,7 @@ import (
 // nodes, while they hang up and nodes fail. The model must explain all answers, each queue must be whole at
 // all times, and deleted queues must leave nothing.
 func TestQueueLife(t *testing.T) {
+	longtest.FromCI(t, "its simulation of a cluster with faults takes seconds")
 	first := longtest.Seed(t)
 	for i := range uint64(longtest.Count(t, 1, 12, 200)) {
 		t.Run(fmt.Sprint("seed ", first+i), func(t *testing.T) {

@@ -55,6 +55,7 @@ type jobRun struct {
 
 // Below the long tier, a minute has ten seconds.
 func TestAnAPIThatAllows100CallsAMinuteIsNeverCalledMoreOften(t *testing.T) {
+	longtest.FromCI(t, "its simulation of a cluster with faults takes seconds")
 	minute := 10 * time.Second
 	if longtest.Long() {
 		minute = time.Minute

@@ -13,12 +13,14 @@ import (
 
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/history"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // A replica was away while transactions were open, committed and aborted, and gets whole
 // segments with them. Then it knows the same of them as the others.
 func TestRefilledReplicaKnowsTransactions(t *testing.T) {
+	longtest.FromCI(t, "its simulation of a cluster with faults takes seconds")
 	for name, refill := range map[string]func(ctx context.Context, w *workload, n *Node, at place) error{
 		"its disk is new": func(ctx context.Context, w *workload, n *Node, at place) error {
 			id := w.cluster.Node(n.ID%3 + 1).Local().Image().Topic(at.topic.Name).ID

@@ -19,6 +19,7 @@ import (
 // Login codes come faster than their worker sends them, and nodes are killed meanwhile. No code is
 // sent after its time. Each of the others is in the queue for late ones, once.
 func TestLateJobsThroughKills(t *testing.T) {
+	longtest.FromCI(t, "its simulation of a cluster with faults takes seconds")
 	first := longtest.Seed(t)
 	until := time.Now().Add(longtest.Size(t, 0, 0, 2*time.Minute))
 	for seed := first; !t.Failed() && (seed < first+2 || time.Now().Before(until)); seed++ {

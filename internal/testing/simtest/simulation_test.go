@@ -120,6 +120,7 @@ func TestSlowJobs(t *testing.T) {
 // TestQueuesOverHTTP is the same with callers of the HTTP API beside Kafka's clients. Each request goes
 // to another node than the one before.
 func TestQueuesOverHTTP(t *testing.T) {
+	longtest.FromCI(t, "its simulation of a cluster with faults takes seconds")
 	simulateSeeds(t, longtest.Size(t, 0, 0, 5*time.Minute), func(seed uint64, nodes int) Simulation {
 		s := Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 1, HTTP: true, Operator: seed%2 == 0, Turns: seed%3 == 0}
 		s.OneTopic, s.Queues = !s.Operator, !s.Operator
@@ -129,6 +130,7 @@ func TestQueuesOverHTTP(t *testing.T) {
 
 // TestQueuesOverSQS is the same with workers that receive and delete over SQS.
 func TestQueuesOverSQS(t *testing.T) {
+	longtest.FromCI(t, "its simulation of a cluster with faults takes seconds")
 	simulateSeeds(t, longtest.Size(t, 0, 0, 5*time.Minute), func(seed uint64, nodes int) Simulation {
 		return Simulation{Seed: seed, Nodes: min(nodes, 3), Phases: 1, SQS: true, OneTopic: true, Queues: true}
 	})

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 func must(t *testing.T, err error) {
@@ -74,8 +76,9 @@ func TestAllZonesAgreeWithModel(t *testing.T) {
 	archive, err := zip.OpenReader(filepath.Join(strings.TrimSpace(string(root)), "lib", "time", "zoneinfo.zip"))
 	must(t, err)
 	defer func() { must(t, archive.Close()) }()
-	changes := 0
-	for _, file := range archive.File {
+	changes, stride := 0, longtest.Size(t, 10, 1, 1)
+	for i := 0; i < len(archive.File); i += stride {
+		file := archive.File[i]
 		data, err := fs.ReadFile(archive, file.Name)
 		must(t, err)
 		zone, err := time.LoadLocationFromTZData(file.Name, data)
@@ -91,7 +94,7 @@ func TestAllZonesAgreeWithModel(t *testing.T) {
 			compareWithModel(t, zone, at.Add(-day/2), at.Add(3*day/2))
 		}
 	}
-	if changes < 400 {
+	if changes < 400/stride {
 		t.Errorf("only %d changes of clocks were tried", changes)
 	}
 }

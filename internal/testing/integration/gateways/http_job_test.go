@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // try sends a request about a job, such as "POST q:0:1/cancel".
@@ -98,6 +99,7 @@ func TestWhatBecameOfAJob(t *testing.T) {
 
 // The header of a job that was never delivered is read again by each leader.
 func TestTimeOfAJobSurvivesRestarts(t *testing.T) {
+	longtest.FromCI(t, "a node runs for two hours of virtual time")
 	withAPI(t, 1, `{"partitions":1,"order_by_key":true,"ttl":"1h"}`, func(s *apiRig) {
 		s.publish(1, "delay=30m&key=a", "sooner")
 		s.publish(1, "key=b", "later")

@@ -84,6 +84,7 @@ func (r *backupRig) counts(topic string) (each []int64, sum int64) {
 }
 
 func TestBackupIsOneMoment(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r, store, w := startForBackup(t, 4, nil), newStore(), &writers{}
 		r.CreateTopic("chain", partitions)
@@ -125,6 +126,8 @@ func TestBackupIsOneMoment(t *testing.T) {
 }
 
 func TestSlowCopyHasWhatIsDeletedMeanwhile(t *testing.T) {
+	longtest.FromCI(t, "it fills three topics, and restores two backups")
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r, store := startForBackup(t, 3, nil), newStore()
 		r.CreateTopic("compacted", 1, "cleanup.policy=compact", "min.cleanable.dirty.ratio=0.01")
@@ -168,6 +171,7 @@ func TestSlowCopyHasWhatIsDeletedMeanwhile(t *testing.T) {
 }
 
 func TestBackupOutlastsANode(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r, rng := startForBackup(t, 3, nil), rand.New(rand.NewPCG(longtest.Seed(t), 0))
 		r.CreateTopic("orders", 1)
@@ -194,6 +198,7 @@ func TestBackupOutlastsANode(t *testing.T) {
 }
 
 func TestPartitionWithoutLeaderFailsTheBackup(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := startForBackup(t, 3, nil)
 		_, err := r.Client.Admin.CreateTopic(t.Context(), 1, 1, nil, "lonely")
@@ -206,6 +211,7 @@ func TestPartitionWithoutLeaderFailsTheBackup(t *testing.T) {
 }
 
 func TestDistantNodesNeedALongerPause(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := startForBackup(t, 3, nil)
 		r.CreateTopic("orders", 3)
@@ -222,6 +228,7 @@ func TestDistantNodesNeedALongerPause(t *testing.T) {
 }
 
 func TestLaterBackupsAddOnlyWhatIsNew(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r, store := startForBackup(t, 3, nil), newStore()
 		r.CreateTopic("orders", 1, "segment.ms=3000", "segment.jitter.ms=2500") // replicas roll at their own places
@@ -247,6 +254,7 @@ func TestLaterBackupsAddOnlyWhatIsNew(t *testing.T) {
 }
 
 func TestCopiesGoOnWithTheNewest(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := startForBackup(t, 3, nil)
 		r.CreateTopic("orders", 1)

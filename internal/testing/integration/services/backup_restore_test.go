@@ -15,6 +15,7 @@ import (
 	"github.com/fanfold/fanfold/internal/backup"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/testing/httpwire"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -41,6 +42,8 @@ func (r *backupRig) committed() int64 {
 }
 
 func TestFiveNodesBecomeOneAndThree(t *testing.T) {
+	longtest.FromCI(t, "it runs clusters of five, one and three nodes")
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		five := startForBackup(t, 5, nil)
 		five.CreateTopic("orders", 1)
@@ -78,6 +81,7 @@ func TestFiveNodesBecomeOneAndThree(t *testing.T) {
 }
 
 func TestOldBackupKeepsAllUntilResumed(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := startForBackup(t, 1, nil)
 		r.CreateTopic("orders", 1, "retention.ms=60000")
@@ -110,6 +114,7 @@ func TestOldBackupKeepsAllUntilResumed(t *testing.T) {
 }
 
 func TestPausedQueueComesBackByItsOwnName(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := startForBackup(t, 1, nil)
 		topic := catalog.Name{Name: "my jobs:1"}.Queue().Topic
@@ -128,6 +133,7 @@ func TestPausedQueueComesBackByItsOwnName(t *testing.T) {
 }
 
 func TestTopicComesBackCompressedAndNotCompacted(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := startForBackup(t, 1, nil)
 		r.CreateTopic("orders", 1)
@@ -145,6 +151,7 @@ func TestTopicComesBackCompressedAndNotCompacted(t *testing.T) {
 }
 
 func TestOldReceiptFinishesNoNewJob(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := startForBackup(t, 1, nil)
 		r.fillQueue()

@@ -28,6 +28,7 @@ func failingFrom(fsys vfs.FS, call int64) vfs.FS {
 }
 
 func TestEachFailureLeavesBackupsWhole(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r, disk, rng := startForBackup(t, 1, nil), crashfs.NewMem(crashfs.MemOptions{}), rand.New(rand.NewPCG(1, 2))
 		r.CreateTopic("old", 1)
@@ -64,6 +65,7 @@ func TestEachFailureLeavesBackupsWhole(t *testing.T) {
 }
 
 func TestPruneAndCreateKeepApart(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r, store := startForBackup(t, 1, nil), newStore()
 		r.BackUp(store)
@@ -88,6 +90,7 @@ func TestPruneAndCreateKeepApart(t *testing.T) {
 }
 
 func TestDamageOfABackupIsNamed(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r, store := startForBackup(t, 1, nil), newStore()
 		r.CreateTopic("orders", 1)
@@ -166,6 +169,7 @@ func restoredRecords(t *testing.T, disk vfs.FS) (int64, error) {
 }
 
 func TestInterruptedRestoreNeverServes(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r, store, rng := startForBackup(t, 1, nil), newStore(), rand.New(rand.NewPCG(1, 2))
 		r.CreateTopic("orders", 1)

@@ -43,6 +43,7 @@ func describeWith(t *testing.T, c *admin.Client, q admin.Queue) *admin.QueueStat
 }
 
 func TestVerbsWithAndWithoutTheCall(t *testing.T) {
+	t.Parallel()
 	noCalls := func(context.Context, queuewire.Call) *queuewire.Answer { return nil }
 	for name, options := range map[string]admin.Options{"with": {}, "without": {Calls: noCalls}} {
 		t.Run(name, func(t *testing.T) {
@@ -90,6 +91,7 @@ func TestVerbsWithAndWithoutTheCall(t *testing.T) {
 }
 
 func TestVerbsLeaveTheOtherQueuesOfAGroup(t *testing.T) {
+	t.Parallel()
 	c, other := connect(t, startWithQueue(t), admin.Options{}), admin.Queue{Topic: "other", Group: q.Group}
 	before := describeWith(t, c, q)
 	createWith(t, c, queuewire.Spec{Queue: other, Configs: map[string]string{setting.TTL: "1000"}})
@@ -118,6 +120,7 @@ func (c lossyConn) Write(b []byte) (int, error) {
 }
 
 func TestRepeatedDeletionLeavesALaterQueue(t *testing.T) {
+	t.Parallel()
 	s := startWithQueue(t)
 	var lost atomic.Bool
 	lose := func() bool {

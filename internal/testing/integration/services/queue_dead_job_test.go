@@ -40,6 +40,7 @@ func edit(value string) queuewire.JobCall {
 }
 
 func TestJobsWhoseRecordsAreGone(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 3, queuewire.Spec{}, func(g *queueRig) {
 		g.publish("a1 a2 a3 a4")
 		g.kill("a1 a2 a3")
@@ -59,6 +60,7 @@ func TestJobsWhoseRecordsAreGone(t *testing.T) {
 }
 
 func TestRetryOfALargeJobWhoseRecordIsGone(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 1, queuewire.Spec{}, func(g *queueRig) {
 		value := bytes.Repeat([]byte("x"), 1_040_000) // more than a producer's usual batch
 		g.send(queueapi.Message{Value: value})
@@ -70,6 +72,7 @@ func TestRetryOfALargeJobWhoseRecordIsGone(t *testing.T) {
 }
 
 func TestEditBeginsWithTheRecordIfTheDeadLetterHasNoCopy(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 1, queuewire.Spec{Configs: map[string]string{"errors.deadletterqueue.copy.record.enable": "false"}}, func(g *queueRig) {
 		g.publish("a1")
 		g.kill("a1")
@@ -81,6 +84,7 @@ func TestEditBeginsWithTheRecordIfTheDeadLetterHasNoCopy(t *testing.T) {
 }
 
 func TestEditKeepsThePlaceInTheOrderOfItsKey(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 3, queuewire.Spec{Configs: map[string]string{setting.Order: "key"}}, func(g *queueRig) {
 		g.publish("a1 a2 a3")
 		g.kill("a1 a2")
@@ -92,6 +96,7 @@ func TestEditKeepsThePlaceInTheOrderOfItsKey(t *testing.T) {
 }
 
 func TestRedrivesAtOnceBringEachJobBackOnce(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 3, queuewire.Spec{}, func(g *queueRig) {
 		const jobs = "a1 b1 c1 d1 e1"
 		g.publish(jobs)
@@ -112,6 +117,7 @@ func TestRedrivesAtOnceBringEachJobBackOnce(t *testing.T) {
 }
 
 func TestSlowRedriveLeavesOutWhatOthersHaveChanged(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 3, queuewire.Spec{}, func(g *queueRig) {
 		g.publish("a1 b1 c1 d1")
 		g.kill("a1 b1 c1 d1")
@@ -135,6 +141,7 @@ func TestSlowRedriveLeavesOutWhatOthersHaveChanged(t *testing.T) {
 }
 
 func TestRedriveDoesNotRepeatTheDelayOfAJob(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 1, queuewire.Spec{}, func(g *queueRig) {
 		g.send(queueapi.Message{Value: []byte("a1"), Delay: time.Hour})
 		g.job(0, queuewire.JobCall{Action: queuewire.RunJob}, queuewire.Ready)
@@ -145,6 +152,7 @@ func TestRedriveDoesNotRepeatTheDelayOfAJob(t *testing.T) {
 }
 
 func TestRewindToATimeKeepsWhenAJobIsDue(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 1, queuewire.Spec{}, func(g *queueRig) {
 		before := admin.Position{Kind: admin.AtTime, N: time.Now().UnixMilli()}
 		g.publish("a1 b1")
@@ -156,6 +164,7 @@ func TestRewindToATimeKeepsWhenAJobIsDue(t *testing.T) {
 }
 
 func TestTimesAtWhichAJobCannotRun(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 1, queuewire.Spec{TopicConfigs: map[string]string{"retention.ms": "3600000"}, Configs: map[string]string{"fanfold.retention.spare": "false"}}, func(g *queueRig) {
 		g.publish("a1")
 		for want, at := range map[string]time.Duration{"in the past": -time.Hour, "retention": 2 * time.Hour} {
@@ -169,6 +178,7 @@ func TestTimesAtWhichAJobCannotRun(t *testing.T) {
 }
 
 func TestRedriveFromAFormerDeadLetterTopic(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 1, queuewire.Spec{}, func(g *queueRig) {
 		g.publish("a1")
 		g.kill("a1")

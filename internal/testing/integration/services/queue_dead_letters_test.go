@@ -37,6 +37,7 @@ func (g *queueRig) described() queuewire.Described {
 }
 
 func TestLookingKeepsDeadLetters(t *testing.T) {
+	t.Parallel()
 	for _, level := range []uint16{node.QueueEntriesLevel - 1, node.QueueEntriesLevel} {
 		withQueueAt(t, 1, level, queuewire.Spec{}, func(g *queueRig) {
 			g.toDeadLetters("a")
@@ -57,6 +58,7 @@ func TestLookingKeepsDeadLetters(t *testing.T) {
 
 // The limit is the brokers' default, which other queues need not store.
 func TestALimitThatWasSetForDeadLettersHoldsAndIsCounted(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 1, queuewire.Spec{}, func(g *queueRig) {
 		g.toDeadLetters("a")
 		_, err := g.service().Create(g.T.Context(), anybody, queuewire.Spec{Queue: g.queue, Configs: map[string]string{setting.Deliveries: "5"}})
@@ -70,6 +72,7 @@ func TestALimitThatWasSetForDeadLettersHoldsAndIsCounted(t *testing.T) {
 }
 
 func TestListCountsSharedDeadLettersForTheirOwnQueue(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 1, queuewire.Spec{}, func(g *queueRig) {
 		g.create(queuewire.Spec{Queue: queueapi.Queue{Topic: "q", Group: "healthy"}})
 		g.toDeadLetters("a")

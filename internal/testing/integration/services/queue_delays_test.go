@@ -35,6 +35,7 @@ func (g *queueRig) describe() (s *admin.QueueState) {
 
 // The time to live counts from the publish, as in a standard queue of SQS.
 func TestJobsDoNotExpireBeforeTheyAreDue(t *testing.T) {
+	t.Parallel()
 	spec := queuewire.Spec{Configs: map[string]string{setting.TTL: "10000", setting.TTLFrom: "published", setting.OnExpiry: "drop"}}
 	withQueue(t, 1, spec, func(g *queueRig) {
 		g.send(
@@ -54,6 +55,7 @@ func TestJobsDoNotExpireBeforeTheyAreDue(t *testing.T) {
 }
 
 func TestDelayBeyondTheRetentionOfTheTopic(t *testing.T) {
+	t.Parallel()
 	spec := queuewire.Spec{Configs: map[string]string{setting.Spare: "false"}, TopicConfigs: map[string]string{"retention.ms": "60000"}}
 	withQueue(t, 1, spec, func(g *queueRig) {
 		late := []queueapi.Message{{Delay: time.Minute}, {Headers: []queueapi.Header{{Key: []byte("fanfold.deliver.after"), Value: []byte("2h")}}}}

@@ -16,6 +16,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/testing/simtest"
 	"github.com/fanfold/fanfold/internal/testing/simtest/simrig"
 	"github.com/fanfold/fanfold/partition"
@@ -84,6 +85,8 @@ func (g *queueRig) heal() {
 // Finished jobs behind an unfinished one leave all disks: of a leader that fails, of a replica that was away,
 // and after a loss of power. What is unfinished stays.
 func TestFinishedSegmentsAreFreed(t *testing.T) {
+	longtest.FromCI(t, "three nodes store large jobs through several failures")
+	t.Parallel()
 	withQueue(t, 3, deletesFinished(), func(g *queueRig) {
 		g.remind()
 		g.finishLarge(9)
@@ -117,6 +120,7 @@ func TestFinishedSegmentsAreFreed(t *testing.T) {
 }
 
 func TestFreeingWaitsForAllGroups(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 3, deletesFinished(), func(g *queueRig) {
 		commit := func(offset int64) {
 			g.withClient(func(ctx context.Context, c *admin.Client) error {
@@ -145,6 +149,7 @@ func TestFreeingWaitsForAllGroups(t *testing.T) {
 }
 
 func TestJobsThatWaitForTheirDeadLetterAreNotFreed(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 1, deletesFinished(), func(g *queueRig) {
 		g.withClient(func(ctx context.Context, c *admin.Client) error {
 			_, err := c.Admin.DeleteTopic(ctx, "dlq.q")
@@ -160,6 +165,7 @@ func TestJobsThatWaitForTheirDeadLetterAreNotFreed(t *testing.T) {
 }
 
 func TestNothingIsFreedBeforeItsFeatureLevel(t *testing.T) {
+	t.Parallel()
 	cfg := simtest.Config{Seed: 1, Nodes: 1, Trace: simtest.NewTrace(io.Discard)}
 	simrig.Run(t, cfg, node.QueueEntriesLevel-1, func(r *simrig.Rig) {
 		g := &queueRig{r, 1, q}

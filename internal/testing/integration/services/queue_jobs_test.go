@@ -17,6 +17,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/server"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/testing/servertest"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -43,6 +44,8 @@ func startWithQueue(t testing.TB) *server.Server {
 }
 
 func TestLimitOfLongPolls(t *testing.T) {
+	longtest.FromCI(t, "it starts as many long polls as a node allows")
+	t.Parallel()
 	withQueue(t, 1, queuewire.Spec{}, func(g *queueRig) {
 		take := func(ctx context.Context, wait time.Duration) error {
 			_, err := g.service().Take(ctx, anybody, q, queueapi.Take{Max: 1, Wait: wait})
@@ -69,6 +72,7 @@ func TestLimitOfLongPolls(t *testing.T) {
 }
 
 func TestRewindWaitsForLeases(t *testing.T) {
+	t.Parallel()
 	s := startWithQueue(t)
 	gate := s.Broker.Gate(queue.Internal{})
 	client, err := admin.Connect(t.Context(), admin.Options{
@@ -93,6 +97,7 @@ func TestRewindWaitsForLeases(t *testing.T) {
 
 // A caller must not be told to try again.
 func TestReadOfUndecodableBatch(t *testing.T) {
+	t.Parallel()
 	s := startWithQueue(t)
 	b, err := record.NewBuilder(record.None, 0)
 	must(t, err)

@@ -29,6 +29,7 @@ func (g *queueRig) deleteKeepingTopic(q queueapi.Queue) {
 }
 
 func TestNewQueueRevivesNoReceiptAndNoID(t *testing.T) {
+	t.Parallel()
 	spec := queuewire.Spec{Configs: map[string]string{setting.DedupWindow: "3600000"}}
 	withQueue(t, 3, spec, func(g *queueRig) {
 		g.send(queueapi.Message{Value: []byte("old"), ID: []byte("17")})
@@ -54,6 +55,7 @@ func TestNewQueueRevivesNoReceiptAndNoID(t *testing.T) {
 
 // The node that deletes has found the queue empty, and stands still before it goes on.
 func TestStalledDeletionSparesAQueueThatIsUsedAgain(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 3, queuewire.Spec{}, func(g *queueRig) {
 		stalled := false
 		_, err := g.Node(2).Queues().Delete(g.T.Context(), anybody, queueapi.Deletion{
@@ -74,6 +76,7 @@ func TestStalledDeletionSparesAQueueThatIsUsedAgain(t *testing.T) {
 }
 
 func TestTakingOverATopicWithFewerReplicasIsReported(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 3, queuewire.Spec{Replicas: 1}, func(g *queueRig) {
 		notes := g.create(queuewire.Spec{Queue: queueapi.Queue{Topic: "q", Group: "other"}}).Notes
 		if len(notes) != 1 || !strings.Contains(notes[0], "has 1 replica of each partition, and that of a new queue would have 3") {
@@ -83,6 +86,7 @@ func TestTakingOverATopicWithFewerReplicasIsReported(t *testing.T) {
 }
 
 func TestLimitOfAGroupNamesItsOtherQueues(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 1, queuewire.Spec{}, func(g *queueRig) {
 		made := g.create(queuewire.Spec{Queue: queueapi.Queue{Topic: "other", Group: "q"}, Configs: map[string]string{setting.Concurrency: "2", setting.TTL: "1000"}})
 		if len(made.Notes) != 1 || !strings.HasSuffix(made.Notes[0], setting.Concurrency+", so this also changes its queues on: q") {
@@ -95,6 +99,7 @@ func TestLimitOfAGroupNamesItsOtherQueues(t *testing.T) {
 }
 
 func TestRefusedCreationLeavesNothing(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 1, queuewire.Spec{}, func(g *queueRig) {
 		g.deleteKeepingTopic(g.queue)
 		for want, spec := range map[string]queuewire.Spec{
@@ -116,6 +121,7 @@ func TestRefusedCreationLeavesNothing(t *testing.T) {
 }
 
 func TestQueuesOfAGroupShareWhatWasSetForItAndTheirDeadLetters(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 1, queuewire.Spec{}, func(g *queueRig) {
 		local, a, b := g.Node(1).Local(), queueapi.Queue{Topic: "a", Group: "g"}, queueapi.Queue{Topic: "b", Group: "g"}
 		_, err := local.Propose(g.T.Context(), &cluster.AlterGroupConfigs{Group: "g", Ops: []cluster.ConfigOp{{Name: setting.Deliveries, Value: "9"}}})
@@ -136,6 +142,7 @@ func TestQueuesOfAGroupShareWhatWasSetForItAndTheirDeadLetters(t *testing.T) {
 }
 
 func TestTheQueueOfDeadLettersGoesWithItsTopic(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 1, queuewire.Spec{}, func(g *queueRig) {
 		local := g.Node(1).Local()
 		g.deleteKeepingTopic(g.queue)

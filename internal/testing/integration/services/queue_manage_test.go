@@ -45,6 +45,7 @@ func BenchmarkCreateAndDelete(b *testing.B) {
 
 // The filter that makes a deletion fast must still find all that depends on the topic.
 func TestDeleteSeesWhoNeedsTheTopic(t *testing.T) {
+	t.Parallel()
 	node := startWithQueue(t)
 	s := node.Queues
 	second, dying := specOf("shared"), specOf("dying")

@@ -115,6 +115,7 @@ func (g *queueRig) failOver() {
 }
 
 func TestSeveralJobsOfAKey(t *testing.T) {
+	t.Parallel()
 	for _, fair := range []bool{false, true} {
 		withQueue(t, 3, queuewire.Spec{Configs: map[string]string{setting.Order: "key", setting.Fair: fmt.Sprint(fair)}}, func(g *queueRig) {
 			three := queueapi.Take{Max: 3, SameKey: true}
@@ -142,6 +143,7 @@ func TestSeveralJobsOfAKey(t *testing.T) {
 
 // If a job does not fit into the answer, a smaller one behind it must not pass it.
 func TestLargeJobsOfAKeyKeepTheirOrder(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 1, queuewire.Spec{Configs: map[string]string{setting.Order: "key"}}, func(g *queueRig) {
 		for i := range 5 {
 			g.send(queueapi.Message{Key: []byte("a"), Value: fmt.Appendf(nil, "large-job%d%900000s", i, "")})
@@ -163,6 +165,7 @@ func TestLargeJobsOfAKeyKeepTheirOrder(t *testing.T) {
 }
 
 func TestReleasedJobHasItsOldPlace(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		spec         queuewire.Spec
 		first, again string
@@ -182,6 +185,7 @@ func TestReleasedJobHasItsOldPlace(t *testing.T) {
 }
 
 func TestCountIsExact(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 3, queuewire.Spec{Configs: map[string]string{setting.Order: "key"}, Partitions: 3}, func(g *queueRig) {
 		g.count(0, 0, 0, 0)
 		g.publish("a1 a2 a3")
@@ -200,6 +204,7 @@ func TestCountIsExact(t *testing.T) {
 }
 
 func TestPasswordResetPassesANewsletter(t *testing.T) {
+	t.Parallel()
 	letters := longtest.Count(t, 3000, 3000, 1_000_000)
 	for _, c := range []struct{ nodes, partitions int }{{1, 4}, {3, 1}} {
 		withQueue(t, c.nodes, queuewire.Spec{Configs: map[string]string{setting.Priorities: "true"}, Partitions: int32(c.partitions)}, func(g *queueRig) {
@@ -223,6 +228,7 @@ func TestPasswordResetPassesANewsletter(t *testing.T) {
 }
 
 func TestPriorityThatCannotBeReadIsRefused(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 1, queuewire.Spec{}, func(g *queueRig) {
 		high := queueapi.Message{Headers: []queueapi.Header{{Key: []byte("fanfold.priority"), Value: []byte("high")}}}
 		results, err := g.service().Publish(g.T.Context(), anybody, "q", []queueapi.Message{high})

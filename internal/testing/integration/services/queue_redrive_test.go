@@ -72,6 +72,7 @@ func (g *queueRig) deleteBelow(partition int32, offset int64) {
 }
 
 func TestRedriveWhereFinishedRecordsAreDeleted(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 3, queuewire.Spec{TopicConfigs: map[string]string{setting.DeleteFinished: "true"}}, func(g *queueRig) {
 		g.publish("a1")
 		g.kill("a1")
@@ -90,6 +91,7 @@ func TestRedriveWhereFinishedRecordsAreDeleted(t *testing.T) {
 }
 
 func TestCopiesThatOthersWouldGetNeedConsent(t *testing.T) {
+	t.Parallel()
 	for name, add := range map[string]func(*queueRig){
 		"another queue": func(g *queueRig) { g.create(queuewire.Spec{Queue: queueapi.Queue{Topic: "q", Group: "other"}}) },
 		"a consumer group": func(g *queueRig) {
@@ -118,6 +120,7 @@ func TestCopiesThatOthersWouldGetNeedConsent(t *testing.T) {
 }
 
 func TestCopiesKeepTheOrderOfTheirKey(t *testing.T) {
+	t.Parallel()
 	for partition := range int32(2) { // one of them is not the one that the key would choose
 		withQueue(t, 3, queuewire.Spec{Partitions: 2, Configs: map[string]string{setting.Order: "key"}}, func(g *queueRig) {
 			for _, name := range []string{"a1", "a2", "a3", "a4", "a5"} {
@@ -151,6 +154,7 @@ func withCompactedQueue(t *testing.T, test func(g *queueRig, follower int32)) {
 }
 
 func TestRedriveKeepsTheDeadLetterIfAFollowerHasCompactedTheJob(t *testing.T) {
+	t.Parallel()
 	withCompactedQueue(t, func(g *queueRig, _ int32) {
 		for range 2 {
 			g.Pass(61 * time.Second)
@@ -177,6 +181,7 @@ func TestRedriveKeepsTheDeadLetterIfAFollowerHasCompactedTheJob(t *testing.T) {
 }
 
 func TestRedriveOfACompactedTopicAsksAllReplicas(t *testing.T) {
+	t.Parallel()
 	withCompactedQueue(t, func(g *queueRig, follower int32) {
 		g.Node(follower).Kill(crashfs.DropAll, true)
 		g.Pass(10 * time.Second)
@@ -197,6 +202,7 @@ func TestRedriveOfACompactedTopicAsksAllReplicas(t *testing.T) {
 }
 
 func TestDeadLettersThatAMQPRoutes(t *testing.T) {
+	t.Parallel()
 	s, ctx := startWithQueue(t), t.Context()
 	_, err := s.Queues.Create(ctx, anybody, queuewire.Spec{Queue: q, Configs: map[string]string{setting.DeadLettersTo: setting.ToRouter, setting.DeadLetters: "amq.fanout"}})
 	must(t, err)

@@ -44,6 +44,7 @@ func (g *queueRig) olderJobs() admin.Position {
 }
 
 func TestRewindToATimeKeepsOlderJobs(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 3, queuewire.Spec{Configs: map[string]string{setting.DedupWindow: "3600000"}}, func(g *queueRig) {
 		to := g.olderJobs()
 		g.rewind(admin.Rewind{To: to}, 2, 0) // no record is that new
@@ -67,6 +68,7 @@ func TestRewindToATimeKeepsOlderJobs(t *testing.T) {
 }
 
 func TestRewindCountsWhatItSkips(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		to      admin.Position
 		skipped int64

@@ -14,6 +14,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuemake"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // upgradingScript takes the steps of a deletion, and upgrades the last old node after the first one.
@@ -50,6 +51,7 @@ func (g *queueRig) upgrade(id int32) {
 }
 
 func TestBackfillRevivesNoQueueThatIsBeingDeleted(t *testing.T) {
+	t.Parallel()
 	ofSQS := queuewire.Spec{
 		NoDeadLetters: true,
 		Configs:       map[string]string{setting.LimitAt: "take"},
@@ -110,6 +112,8 @@ func (s *crossingScript) Create(ctx context.Context, c queueapi.Caller, spec que
 }
 
 func TestQueueOwnsItsTopicIfLevelRisesDuringItsCreation(t *testing.T) {
+	longtest.FromCI(t, "it upgrades a cluster for each request of a creation")
+	t.Parallel()
 	for before, reached := 0, true; reached; before++ {
 		reached = false
 		withQueueAt(t, 3, node.QueueEntriesLevel-1, queuewire.Spec{}, func(g *queueRig) {

@@ -49,6 +49,7 @@ func (g *queueRig) metric(name string) (sum int64) {
 }
 
 func TestJobThatKeepsFinishedOnesIsNamed(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 1, queuewire.Spec{TopicConfigs: map[string]string{"retention.ms": "60000", "segment.bytes": "1048576"}}, func(g *queueRig) {
 		g.finishLarge(2)
 		g.send(queueapi.Message{Delay: time.Hour})

@@ -19,6 +19,7 @@ func (g *queueRig) workers() queuewire.Workers {
 }
 
 func TestACallerIsListedWhileItHoldsAJob(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 3, queuewire.Spec{}, func(g *queueRig) {
 		g.publish("a b c")
 		took := time.Now().UnixMilli()
@@ -45,6 +46,7 @@ func TestACallerIsListedWhileItHoldsAJob(t *testing.T) {
 }
 
 func TestASilentNodeMayHaveWorkers(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 3, queuewire.Spec{}, func(g *queueRig) {
 		g.Node(3).Kill(crashfs.DropAll, true)
 		if unheard := g.workers().Unheard; !slices.Equal(unheard, []int32{3}) {
@@ -54,6 +56,7 @@ func TestASilentNodeMayHaveWorkers(t *testing.T) {
 }
 
 func TestAStallDoesNotCountAgainstALease(t *testing.T) {
+	t.Parallel()
 	withQueue(t, 1, queuewire.Spec{}, func(g *queueRig) {
 		g.publish("a b")
 		take := func() {

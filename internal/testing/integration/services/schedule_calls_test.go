@@ -13,6 +13,7 @@ import (
 )
 
 func TestDeclaringAgainChangesNothing(t *testing.T) {
+	t.Parallel()
 	withSchedules(t, 1, func(r *scheduleRig) {
 		for days := range 65 {
 			r.Must(errors.Join(wait.Each(make([]int, 20), 20, func(int) error {
@@ -42,6 +43,7 @@ func (r *scheduleRig) deleteRecords() {
 }
 
 func TestPauseRunChangeAndDelete(t *testing.T) {
+	t.Parallel()
 	withSchedules(t, 1, func(r *scheduleRig) {
 		first := r.call(declaration("poll", rules{Every: "1m"})).Next[0]
 		r.Pass(10 * time.Second)
@@ -73,6 +75,7 @@ func TestPauseRunChangeAndDelete(t *testing.T) {
 }
 
 func TestScheduleOutlastsTheQueuesOfItsTopic(t *testing.T) {
+	t.Parallel()
 	withSchedules(t, 1, func(r *scheduleRig) {
 		r.call(declaration("poll", rules{Every: "1m"}))
 		r.api("DELETE /v1/queues/jobs", "", nil)
@@ -84,6 +87,7 @@ func TestScheduleOutlastsTheQueuesOfItsTopic(t *testing.T) {
 }
 
 func TestFullQueueDelaysTheTick(t *testing.T) {
+	t.Parallel()
 	withSchedules(t, 1, func(r *scheduleRig) {
 		r.api("PUT /v1/queues/jobs", `{"max_length":"1"}`, nil)
 		r.call(declaration("poll", rules{Every: "20s"}))
@@ -98,6 +102,7 @@ func TestFullQueueDelaysTheTick(t *testing.T) {
 }
 
 func TestWrongSchedulesAreRefused(t *testing.T) {
+	t.Parallel()
 	withSchedules(t, 1, func(r *scheduleRig) {
 		for why, with := range map[string]rules{
 			"five fields":        {Cron: "* * * * * *"},
@@ -134,10 +139,12 @@ func TestWrongSchedulesAreRefused(t *testing.T) {
 }
 
 func TestOlderClusterRefusesSchedules(t *testing.T) {
+	t.Parallel()
 	withSchedulesAt(t, 1, schedule.Level-1, func(r *scheduleRig) { r.refuses(declaration("new", rules{Every: "1h"}), "feature level 9") })
 }
 
 func TestListOfSchedulesHasPages(t *testing.T) {
+	t.Parallel()
 	withSchedules(t, 1, func(r *scheduleRig) {
 		for i := range 201 {
 			r.call(declaration(fmt.Sprint("s", i), rules{Every: "1h"}))

@@ -14,6 +14,7 @@ import (
 )
 
 func TestOneJobForEachTickThroughKills(t *testing.T) {
+	t.Parallel()
 	withSchedules(t, 3, func(r *scheduleRig) {
 		rng := rand.New(rand.NewPCG(longtest.Seed(r.T), 0))
 		tick := r.call(declaration("each", rules{Every: "1s", Missed: "all"})).Next[0]
@@ -49,6 +50,7 @@ func TestOneJobForEachTickThroughKills(t *testing.T) {
 }
 
 func TestStepsOfTheClock(t *testing.T) {
+	t.Parallel()
 	withSchedules(t, 3, func(r *scheduleRig) {
 		step := func(d time.Duration) {
 			for _, n := range r.nodes {
@@ -88,6 +90,7 @@ func TestStepsOfTheClock(t *testing.T) {
 }
 
 func TestWeekOfMissedTicks(t *testing.T) {
+	t.Parallel()
 	withSchedules(t, 1, func(r *scheduleRig) {
 		const ticks = 7 * 24
 		cases := map[string]struct {
@@ -114,6 +117,7 @@ func TestWeekOfMissedTicks(t *testing.T) {
 }
 
 func TestOverlapIsSkippedUntilDeadLetter(t *testing.T) {
+	t.Parallel()
 	withSchedules(t, 3, func(r *scheduleRig) {
 		tick := func() {
 			r.Pass(time.Until(r.do(queuewire.DescribeSchedule, "slow").Next[0]))
@@ -138,6 +142,7 @@ func TestOverlapIsSkippedUntilDeadLetter(t *testing.T) {
 }
 
 func TestRestoredClusterFiresAfterResume(t *testing.T) {
+	t.Parallel()
 	withSchedules(t, 1, func(r *scheduleRig) {
 		r.call(declaration("each", rules{Every: "2s", Missed: "all"}))
 		r.Pass(5 * time.Second)

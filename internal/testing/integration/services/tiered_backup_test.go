@@ -11,6 +11,7 @@ import (
 )
 
 func TestBackupAndOriginalKeepApart(t *testing.T) {
+	t.Parallel()
 	withStore(t, 1, func(r *tieredRig) {
 		r.fill(9)
 		target := storetest.New()
@@ -45,6 +46,7 @@ func TestBackupAndOriginalKeepApart(t *testing.T) {
 }
 
 func TestCopiedDirectoriesGetObjectsOfTheirOwn(t *testing.T) {
+	t.Parallel()
 	withStore(t, 3, func(r *tieredRig) {
 		r.fill(9)
 		original := r.keys()
@@ -61,6 +63,7 @@ func TestCopiedDirectoriesGetObjectsOfTheirOwn(t *testing.T) {
 }
 
 func TestSecondRestoreWithSameSeedsDeletesNothing(t *testing.T) {
+	t.Parallel()
 	withStore(t, 1, func(r *tieredRig) {
 		r.fill(9)
 		b := r.BackUp(storetest.New())

@@ -14,6 +14,7 @@ import (
 )
 
 func TestNewLeadersCountEachByteOnce(t *testing.T) {
+	t.Parallel()
 	withStore(t, 3, func(r *tieredRig) {
 		r.CreateTopic(topic, 1, tiered("local.retention.ms=-1", "local.retention.bytes=8000", "retention.bytes=26000")...)
 		r.write(24) // of 1,070 bytes
@@ -31,6 +32,7 @@ func TestNewLeadersCountEachByteOnce(t *testing.T) {
 }
 
 func TestIndexesOfIndexesAreDeleted(t *testing.T) {
+	t.Parallel()
 	withStore(t, 1, func(r *tieredRig) {
 		r.fill(330, "segment.ms=1")
 		m := r.leading().Manifest()
@@ -48,6 +50,7 @@ func TestIndexesOfIndexesAreDeleted(t *testing.T) {
 }
 
 func TestLogStartPassesRunningUpload(t *testing.T) {
+	t.Parallel()
 	withStore(t, 1, func(r *tieredRig) {
 		r.fill(2)
 		puts := r.watch("PUT", storetest.Delay(10*time.Second))
@@ -64,6 +67,7 @@ func TestLogStartPassesRunningUpload(t *testing.T) {
 }
 
 func TestTurningOffAndOn(t *testing.T) {
+	t.Parallel()
 	withStore(t, 1, func(r *tieredRig) {
 		r.fill(6)
 		for config, reason := range map[string]string{
@@ -93,6 +97,7 @@ func TestTurningOffAndOn(t *testing.T) {
 }
 
 func TestTopicIsDeletedWhileStoreIsDown(t *testing.T) {
+	t.Parallel()
 	withStore(t, 3, func(r *tieredRig) {
 		r.fill(6)
 		r.store.SetFault(storetest.Fail)
@@ -112,6 +117,7 @@ func TestTopicIsDeletedWhileStoreIsDown(t *testing.T) {
 }
 
 func TestStoreThatNeverWorkedIsNamed(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		store := storetest.New()
 		store.SetFault(storetest.Fail)
@@ -125,6 +131,7 @@ func TestStoreThatNeverWorkedIsNamed(t *testing.T) {
 }
 
 func TestStoreThatIsNotSharedIsRefused(t *testing.T) {
+	t.Parallel()
 	withStore(t, 3, func(r *tieredRig) {
 		r.CreateTopic(topic, 1)
 		for key := range r.store.Objects() {
@@ -137,6 +144,7 @@ func TestStoreThatIsNotSharedIsRefused(t *testing.T) {
 }
 
 func TestInheritedCompactionIsReported(t *testing.T) {
+	t.Parallel()
 	withStore(t, 1, func(r *tieredRig) {
 		r.fill(2)
 		_, err := r.Client.Admin.AlterBrokerConfigs(r.T.Context(), []kadm.AlterConfig{{Name: "log.cleanup.policy", Value: new("compact")}})

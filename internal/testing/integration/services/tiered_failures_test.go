@@ -22,7 +22,9 @@ import (
 
 // The power fails before or after each request of an upload, a local drop and a deletion. The commits lie between these.
 func TestPowerFailsAtEachRequest(t *testing.T) {
-	for point, reached := int64(1), true; reached && !t.Failed(); point++ {
+	t.Parallel()
+	stride := longtest.Size[int64](t, 7, 1, 1) // each point needs a cluster
+	for point, reached := int64(1), true; reached && !t.Failed(); point += stride {
 		withStore(t, longtest.Size(t, 1, 1, 3), func(r *tieredRig) {
 			r.CreateTopic(topic, 1)
 			r.write(8)
@@ -65,6 +67,7 @@ func TestPowerFailsAtEachRequest(t *testing.T) {
 }
 
 func TestDroppedSegmentsStayGoneAfterPowerLoss(t *testing.T) {
+	t.Parallel()
 	withStore(t, 3, func(r *tieredRig) {
 		r.fill(2) // too few for a checkpoint of the write-ahead log
 		r.blackOut()
@@ -76,6 +79,8 @@ func TestDroppedSegmentsStayGoneAfterPowerLoss(t *testing.T) {
 }
 
 func TestLateUploadOfOldLeaderIsRemoved(t *testing.T) {
+	longtest.FromCI(t, "three nodes run for many minutes of virtual time")
+	t.Parallel()
 	withStore(t, 3, func(r *tieredRig) {
 		r.fill(4)
 		late := make(chan func() error, 100)
@@ -102,6 +107,7 @@ func TestLateUploadOfOldLeaderIsRemoved(t *testing.T) {
 }
 
 func TestStoreIsDown(t *testing.T) {
+	t.Parallel()
 	for cause, fault := range map[string]storetest.Fault{"SlowDown": storetest.Fail, "tiered storage fails": storetest.Hang} {
 		withStore(t, 3, func(r *tieredRig) {
 			r.fill(6)
@@ -131,6 +137,7 @@ func TestStoreIsDown(t *testing.T) {
 }
 
 func TestDamagedObjectIsNamedAndNotSkipped(t *testing.T) {
+	t.Parallel()
 	for name, damage := range map[string]func([]byte) []byte{
 		"another hash": func(b []byte) []byte { return append([]byte{b[0] ^ 1}, b[1:]...) },
 		"is damaged":   func(b []byte) []byte { return b[1:] },
@@ -162,6 +169,7 @@ func TestDamagedObjectIsNamedAndNotSkipped(t *testing.T) {
 }
 
 func TestNewReplicaCopiesOnlyTheLocalPart(t *testing.T) {
+	t.Parallel()
 	withStore(t, 3, func(r *tieredRig) {
 		_, err := r.Client.Admin.CreateTopic(r.T.Context(), 1, 1, nil, topic)
 		r.Must(errors.Join(err, r.alter(tiered()...)))
@@ -203,6 +211,7 @@ func (r *tieredRig) produce(b *record.Builder) (offset int64) {
 }
 
 func TestLostUploadIsRepeatedWhileRecordsAreLocal(t *testing.T) {
+	t.Parallel()
 	withStore(t, 1, func(r *tieredRig) {
 		r.CreateTopic(topic, 1, tiered("local.retention.ms=60000")...)
 		r.write(16)

@@ -15,6 +15,7 @@ import (
 
 // The log has a record for each object. The store has all indexes, but only the object that is read.
 func TestMillionObjects(t *testing.T) {
+	t.Parallel()
 	objects := longtest.Size[int64](t, 96_000, 1_000_000, 1_000_000)
 	withStore(t, 3, func(r *tieredRig) {
 		r.CreateTopic(topic, 1, "remote.storage.enable=true", "remote.log.copy.disable=true", "retention.ms=-1")

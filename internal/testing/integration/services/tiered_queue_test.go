@@ -37,6 +37,7 @@ func (r *tieredRig) settle(verb, receipt string) {
 func (r *tieredRig) submit(value string) { r.Call(http.MethodPost, "topics/"+topic+"/messages", value) }
 
 func TestRedrivenJobComesFromSlowStore(t *testing.T) {
+	t.Parallel()
 	withStore(t, 1, func(r *tieredRig) {
 		r.CreateTopic(topic, 1, tiered()...)
 		r.Call(http.MethodPut, queuePath, `{}`)
@@ -64,6 +65,7 @@ func TestRedrivenJobComesFromSlowStore(t *testing.T) {
 }
 
 func TestWorkersThatKeepUpCauseNoUpload(t *testing.T) {
+	t.Parallel()
 	withStore(t, 1, func(r *tieredRig) {
 		r.CreateTopic(topic, 1, tiered("fanfold.delete.finished=true", "local.retention.ms=60000")...)
 		r.Call(http.MethodPut, queuePath, `{}`)
@@ -79,6 +81,7 @@ func TestWorkersThatKeepUpCauseNoUpload(t *testing.T) {
 }
 
 func TestUnfinishedJobsNeedNoStore(t *testing.T) {
+	t.Parallel()
 	jobs := longtest.Size(t, 1000, 20_000, 1_000_000)
 	withStore(t, 3, func(r *tieredRig) {
 		r.CreateTopic(topic, 1, tiered()...)
@@ -114,6 +117,7 @@ func TestUnfinishedJobsNeedNoStore(t *testing.T) {
 }
 
 func TestMetricsCauseNoDownload(t *testing.T) {
+	t.Parallel()
 	withStore(t, 1, func(r *tieredRig) {
 		r.fill(8)
 		r.Must(r.Client.Admin.CommitAllOffsets(r.T.Context(), "readers", kadm.Offsets{topic: {0: {Topic: topic, At: 1, LeaderEpoch: -1}}}))
@@ -130,6 +134,7 @@ func TestMetricsCauseNoDownload(t *testing.T) {
 }
 
 func TestGoingBackIsRefusedWhileStoreIsDown(t *testing.T) {
+	t.Parallel()
 	withStore(t, 3, func(r *tieredRig) {
 		r.CreateTopic(topic, 1, tiered()...)
 		r.Call(http.MethodPut, queuePath, `{}`)

@@ -18,6 +18,7 @@ import (
 )
 
 func TestSlowStoreServesAllPartitions(t *testing.T) {
+	t.Parallel()
 	withStore(t, 1, func(r *tieredRig) {
 		const partitions, rounds = 50, 3 // more objects than the cache has room for
 		r.CreateTopic(topic, partitions, tiered()...)
@@ -47,6 +48,7 @@ func TestSlowStoreServesAllPartitions(t *testing.T) {
 }
 
 func TestAbortedTransactionOverManyObjects(t *testing.T) {
+	t.Parallel()
 	withStore(t, 1, func(r *tieredRig) {
 		r.fill(2)
 		c := r.Connect(kgo.TransactionalID("shop"), kgo.TransactionTimeout(time.Minute))
@@ -77,6 +79,7 @@ func TestAbortedTransactionOverManyObjects(t *testing.T) {
 }
 
 func TestOffsetsAgreeWithModel(t *testing.T) {
+	t.Parallel()
 	withStore(t, 3, func(r *tieredRig) {
 		r.fill(10)
 		epoch := r.leading().LeaderEpoch()
@@ -114,6 +117,7 @@ func (r *tieredRig) checkTimes(startTiered int64) {
 }
 
 func TestRecordFromTheFutureLeavesTheDisk(t *testing.T) {
+	t.Parallel()
 	withStore(t, 1, func(r *tieredRig) {
 		r.CreateTopic(topic, 1, tiered()...)
 		r.written = []*kgo.Record{{Topic: topic, Timestamp: time.Now().Add(50 * time.Minute)}}
@@ -124,6 +128,7 @@ func TestRecordFromTheFutureLeavesTheDisk(t *testing.T) {
 }
 
 func TestLookUpsByTimeWhileStoreIsDown(t *testing.T) {
+	t.Parallel()
 	withStore(t, 1, func(r *tieredRig) {
 		r.fill(3)
 		r.Pass(time.Minute)

@@ -25,7 +25,7 @@ import (
 const resumeWithin = readyWithin
 
 // diskBytes is the size of a disk that is not to be full: its file has holes.
-const diskBytes = 4 << 30
+const diskBytes = disktest.MaxBytes
 
 // mountDisk mounts a disk for the time of the test, or skips it.
 func mountDisk(t *testing.T, at string, mount func() error) {

@@ -18,6 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"go.uber.org/goleak"
 
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/testing/disktest"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
@@ -29,6 +31,7 @@ func TestMain(m *testing.M) {
 			panic(err)
 		}
 	}
+	node.DiskSpace = disktest.HalfFull(node.DiskSpace)
 	proctest.Main(func() {
 		if len(os.Args) > 1 && programs[os.Args[1]] != nil {
 			programs[os.Args[1]]()

@@ -3,10 +3,12 @@ package check
 import (
 	"bufio"
 	"context"
+	"encoding/json"
 	"io"
 	"net"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -77,6 +79,32 @@ func TestLocalCluster(t *testing.T) {
 	})
 }
 
+// awaitWell waits until three nodes are up, and the cluster has no problem. It does not count a disk that
+// is nearly full, since that is the disk of this machine.
+func awaitWell(ctx context.Context, t *testing.T, flags []string) {
+	t.Helper()
+	type problem struct{ What string }
+	ticker := time.NewTicker(200 * time.Millisecond)
+	defer ticker.Stop()
+	for {
+		said, err := tell(ctx, nil, append([]string{"cluster", "status", "-o", "json"}, flags...)...)
+		var status struct {
+			Nodes    []struct{}
+			Problems []problem
+		}
+		if json.Unmarshal(said, &status) == nil && len(status.Nodes) == 3 { // a node that is down is a problem
+			if !slices.ContainsFunc(status.Problems, func(p problem) bool { return !strings.Contains(p.What, "% full") }) {
+				return
+			}
+		}
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			t.Fatalf("no cluster of three nodes: %v\n%s", err, said)
+		}
+	}
+}
+
 // runLocalCluster takes the flags with which clients log in, if they have to.
 func runLocalCluster(t *testing.T, data string, login ...string) {
 	t.Helper()
@@ -104,16 +132,7 @@ func runLocalCluster(t *testing.T, data string, login ...string) {
 		t.Fatal(err)
 	}
 	awaitText(t, out, "Ctrl-C stops it.")
-	said := ""
-	for ticker := time.NewTicker(200 * time.Millisecond); !strings.Contains(said, "3 up"); <-ticker.C {
-		if ctx.Err() != nil {
-			t.Fatalf("no cluster of three nodes: %s", said)
-		}
-		status, err := tell(ctx, nil, append([]string{"cluster", "status", "--brokers", "127.0.0.1:" + first}, login...)...)
-		if said = string(status); err != nil {
-			said = err.Error()
-		}
-	}
+	awaitWell(ctx, t, append([]string{"--brokers", "127.0.0.1:" + first}, login...))
 	if _, err := tell(ctx, nil, "topic", "list", "--brokers", "127.0.0.1:"+first); (err != nil) != (len(login) > 0) {
 		t.Errorf("without a login: %v", err)
 	}

@@ -147,7 +147,7 @@ func Open(ctx context.Context, opts Options) (*Node, error) {
 		opts.FS = vfs.OS
 	}
 	if opts.Space == nil && opts.FS == vfs.OS {
-		opts.Space = diskSpace
+		opts.Space = DiskSpace
 	}
 	n := &Node{opts: opts, machine: cluster.NewMachine(), changed: make(chan struct{}, 1), closed: make(chan *cluster.Image, 1), patience: goneAfter}
 	n.barriers = newBarriers()

@@ -18,6 +18,10 @@ import (
 // not answer is ignored.
 const spaceWait = time.Second
 
+// DiskSpace asks the operating system, for nodes whose Options have no Space. It is a variable so that
+// tests which run the whole program can hide how full the machine's disk is.
+var DiskSpace = diskSpace
+
 // Room asks a node for the free space of its disk, and for the size of its replicas of the
 // given partitions. left is 0 if the disk takes no more records, and −1 if it is not known.
 // A size is −1 if the node has no such replica.

@@ -32,8 +32,24 @@ type kubelet struct {
 	broken sync.Map     // has the names of pods whose processes must not run
 }
 
+// dirWithRoom returns a directory for the volumes. The chart refuses to upgrade a cluster whose disks are
+// 95 % full. So if the machine's disk is close to that, the directory is a file system in memory.
+func dirWithRoom(t *testing.T) string {
+	dir := t.TempDir()
+	var disk syscall.Statfs_t
+	must(t, syscall.Statfs(dir, &disk))
+	if disk.Bavail > disk.Blocks/10 {
+		return dir
+	}
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4g"); err != nil {
+		t.Skipf("the disk of %s is nearly full, and no other can be mounted: %v; set TMPDIR to a disk with room", dir, err)
+	}
+	t.Cleanup(func() { must(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
+	return dir
+}
+
 func (p *plane) startKubelet(t *testing.T, namespace string) *kubelet {
-	k := &kubelet{plane: p, namespace: namespace, dir: t.TempDir(), subnet: fmt.Sprintf("127.%d.%d.", 1+rand.N(250), rand.N(250))}
+	k := &kubelet{plane: p, namespace: namespace, dir: dirWithRoom(t), subnet: fmt.Sprintf("127.%d.%d.", 1+rand.N(250), rand.N(250))}
 	var running sync.WaitGroup
 	running.Go(func() {
 		seen := map[types.UID]bool{}

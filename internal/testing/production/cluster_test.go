@@ -96,6 +96,16 @@ func build(t *testing.T, dir string, args ...string) (path string) {
 	return path
 }
 
+// buildFanfold compiles the program with one more file, which hides how full the machine's disk is.
+// Otherwise `cluster status` would fail on a disk that is nearly full.
+func buildFanfold(t *testing.T) (path string) {
+	t.Helper()
+	const added = `{"Replace": {"cmd/fanfold/half_full.go": "internal/testing/production/testdata/half_full.go"}}`
+	overlay := filepath.Join(t.TempDir(), "overlay.json")
+	must(t, os.WriteFile(overlay, []byte(added), 0o600))
+	return build(t, root, "-overlay", overlay, "./cmd/fanfold")
+}
+
 // execute runs a program with one job as its input. It returns the standard output, and after a
 // failure also the standard error.
 func execute(ctx context.Context, program string, env []string, args ...string) (string, error) {

@@ -43,7 +43,7 @@ func (c clients) lacks(r row) bool {
 func TestProduction(t *testing.T) {
 	program := *binary
 	if program == "" {
-		program = build(t, root, "./cmd/fanfold")
+		program = buildFanfold(t)
 	}
 	t.Run("complete", func(t *testing.T) { testEveryOperationHasARow(t, program) })
 

@@ -16,7 +16,9 @@ import (
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/auth/scram"
+	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/server"
+	"github.com/fanfold/fanfold/internal/testing/disktest"
 )
 
 // Server is a node that runs until its test ends. Its methods end the test after an error.
@@ -43,8 +45,7 @@ func Config(t testing.TB, static map[string]string) server.Config {
 	settings.HTTPListen = "127.0.0.1:0"
 	settings.MemoryLimitBytes = 0 // the limit would hold for all tests of the process
 	cfg := server.ConfigOf(settings, all, "test", slog.New(slog.DiscardHandler))
-	// With the real disk, the node would report a problem if the machine's disk is nearly full.
-	cfg.Node.Space = func(string) (total, free int64, err error) { return 100 << 30, 50 << 30, nil }
+	cfg.Node.Space = disktest.HalfFull(node.DiskSpace)
 	return cfg
 }
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/fanfold/fanfold/cluster/internal/tree"
+	"github.com/fanfold/fanfold/internal/tree"
 )
 
 func (c *BootstrapCluster) apply(i *Image) Result {

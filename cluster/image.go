@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/cluster/internal/tree"
 	"github.com/fanfold/fanfold/internal/auth/quota"
 	"github.com/fanfold/fanfold/internal/auth/scram"
+	"github.com/fanfold/fanfold/internal/tree"
 )
 
 // Image is one immutable state of the cluster's metadata. Images share what no command

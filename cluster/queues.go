@@ -6,8 +6,8 @@ import (
 	"maps"
 	"strings"
 
-	"github.com/fanfold/fanfold/cluster/internal/tree"
 	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/tree"
 )
 
 // QueueEntriesLevel is the feature level from which the metadata has an entry for each queue.

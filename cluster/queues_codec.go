@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/fanfold/fanfold/cluster/internal/tree"
+	"github.com/fanfold/fanfold/internal/tree"
 )
 
 func (c *Together) encodeBody(w *writer) {

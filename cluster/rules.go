@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/fanfold/fanfold/cluster/internal/tree"
+	"github.com/fanfold/fanfold/internal/tree"
 	"github.com/fanfold/fanfold/protocol"
 )
 

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/fanfold/fanfold/cluster/internal/tree"
+	"github.com/fanfold/fanfold/internal/tree"
 )
 
 const (

@@ -14,15 +14,6 @@ func NewTree[T any](less func(a, b T) bool) *TreeField[T] {
 	return (*TreeField[T])(btree.NewBTreeGOptions(less, btree.Options{NoLocks: true}))
 }
 
-// NewTreeToCopy returns an empty tree for a user of [Copy]. It has small nodes, because a change
-// copies the nodes that two trees share.
-func NewTreeToCopy[T any](less func(a, b T) bool) *TreeField[T] {
-	return (*TreeField[T])(btree.NewBTreeGOptions(less, btree.Options{NoLocks: true, Degree: 8}))
-}
-
-// Copy returns a tree with the same items, in constant time. A change of one tree does not show in the other.
-func Copy[T any](f *TreeField[T]) *TreeField[T] { return (*TreeField[T])(Tree(f).Copy()) }
-
 // Tree returns the tree in a field, with its methods.
 func Tree[T any](f *TreeField[T]) *btree.BTreeG[T] { return (*btree.BTreeG[T])(f) }
 

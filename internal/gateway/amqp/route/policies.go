@@ -7,7 +7,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
-	"github.com/fanfold/fanfold/internal/sorted"
+	"github.com/fanfold/fanfold/internal/tree"
 )
 
 // Policy gives settings to the queues or exchanges whose names match. Its definition has the values of a table.
@@ -80,9 +80,9 @@ func (v *View) putPolicy(kind, virtualHost, name string, d Definition) {
 // ruleExclusive applies the policies to the exclusive queues of a View that nobody reads yet. Their definitions
 // stay as they are, because no config depends on them.
 func (v *View) ruleExclusive() {
-	for _, q := range sorted.Tree(v.queues).Items() {
-		if q.value.Exclusive {
-			sorted.Tree(v.queues).Set(named[Queue]{q.Name, v.Ruled(q.value)})
+	for name, q := range tree.All(v.queues) {
+		if q.Exclusive {
+			v.queues = tree.With(v.queues, name, v.Ruled(q))
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -31,7 +32,7 @@ const (
 // Service serves one node. All methods may be called from any goroutine.
 type Service struct {
 	api      *queueapi.Service
-	queues   *queue.Service
+	image    func() *cluster.Image
 	gate     queue.Gate
 	managing chan struct{} // has one entry for each call
 
@@ -40,8 +41,8 @@ type Service struct {
 }
 
 // New returns a Service. keepTypes mends what AMQP notes about the types of a job's headers, after these were edited.
-func New(api *queueapi.Service, queues *queue.Service, gate queue.Gate, keepTypes func(original, edited []record.RecordHeader)) *Service {
-	return &Service{api: api, queues: queues, gate: gate, keepTypes: keepTypes, managing: make(chan struct{}, maxManaging)}
+func New(api *queueapi.Service, image func() *cluster.Image, gate queue.Gate, keepTypes func(original, edited []record.RecordHeader)) *Service {
+	return &Service{api: api, image: image, gate: gate, keepTypes: keepTypes, managing: make(chan struct{}, maxManaging)}
 }
 
 // manage calls do with a client that has the caller's rights. otherwise is the kind of an error that
@@ -125,7 +126,7 @@ func (s *Service) Answer(ctx context.Context, c queueapi.Caller, call queuewire.
 
 // addressOf returns the address of a node's first listener for Kafka's clients, or "".
 func (s *Service) addressOf(node int32) string {
-	if n := s.queues.Image().Node(node); n != nil && len(n.Listeners) > 0 {
+	if n := s.image().Node(node); n != nil && len(n.Listeners) > 0 {
 		return net.JoinHostPort(n.Listeners[0].Host, strconv.Itoa(int(n.Listeners[0].Port)))
 	}
 	return ""

@@ -13,7 +13,7 @@ import (
 
 // Answer is the queue.CallHandler for the command line and the library.
 func (s *Service) Answer(ctx context.Context, c Caller, call queuewire.Call) *queuewire.Answer {
-	if !s.queues.HasEntries() {
+	if !inner(s).HasEntries() {
 		return nil
 	}
 	if call.TimeoutMillis > 0 {

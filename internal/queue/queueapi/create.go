@@ -56,7 +56,7 @@ func (s *Service) Declare(ctx context.Context, c Caller, d Declaration) (Entry, 
 	}
 	e, made, err := s.create(ctx, c, d, true)
 	if err == nil && !d.DryRun && len(made.Notes) > 0 {
-		s.queues.Log().Warn("a queue is not quite as it was declared", "topic", d.Topic, "group", d.Group, "cause", strings.Join(made.Notes, "; also, "))
+		inner(s).Log().Warn("a queue is not quite as it was declared", "topic", d.Topic, "group", d.Group, "cause", strings.Join(made.Notes, "; also, "))
 	}
 	return e, made, err
 }
@@ -90,7 +90,7 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway
 	if err := cmp.Or(checkSpec(&d.Spec), s.checkPush(c, d.Queue, d.Push)); err != nil {
 		return Entry{}, nil, err
 	}
-	if !s.queues.HasEntries() {
+	if !inner(s).HasEntries() {
 		return s.createByScript(c, d, ofGateway)
 	}
 	if !ofGateway {
@@ -100,7 +100,7 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway
 	}
 	var m *making
 	err = queue.Replan(ctx, func() error {
-		image, err := s.queues.CurrentImage(ctx)
+		image, err := inner(s).CurrentImage(ctx)
 		if err != nil {
 			return err
 		}
@@ -115,7 +115,7 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway
 	}
 	e := catalog.LookUp(m.Image, d.Queue)
 	if !d.DryRun {
-		s.queues.AwaitEffects(ctx, m.Plan)
+		inner(s).AwaitEffects(ctx, m.Plan)
 		if !ofGateway && !m.made.Existed && e.Works() && e.Start != nil {
 			if n := s.roughCount(ctx, e); n != nil {
 				m.made.Jobs = new(n.Ready + n.Locked + n.Delayed + n.Blocked)
@@ -164,7 +164,7 @@ func (s *Service) commit(ctx context.Context, c Caller, p *catalog.Plan) error {
 	deadline, _ := ctx.Deadline()
 	ctx, cancel := context.WithDeadline(s.open, deadline)
 	defer cancel()
-	err := s.queues.Commit(ctx, p)
+	err := inner(s).Commit(ctx, p)
 	if !errors.Is(err, kerr.InvalidUpdateVersion) {
 		s.gate.Changed(c, p, err)
 	}
@@ -178,7 +178,7 @@ const roughCountWithin = 2 * time.Second
 func (s *Service) roughCount(ctx context.Context, e Entry) *Counts {
 	ctx, cancel := context.WithTimeout(ctx, roughCountWithin)
 	defer cancel()
-	counts, err := s.queues.RoughCount(ctx, e)
+	counts, err := inner(s).RoughCount(ctx, e)
 	if err != nil {
 		return nil
 	}

@@ -46,7 +46,7 @@ func (m *making) note(format string, args ...any) {
 func (m *making) plan(ctx context.Context) error {
 	d := &m.d
 	if d.Mode == queuewire.OnlyChange && m.Before.Queue(cluster.QueueKey(d.Queue)) == nil {
-		if e, image, err := m.s.queues.Find(ctx, d.Queue); e.Queue == nil {
+		if e, image, err := inner(m.s).Find(ctx, d.Queue); e.Queue == nil {
 			if err != nil {
 				return err
 			}
@@ -119,15 +119,15 @@ func (m *making) find(ctx context.Context, q Queue) (Entry, error) {
 		return catalog.Of(m.Before, found), nil
 	}
 	if t := m.Before.Topic(q.Topic); t != nil && m.Before.DeletedQueue(q.Group, t.ID) != nil {
-		return Entry{}, cmp.Or[error](m.s.queues.AwaitPurged(ctx, q.Group, t), cluster.ErrChangedMeanwhile)
+		return Entry{}, cmp.Or[error](inner(m.s).AwaitPurged(ctx, q.Group, t), cluster.ErrChangedMeanwhile)
 	}
-	switch g, err := m.s.queues.SyncGroup(ctx, q.Group); {
+	switch g, err := inner(m.s).SyncGroup(ctx, q.Group); {
 	case err != nil:
 		return Entry{}, err
 	case g.Type != "" && g.Type != "share":
 		return Entry{}, refusal(kerr.InvalidRequest, queuewire.NotShareGroup, "group %q exists and is no share group, but of the type %s", q.Group, g.Type)
 	}
-	return Entry{}, m.s.queues.Image().Validate(m.Before.GroupUnchanged(q.Group))
+	return Entry{}, inner(m.s).Image().Validate(m.Before.GroupUnchanged(q.Group))
 }
 
 // create plans a new queue. old is the entry of an earlier one that has lost its topic, or zero.
@@ -257,13 +257,13 @@ func (m *making) wanted(name string) string { return m.valueWith(m.wants, name) 
 
 // valueWith returns the value of a config if the queue has these of its own.
 func (m *making) valueWith(own map[string]string, name string) string {
-	return m.s.queues.ConfigValue(catalog.WithImplied(m.Before, m.d.Queue, own), name)
+	return inner(m.s).ConfigValue(catalog.WithImplied(m.Before, m.d.Queue, own), name)
 }
 
 // want sets a config, unless it has that value by default. An implied value is set too, because the
 // next change may end what implies it.
 func (m *making) want(name, value string) {
-	if m.wanted(name) != value || m.s.queues.ConfigValue(m.wants, name) != value {
+	if m.wanted(name) != value || inner(m.s).ConfigValue(m.wants, name) != value {
 		m.wants[name] = value
 	}
 }
@@ -278,7 +278,7 @@ func (m *making) changes() (own, ofGroup []cluster.ConfigOp) {
 			continue
 		}
 		if before = m.valueWith(m.has, name); before == setting.ResetDeleted {
-			before = m.s.queues.ConfigValue(nil, name)
+			before = inner(m.s).ConfigValue(nil, name)
 		}
 		if before != m.wanted(name) {
 			m.made.Changes = append(m.made.Changes, queuewire.ConfigChange{Name: name, Before: before, After: m.wanted(name)})

@@ -18,7 +18,7 @@ import (
 
 // takeOver sets where a new queue begins on a topic that exists, and notes what it gets less than on a new one.
 func (m *making) takeOver(ctx context.Context, q *cluster.Queue, t *cluster.Topic) error {
-	if has, usual := int32(len(t.Partitions[0].Wanted())), m.s.queues.UsualReplicas(m.Before); has < usual && m.d.Replicas == 0 {
+	if has, usual := int32(len(t.Partitions[0].Wanted())), inner(m.s).UsualReplicas(m.Before); has < usual && m.d.Replicas == 0 {
 		m.note("topic %s has %s of each partition, and that of a new queue would have %d; its jobs are less safe against the loss of a node", t.Name, units.Plural(int64(has), "replica"), usual)
 	}
 	from := m.from()
@@ -32,13 +32,13 @@ func (m *making) takeOver(ctx context.Context, q *cluster.Queue, t *cluster.Topi
 		}
 		return nil
 	}
-	asking, cancel := m.s.queues.WhileExists(ctx, Entry{Log: t})
+	asking, cancel := inner(m.s).WhileExists(ctx, Entry{Log: t})
 	defer cancel()
-	offsets, skipped, err := m.s.queues.Offsets(asking, t, from)
-	if err != nil && m.s.queues.Image().TopicByID(t.ID) == nil {
+	offsets, skipped, err := inner(m.s).Offsets(asking, t, from)
+	if err != nil && inner(m.s).Image().TopicByID(t.ID) == nil {
 		return cluster.ErrChangedMeanwhile
 	}
-	if q.Start, q.StartEpochs = offsets, m.s.queues.LeaderEpochs(t); skipped > 0 {
+	if q.Start, q.StartEpochs = offsets, inner(m.s).LeaderEpochs(t); skipped > 0 {
 		m.note("the queue skips %s that topic %s has already; to get them, run: fanfold queue rewind %s --to beginning", units.Plural(skipped, "record"), t.Name, m.d.Args())
 	}
 	return err
@@ -91,7 +91,7 @@ func (d *Declaration) from(image *cluster.Image) queuewire.Position {
 func (m *making) noteRecords(ctx context.Context, t *cluster.Topic) {
 	ctx, cancel := context.WithTimeout(ctx, roughCountWithin)
 	defer cancel()
-	if _, records, _ := m.s.queues.Offsets(ctx, t, queuewire.Position{Kind: queuewire.AtEnd}); records > 0 {
+	if _, records, _ := inner(m.s).Offsets(ctx, t, queuewire.Position{Kind: queuewire.AtEnd}); records > 0 {
 		m.note("%s of topic %s would become jobs; to begin without them, add: --from end", units.Plural(records, "record"), t.Name)
 	}
 }

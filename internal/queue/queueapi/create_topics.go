@@ -23,7 +23,7 @@ import (
 // chooseDeadLetters sets where the dead letters go: where the spec says, or where they go now. With byDefault,
 // a queue for which nobody has said that gets a dead-letter topic.
 func (m *making) chooseDeadLetters(ctx context.Context, byDefault bool) error {
-	d, prefix := &m.d, m.s.queues.Settings().Share.DeadLetterPrefix
+	d, prefix := &m.d, inner(m.s).Settings().Share.DeadLetterPrefix
 	_, named := d.Configs[setting.DeadLetters]
 	has, set := m.wants[setting.DeadLetters]
 	set = set && (has != "" || !d.SomeDeadLetters)
@@ -58,14 +58,14 @@ func (m *making) chooseDeadLetters(ctx context.Context, byDefault bool) error {
 
 // changesTarget reports whether dead letters will go where they have not gone before.
 func (m *making) changesTarget() bool {
-	changes := func(name string) bool { return m.s.queues.ConfigValue(m.has, name) != m.wanted(name) }
+	changes := func(name string) bool { return inner(m.s).ConfigValue(m.has, name) != m.wanted(name) }
 	return m.made.DeadTopic != "" && (changes(setting.DeadLetters) || changes(setting.DeadLettersTo))
 }
 
 // checkTarget refuses a new target of dead letters unless it works, and the caller could copy the jobs itself.
 func (m *making) checkTarget(ctx context.Context, name, kind, prefix string) error {
 	switch {
-	case kind == setting.ToRouter && !m.s.queues.DeadLetters.HasRouter():
+	case kind == setting.ToRouter && !inner(m.s).DeadLetters.HasRouter():
 		return refusal(kerr.InvalidConfig, "", "%s cannot be router, because no gateway of this node has one; choose queue or topic", setting.DeadLettersTo)
 	case kind == setting.ToRouter && m.d.TargetAllowed:
 		return nil
@@ -84,7 +84,7 @@ func (m *making) checkTarget(ctx context.Context, name, kind, prefix string) err
 		m.RestsOnGroup(e.Group)
 		return nil
 	}
-	switch image, err := m.s.queues.AllEntries(ctx); {
+	switch image, err := inner(m.s).AllEntries(ctx); {
 	case err != nil:
 		return err
 	case catalog.FirstOnTopic(image, name).Works():
@@ -138,8 +138,8 @@ func (m *making) createTopic(name string, partitions int32, configs map[string]s
 	if err := m.allow(Queue{Topic: name}, OpCreate); err != nil {
 		return err
 	}
-	step, err := m.s.queues.NewTopic(m.Image, cluster.TopicSpec{
-		Name: name, Partitions: cmp.Or(partitions, -1), ReplicationFactor: int16(cmp.Or(m.d.Replicas, m.s.queues.UsualReplicas(m.Image))), Configs: configs,
+	step, err := inner(m.s).NewTopic(m.Image, cluster.TopicSpec{
+		Name: name, Partitions: cmp.Or(partitions, -1), ReplicationFactor: int16(cmp.Or(m.d.Replicas, inner(m.s).UsualReplicas(m.Image))), Configs: configs,
 	})
 	if err != nil {
 		e := ErrorOf(err, Invalid)

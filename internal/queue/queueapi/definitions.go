@@ -25,32 +25,32 @@ type (
 type Definitions struct{ image *cluster.Image }
 
 // Definitions returns the newest ones that this node has.
-func (s *Service) Definitions() Definitions { return Definitions{s.queues.Image()} }
+func (s *Service) Definitions() Definitions { return Definitions{inner(s).Image()} }
 
 // CatchUp returns definitions with all changes that any node had confirmed before the call. In a
 // cluster that costs a write to a majority's disks, which callers at the same time share.
 func (s *Service) CatchUp(ctx context.Context) (Definitions, error) {
-	image, err := s.queues.CurrentImage(ctx)
+	image, err := inner(s).CurrentImage(ctx)
 	return Definitions{image}, classify(err, Unavailable)
 }
 
 // Recent returns when Definitions has all changes that Define has confirmed on any node. It mostly costs
 // nothing, so a gateway calls it before it routes a message. It fails if the metadata has no leader.
 func (s *Service) Recent(ctx context.Context) error {
-	return classify(s.queues.Recent(ctx), Unavailable)
+	return classify(inner(s).Recent(ctx), Unavailable)
 }
 
 // Spread makes what this node has now count for Recent on all nodes, as Define does with its changes.
-func (s *Service) Spread(ctx context.Context) { s.queues.Spread(ctx) }
+func (s *Service) Spread(ctx context.Context) { inner(s).Spread(ctx) }
 
 // Changed returns a channel that is closed when Definitions may return newer ones. Call it before
 // Definitions, so that no change is missed.
-func (s *Service) Changed() <-chan struct{} { return s.queues.Changed() }
+func (s *Service) Changed() <-chan struct{} { return inner(s).Changed() }
 
 // ThisRun returns this node's id, and the owner that goes when the node starts again or is removed.
 func (s *Service) ThisRun() (int32, Owner) {
-	id := s.queues.NodeID()
-	if n := s.queues.Image().Node(id); n != nil {
+	id := inner(s).NodeID()
+	if n := inner(s).Image().Node(id); n != nil {
 		return id, cluster.RunOwner(n)
 	}
 	return id, ""
@@ -100,7 +100,7 @@ func (d Definitions) TopicsFrom(name string) iter.Seq[*cluster.Topic] {
 }
 
 // Config returns all configs of a queue as they count now, with the defaults.
-func (s *Service) Config(q Queue) configs.ShareGroupConfig { return s.queues.QueueConfig(q) }
+func (s *Service) Config(q Queue) configs.ShareGroupConfig { return inner(s).QueueConfig(q) }
 
 // Operation is a kind of call that needs rights.
 type Operation = queue.Operation
@@ -156,7 +156,7 @@ func (s *Service) Define(ctx context.Context, c Caller, needs []Need, changes ..
 	}
 	ctx, stop := s.untilClose(ctx)
 	defer stop()
-	if version, err = s.queues.Define(ctx, changes); err == nil && len(needs) > 0 {
+	if version, err = inner(s).Define(ctx, changes); err == nil && len(needs) > 0 {
 		s.gate.Defined(c, changes)
 	}
 	return version, classify(err, Unavailable)

@@ -39,7 +39,7 @@ func (s *Service) Delete(ctx context.Context, c Caller, d Deletion) (*queuewire.
 	if !slices.Contains([]queuewire.TopicFate{queuewire.KeepTopics, queuewire.DeleteTopics, queuewire.DeleteUnread}, d.Topics) {
 		return nil, errorf(Invalid, "%.50q does not say what becomes of the topics", d.Topics)
 	}
-	if !s.queues.HasEntries() {
+	if !inner(s).HasEntries() {
 		return s.deleteByScript(c, d)
 	}
 	e, err := s.Find(ctx, c, d.Queue)
@@ -55,12 +55,12 @@ func (s *Service) Delete(ctx context.Context, c Caller, d Deletion) (*queuewire.
 	r := &removal{s: s, caller: c, d: d}
 	if err := queue.Replan(ctx, func() error { return r.attempt(ctx) }); err != nil {
 		if r.closing != nil {
-			_ = s.queues.Reopen(s.open, r.closing) // if this fails, all nodes try it a moment later
+			_ = inner(s).Reopen(s.open, r.closing) // if this fails, all nodes try it a moment later
 		}
 		return nil, classify(err, Unavailable)
 	}
 	if !d.DryRun {
-		s.queues.AwaitEffects(ctx, r.Plan)
+		inner(s).AwaitEffects(ctx, r.Plan)
 	}
 	return &r.deleted, nil
 }
@@ -82,9 +82,9 @@ type removal struct {
 
 // attempt finds all that would refuse the deletion before it closes the queue, so that a refusal disturbs nobody.
 func (r *removal) attempt(ctx context.Context) (err error) {
-	image := r.s.queues.Image()
+	image := inner(r.s).Image()
 	if r.d.Topics != queuewire.KeepTopics {
-		if image, err = r.s.queues.AllEntries(ctx); err != nil {
+		if image, err = inner(r.s).AllEntries(ctx); err != nil {
 			return err
 		}
 	}
@@ -99,7 +99,7 @@ func (r *removal) attempt(ctx context.Context) (err error) {
 		if e, err = r.close(ctx, e); err != nil {
 			return err
 		}
-		image = r.s.queues.Image() // its topic may be gone by now
+		image = inner(r.s).Image() // its topic may be gone by now
 		if err := r.check(ctx, image, catalog.Of(image, e.Queue)); err != nil {
 			return err
 		}
@@ -112,11 +112,11 @@ func (r *removal) check(ctx context.Context, image *cluster.Image, e Entry) erro
 	if err := r.plan(ctx, image, e); err != nil || !e.Works() {
 		return err
 	}
-	ctx, cancel := r.s.queues.WhileExists(ctx, e)
+	ctx, cancel := inner(r.s).WhileExists(ctx, e)
 	defer cancel()
 	var err error
 	if r.d.IfEmpty && e.Sealed {
-		err = r.s.queues.AwaitSealed(ctx, e)
+		err = inner(r.s).AwaitSealed(ctx, e)
 	}
 	if err == nil {
 		r.deleted.Counts, err = r.s.checkConditions(ctx, &r.d, e)
@@ -130,7 +130,7 @@ func (r *removal) check(ctx context.Context, image *cluster.Image, e Entry) erro
 // checkConditions returns why a queue that works must stay, and its counts if they are known.
 func (s *Service) checkConditions(ctx context.Context, d *Deletion, e Entry) (counts *Counts, _ error) {
 	if d.IfEmpty {
-		n, err := s.queues.Leases.Count(ctx, lease.Queue{Topic: e.Log, Group: e.Group})
+		n, err := inner(s).Leases.Count(ctx, lease.Queue{Topic: e.Log, Group: e.Group})
 		if err != nil && !errors.Is(err, kerr.GroupIDNotFound) { // a group that has not begun has no jobs
 			return nil, err
 		}
@@ -150,12 +150,12 @@ func (s *Service) checkConditions(ctx context.Context, d *Deletion, e Entry) (co
 // close returns a version of the queue that all nodes know to be closing.
 func (r *removal) close(ctx context.Context, e Entry) (Entry, error) {
 	if e.Closing && (e.Sealed || !r.d.IfEmpty) { // two calls would make each other begin again
-		r.s.queues.Spread(ctx)
+		inner(r.s).Spread(ctx)
 		return e, nil
 	}
 	p := catalog.NewPlan(r.Before)
 	p.Add(&cluster.ChangeQueue{ID: e.ID, Version: e.Version, Closing: true, Sealed: r.d.IfEmpty})
-	if err := r.s.queues.Commit(ctx, p); err != nil {
+	if err := inner(r.s).Commit(ctx, p); err != nil {
 		return e, err
 	}
 	r.closing = p.Image.QueueByID(e.ID)
@@ -209,7 +209,7 @@ func (r *removal) plan(ctx context.Context, image *cluster.Image, e Entry) error
 
 // remove plans the deletion of one entry, unless members of its group work on it.
 func (r *removal) remove(ctx context.Context, e Entry, topicStays bool) error {
-	g, err := r.s.queues.SyncGroup(ctx, e.Group)
+	g, err := inner(r.s).SyncGroup(ctx, e.Group)
 	if err != nil {
 		return err
 	}
@@ -220,7 +220,7 @@ func (r *removal) remove(ctx context.Context, e Entry, topicStays bool) error {
 	if topicStays && e.Works() && e.Group == e.Topic && catalog.GetsDeadLetters(r.Image, e.Topic) {
 		ctx, cancel := context.WithTimeout(ctx, roughCountWithin)
 		defer cancel()
-		if ends, _, err := r.s.queues.Offsets(ctx, e.Log, queuewire.Position{Kind: queuewire.AtEnd}); err == nil { // otherwise the next queue has all
+		if ends, _, err := inner(r.s).Offsets(ctx, e.Log, queuewire.Position{Kind: queuewire.AtEnd}); err == nil { // otherwise the next queue has all
 			r.NoteEnds(e.Log, ends)
 		}
 	}
@@ -233,7 +233,7 @@ func (r *removal) takesTopics(of queuewire.Deletion) (bool, error) {
 		return false, nil
 	}
 	other, harm := catalog.Harm(r.Before, of)
-	allowed := r.s.queues.Settings().DeleteTopics
+	allowed := inner(r.s).Settings().DeleteTopics
 	switch {
 	case other == nil && allowed || r.d.Topics == queuewire.DeleteUnread:
 		return other == nil && allowed, nil
@@ -249,14 +249,14 @@ func (r *removal) takesTopics(of queuewire.Deletion) (bool, error) {
 // no deletion can miss that use, and [NotFound] if the queue is gone.
 func (s *Service) Keep(ctx context.Context, e Entry) error {
 	return classify(queue.Replan(ctx, func() error {
-		if err := s.queues.Recent(ctx); err != nil {
+		if err := inner(s).Recent(ctx); err != nil {
 			return err
 		}
 		switch now := s.Definitions().Current(e); {
 		case !now.Works():
 			return noQueue(e.Key())
 		case now.Closing:
-			return s.queues.Reopen(ctx, now.Queue)
+			return inner(s).Reopen(ctx, now.Queue)
 		}
 		return nil
 	}), Unavailable)
@@ -270,7 +270,7 @@ func (s *Service) Reached(ctx context.Context, e Entry) error {
 		ctx, cancel := context.WithTimeout(ctx, changeWithin)
 		defer cancel()
 		version := now.Version
-		if !s.queues.AwaitImage(ctx, func(image *cluster.Image) bool {
+		if !inner(s).AwaitImage(ctx, func(image *cluster.Image) bool {
 			now = Definitions{image}.Current(e)
 			return !now.Works() || now.Version != version
 		}) {

@@ -38,7 +38,7 @@ func (s *Service) Describe(ctx context.Context, c Caller, d queuewire.Describe) 
 		}
 	}
 	described := s.describe(ctx, c, []Entry{e}, d.Details, d.Runs)[0]
-	described.PrivateCopies = d.PrivateCopies && s.queues.CopiesStayPrivate(ctx, e)
+	described.PrivateCopies = d.PrivateCopies && inner(s).CopiesStayPrivate(ctx, e)
 	if routes := s.routedTo.Load(); d.RoutedTo && routes != nil && e.Configs[setting.DeadLettersTo] == setting.ToRouter && s.May(c, Need{queue.OpDescribeConfigs, d.Queue}) {
 		described.RoutedTo = slices.DeleteFunc((*routes)(c, d.Queue), func(topic string) bool { return topic == d.Topic })
 	}
@@ -52,11 +52,11 @@ const SendPatience = 200 * time.Millisecond
 func (s *Service) RecentWithin(ctx context.Context, patience time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	_ = s.queues.Recent(ctx)
+	_ = inner(s).Recent(ctx)
 }
 
 // HasEntries reports whether the cluster has the feature level that List needs.
-func (s *Service) HasEntries() bool { return s.queues.HasEntries() }
+func (s *Service) HasEntries() bool { return inner(s).HasEntries() }
 
 // List returns a page of the queues that the caller may describe, and counts only these. The list of a topic
 // is for decisions about that topic, so it fails if a queue is hidden.
@@ -72,12 +72,12 @@ func (s *Service) List(ctx context.Context, c Caller, l queuewire.List) (page qu
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, queue.AdminWait)
 	defer cancel()
-	if l.After != (Queue{}) && s.queues.Image().QueuesComplete() { // the first page has waited for the entries
+	if l.After != (Queue{}) && inner(s).Image().QueuesComplete() { // the first page has waited for the entries
 		s.RecentWithin(ctx, queue.ElectionWait)
-	} else if _, err := s.queues.AllEntries(ctx); err != nil {
+	} else if _, err := inner(s).AllEntries(ctx); err != nil {
 		return page, classify(err, Unavailable)
 	}
-	image := s.queues.Image()
+	image := inner(s).Image()
 	queues := image.QueuesFrom(cluster.QueueKey(l.After))
 	if l.Topic != "" {
 		queues = image.QueuesOfTopic(l.Topic)
@@ -126,16 +126,16 @@ func (s *Service) describe(ctx context.Context, c Caller, entries []Entry, want 
 	for i, e := range entries {
 		d := &all[i]
 		d.Queue, d.ID, d.NoTopic = e.Key(), e.ID, !e.Works()
-		d.Paused, d.DeadLetters = setting.Of(setting.Paused).On(e.Configs), catalog.GetsDeadLetters(s.queues.Image(), e.Topic)
+		d.Paused, d.DeadLetters = setting.Of(setting.Paused).On(e.Configs), catalog.GetsDeadLetters(inner(s).Image(), e.Topic)
 		d.ConfigsHidden = want.Configs && !s.May(c, Need{queue.OpDescribeConfigs, d.Queue})
 		if want.Configs && !d.ConfigsHidden {
-			d.Configs = s.queues.DescribeConfigs(e, want.ConfigNames)
+			d.Configs = inner(s).DescribeConfigs(e, want.ConfigNames)
 		}
 		if _, pushes := s.Definitions().Get(pushKey(d.Queue)); pushes && (want.Workers || want.Counts && runs == nil) {
 			questions = append(questions, func() { d.Push = s.describePush(ctx, c, e) })
 		}
 		if want.State {
-			questions = append(questions, func() { d.State = s.queues.GroupState(ctx, electing, e.Group) })
+			questions = append(questions, func() { d.State = inner(s).GroupState(ctx, electing, e.Group) })
 		}
 		if !want.Counts || !e.Works() {
 			continue
@@ -158,17 +158,17 @@ func (s *Service) describe(ctx context.Context, c Caller, entries []Entry, want 
 func (s *Service) describePartition(ctx, electing context.Context, e Entry, of queuewire.RunsOf) queuewire.Partition {
 	k := share.Key{Group: e.Group, Topic: e.Log.ID, Partition: of.Partition}
 	p := queuewire.Partition{Partition: of.Partition, Start: -1}
-	err := s.queues.AwaitElection(electing, k)
+	err := inner(s).AwaitElection(electing, k)
 	if err == nil {
 		var at queue.Progress
-		at, err = s.queues.Progress(ctx, k)
+		at, err = inner(s).Progress(ctx, k)
 		p.Start = at.Start
 	}
 	if p.Start >= 0 {
 		most := int(min(max(of.Most, 0), queuewire.MostRuns))
 		if of.Due {
-			p.View, err = s.queues.Due(ctx, k, most)
-		} else if p.View, err = s.queues.Peek(ctx, k, max(of.From, 0), most); err == nil && most > 0 {
+			p.View, err = inner(s).Due(ctx, k, most)
+		} else if p.View, err = inner(s).Peek(ctx, k, max(of.From, 0), most); err == nil && most > 0 {
 			err = s.nameWorkers(ctx, e, &p, most)
 		}
 	}

@@ -40,13 +40,20 @@ type Round struct {
 type Holder struct {
 	s      *Service
 	entry  Entry
-	holder *lease.Holder
+	holder leaseHolder
 	again  chan struct{} // takes the place of Ready while the queue awaits its member
+}
+
+// leaseHolder is a *lease.Holder. It is an interface for the reason given at inner.
+type leaseHolder interface {
+	Ready() <-chan struct{}
+	Rest()
+	Round(ctx context.Context, settlements []Settlement, d Demand) (lease.Round, error)
 }
 
 // NewHolder returns a Holder without jobs. It stays with this queue, and not with its name.
 func (s *Service) NewHolder(e Entry) *Holder {
-	return &Holder{s: s, entry: e, holder: s.queues.Leases.NewHolder(lease.Queue{Topic: e.Log, Group: e.Group})}
+	return &Holder{s: s, entry: e, holder: inner(s).Leases.NewHolder(lease.Queue{Topic: e.Log, Group: e.Group})}
 }
 
 // Ready returns a channel that is closed when jobs may be ready. Call Round or Rest soon after that.

@@ -145,7 +145,7 @@ func awaitsMember(e Entry) bool {
 // GiveBack returns jobs that have not reached their caller. Their deliveries do not count. If that
 // fails, their leases run out.
 func (s *Service) GiveBack(ctx context.Context, q Queue, jobs []Job) {
-	if t := s.queues.Image().Topic(q.Topic); t != nil && len(jobs) > 0 && s.begin() == nil {
+	if t := inner(s).Image().Topic(q.Topic); t != nil && len(jobs) > 0 && s.begin() == nil {
 		defer s.calls.Done()
 		s.settleAll(ctx, lease.Queue{Topic: t, Group: q.Group, ID: s.Definitions().Queue(q).ReceiptID()}, jobs, Outcome{Verdict: Return})
 	}
@@ -156,7 +156,7 @@ func (s *Service) settleAll(ctx context.Context, q lease.Queue, jobs []Job, o Ou
 	for i := range jobs {
 		receipts[i] = jobs[i].Receipt
 	}
-	s.queues.Leases.Settle(context.WithoutCancel(ctx), q, receipts, o)
+	inner(s).Leases.Settle(context.WithoutCancel(ctx), q, receipts, o)
 }
 
 // Settle applies an outcome to the jobs of receipts, and returns when that is stored. Unless the whole
@@ -204,7 +204,7 @@ func (s *Service) Count(ctx context.Context, c Caller, q Queue) (Counts, error) 
 	}
 	ctx, stop := s.untilClose(ctx)
 	defer stop()
-	counts, err := s.queues.Leases.Count(ctx, from)
+	counts, err := inner(s).Leases.Count(ctx, from)
 	if errors.Is(err, kerr.GroupIDNotFound) {
 		if awaitsMember(s.Definitions().Queue(q)) {
 			return Counts{}, nil

@@ -77,7 +77,7 @@ func (s *Service) CatchUpWith(ctx context.Context, n Name) error {
 	if !hasGroup || checkNames(q) != nil {
 		q = n.Queue()
 	}
-	_, _, err := s.queues.Find(ctx, q)
+	_, _, err := inner(s).Find(ctx, q)
 	return classify(err, Unavailable)
 }
 
@@ -89,7 +89,7 @@ func (s *Service) Find(ctx context.Context, c Caller, q Queue) (Entry, error) {
 	if err := s.Allow(c, Need{OpCount, q}); err != nil {
 		return Entry{}, err
 	}
-	e, image, err := s.queues.Find(ctx, q)
+	e, image, err := inner(s).Find(ctx, q)
 	if err == nil && e.Queue == nil {
 		return e, s.missing(c, image, q)
 	}
@@ -117,10 +117,10 @@ func (s *Service) working(ctx context.Context, q Queue) (lease.Queue, error) {
 	e := s.Definitions().Queue(q)
 	if !e.Works() {
 		var err error
-		if s.queues.HasEntries() {
-			e, _, err = s.queues.Find(ctx, q)
+		if inner(s).HasEntries() {
+			e, _, err = inner(s).Find(ctx, q)
 		} else { // only the leaders know whether a group has joined
-			e.Log, err = s.queues.Topic(ctx, q.Topic)
+			e.Log, err = inner(s).Topic(ctx, q.Topic)
 		}
 		if err != nil {
 			return lease.Queue{}, errorf(Unavailable, "look for %s: %v; try again", q, err)

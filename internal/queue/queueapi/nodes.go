@@ -24,7 +24,7 @@ type (
 // SetRouter sets the router for the dead letters of this node's partitions. routedTo returns the topics to which
 // it may send those of a queue, as far as the caller may know.
 func (s *Service) SetRouter(r Router, routedTo func(Caller, Queue) []string) {
-	s.queues.DeadLetters.SetRouter(r)
+	inner(s).DeadLetters.SetRouter(r)
 	s.routedTo.Store(&routedTo)
 }
 
@@ -35,48 +35,48 @@ const DelayHost = queue.DelayHost
 func IsDelayQueue(e Entry) bool { return queue.IsDelayQueue(e) }
 
 // SetKeepsPlace names the queues in which a job keeps its place, however often it fails. keeps must not block.
-func (s *Service) SetKeepsPlace(keeps func(Queue) bool) { s.queues.SetKeepsPlace(keeps) }
+func (s *Service) SetKeepsPlace(keeps func(Queue) bool) { inner(s).SetKeepsPlace(keeps) }
 
 // RoutedByBroker returns the Pass for messages that no caller publishes, such as dead letters. Whoever
 // made their route needed the rights.
 func (s *Service) RoutedByBroker() Pass { return Pass{s} }
 
 // Alive reports whether a node is heard from.
-func (s *Service) Alive(node int32) bool { return s.queues.Alive(node) }
+func (s *Service) Alive(node int32) bool { return inner(s).Alive(node) }
 
 // HasLeader reports whether a node that is heard from leads a partition of a queue that works.
 func (s *Service) HasLeader(e Entry, partition int32) bool {
-	return s.queues.HasLeader(e.Log.ID, partition)
+	return inner(s).HasLeader(e.Log.ID, partition)
 }
 
 // OtherNodes returns the other nodes that are heard from, in ascending order.
-func (s *Service) OtherNodes() []int32 { return s.queues.OtherNodes() }
+func (s *Service) OtherNodes() []int32 { return inner(s).OtherNodes() }
 
 // NumNodes returns how many nodes the cluster has, heard from or not.
-func (s *Service) NumNodes() int { return len(s.queues.Image().Nodes()) }
+func (s *Service) NumNodes() int { return len(inner(s).Image().Nodes()) }
 
 // HasNode reports whether a node belongs to the cluster.
-func (s *Service) HasNode(id int32) bool { return s.queues.Image().Node(id) != nil }
+func (s *Service) HasNode(id int32) bool { return inner(s).Image().Node(id) != nil }
 
 // FencesMemory reports whether all nodes number their batches for queues in memory, and fence those that they cannot reach.
 func (s *Service) FencesMemory() bool {
-	return s.queues.Image().FeatureLevel() >= node.QueueEntriesLevel
+	return inner(s).Image().FeatureLevel() >= node.QueueEntriesLevel
 }
 
 // AnswerGateways sets the handler of the calls between AMQP gateways.
-func (s *Service) AnswerGateways(h peercall.Handler) { s.queues.AnswerGateways(h) }
+func (s *Service) AnswerGateways(h peercall.Handler) { inner(s).AnswerGateways(h) }
 
 // AskGateway sends a request to the handler of another node, once.
 func (s *Service) AskGateway(ctx context.Context, node int32, request []byte) ([]byte, error) {
-	return s.queues.AskGateway(ctx, node, request)
+	return inner(s).AskGateway(ctx, node, request)
 }
 
 // AnswerConsoles sets the function that answers AskConsoles. It must not block.
 func (s *Service) AnswerConsoles(answer func(request []byte) ([]byte, error)) {
-	s.queues.AnswerConsoles(answer)
+	inner(s).AnswerConsoles(answer)
 }
 
 // AskConsoles returns the answers of the other nodes' consoles that come before ctx ends.
 func (s *Service) AskConsoles(ctx context.Context, request []byte) [][]byte {
-	return s.queues.AskConsoles(ctx, request)
+	return inner(s).AskConsoles(ctx, request)
 }

@@ -134,8 +134,8 @@ func (pass Pass) Append(ctx context.Context, t *cluster.Topic, messages []Messag
 		return nil, err
 	}
 	defer s.calls.Done()
-	p := publishing{queues: s.queues, copies: s.Memory.copies, topic: t, messages: messages, results: make([]Published, len(messages))}
-	if s.queues.Deduplicates(Queue{Topic: topic, Group: topic}) {
+	p := publishing{queues: inner(s), copies: s.Memory.copies, topic: t, messages: messages, results: make([]Published, len(messages))}
+	if inner(s).Deduplicates(Queue{Topic: topic, Group: topic}) {
 		p.timestamps = make([]int64, len(messages))
 	}
 	byPartition := p.place(s.anyPartition(t))
@@ -160,7 +160,7 @@ func (s *Service) AwaitLeader(ctx context.Context, topic string) error {
 	if t == nil {
 		return nil
 	}
-	return classify(s.queues.AwaitLeader(ctx, t.ID, s.anyPartition(t)), Unavailable)
+	return classify(inner(s).AwaitLeader(ctx, t.ID, s.anyPartition(t)), Unavailable)
 }
 
 // anyPartition returns the partition for the messages of one call that have no key. It is chosen at
@@ -168,7 +168,7 @@ func (s *Service) AwaitLeader(ctx context.Context, topic string) error {
 func (s *Service) anyPartition(t *cluster.Topic) (number int32) {
 	first := rand.N(len(t.Partitions))
 	for i := range t.Partitions {
-		if number = int32((first + i) % len(t.Partitions)); s.queues.HasLeader(t.ID, number) {
+		if number = int32((first + i) % len(t.Partitions)); inner(s).HasLeader(t.ID, number) {
 			break
 		}
 	}

@@ -32,13 +32,13 @@ func (s *Service) purge(ctx context.Context, c Caller, p queuewire.Purge, needs 
 	}
 	q, err := s.working(ctx, p.Queue)
 	if err != nil && s.Definitions().Queue(p.Queue).Queue == nil && ErrorOf(err, Unavailable).Kind == NotFound {
-		return none, s.missing(c, s.queues.Image(), p.Queue)
+		return none, s.missing(c, inner(s).Image(), p.Queue)
 	} else if err != nil {
 		return none, err
 	}
-	n, err := s.queues.Leases.Count(ctx, q)
+	n, err := inner(s).Leases.Count(ctx, q)
 	if err == nil && !p.DryRun {
-		err = eachPartition(q, func(k share.Key) error { return s.queues.Purge(ctx, k, 0, math.MaxInt64) })
+		err = eachPartition(q, func(k share.Key) error { return inner(s).Purge(ctx, k, 0, math.MaxInt64) })
 		s.gate.Purged(c, p.Queue, len(q.Topic.Partitions), err)
 	}
 	return queuewire.Purged{Jobs: n.Ready + n.Delayed + n.Blocked, Locked: n.Locked}, classify(err, Unavailable)
@@ -68,7 +68,7 @@ func (s *Service) Clear(ctx context.Context, c Caller, q Queue) error {
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, queue.AdminWait)
 	defer cancel()
-	err = eachPartition(from, func(k share.Key) error { return s.queues.Clear(ctx, k) })
+	err = eachPartition(from, func(k share.Key) error { return inner(s).Clear(ctx, k) })
 	s.gate.Purged(c, q, len(from.Topic.Partitions), err)
 	return classify(err, Unavailable)
 }

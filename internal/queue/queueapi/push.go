@@ -72,13 +72,13 @@ func (d Definitions) PushTarget(q Queue) (t PushTarget) {
 // SetPusher connects the pusher, before the node serves. check returns why a URL may not be called.
 func (s *Service) SetPusher(check func(url string) error, status func(Queue) queuewire.PushStatus) {
 	s.checkPushURL = check
-	s.queues.SetPusher(status)
+	inner(s).SetPusher(status)
 }
 
 // PushesHere reports whether this node has to post the jobs of a queue.
 func (s *Service) PushesHere(q Queue) bool {
 	e := s.Definitions().Queue(q)
-	return e.Works() && s.queues.PushNode(e.Log) == s.queues.NodeID()
+	return e.Works() && inner(s).PushNode(e.Log) == inner(s).NodeID()
 }
 
 // checkPush refuses what is wrong whatever exists. It tells which hosts are allowed only to a caller who may use them.
@@ -178,8 +178,8 @@ func (s *Service) describePush(ctx context.Context, c Caller, e Entry) *queuewir
 	}
 	ctx, cancel := context.WithTimeout(ctx, roughCountWithin)
 	defer cancel()
-	at := s.queues.PushNode(e.Log)
-	status, err := s.queues.AskPusher(ctx, at, e.Key())
+	at := inner(s).PushNode(e.Log)
+	status, err := inner(s).AskPusher(ctx, at, e.Key())
 	switch hold := s.Definitions().Hold(); {
 	case hold != cluster.NoHold:
 		status.Problem = hold.Text()

@@ -39,7 +39,7 @@ func (s *Service) Reconfigure(ctx context.Context, base Definitions, changes []R
 	if err := s.commit(ctx, Itself(""), p); err != nil {
 		return classify(err, Unavailable)
 	}
-	s.queues.AwaitEffects(ctx, p)
+	inner(s).AwaitEffects(ctx, p)
 	return nil
 }
 
@@ -47,4 +47,4 @@ func (s *Service) Reconfigure(ctx context.Context, base Definitions, changes []R
 const PoliciesLevel = 9
 
 // AMQPLimits returns the settings of this node that limit the clients of AMQP.
-func (s *Service) AMQPLimits() configs.AMQPLimits { return s.queues.Settings().Gateways.AMQPLimits }
+func (s *Service) AMQPLimits() configs.AMQPLimits { return inner(s).Settings().Gateways.AMQPLimits }

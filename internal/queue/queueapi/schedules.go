@@ -62,7 +62,7 @@ func onTopic(op Operation, topic string) Need { return Need{op, Queue{Topic: top
 
 // findSchedule does not name the topic to a caller who may not describe it.
 func (s *Service) findSchedule(c Caller, name string) (*schedule.Stored, error) {
-	def, err := schedule.Find(s.queues.Image(), name)
+	def, err := schedule.Find(inner(s).Image(), name)
 	if err == nil && s.Allow(c, onTopic(OpDescribe, def.Topic)) != nil {
 		return nil, refusal(kerr.TopicAuthorizationFailed, "", "schedule %q belongs to a topic that you may not describe", name)
 	}
@@ -71,7 +71,7 @@ func (s *Service) findSchedule(c Caller, name string) (*schedule.Stored, error) 
 
 func (s *Service) listSchedules(ctx context.Context, c Caller, after string) (page queuewire.Schedules, _ error) {
 	s.RecentWithin(ctx, SendPatience)
-	image := s.queues.Image()
+	image := inner(s).Image()
 	var defs []*schedule.Stored
 	for key := range image.Definitions(schedule.Prefix) {
 		name := strings.TrimPrefix(key, schedule.Prefix)
@@ -99,7 +99,7 @@ func (s *Service) withStatus(ctx context.Context, ticks int, defs ...*schedule.S
 	defer cancel()
 	all, questions := make([]queuewire.Schedule, len(defs)), make([]func(), len(defs))
 	for i, def := range defs {
-		questions[i] = func() { all[i] = s.queues.Schedules.Describe(ctx, def, ticks) }
+		questions[i] = func() { all[i] = inner(s).Schedules.Describe(ctx, def, ticks) }
 	}
 	wait.Parallel(questions, askedTogether)
 	return all
@@ -115,7 +115,7 @@ func (s *Service) describeSchedule(ctx context.Context, c Caller, call *queuewir
 	if s.May(c, onTopic(OpRead, def.Topic)) {
 		d.Message = &def.Message
 	}
-	for q := range s.queues.Image().QueuesOfTopic(def.Topic) {
+	for q := range inner(s).Image().QueuesOfTopic(def.Topic) {
 		key := Queue{Topic: def.Topic, Group: q.Group}
 		if d.LastJob == nil || len(d.LastStates) == maxOtherQueues || !s.May(c, Need{OpCount, key}) {
 			continue

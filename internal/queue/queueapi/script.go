@@ -41,12 +41,12 @@ func (s *Service) beginScript(q Queue) (_ context.Context, end func()) {
 func (s *Service) createByScript(c Caller, d Declaration, ofGateway bool) (Entry, *queuewire.Made, error) {
 	ctx, end := s.beginScript(d.Queue)
 	defer end()
-	e, image, err := s.queues.Find(ctx, d.Queue)
+	e, image, err := inner(s).Find(ctx, d.Queue)
 	if err != nil {
 		return e, nil, classify(err, Unavailable)
 	}
 	if e.Works() && d.Mode == queuewire.OnlyCreate {
-		if _, err := s.queues.Leases.Count(ctx, lease.Queue{Topic: e.Log, Group: e.Group}); !errors.Is(err, kerr.GroupIDNotFound) {
+		if _, err := inner(s).Leases.Count(ctx, lease.Queue{Topic: e.Log, Group: e.Group}); !errors.Is(err, kerr.GroupIDNotFound) {
 			return e, &queuewire.Made{Existed: true}, nil
 		}
 		d = Declaration{Spec: queuewire.Spec{Queue: d.Queue, DryRun: d.DryRun, Configs: map[string]string{setting.DeadLetters: e.DeadLetterTarget()}}} // it is half made
@@ -70,7 +70,7 @@ func (s *Service) createByScript(c Caller, d Declaration, ofGateway bool) (Entry
 		return e, made, classify(err, Invalid)
 	}
 	made.Existed = e.Works()
-	if e, _, err = s.queues.Find(ctx, d.Queue); !e.Works() {
+	if e, _, err = inner(s).Find(ctx, d.Queue); !e.Works() {
 		return e, nil, cmp.Or(classify(err, Unavailable), errorf(Outdated, "the queue was deleted while it was created; try again"))
 	}
 	if err := s.defineAll(ctx, c, nil, left); err != nil {
@@ -82,7 +82,7 @@ func (s *Service) createByScript(c Caller, d Declaration, ofGateway bool) (Entry
 func (s *Service) deleteByScript(c Caller, d Deletion) (*queuewire.Deleted, error) {
 	ctx, end := s.beginScript(d.Queue)
 	defer end()
-	e, _, err := s.queues.Find(ctx, d.Queue)
+	e, _, err := inner(s).Find(ctx, d.Queue)
 	var counts *Counts
 	switch {
 	case err != nil:
@@ -100,7 +100,7 @@ func (s *Service) deleteByScript(c Caller, d Deletion) (*queuewire.Deleted, erro
 		return deleted, classify(err, Conflict)
 	}
 	deleted.Counts = cmp.Or(counts, deleted.Counts)
-	image, err := s.queues.CurrentImage(ctx)
+	image, err := inner(s).CurrentImage(ctx)
 	if err != nil {
 		return nil, classify(err, Unavailable)
 	}
@@ -109,7 +109,7 @@ func (s *Service) deleteByScript(c Caller, d Deletion) (*queuewire.Deleted, erro
 			return nil, classify(err, Unavailable)
 		}
 	}
-	s.queues.Spread(ctx)
+	inner(s).Spread(ctx)
 	return deleted, s.defineAll(ctx, c, nil, append(catalog.LooseDefinitions(image, d.Queue), d.Definitions...))
 }
 
@@ -119,14 +119,14 @@ func (s *Service) deleteByScript(c Caller, d Deletion) (*queuewire.Deleted, erro
 func (s *Service) deleteBackfilled(ctx context.Context, c Caller, id uint64) error {
 	var p *catalog.Plan
 	err := queue.Replan(ctx, func() error {
-		p = catalog.NewPlan(s.queues.Image())
+		p = catalog.NewPlan(inner(s).Image())
 		if e := catalog.Of(p.Image, p.Image.QueueByID(id)); e.Queue != nil {
 			p.Delete(e, e.Works())
 		}
 		return s.commit(ctx, c, p)
 	})
 	if err == nil {
-		s.queues.AwaitEffects(ctx, p)
+		inner(s).AwaitEffects(ctx, p)
 	}
 	return err
 }

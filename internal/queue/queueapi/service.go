@@ -30,7 +30,7 @@ type (
 type Service struct {
 	Memory *Memory
 
-	queues *queue.Service
+	queues any // a *queue.Service: see inner
 	gate   queue.Gate
 
 	script    Script
@@ -57,6 +57,10 @@ func New(queues *queue.Service, gate queue.Gate, memory *Memory) *Service {
 	return s
 }
 
+// inner returns the queue's service. No field or method of a Service names its type. Otherwise Go would
+// read all types of a node for each gateway, and compile the generic ones among them again.
+func inner(s *Service) *queue.Service { return s.queues.(*queue.Service) }
+
 // Close refuses further calls, ends the long polls, and waits for the other calls until ctx ends.
 func (s *Service) Close(ctx context.Context) {
 	s.mu.Lock()
@@ -79,7 +83,7 @@ var errStopping = &Error{Kind: Unavailable, Code: kerr.BrokerNotAvailable, Text:
 func (s *Service) begin() error { return s.beginAt(node.GatewaysLevel) }
 
 func (s *Service) checkLevel(needed uint16) error {
-	if level := s.queues.Image().FeatureLevel(); level < needed {
+	if level := inner(s).Image().FeatureLevel(); level < needed {
 		return errorf(Unavailable, "this needs feature level %d, and the cluster has %d; it works once every node runs this release", needed, level)
 	}
 	return nil
@@ -151,7 +155,7 @@ func (s *Service) charge(c Caller, op queue.Operation, q Queue, bytes int) error
 }
 
 func (s *Service) topicOf(ctx context.Context, name string) (*cluster.Topic, error) {
-	t, err := s.queues.Topic(ctx, name)
+	t, err := inner(s).Topic(ctx, name)
 	switch {
 	case err != nil:
 		return nil, errorf(Unavailable, "look for topic %q: %v; try again", name, err)
@@ -175,7 +179,7 @@ func (s *Service) Logins() (passwords, tokens bool) { return s.gate.Logins() }
 // LoginPassword returns from with the principal of a user of the cluster.
 func (s *Service) LoginPassword(ctx context.Context, from Caller, user, password string) (c Caller, err error) {
 	from.Principal, err = s.gate.Password(ctx, from, user, password)
-	from.PasswordIndex = s.queues.Image().Index()
+	from.PasswordIndex = inner(s).Image().Index()
 	return from, classify(err, Unauthenticated)
 }
 

@@ -26,7 +26,7 @@ func streamKey(topic string) string { return catalog.StreamPrefix + topic }
 func (s *Service) NeedsLevel(level uint16) error { return s.checkLevel(level) }
 
 // RetentionOf returns a topic's retention.ms and retention.bytes as they count now.
-func (s *Service) RetentionOf(t *cluster.Topic) (millis, bytes int64) { return s.queues.RetentionOf(t) }
+func (s *Service) RetentionOf(t *cluster.Topic) (millis, bytes int64) { return inner(s).RetentionOf(t) }
 
 // NewStream is a stream to create.
 type NewStream struct {
@@ -51,8 +51,8 @@ func (s *Service) CreateStream(ctx context.Context, c Caller, n NewStream) error
 		mark := Change{Key: streamKey(n.Topic)}
 		switch t := p.Image.Topic(n.Topic); {
 		case t == nil && n.Existing == nil:
-			spec := cluster.TopicSpec{Name: n.Topic, Partitions: 1, ReplicationFactor: int16(s.queues.UsualReplicas(p.Image)), Configs: n.Configs}
-			step, err := s.queues.NewTopic(p.Image, spec)
+			spec := cluster.TopicSpec{Name: n.Topic, Partitions: 1, ReplicationFactor: int16(inner(s).UsualReplicas(p.Image)), Configs: n.Configs}
+			step, err := inner(s).NewTopic(p.Image, spec)
 			if err != nil {
 				return ErrorOf(err, Invalid)
 			}
@@ -86,7 +86,7 @@ func (s *Service) DeleteStream(ctx context.Context, c Caller, t *cluster.Topic) 
 		}
 		p.Define(Change{Key: streamKey(t.Name), Remove: true})
 		user, _ := catalog.Harm(p.Image, queuewire.Deletion{Topic: t.Name})
-		if mark.Value == ownTopic && user == nil && s.queues.Settings().DeleteTopics {
+		if mark.Value == ownTopic && user == nil && inner(s).Settings().DeleteTopics {
 			p.Add(&cluster.DeleteTopic{ID: t.ID, TimeMs: time.Now().UnixMilli()})
 		}
 		return nil
@@ -106,9 +106,9 @@ func (s *Service) changeStream(ctx context.Context, c Caller, need Need, plan fu
 	if err := s.Allow(c, need); err != nil {
 		return err
 	}
-	current := s.queues.CurrentImage
+	current := inner(s).CurrentImage
 	if need.Op == OpDelete { // also a group that has just joined keeps the topic
-		current = s.queues.AllEntries
+		current = inner(s).AllEntries
 	}
 	return classify(queue.Replan(ctx, func() error {
 		image, err := current(ctx)
@@ -134,6 +134,6 @@ func (s *Service) Locate(ctx context.Context, c Caller, t *cluster.Topic, at que
 	}
 	ctx, cancel := context.WithTimeout(ctx, locateWithin)
 	defer cancel()
-	offsets, below, err := s.queues.Offsets(ctx, t, at)
+	offsets, below, err := inner(s).Offsets(ctx, t, at)
 	return offsets[0], below, classify(err, Unavailable)
 }

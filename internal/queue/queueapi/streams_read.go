@@ -130,7 +130,7 @@ func (d *pageDecompressor) Decompress(records []byte, codec kgo.CompressionCodec
 // fetchAtLeader gives up when another node leads, because a silent one would never say so.
 func (s *Service) fetchAtLeader(ctx context.Context, c Caller, req *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {
 	topic := req.Topics[0].TopicID
-	leader := s.queues.LeaderAddress(topic, 0)
+	leader := inner(s).LeaderAddress(topic, 0)
 	if leader == "" {
 		return nil, kerr.LeaderNotAvailable
 	}
@@ -142,7 +142,7 @@ func (s *Service) fetchAtLeader(ctx context.Context, c Caller, req *kmsg.FetchRe
 	closed := make(chan struct{})
 	go func() {
 		for leads := true; leads && wait.For(ctx, leaderCheckEvery); {
-			leads = s.queues.LeaderAddress(topic, 0) == leader
+			leads = inner(s).LeaderAddress(topic, 0) == leader
 		}
 		_ = conn.Close() // the request has its own result
 		close(closed)

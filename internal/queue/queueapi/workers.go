@@ -25,41 +25,41 @@ type (
 func WorkplaceOf(e Entry) Workplace { return Workplace{Group: e.Group, Topic: e.Log.ID} }
 
 // SetConsumers adds the AMQP gateway to the register.
-func (s *Service) SetConsumers(of queue.Consumers) { s.queues.SetConsumers(of) }
+func (s *Service) SetConsumers(of queue.Consumers) { inner(s).SetConsumers(of) }
 
 // Workers returns the workers of queues on all nodes. The gateway checks that its caller may count them.
 func (s *Service) Workers(ctx context.Context, queues []Workplace) register.Roll {
-	return s.queues.Workers(ctx, queues)
+	return inner(s).Workers(ctx, queues)
 }
 
 // Idle returns for how long this node has seen no worker of a queue but those of AMQP, or [register.InUse].
-func (s *Service) Idle(e Entry) time.Duration { return s.queues.Idle(WorkplaceOf(e)) }
+func (s *Service) Idle(e Entry) time.Duration { return inner(s).Idle(WorkplaceOf(e)) }
 
 // Unheard returns the nodes that may have workers, beside this one and those that have answered. All the
 // rest has had none for at least idle.
 func (s *Service) Unheard(answered []int32) (nodes []int32, idle time.Duration) {
-	return s.queues.Unheard(answered)
+	return inner(s).Unheard(answered)
 }
 
 // HearsMajority reports whether this node hears a majority of the metadata's voters.
-func (s *Service) HearsMajority() bool { return s.queues.HearsMajority() }
+func (s *Service) HearsMajority() bool { return inner(s).HearsMajority() }
 
 // Alone returns for how long this node has heard no majority, or 0.
-func (s *Service) Alone() time.Duration { return s.queues.Presence.Alone() }
+func (s *Service) Alone() time.Duration { return inner(s).Presence.Alone() }
 
 // Missed returns for how long this node has stood still or been alone, in all. Others may have gone on without it.
 func (s *Service) Missed() time.Duration {
-	return s.Clock().Total(time.Now()) + s.queues.Presence.Missed()
+	return s.Clock().Total(time.Now()) + inner(s).Presence.Missed()
 }
 
 // Clock returns the clock that stands still with the process.
-func (s *Service) Clock() *stall.Clock { return s.queues.Clock() }
+func (s *Service) Clock() *stall.Clock { return inner(s).Clock() }
 
 // visit enters a call in the register. most is how many jobs it asks for.
 func (s *Service) visit(c Caller, q lease.Queue, most int) (register.Visit, register.Caller) {
 	product, _, _ := strings.Cut(c.Agent, " ") // AWS's libraries vary the rest from call to call
 	who := register.Caller{Protocol: c.Listener, User: c.Principal.Name, Name: register.CleanName(product), Address: c.Address.Addr().Unmap()}
-	return s.queues.Register.Begin(Workplace{Group: q.Group, Topic: q.Topic.ID}, who, most), who
+	return inner(s).Register.Begin(Workplace{Group: q.Group, Topic: q.Topic.ID}, who, most), who
 }
 
 // takeAs is Leases.Take for a caller that the register lists.
@@ -69,7 +69,7 @@ func (s *Service) takeAs(ctx context.Context, c Caller, q Queue, from lease.Queu
 		err = s.Keep(ctx, e)
 	}
 	if take.Mark = who.Mark(); err == nil {
-		jobs, err = s.queues.Leases.Take(ctx, from, take)
+		jobs, err = inner(s).Leases.Take(ctx, from, take)
 	}
 	if len(jobs) == 0 {
 		visit.End(0)
@@ -87,7 +87,7 @@ func (s *Service) settleAs(ctx context.Context, c Caller, q Queue, from lease.Qu
 	}
 	visit, _ := s.visit(c, from, 0)
 	defer visit.End(holds)
-	return s.queues.Leases.Settle(ctx, from, receipts, o)
+	return inner(s).Leases.Settle(ctx, from, receipts, o)
 }
 
 // lockOf returns how long a lease lasts for which a caller has named a time, or 0.
@@ -106,7 +106,7 @@ func (s *Service) describeWorkers(ctx context.Context, entries []Entry, all []qu
 			places[i] = WorkplaceOf(e)
 		}
 	}
-	roll := s.queues.Workers(ctx, places)
+	roll := inner(s).Workers(ctx, places)
 	for i, place := range places {
 		workers := roll.Workers[place]
 		all[i].Workers = &queuewire.Workers{Listed: workers[:min(len(workers), queuewire.MaxWorkers)], Total: len(workers), Unheard: roll.Unheard}
@@ -120,7 +120,7 @@ func (s *Service) nameWorkers(ctx context.Context, e Entry, p *queuewire.Partiti
 		return err
 	}
 	place := WorkplaceOf(e)
-	v.Runs = register.NameRuns(v.Runs, s.queues.WorkersWithJobs(ctx, []Workplace{place}, p.Partition).Workers[place])
+	v.Runs = register.NameRuns(v.Runs, inner(s).WorkersWithJobs(ctx, []Workplace{place}, p.Partition).Workers[place])
 	v.Runs = v.Runs[:min(len(v.Runs), most)]
 	p.View = queuewire.Encode(v)
 	for _, run := range v.Runs {

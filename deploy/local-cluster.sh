@@ -22,6 +22,14 @@ shift
 data=${CLUSTER_DATA:-fanfold-data}
 first=${CLUSTER_PORT:-9092}
 
+# If one node could not start, the others would wait for it for ever.
+for offset in 0 1 2 100 101 102 200 201 202; do
+  if (: <"/dev/tcp/127.0.0.1/$((first + offset))") 2>/dev/null; then
+    echo "port $((first + offset)) is in use. Stop the broker that has it, or choose other ports: CLUSTER_PORT=$((first + 1000))" >&2
+    exit 1
+  fi
+done
+
 pids=()
 stopped=
 stop() {

@@ -79,6 +79,25 @@ func TestLocalCluster(t *testing.T) {
 	})
 }
 
+// A broker that still runs would take the place of node 1, and clients would not notice.
+func TestLocalClusterRefusesAPortInUse(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	first := strconv.Itoa(freePorts(t))
+	taken, err := net.Listen("tcp", "127.0.0.1:"+first)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	cmd := exec.CommandContext(ctx, "bash", "../local-cluster.sh", binary)
+	cmd.Env = append(cmd.Environ(), "CLUSTER_DATA="+t.TempDir(), "CLUSTER_PORT="+first)
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	said, err := cmd.CombinedOutput()
+	if err == nil || !strings.HasPrefix(string(said), "port "+first+" is in use") {
+		t.Errorf("it ended with %v, and said:\n%s", err, said)
+	}
+}
+
 // awaitWell waits until three nodes are up, and the cluster has no problem. It does not count a disk that
 // is nearly full, since that is the disk of this machine.
 func awaitWell(ctx context.Context, t *testing.T, flags []string) {

@@ -19,11 +19,13 @@ import (
 
 // benchRun is one measurement and the topics made for it.
 type benchRun struct {
-	app    *app
-	flags  *benchFlags
-	verb   string
-	topic  string
-	made   []string // topics
+	app   *app
+	flags *benchFlags
+	verb  string
+	topic string
+	made  []string // topics
+	// maker creates and deletes them. It stays open, so that it knows other brokers if the first one fails meanwhile.
+	maker  *admin.Client
 	result bench.Result
 }
 
@@ -54,20 +56,34 @@ func (b *benchRun) make(ctx context.Context, topic string) error {
 	for _, s := range settings {
 		configs[s.Name] = kadm.StringPtr(s.Value)
 	}
-	return b.app.withClient(ctx, func(ctx context.Context, c *admin.Client) error {
-		answer, err := c.Admin.CreateTopic(ctx, b.flags.partitions, b.flags.replicas, configs, topic)
-		// After an interrupt or a time-out the topic may exist, or come into being soon.
-		if !errors.Is(answer.Err, kerr.TopicAlreadyExists) {
-			b.made = append(b.made, topic)
+	if b.maker == nil {
+		if b.maker, err = b.app.connect(ctx); err != nil {
+			return err
 		}
-		if answer.Err != nil {
-			return admin.TopicError(topic, answer.Err, answer.ErrMessage)
-		}
-		if err != nil {
-			return c.Explain(ctx, "create topic "+topic, err)
-		}
-		return awaitLeaders(ctx, c, topic, int(b.flags.partitions))
-	})
+	}
+	defer b.show("creating the topic " + topic)()
+	ctx, cancel := context.WithTimeout(ctx, b.app.timeout)
+	defer cancel()
+	answer, err := b.maker.Admin.CreateTopic(ctx, b.flags.partitions, b.flags.replicas, configs, topic)
+	// After an interrupt or a time-out the topic may exist, or come into being soon.
+	if !errors.Is(answer.Err, kerr.TopicAlreadyExists) && !errors.Is(answer.Err, kerr.TopicAuthorizationFailed) {
+		b.made = append(b.made, topic)
+	}
+	if answer.Err != nil {
+		return admin.TopicError(topic, answer.Err, answer.ErrMessage)
+	}
+	if err != nil {
+		return b.maker.Explain(ctx, "create topic "+topic, err)
+	}
+	return awaitLeaders(ctx, b.maker, topic, int(b.flags.partitions))
+}
+
+// show says on the terminal what the run waits for, until stop is called.
+func (b *benchRun) show(doing string) (stop func()) {
+	if !b.app.errTerminal {
+		return func() {}
+	}
+	return showProgress(b.app.stderr, func() string { return doing })
 }
 
 // awaitLeaders waits until every partition of a new topic answers.
@@ -82,6 +98,9 @@ func awaitLeaders(ctx context.Context, c *admin.Client, topic string, partitions
 		if err == nil && len(ends[topic]) == partitions {
 			return nil
 		}
+		if errors.Is(err, kerr.TopicAuthorizationFailed) { // waiting does not help
+			return fmt.Errorf("%w; a run needs create, write, read and delete on the topics fanfold-bench-*", admin.TopicError(topic, kerr.TopicAuthorizationFailed, ""))
+		}
 		select {
 		case <-ctx.Done():
 			return c.Explain(ctx, "wait for the leaders of "+topic, errors.Join(err, ctx.Err()))
@@ -92,22 +111,28 @@ func awaitLeaders(ctx context.Context, c *admin.Client, topic string, partitions
 
 // end deletes the topics that were made, after an interrupt too.
 func (b *benchRun) end() error {
+	if b.maker == nil {
+		return nil
+	}
+	defer b.maker.Close()
 	if b.flags.keep || len(b.made) == 0 {
 		return nil
 	}
-	return b.app.withClient(context.Background(), func(ctx context.Context, c *admin.Client) error {
-		answers, err := c.Admin.DeleteTopics(ctx, b.made...)
-		if err != nil {
-			return c.Explain(ctx, "delete topic "+strings.Join(b.made, ", "), err)
+	doing := "delete topic " + strings.Join(b.made, ", ")
+	defer b.show("waiting to " + doing)()
+	ctx, cancel := context.WithTimeout(context.Background(), b.app.timeout)
+	defer cancel()
+	answers, err := b.maker.Admin.DeleteTopics(ctx, b.made...)
+	if err != nil {
+		return b.maker.Explain(ctx, doing, err)
+	}
+	var errs []error
+	for _, a := range answers.Sorted() {
+		if a.Err != nil && !errors.Is(a.Err, kerr.UnknownTopicOrPartition) {
+			errs = append(errs, fmt.Errorf("the topic that was created for the run could not be deleted: %w", admin.TopicError(a.Topic, a.Err, a.ErrMessage)))
 		}
-		var errs []error
-		for _, a := range answers.Sorted() {
-			if a.Err != nil && !errors.Is(a.Err, kerr.UnknownTopicOrPartition) {
-				errs = append(errs, fmt.Errorf("the topic that was created for the run could not be deleted: %w", admin.TopicError(a.Topic, a.Err, a.ErrMessage)))
-			}
-		}
-		return errors.Join(errs...)
-	})
+	}
+	return errors.Join(errs...)
 }
 
 // watch shows a run on the terminal until stop is called. It begins to count

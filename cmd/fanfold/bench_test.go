@@ -6,9 +6,11 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -65,6 +67,66 @@ func TestBenchWhoseTopicCannotBeDeleted(t *testing.T) {
 		return resp, nil, true
 	})
 	fail(t, exitFailed, "the topic that was created for the run could not be deleted: topic \"fanfold-bench-consume-", "", "bench", "consume", "--fill", "10KiB", "-r", "1", "-p", "1")
+}
+
+func TestBenchWithoutRights(t *testing.T) {
+	t.Parallel()
+	cluster := newBroker(t)
+	cluster.ControlKey(int16(kmsg.CreateTopics), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
+		refused := kmsg.NewCreateTopicsResponseTopic()
+		refused.Topic = req.(*kmsg.CreateTopicsRequest).Topics[0].Topic
+		refused.ErrorCode = kerr.TopicAuthorizationFailed.Code
+		resp.Topics = append(resp.Topics, refused)
+		return resp, nil, true
+	})
+	var deletions atomic.Int32
+	cluster.ControlKey(int16(kmsg.DeleteTopics), func(kmsg.Request) (kmsg.Response, error, bool) {
+		deletions.Add(1)
+		return nil, nil, false
+	})
+	fail(t, exitFailed, "AUTHORIZATION_FAILED", "", "bench", "produce", "-r", "1", "-p", "1")
+	if deletions.Load() != 0 {
+		t.Error("it deletes a topic that it could not create")
+	}
+
+	// Now it may create the topic, and not look at it.
+	cluster.ControlKey(int16(kmsg.ListOffsets), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		cluster.KeepControl()
+		resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
+		refused := kmsg.NewListOffsetsResponseTopic()
+		refused.Topic = req.(*kmsg.ListOffsetsRequest).Topics[0].Topic
+		refused.Partitions = []kmsg.ListOffsetsResponseTopicPartition{{ErrorCode: kerr.TopicAuthorizationFailed.Code}}
+		resp.Topics = append(resp.Topics, refused)
+		return resp, nil, true
+	})
+	fail(t, exitFailed, "a run needs create, write, read and delete", "", "bench", "produce", "-r", "1", "-p", "1")
+}
+
+func TestBenchDeletesItsTopicAfterTheFirstBrokerHasGone(t *testing.T) {
+	t.Parallel()
+	cluster := newBroker(t, kfake.NumBrokers(2))
+	first := cluster.ListenAddrs()[0]
+	second := cluster.ListenAddrs()[1]
+	removed := make(chan error, 1)
+	cluster.ControlKey(int16(kmsg.Produce), func(kmsg.Request) (kmsg.Response, error, bool) {
+		cluster.DropControl()
+		cluster.SleepControl(func() { removed <- cluster.RemoveNode(0) })
+		return nil, nil, false
+	})
+	// The run itself may fail, because writes were under way.
+	fanfold(t, "", "bench", "produce", "--brokers", first, "--rate", "100", "--duration", "200ms", "--warmup", "0s", "-r", "1", "-p", "1")
+	select {
+	case err := <-removed:
+		if err != nil {
+			t.Fatal(err)
+		}
+	default:
+		t.Fatal("the run has ended before the broker")
+	}
+	if list := succeed(t, "", "topic", "list", "--brokers", second, "-o", "json"); list != "[]\n" {
+		t.Errorf("topics are left behind: %s", list)
+	}
 }
 
 // TestBenchInterruptedWhileItMakesItsTopic deletes what may have been made.

@@ -45,7 +45,9 @@ func (s *soak) prepareLevel10() *level10Load {
 func (l *level10Load) begin(released func(args string) string) {
 	l.schedules = l.beginSchedules()
 	l.archive = l.beginArchive()
-	l.setTopicConfig(archiveTopic, "local.retention.ms", "500") // so that each version uploads within a few seconds
+	// So each version seals, uploads and drops a segment within a few seconds, however slowly the topic grows.
+	l.setTopicConfig(archiveTopic, "segment.ms", "1000")
+	l.setTopicConfig(archiveTopic, "local.retention.ms", "500")
 	l.backups = l.newBackups(l.archive, l.schedules)
 
 	released("queue create " + hooksQueue + " --max-deliveries 100 --push " + l.hooks.URL + " --push-secret-file " + password(l.t, hooksSecret))

@@ -39,7 +39,7 @@ func TestRollingUpgradeWithQueuesAndTransactions(t *testing.T) {
 		upgradeWithQueues(t, proctest.LastRelease, node.TieringLevel)
 	})
 	t.Run(proctest.GatewaysRelease, func(t *testing.T) {
-		longtest.OnlyLong(t, "it builds an old release")
+		longtest.FromCI(t, "it builds an old release") // the newest one from which the feature level rises
 		upgradeWithQueues(t, proctest.GatewaysRelease, node.DefinitionsLevel)
 	})
 	t.Run(queuesRelease, func(t *testing.T) {
@@ -220,10 +220,13 @@ func (o *orderLoad) produce(_ uint32, random *rand.Rand) {
 			o.complain("%v", err)
 			return
 		}
+		closesAtEnd := context.AfterFunc(o.life, c.Close) // only that ends a request that is under way
 		for err = o.write(c, true); err == nil && pause(o.ctx, 100*time.Millisecond); {
 			err = o.write(c, random.IntN(4) > 0)
 		}
-		c.Close()
+		if closesAtEnd() {
+			c.Close()
+		}
 		failed = err != nil && pause(o.life, 100*time.Millisecond)
 	}
 }

@@ -16,7 +16,7 @@ import (
 // LastRelease is the commit of the newest release. Its programs and its data must work with today's code.
 const LastRelease = "3d7ba9822492"
 
-// GatewaysRelease is the release before it, with feature level 7. The long tier tests its programs too.
+// GatewaysRelease is the release before it. It has feature level 7, so an upgrade from it raises the level.
 const GatewaysRelease = "f88bf17b8561"
 
 // ReleaseSource returns a directory with the files of a commit. It is in the user's cache, and all tests

@@ -183,14 +183,14 @@ func (a *app) warnOpen(r *running) {
 		anonymous                        bool
 		who, address, login, name, guide string
 	}{
-		{sqs.Anonymous, "clients of SQS and SNS", sqs.Address, "access key", "sqs.anonymous", "sqs"},
-		{amqp.Anonymous, "clients of AMQP", amqp.Address, "password", "amqp.anonymous", "amqp"},
-		{r.settings.Access.HTTPAnonymous, "callers of the HTTP API", web, "login", "http.api.anonymous", "http"},
-		{r.settings.Console.Enabled && r.settings.Console.Anonymous, "users of the console", web, "login", "console.anonymous", "console"},
+		{sqs.Anonymous, "clients of SQS and SNS", sqs.Address, "access key", "sqs.anonymous", "docs/guides/sqs.md"},
+		{amqp.Anonymous, "clients of AMQP", amqp.Address, "password", "amqp.anonymous", "docs/guides/amqp.md"},
+		{r.settings.Access.HTTPAnonymous, "callers of the HTTP API", web, "login", "http.api.anonymous", "docs/guides/http.md"},
+		{r.settings.Console.Enabled && r.settings.Console.Anonymous, "users of the console", web, "login", "console.anonymous", "docs/guides/console.md"},
 	} {
 		if port.anonymous && broker.IsOpen(port.address) {
 			fmt.Fprintf(a.stderr, "%s %s reach %s from other machines, and need no %s: whoever connects can do all that User:ANONYMOUS may; "+
-				"to change that, remove %s (docs/guides/%s.md)\n", a.errStyle.alert("warning:"), port.who, port.address, port.login, port.name, port.guide)
+				"to change that, remove %s (%s)\n", a.errStyle.alert("warning:"), port.who, port.address, port.login, port.name, port.guide)
 		}
 	}
 	known := r.settings.PeerTLSDirectory != "" && r.settings.PeerTLSRequired

@@ -1,6 +1,7 @@
 package lint_test
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -341,8 +342,8 @@ func TestReleasedAnchors(t *testing.T) {
 	}
 }
 
-// TestPrintedPagesExist checks the pages that today's program and the files in deploy name. A title in
-// quotes after a page must be one of its chapters.
+// TestPrintedPagesExist checks the pages that today's program and the files in deploy name. An anchor, or a title in
+// quotes after a page, must be one of its chapters.
 func TestPrintedPagesExist(t *testing.T) {
 	text := sources(t, "cmd") + sources(t, "internal") + sources(t, "cluster") + sources(t, "broker") + sources(t, "client")
 	err := filepath.WalkDir(filepath.Join(repository, "deploy"), func(path string, d fs.DirEntry, err error) error {
@@ -356,13 +357,13 @@ func TestPrintedPagesExist(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	named := regexp.MustCompile(`\b(docs/[a-z/-]+\.md)(?:, \\?"([\w -]+)\\?")?`).FindAllStringSubmatch(text, -1)
+	named := regexp.MustCompile(`\b(docs/[\w%/-]+\.md)(?:#([\w-]+))?(?:, \\?"([\w -]+)\\?")?`).FindAllStringSubmatch(text, -1)
 	if len(named) < 20 {
 		t.Errorf("%d pages found", len(named))
 	}
 	for _, match := range named {
 		anchors := headings(readText(t, match[1]))
-		if title := match[2]; title != "" && !anchors[anchorOf(title)] {
+		if chapter := cmp.Or(match[2], match[3]); chapter != "" && !anchors[anchorOf(chapter)] {
 			t.Errorf("%s: there is no such chapter", match[0])
 		}
 	}

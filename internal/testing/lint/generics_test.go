@@ -78,7 +78,7 @@ func TestReachedGenerics(t *testing.T) {
 	}
 }
 
-// reached is a type, and the names that lead to it.
+// reached is a type, and the field or method that names it.
 type reached struct {
 	*types.Named
 	path string
@@ -97,7 +97,7 @@ func (g generics) methods() (n int) {
 func (g generics) String() string {
 	var text strings.Builder
 	for _, r := range g {
-		fmt.Fprintf(&text, "%5d %s, by %s\n", r.NumMethods(), types.TypeString(r.Named, (*types.Package).Name), r.path)
+		fmt.Fprintf(&text, "%5d %s, in %s\n", r.NumMethods(), types.TypeString(r.Named, (*types.Package).Name), r.path)
 	}
 	return text.String()
 }
@@ -105,7 +105,7 @@ func (g generics) String() string {
 // reachedGenerics returns the instances with methods to which the exported names of pkg lead, the largest first. It
 // does not look into the types of other modules, nor count those of the standard library: we cannot change them.
 func reachedGenerics(pkg *types.Package, ours map[*types.Package]bool) (found generics) {
-	var queue []reached // breadth first, so that the paths are the shortest
+	var queue []reached
 	for _, name := range pkg.Scope().Names() {
 		if object := pkg.Scope().Lookup(name); object.Exported() && !isGeneric(object.Type()) {
 			queue = appendNamed(queue, object.Type(), name)
@@ -128,9 +128,10 @@ func reachedGenerics(pkg *types.Package, ours map[*types.Package]bool) (found ge
 		if !ours[from] {
 			continue
 		}
-		queue = appendNamed(queue, r.Underlying(), r.path)
+		in := r.Obj().Pkg().Name() + "." + r.Obj().Name()
+		queue = appendNamed(queue, r.Underlying(), in)
 		for method := range r.Methods() {
-			queue = appendNamed(queue, method.Type(), r.path+"."+method.Name())
+			queue = appendNamed(queue, method.Type(), in+"."+method.Name())
 		}
 	}
 	slices.SortStableFunc(found, func(a, b reached) int { return cmp.Compare(b.NumMethods(), a.NumMethods()) })

@@ -145,13 +145,15 @@ func TestEveryKeyForEveryPrincipal(t *testing.T) {
 func TestHiddenLooksLikeMissing(t *testing.T) {
 	s, node := aclBroker(t, nil)
 	id := node.Image().Topic("sample").ID
-	wantCode(t, "commit", commit(dialAs(t, s, "admin"), "sample", 1), nil)
+	admin := dialAs(t, s, "admin")
+	wantCode(t, "commit", commit(admin, "sample", 1), nil)
 	for _, a := range apis {
 		for version := a.min; version <= a.max; version++ {
 			req := sampleRequest(t, a.key, version, node)
 			req.SetVersion(version)
 			ask := func(missing bool) []byte {
 				c := dialAs(t, s, "nobody")
+				defer c.nc.Close() // all of them together would be above a limit of 1,024 open files
 				frame, _ := c.encode(req)
 				if missing {
 					frame = bytes.ReplaceAll(frame, []byte("sample"), []byte("absent"))
@@ -159,7 +161,7 @@ func TestHiddenLooksLikeMissing(t *testing.T) {
 				c.write(frame)
 				return bytes.ReplaceAll(c.frame(), []byte("absent"), []byte("sample"))
 			}
-			frame, _ := dialAs(t, s, "nobody").encode(req)
+			frame, _ := admin.encode(req)
 			if bytes.Contains(frame, id[:]) || a.key == 71 || a.key == 72 {
 				continue // ids cannot be guessed; and answers that always differ
 			}

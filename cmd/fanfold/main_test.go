@@ -25,11 +25,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// The profiles of whoever runs the tests say nothing.
 	if _, given := os.LookupEnv("FANFOLD_PROFILE_FILE"); !given {
-		if err := os.Setenv("FANFOLD_PROFILE_FILE", os.DevNull); err != nil {
-			panic(err)
-		}
+		hideProfiles()
 	}
 	node.DiskSpace = disktest.HalfFull(node.DiskSpace)
 	proctest.Main(func() {
@@ -39,8 +36,32 @@ func TestMain(m *testing.M) {
 		}
 		main()
 	})
+	hideSettings()
 	longtest.SideBySide(sideBySide)
 	goleak.VerifyTestMain(m)
+}
+
+// hideProfiles keeps the program from reading the profiles of whoever runs the tests.
+func hideProfiles() {
+	if err := os.Setenv("FANFOLD_PROFILE_FILE", os.DevNull); err != nil {
+		panic(err)
+	}
+}
+
+// hideSettings removes the variables with which that person uses Fanfold. With FANFOLD_BROKERS, for
+// example, tests would change a real cluster. The variables that choose what the tests do stay.
+func hideSettings() {
+	for _, variable := range os.Environ() {
+		name, _, _ := strings.Cut(variable, "=")
+		setting, ours := strings.CutPrefix(name, "FANFOLD_")
+		if !ours || setting == "TIER" || setting == "SEED" || setting == "REWRITE" {
+			continue
+		}
+		if err := os.Unsetenv(name); err != nil {
+			panic(err)
+		}
+	}
+	hideProfiles()
 }
 
 // sideBySide is how many tests run at a time. Those of the quick tier mostly wait for a client's timeouts.

@@ -74,7 +74,7 @@ func TestCommandEndsWithItsJob(t *testing.T) {
 			if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			command := fmt.Sprintf(`test "$(cat)" = a || { (sleep 0.2; echo; sleep 60; echo still here) > %s & wait; }`, pipe)
+			command := fmt.Sprintf(`test "$(cat)" = a || { (sleep 0.2; echo; sleep 60; echo still here) > '%s' & wait; }`, pipe)
 			worker := startProgram(t, proctest.Options{Args: []string{"queue", "work", "q", "-b", s.address, "--exec", command}, Limit: processLimit()})
 			f, err := os.Open(pipe)
 			if err != nil {

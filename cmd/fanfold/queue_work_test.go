@@ -119,7 +119,7 @@ func TestQueueWorkDrains(t *testing.T) {
 	dir := t.TempDir()
 	start := func() *proctest.Process {
 		return startProgram(t, proctest.Options{Args: []string{
-			"queue", "work", "q", "--brokers", s.address, "--exec", fmt.Sprintf("touch %[1]s/began; until test -e %[1]s/go; do sleep 0.05; done", dir),
+			"queue", "work", "q", "--brokers", s.address, "--exec", fmt.Sprintf("touch '%[1]s/began'; until test -e '%[1]s/go'; do sleep 0.05; done", dir),
 		}, Limit: processLimit()})
 	}
 	worker := start()

@@ -71,6 +71,9 @@ func TestRefusals(t *testing.T) {
 		if err := os.WriteFile(file, []byte(content), mode); err != nil {
 			t.Fatal(err)
 		}
+		if err := os.Chmod(file, mode); err != nil { // whatever the umask is
+			t.Fatal(err)
+		}
 		return file
 	}
 	content, err := os.ReadFile(good)

@@ -13,6 +13,9 @@ func TestWrite(t *testing.T) {
 	if err := os.WriteFile(path, []byte("a longer one"), 0o644); err != nil {
 		t.Fatal(err)
 	}
+	if err := os.Chmod(path, 0o644); err != nil { // whatever the umask is
+		t.Fatal(err)
+	}
 	if before, err := os.Stat(path); err != nil || runtime.GOOS != "windows" && !Shared(before) {
 		t.Errorf("a file of mode 0644 is not shared: %v", err)
 	}

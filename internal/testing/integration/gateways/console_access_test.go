@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 )
 
 func (v *visitor) signIn(name, password, next string) page {
@@ -52,13 +53,20 @@ func TestGuessingIsLimited(t *testing.T) {
 	t.Parallel()
 	site := startSecuredConsole(t)
 	stranger := site.visitor()
-	for range 21 { // the minute in which ten attempts count may end once in between
+	began := time.Now()
+	guesses := 0
+	eventually(t, "a sign-in is refused", func() bool {
 		if a := stranger.signIn("guessed", "wrong", "/"); a.status == http.StatusTooManyRequests {
 			a.want(429, "Too many sign-ins have failed")
-			return
+			return true
 		}
-	}
-	t.Error("passwords can be guessed without a limit")
+		guesses++
+		// The limit is ten at once and one more each second, so a busy machine needs more guesses to reach it.
+		if took := time.Since(began); guesses > 11+int(took.Seconds()) {
+			t.Fatalf("%d passwords were guessed in %v", guesses, took)
+		}
+		return false
+	})
 }
 
 func TestPagesOfOtherOriginsGetNothing(t *testing.T) {

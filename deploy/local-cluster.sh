@@ -13,11 +13,14 @@
 # With --secure, clients log in over TLS, and the nodes know each other by
 # certificates. All that is secret is in ./fanfold-data/secrets.
 set -euo pipefail
-if [ ! -x "${1:-}" ]; then
+if [ $# -eq 0 ]; then
   echo "usage: $0 BINARY [FLAG of fanfold serve...]" >&2
   exit 2
 fi
-binary=$1
+if ! binary=$(type -P -- "$1"); then
+  echo "there is no program $1. To build it, run: go build -o bin/fanfold ./cmd/fanfold" >&2
+  exit 2
+fi
 shift
 data=${CLUSTER_DATA:-fanfold-data}
 first=${CLUSTER_PORT:-9092}

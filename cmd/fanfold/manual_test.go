@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -58,6 +59,9 @@ var slowChapters = []string{"Growing", "Shrinking", "A node that died", "Losing 
 // drillChapters are run by TestRestoreDrillsDisturbNobody: beside a cluster under load.
 var drillChapters = []string{"Copies of data directories", "Restoring a cluster"}
 
+// leadingVariable matches a variable that is set for the command after it.
+var leadingVariable = regexp.MustCompile(`^[A-Z_]+=[\w./-]+ `)
+
 // A manual runs printed commands, in a folder of its own and with addresses of its own.
 type manual struct {
 	t         *testing.T
@@ -87,7 +91,8 @@ func TestManual(t *testing.T) {
 			if p.inline || p.aside || slices.Contains(drillChapters, p.heading) || slices.Contains(slowChapters, p.heading) && !longtest.Long() {
 				continue
 			}
-			program, _, _ := strings.Cut(strings.TrimPrefix(p.text, "go run ./cmd/"), " ")
+			command := leadingVariable.ReplaceAllString(p.text, "")
+			program, _, _ := strings.Cut(strings.TrimPrefix(command, "go run ./cmd/"), " ")
 			if slices.Contains(elsewhere, program) {
 				continue
 			}

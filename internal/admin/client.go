@@ -48,6 +48,7 @@ type Client struct {
 		err     error      // nil after a success
 		early   []net.Conn // opened before the first answer
 		ready   bool       // a broker has answered
+		inUse   bool       // a connection was opened after that
 		givenUp bool       // no broker has answered in time
 	}
 }
@@ -110,8 +111,16 @@ func (c *Client) dial(ctx context.Context, network, address string) (net.Conn, e
 		}
 		return nil, context.DeadlineExceeded
 	}
-	if c.dialing.address, c.dialing.err = address, err; err == nil && !c.dialing.ready {
+	c.dialing.address = address
+	c.dialing.err = err
+	switch slow, _ := errors.AsType[*handshakeError](err); {
+	case err == nil && !c.dialing.ready:
 		c.dialing.early = append(c.dialing.early, conn)
+	case err == nil:
+		c.dialing.inUse = true
+	case slow != nil && c.dialing.ready && !c.dialing.inUse:
+		// The broker has just answered, and the client knows no other one yet that it could ask instead.
+		slow.again = true
 	}
 	return conn, err
 }

@@ -2,10 +2,19 @@ package admin
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509/pkix"
+	"net"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kfake"
+
+	"github.com/fanfold/fanfold/internal/testing/certtest"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
 // A port that is no broker's is found out early, and who is patient with brokers is so from the
@@ -27,6 +36,43 @@ func TestNoConnectionInTime(t *testing.T) {
 	defer cancel()
 	if err := c.unreachable(ctx, ctx.Err()); !strings.HasPrefix(err.Error(), "no broker at broker:9092: no connection within 50ms;") {
 		t.Error(err)
+	}
+}
+
+// A busy machine can hold up one handshake for longer than connectTimeout. That is no reason to end before --timeout.
+func TestSlowHandshakeAfterTheFirstAnswer(t *testing.T) {
+	longtest.FromCI(t, "it waits for a time-out of five seconds")
+	authority := certtest.NewAuthority(t)
+	file := authority.Issue(t, pkix.Name{CommonName: "broker"})
+	certificate, err := tls.LoadX509KeyPair(file, file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	broker, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.TLS(&tls.Config{Certificates: []tls.Certificate{certificate}}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer broker.Close()
+
+	var stalls atomic.Bool
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		if stalls.Swap(false) {
+			unread, _ := net.Pipe()
+			return unread, nil
+		}
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}
+	c, err := Connect(t.Context(), Options{Brokers: broker.ListenAddrs(), Timeout: time.Minute, Version: "test", Dial: dial, Security: Security{TLS: authority.Client(t, "")}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	stalls.Store(true)
+	if _, err := c.Admin.ListTopics(t.Context()); err != nil {
+		t.Error(err)
+	}
+	if stalls.Load() {
+		t.Error("no handshake was held up")
 	}
 }
 

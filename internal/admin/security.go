@@ -74,15 +74,21 @@ func (s Security) encrypt(ctx context.Context, conn net.Conn, address string) (n
 	if err := encrypted.HandshakeContext(ctx); err != nil {
 		_ = conn.Close()      // err matters more
 		if ctx.Err() != nil { // the broker stands still; after an error of this type the client library looks for its successor
-			return nil, &net.OpError{Op: "dial", Err: &handshakeError{err}}
+			return nil, &net.OpError{Op: "dial", Err: &handshakeError{err: err}}
 		}
-		return nil, &handshakeError{err}
+		return nil, &handshakeError{err: err}
 	}
 	return encrypted, nil
 }
 
 // handshakeError says that a broker was reached, and TLS did not come about.
-type handshakeError struct{ err error }
+type handshakeError struct {
+	err   error
+	again bool // the same broker is worth another try
+}
+
+// Temporary tells the client library whether to repeat the request.
+func (e *handshakeError) Temporary() bool { return e.again }
 
 func (e *handshakeError) Unwrap() error { return e.err }
 

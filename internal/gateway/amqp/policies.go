@@ -99,6 +99,9 @@ func (g *Gateway) endPolicyChange(ctx context.Context) error {
 	if err := g.reconfigure(ctx, g.current().queueNames()); err != nil {
 		return errorf(InternalError, "the policy is changed, but some queues do not follow it yet; the nodes go on trying: %v", err)
 	}
+	// A janitor may have changed the queues first, and their leaders may not know that yet. They would
+	// drop a rejected message for which the policy names a dead-letter exchange.
+	g.queues.Spread(ctx)
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
 	"github.com/fanfold/fanfold/internal/text/table"
@@ -24,10 +25,10 @@ type imported struct {
 	Exists  int                   `json:"exists"`
 	Failed  int                   `json:"failed"`
 	Skipped int                   `json:"skipped"`
-	Entries []admin.ImportedEntry `json:"entries"`
+	Entries []apply.ImportedEntry `json:"entries"`
 }
 
-func (i *imported) add(e admin.ImportedEntry) {
+func (i *imported) add(e apply.ImportedEntry) {
 	i.Entries = append(i.Entries, e)
 	*map[string]*int{
 		declared.Created: &i.Created, declared.Changed: &i.Changed, declared.Exists: &i.Exists, declared.Failed: &i.Failed, declared.Skipped: &i.Skipped,
@@ -35,7 +36,7 @@ func (i *imported) add(e admin.ImportedEntry) {
 }
 
 func newAMQPImport(a *app) *cobra.Command {
-	result := imported{Entries: []admin.ImportedEntry{}}
+	result := imported{Entries: []apply.ImportedEntry{}}
 	cmd := &cobra.Command{
 		Use:   "import FILE",
 		Short: "Declare the queues, exchanges, bindings and policies that RabbitMQ has exported",
@@ -70,7 +71,7 @@ or if you lack a right. The others are still declared, and the exit status is 1.
 			if a.errTerminal {
 				stop = showProgress(a.stderr, func() string { return fmt.Sprint("entries so far: ", done.Load()) })
 			}
-			err := c.Import(ctx, plan, result.DryRun, func(e admin.ImportedEntry) {
+			err := apply.Import(ctx, c, plan, result.DryRun, func(e apply.ImportedEntry) {
 				result.add(e)
 				done.Add(1)
 			})

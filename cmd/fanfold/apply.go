@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/text/printable"
 )
@@ -25,7 +26,7 @@ type appliedFile struct {
 	Applied     bool         `json:"applied"` // false: the entries say what would happen
 	Differences int          `json:"differences"`
 	Failed      int          `json:"failed"`
-	Entries     admin.Report `json:"entries"`
+	Entries     apply.Report `json:"entries"`
 }
 
 func newApply(a *app) *cobra.Command {
@@ -72,7 +73,7 @@ list of ACLs is exact: a line that you remove is revoked.`,
 		return a.withOpenClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
 			report, applied, err := a.apply(ctx, c, wanted, f)
 			if isJSON() {
-				return errors.Join(a.writeJSON(appliedFile{applied, report.Differences(), report.Count(declared.Failed), append(admin.Report{}, report...)}), err)
+				return errors.Join(a.writeJSON(appliedFile{applied, report.Differences(), report.Count(declared.Failed), append(apply.Report{}, report...)}), err)
 			}
 			return errors.Join(a.writeReport(report, applied), err)
 		})
@@ -81,8 +82,8 @@ list of ACLs is exact: a line that you remove is revoked.`,
 }
 
 // apply returns the plan, unless it has begun to apply that.
-func (a *app) apply(ctx context.Context, c *admin.Client, wanted *declared.Wanted, f applyFlags) (_ admin.Report, applied bool, _ error) {
-	declare, stop := a.withProgress(c.Declarer())
+func (a *app) apply(ctx context.Context, c *admin.Client, wanted *declared.Wanted, f applyFlags) (_ apply.Report, applied bool, _ error) {
+	declare, stop := a.withProgress(apply.To(c))
 	defer stop()
 	plan, err := declare.Plan(ctx, wanted)
 	switch err = cmp.Or(err, plan.Err()); {
@@ -99,14 +100,14 @@ func (a *app) apply(ctx context.Context, c *admin.Client, wanted *declared.Wante
 	if err != nil {
 		return done, true, fmt.Errorf("only a part is applied, and the next run tries the rest: %s: %w", f.file, err)
 	}
-	if err := admin.RememberFile(ctx, c, wanted); err != nil {
+	if err := apply.RememberFile(ctx, c, wanted); err != nil {
 		fmt.Fprintf(a.stderr, "%s the cluster has not noted the file, so serve --apply would apply it again: %v\n", a.errStyle.alert("warning:"), err)
 	}
 	return done, true, nil
 }
 
 // withProgress counts the steps on a terminal, until stop is called.
-func (a *app) withProgress(declare admin.Declarer) (_ admin.Declarer, stop func()) {
+func (a *app) withProgress(declare apply.Declarer) (_ apply.Declarer, stop func()) {
 	if !a.errTerminal {
 		return declare, func() {}
 	}
@@ -121,7 +122,7 @@ func (a *app) withProgress(declare admin.Declarer) (_ admin.Declarer, stop func(
 var resultSigns = map[string]string{declared.Created: "+", declared.Changed: "~", declared.Deleted: "-", declared.Failed: "!", declared.Skipped: "?"}
 
 // writeReport shows the differences, and counts the rest.
-func (a *app) writeReport(r admin.Report, applied bool) error {
+func (a *app) writeReport(r apply.Report, applied bool) error {
 	var out strings.Builder
 	for i := range r {
 		if r[i].Differs() || r[i].Detail != "" {
@@ -141,7 +142,7 @@ func (a *app) writeReport(r admin.Report, applied bool) error {
 	return a.say("%s", out.String())
 }
 
-func writeApplied(out *strings.Builder, e *admin.Applied) {
+func writeApplied(out *strings.Builder, e *apply.Applied) {
 	line := func(format string, args ...any) { fmt.Fprintln(out, printable.Line(fmt.Sprintf(format, args...))) }
 	line("%s %s", cmp.Or(resultSigns[e.Result], "="), e.Ref)
 	for _, c := range e.Changes {

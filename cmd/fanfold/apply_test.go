@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
@@ -219,12 +220,12 @@ func TestApplyIsMendedByARepeat(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var dying admin.Declarer = func(ctx context.Context, e declared.Entry, m declared.Mode) (declared.Outcome, error) {
-			o, _ := c.Declarer()(ctx, e, m)
+		var dying apply.Declarer = func(ctx context.Context, e declared.Entry, m declared.Mode) (declared.Outcome, error) {
+			o, _ := apply.To(c)(ctx, e, m)
 			s.Kill()
 			return o, errKilled
 		}
-		plan, err := c.Declarer().Plan(t.Context(), wanted)
+		plan, err := apply.To(c).Plan(t.Context(), wanted)
 		if err == nil {
 			_, err = dying.Apply(t.Context(), wanted, plan)
 		}

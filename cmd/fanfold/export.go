@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
 )
 
@@ -35,7 +36,7 @@ secrets. It fails if you may not see everything.`,
 			return asJSON.Encode(declared.Schema())
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
-			file, notes, err := admin.Export(ctx, c)
+			file, notes, err := apply.Export(ctx, c)
 			if err != nil {
 				return err
 			}

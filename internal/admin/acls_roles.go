@@ -64,7 +64,7 @@ func (r Roles) Removable(ctx context.Context, c *Client, w ACLWords) (removable 
 		for _, rule := range s.rulesIfHeld(ctx, role) {
 			if at := slices.Index(removable, rule); at >= 0 {
 				removable = slices.Delete(removable, at, at+1)
-				notes = append(notes, fmt.Sprintf("the rule %q stays, because the user's role %s needs it", ruleText(rule), role))
+				notes = append(notes, fmt.Sprintf("the rule %q stays, because the user's role %s needs it", RuleText(rule), role))
 			}
 		}
 	}

@@ -173,3 +173,9 @@ func RulesOf(rights []ACLWords) (all []acl.Rule, err error) {
 	}
 	return all, nil
 }
+
+// RuleText returns a rule as one line.
+func RuleText(r acl.Rule) string {
+	a := ACLOf(&r)
+	return strings.TrimSuffix(fmt.Sprintf("%s %s %s from %s", a.Permission, a.Operation, a.Resource(), a.Host), " from "+acl.Any)
+}

@@ -53,7 +53,7 @@ func ConnectAMQP(ctx context.Context, address string, s Security, timeout time.D
 	var overview struct {
 		Product string `json:"product_name"`
 	}
-	if _, err = c.call(ctx, http.MethodGet, "/overview?columns=product_name", nil, &overview); err == nil && overview.Product != "Fanfold" {
+	if _, err = c.Call(ctx, http.MethodGet, "/overview?columns=product_name", nil, &overview); err == nil && overview.Product != "Fanfold" {
 		err = fmt.Errorf("%s is not Fanfold; name the HTTP port of a node with --api", address)
 	}
 	if err != nil {
@@ -68,11 +68,14 @@ func AMQPOver(transport http.RoundTripper, timeout time.Duration) *AMQP {
 	return &AMQP{base: "/api", timeout: timeout, transport: transport}
 }
 
+// Exposed reports whether others can read the calls.
+func (c *AMQP) Exposed() bool { return c.exposed }
+
 // Close closes the connections.
 func (c *AMQP) Close() { (&http.Client{Transport: c.transport}).CloseIdleConnections() }
 
-// call sends and receives JSON. created is false if a declaration has found the same thing.
-func (c *AMQP) call(ctx context.Context, method, path string, body, into any) (created bool, err error) {
+// Call sends and receives JSON. created is false if a declaration has found the same thing.
+func (c *AMQP) Call(ctx context.Context, method, path string, body, into any) (created bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	req, err := c.request(ctx, method, path, body)
@@ -127,7 +130,8 @@ func (c *AMQP) request(ctx context.Context, method, path string, body any) (*htt
 	return req, nil
 }
 
-func pathOf(parts ...string) (path string) {
+// APIPath returns the path of a Call, with each part escaped.
+func APIPath(parts ...string) (path string) {
 	for _, part := range parts {
 		path += "/" + url.PathEscape(part)
 	}
@@ -137,7 +141,7 @@ func pathOf(parts ...string) (path string) {
 // VirtualHosts returns the names of those that the caller may see.
 func (c *AMQP) VirtualHosts(ctx context.Context) ([]string, error) {
 	var all []struct{ Name string }
-	_, err := c.call(ctx, http.MethodGet, "/vhosts", nil, &all)
+	_, err := c.Call(ctx, http.MethodGet, "/vhosts", nil, &all)
 	names := make([]string, len(all))
 	for i := range all {
 		names[i] = all[i].Name
@@ -147,11 +151,11 @@ func (c *AMQP) VirtualHosts(ctx context.Context) ([]string, error) {
 
 // CreateVirtualHost returns false if it exists already.
 func (c *AMQP) CreateVirtualHost(ctx context.Context, name string) (created bool, err error) {
-	return c.call(ctx, http.MethodPut, pathOf("vhosts", name), nil, nil)
+	return c.Call(ctx, http.MethodPut, APIPath("vhosts", name), nil, nil)
 }
 
 // DeleteVirtualHost deletes one with its exchanges. It must have no queues.
 func (c *AMQP) DeleteVirtualHost(ctx context.Context, name string) error {
-	_, err := c.call(ctx, http.MethodDelete, pathOf("vhosts", name), nil, nil)
+	_, err := c.Call(ctx, http.MethodDelete, APIPath("vhosts", name), nil, nil)
 	return err
 }

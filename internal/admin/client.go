@@ -154,6 +154,9 @@ func ended(ctx context.Context) bool {
 // Timeout returns how long to wait for an answer.
 func (c *Client) Timeout() time.Duration { return c.options.Timeout }
 
+// User returns the name with which the client logs in by password, or "".
+func (c *Client) User() string { return c.options.Security.User }
+
 // DialFailure returns the last attempt to connect, if it failed.
 func (c *Client) DialFailure() (address string, err error) {
 	c.dialing.Lock()

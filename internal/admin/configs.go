@@ -287,3 +287,20 @@ func ShownBrokerValue(name string, value *string) string {
 	}
 	return ReadableValue(name, *value)
 }
+
+// SameValue reports whether two texts are the same value of a config.
+func SameValue(d *configs.Definition, a, b string) bool {
+	return usualSpelling(d, a) == usualSpelling(d, b)
+}
+
+// usualSpelling returns one text for all ways to write a value, such as 0.5 and 0.50.
+func usualSpelling(d *configs.Definition, text string) string {
+	value, err := configs.Parse(d, text)
+	if err != nil {
+		return text
+	}
+	if list, ok := value.([]string); ok {
+		slices.Sort(list)
+	}
+	return configs.Format(value)
+}

@@ -114,7 +114,7 @@ func hasQueueConfigs(ctx context.Context, c *Client, q Queue, withTopics bool) (
 	case topic == "" || !withTopics:
 		return true, nil
 	}
-	if _, err = topicDetail(ctx, c, topic); errors.Is(CodeOf(err), ErrNoSuchTopic) {
+	if _, err = LookUpTopic(ctx, c, topic); errors.Is(CodeOf(err), ErrNoSuchTopic) {
 		return true, nil
 	}
 	return false, err

@@ -122,7 +122,7 @@ func queuePartitionOf(p *kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartiti
 
 // missingQueue says what there is instead of a queue.
 func missingQueue(ctx context.Context, c *Client, q Queue, groupHas map[Queue]groupQueue) error {
-	if _, err := topicDetail(ctx, c, q.Topic); errors.Is(err, kerr.TopicAuthorizationFailed) {
+	if _, err := LookUpTopic(ctx, c, q.Topic); errors.Is(err, kerr.TopicAuthorizationFailed) {
 		return err // brokers leave out what the user may not describe
 	}
 	others := slices.Collect(maps.Keys(groupHas))

@@ -16,7 +16,7 @@ type Reader struct {
 
 // Readers returns the groups that have begun to read a topic and that the client may describe, by name.
 func Readers(ctx context.Context, c *Client, topic string) ([]Reader, error) {
-	if _, err := topicDetail(ctx, c, topic); err != nil {
+	if _, err := LookUpTopic(ctx, c, topic); err != nil {
 		return nil, err
 	}
 	readers, err := shareReaders(ctx, c, topic)

@@ -104,7 +104,7 @@ func logOf(t kadm.TopicDetail) *jobs.Log {
 }
 
 func (k kafkaCluster) log(ctx context.Context, topic string, want jobs.Want) (*jobs.Log, error) {
-	t, err := topicDetail(ctx, k.c, topic)
+	t, err := LookUpTopic(ctx, k.c, topic)
 	if err != nil || !want.Offsets {
 		return logOf(t), err
 	}
@@ -232,8 +232,8 @@ func (k kafkaCluster) Publish(ctx context.Context, to *jobs.Log, records []*kgo.
 	return each
 }
 
-// topicDetail looks up a topic.
-func topicDetail(ctx context.Context, c *Client, name string) (kadm.TopicDetail, error) {
+// LookUpTopic looks up a topic.
+func LookUpTopic(ctx context.Context, c *Client, name string) (kadm.TopicDetail, error) {
 	details, err := c.Admin.ListTopicsWithInternal(ctx, name)
 	if err != nil {
 		return kadm.TopicDetail{}, cmp.Or(Denied(err, "describe topic "+name), c.Explain(ctx, "look for topic "+name, err))

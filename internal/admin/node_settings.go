@@ -26,7 +26,7 @@ func MissingSetting(ctx context.Context, c *Client, nodes []*Node, settings []st
 			if err != nil {
 				return "", err
 			}
-			if !slices.ContainsFunc(resource.Configs, func(k kadm.Config) bool { return k.Key == name && sameValue(d, k.MaybeValue(), value) }) {
+			if !slices.ContainsFunc(resource.Configs, func(k kadm.Config) bool { return k.Key == name && SameValue(d, k.MaybeValue(), value) }) {
 				return fmt.Sprintf("node %d has not restarted with the new %s", n.ID, name), nil
 			}
 		}

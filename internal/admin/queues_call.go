@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"math"
 	"slices"
@@ -140,5 +141,19 @@ func KnownQueues(ctx context.Context, c *Client) (all []Queue) {
 		if !a.Page.More {
 			return all
 		}
+	}
+}
+
+// CallFile sends a call of package apply to a node, and returns the answer's JSON.
+func (c *Client) CallFile(ctx context.Context, call json.RawMessage) (json.RawMessage, error) {
+	switch a, _, err := c.send(ctx, queuewire.Call{File: call}); {
+	case err != nil:
+		return nil, err
+	case a == nil:
+		return nil, errors.New("these brokers cannot do this: they are Apache Kafka, or an older release of Fanfold")
+	case a.Failure != nil:
+		return nil, a.Failure
+	default:
+		return a.File, nil
 	}
 }

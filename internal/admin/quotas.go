@@ -104,6 +104,11 @@ func AlterQuota(ctx context.Context, c *Client, of QuotaEntity, limits map[strin
 	return alterQuota(ctx, c, of, limits, false)
 }
 
+// CheckQuota returns the error that AlterQuota would return, and changes nothing.
+func CheckQuota(ctx context.Context, c *Client, of QuotaEntity, limits map[string]float64) error {
+	return alterQuota(ctx, c, of, limits, true)
+}
+
 func alterQuota(ctx context.Context, c *Client, of QuotaEntity, limits map[string]float64, validateOnly bool) error {
 	const doing = "change quotas"
 	entry := kmsg.NewAlterClientQuotasRequestEntry()

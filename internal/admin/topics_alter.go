@@ -149,7 +149,7 @@ func alterConfigs(ctx context.Context, alter func(context.Context, []kadm.AlterC
 
 // configValues returns a topic's configs with their values.
 func configValues(ctx context.Context, c *Client, name string) (map[string]string, error) {
-	all, err := configsByName(ctx, c, name, "alter-configs")
+	all, err := ConfigsByName(ctx, c, name, "alter-configs")
 	values := make(map[string]string, len(all))
 	for key, config := range all {
 		values[key] = config.MaybeValue()
@@ -157,8 +157,8 @@ func configValues(ctx context.Context, c *Client, name string) (map[string]strin
 	return values, err
 }
 
-// configsByName returns the configs of a topic. right is the one that a refusal asks for.
-func configsByName(ctx context.Context, c *Client, name, right string) (map[string]kadm.Config, error) {
+// ConfigsByName returns the configs of a topic. right is the one that a refusal asks for.
+func ConfigsByName(ctx context.Context, c *Client, name, right string) (map[string]kadm.Config, error) {
 	resources, err := c.Admin.DescribeTopicConfigs(ctx, name)
 	if err != nil {
 		return nil, cmp.Or(Denied(err, right+" topic "+name), c.Explain(ctx, "describe configs", err))
@@ -180,7 +180,7 @@ func configsByName(ctx context.Context, c *Client, name, right string) (map[stri
 // OrderWarning says why a topic should not grow to so many partitions, or is "" if nothing speaks
 // against it.
 func OrderWarning(ctx context.Context, c *Client, name string, partitions int32) string {
-	if t, err := topicDetail(ctx, c, name); err != nil || int(partitions) <= len(t.Partitions) {
+	if t, err := LookUpTopic(ctx, c, name); err != nil || int(partitions) <= len(t.Partitions) {
 		return "" // AlterTopic reports what is wrong
 	}
 	const harm = "with more partitions, new jobs of a key may go to another partition, and run before the older ones that still wait"

@@ -106,7 +106,7 @@ func DescribeTopics(ctx context.Context, c *Client, names []string, all bool) ([
 // DescribeTopic returns a topic with all its configs. They need a right of their own: if they cannot
 // be described, the topic is returned together with the error.
 func DescribeTopic(ctx context.Context, c *Client, name string) (*DescribedTopic, error) {
-	detail, err := topicDetail(ctx, c, name)
+	detail, err := LookUpTopic(ctx, c, name)
 	if err != nil {
 		return nil, err
 	}

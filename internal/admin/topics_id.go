@@ -12,7 +12,7 @@ import (
 func TopicIDs(ctx context.Context, c *Client, names ...string) (string, error) {
 	var ids []string
 	for _, name := range unique(names) {
-		t, err := topicDetail(ctx, c, name)
+		t, err := LookUpTopic(ctx, c, name)
 		if err != nil {
 			return "", err
 		}

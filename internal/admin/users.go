@@ -64,7 +64,7 @@ func CreateUser(ctx context.Context, c *Client, name, password string) error {
 	if len(have) > 0 {
 		return withCode(kerr.DuplicateResource, hinted(fmt.Errorf("user %q exists already", name), "; change the password with: fanfold user password "+name, ""))
 	}
-	return setPassword(ctx, c, name, password)
+	return StorePassword(ctx, c, name, password)
 }
 
 // SetPassword gives a user another password.
@@ -72,7 +72,7 @@ func SetPassword(ctx context.Context, c *Client, name, password string) error {
 	if err := userExists(ctx, c, name); err != nil {
 		return err
 	}
-	return setPassword(ctx, c, name, password)
+	return StorePassword(ctx, c, name, password)
 }
 
 func userExists(ctx context.Context, c *Client, name string) error {
@@ -90,9 +90,9 @@ func (e *NoSuchUserError) Error() string { return e.plain() + " (all users: fanf
 
 func (e *NoSuchUserError) plain() string { return fmt.Sprintf("user %q does not exist", e.name) }
 
-// setPassword sends what is derived from a password, for each mechanism by itself: a request
+// StorePassword sends what is derived from a password, for each mechanism by itself: a request
 // may name a user only once.
-func setPassword(ctx context.Context, c *Client, name, password string) error {
+func StorePassword(ctx context.Context, c *Client, name, password string) error {
 	for _, m := range scram.Mechanisms {
 		salt := scram.NewSalt()
 		up := kmsg.NewAlterUserSCRAMCredentialsRequestUpsertion()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/gateway/declare"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -69,7 +70,7 @@ func (s *Server) applyOnce(ctx context.Context, w *declared.Wanted) error {
 		return err
 	}
 	defer client.Close()
-	return s.declare.Once(ctx, client.Declarer(), w, s.log)
+	return s.declare.Once(ctx, apply.To(client), w, s.log)
 }
 
 // heldListener lets connections wait until clients are admitted.

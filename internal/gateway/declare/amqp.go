@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
@@ -17,7 +18,7 @@ func (s *Service) declareAMQP(ctx context.Context, c queueapi.Caller, e declared
 	if !s.AMQP.Serving() {
 		return o, errors.New("AMQP is off on this node; start it with --amqp")
 	}
-	declare, err := s.Management(c).Declarer(ctx)
+	declare, err := apply.OverHTTP(ctx, s.Management(c))
 	if err != nil {
 		return o, err
 	}

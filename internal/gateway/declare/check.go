@@ -7,13 +7,14 @@ import (
 
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // CheckFile returns the first mistake of a file that shows without a cluster, for a node with these settings.
 func CheckFile(ctx context.Context, w *declared.Wanted, node *configs.Settings) error {
-	var check admin.Declarer = func(ctx context.Context, e declared.Entry, _ declared.Mode) (o declared.Outcome, _ error) {
+	var check apply.Declarer = func(ctx context.Context, e declared.Entry, _ declared.Mode) (o declared.Outcome, _ error) {
 		if err := checkThing(ctx, e.Thing, node); err != nil {
 			o = declared.Outcome{Result: declared.Failed, Detail: admin.PlainText(err)}
 		}
@@ -28,5 +29,5 @@ func checkThing(ctx context.Context, thing declared.Thing, node *configs.Setting
 		call, err := scheduleCall(s)
 		return cmp.Or(err, queueapi.CheckSchedule(&call, time.Now()))
 	}
-	return admin.CheckThing(ctx, thing, node)
+	return apply.CheckThing(ctx, thing, node)
 }

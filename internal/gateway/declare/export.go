@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/gateway/sns"
@@ -23,7 +23,7 @@ import (
 // exporting is one export.
 type exporting struct {
 	*Service
-	admin.FileAnswer
+	apply.FileAnswer
 	caller     queueapi.Caller
 	image      *cluster.Image
 	ofAMQP     map[string]bool // topics
@@ -31,7 +31,7 @@ type exporting struct {
 	replicas   int             // the usual number is left out, so that the file also fits a cluster of another size
 }
 
-func (s *Service) export(ctx context.Context, c queueapi.Caller) (none admin.FileAnswer, _ error) {
+func (s *Service) export(ctx context.Context, c queueapi.Caller) (none apply.FileAnswer, _ error) {
 	if err := s.Queues.Allow(c, queueapi.Need{Op: queueapi.OpDescribeCluster}); err != nil {
 		return none, err
 	}
@@ -76,7 +76,7 @@ func (x *exporting) seesAll() bool {
 }
 
 func (x *exporting) amqp(ctx context.Context) error {
-	all, err := x.Management(x.caller).Definitions(ctx)
+	all, err := apply.Definitions(ctx, x.Management(x.caller))
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/auth/scram"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
@@ -29,10 +30,10 @@ type Service struct {
 	AWS           aws.Local    // without a caller
 }
 
-// Answer answers a call that has an admin.FileCall.
+// Answer answers a call that has an apply.FileCall.
 func (s *Service) Answer(ctx context.Context, c queueapi.Caller, call queuewire.Call) *queuewire.Answer {
-	var asked admin.FileCall
-	var answer admin.FileAnswer
+	var asked apply.FileCall
+	var answer apply.FileAnswer
 	var text []byte
 	err := declared.DecodeJSON(call.File, &asked)
 	if err == nil {
@@ -49,7 +50,7 @@ func (s *Service) Answer(ctx context.Context, c queueapi.Caller, call queuewire.
 
 var alterCluster = queueapi.Need{Op: queueapi.OpAlterCluster}
 
-func (s *Service) answer(ctx context.Context, c queueapi.Caller, call *admin.FileCall) (a admin.FileAnswer, _ error) {
+func (s *Service) answer(ctx context.Context, c queueapi.Caller, call *apply.FileCall) (a apply.FileAnswer, _ error) {
 	ctx, end, err := s.Queues.Begin(ctx)
 	if err != nil {
 		return a, err
@@ -62,7 +63,7 @@ func (s *Service) answer(ctx context.Context, c queueapi.Caller, call *admin.Fil
 	case call.Export:
 		return s.export(ctx, c)
 	case call.Replicas:
-		return admin.FileAnswer{Replicas: int16(s.UsualReplicas(s.Image()))}, nil
+		return apply.FileAnswer{Replicas: int16(s.UsualReplicas(s.Image()))}, nil
 	case call.User != "":
 		return s.checkPassword(c, call)
 	case call.Applied != "":
@@ -75,14 +76,14 @@ func (s *Service) answer(ctx context.Context, c queueapi.Caller, call *admin.Fil
 }
 
 // checkPassword is only for callers who could also set the password.
-func (s *Service) checkPassword(c queueapi.Caller, call *admin.FileCall) (a admin.FileAnswer, _ error) {
+func (s *Service) checkPassword(c queueapi.Caller, call *apply.FileCall) (a apply.FileAnswer, _ error) {
 	if err := s.Queues.Allow(c, alterCluster); err != nil {
 		return a, err
 	}
-	a.Salts = map[scram.Mechanism]admin.Salt{}
+	a.Salts = map[scram.Mechanism]apply.Salt{}
 	matching := 0
 	for _, has := range s.Image().Credentials(call.User) {
-		a.Salts[has.Mechanism] = admin.Salt{Salt: has.Salt, Iterations: has.Iterations}
+		a.Salts[has.Mechanism] = apply.Salt{Salt: has.Salt, Iterations: has.Iterations}
 		given := scram.NewCredential(has.Mechanism, call.Salted[has.Mechanism], has.Salt, has.Iterations)
 		matching += subtle.ConstantTimeCompare(given.StoredKey, has.StoredKey)
 	}

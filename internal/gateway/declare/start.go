@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -65,7 +65,7 @@ func (s *Service) IsNew() bool {
 }
 
 // Once applies a file, unless the cluster has ever done that. If several nodes call it, one applies and the others wait.
-func (s *Service) Once(ctx context.Context, d admin.Declarer, w *declared.Wanted, log *slog.Logger) error {
+func (s *Service) Once(ctx context.Context, d apply.Declarer, w *declared.Wanted, log *slog.Logger) error {
 	if err := s.Queues.NeedsLevel(Level); err != nil {
 		return err
 	}
@@ -100,7 +100,7 @@ func (s *Service) takeTurn(ctx context.Context, hash string) uint64 {
 	return version
 }
 
-func (s *Service) applyInTurn(ctx context.Context, turn uint64, d admin.Declarer, w *declared.Wanted, log *slog.Logger) error {
+func (s *Service) applyInTurn(ctx context.Context, turn uint64, d apply.Declarer, w *declared.Wanted, log *slog.Logger) error {
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
@@ -118,7 +118,7 @@ func (s *Service) applyInTurn(ctx context.Context, turn uint64, d admin.Declarer
 	}
 }
 
-func applyUnattended(ctx context.Context, d admin.Declarer, w *declared.Wanted, log *slog.Logger) error {
+func applyUnattended(ctx context.Context, d apply.Declarer, w *declared.Wanted, log *slog.Logger) error {
 	plan, err := d.Plan(ctx, w)
 	if err = errors.Join(err, plan.Err()); err != nil {
 		return err

@@ -22,7 +22,7 @@ var layers = [][]string{
 	{"broker"},
 	{"internal/web"},
 	{"internal/gateway"},
-	{"internal/admin/inprocess"},
+	{"internal/admin/inprocess", "internal/apply"},
 	{"bench", "internal/backup", "internal/queue/worker"},
 	{"client", "internal/admin", "internal/queue/queueapi"},
 	{"internal/queue"},
@@ -65,7 +65,7 @@ var barriers = []struct {
 		why:  "a gateway translates, and calls the queue's service",
 	},
 	{
-		from:   []string{"client", "bench", "internal/admin", "internal/queue/worker", "internal/queue/queuemake"},
+		from:   []string{"client", "bench", "internal/admin", "internal/apply", "internal/queue/worker", "internal/queue/queuemake"},
 		to:     slices.Concat(storage, queueCore),
 		except: []string{"client/fanfoldtest"},
 		why:    "it asks a cluster from outside",

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/gateway/declare"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -29,7 +29,7 @@ func declaringCluster(t *testing.T, level uint16) amqpCluster {
 }
 
 // apply is `fanfold apply --yes` at a node. It returns the plan.
-func (c amqpCluster) apply(n *Node, file string) (admin.Report, error) {
+func (c amqpCluster) apply(n *Node, file string) (apply.Report, error) {
 	wanted, err := declared.Read(strings.NewReader(file), nil)
 	if err != nil {
 		return nil, err
@@ -39,9 +39,9 @@ func (c amqpCluster) apply(n *Node, file string) (admin.Report, error) {
 		return nil, err
 	}
 	defer client.Close()
-	plan, err := client.Declarer().Plan(c.t.Context(), wanted)
+	plan, err := apply.To(client).Plan(c.t.Context(), wanted)
 	if err = cmp.Or(err, plan.Err()); err == nil {
-		_, err = client.Declarer().Apply(c.t.Context(), wanted, plan)
+		_, err = apply.To(client).Apply(c.t.Context(), wanted, plan)
 	}
 	return plan, err
 }

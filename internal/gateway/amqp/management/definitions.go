@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/apply"
 	applied "github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
@@ -76,8 +77,8 @@ func (r *request) importDefinitions() error {
 		if err != nil {
 			return err
 		}
-		entries := []admin.ImportedEntry{}
-		err = r.As(r.caller).Import(r.http.Context(), plan, false, func(e admin.ImportedEntry) {
+		entries := []apply.ImportedEntry{}
+		err = apply.Import(r.http.Context(), r.As(r.caller), plan, false, func(e apply.ImportedEntry) {
 			entries = append(entries, e)
 			_ = http.NewResponseController(r.w).SetWriteDeadline(time.Now().Add(2 * entryWithin)) // it fails if the client has left
 		})
@@ -120,8 +121,8 @@ func (r *request) readPlan() (plan *rabbitdefs.Plan, _ error) {
 }
 
 // summary counts the entries with a result, and tells the first one. It is empty if there is none.
-func summary(entries []admin.ImportedEntry, result string) string {
-	some := slices.DeleteFunc(slices.Clone(entries), func(e admin.ImportedEntry) bool { return e.Result != result })
+func summary(entries []apply.ImportedEntry, result string) string {
+	some := slices.DeleteFunc(slices.Clone(entries), func(e apply.ImportedEntry) bool { return e.Result != result })
 	if len(some) == 0 {
 		return ""
 	}

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
@@ -105,7 +105,7 @@ func (r *request) featureFlags() error {
 	return r.answerObjects([]object{
 		{"name": "quorum_queue", "state": "enabled"},
 		{"name": "stream_queue", "state": from(queueapi.PoliciesLevel)},
-		{"name": admin.PoliciesFlag, "state": from(queueapi.PoliciesLevel)},
-		{"name": admin.AboutFlag, "state": from(amqp.DetailsLevel)},
+		{"name": apply.PoliciesFlag, "state": from(queueapi.PoliciesLevel)},
+		{"name": apply.AboutFlag, "state": from(amqp.DetailsLevel)},
 	})
 }

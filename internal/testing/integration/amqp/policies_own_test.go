@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -168,7 +169,7 @@ func TestExportAndDescribeTellOwnSettingsFromAPolicys(t *testing.T) {
 	must(t, errOf(s.Exchanges.SetPolicy(t.Context(), queueapi.Caller{}, everySetting, false)))
 	queueCreate(t, s, "q", "q", texts{setting.TTL: "120000", setting.Deliveries: "2"})
 
-	file, _, err := admin.Export(t.Context(), operator)
+	file, _, err := apply.Export(t.Context(), operator)
 	must(t, err)
 	if len(file.Queues) != 1 {
 		t.Fatalf("want an entry only for q: %+v", file.Queues)

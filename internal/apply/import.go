@@ -1,4 +1,4 @@
-package admin
+package apply
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -35,8 +36,8 @@ type ImportedEntry struct {
 
 // Import declares RabbitMQ's definitions, and passes each result to done. It does not check all entries first: those
 // that the broker takes are declared. After an error it can be run again.
-func (c *AMQP) Import(ctx context.Context, plan *rabbitdefs.Plan, dryRun bool, done func(ImportedEntry)) error {
-	d, err := c.Declarer(ctx)
+func Import(ctx context.Context, c *admin.AMQP, plan *rabbitdefs.Plan, dryRun bool, done func(ImportedEntry)) error {
+	d, err := OverHTTP(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -50,9 +51,9 @@ func (c *AMQP) Import(ctx context.Context, plan *rabbitdefs.Plan, dryRun bool, d
 }
 
 // Definitions returns all that is declared over AMQP.
-func (c *AMQP) Definitions(ctx context.Context) (*declared.Wanted, error) {
+func Definitions(ctx context.Context, c *admin.AMQP) (*declared.Wanted, error) {
 	var text json.RawMessage
-	if _, err := c.call(ctx, http.MethodGet, "/definitions", nil, &text); err != nil {
+	if _, err := c.Call(ctx, http.MethodGet, "/definitions", nil, &text); err != nil {
 		return nil, err
 	}
 	plan, err := rabbitdefs.ReadWith(ctx, bytes.NewReader(text), "", rabbitdefs.StoredPatterns)
@@ -62,16 +63,16 @@ func (c *AMQP) Definitions(ctx context.Context) (*declared.Wanted, error) {
 	return declared.FromRabbitMQ(plan), nil
 }
 
-// Declarer returns the Declarer for the things of AMQP.
-func (c *AMQP) Declarer(ctx context.Context) (Declarer, error) {
+// OverHTTP returns the Declarer for the things of AMQP.
+func OverHTTP(ctx context.Context, c *admin.AMQP) (Declarer, error) {
 	type flag struct{ Name, State string }
 	var flags []flag
-	_, err := c.peek(ctx, &flags, "feature-flags")
+	_, err := peek(ctx, c, &flags, "feature-flags")
 	stores := slices.Contains(flags, flag{PoliciesFlag, "enabled"})
 	storesAbout := slices.Contains(flags, flag{AboutFlag, "enabled"})
 	return func(ctx context.Context, e declared.Entry, m declared.Mode) (declared.Outcome, error) {
 		o, err := amqpEntry{c, e, m, stores, storesAbout}.declare(ctx)
-		if refused, ok := errors.AsType[*RefusedError](err); ok && refused.Status != http.StatusUnauthorized && refused.Status != http.StatusServiceUnavailable {
+		if refused, ok := errors.AsType[*admin.RefusedError](err); ok && refused.Status != http.StatusUnauthorized && refused.Status != http.StatusServiceUnavailable {
 			return declared.Outcome{Result: declared.Failed, Detail: refused.Reason}, nil
 		}
 		return o, err
@@ -79,18 +80,18 @@ func (c *AMQP) Declarer(ctx context.Context) (Declarer, error) {
 }
 
 // find reports whether a path exists.
-func (c *AMQP) find(ctx context.Context, into any, path ...string) (bool, error) {
-	_, err := c.call(ctx, http.MethodGet, pathOf(path...), nil, into)
-	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.Status == http.StatusNotFound {
+func find(ctx context.Context, c *admin.AMQP, into any, path ...string) (bool, error) {
+	_, err := c.Call(ctx, http.MethodGet, admin.APIPath(path...), nil, into)
+	if refused, ok := errors.AsType[*admin.RefusedError](err); ok && refused.Status == http.StatusNotFound {
 		return false, nil
 	}
 	return err == nil, err
 }
 
 // peek is find before a declaration. If the caller may not see the path, the declaration says so.
-func (c *AMQP) peek(ctx context.Context, into any, path ...string) (bool, error) {
-	found, err := c.find(ctx, into, path...)
-	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.Status < http.StatusInternalServerError {
+func peek(ctx context.Context, c *admin.AMQP, into any, path ...string) (bool, error) {
+	found, err := find(ctx, c, into, path...)
+	if refused, ok := errors.AsType[*admin.RefusedError](err); ok && refused.Status < http.StatusInternalServerError {
 		return false, nil
 	}
 	return found, err
@@ -98,7 +99,7 @@ func (c *AMQP) peek(ctx context.Context, into any, path ...string) (bool, error)
 
 // amqpEntry is an entry that is being declared.
 type amqpEntry struct {
-	*AMQP
+	*admin.AMQP
 	declared.Entry
 	declared.Mode
 	stores      bool // see PoliciesFlag
@@ -127,8 +128,8 @@ func (e amqpEntry) declare(ctx context.Context) (declared.Outcome, error) {
 
 func (e amqpEntry) send(ctx context.Context, method string, body any, path ...string) (declared.Outcome, error) {
 	for try := 1; ; try++ {
-		created, err := e.call(ctx, method, fmt.Sprint(pathOf(path...), "?dry_run=", e.DryRun), body, nil)
-		refused, ok := errors.AsType[*RefusedError](err)
+		created, err := e.Call(ctx, method, fmt.Sprint(admin.APIPath(path...), "?dry_run=", e.DryRun), body, nil)
+		refused, ok := errors.AsType[*admin.RefusedError](err)
 		if !ok || refused.Status != http.StatusServiceUnavailable || try == declareTries || !wait.For(ctx, time.Second) {
 			return e.Outcome(!created), err
 		}
@@ -140,7 +141,7 @@ func (e amqpEntry) put(ctx context.Context, body any, path ...string) (declared.
 	if !e.Absent {
 		return e.send(ctx, http.MethodPut, body, path...)
 	}
-	if found, err := e.find(ctx, nil, path...); !found {
+	if found, err := find(ctx, e.AMQP, nil, path...); !found {
 		return e.Outcome(false), err
 	}
 	return e.remove(ctx, path...)
@@ -148,7 +149,7 @@ func (e amqpEntry) put(ctx context.Context, body any, path ...string) (declared.
 
 func (e amqpEntry) remove(ctx context.Context, path ...string) (declared.Outcome, error) {
 	return e.Do(e.Outcome(true), func() error {
-		_, err := e.call(ctx, http.MethodDelete, pathOf(path...), nil, nil)
+		_, err := e.Call(ctx, http.MethodDelete, admin.APIPath(path...), nil, nil)
 		return err
 	})
 }
@@ -162,10 +163,10 @@ func (e amqpEntry) user(ctx context.Context, u *declared.User) (declared.Outcome
 	if !e.stores {
 		return skipped("this needs feature level 9; create the user with: fanfold user create NAME")
 	}
-	if found, err := e.peek(ctx, nil, "users", u.Name); found || err != nil {
+	if found, err := peek(ctx, e.AMQP, nil, "users", u.Name); found || err != nil {
 		return e.Outcome(true), err
 	}
-	if e.exposed {
+	if e.Exposed() {
 		return skipped("its password would be sent without encryption; use https, or run the import on the node")
 	}
 	return e.put(ctx, map[string]string{"password": u.Password}, "users", u.Name)
@@ -184,7 +185,7 @@ func (e amqpEntry) virtualHost(ctx context.Context, v *declared.VirtualHost) (de
 	}
 	var has declared.VirtualHost
 	if len(body) > 0 {
-		if _, err := e.peek(ctx, &has, "vhosts", v.Name); err != nil {
+		if _, err := peek(ctx, e.AMQP, &has, "vhosts", v.Name); err != nil {
 			return declared.Outcome{}, err
 		}
 	}
@@ -223,7 +224,7 @@ func (e amqpEntry) policy(ctx context.Context, p *rabbitdefs.Policy) (o declared
 		return e.put(ctx, nil, path...)
 	}
 	var stored json.RawMessage
-	found, err := e.peek(ctx, &stored, path...)
+	found, err := peek(ctx, e.AMQP, &stored, path...)
 	if err != nil {
 		return o, err
 	}
@@ -268,7 +269,7 @@ func (e amqpEntry) binding(ctx context.Context, b rabbitdefs.Binding) (declared.
 		Arguments json.RawMessage `json:"arguments"`
 		ID        string          `json:"properties_key"`
 	}
-	_, err := e.find(ctx, &all, path...)
+	_, err := find(ctx, e.AMQP, &all, path...)
 	arguments := []byte("{}")
 	if len(b.Arguments) > 0 {
 		arguments, _ = json.Marshal(b.Arguments) // it has only JSON's values

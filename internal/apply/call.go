@@ -1,7 +1,6 @@
-package admin
+package apply
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,9 +9,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/auth/scram"
 	"github.com/fanfold/fanfold/internal/files/declared"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -48,36 +47,30 @@ type Salt struct {
 	Iterations int32  `json:"iterations"`
 }
 
-func (c *Client) callFile(ctx context.Context, call FileCall) (answer FileAnswer, _ error) {
+func callFile(ctx context.Context, c *admin.Client, call FileCall) (answer FileAnswer, _ error) {
 	text, err := json.Marshal(call)
 	if err != nil {
 		return answer, err
 	}
-	switch a, _, err := c.send(ctx, queuewire.Call{File: text}); {
-	case err != nil:
-		return answer, err
-	case a == nil:
-		return answer, errors.New("these brokers cannot do this: they are Apache Kafka, or an older release of Fanfold")
-	case a.Failure != nil:
-		return answer, a.Failure
-	default:
-		err = declared.DecodeJSON(a.File, &answer)
+	if text, err = c.CallFile(ctx, text); err != nil {
 		return answer, err
 	}
+	err = declared.DecodeJSON(text, &answer)
+	return answer, err
 }
 
-// Declarer returns the Declarer for all kinds of entries. Each entry may take the client's time-out.
-func (c *Client) Declarer() Declarer {
+// To returns the Declarer for all kinds of entries. Each entry may take the client's time-out.
+func To(c *admin.Client) Declarer {
 	return func(ctx context.Context, e declared.Entry, m declared.Mode) (declared.Outcome, error) {
 		ctx, cancel := context.WithTimeout(ctx, c.Timeout())
 		defer cancel()
-		switch o, err := c.declareBesideOthers(ctx, e.Thing, m); {
+		switch o, err := declareBesideOthers(ctx, c, e.Thing, m); {
 		case err == nil:
 			return o, nil
 		case ctx.Err() != nil:
 			return o, fmt.Errorf("%s: %w", e.Ref, err)
 		default:
-			return declared.Outcome{Result: declared.Failed, Detail: PlainText(err)}, nil
+			return declared.Outcome{Result: declared.Failed, Detail: admin.PlainText(err)}, nil
 		}
 	}
 }
@@ -87,57 +80,46 @@ const settleTime = 250 * time.Millisecond
 
 // declareBesideOthers compares an entry once more if it fails. Another run of the same file may have made the change
 // between this one's look and its request.
-func (c *Client) declareBesideOthers(ctx context.Context, thing declared.Thing, m declared.Mode) (declared.Outcome, error) {
-	o, err := c.declare(ctx, thing, m)
+func declareBesideOthers(ctx context.Context, c *admin.Client, thing declared.Thing, m declared.Mode) (declared.Outcome, error) {
+	o, err := declare(ctx, c, thing, m)
 	if err == nil && o.Result != declared.Failed {
 		return o, nil
 	}
-	if !m.DryRun || errors.Is(CodeOf(err), kerr.InvalidPartitions) { // a plan with many mistakes stays fast
+	if !m.DryRun || errors.Is(admin.CodeOf(err), kerr.InvalidPartitions) { // a plan with many mistakes stays fast
 		wait.For(ctx, settleTime)
 	}
 	if ctx.Err() != nil {
 		return o, err
 	}
-	return c.declare(ctx, thing, m)
+	return declare(ctx, c, thing, m)
 }
 
-func (c *Client) declare(ctx context.Context, thing declared.Thing, m declared.Mode) (declared.Outcome, error) {
+func declare(ctx context.Context, c *admin.Client, thing declared.Thing, m declared.Mode) (declared.Outcome, error) {
 	switch t := thing.(type) {
 	case *declared.Topic:
-		return c.declareTopic(ctx, t, m)
+		return declareTopic(ctx, c, t, m)
 	case *declared.Queue:
-		return c.declareQueue(ctx, t, m)
+		return declareQueue(ctx, c, t, m)
 	case *declared.User:
-		return c.declareUser(ctx, t, m)
+		return declareUser(ctx, c, t, m)
 	case *declared.Quota:
-		return c.declareQuota(ctx, t, m)
+		return declareQuota(ctx, c, t, m)
 	}
-	return c.declareAtNode(ctx, thing, m)
+	return declareAtNode(ctx, c, thing, m)
 }
 
-func (c *Client) declareAtNode(ctx context.Context, thing declared.Thing, m declared.Mode) (declared.Outcome, error) {
+func declareAtNode(ctx context.Context, c *admin.Client, thing declared.Thing, m declared.Mode) (declared.Outcome, error) {
 	call := FileCall{Entry: &declared.File{}, Mode: m}
 	call.Entry.Add(thing)
-	a, err := c.callFile(ctx, call)
+	a, err := callFile(ctx, c, call)
 	return a.Outcome, err
 }
 
 // RememberFile tells the cluster that a file was applied, so that no node applies it again when it starts. That
 // counts only if the caller may alter the cluster.
-func RememberFile(ctx context.Context, c *Client, w *declared.Wanted) error {
+func RememberFile(ctx context.Context, c *admin.Client, w *declared.Wanted) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout())
 	defer cancel()
-	_, err := c.callFile(ctx, FileCall{Applied: w.Hash})
+	_, err := callFile(ctx, c, FileCall{Applied: w.Hash})
 	return err
-}
-
-// Export returns a file that declares what the cluster has, and notes on what it leaves out. It fails if the caller
-// may not see all of it.
-func Export(ctx context.Context, c *Client) (_ *declared.File, notes []string, _ error) {
-	a, err := c.callFile(ctx, FileCall{Export: true})
-	if err != nil {
-		return nil, nil, err
-	}
-	err = cmp.Or(c.exportQuotas(ctx, &a.File), c.exportUsers(ctx, &a))
-	return &a.File, a.Notes, err
 }

@@ -1,0 +1,126 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+func specOf(q *declared.Queue) (s queuewire.Spec, err error) {
+	s = queuewire.Spec{
+		Queue: admin.Queue{Topic: q.Name, Group: cmp.Or(q.Group, q.Name)}, Partitions: q.Partitions, Replicas: int32(q.Replicas),
+		DeadLetterQueue: q.DeadLetterQueue, Push: queuewire.Push{URL: q.Push, Secret: q.PushSecret},
+	}
+	if q.DeadLetterTopic != nil {
+		s.DeadLetters, s.NoDeadLetters = *q.DeadLetterTopic, *q.DeadLetterTopic == ""
+	}
+	if q.PushTimeout != "" {
+		timeout, err := units.ParseDuration(q.PushTimeout)
+		s.Push.TimeoutMillis = timeout.Milliseconds()
+		if err != nil || s.Push.TimeoutMillis <= 0 {
+			return s, errors.New("push_timeout is from 1ms to 1h")
+		}
+	}
+	if q.From != "" {
+		if s.From, err = admin.ParseFrom("from", q.From); err != nil {
+			return s, err
+		}
+	}
+	if s.Configs, err = q.AsConfigs(); err != nil {
+		return s, err
+	}
+	others, err := plainConfigs(configs.Group, q.Configs)
+	for name, value := range others {
+		err = cmp.Or(err, admin.AddConfig(&s, name, value))
+	}
+	return s, err
+}
+
+func declareQueue(ctx context.Context, c *admin.Client, q *declared.Queue, m declared.Mode) (o declared.Outcome, _ error) {
+	spec, err := specOf(q)
+	if err != nil {
+		return o, err
+	}
+	if q.Absent {
+		deleted, err := admin.DeleteQueue(ctx, c, spec.Queue, admin.QueueDeletion{IfExists: true, DryRun: m.DryRun})
+		return q.Outcome(err == nil && deleted.Result != "missing"), err
+	}
+	if o, err = shapeQueue(ctx, c, &spec, m); err != nil {
+		return o, err
+	}
+	if m.Plans(declared.KindQueue) && q.DeadLetterTopic == nil { // the broker would miss it
+		o.Compare("dead_letter_queue", "", spec.DeadLetterQueue)
+		spec.DeadLetterQueue, spec.NoDeadLetters = "", true
+	}
+	if m.OnlyCreate {
+		spec.Mode = queuewire.OnlyCreate
+	}
+	spec.DryRun = m.DryRun
+	made, err := admin.CreateQueue(ctx, c, spec)
+	if err != nil {
+		return o, err
+	}
+	if made.Existed {
+		compareQueue(&o, made)
+	} else {
+		o.Result, o.Changes = declared.Created, nil
+	}
+	if o.Differs() {
+		o.Detail, o.PushSecret = strings.Join(made.Notes, "; "), made.PushSecret
+	} else if q.Push != "" { // an unchanged push may have stopped
+		o.Detail = strings.Join(made.Notes, "; ")
+	}
+	return o, nil
+}
+
+// shapeQueue gives a topic that exists the partitions of a spec, which counts only for a new one.
+func shapeQueue(ctx context.Context, c *admin.Client, spec *queuewire.Spec, m declared.Mode) (declared.Outcome, error) {
+	t := &declared.Topic{Name: spec.Topic, Partitions: spec.Partitions, Replicas: int16(spec.Replicas)}
+	if t.Partitions == 0 && t.Replicas == 0 {
+		return t.Outcome(true), nil
+	}
+	if !m.DryRun { // the client remembers that the plan found no topic, but an entry of SQS or AMQP may have created it since
+		if err := refreshTopic(ctx, c, t.Name); err != nil {
+			return declared.Outcome{}, err
+		}
+	}
+	switch has, err := admin.LookUpTopic(ctx, c, t.Name); {
+	case lacksTopic(err):
+		return t.Outcome(true), nil
+	case err != nil:
+		return declared.Outcome{}, err
+	default:
+		spec.Partitions = 0
+		return changeTopic(ctx, c, has, t, nil, m)
+	}
+}
+
+// compareQueue notes the changes of a queue that exists, in the words of the file.
+func compareQueue(o *declared.Outcome, made *queuewire.Made) {
+	for _, t := range made.Created {
+		o.Compare("topic", "", t.Name)
+	}
+	for _, change := range made.Changes {
+		if change.Before == change.After { // the broker hides the secret parts of a URL
+			change.After += " (with another secret)"
+		}
+		o.Compare(change.Name, change.Before, change.After)
+	}
+	for _, limit := range []string{setting.TTL, setting.MaxJobs, setting.MaxBytes} {
+		o.GuardLimits(setting.Of(limit).Off, limit)
+	}
+	for i, c := range o.Changes {
+		if c.What == setting.Spare && strings.EqualFold(c.After, "false") {
+			o.Risks = append(o.Risks, "without "+c.What+", retention can remove unfinished jobs")
+		}
+		o.Changes[i] = declared.Change{What: cmp.Or(setting.Of(c.What).Field, c.What), Before: admin.ReadableValue(c.What, c.Before), After: admin.ReadableValue(c.What, c.After)}
+	}
+}

@@ -120,6 +120,15 @@ func (p *Partition) retained(local []log.SegmentInfo) int64 {
 	return p.RetainedBy(p.withRemote(local), cfg.RetentionMillis, cfg.RetentionBytes)
 }
 
+// RetainedUnder returns the first offset that would stay if the topic had these values of retention.ms and retention.bytes.
+func (p *Partition) RetainedUnder(millis, bytes int64) int64 {
+	l := p.log.Load()
+	if l == nil {
+		return 0
+	}
+	return p.RetainedBy(p.withRemote(l.Segments()), millis, bytes)
+}
+
 // RetainedBy returns the first offset of some segments that stays under limits such as retention.ms and retention.bytes.
 // As in Kafka, the age of a segment is that of its
 // newest record. If no record has a timestamp, it is the age of the file.

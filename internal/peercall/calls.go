@@ -93,6 +93,9 @@ const (
 // Members asks the coordinator of a share group for them, from feature level 11 on.
 const Members LeaderCall[Key, ResultAnswer] = 220
 
+// WouldRemove asks what other rules would remove from a partition, from feature level 11 on.
+const WouldRemove LeaderCall[RemovalRequest, ResultAnswer] = 221
+
 // names has each call at its number, so two calls with one number do not compile. A call that is
 // missing here cannot get a handler.
 var names = [256]string{
@@ -159,5 +162,6 @@ var names = [256]string{
 	Jobs:                "jobs",
 	ChangeJob:           "change job",
 	Members:             "members",
+	WouldRemove:         "would remove",
 	Due:                 "due",
 }

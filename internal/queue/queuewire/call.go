@@ -37,6 +37,7 @@ type Call struct {
 
 	Schedule *ScheduleCall `json:"schedule,omitempty"`
 	Rights   *RightsChange `json:"rights,omitempty"`
+	Preview  *Preview      `json:"preview,omitempty"`
 	// File is an admin.FileCall. Programs that use the library do not link its types.
 	File json.RawMessage `json:"file,omitempty"`
 
@@ -57,6 +58,7 @@ type Answer struct {
 	Changed   ChangedJobs `json:"changed,omitzero"`
 	Schedules Schedules   `json:"schedules,omitzero"`
 	Stopping  Stopping    `json:"stopping,omitzero"`
+	Removes   *Removals   `json:"removes,omitempty"`
 
 	File json.RawMessage `json:"file,omitempty"` // an admin.FileAnswer
 }
@@ -155,8 +157,8 @@ func CallOf(request *kmsg.Tags) (*Call, *Failure) {
 	}
 	if byteOf(c.Create != nil)+byteOf(c.Delete != nil)+byteOf(c.Describe != nil)+byteOf(c.List != nil)+byteOf(c.Purge != nil)+
 		byteOf(c.Job != nil)+byteOf(c.Find != nil)+byteOf(c.Peek != nil)+byteOf(c.Change != nil)+
-		byteOf(c.Schedule != nil)+byteOf(c.Rights != nil)+byteOf(c.File != nil) != 1 {
-		return nil, Fail(kerr.InvalidRequest, "", "a call about queues has exactly one of create, delete, describe, list, purge, schedule, rights, file, peek, change, job and find")
+		byteOf(c.Schedule != nil)+byteOf(c.Rights != nil)+byteOf(c.Preview != nil)+byteOf(c.File != nil) != 1 {
+		return nil, Fail(kerr.InvalidRequest, "", "a call about queues has exactly one of create, delete, describe, list, purge, schedule, rights, preview, file, peek, change, job and find")
 	}
 	if r.Src = TagValue(request, tagEditedValue); c.Job != nil && c.Job.Edit != nil && c.Job.Edit.HasValue {
 		if c.Job.Edit.Value = append([]byte{}, r.CompactBytes()...); r.Complete() != nil {

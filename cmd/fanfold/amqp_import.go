@@ -66,12 +66,16 @@ or if you lack a right. The others are still declared, and the exit status is 1.
 			return err
 		}
 		return withClient(func(ctx context.Context, c *admin.AMQP) error {
+			declare, err := apply.OverHTTP(ctx, c)
+			if err != nil {
+				return err
+			}
 			var done atomic.Int64
 			stop := func() {}
 			if a.errTerminal {
 				stop = showProgress(a.stderr, func() string { return fmt.Sprint("entries so far: ", done.Load()) })
 			}
-			err := apply.Import(ctx, c, plan, result.DryRun, func(e apply.ImportedEntry) {
+			err = declare.Import(ctx, plan, result.DryRun, func(e apply.ImportedEntry) {
 				result.add(e)
 				done.Add(1)
 			})

@@ -2,7 +2,6 @@ package apply
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -36,11 +35,7 @@ type ImportedEntry struct {
 
 // Import declares RabbitMQ's definitions, and passes each result to done. It does not check all entries first: those
 // that the broker takes are declared. After an error it can be run again.
-func Import(ctx context.Context, c *admin.AMQP, plan *rabbitdefs.Plan, dryRun bool, done func(ImportedEntry)) error {
-	d, err := OverHTTP(ctx, c)
-	if err != nil {
-		return err
-	}
+func (d Declarer) Import(ctx context.Context, plan *rabbitdefs.Plan, dryRun bool, done func(ImportedEntry)) error {
 	return d.walk(ctx, declared.FromRabbitMQ(plan), dryRun, func(a Applied) {
 		if a.Kind == declared.KindVirtualHost && a.Result == declared.Changed { // an import says that only of policies
 			a.Result = declared.Exists
@@ -63,7 +58,7 @@ func Definitions(ctx context.Context, c *admin.AMQP) (*declared.Wanted, error) {
 	return declared.FromRabbitMQ(plan), nil
 }
 
-// OverHTTP returns the Declarer for the things of AMQP.
+// OverHTTP returns the Declarer of `fanfold amqp import`, which reaches only a node's HTTP port. It deletes nothing.
 func OverHTTP(ctx context.Context, c *admin.AMQP) (Declarer, error) {
 	type flag struct{ Name, State string }
 	var flags []flag
@@ -79,22 +74,13 @@ func OverHTTP(ctx context.Context, c *admin.AMQP) (Declarer, error) {
 	}, err
 }
 
-// find reports whether a path exists.
-func find(ctx context.Context, c *admin.AMQP, into any, path ...string) (bool, error) {
-	_, err := c.Call(ctx, http.MethodGet, admin.APIPath(path...), nil, into)
-	if refused, ok := errors.AsType[*admin.RefusedError](err); ok && refused.Status == http.StatusNotFound {
-		return false, nil
-	}
-	return err == nil, err
-}
-
-// peek is find before a declaration. If the caller may not see the path, the declaration says so.
+// peek reports whether a path exists. If the caller may not see it, the declaration that follows says so.
 func peek(ctx context.Context, c *admin.AMQP, into any, path ...string) (bool, error) {
-	found, err := find(ctx, c, into, path...)
+	_, err := c.Call(ctx, http.MethodGet, admin.APIPath(path...), nil, into)
 	if refused, ok := errors.AsType[*admin.RefusedError](err); ok && refused.Status < http.StatusInternalServerError {
 		return false, nil
 	}
-	return found, err
+	return err == nil, err
 }
 
 // amqpEntry is an entry that is being declared.
@@ -121,7 +107,8 @@ func (e amqpEntry) declare(ctx context.Context) (declared.Outcome, error) {
 	case *declared.AMQPQueue:
 		return e.object(ctx, "queues", t.OfRabbitMQ())
 	case *declared.Binding:
-		return e.binding(ctx, t.OfRabbitMQ())
+		b := t.OfRabbitMQ()
+		return e.send(ctx, http.MethodPost, b, "bindings", b.VirtualHost, "e", b.Source, b.DestinationType[:1], b.Destination)
 	}
 	return declared.Outcome{}, fmt.Errorf("AMQP has no %s", e.Kind)
 }
@@ -136,24 +123,6 @@ func (e amqpEntry) send(ctx context.Context, method string, body any, path ...st
 	}
 }
 
-// put declares the thing at a path, or deletes it if the entry says so.
-func (e amqpEntry) put(ctx context.Context, body any, path ...string) (declared.Outcome, error) {
-	if !e.Absent {
-		return e.send(ctx, http.MethodPut, body, path...)
-	}
-	if found, err := find(ctx, e.AMQP, nil, path...); !found {
-		return e.Outcome(false), err
-	}
-	return e.remove(ctx, path...)
-}
-
-func (e amqpEntry) remove(ctx context.Context, path ...string) (declared.Outcome, error) {
-	return e.Do(e.Outcome(true), func() error {
-		_, err := e.Call(ctx, http.MethodDelete, admin.APIPath(path...), nil, nil)
-		return err
-	})
-}
-
 func skipped(why string) (declared.Outcome, error) {
 	return declared.Outcome{Result: declared.Skipped, Detail: why}, nil
 }
@@ -161,7 +130,7 @@ func skipped(why string) (declared.Outcome, error) {
 // user never changes the password of a user that exists.
 func (e amqpEntry) user(ctx context.Context, u *declared.User) (declared.Outcome, error) {
 	if !e.stores {
-		return skipped("this needs feature level 9; create the user with: fanfold user create NAME")
+		return skipped(declared.NoUsersYet)
 	}
 	if found, err := peek(ctx, e.AMQP, nil, "users", u.Name); found || err != nil {
 		return e.Outcome(true), err
@@ -169,7 +138,7 @@ func (e amqpEntry) user(ctx context.Context, u *declared.User) (declared.Outcome
 	if e.Exposed() {
 		return skipped("its password would be sent without encryption; use https, or run the import on the node")
 	}
-	return e.put(ctx, map[string]string{"password": u.Password}, "users", u.Name)
+	return e.send(ctx, http.MethodPut, map[string]string{"password": u.Password}, "users", u.Name)
 }
 
 func (e amqpEntry) virtualHost(ctx context.Context, v *declared.VirtualHost) (declared.Outcome, error) {
@@ -183,24 +152,9 @@ func (e amqpEntry) virtualHost(ctx context.Context, v *declared.VirtualHost) (de
 	if e.storesAbout && len(v.Tags) > 0 {
 		body["tags"] = v.Tags
 	}
-	var has declared.VirtualHost
-	if len(body) > 0 {
-		if _, err := peek(ctx, e.AMQP, &has, "vhosts", v.Name); err != nil {
-			return declared.Outcome{}, err
-		}
-	}
-	o, err := e.put(ctx, body, "vhosts", v.Name)
-	exists := o.Result == declared.Exists
-	compare := func(field, before, after string) {
-		if exists && body[field] != nil {
-			o.Compare(field, before, after)
-		}
-	}
-	compare("default_queue_type", cmp.Or(has.QueueType, "classic"), v.QueueType)
-	compare("description", has.Description, v.Description)
-	compare("tags", strings.Join(has.Tags, ","), strings.Join(v.Tags, ","))
-	if !e.storesAbout && !e.Absent && (v.Description != "" || len(v.Tags) > 0) {
-		o.Detail = "its description and tags are left out; they need feature level 11"
+	o, err := e.send(ctx, http.MethodPut, body, "vhosts", v.Name)
+	if !e.storesAbout && (v.Description != "" || len(v.Tags) > 0) {
+		o.Detail = declared.NoAboutYet
 	}
 	return o, err
 }
@@ -209,7 +163,7 @@ func (e amqpEntry) object(ctx context.Context, list string, o rabbitdefs.Object)
 	if e.stores {
 		o.Policy = o.Implied
 	}
-	return e.put(ctx, o, list, o.VirtualHost, o.Name)
+	return e.send(ctx, http.MethodPut, o, list, o.VirtualHost, o.Name)
 }
 
 func (e amqpEntry) policy(ctx context.Context, p *rabbitdefs.Policy) (o declared.Outcome, _ error) {
@@ -218,66 +172,21 @@ func (e amqpEntry) policy(ctx context.Context, p *rabbitdefs.Policy) (o declared
 		path[0] = "operator-policies"
 	}
 	if !e.stores {
-		return skipped("below feature level 9 it is applied only to what is in this file; import again after the upgrade")
-	}
-	if e.Absent {
-		return e.put(ctx, nil, path...)
+		return skipped(declared.NoPoliciesYet)
 	}
 	var stored json.RawMessage
 	found, err := peek(ctx, e.AMQP, &stored, path...)
 	if err != nil {
 		return o, err
 	}
-	text, _ := json.Marshal(p) // it has only JSON's values
-	has, wanted := policyFields(stored), policyFields(text)
-	for name := range has {
-		wanted[name] += "" // a key that the file lacks is removed
-	}
 	o = e.Outcome(found)
-	o.CompareAll("", has, wanted, nil)
+	o.ComparePolicies(stored, p)
 	if !o.Differs() {
 		return o, nil
 	}
-	sent, err := e.put(ctx, p, path...)
+	sent, err := e.send(ctx, http.MethodPut, p, path...)
 	if sent.Result == declared.Exists {
 		o.Result = declared.Changed
 	}
 	return o, err
-}
-
-// policyFields returns the fields of a policy's JSON together with those of its definition.
-func policyFields(policy []byte) declared.Texts {
-	var fields map[string]json.RawMessage
-	_ = json.Unmarshal(policy, &fields) // a missing policy has none
-	_ = json.Unmarshal(fields["definition"], &fields)
-	texts := declared.Texts{}
-	for name, value := range fields {
-		if name != "definition" && name != "name" && name != "vhost" {
-			texts[name] = string(value)
-		}
-	}
-	return texts
-}
-
-func (e amqpEntry) binding(ctx context.Context, b rabbitdefs.Binding) (declared.Outcome, error) {
-	path := []string{"bindings", b.VirtualHost, "e", b.Source, b.DestinationType[:1], b.Destination}
-	if !e.Absent {
-		return e.send(ctx, http.MethodPost, b, path...)
-	}
-	var all []struct {
-		Key       string          `json:"routing_key"`
-		Arguments json.RawMessage `json:"arguments"`
-		ID        string          `json:"properties_key"`
-	}
-	_, err := find(ctx, e.AMQP, &all, path...)
-	arguments := []byte("{}")
-	if len(b.Arguments) > 0 {
-		arguments, _ = json.Marshal(b.Arguments) // it has only JSON's values
-	}
-	for _, has := range all {
-		if has.Key == b.Key && bytes.Equal(has.Arguments, arguments) {
-			return e.remove(ctx, append(path, has.ID)...)
-		}
-	}
-	return e.Outcome(false), err
 }

@@ -1,6 +1,7 @@
 package declared
 
 import (
+	"encoding/json"
 	"maps"
 	"slices"
 	"strconv"
@@ -15,6 +16,13 @@ const (
 	Absent  = "absent" // likewise
 	Failed  = "failed"
 	Skipped = "skipped" // Fanfold has no such thing, or only a part of it
+)
+
+// What an entry of AMQP is told by a cluster that is being upgraded.
+const (
+	NoUsersYet    = "this needs feature level 9; create the user with: fanfold user create NAME"
+	NoPoliciesYet = "below feature level 9 it is applied only to what is in this file; import again after the upgrade"
+	NoAboutYet    = "its description and tags are left out; they need feature level 11"
 )
 
 // Mode says how to apply one entry.
@@ -105,4 +113,28 @@ func (o *Outcome) GuardLimits(none string, names ...string) {
 			o.Risks = append(o.Risks, "a lower "+c.What+" can remove what is stored")
 		}
 	}
+}
+
+// ComparePolicies compares two policies by the JSON that they have in the management API.
+func (o *Outcome) ComparePolicies(before, after any) {
+	has, wanted := policyFields(before), policyFields(after)
+	for name := range has {
+		wanted[name] += "" // a key that the file lacks is removed
+	}
+	o.CompareAll("", has, wanted, nil)
+}
+
+// policyFields returns the fields of a policy's JSON together with those of its definition.
+func policyFields(policy any) Texts {
+	var fields map[string]json.RawMessage
+	text, _ := json.Marshal(policy)   // it has only JSON's values
+	_ = json.Unmarshal(text, &fields) // a missing policy has none
+	_ = json.Unmarshal(fields["definition"], &fields)
+	texts := Texts{}
+	for name, value := range fields {
+		if name != "definition" && name != "name" && name != "vhost" {
+			texts[name] = string(value)
+		}
+	}
+	return texts
 }

@@ -1,9 +1,6 @@
 package amqp
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
@@ -16,7 +13,7 @@ func (g *Gateway) Has(r declared.Ref) bool {
 	case declared.KindQueue:
 		return g.queueIn(v, Name{VirtualHost: r.VirtualHost, Name: r.Name}) != nil
 	default:
-		return slices.Contains(g.VirtualHosts(queueapi.Itself("")), r.Name)
+		return v.HasHost(r.Name)
 	}
 }
 
@@ -34,19 +31,4 @@ func (g *Gateway) DeclaredConfigs(e queueapi.Entry) map[string]string {
 		return allConfigsOf(q.Unruled())
 	}
 	return nil
-}
-
-// AllowDelete returns why a caller may not delete the thing of an entry, or nil.
-func (g *Gateway) AllowDelete(c queueapi.Caller, e declared.Entry) error {
-	switch t := e.Thing.(type) {
-	case *declared.VirtualHost:
-		return g.queues.Allow(c, need(queueapi.OpDelete, e.Name, ""))
-	case *declared.Exchange:
-		return g.queues.Allow(c, need(queueapi.OpDelete, e.VirtualHost, e.Name))
-	case *declared.AMQPQueue:
-		return g.queues.Allow(c, g.needOf(queueapi.OpDelete, Name{VirtualHost: e.VirtualHost, Name: e.Name}))
-	case *declared.Binding:
-		return g.checkBinding(c, &Binding{VirtualHost: e.VirtualHost, Source: t.Source, Destination: cmp.Or(t.Exchange, t.Queue), ToExchange: t.Exchange != ""})
-	}
-	return g.queues.Allow(c, alterCluster)
 }

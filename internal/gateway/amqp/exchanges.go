@@ -154,7 +154,7 @@ func (g *Gateway) bind(ctx context.Context, c queueapi.Caller, by *conn, b *Bind
 	}
 	if dryRun {
 		v := g.current()
-		_, exists := v.defs.Get(b.DefinitionKey())
+		exists := len(v.keysOf(b)) > 0
 		if source := v.Exchange(b.VirtualHost, b.Source); source != nil {
 			err = unmet(b.Check(source))
 		}
@@ -175,7 +175,7 @@ func (g *Gateway) bind(ctx context.Context, c queueapi.Caller, by *conn, b *Bind
 		if err != nil {
 			return false, err
 		}
-		if _, exists := g.current().defs.Get(b.DefinitionKey()); exists {
+		if len(g.current().keysOf(b)) > 0 {
 			g.queues.Spread(ctx) // another client may still wait for that
 			return false, nil
 		}
@@ -187,6 +187,30 @@ func (g *Gateway) bind(ctx context.Context, c queueapi.Caller, by *conn, b *Bind
 		}
 		return true, g.define(ctx, c, g.bindingNeeds(b), false, changes...)
 	})
+}
+
+// keysOf returns the keys under which a binding is stored. Each client chooses its own width for a whole number,
+// which changes the key but not the routes. Earlier releases have stored the binding once for each width.
+func (v *view) keysOf(b *Binding) (keys []string) {
+	if !hasInteger(b.Arguments) { // then there is only one key, and no need to search
+		if _, exists := v.defs.Get(b.DefinitionKey()); exists {
+			keys = append(keys, b.DefinitionKey())
+		}
+		return keys
+	}
+	for _, has := range v.Alike(b, frame.Equal) {
+		keys = append(keys, has.DefinitionKey())
+	}
+	return keys
+}
+
+func hasInteger(t Table) bool {
+	for _, value := range t {
+		if _, ok := frame.Integer(value); ok {
+			return true
+		}
+	}
+	return false
 }
 
 func exchangeOwners(x *Exchange) []queueapi.Owner {
@@ -227,13 +251,17 @@ func (g *Gateway) unbind(ctx context.Context, c queueapi.Caller, by *conn, b *Bi
 	if err := g.checkBinding(c, b); err != nil {
 		return err
 	}
-	if _, exists := g.current().defs.Get(b.DefinitionKey()); !exists {
+	var changes []queueapi.Change
+	for _, key := range g.current().keysOf(b) {
+		changes = append(changes, queueapi.Change{Key: key, Remove: true})
+	}
+	if len(changes) == 0 {
 		return nil
 	}
 	if err := g.checkDestination(by, b); err != nil {
 		return err
 	}
-	err := g.define(ctx, c, g.bindingNeeds(b), false, queueapi.Change{Key: b.DefinitionKey(), Remove: true})
+	err := g.define(ctx, c, g.bindingNeeds(b), false, changes...)
 	g.deleteUnbound(ctx)
 	return translate(err)
 }

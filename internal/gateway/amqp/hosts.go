@@ -37,6 +37,24 @@ func (g *Gateway) DeclareVirtualHost(ctx context.Context, c queueapi.Caller, nam
 	})
 }
 
+// SetVirtualHost is DeclareVirtualHost that also sets what is given. An empty queueType leaves the default type as it is.
+func (g *Gateway) SetVirtualHost(ctx context.Context, c queueapi.Caller, name, queueType string, about AboutChange, dryRun bool) (created bool, err error) {
+	if !slices.Contains([]string{"", "undefined", "classic", "quorum"}, queueType) {
+		return false, &Error{PreconditionFailed, "default_queue_type is classic or quorum"}
+	}
+	if err := g.SetAbout(ctx, c, name, about, true); err != nil { // before anything is created
+		return false, err
+	}
+	created, err = g.DeclareVirtualHost(ctx, c, name, dryRun)
+	if err == nil && queueType != "" {
+		err = g.SetDefaultQueueType(ctx, c, name, queueType == "quorum", dryRun)
+	}
+	if err == nil && !dryRun {
+		err = g.SetAbout(ctx, c, name, about, false)
+	}
+	return created, err
+}
+
 // HasVirtualHost reports whether a virtual host exists, as far as this node knows.
 func (g *Gateway) HasVirtualHost(name string) bool { return g.current().HasHost(name) }
 

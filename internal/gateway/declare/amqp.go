@@ -6,30 +6,20 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
-// declareAMQP does what an import does, and adds the checks that the dry runs of the management API lack.
+// declareAMQP does what an import does. A dry run also checks that the things exist which the entry needs.
 func (s *Service) declareAMQP(ctx context.Context, c queueapi.Caller, e declared.Entry, m declared.Mode) (o declared.Outcome, _ error) {
 	if !s.AMQP.Serving() {
 		return o, errors.New("AMQP is off on this node; start it with --amqp")
 	}
-	declare, err := apply.OverHTTP(ctx, s.Management(c))
-	if err != nil {
+	o, err := s.AMQP.Declare(ctx, c, e, m)
+	if err != nil || !m.DryRun || !o.Differs() || e.Absent {
 		return o, err
-	}
-	if o, err = declare(ctx, e, m); err != nil || !m.DryRun {
-		return o, err
-	}
-	if e.Absent && o.Result != declared.Failed { // also if it seems to be gone: ACLs may only hide it
-		return o, s.AMQP.AllowDelete(c, e)
-	}
-	if !o.Differs() {
-		return o, nil
 	}
 	for _, ref := range slices.Backward(e.Needs) {
 		if !slices.Contains(m.Planned, ref) && !s.AMQP.Has(ref) {

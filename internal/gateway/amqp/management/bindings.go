@@ -80,7 +80,7 @@ func listBindings(fits bindingTest) func(*request) error {
 func (d destination) bind(r *request) error {
 	var body shownBinding
 	return r.declare(&body, func(dryRun bool) (bool, error) {
-		b := amqp.Binding{VirtualHost: r.names[0], Source: r.names[1], Destination: r.names[2], ToExchange: d.exchange, Key: body.Key, Arguments: tableOf(body.Arguments)}
+		b := amqp.Binding{VirtualHost: r.names[0], Source: r.names[1], Destination: r.names[2], ToExchange: d.exchange, Key: body.Key, Arguments: amqp.TableOf(body.Arguments)}
 		r.w.Header().Set("Location", url.PathEscape(b.Destination)+"/"+url.PathEscape(propertiesKey(b)))
 		return r.amqp.Bind(r.http.Context(), r.caller, b, dryRun)
 	})

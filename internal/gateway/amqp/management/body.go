@@ -8,7 +8,6 @@ import (
 	"net/http"
 
 	"github.com/fanfold/fanfold/internal/gateway"
-	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
@@ -64,30 +63,4 @@ func (f *flag) UnmarshalJSON(text []byte) error {
 		text = text[1 : len(text)-1]
 	}
 	return json.Unmarshal(text, (*bool)(f))
-}
-
-// tableOf returns a JSON object as a table of AMQP.
-func tableOf(object map[string]any) amqp.Table {
-	t := make(amqp.Table, len(object))
-	for name, value := range object {
-		t[name] = valueOf(value)
-	}
-	return t
-}
-
-func valueOf(value any) any {
-	switch v := value.(type) {
-	case map[string]any:
-		return tableOf(v)
-	case []any:
-		values, _ := each(valueOf)(v)
-		return values
-	case json.Number:
-		if n, err := v.Int64(); err == nil {
-			return n
-		}
-		f, _ := v.Float64() // out of range it is infinite
-		return f
-	}
-	return value
 }

@@ -36,7 +36,7 @@ func (r *request) declareExchange() error {
 	return r.declare(&x, func(dryRun bool) (bool, error) {
 		return r.amqp.DeclareExchange(r.http.Context(), r.caller, amqp.Exchange{
 			VirtualHost: r.names[0], Name: r.names[1], Type: cmp.Or(x.Type, "direct"), Durable: bool(x.Durable), AutoDelete: bool(x.AutoDelete), Internal: bool(x.Internal),
-			Arguments: tableOf(x.Arguments), Policy: tableOf(x.Policy),
+			Arguments: amqp.TableOf(x.Arguments), Policy: amqp.TableOf(x.Policy),
 		}, dryRun)
 	})
 }
@@ -48,7 +48,7 @@ func (r *request) declareQueue() error {
 			return false, refuse(http.StatusBadRequest, "an exclusive queue belongs to a connection; declare it by AMQP")
 		}
 		return r.amqp.DeclareQueue(r.http.Context(), r.caller, amqp.Queue{
-			VirtualHost: r.names[0], Name: r.names[1], Durable: bool(q.Durable), AutoDelete: bool(q.AutoDelete), Arguments: tableOf(q.Arguments), Policy: tableOf(q.Policy),
+			VirtualHost: r.names[0], Name: r.names[1], Durable: bool(q.Durable), AutoDelete: bool(q.AutoDelete), Arguments: amqp.TableOf(q.Arguments), Policy: amqp.TableOf(q.Policy),
 		}, dryRun)
 	})
 }

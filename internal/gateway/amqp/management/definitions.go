@@ -70,7 +70,7 @@ func (r *request) declaredIn(virtualHost string) (object, error) {
 	return file, nil
 }
 
-// importDefinitions does what fanfold amqp import does, with the same calls.
+// importDefinitions does what fanfold amqp import does.
 func (r *request) importDefinitions() error {
 	return r.inTurn(r.imports, func() error {
 		plan, err := r.readPlan()
@@ -78,7 +78,7 @@ func (r *request) importDefinitions() error {
 			return err
 		}
 		entries := []apply.ImportedEntry{}
-		err = apply.Import(r.http.Context(), r.As(r.caller), plan, false, func(e apply.ImportedEntry) {
+		err = apply.Declarer(r.importEntry).Import(r.http.Context(), plan, false, func(e apply.ImportedEntry) {
 			entries = append(entries, e)
 			_ = http.NewResponseController(r.w).SetWriteDeadline(time.Now().Add(2 * entryWithin)) // it fails if the client has left
 		})
@@ -97,6 +97,39 @@ func (r *request) importDefinitions() error {
 
 // entryWithin is how long one entry of an import may take.
 const entryWithin = time.Minute
+
+func (r *request) importEntry(ctx context.Context, e applied.Entry, m applied.Mode) (applied.Outcome, error) {
+	if err := context.Cause(ctx); err != nil {
+		return applied.Outcome{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, entryWithin)
+	defer cancel()
+	u, isUser := e.Thing.(*applied.User)
+	if !isUser {
+		return r.amqp.Declare(ctx, r.caller, e, m)
+	}
+	o, err := r.importUser(ctx, u)
+	if err != nil && statusOf(err) != http.StatusServiceUnavailable {
+		return applied.Outcome{Result: applied.Failed, Detail: err.Error()}, nil
+	}
+	return o, err
+}
+
+// importUser never changes the password of a user that exists.
+func (r *request) importUser(ctx context.Context, u *applied.User) (o applied.Outcome, _ error) {
+	if stores := r.service.NeedsLevel(queueapi.PoliciesLevel) == nil; !stores {
+		return applied.Outcome{Result: applied.Skipped, Detail: applied.NoUsersYet}, nil
+	}
+	found, err := r.Admin.Users(ctx, r.caller, u.Name)
+	if len(found) > 0 {
+		return u.Outcome(true), nil
+	}
+	if err := cmp.Or(r.service.Allow(r.caller, queueapi.Need{Op: queueapi.OpAlterCluster}), err); err != nil {
+		return o, err
+	}
+	created, err := r.Admin.SetUser(ctx, r.caller, u.Name, u.Password, false)
+	return u.Outcome(!created), err
+}
 
 func (r *request) readPlan() (plan *rabbitdefs.Plan, _ error) {
 	virtualHost, err := r.listed()

@@ -2,7 +2,6 @@ package management
 
 import (
 	"net/http"
-	"slices"
 
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
@@ -44,20 +43,8 @@ func (r *request) declareVirtualHost() error {
 	}
 	return r.declare(&v, func(dryRun bool) (bool, error) {
 		ctx, name := r.http.Context(), r.names[0]
-		if !slices.Contains([]string{"", "undefined", "classic", "quorum"}, v.QueueType) {
-			return false, refuse(http.StatusBadRequest, "default_queue_type is classic or quorum")
-		}
 		about := amqp.AboutChange{Description: v.Description, Tags: v.Tags}
-		if err := r.amqp.SetAbout(ctx, r.caller, name, about, true); err != nil { // before anything is created
-			return false, err
-		}
-		created, err := r.amqp.DeclareVirtualHost(ctx, r.caller, name, dryRun)
-		if err == nil && v.QueueType != "" {
-			err = r.amqp.SetDefaultQueueType(ctx, r.caller, name, v.QueueType == "quorum", dryRun)
-		}
-		if err == nil && !dryRun {
-			err = r.amqp.SetAbout(ctx, r.caller, name, about, false)
-		}
+		created, err := r.amqp.SetVirtualHost(ctx, r.caller, name, v.QueueType, about, dryRun)
 		if created && err == nil && bool(v.Tracing) && !dryRun {
 			r.Log.Warn("a virtual host asks for tracing, which Fanfold does not have", "vhost", name)
 		}

@@ -65,7 +65,7 @@ func (j *jsonMessage) decode(exchange string) (_ *message.Message, err error) {
 	default:
 		return nil, refuse(http.StatusBadRequest, "payload_encoding is string or base64")
 	}
-	for name, value := range tableOf(j.Properties) {
+	for name, value := range amqp.TableOf(j.Properties) {
 		i := slices.Index(propertyNames, name)
 		if i < 0 {
 			return nil, refuse(http.StatusBadRequest, "a message has no property %.50q; it has %q", name, propertyNames)

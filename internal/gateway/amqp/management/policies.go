@@ -60,7 +60,7 @@ func (k policyKind) set(r *request) error {
 			return false, refuse(http.StatusBadRequest, `a policy needs a pattern and a definition, as in {"pattern": "^mail", "definition": {"max-length": 1000}}`)
 		}
 		p := body.Policy
-		p.VirtualHost, p.Name, p.Pattern, p.Definition = r.names[0], r.names[1], *body.Pattern, tableOf(p.Definition)
+		p.VirtualHost, p.Name, p.Pattern, p.Definition = r.names[0], r.names[1], *body.Pattern, amqp.TableOf(p.Definition)
 		return r.amqp.SetPolicy(r.http.Context(), r.caller, p, dryRun)
 	})
 }

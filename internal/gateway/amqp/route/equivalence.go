@@ -3,6 +3,7 @@ package route
 import (
 	"cmp"
 	"fmt"
+	"maps"
 
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
 )
@@ -73,4 +74,14 @@ func differIn(of fmt.Stringer, received, current frame.Table, names ...string) e
 		}
 	}
 	return nil
+}
+
+// Alike returns the stored bindings with the ends and the key of b, and with arguments that count as the same.
+func (v *View) Alike(b *Binding, same func(stored, asked any) bool) (all []*Binding) {
+	v.withKey(&Exchange{VirtualHost: b.VirtualHost, Name: b.Source}, b.Key, func(has *Binding) {
+		if has.Destination == b.Destination && has.ToExchange == b.ToExchange && maps.EqualFunc(has.Arguments, b.Arguments, same) {
+			all = append(all, has)
+		}
+	})
+	return all
 }

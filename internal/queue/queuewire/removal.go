@@ -110,10 +110,18 @@ func (r *Removals) Parts() (parts []string) {
 
 // Preview asks what a change would remove that has no dry run of its own. It changes nothing.
 type Preview struct {
-	Resume bool `json:"resume,omitempty"` // the hold of a restored cluster ends
+	Resume bool       `json:"resume,omitempty"` // the hold of a restored cluster ends
+	Rewind *Rewinding `json:"rewind,omitempty"`
 
 	// The configs of a topic change. A nil value is the default.
 	Topic        string             `json:"topic,omitempty"`
 	TopicConfigs map[string]*string `json:"topic_configs,omitempty"`
 	Partitions   int32              `json:"partitions,omitempty"` // 0: as many as now
+}
+
+// Rewinding says from which offsets on a queue delivers its jobs again, by partition.
+type Rewinding struct {
+	Queue
+	Anew     map[int32]int64 `json:"anew,omitempty"`     // these forget all that was before
+	Replayed map[int32]int64 `json:"replayed,omitempty"` // these keep their unfinished jobs
 }

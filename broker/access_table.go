@@ -114,6 +114,7 @@ var gatewayNeeds = [...][]struct {
 	queue.OpDescribeTopicConfigs: {{acl.DescribeConfigs, acl.Topic}},             // 32
 	queue.OpBegin:                {{acl.Read, acl.Group}, {acl.Read, acl.Topic}}, // 91, with its right to delete
 	queue.OpPurge:                {{acl.Read, acl.Group}, {acl.Read, acl.Topic}}, // 91, likewise
+	queue.OpAddPartitions:        {{acl.Alter, acl.Topic}},                       // 37
 	queue.OpAlterCluster:         {{acl.Alter, acl.Cluster}},                     // 30
 	queue.OpConfigureCluster:     {{acl.AlterConfigs, acl.Cluster}},              // 49
 }

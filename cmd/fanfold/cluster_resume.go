@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -9,11 +10,15 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/backup"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // resumeResult is what `cluster resume` writes with -o json.
 type resumeResult struct {
-	Resumed bool `json:"resumed"` // false: the cluster was not on hold
+	Resumed bool                `json:"resumed"` // false: the cluster was not on hold, or this is a dry run
+	OnHold  bool                `json:"on_hold"` // before the command
+	DryRun  bool                `json:"dry_run,omitempty"`
+	Removes *queuewire.Removals `json:"removes,omitempty"`
 }
 
 func newClusterResume(a *app) *cobra.Command {
@@ -24,27 +29,49 @@ func newClusterResume(a *app) *cobra.Command {
 backup, it also lets nothing expire and applies no retention. This ends that.
 
 Run it when the restored cluster takes the original's place, and never in a drill.
-Jobs and records that are too old by now are then removed. It cannot be undone.`,
-		Example:           `  fanfold cluster resume`,
+Jobs and records that are too old by now are then removed. It cannot be undone.
+The command says how many; to see that first, add --dry-run.`,
+		Example: `  fanfold cluster resume --dry-run
+  fanfold cluster resume`,
 		Args:              withUsage(cobra.NoArgs),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
+	dryRun := cmd.Flags().Bool("dry-run", false, "change nothing, and show what would be removed")
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return a.withOpenClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
-			ended, err := backup.Resume(ctx, c)
+			r, err := a.resume(ctx, c, *dryRun)
 			switch {
 			case err != nil:
 				return fmt.Errorf("resume the cluster: %w", err)
 			case isJSON():
-				return a.writeJSON(resumeResult{Resumed: ended != cluster.NoHold})
-			case ended == cluster.NoHold:
+				return a.writeJSON(r)
+			case !r.OnHold:
 				fmt.Fprintln(a.stdout, "The cluster holds nothing back.")
+			case r.DryRun:
+				fmt.Fprint(a.stdout, "The cluster would be resumed.\n", cmp.Or(removalLines(r.Removes, true), "would remove nothing\n"))
 			default:
-				fmt.Fprintln(a.stdout, "The cluster is resumed.")
+				fmt.Fprint(a.stdout, "The cluster is resumed.\n", removalLines(r.Removes, false))
 			}
 			return nil
 		})
 	}
 	return cmd
+}
+
+func (a *app) resume(ctx context.Context, c *admin.Client, dryRun bool) (resumeResult, error) {
+	removes, uncounted := admin.WouldRemove(ctx, c, queuewire.Preview{Resume: true})
+	if dryRun && uncounted != nil {
+		return resumeResult{}, uncounted
+	}
+	act := backup.Resume
+	if dryRun {
+		act = admin.HoldOf
+	}
+	hold, err := act(ctx, c)
+	if err == nil && uncounted != nil && hold == cluster.HoldAll {
+		fmt.Fprintf(a.stderr, "note: what is too old is removed now, and was not counted: %v\n", uncounted)
+	}
+	held := hold != cluster.NoHold
+	return resumeResult{Resumed: held && !dryRun, OnHold: held, DryRun: dryRun, Removes: removes}, err
 }

@@ -42,7 +42,10 @@ end, an offset, -100 for the last 100 of each partition, or a time such as -1h.
 
 Run again, it tells what is there, changes what its flags say, and leaves the rest.
 To turn a feature off, write --priorities=false, --ttl 0, --rate 0 or
---max-length none, and likewise for the others.`,
+--max-length none, and likewise for the others.
+
+New settings also hold for the jobs that wait. It says how many of them that
+removes; to see that first, add --dry-run.`,
 		Example: `  fanfold queue create emails
   fanfold queue create emails --visibility 30s --max-deliveries 5
   fanfold queue create emails --backoff 10s --max-backoff 10m    # 10s, 20s, 40s ...
@@ -73,7 +76,7 @@ To turn a feature off, write --priorities=false, --ttl 0, --rate 0 or
 	flags.BoolVar(&f.noDeadLetters, "no-dead-letters", false, "drop jobs that are rejected or fail too often")
 	flags.StringArrayVarP(&f.configs, "config", "c", nil, "`name=value` of a config of the queue; repeat it for more")
 	flags.StringVar(&f.from, "from", "", "`position` at which a new queue begins in a topic that has records (default: beginning)")
-	flags.BoolVar(&f.dryRun, "dry-run", false, "change nothing, and show what would be created or changed")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "change nothing, and show what would be created, changed or removed")
 	_ = flags.MarkHidden("replication-factor")
 	_ = cmd.RegisterFlagCompletionFunc("dead-letters", a.completeTopics(0))
 	_ = cmd.RegisterFlagCompletionFunc("dead-letter-queue", a.completeTopics(0))
@@ -191,6 +194,7 @@ func (a *app) writeMadeQueue(m *admin.MadeQueue, asJSON bool) error {
 		}
 		fmt.Fprintln(&out)
 	}
+	out.WriteString(removalLines(m.Removes, m.DryRun))
 	for _, note := range m.Notes {
 		fmt.Fprintf(&out, "note: %s\n", note)
 	}

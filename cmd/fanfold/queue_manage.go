@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -154,7 +155,8 @@ not touched.
 
 Going back to a time keeps the older jobs that are not finished, such as delayed ones,
 unless you add --skip-older. Every other position discards the unfinished jobs before
-it. The command says how many, also with --dry-run.
+it. The command says how many, also with --dry-run. It also says how many jobs then
+expire, or overflow a queue that drops its oldest ones.
 
 Positions:
   beginning, end     the first record that is kept, and behind the last
@@ -194,17 +196,32 @@ Positions:
 			return err
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
-			moved, err := r.Run(ctx, c)
-			if err != nil {
-				return err
-			}
-			if isJSON() {
-				return a.writeJSON(moved)
-			}
-			return a.printRewind(moved, r.DryRun)
+			return a.rewind(ctx, c, r, isJSON())
 		})
 	}
 	return cmd
+}
+
+func (a *app) rewind(ctx context.Context, c *admin.Client, r admin.Rewind, asJSON bool) error {
+	plan, err := r.Plan(ctx, c)
+	if err != nil {
+		return err
+	}
+	removes, uncounted := r.WouldRemove(ctx, c, plan)
+	moved, err := r.Apply(ctx, c, plan)
+	if err != nil {
+		return err
+	}
+	if uncounted != nil && !errors.Is(uncounted, admin.ErrNoPreview) {
+		fmt.Fprintf(a.stderr, "note: it is not known whether jobs expire or overflow: %v\n", uncounted)
+	}
+	if asJSON { // the released form is a list of partitions, and has no place for it
+		fmt.Fprint(a.stderr, removalLines(removes, r.DryRun))
+		return a.writeJSON(moved)
+	}
+	err = a.printRewind(moved, r.DryRun)
+	fmt.Fprint(a.stdout, removalLines(removes, r.DryRun))
+	return err
 }
 
 func (a *app) printRewind(moved []jobs.RewoundPartition, dryRun bool) error {

@@ -24,7 +24,16 @@ func queueConfigs(ctx context.Context, c *Client, q Queue) (jobs.ConfigList, err
 
 // SetQueueConfig sets one config of a queue. The value may have a unit, as in 30s. With nil, the
 // default counts again. The notes say what else has changed with it.
-func SetQueueConfig(ctx context.Context, c *Client, q Queue, name string, value *string) (notes []string, err error) {
+func SetQueueConfig(ctx context.Context, c *Client, q Queue, name string, value *string) (*queuewire.Made, error) {
+	spec, err := QueueConfigSpec(q, name, value)
+	if err != nil {
+		return nil, err
+	}
+	return CreateQueue(ctx, c, spec)
+}
+
+// QueueConfigSpec returns the change that SetQueueConfig makes.
+func QueueConfigSpec(q Queue, name string, value *string) (queuewire.Spec, error) {
 	spec := queuewire.Spec{Queue: q, Mode: queuewire.OnlyChange, Configs: map[string]string{}}
 	def, err := configtable.Find(configtable.Group, name)
 	if value == nil {
@@ -33,13 +42,9 @@ func SetQueueConfig(ctx context.Context, c *Client, q Queue, name string, value 
 		spec.Configs[name], err = configtable.FromHuman(def, *value)
 	}
 	if err != nil {
-		return nil, withCode(kerr.InvalidConfig, err)
+		return spec, withCode(kerr.InvalidConfig, err)
 	}
-	made, err := CreateQueue(ctx, c, spec)
-	if err != nil {
-		return nil, err
-	}
-	return made.Notes, nil
+	return spec, nil
 }
 
 // QueuePaused tells whether a queue delivers nothing for now. The rights of a worker are enough.

@@ -53,6 +53,15 @@ type Rewind jobs.Rewind
 
 // Run returns what has changed in each partition, or would change.
 func (r Rewind) Run(ctx context.Context, c *Client) ([]jobs.RewoundPartition, error) {
+	plan, err := r.Plan(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return r.Apply(ctx, c, plan)
+}
+
+// Plan is the first step of Run. It changes nothing.
+func (r Rewind) Plan(ctx context.Context, c *Client) (*jobs.RewindPlan, error) {
 	plan, err := jobs.Rewind(r).Plan(ctx, c.Cluster())
 	switch {
 	case errors.Is(err, jobs.ErrHasMembers):
@@ -61,7 +70,22 @@ func (r Rewind) Run(ctx context.Context, c *Client) ([]jobs.RewoundPartition, er
 		return nil, hinted(err, "; to discard them, add --skip-older", "")
 	case err != nil:
 		return nil, withRemedy(r.Queue, err)
-	case r.DryRun:
+	}
+	return plan, nil
+}
+
+// WouldRemove counts the jobs that would expire or overflow after a plan.
+func (r Rewind) WouldRemove(ctx context.Context, c *Client, plan *jobs.RewindPlan) (*queuewire.Removals, error) {
+	to := &queuewire.Rewinding{Queue: r.Queue, Anew: plan.Anew, Replayed: map[int32]int64{}}
+	for _, s := range plan.Replayed {
+		to.Replayed[s.Partition] = s.First
+	}
+	return WouldRemove(ctx, c, queuewire.Preview{Rewind: to})
+}
+
+// Apply is the second step of Run.
+func (r Rewind) Apply(ctx context.Context, c *Client, plan *jobs.RewindPlan) ([]jobs.RewoundPartition, error) {
+	if r.DryRun {
 		return plan.Partitions, nil
 	}
 	if err := moveQueue(ctx, c, r.Queue, plan.Anew); errors.Is(err, kerr.NonEmptyGroup) {

@@ -59,6 +59,7 @@ const (
 	OpDescribeConfigs // of a group
 	OpDescribeTopicConfigs
 	OpBegin // set where a group begins
+	OpAddPartitions
 	OpPurge // as Kafka's clients do it; gateways also need OpDiscard
 
 	// These are for what concerns the whole cluster.

@@ -58,7 +58,12 @@ func (s *Service) GroupConfig(group string) configs.ShareGroupConfig {
 func (s *Service) QueueConfig(q queuewire.Queue) configs.ShareGroupConfig {
 	image := s.node.Image()
 	own := catalog.Configs(image, q)
-	c := s.Effective(q, own).Share
+	return withImplied(image, q, own, s.Effective(q, own))
+}
+
+// withImplied returns a queue's configs with what follows from its topic.
+func withImplied(image *cluster.Image, q queuewire.Queue, own map[string]string, effective *configs.GroupConfig) configs.ShareGroupConfig {
+	c := effective.Share
 	if catalog.KeepsDeadLetters(image, q, own) { // also if the operator has lowered the highest limit
 		c.DeliveryCountLimit = -1
 	}
@@ -129,11 +134,17 @@ func (s *Service) Effective(q queuewire.Queue, own map[string]string) *configs.G
 }
 
 func (s *Service) effectiveConfig(id string, own map[string]string) configs.GroupConfig {
-	c, err := configs.EffectiveGroup(s.node.Configs(), own)
+	c, err := effectiveUnder(s.node.Configs(), s.host.Settings(), own)
 	if err != nil {
 		s.host.Log.Warn("a group has invalid configs; their defaults are used", "group", host.Clip(id), "error", err)
 	}
-	set := s.host.Settings().Share
+	return c
+}
+
+// effectiveUnder returns all configs of a queue on a node with some settings. Invalid ones count as not set.
+func effectiveUnder(broker configs.BrokerConfig, settings *configs.Settings, own map[string]string) (configs.GroupConfig, error) {
+	c, err := configs.EffectiveGroup(broker, own)
+	set := settings.Share
 	c.Share.LockMillis = min(max(c.Share.LockMillis, set.MinLockMillis), set.MaxLockMillis)
 	switch limit := &c.Share.DeliveryCountLimit; {
 	case *limit > 0:
@@ -141,7 +152,7 @@ func (s *Service) effectiveConfig(id string, own map[string]string) configs.Grou
 	case set.MaxDeliveries < lowDeliveryLimit: // the operator has lowered it
 		*limit = set.MaxDeliveries
 	}
-	return c
+	return c, err
 }
 
 // followConfigs returns a function that is called with each new image. It tells the share
@@ -181,20 +192,26 @@ func (s *Service) followConfigs() func(*cluster.Image) {
 // Rules says how a share partition treats records.
 func (s *Service) Rules(k share.Key) share.Config {
 	c := s.configOf(k)
-	limits := limitsOf(&c)
+	rules := rulesOf(&c, holdsExpiry(s.node.Image(), queuewire.Queue{Topic: s.topicName(k.Topic), Group: k.Group}))
+	rules.BehindAfter = s.behindAfter(k)
+	return rules
+}
+
+func rulesOf(c *configs.ShareGroupConfig, expiryHeld bool) share.Config {
+	limits := limitsOf(c)
 	return share.Config{
-		Limits: limits, KeyLimits: limits.Key.On(), Dedup: dedupOf(&c),
+		Limits: limits, KeyLimits: limits.Key.On(), Dedup: dedupOf(c),
 		LockDuration: units.Millis(int64(c.LockMillis)), DeliveryLimit: int(c.DeliveryCountLimit), MaxAcquired: int(c.MaxAcquired),
-		NoRenewal: !c.Renew, DeadLetters: c.DeadLetterTopic != "", Backoff: backoffOf(&c),
+		NoRenewal: !c.Renew, DeadLetters: c.DeadLetterTopic != "", Backoff: backoffOf(c),
 		Paused: c.Paused, Later: c.Delays, Ordered: c.OrderByKey, Committed: c.ReadCommitted || c.DedupMillis > 0,
 		Priorities: c.Priorities, Fair: c.Fair,
 		MaxRunning:  units.Millis(c.MaxRunningMillis),
 		LimitAtTake: c.LimitAtTake, Paced: c.Paced, StrictDelays: c.RejectInvalidDelays,
 		Expiry: share.Expiry{
 			TTL: units.Millis(c.TTLMillis), Headers: c.TTLHeaders, Drop: c.DropExpired, FromPublished: c.TTLFromPublished,
-			Held: s.holdsExpiry(k),
+			Held: expiryHeld,
 		},
-		Length: lengthOf(&c), BehindAfter: s.behindAfter(k),
+		Length: lengthOf(c),
 	}
 }
 
@@ -207,9 +224,8 @@ func IsDelayQueue(e catalog.Entry) bool {
 }
 
 // holdsExpiry reports whether no job may expire until the cluster is resumed. In a delay queue, to expire is to be delivered.
-func (s *Service) holdsExpiry(k share.Key) bool {
-	image := s.node.Image()
-	return image.Hold() == cluster.HoldAll && !IsDelayQueue(catalog.LookUp(image, queuewire.Queue{Topic: s.topicName(k.Topic), Group: k.Group}))
+func holdsExpiry(image *cluster.Image, q queuewire.Queue) bool {
+	return image.Hold() == cluster.HoldAll && !IsDelayQueue(catalog.LookUp(image, q))
 }
 
 // SetKeepsPlace tells the service for which queues a gateway promises that a job keeps its place, however

@@ -133,6 +133,7 @@ func New(cfg Config) *Service {
 	peercall.ChangeJob.Handle(s.peers, waiting(s, s.answerChangeJob))
 	peercall.Due.Handle(s.peers, waiting(s, s.answerDue))
 	peercall.Members.Handle(s.peers, waiting(s, s.answerMembers))
+	peercall.WouldRemove.Handle(s.peers, waiting(s, s.removals().Answer))
 	peercall.View.Handle(s.peers, waiting(s, s.answerView))
 	peercall.Purge.Handle(s.peers, waiting(s, s.answerPurge))
 	peercall.Redrive.Handle(s.peers, waiting(s, s.answerRedrive))

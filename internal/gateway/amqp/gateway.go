@@ -98,6 +98,7 @@ func New(queues *queueapi.Service, version string, log *slog.Logger) *Gateway {
 	g.mu.leftovers, g.mu.removing, g.mu.unchecked = map[route.Name]bool{}, map[route.Name]int64{}, map[*feed]bool{}
 	queues.SetRouter(router{g}, g.DeadLetterTopics, g.boundElsewhere)
 	queues.SetKeepsPlace(g.isClassic)
+	queues.SetGatewayRemovals(g.wouldRemove)
 	queues.SetConsumers(g.workersHere)
 	queues.AnswerGateways(g.answerPeer)
 	return g

@@ -8,6 +8,7 @@ import (
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // Policy gives settings to the queues or exchanges whose names match. reconfigure.go passes them on to queues.
@@ -49,43 +50,124 @@ func (g *Gateway) PoliciesOfExchange(x *Exchange) (none rabbitdefs.Choice) {
 	return g.current().PoliciesOf(rabbitdefs.Exchange, Name{VirtualHost: x.VirtualHost, Name: x.Name})
 }
 
-// SetPolicy creates or replaces a policy. When it returns, exchanges and stored queues follow it.
-func (g *Gateway) SetPolicy(ctx context.Context, c queueapi.Caller, p Policy, dryRun bool) (created bool, err error) {
-	if err := g.beginPolicyChange(ctx, c); err != nil {
-		return false, err
-	}
-	if err := g.current().CheckPolicy(&p); err != nil {
-		return false, unmet(err)
-	}
-	if !dryRun {
-		if err := g.checkHost(ctx, p.VirtualHost); err != nil {
-			return false, translate(err)
-		}
-	}
-	v := g.current()
-	_, exists := v.defs.Get(route.PolicyKey(&p))
-	if !exists && len(v.Policies(p.VirtualHost)) >= rabbitdefs.MaxPolicies {
-		return false, errorf(PreconditionFailed, "vhost '%s' has %d policies, which is the limit; let one pattern match several names", p.VirtualHost, rabbitdefs.MaxPolicies)
-	}
-	write := queueapi.Change{Key: route.PolicyKey(&p), Value: route.PolicyValue(&p), Owners: hostOwners(p.VirtualHost)}
-	if err := g.define(ctx, c, g.policyNeeds(v, &p), dryRun, write); err != nil || dryRun {
-		return !exists && err == nil, translate(err)
-	}
-	return !exists, g.endPolicyChange(ctx)
+// PolicyChange creates or replaces a policy, or deletes the one with its kind, virtual host and name.
+type PolicyChange struct {
+	Policy
+	Delete bool
 }
 
-// DeletePolicy deletes the policy with p's kind, virtual host and name.
+// PoliciesChanged is what ChangePolicies has done, or would do.
+type PoliciesChanged struct {
+	Created int
+	Removes *queuewire.Removals
+}
+
+// ChangePolicies makes all changes in one step, because a state in between could remove messages. When it returns,
+// exchanges and stored queues follow the policies.
+func (g *Gateway) ChangePolicies(ctx context.Context, c queueapi.Caller, changes []PolicyChange, dryRun bool) (done PoliciesChanged, _ error) {
+	if err := g.beginPolicyChange(ctx, c); err != nil || len(changes) == 0 {
+		return done, err
+	}
+	for i := 0; i < len(changes) && !dryRun; i++ {
+		if err := g.checkHost(ctx, changes[i].VirtualHost); err != nil && !changes[i].Delete {
+			return done, translate(err)
+		}
+	}
+	before := g.current()
+	plan, err := g.planPolicies(before, changes)
+	if err != nil {
+		return done, err
+	}
+	if err := g.queues.Allow(c, plan.needs...); err != nil {
+		return done, translate(err)
+	}
+	after, err := g.reconfigured(plan.after)
+	if err != nil {
+		return done, err
+	}
+	done = PoliciesChanged{plan.created, g.queues.WouldRemove(ctx, c, before.defs, after)}
+	if dryRun {
+		return done, nil
+	}
+	if _, err := g.queues.Define(ctx, c, plan.needs, plan.writes...); err != nil {
+		return PoliciesChanged{}, translate(err)
+	}
+	if done.Removes != nil { // RabbitMQ's tools do not show it
+		g.log.Warn("a change of policies removes messages", "removes", done.Removes.String())
+	}
+	return done, g.endPolicyChange(ctx)
+}
+
+// SetPolicy is ChangePolicies for one that is created or replaced.
+func (g *Gateway) SetPolicy(ctx context.Context, c queueapi.Caller, p Policy, dryRun bool) (created bool, err error) {
+	done, err := g.ChangePolicies(ctx, c, []PolicyChange{{Policy: p}}, dryRun)
+	return done.Created > 0, err
+}
+
+// DeletePolicy is ChangePolicies for one that is deleted.
 func (g *Gateway) DeletePolicy(ctx context.Context, c queueapi.Caller, p Policy) error {
-	if err := g.beginPolicyChange(ctx, c); err != nil {
-		return err
+	_, err := g.ChangePolicies(ctx, c, []PolicyChange{{Policy: p, Delete: true}}, false)
+	return err
+}
+
+// WithPolicies returns the definitions as ChangePolicies would leave them. It checks no rights, and changes nothing.
+func (g *Gateway) WithPolicies(base queueapi.Definitions, changes []PolicyChange) (queueapi.Definitions, error) {
+	plan, err := g.planPolicies(g.current().at(base), changes)
+	if err != nil {
+		return base, err
 	}
-	if _, exists := g.current().defs.Get(route.PolicyKey(&p)); !exists {
-		return missing(p.Kind(), p.VirtualHost, p.Name)
+	return g.reconfigured(plan.after)
+}
+
+// policyPlan is changes of policies that are valid together.
+type policyPlan struct {
+	after   *view // its stored queues do not follow the policies yet
+	writes  []queueapi.Change
+	needs   []queueapi.Need
+	created int
+}
+
+func (g *Gateway) planPolicies(v *view, changes []PolicyChange) (plan policyPlan, _ error) {
+	plan.needs = []queueapi.Need{alterCluster}
+	for _, change := range changes {
+		p := &change.Policy
+		write := queueapi.Change{Key: route.PolicyKey(p), Remove: change.Delete}
+		_, exists := v.defs.Get(write.Key)
+		if err := v.checkPolicyChange(&change, exists); err != nil {
+			return plan, err
+		}
+		if !change.Delete {
+			write.Value = route.PolicyValue(p)
+			plan.needs = append(plan.needs, g.policyNeeds(v, p)...)
+		}
+		if !exists {
+			plan.created++
+		}
+		defs, err := v.defs.Defined(write) // without its owner: in a dry run, the virtual host may be yet to come
+		if err != nil {
+			return plan, translate(err)
+		}
+		if !change.Delete {
+			write.Owners = hostOwners(p.VirtualHost)
+		}
+		plan.writes = append(plan.writes, write)
+		v = v.at(defs)
 	}
-	if err := g.define(ctx, c, []queueapi.Need{alterCluster}, false, queueapi.Change{Key: route.PolicyKey(&p), Remove: true}); err != nil {
-		return translate(err)
+	plan.after = v
+	return plan, nil
+}
+
+// checkPolicyChange also compiles a policy that is set.
+func (v *view) checkPolicyChange(c *PolicyChange, exists bool) error {
+	switch {
+	case c.Delete && !exists:
+		return missing(c.Kind(), c.VirtualHost, c.Name)
+	case c.Delete:
+		return nil
+	case !exists && len(v.Policies(c.VirtualHost)) >= rabbitdefs.MaxPolicies:
+		return errorf(PreconditionFailed, "vhost '%s' has %d policies, which is the limit; let one pattern match several names", c.VirtualHost, rabbitdefs.MaxPolicies)
 	}
-	return g.endPolicyChange(ctx)
+	return unmet(v.CheckPolicy(&c.Policy))
 }
 
 func (g *Gateway) beginPolicyChange(ctx context.Context, c queueapi.Caller) error {
@@ -105,7 +187,7 @@ func (g *Gateway) endPolicyChange(ctx context.Context) error {
 	return nil
 }
 
-// policyNeeds returns the rights to set a policy. Its routes need those of routing. They are checked only now, so
+// policyNeeds returns the rights for the routes of a policy. They are checked only now, so
 // that no route is lost when its author leaves.
 func (g *Gateway) policyNeeds(v *view, p *Policy) []queueapi.Need {
 	var needs []queueapi.Need
@@ -123,7 +205,7 @@ func (g *Gateway) policyNeeds(v *view, p *Policy) []queueapi.Need {
 	if needs != nil {
 		needs = append(needs, g.sourceNeeds(v, p)...)
 	}
-	return append(needs, alterCluster)
+	return needs
 }
 
 // sourceNeeds returns the rights to read all that a policy matches. One made-up name stands for the later ones.

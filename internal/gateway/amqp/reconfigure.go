@@ -134,6 +134,18 @@ func (g *Gateway) reconfigureFirst(ctx context.Context, names []Name, changed bo
 	return n, g.queues.Reconfigure(ctx, v.defs, changes)
 }
 
+// reconfigured returns the definitions as they will be when all stored queues follow the policies of a view.
+func (g *Gateway) reconfigured(v *view) (queueapi.Definitions, error) {
+	var changes []queueapi.Reconfiguration
+	for _, name := range v.queueNames() {
+		if change, needed := g.reconfiguration(v, name, true); needed {
+			changes = append(changes, change)
+		}
+	}
+	defs, err := v.defs.Reconfigured(changes)
+	return defs, translate(err)
+}
+
 // reconfiguration returns the step for one stored queue.
 func (g *Gateway) reconfiguration(v *view, name Name, changed bool) (r queueapi.Reconfiguration, needed bool) {
 	q := v.stored(name)

@@ -29,18 +29,23 @@ func (g *Gateway) current() *view {
 	if last == nil {
 		last = &view{View: route.NewView()}
 	}
-	if last.defs == defs {
-		return last
+	next := last.at(defs)
+	g.view.Store(next)
+	return next
+}
+
+// at returns the view of other definitions, which may be imagined ones.
+func (v *view) at(defs queueapi.Definitions) *view {
+	if v.defs == defs {
+		return v
 	}
-	next := &view{defs: defs, View: last.With(func(yield func(string, route.Definition) bool) {
-		for key := range defs.ChangedSince(last.defs) {
+	return &view{defs: defs, View: v.With(func(yield func(string, route.Definition) bool) {
+		for key := range defs.ChangedSince(v.defs) {
 			if d, _ := defs.Get(key); !yield(key, route.Definition{Value: d.Value, Version: d.Version}) {
 				return
 			}
 		}
 	})}
-	g.view.Store(next)
-	return next
 }
 
 // find returns what look finds. If that is nothing, it catches up with the other nodes and looks again.

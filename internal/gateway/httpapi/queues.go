@@ -77,7 +77,7 @@ func (r *request) decodeSpec(configs map[string]string) (body spec, _ error) {
 }
 
 func (r *request) parseSpec() (queuewire.Spec, error) {
-	s := queuewire.Spec{Queue: r.queue(), Configs: map[string]string{}}
+	s := queuewire.Spec{Queue: r.queue(), DryRun: r.flag("dry_run"), Configs: map[string]string{}}
 	body, err := r.decodeSpec(s.Configs)
 	if err != nil {
 		return s, err
@@ -131,7 +131,7 @@ func (r *request) create() error {
 		e.Text += admin.PlainHint(e.Cause)
 		return &e
 	}
-	if made.Existed {
+	if made.Existed || s.DryRun {
 		return r.answer(http.StatusOK, admin.MadeQueueOf(s, made))
 	}
 	return r.answer(http.StatusCreated, admin.MadeQueueOf(s, made))

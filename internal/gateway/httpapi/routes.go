@@ -32,7 +32,7 @@ var inGroup = []string{"group"}
 var routes = []route{
 	{"GET", "/v1/openapi.json", nil, 0, (*request).document},
 	{"GET", "/v1/queues", []string{"max", "after"}, 0, (*request).list},
-	{"PUT", "/v1/queues/{name}", inGroup, maxOtherBody, (*request).create},
+	{"PUT", "/v1/queues/{name}", []string{"group", "dry_run"}, maxOtherBody, (*request).create},
 	{"GET", "/v1/queues/{name}", inGroup, 0, (*request).describe},
 	{"DELETE", "/v1/queues/{name}", []string{"group", "topics"}, 0, (*request).remove},
 	{"POST", "/v1/queues/{name}/take", []string{"group", "max", "wait", "visibility"}, maxOtherBody, (*request).take},

@@ -44,6 +44,8 @@ func (s *Service) Answer(ctx context.Context, c Caller, call queuewire.Call) *qu
 		a.Page, err = s.List(ctx, c, *call.List)
 	case call.Rights != nil:
 		a.Stopping, err = s.wouldStop(ctx, c, call.Rights)
+	case call.Preview != nil:
+		a.Removes, err = s.Preview(ctx, c, *call.Preview)
 	case call.Purge != nil:
 		a.Purged, err = s.purge(ctx, c, *call.Purge)
 	}

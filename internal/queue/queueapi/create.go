@@ -105,8 +105,12 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway
 			return err
 		}
 		m = &making{Plan: catalog.NewPlan(image), s: s, caller: c, d: d, ofGateway: ofGateway}
-		if err := m.plan(ctx); err != nil || m.Err != nil || d.DryRun {
+		if err := m.plan(ctx); err != nil || m.Err != nil {
 			return cmp.Or(m.Err, err)
+		}
+		m.made.Removes = s.WouldRemove(ctx, c, Definitions{m.Before}, Definitions{m.Image})
+		if d.DryRun {
+			return nil
 		}
 		return s.commit(ctx, c, m.Plan)
 	})
@@ -115,6 +119,9 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway
 	}
 	e := catalog.LookUp(m.Image, d.Queue)
 	if !d.DryRun {
+		if m.made.Removes != nil { // SQS and earlier clients cannot show it
+			inner(s).Log().Warn("a change of a queue's settings removes jobs", "topic", d.Topic, "group", d.Group, "removes", m.made.Removes.String())
+		}
 		inner(s).AwaitEffects(ctx, m.Plan)
 		if !ofGateway && !m.made.Existed && e.Works() && e.Start != nil {
 			if n := s.roughCount(ctx, e); n != nil {

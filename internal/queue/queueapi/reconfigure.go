@@ -30,7 +30,16 @@ func (s *Service) Reconfigure(ctx context.Context, base Definitions, changes []R
 	defer end()
 	ctx, cancel := context.WithTimeout(ctx, changeWithin)
 	defer cancel()
-	p := catalog.NewPlan(base.image)
+	p := base.planOf(changes)
+	if err := s.commit(ctx, Itself(""), p); err != nil {
+		return classify(err, Unavailable)
+	}
+	inner(s).AwaitEffects(ctx, p)
+	return nil
+}
+
+func (d Definitions) planOf(changes []Reconfiguration) *catalog.Plan {
+	p := catalog.NewPlan(d.image)
 	for _, c := range changes {
 		p.Define(c.Definitions...)
 		if len(c.Ops) > 0 || len(c.Layers) > 0 && c.Of.Version > 0 { // the Layers rest on this version
@@ -41,11 +50,7 @@ func (s *Service) Reconfigure(ctx context.Context, base Definitions, changes []R
 		}
 		p.Define(c.Layers...)
 	}
-	if err := s.commit(ctx, Itself(""), p); err != nil {
-		return classify(err, Unavailable)
-	}
-	inner(s).AwaitEffects(ctx, p)
-	return nil
+	return p
 }
 
 // PoliciesLevel begins the policies of AMQP, and the call with which its gateways ask each other for their connections.

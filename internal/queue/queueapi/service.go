@@ -47,6 +47,8 @@ type Service struct {
 	routedTo       atomic.Pointer[func(Caller, Queue) []string] // see SetRouter
 	boundElsewhere atomic.Pointer[func(Queue) []string]
 
+	gatewayRemovals atomic.Pointer[GatewayRemovals]
+
 	// Long polls and the calls that manage queues end with open.
 	open  context.Context
 	close context.CancelFunc

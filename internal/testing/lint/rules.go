@@ -50,7 +50,7 @@ var storage = []string{"log", "partition", "replication", "internal/node", "inte
 // queueCore lists the inner packages of the queue. Its service, internal/queue, is in front of them.
 var queueCore = []string{
 	"internal/queue/share", "internal/queue/sharehub", "internal/queue/sharestate", "internal/queue/deadletter", "internal/queue/spill",
-	"internal/queue/lease", "internal/queue/limiter", "internal/queue/adviser", "internal/queue/retention",
+	"internal/queue/lease", "internal/queue/limiter", "internal/queue/adviser", "internal/queue/retention", "internal/queue/removal",
 }
 
 // barriers lists what some trees may not import, although it is below them.

@@ -219,12 +219,36 @@ func (r *request) changeQueueSetting() error {
 	if r.get("reset") != "" {
 		value, message = nil, name+" has its default again."
 	}
-	notes, err := admin.SetQueueConfig(r.ctx, r.admin, q.Queue, name, value)
+	if !r.isSure() {
+		switch removes, err := r.settingWouldRemove(q.Queue, name, value); {
+		case err != nil:
+			return err
+		case removes != nil:
+			return r.confirmSetting(removes, q.URL("/queue/setting"))
+		}
+	}
+	made, err := admin.SetQueueConfig(r.ctx, r.admin, q.Queue, name, value)
 	if err != nil {
 		return err
 	}
-	for _, note := range notes {
+	if made.Removes != nil {
+		message += " That removes " + made.Removes.Total() + "."
+	}
+	for _, note := range made.Notes {
 		message += " " + sentence(note)
 	}
 	return r.done(message, "")
+}
+
+func (r *request) settingWouldRemove(q admin.Queue, name string, value *string) (*queuewire.Removals, error) {
+	spec, err := admin.QueueConfigSpec(q, name, value)
+	if err != nil {
+		return nil, err
+	}
+	spec.DryRun = true
+	made, err := r.queues.Create(r.ctx, r.caller, spec) // at this node: another one may be too old to count
+	if err != nil {
+		return nil, err
+	}
+	return made.Removes, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -78,20 +79,30 @@ func (r *request) deleteTopic() error {
 	return r.done("Topic "+r.get("name")+" is deleted.", r.url("/topics"))
 }
 
-// growTopic adds partitions. It asks once more if that breaks the order of a queue.
+// growTopic adds partitions. It asks once more if that breaks the order of a queue, or removes jobs.
 func (r *request) growTopic() error {
 	name := r.get("name")
 	partitions, err := r.topicSize("partitions", math.MaxInt32)
 	if err != nil || partitions < 0 {
 		return cmp.Or(err, invalid("write the new number of partitions"))
 	}
-	if warning := admin.OrderWarning(r.ctx, r.admin, name, int32(partitions)); warning != "" && r.get("sure") == "" {
+	change := admin.TopicChanges{Partitions: int32(partitions)}
+	removes, err := r.topicWouldRemove(change, queuewire.Preview{Topic: name, Partitions: change.Partitions})
+	if err != nil {
+		return err
+	}
+	harm, warning := "breaks the order", admin.OrderWarning(r.ctx, r.admin, name, change.Partitions)
+	if removes != nil {
+		harm = "removes " + removes.Total()
+		warning = strings.TrimSuffix("the partitions share a queue's maximum length, so this removes "+removes.String()+"; also, "+warning, "; also, ")
+	}
+	if warning != "" && !r.isSure() {
 		return r.confirm(confirmation{
-			Title: "Add partitions, although it breaks the order?", Text: sentence(warning), Button: "Add partitions", Danger: true,
+			Title: "Add partitions, although it " + harm + "?", Text: sentence(warning), Button: "Add partitions", Danger: true,
 			Action: r.url("/topic/grow", "name", name, "partitions", partitions), Fields: url.Values{"sure": {"yes"}},
 		})
 	}
-	if _, err := admin.AlterTopic(r.ctx, r.admin, name, admin.TopicChanges{Partitions: int32(partitions)}); err != nil {
+	if _, err := admin.AlterTopic(r.ctx, r.admin, name, change); err != nil {
 		return err
 	}
 	return r.done(fmt.Sprintf("Topic %s has %s.", name, units.Plural(partitions, "partition")), "")
@@ -131,12 +142,20 @@ func (r *request) topicConfigDialog() error {
 func (r *request) changeTopicConfig() error {
 	name := r.get("config")
 	change := admin.TopicChanges{Deletes: []string{name}}
+	preview := queuewire.Preview{Topic: r.get("name"), TopicConfigs: map[string]*string{name: nil}}
 	if r.get("reset") == "" {
 		value, err := admin.PlainValue(name, strings.TrimSpace(r.get("value")))
 		if err != nil {
 			return invalid("%s: %v", name, err)
 		}
 		change = admin.TopicChanges{Set: []admin.Setting{{Name: name, Value: value}}}
+		preview.TopicConfigs[name] = &value
+	}
+	switch removes, err := r.topicWouldRemove(change, preview); {
+	case err != nil:
+		return err
+	case removes != nil:
+		return r.confirmSetting(removes, r.url("/topic/config", "name", preview.Topic))
 	}
 	altered, err := admin.AlterTopic(r.ctx, r.admin, r.get("name"), change)
 	if err != nil {
@@ -144,4 +163,16 @@ func (r *request) changeTopicConfig() error {
 	}
 	c := altered.Changes[0]
 	return r.done(fmt.Sprintf("%s is now %s. It was %s.", name, admin.ReadableValue(name, c.After), admin.ReadableValue(name, c.Before)), "")
+}
+
+// topicWouldRemove returns what to ask the user about, or nil. Nobody is asked about a change that is refused.
+func (r *request) topicWouldRemove(change admin.TopicChanges, preview queuewire.Preview) (none *queuewire.Removals, _ error) {
+	if r.isSure() {
+		return none, nil
+	}
+	change.ValidateOnly = true
+	if _, err := admin.AlterTopic(r.ctx, r.admin, preview.Topic, change); err != nil {
+		return nil, err
+	}
+	return r.queues.Preview(r.ctx, r.caller, preview)
 }

@@ -55,18 +55,41 @@ func (k policyKind) set(r *request) error {
 		amqp.Policy
 		Pattern *string `json:"pattern"` // a missing one must not match all names
 	}{Policy: amqp.Policy{ApplyTo: "all", Operator: k.operator}}
-	return r.declare(&body, func(dryRun bool) (bool, error) {
+	return r.withJSON(maxBody, &body, func() error {
 		if body.Pattern == nil || body.Definition == nil {
-			return false, refuse(http.StatusBadRequest, `a policy needs a pattern and a definition, as in {"pattern": "^mail", "definition": {"max-length": 1000}}`)
+			return refuse(http.StatusBadRequest, `a policy needs a pattern and a definition, as in {"pattern": "^mail", "definition": {"max-length": 1000}}`)
 		}
 		p := body.Policy
 		p.VirtualHost, p.Name, p.Pattern, p.Definition = r.names[0], r.names[1], *body.Pattern, amqp.TableOf(p.Definition)
-		return r.amqp.SetPolicy(r.http.Context(), r.caller, p, dryRun)
+		return r.changePolicy(amqp.PolicyChange{Policy: p})
 	})
 }
 
 func (k policyKind) delete(r *request) error {
-	return r.done(r.amqp.DeletePolicy(r.http.Context(), r.caller, amqp.Policy{VirtualHost: r.names[0], Name: r.names[1], Operator: k.operator}))
+	return r.changePolicy(amqp.PolicyChange{Policy: amqp.Policy{VirtualHost: r.names[0], Name: r.names[1], Operator: k.operator}, Delete: true})
+}
+
+// changePolicy says in a header what the change removes, because RabbitMQ's clients expect 201 or 204 without a body.
+// They make no dry runs, so there a body has the details.
+func (r *request) changePolicy(change amqp.PolicyChange) error {
+	dryRun, err := r.isSet("dry_run")
+	if err != nil {
+		return err
+	}
+	done, err := r.amqp.ChangePolicies(r.http.Context(), r.caller, []amqp.PolicyChange{change}, dryRun)
+	if done.Removes != nil {
+		r.w.Header().Set("Fanfold-Removes", done.Removes.Total())
+	}
+	switch details := dryRun && done.Removes != nil; {
+	case details && done.Created > 0:
+		return r.answer(http.StatusCreated, object{"removes": done.Removes})
+	case details:
+		return r.answer(http.StatusOK, object{"removes": done.Removes})
+	case err != nil || done.Created == 0:
+		return r.done(err)
+	}
+	r.w.WriteHeader(http.StatusCreated)
+	return nil
 }
 
 // policyNames names the policies that apply to a queue or an exchange.

@@ -1,0 +1,174 @@
+package queueapi
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+)
+
+// Soon is how far WouldRemove looks ahead.
+const Soon = sharehub.Soon
+
+// mostListed is how many queues and topics a count names.
+const mostListed = 20
+
+// With returns the definitions as some commands would leave them. It changes nothing.
+func (d Definitions) With(steps ...cluster.Command) (Definitions, error) {
+	p := catalog.NewPlan(d.image)
+	for _, step := range steps {
+		p.Add(step)
+	}
+	return Definitions{p.Image}, classify(p.Err, Invalid)
+}
+
+// Defined is With for changes of definitions.
+func (d Definitions) Defined(changes ...Change) (Definitions, error) {
+	p := catalog.NewPlan(d.image)
+	p.Define(changes...)
+	return Definitions{p.Image}, classify(p.Err, Invalid)
+}
+
+// Reconfigured is With for the changes of [Service.Reconfigure].
+func (d Definitions) Reconfigured(changes []Reconfiguration) (Definitions, error) {
+	p := d.planOf(changes)
+	return Definitions{p.Image}, classify(p.Err, Invalid)
+}
+
+// WithQueue is With for what Create would do. It needs the same rights.
+func (s *Service) WithQueue(ctx context.Context, c Caller, base Definitions, spec queuewire.Spec) (Definitions, error) {
+	ctx, end, err := s.beginChange(ctx, spec.Queue)
+	if err != nil {
+		return base, err
+	}
+	defer end()
+	if err := cmp.Or(checkSpec(&spec), s.Allow(c, Need{OpCount, spec.Queue})); err != nil {
+		return base, err
+	}
+	spec.DryRun = true
+	m := &making{Plan: catalog.NewPlan(base.image), s: s, caller: c, d: Declaration{Spec: spec}}
+	err = m.plan(ctx)
+	return Definitions{m.Image}, classify(cmp.Or(m.Err, err), Unavailable)
+}
+
+// GatewayRemovals counts what a gateway itself would remove after a change, such as unused queues.
+type GatewayRemovals func(ctx context.Context, before, after Definitions) []queuewire.Removal
+
+// SetGatewayRemovals has WouldRemove ask a gateway too.
+func (s *Service) SetGatewayRemovals(count GatewayRemovals) { s.gatewayRemovals.Store(&count) }
+
+// WouldRemove counts the jobs and records that would go if the metadata changed, and returns nil for none. Call it only
+// for a caller who may make the change: it learns the sums, and the names of what it may describe.
+func (s *Service) WouldRemove(ctx context.Context, c Caller, before, after Definitions) *queuewire.Removals {
+	if before == after {
+		return nil
+	}
+	all := inner(s).WouldRemove(ctx, before.image, after.image)
+	if count := s.gatewayRemovals.Load(); count != nil {
+		all = append(all, (*count)(ctx, before, after)...)
+	}
+	return s.summed(c, all)
+}
+
+func (s *Service) summed(c Caller, all []queuewire.Removal) *queuewire.Removals {
+	if len(all) == 0 {
+		return nil
+	}
+	slices.SortStableFunc(all, func(a, b queuewire.Removal) int {
+		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Group, b.Group))
+	})
+	sum, seen := &queuewire.Removals{From: []queuewire.Removal{}}, map[Queue]bool{}
+	for _, r := range all {
+		need := Need{OpCount, Queue{Topic: r.Topic, Group: r.Group}}
+		sum.Unknown = sum.Unknown || r.Unknown
+		switch {
+		case seen[need.Queue]: // a gateway has counted the same jobs
+			continue
+		case r.Group == "":
+			need.Op = OpDescribe
+			sum.Records += r.Count
+		default:
+			sum.Jobs += r.Count
+		}
+		seen[need.Queue] = true
+		sum.DeadLetters += r.DeadLetters
+		sum.UpTo = sum.UpTo || r.UpTo
+		if len(sum.From) < mostListed && s.May(c, need) {
+			sum.From = append(sum.From, r)
+		} else {
+			sum.Unlisted++
+		}
+	}
+	return sum
+}
+
+// Preview is WouldRemove for changes that have no dry run of their own. It needs the rights of the change.
+func (s *Service) Preview(ctx context.Context, c Caller, p queuewire.Preview) (*queuewire.Removals, error) {
+	need := Need{OpConfigure, Queue{Topic: p.Topic}}
+	switch {
+	case p.Rewind != nil:
+		need = Need{queue.OpBegin, p.Rewind.Queue}
+	case p.Resume:
+		need = Need{Op: OpAlterCluster}
+	case p.TopicConfigs == nil:
+		need.Op = queue.OpAddPartitions
+	}
+	if err := s.Allow(c, need); err != nil {
+		return nil, err
+	}
+	ctx, end, err := s.Turn(ctx, c, need.Topic)
+	if err != nil {
+		return nil, err
+	}
+	defer end()
+	before, err := s.CatchUp(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if p.Rewind != nil {
+		return s.summed(c, inner(s).RewindWouldRemove(ctx, p.Rewind)), nil
+	}
+	after, err := before.previewed(p)
+	if err != nil {
+		return nil, err
+	}
+	return s.WouldRemove(ctx, c, before, after), nil
+}
+
+// mostPreviewed bounds the partitions that a preview imagines.
+const mostPreviewed = queue.MaxPartitions
+
+func (d Definitions) previewed(p queuewire.Preview) (Definitions, error) {
+	t := d.Topic(p.Topic)
+	switch {
+	case p.Resume:
+		return d.Defined(cluster.NoHold.Change()...)
+	case t == nil:
+		return d, errorf(NotFound, "there is no topic %.255q", p.Topic)
+	case p.Partitions > mostPreviewed, p.Partitions != 0 && p.TopicConfigs != nil:
+		return d, errorf(Invalid, "a preview is for configs, or for up to %d partitions", mostPreviewed)
+	case p.TopicConfigs == nil && int(p.Partitions) <= len(t.Partitions):
+		return d, nil
+	case p.TopicConfigs == nil:
+		more, err := cluster.NewCreatePartitions(d.image, t, p.Partitions, nil, cluster.Defaults{})
+		if err != nil {
+			return d, classify(err, Invalid)
+		}
+		return d.With(more)
+	}
+	step := &cluster.AlterTopicConfigs{ID: t.ID}
+	for _, name := range slices.Sorted(maps.Keys(p.TopicConfigs)) {
+		op := cluster.ConfigOp{Name: name, Kind: cluster.ConfigDelete}
+		if value := p.TopicConfigs[name]; value != nil {
+			op = cluster.ConfigOp{Name: name, Value: *value}
+		}
+		step.Ops = append(step.Ops, op)
+	}
+	return d.With(step)
+}

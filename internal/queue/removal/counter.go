@@ -1,0 +1,184 @@
+package removal
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/limiter"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+// Level is the feature level from which leaders count. Below it, all numbers are upper bounds.
+const Level = node.RunningJobsLevel
+
+// within is how long a count takes at most. Leaders may read records, and missing ones be elected, in its first half.
+const within = 6 * time.Second
+
+// So many queues are counted at a time, and so many partitions of each.
+const (
+	subjectsTogether   = 32
+	partitionsTogether = 8
+)
+
+// Queues is what a Counter needs from the queue's service, which documents the methods.
+type Queues interface {
+	Image() *cluster.Image
+	Open(context.Context, share.Key, node.Replica) (*sharehub.Partition, error)
+	AwaitElection(context.Context, share.Key) error
+}
+
+// Counter counts on one node.
+type Counter struct {
+	Queues Queues
+	Peers  *peercall.Peers
+}
+
+// Count returns what would go if the settings changed. Queues and topics that are deleted or new do not count.
+func (c Counter) Count(ctx context.Context, before, after Settings) []queuewire.Removal {
+	var all []subject
+	for _, name := range touchedTopics(before, after) {
+		all = append(all, subjectsOn(name, before, after)...)
+	}
+	return c.count(ctx, all)
+}
+
+// CountRewind returns what the rules of a queue would remove after a rewind.
+func (c Counter) CountRewind(ctx context.Context, now Settings, r *queuewire.Rewinding) []queuewire.Removal {
+	s := subject{now.Image.Topic(r.Topic), r.Group, map[int32]question{}}
+	rules, _ := now.Queue(r.Queue)
+	for i := int32(0); s.topic != nil && int(i) < len(s.topic.Partitions); i++ {
+		from, anew := r.Anew[i]
+		replayFrom, replayed := r.Replayed[i]
+		part := partOf(rules, i, s.topic)
+		q := question{Queue: &sharehub.Change{Before: part, After: part, Rewind: new(max(0, from, replayFrom)), Anew: anew}}
+		if (anew || replayed) && q.causes() != nil {
+			s.questions[i] = q
+		}
+	}
+	return c.count(ctx, []subject{s})
+}
+
+func (c Counter) count(ctx context.Context, subjects []subject) (all []queuewire.Removal) {
+	limit := within
+	if deadline, has := ctx.Deadline(); has {
+		limit = min(limit, time.Until(deadline)/2) // the change itself needs time too
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	early, cancelEarly := context.WithTimeout(ctx, limit/2)
+	defer cancelEarly()
+	var mu sync.Mutex
+	wait.Each(subjects, subjectsTogether, func(s subject) error {
+		if r := c.countSubject(ctx, early, s); r.Count > 0 || r.Unknown {
+			r.Topic, r.Group = s.topic.Name, s.group
+			mu.Lock()
+			defer mu.Unlock()
+			all = append(all, r)
+		}
+		return nil
+	})
+	return all
+}
+
+func (c Counter) countSubject(ctx, early context.Context, s subject) queuewire.Removal {
+	var mu sync.Mutex
+	var sum total
+	wait.Each(slices.Sorted(maps.Keys(s.questions)), partitionsTogether, func(partition int32) error {
+		q := s.questions[partition]
+		f, err := c.ask(ctx, early, peercall.Key{Group: s.group, Topic: s.topic.ID, Partition: partition}, q)
+		if err != nil {
+			f = sharehub.Forecast{Removal: queuewire.Removal{Causes: q.causes(), Unknown: q.causes() != nil}}
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		sum.add(q, &f)
+		return nil
+	})
+	return sum.result()
+}
+
+// total adds up the partitions of a subject.
+type total struct {
+	queuewire.Removal
+	ids        *limiter.Trial
+	duplicates bool // between partitions
+}
+
+func (t *total) add(q question, f *sharehub.Forecast) {
+	for _, claim := range f.Firsts {
+		if t.ids == nil {
+			t.ids = limiter.NewTrial(q.Queue.After.Dedup.Window)
+		}
+		if t.ids.IsDuplicate(claim) {
+			f.Count++
+			t.duplicates = true
+		}
+	}
+	if q.Queue != nil {
+		f.Count = min(f.Count, f.Jobs)
+	}
+	if f.Count == 0 && !f.Unknown {
+		return
+	}
+	t.Count += f.Count
+	t.DeadLetters += f.DeadLetters
+	t.UpTo = t.UpTo || f.UpTo
+	t.Unknown = t.Unknown || f.Unknown
+	t.Causes = append(t.Causes, f.Causes...)
+}
+
+func (t *total) result() queuewire.Removal {
+	if t.duplicates {
+		t.Causes = append(t.Causes, share.ByDuplicates)
+	}
+	slices.Sort(t.Causes)
+	t.Causes = slices.Compact(t.Causes)
+	t.UpTo = t.UpTo || t.duplicates && len(t.Causes) > 1 // a job may have been counted twice
+	return t.Removal
+}
+
+// ask asks the leader of a partition.
+func (c Counter) ask(ctx, early context.Context, k peercall.Key, q question) (f sharehub.Forecast, _ error) {
+	if err := cmp.Or(ctx.Err(), c.Queues.AwaitElection(early, share.Key(k))); err != nil {
+		return f, err
+	}
+	if c.Queues.Image().FeatureLevel() < Level {
+		return c.askOlder(ctx, k, q)
+	}
+	text, _ := json.Marshal(q) // this type cannot fail
+	until, _ := early.Deadline()
+	a, err := peercall.WouldRemove.Await(ctx, c.Peers, peercall.RemovalRequest{Key: k, ReadMillis: time.Until(until).Milliseconds(), Change: string(text)})
+	if err == nil {
+		err = json.Unmarshal(a.Result, &f)
+	}
+	return f, err
+}
+
+// askOlder gets an upper bound with calls that earlier releases know.
+func (c Counter) askOlder(ctx context.Context, k peercall.Key, q question) (f sharehub.Forecast, _ error) {
+	if q.causes() == nil {
+		return f, nil
+	}
+	end, err := peercall.OffsetAt.Await(ctx, c.Peers, peercall.OffsetRequest{Key: k, Position: queuewire.Position{Kind: queuewire.AtEnd}})
+	if err != nil || end.Below == 0 || q.Log != nil {
+		f.Removal = queuewire.Removal{Count: end.Below, UpTo: true, Causes: q.causes()}
+		return f, err
+	}
+	a, err := peercall.View.Await(ctx, c.Peers, peercall.ViewRequest{Key: k})
+	if err != nil {
+		return f, err
+	}
+	v, err := queuewire.Decode(a.View)
+	return q.Queue.Bound(v.Ready+v.Blocked+v.Delayed+v.Locked, end.Offset), err
+}

@@ -1,0 +1,134 @@
+package removal
+
+import (
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/partition"
+)
+
+// The rules that remove records, as people are told them.
+const (
+	byRetention  = "retention"
+	byCompaction = "compaction"
+	byFinished   = "deletion of finished records"
+	byTiering    = "end of tiered storage"
+)
+
+// logRules is all that decides which records a topic keeps.
+type logRules struct {
+	Millis, Bytes   int64 // of retention; -1: no limit
+	Compact         bool
+	LagMillis       int64 // of compaction
+	TombstoneMillis int64
+	DeleteFinished  bool
+	Tiered          bool
+	Queues          []string // the groups of its queues
+	Keepers         []string // those whose unfinished jobs retention and compaction keep
+}
+
+func (s Settings) logRules(t *cluster.Topic, queues map[string]queueRules) logRules {
+	c, _ := configs.EffectiveTopic(s.Broker, t.Configs) // an invalid value counts as the default
+	if s.Image.Hold() == cluster.HoldAll {
+		c.CleanupDelete = false
+		c.CleanupCompact = false
+	}
+	r := logRulesOf(&c)
+	r.Queues = slices.Sorted(maps.Keys(queues))
+	r.Keepers = slices.DeleteFunc(slices.Clone(r.Queues), func(group string) bool { return !queues[group].keeps })
+	return r
+}
+
+func logRulesOf(c *configs.TopicConfig) logRules {
+	r := logRules{
+		Millis: -1, Bytes: -1, Tiered: c.RemoteStorage,
+		Compact: c.CleanupCompact, LagMillis: c.MinCompactionLagMillis, TombstoneMillis: c.DeleteRetentionMillis,
+	}
+	if c.CleanupDelete {
+		r.Millis = c.RetentionMillis
+		r.Bytes = c.RetentionBytes
+		r.DeleteFinished = c.DeleteFinished
+	}
+	return r
+}
+
+type logChange struct{ Before, After logRules }
+
+// causes returns the rules that may remove more than before.
+func (c *logChange) causes() (all []string) {
+	was, is := &c.Before, &c.After
+	lower := func(is, was int64) bool { return is >= 0 && (was < 0 || is < was) }
+	keepsLess := slices.ContainsFunc(was.Keepers, func(group string) bool {
+		return slices.Contains(is.Queues, group) && !slices.Contains(is.Keepers, group)
+	})
+	if lower(is.Millis, was.Millis) || lower(is.Bytes, was.Bytes) || keepsLess && max(is.Millis, is.Bytes) >= 0 {
+		all = append(all, byRetention)
+	}
+	if is.Compact && (!was.Compact || keepsLess || is.LagMillis < was.LagMillis || is.TombstoneMillis < was.TombstoneMillis) {
+		all = append(all, byCompaction)
+	}
+	if is.DeleteFinished && !was.DeleteFinished {
+		all = append(all, byFinished)
+	}
+	if was.Tiered && !is.Tiered {
+		all = append(all, byTiering)
+	}
+	return all
+}
+
+// backlog is how far a queue is in a partition.
+type backlog struct{ start, jobs int64 }
+
+// ledLog is a partition that this node leads.
+type ledLog struct {
+	*partition.Partition
+	queues map[string]backlog // by group
+}
+
+// keptFrom returns the first record that one of some queues has not finished, or the end of the log.
+func (l ledLog) keptFrom(groups []string) int64 {
+	first := int64(math.MaxInt64)
+	for _, group := range groups {
+		first = min(first, l.queues[group].start)
+	}
+	return min(first, l.HighWatermark())
+}
+
+// startUnder returns where the log starts after retention, some milliseconds from now.
+func (l ledLog) startUnder(r *logRules, ahead int64) int64 {
+	millis := r.Millis
+	if millis >= 0 {
+		millis = max(0, millis-ahead)
+	}
+	return max(l.LogStartOffset(), min(l.RetainedUnder(millis, r.Bytes), l.keptFrom(r.Keepers)))
+}
+
+// count counts offsets, which are more than the records after compaction. Only retention can be exact: the
+// other rules depend on the keys, or on consumer groups.
+func (l ledLog) count(c *logChange) (r queuewire.Removal) {
+	start, soon := l.LogStartOffset(), sharehub.Soon.Milliseconds()
+	certain := l.startUnder(&c.After, 0) - l.startUnder(&c.Before, 0)
+	unfinished := int64(0)
+	for _, group := range c.After.Queues {
+		unfinished = max(unfinished, l.queues[group].jobs)
+	}
+	most := map[string]int64{
+		byRetention:  max(certain, l.startUnder(&c.After, soon)-l.startUnder(&c.Before, soon)),
+		byCompaction: l.keptFrom(c.After.Keepers) - start,
+		byFinished:   l.HighWatermark() - start - unfinished,
+		byTiering:    l.LocalStartOffset() - start,
+	}
+	for _, cause := range c.causes() {
+		if most[cause] > 0 {
+			r.Count = min(r.Count+most[cause], l.HighWatermark()-start)
+			r.Causes = append(r.Causes, cause)
+		}
+	}
+	r.UpTo = r.Count > certain || c.Before.Compact || c.After.Compact
+	return r
+}

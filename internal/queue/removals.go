@@ -1,0 +1,46 @@
+package queue
+
+import (
+	"context"
+	"maps"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/removal"
+	"github.com/fanfold/fanfold/internal/queue/share"
+)
+
+// WouldRemove counts the jobs and records that would go if the metadata changed (package removal).
+func (s *Service) WouldRemove(ctx context.Context, before, after *cluster.Image) []queuewire.Removal {
+	return s.removals().Count(ctx, s.settingsIn(before), s.settingsIn(after))
+}
+
+// RewindWouldRemove counts the jobs that would expire or overflow after a rewind.
+func (s *Service) RewindWouldRemove(ctx context.Context, r *queuewire.Rewinding) []queuewire.Removal {
+	return s.removals().CountRewind(ctx, s.settingsIn(s.node.Image()), r)
+}
+
+func (s *Service) removals() removal.Counter { return removal.Counter{Queues: s, Peers: s.peers} }
+
+// settingsIn returns the rules that this node would follow with an image. Only one goroutine may use the result.
+func (s *Service) settingsIn(image *cluster.Image) removal.Settings {
+	now, limits := s.node.Configs(), s.host.Settings()
+	broker := image.BrokerConfig(s.node.NodeID(), now.Static)
+	if !maps.Equal(broker.DynamicDefault, now.DynamicDefault) || !maps.Equal(broker.Dynamic, now.Dynamic) {
+		other, _ := configs.EffectiveBroker(broker) // an invalid value counts as the default
+		limits = &other
+	}
+	var last *knownConfig
+	return removal.Settings{Image: image, Broker: broker, Queue: func(q queuewire.Queue) (share.RemovalRules, bool) {
+		own := catalog.Configs(image, q)
+		if !last.fits(own) {
+			c, _ := effectiveUnder(broker, limits, own) // likewise
+			last = &knownConfig{own, &c}
+		}
+		c := withImplied(image, q, own, last.effective)
+		rules := rulesOf(&c, holdsExpiry(image, q))
+		return rules.RemovalRules(), c.SpareRecords
+	}}
+}

@@ -1,0 +1,106 @@
+package share
+
+import "time"
+
+// To find out what other rules would remove, the caller runs them on a copy of the partition. So no rule is written twice.
+
+// trialLock is longer than any trial looks ahead. A locked record belongs to its worker.
+const trialLock = 24 * time.Hour
+
+// Copy returns the state for a Trial, in which dead letters count as finished. ok is false if it has more than most batches.
+func (p *Partition) Copy(most int) (s State, ok bool) {
+	k := newScratch()
+	defer scratches.Put(k)
+	s.Start = p.start
+	for r := range overlapping(p.runs.at, p.start, p.end-1) {
+		if len(s.Batches) > most {
+			return State{}, false
+		}
+		if r.page != nil {
+			k.batches = k.batches[:0]
+			p.read(k, r.page)
+			s.Batches = append(s.Batches, k.batches...)
+			continue
+		}
+		b := p.batch(r)
+		if r.status == Acquired {
+			b.Owner = "a worker"
+			b.NotBefore = p.wall(p.now).Add(trialLock)
+		}
+		s.Batches = append(s.Batches, b)
+	}
+	for i := range s.Batches {
+		b := &s.Batches[i]
+		b.blocked = false
+		if b.Status == Archiving {
+			b.Status = Acknowledged
+		}
+	}
+	return s, p.Err() == nil
+}
+
+// Trial is a partition that is not stored, and has no members.
+type Trial struct {
+	*Partition
+	usedUp int64
+}
+
+// NewTrial returns one with the result of Copy.
+func NewTrial(now time.Time, step time.Duration, rules RemovalRules, s State) *Trial {
+	var stored Stored
+	stored.Apply(s)
+	return &Trial{Partition: Restore(now, step, rules.Config(), &stored)}
+}
+
+// Settle acts as if all changes were stored, because the partition would otherwise wait for that.
+func (t *Trial) Settle(now time.Time) (changed bool) {
+	for _, ok := t.Flush(); ok; _, ok = t.Flush() {
+		t.Written(now)
+		changed = true
+	}
+	return changed
+}
+
+// Outcome is what a Trial has removed so far.
+type Outcome struct {
+	Removed int64
+	Lost    int64            // the part of Removed without a dead letter
+	Doomed  int64            // locked records that expire if their workers release them
+	Causes  map[string]int64 // of Removed and Doomed
+}
+
+// Outcome lets the rules act at a time. The caller has passed all records to See.
+func (t *Trial) Outcome(now time.Time) (o Outcome) {
+	t.Tick(now)
+	for more := true; more; more = t.Settle(now) {
+		t.Trim(now)
+	}
+	t.giveUpUsedUp()
+	for _, owner := range t.owners {
+		for r := range owner.runs {
+			if r.expired {
+				o.Doomed += r.size()
+			}
+		}
+	}
+	c := &t.counters
+	o.Lost = c.Dropped + c.Duplicates
+	o.Removed = o.Lost + t.counts[Archiving]
+	o.Causes = map[string]int64{
+		ByExpiry: c.Expired + o.Doomed, ByLength: c.Overflowed, ByDuplicates: c.Duplicates, ByDeliveries: t.usedUp,
+		ByUnreadable: o.Removed - c.Expired - c.Overflowed - c.Duplicates - t.usedUp,
+	}
+	return o
+}
+
+// giveUpUsedUp does what the next takes would do.
+func (t *Trial) giveUpUsedUp() {
+	for offset := t.start; offset < t.end && t.cfg.DeliveryLimit > 0; t.pageOutIfMany() {
+		r := t.at(offset)
+		offset = r.last + 1
+		if r.available() && t.Partition.usedUp(r) {
+			t.usedUp += r.size()
+			t.giveUp(r.first, r.last, DeliveryLimitReached, "")
+		}
+	}
+}

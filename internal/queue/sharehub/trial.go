@@ -1,0 +1,250 @@
+package sharehub
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/limiter"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
+)
+
+// Soon is how far a count of removals looks ahead. Without it, a time to live of one second would remove nothing of a
+// queue that was just filled. It also covers the time from a dry run to the change.
+const Soon = time.Minute
+
+// A trial is made only for so many unfinished jobs, in so many runs. That bounds its memory.
+const (
+	mostTried     = 500_000
+	mostTriedRuns = 50_000
+)
+
+// Change is something that may happen to a share partition.
+type Change struct {
+	Before, After share.RemovalRules
+	// Rewind is the offset from which all jobs come again, or nil. With Anew, those below it are finished.
+	Rewind *int64
+	Anew   bool
+}
+
+// Bound returns the most that the change can remove of some unfinished jobs, in a log that ends at end.
+func (c *Change) Bound(jobs, end int64) (f Forecast) {
+	before := c.Before
+	if c.Anew {
+		jobs = 0
+	}
+	if c.Rewind != nil {
+		jobs += max(0, end-*c.Rewind)
+		before = share.RemovalRules{Dedup: before.Dedup, LimitAtTake: before.LimitAtTake}
+	}
+	f.Jobs = jobs
+	f.Count, f.Causes = c.After.Most(before, jobs)
+	f.UpTo = f.Count > 0
+	return f
+}
+
+// Forecast is what a Change would remove.
+type Forecast struct {
+	queuewire.Removal
+	Jobs int64 // that are unfinished
+	// Firsts are the jobs that have won their ids within the partition. Other partitions may have the same ids.
+	Firsts []limiter.Claim
+}
+
+// Backlog returns the first unfinished record, and how many jobs are unfinished at most. It reads no record.
+func (p *Partition) Backlog(ctx context.Context) (start, jobs int64, _ error) {
+	if err := p.await(ctx); err != nil {
+		return 0, 0, err
+	}
+	p.mu.Lock()
+	defer p.unlock()
+	if err := p.usable(); err != nil {
+		return 0, 0, err
+	}
+	p.mu.share.LogStarts(p.log.LogStartOffset())
+	n := p.counts()
+	return p.mu.share.Start(), n.Ready + n.Blocked + n.Delayed + n.Locked, nil
+}
+
+// WouldRemove changes nothing. If it cannot read the jobs before reading ends, it returns an upper bound.
+func (p *Partition) WouldRemove(ctx, reading context.Context, c *Change) (Forecast, error) {
+	_, jobs, err := p.Backlog(ctx)
+	bound := c.Bound(jobs, p.log.HighWatermark())
+	if err != nil || bound.Jobs == 0 || bound.Jobs > mostTried {
+		return bound, err
+	}
+	select {
+	case p.hub.inspections <- struct{}{}:
+		defer func() { <-p.hub.inspections }()
+	case <-reading.Done():
+		return bound, nil
+	}
+	f, ok := p.try(reading, c)
+	if !ok {
+		return bound, nil
+	}
+	f.Jobs = bound.Jobs
+	return f, nil
+}
+
+// try runs the rules from before and after a change on copies of the partition, and compares them.
+func (p *Partition) try(ctx context.Context, c *Change) (f Forecast, ok bool) {
+	var state share.State
+	p.withShare(func(s *share.Partition) { state, ok = s.Copy(mostTriedRuns) })
+	if !ok || ctx.Err() != nil {
+		return f, false
+	}
+	now, end := p.hub.now(), p.log.HighWatermark()
+	before := p.newTrial(ctx, now, c.Before, state)
+	if c.Anew {
+		state = share.State{Start: *c.Rewind}
+	}
+	after := p.newTrial(ctx, now, c.After, state)
+	if c.Rewind != nil {
+		after.machine.Replay(now, *c.Rewind, end-1, nil)
+	}
+	if c.After.Dedup.FindsMore(c.Before.Dedup) && after.claim(end) != nil || after.see(end) != nil {
+		return f, false
+	}
+	is := after.outcomes()
+	var was [2]share.Outcome
+	if is[1].Removed+is[1].Doomed > 0 && !c.Anew {
+		if before.see(end) != nil {
+			return f, false
+		}
+		was = before.outcomes()
+	}
+	f = Forecast{Removal: compare(was, is), Firsts: after.firsts}
+	f.doubtIDs(c, now)
+	return f, true
+}
+
+// compare returns what is removed beyond what was. A job counts too if it now gets no dead letter.
+func compare(was, is [2]share.Outcome) (r queuewire.Removal) {
+	var counts [2]int64
+	lost, causes := int64(0), map[string]bool{}
+	for i := range is {
+		moreLost := is[i].Lost - was[i].Lost
+		counts[i] = max(0, is[i].Removed-was[i].Removed, moreLost)
+		lost = max(lost, moreLost)
+		for cause, n := range is[i].Causes {
+			if n > was[i].Causes[cause] || n > 0 && moreLost > is[i].Removed-was[i].Removed {
+				causes[cause] = true
+			}
+		}
+	}
+	waiting := max(counts[0], counts[1])
+	r.Count = waiting + max(0, is[1].Doomed-was[1].Doomed)
+	r.DeadLetters = waiting - lost
+	r.UpTo = r.Count > counts[0]
+	r.Causes = slices.Sorted(maps.Keys(causes))
+	return r
+}
+
+// doubtIDs allows for the ids that the queue remembers, which a trial does not have. A job whose own id is
+// among them has won it for good. Any other may be the duplicate of a finished job.
+func (f *Forecast) doubtIDs(c *Change, now time.Time) {
+	was := c.Before.Dedup
+	if was.Window == 0 {
+		return
+	}
+	f.UpTo = f.UpTo || c.Rewind != nil || slices.Contains(f.Causes, share.ByDuplicates)
+	all := len(f.Firsts)
+	f.Firsts = slices.DeleteFunc(f.Firsts, func(c limiter.Claim) bool { return c.Time < now.Add(-was.Window).UnixMilli() })
+	f.MayBeDuplicates(int64(all - len(f.Firsts)))
+}
+
+// MayBeDuplicates adds jobs whose ids could not be compared.
+func (f *Forecast) MayBeDuplicates(jobs int64) {
+	if jobs > 0 {
+		f.Count += jobs
+		f.UpTo = true
+		f.Causes = append(f.Causes, share.ByDuplicates)
+	}
+}
+
+// trial reads the log for a share.Trial.
+type trial struct {
+	machine *share.Trial
+	reader  *Partition // the hub does not know it, and only one goroutine uses it
+	now     time.Time
+	firsts  []limiter.Claim
+}
+
+func (p *Partition) newTrial(ctx context.Context, now time.Time, rules share.RemovalRules, state share.State) *trial {
+	t := &trial{machine: share.NewTrial(now, p.hub.clockStep(), rules, state), now: now}
+	t.machine.LogStarts(p.log.LogStartOffset())
+	t.reader = &Partition{hub: p.hub, key: p.key, log: p.log, ctx: ctx}
+	t.reader.mu.share = t.machine.Partition
+	t.reader.mu.config = rules.Config()
+	t.reader.mu.warned = now.Add(time.Hour) // it logs no warnings about rules that do not hold
+	return t
+}
+
+// outcomes returns those of now and of Soon.
+func (t *trial) outcomes() [2]share.Outcome {
+	return [2]share.Outcome{t.machine.Outcome(t.now), t.machine.Outcome(t.now.Add(Soon))}
+}
+
+// claim drops the duplicates below end.
+func (t *trial) claim(end int64) error {
+	part := claimPart{dedup: t.reader.mu.config.Dedup}
+	ids := limiter.NewTrial(part.dedup.Window)
+	for from := t.machine.NextClaim(0); from < end; from = t.machine.NextClaim(part.to) {
+		part = claimPart{dedup: part.dedup, from: from, to: from, raw: part.raw, claims: part.claims[:0]}
+		if err := errors.Join(t.reader.ctx.Err(), t.reader.readClaims(&part)); err != nil {
+			return err
+		}
+		for _, c := range part.claims {
+			switch {
+			case !t.machine.MayBeDuplicate(c.Offset):
+			case ids.IsDuplicate(c):
+				part.duplicates = append(part.duplicates, c.Offset)
+			default:
+				t.firsts = append(t.firsts, c)
+			}
+		}
+		t.machine.DropDuplicates(t.now, part.duplicates)
+		t.machine.Settle(t.now)
+	}
+	return nil
+}
+
+// see shows the machine the unfinished records below end.
+func (t *trial) see(end int64) error {
+	k := scanPool.Get().(*logScan)
+	defer scanPool.Put(k)
+	for t.reader.mu.config.ReadsRecords() {
+		t.machine.Settle(t.now)
+		first, last, _ := t.machine.NextUnseen()
+		if first >= end {
+			break
+		}
+		if err := t.read(k, first, min(last, end-1)); err != nil {
+			return err
+		}
+		t.machine.See(t.now, k.reading)
+	}
+	return nil
+}
+
+var errOpenTransaction = errors.New("the next records are behind an open transaction")
+
+func (t *trial) read(k *logScan, first, last int64) error {
+	p := t.reader
+	if err := p.ctx.Err(); err != nil {
+		return err
+	}
+	records, err := p.find(k, first, last, &Fetch{MaxBytes: fewBytes, Limits: share.Limits{MaxRecords: mostSeen}}, true)
+	if err != nil {
+		return err
+	}
+	defer records.Release()
+	if k.reading.To <= first {
+		return errOpenTransaction
+	}
+	return p.readContents(k, records)
+}

@@ -32,7 +32,7 @@ func TestApplyGivesAStreamNoDefaultRetention(t *testing.T) {
 	const stream = "amqp_queues: [{name: events, arguments: {x-queue-type: stream, x-max-age: 30D}}]\n"
 	fail(t, exitUsage, "line 2: this entry decides how long", stream+"topics: [{name: events}]", "apply", "-f", "-")
 	succeed(t, stream+"topics: [{name: events, configs: {retention.ms: 30d}}]", "apply", "-f", "-")
-	want(t, fanfold(t, "", "export").stderr, "stream events is exported only as a topic")
+	want(t, succeed(t, "", "export"), "made_by_queue: false", "x-queue-type: stream")
 }
 
 func TestApplyAddsPartitionsToANewQueueOfAGateway(t *testing.T) {

@@ -85,14 +85,16 @@ func TestApplyOfAnExportGivesTheSameExport(t *testing.T) {
 	succeed(t, "queues: [{name: uploads, rate: 5/s}]", "apply", "-f", "-")
 	exported := succeed(t, "", "export")
 	want(t, exported, "max_deliveries: 7", "x-max-priority: 5", "team: media", "FilterPolicy", "Europe/Berlin", "topic: orders*", "produce: 10MiB", "rate: 5/s")
-	if strings.Contains(exported, "password") || strings.Contains(exported, "whsec_") {
+	if strings.Contains(exported, "first-password") || strings.Contains(exported, "whsec_") {
 		t.Errorf("a secret is in:\n%s", exported)
 	}
 	succeed(t, succeed(t, "", "export", "-o", "json"), "apply", "-f", "-", "--check")
 
 	startDeclaring(t)
 	succeed(t, exported, "apply", "-f", "-")
-	wantExport(t, exported)
+	const password = "  # user shop has a password that is left out; add password_file\n"
+	want(t, exported, password+"  - name: shop")
+	wantExport(t, strings.Replace(exported, password, "", 1))
 }
 
 func TestApplyTakesDefinitionsOfRabbitMQ(t *testing.T) {

@@ -17,10 +17,11 @@ func newExport(a *app) *cobra.Command {
 		Use:   "export",
 		Short: "Write what the cluster has as a file for fanfold apply",
 		Long: `Writes the topics, queues, exchanges, bindings, policies, SNS topics and subscriptions,
-schedules, users, ACLs and quotas of the cluster to standard output.
+schedules, users, ACLs, quotas and settings of the cluster to standard output.
 
-It has no jobs or records, for which there is fanfold backup, and no passwords or other
-secrets. It fails if you may not see everything.`,
+It has no jobs or records, for which there is fanfold backup. What a file cannot have,
+such as a password, is a comment in its place, and a note on standard error. Read these
+before you apply it to a new cluster. It fails if you may not see everything.`,
 		Example: `  fanfold export > queues.yaml
   fanfold export --schema > fanfold.schema.json`,
 		Args:              withUsage(cobra.NoArgs),
@@ -29,6 +30,7 @@ secrets. It fails if you may not see everything.`,
 	output := choice("yaml", "json")
 	addChoice(cmd, output, "output", "o", "how to write the result")
 	schema := cmd.Flags().Bool("schema", false, "write the JSON Schema of such files, for editors; this needs no broker")
+	partial := cmd.Flags().Bool("partial", false, "write a comment in place of what you may not see, and do not fail")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		asJSON := json.NewEncoder(a.stdout) // writeJSON would respell names such as retention.ms
 		asJSON.SetIndent("", "  ")
@@ -36,17 +38,17 @@ secrets. It fails if you may not see everything.`,
 			return asJSON.Encode(declared.Schema())
 		}
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
-			file, notes, err := apply.Export(ctx, c)
+			file, comments, err := apply.Export(ctx, c, *partial)
 			if err != nil {
 				return err
 			}
-			for _, note := range notes {
-				fmt.Fprintln(a.stderr, "note:", note)
+			for _, comment := range comments {
+				fmt.Fprintln(a.stderr, "note:", comment.Text)
 			}
 			if output.value == "json" {
 				return asJSON.Encode(file)
 			}
-			return file.WriteYAML(closableOutput{a.data})
+			return file.WriteYAML(closableOutput{a.data}, comments...)
 		})
 	}
 	return cmd

@@ -29,6 +29,12 @@ type FileCall struct {
 	Applied  string `json:"applied,omitempty"` // the hash of a file to remember
 	Export   bool   `json:"export,omitempty"`
 	Replicas bool   `json:"replicas,omitempty"` // how many the topic of a new queue gets
+
+	// With Export, Whole says that the caller knows comments and all parts of a file. Partial accepts that ACLs hide something.
+	Whole   bool `json:"whole,omitempty"`
+	Partial bool `json:"partial,omitempty"`
+	// Covered asks for the own configs of a topic that a policy covers.
+	Covered string `json:"covered,omitempty"`
 }
 
 // FileAnswer answers a FileCall.
@@ -39,6 +45,9 @@ type FileAnswer struct {
 	Replicas int16                    `json:"replicas,omitempty"`
 	File     declared.File            `json:"file,omitzero"`
 	Notes    []string                 `json:"notes,omitempty"` // what File leaves out
+
+	Comments []declared.Comment `json:"comments,omitempty"` // in place of Notes, for FileCall.Whole
+	Covered  declared.Texts     `json:"covered,omitempty"`
 }
 
 // Salt is what SCRAM tells everybody who begins to log in.
@@ -100,6 +109,8 @@ func declare(ctx context.Context, c *admin.Client, thing declared.Thing, m decla
 		return declareTopic(ctx, c, t, m)
 	case *declared.Queue:
 		return declareQueue(ctx, c, t, m)
+	case *declared.Cluster, *declared.Group, *declared.ClientMetrics:
+		return declareConfigs(ctx, c, t, m)
 	case *declared.User:
 		return declareUser(ctx, c, t, m)
 	case *declared.Quota:

@@ -1,10 +1,8 @@
 package apply
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -16,15 +14,37 @@ import (
 	"github.com/fanfold/fanfold/internal/files/declared"
 )
 
-// Export returns a file that declares what the cluster has, and notes on what it leaves out. It fails if the caller
-// may not see all of it.
-func Export(ctx context.Context, c *admin.Client) (_ *declared.File, notes []string, _ error) {
-	a, err := callFile(ctx, c, FileCall{Export: true})
+// Export returns a file that declares what the cluster has, and comments on what it leaves out. Unless partial is set,
+// it fails if the caller may not see all of it.
+func Export(ctx context.Context, c *admin.Client, partial bool) (*declared.File, []declared.Comment, error) {
+	a, err := callFile(ctx, c, FileCall{Export: true, Whole: true, Partial: partial})
+	if lacksField(err) {
+		a, err = callFile(ctx, c, FileCall{Export: true})
+		a.Notes = append(a.Notes, "the configs of groups and many settings of AMQP and SQS queues are left out, because the node runs an older release")
+	}
 	if err != nil {
 		return nil, nil, err
 	}
-	err = cmp.Or(exportQuotas(ctx, c, &a.File), exportUsers(ctx, c, &a))
-	return &a.File, a.Notes, err
+	for _, note := range a.Notes {
+		a.Comments = append(a.Comments, declared.Comment{Part: "cluster", Text: note})
+	}
+	for _, part := range []struct {
+		name   string
+		export func(context.Context, *admin.Client, *FileAnswer) error
+	}{{"cluster", exportCluster}, {"client_metrics", exportClientMetrics}, {"quotas", exportQuotas}, {"users", exportUsers}} {
+		switch err := part.export(ctx, c, &a); {
+		case partial && errors.Is(admin.CodeOf(err), kerr.ClusterAuthorizationFailed):
+			a.Comments = append(a.Comments, declared.Comment{Part: part.name, Text: "the part " + part.name + " is left out: " + admin.PlainText(err)})
+		case err != nil:
+			return nil, nil, err
+		}
+	}
+	return &a.File, a.Comments, nil
+}
+
+// lacksField reports whether a node of an earlier release has refused a field of a call. It has no code for that.
+func lacksField(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "json: unknown field")
 }
 
 func exportUsers(ctx context.Context, c *admin.Client, into *FileAnswer) error {
@@ -39,6 +59,7 @@ func exportUsers(ctx context.Context, c *admin.Client, into *FileAnswer) error {
 	byName := map[string][]*declared.ACL{}
 	for _, u := range users {
 		byName[u.Name] = nil
+		into.Comments = append(into.Comments, declared.CommentOn(&declared.User{Name: u.Name}, "has a password that is left out; add password_file"))
 	}
 	for _, r := range rules {
 		a := declaredACL(r)
@@ -46,14 +67,11 @@ func exportUsers(ctx context.Context, c *admin.Client, into *FileAnswer) error {
 		if slices.Equal(back, []acl.Rule{r}) {
 			byName[r.Principal.Name] = append(byName[r.Principal.Name], a)
 		} else {
-			into.Notes = append(into.Notes, fmt.Sprintf("a file cannot have this ACL of %s: %s", r.Principal, admin.RuleText(r)))
+			into.Comments = append(into.Comments, declared.CommentOn(&declared.User{Name: r.Principal.Name}, "has an ACL that a file cannot say: %s: %s", r.Principal, admin.RuleText(r)))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		into.File.Add(&declared.User{Name: name, ACLs: byName[name]})
-	}
-	if len(users) > 0 {
-		into.Notes = append(into.Notes, "passwords and access keys are left out; for another cluster, give each user a password_file")
 	}
 	return nil
 }
@@ -70,7 +88,7 @@ func declaredACL(r acl.Rule) *declared.ACL {
 	return a
 }
 
-func exportQuotas(ctx context.Context, c *admin.Client, into *declared.File) error {
+func exportQuotas(ctx context.Context, c *admin.Client, into *FileAnswer) error {
 	all, err := admin.ListQuotas(ctx, c)
 	for _, has := range all {
 		words := has.Words()
@@ -78,7 +96,7 @@ func exportQuotas(ctx context.Context, c *admin.Client, into *declared.File) err
 		for _, l := range admin.QuotaLimits {
 			*q.Limits()[l.Name] = l.Of(has)
 		}
-		into.Add(q)
+		into.File.Add(q)
 	}
 	return err
 }

@@ -23,6 +23,9 @@ func CheckThing(ctx context.Context, thing declared.Thing, node *configs.Setting
 	case *declared.Queue:
 		spec, err := specOf(t)
 		return cmp.Or(cluster.ValidateTopicName(t.Name), err, configs.ValidateGroup(spec.Configs))
+	case *declared.Cluster, *declared.Group, *declared.ClientMetrics:
+		_, _, err := configsOf(t)
+		return err
 	case *declared.User:
 		if len(t.ACLs) == 0 || t.Absent {
 			return nil

@@ -60,6 +60,11 @@ func declareQueue(ctx context.Context, c *admin.Client, q *declared.Queue, m dec
 		o.Compare("dead_letter_queue", "", spec.DeadLetterQueue)
 		spec.DeadLetterQueue, spec.NoDeadLetters = "", true
 	}
+	if m.Plans(declared.KindCluster) { // the broker does not have the prefix of that topic yet
+		o.Compare("dead_letter_topic", "", spec.DeadLetters)
+		spec.DeadLetters = ""
+		spec.NoDeadLetters = true
+	}
 	if m.OnlyCreate {
 		spec.Mode = queuewire.OnlyCreate
 	}

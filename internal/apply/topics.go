@@ -41,6 +41,9 @@ func lacksTopic(err error) bool { return errors.Is(admin.CodeOf(err), kerr.Unkno
 
 func declareTopic(ctx context.Context, c *admin.Client, t *declared.Topic, m declared.Mode) (o declared.Outcome, _ error) {
 	wanted, err := plainConfigs(configs.Topic, t.Configs)
+	if err == nil && t.FollowsQueue() && !m.DryRun { // the client remembers that the plan found no topic
+		err = refreshTopic(ctx, c, t.Name)
+	}
 	if err != nil {
 		return o, err
 	}
@@ -59,6 +62,8 @@ func declareTopic(ctx context.Context, c *admin.Client, t *declared.Topic, m dec
 		})
 	case err == nil:
 		return changeTopic(ctx, c, has, t, wanted, m)
+	case t.FollowsQueue() && !m.DryRun:
+		return o, errors.New("made_by_queue: no queue has created this topic; check its name, or remove the field")
 	}
 	// In earlier releases only queues get three replicas by default, and the file may put a queue on this topic.
 	usual, err := callFile(ctx, c, FileCall{Replicas: true})
@@ -83,6 +88,9 @@ func changeTopic(ctx context.Context, c *admin.Client, has kadm.TopicDetail, t *
 	}
 	if len(wanted) > 0 {
 		values, err := admin.ConfigsByName(ctx, c, t.Name, "describe-configs")
+		if err == nil && t.FollowsQueue() {
+			err = uncover(ctx, c, t.Name, values)
+		}
 		if err != nil {
 			return o, err
 		}

@@ -195,6 +195,7 @@ func (s *Server) assembleQueues() {
 	s.Queues = queueapi.New(queues, gate, s.gatewayMemory)
 	s.Admin = inprocess.New(s.Queues, queues.Image, gate)
 	s.Queues.SetScript(s.Admin.Script())
+	s.declare.Configs = s.Node.Configs
 	s.declare.UsualReplicas = queues.UsualReplicas
 	s.Admin.AnswerFileCalls(s.declare.Answer)
 	s.Broker.HoldClients(queue.Internal{}, s.admitted)

@@ -14,6 +14,9 @@ import (
 func (r *reader) complete(filled any) (err error) {
 	switch t := filled.(type) {
 	case *Topic:
+		if t.FollowsQueue() && t.Replicas > 0 {
+			return errors.New("replicas: a queue creates its topic with the usual number; remove this field or made_by_queue")
+		}
 		return t.checkShape(t.Partitions, t.Replicas)
 	case *Queue:
 		for _, s := range setting.All { // the broker's refusals name the config
@@ -104,13 +107,9 @@ func (r *reader) secret(of *Mark, name, file, variable string) (string, error) {
 
 // checkTogether refuses entries that contradict each other.
 func (r *reader) checkTogether(entries []Entry) {
-	type identity struct {
-		Ref
-		variant string
-	}
-	first, deleted := map[identity]int{}, map[Ref]int{}
+	first, deleted := map[string]int{}, map[Ref]int{}
 	for _, e := range entries {
-		id := identity{e.Ref, e.variant}
+		id := e.ID()
 		if line := first[id]; line > 0 {
 			r.fail(e.line, "%s is on line %d too; make one entry of them", e.Ref, line)
 		}
@@ -162,8 +161,8 @@ func (r *reader) checkStreams(f *File) {
 		}
 	}
 	for _, t := range f.Topics {
-		if isStream[t.Name] && !t.Absent && t.Configs["retention.ms"] == "" {
-			r.fail(t.line, "this entry decides how long stream %s keeps its messages, so it needs the config retention.ms: the stream's x-max-age, or -1 for no limit", t.Name)
+		if isStream[t.Name] && !t.Absent && t.MadeByQueue == nil && t.Configs["retention.ms"] == "" {
+			r.fail(t.line, "this entry decides how long stream %s keeps its messages, so it needs the config retention.ms: the stream's x-max-age, or -1 for no limit; or add made_by_queue: true", t.Name)
 		}
 	}
 }
@@ -177,7 +176,7 @@ func (r *reader) checkTopicNames(entries []Entry) {
 			if ref.Kind != KindTopic || e.Absent || escapes || e.variant != "" {
 				continue
 			}
-			key := strings.ReplaceAll(ref.Name, ".", "_")
+			key := folded(ref.Name)
 			first[key] = cmp.Or(first[key], ref.Name)
 			if first[key] != ref.Name {
 				r.fail(e.line, "%s and %s differ only in . and _, which the names of topics must not; rename one", first[key], ref.Name)

@@ -6,8 +6,9 @@ import (
 	"fmt"
 	"net/url"
 	"reflect"
-	"slices"
 	"strings"
+
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // Ref names a thing.
@@ -31,6 +32,7 @@ const (
 	KindExchange    = "exchange"
 	KindVirtualHost = "vhost"
 	KindSNSTopic    = "sns topic"
+	KindCluster     = "cluster"
 )
 
 // Thing is an element of one of the lists of a [File].
@@ -48,12 +50,18 @@ type Entry struct {
 	Thing        Thing
 	Needs, Gives []Ref
 	variant      string // tells apart things with the same Ref
+	after        []Ref  // come first if the file has them, but are not needed
 
 	// Remark is shown when the thing is created.
 	Remark string
 	// Target is set if queues send dead letters in a loop, so that the entry of this one's target comes later.
 	// It is that queue without its settings, to be created first if it is missing.
 	Target *Queue
+}
+
+// ID tells an entry from all others that a file may have beside it.
+func (e Entry) ID() string {
+	return fmt.Sprintf("%q %q %q %q", e.Kind, e.VirtualHost, e.Name, e.variant)
 }
 
 // EntryOf returns the entry of a thing.
@@ -102,43 +110,6 @@ func (f *File) Add(t Thing) {
 	}
 }
 
-// inOrder puts each entry behind those that it needs. Deletions come last, in the opposite order.
-func inOrder(entries []Entry) (sorted []Entry) {
-	givers := map[Ref][]int{}
-	for i, e := range entries {
-		for _, ref := range e.Gives {
-			givers[ref] = append(givers[ref], i)
-		}
-	}
-	visited, placed := make([]bool, len(entries)), make([]bool, len(entries))
-	var visit func(int)
-	visit = func(i int) {
-		if visited[i] || entries[i].Absent {
-			return
-		}
-		visited[i] = true
-		for _, ref := range entries[i].Needs {
-			for _, giver := range givers[ref] {
-				visit(giver)
-				if q, ok := entries[giver].Thing.(*Queue); ok && !placed[giver] && giver != i {
-					entries[i].Target = &Queue{Name: q.Name, Partitions: q.Partitions, Replicas: q.Replicas, From: q.From, DeadLetterTopic: new("")}
-				}
-			}
-		}
-		placed[i] = true
-		sorted = append(sorted, entries[i])
-	}
-	for i := range entries {
-		visit(i)
-	}
-	for _, e := range slices.Backward(entries) {
-		if e.Absent {
-			sorted = append(sorted, e)
-		}
-	}
-	return sorted
-}
-
 func topicRef(name string) Ref { return Ref{Kind: KindTopic, Name: name} }
 
 // queueRefs returns nothing for an empty name. It also takes an ARN.
@@ -161,6 +132,21 @@ func queueEntry(kind, name string, absent bool) Entry {
 // needable is the entry of a thing that others name as it names itself.
 func needable(r Ref) Entry { return Entry{Ref: r, Gives: []Ref{r}} }
 
+func (c *Cluster) entry() Entry { return needable(Ref{Kind: KindCluster, Name: "configs"}) }
+
+func (g *Group) entry() Entry {
+	e := Entry{Ref: Ref{Kind: "group", Name: g.Name}}
+	if target := g.Configs[setting.DeadLetters]; target != "" {
+		e.Needs = []Ref{topicRef(target)}
+	}
+	return e
+}
+
+func (m *ClientMetrics) entry() Entry { return Entry{Ref: Ref{Kind: "client metrics", Name: m.Name}} }
+
+// FollowsQueue reports whether a queue of a gateway creates the topic.
+func (t *Topic) FollowsQueue() bool { return t.MadeByQueue != nil && *t.MadeByQueue }
+
 func (t *Topic) entry() Entry { return needable(topicRef(t.Name)) }
 
 func (q *Queue) entry() Entry {
@@ -168,7 +154,7 @@ func (q *Queue) entry() Entry {
 	e.Needs = queueRefs(q.DeadLetterQueue)
 	if q.Group != "" && q.Group != q.Name {
 		e.Name += " (group " + q.Group + ")"
-		e.Gives = e.Gives[1:]
+		e.Gives[0].Name += "~" + q.Group // as AMQP and SQS call it
 	}
 	return e
 }
@@ -227,10 +213,15 @@ func (q *AMQPQueue) entry() Entry {
 
 func (b *Binding) entry() Entry {
 	r := b.OfRabbitMQ()
+	variant := r.DestinationType
+	if len(b.Arguments) > 0 {
+		text, _ := json.Marshal(b.Arguments) // it has only JSON's values, and tells 2 from "2"
+		variant += string(text)
+	}
 	return Entry{
 		Ref:     Ref{"binding", r.VirtualHost, r.String()},
 		Needs:   []Ref{{KindExchange, r.VirtualHost, r.Source}, {r.DestinationType, r.VirtualHost, r.Destination}},
-		variant: fmt.Sprint(r.DestinationType, b.Arguments),
+		variant: variant,
 	}
 }
 

@@ -8,19 +8,22 @@ type Arguments = map[string]any
 
 // File is a whole file. Its parts are in the order in which they are applied.
 type File struct {
-	Topics        []*Topic        `json:"topics,omitempty" doc:"Topics of Kafka's protocol."`
-	VirtualHosts  []*VirtualHost  `json:"vhosts,omitempty" doc:"Virtual hosts of AMQP."`
-	Policies      []*Policy       `json:"policies,omitempty" doc:"Policies of AMQP. Each replaces the one with its name."`
-	Exchanges     []*Exchange     `json:"exchanges,omitempty" doc:"Exchanges of AMQP. One that exists cannot change."`
-	AMQPQueues    []*AMQPQueue    `json:"amqp_queues,omitempty" doc:"Queues with the rules of AMQP. One that exists changes only by a policy."`
-	SQSQueues     []*SQSQueue     `json:"sqs_queues,omitempty" doc:"Queues with the rules of SQS."`
-	Queues        []*Queue        `json:"queues,omitempty" doc:"Queues, as fanfold queue create makes them. Deleting one keeps its topics."`
-	Bindings      []*Binding      `json:"bindings,omitempty" doc:"Bindings of AMQP."`
-	SNSTopics     []*SNSTopic     `json:"sns_topics,omitempty" doc:"Topics of SNS."`
-	Subscriptions []*Subscription `json:"sns_subscriptions,omitempty" doc:"Subscriptions of SNS."`
-	Schedules     []*Schedule     `json:"schedules,omitempty" doc:"Schedules. Each replaces the one with its name, and a pause stays."`
-	Quotas        []*Quota        `json:"quotas,omitempty" doc:"Quotas. The value 0 removes a limit."`
-	Users         []*User         `json:"users,omitempty" doc:"Users and their ACLs."`
+	Cluster       []*Cluster       `json:"cluster,omitempty" doc:"One entry with the settings of all nodes, as fanfold config alter makes them."`
+	Topics        []*Topic         `json:"topics,omitempty" doc:"Topics of Kafka's protocol."`
+	VirtualHosts  []*VirtualHost   `json:"vhosts,omitempty" doc:"Virtual hosts of AMQP."`
+	Policies      []*Policy        `json:"policies,omitempty" doc:"Policies of AMQP. Each replaces the one with its name."`
+	Exchanges     []*Exchange      `json:"exchanges,omitempty" doc:"Exchanges of AMQP. One that exists cannot change."`
+	AMQPQueues    []*AMQPQueue     `json:"amqp_queues,omitempty" doc:"Queues with the rules of AMQP. One that exists changes only by a policy."`
+	SQSQueues     []*SQSQueue      `json:"sqs_queues,omitempty" doc:"Queues with the rules of SQS."`
+	Queues        []*Queue         `json:"queues,omitempty" doc:"Queues, as fanfold queue create makes them. Deleting one keeps its topics."`
+	Groups        []*Group         `json:"groups,omitempty" doc:"Configs of groups that are no queues."`
+	Bindings      []*Binding       `json:"bindings,omitempty" doc:"Bindings of AMQP."`
+	SNSTopics     []*SNSTopic      `json:"sns_topics,omitempty" doc:"Topics of SNS."`
+	Subscriptions []*Subscription  `json:"sns_subscriptions,omitempty" doc:"Subscriptions of SNS."`
+	Schedules     []*Schedule      `json:"schedules,omitempty" doc:"Schedules. Each replaces the one with its name, and a pause stays."`
+	ClientMetrics []*ClientMetrics `json:"client_metrics,omitempty" doc:"Subscriptions to the metrics of Kafka's clients."`
+	Quotas        []*Quota         `json:"quotas,omitempty" doc:"Quotas. The value 0 removes a limit."`
+	Users         []*User          `json:"users,omitempty" doc:"Users and their ACLs."`
 }
 
 // Mark is what every thing of a file has.
@@ -31,12 +34,32 @@ type Mark struct {
 	lines map[string]int // of its fields, and of the keys of its maps
 }
 
+// Cluster has the configs that are set for all nodes at run time.
+type Cluster struct {
+	Configs Texts `json:"configs" doc:"Such as log.retention.ms: -1. absent removes the named ones."`
+	Mark
+}
+
+// NamedConfigs is a thing that consists of its configs.
+type NamedConfigs struct {
+	Name    string `json:"name" doc:"Its name."`
+	Configs Texts  `json:"configs" doc:"Its configs. absent removes the named ones."`
+	Mark
+}
+
+// Group has the configs of a consumer group, or of a share group that nobody has created as a queue.
+type Group struct{ NamedConfigs }
+
+// ClientMetrics is a subscription of KIP-714.
+type ClientMetrics struct{ NamedConfigs }
+
 // Topic is a topic of Kafka's protocol.
 type Topic struct {
-	Name       string `json:"name" doc:"Its name."`
-	Partitions int32  `json:"partitions,omitempty" doc:"The number of partitions. It can only grow."`
-	Replicas   int16  `json:"replicas,omitempty" doc:"The number of replicas of each partition. Default: default.replication.factor if it is set, or 3 from three nodes on."`
-	Configs    Texts  `json:"configs,omitempty" doc:"Configs of the topic, such as retention.ms: 7d."`
+	Name        string `json:"name" doc:"Its name."`
+	Partitions  int32  `json:"partitions,omitempty" doc:"The number of partitions. It can only grow."`
+	Replicas    int16  `json:"replicas,omitempty" doc:"The number of replicas of each partition. Default: default.replication.factor if it is set, or 3 from three nodes on."`
+	Configs     Texts  `json:"configs,omitempty" doc:"Configs of the topic, such as retention.ms: 7d."`
+	MadeByQueue *bool  `json:"made_by_queue,omitempty" doc:"true: a queue of AMQP or SQS creates it, and this entry then changes it. false: a stream takes it as it is."`
 	Mark
 }
 
@@ -158,6 +181,8 @@ type Binding struct {
 	Exchange    string    `json:"exchange,omitempty" doc:"In place of queue: the exchange that it leads to."`
 	Key         string    `json:"routing_key,omitempty" doc:"The routing key or pattern."`
 	Arguments   Arguments `json:"arguments,omitempty" doc:"Its arguments, as for a headers exchange."`
+	// Untyped says that it is from RabbitMQ's definitions, in which 2 may also stand for 2.0.
+	Untyped bool `json:"-"`
 	Mark
 }
 

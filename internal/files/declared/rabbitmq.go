@@ -60,6 +60,7 @@ func FromRabbitMQ(plan *rabbitdefs.Plan) *Wanted {
 	}
 	for _, from := range plan.Bindings {
 		b := &Binding{Source: from.Source, VirtualHost: unlessDefault(from.VirtualHost), Queue: from.Destination, Key: from.Key, Arguments: from.Arguments}
+		b.Untyped = true
 		if from.DestinationType == KindExchange {
 			b.Queue, b.Exchange = "", from.Destination
 		}

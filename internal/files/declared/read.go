@@ -74,7 +74,7 @@ func Read(from io.Reader, secrets Secrets) (*Wanted, error) {
 	}
 	w, err := parse(text, secrets)
 	if err != nil {
-		return nil, err
+		return nil, cmp.Or(otherFormat(text), err)
 	}
 	w.Hash = fmt.Sprintf("%x", sha256.Sum256([]byte(strings.TrimSpace(text))))
 	return w, nil
@@ -126,7 +126,8 @@ func parse(text string, secrets Secrets) (*Wanted, error) {
 		return nil, r.mistakes
 	}
 	addRemarks(entries)
-	return &Wanted{Entries: inOrder(entries)}, nil
+	link(&file, entries)
+	return &Wanted{Entries: inOrder(topicsBehindQueues(entries))}, nil
 }
 
 // countSigns counts the signs that can begin a value or a comment, also in texts. The YAML library builds all nodes of

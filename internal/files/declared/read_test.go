@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"unicode/utf16"
@@ -156,6 +157,9 @@ func TestEntriesFollowWhatTheyNeed(t *testing.T) {
 	}
 }
 
+// exponent matches the spellings of an exponent, of which the writer chooses one.
+var exponent = regexp.MustCompile(`([0-9])(\.0)?[eE]\+?`)
+
 // FuzzRead checks that a file which is accepted has the same entries after it is written.
 func FuzzRead(f *testing.F) {
 	all, err := os.ReadFile("testdata/all.yaml")
@@ -178,7 +182,7 @@ func FuzzRead(f *testing.F) {
 			for _, e := range entries {
 				thing, err := json.Marshal(e.Thing)
 				must(t, err)
-				things[string(thing)] += sign
+				things[exponent.ReplaceAllString(string(thing), "${1}e")] += sign
 			}
 		}
 		for thing, n := range things {

@@ -17,18 +17,18 @@ func (g *Gateway) Has(r declared.Ref) bool {
 	}
 }
 
-// OwnTopic returns the topic of a queue or a stream that AMQP has made. It is empty for those of other protocols.
-func (g *Gateway) OwnTopic(name Name) string {
-	if q := g.current().stored(name); q != nil && q.Version != 0 && !q.Foreign {
-		return fanfoldQueue(q).Topic
-	}
-	return ""
-}
-
 // DeclaredConfigs returns the configs that the declaration of a stored queue stands for, without policies.
 func (g *Gateway) DeclaredConfigs(e queueapi.Entry) map[string]string {
 	if q := g.current().stored(inAMQP(e.FullName())); q != nil && !q.IsStream() {
 		return allConfigsOf(q.Unruled())
 	}
 	return nil
+}
+
+// DeclaredTopicConfigs returns the configs that the declaration of a queue or a stream gives to a new topic, without policies.
+func (g *Gateway) DeclaredTopicConfigs(q *Queue) map[string]string {
+	if q.IsStream() {
+		return g.streamConfigs(q.Unruled())
+	}
+	return g.newSpec(q, q.Entry.Key()).TopicConfigs
 }

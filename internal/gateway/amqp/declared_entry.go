@@ -9,6 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
+	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/wait"
 )
@@ -49,7 +50,7 @@ func (e fileEntry) declare(ctx context.Context) (declared.Outcome, error) {
 	case *declared.AMQPQueue:
 		return e.queue(ctx, t)
 	case *declared.Binding:
-		return e.binding(ctx, t.OfRabbitMQ())
+		return e.binding(ctx, t)
 	}
 	return declared.Outcome{}, errorf(NotImplemented, "AMQP has no %s", e.Kind)
 }
@@ -169,7 +170,8 @@ func (e fileEntry) queue(ctx context.Context, q *declared.AMQPQueue) (declared.O
 }
 
 // binding takes an entry for every stored binding that an export would write in that way.
-func (e fileEntry) binding(ctx context.Context, from rabbitdefs.Binding) (o declared.Outcome, _ error) {
+func (e fileEntry) binding(ctx context.Context, t *declared.Binding) (o declared.Outcome, _ error) {
+	from := t.OfRabbitMQ()
 	b := Binding{
 		VirtualHost: from.VirtualHost, Source: from.Source, Destination: from.Destination,
 		ToExchange: from.DestinationType == declared.KindExchange, Key: from.Key, Arguments: TableOf(from.Arguments),
@@ -177,7 +179,11 @@ func (e fileEntry) binding(ctx context.Context, from rabbitdefs.Binding) (o decl
 	if err := e.g.checkBinding(e.caller, &b); err != nil {
 		return o, err
 	}
-	stored := e.g.current().Alike(&b, sameInJSON)
+	same := frame.Equal
+	if t.Untyped {
+		same = sameInJSON
+	}
+	stored := e.g.current().Alike(&b, same)
 	if e.Absent {
 		return e.Do(e.Outcome(len(stored) > 0), func() (err error) {
 			for _, has := range stored {

@@ -19,6 +19,9 @@ func TableOf(object map[string]any) Table {
 func valueOfJSON(value any) any {
 	switch v := value.(type) {
 	case map[string]any:
+		if decoded, ok := decodedValue(v); ok {
+			return decoded
+		}
 		return TableOf(v)
 	case []any:
 		values := make([]any, len(v))
@@ -36,7 +39,7 @@ func valueOfJSON(value any) any {
 	return value
 }
 
-// sameInJSON reports whether a file would have one text for two values. It cannot tell the types of numbers apart.
+// sameInJSON reports whether RabbitMQ's definitions have one text for two values. They cannot tell the types of numbers apart.
 func sameInJSON(stored, asked any) bool {
 	if _, isText := asked.(string); isText {
 		return frame.Equal(stored, asked)

@@ -1,206 +1,184 @@
 package declare
 
 import (
-	"cmp"
+	"bytes"
 	"context"
-	"errors"
+	"encoding/json"
 	"fmt"
-	"maps"
-	"strings"
+	"slices"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/apply"
+	"github.com/fanfold/fanfold/internal/auth/accesskey"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/gateway/sns"
-	"github.com/fanfold/fanfold/internal/gateway/sqs"
-	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/queue/schedule"
 )
 
-// exporting is one export.
+// exporting is one export. An empty cluster must take the whole file, so what would be refused becomes a comment.
 type exporting struct {
 	*Service
 	apply.FileAnswer
-	caller     queueapi.Caller
-	image      *cluster.Image
-	ofAMQP     map[string]bool // topics
-	deadTopics map[string]bool // also those that a policy covers
-	replicas   int             // the usual number is left out, so that the file also fits a cluster of another size
+	caller   queueapi.Caller
+	image    *cluster.Image
+	replicas int // the usual number is left out, so that the file also fits a cluster of another size
+
+	ofAMQP      map[string]*amqp.Queue      // by topic: the queues and streams in the file
+	leftOut     map[string]bool             // topics
+	deadSources map[string][]*cluster.Topic // by dead-letter topic, also if a policy covers it
+	added       map[string]bool             // by the IDs of entries
+	given       map[declared.Ref]bool
+	// implied has the entries for what other entries create by the way. They are added only if an entry names that.
+	implied map[declared.Ref][]declared.Thing
+	lacks   []string // the rights without which something is hidden
 }
 
-func (s *Service) export(ctx context.Context, c queueapi.Caller) (none apply.FileAnswer, _ error) {
+func (s *Service) export(ctx context.Context, c queueapi.Caller, call *apply.FileCall) (none apply.FileAnswer, _ error) {
 	if err := s.Queues.Allow(c, queueapi.Need{Op: queueapi.OpDescribeCluster}); err != nil {
 		return none, err
 	}
 	if _, err := s.Queues.CatchUp(ctx); err != nil {
 		return none, err
 	}
-	x := &exporting{Service: s, caller: c, image: s.Image(), ofAMQP: map[string]bool{}, deadTopics: map[string]bool{}}
-	for e := range catalog.From(x.image, queueapi.Queue{}) {
-		x.deadTopics[catalog.OwnDeadTopic(catalog.Layers(x.image, e.Key()).Own(e.Configs))] = true
+	x := &exporting{
+		Service: s, caller: c, image: s.Image(), replicas: int(s.UsualReplicas(s.Image())),
+		ofAMQP: map[string]*amqp.Queue{}, leftOut: map[string]bool{}, deadSources: map[string][]*cluster.Topic{},
+		added: map[string]bool{}, given: map[declared.Ref]bool{}, implied: map[declared.Ref][]declared.Thing{},
 	}
-	x.replicas = int(s.UsualReplicas(x.image))
-	if !x.seesAll() {
-		return none, errors.New("a part would pass for the whole, so an export needs describe and describe-configs on all topics and groups")
-	}
-	l := s.AWS
-	l.Caller = c
-	var err error
-	x.Notes, err = sns.Export(s.Queues, l, &x.File)
-	if err = cmp.Or(err, x.amqp(ctx), x.schedules()); err != nil {
+	if err := x.all(ctx); err != nil {
 		return none, err
 	}
-	for t := range x.image.TopicsFrom("") {
-		if !t.Internal {
-			x.topic(ctx, t)
-		}
+	if len(x.lacks) > 0 && !call.Partial {
+		return none, fmt.Errorf("a part would pass for the whole, so an export needs %s", x.lacks[0])
+	}
+	if !call.Whole {
+		x.forOlderClient()
 	}
 	return x.FileAnswer, nil
 }
 
-func (x *exporting) seesAll() bool {
-	for t := range x.image.TopicsFrom("") {
-		if !t.Internal && !x.Queues.May(x.caller, queueapi.Need{Op: queue.OpDescribeTopicConfigs, Queue: queueapi.Queue{Topic: t.Name}}) {
-			return false
-		}
+// all adds each part after those that it can need.
+func (x *exporting) all(ctx context.Context) error {
+	x.hideTopics()
+	if err := x.amqp(); err != nil {
+		return err
 	}
-	for e := range catalog.From(x.image, queueapi.Queue{}) {
-		if !x.Queues.May(x.caller, queueapi.Need{Op: queue.OpDescribeConfigs, Queue: e.Key()}) {
-			return false
-		}
+	if err := x.topics(ctx); err != nil {
+		return err
+	}
+	x.groups()
+	x.bindings()
+	l := x.AWS
+	l.Caller = x.caller
+	comments, hidden := sns.Export(x.Queues, l, x.addIfComplete)
+	x.Comments = append(x.Comments, comments...)
+	if hidden {
+		x.hide("sns_topics", "the right to describe all topics of SNS")
+	}
+	for range x.image.Definitions(accesskey.Prefix) {
+		x.Comments = append(x.Comments, declared.Comment{Part: "users", Text: "access keys are left out; make new ones with: fanfold user key create"})
+		break
+	}
+	return x.schedules()
+}
+
+func (x *exporting) comment(on declared.Thing, format string, args ...any) {
+	x.Comments = append(x.Comments, declared.CommentOn(on, format, args...))
+}
+
+// hide notes that the caller may not see all of a part. It names nothing that is hidden.
+func (x *exporting) hide(part, right string) {
+	if !slices.Contains(x.lacks, right) {
+		x.lacks = append(x.lacks, right)
+		x.Comments = append(x.Comments, declared.Comment{Part: part, Text: "some " + part + " are left out, because that needs " + right})
+	}
+}
+
+// add adds a thing once, and reports whether the file has it.
+func (x *exporting) add(t declared.Thing) bool {
+	text, _ := json.Marshal(t)                                                       // it has only JSON's values
+	if bytes.Contains(bytes.ReplaceAll(text, []byte(`\\`), nil), []byte(`\ufffd`)) { // JSON writes this escape only for invalid bytes
+		x.comment(t, "is left out, because a name in it is not UTF-8")
+		return false
+	}
+	e := declared.EntryOf(t)
+	if !x.added[e.ID()] {
+		x.File.Add(t)
+	}
+	x.added[e.ID()] = true
+	for _, ref := range e.Gives {
+		x.given[ref] = true
 	}
 	return true
 }
 
-func (x *exporting) amqp(ctx context.Context) error {
-	all, err := apply.Definitions(ctx, x.Management(x.caller))
-	if err != nil {
-		return err
-	}
-	for _, e := range all.Entries {
-		switch t := e.Thing.(type) {
-		case *declared.VirtualHost:
-			if t.Name == "/" && t.QueueType == "" {
-				continue
-			}
-		case *declared.AMQPQueue:
-			topic := x.AMQP.OwnTopic(amqp.Name{VirtualHost: e.VirtualHost, Name: e.Name})
-			if topic == "" {
-				continue
-			}
-			x.ofAMQP[topic] = true
+// addIfComplete is add for a thing that may name something which is deleted or left out.
+func (x *exporting) addIfComplete(t declared.Thing) bool {
+	for _, ref := range declared.EntryOf(t).Needs {
+		if !x.provide(ref) {
+			x.comment(t, "is left out, because the file has no %s", ref)
+			return false
 		}
-		x.File.Add(e.Thing)
 	}
-	for _, q := range x.AMQP.Queues(x.caller, "") {
-		if q.IsStream() && q.Foreign {
-			x.Notes = append(x.Notes, fmt.Sprintf("stream %s is exported only as a topic; to publish to it over AMQP, add it to amqp_queues", q.Name))
+	return x.add(t)
+}
+
+// imply keeps entries back until another one needs what the last of them gives.
+func (x *exporting) imply(things ...declared.Thing) {
+	for _, ref := range declared.EntryOf(things[len(things)-1]).Gives {
+		x.implied[ref] = things
+	}
+}
+
+// provide reports whether the file has a thing, after adding its entries if it was only implied.
+func (x *exporting) provide(ref declared.Ref) bool {
+	if !x.given[ref] {
+		for _, t := range x.implied[ref] {
+			x.add(t)
+		}
+	}
+	return x.given[ref]
+}
+
+func (x *exporting) schedules() error {
+	for key := range x.image.Definitions(schedule.Prefix) {
+		s, err := schedule.Find(x.image, key[len(schedule.Prefix):])
+		if err != nil {
+			return err
+		}
+		if !x.Queues.May(x.caller, queueapi.Need{Op: queueapi.OpRead, Queue: queueapi.Queue{Topic: s.Topic}}) {
+			x.hide("schedules", "read on the topics of all schedules")
+			continue
+		}
+		out := declaredSchedule(s)
+		if x.addIfComplete(out) && s.Paused {
+			x.comment(out, isPaused)
+		}
+		if len(out.Headers) < len(s.Message.Headers) {
+			x.comment(out, "repeats a header, and the file has only its last value")
 		}
 	}
 	return nil
 }
 
-// topic adds the queues of a topic, and the topic itself unless they would create it as it is.
-func (x *exporting) topic(ctx context.Context, t *cluster.Topic) {
-	out := &declared.Topic{Name: t.Name, Partitions: int32(len(t.Partitions)), Configs: maps.Clone(t.Configs)}
-	if n := len(t.Partitions[0].Wanted()); n != x.replicas {
-		out.Replicas = int16(n)
-	}
-	isDead := x.deadTopics[t.Name]
-	implied := x.ofAMQP[t.Name] || isDead && len(t.Configs) == 1
-	for stored := range x.image.QueuesOfTopic(t.Name) {
-		e := catalog.Of(x.image, stored)
-		switch ofSQS := sqs.Export(ctx, x.Queues, x.AWS, e); {
-		case ofSQS != nil:
-			implied = implied || e.HasOwnTopic()
-			x.File.Add(ofSQS)
-			x.additions(e)
-		case x.ofAMQP[t.Name] && e.Group == t.Name:
-			x.additionsToAMQP(e)
-		case e.HasOwnTopic() && (e.VirtualHost != "" || x.AMQP.OwnTopic(amqp.Name{VirtualHost: "/", Name: e.FullName().Name}) != ""):
-			implied = true // it belongs to a subscription, an exchange or a connection
-		case isDead && e.Group == t.Name && maps.Equal(e.Configs, setting.ForNew(setting.KeepsJobs)):
-		case e.OnlyJoined(): // declaring it would change it
-			x.Notes = append(x.Notes, fmt.Sprintf("%s is left out, because it is a share group that has only joined", e.Key()))
-		default:
-			q := x.queue(e)
-			if len(t.Configs) == 0 {
-				q.Partitions, q.Replicas, implied = out.Partitions, out.Replicas, true
-			}
-			x.File.Add(q)
+const isPaused = "is paused, which a file cannot say"
+
+// forOlderClient removes the fields that the command line of earlier releases refuses.
+func (x *exporting) forOlderClient() {
+	x.File.Topics = slices.DeleteFunc(x.File.Topics, (*declared.Topic).FollowsQueue)
+	for _, t := range x.File.Topics {
+		if t.MadeByQueue != nil && t.Configs["retention.ms"] == "" { // it asks that of a stream's topic
+			millis, _ := x.Queues.RetentionOf(x.image.Topic(t.Name))
+			t.Configs["retention.ms"] = fmt.Sprint(millis)
 		}
+		t.MadeByQueue = nil
 	}
-	if !implied {
-		x.File.Add(out)
-	} else if strings.EqualFold(t.Configs["remote.storage.enable"], "true") {
-		x.Notes = append(x.Notes, fmt.Sprintf("the tiered storage of topic %s is left out, because its protocol cannot declare that; set it with: fanfold topic alter", t.Name))
+	for _, c := range x.Comments {
+		x.Notes = append(x.Notes, c.Text)
 	}
-}
-
-func (x *exporting) queue(e queueapi.Entry) *declared.Queue {
-	q := x.withConfigs(e, func(s setting.Setting) bool {
-		isTarget := s.Config == setting.DeadLetters || s.Config == setting.DeadLettersTo
-		return !isTarget && s.Config != setting.Paused && e.Configs[s.Config] != s.New
-	})
-	setDeadLetters(q, e)
-	return q
-}
-
-func setDeadLetters(q *declared.Queue, e queueapi.Entry) {
-	if target := e.DeadLetterTarget(); target != "" && e.Configs[setting.DeadLettersTo] == setting.ToQueue {
-		q.DeadLetterQueue = target
-	} else {
-		q.DeadLetterTopic = &target
-	}
-}
-
-// additionsToAMQP adds an entry for what a queue of AMQP has of its own beyond its arguments. What policies give to it is not its own.
-func (x *exporting) additionsToAMQP(e queueapi.Entry) {
-	entry := *e.Queue
-	entry.Configs = catalog.Layers(x.image, e.Key()).Own(e.Configs)
-	e.Queue = &entry
-	arguments := x.AMQP.DeclaredConfigs(e)
-	differs := func(name string) bool {
-		value, set := e.Configs[name]
-		return set && value != arguments[name]
-	}
-	q := x.withConfigs(e, func(s setting.Setting) bool {
-		return s.Field != "" && differs(s.Config) || s.Kind == setting.Length && (differs(setting.MaxJobs) || differs(setting.MaxBytes))
-	})
-	// Unless the entry names the dead letters, a delivery limit would add dlq.NAME.
-	if e.Configs[setting.DeadLettersTo] != setting.ToRouter && (differs(setting.DeadLetters) || differs(setting.Deliveries)) {
-		setDeadLetters(q, e)
-	}
-	if q.Push != "" || q.Settings != (declared.Settings{}) || len(q.Configs) > 0 || q.DeadLetterTopic != nil || q.DeadLetterQueue != "" {
-		x.File.Add(q)
-	}
-}
-
-// additions adds an entry for the limits and the push of a queue of SQS, which its protocol cannot say.
-func (x *exporting) additions(e queueapi.Entry) {
-	q := x.withConfigs(e, func(s setting.Setting) bool { return s.Is(setting.WholeGroup) && s.Field != "" })
-	if q.Push != "" || q.Settings != (declared.Settings{}) {
-		x.File.Add(q)
-	}
-}
-
-// withConfigs returns a queue with its push, and with the configs that pass a test.
-func (x *exporting) withConfigs(e queueapi.Entry, passes func(setting.Setting) bool) *declared.Queue {
-	q := &declared.Queue{Name: e.Topic}
-	if e.Group != e.Topic {
-		q.Group = e.Group
-	}
-	configs := maps.Clone(e.Configs)
-	maps.DeleteFunc(configs, func(name, _ string) bool { return !passes(setting.Of(name)) })
-	q.SetConfigs(configs)
-	switch push := x.Queues.Definitions().PushTarget(e.Key()); {
-	case push.URL != declared.PublicURL(push.URL):
-		x.Notes = append(x.Notes, fmt.Sprintf("the push of %s is left out, because its URL may have a secret", e.Key()))
-	case push.URL != "":
-		q.Push, q.PushTimeout = push.URL, declared.DurationText(push.TimeoutMillis)
-	}
-	return q
+	x.Notes = append(x.Notes, "the configs of the cluster, of groups, and of the topics of AMQP and SQS are left out; export with a newer fanfold")
+	x.File.Groups = nil
+	x.Comments = nil
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"slices"
 	"unicode/utf8"
@@ -101,18 +100,4 @@ func scheduleFields(s *schedule.Stored) declared.Texts {
 		texts[name] = string(value)
 	}
 	return texts
-}
-
-func (x *exporting) schedules() error {
-	for key := range x.image.Definitions(schedule.Prefix) {
-		s, err := schedule.Find(x.image, key[len(schedule.Prefix):])
-		if err != nil {
-			return err
-		}
-		if err := x.Queues.Allow(x.caller, queueapi.Need{Op: queueapi.OpRead, Queue: queueapi.Queue{Topic: s.Topic}}); err != nil {
-			return fmt.Errorf("schedule %s: %w", s.Name, err)
-		}
-		x.File.Add(declaredSchedule(s))
-	}
-	return nil
 }

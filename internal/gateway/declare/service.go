@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/auth/scram"
@@ -23,6 +24,7 @@ import (
 type Service struct {
 	Queues        *queueapi.Service
 	Image         func() *cluster.Image
+	Configs       func() configs.BrokerConfig
 	UsualReplicas func(*cluster.Image) int32
 	AMQP          *amqp.Gateway
 	Management    func(queueapi.Caller) *admin.AMQP
@@ -61,7 +63,9 @@ func (s *Service) answer(ctx context.Context, c queueapi.Caller, call *apply.Fil
 	}
 	switch {
 	case call.Export:
-		return s.export(ctx, c)
+		return s.export(ctx, c, call)
+	case call.Covered != "":
+		return s.covered(c, call.Covered)
 	case call.Replicas:
 		return apply.FileAnswer{Replicas: int16(s.UsualReplicas(s.Image()))}, nil
 	case call.User != "":

@@ -162,36 +162,3 @@ func (g *Gateway) checkSubscriber(ctx context.Context, l aws.Local, s *subscript
 	}
 	return err
 }
-
-// Export adds all topics and subscriptions to a file, and returns notes on what it leaves out.
-func Export(queues *queueapi.Service, l aws.Local, into *declared.File) (notes []string, _ error) {
-	g, defs := &Gateway{}, queues.Definitions()
-	for key := range defs.Prefix(topicPrefix) {
-		t := g.topicIn(defs, key[len(topicPrefix):])
-		if t == nil {
-			continue
-		}
-		if !queues.May(l.Caller, need(queueapi.OpDescribe, t.name())) {
-			return nil, errors.New("an export needs the right to describe all topics of SNS")
-		}
-		l.Region = t.Region
-		name := aws.NameIn(t.Region, t.name())
-		into.Add(&declared.SNSTopic{Resource: declared.Resource{Name: name, Region: t.Region, Attributes: t.Attributes, Tags: t.Tags}})
-		for _, s := range slices.SortedFunc(g.subscriptionsIn(defs, t.name()), func(a, b *subscription) int { return cmp.Compare(a.Endpoint, b.Endpoint) }) {
-			out := &declared.Subscription{Topic: name, Region: t.Region, Attributes: s.Attributes}
-			switch public := declared.PublicURL(s.Endpoint); {
-			case s.State == deleted:
-				continue
-			case !s.isHTTP():
-				out.Queue = strings.TrimPrefix(s.Endpoint, localARN(l, "sqs", ""))
-			case public == s.Endpoint:
-				out.URL = public
-			default:
-				notes = append(notes, fmt.Sprintf("subscription %s -> %s is left out, because its URL may have a secret", name, public))
-				continue
-			}
-			into.Add(out)
-		}
-	}
-	return notes, nil
-}

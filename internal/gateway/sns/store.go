@@ -85,6 +85,9 @@ func (t *topic) idOf(text string) string {
 
 const fifoSuffix = ".fifo"
 
+// ownHost is the virtual host of the queues that SNS keeps for itself.
+const ownHost = "fanfold.sns"
+
 func isFIFO(name string) bool { return strings.HasSuffix(name, fifoSuffix) }
 
 func isTopicName(name string) bool {
@@ -260,7 +263,7 @@ func untilCurrent(change func() error) (err error) {
 
 // ownQueue returns the queue of a FIFO topic, or with an id that of a subscription of HTTP.
 func ownQueue(topic, id string) queueapi.Queue {
-	return queueapi.Name{VirtualHost: "fanfold.sns", Name: strings.TrimSuffix(topic+"."+id, ".")}.Queue()
+	return queueapi.Name{VirtualHost: ownHost, Name: strings.TrimSuffix(topic+"."+id, ".")}.Queue()
 }
 
 // defineWithQueue writes a definition, and creates or changes the queue that it belongs to, in one step.

@@ -110,19 +110,3 @@ func (r request) setAttributesAndTags() (err error) {
 	}
 	return err
 }
-
-// Export returns a queue as a file declares it, or nil if SQS has not made it. The caller checks the rights.
-func Export(ctx context.Context, queues *queueapi.Service, l aws.Local, e queueapi.Entry) *declared.SQSQueue {
-	r := request{l.Request(ctx), &Gateway{queues: queues}}
-	q := r.lookUp(e.FullName().Name)
-	if q == nil || q.Queue != e.Key() || q.version == 0 || !q.rules.LimitAtTake {
-		return nil
-	}
-	out := &declared.SQSQueue{Resource: declared.Resource{Attributes: r.attributesOf(q), Tags: q.stored.Tags}}
-	out.Region, out.Name = l.Home.Split(q.Name, "")
-	maps.DeleteFunc(out.Attributes, func(name, value string) bool {
-		a, settable := attributes[name]
-		return !settable || value == "" || value == a.initial
-	})
-	return out
-}

@@ -207,6 +207,13 @@ var commandRows = []row{
 	{"apply (quota) (newer)", "alter-configs cluster", nil, steps{
 		applies("quotas: [{user: @, produce: 7MiB}]"), applies("quotas: [{user: @, absent: true}]"),
 	}},
+	{"apply (cluster) (unreleased)", "alter-configs cluster", nil, steps{
+		file("cluster: [{configs: {log.cleaner.backoff.ms: 16001}}]"), command("apply -f {file} --dry-run", "16001"),
+		applies("client_metrics: [{name: @, configs: {interval.ms: 1m}}]"), applies("client_metrics: [{name: @, configs: {interval.ms: 1m}, absent: true}]"),
+	}},
+	{"apply (group) (unreleased)", "alter-configs group @", nil, steps{
+		applies("groups: [{name: @, configs: {fanfold.drain.ms: 1m}}]"), applies("groups: [{name: @, configs: {fanfold.drain.ms: 1m}, absent: true}]"),
+	}},
 	{"export (newer)", "describe,describe-configs cluster; read,describe-configs topic *; describe,describe-configs group *", queue, steps{
 		command("export", "dead_letter_topic: dlq.@"),
 	}},

@@ -169,7 +169,7 @@ func TestExportAndDescribeTellOwnSettingsFromAPolicys(t *testing.T) {
 	must(t, errOf(s.Exchanges.SetPolicy(t.Context(), queueapi.Caller{}, everySetting, false)))
 	queueCreate(t, s, "q", "q", texts{setting.TTL: "120000", setting.Deliveries: "2"})
 
-	file, _, err := apply.Export(t.Context(), operator)
+	file, _, err := apply.Export(t.Context(), operator, false)
 	must(t, err)
 	if len(file.Queues) != 1 {
 		t.Fatalf("want an entry only for q: %+v", file.Queues)

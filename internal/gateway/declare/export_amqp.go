@@ -27,7 +27,7 @@ func (x *exporting) amqp() error {
 	for _, p := range policies {
 		x.addIfComplete(&declared.Policy{
 			Name: p.Name, VirtualHost: unlessDefault(p.VirtualHost), Pattern: &p.Pattern, ApplyTo: p.ApplyTo,
-			Priority: p.Priority, Definition: p.Definition, Operator: p.Operator,
+			Priority: p.Priority, Definition: amqp.ArgumentsInFile(p.Definition), Operator: p.Operator,
 		})
 	}
 	for _, e := range x.AMQP.Exchanges(x.caller, "") {

@@ -17,8 +17,8 @@ import (
 )
 
 type applyFlags struct {
-	file               string
-	dryRun, check, yes bool
+	file                      string
+	dryRun, check, exact, yes bool
 }
 
 // appliedFile is the JSON of apply.
@@ -46,17 +46,21 @@ definitions.json is taken too.
 
 All entries are checked before anything is changed, and a second run changes nothing.
 What the file leaves out stays. To delete something, give it absent: true. A user's
-list of ACLs is exact: a line that you remove is revoked.`,
+list of ACLs is exact: a line that you remove is revoked.
+
+Settings that a queue has beyond its entry are listed, and --exact resets them.
+A change that would remove jobs or records shows how many, and needs --yes.`,
 		Example: `  fanfold apply -f queues.yaml --dry-run
   fanfold apply -f queues.yaml
-  fanfold apply -f queues.yaml --check    # in CI: does the cluster differ?`,
+  fanfold apply -f queues.yaml --exact --check    # in CI: does the cluster differ?`,
 		Args:              withUsage(cobra.NoArgs),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	})
 	files := cmd.Flags().StringArrayP("file", "f", nil, "the `FILE` to apply; - is standard input")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "change nothing, and show the differences")
 	cmd.Flags().BoolVar(&f.check, "check", false, "like --dry-run, and exit with 1 if there are differences")
-	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "accept lower limits that can remove jobs or records, more partitions under order by key, and the end of your own password or right to alter the cluster")
+	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "accept changes that remove jobs or records, or that cannot be undone")
+	cmd.Flags().BoolVar(&f.exact, "exact", false, "reset the settings that a declared queue has beyond its entry; for --check they are differences")
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if len(*files) != 1 {
@@ -83,9 +87,16 @@ list of ACLs is exact: a line that you remove is revoked.`,
 
 // apply returns the plan, unless it has begun to apply that.
 func (a *app) apply(ctx context.Context, c *admin.Client, wanted *declared.Wanted, f applyFlags) (_ apply.Report, applied bool, _ error) {
-	declare, stop := a.withProgress(apply.To(c))
+	planner := apply.To(c)
+	planner.Exact = f.exact
+	planner.Yes = f.yes
+	declare, stop := a.withProgress(planner.Declare)
 	defer stop()
-	plan, err := declare.Plan(ctx, wanted)
+	planner.Declare = declare
+	plan, err := planner.Plan(ctx, wanted)
+	if planner.Warning != "" && err == nil && plan.Err() == nil {
+		fmt.Fprintln(a.stderr, a.errStyle.alert("warning:"), printable.Line(planner.Warning))
+	}
 	switch err = cmp.Or(err, plan.Err()); {
 	case err != nil:
 		return plan, false, fmt.Errorf("nothing was changed: %s: %w", f.file, err)
@@ -96,7 +107,7 @@ func (a *app) apply(ctx context.Context, c *admin.Client, wanted *declared.Wante
 	case plan.Risks() != nil && !f.yes:
 		return plan, false, fmt.Errorf("nothing was changed: %s; to accept that, add --yes", strings.Join(plan.Risks(), "; "))
 	}
-	done, err := declare.Apply(ctx, wanted, plan)
+	done, err := planner.Apply(ctx, wanted, plan)
 	if err != nil {
 		return done, true, fmt.Errorf("only a part is applied, and the next run tries the rest: %s: %w", f.file, err)
 	}
@@ -125,7 +136,7 @@ var resultSigns = map[string]string{declared.Created: "+", declared.Changed: "~"
 func (a *app) writeReport(r apply.Report, applied bool) error {
 	var out strings.Builder
 	for i := range r {
-		if r[i].Differs() || r[i].Detail != "" {
+		if r[i].Differs() || r[i].Detail != "" || len(r[i].Extras) > 0 {
 			writeApplied(&out, &r[i])
 		}
 	}
@@ -154,6 +165,9 @@ func writeApplied(out *strings.Builder, e *apply.Applied) {
 		default:
 			line("    ~ %s: %s -> %s", c.What, c.Before, c.After)
 		}
+	}
+	for _, x := range e.Extras {
+		line("    not in the file: %s: %s; --exact makes it %s", x.What, cmp.Or(x.Value, "none"), cmp.Or(x.Default, "none"))
 	}
 	for _, risk := range e.Risks {
 		line("    risk: %s", risk)

@@ -163,18 +163,18 @@ func TestApplyChangesAndDeletesEveryKind(t *testing.T) {
 	}{
 		{"queues: [{name: emails, max_deliveries: 9, partitions: 2}]", "~ max_deliveries: 7 -> 9", false},
 		{"queues: [{name: emails, max_deliveries: none}]", "9 -> -1", false},
-		{"queues: [{name: emails, configs: {fanfold.retention.spare: false}}]", "true -> false", true},
+		{"queues: [{name: emails, configs: {fanfold.retention.spare: false}}]", "true -> false", false},
 		{"amqp_queues: [{name: slip, arguments: {message-ttl: 5}}]", "did you mean x-message-ttl?", false},
 		{"amqp_queues: [{name: stray, arguments: {x-dead-letter-exchange: lost}}]", "the file has no exchange lost", false},
-		{"queues: [{name: emails, ttl: 1h}]", "ttl", true},
+		{"queues: [{name: emails, ttl: 1h}]", "ttl", false},
 		{"queues: [{name: emails, ttl: 2h}]", "ttl", false},
 		{"queues: [{name: hooks, push_timeout: 1m, dead_letter_queue: failed}, {name: failed}]", "30s -> 1m", false},
-		{"topics: [{name: orders, configs: {retention.ms: 1d}}]", "retention.ms", true},
+		{"topics: [{name: orders, configs: {retention.ms: 1d}}]", "retention.ms", false},
 		{"topics: [{name: orders, partitions: 7}]", "order by key", true},
-		{"sqs_queues: [{name: uploads, attributes: {MessageRetentionPeriod: 600}, tags: {team: web}}]", "media -> web", true},
+		{"sqs_queues: [{name: uploads, attributes: {MessageRetentionPeriod: 600}, tags: {team: web}}]", "media -> web", false},
 		{"sns_topics: [{name: news, attributes: {DisplayName: News}, tags: {a: b}}]", "+ DisplayName: News", false},
 		{"sns_subscriptions: [{topic: news, queue: uploads, attributes: {RawMessageDelivery: false}}]", "true -> false", false},
-		{"policies: [{name: short, pattern: ^tasks, apply_to: queues, definition: {max-length: 5}}]", "10000 -> 5", true},
+		{"policies: [{name: short, pattern: ^tasks, apply_to: queues, definition: {max-length: 5}}]", "10000 -> 5", false},
 		{"vhosts: [{name: staging, default_queue_type: quorum}]", "classic -> quorum", false},
 		{"vhosts: [{name: staging, description: for trials, tags: [eu, 2]}]", "eu,2", false},
 		{"schedules: [{name: digest, topic: emails, every: 60m}]", "- cron", false},
@@ -222,8 +222,9 @@ func TestApplyIsMendedByARepeat(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var dying apply.Declarer = func(ctx context.Context, e declared.Entry, m declared.Mode) (declared.Outcome, error) {
-			o, _ := apply.To(c)(ctx, e, m)
+		dying := apply.To(c)
+		dying.Declare = func(ctx context.Context, e declared.Entry, m declared.Mode) (declared.Outcome, error) {
+			o, _ := apply.To(c).Declare(ctx, e, m)
 			s.Kill()
 			return o, errKilled
 		}
@@ -254,7 +255,7 @@ func TestApplyAtAStartUndoesNothing(t *testing.T) {
 		saveText(t, file, text)
 		s.start()
 	}
-	for _, text := range []string{first, second, "", "queus: []", "queues: [{name: emails, ttl: 1s}]"} {
+	for _, text := range []string{first, second, "", "queus: []", "topics: [{name: orders, partitions: 7}]"} {
 		restart(text)
 		wantExport(t, exported)
 	}

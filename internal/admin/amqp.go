@@ -63,11 +63,6 @@ func ConnectAMQP(ctx context.Context, address string, s Security, timeout time.D
 	return c, nil
 }
 
-// AMQPOver returns a client whose calls a node serves in its own process.
-func AMQPOver(transport http.RoundTripper, timeout time.Duration) *AMQP {
-	return &AMQP{base: "/api", timeout: timeout, transport: transport}
-}
-
 // Exposed reports whether others can read the calls.
 func (c *AMQP) Exposed() bool { return c.exposed }
 

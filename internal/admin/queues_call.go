@@ -144,13 +144,16 @@ func KnownQueues(ctx context.Context, c *Client) (all []Queue) {
 	}
 }
 
+// ErrNoFileCalls is the error of CallFile at brokers that have no such calls.
+var ErrNoFileCalls = errors.New("these brokers cannot do this: they are Apache Kafka, or an older release of Fanfold")
+
 // CallFile sends a call of package apply to a node, and returns the answer's JSON.
 func (c *Client) CallFile(ctx context.Context, call json.RawMessage) (json.RawMessage, error) {
 	switch a, _, err := c.send(ctx, queuewire.Call{File: call}); {
 	case err != nil:
 		return nil, err
 	case a == nil:
-		return nil, errors.New("these brokers cannot do this: they are Apache Kafka, or an older release of Fanfold")
+		return nil, ErrNoFileCalls
 	case a.Failure != nil:
 		return nil, a.Failure
 	default:

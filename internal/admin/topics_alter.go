@@ -177,19 +177,21 @@ func ConfigsByName(ctx context.Context, c *Client, name, right string) (map[stri
 	return all, nil
 }
 
+// OrderHarm is what more partitions do to a queue with order by key.
+const OrderHarm = "with more partitions, new jobs of a key may go to another partition, and run before the older ones that still wait"
+
 // OrderWarning says why a topic should not grow to so many partitions, or is "" if nothing speaks
 // against it.
 func OrderWarning(ctx context.Context, c *Client, name string, partitions int32) string {
 	if t, err := LookUpTopic(ctx, c, name); err != nil || int(partitions) <= len(t.Partitions) {
 		return "" // AlterTopic reports what is wrong
 	}
-	const harm = "with more partitions, new jobs of a key may go to another partition, and run before the older ones that still wait"
 	queues, err := OrderedQueues(ctx, c, name)
 	switch {
 	case err != nil:
-		return fmt.Sprintf("it is not known whether a queue of topic %s delivers in order by key (%v): %s", name, err, harm)
+		return fmt.Sprintf("it is not known whether a queue of topic %s delivers in order by key (%v): %s", name, err, OrderHarm)
 	case len(queues) > 0:
-		return fmt.Sprintf("%s delivers in order by key: %s", queues[0], harm)
+		return fmt.Sprintf("%s delivers in order by key: %s", queues[0], OrderHarm)
 	}
 	return ""
 }

@@ -15,11 +15,15 @@ import (
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-// FileCall asks a node for the part of applying a file that Kafka's requests cannot do. It has one of Entry, User,
-// Applied, Export and Replicas.
+// FileCall asks a node for the part of applying a file that Kafka's requests cannot do. It asks for one thing.
+// Both ends refuse fields that they do not know, so a new field of the answer needs a new field of the call.
 type FileCall struct {
 	Entry *declared.File `json:"entry,omitempty"` // with exactly one thing
 	declared.Mode
+
+	Extras   *declared.File     `json:"extras,omitempty"`   // with exactly one queue
+	Preview  []*Step            `json:"preview,omitempty"`  // asks for the harm of the last one
+	Policies []*declared.Policy `json:"policies,omitempty"` // to change in one step
 
 	// User asks for the salts of a user's password. With Salted it asks whether that is the password, which so is never
 	// sent in clear.
@@ -39,6 +43,9 @@ type FileCall struct {
 
 // FileAnswer answers a FileCall.
 type FileAnswer struct {
+	Extras *Extras `json:"extras,omitempty"`
+	Harm   Harm    `json:"harm,omitzero"`
+
 	Outcome  declared.Outcome         `json:"outcome,omitzero"`
 	Salts    map[scram.Mechanism]Salt `json:"salts,omitempty"`
 	Matches  bool                     `json:"matches,omitempty"`
@@ -68,8 +75,8 @@ func callFile(ctx context.Context, c *admin.Client, call FileCall) (answer FileA
 	return answer, err
 }
 
-// To returns the Declarer for all kinds of entries. Each entry may take the client's time-out.
-func To(c *admin.Client) Declarer {
+// declarer returns the Declarer for all kinds of entries. Each entry may take the client's time-out.
+func declarer(c *admin.Client) Declarer {
 	return func(ctx context.Context, e declared.Entry, m declared.Mode) (declared.Outcome, error) {
 		ctx, cancel := context.WithTimeout(ctx, c.Timeout())
 		defer cancel()
@@ -79,7 +86,7 @@ func To(c *admin.Client) Declarer {
 		case ctx.Err() != nil:
 			return o, fmt.Errorf("%s: %w", e.Ref, err)
 		default:
-			return declared.Outcome{Result: declared.Failed, Detail: admin.PlainText(err)}, nil
+			return failed(err), nil
 		}
 	}
 }

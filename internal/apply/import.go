@@ -1,7 +1,6 @@
 package apply
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -43,19 +42,6 @@ func (d Declarer) Import(ctx context.Context, plan *rabbitdefs.Plan, dryRun bool
 		a.Kind = strings.TrimPrefix(a.Kind, "amqp ")
 		done(ImportedEntry{a.Ref, a.Result, a.Detail})
 	})
-}
-
-// Definitions returns all that is declared over AMQP.
-func Definitions(ctx context.Context, c *admin.AMQP) (*declared.Wanted, error) {
-	var text json.RawMessage
-	if _, err := c.Call(ctx, http.MethodGet, "/definitions", nil, &text); err != nil {
-		return nil, err
-	}
-	plan, err := rabbitdefs.ReadWith(ctx, bytes.NewReader(text), "", rabbitdefs.StoredPatterns)
-	if err != nil {
-		return nil, err
-	}
-	return declared.FromRabbitMQ(plan), nil
 }
 
 // OverHTTP returns the Declarer of `fanfold amqp import`, which reaches only a node's HTTP port. It deletes nothing.

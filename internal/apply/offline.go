@@ -21,7 +21,7 @@ func CheckThing(ctx context.Context, thing declared.Thing, node *configs.Setting
 		}
 		return cmp.Or(cluster.ValidateTopicName(t.Name), err, configs.ValidateAll(configs.Topic, plain))
 	case *declared.Queue:
-		spec, err := specOf(t)
+		spec, err := SpecOf(t)
 		return cmp.Or(cluster.ValidateTopicName(t.Name), err, configs.ValidateGroup(spec.Configs))
 	case *declared.Cluster, *declared.Group, *declared.ClientMetrics:
 		_, _, err := configsOf(t)

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // Declarer makes the cluster as one entry says. What the cluster refuses is an outcome. It returns an error only if
@@ -20,7 +21,14 @@ type Declarer func(context.Context, declared.Entry, declared.Mode) (declared.Out
 type Applied struct {
 	declared.Ref
 	declared.Outcome
-	Line int `json:"line,omitempty"`
+	Line    int                 `json:"line,omitempty"`
+	Removes *queuewire.Removals `json:"removes,omitempty"` // as counted for the plan
+	Extras  []Extra             `json:"extras,omitempty"`
+
+	entry       declared.Entry
+	topic       string // of the queue that it declares
+	step        *Step  // that was counted; nil: none
+	appliedWith *int   // the place of the earlier entry whose step includes this one
 }
 
 // Report has the outcomes of a file's entries.
@@ -67,32 +75,10 @@ func (r Report) Err() error {
 	return errors.New(text)
 }
 
-// Plan returns what applying a file would do, and changes nothing.
+// Plan tries each entry of a file as a dry run.
 func (d Declarer) Plan(ctx context.Context, w *declared.Wanted) (r Report, err error) {
 	err = d.walk(ctx, w, true, func(a Applied) { r = append(r, a) })
 	return r, err
-}
-
-// Apply carries out the plan of a file. Each entry is compared again, so a repeat finishes an interrupted run.
-func (d Declarer) Apply(ctx context.Context, w *declared.Wanted, plan Report) (r Report, err error) {
-	changes := plan.Differences() > 0
-	var differing Declarer = func(ctx context.Context, e declared.Entry, m declared.Mode) (declared.Outcome, error) {
-		planned := plan[len(r)].Outcome
-		outdated := changes && isOperator(e.Thing) // an earlier entry may have given its queue another dead-letter topic
-		if !planned.Differs() && !outdated {
-			return planned, nil
-		}
-		o, err := d(ctx, e, m)
-		if planned.Result == declared.Created && o.Result == declared.Changed { // an earlier entry has made it as its Target
-			o.Result, o.Changes, o.Risks = planned.Result, planned.Changes, nil
-		}
-		return o, err
-	}
-	err = differing.walk(ctx, w, false, func(a Applied) { r = append(r, a) })
-	if err != nil {
-		return r, err
-	}
-	return r, r.Err()
 }
 
 // walk declares the entries one by one. After one that fails, it goes on with those that do not need it.
@@ -106,7 +92,7 @@ func (d Declarer) walk(ctx context.Context, w *declared.Wanted, dryRun bool, don
 		for _, ref := range e.Gives {
 			results[ref] = o.Result
 		}
-		done(Applied{e.Ref, o, e.Line(o.Detail)})
+		done(Applied{Ref: e.Ref, Outcome: o, Line: e.Line(o.Detail), entry: e})
 	}
 	for _, n := range w.Notes {
 		done(Applied{

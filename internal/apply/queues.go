@@ -14,10 +14,11 @@ import (
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
-func specOf(q *declared.Queue) (s queuewire.Spec, err error) {
+// SpecOf returns the call that an entry stands for.
+func SpecOf(q *declared.Queue) (s queuewire.Spec, err error) {
 	s = queuewire.Spec{
 		Queue: admin.Queue{Topic: q.Name, Group: cmp.Or(q.Group, q.Name)}, Partitions: q.Partitions, Replicas: int32(q.Replicas),
-		DeadLetterQueue: q.DeadLetterQueue, Push: queuewire.Push{URL: q.Push, Secret: q.PushSecret},
+		DeadLetterQueue: q.DeadLetterQueue, Push: queuewire.Push{URL: q.Push, Secret: q.PushSecret}, Unset: q.Unset,
 	}
 	if q.DeadLetterTopic != nil {
 		s.DeadLetters, s.NoDeadLetters = *q.DeadLetterTopic, *q.DeadLetterTopic == ""
@@ -45,7 +46,7 @@ func specOf(q *declared.Queue) (s queuewire.Spec, err error) {
 }
 
 func declareQueue(ctx context.Context, c *admin.Client, q *declared.Queue, m declared.Mode) (o declared.Outcome, _ error) {
-	spec, err := specOf(q)
+	spec, err := SpecOf(q)
 	if err != nil {
 		return o, err
 	}
@@ -119,13 +120,12 @@ func compareQueue(o *declared.Outcome, made *queuewire.Made) {
 		}
 		o.Compare(change.Name, change.Before, change.After)
 	}
-	for _, limit := range []string{setting.TTL, setting.MaxJobs, setting.MaxBytes} {
-		o.GuardLimits(setting.Of(limit).Off, limit)
-	}
 	for i, c := range o.Changes {
-		if c.What == setting.Spare && strings.EqualFold(c.After, "false") {
-			o.Risks = append(o.Risks, "without "+c.What+", retention can remove unfinished jobs")
-		}
-		o.Changes[i] = declared.Change{What: cmp.Or(setting.Of(c.What).Field, c.What), Before: admin.ReadableValue(c.What, c.Before), After: admin.ReadableValue(c.What, c.After)}
+		o.Changes[i] = inWordsOfFile(c)
 	}
+}
+
+// inWordsOfFile names a config by its field, if it has one.
+func inWordsOfFile(c declared.Change) declared.Change {
+	return declared.Change{What: cmp.Or(setting.Of(c.What).Field, c.What), Before: admin.ReadableValue(c.What, c.Before), After: admin.ReadableValue(c.What, c.After)}
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -17,7 +16,6 @@ import (
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/files/declared"
-	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // plainConfigs checks the names of configs, and replaces values such as 7d.
@@ -102,9 +100,6 @@ func changeTopic(ctx context.Context, c *admin.Client, has kadm.TopicDetail, t *
 	if t.Partitions > 0 && int(t.Partitions) != len(has.Partitions) {
 		changes.Partitions = t.Partitions
 		o.Compare("partitions", fmt.Sprint(len(has.Partitions)), fmt.Sprint(t.Partitions))
-		if warning := admin.OrderWarning(ctx, c, t.Name, t.Partitions); warning != "" {
-			o.Risks = append(o.Risks, warning)
-		}
 	}
 	if !o.Differs() {
 		return o, nil
@@ -112,6 +107,9 @@ func changeTopic(ctx context.Context, c *admin.Client, has kadm.TopicDetail, t *
 	_, err := admin.AlterTopic(ctx, c, t.Name, changes)
 	return o, err
 }
+
+// inheritedValue stands for the old value of a config that keeps its value, and becomes the topic's own.
+const inheritedValue = "the default"
 
 // compareTopicConfigs also notes a wanted value that the topic has only as the brokers' default, which may change later.
 func compareTopicConfigs(o *declared.Outcome, has map[string]kadm.Config, wanted declared.Texts) {
@@ -124,17 +122,8 @@ func compareTopicConfigs(o *declared.Outcome, has map[string]kadm.Config, wanted
 			inherited = append(inherited, name)
 		}
 	}
-	o.GuardLimits("-1", "retention.ms", "retention.bytes")
-	for _, change := range o.Changes {
-		if change.What == "cleanup.policy" || change.What == setting.DeleteFinished && strings.EqualFold(change.After, "true") {
-			o.Risks = append(o.Risks, "another "+change.What+" can remove what is stored")
-		}
-		if change.What == "remote.storage.enable" && admin.SameValue(configs.Lookup(configs.Topic, change.What), change.Before, "true") {
-			o.Risks = append(o.Risks, "turning remote.storage.enable off deletes the records that are only in the store")
-		}
-	}
 	for _, name := range inherited {
-		o.Compare(name, "the default", wanted[name])
+		o.Compare(name, inheritedValue, wanted[name])
 	}
 }
 

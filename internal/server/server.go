@@ -164,7 +164,7 @@ func (s *Server) serve(cfg *Config) {
 	api := management.New(s.Exchanges, s.Queues, management.Config{
 		Node: s.Node, Admin: s.Admin, Anonymous: anonymous, HasACLs: cfg.Broker.Authorizer != nil, Log: s.log,
 	})
-	s.declare.Queues, s.declare.Image, s.declare.AMQP, s.declare.Management = s.Queues, s.Node.Image, s.Exchanges, api.As
+	s.declare.Queues, s.declare.Image, s.declare.AMQP = s.Queues, s.Node.Image, s.Exchanges
 	s.declare.AWS.Home = aws.HomeRegion(cfg.Gateways.SQSHomeRegion)
 	s.AdmitClients = sync.OnceFunc(func() { s.admitClients(cfg, api) })
 	if !cfg.HoldClients {

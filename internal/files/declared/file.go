@@ -79,6 +79,8 @@ type Queue struct {
 	PushSecretFile  string  `json:"push_secret_file,omitempty" doc:"A file with the secret that signs pushes."`
 	PushSecretEnv   string  `json:"push_secret_env,omitempty" doc:"An environment variable with that secret."`
 	PushSecret      string  `json:"-"`
+
+	Unset []string `json:"-"` // the configs that apply --exact resets
 	Mark
 }
 

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
-	"strconv"
 )
 
 // What has become of an entry. In a dry run, it is what would.
@@ -97,20 +96,6 @@ func (o *Outcome) CompareAll(prefix string, has, wanted Texts, same func(a, b st
 	for _, name := range slices.Sorted(maps.Keys(wanted)) {
 		if same == nil || !same(has[name], wanted[name]) {
 			o.Compare(prefix+name, has[name], wanted[name])
-		}
-	}
-}
-
-// GuardLimits notes a risk for each of these limits that gets lower. none is the value for no limit.
-func (o *Outcome) GuardLimits(none string, names ...string) {
-	for _, c := range o.Changes {
-		if !slices.Contains(names, c.What) || c.After == none {
-			continue
-		}
-		before, unknown := strconv.ParseInt(c.Before, 10, 64)
-		after, _ := strconv.ParseInt(c.After, 10, 64) // what is no number counts as lower
-		if c.Before == none || unknown != nil || after < before {
-			o.Risks = append(o.Risks, "a lower "+c.What+" can remove what is stored")
 		}
 	}
 }

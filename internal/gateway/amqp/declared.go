@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
@@ -31,4 +32,37 @@ func (g *Gateway) DeclaredTopicConfigs(q *Queue) map[string]string {
 		return g.streamConfigs(q.Unruled())
 	}
 	return g.newSpec(q, q.Entry.Key()).TopicConfigs
+}
+
+// IsStream reports whether a topic is declared as a stream.
+func (g *Gateway) IsStream(topic string) bool {
+	for q := range g.current().Queues() {
+		if q.IsStream() && q.Topic == topic {
+			return true
+		}
+	}
+	return false
+}
+
+// ChangesOfEntries returns the changes that entries ask for. Deletions come first, to make room for the others.
+func (g *Gateway) ChangesOfEntries(entries []*declared.Policy) []PolicyChange {
+	var deleted, set []PolicyChange
+	for _, e := range entries {
+		if e == nil {
+			continue
+		}
+		p := policyOfEntry(e)
+		if !e.Absent {
+			set = append(set, PolicyChange{Policy: p})
+		} else if _, exists := g.current().defs.Get(route.PolicyKey(&p)); exists {
+			deleted = append(deleted, PolicyChange{Policy: p, Delete: true})
+		}
+	}
+	return append(deleted, set...)
+}
+
+// HasMade reports whether a queue was created by a declaration of AMQP.
+func (g *Gateway) HasMade(e queueapi.Entry) bool {
+	q := g.current().stored(inAMQP(e.FullName()))
+	return q != nil && q.Version != 0 && !q.Foreign && !q.IsStream() && fanfoldQueue(q) == e.Key()
 }

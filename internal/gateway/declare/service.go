@@ -9,7 +9,6 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/auth/scram"
 	"github.com/fanfold/fanfold/internal/files/declared"
@@ -27,7 +26,6 @@ type Service struct {
 	Configs       func() configs.BrokerConfig
 	UsualReplicas func(*cluster.Image) int32
 	AMQP          *amqp.Gateway
-	Management    func(queueapi.Caller) *admin.AMQP
 	SNS           *sns.Gateway // nil: SQS and SNS are off
 	AWS           aws.Local    // without a caller
 }
@@ -49,6 +47,8 @@ func (s *Service) Answer(ctx context.Context, c queueapi.Caller, call queuewire.
 	}
 	return &queuewire.Answer{File: text}
 }
+
+var errOneThing = errors.New("a call declares exactly one thing")
 
 var alterCluster = queueapi.Need{Op: queueapi.OpAlterCluster}
 
@@ -72,10 +72,20 @@ func (s *Service) answer(ctx context.Context, c queueapi.Caller, call *apply.Fil
 		return s.checkPassword(c, call)
 	case call.Applied != "":
 		return a, s.remember(ctx, c, call.Applied)
+	case call.Extras != nil && len(call.Extras.Entries()) == 1:
+		return apply.FileAnswer{Extras: s.extras(ctx, c, call.Extras.Entries()[0])}, nil
+	case call.Preview != nil:
+		a.Harm, err = s.preview(ctx, c, call.Preview)
+		return a, err
+	case call.Policies != nil:
+		return a, s.changePolicies(ctx, c, call.Policies)
 	case call.Entry == nil || len(call.Entry.Entries()) != 1:
-		return a, errors.New("a call declares exactly one thing")
+		return a, errOneThing
 	}
 	a.Outcome, err = s.declare(ctx, c, call.Entry.Entries()[0], call.Mode)
+	if err == nil && call.DryRun {
+		err = s.addRisks(ctx, c, call.Entry, &a.Outcome)
+	}
 	return a, err
 }
 

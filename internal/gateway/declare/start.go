@@ -65,13 +65,13 @@ func (s *Service) IsNew() bool {
 }
 
 // Once applies a file, unless the cluster has ever done that. If several nodes call it, one applies and the others wait.
-func (s *Service) Once(ctx context.Context, d apply.Declarer, w *declared.Wanted, log *slog.Logger) error {
+func (s *Service) Once(ctx context.Context, p *apply.Planner, w *declared.Wanted, log *slog.Logger) error {
 	if err := s.Queues.NeedsLevel(Level); err != nil {
 		return err
 	}
 	for !s.wasApplied(w.Hash) {
 		if turn := s.takeTurn(ctx, w.Hash); turn != 0 {
-			return s.applyInTurn(ctx, turn, d, w, log)
+			return s.applyInTurn(ctx, turn, p, w, log)
 		}
 		if !wait.For(ctx, pollEvery) {
 			return fmt.Errorf("wait for the other nodes: %w", ctx.Err())
@@ -100,7 +100,7 @@ func (s *Service) takeTurn(ctx context.Context, hash string) uint64 {
 	return version
 }
 
-func (s *Service) applyInTurn(ctx context.Context, turn uint64, d apply.Declarer, w *declared.Wanted, log *slog.Logger) error {
+func (s *Service) applyInTurn(ctx context.Context, turn uint64, p *apply.Planner, w *declared.Wanted, log *slog.Logger) error {
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
@@ -108,7 +108,7 @@ func (s *Service) applyInTurn(ctx context.Context, turn uint64, d apply.Declarer
 		_, _ = s.Queues.Define(ctx, itself, nil, queueapi.Change{Key: turnKey, Remove: true, Checked: true, Version: turn})
 	}()
 	for try := 1; ; try++ {
-		err := applyUnattended(ctx, d, w, log)
+		err := applyUnattended(ctx, p, w, log)
 		if err == nil {
 			return s.remember(ctx, itself, w.Hash)
 		}
@@ -118,16 +118,19 @@ func (s *Service) applyInTurn(ctx context.Context, turn uint64, d apply.Declarer
 	}
 }
 
-func applyUnattended(ctx context.Context, d apply.Declarer, w *declared.Wanted, log *slog.Logger) error {
-	plan, err := d.Plan(ctx, w)
+func applyUnattended(ctx context.Context, p *apply.Planner, w *declared.Wanted, log *slog.Logger) error {
+	plan, err := p.Plan(ctx, w)
 	if err = errors.Join(err, plan.Err()); err != nil {
 		return err
 	}
 	if risks := plan.Risks(); risks != nil {
 		return fmt.Errorf("%s; to accept that, run fanfold apply --yes", strings.Join(risks, "; "))
 	}
-	done, err := d.Apply(ctx, w, plan)
+	done, err := p.Apply(ctx, w, plan)
 	for _, a := range done {
+		for _, x := range a.Extras {
+			log.Warn("a queue keeps a setting that the file does not name; to reset it, run fanfold apply --exact", "entry", a.Ref.String(), "setting", x.What)
+		}
 		switch {
 		case a.PushSecret != "":
 			log.Warn("a queue signs its pushes with a new secret, which no log shows; to check signatures, give it a push_secret_file", "queue", a.Name)

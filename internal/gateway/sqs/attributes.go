@@ -210,15 +210,20 @@ func (r request) trySetAttributes() error {
 	if err := cmp.Or(r.Err(), set.keep(&s, q.scope())); err != nil {
 		return err
 	}
-	if set.values[attrRetention] != "" && q.rules.TTLMillis == 0 {
-		set.configs[setting.OnExpiry] = "drop"
-	}
+	set.dropExpired(q)
 	_, _, err = r.queues.Declare(r.Context(), r.Caller, queueapi.Declaration{
 		Spec: queuewire.Spec{Queue: q.Queue, Mode: queuewire.OnlyChange, Configs: set.configs}, Of: q.Entry,
 		Definitions: []queueapi.Change{{Key: queueKey + q.Name, Value: encode(s), Checked: true, Version: q.version}},
 		Needs:       []queueapi.Need{{Op: queueapi.OpConfigure, Queue: q.Queue}},
 	})
 	return err
+}
+
+// dropExpired makes the first retention period of a queue work as in SQS, without dead letters.
+func (set *settings) dropExpired(q *Queue) {
+	if set.values[attrRetention] != "" && q.rules.TTLMillis == 0 {
+		set.configs[setting.OnExpiry] = "drop"
+	}
 }
 
 // attributesOf returns all attributes of a queue but its counts.

@@ -97,7 +97,6 @@ func (r request) compareDeclared(o *declared.Outcome, q *Queue, m declared.Mode)
 	has[attrKeyPeriod] = cmp.Or(has[attrKeyPeriod], defaultKeyPeriod)
 	o.CompareAll("", has, set.values, sameJSON)
 	o.CompareAll("tag ", q.stored.Tags, r.givenTags(), nil)
-	o.GuardLimits("", attrRetention)
 	return set.keep(&stored{Attributes: maps.Clone(q.stored.Attributes)}, q.scope())
 }
 

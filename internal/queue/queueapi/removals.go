@@ -134,7 +134,7 @@ func (s *Service) Preview(ctx context.Context, c Caller, p queuewire.Preview) (*
 	if p.Rewind != nil {
 		return s.summed(c, inner(s).RewindWouldRemove(ctx, p.Rewind)), nil
 	}
-	after, err := before.previewed(p)
+	after, err := before.Previewed(p)
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +144,8 @@ func (s *Service) Preview(ctx context.Context, c Caller, p queuewire.Preview) (*
 // mostPreviewed bounds the partitions that a preview imagines.
 const mostPreviewed = queue.MaxPartitions
 
-func (d Definitions) previewed(p queuewire.Preview) (Definitions, error) {
+// Previewed is With for the change of a preview.
+func (d Definitions) Previewed(p queuewire.Preview) (Definitions, error) {
 	t := d.Topic(p.Topic)
 	switch {
 	case p.Resume:

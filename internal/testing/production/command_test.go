@@ -183,6 +183,10 @@ var commandRows = []row{
 		applies("queues: [{name: @, partitions: 1}]"), wholeQueue,
 		applies("queues: [{name: @, max_deliveries: 7}]"), queueHas(config("share.delivery.count.limit", "7")),
 	}},
+	{"apply (exact) (unreleased)", toCreate, nil, steps{
+		applies("queues: [{name: @, max_deliveries: 7}]"), file("queues: [{name: @}]"), command("apply -f {file} --check", "not in the file: max_deliveries: 7"),
+		command("apply -f {file} --exact", "~ max_deliveries: 7 ->"), spread, command("apply -f {file} --exact --check"),
+	}},
 	{"apply (topic) (newer)", "create,alter,alter-configs topic @", nil, steps{
 		applies("topics: [{name: @}]"), applies("topics: [{name: @, partitions: 5, configs: {retention.ms: 30d}}]"), partitions("@", 5, 3),
 	}},

@@ -5,12 +5,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/apply"
 	applied "github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
@@ -161,33 +159,3 @@ func summary(entries []apply.ImportedEntry, result string) string {
 	}
 	return fmt.Sprintf("%s: %d of %d entries, first %s %s: %s", result, len(some), len(entries), some[0].Kind, some[0].Name, some[0].Detail)
 }
-
-func (a *api) As(c queueapi.Caller) *admin.AMQP { return admin.AMQPOver(ownCalls{a, c}, entryWithin) }
-
-// ownCalls serves the calls of a caller without a connection.
-type ownCalls struct {
-	api    *api
-	caller queueapi.Caller
-}
-
-func (o ownCalls) RoundTrip(call *http.Request) (*http.Response, error) {
-	if err := context.Cause(call.Context()); err != nil {
-		return nil, err
-	}
-	w := &recorder{header: http.Header{}}
-	r := &request{api: o.api, w: w, http: call, caller: o.caller}
-	if err := r.dispatch(); err != nil {
-		r.fail(err)
-	}
-	return &http.Response{StatusCode: w.status, Body: io.NopCloser(w)}, nil
-}
-
-// recorder keeps an answer.
-type recorder struct {
-	bytes.Buffer
-	header http.Header
-	status int
-}
-
-func (w *recorder) Header() http.Header    { return w.header }
-func (w *recorder) WriteHeader(status int) { w.status = status }

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/admin/inprocess"
 	"github.com/fanfold/fanfold/internal/budget"
 	"github.com/fanfold/fanfold/internal/gateway"
@@ -155,7 +154,6 @@ type api struct {
 	Config
 	amqp    *amqp.Gateway
 	service *queueapi.Service
-	routes  []route // an import calls them, so it cannot name the table
 	rates   rates
 	// These have an entry for each call that holds messages or a file outside the node's budget.
 	transfers, imports chan struct{}
@@ -167,16 +165,9 @@ const (
 	maxImports   = 2
 )
 
-// API is the handler of all paths below /api.
-type API interface {
-	http.Handler
-	// As returns a client within this process, for a caller who has logged in elsewhere.
-	As(queueapi.Caller) *admin.AMQP
-}
-
-// New returns the API of a node.
-func New(g *amqp.Gateway, service *queueapi.Service, cfg Config) API {
-	return &api{Config: cfg, amqp: g, service: service, routes: routes, transfers: make(chan struct{}, maxTransfers), imports: make(chan struct{}, maxImports)}
+// New returns the handler of all paths below /api.
+func New(g *amqp.Gateway, service *queueapi.Service, cfg Config) http.Handler {
+	return &api{Config: cfg, amqp: g, service: service, transfers: make(chan struct{}, maxTransfers), imports: make(chan struct{}, maxImports)}
 }
 
 // request is a call that is being served.
@@ -256,7 +247,6 @@ func (r *request) inTurn(places chan struct{}, do func() error) error {
 func (r *request) route() (*route, error) {
 	parts := strings.Split(strings.TrimRight(r.http.URL.EscapedPath(), "/"), "/")
 	var allowed []string
-	routes := r.routes
 	for i := range routes {
 		names, ok := match(routes[i].path, parts[min(2, len(parts)):])
 		switch {

@@ -1,0 +1,162 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
+)
+
+// Extra is a setting that a queue has although no entry names it, in the words of the file.
+type Extra struct {
+	What    string `json:"what"`
+	Value   string `json:"value"`
+	Default string `json:"default"` // what --exact would make of it
+}
+
+// Extras is a node's answer about the queue of one entry.
+type Extras struct {
+	queuewire.Queue
+	// Configs has all in which the queue differs from a new one of its protocol. Before is the value that it has.
+	Configs []declared.Change `json:"configs,omitempty"`
+	Unset   []string          `json:"unset,omitempty"` // those of Configs that a new queue does not set
+	Named   []string          `json:"named,omitempty"` // the configs that the entry decides
+	// Attributes has those of SQS that are no configs, and that the entry lacks.
+	Attributes []declared.Change `json:"attributes,omitempty"`
+	Hidden     string            `json:"hidden,omitempty"` // why the caller may not see the settings
+}
+
+// PushSetting stands for a queue's push among the configs of Extras.
+const PushSetting = "push"
+
+// declaredQueue is a queue that exists. It may have an entry of its protocol, and then one under queues.
+type declaredQueue struct {
+	Extras
+	last declared.Entry // the one under queues, if there is one
+}
+
+// findExtras returns the queues that exist, by the marks of their entries.
+func (p *Planner) findExtras(ctx context.Context, entries []declared.Entry) (map[*declared.Mark]*declaredQueue, error) {
+	byEntry := map[*declared.Mark]*declaredQueue{}
+	byKey := map[queuewire.Queue]*declaredQueue{}
+	named := map[[3]string]bool{}
+	for _, e := range entries {
+		found, err := p.extrasOf(ctx, e)
+		switch {
+		case err != nil && (p.Exact || ctx.Err() != nil):
+			return nil, fmt.Errorf("%s: look for settings beyond the entry: %w", e.Ref, err)
+		case err != nil:
+			p.Warning = cmp.Or(p.Warning, fmt.Sprintf("settings beyond the entries may be missing from the list: %s: %s", e.Ref, admin.PlainText(err)))
+		}
+		if found == nil {
+			continue
+		}
+		for _, config := range found.Named {
+			named[scopeOf(found.Queue, config)] = true
+		}
+		q := byKey[found.Queue]
+		switch _, plain := e.Thing.(*declared.Queue); {
+		case q == nil:
+			q = &declaredQueue{*found, e}
+		case plain:
+			q.last = e
+		default: // the protocol's entry decides what a new queue would be like
+			q.Extras = *found
+		}
+		byKey[found.Queue] = q
+		byEntry[e.Mark] = q
+	}
+	for _, q := range byKey {
+		q.Configs = slices.DeleteFunc(q.Configs, func(c declared.Change) bool { return named[scopeOf(q.Queue, c.What)] })
+	}
+	return byEntry, nil
+}
+
+// scopeOf names a config of a queue. Those of a whole group have one name for all its queues.
+func scopeOf(q queuewire.Queue, config string) [3]string {
+	if config != PushSetting && setting.Of(config).Is(setting.WholeGroup) {
+		q.Topic = ""
+	}
+	return [3]string{q.Topic, q.Group, config}
+}
+
+// extrasOf returns nil unless an entry keeps a queue.
+func (p *Planner) extrasOf(ctx context.Context, e declared.Entry) (*Extras, error) {
+	call := FileCall{Extras: &declared.File{}}
+	call.Extras.Add(e.Thing)
+	if f := call.Extras; e.Absent || len(f.Queues)+len(f.SQSQueues)+len(f.AMQPQueues) == 0 {
+		return nil, nil
+	}
+	a, err := p.ask(ctx, call)
+	if a.Extras != nil && a.Extras.Hidden != "" {
+		err = errors.New(a.Extras.Hidden)
+	}
+	return a.Extras, err
+}
+
+func (q *declaredQueue) shown() (all []Extra) {
+	for _, c := range slices.Concat(q.Attributes, q.Configs) {
+		c = inWordsOfFile(c)
+		all = append(all, Extra{c.What, c.Before, c.After})
+	}
+	return all
+}
+
+// withResets returns entries that also name the defaults of their queues' extras. So a reset is shown, counted and
+// checked like any other change.
+func withResets(entries []declared.Entry, queues map[*declared.Mark]*declaredQueue) (exact []declared.Entry) {
+	for _, e := range entries {
+		q := queues[e.Mark]
+		if q == nil {
+			exact = append(exact, e)
+			continue
+		}
+		switch t := e.Thing.(type) {
+		case *declared.Queue:
+			e.Thing = q.reset(*t)
+			exact = append(exact, e)
+			continue
+		case *declared.SQSQueue:
+			e.Thing = q.resetAttributes(*t)
+		}
+		exact = append(exact, e)
+		if q.last.Mark == e.Mark && len(q.Configs) > 0 { // the entry of its protocol cannot name configs
+			exact = append(exact, declared.EntryOf(q.reset(declared.Queue{Name: q.Topic, Group: q.Group, Mark: *e.Mark})))
+		}
+	}
+	return exact
+}
+
+func (q *declaredQueue) reset(entry declared.Queue) *declared.Queue {
+	given := entry.Configs
+	entry.Configs = declared.Texts{}
+	maps.Copy(entry.Configs, given)
+	for _, c := range q.Configs {
+		switch {
+		case c.What == PushSetting:
+			entry.Push = c.After
+		case slices.Contains(q.Unset, c.What):
+			entry.Unset = append(entry.Unset, c.What)
+		default:
+			entry.Configs[c.What] = c.After
+		}
+	}
+	return &entry
+}
+
+func (q *declaredQueue) resetAttributes(entry declared.SQSQueue) *declared.SQSQueue {
+	given := entry.Attributes
+	entry.Attributes = declared.Texts{}
+	maps.Copy(entry.Attributes, given)
+	for _, c := range q.Attributes {
+		entry.Attributes[c.What] = c.After
+	}
+	return &entry
+}

@@ -1,0 +1,32 @@
+package apply
+
+import (
+	"testing"
+
+	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/queue/setting"
+)
+
+func TestGuessForBrokersThatCannotCount(t *testing.T) {
+	for _, c := range []struct {
+		config, before, after string
+		risky                 bool
+	}{
+		{setting.TTL, "0", "60000", true},
+		{setting.TTL, "60000", "120000", false},
+		{setting.TTL, "60000", "0", false},
+		{setting.MaxBytes, "4096", "2048", true},
+		{setting.DedupWindow, "0", "60000", true},
+		{setting.TTLHeaders, "false", "true", true},
+		{setting.Spare, "true", "false", true},
+		{setting.Deliveries, "5", "7", false},
+		{"retention.ms", "-1", "1000", true},
+		{"log.retention.ms", "1000", "-1", false},
+		{"cleanup.policy", "delete", "compact", true},
+		{"segment.ms", "2000", "1000", false},
+	} {
+		if mayRemove(inWordsOfFile(declared.Change{What: c.config, Before: c.before, After: c.after})) != c.risky {
+			t.Errorf("want %+v", c)
+		}
+	}
+}

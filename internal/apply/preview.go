@@ -1,0 +1,163 @@
+package apply
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// Step is one change of the cluster: one entry, or policies that change together.
+type Step struct {
+	Entries declared.File `json:"entries"`
+	Unset   []string      `json:"unset,omitempty"` // of the queue's entry
+
+	topic string // the only one that it concerns; empty: it may concern any
+}
+
+// Harm is what a Step would do that a person has to accept.
+type Harm struct {
+	Removes *queuewire.Removals `json:"removes,omitempty"`
+	Lasting []string            `json:"lasting,omitempty"` // what else cannot be undone
+}
+
+// Risks returns a sentence for each harm.
+func (h Harm) Risks() []string {
+	if h.Removes == nil {
+		return h.Lasting
+	}
+	return append([]string{"it removes " + h.Removes.String()}, h.Lasting...)
+}
+
+// The limits of the policies that change in one step. They fit into a call, and into one command of the metadata.
+const (
+	policiesTogether    = 200
+	policyBytesTogether = queuewire.MaxCallBytes / 2
+)
+
+// preview adds to a plan what each change would remove. Two changes can remove together what neither removes alone,
+// so the node counts each one on top of the earlier ones that may concern the same topic.
+func (p *Planner) preview(ctx context.Context, plan Report) error {
+	var earlier []*Step
+	for i := range plan {
+		a := &plan[i]
+		step := stepOf(a)
+		if step == nil || a.appliedWith != nil {
+			continue
+		}
+		others := joinPolicies(step, plan[i+1:])
+		harm, err := p.harmOf(ctx, step, earlier)
+		if errors.Is(err, errOldBrokers) {
+			a.Risks = append(a.Risks, guessRisks(ctx, p.client, a)...)
+			continue
+		}
+		if err != nil {
+			return fmt.Errorf("%s: count what it would remove: %w", a.Ref, err)
+		}
+		a.step = step
+		a.Removes = harm.Removes
+		a.Risks = harm.Risks() // the dry run has seen only this entry
+		for _, other := range others {
+			other.appliedWith = &i
+			other.Risks = nil
+		}
+		if len(others) > 0 && a.Removes != nil {
+			a.Risks[0] = "together with the other changes of policies, " + a.Risks[0]
+		}
+		if a.Result != declared.Created || step.topic == "" {
+			earlier = append(earlier, step)
+		}
+	}
+	return nil
+}
+
+// stepOf returns nil unless an entry changes settings of queues or topics that may exist.
+func stepOf(a *Applied) *Step {
+	step := &Step{}
+	counts := a.Result == declared.Changed
+	thing := a.entry.Thing
+	switch t := thing.(type) {
+	case *declared.Topic:
+		step.topic = t.Name
+		if len(a.Changes) == 1 && a.Changes[0].What == "partitions" { // that needs no right to alter configs
+			thing = &declared.Topic{Name: t.Name, Partitions: t.Partitions}
+		}
+	case *declared.Queue:
+		step.topic = t.Name
+		step.Unset = t.Unset
+		counts = counts || a.Result == declared.Created && t.Partitions > 1 // its topic may be there, and grow
+	case *declared.SQSQueue:
+		step.topic = a.topic
+	case *declared.Cluster, *declared.Group, *declared.Policy:
+		counts = a.Differs()
+	default:
+		return nil
+	}
+	if !counts {
+		return nil
+	}
+	step.Entries.Add(thing)
+	return step
+}
+
+// joinPolicies adds the later changes of policies to the step of a policy, and returns them. One by one, a queue would
+// for a moment follow a policy that is not meant for it.
+func joinPolicies(step *Step, later Report) (joined []*Applied) {
+	if step.Entries.Policies == nil {
+		return nil
+	}
+	size := jsonBytes(step)
+	for i := range later {
+		policy, ok := later[i].entry.Thing.(*declared.Policy)
+		if !ok || !later[i].Differs() {
+			continue
+		}
+		size += jsonBytes(policy)
+		if size > policyBytesTogether || len(step.Entries.Policies) == policiesTogether {
+			break
+		}
+		step.Entries.Add(policy)
+		joined = append(joined, &later[i])
+	}
+	return joined
+}
+
+func jsonBytes(v any) int {
+	text, _ := json.Marshal(v) // entries have only JSON's values
+	return len(text)
+}
+
+// callRoom is what a call needs beside its steps.
+const callRoom = 1 << 10
+
+func (p *Planner) harmOf(ctx context.Context, step *Step, earlier []*Step) (Harm, error) {
+	var steps []*Step
+	for _, other := range earlier {
+		if other.topic == step.topic || other.topic == "" || step.topic == "" {
+			steps = append(steps, other)
+		}
+	}
+	steps = append(steps, step)
+	if jsonBytes(steps) > queuewire.MaxCallBytes-callRoom {
+		return Harm{Lasting: []string{"too many changes come before it to count what it removes; apply the file in parts"}}, nil
+	}
+	a, err := p.ask(ctx, FileCall{Preview: steps})
+	return a.Harm, err
+}
+
+// checkStillSafe counts once more for a change that was harmless in the plan. Jobs may have come since, or an earlier
+// entry that would have protected them may have failed.
+func (p *Planner) checkStillSafe(ctx context.Context, planned *Applied) error {
+	if p.Yes || planned.step == nil || planned.Risks != nil || planned.Result == declared.Created && planned.step.topic != "" {
+		return nil
+	}
+	harm, err := p.harmOf(ctx, planned.step, nil)
+	if risks := harm.Risks(); risks != nil {
+		return fmt.Errorf("the cluster has changed since the plan, and now %s; to accept that, run fanfold apply --yes", strings.Join(risks, "; "))
+	}
+	return err
+}

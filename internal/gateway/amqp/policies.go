@@ -81,11 +81,7 @@ func (g *Gateway) ChangePolicies(ctx context.Context, c queueapi.Caller, changes
 	if err := g.queues.Allow(c, plan.needs...); err != nil {
 		return done, translate(err)
 	}
-	after, err := g.reconfigured(plan.after)
-	if err != nil {
-		return done, err
-	}
-	done = PoliciesChanged{plan.created, g.queues.WouldRemove(ctx, c, before.defs, after)}
+	done = PoliciesChanged{plan.created, g.queues.WouldRemove(ctx, c, before.defs, g.reconfigured(plan.after))}
 	if dryRun {
 		return done, nil
 	}
@@ -116,7 +112,7 @@ func (g *Gateway) WithPolicies(base queueapi.Definitions, changes []PolicyChange
 	if err != nil {
 		return base, err
 	}
-	return g.reconfigured(plan.after)
+	return g.reconfigured(plan.after), nil
 }
 
 // policyPlan is changes of policies that are valid together.

@@ -135,15 +135,14 @@ func (g *Gateway) reconfigureFirst(ctx context.Context, names []Name, changed bo
 }
 
 // reconfigured returns the definitions as they will be when all stored queues follow the policies of a view.
-func (g *Gateway) reconfigured(v *view) (queueapi.Definitions, error) {
-	var changes []queueapi.Reconfiguration
+func (g *Gateway) reconfigured(v *view) queueapi.Definitions {
+	defs := v.defs
 	for _, name := range v.queueNames() {
 		if change, needed := g.reconfiguration(v, name, true); needed {
-			changes = append(changes, change)
+			defs = defs.Reconfigured(change)
 		}
 	}
-	defs, err := v.defs.Reconfigured(changes)
-	return defs, translate(err)
+	return defs
 }
 
 // reconfiguration returns the step for one stored queue.

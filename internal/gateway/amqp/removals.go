@@ -81,6 +81,9 @@ func (g *Gateway) removalOf(ctx context.Context, v *view, q *Queue, u use) queue
 		} else if q.Rules.MaxLength >= 0 {
 			r.Count = max(0, u.ready-q.Rules.MaxLength)
 		}
+		if q.Rules.DeadExchange != nil {
+			r.DeadLetters = r.Count
+		}
 	}
 	return r
 }

@@ -35,10 +35,12 @@ func (d Definitions) Defined(changes ...Change) (Definitions, error) {
 	return Definitions{p.Image}, classify(p.Err, Invalid)
 }
 
-// Reconfigured is With for the changes of [Service.Reconfigure].
-func (d Definitions) Reconfigured(changes []Reconfiguration) (Definitions, error) {
-	p := d.planOf(changes)
-	return Definitions{p.Image}, classify(p.Err, Invalid)
+// Reconfigured is With for a change of [Service.Reconfigure]. One that is refused changes nothing.
+func (d Definitions) Reconfigured(change Reconfiguration) Definitions {
+	if p := d.planOf([]Reconfiguration{change}); p.Err == nil {
+		return Definitions{p.Image}
+	}
+	return d
 }
 
 // WithQueue is With for what Create would do. It needs the same rights.

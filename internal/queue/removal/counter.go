@@ -111,8 +111,7 @@ func (c Counter) countSubject(ctx, early context.Context, s subject) queuewire.R
 // total adds up the partitions of a subject.
 type total struct {
 	queuewire.Removal
-	ids        *limiter.Trial
-	duplicates bool // between partitions
+	ids *limiter.Trial
 }
 
 func (t *total) add(q question, f *sharehub.Forecast) {
@@ -122,7 +121,7 @@ func (t *total) add(q question, f *sharehub.Forecast) {
 		}
 		if t.ids.IsDuplicate(claim) {
 			f.Count++
-			t.duplicates = true
+			f.Causes = append(f.Causes, share.ByDuplicates)
 		}
 	}
 	if q.Queue != nil {
@@ -139,12 +138,9 @@ func (t *total) add(q question, f *sharehub.Forecast) {
 }
 
 func (t *total) result() queuewire.Removal {
-	if t.duplicates {
-		t.Causes = append(t.Causes, share.ByDuplicates)
-	}
 	slices.Sort(t.Causes)
 	t.Causes = slices.Compact(t.Causes)
-	t.UpTo = t.UpTo || t.duplicates && len(t.Causes) > 1 // a job may have been counted twice
+	t.UpTo = t.UpTo || slices.Contains(t.Causes, share.ByDuplicates) && len(t.Causes) > 1 // it is open which rule acts first
 	return t.Removal
 }
 

@@ -20,8 +20,8 @@ const (
 	byTiering    = "end of tiered storage"
 )
 
-// logRules is all that decides which records a topic keeps.
-type logRules struct {
+// LogRules is all that decides which records a topic keeps.
+type LogRules struct {
 	Millis, Bytes   int64 // of retention; -1: no limit
 	Compact         bool
 	LagMillis       int64 // of compaction
@@ -32,20 +32,21 @@ type logRules struct {
 	Keepers         []string // those whose unfinished jobs retention and compaction keep
 }
 
-func (s Settings) logRules(t *cluster.Topic, queues map[string]queueRules) logRules {
+func (s Settings) logRules(t *cluster.Topic, queues map[string]queueRules) LogRules {
 	c, _ := configs.EffectiveTopic(s.Broker, t.Configs) // an invalid value counts as the default
 	if s.Image.Hold() == cluster.HoldAll {
 		c.CleanupDelete = false
 		c.CleanupCompact = false
 	}
-	r := logRulesOf(&c)
+	r := LogRulesOf(&c)
 	r.Queues = slices.Sorted(maps.Keys(queues))
 	r.Keepers = slices.DeleteFunc(slices.Clone(r.Queues), func(group string) bool { return !queues[group].keeps })
 	return r
 }
 
-func logRulesOf(c *configs.TopicConfig) logRules {
-	r := logRules{
+// LogRulesOf returns the rules of a topic without queues.
+func LogRulesOf(c *configs.TopicConfig) LogRules {
+	r := LogRules{
 		Millis: -1, Bytes: -1, Tiered: c.RemoteStorage,
 		Compact: c.CleanupCompact, LagMillis: c.MinCompactionLagMillis, TombstoneMillis: c.DeleteRetentionMillis,
 	}
@@ -57,7 +58,7 @@ func logRulesOf(c *configs.TopicConfig) logRules {
 	return r
 }
 
-type logChange struct{ Before, After logRules }
+type logChange struct{ Before, After LogRules }
 
 // causes returns the rules that may remove more than before.
 func (c *logChange) causes() (all []string) {
@@ -100,7 +101,7 @@ func (l ledLog) keptFrom(groups []string) int64 {
 }
 
 // startUnder returns where the log starts after retention, some milliseconds from now.
-func (l ledLog) startUnder(r *logRules, ahead int64) int64 {
+func (l ledLog) startUnder(r *LogRules, ahead int64) int64 {
 	millis := r.Millis
 	if millis >= 0 {
 		millis = max(0, millis-ahead)

@@ -118,6 +118,10 @@ func (p *Partition) try(ctx context.Context, c *Change) (f Forecast, ok bool) {
 		was = before.outcomes()
 	}
 	f = Forecast{Removal: compare(was, is), Firsts: after.firsts}
+	if after.lateDuplicates > 0 {
+		f.Count += after.lateDuplicates
+		f.Causes = append(f.Causes, share.ByDuplicates)
+	}
 	f.doubtIDs(c, now)
 	return f, true
 }
@@ -139,7 +143,7 @@ func compare(was, is [2]share.Outcome) (r queuewire.Removal) {
 	waiting := max(counts[0], counts[1])
 	r.Count = waiting + max(0, is[1].Doomed-was[1].Doomed)
 	r.DeadLetters = waiting - lost
-	r.UpTo = r.Count > counts[0]
+	r.UpTo = r.Count > counts[0] || causes[share.ByUnreadable] // the partition may not read such a header again
 	r.Causes = slices.Sorted(maps.Keys(causes))
 	return r
 }
@@ -172,6 +176,8 @@ type trial struct {
 	reader  *Partition // the hub does not know it, and only one goroutine uses it
 	now     time.Time
 	firsts  []limiter.Claim
+	// lateDuplicates stay in the machine, because a real partition may be trimmed before its claims are answered.
+	lateDuplicates int64
 }
 
 func (p *Partition) newTrial(ctx context.Context, now time.Time, rules share.RemovalRules, state share.State) *trial {
@@ -206,6 +212,10 @@ func (t *trial) claim(end int64) error {
 			default:
 				t.firsts = append(t.firsts, c)
 			}
+		}
+		if t.reader.mu.config.Length.On {
+			t.lateDuplicates += int64(len(part.duplicates))
+			continue
 		}
 		t.machine.DropDuplicates(t.now, part.duplicates)
 		t.machine.Settle(t.now)

@@ -103,6 +103,12 @@ var commandRows = []row{
 	{"queue create (push) (newer)", toCreateBare, all(topicWithJob, endpoint), steps{
 		command("queue create @ --no-dead-letters --push {endpoint}", "whsec_"), endpointGot(job), soon(command("queue describe @", "answer +200 OK")),
 	}},
+	{"queue create, queue rewind (removals) (unreleased)", toCreate, queueWithJob, steps{
+		command("queue create @ --max-length 0 --overflow drop-oldest --dry-run", "would remove 1 job"), ready("@", 1),
+		command("queue create @ --max-length 0 --overflow drop-oldest", "removes 1 job"), dead(1),
+		command("queue rewind @ --to beginning --dry-run", "would remove 1 job"),
+	}},
+	{"cluster resume (dry run) (unreleased)", "alter cluster", nil, steps{command("cluster resume --dry-run", "holds nothing back")}},
 	{"queue pause, queue resume", toPause, queue, steps{command("queue pause @"), paused(true), command("queue resume @"), paused(false)}},
 	{"queue purge, queue rewind", toPurge, queueWithJob, steps{
 		command("queue purge @ --yes"), ready("@", 0), command("queue rewind @ --to beginning --yes"), ready("@", 1),

@@ -102,6 +102,9 @@ var managementRows = []row{
 		fails(api("PUT /api/policies/%2F/@", strings.Replace(deadLetterPolicy, "@$", "@-later", 1)), "ACCESS_REFUSED"),
 		api("DELETE /api/policies/%2F/@", ""),
 	}},
+	{"PUT policies/*/* (removals of a hidden queue) (unreleased)", "alter cluster", all(amqpQueue, addJob), steps{
+		api("PUT /api/policies/%2F/@?dry_run=true", `{"pattern":"^@$","definition":{"max-length":0}}`, `"jobs":1,.*"from":\[\],"unlisted":1`), ready("@", 1),
+	}},
 	{"PUT queues/*/* (under a policy)", toCreateBare, all(connected(declare("@-dead", "")), api("PUT /api/policies/%2F/@", deadLetterPolicy)), steps{
 		api("PUT /api/queues/%2F/@", ""), spread, addJob, connected(get(basicReject)), ready("@-dead", 1),
 		fails(api("DELETE /api/policies/%2F/@", ""), "ACCESS_REFUSED"), fails(api("PUT /api/policies/%2F/@", `{"pattern":"^@$","definition":{}}`), "ACCESS_REFUSED"),

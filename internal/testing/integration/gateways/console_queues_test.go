@@ -400,3 +400,21 @@ func TestLongListOfQueues(t *testing.T) {
 	n.visitor().get("/queues?page=4").want(200, "g150", "g199", "!g149", "has 3 jobs ready", "by-name")
 	n.visitor().get("/queues?sort=status").want(200, "has 3 jobs ready", "!by-name")
 }
+
+func TestConsoleAsksBeforeASettingRemovesJobs(t *testing.T) {
+	t.Parallel()
+	site := startSecuredConsole(t)
+	b, q := site.browser("admin"), site.queueCalled("shortened")
+	q.publish(4)
+	change := q.path("/queue/setting")
+	b.post(change, "config", setting.Overflow, "value", "drop-oldest").want(200, "is changed")
+	b.post(change, "config", setting.MaxJobs, "value", "0").want(200, "Remove 4 jobs?", `name="sure"`, `value="0"`)
+	b.post(change, "config", setting.MaxJobs, "value", "4").want(200, "is changed")
+	b.post("/topic/grow?name=shortened", "partitions", "2").want(200, "although it removes 2 jobs?")
+	b.post(change, "config", setting.MaxJobs, "value", "0", "sure", "yes").want(200, "That removes 4 jobs.")
+
+	b.post(change, "config", setting.Spare, "value", "false").want(200, "is changed")
+	const retention = "/topic/config?name=shortened&config=retention.bytes"
+	b.post(retention, "value", "0").want(200, "Remove 4 records?")
+	b.post(retention, "value", "0", "sure", "yes").want(200, "It was -1")
+}

@@ -16,6 +16,7 @@ import (
 	"github.com/fanfold/fanfold/internal/backup"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/testing/httpwire"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -108,6 +109,10 @@ func TestOldBackupKeepsAllUntilResumed(t *testing.T) {
 			t.Errorf("records, committed offset and expired jobs are %s, and the status is %+v", got, status)
 		}
 		r.Republish(b, admin.Queue{Topic: "jobs", Group: "jobs"}, "again")
+		removes, err := admin.WouldRemove(t.Context(), r.Client, queuewire.Preview{Resume: true})
+		if err != nil || removes.Total() != "1 job and 9 records" {
+			t.Errorf("to resume removes %s: %v", removes, err)
+		}
 		_, err = backup.Resume(t.Context(), r.Client)
 		must(t, err)
 		r.Await("all has expired", func() bool { return state() == "0 0 1" })

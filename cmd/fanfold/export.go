@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -48,8 +49,21 @@ before you apply it to a new cluster. It fails if you may not see everything.`,
 			if output.value == "json" {
 				return asJSON.Encode(file)
 			}
-			return file.WriteYAML(closableOutput{a.data}, comments...)
+			return writeExport(a, file, comments)
 		})
 	}
 	return cmd
+}
+
+// writeExport also says now, and not on the day of a restore, if apply would refuse the file, as for its size.
+func writeExport(a *app, file *declared.File, comments []declared.Comment) error {
+	var text bytes.Buffer
+	if err := file.WriteYAML(&text, comments...); err != nil {
+		return err
+	}
+	if _, err := declared.Read(bytes.NewReader(text.Bytes()), nil); err != nil { // it names no secrets
+		fmt.Fprintln(a.stderr, "note: fanfold apply will refuse this file:", err)
+	}
+	_, err := text.WriteTo(closableOutput{a.data})
+	return err
 }

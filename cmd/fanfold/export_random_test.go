@@ -170,7 +170,7 @@ func (r randomCluster) config(kind configs.Kind) (name, value string) {
 		values = slices.DeleteFunc(values, func(v string) bool { return configs.Validate(kind, d.Name, v) != nil })
 		switch {
 		case len(values) == 0, d.CanSet(true) != nil:
-		case slices.Contains([]string{setting.Paused, setting.MaxBackoff, setting.Backoff}, d.Name): // see TestExportCommentsOnWhatItLeavesOut
+		case slices.Contains([]string{setting.Paused, setting.MaxBackoff, setting.Backoff, setting.TakesDeadLetters}, d.Name): // see TestExportCommentsOnWhatItLeavesOut
 		case d.Name == setting.Name, strings.Contains(d.Name, setting.DeadLetters): // not any text
 		case d.Name == "min.insync.replicas", d.Name == "message.max.bytes", strings.HasPrefix(d.Name, "log.message.timestamp"): // they would stop the node's own topics
 		default:
@@ -193,7 +193,7 @@ func (r randomCluster) kafkaSteps() map[string]func() bool {
 		},
 		"client metrics": func() bool { return r.setConfig(kmsg.ConfigResourceTypeClientMetrics, configs.ClientMetrics, "apps") },
 		"topic default": func() bool {
-			return r.alter(kmsg.ConfigResourceTypeTopic, r.topic(), oneOf(r, setting.DeleteFinished, "segment.bytes", "retention.ms"), nil)
+			return r.alter(kmsg.ConfigResourceTypeTopic, r.topic(), oneOf(r, setting.DeleteFinished, "segment.bytes", "retention.bytes"), nil)
 		},
 		"queue default": func() bool {
 			return r.alter(kmsg.ConfigResourceTypeGroupConfig, r.topic(), oneOf(r, setting.Delays, setting.Deliveries, setting.TTL, setting.Isolation, setting.Spare), nil)

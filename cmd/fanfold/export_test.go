@@ -130,13 +130,20 @@ func (f facts) addAMQP(n *exportNode) {
 	}
 }
 
+func wantNoDifference(t *testing.T, file string) {
+	t.Helper()
+	if r := fanfold(t, file, "apply", "-f", "-", "--check", "--exact"); r.status != exitOK {
+		t.Errorf("--check: %q", r.stdout+r.stderr)
+	}
+}
+
 // wantSameCopy applies the node's export to an empty node, and compares the two.
 func (n *exportNode) wantSameCopy() {
 	t := n.t
 	exported := succeed(t, "", "export")
 	t.Log(exported)
 	original := n.facts()
-	succeed(t, exported, "apply", "-f", "-", "--check")
+	wantNoDifference(t, exported)
 	other := startExportNode(t, nil)
 	succeed(t, exported, "apply", "-f", "-")
 	copied := other.facts()
@@ -146,7 +153,7 @@ func (n *exportNode) wantSameCopy() {
 			t.Errorf("only the %s has: %s", where, fact)
 		}
 	}
-	succeed(t, exported, "apply", "-f", "-", "--check")
+	wantNoDifference(t, exported)
 }
 
 func TestExportOfARandomClusterMakesTheSameCluster(t *testing.T) {
@@ -220,11 +227,17 @@ func TestExportCommentsOnWhatItLeavesOut(t *testing.T) {
 		n.command("queue", "pause", "plain"),
 		n.alter(kmsg.ConfigResourceTypeGroupConfig, "plain", setting.MaxBackoff, new("5")),
 		n.declareOverAMQP("", nil),
+		n.command("queue", "create", "mail"),
+		n.alter(kmsg.ConfigResourceTypeTopic, "dlq.mail", setting.TakesDeadLetters, new("false")),
+		n.declareOverAMQP("log", rabbit.Table{"x-queue-type": "stream"}),
+		n.alter(kmsg.ConfigResourceTypeTopic, "log", "retention.ms", nil),
+		n.http(http.MethodPut, "/api/policies/%2F/p", fields{"pattern": "^log", "definition": fields{"max-age": "1Y"}}),
 	)
 	exported := succeed(t, "", "export")
 	want(t, exported, "# log.retention.hours=5 is left out", "only for node 1", "# subscription news -> gone is left out",
 		"# queue source is without its dead letters", "# queue plain gets the usual dead-letter topic", "# queue plain is paused",
-		"# queue plain has a push", "backoff: 5ms", "# amqp queue amq.gen", "# binding amq.fanout", "# user shop has a password", "# access keys")
+		"# queue plain has a push", "backoff: 5ms", "# amqp queue amq.gen", "# binding amq.fanout", "# user shop has a password", "# access keys",
+		"# topic log would have the default retention.ms", "# queue mail has a dead-letter topic")
 	if strings.Contains(exported, "hidden") || strings.Contains(exported, key.Secret) {
 		t.Errorf("a secret is in:\n%s", exported)
 	}
@@ -248,4 +261,18 @@ func TestExportOfAPartSaysSo(t *testing.T) {
 	if strings.Contains(exported, "payroll") {
 		t.Errorf("a hidden name is in:\n%s", exported)
 	}
+}
+
+func TestApplyOfAClusterRetentionCountsWhatItRemoves(t *testing.T) {
+	t.Parallel()
+	startExportNode(t, nil)
+	const short = "cluster: [{configs: {log.retention.ms: 1}}]"
+	succeed(t, "{cluster: [{configs: {log.retention.ms: -1}}], topics: [{name: ledger}]}", "apply", "-f", "-")
+	succeed(t, "a\nb\nc\n", "produce", "ledger")
+	want(t, succeed(t, short, "apply", "-f", "-", "--dry-run"), "3 records")
+	fail(t, exitFailed, "--yes", short, "apply", "-f", "-")
+	fail(t, exitFailed, "read-only", "cluster: [{configs: {num.partitions: 2}}]", "apply", "-f", "-")
+	const gone = "cluster: [{configs: {log.retention.ms: -1}, absent: true}]"
+	want(t, succeed(t, gone, "apply", "-f", "-"), "deleted: 1")
+	wantNoDifference(t, gone)
 }

@@ -124,6 +124,7 @@ func (r *reader) checkTogether(entries []Entry) {
 		for _, ref := range slices.Concat(e.Needs, e.Gives) {
 			if line := deleted[ref]; line > 0 && !e.Absent {
 				r.fail(e.line, "%s needs %s, which line %d deletes; remove one of the entries", e.Ref, ref, line)
+				break
 			}
 		}
 	}

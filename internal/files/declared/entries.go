@@ -155,6 +155,8 @@ func (q *Queue) entry() Entry {
 	if q.Group != "" && q.Group != q.Name {
 		e.Name += " (group " + q.Group + ")"
 		e.Gives[0].Name += "~" + q.Group // as AMQP and SQS call it
+	} else { // so they also call one whose topic has no plain name
+		e.Gives = append(e.Gives, Ref{KindQueue, "/", q.Name + "~" + q.Name})
 	}
 	return e
 }

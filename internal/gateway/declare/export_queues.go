@@ -62,7 +62,8 @@ func (x *exporting) byGateway(ctx context.Context, t *cluster.Topic, e queueapi.
 	return made
 }
 
-// sqs adds the entry of SQS for a queue, if it needs one. Unless that creates the queue, it sets no configs.
+// sqs adds the entry of SQS for a queue, if it needs one. Unless that creates the queue, its only config is the
+// visibility, which nothing else can set to 0.
 func (x *exporting) sqs(ctx context.Context, e queueapi.Entry, creates bool) (made gatewayConfigs) {
 	own := x.own(e)
 	out, spec, err := sqs.Export(ctx, x.Queues, x.AWS, e, func(set map[string]string) bool {
@@ -71,7 +72,10 @@ func (x *exporting) sqs(ctx context.Context, e queueapi.Entry, creates bool) (ma
 				return false
 			}
 		}
-		return creates && (set[setting.DeadLetters] == "" || x.refusedTarget(own) == "" && !x.leadsBack(e.Topic))
+		if !creates {
+			return set[setting.Visibility] != ""
+		}
+		return set[setting.DeadLetters] == "" || x.refusedTarget(own) == "" && !x.leadsBack(e.Topic)
 	})
 	if err != nil {
 		x.comment(out, "is left out, because SQS cannot create that name; its attributes: %v; its tags: %v", out.Attributes, out.Tags)
@@ -130,6 +134,7 @@ func (x *exporting) queue(e queueapi.Entry, ofGateway declared.Texts) *declared.
 	if x.deadSources[e.Topic] != nil { // the entry of its source may create it first
 		maps.Copy(set, x.differences(configs.Group, own, setting.ForNew(setting.KeepsJobs)))
 	}
+	x.keepPolicies(q, e.Key(), set)
 	if ofGateway != nil {
 		delete(set, setting.Name)
 	}

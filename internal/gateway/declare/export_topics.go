@@ -53,6 +53,9 @@ func (x *exporting) topics(ctx context.Context) error {
 		case x.refusedTarget(own) == "":
 			dead := catalog.OwnDeadTopic(own)
 			x.deadSources[dead] = append(x.deadSources[dead], e.Log)
+			if dead != "" && !x.leftOut[dead] && !catalog.TakesDeadLetters(x.image.Topic(dead)) {
+				x.comment(namedQueue(e), "has a dead-letter topic that is deleted or takes no dead letters; applying this file mends that")
+			}
 		}
 	}
 	for t := range x.image.Topics() {
@@ -72,6 +75,9 @@ func (x *exporting) topics(ctx context.Context) error {
 func (x *exporting) topic(ctx context.Context, t *cluster.Topic) {
 	out := &declared.Topic{Name: t.Name, Partitions: int32(len(t.Partitions)), Replicas: x.unusualReplicas(t)}
 	out.Configs = catalog.Layers(x.image, queueapi.Queue{Topic: t.Name}).Own(t.Configs)
+	if x.deadSources[t.Name] != nil { // the entry of its source sets that too
+		out.Configs[setting.TakesDeadLetters] = "true"
+	}
 	main := catalog.LookUp(x.image, queueapi.Queue{Topic: t.Name, Group: t.Name})
 	made := x.byGateway(ctx, t, main)
 	if q := x.ofAMQP[t.Name]; q.IsStream() {
@@ -119,6 +125,7 @@ func (x *exporting) topicOfGateway(out *declared.Topic, made declared.Texts) {
 	out.Replicas = 0
 	out.MadeByQueue = new(true)
 	out.Configs = x.differences(configs.Topic, out.Configs, made)
+	x.keepPolicies(out, queueapi.Queue{Topic: out.Name}, out.Configs)
 	if len(out.Configs) > 0 || out.Partitions > 1 && x.ofAMQP[out.Name].IsStream() {
 		x.add(out)
 	} else {
@@ -147,6 +154,22 @@ func (x *exporting) differences(kind configs.Kind, own, made declared.Texts) dec
 		}
 	}
 	return set
+}
+
+// keepPolicies takes the defaults out of set that a policy replaces. As own values they could count against it, and
+// so remove what the policy keeps.
+func (x *exporting) keepPolicies(on declared.Thing, of queueapi.Queue, set declared.Texts) {
+	layers := catalog.Layers(x.image, of)
+	inEffect, _ := layers.Over(set)
+	for _, name := range slices.Sorted(maps.Keys(set)) {
+		if own, covered := layers.Covered[name]; covered && own == nil && inEffect[name] != layers.Policy[name] {
+			x.comment(on, "would have the default %s=%s without its policy, which a file cannot say", name, set[name])
+			delete(set, name)
+		}
+	}
+	for _, name := range layers.Waived {
+		x.comment(on, "keeps its %s against a policy since an upgrade; in a new cluster the policy counts", name)
+	}
 }
 
 // value returns the value of a config for a thing with these of its own.

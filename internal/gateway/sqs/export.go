@@ -3,7 +3,6 @@ package sqs
 import (
 	"context"
 	"maps"
-	"strings"
 
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/gateway/aws"
@@ -34,9 +33,6 @@ func Export(ctx context.Context, queues *queueapi.Service, l aws.Local, e queuea
 	out.Tags = q.stored.Tags
 	for name, value := range r.attributesOf(q) {
 		if value == "" || value == attributes[name].initial || name == attrKeyPeriod && value == defaultKeyPeriod {
-			continue
-		}
-		if name == attrRedrive && strings.Contains(value, groupSeparator) { // a file knows that target only by its topic
 			continue
 		}
 		set, err := r.parseAttributes(q.Name, map[string]string{name: value})

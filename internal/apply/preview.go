@@ -75,7 +75,7 @@ func (p *Planner) preview(ctx context.Context, plan Report) error {
 	return nil
 }
 
-// stepOf returns nil unless an entry changes settings of queues or topics that may exist.
+// stepOf returns nil unless an entry changes something that may have jobs or records.
 func stepOf(a *Applied) *Step {
 	step := &Step{}
 	counts := a.Result == declared.Changed
@@ -94,6 +94,9 @@ func stepOf(a *Applied) *Step {
 		step.topic = a.topic
 	case *declared.Cluster, *declared.Group, *declared.Policy:
 		counts = a.Differs()
+	case *declared.Exchange, *declared.VirtualHost: // they may have delayed messages
+		step.topic = a.Ref.String() // no topic has such a name
+		counts = a.Result == declared.Deleted
 	default:
 		return nil
 	}

@@ -111,11 +111,12 @@ func (o *Outcome) ComparePolicies(before, after any) {
 
 // policyFields returns the fields of a policy's JSON together with those of its definition.
 func policyFields(policy any) Texts {
-	var fields map[string]json.RawMessage
+	var fields, definition map[string]json.RawMessage
 	text, _ := json.Marshal(policy)             // it has only JSON's values
 	_ = json.Unmarshal(text, &fields)           // a missing policy has none
 	if string(fields["definition"]) != "null" { // an empty one, which would clear the map
-		_ = json.Unmarshal(fields["definition"], &fields)
+		_ = json.Unmarshal(fields["definition"], &definition)
+		maps.Copy(fields, definition)
 	}
 	texts := Texts{}
 	for name, value := range fields {

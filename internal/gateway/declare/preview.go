@@ -16,6 +16,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // preview returns the harm of the last step, if it comes after the others. It changes nothing.
@@ -33,11 +34,18 @@ func (s *Service) preview(ctx context.Context, c queueapi.Caller, steps []*apply
 		}
 		before = f.defs
 		f.lasting = nil
+		f.grown = nil
 		if err := cmp.Or(f.take(ctx, step), ctx.Err()); err != nil {
 			return harm, err
 		}
 	}
-	return apply.Harm{Removes: s.Queues.WouldRemove(ctx, c, before, f.defs), Lasting: f.lasting}, nil
+	harm = apply.Harm{Removes: s.Queues.WouldRemove(ctx, c, before, f.defs), Lasting: f.lasting}
+	if f.grown != nil && *f.grown != f.defs { // the partitions split the old length limit, until the new one is set
+		if meanwhile := s.Queues.WouldRemove(ctx, c, before, *f.grown); meanwhile != nil && (harm.Removes == nil || meanwhile.Jobs > harm.Removes.Jobs) {
+			harm.Removes = meanwhile
+		}
+	}
+	return harm, nil
 }
 
 // addRisks counts for the command line of the last release. That asks for no preview, and relies on the dry run.
@@ -55,7 +63,8 @@ type future struct {
 	*Service
 	caller  queueapi.Caller
 	defs    queueapi.Definitions
-	lasting []string // see apply.Harm
+	lasting []string              // see apply.Harm
+	grown   *queueapi.Definitions // when the step has added partitions, which it does before it changes configs
 }
 
 // take adds a step, if the caller has the rights for it.
@@ -87,6 +96,8 @@ func (f *future) take(ctx context.Context, step *apply.Step) error {
 		return f.queue(ctx, t)
 	case *declared.SQSQueue:
 		return f.sqsQueue(ctx, t)
+	case *declared.Exchange, *declared.VirtualHost:
+		return f.deletion(ctx, entries[0])
 	}
 	return fmt.Errorf("a %s has no preview", entries[0].Kind)
 }
@@ -154,6 +165,7 @@ func (f *future) grow(name string, partitions int32) (err error) {
 		}
 	}
 	f.defs, err = f.defs.Previewed(queuewire.Preview{Topic: name, Partitions: partitions})
+	f.grown = new(f.defs)
 	return err
 }
 
@@ -187,5 +199,18 @@ func (f *future) policies(entries []*declared.Policy) (err error) {
 		return err
 	}
 	f.defs, err = f.AMQP.WithPolicies(f.defs, f.AMQP.ChangesOfEntries(entries))
+	return err
+}
+
+// deletion notes the delayed messages that are lost with an exchange or a virtual host.
+func (f *future) deletion(ctx context.Context, e declared.Entry) error {
+	o, err := f.AMQP.Declare(ctx, f.caller, e, declared.Mode{DryRun: true}) // it checks the rights
+	if o.Result != declared.Deleted {
+		return err
+	}
+	n, err := f.AMQP.DelayedIn(ctx, e.Ref)
+	if n > 0 {
+		f.lasting = append(f.lasting, "it removes "+units.Plural(n, "delayed message"))
+	}
 	return err
 }

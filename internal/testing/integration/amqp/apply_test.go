@@ -119,8 +119,28 @@ func TestApplyKeepsJobsThatCameAfterThePlan(t *testing.T) {
 			t.Fatalf("an empty queue has the risks %q", plan.Risks())
 		}
 		c.send("a b c")
+		c.has("q", 3)
 		c.says("removes 2 jobs", carryOut())
 		c.has("q", 3)
+	})
+}
+
+func TestApplyCountsPartitionsThatComeBeforeAHigherLimit(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		s.applies("queues: [{name: q, partitions: 1, max_length: 4, overflow: drop-oldest}]", false, "")
+		c := s.at(1)
+		c.send("a b c d")
+		c.has("q", 4)
+		s.applies("queues: [{name: q, partitions: 2, max_length: 8}]", false, "2 jobs")
+	})
+}
+
+func TestApplyCountsTheDelayedMessagesOfAnExchange(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		s.applies("exchanges: [{name: now}, {name: later, type: x-delayed-message, arguments: {x-delayed-type: fanout}}]", false, "")
+		must(t, s.at(1).publish("later", "", rabbit.Publishing{Headers: rabbit.Table{"x-delay": 3_600_000}}))
+		s.pass(5 * time.Second)
+		s.applies("exchanges: [{name: now, absent: true}, {name: later, absent: true}]", false, "later: it removes 1 delayed message")
 	})
 }
 

@@ -81,7 +81,7 @@ var httpRows = []row{
 	{"PUT /v1/queues/{name}", toCreate, nil, steps{
 		queue, wholeQueue, api("PUT /v1/queues/@", `{"max_deliveries":7}`), queueHas(config("share.delivery.count.limit", "7")),
 	}},
-	{"PUT /v1/queues/{name} (dry run) (unreleased)", toPause, queueWithJob, steps{
+	{"PUT /v1/queues/{name} (dry run) (unreleased)", toCreate, queueWithJob, steps{
 		api("PUT /v1/queues/@?dry_run=true", `{"ttl":"1ms"}`, `"removes":."jobs":1,`), ready("@", 1),
 	}},
 	{"PUT /v1/queues/{name} (from)", toCreateBare, topicWithJob, steps{api("PUT /v1/queues/@", `{"from":"end","dead_letter_topic":""}`, "skips 1 record"), ready("@", 0)}},

@@ -50,6 +50,7 @@ func (o *QueueOptions) typedFields() (fields []typedField, _ error) {
 	add(o.Backoff != 0, "Backoff", setting.Backoff, millis(o.Backoff))
 	add(o.MaxBackoff != 0, "MaxBackoff", setting.MaxBackoff, millis(o.MaxBackoff))
 	add(o.MaxRunningTime != 0, "MaxRunningTime", setting.MaxRunningTime, millis(o.MaxRunningTime))
+	add(o.PushGrace != 0, "PushGrace", setting.PushGrace, millis(o.PushGrace))
 	add(o.OrderByKey, "OrderByKey", setting.Order, "key")
 	add(o.Start == StartOldest, "Start", setting.Reset, "earliest")
 	add(o.Start == StartNow, "Start", setting.Reset, "latest")

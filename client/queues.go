@@ -73,6 +73,18 @@ type QueueOptions struct {
 	OrderByKey bool
 	// Start is where a new queue begins. It does not move a queue that exists.
 	Start Start
+
+	// PushURL has the brokers post each message there, so that you run no worker. They must allow its host
+	// (push.allowed.hosts). [NoPush] ends that, and empty leaves a queue as it is.
+	PushURL string
+	// PushSecret signs the requests: "whsec_" and 24 to 64 bytes in Base64. If it is empty, the queue keeps its secret.
+	// A new push then gets one that you do not learn, so its handler cannot verify the requests.
+	PushSecret string
+	// PushTimeout is how long the handler may take, up to 1 h. A new push has 5 min.
+	PushTimeout time.Duration
+	// PushGrace is how long a message may get 502 and above without using up deliveries, if no other one can be
+	// tried. A new queue has 1 h. A negative time means none.
+	PushGrace time.Duration
 }
 
 // configs returns the configs of the queue that the options name.
@@ -105,13 +117,14 @@ func (c *Client) CreateQueue(ctx context.Context, queue string, options QueueOpt
 		return fmt.Errorf("create queue %s: there cannot be %d partitions with %d replicas", queue, options.Partitions, options.Replicas)
 	}
 	fields, err := options.typedFields()
-	if err != nil {
+	push, wrongPush := options.push()
+	if err := cmp.Or(err, wrongPush); err != nil {
 		return fmt.Errorf("create queue %s: %w", queue, err)
 	}
 	_, err = c.makeQueue(ctx, c.groups, queuewire.Spec{
 		Queue: queuewire.Queue{Topic: queue, Group: cmp.Or(options.Group, queue)}, Partitions: int32(options.Partitions), Replicas: int32(options.Replicas),
 		Configs: options.configs(fields), NoDeadLetters: options.NoDeadLetters, KeepDeleted: true,
-		DeadLetterQueue: options.DeadLetterQueue,
+		DeadLetterQueue: options.DeadLetterQueue, Push: push,
 	})
 	if queuewire.CauseOf(err) == queuewire.WasDeleted {
 		return fmt.Errorf("create queue %s: %w, and its finished messages would run again; say where it begins, "+
@@ -130,6 +143,9 @@ func (c *Client) makeQueue(ctx context.Context, to kmsg.Requestor, spec queuewir
 	}
 	for _, note := range made.Notes {
 		c.log.Warn("a queue is not quite as it was asked for", "queue", spec.Topic, "group", spec.Group, "cause", note)
+	}
+	if made.PushSecret != "" {
+		c.log.Warn("the handler of a new push cannot verify its requests; set QueueOptions.PushSecret", "queue", spec.Topic, "group", spec.Group)
 	}
 	return made, nil
 }

@@ -161,9 +161,11 @@ func (i *Image) groupConfigsError(all map[string]string) error {
 		return protocol.Errorf(kerr.InvalidConfig, "a delivery limit above 1000 needs feature level %d, and the cluster has %d; it works once every node runs this release",
 			highDeliveryLimitsLevel, i.FeatureLevel())
 	}
-	if _, set := all[setting.MaxRunningTime]; set && i.FeatureLevel() < RunningJobsLevel {
-		return protocol.Errorf(kerr.InvalidConfig, "a longest running time (%s) needs feature level %d, and the cluster has %d; it works once every node runs this release",
-			setting.MaxRunningTime, RunningJobsLevel, i.FeatureLevel())
+	for _, c := range []struct{ name, what string }{{setting.MaxRunningTime, "a longest running time"}, {setting.PushGrace, "a grace period for pushes"}} {
+		if _, set := all[c.name]; set && i.FeatureLevel() < RunningJobsLevel {
+			return protocol.Errorf(kerr.InvalidConfig, "%s (%s) needs feature level %d, and the cluster has %d; it works once every node runs this release",
+				c.what, c.name, RunningJobsLevel, i.FeatureLevel())
+		}
 	}
 	return invalidConfig(configs.ValidateGroup(all))
 }

@@ -102,6 +102,8 @@ var shareGroupDefinitions = []Definition{
 		Doc: "When the delivery limit ends a record: as soon as its last delivery fails (failure), or when it would be delivered again (take), as in SQS."},
 	{Name: setting.MaxRunningTime, Type: Long, Unit: Milliseconds, Default: "0", Valid: between(0, 366*day), Group: groupShare, Own: true,
 		Doc: "How long a job may run, even if its worker extends the lock: then the delivery has failed. With 0 there is no limit."},
+	{Name: setting.PushGrace, Type: Long, Unit: Milliseconds, Default: "3600000", Valid: between(0, 366*day), Group: groupShare, Own: true,
+		Doc: "How long a pushed job may get 502 and above without using up deliveries, if no other job can be tried. The broker cannot tell such a job from an outage."},
 	{Name: setting.TTLFrom, Type: String, Default: "ready", Valid: oneOf("ready", "published"), Group: groupShare, Own: true,
 		Doc: "When the time to live begins. With ready, it begins when a record may first be delivered in this queue. With published, it begins when the record was first published, even if it is delayed or is a dead letter of another queue. If the record would then expire before it is due, it begins when the delay ends."},
 	{Name: setting.TTL, Type: Long, Unit: Milliseconds, Default: "0", Valid: between(0, maxTTLMillis), Group: groupShare, Own: true,
@@ -228,6 +230,7 @@ type ShareGroupConfig struct {
 	RejectInvalidDelays bool // a record whose delay cannot be read becomes a dead letter
 
 	MaxRunningMillis int64 // of one delivery; 0: no limit
+	PushGraceMillis  int64 // how long failures of a pushed job are taken for an outage
 }
 
 func (v values) shareGroup() ShareGroupConfig {
@@ -277,5 +280,6 @@ func (v values) shareGroup() ShareGroupConfig {
 		RejectInvalidDelays: get[string](v, setting.InvalidDelays) == "reject",
 
 		MaxRunningMillis: get[int64](v, setting.MaxRunningTime),
+		PushGraceMillis:  get[int64](v, setting.PushGrace),
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -31,9 +32,10 @@ are there, or come or go.`,
 
 func newQueueResume(a *app) *cobra.Command {
 	return newQueueSwitch(a, false, &cobra.Command{
-		Use:     "resume NAME",
-		Short:   "Have a queue that pauses deliver jobs again",
-		Long:    "Has a queue that pauses deliver jobs again.",
+		Use:   "resume NAME",
+		Short: "Have a queue that pauses deliver jobs again",
+		Long: `Has a queue that pauses deliver jobs again. If the queue pushes, this also ends
+the waits after failures and snoozes, even if it was not paused.`,
 		Example: "  fanfold queue resume emails",
 	})
 }
@@ -44,7 +46,8 @@ func newQueueSwitch(a *app, pause bool, cmd *cobra.Command) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q := queue(args[0])
 		return a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) error {
-			changed, err := admin.PauseQueue(ctx, c, q, pause)
+			changed, notes, err := admin.PauseQueue(ctx, c, q, pause)
+			more := strings.Join(append([]string{""}, notes...), "; ")
 			switch {
 			case err != nil:
 				return err
@@ -53,9 +56,9 @@ func newQueueSwitch(a *app, pause bool, cmd *cobra.Command) *cobra.Command {
 			case pause:
 				return a.say("%s pauses already", q)
 			case changed:
-				return a.say("%s goes on", q)
+				return a.say("%s goes on%s", q, more)
 			}
-			return a.say("%s does not pause", q)
+			return a.say("%s does not pause%s", q, more)
 		})
 	}
 	return cmd

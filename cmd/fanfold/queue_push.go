@@ -52,6 +52,9 @@ func writePush(out io.Writer, p *queuewire.PushStatus) {
 		answer = fmt.Sprintf("%s, %s ago", printable.Line(p.LastAnswer), ageSince(new(p.LastAnswerAt.UnixMilli())))
 	}
 	fmt.Fprintf(out, "  push     %s\n  answer   %s\n", printable.Line(p.URL), answer)
+	if p.Notice != "" {
+		fmt.Fprintf(out, "  retries  %s\n", printable.Line(p.Notice))
+	}
 	fmt.Fprintf(out, "  owner    %s\n", ownerText(p.Owner))
 }
 

@@ -15,9 +15,6 @@ import (
 
 // CreateInSteps is CreateQueue with Kafka's requests.
 func CreateInSteps(ctx context.Context, c *Client, spec queuewire.Spec) (*queuewire.Made, error) {
-	if spec.Push != (queuewire.Push{}) {
-		return nil, errors.New("these brokers cannot push: they are Apache Kafka, or not all of them run this release")
-	}
 	made, err := queuemake.InSteps(ctx, explaining{c}, spec)
 	if err != nil {
 		return nil, explainMaking(spec.Queue, err)

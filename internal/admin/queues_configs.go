@@ -54,15 +54,15 @@ func QueuePaused(ctx context.Context, c *Client, q Queue) (bool, error) {
 }
 
 // PauseQueue has a queue deliver nothing, or go on.
-func PauseQueue(ctx context.Context, c *Client, q Queue, pause bool) (changed bool, err error) {
+func PauseQueue(ctx context.Context, c *Client, q Queue, pause bool) (changed bool, notes []string, err error) {
 	made, err := CreateQueue(ctx, c, queuewire.Spec{Queue: q, Mode: queuewire.OnlyChange, Configs: map[string]string{setting.Paused: fmt.Sprint(pause)}})
 	if err == nil {
-		return len(made.Changes) > 0, nil
+		return len(made.Changes) > 0, made.Notes, nil
 	}
 	if CodeOf(err) == nil { // no broker has refused it
 		if configs, _ := queueConfigs(ctx, c, q); configs != nil && configs.Find(setting.Paused) == nil {
 			err = errors.New("these brokers cannot pause a queue: Fanfold's can, once all of them run this version")
 		}
 	}
-	return false, err
+	return false, nil, err
 }

@@ -22,12 +22,12 @@ func (s *Service) PushNode(t *cluster.Topic) int32 {
 }
 
 // SetPusher sets the function that knows the last answer and the problem of a queue whose jobs this node posts. It must not block.
-func (s *Service) SetPusher(status func(queuewire.Queue) queuewire.PushStatus) {
+func (s *Service) SetPusher(status func(queuewire.PushQuestion) queuewire.PushStatus) {
 	s.pusher.Store(&status)
 }
 
 // AskPusher calls that function of a node.
-func (s *Service) AskPusher(ctx context.Context, node int32, q queuewire.Queue) (status queuewire.PushStatus, _ error) {
+func (s *Service) AskPusher(ctx context.Context, node int32, q queuewire.PushQuestion) (status queuewire.PushStatus, _ error) {
 	request, _ := json.Marshal(q) // this type cannot fail
 	request = append([]byte{byte(peercall.PushStatus)}, request...)
 	answer, err := peercall.Await(ctx, func(reply peercall.Reply) {
@@ -44,7 +44,7 @@ func (s *Service) AskPusher(ctx context.Context, node int32, q queuewire.Queue) 
 }
 
 func (s *Service) answerPushStatus(request []byte, reply peercall.Reply) {
-	var q queuewire.Queue
+	var q queuewire.PushQuestion
 	switch status := s.pusher.Load(); {
 	case status == nil:
 		reply(nil, errors.New("the node does not serve yet"))

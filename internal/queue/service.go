@@ -83,7 +83,7 @@ type Service struct {
 	caughtUp     sync.Map // by partition of __consumer_offsets: the leader epoch in which this node has caught up with the metadata
 	recency      recency
 	gateway      atomic.Pointer[peercall.Handler]
-	pusher       atomic.Pointer[func(queuewire.Queue) queuewire.PushStatus]
+	pusher       atomic.Pointer[func(queuewire.PushQuestion) queuewire.PushStatus]
 	consumers    atomic.Pointer[Consumers]
 	keepsPlace   atomic.Pointer[func(queuewire.Queue) bool]
 	console      atomic.Pointer[func([]byte) ([]byte, error)]

@@ -104,6 +104,7 @@ type Settings struct {
 	KeyConcurrency *int    `json:"key_concurrency,omitempty"`
 	Backoff        *string `json:"backoff,omitempty"`
 	MaxBackoff     *string `json:"max_backoff,omitempty"`
+	PushGrace      *string `json:"push_grace,omitempty"`
 }
 
 // Resource is what a queue of SQS and a topic of SNS have.

@@ -51,7 +51,6 @@ func (w *Worker) awaitMemory(ctx context.Context) (jobs int, first *budget.Claim
 	if first.Try(w.jobCost) { // one large job may overdraw the budget
 		return 1, first
 	}
-	w.flow.unpark() // no other job is tried for now
 	w.lacksMemory.Store(true)
 	defer w.lacksMemory.Store(false)
 	if !first.Wait(w.jobCost, ctx.Done()) {

@@ -12,7 +12,7 @@ import (
 func (w *Worker) unlessReported(err error) error {
 	before := w.denial
 	w.denial = ""
-	if err != nil && queueapi.ErrorOf(err, queueapi.Unavailable).Kind == queueapi.Denied {
+	if is(err, queueapi.Denied) {
 		w.denial = err.Error()
 	}
 	if w.denial != "" && w.denial == before {
@@ -23,7 +23,7 @@ func (w *Worker) unlessReported(err error) error {
 
 // takeForOwner is take within the rights and the quota of the user who owns the work. Only taking depends on them:
 // a request that is open when a right ends is still settled, so that its job does not run twice.
-func (w *Worker) takeForOwner(ctx context.Context, room int) ([]heldJob, error) {
+func (w *Worker) takeForOwner(ctx context.Context, room int, lease time.Duration) ([]heldJob, error) {
 	w.refused = false // without a take, Run must pause
 	for {
 		pause, err := w.Queues.AdmitWork(w.Definition)
@@ -40,7 +40,7 @@ func (w *Worker) takeForOwner(ctx context.Context, room int) ([]heldJob, error) 
 	if d, _ := w.Queues.Definitions().Get(w.Definition); d.RunAs != nil {
 		w.owner.User = d.RunAs.Principal
 	}
-	jobs, err := w.take(ctx, room)
+	jobs, err := w.take(ctx, room, lease)
 	if len(jobs) == 0 {
 		return nil, err
 	}
@@ -49,8 +49,5 @@ func (w *Worker) takeForOwner(ctx context.Context, room int) ([]heldJob, error) 
 		return nil, err
 	}
 	w.denial = ""
-	for i := range jobs {
-		w.Queues.ChargeWork(w.Definition, &jobs[i].Job)
-	}
 	return jobs, err
 }

@@ -13,9 +13,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/fanfold/fanfold/internal/gateway/outbound"
+	"github.com/fanfold/fanfold/internal/gateway/push/flow"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
-	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/internal/wire"
@@ -50,21 +49,24 @@ type Pusher struct {
 // endpoint is a queue that this node serves.
 type endpoint struct {
 	*Worker
-	target *queueapi.PushTarget // as Run has seen it last
-	last   atomic.Pointer[answer]
-	stop   context.CancelFunc
+	target  *queueapi.PushTarget // as Run has seen it last
+	paused  bool                 // likewise
+	stop    context.CancelFunc
+	resumed chan struct{} // capacity 1: its waits are to end
+	gone    goneState
+
+	last, lastFailure atomic.Pointer[answer]
 }
 
 type answer struct {
-	text   string
-	status int
-	at     time.Time
+	text string
+	at   time.Time
 }
 
 // New returns a Pusher, and connects it with the queues. metrics may be nil.
 func New(queues *queueapi.Service, client *outbound.Client, log *slog.Logger, metrics prometheus.Registerer) *Pusher {
 	p := &Pusher{queues: queues, client: client, log: wire.NewRateLog(log), requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "fanfold_push_requests_total", Help: "Requests of queues that push, by result: acked, rejected, failed or unavailable.",
+		Name: "fanfold_push_requests_total", Help: "Requests of queues that push, by result: acked, rejected, snoozed, failed or unavailable.",
 	}, []string{"result"})}
 	p.draining, p.drain = context.WithCancel(context.Background())
 	p.ended = make(chan struct{})
@@ -74,7 +76,7 @@ func New(queues *queueapi.Service, client *outbound.Client, log *slog.Logger, me
 			Name: "fanfold_push_endpoints_down", Help: "Queues of this node whose jobs wait for their endpoint.",
 		}, p.down))
 	}
-	queues.SetPusher(client.Check, p.describe)
+	queues.SetPusher(client.Check, p.answer)
 	return p
 }
 
@@ -92,8 +94,8 @@ func (p *Pusher) Run(ctx context.Context) {
 	p.client.Close()
 }
 
-// Drain takes no more jobs, and waits until the open requests have ended or ctx ends. A handler goes on when its request is
-// cut off, so the next node would have the job run a second time beside it.
+// Drain takes no more jobs, and waits until the open requests have ended or ctx ends. The job of a request
+// that is cut off waits for the handler's whole time, and then runs again.
 func (p *Pusher) Drain(ctx context.Context) {
 	p.drain()
 	// Without a quorum the last jobs cannot be settled, so they get only one or two seconds.
@@ -102,7 +104,7 @@ func (p *Pusher) Drain(ctx context.Context) {
 		case <-p.ended:
 			return
 		case <-ctx.Done():
-			p.log.Warn("some pushes are cut off because the node stops; their jobs will be posted again")
+			p.log.Warn("some pushes are cut off because the node stops; their jobs will be posted again after the push time-out")
 			return
 		case <-time.After(settleWithin):
 			quiet++
@@ -129,6 +131,7 @@ func (p *Pusher) followAll(ctx, posting context.Context) {
 				var taking context.Context
 				taking, e.stop = context.WithCancel(ctx)
 				workers.Go(func() { e.Run(taking, posting) })
+				workers.Go(func() { e.followResumes(taking) })
 			}
 			if t.URL == "" {
 				delete(targets, q)
@@ -143,34 +146,89 @@ func (p *Pusher) followAll(ctx, posting context.Context) {
 	workers.Wait()
 }
 
+// endpointOf returns nil unless this node posts the jobs of the queue.
+func (p *Pusher) endpointOf(q queueapi.Queue) *endpoint {
+	found, _ := p.working.Load(q)
+	e, _ := found.(*endpoint)
+	return e
+}
+
 // follow stops or changes the endpoint of a queue, or returns a new one to run.
 func (p *Pusher) follow(q queueapi.Queue, t *queueapi.PushTarget) *endpoint {
-	found, _ := p.working.Load(q)
-	e, runs := found.(*endpoint)
+	e := p.endpointOf(q)
 	switch here := t.URL != "" && p.queues.PushesHere(q); {
-	case here && !runs:
+	case here && e == nil:
 		e = p.newEndpoint(q, t)
 		p.working.Store(q, e)
 		return e
-	case !here && runs:
+	case here:
+		e.change(t)
+	case e != nil:
 		e.stop()
 		p.working.Delete(q)
-	case runs && e.target != t:
-		e.target = t
-		e.flow.reset() // the change may have mended it
 	}
 	return nil
 }
 
+// change follows the target and the configs of the queue.
+func (e *endpoint) change(t *queueapi.PushTarget) {
+	before := e.target
+	e.target = t
+	wasPaused := e.paused
+	e.paused = e.Queues.Config(e.Queue).Paused
+	switch {
+	case wasPaused && !e.paused, before.URL != t.URL:
+		signal(e.resumed)
+	case *before != *t: // the change may have mended it
+		e.forgetFailures()
+	}
+}
+
+// followResumes ends all waits of the queue after each resume.
+func (e *endpoint) followResumes(ctx context.Context) {
+	for {
+		repeat(ctx, func() error { return e.noteResumed(ctx) })
+		select {
+		case <-e.resumed:
+		case <-ctx.Done():
+			return
+		}
+		wait.For(ctx, 2*followPause) // one resume comes both by a call and by the metadata
+		select {
+		case <-e.resumed:
+		default:
+		}
+		e.forgetFailures()
+		if e.Queues.CanSnooze() == nil {
+			repeat(ctx, func() error { return e.Queues.EndWaits(ctx, e.Caller, e.Queue) })
+		}
+	}
+}
+
+// repeat makes a call until it works, but no longer than a failover takes.
+func repeat(ctx context.Context, call func() error) {
+	const attempts = 10
+	for failures := range attempts {
+		if call() == nil || !wait.For(ctx, takeBackoff.Pause(failures)) {
+			return
+		}
+	}
+}
+
 func (p *Pusher) newEndpoint(q queueapi.Queue, t *queueapi.PushTarget) *endpoint {
-	e, caller := &endpoint{target: t}, queueapi.Itself("push")
+	e := &endpoint{target: t, paused: p.queues.Config(q).Paused, resumed: make(chan struct{}, 1)}
+	caller := queueapi.Itself("push")
 	node, _ := p.queues.ThisRun()
 	caller.Agent = fmt.Sprint("node-", node)
 	e.last.Store(&answer{})
+	e.lastFailure.Store(&answer{})
 	e.Worker = NewWorker(WorkerConfig{
 		Queues: p.queues, Caller: caller, Queue: q, Definition: queueapi.PushKey(q),
-		Most: func() int { return min(cmp.Or(int(p.queues.Config(q).Concurrency), defaultOpen), mostOpen) },
-		Post: func(ctx context.Context, j *queueapi.Job) Result { return p.post(ctx, e, j) },
+		Most:    func() int { return min(cmp.Or(int(p.queues.Config(q).Concurrency), defaultOpen), mostOpen) },
+		Timeout: func() time.Duration { return units.Millis(p.queues.Definitions().PushTarget(q).TimeoutMillis) },
+		Post: func(ctx context.Context, j *queueapi.Job, timeout time.Duration) Result {
+			return p.post(ctx, e, j, timeout)
+		},
 		Idle: func(_ context.Context, err error) {
 			if err != nil && queueapi.ErrorOf(err, queueapi.Unavailable).Kind != queueapi.NotFound {
 				p.log.Warn("the jobs of a queue that pushes cannot be taken for now", "topic", q.Topic, "group", q.Group, "cause", err)
@@ -180,16 +238,12 @@ func (p *Pusher) newEndpoint(q queueapi.Queue, t *queueapi.PushTarget) *endpoint
 	return e
 }
 
-func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job) Result {
+func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job, timeout time.Duration) Result {
 	p.open.Add(1)
 	defer p.open.Add(-1)
 	t := p.queues.Definitions().PushTarget(e.Queue) // Run may not have seen a change yet
 	if t.URL == "" {
-		return Result{Outcome: queueapi.Outcome{Verdict: queueapi.Release}, Outage: CertainOutage}
-	}
-	config, timeout := p.queues.Config(e.Queue), units.Millis(t.TimeoutMillis)
-	if !config.Renew {
-		timeout = min(timeout, lease-2*renewEvery)
+		return Result{Kind: flow.Refused}
 	}
 	var got outbound.Answer
 	header, err := headerOf(e.Queue, j, &t, time.Now())
@@ -200,14 +254,23 @@ func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job) Result 
 	if ctx.Err() != nil {
 		return result
 	}
-	e.last.Store(&answer{text, got.Status, time.Now()})
+	if got.Status == http.StatusGone && result.Kind == flow.Refused {
+		switch before, err := e.pauseFor(ctx, j); {
+		case before:
+			result.Kind = flow.Answered
+		case err != nil: // the next probe tries again
+			p.log.Warn("a queue cannot be paused after 410", "topic", e.Queue.Topic, "group", e.Queue.Group, "cause", err)
+		}
+	}
+	last := &answer{text, time.Now()}
+	e.last.Store(last)
+	if result.Kind.IsFailure() {
+		e.lastFailure.Store(last)
+	}
 	p.requests.WithLabelValues(labelOf(result)).Inc()
 	if result.Verdict == queueapi.Release {
-		p.log.Warn("a push has failed", "topic", e.Queue.Topic, "group", e.Queue.Group, "answer", text)
-		if got.Status == http.StatusGone {
-			p.pause(ctx, e)
-		}
-		if config.BackoffMillis == 0 {
+		p.log.Warn("a push has failed", "topic", e.Queue.Topic, "group", e.Queue.Group, "partition", j.Partition, "offset", j.Offset, "answer", text)
+		if p.queues.Config(e.Queue).BackoffMillis == 0 {
 			result.Time = max(result.Time, leastBackoff)
 		}
 	}
@@ -216,60 +279,14 @@ func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job) Result 
 
 func labelOf(r Result) string {
 	switch {
-	case r.succeeded():
+	case r.Verdict == queueapi.Ack:
 		return "acked"
 	case r.Verdict == queueapi.Reject:
 		return "rejected"
-	case r.Outage != NoOutage:
+	case r.Verdict == queueapi.Snooze:
+		return "snoozed"
+	case r.Kind.IsFailure():
 		return "unavailable"
 	}
 	return "failed"
-}
-
-// pause is for an endpoint that wants no more requests. If it fails, the next probe tries again.
-func (p *Pusher) pause(ctx context.Context, e *endpoint) {
-	spec := queuewire.Spec{Queue: e.Queue, Mode: queuewire.OnlyChange, Configs: map[string]string{setting.Paused: "true"}}
-	_, _, _ = p.queues.Declare(ctx, e.Caller, queueapi.Declaration{Spec: spec})
-}
-
-func (p *Pusher) status(q queueapi.Queue) queuewire.PushStatus {
-	found, _ := p.working.Load(q)
-	e, runs := found.(*endpoint)
-	if !runs {
-		return queuewire.PushStatus{}
-	}
-	last := e.last.Load()
-	s := queuewire.PushStatus{LastAnswer: last.text, LastAnswerAt: last.at}
-	switch _, until := e.flow.troubled(); {
-	case last.status == http.StatusGone && p.queues.Config(q).Paused:
-		s.Problem = "the endpoint has answered 410 Gone, so the queue was paused; when it is back: fanfold queue resume " + q.Args()
-	case !until.IsZero() && (last.status/100 != 2 || time.Until(until) > time.Second): // a short pause among successes is no outage
-		s.Problem = fmt.Sprintf("the endpoint is unavailable (%s), so the jobs wait and use up no deliveries; the next attempt is in %v",
-			last.text, max(0, time.Until(until)).Round(time.Second))
-		if job, ok := e.flow.failsAlone(); ok {
-			name := queuewire.JobName{Topic: q.Topic, Partition: job.partition, Offset: job.offset}
-			s.Problem += fmt.Sprintf("; only job %s can be tried: if it is the cause, pause the queue, cancel the job, and resume", name)
-		}
-	case e.lacksMemory.Load():
-		s.Problem = waitsForMemory
-	}
-	return s
-}
-
-// describe is status with the troubles that are not the endpoint's.
-func (p *Pusher) describe(q queueapi.Queue) queuewire.PushStatus {
-	s := p.status(q)
-	if pause, _ := p.queues.AdmitWork(queueapi.PushKey(q)); s.Problem == "" && pause > time.Second {
-		s.Problem = "the quota of the push's owner is used up, so the jobs wait and use up no deliveries; raise it with: fanfold quota set"
-	}
-	return s
-}
-
-func (p *Pusher) down() (n float64) {
-	for q := range p.working.Range {
-		if problem := p.status(q.(queueapi.Queue)).Problem; problem != "" && problem != waitsForMemory {
-			n++
-		}
-	}
-	return n
 }

@@ -1,10 +1,8 @@
 package push
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -14,14 +12,11 @@ import (
 
 	webhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
-	"github.com/fanfold/fanfold/internal/gateway/outbound"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 const (
-	// rejectHeader in an answer makes the job a dead letter at once. Its value is the reason.
-	rejectHeader = "Fanfold-Reject"
 	// headerPrefix keeps a job's headers from standing for those of the request, such as Authorization or Host.
 	headerPrefix = "Fanfold-Header-"
 )
@@ -117,37 +112,4 @@ func escape(text []byte, plain func(byte) bool) string {
 		}
 	}
 	return out.String()
-}
-
-// judge returns what an answer means, and says it in words.
-func judge(a outbound.Answer, err error) (r Result, text string) {
-	r.Verdict, r.Time, r.RetryAfter = queueapi.Release, a.RetryAfter(), a.RetryAfter()
-	text = strings.TrimSpace(fmt.Sprint(a.Status, " ", http.StatusText(a.Status)))
-	reason, rejected := a.Header[rejectHeader]
-	switch {
-	case errors.Is(err, outbound.ErrNotSent):
-		r.Outage, text = CertainOutage, err.Error()
-	case errors.Is(err, outbound.ErrTimeout):
-		r.Outage, text = TimedOut, err.Error()
-	case err != nil && a.Status != 0: // the handler has run, so this is no outage
-		text += ", but " + err.Error()
-	case err != nil:
-		r.Outage, text = MaybeOutage, err.Error()
-	case rejected:
-		return Result{Outcome: queueapi.Outcome{Verdict: queueapi.Reject, Reason: cmp.Or(reason[0], "rejected by the endpoint")}}, text + ", rejected"
-	case a.Status/100 == 2:
-		return Result{Outcome: queueapi.Outcome{Verdict: queueapi.Ack}}, text
-	case a.Status/100 == 3:
-		text += ": redirects are not followed"
-	case a.Status == http.StatusGatewayTimeout:
-		r.Outage = TimedOut
-	case a.Status == http.StatusTooManyRequests:
-		r.Outage = Throttled
-	case a.Status == http.StatusGone:
-		r.Outage = CertainOutage
-	case a.Status > http.StatusNotImplemented: // what proxies answer, some with numbers of their own
-		r.Outage = MaybeOutage
-	}
-	r.Reason = "push: " + text
-	return r, text
 }

@@ -1,42 +1,31 @@
 package push
 
 import (
-	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/fanfold/fanfold/internal/budget"
+	"github.com/fanfold/fanfold/internal/gateway/push/flow"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-const (
-	// lease is how long a job waits if the node that posts it dies. It is renewed during the request.
-	lease      = 30 * time.Second
-	renewEvery = 5 * time.Second
-	// settleWithin limits the last call for a job while the node stops.
-	settleWithin = time.Second
-	// othersWithin is how long a take looks for other jobs before the parked ones go back.
-	othersWithin = time.Second
-	// mostTakes limits the takes for one probe.
-	mostTakes = 8
-)
+// roomHeldFor is how long a take waits for jobs while it keeps memory from others.
+const roomHeldFor = time.Second
 
 var takeBackoff = wait.Backoff{First: 100 * time.Millisecond, Max: 10 * time.Second}
 
 // Result is what an answer means.
 type Result struct {
-	queueapi.Outcome // unless the failure does not count
-	Outage           Outage
-	RetryAfter       time.Duration // in an outage, the endpoint gets no request for so long
+	queueapi.Outcome // unless it is a failure that uses up no delivery
+	Kind             flow.Kind
+	RetryAfter       time.Duration
 }
-
-func (r Result) succeeded() bool { return r.Verdict == queueapi.Ack }
 
 // WorkerConfig says what a Worker does. All fields are required.
 type WorkerConfig struct {
@@ -47,8 +36,10 @@ type WorkerConfig struct {
 	Definition string
 	// Most returns how many requests may be open.
 	Most func() int
-	// Post sends a job. Its context ends if the job's lease is lost.
-	Post func(context.Context, *queueapi.Job) Result
+	// Timeout returns how long the handler may take.
+	Timeout func() time.Duration
+	// Post sends a job, and waits for the answer until the time-out. Its context ends if the job's lease is lost.
+	Post func(_ context.Context, _ *queueapi.Job, timeout time.Duration) Result
 	// Idle is called after a take without jobs, with its error if it had one.
 	Idle func(context.Context, error)
 }
@@ -56,7 +47,14 @@ type WorkerConfig struct {
 // Worker posts the jobs of one queue. It keeps only as many as it can start.
 type Worker struct {
 	WorkerConfig
-	flow *flow
+	mu struct {
+		sync.Mutex
+		flow *flow.Flow
+	}
+	changed chan struct{} // capacity 1: there may be room for a request
+	tasks   sync.WaitGroup
+	parked  atomic.Int64 // jobs: see park
+	resumes atomic.Int64
 
 	owner       budget.Owner // of its room in the node's memory; only for Run
 	jobCost     int64        // likewise; of the largest job of the last take
@@ -67,34 +65,33 @@ type Worker struct {
 
 // NewWorker returns a Worker that does not run yet.
 func NewWorker(cfg WorkerConfig) *Worker {
-	return &Worker{WorkerConfig: cfg, flow: newFlow(), owner: budget.Owner{Part: cfg.Definition}, jobCost: requestBytes}
+	w := &Worker{WorkerConfig: cfg, changed: make(chan struct{}, 1), owner: budget.Owner{Part: cfg.Definition}, jobCost: requestBytes}
+	w.mu.flow = flow.New(flow.Config{Most: 1})
+	return w
 }
 
 // Run takes jobs until taking ends, and returns when their requests have ended. Those are cut off when posting ends. In a
 // restored cluster it begins when that is resumed.
 func (w *Worker) Run(taking, posting context.Context) {
-	var requests sync.WaitGroup
-	defer requests.Wait()
+	defer w.tasks.Wait()
 	w.Queues.AwaitResume(taking)
 	for failures := 0; taking.Err() == nil; {
-		room, pause := w.flow.room(w.Most())
+		room, pause := w.room()
 		if room == 0 {
-			if w.Queues.Config(w.Queue).Paused {
-				w.flow.unpark() // so that they can be purged or cancelled
-			}
-			wait.OrWake(taking, min(pause, time.Second), w.flow.changed)
+			wait.OrWake(taking, min(pause, time.Second), w.changed)
 			continue
 		}
-		jobs, err := w.takeForOwner(taking, room)
-		for _, j := range jobs {
-			w.flow.begin()
-			requests.Go(func() { w.work(taking, posting, &j) })
-		}
+		limits := w.limits()
+		jobs, err := w.takeForOwner(taking, room, limits.lease())
 		if err == nil {
 			failures = 0
 		}
-		if len(jobs) == 0 && !w.refused && taking.Err() == nil {
-			w.flow.unpark()
+		switch {
+		case len(jobs) > 0 && limits != w.limits(): // they have changed during the wait, so the lease may be too short
+			w.giveBack(taking, jobs)
+		case len(jobs) > 0:
+			w.start(taking, posting, jobs, limits)
+		case !w.refused && taking.Err() == nil:
 			w.Idle(taking, w.unlessReported(err))
 			wait.For(taking, takeBackoff.Pause(failures)) // also without an error: a take ends at once while the node stops
 			failures++
@@ -102,133 +99,112 @@ func (w *Worker) Run(taking, posting context.Context) {
 	}
 }
 
-func (w *Worker) take(ctx context.Context, room int) ([]heldJob, error) {
+// room returns how many jobs to take. If none, it is worth asking again after pause.
+func (w *Worker) room() (jobs int, pause time.Duration) {
+	if w.parked.Load() >= mostParked {
+		return 0, time.Second
+	}
+	c := w.Queues.Config(w.Queue)
+	cfg := flow.Config{Most: w.Most(), Grace: units.Millis(c.PushGraceMillis)}
+	if c.Rate.Jobs > 0 {
+		cfg.Spacing = c.Rate.Per / time.Duration(c.Rate.Jobs)
+	}
+	cfg.NoSearch = c.KeyRate.Jobs > 0 || w.Queues.CanSnooze() != nil
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.mu.flow.Config = cfg
+	return w.mu.flow.Room(time.Now())
+}
+
+func (w *Worker) take(ctx context.Context, room int, lease time.Duration) ([]heldJob, error) {
 	fit, first := w.awaitMemory(ctx)
 	if fit == 0 {
 		return nil, ctx.Err()
 	}
 	take := queueapi.Take{Max: min(room, fit, queueapi.MaxBatch), Wait: queueapi.MaxWait, Visibility: lease}
-	if busy, _ := w.flow.troubled(); busy || first != nil {
-		take.Wait = othersWithin
+	if first != nil {
+		take.Wait = roomHeldFor
 	}
-	choose := w.flow.choosesProbe() && !w.hasRate() // the jobs that go back would use up the rate
-	if choose {
-		take.Max = queueapi.MaxBatch
-	}
-	jobs, err := w.takeWithRoom(ctx, take, first)
-	if choose && len(jobs) > 0 {
-		jobs = w.takeMore(ctx, jobs)
-		w.flow.moveProbeFirst(jobs)
-	}
-	if room, _ = w.flow.room(w.Most()); room < len(jobs) { // a probe was chosen, or an outage has begun meanwhile
-		w.giveBack(ctx, jobs[room:])
-		jobs = jobs[:room]
-	}
-	return jobs, err
+	return w.takeWithRoom(ctx, take, first)
 }
 
-// takeMore adds jobs to choose a probe from. One take may end with those that went back, before any new one.
-func (w *Worker) takeMore(ctx context.Context, jobs []heldJob) []heldJob {
-	for takes, more := 1, jobs; takes < mostTakes && len(more) > 0 && len(jobs) < queueapi.MaxBatch; takes++ {
-		more, _ = w.takeWithRoom(ctx, queueapi.Take{Max: queueapi.MaxBatch - len(jobs), Visibility: lease}, nil) // those at hand will do
-		jobs = append(jobs, more...)
-	}
-	return jobs
-}
-
-func (w *Worker) hasRate() bool {
-	c := w.Queues.Config(w.Queue)
-	return c.Rate != configs.Rate{} || c.KeyRate != configs.Rate{}
-}
-
-// work posts one job, and settles it.
-func (w *Worker) work(taking, posting context.Context, j *heldJob) {
-	receipts := []string{j.Receipt}
-	held, stop := w.keep(posting, receipts)
-	running, end := w.limit(held)
-	result := w.Post(running, &j.Job)
-	j.Job = queueapi.Job{Partition: j.Partition, Offset: j.Offset} // a parked job needs only its receipt
-	j.room.Release()
-	overran := isRanTooLong(context.Cause(running))
-	cut := running.Err() != nil
-	end()
-	if cut && !result.succeeded() {
-		result = Result{Outcome: queueapi.Outcome{Verdict: queueapi.Return}}
-	}
-	if counts, park := w.flow.end(place{j.Partition, j.Offset}, result, w.Most()); !counts {
-		result.Outcome = queueapi.Outcome{Verdict: queueapi.Return}
-		select {
-		case <-park:
-		case <-held.Done():
-		case <-taking.Done():
+// start posts the jobs that the flow chooses, and gives the others back.
+func (w *Worker) start(taking, posting context.Context, jobs []heldJob, limits limits) {
+	var unneeded []heldJob
+	skipped := map[flow.Wait][]string{}
+	for i, choice := range w.choose(jobs) {
+		switch j := jobs[i]; {
+		case choice.Request != nil:
+			w.Queues.ChargeWork(w.Definition, &j.Job)
+			w.tasks.Go(func() { w.work(taking, posting, &j, choice.Request, limits) })
+		case choice.Delay == 0:
+			unneeded = append(unneeded, j)
+		default:
+			j.room.Release()
+			skipped[choice.Wait] = append(skipped[choice.Wait], j.Receipt)
 		}
 	}
-	stop()
-	if overran { // a Return would say that the post had not begun
-		result.Outcome = queueapi.Outcome{Verdict: queueapi.Release, Reason: queuewire.RanTooLong}
+	for how, receipts := range skipped {
+		w.tasks.Go(func() { w.finish(taking, posting, receipts, outcomeOf(how), limits) })
 	}
-	if w.settle(posting, receipts, result.Outcome) != nil && posting.Err() != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), settleWithin)
-		defer cancel()
-		_ = w.settle(ctx, receipts, result.Outcome) // otherwise the lease runs out, and the job is posted again
-	}
+	w.giveBack(taking, unneeded)
 }
 
-// limit ends a request at the queue's longest running time. Until the next renewal, the endpoint could finish
-// a job whose acknowledgement no longer counts.
-func (w *Worker) limit(ctx context.Context) (context.Context, context.CancelFunc) {
-	millis := w.Queues.Config(w.Queue).MaxRunningMillis
-	if millis == 0 {
-		return ctx, func() {}
-	}
-	return context.WithTimeoutCause(ctx, units.Millis(millis), &queueapi.Error{Kind: queueapi.RanTooLong})
-}
-
-func isRanTooLong(err error) bool {
-	return err != nil && queueapi.ErrorOf(err, queueapi.Unavailable).Kind == queueapi.RanTooLong
-}
-
-func (w *Worker) settle(ctx context.Context, receipts []string, o queueapi.Outcome) error {
-	errs, err := w.Queues.Settle(ctx, w.Caller, w.Queue, receipts, o)
-	return cmp.Or(append(errs, err)...)
-}
-
-// keep renews a lease until stop. The context ends before another worker can get the job. A short request costs only a timer.
-func (w *Worker) keep(ctx context.Context, receipts []string) (_ context.Context, stop func()) {
-	ctx, lose := context.WithCancelCause(ctx)
-	renewed, done := time.Now(), make(chan struct{})
-	timer := time.AfterFunc(renewEvery, func() {
-		defer close(done)
-		err := w.renew(ctx, receipts, &renewed)
-		for err == nil && wait.For(ctx, renewEvery) {
-			err = w.renew(ctx, receipts, &renewed)
-		}
-		lose(err)
-	})
-	return ctx, func() {
-		lose(nil)
-		if !timer.Stop() {
-			<-done
+func (w *Worker) choose(jobs []heldJob) []flow.Choice {
+	taken := make([]flow.Job, len(jobs))
+	for i := range jobs {
+		j := &jobs[i]
+		taken[i] = flow.Job{Place: flow.Place{Partition: j.Partition, Offset: j.Offset}, Bytes: len(j.Value)}
+		if len(j.Key) > 0 {
+			taken[i].Key = xxhash.Sum64(j.Key)
 		}
 	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.mu.flow.Choose(time.Now(), taken)
 }
 
-// renew tries until the lease is about to end. It returns nil if the lease goes on.
-func (w *Worker) renew(ctx context.Context, receipts []string, renewed *time.Time) error {
-	ctx, cancel := context.WithDeadline(ctx, renewed.Add(lease-renewEvery))
-	defer cancel()
-	if !w.Queues.Config(w.Queue).Renew {
-		return ctx.Err()
+// end notes the result of a request, and returns what becomes of its job.
+func (w *Worker) end(request *flow.Request, r Result) queueapi.Outcome {
+	defer signal(w.changed)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	how, counts := w.mu.flow.End(time.Now(), request, r.Kind, r.RetryAfter)
+	if counts || !r.Kind.IsFailure() {
+		return r.Outcome
 	}
-	for {
-		asked := time.Now()
-		err := w.settle(ctx, receipts, queueapi.Outcome{Verdict: queueapi.Extend, Time: lease})
-		if err == nil {
-			*renewed = asked
-			return nil
-		}
-		if queueapi.ErrorOf(err, queueapi.Unavailable).Kind != queueapi.Unavailable || !wait.For(ctx, takeBackoff.First) {
-			return err
-		}
+	return outcomeOf(how)
+}
+
+func outcomeOf(w flow.Wait) queueapi.Outcome {
+	switch {
+	case w.Delay == 0:
+		return queueapi.Outcome{Verdict: queueapi.Return}
+	case w.Behind:
+		return queueapi.Outcome{Verdict: queueapi.Snooze, Time: w.Delay}
+	}
+	return queueapi.Outcome{Verdict: queueapi.Postpone, Time: w.Delay}
+}
+
+// forgetFailures ends the waits that the Worker keeps itself.
+func (w *Worker) forgetFailures() {
+	defer signal(w.changed)
+	w.resumes.Add(1)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.mu.flow.Resume()
+}
+
+func (w *Worker) flowStatus() flow.Status {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.mu.flow.Status(time.Now())
+}
+
+// signal wakes the goroutine that reads a channel of capacity 1.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
 }

@@ -85,8 +85,9 @@ func (g *Gateway) applyRate(ctx context.Context, t *topic, s *subscription) (err
 func (g *Gateway) postAll(ctx context.Context, name, id string) {
 	push.NewWorker(push.WorkerConfig{
 		Queues: g.Queues, Caller: itself, Queue: ownQueue(name, id), Definition: subscriptionKey(name, id),
-		Most: func() int { return postsAtOnce },
-		Post: func(ctx context.Context, j *queueapi.Job) push.Result {
+		Most:    func() int { return postsAtOnce },
+		Timeout: func() time.Duration { return postTimeout },
+		Post: func(ctx context.Context, j *queueapi.Job, _ time.Duration) push.Result {
 			return push.Result{Outcome: g.postOne(ctx, name, id, j)}
 		},
 		Idle: func(ctx context.Context, err error) {

@@ -339,6 +339,9 @@ func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peer
 	if req.Fingerprints && len(fingerprints) != len(offsets) {
 		return nil, peercall.ErrMalformed
 	}
+	if Verdict(req.Verdict) == endWaits {
+		return nil, p.EndWaits(ctx)
+	}
 	if len(offsets) == 0 {
 		return nil, p.ReturnLease(ctx, memberOf(req.Lease))
 	}

@@ -33,6 +33,10 @@ const (
 	// The delivery counts only for share.MaxInterruptions.
 	Interrupt Verdict = 10 // it has probably run, so it waits as after a failure
 	HandBack  Verdict = 11 // it has probably waited in the worker, so it is ready at once
+	Abandon   Verdict = 12 // it may still run, so it stays locked for a time
+
+	Postpone Verdict = 13 // a Snooze after which the job has its old place in the queue
+	endWaits Verdict = 14 // for no job: see EndWaits
 )
 
 // Extends reports whether the caller keeps the job.
@@ -77,6 +81,10 @@ func (o Outcome) acknowledgement() (share.Type, share.Options) {
 		return share.Renew, share.Options{Lock: o.Time}
 	case ExtendStarted:
 		return share.Renew, share.Options{Lock: o.Time, Ran: time.Nanosecond}
+	case Abandon:
+		return share.Renew, share.Options{Lock: o.Time, Interrupted: true}
+	case Postpone:
+		return share.Snooze, share.Options{Delay: o.Time, InPlace: true}
 	case Snooze:
 		return share.Snooze, share.Options{Delay: o.Time}
 	}
@@ -125,6 +133,22 @@ func (l *Leases) Settle(ctx context.Context, q Queue, receipts []string, o Outco
 	}
 	wg.Wait()
 	return errs
+}
+
+// EndWaits makes the jobs of a queue ready that are snoozed or wait for a retry. It asks each leader once.
+func (l *Leases) EndWaits(ctx context.Context, q Queue) error {
+	errs := make([]error, len(q.Topic.Partitions))
+	for i := range errs {
+		req := peercall.SettleRequest{Key: q.key(int32(i)), Verdict: int8(endWaits), Jobs: settleBody(nil, "")}
+		answer, err := peercall.Settle.AwaitOnce(ctx, l.Peers, attemptWithin, req, nil)
+		if err == nil {
+			_, err = peercall.Decode(answer.Result)
+		}
+		if !isNoQueue(err) {
+			errs[i] = err
+		}
+	}
+	return cmp.Or(errs...)
 }
 
 // sortedJobs returns the offsets of the receipts at some places, each once and in order, with their fingerprints.

@@ -123,6 +123,7 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway
 			inner(s).Log().Warn("a change of a queue's settings removes jobs", "topic", d.Topic, "group", d.Group, "removes", m.made.Removes.String())
 		}
 		inner(s).AwaitEffects(ctx, m.Plan)
+		m.resumePush(ctx, e)
 		if !ofGateway && !m.made.Existed && e.Works() && e.Start != nil {
 			if n := s.roughCount(ctx, e); n != nil {
 				m.made.Jobs = new(n.Ready + n.Locked + n.Delayed + n.Blocked)

@@ -35,6 +35,8 @@ const (
 	Extend        = lease.Extend
 	Return        = lease.Return
 	Snooze        = lease.Snooze
+	Postpone      = lease.Postpone
+	Abandon       = lease.Abandon
 	ExtendStarted = lease.ExtendStarted
 	NoDelay       = lease.NoDelay
 )
@@ -174,8 +176,8 @@ func (s *Service) Settle(ctx context.Context, c Caller, q Queue, receipts []stri
 		err = checkVisibility(o.Time)
 	case o.Time < NoDelay || o.Time > MaxDelay:
 		err = errDelay
-	case o.Verdict == Snooze:
-		err = s.checkLevel(cluster.RunningJobsLevel)
+	case o.Verdict == Snooze, o.Verdict == Postpone, o.Verdict == Abandon:
+		err = s.CanSnooze()
 	}
 	if err == nil {
 		err = s.begin()
@@ -195,6 +197,9 @@ func (s *Service) Settle(ctx context.Context, c Caller, q Queue, receipts []stri
 	}
 	return errs, nil
 }
+
+// CanSnooze returns why the cluster cannot snooze jobs yet, or nil.
+func (s *Service) CanSnooze() error { return s.checkLevel(cluster.RunningJobsLevel) }
 
 // Count returns exact counts of a queue's jobs, with all that was published or settled before the
 // call. Unlike Describe, it is cheap enough to be called often, and fails if it cannot be exact.

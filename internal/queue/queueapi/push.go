@@ -71,7 +71,7 @@ func (d Definitions) PushTarget(q Queue) (t PushTarget) {
 }
 
 // SetPusher connects the pusher, before the node serves. check returns why a URL may not be called.
-func (s *Service) SetPusher(check func(url string) error, status func(Queue) queuewire.PushStatus) {
+func (s *Service) SetPusher(check func(url string) error, status func(queuewire.PushQuestion) queuewire.PushStatus) {
 	s.checkPushURL = check
 	inner(s).SetPusher(status)
 }
@@ -208,7 +208,13 @@ func (s *Service) describePush(ctx context.Context, c Caller, e Entry) *queuewir
 	ctx, cancel := context.WithTimeout(ctx, roughCountWithin)
 	defer cancel()
 	at := inner(s).PushNode(e.Log)
-	status, err := inner(s).AskPusher(ctx, at, e.Key())
+	status, err := inner(s).AskPusher(ctx, at, queuewire.PushQuestion{Queue: e.Key()})
+	if status.Problem+status.Notice != "" && !s.Config(e.Key()).Paused { // that node does not learn of a cancel or a purge
+		if n := s.roughCount(ctx, e); n != nil && n.Ready+n.Locked+n.Delayed+n.Blocked == 0 {
+			status.Problem = ""
+			status.Notice = ""
+		}
+	}
 	stopped := s.Stopped(s.Definitions(), PushKey(e.Key()))
 	switch hold := s.Definitions().Hold(); {
 	case stopped != nil:

@@ -50,6 +50,9 @@ type maker struct {
 // be called again after a failure. The configs are those of the whole group. If a broker refuses a request, the
 // error is a [*Refusal].
 func InSteps(ctx context.Context, to kmsg.Requestor, spec queuewire.Spec) (*queuewire.Made, error) {
+	if spec.Push != (queuewire.Push{}) {
+		return nil, errors.New("these brokers cannot push: they are Apache Kafka, or not all of them run this release")
+	}
 	spec.Configs = maps.Clone(spec.Configs)
 	m := &maker{brokers: brokers{to, spec.DryRun}, spec: spec}
 	topic, err := m.topic(ctx, spec.Topic)

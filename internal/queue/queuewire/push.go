@@ -23,4 +23,11 @@ type PushStatus struct {
 	LastAnswer    string    `json:"last_answer,omitempty"`
 	LastAnswerAt  time.Time `json:"last_answer_at,omitzero"`
 	Problem       string    `json:"problem,omitempty"` // why the jobs wait
+	Notice        string    `json:"notice,omitempty"`  // why some jobs wait while others are posted
+}
+
+// PushQuestion asks the node that posts the jobs of a queue for its PushStatus.
+type PushQuestion struct {
+	Queue
+	Resume bool `json:"resume,omitempty"` // it also ends all waits of the queue; older nodes ignore that
 }

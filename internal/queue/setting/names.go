@@ -10,6 +10,7 @@ const (
 	Renew      = "share.renew.acknowledge.enable"
 
 	MaxRunningTime = "fanfold.delivery.max.running.ms"
+	PushGrace      = "fanfold.push.grace.ms"
 
 	DeadLetters     = "errors.deadletterqueue.topic.name"
 	CopyDeadLetters = "errors.deadletterqueue.copy.record.enable"

@@ -71,6 +71,7 @@ var All = []Setting{
 	{Config: MaxBackoff, Kind: Duration, Flag: "max-backoff", Field: "max_backoff"},
 	{Config: BackoffPolicy},
 	{Config: BackoffJitter, Off: "0"},
+	{Config: PushGrace, Kind: Duration, Flag: "push-grace", Field: "push_grace"},
 }
 
 var byConfig = func() map[string]Setting {

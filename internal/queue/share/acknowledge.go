@@ -44,8 +44,10 @@ type Options struct {
 	// and the record is not held back.
 	NotStarted bool
 	// Interrupted is for Release: the worker has stopped in an orderly way (interruptions.go). With the delay
-	// None, the record keeps its place.
+	// None, the record keeps its place. With Renew, the record stays locked, because the work may go on.
 	Interrupted bool
+	// InPlace is for Snooze: the record does not go behind those that wait.
+	InPlace bool
 	// Deaf says that the worker cannot be told of a stop, as over AMQP. So a cancelled record stays with it until it
 	// answers, and its acceptance counts for a record that has run for too long, while it has the lock.
 	Deaf bool
@@ -230,12 +232,15 @@ func (p *Partition) acknowledge(first, last int64, t Type, o *Options) {
 		// The lock is stored, so that it survives a change of the leader.
 		lock := p.after(cmp.Or(o.Lock, p.cfg.LockDuration))
 		p.change(first, last, func(r *run) { r.lock, r.lockStored, r.renewed = lock, true, true })
+		if o.Interrupted {
+			p.change(first, last, (*run).noteInterruption)
+		}
 	case Reject:
 		p.giveUp(first, last, Rejected, o.Reason)
 	case Release:
 		p.release(first, last, o)
 	case Snooze:
-		p.snooze(first, last, o.Delay)
+		p.snooze(first, last, o)
 	}
 }
 

@@ -24,6 +24,13 @@ func (r *run) attempts() int { return int(r.deliveries) - int(r.interruptions) }
 // that a record which stops its workers lets the others pass long before these reach MaxInterruptions.
 func (r *run) suspicion() int { return r.attempts() + int(r.interruptions)/interruptionsOfFailure }
 
+// noteInterruption makes the current delivery an interrupted one. A call that is repeated cannot make attempts negative.
+func (r *run) noteInterruption() {
+	if r.attempts() > 0 && r.interruptions < MaxInterruptions {
+		r.interruptions++
+	}
+}
+
 // interrupt counts an interruption of acquired records, and releases them.
 func (p *Partition) interrupt(first, last int64, o *Options) {
 	p.counters.Returned += last - first + 1

@@ -5,9 +5,9 @@ import "time"
 // snooze makes acquired records available again after a delay. Their deliveries have not failed and do not
 // count, and they keep the reason of their last failure. They go behind the records that wait: no limit ends
 // snoozing, so a few records could otherwise take all the time of the members for ever.
-func (p *Partition) snooze(first, last int64, delay time.Duration) {
+func (p *Partition) snooze(first, last int64, o *Options) {
 	p.counters.Snoozes += last - first + 1
-	notBefore := p.heldFor(max(delay, time.Millisecond))
+	notBefore := p.heldFor(max(o.Delay, time.Millisecond))
 	for offset := first; offset <= last; {
 		r := p.runs.at(offset)
 		end := min(r.last, last)
@@ -20,7 +20,7 @@ func (p *Partition) snooze(first, last int64, delay time.Duration) {
 				r.cause |= snoozed
 			}
 		})
-		if p.cfg.BehindAfter > 0 && !p.cfg.Ordered && p.isAvailable(offset) {
+		if p.cfg.BehindAfter > 0 && !p.cfg.Ordered && !o.InPlace && p.isAvailable(offset) {
 			p.putBehind(offset, end, since, false)
 		}
 		offset = end + 1
@@ -29,3 +29,26 @@ func (p *Partition) snooze(first, last int64, delay time.Duration) {
 
 // Snoozed returns how many of the records that are held back were snoozed.
 func (p *Partition) Snoozed() int64 { return p.snoozed }
+
+// EndWaits makes the records ready that are snoozed or wait for a retry. The delays that producers and operators
+// have chosen stay. Like the end of a delay by time, that is not stored.
+func (p *Partition) EndWaits(now time.Time) {
+	p.Tick(now)
+	waits := func(deliveries int16, c Cause) bool {
+		return c&onHold == 0 && (c.IsSnoozed() || deliveries > 0 && !c.isRescheduled())
+	}
+	for offset := p.start; offset < p.end; {
+		r := p.runs.at(offset)
+		offset = r.last + 1
+		switch {
+		case r.page != nil && r.page.retries > 0:
+			p.rewrite(r, func(b *Batch) {
+				if waits(b.Deliveries, b.Cause) {
+					b.endDelay()
+				}
+			})
+		case r.held() && waits(r.deliveries, r.cause):
+			p.endDelay(r, r.notBefore)
+		}
+	}
+}

@@ -141,9 +141,14 @@ func (p *Partition) endDelay(r *run, wall int64) {
 	}
 	p.rewrite(r, func(b *Batch) {
 		if b.NotBefore.UnixMilli() <= wall {
-			b.NotBefore, b.Cause = time.Time{}, b.Cause&^(onHold|snoozed)
+			b.endDelay()
 		}
 	})
+}
+
+func (b *Batch) endDelay() {
+	b.NotBefore = time.Time{}
+	b.Cause &^= onHold | snoozed
 }
 
 func (p *Partition) setClock(now time.Time) {

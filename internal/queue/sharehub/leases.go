@@ -79,6 +79,14 @@ func (p *Partition) ReturnLease(ctx context.Context, member string) error {
 	})
 }
 
+// EndWaits makes the records ready that are snoozed or wait for a retry.
+func (p *Partition) EndWaits(ctx context.Context) error {
+	return p.changeDurably(ctx, func(s *share.Partition, _ any) (done bool) {
+		s.EndWaits(p.hub.now())
+		return true
+	})
+}
+
 // Settle applies one type of acknowledgement to those of the records that the member holds, and
 // returns its standing for each, when that is stored. offsets must ascend. fingerprints is nil, or has
 // for each the Fingerprint of the record that a late member means, or 0.

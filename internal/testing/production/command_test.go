@@ -109,6 +109,9 @@ var commandRows = []row{
 		command("queue rewind @ --to beginning --dry-run", "would remove 1 job"),
 	}},
 	{"cluster resume (dry run) (unreleased)", "alter cluster", nil, steps{command("cluster resume --dry-run", "holds nothing back")}},
+	{"queue resume (push) (unreleased)", toPause, all(topicWithJob, endpoint, command("queue create @ --no-dead-letters --push {endpoint} --push-grace 2h")), steps{
+		command("queue resume @", "posted now"),
+	}},
 	{"queue pause, queue resume", toPause, queue, steps{command("queue pause @"), paused(true), command("queue resume @"), paused(false)}},
 	{"queue purge, queue rewind", toPurge, queueWithJob, steps{
 		command("queue purge @ --yes"), ready("@", 0), command("queue rewind @ --to beginning --yes"), ready("@", 1),

@@ -50,7 +50,7 @@ func (r *request) pauseQueue(pause bool, message string) error {
 	if err != nil {
 		return err
 	}
-	if _, err := admin.PauseQueue(r.ctx, r.admin, q.Queue, pause); err != nil {
+	if _, _, err := admin.PauseQueue(r.ctx, r.admin, q.Queue, pause); err != nil {
 		return err
 	}
 	return r.done(fmt.Sprintf(message, q.Title()), "")

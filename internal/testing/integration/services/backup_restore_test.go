@@ -126,7 +126,7 @@ func TestPausedQueueComesBackByItsOwnName(t *testing.T) {
 		r := startForBackup(t, 1, nil)
 		topic := catalog.Name{Name: "my jobs:1"}.Queue().Topic
 		r.Call(http.MethodPut, "queues/"+topic, `{"partitions":1}`)
-		_, err := admin.PauseQueue(t.Context(), r.Client, admin.Queue{Topic: topic, Group: topic}, true)
+		_, _, err := admin.PauseQueue(t.Context(), r.Client, admin.Queue{Topic: topic, Group: topic}, true)
 		must(t, err)
 		r.Call(http.MethodPost, "topics/"+topic+"/messages", "old")
 		b, q := r.BackUp(newStore()), admin.Queue{Topic: "my jobs:1", Group: "my jobs:1"}

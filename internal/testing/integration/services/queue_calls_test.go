@@ -62,7 +62,7 @@ func TestVerbsWithAndWithoutTheCall(t *testing.T) {
 			if made := createWith(t, c, queuewire.Spec{Queue: late, Configs: map[string]string{setting.Rate: "5/1s"}}); made.DeadTopic != "" || len(made.Changes) != 1 {
 				t.Errorf("a rate has changed more: %+v", made)
 			}
-			if changed, err := admin.PauseQueue(ctx, c, late, true); !changed || !describeWith(t, c, late).Paused {
+			if changed, _, err := admin.PauseQueue(ctx, c, late, true); !changed || !describeWith(t, c, late).Paused {
 				t.Errorf("it is not paused: %v", err)
 			}
 			if _, err := admin.SetQueueConfig(ctx, c, late, setting.Paused, nil); err != nil || describeWith(t, c, late).Paused {
@@ -80,7 +80,7 @@ func TestVerbsWithAndWithoutTheCall(t *testing.T) {
 			}
 			_, err = admin.DeleteQueue(ctx, c, late, admin.QueueDeletion{})
 			must(t, err)
-			if _, err := admin.PauseQueue(ctx, c, late, true); !errors.Is(admin.CodeOf(err), kerr.GroupIDNotFound) {
+			if _, _, err := admin.PauseQueue(ctx, c, late, true); !errors.Is(admin.CodeOf(err), kerr.GroupIDNotFound) {
 				t.Errorf("the pause of a deleted queue: %v", err)
 			}
 			if d, err := admin.DeleteQueue(ctx, c, q, admin.QueueDeletion{Topics: true}); err != nil || *d.Ready != 5 || len(d.Topics) != 2 || s.Node.Image().Topic(q.Topic) != nil {
@@ -95,7 +95,7 @@ func TestVerbsLeaveTheOtherQueuesOfAGroup(t *testing.T) {
 	c, other := connect(t, startWithQueue(t), admin.Options{}), admin.Queue{Topic: "other", Group: q.Group}
 	before := describeWith(t, c, q)
 	createWith(t, c, queuewire.Spec{Queue: other, Configs: map[string]string{setting.TTL: "1000"}})
-	_, err := admin.PauseQueue(t.Context(), c, other, true)
+	_, _, err := admin.PauseQueue(t.Context(), c, other, true)
 	must(t, err)
 	if s := describeWith(t, c, other); !s.Paused || s.DeadTopic != before.DeadTopic || !reflect.DeepEqual(describeWith(t, c, q), before) {
 		t.Errorf("the queues are %+v and %+v", s, describeWith(t, c, q))

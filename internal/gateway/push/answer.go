@@ -1,0 +1,84 @@
+package push
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/gateway/outbound"
+	"github.com/fanfold/fanfold/internal/gateway/push/flow"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+// Headers of an answer, which count whatever its status is.
+const (
+	rejectHeader = "Fanfold-Reject" // the job is a dead letter at once; the value is the reason
+	snoozeHeader = "Fanfold-Snooze" // the job comes again after this time
+)
+
+// judge returns what an answer means, and says it in words.
+func judge(a outbound.Answer, err error) (r Result, text string) {
+	text = strings.TrimSpace(fmt.Sprint(a.Status, " ", http.StatusText(a.Status)))
+	reason, rejected := a.Header[rejectHeader]
+	snooze, snoozed := a.Header[snoozeHeader]
+	switch {
+	case err != nil && a.Status != 0: // the handler has run, so this is no outage
+		text += ", but " + err.Error()
+	case err != nil:
+		r.Kind = kindOfError(err)
+		text = err.Error()
+	case rejected:
+		return Result{Outcome: queueapi.Outcome{Verdict: queueapi.Reject, Reason: cmp.Or(reason[0], "rejected by the endpoint")}}, text + ", rejected"
+	case snoozed:
+		if delay, ok := parseSnooze(snooze[0]); ok {
+			return Result{Outcome: queueapi.Outcome{Verdict: queueapi.Snooze, Time: delay}}, text + ", snoozed for " + units.FormatMillis(delay.Milliseconds())
+		}
+		text += fmt.Sprintf(", but %s is %.40q: send seconds, or a duration such as 10m, up to 365d", snoozeHeader, snooze[0])
+	case a.Status/100 == 2:
+		return Result{Outcome: queueapi.Outcome{Verdict: queueapi.Ack}, Kind: flow.Succeeded}, text
+	case a.Status/100 == 3:
+		text += ": redirects are not followed"
+	default:
+		r.Kind = kindOfStatus(a.Status)
+	}
+	r.RetryAfter = a.RetryAfter()
+	r.Outcome = queueapi.Outcome{Verdict: queueapi.Release, Time: r.RetryAfter, Reason: "push: " + text}
+	return r, text
+}
+
+func kindOfError(err error) flow.Kind {
+	switch {
+	case errors.Is(err, outbound.ErrNotSent):
+		return flow.Refused
+	case errors.Is(err, outbound.ErrTimeout):
+		return flow.TimedOut
+	}
+	return flow.Unavailable
+}
+
+func kindOfStatus(status int) flow.Kind {
+	switch {
+	case status == http.StatusGatewayTimeout:
+		return flow.TimedOut
+	case status == http.StatusTooManyRequests:
+		return flow.Throttled
+	case status == http.StatusGone:
+		return flow.Refused
+	case status > http.StatusNotImplemented: // what proxies answer, some with numbers of their own
+		return flow.Unavailable
+	}
+	return flow.Answered
+}
+
+// parseSnooze reads a duration, or seconds as in Retry-After. It rounds up to leastBackoff, so that 0 floods no endpoint.
+func parseSnooze(text string) (_ time.Duration, ok bool) {
+	if strings.Trim(text, "0123456789.") == "" {
+		text += "s"
+	}
+	delay, err := units.ParseDuration(text)
+	return max(delay, leastBackoff), err == nil && delay >= 0 && delay <= queueapi.MaxDelay
+}

@@ -1,0 +1,304 @@
+package flow
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/testing/longtest"
+)
+
+const work = 200 * time.Millisecond
+
+// shape is a kind of queue.
+type shape struct {
+	most    int
+	keys    int // of the good jobs, and as many of the bad ones; 0: jobs have no keys
+	ordered bool
+}
+
+var shapes = []shape{{16, 0, false}, {16, 1, false}, {16, 20, false}, {16, 1e6, false}, {16, 200, true}, {1, 0, false}, {1, 5, true}, {50, 5, false}}
+
+func eachShape(t *testing.T, name string, test func(*testing.T, shape)) {
+	for _, s := range shapes[:longtest.Size(t, 2, len(shapes), len(shapes))] {
+		t.Run(fmt.Sprintf("%s/most=%d,keys=%d,ordered=%t", name, s.most, s.keys, s.ordered), func(t *testing.T) { test(t, s) })
+	}
+}
+
+func (s shape) model(handle handler) *model {
+	m := newModel(s.most, handle)
+	m.ordered = s.ordered
+	return m
+}
+
+func (s shape) publish(m *model, count int, bad bool) {
+	for range count {
+		var key uint64
+		if s.keys > 0 {
+			key = 2 + 2*uint64(m.random.IntN(s.keys))
+		}
+		if key > 0 && bad {
+			key++
+		}
+		m.publish(1, key, bad)
+	}
+}
+
+// check has what must hold for every handler.
+func (m *model) check(t *testing.T) {
+	t.Helper()
+	if m.countedGood > 0 || m.tooEarly > 0 || m.mostOpen > m.flow.Most {
+		t.Errorf("good jobs have used %d deliveries, %d requests came before their Retry-After, and %d were open", m.countedGood, m.tooEarly, m.mostOpen)
+	}
+}
+
+func TestGoodJobsKeepTheirRate(t *testing.T) {
+	const lasts = time.Minute
+	throttled := func() handler { return always(Throttled, quick) }
+	crashes := func() handler { return always(Unavailable, quick) }
+	for name, c := range map[string]struct {
+		bad   func() handler
+		ahead int     // bad jobs before all others
+		share float64 // of bad jobs among the others
+	}{
+		"five get 429":      {bad: throttled, ahead: 5},
+		"150 get 429":       {bad: throttled, ahead: 150},
+		"1000 get 429":      {bad: throttled, ahead: 1000},
+		"half get 429":      {bad: throttled, share: 0.5},
+		"most get 429":      {bad: throttled, share: 0.75},
+		"150 get 502":       {bad: crashes, ahead: 150},
+		"a fifth gets 502":  {bad: crashes, share: 0.2},
+		"five get slow 429": {bad: func() handler { return always(Throttled, work) }, ahead: 5},
+		"long Retry-After":  {bad: func() handler { return window(15*time.Minute, 0, Throttled, nil) }, ahead: 150, share: 0.3},
+		"short Retry-After": {bad: func() handler { return window(time.Second, 0, Throttled, nil) }, ahead: 150},
+		"limited to a few":  {bad: func() handler { return bucket(time.Second, 3, Throttled, works(quick)) }, share: 0.3},
+		"bad for some time": {bad: func() handler { return during(0, lasts/2, throttled(), works(quick)) }, share: 0.3},
+	} {
+		eachShape(t, name, func(t *testing.T, s shape) {
+			good := s.most * int(lasts/work) * 11 / 10
+			alone := s.model(works(work))
+			s.publish(alone, good, false)
+			m := s.model(byJob(c.bad(), works(work)))
+			s.publish(m, c.ahead, true)
+			for range int(float64(good) / (1 - c.share)) {
+				s.publish(m, 1, m.random.Float64() < c.share)
+			}
+			m.run(lasts).check(t)
+			rate := 100 * m.done / alone.run(lasts).done
+			t.Logf("RATE %d %%, %d requests, %d skips", rate, m.requests, m.skips)
+			if rate < 90 {
+				t.Errorf("good jobs have %d %% of their rate", rate)
+			}
+		})
+	}
+}
+
+func TestOutageGetsFewRequestsAndUsesNoDeliveries(t *testing.T) {
+	const from, to = 2 * time.Second, 20 * time.Minute
+	for name, down := range map[string]handler{
+		"no connection": always(Refused, quick), "503": always(Unavailable, quick), "429": always(Throttled, quick), "hangs": always(TimedOut, time.Minute),
+	} {
+		for _, jobs := range []int{300} {
+			eachShape(t, fmt.Sprint(name, ",jobs=", jobs), func(t *testing.T, s shape) {
+				m := s.model(during(from, to, down, works(quick)))
+				s.publish(m, 100, false)
+				s.publish(m.run(from), jobs, false)
+				failed := m.run(to-from).requests - m.done
+				if !m.flow.Status(m.clock()).Down {
+					t.Error("the endpoint does not count as down")
+				}
+				m.run(10 * time.Minute).check(t)
+				t.Logf("DOWN %d requests, %d skips, done after %v", failed, m.skips, m.lastDone-to)
+				if failed > 80+s.most || m.done != 100+jobs || m.lastDone > to+3*time.Minute {
+					t.Errorf("%d requests have failed, and %d jobs were done %v after the outage", failed, m.done, m.lastDone-to)
+				}
+				if status := m.flow.Status(m.clock()); status != (Status{}) {
+					t.Errorf("in the end the status is %+v", status)
+				}
+			})
+		}
+	}
+}
+
+func TestLimitOfTheEndpointIsUsedWithFewRequests(t *testing.T) {
+	const lasts, fast = 2 * time.Minute, 10 * time.Millisecond
+	for name, c := range map[string]struct {
+		limit   func(Kind) handler
+		allowed int // in that time
+	}{
+		"10 a second":       {func(k Kind) handler { return bucket(100*time.Millisecond, 10, k, works(fast)) }, 1200},
+		"50 a second":       {func(k Kind) handler { return bucket(20*time.Millisecond, 50, k, works(fast)) }, 6000},
+		"one in 3 seconds":  {func(k Kind) handler { return bucket(3*time.Second, 2, k, works(fast)) }, 40},
+		"20 in each second": {func(k Kind) handler { return window(time.Second, 20, k, works(fast)) }, 2400},
+		"100 in a minute":   {func(k Kind) handler { return window(time.Minute, 100, k, works(fast)) }, 200},
+		"one at a time":     {func(k Kind) handler { return threads(1, k, work) }, 600},
+	} {
+		// Beside bad jobs, some pauses are made in vain.
+		for share, percent := range map[float64]int{0: 90, 0.1: 80} {
+			eachShape(t, fmt.Sprint(name, ",bad=", share), func(t *testing.T, s shape) {
+				m := s.model(byJob(always(Unavailable, quick), c.limit(Unavailable)))
+				for range c.allowed*5/4 + 100 {
+					s.publish(m, 1, m.random.Float64() < share)
+				}
+				m.run(lasts).check(t)
+				refused := m.requests - m.done
+				probes := (4 + min(s.keys, 20)) * int(lasts/time.Second) // each key has its own
+				t.Logf("LIMIT %d %%, %.1f refused each, %d skips", 100*m.done/c.allowed, float64(refused)/float64(m.done), m.skips)
+				if m.done < c.allowed*percent/100 || refused > 2*m.done+probes+c.allowed/2 {
+					t.Errorf("%d of %d jobs are done, and %d requests were refused", m.done, c.allowed, refused)
+				}
+			})
+		}
+	}
+}
+
+func TestKeysGetTheirOwnLimitsAndHoldUpNoOther(t *testing.T) {
+	for _, keys := range []int{1, 2, 5, 20} {
+		for _, late := range []time.Duration{0, 20 * time.Second} {
+			limited := forEachKey(func() handler { return bucket(500*time.Millisecond, 5, Throttled, works(quick)) })
+			m := newModel(16, byJob(limited, works(work)))
+			for i := range 5000 {
+				m.publish(1, uint64(100+i%keys), true)
+			}
+			m.run(late).publish(10_000, 1, false)
+			m.run(2 * time.Minute).check(t)
+			allowed := 2 * keys * int(m.now/time.Second)
+			if m.done < 9600*9/10 || m.doneBad < allowed*8/10 {
+				t.Errorf("beside %d limited keys, %d of 9600 good jobs are done, and %d of the %d that the limits allow", keys, m.done, m.doneBad, allowed)
+			}
+		}
+	}
+}
+
+// trickle publishes one good job in each interval.
+func (s shape) trickle(m *model, jobs int, interval time.Duration) {
+	for range jobs {
+		s.publish(m, 1, false)
+		m.run(interval)
+	}
+}
+
+func TestRareGoodJobsDoNotWaitForBadOnes(t *testing.T) {
+	for _, bad := range []int{1, 5, 150} {
+		eachShape(t, fmt.Sprint(bad), func(t *testing.T, s shape) {
+			m := s.model(byJob(always(Throttled, quick), works(quick)))
+			s.publish(m, bad, true)
+			s.trickle(m.run(5*time.Minute), 10, 20*time.Second)
+			if m.done != 10 || m.longestWait > 2*pauses.Max {
+				t.Errorf("at first, %d jobs are done, and one has waited for %v", m.done, m.longestWait)
+			}
+			m.longestWait = 0
+			s.trickle(m, 10, 20*time.Second)
+			if m.done != 20 || m.longestWait > time.Second || m.counted > 0 {
+				t.Errorf("%d jobs are done, one has waited for %v, and 429 has used %d deliveries", m.done, m.longestWait, m.counted)
+			}
+			if status := m.flow.Status(m.clock()); status.Down || status.Jobs == 0 {
+				t.Errorf("the status is %+v", status)
+			}
+		})
+	}
+}
+
+func TestProbesReachTheEndOfALongRow(t *testing.T) {
+	m := newModel(16, byJob(always(Throttled, quick), works(quick)))
+	m.publish(30_000, 0, true)
+	m.publish(1, 0, false)
+	if m.run(5*time.Minute).done != 1 {
+		t.Errorf("the good job still waits after %d requests", m.requests)
+	}
+}
+
+func TestJobsThatFailAmongSuccessesDie(t *testing.T) {
+	for _, bad := range []int{1, 2, 30} {
+		eachShape(t, fmt.Sprint(bad), func(t *testing.T, s shape) {
+			m := s.model(byJob(always(Unavailable, quick), works(quick)))
+			s.publish(m, bad, true)
+			s.trickle(m, 600, 500*time.Millisecond)
+			m.check(t)
+			if m.dead != bad || m.done != 600 {
+				t.Errorf("%d jobs are dead, and %d are done", m.dead, m.done)
+			}
+		})
+	}
+}
+
+func TestFailuresWithoutOtherJobs(t *testing.T) {
+	const never = -1
+	for name, c := range map[string]struct {
+		kind   Kind
+		jobs   int
+		counts time.Duration // from about this time on
+	}{
+		"one 504": {TimedOut, 1, 0}, "two 504": {TimedOut, 2, time.Hour}, "one 502": {Unavailable, 1, time.Hour}, "ten 502": {Unavailable, 10, time.Hour},
+		"429": {Throttled, 2, never}, "no connection": {Refused, 2, never},
+	} {
+		m := newModel(16, always(c.kind, quick))
+		m.publish(c.jobs, 0, true)
+		if c.counts == never {
+			m.run(3 * time.Hour)
+		}
+		if m.run(c.counts).counted > 0 {
+			t.Errorf("%s: %d deliveries are used after %v", name, m.counted, m.now)
+		}
+		if m.run(time.Duration(c.jobs)*3*time.Minute).dead != c.jobs && c.counts != never {
+			t.Errorf("%s: %d jobs are dead after %v", name, m.dead, m.now)
+		}
+	}
+}
+
+func TestLongOutageWithNewJobsUsesNoDeliveries(t *testing.T) {
+	m := newModel(16, always(Unavailable, quick))
+	shape{}.trickle(m, 100, 2*time.Minute)
+	m.check(t)
+}
+
+func TestShortOutagesUseNoDeliveries(t *testing.T) {
+	eachShape(t, "every 20 s", func(t *testing.T, s shape) {
+		m := s.model(func(m *model, _ *job) answer {
+			if m.now%(20*time.Second) > 12*time.Second {
+				return answer{kind: Unavailable, took: quick}
+			}
+			return answer{kind: Succeeded, took: work}
+		})
+		s.trickle(m, 600, time.Second)
+		m.check(t)
+	})
+}
+
+func TestRetriesLeaveTheQueuesRateToGoodJobs(t *testing.T) {
+	for _, s := range []shape{{16, 0, false}, {16, 1, false}, {16, 200, true}} {
+		m := s.model(byJob(always(Throttled, quick), works(quick)))
+		m.flow.Spacing = 100 * time.Millisecond
+		s.publish(m, 100, true)
+		s.publish(m, 6000, false)
+		before := m.run(3 * time.Minute).done // at this rate, the probes take a while to get behind the bad jobs
+		if done := m.run(5*time.Minute).done - before; done < 3000*9/10 {
+			t.Errorf("%+v: %d of 3000 jobs are done", s, done)
+		}
+	}
+}
+
+func TestResumeEndsAPause(t *testing.T) {
+	m := newModel(16, during(0, 100*time.Second, always(Refused, quick), works(quick)))
+	m.publish(100, 0, false)
+	m.run(100 * time.Second).flow.Resume()
+	if m.run(time.Second).done != 100 {
+		t.Errorf("%d jobs are done", m.done)
+	}
+}
+
+func TestMemoryIsBoundedAndFreed(t *testing.T) {
+	m := newModel(100, byJob(always(Throttled, quick), works(quick)))
+	for i := range 4 * mostRemembered {
+		m.publish(1, uint64(i+1), i%2 == 0)
+	}
+	f := m.run(5 * time.Second).flow
+	if len(f.suspects) != mostRemembered || len(f.keys) != mostRemembered {
+		t.Errorf("it knows %d jobs and %d keys", len(f.suspects), len(f.keys))
+	}
+	m.handle = works(quick)
+	m.run(3 * time.Hour)
+	if len(f.suspects)+len(f.keys) > 0 {
+		t.Errorf("it still knows %d jobs and %d keys", len(f.suspects), len(f.keys))
+	}
+}

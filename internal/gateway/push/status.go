@@ -1,0 +1,68 @@
+package push
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+// status returns the last answer, and why the endpoint keeps jobs waiting.
+func (e *endpoint) status() queuewire.PushStatus {
+	last := e.last.Load()
+	s := queuewire.PushStatus{LastAnswer: last.text, LastAnswerAt: last.at}
+	config := e.Queues.Config(e.Queue)
+	if config.Paused {
+		if g, _ := e.loadGone(e.Queues.Definitions()); !g.PausedAt.IsZero() {
+			s.Problem = fmt.Sprintf("the endpoint has answered 410 Gone to job %s at %s, so the queue was paused; to go on: fanfold queue resume %s",
+				g.Jobs[len(g.Jobs)-1], g.PausedAt.Format(time.RFC3339), e.Queue.Args())
+		}
+		return s
+	}
+	f := e.flowStatus()
+	failure := e.lastFailure.Load().text
+	job := queuewire.JobName{Topic: e.Queue.Topic, Partition: f.Job.Partition, Offset: f.Job.Offset}
+	next := max(0, time.Until(f.Next)).Round(time.Second)
+	switch {
+	case f.Down:
+		s.Problem = fmt.Sprintf("the endpoint is unavailable (%s), so the jobs wait; the next attempt is in %v, or now with: fanfold queue resume %s", failure, next, e.Queue.Args())
+	case f.Alone:
+		s.Problem = fmt.Sprintf("only job %s can be tried, and it keeps failing (%s); the next attempt is in %v. If the job is the cause, cancel it", job, failure, next)
+	case f.Keys > 0:
+		s.Notice = fmt.Sprintf("the jobs of %s wait, because the endpoint refuses them (%s); one is %s", units.Plural(int64(f.Keys), "key"), failure, job)
+	case f.Jobs > 0:
+		s.Notice = fmt.Sprintf("%s will be posted again; the last one to fail was %s (%s)", units.Plural(int64(f.Jobs), "job"), job, failure)
+	}
+	return s
+}
+
+// answer is status with the troubles that are not the endpoint's.
+func (p *Pusher) answer(q queuewire.PushQuestion) queuewire.PushStatus {
+	e := p.endpointOf(q.Queue)
+	if e == nil {
+		return queuewire.PushStatus{}
+	}
+	if q.Resume {
+		signal(e.resumed)
+	}
+	s := e.status()
+	switch pause, _ := p.queues.AdmitWork(queueapi.PushKey(q.Queue)); {
+	case s.Problem != "":
+	case e.lacksMemory.Load():
+		s.Problem = waitsForMemory
+	case pause > time.Second:
+		s.Problem = "the quota of the push's owner is used up, so the jobs wait and use up no deliveries; raise it with: fanfold quota set"
+	}
+	return s
+}
+
+func (p *Pusher) down() (n float64) {
+	for _, e := range p.working.Range {
+		if e.(*endpoint).status().Problem != "" {
+			n++
+		}
+	}
+	return n
+}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -88,13 +89,13 @@ func writePart(to *bytes.Buffer, name string, things reflect.Value, comments []C
 
 // needsQuotes matches the texts that some reader takes for something else. The library knows only its own rules, and
 // many readers follow YAML 1.1.
-var needsQuotes = regexp.MustCompile(`(?i)` + strings.Join([]string{
-	`^(=|<<|y|n|yes|no|on|off|true|false|null|[-+]?\.(inf|nan))$`,
-	`^[-+]?(0[box][0-9a-f_,]+|[0-9._][0-9._,:]*(e[-+]?[0-9]+)?)$`, // also 1:30, which is 90
-	`^[0-9]{4}-[0-9]{1,2}-[0-9]{1,2}`,
-	`^:`, // a symbol in Ruby
-	`[\t\n\r\x{85}\x{2028}\x{2029}]`,
-}, "|"))
+var needsQuotes = []*regexp.Regexp{
+	regexp.MustCompile(`(?i)^(=|<<|y|n|yes|no|on|off|true|false|null|[-+]?\.(inf|nan))$`),
+	regexp.MustCompile(`(?i)^[-+]?(0[box][0-9a-f_,]+|[0-9._][0-9._,:]*(e[-+]?[0-9]+)?)$`), // also 1:30, which is 90
+	regexp.MustCompile(`^[0-9]{4}-[0-9]{1,2}-[0-9]{1,2}`),
+	regexp.MustCompile(`^:`), // a symbol in Ruby
+	regexp.MustCompile(`[\t\n\r\x{85}\x{2028}\x{2029}]`),
+}
 
 // portableNumber gives a number with an exponent the point and the sign without which it is a text in YAML 1.1.
 func portableNumber(n json.Number) string {
@@ -122,7 +123,7 @@ func nextNode(in *json.Decoder) *yaml.Node {
 		n.Value = portableNumber(token)
 	case string:
 		n.Tag = "!!str"
-		if needsQuotes.MatchString(token) {
+		if slices.ContainsFunc(needsQuotes, func(r *regexp.Regexp) bool { return r.MatchString(token) }) {
 			n.Style = yaml.DoubleQuotedStyle
 		}
 	case json.Delim:

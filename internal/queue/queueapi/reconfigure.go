@@ -30,7 +30,10 @@ func (s *Service) Reconfigure(ctx context.Context, base Definitions, changes []R
 	defer end()
 	ctx, cancel := context.WithTimeout(ctx, changeWithin)
 	defer cancel()
-	p := base.planOf(changes)
+	p := catalog.NewPlan(base.image)
+	for _, c := range changes {
+		c.addTo(p)
+	}
 	if err := s.commit(ctx, Itself(""), p); err != nil {
 		return classify(err, Unavailable)
 	}
@@ -38,19 +41,21 @@ func (s *Service) Reconfigure(ctx context.Context, base Definitions, changes []R
 	return nil
 }
 
-func (d Definitions) planOf(changes []Reconfiguration) *catalog.Plan {
-	p := catalog.NewPlan(d.image)
-	for _, c := range changes {
-		p.Define(c.Definitions...)
-		if len(c.Ops) > 0 || len(c.Layers) > 0 && c.Of.Version > 0 { // the Layers rest on this version
-			p.Add(&cluster.ChangeQueue{ID: c.Of.ID, Version: c.Of.Version, Ops: c.Ops})
-		}
-		if len(c.TopicOps) > 0 {
-			p.Add(&cluster.AlterTopicConfigs{ID: c.Of.Log.ID, Ops: c.TopicOps})
-		}
-		p.Define(c.Layers...)
+// stepTaker is a *catalog.Plan, or a *draft.
+type stepTaker interface {
+	Add(cluster.Command)
+	Define(...Change)
+}
+
+func (c *Reconfiguration) addTo(p stepTaker) {
+	p.Define(c.Definitions...)
+	if len(c.Ops) > 0 || len(c.Layers) > 0 && c.Of.Version > 0 { // the Layers rest on this version
+		p.Add(&cluster.ChangeQueue{ID: c.Of.ID, Version: c.Of.Version, Ops: c.Ops})
 	}
-	return p
+	if len(c.TopicOps) > 0 {
+		p.Add(&cluster.AlterTopicConfigs{ID: c.Of.Log.ID, Ops: c.TopicOps})
+	}
+	p.Define(c.Layers...)
 }
 
 // PoliciesLevel begins the policies of AMQP, and the call with which its gateways ask each other for their connections.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"math/rand/v2"
 	"slices"
 
 	"github.com/fanfold/fanfold/cluster"
@@ -35,12 +36,20 @@ func (d Definitions) Defined(changes ...Change) (Definitions, error) {
 	return Definitions{p.Image}, classify(p.Err, Invalid)
 }
 
-// Reconfigured is With for a change of [Service.Reconfigure]. One that is refused changes nothing.
+// Reconfigured is With for a change of [Service.Reconfigure].
 func (d Definitions) Reconfigured(change Reconfiguration) Definitions {
-	if p := d.planOf([]Reconfiguration{change}); p.Err == nil {
-		return Definitions{p.Image}
-	}
-	return d
+	after := draft(d)
+	change.addTo(&after)
+	return Definitions(after)
+}
+
+// draft takes steps without validating them, which would cost several times as much for each queue of a policy.
+type draft Definitions
+
+func (d *draft) Add(step cluster.Command) { d.image = d.image.With(step) }
+
+func (d *draft) Define(changes ...Change) {
+	d.Add(&cluster.Define{ID: rand.Uint64() | 1, Changes: changes})
 }
 
 // WithQueue is With for what Create would do. It needs the same rights.

@@ -19,6 +19,13 @@ type Settings struct {
 	Broker configs.BrokerConfig
 	// Queue returns the rules of a queue, and whether retention keeps its unfinished jobs.
 	Queue func(queuewire.Queue) (rules share.RemovalRules, keeps bool)
+
+	last *knownTopic // most topics have the configs of the one before
+}
+
+type knownTopic struct {
+	own       map[string]string
+	effective configs.TopicConfig
 }
 
 // question is what a leader is asked. One of its fields is set.
@@ -68,7 +75,7 @@ func touchedTopics(before, after Settings) []string {
 }
 
 // subjectsOn returns the queues of a topic whose rules differ, and the topic itself if it may keep less.
-func subjectsOn(name string, before, after Settings) (all []subject) {
+func subjectsOn(name string, before, after *Settings) (all []subject) {
 	was, is := before.Image.Topic(name), after.Image.Topic(name)
 	if was == nil || is == nil || was.ID != is.ID || was.Internal {
 		return nil
@@ -121,7 +128,7 @@ type queueRules struct {
 }
 
 // queuesOn returns the rules of a topic's queues, by group.
-func (s Settings) queuesOn(topic string) map[string]queueRules {
+func (s *Settings) queuesOn(topic string) map[string]queueRules {
 	all := map[string]queueRules{}
 	for e := range catalog.From(s.Image, queuewire.Queue{Topic: topic}) {
 		if e.Topic != topic {

@@ -48,7 +48,7 @@ type Counter struct {
 func (c Counter) Count(ctx context.Context, before, after Settings) []queuewire.Removal {
 	var all []subject
 	for _, name := range touchedTopics(before, after) {
-		all = append(all, subjectsOn(name, before, after)...)
+		all = append(all, subjectsOn(name, &before, &after)...)
 	}
 	return c.count(ctx, all)
 }

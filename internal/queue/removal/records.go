@@ -32,8 +32,12 @@ type LogRules struct {
 	Keepers         []string // those whose unfinished jobs retention and compaction keep
 }
 
-func (s Settings) logRules(t *cluster.Topic, queues map[string]queueRules) LogRules {
-	c, _ := configs.EffectiveTopic(s.Broker, t.Configs) // an invalid value counts as the default
+func (s *Settings) logRules(t *cluster.Topic, queues map[string]queueRules) LogRules {
+	if s.last == nil || !maps.Equal(s.last.own, t.Configs) {
+		effective, _ := configs.EffectiveTopic(s.Broker, t.Configs) // an invalid value counts as the default
+		s.last = &knownTopic{t.Configs, effective}
+	}
+	c := s.last.effective
 	if s.Image.Hold() == cluster.HoldAll {
 		c.CleanupDelete = false
 		c.CleanupCompact = false

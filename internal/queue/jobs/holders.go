@@ -31,7 +31,7 @@ func configsDenied(q Queue) error {
 type deadPlaces struct {
 	topics []string // there can be several if AMQP routes them
 	router string   // the name by which it does
-	own    string   // the queue's own dead-letter topic, if a policy has replaced it
+	former []string // where they have gone before a change or a policy
 	hidden error    // says that there are more topics, which the user may not see
 }
 
@@ -39,21 +39,23 @@ type deadPlaces struct {
 func placesOf(ctx context.Context, c Cluster, q Queue) (none deadPlaces, _ error) {
 	f, err := rulesOf(ctx, c, q)
 	switch {
-	case err != nil || f.NoDeadLetters:
+	case err != nil || f.NoDeadLetters && len(f.FormerTargets) == 0:
 		return none, err
 	case f.ConfigsHidden:
 		return none, configsDenied(q)
 	}
+	p := deadPlaces{former: f.FormerTargets}
 	name := f.Config(setting.DeadLetters)
 	switch {
 	case name == "":
-		return none, nil
+		return p, nil
 	case f.Config(setting.DeadLettersTo) != setting.ToRouter:
-		return deadPlaces{topics: []string{name}}, nil
+		p.topics = []string{name}
+		return p, nil
 	}
-	p := deadPlaces{router: name}
+	p.router = name
 	if to := ConfigList(f.Configs).Find(setting.DeadLettersTo); to.Policy && to.Own != setting.ToRouter {
-		p.own = ConfigList(f.Configs).Find(setting.DeadLetters).Own
+		p.former = append(p.former, ConfigList(f.Configs).Find(setting.DeadLetters).Own)
 	}
 	if f, err = c.Facts(ctx, q, Want{RoutedTo: true}); err != nil {
 		return none, err
@@ -76,8 +78,10 @@ func deadTopics(ctx context.Context, c Cluster, q Queue) ([]string, error) {
 	} else if len(p.topics) == 0 && p.router != "" {
 		err = Explained(fmt.Sprintf("AMQP routes its dead letters to %s, and you may describe no queue there", p.router), errRoutedOutOfSight)
 	}
-	if p.own != "" && !slices.Contains(p.topics, p.own) {
-		return append(p.topics, p.own), err
+	for _, topic := range p.former {
+		if topic != "" && !slices.Contains(p.topics, topic) {
+			p.topics = append(p.topics, topic)
+		}
 	}
 	return p.topics, err
 }

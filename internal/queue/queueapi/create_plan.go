@@ -221,6 +221,7 @@ func (m *making) change(ctx context.Context, e Entry) error {
 		m.Add(&cluster.ChangeQueue{ID: e.ID, Version: e.Version, Ops: own, MoveIn: movesIn})
 	}
 	m.changeGroup(ofGroup)
+	m.noteFormerTarget(e)
 	m.reportPolicies(e, own)
 	return nil
 }

@@ -73,6 +73,7 @@ func (v *callerView) Facts(ctx context.Context, q Queue, want jobs.Want) (_ *job
 		}
 		rules := s.Config(q)
 		f.NoDeadLetters = rules.DeadLetterTopic == "" && rules.DeadLettersTo != setting.ToRouter
+		f.FormerTargets = s.formerTargets(s.Definitions(), q)
 		f.RoutesHidden = want.RoutedTo && v.hidesRoutes(q, f.RoutedTo)
 	}
 	if want.Members && !f.NoTopic {

@@ -16,6 +16,7 @@ until "$fanfold" cluster status >/dev/null 2>&1; do
 done
 "$fanfold" bench consume --fill "${gib}GiB" --keep >/dev/null
 sync
+"$fanfold" backup keygen key >public
 
 timed() { /usr/bin/time -f "$1 %e s, peak memory %M KiB" "${@:2}"; }
 peak() { awk '/^VmHWM/ { print $2 }' "/proc/$broker/status"; }
@@ -29,4 +30,6 @@ for _ in 1 2 3; do
   echo "the broker's memory grew by $(($(peak) - before)) KiB"
   timed 'restore    ' "$fanfold" backup restore backups --data-dir restored >/dev/null
   rm -r backups restored
+  timed 'encrypted  ' "$fanfold" backup create backups --encrypt-to public
+  rm -r backups
 done

@@ -15,21 +15,27 @@ import (
 )
 
 // auditedBackupCalls has the audit log's words for some verbs.
-var auditedBackupCalls = map[backupwire.Verb]string{backupwire.Take: "take a backup", backupwire.Resume: "resume after a restore"}
+var auditedBackupCalls = map[backupwire.Verb]string{
+	backupwire.Take: "take a backup", backupwire.Resume: "resume after a restore", backupwire.StoreLost: "declare the tiered store lost",
+}
 
 // answerBackupCall adds the answer to a call about a backup to resp.
 func (c *conn) answerBackupCall(ctx context.Context, k *call, asked backupwire.Call, resp *kmsg.DescribeClusterResponse) answer {
 	var a backupwire.Answer
 	var batches log.Range
 	may := c.access()
-	err := may.checkCluster(acl.Alter)
+	needs := acl.Alter
+	if asked.Verb.IsForBackup() && !may.mayCluster(acl.Alter) {
+		needs = acl.Read // Kafka has no use for that right to a cluster, so nobody has it by chance
+	}
+	err := may.checkCluster(needs)
 	if err == nil {
 		a, batches, err = c.srv.cuts.Answer(ctx, asked)
 	}
 	if err != nil {
 		code, text := protocol.ErrorOf(err)
 		a = backupwire.Answer{Failure: &queuewire.Failure{Code: code, Text: text}}
-	} else if detail, ok := auditedBackupCalls[asked.Verb]; ok {
+	} else if detail, ok := auditedBackupCalls[asked.Verb]; ok && (asked.Verb != backupwire.StoreLost || !asked.DryRun) {
 		c.audit(audit.Entry{Event: audit.Change, Request: "Backup", Resource: "cluster", Detail: detail, Client: k.header.ClientID})
 	}
 	a.Set(&resp.UnknownTags)

@@ -15,11 +15,13 @@ const roleWords = `
 A role stands for all rules that it needs for a queue:
   --producer QUEUE   publishes jobs
   --worker QUEUE     works on them
-  --operator QUEUE   creates, changes, looks into, pauses, purges, rewinds and redrives it`
+  --operator QUEUE   creates, changes, looks into, pauses, purges, rewinds and redrives it
+The role --backup makes backups. It reads all records and keys, and changes nothing.`
 
 // roleFlags name the queues for which a user gets a role.
 type roleFlags struct {
 	producer, worker, operator, group string
+	backup                            bool
 	gaps                              string // what the roles cannot cover; allRules sets it
 }
 
@@ -28,6 +30,7 @@ func (r *roleFlags) add(cmd *cobra.Command) {
 	flags.Func("producer", "the rules to publish to this `queue`", oneQueue(&r.producer))
 	flags.Func("worker", "the rules to work on this `queue`", oneQueue(&r.worker))
 	flags.Func("operator", "the rules to manage this `queue` and its dead letters", oneQueue(&r.operator))
+	flags.BoolVar(&r.backup, "backup", false, "the rule to make backups of the cluster")
 	flags.StringVarP(&r.group, "group", "g", "", "`group` of the queue (default: named as the topic)")
 }
 
@@ -45,7 +48,7 @@ func oneQueue(to *string) func(string) error {
 func (r *roleFlags) given() bool { return *r != roleFlags{} }
 
 func (r *roleFlags) named() admin.Roles {
-	return admin.Roles{Producer: r.producer, Worker: r.worker, Operator: r.operator, Group: r.group}
+	return admin.Roles{Producer: r.producer, Worker: r.worker, Operator: r.operator, Group: r.group, Backup: r.backup}
 }
 
 // allRules returns the rules of the arguments, or those of the roles. Brokers know the name of a

@@ -21,27 +21,39 @@ func newBackupList(a *app) *cobra.Command {
 what it has added to the earlier ones. No broker is asked.`,
 		Example: `  fanfold backup list s3://backups/shop`,
 	}
-	return onStore(a, cmd, "listing", func(ctx context.Context, store objectstore.Store, _ *backup.Progress) (*[]*backup.Summary, error) {
+	return onStore(a, cmd, "listing", func(ctx context.Context, store objectstore.Store, progress *backup.Progress) (*[]*backup.Summary, error) {
 		all, err := backup.List(ctx, store)
 		if err != nil {
 			return nil, err
 		}
+		progress.Warn(all...)
 		return &all, nil
 	}, func(all *[]*backup.Summary) error {
 		if len(*all) == 0 {
 			_, err := fmt.Fprintln(a.stdout, "There is no backup here. Make one with: fanfold backup create")
 			return err
 		}
-		t := a.newTable(table.Left("BACKUP"), table.Left("TIME"), table.Right("PARTITIONS"), table.Right("SIZE"), table.Right("NEW"), table.Left("CLUSTER"))
+		t := a.newTable(table.Left("BACKUP"), table.Left("TIME"), table.Right("PARTITIONS"), table.Right("SIZE"), table.Right("NEW"), table.Left("CLUSTER"), table.Left("STATE"))
 		for _, s := range *all {
 			if s.Problem != "" {
-				t.Row(s.ID, s.Time.Format(time.RFC3339), "-", "-", "-", s.Problem)
+				t.Row(s.ID, s.Time.Format(time.RFC3339), "-", "-", "-", "-", s.Problem)
 			} else {
-				t.Row(s.ID, s.Time.Format(time.RFC3339), s.Partitions, units.FormatBytes(s.Bytes), units.FormatBytes(s.AddedBytes), s.ClusterID)
+				t.Row(s.ID, s.Time.Format(time.RFC3339), s.Partitions, units.FormatBytes(s.Bytes), units.FormatBytes(s.AddedBytes), s.ClusterID, backupState(s))
 			}
 		}
 		return t.Write(a.stdout)
 	})
+}
+
+func backupState(s *backup.Summary) string {
+	state := "complete"
+	if s.Incomplete {
+		state = "INCOMPLETE"
+	}
+	if len(s.Recipients) > 0 {
+		state += ", encrypted"
+	}
+	return state
 }
 
 func newBackupVerify(a *app) *cobra.Command {
@@ -49,12 +61,18 @@ func newBackupVerify(a *app) *cobra.Command {
 		Use:   "verify SOURCE",
 		Short: "Read backups, and name what is missing or damaged",
 		Long: `Reads every byte of all backups, or of one, and compares it with its hash.
-Exit status 1 means that a backup cannot be restored. No broker is asked.`,
+Exit status 1 means that a backup cannot be restored. No broker is asked.
+It needs no key. With --identity it also checks that your key opens the backups.`,
 		Example: `  fanfold backup verify /backup/shop`,
 	}
 	id := cmd.Flags().String("backup", "", "verify only the backup with this `ID`")
+	readKeys := addIdentity(cmd)
 	return onStore(a, cmd, "verifying", func(ctx context.Context, store objectstore.Store, progress *backup.Progress) (*[]backup.Verified, error) {
-		all, err := backup.Verify(ctx, store, *id, progress)
+		keys, err := readKeys()
+		if err != nil {
+			return nil, err
+		}
+		all, err := backup.Verify(ctx, store, *id, keys, progress)
 		if err != nil {
 			return nil, err
 		}
@@ -66,7 +84,10 @@ Exit status 1 means that a backup cannot be restored. No broker is asked.`,
 		return &all, err
 	}, func(all *[]backup.Verified) error {
 		for _, v := range *all {
-			if len(v.Problems) == 0 {
+			if v.Incomplete {
+				fmt.Fprintf(a.stdout, "backup %s was made incomplete\n", v.ID)
+				a.writeLoss(v.Loss)
+			} else if len(v.Problems) == 0 {
 				fmt.Fprintf(a.stdout, "backup %s is whole\n", v.ID)
 			}
 			for _, problem := range v.Problems {
@@ -88,7 +109,7 @@ this is interrupted. It refuses to run while a backup is being written.`,
 		Example: `  fanfold backup prune /backup/shop --keep 7 --dry-run
   fanfold backup prune s3://backups/shop --keep 3 --keep-within 30d`,
 	}
-	cmd.Flags().IntVar(&opts.Keep, "keep", 0, "keep the newest `N` backups")
+	cmd.Flags().IntVar(&opts.Keep, "keep", 0, "keep the newest `N` complete backups")
 	cmd.Flags().Var((*durationFlag)(&opts.Within), "keep-within", "keep those that are at most this `DURATION` older than the newest")
 	cmd.Flags().StringSliceVar(&opts.Remove, "remove", nil, "remove only the backups with these `IDS`")
 	cmd.Flags().BoolVar(&opts.DryRun, "dry-run", false, "only show what would be removed")

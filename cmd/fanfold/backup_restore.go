@@ -5,14 +5,12 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/backup"
 	"github.com/fanfold/fanfold/internal/node"
@@ -22,7 +20,8 @@ import (
 
 // restoreFlags are those of `backup restore`.
 type restoreFlags struct {
-	id, remoteURL           string
+	sourceFlags
+	skipDamaged             bool
 	node                    node.RestoreConfig
 	nodes                   []string
 	topic, queue, group, as string
@@ -33,6 +32,7 @@ type restoreResult struct {
 	Backup *backup.Summary `json:"backup"`
 	*backup.Restored
 	*backup.Republished
+	backup.Loss
 }
 
 func newBackupRestore(a *app) *cobra.Command {
@@ -53,12 +53,12 @@ jobs of one queue, into a running cluster under the new name --as.`,
   fanfold backup restore /backup/shop --queue emails --as emails-again`,
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.id, "backup", "", "`ID` of the backup; the newest if it is not given")
+	f.add(cmd, "the new cluster's remote.storage.url, as `URL`, for tiered topics")
+	flags.BoolVar(&f.skipDamaged, "skip-damaged", false, "leave out the objects that cannot be read, and name their offsets and jobs")
 	flags.StringVar(&f.node.DataDir, "data-dir", "", "`DIR` of the new node; it must be empty")
 	flags.Int32Var(&f.node.NodeID, "node-id", 1, "`ID` of the new node")
 	flags.StringSliceVar(&f.node.Seeds, "seeds", nil, "the peer addresses of all new nodes, as `HOST:PORT,...`")
 	flags.StringSliceVar(&f.nodes, "nodes", nil, "the `IDS` of all new nodes, if they are not 1 to the number of seeds")
-	flags.StringVar(&f.remoteURL, "remote-storage-url", "", "the new cluster's remote.storage.url, as `URL`, for tiered topics")
 	flags.StringVar(&f.topic, "topic", "", "bring back the records of the topic with this `NAME`")
 	flags.StringVar(&f.queue, "queue", "", "bring back the unfinished jobs of the queue with this `NAME`")
 	flags.StringVar(&f.group, "group", "", "the queue's `GROUP`, if it differs from its name")
@@ -75,6 +75,7 @@ jobs of one queue, into a running cluster under the new name --as.`,
 		} else {
 			a.tellRepublished(r, f.queue != "")
 		}
+		a.writeLoss(r.Loss)
 		return nil
 	})
 }
@@ -99,32 +100,36 @@ func (f *restoreFlags) check(hasNodeID bool) (err error) {
 }
 
 func (a *app) restore(ctx context.Context, store objectstore.Store, f *restoreFlags, progress *backup.Progress) (*restoreResult, error) {
-	s, err := backup.Find(ctx, store, f.id)
+	b, err := f.open(ctx, store, progress)
 	if err != nil {
 		return nil, err
 	}
-	b, err := backup.Open(ctx, store, s)
-	if err != nil {
-		return nil, err
+	b.SkipDamaged = f.skipDamaged
+	b.AllowGaps = f.id != ""
+	if b.Incomplete {
+		progress.Note("backup %s is incomplete", b.ID)
 	}
-	f.remoteURL = cmp.Or(f.remoteURL, os.Getenv("FANFOLD_REMOTE_STORAGE_URL"))
 	if f.remoteURL != "" && f.node.DataDir != "" {
-		if err := (configs.TieringSettings{URL: f.remoteURL}).CheckURL(); err != nil {
-			return nil, err
-		}
-		if f.node.Store, err = objectstore.Open(f.remoteURL); err != nil {
+		if f.node.Store, err = f.openTiered(progress); err != nil {
 			return nil, err
 		}
 		defer f.node.Store.Close()
 	}
-	r := &restoreResult{Backup: s}
+	r := &restoreResult{Backup: b.Summary}
 	if f.node.DataDir != "" {
 		r.Restored, err = b.Restore(ctx, f.node, progress)
 	} else {
 		r.Republished, err = a.republish(ctx, b, f, progress)
 	}
-	if err != nil {
+	switch {
+	case objectstore.IsLost(err) && !f.skipDamaged:
+		return nil, fmt.Errorf("%w; to restore the rest, add --skip-damaged", err)
+	case err != nil:
 		return nil, err
+	case r.Restored != nil:
+		r.Loss = r.Restored.Loss
+	default:
+		r.Loss = r.Republished.Loss
 	}
 	return r, nil
 }

@@ -27,6 +27,7 @@ var jsonOutputs = map[string]any{
 	"backup create":               backup.Created{},
 	"backup list":                 []backup.Summary{},
 	"backup prune":                backup.Pruned{},
+	"backup repair-store":         backup.Repaired{},
 	"backup restore":              restoreResult{},
 	"backup verify":               []backup.Verified{},
 	"bench":                       benchReport{},

@@ -51,6 +51,8 @@ func TestStoredDataOpens(t *testing.T) {
 			case name == "level-10":
 				t.Run("directory", func(t *testing.T) { openStoredLevel10(t, archive, false) })
 				t.Run("backup", func(t *testing.T) { openStoredLevel10(t, archive, true) })
+			case name == "backup-format-3":
+				openStoredBackupFormat3(t, archive)
 			case name == "level-11":
 				openStoredLevel11(t, archive)
 			default:

@@ -48,13 +48,17 @@ func (w ACLWords) Rules() ([]acl.Rule, error) {
 	if w.Deny {
 		r.Permission = acl.Deny
 	}
+	known := acl.Supported(kind)
+	if kind == acl.Cluster {
+		known |= acl.Set(acl.Read) // for backups; Kafka does not have it
+	}
 	var rules []acl.Rule
 	for word := range strings.SplitSeq(w.Operations, ",") {
 		if r.Operation, err = acl.ParseOperation(word); err != nil {
-			return nil, fmt.Errorf("there is no operation %q; they are: %s, all", word, operationNames(acl.Supported(kind)))
+			return nil, fmt.Errorf("there is no operation %q; they are: %s, all", word, operationNames(known))
 		}
-		if r.Operation != acl.All && !acl.Supported(kind).Has(r.Operation) {
-			return nil, fmt.Errorf("%s means nothing for a %s; there are: %s, all", acl.OperationName(r.Operation), w.Type, operationNames(acl.Supported(kind)))
+		if r.Operation != acl.All && !known.Has(r.Operation) {
+			return nil, fmt.Errorf("%s means nothing for a %s; there are: %s, all", acl.OperationName(r.Operation), w.Type, operationNames(known))
 		}
 		if err := r.Validate(); err != nil {
 			return nil, err
@@ -112,11 +116,15 @@ func OnlyACL(r acl.Rule) acl.Filter {
 type Roles struct {
 	Producer, Worker, Operator string
 	Group                      string // "": named as the topic
+	Backup                     bool   // for the whole cluster
 }
 
 // Rights returns the rights of the roles, with the user and the host of w, and a sentence for all that they cannot
 // cover. Brokers know where dead letters go. Without a client, the queue's own name stands in for that.
 func (r Roles) Rights(ctx context.Context, c *Client, w ACLWords) (all []ACLWords, gaps []string, err error) {
+	if r.Backup {
+		all = append(all, w.to("read", "cluster", ""))
+	}
 	if q := r.Producer; q != "" {
 		all = append(all, w.to("write", "topic", q))
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -80,6 +81,26 @@ func Resume(ctx context.Context, c *admin.Client) (ended cluster.Hold, _ error) 
 	return ended, err
 }
 
+// DeclareStoreLost has the cluster go on with a tiered store that lacks its mark. No running node may see the old one.
+func DeclareStoreLost(ctx context.Context, c *admin.Client) error {
+	all, err := c.Admin.BrokerMetadata(ctx)
+	if err != nil {
+		return c.Explain(ctx, "find the nodes", err)
+	}
+	var node int32
+	for _, node = range all.Brokers.NodeIDs() {
+		a, err := askNode(ctx, c, node, backupwire.Call{Verb: backupwire.StoreLost, DryRun: true})
+		if err != nil {
+			return err
+		}
+		if !a.Lost {
+			return fmt.Errorf("the store is not lost: node %d has it. If another node lacks it, correct that node's mount or remote.storage.url", node)
+		}
+	}
+	_, err = askNode(ctx, c, node, backupwire.Call{Verb: backupwire.StoreLost})
+	return err
+}
+
 // cut is a moment that the nodes keep, as a backup that has no objects yet.
 type cut struct {
 	Backup
@@ -87,8 +108,17 @@ type cut struct {
 	taken  backupwire.Cut
 }
 
-func takeCut(ctx context.Context, c *admin.Client, maxPause time.Duration) (k *cut, _ error) {
-	err := insist(ctx, c, backupwire.Call{Verb: backupwire.Take, MaxPause: maxPause}, func(a *backupwire.Answer) error {
+// takeCut waits for the client's time until all partitions have leaders. With partial, it then goes on without the others.
+func takeCut(ctx context.Context, c *admin.Client, maxPause time.Duration, partial bool) (*cut, error) {
+	k, err := askForCut(ctx, c, backupwire.Call{Verb: backupwire.Take, MaxPause: maxPause})
+	if partial && isPassing(err) && ctx.Err() == nil {
+		return askForCut(ctx, c, backupwire.Call{Verb: backupwire.Take, MaxPause: maxPause, Partial: true})
+	}
+	return k, err
+}
+
+func askForCut(ctx context.Context, c *admin.Client, take backupwire.Call) (k *cut, _ error) {
+	err := insist(ctx, c, take, func(a *backupwire.Answer) error {
 		k = &cut{client: c, taken: a.Cut}
 		err := k.gather(ctx)
 		if err != nil {
@@ -119,6 +149,9 @@ func (k *cut) gather(ctx context.Context) error {
 	for _, id := range k.taken.Empty {
 		k.Parts = append(k.Parts, &part{PartitionID: id, Term: highest}) // it may have had leaders, and has been restored no more often than the others
 	}
+	for _, id := range k.taken.Leaderless {
+		k.Parts = append(k.Parts, &part{PartitionID: id, Term: highest, Gaps: []gap{{End: unknownEnd, Cause: "the partition had no leader"}}})
+	}
 	if err := k.index(); err != nil {
 		return passingError{err}
 	}
@@ -139,6 +172,19 @@ func newPart(told backupwire.Part, node int32) (*part, error) {
 		}
 	}
 	return p, nil
+}
+
+// kept renews the cut until stop. The context ends if a node refuses that.
+func (k *cut) kept(ctx context.Context) (_ context.Context, stop func()) {
+	ctx, fail := context.WithCancelCause(ctx)
+	var keeping sync.WaitGroup
+	for _, node := range k.taken.Nodes {
+		keeping.Go(func() { fail(k.keep(ctx, node)) })
+	}
+	return ctx, func() {
+		fail(nil)
+		keeping.Wait()
+	}
 }
 
 // keep renews the cut at a node until ctx ends, or until the node refuses. A node that is down fails the next read, if any.

@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sort"
@@ -10,9 +11,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/fanfold/fanfold/internal/backup/backupwire"
+	"github.com/fanfold/fanfold/internal/objectstore"
+	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol/record"
@@ -30,20 +34,21 @@ type copier struct {
 	puts   sync.WaitGroup
 	fail   context.CancelCauseFunc
 
+	existing  map[string]bool // the keys of stored
+	storeDown sync.Map        // the error of a node whose tiered store has failed, by its id
+	gaps      sync.Mutex      // guards part.Gaps
+
 	began         time.Time
 	read, written atomic.Int64
 }
 
 func (c *creation) copy(ctx context.Context, k *cut) (err error) {
 	cp := &copier{creation: c, cut: k, memory: semaphore.NewWeighted(copyMemory), began: time.Now()}
-	var keeping sync.WaitGroup
-	defer keeping.Wait()
+	ctx, stop := k.kept(ctx)
+	defer stop()
 	ctx, cp.fail = context.WithCancelCause(ctx)
 	defer cp.fail(nil)
-	for _, node := range k.taken.Nodes {
-		keeping.Go(func() { cp.fail(k.keep(ctx, node)) })
-	}
-	if cp.stored, err = storedBlobs(ctx, c.store); err != nil {
+	if err := cp.listStored(ctx); err != nil {
 		return err
 	}
 	c.progress.Done.Store(0)
@@ -58,6 +63,7 @@ func (c *creation) copy(ctx context.Context, k *cut) (err error) {
 		if err == nil {
 			err = cp.copyTiered(ctx, p)
 		}
+		p.joinGaps()
 		if err != nil {
 			cp.fail(fmt.Errorf("copy %s: %w", k.nameOf(p), err))
 		}
@@ -68,15 +74,73 @@ func (c *creation) copy(ctx context.Context, k *cut) (err error) {
 	return context.Cause(ctx)
 }
 
+func (c *copier) listStored(ctx context.Context) (err error) {
+	c.stored, err = storedBlobs(ctx, c.store)
+	c.existing = map[string]bool{}
+	archived := 0
+	for b, readable := range c.stored {
+		c.existing[b.Key] = true
+		if !readable {
+			archived++
+		}
+	}
+	if archived > 0 {
+		c.progress.note("%s has archived %s; this backup copies their records again. Let no rule archive objects there", c.store, units.Plural(int64(archived), "object"))
+	}
+	return err
+}
+
+// has reports whether an object need not be written.
+func (c *copier) has(b blob) bool { return c.stored[b] && !c.Full && c.damaged[b] == nil }
+
+// nameBlob gives an object the key of the one that it replaces, which mends the older backups too, if the store allows that.
+func (c *copier) nameBlob(name string, data []byte) blob {
+	b := newBlob(name, data)
+	if c.noOverwriting.Load() && c.existing[b.Key] && !c.has(b) {
+		return newBlob(fmt.Sprint(name, "-again", c.cut.taken.ID), data)
+	}
+	return b
+}
+
+func (c *copier) put(ctx context.Context, b blob, data []byte) error {
+	c.pace(ctx, b.Bytes)
+	err := c.store.Put(ctx, b.Key, data)
+	if errors.Is(err, objectstore.ErrRefused) && c.existing[b.Key] {
+		c.noOverwriting.Store(true)
+		return passingError{err}
+	}
+	if err == nil {
+		c.written.Add(b.Bytes)
+	}
+	return err
+}
+
+// isUnreadable reports whether a node works, and cannot read some records.
+func isUnreadable(err error) bool {
+	return errors.Is(err, kerr.KafkaStorageError) || errors.Is(err, kerr.CorruptMessage) || errors.Is(err, errDamagedRecords)
+}
+
+var errDamagedRecords = errors.New("damaged records")
+
+// leaveOut makes a gap of records that several cuts in a row could not read. Otherwise it returns the failure.
+func (c *copier) leaveOut(p *part, g gap, failure error) error {
+	if !c.AllowGaps || c.unreadable < attemptsBeforeGaps || !isUnreadable(failure) {
+		return failure
+	}
+	c.gaps.Lock()
+	defer c.gaps.Unlock()
+	p.Gaps = append(p.Gaps, g)
+	return nil
+}
+
 func (c *copier) copyPart(ctx context.Context, p *part) error {
 	var plain []object
 	compacted := map[backupwire.Segment][]object{}
 	for _, s := range c.earlier[p.PartitionID] {
-		there := slices.DeleteFunc(slices.Clone(s.Objects), func(o object) bool { return c.Full || !c.stored[o.blob] })
 		if s.Compacted {
-			compacted[s.Segment] = there
+			compacted[s.Segment] = s.Objects
 		} else {
-			plain = append(plain, there...)
+			plain = append(plain, s.Objects...)
 		}
 	}
 	plain, err := c.stillInLog(ctx, p, slices.Compact(plain))
@@ -100,6 +164,9 @@ func (c *copier) stillInLog(ctx context.Context, p *part, objects []object) ([]o
 			continue
 		}
 		batch, err := c.cut.read(ctx, p, o.End-1, p.Segments[at].EndOffset, 1)
+		if isUnreadable(err) { // an earlier object may tell
+			continue
+		}
 		if err != nil || hashOf(batch[:min(len(batch), record.HeaderBytes)]) != o.Last {
 			return nil, err
 		}
@@ -116,10 +183,17 @@ func (c *copier) copySegment(ctx context.Context, p *part, s *segment, earlier [
 		if next := sort.Search(len(earlier), func(i int) bool { return earlier[i].End > from }); next < len(earlier) {
 			o = earlier[next]
 		}
-		if o.From > from {
+		if o.From > from || !c.has(o.blob) {
+			end := min(o.End, s.EndOffset) // the same batches give a lost object its old key
+			if o.From > from {
+				end = min(o.From, s.EndOffset)
+			}
 			var err error
-			if o, err = c.copyObject(ctx, p, s, from, min(o.From, s.EndOffset)); err != nil {
-				return err
+			if o, err = c.copyObject(ctx, p, s, from, end); err != nil {
+				if err := c.leaveOut(p, gap{from, end, err.Error()}, err); err != nil {
+					return err
+				}
+				o = object{End: end}
 			}
 		}
 		if o.Bytes > 0 {
@@ -139,28 +213,36 @@ func (c *copier) copyObject(ctx context.Context, p *part, s *segment, from, end 
 	if err := cmp.Or(c.lock.check(), c.memory.Acquire(ctx, room)); err != nil {
 		return object{}, err
 	}
-	data, err := c.cut.read(ctx, p, from, end, int(room))
+	o, data, err := c.readObject(ctx, p, s, from, end, int(room))
 	if err != nil {
-		return object{}, err // the whole copy ends, so nobody needs the room
-	}
-	o, err := newObject(p, s, from, end, data)
-	if err != nil {
-		_, _ = askNode(ctx, c.cut.client, p.node, backupwire.Call{Verb: backupwire.Doubt, Of: p.PartitionID}) // the next attempt asks again
-		return o, passingError{fmt.Errorf("node %d has sent damaged records from offset %d on, and checks its replica; if there is another one, that takes over: %w", p.node, from, err)}
+		c.memory.Release(room)
+		return o, err
 	}
 	c.puts.Go(func() {
 		defer c.memory.Release(room)
-		c.pace(ctx, o.Bytes)
-		if o.Bytes == 0 || c.stored[o.blob] && !c.Full { // an interrupted run may have written it
-			return
-		}
-		if err := c.store.Put(ctx, o.Key, data); err != nil {
+		if o.Bytes == 0 || c.has(o.blob) { // an interrupted run may have written it
+			c.pace(ctx, o.Bytes)
+		} else if err := c.put(ctx, o.blob, data); err != nil {
 			c.fail(err)
-			return
 		}
-		c.written.Add(o.Bytes)
 	})
 	return o, nil
+}
+
+// readObject returns an object with the bytes to store.
+func (c *copier) readObject(ctx context.Context, p *part, s *segment, from, end int64, maxBytes int) (o object, data []byte, err error) {
+	if data, err = c.cut.read(ctx, p, from, end, maxBytes); err != nil {
+		return o, nil, err
+	}
+	if o, err = newObject(s, from, end, data); err != nil {
+		_, _ = askNode(ctx, c.cut.client, p.node, backupwire.Call{Verb: backupwire.Doubt, Of: p.PartitionID}) // the next attempt asks again
+		return o, nil, passingError{fmt.Errorf("node %d has sent %w from offset %d on, and checks its replica; if there is another one, that takes over: %w", p.node, errDamagedRecords, from, err)}
+	}
+	if len(data) > 0 {
+		data, err = c.Recipients.seal(data)
+		o.blob = c.nameBlob(p.objectName(o.From), data)
+	}
+	return o, data, err
 }
 
 // pace waits until the limit of the rate allows some more bytes.
@@ -172,7 +254,7 @@ func (c *copier) pace(ctx context.Context, bytes int64) {
 }
 
 // newObject checks the batches that were read from an offset on, and describes them.
-func newObject(p *part, s *segment, from, end int64, data []byte) (object, error) {
+func newObject(s *segment, from, end int64, data []byte) (object, error) {
 	o := object{From: from, End: from}
 	var last []byte
 	err := log.EachBatch(data, func(h *record.Header, batch []byte) error {
@@ -187,7 +269,7 @@ func newObject(p *part, s *segment, from, end int64, data []byte) (object, error
 	case err != nil:
 		return o, err
 	case last != nil:
-		o.blob, o.Last = newBlob(p.objectName(o.From), data), hashOf(last[:record.HeaderBytes])
+		o.Last = hashOf(last[:record.HeaderBytes])
 	case s.Compacted:
 		o.End = end
 	default:

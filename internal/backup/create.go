@@ -1,9 +1,11 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/admin"
@@ -15,18 +17,25 @@ import (
 // copyAttempts is how often a backup begins with a new cut because a node has failed. It keeps what it has copied.
 const copyAttempts = 8
 
+// attemptsBeforeGaps is how many of them may end at unreadable records before those are left out.
+const attemptsBeforeGaps = 3
+
 // CreateOptions say how a backup is made. The zero value adds what is new, as fast as it can.
 type CreateOptions struct {
 	Full           bool          // write all objects again, and trust none that the store has
 	NewCluster     bool          // the store's newest backup may be of another cluster
 	BytesPerSecond int64         // limits what is read from the nodes
 	MaxPause       time.Duration // how long writers may wait for the cut
+	AllowGaps      bool          // make an incomplete backup if some records cannot be had
+	Recipients     Recipients
+	Unencrypted    bool // there may be no Recipients although the newest backup has some
 }
 
 // Created is a backup that was just made.
 type Created struct {
 	*Summary
 	HeldMillis int64 `json:"held_ms"` // how long writers have waited for the cut
+	Loss
 }
 
 // creation is one call of Create.
@@ -37,9 +46,15 @@ type creation struct {
 	progress *Progress
 	lock     *lock
 
-	newest  *Summary                             // nil: the store has no backup
-	earlier map[backupwire.PartitionID][]segment // whose objects may serve again
-	added   int64
+	newest       *Summary                             // nil: the store has no backup
+	earlier      map[backupwire.PartitionID][]segment // whose objects may serve again
+	earlierTrees map[tieredID][]tieredObject          // likewise
+	damaged      map[blob]error                       // those of them that must not
+	checkedTo    string                               // see Summary
+
+	added         int64
+	unreadable    int         // attempts that have ended at such records
+	noOverwriting atomic.Bool // the store has refused that
 }
 
 // Create writes a backup of the whole cluster. The client must take answers as large as a batch can be.
@@ -53,10 +68,11 @@ func Create(ctx context.Context, client *admin.Client, store objectstore.Store, 
 	}
 	defer lock.release()
 	c := &creation{CreateOptions: opts, client: client, store: store, progress: progress, lock: lock, earlier: map[backupwire.PartitionID][]segment{}}
+	c.earlierTrees = map[tieredID][]tieredObject{}
 	if err := c.awaitPrune(ctx); err != nil {
 		return nil, err
 	}
-	if err := c.readNewest(ctx); err != nil {
+	if err := c.readBase(ctx); err != nil {
 		return nil, err
 	}
 	k, err := c.copyACut(ctx)
@@ -67,10 +83,14 @@ func Create(ctx context.Context, client *admin.Client, store objectstore.Store, 
 	if err != nil {
 		return nil, err
 	}
-	if err := insist(ctx, client, backupwire.Call{Verb: backupwire.Done, Time: s.Time}, func(*backupwire.Answer) error { return nil }); err != nil {
+	made := &Created{s, k.taken.Held.Milliseconds(), k.lossOf(k.Parts)}
+	if s.Incomplete {
+		return made, nil
+	}
+	if err := insist(ctx, client, backupwire.Call{Verb: backupwire.Done, Time: earlier(s.Time, time.Now())}, func(*backupwire.Answer) error { return nil }); err != nil {
 		progress.note("the backup is whole, but the cluster could not note its time for the metric: %v", err)
 	}
-	return &Created{s, k.taken.Held.Milliseconds()}, nil
+	return made, nil
 }
 
 func (c *creation) awaitPrune(ctx context.Context) error {
@@ -85,34 +105,10 @@ func (c *creation) awaitPrune(ctx context.Context) error {
 	}
 }
 
-// readNewest finds the backup on which this one builds.
-func (c *creation) readNewest(ctx context.Context) error {
-	all, err := List(ctx, c.store)
-	all = slices.DeleteFunc(all, func(s *Summary) bool { return s.Problem != "" })
-	if len(all) == 0 {
-		return err
-	}
-	c.newest = all[len(all)-1]
-	if !c.Full {
-		c.buildOn(Open(ctx, c.store, c.newest))
-	}
-	return nil
-}
-
-func (c *creation) buildOn(b *Backup, unreadable error) {
-	if unreadable != nil {
-		c.progress.note("%v; this backup does not build on it", unreadable)
-		return
-	}
-	for _, p := range b.Parts {
-		c.earlier[p.PartitionID] = p.Segments
-	}
-}
-
 // copyACut returns a cut whose batches are all in the store.
 func (c *creation) copyACut(ctx context.Context) (*cut, error) {
 	for attempt := 1; ; attempt++ {
-		k, err := takeCut(ctx, c.client, c.MaxPause)
+		k, err := takeCut(ctx, c.client, c.MaxPause, c.AllowGaps)
 		if err != nil {
 			return nil, fmt.Errorf("take the cut: %w", err)
 		}
@@ -124,10 +120,11 @@ func (c *creation) copyACut(ctx context.Context) (*cut, error) {
 			return k, err
 		}
 		c.progress.note("%v; taking a new cut", err)
+		if isUnreadable(err) {
+			c.unreadable++
+		}
 		for _, p := range k.Parts {
-			if lastEnd(p.Segments) > lastEnd(c.earlier[p.PartitionID]) {
-				c.earlier[p.PartitionID] = p.Segments
-			}
+			c.buildOn(p, false)
 		}
 		wait.For(ctx, retryBackoff.Pause(attempt))
 	}
@@ -154,7 +151,7 @@ func (c *creation) checkCluster(id string) error {
 
 // finish writes the contents, and then the summary.
 func (c *creation) finish(ctx context.Context, k *cut) (*Summary, error) {
-	data, err := k.contents.encode()
+	data, err := k.contents.encode(c.Recipients)
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +159,11 @@ func (c *creation) finish(ctx context.Context, k *cut) (*Summary, error) {
 	s := &Summary{
 		ID: fmt.Sprintf("%s-%04x", at.Format(idTime), uint16(k.taken.ID)), Time: at, ClusterID: k.image.ClusterID(),
 		Topics: k.image.NumTopics(), Partitions: len(k.Parts), contentsAt: newBlob("contents", data),
-		Bytes: int64(len(data)), AddedBytes: c.added + int64(len(data)), tiered: slices.ContainsFunc(k.Parts, (*part).isTiered),
+		Bytes: int64(len(data)), AddedBytes: c.added + int64(len(data)),
+		Incomplete: slices.ContainsFunc(k.Parts, (*part).hasGaps), Recipients: c.Recipients.names(), checkedTo: c.checkedTo,
+	}
+	if s.Incomplete && len(c.damaged) > 0 { // they may not be replaced, so the next backup must find them again
+		s.checkedTo = c.newest.checkedTo
 	}
 	var last blob
 	for _, b := range k.blobs {
@@ -174,8 +175,15 @@ func (c *creation) finish(ctx context.Context, k *cut) (*Summary, error) {
 	if err := c.store.Put(ctx, s.contentsAt.Key, data); err != nil {
 		return nil, err
 	}
-	if err := c.lock.check(); err != nil {
+	all, err := List(ctx, c.store)
+	if err := cmp.Or(err, c.lock.check()); err != nil {
 		return nil, err
 	}
-	return s, c.store.Put(ctx, s.key(), s.encode())
+	s.follow(all)
+	if err := c.store.Put(ctx, s.key(), s.encode()); err != nil {
+		return nil, err
+	}
+	checkDates(append(all, s), time.Now())
+	c.progress.Warn(s)
+	return s, nil
 }

@@ -4,7 +4,7 @@
 //
 // # A store
 //
-//	backups/ID.json   a Summary. It is written last, so a backup is whole or absent
+//	backups/ID.json   a Summary. It is written last, so a backup is finished or absent
 //	data/contents-…   a backup's metadata, and the states and objects of its partitions
 //	data/TOPIC-…      batches of one partition, as its log has them
 //	locks/…           who is creating or pruning

@@ -39,7 +39,7 @@ func FuzzBatches(f *testing.F) {
 	f.Add(record.AppendMarker(nil, record.Marker{}, 1), int64(0), int64(1))
 	f.Fuzz(func(t *testing.T, data []byte, from, end int64) {
 		within, _ := between(data, from, end)
-		if _, err := newObject(&part{}, &segment{}, from, end, data); err == nil && len(within) != len(data) {
+		if _, err := newObject(&segment{}, from, end, data); err == nil && len(within) != len(data) {
 			t.Errorf("a restore takes %d of the %d bytes of an object", len(within), len(data))
 		}
 	})

@@ -29,9 +29,11 @@ const (
 
 var errLockLapsed = errors.New("the lock in the store was not renewed in time, because this program or the store stood still; run the command again")
 
+// lock is renewed with new objects, because some buckets forbid overwriting.
 type lock struct {
 	store    objectstore.Store
-	key      string
+	prefix   string       // of its keys; a number follows
+	written  []string     // the keys that are not deleted yet; only for renewing
 	renewed  atomic.Int64 // Unix nanoseconds. The wall clock also counts the time in which a machine sleeps
 	stop     context.CancelFunc
 	renewing sync.WaitGroup
@@ -39,21 +41,40 @@ type lock struct {
 
 // takeLock writes a lock of a kind, and renews it until release. It is empty, so that a full disk can be pruned.
 func takeLock(ctx context.Context, store objectstore.Store, kind string) (*lock, error) {
-	l := &lock{store: store, key: kind + rand.Text()}
+	l := &lock{store: store, prefix: kind + rand.Text() + "-"}
 	l.renewed.Store(time.Now().UnixNano())
-	if err := store.Put(ctx, l.key, nil); err != nil {
+	if err := l.write(ctx, 0); err != nil {
 		return nil, err
 	}
 	ctx, l.stop = context.WithCancel(ctx)
 	l.renewing.Go(func() {
-		for wait.For(ctx, renewLockEvery) && l.check() == nil {
+		for number := 1; wait.For(ctx, renewLockEvery) && l.check() == nil; number++ {
 			began := time.Now()
-			if store.Put(ctx, l.key, nil) == nil && l.check() == nil {
+			if l.write(ctx, number) == nil && l.check() == nil {
 				l.renewed.Store(began.UnixNano())
 			}
 		}
 	})
 	return l, nil
+}
+
+// write adds an object. The one before stays, because a listing at this moment might miss both.
+func (l *lock) write(ctx context.Context, number int) error {
+	key := fmt.Sprint(l.prefix, number)
+	l.written = append(l.written, key)
+	if err := l.store.Put(ctx, key, nil); err != nil {
+		return err
+	}
+	l.deleteOlder(ctx, 2)
+	return nil
+}
+
+func (l *lock) deleteOlder(ctx context.Context, keep int) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tidyWithin)
+	defer cancel()
+	for ; len(l.written) > keep; l.written = l.written[1:] {
+		_ = l.store.Delete(ctx, l.written[0]) // otherwise it lapses
+	}
 }
 
 // check returns an error if others may soon ignore the lock, or may have done so.
@@ -70,15 +91,16 @@ func (l *lock) meets(ctx context.Context, kind string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	own := slices.IndexFunc(all, func(info objectstore.Info) bool { return info.Key == l.key })
-	if own < 0 {
-		return false, fmt.Errorf("%s does not list the object %s, which was just written", l.store, l.key)
+	own := slices.DeleteFunc(slices.Clone(all), func(info objectstore.Info) bool { return !strings.HasPrefix(info.Key, l.prefix) })
+	if len(own) == 0 {
+		return false, fmt.Errorf("%s does not list the object %s…, which was just written", l.store, l.prefix)
 	}
+	now := slices.MaxFunc(own, func(a, b objectstore.Info) int { return a.Modified.Compare(b.Modified) }).Modified
 	for _, other := range all {
 		if !strings.HasPrefix(other.Key, kind) {
 			continue
 		}
-		if all[own].Modified.Sub(other.Modified) < lockLapses {
+		if now.Sub(other.Modified) < lockLapses {
 			return true, nil
 		}
 		_ = l.store.Delete(ctx, other.Key) // it is in nobody's way
@@ -89,7 +111,5 @@ func (l *lock) meets(ctx context.Context, kind string) (bool, error) {
 func (l *lock) release() {
 	l.stop()
 	l.renewing.Wait()
-	ctx, cancel := context.WithTimeout(context.Background(), tidyWithin)
-	defer cancel()
-	_ = l.store.Delete(ctx, l.key) // otherwise it lapses
+	l.deleteOlder(context.Background(), 0)
 }

@@ -27,6 +27,18 @@ func readBlob(ctx context.Context, store objectstore.Store, b blob, buf []byte) 
 	return b.Read(ctx, store, buf)
 }
 
+// read returns the checked and decrypted bytes of an object. It uses buf if that has room.
+func (b *Backup) read(ctx context.Context, o blob, buf []byte) ([]byte, error) {
+	data, err := readBlob(ctx, b.store, o, buf)
+	if err != nil {
+		return nil, err
+	}
+	if data, err = b.keys.open(data); err != nil {
+		return nil, fmt.Errorf("decrypt object %s: %w", o.Key, err)
+	}
+	return data, nil
+}
+
 // object has all batches of a partition between two offsets.
 type object struct {
 	blob
@@ -51,12 +63,12 @@ func between(data []byte, from, end int64) ([]byte, error) {
 	return data[before:upTo], err
 }
 
-// storedBlobs returns the objects that a store has.
+// storedBlobs returns the objects that a store has, and whether each can be read.
 func storedBlobs(ctx context.Context, store objectstore.Store) (map[blob]bool, error) {
 	list, err := store.List(ctx, dataDir)
 	stored := make(map[blob]bool, len(list))
 	for _, info := range list {
-		stored[blob{Key: info.Key, Bytes: info.Bytes}] = true
+		stored[blob{Key: info.Key, Bytes: info.Bytes}] = !info.Archived
 	}
 	return stored, err
 }

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -13,8 +14,8 @@ import (
 
 // PruneOptions say which backups stay: all but Remove if that is set, and otherwise those that either rule keeps.
 type PruneOptions struct {
-	Keep   int           // the newest ones; at least one always stays
-	Within time.Duration // those that are at most so much older than the newest one
+	Keep   int           // the newest complete ones, and as many incomplete ones after the first of these; at least one always stays
+	Within time.Duration // those that are at most so much older than the latest date, or than now if that is earlier
 	Remove []string      // ids
 	DryRun bool
 }
@@ -27,10 +28,10 @@ type Pruned struct {
 	Bytes   int64    `json:"freed_bytes"`
 }
 
-// Prune removes backups, and the objects that no other backup names. It removes nothing unless the newest backup
+// Prune removes backups, and the objects that no other backup names. It removes nothing unless the newest complete backup
 // that stays has all its objects.
 func Prune(ctx context.Context, store objectstore.Store, opts PruneOptions, progress *Progress) (*Pruned, error) {
-	if _, err := Find(ctx, store, ""); err != nil { // nothing is written to a misspelt place
+	if _, err := Find(ctx, store, "", &Progress{}); err != nil { // nothing is written to a misspelt place
 		return nil, err
 	}
 	l, err := takeLock(ctx, store, pruning)
@@ -43,7 +44,7 @@ func Prune(ctx context.Context, store objectstore.Store, opts PruneOptions, prog
 	} else if met {
 		return nil, fmt.Errorf("a backup is being written to %s: prune when it has ended, or %v after it was killed", store, lockLapses)
 	}
-	kept, removed, err := opts.choose(ctx, store)
+	kept, removed, err := opts.choose(ctx, store, progress)
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +76,7 @@ func Prune(ctx context.Context, store objectstore.Store, opts PruneOptions, prog
 	return p, nil
 }
 
-func (o *PruneOptions) choose(ctx context.Context, store objectstore.Store) (kept, removed []*Summary, _ error) {
+func (o *PruneOptions) choose(ctx context.Context, store objectstore.Store, progress *Progress) (kept, removed []*Summary, _ error) {
 	all, err := List(ctx, store)
 	if err != nil {
 		return nil, nil, err
@@ -85,8 +86,10 @@ func (o *PruneOptions) choose(ctx context.Context, store objectstore.Store) (kep
 			return nil, nil, noSuchBackup(store, id)
 		}
 	}
-	for i, s := range all {
-		stays := len(all)-i <= o.Keep || all[len(all)-1].Time.Sub(s.Time) <= o.Within
+	progress.Warn(all...)
+	byRules := o.keeps(all, time.Now())
+	for _, s := range all {
+		stays := byRules[s]
 		if len(o.Remove) > 0 {
 			stays = !slices.Contains(o.Remove, s.ID)
 		}
@@ -99,7 +102,37 @@ func (o *PruneOptions) choose(ctx context.Context, store objectstore.Store) (kep
 	if len(kept) == 0 {
 		return nil, nil, fmt.Errorf("that would leave no backup in %s: create another one first", store)
 	}
+	if newestComplete(kept) == nil && newestComplete(all) != nil {
+		return nil, nil, fmt.Errorf("that would leave only incomplete backups in %s: create a complete one first", store)
+	}
 	return kept, removed, nil
+}
+
+// keeps returns the backups that Keep or Within asks for.
+func (o *PruneOptions) keeps(all []*Summary, now time.Time) map[*Summary]bool {
+	stays := map[*Summary]bool{}
+	keep := max(o.Keep, 1)
+	var complete, incomplete int
+	var latest time.Time
+	for _, s := range slices.Backward(all) {
+		stays[s] = complete < keep && (!s.Incomplete || incomplete < keep)
+		switch {
+		case s.Incomplete:
+			incomplete++
+		case s.Sequence > 0 || !s.isFromFuture(now): // otherwise its place is not known
+			complete++
+		}
+		if s.Time.After(latest) {
+			latest = s.Time
+		}
+	}
+	reached := false // all that were made after a backup within the time are within it, whatever their dates
+	for _, s := range all {
+		within := o.Within > 0 && earlier(latest, now).Sub(s.Time) <= o.Within
+		reached = reached || within && !s.isFromFuture(now)
+		stays[s] = stays[s] || within || reached
+	}
+	return stays
 }
 
 // unusedBlobs returns the objects that none of the kept backups names.
@@ -109,15 +142,16 @@ func unusedBlobs(ctx context.Context, store objectstore.Store, kept []*Summary) 
 		return nil, err
 	}
 	used := map[string]bool{}
-	for i, s := range kept {
-		b, err := Open(ctx, store, s)
+	relied := cmp.Or(newestComplete(kept), kept[len(kept)-1])
+	for _, s := range kept {
+		b, err := openList(ctx, store, s)
 		if err != nil {
 			return nil, fmt.Errorf("nothing was removed, because a backup that should stay cannot be read (--remove %s removes it): %w", s.ID, err)
 		}
 		used[s.contentsAt.Key] = true
 		for _, o := range b.blobs {
-			if i == len(kept)-1 && !stored[o] {
-				return nil, fmt.Errorf("nothing was removed, because the newest backup, %s, lacks its object %s: create another backup first", s.ID, o.Key)
+			if s == relied && !stored[o] {
+				return nil, fmt.Errorf("nothing was removed, because the object %[2]s of the newest complete backup, %[1]s, is missing or archived: create another backup first", s.ID, o.Key)
 			}
 			used[o.Key] = true
 		}

@@ -28,7 +28,7 @@ type visitor func(h *record.Header, r *record.Record) error
 func (b *Backup) newReader(ctx context.Context) (*reader, error) {
 	r := &reader{Backup: b, committing: map[int64]bool{}}
 	byID := map[string]int64{}
-	err := r.replay(ctx, node.TransactionsTopic, func(_ *record.Header, rec *record.Record) error {
+	err := r.replay(ctx, b.partsOf(node.TransactionsTopic), func(_ *record.Header, rec *record.Record) error {
 		delete(byID, string(rec.Key))
 		if _, err := stored.ParseTransactionKey(rec.Key); err != nil || rec.Value == nil {
 			return err
@@ -45,18 +45,28 @@ func (b *Backup) newReader(ctx context.Context) (*reader, error) {
 	return r, err
 }
 
-// replay visits all records of one of the broker's own topics, if the backup has it.
-func (r *reader) replay(ctx context.Context, name string, visit visitor) (err error) {
-	t := r.image.Topic(name)
-	for number := 0; t != nil && number < len(t.Partitions) && err == nil; number++ {
-		err = r.records(ctx, r.partOf(t, number), 0, &Progress{}, visit, nil)
+// partsOf returns the partitions of a topic, if the backup has it.
+func (b *Backup) partsOf(topic string) (parts []*part) {
+	t := b.image.Topic(topic)
+	for number := 0; t != nil && number < len(t.Partitions); number++ {
+		parts = append(parts, b.partOf(t, number))
 	}
-	return err
+	return parts
+}
+
+// replay visits all records of some partitions of the broker's own topics.
+func (r *reader) replay(ctx context.Context, parts []*part, visit visitor) error {
+	for _, p := range parts {
+		if err := r.records(ctx, p, 0, &Progress{}, visit, nil); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // records visits the records of a partition from an offset on. A batch that cannot be decoded goes to unreadable, or is an error if that is nil.
 func (r *reader) records(ctx context.Context, p *part, from int64, progress *Progress, visit visitor, unreadable func(*record.Header, error)) error {
-	state, err := partition.ParseState(p.State)
+	state, err := p.state()
 	if err != nil {
 		return err
 	}
@@ -95,7 +105,7 @@ func (r *reader) records(ctx context.Context, p *part, from int64, progress *Pro
 // queueStates returns the state of a queue in each partition of its topic.
 func (r *reader) queueStates(ctx context.Context, q *cluster.Queue, t *cluster.Topic) ([]share.State, error) {
 	m := sharestate.New(nil)
-	err := r.replay(ctx, node.ShareStateTopic, func(h *record.Header, rec *record.Record) error {
+	err := r.replay(ctx, r.stateParts(q.Group, t), func(h *record.Header, rec *record.Record) error {
 		if k, err := stored.ParseShareStateKey(rec.Key); err != nil || k.Group != q.Group || k.Topic != t.ID {
 			return err
 		}

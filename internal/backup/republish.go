@@ -17,6 +17,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -47,6 +48,7 @@ type Republished struct {
 	DeadLettersOf *queuewire.Queue `json:"dead_letters_of,omitempty"`
 	// LeftOut has the original's configs that would have removed, refused or held up the old records, or that name other queues.
 	LeftOut map[string]string `json:"configs_left_out"`
+	Loss    Loss              `json:"-"`
 }
 
 // PlanRepublish finds a topic in the backup, or a queue if q has a group. name is the new one's.
@@ -81,6 +83,14 @@ func (p *Republish) ClientOptions() []kgo.Opt {
 // Run creates the topic, and publishes the records with their partitions, order and timestamps. A queue is created
 // last, so it exists only with all its jobs.
 func (p *Republish) Run(ctx context.Context, c *admin.Client, progress *Progress) (*Republished, error) {
+	needed := slices.Concat(p.from.partsOf(p.topic.Name), p.from.partsOf(node.TransactionsTopic))
+	if p.queue != nil {
+		needed = append(needed, p.from.stateParts(p.queue.Group, p.topic)...)
+	}
+	loss, err := p.from.salvage(ctx, needed, progress)
+	if err != nil {
+		return nil, err
+	}
 	r, err := p.from.newReader(ctx)
 	states := make([]share.State, len(p.topic.Partitions))
 	if err == nil && p.queue != nil {
@@ -89,7 +99,7 @@ func (p *Republish) Run(ctx context.Context, c *admin.Client, progress *Progress
 	if err != nil {
 		return nil, err
 	}
-	out := &Republished{Name: p.name, OriginalReplicas: int16(mostReplicas(p.topic)), LeftOut: map[string]string{}}
+	out := &Republished{Name: p.name, OriginalReplicas: int16(mostReplicas(p.topic)), LeftOut: map[string]string{}, Loss: loss}
 	if err := p.createTopic(ctx, c, out); err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/fanfold/fanfold/cluster"
@@ -21,11 +22,15 @@ type Restored struct {
 	Bytes     int64  `json:"bytes"`
 	Secured   bool   `json:"secured"` // it has users or ACLs
 	// Reduced is how many topics have fewer replicas than in the original, because there are fewer nodes.
-	Reduced int `json:"topics_with_fewer_replicas"`
+	Reduced int  `json:"topics_with_fewer_replicas"`
+	Loss    Loss `json:"-"` // of the whole cluster
 }
 
 // Restore makes the data directory of one node. It changes nothing in the backup.
 func (b *Backup) Restore(ctx context.Context, cfg node.RestoreConfig, progress *Progress) (*Restored, error) {
+	if !slices.ContainsFunc(b.Parts, (*part).isTiered) { // all nodes must get the same metadata, whether they name a store or not
+		cfg.Store = nil
+	}
 	plan, err := node.PlanRestore(cfg, b.image, b.ID)
 	if err != nil {
 		return nil, err
@@ -34,6 +39,9 @@ func (b *Backup) Restore(ctx context.Context, cfg node.RestoreConfig, progress *
 		return nil, err
 	}
 	r := &Restored{NodeID: cfg.NodeID, ClusterID: plan.Image.ClusterID(), Secured: b.image.NumACLs()+b.image.NumUsers() > 0}
+	if r.Loss, err = b.salvage(ctx, b.Parts, progress); err != nil {
+		return nil, err
+	}
 	for id := range plan.Replicas {
 		r.Replicas++
 		r.Bytes += b.parts[backupwire.PartitionID(id)].bytes()
@@ -43,10 +51,10 @@ func (b *Backup) Restore(ctx context.Context, cfg node.RestoreConfig, progress *
 			r.Reduced++
 		}
 	}
-	progress.Total.Store(r.Bytes)
+	progress.Total.Add(r.Bytes)
 	return r, plan.Write(ctx, func(ctx context.Context, id replication.GroupID, to *log.Builder) (*partition.State, uint64, error) {
 		p := b.parts[backupwire.PartitionID(id)]
-		state, err := partition.ParseState(p.State)
+		state, err := p.state()
 		if err == nil {
 			err = b.restoreTiered(ctx, p, state, r.ClusterID, cfg.Store, progress)
 		}
@@ -111,7 +119,7 @@ func (b *Backup) readSegment(ctx context.Context, s *segment, from int64, progre
 	from = max(from, s.BaseOffset)
 	for _, o := range s.Objects {
 		if min(o.End, s.EndOffset) > from {
-			if *buf, err = readBlob(ctx, b.store, o.blob, *buf); err != nil {
+			if *buf, err = b.read(ctx, o.blob, *buf); err != nil {
 				return err
 			}
 			batches, err := between(*buf, from, s.EndOffset)

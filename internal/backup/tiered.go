@@ -1,12 +1,10 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
-	"github.com/fanfold/fanfold/internal/backup/backupwire"
 	"github.com/fanfold/fanfold/internal/objectstore"
 	"github.com/fanfold/fanfold/internal/tier"
 	"github.com/fanfold/fanfold/internal/tier/manifest"
@@ -16,8 +14,59 @@ import (
 // A backup has its own copy of the objects that a tiered partition needs, byte for byte. So it survives the loss of the
 // brokers' store, and brokers can delete there without asking which backups exist.
 
-// blobOf returns the name in a backup of an object of tiered storage.
-func (p *part) blobOf(r manifest.Ref) blob {
+// tieredObject is such a copy.
+type tieredObject struct {
+	blob
+	Of      tieredID `json:"of,omitzero"`       // zero in the formats before 3
+	Partial bool     `json:"partial,omitempty"` // it is an index, and not all that it lists was copied
+}
+
+// tieredID names an object of tiered storage without the hash of its records. Dir is random, so no other partition has it.
+type tieredID struct {
+	Level int64  `json:"level"`
+	Dir   uint64 `json:"dir"`
+	From  int64  `json:"from"`
+	End   int64  `json:"end"`
+	Size  int64  `json:"size"` // an index from which a restore has left objects out has another
+}
+
+func idOf(r manifest.Ref) tieredID { return tieredID{r.Level, r.Dir, r.From, r.End, r.Size} }
+
+// subtree returns an object of a list, with those below it.
+func subtree(all []tieredObject, i int) []tieredObject {
+	end := i + 1
+	for end < len(all) && all[end].Of.Level < all[i].Of.Level && all[end].Of.From < all[i].Of.End {
+		end++
+	}
+	return all[i:end]
+}
+
+func (p *part) indexTiered() {
+	for _, o := range p.Tiered {
+		if p.tiered == nil {
+			p.tiered = map[tieredID]blob{}
+		}
+		o.Of.End = 0 // the end of a lost root may have been moved since
+		p.tiered[o.Of] = o.blob
+	}
+}
+
+// blobOf returns the backup's copy of an object, if it has one.
+func (p *part) blobOf(r manifest.Ref) (_ blob, has bool) {
+	if _, older := p.tiered[tieredID{}]; older {
+		return p.plainBlob(r), true
+	}
+	r.End = 0
+	b, has := p.tiered[idOf(r)]
+	return b, has
+}
+
+func tieredGap(s *partition.State, r manifest.Ref, cause error) gap {
+	return gap{max(r.From, s.LogStart), min(r.End, s.LocalStart()), cause.Error()}
+}
+
+// plainBlob returns the usual name of a copy that is not encrypted.
+func (p *part) plainBlob(r manifest.Ref) blob {
 	return objectstore.NewBlob(dataDir+"/"+p.objectName(r.From), r.Hash, r.Size)
 }
 
@@ -28,84 +77,30 @@ func (p *part) objectName(from int64) string {
 // remoteRoots returns the roots of the records that the segments do not have.
 func remoteRoots(s *partition.State) manifest.Refs { return s.Manifest.Essential("", s.LogStart).Roots }
 
-// copyTiered copies the objects of a partition that the store lacks, and lists all of them.
-func (c *copier) copyTiered(ctx context.Context, p *part) error {
-	state, err := partition.ParseState(p.State)
-	if err != nil {
+func (b *Backup) openIndex(ctx context.Context, p *part, r manifest.Ref) (x *manifest.Index, _ error) {
+	err := b.source(p)(ctx, r, func(data []byte) (err error) {
+		x, err = r.DecodeIndex(data)
 		return err
-	}
-	roots := remoteRoots(state)
-	c.progress.Total.Add(roots.Sum().Bytes)
-	open := func(r manifest.Ref) (*manifest.Index, error) {
-		p.Tiered = append(p.Tiered, p.blobOf(r))
-		if c.stored[p.blobOf(r)] && !c.Full {
-			if x, err := openIndex(ctx, c.store, p, r); !objectstore.IsLost(err) {
-				return x, err
-			}
-		}
-		data, err := c.copyRef(ctx, p, state.Manifest.Home, r)
-		if err != nil {
-			return nil, err
-		}
-		return r.DecodeIndex(data)
-	}
-	for o, err := range roots.Objects(state.LogStart, manifest.AnyTime, open) {
-		if err == nil {
-			p.Tiered = append(p.Tiered, p.blobOf(o.Ref))
-			err = c.beginCopy(ctx, p, state.Manifest.Home, o.Ref)
-		}
-		if err != nil {
-			return err
-		}
-		c.progress.Done.Add(o.Bytes)
-	}
-	return nil
-}
-
-func (c *copier) beginCopy(ctx context.Context, p *part, home string, r manifest.Ref) error {
-	if c.stored[p.blobOf(r)] && !c.Full {
-		return nil
-	}
-	if err := cmp.Or(c.lock.check(), c.memory.Acquire(ctx, backupwire.MaxReadBytes)); err != nil {
-		return err
-	}
-	c.puts.Go(func() {
-		defer c.memory.Release(backupwire.MaxReadBytes)
-		if _, err := c.copyRef(ctx, p, home, r); err != nil {
-			c.fail(fmt.Errorf("copy %s: %w", c.cut.nameOf(p), err))
-		}
 	})
-	return nil
-}
-
-// copyRef gets the object from the partition's node, so that this program needs no key for the brokers' store.
-func (c *copier) copyRef(ctx context.Context, p *part, home string, r manifest.Ref) ([]byte, error) {
-	a, err := askNode(ctx, c.cut.client, p.node, backupwire.Call{Verb: backupwire.Download, Cut: c.cut.taken.ID, Of: p.PartitionID, Home: home, Object: r})
-	if err != nil {
-		return nil, err
-	}
-	if err := p.blobOf(r).Check(a.Batches); err != nil {
-		return nil, passingError{err}
-	}
-	c.pace(ctx, r.Size)
-	c.written.Add(r.Size)
-	return a.Batches, c.store.Put(ctx, p.blobOf(r).Key, a.Batches)
-}
-
-func openIndex(ctx context.Context, store objectstore.Store, p *part, r manifest.Ref) (*manifest.Index, error) {
-	data, err := p.blobOf(r).Read(ctx, store, nil)
-	if err != nil {
-		return nil, err
-	}
-	return r.DecodeIndex(data)
+	return x, err
 }
 
 // source returns what reads the tiered objects of a partition from the backup.
 func (b *Backup) source(p *part) tier.Source {
 	return func(ctx context.Context, r manifest.Ref, use func([]byte) error) (err error) {
+		if data := p.rewritten[r.Hash]; data != nil {
+			return use(data)
+		}
+		stored, has := p.blobOf(r)
+		if !has {
+			return fmt.Errorf("the tiered object %w from backup %s", objectstore.ErrMissing, b.ID)
+		}
 		buf := buffers.Get().(*[]byte)
 		defer buffers.Put(buf)
-		if *buf, err = p.blobOf(r).Read(ctx, b.store, *buf); err != nil {
+		if *buf, err = b.read(ctx, stored, *buf); err != nil {
+			return err
+		}
+		if err := p.plainBlob(r).Check(*buf); err != nil {
 			return err
 		}
 		return use(*buf)
@@ -139,7 +134,7 @@ func (b *Backup) restoreTiered(ctx context.Context, p *part, state *partition.St
 
 // readTiered passes on the batches below the local start from an offset on, with the state that knows their transactions.
 func (b *Backup) readTiered(ctx context.Context, p *part, state *partition.State, from int64, progress *Progress, use func(*partition.State, []byte) error) error {
-	open := func(r manifest.Ref) (*manifest.Index, error) { return openIndex(ctx, b.store, p, r) }
+	open := func(r manifest.Ref) (*manifest.Index, error) { return b.openIndex(ctx, p, r) }
 	for o, err := range remoteRoots(state).Objects(from, manifest.AnyTime, open) {
 		if err != nil || o.From >= state.LocalStart() {
 			return err
@@ -154,6 +149,7 @@ func (b *Backup) readTiered(ctx context.Context, p *part, state *partition.State
 		if err != nil {
 			return err
 		}
+		from = max(from, o.End) // records that were uploaded again are in two objects
 		progress.Done.Add(o.Bytes)
 	}
 	return nil

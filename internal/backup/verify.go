@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/fanfold/fanfold/internal/objectstore"
@@ -14,13 +15,15 @@ const readsAtOnce = 4
 
 // Verified is a backup, and what keeps it from being restored.
 type Verified struct {
-	ID       string   `json:"id"`
-	Problems []string `json:"problems"`
+	ID         string   `json:"id"`
+	Problems   []string `json:"problems"`
+	Incomplete bool     `json:"incomplete,omitempty"` // it was made so, which is no Problem
+	Loss                // of an incomplete one, unless its key is missing
 }
 
 // Verify reads every byte of a backup, or of all if id is empty. It reads an object once, however many of them name it. The error says
-// that the store could not be asked.
-func Verify(ctx context.Context, store objectstore.Store, id string, progress *Progress) (all []Verified, _ error) {
+// that the store could not be asked, or that no key fits. Without keys it only checks the hashes of an encrypted backup.
+func Verify(ctx context.Context, store objectstore.Store, id string, keys Identities, progress *Progress) (all []Verified, _ error) {
 	backups, err := List(ctx, store)
 	if err != nil {
 		return nil, err
@@ -29,10 +32,16 @@ func Verify(ctx context.Context, store objectstore.Store, id string, progress *P
 	if len(backups) == 0 {
 		return nil, noSuchBackup(store, id)
 	}
+	progress.Warn(backups...)
 	results := map[blob]error{}
 	for _, s := range backups {
-		v := Verified{ID: s.ID, Problems: []string{}}
-		b, err := Open(ctx, store, s)
+		v := Verified{ID: s.ID, Problems: []string{}, Incomplete: s.Incomplete}
+		var b *Backup
+		if len(s.Recipients) > 0 && len(keys) == 0 {
+			b, err = openList(ctx, store, s)
+		} else if b, err = Open(ctx, store, s, keys); err == nil {
+			v.Loss = b.lossOf(b.Parts)
+		}
 		if err == nil {
 			err = b.verify(ctx, &v, results, progress)
 		} else if s.Problem != "" || objectstore.IsLost(err) {
@@ -52,28 +61,40 @@ func (b *Backup) verify(ctx context.Context, v *Verified, results map[blob]error
 	for _, o := range b.blobs {
 		if _, known := results[o]; !known {
 			unread, results[o] = append(unread, o), nil
-			progress.Total.Add(o.Bytes)
 		}
 	}
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	errs := wait.Each(unread, readsAtOnce, func(o blob) (err error) {
-		buf := buffers.Get().(*[]byte)
-		defer buffers.Put(buf)
-		if *buf, err = readBlob(ctx, b.store, o, *buf); err != nil && !objectstore.IsLost(err) {
-			fail(err)
-		}
-		progress.Done.Add(o.Bytes)
-		return err
-	})
-	for i, o := range unread {
-		results[o] = errs[i]
-	}
+	lost, err := findLost(ctx, b.store, unread, progress)
+	maps.Copy(results, lost)
 	for p, o := range b.blobs {
 		if err := results[o]; err != nil {
 			v.Problems = append(v.Problems, fmt.Sprintf("backup %s, partition %s: %v", b.ID, b.nameOf(p), err))
 		}
 	}
 	v.Problems = slices.Compact(v.Problems)
-	return context.Cause(ctx)
+	return err
+}
+
+// findLost reads objects, and returns why some are lost. The error says that the store could not be asked.
+func findLost(ctx context.Context, store objectstore.Store, all []blob, progress *Progress) (map[blob]error, error) {
+	for _, o := range all {
+		progress.Total.Add(o.Bytes)
+	}
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	errs := wait.Each(all, readsAtOnce, func(o blob) (err error) {
+		buf := buffers.Get().(*[]byte)
+		defer buffers.Put(buf)
+		if *buf, err = readBlob(ctx, store, o, *buf); err != nil && !objectstore.IsLost(err) {
+			fail(err)
+		}
+		progress.Done.Add(o.Bytes)
+		return err
+	})
+	lost := map[blob]error{}
+	for i, err := range errs {
+		if objectstore.IsLost(err) {
+			lost[all[i]] = err
+		}
+	}
+	return lost, context.Cause(ctx)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/node/starts"
 	"github.com/fanfold/fanfold/internal/objectstore"
+	"github.com/fanfold/fanfold/internal/tier"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
@@ -78,7 +79,11 @@ func PlanRestore(cfg RestoreConfig, old *cluster.Image, name string) (r *Restore
 		sum := sha256.Sum256(fmt.Append(nil, clusterID, " ", id))
 		nodes = append(nodes, cluster.Node{ID: id, Directory: [16]byte(sum[:])})
 	}
-	r.Image, err = old.With(&cluster.Define{ID: 1, Changes: cluster.HoldAll.Change()}).Restored(clusterID, nodes)
+	changes := cluster.HoldAll.Change()
+	if cfg.Store != nil && old.FeatureLevel() >= RunningJobsLevel {
+		changes = append(changes, cluster.DefinitionChange{Key: storeMarkKey + clusterID, Value: tier.RestoredMark})
+	}
+	r.Image, err = old.With(&cluster.Define{ID: 1, Changes: changes}).Restored(clusterID, nodes)
 	return r, err
 }
 
@@ -106,6 +111,11 @@ func (r *Restore) Write(ctx context.Context, fill FillFunc) (err error) {
 	}
 	if err := r.writeReplicas(ctx, fill); err != nil {
 		return err
+	}
+	if r.cfg.Store != nil {
+		if err := tier.MarkRestored(ctx, r.cfg.Store, r.Image.ClusterID()); err != nil {
+			return err
+		}
 	}
 	if err := r.writeIdentity(); err != nil {
 		return err

@@ -43,6 +43,7 @@ func (n *Node) findStore(url string) (err error) {
 func (n *Node) openTiering(settings configs.TieringSettings) {
 	n.tiering = tier.Open(tier.Config{
 		TieringSettings: settings, Store: n.opts.Store, ClusterID: n.ClusterID(), NodeID: n.opts.NodeID, Nodes: n.registeredIDs, Token: n.storeToken,
+		Use: n.storeUse, NoteMark: n.noteStoreMark,
 		FS: n.files, CacheDir: filepath.Join(n.opts.DataDir, downloadsDir), Spare: n.disks.Spare, Now: n.opts.Now, Logger: n.opts.Logger,
 	})
 	if n.opts.Registerer != nil {
@@ -58,6 +59,7 @@ func (n *Node) openTiering(settings configs.TieringSettings) {
 	n.done.Go(func() {
 		emptied := map[string]time.Time{}
 		for wait.For(n.running, interval) {
+			n.tiering.WatchMark(n.running)
 			n.tiering.ReportDeletions(n.deleteTieredTopics(n.running, emptied))
 		}
 	})
@@ -70,9 +72,30 @@ func (n *Node) registeredIDs() (ids []int32) {
 	return ids
 }
 
+// The definitions with the fields of tier.Use. The cluster's id follows.
+const (
+	storeTokenKey = "tiered-owner/"
+	storeMarkKey  = "tiered-mark/"
+)
+
+func (n *Node) storeUse() tier.Use {
+	image := n.Image()
+	token, _ := image.Definition(storeTokenKey + n.ClusterID())
+	mark, _ := image.Definition(storeMarkKey + n.ClusterID())
+	return tier.Use{Token: token.Value, Mark: mark.Value}
+}
+
+func (n *Node) noteStoreMark(ctx context.Context, mark string) error {
+	if n.Image().FeatureLevel() < RunningJobsLevel {
+		return nil
+	}
+	_, err := n.Propose(ctx, &cluster.Define{ID: rand.Uint64() | 1, Changes: []cluster.DefinitionChange{{Key: storeMarkKey + n.ClusterID(), Value: mark}}})
+	return err
+}
+
 // storeToken is tier.Config.Token. A restored cluster has another id, and so draws its own.
 func (n *Node) storeToken(ctx context.Context) (string, error) {
-	key := "tiered-owner/" + n.ClusterID()
+	key := storeTokenKey + n.ClusterID()
 	for {
 		if d, drawn := n.Image().Definition(key); drawn {
 			return d.Value, nil

@@ -32,6 +32,7 @@ type bucket struct {
 	client       *minio.Client
 	transport    *http.Transport
 	name, prefix string // the prefix is empty, or ends with a slash
+	noRegion     error  // why it has the default region, or nil
 }
 
 // openBucket takes the endpoint and the region from the address's query, or else from the variables of AWS's tools.
@@ -53,7 +54,8 @@ func openBucket(u *url.URL) (Store, error) {
 		return nil, errors.New("the store's endpoint must be https://HOST[:PORT] or http://HOST[:PORT]")
 	}
 	b := &bucket{name: u.Host, prefix: strings.TrimPrefix(strings.Trim(u.Path, "/")+"/", "/")}
-	options := minio.Options{Secure: endpoint.Scheme == "https", Region: cmp.Or(query.Get("region"), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), "us-east-1")}
+	options := minio.Options{Secure: endpoint.Scheme == "https"}
+	options.Region, b.noRegion = findRegion(query.Get("region"))
 	if options.Creds, err = findCredentials(query.Get("credentials")); err != nil {
 		return nil, fmt.Errorf("%s: %w", b, err)
 	}
@@ -141,7 +143,8 @@ func (b *bucket) List(ctx context.Context, dir string) ([]Info, error) {
 			return nil, b.explain("list", dir, o.Err)
 		}
 		if !strings.HasSuffix(o.Key, "/") {
-			all = append(all, Info{Key: strings.TrimPrefix(o.Key, b.prefix), Bytes: o.Size, Modified: o.LastModified})
+			archived := o.StorageClass == "GLACIER" || o.StorageClass == "DEEP_ARCHIVE" // GLACIER_IR can be read at once
+			all = append(all, Info{Key: strings.TrimPrefix(o.Key, b.prefix), Bytes: o.Size, Modified: o.LastModified, Archived: archived})
 		}
 	}
 	return all, ctx.Err() // the library ends a cancelled listing without an error
@@ -163,13 +166,25 @@ func (b *bucket) explain(verb, key string, err error) error {
 	if err == nil {
 		return nil
 	}
-	code := minio.ToErrorResponse(err).Code
-	if code == "NoSuchKey" {
+	answer := minio.ToErrorResponse(err)
+	switch answer.Code {
+	case "NoSuchKey":
 		return fmt.Errorf("object %s %w", key, ErrMissing)
+	case "InvalidObjectState":
+		return fmt.Errorf("object %s %w: restore it in the bucket, and let no rule archive objects there", key, ErrArchived)
 	}
 	err = fmt.Errorf("%s %s/%s at %s: %w", verb, b, key, b.client.EndpointURL().Host, err)
-	if remedy, ok := remedies[code]; ok {
-		return fmt.Errorf("%w (%s); %s", err, code, remedy)
+	if remedy, ok := remedies[answer.Code]; ok {
+		err = fmt.Errorf("%w (%s); %s", err, answer.Code, remedy)
+	}
+	if b.noRegion != nil {
+		err = fmt.Errorf("%w; %w", err, b.noRegion)
+	}
+	switch answer.StatusCode {
+	case 0, http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		return passingError{err, answer.StatusCode != 0}
+	case http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusConflict, http.StatusPreconditionFailed:
+		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	return err
 }

@@ -17,7 +17,7 @@ import (
 type Store interface {
 	// Put writes or replaces an object, durably. After an error there is the whole object, or what was there before.
 	Put(ctx context.Context, key string, data []byte) error
-	// Get reads a whole object, which must have the size of into. Errors may wrap ErrMissing or ErrDamaged.
+	// Get reads a whole object, which must have the size of into. Errors may wrap ErrMissing, ErrDamaged or ErrArchived.
 	Get(ctx context.Context, key string, into []byte) error
 	// Delete removes an object, if it exists.
 	Delete(ctx context.Context, key string) error
@@ -35,16 +35,23 @@ type Info struct {
 	Key      string
 	Bytes    int64
 	Modified time.Time // by the store's clock
+	Archived bool      // it cannot be read until somebody brings it back
 }
 
 // Errors of Get.
 var (
-	ErrMissing = errors.New("is missing")
-	ErrDamaged = errors.New("is damaged")
+	ErrMissing  = errors.New("is missing")
+	ErrDamaged  = errors.New("is damaged")
+	ErrArchived = errors.New("is archived")
 )
 
+// ErrRefused is in the error of a request that the store does not allow.
+var ErrRefused = errors.New("refused")
+
 // IsLost reports whether the store has answered, and has no good object of that key.
-func IsLost(err error) bool { return errors.Is(err, ErrMissing) || errors.Is(err, ErrDamaged) }
+func IsLost(err error) bool {
+	return errors.Is(err, ErrMissing) || errors.Is(err, ErrDamaged) || errors.Is(err, ErrArchived)
+}
 
 func wrongSize(key string, size int64, into []byte) error {
 	return fmt.Errorf("object %s %w: it has %d bytes, and should have %d", key, ErrDamaged, size, len(into))

@@ -191,7 +191,7 @@ func (s *Service) adoptState(ctx context.Context, k share.Key) error {
 	if t == nil || states == nil {
 		return nil
 	}
-	at := peercall.Key{Topic: states.ID, Partition: int32(partitionOf(states, k))}
+	at := peercall.Key{Topic: states.ID, Partition: int32(StatePartitionOf(states, k))}
 	epoch := s.node.Leader(at.Topic, at.Partition).Epoch
 	if l, err := s.Store.Peek(ctx, k); !l.Known {
 		return err

@@ -91,13 +91,15 @@ func (s *Store) memory() (bytes int64) {
 	return bytes
 }
 
-// partitionOf returns the partition of the topic that has a share partition's state.
-func partitionOf(t *cluster.Topic, k share.Key) int {
+// StatePartitionOf returns the partition of the topic that has a share partition's state.
+func StatePartitionOf(t *cluster.Topic, k share.Key) int {
 	return shard.PartitionOf(k.Group+":"+cluster.TopicID(k.Topic).String()+":"+strconv.Itoa(int(k.Partition)), len(t.Partitions))
 }
 
 // StatePartition is partitionOf for retention.
-func (*Service) StatePartition(states *cluster.Topic, k share.Key) int { return partitionOf(states, k) }
+func (*Service) StatePartition(states *cluster.Topic, k share.Key) int {
+	return StatePartitionOf(states, k)
+}
 
 // Load returns the stored state of a share partition.
 func (s *Store) Load(ctx context.Context, k share.Key, epoch int32, session uint64) (*share.Stored, bool, error) {
@@ -115,7 +117,7 @@ func (s *Store) beginSession(ctx context.Context, k share.Key, epoch int32, sess
 	}
 	// After a start the coordinator may just be reading its topic. ask would find out with a
 	// pause, or does that if this fails.
-	_, _ = s.AwaitLeader(ctx, t, partitionOf(t, k))
+	_, _ = s.AwaitLeader(ctx, t, StatePartitionOf(t, k))
 	l, err := s.askState(ctx, sharestate.Ask{Load: true, Save: share.Save{Key: k, Epoch: epoch, Session: session}})
 	return l.State, l.Known, err
 }
@@ -169,7 +171,7 @@ func (s *Store) Postpone(k share.Key, ready func()) bool {
 	if t == nil {
 		return false
 	}
-	one := s.Shards.At(partitionOf(t, k))
+	one := s.Shards.At(StatePartitionOf(t, k))
 	return one != nil && one.BeforeNext(ready)
 }
 

@@ -40,7 +40,7 @@ func (c *stateCall) Leader() (int32, error) {
 	if t == nil {
 		return -1, errors.New("the topic was deleted")
 	}
-	number := partitionOf(t, c.ask.Key)
+	number := StatePartitionOf(t, c.ask.Key)
 	if c.here = c.store.Shards.At(number); c.here != nil && c.here.Leads() {
 		return n.NodeID(), nil
 	}
@@ -125,7 +125,7 @@ func (s *Store) answerPeer(request []byte, reply func([]byte, error)) {
 		reply(nil, errors.New("the topic is not known here"))
 		return
 	}
-	one := s.Shards.At(partitionOf(t, ask.Key))
+	one := s.Shards.At(StatePartitionOf(t, ask.Key))
 	if one == nil {
 		reply(nil, errors.New("this node does not have it"))
 		return

@@ -70,7 +70,7 @@ func (s *Store) stateOf(k share.Key) ([]transaction.Partition, error) {
 	if t == nil {
 		return nil, protocol.Errorf(kerr.CoordinatorNotAvailable, "%s is not known yet", StateTopic)
 	}
-	return []transaction.Partition{{Topic: StateTopic, Number: int32(partitionOf(t, k))}}, nil
+	return []transaction.Partition{{Topic: StateTopic, Number: int32(StatePartitionOf(t, k))}}, nil
 }
 
 // transactionOpen asks the coordinator of a transaction whether it is open (sharehub.Config).

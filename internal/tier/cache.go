@@ -3,7 +3,6 @@ package tier
 import (
 	"container/list"
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -17,8 +16,6 @@ const (
 	inUseFor = 2 * time.Second
 	roomPoll = 20 * time.Millisecond
 )
-
-var errDiskFull = errors.New("the disk of the data directory has no room for a download")
 
 // cache keeps what was downloaded last, within a limit. Callers that want the same object share one download.
 type cache[T any] struct {
@@ -103,12 +100,11 @@ func (e *entry[T]) await(ctx context.Context) (none T, _ error) {
 
 func (c *cache[T]) awaitRoom(ctx context.Context, e *entry[T], bytes int64) error {
 	for {
-		evicted, err := c.makeRoom(e, bytes, c.spare())
-		for _, value := range evicted {
+		for _, value := range c.makeRoom(e, bytes, c.spare()) {
 			c.discard(value)
 		}
-		if e.bytes > 0 || err != nil {
-			return err
+		if e.bytes > 0 {
+			return nil
 		}
 		if !wait.For(ctx, roomPoll) {
 			return ctx.Err()
@@ -117,11 +113,11 @@ func (c *cache[T]) awaitRoom(ctx context.Context, e *entry[T], bytes int64) erro
 }
 
 // makeRoom gives an entry its bytes if it can. An object that is larger than the limit gets the cache for itself.
-func (c *cache[T]) makeRoom(e *entry[T], bytes, spare int64) (evicted []T, _ error) {
+func (c *cache[T]) makeRoom(e *entry[T], bytes, spare int64) (evicted []T) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	limit := max(c.limit, bytes)
-	limit = min(limit, c.mu.bytes+min(spare, limit))
+	limit = min(limit, max(c.mu.bytes+min(spare, limit), leastCache, bytes))
 	for at := c.mu.loaded.Front(); at != nil && c.mu.bytes+bytes > limit; {
 		old := at.Value.(*entry[T])
 		at = at.Next()
@@ -130,13 +126,10 @@ func (c *cache[T]) makeRoom(e *entry[T], bytes, spare int64) (evicted []T, _ err
 			evicted = append(evicted, old.value)
 		}
 	}
-	if bytes > limit {
-		return evicted, errDiskFull
-	}
 	if c.mu.bytes+bytes <= limit {
 		e.bytes, c.mu.bytes = bytes, c.mu.bytes+bytes
 	}
-	return evicted, nil
+	return evicted
 }
 
 // forget removes an entry. The caller holds mu.

@@ -5,7 +5,7 @@
 //  1. It names a new directory as the one that is being written.
 //  2. It writes the objects of at most one segment there, and their index. Then the index becomes a root.
 //  3. When local retention is reached, it raises the local start. Each replica then drops its files, but only after it
-//     has read the newest root from its own store.
+//     has found the cluster's mark and the newest root in its own store.
 //  4. Roots below the log start become garbage, and so does a directory that an earlier leader was writing.
 //  5. When garbage is due, it is deleted, and then forgotten.
 //

@@ -36,7 +36,10 @@ func (s *Service) Download(ctx context.Context, at Place, ref manifest.Ref, use 
 		return fmt.Errorf("no object has %d bytes", ref.Size)
 	}
 	return s.downloads.use(ctx, ref.Size, func(buf []byte) error {
-		data, err := at.blob(ref).Read(ctx, s.store, buf)
+		data, err := at.Blob(ref).Read(ctx, s.store, buf)
+		if ref.Level > 0 && objectstore.IsLost(err) {
+			s.lostIndexes.Add(1)
+		}
 		if err != nil {
 			return s.explain(ref, err)
 		}
@@ -47,7 +50,7 @@ func (s *Service) Download(ctx context.Context, at Place, ref manifest.Ref, use 
 // explain names the records of an object that cannot be read.
 func (s *Service) explain(ref manifest.Ref, err error) error {
 	if errors.Is(err, objectstore.ErrMissing) {
-		err = fmt.Errorf("%w from %s; check that all nodes have the right store; if the object is lost for good, delete the records before offset %d", err, s.store, ref.End)
+		err = fmt.Errorf("%w from %s; check that all nodes have the right store; if the object is lost, put it back with `fanfold backup repair-store`, or else delete the records before offset %d", err, s.store, ref.End)
 	}
 	return fmt.Errorf("offsets %d to %d: %w", ref.From, ref.End-1, err)
 }
@@ -82,7 +85,9 @@ func (s *Service) object(at Place, ref manifest.Ref) *entry[*log.Excerpt] {
 
 func (s *Service) downloadObject(at Place, ref manifest.Ref) (e *log.Excerpt, _ error) {
 	err := s.Download(s.ctx, at, ref, func(data []byte) (err error) {
-		if err = s.cfg.FS.MkdirAll(s.cfg.CacheDir); err == nil {
+		if s.cfg.Spare() < ref.Size {
+			e, err = log.NewExcerpt(memoryFS{}, "", 1, data)
+		} else if err = s.cfg.FS.MkdirAll(s.cfg.CacheDir); err == nil {
 			e, err = log.NewExcerpt(s.cfg.FS, s.cfg.CacheDir, s.files.Add(1), data)
 		}
 		return err
@@ -90,11 +95,14 @@ func (s *Service) downloadObject(at Place, ref manifest.Ref) (e *log.Excerpt, _ 
 	return e, err
 }
 
-// TrimCache removes the downloads that nobody has read for minutes, and all if records need their space.
+// TrimCache removes the downloads that nobody has read for minutes, or for seconds if records need their space.
 func (s *Service) TrimCache() {
 	if s.objects.size() > 0 {
-		short := s.cfg.Spare() < 0
-		s.objects.drop(func(e *entry[*log.Excerpt]) bool { return short || time.Since(e.usedUntil) > cachedFor })
+		keep := cachedFor
+		if s.cfg.Spare() < 0 {
+			keep = 0
+		}
+		s.objects.drop(func(e *entry[*log.Excerpt]) bool { return time.Since(e.usedUntil) >= keep })
 	}
 }
 
@@ -183,7 +191,7 @@ func (r *Replica) readAhead(m *manifest.Manifest, from int64) {
 		defer r.readsAhead.Store(false)
 		count := 0
 		for o, err := range m.Roots.Objects(from, manifest.AnyTime, r.opener(r.ctx, m)) {
-			if err != nil || o.From >= m.LocalStart || r.downloads.busy() || !r.objects.hasRoomAhead() {
+			if err != nil || o.From >= m.LocalStart || r.downloads.busy() || !r.objects.hasRoomAhead() || r.cfg.Spare() < 0 {
 				return // the reader asks when it gets there
 			}
 			r.object(r.placeOf(m), o.Ref)

@@ -15,7 +15,9 @@ import (
 // Marks are small objects that tell who uses a cluster's folder. Those of the nodes show whether they share the store.
 // That of the owner keeps two clusters with one id apart, such as two restores of a backup with the same seeds.
 
-func (s *Service) marksDir() string { return clusterDir(s.cfg.ClusterID) + "/marks" }
+const ownerPrefix = "owner-" // and the token
+
+func (s *Service) marksDir() string { return marksDirOf(s.cfg.ClusterID) }
 
 func (s *Service) nodeMark(id int32) string { return fmt.Sprintf("%s/node-%d", s.marksDir(), id) }
 
@@ -38,7 +40,7 @@ func (s *Service) probeUntilGood() {
 // probe uses each right, and leaves the node's mark. It lists first, because some stores would create a misspelt bucket at the first write.
 func (s *Service) probe() error {
 	mark, data := s.nodeMark(s.cfg.NodeID), []byte("mark")
-	if _, err := s.store.List(s.ctx, s.marksDir()); err != nil {
+	if _, err := s.checkMark(s.ctx); err != nil {
 		return err
 	}
 	dir := mark + "-probe"
@@ -60,7 +62,7 @@ func (s *Service) Usable(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("%s has not answered since this node's start: check its endpoint, and try again", s.store)
 	}
-	if err := s.failure.get(); err != nil {
+	if err := cmp.Or(s.unmarked.get(), s.failure.get()); err != nil {
 		return err
 	}
 	return s.checkShared(ctx)
@@ -90,7 +92,7 @@ func (s *Service) checkShared(ctx context.Context) error {
 // claim returns nil if this cluster may write and delete in its folder. The first one to ask becomes the owner.
 func (s *Service) claim(ctx context.Context) error {
 	if s.owned.Load() {
-		return nil
+		return s.noteMark(ctx)
 	}
 	if err := s.Usable(ctx); err != nil {
 		return err
@@ -99,7 +101,10 @@ func (s *Service) claim(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	prefix := s.marksDir() + "/owner-"
+	if _, err := s.checkMark(ctx); err != nil {
+		return err
+	}
+	prefix := s.marksDir() + "/" + ownerPrefix
 	alone := func() error {
 		marks, err := s.store.List(ctx, s.marksDir())
 		for _, o := range marks {
@@ -113,9 +118,16 @@ func (s *Service) claim(ctx context.Context) error {
 	if err := alone(); err != nil {
 		return err
 	}
-	if err := cmp.Or(s.store.Put(ctx, prefix+token, []byte("mark")), alone()); err != nil { // two may have asked at once
+	if err := cmp.Or(s.store.Put(ctx, prefix+token, markData), alone()); err != nil { // two may have asked at once
 		return err
 	}
 	s.owned.Store(true)
+	return s.noteMark(ctx)
+}
+
+func (s *Service) noteMark(ctx context.Context) error {
+	if use := s.cfg.Use(); use.Mark == "" {
+		return s.cfg.NoteMark(ctx, use.mark())
+	}
 	return nil
 }

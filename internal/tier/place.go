@@ -27,7 +27,8 @@ func (p Place) dir(id uint64) string {
 	return fmt.Sprintf("%s/%d-%016x", p.topicDir(), p.Partition, id)
 }
 
-func (p Place) blob(r manifest.Ref) objectstore.Blob {
+// Blob names an object at the place.
+func (p Place) Blob(r manifest.Ref) objectstore.Blob {
 	return objectstore.NewBlob(fmt.Sprintf("%s/%d", p.dir(r.Dir), r.From), r.Hash, r.Size)
 }
 
@@ -47,7 +48,7 @@ func (p Place) Fill(ctx context.Context, store objectstore.Store, roots manifest
 
 // fillTree writes an index last. So if the store has it, it has all below it.
 func (p Place) fillTree(ctx context.Context, store objectstore.Store, root manifest.Ref, from int64, source Source, done func(int64)) error {
-	_, err := p.blob(root).Read(ctx, store, nil)
+	_, err := p.Blob(root).Read(ctx, store, nil)
 	if !objectstore.IsLost(err) {
 		done(root.Bytes)
 		return err
@@ -67,11 +68,11 @@ func (p Place) fillTree(ctx context.Context, store objectstore.Store, root manif
 	default:
 		err = cmp.Or(wait.Each(index.Refs.After(from), uploadsAtOnce, func(r manifest.Ref) error {
 			defer done(r.Bytes)
-			return source(ctx, r, func(data []byte) error { return store.Put(ctx, p.blob(r).Key, data) })
+			return source(ctx, r, func(data []byte) error { return store.Put(ctx, p.Blob(r).Key, data) })
 		})...)
 	}
 	if err != nil {
 		return err
 	}
-	return store.Put(ctx, p.blob(root).Key, encoded)
+	return store.Put(ctx, p.Blob(root).Key, encoded)
 }

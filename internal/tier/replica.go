@@ -61,7 +61,9 @@ type Replica struct {
 	*Service
 	ReplicaConfig
 
-	run          *run // that is begun; the round owns it
+	run          *run         // that is begun; the round owns it
+	missing      manifest.Ref // likewise; a lost root after which the log has gone on
+	seenLosses   int64        // likewise; of Service.lostIndexes
 	lastRound    trouble
 	backlogSince atomic.Int64 // when this leader last had no backlog, in milliseconds; 0: it has none
 	readsAhead   atomic.Bool
@@ -145,7 +147,7 @@ func (r *Replica) Status() *tierwire.Status {
 		problem = errCompacted
 	}
 	s := &tierwire.Status{}
-	if problem = cmp.Or(problem, r.Problem()); problem != nil {
+	if problem = cmp.Or(r.unmarked.get(), problem, r.Problem()); problem != nil {
 		s.Problem = problem.Error()
 	}
 	if !r.Part.Serving() {

@@ -38,7 +38,7 @@ func (k *round) work(ctx context.Context) {
 		k.report(ctx, err)
 		return
 	}
-	steps := []func(context.Context, *manifest.Manifest) error{k.erase, k.retire, k.upload, k.raiseLocalStart, k.forgetLost, k.dropLocal, k.unfold, k.collect}
+	steps := []func(context.Context, *manifest.Manifest) error{k.erase, k.retire, k.upload, k.raiseLocalStart, k.forgetLost, k.dropLocal, k.unfold, k.collect, k.watchLosses}
 	for before := int64(-1); before < k.Part.Manifest().Version && k.leads() && ctx.Err() == nil; {
 		before = k.Part.Manifest().Version
 		var first error
@@ -64,42 +64,6 @@ func (k *round) commit(ctx context.Context, next *manifest.Manifest) error {
 
 func (k *round) garbage(ref manifest.Ref, after time.Duration) manifest.Garbage {
 	return manifest.Garbage{Ref: ref, Due: k.cfg.Now().Add(after).UnixMilli()}
-}
-
-// checkStore reads the newest root from this node's store. So a node with another bucket, or with a folder that is not
-// shared or not mounted, neither adds to the log there nor drops its files.
-func (k *round) checkStore(ctx context.Context, m *manifest.Manifest) error {
-	roots := m.Roots.After(k.Part.LogStartOffset())
-	if len(roots) == 0 {
-		return k.Usable(ctx)
-	}
-	last := roots[len(roots)-1]
-	if last == k.seen {
-		return nil
-	}
-	_, err := k.placeOf(m).blob(last).Read(ctx, k.store, nil) // not in a lane: readers must not hold up uploads
-	if objectstore.IsLost(err) && k.lost.Level == 0 {
-		k.lost = last
-	}
-	if err != nil {
-		return k.explain(last, err)
-	}
-	k.seen = last
-	return nil
-}
-
-// forgetLost has the newest root uploaded again if the store has lost it, and the disks still have its records.
-func (k *round) forgetLost(ctx context.Context, m *manifest.Manifest) error {
-	last := len(m.Roots) - 1
-	if last < 0 || m.Roots[last] != k.lost || k.lost.From < m.LocalStart {
-		return nil
-	}
-	if err := k.claim(ctx); err != nil { // this node may have the wrong store
-		return err
-	}
-	next := m.Next()
-	next.Roots, next.Garbage, k.run = next.Roots[:last], append(next.Garbage, k.garbage(k.lost, k.DeleteDelay)), nil
-	return k.commit(ctx, next)
 }
 
 // announce comes before anything is written.

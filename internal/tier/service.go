@@ -36,6 +36,8 @@ type Config struct {
 	NodeID    int32
 	Nodes     func() []int32
 	Token     func(context.Context) (string, error) // random, and drawn once by the running cluster
+	Use       func() Use
+	NoteMark  func(ctx context.Context, mark string) error // makes it Use.Mark, if the cluster can store that
 	FS        vfs.FS
 	CacheDir  string       // it is emptied at the start
 	Spare     func() int64 // how many more bytes its disk has for downloads
@@ -52,10 +54,13 @@ type Service struct {
 	indexes            *cache[*manifest.Index]
 	files              atomic.Uint64 // numbers the downloads
 
-	probed        chan struct{} // closed after the first probe
-	failure       trouble       // of the probe
-	deleting      trouble       // of the last topic
-	shared, owned atomic.Bool   // what the marks have shown
+	probed        chan struct{}       // closed after the first probe
+	failure       trouble             // of the probe
+	unmarked      trouble             // of checkMark
+	checkedUse    atomic.Pointer[Use] // by it
+	lostIndexes   atomic.Int64        // counts the downloads that have missed one
+	deleting      trouble             // of the last topic
+	shared, owned atomic.Bool         // what the marks have shown
 
 	ctx   context.Context
 	stop  context.CancelFunc
@@ -94,12 +99,15 @@ func (s *Service) Close() {
 
 // Problem returns what is wrong with the store as a whole, or nil.
 func (s *Service) Problem() error {
-	return cmp.Or(s.failure.get(), s.store.silence(), s.deleting.get())
+	return cmp.Or(s.unmarked.get(), s.failure.get(), s.store.silence(), s.deleting.get())
 }
 
 // DeleteTopic removes all objects of a deleted topic.
 func (s *Service) DeleteTopic(ctx context.Context, topic [16]byte) error {
 	if err := s.claim(ctx); err != nil {
+		return err
+	}
+	if _, err := s.checkMark(ctx); err != nil {
 		return err
 	}
 	return s.store.DeleteAll(ctx, Place{Cluster: s.cfg.ClusterID, Topic: topic}.topicDir())

@@ -15,7 +15,6 @@ import (
 	"github.com/fanfold/fanfold/internal/objectstore"
 	"github.com/fanfold/fanfold/internal/tier/manifest"
 	"github.com/fanfold/fanfold/log"
-	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -68,7 +67,7 @@ func (k *round) upload(ctx context.Context, m *manifest.Manifest) error {
 	}
 	data, root := index.Encode(), index.Refs.Sum()
 	root.Dir, root.Size, root.Hash, root.From, root.End = k.run.dir, int64(len(data)), objectstore.Hash(data), k.run.from, end
-	if err := k.uploads.use(ctx, 0, func([]byte) error { return k.store.Put(ctx, k.placeOf(m).blob(root).Key, data) }); err != nil {
+	if err := k.uploads.use(ctx, 0, func([]byte) error { return k.store.Put(ctx, k.placeOf(m).Blob(root).Key, data) }); err != nil {
 		return err
 	}
 	next.Roots, next.Uploading = append(next.Roots, root), 0
@@ -128,7 +127,7 @@ func (k *round) writeObjects(ctx context.Context, at Place) (_ *manifest.Index, 
 			return err
 		})
 	}
-	slices.SortFunc(index.Aborted, func(a, b protocol.AbortedTransaction) int { return cmp.Compare(a.LastOffset, b.LastOffset) })
+	slices.SortFunc(index.Aborted, byMarker)
 	index.Refs, index.Aborted = refs[:count], slices.Compact(index.Aborted)
 	return index, end, writes.Wait()
 }
@@ -144,11 +143,11 @@ func (k *round) writeObject(ctx context.Context, at Place, records log.Range) (r
 		if n, err := records.ReadAt(data, 0); n < len(data) {
 			return err
 		}
-		if ref, err = k.describe(records, data); err != nil {
+		if ref, err = k.describe(k.run.dir, records.FromOffset(), records.EndOffset(), data); err != nil {
 			k.Owner.Doubt()
 			return fmt.Errorf("the records from offset %d on are damaged on this node: %w", ref.From, err)
 		}
-		return k.store.Put(ctx, at.blob(ref).Key, data)
+		return k.store.Put(ctx, at.Blob(ref).Key, data)
 	})
 	if err == nil {
 		k.run.written.Store(ref.From, ref)
@@ -157,13 +156,13 @@ func (k *round) writeObject(ctx context.Context, at Place, records log.Range) (r
 }
 
 // describe checks the batches once more, because their object will be the only copy.
-func (k *round) describe(records log.Range, data []byte) (manifest.Ref, error) {
+func (k *round) describe(dir uint64, from, end int64, data []byte) (manifest.Ref, error) {
 	ref := manifest.Ref{
-		Dir: k.run.dir, Size: int64(len(data)), Bytes: int64(len(data)), Hash: objectstore.Hash(data),
-		From: records.FromOffset(), FirstTime: -1, MaxTime: -1,
+		Dir: dir, Size: int64(len(data)), Bytes: int64(len(data)), Hash: objectstore.Hash(data),
+		From: from, FirstTime: -1, MaxTime: -1,
 	}
 	err := log.EachBatch(data, func(h *record.Header, batch []byte) error {
-		if h.BaseOffset < ref.End || h.NextOffset() <= ref.From || h.NextOffset() > records.EndOffset() {
+		if h.BaseOffset < ref.End || h.NextOffset() <= ref.From || h.NextOffset() > end {
 			return fmt.Errorf("a batch has the offset %d", h.BaseOffset)
 		}
 		if ref.FirstTime < 0 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kbin"
@@ -34,7 +35,7 @@ const (
 // Verb says what a Call asks for.
 type Verb string
 
-// The verbs. All need the right to alter the cluster, because a backup has all records and secrets.
+// The verbs. They need the right to alter the cluster. For those that a backup needs, the right to read it is enough.
 const (
 	Take     Verb = "take"     // any node has all nodes take a cut
 	Parts    Verb = "parts"    // the node's partitions of a cut
@@ -45,7 +46,14 @@ const (
 	End      Verb = "end"      // the node lets the cut go
 	Done     Verb = "done"     // the cluster notes the time of a whole backup
 	Resume   Verb = "resume"   // the cluster ends its hold
+	// StoreLost has the node take its tiered store for the cluster's, although that lacks the cluster's mark.
+	StoreLost Verb = "store-lost"
 )
+
+// IsForBackup reports whether a backup needs the verb.
+func (v Verb) IsForBackup() bool {
+	return slices.Contains([]Verb{Take, Parts, Read, Download, Doubt, Renew, End, Done}, v)
+}
 
 // Call is one request.
 type Call struct {
@@ -63,6 +71,8 @@ type Call struct {
 
 	Time     time.Time     `json:"time,omitzero"`       // for Done
 	MaxPause time.Duration `json:"max_pause,omitempty"` // for Take; zero means DefaultPause
+	Partial  bool          `json:"partial,omitempty"`   // for Take: partitions may be Leaderless. Older nodes ignore it
+	DryRun   bool          `json:"dry_run,omitempty"`   // for StoreLost
 }
 
 // PartitionID names a partition.
@@ -77,6 +87,7 @@ type Answer struct {
 	Cut     Cut                `json:"cut,omitzero"`
 	Parts   []Part             `json:"parts,omitempty"`
 	Ended   cluster.Hold       `json:"ended,omitempty"` // by Resume
+	Lost    bool               `json:"lost,omitempty"`  // for StoreLost: the store has lacked the mark
 	Batches []byte             `json:"-"`
 }
 
@@ -88,6 +99,8 @@ type Cut struct {
 	Metadata []byte        `json:"metadata"`
 	Nodes    []int32       `json:"nodes"` // those that keep Parts
 	Empty    []PartitionID `json:"empty"` // they have no leader, and never had a record
+	// Leaderless may have records, and are not in the cut.
+	Leaderless []PartitionID `json:"leaderless,omitempty"`
 }
 
 // Part is a partition at a cut.

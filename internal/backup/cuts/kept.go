@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/backup/backupwire"
+	"github.com/fanfold/fanfold/internal/objectstore"
 	"github.com/fanfold/fanfold/internal/tier"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol"
@@ -21,6 +22,8 @@ const (
 	metadataWithin = 5 * time.Second
 	// commitWithin is how long the entries before a cut may take to be committed.
 	commitWithin = 5 * time.Second
+	// storeWithin lets a node say that its tiered store is silent before the caller gives up on the node.
+	storeWithin = backupwire.Lease / 3
 	// mostKept limits the cuts of one node.
 	mostKept = 16
 )
@@ -145,11 +148,16 @@ func (s *Service) download(ctx context.Context, call backupwire.Call) (object []
 	if _, err := s.find(call.Cut); err != nil {
 		return nil, err
 	}
+	ctx, cancel := context.WithTimeout(ctx, storeWithin)
+	defer cancel()
 	at := tier.Place{Cluster: call.Home, Topic: call.Of.Topic, Partition: call.Of.Partition}
 	err := s.node.Tier().Download(ctx, at, call.Object, func(data []byte) error {
 		object = slices.Clone(data)
 		return nil
 	})
+	if objectstore.IsLost(err) {
+		return nil, protocol.Errorf(kerr.CorruptMessage, "tiered storage: %v", err)
+	}
 	if err != nil {
 		return nil, protocol.Errorf(kerr.KafkaStorageError, "tiered storage: %v", err)
 	}

@@ -57,7 +57,7 @@ func New(h *host.Host, n Node, peers *peercall.Peers, metrics prometheus.Registe
 func (s *Service) Answer(ctx context.Context, c backupwire.Call) (a backupwire.Answer, batches log.Range, err error) {
 	switch c.Verb {
 	case backupwire.Take:
-		a.Cut, err = s.take(ctx, cmp.Or(c.MaxPause, backupwire.DefaultPause))
+		a.Cut, err = s.take(ctx, cmp.Or(c.MaxPause, backupwire.DefaultPause), c.Partial)
 	case backupwire.Parts:
 		a.Parts, err = s.parts(ctx, c.Cut)
 	case backupwire.Read:
@@ -74,6 +74,8 @@ func (s *Service) Answer(ctx context.Context, c backupwire.Call) (a backupwire.A
 		err = s.done(ctx, c.Time)
 	case backupwire.Resume:
 		a.Ended, err = s.resume(ctx)
+	case backupwire.StoreLost:
+		a.Lost, err = s.storeLost(ctx, c.DryRun)
 	default:
 		err = protocol.Errorf(kerr.InvalidRequest, "the call about a backup cannot be read; is the client newer than the broker?")
 	}
@@ -103,6 +105,19 @@ func (s *Service) resume(ctx context.Context) (cluster.Hold, error) {
 		return cluster.NoHold, err
 	}
 	return image.Hold(), s.define(ctx, cluster.NoHold.Change())
+}
+
+func (s *Service) storeLost(ctx context.Context, dryRun bool) (bool, error) {
+	if _, err := s.currentImage(ctx); err != nil {
+		return false, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeWithin)
+	defer cancel()
+	lost, err := s.node.Tier().DeclareLost(ctx, dryRun)
+	if err != nil {
+		return false, protocol.Errorf(kerr.KafkaStorageError, "tiered storage: %v", err)
+	}
+	return lost, nil
 }
 
 func (s *Service) define(ctx context.Context, changes []cluster.DefinitionChange) error {

@@ -20,7 +20,7 @@ import (
 )
 
 // take makes one attempt at a cut. After LEADER_NOT_AVAILABLE another one may succeed.
-func (s *Service) take(ctx context.Context, pause time.Duration) (backupwire.Cut, error) {
+func (s *Service) take(ctx context.Context, pause time.Duration, partial bool) (backupwire.Cut, error) {
 	if err := s.checkLevel(); err != nil {
 		return backupwire.Cut{}, err
 	}
@@ -40,7 +40,7 @@ func (s *Service) take(ctx context.Context, pause time.Duration) (backupwire.Cut
 	ctx, cancel := context.WithTimeout(ctx, pause)
 	defer cancel()
 	cut := backupwire.Cut{ID: rand.Uint64(), Time: time.Now()}
-	if err := s.agree(ctx, &cut, alive, pause); err != nil {
+	if err := s.agree(ctx, &cut, alive, pause, partial); err != nil {
 		_, _ = s.askAll(ctx, alive, step{kind: stepEnd, cut: cut.ID}) // it is sent even if ctx has ended; a lease does the rest
 		return backupwire.Cut{}, protocol.Errorf(kerr.LeaderNotAvailable, "%v", err)
 	}
@@ -49,7 +49,7 @@ func (s *Service) take(ctx context.Context, pause time.Duration) (backupwire.Cut
 
 // agree goes through the steps. A node that refuses to hold, for example because it is starting, is left out. That
 // is safe if the others lead all partitions.
-func (s *Service) agree(ctx context.Context, cut *backupwire.Cut, alive []int32, pause time.Duration) error {
+func (s *Service) agree(ctx context.Context, cut *backupwire.Cut, alive []int32, pause time.Duration, partial bool) error {
 	holding, refusal := s.askAll(ctx, alive, step{kind: stepHold, cut: cut.ID, pause: pause})
 	if ctx.Err() != nil {
 		return cmp.Or(refusal, errTooSlow)
@@ -70,10 +70,14 @@ func (s *Service) agree(ctx context.Context, cut *backupwire.Cut, alive []int32,
 	}
 	cut.Held = time.Since(cut.Time)
 	for _, id := range missing {
-		if t := image.TopicByID(id.Topic); !isEmpty(t.Partitions[id.Partition], id, unwritten) {
+		switch t := image.TopicByID(id.Topic); {
+		case isEmpty(t.Partitions[id.Partition], id, unwritten):
+			cut.Empty = append(cut.Empty, backupwire.PartitionID(id))
+		case partial:
+			cut.Leaderless = append(cut.Leaderless, backupwire.PartitionID(id))
+		default:
 			return cmp.Or(refusal, fmt.Errorf("partition %s-%d has no leader (see: fanfold cluster status)", t.Name, id.Partition))
 		}
-		cut.Empty = append(cut.Empty, backupwire.PartitionID(id))
 	}
 	cut.Metadata = image.Snapshot()
 	return nil

@@ -277,6 +277,11 @@ var clusterRows = []row{
 	{"backup create, backup verify, cluster resume (newer)", "alter cluster", all(topicWithJob, well, backupFolder), steps{
 		command("backup create {folder}", `Backup \d+`), command("backup verify {folder}", "is whole"), command("cluster resume", "holds nothing back"),
 	}},
+	{"backup keygen, backup create (the role, encrypted) (unreleased)", "read cluster", all(topicWithJob, well, backupFolder), steps{
+		command("backup keygen {folder}/key", "(?P<public>age1\\w+)"), command("backup create {folder} --encrypt-to {public}", `Backup \d+`),
+		command("backup verify {folder} --identity {folder}/key", "is whole"),
+		fails(command("cluster resume"), "alter"), fails(command("acl add @ --backup"), "alter"), fails(command("cluster declare-store-lost --yes"), "alter"),
+	}},
 	{"backup restore (newer)", "alter cluster; create,write topic @-again", all(topicWithJob, well, backupFolder), steps{
 		command("backup create {folder}"), command("backup restore {folder} --topic @ --as @-again", "has 1 record"), stored("@-again", job),
 	}},

@@ -33,7 +33,7 @@ func (o *operator) backUp() error {
 func (o *operator) restoreBackup(heal func() error) error {
 	made := o.backedUp
 	o.backedUp = nil
-	b, err := backup.Open(context.Background(), o.backups, made.Summary)
+	b, err := backup.Open(context.Background(), o.backups, made.Summary, nil)
 	if err != nil {
 		return err
 	}

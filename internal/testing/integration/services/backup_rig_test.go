@@ -52,7 +52,7 @@ func (s watchedStore) Put(ctx context.Context, key string, data []byte) error {
 // problems returns what verify says about all backups.
 func problems(t *testing.T, store objectstore.Store) (err error) {
 	t.Helper()
-	all, err := backup.Verify(t.Context(), store, "", &backup.Progress{})
+	all, err := backup.Verify(t.Context(), store, "", nil, &backup.Progress{})
 	for _, v := range all {
 		for _, problem := range v.Problems {
 			err = errors.Join(err, errors.New(problem))

@@ -49,7 +49,7 @@ func TestEachFailureLeavesBackupsWhole(t *testing.T) {
 				pruned, err = backup.Prune(t.Context(), store, backup.PruneOptions{Keep: 1}, &backup.Progress{})
 			}
 			for _, after := range []vfs.FS{files, files.CrashClone(crashfs.DropAll, rng)} {
-				_, err := backup.Find(t.Context(), objectstore.NewFolder(after, "/backup"), kept)
+				_, err := backup.Find(t.Context(), objectstore.NewFolder(after, "/backup"), kept, &backup.Progress{})
 				must(t, err)
 				must(t, problems(t, objectstore.NewFolder(after, "/backup")))
 			}
@@ -142,9 +142,9 @@ func checkDamageIsNamed(t *testing.T, store objectstore.Store) {
 }
 
 func restoreTo(t *testing.T, store objectstore.Store, disk vfs.FS) error {
-	s, err := backup.Find(t.Context(), store, "")
+	s, err := backup.Find(t.Context(), store, "", &backup.Progress{})
 	must(t, err)
-	b, err := backup.Open(t.Context(), store, s)
+	b, err := backup.Open(t.Context(), store, s, nil)
 	if err == nil {
 		_, err = b.Restore(t.Context(), node.RestoreConfig{DataDir: "/data", NodeID: 1, FS: disk}, &backup.Progress{})
 	}

@@ -197,7 +197,7 @@ func TestRestoredClusterFiresAfterResume(t *testing.T) {
 		r.Pass(10 * time.Second)
 		original := r.ids("each")
 
-		b, err := backup.Open(r.T.Context(), store, made.Summary)
+		b, err := backup.Open(r.T.Context(), store, made.Summary, nil)
 		r.Must(err)
 		r.Must(r.Restore(b))
 		r.heal()

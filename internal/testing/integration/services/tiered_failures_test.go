@@ -144,8 +144,8 @@ func TestDamagedObjectIsNamedAndNotSkipped(t *testing.T) {
 		"is missing":   nil,
 	} {
 		withStore(t, 1, func(r *tieredRig) {
-			r.fill(12)
-			root := r.leading().Manifest().Roots[1]
+			r.fill(24)
+			root := r.leading().Manifest().Roots[1] // the newest one would be written again
 			for key, good := range r.store.Objects() { // an index, and its batches
 				if path.Dir(key) != path.Dir(r.keyOf(root)) {
 					continue
@@ -157,11 +157,11 @@ func TestDamagedObjectIsNamedAndNotSkipped(t *testing.T) {
 				}
 				r.Mend()
 				c := r.reader(0)
-				r.wantRecords(r.poll(c, 12), r.written[:root.From])
+				r.wantRecords(r.poll(c, 24), r.written[:root.From])
 				r.wantText(r.problems(), key)
 				r.wantText(r.problems(), name)
 				r.Must(r.store.Put(r.T.Context(), key, good))
-				r.wantRecords(r.poll(c, 12-int(root.From)), r.written[root.From:])
+				r.wantRecords(r.poll(c, 24-int(root.From)), r.written[root.From:])
 				c.Close()
 			}
 		})

@@ -210,7 +210,7 @@ func (r *Rig) BackUp(store objectstore.Store) *backup.Backup {
 	r.T.Helper()
 	made, err := r.CreateBackup(store, backup.CreateOptions{})
 	r.Must(err)
-	b, err := backup.Open(r.T.Context(), store, made.Summary)
+	b, err := backup.Open(r.T.Context(), store, made.Summary, nil)
 	r.Must(err)
 	return b
 }

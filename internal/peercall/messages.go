@@ -232,6 +232,7 @@ const (
 	TakeThorough                        // see lease.Take
 	TakeAgain                           // if the lease has jobs already, it gets those
 	TakeOnlyAgain                       // and no others
+	TakeLook                            // see lease.Take
 )
 
 // TakeRequest locks jobs for a lease.

@@ -41,7 +41,7 @@ func TestEachSettingOfAQueueIsCountedOrHarmless(t *testing.T) {
 		return []any{rules, c.SpareRecords}
 	}, `SessionMillis HeartbeatMillis AssignmentMillis LockMillis MaxAcquired Earliest RecentMillis ReadCommitted Renew CopyDeadLetters
 		Paused OrderByKey Priorities Fair BackoffMillis BackoffPolicy MaxBackoffMillis BackoffJitter DeadLettersTo
-		Rate KeyRate Concurrency KeyConcurrency Paced MaxRunningMillis`)
+		Rate KeyRate Concurrency KeyConcurrency Paced MaxRunningMillis PushGraceMillis`)
 }
 
 func TestEachConfigOfATopicIsCountedOrHarmless(t *testing.T) {

@@ -35,8 +35,13 @@ func judge(a outbound.Answer, err error) (r Result, text string) {
 		return Result{Outcome: queueapi.Outcome{Verdict: queueapi.Reject, Reason: cmp.Or(reason[0], "rejected by the endpoint")}}, text + ", rejected"
 	case snoozed:
 		if delay, ok := parseSnooze(snooze[0]); ok {
-			return Result{Outcome: queueapi.Outcome{Verdict: queueapi.Snooze, Time: delay}}, text + ", snoozed for " + units.FormatMillis(delay.Milliseconds())
+			r = Result{Outcome: queueapi.Outcome{Verdict: queueapi.Snooze, Time: delay}, RetryAfter: delay}
+			if a.Status == http.StatusTooManyRequests { // it may be about all jobs
+				r.Kind = flow.Throttled
+			}
+			return r, text + ", snoozed for " + units.FormatMillis(delay.Milliseconds())
 		}
+		r.Kind = kindOfStatus(a.Status)
 		text += fmt.Sprintf(", but %s is %.40q: send seconds, or a duration such as 10m, up to 365d", snoozeHeader, snooze[0])
 	case a.Status/100 == 2:
 		return Result{Outcome: queueapi.Outcome{Verdict: queueapi.Ack}, Kind: flow.Succeeded}, text
@@ -76,9 +81,9 @@ func kindOfStatus(status int) flow.Kind {
 
 // parseSnooze reads a duration, or seconds as in Retry-After. It rounds up to leastBackoff, so that 0 floods no endpoint.
 func parseSnooze(text string) (_ time.Duration, ok bool) {
-	if strings.Trim(text, "0123456789.") == "" {
+	if strings.Trim(text, "0123456789.-") == "" {
 		text += "s"
 	}
 	delay, err := units.ParseDuration(text)
-	return max(delay, leastBackoff), err == nil && delay >= 0 && delay <= queueapi.MaxDelay
+	return max(delay, leastBackoff), err == nil && delay <= queueapi.MaxDelay
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -15,8 +14,8 @@ import (
 
 const (
 	gonePrefix = "push-gone/" // and TOPIC/GROUP
-	// mostGone limits gone.Jobs. If more requests get 410 at once, it is not their jobs that are gone.
-	mostGone = 100
+	// mostGone limits gone.Jobs.
+	mostGone = mostOpen
 )
 
 // gone is the definition of a queue whose endpoint has answered 410. It outlasts the node that posts.
@@ -27,7 +26,7 @@ type gone struct {
 
 // goneState is what an endpoint keeps for that definition.
 type goneState struct {
-	changing sync.Mutex
+	changing chan struct{}        // capacity 1: a lock that is held while the metadata is written
 	unstored atomic.Pointer[gone] // stands in for the definition while some nodes run an older release
 }
 
@@ -60,8 +59,8 @@ func (e *endpoint) storeGone(ctx context.Context, g gone, version uint64, config
 
 // pauseFor pauses the queue because a job has got 410, unless that job has done so before.
 func (e *endpoint) pauseFor(ctx context.Context, j *queueapi.Job) (before bool, _ error) {
-	e.gone.changing.Lock()
-	defer e.gone.changing.Unlock()
+	e.gone.changing <- struct{}{}
+	defer func() { <-e.gone.changing }()
 	name := queuewire.JobName{Topic: e.Queue.Topic, Partition: j.Partition, Offset: j.Offset}.String()
 	g, version := e.loadGone(e.Queues.Definitions())
 	if slices.Contains(g.Jobs, name) {
@@ -74,8 +73,8 @@ func (e *endpoint) pauseFor(ctx context.Context, j *queueapi.Job) (before bool, 
 
 // noteResumed keeps 410 from being shown as the reason of a later pause.
 func (e *endpoint) noteResumed(ctx context.Context) error {
-	e.gone.changing.Lock()
-	defer e.gone.changing.Unlock()
+	e.gone.changing <- struct{}{}
+	defer func() { <-e.gone.changing }()
 	g, version := e.loadGone(e.Queues.Definitions())
 	if g.PausedAt.IsZero() || e.Queues.Config(e.Queue).Paused {
 		return nil

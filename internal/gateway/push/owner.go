@@ -23,7 +23,7 @@ func (w *Worker) unlessReported(err error) error {
 
 // takeForOwner is take within the rights and the quota of the user who owns the work. Only taking depends on them:
 // a request that is open when a right ends is still settled, so that its job does not run twice.
-func (w *Worker) takeForOwner(ctx context.Context, room int, lease time.Duration) ([]heldJob, error) {
+func (w *Worker) takeForOwner(ctx context.Context, take queueapi.Take) ([]heldJob, error) {
 	w.refused = false // without a take, Run must pause
 	for {
 		pause, err := w.Queues.AdmitWork(w.Definition)
@@ -40,7 +40,7 @@ func (w *Worker) takeForOwner(ctx context.Context, room int, lease time.Duration
 	if d, _ := w.Queues.Definitions().Get(w.Definition); d.RunAs != nil {
 		w.owner.User = d.RunAs.Principal
 	}
-	jobs, err := w.take(ctx, room, lease)
+	jobs, err := w.take(ctx, take)
 	if len(jobs) == 0 {
 		return nil, err
 	}

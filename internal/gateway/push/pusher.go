@@ -28,6 +28,8 @@ const (
 	followPause = 100 * time.Millisecond
 	// leastBackoff is for queues without a backoff, as AMQP and SQS make them. A job that fails would flood the endpoint.
 	leastBackoff = time.Second
+	// leastProxyTimeout: a request that ends later with 504 or a broken connection may have been cut off by a proxy.
+	leastProxyTimeout = 5 * time.Second
 	// stopGrace is how long open requests may go on when the node stops.
 	stopGrace = time.Second
 )
@@ -177,7 +179,7 @@ func (e *endpoint) change(t *queueapi.PushTarget) {
 	wasPaused := e.paused
 	e.paused = e.Queues.Config(e.Queue).Paused
 	switch {
-	case wasPaused && !e.paused, before.URL != t.URL:
+	case wasPaused && !e.paused:
 		signal(e.resumed)
 	case *before != *t: // the change may have mended it
 		e.forgetFailures()
@@ -220,6 +222,7 @@ func (p *Pusher) newEndpoint(q queueapi.Queue, t *queueapi.PushTarget) *endpoint
 	caller := queueapi.Itself("push")
 	node, _ := p.queues.ThisRun()
 	caller.Agent = fmt.Sprint("node-", node)
+	e.gone.changing = make(chan struct{}, 1)
 	e.last.Store(&answer{})
 	e.lastFailure.Store(&answer{})
 	e.Worker = NewWorker(WorkerConfig{
@@ -229,7 +232,8 @@ func (p *Pusher) newEndpoint(q queueapi.Queue, t *queueapi.PushTarget) *endpoint
 		Post: func(ctx context.Context, j *queueapi.Job, timeout time.Duration) Result {
 			return p.post(ctx, e, j, timeout)
 		},
-		Idle: func(_ context.Context, err error) {
+		Idle: func(ctx context.Context, err error) {
+			e.forgetIfEmpty(ctx)
 			if err != nil && queueapi.ErrorOf(err, queueapi.Unavailable).Kind != queueapi.NotFound {
 				p.log.Warn("the jobs of a queue that pushes cannot be taken for now", "topic", q.Topic, "group", q.Group, "cause", err)
 			}
@@ -246,7 +250,8 @@ func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job, timeout
 		return Result{Kind: flow.Refused}
 	}
 	var got outbound.Answer
-	header, err := headerOf(e.Queue, j, &t, time.Now())
+	began := time.Now()
+	header, err := headerOf(e.Queue, j, &t, began)
 	if err == nil {
 		got, err = p.client.Post(ctx, t.URL, header, j.Value, timeout)
 	}
@@ -254,7 +259,11 @@ func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job, timeout
 	if ctx.Err() != nil {
 		return result
 	}
-	if got.Status == http.StatusGone && result.Kind == flow.Refused {
+	if took := time.Since(began); took >= leastProxyTimeout && (got.Status == http.StatusGatewayTimeout || err != nil && result.Kind != flow.Refused) {
+		result.RetryAfter = max(result.RetryAfter, (timeout - took).Truncate(time.Second)) // the handler may still be at work
+		result.Time = result.RetryAfter
+	}
+	if got.Status == http.StatusGone && result.Kind == flow.Refused && p.queues.Definitions().PushTarget(e.Queue).URL == t.URL {
 		switch before, err := e.pauseFor(ctx, j); {
 		case before:
 			result.Kind = flow.Answered

@@ -1,6 +1,7 @@
 package push
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -22,6 +23,7 @@ func (e *endpoint) status() queuewire.PushStatus {
 		return s
 	}
 	f := e.flowStatus()
+	s.Idle = f.Idle && time.Since(last.at) > checkEvery
 	failure := e.lastFailure.Load().text
 	job := queuewire.JobName{Topic: e.Queue.Topic, Partition: f.Job.Partition, Offset: f.Job.Offset}
 	next := max(0, time.Until(f.Next)).Round(time.Second)
@@ -36,6 +38,16 @@ func (e *endpoint) status() queuewire.PushStatus {
 		s.Notice = fmt.Sprintf("%s will be posted again; the last one to fail was %s (%s)", units.Plural(int64(f.Jobs), "job"), job, failure)
 	}
 	return s
+}
+
+// forgetIfEmpty ends the trouble of jobs that were cancelled or purged.
+func (e *endpoint) forgetIfEmpty(ctx context.Context) {
+	if f := e.flowStatus(); !f.Down && !f.Alone {
+		return
+	}
+	if n, err := e.Queues.Count(ctx, e.Caller, e.Queue); err == nil && n.Ready+n.Locked+n.Delayed+n.Blocked == 0 {
+		e.forgetFailures()
+	}
 }
 
 // answer is status with the troubles that are not the endpoint's.

@@ -2,6 +2,8 @@ package push
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -76,13 +78,23 @@ func (w *Worker) Run(taking, posting context.Context) {
 	defer w.tasks.Wait()
 	w.Queues.AwaitResume(taking)
 	for failures := 0; taking.Err() == nil; {
-		room, pause := w.room()
+		room, look, pause := w.room()
 		if room == 0 {
 			wait.OrWake(taking, min(pause, time.Second), w.changed)
 			continue
 		}
 		limits := w.limits()
-		jobs, err := w.takeForOwner(taking, room, limits.lease())
+		take := queueapi.Take{Max: room, Wait: queueapi.MaxWait, Visibility: limits.lease(), Insist: true}
+		var jobs []heldJob
+		var err error
+		looked := false
+		if look > 0 {
+			take.Wait = 0 // other jobs would be the next ones by then
+			take.Max, looked, err = w.skipHeldBack(taking, look)
+		}
+		if take.Max > 0 {
+			jobs, err = w.takeForOwner(taking, take)
+		}
 		if err == nil {
 			failures = 0
 		}
@@ -91,7 +103,7 @@ func (w *Worker) Run(taking, posting context.Context) {
 			w.giveBack(taking, jobs)
 		case len(jobs) > 0:
 			w.start(taking, posting, jobs, limits)
-		case !w.refused && taking.Err() == nil:
+		case !w.refused && (!looked || err != nil) && taking.Err() == nil:
 			w.Idle(taking, w.unlessReported(err))
 			wait.For(taking, takeBackoff.Pause(failures)) // also without an error: a take ends at once while the node stops
 			failures++
@@ -99,33 +111,51 @@ func (w *Worker) Run(taking, posting context.Context) {
 	}
 }
 
-// room returns how many jobs to take. If none, it is worth asking again after pause.
-func (w *Worker) room() (jobs int, pause time.Duration) {
+// room returns how many jobs to take, and at how many to look before. If none, it is worth asking again after pause.
+func (w *Worker) room() (jobs, look int, pause time.Duration) {
 	if w.parked.Load() >= mostParked {
-		return 0, time.Second
+		return 0, 0, time.Second
 	}
 	c := w.Queues.Config(w.Queue)
 	cfg := flow.Config{Most: w.Most(), Grace: units.Millis(c.PushGraceMillis)}
 	if c.Rate.Jobs > 0 {
 		cfg.Spacing = c.Rate.Per / time.Duration(c.Rate.Jobs)
 	}
-	cfg.NoSearch = c.KeyRate.Jobs > 0 || w.Queues.CanSnooze() != nil
+	cfg.HasRate = c.Rate.Jobs > 0 || c.KeyRate.Jobs > 0
+	cfg.NoLooks = w.Queues.CanSnooze() != nil
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.flow.Config = cfg
 	return w.mu.flow.Room(time.Now())
 }
 
-func (w *Worker) take(ctx context.Context, room int, lease time.Duration) ([]heldJob, error) {
+func (w *Worker) take(ctx context.Context, take queueapi.Take) ([]heldJob, error) {
 	fit, first := w.awaitMemory(ctx)
 	if fit == 0 {
 		return nil, ctx.Err()
 	}
-	take := queueapi.Take{Max: min(room, fit, queueapi.MaxBatch), Wait: queueapi.MaxWait, Visibility: lease}
+	take.Max = min(take.Max, fit, queueapi.MaxBatch)
 	if first != nil {
-		take.Wait = roomHeldFor
+		take.Wait = min(take.Wait, roomHeldFor)
 	}
 	return w.takeWithRoom(ctx, take, first)
+}
+
+// skipHeldBack looks at the next jobs, and delays those that the flow holds back. It returns how many of the others to take.
+func (w *Worker) skipHeldBack(ctx context.Context, most int) (take int, looked bool, _ error) {
+	jobs, err := w.takeForOwner(ctx, queueapi.Take{Max: most, Wait: queueapi.MaxWait, Look: true})
+	w.mu.Lock()
+	waits, take := w.mu.flow.Look(time.Now(), flowJobs(jobs))
+	w.mu.Unlock()
+	receipts := map[flow.Wait][]string{}
+	for i, how := range waits {
+		jobs[i].room.Release()
+		receipts[how] = append(receipts[how], jobs[i].Receipt)
+	}
+	wait.Each(slices.Collect(maps.Keys(receipts)), queueapi.MaxBatch, func(how flow.Wait) error {
+		return w.settle(ctx, receipts[how], outcomeOf(how)) // after a failure they come again
+	})
+	return take, len(jobs) > 0, err
 }
 
 // start posts the jobs that the flow chooses, and gives the others back.
@@ -150,7 +180,7 @@ func (w *Worker) start(taking, posting context.Context, jobs []heldJob, limits l
 	w.giveBack(taking, unneeded)
 }
 
-func (w *Worker) choose(jobs []heldJob) []flow.Choice {
+func flowJobs(jobs []heldJob) []flow.Job {
 	taken := make([]flow.Job, len(jobs))
 	for i := range jobs {
 		j := &jobs[i]
@@ -159,6 +189,11 @@ func (w *Worker) choose(jobs []heldJob) []flow.Choice {
 			taken[i].Key = xxhash.Sum64(j.Key)
 		}
 	}
+	return taken
+}
+
+func (w *Worker) choose(jobs []heldJob) []flow.Choice {
+	taken := flowJobs(jobs)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.mu.flow.Choose(time.Now(), taken)
@@ -173,7 +208,9 @@ func (w *Worker) end(request *flow.Request, r Result) queueapi.Outcome {
 	if counts || !r.Kind.IsFailure() {
 		return r.Outcome
 	}
-	return outcomeOf(how)
+	o := outcomeOf(how)
+	o.Reason = r.Reason
+	return o
 }
 
 func outcomeOf(w flow.Wait) queueapi.Outcome {

@@ -145,6 +145,9 @@ func (s *QueueState) examineWorkers(now time.Time) {
 	switch {
 	case s.pushWaits():
 		s.addTold(NotPushed, s.Push.Problem)
+	case s.Push != nil && s.Push.Idle && count(s.Locked) > 0:
+		s.add(NotPushed, "%s locked by earlier requests, as after a restart. Their handlers may still run, so they stay locked for up to the push time-out of %s",
+			units.Plural(count(s.Locked), "job"), units.FormatMillis(s.Push.TimeoutMillis))
 	case len(s.Unheard) > 0:
 		s.add(UnheardNodes, "there may be more workers at nodes that do not answer (%s)", units.FormatNumbers(s.Unheard))
 	case s.waitsForWorkers():

@@ -144,6 +144,7 @@ func (l *Leases) takeHere(ctx context.Context, p *sharehub.Partition, req peerca
 		Limits: share.Limits{MaxRecords: most, Exact: true, BatchRecords: most, Lock: units.Millis(req.LockMillis)},
 	}
 	fetch.Limits.SameKey = req.Flags&peercall.TakeSameKey != 0
+	fetch.Limits.Looks = req.Flags&peercall.TakeLook != 0
 	body, _, err := l.lockJobs(ctx, p, fetch, peercall.Success())
 	if err != nil {
 		return peercall.Failure(err)
@@ -178,6 +179,9 @@ func (l *Leases) lockJobs(ctx context.Context, p *sharehub.Partition, fetch shar
 		}
 		if len(a.offsets) == 0 {
 			continue
+		}
+		if fetch.Limits.Looks {
+			return a.body, len(a.offsets), nil
 		}
 		if err := p.StoreLease(ctx, member); err != nil || !p.TooLate(&taken) {
 			return a.body, len(a.offsets), err

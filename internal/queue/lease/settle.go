@@ -84,9 +84,9 @@ func (o Outcome) acknowledgement() (share.Type, share.Options) {
 	case Abandon:
 		return share.Renew, share.Options{Lock: o.Time, Interrupted: true}
 	case Postpone:
-		return share.Snooze, share.Options{Delay: o.Time, InPlace: true}
+		return share.Snooze, share.Options{Delay: o.Time, InPlace: true, Refused: true, Reason: o.Reason}
 	case Snooze:
-		return share.Snooze, share.Options{Delay: o.Time}
+		return share.Snooze, share.Options{Delay: o.Time, Refused: true, Reason: o.Reason}
 	}
 	return share.Release, share.Options{NotStarted: true}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // Take is what a caller asks for.
@@ -27,6 +28,11 @@ type Take struct {
 	// Attempt, if it is not empty, names the lease. While that has jobs, a take with the same Attempt gets
 	// them again, with the same receipts. So they do not go back if the caller leaves. It needs feature level 7.
 	Attempt string
+	// Look is for a caller that starts none of the jobs, and snoozes or returns each at once. They count neither for the
+	// queue's rate and concurrency, nor as deliveries. It needs feature level 11.
+	Look bool
+	// Insist repeats the return of jobs whose answer was lost. It is for a long Visibility.
+	Insist bool
 	// Mark says who takes. The lease of an Attempt has none, because another program may repeat it.
 	Mark Mark
 	// Turn, if it is not nil, is called before each question to a leader, and end after the answer. So a caller can
@@ -167,13 +173,24 @@ func (t *taking) ask(ctx context.Context, partition int32, flags peercall.TakeFl
 	if t.Thorough {
 		flags |= peercall.TakeThorough
 	}
-	giveBack := func() { t.returnLease(key, lease) }
+	if t.Look {
+		flags |= peercall.TakeLook
+	}
+	giveBack := func() {
+		t.returnLease(key, lease)
+		if t.Insist {
+			t.returnLater(key, lease)
+		}
+	}
 	if t.Attempt != "" {
 		lease = int64(binary.BigEndian.Uint64(sign(t.key, t.queue.Group, []byte("attempt "+t.Attempt+" "))) >> 1)
 		flags, giveBack = flags|peercall.TakeAgain, func() {}
 	}
 	req := peercall.TakeRequest{Key: key, Lease: lease, MaxJobs: int64(t.Max), LockMillis: t.Visibility.Milliseconds(), Flags: flags}
 	answer, err := peercall.Take.AwaitOnce(ctx, t.Peers, attemptWithin, req, giveBack)
+	if t.Insist && errors.Is(err, peercall.ErrNoAnswer) { // the answer may never come
+		t.returnLater(key, lease)
+	}
 	if errors.Is(err, peercall.ErrNotDone) || errors.Is(err, peercall.ErrNoAnswer) {
 		return nil, err
 	}
@@ -232,4 +249,16 @@ func (l *Leases) returnLease(key peercall.Key, lease int64) {
 	ctx, cancel := context.WithTimeout(l.Host.UntilStop(), callWithin)
 	req := peercall.SettleRequest{Key: key, Lease: lease, Jobs: settleBody(nil, "")}
 	peercall.Settle.Ask(ctx, l.Peers, req, func(peercall.ResultAnswer, error) { cancel() })
+}
+
+// returnLater repeats returnLease for a minute. A leader that has stood still may see the first one before the take.
+func (l *Leases) returnLater(key peercall.Key, lease int64) {
+	if l.Host.UntilStop().Err() != nil {
+		return
+	}
+	l.Host.Go(func() {
+		for pause := 2 * time.Second; pause < time.Minute && wait.For(l.Host.UntilStop(), pause); pause *= 2 {
+			l.returnLease(key, lease)
+		}
+	})
 }

@@ -21,7 +21,7 @@ func formerTargetsKey(q Queue) string { return formerTargetsPrefix + q.Topic + "
 func (s *Service) formerTargets(d Definitions, q Queue) []string {
 	stored, _ := d.Get(formerTargetsKey(q))
 	topics := strings.Fields(stored.Value)
-	if usual := inner(s).Settings().Share.DeadLetterPrefix + q.Topic; usual != q.Topic && q.Group == q.Topic && !slices.Contains(topics, usual) {
+	if usual := s.DefaultDeadTopic(q); usual != q.Topic && !slices.Contains(topics, usual) {
 		topics = slices.Insert(topics, 0, usual)
 	}
 	return slices.DeleteFunc(topics, func(topic string) bool { return !d.Queue(Queue{Topic: topic, Group: topic}).Works() })
@@ -30,7 +30,7 @@ func (s *Service) formerTargets(d Definitions, q Queue) []string {
 // noteFormerTarget adds the topic that the change takes from the queue.
 func (m *making) noteFormerTarget(e Entry) {
 	was := strings.TrimSpace(m.has[setting.DeadLetters])
-	if !m.changesTarget() || !e.Works() || m.Before.Topic(was) == nil || m.Before.FeatureLevel() < setting.LayersLevel {
+	if was == m.wanted(setting.DeadLetters) || !e.Works() || m.Before.Topic(was) == nil || m.Before.FeatureLevel() < setting.LayersLevel {
 		return
 	}
 	topics := m.s.formerTargets(Definitions{m.Before}, e.Key())

@@ -14,7 +14,7 @@ import (
 // not paused, or only for a moment. A declaration that names other settings too is no resume: programs repeat it at each start.
 func (m *making) resumePush(ctx context.Context, e Entry) {
 	resumes := m.made.Existed && len(m.d.Configs) == 1 && strings.EqualFold(m.d.Configs[setting.Paused], "false")
-	if _, pushes := m.Image.Definition(PushKey(m.d.Queue)); !resumes || !pushes || !e.Works() {
+	if _, pushes := m.Image.Definition(PushKey(m.d.Queue)); !resumes || !pushes || !e.Works() || m.Image.Hold() != cluster.NoHold {
 		return
 	}
 	if !m.s.May(m.caller, Need{queue.OpConfigureGroup, m.d.Queue}) {

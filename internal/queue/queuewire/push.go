@@ -24,6 +24,7 @@ type PushStatus struct {
 	LastAnswerAt  time.Time `json:"last_answer_at,omitzero"`
 	Problem       string    `json:"problem,omitempty"` // why the jobs wait
 	Notice        string    `json:"notice,omitempty"`  // why some jobs wait while others are posted
+	Idle          bool      `json:"idle,omitempty"`    // that node has had no request open for some seconds
 }
 
 // PushQuestion asks the node that posts the jobs of a queue for its PushStatus.

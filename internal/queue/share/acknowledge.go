@@ -48,6 +48,8 @@ type Options struct {
 	Interrupted bool
 	// InPlace is for Snooze: the record does not go behind those that wait.
 	InPlace bool
+	// Refused is for Snooze: Reason says why the work could not be done for now.
+	Refused bool
 	// Deaf says that the worker cannot be told of a stop, as over AMQP. So a cancelled record stays with it until it
 	// answers, and its acceptance counts for a record that has run for too long, while it has the lock.
 	Deaf bool

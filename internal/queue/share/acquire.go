@@ -76,6 +76,8 @@ type Limits struct {
 	Prefetches bool
 	// ReportsStarts says that the running time of the records begins when the member says so (Options.Ran).
 	ReportsStarts bool
+	// Looks says that the member only looks at the records (looks.go).
+	Looks bool
 	// BatchRecords is the preferred size of a Delivery. A Delivery ends with the first record batch
 	// that brings it to this size. Clients acknowledge a Delivery as a whole.
 	BatchRecords int
@@ -159,6 +161,10 @@ func (p *Partition) Acquire(now time.Time, member string, read Reading, l Limits
 	a := acquisition{
 		p: p, read: read, limits: l, seen: math.MaxInt64,
 		owner: p.owner(holder{member: member}), room: int64(p.cfg.MaxAcquired) - p.counts[Acquired],
+	}
+	if l.Looks {
+		a.owner.looks = true
+		a.limits.Lock = lookLock
 	}
 	if l.Most > 0 {
 		a.room = min(a.room, l.Most)

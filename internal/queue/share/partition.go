@@ -130,6 +130,7 @@ type owner struct {
 	records   int64
 	unrenewed int64 // records whose locks it has not extended
 	service   service
+	looks     bool // see looks.go
 }
 
 // New makes a partition from its stored state. Records between the batches of the state,

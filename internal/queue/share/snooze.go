@@ -1,12 +1,19 @@
 package share
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // snooze makes acquired records available again after a delay. Their deliveries have not failed and do not
 // count, and they keep the reason of their last failure. They go behind the records that wait: no limit ends
 // snoozing, so a few records could otherwise take all the time of the members for ever.
 func (p *Partition) snooze(first, last int64, o *Options) {
 	p.counters.Snoozes += last - first + 1
+	reason := ""
+	if o.Refused {
+		reason = p.failureOf(o.Reason)
+	}
 	notBefore := p.heldFor(max(o.Delay, time.Millisecond))
 	for offset := first; offset <= last; {
 		r := p.runs.at(offset)
@@ -18,6 +25,7 @@ func (p *Partition) snooze(first, last int64, o *Options) {
 			if r.status == Available { // the others have expired, or are no longer in the log
 				r.notBefore = notBefore
 				r.cause |= snoozed
+				r.reason = cmp.Or(reason, r.reason)
 			}
 		})
 		if p.cfg.BehindAfter > 0 && !p.cfg.Ordered && !o.InPlace && p.isAvailable(offset) {
@@ -31,7 +39,7 @@ func (p *Partition) snooze(first, last int64, o *Options) {
 func (p *Partition) Snoozed() int64 { return p.snoozed }
 
 // EndWaits makes the records ready that are snoozed or wait for a retry. The delays that producers and operators
-// have chosen stay. Like the end of a delay by time, that is not stored.
+// have chosen stay. For records that are paged out this is not stored, because they may be millions.
 func (p *Partition) EndWaits(now time.Time) {
 	p.Tick(now)
 	waits := func(deliveries int16, c Cause) bool {
@@ -48,7 +56,7 @@ func (p *Partition) EndWaits(now time.Time) {
 				}
 			})
 		case r.held() && waits(r.deliveries, r.cause):
-			p.endDelay(r, r.notBefore)
+			p.change(r.first, r.last, (*run).endDelay)
 		}
 	}
 }

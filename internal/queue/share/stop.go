@@ -199,6 +199,10 @@ func (p *Partition) abandon(r *run, counter *int64) {
 		p.endStopped(r, span{r.first, r.last}, Release, &Options{})
 		return
 	}
+	if r.owner.looks {
+		p.acknowledge(r.first, r.last, Release, &Options{NotStarted: true})
+		return
+	}
 	*counter += r.size()
 	p.release(r.first, r.last, &Options{})
 }

@@ -112,6 +112,7 @@ func (p *Partition) infoOf(r *run) Info {
 // beyond End. Written returns the token as for Acknowledge.
 func (p *Partition) Discard(now time.Time, first, last int64, token any) (done bool) {
 	p.Tick(now)
+	p.endLooks()
 	p.finishAvailable(first, last)
 	p.advance()
 	return p.awaitAll(token)

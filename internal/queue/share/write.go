@@ -115,7 +115,10 @@ func (p *Partition) batch(r *run) Batch {
 	if r.held() {
 		b.NotBefore = time.UnixMilli(r.notBefore)
 	}
-	if r.status == Acquired {
+	if r.status == Acquired && r.owner.looks {
+		b.Status = Available
+		b.Deliveries--
+	} else if r.status == Acquired {
 		if b.Status, b.Transaction = Available, r.owner.in; r.lockStored {
 			b.Owner, b.NotBefore = r.owner.member, p.wall(r.lock)
 			b.Ran = p.ran(r)

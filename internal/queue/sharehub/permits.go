@@ -228,7 +228,7 @@ func (p *Partition) limitFetch(now time.Time, limits *share.Limits) bool {
 		limits.Most = math.MaxInt64
 	}
 	n := p.permitted(now, min(int64(limits.MaxRecords), limits.Most))
-	if n > 0 {
+	if n > 0 && !limits.Looks { // a look waits for a permit, so that it comes just before a start, but uses none
 		limits.Most, limits.Admit = min(limits.Most, n), l.admit
 	}
 	return n > 0
@@ -236,9 +236,9 @@ func (p *Partition) limitFetch(now time.Time, limits *share.Limits) bool {
 
 // delivered uses the queue's permits for jobs that a fetch has got, and returns Taken.at. The caller
 // holds mu.
-func (p *Partition) delivered(deliveries []share.Delivery) (at time.Time) {
+func (p *Partition) delivered(f *Fetch, deliveries []share.Delivery) (at time.Time) {
 	l := p.mu.permits
-	if l == nil || !l.limits.On() {
+	if l == nil || !l.limits.On() || f.Limits.Looks {
 		return at
 	}
 	for _, d := range deliveries {

@@ -73,7 +73,7 @@ func (p *Partition) acquire(now time.Time, f *Fetch, limits share.Limits, k *log
 		slices.SortFunc(t.Deliveries, byOffset)
 	}
 	p.measure(now, f.Member, 0)
-	t.Records, t.at = k.part(records, t.Deliveries), p.delivered(t.Deliveries)
+	t.Records, t.at = k.part(records, t.Deliveries), p.delivered(f, t.Deliveries)
 	if t.Records.Len() > 0 {
 		p.sample(now, k, records, t.Deliveries[0])
 	}

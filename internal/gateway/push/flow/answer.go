@@ -34,6 +34,10 @@ var backoff = wait.Backoff{First: time.Second, Max: pauses.Max}
 
 // End notes the result of a request. After a failure it returns how the job waits, unless that counts as a delivery.
 func (f *Flow) End(now time.Time, r *Request, kind Kind, retryAfter time.Duration) (w Wait, counts bool) {
+	f.hanging.end(now, r, kind)
+	if kind.IsFailure() {
+		f.failureTook = now.Sub(r.began)
+	}
 	r.lane.open--
 	if r.key != nil {
 		r.key.open--
@@ -96,7 +100,7 @@ func (f *Flow) succeeded(now time.Time, r *Request, k *key) {
 		f.acquit(now, s)
 	}
 	f.noteGoodKey(r.job.Key)
-	if k == nil || now.Sub(k.failedAt) > healthyFor {
+	if (k == nil || now.Sub(k.failedAt) > time.Minute) && r.failures == 0 {
 		f.healthyAt = now
 	}
 	if k != nil {
@@ -134,6 +138,7 @@ func (f *Flow) failed(now time.Time, r *Request, kind Kind, retryAfter time.Dura
 	f.events++
 	f.refusing = false
 	f.streak.add(now, r.job.Place, kind)
+	stranger := r.lane == &f.endpoint && f.isStranger(r.job)
 	cost := f.costOfFailure(now.Sub(r.began))
 	switch {
 	case f.streak.failures > 1 && !f.streak.several && r.lanePause == nil && r.keyPause == nil: // its own delay is enough
@@ -142,9 +147,12 @@ func (f *Flow) failed(now time.Time, r *Request, kind Kind, retryAfter time.Dura
 	default:
 		f.retries.fail(now, r.lanePause)
 	}
-	r.lane.follow(now, retryAfter)
-	if k := f.keys[r.job.Key]; k != nil {
-		k.follow(now, retryAfter)
+	f.follow(now, r, retryAfter)
+	if p := f.endpoint.pause; p != nil && stranger {
+		f.strangerAt = p.until
+	}
+	if r.failures == 0 && kind != Throttled {
+		f.freshFailureAt = now
 	}
 	s := f.suspects[r.job.Place]
 	if s == nil && len(f.suspects) >= mostRemembered {
@@ -154,17 +162,29 @@ func (f *Flow) failed(now time.Time, r *Request, kind Kind, retryAfter time.Dura
 		s = &suspect{}
 		f.suspects[r.job.Place] = s
 	}
-	counts = f.blames(now, s, kind)
+	counts = f.blames(now, r.job, s, kind)
 	w.Delay = backoff.Pause(s.failures)
 	if s.failures > 0 && f.lastSuccess > s.event { // it competes with good jobs
 		w.Delay = f.retries.line.join(now, w.Delay, cost)
 	}
 	w.Delay = max(w.Delay, retryAfter)
 	w.Behind = !f.keepsPlace(now, s, cost)
+	s.blamed = counts
 	s.failures++
 	s.event = f.events
-	f.expect(r.job.Place, now.Add(w.Delay))
+	f.expect(r.job.Place, now.Add(min(w.Delay, time.Hour)))
 	return w, counts
+}
+
+// follow applies a Retry-After to the breakers of its job. Retries wait with them.
+func (f *Flow) follow(now time.Time, r *Request, retryAfter time.Duration) {
+	followed := r.lane.follow(now, retryAfter)
+	if k := f.keys[r.job.Key]; k != nil && k.follow(now, retryAfter) {
+		followed = true
+	}
+	if followed && r.lane == &f.endpoint {
+		f.retries.pause.lastUntil(now.Add(retryAfter + 2*candidateWithin))
+	}
 }
 
 // keepsPlace reports whether a job that has failed comes before newer ones. That is fair if retries succeed. Otherwise
@@ -193,7 +213,9 @@ func (f *Flow) failedFirst(now time.Time, r *Request, kind Kind, cost time.Durat
 	if r.failures == 0 && (k == nil || k.failures == 0 || k.firstEvent > f.lastSuccess) {
 		f.streak.fresh++
 	}
-	explained := k != nil && (k.failures > 0 || f.isTroubled(now, r.job.Key))
+	byChance := f.isGoodKey(r.job.Key) && r.job.Key != f.lastKey // see luck.go
+	f.lastKey = r.job.Key
+	explained := k != nil && (k.failures > 0 && !byChance || f.isTroubled(now, r.job.Key))
 	if !explained || f.endpoint.pause != nil {
 		f.endpoint.fail(now, r.lanePause)
 	}

@@ -14,6 +14,10 @@ const (
 	limitedFor = 5 * time.Minute
 	// waryFor is how many successes such an endpoint must have after a pause before it gets more requests at a time.
 	waryFor = 8
+	// mostFollowed is the longest Retry-After that may hold up other jobs than its own.
+	mostFollowed = 2 * time.Minute
+	// againWithin tells a limit, at which pauses follow each other, from an outage.
+	againWithin = 5 * time.Second
 )
 
 // pauses are the times between the probes of a breaker.
@@ -29,6 +33,7 @@ type breaker struct {
 	patience    int // so many failures trip it; 0: leastPatience
 	wary        int // for so many more successes, one failure trips it
 	recoveredAt time.Time
+	reopenedAt  time.Time     // the end of the last pause
 	lastPause   time.Duration // how long it took
 
 	open   int // requests that have passed it, and have not ended
@@ -40,6 +45,7 @@ type breaker struct {
 
 // pause is the state of a breaker that has tripped.
 type pause struct {
+	again   bool // it has come soon after another one, so the endpoint gets its requests back one by one
 	began   time.Time
 	until   time.Time // of the next probe
 	probes  int       // that have failed
@@ -110,21 +116,31 @@ func (b *breaker) gap(now time.Time, probes int) time.Duration {
 	return max(usual, pauses.Pause(probes-searchIfLimited+1))
 }
 
-// follow ends a pause when a limited endpoint says that it is ready. It never lengthens one, because Retry-After may be about one job.
-func (b *breaker) follow(now time.Time, retryAfter time.Duration) {
-	ready := now.Add(max(retryAfter, leastDelay))
-	if p := b.pause; p != nil && retryAfter > 0 && b.isLimited(now) && p.probes < searchIfLimited && ready.Before(p.until) {
-		p.until = ready
+// follow has a pause end at Retry-After, once that is probably about all of the breaker's jobs. Some limits count
+// refused requests too, so probes would keep them shut. It reports whether it has done so.
+func (b *breaker) follow(now time.Time, retryAfter time.Duration) bool {
+	p := b.pause
+	if p == nil || retryAfter == 0 || retryAfter > mostFollowed {
+		return false
 	}
+	switch ready := now.Add(max(retryAfter, leastDelay)); {
+	case p.probes >= searchIfLimited:
+		p.lastUntil(ready)
+	case p.again && b.isLimited(now):
+		p.until = ready
+	default:
+		return false
+	}
+	return true
 }
 
 func (b *breaker) trip(now time.Time) {
 	if b.pause != nil {
 		return
 	}
-	b.pause = &pause{began: now, until: now.Add(b.gap(now, 0))}
+	b.pause = &pause{again: now.Sub(b.reopenedAt) < againWithin || b.window > 0, began: now, until: now.Add(b.gap(now, 0))}
 	b.window = max(1, b.open)
-	if b.wary == 0 && b.isLimited(now) {
+	if b.wary == 0 && b.pause.again && b.isLimited(now) {
 		b.wary = waryFor
 	}
 }
@@ -133,6 +149,10 @@ func (b *breaker) trip(now time.Time) {
 func (b *breaker) answered(now time.Time, most int) {
 	if b.pause != nil {
 		b.lastPause = now.Sub(b.pause.began)
+		b.reopenedAt = now
+		if !b.pause.again {
+			b.window = 0
+		}
 	}
 	b.pause = nil
 	b.failures = 0

@@ -18,6 +18,6 @@
 // So neither one customer nor the same few jobs can make the endpoint look down. A breaker that has tripped lets
 // one probe through after each pause. The first success ends the pause.
 //
-// A queue hands out its jobs in order. To reach those behind a job that is held back, the caller takes that job
-// and skips it: it goes back with a delay, and without a request.
+// A queue hands out its jobs in order. To reach those behind a job that is held back, the caller looks at the next
+// jobs before it takes any, and skips that one: it goes back with a delay, and without a request (choose.go).
 package flow

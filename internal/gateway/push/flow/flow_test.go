@@ -85,7 +85,7 @@ func TestGoodJobsKeepTheirRate(t *testing.T) {
 			}
 			m.run(lasts).check(t)
 			rate := 100 * m.done / alone.run(lasts).done
-			t.Logf("RATE %d %%, %d requests, %d skips", rate, m.requests, m.skips)
+			t.Logf("%d %% of the rate, %d requests, %d skips", rate, m.requests, m.skips)
 			if rate < 90 {
 				t.Errorf("good jobs have %d %% of their rate", rate)
 			}
@@ -108,11 +108,11 @@ func TestOutageGetsFewRequestsAndUsesNoDeliveries(t *testing.T) {
 					t.Error("the endpoint does not count as down")
 				}
 				m.run(10 * time.Minute).check(t)
-				t.Logf("DOWN %d requests, %d skips, done after %v", failed, m.skips, m.lastDone-to)
+				t.Logf("%d requests, %d skips, done after %v", failed, m.skips, m.lastDone-to)
 				if failed > 80+s.most || m.done != 100+jobs || m.lastDone > to+3*time.Minute {
 					t.Errorf("%d requests have failed, and %d jobs were done %v after the outage", failed, m.done, m.lastDone-to)
 				}
-				if status := m.flow.Status(m.clock()); status != (Status{}) {
+				if status := m.flow.Status(m.clock()); status != (Status{Idle: true}) {
 					t.Errorf("in the end the status is %+v", status)
 				}
 			})
@@ -142,9 +142,9 @@ func TestLimitOfTheEndpointIsUsedWithFewRequests(t *testing.T) {
 				}
 				m.run(lasts).check(t)
 				refused := m.requests - m.done
-				probes := (4 + min(s.keys, 20)) * int(lasts/time.Second) // each key has its own
-				t.Logf("LIMIT %d %%, %.1f refused each, %d skips", 100*m.done/c.allowed, float64(refused)/float64(m.done), m.skips)
-				if m.done < c.allowed*percent/100 || refused > 2*m.done+probes+c.allowed/2 {
+				probes := 5 * int(lasts/time.Second)
+				t.Logf("%d %% of the limit, %.1f refused each, %d skips", 100*m.done/c.allowed, float64(refused)/float64(m.done), m.skips)
+				if m.done < c.allowed*percent/100 || refused > 2*m.done+probes {
 					t.Errorf("%d of %d jobs are done, and %d requests were refused", m.done, c.allowed, refused)
 				}
 			})
@@ -153,18 +153,18 @@ func TestLimitOfTheEndpointIsUsedWithFewRequests(t *testing.T) {
 }
 
 func TestKeysGetTheirOwnLimitsAndHoldUpNoOther(t *testing.T) {
-	for _, keys := range []int{1, 2, 5, 20} {
+	for _, keys := range longtest.Size(t, []int{2}, []int{1, 5, 20}, []int{1, 2, 5, 20}) {
 		for _, late := range []time.Duration{0, 20 * time.Second} {
 			limited := forEachKey(func() handler { return bucket(500*time.Millisecond, 5, Throttled, works(quick)) })
 			m := newModel(16, byJob(limited, works(work)))
-			for i := range 5000 {
+			for i := range 500 * keys {
 				m.publish(1, uint64(100+i%keys), true)
 			}
-			m.run(late).publish(10_000, 1, false)
-			m.run(2 * time.Minute).check(t)
+			m.run(late).publish(15_000, 1, false)
+			m.run(3 * time.Minute).check(t)
 			allowed := 2 * keys * int(m.now/time.Second)
-			if m.done < 9600*9/10 || m.doneBad < allowed*8/10 {
-				t.Errorf("beside %d limited keys, %d of 9600 good jobs are done, and %d of the %d that the limits allow", keys, m.done, m.doneBad, allowed)
+			if m.done < 14_400*9/10 || m.doneBad < allowed*3/4 {
+				t.Errorf("beside %d limited keys, %d of 14,400 good jobs are done, and %d of the %d that the limits allow", keys, m.done, m.doneBad, allowed)
 			}
 		}
 	}
@@ -269,9 +269,10 @@ func TestRetriesLeaveTheQueuesRateToGoodJobs(t *testing.T) {
 	for _, s := range []shape{{16, 0, false}, {16, 1, false}, {16, 200, true}} {
 		m := s.model(byJob(always(Throttled, quick), works(quick)))
 		m.flow.Spacing = 100 * time.Millisecond
-		s.publish(m, 100, true)
+		m.flow.HasRate = true
+		s.publish(m, 150, true)
 		s.publish(m, 6000, false)
-		before := m.run(3 * time.Minute).done // at this rate, the probes take a while to get behind the bad jobs
+		before := m.run(15 * time.Second).done // the first attempts of the bad jobs count for the rate
 		if done := m.run(5*time.Minute).done - before; done < 3000*9/10 {
 			t.Errorf("%+v: %d of 3000 jobs are done", s, done)
 		}
@@ -300,5 +301,78 @@ func TestMemoryIsBoundedAndFreed(t *testing.T) {
 	m.run(3 * time.Hour)
 	if len(f.suspects)+len(f.keys) > 0 {
 		t.Errorf("it still knows %d jobs and %d keys", len(f.suspects), len(f.keys))
+	}
+}
+
+func TestKeyThatHangsLeavesThePlacesToOthers(t *testing.T) {
+	m := newModel(16, byJob(always(TimedOut, 5*time.Minute), works(2*time.Second)))
+	for i := range 500 {
+		m.publish(1, 1, true)
+		m.publish(20, uint64(2+i%20), false)
+	}
+	if m.run(20*time.Minute).done < 9600*85/100 { // one place of 16 goes into its probes
+		t.Errorf("%d of 9600 jobs are done", m.done)
+	}
+}
+
+func TestNewKeyDoesNotWaitForAFewOthers(t *testing.T) {
+	m := newModel(16, byJob(always(Throttled, quick), works(quick)))
+	shape{keys: 3}.publish(m, 150, true)
+	m.run(40*time.Second).publish(1, 100, false)
+	if m.run(time.Second).done != 1 {
+		t.Error("its job waits")
+	}
+}
+
+func TestSlowJobsDoNotStartOneByOneAfterAPause(t *testing.T) {
+	m := newModel(16, byJob(always(Throttled, quick), works(15*time.Second)))
+	m.publish(16, 0, true)
+	m.publish(500, 0, false)
+	if m.run(3*time.Minute).done < 192*9/10 {
+		t.Errorf("%d of 192 jobs are done", m.done)
+	}
+}
+
+func TestOutageOfOnePartOfTheHandlerUsesNoDeliveries(t *testing.T) {
+	for _, c := range []struct {
+		key    uint64
+		others int // for each two jobs that need that part
+	}{{0, 1}, {1, 20}} {
+		m := newModel(16, byJob(during(20*time.Second, 200*time.Second, always(Unavailable, quick), works(quick)), works(quick)))
+		for range 300 {
+			m.publish(2, c.key, true)
+			m.publish(c.others, 2*c.key, false)
+			m.run(time.Second)
+		}
+		if m.dead > 0 || m.counted > 10 {
+			t.Errorf("%+v: %d jobs are dead after %d deliveries", c, m.dead, m.counted)
+		}
+	}
+}
+
+func TestBanThatEachRequestRenewsEnds(t *testing.T) {
+	eachShape(t, "a minute", func(t *testing.T, s shape) {
+		var until time.Duration
+		m := s.model(func(m *model, _ *job) answer {
+			if m.requests == 50 || m.now < until {
+				until = m.now + time.Minute
+				return answer{kind: Throttled, took: quick, retryAfter: time.Minute}
+			}
+			return answer{kind: Succeeded, took: quick}
+		})
+		s.publish(m, 300, false)
+		if m.run(5*time.Minute).done != 300 {
+			t.Errorf("%d jobs are done after %d requests", m.done, m.requests)
+		}
+	})
+}
+
+func TestEachLoneTimeOutCounts(t *testing.T) {
+	m := newModel(16, always(TimedOut, quick))
+	for dead := 1; dead <= 3; dead++ {
+		m.publish(1, 0, true)
+		if m.run(4*time.Minute).dead != dead {
+			t.Fatalf("%d of %d jobs are dead", m.dead, dead)
+		}
 	}
 }

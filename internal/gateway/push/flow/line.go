@@ -48,15 +48,8 @@ func (l *line) join(now time.Time, least, cost time.Duration) time.Duration {
 	return max(delay, least)
 }
 
-// costOfSkip is for a job that goes back without a request. Its take has counted for the queue's rate. While no
-// other job needs that rate, half of it may go into skipping, so that the jobs are back soon after an outage.
-func (f *Flow) costOfSkip(now time.Time, j Job, b *breaker) time.Duration {
-	share := time.Duration(2)
-	if b != &f.endpoint && now.Sub(f.healthyAt) < wasteShare*f.Spacing {
-		share = wasteShare
-	}
-	return max(skipCost*time.Duration(1+j.Bytes/skipBytes), share*f.Spacing)
-}
+// costOfSkip is for a job that goes back without a request.
+func costOfSkip(j Job) time.Duration { return skipCost * time.Duration(1+j.Bytes/skipBytes) }
 
 // costOfFailure is for a request that has taken so long.
 func (c *Config) costOfFailure(took time.Duration) time.Duration {

@@ -100,20 +100,22 @@ func (m *model) take() time.Duration {
 	if m.now < m.nextTake {
 		return m.nextTake
 	}
-	room, after := m.flow.Room(m.clock())
-	if m.flow.Spacing > 0 {
-		room = min(room, 1)
-	}
+	room, look, after := m.flow.Room(m.clock())
 	if room == 0 || sorted.Map(&m.ready).Len() == 0 {
 		return m.now + after
 	}
-	var jobs []*job
-	var taken []Job
-	for len(jobs) < room && sorted.Map(&m.ready).Len() > 0 {
-		_, j, _ := sorted.Map(&m.ready).PopMin()
-		jobs = append(jobs, j)
-		taken = append(taken, j.Job)
+	m.nextTake = m.now
+	if look > 0 {
+		room = m.look(look)
+		m.nextTake += takeTime
 	}
+	if room == 0 {
+		return m.nextTake
+	}
+	if m.flow.Spacing > 0 {
+		room = 1
+	}
+	jobs, taken := m.next(room)
 	for i, c := range m.flow.Choose(m.clock(), taken) {
 		if c.Request != nil {
 			m.post(jobs[i], c.Request)
@@ -122,8 +124,31 @@ func (m *model) take() time.Duration {
 			m.putBack(jobs[i], c.Wait)
 		}
 	}
-	m.nextTake = m.now + cmp.Or(m.flow.Spacing, takeTime)
+	m.nextTake = max(m.nextTake+takeTime, m.now+m.flow.Spacing)
 	return m.nextTake
+}
+
+func (m *model) next(most int) (jobs []*job, taken []Job) {
+	for len(jobs) < most && sorted.Map(&m.ready).Len() > 0 {
+		_, j, _ := sorted.Map(&m.ready).PopMin()
+		jobs = append(jobs, j)
+		taken = append(taken, j.Job)
+	}
+	return jobs, taken
+}
+
+func (m *model) look(most int) (take int) {
+	jobs, seen := m.next(most)
+	waits, take := m.flow.Look(m.clock(), seen)
+	for i, w := range waits {
+		if w.Delay == 0 {
+			sorted.Map(&m.ready).Set(jobs[i].place, jobs[i])
+		} else {
+			m.skips++
+			m.putBack(jobs[i], w)
+		}
+	}
+	return take
 }
 
 func (m *model) putBack(j *job, w Wait) {

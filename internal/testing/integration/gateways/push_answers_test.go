@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/client"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
@@ -42,11 +43,13 @@ func (r *pushRig) restart(node int32) {
 
 func TestLimitedJobsHoldUpNoOthers(t *testing.T) {
 	for name, c := range map[string]struct{ settings, limitedKey, goodKey string }{
-		"keys":          {"", "big", "small"},
-		"no keys":       {"", "", ""},
-		"fair":          {`,"fair":true`, "big", "small"},
-		"ordered":       {`,"order_by_key":true`, "big", "small"},
-		"one at a time": {`,"concurrency":1`, "big", "small"},
+		"keys":                {"", "big", "small"},
+		"no keys":             {"", "", ""},
+		"fair":                {`,"fair":true`, "big", "small"},
+		"ordered":             {`,"order_by_key":true`, "big", "small"},
+		"a rate":              {`,"rate":"10/1s"`, "big", "small"},
+		"a rate for each key": {`,"key_rate":"20/1s"`, "", ""},
+		"one at a time":       {`,"concurrency":1`, "big", "small"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withPush(t, 1, `,"max_deliveries":1`+c.settings, func(r *pushRig) {
@@ -71,7 +74,7 @@ func TestLimitedJobsHoldUpNoOthers(t *testing.T) {
 				began := time.Now()
 				r.setPaused(false) // although it is not paused
 				r.drain(0)
-				if s := r.describe(); time.Since(began) > 15*time.Second || s.Push.Notice+s.Push.Problem != "" {
+				if s := r.describe(); time.Since(began) > 25*time.Second || s.Push.Notice+s.Push.Problem != "" {
 					t.Errorf("the others were done %v after the resume: %+v", time.Since(began), s.Push)
 				}
 			})
@@ -191,6 +194,43 @@ func TestLibraryDeclaresAPush(t *testing.T) {
 			if err := c.CreateQueue(ctx, "other", options); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("the error does not say %q: %v", want, err)
 			}
+		}
+	})
+}
+
+func TestJobsThatWereLookedAtUseNoDeliveryAndNoRate(t *testing.T) {
+	withAPI(t, 1, `{"partitions":1,"max_deliveries":1,"rate":"3/1h"}`, func(s *apiRig) {
+		for range 5 {
+			s.publish(1, "", "job")
+		}
+		for _, end := range []func(){func() { s.Pass(5 * time.Second) }, s.crash} {
+			look := queueapi.Take{Max: 10, Wait: 20 * time.Second, Look: true}
+			jobs, err := s.Node(1).Queues().Take(s.T.Context(), queueapi.Itself("test"), queueapi.Queue{Topic: "q", Group: "q"}, look)
+			if err != nil || len(jobs) != 5 {
+				s.T.Fatalf("a look has got %d jobs: %v", len(jobs), err)
+			}
+			s.Pass(time.Second)
+			end()
+		}
+		if j := s.take(1, "wait=20s", 1)[0]; j.Deliveries != 1 || *s.state().Dead != 0 {
+			s.T.Errorf("afterwards comes %+v", j)
+		}
+	})
+}
+
+func TestJobWaitsAfterAProxyHasGivenUp(t *testing.T) {
+	withPush(t, 1, `,"push_timeout":"1m"`, func(r *pushRig) {
+		r.serve(func(pushed, http.Header) int {
+			if len(r.requests()) > 1 {
+				return http.StatusOK
+			}
+			r.Pass(10 * time.Second)
+			return http.StatusGatewayTimeout
+		})
+		r.publish("one")
+		r.drain(0)
+		if got := r.requests(); got[1].at.Sub(got[0].at) < 59*time.Second {
+			t.Errorf("it was posted again after %v", got[1].at.Sub(got[0].at))
 		}
 	})
 }

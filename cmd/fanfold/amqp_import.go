@@ -50,7 +50,9 @@ as permissions and shovels, is listed as skipped, with what to do about it.
 
 A policy replaces the one with its name. No queue, exchange or user is replaced or
 deleted, so you can run it again. An entry fails if it exists with other settings,
-or if you lack a right. The others are still declared, and the exit status is 1.`,
+or if you lack a right. The others are still declared, and the exit status is 1.
+
+A policy can remove waiting jobs. Its line says how many, also in a dry run.`,
 		Example: `  rabbitmqctl export_definitions definitions.json   # on the old broker
   fanfold amqp import definitions.json --dry-run
   fanfold amqp import definitions.json --api https://node1:9094 --user admin

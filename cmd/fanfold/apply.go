@@ -167,6 +167,10 @@ func writeApplied(out *strings.Builder, e *apply.Applied) {
 		}
 	}
 	for _, x := range e.Extras {
+		if x.Fixed {
+			line("    not in the file: %s: %s; they cannot change", x.What, x.Value)
+			continue
+		}
 		line("    not in the file: %s: %s; --exact makes it %s", x.What, cmp.Or(x.Value, "none"), cmp.Or(x.Default, "none"))
 	}
 	for _, risk := range e.Risks {

@@ -31,7 +31,7 @@ before you apply it to a new cluster. It fails if you may not see everything.`,
 	output := choice("yaml", "json")
 	addChoice(cmd, output, "output", "o", "how to write the result")
 	schema := cmd.Flags().Bool("schema", false, "write the JSON Schema of such files, for editors; this needs no broker")
-	partial := cmd.Flags().Bool("partial", false, "write a comment in place of what you may not see, and do not fail")
+	partial := cmd.Flags().Bool("partial", false, "write a comment in place of what you may not see; you still need describe on the cluster")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		asJSON := json.NewEncoder(a.stdout) // writeJSON would respell names such as retention.ms
 		asJSON.SetIndent("", "  ")

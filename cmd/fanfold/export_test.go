@@ -235,7 +235,7 @@ func TestExportCommentsOnWhatItLeavesOut(t *testing.T) {
 		n.http(http.MethodPut, "/api/policies/%2F/p", fields{"pattern": "^log", "definition": fields{"max-age": "1Y"}}),
 	)
 	exported := succeed(t, "", "export")
-	want(t, exported, "# log.retention.hours=5 is left out", "only for node 1", "# subscription news -> gone is left out",
+	want(t, exported, "# log.retention.hours=5 is left out", "# push.allowed.hosts=", "only for node 1", "# subscription news -> gone is left out",
 		"# queue source is without its dead letters", "# queue plain gets the usual dead-letter topic", "# queue plain is paused",
 		"# queue plain has a push", "backoff: 5ms", "# amqp queue amq.gen", "# binding amq.fanout", "# user shop has a password", "# access keys",
 		"# topic log would have the default retention.ms", "# queue mail has a dead-letter topic")
@@ -276,4 +276,17 @@ func TestApplyOfAClusterRetentionCountsWhatItRemoves(t *testing.T) {
 	const gone = "cluster: [{configs: {log.retention.ms: -1}, absent: true}]"
 	want(t, succeed(t, gone, "apply", "-f", "-"), "deleted: 1")
 	wantNoDifference(t, gone)
+}
+
+func TestExportLeavesOutATemporaryQueue(t *testing.T) {
+	t.Parallel()
+	n := startExportNode(t, nil)
+	n.wantTaken(n.amqp("/", func(ch *rabbit.Channel) error {
+		_, err := ch.QueueDeclare("replies", true, true, false, false, nil)
+		n.must(err)
+		want(t, succeed(t, "", "export"), "name: replies")
+		_, err = ch.Consume("replies", "", true, false, false, false, nil)
+		want(t, succeed(t, "", "export"), "# amqp queue replies is left out, because it is temporary")
+		return err
+	}))
 }

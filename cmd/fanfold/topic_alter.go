@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/text/table"
 )
 
@@ -29,8 +30,8 @@ partitions; then shows what each was before and is now. Configs that are not
 named stay as they are. The number of partitions can only grow, and records with
 a key may then go to another partition than those sent before.
 
-That breaks the order of a queue with order by key. For such a topic it asks first,
-and without a terminal it needs --yes.`,
+That breaks the order of a queue with order by key, and ends a stream of AMQP.
+For such a topic it asks first, and without a terminal it needs --yes.`,
 		Example: `  fanfold topic alter orders -c retention.ms=30d -c max.message.bytes=4MiB
   fanfold topic alter orders --delete-config retention.ms
   fanfold topic alter orders --partitions 16
@@ -43,7 +44,7 @@ and without a terminal it needs --yes.`,
 	flags.StringArrayVarP(&f.configs, "config", "c", nil, "`name=value` of a config; repeat it for more")
 	flags.StringArrayVar(&f.deletes, "delete-config", nil, "`name` of a config that the broker's value shall hold for again")
 	flags.BoolVar(&f.validateOnly, "validate-only", false, "ask the broker whether it would do it, and change nothing")
-	flags.BoolVarP(&f.yes, "yes", "y", false, "add partitions even if that breaks a queue's order by key")
+	flags.BoolVarP(&f.yes, "yes", "y", false, "add partitions even if that breaks a queue's order by key, or a stream")
 	completeConfigs(cmd, "config", "=")
 	completeConfigs(cmd, "delete-config", "")
 	isJSON := addOutput(cmd)
@@ -68,11 +69,16 @@ and without a terminal it needs --yes.`,
 	return cmd
 }
 
-// confirmGrowth warns if more partitions would break a queue's order by key, and wants a yes.
+// confirmGrowth warns if more partitions would break a queue's order by key or a stream, and wants a yes.
 func (a *app) confirmGrowth(ctx context.Context, topic string, f *alterTopicFlags) error {
 	var warning string
+	advice := "stop the publishers, let the workers finish, and"
 	err := a.withClient(ctx, func(ctx context.Context, c *admin.Client) error {
 		warning = admin.OrderWarning(ctx, c, topic, f.partitions)
+		if warning == "" {
+			warning = apply.GrowthWarning(ctx, c, topic, f.partitions)
+			advice = "to accept that,"
+		}
 		return nil
 	})
 	sure := f.yes || f.validateOnly
@@ -80,7 +86,7 @@ func (a *app) confirmGrowth(ctx context.Context, topic string, f *alterTopicFlag
 	case err != nil || warning == "":
 		return err
 	case !sure && !a.inTerminal:
-		return fmt.Errorf("%s; stop the publishers, let the workers finish, and run this again with --yes; nothing was changed", warning)
+		return fmt.Errorf("%s; %s run this again with --yes; nothing was changed", warning, advice)
 	}
 	fmt.Fprintf(a.stderr, "warning: %s\n", warning)
 	return a.confirmed(ctx, sure, "Add the partitions?", "nothing was changed")

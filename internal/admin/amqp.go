@@ -70,6 +70,7 @@ func (c *AMQP) Exposed() bool { return c.exposed }
 func (c *AMQP) Close() { (&http.Client{Transport: c.transport}).CloseIdleConnections() }
 
 // Call sends and receives JSON. created is false if a declaration has found the same thing.
+// If into is an *http.Header, it gets the headers of the answer.
 func (c *AMQP) Call(ctx context.Context, method, path string, body, into any) (created bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
@@ -85,6 +86,10 @@ func (c *AMQP) Call(ctx context.Context, method, path string, body, into any) (c
 	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxAMQPAnswer))
 	if err != nil {
 		return false, fmt.Errorf("read the answer of %s: %w", c.base, err)
+	}
+	if header, ok := into.(*http.Header); ok {
+		*header = resp.Header
+		into = nil
 	}
 	var refused struct{ Reason, Detail string }
 	switch ok := resp.StatusCode/100 == 2; {

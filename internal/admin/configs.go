@@ -304,3 +304,19 @@ func usualSpelling(d *configs.Definition, text string) string {
 	}
 	return configs.Format(value)
 }
+
+// BrokersByState returns the ids of the nodes that run, and of those that do not.
+func BrokersByState(ctx context.Context, c *Client) (up, down []int32, _ error) {
+	v, err := gatherNodes(ctx, c)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, n := range v.nodes {
+		if n.Up {
+			up = append(up, n.ID)
+		} else {
+			down = append(down, n.ID)
+		}
+	}
+	return up, down, nil
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -23,11 +24,14 @@ func exportCluster(ctx context.Context, c *admin.Client, into *FileAnswer) error
 	if len(has) > 0 {
 		into.File.Add(&declared.Cluster{Configs: has})
 	}
-	ids, err := admin.RunningBrokers(ctx, c, nil)
+	ids, down, err := admin.BrokersByState(ctx, c)
 	if err != nil {
 		return err
 	}
 	texts := map[string]bool{}
+	for _, id := range down {
+		texts[fmt.Sprintf("the settings of node %d are not known, because it is down", id)] = true
+	}
 	for _, id := range ids {
 		nodes, err := admin.DescribeBrokers(ctx, c, []int32{id})
 		if err != nil {
@@ -54,6 +58,7 @@ func exportCluster(ctx context.Context, c *admin.Client, into *FileAnswer) error
 func shapesEntries(name string) bool {
 	isDefaultOf := func(d *configs.Definition) bool { return slices.Contains(d.Synonyms, name) }
 	return slices.ContainsFunc(slices.Concat(configs.All(configs.Topic), configs.All(configs.Group)), isDefaultOf) ||
+		strings.HasSuffix(name, ".allowed.hosts") ||
 		slices.Contains([]string{declared.DeadPrefix, "num.partitions", "default.replication.factor", "sqs.home.region", "amqp.message.max.bytes"}, name)
 }
 

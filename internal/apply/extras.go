@@ -18,25 +18,33 @@ import (
 type Extra struct {
 	What    string `json:"what"`
 	Value   string `json:"value"`
-	Default string `json:"default"` // what --exact would make of it
+	Default string `json:"default"`         // what --exact would make of it
+	Fixed   bool   `json:"fixed,omitempty"` // it cannot change, so --exact fails
 }
 
-// Extras is a node's answer about the queue of one entry.
+// Extras is a node's answer about the queue or subscription of one entry.
 type Extras struct {
 	queuewire.Queue
 	// Configs has all in which the queue differs from a new one of its protocol. Before is the value that it has.
 	Configs []declared.Change `json:"configs,omitempty"`
 	Unset   []string          `json:"unset,omitempty"` // those of Configs that a new queue does not set
 	Named   []string          `json:"named,omitempty"` // the configs that the entry decides
-	// Attributes has those of SQS that are no configs, and that the entry lacks.
+	// Attributes has those of SQS or SNS that are no configs, and that the entry lacks.
 	Attributes []declared.Change `json:"attributes,omitempty"`
 	Hidden     string            `json:"hidden,omitempty"` // why the caller may not see the settings
+
+	Fixed         string `json:"fixed,omitempty"`           // the policy_arguments that the entry lacks, as JSON
+	DeadLettersTo string `json:"dead_letters_to,omitempty"` // the kind of target that it has
+	SecretPush    bool   `json:"secret_push,omitempty"`     // the URL of its push has parts that are never shown
 }
 
-// PushSetting stands for a queue's push among the configs of Extras.
-const PushSetting = "push"
+// These stand for a queue's push among the configs of Extras.
+const (
+	PushSetting        = "push"
+	PushTimeoutSetting = "push_timeout"
+)
 
-// declaredQueue is a queue that exists. It may have an entry of its protocol, and then one under queues.
+// declaredQueue is a queue or a subscription that exists. A queue may have an entry of its protocol, and then one under queues.
 type declaredQueue struct {
 	Extras
 	last declared.Entry // the one under queues, if there is one
@@ -47,7 +55,11 @@ func (p *Planner) findExtras(ctx context.Context, entries []declared.Entry) (map
 	byEntry := map[*declared.Mark]*declaredQueue{}
 	byKey := map[queuewire.Queue]*declaredQueue{}
 	named := map[[3]string]bool{}
+	groups := map[string]declared.Texts{}
 	for _, e := range entries {
+		if g, ok := e.Thing.(*declared.Group); ok {
+			groups[g.Name] = g.Configs
+		}
 		found, err := p.extrasOf(ctx, e)
 		switch {
 		case err != nil && (p.Exact || ctx.Err() != nil):
@@ -56,6 +68,10 @@ func (p *Planner) findExtras(ctx context.Context, entries []declared.Entry) (map
 			p.Warning = cmp.Or(p.Warning, fmt.Sprintf("settings beyond the entries may be missing from the list: %s: %s", e.Ref, admin.PlainText(err)))
 		}
 		if found == nil {
+			continue
+		}
+		if _, ok := e.Thing.(*declared.Subscription); ok {
+			byEntry[e.Mark] = &declaredQueue{*found, e}
 			continue
 		}
 		for _, config := range found.Named {
@@ -74,6 +90,12 @@ func (p *Planner) findExtras(ctx context.Context, entries []declared.Entry) (map
 		byEntry[e.Mark] = q
 	}
 	for _, q := range byKey {
+		for config := range groups[q.Group] {
+			named[scopeOf(q.Queue, config)] = true
+		}
+		if !named[scopeOf(q.Queue, PushSetting)] { // it ends with the push
+			named[scopeOf(q.Queue, PushTimeoutSetting)] = true
+		}
 		q.Configs = slices.DeleteFunc(q.Configs, func(c declared.Change) bool { return named[scopeOf(q.Queue, c.What)] })
 	}
 	return byEntry, nil
@@ -81,17 +103,17 @@ func (p *Planner) findExtras(ctx context.Context, entries []declared.Entry) (map
 
 // scopeOf names a config of a queue. Those of a whole group have one name for all its queues.
 func scopeOf(q queuewire.Queue, config string) [3]string {
-	if config != PushSetting && setting.Of(config).Is(setting.WholeGroup) {
+	if config != PushSetting && config != PushTimeoutSetting && setting.Of(config).Is(setting.WholeGroup) {
 		q.Topic = ""
 	}
 	return [3]string{q.Topic, q.Group, config}
 }
 
-// extrasOf returns nil unless an entry keeps a queue.
+// extrasOf returns nil unless an entry keeps a queue or a subscription.
 func (p *Planner) extrasOf(ctx context.Context, e declared.Entry) (*Extras, error) {
 	call := FileCall{Extras: &declared.File{}}
 	call.Extras.Add(e.Thing)
-	if f := call.Extras; e.Absent || len(f.Queues)+len(f.SQSQueues)+len(f.AMQPQueues) == 0 {
+	if f := call.Extras; e.Absent || len(f.Queues)+len(f.SQSQueues)+len(f.AMQPQueues)+len(f.Subscriptions) == 0 {
 		return nil, nil
 	}
 	a, err := p.ask(ctx, call)
@@ -101,12 +123,27 @@ func (p *Planner) extrasOf(ctx context.Context, e declared.Entry) (*Extras, erro
 	return a.Extras, err
 }
 
-func (q *declaredQueue) shown() (all []Extra) {
-	for _, c := range slices.Concat(q.Attributes, q.Configs) {
-		c = inWordsOfFile(c)
-		all = append(all, Extra{c.What, c.Before, c.After})
+// extra returns the config with a name, or the zero value.
+func (q *declaredQueue) extra(name string) (none declared.Change) {
+	for _, c := range q.Configs {
+		if c.What == name {
+			return c
+		}
 	}
-	return all
+	return none
+}
+
+// addPushRisks notes the resets that end a push which no export could bring back.
+func addPushRisks(plan Report, queues map[*declared.Mark]*declaredQueue) {
+	ended := map[queuewire.Queue]bool{}
+	for _, q := range queues {
+		ended[q.Queue] = q.SecretPush && q.extra(PushSetting).What != ""
+	}
+	for i := range plan {
+		if q, ok := plan[i].entry.Thing.(*declared.Queue); ok && ended[queuewire.Queue{Topic: q.Name, Group: cmp.Or(q.Group, q.Name)}] {
+			plan[i].Risks = append(plan[i].Risks, "it ends a push whose URL may have a secret, and so is in no export")
+		}
+	}
 }
 
 // withResets returns entries that also name the defaults of their queues' extras. So a reset is shown, counted and
@@ -124,7 +161,13 @@ func withResets(entries []declared.Entry, queues map[*declared.Mark]*declaredQue
 			exact = append(exact, e)
 			continue
 		case *declared.SQSQueue:
-			e.Thing = q.resetAttributes(*t)
+			reset := *t
+			reset.Attributes = q.resetAttributes(t.Attributes)
+			e.Thing = &reset
+		case *declared.Subscription:
+			reset := *t
+			reset.Attributes = q.resetAttributes(t.Attributes)
+			e.Thing = &reset
 		}
 		exact = append(exact, e)
 		if q.last.Mark == e.Mark && len(q.Configs) > 0 { // the entry of its protocol cannot name configs
@@ -142,6 +185,8 @@ func (q *declaredQueue) reset(entry declared.Queue) *declared.Queue {
 		switch {
 		case c.What == PushSetting:
 			entry.Push = c.After
+		case c.What == PushTimeoutSetting:
+			entry.PushTimeout = c.After
 		case slices.Contains(q.Unset, c.What):
 			entry.Unset = append(entry.Unset, c.What)
 		default:
@@ -151,12 +196,11 @@ func (q *declaredQueue) reset(entry declared.Queue) *declared.Queue {
 	return &entry
 }
 
-func (q *declaredQueue) resetAttributes(entry declared.SQSQueue) *declared.SQSQueue {
-	given := entry.Attributes
-	entry.Attributes = declared.Texts{}
-	maps.Copy(entry.Attributes, given)
+func (q *declaredQueue) resetAttributes(given declared.Texts) declared.Texts {
+	all := declared.Texts{}
+	maps.Copy(all, given)
 	for _, c := range q.Attributes {
-		entry.Attributes[c.What] = c.After
+		all[c.What] = c.After
 	}
-	return &entry
+	return all
 }

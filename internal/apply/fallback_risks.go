@@ -40,6 +40,8 @@ func guessRisks(ctx context.Context, c *admin.Client, a *Applied) (risks []strin
 		defer cancel()
 		if warning := admin.OrderWarning(ctx, c, topic, partitions); warning != "" {
 			risks = append(risks, warning)
+		} else if t, err := admin.LookUpTopic(ctx, c, topic); err == nil && len(t.Partitions) < int(partitions) && !isKnownPlain(ctx, c, topic) {
+			risks = append(risks, "more partitions end a stream and split a queue's length limit, and these brokers cannot count that")
 		}
 	}
 	return risks

@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -25,11 +26,14 @@ const PoliciesFlag = "stored_policies"
 // AboutFlag is the one which says that it stores the descriptions and tags of virtual hosts.
 const AboutFlag = "virtual_host_metadata"
 
+// RemovesHeader says in an answer of the management API what a change of a policy removes.
+const RemovesHeader = "Fanfold-Removes"
+
 // ImportedEntry is an entry of RabbitMQ's definitions with its result.
 type ImportedEntry struct {
 	declared.Ref
 	Result string `json:"result"`
-	Detail string `json:"detail,omitempty"` // why it has failed or is skipped, and what to do
+	Detail string `json:"detail,omitempty"` // why it has failed or is skipped, and what to do; or what it removes
 }
 
 // Import declares RabbitMQ's definitions, and passes each result to done. It does not check all entries first: those
@@ -40,7 +44,7 @@ func (d Declarer) Import(ctx context.Context, plan *rabbitdefs.Plan, dryRun bool
 			a.Result = declared.Exists
 		}
 		a.Kind = strings.TrimPrefix(a.Kind, "amqp ")
-		done(ImportedEntry{a.Ref, a.Result, a.Detail})
+		done(ImportedEntry{a.Ref, a.Result, cmp.Or(a.Detail, strings.Join(a.Risks, "; "))})
 	})
 }
 
@@ -101,10 +105,15 @@ func (e amqpEntry) declare(ctx context.Context) (declared.Outcome, error) {
 
 func (e amqpEntry) send(ctx context.Context, method string, body any, path ...string) (declared.Outcome, error) {
 	for try := 1; ; try++ {
-		created, err := e.Call(ctx, method, fmt.Sprint(admin.APIPath(path...), "?dry_run=", e.DryRun), body, nil)
+		var header http.Header
+		created, err := e.Call(ctx, method, fmt.Sprint(admin.APIPath(path...), "?dry_run=", e.DryRun), body, &header)
 		refused, ok := errors.AsType[*admin.RefusedError](err)
 		if !ok || refused.Status != http.StatusServiceUnavailable || try == declareTries || !wait.For(ctx, time.Second) {
-			return e.Outcome(!created), err
+			o := e.Outcome(!created)
+			if removes := header.Get(RemovesHeader); removes != "" {
+				o.Risks = []string{"it removes " + removes}
+			}
+			return o, err
 		}
 	}
 }
@@ -171,6 +180,7 @@ func (e amqpEntry) policy(ctx context.Context, p *rabbitdefs.Policy) (o declared
 		return o, nil
 	}
 	sent, err := e.send(ctx, http.MethodPut, p, path...)
+	o.Risks = sent.Risks
 	if sent.Result == declared.Exists {
 		o.Result = declared.Changed
 	}

@@ -48,11 +48,18 @@ func (p *Planner) Plan(ctx context.Context, w *declared.Wanted) (Report, error) 
 		if !p.Exact && q.last.Mark == plan[i].entry.Mark {
 			plan[i].Extras = q.shown()
 		}
+		if _, ofAMQP := plan[i].entry.Thing.(*declared.AMQPQueue); ofAMQP && p.Exact && q.Fixed != "" {
+			plan[i].Outcome = failed(fmt.Errorf("its policy_arguments %s cannot change; put them into the file, or delete the queue", q.Fixed))
+		}
 	}
 	if err != nil || plan.Count(declared.Failed) > 0 {
 		return plan, err
 	}
+	plan = exemptionsFirst(plan)
 	err = p.preview(ctx, plan)
+	if p.Exact {
+		addPushRisks(plan, queues)
+	}
 	return plan, err
 }
 
@@ -62,14 +69,13 @@ func (p *Planner) Apply(ctx context.Context, w *declared.Wanted, plan Report) (r
 	for i := range plan[:len(plan)-len(w.Notes)] {
 		wanted.Entries = append(wanted.Entries, plan[i].entry)
 	}
-	changes := plan.Differences() > 0
+	outdated := outdatedBy(plan)
 	var differing Declarer = func(ctx context.Context, e declared.Entry, m declared.Mode) (declared.Outcome, error) {
 		planned := &plan[len(r)]
-		outdated := changes && isOperator(e.Thing) // an earlier entry may have given its queue another dead-letter topic
 		switch first := planned.appliedWith; {
 		case first != nil && r[*first].Result == declared.Failed:
 			return declared.Outcome{Result: declared.Failed, Detail: fmt.Sprintf("it changes together with %s, which has failed", r[*first].Ref)}, nil
-		case first != nil, !planned.Differs() && !outdated:
+		case first != nil, !planned.Differs() && !outdated(e.Thing):
 			return planned.Outcome, nil
 		}
 		return p.carryOut(ctx, planned, e, m)

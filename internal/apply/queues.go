@@ -52,7 +52,11 @@ func declareQueue(ctx context.Context, c *admin.Client, q *declared.Queue, m dec
 	}
 	if q.Absent {
 		deleted, err := admin.DeleteQueue(ctx, c, spec.Queue, admin.QueueDeletion{IfExists: true, DryRun: m.DryRun})
-		return q.Outcome(err == nil && deleted.Result != "missing"), err
+		o = q.Outcome(err == nil && deleted.Result != "missing")
+		if o.Differs() && deleted.Ready != nil && *deleted.Ready > 0 {
+			o.Detail = "with " + units.Plural(*deleted.Ready, "unfinished job")
+		}
+		return o, err
 	}
 	if o, err = shapeQueue(ctx, c, &spec, m); err != nil {
 		return o, err

@@ -17,12 +17,27 @@ func inOrder(entries []Entry) (sorted []Entry) {
 		}
 	}
 	visited, placed := make([]bool, len(entries)), make([]bool, len(entries))
+	routes := routesOfPolicies(entries, givers)
 	var visit func(int)
 	visit = func(i int) {
 		if visited[i] || entries[i].Absent {
 			return
 		}
 		visited[i] = true
+		switch t := entries[i].Thing.(type) {
+		case *Policy: // all policies change in the step of the first one
+			for _, route := range routes {
+				visit(route)
+			}
+			routes = nil
+		case *Queue: // a gateway's queue owns its topic only if it creates it
+			for _, giver := range givers[topicRef(t.Name)] {
+				switch entries[giver].Thing.(type) {
+				case *AMQPQueue, *SQSQueue:
+					visit(giver)
+				}
+			}
+		}
 		for _, ref := range slices.Concat(entries[i].after, entries[i].Needs) {
 			for _, giver := range givers[ref] {
 				visit(giver)
@@ -43,6 +58,56 @@ func inOrder(entries []Entry) (sorted []Entry) {
 		}
 	}
 	return sorted
+}
+
+// routesOfPolicies returns the places of the entries by which messages go where policies send them. A policy that
+// came before these would drop its dead letters meanwhile.
+func routesOfPolicies(entries []Entry, givers map[Ref][]int) (places []int) {
+	var targets []Ref
+	bindings := map[Ref][]int{} // by source
+	for i, e := range entries {
+		if e.Absent {
+			continue
+		}
+		switch t := e.Thing.(type) {
+		case *Policy:
+			targets = append(targets, t.targets(e.VirtualHost)...)
+		case *Binding:
+			source := Ref{KindExchange, e.VirtualHost, t.Source}
+			bindings[source] = append(bindings[source], i)
+		}
+	}
+	seen := map[Ref]bool{}
+	for ; len(targets) > 0; targets = targets[1:] {
+		target := targets[0]
+		if seen[target] {
+			continue
+		}
+		seen[target] = true
+		for _, i := range slices.Concat(givers[target], bindings[target]) {
+			places = append(places, i)
+			targets = append(targets, entries[i].Needs...)
+			if x, ok := entries[i].Thing.(*Exchange); ok {
+				alternate, _ := x.Arguments["alternate-exchange"].(string)
+				targets = append(targets, Ref{KindExchange, target.VirtualHost, alternate})
+			}
+		}
+	}
+	slices.Sort(places)
+	return places
+}
+
+// targets returns where a policy sends messages. What it does not name has an empty name.
+func (p *Policy) targets(virtualHost string) []Ref {
+	named := func(kind, key string) Ref {
+		name, _ := p.Definition[key].(string)
+		return Ref{kind, virtualHost, name}
+	}
+	dead := named(KindExchange, "dead-letter-exchange")
+	if dead.Name == "" { // with the default exchange, the key names a queue
+		dead = named(KindQueue, "dead-letter-routing-key")
+	}
+	return []Ref{dead, named(KindExchange, "alternate-exchange")}
 }
 
 // topicsBehindQueues moves the topics that queues of gateways create behind all of these. A queue owns its topic, and

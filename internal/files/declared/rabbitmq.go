@@ -66,6 +66,7 @@ func FromRabbitMQ(plan *rabbitdefs.Plan) *Wanted {
 		}
 		add(b)
 	}
+	w.Entries = inOrder(w.Entries)
 	return w
 }
 

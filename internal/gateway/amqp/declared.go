@@ -28,6 +28,14 @@ func (g *Gateway) DeclaredConfigs(e queueapi.Entry) map[string]string {
 	return nil
 }
 
+// ImpliedArguments returns the arguments that count for a queue although programs do not declare them.
+func (g *Gateway) ImpliedArguments(e queueapi.Entry) Table {
+	if q := g.current().stored(inAMQP(e.FullName())); q != nil {
+		return q.Policy
+	}
+	return nil
+}
+
 // DeclaredTopicConfigs returns the configs that the declaration of a queue or a stream gives to a new topic, without policies.
 func (g *Gateway) DeclaredTopicConfigs(q *Queue) map[string]string {
 	if q.IsStream() {

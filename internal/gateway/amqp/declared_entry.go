@@ -127,7 +127,10 @@ func (e fileEntry) policy(ctx context.Context, p Policy) (o declared.Outcome, _ 
 	if !o.Differs() {
 		return o, nil
 	}
-	_, err := g.SetPolicy(ctx, e.caller, p, e.DryRun)
+	done, err := g.SetPolicy(ctx, e.caller, p, e.DryRun)
+	if done.Removes != nil {
+		o.Risks = []string{"it removes " + done.Removes.String()}
+	}
 	return o, err
 }
 

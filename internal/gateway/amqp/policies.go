@@ -95,9 +95,8 @@ func (g *Gateway) ChangePolicies(ctx context.Context, c queueapi.Caller, changes
 }
 
 // SetPolicy is ChangePolicies for one that is created or replaced.
-func (g *Gateway) SetPolicy(ctx context.Context, c queueapi.Caller, p Policy, dryRun bool) (created bool, err error) {
-	done, err := g.ChangePolicies(ctx, c, []PolicyChange{{Policy: p}}, dryRun)
-	return done.Created > 0, err
+func (g *Gateway) SetPolicy(ctx context.Context, c queueapi.Caller, p Policy, dryRun bool) (PoliciesChanged, error) {
+	return g.ChangePolicies(ctx, c, []PolicyChange{{Policy: p}}, dryRun)
 }
 
 // DeletePolicy is ChangePolicies for one that is deleted.

@@ -83,6 +83,9 @@ func (x *exporting) amqpQueues() {
 		case strings.HasPrefix(q.Name, "amq."):
 			x.comment(out, "is left out, because only the broker gives such names")
 			x.leftOut[q.Topic] = true
+		case q.AutoDelete && q.Consumed: // in a new cluster it would fill up, with no consumer to end it
+			x.comment(out, "is left out, because it is temporary: it ends with its last consumer")
+			x.leftOut[q.Topic] = true
 		case !x.addIfComplete(out):
 			x.leftOut[q.Topic] = true
 		case gaveWay(q) && !x.image.Collides(q.Name):

@@ -3,6 +3,7 @@ package declare
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"maps"
 	"slices"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/gateway/sqs"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -32,6 +34,15 @@ func (s *Service) extras(ctx context.Context, c queueapi.Caller, entry declared.
 			return nil
 		}
 		x.Queue = e.Key()
+		x.Fixed = argumentsBeyond(t, s.AMQP.ImpliedArguments(e))
+	case *declared.Subscription:
+		if s.SNS != nil {
+			l := s.AWS
+			l.Caller = c
+			l.Region = t.Region
+			x.Attributes = s.SNS.AttributesBeyond(ctx, l, t)
+		}
+		return x
 	case *declared.SQSQueue:
 		effect := s.effectOnSQS(ctx, c, t)
 		if effect == nil {
@@ -54,6 +65,18 @@ func (s *Service) extras(ctx context.Context, c queueapi.Caller, entry declared.
 	return x
 }
 
+// argumentsBeyond returns the policy_arguments that an entry lacks, or "".
+func argumentsBeyond(q *declared.AMQPQueue, has amqp.Table) string {
+	beyond := amqp.ArgumentsInFile(has)
+	delete(beyond, "x-queue-type") // the default of its virtual host
+	maps.DeleteFunc(beyond, func(name string, _ any) bool { return q.Implied[name] != nil })
+	if len(beyond) == 0 {
+		return ""
+	}
+	text, _ := json.Marshal(beyond) // it has only JSON's values
+	return string(text)
+}
+
 // namedBy returns the configs that an entry decides.
 func (s *Service) namedBy(q *declared.Queue) map[string]string {
 	spec, err := apply.SpecOf(q)
@@ -69,6 +92,9 @@ func (s *Service) namedBy(q *declared.Queue) map[string]string {
 	if spec.Push != (queuewire.Push{}) {
 		named[apply.PushSetting] = ""
 	}
+	if q.PushTimeout != "" || q.Push == "none" {
+		named[apply.PushTimeoutSetting] = ""
+	}
 	return named
 }
 
@@ -76,6 +102,7 @@ func (s *Service) namedBy(q *declared.Queue) map[string]string {
 func (s *Service) compareWithNew(x *apply.Extras, defs queueapi.Definitions, e queueapi.Entry, ofProtocol map[string]string) {
 	own := defs.Layers(e.Key()).Own(e.Configs)
 	fresh := s.configsOfNew(e, own, ofProtocol)
+	x.DeadLettersTo = cmp.Or(own[setting.DeadLettersTo], setting.ToTopic)
 	if !e.OnlyJoined() { // such a group gets its dead letters when it is declared
 		own[setting.DeadLetters] += ""
 	}
@@ -100,6 +127,10 @@ func (s *Service) compareWithNew(x *apply.Extras, defs queueapi.Definitions, e q
 	}
 	if push := defs.PushTarget(e.Key()); push.URL != "" {
 		x.Configs = append(x.Configs, declared.Change{What: apply.PushSetting, Before: declared.PublicURL(push.URL), After: "none"})
+		x.SecretPush = push.URL != declared.PublicURL(push.URL)
+		if usual := queueapi.DefaultPushTimeout.Milliseconds(); push.TimeoutMillis != usual {
+			x.Configs = append(x.Configs, declared.Change{What: apply.PushTimeoutSetting, Before: declared.DurationText(push.TimeoutMillis), After: declared.DurationText(usual)})
+		}
 	}
 }
 

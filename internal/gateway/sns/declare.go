@@ -150,6 +150,33 @@ func (g *Gateway) DeclareSubscription(ctx context.Context, l aws.Local, wanted *
 	return m.Do(o, change)
 }
 
+// AttributesBeyond returns the attributes that a subscription has although its entry lacks them, with their defaults.
+// It returns none if the entry is wrong, which its dry run says.
+func (g *Gateway) AttributesBeyond(ctx context.Context, l aws.Local, wanted *declared.Subscription) []declared.Change {
+	r := subscribeRequest(ctx, l, wanted)
+	t, err := g.topicFor(r, "TopicArn", queueapi.OpRead)
+	if err != nil {
+		return nil
+	}
+	asked, given, err := g.askedSubscription(r, t)
+	if err != nil {
+		return nil
+	}
+	has := g.subscriptionIn(g.Queues.Definitions(), t.name(), asked.id())
+	if has == nil || has.State == deleted {
+		return nil
+	}
+	var o declared.Outcome
+	shown := has.shown(t)
+	defaults := map[string]string{rawDelivery: "false", filterScope: scopeAttributes}
+	for _, name := range slices.Sorted(maps.Keys(has.Attributes)) {
+		if shown[name] != "" && !slices.Contains(given, name) {
+			o.Compare(name, shown[name], defaults[name])
+		}
+	}
+	return o.Changes
+}
+
 // checkSubscriber refuses a queue that is missing. SNS takes that, but in a file it is a typing error that loses messages.
 func (g *Gateway) checkSubscriber(ctx context.Context, l aws.Local, s *subscription, m declared.Mode) error {
 	name, isQueue := queueName(l.Home, s.Endpoint)

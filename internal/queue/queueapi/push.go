@@ -20,9 +20,10 @@ import (
 )
 
 const (
-	pushPrefix         = queue.PushPrefix
-	maxPushURL         = 2048
-	defaultPushTimeout = 5 * time.Minute
+	pushPrefix = queue.PushPrefix
+	maxPushURL = 2048
+	// DefaultPushTimeout is how long a push may take, unless its queue says otherwise.
+	DefaultPushTimeout = 5 * time.Minute
 	maxPushTimeout     = time.Hour
 	// oldSecretFor is how long requests are also signed with the secret before.
 	oldSecretFor = 24 * time.Hour
@@ -129,7 +130,7 @@ func (m *making) planPush() error {
 		return errorf(Invalid, "the queue does not push: name the URL too")
 	default:
 		after.URL = cmp.Or(asked.URL, before.URL)
-		after.TimeoutMillis = cmp.Or(asked.TimeoutMillis, before.TimeoutMillis, defaultPushTimeout.Milliseconds())
+		after.TimeoutMillis = cmp.Or(asked.TimeoutMillis, before.TimeoutMillis, DefaultPushTimeout.Milliseconds())
 		m.chooseSecret(&after, asked)
 	}
 	has, _ := m.Before.Definition(key)

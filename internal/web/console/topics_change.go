@@ -10,6 +10,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
@@ -79,7 +80,7 @@ func (r *request) deleteTopic() error {
 	return r.done("Topic "+r.get("name")+" is deleted.", r.url("/topics"))
 }
 
-// growTopic adds partitions. It asks once more if that breaks the order of a queue, or removes jobs.
+// growTopic adds partitions. It asks once more if that breaks the order of a queue, ends a stream, or removes jobs.
 func (r *request) growTopic() error {
 	name := r.get("name")
 	partitions, err := r.topicSize("partitions", math.MaxInt32)
@@ -92,6 +93,10 @@ func (r *request) growTopic() error {
 		return err
 	}
 	harm, warning := "breaks the order", admin.OrderWarning(r.ctx, r.admin, name, change.Partitions)
+	if warning == "" {
+		harm = "cannot be undone"
+		warning = apply.GrowthWarning(r.ctx, r.admin, name, change.Partitions)
+	}
 	if removes != nil {
 		harm = "removes " + removes.Total()
 		warning = strings.TrimSuffix("the partitions share a queue's maximum length, so this removes "+removes.String()+"; also, "+warning, "; also, ")

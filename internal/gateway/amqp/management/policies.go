@@ -3,6 +3,7 @@ package management
 import (
 	"net/http"
 
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 )
@@ -54,8 +55,12 @@ func (k policyKind) set(r *request) error {
 	body := struct {
 		amqp.Policy
 		Pattern *string `json:"pattern"` // a missing one must not match all names
+		DryRun  any     `json:"dry_run"` // other unknown fields are ignored, as in RabbitMQ
 	}{Policy: amqp.Policy{ApplyTo: "all", Operator: k.operator}}
 	return r.withJSON(maxBody, &body, func() error {
+		if body.DryRun != nil {
+			return refuse(http.StatusBadRequest, "dry_run does not belong in the body; add ?dry_run=true to the URL")
+		}
 		if body.Pattern == nil || body.Definition == nil {
 			return refuse(http.StatusBadRequest, `a policy needs a pattern and a definition, as in {"pattern": "^mail", "definition": {"max-length": 1000}}`)
 		}
@@ -78,7 +83,7 @@ func (r *request) changePolicy(change amqp.PolicyChange) error {
 	}
 	done, err := r.amqp.ChangePolicies(r.http.Context(), r.caller, []amqp.PolicyChange{change}, dryRun)
 	if done.Removes != nil {
-		r.w.Header().Set("Fanfold-Removes", done.Removes.Total())
+		r.w.Header().Set(apply.RemovesHeader, done.Removes.Total())
 	}
 	switch details := dryRun && done.Removes != nil; {
 	case details && done.Created > 0:

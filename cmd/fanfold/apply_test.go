@@ -58,6 +58,9 @@ func startDeclaring(t *testing.T, args ...string) (_ *server, audit string) {
 	return s, audit
 }
 
+// emptyExport is that of a new node with declaringArgs.
+const emptyExport = "# push.allowed.hosts=127.0.0.1 is left out, because nodes were started with it; start those of a new cluster with it too\n{}\n"
+
 func wantExport(t *testing.T, text string) {
 	t.Helper()
 	if got := succeed(t, "", "export"); got != text {
@@ -73,7 +76,7 @@ func TestApplyOfAnExportGivesTheSameExport(t *testing.T) {
 	if r := fanfold(t, "", "apply", "-f", file, "--check"); r.status != exitFailed {
 		t.Errorf("--check of a difference: %+v", r)
 	}
-	wantExport(t, "{}\n")
+	wantExport(t, emptyExport)
 	succeed(t, "", "apply", "-f", file)
 	before := loadText(t, audit)
 	if again := decode[appliedFile](t, succeed(t, "", "apply", "-f", file, "-o", "json")); again.Differences != 0 || len(again.Entries) != 17 {
@@ -132,7 +135,7 @@ func TestApplyChangesNothingIfTheLastLineIsWrong(t *testing.T) {
 		fail(t, exitFailed, text, right+wrong, "apply", "-f", "-")
 	}
 	fail(t, exitUsage, "standard input: line 3: ", right+"user: []", "apply", "-f", "-")
-	wantExport(t, "{}\n")
+	wantExport(t, emptyExport)
 }
 
 func TestApplyMakesALoopOfDeadLetters(t *testing.T) {
@@ -140,7 +143,7 @@ func TestApplyMakesALoopOfDeadLetters(t *testing.T) {
 	startDeclaring(t)
 	const loop = "queues: [{name: work, partitions: 2, max_length: 9, dead_letter_queue: wait}, {name: wait, ttl: 1m, dead_letter_queue: work}]"
 	want(t, succeed(t, loop, "apply", "-f", "-", "--dry-run"), "to create: 2,")
-	wantExport(t, "{}\n")
+	wantExport(t, emptyExport)
 	want(t, succeed(t, loop, "apply", "-f", "-"), "created: 2,")
 	succeed(t, loop, "apply", "-f", "-", "--check")
 

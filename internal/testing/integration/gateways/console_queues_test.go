@@ -418,3 +418,14 @@ func TestConsoleAsksBeforeASettingRemovesJobs(t *testing.T) {
 	b.post(retention, "value", "0").want(200, "Remove 4 records?")
 	b.post(retention, "value", "0", "sure", "yes").want(200, "It was -1")
 }
+
+func TestConsoleAsksBeforeItEndsAStream(t *testing.T) {
+	t.Parallel()
+	site := startSecuredConsole(t)
+	stream := amqp.Queue{VirtualHost: "/", Name: "grown-stream", Durable: true, Arguments: amqp.Table{"x-queue-type": "stream"}}
+	_, err := site.Exchanges.DeclareQueue(t.Context(), superUser, stream, false)
+	must(t, err)
+	b := site.browser("admin")
+	b.post("/topic/grow?name=grown-stream", "partitions", "2").want(200, "cannot be undone?", "is a stream")
+	b.post("/topic/grow?name=grown-stream", "partitions", "2", "sure", "yes").want(200, "2 partitions")
+}

@@ -172,6 +172,7 @@ func (c *creation) finish(ctx context.Context, k *cut) (*Summary, error) {
 		}
 		last = b
 	}
+	s.AddedBytes = min(s.AddedBytes, s.Bytes) // earlier attempts may have written more
 	if err := c.store.Put(ctx, s.contentsAt.Key, data); err != nil {
 		return nil, err
 	}

@@ -168,7 +168,7 @@ func (f *Flow) failed(now time.Time, r *Request, kind Kind, retryAfter time.Dura
 		w.Delay = f.retries.line.join(now, w.Delay, cost)
 	}
 	w.Delay = max(w.Delay, retryAfter)
-	w.Behind = !f.keepsPlace(now, s, cost)
+	w.Behind = !f.keepsPlace(now, r.job, s, cost)
 	s.blamed = counts
 	s.failures++
 	s.event = f.events
@@ -189,8 +189,10 @@ func (f *Flow) follow(now time.Time, r *Request, retryAfter time.Duration) {
 
 // keepsPlace reports whether a job that has failed comes before newer ones. That is fair if retries succeed. Otherwise
 // only a sample does, to find out whether they would: behind a long backlog that would take too long.
-func (f *Flow) keepsPlace(now time.Time, s *suspect, cost time.Duration) bool {
-	switch {
+func (f *Flow) keepsPlace(now time.Time, j Job, s *suspect, cost time.Duration) bool {
+	switch k := f.keys[j.Key]; {
+	case k != nil && k.window > 0 && f.wasUnlucky(now, j, s): // its key is at a limit
+		return true
 	case f.endpoint.pause != nil, s.failures < aloneAfter && f.retries.isLimited(now):
 		return true
 	case now.Sub(f.sampledAt) < cost:

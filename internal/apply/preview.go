@@ -1,10 +1,12 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/fanfold/fanfold/internal/files/declared"
@@ -17,12 +19,19 @@ type Step struct {
 	Unset   []string      `json:"unset,omitempty"` // of the queue's entry
 
 	topic string // the only one that it concerns; empty: it may concern any
+	// isNew says that it creates a topic or a queue, and isRoute that it creates something of AMQP.
+	isNew, isRoute bool
+	// minor says that later steps seldom depend on it. It is left out of their counts if there are too many
+	// steps; checkStillSafe then finds what the plan has missed.
+	minor bool
 }
 
 // Harm is what a Step would do that a person has to accept.
 type Harm struct {
 	Removes *queuewire.Removals `json:"removes,omitempty"`
 	Lasting []string            `json:"lasting,omitempty"` // what else cannot be undone
+	// SameQueues says that the step changes no queue or topic itself.
+	SameQueues bool `json:"same_queues,omitempty"`
 }
 
 // Risks returns a sentence for each harm.
@@ -49,10 +58,16 @@ func (p *Planner) preview(ctx context.Context, plan Report) error {
 		if step == nil || a.appliedWith != nil {
 			continue
 		}
+		if step.isRoute { // it removes nothing, but dead letters may need it
+			earlier = append(earlier, step)
+			continue
+		}
 		others := joinPolicies(step, plan[i+1:])
 		harm, err := p.harmOf(ctx, step, earlier)
 		if errors.Is(err, errOldBrokers) {
-			a.Risks = append(a.Risks, guessRisks(ctx, p.client, a)...)
+			if !step.minor || step.isNew && step.Entries.Queues != nil { // the topic of a new queue may be there, and grow
+				a.Risks = append(a.Risks, guessRisks(ctx, p.client, a)...)
+			}
 			continue
 		}
 		if err != nil {
@@ -68,35 +83,44 @@ func (p *Planner) preview(ctx context.Context, plan Report) error {
 		if len(others) > 0 && a.Removes != nil {
 			a.Risks[0] = "together with the other changes of policies, " + a.Risks[0]
 		}
-		if a.Result != declared.Created || step.topic == "" {
+		step.minor = step.minor || harm.SameQueues && step.Entries.Cluster == nil
+		if !step.isNew || !harm.SameQueues {
 			earlier = append(earlier, step)
 		}
 	}
 	return nil
 }
 
-// stepOf returns nil unless an entry changes something that may have jobs or records.
+// stepOf returns nil unless an entry may decide what becomes of jobs or records.
 func stepOf(a *Applied) *Step {
-	step := &Step{}
-	counts := a.Result == declared.Changed
+	if !a.Differs() {
+		return nil
+	}
+	created := a.Result == declared.Created
+	deleted := a.Result == declared.Deleted
+	step := &Step{isNew: created, minor: created || deleted}
+	counts := true
 	thing := a.entry.Thing
 	switch t := thing.(type) {
 	case *declared.Topic:
 		step.topic = t.Name
+		counts = !deleted
 		if len(a.Changes) == 1 && a.Changes[0].What == "partitions" { // that needs no right to alter configs
 			thing = &declared.Topic{Name: t.Name, Partitions: t.Partitions}
 		}
 	case *declared.Queue:
 		step.topic = t.Name
 		step.Unset = t.Unset
-		counts = counts || a.Result == declared.Created && t.Partitions > 1 // its topic may be there, and grow
 	case *declared.SQSQueue:
-		step.topic = a.topic
+		step.topic = cmp.Or(a.topic, t.Name)
 	case *declared.Cluster, *declared.Group, *declared.Policy:
-		counts = a.Differs()
-	case *declared.Exchange, *declared.VirtualHost: // they may have delayed messages
+		step = &Step{}
+	case *declared.Exchange, *declared.AMQPQueue, *declared.Binding:
+		step.isRoute = created
+		counts = created || deleted
+	case *declared.VirtualHost, *declared.SNSTopic, *declared.Subscription: // messages may wait in them
 		step.topic = a.Ref.String() // no topic has such a name
-		counts = a.Result == declared.Deleted
+		counts = deleted
 	default:
 		return nil
 	}
@@ -137,6 +161,10 @@ func jsonBytes(v any) int {
 // callRoom is what a call needs beside its steps.
 const callRoom = 1 << 10
 
+// mostSteps is how many earlier steps the node repeats before the minor ones are left out. Otherwise the time of a
+// plan would grow with the square of its size. Policies have few steps, and need the routes.
+const mostSteps = 50
+
 func (p *Planner) harmOf(ctx context.Context, step *Step, earlier []*Step) (Harm, error) {
 	var steps []*Step
 	for _, other := range earlier {
@@ -145,8 +173,15 @@ func (p *Planner) harmOf(ctx context.Context, step *Step, earlier []*Step) (Harm
 		}
 	}
 	steps = append(steps, step)
-	if jsonBytes(steps) > queuewire.MaxCallBytes-callRoom {
-		return Harm{Lasting: []string{"too many changes come before it to count what it removes; apply the file in parts"}}, nil
+	tooLarge := func() bool { return jsonBytes(steps) > queuewire.MaxCallBytes-callRoom }
+	if len(steps) > mostSteps && step.Entries.Policies == nil || tooLarge() {
+		steps = slices.DeleteFunc(steps, func(other *Step) bool { return other.minor && other != step })
+	}
+	if tooLarge() {
+		if !step.minor {
+			return Harm{Lasting: []string{"too many changes come before it to count what it removes; apply the file in parts"}}, nil
+		}
+		steps = []*Step{step}
 	}
 	a, err := p.ask(ctx, FileCall{Preview: steps})
 	return a.Harm, err
@@ -155,10 +190,13 @@ func (p *Planner) harmOf(ctx context.Context, step *Step, earlier []*Step) (Harm
 // checkStillSafe counts once more for a change that was harmless in the plan. Jobs may have come since, or an earlier
 // entry that would have protected them may have failed.
 func (p *Planner) checkStillSafe(ctx context.Context, planned *Applied) error {
-	if p.Yes || planned.step == nil || planned.Risks != nil || planned.Result == declared.Created && planned.step.topic != "" {
+	if p.Yes || planned.step == nil || planned.Risks != nil {
 		return nil
 	}
 	harm, err := p.harmOf(ctx, planned.step, nil)
+	if planned.step.isNew { // an earlier entry may have created its topic, which now gets its partitions
+		harm.Lasting = nil
+	}
 	if risks := harm.Risks(); risks != nil {
 		return fmt.Errorf("the cluster has changed since the plan, and now %s; to accept that, run fanfold apply --yes", strings.Join(risks, "; "))
 	}

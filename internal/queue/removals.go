@@ -9,23 +9,31 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/removal"
-	"github.com/fanfold/fanfold/internal/queue/share"
 )
 
+// DeadEnds says which queues send their dead letters to an exchange that passes them to no queue. Such jobs are lost.
+type DeadEnds struct {
+	Before, After func(queuewire.Queue) bool // nil: none
+	Topics        []string                   // of the queues for which only After is true
+}
+
 // WouldRemove counts the jobs and records that would go if the metadata changed (package removal).
-func (s *Service) WouldRemove(ctx context.Context, before, after *cluster.Image) []queuewire.Removal {
-	return s.removals().Count(ctx, s.settingsIn(before), s.settingsIn(after))
+func (s *Service) WouldRemove(ctx context.Context, before, after *cluster.Image, ends DeadEnds) []queuewire.Removal {
+	return s.removals().Count(ctx, s.settingsIn(before, ends.Before), s.settingsIn(after, ends.After), ends.Topics)
 }
 
 // RewindWouldRemove counts the jobs that would expire or overflow after a rewind.
 func (s *Service) RewindWouldRemove(ctx context.Context, r *queuewire.Rewinding) []queuewire.Removal {
-	return s.removals().CountRewind(ctx, s.settingsIn(s.node.Image()), r)
+	return s.removals().CountRewind(ctx, s.settingsIn(s.node.Image(), nil), r)
 }
 
-func (s *Service) removals() removal.Counter { return removal.Counter{Queues: s, Peers: s.peers} }
+func (s *Service) removals() removal.Counter {
+	leader := func(topic cluster.TopicID, partition int32) int32 { return s.node.Leader(topic, partition).Node }
+	return removal.Counter{Queues: s, Peers: s.peers, Hub: s.Hub, Leader: leader}
+}
 
 // settingsIn returns the rules that this node would follow with an image. Only one goroutine may use the result.
-func (s *Service) settingsIn(image *cluster.Image) removal.Settings {
+func (s *Service) settingsIn(image *cluster.Image, isDeadEnd func(queuewire.Queue) bool) removal.Settings {
 	now, limits := s.node.Configs(), s.host.Settings()
 	broker := image.BrokerConfig(s.node.NodeID(), now.Static)
 	if !maps.Equal(broker.DynamicDefault, now.DynamicDefault) || !maps.Equal(broker.Dynamic, now.Dynamic) {
@@ -33,7 +41,7 @@ func (s *Service) settingsIn(image *cluster.Image) removal.Settings {
 		limits = &other
 	}
 	var last *knownConfig
-	return removal.Settings{Image: image, Broker: broker, Queue: func(q queuewire.Queue) (share.RemovalRules, bool) {
+	return removal.Settings{Image: image, Broker: broker, Queue: func(q queuewire.Queue) removal.QueueRules {
 		own := catalog.Configs(image, q)
 		if !last.fits(own) {
 			c, _ := effectiveUnder(broker, limits, own) // likewise
@@ -41,6 +49,9 @@ func (s *Service) settingsIn(image *cluster.Image) removal.Settings {
 		}
 		c := withImplied(image, q, own, last.effective)
 		rules := rulesOf(&c, holdsExpiry(image, q))
-		return rules.RemovalRules(), c.SpareRecords
+		if isDeadEnd != nil && isDeadEnd(q) {
+			rules.DeadLetters = false
+		}
+		return removal.QueueRules{RemovalRules: rules.RemovalRules(), MaxRunning: rules.MaxRunning, Keeps: c.SpareRecords}
 	}}
 }

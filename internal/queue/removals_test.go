@@ -38,15 +38,15 @@ func TestEachSettingOfAQueueIsCountedOrHarmless(t *testing.T) {
 		if tried := rules.Config(); tried.RemovalRules() != rules {
 			t.Errorf("a trial does not get all of %+v", rules)
 		}
-		return []any{rules, c.SpareRecords}
+		return []any{rules, c.SpareRecords, config.MaxRunning}
 	}, `SessionMillis HeartbeatMillis AssignmentMillis LockMillis MaxAcquired Earliest RecentMillis ReadCommitted Renew CopyDeadLetters
 		Paused OrderByKey Priorities Fair BackoffMillis BackoffPolicy MaxBackoffMillis BackoffJitter DeadLettersTo
-		Rate KeyRate Concurrency KeyConcurrency Paced MaxRunningMillis PushGraceMillis`)
+		Rate KeyRate Concurrency KeyConcurrency Paced PushGraceMillis`)
 }
 
 func TestEachConfigOfATopicIsCountedOrHarmless(t *testing.T) {
 	wantConsidered(t, configs.TopicConfig{CleanupDelete: true}, func(c *configs.TopicConfig) any { return removal.LogRulesOf(c) },
-		`MaxCompactionLagMillis MinCleanableDirtyRatio FileDeleteDelayMillis SegmentBytes SegmentMillis SegmentJitterMillis SegmentIndexBytes
+		`MinCleanableDirtyRatio FileDeleteDelayMillis SegmentBytes SegmentMillis SegmentJitterMillis SegmentIndexBytes
 		IndexIntervalBytes Preallocate FlushMessages FlushMillis MinInsyncReplicas UncleanLeaderElection LeaderThrottledReplicas
 		FollowerThrottledReplicas MaxMessageBytes LogAppendTime TimestampBeforeMaxMillis TimestampAfterMaxMillis Compression GzipLevel
 		LZ4Level ZstdLevel LocalRetentionMillis LocalRetentionBytes RemoteLogCopyDisable RemoteLogDeleteOnDisable DeadLetters`)

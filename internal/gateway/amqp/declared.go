@@ -1,8 +1,6 @@
 package amqp
 
 import (
-	"context"
-
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -75,20 +73,4 @@ func (g *Gateway) ChangesOfEntries(entries []*declared.Policy) []PolicyChange {
 func (g *Gateway) HasMade(e queueapi.Entry) bool {
 	q := g.current().stored(inAMQP(e.FullName()))
 	return q != nil && q.Version != 0 && !q.Foreign && !q.IsStream() && fanfoldQueue(q) == e.Key()
-}
-
-// DelayedIn counts the delayed messages that an exchange, or all exchanges of a virtual host, have yet to route.
-// The caller checks the rights.
-func (g *Gateway) DelayedIn(ctx context.Context, r declared.Ref) (messages int64, _ error) {
-	for e, x := range g.current().delayQueues {
-		if x.VirtualHost != r.VirtualHost || r.Kind == declared.KindExchange && x.Name != r.Name {
-			continue
-		}
-		n, err := g.queues.Count(ctx, delayCaller, e.Key())
-		if err != nil && kindOf(err) != queueapi.NotFound {
-			return 0, err
-		}
-		messages += n.Ready + n.Delayed + n.Blocked + n.Locked
-	}
-	return messages, nil
 }

@@ -174,19 +174,10 @@ func (e fileEntry) queue(ctx context.Context, q *declared.AMQPQueue) (declared.O
 
 // binding takes an entry for every stored binding that an export would write in that way.
 func (e fileEntry) binding(ctx context.Context, t *declared.Binding) (o declared.Outcome, _ error) {
-	from := t.OfRabbitMQ()
-	b := Binding{
-		VirtualHost: from.VirtualHost, Source: from.Source, Destination: from.Destination,
-		ToExchange: from.DestinationType == declared.KindExchange, Key: from.Key, Arguments: TableOf(from.Arguments),
-	}
+	b, stored := e.g.current().bindingsOfEntry(t)
 	if err := e.g.checkBinding(e.caller, &b); err != nil {
 		return o, err
 	}
-	same := frame.Equal
-	if t.Untyped {
-		same = sameInJSON
-	}
-	stored := e.g.current().Alike(&b, same)
 	if e.Absent {
 		return e.Do(e.Outcome(len(stored) > 0), func() (err error) {
 			for _, has := range stored {
@@ -200,4 +191,18 @@ func (e fileEntry) binding(ctx context.Context, t *declared.Binding) (o declared
 	}
 	created, err := e.g.Bind(ctx, e.caller, b, e.DryRun)
 	return e.Outcome(!created), err
+}
+
+// bindingsOfEntry returns the binding that an entry declares, and the stored ones that it stands for.
+func (v *view) bindingsOfEntry(t *declared.Binding) (b Binding, stored []*Binding) {
+	from := t.OfRabbitMQ()
+	b = Binding{
+		VirtualHost: from.VirtualHost, Source: from.Source, Destination: from.Destination,
+		ToExchange: from.DestinationType == declared.KindExchange, Key: from.Key, Arguments: TableOf(from.Arguments),
+	}
+	same := frame.Equal
+	if t.Untyped {
+		same = sameInJSON
+	}
+	return b, v.Alike(&b, same)
 }

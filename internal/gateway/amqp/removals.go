@@ -12,17 +12,64 @@ import (
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-// The queue's service counts what a change removes. It cannot know of the two things that this gateway does by
-// itself: it deletes unused queues, and it keeps exclusive ones in memory.
+// The queue's service counts what a change removes. It cannot know of the things that this gateway does by
+// itself: it deletes unused queues, keeps exclusive ones in memory, and routes dead letters.
 
 // wouldRemove is a queueapi.GatewayRemovals.
-func (g *Gateway) wouldRemove(ctx context.Context, before, after queueapi.Definitions) (all []queuewire.Removal) {
-	resumes := before.Hold() == cluster.HoldAll && after.Hold() != cluster.HoldAll
-	if !resumes && !slices.ContainsFunc(slices.Collect(after.ChangedSince(before)), route.IsPolicyKey) {
-		return nil
-	}
+func (g *Gateway) wouldRemove(ctx context.Context, before, after queueapi.Definitions) (all []queuewire.Removal, _ queueapi.DeadEnds) {
 	was := g.current().at(before)
 	is := was.at(after)
+	keys := slices.Collect(after.ChangedSince(before))
+	ofPolicy := slices.ContainsFunc(keys, route.IsPolicyKey)
+	deletes := slices.ContainsFunc(keys, func(key string) bool {
+		_, stays := after.Get(key)
+		return !stays
+	})
+	ends := queueapi.DeadEnds{Before: was.isDeadEnd, After: is.isDeadEnd}
+	if ofPolicy || deletes { // not for each declaration, because it looks at all queues
+		for q := range is.Queues() {
+			if !q.Exclusive && is.dropsDeadLetters(q) && !was.dropsDeadLetters(was.Queue(q.ID())) {
+				ends.Topics = append(ends.Topics, q.Topic)
+			}
+		}
+	}
+	if ofPolicy || before.Hold() == cluster.HoldAll && after.Hold() != cluster.HoldAll {
+		all = g.ownRemovals(ctx, was, is)
+	}
+	return all, ends
+}
+
+func (v *view) isDeadEnd(name queueapi.Queue) bool {
+	e := v.defs.Queue(name)
+	if !e.Works() {
+		return false
+	}
+	q := v.Queue(inAMQP(e.FullName()))
+	return v.dropsDeadLetters(q) && deadLetterNeed(q).Topic == e.DeadLetterTarget() // an operator may have set another target
+}
+
+// dropsDeadLetters reports whether a queue has a dead-letter exchange that passes none of its messages to a queue.
+func (v *view) dropsDeadLetters(q *Queue) bool {
+	if q == nil || q.Rules.DeadExchange == nil {
+		return false
+	}
+	x := v.Exchange(q.VirtualHost, *q.Rules.DeadExchange)
+	switch key := q.Rules.DeadKey; {
+	case x == nil:
+		return true
+	case x.Name == "" && key != nil:
+		target := Name{VirtualHost: q.VirtualHost, Name: *key}
+		return v.Queue(target) == nil && v.stored(target) == nil
+	case key != nil:
+		if to := v.Route(x, []string{*key}, nil); !to.ByHeaders {
+			return len(to.Queues) == 0
+		}
+	}
+	return x.Name != "" && len(v.Reachable(x)) == 0
+}
+
+// ownRemovals counts the messages of unused and of exclusive queues.
+func (g *Gateway) ownRemovals(ctx context.Context, was, is *view) (all []queuewire.Removal) {
 	var queues []*Queue
 	for q := range is.Queues() {
 		old := was.Queue(q.ID())
@@ -81,7 +128,7 @@ func (g *Gateway) removalOf(ctx context.Context, v *view, q *Queue, u use) queue
 		} else if q.Rules.MaxLength >= 0 {
 			r.Count = max(0, u.ready-q.Rules.MaxLength)
 		}
-		if q.Rules.DeadExchange != nil {
+		if q.Rules.DeadExchange != nil && !v.dropsDeadLetters(q) {
 			r.DeadLetters = r.Count
 		}
 	}

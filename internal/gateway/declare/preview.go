@@ -11,12 +11,12 @@ import (
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
-	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // preview returns the harm of the last step, if it comes after the others. It changes nothing.
@@ -35,11 +35,15 @@ func (s *Service) preview(ctx context.Context, c queueapi.Caller, steps []*apply
 		before = f.defs
 		f.lasting = nil
 		f.grown = nil
+		f.deleted = nil
 		if err := cmp.Or(f.take(ctx, step), ctx.Err()); err != nil {
 			return harm, err
 		}
 	}
-	harm = apply.Harm{Removes: s.Queues.WouldRemove(ctx, c, before, f.defs), Lasting: f.lasting}
+	if err := f.countWaiting(ctx, before); err != nil {
+		return harm, err
+	}
+	harm = apply.Harm{Removes: s.Queues.WouldRemove(ctx, c, before, f.defs), Lasting: f.lasting, SameQueues: f.defs.SameQueues(before)}
 	if f.grown != nil && *f.grown != f.defs { // the partitions split the old length limit, until the new one is set
 		if meanwhile := s.Queues.WouldRemove(ctx, c, before, *f.grown); meanwhile != nil && (harm.Removes == nil || meanwhile.Jobs > harm.Removes.Jobs) {
 			harm.Removes = meanwhile
@@ -58,17 +62,20 @@ func (s *Service) addRisks(ctx context.Context, c queueapi.Caller, entry *declar
 	return err
 }
 
-// future is the metadata as some steps would leave it. It leaves out new queues and topics, which have nothing to lose.
+// future is the metadata as some steps would leave it. It leaves out new topics and their queues, which have nothing to lose.
 type future struct {
 	*Service
 	caller  queueapi.Caller
 	defs    queueapi.Definitions
 	lasting []string              // see apply.Harm
 	grown   *queueapi.Definitions // when the step has added partitions, which it does before it changes configs
+	deleted *declared.Entry       // by the step
+	// keepsLess says that a step has set configs of a topic or of the cluster.
+	keepsLess bool
 }
 
 // take adds a step, if the caller has the rights for it.
-func (f *future) take(ctx context.Context, step *apply.Step) error {
+func (f *future) take(ctx context.Context, step *apply.Step) (err error) {
 	entries := step.Entries.Entries()
 	if len(step.Entries.Policies) > 0 {
 		return f.policies(step.Entries.Policies)
@@ -78,6 +85,7 @@ func (f *future) take(ctx context.Context, step *apply.Step) error {
 	}
 	switch t := entries[0].Thing.(type) {
 	case *declared.Cluster:
+		f.keepsLess = true
 		return f.configure(queueapi.Need{Op: queue.OpConfigureCluster}, t.Configs, t.Absent, func(ops []cluster.ConfigOp) cluster.Command {
 			return &cluster.AlterBrokerConfigs{Node: cluster.AllNodes, Ops: ops}
 		})
@@ -91,13 +99,19 @@ func (f *future) take(ctx context.Context, step *apply.Step) error {
 		})
 	case *declared.Topic:
 		return f.topic(t)
+	}
+	if entries[0].Absent {
+		return f.deletion(ctx, entries[0])
+	}
+	switch t := entries[0].Thing.(type) {
 	case *declared.Queue:
 		t.Unset = step.Unset
 		return f.queue(ctx, t)
 	case *declared.SQSQueue:
 		return f.sqsQueue(ctx, t)
-	case *declared.Exchange, *declared.VirtualHost:
-		return f.deletion(ctx, entries[0])
+	case *declared.Exchange, *declared.AMQPQueue, *declared.Binding: // they add to no count, so they need no rights
+		f.defs, err = f.AMQP.WithRoute(f.defs, entries[0])
+		return err
 	}
 	return fmt.Errorf("a %s has no preview", entries[0].Kind)
 }
@@ -129,6 +143,7 @@ func (f *future) topic(wanted *declared.Topic) error {
 	if t == nil || len(wanted.Configs) == 0 {
 		return nil
 	}
+	f.keepsLess = true
 	right := queueapi.Need{Op: queueapi.OpConfigure, Queue: queueapi.Queue{Topic: t.Name}}
 	err := f.configure(right, wanted.Configs, false, func(ops []cluster.ConfigOp) cluster.Command {
 		return &cluster.AlterTopicConfigs{ID: t.ID, Ops: ops}
@@ -158,6 +173,9 @@ func (f *future) grow(name string, partitions int32) (err error) {
 	if len(t.Partitions) == 1 && f.AMQP.IsStream(name) {
 		f.lasting = append(f.lasting, "it is a stream of AMQP, whose consumers cannot read a topic with more than one partition")
 	}
+	if len(t.Partitions) == 1 && f.AMQP.HasSingleConsumer(name) {
+		f.lasting = append(f.lasting, "its single active consumer gets the messages in order only from one partition")
+	}
 	for q := range f.Image().QueuesOfTopic(name) {
 		if setting.Of(setting.Order).On(q.Configs) {
 			f.lasting = append(f.lasting, "a queue of this topic delivers in order by key: "+admin.OrderHarm)
@@ -171,11 +189,15 @@ func (f *future) grow(name string, partitions int32) (err error) {
 
 func (f *future) queue(ctx context.Context, q *declared.Queue) error {
 	spec, err := apply.SpecOf(q)
-	if err = cmp.Or(err, f.grow(q.Name, q.Partitions)); err != nil || !f.defs.Queue(spec.Queue).Works() {
+	if err = cmp.Or(err, f.grow(q.Name, q.Partitions)); err != nil || f.defs.Topic(q.Name) == nil {
 		return err
 	}
 	spec.Push = queuewire.Push{}
+	spec.Partitions = 0
 	if !catalog.FirstOnTopic(f.Image(), spec.DeadLetterQueue).Works() { // the file creates it
+		if spec.DeadLetterQueue != "" && !f.defs.Queue(spec.Queue).Works() {
+			spec.NoDeadLetters = true
+		}
 		spec.DeadLetterQueue = ""
 	}
 	f.defs, err = f.Queues.WithQueue(ctx, f.caller, f.defs, spec)
@@ -185,13 +207,36 @@ func (f *future) queue(ctx context.Context, q *declared.Queue) error {
 func (f *future) sqsQueue(ctx context.Context, q *declared.SQSQueue) (err error) {
 	effect := f.effectOnSQS(ctx, f.caller, q)
 	if effect == nil {
-		return fmt.Errorf("queue %.100s is gone, or its entry is no longer right; try again", q.Name)
+		return f.newSQSQueue(ctx, q)
 	}
 	if err := f.Queues.Allow(f.caller, queueapi.Need{Op: queueapi.OpConfigure, Queue: effect.Queue}); err != nil {
 		return err
 	}
 	f.defs, err = f.Queues.WithQueue(ctx, itself, f.defs, queuewire.Spec{Queue: effect.Queue, Mode: queuewire.OnlyChange, Configs: effect.Configs})
+	if err == nil && effect.NewTarget != "" {
+		ops := []cluster.ConfigOp{{Name: setting.DeadLetters, Value: effect.NewTarget}}
+		f.defs = f.defs.Reconfigured(queueapi.Reconfiguration{Of: f.defs.Queue(effect.Queue), Ops: ops})
+	}
 	return err
+}
+
+// newSQSQueue adds a queue whose topic is there already.
+func (f *future) newSQSQueue(ctx context.Context, q *declared.SQSQueue) error {
+	if f.SNS == nil {
+		return nil // the entry itself fails
+	}
+	spec, err := f.SNS.SQS.SpecOfNew(ctx, f.inAWS(), q)
+	if err != nil || f.defs.Topic(spec.Topic) == nil || f.defs.Queue(spec.Queue).Works() {
+		return err
+	}
+	f.defs, err = f.Queues.WithQueue(ctx, f.caller, f.defs, spec)
+	return err
+}
+
+func (f *future) inAWS() aws.Local {
+	l := f.AWS
+	l.Caller = f.caller
+	return l
 }
 
 func (f *future) policies(entries []*declared.Policy) (err error) {
@@ -199,18 +244,5 @@ func (f *future) policies(entries []*declared.Policy) (err error) {
 		return err
 	}
 	f.defs, err = f.AMQP.WithPolicies(f.defs, f.AMQP.ChangesOfEntries(entries))
-	return err
-}
-
-// deletion notes the delayed messages that are lost with an exchange or a virtual host.
-func (f *future) deletion(ctx context.Context, e declared.Entry) error {
-	o, err := f.AMQP.Declare(ctx, f.caller, e, declared.Mode{DryRun: true}) // it checks the rights
-	if o.Result != declared.Deleted {
-		return err
-	}
-	n, err := f.AMQP.DelayedIn(ctx, e.Ref)
-	if n > 0 {
-		f.lasting = append(f.lasting, "it removes "+units.Plural(n, "delayed message"))
-	}
 	return err
 }

@@ -189,3 +189,41 @@ func (g *Gateway) checkSubscriber(ctx context.Context, l aws.Local, s *subscript
 	}
 	return err
 }
+
+// Undelivered counts the deliveries that wait for the topic or subscription of an entry. It has to exist.
+func (g *Gateway) Undelivered(ctx context.Context, l aws.Local, e declared.Entry) (deliveries int64, _ error) {
+	defs := g.Queues.Definitions()
+	var queues []queueapi.Queue
+	switch wanted := e.Thing.(type) {
+	case *declared.SNSTopic:
+		l.Region = wanted.Region
+		name := l.Request(ctx).FullName(wanted.Name)
+		queues = append(queues, ownQueue(name, ""))
+		for s := range g.subscriptionsIn(defs, name) {
+			queues = append(queues, ownQueue(s.names()))
+		}
+	case *declared.Subscription:
+		l.Region = wanted.Region
+		r := subscribeRequest(ctx, l, wanted)
+		t, err := g.topicFor(r, "TopicArn", queueapi.OpRead)
+		if err != nil {
+			return 0, err
+		}
+		s, _, err := g.askedSubscription(r, t)
+		if err != nil {
+			return 0, err
+		}
+		queues = append(queues, ownQueue(s.names()))
+	}
+	for _, q := range queues {
+		if !defs.Queue(q).Works() {
+			continue
+		}
+		n, err := g.Queues.Count(ctx, itself, q)
+		if err != nil && kindOf(err) != queueapi.NotFound {
+			return 0, err
+		}
+		deliveries += n.Ready + n.Delayed + n.Blocked + n.Locked
+	}
+	return deliveries, nil
+}

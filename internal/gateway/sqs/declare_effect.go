@@ -2,7 +2,6 @@ package sqs
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -10,6 +9,7 @@ import (
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
@@ -18,6 +18,8 @@ type Effect struct {
 	Queue   queueapi.Queue
 	Configs map[string]string // that its attributes stand for
 	Extras  []declared.Change // the other attributes that the queue has and the entry lacks, with their defaults
+	// NewTarget is the topic of a dead-letter queue that the file has yet to create. Configs has the old one.
+	NewTarget string
 }
 
 // NewConfigs returns the configs of a queue that is created without attributes.
@@ -32,6 +34,7 @@ func (g *Gateway) EffectOf(ctx context.Context, l aws.Local, wanted *declared.SQ
 	if err != nil {
 		return nil
 	}
+	effect := &Effect{Queue: q.Queue}
 	set, err := r.parseDeclared(q.Name, declared.Mode{})
 	if err != nil { // the file may create its dead-letter queue first
 		if set, err = r.parseDeclared(q.Name, declared.Mode{Planned: []declared.Ref{{Kind: declared.KindQueue}}}); err != nil {
@@ -39,10 +42,12 @@ func (g *Gateway) EffectOf(ctx context.Context, l aws.Local, wanted *declared.SQ
 		}
 		set.configs[setting.DeadLetters] = q.Entry.DeadLetterTarget()
 		set.configs[setting.DeadLettersTo] = q.rules.DeadLettersTo
-		set.configs[setting.Deliveries] = fmt.Sprint(q.rules.DeliveryCountLimit)
+		policy, target, _ := r.readRedrive(q.Name, set.values[attrRedrive]) // parseDeclared has checked it
+		set.configs[setting.Deliveries] = string(policy.Receives)
+		effect.NewTarget = QueueOf(target).Topic
 	}
 	set.dropExpired(q)
-	effect := &Effect{Queue: q.Queue, Configs: set.configs}
+	effect.Configs = set.configs
 	for _, name := range slices.Sorted(maps.Keys(attributes)) {
 		has, initial := q.stored.Attributes[name], attributes[name].initial
 		if name == attrKeyPeriod {
@@ -55,4 +60,19 @@ func (g *Gateway) EffectOf(ctx context.Context, l aws.Local, wanted *declared.SQ
 		}
 	}
 	return effect
+}
+
+// SpecOfNew returns the queue that an entry creates. It leaves out the dead-letter queue, which may not exist yet.
+func (g *Gateway) SpecOfNew(ctx context.Context, l aws.Local, wanted *declared.SQSQueue) (queuewire.Spec, error) {
+	l.Region = wanted.Region
+	r := request{l.Request(ctx), g}
+	name := r.FullName(wanted.Name)
+	spec := queuewire.Spec{Queue: QueueOf(name), Configs: NewConfigs(name), NoDeadLetters: true}
+	given := maps.Clone(wanted.Attributes)
+	delete(given, attrRedrive)
+	set, err := r.parseAttributes(name, given)
+	if err == nil {
+		maps.Copy(spec.Configs, set.configs)
+	}
+	return spec, err
 }

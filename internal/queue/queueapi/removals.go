@@ -36,6 +36,30 @@ func (d Definitions) Defined(changes ...Change) (Definitions, error) {
 	return Definitions{p.Image}, classify(p.Err, Invalid)
 }
 
+// WithoutQueue is With for the deletion of a queue. With orTopic, its topic goes too unless that has another queue.
+func (d Definitions) WithoutQueue(e Entry, orTopic bool) (Definitions, error) {
+	if !e.Works() || e.Version == 0 {
+		return d, nil
+	}
+	p := catalog.NewPlan(d.image)
+	p.Delete(e, true)
+	if orTopic && len(slices.Collect(p.Image.QueuesOfTopic(e.Topic))) == 0 {
+		p.Image = p.Image.With(&cluster.DeleteTopic{ID: e.Log.ID})
+	}
+	return Definitions{p.Image}, classify(p.Err, Invalid)
+}
+
+// SameQueues reports whether all queues and topics are as in other definitions.
+func (d Definitions) SameQueues(other Definitions) bool {
+	for range d.image.QueuesChangedSince(other.image) {
+		return false
+	}
+	for range d.image.TopicsChangedSince(other.image) {
+		return false
+	}
+	return true
+}
+
 // Reconfigured is With for a change of [Service.Reconfigure].
 func (d Definitions) Reconfigured(change Reconfiguration) Definitions {
 	after := draft(d)
@@ -68,8 +92,12 @@ func (s *Service) WithQueue(ctx context.Context, c Caller, base Definitions, spe
 	return Definitions{m.Image}, classify(cmp.Or(m.Err, err), Unavailable)
 }
 
-// GatewayRemovals counts what a gateway itself would remove after a change, such as unused queues.
-type GatewayRemovals func(ctx context.Context, before, after Definitions) []queuewire.Removal
+// GatewayRemovals counts what a gateway itself would remove after a change, such as unused queues. It also says
+// which dead letters it would drop.
+type GatewayRemovals func(ctx context.Context, before, after Definitions) ([]queuewire.Removal, DeadEnds)
+
+// DeadEnds names the queues whose dead letters reach no queue.
+type DeadEnds = queue.DeadEnds
 
 // SetGatewayRemovals has WouldRemove ask a gateway too.
 func (s *Service) SetGatewayRemovals(count GatewayRemovals) { s.gatewayRemovals.Store(&count) }
@@ -80,11 +108,12 @@ func (s *Service) WouldRemove(ctx context.Context, c Caller, before, after Defin
 	if before == after {
 		return nil
 	}
-	all := inner(s).WouldRemove(ctx, before.image, after.image)
+	var ofGateway []queuewire.Removal
+	var ends DeadEnds
 	if count := s.gatewayRemovals.Load(); count != nil {
-		all = append(all, (*count)(ctx, before, after)...)
+		ofGateway, ends = (*count)(ctx, before, after)
 	}
-	return s.summed(c, all)
+	return s.summed(c, append(inner(s).WouldRemove(ctx, before.image, after.image, ends), ofGateway...))
 }
 
 func (s *Service) summed(c Caller, all []queuewire.Removal) *queuewire.Removals {

@@ -1,9 +1,11 @@
 package removal
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
@@ -17,10 +19,16 @@ import (
 type Settings struct {
 	Image  *cluster.Image
 	Broker configs.BrokerConfig
-	// Queue returns the rules of a queue, and whether retention keeps its unfinished jobs.
-	Queue func(queuewire.Queue) (rules share.RemovalRules, keeps bool)
+	Queue  func(queuewire.Queue) QueueRules
 
-	last *knownTopic // most topics have the configs of the one before
+	last map[int32]*knownTopic // by leader; most topics have the configs of the one before
+}
+
+// QueueRules is all that decides which jobs a queue keeps.
+type QueueRules struct {
+	share.RemovalRules
+	MaxRunning time.Duration // 0: no limit
+	Keeps      bool          // retention keeps its unfinished jobs
 }
 
 type knownTopic struct {
@@ -53,8 +61,11 @@ type subject struct {
 }
 
 // touchedTopics returns the names of the topics whose rules, or whose queues' rules, may differ.
-func touchedTopics(before, after Settings) []string {
+func touchedTopics(before, after Settings, rerouted []string) []string {
 	names := map[string]bool{}
+	for _, name := range rerouted {
+		names[name] = true
+	}
 	a, b := before.Broker, after.Broker
 	if before.Image.Hold() != after.Image.Hold() || !maps.Equal(a.DynamicDefault, b.DynamicDefault) || !maps.Equal(a.Dynamic, b.Dynamic) {
 		for t := range before.Image.Topics() {
@@ -66,41 +77,57 @@ func touchedTopics(before, after Settings) []string {
 			names[was.Name] = true
 		}
 	}
-	for was := range after.Image.QueuesChangedSince(before.Image) {
-		if was != nil {
-			names[was.Topic] = true
-		}
+	for was, is := range after.Image.QueuesChangedSince(before.Image) {
+		names[cmp.Or(was, is).Topic] = true
 	}
 	return slices.Sorted(maps.Keys(names))
 }
 
 // subjectsOn returns the queues of a topic whose rules differ, and the topic itself if it may keep less.
-func subjectsOn(name string, before, after *Settings) (all []subject) {
+func (c Counter) subjectsOn(name string, before, after *Settings) (all []subject) {
 	was, is := before.Image.Topic(name), after.Image.Topic(name)
 	if was == nil || is == nil || was.ID != is.ID || was.Internal {
 		return nil
 	}
 	old, next := before.queuesOn(name), after.queuesOn(name)
+	planned := map[string]catalog.Entry{} // the queues that no leader has yet
 	for group, now := range next {
+		key := queuewire.Queue{Topic: name, Group: group}
 		had, existed := old[group]
-		if !existed {
-			continue
+		if !existed || !catalog.LookUp(c.Queues.Image(), key).Works() {
+			planned[group] = catalog.LookUp(after.Image, key)
 		}
 		s := subject{was, group, map[int32]question{}}
 		for i := range int32(len(was.Partitions)) {
-			if c := (sharehub.Change{Before: partOf(had.rules, i, was), After: partOf(now.rules, i, is)}); c.Before != c.After {
-				s.questions[i] = question{Queue: &c, Firsts: firstsFor(was)}
+			change := &sharehub.Change{Before: partOf(had.RemovalRules, i, was), After: partOf(now.RemovalRules, i, is)}
+			q := question{Queue: change, Firsts: firstsFor(was)}
+			differs := change.Before != change.After
+			if e, isNew := planned[group]; isNew {
+				start, known := e.Begins(i)
+				change.Before = share.RemovalRules{LimitAtTake: now.LimitAtTake} // no job has had a delivery
+				change.Rewind = &start
+				change.Anew = true
+				differs = differs && known && q.causes() != nil
+			} else if now.MaxRunning > 0 && (had.MaxRunning == 0 || now.MaxRunning < had.MaxRunning) {
+				change.MaxRunning = now.MaxRunning
+				differs = true
+			}
+			if differs {
+				s.questions[i] = q
 			}
 		}
 		all = append(all, s)
 	}
-	if c := (logChange{before.logRules(was, old), after.logRules(is, next)}); c.causes() != nil {
-		s := subject{topic: was, questions: map[int32]question{}}
-		for i := range int32(len(was.Partitions)) {
-			s.questions[i] = question{Log: &c}
+	s := subject{topic: was, questions: map[int32]question{}}
+	for i := range int32(len(was.Partitions)) {
+		leader := c.Leader(was.ID, i)
+		change := logChange{Before: before.logRules(leader, was, old), After: after.logRules(leader, is, next)}
+		if change.causes() != nil {
+			change.Starts = startsOf(planned, i)
+			s.questions[i] = question{Log: &change}
 		}
-		all = append(all, s)
 	}
+	all = append(all, s)
 	return slices.DeleteFunc(all, func(s subject) bool { return len(s.questions) == 0 })
 }
 
@@ -122,20 +149,23 @@ func partOf(r share.RemovalRules, partition int32, t *cluster.Topic) share.Remov
 	return r
 }
 
-type queueRules struct {
-	rules share.RemovalRules
-	keeps bool
+// startsOf returns where some queues begin in a partition.
+func startsOf(queues map[string]catalog.Entry, partition int32) map[string]int64 {
+	starts := map[string]int64{}
+	for group, e := range queues {
+		starts[group], _ = e.Begins(partition) // a queue that has not begun keeps all
+	}
+	return starts
 }
 
 // queuesOn returns the rules of a topic's queues, by group.
-func (s *Settings) queuesOn(topic string) map[string]queueRules {
-	all := map[string]queueRules{}
+func (s *Settings) queuesOn(topic string) map[string]QueueRules {
+	all := map[string]QueueRules{}
 	for e := range catalog.From(s.Image, queuewire.Queue{Topic: topic}) {
 		if e.Topic != topic {
 			break
 		}
-		rules, keeps := s.Queue(e.Key())
-		all[e.Group] = queueRules{rules, keeps}
+		all[e.Group] = s.Queue(e.Key())
 	}
 	return all
 }

@@ -42,13 +42,16 @@ type Queues interface {
 type Counter struct {
 	Queues Queues
 	Peers  *peercall.Peers
+	Hub    *sharehub.Hub
+	Leader func(topic cluster.TopicID, partition int32) (node int32)
 }
 
-// Count returns what would go if the settings changed. Queues and topics that are deleted or new do not count.
-func (c Counter) Count(ctx context.Context, before, after Settings) []queuewire.Removal {
+// Count returns what would go if the settings changed. What a deleted queue or topic has does not count.
+// rerouted names the topics whose queues may have other rules although their configs are the same.
+func (c Counter) Count(ctx context.Context, before, after Settings, rerouted []string) []queuewire.Removal {
 	var all []subject
-	for _, name := range touchedTopics(before, after) {
-		all = append(all, subjectsOn(name, &before, &after)...)
+	for _, name := range touchedTopics(before, after, rerouted) {
+		all = append(all, c.subjectsOn(name, &before, &after)...)
 	}
 	return c.count(ctx, all)
 }
@@ -56,7 +59,7 @@ func (c Counter) Count(ctx context.Context, before, after Settings) []queuewire.
 // CountRewind returns what the rules of a queue would remove after a rewind.
 func (c Counter) CountRewind(ctx context.Context, now Settings, r *queuewire.Rewinding) []queuewire.Removal {
 	s := subject{now.Image.Topic(r.Topic), r.Group, map[int32]question{}}
-	rules, _ := now.Queue(r.Queue)
+	rules := now.Queue(r.Queue).RemovalRules
 	for i := int32(0); s.topic != nil && int(i) < len(s.topic.Partitions); i++ {
 		from, anew := r.Anew[i]
 		replayFrom, replayed := r.Replayed[i]
@@ -170,6 +173,9 @@ func (c Counter) askOlder(ctx context.Context, k peercall.Key, q question) (f sh
 	if err != nil || end.Below == 0 || q.Log != nil {
 		f.Removal = queuewire.Removal{Count: end.Below, UpTo: true, Causes: q.causes()}
 		return f, err
+	}
+	if q.Queue.Anew {
+		return q.Queue.Bound(0, end.Offset), nil
 	}
 	a, err := peercall.View.Await(ctx, c.Peers, peercall.ViewRequest{Key: k})
 	if err != nil {

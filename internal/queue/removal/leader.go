@@ -32,19 +32,27 @@ func (c Counter) Answer(ctx context.Context, req peercall.RemovalRequest, r node
 }
 
 func (c Counter) countJobs(ctx context.Context, req peercall.RemovalRequest, r node.Replica, q question) (sharehub.Forecast, error) {
-	reading, cancel := context.WithTimeout(ctx, units.Millis(req.ReadMillis))
-	defer cancel()
-	p, err := c.Queues.Open(ctx, share.Key(req.Key), r)
-	if p == nil {
-		return q.Queue.Bound(0, r.HighWatermark()), err
-	}
-	f, err := p.WouldRemove(ctx, reading, q.Queue)
+	f, err := c.forecast(ctx, req, r, q.Queue)
 	told := min(len(f.Firsts), q.Firsts)
 	if q.Firsts > 0 {
 		f.MayBeDuplicates(int64(len(f.Firsts) - told))
 	}
 	f.Firsts = f.Firsts[:told]
 	return f, err
+}
+
+func (c Counter) forecast(ctx context.Context, req peercall.RemovalRequest, r node.Replica, change *sharehub.Change) (sharehub.Forecast, error) {
+	reading, cancel := context.WithTimeout(ctx, units.Millis(req.ReadMillis))
+	defer cancel()
+	if change.Anew {
+		change.Rewind = new(max(*change.Rewind, r.LogStartOffset()))
+		return c.Hub.WouldRemoveAnew(reading, share.Key(req.Key), r, change), nil
+	}
+	p, err := c.Queues.Open(ctx, share.Key(req.Key), r)
+	if p == nil {
+		return change.Bound(0, r.HighWatermark()), err
+	}
+	return p.WouldRemove(ctx, reading, change)
 }
 
 func (c Counter) countRecords(ctx context.Context, k share.Key, r node.Replica, change *logChange) (none queuewire.Removal, _ error) {
@@ -54,6 +62,10 @@ func (c Counter) countRecords(ctx context.Context, k share.Key, r node.Replica, 
 	}
 	l := ledLog{own, map[string]backlog{}}
 	for _, k.Group = range slices.Concat(change.Before.Keepers, change.After.Queues) {
+		if start, isNew := change.Starts[k.Group]; isNew {
+			l.queues[k.Group] = backlog{start, r.HighWatermark() - max(start, r.LogStartOffset())}
+			continue
+		}
 		var b backlog // a queue that has not begun keeps all
 		p, err := c.Queues.Open(ctx, k, r)
 		if p != nil {

@@ -25,6 +25,7 @@ type LogRules struct {
 	Millis, Bytes   int64 // of retention; -1: no limit
 	Compact         bool
 	LagMillis       int64 // of compaction
+	MaxLagMillis    int64
 	TombstoneMillis int64
 	DeleteFinished  bool
 	Tiered          bool
@@ -32,19 +33,23 @@ type LogRules struct {
 	Keepers         []string // those whose unfinished jobs retention and compaction keep
 }
 
-func (s *Settings) logRules(t *cluster.Topic, queues map[string]queueRules) LogRules {
-	if s.last == nil || !maps.Equal(s.last.own, t.Configs) {
-		effective, _ := configs.EffectiveTopic(s.Broker, t.Configs) // an invalid value counts as the default
-		s.last = &knownTopic{t.Configs, effective}
+// logRules returns the rules that a leader follows. A node may have configs of its own.
+func (s *Settings) logRules(leader int32, t *cluster.Topic, queues map[string]QueueRules) LogRules {
+	if s.last == nil {
+		s.last = map[int32]*knownTopic{}
 	}
-	c := s.last.effective
+	if last := s.last[leader]; last == nil || !maps.Equal(last.own, t.Configs) {
+		effective, _ := configs.EffectiveTopic(s.Image.BrokerConfig(leader, s.Broker.Static), t.Configs) // an invalid value counts as the default
+		s.last[leader] = &knownTopic{t.Configs, effective}
+	}
+	c := s.last[leader].effective
 	if s.Image.Hold() == cluster.HoldAll {
 		c.CleanupDelete = false
 		c.CleanupCompact = false
 	}
 	r := LogRulesOf(&c)
 	r.Queues = slices.Sorted(maps.Keys(queues))
-	r.Keepers = slices.DeleteFunc(slices.Clone(r.Queues), func(group string) bool { return !queues[group].keeps })
+	r.Keepers = slices.DeleteFunc(slices.Clone(r.Queues), func(group string) bool { return !queues[group].Keeps })
 	return r
 }
 
@@ -53,6 +58,7 @@ func LogRulesOf(c *configs.TopicConfig) LogRules {
 	r := LogRules{
 		Millis: -1, Bytes: -1, Tiered: c.RemoteStorage,
 		Compact: c.CleanupCompact, LagMillis: c.MinCompactionLagMillis, TombstoneMillis: c.DeleteRetentionMillis,
+		MaxLagMillis: c.MaxCompactionLagMillis,
 	}
 	if c.CleanupDelete {
 		r.Millis = c.RetentionMillis
@@ -62,22 +68,24 @@ func LogRulesOf(c *configs.TopicConfig) LogRules {
 	return r
 }
 
-type logChange struct{ Before, After LogRules }
+type logChange struct {
+	Before, After LogRules
+	Starts        map[string]int64 // where the queues begin that do not exist yet, by group
+}
 
 // causes returns the rules that may remove more than before.
 func (c *logChange) causes() (all []string) {
 	was, is := &c.Before, &c.After
 	lower := func(is, was int64) bool { return is >= 0 && (was < 0 || is < was) }
-	keepsLess := slices.ContainsFunc(was.Keepers, func(group string) bool {
-		return slices.Contains(is.Queues, group) && !slices.Contains(is.Keepers, group)
-	})
+	keepsLess := slices.ContainsFunc(was.Keepers, func(group string) bool { return !slices.Contains(is.Keepers, group) })
 	if lower(is.Millis, was.Millis) || lower(is.Bytes, was.Bytes) || keepsLess && max(is.Millis, is.Bytes) >= 0 {
 		all = append(all, byRetention)
 	}
-	if is.Compact && (!was.Compact || keepsLess || is.LagMillis < was.LagMillis || is.TombstoneMillis < was.TombstoneMillis) {
+	earlier := is.LagMillis < was.LagMillis || is.MaxLagMillis < was.MaxLagMillis || is.TombstoneMillis < was.TombstoneMillis
+	if is.Compact && (!was.Compact || keepsLess || earlier) {
 		all = append(all, byCompaction)
 	}
-	if is.DeleteFinished && !was.DeleteFinished {
+	if is.DeleteFinished && (!was.DeleteFinished || len(was.Queues) == 0 && len(is.Queues) > 0) {
 		all = append(all, byFinished)
 	}
 	if was.Tiered && !is.Tiered {

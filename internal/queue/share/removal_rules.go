@@ -45,6 +45,7 @@ const (
 	ByLength     = "length limit"
 	ByDuplicates = "deduplication"
 	ByDeliveries = "delivery limit"
+	ByRunning    = "running time"
 	ByUnreadable = "unreadable header"
 )
 

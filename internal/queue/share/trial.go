@@ -65,8 +65,7 @@ func (t *Trial) Settle(now time.Time) (changed bool) {
 type Outcome struct {
 	Removed int64
 	Lost    int64            // the part of Removed without a dead letter
-	Doomed  int64            // locked records that expire if their workers release them
-	Causes  map[string]int64 // of Removed and Doomed
+	Causes  map[string]int64 // of Removed
 }
 
 // Outcome lets the rules act at a time. The caller has passed all records to See.
@@ -76,18 +75,11 @@ func (t *Trial) Outcome(now time.Time) (o Outcome) {
 		t.Trim(now)
 	}
 	t.giveUpUsedUp()
-	for _, owner := range t.owners {
-		for r := range owner.runs {
-			if r.expired {
-				o.Doomed += r.size()
-			}
-		}
-	}
 	c := &t.counters
 	o.Lost = c.Dropped + c.Duplicates
 	o.Removed = o.Lost + t.counts[Archiving]
 	o.Causes = map[string]int64{
-		ByExpiry: c.Expired + o.Doomed, ByLength: c.Overflowed, ByDuplicates: c.Duplicates, ByDeliveries: t.usedUp,
+		ByExpiry: c.Expired, ByLength: c.Overflowed, ByDuplicates: c.Duplicates, ByDeliveries: t.usedUp,
 		ByUnreadable: o.Removed - c.Expired - c.Overflowed - c.Duplicates - t.usedUp,
 	}
 	return o
@@ -103,4 +95,29 @@ func (t *Trial) giveUpUsedUp() {
 			t.giveUp(r.first, r.last, DeliveryLimitReached, "")
 		}
 	}
+}
+
+// ReleaseAll acts as if all workers gave their jobs back.
+func (t *Trial) ReleaseAll() {
+	var held []span
+	for _, owner := range t.owners {
+		for r := range owner.runs {
+			held = append(held, span{r.first, r.last})
+		}
+	}
+	for _, s := range held {
+		t.release(s.first, s.last, &Options{})
+	}
+}
+
+// LastDeliveries counts the jobs that get no further delivery if this one fails, and have run for at least so long.
+func (p *Partition) LastDeliveries(now time.Time, running time.Duration) (jobs int64) {
+	for _, owner := range p.owners {
+		for r := range owner.runs {
+			if p.usedUp(r) && now.Sub(p.born)-time.Duration(r.began) >= running {
+				jobs += r.size()
+			}
+		}
+	}
+	return jobs
 }

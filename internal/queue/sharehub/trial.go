@@ -28,6 +28,8 @@ type Change struct {
 	// Rewind is the offset from which all jobs come again, or nil. With Anew, those below it are finished.
 	Rewind *int64
 	Anew   bool
+	// MaxRunning is the longest running time if that becomes shorter, or else 0.
+	MaxRunning time.Duration
 }
 
 // Bound returns the most that the change can remove of some unfinished jobs, in a log that ends at end.
@@ -42,6 +44,9 @@ func (c *Change) Bound(jobs, end int64) (f Forecast) {
 	}
 	f.Jobs = jobs
 	f.Count, f.Causes = c.After.Most(before, jobs)
+	if c.MaxRunning > 0 {
+		f.mayRemove(jobs-f.Count, share.ByRunning)
+	}
 	f.UpTo = f.Count > 0
 	return f
 }
@@ -72,36 +77,58 @@ func (p *Partition) Backlog(ctx context.Context) (start, jobs int64, _ error) {
 // WouldRemove changes nothing. If it cannot read the jobs before reading ends, it returns an upper bound.
 func (p *Partition) WouldRemove(ctx, reading context.Context, c *Change) (Forecast, error) {
 	_, jobs, err := p.Backlog(ctx)
+	if err != nil {
+		return Forecast{}, err
+	}
+	ofWaiting := *c
+	ofWaiting.MaxRunning = 0
+	f := p.forecast(reading, &ofWaiting, jobs)
+	if c.MaxRunning > 0 {
+		p.withShare(func(s *share.Partition) {
+			f.mayRemove(s.LastDeliveries(p.hub.now(), c.MaxRunning-Soon), share.ByRunning)
+		})
+	}
+	return f, nil
+}
+
+// WouldRemoveAnew is WouldRemove for a Change with Anew. That needs no state, so the queue need not exist yet.
+func (h *Hub) WouldRemoveAnew(reading context.Context, k share.Key, l Log, c *Change) Forecast {
+	return (&Partition{hub: h, key: k, log: l}).forecast(reading, c, 0)
+}
+
+func (p *Partition) forecast(reading context.Context, c *Change, jobs int64) Forecast {
 	bound := c.Bound(jobs, p.log.HighWatermark())
-	if err != nil || bound.Jobs == 0 || bound.Jobs > mostTried {
-		return bound, err
+	if bound.Jobs == 0 || bound.Jobs > mostTried {
+		return bound
 	}
 	select {
 	case p.hub.inspections <- struct{}{}:
 		defer func() { <-p.hub.inspections }()
 	case <-reading.Done():
-		return bound, nil
+		return bound
 	}
 	f, ok := p.try(reading, c)
 	if !ok {
-		return bound, nil
+		return bound
 	}
 	f.Jobs = bound.Jobs
-	return f, nil
+	return f
 }
 
 // try runs the rules from before and after a change on copies of the partition, and compares them.
 func (p *Partition) try(ctx context.Context, c *Change) (f Forecast, ok bool) {
 	var state share.State
-	p.withShare(func(s *share.Partition) { state, ok = s.Copy(mostTriedRuns) })
+	if c.Anew {
+		state.Start = *c.Rewind
+		ok = true
+	} else {
+		p.withShare(func(s *share.Partition) { state, ok = s.Copy(mostTriedRuns) })
+	}
 	if !ok || ctx.Err() != nil {
 		return f, false
 	}
 	now, end := p.hub.now(), p.log.HighWatermark()
 	before := p.newTrial(ctx, now, c.Before, state)
-	if c.Anew {
-		state = share.State{Start: *c.Rewind}
-	}
 	after := p.newTrial(ctx, now, c.After, state)
 	if c.Rewind != nil {
 		after.machine.Replay(now, *c.Rewind, end-1, nil)
@@ -110,8 +137,8 @@ func (p *Partition) try(ctx context.Context, c *Change) (f Forecast, ok bool) {
 		return f, false
 	}
 	is := after.outcomes()
-	var was [2]share.Outcome
-	if is[1].Removed+is[1].Doomed > 0 && !c.Anew {
+	var was outcomes
+	if is[released].Removed > 0 && !c.Anew {
 		if before.see(end) != nil {
 			return f, false
 		}
@@ -127,21 +154,23 @@ func (p *Partition) try(ctx context.Context, c *Change) (f Forecast, ok bool) {
 }
 
 // compare returns what is removed beyond what was. A job counts too if it now gets no dead letter.
-func compare(was, is [2]share.Outcome) (r queuewire.Removal) {
-	var counts [2]int64
+func compare(was, is outcomes) (r queuewire.Removal) {
+	var counts [len(is)]int64
 	lost, causes := int64(0), map[string]bool{}
 	for i := range is {
 		moreLost := is[i].Lost - was[i].Lost
 		counts[i] = max(0, is[i].Removed-was[i].Removed, moreLost)
-		lost = max(lost, moreLost)
+		if i != released {
+			lost = max(lost, moreLost)
+		}
 		for cause, n := range is[i].Causes {
 			if n > was[i].Causes[cause] || n > 0 && moreLost > is[i].Removed-was[i].Removed {
 				causes[cause] = true
 			}
 		}
 	}
-	waiting := max(counts[0], counts[1])
-	r.Count = waiting + max(0, is[1].Doomed-was[1].Doomed)
+	waiting := slices.Max(counts[:released])
+	r.Count = max(waiting, counts[released])
 	r.DeadLetters = waiting - lost
 	r.UpTo = r.Count > counts[0] || causes[share.ByUnreadable] // the partition may not read such a header again
 	r.Causes = slices.Sorted(maps.Keys(causes))
@@ -162,11 +191,13 @@ func (f *Forecast) doubtIDs(c *Change, now time.Time) {
 }
 
 // MayBeDuplicates adds jobs whose ids could not be compared.
-func (f *Forecast) MayBeDuplicates(jobs int64) {
+func (f *Forecast) MayBeDuplicates(jobs int64) { f.mayRemove(jobs, share.ByDuplicates) }
+
+func (f *Forecast) mayRemove(jobs int64, cause string) {
 	if jobs > 0 {
 		f.Count += jobs
 		f.UpTo = true
-		f.Causes = append(f.Causes, share.ByDuplicates)
+		f.Causes = append(f.Causes, cause)
 	}
 }
 
@@ -190,9 +221,22 @@ func (p *Partition) newTrial(ctx context.Context, now time.Time, rules share.Rem
 	return t
 }
 
-// outcomes returns those of now and of Soon.
-func (t *trial) outcomes() [2]share.Outcome {
-	return [2]share.Outcome{t.machine.Outcome(t.now), t.machine.Outcome(t.now.Add(Soon))}
+// outcomes are those from now to Soon, so that a job also counts if it only goes earlier within that time.
+// For the last one, the workers have released all their jobs.
+type outcomes [released + 1]share.Outcome
+
+const (
+	outcomeEvery = 10 * time.Second
+	released     = int(Soon/outcomeEvery) + 1
+)
+
+func (t *trial) outcomes() (all outcomes) {
+	for i := range released {
+		all[i] = t.machine.Outcome(t.now.Add(time.Duration(i) * outcomeEvery))
+	}
+	t.machine.ReleaseAll()
+	all[released] = t.machine.Outcome(t.now.Add(Soon))
+	return all
 }
 
 // claim drops the duplicates below end.

@@ -130,6 +130,7 @@ func TestPoliciesSayWhatTheyRemove(t *testing.T) {
 
 		c.ok(errOf(c.QueueDeclare("own", false, false, true, false, nil)))
 		c.ok(c.publish("", "own", rabbit.Publishing{}))
+		c.has("own", 1) // the publish has no confirm
 		none := amqp.PolicyChange{Policy: policy("p", "", 0, amqp.Table{"max-length": int64(0)})}
 		s.removes(s.removedByPolicies(false, none), `4 jobs: 3 jobs of queue "q" (length limit), 1 job of queue "own" (length limit)`)
 		c.ready(0)

@@ -16,7 +16,7 @@ import (
 
 // auditedBackupCalls has the audit log's words for some verbs.
 var auditedBackupCalls = map[backupwire.Verb]string{
-	backupwire.Take: "take a backup", backupwire.Resume: "resume after a restore", backupwire.StoreLost: "declare the tiered store lost",
+	backupwire.Take: "take a backup", backupwire.Resume: "resume after a restore", backupwire.AdoptStore: "declare the tiered store lost",
 }
 
 // answerBackupCall adds the answer to a call about a backup to resp.
@@ -25,8 +25,9 @@ func (c *conn) answerBackupCall(ctx context.Context, k *call, asked backupwire.C
 	var batches log.Range
 	may := c.access()
 	needs := acl.Alter
-	if asked.Verb.IsForBackup() && !may.mayCluster(acl.Alter) {
-		needs = acl.Read // Kafka has no use for that right to a cluster, so nobody has it by chance
+	if asked.Verb.IsForBackup() && !may.mayCluster(acl.Alter) && !may.mayCluster(acl.Write) {
+		// Kafka has no use for read and write on a cluster. A user who has both has them by "all", and was denied alter on purpose.
+		needs = acl.Read
 	}
 	err := may.checkCluster(needs)
 	if err == nil {
@@ -35,7 +36,7 @@ func (c *conn) answerBackupCall(ctx context.Context, k *call, asked backupwire.C
 	if err != nil {
 		code, text := protocol.ErrorOf(err)
 		a = backupwire.Answer{Failure: &queuewire.Failure{Code: code, Text: text}}
-	} else if detail, ok := auditedBackupCalls[asked.Verb]; ok && (asked.Verb != backupwire.StoreLost || !asked.DryRun) {
+	} else if detail, ok := auditedBackupCalls[asked.Verb]; ok {
 		c.audit(audit.Entry{Event: audit.Change, Request: "Backup", Resource: "cluster", Detail: detail, Client: k.header.ClientID})
 	}
 	a.Set(&resp.UnknownTags)

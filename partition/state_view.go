@@ -79,3 +79,16 @@ func (s *State) Undecided(h *record.Header) bool {
 		return o.producerID == h.ProducerID && o.first <= h.BaseOffset
 	})
 }
+
+// AbortMarkers returns the producers of the aborted transactions that end between two offsets, by the offsets of their markers.
+func (s *State) AbortMarkers(from, end int64) map[int64]int64 {
+	markers := map[int64]int64{}
+	for producer, all := range s.aborted {
+		for _, a := range all {
+			if from <= a.marker && a.marker < end {
+				markers[a.marker] = producer
+			}
+		}
+	}
+	return markers
+}

@@ -81,23 +81,36 @@ func Resume(ctx context.Context, c *admin.Client) (ended cluster.Hold, _ error) 
 	return ended, err
 }
 
-// DeclareStoreLost has the cluster go on with a tiered store that lacks its mark. No running node may see the old one.
+// DeclareStoreLost has the cluster go on with a tiered store that lacks its mark or objects. All running nodes must share it.
 func DeclareStoreLost(ctx context.Context, c *admin.Client) error {
 	all, err := c.Admin.BrokerMetadata(ctx)
 	if err != nil {
 		return c.Explain(ctx, "find the nodes", err)
 	}
-	var node int32
-	for _, node = range all.Brokers.NodeIDs() {
-		a, err := askNode(ctx, c, node, backupwire.Call{Verb: backupwire.StoreLost, DryRun: true})
+	nodes := all.Brokers.NodeIDs()
+	for _, node := range nodes {
+		a, err := askNode(ctx, c, node, backupwire.Call{Verb: backupwire.MarkStore})
 		if err != nil {
 			return err
 		}
-		if !a.Lost {
-			return fmt.Errorf("the store is not lost: node %d has it. If another node lacks it, correct that node's mount or remote.storage.url", node)
+		if a.Mark != "" {
+			return adoptStore(ctx, c, nodes, node, a.Mark)
 		}
 	}
-	_, err = askNode(ctx, c, node, backupwire.Call{Verb: backupwire.StoreLost})
+	return errors.New("the store is not lost: it has the cluster's mark, and the newest upload of each partition")
+}
+
+func adoptStore(ctx context.Context, c *admin.Client, nodes []int32, marker int32, mark string) error {
+	for _, node := range nodes {
+		a, err := askNode(ctx, c, node, backupwire.Call{Verb: backupwire.FindMark, Mark: mark})
+		if err != nil {
+			return err
+		}
+		if a.Mark == "" {
+			return fmt.Errorf("nothing was changed, because the nodes %d and %d have different stores: correct their mounts or remote.storage.url", marker, node)
+		}
+	}
+	_, err := askNode(ctx, c, marker, backupwire.Call{Verb: backupwire.AdoptStore, Mark: mark})
 	return err
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -164,6 +165,8 @@ func (c *creation) finish(ctx context.Context, k *cut) (*Summary, error) {
 	}
 	if s.Incomplete && len(c.damaged) > 0 { // they may not be replaced, so the next backup must find them again
 		s.checkedTo = c.newest.checkedTo
+		const mostDoubted = 50
+		s.doubted = slices.Collect(maps.Keys(c.damaged))[:min(len(c.damaged), mostDoubted)]
 	}
 	var last blob
 	for _, b := range k.blobs {

@@ -90,7 +90,7 @@ func (b *Backup) lossOf(parts []*part) (l Loss) {
 func (b *Backup) doubts(t *cluster.Topic, p *part) (all []string) {
 	switch {
 	case t.Name == node.TransactionsTopic:
-		return []string{"transactions that were open may stay open, or be committed in only some partitions; see: fanfold transaction find-hanging"}
+		return []string{"transactions that were open may stay open, or be committed in only some partitions; see: fanfold transaction find-hanging --silent-for 1m"}
 	case t.Name == node.ShareStateTopic:
 		for _, q := range b.queuesWithStateIn(p) {
 			all = append(all, fmt.Sprintf("%s may run finished jobs again, and may lack jobs that were redriven", q))

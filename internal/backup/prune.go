@@ -141,6 +141,10 @@ func unusedBlobs(ctx context.Context, store objectstore.Store, kept []*Summary) 
 	if err != nil {
 		return nil, err
 	}
+	damaged, err := findLost(ctx, store, kept[len(kept)-1].doubted, &Progress{})
+	if err != nil {
+		return nil, err
+	}
 	used := map[string]bool{}
 	relied := cmp.Or(newestComplete(kept), kept[len(kept)-1])
 	for _, s := range kept {
@@ -150,8 +154,8 @@ func unusedBlobs(ctx context.Context, store objectstore.Store, kept []*Summary) 
 		}
 		used[s.contentsAt.Key] = true
 		for _, o := range b.blobs {
-			if s == relied && !stored[o] {
-				return nil, fmt.Errorf("nothing was removed, because the object %[2]s of the newest complete backup, %[1]s, is missing or archived: create another backup first", s.ID, o.Key)
+			if s == relied && (!stored[o] || damaged[o] != nil) {
+				return nil, fmt.Errorf("nothing was removed, because the object %[2]s of the newest complete backup, %[1]s, is missing, damaged or archived: create another backup first", s.ID, o.Key)
 			}
 			used[o.Key] = true
 		}

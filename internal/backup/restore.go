@@ -58,8 +58,9 @@ func (b *Backup) Restore(ctx context.Context, cfg node.RestoreConfig, progress *
 		if err == nil {
 			err = b.restoreTiered(ctx, p, state, r.ClusterID, cfg.Store, progress)
 		}
+		filler := &holeFiller{Builder: to, state: state, gaps: p.Gaps, timestamp: b.Time.UnixMilli(), open: map[int64]record.Header{}}
 		for i := 0; i < len(p.Segments) && err == nil; i++ {
-			err = b.build(ctx, &p.Segments[i], state.LocalStart(), to, progress)
+			err = b.build(ctx, &p.Segments[i], state.LocalStart(), filler, progress)
 		}
 		return state, p.Term, err
 	})
@@ -88,14 +89,15 @@ func (p *part) bytes() (n int64) {
 }
 
 // build writes one segment. The one with the log start begins at the batch that has it, unless it may have holes.
-func (b *Backup) build(ctx context.Context, s *segment, logStart int64, to *log.Builder, progress *Progress) error {
+func (b *Backup) build(ctx context.Context, s *segment, logStart int64, to *holeFiller, progress *Progress) error {
 	begun := s.Compacted || s.BaseOffset >= logStart
 	if begun {
 		if err := to.Begin(log.PinnedSegment(s.Segment)); err != nil {
 			return err
 		}
 	}
-	return b.readSegment(ctx, s, logStart, progress, func(batches []byte) error {
+	to.next = max(s.BaseOffset, logStart)
+	err := b.readSegment(ctx, s, logStart, progress, func(batches []byte) error {
 		if !begun {
 			h, err := record.ParseHeader(batches)
 			if err != nil {
@@ -106,8 +108,12 @@ func (b *Backup) build(ctx context.Context, s *segment, logStart int64, to *log.
 			}
 			begun = true
 		}
-		return to.Append(batches)
+		return to.add(batches)
 	})
+	if err != nil {
+		return err
+	}
+	return to.fillTo(s.EndOffset)
 }
 
 var buffers = sync.Pool{New: func() any { return new([]byte) }}

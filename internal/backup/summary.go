@@ -52,6 +52,7 @@ type Summary struct {
 
 	contentsAt blob
 	follows    []string // the ids of older backups that have a later date, and no sequence
+	doubted    []blob   // some older objects that it has found damaged, if it may not have replaced them
 	checkedTo  string   // the key of the last older object that it has read
 }
 
@@ -63,6 +64,7 @@ type storedSummary struct {
 	Summary
 	Contents  blob     `json:"contents"`
 	Follows   []string `json:"follows,omitempty"`
+	Doubted   []blob   `json:"doubted,omitempty"`
 	CheckedTo string   `json:"checked_to,omitempty"`
 	Hash      string   `json:"hash"` // of this object without blanks, with this field empty
 }
@@ -74,7 +76,7 @@ func (s storedSummary) hash() string {
 }
 
 func (s *Summary) encode() []byte {
-	stored := storedSummary{Format: formatVersion, Summary: *s, Contents: s.contentsAt, Follows: s.follows, CheckedTo: s.checkedTo}
+	stored := storedSummary{Format: formatVersion, Summary: *s, Contents: s.contentsAt, Follows: s.follows, CheckedTo: s.checkedTo, Doubted: s.doubted}
 	stored.Hash = stored.hash()
 	text, _ := json.MarshalIndent(stored, "", "  ")
 	return append(text, '\n')
@@ -93,6 +95,7 @@ func (s *Summary) decode(text []byte) {
 		s.contentsAt = stored.Contents
 		s.follows = stored.Follows
 		s.checkedTo = stored.CheckedTo
+		s.doubted = stored.Doubted
 	}
 }
 

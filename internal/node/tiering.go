@@ -44,7 +44,8 @@ func (n *Node) openTiering(settings configs.TieringSettings) {
 	n.tiering = tier.Open(tier.Config{
 		TieringSettings: settings, Store: n.opts.Store, ClusterID: n.ClusterID(), NodeID: n.opts.NodeID, Nodes: n.registeredIDs, Token: n.storeToken,
 		Use: n.storeUse, NoteMark: n.noteStoreMark,
-		FS: n.files, CacheDir: filepath.Join(n.opts.DataDir, downloadsDir), Spare: n.disks.Spare, Now: n.opts.Now, Logger: n.opts.Logger,
+		EachReplica: func(visit func(*tier.Replica)) { n.eachReplica(func(r *localReplica) { visit(r.tier) }) },
+		FS:          n.files, CacheDir: filepath.Join(n.opts.DataDir, downloadsDir), Spare: n.disks.Spare, Now: n.opts.Now, Logger: n.opts.Logger,
 	})
 	if n.opts.Registerer != nil {
 		n.opts.Registerer.MustRegister(tieringCollector{n})
@@ -59,7 +60,7 @@ func (n *Node) openTiering(settings configs.TieringSettings) {
 	n.done.Go(func() {
 		emptied := map[string]time.Time{}
 		for wait.For(n.running, interval) {
-			n.tiering.WatchMark(n.running)
+			n.tiering.WatchMark()
 			n.tiering.ReportDeletions(n.deleteTieredTopics(n.running, emptied))
 		}
 	})

@@ -22,7 +22,8 @@ func TestDownloadsNeedNoRoomOnTheDisk(t *testing.T) {
 		disk := crashfs.NewMem(crashfs.MemOptions{})
 		s := Open(Config{
 			TieringSettings: configs.TieringSettings{CacheBytes: 1 << 30, CopyBytesPerSecond: math.MaxInt64, FetchBytesPerSecond: math.MaxInt64},
-			Store:           store, Use: func() Use { return Use{} }, FS: disk, CacheDir: "/downloads", Spare: func() int64 { return -1 }, Logger: slog.New(slog.DiscardHandler),
+			Store:           store, Use: func() Use { return Use{} }, EachReplica: func(func(*Replica)) {},
+			FS: disk, CacheDir: "/downloads", Spare: func() int64 { return -1 }, Logger: slog.New(slog.DiscardHandler),
 		})
 		defer s.Close()
 		batch := record.AppendMarker(nil, record.Marker{}, 1)

@@ -48,6 +48,13 @@ func (k *round) passLost(ctx context.Context, m *manifest.Manifest, root manifes
 		if err := k.rewriteIndex(ctx, m, root); !objectstore.IsLost(err) {
 			return err
 		}
+		left, err := k.store.List(ctx, k.placeOf(m).dir(root.Dir))
+		if err != nil {
+			return err
+		}
+		if len(left) == 0 && k.cfg.Now().Sub(k.cfg.Use().lostAt()) > lossLasts {
+			return fmt.Errorf("uploads wait, because this may be an old copy of the store (if it is not, run `fanfold cluster declare-store-lost`): %w", loss)
+		}
 	}
 	if root.End > m.LocalStart {
 		k.lost = cmp.Or(k.lost, root)
@@ -85,6 +92,10 @@ func (k *round) watchLosses(ctx context.Context, m *manifest.Manifest) error {
 		if err := k.checkStore(ctx, m); err != nil {
 			return err
 		}
+	}
+	if roots := m.Essential("", k.Part.LogStartOffset()).Roots; !k.lookedBack && len(roots) > 0 && !k.cfg.Use().lostAt().IsZero() {
+		k.lookedBack = true
+		k.missing = cmp.Or(k.missing, roots[0]) // it may never have been put back
 	}
 	if k.missing.End <= k.Part.LogStartOffset() {
 		return nil

@@ -40,6 +40,7 @@ func (s *Service) probeUntilGood() {
 // probe uses each right, and leaves the node's mark. It lists first, because some stores would create a misspelt bucket at the first write.
 func (s *Service) probe() error {
 	mark, data := s.nodeMark(s.cfg.NodeID), []byte("mark")
+	s.probedUse.Store(new(s.cfg.Use()))
 	if _, err := s.checkMark(s.ctx); err != nil {
 		return err
 	}
@@ -97,11 +98,11 @@ func (s *Service) claim(ctx context.Context) error {
 	if err := s.Usable(ctx); err != nil {
 		return err
 	}
-	token, err := s.cfg.Token(ctx)
-	if err != nil {
+	if _, err := s.checkMark(ctx); err != nil {
 		return err
 	}
-	if _, err := s.checkMark(ctx); err != nil {
+	token, err := s.cfg.Token(ctx)
+	if err != nil {
 		return err
 	}
 	prefix := s.marksDir() + "/" + ownerPrefix

@@ -63,6 +63,7 @@ type Replica struct {
 
 	run          *run         // that is begun; the round owns it
 	missing      manifest.Ref // likewise; a lost root after which the log has gone on
+	lookedBack   bool         // likewise; at the oldest root, after a store was lost
 	seenLosses   int64        // likewise; of Service.lostIndexes
 	lastRound    trouble
 	backlogSince atomic.Int64 // when this leader last had no backlog, in milliseconds; 0: it has none
@@ -179,7 +180,7 @@ type plan struct {
 
 // plan takes the active segment too if local retention has reached it. DropLocal seals it.
 func (r *Replica) plan(policy Policy, m *manifest.Manifest) plan {
-	p := plan{from: max(m.End(), r.Part.LogStartOffset())}
+	p := plan{from: max(m.End(), m.LocalStart, r.Part.LogStartOffset())}
 	if !policy.Copy {
 		return p
 	}

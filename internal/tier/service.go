@@ -31,18 +31,19 @@ const (
 // Config describes a node's tiered storage.
 type Config struct {
 	configs.TieringSettings
-	Store     objectstore.Store // nil: there is none
-	ClusterID string
-	NodeID    int32
-	Nodes     func() []int32
-	Token     func(context.Context) (string, error) // random, and drawn once by the running cluster
-	Use       func() Use
-	NoteMark  func(ctx context.Context, mark string) error // makes it Use.Mark, if the cluster can store that
-	FS        vfs.FS
-	CacheDir  string       // it is emptied at the start
-	Spare     func() int64 // how many more bytes its disk has for downloads
-	Now       func() time.Time
-	Logger    *slog.Logger
+	Store       objectstore.Store // nil: there is none
+	ClusterID   string
+	NodeID      int32
+	Nodes       func() []int32
+	Token       func(context.Context) (string, error) // random, and drawn once by the running cluster
+	Use         func() Use
+	EachReplica func(visit func(*Replica))
+	NoteMark    func(ctx context.Context, mark string) error // makes it Use.Mark, if the cluster can store that
+	FS          vfs.FS
+	CacheDir    string       // it is emptied at the start
+	Spare       func() int64 // how many more bytes its disk has for downloads
+	Now         func() time.Time
+	Logger      *slog.Logger
 }
 
 // Service is what the tiered replicas of a node share.
@@ -57,7 +58,7 @@ type Service struct {
 	probed        chan struct{}       // closed after the first probe
 	failure       trouble             // of the probe
 	unmarked      trouble             // of checkMark
-	checkedUse    atomic.Pointer[Use] // by it
+	probedUse     atomic.Pointer[Use] // at the last probe
 	lostIndexes   atomic.Int64        // counts the downloads that have missed one
 	deleting      trouble             // of the last topic
 	shared, owned atomic.Bool         // what the marks have shown

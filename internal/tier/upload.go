@@ -70,8 +70,28 @@ func (k *round) upload(ctx context.Context, m *manifest.Manifest) error {
 	if err := k.uploads.use(ctx, 0, func([]byte) error { return k.store.Put(ctx, k.placeOf(m).Blob(root).Key, data) }); err != nil {
 		return err
 	}
+	if err := k.checkRun(ctx, k.placeOf(m), root, index); err != nil {
+		return err
+	}
 	next.Roots, next.Uploading = append(next.Roots, root), 0
 	return k.commit(ctx, next)
+}
+
+// checkRun makes sure that the cluster's store has all that was written. A mount may have been away meanwhile.
+func (k *round) checkRun(ctx context.Context, at Place, root manifest.Ref, index *manifest.Index) error {
+	listed, err := k.store.List(ctx, at.dir(root.Dir))
+	if err != nil {
+		return err
+	}
+	for _, ref := range append(manifest.Refs{root}, index.Refs...) {
+		key := at.Blob(ref).Key
+		if ref.Dir == root.Dir && !slices.ContainsFunc(listed, func(o objectstore.Info) bool { return o.Key == key }) {
+			k.run.written.Clear()
+			return fmt.Errorf("%s does not list the object %s, which was just written", k.store, key)
+		}
+	}
+	_, err = k.checkMark(ctx)
+	return err
 }
 
 // beginRun commits the directory of the next run, if one is due.

@@ -46,8 +46,11 @@ const (
 	End      Verb = "end"      // the node lets the cut go
 	Done     Verb = "done"     // the cluster notes the time of a whole backup
 	Resume   Verb = "resume"   // the cluster ends its hold
-	// StoreLost has the node take its tiered store for the cluster's, although that lacks the cluster's mark.
-	StoreLost Verb = "store-lost"
+
+	// With these a cluster goes on in a tiered store that lacks its mark, or the newest upload of a partition.
+	MarkStore  Verb = "mark-store"  // the node writes a new mark, if its store is such a one
+	FindMark   Verb = "find-mark"   // the node looks for the Mark
+	AdoptStore Verb = "adopt-store" // the cluster knows its store by the Mark from now on
 )
 
 // IsForBackup reports whether a backup needs the verb.
@@ -72,7 +75,7 @@ type Call struct {
 	Time     time.Time     `json:"time,omitzero"`       // for Done
 	MaxPause time.Duration `json:"max_pause,omitempty"` // for Take; zero means DefaultPause
 	Partial  bool          `json:"partial,omitempty"`   // for Take: partitions may be Leaderless. Older nodes ignore it
-	DryRun   bool          `json:"dry_run,omitempty"`   // for StoreLost
+	Mark     string        `json:"mark,omitempty"`
 }
 
 // PartitionID names a partition.
@@ -87,7 +90,7 @@ type Answer struct {
 	Cut     Cut                `json:"cut,omitzero"`
 	Parts   []Part             `json:"parts,omitempty"`
 	Ended   cluster.Hold       `json:"ended,omitempty"` // by Resume
-	Lost    bool               `json:"lost,omitempty"`  // for StoreLost: the store has lacked the mark
+	Mark    string             `json:"mark,omitempty"`  // that the node has written or found
 	Batches []byte             `json:"-"`
 }
 

@@ -74,8 +74,8 @@ func (s *Service) Answer(ctx context.Context, c backupwire.Call) (a backupwire.A
 		err = s.done(ctx, c.Time)
 	case backupwire.Resume:
 		a.Ended, err = s.resume(ctx)
-	case backupwire.StoreLost:
-		a.Lost, err = s.storeLost(ctx, c.DryRun)
+	case backupwire.MarkStore, backupwire.FindMark, backupwire.AdoptStore:
+		a.Mark, err = s.declareLost(ctx, c)
 	default:
 		err = protocol.Errorf(kerr.InvalidRequest, "the call about a backup cannot be read; is the client newer than the broker?")
 	}
@@ -107,17 +107,26 @@ func (s *Service) resume(ctx context.Context) (cluster.Hold, error) {
 	return image.Hold(), s.define(ctx, cluster.NoHold.Change())
 }
 
-func (s *Service) storeLost(ctx context.Context, dryRun bool) (bool, error) {
-	if _, err := s.currentImage(ctx); err != nil {
-		return false, err
+// declareLost takes one step of declaring the tiered store lost.
+func (s *Service) declareLost(ctx context.Context, c backupwire.Call) (mark string, _ error) {
+	image, err := s.currentImage(ctx)
+	if err != nil {
+		return "", err
+	}
+	if image.FeatureLevel() < node.RunningJobsLevel {
+		return "", protocol.Errorf(kerr.UnsupportedVersion, "a store can be declared lost once every node runs this release")
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeWithin)
 	defer cancel()
-	lost, err := s.node.Tier().DeclareLost(ctx, dryRun)
-	if err != nil {
-		return false, protocol.Errorf(kerr.KafkaStorageError, "tiered storage: %v", err)
+	if c.Verb == backupwire.MarkStore {
+		mark, err = s.node.Tier().MarkAsNew(ctx)
+	} else if mark, err = s.node.Tier().FindMark(ctx, c.Mark); mark != "" && c.Verb == backupwire.AdoptStore {
+		err = s.node.Tier().Adopt(ctx, mark)
 	}
-	return lost, nil
+	if err != nil {
+		return "", protocol.Errorf(kerr.KafkaStorageError, "tiered storage: %v", err)
+	}
+	return mark, nil
 }
 
 func (s *Service) define(ctx context.Context, changes []cluster.DefinitionChange) error {

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/backup"
 	"github.com/fanfold/fanfold/internal/objectstore"
@@ -106,6 +108,9 @@ func TestBackupGoesOnWithoutTheTieredStore(t *testing.T) {
 			b.AllowGaps = true
 			restored := startTiered(r.T, 1, storetest.New(), b)
 			restored.written = append(r.written[:8:8], r.written[16:]...)
+			_, err := backup.Resume(r.T.Context(), restored.Client)
+			r.Must(err)
+			restored.awaitDropped()
 			restored.wantFrom(0)
 
 			r.store.SetFault(nil)
@@ -210,5 +215,32 @@ func TestEncryptedBackup(t *testing.T) {
 			restored.written = r.written
 			restored.wantFrom(0)
 		}
+	})
+}
+
+func TestGapsGetTheirMarkersAndAnEnd(t *testing.T) {
+	t.Parallel()
+	withStore(t, 1, func(r *tieredRig) {
+		r.CreateTopic(topic, 1)
+		target := storetest.New()
+		c := r.Connect(kgo.TransactionalID("shop"), kgo.TransactionTimeout(time.Minute))
+		for _, end := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
+			r.Must(c.BeginTransaction())
+			r.Must(c.ProduceSync(r.T.Context(), &kgo.Record{Topic: topic, Value: fmt.Append(nil, "commits: ", end)}).FirstErr())
+			r.BackUp(target) // each backup ends an object
+			r.Must(c.EndTransaction(r.T.Context(), end))
+			r.Pass(time.Second)
+			r.Must(r.Client.ProduceSync(r.T.Context(), &kgo.Record{Topic: topic, Value: []byte("beside the marker")}).FirstErr())
+			r.BackUp(target)
+		}
+		b := r.BackUp(target)
+		r.want("damaged objects", r.damage(target, []byte("beside the marker")), 2)
+		b.SkipDamaged = true
+		restored := startTiered(r.T, 1, storetest.New(), b)
+		got := restored.Read(topic)
+		r.want("committed records", len(got), 1)
+		r.want("its value", string(got[0].Value), "commits: true")
+		all := restored.poll(restored.Connect(kgo.ConsumeTopics(topic), kgo.KeepControlRecords()), 6)
+		r.want("records and markers, up to the end", len(all), restored.offset(latest))
 	})
 }

@@ -145,7 +145,7 @@ func TestDamagedObjectIsNamedAndNotSkipped(t *testing.T) {
 	} {
 		withStore(t, 1, func(r *tieredRig) {
 			r.fill(24)
-			root := r.leading().Manifest().Roots[1] // the newest one would be written again
+			root := r.leading().Manifest().Roots[1]    // the newest one would be written again
 			for key, good := range r.store.Objects() { // an index, and its batches
 				if path.Dir(key) != path.Dir(r.keyOf(root)) {
 					continue

@@ -1,8 +1,10 @@
 package services_test
 
 import (
+	"context"
 	"path"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -81,6 +83,7 @@ func TestLostStoreIsFilledFromABackup(t *testing.T) {
 		r.Must(backup.DeclareStoreLost(r.T.Context(), r.Client))
 		r.awaitDropped()
 		r.wantFrom(12)
+		r.failOver()
 		r.awaitProblem("repair-store")
 		done, err := b.RepairStore(r.T.Context(), r.Client, r.store, "", &backup.Progress{})
 		r.Must(err)
@@ -114,6 +117,8 @@ func TestNewestIndexIsWrittenAgain(t *testing.T) {
 		r.Must(r.store.DeleteAll(r.T.Context(), path.Dir(key))) // with its records
 		next := r.offset(latest)
 		r.write(5)
+		r.awaitProblem("may be an old copy of the store")
+		r.Must(backup.DeclareStoreLost(r.T.Context(), r.Client))
 		r.awaitDropped()
 		r.wantFrom(next)
 		r.awaitProblem(key)
@@ -132,6 +137,41 @@ func TestObjectComesBackFromABackupOfLocalRecords(t *testing.T) {
 		done, err := b.RepairStore(r.T.Context(), r.Client, r.store, topic, &backup.Progress{})
 		r.Must(err)
 		r.want("objects that were put back", done.PutBack, 1)
+		r.wantFrom(0)
+	})
+}
+
+func TestObjectThatHasNotArrivedIsWrittenAgain(t *testing.T) {
+	t.Parallel()
+	withStore(t, 1, func(r *tieredRig) {
+		var lost atomic.Bool
+		r.store.SetFault(func(_ context.Context, req storetest.Request, do func() error) error {
+			if req.Verb == "PUT" && !isMark(req.Key) && !lost.Swap(true) {
+				return nil // as into a folder whose mount is away
+			}
+			return do()
+		})
+		r.fill(4)
+		r.wantFrom(0)
+	})
+}
+
+func TestCopyOfAClusterRefusesAnEmptyStore(t *testing.T) {
+	t.Parallel()
+	withStore(t, 3, func(r *tieredRig) {
+		r.fill(4)
+		for _, restore := range []func() error{r.Node(1).Copy("drill"), r.Node(2).Copy("drill"), r.Node(3).Copy("drill")} {
+			r.Must(restore())
+		}
+		mount := r.unmount()
+		r.Mend()
+		r.Client = r.Connect()
+		r.awaitProblem("is not the store that this cluster has used")
+		r.blackOut()
+		mount()
+		r.Mend()
+		r.write(2)
+		r.awaitDropped()
 		r.wantFrom(0)
 	})
 }

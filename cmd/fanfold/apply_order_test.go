@@ -66,5 +66,9 @@ func TestTopicAlterAsksBeforeItEndsAStream(t *testing.T) {
 	startExportNode(t, nil)
 	succeed(t, "amqp_queues: [{name: log, arguments: {x-queue-type: stream}}]", "apply", "-f", "-")
 	fail(t, exitFailed, "it is a stream", "", "topic", "alter", "log", "-p", "2")
-	want(t, succeedQuietly(t, "topic", "alter", "log", "-p", "2", "--yes"), "warning: it is a stream")
+	grown := fanfold(t, "", "topic", "alter", "log", "-p", "2", "--yes")
+	if grown.status != exitOK {
+		t.Fatalf("with --yes: %+v", grown)
+	}
+	want(t, grown.stderr, "warning: it is a stream")
 }

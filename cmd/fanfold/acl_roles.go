@@ -60,6 +60,8 @@ func (f *aclFlags) allRules(ctx context.Context, c *admin.Client, args []string)
 		return nil, usagef("which rules? write OPERATION RESOURCE [NAME] after the user, or --producer, --worker or --operator QUEUE")
 	case !r.given():
 		return aclRules(f.words(args))
+	case r.backup && f.words(args).Deny:
+		return nil, usagef("--backup cannot be denied: whoever may alter the cluster can make backups, so remove that right")
 	case r.group != "" && r.worker+r.operator == "":
 		return nil, usagef("--group needs --worker or --operator")
 	case strings.ContainsAny(r.producer+r.worker+r.operator, ", "):

@@ -29,8 +29,11 @@ it, nothing can be restored. Keys of the program age-keygen work too.`,
   fanfold backup restore /backup/shop --identity backup.key --data-dir /restore`,
 		Args: withUsage(cobra.ExactArgs(1)),
 		RunE: func(_ *cobra.Command, args []string) error {
+			if args[0] == "-" {
+				return usagef("name a file for the secret key; standard output gets the public one")
+			}
 			if _, err := os.Lstat(args[0]); err == nil {
-				return fmt.Errorf("%s exists, and backups may need it: choose another file", args[0])
+				return fmt.Errorf("%s exists, and backups may need it: choose another file. The first line of a key file has its public key", args[0])
 			}
 			file, public, err := backup.NewKey()
 			if err != nil {
@@ -80,7 +83,10 @@ func readRecipients(values []string) (backup.Recipients, error) {
 		} else if err != nil {
 			return nil, usagef("--encrypt-to takes a public key that begins with age1, or a file of such keys: %v", err)
 		}
-		if _, err := backup.ParseRecipients(text); err != nil { // an empty file must not hide among the others
+		if strings.TrimSpace(text) == "" {
+			return nil, usagef("--encrypt-to: %s is empty", value)
+		}
+		if _, err := backup.ParseRecipients(text); err != nil {
 			return nil, usagef("--encrypt-to: %v", err)
 		}
 		texts = append(texts, text)

@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -76,12 +78,7 @@ It needs no key. With --identity it also checks that your key opens the backups.
 		if err != nil {
 			return nil, err
 		}
-		for _, v := range all {
-			if len(v.Problems) > 0 {
-				err = fmt.Errorf("not all backups are whole, and later ones would use the same objects: run fanfold backup create %s --full", store)
-			}
-		}
-		return &all, err
+		return &all, verdictOf(all, store)
 	}, func(all *[]backup.Verified) error {
 		for _, v := range *all {
 			if v.Incomplete {
@@ -90,12 +87,31 @@ It needs no key. With --identity it also checks that your key opens the backups.
 			} else if len(v.Problems) == 0 {
 				fmt.Fprintf(a.stdout, "backup %s is whole\n", v.ID)
 			}
+			if v.WrongKey != "" {
+				fmt.Fprintln(a.stdout, a.outStyle.alert(v.WrongKey))
+			}
 			for _, problem := range v.Problems {
 				fmt.Fprintln(a.stdout, a.outStyle.alert(problem))
 			}
 		}
 		return nil
 	})
+}
+
+// verdictOf returns what to do about verified backups, or nil.
+func verdictOf(all []backup.Verified, store objectstore.Store) error {
+	damaged := slices.IndexFunc(all, func(v backup.Verified) bool { return len(v.Problems) > 0 })
+	switch {
+	case len(all[len(all)-1].Problems) > 0:
+		return fmt.Errorf("not all backups are whole, and later ones would use the same objects: run fanfold backup create %s --full, with your usual flags", store)
+	case damaged >= 0:
+		return fmt.Errorf("not all backups are whole, but the newest is: remove the others, as with fanfold backup prune %s --remove %s", store, all[damaged].ID)
+	case slices.ContainsFunc(all, func(v backup.Verified) bool { return v.WrongKey != "" }):
+		return errors.New("your keys do not open all backups: give each key with an --identity")
+	case !slices.ContainsFunc(all, func(v backup.Verified) bool { return !v.Incomplete }):
+		return errors.New("no verified backup is complete: mend the cause, and make another one")
+	}
+	return nil
 }
 
 func newBackupPrune(a *app) *cobra.Command {

@@ -162,7 +162,7 @@ func (a *app) tellRestored(r *restoreResult, cfg *node.RestoreConfig, remoteURL 
 		serve += " \\\n    --set 'remote.storage.url=" + strings.ReplaceAll(remoteURL, "'", "%27") + "'"
 	}
 	if len(cfg.Nodes) > 1 {
-		fmt.Fprintf(a.stdout, "Restore each of the nodes %s, with --backup %s. Then start all of them:\n\n", admin.JoinIDs(cfg.Nodes), r.Backup.ID)
+		fmt.Fprintf(a.stdout, "Restore each of the nodes %s, with the same flags and --backup %s. Then start all of them:\n\n", admin.JoinIDs(cfg.Nodes), r.Backup.ID)
 	} else {
 		fmt.Fprint(a.stdout, "Start it:\n\n")
 	}

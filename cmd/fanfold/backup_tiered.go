@@ -48,7 +48,7 @@ It needs the rights of a backup, and must reach the nodes and their store.`,
 		defer c.Close()
 		r, err := b.RepairStore(ctx, c, tiered, *topic, progress)
 		if err == nil && len(r.Missing) > 0 {
-			err = errors.New("some records are still missing: try another backup with --backup, or delete the records up to there")
+			err = errors.New("some records are still missing: try another backup with --backup, or `backup restore --topic` for records that were still on the disks then, or delete the records up to there")
 		}
 		return r, err
 	}, func(r *backup.Repaired) error {

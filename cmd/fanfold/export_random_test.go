@@ -323,8 +323,11 @@ func (r randomCluster) fill(rounds int, taken map[string]int) {
 	for range rounds {
 		for _, i := range r.Perm(len(names)) {
 			taken[names[i]] += 0
-			if steps[names[i]]() || steps[names[i]]() {
-				taken[names[i]]++
+			for range 2 { // the first random choice may be refused
+				if steps[names[i]]() {
+					taken[names[i]]++
+					break
+				}
 			}
 		}
 	}

@@ -21,6 +21,11 @@ const (
 // of the last complete one.
 func (c *creation) readBase(ctx context.Context) error {
 	all, err := List(ctx, c.store)
+	isReadable := func(s *Summary) bool { return s.Problem == "" }
+	saysAll := c.NewCluster && (c.Unencrypted || len(c.Recipients) > 0)
+	if len(all) > 0 && !slices.ContainsFunc(all, isReadable) && !saysAll {
+		return fmt.Errorf("no summary in %s can be read (%s), so their cluster and keys are not known: add --new-cluster, and --encrypt-to or --no-encryption", c.store, all[0].Problem)
+	}
 	all = slices.DeleteFunc(all, func(s *Summary) bool { return s.Problem != "" })
 	if len(all) == 0 {
 		return err
@@ -75,7 +80,7 @@ func (c *creation) checkKeys() error {
 	return nil
 }
 
-// checkShare reads the objects after those that the last backup has read.
+// checkShare reads the objects after those that the last backup has read. If one is lost it reads all, because damage seldom comes alone.
 func (c *creation) checkShare(ctx context.Context, older map[string]blob) error {
 	var budget int64
 	for _, o := range older {
@@ -84,23 +89,25 @@ func (c *creation) checkShare(ctx context.Context, older map[string]blob) error 
 	budget = min(max(budget, leastCheckedBytes), mostCheckedBytes)
 	keys := slices.Sorted(maps.Keys(older))
 	next, _ := slices.BinarySearch(keys, c.newest.checkedTo+" ")
-	var share []blob
+	var all []blob
+	share := 0
 	for _, key := range slices.Concat(keys[next:], keys[:next]) {
-		if budget <= 0 || len(share) == mostCheckedObjects {
-			break
+		all = append(all, older[key])
+		if budget > 0 && share < mostCheckedObjects {
+			share++
+			budget -= older[key].Bytes
+			c.checkedTo = key
 		}
-		share = append(share, older[key])
-		budget -= older[key].Bytes
-		c.checkedTo = key
 	}
 	var err error
-	c.damaged, err = findLost(ctx, c.store, share, c.progress)
-	for _, o := range share {
-		if cause := c.damaged[o]; cause != nil {
-			c.progress.note("older objects cannot be read (%d of %d checked), and are copied again if the cluster has their records; the first: %v. "+
-				"To see which backups are whole afterwards, run: fanfold backup verify", len(c.damaged), len(share), cause)
-			break
-		}
+	c.damaged, err = findLost(ctx, c.store, all[:share], c.progress)
+	if err != nil || len(c.damaged) == 0 {
+		return err
 	}
+	first := all[slices.IndexFunc(all, func(o blob) bool { return c.damaged[o] != nil })]
+	c.progress.note("%v; all older objects are checked, and lost ones are copied again if the cluster has their records. "+
+		"To see which backups are whole afterwards, run: fanfold backup verify", c.damaged[first])
+	more, err := findLost(ctx, c.store, all[share:], c.progress)
+	maps.Copy(c.damaged, more)
 	return err
 }

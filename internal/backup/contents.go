@@ -143,10 +143,12 @@ func Open(ctx context.Context, store objectstore.Store, s *Summary, keys Identit
 	return b, nil
 }
 
+var errWrongKey = errors.New("--identity does not decrypt it")
+
 func (b *Backup) unseal(keys Identities) error {
 	data, err := keys.open(b.Sealed)
 	if err != nil {
-		return fmt.Errorf("--identity does not decrypt it; it needs the secret key of %s: %w", strings.Join(b.Recipients, " or "), err)
+		return fmt.Errorf("%w; it needs the secret key of %s: %w", errWrongKey, strings.Join(b.Recipients, " or "), err)
 	}
 	var hidden secrets
 	if err := unpack(data, &hidden); err != nil {

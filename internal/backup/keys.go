@@ -31,7 +31,8 @@ func ParseRecipients(text string) (Recipients, error) {
 	if strings.Contains(strings.ToUpper(text), "AGE-SECRET-KEY-") {
 		return nil, errors.New("this is a secret key; keep it away from this machine, and give its public key, which begins with age1")
 	}
-	all, err := age.ParseRecipients(strings.NewReader(trimLines(strings.ToLower(text))))
+	//lint:ignore SA1019 the keys that people have are mostly not post-quantum ones
+	all, err := age.ParseRecipients(strings.NewReader(trimLines(strings.ToLower(text)))) //nolint:staticcheck // likewise
 	if err != nil || len(all) > maxRecipients {
 		return nil, fmt.Errorf("give 1 to %d whole public keys that begin with age1, as `fanfold backup keygen` and age-keygen print them", maxRecipients)
 	}
@@ -56,9 +57,9 @@ func trimLines(text string) string {
 	return out.String()
 }
 
-// NewKey returns the text of a file with a new secret key, and its public key.
+// NewKey returns the text of a file with a new post-quantum secret key, and its public key.
 func NewKey() (file, public string, _ error) {
-	key, err := age.GenerateX25519Identity()
+	key, err := age.GenerateHybridIdentity()
 	if err != nil {
 		return "", "", err
 	}

@@ -100,7 +100,7 @@ func (l *lock) meets(ctx context.Context, kind string) (bool, error) {
 		if !strings.HasPrefix(other.Key, kind) {
 			continue
 		}
-		if now.Sub(other.Modified) < lockLapses {
+		if now.Sub(other.Modified).Abs() < lockLapses {
 			return true, nil
 		}
 		_ = l.store.Delete(ctx, other.Key) // it is in nobody's way

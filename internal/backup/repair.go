@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/backup/backupwire"
+	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/objectstore"
 	"github.com/fanfold/fanfold/internal/tier"
 	"github.com/fanfold/fanfold/internal/tier/manifest"
@@ -30,13 +32,18 @@ func (b *Backup) RepairStore(ctx context.Context, c *admin.Client, store objects
 	if topic != "" && k.image.Topic(topic) == nil {
 		return nil, fmt.Errorf("the cluster has no topic %q", topic)
 	}
-	if err := tier.CheckUsedBy(ctx, store, k.image.ClusterID()); err != nil {
+	id := k.image.ClusterID()
+	if err := tier.CheckUsedBy(ctx, store, id, node.StoreUseOf(k.image, id).Mark); err != nil {
 		return nil, err
 	}
-	r := &repair{from: b, store: store, progress: progress}
+	r := &repair{from: b, cut: k, store: store, progress: progress}
 	var parts []*part
 	for _, p := range k.Parts {
-		if topic == "" || k.image.TopicByID(p.Topic).Name == topic {
+		t := k.image.TopicByID(p.Topic)
+		if p.hasGaps() && t.Configs["remote.storage.enable"] == "" { // it has no leader, and no objects either
+			continue
+		}
+		if topic == "" || t.Name == topic {
 			parts = append(parts, p)
 			if err := r.repairPart(ctx, p); err != nil {
 				return nil, fmt.Errorf("%s: %w", k.nameOf(p), err)
@@ -51,6 +58,7 @@ func (b *Backup) RepairStore(ctx context.Context, c *admin.Client, store objects
 type repair struct {
 	Repaired
 	from     *Backup
+	cut      *cut
 	store    objectstore.Store
 	progress *Progress
 	buf      []byte
@@ -63,7 +71,7 @@ func (r *repair) repairPart(ctx context.Context, p *part) error {
 	}
 	at := tier.Place{Cluster: state.Manifest.Home, Topic: p.Topic, Partition: p.Partition}
 	mend := func(ref manifest.Ref) (*manifest.Index, error) {
-		err := r.repairObject(ctx, at.Blob(ref), r.from.parts[p.PartitionID], ref)
+		err := r.repairObject(ctx, p, at, ref)
 		switch {
 		case objectstore.IsLost(err):
 			p.Gaps = append(p.Gaps, tieredGap(state, ref, err))
@@ -88,8 +96,10 @@ func (r *repair) repairPart(ctx context.Context, p *part) error {
 	return nil
 }
 
-// repairObject leaves the object in r.buf. saved is its partition in the backup, or nil.
-func (r *repair) repairObject(ctx context.Context, o blob, saved *part, ref manifest.Ref) (err error) {
+// repairObject leaves the object in r.buf.
+func (r *repair) repairObject(ctx context.Context, p *part, at tier.Place, ref manifest.Ref) (err error) {
+	o := at.Blob(ref)
+	saved := r.from.parts[p.PartitionID]
 	r.Checked++
 	if r.buf, err = o.Read(ctx, r.store, r.buf); !objectstore.IsLost(err) || saved == nil {
 		return err
@@ -105,8 +115,15 @@ func (r *repair) repairObject(ctx context.Context, o blob, saved *part, ref mani
 	if err != nil {
 		return err
 	}
+	if err := r.store.Put(ctx, o.Key, r.buf); err != nil {
+		return err
+	}
 	r.PutBack++
-	return r.store.Put(ctx, o.Key, r.buf)
+	call := backupwire.Call{Verb: backupwire.Download, Cut: r.cut.taken.ID, Of: p.PartitionID, Home: at.Cluster, Object: ref}
+	if _, err := askNode(ctx, r.cut.client, p.node, call); err != nil {
+		return fmt.Errorf("the node cannot read %s, which was just put back; name the nodes' own store, and give a folder's files to their user: %w", o.Key, err)
+	}
+	return nil
 }
 
 // readLocal is for records that were still on the disks at the time of the backup. Their batches are the same.

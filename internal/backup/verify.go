@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,11 +19,12 @@ type Verified struct {
 	ID         string   `json:"id"`
 	Problems   []string `json:"problems"`
 	Incomplete bool     `json:"incomplete,omitempty"` // it was made so, which is no Problem
+	WrongKey   string   `json:"wrong_key,omitempty"`  // why none of the keys opens it
 	Loss                // of an incomplete one, unless its key is missing
 }
 
 // Verify reads every byte of a backup, or of all if id is empty. It reads an object once, however many of them name it. The error says
-// that the store could not be asked, or that no key fits. Without keys it only checks the hashes of an encrypted backup.
+// that the store could not be asked. Without keys it only checks the hashes of an encrypted backup.
 func Verify(ctx context.Context, store objectstore.Store, id string, keys Identities, progress *Progress) (all []Verified, _ error) {
 	backups, err := List(ctx, store)
 	if err != nil {
@@ -36,12 +38,7 @@ func Verify(ctx context.Context, store objectstore.Store, id string, keys Identi
 	results := map[blob]error{}
 	for _, s := range backups {
 		v := Verified{ID: s.ID, Problems: []string{}, Incomplete: s.Incomplete}
-		var b *Backup
-		if len(s.Recipients) > 0 && len(keys) == 0 {
-			b, err = openList(ctx, store, s)
-		} else if b, err = Open(ctx, store, s, keys); err == nil {
-			v.Loss = b.lossOf(b.Parts)
-		}
+		b, err := v.open(ctx, store, s, keys)
 		if err == nil {
 			err = b.verify(ctx, &v, results, progress)
 		} else if s.Problem != "" || objectstore.IsLost(err) {
@@ -53,6 +50,22 @@ func Verify(ctx context.Context, store objectstore.Store, id string, keys Identi
 		all = append(all, v)
 	}
 	return all, nil
+}
+
+// open reads only the list of objects if no key fits.
+func (v *Verified) open(ctx context.Context, store objectstore.Store, s *Summary, keys Identities) (*Backup, error) {
+	if len(s.Recipients) > 0 && len(keys) == 0 {
+		return openList(ctx, store, s)
+	}
+	b, err := Open(ctx, store, s, keys)
+	if errors.Is(err, errWrongKey) {
+		v.WrongKey = err.Error()
+		return openList(ctx, store, s)
+	}
+	if err == nil {
+		v.Loss = b.lossOf(b.Parts)
+	}
+	return b, err
 }
 
 // verify reads the objects that have no result yet.

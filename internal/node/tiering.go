@@ -43,7 +43,7 @@ func (n *Node) findStore(url string) (err error) {
 func (n *Node) openTiering(settings configs.TieringSettings) {
 	n.tiering = tier.Open(tier.Config{
 		TieringSettings: settings, Store: n.opts.Store, ClusterID: n.ClusterID(), NodeID: n.opts.NodeID, Nodes: n.registeredIDs, Token: n.storeToken,
-		Use: n.storeUse, NoteMark: n.noteStoreMark,
+		Use: func() tier.Use { return StoreUseOf(n.Image(), n.ClusterID()) }, NoteMark: n.noteStoreMark,
 		EachReplica: func(visit func(*tier.Replica)) { n.eachReplica(func(r *localReplica) { visit(r.tier) }) },
 		FS:          n.files, CacheDir: filepath.Join(n.opts.DataDir, downloadsDir), Spare: n.disks.Spare, Now: n.opts.Now, Logger: n.opts.Logger,
 	})
@@ -79,10 +79,10 @@ const (
 	storeMarkKey  = "tiered-mark/"
 )
 
-func (n *Node) storeUse() tier.Use {
-	image := n.Image()
-	token, _ := image.Definition(storeTokenKey + n.ClusterID())
-	mark, _ := image.Definition(storeMarkKey + n.ClusterID())
+// StoreUseOf returns what the metadata knows about the tiered store.
+func StoreUseOf(image *cluster.Image, clusterID string) tier.Use {
+	token, _ := image.Definition(storeTokenKey + clusterID)
+	mark, _ := image.Definition(storeMarkKey + clusterID)
 	return tier.Use{Token: token.Value, Mark: mark.Value}
 }
 

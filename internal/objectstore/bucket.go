@@ -159,6 +159,7 @@ var remedies = map[string]string{
 	"AuthorizationHeaderMalformed": "check AWS_REGION",
 	"PermanentRedirect":            "check AWS_REGION",
 	"InternalError":                "see the store's log: it may be full",
+	"RequestTimeTooSkewed":         "check the clock of this machine",
 	"SlowDown":                     "the store is overloaded",
 }
 
@@ -172,6 +173,12 @@ func (b *bucket) explain(verb, key string, err error) error {
 		return fmt.Errorf("object %s %w", key, ErrMissing)
 	case "InvalidObjectState":
 		return fmt.Errorf("object %s %w: restore it in the bucket, and let no rule archive objects there", key, ErrArchived)
+	case "KMS.DisabledException", "KMS.NotFoundException", "KMS.KMSInvalidStateException":
+		if verb == "read" {
+			return fmt.Errorf("object %s %w: %w (%s)", key, ErrUnreadable, err, answer.Code)
+		}
+	case "RequestTimeout": // S3 sends it with the status 400
+		answer.StatusCode = http.StatusRequestTimeout
 	}
 	err = fmt.Errorf("%s %s/%s at %s: %w", verb, b, key, b.client.EndpointURL().Host, err)
 	if remedy, ok := remedies[answer.Code]; ok {
@@ -181,7 +188,7 @@ func (b *bucket) explain(verb, key string, err error) error {
 		err = fmt.Errorf("%w; %w", err, b.noRegion)
 	}
 	switch answer.StatusCode {
-	case 0, http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+	case 0, http.StatusRequestTimeout, http.StatusInternalServerError, http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		return passingError{err, answer.StatusCode != 0}
 	case http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusConflict, http.StatusPreconditionFailed:
 		return fmt.Errorf("%w: %w", ErrRefused, err)

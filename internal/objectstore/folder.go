@@ -80,10 +80,14 @@ func (f *folder) Get(ctx context.Context, key string, into []byte) error {
 	if size != int64(len(into)) {
 		return wrongSize(key, size, into)
 	}
-	if n, err := file.ReadAt(into, 0); n < len(into) {
+	switch n, err := file.ReadAt(into, 0); {
+	case n == len(into):
+		return nil
+	case errors.Is(err, syscall.EIO):
+		return fmt.Errorf("object %s %w: %w", key, ErrUnreadable, err)
+	default:
 		return err
 	}
-	return nil
 }
 
 func (f *folder) Delete(ctx context.Context, key string) error {

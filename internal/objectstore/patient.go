@@ -34,9 +34,12 @@ type patient struct {
 func Patient(s Store, waits func(error)) Store { return &patient{Store: s, waits: waits} }
 
 func (p *patient) repeat(ctx context.Context, request func() error) error {
-	end := time.Now().Add(Patience)
+	var end time.Time
 	for failures := 0; ; failures++ {
 		err := request()
+		if failures == 0 { // a request that has stalled gets another attempt too
+			end = time.Now().Add(Patience)
+		}
 		if err == nil {
 			p.reached.Store(true)
 			p.waiting.Store(false)
@@ -52,17 +55,9 @@ func (p *patient) repeat(ctx context.Context, request func() error) error {
 	}
 }
 
-// Put takes an object that is there already for a success. An attempt whose answer was lost may have written it, and
-// some buckets refuse to overwrite.
+// Put uses Ensure, because an attempt whose answer was lost may have written the object.
 func (p *patient) Put(ctx context.Context, key string, data []byte) error {
-	err := p.repeat(ctx, func() error { return p.Store.Put(ctx, key, data) })
-	if errors.Is(err, ErrRefused) {
-		has := make([]byte, len(data))
-		if p.Store.Get(ctx, key, has) == nil && string(has) == string(data) {
-			return nil
-		}
-	}
-	return err
+	return p.repeat(ctx, func() error { return Ensure(ctx, p.Store, key, data) })
 }
 
 func (p *patient) Get(ctx context.Context, key string, into []byte) error {

@@ -17,7 +17,7 @@ import (
 type Store interface {
 	// Put writes or replaces an object, durably. After an error there is the whole object, or what was there before.
 	Put(ctx context.Context, key string, data []byte) error
-	// Get reads a whole object, which must have the size of into. Errors may wrap ErrMissing, ErrDamaged or ErrArchived.
+	// Get reads a whole object, which must have the size of into. Errors may be those of IsLost.
 	Get(ctx context.Context, key string, into []byte) error
 	// Delete removes an object, if it exists.
 	Delete(ctx context.Context, key string) error
@@ -40,9 +40,10 @@ type Info struct {
 
 // Errors of Get.
 var (
-	ErrMissing  = errors.New("is missing")
-	ErrDamaged  = errors.New("is damaged")
-	ErrArchived = errors.New("is archived")
+	ErrMissing    = errors.New("is missing")
+	ErrDamaged    = errors.New("is damaged")
+	ErrUnreadable = errors.New("cannot be read") // for a lasting cause of its own, such as a bad sector or a retired key
+	ErrArchived   = errors.New("is archived")
 )
 
 // ErrRefused is in the error of a request that the store does not allow.
@@ -50,7 +51,19 @@ var ErrRefused = errors.New("refused")
 
 // IsLost reports whether the store has answered, and has no good object of that key.
 func IsLost(err error) bool {
-	return errors.Is(err, ErrMissing) || errors.Is(err, ErrDamaged) || errors.Is(err, ErrArchived)
+	return errors.Is(err, ErrMissing) || errors.Is(err, ErrDamaged) || errors.Is(err, ErrArchived) || errors.Is(err, ErrUnreadable)
+}
+
+// Ensure is Put for an object that may exist. Some buckets refuse to overwrite, which is no error if the bytes are the same.
+func Ensure(ctx context.Context, s Store, key string, data []byte) error {
+	err := s.Put(ctx, key, data)
+	if errors.Is(err, ErrRefused) {
+		has := make([]byte, len(data))
+		if s.Get(ctx, key, has) == nil && string(has) == string(data) {
+			return nil
+		}
+	}
+	return err
 }
 
 func wrongSize(key string, size int64, into []byte) error {

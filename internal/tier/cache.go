@@ -41,6 +41,7 @@ type entry[T any] struct {
 	bytes     int64
 	place     *list.Element // nil: not loaded
 	usedUntil time.Time
+	loadedAt  time.Time
 }
 
 func newCache[T any](limit int64, spare func() int64, discard func(T)) *cache[T] {
@@ -86,6 +87,7 @@ func (c *cache[T]) fill(ctx context.Context, e *entry[T], bytes int64, load func
 		c.forget(e)
 		return
 	}
+	e.loadedAt = time.Now()
 	e.place, e.usedUntil = c.mu.loaded.PushBack(e), time.Now().Add(inUseFor)
 }
 
@@ -121,7 +123,8 @@ func (c *cache[T]) makeRoom(e *entry[T], bytes, spare int64) (evicted []T) {
 	for at := c.mu.loaded.Front(); at != nil && c.mu.bytes+bytes > limit; {
 		old := at.Value.(*entry[T])
 		at = at.Next()
-		if time.Until(old.usedUntil) <= 0 {
+		hadItsTurn := spare < bytes && time.Since(old.loadedAt) > 2*inUseFor // a few slow readers could keep all of leastCache
+		if time.Until(old.usedUntil) <= 0 || hadItsTurn {
 			c.forget(old)
 			evicted = append(evicted, old.value)
 		}

@@ -40,11 +40,12 @@ func MarkRestored(ctx context.Context, store objectstore.Store, clusterID string
 	return store.Put(ctx, marksDirOf(clusterID)+"/"+RestoredMark, markData)
 }
 
-// CheckUsedBy returns an error if a store has no mark of a cluster.
-func CheckUsedBy(ctx context.Context, store objectstore.Store, clusterID string) error {
-	marks, err := store.List(ctx, marksDirOf(clusterID))
-	if err == nil && len(marks) == 0 {
-		return errUnmarked(store, clusterID)
+// CheckUsedBy returns an error if a store lacks the mark of a cluster. If that is not known, any will do.
+func CheckUsedBy(ctx context.Context, store objectstore.Store, clusterID, mark string) error {
+	dir := marksDirOf(clusterID)
+	marks, err := store.List(ctx, dir)
+	if err == nil && !slices.ContainsFunc(marks, func(o objectstore.Info) bool { return mark == "" || o.Key == dir+"/"+mark }) {
+		return fmt.Errorf("%s lacks the mark of the cluster: check --remote-storage-url; if the nodes have a new store, first run: fanfold cluster declare-store-lost", store)
 	}
 	return err
 }

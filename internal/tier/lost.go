@@ -93,18 +93,44 @@ func (k *round) watchLosses(ctx context.Context, m *manifest.Manifest) error {
 			return err
 		}
 	}
-	if roots := m.Essential("", k.Part.LogStartOffset()).Roots; !k.lookedBack && len(roots) > 0 && !k.cfg.Use().lostAt().IsZero() {
-		k.lookedBack = true
-		k.missing = cmp.Or(k.missing, roots[0]) // it may never have been put back
+	if reported := k.reported.Swap(nil); reported != nil {
+		k.missing = cmp.Or(k.missing, *reported)
 	}
-	if k.missing.End <= k.Part.LogStartOffset() {
-		return nil
-	}
-	if _, err := k.placeOf(m).Blob(k.missing).Read(ctx, k.store, nil); err != nil {
-		return k.explain(k.missing, err)
+	start := k.Part.LogStartOffset()
+	if k.missing.End > start {
+		if err := k.find(ctx, m, k.missing); err != nil {
+			return err
+		}
 	}
 	k.missing = manifest.Ref{}
+	if lostAt := k.cfg.Use().lostAt(); !lostAt.Equal(k.foundSince) { // all roots must be found once after a store was lost
+		for _, root := range m.Essential("", start).Roots.After(k.foundTo) {
+			if err := k.find(ctx, m, root); err != nil {
+				return err
+			}
+			k.foundTo = root.End
+		}
+		k.foundSince = lostAt
+		k.foundTo = 0
+	}
 	return nil
+}
+
+func (k *round) find(ctx context.Context, m *manifest.Manifest, ref manifest.Ref) error {
+	if _, err := k.placeOf(m).Blob(ref).Read(ctx, k.store, nil); err != nil {
+		return k.explain(ref, err)
+	}
+	return nil
+}
+
+// ReportLost makes an object that a backup has missed a problem of its replica.
+func (s *Service) ReportLost(at Place, ref manifest.Ref) {
+	s.cfg.EachReplica(func(r *Replica) {
+		if m := r.Part.Manifest(); r.placeOf(m) == at && ref.End <= m.End() {
+			r.reported.Store(&ref)
+			r.Tend()
+		}
+	})
 }
 
 // rewriteIndex works the newest index out from the objects of its run. Its hash proves that the result is the same. The

@@ -46,7 +46,7 @@ func (s *Service) probe() error {
 	}
 	dir := mark + "-probe"
 	for _, key := range []string{mark, dir + "/probe"} {
-		if err := s.store.Put(s.ctx, key, data); err != nil {
+		if err := objectstore.Ensure(s.ctx, s.store, key, data); err != nil {
 			return err
 		}
 	}
@@ -119,7 +119,7 @@ func (s *Service) claim(ctx context.Context) error {
 	if err := alone(); err != nil {
 		return err
 	}
-	if err := cmp.Or(s.store.Put(ctx, prefix+token, markData), alone()); err != nil { // two may have asked at once
+	if err := cmp.Or(objectstore.Ensure(ctx, s.store, prefix+token, markData), alone()); err != nil { // two may have asked at once
 		return err
 	}
 	s.owned.Store(true)

@@ -46,33 +46,48 @@ func (p Place) Fill(ctx context.Context, store objectstore.Store, roots manifest
 	return nil
 }
 
-// fillTree writes an index last. So if the store has it, it has all below it.
+// fillTree writes an index last. It looks below one that is there too, because the store may have lost or archived objects since.
 func (p Place) fillTree(ctx context.Context, store objectstore.Store, root manifest.Ref, from int64, source Source, done func(int64)) error {
-	_, err := p.Blob(root).Read(ctx, store, nil)
-	if !objectstore.IsLost(err) {
-		done(root.Bytes)
-		return err
-	}
-	var encoded []byte
-	var index *manifest.Index
-	err = source(ctx, root, func(data []byte) (err error) {
-		encoded = slices.Clone(data)
-		index, err = root.DecodeIndex(data)
-		return err
-	})
-	switch {
-	case err != nil:
-		return err
-	case root.Level > 1:
-		err = p.Fill(ctx, store, index.Refs, from, source, done)
-	default:
-		err = cmp.Or(wait.Each(index.Refs.After(from), uploadsAtOnce, func(r manifest.Ref) error {
-			defer done(r.Bytes)
-			return source(ctx, r, func(data []byte) error { return store.Put(ctx, p.Blob(r).Key, data) })
-		})...)
+	encoded, err := p.Blob(root).Read(ctx, store, nil)
+	there := err == nil
+	if objectstore.IsLost(err) {
+		err = source(ctx, root, func(data []byte) error {
+			encoded = slices.Clone(data)
+			return nil
+		})
 	}
 	if err != nil {
 		return err
 	}
+	index, err := root.DecodeIndex(encoded)
+	switch {
+	case err != nil:
+	case root.Level > 1:
+		err = p.Fill(ctx, store, index.Refs, from, source, done)
+	default:
+		err = p.fillRun(ctx, store, root.Dir, index.Refs.After(from), source, done)
+	}
+	if err != nil || there {
+		return err
+	}
 	return store.Put(ctx, p.Blob(root).Key, encoded)
+}
+
+func (p Place) fillRun(ctx context.Context, store objectstore.Store, dir uint64, refs manifest.Refs, source Source, done func(int64)) error {
+	listed, err := store.List(ctx, p.dir(dir))
+	if err != nil {
+		return err
+	}
+	return cmp.Or(wait.Each(refs, uploadsAtOnce, func(r manifest.Ref) error {
+		defer done(r.Bytes)
+		if isListed(listed, p.Blob(r)) {
+			return nil
+		}
+		return source(ctx, r, func(data []byte) error { return store.Put(ctx, p.Blob(r).Key, data) })
+	})...)
+}
+
+// isListed reports whether a listing has an object that can be read.
+func isListed(listed []objectstore.Info, b objectstore.Blob) bool {
+	return slices.ContainsFunc(listed, func(o objectstore.Info) bool { return o.Key == b.Key && o.Bytes == b.Bytes && !o.Archived })
 }

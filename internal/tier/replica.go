@@ -61,10 +61,12 @@ type Replica struct {
 	*Service
 	ReplicaConfig
 
-	run          *run         // that is begun; the round owns it
-	missing      manifest.Ref // likewise; a lost root after which the log has gone on
-	lookedBack   bool         // likewise; at the oldest root, after a store was lost
-	seenLosses   int64        // likewise; of Service.lostIndexes
+	run          *run                         // that is begun; the round owns it
+	missing      manifest.Ref                 // likewise; a lost root after which the log has gone on
+	foundSince   time.Time                    // likewise; the loss of a store after which all roots were found
+	foundTo      int64                        // likewise; how far that has got
+	seenLosses   int64                        // likewise; of Service.lostIndexes
+	reported     atomic.Pointer[manifest.Ref] // by ReportLost
 	lastRound    trouble
 	backlogSince atomic.Int64 // when this leader last had no backlog, in milliseconds; 0: it has none
 	readsAhead   atomic.Bool

@@ -84,10 +84,9 @@ func (k *round) checkRun(ctx context.Context, at Place, root manifest.Ref, index
 		return err
 	}
 	for _, ref := range append(manifest.Refs{root}, index.Refs...) {
-		key := at.Blob(ref).Key
-		if ref.Dir == root.Dir && !slices.ContainsFunc(listed, func(o objectstore.Info) bool { return o.Key == key }) {
+		if ref.Dir == root.Dir && !isListed(listed, at.Blob(ref)) {
 			k.run.written.Clear()
-			return fmt.Errorf("%s does not list the object %s, which was just written", k.store, key)
+			return fmt.Errorf("%s does not list the object %s, which was just written", k.store, at.Blob(ref).Key)
 		}
 	}
 	_, err = k.checkMark(ctx)

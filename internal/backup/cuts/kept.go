@@ -156,6 +156,7 @@ func (s *Service) download(ctx context.Context, call backupwire.Call) (object []
 		return nil
 	})
 	if objectstore.IsLost(err) {
+		s.node.Tier().ReportLost(at, call.Object)
 		return nil, protocol.Errorf(kerr.CorruptMessage, "tiered storage: %v", err)
 	}
 	if err != nil {

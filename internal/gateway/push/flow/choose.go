@@ -137,7 +137,7 @@ func (f *Flow) skip(now time.Time, j Job, b *breaker, wait time.Duration) Wait {
 	f.searched += 1 + j.Bytes/skipBytes
 	w := Wait{Delay: wait}
 	if b.pause == nil || !b.pause.search.wants(j.Place) {
-		w.Delay = (b.line.join(now, wait, costOfSkip(j)*f.skipping.count(now, &b.line)) + leastDelay - 1).Truncate(leastDelay) // so that one call serves many jobs
+		w.Delay = (b.line.join(now, wait, costOfSkip(j)*time.Duration(f.skipping.count(now, &b.line))) + leastDelay - 1).Truncate(leastDelay) // so that one call serves many jobs
 		w.Behind = f.moveOn || w.Delay >= mostDelay || f.HasRate && b != &f.endpoint
 	}
 	f.expect(j.Place, now.Add(w.Delay))

@@ -22,11 +22,11 @@ type line struct {
 // lines counts the lines that are in use, because together they must cost no more than one.
 type lines struct {
 	period      time.Time // its start
-	now, before time.Duration
+	now, before int
 }
 
 // count notes the use of a line, and returns how many were used lately.
-func (n *lines) count(now time.Time, l *line) time.Duration {
+func (n *lines) count(now time.Time, l *line) int {
 	if now.Sub(n.period) > time.Second {
 		*n = lines{period: now, before: n.now}
 	}

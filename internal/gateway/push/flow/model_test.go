@@ -259,7 +259,7 @@ func during(from, to time.Duration, then, otherwise handler) handler {
 
 // bucket allows one request in each interval, and saves up to burst of them.
 func bucket(interval time.Duration, burst int, kind Kind, next handler) handler {
-	var emptyAt time.Duration = -time.Hour
+	emptyAt := -time.Hour
 	return func(m *model, j *job) answer {
 		emptyAt = max(emptyAt, m.now-time.Duration(burst)*interval)
 		if m.now-emptyAt < interval {

@@ -210,6 +210,12 @@ func TestEncryptedBackup(t *testing.T) {
 		_, err = r.CreateBackup(target, backup.CreateOptions{})
 		r.wantText(err, "add --encrypt-to")
 		_, rotated := r.backUpWith(target, others)
+		verified, err := backup.Verify(r.T.Context(), target, "", others.secret, &backup.Progress{})
+		r.Must(err)
+		r.want("the new key opens them", []bool{verified[0].WrongKey == "", verified[1].WrongKey == ""}, "[false true]")
+		r.want("damaged summaries", r.damage(target, []byte(`"cluster_id"`)), 2)
+		_, err = r.CreateBackup(target, backup.CreateOptions{})
+		r.wantText(err, "keys are not known")
 		for _, from := range []*backup.Backup{b, rotated} {
 			restored := startTiered(r.T, 1, storetest.New(), from)
 			restored.written = r.written

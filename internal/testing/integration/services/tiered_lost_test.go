@@ -175,3 +175,41 @@ func TestCopyOfAClusterRefusesAnEmptyStore(t *testing.T) {
 		r.wantFrom(0)
 	})
 }
+
+func TestRepairFromAnOlderBackupLeavesAProblem(t *testing.T) {
+	t.Parallel()
+	withStore(t, 1, func(r *tieredRig) {
+		r.fill(4)
+		b := r.BackUp(storetest.New())
+		r.write(4)
+		r.awaitDropped()
+		r.unmount()
+		r.Must(backup.DeclareStoreLost(r.T.Context(), r.Client))
+		r.write(4)
+		r.awaitDropped()
+		done, err := b.RepairStore(r.T.Context(), r.Client, r.store, "", &backup.Progress{})
+		r.Must(err)
+		r.wantText(done.Missing, "offsets 4 to 7")
+		r.blackOut()
+		r.Mend()
+		r.awaitProblem("offsets 4 to ")
+	})
+}
+
+func TestRepeatedRestoreReplacesLostObjects(t *testing.T) {
+	t.Parallel()
+	withStore(t, 1, func(r *tieredRig) {
+		r.fill(4)
+		b := r.BackUp(storetest.New())
+		store := storetest.New()
+		startTiered(r.T, 3, store, b).Stop()
+		for key, data := range store.Objects() {
+			if len(data) > 1000 { // the indexes stay
+				r.Must(store.Delete(r.T.Context(), key))
+			}
+		}
+		again := startTiered(r.T, 3, store, b)
+		again.written = r.written
+		again.wantFrom(0)
+	})
+}

@@ -111,7 +111,7 @@ func serveAPI(api *http.Handler, w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.Header().Set("Retry-After", "1")
 	w.WriteHeader(http.StatusServiceUnavailable)
-	_, _ = io.WriteString(w, `{"title":"Service Unavailable","status":503,"code":"unavailable","detail":"the node is starting; try again"}`+"\n") // it does not matter if the client has left
+	_, _ = io.WriteString(w, `{"title":"Service Unavailable","status":503,"code":"unavailable","detail":"the node is starting; try again","not_stored":true}`+"\n") // it does not matter if the client has left
 }
 
 // SetConsole gives the console all paths that have no other use.

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"net/http"
+	"time"
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -13,10 +14,11 @@ type job struct {
 	Name       string `json:"job"`
 	Receipt    string `json:"receipt"`
 	Deliveries int16  `json:"deliveries"`
+	Visibility int64  `json:"visibility_ms"`
 	admin.Record
 }
 
-func jobOf(topic string, j *queueapi.Job) job {
+func jobOf(topic string, j *queueapi.Job, visibility time.Duration) job {
 	r := admin.Record{Topic: topic, Partition: j.Partition, Offset: j.Offset, Timestamp: j.Timestamp, TimestampType: "create"}
 	if j.AppendTime {
 		r.TimestampType = "append"
@@ -28,7 +30,7 @@ func jobOf(topic string, j *queueapi.Job) job {
 		header.Value, header.ValueEncoding = admin.TextOf(h.Value)
 		r.Headers = append(r.Headers, header)
 	}
-	return job{queuewire.JobName{Topic: topic, Partition: j.Partition, Offset: j.Offset}.String(), j.Receipt, j.Deliveries, r}
+	return job{queuewire.JobName{Topic: topic, Partition: j.Partition, Offset: j.Offset}.String(), j.Receipt, j.Deliveries, visibility.Milliseconds(), r}
 }
 
 // messages is an answer with a list of records.
@@ -78,9 +80,10 @@ func (r *request) take() error {
 	if err != nil {
 		return err
 	}
+	visibility := r.queues.VisibilityOf(q, take)
 	taken := make([]job, len(jobs))
 	for i := range jobs {
-		taken[i] = jobOf(q.Topic, &jobs[i])
+		taken[i] = jobOf(q.Topic, &jobs[i], visibility)
 	}
 	// After a failed write the caller cannot have the whole answer, so it has begun no job.
 	if err = r.answer(http.StatusOK, takeAnswer{taken, resultsOf(acks)}); err != nil || http.NewResponseController(r.w).Flush() != nil {

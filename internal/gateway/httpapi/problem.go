@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -19,6 +20,8 @@ type problem struct {
 	Code    queueapi.Kind `json:"code"`
 	Detail  string        `json:"detail"`
 	Results []result      `json:"results,omitempty"` // of a batch in which everything has failed
+	// NotStored is set for a publish that is unavailable, and has surely stored nothing.
+	NotStored bool `json:"not_stored,omitempty"`
 
 	retryAfter time.Duration
 }
@@ -74,6 +77,9 @@ type result struct {
 	Error     *problem `json:"error,omitempty"`
 }
 
+// mayBeStored is for a message that has failed.
+func (r result) mayBeStored() bool { return r.Error.Code == queueapi.Unavailable && !r.Error.NotStored }
+
 func resultOf(err error) result {
 	if err != nil {
 		return result{Error: problemOf(err)}
@@ -91,7 +97,8 @@ func (r *request) answerBatch(results []result) error {
 		}
 	}
 	if !succeeded {
-		all := *results[0].Error
+		// A message in doubt sets the status, because any other would say that nothing is stored.
+		all := *results[max(0, slices.IndexFunc(results, result.mayBeStored))].Error
 		all.Results = results
 		all.send(r.w)
 		return nil

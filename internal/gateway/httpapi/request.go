@@ -34,6 +34,7 @@ type request struct {
 	decoded    queueapi.Room
 	room       *budget.Claim // for the answer; nil: it needs none
 	repeatable bool          // the call can be made again if its answer has no room
+	unsent     bool          // the call is a publish, and no partition has got its messages
 	wrong      error         // the first parameter or field that cannot be read
 }
 

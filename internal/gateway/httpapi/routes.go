@@ -60,8 +60,8 @@ var routes = []route{
 	{"POST", "/v1/schedules/{name}/run", nil, 0, onSchedule(queuewire.RunSchedule)},
 	{"POST", "/v1/schedules/{name}/reset", nil, 0, onSchedule(queuewire.ResetSchedule)},
 	{"POST", "/v1/schedules/{name}/take-over", nil, 0, onSchedule(queuewire.TakeOverSchedule)},
-	{"POST", "/v1/topics/{name}/messages", []string{"key", "id", "header", "delay", "priority", "ttl", "partition"}, maxMessagesBody, (*request).publish},
-	{"POST", "/v1/topics/{name}/batch", nil, maxMessagesBody, (*request).publishBatch},
+	{"POST", "/v1/topics/{name}/messages", []string{"key", "id", "repeat", "header", "delay", "priority", "ttl", "partition"}, maxMessagesBody, (*request).publish},
+	{"POST", "/v1/topics/{name}/batch", []string{"repeat"}, maxMessagesBody, (*request).publishBatch},
 	{"GET", "/v1/topics/{name}/partitions/{partition}/messages", []string{"offset", "max"}, 0, reading((*request).read)},
 }
 
@@ -116,8 +116,9 @@ func noSuchPath(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (a *api) handler(to *route) http.HandlerFunc {
+	publishes := to.method == http.MethodPost && strings.HasPrefix(to.path, "/v1/topics/")
 	return func(w http.ResponseWriter, from *http.Request) {
-		r := request{api: a, w: w, http: from}
+		r := request{api: a, w: w, http: from, unsent: publishes}
 		defer r.buffer.Release()
 		defer r.decoded.Release()
 		defer func() { r.room.Release() }()
@@ -137,7 +138,9 @@ func (a *api) handler(to *route) http.HandlerFunc {
 			err = to.serve(&r)
 		}
 		if err != nil {
-			problemOf(err).send(w)
+			p := problemOf(err)
+			p.NotStored = r.unsent && p.Code == queueapi.Unavailable
+			p.send(w)
 		}
 	}
 }

@@ -36,11 +36,30 @@ func (r *request) publish() error {
 		return r.wrong
 	}
 	m.Headers = withTrace(m.Headers, r.traceHeaders())
-	published, err := r.queues.Publish(r.http.Context(), r.caller, r.http.PathValue("name"), []queueapi.Message{m})
+	published, err := r.store([]queueapi.Message{m})
 	if err != nil {
 		return err
 	}
+	r.unsent = published[0].NotStored()
 	return r.reply(r.publishedOf(&published[0]), published[0].Err)
+}
+
+// store publishes messages. With the parameter repeat it does so only if no job can run twice by that.
+func (r *request) store(batch []queueapi.Message) ([]queueapi.Published, error) {
+	ctx := r.http.Context()
+	topic := r.http.PathValue("name")
+	age := r.given("repeat", r.text("repeat"))
+	if r.wrong != nil {
+		return nil, r.wrong
+	}
+	if age != nil {
+		if err := r.queues.CheckRepeat(ctx, r.caller, topic, batch, *age); err != nil {
+			return nil, err
+		}
+	}
+	published, err := r.queues.Publish(ctx, r.caller, topic, batch)
+	r.unsent = err != nil
+	return published, err
 }
 
 func (r *request) publishedOf(p *queueapi.Published) result {
@@ -48,6 +67,8 @@ func (r *request) publishedOf(p *queueapi.Published) result {
 	if one.OK {
 		one.Partition, one.Offset, one.Warning, one.Duplicate = &p.Partition, &p.Offset, p.Warning, p.Duplicate
 		one.Job = queuewire.JobName{Topic: r.http.PathValue("name"), Partition: p.Partition, Offset: p.Offset}.String()
+	} else {
+		one.Error.NotStored = p.NotStored()
 	}
 	return one
 }
@@ -147,7 +168,7 @@ func (r *request) publishBatch() error {
 	if noLeader != nil && len(batch) > 0 && len(batch) <= queueapi.MaxBatch {
 		return r.answerBatch(slices.Repeat([]result{r.publishedOf(&queueapi.Published{Err: noLeader})}, len(batch)))
 	}
-	published, err := r.queues.Publish(r.http.Context(), r.caller, r.http.PathValue("name"), batch)
+	published, err := r.store(batch)
 	if err != nil {
 		return err
 	}

@@ -90,6 +90,14 @@ func (s *Service) settleAs(ctx context.Context, c Caller, q Queue, from lease.Qu
 	return inner(s).Leases.Settle(ctx, from, receipts, o)
 }
 
+// VisibilityOf returns the time-out of the jobs that a take has just got.
+func (s *Service) VisibilityOf(q Queue, take Take) time.Duration {
+	if take.Visibility == StayVisible {
+		return 0
+	}
+	return s.lockOf(q, take.Visibility)
+}
+
 // lockOf returns how long a lease lasts for which a caller has named a time, or 0.
 func (s *Service) lockOf(q Queue, named time.Duration) time.Duration {
 	if named > 0 {

@@ -33,6 +33,7 @@ type answer struct {
 	Offset                 int64
 	Ready, Locked, Limited int64
 	Jobs                   number
+	NotStored              bool  `json:"not_stored"`
 	NextOffset             int64 `json:"next_offset"`
 }
 
@@ -55,6 +56,7 @@ type job struct {
 	ValueEncoding          string `json:"value_encoding"`
 	Headers                []struct{ Key, Value string }
 	Deliveries, Partition  int
+	Visibility             int `json:"visibility_ms"`
 }
 
 // apiRig is a cluster in virtual time, with the queue q.

@@ -1,0 +1,94 @@
+package gateways_test
+
+import (
+	"fmt"
+	"net/http"
+	"sync"
+	"testing"
+	"time"
+)
+
+func TestTakeTellsTheTimeOut(t *testing.T) {
+	withAPI(t, 1, `{"visibility":"7s"}`, func(s *apiRig) {
+		for query, want := range map[string]int{"": 7000, "visibility=90s": 90_000, "visibility=0s": 0} {
+			s.publish(1, "", "a")
+			if got := s.take(1, query, 1)[0].Visibility; got != want {
+				s.T.Errorf("take?%s tells %d ms; want %d", query, got, want)
+			}
+		}
+	})
+}
+
+func TestRepeatNeedsEveryQueueToDeduplicate(t *testing.T) {
+	withAPI(t, 1, `{"dedup_window":"1m"}`, func(s *apiRig) {
+		s.publish(1, "id=a", "first")
+		if !s.publish(1, "id=a&repeat=40s", "again").Duplicate {
+			s.T.Error("the repeat is no duplicate")
+		}
+		s.want(1, "POST /v1/topics/q/messages?id=b&repeat=41s", "too late", http.StatusConflict)
+		s.want(1, "POST /v1/topics/q/messages?id=b&repeat=soon", "", http.StatusBadRequest)
+		s.want(1, "POST /v1/topics/missing/messages?id=b&repeat=1s", "", http.StatusNotFound)
+		s.want(1, "POST /v1/topics/q/batch?repeat=1s", `{"messages":[{"id":"c"},{"value":"no id"}]}`, http.StatusConflict)
+		s.want(1, "PUT /v1/queues/q?group=forgetful", "", http.StatusCreated)
+		s.want(1, "POST /v1/topics/q/messages?id=d&repeat=1s", "", http.StatusConflict)
+		s.take(1, "max=10&wait=1s", 1)
+	})
+}
+
+// All nodes get publishes while their links fail. First the leader's answers to one node are lost, so that
+// messages are stored in spite of a 503. Then no node reaches another.
+func TestNotStoredIsCertain(t *testing.T) {
+	withAPI(t, 3, `{"partitions":1,"replicas":3}`, func(s *apiRig) {
+		var notStored sync.Map // by the value of each message that has got a 503
+		var calls sync.WaitGroup
+		publish := func(node int32, path, body, value string) {
+			var a answer
+			status, _ := s.client.Call(s.T.Context(), node, http.MethodPost, "/v1/topics/q/"+path, []byte(body), &a)
+			if status == http.StatusServiceUnavailable {
+				notStored.Store(value, a.NotStored)
+			}
+		}
+		publishFor := func(phase string, seconds int) {
+			for i := range 3 * seconds {
+				node := int32(i%3 + 1)
+				value := fmt.Sprint(phase, i)
+				calls.Go(func() { publish(node, "messages", "s"+value, "s"+value) })
+				calls.Go(func() { publish(node, "batch", `{"messages":[{"value":"b`+value+`"}]}`, "b"+value) })
+				if node == 3 {
+					s.Pass(time.Second)
+				}
+			}
+		}
+		publishFor("healthy", 2)
+		for id := 1; id <= 3; id++ {
+			if s.Node(int32(id)) == s.LeaderOf("q") {
+				s.Net.Block(s.Net.Host(id), s.Net.Host(id%3+1))
+			}
+		}
+		publishFor("one way", 12)
+		for id := 1; id <= 3; id++ {
+			s.Net.Block(s.Net.Host(id), s.Net.Host(id%3+1))
+			s.Net.Block(s.Net.Host(id%3+1), s.Net.Host(id))
+		}
+		publishFor("apart", 25)
+		s.Mend()
+		calls.Wait()
+
+		seen := map[string]bool{} // the route's letter, and what its 503 has meant
+		for _, r := range s.Read("q") {
+			if said, failed := notStored.Load(string(r.Value)); said == true {
+				s.T.Errorf("%q is stored, but its answer had not_stored", r.Value)
+			} else if failed {
+				seen[string(r.Value[:1])+" stored"] = true
+			}
+		}
+		for value, said := range notStored.Range {
+			if said == true {
+				seen[fmt.Sprintf("%.1s not stored", value)] = true
+			}
+		}
+		if len(seen) != 4 {
+			s.T.Errorf("both routes must have had both kinds of 503: %v", seen)
+		}
+	})
+}

@@ -26,7 +26,21 @@ func (s *Service) preview(ctx context.Context, c queueapi.Caller, steps []*apply
 		return harm, err
 	}
 	defer end()
-	f := future{Service: s, caller: c, defs: s.Queues.Definitions()}
+	// A gateway reads its entry with the newest metadata. If another call has just changed that, the step does not fit the base.
+	for attempt := 1; ; attempt++ {
+		base := s.Queues.Definitions()
+		harm, err = s.previewFrom(ctx, c, base, steps)
+		if err == nil || attempt == previewAttempts || base == s.Queues.Definitions() {
+			return harm, err
+		}
+	}
+}
+
+// previewAttempts bounds the work for a wrong step while the metadata keeps changing.
+const previewAttempts = 5
+
+func (s *Service) previewFrom(ctx context.Context, c queueapi.Caller, base queueapi.Definitions, steps []*apply.Step) (harm apply.Harm, _ error) {
+	f := future{Service: s, caller: c, defs: base}
 	before := f.defs
 	for _, step := range steps {
 		if step == nil {

@@ -1,0 +1,182 @@
+import { FanfoldError } from "./errors.js";
+import { ACK, type Verdict } from "./job.js";
+import { backoff, type Transport } from "./transport.js";
+import { MAX_BATCH, chunks, duration, errorOf, type Result, type Taken } from "./wire.js";
+
+const TICK_MS = 50;
+/** Older brokers do not tell a job's time-out. It is then extended often enough for the shortest one. */
+const SHORTEST_VISIBILITY_MS = 1000;
+const USUAL_VISIBILITY_MS = 30_000;
+/** A new leader keeps a lease for this time, however short the time-out is. */
+const FAILOVER_MS = 10_000;
+/** An extension also finds out whether the job is cancelled, so a long time-out must not make it rare. */
+const EXTEND_WITHIN_MS = 10_000;
+/** How older brokers, and clusters in an upgrade, refuse a snooze. */
+const NO_SNOOZE = ["not_found", "conflict", "invalid"];
+
+/** A worker's hold on a job, from the take until the broker confirms the answer. */
+export class Lease {
+  readonly controller = new AbortController();
+  readonly visibilityMs: number;
+  readonly intervalMs: number;
+  /** When the last request was sent that the broker has confirmed. The time-out began later. */
+  confirmedAt: number;
+  extendAt: number;
+  /** Extensions since the last confirmed one. */
+  attempts = 0;
+  verdict: Verdict | undefined;
+  stopped: FanfoldError | undefined;
+
+  constructor(readonly taken: Taken, sentAt: number) {
+    this.visibilityMs = taken.visibility_ms ?? SHORTEST_VISIBILITY_MS;
+    this.intervalMs = Math.min(this.visibilityMs / 3, EXTEND_WITHIN_MS);
+    this.confirmedAt = sentAt;
+    this.extendAt = sentAt + this.intervalMs;
+  }
+}
+
+/** Splits leases into requests, each of which has only leases with the same key. */
+function requestsOf(leases: Lease[], keyOf: (lease: Lease) => string): Lease[][] {
+  const groups = new Map<string, Lease[]>();
+  for (const lease of leases) {
+    const key = keyOf(lease);
+    const group = groups.get(key) ?? [];
+    group.push(lease);
+    groups.set(key, group);
+  }
+  return [...groups.values()].flatMap((group) => [...chunks(group, MAX_BATCH)]);
+}
+
+/** Extends the jobs of one worker, and delivers their answers. */
+export class Leases {
+  readonly held = new Set<Lease>();
+  readonly #timer = setInterval(() => this.#tick(), TICK_MS);
+  #unsent: Lease[] = [];
+  #tickedAt = performance.now();
+  #closed = false;
+
+  constructor(private readonly transport: Transport, private readonly path: (action: string) => string) {}
+
+  add(taken: Taken, sentAt: number): Lease {
+    const lease = new Lease(taken, sentAt);
+    this.held.add(lease);
+    return lease;
+  }
+
+  /** Tells the handler to stop. */
+  stop(lease: Lease, reason: FanfoldError): void {
+    if (lease.stopped || lease.verdict) return;
+    this.transport.warn(`job ${lease.taken.job} must stop: ${reason.message}`);
+    lease.stopped = reason;
+    lease.controller.abort(reason);
+  }
+
+  /** Records the first answer for a job. It leaves with the next take, flush or tick. */
+  answer(lease: Lease, verdict: Verdict): void {
+    if (lease.verdict) return;
+    lease.verdict = verdict;
+    this.#unsent.push(lease);
+  }
+
+  /** Returns the acks that a take can carry, and sends all other answers. */
+  acksForTake(): Lease[] {
+    const acks: Lease[] = [];
+    for (const lease of this.#unsent.splice(0)) {
+      (lease.verdict === ACK && acks.length < MAX_BATCH ? acks : this.#unsent).push(lease);
+    }
+    this.flush();
+    return acks;
+  }
+
+  flush(): void {
+    for (const leases of requestsOf(this.#unsent.splice(0), (lease) => JSON.stringify(lease.verdict))) {
+      void this.deliver(leases, false);
+    }
+  }
+
+  /** Sends the verdict that the leases share, until the broker accepts or refuses it. */
+  async deliver(leases: Lease[], repeated: boolean): Promise<void> {
+    for (let failures = 0; leases[0]?.verdict && !this.#closed; failures++) {
+      const { action, ...fields } = leases[0].verdict;
+      const errors = await this.#post(action, leases, fields);
+      if (action === "snooze" && errors.every((error) => error && NO_SNOOZE.includes(error.code))) {
+        this.transport.warnSeldom(`cannot snooze, so a nack uses up a delivery: ${errors[0]?.message}`);
+        for (const lease of leases) lease.verdict = { action: "nack", reason: "snoozed", ...fields };
+        continue;
+      }
+      for (const [i, lease] of leases.entries()) {
+        if (!errors[i]?.temporary) this.settled(lease, errors[i], repeated || failures > 0);
+      }
+      leases = leases.filter((lease) => this.held.has(lease));
+      if (leases.length > 0) await backoff(failures);
+    }
+  }
+
+  settled(lease: Lease, error: FanfoldError | undefined, repeated: boolean): void {
+    this.held.delete(lease);
+    if (!error || lease.stopped) return;
+    const doubt = repeated ? ", but an earlier attempt may have counted" : "";
+    this.transport.warn(`the ${lease.verdict?.action} of job ${lease.taken.job} is refused${doubt}: ${error.message}`);
+  }
+
+  /** Makes one attempt. If it is late, a tick makes another at the next node, without waiting for this one. */
+  async extend(leases: Lease[]): Promise<void> {
+    const sentAt = performance.now();
+    const { attempts, taken } = leases[0]!;
+    for (const lease of leases) {
+      lease.attempts++;
+      lease.extendAt = sentAt + Math.min(lease.intervalMs / 2, 1000);
+    }
+    const errors = await this.#post("extend", leases, { visibility: duration("visibility", taken.visibility_ms) }, attempts);
+    for (const [i, lease] of leases.entries()) {
+      const error = errors[i];
+      if (!error) {
+        lease.attempts = 0;
+        lease.confirmedAt = Math.max(lease.confirmedAt, sentAt);
+        lease.extendAt = lease.confirmedAt + lease.intervalMs;
+      } else if (!error.temporary) {
+        const code = ["cancelled", "ran_too_long"].includes(error.code) ? error.code : "lease_ended";
+        lease.extendAt = Infinity;
+        this.stop(lease, new FanfoldError(code, error.message, { cause: error }));
+      }
+    }
+  }
+
+  close(): void {
+    this.#closed = true;
+    clearInterval(this.#timer);
+    if (this.held.size > 0) this.transport.warn(`the answers for ${this.held.size} jobs are not confirmed; they may run again`);
+  }
+
+  #tick(): void {
+    const now = performance.now();
+    const blockedMs = now - this.#tickedAt;
+    const due: Lease[] = [];
+    this.#tickedAt = now;
+    for (const lease of this.held) {
+      const visibilityMs = lease.taken.visibility_ms ?? USUAL_VISIBILITY_MS;
+      if (blockedMs > visibilityMs / 2) {
+        this.transport.warnSeldom("the event loop was blocked, so jobs were not extended; use a worker thread, or a longer visibility");
+      }
+      if (now < lease.extendAt) continue;
+      if (now - lease.confirmedAt < Math.max(visibilityMs, FAILOVER_MS + lease.intervalMs)) {
+        due.push(lease);
+        continue;
+      }
+      lease.extendAt = Infinity;
+      this.stop(lease, new FanfoldError("lease_ended", "no node has extended it in time, so another worker may have it"));
+    }
+    this.flush();
+    // A partition without a leader must not hold up the extensions of the others.
+    for (const leases of requestsOf(due, ({ taken }) => `${taken.partition} ${taken.visibility_ms}`)) void this.extend(leases);
+  }
+
+  async #post(action: string, leases: Lease[], fields: object, skip = 0): Promise<(FanfoldError | undefined)[]> {
+    const body = JSON.stringify({ receipts: leases.map((lease) => lease.taken.receipt), ...fields });
+    const answer = await this.transport.send<{ results: Result[] }>("POST", this.path(`/${action}`), { body, skip });
+    const errors = answer instanceof FanfoldError ? leases.map(() => answer) : answer.results.map(({ error }) => error && errorOf(error));
+    const outage = errors.find((error) => error?.temporary);
+    if (outage && !this.#closed) this.transport.warnSeldom(`${action}: ${outage.message}; trying again`);
+    return errors;
+  }
+}

@@ -1,0 +1,192 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { FanfoldError, refuseUnknown } from "./errors.js";
+import { backoff, type Transport } from "./transport.js";
+import { MAX_BATCH, duration, errorOf, type Result, type Value } from "./wire.js";
+
+export interface PublishOptions {
+  /** Chooses the partition. A queue may also keep order, or have limits, by key. */
+  key?: string;
+  /** A queue with `dedupWindow` makes one job for each id. */
+  id?: string;
+  /** Milliseconds before the job is delivered. */
+  delay?: number;
+  /** From 0 to 255, the highest first. The queue needs `priorities`. */
+  priority?: number;
+  /** Milliseconds that the job may wait. The queue needs `ttlHeaders`. */
+  ttl?: number;
+  headers?: Record<string, string>;
+}
+
+export interface Message extends PublishOptions {
+  /** A string is sent as text, a Uint8Array as bytes, and anything else as JSON. */
+  data: unknown;
+}
+
+export interface Published {
+  /** The job's name, such as orders:0:17. */
+  name: string;
+  /** The queue with the topic's name already had a job with this id. */
+  duplicate: boolean;
+}
+
+/** Some messages of a batch have failed. `results` has an entry for each message, in their order. */
+export class BatchError extends FanfoldError {
+  override name = "BatchError";
+
+  constructor(readonly results: (Published | FanfoldError)[]) {
+    const failed = results.filter((result) => result instanceof FanfoldError);
+    super("batch", `${failed.length} of ${results.length} messages have failed; the first: ${failed[0]?.message}`);
+  }
+}
+
+function valueOf(data: unknown): [contentType: string, Value] {
+  if (typeof data === "string") return ["text/plain", { value: data }];
+  if (data instanceof ArrayBuffer) return valueOf(new Uint8Array(data));
+  if (ArrayBuffer.isView(data)) {
+    const value = Buffer.from(data.buffer, data.byteOffset, data.byteLength).toString("base64");
+    return ["application/octet-stream", { value, value_encoding: "base64" }];
+  }
+  const value = JSON.stringify(data);
+  if (value === undefined || data instanceof Promise || data instanceof Map || data instanceof Set) {
+    throw new TypeError(`the data is ${Object.prototype.toString.call(data)}, which JSON cannot hold`);
+  }
+  return ["application/json", { value }];
+}
+
+interface Encoded {
+  json: string;
+  hasId: boolean;
+}
+
+export function encode(message: Message, traceparent: string | undefined): Encoded {
+  const { data, key, id, delay, priority, ttl, headers, ...rest } = message;
+  refuseUnknown(rest);
+  const [contentType, value] = valueOf(data);
+  const all = { "content-type": contentType, ...(traceparent && { traceparent }), ...headers };
+  const json = JSON.stringify({
+    key,
+    id,
+    priority,
+    delay: duration("delay", delay),
+    ttl: duration("ttl", ttl),
+    headers: Object.entries(all).map(([name, text]) => ({ key: name, value: text })),
+    ...value,
+  });
+  return { json, hasId: Boolean(id) };
+}
+
+/** A message whose caller waits. */
+interface Pending extends Encoded {
+  since: number;
+  /** It is in a request that has no answer yet. */
+  sending?: boolean;
+  /** Why an earlier attempt may have stored it. */
+  doubt?: FanfoldError;
+  /** It shared a request that was refused as a whole. */
+  alone?: boolean;
+  timer: NodeJS.Timeout;
+  resolve(result: Published | FanfoldError): void;
+}
+
+interface Stored extends Result {
+  job: string;
+  duplicate?: boolean;
+  warning?: string;
+}
+
+/** A character takes at most three bytes, and a body may have 4 MiB. */
+const MAX_CHARACTERS = 1 << 20;
+
+/**
+ * The messages on their way to one topic. There is one request at a time, so they keep their order,
+ * and those that come meanwhile share the next request. An outbox ends when it is empty.
+ */
+export class Outbox {
+  readonly done: Promise<void>;
+  readonly #pending = new Set<Pending>();
+  #lastError: FanfoldError | undefined;
+
+  constructor(private readonly transport: Transport, private readonly topic: string, ended: () => void) {
+    this.done = this.#run(ended);
+  }
+
+  add({ json, hasId }: Encoded): Promise<Published | FanfoldError> {
+    return new Promise((resolve) => {
+      const timer = setTimeout(() => this.#expire(message), this.transport.timeoutMs);
+      const message: Pending = { json, hasId, since: performance.now(), timer, resolve };
+      this.#pending.add(message);
+    });
+  }
+
+  async #run(ended: () => void): Promise<void> {
+    await nextTurn();
+    for (let failures = 0; this.#pending.size > 0; ) {
+      await this.#send(this.#nextBatch());
+      failures = this.#lastError ? failures + 1 : 0;
+      await (failures > 0 ? backoff(failures) : nextTurn());
+    }
+    ended();
+  }
+
+  #nextBatch(): Pending[] {
+    const batch: Pending[] = [];
+    let characters = 0;
+    for (const message of this.#pending) {
+      const first = batch[0];
+      characters += message.json.length;
+      const full = batch.length === MAX_BATCH || characters > MAX_CHARACTERS;
+      if (first && (full || first.alone || Boolean(first.doubt) !== Boolean(message.doubt))) break;
+      batch.push(message);
+    }
+    return batch;
+  }
+
+  async #send(batch: Pending[]): Promise<void> {
+    const first = batch[0]!;
+    // The broker refuses a repeat unless all queues of the topic would still find the duplicate.
+    const query = first.doubt ? `?repeat=${duration("repeat", performance.now() - first.since)}` : "";
+    const path = `/v1/topics/${encodeURIComponent(this.topic)}/batch${query}`;
+    const body = `{"messages":[${batch.map((message) => message.json).join()}]}`;
+    for (const message of batch) message.sending = true;
+    const answer = await this.transport.send<{ results: Stored[] }>("POST", path, { body });
+    this.#lastError = undefined;
+    for (const [i, message] of batch.entries()) {
+      message.sending = false;
+      if (!(answer instanceof FanfoldError)) this.#answered(message, answer.results[i]!);
+      else if (batch.length > 1 && ["invalid", "too_large"].includes(answer.code)) message.alone = true;
+      else this.#failed(message, answer);
+    }
+  }
+
+  #answered(message: Pending, result: Stored): void {
+    if (result.warning) this.transport.warnSeldom(`publish to ${this.topic}: ${result.warning}`);
+    if (result.error) this.#failed(message, errorOf(result.error));
+    else this.#finish(message, { name: result.job, duplicate: result.duplicate ?? false });
+  }
+
+  #failed(message: Pending, error: FanfoldError): void {
+    if (error.code === "uncertain") message.doubt = error;
+    if (!error.temporary || (message.doubt && !message.hasId)) return this.#giveUp(message, error);
+    this.#lastError = error;
+    this.transport.warnSeldom(`publish to ${this.topic}: ${error.message}; trying again`);
+  }
+
+  #expire(message: Pending): void {
+    const error = this.#lastError ?? new FanfoldError("unavailable", `no answer in ${this.transport.timeoutMs} ms`);
+    if (message.sending) message.doubt ??= error;
+    this.#giveUp(message, error);
+  }
+
+  #giveUp(message: Pending, cause: FanfoldError): void {
+    const text = message.doubt ? `the job may be stored: ${message.doubt.message}` : cause.message;
+    const sureCode = cause.code === "uncertain" ? "unavailable" : cause.code; // the doubt was about another message
+    const code = message.doubt ? "uncertain" : sureCode;
+    this.#finish(message, new FanfoldError(code, `publish to ${this.topic}: ${text}`, { cause }));
+  }
+
+  #finish(message: Pending, result: Published | FanfoldError): void {
+    clearTimeout(message.timer);
+    this.#pending.delete(message);
+    message.resolve(result);
+  }
+}

@@ -1,0 +1,98 @@
+import { spawn, type ChildProcessWithoutNullStreams } from "node:child_process";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Fanfold } from "./client.js";
+import { Transport } from "./transport.js";
+import { MAX_BATCH, bytesOf, queuePath, type Value } from "./wire.js";
+
+export interface DeadLetter {
+  name: string;
+  reason: string;
+  value: Buffer;
+}
+
+/** A real broker for a test. Its waits fail after 30 seconds. */
+export interface Broker {
+  url: string;
+  client: Fanfold;
+  /** Waits until all jobs of a queue are finished, also delayed ones. */
+  awaitDone(topic: string, options?: { group?: string }): Promise<void>;
+  /** Waits for at least `count` dead letters, and returns up to 100. */
+  deadLetters(topic: string, count: number, options?: { group?: string }): Promise<DeadLetter[]>;
+  /** Closes the client, ends the broker, and removes its data. */
+  stop(): Promise<void>;
+}
+
+const WAIT_MS = 30_000;
+
+async function poll<T>(what: string, look: () => Promise<T>, good: (seen: T) => boolean): Promise<T> {
+  const deadline = performance.now() + WAIT_MS;
+  for (;;) {
+    const seen = await look();
+    if (good(seen)) return seen;
+    if (performance.now() > deadline) throw new Error(`timed out waiting for ${what}: ${JSON.stringify(seen)}`);
+    await sleep(20);
+  }
+}
+
+/** Reads the address that a broker prints when it is ready. */
+function urlOf(child: ChildProcessWithoutNullStreams): Promise<string> {
+  return new Promise((resolve, reject) => {
+    let output = "";
+    const fail = () => reject(new Error(`the broker has not started: ${output}`));
+    child.stderr.on("data", (text) => (output += text));
+    child.stdout.on("data", (text) => {
+      output += text;
+      const url = /(http:\S+)\/metrics/.exec(output)?.[1];
+      if (url) resolve(url);
+    });
+    child.on("error", (cause) => reject(new Error(`${cause.message}; put fanfold into PATH, or set FANFOLD_BINARY`, { cause })));
+    child.on("close", fail);
+    setTimeout(fail, WAIT_MS).unref();
+  });
+}
+
+/** Starts `fanfold serve` on free ports. The program is `binary`, or $FANFOLD_BINARY, or fanfold in PATH. */
+export async function startBroker({ binary, args = [] }: { binary?: string; args?: string[] } = {}): Promise<Broker> {
+  const data = await mkdtemp(join(tmpdir(), "fanfold-"));
+  const flags = ["--data-dir", data, "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", ...args];
+  // The broker would read these variables as its settings.
+  const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("FANFOLD_")));
+  const child = spawn(binary ?? process.env.FANFOLD_BINARY ?? "fanfold", ["serve", ...flags], { env });
+  const ended = new Promise((resolve) => child.on("close", resolve));
+  const kill = () => child.kill("SIGKILL");
+  process.on("exit", kill);
+  const remove = async () => {
+    process.off("exit", kill);
+    kill();
+    await ended;
+    await rm(data, { recursive: true, force: true });
+  };
+  const url = await urlOf(child).catch(async (error: unknown) => {
+    await remove();
+    throw error;
+  });
+  const client = new Fanfold({ urls: [url] });
+  const transport = new Transport({ urls: [url] });
+  return {
+    url,
+    client,
+    async awaitDone(topic, options) {
+      const look = () => client.depth(topic, options);
+      await poll(`the jobs of ${topic}`, look, (depth) => depth.ready + depth.locked + depth.delayed + depth.blocked === 0);
+    },
+    async deadLetters(topic, count, { group } = {}) {
+      const path = `${queuePath(topic, group, "/messages")}&state=dead&max=${MAX_BATCH}`;
+      const look = () => transport.call<{ messages: (Value & { job: string; reason?: string })[] }>("GET", path);
+      const { messages } = await poll(`${count} dead letters of ${topic}`, look, (seen) => seen.messages.length >= count);
+      return messages.map((letter) => ({ name: letter.job, reason: letter.reason ?? "", value: bytesOf(letter) }));
+    },
+    async stop() {
+      await client.close();
+      transport.close();
+      await remove();
+    },
+  };
+}

@@ -1,0 +1,56 @@
+// The forms of the HTTP API, which /v1/openapi.json describes.
+import { inspect } from "node:util";
+import { FanfoldError } from "./errors.js";
+
+/** The most messages, jobs or receipts in one request. */
+export const MAX_BATCH = 100;
+
+export interface Problem {
+  code: string;
+  detail: string;
+  not_stored?: boolean;
+}
+
+export interface Result {
+  error?: Problem;
+}
+
+export interface Value {
+  value: string | null;
+  value_encoding?: "base64";
+}
+
+export interface Taken extends Value {
+  job: string;
+  receipt: string;
+  deliveries: number;
+  partition: number;
+  visibility_ms?: number;
+  key: string | null;
+  key_encoding?: "base64";
+  headers?: (Value & { key: string })[];
+}
+
+export function errorOf(problem: Problem): FanfoldError {
+  const uncertain = problem.code === "unavailable" && !problem.not_stored;
+  return new FanfoldError(uncertain ? "uncertain" : problem.code, problem.detail);
+}
+
+export function bytesOf(field: Value): Buffer {
+  return Buffer.from(field.value ?? "", field.value_encoding);
+}
+
+export function duration(name: string, ms: number | undefined): string | undefined {
+  if (ms === undefined) return undefined;
+  if (Number.isFinite(ms) && ms >= 0) return `${Math.ceil(ms)}ms`;
+  throw new RangeError(`${name} is ${inspect(ms)}; it must be a number of milliseconds, at least 0`);
+}
+
+/** Returns the path of an action such as "/take". More parameters can follow it, after "&". */
+export function queuePath(topic: string, group: string | undefined, action = ""): string {
+  return `/v1/queues/${encodeURIComponent(topic)}${action}?group=${encodeURIComponent(group ?? topic)}`;
+}
+
+export function* chunks<T>(items: T[], size: number): Generator<T[]> {
+  for (let i = 0; i < items.length; i += size) yield items.slice(i, i + size);
+}

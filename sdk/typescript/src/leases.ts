@@ -11,8 +11,11 @@ const USUAL_VISIBILITY_MS = 30_000;
 const FAILOVER_MS = 10_000;
 /** An extension also finds out whether the job is cancelled, so a long time-out must not make it rare. */
 const EXTEND_WITHIN_MS = 10_000;
-/** How older brokers, and clusters in an upgrade, refuse a snooze. */
-const NO_SNOOZE = ["not_found", "conflict", "invalid"];
+
+/** An older broker lacks the route. A cluster in an upgrade answers 503, and only the text tells that from an outage. */
+function cannotSnooze(error: FanfoldError | undefined): boolean {
+  return error !== undefined && (error.code === "not_found" || error.message.includes("feature level"));
+}
 
 /** A worker's hold on a job, from the take until the broker confirms the answer. */
 export class Lease {
@@ -99,7 +102,7 @@ export class Leases {
     for (let failures = 0; leases[0]?.verdict && !this.#closed; failures++) {
       const { action, ...fields } = leases[0].verdict;
       const errors = await this.#post(action, leases, fields);
-      if (action === "snooze" && errors.every((error) => error && NO_SNOOZE.includes(error.code))) {
+      if (action === "snooze" && errors.every(cannotSnooze)) {
         this.transport.warnSeldom(`cannot snooze, so a nack uses up a delivery: ${errors[0]?.message}`);
         for (const lease of leases) lease.verdict = { action: "nack", reason: "snoozed", ...fields };
         continue;

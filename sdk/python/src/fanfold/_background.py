@@ -1,0 +1,84 @@
+"""The library's own thread. It makes all requests, so code that blocks cannot keep a job from being extended."""
+
+import asyncio
+import os
+import threading
+from collections import deque
+from collections.abc import Callable, Coroutine
+from concurrent.futures import Future
+from typing import Any, Generic
+
+from ._wire import T
+
+
+class _Loop(asyncio.SelectorEventLoop):
+    """After a fork it counts as closed, so that aiohttp's destructors leave the parent's connections alone."""
+
+    inherited = False
+
+    def is_closed(self) -> bool:
+        return self.inherited or super().is_closed()
+
+    def call_exception_handler(self, context: dict[str, Any]) -> None:
+        if not self.inherited:
+            super().call_exception_handler(context)
+
+
+_lock = threading.RLock()
+_loop: _Loop | None = None
+_tasks: set[asyncio.Task[Any]] = set()  # asyncio itself keeps only weak references
+
+
+def _after_fork() -> None:
+    global _lock, _loop
+    if _loop:
+        _loop.inherited = True
+    _lock = threading.RLock()
+    _loop = None
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_after_fork)
+
+
+def loop() -> asyncio.AbstractEventLoop:
+    """Returns the thread's loop, and starts it at the first call in a process."""
+    global _loop
+    with _lock:
+        if not _loop:
+            _loop = _Loop()
+            threading.Thread(target=_loop.run_forever, name="fanfold", daemon=True).start()
+        return _loop
+
+
+def submit(work: Coroutine[Any, Any, T]) -> Future[T]:
+    return asyncio.run_coroutine_threadsafe(work, loop())
+
+
+def spawn(work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    """Starts a task on the running loop, and keeps it until it ends."""
+    task = asyncio.create_task(work)
+    _tasks.add(task)
+    task.add_done_callback(_tasks.discard)
+    return task
+
+
+class Mailbox(Generic[T]):
+    """Passes items from any thread to a loop. Waking a loop is a system call, so items share it."""
+
+    def __init__(self, to: asyncio.AbstractEventLoop, receive: Callable[[T], None]) -> None:
+        self._loop = to
+        self._receive = receive
+        self._items: deque[T] = deque()
+        self._woken = False
+
+    def put(self, item: T) -> None:
+        self._items.append(item)
+        if not self._woken:
+            self._woken = True
+            self._loop.call_soon_threadsafe(self._drain)
+
+    def _drain(self) -> None:
+        self._woken = False
+        while self._items:
+            self._receive(self._items.popleft())

@@ -1,0 +1,217 @@
+"""The two clients. Both pass their calls to the library's thread, and differ only in how they wait."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+import threading
+import weakref
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
+from concurrent import futures
+from typing import TYPE_CHECKING, Any
+
+from . import _background
+from ._background import submit
+from ._handlers import is_async
+from ._job import Job
+from ._options import PublishOptions, QueueOptions, SubscribeOptions
+from ._publisher import Message, Pending, Published
+from ._session import Advice, Depth, Session
+from ._signals import on_signals
+from ._transport import Config, Transport
+from ._wire import MAX_BATCH, Duration, T, seconds
+from ._worker import Worker
+
+if TYPE_CHECKING:
+    from typing_extensions import Self, Unpack
+
+Failed = Mapping[Job[Any], BaseException] | None
+Handler = Callable[[Job[Any]], object]
+BatchHandler = Callable[[list[Job[Any]]], Failed | Awaitable[Failed]]
+
+# Python runs a signal's handler only when the main thread is awake, and another thread may get the signal.
+WAKE_EVERY = 0.2
+
+
+def _release(loop: asyncio.AbstractEventLoop, transport: Transport) -> None:
+    """Closes the connections of a client that was not closed, when it is collected or the process ends."""
+    if not loop.is_closed() and not transport.closed:
+        closing = asyncio.run_coroutine_threadsafe(transport.close(), loop)
+        if threading.current_thread() is threading.main_thread():
+            futures.wait([closing], timeout=1)
+
+
+def _awaited(work: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
+    return asyncio.wrap_future(submit(work))
+
+
+class _Client:
+    def __init__(
+        self,
+        urls: str | Iterable[str] = "http://localhost:9094",
+        *,
+        user: str | None = None,
+        password: str | None = None,
+        token: str | Callable[[], str] | None = None,
+        tls: ssl.SSLContext | None = None,
+        timeout: Duration = 30,
+        traceparent: Callable[[], str | None] | None = None,
+    ) -> None:
+        """Makes a client, which connects when it is used.
+
+        Args:
+            urls: The HTTP ports of some nodes.
+            token: A bearer token. A function is called for each request, so it should cache its token.
+            tls: For https: the authorities to trust, and a certificate to log in with.
+            timeout: How long a call keeps trying. Workers never give up.
+            traceparent: Returns the caller's W3C trace context, which becomes a header of each published job.
+        """
+        addresses = [urls] if isinstance(urls, str) else list(urls)
+        self._config = Config(addresses, user, password, token, tls, seconds("timeout", timeout))
+        self._traceparent = traceparent or (lambda: None)
+        self._sessions: dict[asyncio.AbstractEventLoop, Session] = {}
+
+    @property
+    def _session(self) -> Session:
+        loop = _background.loop()  # a new one after a fork
+        if loop not in self._sessions:
+            session = self._sessions.setdefault(loop, Session(self._config))
+            weakref.finalize(self, _release, loop, session.transport)
+        return self._sessions[loop]
+
+    def _encode(self, messages: Iterable[Message]) -> list[Pending]:
+        traceparent = self._traceparent()
+        return [Pending(message, traceparent) for message in messages]
+
+    async def _work_async(
+        self, topic: str, handler: Callable[[Any], object], batch_size: int | None, options: SubscribeOptions
+    ) -> None:
+        worker = Worker(self._session.transport, topic, handler, batch_size, asyncio.get_running_loop(), **options)
+        with on_signals(worker.stop, wanted=not options.get("stop")):
+            done = _awaited(self._session.work(worker))
+            try:
+                while not done.done():
+                    await asyncio.wait([done], timeout=WAKE_EVERY)
+            finally:
+                worker.stop()
+                await done  # a second cancellation ends this wait, and the worker
+
+
+class Fanfold(_Client):
+    """A client for plain code. Threads may share it, and it goes on working after a fork."""
+
+    def declare(self, topic: str, *, group: str | None = None, **settings: Unpack[QueueOptions]) -> None:
+        """Creates a queue, or changes the given settings. Each group is a queue that gets all jobs of the topic."""
+        submit(self._session.declare(topic, group, settings)).result()
+
+    def publish(self, topic: str, data: object, **options: Unpack[PublishOptions]) -> Published:
+        """Stores a job: a str as text, bytes as they are, and anything else as JSON.
+
+        After a FanfoldError with the code "uncertain" the job may be stored. After any other it is not.
+        """
+        [message] = self._encode([Message(data, **options)])
+        return submit(self._session.publish(topic, message)).result()
+
+    def publish_batch(self, topic: str, messages: Iterable[Message]) -> list[Published]:
+        """Stores any number of jobs. Each can fail alone, and a BatchError then says which ones did."""
+        return submit(self._session.publish_batch(topic, self._encode(messages))).result()
+
+    def subscribe(self, topic: str, handler: Handler, **options: Unpack[SubscribeOptions]) -> None:
+        """Runs a plain or async handler for each job. A return is an ack, and an exception is a nack.
+
+        It returns when a shutdown has finished the running jobs. It waits through outages, and raises
+        errors that waiting cannot cure.
+        """
+        self._work(topic, handler, None, options)
+
+    def subscribe_batch(
+        self, topic: str, handler: BatchHandler, *, batch_size: int = MAX_BATCH, **options: Unpack[SubscribeOptions]
+    ) -> None:
+        """Like subscribe, for the jobs that are ready together. The handler returns {failed job: exception}."""
+        self._work(topic, handler, batch_size, options)
+
+    def depth(self, topic: str, *, group: str | None = None) -> Depth:
+        """Counts the jobs of a queue."""
+        return submit(self._session.depth(topic, group)).result()
+
+    def advice(self, topic: str, *, group: str | None = None) -> Advice:
+        """Says how many workers to run."""
+        return submit(self._session.advice(topic, group)).result()
+
+    def close(self) -> None:
+        """Shuts the workers down, waits for them and for open publishes, and closes the connections."""
+        submit(self._session.close()).result()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _work(
+        self, topic: str, handler: Callable[[Any], object], batch_size: int | None, options: SubscribeOptions
+    ) -> None:
+        signalled = threading.Event()
+        with on_signals(signalled.set, wanted=not options.get("stop")):
+            options["stop"] = options.get("stop") or signalled
+            if is_async(handler):
+                asyncio.run(self._work_async(topic, handler, batch_size, options))
+                return
+            worker = Worker(self._session.transport, topic, handler, batch_size, None, **options)
+            done = submit(self._session.work(worker))
+            try:
+                while not done.done():
+                    futures.wait([done], timeout=WAKE_EVERY)
+            except KeyboardInterrupt:
+                if signalled.is_set():  # this is the second signal
+                    done.cancel()
+                raise
+            finally:
+                worker.stop()
+                if not done.cancelled():
+                    done.result()
+
+
+class AsyncFanfold(_Client):
+    """A client for asyncio, with the methods of Fanfold. It is not bound to one event loop."""
+
+    async def declare(self, topic: str, *, group: str | None = None, **settings: Unpack[QueueOptions]) -> None:
+        """See Fanfold.declare."""
+        await _awaited(self._session.declare(topic, group, settings))
+
+    async def publish(self, topic: str, data: object, **options: Unpack[PublishOptions]) -> Published:
+        """See Fanfold.publish. If the call is cancelled, the job may be stored."""
+        [message] = self._encode([Message(data, **options)])
+        return await _awaited(self._session.publish(topic, message))
+
+    async def publish_batch(self, topic: str, messages: Iterable[Message]) -> list[Published]:
+        """See Fanfold.publish_batch."""
+        return await _awaited(self._session.publish_batch(topic, self._encode(messages)))
+
+    async def subscribe(self, topic: str, handler: Handler, **options: Unpack[SubscribeOptions]) -> None:
+        """See Fanfold.subscribe. Cancelling the call also begins a shutdown."""
+        await self._work_async(topic, handler, None, options)
+
+    async def subscribe_batch(
+        self, topic: str, handler: BatchHandler, *, batch_size: int = MAX_BATCH, **options: Unpack[SubscribeOptions]
+    ) -> None:
+        """See Fanfold.subscribe_batch."""
+        await self._work_async(topic, handler, batch_size, options)
+
+    async def depth(self, topic: str, *, group: str | None = None) -> Depth:
+        """See Fanfold.depth."""
+        return await _awaited(self._session.depth(topic, group))
+
+    async def advice(self, topic: str, *, group: str | None = None) -> Advice:
+        """See Fanfold.advice."""
+        return await _awaited(self._session.advice(topic, group))
+
+    async def close(self) -> None:
+        """See Fanfold.close."""
+        await _awaited(self._session.close())
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()

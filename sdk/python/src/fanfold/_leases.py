@@ -1,0 +1,174 @@
+"""Extends the jobs of one worker, and delivers their answers."""
+
+import json
+import math
+import threading
+from collections import defaultdict
+from collections.abc import Callable, Hashable
+from time import monotonic
+from typing import NamedTuple
+
+from ._background import spawn
+from ._transport import Transport, backoff, log
+from ._wire import MAX_BATCH, FanfoldError, Json, chunks, duration, errors_of
+
+# Older brokers do not tell a job's time-out. It is then extended often enough for the shortest one.
+SHORTEST_VISIBILITY = 1.0
+USUAL_VISIBILITY = 30.0
+# A new leader keeps a lease for this time, however short the time-out is.
+FAILOVER = 10.0
+# An extension also finds out whether the job is cancelled, so a long time-out must not make it rare.
+EXTEND_WITHIN = 10.0
+
+
+class Verdict(NamedTuple):
+    """An answer for a job: a route of the API, and the fields of its body."""
+
+    action: str
+    reason: str | None = None
+    delay: str | None = None
+    not_started: bool | None = None
+
+
+ACK = Verdict("ack")
+NOT_STARTED = Verdict("nack", not_started=True)
+
+
+class Lease:
+    """A worker's hold on a job, from the take until the broker confirms the answer."""
+
+    def __init__(self, taken: Json, sent_at: float) -> None:
+        self.taken = taken
+        self.name: str = taken["job"]
+        self.visibility: float | None = taken.get("visibility_ms", 0) / 1000 or None
+        self.interval = min((self.visibility or SHORTEST_VISIBILITY) / 3, EXTEND_WITHIN)
+        self.confirmed_at = sent_at  # when the last confirmed request was sent; the time-out began later
+        self.extend_at = sent_at + self.interval
+        self.attempts = 0  # extensions since the last confirmed one
+        self.verdict: Verdict | None = None
+        self.stop_reason: FanfoldError | None = None
+        self.stopped = threading.Event()
+
+    def stop(self, reason: FanfoldError) -> None:
+        """Tells the handler to stop."""
+        if not self.stop_reason and not self.verdict:
+            log.warning("job %s must stop: %s", self.name, reason)
+            self.stop_reason = reason
+            self.stopped.set()
+
+
+def _cannot_snooze(error: FanfoldError | None) -> bool:
+    """An older broker lacks the route. A cluster in an upgrade answers 503: only the text tells that from an outage."""
+    return error is not None and (error.code == "not_found" or "feature level" in error.message)
+
+
+def _requests_of(leases: list[Lease], key: Callable[[Lease], Hashable]) -> list[list[Lease]]:
+    """Splits leases into requests, each of which has only leases with the same key."""
+    groups = defaultdict(list)
+    for lease in leases:
+        groups[key(lease)].append(lease)
+    return [request for group in groups.values() for request in chunks(group, MAX_BATCH)]
+
+
+class Leases:
+    """Only the library's thread calls its methods."""
+
+    def __init__(self, transport: Transport, path: Callable[[str], str]) -> None:
+        self.held: set[Lease] = set()
+        self._transport = transport
+        self._path = path
+        self._unsent: list[Lease] = []
+        self._closed = False
+
+    def answer(self, lease: Lease, verdict: Verdict) -> None:
+        """Records the first answer for a job. It leaves with the next take or flush."""
+        if not lease.verdict:
+            lease.verdict = verdict
+            self._unsent.append(lease)
+
+    def acks_for_take(self) -> list[Lease]:
+        """Returns the acks that a take can carry, and sends all other answers."""
+        acks = [lease for lease in self._unsent if lease.verdict is ACK]
+        self._unsent = [lease for lease in self._unsent if lease.verdict is not ACK] + acks[MAX_BATCH:]
+        self.flush()
+        return acks[:MAX_BATCH]
+
+    def flush(self) -> None:
+        for leases in _requests_of(self._unsent, lambda lease: lease.verdict):
+            spawn(self.deliver(leases, repeated=False))
+        self._unsent = []
+
+    async def deliver(self, leases: list[Lease], repeated: bool) -> None:
+        """Sends the verdict that the leases share, until the broker accepts or refuses it."""
+        failures = 0
+        while leases and (verdict := leases[0].verdict) and not self._closed:
+            errors = await self._post(leases, **verdict._asdict())
+            if verdict.action == "snooze" and all(map(_cannot_snooze, errors)):
+                self._transport.warn_seldom(f"cannot snooze, so a nack uses up a delivery: {errors[0]}")
+                for lease in leases:
+                    lease.verdict = Verdict("nack", "snoozed", verdict.delay)
+                continue
+            for lease, error in zip(leases, errors, strict=True):
+                if not (error and error.temporary):
+                    self.settled(lease, error, repeated or failures > 0)
+            leases = [lease for lease in leases if lease in self.held]
+            if leases:
+                await backoff(failures)
+                failures += 1
+
+    def settled(self, lease: Lease, error: FanfoldError | None, repeated: bool) -> None:
+        self.held.discard(lease)
+        if error and not lease.stop_reason:
+            doubt = ", but an earlier attempt may have counted" if repeated else ""
+            log.warning("the answer for job %s is refused%s: %s", lease.name, doubt, error)
+
+    def extend_due(self) -> None:
+        now = monotonic()
+        due = []
+        for lease in self.held:
+            if now < lease.extend_at:
+                continue
+            if now - lease.confirmed_at < max(lease.visibility or USUAL_VISIBILITY, FAILOVER + lease.interval):
+                due.append(lease)
+                continue
+            lease.extend_at = math.inf
+            lease.stop(FanfoldError("lease_ended", "no node has extended it in time, so another worker may have it"))
+        # A partition without a leader must not hold up the extensions of the others.
+        for leases in _requests_of(due, lambda lease: (lease.taken["partition"], lease.visibility)):
+            spawn(self.extend(leases))
+
+    async def extend(self, leases: list[Lease]) -> None:
+        """Makes one attempt. If it is late, another is due at the next node, without waiting for this one."""
+        sent_at = monotonic()
+        skip = leases[0].attempts
+        for lease in leases:
+            lease.attempts += 1
+            lease.extend_at = sent_at + min(lease.interval / 2, 1)
+        errors = await self._post(leases, "extend", skip, visibility=duration("visibility", leases[0].visibility))
+        for lease, error in zip(leases, errors, strict=True):
+            if not error:
+                lease.attempts = 0
+                lease.confirmed_at = max(lease.confirmed_at, sent_at)
+                lease.extend_at = lease.confirmed_at + lease.interval
+            elif not error.temporary:
+                code = error.code if error.code in ("cancelled", "ran_too_long") else "lease_ended"
+                lease.extend_at = math.inf
+                lease.stop(FanfoldError(code, str(error), error))
+
+    def close(self) -> None:
+        self._closed = True
+        if self.held:
+            log.warning("the answers for %d jobs are not confirmed; they may run again", len(self.held))
+
+    async def _post(
+        self, leases: list[Lease], action: str, skip: int = 0, **fields: object
+    ) -> list[FanfoldError | None]:
+        body = {name: value for name, value in fields.items() if value is not None}
+        body["receipts"] = [lease.taken["receipt"] for lease in leases]
+        answer = await self._transport.send("POST", self._path(f"/{action}"), json.dumps(body), skip=skip)
+        errors: list[FanfoldError | None]
+        errors = [answer] * len(leases) if isinstance(answer, FanfoldError) else errors_of(answer["results"])
+        outage = next((error for error in errors if error and error.temporary), None)
+        if outage and not self._closed:
+            self._transport.warn_seldom(f"{action}: {outage}; trying again")
+        return errors

@@ -1,0 +1,227 @@
+"""Sends requests to one node, and moves to another one when that fails or goes silent."""
+
+import asyncio
+import base64
+import json
+import logging
+import random
+import re
+import ssl
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from time import monotonic
+from types import SimpleNamespace
+
+import aiohttp
+
+from ._background import spawn
+from ._wire import FanfoldError, Json, error_of, text_of
+
+log = logging.getLogger("fanfold")
+
+ATTEMPT = 20.0  # a node that cannot serve a request says so within 15 seconds
+SILENCE = 1.0  # after this time without an answer a node is probed, and the probe gets the same time
+REPEAT_WARNING = 10.0
+
+
+async def backoff(failures: int) -> None:
+    await asyncio.sleep(min(0.025 * 2 ** min(failures, 10), 1) * random.uniform(0.75, 1))
+
+
+@dataclass(frozen=True, repr=False)
+class Config:
+    urls: list[str]
+    user: str | None
+    password: str | None
+    token: str | Callable[[], str] | None
+    tls: ssl.SSLContext | None
+    timeout: float
+
+    def __post_init__(self) -> None:
+        if not self.urls or not all(re.fullmatch(r"https?://[^@?#,]+", url) for url in self.urls):
+            raise ValueError("urls must have addresses that look like http://localhost:9094, without a login")
+        if self.tls and not all(url.startswith("https:") for url in self.urls):
+            raise ValueError("tls is set, so all urls must begin with https")
+        if (self.user is None) != (self.password is None):
+            raise ValueError("give both user and password")
+        if self.user is not None and self.token is not None:
+            raise ValueError("give a password or a token, not both")
+
+
+@dataclass(eq=False)
+class _Node:
+    url: str
+    open: set[asyncio.Task[Json]] = field(default_factory=set)
+    answers: int = 0
+    suspected: bool = False
+
+
+def _parse(url: str, status: int, text: bytes) -> Json:
+    """Returns the JSON of a success or of a batch, which has a result for each item. Raises other answers."""
+    try:
+        body = json.loads(text)
+    except ValueError:
+        body = None  # a proxy has answered, or another kind of server
+    if isinstance(body, dict):
+        if status < 300 or "results" in body:
+            return body
+        if "code" in body and "detail" in body:
+            raise error_of(body)
+    code = "throttled" if status == 429 else "uncertain" if status >= 500 else "invalid"
+    raise FanfoldError(code, f"{url} answers {status}, and not as Fanfold does: {text[:200]!r}")
+
+
+def _failure(url: str, cause: BaseException, sent: bool) -> FanfoldError:
+    if isinstance(cause, FanfoldError):
+        return cause
+    code = "uncertain" if sent else "unavailable"
+    refused_certificate = re.search("ALERT.*(CERTIFICATE|_CA)", str(getattr(cause.__cause__, "reason", "")))
+    if isinstance(cause, aiohttp.ClientSSLError) or refused_certificate:
+        code = "tls"
+    elif isinstance(cause, ValueError | TypeError):
+        code = "invalid"
+    return FanfoldError(code, f"{url}: {text_of(cause)}", cause)
+
+
+async def _note_sent(_session: object, context: SimpleNamespace, _params: object) -> None:
+    if context.trace_request_ctx:
+        context.trace_request_ctx["sent"] = True
+
+
+class Transport:
+    """Only the library's thread calls its methods."""
+
+    def __init__(self, config: Config) -> None:
+        self.config = config
+        self.closed = False
+        self._nodes = [_Node(url.rstrip("/")) for url in config.urls]
+        self._current = 0
+        self._warned: set[str] = set()
+        self._http: aiohttp.ClientSession | None = None
+
+    def warn_seldom(self, message: str) -> None:
+        """Logs a condition that lasts, without filling the log."""
+        if message not in self._warned:
+            self._warned.add(message)
+            asyncio.get_running_loop().call_later(REPEAT_WARNING, self._warned.discard, message)
+            log.warning(message)
+
+    async def send(
+        self, method: str, path: str, body: str = "", *, wait: float = 0, timeout: float = ATTEMPT, skip: int = 0
+    ) -> Json | FanfoldError:
+        """Makes one attempt. It returns its error, because each caller has its own rule for repeating.
+
+        The broker may hold the request for `wait`. The node is `skip` places after the current one.
+        """
+        node = self._nodes[(self._current + skip) % len(self._nodes)]
+        deadline = monotonic() + timeout
+        progress = {"sent": False}
+        request = spawn(self._exchange(node, method, path, body, progress))
+        node.open.add(request)
+        try:
+            await asyncio.wait([request], timeout=min(SILENCE + wait, timeout))
+            while not request.done() and monotonic() < deadline:
+                spawn(self._leave_if_silent(node))
+                await asyncio.wait([request], timeout=min(SILENCE, deadline - monotonic()))
+        finally:
+            node.open.discard(request)
+            request.cancel()
+        cause = request.exception() if request.done() and not request.cancelled() else TimeoutError("no answer")
+        if cause is None:
+            return request.result()
+        error = _failure(node.url, cause, progress["sent"])
+        if error.temporary and error.code != "throttled":
+            self._leave(node)
+        return error
+
+    async def call(self, method: str, path: str, body: str = "") -> Json:
+        """Makes a call that is safe to repeat, until it succeeds or the time is over."""
+        deadline = monotonic() + self.config.timeout
+        failures = 0
+        while True:
+            answer = await self.send(method, path, body, timeout=min(ATTEMPT, deadline - monotonic()))
+            if not isinstance(answer, FanfoldError):
+                return answer
+            if not answer.temporary:
+                raise answer
+            self.warn_seldom(f"{answer}; trying again")
+            await backoff(failures)
+            failures += 1
+            if monotonic() >= deadline:
+                raise answer
+
+    async def close(self) -> None:
+        self.closed = True
+        if self._http:
+            await self._http.close()
+
+    def _connections(self) -> aiohttp.ClientSession:
+        if self.closed:
+            raise FanfoldError("closed", "the client is closed")
+        if not self._http:
+            trace = aiohttp.TraceConfig()
+            trace.on_request_headers_sent.append(_note_sent)
+            self._http = aiohttp.ClientSession(
+                connector=aiohttp.TCPConnector(limit=0, ssl=self.config.tls or True),
+                cookie_jar=aiohttp.DummyCookieJar(),
+                headers={"Content-Type": "application/json", "User-Agent": "fanfold-python"},
+                timeout=aiohttp.ClientTimeout(),
+                trace_configs=[trace],
+            )
+        return self._http
+
+    async def _login(self) -> dict[str, str]:
+        if self.config.user is not None:
+            login = f"{self.config.user}:{self.config.password}".encode()
+            return {"Authorization": f"Basic {base64.b64encode(login).decode()}"}
+        token = self.config.token
+        if callable(token):
+            try:
+                token = await asyncio.to_thread(token)
+            except Exception as cause:
+                raise FanfoldError("unavailable", f"get a token: {text_of(cause)}") from cause
+        return {} if token is None else {"Authorization": f"Bearer {token.strip()}"}
+
+    async def _exchange(self, node: _Node, method: str, path: str, body: str, progress: dict[str, bool]) -> Json:
+        login = await self._login()
+        async with self._connections().request(
+            method,
+            node.url + path,
+            data=body.encode(),
+            headers=login,
+            allow_redirects=False,
+            trace_request_ctx=progress,
+        ) as response:
+            node.answers += 1
+            if response.status == 503:
+                self._leave(node)
+            return _parse(node.url, response.status, await response.read())
+
+    def _leave(self, node: _Node) -> None:
+        if self._nodes[self._current] is node:
+            self._current = (self._current + 1) % len(self._nodes)
+
+    async def _probe(self, node: _Node) -> bool:
+        try:
+            async with self._connections().get(f"{node.url}/healthz", timeout=aiohttp.ClientTimeout(SILENCE)):
+                return True
+        except (aiohttp.ClientError, asyncio.TimeoutError, FanfoldError):
+            return False
+
+    async def _leave_if_silent(self, node: _Node) -> None:
+        """A machine without power closes no connection. A node that is only slow still answers the probe."""
+        if node.suspected or len(self._nodes) == 1:
+            return
+        answers = node.answers
+        node.suspected = True
+        try:
+            if await self._probe(node):
+                return
+            for place, other in enumerate(self._nodes):
+                if other is not node and await self._probe(other) and node.answers == answers:
+                    self._current = place
+                    for request in node.open:
+                        request.cancel()
+                    return
+        finally:
+            node.suspected = False

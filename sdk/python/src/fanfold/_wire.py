@@ -1,0 +1,76 @@
+"""The forms of the HTTP API, which /v1/openapi.json describes."""
+
+import base64
+import math
+from datetime import timedelta
+from typing import Any, TypeVar
+from urllib.parse import quote
+
+T = TypeVar("T")
+Json = dict[str, Any]
+Duration = float | timedelta
+
+MAX_BATCH = 100  # messages, jobs or receipts in one request
+
+
+class FanfoldError(Exception):
+    """A call has failed, or a job must stop.
+
+    `code` is a code of the HTTP API, such as "denied" or "not_found", or one of these:
+    "uncertain" (the call may have had its effect), "tls", "closed" and "shutdown".
+    """
+
+    def __init__(self, code: str, message: str, cause: BaseException | None = None) -> None:
+        super().__init__(code, message)
+        self.code = code
+        self.message = message
+        self.__cause__ = cause
+
+    def __str__(self) -> str:
+        return self.message
+
+    @property
+    def temporary(self) -> bool:
+        """Whether waiting can cure it."""
+        return self.code in ("unavailable", "uncertain", "throttled")
+
+
+def error_of(problem: Json) -> FanfoldError:
+    uncertain = problem["code"] == "unavailable" and not problem.get("not_stored")
+    return FanfoldError("uncertain" if uncertain else problem["code"], problem["detail"])
+
+
+def errors_of(results: list[Json]) -> list[FanfoldError | None]:
+    return [error_of(result["error"]) if "error" in result else None for result in results]
+
+
+def text_of(error: BaseException) -> str:
+    try:
+        return f"{type(error).__name__}: {error}".removesuffix(": ")
+    except Exception:  # a broken __str__ must not cost a job its answer
+        return type(error).__name__
+
+
+def bytes_of(record: Json, field: str = "value") -> bytes:
+    text: str = record.get(field) or ""
+    return base64.b64decode(text) if record.get(f"{field}_encoding") else text.encode()
+
+
+def seconds(name: str, time: object) -> float:
+    number = time.total_seconds() if isinstance(time, timedelta) else time
+    if isinstance(number, int | float) and 0 <= number < math.inf:
+        return number
+    raise ValueError(f"{name} is {time!r}; it must be a number of seconds or a timedelta, at least 0")
+
+
+def duration(name: str, time: object) -> str | None:
+    return None if time is None else f"{math.ceil(round(seconds(name, time) * 1000, 3))}ms"
+
+
+def queue_path(topic: str, group: str | None, action: str = "") -> str:
+    """Returns the path of an action such as "/take". More parameters can follow it, after "&"."""
+    return f"/v1/queues/{quote(topic, safe='')}{action}?group={quote(topic if group is None else group, safe='')}"
+
+
+def chunks(items: list[T], size: int) -> list[list[T]]:
+    return [items[i : i + size] for i in range(0, len(items), size)]

@@ -1,0 +1,175 @@
+"""One subscription. It has one take at a time, for all free handlers."""
+
+import asyncio
+import json
+import math
+from collections.abc import Callable
+from functools import partial
+from time import monotonic
+from typing import Any
+
+from . import _background
+from ._background import Mailbox, spawn
+from ._handlers import Call, Handlers
+from ._job import verdict_of
+from ._leases import NOT_STARTED, SHORTEST_VISIBILITY, Lease, Leases
+from ._options import Decode, Flag
+from ._transport import Transport, backoff, log
+from ._wire import MAX_BATCH, Duration, FanfoldError, chunks, errors_of, queue_path, seconds
+
+TICK = 0.05
+POLL = 1  # a take is short, so that a shutdown can wait for it: hanging up could lose an answer that has jobs
+START_WITHIN = 1.0  # jobs go back if the program's loop is too blocked to start them in this time
+STOP_WITHIN = 1.0  # how long a shutdown waits for handlers after it has told them to stop
+SETTLE_WITHIN = 10.0  # how long a shutdown waits for the broker after the last handler
+
+
+def _count(name: str, value: int, most: int) -> int:
+    if isinstance(value, int) and 1 <= value <= most:
+        return value
+    raise ValueError(f"{name} is {value!r}; it must be a whole number from 1 to {most}")
+
+
+class Worker:
+    """It runs in the library's thread. Any thread, and a signal handler, may call stop."""
+
+    def __init__(
+        self,
+        transport: Transport,
+        topic: str,
+        handler: Callable[[Any], object],
+        batch_size: int | None,
+        loop: asyncio.AbstractEventLoop | None,
+        *,
+        group: str | None = None,
+        concurrency: int = 1,
+        stop: Flag | None = None,
+        grace: Duration | None = None,
+        decode: Decode | None = None,
+    ) -> None:
+        self._transport = transport
+        self._topic = topic
+        self._path = partial(queue_path, topic, group)
+        self._concurrency = _count("concurrency", concurrency, 100_000)
+        self._batch_size = 1 if batch_size is None else _count("batch_size", batch_size, MAX_BATCH)
+        self._grace = math.inf if grace is None else seconds("grace", grace)
+        self._stop = stop
+        self._stopping = False
+        self._polling = False
+        self._leases = Leases(transport, self._path)
+        self._running: set[Call] = set()
+        self._freed = asyncio.Event()
+        ended = Mailbox(_background.loop(), self._ended)
+        self._handlers = Handlers(handler, batch_size is not None, decode, loop, ended.put)
+
+    def stop(self) -> None:
+        self._stopping = True
+
+    async def run(self) -> None:
+        takes = spawn(self._take_until_stopped())
+        reason = FanfoldError("shutdown", "the worker shuts down, and its grace is over")
+        try:
+            await self._tick_until(lambda: self._must_stop() or takes.done(), math.inf)
+            await self._tick_until(lambda: not self._running, self._grace)
+            self._stop_handlers(reason)
+            await self._tick_until(lambda: not self._running, STOP_WITHIN)
+            for call in self._running:
+                for lease in call.leases:
+                    log.warning("the handler of job %s ignores job.stopped, and still runs", lease.name)
+                    self._leases.answer(lease, verdict_of(reason))
+            self._freed.set()
+            await self._tick_until(lambda: takes.done() and not self._leases.held, SETTLE_WITHIN)
+            if takes.done():
+                takes.result()
+        finally:
+            takes.cancel()
+            self._stop_handlers(reason)
+            self._leases.close()
+            self._handlers.close()
+
+    def _must_stop(self) -> bool:
+        if self._stop and self._stop.is_set():
+            self.stop()
+        return self._stopping
+
+    def _stop_handlers(self, reason: FanfoldError) -> None:
+        for call in self._running:
+            for lease in call.leases:
+                lease.stop(reason)
+            call.cancel_if_stopped()
+
+    async def _tick_until(self, condition: Callable[[], bool], within: float) -> None:
+        deadline = monotonic() + within
+        while not condition() and monotonic() < deadline:
+            for call in self._running:
+                call.cancel_if_stopped()
+                if monotonic() - call.since > START_WITHIN and call.claim():
+                    self._transport.warn_seldom(f"jobs of {self._topic} go back unstarted: does async code block?")
+                    for lease in call.leases:
+                        self._leases.answer(lease, NOT_STARTED)
+            self._leases.flush()
+            self._leases.extend_due()
+            await asyncio.sleep(TICK)
+
+    async def _take_until_stopped(self) -> None:
+        idle = False
+        failures = 0
+        while not self._must_stop():
+            if len(self._running) == self._concurrency:
+                self._freed.clear()
+                await self._freed.wait()
+                continue
+            leases = await self._take(idle)
+            if leases is None:
+                await backoff(failures)
+                failures += 1
+                continue
+            failures = 0
+            idle = not leases
+            await self._start(leases)
+
+    async def _take(self, idle: bool) -> list[Lease] | None:
+        """Returns None after a failure that waiting can cure."""
+        acks = self._leases.acks_for_take()
+        most = min((self._concurrency - len(self._running)) * self._batch_size, MAX_BATCH)
+        wait = POLL if idle and not acks else 0
+        body = json.dumps({"ack": [lease.taken["receipt"] for lease in acks]})
+        sent_at = monotonic()
+        self._polling = wait > 0
+        answer = await self._transport.send("POST", f"{self._path('/take')}&max={most}&wait={wait}s", body, wait=wait)
+        self._polling = False
+        if isinstance(answer, FanfoldError):
+            # One bad receipt fails a whole take, so the acks go on by themselves.
+            spawn(self._leases.deliver(acks, repeated=True))
+            if not answer.temporary and not acks:
+                raise answer
+            doubt = ". If it took jobs, they come again after their time-out" if answer.code == "uncertain" else ""
+            self._transport.warn_seldom(f"take from {self._topic}: {answer}; trying again{doubt}")
+            return None
+        for lease, error in zip(acks, errors_of(answer.get("acks", [])), strict=True):
+            self._leases.settled(lease, error, repeated=False)
+        leases = [Lease(taken, sent_at) for taken in answer["messages"]]
+        self._leases.held.update(leases)
+        return leases
+
+    async def _start(self, leases: list[Lease]) -> None:
+        # The answer may have waited in a buffer while this process stood still, and the jobs may be another's by now.
+        now = monotonic()
+        stale = any(now - lease.confirmed_at > (lease.visibility or SHORTEST_VISIBILITY) for lease in leases)
+        if stale:
+            await self._leases.extend(leases)
+        for lease in leases:
+            if self._must_stop() or lease.stop_reason or (stale and lease.confirmed_at < now):
+                self._leases.answer(lease, NOT_STARTED)
+        for batch in chunks([lease for lease in leases if not lease.verdict], self._batch_size):
+            call = Call(batch)
+            self._running.add(call)
+            self._handlers.start(call, len(self._running))
+
+    def _ended(self, call: Call) -> None:
+        for lease in call.leases:
+            self._leases.answer(lease, call.verdicts.get(lease, NOT_STARTED))
+        self._running.discard(call)
+        self._freed.set()
+        if self._polling:
+            asyncio.get_running_loop().call_soon(self._leases.flush)

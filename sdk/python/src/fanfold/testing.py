@@ -1,0 +1,95 @@
+"""A real broker for a test."""
+
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Iterable
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+
+from ._background import submit
+from ._client import Fanfold
+from ._wire import MAX_BATCH, T, bytes_of, queue_path
+
+__all__ = ["Broker", "DeadLetter"]
+
+_WAIT = 30
+_READY = re.compile(r"(http:\S+)/metrics")
+
+
+@dataclass(frozen=True)
+class DeadLetter:
+    name: str
+    reason: str
+    value: bytes
+
+
+def _poll(what: str, look: Callable[[], T], good: Callable[[T], object]) -> T:
+    deadline = time.monotonic() + _WAIT
+    while not good(seen := look()):
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"timed out waiting for {what}: {seen}")
+        time.sleep(0.02)
+    return seen
+
+
+class Broker:
+    """Starts `fanfold serve` on free ports. Its waits fail after 30 seconds.
+
+    The program is `binary`, or $FANFOLD_BINARY, or fanfold in PATH.
+    """
+
+    def __init__(self, binary: str | None = None, args: Iterable[str] = ()) -> None:
+        binary = binary or os.environ.get("FANFOLD_BINARY", "fanfold")
+        if not shutil.which(binary):
+            raise FileNotFoundError(f"there is no program {binary}; put fanfold into PATH, or set FANFOLD_BINARY")
+        # The broker would read these variables as its settings.
+        env = {name: value for name, value in os.environ.items() if not name.startswith("FANFOLD_")}
+        with ExitStack() as cleanup:
+            folder = Path(tempfile.mkdtemp(prefix="fanfold-"))
+            cleanup.callback(shutil.rmtree, folder)
+            flags = ["--data-dir", str(folder / "data"), "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0"]
+            log = folder / "log"
+            with log.open("w") as output:
+                process = subprocess.Popen([binary, "serve", *flags, *args], stdout=output, stderr=output, env=env)
+            cleanup.callback(process.wait)
+            cleanup.callback(process.kill)
+            text = _poll("the broker", log.read_text, lambda text: _READY.search(text) or process.poll() is not None)
+            ready = _READY.search(text)
+            if not ready:
+                raise RuntimeError(f"the broker has not started: {log.read_text()}")
+            self.url: str = ready[1]
+            self.client = cleanup.enter_context(Fanfold(self.url))
+            self._cleanup = cleanup.pop_all()
+
+    def await_done(self, topic: str, *, group: str | None = None) -> None:
+        """Waits until all jobs of a queue are finished, also delayed ones."""
+        _poll(
+            f"the jobs of {topic}",
+            lambda: self.client.depth(topic, group=group),
+            lambda depth: depth.ready + depth.locked + depth.delayed + depth.blocked == 0,
+        )
+
+    def dead_letters(self, topic: str, count: int, *, group: str | None = None) -> list[DeadLetter]:
+        """Waits for at least `count` dead letters, and returns up to 100."""
+        path = f"{queue_path(topic, group, '/messages')}&state=dead&max={MAX_BATCH}"
+        letters = _poll(
+            f"{count} dead letters of {topic}",
+            lambda: submit(self.client._session.transport.call("GET", path)).result()["messages"],
+            lambda seen: len(seen) >= count,
+        )
+        return [DeadLetter(letter["job"], letter.get("reason", ""), bytes_of(letter)) for letter in letters]
+
+    def stop(self) -> None:
+        """Closes the client, ends the broker, and removes its data."""
+        self._cleanup.close()
+
+    def __enter__(self) -> "Broker":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop()

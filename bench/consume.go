@@ -53,7 +53,7 @@ type readers struct {
 	running sync.WaitGroup
 
 	counted        span // of the times from due to read
-	times          *timings
+	times          *Timings
 	records, bytes atomic.Int64
 	counting       struct {
 		records, bytes int64
@@ -79,7 +79,7 @@ func startReaders(ctx context.Context, r Reading) (*readers, error) {
 	if r.Follow && r.Duration <= 0 {
 		return nil, errors.New("following a topic needs a duration above 0")
 	}
-	rs := &readers{Reading: r, times: newTimings()}
+	rs := &readers{Reading: r, times: NewTimings()}
 	rs.going, rs.fail = context.WithCancelCause(ctx)
 	from, to, err := bounds(ctx, r)
 	if err != nil {
@@ -183,7 +183,7 @@ func (o *reader) run(ctx context.Context) {
 				o.sum.Add(r.Value)
 				records, bytes = records+1, bytes+int64(len(r.Value))
 				if due, ok := dueOf(r.Value); ok && rs.Follow && rs.counted.holds(due) {
-					rs.times.add(now.Sub(due))
+					rs.times.Add(now.Sub(due))
 				}
 			}
 			if n := len(p.Records); n > 0 && !rs.Follow && p.Records[n-1].Offset+1 >= o.ends[p.Partition] {
@@ -257,7 +257,7 @@ func (rs *readers) result(err error) (Result, error) {
 		return r, err
 	}
 	r.count(rs.counting.records, rs.counting.bytes, rs.counting.took)
-	r.EndToEnd = rs.times.distribution()
+	r.EndToEnd = rs.times.Distribution()
 	if rs.Follow || rs.Duration > 0 {
 		return r, nil // readers may stand at different places
 	}

@@ -24,21 +24,23 @@ type Distribution struct {
 // Times longer than this count as this.
 const longest = 10 * time.Minute
 
-// timings collects times from several goroutines.
-type timings struct {
+// Timings collects times from several goroutines, in memory of a fixed size.
+type Timings struct {
 	mu struct {
 		sync.Mutex
 		h *hdrhistogram.Histogram
 	}
 }
 
-func newTimings() *timings {
-	t := &timings{}
+// NewTimings returns an empty collection.
+func NewTimings() *Timings {
+	t := &Timings{}
 	t.mu.h = hdrhistogram.New(1, longest.Microseconds(), 3)
 	return t
 }
 
-func (t *timings) add(d time.Duration) {
+// Add counts one time.
+func (t *Timings) Add(d time.Duration) {
 	micros := min(max(d.Microseconds(), 1), longest.Microseconds())
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -46,7 +48,7 @@ func (t *timings) add(d time.Duration) {
 }
 
 // join adds what o has collected.
-func (t *timings) join(o *timings) {
+func (t *Timings) join(o *Timings) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	t.mu.Lock()
@@ -54,8 +56,8 @@ func (t *timings) join(o *timings) {
 	t.mu.h.Merge(o.mu.h)
 }
 
-// distribution is nil where nothing was collected.
-func (t *timings) distribution() *Distribution {
+// Distribution is nil if nothing was collected.
+func (t *Timings) Distribution() *Distribution {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	h := t.mu.h

@@ -111,7 +111,7 @@ func exchangeWith(ctx context.Context, l Load, dial func(ctx context.Context, nu
 	if l.Watch.Live == nil {
 		l.Watch.Live = &Live{}
 	}
-	e := &exchange{load: l, filler: newFiller(l.Text), times: newTimings()}
+	e := &exchange{load: l, filler: newFiller(l.Text), times: NewTimings()}
 	e.going, e.fail = context.WithCancelCause(ctx)
 	defer e.fail(nil)
 	reading := follow(readers, &e.counted)
@@ -143,7 +143,7 @@ func exchangeWith(ctx context.Context, l Load, dial func(ctx context.Context, nu
 			return r, fmt.Errorf("read were %v, but written %v", one.sum, *r.Acked)
 		}
 	}
-	r.Read, r.EndToEnd = r.Acked, reading.times.distribution()
+	r.Read, r.EndToEnd = r.Acked, reading.times.Distribution()
 	return r, nil
 }
 
@@ -154,7 +154,7 @@ type exchange struct {
 	fail    context.CancelCauseFunc
 	stopped atomic.Bool
 	counted span
-	times   *timings
+	times   *Timings
 	records atomic.Int64
 	sums    struct {
 		sync.Mutex
@@ -189,7 +189,7 @@ func (e *exchange) measure(connections []Exchanger) (Result, error) {
 	}
 	r := Result{Clients: l.Clients, Acked: &e.sums.all}
 	r.count(records, records*int64(l.RecordBytes), took)
-	r.Ack = e.times.distribution()
+	r.Ack = e.times.Distribution()
 	return r, nil
 }
 

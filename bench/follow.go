@@ -55,7 +55,7 @@ type following struct {
 	connections [][]Follower
 	readers     []*followed
 	counted     *span // of the times from due to read
-	times       *timings
+	times       *Timings
 	running     sync.WaitGroup
 }
 
@@ -69,7 +69,7 @@ type followed struct {
 }
 
 func follow(readers [][]Follower, counted *span) *following {
-	f := &following{connections: readers, counted: counted, times: newTimings()}
+	f := &following{connections: readers, counted: counted, times: NewTimings()}
 	for _, connections := range readers {
 		one := &followed{failed: make(chan error, len(connections))}
 		f.readers = append(f.readers, one)
@@ -96,7 +96,7 @@ func (f *following) read(one *followed, c Follower) error {
 			return err
 		}
 		if due, ok := dueOf(value); ok && f.counted.holds(due) {
-			f.times.add(time.Since(due))
+			f.times.Add(time.Since(due))
 		}
 		sum.Add(value)
 		bytes += int64(len(value))

@@ -17,6 +17,11 @@ func Latency(ctx context.Context, l Load, readerCount int, background ...Load) (
 	if l.Rate <= 0 {
 		return Result{}, errNoRate
 	}
+	return Stream(ctx, l, readerCount, background...)
+}
+
+// Stream is like [Latency], but also takes a load without a rate.
+func Stream(ctx context.Context, l Load, readerCount int, background ...Load) (Result, error) {
 	rs, err := startReaders(ctx, Reading{
 		Brokers: l.Brokers, Options: l.Options, Topic: l.Topic, Readers: readerCount,
 		Follow: true, Duration: l.Duration,
@@ -55,7 +60,7 @@ func Latency(ctx context.Context, l Load, readerCount int, background ...Load) (
 			return result, fmt.Errorf("read from %s were %v, but acknowledged were %v", l.Topic, one.sum, *result.Acked)
 		}
 	}
-	result.Read, result.EndToEnd = result.Acked, rs.times.distribution()
+	result.Read, result.EndToEnd = result.Acked, rs.times.Distribution()
 	return result, behind.finish(ctx, &result)
 }
 

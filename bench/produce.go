@@ -35,7 +35,7 @@ type writers struct {
 	stop    context.CancelFunc      // ends the schedule, not what is in flight
 	running sync.WaitGroup
 	started time.Time
-	times   [16]*timings // of several writers each
+	times   [16]*Timings // of several writers each
 
 	counted  *span
 	records  atomic.Int64 // acknowledged so far
@@ -51,7 +51,7 @@ type writer struct {
 	number  int
 	client  *kgo.Client
 	records sync.Pool // *kgo.Record with a value
-	timings *timings
+	timings *Timings
 	sum     Sum // of what was acknowledged; the client calls back in one goroutine
 }
 
@@ -68,7 +68,7 @@ func startWriters(ctx context.Context, l Load, counted *span) (*writers, error) 
 	var scheduled context.Context
 	scheduled, w.stop = context.WithCancel(w.going)
 	for i := range w.times {
-		w.times[i] = newTimings()
+		w.times[i] = NewTimings()
 	}
 	for i := range l.Clients {
 		client, err := l.newProducer()
@@ -181,7 +181,7 @@ func (w *writers) finish(ctx context.Context) (Result, error) {
 	defer unblock()
 	w.running.Wait()
 	r := Result{Clients: w.load.Clients, Acked: &Sum{}}
-	times := newTimings()
+	times := NewTimings()
 	for _, one := range w.clients {
 		if err := one.client.Flush(ctx); err != nil {
 			return r, fmt.Errorf("wait for the last acknowledgements: %w", err)
@@ -196,7 +196,7 @@ func (w *writers) finish(ctx context.Context) (Result, error) {
 		times.join(t)
 	}
 	r.count(w.counting.records, w.counting.records*int64(w.load.RecordBytes), w.counting.took)
-	r.Ack = times.distribution()
+	r.Ack = times.Distribution()
 	return r, nil
 }
 

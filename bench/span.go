@@ -22,11 +22,11 @@ func (s *span) holds(at time.Time) bool {
 }
 
 // acked adds the time that a record took, if it was due in the span.
-func (s *span) acked(due time.Time, times *timings) {
+func (s *span) acked(due time.Time, times *Timings) {
 	if !s.holds(due) {
 		return
 	}
-	times.add(time.Since(due))
+	times.Add(time.Since(due))
 	if !s.measured.Load() { // most records only read the shared flag
 		s.measured.Store(true)
 	}

@@ -17,7 +17,7 @@ import (
 // fails unless readers of committed records get exactly what was committed.
 func Transactions(ctx context.Context, l Load, records int) (Result, error) {
 	var counting atomic.Bool
-	commits := newTimings()
+	commits := NewTimings()
 	inner := l.Watch
 	l.Watch.Begin = func() { inner.begin(); counting.Store(true) }
 	l.Watch.End = func() { counting.Store(false); inner.end() }
@@ -38,7 +38,7 @@ func Transactions(ctx context.Context, l Load, records int) (Result, error) {
 	if err != nil {
 		return result, err
 	}
-	result.Commit, result.Acked = commits.distribution(), &Sum{}
+	result.Commit, result.Acked = commits.Distribution(), &Sum{}
 	for _, t := range producers {
 		result.Acked.Join(t.sum)
 	}
@@ -54,7 +54,7 @@ type transactor struct {
 	values   [][]byte
 	sum      Sum // of what was committed
 	counting *atomic.Bool
-	commits  *timings
+	commits  *Timings
 }
 
 func (t *transactor) Exchange(value []byte) error {
@@ -78,7 +78,7 @@ func (t *transactor) Exchange(value []byte) error {
 		return fmt.Errorf("commit: %w", err)
 	}
 	if t.counting.Load() {
-		t.commits.add(time.Since(began))
+		t.commits.Add(time.Since(began))
 	}
 	for _, v := range t.values {
 		t.sum.Add(v)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/internal/onlooker"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
@@ -222,7 +223,9 @@ func (d *delivery) wait(ctx context.Context, m *incoming) error {
 	p.mu.waits[m] = append(p.mu.waits[m], done)
 	s := p.mu.session
 	p.mu.Unlock()
-	s.hurry()
+	if !onlooker.Is(ctx) {
+		s.hurry()
+	}
 	select {
 	case err := <-done:
 		return err

@@ -53,7 +53,8 @@ every record is read back and compared by checksum.
 
 The load goes to a topic made for it, which is deleted at the end, unless
 --topic names one.`,
-		Example: `  fanfold bench produce --clients 4                     as fast as it goes
+		Example: `  fanfold bench queue                                   publishers and workers
+  fanfold bench produce --clients 4                     as fast as it goes
   fanfold bench produce --rate 50000 --record-bytes 200   at a steady rate
   fanfold bench consume --fill 4GiB --readers 8         8 readers of all of it
   fanfold bench latency --rate 1000                     from due to read
@@ -61,7 +62,7 @@ The load goes to a topic made for it, which is deleted at the end, unless
 		Args: cobra.ArbitraryArgs,
 		RunE: groupOf,
 	})
-	cmd.AddCommand(a.benchProduce(), a.benchConsume(), a.benchLatency(), a.benchMixed())
+	cmd.AddCommand(a.benchQueue(), a.benchProduce(), a.benchConsume(), a.benchLatency(), a.benchMixed())
 	return cmd
 }
 

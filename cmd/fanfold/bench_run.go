@@ -169,6 +169,12 @@ func (l *liveLine) begin() {
 
 const barWidth = 24
 
+// progressBar draws a part from 0 to 1.
+func progressBar(part float64) string {
+	full := int(min(max(part, 0), 1) * barWidth)
+	return "[" + strings.Repeat("=", full) + strings.Repeat(" ", barWidth-full) + "]"
+}
+
 func (l *liveLine) text() string {
 	now, records, bytes := time.Now(), l.live.Records.Load(), l.live.Bytes.Load()
 	seconds := max(now.Sub(l.last).Seconds(), 1e-3)
@@ -184,12 +190,11 @@ func (l *liveLine) text() string {
 	case l.duration > 0 && !counts.IsZero():
 		part = now.Sub(counts).Seconds() / l.duration.Seconds()
 	}
-	full := int(min(max(part, 0), 1) * barWidth)
 	doing := l.doing
 	if l.duration > 0 && counts.IsZero() {
 		doing = "warming up"
 	}
-	return fmt.Sprintf("%s [%s%s] %s records/s, %s/s", doing, strings.Repeat("=", full), strings.Repeat(" ", barWidth-full),
+	return fmt.Sprintf("%s %s %s records/s, %s/s", doing, progressBar(part),
 		units.FormatCount(int64(perSecond)), units.FormatBytes(int64(bytesPerSecond)))
 }
 
@@ -357,18 +362,25 @@ func (b *benchRun) summarize(r benchReport) error {
 	case r.Result.Read != nil:
 		fmt.Fprintf(out, "read: %v\n", r.Result.Read)
 	}
+	return b.writeTimes([]timesRow{{"due to acknowledged", r.Result.Ack}, {"due to read", r.Result.EndToEnd}})
+}
+
+type timesRow struct {
+	name  string
+	times *bench.Distribution // nil leaves the row out
+}
+
+func (b *benchRun) writeTimes(rows []timesRow) error {
 	t := table.New(table.Left("MILLISECONDS"), table.Right("P50"), table.Right("P90"), table.Right("P99"), table.Right("P99.9"), table.Right("P99.99"), table.Right("MAX"))
 	t.Heading = b.app.outStyle.heading
-	row := func(name string, d *bench.Distribution) {
-		if d != nil {
+	for _, row := range rows {
+		if d := row.times; d != nil {
 			ms := func(v float64) string { return fmt.Sprintf("%.3f", v) }
-			t.Row(name, ms(d.P50), ms(d.P90), ms(d.P99), ms(d.P999), ms(d.P9999), ms(d.Max))
+			t.Row(row.name, ms(d.P50), ms(d.P90), ms(d.P99), ms(d.P999), ms(d.P9999), ms(d.Max))
 		}
 	}
-	row("due to acknowledged", r.Result.Ack)
-	row("due to read", r.Result.EndToEnd)
 	if t.Len() == 0 {
 		return nil
 	}
-	return t.Write(out)
+	return t.Write(b.app.stdout)
 }

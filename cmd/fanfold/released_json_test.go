@@ -31,6 +31,7 @@ var jsonOutputs = map[string]any{
 	"backup restore":              restoreResult{},
 	"backup verify":               []backup.Verified{},
 	"bench":                       benchReport{},
+	"bench queue":                 queueBenchReport{},
 	"cluster add":                 admin.PlanResult{},
 	"cluster can-stop":            admin.StopCheck{},
 	"cluster decommission":        admin.PlanResult{},

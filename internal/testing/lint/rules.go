@@ -22,7 +22,7 @@ var layers = [][]string{
 	{"broker"},
 	{"internal/web"},
 	{"internal/gateway"},
-	{"internal/admin/inprocess", "internal/apply"},
+	{"internal/admin/inprocess", "internal/apply", "internal/queuebench"},
 	{"bench", "internal/backup", "internal/queue/worker"},
 	{"client", "internal/admin", "internal/queue/queueapi"},
 	{"internal/queue"},
@@ -37,7 +37,7 @@ var layers = [][]string{
 	{"protocol", "internal/gateway/amqp/frame", "internal/files", "internal/objectstore", "internal/queue/queuewire"},
 	{"internal/queue/setting"},
 	{"internal/groupcall", "internal/silence", "internal/stall", "internal/text", "internal/vfs", "internal/wire"},
-	{"internal/binread", "internal/budget", "internal/errno", "internal/invariants", "internal/lock", "internal/risk", "internal/sorted", "internal/tree", "internal/wait"},
+	{"internal/binread", "internal/budget", "internal/errno", "internal/invariants", "internal/lock", "internal/onlooker", "internal/risk", "internal/sorted", "internal/tree", "internal/wait"},
 	{"internal/stress"},
 }
 
@@ -65,7 +65,7 @@ var barriers = []struct {
 		why:  "a gateway translates, and calls the queue's service",
 	},
 	{
-		from:   []string{"client", "bench", "internal/admin", "internal/apply", "internal/queue/worker", "internal/queue/queuemake"},
+		from:   []string{"client", "bench", "internal/queuebench", "internal/admin", "internal/apply", "internal/queue/worker", "internal/queue/queuemake"},
 		to:     slices.Concat(storage, queueCore),
 		except: []string{"client/fanfoldtest"},
 		why:    "it asks a cluster from outside",

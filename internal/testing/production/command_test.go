@@ -243,6 +243,9 @@ var commandRows = []row{
 		command("bench consume --topic @ -o json", someRecords),
 		command("bench latency --topic @"+shortBench, someRecords),
 	}},
+	{"bench queue (unreleased)", "create,read,write,delete topic fanfold-bench-*; read,delete,alter-configs group fanfold-bench-*", nil, steps{
+		command("bench queue -p 1 --groups 2 --fail-percent 10"+shortBench, `"finished": [1-9]`),
+	}},
 	{"bench mixed", "create,read,write,delete topic fanfold-bench-*", nil, steps{command("bench mixed -p 1 --behind-rate 100"+shortBench, someRecords)}},
 
 	{"schedule create, schedule pause, schedule resume, schedule run, schedule reset, schedule delete (newer)", toPublish, queue, steps{

@@ -1,0 +1,205 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/client"
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queuebench"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+const queueBenchRights = `Under ACLs a run needs create, write, read and delete on the topics
+fanfold-bench-*, and read, delete and alter-configs on the groups fanfold-bench-*`
+
+// queueBench is one run of bench queue.
+type queueBench struct {
+	benchRun // has the topic, and deletes it
+
+	load        queuebench.Load
+	options     client.QueueOptions
+	jobBytes    sizeFlag
+	failPercent float64
+	groups      []string // that may have been created
+}
+
+func (a *app) benchQueue() *cobra.Command {
+	b := &queueBench{benchRun: benchRun{app: a, flags: &benchFlags{}, verb: "queue"}}
+	cmd := &cobra.Command{
+		Use:   "queue [flags]",
+		Short: "Publish jobs and work on them, at the same time",
+		Long: `Runs publishers and workers of the Go library on a new queue, which it deletes at
+the end. It shows jobs a second, and the time from publishing a job until it is
+stored, until a worker starts it, and until the broker has confirmed its ack.
+It fails if a group has missed a job, and it counts the jobs that came twice.
+
+Without --rate it finds the most jobs a second, and the times include the wait in
+the backlog. To measure latency, give a lower --rate: times then count from when a
+job was due. It also works with Apache Kafka 4.2 or later.
+
+` + queueBenchRights + ".",
+		Example: `  fanfold bench queue                                 as fast as it goes
+  fanfold bench queue --rate 1000                     latency at a steady rate
+  fanfold bench queue --workers 200 --job-time 50ms --fail-percent 5
+  fanfold bench queue --groups 3 --keys 100 -c fanfold.delivery.order=key`,
+		Args: withUsage(cobra.NoArgs), ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	b.addFlags(cmd)
+	isJSON := addOutput(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		if err := b.readFlags(); err != nil {
+			return err
+		}
+		if b.maker, err = a.connect(cmd.Context()); err != nil {
+			return err
+		}
+		// With a random name, a run cannot meet a queue of a user or of another run.
+		b.topic = "fanfold-bench-queue-" + strings.ToLower(rand.Text()[:12])
+		result, err := b.measure(cmd.Context())
+		if cmd.Context().Err() != nil {
+			err = admin.ErrInterrupted
+		}
+		err = errors.Join(err, b.deleteGroups(), b.end())
+		if lacksRights(err) {
+			err = fmt.Errorf("%w\n%s", err, queueBenchRights)
+		}
+		return errors.Join(err, b.write(result, err, isJSON()))
+	}
+	return cmd
+}
+
+func lacksRights(err error) bool {
+	return errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.GroupAuthorizationFailed)
+}
+
+func (b *queueBench) addFlags(cmd *cobra.Command) {
+	b.load = queuebench.Load{Warmup: time.Second, Duration: 10 * time.Second, LostAfter: time.Minute}
+	b.jobBytes = 1 << 10
+	flags := cmd.Flags()
+	flags.IntVar(&b.load.Publishers, "publishers", 64, "`number` of publishers; each waits until its job is stored")
+	flags.IntVar(&b.load.Workers, "workers", 64, "`number` of workers in each group; each runs one job at a time")
+	flags.IntVar(&b.load.Groups, "groups", 1, "`number` of groups; each gets all jobs")
+	flags.IntVar(&b.flags.clients, "clients", 1, "`number` of clients that publishers and workers share, as if they were so many programs")
+	flags.Float64Var(&b.load.Rate, "rate", 0, "`jobs` a second of all publishers; 0 is as fast as it goes")
+	flags.Var(&b.jobBytes, "job-bytes", "size of a job")
+	flags.Var((*durationFlag)(&b.load.JobTime), "job-time", "how long a worker takes for a job")
+	flags.Float64Var(&b.failPercent, "fail-percent", 0, "`percentage` of the jobs that fail once; they come again without a backoff")
+	flags.IntVar(&b.load.Keys, "keys", 0, "`number` of different keys (default: jobs have no key)")
+	flags.IntVar(&b.load.Backlog, "backlog", 0, "`number` of unfinished jobs at which publishers wait (default: enough to keep the workers busy; with --rate a million)")
+	flags.Var((*durationFlag)(&b.load.Warmup), "warmup", "load before what counts")
+	flags.Var((*durationFlag)(&b.load.Duration), "duration", "how long is measured")
+	flags.Var((*durationFlag)(&b.load.LostAfter), "lost-after", "count the missing jobs as lost if none comes for this long; keep it above the visibility time-out")
+	flags.IntVarP(&b.options.Partitions, "partitions", "p", 0, "`number` of partitions (default: as for any new queue)")
+	flags.IntVarP(&b.options.Replicas, "replicas", "r", 0, "`number` of replicas (default: as for any new queue)")
+	flags.StringArrayVarP(&b.flags.configs, "config", "c", nil, "`name=value` of a config of the queue; repeat it for more")
+}
+
+// readFlags checks the flags, and completes the load and the queue's options.
+func (b *queueBench) readFlags() error {
+	l := &b.load
+	l.JobBytes = int(b.jobBytes)
+	l.FailShare = b.failPercent / 100
+	for _, f := range []struct {
+		name               string
+		value, least, most float64
+	}{
+		{"publishers", float64(l.Publishers), 1, 50_000},
+		{"workers", float64(l.Workers), 1, 50_000},
+		{"groups", float64(l.Groups), 1, queuebench.MaxGroups},
+		{"clients", float64(b.flags.clients), 1, 1000},
+		{"rate", l.Rate, 0, 1e9},
+		{"job-bytes", float64(l.JobBytes), queuebench.MinJobBytes, 999_000}, // what fits into a batch of the library
+		{"fail-percent", b.failPercent, 0, 100},
+		{"keys", float64(l.Keys), 0, 1e9},
+		{"backlog", float64(l.Backlog), 0, queuebench.MaxBacklog},
+		{"partitions", float64(b.options.Partitions), 0, 1e6},
+		{"replicas", float64(b.options.Replicas), 0, math.MaxInt16},
+	} {
+		if f.value < f.least || f.value > f.most || math.IsNaN(f.value) {
+			return usagef("--%s must be from %.0f to %.0f", f.name, f.least, f.most)
+		}
+	}
+	switch {
+	case l.Duration <= 0:
+		return usagef("--duration must be above 0, for example 10s")
+	case l.LostAfter <= 0:
+		return usagef("--lost-after must be above 0, for example 1m")
+	case l.JobTime >= l.Duration:
+		return usagef("--job-time must be shorter than --duration, which is %v", l.Duration)
+	case int64(l.Publishers)*int64(l.JobBytes) > 1<<30:
+		return usagef("--publishers times --job-bytes must not be above 1 GiB: each publisher keeps a job in memory")
+	}
+	settings, err := parseSettings(b.flags.configs)
+	b.options.Configs = map[string]string{}
+	for _, s := range settings {
+		b.options.Configs[s.Name] = s.Value
+	}
+	return err
+}
+
+func (b *queueBench) measure(ctx context.Context) (*queuebench.Result, error) {
+	cfg := client.Config{Brokers: b.app.brokers, Name: "fanfold-bench", Logger: slog.New(warnings{b.app}), Options: b.app.clientOptions()}
+	library, err := queuebench.OpenLibrary(cfg, b.topic, b.flags.clients)
+	if err != nil {
+		return nil, err
+	}
+	defer library.Close() // before the topic is deleted, or a publisher could create it again
+	for group := range b.load.Groups {
+		if err := b.createQueue(ctx, library, group); err != nil {
+			return nil, err
+		}
+	}
+	run := queuebench.New(library, b.load)
+	if b.app.errTerminal {
+		defer showProgress(b.app.stderr, queueProgress(run, b.load.Duration))()
+	}
+	return run.Measure(ctx)
+}
+
+func (b *queueBench) createQueue(ctx context.Context, library *queuebench.Library, group int) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	defer b.show("creating the queue " + b.topic)()
+	// An interrupt waits for the answer. Otherwise the queue could appear after its deletion.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), b.app.timeout)
+	defer cancel()
+	err := library.Create(ctx, group, b.options)
+	// After other errors, a part of the queue may exist.
+	if !errors.Is(err, kerr.TopicAuthorizationFailed) {
+		b.made = []string{b.topic}
+	}
+	if !lacksRights(err) {
+		b.groups = append(b.groups, library.Group(group))
+	}
+	return err
+}
+
+// deleteGroups deletes no topics with them, because a config may have named a user's topic for dead letters.
+func (b *queueBench) deleteGroups() error {
+	defer b.show("deleting the queue " + b.topic)()
+	ctx, cancel := context.WithTimeout(context.Background(), b.app.timeout)
+	defer cancel()
+	return errors.Join(wait.Each(b.groups, 8, func(group string) error {
+		for {
+			_, err := admin.DeleteQueue(ctx, b.maker, admin.Queue{Topic: b.topic, Group: group}, admin.QueueDeletion{IfExists: true})
+			if err == nil {
+				return nil
+			}
+			// The broker may not know yet that the last worker has left.
+			if !errors.Is(err, kerr.NonEmptyGroup) || !wait.For(ctx, 100*time.Millisecond) {
+				return fmt.Errorf("%w; delete the run's group with: fanfold group delete %s", err, group)
+			}
+		}
+	})...)
+}

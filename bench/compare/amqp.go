@@ -33,6 +33,18 @@ func dialAMQP(address string) (amqpClient, error) {
 	return amqpClient{channel, conn}, nil
 }
 
+// dialConfirmed is for a publisher that wants confirms.
+func dialConfirmed(address string) (amqpClient, error) {
+	c, err := dialAMQP(address)
+	if err != nil {
+		return c, err
+	}
+	if err := c.Confirm(false); err != nil {
+		return c, errors.Join(err, c.Close())
+	}
+	return c, nil
+}
+
 // Close closes the connection, and with it the channel.
 func (c amqpClient) Close() error { return c.conn.Close() }
 
@@ -93,12 +105,9 @@ func (r *rabbitServer) exchange(ctx context.Context, l bench.Load) (bench.Result
 
 func (r *rabbitServer) exchangers(_ context.Context, l bench.Load) (dialExchanger, error) {
 	return func(_ context.Context, number int) (bench.Exchanger, error) {
-		c, err := dialAMQP(l.Brokers[0])
+		c, err := dialConfirmed(l.Brokers[0])
 		if err != nil {
 			return nil, err
-		}
-		if err := c.Confirm(false); err != nil {
-			return nil, errors.Join(err, c.Close())
 		}
 		return rabbitPublisher{c, r.queue(l.Topic, number)}, nil
 	}, nil

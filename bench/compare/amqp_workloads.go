@@ -18,6 +18,10 @@ var amqpWorkloads = []workload{
 	perfTestWorkload("amqp-worker", "one consumer with prefetch 1", 1, oneAtATime(1), cpuPerRecord),
 	perfTestWorkload("amqp-workers-8", "eight consumers with prefetch 1", 1, oneAtATime(8), cpuPerRecord),
 	perfTestWorkload("amqp-worker-cluster", "one consumer with prefetch 1, at one of three nodes", clusterSize, oneAtATime(1), cpuPerRecord),
+	{
+		name: "amqp-prefetch-cluster", title: "Three nodes, AMQP: one connection takes a backlog of messages of 1 KiB, and acks each", systems: replicating,
+		nodes: clusterSize, amqp: true, bare: true, plots: []string{prefetch64, prefetch8}, run: comparePrefetch,
+	},
 	growthWorkload("amqp-backlogs", "AMQP: one connection consumes 10 backlogs of 5 MB, and then 100", 10, consumeBacklogs),
 	growthWorkload("amqp-fanout", "AMQP: 10,000 messages of 100 bytes go to 20 queues, and then to 200", 20, fanOutSmallMessages),
 	{
@@ -30,7 +34,7 @@ var amqpWorkloads = []workload{
 func perfTestWorkload(name, title string, nodes int, clients []string, cost string) workload {
 	systems := amqpSystems
 	if nodes > 1 {
-		systems = []string{fanfold, rabbitmq}
+		systems = replicating
 	}
 	return workload{
 		name: name, title: "AMQP with RabbitMQ's PerfTest, persistent messages of 1 KiB with confirms: " + title, nodes: nodes,

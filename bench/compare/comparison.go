@@ -22,7 +22,6 @@ import (
 type comparison struct {
 	options
 	out      io.Writer
-	command  string
 	work     string     // binaries, and data below it
 	memory   *pageCache // nil: it is left as it is
 	systems  []system
@@ -31,8 +30,8 @@ type comparison struct {
 	leftOut  map[string]string // and why
 }
 
-// open builds and fetches the systems.
-func (c *comparison) open(ctx context.Context) error {
+// open builds and fetches the systems of some workloads.
+func (c *comparison) open(ctx context.Context, chosen []workload) error {
 	tree, err := sourceTree(ctx)
 	if err != nil {
 		return err
@@ -57,6 +56,9 @@ func (c *comparison) open(ctx context.Context) error {
 		if s.name() == fanfoldBefore && c.before == "" {
 			continue
 		}
+		if s.name() != fanfoldBefore && !slices.ContainsFunc(chosen, func(w workload) bool { return slices.Contains(w.systems, s.name()) }) {
+			continue
+		}
 		if c.options.systems != "all" && !slices.Contains(strings.Split(c.options.systems, ","), s.name()) && s.name() != fanfoldBefore {
 			c.leftOut[s.name()] = "not asked for"
 			continue
@@ -73,6 +75,9 @@ func (c *comparison) open(ctx context.Context) error {
 			c.leftOut[s.name()] = first
 			fmt.Fprintf(c.out, "without %s: %v\n", s.title(), err)
 			continue
+		}
+		if c.program != "" && (s.name() == fanfold || s.name() == fanfoldUnsynced) {
+			version = cmp.Or(c.commit, version)
 		}
 		c.versions[s.name()] = version
 		c.systems = append(c.systems, s)
@@ -182,7 +187,10 @@ func (c *comparison) workload(ctx context.Context, w *workload) error {
 	if err := c.rounds(ctx, w, contenders, r); err != nil {
 		return err
 	}
-	return r.save(c.options.out)
+	if err := r.save(c.options.out); err != nil || !c.publish {
+		return err
+	}
+	return r.publish(publishedDir)
 }
 
 // openGateways finds the ports that a workload needs and a system does not have yet.
@@ -196,8 +204,11 @@ func (w *workload) openGateways(at *place) (err error) {
 	return err
 }
 
-// usualRuns are the rounds of a workload that does not say.
-const usualRuns = 3
+// The rounds of a workload that does not say.
+const (
+	usualRuns  = 3
+	usualRound = 2 * time.Second
+)
 
 // rounds sets the systems up, warms them up, and has them take turns.
 func (c *comparison) rounds(ctx context.Context, w *workload, contenders []*contender, r *results) error {
@@ -205,6 +216,8 @@ func (c *comparison) rounds(ctx context.Context, w *workload, contenders []*cont
 	if settings.runs == 0 {
 		settings.runs = cmp.Or(w.runs, usualRuns)
 	}
+	settings.duration = cmp.Or(settings.duration, w.duration, usualRound)
+	r.RoundSeconds = settings.duration.Seconds()
 	turns := 0 // each has a topic of its own: a cluster takes a while to delete one
 	turnOf := func(s *contender, round int) *turn {
 		turns++

@@ -7,6 +7,8 @@
 //	go run ./bench/compare                                    what bench/RESULTS.md has
 //	go run ./bench/compare -continue                          the rest of a run that was interrupted, or had failures
 //	go run ./bench/compare -warm 5                            the whole run, with five times the warm-up for brokers in Java
+//	go run ./bench/compare -workloads readme -publish         the README's table
+//	go run ./bench/compare -workloads limits -before ../old   the hard cases: before, now and a rival
 //	go run ./bench/compare -list                              the workloads
 //	go run ./bench/compare -short -workloads produce-1k       one of them, briefly, beside Kafka alone
 //	go run ./bench/compare -quick -systems fanfold            does everything work?
@@ -29,7 +31,8 @@
 // is killed or stopped, that is part of its system's turn, which ends when all replicas are in sync
 // again. The results of each workload are in a file of their own, and every run writes RESULTS.md
 // from all files in that directory. Each of the first three commands replaces the published results in
-// bench/results. Any other run writes to bin/results, unless -out names another directory.
+// bench/results. Any other run writes to bin/results, unless -out names another directory. With -publish it
+// also copies the results of each workload to bench/results, as soon as it has them.
 //
 // Fanfold and the floor are built from the source tree. The jars of Apache Kafka and ElasticMQ come from Maven Central,
 // the JetStream server from its Go module, and RabbitMQ from conda-forge (by micromamba). All are

@@ -36,6 +36,8 @@ type options struct {
 	settings
 	workloads, systems        string
 	out, dir, before, program string
+	commit, command           string
+	publish                   bool
 	warmRuns                  int
 	fillCache                 bool
 	list, report, keep        bool
@@ -49,11 +51,11 @@ func parse(args []string) (options, error) {
 	fill, read := "1GiB", "512MiB"
 	flags := flag.NewFlagSet("compare", flag.ContinueOnError)
 	for _, name := range []string{"workloads", "workload"} {
-		flags.StringVar(&o.workloads, name, "published", "`NAMES` of workloads, with commas; published (in bench/RESULTS.md), all, single (of one node), queue (share groups), sqs, amqp and cluster (of three)")
+		flags.StringVar(&o.workloads, name, "published", "`NAMES` of workloads, with commas; published (in bench/RESULTS.md), readme (its table), limits (hard cases), all, single (of one node), queue (share groups), sqs, amqp and cluster (of three)")
 	}
 	flags.StringVar(&o.systems, "systems", "all", "`NAMES` of systems, with commas")
 	flags.IntVar(&o.runs, "runs", 0, "rounds that count; each system has its turn in each (default: 3, of slow workloads 1)")
-	flags.DurationVar(&o.duration, "duration", 2*time.Second, "what counts of a run")
+	flags.DurationVar(&o.duration, "duration", 0, "what counts of a run (default: 2s, of the README's workloads 20s)")
 	flags.DurationVar(&o.warmup, "warmup", 500*time.Millisecond, "load before that, in each run")
 	flags.DurationVar(&o.warmRun, "warm-run", 4*time.Second, "a run that warms a system in Java up, before the first round; there are more until it gets no faster and Java has compiled what it runs")
 	flags.IntVar(&o.warmRuns, "warm-runs", 60, "the most runs that warm a system up")
@@ -61,7 +63,9 @@ func parse(args []string) (options, error) {
 	flags.BoolVar(&o.resume, "continue", false, "skip the workloads that have results of this commit")
 	flags.StringVar(&fill, "fill", fill, "`SIZE` of the data for recovery")
 	flags.StringVar(&read, "read", read, "`SIZE` of the data for reading")
-	flags.IntVar(&o.queues, "queues", 5000, "how many queues the workload queues-idle creates")
+	flags.IntVar(&o.queues, "queues", 5000, "how many queues the workloads queues-idle and queues-start create")
+	flags.IntVar(&o.partitions, "partitions", 4000, "how many partitions the workload partitions-idle creates")
+	flags.DurationVar(&o.idle, "idle", time.Minute, "how long these workloads wait until a server counts as idle, and how long they then measure it")
 	o.feature.addFlags(flags)
 	flags.BoolVar(&o.fillCache, "fill-cache", true, "fill the page cache before each run that measures MB/s, as it is on a server that has run for a day; free memory of a virtual machine may be slow when it is first used")
 	flags.BoolVar(&o.quick, "quick", false, "check that every workload works, with little data and one short round: the numbers say nothing")
@@ -70,6 +74,8 @@ func parse(args []string) (options, error) {
 	flags.StringVar(&o.dir, "dir", "", "`DIRECTORY` for the servers' data, on the disk to measure (default: a new one under the system's for temporary files)")
 	flags.StringVar(&o.before, "before", "", "another source `TREE` or program, whose Fanfold takes part in every workload: did a change make anything slower?")
 	flags.StringVar(&o.program, "program", "", "a `FILE` with Fanfold, to measure in place of this source tree")
+	flags.StringVar(&o.commit, "commit", "", "the `COMMIT` that -program was built from, for the results")
+	flags.BoolVar(&o.publish, "publish", false, "also put the results of each workload into "+publishedDir+", RESULTS.md and the README")
 	flags.BoolVar(&o.keep, "keep", false, "keep the servers' data and output")
 	flags.BoolVar(&o.list, "list", false, "list the workloads and their systems")
 	flags.BoolVar(&o.report, "report", false, "write plots, RESULTS.md and the README's table from the results that are there")
@@ -84,8 +90,12 @@ func parse(args []string) (options, error) {
 			o.out = publishedDir
 		}
 	}
-	o.idle = time.Minute
+	o.command = strings.Join(append([]string{wholeRun}, args...), " ")
+	if o.publish {
+		o.command = commandOf(flags)
+	}
 	if o.quick {
+		o.partitions = 20
 		o.queues, o.idle = 20, 500*time.Millisecond
 		o.runs, o.duration, o.warmup, o.warmRun = 1, time.Second, 100*time.Millisecond, 0
 		fill, read, o.fillCache = "32MiB", "32MiB", false
@@ -107,8 +117,11 @@ func parse(args []string) (options, error) {
 			}
 		}
 	}
-	if o.runs < 0 || o.duration <= 0 || o.warmRuns <= 0 {
-		return o, errors.New("-runs must not be negative, and -duration and -warm-runs must be above 0")
+	if o.runs < 0 || o.duration < 0 || o.idle <= 0 || o.partitions <= 0 || o.warmRuns <= 0 {
+		return o, errors.New("-runs and -duration must not be negative, and -idle, -partitions and -warm-runs must be above 0")
+	}
+	if o.publish && (o.quick || o.short || o.program != "" && o.commit == "") {
+		return o, errors.New("-publish excludes -quick and -short, and with -program it needs -commit")
 	}
 	if o.queues < 2 {
 		return o, errors.New("-queues must be at least 2")
@@ -142,9 +155,9 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err := os.MkdirAll(o.out, 0o755); err != nil {
 		return err
 	}
-	c := &comparison{options: o, out: out, command: strings.Join(append([]string{wholeRun}, args...), " ")}
+	c := &comparison{options: o, out: out}
 	defer c.close()
-	if err := c.open(ctx); err != nil {
+	if err := c.open(ctx, chosen); err != nil {
 		return err
 	}
 	if chosen, err = c.remaining(chosen); err != nil {
@@ -160,6 +173,10 @@ func chooseWorkloads(names string) ([]workload, error) {
 	switch names {
 	case "published":
 		return chooseWorkloads(strings.Join(published, ","))
+	case "readme":
+		return sustainedWorkloads, nil
+	case "limits":
+		return chooseWorkloads(strings.Join(limits, ","))
 	case "all":
 		return workloads, nil
 	case "single":

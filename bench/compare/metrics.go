@@ -53,6 +53,10 @@ const (
 	httpAckTakeRatio = "http_ack_take_ratio"
 	sqsSent          = "sqs_sent_per_second"
 	sqsReceived      = "sqs_received_per_second"
+	prefetch8        = "prefetch_8_per_second"
+	prefetch64       = "prefetch_64_per_second"
+	firstToEach      = "first_to_each_ms"
+	secondToEach     = "second_to_each_ms"
 	declareTime      = "declare_ms"
 	declareAndDelete = "declare_delete_ms"
 	peakMiB          = "peak_mib"
@@ -114,6 +118,10 @@ var metrics = []metric{
 	{httpAckTakeRatio, "taking with the last job's ack: HTTP / Kafka's protocol", "", 2, true},
 	{sqsSent, "sent", "1/s", 0, true},
 	{sqsReceived, "received and deleted", "1/s", 0, true},
+	{prefetch8, "with prefetch 8, messages", "1/s", 0, true},
+	{prefetch64, "with prefetch 64, messages", "1/s", 0, true},
+	{firstToEach, "a first record to each", "ms", 0, false},
+	{secondToEach, "a second record to each", "ms", 0, false},
 	{declareTime, "declare", "ms", 1, false},
 	{declareAndDelete, "declare and delete", "ms", 1, false},
 	{peakMiB, "peak memory", "MiB", 0, false},

@@ -36,7 +36,12 @@ var queueWorkloads = []workload{
 	},
 	{
 		name: "queues-idle", title: "5,000 idle queues on a node that may open 4,096 files", systems: []string{fanfold},
-		cold: true, runs: 1, plots: []string{peakMiB, cpuCores, createGrowth}, run: idleQueues,
+		cold: true, runs: 1, plots: []string{peakMiB, cpuCores, createGrowth},
+		run: manyQueues((*turn).createQueues, (*turn).watchIdle, (*turn).scrape, (*turn).restartQueues),
+	},
+	{
+		name: "queues-start", title: "A start with 5,000 queues, after an orderly stop", systems: []string{fanfold},
+		cold: true, runs: 1, plots: []string{readyTime}, run: manyQueues((*turn).createQueuesAtOnce, (*turn).restartQueues),
 	},
 }
 

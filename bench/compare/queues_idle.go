@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/fanfold/fanfold/internal/queue/queuemake"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -20,21 +21,22 @@ import (
 // idleQueuesFiles is how many files the node with many queues may open.
 const idleQueuesFiles = 4096
 
-// idleQueues creates many queues on an empty node, and measures the node while they are idle. Then
-// it starts the node again.
-func idleQueues(t *turn) (m measured, err error) {
-	at := t.server.nodes[0].place
-	at.openFiles = idleQueuesFiles
-	if err := errors.Join(os.RemoveAll(at.data()), t.server.start(t.ctx)); err != nil {
-		return m, errors.Join(err, t.server.kill())
-	}
-	m.Values = sample{}
-	for _, step := range []func(sample) error{t.createQueues, t.watchIdleQueues, t.scrape, t.restartQueues} {
-		if err := step(m.Values); err != nil {
+// manyQueues runs steps on an empty node that may open fewer files than it will have queues.
+func manyQueues(steps ...func(*turn, sample) error) func(*turn) (measured, error) {
+	return func(t *turn) (m measured, err error) {
+		at := t.server.nodes[0].place
+		at.openFiles = idleQueuesFiles
+		if err := errors.Join(os.RemoveAll(at.data()), t.server.start(t.ctx)); err != nil {
 			return m, errors.Join(err, t.server.kill())
 		}
+		m.Values = sample{}
+		for _, step := range steps {
+			if err := step(t, m.Values); err != nil {
+				return m, errors.Join(err, t.server.kill())
+			}
+		}
+		return m, t.server.kill()
 	}
-	return m, t.server.stop()
 }
 
 // makeQueue does what `fanfold queue create` does, with a client of its own.
@@ -64,12 +66,25 @@ func (t *turn) createQueues(m sample) error {
 	return nil
 }
 
-// watchIdleQueues lets the queues become idle, and measures for twice that time.
-func (t *turn) watchIdleQueues(m sample) error {
+// createQueuesAtOnce is faster than createQueues, and measures nothing.
+func (t *turn) createQueuesAtOnce(sample) error {
+	var all errgroup.Group
+	all.SetLimit(16)
+	for i := range t.settings.queues {
+		all.Go(func() error {
+			_, err := t.makeQueue(i)
+			return err
+		})
+	}
+	return all.Wait()
+}
+
+// watchIdle lets the server become idle, and measures for as long again. It counts the open files of the first node.
+func (t *turn) watchIdle(m sample) error {
 	wait.For(t.ctx, t.settings.idle)
 	s, w := watch(t.server.pids()...)
 	w.Begin()
-	wait.For(t.ctx, 2*t.settings.idle)
+	wait.For(t.ctx, t.settings.idle)
 	w.End()
 	s.into(m, 0)
 	delete(m, clientCores)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -55,7 +54,7 @@ func loadReport(dir string) (*report, error) {
 			p.sections = append(p.sections, section{&workloads[i], r, noted[w.name]})
 		}
 	}
-	place := func(s section) int { return slices.Index(append(slices.Clip(published), s.name), s.name) }
+	place := func(s section) int { return slices.Index(append(pageOrder(), s.name), s.name) }
 	slices.SortStableFunc(p.sections, func(a, b section) int { return place(a) - place(b) })
 	return p, nil
 }
@@ -77,7 +76,7 @@ func writeReport(dir string) error {
 	if err := os.WriteFile(path, []byte(p.text(plots)), 0o644); err != nil || filepath.Clean(dir) != publishedDir {
 		return err
 	}
-	return replaceTable("README.md", p.headline(path))
+	return replaceTable("README.md", p.readme(path))
 }
 
 // text is the page. plots is the way from it to their files.
@@ -87,12 +86,14 @@ func (p *report) text(plots string) string {
 	fmt.Fprint(b, "# Fanfold beside other brokers\n\n")
 	fmt.Fprint(b, "A broker that **syncs** has a message on disk before it confirms it, so a power loss takes nothing that was confirmed. ",
 		"Fanfold and RabbitMQ's quorum queues sync by default. Kafka and NATS JetStream sync only if they are set to. RabbitMQ's classic queues do not, nor does ElasticMQ, a server for the SQS API.\n\n")
-	if headline := p.headline(""); headline != "" {
+	if readme := p.readme(""); readme != "" {
+		fmt.Fprintln(b, readme)
+	}
+	if headline := p.headline(shortRows, ""); headline != "" {
+		fmt.Fprint(b, "The next figures are of rounds of about two seconds, and many use no client library. Expect less from a lasting load.\n\n")
 		fmt.Fprint(b, headline, "\nMedians, with messages of 1 KiB. Rounds differ by a fifth and more, and a p99 by several times: each row links to its ranges.\n\n")
 	}
-	m := first.Machine
-	fmt.Fprintf(b, "Measured on %s with `%s`. Brokers and clients share one machine: %s, %d cores, %.0f GiB of memory, %s, %s, Go %s.\n\n",
-		first.Started.UTC().Format("2006-01-02"), strings.Join(p.commands(), "` and `"), m.CPU, m.Cores, float64(m.MemoryMiB)/1024, m.Kernel, m.FileSystem, m.Go)
+	fmt.Fprintf(b, "Brokers and clients share one machine: %s. Each workload names its date, commit and command.\n\n", first.Machine)
 	fmt.Fprintf(b, "Versions: %s.\n", strings.Join(p.versions(), ", "))
 	if missing := p.missing(); len(missing) > 0 {
 		fmt.Fprintf(b, "\nNot measured in this run: %s.\n", strings.Join(missing, ", "))
@@ -112,7 +113,7 @@ func (p *report) text(plots string) string {
 		"- **The floor** is a baseline: a minimal program that only receives, checks, writes, syncs and sends.\n",
 		"- A **record** is one message or one job.\n")
 	for _, s := range p.sections {
-		s.write(b, plots)
+		s.write(b, plots, first.Machine)
 	}
 	return b.String() + p.closing
 }
@@ -122,15 +123,6 @@ func (p *report) missing() []string {
 	return slices.DeleteFunc(slices.Clone(published), func(name string) bool {
 		return slices.ContainsFunc(p.sections, func(s section) bool { return s.name == name })
 	})
-}
-
-// commands are those that made the results, each once.
-func (p *report) commands() []string {
-	all := map[string]bool{}
-	for _, s := range p.sections {
-		all[s.Command] = true
-	}
-	return slices.Sorted(maps.Keys(all))
 }
 
 // versions are all that were measured, each once, behind the names of their programs.

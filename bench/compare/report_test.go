@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/xml"
 	"errors"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 func readText(t *testing.T, path ...string) string {
@@ -101,23 +103,34 @@ func TestOnlyAWholeRunReplacesWhatIsPublished(t *testing.T) {
 	}
 }
 
-// TestPublishedFiguresAgree checks that there is one set of figures: all of one commit,
-// and the same in the results, their page and the README.
+// TestPublishedFiguresAgree checks that there is one set of figures: the same in the results, their page and
+// the README. The README's are of one commit, and so are the others, but the limits may be measured again.
 func TestPublishedFiguresAgree(t *testing.T) {
 	const root = "../.."
 	p, err := loadReport(filepath.Join(root, publishedDir))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(p.sections) != len(published) {
-		t.Errorf("%d workloads have results, want all %d", len(p.sections), len(published))
+	if missing := p.missing(); len(missing) > 0 {
+		t.Errorf("%v have no results", missing)
 	}
+	commits := map[time.Duration]string{} // by the length of the rounds
 	for _, s := range p.sections {
-		if !slices.Contains(published, s.name) {
+		if !slices.Contains(pageOrder(), s.name) {
 			t.Errorf("%s is no published workload", s.name)
 		}
-		if v := s.Versions[fanfold]; v != p.sections[0].Versions[fanfold] || strings.Contains(v, " ") {
-			t.Errorf("%s is of %q: all must be of one commit, without changes", s.name, v)
+		v := s.Versions[fanfold]
+		if strings.Contains(v, " ") {
+			t.Errorf("%s is of %q, and not of a commit without changes", s.name, v)
+		}
+		if !slices.Contains(limits, s.name) {
+			if other, ok := commits[s.duration]; ok && v != other {
+				t.Errorf("%s is of %s, and the workload before it of %s", s.name, v, other)
+			}
+			commits[s.duration] = v
+		}
+		if s.RoundSeconds < s.duration.Seconds() {
+			t.Errorf("%s has rounds of %g s, want %v", s.name, s.RoundSeconds, s.duration)
 		}
 		if len(s.LeftOut) > 0 {
 			t.Errorf("%s leaves out %v", s.name, s.LeftOut)
@@ -135,14 +148,41 @@ func TestPublishedFiguresAgree(t *testing.T) {
 	if readText(t, root, page) != p.text(plots) {
 		t.Errorf("%s is out of date: run %s -report", page, wholeRun)
 	}
-	headline := p.headline(page)
-	for _, row := range headlineRows {
-		if !strings.Contains(headline, row.text) && !slices.Contains(p.missing(), row.workload) {
-			t.Errorf("the headline lacks %q, and the page does not say why", row.text)
+	for _, rows := range [][]headlineRow{readmeRows, shortRows} {
+		headline := p.headline(rows, page)
+		for _, row := range rows {
+			if headline != "" && !strings.Contains(headline, row.text) {
+				t.Errorf("the headline lacks %q", row.text)
+			}
 		}
 	}
-	if !strings.Contains(readText(t, root, "README.md"), headline) {
+	if !strings.Contains(readText(t, root, "README.md"), cmp.Or(p.readme(page), p.headline(shortRows, page))) {
 		t.Errorf("the table in README.md is out of date: run %s -report", wholeRun)
+	}
+}
+
+func TestPublishingARowOfTheREADME(t *testing.T) {
+	t.Chdir(t.TempDir())
+	o, err := parse(strings.Fields("-workloads readme -publish -program /private/new -commit abc -before=/private/old"))
+	older := "|  | Fanfold (syncs) | Others that sync | Others that do not sync |\n| stale |\n\nA stale caption.\n\nThe rest.\n"
+	r := results{Workload: "stream-latency", Command: o.command, RoundSeconds: 20, Versions: map[string]string{fanfoldBefore: "private"}, Runs: []measured{
+		{System: fanfold, Values: sample{p50: 2, p99: 4}}, {System: kafka, Values: sample{p50: 1, p99: 3}}, {System: fanfoldBefore, Values: sample{p50: 9, p99: 9}},
+	}}
+	if err := errors.Join(err, os.MkdirAll(publishedDir, 0o755), os.WriteFile("README.md", []byte(older), 0o644), r.publish(publishedDir)); err != nil {
+		t.Fatal(err)
+	}
+	text := readText(t, "README.md") + readText(t, resultsFile(publishedDir, r.Workload))
+	for part, want := range map[string]bool{
+		"| 2.00 / 4.00 |  | Kafka 1.00 / 3.00 |": true, "1 round of 20 s": true, ".\n\nThe rest.": true, "-publish -workloads=readme": true,
+		"stale": false, "private": false, fanfoldBefore: false,
+	} {
+		if strings.Contains(text, part) != want {
+			t.Errorf("%q is wanted: %v, in:\n%s", part, want, text)
+		}
+	}
+	r.LeftOut = map[string]string{kafka: "no Java"}
+	if r.publish(publishedDir) == nil {
+		t.Error("results without a rival are published")
 	}
 }
 

@@ -31,6 +31,8 @@ type results struct {
 	LeftOut  map[string]string `json:"left_out,omitempty"` // systems, and why
 	Warmups  map[string]warmup `json:"warmups,omitempty"`
 	Runs     []measured        `json:"runs"`
+
+	RoundSeconds float64 `json:"round_seconds,omitempty"`
 }
 
 // measured is one run of one system.
@@ -54,6 +56,10 @@ type machine struct {
 	FileSystem string `json:"file_system"`
 	Go         string `json:"go"`
 	LoadBefore string `json:"load_before"` // the machine's load averages when the workload began
+}
+
+func (m machine) String() string {
+	return fmt.Sprintf("%s, %d cores, %.0f GiB of memory, %s, %s, Go %s", m.CPU, m.Cores, float64(m.MemoryMiB)/1024, m.Kernel, m.FileSystem, m.Go)
 }
 
 // values are a system's, in the order of rounds.

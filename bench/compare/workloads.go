@@ -18,6 +18,8 @@ type workload struct {
 	setUp       func(t *turn) error
 	run         func(t *turn) (measured, error)
 
+	// duration is that of a round, unless the command line says another; zero is usualRound.
+	duration time.Duration
 	// warm is how long a broker in Java may repeat the workload before the first round.
 	warm time.Duration
 	// series says that one call of run measures all rounds, because its client is slow to start.
@@ -58,6 +60,7 @@ type settings struct {
 	fillBytes        int64         // for recovery
 	readBytes        int64         // for reading
 	queues           int           // for many idle queues
+	partitions       int           // for many idle partitions
 	idle             time.Duration // until they count as idle
 	feature          feature
 	quick            bool // only to see that it works
@@ -75,7 +78,7 @@ var (
 )
 
 // workloads are all that there are.
-var workloads = slices.Concat(singleWorkloads, queueWorkloads, httpWorkloads, sqsWorkloads, amqpWorkloads, clusterWorkloads)
+var workloads = slices.Concat(sustainedWorkloads, singleWorkloads, queueWorkloads, httpWorkloads, sqsWorkloads, amqpWorkloads, clusterWorkloads)
 
 // singleWorkloads use the topics of one node as streams.
 var singleWorkloads = []workload{

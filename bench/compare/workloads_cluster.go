@@ -8,20 +8,23 @@ import "time"
 const clusterSize = 3
 
 // clusterWorkloads are of three nodes each, all on this machine, and topics of
-// three replicas. What the nodes use is added up. Kafka takes no part in those with small requests:
-// three of its nodes on two cores do not get warm within minutes.
+// three replicas. What the nodes use is added up.
 var clusterWorkloads = []workload{
 	{
 		name: "cluster-queue", title: "Three nodes: 64 workers take and acknowledge records of 1 KiB one by one from a queue of 4 partitions",
-		systems: []string{fanfold, rabbitmq}, nodes: clusterSize, plots: []string{recordsPerSecond, cpuPerRecord}, run: workOff(64, 1), bare: true,
+		systems: replicating, nodes: clusterSize, plots: []string{recordsPerSecond, cpuPerRecord}, run: workOff(64, 1), bare: true,
 	},
 	{
 		name: "cluster-produce", title: "Three nodes: write 1 KiB records, 8 partitions, 1 client", systems: pair,
 		nodes: clusterSize, warm: 45 * time.Second, plots: []string{mbPerSecond, cpuPerGB, peakMiB}, run: produce,
 	},
 	{
-		name: "cluster-latency", title: "Three nodes: 1,000 records a second of 1 KiB, from writer to reader", systems: []string{fanfold},
-		nodes: clusterSize, plots: []string{p50, p99}, run: latency,
+		name: "cluster-latency", title: "Three nodes: 1,000 records a second of 1 KiB, from writer to reader", systems: pair,
+		nodes: clusterSize, warm: 100 * time.Second, plots: []string{p50, p99}, run: latency,
+	},
+	{
+		name: "partitions-idle", title: "Three nodes: 4,000 idle partitions, and then one record to each", systems: pair,
+		nodes: clusterSize, cold: true, runs: 1, plots: []string{firstToEach, secondToEach, residentMiB, cpuCores}, run: idlePartitions,
 	},
 	{
 		name: "failover-kill", title: "Three nodes: kill -9 of a leader, until each of its partitions acknowledges again", systems: pair,

@@ -25,7 +25,7 @@ interface Attempt {
   /** How long the broker is asked to hold the request. */
   waitMs?: number;
   timeoutMs?: number;
-  /** Asks the node that comes so many places after the current one. */
+  /** Asks the node that comes so many places after the current one. If that succeeds, it becomes the current one. */
   skip?: number;
 }
 
@@ -158,6 +158,7 @@ export class Transport {
     try {
       const { status, text } = await node.exchange(method, path, await this.#headers(), attempt);
       if (status === 503) this.#leave(node);
+      if (status < 300 && attempt.skip) this.#current = this.#nodes.indexOf(node);
       return parse(node.url.origin, status, text) as T;
     } catch (cause) {
       const error = cause instanceof FanfoldError ? cause : new FanfoldError("invalid", textOf(cause), { cause });

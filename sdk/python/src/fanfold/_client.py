@@ -162,14 +162,9 @@ class Fanfold(_Client):
             try:
                 while not done.done():
                     futures.wait([done], timeout=WAKE_EVERY)
-            except KeyboardInterrupt:
-                if signalled.is_set():  # this is the second signal
-                    done.cancel()
-                raise
             finally:
                 worker.stop()
-                if not done.cancelled():
-                    done.result()
+                done.result()
 
 
 class AsyncFanfold(_Client):

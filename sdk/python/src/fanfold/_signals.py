@@ -16,7 +16,7 @@ def _restore() -> None:
     _waiting.clear()
     while _former:
         number, handler = _former.popitem()
-        if signal.getsignal(number) is _stop_all:
+        if signal.getsignal(number) in (_stop_all, signal.SIG_DFL):
             signal.signal(number, handler or signal.SIG_DFL)
 
 
@@ -24,9 +24,10 @@ def _stop_all(number: int, frame: FrameType | None) -> None:
     former = _former.get(number)
     for stop in list(_waiting):
         stop()
-    _restore()  # so that a second signal ends the process
     if callable(former) and former is not signal.default_int_handler:
         former(number, frame)
+    else:
+        signal.signal(number, signal.SIG_DFL)  # so that a second signal ends the process
 
 
 if hasattr(os, "register_at_fork"):

@@ -128,6 +128,8 @@ class Transport:
             request.cancel()
         cause = request.exception() if request.done() and not request.cancelled() else TimeoutError("no answer")
         if cause is None:
+            if skip:  # this node has answered while the current one was late
+                self._current = self._nodes.index(node)
             return request.result()
         error = _failure(node.url, cause, progress["sent"])
         if error.temporary and error.code != "throttled":

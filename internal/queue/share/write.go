@@ -41,6 +41,9 @@ func (p *Partition) Flush() (changes State, ok bool) {
 // yet.
 func (p *Partition) Urgent() bool { return p.urgent && len(p.changed) > 0 }
 
+// Callers returns how many tokens the next write will answer.
+func (p *Partition) Callers() int { return len(p.answers) }
+
 // Releasing reports whether some release is not stored yet. Its records count as ready, but later ones
 // are acquired before them.
 func (p *Partition) Releasing() bool { return p.released > p.written }

@@ -63,6 +63,9 @@ type Partition struct {
 		writing bool      // awaitWrites runs
 		calls   []func()  // to be called without mu
 
+		gathering   gathering
+		gatherTimer *time.Timer // ends that
+
 		deadLetterWriter deadLetterWriter
 		config           share.Config
 		places           places

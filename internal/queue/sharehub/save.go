@@ -24,6 +24,9 @@ const (
 // save sends what has changed to the store, unless a write is under way or the store is busy. The
 // caller holds mu.
 func (p *Partition) save() {
+	if p.gathers() {
+		return
+	}
 	store := p.hub.cfg.Store
 	if p.mu.share.Urgent() && p.next.CompareAndSwap(unasked, postponed) && !store.Postpone(p.key, p.resume) {
 		p.next.Store(allowed)
@@ -37,6 +40,8 @@ func (p *Partition) save() {
 	}
 	p.next.Store(unasked)
 	p.mu.saves++
+	p.mu.gathering.began = time.Now()
+	p.mu.gathering.until = time.Time{}
 	s := share.Save{Key: p.key, Epoch: p.epoch, Session: p.session, Number: p.mu.saves, Changes: changes}
 	store.Save(p.ctx, s, func(err error) { p.saved <- err })
 	if !p.mu.writing {
@@ -92,7 +97,9 @@ func (p *Partition) written(err error) (more bool) {
 		p.discard(err)
 		return false
 	}
-	p.answer(p.mu.share.Written(p.hub.now()), nil)
+	answered := p.mu.share.Written(p.hub.now())
+	p.answer(answered, nil)
+	p.mu.gathering.written(time.Now(), len(answered), p.mu.share.Callers())
 	p.next.CompareAndSwap(allowed, unasked) // the store may be busy again
 	before := p.mu.saves
 	p.save()

@@ -24,7 +24,7 @@ const (
 	// aheadAfter is how many acks in a row show how fast the consumers are.
 	aheadAfter = 32
 	// aheadPrefetch is the largest prefetch that needs this. A larger one covers the time of a round.
-	aheadPrefetch = 16
+	aheadPrefetch = 128
 
 	mostAhead      = 256
 	mostAheadBytes = 512 << 10

@@ -2,45 +2,14 @@ package httpapi
 
 import (
 	"net/http"
-	"time"
+	"sync"
 
-	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
-
-// job is a taken job in JSON.
-type job struct {
-	Name       string `json:"job"`
-	Receipt    string `json:"receipt"`
-	Deliveries int16  `json:"deliveries"`
-	Visibility int64  `json:"visibility_ms"`
-	admin.Record
-}
-
-func jobOf(topic string, j *queueapi.Job, visibility time.Duration) job {
-	r := admin.Record{Topic: topic, Partition: j.Partition, Offset: j.Offset, Timestamp: j.Timestamp, TimestampType: "create"}
-	if j.AppendTime {
-		r.TimestampType = "append"
-	}
-	r.Key, r.KeyEncoding = admin.TextOf(j.Key)
-	r.Value, r.ValueEncoding = admin.TextOf(j.Value)
-	for _, h := range j.Headers {
-		header := admin.Header{Key: string(h.Key)}
-		header.Value, header.ValueEncoding = admin.TextOf(h.Value)
-		r.Headers = append(r.Headers, header)
-	}
-	return job{queuewire.JobName{Topic: topic, Partition: j.Partition, Offset: j.Offset}.String(), j.Receipt, j.Deliveries, visibility.Milliseconds(), r}
-}
 
 // messages is an answer with a list of records.
 type messages[T any] struct {
 	Messages []T `json:"messages"`
-}
-
-type takeAnswer struct {
-	Messages []job    `json:"messages"`
-	Acks     []result `json:"acks,omitempty"`
 }
 
 // finishedJobs returns the receipts that a take acknowledges. It frees the body, because the take may wait for long.
@@ -48,19 +17,26 @@ func (r *request) finishedJobs() ([]string, error) {
 	if len(r.body) == 0 {
 		return nil, nil
 	}
+	acks, err := r.decodeAcks()
+	r.buffer.Release()
+	r.decoded.Release()
+	r.body = nil
+	r.buffer.Bytes = nil
+	return acks, err
+}
+
+func (r *request) decodeAcks() ([]string, error) {
+	if acks, ok := plainAcks(r.body); ok {
+		return acks, nil
+	}
 	var body struct {
 		Ack []string `json:"ack"`
 	}
-	if err := r.decode(&body); err != nil {
-		if problemOf(err).Code == queueapi.Invalid {
-			err = refuse(queueapi.Invalid, "%v; the body has only ack, and other parameters belong in the query", err)
-		}
-		return nil, err
+	err := r.decode(&body)
+	if err != nil && problemOf(err).Code == queueapi.Invalid {
+		err = refuse(queueapi.Invalid, "%v; the body has only ack, and other parameters belong in the query", err)
 	}
-	r.buffer.Release()
-	r.decoded.Release()
-	r.body, r.buffer.Bytes = nil, nil
-	return body.Ack, nil
+	return body.Ack, err
 }
 
 func (r *request) take() error {
@@ -80,16 +56,34 @@ func (r *request) take() error {
 	if err != nil {
 		return err
 	}
-	visibility := r.queues.VisibilityOf(q, take)
-	taken := make([]job, len(jobs))
-	for i := range jobs {
-		taken[i] = jobOf(q.Topic, &jobs[i], visibility)
-	}
+	err = r.answerTake(&takeAnswer{topic: q.Topic, visibility: r.queues.VisibilityOf(q, take), jobs: jobs, acks: acks})
 	// After a failed write the caller cannot have the whole answer, so it has begun no job.
-	if err = r.answer(http.StatusOK, takeAnswer{taken, resultsOf(acks)}); err != nil || http.NewResponseController(r.w).Flush() != nil {
+	if err != nil || http.NewResponseController(r.w).Flush() != nil {
 		r.queues.GiveBack(ctx, q, jobs)
 	}
 	return err
+}
+
+// takeBuffers has buffers for the answers of takes, of up to keptTakeBytes.
+var takeBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+const keptTakeBytes = 256 << 10
+
+func (r *request) answerTake(a *takeAnswer) error {
+	buffer := takeBuffers.Get().(*[]byte)
+	defer takeBuffers.Put(buffer)
+	body, err := a.appendTo((*buffer)[:0])
+	if err != nil {
+		return err
+	}
+	if cap(body) <= keptTakeBytes {
+		*buffer = body
+	}
+	if err := r.fitAnswer(int64(cap(body) + len(body))); err != nil { // the jobs are still in memory too
+		return err
+	}
+	r.send(http.StatusOK, jsonType, body)
+	return nil
 }
 
 type receipts struct {

@@ -18,6 +18,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/internal/stack"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol/record"
@@ -69,6 +70,7 @@ func (l *Leases) withPartition(k peercall.Key, r node.Replica, fail peercall.Rep
 		return
 	}
 	l.Host.Go(func() {
+		stack.Grow()
 		ctx, cancel := context.WithTimeout(l.Host.Context(), attemptWithin)
 		defer cancel()
 		p, err := l.open(ctx, share.Key(k), r)

@@ -7,7 +7,9 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
+	"hash"
 	"strconv"
+	"sync"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/binread"
@@ -52,14 +54,30 @@ func (r *receipt) text(key, group string) string {
 		b[0] = 2
 		b = binary.BigEndian.AppendUint64(b, r.fingerprint)
 	}
-	return base64.RawURLEncoding.EncodeToString(append(b, sign(key, group, b)[:receiptForms[b[0]].all-len(b)]...))
+	mac := sign(key, group, b)
+	return base64.RawURLEncoding.EncodeToString(append(b, mac[:receiptForms[b[0]].all-len(b)]...))
 }
 
-func sign(key, group string, signed []byte) []byte {
-	mac := hmac.New(sha256.New, []byte(key))
-	mac.Write(signed)
-	mac.Write([]byte(group))
-	return mac.Sum(nil)
+// signer is an HMAC with its key. One that is used again hashes half as much, and allocates nothing.
+type signer struct {
+	key    string
+	mac    hash.Hash
+	buffer []byte
+}
+
+var signers = sync.Pool{New: func() any { return new(signer) }}
+
+func sign(key, group string, signed []byte) [sha256.Size]byte {
+	s := signers.Get().(*signer)
+	defer signers.Put(s)
+	if s.mac == nil || s.key != key {
+		*s = signer{key: key, mac: hmac.New(sha256.New, []byte(key))}
+	}
+	s.buffer = append(append(s.buffer[:0], signed...), group...)
+	s.mac.Reset()
+	s.mac.Write(s.buffer)
+	s.buffer = s.mac.Sum(s.buffer[:0])
+	return [sha256.Size]byte(s.buffer)
 }
 
 // parseReceipt returns false unless text was made with this key for this group.
@@ -72,8 +90,10 @@ func parseReceipt(key, group, text string) (receipt, bool) {
 		return receipt{}, false
 	}
 	form := receiptForms[b[0]]
-	if len(b) != form.all || len(text) != base64.RawURLEncoding.EncodedLen(form.all) || // the decoder skips line breaks
-		!hmac.Equal(b[form.signed:], sign(key, group, b[:form.signed])[:form.all-form.signed]) {
+	if len(b) != form.all || len(text) != base64.RawURLEncoding.EncodedLen(form.all) { // the decoder skips line breaks
+		return receipt{}, false
+	}
+	if mac := sign(key, group, b[:form.signed]); !hmac.Equal(b[form.signed:], mac[:form.all-form.signed]) {
 		return receipt{}, false
 	}
 	r := binread.Reader{Rest: b[1:]}

@@ -183,7 +183,8 @@ func (t *taking) ask(ctx context.Context, partition int32, flags peercall.TakeFl
 		}
 	}
 	if t.Attempt != "" {
-		lease = int64(binary.BigEndian.Uint64(sign(t.key, t.queue.Group, []byte("attempt "+t.Attempt+" "))) >> 1)
+		mac := sign(t.key, t.queue.Group, []byte("attempt "+t.Attempt+" "))
+		lease = int64(binary.BigEndian.Uint64(mac[:]) >> 1)
 		flags, giveBack = flags|peercall.TakeAgain, func() {}
 	}
 	req := peercall.TakeRequest{Key: key, Lease: lease, MaxJobs: int64(t.Max), LockMillis: t.Visibility.Milliseconds(), Flags: flags}

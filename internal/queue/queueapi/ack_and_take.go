@@ -3,6 +3,8 @@ package queueapi
 import (
 	"context"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/stack"
 )
 
 // ackLagsAtMost is how long new jobs wait for the acknowledgement of earlier ones. Their leases run meanwhile.
@@ -21,6 +23,7 @@ func (s *Service) AckAndTake(ctx context.Context, c Caller, q Queue, receipts []
 	}
 	acked := make(chan error, 1)
 	go func() {
+		stack.Grow()
 		var err error
 		acks, err = s.ackAll(ctx, c, q, receipts)
 		acked <- err

@@ -1,0 +1,152 @@
+package httpapi
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// A take is the most frequent call, so its JSON needs no reflection, and a value is copied once. The fuzz
+// targets compare this file with encoding/json.
+
+// plainAcks reads the usual body of a take: {"ack":["RECEIPT",...]} without spaces or escapes.
+func plainAcks(body []byte) (receipts []string, ok bool) {
+	list, begins := bytes.CutPrefix(body, []byte(`{"ack":["`))
+	list, ends := bytes.CutSuffix(list, []byte(`"]}`))
+	if !begins || !ends {
+		return nil, false
+	}
+	receipts = strings.SplitN(string(list), `","`, queueapi.MaxBatch)
+	for _, receipt := range receipts {
+		for _, c := range []byte(receipt) {
+			if needsEscape(c) || c >= utf8.RuneSelf {
+				return nil, false
+			}
+		}
+	}
+	return receipts, true
+}
+
+// takeAnswer is the answer of a take.
+type takeAnswer struct {
+	topic      string
+	visibility time.Duration
+	jobs       []queueapi.Job
+	acks       []error
+}
+
+func (a *takeAnswer) appendTo(b []byte) ([]byte, error) {
+	b = append(b, `{"messages":[`...)
+	for i := range a.jobs {
+		b = a.appendJob(separate(b, i), &a.jobs[i])
+	}
+	if len(a.acks) > 0 {
+		b = append(b, `],"acks":[`...)
+	}
+	for i, failure := range a.acks {
+		b = separate(b, i)
+		if failure == nil {
+			b = append(b, `{"ok":true}`...)
+			continue
+		}
+		text, err := json.Marshal(resultOf(failure))
+		if err != nil {
+			return nil, err
+		}
+		b = append(b, text...)
+	}
+	return append(b, "]}\n"...), nil
+}
+
+// appendJob writes the lease of a job, and then the fields of admin.Record.
+func (a *takeAnswer) appendJob(b []byte, j *queueapi.Job) []byte {
+	b = appendText(b, `{"job":`, queuewire.JobName{Topic: a.topic, Partition: j.Partition, Offset: j.Offset}.String())
+	b = appendText(b, `,"receipt":`, j.Receipt)
+	b = appendNumber(b, `,"deliveries":`, int64(j.Deliveries))
+	b = appendNumber(b, `,"visibility_ms":`, a.visibility.Milliseconds())
+	b = appendText(b, `,"topic":`, a.topic)
+	b = appendNumber(b, `,"partition":`, int64(j.Partition))
+	b = appendNumber(b, `,"offset":`, j.Offset)
+	b = appendNumber(b, `,"timestamp":`, j.Timestamp)
+	if j.AppendTime {
+		b = append(b, `,"timestamp_type":"append"`...)
+	} else {
+		b = append(b, `,"timestamp_type":"create"`...)
+	}
+	b = appendBytes(b, `,"key":`, j.Key, keyInBase64)
+	b = appendBytes(b, `,"value":`, j.Value, valueInBase64)
+	if len(j.Headers) == 0 {
+		return append(b, '}')
+	}
+	b = append(b, `,"headers":[`...)
+	for i, h := range j.Headers {
+		name := h.Key
+		if !utf8.Valid(name) {
+			name = []byte(string(bytes.Runes(name))) // each wrong byte becomes U+FFFD
+		}
+		b = appendText(separate(b, i), `{"key":`, name)
+		b = appendBytes(b, `,"value":`, h.Value, valueInBase64)
+		b = append(b, '}')
+	}
+	return append(b, "]}"...)
+}
+
+const (
+	keyInBase64   = `,"key_encoding":"base64"`
+	valueInBase64 = `,"value_encoding":"base64"`
+)
+
+// separate writes the comma before element i of an array.
+func separate(b []byte, i int) []byte {
+	if i == 0 {
+		return b
+	}
+	return append(b, ',')
+}
+
+func appendNumber(b []byte, field string, n int64) []byte {
+	return strconv.AppendInt(append(b, field...), n, 10)
+}
+
+// appendBytes writes null, text, or base64 followed by the field that says so.
+func appendBytes(b []byte, field string, value []byte, inBase64 string) []byte {
+	if value != nil && utf8.Valid(value) {
+		return appendText(b, field, value)
+	}
+	b = append(b, field...)
+	if value == nil {
+		return append(b, "null"...)
+	}
+	b = base64.StdEncoding.AppendEncode(append(b, '"'), value)
+	return append(append(b, '"'), inBase64...)
+}
+
+func needsEscape(c byte) bool { return c < ' ' || c == '"' || c == '\\' }
+
+// appendText writes a field whose text is valid UTF-8.
+func appendText[T string | []byte](b []byte, field string, text T) []byte {
+	const hex = "0123456789abcdef"
+	b = append(append(b, field...), '"')
+	done := 0
+	for i := range len(text) {
+		c := text[i]
+		if !needsEscape(c) {
+			continue
+		}
+		b = append(b, text[done:i]...)
+		done = i + 1
+		if short := strings.IndexByte("\"\\\n\r\t\b\f", c); short >= 0 {
+			b = append(b, '\\', `"\nrtbf`[short])
+		} else {
+			b = append(b, '\\', 'u', '0', '0', hex[c>>4], hex[c&0xf])
+		}
+	}
+	return append(append(b, text[done:]...), '"')
+}

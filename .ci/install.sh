@@ -71,6 +71,26 @@ npm_install() {
   (cd "$2" && npm "$verb" --ignore-scripts --no-audit --no-fund --loglevel=error)
 }
 
+# typescript_library DIR builds a copy of sdk/typescript in DIR/library, which programs in DIR and below can
+# import. Call it in the root of the checkout.
+typescript_library() {
+  rm -rf "$1/library"
+  mkdir -p "$1/library"
+  cp -R sdk/typescript/{src,test,*.json,.oxlintrc.json} "$1/library/"
+  node_packages sdk/typescript "$1/library"
+  (cd "$1/library" && npm run --silent build)
+  link ../library "$1/node_modules/fanfold"
+}
+
+# typescript_programs DIR FILE... copies programs to such a DIR, and compiles them there.
+typescript_programs() (
+  cp "${@:2}" "$1/"
+  cd "$1" || exit
+  shift
+  library/node_modules/.bin/tsc --strict --skipLibCheck --module nodenext --target es2022 \
+    --typeRoots library/node_modules/@types --types node "${@##*/}"
+)
+
 # from_conda NAME PACKAGE... installs packages of conda-forge into NAME in the cache.
 from_conda() {
   once "$cache/$1" "${*:2}" micromamba create --quiet --yes --prefix "$cache/$1" --override-channels --channel conda-forge "${@:2}"

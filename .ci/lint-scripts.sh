@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Checks the files of one language: lint-scripts.sh shell|python|javascript. All files get the
 # linter, except those in unlinted.txt and in third_party folders. All but tests get the type checker.
+# javascript includes TypeScript. The folder sdk has its own rules: see libraries.sh.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . .ci/install.sh
@@ -18,7 +19,7 @@ find_files() {
     */test_*.py | *_test.* | *.test.*) ;;
     *) typed+=("$file") ;;
     esac
-  done < <(find . \( -name '.?*' ! -name .ci ! -name .github -o -name node_modules -o -name third_party -o -path ./dist \) -prune -o -type f -print |
+  done < <(find . \( -name '.?*' ! -name .ci ! -name .github -o -name node_modules -o -name third_party -o -path ./dist -o -path './examples/*/dist' -o -path ./sdk \) -prune -o -type f -print |
     cut -c 3- | grep -E "$1" | grep -vxFf .ci/unlinted.txt | sort)
   echo "${#files[@]} files match $1"
   [ ${#files[@]} -gt 0 ]
@@ -47,7 +48,8 @@ javascript_types() {
   local copy=$tmp/copy/$1
   mkdir -p "$copy"
   cp -R "$1/." "$copy"
-  if [ -f "$1/package.json" ]; then node_packages "$1" "$copy"; fi
+  # An example needs only the library, which it names by a path.
+  if [[ -f $1/package.json && $1 != examples/* ]]; then node_packages "$1" "$copy"; fi
   (cd "$copy" && "$tmp/node_modules/.bin/tsc" --noEmit --allowJs --checkJs --strict --skipLibCheck \
     --module nodenext --target es2022 --typeRoots "$tmp/node_modules/@types" --types node "${@:2}") || status=1
 }
@@ -65,12 +67,14 @@ python)
   find_files '\.py$'
   python_packages .ci/requirements.txt "$tmp/python"
   "$tmp/python/bin/ruff" check --quiet --no-cache --output-format concise "${files[@]}" || status=1
+  export MYPYPATH=$PWD/sdk/python/src
   each_folder python_types
   ;;
 javascript)
-  find_files '\.[cm]?js$'
+  find_files '\.[cm]?[jt]s$'
   node_packages .ci "$tmp"
   "$tmp/node_modules/.bin/oxlint" --deny-warnings --no-ignore --format unix "${files[@]}" || status=1
+  typescript_library "$tmp/copy"
   each_folder javascript_types
   ;;
 *)

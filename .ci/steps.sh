@@ -273,6 +273,13 @@ install_kubernetes() {
   from_conda kubernetes "kubernetes-server=$kubernetes_version" "kubernetes-client=$kubernetes_version" "etcd=$etcd_version"
 }
 
+# step_libraries tests each library by itself, and then all of them on clusters.
+step_libraries() {
+  for language in typescript python; do check bash .ci/libraries.sh "$language"; done
+  check bash interop/libraries/setup.sh
+  inside interop go_test ci ./libraries
+}
+
 # step_interop sets a seed, because these tests would draw one.
 step_interop() {
   FANFOLD_SEED=${FANFOLD_SEED:-1} check follow bash interop/run.sh "$(by_form --quick --full)" --json

@@ -2,7 +2,7 @@ module github.com/fanfold/fanfold/interop
 
 go 1.26.0
 
-replace github.com/fanfold/fanfold => ../ // for internal/testing/s3test
+replace github.com/fanfold/fanfold => ../ // for the Go library, and helpers of tests
 
 require (
 	github.com/IBM/sarama v1.62.0
@@ -16,6 +16,8 @@ require (
 	github.com/twmb/franz-go/pkg/kfake v0.0.0-20260918054303-01f206a7e32c
 	github.com/twmb/franz-go/pkg/kmsg v1.15.3
 	github.com/xdg-go/scram v1.4.1
+	go.opentelemetry.io/otel v1.48.0
+	go.opentelemetry.io/otel/trace v1.48.0
 )
 
 require (
@@ -47,4 +49,5 @@ require (
 	golang.org/x/sys v0.51.0 // indirect
 	golang.org/x/text v0.45.0 // indirect
 	gopkg.in/ini.v1 v1.67.3 // indirect
+	pgregory.net/rapid v1.3.0 // indirect
 )

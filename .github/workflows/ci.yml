@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [build, modules, lint, test, processes, race-simulation, race, fuzz, bench, interop, deploy]
+        step: [build, modules, lint, test, processes, race-simulation, race, fuzz, bench, interop, libraries, deploy]
     uses: ./.github/workflows/step.yml
     with:
       step: ${{ matrix.step }}

@@ -1,0 +1,87 @@
+// Carries out a Plan of ../plan.go with the library for TypeScript.
+import { existsSync, readFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { BatchError, Fanfold, FanfoldError, type Job, Reject, RetryAfter, Snooze } from "fanfold";
+
+type Task = { name: string; do?: string; gate: string };
+type Planned = { task?: Task; text?: string; bytes?: string; key?: string; id?: string; delay?: number; priority?: number };
+
+const PAUSE = 100;
+const HOUR = 3_600_000;
+
+const plan = JSON.parse(process.argv[2]);
+const { urls, user, password, token, queue, group, concurrency } = plan;
+const client = new Fanfold({ urls, user, password, token, tls: { ca: readFileSync(plan.ca) }, traceparent: () => plan.traceparent });
+
+function message({ task, text, bytes, key, id, delay, priority }: Planned) {
+  return { data: task ?? text ?? Buffer.from(bytes ?? "", "base64"), key, id, delay: delay && delay * 1000, priority };
+}
+
+async function publishAndReport(name: string, id?: string) {
+  try {
+    await client.publish(queue, { name }, { key: name, id });
+    console.log(`stored ${name}`);
+  } catch (error) {
+    if (!(error instanceof FanfoldError) || error.code !== "uncertain") throw error;
+    console.log(`uncertain ${name}`);
+  }
+}
+
+async function handle(job: Job<Task>) {
+  const task = job.data;
+  console.log(`start ${task.name} ${job.deliveries} ${job.name} ${job.traceparent ?? ""}`);
+  if (task.do === "fail" || (task.do === "fail-once" && job.deliveries === 1)) throw new Error("out of paper");
+  if (task.do === "reject") throw new Reject("no such customer");
+  if (task.do === "retry-later") throw new RetryAfter(HOUR, "busy");
+  if (task.do === "snooze" && !existsSync(task.gate)) throw new Snooze(PAUSE);
+  while (task.do === "hold" && !existsSync(task.gate)) {
+    await sleep(PAUSE);
+    if (job.signal.aborted) console.log(`stopped ${task.name} ${job.signal.reason.code}`);
+    job.signal.throwIfAborted();
+  }
+}
+
+async function handleBatch(jobs: Job<Task>[]) {
+  console.log(`batch ${jobs.length}`);
+  const failed = new Map<Job<Task>, Error>();
+  for (const job of jobs) await handle(job).catch((error) => failed.set(job, error));
+  return failed;
+}
+
+const verbs: Record<string, () => Promise<void>> = {
+  async declare() {
+    await client.declare(queue, { group, priorities: true, dedupWindow: HOUR });
+    const depth = await client.depth(queue, { group });
+    console.log(`depth ${depth.ready} ${depth.locked}`);
+  },
+  async publish() {
+    for (const { data, ...options } of plan.messages.map(message)) await client.publish(queue, data, options);
+  },
+  async "publish-batch"() {
+    try {
+      await client.publishBatch(queue, plan.messages.map(message));
+    } catch (error) {
+      if (!(error instanceof BatchError)) throw error;
+      for (const [i, result] of error.results.entries()) {
+        if (result instanceof Error) console.log(`failed ${i}`);
+      }
+    }
+  },
+  async stream() {
+    for (let n = 0; !existsSync(plan.gate); n++) {
+      await Promise.all([publishAndReport(`plain-${n}`), publishAndReport(`id-${n}`, `${n}`)]);
+      await sleep(PAUSE);
+    }
+  },
+  work: () => client.subscribe(queue, handle, { group, concurrency }),
+  "work-batches": () => client.subscribeBatch(queue, handleBatch, { batchSize: 10 }),
+};
+
+try {
+  await verbs[plan.verb]();
+} catch (error) {
+  console.log(`error ${error}`);
+  process.exitCode = 1;
+} finally {
+  await client.close();
+}

@@ -1,0 +1,152 @@
+"""Carries out a Plan of ../plan.go with the library for Python.
+
+With --async before the plan, it works with the client for asyncio and an async handler.
+"""
+
+import asyncio
+import base64
+import json
+import os
+import ssl
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+from fanfold import AsyncFanfold, BatchError, Fanfold, FanfoldError, Job, Message, Reject, RetryAfter, Snooze
+
+PAUSE = 0.1
+HOUR = 3600
+PLAN = json.loads(sys.argv[-1])
+QUEUE = PLAN["queue"]
+GROUP = PLAN.get("group")
+
+
+def say(*words: object) -> None:
+    """Print a line with one write, so that the lines of threads do not mix."""
+    os.write(1, (" ".join(map(str, words)) + "\n").encode())
+
+
+def connection() -> dict[str, Any]:
+    login = {name: PLAN.get(name) for name in ("user", "password", "token")}
+    tls = ssl.create_default_context(cafile=PLAN["ca"])
+    return {"tls": tls, "traceparent": lambda: PLAN.get("traceparent"), **login}
+
+
+def data_of(message: dict[str, Any]) -> Any:
+    return message.get("task") or message.get("text") or base64.b64decode(message["bytes"])
+
+
+def options_of(message: dict[str, Any]) -> dict[str, Any]:
+    return {name: message[name] for name in ("key", "id", "delay", "priority") if name in message}
+
+
+def begin(job: Job) -> None:
+    say("start", job.data["name"], job.deliveries, job.name, job.traceparent or "")
+    action = job.data.get("do")
+    if action == "fail" or (action == "fail-once" and job.deliveries == 1):
+        raise OSError("out of paper")
+    if action == "reject":
+        raise Reject("no such customer")
+    if action == "retry-later":
+        raise RetryAfter(HOUR, "busy")
+    if action == "snooze" and not os.path.exists(job.data["gate"]):
+        raise Snooze(PAUSE)
+
+
+def is_held(job: Job) -> bool:
+    return job.data.get("do") == "hold" and not os.path.exists(job.data["gate"])
+
+
+def report_stop(job: Job) -> None:
+    if job.stop_reason:
+        say("stopped", job.data["name"], job.stop_reason.code)
+
+
+def handle(job: Job) -> None:
+    begin(job)
+    while is_held(job) and not job.stopped.is_set():
+        time.sleep(PAUSE)
+    report_stop(job)
+
+
+async def handle_async(job: Job) -> None:
+    begin(job)
+    try:
+        while is_held(job):
+            await asyncio.sleep(PAUSE)
+    finally:
+        report_stop(job)
+
+
+def handle_batch(jobs: list[Job]) -> dict[Job, Exception]:
+    say("batch", len(jobs))
+    failed: dict[Job, Exception] = {}
+    for job in jobs:
+        try:
+            begin(job)
+        except (OSError, Reject) as error:
+            failed[job] = error
+    return failed
+
+
+def publish_batch(client: Fanfold) -> None:
+    try:
+        client.publish_batch(QUEUE, [Message(data_of(m), **options_of(m)) for m in PLAN["messages"]])
+    except BatchError as error:
+        for i, result in enumerate(error.results):
+            if isinstance(result, Exception):
+                say("failed", i)
+
+
+def stream(client: Fanfold) -> None:
+    def publish(name: str, job_id: str | None) -> None:
+        try:
+            client.publish(QUEUE, {"name": name}, key=name, id=job_id)
+            say("stored", name)
+        except FanfoldError as error:
+            if error.code != "uncertain":
+                raise
+            say("uncertain", name)
+
+    with ThreadPoolExecutor(2) as pool:
+        n = 0
+        while not os.path.exists(PLAN["gate"]):
+            list(pool.map(publish, [f"plain-{n}", f"id-{n}"], [None, str(n)]))
+            time.sleep(PAUSE)
+            n += 1
+
+
+def run() -> None:
+    with Fanfold(PLAN["urls"], **connection()) as client:
+        match PLAN["verb"]:
+            case "declare":
+                client.declare(QUEUE, group=GROUP, priorities=True, dedup_window=HOUR)
+                depth = client.depth(QUEUE, group=GROUP)
+                say("depth", depth.ready, depth.locked)
+            case "publish":
+                for message in PLAN["messages"]:
+                    client.publish(QUEUE, data_of(message), **options_of(message))
+            case "publish-batch":
+                publish_batch(client)
+            case "stream":
+                stream(client)
+            case "work":
+                client.subscribe(QUEUE, handle, group=GROUP, concurrency=PLAN["concurrency"])
+            case "work-batches":
+                client.subscribe_batch(QUEUE, handle_batch, batch_size=10)
+
+
+async def work_async() -> None:
+    async with AsyncFanfold(PLAN["urls"], **connection()) as client:
+        await client.subscribe(QUEUE, handle_async, group=GROUP, concurrency=PLAN["concurrency"])
+
+
+try:
+    if sys.argv[1] == "--async":
+        asyncio.run(work_async())
+    else:
+        run()
+except FanfoldError as failure:
+    say("error", failure)
+    sys.exit(1)

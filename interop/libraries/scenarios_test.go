@@ -1,0 +1,66 @@
+package libraries
+
+import (
+	"slices"
+	"syscall"
+	"testing"
+)
+
+var (
+	all = []library{
+		{"go", []string{installed("driver")}},
+		{"typescript", []string{"node", installed("js/driver.mjs")}},
+		{"python", []string{python, "drivers/driver.py"}},
+	}
+	// Python runs and stops async handlers in another way than plain ones.
+	allHandlers = append(slices.Clone(all), library{"python-async", []string{python, "drivers/driver.py", "--async"}})
+)
+
+// scenarios is what every library must pass. The slow ones come first.
+var scenarios = []struct {
+	name      string
+	libraries []library
+	run       func(*stage)   // on the cluster that the scenarios share
+	fault     syscall.Signal // in place of run: what a node gets in a failover
+}{
+	{name: "silent-node", libraries: all, fault: syscall.SIGSTOP},
+	{name: "killed-node", libraries: all, fault: syscall.SIGKILL},
+	{name: "long-job", libraries: allHandlers, run: longJob},
+	{name: "lost-job", libraries: allHandlers, run: lostJob},
+	{name: "killed-worker", libraries: all, run: killedWorker},
+	{name: "cancelled-job", libraries: allHandlers, run: cancelledJob},
+	{name: "deleted-queue", libraries: all, run: deletedQueue},
+	{name: "sigterm", libraries: allHandlers, run: terminatedWorker},
+	{name: "answers", libraries: allHandlers, run: answers},
+	{name: "snooze", libraries: all, run: snoozedJob},
+	{name: "burst", libraries: all, run: burst},
+	{name: "undecodable", libraries: all, run: undecodableValue},
+	{name: "work-batches", libraries: all, run: workInBatches},
+	{name: "publish", libraries: all, run: publishOptions},
+	{name: "publish-batch", libraries: all, run: publishBatch},
+	{name: "declare", libraries: all, run: declareAndFanOut},
+	{name: "token-and-traceparent", libraries: all, run: tokenAndTrace},
+	{name: "wrong-password", libraries: all, run: wrongPassword},
+	{name: "untrusted-certificate", libraries: all, run: untrustedCertificate},
+	{name: "missing-right", libraries: all, run: missingRight},
+}
+
+func TestScenarios(t *testing.T) {
+	t.Parallel()
+	shared := startCluster(t)
+	for _, scenario := range scenarios {
+		if scenario.run == nil {
+			t.Run(scenario.name, func(t *testing.T) {
+				t.Parallel()
+				failover(t, scenario.libraries, scenario.fault)
+			})
+			continue
+		}
+		for _, l := range scenario.libraries {
+			t.Run(scenario.name+"/"+l.name, func(t *testing.T) {
+				t.Parallel()
+				scenario.run(&stage{t, shared, l, scenario.name + "-" + l.name})
+			})
+		}
+	}
+}

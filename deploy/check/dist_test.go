@@ -66,7 +66,7 @@ func unpack(ctx context.Context, platform, dir string) (string, error) {
 }
 
 func TestChecksums(t *testing.T) {
-	files, err := filepath.Glob(released("*"))
+	files, err := filepath.Glob(filepath.Join(dist, "fanfold*"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +76,7 @@ func TestChecksums(t *testing.T) {
 	}
 	equal(t, "SHA256SUMS", read(t, filepath.Join(dist, "SHA256SUMS")), want.String())
 	if long {
-		equal(t, "the number of archives, packages and images", len(files), 6+2+1)
+		equal(t, "the number of archives, packages, images and libraries", len(files), 6+2+1+2)
 	}
 }
 

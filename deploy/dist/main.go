@@ -1,7 +1,7 @@
 // Command dist builds the files of a release: an archive for each platform, Debian packages, a
-// container image, and their checksums. `make dist` runs it.
+// container image, the npm package, the wheel, and their checksums. `make dist` runs it.
 //
-// The same source, version and release of Go give the same bytes on every machine. For that, no
+// The same source, version and releases of the tools give the same bytes on every machine. For that, no
 // file gets the clock's time, or the owner and mode that it has in the checkout.
 //
 // It is a module of its own, because the broker does not need the libraries that write packages.
@@ -99,6 +99,11 @@ func run(ctx context.Context, root, out, version, platformList string) error {
 
 	fmt.Printf("Fanfold %s\n", r.version)
 	began := time.Now()
+	for _, l := range r.libraries() { // first, so that a missing tool shows at once
+		if err := r.packageLibrary(ctx, l); err != nil {
+			return fmt.Errorf("package sdk/%s (the libraries need npm, and python3 with venv): %w", l.folder, err)
+		}
+	}
 	var linux []*program
 	for i, p := range platforms {
 		fmt.Printf("[%d/%d] building %s\n", i+1, len(platforms), p)

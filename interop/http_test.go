@@ -65,44 +65,47 @@ func callHTTP(t *testing.T, method, url, body string) []byte {
 	return answer
 }
 
-// TestHTTPManual runs the workers of docs/guides/http.md: two share the jobs, and a bad one becomes a dead letter.
+// TestHTTPManual runs the worker of docs/guides/http.md: two share the jobs, the first job fails and comes
+// again, and a bad one becomes a dead letter.
 func TestHTTPManual(t *testing.T) {
 	page, err := os.ReadFile("../docs/guides/http.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	address := httpBroker(t)
-	for language, run := range map[string]struct{ program, file string }{
-		"shell": {"sh", "worker.sh"}, "js": {"node", "worker.mjs"}, "python": {filepath.Join(suite.work, "venv", "bin", "python"), "worker.py"},
-	} {
-		t.Run(language, func(t *testing.T) {
-			_, program, ok := strings.Cut(string(page), "\n```"+language+"\n")
-			if program, _, _ = strings.Cut(program, "\n```\n"); !ok || strings.Count(program, "\n") >= 20 {
-				t.Fatalf("docs/guides/http.md has no worker in %s of at most 20 lines", language)
-			}
-			queue := "http://" + address + "/v1/queues/" + language
-			program = strings.NewReplacer("http://localhost:9094/v1/queues/numbers", queue, "wait=20s", "wait=1s").Replace(program) // the end waits for curl
-			if !strings.Contains(program, queue) {
-				t.Fatal("the worker names another address")
-			}
-			callHTTP(t, "PUT", queue, "")
-			out := startWorkers(t, 2, []string{run.program, written(t, run.file, program+"\n")})
-			for _, job := range []string{"1", "2", "three", "4", "5"} {
-				callHTTP(t, "POST", "http://"+address+"/v1/topics/"+language+"/messages", job)
-			}
-			var counts struct {
-				Ready, Locked, Delayed int
-				Dead                   int `json:"dead_letters"`
-			}
-			for end := time.Now().Add(programTime / 2); counts.Dead != 1 || counts.Ready+counts.Locked+counts.Delayed > 0; <-time.After(50 * time.Millisecond) {
-				if err := json.Unmarshal(callHTTP(t, "GET", queue, ""), &counts); err != nil || time.Now().After(end) {
-					t.Fatalf("the queue has %+v, %v", counts, err)
-				}
-			}
-			if out.await(4); !slices.Equal(out.lines(), []string{"1", "16", "25", "4"}) {
-				t.Errorf("the workers printed %q", out.lines())
-			}
-		})
+	_, program, _ := strings.Cut(string(page), "\n```shell\n")
+	program, _, _ = strings.Cut(program, "\n```\n")
+	if !strings.Contains(program, "localhost:9094") || !strings.Contains(program, "work() {") || strings.Count(program, "\n") >= 20 {
+		t.Fatal("docs/guides/http.md has no shell worker of at most 20 lines, with the usual address and the function work")
+	}
+	failed := filepath.Join(t.TempDir(), "failed")
+	program = strings.NewReplacer(
+		"localhost:9094", address,
+		"wait=20s", "wait=1s", // the end waits for curl
+		"work() {", "work() { mkdir '"+failed+"' 2>/dev/null && return 1;",
+	).Replace(program)
+	worker := []string{"sh", written(t, "worker.sh", program+"\n")}
+	if said, err := startProcess(t, "worker", worker).wait(); err == nil || !strings.Contains(said, "create it first") {
+		t.Errorf("without its queue, the worker ends with %v, and says %q", err, said)
+	}
+
+	queue := "http://" + address + "/v1/queues/numbers"
+	callHTTP(t, "PUT", queue, "")
+	out := startWorkers(t, 2, worker)
+	for _, job := range []string{"1", "2", `"three"`, "4", "5"} {
+		callHTTP(t, "POST", "http://"+address+"/v1/topics/numbers/messages", job)
+	}
+	var counts struct {
+		Ready, Locked, Delayed int
+		Dead                   int `json:"dead_letters"`
+	}
+	for end := time.Now().Add(programTime / 2); counts.Dead != 1 || counts.Ready+counts.Locked+counts.Delayed > 0; <-time.After(50 * time.Millisecond) {
+		if err := json.Unmarshal(callHTTP(t, "GET", queue, ""), &counts); err != nil || time.Now().After(end) {
+			t.Fatalf("the queue has %+v, %v", counts, err)
+		}
+	}
+	if out.await(4); !slices.Equal(out.lines(), []string{"1", "16", "25", "4"}) {
+		t.Errorf("the workers printed %q", out.lines())
 	}
 }
 

@@ -13,7 +13,17 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from fanfold import AsyncFanfold, BatchError, Fanfold, FanfoldError, Job, Message, Reject, RetryAfter, Snooze
+from fanfold import (
+    AsyncFanfold,
+    BatchError,
+    Fanfold,
+    FanfoldError,
+    Job,
+    Message,
+    Reject,
+    RetryAfter,
+    Snooze,
+)
 
 PAUSE = 0.1
 HOUR = 3600

@@ -37,7 +37,7 @@ jobs:
             ~/go/pkg/mod
             ~/.cache/go-build
             ~/.cache/fanfold*
-          key: ${{ inputs.step }}-${{ steps.go.outputs.go-version }}-${{ hashFiles('**/go.sum', '.ci/*', 'interop/clients/**') }}
+          key: ${{ inputs.step }}-${{ steps.go.outputs.go-version }}-${{ hashFiles('**/go.sum', '.ci/*', 'interop/clients/**', 'sdk/*/package*.json', 'sdk/*/requirements*') }}
       - uses: mamba-org/setup-micromamba@v2
         if: inputs.step == 'processes' || inputs.step == 'deploy' || inputs.step == 'interop'
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 # the chart's pods run in user namespaces

@@ -30,7 +30,7 @@ func pageOrder() []string {
 	for _, row := range readmeRows {
 		names = append(names, row.workload)
 	}
-	return slices.Concat(names, published, limits)
+	return slices.Concat(names, published, limits, libraries)
 }
 
 // publish copies results to the published ones. These are about today's Fanfold, so the one of -before is left out.

@@ -123,7 +123,7 @@ func TestPublishedFiguresAgree(t *testing.T) {
 		if strings.Contains(v, " ") {
 			t.Errorf("%s is of %q, and not of a commit without changes", s.name, v)
 		}
-		if !slices.Contains(limits, s.name) {
+		if !slices.Contains(with(limits, libraries...), s.name) {
 			if other, ok := commits[s.duration]; ok && v != other {
 				t.Errorf("%s is of %s, and the workload before it of %s", s.name, v, other)
 			}

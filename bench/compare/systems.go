@@ -41,6 +41,7 @@ func allSystems(tree, before, work string) []system {
 		&goProgram{id: floor, text: "the floor", tree: tree, path: "./bench/floor", binary: filepath.Join(work, "floor"),
 			args: floorArgs},
 		&elasticServer{cache: cache},
+		&redisServer{cache: cache},
 		&kafkaServer{id: kafka, text: "Kafka unsynced", cache: cache},
 		&kafkaServer{id: kafkaSynced, text: "Kafka synced", cache: cache},
 		&natsServer{id: jetstreamSynced, text: "JetStream synced", cache: cache, synced: true, streams: map[string]int{}},

@@ -55,13 +55,13 @@ func startCluster(t *testing.T) *cluster {
 		c.startNode(t, i+1, peers)
 	}
 	c.awaitUser(t, admin)
-	for _, user := range []string{publisher, worker} {
-		c.command(t, "user", "create", user)
-	}
 	c.command(t, "acl", "add", publisher, "write", "topic", "*")
 	c.command(t, "acl", "add", worker, "read", "topic", "*")
 	c.command(t, "acl", "add", worker, "read", "group", "*")
-	c.awaitUser(t, worker)
+	for _, user := range []string{publisher, worker} {
+		c.command(t, "user", "create", user)
+	}
+	c.awaitUser(t, worker) // the last change, so each node has the others too
 	return c
 }
 

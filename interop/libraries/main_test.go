@@ -59,7 +59,7 @@ func await(t *testing.T, what string, done func() bool) {
 func start(t *testing.T, argv []string, env ...string) *proctest.Process {
 	t.Helper()
 	env = append(env, "PYTHONPATH="+installed("python"), "PYTHONUNBUFFERED=1")
-	env = append(env, "NODE_EXTRA_CA_CERTS=") // with it, Node.js parses all root certificates at its start
+	env = append(env, "NODE_EXTRA_CA_CERTS=", "SSL_CERT_FILE="+os.DevNull) // parsing the machine's root certificates slows each start
 	p, err := proctest.Start(proctest.Options{Program: argv[0], Args: argv[1:], Env: env, Drop: "FANFOLD_"})
 	must(t, err)
 	tail := func(text string) string { return text[max(0, len(text)-1500):] }

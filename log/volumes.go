@@ -22,29 +22,33 @@ type volumes[T any] struct {
 // for another file system, what make returned at its first call. root is a directory of that file
 // system which exists as long as it is mounted.
 func (v *volumes[T]) find(dir string, first T, make func(root string) T) (T, error) {
-	at, err := v.fs.Volume(dir)
+	id, err := v.fs.VolumeID(dir)
 	if err != nil {
 		return first, err
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.first == "" {
-		own, err := v.fs.Volume(v.dir)
+		own, err := v.fs.VolumeID(v.dir)
 		if err != nil {
 			return first, err
 		}
-		v.first = own.ID
+		v.first = own
 	}
-	if at.ID == v.first {
+	if id == v.first {
 		return first, nil
 	}
-	found, ok := v.others[at.ID]
+	found, ok := v.others[id]
 	if !ok {
+		at, err := v.fs.Volume(dir)
+		if err != nil {
+			return first, err
+		}
 		found = make(at.Root)
 		if v.others == nil {
 			v.others = map[string]T{}
 		}
-		v.others[at.ID] = found
+		v.others[id] = found
 	}
 	return found, nil
 }

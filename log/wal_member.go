@@ -51,7 +51,7 @@ func (m *walMember) checkpoint() error {
 // directory that is on the same disk, up to SyncConfig.Dir. So it belongs to one node, and is
 // mounted and copied together with its logs. It is nil if there is none.
 func (s *SyncScheduler) walOf(l *Log) (w *wal, up int, err error) {
-	own, err := s.cfg.FS.Volume(l.dir)
+	own, err := s.cfg.FS.VolumeID(l.dir)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -61,9 +61,9 @@ func (s *SyncScheduler) walOf(l *Log) (w *wal, up int, err error) {
 		if rel, err := filepath.Rel(s.cfg.Dir, parent); err != nil || !filepath.IsLocal(rel) || parent == dir {
 			break
 		}
-		if at, err := s.cfg.FS.Volume(parent); err != nil {
+		if at, err := s.cfg.FS.VolumeID(parent); err != nil {
 			return nil, 0, err
-		} else if at.ID != own.ID {
+		} else if at != own {
 			break
 		}
 		dir = parent

@@ -28,7 +28,7 @@ func (f *osFile) Size() (int64, error) {
 func openOS(name string, flag int) (File, error) { return openWithMode(name, flag, 0o640) }
 
 func openWithMode(name string, flag int, mode fs.FileMode) (File, error) {
-	f, err := os.OpenFile(name, flag, mode)
+	f, err := openFile(name, flag, mode)
 	if err != nil {
 		return nil, err
 	}

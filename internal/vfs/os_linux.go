@@ -13,6 +13,20 @@ import (
 // maxIovecs is how many buffers the kernel takes in one pwritev (IOV_MAX).
 const maxIovecs = 1024
 
+// openFile is like os.OpenFile. That also offers the file to epoll, which takes no regular files,
+// and spends five system calls on the attempt. A [Cache] opens files often.
+func openFile(name string, flag int, mode fs.FileMode) (*os.File, error) {
+	for {
+		fd, err := unix.Open(name, flag|unix.O_CLOEXEC, uint32(mode.Perm()))
+		if err == nil {
+			return os.NewFile(uintptr(fd), name), nil
+		}
+		if !errors.Is(err, unix.EINTR) {
+			return nil, &os.PathError{Op: "open", Path: name, Err: err}
+		}
+	}
+}
+
 // Sync is fdatasync: the length and the data, not the time stamps.
 func (f *osFile) Sync() error {
 	stress.Sync()

@@ -21,6 +21,9 @@ func TestVolumeOfLinksAndMounts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		if id, err := OS.VolumeID(name); err != nil || id != v.ID {
+			t.Errorf("%s is on %+v, but its id alone is %q (%v)", name, v, id, err)
+		}
 		return v
 	}
 	real, err := filepath.EvalSymlinks(disk)
@@ -28,7 +31,7 @@ func TestVolumeOfLinksAndMounts(t *testing.T) {
 		t.Fatal(err)
 	}
 	linked := of(filepath.Join(home, "topics", "new"))
-	if linked != of(disk) || linked.Root != real || linked.ID == of(home).ID {
+	if linked != of(disk) || linked != of(filepath.Join(home, "topics")) || linked.Root != real || linked.ID == of(home).ID {
 		t.Errorf("the link leads to %+v, the disk is %+v, and home %+v", linked, of(disk), of(home))
 	}
 }

@@ -5,9 +5,15 @@ package vfs
 import (
 	"errors"
 	"io"
+	"io/fs"
+	"os"
 
 	"github.com/fanfold/fanfold/internal/stress"
 )
+
+func openFile(name string, flag int, mode fs.FileMode) (*os.File, error) {
+	return os.OpenFile(name, flag, mode)
+}
 
 // Sync also empties the disk's cache: Go uses F_FULLFSYNC on macOS, and FlushFileBuffers on Windows.
 func (f *osFile) Sync() error {

@@ -64,6 +64,15 @@ func (osFS) Volume(name string) (Volume, error) {
 	return Volume{ID: strconv.FormatUint(device, 10), Root: root}, nil //nolint:nilerr // a parent that cannot be read only ends the way up
 }
 
+// VolumeID implements [FS].
+func (fsys osFS) VolumeID(name string) (string, error) {
+	if device, err := deviceOf(name); err == nil {
+		return strconv.FormatUint(device, 10), nil
+	}
+	v, err := fsys.Volume(name) // name may not exist yet
+	return v.ID, err
+}
+
 // mayWrite reports whether this process may change a directory. In directories such as
 // /tmp, only the owner may do everything.
 func mayWrite(dir string) bool {

@@ -51,6 +51,12 @@ func (osFS) Volume(name string) (Volume, error) {
 	return Volume{ID: windows.UTF16ToString(id[:]), Root: windows.UTF16ToString(root[:])}, nil
 }
 
+// VolumeID implements [FS].
+func (fsys osFS) VolumeID(name string) (string, error) {
+	v, err := fsys.Volume(name)
+	return v.ID, err
+}
+
 func lockFile(name string) (io.Closer, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o640)
 	if err != nil {

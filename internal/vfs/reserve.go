@@ -70,11 +70,11 @@ func (r *Reserve) Find(dir string) error {
 }
 
 func (r *Reserve) find(dir string, open func(name string) (File, error)) (*reserveFile, error) {
-	at, err := r.FS.Volume(dir)
+	id, err := r.FS.VolumeID(dir)
 	if err != nil {
 		return nil, fmt.Errorf("find the disk's reserve: %w", err)
 	}
-	if d := r.disks[at.ID]; d != nil {
+	if d := r.disks[id]; d != nil {
 		return d, nil
 	}
 	f, err := open(filepath.Join(dir, ReserveName))
@@ -86,7 +86,7 @@ func (r *Reserve) find(dir string, open func(name string) (File, error)) (*reser
 		return nil, errors.Join(fmt.Errorf("find the disk's reserve: %w", err), f.Close())
 	}
 	d := &reserveFile{f, left}
-	r.disks[at.ID] = d
+	r.disks[id] = d
 	return d, nil
 }
 
@@ -135,13 +135,13 @@ func writeNoise(f File, from, to int64) error {
 
 // Left returns how many bytes are set aside on the disk of a directory or file.
 func (r *Reserve) Left(name string) int64 {
-	at, err := r.FS.Volume(name)
+	id, err := r.FS.VolumeID(name)
 	if err != nil {
 		return 0
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if d := r.disks[at.ID]; d != nil {
+	if d := r.disks[id]; d != nil {
 		return d.left
 	}
 	return 0
@@ -161,13 +161,13 @@ func (r *Reserve) Do(name string, bytes int64, write func() error) error {
 // take frees that many bytes of the reserve, or what is left of it. It returns false if
 // nothing was left.
 func (r *Reserve) take(name string, bytes int64) bool {
-	at, err := r.FS.Volume(name)
+	id, err := r.FS.VolumeID(name)
 	if err != nil {
 		return false
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	d := r.disks[at.ID]
+	d := r.disks[id]
 	if d == nil || d.left == 0 {
 		return false
 	}

@@ -83,6 +83,10 @@ type FS interface {
 	// Volume returns the file system of name. If name does not exist, it is the one on
 	// which it would be created.
 	Volume(name string) (Volume, error)
+
+	// VolumeID returns only the ID of that file system. The search for its root takes several
+	// system calls for each directory in the path.
+	VolumeID(name string) (string, error)
 }
 
 // Volume is a mounted file system.

@@ -206,6 +206,12 @@ func (e *Errors) Volume(name string) (vfs.Volume, error) {
 	return e.inner.Volume(name)
 }
 
+// VolumeID implements [vfs.FS]. The hook gets an OpStat.
+func (e *Errors) VolumeID(name string) (string, error) {
+	v, err := e.Volume(name)
+	return v.ID, err
+}
+
 // List implements [vfs.FS].
 func (e *Errors) List(dir string) ([]string, error) {
 	if err := e.ask(Op{Kind: OpList, Path: dir}); err != nil {

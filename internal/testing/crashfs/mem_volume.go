@@ -63,6 +63,12 @@ func (m *Mem) Volume(name string) (vfs.Volume, error) {
 	return vfs.Volume{ID: strconv.Itoa(v), Root: m.volumes[v].root}, nil
 }
 
+// VolumeID implements [vfs.FS].
+func (m *Mem) VolumeID(name string) (string, error) {
+	v, err := m.Volume(name)
+	return v.ID, err
+}
+
 // volumeOf is the number of the file system that holds name, or would.
 func (m *Mem) volumeOf(name string) int {
 	n := m.root

@@ -70,6 +70,17 @@ func (c *candidate) GiveUp(term uint64) {
 	}
 }
 
+// beginWrite notes that the replica waits for its disk, until endWrite.
+func (c *candidate) beginWrite() {
+	c.node.writing.Add(1)
+	c.writing.Store(int64(c.node.liveness.ran(time.Now())))
+}
+
+func (c *candidate) endWrite() {
+	c.writing.Store(0)
+	c.node.writing.Add(-1)
+}
+
 // Hangs reports whether a write has taken so long that the disk counts as hanging. On an
 // overloaded node a write also waits for the CPU.
 func (c *candidate) Hangs(now time.Time) bool {

@@ -634,6 +634,27 @@ func TestClusterReplicaFails(t *testing.T) {
 	})
 }
 
+// A calm node seldom looks at all its groups. That delays no failover.
+func TestClusterFailoverAfterCalm(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		id := c.oneGroup(3)
+		c.put(id)
+		time.Sleep(5 * calmInterval / 2)
+		old := c.leader(id)
+		g := c.nodes[old].node.group(id)
+		g.mu.Lock()
+		s := g.mu.store
+		g.mu.Unlock()
+		g.fail(s, errTest)
+		c.awaitLeaders(100*time.Millisecond, old)
+
+		time.Sleep(5 * calmInterval / 2)
+		old = c.leader(id)
+		c.kill(old, true)
+		c.awaitLeaders(time.Second, old)
+	})
+}
+
 // What a leader was about to send when it was deposed does not go on with entries
 // of the next one, that have replaced its own meanwhile: its follower would have
 // them behind an entry that the next leader never had.

@@ -35,7 +35,7 @@
 //   - The Machine's Stored, Apply and Applied are called in the order of the log, by one
 //     goroutine at a time. Each Raft instance calls them once for each index.
 //   - An entry reaches Apply only when it is durable on a majority. Topics with
-//     flush.messages above 1 relax exactly this.
+//     flush.messages above 1 relax exactly this. So does raft's no-op in a group of one replica.
 //   - The store never returns an error over which raft would panic or go on with a wrong last
 //     index. It marks the replica as failed and ends raft's goroutine with runtime.Goexit. The
 //     group's owner goroutine then checks the log again and starts a new instance over it,

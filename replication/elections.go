@@ -14,6 +14,10 @@ const (
 	// lookInterval is how often all groups are checked, even if nothing was heard.
 	lookInterval = time.Second
 
+	// calmInterval replaces lookInterval for partitions when nothing has happened to any group or
+	// node for that long.
+	calmInterval = 10 * time.Second
+
 	// hangInterval is how often to look for writes that hang.
 	hangInterval = 250 * time.Millisecond
 
@@ -30,6 +34,10 @@ type elections struct {
 	node    *Node
 	elector *election.Elector // belongs to run's goroutine
 	wake    chan struct{}
+
+	// These belong to run's goroutine too.
+	lastEvent time.Time
+	lastLook  time.Time // at all groups
 
 	mu struct {
 		sync.Mutex
@@ -134,11 +142,13 @@ func (e *elections) run(ctx context.Context) {
 		e.takeIn(now)
 		if now.Sub(watch) >= hangInterval {
 			watch = now
-			e.elector.Watch(now)
+			if e.node.writing.Load() > 0 {
+				e.elector.Watch(now)
+			}
 		}
 		if now.Sub(look) >= lookInterval {
 			look = now
-			e.elector.LookAll(now)
+			e.lookAround(now)
 			alone = e.node.leaveAlone(alone, now)
 			if count, such := e.elector.Leaderless(now); count > 0 {
 				e.node.cfg.Logger.Warn("partitions have no leader; the metadata's group counts as one", "partitions", count, "such_as", such)
@@ -153,6 +163,16 @@ func (e *elections) run(ctx context.Context) {
 	}
 }
 
+// lookAround checks the groups, in case an event was missed.
+func (e *elections) lookAround(now time.Time) {
+	if now.Sub(e.lastEvent) < calmInterval || now.Sub(e.lastLook) >= calmInterval {
+		e.lastLook = now
+		e.elector.LookAll(now)
+	} else if metadata := e.elector.Seats[GroupID{}]; metadata != nil {
+		e.elector.Look(metadata, election.CauseNoLeader, now)
+	}
+}
+
 // takeIn tells the elector what has happened.
 func (e *elections) takeIn(now time.Time) {
 	e.mu.Lock()
@@ -164,6 +184,9 @@ func (e *elections) takeIn(now time.Time) {
 	}
 	e.mu.pending, e.mu.hurry = nil, false
 	e.mu.Unlock()
+	if len(dirty) > 0 || len(pending) > 0 || hurry {
+		e.lastEvent = now
+	}
 	for _, f := range pending {
 		f(e.elector, now)
 	}

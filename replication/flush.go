@@ -11,6 +11,11 @@ import (
 // syncDue reports whether these entries must be durable before they count. If not, it makes
 // sure that they are synced in time.
 func (g *Group) syncDue(s *store, entries []log.Entry) bool {
+	// Raft begins a term with a no-op. If there is no other replica, nobody relies on it before
+	// the leader-start that follows, so they share one sync.
+	if len(entries) == 1 && entries[0].Kind == KindNoop && g.lone.Load() {
+		return false
+	}
 	p := *g.flush.Load()
 	if p.Messages <= 1 {
 		return true

@@ -417,6 +417,7 @@ func (g *Group) inSync(now time.Time, lag time.Duration) (nodes []int32, term ui
 	}
 	last, _ := g.mu.log.Last()
 	complete = true
+	nodes = make([]int32, 0, len(g.mu.servers))
 	for _, s := range g.mu.servers {
 		if s.Suffrage != raft.Voter {
 			continue

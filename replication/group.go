@@ -412,6 +412,7 @@ func (g *Group) fail(s *store, err error) {
 	g.mu.Unlock()
 	if first {
 		signal(g.wake)
+		g.node.candidateChanged(g.cfg.ID)
 	}
 }
 

@@ -3,6 +3,7 @@ package replication
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"testing"
 
@@ -122,6 +123,47 @@ func crashSeeds(t *testing.T, usual int) seedRange {
 	t.Helper()
 	count := longtest.Count(t, (usual+4)/5, usual, 20*usual)
 	return seedRange{longtest.Seed(t), uint64(count)}
+}
+
+// The only replica begins a term with one sync of its journal. A crash at any step of that loses nothing.
+func TestGroupCrashesWhileItBeginsATerm(t *testing.T) {
+	mem := newMem(t)
+	rep := openReplica(t, mem)
+	rep.mustPut(100)
+	rep.close()
+	acked := rep.requests()
+
+	rng := rand.New(rand.NewPCG(longtest.Seed(t), 12))
+	var mu sync.Mutex // of what follows, and rng
+	var crashes []groupCrash
+	syncs := 0
+	rep = openReplica(t, crashfs.NewErrors(mem, func(op crashfs.Op) error {
+		if op.Kind != crashfs.OpWrite && op.Kind != crashfs.OpSync {
+			return nil
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if op.Kind == crashfs.OpSync && strings.Contains(op.Path, "journal") {
+			syncs++
+		}
+		for _, mode := range crashModes {
+			at := fmt.Sprintf("%v before operation %d (%v %s)", mode, op.Seq, op.Kind, op.Path)
+			crashes = append(crashes, groupCrash{at: at, fs: mem.CrashClone(mode, rng), acked: acked})
+		}
+		return nil
+	}))
+	rep.awaitLeading()
+	last, _ := rep.recorder.log.Last()
+	if durable, _ := rep.recorder.log.Durable(); durable != last {
+		t.Errorf("it serves with %d entries, of which %d are durable", last, durable)
+	}
+	rep.close()
+	if syncs != 1 {
+		t.Errorf("%d syncs of the journal, want 1", syncs)
+	}
+	for _, c := range crashes {
+		c.verify(t)
+	}
 }
 
 func TestGroupCrashes(t *testing.T) {

@@ -28,6 +28,9 @@ const (
 
 	// contactBytes is about how much goes in one frame.
 	contactBytes = 64 << 10
+
+	// shortHeadBytes is the size of a head with two server ids such as "2-1".
+	shortHeadBytes = codec.GroupIDBytes + 2*4 + 8
 )
 
 // contacts are the heartbeats that wait to be sent.
@@ -197,7 +200,7 @@ func (s *Router) sendContacts(node int32, r *contactRound) {
 
 // receiveContacts answers the questions that can be answered at once.
 func (s *Router) receiveContacts(m *peer.Message) {
-	var heads []rpcHead
+	heads := make([]rpcHead, 0, min(len(m.Payload), contactBytes)/shortHeadBytes)
 	r := new(codec.NewReader(m.Payload))
 	for r.Err == nil && len(r.Rest) > 0 {
 		heads = append(heads, readHead(r))

@@ -170,6 +170,9 @@ func (g *Group) startRaft(l *log.Log) error {
 	}
 	trans := newTransport(g.node.cfg.Router, g.cfg.ID, raft.ServerID(g.cfg.ServerID), st, g, bound, g.follows)
 	stable.enters = trans.enters
+	if found {
+		snaps.atStart.Store(&m)
+	}
 	r, err := newRaft(g.raftConfig(lone), fsm{g}, st, stable, snaps, trans)
 	if err != nil {
 		trans.Close()
@@ -390,6 +393,7 @@ func (g *Group) stopInstance() {
 	r, trans := g.mu.raft, g.mu.transport
 	g.mu.raft, g.mu.transport, g.mu.term = nil, nil, 0
 	g.mu.Unlock()
+	g.node.candidateChanged(g.cfg.ID)
 	if trans != nil {
 		trans.Close()
 	}

@@ -245,12 +245,14 @@ func (l *leaders) round(now time.Time, all bool) {
 	l.mu.Unlock()
 	maps.Copy(due, l.incomplete)
 	clear(l.incomplete)
+	var news []*Group
 	if all {
 		for g := range l.led {
-			due[g] = true
+			if !due[g] && l.look(g, now) {
+				news = append(news, g)
+			}
 		}
 	}
-	var news []*Group
 	for g := range due {
 		if l.look(g, now) {
 			news = append(news, g)
@@ -281,13 +283,13 @@ func (l *leaders) look(g *Group, now time.Time) bool {
 	if term == 0 || term > math.MaxInt32 || l.node.group(g.cfg.ID) != g {
 		return known && l.resigned(g, old)
 	}
-	l.led[g] = ledGroup{term: term, inSync: inSync}
 	if !complete {
 		l.incomplete[g] = true
 	}
 	if known && old.term == term && slices.Equal(old.inSync, inSync) {
 		return false
 	}
+	l.led[g] = ledGroup{term: term, inSync: inSync}
 	if g.cfg.InSync != nil {
 		g.cfg.InSync(inSync)
 	}

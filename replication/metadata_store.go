@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 	berrors "go.etcd.io/bbolt/errors"
@@ -159,9 +158,9 @@ func (s *metadataStore) DeleteRange(first, last uint64) error {
 
 // timed runs a write and notes when it began, so that a hanging disk is noticed.
 func (s *metadataStore) timed(write func() error) error {
-	if n := s.g.cfg.Node; n != nil {
-		s.g.candidate.writing.Store(int64(n.liveness.ran(time.Now())))
-		defer s.g.candidate.writing.Store(0)
+	if s.g.candidate.node != nil {
+		s.g.candidate.beginWrite()
+		defer s.g.candidate.endWrite()
 	}
 	return write()
 }

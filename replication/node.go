@@ -93,6 +93,7 @@ type Node struct {
 	stats      *stats
 	installs   *installs
 	awaited    atomic.Int64        // requests of all groups that are stored and not committed yet
+	writing    atomic.Int64        // replicas that wait for their disks
 	holding    atomic.Pointer[Cut] // no group gives raft a proposal; mostly nil
 	noticesDue chan struct{}       // capacity 1: mu.notices is not empty
 	reviving   lock.Mutex          // held while the vote file is opened again; taken before mu

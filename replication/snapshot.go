@@ -9,6 +9,7 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -92,6 +93,10 @@ type snapshotStore struct {
 	dir   string
 	saved func(index, term uint64)
 
+	// atStart, if not nil, answers the next List. Raft calls that when it starts, just after the
+	// manifest was read.
+	atStart atomic.Pointer[manifest]
+
 	mu struct {
 		lock.Mutex
 		index uint64 // of the newest manifest that was read or written
@@ -150,6 +155,9 @@ func (m manifest) meta() *raft.SnapshotMeta {
 }
 
 func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
+	if m := s.atStart.Swap(nil); m != nil {
+		return []*raft.SnapshotMeta{m.meta()}, nil
+	}
 	m, ok, err := s.load()
 	if err != nil || !ok {
 		return nil, err

@@ -7,7 +7,6 @@ import (
 	"math"
 	"runtime"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -323,8 +322,8 @@ func (s *store) write(entries []log.Entry, appendTo func([]log.Entry) error) err
 	if s.g.failed(s) {
 		return errReplicaFailed
 	}
-	s.g.candidate.writing.Store(int64(s.g.node.liveness.ran(time.Now())))
-	defer s.g.candidate.writing.Store(0)
+	s.g.candidate.beginWrite()
+	defer s.g.candidate.endWrite()
 	if err := appendTo(entries); err != nil {
 		return fmt.Errorf("append: %w", err)
 	}

@@ -258,6 +258,13 @@ func (t *transport) wanted(to raft.ServerID, term uint64) (context.Context, func
 	}, nil
 }
 
+// stillWanted reports whether a request to a peer in a term is needed.
+func (t *transport) stillWanted(to raft.ServerID, term uint64) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.unwanted(&waiter{to: to, term: term}) == nil
+}
+
 // waiter is a request to a peer that is repeated until it succeeds.
 type waiter struct {
 	to     raft.ServerID
@@ -318,16 +325,16 @@ func (t *transport) headTo(id raft.ServerID, term uint64) rpcHead {
 // AppendEntries sends a follower what it lacks, until it answers, or until the term or the
 // instance ends.
 func (t *transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, a *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if isHeartbeat(a) && t.beatWithOthers(id, a.Term) {
+		*resp = raft.AppendEntriesResponse{Term: a.Term, Success: true}
+		return nil
+	}
 	again := false
-	return t.insist(id, a.Term, func(ctx context.Context) (err error) {
-		switch {
-		case !isHeartbeat(a):
-			err = t.sendAppend(ctx, id, a, resp, again)
-		case again: // it has waited for others
-			err = t.beat(ctx, id, a, resp)
-		default:
-			err = t.sendHeartbeat(ctx, id, a, resp)
+	return t.insist(id, a.Term, func(ctx context.Context) error {
+		if isHeartbeat(a) {
+			return t.beat(ctx, id, a, resp)
 		}
+		err := t.sendAppend(ctx, id, a, resp, again)
 		again = true
 		return err
 	})

@@ -84,26 +84,26 @@ func (t *transport) lastContact(id raft.ServerID, term uint64) (asked asking, wa
 	return last.asked, last.term == term && !last.asked.at.IsZero() && t.mu.gaveUp < term
 }
 
-// sendHeartbeat sends one of raft's own heartbeats, together with others if it may wait.
-func (t *transport) sendHeartbeat(ctx context.Context, id raft.ServerID, a *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	node := nodeOf(id)
-	h := t.headTo(id, a.Term)
+// beatWithOthers sends one of raft's own heartbeats together with others, if it may wait. It
+// returns false if the heartbeat has to be sent alone.
+func (t *transport) beatWithOthers(id raft.ServerID, term uint64) bool {
 	// The metadata's group is the only one without segments. It is alone, and its
 	// heartbeats are more urgent.
-	if last, waits := t.lastContact(id, a.Term); waits && t.segments != nil && t.router.mesh.Connected(node) {
-		asked, ok, overdue := t.router.contact(ctx, h, last)
-		if ok {
-			t.confirm(id, a.Term, asked)
-			t.tellAgain(id, false)
-		}
-		// Raft uses the answer only for its lease. If that ran out because the follower's node
-		// is slow, all leaders here would step down together.
-		if ok || overdue {
-			*resp = raft.AppendEntriesResponse{RPCHeader: answerHeader(h), Term: a.Term, Success: true}
-			return nil
-		}
+	last, waits := t.lastContact(id, term)
+	if !waits || !t.stillWanted(id, term) || t.segments == nil || !t.router.mesh.Connected(nodeOf(id)) {
+		return false
 	}
-	return t.beat(ctx, id, a, resp)
+	asked, ok, overdue := t.router.contact(t.ctx, t.headTo(id, term), last)
+	if !t.stillWanted(id, term) {
+		return false
+	}
+	if ok {
+		t.confirm(id, term, asked)
+		t.tellAgain(id, false)
+	}
+	// Raft uses the answer only for its lease. If that ran out because the follower's node
+	// is slow, all leaders here would step down together.
+	return ok || overdue
 }
 
 // beat sends a single heartbeat.

@@ -33,10 +33,22 @@ func Peek(ctx context.Context, next Pager, q Queue, states []string, most int) (
 			}
 		}
 	}
+	all = listedOnce(all)
 	since := func(j *queuewire.Job) int64 { return cmp.Or(j.DeadSince, j.Record.Timestamp) }
 	slices.SortStableFunc(all, func(x, y queuewire.Job) int { return cmp.Compare(since(&x), since(&y)) })
 	slices.Sort(notes)
 	return all[:min(len(all), most)], slices.Compact(notes), nil
+}
+
+// listedOnce leaves out the dying jobs whose dead letters were written before the peek came to those.
+func listedOnce(all []queuewire.Job) []queuewire.Job {
+	written := map[queuewire.JobName]bool{}
+	for i := range all {
+		if all[i].DeadSince != 0 {
+			written[all[i].Name] = true
+		}
+	}
+	return slices.DeleteFunc(all, func(j queuewire.Job) bool { return j.State == queuewire.Dead && j.DeadSince == 0 && written[j.Name] })
 }
 
 // peekBytes ends a page of a peek early.

@@ -56,7 +56,7 @@ func (r *request) take() error {
 	if err != nil {
 		return err
 	}
-	err = r.answerTake(&takeAnswer{topic: q.Topic, visibility: r.queues.VisibilityOf(q, take), jobs: jobs, acks: acks})
+	err = r.answerTake(&takeAnswer{topic: q.Topic, visibility: r.queues.VisibilityOf(q, take), lastFrom: r.queues.LastAttempt(q, jobs), jobs: jobs, acks: acks})
 	// After a failed write the caller cannot have the whole answer, so it has begun no job.
 	if err != nil || http.NewResponseController(r.w).Flush() != nil {
 		r.queues.GiveBack(ctx, q, jobs)

@@ -126,6 +126,10 @@ func (r *request) create() error {
 		return err
 	}
 	made, err := r.queues.Create(r.http.Context(), r.caller, s)
+	if noSettings := len(r.body) == 0 || string(r.body) == emptyObject; noSettings && err != nil && problemOf(err).Code == queueapi.Denied {
+		s.Mode = queuewire.OnlyCreate // a worker may not read the queue's settings, but may learn that it exists
+		made, err = r.queues.Create(r.http.Context(), r.caller, s)
+	}
 	if err != nil {
 		e := *queueapi.ErrorOf(err, queueapi.Invalid)
 		e.Text += admin.PlainHint(e.Cause)

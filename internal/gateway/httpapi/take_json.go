@@ -38,6 +38,7 @@ func plainAcks(body []byte) (receipts []string, ok bool) {
 type takeAnswer struct {
 	topic      string
 	visibility time.Duration
+	lastFrom   int16 // see queueapi.Service.LastAttempt
 	jobs       []queueapi.Job
 	acks       []error
 }
@@ -70,6 +71,9 @@ func (a *takeAnswer) appendJob(b []byte, j *queueapi.Job) []byte {
 	b = appendText(b, `{"job":`, queuewire.JobName{Topic: a.topic, Partition: j.Partition, Offset: j.Offset}.String())
 	b = appendText(b, `,"receipt":`, j.Receipt)
 	b = appendNumber(b, `,"deliveries":`, int64(j.Deliveries))
+	if a.lastFrom > 0 && j.Deliveries >= a.lastFrom {
+		b = append(b, `,"last_attempt":true`...)
+	}
 	b = appendNumber(b, `,"visibility_ms":`, a.visibility.Milliseconds())
 	b = appendText(b, `,"topic":`, a.topic)
 	b = appendNumber(b, `,"partition":`, int64(j.Partition))

@@ -98,6 +98,21 @@ func (s *Service) VisibilityOf(q Queue, take Take) time.Duration {
 	return s.lockOf(q, take.Visibility)
 }
 
+// leastIsolated is the lowest limit of deliveries with which a last attempt runs alone.
+const leastIsolated = 3
+
+// LastAttempt returns the number of deliveries from which one of these jobs may be on its last attempt, or 0.
+// If a worker ran several of those at once, one that crashes it would make dead letters of all.
+func (s *Service) LastAttempt(q Queue, jobs []Job) int16 {
+	if !slices.ContainsFunc(jobs, func(j Job) bool { return j.Deliveries >= leastIsolated }) {
+		return 0
+	}
+	if limit := s.Config(q).DeliveryCountLimit; limit >= leastIsolated {
+		return int16(limit)
+	}
+	return 0
+}
+
 // lockOf returns how long a lease lasts for which a caller has named a time, or 0.
 func (s *Service) lockOf(q Queue, named time.Duration) time.Duration {
 	if named > 0 {

@@ -84,6 +84,7 @@ var httpRows = []row{
 	{"PUT /v1/queues/{name} (dry run) (unreleased)", toCreate, queueWithJob, steps{
 		api("PUT /v1/queues/@?dry_run=true", `{"ttl":"1ms"}`, `"removes":."jobs":1,`), ready("@", 1),
 	}},
+	{"PUT /v1/queues/{name} (worker) (unreleased)", toWork, queueWithJob, steps{api("PUT /v1/queues/@", "{}"), take}},
 	{"PUT /v1/queues/{name} (from)", toCreateBare, topicWithJob, steps{api("PUT /v1/queues/@", `{"from":"end","dead_letter_topic":""}`, "skips 1 record"), ready("@", 0)}},
 	{"GET /v1/queues", toCount, queueWithJob, steps{api("GET /v1/queues", "", `"group":"@","paused":false,"ready":1,`)}},
 	{"GET /v1/queues/{name}", toDescribe, all(deadJob, addJob), steps{api("GET /v1/queues/@", "", `"ready":1,`, `"dead_letters":1,`)}},

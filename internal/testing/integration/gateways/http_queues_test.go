@@ -56,7 +56,8 @@ type job struct {
 	ValueEncoding          string `json:"value_encoding"`
 	Headers                []struct{ Key, Value string }
 	Deliveries, Partition  int
-	Visibility             int `json:"visibility_ms"`
+	Visibility             int  `json:"visibility_ms"`
+	LastAttempt            bool `json:"last_attempt"`
 }
 
 // apiRig is a cluster in virtual time, with the queue q.

@@ -92,3 +92,16 @@ func TestNotStoredIsCertain(t *testing.T) {
 		}
 	})
 }
+
+func TestTakeMarksTheLastAttempt(t *testing.T) {
+	withAPI(t, 1, `{"max_deliveries":4}`, func(s *apiRig) {
+		s.publish(1, "", "job")
+		for delivery := 1; delivery <= 4; delivery++ {
+			j := s.take(1, "wait=30s", 1)[0]
+			if j.LastAttempt != (delivery == 4) {
+				s.T.Errorf("delivery %d of 4 has last_attempt %v", delivery, j.LastAttempt)
+			}
+			s.settle(1, "nack", j, `,"delay":"0"`, http.StatusOK)
+		}
+	})
+}

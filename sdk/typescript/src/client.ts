@@ -1,9 +1,10 @@
-import { FanfoldError } from "./errors.js";
+import { types } from "node:util";
+import { FanfoldError, checkOptions, refuseUnknown } from "./errors.js";
 import { BatchError, Outbox, encode, type Message, type Published, type PublishOptions } from "./publisher.js";
 import { onShutdown } from "./signals.js";
 import { Transport, type Connection } from "./transport.js";
 import { duration, queuePath } from "./wire.js";
-import { Worker, type BatchHandler, type BatchOptions, type Handler, type SubscribeOptions } from "./worker.js";
+import { BadHandler, Worker, type BatchHandler, type BatchOptions, type Handler, type SubscribeOptions } from "./worker.js";
 
 export interface Config extends Connection {
   /** Returns the caller's W3C trace context. It becomes the header traceparent of each published job. */
@@ -13,37 +14,37 @@ export interface Config extends Connection {
 /** The settings of `fanfold queue create`, whose --help explains them. Times are milliseconds. */
 export interface QueueOptions {
   /** Each group is a queue that gets all jobs of the topic. The default is the topic's name. */
-  group?: string;
+  group?: string | undefined;
   /** The job of a dead worker comes again after this time. */
-  visibility?: number;
-  maxRunningTime?: number;
-  maxDeliveries?: number;
-  backoff?: number;
-  maxBackoff?: number;
-  dedupWindow?: number;
-  orderByKey?: boolean;
-  priorities?: boolean;
-  fair?: boolean;
-  ttl?: number;
-  ttlHeaders?: boolean;
-  onExpiry?: "dead-letter" | "drop";
-  /** Such as "1000" or "64MiB". */
-  maxLength?: string;
-  overflow?: "refuse" | "drop-oldest";
+  visibility?: number | undefined;
+  maxRunningTime?: number | undefined;
+  maxDeliveries?: number | undefined;
+  backoff?: number | undefined;
+  maxBackoff?: number | undefined;
+  dedupWindow?: number | undefined;
+  orderByKey?: boolean | undefined;
+  priorities?: boolean | undefined;
+  fair?: boolean | undefined;
+  ttl?: number | undefined;
+  ttlHeaders?: boolean | undefined;
+  onExpiry?: "dead-letter" | "drop" | undefined;
+  /** Such as 1000 or "64MiB". */
+  maxLength?: number | string | undefined;
+  overflow?: "refuse" | "drop-oldest" | undefined;
   /** Such as "100/1m". */
-  rate?: string;
-  keyRate?: string;
+  rate?: string | undefined;
+  keyRate?: string | undefined;
   /** For all workers together. */
-  concurrency?: number;
-  keyConcurrency?: number;
-  deadLetterTopic?: string;
-  deadLetterQueue?: string;
+  concurrency?: number | undefined;
+  keyConcurrency?: number | undefined;
+  deadLetterTopic?: string | undefined;
+  deadLetterQueue?: string | undefined;
   /** Where a new queue begins: "beginning", which is the default, or "end". */
-  from?: string;
-  partitions?: number;
-  replicas?: number;
+  from?: string | undefined;
+  partitions?: number | undefined;
+  replicas?: number | undefined;
   /** The settings that have no field. */
-  configs?: Record<string, string>;
+  configs?: Record<string, string> | undefined;
 }
 
 const DURATIONS = ["visibility", "maxRunningTime", "backoff", "maxBackoff", "dedupWindow", "ttl"];
@@ -74,6 +75,7 @@ interface Description extends Record<"ready" | "locked" | "delayed" | "blocked",
 
 function checkHandler(handler: unknown): void {
   if (typeof handler !== "function") throw new TypeError("the handler must be a function, and comes before the options");
+  if (handler.length > 1) throw new TypeError("a handler gets one argument, and no callback: return a promise");
 }
 
 /** A client of a broker or a cluster. One is enough for a process. It connects when it is used. */
@@ -81,15 +83,18 @@ export class Fanfold {
   readonly #transport: Transport;
   readonly #traceparent: Config["traceparent"];
   readonly #outboxes = new Map<string, Outbox>();
-  readonly #workers = new Map<() => void, Promise<void>>();
+  readonly #workers = new Map<Pick<Worker<unknown>, "stop" | "isCaller">, Promise<void>>();
 
-  constructor({ traceparent, ...connection }: Config = {}) {
+  constructor(config: Config = {}) {
+    const { traceparent, ...connection } = checkOptions(config);
     this.#transport = new Transport(connection);
     this.#traceparent = traceparent;
   }
 
   /** Creates a queue, or changes the settings that the options name. It is safe at each start. */
-  async declare(topic: string, { group, ...settings }: QueueOptions = {}): Promise<void> {
+  async declare(topic: string, options: QueueOptions = {}): Promise<void> {
+    const { group, ...settings } = checkOptions(options);
+    if (typeof settings.maxLength === "number") settings.maxLength = String(settings.maxLength);
     const fields = Object.entries(settings).map(([name, value]) => [
       name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`),
       DURATIONS.includes(name) ? duration(name, value as number) : value,
@@ -103,8 +108,8 @@ export class Fanfold {
    * Stores a job: a string as text, a Uint8Array as bytes, and anything else as JSON.
    * After a FanfoldError with the code `uncertain` the job may be stored. After any other it is not.
    */
-  async publish(topic: string, data: unknown, options: PublishOptions = {}): Promise<Published> {
-    const message = encode({ ...options, data }, this.#traceparent?.());
+  async publish<T>(topic: string, data: T, options: PublishOptions = {}): Promise<Published> {
+    const message = encode({ ...checkOptions(options), data }, this.#traceparent?.());
     const result = await this.#outbox(topic).add(message);
     if (result instanceof FanfoldError) throw result;
     return result;
@@ -125,9 +130,13 @@ export class Fanfold {
    */
   async subscribe<T = unknown>(topic: string, handler: Handler<T>, options: SubscribeOptions<T> = {}): Promise<void> {
     checkHandler(handler);
+    if ("batchSize" in checkOptions(options)) throw new TypeError("batchSize is an option of subscribeBatch");
     const handleOne: BatchHandler<T> = async (jobs) => {
       const result = await handler(jobs[0]!);
       if (result instanceof Error) throw result; // "return new Reject()" must not be an ack
+      if (typeof result === "function" || types.isGeneratorObject(result)) {
+        throw new BadHandler("the handler has returned a function, a class or a generator, which nothing would run");
+      }
     };
     await this.subscribeBatch(topic, handleOne, { ...options, batchSize: 1 });
   }
@@ -135,22 +144,23 @@ export class Fanfold {
   /** Like subscribe, for the jobs that are ready together. Only the failed ones come again. */
   async subscribeBatch<T = unknown>(topic: string, handler: BatchHandler<T>, options: BatchOptions<T> = {}): Promise<void> {
     checkHandler(handler);
-    const { signal, ...rest } = options;
+    const { signal, ...rest } = checkOptions(options);
+    if (signal && !signal.addEventListener) throw new TypeError("signal must be an AbortSignal, such as controller.signal");
     const worker = new Worker(this.#transport, topic, handler, rest);
-    const forget = onShutdown(signal, worker.stop);
+    const forget = onShutdown(signal, (cause) => worker.stop(cause));
     const done = worker.run();
-    this.#workers.set(worker.stop, done);
+    this.#workers.set(worker, done);
     try {
       await done;
     } finally {
-      this.#workers.delete(worker.stop);
+      this.#workers.delete(worker);
       forget();
     }
   }
 
   /** Counts the jobs of a queue. */
-  async depth(topic: string, { group }: { group?: string } = {}): Promise<Depth> {
-    const queue = await this.#transport.call<Description>("GET", queuePath(topic, group));
+  async depth(topic: string, options: Pick<QueueOptions, "group"> = {}): Promise<Depth> {
+    const queue = await this.#describe(topic, options);
     const { ready, locked, delayed, blocked } = queue;
     if (ready === null || locked === null || delayed === null || blocked === null) {
       throw new FanfoldError("unavailable", `${topic} cannot be counted now: ${queue.advice.join("; ")}`);
@@ -159,18 +169,33 @@ export class Fanfold {
   }
 
   /** Says how many workers to run. */
-  async advice(topic: string, { group }: { group?: string } = {}): Promise<Advice> {
-    const { scaling } = await this.#transport.call<Description>("GET", queuePath(topic, group));
+  async advice(topic: string, options: Pick<QueueOptions, "group"> = {}): Promise<Advice> {
+    const { scaling } = await this.#describe(topic, options);
     if (!scaling) throw new FanfoldError("unavailable", `the broker has no advice for ${topic} now`);
     return { workers: scaling.consumers, workersNeeded: scaling.consumers_needed, state: scaling.state, text: scaling.advice };
   }
 
-  /** Shuts the workers down, waits for them and for open publishes, and closes the connections. */
+  /**
+   * Shuts the workers down, waits for them and for open publishes, and closes the connections.
+   * In a handler it only begins that, because it would wait for itself.
+   */
   async close(): Promise<void> {
-    for (const stop of this.#workers.keys()) stop();
+    const workers = [...this.#workers.keys()];
+    for (const worker of workers) worker.stop("close()");
+    const closed = this.#closeWhenDone();
+    if (!workers.some((worker) => worker.isCaller())) await closed;
+  }
+
+  async #closeWhenDone(): Promise<void> {
     await Promise.allSettled(this.#workers.values());
     await Promise.all([...this.#outboxes.values()].map((outbox) => outbox.done));
     this.#transport.close();
+  }
+
+  #describe(topic: string, options: Pick<QueueOptions, "group">): Promise<Description> {
+    const { group, ...rest } = checkOptions(options);
+    refuseUnknown(rest);
+    return this.#transport.call("GET", queuePath(topic, group));
   }
 
   #outbox(topic: string): Outbox {

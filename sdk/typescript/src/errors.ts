@@ -1,4 +1,4 @@
-import { inspect } from "node:util";
+import { inspect, types } from "node:util";
 
 /** A call has failed, or a job must stop. */
 export class FanfoldError extends Error {
@@ -6,9 +6,9 @@ export class FanfoldError extends Error {
 
   /**
    * @param code A code of the HTTP API, such as `denied` or `not_found`, or one of these:
-   * `uncertain` (the call may have had its effect), `tls`, `closed` and `shutdown`.
+   * `uncertain` (the call may have had its effect), `tls`, `closed`, `stuck` and `shutdown`.
    */
-  constructor(readonly code: string, message: string, options?: ErrorOptions) {
+  constructor(readonly code: string, message: string, options?: { cause?: unknown }) {
     super(message, options);
   }
 
@@ -18,11 +18,29 @@ export class FanfoldError extends Error {
   }
 }
 
-/** Describes anything that can be thrown. */
-export function textOf(error: unknown): string {
-  if (error instanceof AggregateError && !error.message) return error.errors.map(textOf).join("; ");
-  if (error instanceof Error) return String(error.message || error.name);
-  return typeof error === "string" ? error : inspect(error);
+/** Causes can form a circle. */
+const MAX_CAUSES = 4;
+
+/** Describes anything that can be thrown, with its causes. */
+export function textOf(error: unknown, depth = 0): string {
+  if (!isError(error)) return typeof error === "string" ? error : inspect(error, { depth: 0 });
+  const text = String(error.message || error.name);
+  const causes: unknown[] = error instanceof AggregateError ? error.errors : [error.cause];
+  if (depth === MAX_CAUSES) return text;
+  const why = causes.filter(Boolean).map((cause) => textOf(cause, depth + 1)).join("; ");
+  if (text.includes(why)) return text;
+  return error.message ? `${text}: ${why}` : why;
+}
+
+/** Adds the stack. An error's other fields stay out of the log, because they can hold a request with its secrets. */
+export function traceOf(error: unknown): string {
+  if (!isError(error)) return textOf(error);
+  const frames = String(error.stack).match(/\n +at .*/g) ?? [];
+  return `${error.name}: ${textOf(error)}${frames.join("")}`;
+}
+
+function isError(error: unknown): error is Error {
+  return error instanceof Error || types.isNativeError(error);
 }
 
 /** The longest time of a timer. Node runs longer ones at once. */
@@ -37,4 +55,9 @@ export function checkInteger(name: string, value: number, least: number, most: n
 export function refuseUnknown(rest: object): void {
   const [name] = Object.keys(rest);
   if (name !== undefined) throw new TypeError(`there is no option "${name}"`);
+}
+
+export function checkOptions<T extends object>(options: T): T {
+  if (Object.prototype.toString.call(options) === "[object Object]") return options;
+  throw new TypeError("options must be a plain object, such as { urls: [...] } or { group: ... }");
 }

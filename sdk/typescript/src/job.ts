@@ -2,7 +2,7 @@ import { checkInteger, textOf } from "./errors.js";
 import { bytesOf, duration, type Taken } from "./wire.js";
 
 /** How a value becomes `job.data`. A function can also validate it. What it throws makes a dead letter. */
-export type Decode<T> = "json" | "text" | "bytes" | ((value: Buffer) => T);
+export type Decode<T> = "json" | "text" | "bytes" | ((value: Buffer) => T | Promise<T>);
 
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
@@ -15,46 +15,67 @@ function decodeValue(taken: Taken, decode: Decode<unknown>): unknown {
 
 function decodeFor(contentType = ""): Decode<unknown> {
   if (contentType.startsWith("text/")) return "text";
-  return contentType === "application/octet-stream" ? "bytes" : "json";
+  return contentType === "" || contentType.includes("json") ? "json" : "bytes";
 }
 
-/** One delivery of a job. */
-export class Job<T = unknown> {
+/** One delivery of a job. A unit test can pass a plain object. */
+export interface Job<T = unknown> {
   readonly data: T;
+  /** The bytes that were published. */
+  readonly value: Buffer;
   /** Such as orders:0:17. It is the same at each delivery. */
   readonly name: string;
   /** 1 at the first delivery. */
   readonly deliveries: number;
+  readonly key?: string | undefined;
+  readonly id?: string | undefined;
+  readonly traceparent?: string | undefined;
+  readonly contentType?: string | undefined;
+  /** They can be passed on to another job: the id, delay, priority, ttl and content type are not among them. */
+  readonly headers: Record<string, string>;
+  /**
+   * Aborts when the handler must stop. Its result then no longer counts. The reason is a FanfoldError
+   * with the code `lease_ended`, `cancelled`, `ran_too_long` or `shutdown`.
+   */
+  readonly signal: AbortSignal;
+}
+
+const OPTION_HEADER = /^fanfold\.(id$|deliver\.|priority$|ttl$)/;
+
+export class Delivery<T> implements Job<T> {
+  /** A promise of an async decode function, until the worker has awaited it. */
+  data: T;
+  readonly name: string;
+  readonly deliveries: number;
   readonly key: string | undefined;
   readonly id: string | undefined;
   readonly traceparent: string | undefined;
+  readonly contentType: string | undefined;
   readonly headers: Record<string, string> = {};
   readonly #taken: Taken;
   readonly #controller: AbortController;
 
   constructor(taken: Taken, controller: AbortController, decode?: Decode<T>) {
     for (const header of taken.headers ?? []) {
-      this.headers[header.key] = header.value_encoding ? bytesOf(header).toString() : (header.value ?? "");
+      const text = header.value_encoding ? bytesOf(header).toString() : (header.value ?? "");
+      if (header.key === "fanfold.id") this.id = text;
+      else if (header.key.toLowerCase() === "content-type") this.contentType = text;
+      else if (!OPTION_HEADER.test(header.key)) this.headers[header.key] = text;
     }
-    this.data = decodeValue(taken, decode ?? decodeFor(this.headers["content-type"])) as T;
+    this.data = decodeValue(taken, decode ?? decodeFor(this.contentType?.toLowerCase())) as T;
     this.name = taken.job;
     this.deliveries = taken.deliveries;
     this.key = taken.key === null ? undefined : Buffer.from(taken.key, taken.key_encoding).toString();
-    this.id = this.headers["fanfold.id"] ?? this.headers.ce_id;
+    this.id ??= this.headers.ce_id;
     this.traceparent = this.headers.traceparent;
     this.#taken = taken;
     this.#controller = controller;
   }
 
-  /** The bytes that were published. */
   get value(): Buffer {
     return bytesOf(this.#taken);
   }
 
-  /**
-   * Aborts when the handler must stop. Its result then no longer counts. The reason is a FanfoldError
-   * with the code `lease_ended`, `cancelled`, `ran_too_long` or `shutdown`.
-   */
   get signal(): AbortSignal {
     return this.#controller.signal;
   }
@@ -62,6 +83,11 @@ export class Job<T = unknown> {
 
 const MAX_DELAY_MS = 365 * 24 * 3600 * 1000;
 const MAX_REASON = 1000;
+
+/** A time that has just passed means now. */
+function checkDelay(ms: number): number {
+  return checkInteger("delay", Math.max(0, Math.ceil(ms)), 0, MAX_DELAY_MS);
+}
 
 /** Throw it to make the job a dead letter at once. */
 export class Reject extends Error {
@@ -72,9 +98,9 @@ export class Reject extends Error {
 export class RetryAfter extends Error {
   override name = "RetryAfter";
 
-  constructor(readonly delay: number, reason?: string, options?: ErrorOptions) {
+  constructor(readonly delay: number, reason?: string, options?: { cause?: unknown }) {
     super(reason, options);
-    checkInteger("delay", Math.ceil(delay), 0, MAX_DELAY_MS);
+    this.delay = checkDelay(delay);
   }
 }
 
@@ -84,7 +110,7 @@ export class Snooze extends Error {
 
   constructor(readonly delay: number) {
     super(`snoozed for ${delay} ms`);
-    checkInteger("delay", Math.ceil(delay), 0, MAX_DELAY_MS);
+    this.delay = checkDelay(delay);
   }
 }
 
@@ -97,11 +123,12 @@ export interface Verdict {
 }
 
 export const ACK: Verdict = { action: "ack" };
+export const NOT_NOW: Verdict = { action: "snooze", delay: "1000ms" };
 export const NOT_STARTED: Verdict = { action: "nack", not_started: true };
 
 export function verdictOf(error: unknown): Verdict {
   const reason = textOf(error).slice(0, MAX_REASON);
-  if (error instanceof Snooze) return { action: "snooze", delay: duration("delay", Math.ceil(error.delay)) };
-  if (error instanceof RetryAfter) return { action: "nack", reason, delay: duration("delay", Math.ceil(error.delay)) };
+  if (error instanceof Snooze) return { action: "snooze", delay: duration("delay", error.delay) };
+  if (error instanceof RetryAfter) return { action: "nack", reason, delay: duration("delay", error.delay) };
   return { action: error instanceof Reject ? "reject" : "nack", reason };
 }

@@ -1,6 +1,7 @@
 import { FanfoldError } from "./errors.js";
 import { ACK, type Verdict } from "./job.js";
-import { backoff, type Transport } from "./transport.js";
+import { backoff } from "./timers.js";
+import type { Transport } from "./transport.js";
 import { MAX_BATCH, chunks, duration, errorOf, type Result, type Taken } from "./wire.js";
 
 const TICK_MS = 50;
@@ -56,6 +57,7 @@ export class Leases {
   readonly #timer = setInterval(() => this.#tick(), TICK_MS);
   #unsent: Lease[] = [];
   #tickedAt = performance.now();
+  #block: { at: number; visibilityMs: number } | undefined;
   #closed = false;
 
   constructor(private readonly transport: Transport, private readonly path: (action: string) => string) {}
@@ -151,6 +153,16 @@ export class Leases {
     if (this.held.size > 0) this.transport.warn(`the answers for ${this.held.size} jobs are not confirmed; they may run again`);
   }
 
+  /**
+   * How many handlers may run. Their blocking calls add up in one turn of the event loop, and would cost the same jobs
+   * delivery after delivery. So after a long block it is one, and it doubles with each time-out that has no such block.
+   */
+  safeConcurrency(): number {
+    const now = performance.now();
+    if (now - this.#tickedAt > SHORTEST_VISIBILITY_MS / 2) this.#tick();
+    return this.#block ? 2 ** Math.floor(Math.max(0, now - this.#block.at) / this.#block.visibilityMs) : Infinity;
+  }
+
   #tick(): void {
     const now = performance.now();
     const blockedMs = now - this.#tickedAt;
@@ -159,15 +171,14 @@ export class Leases {
     for (const lease of this.held) {
       const visibilityMs = lease.taken.visibility_ms ?? USUAL_VISIBILITY_MS;
       if (blockedMs > visibilityMs / 2) {
-        this.transport.warnSeldom("the event loop was blocked, so jobs were not extended; use a worker thread, or a longer visibility");
+        this.#block = { at: now, visibilityMs };
+        this.transport.warnSeldom("the event loop was blocked, so fewer jobs run for a while; use a worker thread, or a longer visibility");
       }
       if (now < lease.extendAt) continue;
-      if (now - lease.confirmedAt < Math.max(visibilityMs, FAILOVER_MS + lease.intervalMs)) {
-        due.push(lease);
-        continue;
+      due.push(lease); // also a stopped one: after an outage the broker may still hold it for this worker
+      if (now - lease.confirmedAt >= Math.max(visibilityMs, FAILOVER_MS + lease.intervalMs)) {
+        this.stop(lease, new FanfoldError("lease_ended", "no node has extended it in time, so another worker may have it"));
       }
-      lease.extendAt = Infinity;
-      this.stop(lease, new FanfoldError("lease_ended", "no node has extended it in time, so another worker may have it"));
     }
     this.flush();
     // A partition without a leader must not hold up the extensions of the others.

@@ -1,20 +1,21 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { FanfoldError, refuseUnknown } from "./errors.js";
-import { backoff, type Transport } from "./transport.js";
-import { MAX_BATCH, duration, errorOf, type Result, type Value } from "./wire.js";
+import { backoff, setPatientTimeout } from "./timers.js";
+import type { Transport } from "./transport.js";
+import { MAX_BATCH, duration, encodeName, errorOf, type Result, type Value } from "./wire.js";
 
 export interface PublishOptions {
   /** Chooses the partition. A queue may also keep order, or have limits, by key. */
-  key?: string;
+  key?: string | undefined;
   /** A queue with `dedupWindow` makes one job for each id. */
-  id?: string;
+  id?: string | undefined;
   /** Milliseconds before the job is delivered. */
-  delay?: number;
+  delay?: number | undefined;
   /** From 0 to 255, the highest first. The queue needs `priorities`. */
-  priority?: number;
+  priority?: number | undefined;
   /** Milliseconds that the job may wait. The queue needs `ttlHeaders`. */
-  ttl?: number;
-  headers?: Record<string, string>;
+  ttl?: number | undefined;
+  headers?: Record<string, string> | undefined;
 }
 
 export interface Message extends PublishOptions {
@@ -39,6 +40,13 @@ export class BatchError extends FanfoldError {
   }
 }
 
+/** JSON writes these as {}. */
+function refuseOpaque(key: string, value: unknown): unknown {
+  const type = [Promise, Map, Set, Blob, Error, RegExp, ArrayBuffer].find((opaque) => value instanceof opaque);
+  if (type) throw new TypeError(`${key ? `the field "${key}"` : "the data"} is of the type ${type.name}, which JSON cannot hold`);
+  return value;
+}
+
 function valueOf(data: unknown): [contentType: string, Value] {
   if (typeof data === "string") return ["text/plain", { value: data }];
   if (data instanceof ArrayBuffer) return valueOf(new Uint8Array(data));
@@ -47,9 +55,8 @@ function valueOf(data: unknown): [contentType: string, Value] {
     return ["application/octet-stream", { value, value_encoding: "base64" }];
   }
   const value = JSON.stringify(data);
-  if (value === undefined || data instanceof Promise || data instanceof Map || data instanceof Set) {
-    throw new TypeError(`the data is ${Object.prototype.toString.call(data)}, which JSON cannot hold`);
-  }
+  if (value === undefined) throw new TypeError(`the data is of the type ${typeof data}, which JSON cannot hold`);
+  if (value.includes("{}")) JSON.stringify(data, refuseOpaque);
   return ["application/json", { value }];
 }
 
@@ -62,7 +69,8 @@ export function encode(message: Message, traceparent: string | undefined): Encod
   const { data, key, id, delay, priority, ttl, headers, ...rest } = message;
   refuseUnknown(rest);
   const [contentType, value] = valueOf(data);
-  const all = { "content-type": contentType, ...(traceparent && { traceparent }), ...headers };
+  const all: Record<string, string> = { "content-type": contentType, ...(traceparent && { traceparent }) };
+  for (const [name, text] of Object.entries(headers ?? {})) all[name.replace(/^content-type$/i, "content-type")] = text;
   const json = JSON.stringify({
     key,
     id,
@@ -103,16 +111,18 @@ const MAX_CHARACTERS = 1 << 20;
  */
 export class Outbox {
   readonly done: Promise<void>;
+  readonly #path: string;
   readonly #pending = new Set<Pending>();
   #lastError: FanfoldError | undefined;
 
   constructor(private readonly transport: Transport, private readonly topic: string, ended: () => void) {
+    this.#path = `/v1/topics/${encodeName("topic", topic)}/batch`;
     this.done = this.#run(ended);
   }
 
   add({ json, hasId }: Encoded): Promise<Published | FanfoldError> {
     return new Promise((resolve) => {
-      const timer = setTimeout(() => this.#expire(message), this.transport.timeoutMs);
+      const timer = setPatientTimeout(() => this.#expire(message), this.transport.timeoutMs);
       const message: Pending = { json, hasId, since: performance.now(), timer, resolve };
       this.#pending.add(message);
     });
@@ -145,10 +155,9 @@ export class Outbox {
     const first = batch[0]!;
     // The broker refuses a repeat unless all queues of the topic would still find the duplicate.
     const query = first.doubt ? `?repeat=${duration("repeat", performance.now() - first.since)}` : "";
-    const path = `/v1/topics/${encodeURIComponent(this.topic)}/batch${query}`;
     const body = `{"messages":[${batch.map((message) => message.json).join()}]}`;
     for (const message of batch) message.sending = true;
-    const answer = await this.transport.send<{ results: Stored[] }>("POST", path, { body });
+    const answer = await this.transport.send<{ results: Stored[] }>("POST", this.#path + query, { body });
     this.#lastError = undefined;
     for (const [i, message] of batch.entries()) {
       message.sending = false;
@@ -185,7 +194,7 @@ export class Outbox {
   }
 
   #finish(message: Pending, result: Published | FanfoldError): void {
-    clearTimeout(message.timer);
+    clearInterval(message.timer);
     this.#pending.delete(message);
     message.resolve(result);
   }

@@ -1,27 +1,50 @@
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;
+/** A signal to a process group arrives twice if a parent, such as npm, also passes it on. */
+const ECHO_MS = 1000;
 /** All workers share one listener, because Node warns about more than ten. */
-const waiting = new Set<() => void>();
+const workers = new Set<(cause: string) => void>();
+let received: NodeJS.Signals | undefined;
+let echoing = false;
 
-function forget(stop: () => void): void {
-  waiting.delete(stop);
-  if (waiting.size === 0) for (const name of SIGNALS) process.off(name, stopAll);
+function unlisten(): void {
+  for (const name of SIGNALS) process.off(name, onSignal);
 }
 
-function stopAll(): void {
-  for (const stop of waiting) {
-    forget(stop); // so that a second signal ends the process
-    stop();
+/** The listener stays during a shutdown: packages such as signal-exit end the process if theirs is the only one. */
+function unlistenIfIdle(): void {
+  if (workers.size === 0 && !echoing) unlisten();
+}
+
+function onSignal(name: NodeJS.Signals): void {
+  if (echoing) return;
+  if (received) {
+    unlisten();
+    process.kill(process.pid, name);
+    return;
   }
+  received = name;
+  echoing = true;
+  const endEcho = () => {
+    echoing = false;
+    unlistenIfIdle();
+  };
+  setTimeout(() => setImmediate(endEcho), ECHO_MS).unref(); // an echo that waits behind blocking code is read first
+  for (const stop of workers) stop(name);
 }
 
-/** Calls stop when the signal aborts, or without one at SIGINT or SIGTERM. The result undoes that. */
-export function onShutdown(signal: AbortSignal | undefined, stop: () => void): () => void {
+/** Calls stop when the signal aborts, or without one at SIGINT or SIGTERM, also an earlier one. The result undoes that. */
+export function onShutdown(signal: AbortSignal | undefined, stop: (cause: string) => void): () => void {
   if (signal) {
-    if (signal.aborted) stop();
-    signal.addEventListener("abort", stop);
-    return () => signal.removeEventListener("abort", stop);
+    const abort = () => stop("its signal");
+    if (signal.aborted) abort();
+    signal.addEventListener("abort", abort);
+    return () => signal.removeEventListener("abort", abort);
   }
-  if (waiting.size === 0) for (const name of SIGNALS) process.on(name, stopAll);
-  waiting.add(stop);
-  return () => forget(stop);
+  if (received) stop(`an earlier ${received}`);
+  else if (workers.size === 0) for (const name of SIGNALS) process.on(name, onSignal);
+  workers.add(stop);
+  return () => {
+    workers.delete(stop);
+    unlistenIfIdle();
+  };
 }

@@ -1,23 +1,24 @@
 import http from "node:http";
 import https from "node:https";
-import { setTimeout as sleep } from "node:timers/promises";
+import type { Socket } from "node:net";
 import type { SecureContextOptions, TLSSocket } from "node:tls";
 import { FanfoldError, MAX_TIMER_MS, checkInteger, refuseUnknown, textOf } from "./errors.js";
+import { backoff, setPatientTimeout, within } from "./timers.js";
 import { errorOf } from "./wire.js";
 
 export interface Connection {
   /** The HTTP ports of some nodes. The default is http://localhost:9094. */
-  urls?: string[];
-  user?: string;
-  password?: string;
+  urls?: string[] | undefined;
+  user?: string | undefined;
+  password?: string | undefined;
   /** A bearer token. A function is called for each request, so it should cache its token. */
-  token?: string | (() => string | Promise<string>);
+  token?: string | (() => string | Promise<string>) | undefined;
   /** For https: `ca`, and `cert` with `key` to log in by certificate. */
-  tls?: SecureContextOptions & { servername?: string };
+  tls?: SecureContextOptions & { servername?: string } | undefined;
   /** How many milliseconds a call keeps trying. The default is 30,000. Workers never give up. */
-  timeout?: number;
+  timeout?: number | undefined;
   /** Gets failed jobs and outages. The default is the console. */
-  logger?: { warn(message: string): void };
+  logger?: { warn(message: string): void } | undefined;
 }
 
 interface Attempt {
@@ -36,17 +37,16 @@ const SILENCE_MS = 1000;
 /** Shorter than the idle time of brokers and usual proxies, which would close a connection under a publish. */
 const IDLE_MS = 30_000;
 const REPEAT_WARNING_MS = 10_000;
-
-/** Waits before the next attempt. */
-export function backoff(failures: number): Promise<void> {
-  return sleep(Math.min(25 * 2 ** failures, 1000) * (1 - Math.random() / 4));
-}
+const TOKEN_MS = 10_000;
 
 /** One address, with its connections. */
 class Endpoint {
   readonly url: URL;
   readonly agent: http.Agent;
   readonly open = new Set<http.ClientRequest>();
+  readonly #usedAt = new WeakMap<Socket, number>();
+  /** At the last attempt it had a bad certificate, or was not Fanfold. */
+  wrong = false;
   answers = 0;
   suspected = false;
 
@@ -64,8 +64,12 @@ class Endpoint {
     return new Promise<{ status: number; text: string }>((resolve, reject) => {
       const secure = this.url.protocol === "https:";
       const options = { method, headers, agent: this.agent, path: this.url.pathname.replace(/\/$/, "") + path };
+      this.dropIdle(IDLE_MS); // the agent's own timer is late after the process has stood still
       const request = (secure ? https : http).request(this.url, options);
-      const timer = setTimeout(() => request.destroy(new Error("no answer in time")), attempt.timeoutMs ?? ATTEMPT_MS);
+      const timer = setPatientTimeout(() => {
+        this.dropIdle(0); // a firewall that has forgotten this connection has forgotten them too
+        request.destroy(new Error("no answer in time"));
+      }, attempt.timeoutMs ?? ATTEMPT_MS);
       let connected = request.reusedSocket;
       const fail = (cause: NodeJS.ErrnoException) => {
         let code = connected ? "uncertain" : "unavailable";
@@ -76,6 +80,7 @@ class Endpoint {
       };
       this.open.add(request);
       request.on("socket", (socket) => {
+        this.#usedAt.set(socket, Date.now());
         if (!connected) socket.once(secure ? "secureConnect" : "connect", () => (connected = true));
       });
       request.on("response", (response) => {
@@ -87,11 +92,18 @@ class Endpoint {
       });
       request.on("error", fail);
       request.on("close", () => {
-        clearTimeout(timer);
+        clearInterval(timer);
         this.open.delete(request);
       });
       request.end(attempt.body);
     });
+  }
+
+  dropIdle(ms: number): void {
+    const limit = Date.now() - ms; // this clock goes on while the machine sleeps
+    for (const sockets of Object.values(this.agent.freeSockets)) {
+      for (const socket of sockets ?? []) if ((this.#usedAt.get(socket) ?? 0) <= limit) socket.destroy();
+    }
   }
 
   async probe(): Promise<this> {
@@ -100,18 +112,16 @@ class Endpoint {
   }
 }
 
-/** Returns the JSON of a success or of a batch, which has a result for each item. Throws other answers. */
-function parse(origin: string, status: number, text: string): unknown {
-  let body;
+function parse(text: string) {
   try {
-    body = JSON.parse(text);
+    return JSON.parse(text);
   } catch {
-    body = undefined; // a proxy has answered, or another kind of server
+    return undefined; // a proxy has answered, or another kind of server
   }
-  if (body && (status < 300 || body.results)) return body;
-  if (body?.code && body.detail) throw errorOf(body);
-  const code = status === 429 ? "throttled" : status >= 500 ? "uncertain" : "invalid";
-  throw new FanfoldError(code, `${origin} answers ${status}, and not as Fanfold does: ${text.slice(0, 200).trim()}`);
+}
+
+function asOutage(cause: FanfoldError): FanfoldError {
+  return new FanfoldError("unavailable", cause.message, { cause });
 }
 
 /** Sends requests to one node, and moves to another one when that fails or goes silent. */
@@ -123,6 +133,8 @@ export class Transport {
   readonly #logger: NonNullable<Connection["logger"]>;
   readonly #warned = new Set<string>();
   #current = 0;
+  #succeeded = false;
+  #tokenRefusedAt: number | undefined;
   #closed = false;
 
   constructor(config: Connection) {
@@ -131,6 +143,8 @@ export class Transport {
     if (!Array.isArray(urls) || urls.length === 0) throw new TypeError("urls must be an array of at least one address");
     if ((user === undefined) !== (password === undefined)) throw new TypeError("give both user and password");
     if (user !== undefined && token !== undefined) throw new TypeError("give a password or a token, not both");
+    if (!["undefined", "string", "function"].includes(typeof token)) throw new TypeError("token must be a string or a function");
+    if (logger && typeof logger.warn !== "function") throw new TypeError("logger must have a method warn, as console has");
     this.timeoutMs = checkInteger("timeout", timeout ?? 30_000, 1, MAX_TIMER_MS);
     this.#nodes = urls.map((url) => new Endpoint(url, tls));
     this.#basic = user === undefined ? undefined : `Basic ${Buffer.from(`${user}:${password}`).toString("base64")}`;
@@ -159,9 +173,10 @@ export class Transport {
       const { status, text } = await node.exchange(method, path, await this.#headers(), attempt);
       if (status === 503) this.#leave(node);
       if (status < 300 && attempt.skip) this.#current = this.#nodes.indexOf(node);
-      return parse(node.url.origin, status, text) as T;
+      return this.#read(node, method, status, text) as T;
     } catch (cause) {
-      const error = cause instanceof FanfoldError ? cause : new FanfoldError("invalid", textOf(cause), { cause });
+      let error = cause instanceof FanfoldError ? cause : new FanfoldError("invalid", textOf(cause), { cause });
+      if (error.code === "tls") error = this.#wrongAddress(node, error);
       if (error.temporary && error.code !== "throttled") this.#leave(node);
       return error;
     } finally {
@@ -191,13 +206,49 @@ export class Transport {
   async #headers(): Promise<http.OutgoingHttpHeaders> {
     const headers: http.OutgoingHttpHeaders = { "content-type": "application/json", "user-agent": "fanfold-typescript" };
     if (this.#basic) headers.authorization = this.#basic;
+    if (this.#token === undefined) return headers;
+    let token;
     try {
-      const token = typeof this.#token === "function" ? await this.#token() : this.#token;
-      if (token !== undefined) headers.authorization = `Bearer ${token.trim()}`;
+      token = typeof this.#token === "function" ? await within(Math.min(TOKEN_MS, this.timeoutMs), this.#token()) : this.#token;
     } catch (cause) {
       throw new FanfoldError("unavailable", `get a token: ${textOf(cause)}`, { cause });
     }
+    if (typeof token !== "string") throw new TypeError("the token function must return a string");
+    headers.authorization = `Bearer ${token.trim()}`;
     return headers;
+  }
+
+  /** Returns the JSON of a success or of a batch, which has a result for each item. Throws other answers. */
+  #read(node: Endpoint, method: string, status: number, text: string): unknown {
+    const body = parse(text);
+    node.wrong = false;
+    if (method === "POST" ? Array.isArray(body?.results ?? body?.messages) : body && status < 300) {
+      this.#succeeded = true;
+      this.#tokenRefusedAt = undefined;
+      return body;
+    }
+    if (body?.code && body.detail) throw status === 401 ? this.#refusedLogin(errorOf(body)) : errorOf(body);
+    const message = `${node.url.origin} answers ${status}, and not as Fanfold does: ${text.slice(0, 200).trim()}`;
+    if (status === 413) throw new FanfoldError("too_large", message);
+    if (status === 429) throw new FanfoldError("throttled", message);
+    if (status >= 500) throw new FanfoldError("uncertain", message);
+    if (this.#succeeded) throw new FanfoldError(status < 300 || status === 408 ? "uncertain" : "unavailable", message);
+    throw this.#wrongAddress(node, new FanfoldError("invalid", message));
+  }
+
+  /** The error is final only if all addresses agree. */
+  #wrongAddress(node: Endpoint, error: FanfoldError): FanfoldError {
+    node.wrong = true;
+    if (!this.#nodes.every((other) => other.wrong)) return asOutage(error);
+    for (const other of this.#nodes) other.wrong = false; // the next call asks all of them again
+    return error;
+  }
+
+  /** A token function gets some time to come up with a fresh token. */
+  #refusedLogin(error: FanfoldError): FanfoldError {
+    if (typeof this.#token !== "function") return error;
+    this.#tokenRefusedAt ??= performance.now();
+    return performance.now() - this.#tokenRefusedAt < this.timeoutMs ? asOutage(error) : error;
   }
 
   #leave(node: Endpoint): void {

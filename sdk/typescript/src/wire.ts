@@ -24,6 +24,8 @@ export interface Taken extends Value {
   job: string;
   receipt: string;
   deliveries: number;
+  /** It becomes a dead letter if this delivery fails. */
+  last_attempt?: boolean;
   partition: number;
   visibility_ms?: number;
   key: string | null;
@@ -46,9 +48,14 @@ export function duration(name: string, ms: number | undefined): string | undefin
   throw new RangeError(`${name} is ${inspect(ms)}; it must be a number of milliseconds, at least 0`);
 }
 
+export function encodeName(what: string, name: string): string {
+  if (typeof name === "string" && name !== "") return encodeURIComponent(name);
+  throw new TypeError(`the ${what} is ${inspect(name)}; it must be a name`);
+}
+
 /** Returns the path of an action such as "/take". More parameters can follow it, after "&". */
 export function queuePath(topic: string, group: string | undefined, action = ""): string {
-  return `/v1/queues/${encodeURIComponent(topic)}${action}?group=${encodeURIComponent(group ?? topic)}`;
+  return `/v1/queues/${encodeName("topic", topic)}${action}?group=${encodeName("group", group ?? topic)}`;
 }
 
 export function* chunks<T>(items: T[], size: number): Generator<T[]> {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
-import { json } from "node:stream/consumers";
+import { text as read } from "node:stream/consumers";
 import { test } from "node:test";
 import { Fanfold } from "../dist/index.js";
 
@@ -22,7 +22,7 @@ async function fake(t, ...nodes) {
     const server = createServer(async (request, response) => {
       if (request.url === "/healthz") return response.end();
       const url = new URL(request.url, "http://localhost");
-      const call = { action: url.pathname.split("/").pop(), ...Object.fromEntries(url.searchParams), ...(await json(request)) };
+      const call = { action: url.pathname.split("/").pop(), ...Object.fromEntries(url.searchParams), ...JSON.parse((await read(request)) || "{}") };
       const body = await answer(call, calls.push(call));
       return response.writeHead(body.status ?? 200).end(JSON.stringify(body));
     });

@@ -8,10 +8,13 @@ import sys
 import threading
 import unittest
 from contextlib import suppress
+from contextvars import ContextVar
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from unittest.mock import patch
 from urllib.parse import parse_qsl, urlsplit
 
-from fanfold import BatchError, Fanfold, FanfoldError, Message, Snooze
+from fanfold import BatchError, Fanfold, FanfoldError, Message, Reject, Snooze
+from fanfold.testing import make_job
 
 LIMIT = 60
 OK = {"results": [{"job": "q:0:0"}]}
@@ -22,9 +25,13 @@ def problem(status, code, **more):
     return {"status": status, "code": code, "detail": code, **more}
 
 
-def jobs(visibility_ms, *receipts):
+def jobs(visibility_ms, *receipts, **more):
     fields = {"key": None, "value": "1", "deliveries": 1, "partition": 0, "visibility_ms": visibility_ms}
-    return {"messages": [{"job": receipt, "receipt": receipt, **fields} for receipt in receipts]}
+    return {"messages": [{"job": receipt, "receipt": receipt, **fields, **more} for receipt in receipts]}
+
+
+def endless(call):
+    return jobs(90_000, "a") if call["action"] == "take" else OK
 
 
 class Node(BaseHTTPRequestHandler):
@@ -35,7 +42,7 @@ class Node(BaseHTTPRequestHandler):
 
     def do_POST(self):
         url = urlsplit(self.path)
-        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])) or "{}")
         call = {"action": url.path.split("/")[-1], "port": self.client_address[1], **dict(parse_qsl(url.query)), **body}
         self.server.calls.append(call)
         self.reply(self.server.answer(call))
@@ -74,6 +81,14 @@ class ClientTest(unittest.TestCase):
 
         with self.assertRaisesRegex(FanfoldError, "not_found"):
             self.fake(*map(node, answers)).subscribe("q", handler, **options)
+
+    def run_program(self, text, answer):
+        """Returns the output of a program that has a client as `queue`."""
+        self.fake(answer)
+        url = self.urls[0].replace("127.0.0.1", "localhost")
+        program = f"import atexit, logging, os, signal, threading, fanfold\nqueue = fanfold.Fanfold({url!r})\n{text}"
+        command = [sys.executable, "-Wignore", "-c", program]
+        return subprocess.check_output(command, stderr=subprocess.STDOUT, timeout=LIMIT, text=True)
 
     def first(self, action):
         return next(call for call in self.calls if call["action"] == action)
@@ -140,16 +155,110 @@ class ClientTest(unittest.TestCase):
         self.assertEqual(self.first("nack")["delay"], "2000ms")
 
     def test_a_forked_child_has_its_own_connection_and_leaves_that_of_its_parent_alone(self):
-        self.fake(lambda _: OK)
         program = """
-import os, sys, fanfold
-queue = fanfold.Fanfold(sys.argv[1])
 queue.publish("q", 1)
 if os.fork():
     os.wait()
 queue.publish("q", 2)
 """
-        command = [sys.executable, "-Wignore", "-c", program, *self.urls]
-        self.assertEqual(subprocess.check_output(command, stderr=subprocess.STDOUT, timeout=LIMIT), b"")
+        self.assertEqual(self.run_program(program, lambda _: OK), "")
         before, child, after = (call["port"] for call in self.calls)
         self.assertNotIn(child, (before, after))
+
+    def test_a_second_last_attempt_and_a_job_that_still_runs_here_are_snoozed(self):
+        for second in (jobs(90_000, "b", last_attempt=True), jobs(90_000, "b", job="a")):
+            takes = iter([jobs(90_000, "a", last_attempt=True), second])
+            answered = threading.Event()
+
+            def answer(call, takes=takes, answered=answered):
+                if call["action"] == "take":
+                    return next(takes, jobs(0))
+                if call["action"] == "snooze":
+                    answered.set()
+                return OK
+
+            with patch("fanfold._worker.START_WITHIN", LIMIT):
+                self.fake(answer).subscribe("q", lambda _, e=answered: e.wait(LIMIT), concurrency=2, stop=answered)
+            self.assertEqual(self.first("snooze")["receipts"], ["b"])
+
+    def test_calls_share_a_loop_but_no_context(self):
+        user = ContextVar("user", default=None)
+        stop = threading.Event()
+        seen = []
+
+        async def note(token):
+            seen.append((asyncio.get_running_loop(), token.old_value))
+            if len(seen) == 2:
+                stop.set()
+            raise Snooze(-0.003)
+
+        self.fake(endless).subscribe("q", lambda _: note(user.set("ada")), stop=stop)
+        self.assertEqual(seen[0], seen[1])
+        self.assertEqual(self.first("snooze")["delay"], "0ms")
+
+    @patch("fanfold._worker.STUCK_AFTER", 0)
+    @patch("fanfold._worker.STOP_WITHIN", 0)
+    @patch("fanfold._leases.EXTEND_WITHIN", 0)
+    def test_a_worker_whose_handlers_are_all_stuck_ends(self):
+        ended = threading.Event()
+        self.addCleanup(ended.set)
+        queue = self.fake(lambda call: problem(409, "ran_too_long") if call["action"] == "extend" else endless(call))
+        with self.assertRaisesRegex(FanfoldError, "still run"):
+            queue.subscribe("q", lambda _: ended.wait())
+
+    def test_a_handler_that_returns_a_class_ends_the_worker_without_an_ack(self):
+        with self.assertRaisesRegex(TypeError, "raise it"):
+            self.fake(endless).subscribe("q", lambda _: Reject)
+        self.assertEqual(self.first("nack")["receipts"], ["a"])
+
+    def test_stopped_is_true_only_when_it_is_set(self):
+        job = make_job(1)
+        self.assertFalse(job.stopped)
+        job.stopped.set()
+        self.assertTrue(job.stopped)
+
+    def test_a_foreign_answer_is_fatal_only_from_all_addresses_and_before_a_success(self):
+        page = {"status": 404}
+        with self.assertRaisesRegex(FanfoldError, "not as Fanfold"):
+            self.fake(lambda _: page, lambda _: page).publish("q", 1)
+        self.assertEqual(len(self.calls), 2)
+        answers = iter([OK, page, OK])
+        queue = self.fake(lambda _: page, lambda _: next(answers))
+        queue.publish("q", 1)
+        queue.publish("q", 2)
+
+    def test_a_refused_token_is_fetched_again(self):
+        answers = iter([problem(401, "unauthenticated"), OK])
+        self.fake(lambda _: next(answers))
+        with Fanfold(self.urls, token=lambda: "secret") as queue:
+            self.assertEqual(queue.publish("q", 1).name, "q:0:0")
+
+    def test_a_signal_and_its_echo_stop_workers_in_threads_and_later_ones(self):
+        program = """
+fanfold._signals.ECHO = 60
+async def handle(job):
+    signal.raise_signal(signal.SIGTERM)
+    signal.raise_signal(signal.SIGTERM)
+threading.Thread(target=queue.subscribe, args=("other", lambda job: fanfold.Snooze(1))).start()
+queue.subscribe("q", handle)
+queue.subscribe("later", print)
+"""
+        self.run_program(program, endless)
+        self.assertEqual(self.first("ack")["group"], "q")
+        self.assertNotIn("later", [call["group"] for call in self.calls])
+
+    def test_a_logging_handler_and_atexit_can_publish(self):
+        program = """
+atexit.register(queue.publish, "q", 3)
+logged = threading.Event()
+class Mail(logging.Handler):
+    def emit(self, record):
+        queue.publish("q", 2)
+        logged.set()
+logging.getLogger().addHandler(Mail())
+queue.publish("q", 1)
+logged.wait()
+"""
+        answers = iter([{"results": [{"job": "q:0:0", "warning": "no queue"}]}])
+        self.assertEqual(self.run_program(program, lambda _: next(answers, OK)), "")
+        self.assertEqual([call["messages"][0]["value"] for call in self.calls], ["1", "2", "3"])

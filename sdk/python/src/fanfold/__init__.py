@@ -1,8 +1,8 @@
 """Publishes jobs to Fanfold, and works on its queues. Times are seconds, or a timedelta."""
 
-from ._client import AsyncFanfold, Fanfold
+from ._client import AsyncFanfold, BatchHandler, Fanfold, Handler
 from ._job import Job, Reject, RetryAfter, Snooze
-from ._options import QueueOptions, SubscribeOptions
+from ._options import PublishOptions, QueueOptions, SubscribeOptions
 from ._publisher import BatchError, Message, Published
 from ._session import Advice, Depth
 from ._wire import FanfoldError
@@ -11,11 +11,14 @@ __all__ = [
     "Advice",
     "AsyncFanfold",
     "BatchError",
+    "BatchHandler",
     "Depth",
     "Fanfold",
     "FanfoldError",
+    "Handler",
     "Job",
     "Message",
+    "PublishOptions",
     "Published",
     "QueueOptions",
     "Reject",

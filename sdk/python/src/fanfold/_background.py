@@ -2,12 +2,16 @@
 
 import asyncio
 import os
+import socket
+import sys
 import threading
 from collections import deque
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from typing import Any, Generic
 
+from ._log import Relay
+from ._threads import in_thread, new_selector, start_thread
 from ._wire import T
 
 
@@ -20,8 +24,11 @@ class _Loop(asyncio.SelectorEventLoop):
         return self.inherited or super().is_closed()
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
-        if not self.inherited:
+        if not self.inherited and not sys.is_finalizing():
             super().call_exception_handler(context)
+
+    async def getaddrinfo(self, *args: Any, **options: Any) -> Any:
+        return await in_thread(lambda: socket.getaddrinfo(*args, **options))
 
 
 _lock = threading.RLock()
@@ -46,8 +53,10 @@ def loop() -> asyncio.AbstractEventLoop:
     global _loop
     with _lock:
         if not _loop:
-            _loop = _Loop()
-            threading.Thread(target=_loop.run_forever, name="fanfold", daemon=True).start()
+            fresh = _Loop(new_selector())
+            fresh.call_soon(Relay().attach_this_thread)
+            start_thread("fanfold", fresh.run_forever)
+            _loop = fresh
         return _loop
 
 

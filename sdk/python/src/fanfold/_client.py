@@ -36,7 +36,7 @@ WAKE_EVERY = 0.2
 def _release(loop: asyncio.AbstractEventLoop, transport: Transport) -> None:
     """Closes the connections of a client that was not closed, when it is collected or the process ends."""
     if not loop.is_closed() and not transport.closed:
-        closing = asyncio.run_coroutine_threadsafe(transport.close(), loop)
+        closing = asyncio.run_coroutine_threadsafe(transport.disconnect(), loop)
         if threading.current_thread() is threading.main_thread():
             futures.wait([closing], timeout=1)
 
@@ -87,7 +87,7 @@ class _Client:
         self, topic: str, handler: Callable[[Any], object], batch_size: int | None, options: SubscribeOptions
     ) -> None:
         worker = Worker(self._session.transport, topic, handler, batch_size, asyncio.get_running_loop(), **options)
-        with on_signals(worker.stop, wanted=not options.get("stop")):
+        with on_signals(wanted=options.get("stop") is None):
             done = _awaited(self._session.work(worker))
             try:
                 while not done.done():
@@ -95,6 +95,8 @@ class _Client:
             finally:
                 worker.stop()
                 await done  # a second cancellation ends this wait, and the worker
+        if worker.failure:
+            raise worker.failure
 
 
 class Fanfold(_Client):
@@ -151,9 +153,7 @@ class Fanfold(_Client):
     def _work(
         self, topic: str, handler: Callable[[Any], object], batch_size: int | None, options: SubscribeOptions
     ) -> None:
-        signalled = threading.Event()
-        with on_signals(signalled.set, wanted=not options.get("stop")):
-            options["stop"] = options.get("stop") or signalled
+        with on_signals(wanted=options.get("stop") is None):
             if is_async(handler):
                 asyncio.run(self._work_async(topic, handler, batch_size, options))
                 return
@@ -165,6 +165,8 @@ class Fanfold(_Client):
             finally:
                 worker.stop()
                 done.result()
+        if worker.failure:
+            raise worker.failure
 
 
 class AsyncFanfold(_Client):

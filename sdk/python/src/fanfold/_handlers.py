@@ -4,6 +4,8 @@ import asyncio
 import inspect
 import threading
 from collections.abc import Awaitable, Callable, Mapping
+from concurrent.futures import Future
+from contextvars import Context
 from queue import SimpleQueue
 from time import monotonic
 from typing import Any
@@ -11,9 +13,12 @@ from typing import Any
 from ._background import Mailbox, spawn
 from ._job import Job, Reject, RetryAfter, Snooze, verdict_of
 from ._leases import ACK, Lease, Verdict
+from ._log import log
 from ._options import Decode
-from ._transport import log
-from ._wire import text_of
+from ._threads import new_selector, start_thread
+from ._wire import leaves_of, text_of
+
+ASYNC_DECODE = "decode must be a plain function; do async work in the handler"
 
 
 def is_async(handler: object) -> bool:
@@ -29,7 +34,12 @@ class Call:
         self.verdicts: dict[Lease, Verdict] = {}
         self.jobs: dict[Job[Any], Lease] = {}
         self.task: asyncio.Task[None] | None = None
+        self.fatal: BaseException | None = None  # it ends the worker
         self._claim = threading.Lock()
+
+    @property
+    def stopped(self) -> bool:
+        return all(lease.stop_reason for lease in self.leases)
 
     def claim(self) -> bool:
         """Succeeds once: for the handler that starts the jobs, or for the worker that gives them back."""
@@ -44,14 +54,17 @@ class Call:
                 self.jobs[Job(lease, decode)] = lease
             except Exception as error:
                 self.fail(lease, Reject(f"cannot decode the value: {text_of(error)}"))
+        if callable(decode) and any(inspect.iscoroutine(job.data) for job in self.jobs):
+            self.fatal = TypeError(ASYNC_DECODE)
+            raise self.fatal
         return bool(self.jobs)
 
     def end(self, result: object, batches: bool) -> None:
         """Takes what the handler has returned or raised."""
-        if inspect.isgenerator(result) or inspect.isasyncgen(result) or inspect.iscoroutine(result):
-            result = TypeError("the handler has returned work that has not run; is there a yield, or a missing await?")
-        elif batches and not isinstance(result, BaseException | None) and not self._names_failures(result):
-            result = TypeError("a batch handler must return None, or a dict from its failed jobs to their exceptions")
+        if isinstance(result, SystemExit):
+            self.fatal = result
+        elif mistake := self._mistake_in(result, batches):
+            result = self.fatal = TypeError(mistake)
         for job, lease in self.jobs.items():
             error = result.get(job) if batches and isinstance(result, Mapping) else result
             if lease.stop_reason:  # the handler may have returned with half of its work done
@@ -62,6 +75,9 @@ class Call:
                 self.verdicts[lease] = ACK
 
     def fail(self, lease: Lease, error: BaseException) -> None:
+        leaves = leaves_of(error)
+        if all(isinstance(leaf, Reject | RetryAfter | Snooze) for leaf in leaves):
+            error = leaves[0]
         self.verdicts[lease] = verdict_of(error)
         if not isinstance(error, Snooze):
             trace = None if isinstance(error, Reject | RetryAfter) else error
@@ -71,9 +87,21 @@ class Call:
     def cancel_if_stopped(self) -> None:
         """Cancels an async handler once, when none of its jobs is left."""
         task = self.task
-        if task and all(lease.stop_reason for lease in self.leases) and not task.get_loop().is_closed():
+        if task and self.stopped and not task.get_loop().is_closed():
             self.task = None
             task.get_loop().call_soon_threadsafe(task.cancel)
+
+    def _mistake_in(self, result: object, batches: bool) -> str | None:
+        """Finds mistakes that would fail each job of the queue."""
+        if result is None or isinstance(result, BaseException):
+            return None
+        if inspect.isgenerator(result) or inspect.isasyncgen(result) or inspect.iscoroutine(result):
+            return "the handler has returned work that has not run; is there a yield, or a missing await?"
+        if isinstance(result, type) and issubclass(result, BaseException):
+            return f"the handler has returned the class {result.__name__}; raise it instead"
+        if batches and not self._names_failures(result):
+            return "a batch handler must return None, or a dict from its failed jobs to their exceptions"
+        return None
 
     def _names_failures(self, result: object) -> bool:
         if not isinstance(result, Mapping):
@@ -81,8 +109,13 @@ class Call:
         return all(job in self.jobs and isinstance(error, BaseException) for job, error in result.items())
 
 
+def _run_and_close(loop: asyncio.AbstractEventLoop) -> None:
+    loop.run_forever()
+    loop.close()
+
+
 class Handlers:
-    """Starts the calls of one worker. `loop` is the program's, if it has one."""
+    """Starts the calls of one worker. `loop` is the program's, if it has one. Each call gets a copy of `context`."""
 
     def __init__(
         self,
@@ -90,16 +123,22 @@ class Handlers:
         batches: bool,
         decode: Decode | None,
         loop: asyncio.AbstractEventLoop | None,
+        context: Context,
         ended: Callable[[Call], None],
     ) -> None:
         if not callable(handler):
             raise TypeError(f"the handler is {handler!r}; it must be a function")
         if not callable(decode) and decode not in (None, "json", "text", "bytes"):
             raise ValueError(f'decode is {decode!r}; it must be "json", "text", "bytes" or a function')
+        if is_async(decode):
+            raise TypeError(ASYNC_DECODE)
         self._handler = handler
         self._batches = batches
         self._decode = decode
         self._loop = loop
+        self._owns_loop = loop is None
+        self._loop_lock = threading.Lock()
+        self._context = context
         self._ended = ended
         self._to_loop = Mailbox(loop, self._start_task) if loop and is_async(handler) else None
         self._to_threads: SimpleQueue[Call | None] = SimpleQueue()
@@ -109,13 +148,14 @@ class Handlers:
         if self._to_loop:
             self._to_loop.put(call)
             return
-        self._to_threads.put(call)
         if self._threads < running:
+            start_thread("fanfold-handler", self._serve)
             self._threads += 1
-            # A daemon, unlike those of ThreadPoolExecutor: a handler that hangs must not keep the process alive.
-            threading.Thread(target=self._serve, name="fanfold-handler", daemon=True).start()
+        self._to_threads.put(call)
 
     def close(self) -> None:
+        if self._owns_loop and self._loop:
+            self._loop.call_soon_threadsafe(self._loop.stop)
         for _ in range(self._threads):
             self._to_threads.put(None)
 
@@ -123,36 +163,48 @@ class Handlers:
         jobs = list(call.jobs)
         return self._handler(jobs if self._batches else jobs[0])
 
+    def _shared_loop(self) -> asyncio.AbstractEventLoop:
+        """All calls need the same loop, because locks and connections are bound to one."""
+        with self._loop_lock:
+            if not self._loop:
+                loop = asyncio.SelectorEventLoop(new_selector())
+                start_thread("fanfold-handler", lambda: _run_and_close(loop))
+                self._loop = loop
+            return self._loop
+
     def _serve(self) -> None:
         while call := self._to_threads.get():
-            try:
-                result = self._invoke(call) if call.begin(self._decode) else None
-                if inspect.isawaitable(result):  # from a lambda or a decorator around an async function
-                    work = self._await(call, result)
-                    result = (
-                        asyncio.run_coroutine_threadsafe(work, self._loop).result() if self._loop else asyncio.run(work)
-                    )
-            except BaseException as error:
-                result = error
-            call.end(result, self._batches)
+            self._context.copy().run(self._handle_plain, call)
             self._ended(call)
 
-    def _start_task(self, call: Call) -> None:
-        spawn(self._handle(call)).add_done_callback(lambda _: self._ended(call))
-
-    async def _handle(self, call: Call) -> None:
+    def _handle_plain(self, call: Call) -> None:
         try:
-            result = await self._await(call, self._invoke(call)) if call.begin(self._decode) else None
+            result = self._invoke(call) if call.begin(self._decode) else None
+            if inspect.isawaitable(result):  # from a lambda or a decorator around an async function
+                asyncio.run_coroutine_threadsafe(self._handle(call, result), self._shared_loop()).result()
+            else:
+                call.end(result.result() if isinstance(result, Future) else result, self._batches)
         except BaseException as error:
-            result = error
-        call.end(result, self._batches)
-        if isinstance(result, KeyboardInterrupt):
-            raise result
+            call.end(error, self._batches)
+
+    def _start_task(self, call: Call) -> None:
+        task = self._context.copy().run(spawn, self._handle(call))
+        task.add_done_callback(lambda _: self._ended(call))
+
+    async def _handle(self, call: Call, work: Awaitable[object] | None = None) -> None:
+        try:
+            if work or call.begin(self._decode):
+                call.end(await self._await(call, work or self._invoke(call)), self._batches)
+        except BaseException as error:
+            call.end(error, self._batches)
+            if isinstance(error, KeyboardInterrupt):
+                raise
 
     @staticmethod
     async def _await(call: Call, work: Awaitable[object]) -> object:
         call.task = asyncio.current_task()
         try:
-            return await work
+            result = await work
+            return await asyncio.wrap_future(result) if isinstance(result, Future) else result
         finally:
             call.task = None

@@ -1,15 +1,18 @@
 """What a handler gets, and what it can raise."""
 
 import json
-import threading
+from datetime import timedelta
 from typing import Any, Generic
 
-from ._leases import Lease, Verdict
+from ._leases import Lease, Stopped, Verdict
 from ._options import Decode
 from ._wire import Duration, FanfoldError, T, bytes_of, duration, seconds, text_of
 
 MAX_DELAY = 365 * 24 * 3600
 MAX_REASON = 1000
+# What publish writes by itself. A job that is published with the headers of another must not inherit it.
+OWN_HEADERS = ("fanfold.id", "fanfold.deliver.after", "fanfold.deliver.at", "fanfold.priority", "fanfold.ttl")
+OWN_TYPES = ("application/json", "text/plain", "application/octet-stream")
 
 
 def _decode(value: bytes, decode: Decode) -> Any:
@@ -21,9 +24,14 @@ def _decode(value: bytes, decode: Decode) -> Any:
 
 
 def _decode_for(content_type: str) -> Decode:
-    if content_type.startswith("text/"):
+    kind = content_type.partition(";")[0].strip().lower()
+    if kind.startswith("text/"):
         return "text"
-    return "bytes" if content_type == "application/octet-stream" else "json"
+    return "json" if not kind or kind.endswith(("/json", "+json")) else "bytes"
+
+
+def _is_own(key: str, value: str) -> bool:
+    return key in OWN_HEADERS or (key.lower() == "content-type" and value in OWN_TYPES)
 
 
 class Job(Generic[T]):
@@ -40,19 +48,22 @@ class Job(Generic[T]):
     id: str | None
     traceparent: str | None
     headers: dict[str, str]
-    stopped: threading.Event
-    """Is set when the handler must stop. Its result then no longer counts."""
+    """Without those that publish makes from the data and its options, so they can be passed on."""
+    stopped: Stopped
+    """A threading.Event that is set when the handler must stop. Its result then no longer counts."""
 
     def __init__(self, lease: Lease, decode: Decode | None) -> None:
         taken = lease.taken
-        self.headers = {h["key"]: bytes_of(h).decode(errors="replace") for h in taken.get("headers") or ()}
+        headers = {h["key"]: bytes_of(h).decode(errors="replace") for h in taken.get("headers") or ()}
+        self.headers = {key: value for key, value in headers.items() if not _is_own(key, value)}
         self.value = bytes_of(taken)
-        self.data = _decode(self.value, decode or _decode_for(self.headers.get("content-type", "")))
+        content_type = next((value for key, value in headers.items() if key.lower() == "content-type"), "")
+        self.data = _decode(self.value, decode or _decode_for(content_type))
         self.name = lease.name
         self.deliveries = taken["deliveries"]
         self.key = None if taken["key"] is None else bytes_of(taken, "key").decode(errors="replace")
-        self.id = self.headers.get("fanfold.id") or self.headers.get("ce_id")
-        self.traceparent = self.headers.get("traceparent")
+        self.id = headers.get("fanfold.id") or headers.get("ce_id")
+        self.traceparent = headers.get("traceparent")
         self.stopped = lease.stopped
         self._lease = lease
 
@@ -66,6 +77,11 @@ class Job(Generic[T]):
 
 
 def _checked(delay: Duration) -> Duration:
+    """A time that has just passed, as in `due - now`, means no delay."""
+    if isinstance(delay, timedelta):
+        delay = max(delay, timedelta())
+    elif isinstance(delay, int | float):
+        delay = max(delay, 0)
     if seconds("delay", delay) > MAX_DELAY:
         raise ValueError(f"delay is {delay}; it must be at most 365 days")
     return delay

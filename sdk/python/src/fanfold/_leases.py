@@ -9,7 +9,8 @@ from time import monotonic
 from typing import NamedTuple
 
 from ._background import spawn
-from ._transport import Transport, backoff, log
+from ._log import log
+from ._transport import Transport, backoff
 from ._wire import MAX_BATCH, FanfoldError, Json, chunks, duration, errors_of
 
 # Older brokers do not tell a job's time-out. It is then extended often enough for the shortest one.
@@ -32,6 +33,17 @@ class Verdict(NamedTuple):
 
 ACK = Verdict("ack")
 NOT_STARTED = Verdict("nack", not_started=True)
+LATER = Verdict("snooze", delay="1s")
+
+
+class Stopped(threading.Event):
+    """An Event that is true only when it is set. A pickled copy is never set."""
+
+    def __bool__(self) -> bool:
+        return self.is_set()
+
+    def __reduce__(self) -> tuple[type, tuple[()]]:
+        return Stopped, ()
 
 
 class Lease:
@@ -40,6 +52,7 @@ class Lease:
     def __init__(self, taken: Json, sent_at: float) -> None:
         self.taken = taken
         self.name: str = taken["job"]
+        self.last_attempt: bool = taken.get("last_attempt", False)
         self.visibility: float | None = taken.get("visibility_ms", 0) / 1000 or None
         self.interval = min((self.visibility or SHORTEST_VISIBILITY) / 3, EXTEND_WITHIN)
         self.confirmed_at = sent_at  # when the last confirmed request was sent; the time-out began later
@@ -47,7 +60,7 @@ class Lease:
         self.attempts = 0  # extensions since the last confirmed one
         self.verdict: Verdict | None = None
         self.stop_reason: FanfoldError | None = None
-        self.stopped = threading.Event()
+        self.stopped = Stopped()
 
     def stop(self, reason: FanfoldError) -> None:
         """Tells the handler to stop."""
@@ -124,15 +137,11 @@ class Leases:
 
     def extend_due(self) -> None:
         now = monotonic()
-        due = []
-        for lease in self.held:
-            if now < lease.extend_at:
-                continue
-            if now - lease.confirmed_at < max(lease.visibility or USUAL_VISIBILITY, FAILOVER + lease.interval):
-                due.append(lease)
-                continue
-            lease.extend_at = math.inf
-            lease.stop(FanfoldError("lease_ended", "no node has extended it in time, so another worker may have it"))
+        due = [lease for lease in self.held if now >= lease.extend_at]
+        for lease in due:
+            # The extensions go on: if the lease has survived, the job must not start elsewhere while its handler runs.
+            if now - lease.confirmed_at >= max(lease.visibility or USUAL_VISIBILITY, FAILOVER + lease.interval):
+                lease.stop(FanfoldError("lease_ended", "no node has extended it in time; another worker may have it"))
         # A partition without a leader must not hold up the extensions of the others.
         for leases in _requests_of(due, lambda lease: (lease.taken["partition"], lease.visibility)):
             spawn(self.extend(leases))

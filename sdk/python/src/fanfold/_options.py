@@ -30,8 +30,8 @@ class QueueOptions(TypedDict, total=False):
     ttl: Duration
     ttl_headers: bool
     on_expiry: Literal["dead-letter", "drop"]
-    max_length: str
-    """Such as "1000" or "64MiB"."""
+    max_length: int | str
+    """Such as 1000 or "64MiB"."""
     overflow: Literal["refuse", "drop-oldest"]
     rate: str
     """Such as "100/1m"."""
@@ -68,8 +68,8 @@ class SubscribeOptions(TypedDict, total=False):
     concurrency: int
     """How many handlers run at a time. The default is 1."""
     stop: Flag | None
-    """Begins the shutdown when it is set. Without it, SIGINT and SIGTERM do so in the main thread."""
+    """Begins the shutdown when it is set. Without it, SIGINT and SIGTERM do so."""
     grace: Duration | None
     """How long handlers may go on in a shutdown. The default is no limit."""
     decode: Decode | None
-    """Makes `job.data`. The default is text or bytes if the header content-type says so, and otherwise JSON."""
+    """Makes `job.data`. The default follows the header content-type, and is JSON without one."""

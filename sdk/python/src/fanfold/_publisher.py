@@ -73,7 +73,9 @@ class Pending:
         if not isinstance(message, Message):
             raise TypeError(f"a batch has a {type(message).__name__}; wrap each job in Message(...)")
         content_type, fields = _value_of(message.data)
-        headers = {"content-type": content_type, "traceparent": traceparent, **(message.headers or {})}
+        headers = {"content-type": content_type, "traceparent": traceparent}
+        for key, value in (message.headers or {}).items():
+            headers[key.lower() if key.lower() in ("content-type", "traceparent") else key] = value
         fields.update(
             key=message.key,
             id=message.id,

@@ -5,11 +5,12 @@ import json
 from dataclasses import dataclass
 
 from ._background import spawn
+from ._log import log
 from ._options import QueueOptions
 from ._publisher import BatchError, Outbox, Pending, Published
-from ._transport import Config, Transport, log
+from ._transport import Config, Transport
 from ._wire import FanfoldError, duration, queue_path
-from ._worker import Worker
+from ._worker import Worker, current_worker
 
 DURATIONS = ("visibility", "max_running_time", "backoff", "max_backoff", "dedup_window", "ttl")
 
@@ -48,6 +49,8 @@ class Session:
         body = {name: duration(name, value) if name in DURATIONS else value for name, value in settings.items()}
         if "start" in body:
             body["from"] = body.pop("start")
+        if isinstance(body.get("max_length"), int):
+            body["max_length"] = str(body["max_length"])
         made = await self.transport.call("PUT", queue_path(topic, group), json.dumps(body))
         for note in made.get("notes") or ():
             log.warning("declare %s: %s", topic, note)
@@ -85,9 +88,11 @@ class Session:
         finally:
             del self._workers[worker]
 
-    async def close(self) -> None:
+    async def close(self, at_once: bool = False) -> None:
+        if current_worker.get() in self._workers:
+            raise RuntimeError("close waits for the handlers, so a handler cannot call it; set subscribe's stop")
         for worker in self._workers:
-            worker.stop()
+            worker.stop(at_once)
         await asyncio.gather(*self._workers.values(), return_exceptions=True)
         results = [result for outbox in self._outboxes.values() for result in outbox.pending.values()]
         await asyncio.gather(*results, return_exceptions=True)

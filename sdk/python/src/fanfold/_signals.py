@@ -1,51 +1,75 @@
-"""Turns SIGINT and SIGTERM into a shutdown of the workers of the main thread."""
+"""Turns SIGINT and SIGTERM into a shutdown of all workers that have no `stop` of their own."""
 
 import os
 import signal
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
+from time import monotonic
 from types import FrameType
 from typing import Any
 
-_waiting: set[Callable[[], None]] = set()
+ECHO = 1.0  # a signal to a process group comes twice if the parent also passes it on
+
+_workers: set[object] = set()
 _former: dict[int, Any] = {}
+_received_at: float | None = None
+
+
+def signalled() -> bool:
+    """Stays true, so that a worker that starts after the signal does not keep the process alive."""
+    return _received_at is not None
 
 
 def _restore() -> None:
-    _waiting.clear()
     while _former:
         number, handler = _former.popitem()
-        if signal.getsignal(number) in (_stop_all, signal.SIG_DFL):
+        if signal.getsignal(number) is _receive:
             signal.signal(number, handler or signal.SIG_DFL)
 
 
-def _stop_all(number: int, frame: FrameType | None) -> None:
+def _receive(number: int, frame: FrameType | None) -> None:
+    global _received_at
+    if _received_at is not None and monotonic() - _received_at < ECHO:
+        return
+    first = _workers and not signalled()
+    if first:
+        _received_at = monotonic()
     former = _former.get(number)
-    for stop in list(_waiting):
-        stop()
-    if callable(former) and former is not signal.default_int_handler:
+    if callable(former) and not (_workers and former is signal.default_int_handler):
         former(number, frame)
-    else:
-        signal.signal(number, signal.SIG_DFL)  # so that a second signal ends the process
+    elif not first:
+        signal.signal(number, signal.SIG_DFL)
+        signal.raise_signal(number)
+
+
+def _after_fork() -> None:
+    """A child has no workers, and must not ignore SIGTERM."""
+    global _received_at
+    _received_at = None
+    _workers.clear()
+    _restore()
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_restore)  # a child has no workers, and must not ignore SIGTERM
+    os.register_at_fork(after_in_child=_after_fork)
 
 
 @contextmanager
-def on_signals(stop: Callable[[], None], wanted: bool) -> Iterator[None]:
-    if not wanted or threading.current_thread() is not threading.main_thread():
+def on_signals(wanted: bool) -> Iterator[None]:
+    """Listens until the last worker has ended. Python lets only the main thread begin and end that."""
+    if not wanted:
         yield
         return
-    _waiting.add(stop)
-    if not _former:
+    in_main = threading.current_thread() is threading.main_thread()
+    worker = object()
+    _workers.add(worker)
+    if in_main and not _former:
         for number in (signal.SIGINT, signal.SIGTERM):
-            _former[number] = signal.signal(number, _stop_all)
+            _former[number] = signal.signal(number, _receive)
     try:
         yield
     finally:
-        _waiting.discard(stop)
-        if not _waiting:
+        _workers.discard(worker)
+        if in_main and not _workers:
             _restore()

@@ -3,7 +3,6 @@
 import asyncio
 import base64
 import json
-import logging
 import random
 import re
 import ssl
@@ -15,12 +14,13 @@ from types import SimpleNamespace
 import aiohttp
 
 from ._background import spawn
+from ._log import log
+from ._threads import in_thread
 from ._wire import FanfoldError, Json, error_of, text_of
-
-log = logging.getLogger("fanfold")
 
 ATTEMPT = 20.0  # a node that cannot serve a request says so within 15 seconds
 SILENCE = 1.0  # after this time without an answer a node is probed, and the probe gets the same time
+TOKEN_WITHIN = 10.0
 REPEAT_WARNING = 10.0
 
 
@@ -54,6 +54,15 @@ class _Node:
     open: set[asyncio.Task[Json]] = field(default_factory=set)
     answers: int = 0
     suspected: bool = False
+    unfit: bool = False  # its last attempt met a bad certificate, or another kind of server
+
+
+class _ForeignAnswer(Exception):
+    """An answer that is not Fanfold's, and does not say that the server is busy or down."""
+
+    def __init__(self, status: int, message: str) -> None:
+        super().__init__(message)
+        self.status = status
 
 
 def _parse(url: str, status: int, text: bytes) -> Json:
@@ -67,13 +76,16 @@ def _parse(url: str, status: int, text: bytes) -> Json:
             return body
         if "code" in body and "detail" in body:
             raise error_of(body)
-    code = "throttled" if status == 429 else "uncertain" if status >= 500 else "invalid"
-    raise FanfoldError(code, f"{url} answers {status}, and not as Fanfold does: {text[:200]!r}")
+    message = f"{url} answers {status}, and not as Fanfold does: {text[:200]!r}"
+    code = "uncertain" if status >= 500 else {413: "too_large", 429: "throttled"}.get(status)
+    raise FanfoldError(code, message) if code else _ForeignAnswer(status, message)
 
 
 def _failure(url: str, cause: BaseException, sent: bool) -> FanfoldError:
     if isinstance(cause, FanfoldError):
         return cause
+    if isinstance(cause, _ForeignAnswer):
+        return FanfoldError("invalid", str(cause))
     code = "uncertain" if sent else "unavailable"
     refused_certificate = re.search("ALERT.*(CERTIFICATE|_CA)", str(getattr(cause.__cause__, "reason", "")))
     if isinstance(cause, aiohttp.ClientSSLError) or refused_certificate:
@@ -96,6 +108,8 @@ class Transport:
         self.closed = False
         self._nodes = [_Node(url.rstrip("/")) for url in config.urls]
         self._current = 0
+        self._has_succeeded = False
+        self._token_refused_at: float | None = None
         self._warned: set[str] = set()
         self._http: aiohttp.ClientSession | None = None
 
@@ -114,26 +128,44 @@ class Transport:
         The broker may hold the request for `wait`. The node is `skip` places after the current one.
         """
         node = self._nodes[(self._current + skip) % len(self._nodes)]
-        deadline = monotonic() + timeout
         progress = {"sent": False}
         request = spawn(self._exchange(node, method, path, body, progress))
         node.open.add(request)
         try:
             await asyncio.wait([request], timeout=min(SILENCE + wait, timeout))
-            while not request.done() and monotonic() < deadline:
+            # It counts waits and reads no clock: after a pause of the process, the answer may be in a buffer.
+            left = timeout - SILENCE - wait
+            while not request.done() and left > 0:
                 spawn(self._leave_if_silent(node))
-                await asyncio.wait([request], timeout=min(SILENCE, deadline - monotonic()))
+                await asyncio.wait([request], timeout=min(SILENCE, left))
+                left -= SILENCE
         finally:
             node.open.discard(request)
             request.cancel()
         cause = request.exception() if request.done() and not request.cancelled() else TimeoutError("no answer")
         if cause is None:
+            node.unfit = False
+            self._has_succeeded = True
+            self._token_refused_at = None
             if skip:  # this node has answered while the current one was late
                 self._current = self._nodes.index(node)
             return request.result()
-        error = _failure(node.url, cause, progress["sent"])
-        if error.temporary and error.code != "throttled":
+        error = self._judge(node, cause, progress["sent"])
+        if node.unfit or error.code in ("unavailable", "uncertain"):
             self._leave(node)
+        return error
+
+    def _judge(self, node: _Node, cause: BaseException, sent: bool) -> FanfoldError:
+        """Makes a refusal temporary if another address, a proxy that recovers, or a newer token may cure it."""
+        error = _failure(node.url, cause, sent)
+        node.unfit = error.code == "tls" or isinstance(cause, _ForeignAnswer)
+        if isinstance(cause, _ForeignAnswer) and self._has_succeeded:
+            return FanfoldError("uncertain" if cause.status < 300 else "unavailable", error.message)
+        if node.unfit and not all(other.unfit for other in self._nodes):
+            return FanfoldError("unavailable", error.message, error)
+        if error.code == "unauthenticated" and callable(self.config.token):
+            self._token_refused_at = self._token_refused_at or monotonic()
+            error.temporary = monotonic() - self._token_refused_at < self.config.timeout
         return error
 
     async def call(self, method: str, path: str, body: str = "") -> Json:
@@ -154,8 +186,13 @@ class Transport:
 
     async def close(self) -> None:
         self.closed = True
-        if self._http:
-            await self._http.close()
+        await self.disconnect()
+
+    async def disconnect(self) -> None:
+        """A later call, such as one from atexit, connects again."""
+        http, self._http = self._http, None
+        if http:
+            await http.close()
 
     def _connections(self) -> aiohttp.ClientSession:
         if self.closed:
@@ -179,9 +216,11 @@ class Transport:
         token = self.config.token
         if callable(token):
             try:
-                token = await asyncio.to_thread(token)
+                token = await asyncio.wait_for(in_thread(token), TOKEN_WITHIN)
             except Exception as cause:
                 raise FanfoldError("unavailable", f"get a token: {text_of(cause)}") from cause
+            if not isinstance(token, str):
+                raise FanfoldError("invalid", f"the token function must return a str, not {type(token).__name__}")
         return {} if token is None else {"Authorization": f"Bearer {token.strip()}"}
 
     async def _exchange(self, node: _Node, method: str, path: str, body: str, progress: dict[str, bool]) -> Json:

@@ -17,22 +17,19 @@ class FanfoldError(Exception):
     """A call has failed, or a job must stop.
 
     `code` is a code of the HTTP API, such as "denied" or "not_found", or one of these:
-    "uncertain" (the call may have had its effect), "tls", "closed" and "shutdown".
+    "uncertain" (the call may have had its effect), "tls", "closed", "shutdown" and "stuck".
+    `temporary` says whether waiting can cure it.
     """
 
     def __init__(self, code: str, message: str, cause: BaseException | None = None) -> None:
         super().__init__(code, message)
         self.code = code
         self.message = message
+        self.temporary = code in ("unavailable", "uncertain", "throttled")
         self.__cause__ = cause
 
     def __str__(self) -> str:
         return self.message
-
-    @property
-    def temporary(self) -> bool:
-        """Whether waiting can cure it."""
-        return self.code in ("unavailable", "uncertain", "throttled")
 
 
 def error_of(problem: Json) -> FanfoldError:
@@ -44,9 +41,15 @@ def errors_of(results: list[Json]) -> list[FanfoldError | None]:
     return [error_of(result["error"]) if "error" in result else None for result in results]
 
 
+def leaves_of(error: BaseException) -> list[BaseException]:
+    """Unpacks what a TaskGroup raises. Python 3.10 lacks the class, and has it from a package."""
+    members = getattr(error, "exceptions", ()) if type(error).__name__.endswith("ExceptionGroup") else ()
+    return [leaf for member in members for leaf in leaves_of(member)] or [error]
+
+
 def text_of(error: BaseException) -> str:
     try:
-        return f"{type(error).__name__}: {error}".removesuffix(": ")
+        return "; ".join(f"{type(leaf).__name__}: {leaf}".removesuffix(": ") for leaf in leaves_of(error))
     except Exception:  # a broken __str__ must not cost a job its answer
         return type(error).__name__
 

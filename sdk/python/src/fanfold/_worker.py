@@ -4,6 +4,7 @@ import asyncio
 import json
 import math
 from collections.abc import Callable
+from contextvars import ContextVar, copy_context
 from functools import partial
 from time import monotonic
 from typing import Any
@@ -12,16 +13,21 @@ from . import _background
 from ._background import Mailbox, spawn
 from ._handlers import Call, Handlers
 from ._job import verdict_of
-from ._leases import NOT_STARTED, SHORTEST_VISIBILITY, Lease, Leases
+from ._leases import LATER, NOT_STARTED, SHORTEST_VISIBILITY, Lease, Leases
+from ._log import log
 from ._options import Decode, Flag
-from ._transport import Transport, backoff, log
-from ._wire import MAX_BATCH, Duration, FanfoldError, chunks, errors_of, queue_path, seconds
+from ._signals import signalled
+from ._transport import Transport, backoff
+from ._wire import MAX_BATCH, Duration, FanfoldError, chunks, errors_of, queue_path, seconds, text_of
 
 TICK = 0.05
 POLL = 1  # a take is short, so that a shutdown can wait for it: hanging up could lose an answer that has jobs
 START_WITHIN = 1.0  # jobs go back if the program's loop is too blocked to start them in this time
 STOP_WITHIN = 1.0  # how long a shutdown waits for handlers after it has told them to stop
 SETTLE_WITHIN = 10.0  # how long a shutdown waits for the broker after the last handler
+STUCK_AFTER = 30.0  # a worker ends if all its handlers go on for this time after they were told to stop
+
+current_worker: ContextVar["Worker | None"] = ContextVar("fanfold_worker", default=None)  # is set in handlers
 
 
 def _count(name: str, value: int, most: int) -> int:
@@ -47,6 +53,7 @@ class Worker:
         grace: Duration | None = None,
         decode: Decode | None = None,
     ) -> None:
+        self.failure: BaseException | None = None  # what subscribe raises
         self._transport = transport
         self._topic = topic
         self._path = partial(queue_path, topic, group)
@@ -58,37 +65,69 @@ class Worker:
         self._polling = False
         self._leases = Leases(transport, self._path)
         self._running: set[Call] = set()
+        self._runs: dict[str, Lease] = {}  # the jobs of these calls, by name
+        self._last_attempt: Lease | None = None
+        self._useful_at = monotonic()
         self._freed = asyncio.Event()
         ended = Mailbox(_background.loop(), self._ended)
-        self._handlers = Handlers(handler, batch_size is not None, decode, loop, ended.put)
+        context = copy_context()
+        context.run(current_worker.set, self)
+        self._handlers = Handlers(handler, batch_size is not None, decode, loop, context, ended.put)
 
-    def stop(self) -> None:
+    def stop(self, at_once: bool = False) -> None:
         self._stopping = True
+        if at_once:
+            self._grace = 0
 
     async def run(self) -> None:
+        if self._stop is None and signalled():
+            log.warning("the worker of %s does not start after SIGINT or SIGTERM, unless it has a stop", self._topic)
+            return
         takes = spawn(self._take_until_stopped())
+        takes.add_done_callback(self._takes_ended)
         reason = FanfoldError("shutdown", "the worker shuts down, and its grace is over")
         try:
-            await self._tick_until(lambda: self._must_stop() or takes.done(), math.inf)
-            await self._tick_until(lambda: not self._running, self._grace)
+            await self._tick_until(self._must_stop, math.inf)
+            if not self.failure:
+                log.warning("the worker of %s shuts down; running jobs: %d", self._topic, len(self._runs))
+            await self._tick_until(lambda: self._all_stopped() or not self._grace, self._grace)
             self._stop_handlers(reason)
             await self._tick_until(lambda: not self._running, STOP_WITHIN)
             for call in self._running:
                 for lease in call.leases:
                     log.warning("the handler of job %s ignores job.stopped, and still runs", lease.name)
-                    self._leases.answer(lease, verdict_of(reason))
+                    self._leases.answer(lease, verdict_of(lease.stop_reason or reason))
             self._freed.set()
             await self._tick_until(lambda: takes.done() and not self._leases.held, SETTLE_WITHIN)
-            if takes.done():
-                takes.result()
         finally:
             takes.cancel()
             self._stop_handlers(reason)
             self._leases.close()
             self._handlers.close()
 
+    def _takes_ended(self, takes: asyncio.Task[None]) -> None:
+        if not takes.cancelled() and (error := takes.exception()):
+            self._fail(error)
+
+    def _fail(self, error: BaseException) -> None:
+        """It logs the error too, because nobody may await the task of subscribe."""
+        if not self.failure:
+            log.error("the worker of %s ends: %s", self._topic, text_of(error))
+            self.failure = error
+        self.stop()
+
+    def _all_stopped(self) -> bool:
+        return all(call.stopped for call in self._running)
+
+    def _fail_if_stuck(self) -> None:
+        if len(self._running) < self._concurrency or not self._all_stopped():
+            self._useful_at = monotonic()
+        elif monotonic() - self._useful_at > STUCK_AFTER:
+            self._fail(FanfoldError("stuck", "all handlers were told to stop, and still run; restart the process"))
+
     def _must_stop(self) -> bool:
-        if self._stop and self._stop.is_set():
+        asked = signalled() if self._stop is None else self._stop.is_set()
+        if asked:
             self.stop()
         return self._stopping
 
@@ -107,6 +146,7 @@ class Worker:
                     self._transport.warn_seldom(f"jobs of {self._topic} go back unstarted: does async code block?")
                     for lease in call.leases:
                         self._leases.answer(lease, NOT_STARTED)
+            self._fail_if_stuck()
             self._leases.flush()
             self._leases.extend_due()
             await asyncio.sleep(TICK)
@@ -133,7 +173,8 @@ class Worker:
         acks = self._leases.acks_for_take()
         most = min((self._concurrency - len(self._running)) * self._batch_size, MAX_BATCH)
         wait = POLL if idle and not acks else 0
-        body = json.dumps({"ack": [lease.taken["receipt"] for lease in acks]})
+        # The broker reads this form, without spaces, fastest.
+        body = json.dumps({"ack": [lease.taken["receipt"] for lease in acks]}, separators=(",", ":")) if acks else ""
         sent_at = monotonic()
         self._polling = wait > 0
         answer = await self._transport.send("POST", f"{self._path('/take')}&max={most}&wait={wait}s", body, wait=wait)
@@ -161,13 +202,42 @@ class Worker:
         for lease in leases:
             if self._must_stop() or lease.stop_reason or (stale and lease.confirmed_at < now):
                 self._leases.answer(lease, NOT_STARTED)
-        for batch in chunks([lease for lease in leases if not lease.verdict], self._batch_size):
-            call = Call(batch)
-            self._running.add(call)
+            elif earlier := self._runs.get(lease.name):
+                earlier.stop(FanfoldError("lease_ended", "the broker has delivered it again"))
+                self._leases.answer(lease, LATER)
+            elif lease.last_attempt:
+                self._start_last_attempt(lease)
+        others = [lease for lease in leases if not lease.verdict and not lease.last_attempt]
+        for batch in chunks(others, self._batch_size):
+            self._start_call(batch)
+
+    def _start_last_attempt(self, lease: Lease) -> None:
+        """One runs at a time, so that a job that kills the process makes no other job a dead letter."""
+        other = self._last_attempt
+        if other and not other.verdict and not other.stop_reason:
+            self._leases.answer(lease, LATER)
+            return
+        self._last_attempt = lease
+        self._start_call([lease])
+
+    def _start_call(self, leases: list[Lease]) -> None:
+        call = Call(leases)
+        if len(self._running) == self._concurrency:  # a last attempt has taken the handler of this batch
+            self._ended(call)
+            return
+        self._running.add(call)
+        self._runs.update((lease.name, lease) for lease in leases)
+        try:
             self._handlers.start(call, len(self._running))
+        except RuntimeError as error:  # there is no thread for it, or the program's loop is closed
+            call.fatal = error
+            self._ended(call)
 
     def _ended(self, call: Call) -> None:
+        if call.fatal:
+            self._fail(call.fatal)
         for lease in call.leases:
+            self._runs.pop(lease.name, None)
             self._leases.answer(lease, call.verdicts.get(lease, NOT_STARTED))
         self._running.discard(call)
         self._freed.set()

@@ -1,4 +1,4 @@
-"""A real broker for a test."""
+"""A real broker for a test, and jobs for a test without one."""
 
 import os
 import re
@@ -13,9 +13,11 @@ from pathlib import Path
 
 from ._background import submit
 from ._client import Fanfold
-from ._wire import MAX_BATCH, T, bytes_of, queue_path
+from ._job import Job
+from ._leases import Lease
+from ._wire import MAX_BATCH, Json, T, bytes_of, queue_path
 
-__all__ = ["Broker", "DeadLetter"]
+__all__ = ["Broker", "DeadLetter", "make_job"]
 
 _WAIT = 30
 _READY = re.compile(r"(http:\S+)/metrics")
@@ -26,6 +28,12 @@ class DeadLetter:
     name: str
     reason: str
     value: bytes
+
+
+def make_job(data: T, *, deliveries: int = 1, key: str | None = None) -> Job[T]:
+    """Makes a job to call a handler with. Its `value` is empty, and a test may set its other fields."""
+    lease = Lease({"job": "test:0:0", "deliveries": deliveries, "key": key}, 0)
+    return Job(lease, lambda _: data)
 
 
 def _poll(what: str, look: Callable[[], T], good: Callable[[T], object]) -> T:
@@ -63,15 +71,16 @@ class Broker:
             if not ready:
                 raise RuntimeError(f"the broker has not started: {log.read_text()}")
             self.url: str = ready[1]
-            self.client = cleanup.enter_context(Fanfold(self.url))
+            self.client = Fanfold(self.url)
+            cleanup.callback(lambda: submit(self.client._session.close(at_once=True)).result())
             self._cleanup = cleanup.pop_all()
 
     def await_done(self, topic: str, *, group: str | None = None) -> None:
         """Waits until all jobs of a queue are finished, also delayed ones."""
         _poll(
             f"the jobs of {topic}",
-            lambda: self.client.depth(topic, group=group),
-            lambda depth: depth.ready + depth.locked + depth.delayed + depth.blocked == 0,
+            lambda: self._get(queue_path(topic, group)),
+            lambda queue: all(queue.get(state, 0) == 0 for state in ("ready", "locked", "delayed", "blocked", "dying")),
         )
 
     def dead_letters(self, topic: str, count: int, *, group: str | None = None) -> list[DeadLetter]:
@@ -79,13 +88,13 @@ class Broker:
         path = f"{queue_path(topic, group, '/messages')}&state=dead&max={MAX_BATCH}"
         letters = _poll(
             f"{count} dead letters of {topic}",
-            lambda: submit(self.client._session.transport.call("GET", path)).result()["messages"],
+            lambda: self._get(path)["messages"],
             lambda seen: len(seen) >= count,
         )
         return [DeadLetter(letter["job"], letter.get("reason", ""), bytes_of(letter)) for letter in letters]
 
     def stop(self) -> None:
-        """Closes the client, ends the broker, and removes its data."""
+        """Tells the handlers of `client` to stop, ends the broker, and removes its data."""
         self._cleanup.close()
 
     def __enter__(self) -> "Broker":
@@ -93,3 +102,6 @@ class Broker:
 
     def __exit__(self, *_: object) -> None:
         self.stop()
+
+    def _get(self, path: str) -> Json:
+        return submit(self.client._session.transport.call("GET", path)).result()

@@ -1,5 +1,5 @@
 import { types } from "node:util";
-import { FanfoldError, checkOptions, refuseUnknown } from "./errors.js";
+import { FanfoldError, MAX_TIMER_MS, checkInteger, checkOptions, refuseUnknown } from "./errors.js";
 import { BatchError, Outbox, encode, type Message, type Published, type PublishOptions } from "./publisher.js";
 import { onShutdown } from "./signals.js";
 import { Transport, type Connection } from "./transport.js";
@@ -177,11 +177,12 @@ export class Fanfold {
 
   /**
    * Shuts the workers down, waits for them and for open publishes, and closes the connections.
-   * In a handler it only begins that, because it would wait for itself.
+   * In a handler it only begins that, because it would wait for itself. `grace` shortens that of the workers.
    */
-  async close(): Promise<void> {
+  async close({ grace = MAX_TIMER_MS }: { grace?: number } = {}): Promise<void> {
+    checkInteger("grace", grace, 0, MAX_TIMER_MS);
     const workers = [...this.#workers.keys()];
-    for (const worker of workers) worker.stop("close()");
+    for (const worker of workers) worker.stop("close()", grace);
     const closed = this.#closeWhenDone();
     if (!workers.some((worker) => worker.isCaller())) await closed;
   }

@@ -12,6 +12,8 @@ const USUAL_VISIBILITY_MS = 30_000;
 const FAILOVER_MS = 10_000;
 /** An extension also finds out whether the job is cancelled, so a long time-out must not make it rare. */
 const EXTEND_WITHIN_MS = 10_000;
+/** A take waits for its acks. So it carries only those whose partition has answered within this time. */
+const FRESH_MS = 2000;
 
 /** An older broker lacks the route. A cluster in an upgrade answers 503, and only the text tells that from an outage. */
 function cannotSnooze(error: FanfoldError | undefined): boolean {
@@ -86,8 +88,10 @@ export class Leases {
   /** Returns the acks that a take can carry, and sends all other answers. */
   acksForTake(): Lease[] {
     const acks: Lease[] = [];
+    const now = performance.now();
     for (const lease of this.#unsent.splice(0)) {
-      (lease.verdict === ACK && acks.length < MAX_BATCH ? acks : this.#unsent).push(lease);
+      const fits = lease.verdict === ACK && now - lease.confirmedAt < FRESH_MS && acks.length < MAX_BATCH;
+      (fits ? acks : this.#unsent).push(lease);
     }
     this.flush();
     return acks;

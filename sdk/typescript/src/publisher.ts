@@ -26,7 +26,7 @@ export interface Message extends PublishOptions {
 export interface Published {
   /** The job's name, such as orders:0:17. */
   name: string;
-  /** The queue with the topic's name already had a job with this id. */
+  /** The queue with the topic's name already had a job with this id. An earlier attempt of this call may have made it. */
   duplicate: boolean;
 }
 
@@ -62,6 +62,7 @@ function valueOf(data: unknown): [contentType: string, Value] {
 
 interface Encoded {
   json: string;
+  key: string | undefined;
   hasId: boolean;
 }
 
@@ -80,7 +81,7 @@ export function encode(message: Message, traceparent: string | undefined): Encod
     headers: Object.entries(all).map(([name, text]) => ({ key: name, value: text })),
     ...value,
   });
-  return { json, hasId: Boolean(id) };
+  return { json, key, hasId: Boolean(id) };
 }
 
 /** A message whose caller waits. */
@@ -88,6 +89,8 @@ interface Pending extends Encoded {
   since: number;
   /** It is in a request that has no answer yet. */
   sending?: boolean;
+  /** Its time is over, so the open request is its last one. */
+  overdue?: boolean;
   /** Why an earlier attempt may have stored it. */
   doubt?: FanfoldError;
   /** It shared a request that was refused as a whole. */
@@ -104,15 +107,26 @@ interface Stored extends Result {
 
 /** A character takes at most three bytes, and a body may have 4 MiB. */
 const MAX_CHARACTERS = 1 << 20;
+/** After this time a request no longer holds up the messages with other keys. */
+const SLOW_MS = 1000;
+const MAX_REQUESTS = 16;
 
 /**
  * The messages on their way to one topic. There is one request at a time, so they keep their order,
- * and those that come meanwhile share the next request. An outbox ends when it is empty.
+ * and those that come meanwhile share the next request. Only a slow request is overtaken, and only by other keys:
+ * it may wait for a partition that has no leader. An outbox ends when it is empty.
  */
 export class Outbox {
   readonly done: Promise<void>;
   readonly #path: string;
   readonly #pending = new Set<Pending>();
+  /** The keys of the open requests. Messages without a key count as one key. */
+  readonly #busy = new Set<string | undefined>();
+  /** The keys whose last attempt has failed. They share no request with the others. */
+  readonly #failing = new Set<string | undefined>();
+  #requests = 0;
+  #failures = 0;
+  #onChange = () => {};
   #lastError: FanfoldError | undefined;
 
   constructor(private readonly transport: Transport, private readonly topic: string, ended: () => void) {
@@ -120,22 +134,44 @@ export class Outbox {
     this.done = this.#run(ended);
   }
 
-  add({ json, hasId }: Encoded): Promise<Published | FanfoldError> {
+  add({ json, key, hasId }: Encoded): Promise<Published | FanfoldError> {
     return new Promise((resolve) => {
       const timer = setPatientTimeout(() => this.#expire(message), this.transport.timeoutMs);
-      const message: Pending = { json, hasId, since: performance.now(), timer, resolve };
+      const message: Pending = { json, key, hasId, since: performance.now(), timer, resolve };
       this.#pending.add(message);
+      if (!this.#busy.has(key)) this.#onChange();
     });
   }
 
   async #run(ended: () => void): Promise<void> {
     await nextTurn();
-    for (let failures = 0; this.#pending.size > 0; ) {
-      await this.#send(this.#nextBatch());
-      failures = this.#lastError ? failures + 1 : 0;
-      await (failures > 0 ? backoff(failures) : nextTurn());
+    await nextTurn(); // between two turns Node reads its sockets, and finds those that were closed while code blocked
+    while (this.#pending.size > 0) {
+      const batch = this.#requests < MAX_REQUESTS ? this.#nextBatch() : [];
+      let timer: NodeJS.Timeout | undefined;
+      await new Promise<void>((resolve) => {
+        if (batch[0]) {
+          timer = setTimeout(resolve, this.#failing.has(batch[0].key) ? 0 : SLOW_MS);
+          void this.#request(batch).then(resolve);
+        } else {
+          this.#onChange = resolve;
+        }
+      });
+      clearTimeout(timer);
+      await nextTurn();
     }
     ended();
+  }
+
+  async #request(batch: Pending[]): Promise<void> {
+    this.#requests++;
+    for (const { key } of batch) this.#busy.add(key);
+    await this.#send(batch);
+    if (batch.some(({ key }) => this.#failing.has(key))) await backoff(++this.#failures);
+    else if (this.#failing.size === 0) this.#failures = 0;
+    for (const { key } of batch) this.#busy.delete(key);
+    this.#requests--;
+    this.#onChange();
   }
 
   #nextBatch(): Pending[] {
@@ -143,6 +179,8 @@ export class Outbox {
     let characters = 0;
     for (const message of this.#pending) {
       const first = batch[0];
+      if (this.#busy.has(message.key)) continue;
+      if (first && this.#failing.has(first.key) !== this.#failing.has(message.key)) continue;
       characters += message.json.length;
       const full = batch.length === MAX_BATCH || characters > MAX_CHARACTERS;
       if (first && (full || first.alone || Boolean(first.doubt) !== Boolean(message.doubt))) break;
@@ -158,7 +196,8 @@ export class Outbox {
     const body = `{"messages":[${batch.map((message) => message.json).join()}]}`;
     for (const message of batch) message.sending = true;
     const answer = await this.transport.send<{ results: Stored[] }>("POST", this.#path + query, { body });
-    this.#lastError = undefined;
+    for (const { key } of batch) this.#failing.delete(key);
+    if (this.#failing.size === 0) this.#lastError = undefined;
     for (const [i, message] of batch.entries()) {
       message.sending = false;
       if (!(answer instanceof FanfoldError)) this.#answered(message, answer.results[i]!);
@@ -174,16 +213,24 @@ export class Outbox {
   }
 
   #failed(message: Pending, error: FanfoldError): void {
+    if (error.temporary) this.#failing.add(message.key);
     if (error.code === "uncertain") message.doubt = error;
-    if (!error.temporary || (message.doubt && !message.hasId)) return this.#giveUp(message, error);
+    if (!error.temporary || message.overdue || (message.doubt && !message.hasId)) return this.#giveUp(message, error);
     this.#lastError = error;
     this.transport.warnSeldom(`publish to ${this.topic}: ${error.message}; trying again`);
   }
 
   #expire(message: Pending): void {
-    const error = this.#lastError ?? new FanfoldError("unavailable", `no answer in ${this.transport.timeoutMs} ms`);
-    if (message.sending) message.doubt ??= error;
-    this.#giveUp(message, error);
+    if (message.sending && !message.overdue) {
+      // The answer may yet say for sure whether it is stored.
+      message.overdue = true;
+      message.timer = setPatientTimeout(() => this.#expire(message), this.transport.timeoutMs);
+      return;
+    }
+    const silence = new FanfoldError("unavailable", `no answer in ${this.transport.timeoutMs} ms`);
+    if (message.sending) message.doubt ??= silence;
+    this.#giveUp(message, this.#lastError ?? silence);
+    this.#onChange();
   }
 
   #giveUp(message: Pending, cause: FanfoldError): void {

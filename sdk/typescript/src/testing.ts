@@ -21,7 +21,7 @@ export interface Broker {
   awaitDone(topic: string, options?: { group?: string }): Promise<void>;
   /** Waits for at least `count` dead letters, and returns up to 100. */
   deadLetters(topic: string, count: number, options?: { group?: string }): Promise<DeadLetter[]>;
-  /** Closes the client, ends the broker, and removes its data. */
+  /** Closes the client, ends the broker, and removes its data. Running handlers are told to stop. */
   stop(): Promise<void>;
 }
 
@@ -90,7 +90,7 @@ export async function startBroker({ binary, args = [] }: { binary?: string; args
       return messages.map((letter) => ({ name: letter.job, reason: letter.reason ?? "", value: bytesOf(letter) }));
     },
     async stop() {
-      await client.close();
+      await client.close({ grace: 0 });
       transport.close();
       await remove();
     },

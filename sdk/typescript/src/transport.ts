@@ -66,10 +66,11 @@ class Endpoint {
       const options = { method, headers, agent: this.agent, path: this.url.pathname.replace(/\/$/, "") + path };
       this.dropIdle(IDLE_MS); // the agent's own timer is late after the process has stood still
       const request = (secure ? https : http).request(this.url, options);
-      const timer = setPatientTimeout(() => {
+      const expire = () => {
         this.dropIdle(0); // a firewall that has forgotten this connection has forgotten them too
         request.destroy(new Error("no answer in time"));
-      }, attempt.timeoutMs ?? ATTEMPT_MS);
+      };
+      let timer = setPatientTimeout(expire, attempt.timeoutMs ?? ATTEMPT_MS);
       let connected = request.reusedSocket;
       const fail = (cause: NodeJS.ErrnoException) => {
         let code = connected ? "uncertain" : "unavailable";
@@ -86,7 +87,13 @@ class Endpoint {
       request.on("response", (response) => {
         const parts: Buffer[] = [];
         this.answers++;
-        response.on("data", (part: Buffer) => parts.push(part));
+        response.on("data", (part: Buffer) => {
+          if (parts.push(part) === 1) return;
+          // A large answer on a slow line is no silence.
+          this.answers++;
+          clearInterval(timer);
+          timer = setPatientTimeout(expire, ATTEMPT_MS).unref();
+        });
         response.on("error", fail);
         response.on("end", () => resolve({ status: response.statusCode ?? 0, text: Buffer.concat(parts).toString() }));
       });
@@ -102,7 +109,7 @@ class Endpoint {
   dropIdle(ms: number): void {
     const limit = Date.now() - ms; // this clock goes on while the machine sleeps
     for (const sockets of Object.values(this.agent.freeSockets)) {
-      for (const socket of sockets ?? []) if ((this.#usedAt.get(socket) ?? 0) <= limit) socket.destroy();
+      for (const socket of sockets ?? []) if (socket.readableEnded || (this.#usedAt.get(socket) ?? 0) <= limit) socket.destroy();
     }
   }
 

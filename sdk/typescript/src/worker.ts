@@ -56,7 +56,6 @@ export class Worker<T> {
   readonly #path: (action: string) => string;
   readonly #concurrency: number;
   readonly #batchSize: number;
-  readonly #graceMs: number;
   readonly #decode: Decode<T> | undefined;
   readonly #leases: Leases;
   /** The jobs of each running handler. */
@@ -64,6 +63,7 @@ export class Worker<T> {
   /** The same jobs, by name. */
   readonly #running = new Map<string, Lease>();
   #lastAttempt: Lease[] = [];
+  #graceMs: number;
   #stuckMs = 0;
   #failure: Error | undefined;
   #polling = false;
@@ -91,7 +91,8 @@ export class Worker<T> {
     this.#leases = new Leases(transport, this.#path);
   }
 
-  stop(cause: string): void {
+  stop(cause: string, graceMs = Infinity): void {
+    this.#graceMs = Math.min(this.#graceMs, graceMs);
     if (this.#stopping) return;
     this.#stopping = true;
     this.transport.warn(`the worker of ${this.topic} shuts down after ${cause}; running jobs: ${this.#running.size}`);
@@ -142,7 +143,8 @@ export class Worker<T> {
   }
 
   async #endHandlers(): Promise<void> {
-    await until(() => this.#allStopped(), this.#graceMs);
+    const since = performance.now();
+    await until(() => this.#allStopped() || performance.now() - since >= this.#graceMs, Infinity);
     if (this.#calls.size === 0) return;
     const reason = new FanfoldError("shutdown", "the worker shuts down, and its grace is over");
     for (const lease of this.#running.values()) this.#leases.stop(lease, reason);

@@ -1,10 +1,12 @@
 // Answers and timings that real nodes do not give on demand. The scenarios with real nodes are in interop.
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { text as read } from "node:stream/consumers";
 import { test } from "node:test";
 import { Fanfold } from "../dist/index.js";
+import { until } from "../dist/timers.js";
 
 const limit = { timeout: 60_000 };
 const never = new Promise(() => {});
@@ -30,7 +32,7 @@ async function fake(t, ...nodes) {
     t.after(() => server.close().closeAllConnections());
     urls.push(`http://127.0.0.1:${server.address().port}`);
   }
-  return { calls, queue: new Fanfold({ urls, logger: { warn() {} } }) };
+  return { calls, urls, queue: new Fanfold({ urls, logger: { warn() {} } }) };
 }
 
 test("a publish that is surely not stored goes to the next node", limit, async (t) => {
@@ -63,6 +65,7 @@ test("jobs that arrive during a shutdown go back unstarted", limit, async (t) =>
 });
 
 test("acks go with the next take, and alone if that fails", limit, async (t) => {
+  t.mock.method(performance, "now", () => 0); // an old ack would go alone
   const { queue, calls } = await fake(t, (call, n) => {
     if (n === 1) return jobs(90_000, "a");
     return call.action === "take" ? problem(404, "not_found") : ok;
@@ -96,4 +99,83 @@ test("jobs behind a handler that blocks the event loop go back", limit, async (t
   const cell = new Int32Array(new SharedArrayBuffer(4));
   await assert.rejects(queue.subscribe("q", () => Atomics.wait(cell, 0, 0, 300), { concurrency: 2 }));
   assert.deepEqual(calls.find((call) => call.not_started).receipts, ["b"]);
+});
+
+/** A node that gives these answers to the first takes, and then says that the queue is deleted. */
+function taking(...answers) {
+  return (call) => (call.action === "take" ? (answers.shift() ?? problem(404, "not_found")) : ok);
+}
+
+const receiptsOf = (calls, action) => calls.filter((call) => call.action === action).flatMap((call) => call.receipts);
+const soon = (condition) => until(condition, limit.timeout);
+
+test("a second last attempt is snoozed, and so is a job that still runs here", limit, async (t) => {
+  const last = (name) => ({ messages: [{ ...jobs(90_000, name).messages[0], last_attempt: true }] });
+  const { queue, calls } = await fake(t, taking(last("a"), last("b"), jobs(90_000, "c"), jobs(90_000, "c")));
+  const started = [];
+  const handler = (job) => {
+    started.push(job.name);
+    return soon(() => receiptsOf(calls, "snooze").length === 2);
+  };
+  await assert.rejects(queue.subscribe("q", handler, { concurrency: 8 }));
+  assert.deepEqual(started, ["a", "c"]);
+});
+
+test("a worker takes one job at a time after a long block", limit, async (t) => {
+  let now = 0;
+  t.mock.method(performance, "now", () => now);
+  const { queue, calls } = await fake(t, taking(jobs(90_000, "a")));
+  await assert.rejects(queue.subscribe("q", () => (now += 60_000), { concurrency: 8 }));
+  assert.equal(calls.findLast((call) => call.action === "take").max, "1");
+});
+
+test("a shutdown does not wait for a hung handler whose job is stopped", limit, async (t) => {
+  const { queue, calls } = await fake(t, (call) => (call.action === "take" ? jobs(3000, "a") : problem(409, "cancelled")));
+  await queue.subscribe("q", () => queue.close().then(() => never));
+  assert.ok(calls.some((call) => call.reason));
+});
+
+test("an async decode is awaited, and its failure rejects the job", limit, async (t) => {
+  const { queue, calls } = await fake(t, taking(jobs(90_000, "a")));
+  await assert.rejects(queue.subscribe("q", () => {}, { decode: () => Promise.reject(new Error("bad")) }));
+  assert.deepEqual(receiptsOf(calls, "reject"), ["a"]);
+});
+
+test("a generator as a handler ends the worker, and acks nothing", limit, async (t) => {
+  const { queue, calls } = await fake(t, taking(jobs(90_000, "a")));
+  await assert.rejects(queue.subscribe("q", function* () {}), TypeError);
+  assert.deepEqual(receiptsOf(calls, "nack"), ["a"]);
+});
+
+test("another kind of server is an error only if all addresses are such", limit, async (t) => {
+  const foreign = { status: 404 };
+  const mixed = await fake(t, () => foreign, () => ok);
+  await mixed.queue.publish("q", 1);
+  const wrong = await fake(t, () => foreign, () => foreign);
+  await assert.rejects(wrong.queue.publish("q", 1), { code: "invalid" });
+});
+
+test("a publish that hangs holds up only its own key", limit, async (t) => {
+  let overtaken = false;
+  const { queue, calls } = await fake(t, (_, n) => soon(() => n > 1 || overtaken).then(() => ok));
+  const first = queue.publish("q", "a1", { key: "a" });
+  await soon(() => calls.length > 0);
+  const second = queue.publish("q", "a2", { key: "a" });
+  await queue.publish("q", "b", { key: "b" });
+  overtaken = true;
+  await Promise.all([first, second]);
+  assert.deepEqual(calls.map((call) => call.messages[0].value), ["a1", "b", "a2"]);
+});
+
+test("a signal that comes twice lets the job finish, and stops a later worker too", limit, async (t) => {
+  const { urls, calls } = await fake(t, taking(jobs(90_000, "a")));
+  const program = `
+    const queue = new (require("./dist/cjs/index.js").Fanfold)({ urls: ${JSON.stringify(urls)} });
+    queue.subscribe("q", () => {
+      for (const _ of [1, 2]) if (!process.emit("SIGTERM", "SIGTERM")) process.exit(1);
+    }).then(() => queue.subscribe("later", () => {}));`;
+  const child = spawn(process.execPath, ["-e", program], { cwd: new URL("..", import.meta.url), stdio: "ignore" });
+  t.after(() => child.kill("SIGKILL"));
+  assert.deepEqual(await once(child, "exit"), [0, null]);
+  assert.deepEqual(receiptsOf(calls, "ack"), ["a"]);
 });

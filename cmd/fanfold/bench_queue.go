@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,11 +17,12 @@ import (
 
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/queuebench"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-const queueBenchRights = `Under ACLs a run needs create, write, read and delete on the topics
+const queueBenchRights = `a run needs create, write, read and delete on the topics
 fanfold-bench-*, and read, delete and alter-configs on the groups fanfold-bench-*`
 
 // queueBench is one run of bench queue.
@@ -43,11 +46,12 @@ the end. It shows jobs a second, and the time from publishing a job until it is
 stored, until a worker starts it, and until the broker has confirmed its ack.
 It fails if a group has missed a job, and it counts the jobs that came twice.
 
-Without --rate it finds the most jobs a second, and the times include the wait in
-the backlog. To measure latency, give a lower --rate: times then count from when a
-job was due. It also works with Apache Kafka 4.2 or later.
+Without --rate it goes as fast as these publishers and workers can. To measure
+latency, give a lower --rate: times then count from when a job should have been
+published. Ctrl-C shows the figures so far. It also works with Apache Kafka 4.2
+or later.
 
-` + queueBenchRights + ".",
+Under ACLs ` + queueBenchRights + ".",
 		Example: `  fanfold bench queue                                 as fast as it goes
   fanfold bench queue --rate 1000                     latency at a steady rate
   fanfold bench queue --workers 200 --job-time 50ms --fail-percent 5
@@ -60,22 +64,38 @@ job was due. It also works with Apache Kafka 4.2 or later.
 		if err := b.readFlags(); err != nil {
 			return err
 		}
-		if b.maker, err = a.connect(cmd.Context()); err != nil {
+		if !cmd.Flags().Changed("warmup") {
+			b.load.Warmup += b.load.JobTime // only then do jobs end as fast as they begin
+		}
+		ctx, stop := untilHangup(cmd.Context())
+		defer stop()
+		if b.maker, err = a.connect(ctx); err != nil {
 			return err
 		}
 		// With a random name, a run cannot meet a queue of a user or of another run.
 		b.topic = "fanfold-bench-queue-" + strings.ToLower(rand.Text()[:12])
-		result, err := b.measure(cmd.Context())
-		if cmd.Context().Err() != nil {
+		result, err := b.measure(ctx)
+		if ctx.Err() != nil {
 			err = admin.ErrInterrupted
+		}
+		if errors.Is(err, queuebench.ErrLost) && len(b.flags.configs) > 0 {
+			err = fmt.Errorf("%w; this includes jobs that a --config has dropped, such as a delivery limit or a time to live", err)
 		}
 		err = errors.Join(err, b.deleteGroups(), b.end())
 		if lacksRights(err) {
-			err = fmt.Errorf("%w\n%s", err, queueBenchRights)
+			err = fmt.Errorf("%w; %s", err, strings.ReplaceAll(queueBenchRights, "\n", " "))
 		}
 		return errors.Join(err, b.write(result, err, isJSON()))
 	}
 	return cmd
+}
+
+// untilHangup lets a run delete its queue when the terminal is closed. Under nohup the run goes on.
+func untilHangup(ctx context.Context) (context.Context, context.CancelFunc) {
+	if signal.Ignored(syscall.SIGHUP) {
+		return context.WithCancel(ctx)
+	}
+	return signal.NotifyContext(ctx, syscall.SIGHUP)
 }
 
 func lacksRights(err error) bool {
@@ -89,24 +109,25 @@ func (b *queueBench) addFlags(cmd *cobra.Command) {
 	flags.IntVar(&b.load.Publishers, "publishers", 64, "`number` of publishers; each waits until its job is stored")
 	flags.IntVar(&b.load.Workers, "workers", 64, "`number` of workers in each group; each runs one job at a time")
 	flags.IntVar(&b.load.Groups, "groups", 1, "`number` of groups; each gets all jobs")
-	flags.IntVar(&b.flags.clients, "clients", 1, "`number` of clients that publishers and workers share, as if they were so many programs")
+	flags.IntVar(&b.flags.clients, "clients", 1, "`number` of clients to spread publishers and workers over; each has its own connections")
 	flags.Float64Var(&b.load.Rate, "rate", 0, "`jobs` a second of all publishers; 0 is as fast as it goes")
 	flags.Var(&b.jobBytes, "job-bytes", "size of a job")
 	flags.Var((*durationFlag)(&b.load.JobTime), "job-time", "how long a worker takes for a job")
 	flags.Float64Var(&b.failPercent, "fail-percent", 0, "`percentage` of the jobs that fail once; they come again without a backoff")
 	flags.IntVar(&b.load.Keys, "keys", 0, "`number` of different keys (default: jobs have no key)")
 	flags.IntVar(&b.load.Backlog, "backlog", 0, "`number` of unfinished jobs at which publishers wait (default: enough to keep the workers busy; with --rate a million)")
-	flags.Var((*durationFlag)(&b.load.Warmup), "warmup", "load before what counts")
-	flags.Var((*durationFlag)(&b.load.Duration), "duration", "how long is measured")
+	flags.Var((*durationFlag)(&b.load.Warmup), "warmup", "how long to run before measuring; --job-time is added to the default")
+	flags.Var((*durationFlag)(&b.load.Duration), "duration", "how long to measure")
 	flags.Var((*durationFlag)(&b.load.LostAfter), "lost-after", "count the missing jobs as lost if none comes for this long; keep it above the visibility time-out")
 	flags.IntVarP(&b.options.Partitions, "partitions", "p", 0, "`number` of partitions (default: as for any new queue)")
 	flags.IntVarP(&b.options.Replicas, "replicas", "r", 0, "`number` of replicas (default: as for any new queue)")
-	flags.StringArrayVarP(&b.flags.configs, "config", "c", nil, "`name=value` of a config of the queue; repeat it for more")
+	flags.StringArrayVarP(&b.flags.configs, "config", "c", nil, "`name=value` of a config of the queue's groups; repeat it for more")
 }
 
 // readFlags checks the flags, and completes the load and the queue's options.
 func (b *queueBench) readFlags() error {
 	l := &b.load
+	l.Clients = b.flags.clients
 	l.JobBytes = int(b.jobBytes)
 	l.FailShare = b.failPercent / 100
 	for _, f := range []struct {
@@ -144,6 +165,9 @@ func (b *queueBench) readFlags() error {
 	for _, s := range settings {
 		b.options.Configs[s.Name] = s.Value
 	}
+	if b.options.Configs[setting.Order] == "key" && l.Keys == 0 {
+		return usagef("%s=key orders only jobs with a key; add for example --keys 100", setting.Order)
+	}
 	return err
 }
 
@@ -158,6 +182,9 @@ func (b *queueBench) measure(ctx context.Context) (*queuebench.Result, error) {
 		if err := b.createQueue(ctx, library, group); err != nil {
 			return nil, err
 		}
+	}
+	if err := b.readLayout(ctx); err != nil {
+		return nil, err
 	}
 	run := queuebench.New(library, b.load)
 	if b.app.errTerminal {
@@ -183,6 +210,24 @@ func (b *queueBench) createQueue(ctx context.Context, library *queuebench.Librar
 		b.groups = append(b.groups, library.Group(group))
 	}
 	return err
+}
+
+// readLayout asks how many partitions and replicas the brokers have chosen, for the report.
+func (b *queueBench) readLayout(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, b.app.timeout)
+	defer cancel()
+	for {
+		topics, err := b.maker.Admin.ListTopics(ctx, b.topic)
+		if partitions := topics[b.topic].Partitions; len(partitions) > 0 {
+			b.options.Partitions = len(partitions)
+			b.options.Replicas = partitions.NumReplicas()
+			return nil
+		}
+		// This broker may not know the new topic yet.
+		if err != nil || !wait.For(ctx, 100*time.Millisecond) {
+			return b.maker.Explain(ctx, "describe topic "+b.topic, errors.Join(err, ctx.Err()))
+		}
+	}
 }
 
 // deleteGroups deletes no topics with them, because a config may have named a user's topic for dead letters.

@@ -12,13 +12,14 @@ import (
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
-// queueBenchReport is what -o json writes. If jobs were lost, it has both a result and an error.
+// queueBenchReport is what -o json writes. If jobs were lost or the run ended early, it has both a result and an error.
 type queueBenchReport struct {
 	Verb    string             `json:"verb"`
 	Brokers []string           `json:"brokers"`
 	Topic   string             `json:"topic"`
 	Load    string             `json:"load"`
 	Result  *queuebench.Result `json:"result,omitempty"`
+	Notes   []string           `json:"notes,omitempty"`
 	Error   string             `json:"error,omitempty"`
 }
 
@@ -69,13 +70,31 @@ func (b *queueBench) describe() string {
 	if l.Keys > 0 {
 		parts = append(parts, units.Plural(int64(l.Keys), "key"))
 	}
-	return strings.Join(parts, ", ")
+	if o := b.options; o.Partitions > 0 && o.Replicas > 0 {
+		parts = append(parts, units.Plural(int64(o.Partitions), "partition"), units.Plural(int64(o.Replicas), "replica"))
+	}
+	return strings.Join(append(parts, b.flags.configs...), ", ")
+}
+
+// describeRates gives the rate of one group, so that more groups do not look like a faster queue.
+func (b *queueBench) describeRates(r *queuebench.Result) string {
+	text := formatJobRate(r.JobsPerSecond/float64(b.load.Groups)) + " jobs/s finished"
+	if b.load.Groups > 1 {
+		text += " per group (" + formatJobRate(r.JobsPerSecond) + " in all)"
+	}
+	if b.load.Rate > 0 {
+		text += " and " + formatJobRate(r.PublishedPerSecond) + " published"
+	}
+	return text + ", over " + units.FormatElapsed(time.Duration(r.Seconds*float64(time.Second)))
 }
 
 // write writes the result, which may be nil.
 func (b *queueBench) write(r *queuebench.Result, failure error, asJSON bool) error {
 	if asJSON {
 		report := queueBenchReport{Verb: b.verb, Brokers: b.app.brokers, Topic: b.topic, Load: b.describe(), Result: r}
+		if r != nil {
+			report.Notes = b.load.Notes(r)
+		}
 		if failure != nil {
 			report.Error = failure.Error()
 		}
@@ -86,31 +105,19 @@ func (b *queueBench) write(r *queuebench.Result, failure error, asJSON bool) err
 	}
 	out := b.app.stdout
 	fmt.Fprintf(out, "%s %s\n", b.app.outStyle.heading("queue:"), b.describe())
-	fmt.Fprintf(out, "%s jobs/s finished and %s published, over %s\n\n", formatJobRate(r.JobsPerSecond), formatJobRate(r.PublishedPerSecond),
-		units.FormatElapsed(time.Duration(r.Seconds*float64(time.Second))))
+	fmt.Fprintf(out, "%s\n\n", b.describeRates(r))
 	err := b.writeTimes([]timesRow{{"publish to stored", r.Stored}, {"publish to start", r.Start}, {"publish to ack", r.Ack}})
 	if err != nil {
 		return err
 	}
-	fmt.Fprintln(out, b.caveat(r))
-	return b.writeGroups(r)
-}
-
-// caveat returns a line about what the times mean, if that is not plain.
-func (b *queueBench) caveat(r *queuebench.Result) string {
-	// A few jobs more or less are only a matter of where the time was cut.
-	behind := func(rate float64) bool { return rate < 0.95*b.load.Rate-2/r.Seconds }
-	switch {
-	case r.CutShort:
-		return "The true times are longer: jobs still waited long after the end. Lower --rate or --backlog.\n"
-	case b.load.Rate == 0:
-		return fmt.Sprintf("The times include a backlog of up to %s. For latency, give a --rate.\n", units.Plural(int64(r.MaxBacklog), "job"))
-	case behind(r.PublishedPerSecond):
-		return "The publishers fell behind. Lower --rate, or raise --publishers.\n"
-	case behind(r.JobsPerSecond / float64(b.load.Groups)):
-		return "The workers fell behind. Lower --rate, or raise --workers.\n"
+	for _, note := range b.load.Notes(r) {
+		fmt.Fprintln(out, note)
 	}
-	return ""
+	if r.Groups == nil {
+		return nil
+	}
+	fmt.Fprintln(out)
+	return b.writeGroups(r)
 }
 
 func (b *queueBench) writeGroups(r *queuebench.Result) error {

@@ -32,11 +32,14 @@ func TestBenchQueue(t *testing.T) {
 		t.Fatal(out)
 	}
 	for _, g := range r.Groups {
-		if g.Finished != r.Published || !r.CutShort && (g.Finished != 101 || g.Failed != 10) {
+		if g.Finished != r.Published || !r.CutShort && (g.Finished != 102 || g.Failed != 10) {
 			t.Error(out)
 		}
 	}
-	want(t, succeed(t, "", short("-c errors.deadletterqueue.topic.name=dlq.mine")...), "jobs/s finished", "verified: ")
+	want(t, succeed(t, "", short("--groups 2 -c errors.deadletterqueue.topic.name=dlq.mine")...), "jobs/s finished per group", "verified: ")
+	want(t, out, "1 replica, fanfold.delivery.order=key")
+	want(t, succeed(t, "", short("--rate 1 -o json")...), `"notes"`, "too few")
+	fail(t, exitUsage, "--keys", "", short("-c fanfold.delivery.order=key")...)
 	fail(t, exitFailed, "no.such", "", short("-c no.such=1")...)
 	leavesNothing()
 

@@ -49,6 +49,9 @@ func (p *publisher) run(ctx, more context.Context, start time.Duration) error {
 		if early := j.due - p.now(); early > 0 && !wait.For(more, early) {
 			break
 		}
+		if p.ledger.full() && p.warm() {
+			p.backlogFull.Store(true)
+		}
 		if !p.ledger.open(more, j.number) {
 			break
 		}
@@ -113,6 +116,7 @@ func (r *Run) confirm(ctx context.Context, group int, j job, d Delivery) {
 	if confirmed {
 		r.note(r.toAck, j)
 		r.acked.Add(1)
+		r.window.add(r.now(), r.load.JobTime)
 	}
 	r.ledger.finish(group, j.number, confirmed)
 }

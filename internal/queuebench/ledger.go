@@ -53,6 +53,8 @@ func (l *ledger) open(ctx context.Context, number int64) bool {
 
 func (l *ledger) unfinished() int { return len(l.places) }
 
+func (l *ledger) full() bool { return len(l.places) == cap(l.places) }
+
 func (l *ledger) deliver(group int, number int64, fails bool) attempt {
 	l.mu.Lock()
 	defer l.mu.Unlock()

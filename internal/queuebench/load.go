@@ -35,6 +35,7 @@ const (
 type Load struct {
 	Publishers int     // each waits until its job is confirmed; at least 1
 	Workers    int     // of each group; at least 1
+	Clients    int     // that publishers are spread over, in turn; zero means 1
 	Groups     int     // each gets all jobs; from 1 to MaxGroups
 	Rate       float64 // jobs a second of all publishers; zero is as fast as it goes
 	JobBytes   int     // at least MinJobBytes
@@ -84,9 +85,11 @@ type Result struct {
 
 	Published  int64 `json:"published"`
 	MaxBacklog int   `json:"max_backlog"`
+	// BacklogFull says that a publisher had to wait for the workers after the warm-up.
+	BacklogFull bool `json:"backlog_full"`
 	// CutShort says that jobs were still due or waiting long after the end. The true times are longer then.
 	CutShort bool    `json:"cut_short"`
-	Groups   []Group `json:"groups"`
+	Groups   []Group `json:"groups,omitempty"` // nil if the run ended early
 }
 
 // Group counts what happened to the jobs in one group.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,17 +40,19 @@ type Run struct {
 	load    Load
 	queue   Queue
 	ledger  *ledger
+	window  window
 	began   time.Time
 	fail    context.CancelCauseFunc
 	running sync.WaitGroup
 
-	phase      atomic.Int32
-	cutShort   atomic.Bool
-	publishers atomic.Int64 // that have not ended
-	number     atomic.Int64 // of the last job that a publisher has taken on
-	published  atomic.Int64
-	attempts   atomic.Int64 // deliveries that are no repeats
-	acked      atomic.Int64
+	phase       atomic.Int32
+	cutShort    atomic.Bool
+	backlogFull atomic.Bool
+	publishers  atomic.Int64 // that have not ended
+	number      atomic.Int64 // of the last job that a publisher has taken on
+	published   atomic.Int64
+	attempts    atomic.Int64 // deliveries that are no repeats
+	acked       atomic.Int64
 
 	toStored, toStart, toAck *bench.Timings
 }
@@ -67,21 +70,27 @@ func (r *Run) Progress() (_ Phase, acked int64, unfinished int) {
 	return Phase(r.phase.Load()), r.acked.Load(), r.ledger.unfinished()
 }
 
-// Measure may be called once. The only error that comes with a result is [ErrLost].
+// Measure may be called once. An error comes with a result if the warm-up was over. Unless the error
+// is [ErrLost], that result has no groups.
 func (r *Run) Measure(ctx context.Context) (*Result, error) {
 	ctx, r.fail = context.WithCancelCause(ctx)
 	result := &Result{MaxBacklog: r.load.backlog()}
 	err := r.pass(ctx, result)
 	r.fail(nil)
 	r.running.Wait()
-	if err != nil {
+	if result.Seconds == 0 {
 		return nil, err
 	}
+	result.JobsPerSecond = r.window.jobs() / result.Seconds
 	result.Stored = r.toStored.Distribution()
 	result.Start = r.toStart.Distribution()
 	result.Ack = r.toAck.Distribution()
 	result.Published = r.published.Load()
 	result.CutShort = r.cutShort.Load()
+	result.BacklogFull = r.backlogFull.Load()
+	if err != nil {
+		return result, err
+	}
 	result.Groups = r.ledger.balance()
 	if n := r.ledger.unfinished(); n > 0 {
 		return result, fmt.Errorf("%w: %d of %d are not finished, and none came for %v", ErrLost, n, result.Published, r.load.LostAfter)
@@ -102,6 +111,9 @@ func (r *Run) pass(ctx context.Context, result *Result) error {
 		r.startPublisher(func() error { return r.newPublisher(i).run(ctx, more, start) })
 	}
 	wait.For(ctx, r.load.Warmup)
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
 
 	r.phase.Store(int32(Measuring))
 	r.count(ctx, result)
@@ -119,8 +131,9 @@ func (r *Run) pass(ctx context.Context, result *Result) error {
 	return r.drain(ctx)
 }
 
-// join starts the workers, and waits until each group has finished a first job. Apache Kafka takes
-// seconds to give partitions to a new group.
+// join starts the workers, and waits until each group has finished a first job of each client.
+// Connecting and logging in must not count as latency, and Apache Kafka takes seconds
+// to give partitions to a new group.
 func (r *Run) join(ctx context.Context) error {
 	for group := range r.load.Groups {
 		r.running.Go(func() {
@@ -130,8 +143,15 @@ func (r *Run) join(ctx context.Context) error {
 			}
 		})
 	}
-	r.ledger.open(ctx, 0)
-	r.startPublisher(func() error { return r.newPublisher(0).publish(ctx, job{}) })
+	for i := range max(r.load.Clients, 1) {
+		r.startPublisher(func() error {
+			j := job{number: int64(-i)} // the schedule begins with 1
+			if !r.ledger.open(ctx, j.number) {
+				return nil
+			}
+			return r.newPublisher(i).publish(ctx, j)
+		})
+	}
 	if err := r.drain(ctx); err != nil {
 		return err
 	}
@@ -141,18 +161,19 @@ func (r *Run) join(ctx context.Context) error {
 	return nil
 }
 
-// count waits for the time that counts, and sets the rates.
+// count waits for the time that counts, and sets the publishers' rate.
 func (r *Run) count(ctx context.Context, result *Result) {
 	if r.load.Begin != nil {
 		r.load.Begin()
 	}
-	began := time.Now()
+	began := r.now()
 	published := r.published.Load()
-	acked := r.acked.Load()
+	r.window.set(began, math.MaxInt64)
 	wait.For(ctx, r.load.Duration)
-	result.Seconds = time.Since(began).Seconds()
+	ended := r.now()
+	r.window.set(began, ended)
+	result.Seconds = (ended - began).Seconds()
 	result.PublishedPerSecond = float64(r.published.Load()-published) / result.Seconds
-	result.JobsPerSecond = float64(r.acked.Load()-acked) / result.Seconds
 	if r.load.End != nil {
 		r.load.End()
 	}
@@ -184,9 +205,11 @@ func (r *Run) drain(ctx context.Context) error {
 // now does not follow steps of the machine's clock.
 func (r *Run) now() time.Duration { return time.Since(r.began) }
 
+func (r *Run) warm() bool { return Phase(r.phase.Load()) >= Measuring }
+
 // note adds the time since a job was due, unless the run still warms up.
 func (r *Run) note(times *bench.Timings, j job) {
-	if Phase(r.phase.Load()) >= Measuring {
+	if r.warm() {
 		times.Add(r.now() - j.due)
 	}
 }

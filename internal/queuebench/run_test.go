@@ -157,11 +157,56 @@ func TestPlantedFaults(t *testing.T) {
 func TestRunsWithoutAResult(t *testing.T) {
 	for want, m := range map[string]*memory{
 		"was changed":   {damages: true, dropsNacks: true},
-		"not confirmed": {stalls: map[int64]time.Duration{50: time.Hour}},
 		"the first job": {copies: map[[2]int64]int{{0, 0}: 0}},
 	} {
 		if r, err := measure(t, m, Load{Rate: 100}); r != nil || err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v, %v; want %q", r, err, want)
+		}
+	}
+}
+
+func TestARunThatEndsEarlyKeepsItsFiguresAndClaimsNoLoss(t *testing.T) {
+	r, err := measure(t, &memory{stalls: map[int64]time.Duration{151: time.Hour}}, Load{Rate: 100})
+	if err == nil || !strings.Contains(err.Error(), "not confirmed") || r == nil || r.Groups != nil || !near(r.JobsPerSecond, 50) {
+		t.Errorf("%+v, %v", r, err)
+	}
+}
+
+func TestTheRateOfSlowJobsDoesNotDependOnTheirWaves(t *testing.T) {
+	for _, took := range []time.Duration{600 * time.Millisecond, 700 * time.Millisecond} {
+		r, err := measure(t, &memory{}, Load{JobTime: took})
+		if err != nil || !near(r.JobsPerSecond, 2/took.Seconds()) {
+			t.Errorf("jobs of %v: %+v, %v", took, r, err)
+		}
+	}
+}
+
+func TestAllClientsConnectBeforeTheRateBegins(t *testing.T) {
+	m := &memory{stalls: map[int64]time.Duration{-2: 5 * time.Second}}
+	r, err := measure(t, m, Load{Rate: 100, Clients: 3, Backlog: 2})
+	if err != nil || r.Published != 203 || !near(r.Stored.Max, 1) {
+		t.Errorf("%+v, %v", r, err)
+	}
+}
+
+func TestNotesNameTheLimit(t *testing.T) {
+	for want, l := range map[string]Load{
+		"":                       {Rate: 200},
+		"at least 3 workers":     {Rate: 204, JobTime: 10 * time.Millisecond},
+		"--backlog of 1.":        {Rate: 200, JobTime: 5 * time.Millisecond, Backlog: 1},
+		"more --keys":            {JobTime: 20 * time.Millisecond, Keys: 1},
+		"--publishers may reach": {},
+		"publishers fell behind": {Rate: 2000},
+		"too few":                {Rate: 0.1},
+	} {
+		l.Workers = 2
+		l.Groups = 1
+		r, err := measure(t, &memory{}, l)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(l.Notes(r), " "); !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("%q; want %q", got, want)
 		}
 	}
 }

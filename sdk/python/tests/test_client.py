@@ -262,3 +262,20 @@ logged.wait()
         answers = iter([{"results": [{"job": "q:0:0", "warning": "no queue"}]}])
         self.assertEqual(self.run_program(program, lambda _: next(answers, OK)), "")
         self.assertEqual([call["messages"][0]["value"] for call in self.calls], ["1", "2", "3"])
+
+    @patch("fanfold._publisher.SLOW", 0)
+    @patch("fanfold._publisher.MAX_BATCH", 1)
+    def test_only_other_keys_overtake_a_slow_publish(self):
+        overtaken = threading.Event()
+        stored = []
+
+        def answer(call):
+            value = call["messages"][0]["value"]
+            if value == "a1":
+                overtaken.wait(LIMIT)
+            stored.append(value)
+            overtaken.set()
+            return OK
+
+        self.fake(answer).publish_batch("q", [Message(value, key=value[0]) for value in ("a1", "a2", "b1")])
+        self.assertEqual(stored, ["b1", "a1", "a2"])

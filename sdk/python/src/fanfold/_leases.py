@@ -101,10 +101,12 @@ class Leases:
 
     def acks_for_take(self) -> list[Lease]:
         """Returns the acks that a take can carry, and sends all other answers."""
-        acks = [lease for lease in self._unsent if lease.verdict is ACK]
-        self._unsent = [lease for lease in self._unsent if lease.verdict is not ACK] + acks[MAX_BATCH:]
+        # A job whose extension is late may be in a partition without a leader. Its ack would hold up the take.
+        acks = [lease for lease in self._unsent if lease.verdict is ACK and not lease.attempts][:MAX_BATCH]
+        carried = set(acks)
+        self._unsent = [lease for lease in self._unsent if lease not in carried]
         self.flush()
-        return acks[:MAX_BATCH]
+        return acks
 
     def flush(self) -> None:
         for leases in _requests_of(self._unsent, lambda lease: lease.verdict):

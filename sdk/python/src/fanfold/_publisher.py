@@ -14,6 +14,8 @@ from ._transport import Transport, backoff
 from ._wire import MAX_BATCH, Duration, FanfoldError, Json, duration, error_of
 
 MAX_CHARACTERS = 1_000_000  # of a request with several messages
+SLOW = 1.0  # after this time a request no longer holds up the messages with other keys
+MAX_REQUESTS = 16
 
 
 @dataclass(frozen=True)
@@ -42,7 +44,7 @@ class Published:
     name: str
     """Such as orders:0:17."""
     duplicate: bool
-    """The queue with the topic's name already had a job with this id."""
+    """The topic's own queue already had a job with this id. An earlier attempt of the call may have made it."""
 
 
 class BatchError(FanfoldError):
@@ -85,6 +87,8 @@ class Pending:
             headers=[{"key": key, "value": value} for key, value in headers.items() if value is not None],
         )
         self.json = json.dumps({name: value for name, value in fields.items() if value is not None})
+        self.key = repr(message.key)  # hashable, even if the broker will refuse it
+        self.overdue = False  # its time is over, so the open request is its last one
         self.has_id = bool(message.id)
         self.since = monotonic()
         self.sending = False  # it is in a request that has no answer yet
@@ -96,6 +100,7 @@ class Outbox:
     """The messages on their way to one topic.
 
     There is one request at a time, so they keep their order, and those that come meanwhile share the next one.
+    Only a slow request is overtaken, and only by other keys: it may wait for a partition that has no leader.
     """
 
     def __init__(self, transport: Transport, topic: str) -> None:
@@ -104,34 +109,64 @@ class Outbox:
         self._topic = topic
         self._path = f"/v1/topics/{quote(topic, safe='')}/batch"
         self._sender: asyncio.Task[None] | None = None
+        self._busy: set[str] = set()  # the keys of the open requests; messages without a key count as one key
+        self._failing: set[str] = set()  # the keys whose last attempt has failed; they share no request with others
+        self._requests = 0
+        self._failures = 0
+        self._changed = asyncio.Event()
         self._last_error: FanfoldError | None = None
 
     async def publish(self, messages: list[Pending]) -> list[Published | FanfoldError]:
         loop = asyncio.get_running_loop()
         results = {message: loop.create_future() for message in messages}
         self.pending.update(results)
+        self._changed.set()
         if not self._sender or self._sender.done():
             self._sender = spawn(self._run())
-        timer = loop.call_later(self._transport.config.timeout, self._expire, messages)
+        timeout = self._transport.config.timeout
+        timers = [loop.call_later(after, self._expire, messages) for after in (timeout, 2 * timeout)]
         try:
             return [await result for result in results.values()]
         finally:
-            timer.cancel()
+            for timer in timers:
+                timer.cancel()
             for message in messages:  # the caller may have been cancelled
                 self.pending.pop(message, None)
 
     async def _run(self) -> None:
-        failures = 0
         while self.pending:
-            await self._send(self._next_batch())
-            failures = failures + 1 if self._last_error else 0
-            if failures:
-                await backoff(failures)
+            batch = self._next_batch() if self._requests < MAX_REQUESTS else []
+            if batch:
+                self._requests += 1
+                for message in batch:
+                    message.sending = True
+                    self._busy.add(message.key)
+                await asyncio.wait([spawn(self._request(batch))], timeout=0 if batch[0].key in self._failing else SLOW)
+            else:
+                self._changed.clear()
+                await self._changed.wait()
+
+    async def _request(self, batch: list[Pending]) -> None:
+        keys = {message.key for message in batch}
+        await self._send(batch)
+        if keys & self._failing:
+            self._failures += 1
+            await backoff(self._failures)
+        elif not self._failing:
+            self._failures = 0
+            self._last_error = None
+        self._busy -= keys
+        self._requests -= 1
+        self._changed.set()
 
     def _next_batch(self) -> list[Pending]:
         batch: list[Pending] = []
         characters = 0
         for message in self.pending:
+            if message.key in self._busy:
+                continue
+            if batch and (batch[0].key in self._failing) != (message.key in self._failing):
+                continue
             characters += len(message.json)
             full = len(batch) == MAX_BATCH or characters > MAX_CHARACTERS
             if batch and (full or batch[0].alone or bool(batch[0].doubt) != bool(message.doubt)):
@@ -143,15 +178,15 @@ class Outbox:
         # The broker refuses a repeat unless all queues of the topic would still find the duplicate.
         query = f"?repeat={duration('repeat', monotonic() - batch[0].since)}" if batch[0].doubt else ""
         body = '{"messages":[' + ",".join(message.json for message in batch) + "]}"
-        for message in batch:
-            message.sending = True
         answer = await self._transport.send("POST", self._path + query, body)
-        self._last_error = None
+        if not isinstance(answer, FanfoldError) and len(answer.get("results", ())) != len(batch):
+            answer = FanfoldError("uncertain", f"the server does not answer as Fanfold does: {str(answer)[:200]}")
+        self._failing.difference_update(message.key for message in batch)
         for i, message in enumerate(batch):
             message.sending = False
             if not isinstance(answer, FanfoldError):
                 self._answered(message, answer["results"][i])
-            elif len(batch) > 1 and answer.code in ("invalid", "too_large"):
+            elif len(batch) > 1 and not message.overdue and answer.code in ("invalid", "too_large"):
                 message.alone = True
             else:
                 self._failed(message, answer)
@@ -167,18 +202,23 @@ class Outbox:
     def _failed(self, message: Pending, error: FanfoldError) -> None:
         if error.code == "uncertain":
             message.doubt = error
-        if not error.temporary or (message.doubt and not message.has_id):
+        if error.temporary:
+            self._failing.add(message.key)
+        if not error.temporary or message.overdue or (message.doubt and not message.has_id):
             self._give_up(message, error)
             return
         self._last_error = error
         self._transport.warn_seldom(f"publish to {self._topic}: {error}; trying again")
 
     def _expire(self, messages: list[Pending]) -> None:
-        error = self._last_error or FanfoldError("unavailable", f"no answer in {self._transport.config.timeout} s")
+        silence = FanfoldError("unavailable", f"no answer in {self._transport.config.timeout} s")
         for message in messages:
+            if message.sending and not message.overdue:  # the answer may yet say for sure whether it is stored
+                message.overdue = True
+                continue
             if message.sending:
-                message.doubt = message.doubt or error
-            self._give_up(message, error)
+                message.doubt = message.doubt or silence
+            self._give_up(message, self._last_error or silence)
 
     def _give_up(self, message: Pending, cause: FanfoldError) -> None:
         text = f"the job may be stored: {message.doubt}" if message.doubt else str(cause)

@@ -89,10 +89,10 @@ class Session:
             del self._workers[worker]
 
     async def close(self, at_once: bool = False) -> None:
-        if current_worker.get() in self._workers:
-            raise RuntimeError("close waits for the handlers, so a handler cannot call it; set subscribe's stop")
         for worker in self._workers:
             worker.stop(at_once)
+        if current_worker.get() in self._workers:
+            raise RuntimeError("close waits for the handlers, so a handler cannot call it; set subscribe's stop")
         await asyncio.gather(*self._workers.values(), return_exceptions=True)
         results = [result for outbox in self._outboxes.values() for result in outbox.pending.values()]
         await asyncio.gather(*results, return_exceptions=True)

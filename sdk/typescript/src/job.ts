@@ -13,7 +13,7 @@ function decodeValue(taken: Taken, decode: Decode<unknown>): unknown {
   return decode === "text" ? text : JSON.parse(text);
 }
 
-function decodeFor(contentType = ""): Decode<unknown> {
+function decodeFor(contentType: string): Decode<unknown> {
   if (contentType.startsWith("text/")) return "text";
   return contentType === "" || contentType.includes("json") ? "json" : "bytes";
 }
@@ -30,8 +30,7 @@ export interface Job<T = unknown> {
   readonly key?: string | undefined;
   readonly id?: string | undefined;
   readonly traceparent?: string | undefined;
-  readonly contentType?: string | undefined;
-  /** They can be passed on to another job: the id, delay, priority, ttl and content type are not among them. */
+  /** They can be passed on to another job: those that publish writes by itself are not among them. */
   readonly headers: Record<string, string>;
   /**
    * Aborts when the handler must stop. Its result then no longer counts. The reason is a FanfoldError
@@ -41,6 +40,7 @@ export interface Job<T = unknown> {
 }
 
 const OPTION_HEADER = /^fanfold\.(id$|deliver\.|priority$|ttl$)/;
+const OWN_TYPES = ["application/json", "text/plain", "application/octet-stream"];
 
 export class Delivery<T> implements Job<T> {
   /** A promise of an async decode function, until the worker has awaited it. */
@@ -50,19 +50,21 @@ export class Delivery<T> implements Job<T> {
   readonly key: string | undefined;
   readonly id: string | undefined;
   readonly traceparent: string | undefined;
-  readonly contentType: string | undefined;
   readonly headers: Record<string, string> = {};
   readonly #taken: Taken;
   readonly #controller: AbortController;
 
   constructor(taken: Taken, controller: AbortController, decode?: Decode<T>) {
+    let contentType = "";
     for (const header of taken.headers ?? []) {
       const text = header.value_encoding ? bytesOf(header).toString() : (header.value ?? "");
       if (header.key === "fanfold.id") this.id = text;
-      else if (header.key.toLowerCase() === "content-type") this.contentType = text;
-      else if (!OPTION_HEADER.test(header.key)) this.headers[header.key] = text;
+      const isType = header.key.toLowerCase() === "content-type";
+      if (isType) contentType = text.toLowerCase();
+      const own = isType ? OWN_TYPES.includes(text) : OPTION_HEADER.test(header.key);
+      if (!own) this.headers[header.key] = text;
     }
-    this.data = decodeValue(taken, decode ?? decodeFor(this.contentType?.toLowerCase())) as T;
+    this.data = decodeValue(taken, decode ?? decodeFor(contentType)) as T;
     this.name = taken.job;
     this.deliveries = taken.deliveries;
     this.key = taken.key === null ? undefined : Buffer.from(taken.key, taken.key_encoding).toString();

@@ -1,7 +1,7 @@
 import { FanfoldError } from "./errors.js";
 import { ACK, type Verdict } from "./job.js";
 import { backoff } from "./timers.js";
-import type { Transport } from "./transport.js";
+import { ATTEMPT_MS, type Attempt, type Transport } from "./transport.js";
 import { MAX_BATCH, chunks, duration, errorOf, type Result, type Taken } from "./wire.js";
 
 const TICK_MS = 50;
@@ -14,6 +14,8 @@ const FAILOVER_MS = 10_000;
 const EXTEND_WITHIN_MS = 10_000;
 /** A take waits for its acks. So it carries only those whose partition has answered within this time. */
 const FRESH_MS = 2000;
+/** A node that is cut off from the others would hold an answer for longer than a shutdown waits. Each attempt gets more time. */
+const FIRST_ANSWER_MS = 3000;
 
 /** An older broker lacks the route. A cluster in an upgrade answers 503, and only the text tells that from an outage. */
 function cannotSnooze(error: FanfoldError | undefined): boolean {
@@ -107,7 +109,8 @@ export class Leases {
   async deliver(leases: Lease[], repeated: boolean): Promise<void> {
     for (let failures = 0; leases[0]?.verdict && !this.#closed; failures++) {
       const { action, ...fields } = leases[0].verdict;
-      const errors = await this.#post(action, leases, fields);
+      const timeoutMs = Math.min(FIRST_ANSWER_MS * (failures + 1), ATTEMPT_MS);
+      const errors = await this.#post(action, leases, fields, { timeoutMs });
       if (action === "snooze" && errors.every(cannotSnooze)) {
         this.transport.warnSeldom(`cannot snooze, so a nack uses up a delivery: ${errors[0]?.message}`);
         for (const lease of leases) lease.verdict = { action: "nack", reason: "snoozed", ...fields };
@@ -136,7 +139,7 @@ export class Leases {
       lease.attempts++;
       lease.extendAt = sentAt + Math.min(lease.intervalMs / 2, 1000);
     }
-    const errors = await this.#post("extend", leases, { visibility: duration("visibility", taken.visibility_ms) }, attempts);
+    const errors = await this.#post("extend", leases, { visibility: duration("visibility", taken.visibility_ms) }, { skip: attempts });
     for (const [i, lease] of leases.entries()) {
       const error = errors[i];
       if (!error) {
@@ -189,9 +192,9 @@ export class Leases {
     for (const leases of requestsOf(due, ({ taken }) => `${taken.partition} ${taken.visibility_ms}`)) void this.extend(leases);
   }
 
-  async #post(action: string, leases: Lease[], fields: object, skip = 0): Promise<(FanfoldError | undefined)[]> {
+  async #post(action: string, leases: Lease[], fields: object, attempt: Attempt): Promise<(FanfoldError | undefined)[]> {
     const body = JSON.stringify({ receipts: leases.map((lease) => lease.taken.receipt), ...fields });
-    const answer = await this.transport.send<{ results: Result[] }>("POST", this.path(`/${action}`), { body, skip });
+    const answer = await this.transport.send<{ results: Result[] }>("POST", this.path(`/${action}`), { body, ...attempt });
     const errors = answer instanceof FanfoldError ? leases.map(() => answer) : answer.results.map(({ error }) => error && errorOf(error));
     const outage = errors.find((error) => error?.temporary);
     if (outage && !this.#closed) this.transport.warnSeldom(`${action}: ${outage.message}; trying again`);

@@ -76,7 +76,7 @@ export function encode(message: Message, traceparent: string | undefined): Encod
     key,
     id,
     priority,
-    delay: duration("delay", delay),
+    delay: duration("delay", delay && delay < 0 ? 0 : delay), // a time that has just passed means now
     ttl: duration("ttl", ttl),
     headers: Object.entries(all).map(([name, text]) => ({ key: name, value: text })),
     ...value,

@@ -21,7 +21,7 @@ export interface Connection {
   logger?: { warn(message: string): void } | undefined;
 }
 
-interface Attempt {
+export interface Attempt {
   body?: string;
   /** How long the broker is asked to hold the request. */
   waitMs?: number;
@@ -31,7 +31,7 @@ interface Attempt {
 }
 
 /** A node that cannot serve a request says so within 15 seconds. */
-const ATTEMPT_MS = 20_000;
+export const ATTEMPT_MS = 20_000;
 /** After this time without an answer a node is probed, and the probe gets the same time. */
 const SILENCE_MS = 1000;
 /** Shorter than the idle time of brokers and usual proxies, which would close a connection under a publish. */

@@ -106,7 +106,7 @@ function taking(...answers) {
   return (call) => (call.action === "take" ? (answers.shift() ?? problem(404, "not_found")) : ok);
 }
 
-const receiptsOf = (calls, action) => calls.filter((call) => call.action === action).flatMap((call) => call.receipts);
+const receiptsOf = (calls, action) => [...new Set(calls.filter((call) => call.action === action).flatMap((call) => call.receipts))];
 const soon = (condition) => until(condition, limit.timeout);
 
 test("a second last attempt is snoozed, and so is a job that still runs here", limit, async (t) => {

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"golang.org/x/sync/errgroup"
@@ -14,18 +15,40 @@ import (
 // rabbitAhead is as many jobs as Fanfold's library takes ahead for fast workers.
 const rabbitAhead = 1000
 
-// rabbitQueue is a queuebench.Queue of one group. Its publishers share one connection, and its workers another.
+// rabbitQueue is a queuebench.Queue of one group. Its workers share one connection.
 type rabbitQueue struct {
-	publisher rabbitPublisher
-	address   string
+	publishers []rabbitPublisher
+	address    string
 }
 
-func (q rabbitQueue) Publish(_ context.Context, _ int, _, value []byte) error {
-	return q.publisher.Exchange(value)
+// rabbitChannels is how many channels the publishers share. A quorum queue slows a channel down from 32 unconfirmed messages on.
+const rabbitChannels = 4
+
+func dialRabbitQueue(address, name string) (rabbitQueue, error) {
+	q := rabbitQueue{address: address}
+	for range rabbitChannels {
+		c, err := dialConfirmed(address)
+		if err != nil {
+			return q, errors.Join(err, q.Close())
+		}
+		q.publishers = append(q.publishers, rabbitPublisher{c, name})
+	}
+	return q, nil
+}
+
+func (q rabbitQueue) Close() (err error) {
+	for _, p := range q.publishers {
+		err = errors.Join(err, p.Close())
+	}
+	return err
+}
+
+func (q rabbitQueue) Publish(_ context.Context, publisher int, _, value []byte) error {
+	return q.publishers[publisher%rabbitChannels].Exchange(value)
 }
 
 func (q rabbitQueue) Work(ctx context.Context, _, workers int, handle func(queuebench.Delivery)) error {
-	w, err := newRabbitWorker(q.address, q.publisher.queue, workers+rabbitAhead)
+	w, err := newRabbitWorker(q.address, q.publishers[0].queue, workers+rabbitAhead)
 	if err != nil {
 		return err
 	}

@@ -80,8 +80,8 @@ func (t *turn) openQueue() (_ queuebench.Queue, closeClients func() error, _ err
 		if err := t.createTopic(t.topic, 1); err != nil {
 			return nil, nil, err
 		}
-		c, err := dialConfirmed(t.server.address)
-		return rabbitQueue{rabbitPublisher{c, r.queue(t.topic, 0)}, t.server.address}, c.Close, err
+		q, err := dialRabbitQueue(t.server.address, r.queue(t.topic, 0))
+		return q, q.Close, err
 	}
 	library, err := queuebench.OpenLibrary(client.Config{Brokers: t.server.seeds()}, t.topic, 1)
 	if err != nil {

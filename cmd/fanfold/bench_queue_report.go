@@ -121,17 +121,22 @@ func (b *queueBench) write(r *queuebench.Result, failure error, asJSON bool) err
 }
 
 func (b *queueBench) writeGroups(r *queuebench.Result) error {
-	t := table.New(table.Left("GROUP"), table.Right("FINISHED"), table.Right("LOST"), table.Right("REPEATS"),
+	t := table.New(table.Left("GROUP"), table.Right("FINISHED"), table.Right("LOST OR STUCK"), table.Right("REPEATS"),
 		table.Right("PLANNED FAILURES"), table.Right("UNCONFIRMED ACKS"))
 	t.Heading = b.app.outStyle.heading
 	complete := true
+	var unconfirmed int64
 	for i, g := range r.Groups {
 		t.Row(strconv.Itoa(i+1), units.FormatCount(g.Finished), units.FormatCount(g.Lost), units.FormatCount(g.Repeats),
 			units.FormatCount(g.Failed), units.FormatCount(g.Unconfirmed))
 		complete = complete && g.Finished == r.Published
+		unconfirmed += g.Unconfirmed
 	}
 	if err := t.Write(b.app.stdout); err != nil || !complete {
 		return err
+	}
+	if unconfirmed > 0 {
+		return b.app.say("no job was lost, but the brokers have not confirmed %s: such jobs run again", units.Plural(unconfirmed, "ack"))
 	}
 	return b.app.say("verified: %s published, and each group has finished each of them", units.Plural(r.Published, "job"))
 }

@@ -182,13 +182,15 @@ func (r *Run) count(ctx context.Context, result *Result) {
 // drain waits until all jobs are published and finished, or until nothing happens any more.
 func (r *Run) drain(ctx context.Context) error {
 	var events int64
-	last := time.Now()
+	const step = 20 * time.Millisecond
+	var quiet time.Duration // counted in steps, so that it stands still while the program is suspended
 	for r.publishers.Load() > 0 || r.ledger.unfinished() > 0 {
 		if now := r.published.Load() + r.attempts.Load() + r.acked.Load(); now > events {
 			events = now
-			last = time.Now()
+			quiet = 0
 		}
-		if time.Since(last)-r.load.JobTime > r.load.LostAfter || !wait.For(ctx, 5*time.Millisecond) {
+		quiet += step
+		if quiet-r.load.JobTime > r.load.LostAfter || !wait.For(ctx, step) {
 			break
 		}
 	}

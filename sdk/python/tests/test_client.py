@@ -279,3 +279,10 @@ logged.wait()
 
         self.fake(answer).publish_batch("q", [Message(value, key=value[0]) for value in ("a1", "a2", "b1")])
         self.assertEqual(stored, ["b1", "a1", "a2"])
+
+    @patch("fanfold._leases.FIRST_ANSWER", 0.2)
+    def test_an_answer_leaves_a_node_that_holds_it(self):
+        passed = threading.Event()
+        self.addCleanup(passed.set)
+        self.work(jobs(90_000, "a"), lambda _: Reject(), lambda _: passed.wait() and OK, lambda _: passed.set() or OK)
+        self.assertTrue(passed.is_set())

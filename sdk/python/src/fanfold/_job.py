@@ -1,12 +1,11 @@
 """What a handler gets, and what it can raise."""
 
 import json
-from datetime import timedelta
 from typing import Any, Generic
 
 from ._leases import Lease, Stopped, Verdict
 from ._options import Decode
-from ._wire import Duration, FanfoldError, T, bytes_of, duration, seconds, text_of
+from ._wire import Duration, FanfoldError, T, bytes_of, duration, not_negative, seconds, text_of
 
 MAX_DELAY = 365 * 24 * 3600
 MAX_REASON = 1000
@@ -77,11 +76,7 @@ class Job(Generic[T]):
 
 
 def _checked(delay: Duration) -> Duration:
-    """A time that has just passed, as in `due - now`, means no delay."""
-    if isinstance(delay, timedelta):
-        delay = max(delay, timedelta())
-    elif isinstance(delay, int | float):
-        delay = max(delay, 0)
+    delay = not_negative(delay)
     if seconds("delay", delay) > MAX_DELAY:
         raise ValueError(f"delay is {delay}; it must be at most 365 days")
     return delay

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from ._background import spawn
 from ._log import log
-from ._transport import Transport, backoff
+from ._transport import ATTEMPT, Transport, backoff
 from ._wire import MAX_BATCH, FanfoldError, Json, chunks, duration, errors_of
 
 # Older brokers do not tell a job's time-out. It is then extended often enough for the shortest one.
@@ -20,6 +20,10 @@ USUAL_VISIBILITY = 30.0
 FAILOVER = 10.0
 # An extension also finds out whether the job is cancelled, so a long time-out must not make it rare.
 EXTEND_WITHIN = 10.0
+# A take waits for its acks. So it carries only those whose partition has answered within this time.
+FRESH = 2.0
+# A node that is cut off from the others would hold an answer for longer than a shutdown waits.
+FIRST_ANSWER = 3.0
 
 
 class Verdict(NamedTuple):
@@ -101,8 +105,8 @@ class Leases:
 
     def acks_for_take(self) -> list[Lease]:
         """Returns the acks that a take can carry, and sends all other answers."""
-        # A job whose extension is late may be in a partition without a leader. Its ack would hold up the take.
-        acks = [lease for lease in self._unsent if lease.verdict is ACK and not lease.attempts][:MAX_BATCH]
+        since = monotonic() - FRESH
+        acks = [lease for lease in self._unsent if lease.verdict is ACK and lease.confirmed_at > since][:MAX_BATCH]
         carried = set(acks)
         self._unsent = [lease for lease in self._unsent if lease not in carried]
         self.flush()
@@ -117,7 +121,8 @@ class Leases:
         """Sends the verdict that the leases share, until the broker accepts or refuses it."""
         failures = 0
         while leases and (verdict := leases[0].verdict) and not self._closed:
-            errors = await self._post(leases, **verdict._asdict())
+            timeout = min(FIRST_ANSWER * (failures + 1), ATTEMPT)
+            errors = await self._post(leases, timeout=timeout, **verdict._asdict())
             if verdict.action == "snooze" and all(map(_cannot_snooze, errors)):
                 self._transport.warn_seldom(f"cannot snooze, so a nack uses up a delivery: {errors[0]}")
                 for lease in leases:
@@ -172,11 +177,13 @@ class Leases:
             log.warning("the answers for %d jobs are not confirmed; they may run again", len(self.held))
 
     async def _post(
-        self, leases: list[Lease], action: str, skip: int = 0, **fields: object
+        self, leases: list[Lease], action: str, skip: int = 0, timeout: float = ATTEMPT, **fields: object
     ) -> list[FanfoldError | None]:
         body = {name: value for name, value in fields.items() if value is not None}
         body["receipts"] = [lease.taken["receipt"] for lease in leases]
-        answer = await self._transport.send("POST", self._path(f"/{action}"), json.dumps(body), skip=skip)
+        answer = await self._transport.send(
+            "POST", self._path(f"/{action}"), json.dumps(body), skip=skip, timeout=timeout
+        )
         errors: list[FanfoldError | None]
         errors = [answer] * len(leases) if isinstance(answer, FanfoldError) else errors_of(answer["results"])
         outage = next((error for error in errors if error and error.temporary), None)

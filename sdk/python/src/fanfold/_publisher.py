@@ -11,7 +11,7 @@ from urllib.parse import quote
 
 from ._background import spawn
 from ._transport import Transport, backoff
-from ._wire import MAX_BATCH, Duration, FanfoldError, Json, duration, error_of
+from ._wire import MAX_BATCH, Duration, FanfoldError, Json, duration, error_of, not_negative
 
 MAX_CHARACTERS = 1_000_000  # of a request with several messages
 SLOW = 1.0  # after this time a request no longer holds up the messages with other keys
@@ -82,7 +82,7 @@ class Pending:
             key=message.key,
             id=message.id,
             priority=message.priority,
-            delay=duration("delay", message.delay),
+            delay=duration("delay", message.delay and not_negative(message.delay)),
             ttl=duration("ttl", message.ttl),
             headers=[{"key": key, "value": value} for key, value in headers.items() if value is not None],
         )

@@ -66,6 +66,13 @@ def seconds(name: str, time: object) -> float:
     raise ValueError(f"{name} is {time!r}; it must be a number of seconds or a timedelta, at least 0")
 
 
+def not_negative(delay: Duration) -> Duration:
+    """A time that has just passed, as in `due - now`, means no delay."""
+    if isinstance(delay, timedelta):
+        return max(delay, timedelta())
+    return max(delay, 0) if isinstance(delay, int | float) else delay
+
+
 def duration(name: str, time: object) -> str | None:
     return None if time is None else f"{math.ceil(round(seconds(name, time) * 1000, 3))}ms"
 

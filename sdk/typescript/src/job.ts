@@ -52,9 +52,9 @@ export class Delivery<T> implements Job<T> {
   readonly traceparent: string | undefined;
   readonly headers: Record<string, string> = {};
   readonly #taken: Taken;
-  readonly #controller: AbortController;
+  readonly #lease: Pick<Job, "signal">;
 
-  constructor(taken: Taken, controller: AbortController, decode?: Decode<T>) {
+  constructor(taken: Taken, lease: Pick<Job, "signal">, decode?: Decode<T>) {
     let contentType = "";
     for (const header of taken.headers ?? []) {
       const text = header.value_encoding ? bytesOf(header).toString() : (header.value ?? "");
@@ -71,7 +71,7 @@ export class Delivery<T> implements Job<T> {
     this.id ??= this.headers.ce_id;
     this.traceparent = this.headers.traceparent;
     this.#taken = taken;
-    this.#controller = controller;
+    this.#lease = lease;
   }
 
   get value(): Buffer {
@@ -79,7 +79,7 @@ export class Delivery<T> implements Job<T> {
   }
 
   get signal(): AbortSignal {
-    return this.#controller.signal;
+    return this.#lease.signal;
   }
 }
 

@@ -1,6 +1,6 @@
 import { FanfoldError } from "./errors.js";
 import { ACK, type Verdict } from "./job.js";
-import { backoff } from "./timers.js";
+import { backoff, within } from "./timers.js";
 import { ATTEMPT_MS, type Attempt, type Transport } from "./transport.js";
 import { MAX_BATCH, chunks, duration, errorOf, type Result, type Taken } from "./wire.js";
 
@@ -16,6 +16,8 @@ const EXTEND_WITHIN_MS = 10_000;
 const FRESH_MS = 2000;
 /** A node that is cut off from the others would hold an answer for longer than a shutdown waits. Each attempt gets more time. */
 const FIRST_ANSWER_MS = 3000;
+/** Each reason or delay needs a request of its own, and each open request a connection. */
+const MAX_OPEN_FAILURES = 8;
 
 /** An older broker lacks the route. A cluster in an upgrade answers 503, and only the text tells that from an outage. */
 function cannotSnooze(error: FanfoldError | undefined): boolean {
@@ -33,13 +35,25 @@ export class Lease {
   /** Extensions since the last confirmed one. */
   attempts = 0;
   verdict: Verdict | undefined;
-  stopped: FanfoldError | undefined;
+  /** Why a broker or a shutdown has ended the job. */
+  ended: FanfoldError | undefined;
+  #signalRead = false;
 
   constructor(readonly taken: Taken, sentAt: number) {
     this.visibilityMs = taken.visibility_ms ?? SHORTEST_VISIBILITY_MS;
     this.intervalMs = Math.min(this.visibilityMs / 3, EXTEND_WITHIN_MS);
     this.confirmedAt = sentAt;
     this.extendAt = sentAt + this.intervalMs;
+  }
+
+  get signal(): AbortSignal {
+    this.#signalRead = true;
+    return this.controller.signal;
+  }
+
+  /** An outage only aborts the signal. A handler that never read it does all its work, so the broker gets its result. */
+  get stopped(): FanfoldError | undefined {
+    return this.ended ?? (this.#signalRead ? this.controller.signal.reason : undefined);
   }
 }
 
@@ -60,6 +74,9 @@ export class Leases {
   readonly held = new Set<Lease>();
   readonly #timer = setInterval(() => this.#tick(), TICK_MS);
   #unsent: Lease[] = [];
+  #openFailures = 0;
+  /** So many answers wait that the worker must take no more jobs. */
+  congested = false;
   #tickedAt = performance.now();
   #block: { at: number; visibilityMs: number } | undefined;
   #closed = false;
@@ -74,9 +91,13 @@ export class Leases {
 
   /** Tells the handler to stop. */
   stop(lease: Lease, reason: FanfoldError): void {
-    if (lease.stopped || lease.verdict) return;
+    if (!lease.verdict) lease.ended ??= reason;
+    this.#abort(lease, reason);
+  }
+
+  #abort(lease: Lease, reason: FanfoldError): void {
+    if (lease.verdict || lease.controller.signal.aborted) return;
     this.transport.warn(`job ${lease.taken.job} must stop: ${reason.message}`);
-    lease.stopped = reason;
     lease.controller.abort(reason);
   }
 
@@ -101,8 +122,19 @@ export class Leases {
 
   flush(): void {
     for (const leases of requestsOf(this.#unsent.splice(0), (lease) => JSON.stringify(lease.verdict))) {
-      void this.deliver(leases, false);
+      if (leases[0]?.verdict === ACK) void this.deliver(leases, false);
+      else if (this.#openFailures < MAX_OPEN_FAILURES) void this.#deliverFailure(leases);
+      else this.#unsent.push(...leases);
     }
+    this.congested = this.#unsent.length > MAX_BATCH;
+  }
+
+  async #deliverFailure(leases: Lease[]): Promise<void> {
+    this.#openFailures++;
+    // A late one goes on, but gives up its place: its partition may have no leader.
+    await within(FIRST_ANSWER_MS, this.deliver(leases, false)).catch(() => {});
+    this.#openFailures--;
+    this.flush();
   }
 
   /** Sends the verdict that the leases share, until the broker accepts or refuses it. */
@@ -184,7 +216,7 @@ export class Leases {
       if (now < lease.extendAt) continue;
       due.push(lease); // also a stopped one: after an outage the broker may still hold it for this worker
       if (now - lease.confirmedAt >= Math.max(visibilityMs, FAILOVER_MS + lease.intervalMs)) {
-        this.stop(lease, new FanfoldError("lease_ended", "no node has extended it in time, so another worker may have it"));
+        this.#abort(lease, new FanfoldError("lease_ended", "no node has extended it in time, so another worker may have it"));
       }
     }
     this.flush();

@@ -26,8 +26,8 @@ export interface Message extends PublishOptions {
 export interface Published {
   /** The job's name, such as orders:0:17. */
   name: string;
-  /** The queue with the topic's name already had a job with this id. An earlier attempt of this call may have made it. */
-  duplicate: boolean;
+  /** The queue with the topic's name already had a job with this id. Undefined if this call's own earlier attempt may have made it. */
+  duplicate: boolean | undefined;
 }
 
 /** Some messages of a batch have failed. `results` has an entry for each message, in their order. */
@@ -207,9 +207,10 @@ export class Outbox {
   }
 
   #answered(message: Pending, result: Stored): void {
+    const duplicate = result.duplicate && message.doubt ? undefined : Boolean(result.duplicate);
     if (result.warning) this.transport.warnSeldom(`publish to ${this.topic}: ${result.warning}`);
     if (result.error) this.#failed(message, errorOf(result.error));
-    else this.#finish(message, { name: result.job, duplicate: result.duplicate ?? false });
+    else this.#finish(message, { name: result.job, duplicate });
   }
 
   #failed(message: Pending, error: FanfoldError): void {
@@ -234,7 +235,8 @@ export class Outbox {
   }
 
   #giveUp(message: Pending, cause: FanfoldError): void {
-    const text = message.doubt ? `the job may be stored: ${message.doubt.message}` : cause.message;
+    const refusal = cause.temporary ? "" : `; a repeat was refused: ${cause.message}`;
+    const text = message.doubt ? `the job may be stored: ${message.doubt.message}${refusal}` : cause.message;
     const sureCode = cause.code === "uncertain" ? "unavailable" : cause.code; // the doubt was about another message
     const code = message.doubt ? "uncertain" : sureCode;
     this.#finish(message, new FanfoldError(code, `publish to ${this.topic}: ${text}`, { cause }));

@@ -139,6 +139,7 @@ export class Worker<T> {
   }
 
   #freeHandlers(): number {
+    if (this.#leases.congested) return 0;
     return Math.min(this.#concurrency, this.#leases.safeConcurrency()) - this.#calls.size;
   }
 
@@ -238,7 +239,7 @@ export class Worker<T> {
     for (const lease of leases) this.#running.set(lease.taken.job, lease);
     for (const lease of leases) {
       try {
-        const job = new Delivery(lease.taken, lease.controller, this.#decode);
+        const job = new Delivery(lease.taken, lease, this.#decode);
         if (typeof (job.data as PromiseLike<T> | undefined)?.then === "function") job.data = await job.data;
         jobs.set(job, lease);
       } catch (error) {

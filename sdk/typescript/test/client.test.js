@@ -179,3 +179,17 @@ test("a signal that comes twice lets the job finish, and stops a later worker to
   assert.deepEqual(await once(child, "exit"), [0, null]);
   assert.deepEqual(receiptsOf(calls, "ack"), ["a"]);
 });
+
+for (const [reads, action] of [[false, "ack"], [true, "nack"]]) {
+  test(`after a long outage a return is sent as ${action}, if reading the signal is ${reads}`, limit, async (t) => {
+    let now = 0;
+    t.mock.method(performance, "now", () => now);
+    const { queue, calls } = await fake(t, taking(jobs(3000, "a")));
+    await assert.rejects(queue.subscribe("q", async (job) => {
+      now += 40_000;
+      await soon(() => receiptsOf(calls, "extend").length > 0);
+      return reads && job.signal.aborted;
+    }));
+    assert.deepEqual(receiptsOf(calls, action), ["a"]);
+  });
+}

@@ -18,7 +18,7 @@ func TestPeekListsADyingJobOnce(t *testing.T) {
 		"dlq.q": {Jobs: []queuewire.Job{dead(1, 5)}},
 	}
 	pager := func(_ context.Context, ask queuewire.PeekJobs) (queuewire.Peeked, error) { return pages[ask.In], nil }
-	got, _, err := Peek(t.Context(), pager, Queue{Topic: "q", Group: "q"}, []string{queuewire.Dead}, 10)
+	got, _, err := Peek(t.Context(), pager, Queue{Topic: "q", Group: "q"}, []string{"dead"}, 10)
 	if err != nil || len(got) != 2 || got[0].Name.Offset != 2 || got[1].DeadSince != 5 {
 		t.Errorf("the peek has %+v, %v", got, err)
 	}

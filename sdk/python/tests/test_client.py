@@ -286,3 +286,16 @@ logged.wait()
         self.addCleanup(passed.set)
         self.work(jobs(90_000, "a"), lambda _: Reject(), lambda _: passed.wait() and OK, lambda _: passed.set() or OK)
         self.assertTrue(passed.is_set())
+
+    @patch("fanfold._leases.EXTEND_WITHIN", 0)
+    @patch("fanfold._leases.FAILOVER", 0)
+    @patch("fanfold._leases.USUAL_VISIBILITY", 0)
+    @patch("fanfold._worker.SHORTEST_VISIBILITY", LIMIT)
+    def test_a_return_after_an_outage_is_an_ack_unless_the_handler_has_seen_the_stop(self):
+        def deaf(job):
+            threading.Event.wait(job.stopped, LIMIT)
+
+        self.work(jobs(0, "a"), deaf, lambda _: OK)
+        self.assertEqual(self.first("ack")["receipts"], ["a"])
+        self.work(jobs(0, "a"), lambda job: job.stopped.wait(LIMIT), lambda _: OK)
+        self.assertIn("no node", self.first("nack")["reason"])

@@ -39,7 +39,7 @@ class Call:
 
     @property
     def stopped(self) -> bool:
-        return all(lease.stop_reason for lease in self.leases)
+        return all(lease.given_up for lease in self.leases)
 
     def claim(self) -> bool:
         """Succeeds once: for the handler that starts the jobs, or for the worker that gives them back."""
@@ -67,7 +67,7 @@ class Call:
             result = self.fatal = TypeError(mistake)
         for job, lease in self.jobs.items():
             error = result.get(job) if batches and isinstance(result, Mapping) else result
-            if lease.stop_reason:  # the handler may have returned with half of its work done
+            if lease.stop_reason and lease.given_up:  # the handler may have returned with half of its work done
                 self.verdicts[lease] = verdict_of(lease.stop_reason)
             elif isinstance(error, BaseException):
                 self.fail(lease, error)
@@ -87,8 +87,10 @@ class Call:
     def cancel_if_stopped(self) -> None:
         """Cancels an async handler once, when none of its jobs is left."""
         task = self.task
-        if task and self.stopped and not task.get_loop().is_closed():
+        if task and all(lease.stop_reason for lease in self.leases) and not task.get_loop().is_closed():
             self.task = None
+            for lease in self.leases:
+                lease.stopped.noticed = True
             task.get_loop().call_soon_threadsafe(task.cancel)
 
     def _mistake_in(self, result: object, batches: bool) -> str | None:

@@ -69,7 +69,7 @@ class Job(Generic[T]):
     @property
     def stop_reason(self) -> FanfoldError | None:
         """Why `stopped` is set. The code is "lease_ended", "cancelled", "ran_too_long" or "shutdown"."""
-        return self._lease.stop_reason
+        return self._lease.stop_reason if self.stopped else None
 
     def __repr__(self) -> str:
         return f"<Job {self.name}, delivery {self.deliveries}>"

@@ -1,10 +1,12 @@
 """Extends the jobs of one worker, and delivers their answers."""
 
+import asyncio
 import json
 import math
 import threading
 from collections import defaultdict
 from collections.abc import Callable, Hashable
+from contextlib import nullcontext
 from time import monotonic
 from typing import NamedTuple
 
@@ -24,6 +26,8 @@ EXTEND_WITHIN = 10.0
 FRESH = 2.0
 # A node that is cut off from the others would hold an answer for longer than a shutdown waits.
 FIRST_ANSWER = 3.0
+# Each reason needs a request of its own, and each open request a connection.
+MAX_OPEN_FAILURES = 8
 
 
 class Verdict(NamedTuple):
@@ -42,6 +46,17 @@ LATER = Verdict("snooze", delay="1s")
 
 class Stopped(threading.Event):
     """An Event that is true only when it is set. A pickled copy is never set."""
+
+    noticed = False  # the handler has found it set
+
+    def is_set(self) -> bool:
+        return self.wait(0)
+
+    def wait(self, timeout: float | None = None) -> bool:
+        is_set = super().wait(timeout)
+        if is_set:
+            self.noticed = True
+        return is_set
 
     def __bool__(self) -> bool:
         return self.is_set()
@@ -65,9 +80,16 @@ class Lease:
         self.verdict: Verdict | None = None
         self.stop_reason: FanfoldError | None = None
         self.stopped = Stopped()
+        self._surely_stopped = False
 
-    def stop(self, reason: FanfoldError) -> None:
+    @property
+    def given_up(self) -> bool:
+        """A lease may survive an outage. A handler that never learns of the doubt does all its work, so that counts."""
+        return self.stop_reason is not None and (self._surely_stopped or self.stopped.noticed)
+
+    def stop(self, reason: FanfoldError, sure: bool = True) -> None:
         """Tells the handler to stop."""
+        self._surely_stopped |= sure
         if not self.stop_reason and not self.verdict:
             log.warning("job %s must stop: %s", self.name, reason)
             self.stop_reason = reason
@@ -95,6 +117,7 @@ class Leases:
         self._transport = transport
         self._path = path
         self._unsent: list[Lease] = []
+        self._open_failures = asyncio.Semaphore(MAX_OPEN_FAILURES)
         self._closed = False
 
     def answer(self, lease: Lease, verdict: Verdict) -> None:
@@ -122,7 +145,8 @@ class Leases:
         failures = 0
         while leases and (verdict := leases[0].verdict) and not self._closed:
             timeout = min(FIRST_ANSWER * (failures + 1), ATTEMPT)
-            errors = await self._post(leases, timeout=timeout, **verdict._asdict())
+            async with nullcontext() if verdict is ACK else self._open_failures:
+                errors = await self._post(leases, timeout=timeout, **verdict._asdict())
             if verdict.action == "snooze" and all(map(_cannot_snooze, errors)):
                 self._transport.warn_seldom(f"cannot snooze, so a nack uses up a delivery: {errors[0]}")
                 for lease in leases:
@@ -138,7 +162,7 @@ class Leases:
 
     def settled(self, lease: Lease, error: FanfoldError | None, repeated: bool) -> None:
         self.held.discard(lease)
-        if error and not lease.stop_reason:
+        if error and not lease.given_up:
             doubt = ", but an earlier attempt may have counted" if repeated else ""
             log.warning("the answer for job %s is refused%s: %s", lease.name, doubt, error)
 
@@ -148,7 +172,8 @@ class Leases:
         for lease in due:
             # The extensions go on: if the lease has survived, the job must not start elsewhere while its handler runs.
             if now - lease.confirmed_at >= max(lease.visibility or USUAL_VISIBILITY, FAILOVER + lease.interval):
-                lease.stop(FanfoldError("lease_ended", "no node has extended it in time; another worker may have it"))
+                doubt = FanfoldError("lease_ended", "no node has extended it in time; another worker may have it")
+                lease.stop(doubt, sure=False)
         # A partition without a leader must not hold up the extensions of the others.
         for leases in _requests_of(due, lambda lease: (lease.taken["partition"], lease.visibility)):
             spawn(self.extend(leases))

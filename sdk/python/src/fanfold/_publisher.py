@@ -43,8 +43,8 @@ class Published:
 
     name: str
     """Such as orders:0:17."""
-    duplicate: bool
-    """The topic's own queue already had a job with this id. An earlier attempt of the call may have made it."""
+    duplicate: bool | None
+    """The topic's own queue already had a job with this id. None if this call may have made it itself."""
 
 
 class BatchError(FanfoldError):
@@ -197,7 +197,8 @@ class Outbox:
         if "error" in result:
             self._failed(message, error_of(result["error"]))
         else:
-            self._finish(message, Published(result["job"], result.get("duplicate", False)))
+            duplicate = result.get("duplicate", False)
+            self._finish(message, Published(result["job"], None if duplicate and message.doubt else duplicate))
 
     def _failed(self, message: Pending, error: FanfoldError) -> None:
         if error.code == "uncertain":
@@ -222,6 +223,8 @@ class Outbox:
 
     def _give_up(self, message: Pending, cause: FanfoldError) -> None:
         text = f"the job may be stored: {message.doubt}" if message.doubt else str(cause)
+        if message.doubt and not cause.temporary:
+            text += f"; a repeat is refused: {cause}"
         sure_code = "unavailable" if cause.code == "uncertain" else cause.code  # the doubt was about another message
         code = "uncertain" if message.doubt else sure_code
         self._finish(message, FanfoldError(code, f"publish to {self._topic}: {text}", cause))

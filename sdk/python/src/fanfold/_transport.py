@@ -7,6 +7,7 @@ import random
 import re
 import ssl
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from time import monotonic
 from types import SimpleNamespace
@@ -51,7 +52,7 @@ class Config:
 @dataclass(eq=False)
 class _Node:
     url: str
-    open: set[asyncio.Task[Json]] = field(default_factory=set)
+    open: set[asyncio.Future[Json]] = field(default_factory=set)
     answers: int = 0
     suspected: bool = False
     unfit: bool = False  # its last attempt met a bad certificate, or another kind of server
@@ -100,6 +101,11 @@ async def _note_sent(_session: object, context: SimpleNamespace, _params: object
         context.trace_request_ctx["sent"] = True
 
 
+async def _pass_on(exchange: asyncio.Task[Json], late: Callable[[Json], None]) -> None:
+    with suppress(Exception):  # the caller has already reported this request as failed
+        late(await asyncio.wait_for(exchange, ATTEMPT))
+
+
 class Transport:
     """Only the library's thread calls its methods."""
 
@@ -121,15 +127,25 @@ class Transport:
             log.warning(message)
 
     async def send(
-        self, method: str, path: str, body: str = "", *, wait: float = 0, timeout: float = ATTEMPT, skip: int = 0
+        self,
+        method: str,
+        path: str,
+        body: str = "",
+        *,
+        wait: float = 0,
+        timeout: float = ATTEMPT,
+        skip: int = 0,
+        late: Callable[[Json], None] | None = None,
     ) -> Json | FanfoldError:
         """Makes one attempt. It returns its error, because each caller has its own rule for repeating.
 
         The broker may hold the request for `wait`. The node is `skip` places after the current one.
+        With `late`, a request that is given up stays open for a while, and `late` gets its answer.
         """
         node = self._nodes[(self._current + skip) % len(self._nodes)]
         progress = {"sent": False}
-        request = spawn(self._exchange(node, method, path, body, progress))
+        exchange = spawn(self._exchange(node, method, path, body, progress))
+        request = asyncio.shield(exchange) if late else exchange
         node.open.add(request)
         try:
             await asyncio.wait([request], timeout=min(SILENCE + wait, timeout))
@@ -142,6 +158,10 @@ class Transport:
         finally:
             node.open.discard(request)
             request.cancel()
+            if late and request.cancelled() and progress["sent"]:
+                spawn(_pass_on(exchange, late))
+            else:
+                exchange.cancel()
         cause = request.exception() if request.done() and not request.cancelled() else TimeoutError("no answer")
         if cause is None:
             node.unfit = False

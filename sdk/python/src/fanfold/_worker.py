@@ -18,7 +18,7 @@ from ._log import log
 from ._options import Decode, Flag
 from ._signals import signalled
 from ._transport import Transport, backoff
-from ._wire import MAX_BATCH, Duration, FanfoldError, chunks, errors_of, queue_path, seconds, text_of
+from ._wire import MAX_BATCH, Duration, FanfoldError, Json, chunks, errors_of, queue_path, seconds, text_of
 
 TICK = 0.05
 POLL = 1  # a take is short, so that a shutdown can wait for it: hanging up could lose an answer that has jobs
@@ -177,7 +177,8 @@ class Worker:
         body = json.dumps({"ack": [lease.taken["receipt"] for lease in acks]}, separators=(",", ":")) if acks else ""
         sent_at = monotonic()
         self._polling = wait > 0
-        answer = await self._transport.send("POST", f"{self._path('/take')}&max={most}&wait={wait}s", body, wait=wait)
+        path = f"{self._path('/take')}&max={most}&wait={wait}s"
+        answer = await self._transport.send("POST", path, body, wait=wait, late=self._give_back)
         self._polling = False
         if isinstance(answer, FanfoldError):
             # One bad receipt fails a whole take, so the acks go on by themselves.
@@ -192,6 +193,13 @@ class Worker:
         leases = [Lease(taken, sent_at) for taken in answer["messages"]]
         self._leases.held.update(leases)
         return leases
+
+    def _give_back(self, answer: Json) -> None:
+        """Returns the jobs of a take that was given up, so that they use up no delivery."""
+        for taken in answer["messages"]:
+            lease = Lease(taken, monotonic())
+            self._leases.held.add(lease)
+            self._leases.answer(lease, NOT_STARTED)
 
     async def _start(self, leases: list[Lease]) -> None:
         # The answer may have waited in a buffer while this process stood still, and the jobs may be another's by now.

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"encoding/xml"
 	"errors"
 	"io"
@@ -151,12 +150,12 @@ func TestPublishedFiguresAgree(t *testing.T) {
 	for _, rows := range [][]headlineRow{readmeRows, shortRows} {
 		headline := p.headline(rows, page)
 		for _, row := range rows {
-			if headline != "" && !strings.Contains(headline, row.text) {
+			if !strings.Contains(headline, row.text) {
 				t.Errorf("the headline lacks %q", row.text)
 			}
 		}
 	}
-	if !strings.Contains(readText(t, root, "README.md"), cmp.Or(p.readme(page), p.headline(shortRows, page))) {
+	if !strings.Contains(readText(t, root, "README.md"), p.readme(page)) {
 		t.Errorf("the table in README.md is out of date: run %s -report", wholeRun)
 	}
 }

@@ -28,6 +28,8 @@ export interface Attempt {
   timeoutMs?: number;
   /** Asks the node that comes so many places after the current one. If that succeeds, it becomes the current one. */
   skip?: number;
+  /** Keeps the request open if its node is left as silent, and gets the answer if one still comes. */
+  late?: (body: unknown) => void;
 }
 
 /** A node that cannot serve a request says so within 15 seconds. */
@@ -43,7 +45,8 @@ const TOKEN_MS = 10_000;
 class Endpoint {
   readonly url: URL;
   readonly agent: http.Agent;
-  readonly open = new Set<http.ClientRequest>();
+  /** A function for each open request, which gives it up. */
+  readonly open = new Set<(cause: Error) => void>();
   readonly #usedAt = new WeakMap<Socket, number>();
   /** At the last attempt it had a bad certificate, or was not Fanfold. */
   wrong = false;
@@ -79,7 +82,15 @@ class Endpoint {
         if (untrusted || noHandshake || /ALERT.*(CERTIFICATE|_CA)/.test(cause.code ?? "")) code = "tls";
         reject(new FanfoldError(code, `${this.url.origin}: ${textOf(cause)}`, { cause }));
       };
-      this.open.add(request);
+      let late: Attempt["late"];
+      const giveUp = (cause: Error) => {
+        late = connected ? attempt.late : undefined;
+        if (!late) return request.destroy(cause);
+        request.socket?.unref(); // nobody waits for it, so it must not keep the process alive
+        timer.unref();
+        return fail(cause);
+      };
+      this.open.add(giveUp);
       request.on("socket", (socket) => {
         this.#usedAt.set(socket, Date.now());
         if (!connected) socket.once(secure ? "secureConnect" : "connect", () => (connected = true));
@@ -95,12 +106,16 @@ class Endpoint {
           timer = setPatientTimeout(expire, ATTEMPT_MS).unref();
         });
         response.on("error", fail);
-        response.on("end", () => resolve({ status: response.statusCode ?? 0, text: Buffer.concat(parts).toString() }));
+        response.on("end", () => {
+          const text = Buffer.concat(parts).toString();
+          late?.(parse(text));
+          resolve({ status: response.statusCode ?? 0, text });
+        });
       });
       request.on("error", fail);
       request.on("close", () => {
         clearInterval(timer);
-        this.open.delete(request);
+        this.open.delete(giveUp);
       });
       request.end(attempt.body);
     });
@@ -275,6 +290,6 @@ export class Transport {
     node.suspected = false;
     if (!alive || node.answers !== answers) return;
     this.#current = this.#nodes.indexOf(alive);
-    for (const request of node.open) request.destroy(new Error("the node is silent"));
+    for (const giveUp of node.open) giveUp(new Error("the node is silent"));
   }
 }

@@ -184,8 +184,12 @@ export class Worker<T> {
     const path = `${this.#path("/take")}&max=${max}&wait=${waitMs}ms`;
     const body = acks.length > 0 ? JSON.stringify({ ack: acks.map((lease) => lease.taken.receipt) }) : undefined;
     const sentAt = performance.now();
+    const late = (reply: unknown) => {
+      const messages = (reply as { messages?: Taken[] } | undefined)?.messages ?? [];
+      for (const taken of messages) this.#leases.answer(this.#leases.add(taken, sentAt), NOT_STARTED);
+    };
     this.#polling = waitMs > 0;
-    const answer = await this.transport.send<{ messages: Taken[]; acks?: Result[] }>("POST", path, { body, waitMs });
+    const answer = await this.transport.send<{ messages: Taken[]; acks?: Result[] }>("POST", path, { body, waitMs, late });
     this.#polling = false;
     if (answer instanceof FanfoldError) {
       // One bad receipt fails a whole take, so the acks go on by themselves.

@@ -193,3 +193,21 @@ for (const [reads, action] of [[false, "ack"], [true, "nack"]]) {
     assert.deepEqual(receiptsOf(calls, action), ["a"]);
   });
 }
+
+test("jobs from a node that was left as silent go back unstarted", limit, async (t) => {
+  let held;
+  const silent = createServer((request, response) => {
+    if (request.method === "POST") held ??= response;
+  });
+  await once(silent.listen(0, "127.0.0.1"), "listening");
+  t.after(() => silent.close().closeAllConnections());
+  const { urls, calls } = await fake(t, (call) => {
+    if (!held.writableEnded) held.end(JSON.stringify(jobs(90_000, "a")));
+    if (call.action === "take") return jobs(90_000);
+    void queue.close();
+    return ok;
+  });
+  const queue = new Fanfold({ urls: [`http://127.0.0.1:${silent.address().port}`, ...urls], logger: { warn() {} } });
+  await queue.subscribe("q", () => {});
+  assert.deepEqual(calls.find((call) => call.action !== "take"), { action: "nack", group: "q", receipts: ["a"], not_started: true });
+});

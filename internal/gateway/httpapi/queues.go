@@ -126,7 +126,7 @@ func (r *request) create() error {
 		return err
 	}
 	made, err := r.queues.Create(r.http.Context(), r.caller, s)
-	if noSettings := len(r.body) == 0 || string(r.body) == emptyObject; noSettings && err != nil && problemOf(err).Code == queueapi.Denied {
+	if err != nil && problemOf(err).Code == queueapi.Denied && r.isBareCallOfWorker() {
 		s.Mode = queuewire.OnlyCreate // a worker may not read the queue's settings, but may learn that it exists
 		made, err = r.queues.Create(r.http.Context(), r.caller, s)
 	}
@@ -139,6 +139,12 @@ func (r *request) create() error {
 		return r.answer(http.StatusOK, admin.MadeQueueOf(s, made))
 	}
 	return r.answer(http.StatusCreated, admin.MadeQueueOf(s, made))
+}
+
+// isBareCallOfWorker reports whether a call names no setting, and its caller may take the queue's jobs.
+func (r *request) isBareCallOfWorker() bool {
+	bare := len(r.body) == 0 || string(r.body) == emptyObject
+	return bare && r.queues.May(r.caller, queueapi.Need{Op: queueapi.OpTake, Queue: r.queue()})
 }
 
 // description is the state of a queue, with the advice on its workers.

@@ -105,7 +105,7 @@ func TestRoutesAndPrincipals(t *testing.T) {
 	allowed := map[string]string{ // by route: who may use it
 		"GET /v1/openapi.json":           strings.Join(users, " "),
 		"GET /v1/queues":                 strings.Join(users, " "),
-		"PUT /v1/queues/{name}":          keepers,
+		"PUT /v1/queues/{name}":          workers, // it exists, and the call names no setting
 		"GET /v1/queues/{name}":          "viewer keeper root",
 		"DELETE /v1/queues/{name}":       keepers,
 		"POST /v1/queues/{name}/take":    workers,
@@ -185,6 +185,12 @@ func TestRoutesAndPrincipals(t *testing.T) {
 			ready = want != http.StatusOK || strings.HasPrefix(route, "GET")
 		}
 	}
+
+	b.call("PUT /v1/queues/q", "", root...)
+	b.want("PUT /v1/queues/q", `{"max_deliveries":9}`, http.StatusForbidden, basic("worker", "pw")...)
+	b.want("DELETE /v1/queues/q", "", http.StatusOK, root...)
+	b.want("PUT /v1/queues/q", "", http.StatusForbidden, basic("worker", "pw")...)
+	b.want("PUT /v1/queues/q", "", http.StatusCreated, root...)
 
 	b.want("POST /v1/queues/missing/take", "", http.StatusForbidden, basic("worker", "pw")...) // not 404, which would tell what exists
 	b.want("GET /v1/openapi.json", "", http.StatusUnauthorized, basic("worker", "wrong")...)

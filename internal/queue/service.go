@@ -102,7 +102,8 @@ func New(cfg Config) *Service {
 	s.keeper = newKeeper(s)
 	s.DeadLetters = deadletter.New(s.host, s.node, s.peers, s.configOf)
 	s.Hub = sharehub.New(sharehub.Config{
-		Store: s.Store, Pages: s.Store.pages, MaxPartitions: MaxPartitions, Logger: s.host.Log,
+		Replicated: s.stateIsReplicated,
+		Store:      s.Store, Pages: s.Store.pages, MaxPartitions: MaxPartitions, Logger: s.host.Log,
 		Rules: s.Rules, Begin: s.Begin, TransactionOpen: s.transactionOpen, TopicName: s.topicName, Partitions: s.partitions,
 		DeadLetters: s.DeadLetters, Limiter: s.limiters, Stalls: s.Clock(), CheckRetention: s.Retention.CheckDelay, KeptLocal: s.Retention.KeptLocal,
 		Deletable:    s.Retention.Deletable,

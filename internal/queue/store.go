@@ -101,6 +101,11 @@ func (*Service) StatePartition(states *cluster.Topic, k share.Key) int {
 	return StatePartitionOf(states, k)
 }
 
+func (s *Service) stateIsReplicated() bool {
+	t := s.node.Image().Topic(StateTopic)
+	return t != nil && len(t.Partitions[0].Replicas) > 1
+}
+
 // Load returns the stored state of a share partition.
 func (s *Store) Load(ctx context.Context, k share.Key, epoch int32, session uint64) (*share.Stored, bool, error) {
 	if s.srv.node.Image().DeletedQueue(k.Group, k.Topic) != nil {

@@ -5,6 +5,7 @@ import "time"
 // Fast workers come back with their next acknowledgement soon after a write has answered them. If the next
 // write began at once, they would miss it. The workers would then form two groups that take turns, and each
 // job would wait for two writes. So the next write waits for them, but at most as long as two writes take.
+// On a single node a write is cheap, and waiting gains nothing.
 
 const (
 	// gatherFrom is how many callers make it worth waiting.

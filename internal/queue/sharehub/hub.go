@@ -35,6 +35,9 @@ type Store interface {
 
 // Config is what a Hub needs. A field is required unless its comment says that it may be nil.
 type Config struct {
+	// Replicated reports whether a write of the Store goes to several nodes. nil means no.
+	Replicated func() bool
+
 	// Pages keeps large states. If it is nil, they stay in memory.
 	Pages *spill.Store
 	// TopicName returns the name of a topic, for the log. It may be nil.

@@ -99,7 +99,9 @@ func (p *Partition) written(err error) (more bool) {
 	}
 	answered := p.mu.share.Written(p.hub.now())
 	p.answer(answered, nil)
-	p.mu.gathering.written(time.Now(), len(answered), p.mu.share.Callers())
+	if replicated := p.hub.cfg.Replicated; replicated != nil && replicated() {
+		p.mu.gathering.written(time.Now(), len(answered), p.mu.share.Callers())
+	}
 	p.next.CompareAndSwap(allowed, unasked) // the store may be busy again
 	before := p.mu.saves
 	p.save()

@@ -53,7 +53,7 @@ func (s *Service) shortestDedupWindow(topic string) time.Duration {
 	image := inner(s).Image()
 	var windows []time.Duration
 	for q := range image.QueuesOfTopic(topic) {
-		windows = append(windows, units.Millis(int64(s.Config(Queue{Topic: topic, Group: q.Group}).DedupMillis)))
+		windows = append(windows, units.Millis(s.Config(Queue{Topic: topic, Group: q.Group}).DedupMillis))
 	}
 	if len(windows) == 0 || !image.QueuesComplete() {
 		return 0

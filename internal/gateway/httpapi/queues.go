@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/advice"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -125,11 +126,10 @@ func (r *request) create() error {
 	if err != nil {
 		return err
 	}
-	made, err := r.queues.Create(r.http.Context(), r.caller, s)
-	if err != nil && problemOf(err).Code == queueapi.Denied && r.isBareCallOfWorker() {
-		s.Mode = queuewire.OnlyCreate // a worker may not read the queue's settings, but may learn that it exists
-		made, err = r.queues.Create(r.http.Context(), r.caller, s)
+	if r.isBareCallOfWorker() {
+		s.Mode = queuewire.OnlyCreate // it learns only that the queue exists
 	}
+	made, err := r.queues.Create(r.http.Context(), r.caller, s)
 	if err != nil {
 		e := *queueapi.ErrorOf(err, queueapi.Invalid)
 		e.Text += admin.PlainHint(e.Cause)
@@ -141,10 +141,12 @@ func (r *request) create() error {
 	return r.answer(http.StatusCreated, admin.MadeQueueOf(s, made))
 }
 
-// isBareCallOfWorker reports whether a call names no setting, and its caller may take the queue's jobs.
+// isBareCallOfWorker reports whether a call names no setting, and its caller may take the queue's jobs
+// but may not read its settings.
 func (r *request) isBareCallOfWorker() bool {
 	bare := len(r.body) == 0 || string(r.body) == emptyObject
-	return bare && r.queues.May(r.caller, queueapi.Need{Op: queueapi.OpTake, Queue: r.queue()})
+	return bare && r.queues.May(r.caller, queueapi.Need{Op: queueapi.OpTake, Queue: r.queue()}) &&
+		!r.queues.May(r.caller, queueapi.Need{Op: queue.OpDescribeConfigs, Queue: r.queue()})
 }
 
 // description is the state of a queue, with the advice on its workers.

@@ -23,7 +23,7 @@ type library struct {
 
 func (r *release) libraries() []library {
 	return []library{{
-		folder: "typescript", manifest: "package.json", sources: []string{"LICENSE", "package-lock.json", "tsconfig.json", "src"},
+		folder: "typescript", manifest: "package.json", sources: []string{"LICENSE", "package-lock.json", "tsconfig.json", "tsconfig.cjs.json", "src"},
 		version: r.version, result: "*.tgz",
 		commands: [][]string{{"npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund"}, {"npm", "run", "build"}, {"npm", "pack", "--ignore-scripts"}},
 	}, {

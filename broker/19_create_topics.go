@@ -54,6 +54,9 @@ func (c *conn) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) 
 		} else if cmd, err = c.srv.planTopic(image, asked); err == nil {
 			image = image.With(cmd)
 			c.srv.tellCreated(cmd, &out)
+			for _, config := range asked.Configs {
+				c.srv.warnIfDropped(asked.Topic, config.Name)
+			}
 		}
 		times[asked.Topic] = 0
 		fillError(&out.ErrorCode, &out.ErrorMessage, err)
@@ -112,6 +115,13 @@ func (s *Server) planTopic(image *cluster.Image, asked *kmsg.CreateTopicsRequest
 		return nil, err
 	}
 	return s.host.NewCreateTopic(image, spec)
+}
+
+// warnIfDropped logs that a client names a config without effect. Kafka's answers have no place for a warning.
+func (s *Server) warnIfDropped(topic, config string) {
+	if note := configs.DroppedNote(config); note != "" {
+		s.log.Warn("a config of a topic is ignored", "topic", topic, "cause", note)
+	}
 }
 
 func (s *Server) tellCreated(made *cluster.CreateTopic, out *kmsg.CreateTopicsResponseTopic) {

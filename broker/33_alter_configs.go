@@ -136,6 +136,11 @@ func (cc *configChange) apply(ctx context.Context, kind kmsg.ConfigResourceType,
 	if err != nil || cc.validateOnly {
 		return err
 	}
+	for _, op := range ops {
+		if kind == kmsg.ConfigResourceTypeTopic && op.Kind == cluster.ConfigSet {
+			cc.srv.warnIfDropped(name, op.Name)
+		}
+	}
 	_, err = cc.srv.node.Propose(ctx, cmd)
 	return err
 }

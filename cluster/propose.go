@@ -55,8 +55,12 @@ func NewCreateTopic(i *Image, id TopicID, timeMs int64, spec TopicSpec, d Defaul
 	if err != nil {
 		return nil, err
 	}
+	kept, _, err := configs.WithoutDropped(spec.Configs)
+	if err != nil {
+		return nil, invalidConfig(err)
+	}
 	c := &CreateTopic{
-		Name: spec.Name, ID: id, Assignment: assignment, Configs: spec.Configs,
+		Name: spec.Name, ID: id, Assignment: assignment, Configs: kept,
 		Internal: spec.Internal, TimeMs: timeMs, Limits: d.Limits,
 	}
 	if err := i.Validate(c); err != nil {
@@ -151,9 +155,13 @@ func NewCreatePartitions(i *Image, topic *Topic, count int32, assignment [][]int
 // NewAlterTopicConfigs makes the command that changes a topic's configs, for AlterConfigs
 // (replace) and IncrementalAlterConfigs (KIP-339). Lists that are appended to or
 // subtracted from begin with the broker's configs. An unknown name or a wrong value is
-// INVALID_CONFIG.
+// INVALID_CONFIG. Configs that Kafka 4 has removed are left out of the command.
 func NewAlterTopicConfigs(i *Image, topic *Topic, replace bool, ops []ConfigOp, broker configs.BrokerConfig) (*AlterTopicConfigs, error) {
-	c := &AlterTopicConfigs{ID: topic.ID, Replace: replace, Ops: slices.Clone(ops)}
+	kept, err := withoutDropped(ops)
+	if err != nil {
+		return nil, invalidConfig(err)
+	}
+	c := &AlterTopicConfigs{ID: topic.ID, Replace: replace, Ops: kept}
 	for n := range c.Ops {
 		if d := configs.Lookup(configs.Topic, c.Ops[n].Name); d != nil {
 			c.Ops[n].Default = broker.Governing(d).Value
@@ -163,6 +171,19 @@ func NewAlterTopicConfigs(i *Image, topic *Topic, replace bool, ops []ConfigOp, 
 		return nil, err
 	}
 	return c, nil
+}
+
+// withoutDropped returns a copy of ops without those that set a config which Kafka 4 has removed. Deleting one needs no
+// care, because any unknown name can be deleted.
+func withoutDropped(ops []ConfigOp) (kept []ConfigOp, _ error) {
+	for _, op := range ops {
+		if d := configs.Dropped(op.Name); d == nil || op.Kind != ConfigSet {
+			kept = append(kept, op)
+		} else if _, err := configs.Parse(d, op.Value); err != nil {
+			return nil, err
+		}
+	}
+	return kept, nil
 }
 
 // NewAlterBrokerConfigs makes the command that changes the dynamic configs of a node, or

@@ -29,6 +29,7 @@ Configs marked * are Fanfold's own.
 	for _, group := range groupOrder {
 		writeGroup(&b, Topic, group)
 	}
+	writeDropped(&b)
 	b.WriteString("\n## Groups\n\nEach can be set for a single consumer group or share group (resource type GROUP). The broker configs in the fifth column set its default.\n")
 	for _, group := range groupOrder {
 		writeGroup(&b, Group, group)
@@ -44,6 +45,15 @@ Configs marked * are Fanfold's own.
 		writeGroup(&b, Broker, group)
 	}
 	return b.String()
+}
+
+func writeDropped(b *strings.Builder) {
+	b.WriteString("\n### Removed in Kafka 4\n\nThese are accepted, so that tools can copy a topic of Kafka 2 or 3. They have no effect, are not stored, and are not described. " +
+		"The command line and the node's log say so.\n\n| Name | Type | Note |\n|---|---|---|\n")
+	for i := range droppedDefinitions {
+		d := &droppedDefinitions[i]
+		fmt.Fprintf(b, "| `%s` | %s | %s |\n", d.Name, d.Type, d.Doc)
+	}
 }
 
 func writeGroup(b *strings.Builder, kind Kind, group string) {

@@ -80,3 +80,24 @@ func TestServeCheckRefusesAFileThatWouldStopANewCluster(t *testing.T) {
 		succeed(t, "", "serve", "--check", "--data-dir", dir, "--secure", "--sqs", "--amqp", "--apply", right)
 	}
 }
+
+func TestConfigsThatKafka4HasRemovedHaveNoEffect(t *testing.T) {
+	t.Parallel()
+	startDeclaring(t)
+	const note = "message.format.version has no effect"
+	want(t, fanfold(t, "", "topic", "create", "a", "-c", "message.format.version=2.8", "-c", "retention.ms=90d").stderr, note)
+	altered := fanfold(t, "", "topic", "alter", "a", "-c", "message.format.version=3.0-IV1")
+	want(t, altered.stderr, note)
+	want(t, altered.stdout, "no effect")
+	succeed(t, "", "topic", "alter", "a", "--delete-config", "message.format.version")
+	want(t, succeed(t, "", "topic", "describe", "a"), "90d")
+
+	succeed(t, "old\n", "produce", "a")
+	const shorter = "topics: [{name: a, configs: {message.format.version: '2.8', retention.ms: 0}}]"
+	want(t, fanfold(t, shorter, "apply", "-f", "-", "--dry-run").stdout, "it removes 1 record")
+
+	const file = "topics: [{name: b, configs: {message.format.version: '2.8', message.timestamp.difference.max.ms: 1h, cleanup.policy: compact}}]"
+	want(t, succeed(t, file, "apply", "-f", "-"), note)
+	succeed(t, file, "apply", "-f", "-", "--check")
+	want(t, succeed(t, "", "topic", "describe", "b"), "compact")
+}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -37,6 +38,15 @@ func completeConfigs(cmd *cobra.Command, flag, suffix string) {
 	}
 	// The error is a flag that does not exist; callers have just added it.
 	_ = cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoSpace|cobra.ShellCompDirectiveNoFileComp))
+}
+
+// warnOfDropped says which of these configs of a topic have no effect.
+func (a *app) warnOfDropped(names ...string) {
+	for _, name := range names {
+		if note := configs.DroppedNote(name); note != "" {
+			fmt.Fprintln(a.stderr, a.errStyle.alert("warning:"), note)
+		}
+	}
 }
 
 // parseSettings reads name=value pairs. Values of configs in milliseconds and

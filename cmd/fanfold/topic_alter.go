@@ -63,6 +63,9 @@ For such a topic it asks first, and without a terminal it needs --yes.`,
 			if err != nil {
 				return err
 			}
+			for _, s := range settings {
+				a.warnOfDropped(s.Name)
+			}
 			return a.writeAltered(altered, isJSON())
 		})
 	}

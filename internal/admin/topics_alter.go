@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -65,14 +66,14 @@ func AlterTopic(ctx context.Context, c *Client, name string, f TopicChanges) (*A
 		}
 	}
 	for _, config := range f.Deletes { // brokers do not report this mistake
-		if _, known := before[config]; !known {
+		if _, known := before[config]; !known && configs.Dropped(config) == nil {
 			return nil, fmt.Errorf("topic %q has no config %s; all that it has: fanfold topic describe %s --all", name, config, name)
 		}
 	}
 	altered := &AlteredTopic{Name: name, Applied: !f.ValidateOnly}
-	configs := f.configChanges()
-	if len(configs) > 0 { // before adding partitions, which cannot be undone
-		if err := alterConfigs(ctx, c.Admin.ValidateAlterTopicConfigs, c, configs, name); err != nil {
+	changes := f.configChanges()
+	if len(changes) > 0 { // before adding partitions, which cannot be undone
+		if err := alterConfigs(ctx, c.Admin.ValidateAlterTopicConfigs, c, changes, name); err != nil {
 			return nil, err
 		}
 	}
@@ -83,8 +84,8 @@ func AlterTopic(ctx context.Context, c *Client, name string, f TopicChanges) (*A
 		altered.Changes = append(altered.Changes, TopicChanged{"partitions", fmt.Sprint(len(topic.Partitions)), fmt.Sprint(f.Partitions)})
 	}
 	after := before
-	if len(configs) > 0 && !f.ValidateOnly {
-		err := alterConfigs(ctx, c.Admin.AlterTopicConfigs, c, configs, name)
+	if len(changes) > 0 && !f.ValidateOnly {
+		err := alterConfigs(ctx, c.Admin.AlterTopicConfigs, c, changes, name)
 		if err == nil {
 			after, err = configValues(ctx, c, name)
 		}
@@ -96,6 +97,9 @@ func AlterTopic(ctx context.Context, c *Client, name string, f TopicChanges) (*A
 		}
 	}
 	for _, s := range f.Set {
+		if _, known := before[s.Name]; !known && configs.Dropped(s.Name) != nil { // Kafka 3 still has it
+			s.Value = "no effect"
+		}
 		altered.Changes = append(altered.Changes, TopicChanged{s.Name, before[s.Name], s.Value})
 	}
 	for _, config := range f.Deletes {

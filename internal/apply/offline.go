@@ -15,7 +15,7 @@ import (
 func CheckThing(ctx context.Context, thing declared.Thing, node *configs.Settings) error {
 	switch t := thing.(type) {
 	case *declared.Topic:
-		plain, err := plainConfigs(configs.Topic, t.Configs)
+		plain, _, err := topicConfigs(t)
 		if strings.EqualFold(plain["remote.storage.enable"], "true") && !t.Absent && node.Tiering.URL == "" {
 			return errors.New("remote.storage.enable needs the setting remote.storage.url")
 		}

@@ -107,6 +107,10 @@ func stepOf(a *Applied) *Step {
 		counts = !deleted
 		if len(a.Changes) == 1 && a.Changes[0].What == "partitions" { // that needs no right to alter configs
 			thing = &declared.Topic{Name: t.Name, Partitions: t.Partitions}
+		} else if kept, notes, _ := topicConfigs(t); len(notes) > 0 { // the plan has checked them
+			known := *t
+			known.Configs = kept
+			thing = &known
 		}
 	case *declared.Queue:
 		step.topic = t.Name

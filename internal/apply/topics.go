@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -22,7 +23,8 @@ import (
 func plainConfigs(kind configs.Kind, given declared.Texts) (plain declared.Texts, err error) {
 	plain = declared.Texts{}
 	for _, name := range slices.Sorted(maps.Keys(given)) {
-		if _, err := configs.Find(kind, name); err != nil {
+		dropped := kind == configs.Topic && configs.Dropped(name) != nil
+		if _, err := configs.Find(kind, name); err != nil && !dropped {
 			if _, unknown := configs.Find(configs.Topic, name); unknown == nil {
 				err = fmt.Errorf("%s is a config of the topic; put it into an entry of topics with the same name", name)
 			}
@@ -37,13 +39,32 @@ func plainConfigs(kind configs.Kind, given declared.Texts) (plain declared.Texts
 
 func lacksTopic(err error) bool { return errors.Is(admin.CodeOf(err), kerr.UnknownTopicOrPartition) }
 
-func declareTopic(ctx context.Context, c *admin.Client, t *declared.Topic, m declared.Mode) (o declared.Outcome, _ error) {
-	wanted, err := plainConfigs(configs.Topic, t.Configs)
-	if err == nil && t.FollowsQueue() && !m.DryRun { // the client remembers that the plan found no topic
-		err = refreshTopic(ctx, c, t.Name)
-	}
+// topicConfigs returns the configs of an entry that have an effect, and a note on each other one.
+func topicConfigs(t *declared.Topic) (wanted declared.Texts, notes []string, _ error) {
+	plain, err := plainConfigs(configs.Topic, t.Configs)
 	if err != nil {
-		return o, err
+		return nil, nil, err
+	}
+	return configs.WithoutDropped(plain)
+}
+
+func declareTopic(ctx context.Context, c *admin.Client, t *declared.Topic, m declared.Mode) (declared.Outcome, error) {
+	wanted, notes, err := topicConfigs(t)
+	if err != nil {
+		return declared.Outcome{}, err
+	}
+	o, err := declareTopicWith(ctx, c, t, wanted, m)
+	if !t.Absent {
+		o.Detail = cmp.Or(o.Detail, strings.Join(notes, "; "))
+	}
+	return o, err
+}
+
+func declareTopicWith(ctx context.Context, c *admin.Client, t *declared.Topic, wanted declared.Texts, m declared.Mode) (o declared.Outcome, _ error) {
+	if t.FollowsQueue() && !m.DryRun { // the client remembers that the plan found no topic
+		if err := refreshTopic(ctx, c, t.Name); err != nil {
+			return o, err
+		}
 	}
 	has, err := admin.LookUpTopic(ctx, c, t.Name)
 	if err != nil && !lacksTopic(err) {

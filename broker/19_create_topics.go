@@ -55,7 +55,7 @@ func (c *conn) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) 
 			image = image.With(cmd)
 			c.srv.tellCreated(cmd, &out)
 			for _, config := range asked.Configs {
-				c.srv.warnIfDropped(asked.Topic, config.Name)
+				c.srv.warnIfIgnored(asked.Topic, config.Name)
 			}
 		}
 		times[asked.Topic] = 0
@@ -117,9 +117,9 @@ func (s *Server) planTopic(image *cluster.Image, asked *kmsg.CreateTopicsRequest
 	return s.host.NewCreateTopic(image, spec)
 }
 
-// warnIfDropped logs that a client names a config without effect. Kafka's answers have no place for a warning.
-func (s *Server) warnIfDropped(topic, config string) {
-	if note := configs.DroppedNote(config); note != "" {
+// warnIfIgnored logs that a client names a config without effect. Kafka's answers have no place for a warning.
+func (s *Server) warnIfIgnored(topic, config string) {
+	if note := configs.IgnoredNote(config); note != "" {
 		s.log.Warn("a config of a topic is ignored", "topic", topic, "cause", note)
 	}
 }

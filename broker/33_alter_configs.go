@@ -138,7 +138,7 @@ func (cc *configChange) apply(ctx context.Context, kind kmsg.ConfigResourceType,
 	}
 	for _, op := range ops {
 		if kind == kmsg.ConfigResourceTypeTopic && op.Kind == cluster.ConfigSet {
-			cc.srv.warnIfDropped(name, op.Name)
+			cc.srv.warnIfIgnored(name, op.Name)
 		}
 	}
 	_, err = cc.srv.node.Propose(ctx, cmd)

@@ -55,7 +55,7 @@ func NewCreateTopic(i *Image, id TopicID, timeMs int64, spec TopicSpec, d Defaul
 	if err != nil {
 		return nil, err
 	}
-	kept, _, err := configs.WithoutDropped(spec.Configs)
+	kept, _, err := configs.WithoutIgnored(spec.Configs)
 	if err != nil {
 		return nil, invalidConfig(err)
 	}
@@ -155,9 +155,9 @@ func NewCreatePartitions(i *Image, topic *Topic, count int32, assignment [][]int
 // NewAlterTopicConfigs makes the command that changes a topic's configs, for AlterConfigs
 // (replace) and IncrementalAlterConfigs (KIP-339). Lists that are appended to or
 // subtracted from begin with the broker's configs. An unknown name or a wrong value is
-// INVALID_CONFIG. Configs that Kafka 4 has removed are left out of the command.
+// INVALID_CONFIG. [configs.Ignored] ones are left out of the command.
 func NewAlterTopicConfigs(i *Image, topic *Topic, replace bool, ops []ConfigOp, broker configs.BrokerConfig) (*AlterTopicConfigs, error) {
-	kept, err := withoutDropped(ops)
+	kept, err := withoutIgnored(ops)
 	if err != nil {
 		return nil, invalidConfig(err)
 	}
@@ -173,11 +173,11 @@ func NewAlterTopicConfigs(i *Image, topic *Topic, replace bool, ops []ConfigOp, 
 	return c, nil
 }
 
-// withoutDropped returns a copy of ops without those that set a config which Kafka 4 has removed. Deleting one needs no
+// withoutIgnored returns a copy of ops without those that set an ignored config. Deleting one needs no
 // care, because any unknown name can be deleted.
-func withoutDropped(ops []ConfigOp) (kept []ConfigOp, _ error) {
+func withoutIgnored(ops []ConfigOp) (kept []ConfigOp, _ error) {
 	for _, op := range ops {
-		if d := configs.Dropped(op.Name); d == nil || op.Kind != ConfigSet {
+		if d := configs.Ignored(op.Name); d == nil || op.Kind != ConfigSet {
 			kept = append(kept, op)
 		} else if _, err := configs.Parse(d, op.Value); err != nil {
 			return nil, err

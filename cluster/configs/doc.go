@@ -8,8 +8,8 @@
 //
 // Two rules hold for the table. A name is here only if something in Fanfold obeys
 // it. A value is valid only if Fanfold then does what Kafka would do; any other value
-// is refused with the reason. So "preallocate" takes only false. The few topic configs that
-// Kafka 4 has removed are outside the table: see [Dropped].
+// is refused with the reason. So "preallocate" takes only false. A few topic configs are accepted
+// without effect, and are outside the table: see [Ignored].
 //
 // Values come in layers, and the first layer with a value wins: the topic's own
 // override, the node's dynamic config, the cluster's dynamic default, what the node

@@ -29,7 +29,7 @@ Configs marked * are Fanfold's own.
 	for _, group := range groupOrder {
 		writeGroup(&b, Topic, group)
 	}
-	writeDropped(&b)
+	writeIgnored(&b)
 	b.WriteString("\n## Groups\n\nEach can be set for a single consumer group or share group (resource type GROUP). The broker configs in the fifth column set its default.\n")
 	for _, group := range groupOrder {
 		writeGroup(&b, Group, group)
@@ -47,11 +47,11 @@ Configs marked * are Fanfold's own.
 	return b.String()
 }
 
-func writeDropped(b *strings.Builder) {
-	b.WriteString("\n### Removed in Kafka 4\n\nThese are accepted, so that tools can copy a topic of Kafka 2 or 3. They have no effect, are not stored, and are not described. " +
-		"The command line and the node's log say so.\n\n| Name | Type | Note |\n|---|---|---|\n")
-	for i := range droppedDefinitions {
-		d := &droppedDefinitions[i]
+func writeIgnored(b *strings.Builder) {
+	b.WriteString("\n### Accepted without effect\n\nThese are accepted, so that tools can copy a topic of any Kafka since 2.8. They have no effect, and are neither stored nor described. " +
+		"The command line and the node's log say so.\n\n| Name | Type | Why |\n|---|---|---|\n")
+	for i := range ignoredDefinitions {
+		d := &ignoredDefinitions[i]
 		fmt.Fprintf(b, "| `%s` | %s | %s |\n", d.Name, d.Type, d.Doc)
 	}
 }

@@ -40,10 +40,10 @@ func completeConfigs(cmd *cobra.Command, flag, suffix string) {
 	_ = cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoSpace|cobra.ShellCompDirectiveNoFileComp))
 }
 
-// warnOfDropped says which of these configs of a topic have no effect.
-func (a *app) warnOfDropped(names ...string) {
+// warnOfIgnored says which of these configs of a topic have no effect.
+func (a *app) warnOfIgnored(names ...string) {
 	for _, name := range names {
-		if note := configs.DroppedNote(name); note != "" {
+		if note := configs.IgnoredNote(name); note != "" {
 			fmt.Fprintln(a.stderr, a.errStyle.alert("warning:"), note)
 		}
 	}

@@ -64,7 +64,7 @@ For such a topic it asks first, and without a terminal it needs --yes.`,
 				return err
 			}
 			for _, s := range settings {
-				a.warnOfDropped(s.Name)
+				a.warnOfIgnored(s.Name)
 			}
 			return a.writeAltered(altered, isJSON())
 		})

@@ -64,7 +64,7 @@ KiB, MiB, GiB, TiB (1024) or KB, MB, GB, TB (1000).`,
 			if err := a.writeCreated(results, isJSON()); err != nil {
 				return err
 			}
-			a.warnOfDropped(slices.Sorted(maps.Keys(configs))...)
+			a.warnOfIgnored(slices.Sorted(maps.Keys(configs))...)
 			if at := slices.IndexFunc(results, func(t admin.CreatedTopic) bool { return t.Replicas > 0 }); at >= 0 {
 				a.warnOfFewReplicas(ctx, c, results[at].Replicas) // all have the same number
 			}

@@ -142,11 +142,11 @@ func (c *carrying) decidesRecords(name string) bool {
 }
 
 func (c *carrying) unknown(name string) {
-	switch dropped := configs.Dropped(name); {
-	case dropped == nil:
+	switch ignored := configs.Ignored(name); {
+	case ignored == nil:
 		c.leaveOut(name, "Fanfold has no such config")
 	case !c.has[name].isDefault:
-		c.leaveOut(name, "Kafka 4 has removed it, and "+dropped.Doc)
+		c.leaveOut(name, ignored.Doc)
 	}
 }
 

@@ -66,7 +66,7 @@ func AlterTopic(ctx context.Context, c *Client, name string, f TopicChanges) (*A
 		}
 	}
 	for _, config := range f.Deletes { // brokers do not report this mistake
-		if _, known := before[config]; !known && configs.Dropped(config) == nil {
+		if _, known := before[config]; !known && configs.Ignored(config) == nil {
 			return nil, fmt.Errorf("topic %q has no config %s; all that it has: fanfold topic describe %s --all", name, config, name)
 		}
 	}
@@ -97,7 +97,7 @@ func AlterTopic(ctx context.Context, c *Client, name string, f TopicChanges) (*A
 		}
 	}
 	for _, s := range f.Set {
-		if _, known := before[s.Name]; !known && configs.Dropped(s.Name) != nil { // Kafka 3 still has it
+		if _, known := before[s.Name]; !known && configs.Ignored(s.Name) != nil { // Kafka 3 still has it
 			s.Value = "no effect"
 		}
 		altered.Changes = append(altered.Changes, TopicChanged{s.Name, before[s.Name], s.Value})

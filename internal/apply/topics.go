@@ -23,8 +23,8 @@ import (
 func plainConfigs(kind configs.Kind, given declared.Texts) (plain declared.Texts, err error) {
 	plain = declared.Texts{}
 	for _, name := range slices.Sorted(maps.Keys(given)) {
-		dropped := kind == configs.Topic && configs.Dropped(name) != nil
-		if _, err := configs.Find(kind, name); err != nil && !dropped {
+		ignored := kind == configs.Topic && configs.Ignored(name) != nil
+		if _, err := configs.Find(kind, name); err != nil && !ignored {
 			if _, unknown := configs.Find(configs.Topic, name); unknown == nil {
 				err = fmt.Errorf("%s is a config of the topic; put it into an entry of topics with the same name", name)
 			}
@@ -45,7 +45,7 @@ func topicConfigs(t *declared.Topic) (wanted declared.Texts, notes []string, _ e
 	if err != nil {
 		return nil, nil, err
 	}
-	return configs.WithoutDropped(plain)
+	return configs.WithoutIgnored(plain)
 }
 
 func declareTopic(ctx context.Context, c *admin.Client, t *declared.Topic, m declared.Mode) (declared.Outcome, error) {

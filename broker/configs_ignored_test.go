@@ -36,10 +36,11 @@ var configRequests = map[string]func(c *testClient, policy, name, value string) 
 	},
 }
 
-func TestConfigsThatKafka4HasRemovedAreAcceptedAndNotStored(t *testing.T) {
+func TestIgnoredConfigsAreAcceptedAndNotStored(t *testing.T) {
 	for api, send := range configRequests {
 		for name, value := range map[string]string{
 			"message.format.version": "2.8-IV1", "message.downconversion.enable": "false", "message.timestamp.difference.max.ms": "9223372036854775807",
+			"max.decompressed.message.bytes": "2147483639", "remote.copy.lag.ms": "0", "remote.copy.lag.bytes": "-1",
 		} {
 			t.Run(api+"/"+name, func(t *testing.T) {
 				node := newTestNode(t)

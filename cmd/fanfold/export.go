@@ -22,8 +22,12 @@ schedules, users, ACLs, quotas and settings of the cluster to standard output.
 
 It has no jobs or records, for which there is fanfold backup. What a file cannot have,
 such as a password, is a comment in its place, and a note on standard error. Read these
-before you apply it to a new cluster. It fails if you may not see everything.`,
+before you apply it to a new cluster. It fails if you may not see everything.
+
+The cluster may also be Apache Kafka 2.8 or later. The file then has its topics with the
+configs in effect, its ACLs and quotas, and the names of its users.`,
 		Example: `  fanfold export > queues.yaml
+  fanfold export --brokers old.example:9092 > kafka.yaml
   fanfold export --schema > fanfold.schema.json`,
 		Args:              withUsage(cobra.NoArgs),
 		ValidArgsFunction: cobra.NoFileCompletions,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -14,27 +15,40 @@ import (
 	"github.com/fanfold/fanfold/internal/files/declared"
 )
 
+// exportPart adds to an export what the command line can ask for by itself.
+type exportPart struct {
+	name   string // of its list in the file
+	export func(context.Context, *admin.Client, *FileAnswer) error
+}
+
+var partsOfFanfold = []exportPart{{"cluster", exportCluster}, {"client_metrics", exportClientMetrics}, {"quotas", exportQuotas}, {"users", exportUsers}}
+
 // Export returns a file that declares what the cluster has, and comments on what it leaves out. Unless partial is set,
-// it fails if the caller may not see all of it.
+// it fails if the caller may not see all of it. The cluster may also be Apache Kafka 2.8 or later.
 func Export(ctx context.Context, c *admin.Client, partial bool) (*declared.File, []declared.Comment, error) {
 	a, err := callFile(ctx, c, FileCall{Export: true, Whole: true, Partial: partial})
 	if lacksField(err) {
 		a, err = callFile(ctx, c, FileCall{Export: true})
 		a.Notes = append(a.Notes, "the configs of groups and many settings of AMQP and SQS queues are left out, because the node runs an older release")
 	}
-	if err != nil {
+	parts := partsOfFanfold
+	switch {
+	case errors.Is(err, admin.ErrNoFileCalls):
+		parts = partsOfKafka
+		a = FileAnswer{Comments: slices.Clone(commentsOnKafka)}
+	case err != nil:
 		return nil, nil, err
 	}
 	for _, note := range a.Notes {
 		a.Comments = append(a.Comments, declared.Comment{Part: "cluster", Text: note})
 	}
-	for _, part := range []struct {
-		name   string
-		export func(context.Context, *admin.Client, *FileAnswer) error
-	}{{"cluster", exportCluster}, {"client_metrics", exportClientMetrics}, {"quotas", exportQuotas}, {"users", exportUsers}} {
+	for _, part := range parts {
+		var hidden hiddenError
 		switch err := part.export(ctx, c, &a); {
 		case partial && errors.Is(admin.CodeOf(err), kerr.ClusterAuthorizationFailed):
 			a.Comments = append(a.Comments, declared.Comment{Part: part.name, Text: "the part " + part.name + " is left out: " + admin.PlainText(err)})
+		case partial && errors.As(err, &hidden):
+			a.Comments = append(a.Comments, declared.Comment{Part: part.name, Text: "topics may be missing, because you lack " + string(hidden)})
 		case err != nil:
 			return nil, nil, err
 		}
@@ -48,12 +62,13 @@ func lacksField(err error) bool {
 }
 
 func exportUsers(ctx context.Context, c *admin.Client, into *FileAnswer) error {
-	users, err := admin.Users(ctx, c)
-	if err != nil {
-		return err
-	}
+	// ACLs come first. They need the same right as users, and without it Apache Kafka never answers a request for all users.
 	rules, err := admin.ListACLs(ctx, c, admin.EveryACL())
 	if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
+		return err
+	}
+	users, err := admin.Users(ctx, c)
+	if err != nil {
 		return err
 	}
 	byName := map[string][]*declared.ACL{}
@@ -93,10 +108,21 @@ func exportQuotas(ctx context.Context, c *admin.Client, into *FileAnswer) error 
 	for _, has := range all {
 		words := has.Words()
 		q := &declared.Quota{User: words[0], ClientID: words[1], Address: words[2]}
+		if _, err := netip.ParseAddr(q.Address); err != nil && q.Address != "" && q.Address != "*" { // Kafka takes host names
+			into.Comments = append(into.Comments, declared.CommentOn(q, "is left out, because Fanfold needs an IP address"))
+			continue
+		}
 		for _, l := range admin.QuotaLimits {
 			*q.Limits()[l.Name] = l.Of(has)
 		}
-		into.File.Add(q)
+		for _, key := range slices.Sorted(maps.Keys(has.Limits)) {
+			if !slices.ContainsFunc(admin.QuotaLimits, func(l admin.QuotaLimit) bool { return l.Key == key }) {
+				into.Comments = append(into.Comments, declared.CommentOn(q, "has the limit %s, which Fanfold does not have", key))
+			}
+		}
+		if slices.ContainsFunc(admin.QuotaLimits, func(l admin.QuotaLimit) bool { return l.Of(has) != "" }) {
+			into.File.Add(q)
+		}
 	}
 	return err
 }

@@ -43,7 +43,7 @@ type securedKind struct {
 }
 
 func (k securedKind) Command(dir string, port int) *exec.Cmd {
-	k.Flags = []string{"--listen", fmt.Sprintf("PLAINTEXT://127.0.0.1:%d,%s", port, k.listeners)}
+	k.Flags = slices.Concat(k.Flags, []string{"--listen", fmt.Sprintf("PLAINTEXT://127.0.0.1:%d,%s", port, k.listeners)})
 	return k.Fanfold.Command(dir, port)
 }
 

@@ -15,6 +15,17 @@ import (
 // node i at advertise[i-1], or at its own address if there is none.
 func startNodes(t *testing.T, count int, settings map[string]string, advertise ...string) []*broker.Broker {
 	t.Helper()
+	return startNodesAs(t, count, settings, func(i int, kind broker.Fanfold) broker.Kind {
+		if len(advertise) > 0 {
+			kind.Flags = append(kind.Flags, "--advertise", advertise[i])
+		}
+		return kind
+	})
+}
+
+// startNodesAs is startNodes for nodes that differ from the usual ones. adapt gets each node's index.
+func startNodesAs(t *testing.T, count int, settings map[string]string, adapt func(int, broker.Fanfold) broker.Kind) []*broker.Broker {
+	t.Helper()
 	bin, err := fanfoldBinary()
 	if err != nil {
 		t.Fatal(err)
@@ -33,12 +44,9 @@ func startNodes(t *testing.T, count int, settings map[string]string, advertise .
 		kind := broker.Fanfold{Binary: bin, Settings: all, Flags: []string{
 			"--node-id", fmt.Sprint(i + 1), "--peer-listen", peer, "--seeds", strings.Join(peers, ","),
 		}}
-		if len(advertise) > 0 {
-			kind.Flags = append(kind.Flags, "--advertise", advertise[i])
-		}
 		dir := t.TempDir()
 		go func() {
-			nodes[i], started[i] = broker.Start(context.Background(), kind, dir)
+			nodes[i], started[i] = broker.Start(context.Background(), adapt(i, kind), dir)
 			done <- struct{}{}
 		}()
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/wire"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol"
@@ -35,6 +36,8 @@ import (
 // The batches are handed to their partitions in the order read, on the
 // reader's goroutine, without being copied. The first batch of a transaction waits there until
 // the coordinator has said that it has the partition. Nothing else waits for that.
+//
+// With a tagged field of Fanfold's own, the batches are copies for a mirror (internal/mirror/mirrorwire).
 
 const (
 	produceZstdVersion     = 7 // the first whose clients may send zstd
@@ -207,6 +210,9 @@ func (p *produceCall) topic(image *cluster.Image, may *access, asked *protocol.P
 	if !may.may(acl.Write, acl.Topic, name) {
 		return nil, may.refuse(acl.Write, acl.Topic, name)
 	}
+	if p.request.Mirror && !may.may(acl.Alter, acl.Topic, name) { // producers have the right to write already
+		return nil, may.refuse(acl.Alter, acl.Topic, name)
+	}
 	if t == nil {
 		t, err = host.TopicByName(image, name)
 	}
@@ -233,8 +239,15 @@ func (p *produceCall) produce(t *cluster.Topic, asked *protocol.ProducePartition
 			return protocol.Errorf(kerr.UnsupportedCompressionType, "zstd needs version %d of Produce or a later one, and this is version %d", produceZstdVersion, p.version)
 		}
 	}
-	r.Produce(asked.Records, p.request.Acks, tag, p)
-	return nil
+	if !p.request.Mirror {
+		r.Produce(asked.Records, p.request.Acks, tag, p)
+		return nil
+	}
+	mirror, err := node.AsMirror(r)
+	if err == nil {
+		mirror.ProduceCopy(asked.Records, tag, p)
+	}
+	return err
 }
 
 // Produced gets the result of a batch (partition.ProduceSink).

@@ -6,6 +6,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -46,13 +49,17 @@ func (c *conn) deleteRecords(ctx context.Context, req *kmsg.DeleteRecordsRequest
 			if err == nil && image.Topic(asked.Topic).Internal {
 				err = kerr.PolicyViolation // only its coordinator knows which records it still needs
 			}
+			var move func(offset int64, done func(int64, error))
+			if err == nil {
+				move, err = c.startMover(req, asked.Topic, r)
+			}
 			if err != nil {
 				p.ErrorCode, _ = protocol.ErrorOf(err)
 				continue
 			}
 			waiting++
 			p.ErrorCode, _ = protocol.ErrorOf(context.DeadlineExceeded) // replaced when it is done
-			r.DeleteRecords(asked.Partitions[j].Offset, func(low int64, err error) {
+			move(asked.Partitions[j].Offset, func(low int64, err error) {
 				outcomes <- deletedRecords{p, low, err}
 			})
 		}
@@ -67,4 +74,20 @@ func (c *conn) deleteRecords(ctx context.Context, req *kmsg.DeleteRecordsRequest
 		}
 	}
 	return resp
+}
+
+// startMover returns the method that carries out a request. That of a mirror needs the mirror's right too.
+func (c *conn) startMover(req *kmsg.DeleteRecordsRequest, topic string, r Replica) (func(offset int64, done func(int64, error)), error) {
+	if !mirrorwire.IsCopy(&req.UnknownTags) {
+		return r.DeleteRecords, nil
+	}
+	may := c.access()
+	if err := may.check(acl.Alter, acl.Topic, topic); err != nil {
+		return nil, err
+	}
+	mirror, err := node.AsMirror(r)
+	if err != nil {
+		return nil, err
+	}
+	return mirror.FollowStart, nil
 }

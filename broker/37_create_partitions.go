@@ -76,6 +76,9 @@ func (s *Server) planPartitions(image *cluster.Image, asked *kmsg.CreatePartitio
 	if t.Internal {
 		return nil, protocol.Errorf(kerr.InvalidTopicException, "topic %q belongs to the broker: which partition holds what depends on their number", t.Name)
 	}
+	if image.IsMirror(t.Name) {
+		return nil, protocol.Errorf(kerr.InvalidTopicException, "topic %q is a mirror, and has the partitions of its source: add them there, or promote it first", t.Name)
+	}
 	var assignment [][]int32
 	for _, a := range asked.Assignment {
 		assignment = append(assignment, a.Replicas)

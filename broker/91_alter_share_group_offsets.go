@@ -14,6 +14,7 @@ import (
 	"github.com/fanfold/fanfold/coordinator/group"
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
@@ -34,7 +35,11 @@ func (c *conn) alterShareGroupOffsets(ctx context.Context, req *kmsg.AlterShareG
 		resp.ErrorCode, resp.ErrorMessage = err.Code, &err.Description
 		return resp
 	}
-	if !rewindsNowhere(req) {
+	if mirrorwire.IsCopy(&req.UnknownTags) {
+		if err := c.srv.onlyMirrors(ctx, req); err != nil {
+			return refuse(err)
+		}
+	} else if !rewindsNowhere(req) {
 		if err := c.srv.groups.ChangeableShare(ctx, req.GroupID); err != nil {
 			return refuse(err)
 		}
@@ -110,6 +115,21 @@ func (c *conn) alterShareGroupOffsets(ctx context.Context, req *kmsg.AlterShareG
 		_, _ = c.srv.queues.SyncGroup(ctx, req.GroupID) // so that all protocols know a new queue now; otherwise they do soon
 	}
 	return resp
+}
+
+// onlyMirrors returns an error if a request names a topic that is no mirror now. A queue on a mirror has delivered
+// nothing, so it may begin anew while its workers already wait.
+func (s *Server) onlyMirrors(ctx context.Context, req *kmsg.AlterShareGroupOffsetsRequest) *kerr.Error {
+	image, err := s.host.CurrentImage(ctx)
+	if err != nil {
+		return kerr.CoordinatorNotAvailable
+	}
+	for _, t := range req.Topics {
+		if !image.IsMirror(t.Topic) {
+			return kerr.InvalidTopicException
+		}
+	}
+	return nil
 }
 
 // rewindsNowhere reports whether the request only gives up records or brings them back, so that

@@ -32,6 +32,8 @@ func (g *gate) Changed(c queue.Caller, p *catalog.Plan, err error) {
 		switch step := step.(type) {
 		case *cluster.CreateTopic:
 			write("CreateTopics", topic(step.Name), "")
+		case *cluster.CreatePartitions:
+			write("CreatePartitions", topic(p.Image.TopicByID(step.ID).Name), "")
 		case *cluster.DeleteTopic:
 			write("DeleteTopics", topic(p.Before.TopicByID(step.ID).Name), "")
 		case *cluster.AlterTopicConfigs:

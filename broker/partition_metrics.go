@@ -23,6 +23,8 @@ type partitionCollector struct {
 	size, start, end, highWatermark *prometheus.Desc
 	count, total                    *prometheus.Desc
 	open, oldest, undecided         *prometheus.Desc
+
+	mirrors mirrorMetrics
 }
 
 // NewPartitionCollector collects size and offsets of each partition on the node, if there
@@ -33,7 +35,7 @@ func NewPartitionCollector(node Node, most int) prometheus.Collector {
 		return prometheus.NewDesc(name, help, labels, nil)
 	}
 	return &partitionCollector{
-		node: node, most: orDefault(most, MaxPartitionMetrics),
+		node: node, most: orDefault(most, MaxPartitionMetrics), mirrors: newMirrorMetrics(),
 		size:          desc("fanfold_partition_bytes", "Bytes of the partition's segments on this node.", labels),
 		start:         desc("fanfold_partition_log_start_offset", "First offset that can be read.", labels),
 		end:           desc("fanfold_partition_end_offset", "Offset that the next record gets.", labels),
@@ -51,6 +53,7 @@ func (p *partitionCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{p.size, p.start, p.end, p.highWatermark, p.count, p.total, p.open, p.oldest, p.undecided} {
 		ch <- d
 	}
+	p.mirrors.describe(ch)
 }
 
 // Collect reads the metrics (prometheus.Collector).
@@ -86,6 +89,7 @@ func (p *partitionCollector) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(p.total, prometheus.GaugeValue, float64(total))
 	ch <- prometheus.MustNewConstMetric(p.open, prometheus.GaugeValue, float64(transactions.count))
 	ch <- prometheus.MustNewConstMetric(p.oldest, prometheus.GaugeValue, transactions.age.Seconds())
+	p.mirrors.collect(p.node, ch)
 }
 
 // openTransactions sums up the open transactions of partitions that this node leads.

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/backup/backupwire"
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
@@ -26,20 +27,32 @@ func describeClusterOrCall(ctx context.Context, k *call) answer {
 	if asked, ok := backupwire.CallOf(&req.UnknownTags); ok {
 		return c.answerBackupCall(ctx, k, asked, resp)
 	}
+	if asked, err := mirrorwire.CallOf(&req.UnknownTags); err != nil {
+		(&mirrorwire.Answer{Failure: mirrorwire.FailureOf(err)}).Set(&resp.UnknownTags)
+		return message{resp}
+	} else if asked != nil {
+		c.answerMirrorCall(ctx, k, asked).Set(&resp.UnknownTags)
+		return message{resp}
+	}
 	var a *queuewire.Answer
 	switch asked, failure := queuewire.CallOf(&req.UnknownTags); {
 	case c.srv.queueCalls == nil:
 	case failure != nil:
 		a = &queuewire.Answer{Failure: failure}
 	case asked != nil:
-		from, _ := netip.ParseAddrPort(c.nc.RemoteAddr().String()) // only the audit log needs the port
-		a = c.srv.queueCalls(ctx, queue.Caller{
-			Principal: c.principal, Address: netip.AddrPortFrom(c.ip, from.Port()), Listener: c.listener.Name, ClientID: k.header.ClientID,
-			PasswordIndex: c.passwordIndex.Load(),
-		}, *asked)
+		a = c.srv.queueCalls(ctx, c.caller(k), *asked)
 	}
 	if a != nil {
 		a.Set(&resp.UnknownTags)
 	}
 	return message{resp}
+}
+
+// caller returns who has made a request, in the form that gateways use.
+func (c *conn) caller(k *call) queue.Caller {
+	from, _ := netip.ParseAddrPort(c.nc.RemoteAddr().String()) // only the audit log needs the port
+	return queue.Caller{
+		Principal: c.principal, Address: netip.AddrPortFrom(c.ip, from.Port()), Listener: c.listener.Name, ClientID: k.header.ClientID,
+		PasswordIndex: c.passwordIndex.Load(),
+	}
 }

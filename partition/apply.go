@@ -100,6 +100,7 @@ func (p *Partition) applyLeaderStart(e log.EntryInfo, current bool) {
 	p.mu.producers.dropSpeculative()
 	p.dropVerifications()
 	p.mu.freeing = nil
+	p.mu.proposedEnd = e.OffsetAt
 	p.epoch.Store(epoch)
 	if current && string(e.Data) == p.identity {
 		p.hw.Store(max(p.hw.Load(), p.run.hw)) // it serves: what others committed is shown

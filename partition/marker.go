@@ -3,7 +3,6 @@ package partition
 import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -46,8 +45,11 @@ func (p *Partition) proposeMarker(epoch int32, batch []byte, pd *pending, m *rec
 			return err
 		}
 	}
-	if err := (*p.group.Load()).Propose(log.KindBatch, batch, pd.term, pd); err != nil {
-		return proposeError(err)
+	if p.isMirror() && (pr == nil || !pr.opened()) {
+		return p.skipMarker(pd)
+	}
+	if err := p.proposeBatch(batch, pd); err != nil {
+		return err
 	}
 	if pr != nil {
 		pr.inFlight = append(pr.inFlight, pd)

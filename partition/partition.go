@@ -98,7 +98,8 @@ type Partition struct {
 	identity string // of the replica: tells its own leader-start from others'
 	now      func() time.Time
 	changed  func()
-	remote   Remote // nil: there is none
+	remote   Remote      // nil: there is none
+	mirror   func() bool // see SetMirror; may be nil
 	config   atomic.Pointer[Config]
 	group    atomic.Pointer[Proposer]
 
@@ -132,6 +133,10 @@ type Partition struct {
 		manifest  *manifest.Manifest // likewise
 		producers producerTable
 		epochs    []epochStart
+
+		// proposedEnd is the offset after all batches that this leader has proposed. A proposal is dropped only with its
+		// term, so they all get the offsets that this count gives them, or none.
+		proposedEnd int64
 
 		admissions []Admission
 		freeing    spans // what this leader has proposed to free last

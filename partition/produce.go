@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/errno"
-	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -88,11 +87,16 @@ func (p *Partition) ProduceWithRoom(usual, room int, batch []byte, acks int16, t
 
 func (p *Partition) produceWith(cfg *Config, epoch int32, batch []byte, acks int16, tag int, sink ProduceSink) {
 	if err := p.produce(cfg, epoch, batch, acks, tag, sink); err != nil {
-		r := p.failure(err)
-		r.NotStored = true
-		sink.Produced(tag, r)
-		sink.Released(tag)
+		p.refuse(err, tag, sink)
 	}
+}
+
+// refuse answers a batch that was not proposed.
+func (p *Partition) refuse(err error, tag int, sink ProduceSink) {
+	r := p.failure(err)
+	r.NotStored = true
+	sink.Produced(tag, r)
+	sink.Released(tag)
 }
 
 // AnnounceMore does nothing.
@@ -258,6 +262,9 @@ func (p *Partition) proposeLocked(epoch int32, batch []byte, pd *pending) error 
 	if err != nil {
 		return err
 	}
+	if p.isMirror() {
+		return errMirror
+	}
 	pd.term = term
 	if pd.header.HasProducer() {
 		if done, err := p.admit(epoch, batch, pd); done || err != nil {
@@ -267,9 +274,9 @@ func (p *Partition) proposeLocked(epoch int32, batch []byte, pd *pending) error 
 	if err := p.askAdmissions(batch, pd); err != nil {
 		return err
 	}
-	if err := (*p.group.Load()).Propose(log.KindBatch, batch, term, pd); err != nil {
+	if err := p.proposeBatch(batch, pd); err != nil {
 		pd.endAdmission(none)
-		return proposeError(err)
+		return err
 	}
 	if pd.header.HasProducer() {
 		p.mu.producers.begin(pd)

@@ -9,6 +9,7 @@ import (
 	"github.com/fanfold/fanfold/internal/tier/manifest"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol"
+	"github.com/fanfold/fanfold/protocol/record"
 )
 
 // Isolation levels as requests say them.
@@ -20,6 +21,22 @@ const (
 // Read returns committed records from an offset on, as a range of a file. An error is in
 // the result.
 func (p *Partition) Read(req FetchRequest) FetchResult {
+	r := p.read(req)
+	// KafkaJS stands still at an answer that has only an empty batch, and kafka-go begins the log again.
+	for r.Err == nil && r.Records.Len() == record.HeaderBytes && r.Records.EndOffset() > req.Offset {
+		next := r.Records.EndOffset()
+		if next >= r.end(&req) && !p.awaitsRecords(next) {
+			break // compaction keeps this one, so that readers come to the end of the log
+		}
+		r.Records.Release()
+		req.Offset = next
+		req.LastFetchedEpoch = -1
+		r = p.read(req)
+	}
+	return r
+}
+
+func (p *Partition) read(req FetchRequest) FetchResult {
 	r := FetchResult{
 		LogStartOffset: p.logStart.Load(),
 		HighWatermark:  p.hw.Load(),

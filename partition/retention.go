@@ -19,6 +19,14 @@ func (p *Partition) DeleteRecords(offset int64, done func(lowWatermark int64, er
 		done(-1, protocol.Errorf(kerr.PolicyViolation, "records cannot be deleted: cleanup.policy does not include delete"))
 		return
 	}
+	if p.isMirror() {
+		done(-1, errMirror)
+		return
+	}
+	p.moveStart(offset, done)
+}
+
+func (p *Partition) moveStart(offset int64, done func(lowWatermark int64, err error)) {
 	if _, err := p.writable(); err != nil { // its high watermark may be behind
 		done(-1, err)
 		return
@@ -41,6 +49,11 @@ func (p *Partition) DeleteRecords(offset int64, done func(lowWatermark int64, er
 func (p *Partition) proposeStart(offset int64, ps *pendingStart) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	return p.proposeStartLocked(offset, ps)
+}
+
+// proposeStartLocked is proposeStart for callers that hold mu.
+func (p *Partition) proposeStartLocked(offset int64, ps *pendingStart) error {
 	term, err := p.writable()
 	if err != nil {
 		return err
@@ -116,6 +129,9 @@ func (p *Partition) retain(segments []log.SegmentInfo, start int64) error {
 
 // retained returns the first offset of the log that stays.
 func (p *Partition) retained(local []log.SegmentInfo) int64 {
+	if p.isMirror() {
+		return 0
+	}
 	cfg := p.config.Load()
 	return p.RetainedBy(p.withRemote(local), cfg.RetentionMillis, cfg.RetentionBytes)
 }

@@ -102,7 +102,7 @@ func (p *Partition) applyTransactional(h *record.Header, now int64) {
 // applyMarker takes note of a committed marker. The caller holds mu.
 func (p *Partition) applyMarker(h *record.Header, records []byte, now int64) {
 	m, ok := record.ParseMarker(h, records)
-	if !ok {
+	if !ok || !h.HasProducer() { // the markers of a mirror only stand for offsets
 		return
 	}
 	pr := p.mu.producers.mark(&m, h, now)

@@ -23,7 +23,11 @@ type ProduceRequest struct {
 	Acks            int16 // −1 all, 1 the leader, 0 no answer at all
 	TimeoutMillis   int32
 	Topics          []ProduceTopic
+	Mirror          bool // its first tagged field is TagMirror
 }
+
+// TagMirror is Fanfold's own tagged field of a request that copies from another cluster.
+const TagMirror = 10031
 
 // ProduceTopic is one topic of a ProduceRequest. It has a name up to version 12, and an
 // id from 13 on.
@@ -90,7 +94,15 @@ func (p *produceParser) request(req *ProduceRequest) {
 		}
 		p.topic(req.nextTopic())
 	}
+	req.Mirror = p.err == nil && p.flexible && firstTagIs(p.body[p.pos:], TagMirror)
 	p.skipTags()
+}
+
+// firstTagIs reports whether a section of tagged fields begins with a tag.
+func firstTagIs(section []byte, tag uint32) bool {
+	fields, n := uvarint(section)
+	first, _ := uvarint(section[n:])
+	return fields > 0 && first == tag
 }
 
 // nextTopic makes Topics longer by one, for which there is room: one that keeps

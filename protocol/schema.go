@@ -48,7 +48,7 @@ var requestSchemas = []requestSchema{
 		include_topic_authorized_operations:bool@8+ #10000:all_topics:int8`},
 	{8, 1, 10, 8, "OffsetCommit", `group_id:string generation_id:int32 member_id:string group_instance_id:?string@7+
 		retention_time_ms:int64@2-4 topics:[name:string@-9 topic_id:uuid@10+
-		partitions:[index:int32 committed_offset:int64 commit_timestamp:int64@-1 committed_leader_epoch:int32@6+ metadata:?string]]`},
+		partitions:[index:int32 committed_offset:int64 commit_timestamp:int64@-1 committed_leader_epoch:int32@6+ metadata:?string]] #10031:mirror:int8`},
 	{9, 1, 10, 6, "OffsetFetch", `group_id:string@-7 topics:[name:string partitions:[int32]]@-7
 		groups:[group_id:string member_id:?string@9+ member_epoch:int32@9+
 			topics:[name:string@-9 topic_id:uuid@10+ partitions:[int32]]]@8+ require_stable:bool@7+`},
@@ -71,7 +71,7 @@ var requestSchemas = []requestSchema{
 		timeout_ms:int32 validate_only:bool`},
 	{20, 1, 6, 4, "DeleteTopics", `topic_names:[string]@-5 topics:[name:?string topic_id:uuid]@6+ timeout_ms:int32
 		#10000:queue:{topic:string group:string dead_topic:string dead_letter_queue:bool}`},
-	{21, 0, 2, 2, "DeleteRecords", `topics:[name:string partitions:[index:int32 offset:int64]] timeout_ms:int32`},
+	{21, 0, 2, 2, "DeleteRecords", `topics:[name:string partitions:[index:int32 offset:int64]] timeout_ms:int32 #10031:mirror:int8`},
 	{22, 0, 5, 2, "InitProducerId", `transactional_id:?string transaction_timeout_ms:int32 producer_id:int64@3+ producer_epoch:int16@3+`},
 	{23, 2, 4, 4, "OffsetForLeaderEpoch", `replica_id:int32@3+
 		topics:[name:string partitions:[index:int32 current_leader_epoch:int32 leader_epoch:int32]]`},
@@ -118,7 +118,7 @@ var requestSchemas = []requestSchema{
 	{57, 0, 2, 0, "UpdateFeatures", `timeout_ms:int32 feature_updates:[feature:string max_version_level:int16
 		allow_downgrade:bool@-0 upgrade_type:int8@1+] validate_only:bool@1+`},
 	{60, 0, 2, 0, "DescribeCluster", `include_cluster_authorized_operations:bool endpoint_type:int8@1+ include_fenced_brokers:bool@2+
-		#10000:queue_call:bytes #10001:edited_value:bytes #10010:backup_call:bytes`},
+		#10000:queue_call:bytes #10001:edited_value:bytes #10010:backup_call:bytes #10030:mirror_call:bytes`},
 	{61, 0, 0, 0, "DescribeProducers", `topics:[name:string partitions:[int32]]`},
 	{64, 0, 0, 0, "UnregisterBroker", `broker_id:int32 #10000:replace:int8`},
 	{65, 0, 0, 0, "DescribeTransactions", `transactional_ids:[string]`},
@@ -151,7 +151,7 @@ var requestSchemas = []requestSchema{
 	{90, 0, 1, 0, "DescribeShareGroupOffsets", `groups:[group_id:string topics:[name:string partitions:[int32]]
 		#10000:from_offset:int64 #10001:max_runs:int32 #10002:partial:int8 #10010:advise:int8]`},
 	{91, 0, 0, 0, "AlterShareGroupOffsets", `group_id:string topics:[name:string partitions:[index:int32 start_offset:int64
-		#10000:give_up_to:int64 #10001:bring_back_to:int64 #10002:hold_ms:int64 #10003:replay_to:int64 #10004:move_ahead_to:int64 #10005:hold:int64 #10006:end_hold:int64]]`},
+		#10000:give_up_to:int64 #10001:bring_back_to:int64 #10002:hold_ms:int64 #10003:replay_to:int64 #10004:move_ahead_to:int64 #10005:hold:int64 #10006:end_hold:int64]] #10031:mirror:int8`},
 	{92, 0, 0, 0, "DeleteShareGroupOffsets", `group_id:string topics:[name:string]`},
 }
 

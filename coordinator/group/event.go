@@ -164,6 +164,9 @@ type Config struct {
 
 	// KeepOffsets reports whether offsets must not expire for now. It may be nil.
 	KeepOffsets func() bool
+	// IsMirror reports whether a topic is a mirror. Its offsets do not expire, so that a group which has moved here
+	// stays known. It may be nil.
+	IsMirror func(topic string) bool
 }
 
 // GroupConfig are a group's own configs.

@@ -43,7 +43,7 @@ func (m *Machine) expireGroup(now time.Time, g *group) {
 	}
 	if since, may := g.expiresSince(); may {
 		for _, topic := range g.offsets.names() {
-			if m.subscribes(g, topic) {
+			if m.subscribes(g, topic) || m.cfg.IsMirror != nil && m.cfg.IsMirror(topic) {
 				continue
 			}
 			old := g.offsets.partitionsOf(topic, func(c *committed) bool {

@@ -27,6 +27,7 @@ type committed struct {
 	expires     int64    // ms; -1: by the broker's retention
 	topic       [16]byte // the topic's id; zero: not known
 	logEpoch    int32    // the partition's leader epoch at the commit, or at the last check; 0: not known
+	copied      bool     // a mirror has brought it from another cluster
 }
 
 // none is the answer if nothing is committed.
@@ -176,6 +177,7 @@ func (m *Machine) recordOffset(g *group, topic string, c committed, of *Producer
 		ExpireMillis: c.expires,
 		TopicID:      c.topic,
 		LogEpoch:     c.logEpoch,
+		Copied:       c.copied,
 	}
 	buf := make([]byte, 0, offsetRecordBytes+logEpochBytes+len(g.id)+len(topic)+len(c.metadata))
 	k := key.Append(buf)

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"slices"
 	"time"
 	"unicode/utf16"
 
@@ -8,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/coordinator/stored"
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
 )
 
 // OffsetCommit 2-10: until 4 a request has a retention of its own, 6 has leader
@@ -113,6 +115,8 @@ func (m *Machine) commitGroup(now time.Time, body *kmsg.OffsetCommitRequest, top
 	switch {
 	case len(body.Group) > maxGroupIDBytes:
 		return nil, kerr.InvalidGroupID.Code
+	case g != nil && mirrorwire.IsCopy(&body.UnknownTags) && g.hasMovedHere():
+		return g, mirrorwire.ErrMoved.Code
 	case g == nil && body.Generation >= 0 && body.Version >= commitNoGroup && (!isTxn || body.Version >= commitTopicIDs):
 		return nil, kerr.GroupIDNotFound.Code
 	case g == nil && body.Generation >= 0:
@@ -138,6 +142,20 @@ func (m *Machine) commitGroup(now time.Time, body *kmsg.OffsetCommitRequest, top
 		m.keepSession(now, g, member)
 	}
 	return g, 0
+}
+
+// hasMovedHere reports whether a group has had a member here, or has committed an offset itself. From then on it takes
+// no copied offsets, until it is deleted.
+func (g *group) hasMovedHere() bool {
+	if g.protocolType() != "" || g.pendingOffsets > 0 {
+		return true
+	}
+	for _, t := range g.offsets.topics {
+		if slices.ContainsFunc(t.partitions, func(c committed) bool { return !c.copied }) {
+			return true
+		}
+	}
+	return false
 }
 
 // checkCommit returns why somebody with this member id and generation may not commit. The
@@ -176,6 +194,7 @@ func (m *Machine) commitPartition(now time.Time, g *group, topic Topic, p *kmsg.
 		expires:     -1,
 		topic:       topic.ID,
 		logEpoch:    m.logEpochAtCommit(g, topic, p.Partition),
+		copied:      mirrorwire.IsCopy(&body.UnknownTags),
 	}
 	if p.Metadata != nil {
 		c.metadata = *p.Metadata

@@ -66,6 +66,7 @@ func committedFrom(partition int32, value []byte) (committed, error) {
 		expires:     v.ExpireMillis,
 		topic:       v.TopicID,
 		logEpoch:    v.LogEpoch,
+		copied:      v.Copied,
 	}, err
 }
 

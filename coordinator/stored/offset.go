@@ -11,10 +11,15 @@ type OffsetCommitValue struct {
 	// LogEpoch is the leader epoch that the partition had at the commit, as the coordinator knew
 	// it. 0: not known. Kafka does not have it.
 	LogEpoch int32
+	// Copied says that a mirror has brought the offset from another cluster. Kafka does not have it.
+	Copied bool
 }
 
-// tagLogEpoch is far above the tags that Kafka uses.
-const tagLogEpoch = 10000
+// These are far above the tags that Kafka uses.
+const (
+	tagLogEpoch = 10000
+	tagCopied   = 10001 // it has no bytes
+)
 
 // Append appends the value's bytes to dst.
 func (v OffsetCommitValue) Append(dst []byte) []byte {
@@ -28,7 +33,7 @@ func (v OffsetCommitValue) Append(dst []byte) []byte {
 	w.int64(v.CommitMillis)
 	// It does without writer.tagged, which allocates: this is the most frequent record by far.
 	hasID, tags := v.TopicID != [16]byte{}, 0
-	for _, has := range [...]bool{hasID, v.LogEpoch != 0} {
+	for _, has := range [...]bool{hasID, v.LogEpoch != 0, v.Copied} {
 		if has {
 			tags++
 		}
@@ -43,6 +48,10 @@ func (v OffsetCommitValue) Append(dst []byte) []byte {
 		w.uvarint(tagLogEpoch)
 		w.uvarint(4)
 		w.int32(v.LogEpoch)
+	}
+	if v.Copied {
+		w.uvarint(tagCopied)
+		w.uvarint(0)
 	}
 	return w.buf
 }
@@ -75,6 +84,8 @@ func ParseOffsetCommitValue(value []byte) (OffsetCommitValue, error) {
 			v.TopicID = r.uuid("topicId")
 		case tagLogEpoch:
 			v.LogEpoch = r.int32("logEpoch")
+		case tagCopied:
+			v.Copied = true
 		default:
 			return false
 		}

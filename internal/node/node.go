@@ -370,7 +370,7 @@ func (n *Node) registration() (*cluster.RegisterNode, error) {
 // docs/operation/upgrades.md says what each of them begins.
 const (
 	LowestFeatureLevel = 1
-	FeatureLevel       = 11
+	FeatureLevel       = 12
 
 	ShareGroupsLevel   = 2
 	ClientMetricsLevel = 2

@@ -442,11 +442,15 @@ func (n *Node) refreshRetainer() {
 // keepFrom returns the first record of a replica that must be kept, or math.MaxInt64.
 func (n *Node) keepFrom(r *localReplica) int64 {
 	image := n.machine.Image()
-	if t := image.TopicByID(r.topic); t != nil && t.Internal {
+	t := image.TopicByID(r.topic)
+	if t != nil && t.Internal {
 		return math.MaxInt64
 	}
 	if image.Hold() == cluster.HoldAll {
 		return 0
+	}
+	if t != nil && r.part.Config().Compact && image.IsMirror(t.Name) {
+		return unfinishedAtSource(image, t, r.number)
 	}
 	if keep := n.retainer.Load(); keep != nil {
 		return (*keep).From(r.topic, r.number)

@@ -121,6 +121,9 @@ func (n *Node) openReplica(ctx context.Context, t *cluster.Topic, number int32, 
 	logger := n.opts.Logger.With("topic", t.Name, "partition", number)
 	r.tier = n.tiering.NewReplica(tier.ReplicaConfig{Topic: t.ID, Partition: number, Part: r.part, Owner: tierOwner{n, r}, Logger: logger}, s.tier)
 	r.part.AddAdmission(&seal{machine: n.machine, topic: t.ID})
+	if !t.Internal {
+		r.part.SetMirror((&mirrorCheck{machine: n.machine, topic: t.Name}).isMirror)
+	}
 	r.part.SetReplicas(p.ReplicationFactor())
 	r.part.SetInSync(len(p.Servers())/2 + 1) // a new leader always has a majority
 	if r.failed.Load() != nil {

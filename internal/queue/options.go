@@ -67,6 +67,12 @@ func withImplied(image *cluster.Image, q queuewire.Queue, own map[string]string,
 	if catalog.KeepsDeadLetters(image, q, own) { // also if the operator has lowered the highest limit
 		c.DeliveryCountLimit = -1
 	}
+	if image.IsMirror(q.Topic) { // its jobs are still the source's: none is delivered, dropped or taken for a duplicate
+		c.Paused = true
+		c.MaxJobs = -1
+		c.MaxBytes = -1
+		c.DedupMillis = 0
+	}
 	return c
 }
 
@@ -173,6 +179,11 @@ func (s *Service) followConfigs() func(*cluster.Image) {
 					s.Hub.ReconfigureGroup(q.Group)
 				}
 			}
+			for topic := range image.MirrorsChangedSince(last) {
+				for q := range image.QueuesOfTopic(topic) {
+					s.Hub.ReconfigureGroup(q.Group)
+				}
+			}
 			for before, t := range image.TopicsChangedSince(last) {
 				if t != nil && catalog.TakesDeadLetters(before) != catalog.TakesDeadLetters(t) {
 					s.Hub.ReconfigureGroup(t.Name)
@@ -223,9 +234,10 @@ func IsDelayQueue(e catalog.Entry) bool {
 	return e.Works() && e.Group == e.Topic && strings.HasPrefix(e.VirtualHost+".", DelayHost+".")
 }
 
-// holdsExpiry reports whether no job may expire until the cluster is resumed. In a delay queue, to expire is to be delivered.
+// holdsExpiry reports whether no job may expire until the cluster is resumed, or the topic is promoted. In a delay
+// queue, to expire is to be delivered.
 func holdsExpiry(image *cluster.Image, q queuewire.Queue) bool {
-	return image.Hold() == cluster.HoldAll && !IsDelayQueue(catalog.LookUp(image, q))
+	return image.IsMirror(q.Topic) || image.Hold() == cluster.HoldAll && !IsDelayQueue(catalog.LookUp(image, q))
 }
 
 // SetKeepsPlace tells the service for which queues a gateway promises that a job keeps its place, however

@@ -49,10 +49,11 @@ func (p *Plan) Steps() []cluster.Command { return p.steps }
 
 // Command returns the command to propose.
 func (p *Plan) Command() *cluster.Together {
-	return &cluster.Together{ID: newID(), Steps: slices.Concat(p.guards, p.steps)}
+	return &cluster.Together{ID: NewID(), Steps: slices.Concat(p.guards, p.steps)}
 }
 
-func newID() uint64 { return rand.Uint64() | 1 }
+// NewID returns the id for a command or a queue.
+func NewID() uint64 { return rand.Uint64() | 1 }
 
 // DefinedTogether keeps a step within the limits of cluster.Define, however long its keys are.
 const DefinedTogether = 200
@@ -60,13 +61,13 @@ const DefinedTogether = 200
 // Define adds changes of definitions.
 func (p *Plan) Define(changes ...cluster.DefinitionChange) {
 	for some := range slices.Chunk(changes, DefinedTogether) {
-		p.Add(&cluster.Define{ID: newID(), Changes: some})
+		p.Add(&cluster.Define{ID: NewID(), Changes: some})
 	}
 }
 
 // NewQueue returns an entry on the topic that has its name now.
 func NewQueue(image *cluster.Image, key cluster.QueueKey, configs map[string]string) *cluster.Queue {
-	q := &cluster.Queue{ID: newID(), QueueKey: key, Configs: configs}
+	q := &cluster.Queue{ID: NewID(), QueueKey: key, Configs: configs}
 	if name, ok := nameOf(key.Topic, configs[setting.Name]); ok {
 		q.VirtualHost, q.Name = name.VirtualHost, name.Name
 	}

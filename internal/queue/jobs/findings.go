@@ -33,6 +33,7 @@ const (
 	StillReading Kind = "still counting"
 
 	Paused       Kind = "paused"
+	OnMirror     Kind = "mirror"
 	NotPushed    Kind = "push waits"
 	NoWorkers    Kind = "no workers"
 	UnheardNodes Kind = "unheard nodes" // they may have workers
@@ -69,6 +70,8 @@ func (f Finding) Label() string {
 	}
 	return string(f.Kind)
 }
+
+const onMirror = "its topic is a mirror, so it delivers nothing until that is promoted"
 
 var withoutTopic = Finding{Kind: WithoutTopic, What: "its topic was deleted"}
 
@@ -123,6 +126,10 @@ func (s *QueueState) addTold(kind Kind, text string) {
 func (s *QueueState) examine(now time.Time) {
 	if s.Paused {
 		s.add(Paused, "it is paused, and delivers nothing")
+	}
+	if s.Mirror {
+		s.add(OnMirror, onMirror)
+		return // nothing else is in the way yet
 	}
 	s.examineWorkers(now)
 	s.examineJoining()

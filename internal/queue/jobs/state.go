@@ -16,6 +16,7 @@ type QueueState struct {
 	Group       string             `json:"group"`
 	State       string             `json:"state"` // of the group
 	Paused      bool               `json:"paused"`
+	Mirror      bool               `json:"mirror,omitempty"`        // its topic is a mirror, so it delivers nothing
 	NoTopic     bool               `json:"without_topic,omitempty"` // its topic was deleted
 	Ready       *int64             `json:"ready"`
 	Locked      *int64             `json:"locked"`
@@ -83,7 +84,7 @@ func (p QueuePartition) Untold() bool { return p.Ready == nil && p.Note == "" &&
 
 // StateOf returns what the brokers have told of a queue.
 func StateOf(d *queuewire.Described) (*QueueState, error) {
-	s := &QueueState{Topic: d.Topic, Group: d.Group, State: d.State, Paused: d.Paused, NoTopic: d.NoTopic, Push: d.Push, AllConfigs: d.Configs, OfDead: d.DeadLetters}
+	s := &QueueState{Topic: d.Topic, Group: d.Group, State: d.State, Paused: d.Paused, Mirror: d.Mirror, NoTopic: d.NoTopic, Push: d.Push, AllConfigs: d.Configs, OfDead: d.DeadLetters}
 	if w := d.Workers; w != nil {
 		s.Workers, s.NumWorkers, s.WorkerCount, s.Unheard, s.Registered = w.Listed, w.Total, &w.Total, w.Unheard, true
 	}

@@ -109,6 +109,8 @@ func (s *QueueSummary) findTroubles() {
 		add(DeadJobs, true, "it has %s", units.Plural(n, "dead job"))
 	}
 	switch {
+	case s.Mirror:
+		add(OnMirror, false, onMirror)
 	case s.Paused:
 		add(Paused, false, "it is paused, with %s ready", units.Plural(count(s.Ready), "job"))
 	case s.hasDead: // a worker would take the dead letters away

@@ -139,6 +139,7 @@ func (s *Service) describe(ctx context.Context, c Caller, entries []Entry, want 
 		d := &all[i]
 		d.Queue, d.ID, d.NoTopic = e.Key(), e.ID, !e.Works()
 		d.Paused, d.DeadLetters = setting.Of(setting.Paused).On(e.Configs), catalog.GetsDeadLetters(inner(s).Image(), e.Topic)
+		d.Mirror = inner(s).Image().IsMirror(e.Topic)
 		d.ConfigsHidden = want.Configs && !s.May(c, Need{queue.OpDescribeConfigs, d.Queue})
 		if want.Configs && !d.ConfigsHidden {
 			d.Configs = inner(s).DescribeConfigs(e, want.ConfigNames)

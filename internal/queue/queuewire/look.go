@@ -58,6 +58,7 @@ type Described struct {
 	ID          uint64 `json:"id,string"`
 	NoTopic     bool   `json:"without_topic,omitempty"` // its topic was deleted
 	Paused      bool   `json:"paused,omitempty"`
+	Mirror      bool   `json:"mirror,omitempty"`       // its topic is a mirror
 	DeadLetters bool   `json:"dead_letters,omitempty"` // its topic is the dead-letter topic of some queue
 
 	State         string      `json:"state,omitempty"`   // empty if the coordinator does not answer

@@ -163,7 +163,7 @@ func (r *Retention) wantedPositions(image *cluster.Image) wanted {
 		}
 	}
 	for t := range image.Topics() {
-		if deletesFinished(t) {
+		if deletesFinished(t) && !image.IsMirror(t.Name) {
 			w.finished[t.ID] = t
 		}
 	}

@@ -84,7 +84,7 @@ func (s *Scheduler) fire(ctx context.Context, name string, t *turn) (next time.T
 		return next, fmt.Errorf("read the current metadata: %w", err)
 	}
 	f, err := s.begin(image, name)
-	if err != nil || f.def.Paused || image.Hold() != cluster.NoHold {
+	if err != nil || f.def.Paused || heldBy(image, f.def.Topic) != "" {
 		return next, err
 	}
 	series, err := f.def.series()

@@ -3,6 +3,7 @@ package schedule
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -156,7 +157,7 @@ func (s *Scheduler) follow() <-chan struct{} {
 			s.update(name)
 		}
 	}
-	if before != nil && before.Hold() != image.Hold() {
+	if before != nil && (before.Hold() != image.Hold() || len(slices.Collect(image.MirrorsChangedSince(before))) > 0) {
 		s.lookAtAll()
 	}
 	for id, t := range s.mu.partitions {

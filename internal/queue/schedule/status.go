@@ -71,12 +71,21 @@ func (s *Scheduler) Answer(ctx context.Context, req peercall.ScheduleRequest, _ 
 	return peercall.ResultAnswer{Result: peercall.Encode(json.Marshal(st))}, nil
 }
 
-const held = "this cluster was restored, and fires no schedule until the cluster is resumed"
+// heldBy returns why no schedule of a topic fires for now, or "".
+func heldBy(image *cluster.Image, topic string) string {
+	switch {
+	case image.Hold() != cluster.NoHold:
+		return "this cluster was restored, and fires no schedule until the cluster is resumed"
+	case image.IsMirror(topic):
+		return "its topic is a mirror, and gets no jobs from schedules until it is promoted"
+	}
+	return ""
+}
 
 // RunNow publishes one job beside the ticks. Calls at the same moment may share it.
 func (s *Scheduler) RunNow(ctx context.Context, def *Stored) error {
-	if s.cfg.Queues.Image().Hold() != cluster.NoHold {
-		return protocol.Errorf(kerr.PolicyViolation, held)
+	if held := heldBy(s.cfg.Queues.Image(), def.Topic); held != "" {
+		return protocol.Errorf(kerr.PolicyViolation, "%s", held)
 	}
 	st, err := s.ask(ctx, def, 0)
 	if err == nil {
@@ -116,8 +125,9 @@ func (s *Scheduler) Describe(ctx context.Context, def *Stored, ticks int, maySee
 		d.LastTick = time.UnixMilli(last.TickMillis).UTC()
 		d.LastJob = &queuewire.JobName{Topic: def.Topic, Partition: def.Partition, Offset: last.Offset}
 	}
+	held := heldBy(image, def.Topic)
 	switch stopped := s.cfg.Queues.Stopped(image, Prefix+def.Name); {
-	case image.Hold() != cluster.NoHold:
+	case held != "":
 		d.State, d.Problem, ticks = "held", held, 0
 	case def.Paused:
 		d.State, ticks = "paused", 0

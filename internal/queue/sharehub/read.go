@@ -66,7 +66,7 @@ type places struct {
 type batchPlace struct {
 	first, last int64
 	begin, end  int  // in bytes
-	none        bool // no records for the group: markers, and what aborted transactions wrote
+	none        bool // no records for the group: empty batches, markers, and what aborted transactions wrote
 }
 
 // find replaces the cache by the batches in r, a part of the log that begins at offset. It stops
@@ -80,7 +80,7 @@ func (s *places) find(r log.Range, aborted []protocol.AbortedTransaction, buf []
 // to r.
 func (s *places) findMore(r log.Range, buf []byte, offset, last int64, records int) error {
 	return headers(r, s.looked, buf, func(h *record.Header, pos int) (more bool) {
-		none := h.IsControl() || isAborted(h, s.aborted)
+		none := h.Records == 0 || h.IsControl() || isAborted(h, s.aborted)
 		s.looked = pos + h.Bytes()
 		s.batches = append(s.batches, batchPlace{h.BaseOffset, h.LastOffset(), pos, s.looked, none})
 		if !none {

@@ -39,6 +39,8 @@ func troubleOf(f jobs.Finding) trouble {
 		return trouble{f, "start one, or delete the group if it is not used any more", ""}
 	case jobs.Paused:
 		return trouble{f, "resume it", ""}
+	case jobs.OnMirror:
+		return trouble{f, "promote it with the command line", ""}
 	case jobs.LockLimit:
 		return trouble{f, "raise " + setting.MaxLocks + " in its settings", "locked"}
 	case jobs.DeadJobs:

@@ -1,0 +1,190 @@
+// Package mirrorplan turns the calls about mirrors into steps of the metadata. It decides no rights, and does no I/O.
+package mirrorplan
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
+	"github.com/fanfold/fanfold/protocol"
+)
+
+// Plan collects the changes of some mirrors for one command. If a topic is refused, the plan stays as it was.
+type Plan struct {
+	*catalog.Plan
+	Host      *host.Host
+	Configs   configs.BrokerConfig
+	NowMillis int64
+}
+
+// Find returns the state of a topic. found is false if it never was a mirror.
+func Find(image *cluster.Image, t *cluster.Topic) (m mirrorwire.Mirror, found bool) {
+	d, found := image.Definition(mirrorwire.StatePrefix + t.Name)
+	state, _ := mirrorwire.ParseState(d.Value) // only this package writes it
+	return mirrorwire.Mirror{Topic: t.Name, ID: t.ID, Partitions: len(t.Partitions), State: state}, found
+}
+
+// add adds all steps, or none.
+func (p *Plan) add(steps ...cluster.Command) error {
+	if err := p.Image.Validate(&cluster.Together{ID: 1, Steps: steps}); err != nil {
+		return err
+	}
+	for _, step := range steps {
+		p.Add(step)
+	}
+	return p.Err
+}
+
+// store returns the step that writes a state, and more definitions. It is refused if another call comes first.
+func (p *Plan) store(t *cluster.Topic, s *mirrorwire.State, more ...cluster.DefinitionChange) cluster.Command {
+	key := mirrorwire.StatePrefix + t.Name
+	was, _ := p.Image.Definition(key)
+	change := cluster.DefinitionChange{Key: key, Value: s.Value(), Owners: []cluster.Owner{cluster.TopicOwner(t.ID)}, Checked: true, Version: was.Version}
+	return &cluster.Define{ID: catalog.NewID(), Changes: append(more, change)}
+}
+
+// Follow plans a new mirror, or the changes of one. If the topic exists and is no mirror, the caller has seen that it
+// never had a record.
+func (p *Plan) Follow(f *mirrorwire.Follow) error {
+	state := mirrorwire.State{Source: f.Source, CreatedMillis: p.NowMillis, Configs: f.Configs, Starts: f.Starts}
+	t := p.Image.Topic(f.Topic)
+	if t == nil {
+		return p.create(f, &state)
+	}
+	m, found := Find(p.Image, t)
+	switch {
+	case t.Internal:
+		return protocol.Errorf(kerr.InvalidTopicException, "it belongs to the broker")
+	case found && m.Promoted():
+		return nil
+	case found && !m.Source.Is(f.Source):
+		return protocol.Errorf(kerr.InconsistentTopicID, "it is a copy of another topic with this name, which was at %s. That one was deleted, or this is another source. "+
+			"To keep the copy, promote it with --force; to copy the new topic, delete it here", host.Clip(strings.Join(m.Source.Brokers, ",")))
+	case len(t.Partitions) > len(f.Starts):
+		return protocol.Errorf(kerr.InvalidPartitions, "it has %d partitions here, and %d at the source: delete it here", len(t.Partitions), len(f.Starts))
+	}
+	steps, err := p.alter(t, f, m.Configs)
+	if err != nil {
+		return err
+	}
+	if !found {
+		return p.add(append(steps, p.store(t, &state, cluster.MirrorChange(t, true)))...)
+	}
+	if len(steps) == 0 && maps.Equal(m.Configs, f.Configs) && slices.Equal(m.Source.Brokers, f.Source.Brokers) {
+		return nil
+	}
+	m.Source = f.Source
+	m.Configs = f.Configs
+	return p.add(append(steps, p.store(t, &m.State))...)
+}
+
+func (p *Plan) create(f *mirrorwire.Follow, state *mirrorwire.State) error {
+	spec := cluster.TopicSpec{Name: f.Topic, Partitions: int32(len(f.Starts)), ReplicationFactor: f.Replicas, Configs: f.Configs}
+	if f.Replicas == 0 {
+		spec.ReplicationFactor = -1
+	}
+	create, err := p.Host.NewCreateTopic(p.Image, spec)
+	if err != nil {
+		return err
+	}
+	t := &cluster.Topic{Name: create.Name, ID: create.ID}
+	return p.add(create, p.store(t, state, cluster.MirrorChange(t, true)))
+}
+
+// alter returns the steps that give a topic the source's partitions, and the configs that have changed there. followed
+// is nil for a topic that only becomes a mirror now.
+func (p *Plan) alter(t *cluster.Topic, f *mirrorwire.Follow, followed map[string]string) (steps []cluster.Command, _ error) {
+	if len(t.Partitions) < len(f.Starts) {
+		grow, err := cluster.NewCreatePartitions(p.Image, t, int32(len(f.Starts)), nil, p.Host.Defaults())
+		if err != nil {
+			return nil, err
+		}
+		steps = append(steps, grow)
+	}
+	var ops []cluster.ConfigOp
+	for _, name := range slices.Sorted(maps.Keys(f.Configs)) {
+		if was, had := followed[name]; !had || was != f.Configs[name] {
+			ops = append(ops, cluster.ConfigOp{Name: name, Value: f.Configs[name]})
+		}
+	}
+	for _, name := range f.Unset {
+		_, had := followed[name]
+		_, isSet := t.Configs[name]
+		if isSet && (had || followed == nil) {
+			ops = append(ops, cluster.ConfigOp{Kind: cluster.ConfigDelete, Name: name})
+		}
+	}
+	if len(ops) == 0 {
+		return steps, nil
+	}
+	configure, err := cluster.NewAlterTopicConfigs(p.Image, t, false, ops, p.Configs)
+	if err != nil {
+		return nil, err
+	}
+	return append(steps, configure), p.Host.CheckTiering(t, p.Image.With(configure).TopicByID(t.ID).Configs)
+}
+
+// keptLosses is how many ranges of lost offsets a state has.
+const keptLosses = 10
+
+// Report plans the storing of news.
+func (p *Plan) Report(t *cluster.Topic, r *mirrorwire.Report) error {
+	m, found := Find(p.Image, t)
+	if !found {
+		return errNoMirror(t)
+	}
+	if r.Progress != nil {
+		m.Progress = *r.Progress
+		m.ReportedMillis = p.NowMillis
+	}
+	if r.SourceSeen {
+		m.SeenMillis = p.NowMillis
+	}
+	if r.CompleteAgo != nil {
+		m.CompleteMillis = p.NowMillis - r.CompleteAgo.Milliseconds()
+	}
+	m.MissedTombstones = m.MissedTombstones || r.MissedTombstones
+	m.Starts = append(m.Starts, make([]int64, max(0, len(t.Partitions)-len(m.Starts)))...) // later partitions began at 0
+	for _, loss := range r.Losses {
+		if err := host.CheckPartition(t, loss.Partition); err != nil {
+			return err
+		}
+		if m.Starts[loss.Partition] < 0 && loss.From == 0 { // now it is known where the source began
+			m.Starts[loss.Partition] = loss.To
+		}
+		if loss.From = max(loss.From, m.Starts[loss.Partition]); loss.From < loss.To {
+			m.Starts[loss.Partition] = loss.To
+			m.Lost += loss.To - loss.From
+			m.Losses = append(m.Losses[max(0, len(m.Losses)+1-keptLosses):], loss)
+		}
+	}
+	return p.add(p.store(t, &m.State))
+}
+
+// Promote plans the end of a mirror. To repeat it changes nothing.
+func (p *Plan) Promote(t *cluster.Topic, ends []int64) error {
+	m, found := Find(p.Image, t)
+	switch {
+	case !found:
+		return errNoMirror(t)
+	case m.Promoted():
+		return nil
+	case len(ends) != len(t.Partitions):
+		return protocol.Errorf(kerr.InvalidPartitions, "topic %q has %d partitions now, no longer %d: try again", t.Name, len(t.Partitions), len(ends))
+	}
+	m.PromotedMillis = p.NowMillis
+	m.PromotedAt = ends
+	m.Progress.Queues = nil
+	return p.add(p.store(t, &m.State, cluster.MirrorChange(t, false)))
+}
+
+func errNoMirror(t *cluster.Topic) error {
+	return protocol.Errorf(kerr.InvalidTopicException, "topic %q is no mirror", t.Name)
+}

@@ -1,0 +1,165 @@
+package mirrorwire
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kbin"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/protocol"
+)
+
+// tagCall has a Call in a DescribeCluster request, and its Answer in the response.
+const tagCall = 10030
+
+const (
+	// MaxCallBytes is the largest size of a Call.
+	MaxCallBytes = 768 << 10
+	// MaxTopics is how many topics a Call may change, and how many a page has.
+	MaxTopics = 200
+	// AnswerWithin is how long a node works on a Call.
+	AnswerWithin = 8 * time.Second
+)
+
+// Call asks a node about mirrors. One of its fields is set.
+type Call struct {
+	List    *List     `json:"list,omitempty"`
+	Follow  []Follow  `json:"follow,omitempty"`
+	Report  []Report  `json:"report,omitempty"`
+	Promote []Promote `json:"promote,omitempty"` // all of them, or none
+	// DryRun has Follow or Promote checked, and changes nothing.
+	DryRun bool `json:"dry_run,omitempty"`
+}
+
+// List asks for a page of the mirrors that the user may describe, by name.
+type List struct {
+	After string `json:"after,omitempty"`
+	Topic string `json:"topic,omitempty"` // only this one
+}
+
+// Follow makes a topic a mirror, or gives a mirror the partitions and configs that its source has now. A topic that is
+// no mirror becomes one only if it never had a record.
+type Follow struct {
+	Topic    string            `json:"topic"`
+	Source   Source            `json:"source"`
+	Starts   []int64           `json:"starts"` // the first offset of each partition at the source
+	Configs  map[string]string `json:"configs,omitempty"`
+	Unset    []string          `json:"unset,omitempty"` // configs that have their default at the source
+	Replicas int16             `json:"replicas,omitempty"`
+}
+
+// Report stores news of a mirror.
+type Report struct {
+	ID         ID        `json:"id"`
+	Progress   *Progress `json:"progress,omitempty"`
+	SourceSeen bool      `json:"source_seen,omitempty"` // the ends in Progress are current
+	// CompleteAgo says how long ago the source had nothing that the copy lacks now. It is no moment, because the clocks of
+	// the two machines may differ.
+	CompleteAgo      *time.Duration `json:"complete_ago,omitempty"`
+	Losses           []Loss         `json:"losses,omitempty"` // to repeat one does no harm
+	MissedTombstones bool           `json:"missed_tombstones,omitempty"`
+}
+
+// Promote makes a mirror an ordinary topic.
+type Promote struct {
+	ID   ID      `json:"id"`
+	Ends []int64 `json:"ends"`
+}
+
+// Answer has a Failure, or the result of its Call.
+type Answer struct {
+	Failure *queuewire.Failure `json:"error,omitempty"`
+	// Mirrors has a page, or an element for each topic of the call.
+	Mirrors   []Mirror `json:"mirrors,omitempty"`
+	More      bool     `json:"more,omitempty"`
+	NowMillis int64    `json:"now_ms,omitempty"`
+}
+
+// Mirror is a topic with its state, or why a call has failed for it.
+type Mirror struct {
+	Topic      string             `json:"topic"`
+	ID         ID                 `json:"id"`
+	Partitions int                `json:"partitions"`
+	Failure    *queuewire.Failure `json:"error,omitempty"`
+	State
+}
+
+// ErrNotServed says that a broker has ignored a call.
+var ErrNotServed = errors.New("the broker has no mirrors: it is Apache Kafka, or an older release of Fanfold")
+
+// Ask sends the call. A Failure of the whole call is returned as the error.
+func (c Call) Ask(ctx context.Context, to kmsg.Requestor) (*Answer, error) {
+	req := queuewire.NewTimedRequest(int32(AnswerWithin.Milliseconds()))
+	text, _ := json.Marshal(c) // this type cannot fail
+	req.UnknownTags.Set(tagCall, kbin.AppendCompactBytes(nil, text))
+	resp, err := to.Request(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	if text = queuewire.TagValue(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, tagCall); text == nil {
+		return nil, ErrNotServed
+	}
+	var a Answer
+	if err := json.Unmarshal(text, &a); err != nil {
+		return nil, fmt.Errorf("read the answer about mirrors: %w", err)
+	}
+	if a.Failure != nil {
+		return nil, a.Failure
+	}
+	return &a, nil
+}
+
+// CallOf reads the call of a request. Both results are nil if it has none. It refuses fields that it does not know,
+// because they may be conditions.
+func CallOf(request *kmsg.Tags) (*Call, error) {
+	r := kbin.Reader{Src: queuewire.TagValue(request, tagCall)}
+	if r.Src == nil {
+		return nil, nil
+	}
+	text := r.CompactBytes()
+	if len(text) > MaxCallBytes {
+		return nil, protocol.Errorf(kerr.InvalidRequest, "a call about mirrors may have %d bytes, and this one has %d", MaxCallBytes, len(text))
+	}
+	var c Call
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	if err := d.Decode(&c); err != nil {
+		return nil, protocol.Errorf(kerr.InvalidRequest, "the call about mirrors cannot be read: %.200s; is the client newer than the broker?", err.Error())
+	}
+	if n := len(c.Follow) + len(c.Report) + len(c.Promote); n > MaxTopics {
+		return nil, protocol.Errorf(kerr.InvalidRequest, "a call about mirrors may name %d topics, and this one names %d", MaxTopics, n)
+	}
+	return &c, nil
+}
+
+// Set adds the answer to a response.
+func (a *Answer) Set(response *kmsg.Tags) {
+	text, _ := json.Marshal(a) // this type cannot fail
+	response.Set(tagCall, text)
+}
+
+// FailureOf returns an error of a broker in the form that a client gets. It is nil if err is.
+func FailureOf(err error) *queuewire.Failure {
+	if err == nil {
+		return nil
+	}
+	code, text := protocol.ErrorOf(err)
+	return &queuewire.Failure{Code: code, Text: text}
+}
+
+// SetCopy marks a request as one of a mirror: Produce, DeleteRecords, OffsetCommit or AlterShareGroupOffsets. It is then
+// refused for other topics. Only an OffsetCommit is also accepted after the promotion.
+func SetCopy(request *kmsg.Tags) { request.Set(protocol.TagMirror, []byte{0}) }
+
+// IsCopy reads what SetCopy has set.
+func IsCopy(request *kmsg.Tags) bool { return queuewire.TagValue(request, protocol.TagMirror) != nil }
+
+// ErrMoved refuses the copied offsets of a group that has joined or committed here.
+var ErrMoved = kerr.NonEmptyGroup

@@ -257,6 +257,9 @@ func finished(r *kgo.Record, err error) {
 	if errors.Is(err, kerr.PolicyViolation) {
 		err = fmt.Errorf("%w: %w", ErrQueueFull, err)
 	}
+	if errors.Is(err, kerr.InvalidTopicException) { // franz-go drops the broker's reason
+		err = fmt.Errorf("the topic is a mirror that is not promoted yet, or belongs to the broker, or its name is not valid: %w", err)
+	}
 	if errors.Is(err, kerr.MessageTooLarge) {
 		err = fmt.Errorf("a message of %d bytes: %w; for larger ones raise max.message.bytes of the topic, and kgo.ProducerBatchMaxBytes in Config.Options", len(r.Key)+len(r.Value), err)
 	}

@@ -7,7 +7,6 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,7 +18,6 @@ import (
 	"github.com/fanfold/fanfold/internal/objectstore"
 	"github.com/fanfold/fanfold/internal/text/printable"
 	"github.com/fanfold/fanfold/internal/text/units"
-	"github.com/fanfold/fanfold/internal/wait"
 )
 
 func newBackup(a *app) *cobra.Command {
@@ -94,15 +92,8 @@ func (a *app) writeLoss(l backup.Loss) {
 
 // showBytes shows progress as one line on a terminal, and elsewhere with a new line every ten seconds.
 func (a *app) showBytes(doing string) (p *backup.Progress, stop func()) {
-	var writing sync.Mutex
-	p = &backup.Progress{Note: func(format string, args ...any) {
-		writing.Lock()
-		defer writing.Unlock()
-		if a.errTerminal {
-			fmt.Fprint(a.stderr, eraseLine)
-		}
-		fmt.Fprintf(a.stderr, format+"\n", args...)
-	}}
+	notes := &noter{a: a}
+	p = &backup.Progress{Note: notes.note}
 	began := time.Now()
 	line := func() string {
 		if p.Total.Load() == 0 {
@@ -110,20 +101,7 @@ func (a *app) showBytes(doing string) (p *backup.Progress, stop func()) {
 		}
 		return fmt.Sprintf("%s: %s of %s, %s", doing, units.FormatBytes(p.Done.Load()), units.FormatBytes(p.Total.Load()), units.FormatElapsed(time.Since(began)))
 	}
-	if a.errTerminal {
-		return p, showProgress(a.stderr, line)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	var showing sync.WaitGroup
-	showing.Go(func() {
-		for wait.For(ctx, 10*time.Second) {
-			p.Note("%s", line())
-		}
-	})
-	return p, func() {
-		cancel()
-		showing.Wait()
-	}
+	return p, notes.show(line)
 }
 
 func newBackupCreate(a *app) *cobra.Command {

@@ -22,6 +22,7 @@ type securityFlags struct {
 	file, user, passwordFile string
 	authorities, cert, key   string
 	profile, profileFile     string
+	passwordVariable         string // of the environment
 }
 
 // systemAuthorities, as the file of authorities, means those that the operating system trusts.
@@ -31,6 +32,7 @@ const systemAuthorities = "system"
 var clientFlagNames = []string{"brokers", "timeout", "user", "login", "password-file", "tls-ca", "tls-cert", "tls-key", "client-config", "profile", "profile-file"}
 
 func (s *securityFlags) add(flags *pflag.FlagSet) {
+	s.passwordVariable = "FANFOLD_PASSWORD"
 	flags.StringVar(&s.user, "user", os.Getenv("FANFOLD_USER"), "`NAME` to log in with (environment: FANFOLD_USER)")
 	flags.StringVar(&s.user, "login", s.user, "the same `NAME`, also for verbs whose --user means something else")
 	flags.StringVar(&s.passwordFile, "password-file", os.Getenv("FANFOLD_PASSWORD_FILE"), "`FILE` with the password (environment: FANFOLD_PASSWORD_FILE); without it, FANFOLD_PASSWORD in the environment counts, or a question")
@@ -173,7 +175,7 @@ func (a *app) password(user string) (string, error) {
 	if file := a.securityFlags.passwordFile; file != "" {
 		return readPassword(file)
 	}
-	if password := os.Getenv("FANFOLD_PASSWORD"); password != "" {
+	if password := os.Getenv(a.securityFlags.passwordVariable); password != "" {
 		return password, nil
 	}
 	if p := a.profile; p.User == user {

@@ -80,6 +80,7 @@ have, and any other program by HTTP.`,
 	register(root, groupClient, newQuota(a))
 	register(root, groupClient, newCluster(a))
 	register(root, groupClient, newBackup(a))
+	register(root, groupClient, newMirror(a))
 	register(root, groupClient, newBench(a))
 	register(root, groupOther, newProfile(a))
 	register(root, groupOther, newVersion(a))

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/text/printable"
 	"github.com/fanfold/fanfold/internal/text/table"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
@@ -79,6 +80,9 @@ func (a *app) writeTopic(out io.Writer, t *admin.DescribedTopic) error {
 	fmt.Fprintf(out, "  partitions  %d\n  replicas    %d\n", len(t.Partitions), t.Replicas)
 	if t.Internal {
 		fmt.Fprintln(out, "  internal    yes")
+	}
+	if m := t.Mirror; m != nil {
+		fmt.Fprintf(out, "  mirror      %s\n", printable.Line(m.Text()))
 	}
 	fmt.Fprintf(out, "  durability  %s\n", t.Durability.Text)
 	if t.MinInSync != nil {

@@ -15,6 +15,8 @@ tests:
       - {series: 'fanfold_cluster_risks{job="fanfold", instance="a", kind="few_replicas"}', values: "0x20 50x5 0x35"} # internal topics grow
       - {series: 'fanfold_partitions_offline{job="fanfold", instance="a"}', values: "0x60"}
       - {series: 'fanfold_log_corruptions_total{job="fanfold", instance="a"}', values: "1x60"}
+      - {series: 'fanfold_mirror_behind_seconds{job="fanfold", instance="a", topic="t"}', values: "4x60"}
+      - {series: 'fanfold_mirror_lost_records_total{job="fanfold", instance="a", topic="t"}', values: "7x60"}
       - {series: 'fanfold_log_sync_seconds_bucket{job="fanfold", instance="a", le="0.5"}', values: "0+100x60"}
       - {series: 'fanfold_log_sync_seconds_bucket{job="fanfold", instance="a", le="+Inf"}', values: "0+100x60"}
       - {series: 'fanfold_consumergroup_lag_seconds{job="fanfold", instance="a", consumergroup="g", topic="t", partition="0"}', values: "60x60"}
@@ -59,6 +61,9 @@ tests:
       - {series: 'process_max_fds{job="fanfold", instance="a"}', values: "1000x400"}
       - {series: 'fanfold_consumergroup_lag_seconds{job="fanfold", instance="a", consumergroup="g", topic="t", partition="0"}', values: "3600x400"}
       - {series: 'kafka_consumergroup_current_offset_sum{job="fanfold", instance="a", consumergroup="g", topic="t"}', values: "60x400"}
+      - {series: 'fanfold_mirror_behind_seconds{job="fanfold", instance="a", topic="t"}', values: "0+60x400"}
+      - {series: 'fanfold_mirror_problems{job="fanfold", instance="a", topic="t"}', values: "1x400"}
+      - {series: 'fanfold_mirror_lost_records_total{job="fanfold", instance="a", topic="t"}', values: "0+1x400"}
       - {series: 'fanfold_group_state{job="fanfold", instance="a", group="g", type="share", state="growing"}', values: "1x400"}
       - {series: 'fanfold_group_state{job="fanfold", instance="a", group="h", type="share", state="nobody"}', values: "1x400"}
       - {series: 'fanfold_group_state{job="fanfold", instance="a", group="i", type="share", state="stuck"}', values: "1x400"}
@@ -82,6 +87,9 @@ tests:
           - {labels: '{alertname="FanfoldWorkWithoutRight"}', value: 1}
           - {labels: '{alertname="FanfoldOpenFiles"}', value: 1}
           - {labels: '{alertname="FanfoldGroupBehind"}', value: 1}
+          - {labels: '{alertname="FanfoldMirrorBehind"}', value: 1}
+          - {labels: '{alertname="FanfoldMirrorProblem"}', value: 1}
+          - {labels: '{alertname="FanfoldMirrorLostRecords"}', value: 1}
           - {labels: '{alertname="FanfoldTooFewConsumers"}', value: 1}
           - {labels: '{alertname="FanfoldNoConsumers"}', value: 1}
           - {labels: '{alertname="FanfoldConsumersStuck"}', value: 1}

@@ -54,6 +54,7 @@ type Client struct {
 	more         []kgo.Opt
 	newer        atomic.Pointer[kgo.Broker] // see askNewer
 	called       atomic.Pointer[kgo.Broker] // it has answered the last call about queues
+	turns        atomic.Uint32              // see anyBroker
 	olderBrokers atomic.Bool                // they do not know the calls about many jobs
 	dialing      struct {
 		sync.Mutex

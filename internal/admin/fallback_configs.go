@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
@@ -23,6 +24,21 @@ func groupConfigs(ctx context.Context, c *Client, groups ...string) (map[string]
 		}
 	}
 	return found, err
+}
+
+// OwnQueueConfigs returns the configs that were set for a queue, as far as Fanfold knows them.
+func OwnQueueConfigs(ctx context.Context, c *Client, q Queue) (map[string]string, error) {
+	all, err := queueConfigs(ctx, c, q)
+	if err != nil {
+		return nil, err
+	}
+	own := map[string]string{}
+	for _, config := range all {
+		if config.Value != nil && config.Source == int8(configs.DynamicGroup) && configs.Lookup(configs.Group, config.Name) != nil {
+			own[config.Name] = *config.Value
+		}
+	}
+	return own, nil
 }
 
 // visibleGroupConfigs is groupConfigs, but it goes on after a group whose configs the client may not see.

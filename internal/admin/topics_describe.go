@@ -28,6 +28,7 @@ type DescribedTopic struct {
 	Replicas   int                  `json:"replicas"`
 	MinInSync  *int                 `json:"min_insync_replicas"`
 	Durability Durability           `json:"durability"`
+	Mirror     *MirrorStatus        `json:"mirror,omitempty"`
 	Partitions []DescribedPartition `json:"partitions"`
 	Configs    []DescribedConfig    `json:"configs"`
 	Hidden     error                `json:"-"` // the right that is missing for Configs, which are then null
@@ -114,6 +115,7 @@ func DescribeTopic(ctx context.Context, c *Client, name string) (*DescribedTopic
 	if err != nil {
 		return nil, err
 	}
+	gatherMirrors(ctx, c, topics)
 	err = gatherConfigs(ctx, c, topics, []string{name}, true)
 	return &topics[0], cmp.Or(err, topics[0].Hidden)
 }
@@ -124,6 +126,7 @@ func gatherTopics(ctx context.Context, c *Client, details kadm.TopicDetails, nam
 	if err != nil {
 		return nil, err
 	}
+	gatherMirrors(ctx, c, topics)
 	if err := gatherConfigs(ctx, c, topics, names, all); err != nil {
 		return nil, err
 	}

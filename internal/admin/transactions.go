@@ -175,6 +175,20 @@ func (c *Client) openTransactions(ctx context.Context, of kadm.TopicsSet) ([]Ope
 	return open, failures
 }
 
+// OldestTransaction returns the transaction that holds back the readers of committed records in a partition, or nil. It
+// has its transactional id if the brokers tell that: Kafka does from 3.0 on, to a user who may describe it.
+func OldestTransaction(ctx context.Context, c *Client, topic string, partition int32) (*OpenTransaction, error) {
+	var of kadm.TopicsSet
+	of.Add(topic, partition)
+	open, failures := c.openTransactions(ctx, of)
+	if len(open) == 0 {
+		return nil, failures.First(nil)
+	}
+	owners, _ := c.transactionsOf(ctx, open[:1]) // the producer's id names it too
+	open[0].TransactionalID = owners[open[0].ProducerID].ID
+	return &open[0], nil
+}
+
 // transactionsOf finds the open transactions of producers, by producer id.
 func (c *Client) transactionsOf(ctx context.Context, open []OpenTransaction) (map[int64]Transaction, Failures) {
 	producers := map[int64]bool{}

@@ -157,6 +157,30 @@ groups:
           summary: "Work has stopped, because its owner was deleted or lacks a right ({{ $labels.kind }}: {{ $value }})"
           description: "The nodes' logs name it. fanfold queue describe and fanfold schedule describe say how to take it over."
 
+      - alert: FanfoldMirrorBehind
+        expr: max by (job, namespace, topic) (fanfold_mirror_behind_seconds{job="fanfold"}) > 300
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The mirror {{ $labels.topic }} is {{ $value | humanizeDuration }} behind its source"
+          description: "fanfold mirror status says whether it runs, and what holds it back."
+
+      - alert: FanfoldMirrorProblem
+        expr: max by (job, namespace, topic) (fanfold_mirror_problems{job="fanfold"}) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The mirror {{ $labels.topic }} has a problem"
+          description: "fanfold mirror status names it."
+
+      # The series moves with the leader of the metadata, so the nodes are joined first.
+      - alert: FanfoldMirrorLostRecords
+        expr: increase((max by (job, namespace, topic) (fanfold_mirror_lost_records_total{job="fanfold"}))[1h:1m]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "The source of the mirror {{ $labels.topic }} has deleted records before they were copied"
+          description: "fanfold mirror status names the offsets. Raise the source's retention, or the mirror's rate."
+
       # docs/guides/scaling.md explains the states of groups.
       - alert: FanfoldTooFewConsumers
         expr: max by (job, namespace, group) (fanfold_group_state{job="fanfold", state="growing"}) > 0

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/text/recordtext"
 	"github.com/fanfold/fanfold/internal/text/units"
@@ -282,6 +284,8 @@ func (p *Publisher) reason(r *kgo.Record, err error) error {
 		return fmt.Errorf("%s: %s with key and headers are too much; %s", where, units.FormatBytes(int64(len(r.Key)+len(r.Value))), p.limitText())
 	case errors.Is(err, kerr.PolicyViolation):
 		return fmt.Errorf("%s: a queue of the topic is full; publish the rest when its workers have caught up, or raise its limit with: fanfold queue create %s --max-length LIMIT", where, p.cfg.Topic)
+	case errors.Is(err, kerr.InvalidTopicException) && cluster.ValidateTopicName(p.cfg.Topic) == nil && !strings.HasPrefix(p.cfg.Topic, "__"):
+		return fmt.Errorf("%s: the topic is a mirror of one in another cluster; write there, or end that with: fanfold mirror promote %s", where, p.cfg.Topic)
 	case errors.Is(err, context.Canceled), errors.Is(err, kgo.ErrAborting):
 		if address, dialErr := p.client.DialFailure(); dialErr != nil {
 			return fmt.Errorf("%s: the broker at %s cannot be reached: %s", where, address, admin.RootCause(dialErr))

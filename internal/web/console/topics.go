@@ -84,7 +84,7 @@ func (r *request) topicPage() error {
 		},
 	})
 	return r.page(page{Template: "topic", Title: t.Name, Section: "topics", Live: true}, dict(
-		"Head", head, "Topic", t, "Contents", t.Contents(), "List", l, "MayGrow", r.may(queue.OpConfigure, t.Name, ""),
+		"Head", head, "Topic", t, "Contents", t.Contents(), "List", l, "MayGrow", (t.Mirror == nil || t.Mirror.PromotedAt != nil) && r.may(queue.OpConfigure, t.Name, ""),
 	))
 }
 

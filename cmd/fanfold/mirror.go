@@ -1,0 +1,202 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"path"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/mirror"
+	"github.com/fanfold/fanfold/internal/text/printable"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+func newMirror(a *app) *cobra.Command {
+	cmd := markClient(&cobra.Command{
+		Use:   "mirror",
+		Short: "Copy topics from Kafka or another Fanfold, with the same offsets",
+		Long: `A mirror is a topic here that follows one in another cluster, the source. Each
+record keeps its partition, offset, timestamp, key and headers, and the offsets
+of consumer groups come along. Use it to move in from Kafka 2.8 or later, or to
+keep a second cluster in another region. Nothing is written to the source.
+
+A mirror refuses producers, and its queues deliver nothing, until you promote it.
+
+--brokers and the usual login are for this cluster. The source has flags of its
+own, which begin with --from.`,
+		Example: `  fanfold mirror check --from old.example:9092    what comes along, and what does not
+  fanfold mirror run --from old.example:9092      copies, and goes on following
+  fanfold mirror status
+  fanfold mirror promote orders                   from now on it is written here`,
+		Args: cobra.ArbitraryArgs,
+		RunE: groupOf,
+	})
+	cmd.AddCommand(newMirrorCheck(a), newMirrorRun(a), newMirrorStatus(a), newMirrorPromote(a))
+	return cmd
+}
+
+// fromFlags say how to reach the source of a mirror. Nothing of this cluster's login goes there.
+type fromFlags struct {
+	brokers []string
+	securityFlags
+}
+
+func addFromFlags(cmd *cobra.Command, usage string) *fromFlags {
+	s := &fromFlags{securityFlags: securityFlags{passwordVariable: "FANFOLD_FROM_PASSWORD"}}
+	flags := cmd.Flags()
+	flags.StringSliceVar(&s.brokers, "from", nil, usage)
+	flags.StringVar(&s.user, "from-user", os.Getenv("FANFOLD_FROM_USER"), "`NAME` to log in with at the source (environment: FANFOLD_FROM_USER)")
+	flags.StringVar(&s.passwordFile, "from-password-file", "", "`FILE` with that password; without it, FANFOLD_FROM_PASSWORD in the environment counts, or a question")
+	flags.StringVar(&s.authorities, "from-tls-ca", os.Getenv("FANFOLD_FROM_TLS_CA"),
+		"encrypt for the source, and trust the authorities in this PEM `FILE` (environment: FANFOLD_FROM_TLS_CA); system: those of this machine")
+	flags.StringVar(&s.cert, "from-tls-cert", "", "show the source the certificate in this PEM `FILE`")
+	flags.StringVar(&s.key, "from-tls-key", "", "`FILE` with its key, if that is another")
+	flags.StringVar(&s.file, "from-client-config", os.Getenv("FANFOLD_FROM_CLIENT_CONFIG"),
+		"`FILE` with the settings of a Kafka client of the source, such as client.properties (environment: FANFOLD_FROM_CLIENT_CONFIG)")
+	return s
+}
+
+// ofSource rewrites the advice in an error of connecting, which names the flags for this cluster.
+var ofSource = strings.NewReplacer(
+	"--user or --login", "--from-user", "--login and --user", "--from-user", "--tls-", "--from-tls-", "--password-file", "--from-password-file",
+	"--client-config", "--from-client-config", "FANFOLD_PASSWORD", "FANFOLD_FROM_PASSWORD", " start one with: fanfold serve", "",
+)
+
+// connectSource also returns the addresses that it has used. known are those for which no flag or file names any.
+func (a *app) connectSource(ctx context.Context, s *fromFlags, known []string) (*admin.Client, []string, error) {
+	source := &app{stdin: a.stdin, stderr: a.stderr, inTerminal: a.inTerminal, timeout: a.timeout, securityFlags: s.securityFlags, brokers: known}
+	if len(s.brokers) > 0 {
+		source.brokers = s.brokers
+		source.brokersSet = "--from" // so that a file does not replace them
+	}
+	_, err := source.clientSecurity()
+	if err == nil && (len(source.brokers) == 0 || slices.Contains(source.brokers, "")) {
+		return nil, nil, usagef("say which cluster to copy from, for example: --from old.example:9092")
+	}
+	var c *admin.Client
+	if err == nil {
+		c, err = source.connect(ctx, mirror.ClientOptions()...)
+	}
+	if err == nil || errors.Is(err, admin.ErrInterrupted) {
+		return c, source.brokers, err
+	}
+	text := "the source: " + ofSource.Replace(err.Error())
+	if _, wrong := errors.AsType[*usageError](err); wrong {
+		return nil, nil, usagef("%s", text)
+	}
+	return nil, nil, errors.New(text)
+}
+
+// choiceOf reads names and patterns of topics.
+func choiceOf(include, exclude []string) (mirror.Choice, error) {
+	for _, pattern := range slices.Concat(include, exclude) {
+		if _, err := path.Match(pattern, ""); err != nil {
+			return mirror.Choice{}, usagef("pattern %q: a [ is not closed", pattern)
+		}
+		if strings.ContainsAny(pattern, ",|^$+()") && !strings.Contains(pattern, "[") || pattern == "" {
+			return mirror.Choice{}, usagef("%q is no topic and no pattern: write one for each topic, with * for any text, as in: orders 'pay.*'", pattern)
+		}
+	}
+	return mirror.Choice{Include: include, Exclude: exclude}, nil
+}
+
+// mirrorFlags are those that check and run share.
+type mirrorFlags struct {
+	source   *fromFlags
+	exclude  []string
+	replicas int
+	rate     sizeFlag
+}
+
+func addMirrorFlags(cmd *cobra.Command) *mirrorFlags {
+	f := &mirrorFlags{source: addFromFlags(cmd, "`HOST:PORT,...` of one or more brokers of the source")}
+	cmd.Flags().StringSliceVar(&f.exclude, "exclude", nil, "leave out the topics with this name or `PATTERN`; may be repeated")
+	cmd.Flags().IntVar(&f.replicas, "replicas", 0, "`NUMBER` of replicas of new topics; without it, this cluster's default")
+	return f
+}
+
+// withMirror connects to both clusters.
+func (a *app) withMirror(ctx context.Context, f *mirrorFlags, topics []string, note func(string, ...any), do func(*mirror.Mirror) error) error {
+	choice, err := choiceOf(topics, f.exclude)
+	if err != nil {
+		return err
+	}
+	if f.replicas < 0 || f.replicas > math.MaxInt16 {
+		return usagef("--replicas is %d; write for example: --replicas 3", f.replicas)
+	}
+	source, from, err := a.connectSource(ctx, f.source, nil)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	target, err := a.connect(ctx, mirror.ClientOptions()...)
+	if err != nil {
+		return err
+	}
+	defer target.Close()
+	m, err := mirror.New(ctx, mirror.Config{Source: source, Target: target, From: from, Topics: choice, Replicas: int16(f.replicas), Rate: int64(f.rate), Note: note})
+	if err != nil {
+		return err
+	}
+	return do(m)
+}
+
+func newMirrorRun(a *app) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "run [TOPIC|PATTERN...]",
+		Short: "Copy topics and the offsets of their groups, and go on following",
+		Long: `Copies the chosen topics of the source, or all of them, until it is stopped. It
+follows new topics, partitions and configs, and deletes what the source deletes.
+Only committed records are copied. A group's offsets are copied until the group
+first joins or commits here.
+
+It keeps no state of its own: stop or kill it at any time, and start it again on
+any machine. It waits out an outage of either cluster, and says what is wrong.`,
+		Example: `  fanfold mirror run --from old.example:9092
+  fanfold mirror run orders 'payments.*' --from old.example:9092 --rate 50MB
+  fanfold mirror run --exclude '*-repartition' --from-client-config client.properties`,
+	}
+	f := addMirrorFlags(cmd)
+	cmd.Flags().Var(&f.rate, "rate", "read at most this many bytes in a second from the source, such as 50MB")
+	cmd.RunE = func(cmd *cobra.Command, topics []string) error {
+		defer debug.SetGCPercent(debug.SetGCPercent(50)) // the heap is a few large buffers, which are cheap to collect
+		notes := &noter{a: a}
+		note := func(format string, args ...any) {
+			notes.note("%s %s", time.Now().Format(time.DateTime), printable.Line(fmt.Sprintf(format, args...)))
+		}
+		err := a.withMirror(cmd.Context(), f, topics, note, func(m *mirror.Mirror) error {
+			defer notes.show(mirrorProgress(m))()
+			return m.Run(cmd.Context())
+		})
+		if cmd.Context().Err() != nil { // this is how it ends
+			return nil
+		}
+		return err
+	}
+	return cmd
+}
+
+// mirrorProgress returns a function that makes the line of progress. One goroutine calls it.
+func mirrorProgress(m *mirror.Mirror) func() string {
+	var before, perSecond int64
+	since := time.Now()
+	return func() string {
+		p := m.Progress()
+		if took := time.Since(since); took >= time.Second {
+			perSecond = int64(float64(p.Bytes-before) / took.Seconds())
+			before = p.Bytes
+			since = time.Now()
+		}
+		return fmt.Sprintf("mirroring %s: %s copied, %s/s, %s behind",
+			units.Plural(int64(p.Topics), "topic"), units.Plural(p.Records, "record"), units.FormatBytes(perSecond), units.FormatCount(p.Lag))
+	}
+}

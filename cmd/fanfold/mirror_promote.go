@@ -1,0 +1,128 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/mirror"
+	"github.com/fanfold/fanfold/internal/text/printable"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+func newMirrorPromote(a *app) *cobra.Command {
+	opts := mirror.PromoteOptions{Quiet: 5 * time.Second}
+	cmd := &cobra.Command{
+		Use:   "promote TOPIC|PATTERN...",
+		Short: "Make mirrors ordinary topics, which are written here",
+		Long: `Ends the copying of some topics, so that producers can write here. This cannot be
+undone. First stop their producers at the source, and the workers of their queues.
+
+It checks that the source is quiet, and that the copy has all its records. Then
+it moves the queues, which go on at their oldest unfinished job, together with
+their dead-letter topics. If a check fails, nothing is promoted.
+
+It asks the source at the address that "mirror run" had. Give the source's login
+again. If the source is lost, --force promotes what is here, and says how far
+behind that was.`,
+		Example: `  fanfold mirror promote orders
+  fanfold mirror promote 'payments.*' --from-client-config client.properties
+  fanfold mirror promote '*' --force --dry-run    the source is lost: what would be missing?`,
+		Args:              withUsage(cobra.MinimumNArgs(1)),
+		ValidArgsFunction: a.completeTopics(0),
+	}
+	source := addFromFlags(cmd, "`HOST:PORT,...` of the source, if it has another address from here")
+	cmd.Flags().Var((*durationFlag)(&opts.Quiet), "quiet-for", "how long the source must get no record")
+	cmd.Flags().BoolVar(&opts.Force, "force", false, "promote what is here, also if the source is lost, is not quiet or has more")
+	cmd.Flags().BoolVar(&opts.DryRun, "dry-run", false, "make the checks and show the result, but change nothing")
+	isJSON := addOutput(cmd)
+	cmd.RunE = func(cmd *cobra.Command, topics []string) error {
+		choice, err := choiceOf(topics, nil)
+		if err != nil {
+			return err
+		}
+		promoted, failure := a.promote(cmd.Context(), source, choice, opts)
+		if promoted == nil {
+			return failure
+		}
+		return cmp.Or(a.answer(isJSON(), promoted, func() error { return a.writePromoted(promoted, opts.DryRun) }, false), failure)
+	}
+	return cmd
+}
+
+func (a *app) promote(ctx context.Context, flags *fromFlags, choice mirror.Choice, opts mirror.PromoteOptions) ([]mirror.Promoted, error) {
+	target, err := a.connect(ctx, mirror.ClientOptions()...)
+	if err != nil {
+		return nil, err
+	}
+	defer target.Close()
+	mirrors, err := mirror.Promotable(ctx, target, choice, a.noteLine)
+	if err != nil {
+		return nil, err
+	}
+	if len(mirrors) == 0 {
+		return []mirror.Promoted{}, nil
+	}
+	from := mirrors[0].Source.Brokers
+	source, _, err := a.connectSource(ctx, flags, from)
+	_, wrong := errors.AsType[*usageError](err)
+	switch {
+	case err == nil:
+		defer source.Close()
+	case wrong || errors.Is(err, admin.ErrInterrupted):
+		return nil, err
+	case !opts.Force:
+		return nil, fmt.Errorf("%w. Nothing is promoted; if the source is lost, add --force", err)
+	default:
+		a.noteLine("%v", err)
+	}
+	return mirror.Promote(ctx, mirror.Config{Source: source, Target: target, From: from, Note: a.noteLine}, mirrors, opts)
+}
+
+func (a *app) writePromoted(all []mirror.Promoted, dryRun bool) error {
+	done := "is promoted"
+	if dryRun {
+		done = "would be promoted"
+	}
+	for i := range all {
+		p := &all[i]
+		fmt.Fprintf(a.stdout, "%s %s: %s\n", p.Topic, done, whatItLacks(p))
+		for _, q := range p.Queues {
+			fmt.Fprintf(a.stdout, "  %s\n", printable.Line(howItGoesOn(admin.Queue{Topic: p.Topic, Group: q.Group}, q)))
+		}
+		for _, note := range p.Notes {
+			fmt.Fprintf(a.stdout, "  %s\n", printable.Line(note))
+		}
+	}
+	return nil
+}
+
+func whatItLacks(p *mirror.Promoted) string {
+	switch {
+	case p.SeenAgo != nil:
+		return fmt.Sprintf("it lacks %s that the source had %s ago, and whatever the source got later. It was last complete %s ago",
+			units.Plural(p.Missing, "record"), units.FormatAge(*p.SeenAgo), units.FormatAge(*p.Behind))
+	case p.Missing > 0:
+		return fmt.Sprintf("it lacks %s of the source. It was last complete %s ago", units.Plural(p.Missing, "record"), units.FormatAge(*p.Behind))
+	}
+	return "it ends at the same offsets as the source"
+}
+
+func howItGoesOn(name admin.Queue, q mirror.PromotedQueue) string {
+	text := fmt.Sprintf("%s goes on with %s", name, units.Plural(q.Jobs, "job"))
+	switch {
+	case q.Again == nil && q.Jobs > 0:
+		text += "; those that the source has finished run again"
+	case q.Again != nil && *q.Again > 0:
+		text += fmt.Sprintf("; up to %s of them were finished at the source, and run again", units.FormatCount(*q.Again))
+	}
+	if q.Paused {
+		text += "; it is paused there, so look at: fanfold queue describe " + name.Args()
+	}
+	return text
+}

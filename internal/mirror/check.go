@@ -1,0 +1,129 @@
+package mirror
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+// Checked says what a mirror would bring along.
+type Checked struct {
+	Topics []CheckedTopic `json:"topics"`
+	Groups []CheckedGroup `json:"groups"`
+	// Problems keep some groups from coming along.
+	Problems []string `json:"problems"`
+}
+
+// CheckedTopic is a chosen topic of the source.
+type CheckedTopic struct {
+	Topic      string `json:"topic"`
+	Partitions int    `json:"partitions"`
+	Offsets    int64  `json:"offsets"` // between the starts and the ends of its partitions
+	// Result is one of: new, empty here, mirror, promoted, refused.
+	Result  string                `json:"result"`
+	Why     string                `json:"why,omitempty"` // it is refused
+	LeftOut []admin.LeftOutConfig `json:"configs_left_out"`
+}
+
+// CheckedGroup is a group of the source that reads chosen topics.
+type CheckedGroup struct {
+	Group  string   `json:"group"`
+	Queue  bool     `json:"queue"`
+	Topics []string `json:"topics"`
+	// Others are the topics that it reads too, and that are not mirrored.
+	Others []string `json:"other_topics,omitempty"`
+}
+
+// Refused is the Result of a topic that cannot be mirrored.
+const Refused = "refused"
+
+// Check finds out what Run would do. It changes nothing in either cluster.
+func (m *Mirror) Check(ctx context.Context) (*Checked, error) {
+	if err := m.checkChoice(); err != nil {
+		return nil, err
+	}
+	before, _, err := admin.ListMirrors(ctx, m.target.Client, "")
+	if err != nil {
+		return nil, err
+	}
+	if err := m.follow(ctx, true); err != nil {
+		return nil, err
+	}
+	isMirror := map[string]bool{}
+	for i := range before {
+		isMirror[before[i].Topic] = true
+	}
+	names := m.chosen(m.source.layout.Load())
+	starts := m.source.offsets(ctx, logStart, names)
+	ends := m.source.offsets(ctx, highWatermark, names)
+	c := &Checked{Topics: make([]CheckedTopic, len(names)), Groups: []CheckedGroup{}, Problems: []string{}}
+	jobs := make([]func(), len(names))
+	for i, name := range names {
+		jobs[i] = func() { c.Topics[i] = m.checkTopic(ctx, name, isMirror[name], starts[name], ends[name]) }
+	}
+	wait.Parallel(jobs, anchorsInParallel)
+	m.syncReaders(ctx, true)
+	m.checkReaders(c)
+	return c, ctx.Err()
+}
+
+func (m *Mirror) checkTopic(ctx context.Context, name string, isMirror bool, starts, ends topicOffsets) CheckedTopic {
+	f := m.topics.Load()
+	t := CheckedTopic{Topic: name, Partitions: len(ends.at), Offsets: lagOf(ends.at, starts.at), LeftOut: append([]admin.LeftOutConfig{}, f.configs[name].LeftOut...)}
+	state := f.mirrors[name]
+	err := f.left[name]
+	switch {
+	case state == nil:
+	case state.Failure != nil:
+		err = state.Failure
+	case ends.err != nil:
+		err = ends.err
+	default: // only a fetch shows the right to read
+		_, err = m.source.fetchOne(ctx, m.source.layout.Load().topics[name].leaders[0].node, place{name, 0}, ends.at[0])
+	}
+	switch {
+	case state != nil && state.Promoted():
+		t.Result = admin.MirrorPromoted
+	case err != nil:
+		t.Result = Refused
+		t.Why = err.Error()
+	case isMirror:
+		t.Result = "mirror"
+	case m.target.layout.Load().topics[name] != nil:
+		t.Result = "empty here"
+	default:
+		t.Result = "new"
+	}
+	return t
+}
+
+func (m *Mirror) checkReaders(c *Checked) {
+	r := m.groups.Load()
+	groups := map[string]*CheckedGroup{}
+	add := func(g CheckedGroup, topic string) {
+		if groups[g.Group] == nil {
+			groups[g.Group] = &g
+		}
+		groups[g.Group].Topics = append(groups[g.Group].Topics, topic)
+	}
+	for _, topic := range slices.Sorted(maps.Keys(r.topics)) {
+		for _, g := range r.groups[topic] {
+			add(CheckedGroup{Group: g.Name, Others: m.syncer.groups[g.Name].others}, topic)
+		}
+		for _, q := range r.queues[topic] {
+			add(CheckedGroup{Group: q.Group, Queue: true}, topic)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(groups)) {
+		c.Groups = append(c.Groups, *groups[name])
+	}
+	if r.failure != nil {
+		c.Problems = append(c.Problems, r.failure.Error())
+	}
+	if len(r.hidden) > 0 {
+		c.Problems = append(c.Problems, r.hiddenText())
+	}
+}

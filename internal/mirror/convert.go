@@ -1,0 +1,207 @@
+package mirror
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+// maxGap is how many offsets in a row may be without a record, also before the first. It takes 2,048 batches to fill them.
+const maxGap = 2048 * record.MaxGap
+
+// errDiverged says that the copy has records which the source has not.
+var errDiverged = errors.New("the source's log has gone back, as after an unclean election or a restore. " +
+	"To keep the copy, promote it with --force; to copy the source again, delete the topic here")
+
+// cursor turns the batches of a source's partition into those of its copy.
+type cursor struct {
+	end  int64 // of the copy, with all batches that were made
+	next int64 // where to read on. Below end it compares; above end the offsets between have no record
+	// anchor is the copy's last batch with records. Without one, its Records is 0.
+	anchor record.Header
+	holes  bool // compaction has removed records that were not copied
+}
+
+// cursorAt returns the cursor of a copy that ends at an offset.
+func cursorAt(end int64, anchor record.Header) cursor {
+	if anchor.Records == 0 {
+		return cursor{end: end, next: end}
+	}
+	return cursor{end: end, next: anchor.BaseOffset, anchor: anchor}
+}
+
+// verified reports whether the source was seen to have what the copy ends with.
+func (c *cursor) verified() bool { return c.next >= c.end }
+
+// convert returns the batches that continue the copy, given the answer to a fetch of committed records at c.next. They
+// are parts of the answer, which it changes. Those before an error are good.
+func (c *cursor) convert(answer *kmsg.FetchResponseTopicPartition) (batches [][]byte, _ error) {
+	if answer.HighWatermark < c.end {
+		return nil, c.wentBack(answer.HighWatermark)
+	}
+	v := conversion{cursor: c, aborts: answer.AbortedTransactions, aborting: map[int64]bool{}}
+	slices.SortFunc(v.aborts, func(a, b abortedTransaction) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
+	for rest := answer.RecordBatches; ; {
+		entry := firstEntry(rest)
+		if entry == nil {
+			break
+		}
+		if err := v.entry(entry); err != nil {
+			return v.batches, err
+		}
+		rest = rest[len(entry):]
+	}
+	if c.next >= answer.HighWatermark { // no record follows for now, and consumers must come to the same end
+		err := v.fill(c.next, func(base, offsets int64) []byte { return record.AppendGapMarker(nil, base, offsets, -1) })
+		return v.batches, err
+	}
+	return v.batches, nil
+}
+
+func (c *cursor) wentBack(sourceEnd int64) error {
+	return fmt.Errorf("the source ends at offset %d, and the copy at %d: %w", sourceEnd, c.end, errDiverged)
+}
+
+// In all formats an entry of a log begins with its offset and its length, and has its format at the same place.
+const (
+	lengthAt  = 8
+	lengthEnd = 12
+	formatAt  = 16
+)
+
+// firstEntry returns the batch or message that b begins with. It is nil if that is not whole: Kafka cuts answers anywhere.
+func firstEntry(b []byte) []byte {
+	if len(b) <= formatAt {
+		return nil
+	}
+	size := lengthEnd + int64(binary.BigEndian.Uint32(b[lengthAt:]))
+	if size > int64(len(b)) {
+		return nil
+	}
+	return b[:max(size, formatAt+1)] // one that is too short fails its checks
+}
+
+type abortedTransaction = kmsg.FetchResponseTopicPartitionAbortedTransaction
+
+// conversion is one call of convert.
+type conversion struct {
+	*cursor
+	aborts   []abortedTransaction // that have not begun yet, by their first offset
+	aborting map[int64]bool       // the producers within such a transaction
+	batches  [][]byte
+}
+
+func (v *conversion) entry(entry []byte) error {
+	if entry[formatAt] >= record.Magic {
+		return v.batch(entry)
+	}
+	batches, err := upgrade(entry)
+	if err != nil {
+		return fmt.Errorf("the source's message at offset %d cannot be read: %w", v.next, err)
+	}
+	for _, b := range batches {
+		if err := v.batch(b); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (v *conversion) batch(b []byte) error {
+	h, err := record.Verify(b) // before the batch gets a new CRC, which would hide damage
+	if err != nil {
+		return fmt.Errorf("the source's batch at offset %d is damaged: %w", v.next, err)
+	}
+	copied := !v.isAborted(&h, b) && !h.IsControl() && h.Records > 0
+	if h.NextOffset() <= v.next {
+		return nil
+	}
+	if copied {
+		record.ClearProducer(b)
+		h, _ = record.ParseHeader(b) // it was verified
+	}
+	if h.BaseOffset < v.end && !v.agrees(&h, copied) {
+		return fmt.Errorf("the source has other records at offset %d than the copy: %w", h.BaseOffset, errDiverged)
+	}
+	if h.NextOffset() > v.end {
+		v.holes = v.holes || h.BaseOffset > v.next || !h.IsControl() && isCompacted(&h)
+		if err := v.take(&h, b, copied); err != nil {
+			return err
+		}
+	}
+	v.next = h.NextOffset()
+	return nil
+}
+
+// take continues the copy with a batch of the source. What is neither copied nor a marker becomes part of a later gap.
+func (v *conversion) take(h *record.Header, b []byte, copied bool) error {
+	if h.IsControl() && h.Records > 0 {
+		return v.fill(h.NextOffset(), func(base, offsets int64) []byte { return record.AppendGapMarker(nil, base, offsets, h.MaxTimestamp) })
+	}
+	if !copied {
+		return nil
+	}
+	if err := v.fill(h.BaseOffset, func(base, offsets int64) []byte { return record.AppendGap(nil, base, offsets) }); err != nil {
+		return err
+	}
+	v.batches = append(v.batches, b)
+	v.anchor = *h
+	v.end = h.NextOffset()
+	return nil
+}
+
+// fill brings the copy's end up to an offset. last makes the last batch of the gap.
+func (v *conversion) fill(end int64, last func(base, offsets int64) []byte) error {
+	if end-v.end > maxGap {
+		return fmt.Errorf("the source has no record from offset %d to %d, and a mirror can leave out at most %d offsets in a row", v.end, end, int64(maxGap))
+	}
+	for ; end-v.end > record.MaxGap; v.end += record.MaxGap {
+		v.batches = append(v.batches, record.AppendGapMarker(nil, v.end, record.MaxGap, -1))
+	}
+	if end > v.end {
+		v.batches = append(v.batches, last(v.end, end-v.end))
+		v.end = end
+	}
+	return nil
+}
+
+// isAborted reports whether a batch belongs to an aborted transaction. It must see all batches, in their order.
+func (v *conversion) isAborted(h *record.Header, b []byte) bool {
+	for len(v.aborts) > 0 && v.aborts[0].FirstOffset <= h.LastOffset() {
+		v.aborting[v.aborts[0].ProducerID] = true
+		v.aborts = v.aborts[1:]
+	}
+	if h.IsControl() {
+		if m, ok := record.ParseMarker(h, b[record.HeaderBytes:]); ok && !m.Commit {
+			delete(v.aborting, h.ProducerID)
+		}
+		return false
+	}
+	return h.IsTransactional() && v.aborting[h.ProducerID]
+}
+
+// agrees reports whether a batch of the source fits the offsets that the copy has already. Both clusters compact at their
+// own times, so either may have fewer records in a batch.
+func (v *conversion) agrees(h *record.Header, copied bool) bool {
+	a := &v.anchor
+	switch {
+	case h.Records == 0:
+		return true
+	case a.Records == 0 || h.BaseOffset > a.LastOffset():
+		return !copied
+	case !copied || h.BaseOffset != a.BaseOffset || h.LastOffsetDelta != a.LastOffsetDelta:
+		return false
+	}
+	return h.CRC == a.CRC || isCompacted(h) || isCompacted(a)
+}
+
+// isCompacted reports whether compaction has changed a batch.
+func isCompacted(h *record.Header) bool {
+	return int64(h.Records) <= int64(h.LastOffsetDelta) || h.HasDeleteHorizon()
+}

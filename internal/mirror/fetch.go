@@ -1,0 +1,258 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+const (
+	// Each broker of the source is asked for its part of bufferBytes, within these limits.
+	minFetchBytes = 1 << 20
+	maxFetchBytes = 4 << 20
+
+	fetchWait = 500 * time.Millisecond
+	// fetchWithin leaves a slow link time for a whole answer.
+	fetchWithin = time.Minute
+	// After an answer below smallFetchBytes a fetcher waits pauseForEach partition, because each fetch names all of them.
+	smallFetchBytes = 64 << 10
+	pauseForEach    = 100 * time.Microsecond
+)
+
+// asked is a partition in a fetch, as it was then.
+type asked struct {
+	*partition
+	turn   uint64
+	cursor cursor
+	epoch  int32
+}
+
+// fetchFrom reads the partitions that a broker of the source leads, until ctx ends.
+func (c *copier) fetchFrom(ctx context.Context, node int32) {
+	for ctx.Err() == nil {
+		partitions := c.ledBy(node)
+		if len(partitions) == 0 {
+			wait.For(ctx, idlePause)
+		} else if c.fetch(ctx, node, partitions) < smallFetchBytes {
+			wait.For(ctx, time.Duration(len(partitions))*pauseForEach)
+		}
+	}
+}
+
+// ledBy returns the partitions to fetch from a broker. It fills its answer in this order, and only the first gets a
+// batch that is larger than the limits.
+func (c *copier) ledBy(node int32) (partitions []asked) {
+	source := c.source.layout.Load()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for p := range c.each {
+		if l := p.sourceLeader(source); p.copying && l.node == node {
+			partitions = append(partitions, asked{p, p.turn, p.cursor, l.epoch})
+		}
+	}
+	slices.SortFunc(partitions, func(a, b asked) int {
+		return cmp.Or(cmp.Compare(a.served, b.served), cmp.Compare(a.name, b.name), cmp.Compare(a.number, b.number))
+	})
+	return partitions
+}
+
+// fetchRequest reads committed records by the names of topics. All brokers from Kafka 2.8 on know version 12, and not all
+// of them have topic ids. A topic that is made again is noticed by its leader epochs, or else by the next layout.
+type fetchRequest struct{ *kmsg.FetchRequest }
+
+func (fetchRequest) MaxVersion() int16 { return 12 }
+
+func newFetchRequest(maxBytes int) fetchRequest {
+	req := kmsg.NewPtrFetchRequest()
+	req.IsolationLevel = stableEnd.isolation
+	req.MaxBytes = int32(maxBytes)
+	return fetchRequest{req}
+}
+
+func (r fetchRequest) add(p place, from int64, epoch, maxBytes int32) {
+	if len(r.Topics) == 0 || r.Topics[len(r.Topics)-1].Topic != p.topic {
+		r.Topics = append(r.Topics, kmsg.FetchRequestTopic{Topic: p.topic})
+	}
+	one := kmsg.NewFetchRequestTopicPartition()
+	one.Partition = p.partition
+	one.FetchOffset = from
+	one.CurrentLeaderEpoch = epoch
+	one.PartitionMaxBytes = maxBytes
+	t := &r.Topics[len(r.Topics)-1]
+	t.Partitions = append(t.Partitions, one)
+}
+
+// fetchAt sends a fetch, and returns the answers by partition.
+func (c *cluster) fetchAt(ctx context.Context, node int32, req fetchRequest) (map[place]*kmsg.FetchResponseTopicPartition, error) {
+	ctx, cancel := context.WithTimeout(ctx, fetchWithin)
+	defer cancel()
+	answer, err := c.Broker(int(node)).Request(ctx, req)
+	if err != nil {
+		return nil, c.explain(ctx, err)
+	}
+	resp := answer.(*kmsg.FetchResponse)
+	answers := map[place]*kmsg.FetchResponseTopicPartition{}
+	for i := range resp.Topics {
+		t := &resp.Topics[i]
+		for j := range t.Partitions {
+			answers[place{t.Topic, t.Partitions[j].Partition}] = &t.Partitions[j]
+		}
+	}
+	return answers, c.refusal(resp.ErrorCode, nil, "read the topics")
+}
+
+// fetchOne returns the answer with the batch at an offset.
+func (c *cluster) fetchOne(ctx context.Context, node int32, p place, at int64) (*kmsg.FetchResponseTopicPartition, error) {
+	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	defer cancel()
+	req := newFetchRequest(1)
+	req.add(p, at, -1, 1)
+	answers, err := c.fetchAt(ctx, node, req)
+	if err != nil {
+		return nil, err
+	}
+	if answers[p] == nil {
+		return nil, fmt.Errorf("%s holds back its answer, as it does for a quota", c.title)
+	}
+	return answers[p], c.refusal(answers[p].ErrorCode, nil, "read topic "+p.topic)
+}
+
+func (c *copier) fetchBytes() int {
+	bytes := min(max(bufferBytes/max(len(c.source.layout.Load().nodes), 1), minFetchBytes), maxFetchBytes)
+	if c.limiter != nil {
+		return min(bytes, max(c.limiter.Burst(), smallFetchBytes))
+	}
+	return bytes
+}
+
+// fetch reads once, and hands what it gets to the writers. It returns how many bytes that were.
+func (c *copier) fetch(ctx context.Context, node int32, partitions []asked) (bytes int) {
+	most := c.fetchBytes()
+	req := newFetchRequest(most)
+	req.MinBytes = 1
+	req.MaxWaitMillis = int32(fetchWait.Milliseconds())
+	for i := range partitions {
+		a := &partitions[i]
+		req.add(a.place(), a.cursor.next, a.epoch, int32(max(most/len(partitions), min(most, minFetchBytes))))
+	}
+	answers, err := c.source.fetchAt(ctx, node, req)
+	var outside []place
+	for p, answer := range answers {
+		bytes += len(answer.RecordBatches)
+		if answer.ErrorCode == kerr.OffsetOutOfRange.Code {
+			outside = append(outside, p)
+		}
+	}
+	var starts map[place]offset
+	if len(outside) > 0 { // such an answer does not say where the log starts
+		starts = c.source.offsetsAt(ctx, node, logStart, outside)
+	}
+	buffer, ok := c.reserve(ctx, bytes)
+	if !ok {
+		return bytes
+	}
+	defer buffer.release()
+	for i := range partitions {
+		a := &partitions[i]
+		switch answer := answers[a.place()]; {
+		case err != nil:
+			c.handOver(a, nil, err)
+		case answer != nil: // Kafka leaves all out when it throttles
+			piece, err := c.pieceOf(a, answer, starts[a.place()])
+			piece.buffer = buffer
+			c.handOver(a, piece, err)
+		}
+	}
+	return bytes
+}
+
+// reserve waits until the rate and the memory allow an answer. ok is false if ctx ends first.
+func (c *copier) reserve(ctx context.Context, bytes int) (_ *buffer, ok bool) {
+	for left := bytes; c.limiter != nil && left > 0; left -= c.limiter.Burst() {
+		if c.limiter.WaitN(ctx, min(left, c.limiter.Burst())) != nil {
+			return nil, false
+		}
+	}
+	b := &buffer{of: c.buffer, bytes: int64(min(bytes, bufferBytes))}
+	b.users.Store(1)
+	return b, c.buffer.Acquire(ctx, b.bytes) == nil
+}
+
+// pieceOf turns the answer for a partition into what is to be written, and moves a.cursor. start is where the source's log
+// starts, if the fetch was outside of it.
+func (c *copier) pieceOf(a *asked, answer *kmsg.FetchResponseTopicPartition, start offset) (*piece, error) {
+	next := &piece{partition: a.partition, turn: a.turn}
+	err := c.source.refusal(answer.ErrorCode, nil, "read topic "+a.name)
+	if errors.Is(err, kerr.OffsetOutOfRange) {
+		next.loss, err = a.cursor.skipTo(start, a.number)
+		return next, err
+	}
+	if err != nil {
+		return next, err
+	}
+	next.batches, err = a.cursor.convert(answer)
+	next.atEnd = a.cursor.next >= answer.LastStableOffset
+	if a.cursor.verified() {
+		next.start = min(answer.LogStartOffset, a.cursor.end)
+	}
+	return next, err
+}
+
+// skipTo moves a cursor that is outside of the source's log to its start. The loss is nil if the copy has all before.
+func (c *cursor) skipTo(start offset, partition int32) (loss *mirrorwire.Loss, _ error) {
+	if start.err != nil {
+		return nil, start.err
+	}
+	if start.at <= c.next {
+		return nil, fmt.Errorf("the source ends before offset %d: %w", c.next, errDiverged)
+	}
+	if from := max(c.end, c.next); from < start.at {
+		loss = &mirrorwire.Loss{Partition: partition, From: from, To: start.at}
+	}
+	c.next = start.at
+	return loss, nil
+}
+
+// handOver queues a piece, which may be nil, and then stops the partition if there is an error.
+func (c *copier) handOver(a *asked, next *piece, err error) {
+	target := c.target.layout.Load()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p := a.partition
+	if p.turn != a.turn || !p.copying {
+		return
+	}
+	if a.cursor.next != p.cursor.next {
+		c.mu.served++
+		p.served = c.mu.served
+	}
+	p.cursor = a.cursor
+	if next != nil {
+		if next.start <= p.start {
+			next.start = 0
+		}
+		p.start = max(p.start, next.start)
+	}
+	switch w := c.mu.writers[p.targetLeader(target).node]; {
+	case next == nil || next.isEmpty():
+		if err == nil && p.cursor.verified() && p.stored == p.cursor.end && next.atEnd {
+			p.succeed()
+		}
+	case w == nil:
+		c.failAt(c.target, p, errors.New("this cluster has no leader for it"))
+	default:
+		w.queue(next)
+	}
+	if err != nil {
+		c.failAt(c.source, p, err)
+	}
+}

@@ -1,0 +1,175 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+// Config says what to mirror.
+type Config struct {
+	// Source and Target are connected with ClientOptions. The caller closes them.
+	Source, Target *admin.Client
+	// From has the source's addresses, which the target remembers.
+	From   []string
+	Topics Choice
+	// Replicas is for new topics. 0 means the target's default.
+	Replicas int16
+	// Rate limits the bytes that are read from the source in a second. 0 means no limit.
+	Rate int64
+	// Note is told what happens. Several goroutines call it. nil drops that.
+	Note func(format string, args ...any)
+}
+
+// ClientOptions returns what the clients of a mirror need.
+func ClientOptions() []kgo.Opt {
+	const largest = 1 << 30 // that franz-go allows
+	return []kgo.Opt{kgo.ClientID("fanfold-mirror"), kgo.BrokerMaxReadBytes(largest), kgo.BrokerMaxWriteBytes(largest), kgo.DisableClientMetrics()}
+}
+
+// Choice chooses topics by names and patterns, as path.Match has them. Without Include it chooses all.
+type Choice struct{ Include, Exclude []string }
+
+// Has reports whether a topic is chosen.
+func (c Choice) Has(topic string) bool {
+	matches := func(pattern string) bool {
+		matched, _ := path.Match(pattern, topic) // a wrong pattern matches nothing
+		return matched
+	}
+	return (len(c.Include) == 0 || slices.ContainsFunc(c.Include, matches)) && !slices.ContainsFunc(c.Exclude, matches)
+}
+
+func isPattern(s string) bool { return strings.ContainsAny(s, `*?[\`) }
+
+// names returns the chosen topics, or nil if there are patterns.
+func (c Choice) names() []string {
+	if slices.ContainsFunc(c.Include, isPattern) {
+		return nil
+	}
+	return slices.Compact(slices.Sorted(slices.Values(c.Include)))
+}
+
+// Mirror copies topics, and the offsets of their groups.
+type Mirror struct {
+	cfg            Config
+	source, target *cluster
+	copier         *copier
+
+	// Each loop publishes what it has found, and never changes it afterwards.
+	topics atomic.Pointer[followed]
+	groups atomic.Pointer[readers]
+	lag    atomic.Int64
+
+	follower follower
+	syncer   syncer
+	reporter reporter
+
+	noted sync.Map // the texts that Note gets only once
+}
+
+// New looks at both clusters. It fails if they cannot work together.
+func New(ctx context.Context, cfg Config) (*Mirror, error) {
+	m := newMirror(cfg)
+	if err := cmp.Or(m.source.refresh(ctx), m.target.refresh(ctx)); err != nil {
+		return nil, err
+	}
+	if id := m.source.layout.Load().id; id != "" && id == m.target.layout.Load().id {
+		return nil, errors.New("the source is this cluster itself: --from names the cluster to copy from, and --brokers the one to copy to")
+	}
+	return m, nil
+}
+
+func newMirror(cfg Config) *Mirror {
+	if cfg.Note == nil {
+		cfg.Note = func(string, ...any) {}
+	}
+	m := &Mirror{cfg: cfg}
+	m.source = newCluster(cfg.Source, "the source", cfg.Topics.names())
+	m.target = newCluster(cfg.Target, "this cluster", cfg.Topics.names())
+	m.copier = newCopier(m.source, m.target, cfg.Rate)
+	return m
+}
+
+// noteOnce is Note for what is found again in each round.
+func (m *Mirror) noteOnce(format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	if _, told := m.noted.LoadOrStore(text, true); !told {
+		m.cfg.Note("%s", text)
+	}
+}
+
+// Run copies until ctx ends. It returns an error only if it cannot begin: later trouble is reported, and waited out.
+func (m *Mirror) Run(ctx context.Context) error {
+	if err := m.checkChoice(); err != nil {
+		return err
+	}
+	if err := m.follow(ctx, false); err != nil {
+		return err
+	}
+	if err := m.topics.Load().hopeless(); err != nil {
+		return err
+	}
+	var running sync.WaitGroup
+	defer running.Wait()
+	running.Go(func() { m.source.watch(ctx) })
+	running.Go(func() { m.target.watch(ctx) })
+	running.Go(func() { m.copier.run(ctx) })
+	running.Go(func() { repeat(ctx, m.followAgain) })
+	running.Go(func() { repeat(ctx, func(ctx context.Context) { m.syncReaders(ctx, false) }) })
+	repeat(ctx, m.report)
+	return nil
+}
+
+func repeat(ctx context.Context, round func(context.Context)) {
+	for ctx.Err() == nil {
+		began := time.Now()
+		round(ctx)
+		wait.For(ctx, pauseAfter(began))
+	}
+}
+
+// checkChoice refuses a name that no topic has, unless that was a mirror. It is mostly a typing error.
+func (m *Mirror) checkChoice() error {
+	source := m.source.layout.Load()
+	target := m.target.layout.Load()
+	for _, name := range m.cfg.Topics.Include {
+		switch t := source.topics[name]; {
+		case t != nil && t.internal:
+			return fmt.Errorf("topic %q belongs to the source's brokers, and cannot be mirrored; the offsets of groups come along with their topics", name)
+		case t == nil && !isPattern(name) && target.topics[name] == nil:
+			return fmt.Errorf("the source has no topic %q, or may not show it; to wait for topics that come later, write a pattern such as '%[1]s*'", name)
+		}
+	}
+	if len(m.chosen(source)) == 0 {
+		m.cfg.Note("the source shows no topic to mirror yet; its user needs the right to read each one")
+	}
+	return nil
+}
+
+// Progress is how far a running mirror is.
+type Progress struct {
+	Topics         int
+	Records, Bytes int64 // that this process has stored
+	Lag            int64 // offsets that were not copied at the last report
+}
+
+// Progress may be called at any time.
+func (m *Mirror) Progress() Progress {
+	p := Progress{Records: m.copier.records.Load(), Bytes: m.copier.bytes.Load(), Lag: m.lag.Load()}
+	if topics := m.topics.Load(); topics != nil {
+		p.Topics = len(topics.copied())
+	}
+	return p
+}

@@ -1,0 +1,100 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/wait"
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+const (
+	// anchorsInParallel is how many last batches are read from a node at a time.
+	anchorsInParallel = 4
+	// anchorSteps is over how many markers the search for a copy's last records goes back.
+	anchorSteps = 16
+	// positionedTogether keeps a round short, so that a partition which fails meanwhile does not wait for thousands.
+	positionedTogether = 256
+)
+
+// positionAt finds out where the copies end that a node of the target leads, for partitions that are new or have failed.
+func (c *copier) positionAt(ctx context.Context, node int32) {
+	for ctx.Err() == nil {
+		due := c.dueAt(node)
+		if len(due) == 0 {
+			wait.For(ctx, idlePause)
+			continue
+		}
+		places := make([]place, len(due))
+		for i, p := range due {
+			places[i] = p.place()
+		}
+		ends := c.target.offsetsAt(ctx, node, highWatermark, places)
+		starts := c.target.offsetsAt(ctx, node, logStart, places)
+		wait.Each(due, anchorsInParallel, func(p *partition) error {
+			c.position(ctx, node, p, starts[p.place()], ends[p.place()])
+			return nil
+		})
+	}
+}
+
+// dueAt begins the next turn of some partitions that a node leads, and returns them.
+func (c *copier) dueAt(node int32) (due []*partition) {
+	source := c.source.layout.Load()
+	target := c.target.layout.Load()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := time.Now()
+	for p := range c.each {
+		if !p.copying && !now.Before(p.retryAt) && p.targetLeader(target).node == node && p.sourceLeader(source).node >= 0 {
+			p.turn++
+			p.retryAt = now.Add(2 * askWithin) // if its leader changes, that node's goroutine waits for this one
+			due = append(due, p)
+		}
+		if len(due) == positionedTogether {
+			break
+		}
+	}
+	return due
+}
+
+func (c *copier) position(ctx context.Context, node int32, p *partition, start, end offset) {
+	var anchor record.Header
+	err := cmp.Or(end.err, start.err)
+	if err == nil {
+		anchor, err = c.target.anchorOf(ctx, node, p.place(), start.at, end.at)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case p.copying:
+	case err != nil:
+		c.failAt(c.target, p, err)
+	default:
+		p.copying = true
+		p.retryAt = time.Time{}
+		p.cursor = cursorAt(end.at, anchor)
+		p.stored = end.at
+		p.start = start.at
+	}
+}
+
+// anchorOf returns the header of a copy's last batch with records. It is zero if none is near the end.
+func (c *cluster) anchorOf(ctx context.Context, node int32, p place, start, end int64) (none record.Header, _ error) {
+	for step := 0; step < anchorSteps && end > start; step++ {
+		answer, err := c.fetchOne(ctx, node, p, end-1)
+		if err != nil {
+			return none, err
+		}
+		h, err := record.ParseHeader(answer.RecordBatches)
+		if err != nil || h.NextOffset() != end || h.Records == 0 {
+			break // compaction has removed what was there
+		}
+		if !h.IsControl() {
+			return h, nil
+		}
+		end = h.BaseOffset
+	}
+	return none, nil
+}

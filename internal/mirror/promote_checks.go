@@ -1,0 +1,219 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+// standstill is for how long a promotion waits for a copy that makes no headway.
+const standstill = 5 * time.Second
+
+// checkSource returns why the topics cannot be promoted without a loss. With Force it notes that instead. It also copies
+// the last configs and offsets.
+func (p *promotion) checkSource(ctx context.Context) error {
+	if err := cmp.Or(p.source.refresh(ctx), ctx.Err()); err != nil {
+		return p.object(p.names, err)
+	}
+	if err := p.follow(ctx, p.DryRun); err != nil {
+		return err
+	}
+	f := p.topics.Load()
+	err := p.each(p.names, func(name string) error {
+		switch state := f.mirrors[name]; {
+		case state == nil:
+			return errors.New("it is a copy of a topic in another cluster than --from")
+		case state.Failure != nil:
+			return state.Failure
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	linked := f.linked()
+	if err := p.awaitComplete(ctx, linked); err != nil {
+		return err
+	}
+	if err := p.each(linked, func(name string) error { return p.verify(ctx, name) }); err != nil {
+		return err
+	}
+	p.syncReaders(ctx, p.DryRun)
+	return p.each(linked, func(name string) error { return cmp.Or(p.checkReaders(name), p.checkWorkers(ctx, name)) })
+}
+
+// each makes a check of some topics, and returns the first objection.
+func (p *promotion) each(names []string, check func(topic string) error) error {
+	for _, name := range names {
+		if err := p.object([]string{name}, check(name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// object returns an error that stops the promotion. With Force it only notes it for some topics. err may be nil.
+func (p *promotion) object(names []string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if !p.Force {
+		return fmt.Errorf("%s: %w; nothing is promoted", SomeOf(names), err)
+	}
+	for _, name := range names {
+		p.results[name].Notes = append(p.results[name].Notes, "in spite of this: "+err.Error())
+	}
+	return nil
+}
+
+// awaitComplete waits until the source has been quiet for long enough, and the copies have all its records.
+func (p *promotion) awaitComplete(ctx context.Context, names []string) error {
+	p.sourceEnds = p.source.offsets(ctx, highWatermark, names)
+	if p.Force {
+		return nil
+	}
+	p.cfg.Note("waiting %s to see that the source gets no more records", units.FormatMillis(p.Quiet.Milliseconds()))
+	began := time.Now()
+	movedAt := began
+	for last := int64(-1); ; {
+		now := p.source.offsets(ctx, highWatermark, names)
+		if err := cmp.Or(p.each(names, func(name string) error { return p.checkQuiet(name, now[name], began) }), p.readCopies(ctx)); err != nil {
+			return err
+		}
+		var lag int64
+		for _, name := range names {
+			lag += lagOf(now[name].at, p.ends[name].at)
+		}
+		if lag != last {
+			last = lag
+			movedAt = time.Now()
+		}
+		switch {
+		case lag == 0 && time.Since(began) >= p.Quiet:
+			return nil
+		case lag > 0 && (time.Since(movedAt) >= standstill || time.Since(began) >= p.Quiet+p.target.Timeout()):
+			return p.each(names, func(name string) error { return p.checkLag(ctx, name) })
+		case !wait.For(ctx, hastyPause):
+			return admin.ErrInterrupted
+		}
+	}
+}
+
+func (p *promotion) checkQuiet(name string, now topicOffsets, since time.Time) error {
+	before := p.sourceEnds[name]
+	if err := cmp.Or(before.err, now.err); err != nil {
+		return err
+	}
+	if n := lagOf(now.at, before.at); n > 0 {
+		return fmt.Errorf("the source got %s within %s: stop its producers first", units.Plural(n, "record"), units.FormatElapsed(time.Since(since)))
+	}
+	return nil
+}
+
+func (p *promotion) checkLag(ctx context.Context, name string) error {
+	source := p.sourceEnds[name].at
+	lag := lagOf(source, p.ends[name].at)
+	if lag == 0 {
+		return nil
+	}
+	why := cmp.Or(p.source.heldBy(ctx, name, source, p.ends[name].at), "does fanfold mirror run still copy it? See: fanfold mirror status")
+	return fmt.Errorf("the copy is %s behind; %s", units.Plural(lag, "record"), why)
+}
+
+// verify compares the end of each copy with the source. Equal offsets alone may belong to other records.
+func (p *promotion) verify(ctx context.Context, name string) error {
+	numbers := make([]int32, len(p.ends[name].at))
+	for i := range numbers {
+		numbers[i] = int32(i)
+	}
+	return cmp.Or(wait.Each(numbers, anchorsInParallel, func(number int32) error {
+		if err := p.verifyPartition(ctx, place{name, number}); err != nil {
+			return fmt.Errorf("partition %d: %w", number, err)
+		}
+		return nil
+	})...)
+}
+
+func (p *promotion) verifyPartition(ctx context.Context, at place) error {
+	state := p.mirrors[at.topic]
+	end := p.ends[at.topic].at[at.partition]
+	from := p.source.layout.Load().leaderOf(at.topic, state.Source.Topic, at.partition).node
+	to := p.target.layout.Load().leaderOf(at.topic, state.ID, at.partition).node
+	if from < 0 || to < 0 {
+		return errors.New("it has no leader in one of the clusters")
+	}
+	anchor, err := p.target.anchorOf(ctx, to, at, p.starts[at.topic].at[at.partition], end)
+	if err != nil {
+		return err
+	}
+	c := cursorAt(end, anchor)
+	if sourceEnd := p.sourceEnds[at.topic].of(int(at.partition)); sourceEnd >= 0 && sourceEnd < end {
+		return c.wentBack(sourceEnd)
+	}
+	for last := int64(-1); !c.verified() && c.next > last; {
+		last = c.next
+		answer, err := p.source.fetchOne(ctx, from, at, c.next)
+		if errors.Is(err, kerr.OffsetOutOfRange) {
+			return nil // the source has deleted what could be compared
+		}
+		if err == nil {
+			_, err = c.convert(answer)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkReaders returns an error if the offsets of a topic's groups may not have come along.
+func (p *promotion) checkReaders(name string) error {
+	r := p.groups.Load()
+	result := p.results[name]
+	if len(r.hidden) > 0 {
+		result.Notes = append(result.Notes, r.hiddenText())
+	}
+	for _, g := range r.groups[name] {
+		if synced := p.syncer.groups[g.Name]; synced.members && !synced.moved {
+			result.Notes = append(result.Notes, fmt.Sprintf("group %s still reads at the source, and gets no new records there; its offsets come along while the mirror runs", g.Name))
+		}
+	}
+	if i := slices.IndexFunc(r.groups[name], func(g mirrorwire.Group) bool { return g.State == mirrorwire.Failing }); i >= 0 {
+		return fmt.Errorf("the offsets of group %s are not copied: %s", r.groups[name][i].Name, r.groups[name][i].Why)
+	}
+	return r.failure
+}
+
+// checkWorkers returns an error if a queue still works at the source.
+func (p *promotion) checkWorkers(ctx context.Context, topic string) error {
+	if len(p.queuesOf(topic)) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, p.source.Timeout())
+	defer cancel()
+	queues, err := admin.FindQueues(ctx, p.source.Client, queuewire.List{Topic: topic, Details: queuewire.Details{State: true, Workers: true}})
+	if err != nil {
+		return fmt.Errorf("%s: %w", p.source.title, err)
+	}
+	for i := range queues {
+		q := &queues[i]
+		switch {
+		case q.Push != nil && !q.Paused:
+			return errors.New("the source still posts its jobs, which would run in both clusters: pause the queue there first")
+		case q.Push == nil && (q.NumWorkers > 0 || q.State == "Stable"):
+			return fmt.Errorf("%s still has %s at the source, so jobs would run in both clusters: stop them first", q.Key(), units.Plural(int64(max(q.NumWorkers, 1)), "worker"))
+		}
+	}
+	return nil
+}

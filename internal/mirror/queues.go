@@ -1,0 +1,194 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
+)
+
+// queueConfigsInterval is how often the configs of the source's queues are read again. A promotion reads them anew.
+const queueConfigsInterval = time.Minute
+
+// queueConfigs are those of a queue of the source. own is nil if they could not be read.
+type queueConfigs struct {
+	own map[string]string
+	at  time.Time
+}
+
+// findQueues adds the queues of some share groups of the source.
+func (m *Mirror) findQueues(ctx context.Context, r *readers, groups []admin.ListedGroup) {
+	known := map[admin.Queue]queueConfigs{}
+	for some := range slices.Chunk(groups, groupsTogether) {
+		req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
+		for _, g := range some {
+			req.Groups = append(req.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.Name})
+		}
+		asking, cancel := context.WithTimeout(ctx, askWithin)
+		resp, err := req.RequestWith(asking, m.source)
+		cancel()
+		if err != nil && r.failure == nil {
+			r.failure = fmt.Errorf("its queues are not known: %w", m.source.explain(ctx, err))
+		}
+		for i := 0; resp != nil && i < len(resp.Groups); i++ {
+			m.addQueues(ctx, r, &resp.Groups[i], known)
+		}
+	}
+	for _, queues := range r.queues {
+		slices.SortFunc(queues, func(a, b mirrorwire.Queue) int { return cmp.Compare(a.Group, b.Group) })
+	}
+	m.syncer.queues = known
+}
+
+func (m *Mirror) addQueues(ctx context.Context, r *readers, g *kmsg.DescribeShareGroupOffsetsResponseGroup, known map[admin.Queue]queueConfigs) {
+	if err := kerr.ErrorForCode(g.ErrorCode); err != nil {
+		r.miss(g.GroupID, err)
+		return
+	}
+	source := m.source.layout.Load()
+	for i := range g.Topics {
+		t := &g.Topics[i]
+		if !r.topics[t.Topic] || source.topics[t.Topic] == nil {
+			continue
+		}
+		q, err := queueOf(g.GroupID, t, len(source.topics[t.Topic].leaders))
+		if err != nil {
+			r.miss(g.GroupID, err)
+			continue
+		}
+		key := admin.Queue{Topic: t.Topic, Group: g.GroupID}
+		configs := m.syncer.queues[key]
+		if time.Since(configs.at) >= queueConfigsInterval {
+			configs = m.readQueueConfigs(ctx, key, configs.own)
+		}
+		known[key] = configs
+		q.Configs = configs.own
+		r.queues[t.Topic] = append(r.queues[t.Topic], q)
+	}
+}
+
+func queueOf(group string, t *kmsg.DescribeShareGroupOffsetsResponseGroupTopic, partitions int) (mirrorwire.Queue, error) {
+	q := mirrorwire.Queue{Group: group, Starts: slices.Repeat([]int64{-1}, partitions)}
+	for _, p := range t.Partitions {
+		if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
+			return q, err
+		}
+		if p.Partition < 0 || int(p.Partition) >= partitions || p.StartOffset < 0 {
+			continue
+		}
+		q.Starts[p.Partition] = p.StartOffset
+		if p.Lag < 0 || q.Unfinished < 0 {
+			q.Unfinished = -1
+		} else {
+			q.Unfinished += p.Lag
+		}
+	}
+	return q, nil
+}
+
+// readQueueConfigs keeps the last configs if the source does not tell them now.
+func (m *Mirror) readQueueConfigs(ctx context.Context, q admin.Queue, last map[string]string) queueConfigs {
+	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	defer cancel()
+	own, err := admin.OwnQueueConfigs(ctx, m.source.Client, q)
+	switch {
+	case err == nil:
+		return queueConfigs{own, time.Now()}
+	case errors.Is(admin.CodeOf(err), kerr.GroupAuthorizationFailed):
+		m.noteOnce("%s: its settings do not come along, so create it here before the promotion: %v", q, err)
+		return queueConfigs{last, time.Now()}
+	}
+	return queueConfigs{own: last}
+}
+
+// movedQueue is a queue on its way to the target.
+type movedQueue struct {
+	admin.Queue
+	source mirrorwire.Queue
+}
+
+// createQueues creates the queues that the target lacks. One that exists keeps its settings. A queue whose dead letters go
+// to another queue can only be created after that one, so it tries again while it makes headway.
+func (c *cluster) createQueues(ctx context.Context, queues []movedQueue) error {
+	for len(queues) > 0 {
+		var failure error
+		var left []movedQueue
+		for _, q := range queues {
+			if err := c.createQueue(ctx, q); err != nil {
+				failure = cmp.Or(failure, fmt.Errorf("%s: %w", q.Queue, err))
+				left = append(left, q)
+			}
+		}
+		if len(left) == len(queues) {
+			return failure
+		}
+		queues = left
+	}
+	return nil
+}
+
+func (c *cluster) createQueue(ctx context.Context, q movedQueue) error {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout())
+	defer cancel()
+	if q.source.Configs == nil {
+		if _, err := admin.OwnQueueConfigs(ctx, c.Client, q.Queue); err != nil {
+			return fmt.Errorf("its settings at the source are not known, because reading them needs the right to describe-configs group %s: %w", q.Group, err)
+		}
+		return nil
+	}
+	spec := queuewire.Spec{Queue: q.Queue, Mode: queuewire.OnlyCreate, Configs: maps.Clone(q.source.Configs), From: &queuewire.Position{Kind: queuewire.AtBeginning}}
+	delete(spec.Configs, setting.Name) // that of a gateway, whose definitions come with `fanfold apply`
+	if spec.Configs[setting.DeadLetters] == "" && spec.Configs[setting.DeadLettersTo] != setting.ToRouter {
+		delete(spec.Configs, setting.DeadLetters)
+		spec.NoDeadLetters = true
+	}
+	_, err := admin.CreateQueue(ctx, c.Client, spec)
+	return err
+}
+
+// startsWithin returns where the queue goes on in a copy, and how many offsets follow. Where it has not begun at the
+// source, that is the oldest record.
+func (q movedQueue) startsWithin(starts, ends []int64) (at []int64, offsets int64) {
+	for number, end := range ends {
+		at = append(at, min(max(topicOffsets{at: q.source.Starts}.of(number), starts[number]), end))
+		offsets += end - at[number]
+	}
+	return at, offsets
+}
+
+// placeQueue has a queue of a mirror begin anew.
+func (c *cluster) placeQueue(ctx context.Context, q admin.Queue, starts []int64) error {
+	t := kmsg.AlterShareGroupOffsetsRequestTopic{Topic: q.Topic}
+	for number, at := range starts {
+		t.Partitions = append(t.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: int32(number), StartOffset: at})
+	}
+	req := kmsg.NewPtrAlterShareGroupOffsetsRequest()
+	req.GroupID = q.Group
+	req.Topics = append(req.Topics, t)
+	mirrorwire.SetCopy(&req.UnknownTags)
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout())
+	defer cancel()
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return c.explain(ctx, err)
+	}
+	right := "read and delete group " + q.Group
+	err = c.refusal(resp.ErrorCode, resp.ErrorMessage, right)
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			err = cmp.Or(err, c.refusal(p.ErrorCode, p.ErrorMessage, right))
+		}
+	}
+	return err
+}

@@ -1,0 +1,323 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+const (
+	// heldAfter is how long an open transaction holds a partition back before reports name it.
+	heldAfter = 10 * time.Second
+	// maxReportedGroups keeps the report of a topic within a definition. The offsets of further groups are copied too.
+	maxReportedGroups = 1000
+	// The time for which a copy was behind is known only roughly. So a shorter delete.retention.ms counts as this.
+	minTombstoneTime = 30 * time.Second
+)
+
+// reporter is what the loop over reports remembers.
+type reporter struct {
+	topics  map[mirrorwire.ID]*reported
+	failure string
+	left    map[string]string // what was noted of them
+}
+
+// reported is a mirror as its last report had it.
+type reported struct {
+	progress mirrorwire.Progress
+	sentAt   time.Time
+	losses   []string  // that were noted
+	failing  time.Time // since when a cluster or the source's groups cannot be asked; zero: they can
+
+	// goal has the source's ends at goalAt. When the copy has reached them, it is complete as of then.
+	goal     []int64
+	goalAt   time.Time
+	complete time.Time
+
+	copied  []int64 // the copy's ends
+	stuckAt time.Time
+}
+
+// view is what one round has seen of a topic.
+type view struct {
+	at             time.Time // before the source was asked
+	source, target topicOffsets
+}
+
+// report stores at the target how the mirrors are, and notes what has changed.
+func (m *Mirror) report(ctx context.Context) {
+	f := m.topics.Load()
+	at := time.Now()
+	sourceEnds := m.source.offsets(ctx, highWatermark, f.linked())
+	targetEnds := m.target.offsets(ctx, highWatermark, f.linked())
+	if ctx.Err() != nil {
+		return
+	}
+	left := m.leftOf(f)
+	known := map[mirrorwire.ID]*reported{}
+	var reports []mirrorwire.Report
+	var lag int64
+	for _, name := range slices.Sorted(maps.Keys(f.mirrors)) {
+		state := f.mirrors[name]
+		last := cmp.Or(m.reporter.topics[state.ID], newReported(state))
+		known[state.ID] = last
+		r := m.reportOf(ctx, f, state, last, view{at, sourceEnds[name], targetEnds[name]})
+		r.Progress.Left = left
+		left = nil
+		lag += r.Progress.Lag
+		m.noteNews(state, last, r.Progress)
+		firstComplete := r.CompleteAgo != nil && state.CompleteMillis == 0
+		if r.MissedTombstones || firstComplete || !reflect.DeepEqual(*r.Progress, last.progress) || time.Since(last.sentAt) >= mirrorwire.ReportInterval-roundPause {
+			reports = append(reports, r)
+		}
+		last.progress = *r.Progress
+	}
+	m.reporter.topics = known
+	m.lag.Store(lag)
+	m.sendReports(ctx, reports)
+}
+
+func newReported(state *mirrorwire.Mirror) *reported {
+	r := &reported{progress: state.Progress}
+	r.progress.Problems = nil // so that those which still hold are noted
+	r.progress.Held = ""
+	return r
+}
+
+func (m *Mirror) sendReports(ctx context.Context, reports []mirrorwire.Report) {
+	failure := ""
+	for i, err := range m.target.report(ctx, reports) {
+		sentAt := time.Now()
+		if err != nil {
+			failure = err.Error()
+			sentAt = time.Time{}
+		}
+		m.reporter.topics[reports[i].ID].sentAt = sentAt
+	}
+	if failure != "" && failure != m.reporter.failure && ctx.Err() == nil {
+		m.cfg.Note("the status is not stored: %s; trying again", failure)
+	}
+	m.reporter.failure = failure
+}
+
+// leftOf returns the first topics that cannot be mirrored, and notes those that are new.
+func (m *Mirror) leftOf(f *followed) (left []mirrorwire.Left) {
+	const most = 100
+	noted := map[string]string{}
+	for _, name := range slices.Sorted(maps.Keys(f.left)) {
+		noted[name] = f.left[name].Error()
+		if m.reporter.left[name] != noted[name] {
+			m.cfg.Note("%s: is not mirrored: %s", name, noted[name])
+		}
+		if len(left) < most {
+			left = append(left, mirrorwire.Left{Topic: name, Why: noted[name]})
+		}
+	}
+	m.reporter.left = noted
+	return left
+}
+
+func (m *Mirror) reportOf(ctx context.Context, f *followed, state *mirrorwire.Mirror, last *reported, v view) mirrorwire.Report {
+	p := &mirrorwire.Progress{Ends: merged(v.source, last.progress.Ends)}
+	r := mirrorwire.Report{ID: state.ID, Progress: p, SourceSeen: v.source.err == nil && len(v.source.at) > 0}
+	failure := m.addReaders(p, state, last)
+	if state.Promoted() {
+		p.Queues = nil
+		if stray := lagOf(p.Ends, state.PromotedAt); stray > 0 {
+			p.Problems = append(p.Problems, strayText(stray))
+		}
+		return r
+	}
+	h := m.copier.healthOf(state.Topic, true)
+	p.Problems = h.problems
+	if state.Failure != nil {
+		p.Problems = append(p.Problems, state.Failure.Text)
+	}
+	if down := m.source.failure.Load(); down != nil {
+		failure = *down
+	}
+	if failure = cmp.Or(failure, v.source.err); failure == nil {
+		last.failing = time.Time{}
+	} else if last.failing = cmp.Or(last.failing, v.at); len(p.Problems) == 0 && time.Since(last.failing) >= troubleAfter {
+		p.Problems = append(p.Problems, failure.Error())
+	}
+	r.MissedTombstones = h.holes && !state.MissedTombstones && mayMissTombstones(state, last)
+	copied := merged(v.target, last.copied)
+	p.Lag = lagOf(p.Ends, copied)
+	if p.Lag == 0 || !slices.Equal(copied, last.copied) && last.progress.Held == "" {
+		last.stuckAt = v.at
+	}
+	last.copied = copied
+	if p.Lag > 0 && len(p.Problems) == 0 && time.Since(last.stuckAt) >= heldAfter {
+		if p.Held = m.source.heldBy(ctx, state.Topic, p.Ends, copied); p.Held == "" {
+			last.stuckAt = v.at
+		}
+	}
+	if v.source.err == nil && v.target.err == nil && !f.stopped[state.Topic] && !h.diverged {
+		last.advance(v, h.verified)
+	}
+	if !last.complete.IsZero() {
+		r.CompleteAgo = new(time.Since(last.complete))
+	}
+	return r
+}
+
+func strayText(offsets int64) string {
+	return fmt.Sprintf("the source has %s that this topic did not get before its promotion; does a producer still write there?", units.Plural(offsets, "record"))
+}
+
+// addReaders adds the groups and queues of a topic. If the source has not told all, those of the last report stay, because a
+// promotion without the source needs them.
+func (m *Mirror) addReaders(p *mirrorwire.Progress, state *mirrorwire.Mirror, last *reported) (failure error) {
+	r := m.groups.Load()
+	if r == nil || !r.topics[state.Topic] {
+		r = &readers{failure: errors.New("the source's groups have not been read yet")}
+	}
+	p.Groups = slices.Clone(r.groups[state.Topic])
+	p.Queues = slices.Clone(r.queues[state.Topic])
+	if r.failure != nil {
+		for _, g := range last.progress.Groups {
+			if g.State != mirrorwire.Moved {
+				g = mirrorwire.Group{Name: g.Name, State: mirrorwire.Failing, Why: r.failure.Error()}
+			}
+			if !slices.ContainsFunc(p.Groups, func(other mirrorwire.Group) bool { return other.Name == g.Name }) {
+				p.Groups = append(p.Groups, g)
+			}
+		}
+		p.Queues = withEarlier(p.Queues, last.progress.Queues)
+	}
+	p.Groups = p.Groups[:min(len(p.Groups), maxReportedGroups)]
+	return r.failure
+}
+
+// withEarlier adds the earlier queues that are missing.
+func withEarlier(queues, earlier []mirrorwire.Queue) []mirrorwire.Queue {
+	for _, q := range earlier {
+		if !slices.ContainsFunc(queues, func(other mirrorwire.Queue) bool { return other.Group == q.Group }) {
+			queues = append(queues, q)
+		}
+	}
+	return queues
+}
+
+// merged returns the offsets, with the earlier ones for partitions that have not answered.
+func merged(now topicOffsets, earlier []int64) []int64 {
+	offsets := make([]int64, max(len(now.at), len(earlier)))
+	for i := range offsets {
+		if offsets[i] = now.of(i); offsets[i] < 0 {
+			offsets[i] = topicOffsets{at: earlier}.of(i)
+		}
+	}
+	return offsets
+}
+
+// lagOf returns how many offsets of the source the copy lacks.
+func lagOf(source, copied []int64) (lag int64) {
+	for i, end := range source {
+		lag += max(0, end-max(topicOffsets{at: copied}.of(i), 0))
+	}
+	return lag
+}
+
+// advance works out the last moment of which the copy has everything. Under load it never has all of the present one.
+func (r *reported) advance(v view, verified bool) {
+	switch {
+	case verified && lagOf(v.source.at, v.target.at) == 0:
+		r.complete = v.at
+	case r.goal == nil:
+	case verified && lagOf(r.goal, v.target.at) == 0:
+		r.complete = r.goalAt
+	default:
+		return
+	}
+	r.goal = v.source.at
+	r.goalAt = v.at
+}
+
+// mayMissTombstones reports whether a copy has been behind for so long that the source may have removed tombstones that it
+// never saw. Their keys would stay in the copy for ever.
+func mayMissTombstones(state *mirrorwire.Mirror, last *reported) bool {
+	kept, err := strconv.ParseInt(state.Configs["delete.retention.ms"], 10, 64)
+	if err != nil || !strings.Contains(state.Configs["cleanup.policy"], "compact") {
+		return false
+	}
+	behind := time.Since(last.complete)
+	if last.complete.IsZero() {
+		behind = state.Behind(time.Now().UnixMilli())
+	}
+	return behind > max(units.Millis(kept), minTombstoneTime)
+}
+
+// heldBy names an open transaction of the source at which a copy stands, or returns "".
+func (c *cluster) heldBy(ctx context.Context, topic string, ends, copied []int64) string {
+	stable := c.offsets(ctx, stableEnd, []string{topic})[topic]
+	for number, end := range ends {
+		at := stable.of(number)
+		if at < 0 || at >= end || (topicOffsets{at: copied}).of(number) >= end {
+			continue
+		}
+		who := ""
+		asking, cancel := context.WithTimeout(ctx, askWithin)
+		open, _ := admin.OldestTransaction(asking, c.Client, topic, int32(number)) // the offset helps too
+		cancel()
+		if open != nil && open.TransactionalID != "" {
+			who = fmt.Sprintf(" %q", open.TransactionalID)
+		} else if open != nil {
+			who = fmt.Sprintf(" of producer %d", open.ProducerID)
+		}
+		return fmt.Sprintf("the source's open transaction%s holds partition %d back at offset %d, until it is committed or aborted there", who, number, at)
+	}
+	return ""
+}
+
+// noteNews tells of problems that have come or gone, and of losses.
+func (m *Mirror) noteNews(state *mirrorwire.Mirror, last *reported, now *mirrorwire.Progress) {
+	losses := admin.MirrorLosses(&state.State)
+	told := slices.Concat(last.progress.Problems, last.losses, []string{last.progress.Held, ""})
+	for _, text := range slices.Concat(now.Problems, losses, []string{now.Held}) {
+		if !slices.Contains(told, text) {
+			m.cfg.Note("%s: %s", state.Topic, text)
+		}
+	}
+	last.losses = losses
+	if len(last.progress.Problems) > 0 && len(now.Problems) == 0 {
+		m.cfg.Note("%s: works again", state.Topic)
+	}
+}
+
+// report stores reports in as few calls as their sizes allow, and returns the error of each.
+func (c *cluster) report(ctx context.Context, reports []mirrorwire.Report) []error {
+	errs := make([]error, 0, len(reports))
+	for len(errs) < len(reports) {
+		rest := reports[len(errs):]
+		n := 0
+		for bytes := 0; n < min(len(rest), mirrorwire.MaxTopics) && bytes < mirrorwire.MaxCallBytes/8; n++ {
+			text, _ := json.Marshal(&rest[n]) // this type cannot fail
+			bytes += len(text)
+		}
+		a, err := c.CallMirrors(ctx, mirrorwire.Call{Report: rest[:n]})
+		for i := range n {
+			switch {
+			case err != nil:
+				errs = append(errs, fmt.Errorf("%s: %w", c.title, err))
+			case a.Mirrors[i].Failure != nil:
+				errs = append(errs, fmt.Errorf("%s: %w", c.title, a.Mirrors[i].Failure))
+			default:
+				errs = append(errs, nil)
+			}
+		}
+	}
+	return errs
+}

@@ -1,0 +1,103 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+)
+
+// Status is how the mirrors of a cluster are, as of their last reports.
+type Status struct {
+	Topics []*admin.MirrorStatus `json:"topics"`
+	Groups []GroupStatus         `json:"groups"`
+	Left   []mirrorwire.Left     `json:"not_mirrored"`
+}
+
+// GroupStatus is a group of the source.
+type GroupStatus struct {
+	Group  string                `json:"group"`
+	State  mirrorwire.GroupState `json:"state"`
+	Topics []string              `json:"topics"`
+	Why    string                `json:"why,omitempty"`
+}
+
+// States of a GroupStatus that no report has.
+const (
+	Unknown mirrorwire.GroupState = "unknown" // no mirror runs
+	IsQueue mirrorwire.GroupState = "queue"   // it moves with the promotion of its topic
+)
+
+// groupOrder has the states that a group's topics may disagree on. The first one counts.
+var groupOrder = []mirrorwire.GroupState{mirrorwire.Both, mirrorwire.Moved, mirrorwire.Failing, Unknown, mirrorwire.Active, mirrorwire.Behind, mirrorwire.Ready}
+
+// StatusOf asks the target about the chosen mirrors. It needs no source.
+func StatusOf(ctx context.Context, target *admin.Client, choice Choice) (*Status, error) {
+	mirrors, now, err := admin.ListMirrors(ctx, target, "")
+	if err != nil {
+		return nil, err
+	}
+	s := &Status{Topics: []*admin.MirrorStatus{}, Groups: []GroupStatus{}, Left: []mirrorwire.Left{}}
+	groups := map[string]*GroupStatus{}
+	shown := map[string]bool{}
+	for i := range mirrors {
+		m := &mirrors[i]
+		status := admin.StatusOfMirror(m, now)
+		if choice.Has(m.Topic) {
+			s.Topics = append(s.Topics, status)
+		}
+		for _, l := range m.Progress.Left {
+			if status.Running && choice.Has(l.Topic) {
+				s.Left = append(s.Left, l)
+			}
+		}
+		for _, g := range groupsOf(m, status.Running) { // also of topics that are not chosen: a group moves with all of its own
+			addGroup(groups, g, m.Topic)
+			shown[g.Name] = shown[g.Name] || choice.Has(m.Topic)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(groups)) {
+		if shown[name] {
+			s.Groups = append(s.Groups, *groups[name])
+		}
+	}
+	return s, nil
+}
+
+func groupsOf(m *mirrorwire.Mirror, running bool) (groups []mirrorwire.Group) {
+	if m.Promoted() && !running { // the move is over
+		return nil
+	}
+	for _, g := range m.Progress.Groups {
+		if !running && g.State != mirrorwire.Moved {
+			g = mirrorwire.Group{Name: g.Name, State: Unknown}
+		}
+		groups = append(groups, g)
+	}
+	for _, q := range m.Progress.Queues {
+		if q.Group != "" && !m.Promoted() {
+			groups = append(groups, mirrorwire.Group{Name: q.Group, State: IsQueue})
+		}
+	}
+	return groups
+}
+
+func addGroup(groups map[string]*GroupStatus, g mirrorwire.Group, topic string) {
+	status := cmp.Or(groups[g.Name], &GroupStatus{Group: g.Name, State: g.State, Why: g.Why})
+	groups[g.Name] = status
+	status.Topics = append(status.Topics, topic)
+	if slices.Index(groupOrder, g.State) < slices.Index(groupOrder, status.State) {
+		status.State = g.State
+		status.Why = g.Why
+	}
+}
+
+// HasProblem reports whether something needs a person now.
+func (s *Status) HasProblem() bool {
+	return len(s.Left) > 0 ||
+		slices.ContainsFunc(s.Topics, func(t *admin.MirrorStatus) bool { return len(t.Problems) > 0 }) ||
+		slices.ContainsFunc(s.Groups, func(g GroupStatus) bool { return g.State == mirrorwire.Failing || g.State == mirrorwire.Both })
+}

@@ -1,0 +1,296 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+const (
+	// configsInterval is how often the source's configs are read again.
+	configsInterval = 10 * time.Second
+	// topicsTogether is how many topics a request describes or creates.
+	topicsTogether = 50
+)
+
+// followed has the chosen topics after one round.
+type followed struct {
+	// mirrors has those that are mirrors here, or were. One with a Failure gets no changes from the source.
+	mirrors map[string]*mirrorwire.Mirror
+	// stopped has those among them whose name does not mean their source now.
+	stopped map[string]bool
+	left    map[string]error // the others
+	configs map[string]admin.CarriedConfigs
+}
+
+// copied returns the topics whose records are copied.
+func (f *followed) copied() map[pair]int {
+	topics := map[pair]int{}
+	for name, m := range f.mirrors {
+		if !m.Promoted() && !f.stopped[name] {
+			topics[pair{name, m.Source.Topic, m.ID}] = m.Partitions
+		}
+	}
+	return topics
+}
+
+// linked returns the names of the mirrors, promoted or not, whose source is there.
+func (f *followed) linked() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.mirrors)), func(name string) bool { return f.stopped[name] })
+}
+
+// hopeless returns an error if all chosen topics are refused for good. No report could tell of them.
+func (f *followed) hopeless() error {
+	if len(f.mirrors) > 0 || len(f.left) == 0 {
+		return nil
+	}
+	for _, err := range f.left {
+		if code := admin.CodeOf(err); code != nil && code.Retriable {
+			return nil
+		}
+	}
+	first := slices.Min(slices.Collect(maps.Keys(f.left)))
+	return fmt.Errorf("no topic can be mirrored; %s: %w", first, f.left[first])
+}
+
+// follower is what the loop over topics remembers.
+type follower struct {
+	configs     map[string]sourceConfigs
+	describedAt time.Time
+	failure     string // of the last round
+}
+
+// sourceConfigs are those of a topic of the source, or why they are not known.
+type sourceConfigs struct {
+	admin.CarriedConfigs
+	id  mirrorwire.ID
+	err error
+}
+
+// chosen returns the names of the source's topics to mirror, in order.
+func (m *Mirror) chosen(source *layout) (names []string) {
+	for name, t := range source.topics {
+		if !t.internal && m.cfg.Topics.Has(name) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+func (m *Mirror) followAgain(ctx context.Context) {
+	failure := ""
+	if err := m.follow(ctx, false); err != nil && ctx.Err() == nil {
+		failure = err.Error()
+	}
+	if failure != m.follower.failure && failure != "" {
+		m.cfg.Note("%s; trying again", failure)
+	}
+	m.follower.failure = failure
+}
+
+// follow gives the target the chosen topics, with the source's partitions and configs.
+func (m *Mirror) follow(ctx context.Context, dryRun bool) error {
+	states, _, err := admin.ListMirrors(ctx, m.target.Client, "")
+	if err != nil {
+		return fmt.Errorf("%s: %w", m.target.title, err)
+	}
+	source := m.source.layout.Load()
+	names := m.chosen(source)
+	m.describeConfigs(ctx, source, names)
+	f := &followed{mirrors: map[string]*mirrorwire.Mirror{}, stopped: map[string]bool{}, left: map[string]error{}, configs: map[string]admin.CarriedConfigs{}}
+	for i := range states {
+		if state := &states[i]; m.cfg.Topics.Has(state.Topic) {
+			m.sort(f, source, state)
+		}
+	}
+	var changes []mirrorwire.Follow
+	for _, name := range names {
+		if change, wanted := m.changeOf(f, source, source.topics[name]); wanted {
+			changes = append(changes, change)
+		}
+	}
+	for some := range slices.Chunk(changes, topicsTogether) {
+		if err := m.send(ctx, f, some, dryRun); err != nil {
+			return fmt.Errorf("%s: %w", m.target.title, err)
+		}
+	}
+	if len(changes) > 0 {
+		_ = m.target.refresh(ctx) // if it fails, new partitions wait for the next one
+	}
+	m.topics.Store(f)
+	m.copier.copyOnly(f.copied())
+	return nil
+}
+
+func (m *Mirror) sourceOf(source *layout, t *topicLayout) mirrorwire.Source {
+	return mirrorwire.Source{Cluster: source.id, Topic: t.id, Brokers: m.cfg.From}
+}
+
+// sort adds a chosen mirror of the target, unless it belongs to another source.
+func (m *Mirror) sort(f *followed, source *layout, state *mirrorwire.Mirror) {
+	t := source.topics[state.Topic]
+	isSame := t != nil && t.err == nil && state.Source.Is(m.sourceOf(source, t))
+	switch {
+	case isSame:
+		f.mirrors[state.Topic] = state
+	case state.Source.Cluster == source.id:
+		f.mirrors[state.Topic] = state
+		f.stopped[state.Topic] = true
+		if !state.Promoted() {
+			f.refuse(state.Topic, errors.New("the source has deleted it, or may not show it. To keep the copy, promote it with --force; otherwise delete it here"))
+		}
+	}
+}
+
+// refuse notes why a topic is not as its source is.
+func (f *followed) refuse(topic string, err error) {
+	if state := f.mirrors[topic]; state != nil {
+		state.Failure = mirrorwire.FailureOf(err)
+		state.Failure.Text = err.Error()
+	} else {
+		f.left[topic] = err
+	}
+}
+
+// changeOf returns what the target has to hear about a topic of the source.
+func (m *Mirror) changeOf(f *followed, source *layout, t *topicLayout) (change mirrorwire.Follow, wanted bool) {
+	state := f.mirrors[t.name]
+	configs := m.follower.configs[t.name]
+	switch {
+	case state != nil && state.Promoted():
+		return change, false
+	case t.err != nil:
+		f.refuse(t.name, m.source.refusal(admin.CodeOf(t.err).Code, nil, "read topic "+t.name))
+		return change, false
+	case configs.err != nil: // a topic with the defaults would delete other records than its source
+		f.refuse(t.name, configs.err)
+		return change, false
+	}
+	f.configs[t.name] = configs.CarriedConfigs
+	change = mirrorwire.Follow{
+		Topic: t.name, Source: m.sourceOf(source, t), Starts: make([]int64, len(t.leaders)),
+		Configs: configs.Set, Unset: configs.Unset, Replicas: m.cfg.Replicas,
+	}
+	same := state != nil && !f.stopped[t.name] && state.Partitions == len(t.leaders) &&
+		maps.Equal(state.Configs, configs.Set) && slices.Equal(state.Source.Brokers, m.cfg.From)
+	return change, !same
+}
+
+// send has the target carry out some changes.
+func (m *Mirror) send(ctx context.Context, f *followed, changes []mirrorwire.Follow, dryRun bool) error {
+	var added []string
+	for i := range changes {
+		if f.mirrors[changes[i].Topic] == nil {
+			added = append(added, changes[i].Topic)
+		}
+	}
+	starts := m.source.offsets(ctx, logStart, added)
+	for i := range changes {
+		for number := range changes[i].Starts {
+			changes[i].Starts[number] = starts[changes[i].Topic].of(number)
+		}
+	}
+	a, err := m.target.CallMirrors(ctx, mirrorwire.Call{Follow: changes, DryRun: dryRun})
+	if err != nil {
+		return err
+	}
+	for i := range a.Mirrors {
+		state := &a.Mirrors[i]
+		switch {
+		case state.Failure != nil:
+			f.refuse(state.Topic, state.Failure)
+		case !state.Source.Is(changes[i].Source):
+			f.refuse(state.Topic, errors.New("it was promoted here as a copy of another topic: delete it here, or leave it out"))
+		default:
+			if !dryRun {
+				m.noteChange(f.mirrors[state.Topic], state, f.configs[state.Topic].LeftOut)
+			}
+			f.mirrors[state.Topic] = state
+		}
+	}
+	return nil
+}
+
+// noteChange tells what has happened to a topic. was is nil for a new mirror.
+func (m *Mirror) noteChange(was, is *mirrorwire.Mirror, leftOut []admin.LeftOutConfig) {
+	switch {
+	case was == nil:
+		m.cfg.Note("%s: is a mirror now, with %s", is.Topic, units.Plural(int64(is.Partitions), "partition"))
+		for _, config := range leftOut {
+			m.cfg.Note("%s: %s", is.Topic, config)
+		}
+	case was.Partitions != is.Partitions:
+		m.cfg.Note("%s: has %d partitions now, as at the source", is.Topic, is.Partitions)
+	case !maps.Equal(was.Configs, is.Configs):
+		m.cfg.Note("%s: has the source's new configs", is.Topic)
+	}
+}
+
+// describeConfigs reads the configs of new topics, and at intervals those of all.
+func (m *Mirror) describeConfigs(ctx context.Context, source *layout, names []string) {
+	all := time.Since(m.follower.describedAt) >= configsInterval
+	if all {
+		m.follower.describedAt = time.Now()
+	}
+	known := make(map[string]sourceConfigs, len(names))
+	var wanted []string
+	for _, name := range names {
+		had, ok := m.follower.configs[name]
+		if ok = ok && had.err == nil && had.id == source.topics[name].id; ok {
+			known[name] = had
+		}
+		if all || !ok {
+			wanted = append(wanted, name)
+		}
+	}
+	var failure error
+	for some := range slices.Chunk(wanted, topicsTogether) {
+		var described map[string]sourceConfigs
+		if failure == nil { // a source that is down is not waited for again and again
+			described, failure = m.source.configsOf(ctx, some)
+		}
+		for _, name := range some {
+			configs, told := described[name]
+			configs.id = source.topics[name].id
+			if _, had := known[name]; told {
+				known[name] = configs
+			} else if !had {
+				known[name] = sourceConfigs{err: &codeError{kerr.RequestTimedOut, fmt.Sprint("its configs are not known yet: ", failure)}}
+			}
+		}
+	}
+	m.follower.configs = known
+}
+
+func (c *cluster) configsOf(ctx context.Context, names []string) (map[string]sourceConfigs, error) {
+	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	defer cancel()
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	for _, name := range names {
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name})
+	}
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return nil, c.explain(ctx, err)
+	}
+	described := map[string]sourceConfigs{}
+	for _, r := range resp.Resources {
+		configs := sourceConfigs{err: c.refusal(r.ErrorCode, r.ErrorMessage, "describe-configs topic "+r.ResourceName)}
+		if configs.err == nil {
+			configs.CarriedConfigs, configs.err = admin.CarryConfigs(r.Configs)
+		}
+		described[r.ResourceName] = configs
+	}
+	return described, nil
+}

@@ -5,9 +5,12 @@ import (
 	"strings"
 )
 
+// MirrorPrefix begins the keys of all definitions about mirrors. They belong to a topic, and to none of its queues.
+const MirrorPrefix = "mirror/"
+
 // mirrorPrefix begins the key of an empty definition, which a topic has until it is promoted. It is apart from the
 // mirror's state, which changes every few seconds.
-const mirrorPrefix = "mirror/topic/"
+const mirrorPrefix = MirrorPrefix + "topic/"
 
 // IsMirror reports whether a topic is a copy of one in another cluster, and takes only that topic's records.
 func (i *Image) IsMirror(topic string) bool {

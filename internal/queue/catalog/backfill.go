@@ -100,7 +100,8 @@ func LooseDefinitions(image *cluster.Image, q queuewire.Queue) (removals []clust
 		if !named {
 			group = q.Topic
 		}
-		ofTopic := strings.HasPrefix(key, deletedPrefix) || strings.HasPrefix(key, StreamPrefix) || strings.HasPrefix(key, SchedulePrefix)
+		ofTopic := strings.HasPrefix(key, deletedPrefix) || strings.HasPrefix(key, StreamPrefix) || strings.HasPrefix(key, SchedulePrefix) ||
+			strings.HasPrefix(key, cluster.MirrorPrefix)
 		if group == q.Group && !ofTopic && !slices.ContainsFunc(d.Owners, cluster.Owner.IsQueue) {
 			removals = append(removals, cluster.DefinitionChange{Key: key, Remove: true})
 		}

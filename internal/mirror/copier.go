@@ -59,7 +59,8 @@ type partition struct {
 
 	// turn counts how often it was found out where the copy ends. What belongs to an earlier turn is dropped.
 	turn    uint64
-	copying bool // otherwise that must be found out again, from retryAt on
+	copying bool   // otherwise that must be found out again, from retryAt on
+	from    leader // of the source, with whose log the cursor agrees
 	cursor  cursor
 	stored  int64  // the end that the target has confirmed
 	start   int64  // of the copy, with the moves that wait to be written
@@ -151,6 +152,9 @@ func (c *copier) staff(ctx context.Context) {
 	defer c.mu.Unlock()
 	now := time.Now()
 	for p := range c.each {
+		if p.sourceLeader(source) != p.from { // the new leader may have another log
+			p.copying = false
+		}
 		from := p.sourceLeader(source).node
 		to := p.targetLeader(target).node
 		if from >= 0 && !c.mu.fetchers[from] {

@@ -9,8 +9,8 @@
 // Only committed records. A batch keeps its bytes, but loses its producer: the target has no foreign producer ids or open
 // transactions. Offsets without such a record are filled with batches that consumers pass (convert.go).
 //
-// After each start or error, a partition is read again from the last batch that the copy has. If the source has something
-// else there, its log has gone back, and that partition stops.
+// After each start, error or change of its leader, a partition is read again from the last batch that the copy has. If the
+// source has something else there, its log has gone back, and that partition stops.
 //
 // # Goroutines
 //

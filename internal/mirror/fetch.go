@@ -51,12 +51,11 @@ func (c *copier) fetchFrom(ctx context.Context, node int32) {
 // ledBy returns the partitions to fetch from a broker. It fills its answer in this order, and only the first gets a
 // batch that is larger than the limits.
 func (c *copier) ledBy(node int32) (partitions []asked) {
-	source := c.source.layout.Load()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for p := range c.each {
-		if l := p.sourceLeader(source); p.copying && l.node == node {
-			partitions = append(partitions, asked{p, p.turn, p.cursor, l.epoch})
+		if p.copying && p.from.node == node {
+			partitions = append(partitions, asked{p, p.turn, p.cursor, p.from.epoch})
 		}
 	}
 	slices.SortFunc(partitions, func(a, b asked) int {

@@ -39,7 +39,7 @@ type reported struct {
 	progress mirrorwire.Progress
 	sentAt   time.Time
 	losses   []string  // that were noted
-	failing  time.Time // since when a cluster or the source's groups cannot be asked; zero: they can
+	failing  time.Time // since when the source does not tell its ends or groups; zero: it does
 
 	// goal has the source's ends at goalAt. When the copy has reached them, it is complete as of then.
 	goal     []int64
@@ -69,6 +69,7 @@ func (m *Mirror) report(ctx context.Context) {
 	known := map[mirrorwire.ID]*reported{}
 	var reports []mirrorwire.Report
 	var lag int64
+	news := map[string][]string{} // the topics of each text
 	for _, name := range slices.Sorted(maps.Keys(f.mirrors)) {
 		state := f.mirrors[name]
 		last := cmp.Or(m.reporter.topics[state.ID], newReported(state))
@@ -77,12 +78,17 @@ func (m *Mirror) report(ctx context.Context) {
 		r.Progress.Left = left
 		left = nil
 		lag += r.Progress.Lag
-		m.noteNews(state, last, r.Progress)
+		for _, text := range last.news(state, r.Progress) {
+			news[text] = append(news[text], name)
+		}
 		firstComplete := r.CompleteAgo != nil && state.CompleteMillis == 0
 		if r.MissedTombstones || firstComplete || !reflect.DeepEqual(*r.Progress, last.progress) || time.Since(last.sentAt) >= mirrorwire.ReportInterval-roundPause {
 			reports = append(reports, r)
 		}
 		last.progress = *r.Progress
+	}
+	for _, text := range slices.Sorted(maps.Keys(news)) {
+		m.cfg.Note("%s: %s", SomeOf(news[text]), text)
 	}
 	m.reporter.topics = known
 	m.lag.Store(lag)
@@ -141,18 +147,7 @@ func (m *Mirror) reportOf(ctx context.Context, f *followed, state *mirrorwire.Mi
 		return r
 	}
 	h := m.copier.healthOf(state.Topic, true)
-	p.Problems = h.problems
-	if state.Failure != nil {
-		p.Problems = append(p.Problems, state.Failure.Text)
-	}
-	if down := m.source.failure.Load(); down != nil {
-		failure = *down
-	}
-	if failure = cmp.Or(failure, v.source.err); failure == nil {
-		last.failing = time.Time{}
-	} else if last.failing = cmp.Or(last.failing, v.at); len(p.Problems) == 0 && time.Since(last.failing) >= troubleAfter {
-		p.Problems = append(p.Problems, failure.Error())
-	}
+	p.Problems = m.problemsOf(state, h, last.lasting(cmp.Or(failure, v.source.err), v.at))
 	r.MissedTombstones = h.holes && !state.MissedTombstones && mayMissTombstones(state, last)
 	copied := merged(v.target, last.copied)
 	p.Lag = lagOf(p.Ends, copied)
@@ -172,6 +167,33 @@ func (m *Mirror) reportOf(ctx context.Context, f *followed, state *mirrorwire.Mi
 		r.CompleteAgo = new(time.Since(last.complete))
 	}
 	return r
+}
+
+// lasting returns a failure to ask the source, if there has been one for a while. failure may be nil.
+func (r *reported) lasting(failure error, at time.Time) error {
+	if failure == nil {
+		r.failing = time.Time{}
+		return nil
+	}
+	if r.failing = cmp.Or(r.failing, at); time.Since(r.failing) < troubleAfter {
+		return nil
+	}
+	return failure
+}
+
+// problemsOf says what is wrong with a mirror. A failure to ask the source counts if no partition tells more.
+func (m *Mirror) problemsOf(state *mirrorwire.Mirror, h health, failure error) []string {
+	problems := h.problems
+	if down := m.source.failure.Load(); down != nil && failure != nil && !h.diverged {
+		problems = []string{(*down).Error()} // each partition would say it in other words
+	}
+	if state.Failure != nil {
+		problems = append(problems, state.Failure.Text)
+	}
+	if len(problems) == 0 && failure != nil {
+		return []string{failure.Error()}
+	}
+	return problems
 }
 
 func strayText(offsets int64) string {
@@ -282,19 +304,16 @@ func (c *cluster) heldBy(ctx context.Context, topic string, ends, copied []int64
 	return ""
 }
 
-// noteNews tells of problems that have come or gone, and of losses.
-func (m *Mirror) noteNews(state *mirrorwire.Mirror, last *reported, now *mirrorwire.Progress) {
+// news returns the problems that have come or gone since the last report, and new losses.
+func (r *reported) news(state *mirrorwire.Mirror, now *mirrorwire.Progress) []string {
 	losses := admin.MirrorLosses(&state.State)
-	told := slices.Concat(last.progress.Problems, last.losses, []string{last.progress.Held, ""})
-	for _, text := range slices.Concat(now.Problems, losses, []string{now.Held}) {
-		if !slices.Contains(told, text) {
-			m.cfg.Note("%s: %s", state.Topic, text)
-		}
+	told := slices.Concat(r.progress.Problems, r.losses, []string{r.progress.Held, ""})
+	r.losses = losses
+	news := slices.DeleteFunc(slices.Concat(now.Problems, losses, []string{now.Held}), func(text string) bool { return slices.Contains(told, text) })
+	if len(r.progress.Problems) > 0 && len(now.Problems) == 0 {
+		news = append(news, "works again")
 	}
-	last.losses = losses
-	if len(last.progress.Problems) > 0 && len(now.Problems) == 0 {
-		m.cfg.Note("%s: works again", state.Topic)
-	}
+	return news
 }
 
 // report stores reports in as few calls as their sizes allow, and returns the error of each.

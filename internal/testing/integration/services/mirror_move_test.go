@@ -1,0 +1,230 @@
+package services_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/mirror"
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/queue/jobs"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/testing/simtest/simrig"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+func TestMirrorBringsOffsetsUntilTheGroupMoves(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		r.source.CreateTopic("orders", 1)
+		must(t, write(r.source.Client, t, "orders", 0, "a", "b", "c", "d"))
+		for _, group := range []string{"joins", "commits", "stays"} {
+			commitAt(r.source, group, 1)
+		}
+		commitAt(r.source, "ahead", 9)
+		stop := r.run(r.config())
+		r.awaitGroup("joins", mirrorwire.Ready)
+		r.awaitGroup("ahead", mirrorwire.Behind)
+		if got := committedAt(r.target, "joins"); got.At != 1 || got.LeaderEpoch != -1 || got.Metadata != "note" {
+			t.Errorf("the copied offset is %+v", got)
+		}
+		if got := committedAt(r.target, "ahead").At; got != 4 {
+			t.Errorf("an offset beyond the copy became %d", got)
+		}
+
+		member := r.target.Connect(kgo.ConsumerGroup("joins"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+		if got := member.PollFetches(t.Context()).Records(); len(got) != 3 || got[0].Offset != 1 {
+			t.Errorf("the group goes on with %v", got)
+		}
+		member.Close()
+		commitAt(r.target, "commits", 2)
+		stop()
+		r.target.Node(1).Kill(crashfs.DropAll, true)
+		r.target.Mend()
+		retention := []kadm.AlterConfig{{Name: "retention.ms", Value: new("-1")}}
+		_, err := r.source.Client.Admin.AlterTopicConfigs(t.Context(), retention, "orders")
+		must(t, err)
+		for _, group := range []string{"joins", "commits", "stays"} {
+			commitAt(r.source, group, 3)
+		}
+		r.run(r.config())
+		r.awaitGroup("joins", mirrorwire.Moved)
+		r.awaitGroup("commits", mirrorwire.Moved)
+		r.target.Await("the offset that stays is copied", func() bool { return committedAt(r.target, "stays").At == 3 })
+		if joins, commits := committedAt(r.target, "joins").At, committedAt(r.target, "commits").At; joins != 1 || commits != 2 {
+			t.Errorf("the groups that have moved are at %d and %d", joins, commits)
+		}
+
+		_, err = r.target.Client.Admin.DeleteGroup(t.Context(), "joins")
+		must(t, err)
+		r.target.Await("the deleted group comes again", func() bool { return committedAt(r.target, "joins").At == 3 })
+		r.source.Connect(kgo.ConsumerGroup("stays"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+		r.awaitGroup("stays", mirrorwire.Active)
+	})
+}
+
+func TestPromotionChecksTheSource(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		r.source.CreateTopic("orders", 1)
+		stop := r.run(r.config())
+		r.awaitSame("orders", 0)
+		promote := func() ([]mirror.Promoted, error) { return r.promote(r.config(), mirror.PromoteOptions{}, "orders") }
+
+		var writing sync.WaitGroup
+		writing.Go(func() {
+			wait.For(t.Context(), 3*time.Second)
+			must(t, write(r.source.Client, t, "orders", 0, "still written"))
+		})
+		_, err := promote()
+		writing.Wait()
+		wantError(t, err, "stop its producers first")
+
+		producer := r.source.Connect(kgo.TransactionalID("shop"), kgo.TransactionTimeout(5*time.Minute))
+		must(t, producer.BeginTransaction())
+		must(t, write(producer, t, "orders", 0, "open"))
+		const held = `open transaction "shop" holds partition 0 back at offset 1`
+		r.awaitText("orders", held)
+		if s := r.statusOf("orders"); s.Lag != 1 || s.State != admin.MirrorCopying {
+			t.Errorf("behind an open transaction the status is %+v", s)
+		}
+		_, err = promote()
+		wantError(t, err, held)
+
+		stop()
+		must(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+		r.source.Pass(time.Second)
+		_, err = promote()
+		wantError(t, err, "the copy is 2 records behind")
+
+		stop = r.run(r.config())
+		r.awaitSame("orders", 2)
+		stop()
+		commitAt(r.source, "last", 2)
+		promoted, err := promote()
+		if err != nil || promoted[0].Missing != 0 || committedAt(r.target, "last").At != 2 {
+			t.Fatalf("%+v, %v; the last commit became %d", promoted, err, committedAt(r.target, "last").At)
+		}
+		must(t, write(r.target.Connect(), t, "orders", 0, "written here"))
+
+		r.run(r.config())
+		must(t, write(r.source.Client, t, "orders", 0, "forgotten", "producer"))
+		commitAt(r.source, "last", 5)
+		r.awaitText("orders", "the source has 2 records that this topic did not get")
+		r.awaitGroup("last", mirrorwire.Behind)
+		if got := bounds(r.target, "orders"); got != "0-4 " || committedAt(r.target, "last").At != 3 {
+			t.Errorf("the topic has the offsets %s, and the group would skip to %d", got, committedAt(r.target, "last").At)
+		}
+	})
+}
+
+// fillJobs makes a queue with jobs that are done, dead, unfinished, done and ready.
+func fillJobs(r *simrig.Rig) {
+	r.Call(http.MethodPut, "queues/jobs", `{"partitions":1,"max_deliveries":7}`)
+	for _, job := range [][3]string{{"done", "ack"}, {"dead", "reject"}, {"retried", "nack", `,"delay":"1h"`}, {"again", "ack"}} {
+		r.Call(http.MethodPost, "topics/jobs/messages", job[0])
+		receipt := r.Call(http.MethodPost, "queues/jobs/take?wait=5s", "").Messages[0].Receipt
+		r.Call(http.MethodPost, "queues/jobs/"+job[1], fmt.Sprintf(`{"receipts":[%q]%s}`, receipt, job[2]))
+	}
+	r.Call(http.MethodPost, "topics/jobs/messages", "ready")
+	r.Await("the dead letter is written", func() bool { return len(r.Read("dlq.jobs")) == 1 })
+}
+
+var jobsQueue = admin.Queue{Topic: "jobs", Group: "jobs"}
+
+func TestQueueMovesAtThePromotion(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		fillJobs(r.source)
+		r.run(r.config())
+		r.awaitSame("jobs", 5)
+		r.awaitSame("dlq.jobs", 1)
+		r.source.Pass(time.Minute) // the source forgets its worker
+		promoted, err := r.promote(r.config(), mirror.PromoteOptions{}, "jobs")
+		must(t, err)
+		if len(promoted) != 2 || promoted[1].Queues[0].Jobs != 3 || *promoted[1].Queues[0].Again != 1 {
+			t.Fatalf("promoted: %+v", promoted)
+		}
+		r.target.WantJobs("jobs", "retried:1 again:1 ready:1 ")
+		s, err := admin.DescribeQueue(t.Context(), r.target.Client, jobsQueue, false)
+		must(t, err)
+		if s.AllConfigs.Value("share.delivery.count.limit") != "7" || s.DeadTopic != "dlq.jobs" || *s.Dead != 1 {
+			t.Errorf("the queue here: %+v", s)
+		}
+	})
+}
+
+// The queue exists here already, as after `fanfold apply`, with a worker, a schedule and settings that remove jobs.
+func TestQueueOnAMirrorWaits(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		fillJobs(r.source)
+		r.run(r.config())
+		r.awaitSame("jobs", 5)
+		r.target.Call(http.MethodPut, "queues/jobs", `{"max_length":"1","overflow":"drop-oldest","ttl":"10s"}`)
+		_, err := admin.CallSchedules(t.Context(), r.target.Client, queuewire.ScheduleCall{
+			Action: queuewire.CreateSchedule, Name: "tick", Rules: queuewire.ScheduleRules{Topic: "jobs", Every: "1m"}, Message: queuewire.ScheduleMessage{Value: []byte("tick")},
+		})
+		must(t, err)
+		worker := r.target.Connect(kgo.ShareGroup("jobs"), kgo.ConsumeTopics("jobs"))
+		waiting, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		if got := worker.PollFetches(waiting).Records(); len(got) > 0 {
+			t.Fatalf("a mirror delivers %v", got)
+		}
+		s, err := admin.DescribeQueue(t.Context(), r.target.Client, jobsQueue, false)
+		must(t, err)
+		if *s.Ready != 5 || !slices.ContainsFunc(s.Findings, func(f jobs.Finding) bool { return f.Kind == jobs.OnMirror }) {
+			t.Errorf("%d jobs are ready, and it says %+v", *s.Ready, s.Findings)
+		}
+
+		r.target.Call(http.MethodPut, "queues/jobs", `{"max_length":"100","ttl":"0"}`)
+		_, err = r.promote(r.config(), mirror.PromoteOptions{}, "jobs")
+		must(t, err)
+		var got []string
+		for len(got) < 4 {
+			for _, job := range worker.PollFetches(t.Context()).Records() {
+				got = append(got, string(job.Value))
+			}
+		}
+		if want := []string{"retried", "again", "ready", "tick"}; !slices.Equal(got, want) {
+			t.Errorf("the worker gets %q, want %q", got, want)
+		}
+	})
+}
+
+func TestPromotionWithoutTheSource(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		fillJobs(r.source)
+		r.source.Connect(kgo.ShareGroup("jobs"), kgo.ConsumeTopics("jobs"))
+		r.run(r.config())
+		r.awaitSame("jobs", 5)
+		_, err := r.promote(r.config(), mirror.PromoteOptions{}, "jobs")
+		wantError(t, err, "workers at the source")
+		producer := r.source.Connect(kgo.TransactionalID("shop"))
+		must(t, producer.BeginTransaction())
+		must(t, write(producer, t, "jobs", 0, "never", "copied"))
+		r.target.Await("the lag is reported", func() bool { return r.statusOf("jobs").Lag == 2 })
+
+		cfg := r.config()
+		cfg.Source = nil
+		r.source.Node(1).Kill(crashfs.DropAll, true)
+		r.target.Pass(2 * time.Minute)
+		if s := r.statusOf("jobs"); s.State != admin.MirrorFailing || !strings.Contains(s.Problems[0], "the source") {
+			t.Errorf("without a source the status is %+v", s)
+		}
+		promoted, err := r.promote(cfg, mirror.PromoteOptions{Force: true}, "*")
+		must(t, err)
+		if p := promoted[1]; p.Missing != 2 || *p.SeenAgo < 120_000 || *p.SeenAgo > 140_000 || *p.Behind < *p.SeenAgo {
+			t.Errorf("it lacks %d as of %d ms ago, and is %d ms behind", p.Missing, *p.SeenAgo, *p.Behind)
+		}
+		r.target.WantJobs("jobs", "retried:1 again:1 ready:1 ")
+		r.source.Mend()
+	})
+}

@@ -105,6 +105,15 @@ install_seaweedfs() {
   from_conda seaweedfs seaweedfs=4.18
 }
 
+# install_postgres: the tests of the outbox start PostgreSQL and PgBouncer (internal/testing/pgtest).
+# conda-forge has no PgBouncer, so without Debian's the run lists the tests that it has skipped.
+install_postgres() {
+  if ! command -v initdb >/dev/null && ! compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null; then
+    from_debian postgresql || from_conda postgres postgresql
+  fi
+  if ! PATH=$PATH:/usr/sbin command -v pgbouncer >/dev/null; then from_debian pgbouncer || true; fi
+}
+
 # from_debian PACKAGE... installs packages, but only as root on Debian, as in a container.
 # It may be called in a condition.
 from_debian() (

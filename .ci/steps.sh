@@ -132,7 +132,8 @@ step_processes() {
   sized=$(packages '{{.ImportPath}} {{.Imports}} {{.TestImports}} {{.XTestImports}}' | awk '/testing\/longtest/ { print $1 }')
   others=$({ echo "$sized" && tagged processes; } | sort -u | grep -vx ./cmd/fanfold)
   check install_seaweedfs
-  PATH=$PATH:$cache/seaweedfs/bin
+  check install_postgres
+  PATH=$PATH:$cache/seaweedfs/bin:$cache/postgres/bin
   go_test "$(by_form ci long)" -tags processes ./cmd/fanfold
   # shellcheck disable=SC2086 # one word for each package
   go_test "$(by_form ci long)" -tags processes -p "$(by_form "$cores" 1)" $others
@@ -277,6 +278,8 @@ install_kubernetes() {
 step_libraries() {
   for language in typescript python; do check bash .ci/libraries.sh "$language"; done
   check bash interop/libraries/setup.sh
+  check install_postgres
+  PATH=$PATH:$cache/postgres/bin
   inside interop go_test ci ./libraries
 }
 

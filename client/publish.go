@@ -96,14 +96,8 @@ var errPending = errors.New("there is no result yet")
 // send hands a message to a producer; nil: to the client's own. Unless it returns an error, the
 // listener gets the result. With ownCopy, the caller may change the message before that.
 func (c *Client) send(ctx context.Context, producer *kgo.Client, m *Message, to listener, ownCopy bool) error {
-	if m.Topic == "" {
-		return errors.New("publish: the message names no topic")
-	}
-	if m.Delay < 0 || m.Delay > maxDelay {
-		return fmt.Errorf("publish to %s: a delay of %v: it can be from 0 to 365 days", m.Topic, m.Delay)
-	}
-	if m.TTL < 0 || m.TTL > queuewire.MaxTTL {
-		return fmt.Errorf("publish to %s: a TTL of %v: it can be from 0 to ten years", m.Topic, m.TTL)
+	if err := m.check(); err != nil {
+		return err
 	}
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("publish to %s: %w", m.Topic, c.dials.explain(err))
@@ -142,6 +136,20 @@ func (c *Client) send(ctx context.Context, producer *kgo.Client, m *Message, to 
 		ctx = context.WithoutCancel(ctx)
 	}
 	producer.Produce(ctx, r, finished)
+	return nil
+}
+
+// check refuses a message that no broker would take as it is meant.
+func (m *Message) check() error {
+	if m.Topic == "" {
+		return errors.New("publish: the message names no topic")
+	}
+	if m.Delay < 0 || m.Delay > maxDelay {
+		return fmt.Errorf("publish to %s: a delay of %v: it can be from 0 to 365 days", m.Topic, m.Delay)
+	}
+	if m.TTL < 0 || m.TTL > queuewire.MaxTTL {
+		return fmt.Errorf("publish to %s: a TTL of %v: it can be from 0 to ten years", m.Topic, m.TTL)
+	}
 	return nil
 }
 

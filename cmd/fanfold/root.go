@@ -70,6 +70,7 @@ have, and any other program by HTTP.`,
 	register(root, groupClient, newQueue(a))
 	register(root, groupClient, newJob(a))
 	register(root, groupClient, newSchedule(a))
+	register(root, groupClient, newOutbox(a))
 	register(root, groupClient, newAMQP(a))
 	register(root, groupClient, newApply(a))
 	register(root, groupClient, newExport(a))

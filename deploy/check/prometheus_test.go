@@ -12,7 +12,7 @@ func TestPrometheus(t *testing.T) {
 	if err != nil {
 		t.Skip("promtool is not installed")
 	}
-	for _, line := range []string{"check config prometheus.yml", "check rules fanfold.rules.yml", "test rules fanfold.rules.test.yml"} {
+	for _, line := range []string{"check config prometheus.yml", "check rules fanfold.rules.yml", "test rules fanfold.rules.test.yml outbox.rules.test.yml"} {
 		cmd := exec.CommandContext(t.Context(), promtool, strings.Fields(line)...)
 		cmd.Dir = "../prometheus"
 		if out, err := cmd.CombinedOutput(); err != nil {

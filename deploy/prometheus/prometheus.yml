@@ -6,6 +6,7 @@ global:
 
 rule_files:
   - fanfold.rules.yml
+  - outbox.rules.yml
 
 scrape_configs:
   - job_name: fanfold # the alert rules look for this name
@@ -26,3 +27,8 @@ scrape_configs:
   #     - names: [fanfold-nodes.fanfold.svc.cluster.local]
   #       type: A
   #       port: 9094
+
+  # The relays of an outbox, at their --http-listen. Its alert rules look for this name.
+  # - job_name: fanfold-outbox
+  #   static_configs:
+  #     - targets: [a.example.com:9095, b.example.com:9095]

@@ -165,6 +165,9 @@ func (c *Client) DialFailure() (address string, err error) {
 	return c.dialing.address, c.dialing.err
 }
 
+// An OutageError says that no broker has answered. Unlike a refused login, that may pass.
+type OutageError struct{ error }
+
 // unreachable explains why no broker has answered the first request.
 func (c *Client) unreachable(pinging context.Context, err error) error {
 	addresses := strings.Join(c.options.Brokers, ", ")
@@ -182,11 +185,11 @@ func (c *Client) unreachable(pinging context.Context, err error) error {
 		cause = "no connection within " + firstAnswerTime(c.options.Timeout).String()
 	}
 	if cause != "" {
-		return fmt.Errorf("no broker at %s: %s; is a broker running there? start one with: fanfold serve", addresses, cause)
+		return &OutageError{fmt.Errorf("no broker at %s: %s; is a broker running there? start one with: fanfold serve", addresses, cause)}
 	}
 	if ended(pinging) {
-		return fmt.Errorf("%s accepts connections but gives no answer within %s; is it a broker that still looks for its cluster, or a port with TLS (--tls-ca)?",
-			addresses, firstAnswerTime(c.options.Timeout))
+		return &OutageError{fmt.Errorf("%s accepts connections but gives no answer within %s; is it a broker that still looks for its cluster, or a port with TLS (--tls-ca)?",
+			addresses, firstAnswerTime(c.options.Timeout))}
 	}
 	return fmt.Errorf("%s does not answer as a Kafka broker does: %w; is it a broker's port?", addresses, err)
 }

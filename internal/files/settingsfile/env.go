@@ -20,7 +20,7 @@ func Variable(setting string) string {
 
 // clientVariables are used by the client verbs of the command line. They are no settings.
 var clientVariables = []string{
-	"FANFOLD_BROKERS", "FANFOLD_USER", "FANFOLD_PASSWORD", "FANFOLD_PASSWORD_FILE", "FANFOLD_TLS_CA", "FANFOLD_CLIENT_CONFIG",
+	"FANFOLD_BROKERS", "FANFOLD_DATABASE", "FANFOLD_USER", "FANFOLD_PASSWORD", "FANFOLD_PASSWORD_FILE", "FANFOLD_TLS_CA", "FANFOLD_CLIENT_CONFIG",
 	"FANFOLD_PROFILE", "FANFOLD_PROFILE_FILE", "FANFOLD_API",
 }
 

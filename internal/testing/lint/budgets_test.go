@@ -31,7 +31,7 @@ var workTables = []struct{ files, pattern, template string }{
 }
 
 // notOfANode lists the trees whose goroutines run in other programs.
-var notOfANode = []string{"bench", "client", "cmd", "deploy", "examples", "interop", "internal/testing", "internal/queue/worker", "internal/queuebench"}
+var notOfANode = []string{"bench", "client", "cmd", "deploy", "examples", "interop", "internal/outbox", "internal/testing", "internal/queue/worker", "internal/queuebench"}
 
 // TestAllWorkHasABudget compares testdata/budgets.txt with the source.
 func TestAllWorkHasABudget(t *testing.T) {

@@ -23,7 +23,7 @@ var layers = [][]string{
 	{"internal/web"},
 	{"internal/gateway"},
 	{"internal/admin/inprocess", "internal/apply", "internal/queuebench"},
-	{"bench", "internal/backup", "internal/mirror", "internal/queue/worker"},
+	{"bench", "internal/backup", "internal/mirror", "internal/outbox", "internal/queue/worker"},
 	{"client", "internal/admin", "internal/mirror/mirrorplan", "internal/queue/queueapi"},
 	{"internal/queue"},
 	{"internal/backup/cuts", "internal/coordinators"},
@@ -65,7 +65,7 @@ var barriers = []struct {
 		why:  "a gateway translates, and calls the queue's service",
 	},
 	{
-		from:   []string{"client", "bench", "internal/queuebench", "internal/admin", "internal/apply", "internal/queue/worker", "internal/queue/queuemake"},
+		from:   []string{"client", "bench", "internal/queuebench", "internal/admin", "internal/apply", "internal/outbox", "internal/queue/worker", "internal/queue/queuemake"},
 		to:     slices.Concat(storage, queueCore),
 		except: []string{"client/fanfoldtest"},
 		why:    "it asks a cluster from outside",
@@ -108,6 +108,11 @@ var confined = []struct {
 		trees:    []string{"internal/sorted"},
 		testsToo: true,
 		why:      "a field that names a btree slows the build of every package above it",
+	},
+	{
+		path:  "github.com/jackc/",
+		trees: []string{"internal/outbox", "interop", testTools},
+		why:   "only the relay has a database driver; the library uses its caller's",
 	},
 	{
 		path:     "github.com/spf13/",

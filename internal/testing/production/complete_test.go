@@ -15,12 +15,13 @@ import (
 // withoutRow has the operations that need no row, by reason.
 var withoutRow = map[string]string{
 	"it talks to no cluster": "completion, version, config show, log dump, log verify, log accept-loss, cluster restore, backup list, backup prune, " +
-		"profile create, profile delete, profile list, profile show, profile use, " +
+		"outbox init, outbox status, outbox retry, profile create, profile delete, profile list, profile show, profile use, " +
 		"Kafka, Envelope, Header, SetHeader, Deliveries, Deadline, LogValue",
-	"the start of the cluster uses it":         "serve, cluster init-tls, GET /readyz",
-	"it needs no right, and stays on its node": "AccessRequest, ChannelFlow, /assets/{name}, /",
-	"it is BasicRecover without an answer":     "BasicRecoverAsync",
-	"Fanfold refuses data protection policies": "PutDataProtectionPolicy",
+	"interop/libraries runs it on secured nodes": "outbox relay",
+	"the start of the cluster uses it":           "serve, cluster init-tls, GET /readyz",
+	"it needs no right, and stays on its node":   "AccessRequest, ChannelFlow, /assets/{name}, /",
+	"it is BasicRecover without an answer":       "BasicRecoverAsync",
+	"Fanfold refuses data protection policies":   "PutDataProtectionPolicy",
 }
 
 func testEveryOperationHasARow(t *testing.T, program string) {

@@ -1,0 +1,230 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fanfold/fanfold/internal/outbox"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/text/table"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+// databaseVariable keeps a password out of the list of processes.
+const databaseVariable = envPrefix + "DATABASE"
+
+func newOutbox(a *app) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "outbox",
+		Short: "Publish jobs in a transaction of PostgreSQL",
+		Long: `Verbs for an outbox: a table in your own database. A program saves an order and inserts
+its job there in one transaction, so both happen or neither. A relay publishes the rows
+that were committed, and deletes them.`,
+		Example: `  export FANFOLD_DATABASE=postgres://shop@localhost/shop
+  fanfold outbox init
+  fanfold outbox relay
+  fanfold outbox status`,
+		Args: cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 && strings.ContainsAny(args[0], ":=") {
+				return noAddress(cmd, args)
+			}
+			return groupOf(cmd, args)
+		},
+	}
+	cmd.AddCommand(newOutboxInit(a), newOutboxRelay(a), newOutboxStatus(a), newOutboxRetry(a))
+	return cmd
+}
+
+// outboxFlags say where an outbox is.
+type outboxFlags struct{ address, table string }
+
+// addOutboxFlags completes a verb of the outbox.
+func addOutboxFlags(cmd *cobra.Command) *outboxFlags {
+	f := &outboxFlags{}
+	cmd.Args = noAddress
+	cmd.ValidArgsFunction = cobra.NoFileCompletions
+	cmd.Flags().StringVar(&f.address, "database", "", "`URL` of PostgreSQL (environment: "+databaseVariable+", or PGHOST, PGPASSWORD and so on)")
+	cmd.Flags().StringVar(&f.table, "table", queuewire.OutboxTable, "`NAME` or SCHEMA.NAME of the outbox")
+	return f
+}
+
+// noAddress refuses arguments without showing them, because they may hold a password.
+func noAddress(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		return usagef("%s takes no such argument; give the database with --database URL, and see: %[1]s --help", cmd.CommandPath())
+	}
+	return nil
+}
+
+func (f *outboxFlags) parseTable() (outbox.Table, error) {
+	t, err := outbox.ParseTable(f.table)
+	if err != nil {
+		return t, usagef("--table: %v", err)
+	}
+	return t, nil
+}
+
+func (f *outboxFlags) database() (outbox.Database, error) {
+	t, err := f.parseTable()
+	if err != nil {
+		return outbox.Database{}, err
+	}
+	address := cmp.Or(f.address, os.Getenv(databaseVariable))
+	if cmp.Or(address, os.Getenv("PGHOST"), os.Getenv("PGDATABASE"), os.Getenv("PGSERVICE")) == "" {
+		return outbox.Database{}, usagef("say where the database is: --database postgres://USER@HOST/NAME, or %s", databaseVariable)
+	}
+	d, err := outbox.NewDatabase(address, t)
+	if err != nil {
+		return d, usagef("%v", err)
+	}
+	return d, nil
+}
+
+func newOutboxInit(a *app) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "init",
+		Short: "Create the outbox's tables",
+		Long: `Creates the table for the jobs, and a small one in which relays agree on the active one.
+It changes nothing if they exist, so it can run at each deploy.`,
+		Example: `  fanfold outbox init --database postgres://shop@localhost/shop
+  fanfold outbox init --table billing.outbox
+  fanfold outbox init --print > migrations/0042_outbox.sql`,
+	}
+	f := addOutboxFlags(cmd)
+	onlyPrint := cmd.Flags().Bool("print", false, "write the SQL for a migration tool, and connect to nothing")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		t, err := f.parseTable()
+		if err != nil {
+			return err
+		}
+		if *onlyPrint {
+			_, err := fmt.Fprint(a.stdout, t.Schema())
+			return err
+		}
+		d, err := f.database()
+		if err != nil {
+			return err
+		}
+		created, err := d.Init(cmd.Context())
+		switch {
+		case err != nil:
+		case created:
+			fmt.Fprintf(a.stdout, "created the tables %s and %[1]s_relay\n", t)
+		default:
+			fmt.Fprintf(a.stdout, "the tables %s and %[1]s_relay exist already\n", t)
+		}
+		return err
+	}
+	return cmd
+}
+
+func newOutboxStatus(a *app) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show the active relay, the rows that wait, and their errors",
+		Long: `Reads the outbox's tables. The exit status is 1 if no relay is active, or if a row has
+an error.`,
+		Example: `  fanfold outbox status --database postgres://shop@localhost/shop
+  fanfold outbox status --table billing.outbox
+  fanfold outbox status -o json`,
+	}
+	f := addOutboxFlags(cmd)
+	isJSON := addOutput(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		d, err := f.database()
+		if err != nil {
+			return err
+		}
+		status, err := d.Status(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if isJSON() {
+			err = a.writeJSON(status)
+		} else {
+			err = a.showOutbox(status)
+		}
+		if err == nil && (status.Relay == "" || len(status.Errors) > 0) {
+			return errSaidNo
+		}
+		return err
+	}
+	return cmd
+}
+
+func (a *app) showOutbox(s outbox.Status) error {
+	fmt.Fprintf(a.stdout, "active relay: %s\n", cmp.Or(s.Relay, "none; start one with: fanfold outbox relay"))
+	if len(s.Topics) == 0 {
+		fmt.Fprintln(a.stdout, "no rows wait")
+		return nil
+	}
+	topics := a.newTable(table.Left("TOPIC"), table.Right("WAITING"), table.Right("OLDEST"), table.Right("REFUSED"))
+	for _, t := range s.Topics {
+		oldest := "-"
+		if t.Waiting > 0 {
+			oldest = units.FormatElapsed(time.Duration(t.OldestSeconds * float64(time.Second)))
+		}
+		topics.Row(t.Topic, t.Waiting, oldest, t.Refused)
+	}
+	fmt.Fprintln(a.stdout)
+	if err := topics.Write(a.stdout); err != nil || len(s.Errors) == 0 {
+		return err
+	}
+	rows := a.newTable(table.Left("TOPIC"), table.Right("SEQ"), table.Left("KEY"), table.Left("STATE"), table.Left("ERROR"))
+	for _, e := range s.Errors {
+		state := "refused"
+		if e.Retrying {
+			state = "retrying"
+		}
+		rows.Row(e.Topic, e.Seq, cmp.Or(e.Key, "-"), state, e.Error)
+	}
+	fmt.Fprintln(a.stdout)
+	if err := rows.Write(a.stdout); err != nil {
+		return err
+	}
+	if len(s.Errors) == outbox.MaxErrors {
+		a.note(fmt.Sprintf("these are the first %d errors; the table's column error has all", outbox.MaxErrors))
+	}
+	if !s.Errors[len(s.Errors)-1].Retrying { // refused rows come last
+		a.note("a refused row holds up its key; delete it, or mend the cause and run: fanfold outbox retry")
+	}
+	return nil
+}
+
+func newOutboxRetry(a *app) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "retry",
+		Short: "Have refused rows tried again",
+		Long: `Clears the error of refused rows. The relay then tries them again, followed by the later
+rows of their keys. Mend the cause first, for example the topic's max.message.bytes.`,
+		Example: `  fanfold outbox retry --database postgres://shop@localhost/shop
+  fanfold outbox retry --topic orders
+  fanfold outbox retry --seq 17,42`,
+	}
+	f := addOutboxFlags(cmd)
+	topic := cmd.Flags().String("topic", "", "only the rows of this `TOPIC`")
+	seqs := cmd.Flags().Int64Slice("seq", nil, "only the rows with these `NUMBERS`, which outbox status shows")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		d, err := f.database()
+		if err != nil {
+			return err
+		}
+		count, err := d.Retry(cmd.Context(), *topic, *seqs)
+		if err != nil {
+			return err
+		}
+		if count == 0 && (*topic != "" || len(*seqs) > 0) {
+			return errors.New("no such row is refused; see: fanfold outbox status")
+		}
+		fmt.Fprintf(a.stdout, "refused rows that the relay will try again: %d\n", count)
+		return nil
+	}
+	return cmd
+}

@@ -1,0 +1,36 @@
+# Alerts for `fanfold outbox relay`. They are apart from those of the cluster, because relays run beside
+# their database. Each of them counts the same table, so the alerts take the maximum.
+groups:
+  - name: fanfold-outbox
+    rules:
+      - alert: FanfoldOutboxIsStuck
+        expr: max without (instance, pod) (fanfold_outbox_oldest_row_seconds{job="fanfold-outbox"}) > 60
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "Jobs wait in the outbox {{ $labels.table }}"
+          description: "See why: fanfold outbox status"
+
+      - alert: FanfoldOutboxHasNoRelay
+        expr: max without (instance, pod) (fanfold_outbox_active{job="fanfold-outbox"}) == 0 or max without (instance, pod) (up{job="fanfold-outbox"}) == 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "No relay publishes the outbox {{ $labels.table }}"
+          description: "The relays are down, or cannot reach the database or the brokers. See their logs."
+
+      - alert: FanfoldOutboxRelayNotReady
+        expr: fanfold_outbox_problems{job="fanfold-outbox"} > 0 or up{job="fanfold-outbox"} == 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The relay {{ $labels.instance }} does not work"
+          description: "Its /readyz and its log say why."
+
+      - alert: FanfoldOutboxRowsRefused
+        expr: max without (instance, pod) (fanfold_outbox_refused_rows{job="fanfold-outbox"}) > 0
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The outbox {{ $labels.table }} has rows that cannot be published"
+          description: "See their errors: fanfold outbox status"

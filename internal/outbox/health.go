@@ -1,0 +1,175 @@
+package outbox
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+)
+
+// longestStall is how long a round, or the trouble of a topic, may last before the relay is not ready.
+const longestStall = 5 * time.Second
+
+// A part is a task of the relay that can fail by itself.
+type part string
+
+const (
+	partStart   part = "start"
+	partLease   part = "lease"
+	partRows    part = "rows"
+	partCount   part = "count"
+	partBrokers part = "brokers"
+)
+
+type fault struct {
+	err           error
+	since, logged time.Time
+}
+
+// health is what the tasks of a relay report.
+type health struct {
+	log       *slog.Logger
+	published atomic.Int64
+	mu        struct {
+		sync.Mutex
+		faults   map[part]fault
+		roundAt  time.Time
+		troubles []string // of topics
+		topics   []TopicStatus
+		counted  bool
+	}
+}
+
+// report notes the result of a task. It logs a failure when it begins, once a minute, and when it ends.
+func (h *health) report(ctx context.Context, of part, err error) {
+	if ctx.Err() != nil {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.note(of, err)
+}
+
+func (h *health) note(of part, err error) {
+	f := h.mu.faults[of]
+	if err == nil {
+		if !f.logged.IsZero() {
+			h.log.Info("the failure is over", "task", string(of), "after", time.Since(f.since).Round(time.Millisecond))
+		}
+		delete(h.mu.faults, of)
+		return
+	}
+	if f.since.IsZero() {
+		f.since = time.Now()
+	}
+	if time.Since(f.logged) > time.Minute || isMistake(err) && !isMistake(f.err) {
+		f.logged = time.Now()
+		h.log.Error("the relay cannot work, and keeps trying", "task", string(of), "cause", err)
+	}
+	f.err = err
+	h.mu.faults[of] = f
+}
+
+// failsFor returns for how long a task has failed, or 0.
+func (h *health) failsFor(of part) time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if f, fails := h.mu.faults[of]; fails {
+		return time.Since(f.since)
+	}
+	return 0
+}
+
+// roundDone notes that the pump has got through a round.
+func (h *health) roundDone(topics map[string]*topic) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.note(partRows, nil)
+	h.mu.roundAt = time.Now()
+	h.mu.troubles = nil
+	for _, t := range topics {
+		if t.trouble != "" && time.Since(t.since) > longestStall {
+			h.mu.troubles = append(h.mu.troubles, "the rows of "+t.name+" wait: "+t.trouble)
+		}
+	}
+}
+
+func (h *health) setCount(topics []TopicStatus) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.mu.topics = topics
+	h.mu.counted = true
+}
+
+// problems returns why rows are not published now, or would not be if this relay took over.
+func (r *Relay) problems() (all []string) {
+	h := &r.health
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, f := range h.mu.faults {
+		all = append(all, strings.Join(strings.Fields(f.err.Error()), " "))
+	}
+	if r.lease.held() {
+		all = append(all, h.mu.troubles...)
+		if stalled := time.Since(h.mu.roundAt); stalled > longestStall+r.cfg.Poll {
+			all = append(all, fmt.Sprintf("the relay has waited for the database for %v", stalled.Round(time.Second)))
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// Handler serves /healthz, /readyz and /metrics, with the meanings that they have at a broker.
+func (r *Relay) Handler() http.Handler {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(prometheus.CollectorFunc(r.collect), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintln(w, "the process answers; /readyz says whether it works")
+	})
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
+		if problems := r.problems(); len(problems) > 0 {
+			http.Error(w, strings.Join(problems, "\n"), http.StatusServiceUnavailable)
+			return
+		}
+		fmt.Fprintln(w, r.role())
+	})
+	return mux
+}
+
+func (r *Relay) collect(out chan<- prometheus.Metric) {
+	table := prometheus.Labels{"table": r.cfg.Database.table.String()}
+	emit := func(name, help string, kind prometheus.ValueType, value float64) {
+		out <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, table), kind, value)
+	}
+	var active, waiting, refused, oldest float64
+	if r.lease.held() {
+		active = 1
+	}
+	r.health.mu.Lock()
+	for _, t := range r.health.mu.topics {
+		waiting += float64(t.Waiting)
+		refused += float64(t.Refused)
+		oldest = max(oldest, t.OldestSeconds)
+	}
+	counted := r.health.mu.counted && r.health.mu.faults[partCount].err == nil
+	r.health.mu.Unlock()
+	emit("fanfold_outbox_active", "1 if this relay is the active one.", prometheus.GaugeValue, active)
+	emit("fanfold_outbox_problems", "Reasons why the relay is not ready.", prometheus.GaugeValue, float64(len(r.problems())))
+	emit("fanfold_outbox_published_total", "Rows that brokers have confirmed.", prometheus.CounterValue, float64(r.health.published.Load()))
+	if counted { // an old count would say that all is well
+		emit("fanfold_outbox_waiting_rows", "Rows in the table that are not refused.", prometheus.GaugeValue, waiting)
+		emit("fanfold_outbox_refused_rows", "Rows that wait for a person.", prometheus.GaugeValue, refused)
+		emit("fanfold_outbox_oldest_row_seconds", "Age of the oldest row that is not refused.", prometheus.GaugeValue, oldest)
+	}
+}

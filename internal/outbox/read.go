@@ -1,0 +1,221 @@
+package outbox
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// Limits of memory.
+const (
+	flightRows  = 5000
+	flightBytes = 1 << 20 // a larger row has a flight of its own
+	rowOverhead = 300     // what a row costs beside its bytes
+	maxBytes    = 4 << 20 // no flight begins while the others have so much
+	maxFlights  = 64
+	maxHolds    = 500_000 // refused rows of all topics
+)
+
+// isRefused is true of a row that waits for a person.
+const isRefused = `(error IS NOT NULL AND NOT retrying)`
+
+// atEnd is the cursor of a topic that has no unread rows.
+const atEnd = math.MaxInt64
+
+// A topic is what the active relay knows about the rows of one topic. Each committed row before the cursor
+// is deleted, in the flight, or behind a hold.
+type topic struct {
+	name   string
+	cursor int64          // the lowest seq that may be unread
+	limit  int            // how many rows to look at next
+	holds  map[lane]int64 // the first refused row of each key
+	flying bool
+
+	trouble  string // why its last flight has failed; empty: it has not
+	since    time.Time
+	failures int
+	retryAt  time.Time
+}
+
+// rewind makes the topic's rows from seq on unread.
+func (t *topic) rewind(seq int64) { t.cursor = min(t.cursor, seq) }
+
+// A view is a snapshot of the database.
+type view struct {
+	snapshot string
+	server   string // changes if the server restarts or is replaced, and if the table is
+}
+
+func (p *pump) look(ctx context.Context, conn *pgx.Conn) (v view, err error) {
+	const query = `SELECT pg_current_snapshot()::text, concat(extract(epoch FROM pg_postmaster_start_time()), ' ', to_regclass($1)::oid)`
+	err = conn.QueryRow(ctx, query, p.table.quoted("")).Scan(&v.snapshot, &v.server)
+	return v, err
+}
+
+// allTopics finds the first row of each topic, with one step in the index for each.
+const allTopics = `WITH RECURSIVE firsts AS (
+		(SELECT topic, seq FROM {outbox} ORDER BY topic, seq LIMIT 1)
+		UNION ALL
+		SELECT n.* FROM firsts, LATERAL (SELECT topic, seq FROM {outbox} WHERE topic > firsts.topic ORDER BY topic, seq LIMIT 1) n
+	) SELECT topic, seq FROM firsts`
+
+// newRows finds the first row of each topic among those that the snapshot $1 did not see. Their transactions
+// began after it, or were running then. OFFSET 0 keeps the planner from using the index of topics.
+const newRows = `SELECT topic, min(seq) FROM (
+		(SELECT topic, seq FROM {outbox} WHERE xid >= pg_snapshot_xmax($1::text::pg_snapshot) AND xid < pg_snapshot_xmax(pg_current_snapshot()) OFFSET 0)
+		UNION ALL
+		SELECT o.* FROM pg_snapshot_xip($1::text::pg_snapshot) running, LATERAL (SELECT topic, seq FROM {outbox} WHERE xid = running OFFSET 0) o
+		WHERE pg_visible_in_snapshot(running, pg_current_snapshot())
+	) news GROUP BY topic`
+
+// findNews moves the cursors back to the rows that were committed since the last round.
+func (p *pump) findNews(ctx context.Context, conn *pgx.Conn) error {
+	now, err := p.look(ctx, conn)
+	if err != nil {
+		return err
+	}
+	var rows pgx.Rows // its error comes again when it is read
+	if now.server == p.seen.server {
+		rows, _ = conn.Query(ctx, p.table.sql(newRows), p.seen.snapshot)
+	} else {
+		rows, _ = conn.Query(ctx, p.table.sql(allTopics))
+	}
+	var name string
+	var seq int64
+	_, err = pgx.ForEachRow(rows, []any{&name, &seq}, func() error {
+		p.topic(name).rewind(seq)
+		return nil
+	})
+	p.seen = now
+	return err
+}
+
+// releaseHolds finds the refused rows that somebody has deleted or wants tried again. Until then their
+// keys stay held, so no later row passes them.
+func (p *pump) releaseHolds(ctx context.Context, conn *pgx.Conn, t *topic) error {
+	const query = `SELECT n FROM unnest($2::bigint[]) WITH ORDINALITY held(seq, n)
+		WHERE (SELECT ` + isRefused + ` FROM {outbox} o WHERE topic = $1 AND o.seq = held.seq) IS NOT TRUE`
+	var lanes []lane
+	var seqs []int64
+	for l, seq := range t.holds {
+		lanes = append(lanes, l)
+		seqs = append(seqs, seq)
+	}
+	rows, _ := conn.Query(ctx, p.table.sql(query), t.name, seqs)
+	var n int
+	_, err := pgx.ForEachRow(rows, []any{&n}, func() error {
+		t.rewind(seqs[n-1])
+		delete(t.holds, lanes[n-1])
+		p.holds--
+		return nil
+	})
+	return err
+}
+
+func (p *pump) hold(t *topic, r *row) {
+	first, held := t.holds[r.lane]
+	if !held {
+		p.holds++
+	}
+	if !held || r.seq < first {
+		t.holds[r.lane] = r.seq
+	}
+}
+
+// nextRows reads no value: octet_length takes the size from its header.
+const nextRows = `SELECT seq, sha256(coalesce(key_bytes, convert_to(key, 'UTF8'))), ` + isRefused + `, created_at,
+		coalesce(octet_length(key), octet_length(key_bytes), 0)::bigint + coalesce(octet_length(value), octet_length(value_bytes), 0)
+		+ coalesce(octet_length(headers::text), 0) + octet_length(id)
+	FROM {outbox} WHERE topic = $1 AND seq >= $2 ORDER BY seq LIMIT $3`
+
+// choose moves the cursor over the next rows, and returns a flight of those that are not held, without contents.
+func (p *pump) choose(ctx context.Context, conn *pgx.Conn, t *topic) (*flight, error) {
+	f := &flight{topic: t.name}
+	var (
+		seq, size int64
+		hash      []byte
+		refused   bool
+		created   time.Time
+		seen      int
+		full      bool
+	)
+	rows, _ := conn.Query(ctx, p.table.sql(nextRows), t.name, t.cursor, t.limit)
+	_, err := pgx.ForEachRow(rows, []any{&seq, &hash, &refused, &created, &size}, func() error {
+		full = full || len(f.rows) > 0 && (f.bytes+size > flightBytes || t.trouble != "")
+		if full {
+			return nil
+		}
+		r := row{seq: seq}
+		if copy(r.lane[:], hash) == 0 {
+			binary.BigEndian.PutUint64(r.lane[:], uint64(seq))
+		}
+		first, held := t.holds[r.lane]
+		switch {
+		case held && first <= seq:
+		case refused && p.holds >= maxHolds:
+			full = true
+			f.trouble = fmt.Errorf("more than %d rows are refused; delete some, or try them again", maxHolds)
+			return nil
+		case refused:
+			p.hold(t, &r)
+		default:
+			if size > queuewire.OutboxRowBytes {
+				r.refusal = fmt.Errorf("it has %d bytes, and the relay publishes at most %d", size, queuewire.OutboxRowBytes)
+				size = 0
+			}
+			f.add(r, size, created)
+		}
+		seen++
+		t.cursor = seq + 1
+		return nil
+	})
+	if !full && seen < t.limit {
+		t.cursor = atEnd
+	} else {
+		t.limit = min(2*seen+16, flightRows)
+	}
+	return f, err
+}
+
+// contents computes the delay with the database's clock, which has also set deliver_at.
+const contents = `SELECT seq, coalesce(key_bytes, convert_to(key, 'UTF8')), coalesce(value_bytes, convert_to(value, 'UTF8')), headers::text, id,
+		coalesce(priority, 0), coalesce(ceil(1000 * extract(epoch FROM greatest(deliver_at, clock_timestamp()) - clock_timestamp())), 0)::bigint
+	FROM {outbox} WHERE `
+
+// among returns a condition with four parameters, from the number n on: a topic, a list of seqs, and its first and last.
+// Without that range, a planner that believes the table to be small reads all rows of the topic.
+func among(n int) string {
+	return fmt.Sprintf("topic = $%d AND seq = ANY($%d::bigint[]) AND seq BETWEEN $%d AND $%d", n, n+1, n+2, n+3)
+}
+
+// fill reads the contents of a flight's rows.
+func (p *pump) fill(ctx context.Context, conn *pgx.Conn, f *flight) error {
+	var (
+		seq, delayMillis    int64
+		key, value, headers []byte
+		id                  string
+		priority            uint8
+	)
+	seqs := f.seqs(func(r *row) bool { return r.refusal == nil })
+	if len(seqs) == 0 {
+		return nil
+	}
+	rows, _ := conn.Query(ctx, p.table.sql(contents+among(1)), f.topic, seqs, seqs[0], seqs[len(seqs)-1])
+	_, err := pgx.ForEachRow(rows, []any{&seq, &key, &value, &headers, &id, &priority, &delayMillis}, func() error {
+		i, _ := slices.BinarySearchFunc(f.rows, seq, func(r row, seq int64) int { return cmp.Compare(r.seq, seq) })
+		r := &f.rows[i]
+		r.key = key
+		r.value = value
+		r.headers, r.refusal = headersOf(headers, id, priority, delayMillis)
+		return nil
+	})
+	return err
+}

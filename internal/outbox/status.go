@@ -1,0 +1,82 @@
+package outbox
+
+import (
+	"context"
+	"errors"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// MaxErrors is how many rows with errors a [Status] lists.
+const MaxErrors = 100
+
+// Status is what the tables say about an outbox.
+type Status struct {
+	Relay  string        `json:"relay"` // the active one; empty: there is none
+	Topics []TopicStatus `json:"topics"`
+	Errors []RowError    `json:"errors"`
+}
+
+// TopicStatus counts the rows of a topic.
+type TopicStatus struct {
+	Topic         string  `json:"topic"`
+	Waiting       int64   `json:"waiting"`
+	Refused       int64   `json:"refused"`
+	OldestSeconds float64 `json:"oldest_seconds"` // of the waiting rows
+
+	first int64 // the lowest seq
+}
+
+// A RowError says why a row is not published.
+type RowError struct {
+	Topic    string `json:"topic"`
+	Seq      int64  `json:"seq"`
+	ID       string `json:"id"`  // its first 200 characters
+	Key      string `json:"key"` // the same
+	Error    string `json:"error"`
+	Retrying bool   `json:"retrying"` // the relay tries again by itself
+}
+
+// countTopics reads the whole table.
+func (d Database) countTopics(ctx context.Context, conn *pgx.Conn) ([]TopicStatus, error) {
+	const query = `SELECT topic, count(*) FILTER (WHERE NOT ` + isRefused + `), count(*) FILTER (WHERE ` + isRefused + `),
+			greatest(extract(epoch FROM clock_timestamp() - min(created_at) FILTER (WHERE NOT ` + isRefused + `)), 0)::float8, min(seq)
+		FROM {outbox} GROUP BY topic ORDER BY topic`
+	rows, _ := conn.Query(ctx, d.table.sql(query))
+	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (t TopicStatus, err error) {
+		err = row.Scan(&t.Topic, &t.Waiting, &t.Refused, &t.OldestSeconds, &t.first)
+		return t, err
+	})
+}
+
+// Status reads the tables. It needs no relay.
+func (d Database) Status(ctx context.Context) (s Status, err error) {
+	const relay = `SELECT holder FROM {lease} WHERE expires_at > clock_timestamp()`
+	const failed = `SELECT topic, seq, left(id, 200), coalesce(left(key, 200), substr(key_bytes, 1, 99)::text, ''), error, retrying
+		FROM {outbox} WHERE error IS NOT NULL ORDER BY retrying DESC, seq LIMIT $1`
+	err = d.once(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
+		if s.Topics, err = d.countTopics(ctx, conn); err != nil {
+			return err
+		}
+		err = conn.QueryRow(ctx, d.table.sql(relay)).Scan(&s.Relay)
+		if err != nil && !errors.Is(err, pgx.ErrNoRows) {
+			return err
+		}
+		rows, _ := conn.Query(ctx, d.table.sql(failed), MaxErrors)
+		s.Errors, err = pgx.CollectRows(rows, pgx.RowToStructByPos[RowError])
+		return err
+	})
+	return s, err
+}
+
+// Retry has refused rows tried again, and returns their number. An empty topic means all topics, and no seqs all rows.
+func (d Database) Retry(ctx context.Context, topic string, seqs []int64) (count int64, err error) {
+	const statement = `UPDATE {outbox} SET error = NULL WHERE ` + isRefused + `
+		AND $1::text IN ('', topic) AND (cardinality($2::bigint[]) = 0 OR seq = ANY($2::bigint[]))`
+	err = d.once(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		changed, err := conn.Exec(ctx, d.table.sql(statement), topic, append([]int64{}, seqs...))
+		count = changed.RowsAffected()
+		return err
+	})
+	return count, err
+}

@@ -15,7 +15,9 @@ type Plan struct {
 	Messages    []Message `json:"messages,omitempty"`
 	Traceparent string    `json:"traceparent,omitempty"` // of the publisher's span
 	Concurrency int       `json:"concurrency"`
-	Gate        string    `json:"gate,omitempty"` // a file, which ends a Stream when it exists
+	Gate        string    `json:"gate,omitempty"`     // a file, which ends a Stream when it exists
+	Database    string    `json:"database,omitempty"` // a URL
+	Table       string    `json:"table,omitempty"`
 }
 
 // Verb is the kind of a Plan.
@@ -28,6 +30,8 @@ const (
 	Publish Verb = "publish"
 	// PublishBatch publishes them with one call, and prints "failed INDEX" for each that is refused.
 	PublishBatch Verb = "publish-batch"
+	// PublishTx writes the messages into the outbox Table twice: in a transaction that it rolls back, and then in one that it commits.
+	PublishTx Verb = "publish-tx"
 	// Stream publishes pairs of tasks: plain-N without an id, and at the same time id-N with one. For each it
 	// prints "stored NAME" or "uncertain NAME".
 	Stream Verb = "stream"

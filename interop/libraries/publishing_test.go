@@ -18,14 +18,20 @@ func (s *stage) takeValues(count int) (values []string) {
 
 func publishOptions(s *stage) {
 	s.create(settings{"priorities": true})
-	s.finish(Plan{Verb: Publish, Messages: []Message{
-		{Task: &Task{Name: "json"}, ID: "1"},
-		{Text: "duplicate", ID: "1"},
-		{Text: "grüße", ID: "2"},
-		{Bytes: []byte{0xff, 0}, ID: "3"},
-		{Text: "urgent", Priority: 9, ID: "4"},
-		{Text: "delayed", Key: "later", DelaySeconds: 3600, ID: "5"},
-	}})
+	s.finish(Plan{Verb: Publish, Messages: withAllOptions})
+	s.awaitAllOptions()
+}
+
+var withAllOptions = []Message{
+	{Task: &Task{Name: "json"}, ID: "1"},
+	{Text: "duplicate", ID: "1"},
+	{Text: "grüße", ID: "2"},
+	{Bytes: []byte{0xff, 0}, ID: "3"},
+	{Text: "urgent", Priority: 9, ID: "4"},
+	{Text: "delayed", Key: "later", DelaySeconds: 3600, ID: "5"},
+}
+
+func (s *stage) awaitAllOptions() {
 	s.equal("values", s.takeValues(4), `[urgent {"name":"json"} grüße /wA=]`)
 	s.awaitDueInAnHour("later")
 	s.awaitDepth(depth{locked: 4, delayed: 1})

@@ -14,7 +14,16 @@ var (
 	}
 	// Python runs and stops async handlers in another way than plain ones.
 	allHandlers = append(slices.Clone(all), library{"python-async", []string{python, "drivers/driver.py", "--async"}})
+	// Python has several drivers for PostgreSQL. Its plain driver uses psycopg 3.
+	allDatabases = slices.Concat(all, pythonWith("psycopg2", "psycopg-async", "asyncpg", "sqlalchemy", "sqlalchemy-async"))
 )
+
+func pythonWith(drivers ...string) (with []library) {
+	for _, name := range drivers {
+		with = append(with, library{name, []string{python, "drivers/driver.py", name}})
+	}
+	return with
+}
 
 // scenarios is what every library must pass. The slow ones come first.
 var scenarios = []struct {
@@ -37,6 +46,7 @@ var scenarios = []struct {
 	{name: "undecodable", libraries: all, run: undecodableValue},
 	{name: "work-batches", libraries: all, run: workInBatches},
 	{name: "publish", libraries: all, run: publishOptions},
+	{name: "outbox", libraries: allDatabases, run: publishByOutbox},
 	{name: "publish-batch", libraries: all, run: publishBatch},
 	{name: "declare", libraries: all, run: declareAndFanOut},
 	{name: "token-and-traceparent", libraries: all, run: tokenAndTrace},

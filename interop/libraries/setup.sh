@@ -6,8 +6,11 @@ cd "$(dirname "$0")/../.."
 work=$PWD/interop/.work/libraries
 
 typescript_library "$work/js"
+node_packages interop/libraries/drivers "$work/postgres"
+for package in pg @types/pg; do link "$work/postgres/node_modules/$package" "$work/js/node_modules/$package"; done
 typescript_programs "$work/js" interop/libraries/drivers/driver.mts
-python_packages sdk/python/requirements-dev.txt "$work/venv"
+cat sdk/python/requirements-dev.txt interop/libraries/drivers/requirements.txt >"$work/requirements.txt"
+python_packages "$work/requirements.txt" "$work/venv"
 link "$PWD/sdk/python/src" "$work/python"
 go build -C interop -o "$work/driver" ./libraries/drivers/go
 if [ -z "${FANFOLD_BIN:-}" ]; then go build -o "$work/../bin/fanfold" ./cmd/fanfold; fi

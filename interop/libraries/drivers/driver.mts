@@ -1,7 +1,8 @@
 // Carries out a Plan of ../plan.go with the library for TypeScript.
 import { existsSync, readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { BatchError, Fanfold, FanfoldError, type Job, Reject, RetryAfter, Snooze } from "fanfold";
+import { BatchError, Fanfold, FanfoldError, type Job, publishTx, Reject, RetryAfter, Snooze } from "fanfold";
+import pg from "pg";
 
 type Task = { name: string; do?: string; gate: string };
 type Planned = { task?: Task; text?: string; bytes?: string; key?: string; id?: string; delay?: number; priority?: number };
@@ -65,6 +66,19 @@ const verbs: Record<string, () => Promise<void>> = {
       for (const [i, result] of error.results.entries()) {
         if (result instanceof Error) console.log(`failed ${i}`);
       }
+    }
+  },
+  async "publish-tx"() {
+    const db = new pg.Client(plan.database);
+    await db.connect();
+    try {
+      for (const end of ["ROLLBACK", "COMMIT"]) {
+        await db.query("BEGIN");
+        for (const { data, ...options } of plan.messages.map(message)) await publishTx(db, queue, data, { ...options, table: plan.table });
+        await db.query(end);
+      }
+    } finally {
+      await db.end();
     }
   },
   async stream() {

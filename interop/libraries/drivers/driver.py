@@ -1,10 +1,12 @@
 """Carries out a Plan of ../plan.go with the library for Python.
 
 With --async before the plan, it works with the client for asyncio and an async handler.
+The name of a driver for PostgreSQL there says how it fills an outbox.
 """
 
 import asyncio
 import base64
+import importlib
 import json
 import os
 import ssl
@@ -23,11 +25,14 @@ from fanfold import (
     Reject,
     RetryAfter,
     Snooze,
+    publish_tx,
+    publish_tx_async,
 )
 
 PAUSE = 0.1
 HOUR = 3600
 PLAN = json.loads(sys.argv[-1])
+DRIVER = sys.argv[1] if len(sys.argv) > 2 else "psycopg"
 QUEUE = PLAN["queue"]
 GROUP = PLAN.get("group")
 
@@ -109,6 +114,42 @@ def publish_batch(client: Fanfold) -> None:
                 say("failed", i)
 
 
+def fill_outbox(driver: str) -> None:
+    if driver == "sqlalchemy":
+        engine = importlib.import_module(driver).create_engine(database_url("psycopg"))
+        db = importlib.import_module("sqlalchemy.orm").Session(engine)
+    else:
+        db = importlib.import_module(driver).connect(PLAN["database"])
+    for end in (db.rollback, db.commit):
+        for message in PLAN["messages"]:
+            publish_tx(db, QUEUE, data_of(message), table=PLAN["table"], **options_of(message))
+        end()
+    db.close()
+
+
+async def fill_outbox_async(driver: str) -> None:
+    if driver == "sqlalchemy-async":
+        module = importlib.import_module("sqlalchemy.ext.asyncio")
+        db = module.AsyncSession(module.create_async_engine(database_url("asyncpg").replace("sslmode", "ssl")))
+    elif driver == "asyncpg":
+        db = await importlib.import_module(driver).connect(PLAN["database"])
+    else:
+        db = await importlib.import_module("psycopg").AsyncConnection.connect(PLAN["database"])
+    for end in ("rollback", "commit"):
+        tx = db
+        if driver == "asyncpg":
+            tx = db.transaction()
+            await tx.start()
+        for message in PLAN["messages"]:
+            await publish_tx_async(db, QUEUE, data_of(message), table=PLAN["table"], **options_of(message))
+        await getattr(tx, end)()
+    await db.close()
+
+
+def database_url(driver: str) -> str:
+    return PLAN["database"].replace("postgres:", f"postgresql+{driver}:", 1)
+
+
 def stream(client: Fanfold) -> None:
     def publish(name: str, job_id: str | None) -> None:
         try:
@@ -139,6 +180,10 @@ def run() -> None:
                     client.publish(QUEUE, data_of(message), **options_of(message))
             case "publish-batch":
                 publish_batch(client)
+            case "publish-tx" if "async" in DRIVER:
+                asyncio.run(fill_outbox_async(DRIVER))
+            case "publish-tx":
+                fill_outbox(DRIVER)
             case "stream":
                 stream(client)
             case "work":

@@ -60,6 +60,14 @@ function valueOf(data: unknown): [contentType: string, Value] {
   return ["application/json", { value }];
 }
 
+/** Returns a job's value, and all its headers. */
+export function contentOf(data: unknown, headers: PublishOptions["headers"], traceparent: string | undefined): [Value, Record<string, string>] {
+  const [contentType, value] = valueOf(data);
+  const all: Record<string, string> = { "content-type": contentType, ...(traceparent && { traceparent }) };
+  for (const [name, text] of Object.entries(headers ?? {})) all[name.replace(/^content-type$/i, "content-type")] = text;
+  return [value, all];
+}
+
 interface Encoded {
   json: string;
   key: string | undefined;
@@ -69,9 +77,7 @@ interface Encoded {
 export function encode(message: Message, traceparent: string | undefined): Encoded {
   const { data, key, id, delay, priority, ttl, headers, ...rest } = message;
   refuseUnknown(rest);
-  const [contentType, value] = valueOf(data);
-  const all: Record<string, string> = { "content-type": contentType, ...(traceparent && { traceparent }) };
-  for (const [name, text] of Object.entries(headers ?? {})) all[name.replace(/^content-type$/i, "content-type")] = text;
+  const [value, all] = contentOf(data, headers, traceparent);
   const json = JSON.stringify({
     key,
     id,

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { text as read } from "node:stream/consumers";
 import { test } from "node:test";
-import { Fanfold } from "../dist/index.js";
+import { Fanfold, publishTx } from "../dist/index.js";
 import { until } from "../dist/timers.js";
 
 const limit = { timeout: 60_000 };
@@ -210,4 +210,13 @@ test("jobs from a node that was left as silent go back unstarted", limit, async 
   const queue = new Fanfold({ urls: [`http://127.0.0.1:${silent.address().port}`, ...urls], logger: { warn() {} } });
   await queue.subscribe("q", () => {});
   assert.deepEqual(calls.find((call) => call.action !== "take"), { action: "nack", group: "q", receipts: ["a"], not_started: true });
+});
+
+test("publishTx refuses mistakes before the transaction sees them", async () => {
+  const tx = { query: () => assert.fail("it has got a statement") };
+  const mistakes = [{ table: 'a"b' }, { priority: 256 }, { delay: 4e10 }, { delay: NaN }, { ttl: -1 }, { key: 7 }, { headers: { n: 1 } }, { dealy: 1 }];
+  for (const options of mistakes) await assert.rejects(publishTx(tx, "q", "x", options), /must be|no option/);
+  await assert.rejects(publishTx(tx, "a b", "x"), /no valid name/);
+  await assert.rejects(publishTx(tx, "q", Buffer.alloc(9 << 20)), /at most/);
+  await assert.rejects(publishTx({ ...tx, idleCount: 0 }, "q", "x"), /not a pool/);
 });

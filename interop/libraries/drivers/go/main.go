@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	_ "github.com/jackc/pgx/v5/stdlib"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"go.opentelemetry.io/otel/propagation"
@@ -58,6 +60,8 @@ func run() error {
 	case libraries.PublishBatch:
 		d.publishBatch(ctx)
 		return nil
+	case libraries.PublishTx:
+		return d.publishTx(ctx)
 	case libraries.Stream:
 		return d.stream(ctx)
 	case libraries.WorkBatches:
@@ -107,6 +111,29 @@ func (d *driver) message(from libraries.Message) client.Message {
 func (d *driver) publish(ctx context.Context) error {
 	for _, m := range d.Messages {
 		if err := d.client.Publish(ctx, d.message(m)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *driver) publishTx(ctx context.Context) error {
+	db, err := sql.Open("pgx", d.Database)
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+	for _, end := range []func(*sql.Tx) error{(*sql.Tx).Rollback, (*sql.Tx).Commit} {
+		tx, err := db.BeginTx(ctx, nil)
+		if err != nil {
+			return err
+		}
+		for _, m := range d.Messages {
+			if err := (client.Outbox{Table: d.Table}).PublishTx(ctx, tx, d.message(m)); err != nil {
+				return err
+			}
+		}
+		if err := end(tx); err != nil {
 			return err
 		}
 	}

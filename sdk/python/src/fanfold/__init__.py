@@ -3,6 +3,7 @@
 from ._client import AsyncFanfold, BatchHandler, Fanfold, Handler
 from ._job import Job, Reject, RetryAfter, Snooze
 from ._options import PublishOptions, QueueOptions, SubscribeOptions
+from ._outbox import publish_tx, publish_tx_async
 from ._publisher import BatchError, Message, Published
 from ._session import Advice, Depth
 from ._wire import FanfoldError
@@ -25,4 +26,6 @@ __all__ = [
     "RetryAfter",
     "Snooze",
     "SubscribeOptions",
+    "publish_tx",
+    "publish_tx_async",
 ]

@@ -68,23 +68,29 @@ def _value_of(data: object) -> tuple[str, Json]:
     return "application/json", {"value": _to_json(data)}
 
 
+def content_of(message: Message, traceparent: str | None) -> tuple[Json, dict[str, str]]:
+    """Returns a job's value, and all its headers."""
+    content_type, fields = _value_of(message.data)
+    headers = {"content-type": content_type, "traceparent": traceparent}
+    for key, value in (message.headers or {}).items():
+        headers[key.lower() if key.lower() in ("content-type", "traceparent") else key] = value
+    return fields, {key: value for key, value in headers.items() if value is not None}
+
+
 class Pending:
     """A message whose caller waits. The caller's thread encodes it."""
 
     def __init__(self, message: Message, traceparent: str | None) -> None:
         if not isinstance(message, Message):
             raise TypeError(f"a batch has a {type(message).__name__}; wrap each job in Message(...)")
-        content_type, fields = _value_of(message.data)
-        headers = {"content-type": content_type, "traceparent": traceparent}
-        for key, value in (message.headers or {}).items():
-            headers[key.lower() if key.lower() in ("content-type", "traceparent") else key] = value
+        fields, headers = content_of(message, traceparent)
         fields.update(
             key=message.key,
             id=message.id,
             priority=message.priority,
             delay=duration("delay", message.delay and not_negative(message.delay)),
             ttl=duration("ttl", message.ttl),
-            headers=[{"key": key, "value": value} for key, value in headers.items() if value is not None],
+            headers=[{"key": key, "value": value} for key, value in headers.items()],
         )
         self.json = json.dumps({name: value for name, value in fields.items() if value is not None})
         self.key = repr(message.key)  # hashable, even if the broker will refuse it

@@ -1,0 +1,28 @@
+package libraries
+
+import (
+	"strings"
+
+	"github.com/fanfold/fanfold/internal/testing/pgtest"
+)
+
+// publishByOutbox gives the program only INSERT in the database, and the relay only the right to publish.
+func publishByOutbox(s *stage) {
+	s.create(settings{"priorities": true})
+	pg := pgtest.Start(s.T)
+	db := pg.Connect(s.T)
+	outbox := []string{"--database", pg.URL("postgres"), "--table", "public.jobs"}
+	s.cluster.command(s.T, append([]string{"outbox", "init"}, outbox...)...)
+	_, err := db.Exec(s.Context(), "CREATE USER shop PASSWORD '"+pgtest.Password+"'; GRANT INSERT ON jobs TO shop")
+	must(s.T, err)
+	s.finish(Plan{Verb: PublishTx, Database: pg.URL("shop"), Table: "public.jobs", Messages: withAllOptions})
+	count := func() (rows int) {
+		must(s.T, db.QueryRow(s.Context(), "SELECT count(*) FROM jobs").Scan(&rows))
+		return rows
+	}
+	s.equal("the rows", count(), "6")
+	start(s.T, append([]string{fanfold, "outbox", "relay"}, outbox...), "FANFOLD_PROFILE=none", "FANFOLD_BROKERS="+strings.Join(s.cluster.brokers, ","),
+		"FANFOLD_TLS_CA="+s.cluster.ca(), "FANFOLD_USER="+publisher, "FANFOLD_PASSWORD="+s.cluster.password)
+	await(s.T, "an empty outbox", func() bool { return count() == 0 })
+	s.awaitAllOptions()
+}

@@ -1,0 +1,5 @@
+//go:build !linux
+
+package libraries
+
+func publishByOutbox(s *stage) { s.Skip("the tests start PostgreSQL only on Linux") }

@@ -1,0 +1,24 @@
+"""Mistakes with the outbox. The scenarios with a real PostgreSQL are in interop."""
+
+import asyncio
+import unittest
+from unittest.mock import AsyncMock, Mock
+
+from fanfold import publish_tx, publish_tx_async
+
+
+class OutboxTest(unittest.TestCase):
+    def test_mistakes_do_not_reach_the_transaction(self):
+        cursor = Mock(spec=["execute", "fetchone"])
+        mistakes = [{"table": 'a"b'}, {"priority": 256}, {"delay": 4e7}, {"ttl": -1}, {"key": 7}, {"headers": {"n": 1}}]
+        for options in mistakes:
+            with self.subTest(options), self.assertRaisesRegex((TypeError, ValueError), "must be"):
+                publish_tx(cursor, "q", "x", **options)
+        self.assertRaisesRegex(ValueError, "no valid name", publish_tx, cursor, "a b", "x")
+        self.assertRaisesRegex(ValueError, "at most", publish_tx, cursor, "q", bytes(9 << 20))
+        cursor.execute.assert_not_called()
+
+    def test_a_statement_is_never_left_without_await(self):
+        self.assertRaisesRegex(TypeError, "publish_tx_async", publish_tx, AsyncMock(), "q", "x")
+        with self.assertRaisesRegex(TypeError, "async connection"):
+            asyncio.run(publish_tx_async(Mock(spec=["execute"]), "q", "x"))

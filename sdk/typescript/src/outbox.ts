@@ -1,0 +1,84 @@
+// Publishing in a transaction of PostgreSQL, by the table of `fanfold outbox init`.
+import { randomUUID } from "node:crypto";
+import { inspect } from "node:util";
+import { checkInteger, checkOptions, refuseUnknown } from "./errors.js";
+import { contentOf, type PublishOptions } from "./publisher.js";
+import { bytesOf, duration } from "./wire.js";
+
+/** A connection on which a transaction has begun, such as a Client or PoolClient of the package pg. */
+export interface Transaction {
+  query(text: string, values: unknown[]): PromiseLike<unknown>;
+}
+
+export interface PublishTxOptions extends PublishOptions {
+  /** NAME or SCHEMA.NAME. The default is fanfold_outbox. */
+  table?: string | undefined;
+}
+
+const TABLE = /^([a-z_][a-z0-9_]{0,62}\.)?[a-z_][a-z0-9_]{0,49}$/;
+const TOPIC = /^(?!\.\.?$)[a-zA-Z0-9._-]{1,249}$/;
+const MAX_ROW_BYTES = 8 << 20;
+const DAY_MS = 24 * 3600 * 1000;
+
+/**
+ * Writes a job into the outbox, in the caller's transaction, and returns its id. If that commits, `fanfold outbox relay`
+ * publishes the job at least once; otherwise never. The data and the options are those of publish. It talks to no broker.
+ */
+export async function publishTx<T>(tx: Transaction, topic: string, data: T, options: PublishTxOptions = {}): Promise<string> {
+  const { table = "fanfold_outbox", key, id, delay, priority, ttl, headers, ...rest } = checkOptions(options);
+  refuseUnknown(rest);
+  if (typeof tx?.query !== "function" || "idleCount" in tx) {
+    throw new TypeError("publishTx needs the client of a transaction, such as that of pool.connect(), and not a pool");
+  }
+  if (!TABLE.test(table)) throw new TypeError(`the table is ${inspect(table)}; it must be NAME or SCHEMA.NAME, of a-z, 0-9 and _`);
+  if (!TOPIC.test(checkString("the topic", topic))) throw new TypeError(`the topic is ${inspect(topic)}, which is no valid name`);
+
+  const [value, all] = contentOf(data, headers, undefined);
+  const jobId = checkString("id", id || all["fanfold.id"] || all.ce_id || randomUUID());
+  delete all["fanfold.id"];
+  delete all.ce_id;
+  if (ttl) all["fanfold.ttl"] = String(millis("ttl", ttl, 3650));
+  const list = JSON.stringify(Object.entries(all).map(([name, text]) => headerOf(name, text)));
+  const body = value.value_encoding ? bytesOf(value) : (value.value ?? "");
+  const keyText = key === undefined || key === null ? null : checkString("key", key);
+  const size = [keyText ?? "", body, list, jobId].reduce((sum, part) => sum + Buffer.byteLength(part), 0);
+  if (size > MAX_ROW_BYTES) throw new RangeError(`the job has ${size} bytes, and the relay publishes at most ${MAX_ROW_BYTES}`);
+
+  await tx.query(
+    `INSERT INTO "${table.replace(".", '"."')}" (topic, key, key_bytes, value, value_bytes, headers, id, priority, deliver_at)
+      VALUES ($1, $2, $3, $4, $5, $6::text::jsonb, $7, $8, clock_timestamp() + $9::float8 * interval '1 millisecond')`,
+    [
+      topic,
+      ...textOrBytes(keyText),
+      ...textOrBytes(body),
+      list,
+      jobId,
+      checkInteger("priority", priority ?? 0, 0, 255),
+      delay === undefined || delay <= 0 ? null : millis("delay", delay, 365),
+    ],
+  );
+  return jobId;
+}
+
+function checkString(name: string, text: unknown): string {
+  if (typeof text === "string") return text;
+  throw new TypeError(`${name} is ${inspect(text)}; it must be a string`);
+}
+
+function millis(name: string, ms: number, mostDays: number): number {
+  duration(name, ms); // it refuses what is no number
+  if (ms > mostDays * DAY_MS) throw new RangeError(`${name} is ${ms}; it must be at most ${mostDays} days`);
+  return Math.ceil(ms);
+}
+
+/** Returns the values of a column of text and its twin for bytes. PostgreSQL's text cannot hold NUL. */
+function textOrBytes(data: string | Buffer | null): [string | null, Buffer | null] {
+  if (data === null || (typeof data === "string" && !data.includes("\0"))) return [data, null];
+  return [null, Buffer.from(data)];
+}
+
+function headerOf(key: string, text: unknown): object {
+  const [value, bytes] = textOrBytes(checkString(`the header ${key}`, text));
+  // Through UTF-8, because PostgreSQL refuses JSON with half of a surrogate pair.
+  return bytes ? { key, value: bytes.toString("base64"), value_encoding: "base64" } : { key, value: Buffer.from(value ?? "").toString() };
+}
